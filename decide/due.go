@@ -6,21 +6,25 @@ import (
 	"time"
 
 	"github.com/holdfast-registry/holdfast/fsm"
-	"github.com/holdfast-registry/holdfast/internal/rules"
 	"github.com/holdfast-registry/holdfast/internal/times"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// The rules of schedules: which spec counts, and which times get a job. They depend on the
-// row, on what the leader knows of workers, and on the time, and on nothing else. Spec A30.
+// The rules of schedules: which spec counts, and how calls change a row. settle.go says which
+// times get a job. The rules depend only on the row, on the workers that the leader hears, and
+// on the clock. Spec A30.
 
 const (
-	// onTimeMs is how late a job may come without being one for a missed time.
+	// onTimeMs is for how long a time may be without its job before it is missed.
 	onTimeMs = 60_000
+	// maxOnTime is how many times can be on time at once: one a second, and see isOnTime.
+	maxOnTime = 2*onTimeMs/1000 + 1
+	// rememberedMs is for how long a spec that no worker declares keeps its place in Texts.
+	rememberedMs = 24 * 3_600_000
 	// unknownMs is for how long a new leader takes a schedule as it stands, because it has not
 	// heard of the workers yet. They declare their schedules and ask for work each few seconds.
 	unknownMs = 30_000
-	// maxGaps is how many pauses a schedule remembers while times before them wait for a job.
+	// maxGaps is how many gaps a schedule remembers while times before them wait for a job.
 	maxGaps = 16
 	// maxTexts is how many specs that workers have declared a schedule remembers.
 	maxTexts = 32
@@ -41,12 +45,11 @@ type schedule struct {
 	// declared is the number of the declared spec, see fsm.TextOf.
 	declared uint64
 	// lastEnded tells that the last job has ended or was deleted, and lastEndedMs when it
-	// ended. lastTaken tells that somebody has begun with it.
+	// ended. lastTaken tells that it has reached a worker, or needs none any more.
 	lastEnded, lastTaken bool
 	lastEndedMs          uint64
-	// latestJob is the id of the latest job in the store, also of one that an older worker has
-	// submitted ahead of its time.
-	latestJob string
+	// submitted is the latest job, if a worker has submitted it ahead of its time.
+	submitted submittedJob
 	// jobs are made together with the change of the row.
 	jobs []scheduledJob
 	// more tells that further jobs are due, and did not fit into one command.
@@ -55,24 +58,23 @@ type schedule struct {
 	full bool
 }
 
-// workers is what a leader knows of the workers of a schedule.
+// workers describes the workers of a schedule, as the leader hears them.
 type workers struct {
-	// beganMs is since when it listens to them.
+	// beganMs is when the leader began to listen.
 	beganMs uint64
-	// texts has the numbers of the specs that they declare, with the times until which these
-	// count.
-	texts map[uint64]uint64
-	// endMs is until when the last declaration counts.
+	// texts has the numbers of the specs that living workers declare, each with the time at which
+	// its declaration runs out. recent also has the specs that ran out within rememberedMs.
+	texts, recent map[uint64]uint64
+	// endMs is when the last declaration runs out.
 	endMs uint64
-	// asking tells that somebody asks for jobs of the kind, since askingMs. askedMs is when he
-	// did so last.
+	// asking tells that workers ask for jobs of the kind. askingMs is the time of their first
+	// request, askedMs the time of their latest request.
 	asking            bool
 	askingMs, askedMs uint64
 }
 
-// dropped tells whether workers live that do not declare the schedule: somebody asks for jobs of
-// its kind well after the last declaration ran out. If all workers stop at once, the last
-// question comes before that.
+// dropped tells whether workers live and none declares the schedule: a worker still asks for jobs
+// a minute after the last declaration ran out. Workers that all stop at once do not ask so late.
 func (w *workers) dropped(ttlMs, nowMs uint64) bool {
 	return w.asking && len(w.texts) == 0 && nowMs >= w.askingMs+ttlMs && w.askedMs >= max(w.beganMs+ttlMs, w.endMs)+onTimeMs
 }
@@ -84,28 +86,46 @@ type scheduledJob struct {
 	registration *registry.ProcessRegistration
 }
 
-// run does what is due. The leader calls it each time that something may be.
+// run brings the row up to date and makes the jobs that are due.
 func (s *schedule) run() {
-	if s.Paused != nil && s.Paused.AtMs > s.nowMs { // it began while the clock was ahead
+	s.followClock()
+	s.forgetSpecs()
+	if s.Set == nil && !s.Dropped && s.dropped(s.TTLMs, s.nowMs) {
+		s.settleOnTime()
+		s.Dropped = true
+	}
+	s.settle()
+}
+
+// followClock corrects the times that were stored while the clock was ahead, or before the rules
+// of a time zone changed.
+func (s *schedule) followClock() {
+	if s.Paused != nil && s.Paused.AtMs > s.nowMs {
 		pause := *s.Paused
 		pause.AtMs = s.nowMs
 		s.Paused = &pause
 	}
-	if s.Set == nil && !s.Dropped && s.dropped(s.TTLMs, s.nowMs) {
-		s.settle(true)
-		s.Dropped = true
+	s.Gaps = slices.DeleteFunc(slices.Clone(s.Gaps), func(gap fsm.Gap) bool { return gap.FromMs > s.nowMs })
+	for i := range s.Gaps {
+		s.Gaps[i].ToMs = min(s.Gaps[i].ToMs, s.nowMs)
 	}
-	// The next time is later than it should be if it was reckoned while the clock was ahead, or
-	// if the law about a time zone has changed.
 	if next := timesOf(s.Spec()).next(s.nowMs); next > 0 && (s.NextMs == 0 || next < s.NextMs) {
 		s.NextMs = next
 	}
-	s.settle(false)
 }
 
-// declare takes the spec of a worker, if it counts. text is its number, and known tells that
-// living workers have declared the schedule before.
+// forgetSpecs drops the specs that this leader has not heard for a day. If a release brings such
+// a spec back, it is the newest spec.
+func (s *schedule) forgetSpecs() {
+	if s.nowMs >= s.beganMs+rememberedMs {
+		s.Texts = slices.DeleteFunc(slices.Clone(s.Texts), func(text uint64) bool { return text != s.declared && s.recent[text] == 0 })
+	}
+}
+
+// declare takes the spec of a worker, unless a living worker has a newer spec. text is the number
+// of the spec, and known tells that living workers have declared the schedule before.
 func (s *schedule) declare(d registry.ScheduleDeclaration, text uint64, known bool) error {
+	s.forgetSpecs()
 	if at := slices.Index(s.Texts, text); at >= 0 {
 		if slices.ContainsFunc(s.Texts[at+1:], s.isDeclared) {
 			return nil
@@ -132,52 +152,53 @@ func (s *schedule) declare(d registry.ScheduleDeclaration, text uint64, known bo
 	return nil
 }
 
-// isDeclared tells whether a living worker declares a spec. For a new leader, that is the one
-// that counted before.
+// isDeclared tells whether a living worker declares a spec. A new leader assumes this of the
+// spec in the row, until workers had the time to repeat it.
 func (s *schedule) isDeclared(text uint64) bool {
 	return s.texts[text] > s.nowMs || s.Declared != nil && text == s.declared && !s.Dropped && s.nowMs < s.beganMs+s.TTLMs
 }
 
-// passSubmitted goes on behind the jobs that workers of an older version have submitted: in
-// the order of their times, the next one ahead of its time.
+// passSubmitted moves NextMs behind the jobs that workers of an older version have submitted.
+// Such workers submit in the order of the times, so no time before their latest job is open.
 func (s *schedule) passSubmitted() {
-	latest, ok := times.TimeOf(s.latestJob, s.Key.Name)
-	at := uint64(latest.UnixMilli())
-	if !ok || s.Last != nil && at <= s.Last.AtMs {
+	if s.submitted.atMs == 0 {
 		return
 	}
-	table := timesOf(s.Spec())
-	next := table.next(min(at, s.nowMs))
-	if s.before.Version > 0 {
-		s.NextMs = max(s.NextMs, next)
-	} else if recent := table.latest(0, s.nowMs, registry.DefaultMissed+1); len(recent) > 0 && at >= recent[0] {
-		s.NextMs = next
+	table, at := timesOf(s.Spec()), min(s.submitted.atMs, s.nowMs)
+	if s.before.Version == 0 {
+		// As for these workers, a schedule is new if none of its recent times has a job.
+		if recent := table.latest(0, s.nowMs, registry.DefaultMissed+1); len(recent) > 0 && at >= recent[0] {
+			s.moveOn(table, at)
+		}
+	} else if at >= s.NextMs {
+		s.moveOn(table, at)
 	}
 }
 
-// change changes what the schedule does from now on. A time that is due gets its job before, by
-// the old spec. A time that was missed stays missed, by the new one.
+// change calls apply, which changes the spec or pauses the schedule. Jobs that are on time are
+// made first, by the old spec. Missed times are replaced by the times of the new spec since then.
 func (s *schedule) change(apply func()) {
-	s.settle(true)
+	s.settleOnTime()
 	from := s.nowMs
 	if s.NextMs > 0 {
 		from = min(from, s.NextMs-1)
 	}
 	apply()
 	if spec := s.Spec(); spec != nil {
-		s.NextMs = timesOf(spec).next(from)
+		s.moveOn(timesOf(spec), from)
 	}
 }
 
-// resume ends a pause. Its times are left out, and those that were missed before it are not.
+// resume ends a pause. The times in the pause get no jobs. Open times before it stay open.
 func (s *schedule) resume() {
 	if s.Paused == nil {
 		return
 	}
-	if began := min(s.Paused.AtMs, s.nowMs); s.NextMs > 0 && s.NextMs < began {
-		s.Gaps = append(slices.Clone(s.Gaps[max(0, len(s.Gaps)-maxGaps+1):]), fsm.Gap{FromMs: began, ToMs: s.nowMs})
+	table := timesOf(s.Spec())
+	if began := min(s.Paused.AtMs, s.nowMs); s.NextMs > 0 && s.NextMs <= began {
+		s.addGap(table, fsm.Gap{FromMs: began, ToMs: s.nowMs})
 	} else {
-		s.NextMs = timesOf(s.Spec()).next(s.nowMs)
+		s.moveOn(table, s.nowMs)
 	}
 	s.Paused = nil
 }
@@ -185,6 +206,9 @@ func (s *schedule) resume() {
 // remove takes the spec of the operator away. A schedule that no living worker declares is
 // deleted.
 func (s *schedule) remove() error {
+	if s.Set == nil && s.submitted.waiting {
+		return s.submitted.refusal()
+	}
 	living := slices.ContainsFunc(s.Texts, s.isDeclared)
 	if living && s.Set == nil {
 		return registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "key"},
@@ -198,13 +222,13 @@ func (s *schedule) remove() error {
 	return nil
 }
 
-// runByHand makes a job now: that of the next time, or the first one.
+// runByHand makes a job now, with the registration that the next time has.
 func (s *schedule) runByHand(records Records) error {
 	spec := s.Spec()
 	if spec == nil {
 		return noSchedule(s.Key)
 	}
-	s.settle(true)
+	s.settleOnTime()
 	if !s.lastEnded && (spec.Overlap == registry.OverlapSkip || spec.Overlap == registry.OverlapWait) {
 		return registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "key"},
 			"the last job of schedule `%s` has not ended, and the schedule starts no other beside it: wait for its end, or cancel it", s.Key.Name)
@@ -222,108 +246,6 @@ func (s *schedule) runByHand(records Records) error {
 	s.makeJob(s.nowMs, registration)
 	s.jobs[len(s.jobs)-1].id = id
 	return nil
-}
-
-// settle makes the jobs that are due, and moves NextMs behind their times. onTime: only those
-// of times that were not missed.
-func (s *schedule) settle(onTime bool) {
-	spec := s.Spec()
-	if spec == nil || s.full || s.Paused != nil || s.Set == nil && s.Dropped || s.NextMs == 0 || s.NextMs > s.nowMs {
-		return
-	}
-	unknown := s.nowMs < s.beganMs+unknownMs
-	lives := s.asking || len(s.texts) > 0
-	waits := spec.Overlap == registry.OverlapWait
-	if waits && !s.lastEnded || !lives && !unknown && !s.lastTaken {
-		return // the time stays
-	}
-	// Whether missed times are made up, only a declaration tells, unless nobody lives.
-	sure := lives && (s.Set != nil || len(s.texts) > 0) || !lives && !unknown
-	late := !s.isOnTime(s.NextMs) && !(waits && s.isOnTime(s.lastEndedMs))
-	partly := late && (onTime || !sure)
-	table := timesOf(spec)
-	if len(table) == 0 {
-		return
-	}
-	var due []uint64
-	if all := s.unsettled(table); partly {
-		for _, at := range all {
-			if s.isOnTime(at) && (s.Last == nil || at > s.Last.AtMs) {
-				due = append(due, at)
-			}
-		}
-	} else if due = all; !late && (len(due) == 0 || due[0] != s.NextMs) {
-		due = append([]uint64{s.NextMs}, due...)
-	}
-	if len(due) == 0 && !partly {
-		s.Problem = "it was missed"
-	}
-	if spec.Overlap == registry.OverlapSkip && len(due) > 0 {
-		if due = due[len(due)-1:]; !s.lastEnded {
-			s.Problem = "the job before it had not ended"
-			due = nil
-		}
-	}
-	count := min(len(due), maxJobsAtOnce)
-	if waits || !lives && !unknown {
-		count = min(count, 1)
-	}
-	bytes := 0
-	for i, at := range due[:count] {
-		registration := table.jobAt(at)
-		if bytes += rules.RegistrationBytes(registration); i > 0 && bytes > maxJobBytes {
-			count = i
-			break
-		}
-		s.makeJob(at, registration)
-	}
-	switch {
-	case partly:
-		return
-	case count < len(due):
-		s.NextMs, s.more = due[count], !waits && (lives || unknown)
-	default:
-		s.NextMs = table.next(s.nowMs)
-	}
-	if next := s.NextMs; next == 0 || next > s.nowMs {
-		s.Gaps = nil
-	}
-}
-
-func (s *schedule) makeJob(atMs uint64, registration *registry.ProcessRegistration) {
-	s.jobs = append(s.jobs, scheduledJob{atMs: atMs, registration: registration})
-	s.Problem, s.lastEnded, s.lastTaken = "", false, false
-}
-
-// isOnTime tells whether a time was not missed. The first minute of a leader does not count,
-// as it may have to wait for the workers.
-func (s *schedule) isOnTime(ms uint64) bool {
-	now := s.nowMs
-	if now < s.beganMs+onTimeMs {
-		now = s.beganMs
-	}
-	return ms+onTimeMs >= now
-}
-
-// unsettled returns the times up to now that get a job: the latest ones, and all that were not
-// missed.
-func (s *schedule) unsettled(table timetable) []uint64 {
-	missed := registry.DefaultMissed
-	if wanted := s.Spec().Missed; wanted != nil {
-		missed = int(*wanted)
-	}
-	most := max(missed, 2*onTimeMs/1000+1)
-	var all []uint64
-	to := s.nowMs
-	for _, gap := range slices.Backward(append([]fsm.Gap{{ToMs: s.NextMs}}, s.Gaps...)) {
-		all = append(table.latest(max(gap.ToMs, s.NextMs), to, most-len(all)), all...)
-		to = min(to, gap.FromMs-1)
-	}
-	left := max(0, len(all)-missed)
-	for left > 0 && s.isOnTime(all[left-1]) {
-		left--
-	}
-	return all[left:]
 }
 
 func (s *schedule) isChanged() bool {
@@ -358,11 +280,10 @@ func (t timetable) next(afterMs uint64) (first uint64) {
 	return first
 }
 
-// latest returns the latest times within two others, these included. The last one is the
-// latest.
+// latest returns the latest times from fromMs to toMs, both included, the oldest first.
 func (t timetable) latest(fromMs, toMs uint64, most int) (all []uint64) {
 	for _, one := range t {
-		// Far more times are asked for only if these few were not all: one may be years ago.
+		// Ask for few times first: a search far back in time is slow.
 		for n := 1; ; n = min(8*n, most) {
 			found := one.Latest(time.UnixMilli(int64(toMs)), n)
 			if len(found) == n && n < most && uint64(found[n-1].UnixMilli()) >= fromMs {

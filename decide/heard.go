@@ -2,6 +2,7 @@ package decide
 
 import (
 	"maps"
+	"slices"
 	"sync"
 
 	"github.com/holdfast-registry/holdfast/fsm"
@@ -28,7 +29,7 @@ type heardSchedule struct {
 	reckoned bool
 }
 
-// span tells since when somebody asks, when he asked last, and until when he counts.
+// span tells when workers asked for jobs first and last, and until when they count as living.
 type span struct{ sinceMs, lastMs, untilMs uint64 }
 
 // maxAsked bounds how many kinds are remembered.
@@ -43,15 +44,15 @@ func (h *heard) at(term, nowMs uint64) {
 	h.lastMs = nowMs
 }
 
-// declares notes that a worker declares a schedule.
-func (h *heard) declares(key registry.ScheduleKey, text, nowMs, ttlMs uint64) {
+// declares notes that a worker declares a schedule. remembered are the specs in its row.
+func (h *heard) declares(key registry.ScheduleKey, text, nowMs, ttlMs uint64, remembered []uint64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	known := h.schedules[key]
 	if known.texts == nil {
 		known.texts = make(map[uint64]uint64)
 	}
-	maps.DeleteFunc(known.texts, func(_, untilMs uint64) bool { return untilMs <= nowMs })
+	maps.DeleteFunc(known.texts, func(other, untilMs uint64) bool { return untilMs <= nowMs && !slices.Contains(remembered, other) })
 	known.texts[text] = max(known.texts[text], nowMs+ttlMs)
 	known.endMs = max(known.endMs, nowMs+ttlMs)
 	h.schedules[key] = known
@@ -101,7 +102,9 @@ func (h *heard) of(key registry.ScheduleKey, term, nowMs uint64) workers {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.at(term, nowMs)
-	w := workers{beganMs: h.beganMs, texts: maps.Clone(h.schedules[key].texts), endMs: h.schedules[key].endMs}
+	w := workers{beganMs: h.beganMs, recent: maps.Clone(h.schedules[key].texts), endMs: h.schedules[key].endMs}
+	maps.DeleteFunc(w.recent, func(_, untilMs uint64) bool { return untilMs+rememberedMs <= nowMs })
+	w.texts = maps.Clone(w.recent)
 	maps.DeleteFunc(w.texts, func(_, untilMs uint64) bool { return untilMs <= nowMs })
 	for _, kind := range []string{key.Kind, ""} {
 		if asked := h.asked[kind]; asked.untilMs > nowMs {
@@ -129,5 +132,6 @@ func (h *heard) due(row *fsm.Schedule, term, nowMs uint64) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	rests := row.Paused != nil || row.Dropped && row.Set == nil
-	return !h.schedules[row.Key].reckoned || !rests && (row.NextMs > 0 && row.NextMs <= nowMs || row.Set == nil && w.dropped(row.TTLMs, nowMs))
+	justDropped := row.Set == nil && !row.Dropped && w.dropped(row.TTLMs, nowMs)
+	return !h.schedules[row.Key].reckoned || justDropped || !rests && row.NextMs > 0 && row.NextMs <= nowMs
 }

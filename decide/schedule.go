@@ -27,7 +27,7 @@ func (r *Registry) DeclareSchedule(ctx context.Context, d registry.ScheduleDecla
 		known = known && len(s.texts) > 0 && s.before.Version > 0 // before this call, which may be decided several times
 		err := s.declare(d, text, known)
 		if err == nil {
-			r.heard.declares(key, text, s.nowMs, d.TTLMs)
+			r.heard.declares(key, text, s.nowMs, d.TTLMs, s.Texts)
 		}
 		return err
 	}); err != nil {
@@ -70,21 +70,13 @@ func (r *Registry) PauseSchedule(ctx context.Context, key registry.ScheduleKey, 
 	if err := rules.ValidateString("reason", reason); err != nil {
 		return record, err
 	}
-	ahead := ""
-	record, err = r.changeExisting(ctx, key, func(s *schedule) {
+	return r.changeExisting(ctx, key, func(s *schedule) {
 		pause := registry.SchedulePause{By: authorOf(ctx), AtMs: s.nowMs, Reason: reason}
 		if s.Paused != nil {
 			pause.AtMs = s.Paused.AtMs
 		}
 		s.change(func() { s.Paused = &pause })
-		if at, ok := times.TimeOf(s.latestJob, s.Key.Name); ok && uint64(at.UnixMilli()) > s.nowMs {
-			ahead = s.latestJob
-		}
 	})
-	if err == nil && ahead != "" {
-		record.Problem = fmt.Sprintf("a worker of an older version has submitted `%s` ahead, and the pause does not stop it: cancel it, and upgrade that worker", ahead)
-	}
-	return record, err
 }
 
 // ResumeSchedule implements registry.Schedules.
@@ -97,7 +89,9 @@ func (r *Registry) changeExisting(ctx context.Context, key registry.ScheduleKey,
 		return record, err
 	}
 	if _, err := r.changeSchedule(ctx, key, func(s *schedule, _ Records) error {
-		if s.Spec() == nil {
+		if s.Spec() == nil && s.submitted.waiting {
+			return s.submitted.refusal()
+		} else if s.Spec() == nil {
 			return noSchedule(key)
 		}
 		change(s)
@@ -123,7 +117,13 @@ func (r *Registry) RunSchedule(ctx context.Context, key registry.ScheduleKey) (r
 
 // ListSchedules implements registry.Schedules.
 func (r *Registry) ListSchedules(ctx context.Context, page registry.PageRequest) (registry.Page[registry.ScheduleRecord], error) {
-	list, err := readPage(ctx, r, "", page, func(v fsm.View) (registry.Page[registry.ScheduleRecord], error) { return v.ListSchedules(page) })
+	list, err := readPage(ctx, r, "", page, func(v fsm.View) (registry.Page[registry.ScheduleRecord], error) {
+		list, err := v.ListSchedules(page)
+		for i := range list.Items {
+			warnOfSubmitted(v, &list.Items[i])
+		}
+		return list, err
+	})
 	return visible(ctx, list, func(record *registry.ScheduleRecord) string { return record.Kind }), err
 }
 
@@ -163,7 +163,7 @@ func noSchedule(key registry.ScheduleKey) error {
 	return registry.Errorf(registry.CodeNotFound, registry.Fields{Field: "key"}, "there is no schedule `%s` for the kind `%s`", key.Name, key.Kind)
 }
 
-// authorOf returns who makes a call: its caller, or without certificates who he says he is.
+// authorOf returns who makes a call: its caller, or without certificates the name that was sent.
 func authorOf(ctx context.Context) registry.Author {
 	options := registry.OptionsFrom(ctx)
 	if options.Caller != nil {
@@ -178,11 +178,19 @@ func (r *Registry) findSchedule(ctx context.Context, key registry.ScheduleKey) (
 		return key, err
 	}
 	var kinds []string
+	caller := registry.OptionsFrom(ctx).Caller
 	err := r.log.Read(registry.WithReadLevel(ctx, registry.Linearizable), func(v fsm.View) {
 		for _, row := range v.Schedules(key.Name) {
-			if caller := registry.OptionsFrom(ctx).Caller; caller == nil || caller.MayUse(row.Key.Kind) {
+			if caller == nil || caller.MayUse(row.Key.Kind) {
 				kinds = append(kinds, row.Key.Kind)
 			}
+		}
+		if len(kinds) > 0 {
+			return
+		}
+		// A schedule that only workers of an older version have is known by its job.
+		if job := lastSubmitted(v, key); job.waiting && (caller == nil || caller.MayUse(job.kind)) {
+			kinds = []string{job.kind}
 		}
 	})
 	switch {
@@ -203,6 +211,7 @@ func (r *Registry) schedule(ctx context.Context, key registry.ScheduleKey) (reco
 	err = r.log.Read(registry.WithReadLevel(ctx, registry.Linearizable), func(v fsm.View) {
 		if row := v.Schedule(key); row != nil {
 			record, found = v.ScheduleRecord(row), true
+			warnOfSubmitted(v, &record)
 		}
 	})
 	if err == nil && !found {
@@ -210,9 +219,6 @@ func (r *Registry) schedule(ctx context.Context, key registry.ScheduleKey) (reco
 	}
 	return record, err
 }
-
-// aheadMs is how much later than now a job was made if that was while the clock was ahead.
-const aheadMs = 3_600_000
 
 // errUnchanged ends a decision that has nothing to write.
 var errUnchanged = errors.New("the schedule stays as it is")
@@ -276,10 +282,12 @@ func (r *Registry) lookAt(machine *fsm.Machine, key registry.ScheduleKey) *sched
 		if s.Last != nil {
 			if last := v.Process(s.Last.ProcessID); last != nil {
 				s.lastEnded, s.lastEndedMs = last.Status.State.Terminal(), last.EndedAtMs
-				s.lastTaken = s.lastEnded || last.Runs.Attempts > 0 || last.FirstStarted != nil
+				output := last.Status.AwaitOutput
+				timedOut := output != nil && output.Code == registry.FailureTimeout
+				s.lastTaken = s.lastEnded && !timedOut || last.Runs.Attempts > 0 || last.FirstStarted != nil
 			}
 		}
-		s.latestJob = v.LastProcess(key.Kind, key.Name+"-", key.Name+"-:", s.nowMs+aheadMs) // ":" is behind all digits
+		s.submitted = lastSubmitted(v, key)
 	})
 	if s.before = s.Schedule; s.Declared != nil {
 		s.declared = fsm.TextOf(s.Declared)
@@ -308,10 +316,10 @@ func (s *schedule) command(records Records) (fsm.Command, error) {
 }
 
 // jobID returns the id of the job for a time. It has the kind behind it if another kind has the
-// id, or a job that was made long before its time, while the clock was ahead.
+// id.
 func (s *schedule) jobID(records Records, atMs uint64) string {
 	id := times.JobID(s.Key.Name, time.UnixMilli(int64(atMs)))
-	for p := records.Process(id); p != nil && (p.Identity.Kind != s.Key.Kind || p.CreatedAtMs > s.nowMs+aheadMs); p = records.Process(id) {
+	for p := records.Process(id); p != nil && p.Identity.Kind != s.Key.Kind; p = records.Process(id) {
 		id += "-" + s.Key.Kind
 	}
 	return id

@@ -34,7 +34,7 @@ type Schedule struct {
 	// NextMs is the first time that is not settled: it will have a job, or none. It is 0 if
 	// the spec has no later time.
 	NextMs uint64 `codec:"10,omitempty"`
-	// Gaps are the pauses that began after NextMs and are over. Their times are not made up.
+	// Gaps have the times after NextMs that are settled already, in ascending order.
 	Gaps    []Gap                 `codec:"11,omitempty"`
 	Last    *registry.ScheduleRun `codec:"12,omitempty"`
 	Problem string                `codec:"13,omitempty"`
@@ -42,7 +42,8 @@ type Schedule struct {
 	Version uint64 `codec:"14,omitempty"`
 }
 
-// Gap is a pause that is over.
+// Gap has the times after FromMs, up to and including ToMs. They were in a pause, or they got
+// their jobs while earlier times had to wait.
 type Gap struct {
 	FromMs uint64 `codec:"1,omitempty"`
 	ToMs   uint64 `codec:"2,omitempty"`
@@ -197,15 +198,15 @@ func (v View) ListSchedules(request registry.PageRequest) (registry.Page[registr
 }
 
 // LastProcess returns the last id of a process of a kind that begins with a prefix and stands
-// before another id, "" if there is none. Those that were created later than createdByMs do not
-// count. It looks at a bounded number of processes.
+// before another id, "" if there is none. The kind "" stands for all kinds. Processes that were
+// created later than createdByMs do not count. It looks at a bounded number of processes.
 func (v View) LastProcess(kind, prefix, before string, createdByMs uint64) (last string) {
 	looked := 0
 	v.state.processes.Descend(before, func(id string, p *process) bool {
 		if looked++; !strings.HasPrefix(id, prefix) || looked > registry.MaxPageExamined {
 			return false
 		}
-		if id < before && p.common.Identity.Kind == kind && p.createdAtMs <= createdByMs {
+		if id < before && (kind == "" || p.common.Identity.Kind == kind) && p.createdAtMs <= createdByMs {
 			last = id
 		}
 		return last == ""

@@ -21,11 +21,13 @@ type Schedules interface {
 
 	// RemoveSchedule takes the operator's spec away: that of the workers counts again. A
 	// schedule that no living worker declares is deleted. Its jobs stay. Repeatable.
-	// Errors: InvalidArgument (workers declare it, and no operator has set it: pause it).
+	// Errors: InvalidArgument (workers declare it, and no operator has set it: pause it; or
+	// workers of an older version submit its jobs, and the call cannot stop them).
 	RemoveSchedule(ctx context.Context, key ScheduleKey) error
 
 	// PauseSchedule makes no jobs until ResumeSchedule. The times in between are not made
-	// up. Repeatable. Errors: NotFound.
+	// up. It cannot stop workers of an older version, and Problem says so. Repeatable.
+	// Errors: NotFound, InvalidArgument (only such workers have the schedule).
 	PauseSchedule(ctx context.Context, key ScheduleKey, reason string) (ScheduleRecord, error)
 
 	// ResumeSchedule ends a pause, if there is one. Repeatable. Errors: NotFound.
@@ -147,6 +149,7 @@ type ScheduleRecord struct {
 	Resting bool `json:"resting,omitempty"`
 	// Last is the last job, nil if there was none.
 	Last *ScheduleRun `json:"last,omitempty"`
-	// Problem is why the last time got no job, "" if it got one.
+	// Problem is why the last time got no job, "" if it got one. It also tells if workers of
+	// an older version submit jobs although the schedule is paused, set or resting.
 	Problem string `json:"problem,omitempty"`
 }

@@ -35,7 +35,9 @@ type ScheduleSpec struct {
 
 // Values of ScheduleSpec.Missed.
 const (
-	MissedAll  = registry.MaxMissed
+	// MissedAll makes up as many times as a cluster allows: the latest 10,000.
+	MissedAll = registry.MaxMissed
+	// MissedNone makes up no time.
 	MissedNone = -1
 )
 
@@ -80,7 +82,7 @@ func AddSchedule(w *Worker, spec ScheduleSpec) {
 		if s.key != added.key {
 			continue
 		}
-		if s.missed != added.missed || s.overlap != added.overlap {
+		if s.missed != added.missed || cmp.Or(s.overlap, registry.OverlapStart) != cmp.Or(added.overlap, registry.OverlapStart) {
 			w.misuse = invalid("schedule", "schedule %q of kind %q was added twice, with different values of Missed or Overlap", spec.Name, spec.Kind)
 		}
 		s.jobs = append(s.jobs, added.jobs...)
