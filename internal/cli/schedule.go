@@ -230,8 +230,9 @@ stdin.`,
 	flags.StringVar(&change.times, "times", "", "when, a `text` as in a crontab")
 	a.bindForm(flags, &change.input, "input", "the input of each job, as `JSON`")
 	a.bindForm(flags, &change.policy, "policy", "how the jobs are handed out, as `JSON`: see process register")
-	flags.Uint64Var(&change.missed, "missed", change.missed, "how many missed times are made up, a `number`: the latest ones")
+	flags.Uint64Var(&change.missed, "missed", change.missed, "how many missed times are made up, a `number`: the latest ones, from 0 for none to 10000")
 	bindWord(flags, &change.overlap, "overlap", "at a time when the last job has not ended, a `word`: start another one, skip the time, or wait")
+	flags.Lookup("kind").Usage = "the `kind` of its jobs: needed for a new schedule, and if several have this name"
 	cmd.RunE = a.calls(func(ctx context.Context, s server, args []string) error {
 		change.missedGiven, change.policyGiven = flags.Changed("missed"), flags.Changed("policy")
 		key := registry.ScheduleKey{Name: args[0], Kind: *kind}
@@ -370,10 +371,26 @@ cannot be removed: pause it.`,
 	kind := bindKind(cmd)
 	cmd.RunE = a.calls(func(ctx context.Context, s server, args []string) error {
 		key := registry.ScheduleKey{Name: args[0], Kind: *kind}
+		before, err := a.findSchedule(ctx, s, key)
+		if err != nil && registry.CodeOf(err) != registry.CodeNotFound {
+			return err
+		}
 		if err := s.RemoveSchedule(ctx, key); err != nil {
 			return err
 		}
-		return a.emit(key, func(t *table) { t.line(oneLine("what was set for " + key.Name + " does not count any more")) })
+		result := "the schedule " + key.Name + " is deleted, and its jobs stay"
+		switch _, err := a.findSchedule(ctx, s, key); {
+		case before.Name == "":
+			result = "there is no schedule " + key.Name + ": nothing was removed"
+		case err == nil:
+			result = "the schedule " + key.Name + " goes on as its workers declare it"
+		case registry.CodeOf(err) != registry.CodeNotFound:
+			return err
+		}
+		return a.emit(key, func(t *table) {
+			t.line(oneLine(result))
+			t.fact("problem", before.Problem)
+		})
 	})
 	return cmd
 }

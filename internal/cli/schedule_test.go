@@ -58,7 +58,11 @@ func TestScheduleCommands(t *testing.T) {
 	schedule("set", "reports", "--times", "@every 1h", "--kind", "other")
 	refused(2, "--kind", "schedule", "show", "reports")
 	d.must("schedule", "remove", "reports", "--kind", "other")
-	d.must("schedule", "remove", "reports")
+	for _, want := range []string{"is deleted", "nothing was removed"} {
+		if text := d.must("schedule", "remove", "reports"); !strings.Contains(text, want) {
+			t.Errorf("remove says %q, want %q", text, want)
+		}
+	}
 	refused(1, "schedule list", "schedule", "show", "reports")
 	refused(2, "--times and --kind", "schedule", "set", "reports", "--times", "0 6 * * *")
 	refused(1, `the minute is "61"`, "schedule", "set", "reports", "--times", "61 * * * *", "--kind", "report")
