@@ -1,0 +1,135 @@
+package process_test
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/holdfast-registry/holdfast/client"
+	"github.com/holdfast-registry/holdfast/internal/nodetest"
+	"github.com/holdfast-registry/holdfast/internal/process"
+	"github.com/holdfast-registry/holdfast/internal/release"
+	"github.com/holdfast-registry/holdfast/internal/times"
+	"github.com/holdfast-registry/holdfast/internal/turntest"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// buildScheduled builds testdata/scheduled with the module that a folder is in.
+func buildScheduled(t *testing.T, dir string) string {
+	t.Helper()
+	source, err := filepath.Abs("testdata/scheduled/main.go")
+	if err != nil {
+		t.Fatal(err)
+	}
+	program := filepath.Join(t.TempDir(), "scheduled")
+	if output, err := exec.CommandContext(t.Context(), "go", "build", "-C", dir, "-o", program, source).CombinedOutput(); err != nil {
+		t.Fatalf("%v\n%s", err, output)
+	}
+	return program
+}
+
+// startScheduled starts such a program. stop returns the ids of the jobs that it has run.
+func startScheduled(t *testing.T, program, name, addr string) (stop func() string) {
+	t.Helper()
+	var ran bytes.Buffer
+	command := exec.Command(program, name, addr)
+	command.Stdout, command.Stderr = &ran, t.Output()
+	if err := process.Spawn(command); err != nil {
+		t.Fatal(err)
+	}
+	stop = sync.OnceValue(func() string {
+		if err := errors.Join(command.Process.Signal(os.Interrupt), command.Wait()); err != nil {
+			t.Errorf("worker %s: %v", name, err)
+		}
+		return ran.String()
+	})
+	t.Cleanup(func() { stop() })
+	return stop
+}
+
+// TestReleasedWorkersAndOthersShareASchedule: a released worker runs alone, then none, then a new
+// worker, then both, and in the end the new worker alone. Each time runs once.
+func TestReleasedWorkersAndOthersShareASchedule(t *testing.T) {
+	ctx := t.Context()
+	source, err := release.Checkout(ctx, t.TempDir())
+	if errors.Is(err, release.ErrNoHistory) {
+		t.Skip(err)
+	} else if err != nil {
+		t.Fatal(err)
+	}
+	released, today := buildScheduled(t, source), buildScheduled(t, ".")
+	turntest.Await(t)
+	one, err := process.NewCluster(process.Options{Binary: binary, Dir: t.TempDir(), Nodes: 1, Args: nodetest.FastFlags})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { one.Close() })
+	if err := errors.Join(one.Start(), one.AwaitReady(ctx)); err != nil {
+		t.Fatal(err)
+	}
+	addr := one.Addrs()[0]
+	c, err := client.Dial(one.Addrs())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+
+	var jobs []registry.ProcessRecord
+	awaitJobs := func(what string, done func(newest registry.ProcessRecord, at time.Time) bool) {
+		t.Helper()
+		nodetest.Eventually(t, what, func() error {
+			list, err := c.ListProcesses(ctx, registry.ProcessListFilter{Status: registry.StatusAny}, registry.PageRequest{})
+			if jobs = list.Items; len(jobs) > 0 {
+				newest := jobs[len(jobs)-1]
+				if at, _ := times.TimeOf(newest.ID, "tick"); done(newest, at) {
+					return nil
+				}
+			}
+			return errors.Join(err, fmt.Errorf("there are %d jobs", len(jobs)))
+		})
+	}
+	madeByLeader := func(newest registry.ProcessRecord, at time.Time) bool {
+		return int64(newest.CreatedAtMs) >= at.UnixMilli() && !slices.ContainsFunc(jobs, func(job registry.ProcessRecord) bool { return !job.Status.State.Terminal() })
+	}
+	schedule := func(want string, args ...string) {
+		t.Helper()
+		nodetest.Eventually(t, fmt.Sprintf("schedule %s says %q", args[0], want), func() error {
+			output, _ := exec.CommandContext(ctx, binary, append([]string{"schedule", "--addrs", addr}, args...)...).CombinedOutput()
+			if !strings.Contains(string(output), want) {
+				return errors.New(string(output))
+			}
+			return nil
+		})
+	}
+
+	stopReleased := startScheduled(t, released, "released", addr)
+	schedule("cannot stop", "pause", "tick")
+	schedule("cannot stop", "remove", "tick")
+	ran := stopReleased()
+	awaitJobs("a time has passed without a job", func(_ registry.ProcessRecord, at time.Time) bool { return time.Since(at) > 1100*time.Millisecond })
+	stopToday := startScheduled(t, today, "today", addr)
+	awaitJobs("the leader has caught up", madeByLeader)
+
+	stopReleased = startScheduled(t, released, "released", addr)
+	schedule("cannot stop", "remove", "tick")
+	schedule("cannot stop", "pause", "tick")
+	schedule("tick", "resume", "tick")
+	ran += stopReleased()
+	awaitJobs("the leader makes the jobs again", madeByLeader)
+	ran += stopToday()
+
+	first, _ := times.TimeOf(jobs[0].ID, "tick")
+	for i, job := range jobs {
+		if id := times.JobID("tick", first.Add(time.Duration(i)*time.Second)); job.ID != id || strings.Count(ran, id) != 1 {
+			t.Fatalf("job %d is %s, want %s and one run of it; these ran:\n%s", i, job.ID, id, ran)
+		}
+	}
+}
