@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 
 	"github.com/holdfast-registry/holdfast/jepsen/history"
 	"github.com/holdfast-registry/holdfast/registry"
@@ -45,20 +44,15 @@ func checkWorkers(v *view) (violations []Violation, checked, undecided string) {
 			w.violated(WorkersStay, l.EndNs, "%s: %s", l.Worker, l.Error)
 		}
 	}
-	begun := false
 	for _, j := range v.Jobs {
-		begun = begun || j.Record != nil
 		switch {
 		case j.Record != nil:
 			w.jobs[j.ID] = &j
 		case j.TimeMs == 0:
 			w.violated(JobsEndOnce, 0, "there is no %s", j.ID)
-		case begun && !clocksMoved(v.Faults):
-			// Before its first job a schedule has not begun, and a clock that jumped may have left
-			// times out: these are not judged.
-			w.violated(TimesHaveJobs, 0, "there is no %s", j.ID)
 		}
 	}
+	w.judgeSchedule(v)
 	for _, id := range slices.Sorted(maps.Keys(w.jobs)) {
 		slices.SortFunc(w.attempts[id], func(a, b history.Attempt) int { return cmp.Compare(a.Token, b.Token) })
 		w.judge(w.jobs[id])
@@ -76,10 +70,6 @@ func (w *workers) violated(sentence Sentence, atNs int64, format string, args ..
 	v := violated(sentence, format, args...)
 	v.AtNs = atNs
 	w.found = append(w.found, v)
-}
-
-func clocksMoved(faults []history.Fault) bool {
-	return slices.ContainsFunc(faults, func(f history.Fault) bool { return strings.Contains(f.Name, "clock") })
 }
 
 // undisturbed tells whether nothing was wrong as long as a worker lived. Then each of its

@@ -19,7 +19,7 @@ func workHistory() *history.History {
 	h := &history.History{}
 	for at := int64(0); at < 3*second; at += second / 10 {
 		h.Ops = append(h.Ops, &history.Op{
-			Index: len(h.Ops), Call: model.AppendEvent{ProcessID: "p"}, InvokeNs: at, ReturnNs: at + 1, Outcome: history.OK, Info: registry.AnswerInfo{Term: 1},
+			Index: len(h.Ops), Call: model.AppendEvent{ProcessID: "p"}, InvokeNs: at, ReturnNs: at + 1, Outcome: history.OK, Info: registry.AnswerInfo{Term: 1, ClockMs: uint64(1500 + at/1e6)},
 		})
 	}
 	h.Lives = []history.Life{{Worker: "well", BeganNs: 1, StopNs: 2 * second, EndNs: 2 * second}, {Worker: "killed", Lost: true}}
@@ -34,6 +34,7 @@ func workHistory() *history.History {
 			lease("well", 3, ""), lease("killed", 4, registry.FailureHolderDied), lease("well", 5, "busy"), lease("well", 6, "")),
 	}
 	h.Jobs[1].TimeMs, h.Jobs[2].TimeMs = 2000, 3000
+	h.Jobs[1].Record.CreatedAtMs, h.Jobs[2].Record.CreatedAtMs = 2000, 3000
 	for i, event := range [][2]string{{work.EventStep, `"3.0"`}, {work.EventSignal, `"signal 1"`}, {work.EventStep, `7`}, {work.EventSignal, `{"answer":"7/0"}`}} {
 		h.Jobs[3].Events = append(h.Jobs[3].Events, registry.ProcessEvent{
 			Sequence: uint64(i + 1), EventType: event[0], Payload: registry.JSON(fmt.Sprintf(`{"name":"n","value":%s}`, event[1])),
@@ -72,6 +73,16 @@ func workJob(id, plan string, token uint64, leases ...registry.PastLease) histor
 	}
 }
 
+// addTicks adds jobs of the schedule, which were made at their times, but not before madeMs.
+func addTicks(h *history.History, fromMs, count, madeMs int64) {
+	for i := range count {
+		j := workJob(fmt.Sprint("added-", i), `{}`, 1)
+		j.TimeMs = fromMs + 1000*i
+		j.Record.CreatedAtMs = uint64(max(j.TimeMs, madeMs))
+		h.Jobs, h.Attempts = append(h.Jobs, j), append(h.Attempts, history.Attempt{Job: j.ID, Token: 1, Return: history.Completed})
+	}
+}
+
 func TestWhatWorkersDidWrongIsFound(t *testing.T) {
 	const first, killed, third, last = 3, 4, 5, 2
 	end := func(h *history.History, state registry.ProcessState, code string) {
@@ -85,9 +96,19 @@ func TestWhatWorkersDidWrongIsFound(t *testing.T) {
 	}{
 		{"nothing is wrong", func(*history.History) {}, ""},
 		{"a time has no job", func(h *history.History) { h.Jobs[2].Record = nil }, TimesHaveJobs},
-		{"a clock jumped over a time", func(h *history.History) {
-			h.Jobs[2].Record, h.Faults = nil, []history.Fault{{Name: "kill+clock"}}
+		{"a clock jumped, and the latest times were made up", func(h *history.History) { addTicks(h, 500_000, 100, 600_000) }, ""},
+		{"a clock jumped, and too few times were made up", func(h *history.History) { addTicks(h, 500_000, 99, 600_000) }, TimesHaveJobs},
+		{"a time has no job, and many later times have", func(h *history.History) { addTicks(h, 5000, 100, 0) }, TimesHaveJobs},
+		{"a time has two jobs", func(h *history.History) { addTicks(h, 3000, 1, 0) }, OneJobATime},
+		{"a job came before its time", func(h *history.History) { h.Jobs[2].Record.CreatedAtMs-- }, OneJobATime},
+		{"a time in a pause has a job", func(h *history.History) { h.Pauses = []history.Pause{{FromMs: 2000, SureToMs: 3000, MaybeToMs: 3100}} }, PausesHold},
+		{"a pause is gone", func(h *history.History) { h.Pauses = []history.Pause{{Lost: true}} }, PausesHold},
+		{"a time at the end of a pause has no job", func(h *history.History) {
+			h.Jobs[2].Record, h.Pauses = nil, []history.Pause{{FromMs: 2000, SureToMs: 2900, MaybeToMs: 3100}}
 		}, ""},
+		{"an old release made a job beside a new worker", func(h *history.History) {
+			h.Lives[0].Release, h.Lives[0].BeganNs = 1, 7*second/10
+		}, NewestCounts},
 		{"a job is lost", func(h *history.History) { h.Jobs = append(h.Jobs, history.Job{ID: "lost"}) }, JobsEndOnce},
 		{"a job has not ended", func(h *history.History) { end(h, registry.StateRunning, ""); h.Jobs[3].Events = h.Jobs[3].Events[1:] }, JobsEndOnce},
 		{"a job ended twice", func(h *history.History) { h.Jobs[3].Events = append(h.Jobs[3].Events, h.Jobs[3].Events[0]) }, JobsEndOnce},

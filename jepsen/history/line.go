@@ -22,6 +22,7 @@ const (
 	typeComplaint = "complaint"
 	typeAttempt   = "attempt"
 	typeClick     = "click"
+	typePause     = "pause"
 	typeLife      = "life"
 	typeJob       = "job"
 	typeLeader    = "leader"
@@ -50,6 +51,7 @@ type line struct {
 	// What workers of package work did.
 	Attempt *Attempt `json:"attempt,omitempty"`
 	Click   *Click   `json:"click,omitempty"`
+	Pause   *Pause   `json:"pause,omitempty"`
 	Life    *Life    `json:"life,omitempty"`
 	Job     *Job     `json:"job,omitempty"`
 	Leader  *Leader  `json:"leader,omitempty"`

@@ -2,6 +2,7 @@ package history
 
 import (
 	"fmt"
+	"time"
 
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -15,6 +16,8 @@ type Plan struct {
 	// Unseen is a job that no handler may get: it is put off for longer than any
 	// run, or its time was over when it was submitted.
 	Unseen bool `json:"unseen,omitempty"`
+	// Release is the release whose schedule made the job, 0 for other jobs.
+	Release int `json:"release,omitempty"`
 }
 
 // Act is one thing that a handler does.
@@ -97,6 +100,19 @@ type Click struct {
 	Outcome Outcome `json:"outcome"`
 }
 
+// Tick is how often the schedule of the workers has a time.
+const Tick = time.Second
+
+// Pause is a pause of the schedule, on the clock of the cluster. It ended between SureToMs and
+// MaybeToMs.
+type Pause struct {
+	FromMs    int64 `json:"from_ms"`
+	SureToMs  int64 `json:"sure_to_ms"`
+	MaybeToMs int64 `json:"maybe_to_ms"`
+	// Lost marks a pause that was gone though nobody had ended it. Its times are not known.
+	Lost bool `json:"lost,omitempty"`
+}
+
 // Life is that of a worker, from before it began to when it had ended. StopNs is
 // when it was told to.
 type Life struct {
@@ -104,6 +120,8 @@ type Life struct {
 	BeganNs int64  `json:"began_ns"`
 	StopNs  int64  `json:"stop_ns"`
 	EndNs   int64  `json:"end_ns"`
+	// Release numbers the version of its program.
+	Release int `json:"release,omitempty"`
 	// Lost is a worker that was killed, or stood still for a while.
 	Lost bool `json:"lost,omitempty"`
 	// Error says how it ended, if that was not as it was told to.
@@ -126,6 +144,7 @@ type Job struct {
 type Work struct {
 	Attempts []Attempt
 	Clicks   []Click
+	Pauses   []Pause
 	Lives    []Life
 	Jobs     []Job
 }
@@ -135,6 +154,9 @@ func (r *Recorder) Attempt(a Attempt) { r.work(line{Type: typeAttempt, Client: a
 
 // Click notes an answer.
 func (r *Recorder) Click(c Click) { r.work(line{Type: typeClick, Click: &c}) }
+
+// Pause notes a pause that is over.
+func (r *Recorder) Pause(p Pause) { r.work(line{Type: typePause, Pause: &p}) }
 
 // Life notes the life of a worker that is over.
 func (r *Recorder) Life(l Life) { r.work(line{Type: typeLife, Client: l.Worker, Life: &l}) }
@@ -156,6 +178,8 @@ func (w *Work) add(l *line) error {
 		w.Attempts = append(w.Attempts, *l.Attempt)
 	case l.Type == typeClick && l.Click != nil:
 		w.Clicks = append(w.Clicks, *l.Click)
+	case l.Type == typePause && l.Pause != nil:
+		w.Pauses = append(w.Pauses, *l.Pause)
 	case l.Type == typeLife && l.Life != nil:
 		w.Lives = append(w.Lives, *l.Life)
 	case l.Type == typeJob && l.Job != nil:

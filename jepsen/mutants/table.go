@@ -189,8 +189,26 @@ func All() []Mutant {
 		},
 		{
 			Name: "schedule_gap", Breaks: "a schedule goes on behind a time that has no job yet",
-			Edits: []variant.Edit{{File: "decide/due.go", Old: "default:\n\t\ts.NextMs = table.next(s.nowMs)", New: "default:\n\t\ts.NextMs = table.next(s.nowMs + 1000)"}},
+			Edits: []variant.Edit{{File: "decide/settle.go", Old: `s.moveOn(table, s.nowMs)`, New: `s.moveOn(table, s.nowMs+1000)`}},
 			Run:   Run{"jobs", "none", 10 * time.Second, []check.Sentence{check.TimesHaveJobs}},
+		},
+		{
+			Name: "schedule_twice", Breaks: "after a deploy, the last time of a schedule gets a second job",
+			Edits: []variant.Edit{
+				{File: "decide/due.go", Old: `from := s.nowMs`, New: `from := s.nowMs - 1000`},
+				{File: "decide/schedule.go", Old: `p != nil && p.Identity.Kind != s.Key.Kind`, New: `p != nil`},
+			},
+			Run: Run{"jobs", "none", 10 * time.Second, []check.Sentence{check.OneJobATime}},
+		},
+		{
+			Name: "schedule_stale", Breaks: "a schedule keeps the spec of the first release",
+			Edits: []variant.Edit{{File: "decide/due.go", Old: `s.Declared == nil || text != s.declared`, New: `s.Declared == nil`}},
+			Run:   Run{"jobs", "none", 15 * time.Second, []check.Sentence{check.NewestCounts}},
+		},
+		{
+			Name: "pause_snapshot", Breaks: "the pause of a schedule is not in the snapshot",
+			Edits: []variant.Edit{{File: "fsm/snapshot.go", Old: `return f.write(frameSchedule, row)`, New: `kept := *row; kept.Paused = nil; return f.write(frameSchedule, &kept)`}},
+			Run:   Run{"jobs", "snapshot,restart", 15 * time.Second, []check.Sentence{check.PausesHold}},
 		},
 	}
 }

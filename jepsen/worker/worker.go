@@ -23,9 +23,10 @@ const (
 	Kind = "plan"
 	// Signal is the name of all signals, so that those of a job come in one order.
 	Signal = "go"
-	// Schedule is the name of a schedule, and Every is how often it has a time.
+	// Schedule is the name of a schedule.
 	Schedule = "tick"
-	Every    = time.Second
+	// Idle is the name of a second schedule, which is paused early and never resumed.
+	Idle = "idle"
 	// LeaseTTL is long for a worker on a busy machine, and short for a run.
 	LeaseTTL = 2 * time.Second
 )
@@ -36,6 +37,8 @@ type Options struct {
 	Addrs       []string `json:"addrs"`
 	Concurrency int      `json:"concurrency"`
 	Seed        uint64   `json:"seed"`
+	// Release is in the input of the schedule, so that a deploy changes the schedule.
+	Release int `json:"release"`
 	// Began is when the history began.
 	Began time.Time `json:"began"`
 	// CA and Token are empty where nodes have no certificates.
@@ -73,7 +76,8 @@ func Run(ctx context.Context, in io.Reader, out io.Writer) error {
 	worker := work.NewWorker(w.client, work.WithWorkerID(w.Name), work.WithConcurrency(w.Concurrency), work.WithLeaseTTL(LeaseTTL),
 		work.WithSweepInterval(500*time.Millisecond), work.WithDrainTimeout(100*time.Millisecond), work.WithLogger(slog.New(slog.DiscardHandler)))
 	work.Handle(worker, Kind, w.handle)
-	work.Schedule(worker, Schedule, "@every "+Every.String(), Kind, history.Plan{}, Policy(0)...)
+	work.Schedule(worker, Schedule, "@every "+history.Tick.String(), Kind, history.Plan{Release: w.Release}, Policy(0)...)
+	work.Schedule(worker, Idle, "0 0 29 2 *", Kind, history.Plan{Release: w.Release})
 	return worker.Run(ctx)
 }
 

@@ -28,6 +28,7 @@ type workerProcess struct {
 func (ws *Workers) start(name string, concurrency int) (*workerProcess, error) {
 	options := ws.options
 	options.Name, options.Concurrency, options.Seed = name, concurrency, uint64(ws.draw(1<<30))
+	options.Release = ws.drawRelease()
 	in, err := json.Marshal(options)
 	if err != nil {
 		return nil, err
@@ -39,7 +40,7 @@ func (ws *Workers) start(name string, concurrency int) (*workerProcess, error) {
 	if err != nil {
 		return nil, err
 	}
-	p.life = history.Life{Worker: name, BeganNs: ws.recorder.NowNs()}
+	p.life = history.Life{Worker: name, Release: options.Release, BeganNs: ws.recorder.NowNs()}
 	if err := process.Spawn(p.command); err != nil {
 		return nil, err
 	}

@@ -36,6 +36,10 @@ type Workers struct {
 
 	// submitted are the jobs that the cluster has acked.
 	submitted []string
+	// paused is the pause of the schedule that may be going on.
+	paused *history.Pause
+	// idlePaused tells that the cluster has acked the pause of worker.Idle.
+	idlePaused bool
 
 	mu      sync.Mutex
 	random  *rand.Rand
@@ -81,6 +85,7 @@ func (ws *Workers) Run(load context.Context) error {
 		})
 	}
 	working.Go(func() { failures[workerCount] = ws.submit(load) })
+	working.Go(func() { ws.operate(load) })
 	working.Wait()
 	ws.people.Wait()
 	return errors.Join(failures...)
@@ -118,19 +123,7 @@ func (ws *Workers) Finish(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	var jobs []history.Job
-	for t := ws.began.Truncate(worker.Every); t.Before(time.Now()); t = t.Add(worker.Every) {
-		jobs = append(jobs, timed(t))
-	}
-	// The times of a schedule get their jobs in order: once that of a later time is there, none
-	// is missing any more. The cluster's clock says how late it is.
-	newest := jobs[len(jobs)-1]
-	for found := false; !found && ctx.Err() == nil; ws.rest(ctx, 0, worker.Every/10) {
-		var info registry.AnswerInfo
-		_, _ = ws.outside.GetProcess(registry.WithAnswerInfo(ctx, &info), newest.ID)
-		later := timed(time.UnixMilli(int64(info.ClockMs)).Truncate(worker.Every))
-		found = later.TimeMs > newest.TimeMs && ws.look(ctx, &later) == nil && later.Record != nil
-	}
+	jobs, listErr := ws.scheduledJobs(ctx)
 	for _, id := range ws.submitted {
 		jobs = append(jobs, history.Job{ID: id})
 	}
@@ -150,7 +143,7 @@ func (ws *Workers) Finish(ctx context.Context) error {
 		_, _ = work.Await[any](ctx, ws.outside, id)
 	}
 	ctx = context.WithoutCancel(ctx)
-	err = last.end(syscall.SIGTERM)
+	err = errors.Join(listErr, last.end(syscall.SIGTERM))
 	ws.people.Wait()
 	for _, j := range jobs {
 		err = errors.Join(err, ws.look(ctx, &j))
@@ -175,11 +168,6 @@ func (ws *Workers) children() (ids []string) {
 		}
 	}
 	return ids
-}
-
-// timed is the job of a time of the schedule.
-func timed(t time.Time) history.Job {
-	return history.Job{ID: worker.Schedule + "-" + t.UTC().Format("20060102T150405Z"), TimeMs: t.UnixMilli()}
 }
 
 // look reads how a job is; one that is not there keeps no record.

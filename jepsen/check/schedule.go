@@ -1,0 +1,119 @@
+package check
+
+import (
+	"cmp"
+	"encoding/json"
+	"slices"
+	"strings"
+
+	"github.com/holdfast-registry/holdfast/jepsen/history"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+const (
+	// missedMs is for how long a time may be without its job before it is missed. Spec A30.
+	missedMs = 60_000
+	// declaredNs is how long after its first attempt a worker has surely declared the schedule.
+	declaredNs = 500e6
+)
+
+// judgeSchedule judges the jobs of the schedule. All their times are on the clock of the cluster,
+// so wrong wall clocks excuse nothing.
+func (w *workers) judgeSchedule(v *view) {
+	var jobs []history.Job
+	var endMs int64
+	for _, j := range v.Jobs {
+		if endMs = max(endMs, j.TimeMs); j.TimeMs > 0 && j.Record != nil {
+			jobs = append(jobs, j)
+		}
+	}
+	slices.SortFunc(jobs, func(a, b history.Job) int { return cmp.Compare(a.TimeMs, b.TimeMs) })
+	// Until an upgrade is over, workers submit jobs ahead, and no pause or release stops these.
+	upgraded := slices.ContainsFunc(v.Faults, func(f history.Fault) bool { return strings.Contains(f.Name, "upgrade") })
+	for i, j := range jobs {
+		w.judgeTimesAfter(v.Pauses, j, jobs[i+1:], endMs)
+		switch early := int64(j.Record.CreatedAtMs) < j.TimeMs; {
+		case i > 0 && jobs[i-1].TimeMs == j.TimeMs:
+			w.violated(OneJobATime, 0, "there are %s and %s", jobs[i-1].ID, j.ID)
+		case early && upgraded:
+		case early:
+			w.violated(OneJobATime, 0, "%s was made at %d, before its time", j.ID, j.Record.CreatedAtMs)
+		case slices.ContainsFunc(v.Pauses, func(p history.Pause) bool { return p.FromMs < j.TimeMs && j.TimeMs <= p.SureToMs }):
+			w.violated(PausesHold, 0, "%s is for %d, and the pauses are %+v", j.ID, j.TimeMs, v.Pauses)
+		}
+	}
+	if slices.ContainsFunc(v.Pauses, func(p history.Pause) bool { return p.Lost }) {
+		w.violated(PausesHold, 0, "a schedule that nobody has resumed is not paused in the end")
+	}
+	if len(jobs) == 0 && endMs > 0 {
+		w.violated(TimesHaveJobs, 0, "the schedule has made no job")
+	}
+	if !upgraded {
+		w.judgeReleases(v, jobs)
+	}
+}
+
+// judgeTimesAfter judges the times between a job and the later jobs. Each must have been in a
+// pause, or missed and not among the latest times, as after a jump of the clock.
+func (w *workers) judgeTimesAfter(pauses []history.Pause, j history.Job, later []history.Job, endMs int64) {
+	if len(later) > 0 {
+		endMs = later[0].TimeMs - 1
+	}
+	tickMs := history.Tick.Milliseconds()
+	for at := j.TimeMs + tickMs; at <= endMs; at += tickMs {
+		paused := slices.ContainsFunc(pauses, func(p history.Pause) bool { return p.FromMs < at && at <= p.MaybeToMs })
+		tooOld := len(later) >= registry.DefaultMissed && int64(later[0].Record.CreatedAtMs) > at+missedMs
+		if !paused && !tooOld {
+			w.violated(TimesHaveJobs, 0, "the time %d, after %s, has no job; the pauses are %+v", at, j.ID, pauses)
+			return
+		}
+	}
+}
+
+// judgeReleases finds jobs of an old release that were made while a worker of a newer release
+// lived. A release is surely the older one if it had a job before any worker of the other began.
+func (w *workers) judgeReleases(v *view, jobs []history.Job) {
+	beganMs := make(map[int]uint64)
+	for _, life := range v.Lives {
+		before, _ := clockAround(v, life.BeganNs)
+		if known, ok := beganMs[life.Release]; !ok || before < known {
+			beganMs[life.Release] = before
+		}
+	}
+	for _, life := range v.Lives {
+		if !w.undisturbed(life.Worker) {
+			continue
+		}
+		workedNs := life.StopNs
+		for _, a := range v.Attempts {
+			if a.Worker == life.Worker {
+				workedNs = min(workedNs, a.BeganNs)
+			}
+		}
+		_, fromMs := clockAround(v, workedNs+declaredNs)
+		toMs, _ := clockAround(v, life.StopNs)
+		older := make(map[int]bool)
+		for _, j := range jobs {
+			var plan history.Plan
+			_ = json.Unmarshal(j.Record.Input.Metadata, &plan) // judge reports an input that is no plan
+			if made := j.Record.CreatedAtMs; made < beganMs[life.Release] {
+				older[plan.Release] = true
+			} else if older[plan.Release] && fromMs < made && made < toMs {
+				w.violated(NewestCounts, life.StopNs, "%s is of release %d, though %+v lived", j.ID, plan.Release, life)
+			}
+		}
+	}
+}
+
+// clockAround returns bounds for the clock of the cluster at a time of the history.
+func clockAround(v *view, atNs int64) (beforeMs, afterMs uint64) {
+	afterMs = 1<<64 - 1
+	for _, o := range v.judged {
+		if o.ReturnNs < atNs {
+			beforeMs = max(beforeMs, o.Info.ClockMs)
+		} else if o.InvokeNs > atNs && o.Outcome == history.OK && !isRead(o.Call) {
+			afterMs = min(afterMs, o.Info.ClockMs)
+		}
+	}
+	return beforeMs, afterMs
+}
