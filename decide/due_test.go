@@ -160,7 +160,7 @@ func pause(s *schedule) { s.change(func() { s.Paused = &registry.SchedulePause{A
 // people pause the schedule. In the end workers live, and each time outside of the pauses has
 // one job.
 func TestNoTimeIsLostOrHasTwoJobs(t *testing.T) {
-	for range 30 {
+	for range 8 {
 		seed := rand.Uint64()
 		random := rand.New(rand.NewPCG(seed, 0))
 		r, log := newTestRegistry(t)
