@@ -235,7 +235,7 @@ func (c *Client) CompleteProcessLease(ctx context.Context, completion registry.P
 // returns them in the order in which they are due: the greatest priority
 // first, and of one priority the oldest. A process is ready if it is running,
 // nobody asked to abandon it, it has no live lease, does not wait for anything
-// (NotBefore, ReleaseForRetry, Park), and is rerunnable, or owner_bound and not
+// (NotBefore, ReleaseForRetry, Park, Limits), and is rerunnable, or owner_bound and not
 // started. With WaitMs the call waits until one is ready; the list is empty if
 // the time runs out. Errors: InvalidArgument, TooLarge, NotLeader, NoLeader,
 // Overloaded, OutcomeUnknown.
@@ -349,6 +349,41 @@ func (c *Client) RunSchedule(ctx context.Context, key registry.ScheduleKey) (reg
 // ListSchedules reads a page of the schedules, by ascending name and kind.
 func (c *Client) ListSchedules(ctx context.Context, page registry.PageRequest) (registry.Page[registry.ScheduleRecord], error) {
 	return ask(ctx, c, "ListSchedules", wire.ListSchedulesRequest(page), new(pb.ListSchedulesResponse), wire.ListSchedulesResult)
+}
+
+// SetLimit replaces the limit of a key or a prefix. Running work goes on, and a pause stays.
+// Repeatable. Errors: InvalidArgument, TooLarge.
+func (c *Client) SetLimit(ctx context.Context, target registry.LimitTarget, limit registry.Limit) error {
+	return c.call(ctx, "SetLimit", wire.SetLimitRequest(target, limit), new(pb.SetLimitResponse))
+}
+
+// RemoveLimit removes the limit, if there is one. A pause stays. Repeatable. Errors:
+// InvalidArgument.
+func (c *Client) RemoveLimit(ctx context.Context, target registry.LimitTarget) error {
+	return c.call(ctx, "RemoveLimit", wire.RemoveLimitRequest(target), new(pb.RemoveLimitResponse))
+}
+
+// PauseLimit hands out nothing under a key or a prefix until ResumeLimit. Running work goes
+// on. The target needs no limit. Repeatable. Errors: InvalidArgument, TooLarge.
+func (c *Client) PauseLimit(ctx context.Context, target registry.LimitTarget, reason string) error {
+	return c.call(ctx, "PauseLimit", wire.PauseLimitRequest(target, reason), new(pb.PauseLimitResponse))
+}
+
+// ResumeLimit ends the pause, if there is one. Repeatable. Errors: InvalidArgument.
+func (c *Client) ResumeLimit(ctx context.Context, target registry.LimitTarget) error {
+	return c.call(ctx, "ResumeLimit", wire.ResumeLimitRequest(target), new(pb.ResumeLimitResponse))
+}
+
+// ListLimits reads a page of the limits and pauses that were set: exact keys in ascending
+// order, and then prefixes.
+func (c *Client) ListLimits(ctx context.Context, page registry.PageRequest) (registry.Page[registry.LimitRecord], error) {
+	return ask(ctx, c, "ListLimits", wire.ListLimitsRequest(page), new(pb.ListLimitsResponse), wire.ListLimitsResult)
+}
+
+// ListLimitKeys reads a page of the keys that begin with a prefix and are in use, by a live
+// lease or a process that has not ended. Each has the limit and the pause that count for it.
+func (c *Client) ListLimitKeys(ctx context.Context, prefix string, page registry.PageRequest) (registry.Page[registry.LimitRecord], error) {
+	return ask(ctx, c, "ListLimitKeys", wire.ListLimitKeysRequest(prefix, page), new(pb.ListLimitKeysResponse), wire.ListLimitKeysResult)
 }
 
 // ClusterStatus describes each member that can be reached.

@@ -201,6 +201,30 @@ var plainMethods = []methodCase{
 		return c.ListSchedules(ctx, wiretest.Full[registry.PageRequest](1))
 	},
 		wire.ListSchedulesRequest(wiretest.Full[registry.PageRequest](1)), wire.ListSchedulesResponse(wiretest.Full[registry.Page[registry.ScheduleRecord]](9)), wiretest.Full[registry.Page[registry.ScheduleRecord]](9)},
+	{"SetLimit", func(ctx context.Context, c *Client) (any, error) {
+		return nil, c.SetLimit(ctx, wiretest.Full[registry.LimitTarget](1), wiretest.Full[registry.Limit](2))
+	},
+		wire.SetLimitRequest(wiretest.Full[registry.LimitTarget](1), wiretest.Full[registry.Limit](2)), new(pb.SetLimitResponse), nil},
+	{"RemoveLimit", func(ctx context.Context, c *Client) (any, error) {
+		return nil, c.RemoveLimit(ctx, wiretest.Full[registry.LimitTarget](1))
+	},
+		wire.RemoveLimitRequest(wiretest.Full[registry.LimitTarget](1)), new(pb.RemoveLimitResponse), nil},
+	{"PauseLimit", func(ctx context.Context, c *Client) (any, error) {
+		return nil, c.PauseLimit(ctx, wiretest.Full[registry.LimitTarget](1), wiretest.Full[string](2))
+	},
+		wire.PauseLimitRequest(wiretest.Full[registry.LimitTarget](1), wiretest.Full[string](2)), new(pb.PauseLimitResponse), nil},
+	{"ResumeLimit", func(ctx context.Context, c *Client) (any, error) {
+		return nil, c.ResumeLimit(ctx, wiretest.Full[registry.LimitTarget](1))
+	},
+		wire.ResumeLimitRequest(wiretest.Full[registry.LimitTarget](1)), new(pb.ResumeLimitResponse), nil},
+	{"ListLimits", func(ctx context.Context, c *Client) (any, error) {
+		return c.ListLimits(ctx, wiretest.Full[registry.PageRequest](1))
+	},
+		wire.ListLimitsRequest(wiretest.Full[registry.PageRequest](1)), wire.ListLimitsResponse(wiretest.Full[registry.Page[registry.LimitRecord]](9)), wiretest.Full[registry.Page[registry.LimitRecord]](9)},
+	{"ListLimitKeys", func(ctx context.Context, c *Client) (any, error) {
+		return c.ListLimitKeys(ctx, wiretest.Full[string](1), wiretest.Full[registry.PageRequest](2))
+	},
+		wire.ListLimitKeysRequest(wiretest.Full[string](1), wiretest.Full[registry.PageRequest](2)), wire.ListLimitKeysResponse(wiretest.Full[registry.Page[registry.LimitRecord]](9)), wiretest.Full[registry.Page[registry.LimitRecord]](9)},
 	{"ClusterStatus", func(ctx context.Context, c *Client) (any, error) { return c.ClusterStatus(ctx) },
 		new(pb.ClusterStatusRequest), wire.ClusterStatusResponse(wiretest.Full[registry.ClusterStatus](9)), wiretest.Full[registry.ClusterStatus](9)},
 	{"TransferLeadership", func(ctx context.Context, c *Client) (any, error) {

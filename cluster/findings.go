@@ -37,6 +37,7 @@ type checkup struct {
 	offsets    []time.Duration
 	heartbeat  time.Duration
 	lagEntries uint64
+	limits     []registry.LimitRecord
 
 	found []registry.Finding
 }
@@ -54,6 +55,7 @@ func (c *checkup) run() {
 		c.credentials()
 		c.backup()
 		c.missing()
+		c.pauses()
 	}
 	order := []string{registry.SeverityCritical, registry.SeverityWarning, registry.SeverityNotice}
 	slices.SortStableFunc(c.found, func(a, b registry.Finding) int {

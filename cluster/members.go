@@ -111,6 +111,9 @@ func (n *Node) ClusterStatus(ctx context.Context) (status registry.ClusterStatus
 		status: &status, now: time.UnixMilli(int64(n.config.Clock.WallMs())), offsets: make([]time.Duration, len(status.Members)),
 		heartbeat: n.config.Timing.Heartbeat, lagEntries: n.config.Limits.LagEntries,
 	}
+	if caller := registry.OptionsFrom(ctx).Caller; caller == nil || len(caller.Kinds) == 0 {
+		look.limits = n.limitRecords() // keys are shared by all kinds
+	}
 	defer look.run()
 	if clusterID == "" {
 		status.Members = n.metPeers()

@@ -167,9 +167,10 @@ var gauges = []gauge{
 
 // The gauges of work have the kind as a label.
 var (
-	workDesc        = prometheus.NewDesc("holdfast_work", "Processes that have not ended, by kind and by whether they are ready, running or waiting.", []string{"kind", "state"}, nil)
-	workFailingDesc = prometheus.NewDesc("holdfast_work_failing", "Processes that have not ended and whose attempts failed, by kind.", []string{"kind"}, nil)
-	workOldestDesc  = prometheus.NewDesc("holdfast_work_oldest_ready_seconds", "Age of the oldest process that is ready, by kind; 0 without one.", []string{"kind"}, nil)
+	workDesc         = prometheus.NewDesc("holdfast_work", "Processes that have not ended, by kind and by whether they are ready, running or waiting.", []string{"kind", "state"}, nil)
+	workFailingDesc  = prometheus.NewDesc("holdfast_work_failing", "Processes that have not ended and whose attempts failed, by kind.", []string{"kind"}, nil)
+	workHeldBackDesc = prometheus.NewDesc("holdfast_work_held_back", "Waiting processes that only a limit or a pause keeps from being ready, by kind.", []string{"kind"}, nil)
+	workOldestDesc   = prometheus.NewDesc("holdfast_work_oldest_ready_seconds", "Age of the oldest process that is ready, by kind; 0 without one.", []string{"kind"}, nil)
 )
 
 // maxKindsMeasured bounds the labels: further kinds are left out.
@@ -184,6 +185,7 @@ func collectWork(out chan<- prometheus.Metric, counts []registry.WorkCount, cloc
 		gauge(workDesc, float64(c.Running), "running")
 		gauge(workDesc, float64(c.Waiting), "waiting")
 		gauge(workFailingDesc, float64(c.Failing))
+		gauge(workHeldBackDesc, float64(c.HeldBack))
 		age := 0.0
 		if c.Ready > 0 {
 			age = float64(clockMs-min(clockMs, c.OldestReadyMs)) / 1000
@@ -200,11 +202,12 @@ func (n *Node) Describe(descs chan<- *prometheus.Desc) {
 	for _, g := range gauges {
 		descs <- g.desc
 	}
-	descs <- workDesc
-	descs <- workFailingDesc
-	descs <- workOldestDesc
-	descs <- credentialEndDesc
-	descs <- credentialRenewDesc
+	for _, desc := range []*prometheus.Desc{
+		workDesc, workFailingDesc, workHeldBackDesc, workOldestDesc, credentialEndDesc, credentialRenewDesc,
+		limitSlotsDesc, limitRunningDesc, limitHeldBackDesc, limitPausedDesc,
+	} {
+		descs <- desc
+	}
 }
 
 // Collect implements prometheus.Collector.
@@ -218,6 +221,7 @@ func (n *Node) Collect(out chan<- prometheus.Metric) {
 		r.position, r.counts, r.bytes, work = v.Position(), v.Counts(), v.Bytes(), v.WorkCounts(maxKindsMeasured, func(string) bool { return true })
 	})
 	collectWork(out, work, r.position.ClockMs)
+	collectLimits(out, n.limitRecords())
 	collectCredentials(out, n.credentials())
 	for _, server := range n.servers() {
 		if server.Suffrage == raft.Voter {

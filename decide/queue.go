@@ -97,7 +97,7 @@ func (r *Registry) UpdateProcess(ctx context.Context, processID string, change r
 		return registry.ProcessRecord{}, err
 	}
 	return r.proposeForRecord(ctx, func(records Records) (fsm.Command, error) {
-		body := &fsm.UpdateProcess{ProcessID: processID, Policy: change.Policy, NotBefore: change.NotBefore}
+		body := &fsm.UpdateProcess{ProcessID: processID, Policy: change.Policy, NotBefore: change.NotBefore, LimitKeys: change.LimitKeys}
 		if len(change.EventTypes) == 0 {
 			return fsm.Command{Body: body}, nil
 		}

@@ -131,7 +131,7 @@ func tooOld(err error) error {
 	if registry.CodeOf(err) != registry.CodeUnsupported {
 		return err
 	}
-	return registry.Errorf(registry.CodeUnsupported, registry.Fields{Field: "retention"},
+	return registry.Errorf(registry.CodeUnsupported, registry.AsError(err).Fields,
 		"this cluster cannot do that yet: upgrade all nodes, and start them without --hold-format. `holdfast cluster status` says which (%v)", err)
 }
 

@@ -73,8 +73,8 @@ type EntryResult struct {
 	// Changes are the changes of processes, by revision ascending. Every revision that the
 	// entry made has at least one.
 	Changes []registry.ProcessChange
-	// Ready has the kind of every process that became ready for claim-next, one
-	// for each.
+	// Ready has a kind for each waiting claim that should be woken: a process of the kind became
+	// ready, a key opened, or a claim left ready work.
 	Ready []string
 	// Founded tells that the entry gave the state its cluster id.
 	Founded bool
@@ -103,9 +103,11 @@ func (s *state) applyEntry(index, term uint64, data []byte) (EntryResult, error)
 	if refused {
 		return EntryResult{Index: index, Refused: true, ClockMs: s.ClockMs, LeaseTimeMs: s.LeaseTimeMs, Revision: s.Revision}, nil
 	}
-	s.queue.gained = nil
+	s.lines.gained, s.lines.reviewed = nil, 0
 	s.advanceClock(e.StampMs, takeover)
 	s.passTime()
+	s.lines.passTime(s.LeaseTimeMs)
+	s.lines.reviewSome()
 	s.endSessions()
 	s.endTokens()
 	s.changes = make([]registry.ProcessChange, 0, len(e.Commands))
@@ -120,7 +122,7 @@ func (s *state) applyEntry(index, term uint64, data []byte) (EntryResult, error)
 			result.Checkpoint = &Snapshot{frozen: s.freeze()}
 		}
 	}
-	result.Ready = s.queue.gained
+	result.Ready = s.lines.gained
 	result.Founded, result.GaveUp = s.ClusterID != clusterID, s.GivenUp != givenUp
 	result.Changes, s.changes = s.changes, nil
 	result.ClockMs, result.LeaseTimeMs, result.Revision, result.Word = s.ClockMs, s.LeaseTimeMs, s.Revision, s.Word

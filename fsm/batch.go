@@ -123,7 +123,7 @@ type mark struct {
 // beginBatch has all changes noted in the undo log until endBatch or rollBack.
 func (s *state) beginBatch() mark {
 	s.undo.active = true
-	return mark{position: s.Position, changes: len(s.changes), gained: len(s.queue.gained)}
+	return mark{position: s.Position, changes: len(s.changes), gained: len(s.lines.gained)}
 }
 
 // endBatch keeps the changes of the batch.
@@ -140,7 +140,7 @@ func (s *state) rollBack(m mark) {
 	}
 	s.Position = m.position
 	s.changes = s.changes[:m.changes]
-	s.queue.gained = s.queue.gained[:m.gained]
+	s.lines.gained = s.lines.gained[:m.gained]
 }
 
 // takeBack undoes put.

@@ -39,7 +39,7 @@ func benchmarkEntries(b *testing.B, run func(Entry, []byte) error) {
 
 // BenchmarkEncodeAppend encodes what most writes are for the log of a machine.
 func BenchmarkEncodeAppend(b *testing.B) {
-	m, c := NewMachine(), Command{Session: new(SessionHeader), Body: note("p", line, "key")}
+	m, c := NewMachine(), Command{Session: new(SessionHeader), Body: note("p", logLine, "key")}
 	b.ReportAllocs()
 	for b.Loop() {
 		if _, err := m.Encode(c); err != nil {
@@ -84,18 +84,18 @@ func benchmarkApply(b *testing.B, body func(i int) Body) {
 	}
 }
 
-const line = `{"line":"some output of a process"}`
+const logLine = `{"line":"some output of a process"}`
 
 func BenchmarkApplyClaim(b *testing.B) {
 	benchmarkApply(b, func(i int) Body { return claim(spread(i), 30_000, "token") })
 }
 
 func BenchmarkApplyAppend(b *testing.B) {
-	benchmarkApply(b, func(i int) Body { return note(spread(i), line, "") })
+	benchmarkApply(b, func(i int) Body { return note(spread(i), logLine, "") })
 }
 
 func BenchmarkApplyAppendWake(b *testing.B) {
-	benchmarkApply(b, func(i int) Body { return waking(spread(i), line, "") })
+	benchmarkApply(b, func(i int) Body { return waking(spread(i), logLine, "") })
 }
 
 func BenchmarkApplyGrant(b *testing.B) {
@@ -150,7 +150,7 @@ func BenchmarkPruneStep(b *testing.B) {
 
 func snapshotOf100k(b *testing.B) *rig {
 	r := newRig(b)
-	e := registry.ProcessEvent{EventType: "note", Payload: registry.JSON(line)}
+	e := registry.ProcessEvent{EventType: "note", Payload: registry.JSON(logLine)}
 	r.fill(100_000, func(i int, p *process) {
 		p.log(e, e, e)
 		for j, e := range p.events {

@@ -77,6 +77,8 @@ const (
 	KindClaimNextLease       Kind = 68
 	KindReleaseForRetry      Kind = 69
 	KindPark                 Kind = 70
+	KindSetLimit             Kind = 71
+	KindPauseLimit           Kind = 72
 
 	KindPruneTerminalProcesses Kind = 80
 	KindPruneProcesses         Kind = 81
@@ -137,6 +139,8 @@ var kinds = map[Kind]struct {
 	KindClaimNextLease:       {body: empty[ClaimNextLease]},
 	KindReleaseForRetry:      {body: empty[ReleaseForRetry], batchable: true},
 	KindPark:                 {body: empty[Park], batchable: true},
+	KindSetLimit:             {body: empty[SetLimit], format: 2},
+	KindPauseLimit:           {body: empty[PauseLimit], format: 2},
 
 	KindPruneTerminalProcesses: {body: empty[PruneTerminalProcesses]},
 	KindPruneProcesses:         {body: empty[PruneProcesses], format: 2},

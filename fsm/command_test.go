@@ -20,6 +20,9 @@ const listOfStored = "stored.txt"
 // storedRows are the rows of a snapshot.
 var storedRows = []any{Position{}, member{}, processFrame{}, event{}, grant{}, sessionFrame{}, keptAnswer{}, answer{}, token{}, TakeoverRow{}}
 
+// rowsOfFormat2 are the further rows that no command has.
+var rowsOfFormat2 = []any{limitRow{}, window{}, turnRow{}, prunedLease{}, lineID{}}
+
 // stored has the first format that writes each kind, field and word. They are given
 // by name and number.
 func stored() map[string]uint32 {
@@ -60,6 +63,9 @@ func stored() map[string]uint32 {
 	}
 	for _, row := range storedRows {
 		walk(reflect.TypeOf(row), firstFormat)
+	}
+	for _, row := range rowsOfFormat2 {
+		walk(reflect.TypeOf(row), 2)
 	}
 	return formats
 }
@@ -119,47 +125,49 @@ func walkStored(t reflect.Type, visit func(name string, f reflect.StructField)) 
 
 // rebuilt has the fields that are not written, and how they come back.
 var rebuilt = map[string]string{
-	"Batch.commands":          "decoded from the operations",
-	"Batch.needed":            "known to who made the batch, for the log",
-	"Claim.Process":           "looked up by its life",
-	"Error.Message":           "made anew by whoever answers",
-	"Error.Unknown":           "an answer of apply is definite, but for lives that are gone",
-	"Answered.Again":          "set when a kept answer is given again",
-	"Result.LifeMismatch":     "never kept: the leader decides again",
-	"Result.Process":          "looked up by the subject",
-	"Result.Event":            "looked up by the subject",
-	"ProcessEvent.ProcessID":  "that of the process frame before",
-	"ProcessEvent.Sequence":   "its place",
-	"ProcessRecord.Status":    "that of the event which ended the process",
-	"ProcessRecord.EndedAtMs": "that of the event which ended the process",
-	"process.events":          "frames of their own",
-	"process.acks":            "in the process frame",
-	"process.terminal":        "in the process frame, as a sequence",
-	"process.bytes":           "added up",
-	"process.index":           "made from the events",
-	"session.answers":         "frames of their own",
-	"session.freezes":         "says who shares memory",
-	"state.freezes":           "says who shares memory",
-	"state.shared":            "saves copies",
-	"state.scratch":           "saves memory",
-	"session.bytes":           "added up",
-	"state.processes":         "frames of their own",
-	"state.members":           "frames of their own",
-	"state.grants":            "frames of their own",
-	"state.sessions":          "frames of their own",
-	"state.tokens":            "frames of their own",
-	"state.takeovers":         "frames of their own",
-	"state.retention":         "frames of their own",
-	"state.schedules":         "frames of their own",
-	"Position.Word":           "that of the last takeover",
-	"ScheduleRun.State":       "that of the process",
-	"state.bytes":             "added up",
-	"state.running":           "made from the processes",
-	"state.ended":             "made from the processes",
-	"state.wakeTargets":       "made from the processes",
-	"state.queue":             "made from the processes",
-	"state.undo":              "empty between two entries",
-	"state.changes":           "empty between two entries",
+	"Batch.commands":           "decoded from the operations",
+	"Batch.needed":             "known to who made the batch, for the log",
+	"Claim.Process":            "looked up by its life",
+	"Error.Message":            "made anew by whoever answers",
+	"Error.Unknown":            "an answer of apply is definite, but for lives that are gone",
+	"Answered.Again":           "set when a kept answer is given again",
+	"Result.LifeMismatch":      "never kept: the leader decides again",
+	"Result.Process":           "looked up by the subject",
+	"Result.Event":             "looked up by the subject",
+	"ProcessEvent.ProcessID":   "that of the process frame before",
+	"ProcessEvent.Sequence":    "its place",
+	"ProcessRecord.Status":     "that of the event which ended the process",
+	"ProcessRecord.EndedAtMs":  "that of the event which ended the process",
+	"process.events":           "frames of their own",
+	"process.acks":             "in the process frame",
+	"process.terminal":         "in the process frame, as a sequence",
+	"process.bytes":            "added up",
+	"process.index":            "made from the events",
+	"session.answers":          "frames of their own",
+	"session.freezes":          "says who shares memory",
+	"state.freezes":            "says who shares memory",
+	"state.shared":             "saves copies",
+	"state.scratch":            "saves memory",
+	"session.bytes":            "added up",
+	"state.processes":          "frames of their own",
+	"state.members":            "frames of their own",
+	"state.grants":             "frames of their own",
+	"state.sessions":           "frames of their own",
+	"state.tokens":             "frames of their own",
+	"state.takeovers":          "frames of their own",
+	"state.retention":          "frames of their own",
+	"state.schedules":          "frames of their own",
+	"Position.Word":            "that of the last takeover",
+	"ScheduleRun.State":        "that of the process",
+	"state.lines":              "frames of their own, and a tree that is made from the processes",
+	"ProcessRecord.HeldBackBy": "follows from the limits",
+	"state.bytes":              "added up",
+	"state.running":            "made from the processes",
+	"state.ended":              "made from the processes",
+	"state.wakeTargets":        "made from the processes",
+	"state.queue":              "made from the processes",
+	"state.undo":               "empty between two entries",
+	"state.changes":            "empty between two entries",
 }
 
 // storedOptions are what may follow the number in a tag. What a later format brought
@@ -214,7 +222,7 @@ func TestEveryFieldIsStoredUnderANumberOfItsOwn(t *testing.T) {
 	for _, known := range kinds {
 		check(reflect.TypeOf(known.body()))
 	}
-	for _, row := range append(storedRows, state{}) {
+	for _, row := range slices.Concat(storedRows, rowsOfFormat2, []any{state{}}) {
 		check(reflect.TypeOf(row))
 	}
 	maps.DeleteFunc(left, func(name, _ string) bool { return strings.HasPrefix(name, "process.") }) // see TestEveryFieldOfARowComesBackFromASnapshot

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"reflect"
 	"slices"
+	"strings"
 	"sync/atomic"
 
 	"github.com/holdfast-registry/holdfast/registry"
@@ -66,6 +67,7 @@ func (m *Machine) CheckConsistency() error {
 	defer m.mu.RUnlock()
 	c := consistency{state: m.state, fencings: map[uint64]string{}}
 	c.processes()
+	c.lines()
 	c.grants()
 	c.sessions()
 	schedules := newSchedules()
@@ -139,15 +141,48 @@ func (c *consistency) processes() {
 
 // dump is all that is in a queue, as a text.
 func (q *queue) dump() string {
-	out := fmt.Sprintln("ready", q.ready.Keys(), q.ready.Values(), "exhausted", q.exhausted.Keys(), "due", q.timers.Items(), q.clockTimers.Items(), "leases", q.held, q.live)
+	out := fmt.Sprintln("exhausted", q.exhausted.Keys(), "due", q.timers.Items(), q.clockTimers.Items(), "leases", q.held, q.live)
 	q.kinds.Scan(func(kind string, of *ofKind) bool {
-		out += fmt.Sprintln("kind", kind, of.ids.Keys(), of.ready.Keys(), of.ready.Values(), of.running, of.failing)
+		out += fmt.Sprintln("kind", kind, of.ids.Keys(), of.running, of.failing)
 		return true
 	})
 	for _, id := range slices.Sorted(maps.Keys(q.awaited)) {
 		out += fmt.Sprintln("awaited", id, q.awaited[id].Keys())
 	}
 	return out + fmt.Sprintln("wokenBy", q.wokenBy)
+}
+
+// lines makes the tree anew from the rows, and compares its sums.
+func (c *consistency) lines() {
+	l, again := c.state.lines, newLines(new(undoLog))
+	if l.cursor != nil {
+		return
+	}
+	again.limits, again.turns = l.limits, l.turns
+	l.windows.Scan(func(_ string, w window) bool { again.putWindow(w); return true })
+	l.prunedLeases.Scan(func(lease prunedLease) bool { again.keepSlots(lease); return true })
+	c.state.processes.Reverse(func(_ string, p *process) bool { again.move(nil, p); return true })
+	got, want := l.dump(), again.dump()
+	c.want(got == want, "the lines are\n%s\nand should be\n%s", got, want)
+}
+
+// dump has the parts of the lines that do not depend on the shape of the tree, as a text.
+func (l *lines) dump() string {
+	var out strings.Builder
+	strayBranches := len(l.branches)
+	l.keys.Scan(func(name string, key *limitKey) bool {
+		sum := key.summary()
+		fmt.Fprintln(&out, name, key.processes, key.leases, key.lines, key.lines > 0 && key.closed, sum.due, sum.oldestDueMs)
+		if strings.HasPrefix(name, registry.KindKeyPrefix) {
+			fmt.Fprintln(&out, sum.ready, sum.oldestReadyMs, sum.next.since, sum.next.life)
+		}
+		strayBranches -= len(key.branches)
+		return true
+	})
+	l.all.Scan(func(its *line) bool { fmt.Fprintln(&out, its.id, its.turnKey, its.byLife.Keys()); return true })
+	next, _ := l.first(nil)
+	fmt.Fprintln(&out, next, l.timers.Items(), strayBranches)
+	return out.String()
 }
 
 // events makes the index of a log anew and compares.

@@ -215,6 +215,8 @@ func TestFormatNumbersNeverChange(t *testing.T) {
 	want(t, "lease time of one entry", maxLeaseAdvanceMs, 2000)
 	want(t, "sessions ended by one entry", maxSessionsEnded, 64)
 	want(t, "processes made ready by one entry", maxDueSteps, 4096)
+	want(t, "lines reviewed by one entry", maxReviewed, 4096)
+	want(t, "parts of a window", windowParts, 64)
 	want(t, "processes pruned by one entry", maxPrunedProcesses, 1000)
 	want(t, "events pruned by one entry", maxPrunedEvents, 20_000)
 	want(t, "bytes handed out by one entry", maxClaimedBytes, 1<<20)

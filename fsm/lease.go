@@ -17,6 +17,8 @@ type lease struct {
 	Over bool `codec:"6,omitempty"`
 	// BeganMs is the lease time at which it was granted.
 	BeganMs uint64 `codec:"7,omitempty"`
+	// Keys are the limit keys that the process named then. The lease takes a slot of each.
+	Keys []string `codec:"8,omitempty,format=2"`
 }
 
 // ClaimProcessLease is ClaimProcessLease of spec 5.26. LeaseToken is the token
@@ -174,7 +176,7 @@ func (s *state) grantLease(p *process, c Command, owner registry.LeaseOwnerIdent
 	p.fencing = s.Fencing
 	p.lease = &lease{
 		Owner: owner, Token: token, ClaimedAtMs: s.ClockMs, Caller: c.Caller.name(),
-		BeganMs: s.LeaseTimeMs, EndMs: addClamped(s.LeaseTimeMs, ttlMs, 0), Over: ttlMs == 0,
+		BeganMs: s.LeaseTimeMs, EndMs: addClamped(s.LeaseTimeMs, ttlMs, 0), Over: ttlMs == 0, Keys: p.limitKeys(),
 	}
 }
 

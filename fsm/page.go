@@ -18,6 +18,8 @@ const (
 	listLiveHandleGrants byte = 6
 	listProcessGrants    byte = 7
 	listSchedules        byte = 8
+	listLimits           byte = 9
+	listLimitKeys        byte = 10
 )
 
 // pageTokenFormat is the first byte of a token.

@@ -23,7 +23,7 @@ func TestAsManyAsMayBeParkedAreReadyAtOnce(t *testing.T) {
 	result := r.entry(r.term, r.term, Command{Body: completion("awaited", success("1"))})
 	want(t, "ready after the end", len(result.Ready), registry.MaxParkedOnProcess)
 	r.must(park) // the end has come already
-	want(t, "work that is ready", r.m.state.queue.ready.Len(), registry.MaxParkedOnProcess+1)
+	want(t, "work that is ready", r.m.state.lines.ofKinds().ready, registry.MaxParkedOnProcess+1)
 }
 
 func TestBackoff(t *testing.T) {

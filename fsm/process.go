@@ -111,6 +111,7 @@ func (v View) Process(id string) *registry.ProcessRecord {
 		return nil
 	}
 	record := p.Record()
+	record.HeldBackBy = v.state.heldBackBy(p)
 	return &record
 }
 
@@ -144,7 +145,7 @@ func (v View) ListProcesses(filter registry.ProcessListFilter, request registry.
 		if !v.state.matches(&filter, p, &record) {
 			return true
 		}
-		record.RegistrationHash = hexOf(p.registrationHash)
+		record.RegistrationHash, record.HeldBackBy = hexOf(p.registrationHash), v.state.heldBackBy(p)
 		return pager.add(record, pageBytes(&record))
 	}
 	// What begins with the prefix stands together.

@@ -115,6 +115,7 @@ var generators = []generator{
 	{"prune chosen", 1, (*harness).pruneChosenCall},
 	{"retention", 2, (*harness).retentionCall},
 	{"schedule", 3, (*harness).scheduleCall},
+	{"limit", 3, (*harness).limitCall},
 	{"ack", 3, (*harness).ackCall},
 	{"transfer", 3, (*harness).transferCall},
 	{"release", 1, (*harness).releaseCall},
@@ -187,14 +188,14 @@ func (h *harness) registerCall(t *rapid.T, id string) *call {
 // registration draws a new one, but mostly repeats what was drawn before.
 func (h *harness) registration(t *rapid.T, id string) registry.ProcessRegistration {
 	if known, ok := h.registrations[id]; ok && !sometimes(t, "other registration") {
-		known.Policy = pick(t, policies, "policy") // no part of the hash
+		known.Policy, known.LimitKeys = pick(t, policies, "policy"), h.limitKeys(t) // no part of the hash
 		return known
 	}
 	r := registry.ProcessRegistration{
 		ID: id, Input: registry.ProcessInput{Kind: registry.InputExternal, Metadata: registry.JSON(`{"x": 1.50}`)}, Disposition: registry.OwnerBound,
 		Identity: registry.ProcessIdentity{Kind: pick(t, []string{"external", "mail"}, "kind")}, EventTypes: eventTypes,
 		WakeTarget: target(t, "wake target"), Fencing: pick(t, []registry.FencingMode{0, registry.FencingRequired, registry.FencingOptional}, "fencing"),
-		Policy: pick(t, policies, "policy"), NotBefore: h.moment(t),
+		Policy: pick(t, policies, "policy"), NotBefore: h.moment(t), LimitKeys: h.limitKeys(t),
 	}
 	if rapid.Bool().Draw(t, "definition") {
 		r.Identity.Definition = registry.JSON(`{"d":1}`)

@@ -197,6 +197,9 @@ func dump(v any) string {
 		for _, one := range v.Batch {
 			out += "\n  " + dump(one)
 		}
+		if len(v.Limits) > 0 {
+			out += "\n  " + dump(v.Limits)
+		}
 		if len(v.Schedules) > 0 {
 			out += "\n  " + dump(v.Schedules)
 		}

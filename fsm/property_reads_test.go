@@ -27,8 +27,7 @@ func (h *harness) checkReads(t *rapid.T) {
 		})
 	}
 	listed(h, t, model.ListNonTerminal{}, size, records, h.registry.ListNonTerminal)
-	counts, err := h.registry.WorkCounts(context.Background())
-	h.same(t, model.WorkCounts{}, answerOf(err, func(a *model.Answer) { a.Work = counts }))
+	h.checkLimits(t, size)
 	h.checkSchedules(t, size)
 	h.checkTime(t)
 	h.checkRetention(t)

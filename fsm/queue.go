@@ -8,11 +8,9 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// queue is an index of the processes that claim-next may hand out, and of those for which
-// something is due at some time. It is derived from the processes alone.
+// queue is an index of the processes that have not ended, and of the times at which something
+// is due for a process. It is derived from the processes alone. The order of claims is in lines.
 type queue struct {
-	// ready has the ids of ready processes by rank: claim-next begins with the lowest.
-	ready *btree.Map[uint64, string]
 	// kinds has the processes that have not ended.
 	kinds *btree.Map[string, *ofKind]
 	// exhausted has the processes that the leader has to end.
@@ -27,30 +25,24 @@ type queue struct {
 	timers, clockTimers *btree.BTreeG[moment]
 	// held counts the leases with a holder, live the ones among them that have not run out.
 	held, live int
-	// gained are the kinds of the processes that became ready since the entry
-	// began, one for each.
-	gained []string
 }
 
 // ofKind are the processes of a kind that have not ended.
 type ofKind struct {
 	ids              btree.Set[string]
-	ready            btree.Map[uint64, string]
 	running, failing int
 }
 
 func newQueue() queue {
 	return queue{
-		ready: new(btree.Map[uint64, string]), kinds: new(btree.Map[string, *ofKind]), exhausted: new(btree.Set[string]),
+		kinds: new(btree.Map[string, *ofKind]), exhausted: new(btree.Set[string]),
 		awaited: make(map[string]*btree.Set[string]), wokenBy: make(map[string]int), timers: newTimeline(), clockTimers: newTimeline(),
 	}
 }
 
 // queuePlace has the keys of a process in the queue. It is empty for one that has ended.
 type queuePlace struct {
-	id, kind string
-	// rank is not 0 if it is ready.
-	rank                        uint64
+	id, kind                    string
 	running, failing, exhausted bool
 	// awaits is set while it is parked until another process ends: the id of that process.
 	// wokenBy is the id of the process whose end has made it ready.
@@ -69,16 +61,13 @@ func (p *process) placeInQueue() (x queuePlace) {
 	if p.wokenBy != nil {
 		x.wokenBy = *p.wokenBy
 	}
-	if !x.running && !x.exhausted && p.abandonRequest == nil && runs.NotBeforeMs == 0 && runs.Parked == nil {
-		x.rank = rankOf(p.common.Policy.Priority, p.life)
-	}
 	return x
 }
 
-// rankOf puts greater priorities first, and of one priority the older life. Lives
-// are revisions, which stay below 2^53.
-func rankOf(priority uint8, life uint64) uint64 {
-	return uint64(registry.MaxPriority-priority)<<60 | life
+// isDue tells that the process waits for nothing but a worker, and room under its keys.
+func (p *process) isDue() bool {
+	waits := p.ran != nil && (p.ran.NotBeforeMs > 0 || p.ran.Parked != nil)
+	return !p.ended() && !waits && p.idle() && !p.exhausted() && p.abandonRequest == nil
 }
 
 func (p *process) ended() bool { return p.terminal != nil }
@@ -141,17 +130,6 @@ func (q *queue) move(old, p *process) {
 	}
 	of.running += one(after.running) - one(before.running)
 	of.failing += one(after.failing) - one(before.failing)
-	if before.rank != after.rank {
-		if before.rank != 0 {
-			q.ready.Delete(before.rank)
-			of.ready.Delete(before.rank)
-		}
-		if after.rank != 0 {
-			q.ready.Set(after.rank, after.id)
-			of.ready.Set(after.rank, after.id)
-			q.gained = append(q.gained, kind)
-		}
-	}
 	if of.ids.Len() == 0 {
 		q.kinds.Delete(kind)
 	}
@@ -162,26 +140,6 @@ func one(yes bool) int {
 		return 1
 	}
 	return 0
-}
-
-// first returns the ready process of some kinds that is to be handed out next; no
-// kinds are all kinds.
-func (q *queue) first(kinds []string) (processID string, ok bool) {
-	if len(kinds) == 0 {
-		_, processID, ok = q.ready.Min()
-		return processID, ok
-	}
-	var first uint64
-	for _, kind := range kinds {
-		of, found := q.kinds.Get(kind)
-		if !found {
-			continue
-		}
-		if rank, id, found := of.ready.Min(); found && (!ok || rank < first) {
-			first, processID, ok = rank, id, true
-		}
-	}
-	return processID, ok
 }
 
 // ClaimNextLease is ClaimNext of spec A25. It leases at most as many processes
@@ -215,7 +173,7 @@ const maxClaimedBytes = 1 << 20
 func (c *ClaimNextLease) apply(s *state, command Command) Result {
 	var result Result
 	for bytes := 0; len(result.Claims) < len(c.LeaseTokens); {
-		id, ok := s.queue.first(c.Kinds)
+		id, ok := s.lines.first(c.Kinds)
 		if !ok {
 			break
 		}
@@ -235,15 +193,17 @@ func (c *ClaimNextLease) apply(s *state, command Command) Result {
 		}
 		s.noteChange(&p, registry.ChangeLease, 0)
 		s.put(old, &p)
+		s.countStart(&p)
 		result.Claims = append(result.Claims, Claim{Lease: s.show(&p), Process: &p, Life: p.life, Attempt: runs.Attempts})
 	}
+	s.lines.wakeNext(c.Kinds)
 	return result
 }
 
 // AnyReady tells whether claim-next would hand out a process of some kinds; no
 // kinds are all kinds.
 func (v View) AnyReady(kinds []string) bool {
-	_, ok := v.state.queue.first(kinds)
+	_, ok := v.state.lines.first(kinds)
 	return ok
 }
 
@@ -256,55 +216,39 @@ func (v View) WorkCounts(most int, wanted func(kind string) bool) []registry.Wor
 		if !wanted(kind) {
 			return true
 		}
-		ready := of.ready.Len()
+		sum := s.lines.ofKinds(kind)
 		counts = append(counts, registry.WorkCount{
-			Kind: kind, Ready: uint64(ready), Running: uint64(of.running), Waiting: uint64(of.ids.Len() - of.running - ready), Failing: uint64(of.failing),
-			OldestReadyMs: s.oldestReadyMs(of),
+			Kind: kind, Ready: uint64(sum.ready), Running: uint64(of.running), Waiting: uint64(of.ids.Len() - of.running - sum.ready), Failing: uint64(of.failing),
+			OldestReadyMs: sum.oldestReadyMs, HeldBack: uint64(sum.due - sum.ready),
 		})
 		return len(counts) < most
 	})
 	return counts
 }
 
-// oldestReadyMs is when the oldest ready process was registered: the first one of
-// some priority.
-func (s *state) oldestReadyMs(of *ofKind) uint64 {
-	var oldest uint64
-	for priority := range uint8(registry.MaxPriority + 1) {
-		of.ready.Ascend(rankOf(priority, 0), func(rank uint64, id string) bool {
-			if rank>>60 == rankOf(priority, 0)>>60 {
-				p, _ := s.processes.Get(id)
-				if oldest == 0 || p.createdAtMs < oldest {
-					oldest = p.createdAtMs
-				}
-			}
-			return false
-		})
-	}
-	return oldest
-}
-
 // NeedsClockOnly tells that nothing waits for lease time, as leases and sessions do. The
 // leader may then write less often: one entry can move the clock by any time, but lease time
 // by two seconds at most.
 func (v View) NeedsClockOnly() bool {
-	return v.state.queue.timers.Len() == 0 && v.state.sessions.rows.Len() == 0
+	return v.state.queue.timers.Len() == 0 && v.state.lines.dueMs() == never && v.state.sessions.rows.Len() == 0
 }
 
 // NeedsTime tells whether the leader has to write an entry even if no client writes: a
-// process or a session waits for time to pass, or a process has to be ended. dueMs is in how
-// many milliseconds.
+// process, a limit or a session waits for time to pass, a process has to be ended, or lines have
+// to be reviewed. dueMs is in how many milliseconds.
 func (v View) NeedsTime() (needed bool, dueMs uint64) {
 	s := v.state
-	if s.queue.exhausted.Len() > 0 {
+	if s.queue.exhausted.Len() > 0 || s.lines.cursor != nil {
 		return true, 0
 	}
-	dueMs = ^uint64(0)
+	if dueMs = s.lines.dueMs(); dueMs != never {
+		dueMs -= min(dueMs, s.LeaseTimeMs)
+	}
 	if next, ok := s.queue.timers.Min(); ok {
-		dueMs = next.ms - min(next.ms, s.LeaseTimeMs)
+		dueMs = min(dueMs, next.ms-min(next.ms, s.LeaseTimeMs))
 	}
 	if next, ok := s.queue.clockTimers.Min(); ok {
 		dueMs = min(dueMs, next.ms-min(next.ms, s.ClockMs))
 	}
-	return dueMs != ^uint64(0) || s.sessions.rows.Len() > 0, dueMs
+	return dueMs != never || s.sessions.rows.Len() > 0, dueMs
 }

@@ -31,6 +31,9 @@ func (m *Machine) Begin(b Beginning) {
 	if b.FromBackup {
 		s.tokens = newTokens()
 	}
+	for _, lease := range s.lines.prunedLeases.Items() {
+		s.lines.freeSlots(lease)
+	}
 	for _, old := range s.processes.Values() {
 		if old.lease != nil {
 			p := *old

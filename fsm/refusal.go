@@ -106,7 +106,7 @@ func textOfLimit(f *registry.Fields) string {
 		remedy = "send a higher floor, or use another session"
 	case "tokens":
 		remedy = "revoke some, or wait until they end"
-	case "schedules":
+	case "schedules", "limits":
 		remedy = "remove some"
 	case "answer_bytes":
 		remedy = "try again later"

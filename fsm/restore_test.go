@@ -111,7 +111,7 @@ func TestASpoiltSnapshotIsRefusedAndChangesNothing(t *testing.T) {
 		"a position twice":           {rows(position), "the position must come first"},
 		"a frame over the limit":     {fileOf(t, []byte{1, 0xff, 0xff, 0xff, 0xff}), "the limit is"},
 		"a short end frame":          {fileOf(t, append(bytes.Clone(position), frameEnd, 0, 0, 0, 1, 1)), "end frame of 1 bytes"},
-		"a frame of a later version": {rows(frame(t, 12, &Member{"n", "i"})), "unknown frame type 12"},
+		"a frame of a later version": {rows(frame(t, 200, &Member{"n", "i"})), "unknown frame type 200"},
 	}
 	spoilt := map[string]struct {
 		file   []byte

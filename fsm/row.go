@@ -49,6 +49,7 @@ type process struct {
 	provenance registry.Provenance
 	envRef     *string
 	wakeTarget *registry.SessionScope
+	keys       *[]string // see limitKeys
 
 	createdAtMs, updatedAtMs uint64
 	life, revision           uint64
@@ -120,7 +121,10 @@ func (s *state) newProcess(r *row) (*process, error) {
 func (s *state) register(p *process, r registry.ProcessRegistration) {
 	p.id, p.label, p.labels, p.provenance, p.envRef, p.wakeTarget = r.ID, r.Identity.Label, r.Policy.Labels, r.Provenance, r.EnvRef, r.WakeTarget
 	r.ID, r.Identity.Label, r.Policy.Labels, r.Provenance, r.EnvRef, r.WakeTarget = "", nil, nil, registry.Provenance{}, nil, nil
-	p.texts = nil
+	if p.keys = nil; len(r.LimitKeys) > 0 {
+		p.keys = new(r.LimitKeys)
+	}
+	p.texts, r.LimitKeys = nil, nil
 	for _, text := range textsOf(&r.Input) {
 		if len(*text) > 0 {
 			p.texts = append(p.texts, *text)
@@ -147,6 +151,7 @@ func (p *process) Registration() (r registry.ProcessRegistration) {
 func (p *process) readRegistration(r *registry.ProcessRegistration) {
 	*r = *p.common
 	r.ID, r.Identity.Label, r.Policy.Labels, r.Provenance, r.EnvRef, r.WakeTarget = p.id, p.label, p.labels, p.provenance, p.envRef, p.wakeTarget
+	r.LimitKeys = p.limitKeys()
 	texts := p.texts
 	for _, text := range textsOf(&r.Input) {
 		if len(*text) > 0 {
@@ -201,6 +206,14 @@ func (p *process) row() row {
 		r.WokenBy = *p.wokenBy
 	}
 	return r
+}
+
+// limitKeys returns the keys that the process names, without the key of its kind.
+func (p *process) limitKeys() []string {
+	if p.keys == nil {
+		return nil
+	}
+	return *p.keys
 }
 
 // runs returns the attempts, failures and waits of the process.

@@ -14,6 +14,9 @@ const (
 	tokenBytes   = 1024
 	// scheduleBytes are for the texts of the row as well.
 	scheduleBytes = 1536
+	// limitBytes are for a limit, a key in use, a window, a turn or a pruned lease.
+	limitBytes = 256
+	lineBytes  = 768
 )
 
 // memory is about how much memory a new process takes.
@@ -23,6 +26,9 @@ func (p *process) memory() int {
 	bytes := processBytes + rules.RegistrationMemory(&declared)
 	if ref := p.externalRef; ref != nil {
 		bytes += len(ref.Metadata)
+	}
+	for _, key := range declared.LimitKeys {
+		bytes += keyBytes + len(key)
 	}
 	return bytes
 }
@@ -44,11 +50,15 @@ func (g *grant) memory() int {
 	return bytes
 }
 
+func (l *lines) memory() int {
+	return (l.limits.Len()+l.keys.Len()+l.windows.Len()+l.turns.Len()+l.prunedLeases.Len())*limitBytes + l.all.Len()*lineBytes
+}
+
 // Bytes is about how much memory the state takes. It is the same on all members,
 // and after a restore.
 func (v View) Bytes() uint64 {
 	s := v.state
-	return uint64(s.bytes+s.grants.bytes+s.schedules.bytes+s.sessions.rows.Len()*sessionBytes+s.tokens.rows.Len()*tokenBytes) + s.sessions.all.bytes
+	return uint64(s.bytes+s.grants.bytes+s.schedules.bytes+s.lines.memory()+s.sessions.rows.Len()*sessionBytes+s.tokens.rows.Len()*tokenBytes) + s.sessions.all.bytes
 }
 
 // Grows tells whether a command would add something that only a deletion removes again: a

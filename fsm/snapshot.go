@@ -25,7 +25,8 @@ import (
 //	      id, then for every client session by id its session frame and its answer
 //	      frames by sequence, then the tokens by id, then the takeovers as they
 //	      came, then the rules of retention by kind, then the schedules by name and
-//	      kind, last the end frame
+//	      kind, then the limits, windows, turns, pruned leases and the cursor of a
+//	      review, last the end frame
 //
 //	frame
 //	1     frame type, zero is invalid
@@ -45,9 +46,14 @@ const (
 	frameToken    byte = 8
 	frameTakeover byte = 9
 	// frameRetention is a rule of retention.
-	frameRetention byte = 10
-	frameSchedule  byte = 11
-	frameEnd       byte = 255
+	frameRetention   byte = 10
+	frameSchedule    byte = 11
+	frameLimit       byte = 12
+	frameWindow      byte = 13
+	frameTurn        byte = 14
+	framePrunedLease byte = 15
+	frameReview      byte = 16
+	frameEnd         byte = 255
 )
 
 const (
@@ -199,4 +205,11 @@ func (s *frozen) write(f *frameWriter, written *atomic.Uint64) {
 		f.write(frameRetention, &s.retention[i])
 	}
 	s.schedules.Scan(func(_ string, row *Schedule) bool { return f.write(frameSchedule, row) })
+	s.limits.Scan(func(row limitRow) bool { return f.write(frameLimit, &row) })
+	s.windows.Scan(func(_ string, row window) bool { return f.write(frameWindow, &row) })
+	s.turns.Scan(func(row turnRow) bool { return f.write(frameTurn, &row) })
+	s.prunedLeases.Scan(func(row prunedLease) bool { return f.write(framePrunedLease, &row) })
+	if s.cursor != nil {
+		f.write(frameReview, s.cursor)
+	}
 }

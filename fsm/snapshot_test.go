@@ -112,6 +112,11 @@ func goldenLaterState(t testing.TB) *rig {
 		c.Row.Key.Name, c.Row.Version = name, 0
 		r.must(c)
 	}
+	// A window, a turn, a lease with keys and a pruned one.
+	r.must(limitOf("customer/", registry.Limit{Starts: 5, PerMs: 60_000}))
+	r.submit("limited", "limited-1 limited-2", "customer/a")
+	r.granted(2, "limited")
+	r.must(&PruneProcesses{Processes: []Prunable{{"limited-1", r.must(completion("limited-1", success("1"))).Process.revision}}})
 	// "parked" is woken by the end of "delayed".
 	r.must(completion("delayed", success("1")))
 	for _, body := range broughtBy(2) {

@@ -51,6 +51,8 @@ type state struct {
 	// retention has the rules by kind. The list is replaced, and never changed.
 	retention []registry.RetentionRule
 	schedules schedules
+	// lines has the tables of limits, with the index of the processes that are due.
+	lines *lines
 
 	// bytes is about how much memory the processes take.
 	bytes int
@@ -88,6 +90,7 @@ func newState() *state {
 		sessions:    newSessions(),
 		tokens:      newTokens(),
 		schedules:   newSchedules(),
+		lines:       newLines(undo),
 		running:     new(btree.Set[string]),
 		ended:       newTimeline(),
 		queue:       newQueue(),
@@ -108,8 +111,13 @@ func (m moment) before(other moment) bool {
 	return strings.Compare(m.id, other.id) < 0
 }
 
-func newTimeline() *btree.BTreeG[moment] {
-	return btree.NewBTreeGOptions(moment.before, btree.Options{NoLocks: true})
+// never is later than all times.
+const never = ^uint64(0)
+
+func newTimeline() *btree.BTreeG[moment] { return newTree(moment.before) }
+
+func newTree[T any](before func(a, b T) bool) *btree.BTreeG[T] {
+	return btree.NewBTreeGOptions(before, btree.Options{NoLocks: true})
 }
 
 // frozen is a copy of the tables that later changes do not reach.
@@ -123,6 +131,7 @@ type frozen struct {
 	tokens    *btree.Map[string, *token]
 	retention []registry.RetentionRule
 	schedules *btree.Map[string, *Schedule]
+	limitTables
 }
 
 func (s *state) freeze() *frozen {
@@ -130,6 +139,7 @@ func (s *state) freeze() *frozen {
 	return &frozen{
 		Position: s.Position, processes: s.processes.Copy(), members: s.members.Copy(),
 		takeovers: s.takeovers, grants: s.grants.byScope.Copy(), sessions: s.sessions.rows.Copy(), tokens: s.tokens.rows.Copy(), retention: s.retention, schedules: s.schedules.rows.Copy(),
+		limitTables: s.lines.freeze(),
 	}
 }
 
@@ -151,6 +161,9 @@ func (s *state) put(old, p *process) {
 
 // remove removes a process with its events and grants, and returns how many grants it had.
 func (s *state) remove(p *process) (grants int) {
+	if s.Format >= 2 && p.leased() {
+		s.lines.keepSlots(prunedLease{EndMs: p.lease.EndMs, Fencing: p.fencing, OfKind: p.common.Identity.Kind, Keys: p.lease.Keys})
+	}
 	s.processes.Delete(p.id)
 	s.reindex(p, nil)
 	revoked := s.grants.process(p.id, s.grants.byProcess.Len())
@@ -207,6 +220,7 @@ func (s *state) reindex(old, p *process) {
 		moveInSets(s.wakeTargets, before.target, after.target, either(old, p).id)
 	}
 	s.queue.move(old, p)
+	s.lines.move(old, p)
 }
 
 // either returns the first version that is not nil.

@@ -159,6 +159,7 @@ type UpdateProcess struct {
 	EventTypes []registry.ProcessEventType `codec:"4,omitempty"`
 	Declared   uint64                      `codec:"5,omitempty"`
 	Refusal    *registry.Error             `codec:"6,omitempty"`
+	LimitKeys  *registry.LimitKeys         `codec:"7,omitempty,format=2"`
 }
 
 func (*UpdateProcess) Kind() Kind { return KindUpdateProcess }
@@ -187,14 +188,19 @@ func (c *UpdateProcess) apply(s *state, command Command) Result {
 			refusal.Fields.ProcessID = c.ProcessID
 			return false, &refusal
 		}
-		if len(c.EventTypes) > 0 || c.Policy != nil {
+		registers := len(c.EventTypes) > 0 || c.Policy != nil || c.LimitKeys != nil
+		if registers {
 			r := p.Registration()
 			r.EventTypes = slices.Concat(rules.DeclaredEventTypes(r.EventTypes), c.EventTypes)
 			if c.Policy != nil {
 				r.Policy = *c.Policy
 			}
+			if c.LimitKeys != nil {
+				r.LimitKeys = c.LimitKeys.Keys
+			}
+			p.bytes -= p.memory()
 			s.register(p, r)
-			p.bytes += rules.RegistrationMemory(&registry.ProcessRegistration{EventTypes: c.EventTypes})
+			p.bytes += p.memory()
 		}
 		if c.Policy != nil {
 			p.outOfTime = false
@@ -203,7 +209,7 @@ func (c *UpdateProcess) apply(s *state, command Command) Result {
 		if c.NotBefore != nil {
 			s.waitFor(p, *c.NotBefore)
 		}
-		return c.Policy != nil || c.NotBefore != nil || len(c.EventTypes) > 0, nil
+		return registers || c.NotBefore != nil, nil
 	})
 }
 

@@ -476,6 +476,9 @@ func (x *ProcessRecord) members(e *encoder) {
 	e.u64("revision", uint64(x.Revision))
 	e.unlessEmpty("runs", x.Runs)
 	e.optU64("ended_at_ms", uint64(x.EndedAtMs))
+	if len(x.HeldBackBy) > 0 {
+		encodeStrings(e, "held_back_by", x.HeldBackBy)
+	}
 }
 
 func readProcessRecordMembers(o *object) ProcessRecord {
@@ -491,6 +494,7 @@ func readProcessRecordMembers(o *object) ProcessRecord {
 		Revision:       o.optU64("revision"),
 		Runs:           orDefault(o, "runs", ProcessRuns{}, readProcessRuns),
 		EndedAtMs:      o.optU64("ended_at_ms"),
+		HeldBackBy:     orDefault(o, "held_back_by", nil, listOf(readString)),
 	}
 }
 
@@ -511,6 +515,9 @@ func (x *ProcessRegistration) members(e *encoder) {
 	}
 	e.unlessEmpty("policy", x.Policy)
 	e.unlessEmpty("not_before", x.NotBefore)
+	if len(x.LimitKeys) > 0 {
+		encodeStrings(e, "limit_keys", x.LimitKeys)
+	}
 }
 
 func readProcessRegistrationMembers(o *object) ProcessRegistration {
@@ -525,6 +532,7 @@ func readProcessRegistrationMembers(o *object) ProcessRegistration {
 		Fencing:     optionalOr(o, "fencing", defaultFencingMode, readWord[FencingMode]),
 		Policy:      orDefault(o, "policy", ProcessPolicy{}, readProcessPolicy),
 		NotBefore:   orDefault(o, "not_before", Moment{}, readMoment),
+		LimitKeys:   orDefault(o, "limit_keys", nil, listOf(readString)),
 	}
 }
 

@@ -9,7 +9,7 @@ import "crypto/sha256"
 //
 // How a process is handed out is no part of it: see UpdateProcess.
 func (r ProcessRegistration) Hash() ([32]byte, error) {
-	r.Policy, r.NotBefore = ProcessPolicy{}, Moment{}
+	r.Policy, r.NotBefore, r.LimitKeys = ProcessPolicy{}, Moment{}, nil
 	e := encoder{buf: make([]byte, 0, 2<<10), canonical: true}
 	r.encode(&e)
 	return sha256.Sum256(e.buf), e.err

@@ -9,7 +9,7 @@ type Queue interface {
 	// returns them in the order in which they are due: the greatest priority
 	// first, and of one priority the oldest. A process is ready if it is running,
 	// nobody asked to abandon it, it has no live lease, does not wait for anything
-	// (NotBefore, ReleaseForRetry, Park), and is rerunnable, or owner_bound and not
+	// (NotBefore, ReleaseForRetry, Park, Limits), and is rerunnable, or owner_bound and not
 	// started. With WaitMs the call waits until one is ready; the list is empty if
 	// the time runs out. Errors: InvalidArgument, TooLarge, NotLeader, NoLeader,
 	// Overloaded, OutcomeUnknown.
@@ -171,6 +171,8 @@ type ProcessUpdate struct {
 	NotBefore *Moment
 	// EventTypes that the process declares already must be equal.
 	EventTypes []ProcessEventType
+	// LimitKeys replace the keys of the process. A live lease keeps the keys that it has.
+	LimitKeys *LimitKeys
 }
 
 // ProcessRuns tells how it goes with a process.
@@ -216,4 +218,6 @@ type WorkCount struct {
 	Failing uint64 `json:"failing"`
 	// OldestReadyMs is when the oldest ready one was registered, 0 without one.
 	OldestReadyMs uint64 `json:"oldest_ready_ms,omitempty"`
+	// HeldBack are the waiting ones that only a limit or a pause keeps from being ready.
+	HeldBack uint64 `json:"held_back,omitempty"`
 }

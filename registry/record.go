@@ -151,4 +151,7 @@ type ProcessRecord struct {
 	Runs     ProcessRuns `codec:"11,omitempty" form:"runs,omitempty"`
 	// EndedAtMs is the time of the event that ended it, 0 while it runs.
 	EndedAtMs uint64 `codec:"-" form:"ended_at_ms,omitempty"`
+	// HeldBackBy are the full or paused keys that keep the process from being ready. Only
+	// GetProcess and the lists of processes tell them.
+	HeldBackBy []string `codec:"-" form:"held_back_by,omitempty"`
 }

@@ -144,9 +144,11 @@ type ProcessRegistration struct {
 	EnvRef      *string             `codec:"7,omitempty" form:"env_ref"`
 	WakeTarget  *SessionScope       `codec:"8,omitempty" form:"wake_target"`
 	Fencing     FencingMode         `codec:"9,omitempty" form:"fencing,omitempty"`
-	// Policy and NotBefore are no part of the hash: a repeated registration may
+	// The last three are no part of the hash: a repeated registration may
 	// have others, and changes nothing. NotBefore is when ClaimNext may hand the
 	// process out; the record has it in Runs.
 	Policy    ProcessPolicy `codec:"10" form:"policy,omitempty"`
 	NotBefore Moment        `codec:"11,omitempty" form:"not_before,omitempty"`
+	// LimitKeys are the keys under whose Limits ClaimNext hands the process out.
+	LimitKeys []string `codec:"12,omitempty,format=2" form:"limit_keys,omitempty"`
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/transport/pb"
 )
 
 // auditLog says who changed what, without payloads and secrets. It has the writes that a
@@ -47,6 +48,24 @@ func (l *auditLog) record(caller *registry.Caller, request any, fullMethod strin
 	fields := []any{"caller", write.caller, "method", write.method}
 	if m, ok := request.(interface{ GetProcessId() string }); ok {
 		fields = append(fields, "process", m.GetProcessId())
+	}
+	if m, ok := request.(interface{ GetKey() *pb.ScheduleKey }); ok {
+		fields = append(fields, "schedule", m.GetKey().GetName())
+	}
+	if m, ok := request.(interface{ GetTarget() *pb.LimitTarget }); ok {
+		fields = append(fields, "key", m.GetTarget().GetKey(), "each", m.GetTarget().GetEach())
+	}
+	if m, ok := request.(*pb.SetLimitRequest); ok {
+		fields = append(fields, "limit", m.GetLimit().String())
+	}
+	if m, ok := request.(interface{ GetReason() string }); ok {
+		fields = append(fields, "reason", m.GetReason())
+	}
+	// A refused request may have texts of any length.
+	for i, field := range fields {
+		if text, ok := field.(string); ok {
+			fields[i] = text[:min(len(text), registry.MaxStringBytes)]
+		}
 	}
 	if err != nil {
 		fields = append(fields, "refused", registry.CodeOf(err).String())

@@ -39,6 +39,10 @@ func TestTheAuditHasWhatPeopleAskAbout(t *testing.T) {
 	if got := write(1, operator, nil); !strings.Contains(got, `msg="more writes" caller=certificate/ann method=CompleteProcess count=9941`) || !strings.Contains(got, who) {
 		t.Errorf("after a mass of writes there is %q", got)
 	}
+	audit.record(operator, &pb.PauseLimitRequest{Target: &pb.LimitTarget{Key: "api"}, Reason: "down"}, pb.Registry_PauseLimit_FullMethodName, nil)
+	if !strings.Contains(out.String(), "method=PauseLimit key=api each=false reason=down") {
+		t.Errorf("a pause has %q", out.String())
+	}
 	audit.all = true
 	if got := strings.Count(write(1000, worker, nil), "\n"); got != 1000 {
 		t.Errorf("1000 writes have %d lines, where all should have one", got)

@@ -64,7 +64,6 @@ type callerGate struct {
 	callers Callers
 	// fromNodes: the callers were identified by the node that hands their calls on.
 	fromNodes bool
-	audit     *auditLog
 	denials   refusalLog
 	// certificates has the CAs that count now.
 	certificates *certs.Source

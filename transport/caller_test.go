@@ -22,7 +22,8 @@ func TestEveryMethodHasItsRoles(t *testing.T) {
 			HasHandleGrant:oas HandleGrantsForProcess:oa DeleteSessionProcessState:a ClaimProcessLease:a ReclaimProcessLease:a
 			RenewProcessLease:a GetProcessLease:oa CompleteProcessLease:a CheckFence:oa ClaimNext:a ReleaseForRetry:a Park:a UpdateProcess:a WorkCounts:oa Batch:a
 			PruneTerminalProcesses: PruneProcesses: SetRetention: RemoveRetention: ListRetention:oa
-			DeclareSchedule:a SetSchedule: RemoveSchedule: PauseSchedule: ResumeSchedule: RunSchedule:a ListSchedules:oa`,
+			DeclareSchedule:a SetSchedule: RemoveSchedule: PauseSchedule: ResumeSchedule: RunSchedule:a ListSchedules:oa
+			SetLimit: RemoveLimit: PauseLimit: ResumeLimit: ListLimits:oa ListLimitKeys:oa`,
 		"Watches": `WatchEvents:oas WatchChanges:oa`,
 		"Admin": `ClusterStatus:oa TransferLeadership: FormCluster: AddMember: RemoveMember: TakeSnapshot: VerifyState: MendClock: AcceptLoss: SetLogLevel: Diagnose: SaveBackup:
 			CreateToken:a RevokeToken: ListTokens:`,

@@ -488,6 +488,82 @@ func (s *registryService) ListSchedules(ctx context.Context, in *pb.ListSchedule
 	return wire.ListSchedulesResponse(answer), err
 }
 
+func (s *registryService) SetLimit(ctx context.Context, in *pb.SetLimitRequest) (*pb.SetLimitResponse, error) {
+	backend, err := offered[registry.Limits](s.backend)
+	if err != nil {
+		return nil, err
+	}
+	target, limit, err := wire.SetLimitArguments(in)
+	if err != nil {
+		return nil, err
+	}
+	return new(pb.SetLimitResponse), backend.SetLimit(ctx, target, limit)
+}
+
+func (s *registryService) RemoveLimit(ctx context.Context, in *pb.RemoveLimitRequest) (*pb.RemoveLimitResponse, error) {
+	backend, err := offered[registry.Limits](s.backend)
+	if err != nil {
+		return nil, err
+	}
+	target, err := wire.RemoveLimitArguments(in)
+	if err != nil {
+		return nil, err
+	}
+	return new(pb.RemoveLimitResponse), backend.RemoveLimit(ctx, target)
+}
+
+func (s *registryService) PauseLimit(ctx context.Context, in *pb.PauseLimitRequest) (*pb.PauseLimitResponse, error) {
+	backend, err := offered[registry.Limits](s.backend)
+	if err != nil {
+		return nil, err
+	}
+	target, reason, err := wire.PauseLimitArguments(in)
+	if err != nil {
+		return nil, err
+	}
+	return new(pb.PauseLimitResponse), backend.PauseLimit(ctx, target, reason)
+}
+
+func (s *registryService) ResumeLimit(ctx context.Context, in *pb.ResumeLimitRequest) (*pb.ResumeLimitResponse, error) {
+	backend, err := offered[registry.Limits](s.backend)
+	if err != nil {
+		return nil, err
+	}
+	target, err := wire.ResumeLimitArguments(in)
+	if err != nil {
+		return nil, err
+	}
+	return new(pb.ResumeLimitResponse), backend.ResumeLimit(ctx, target)
+}
+
+func (s *registryService) ListLimits(ctx context.Context, in *pb.ListLimitsRequest) (*pb.ListLimitsResponse, error) {
+	backend, err := offered[registry.Limits](s.backend)
+	if err != nil {
+		return nil, err
+	}
+	page, err := wire.ListLimitsArguments(in)
+	if err != nil {
+		return nil, err
+	}
+	answer, err := backend.ListLimits(ctx, page)
+	defer s.cpu.take()()
+	return wire.ListLimitsResponse(answer), err
+}
+
+func (s *registryService) ListLimitKeys(ctx context.Context, in *pb.ListLimitKeysRequest) (*pb.ListLimitKeysResponse, error) {
+	backend, err := offered[registry.Limits](s.backend)
+	if err != nil {
+		return nil, err
+	}
+	prefix, page, err := wire.ListLimitKeysArguments(in)
+	if err != nil {
+		return nil, err
+	}
+	answer, err := backend.ListLimitKeys(ctx, prefix, page)
+	defer s.cpu.take()()
+	return wire.ListLimitKeysResponse(answer), err
+}
+
 func (s *adminService) TransferLeadership(ctx context.Context, in *pb.TransferLeadershipRequest) (*pb.TransferLeadershipResponse, error) {
 	toID, err := wire.TransferLeadershipArguments(in)
 	if err != nil {

@@ -209,6 +209,30 @@ func (f *fakeBackend) ListSchedules(ctx context.Context, page registry.PageReque
 	return reply[registry.Page[registry.ScheduleRecord]](f, ctx, "ListSchedules", page)
 }
 
+func (f *fakeBackend) SetLimit(ctx context.Context, target registry.LimitTarget, limit registry.Limit) error {
+	return done(f, ctx, "SetLimit", target, limit)
+}
+
+func (f *fakeBackend) RemoveLimit(ctx context.Context, target registry.LimitTarget) error {
+	return done(f, ctx, "RemoveLimit", target)
+}
+
+func (f *fakeBackend) PauseLimit(ctx context.Context, target registry.LimitTarget, reason string) error {
+	return done(f, ctx, "PauseLimit", target, reason)
+}
+
+func (f *fakeBackend) ResumeLimit(ctx context.Context, target registry.LimitTarget) error {
+	return done(f, ctx, "ResumeLimit", target)
+}
+
+func (f *fakeBackend) ListLimits(ctx context.Context, page registry.PageRequest) (registry.Page[registry.LimitRecord], error) {
+	return reply[registry.Page[registry.LimitRecord]](f, ctx, "ListLimits", page)
+}
+
+func (f *fakeBackend) ListLimitKeys(ctx context.Context, prefix string, page registry.PageRequest) (registry.Page[registry.LimitRecord], error) {
+	return reply[registry.Page[registry.LimitRecord]](f, ctx, "ListLimitKeys", prefix, page)
+}
+
 func (f *fakeBackend) ClusterStatus(ctx context.Context) (registry.ClusterStatus, error) {
 	return reply[registry.ClusterStatus](f, ctx, "ClusterStatus")
 }
@@ -366,6 +390,18 @@ var plainCalls = []callRow{
 	{"ResumeSchedule", []any{wiretest.Full[registry.ScheduleKey](1)}, answerOf[registry.ScheduleRecord](), func(args []any) proto.Message { return wire.ResumeScheduleRequest(args[0].(registry.ScheduleKey)) }, result(wire.ResumeScheduleResult)},
 	{"RunSchedule", []any{wiretest.Full[registry.ScheduleKey](1)}, answerOf[registry.ProcessRecord](), func(args []any) proto.Message { return wire.RunScheduleRequest(args[0].(registry.ScheduleKey)) }, result(wire.RunScheduleResult)},
 	{"ListSchedules", []any{wiretest.Full[registry.PageRequest](1)}, answerOf[registry.Page[registry.ScheduleRecord]](), func(args []any) proto.Message { return wire.ListSchedulesRequest(args[0].(registry.PageRequest)) }, result(wire.ListSchedulesResult)},
+	{"SetLimit", []any{wiretest.Full[registry.LimitTarget](1), wiretest.Full[registry.Limit](2)}, nil, func(args []any) proto.Message {
+		return wire.SetLimitRequest(args[0].(registry.LimitTarget), args[1].(registry.Limit))
+	}, nil},
+	{"RemoveLimit", []any{wiretest.Full[registry.LimitTarget](1)}, nil, func(args []any) proto.Message { return wire.RemoveLimitRequest(args[0].(registry.LimitTarget)) }, nil},
+	{"PauseLimit", []any{wiretest.Full[registry.LimitTarget](1), wiretest.Full[string](2)}, nil, func(args []any) proto.Message {
+		return wire.PauseLimitRequest(args[0].(registry.LimitTarget), args[1].(string))
+	}, nil},
+	{"ResumeLimit", []any{wiretest.Full[registry.LimitTarget](1)}, nil, func(args []any) proto.Message { return wire.ResumeLimitRequest(args[0].(registry.LimitTarget)) }, nil},
+	{"ListLimits", []any{wiretest.Full[registry.PageRequest](1)}, answerOf[registry.Page[registry.LimitRecord]](), func(args []any) proto.Message { return wire.ListLimitsRequest(args[0].(registry.PageRequest)) }, result(wire.ListLimitsResult)},
+	{"ListLimitKeys", []any{wiretest.Full[string](1), wiretest.Full[registry.PageRequest](2)}, answerOf[registry.Page[registry.LimitRecord]](), func(args []any) proto.Message {
+		return wire.ListLimitKeysRequest(args[0].(string), args[1].(registry.PageRequest))
+	}, result(wire.ListLimitKeysResult)},
 	{"ClusterStatus", nil, answerOf[registry.ClusterStatus](), func(args []any) proto.Message { return new(pb.ClusterStatusRequest) }, result(wire.ClusterStatusResult)},
 	{"TransferLeadership", []any{wiretest.Full[string](1)}, nil, func(args []any) proto.Message { return wire.TransferLeadershipRequest(args[0].(string)) }, nil},
 	{"FormCluster", []any{wiretest.Full[[]string](1)}, nil, func(args []any) proto.Message { return wire.FormClusterRequest(args[0].([]string)) }, nil},

@@ -137,8 +137,9 @@ func NewServer(config ServerConfig) *Server {
 		calls.cluster = func() string { return "" }
 	}
 	inner := []grpc.UnaryServerInterceptor{calls.expected, calls.limit, calls.room}
+	calls.audit = &auditLog{logger: log.With("log", "audit"), all: config.AuditAll}
 	if config.Callers != nil {
-		calls.gate = &callerGate{callers: config.Callers, certificates: config.Certificates, fromNodes: config.Node != nil, audit: &auditLog{logger: log.With("log", "audit"), all: config.AuditAll}, denials: refusalLog{logger: log}}
+		calls.gate = &callerGate{callers: config.Callers, certificates: config.Certificates, fromNodes: config.Node != nil, denials: refusalLog{logger: log}}
 		inner = append([]grpc.UnaryServerInterceptor{calls.gate.unary}, inner...)
 	}
 	cpu, ending := newCPUSlots(), newEnding()
@@ -228,6 +229,7 @@ func (s knownStream) RecvMsg(m any) error {
 // calls holds what every call of a server needs, whatever its method. Its
 // interceptors run in the order status, recover, expected, limit, room, wait, forward, answer.
 type calls struct {
+	audit   *auditLog
 	backend Backend
 	cluster func() string
 	log     *slog.Logger
@@ -376,8 +378,12 @@ func (c *calls) answer(ctx context.Context, request any, info *grpc.UnaryServerI
 		options.Seen = seen
 	}
 	response, err := handle(registry.WithOptions(ctx, options), request)
-	if c.gate != nil && options.Caller != nil && call.Write {
-		c.gate.audit.record(options.Caller, request, info.FullMethod, err)
+	switch {
+	case !call.Write:
+	case options.Caller != nil:
+		c.audit.record(options.Caller, request, info.FullMethod, err)
+	case c.gate == nil && call.Roles == 0: // without certificates, whoever makes such a call acts as an operator
+		c.audit.record(&registry.Caller{Name: options.Author + " (not verified)", Role: registry.RoleOperator}, request, info.FullMethod, err)
 	}
 	return response, err
 }

@@ -30,6 +30,9 @@ type Job struct {
 	SubmittedAt, StartedAt, EndedAt time.Time
 	// Runs has the attempts and failures of the job, and the reason why it waits.
 	Runs registry.ProcessRuns
+	// LimitKeys are the keys of the option. HeldBackBy are the full or paused keys that the job
+	// waits for; Submit does not tell them.
+	LimitKeys, HeldBackBy []string
 	// Progress is the last value of Run.Progress, nil if there is none. Only Status
 	// and Watch read it.
 	Progress registry.JSON
@@ -39,7 +42,7 @@ func jobOf(record registry.ProcessRecord) Job {
 	job := Job{
 		ID: record.ID, Kind: record.Identity.Kind, State: record.Status.State, Runs: record.Runs,
 		Code: rules.FailureCode(&record), Input: inputOf(record.Input),
-		SubmittedAt: timeOf(record.CreatedAtMs),
+		SubmittedAt: timeOf(record.CreatedAtMs), LimitKeys: record.LimitKeys, HeldBackBy: record.HeldBackBy,
 	}
 	if job.State.Terminal() {
 		// Older nodes tell only when the record was last changed.

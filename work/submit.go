@@ -97,6 +97,19 @@ func Label(key, value string) Option {
 	}
 }
 
+// LimitKeys adds keys under whose limits the job runs, such as the name of a provider and of a
+// customer: see registry.Limits. A job has at most registry.MaxLimitKeys. A key without a limit
+// holds nothing back.
+func LimitKeys(keys ...string) Option {
+	return func(r *registry.ProcessRegistration) {
+		for _, key := range keys {
+			if !slices.Contains(r.LimitKeys, key) {
+				r.LimitKeys = append(r.LimitKeys, key)
+			}
+		}
+	}
+}
+
 // CausedBy records the job because of which this one is submitted. While that job
 // runs, no rule of retention deletes this one.
 func CausedBy(jobID string) Option {

@@ -33,7 +33,7 @@ var reached = map[string]string{
 	"names of words and codes stand in refusals that are kept: the same tests": `
 		ProcessState.String Code.String CodeByName Word.Known`,
 	"limits that apply refuses by: another one is a rule of a new format": `
-		MaxAnswerBytes=268435456 MaxBatchOperations=100 MaxDelayMs=31622400000 MaxParkedOnProcess=10000 MaxPriority=9 MaxRetentionRules=100 MaxSchedules=10000 MaxEventSequence=100004 MaxEventsPerProcess=100000 MaxGrantsPerSession=10000
+		MaxAnswerBytes=268435456 MaxBatchOperations=100 MaxDelayMs=31622400000 MaxParkedOnProcess=10000 MaxLimits=10000 MaxRetentionRules=100 MaxSchedules=10000 MaxEventSequence=100004 MaxEventsPerProcess=100000 MaxGrantsPerSession=10000
 		MaxSelectorDepth=16 MaxSessionAnswerBytes=1048576 MaxSessionAnswers=256 MaxSessions=100000 MaxStringBytes=4096
 		MaxTokens=10000 MaxWakeTargetsPerSession=10000 SessionKeptMs=60000 SessionTTLMs=900000
 		MaxSessionsOfCaller=10000 MaxAnswerBytesOfCaller=33554432`,
@@ -50,7 +50,8 @@ var reached = map[string]string{
 		StuckAfterMs=3600000
 		DefaultPageSize=500 MaxPageBytes=1048576 MaxPageExamined=10000 MaxPageSize=5000 WatchPageBytes=262144 WatchPageRows=500
 		MatchesFilter SessionScope.ScopeID Errorf RegistrationBytes`,
-	"an estimate that no result depends on": `RegistrationMemory`,
+	"an estimate that no result depends on": `RegistrationMemory MaxLimitKeys=4`,
+	"spec A31 fixes the key of a kind":      `KindKeyPrefix="kind/"`,
 }
 
 // uses returns what a package reaches outside of itself: "name" of functions and

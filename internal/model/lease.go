@@ -85,7 +85,7 @@ func (s *State) withRunning(id string, do func(p *Process) Answer) Answer {
 
 func (s *State) grantLease(p *Process, owner registry.LeaseOwnerIdentity, ttlMs uint64, token string) Answer {
 	s.Fencing++
-	p.Lease = Lease{Held: true, Owner: owner, Token: token, Fencing: s.Fencing, ClaimedAtMs: s.ClockMs, BeganMs: s.LeaseTimeMs}
+	p.Lease = Lease{Held: true, Owner: owner, Token: token, Fencing: s.Fencing, ClaimedAtMs: s.ClockMs, BeganMs: s.LeaseTimeMs, Keys: p.keys()}
 	return s.setLeaseEnd(p, ttlMs)
 }
 

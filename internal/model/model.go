@@ -35,7 +35,9 @@ type State struct {
 	Schedules map[registry.ScheduleKey]Schedule
 	// ScheduleChanges counts the changes of schedules. These make no revision.
 	ScheduleChanges uint64
-	// Remembers: processes remember whose end has woken them, as from format 2 on.
+	Limits          Limits
+	// Remembers: processes remember whose end has woken them, and pruned leases keep their slots,
+	// as from format 2 on.
 	Remembers bool
 }
 
@@ -94,6 +96,8 @@ type Lease struct {
 	EndMs       uint64
 	// Over tells that the attempt was counted when the lease ran out.
 	Over bool
+	// Keys are all limit keys of the process at the grant. A31.
+	Keys []string
 }
 
 // Answer is what a call returns. If Code is 0, the field for the method's
@@ -123,6 +127,7 @@ type Answer struct {
 	Work    []registry.WorkCount
 	// Schedules is the answer of ListSchedules.
 	Schedules []registry.ScheduleRecord
+	Limits    []registry.LimitRecord
 	// Again: a write of a session is answered a second time. Revision is set for
 	// writes of a session and operations of a batch, to that of the state after
 	// them.
@@ -143,7 +148,11 @@ type Entry struct {
 }
 
 func New() *State {
-	return &State{Processes: map[string]*Process{}, Grants: map[Grant]registry.ProcessHandleDescriptor{}, Sessions: map[string]*Session{}, Retention: map[string]registry.RetentionRule{}, Schedules: map[registry.ScheduleKey]Schedule{}}
+	return &State{
+		Processes: map[string]*Process{}, Grants: map[Grant]registry.ProcessHandleDescriptor{}, Sessions: map[string]*Session{},
+		Retention: map[string]registry.RetentionRule{}, Schedules: map[registry.ScheduleKey]Schedule{},
+		Limits: Limits{Set: map[registry.LimitTarget]registry.LimitRecord{}, Windows: map[string]Window{}, Turns: map[Party]Turn{}},
+	}
 }
 
 // Clone returns an independent copy.
@@ -266,6 +275,7 @@ func (s *State) Fork(ids ...string) *State {
 		}
 	}
 	c.Sessions, c.Retention, c.Schedules = maps.Clone(s.Sessions), maps.Clone(s.Retention), maps.Clone(s.Schedules)
+	c.Limits = s.Limits.clone()
 	for id, session := range c.Sessions {
 		c.Sessions[id] = session.clone()
 	}

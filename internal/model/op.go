@@ -41,6 +41,7 @@ func Name(op Op) string { return strings.TrimSuffix(reflect.TypeOf(op).Name(), "
 
 // Do carries out an operation.
 func (s *State) Do(op Op) Answer {
+	defer s.forgetTurns()
 	switch op := op.(type) {
 	case interface{ step(s *State) Answer }:
 		return op.step(s)

@@ -69,7 +69,14 @@ func (s *State) EventTypes(id string) []registry.ProcessEventType {
 type GetProcess struct{ ProcessID string }
 
 func (op GetProcess) step(s *State) Answer {
-	return s.withProcess(op.ProcessID, (*Process).recordAnswer)
+	return s.withProcess(op.ProcessID, func(p *Process) Answer { return Answer{Record: s.read(p)} })
+}
+
+// read returns a record as reads show it. A31.
+func (s *State) read(p *Process) *registry.ProcessRecord {
+	record := p.recordAnswer().Record
+	record.HeldBackBy = s.heldBackBy(p)
+	return record
 }
 
 // ListProcesses is 5.23.
@@ -79,7 +86,7 @@ func (op ListProcesses) step(s *State) Answer {
 	var a Answer
 	for _, id := range s.ids() {
 		if p := s.Processes[id]; s.matches(op.Filter, p) {
-			a.Records = append(a.Records, *p.recordAnswer().Record)
+			a.Records = append(a.Records, *s.read(p))
 		}
 	}
 	return a

@@ -19,24 +19,26 @@ type ClaimNext struct {
 }
 
 func (op ClaimNext) step(s *State) Answer {
-	ready := s.Ready(op.Kinds)
-	ready = ready[:min(op.Limit, len(ready))]
 	before := s.Revision
 	var a Answer
-	for i, p := range ready {
+	for i := range op.Limit {
+		ready := s.Ready(op.Kinds)
+		if len(ready) == 0 {
+			break
+		}
+		p := ready[0]
 		lease := s.grantLease(p, op.Owner, op.TTLMs, op.Tokens[i]).Lease
+		s.Revision = before + 1 // one write
+		s.countStart(p)
 		p.Runs.Attempts++
 		p.wake()
 		a.Claims = append(a.Claims, registry.ClaimedProcess{Lease: *lease, Record: *p.recordAnswer().Record, Attempt: p.Runs.Attempts})
 	}
-	if len(ready) > 0 {
-		s.Revision = before + 1 // one write
-	}
 	return a
 }
 
-// Ready returns the processes that claim-next may hand out, ordered by priority
-// and registration. No kinds means all.
+// Ready returns the processes that claim-next may hand out, ordered by priority,
+// turn and registration. No kinds means all.
 func (s *State) Ready(kinds []string) []*Process {
 	var ready []*Process
 	for _, p := range s.Processes {
@@ -45,7 +47,7 @@ func (s *State) Ready(kinds []string) []*Process {
 		}
 	}
 	slices.SortFunc(ready, func(a, b *Process) int {
-		return cmp.Or(cmp.Compare(b.Registration.Policy.Priority, a.Registration.Policy.Priority), cmp.Compare(a.Life, b.Life))
+		return cmp.Or(cmp.Compare(b.Registration.Policy.Priority, a.Registration.Policy.Priority), slices.Compare(s.placeOf(a), s.placeOf(b)))
 	})
 	return ready
 }
@@ -55,7 +57,9 @@ func (p *Process) IsOf(kinds []string) bool {
 	return len(kinds) == 0 || slices.Contains(kinds, p.Registration.Identity.Kind)
 }
 
-func (s *State) isReady(p *Process) bool {
+func (s *State) isReady(p *Process) bool { return s.isDue(p) && len(s.heldBackBy(p)) == 0 }
+
+func (s *State) isDue(p *Process) bool {
 	return p.State == registry.StateRunning && p.AbandonRequest == nil && s.isIdle(p) && !s.waits(p) && !s.isExhausted(p)
 }
 
@@ -79,5 +83,5 @@ func (s *State) NeedsTime() bool {
 			return true
 		}
 	}
-	return false
+	return s.limitsNeedTime()
 }

@@ -97,6 +97,9 @@ func (s *State) prune(ids []string, may func(*Process) bool) Answer {
 				delete(s.Grants, key)
 			}
 		}
+		if s.Remembers && s.live(p.Lease) {
+			s.Limits.Pruned = append(s.Limits.Pruned, p.clone())
+		}
 		delete(s.Processes, id)
 		report.PrunedProcesses++
 		report.PrunedEvents += uint64(len(p.Events))

@@ -173,7 +173,7 @@ func (s *State) updateProcess(op UpdateProcess) Answer {
 				return a
 			}
 		}
-		if op.Change.Policy == nil && op.Change.NotBefore == nil && further == nil {
+		if op.Change.Policy == nil && op.Change.NotBefore == nil && further == nil && op.Change.LimitKeys == nil {
 			return p.recordAnswer()
 		}
 		if further != nil {
@@ -182,6 +182,9 @@ func (s *State) updateProcess(op UpdateProcess) Answer {
 		}
 		if op.Change.Policy != nil {
 			p.Registration.Policy = *op.Change.Policy
+		}
+		if op.Change.LimitKeys != nil {
+			p.Registration.LimitKeys = op.Change.LimitKeys.Keys
 		}
 		if op.Change.NotBefore != nil {
 			s.waitUntil(p, *op.Change.NotBefore)
@@ -242,6 +245,9 @@ func (WorkCounts) step(s *State) Answer {
 			count.Running++
 		default:
 			count.Waiting++
+		}
+		if len(s.heldBackBy(p)) > 0 {
+			count.HeldBack++
 		}
 		if p.Runs.Failures > 0 {
 			count.Failing++

@@ -310,7 +310,7 @@ func (r httpRegistry) UpdateProcess(ctx context.Context, id string, change regis
 	if change.Policy != nil && !slices.IsSortedFunc(change.Policy.Labels, func(a, b registry.Label) int { return strings.Compare(a.Key, b.Key) }) {
 		return registry.ProcessRecord{}, registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "policy.labels"}, "the labels are not in order")
 	}
-	return post[registry.ProcessRecord](ctx, r, "UpdateProcess", args{"process_id": id, "policy": change.Policy, "not_before": change.NotBefore, "event_types": change.EventTypes})
+	return post[registry.ProcessRecord](ctx, r, "UpdateProcess", args{"process_id": id, "policy": change.Policy, "not_before": change.NotBefore, "event_types": change.EventTypes, "limit_keys": change.LimitKeys})
 }
 
 func (r httpRegistry) WorkCounts(ctx context.Context) ([]registry.WorkCount, error) {

@@ -1,6 +1,7 @@
 package node_test
 
 import (
+	"errors"
 	"maps"
 	"os"
 	"regexp"
@@ -14,6 +15,7 @@ import (
 	"github.com/holdfast-registry/holdfast/cluster"
 	"github.com/holdfast-registry/holdfast/internal/node"
 	"github.com/holdfast-registry/holdfast/internal/nodetest"
+	"github.com/holdfast-registry/holdfast/registry"
 )
 
 // metric is what the table and a node say of one metric.
@@ -123,6 +125,10 @@ func TestTheDocumentedMetricsAreThose(t *testing.T) {
 	})
 	leader := c.Nodes[c.AwaitLeader()]
 	if _, err := leader.RegisterProcess(t.Context(), registration("p")); err != nil {
+		t.Fatal(err)
+	}
+	api := registry.LimitTarget{Key: "api"}
+	if err := errors.Join(leader.SetLimit(t.Context(), api, registry.Limit{Running: new(uint64(1))}), leader.PauseLimit(t.Context(), api, "")); err != nil {
 		t.Fatal(err)
 	}
 	for _, n := range c.Nodes {

@@ -99,8 +99,13 @@ func ValidateUpdate(processID string, c registry.ProcessUpdate) error {
 	if err := ValidateID(fieldProcessID, processID); err != nil {
 		return err
 	}
-	if c.Policy == nil && c.NotBefore == nil && len(c.EventTypes) == 0 {
-		return invalid("update", "the update is empty: give a policy, a not_before or event types")
+	if c.Policy == nil && c.NotBefore == nil && len(c.EventTypes) == 0 && c.LimitKeys == nil {
+		return invalid("update", "the update is empty: give a policy, a not_before, event types or limit keys")
+	}
+	if c.LimitKeys != nil {
+		if err := validateLimitKeys(c.LimitKeys.Keys); err != nil {
+			return err
+		}
 	}
 	if c.Policy != nil {
 		if err := ValidatePolicy(*c.Policy); err != nil {

@@ -161,7 +161,7 @@ func validateParts(r *registry.ProcessRegistration) error {
 	if r.Fencing != 0 && !r.Fencing.Known() {
 		return invalid("fencing", "fencing mode %q is not known", r.Fencing)
 	}
-	if err := cmp.Or(ValidatePolicy(r.Policy), ValidateMoment("not_before", r.NotBefore)); err != nil {
+	if err := cmp.Or(ValidatePolicy(r.Policy), validateLimitKeys(r.LimitKeys), ValidateMoment("not_before", r.NotBefore)); err != nil {
 		return err
 	}
 	if size := registrationSize(r, 0); size > registry.MaxRequestBytes {

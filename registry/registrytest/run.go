@@ -82,6 +82,8 @@ const (
 	NeedsBatches   Need = "batches"
 	NeedsPruning   Need = "pruning"
 	NeedsSchedules Need = "schedules"
+	// NeedsLimits checks want a registry.Limits that is a registry.Queue too.
+	NeedsLimits Need = "limits"
 )
 
 // offers tells whether a check with this need can run.
@@ -108,6 +110,9 @@ func (h Harness) offers(need Need) bool {
 	case NeedsPruning:
 		_, ok := h.Registry.(registry.Pruning)
 		return ok
+	case NeedsLimits:
+		_, ok := h.Registry.(registry.Limits)
+		return ok && h.offers(NeedsQueue)
 	case NeedsSchedules:
 		_, ok := h.Registry.(registry.Schedules)
 		return ok

@@ -35,4 +35,5 @@ var topics = []topic{
 	{"State", stateChecks},
 	{"Retention", retentionChecks},
 	{"Schedules", scheduleChecks},
+	{"Limit keys", limitKeyChecks},
 }

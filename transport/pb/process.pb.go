@@ -1510,10 +1510,12 @@ type ProcessRegistration struct {
 	EnvRef     *string             `protobuf:"bytes,7,opt,name=env_ref,json=envRef,proto3,oneof" json:"env_ref,omitempty"`
 	WakeTarget *SessionScope       `protobuf:"bytes,8,opt,name=wake_target,json=wakeTarget,proto3" json:"wake_target,omitempty"`
 	Fencing    FencingMode         `protobuf:"varint,9,opt,name=fencing,proto3,enum=holdfast.v1.FencingMode" json:"fencing,omitempty"`
-	// These two are no part of the registration's hash.
+	// The last three are no part of the registration's hash.
 	Policy *ProcessPolicy `protobuf:"bytes,10,opt,name=policy,proto3" json:"policy,omitempty"`
 	// When ClaimNext may hand the process out; never set in a record.
-	NotBefore     *Moment `protobuf:"bytes,11,opt,name=not_before,json=notBefore,proto3" json:"not_before,omitempty"`
+	NotBefore *Moment `protobuf:"bytes,11,opt,name=not_before,json=notBefore,proto3" json:"not_before,omitempty"`
+	// The keys under whose limits ClaimNext hands the process out, at most 4 of 128 bytes.
+	LimitKeys     []string `protobuf:"bytes,12,rep,name=limit_keys,json=limitKeys,proto3" json:"limit_keys,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1621,6 +1623,13 @@ func (x *ProcessRegistration) GetPolicy() *ProcessPolicy {
 func (x *ProcessRegistration) GetNotBefore() *Moment {
 	if x != nil {
 		return x.NotBefore
+	}
+	return nil
+}
+
+func (x *ProcessRegistration) GetLimitKeys() []string {
+	if x != nil {
+		return x.LimitKeys
 	}
 	return nil
 }
@@ -2149,7 +2158,9 @@ type ProcessRecord struct {
 	Revision uint64       `protobuf:"varint,11,opt,name=revision,proto3" json:"revision,omitempty"`
 	Runs     *ProcessRuns `protobuf:"bytes,12,opt,name=runs,proto3" json:"runs,omitempty"`
 	// The time of the event that ended it, 0 while it runs.
-	EndedAtMs     uint64 `protobuf:"varint,13,opt,name=ended_at_ms,json=endedAtMs,proto3" json:"ended_at_ms,omitempty"`
+	EndedAtMs uint64 `protobuf:"varint,13,opt,name=ended_at_ms,json=endedAtMs,proto3" json:"ended_at_ms,omitempty"`
+	// The full or paused keys that keep it from being ready. Only GetProcess and lists tell them.
+	HeldBackBy    []string `protobuf:"bytes,14,rep,name=held_back_by,json=heldBackBy,proto3" json:"held_back_by,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2273,6 +2284,13 @@ func (x *ProcessRecord) GetEndedAtMs() uint64 {
 		return x.EndedAtMs
 	}
 	return 0
+}
+
+func (x *ProcessRecord) GetHeldBackBy() []string {
+	if x != nil {
+		return x.HeldBackBy
+	}
+	return nil
 }
 
 // ProcessListFilter selects records. An empty one selects running records.
@@ -3721,7 +3739,7 @@ const file_holdfast_v1_process_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12*\n" +
 	"\x0epayload_schema\x18\x02 \x01(\fH\x00R\rpayloadSchema\x88\x01\x01\x12=\n" +
 	"\tsemantics\x18\x03 \x01(\v2\x1f.holdfast.v1.EventSemanticsSpecR\tsemanticsB\x11\n" +
-	"\x0f_payload_schema\"\xcf\x04\n" +
+	"\x0f_payload_schema\"\xee\x04\n" +
 	"\x13ProcessRegistration\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12/\n" +
 	"\x05input\x18\x02 \x01(\v2\x19.holdfast.v1.ProcessInputR\x05input\x12B\n" +
@@ -3739,7 +3757,9 @@ const file_holdfast_v1_process_proto_rawDesc = "" +
 	"\x06policy\x18\n" +
 	" \x01(\v2\x1a.holdfast.v1.ProcessPolicyR\x06policy\x122\n" +
 	"\n" +
-	"not_before\x18\v \x01(\v2\x13.holdfast.v1.MomentR\tnotBeforeB\n" +
+	"not_before\x18\v \x01(\v2\x13.holdfast.v1.MomentR\tnotBefore\x12\x1d\n" +
+	"\n" +
+	"limit_keys\x18\f \x03(\tR\tlimitKeysB\n" +
 	"\n" +
 	"\b_env_ref\"\xae\x05\n" +
 	"\x12ProcessAwaitOutput\x12C\n" +
@@ -3793,7 +3813,7 @@ const file_holdfast_v1_process_proto_rawDesc = "" +
 	"event_type\x18\x03 \x01(\tR\teventType\x12\x10\n" +
 	"\x03key\x18\x04 \x01(\tR\x03key\x12\x18\n" +
 	"\aordinal\x18\x05 \x01(\x04R\aordinal\x12\x19\n" +
-	"\bsince_ms\x18\x06 \x01(\x04R\asinceMs\"\xf4\x04\n" +
+	"\bsince_ms\x18\x06 \x01(\x04R\asinceMs\"\x96\x05\n" +
 	"\rProcessRecord\x12D\n" +
 	"\fregistration\x18\x01 \x01(\v2 .holdfast.v1.ProcessRegistrationR\fregistration\x12+\n" +
 	"\x11registration_hash\x18\x02 \x01(\tR\x10registrationHash\x12\"\n" +
@@ -3808,7 +3828,9 @@ const file_holdfast_v1_process_proto_rawDesc = "" +
 	" \x01(\x04R\x04life\x12\x1a\n" +
 	"\brevision\x18\v \x01(\x04R\brevision\x12,\n" +
 	"\x04runs\x18\f \x01(\v2\x18.holdfast.v1.ProcessRunsR\x04runs\x12\x1e\n" +
-	"\vended_at_ms\x18\r \x01(\x04R\tendedAtMs\"\x8b\x04\n" +
+	"\vended_at_ms\x18\r \x01(\x04R\tendedAtMs\x12 \n" +
+	"\fheld_back_by\x18\x0e \x03(\tR\n" +
+	"heldBackBy\"\x8b\x04\n" +
 	"\x11ProcessListFilter\x12#\n" +
 	"\n" +
 	"definition\x18\x01 \x01(\fH\x00R\n" +

@@ -24,7 +24,7 @@ var File_holdfast_v1_registry_proto protoreflect.FileDescriptor
 
 const file_holdfast_v1_registry_proto_rawDesc = "" +
 	"\n" +
-	"\x1aholdfast/v1/registry.proto\x12\vholdfast.v1\x1a holdfast/v1/registry_batch.proto\x1a!holdfast/v1/registry_events.proto\x1a\"holdfast/v1/registry_handles.proto\x1a!holdfast/v1/registry_leases.proto\x1a$holdfast/v1/registry_processes.proto\x1a holdfast/v1/registry_queue.proto\x1a$holdfast/v1/registry_schedules.proto\x1a#holdfast/v1/registry_sessions.proto2\xed%\n" +
+	"\x1aholdfast/v1/registry.proto\x12\vholdfast.v1\x1a holdfast/v1/registry_batch.proto\x1a!holdfast/v1/registry_events.proto\x1a\"holdfast/v1/registry_handles.proto\x1a!holdfast/v1/registry_leases.proto\x1a!holdfast/v1/registry_limits.proto\x1a$holdfast/v1/registry_processes.proto\x1a holdfast/v1/registry_queue.proto\x1a$holdfast/v1/registry_schedules.proto\x1a#holdfast/v1/registry_sessions.proto2\xda)\n" +
 	"\bRegistry\x12P\n" +
 	"\vOpenSession\x12\x1f.holdfast.v1.OpenSessionRequest\x1a .holdfast.v1.OpenSessionResponse\x12S\n" +
 	"\fCloseSession\x12 .holdfast.v1.CloseSessionRequest\x1a!.holdfast.v1.CloseSessionResponse\x12P\n" +
@@ -80,7 +80,15 @@ const file_holdfast_v1_registry_proto_rawDesc = "" +
 	"\rPauseSchedule\x12!.holdfast.v1.PauseScheduleRequest\x1a\".holdfast.v1.PauseScheduleResponse\x12Y\n" +
 	"\x0eResumeSchedule\x12\".holdfast.v1.ResumeScheduleRequest\x1a#.holdfast.v1.ResumeScheduleResponse\x12P\n" +
 	"\vRunSchedule\x12\x1f.holdfast.v1.RunScheduleRequest\x1a .holdfast.v1.RunScheduleResponse\x12[\n" +
-	"\rListSchedules\x12!.holdfast.v1.ListSchedulesRequest\x1a\".holdfast.v1.ListSchedulesResponse\"\x03\x90\x02\x01B7Z5github.com/holdfast-registry/holdfast/transport/pb;pbb\x06proto3"
+	"\rListSchedules\x12!.holdfast.v1.ListSchedulesRequest\x1a\".holdfast.v1.ListSchedulesResponse\"\x03\x90\x02\x01\x12G\n" +
+	"\bSetLimit\x12\x1c.holdfast.v1.SetLimitRequest\x1a\x1d.holdfast.v1.SetLimitResponse\x12P\n" +
+	"\vRemoveLimit\x12\x1f.holdfast.v1.RemoveLimitRequest\x1a .holdfast.v1.RemoveLimitResponse\x12M\n" +
+	"\n" +
+	"PauseLimit\x12\x1e.holdfast.v1.PauseLimitRequest\x1a\x1f.holdfast.v1.PauseLimitResponse\x12P\n" +
+	"\vResumeLimit\x12\x1f.holdfast.v1.ResumeLimitRequest\x1a .holdfast.v1.ResumeLimitResponse\x12R\n" +
+	"\n" +
+	"ListLimits\x12\x1e.holdfast.v1.ListLimitsRequest\x1a\x1f.holdfast.v1.ListLimitsResponse\"\x03\x90\x02\x01\x12[\n" +
+	"\rListLimitKeys\x12!.holdfast.v1.ListLimitKeysRequest\x1a\".holdfast.v1.ListLimitKeysResponse\"\x03\x90\x02\x01B7Z5github.com/holdfast-registry/holdfast/transport/pb;pbb\x06proto3"
 
 var file_holdfast_v1_registry_proto_goTypes = []any{
 	(*OpenSessionRequest)(nil),                // 0: holdfast.v1.OpenSessionRequest
@@ -135,58 +143,70 @@ var file_holdfast_v1_registry_proto_goTypes = []any{
 	(*ResumeScheduleRequest)(nil),             // 49: holdfast.v1.ResumeScheduleRequest
 	(*RunScheduleRequest)(nil),                // 50: holdfast.v1.RunScheduleRequest
 	(*ListSchedulesRequest)(nil),              // 51: holdfast.v1.ListSchedulesRequest
-	(*OpenSessionResponse)(nil),               // 52: holdfast.v1.OpenSessionResponse
-	(*CloseSessionResponse)(nil),              // 53: holdfast.v1.CloseSessionResponse
-	(*SettleWriteResponse)(nil),               // 54: holdfast.v1.SettleWriteResponse
-	(*DurabilityTierResponse)(nil),            // 55: holdfast.v1.DurabilityTierResponse
-	(*RegisterProcessResponse)(nil),           // 56: holdfast.v1.RegisterProcessResponse
-	(*SetExternalRefResponse)(nil),            // 57: holdfast.v1.SetExternalRefResponse
-	(*GetProcessResponse)(nil),                // 58: holdfast.v1.GetProcessResponse
-	(*ListProcessesResponse)(nil),             // 59: holdfast.v1.ListProcessesResponse
-	(*ListNonTerminalResponse)(nil),           // 60: holdfast.v1.ListNonTerminalResponse
-	(*CompleteProcessResponse)(nil),           // 61: holdfast.v1.CompleteProcessResponse
-	(*RecordFirstStartedResponse)(nil),        // 62: holdfast.v1.RecordFirstStartedResponse
-	(*RequestProcessAbandonResponse)(nil),     // 63: holdfast.v1.RequestProcessAbandonResponse
-	(*SetProcessWaitResponse)(nil),            // 64: holdfast.v1.SetProcessWaitResponse
-	(*ClearProcessWaitResponse)(nil),          // 65: holdfast.v1.ClearProcessWaitResponse
-	(*AppendEventResponse)(nil),               // 66: holdfast.v1.AppendEventResponse
-	(*EventsAfterResponse)(nil),               // 67: holdfast.v1.EventsAfterResponse
-	(*CountEventsThroughResponse)(nil),        // 68: holdfast.v1.CountEventsThroughResponse
-	(*RecentEventsResponse)(nil),              // 69: holdfast.v1.RecentEventsResponse
-	(*WakeEventsAfterResponse)(nil),           // 70: holdfast.v1.WakeEventsAfterResponse
-	(*AckWakeResponse)(nil),                   // 71: holdfast.v1.AckWakeResponse
-	(*GrantHandleResponse)(nil),               // 72: holdfast.v1.GrantHandleResponse
-	(*RevokeHandleResponse)(nil),              // 73: holdfast.v1.RevokeHandleResponse
-	(*TransferHandleGrantsResponse)(nil),      // 74: holdfast.v1.TransferHandleGrantsResponse
-	(*ListHandleGrantsResponse)(nil),          // 75: holdfast.v1.ListHandleGrantsResponse
-	(*ListLiveHandleGrantsResponse)(nil),      // 76: holdfast.v1.ListLiveHandleGrantsResponse
-	(*HasHandleGrantResponse)(nil),            // 77: holdfast.v1.HasHandleGrantResponse
-	(*HandleGrantsForProcessResponse)(nil),    // 78: holdfast.v1.HandleGrantsForProcessResponse
-	(*DeleteSessionProcessStateResponse)(nil), // 79: holdfast.v1.DeleteSessionProcessStateResponse
-	(*ClaimProcessLeaseResponse)(nil),         // 80: holdfast.v1.ClaimProcessLeaseResponse
-	(*ReclaimProcessLeaseResponse)(nil),       // 81: holdfast.v1.ReclaimProcessLeaseResponse
-	(*RenewProcessLeaseResponse)(nil),         // 82: holdfast.v1.RenewProcessLeaseResponse
-	(*GetProcessLeaseResponse)(nil),           // 83: holdfast.v1.GetProcessLeaseResponse
-	(*CompleteProcessLeaseResponse)(nil),      // 84: holdfast.v1.CompleteProcessLeaseResponse
-	(*CheckFenceResponse)(nil),                // 85: holdfast.v1.CheckFenceResponse
-	(*ClaimNextResponse)(nil),                 // 86: holdfast.v1.ClaimNextResponse
-	(*ReleaseForRetryResponse)(nil),           // 87: holdfast.v1.ReleaseForRetryResponse
-	(*ParkResponse)(nil),                      // 88: holdfast.v1.ParkResponse
-	(*UpdateProcessResponse)(nil),             // 89: holdfast.v1.UpdateProcessResponse
-	(*WorkCountsResponse)(nil),                // 90: holdfast.v1.WorkCountsResponse
-	(*BatchResponse)(nil),                     // 91: holdfast.v1.BatchResponse
-	(*PruneTerminalProcessesResponse)(nil),    // 92: holdfast.v1.PruneTerminalProcessesResponse
-	(*PruneProcessesResponse)(nil),            // 93: holdfast.v1.PruneProcessesResponse
-	(*SetRetentionResponse)(nil),              // 94: holdfast.v1.SetRetentionResponse
-	(*RemoveRetentionResponse)(nil),           // 95: holdfast.v1.RemoveRetentionResponse
-	(*ListRetentionResponse)(nil),             // 96: holdfast.v1.ListRetentionResponse
-	(*DeclareScheduleResponse)(nil),           // 97: holdfast.v1.DeclareScheduleResponse
-	(*SetScheduleResponse)(nil),               // 98: holdfast.v1.SetScheduleResponse
-	(*RemoveScheduleResponse)(nil),            // 99: holdfast.v1.RemoveScheduleResponse
-	(*PauseScheduleResponse)(nil),             // 100: holdfast.v1.PauseScheduleResponse
-	(*ResumeScheduleResponse)(nil),            // 101: holdfast.v1.ResumeScheduleResponse
-	(*RunScheduleResponse)(nil),               // 102: holdfast.v1.RunScheduleResponse
-	(*ListSchedulesResponse)(nil),             // 103: holdfast.v1.ListSchedulesResponse
+	(*SetLimitRequest)(nil),                   // 52: holdfast.v1.SetLimitRequest
+	(*RemoveLimitRequest)(nil),                // 53: holdfast.v1.RemoveLimitRequest
+	(*PauseLimitRequest)(nil),                 // 54: holdfast.v1.PauseLimitRequest
+	(*ResumeLimitRequest)(nil),                // 55: holdfast.v1.ResumeLimitRequest
+	(*ListLimitsRequest)(nil),                 // 56: holdfast.v1.ListLimitsRequest
+	(*ListLimitKeysRequest)(nil),              // 57: holdfast.v1.ListLimitKeysRequest
+	(*OpenSessionResponse)(nil),               // 58: holdfast.v1.OpenSessionResponse
+	(*CloseSessionResponse)(nil),              // 59: holdfast.v1.CloseSessionResponse
+	(*SettleWriteResponse)(nil),               // 60: holdfast.v1.SettleWriteResponse
+	(*DurabilityTierResponse)(nil),            // 61: holdfast.v1.DurabilityTierResponse
+	(*RegisterProcessResponse)(nil),           // 62: holdfast.v1.RegisterProcessResponse
+	(*SetExternalRefResponse)(nil),            // 63: holdfast.v1.SetExternalRefResponse
+	(*GetProcessResponse)(nil),                // 64: holdfast.v1.GetProcessResponse
+	(*ListProcessesResponse)(nil),             // 65: holdfast.v1.ListProcessesResponse
+	(*ListNonTerminalResponse)(nil),           // 66: holdfast.v1.ListNonTerminalResponse
+	(*CompleteProcessResponse)(nil),           // 67: holdfast.v1.CompleteProcessResponse
+	(*RecordFirstStartedResponse)(nil),        // 68: holdfast.v1.RecordFirstStartedResponse
+	(*RequestProcessAbandonResponse)(nil),     // 69: holdfast.v1.RequestProcessAbandonResponse
+	(*SetProcessWaitResponse)(nil),            // 70: holdfast.v1.SetProcessWaitResponse
+	(*ClearProcessWaitResponse)(nil),          // 71: holdfast.v1.ClearProcessWaitResponse
+	(*AppendEventResponse)(nil),               // 72: holdfast.v1.AppendEventResponse
+	(*EventsAfterResponse)(nil),               // 73: holdfast.v1.EventsAfterResponse
+	(*CountEventsThroughResponse)(nil),        // 74: holdfast.v1.CountEventsThroughResponse
+	(*RecentEventsResponse)(nil),              // 75: holdfast.v1.RecentEventsResponse
+	(*WakeEventsAfterResponse)(nil),           // 76: holdfast.v1.WakeEventsAfterResponse
+	(*AckWakeResponse)(nil),                   // 77: holdfast.v1.AckWakeResponse
+	(*GrantHandleResponse)(nil),               // 78: holdfast.v1.GrantHandleResponse
+	(*RevokeHandleResponse)(nil),              // 79: holdfast.v1.RevokeHandleResponse
+	(*TransferHandleGrantsResponse)(nil),      // 80: holdfast.v1.TransferHandleGrantsResponse
+	(*ListHandleGrantsResponse)(nil),          // 81: holdfast.v1.ListHandleGrantsResponse
+	(*ListLiveHandleGrantsResponse)(nil),      // 82: holdfast.v1.ListLiveHandleGrantsResponse
+	(*HasHandleGrantResponse)(nil),            // 83: holdfast.v1.HasHandleGrantResponse
+	(*HandleGrantsForProcessResponse)(nil),    // 84: holdfast.v1.HandleGrantsForProcessResponse
+	(*DeleteSessionProcessStateResponse)(nil), // 85: holdfast.v1.DeleteSessionProcessStateResponse
+	(*ClaimProcessLeaseResponse)(nil),         // 86: holdfast.v1.ClaimProcessLeaseResponse
+	(*ReclaimProcessLeaseResponse)(nil),       // 87: holdfast.v1.ReclaimProcessLeaseResponse
+	(*RenewProcessLeaseResponse)(nil),         // 88: holdfast.v1.RenewProcessLeaseResponse
+	(*GetProcessLeaseResponse)(nil),           // 89: holdfast.v1.GetProcessLeaseResponse
+	(*CompleteProcessLeaseResponse)(nil),      // 90: holdfast.v1.CompleteProcessLeaseResponse
+	(*CheckFenceResponse)(nil),                // 91: holdfast.v1.CheckFenceResponse
+	(*ClaimNextResponse)(nil),                 // 92: holdfast.v1.ClaimNextResponse
+	(*ReleaseForRetryResponse)(nil),           // 93: holdfast.v1.ReleaseForRetryResponse
+	(*ParkResponse)(nil),                      // 94: holdfast.v1.ParkResponse
+	(*UpdateProcessResponse)(nil),             // 95: holdfast.v1.UpdateProcessResponse
+	(*WorkCountsResponse)(nil),                // 96: holdfast.v1.WorkCountsResponse
+	(*BatchResponse)(nil),                     // 97: holdfast.v1.BatchResponse
+	(*PruneTerminalProcessesResponse)(nil),    // 98: holdfast.v1.PruneTerminalProcessesResponse
+	(*PruneProcessesResponse)(nil),            // 99: holdfast.v1.PruneProcessesResponse
+	(*SetRetentionResponse)(nil),              // 100: holdfast.v1.SetRetentionResponse
+	(*RemoveRetentionResponse)(nil),           // 101: holdfast.v1.RemoveRetentionResponse
+	(*ListRetentionResponse)(nil),             // 102: holdfast.v1.ListRetentionResponse
+	(*DeclareScheduleResponse)(nil),           // 103: holdfast.v1.DeclareScheduleResponse
+	(*SetScheduleResponse)(nil),               // 104: holdfast.v1.SetScheduleResponse
+	(*RemoveScheduleResponse)(nil),            // 105: holdfast.v1.RemoveScheduleResponse
+	(*PauseScheduleResponse)(nil),             // 106: holdfast.v1.PauseScheduleResponse
+	(*ResumeScheduleResponse)(nil),            // 107: holdfast.v1.ResumeScheduleResponse
+	(*RunScheduleResponse)(nil),               // 108: holdfast.v1.RunScheduleResponse
+	(*ListSchedulesResponse)(nil),             // 109: holdfast.v1.ListSchedulesResponse
+	(*SetLimitResponse)(nil),                  // 110: holdfast.v1.SetLimitResponse
+	(*RemoveLimitResponse)(nil),               // 111: holdfast.v1.RemoveLimitResponse
+	(*PauseLimitResponse)(nil),                // 112: holdfast.v1.PauseLimitResponse
+	(*ResumeLimitResponse)(nil),               // 113: holdfast.v1.ResumeLimitResponse
+	(*ListLimitsResponse)(nil),                // 114: holdfast.v1.ListLimitsResponse
+	(*ListLimitKeysResponse)(nil),             // 115: holdfast.v1.ListLimitKeysResponse
 }
 var file_holdfast_v1_registry_proto_depIdxs = []int32{
 	0,   // 0: holdfast.v1.Registry.OpenSession:input_type -> holdfast.v1.OpenSessionRequest
@@ -241,60 +261,72 @@ var file_holdfast_v1_registry_proto_depIdxs = []int32{
 	49,  // 49: holdfast.v1.Registry.ResumeSchedule:input_type -> holdfast.v1.ResumeScheduleRequest
 	50,  // 50: holdfast.v1.Registry.RunSchedule:input_type -> holdfast.v1.RunScheduleRequest
 	51,  // 51: holdfast.v1.Registry.ListSchedules:input_type -> holdfast.v1.ListSchedulesRequest
-	52,  // 52: holdfast.v1.Registry.OpenSession:output_type -> holdfast.v1.OpenSessionResponse
-	53,  // 53: holdfast.v1.Registry.CloseSession:output_type -> holdfast.v1.CloseSessionResponse
-	54,  // 54: holdfast.v1.Registry.SettleWrite:output_type -> holdfast.v1.SettleWriteResponse
-	55,  // 55: holdfast.v1.Registry.DurabilityTier:output_type -> holdfast.v1.DurabilityTierResponse
-	56,  // 56: holdfast.v1.Registry.RegisterProcess:output_type -> holdfast.v1.RegisterProcessResponse
-	57,  // 57: holdfast.v1.Registry.SetExternalRef:output_type -> holdfast.v1.SetExternalRefResponse
-	58,  // 58: holdfast.v1.Registry.GetProcess:output_type -> holdfast.v1.GetProcessResponse
-	59,  // 59: holdfast.v1.Registry.ListProcesses:output_type -> holdfast.v1.ListProcessesResponse
-	60,  // 60: holdfast.v1.Registry.ListNonTerminal:output_type -> holdfast.v1.ListNonTerminalResponse
-	61,  // 61: holdfast.v1.Registry.CompleteProcess:output_type -> holdfast.v1.CompleteProcessResponse
-	62,  // 62: holdfast.v1.Registry.RecordFirstStarted:output_type -> holdfast.v1.RecordFirstStartedResponse
-	63,  // 63: holdfast.v1.Registry.RequestProcessAbandon:output_type -> holdfast.v1.RequestProcessAbandonResponse
-	64,  // 64: holdfast.v1.Registry.SetProcessWait:output_type -> holdfast.v1.SetProcessWaitResponse
-	65,  // 65: holdfast.v1.Registry.ClearProcessWait:output_type -> holdfast.v1.ClearProcessWaitResponse
-	66,  // 66: holdfast.v1.Registry.AppendEvent:output_type -> holdfast.v1.AppendEventResponse
-	67,  // 67: holdfast.v1.Registry.EventsAfter:output_type -> holdfast.v1.EventsAfterResponse
-	68,  // 68: holdfast.v1.Registry.CountEventsThrough:output_type -> holdfast.v1.CountEventsThroughResponse
-	69,  // 69: holdfast.v1.Registry.RecentEvents:output_type -> holdfast.v1.RecentEventsResponse
-	70,  // 70: holdfast.v1.Registry.WakeEventsAfter:output_type -> holdfast.v1.WakeEventsAfterResponse
-	71,  // 71: holdfast.v1.Registry.AckWake:output_type -> holdfast.v1.AckWakeResponse
-	72,  // 72: holdfast.v1.Registry.GrantHandle:output_type -> holdfast.v1.GrantHandleResponse
-	73,  // 73: holdfast.v1.Registry.RevokeHandle:output_type -> holdfast.v1.RevokeHandleResponse
-	74,  // 74: holdfast.v1.Registry.TransferHandleGrants:output_type -> holdfast.v1.TransferHandleGrantsResponse
-	75,  // 75: holdfast.v1.Registry.ListHandleGrants:output_type -> holdfast.v1.ListHandleGrantsResponse
-	76,  // 76: holdfast.v1.Registry.ListLiveHandleGrants:output_type -> holdfast.v1.ListLiveHandleGrantsResponse
-	77,  // 77: holdfast.v1.Registry.HasHandleGrant:output_type -> holdfast.v1.HasHandleGrantResponse
-	78,  // 78: holdfast.v1.Registry.HandleGrantsForProcess:output_type -> holdfast.v1.HandleGrantsForProcessResponse
-	79,  // 79: holdfast.v1.Registry.DeleteSessionProcessState:output_type -> holdfast.v1.DeleteSessionProcessStateResponse
-	80,  // 80: holdfast.v1.Registry.ClaimProcessLease:output_type -> holdfast.v1.ClaimProcessLeaseResponse
-	81,  // 81: holdfast.v1.Registry.ReclaimProcessLease:output_type -> holdfast.v1.ReclaimProcessLeaseResponse
-	82,  // 82: holdfast.v1.Registry.RenewProcessLease:output_type -> holdfast.v1.RenewProcessLeaseResponse
-	83,  // 83: holdfast.v1.Registry.GetProcessLease:output_type -> holdfast.v1.GetProcessLeaseResponse
-	84,  // 84: holdfast.v1.Registry.CompleteProcessLease:output_type -> holdfast.v1.CompleteProcessLeaseResponse
-	85,  // 85: holdfast.v1.Registry.CheckFence:output_type -> holdfast.v1.CheckFenceResponse
-	86,  // 86: holdfast.v1.Registry.ClaimNext:output_type -> holdfast.v1.ClaimNextResponse
-	87,  // 87: holdfast.v1.Registry.ReleaseForRetry:output_type -> holdfast.v1.ReleaseForRetryResponse
-	88,  // 88: holdfast.v1.Registry.Park:output_type -> holdfast.v1.ParkResponse
-	89,  // 89: holdfast.v1.Registry.UpdateProcess:output_type -> holdfast.v1.UpdateProcessResponse
-	90,  // 90: holdfast.v1.Registry.WorkCounts:output_type -> holdfast.v1.WorkCountsResponse
-	91,  // 91: holdfast.v1.Registry.Batch:output_type -> holdfast.v1.BatchResponse
-	92,  // 92: holdfast.v1.Registry.PruneTerminalProcesses:output_type -> holdfast.v1.PruneTerminalProcessesResponse
-	93,  // 93: holdfast.v1.Registry.PruneProcesses:output_type -> holdfast.v1.PruneProcessesResponse
-	94,  // 94: holdfast.v1.Registry.SetRetention:output_type -> holdfast.v1.SetRetentionResponse
-	95,  // 95: holdfast.v1.Registry.RemoveRetention:output_type -> holdfast.v1.RemoveRetentionResponse
-	96,  // 96: holdfast.v1.Registry.ListRetention:output_type -> holdfast.v1.ListRetentionResponse
-	97,  // 97: holdfast.v1.Registry.DeclareSchedule:output_type -> holdfast.v1.DeclareScheduleResponse
-	98,  // 98: holdfast.v1.Registry.SetSchedule:output_type -> holdfast.v1.SetScheduleResponse
-	99,  // 99: holdfast.v1.Registry.RemoveSchedule:output_type -> holdfast.v1.RemoveScheduleResponse
-	100, // 100: holdfast.v1.Registry.PauseSchedule:output_type -> holdfast.v1.PauseScheduleResponse
-	101, // 101: holdfast.v1.Registry.ResumeSchedule:output_type -> holdfast.v1.ResumeScheduleResponse
-	102, // 102: holdfast.v1.Registry.RunSchedule:output_type -> holdfast.v1.RunScheduleResponse
-	103, // 103: holdfast.v1.Registry.ListSchedules:output_type -> holdfast.v1.ListSchedulesResponse
-	52,  // [52:104] is the sub-list for method output_type
-	0,   // [0:52] is the sub-list for method input_type
+	52,  // 52: holdfast.v1.Registry.SetLimit:input_type -> holdfast.v1.SetLimitRequest
+	53,  // 53: holdfast.v1.Registry.RemoveLimit:input_type -> holdfast.v1.RemoveLimitRequest
+	54,  // 54: holdfast.v1.Registry.PauseLimit:input_type -> holdfast.v1.PauseLimitRequest
+	55,  // 55: holdfast.v1.Registry.ResumeLimit:input_type -> holdfast.v1.ResumeLimitRequest
+	56,  // 56: holdfast.v1.Registry.ListLimits:input_type -> holdfast.v1.ListLimitsRequest
+	57,  // 57: holdfast.v1.Registry.ListLimitKeys:input_type -> holdfast.v1.ListLimitKeysRequest
+	58,  // 58: holdfast.v1.Registry.OpenSession:output_type -> holdfast.v1.OpenSessionResponse
+	59,  // 59: holdfast.v1.Registry.CloseSession:output_type -> holdfast.v1.CloseSessionResponse
+	60,  // 60: holdfast.v1.Registry.SettleWrite:output_type -> holdfast.v1.SettleWriteResponse
+	61,  // 61: holdfast.v1.Registry.DurabilityTier:output_type -> holdfast.v1.DurabilityTierResponse
+	62,  // 62: holdfast.v1.Registry.RegisterProcess:output_type -> holdfast.v1.RegisterProcessResponse
+	63,  // 63: holdfast.v1.Registry.SetExternalRef:output_type -> holdfast.v1.SetExternalRefResponse
+	64,  // 64: holdfast.v1.Registry.GetProcess:output_type -> holdfast.v1.GetProcessResponse
+	65,  // 65: holdfast.v1.Registry.ListProcesses:output_type -> holdfast.v1.ListProcessesResponse
+	66,  // 66: holdfast.v1.Registry.ListNonTerminal:output_type -> holdfast.v1.ListNonTerminalResponse
+	67,  // 67: holdfast.v1.Registry.CompleteProcess:output_type -> holdfast.v1.CompleteProcessResponse
+	68,  // 68: holdfast.v1.Registry.RecordFirstStarted:output_type -> holdfast.v1.RecordFirstStartedResponse
+	69,  // 69: holdfast.v1.Registry.RequestProcessAbandon:output_type -> holdfast.v1.RequestProcessAbandonResponse
+	70,  // 70: holdfast.v1.Registry.SetProcessWait:output_type -> holdfast.v1.SetProcessWaitResponse
+	71,  // 71: holdfast.v1.Registry.ClearProcessWait:output_type -> holdfast.v1.ClearProcessWaitResponse
+	72,  // 72: holdfast.v1.Registry.AppendEvent:output_type -> holdfast.v1.AppendEventResponse
+	73,  // 73: holdfast.v1.Registry.EventsAfter:output_type -> holdfast.v1.EventsAfterResponse
+	74,  // 74: holdfast.v1.Registry.CountEventsThrough:output_type -> holdfast.v1.CountEventsThroughResponse
+	75,  // 75: holdfast.v1.Registry.RecentEvents:output_type -> holdfast.v1.RecentEventsResponse
+	76,  // 76: holdfast.v1.Registry.WakeEventsAfter:output_type -> holdfast.v1.WakeEventsAfterResponse
+	77,  // 77: holdfast.v1.Registry.AckWake:output_type -> holdfast.v1.AckWakeResponse
+	78,  // 78: holdfast.v1.Registry.GrantHandle:output_type -> holdfast.v1.GrantHandleResponse
+	79,  // 79: holdfast.v1.Registry.RevokeHandle:output_type -> holdfast.v1.RevokeHandleResponse
+	80,  // 80: holdfast.v1.Registry.TransferHandleGrants:output_type -> holdfast.v1.TransferHandleGrantsResponse
+	81,  // 81: holdfast.v1.Registry.ListHandleGrants:output_type -> holdfast.v1.ListHandleGrantsResponse
+	82,  // 82: holdfast.v1.Registry.ListLiveHandleGrants:output_type -> holdfast.v1.ListLiveHandleGrantsResponse
+	83,  // 83: holdfast.v1.Registry.HasHandleGrant:output_type -> holdfast.v1.HasHandleGrantResponse
+	84,  // 84: holdfast.v1.Registry.HandleGrantsForProcess:output_type -> holdfast.v1.HandleGrantsForProcessResponse
+	85,  // 85: holdfast.v1.Registry.DeleteSessionProcessState:output_type -> holdfast.v1.DeleteSessionProcessStateResponse
+	86,  // 86: holdfast.v1.Registry.ClaimProcessLease:output_type -> holdfast.v1.ClaimProcessLeaseResponse
+	87,  // 87: holdfast.v1.Registry.ReclaimProcessLease:output_type -> holdfast.v1.ReclaimProcessLeaseResponse
+	88,  // 88: holdfast.v1.Registry.RenewProcessLease:output_type -> holdfast.v1.RenewProcessLeaseResponse
+	89,  // 89: holdfast.v1.Registry.GetProcessLease:output_type -> holdfast.v1.GetProcessLeaseResponse
+	90,  // 90: holdfast.v1.Registry.CompleteProcessLease:output_type -> holdfast.v1.CompleteProcessLeaseResponse
+	91,  // 91: holdfast.v1.Registry.CheckFence:output_type -> holdfast.v1.CheckFenceResponse
+	92,  // 92: holdfast.v1.Registry.ClaimNext:output_type -> holdfast.v1.ClaimNextResponse
+	93,  // 93: holdfast.v1.Registry.ReleaseForRetry:output_type -> holdfast.v1.ReleaseForRetryResponse
+	94,  // 94: holdfast.v1.Registry.Park:output_type -> holdfast.v1.ParkResponse
+	95,  // 95: holdfast.v1.Registry.UpdateProcess:output_type -> holdfast.v1.UpdateProcessResponse
+	96,  // 96: holdfast.v1.Registry.WorkCounts:output_type -> holdfast.v1.WorkCountsResponse
+	97,  // 97: holdfast.v1.Registry.Batch:output_type -> holdfast.v1.BatchResponse
+	98,  // 98: holdfast.v1.Registry.PruneTerminalProcesses:output_type -> holdfast.v1.PruneTerminalProcessesResponse
+	99,  // 99: holdfast.v1.Registry.PruneProcesses:output_type -> holdfast.v1.PruneProcessesResponse
+	100, // 100: holdfast.v1.Registry.SetRetention:output_type -> holdfast.v1.SetRetentionResponse
+	101, // 101: holdfast.v1.Registry.RemoveRetention:output_type -> holdfast.v1.RemoveRetentionResponse
+	102, // 102: holdfast.v1.Registry.ListRetention:output_type -> holdfast.v1.ListRetentionResponse
+	103, // 103: holdfast.v1.Registry.DeclareSchedule:output_type -> holdfast.v1.DeclareScheduleResponse
+	104, // 104: holdfast.v1.Registry.SetSchedule:output_type -> holdfast.v1.SetScheduleResponse
+	105, // 105: holdfast.v1.Registry.RemoveSchedule:output_type -> holdfast.v1.RemoveScheduleResponse
+	106, // 106: holdfast.v1.Registry.PauseSchedule:output_type -> holdfast.v1.PauseScheduleResponse
+	107, // 107: holdfast.v1.Registry.ResumeSchedule:output_type -> holdfast.v1.ResumeScheduleResponse
+	108, // 108: holdfast.v1.Registry.RunSchedule:output_type -> holdfast.v1.RunScheduleResponse
+	109, // 109: holdfast.v1.Registry.ListSchedules:output_type -> holdfast.v1.ListSchedulesResponse
+	110, // 110: holdfast.v1.Registry.SetLimit:output_type -> holdfast.v1.SetLimitResponse
+	111, // 111: holdfast.v1.Registry.RemoveLimit:output_type -> holdfast.v1.RemoveLimitResponse
+	112, // 112: holdfast.v1.Registry.PauseLimit:output_type -> holdfast.v1.PauseLimitResponse
+	113, // 113: holdfast.v1.Registry.ResumeLimit:output_type -> holdfast.v1.ResumeLimitResponse
+	114, // 114: holdfast.v1.Registry.ListLimits:output_type -> holdfast.v1.ListLimitsResponse
+	115, // 115: holdfast.v1.Registry.ListLimitKeys:output_type -> holdfast.v1.ListLimitKeysResponse
+	58,  // [58:116] is the sub-list for method output_type
+	0,   // [0:58] is the sub-list for method input_type
 	0,   // [0:0] is the sub-list for extension type_name
 	0,   // [0:0] is the sub-list for extension extendee
 	0,   // [0:0] is the sub-list for field type_name
@@ -309,6 +341,7 @@ func file_holdfast_v1_registry_proto_init() {
 	file_holdfast_v1_registry_events_proto_init()
 	file_holdfast_v1_registry_handles_proto_init()
 	file_holdfast_v1_registry_leases_proto_init()
+	file_holdfast_v1_registry_limits_proto_init()
 	file_holdfast_v1_registry_processes_proto_init()
 	file_holdfast_v1_registry_queue_proto_init()
 	file_holdfast_v1_registry_schedules_proto_init()

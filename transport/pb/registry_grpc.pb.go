@@ -71,6 +71,12 @@ const (
 	Registry_ResumeSchedule_FullMethodName            = "/holdfast.v1.Registry/ResumeSchedule"
 	Registry_RunSchedule_FullMethodName               = "/holdfast.v1.Registry/RunSchedule"
 	Registry_ListSchedules_FullMethodName             = "/holdfast.v1.Registry/ListSchedules"
+	Registry_SetLimit_FullMethodName                  = "/holdfast.v1.Registry/SetLimit"
+	Registry_RemoveLimit_FullMethodName               = "/holdfast.v1.Registry/RemoveLimit"
+	Registry_PauseLimit_FullMethodName                = "/holdfast.v1.Registry/PauseLimit"
+	Registry_ResumeLimit_FullMethodName               = "/holdfast.v1.Registry/ResumeLimit"
+	Registry_ListLimits_FullMethodName                = "/holdfast.v1.Registry/ListLimits"
+	Registry_ListLimitKeys_FullMethodName             = "/holdfast.v1.Registry/ListLimitKeys"
 )
 
 // RegistryClient is the client API for Registry service.
@@ -185,44 +191,44 @@ type RegistryClient interface {
 	// one changes nothing and is no error.
 	CompleteProcessLease(ctx context.Context, in *CompleteProcessLeaseRequest, opts ...grpc.CallOption) (*CompleteProcessLeaseResponse, error)
 	// CheckFence tells a resource outside the registry whether a fencing token is that of
-	// the current lease of the process. Always linearizable, not one of the 31. Errors:
+	// the current lease of the process. Always linearizable. Errors:
 	// InvalidArgument, NotFound.
 	CheckFence(ctx context.Context, in *CheckFenceRequest, opts ...grpc.CallOption) (*CheckFenceResponse, error)
 	// ClaimNext leases processes that are ready, by priority and age, each with a fencing
-	// token of its own, in one atomic step, and may wait for some. Not one of the 31. Errors:
+	// token of its own, in one atomic step, and may wait for some. Errors:
 	// InvalidArgument, TooLarge.
 	ClaimNext(ctx context.Context, in *ClaimNextRequest, opts ...grpc.CallOption) (*ClaimNextResponse, error)
 	// ReleaseForRetry releases a lease, says when ClaimNext may hand the process out again,
-	// and whether the attempt failed. Not one of the 31. Errors: InvalidArgument, TooLarge.
+	// and whether the attempt failed. Errors: InvalidArgument, TooLarge.
 	ReleaseForRetry(ctx context.Context, in *ReleaseForRetryRequest, opts ...grpc.CallOption) (*ReleaseForRetryResponse, error)
 	// Park releases a lease and keeps ClaimNext from handing the process out until
-	// something has come that it waits for. Not one of the 31. Errors: InvalidArgument,
+	// something has come that it waits for. Errors: InvalidArgument,
 	// TooLarge, NotFound.
 	Park(ctx context.Context, in *ParkRequest, opts ...grpc.CallOption) (*ParkResponse, error)
 	// UpdateProcess changes how a running process is handed out, or adds types of
-	// events. Not one of the 31. Errors: InvalidArgument, TooLarge, NotFound, Terminal,
+	// events. Errors: InvalidArgument, TooLarge, NotFound, Terminal,
 	// AlreadyExists.
 	UpdateProcess(ctx context.Context, in *UpdateProcessRequest, opts ...grpc.CallOption) (*UpdateProcessResponse, error)
-	// WorkCounts counts the processes that have not ended, by kind. Not one of the 31.
+	// WorkCounts counts the processes that have not ended, by kind.
 	WorkCounts(ctx context.Context, in *WorkCountsRequest, opts ...grpc.CallOption) (*WorkCountsResponse, error)
-	// Batch does several writes as one, all or none. Not one of the 31. Errors:
+	// Batch does several writes as one, all or none. Errors:
 	// InvalidArgument, TooLarge, BatchRefused.
 	Batch(ctx context.Context, in *BatchRequest, opts ...grpc.CallOption) (*BatchResponse, error)
 	// PruneTerminalProcesses deletes every terminal process last updated before the
 	// cutoff, with its events, acknowledgements, grants and lease. Atomic per
 	// process: a repeat goes on where it stopped.
 	PruneTerminalProcesses(ctx context.Context, in *PruneTerminalProcessesRequest, opts ...grpc.CallOption) (*PruneTerminalProcessesResponse, error)
-	// PruneProcesses does so for the processes that a filter selects. Not one of the 31.
+	// PruneProcesses does so for the processes that a filter selects.
 	// Errors: InvalidArgument, Unsupported.
 	PruneProcesses(ctx context.Context, in *PruneProcessesRequest, opts ...grpc.CallOption) (*PruneProcessesResponse, error)
 	// SetRetention makes the cluster delete what has ended, after a time. The rule
-	// replaces that of the same kind. Not one of the 31. Errors: InvalidArgument,
+	// replaces that of the same kind. Errors: InvalidArgument,
 	// TooLarge, Unsupported.
 	SetRetention(ctx context.Context, in *SetRetentionRequest, opts ...grpc.CallOption) (*SetRetentionResponse, error)
-	// RemoveRetention removes the rule of a kind, if there is one. Not one of the 31.
+	// RemoveRetention removes the rule of a kind, if there is one.
 	// Errors: Unsupported.
 	RemoveRetention(ctx context.Context, in *RemoveRetentionRequest, opts ...grpc.CallOption) (*RemoveRetentionResponse, error)
-	// ListRetention returns the rules, by kind. Without any, all is kept. Not one of the 31.
+	// ListRetention returns the rules, by kind. Without any, all is kept.
 	ListRetention(ctx context.Context, in *ListRetentionRequest, opts ...grpc.CallOption) (*ListRetentionResponse, error)
 	// DeclareSchedule tells that a worker has a schedule, and returns the schedule as it is.
 	// The worker repeats the call before ttl_ms is over. Errors: InvalidArgument, TooLarge.
@@ -241,6 +247,19 @@ type RegistryClient interface {
 	RunSchedule(ctx context.Context, in *RunScheduleRequest, opts ...grpc.CallOption) (*RunScheduleResponse, error)
 	// ListSchedules reads one page of the schedules, by name and kind ascending.
 	ListSchedules(ctx context.Context, in *ListSchedulesRequest, opts ...grpc.CallOption) (*ListSchedulesResponse, error)
+	// SetLimit replaces the limit of a key or a prefix. Errors: InvalidArgument, TooLarge.
+	SetLimit(ctx context.Context, in *SetLimitRequest, opts ...grpc.CallOption) (*SetLimitResponse, error)
+	// RemoveLimit removes the limit, if there is one. A pause stays.
+	RemoveLimit(ctx context.Context, in *RemoveLimitRequest, opts ...grpc.CallOption) (*RemoveLimitResponse, error)
+	// PauseLimit hands out nothing under a key or a prefix until ResumeLimit. The key of a kind is
+	// "kind/KIND". Errors: InvalidArgument, TooLarge.
+	PauseLimit(ctx context.Context, in *PauseLimitRequest, opts ...grpc.CallOption) (*PauseLimitResponse, error)
+	// ResumeLimit ends the pause, if there is one.
+	ResumeLimit(ctx context.Context, in *ResumeLimitRequest, opts ...grpc.CallOption) (*ResumeLimitResponse, error)
+	// ListLimits reads one page of the limits and pauses that were set: exact keys, then prefixes.
+	ListLimits(ctx context.Context, in *ListLimitsRequest, opts ...grpc.CallOption) (*ListLimitsResponse, error)
+	// ListLimitKeys reads one page of the keys in use, with the limits and pauses that count for them.
+	ListLimitKeys(ctx context.Context, in *ListLimitKeysRequest, opts ...grpc.CallOption) (*ListLimitKeysResponse, error)
 }
 
 type registryClient struct {
@@ -771,6 +790,66 @@ func (c *registryClient) ListSchedules(ctx context.Context, in *ListSchedulesReq
 	return out, nil
 }
 
+func (c *registryClient) SetLimit(ctx context.Context, in *SetLimitRequest, opts ...grpc.CallOption) (*SetLimitResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SetLimitResponse)
+	err := c.cc.Invoke(ctx, Registry_SetLimit_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *registryClient) RemoveLimit(ctx context.Context, in *RemoveLimitRequest, opts ...grpc.CallOption) (*RemoveLimitResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RemoveLimitResponse)
+	err := c.cc.Invoke(ctx, Registry_RemoveLimit_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *registryClient) PauseLimit(ctx context.Context, in *PauseLimitRequest, opts ...grpc.CallOption) (*PauseLimitResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(PauseLimitResponse)
+	err := c.cc.Invoke(ctx, Registry_PauseLimit_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *registryClient) ResumeLimit(ctx context.Context, in *ResumeLimitRequest, opts ...grpc.CallOption) (*ResumeLimitResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ResumeLimitResponse)
+	err := c.cc.Invoke(ctx, Registry_ResumeLimit_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *registryClient) ListLimits(ctx context.Context, in *ListLimitsRequest, opts ...grpc.CallOption) (*ListLimitsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListLimitsResponse)
+	err := c.cc.Invoke(ctx, Registry_ListLimits_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *registryClient) ListLimitKeys(ctx context.Context, in *ListLimitKeysRequest, opts ...grpc.CallOption) (*ListLimitKeysResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListLimitKeysResponse)
+	err := c.cc.Invoke(ctx, Registry_ListLimitKeys_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // RegistryServer is the server API for Registry service.
 // All implementations must embed UnimplementedRegistryServer
 // for forward compatibility.
@@ -883,44 +962,44 @@ type RegistryServer interface {
 	// one changes nothing and is no error.
 	CompleteProcessLease(context.Context, *CompleteProcessLeaseRequest) (*CompleteProcessLeaseResponse, error)
 	// CheckFence tells a resource outside the registry whether a fencing token is that of
-	// the current lease of the process. Always linearizable, not one of the 31. Errors:
+	// the current lease of the process. Always linearizable. Errors:
 	// InvalidArgument, NotFound.
 	CheckFence(context.Context, *CheckFenceRequest) (*CheckFenceResponse, error)
 	// ClaimNext leases processes that are ready, by priority and age, each with a fencing
-	// token of its own, in one atomic step, and may wait for some. Not one of the 31. Errors:
+	// token of its own, in one atomic step, and may wait for some. Errors:
 	// InvalidArgument, TooLarge.
 	ClaimNext(context.Context, *ClaimNextRequest) (*ClaimNextResponse, error)
 	// ReleaseForRetry releases a lease, says when ClaimNext may hand the process out again,
-	// and whether the attempt failed. Not one of the 31. Errors: InvalidArgument, TooLarge.
+	// and whether the attempt failed. Errors: InvalidArgument, TooLarge.
 	ReleaseForRetry(context.Context, *ReleaseForRetryRequest) (*ReleaseForRetryResponse, error)
 	// Park releases a lease and keeps ClaimNext from handing the process out until
-	// something has come that it waits for. Not one of the 31. Errors: InvalidArgument,
+	// something has come that it waits for. Errors: InvalidArgument,
 	// TooLarge, NotFound.
 	Park(context.Context, *ParkRequest) (*ParkResponse, error)
 	// UpdateProcess changes how a running process is handed out, or adds types of
-	// events. Not one of the 31. Errors: InvalidArgument, TooLarge, NotFound, Terminal,
+	// events. Errors: InvalidArgument, TooLarge, NotFound, Terminal,
 	// AlreadyExists.
 	UpdateProcess(context.Context, *UpdateProcessRequest) (*UpdateProcessResponse, error)
-	// WorkCounts counts the processes that have not ended, by kind. Not one of the 31.
+	// WorkCounts counts the processes that have not ended, by kind.
 	WorkCounts(context.Context, *WorkCountsRequest) (*WorkCountsResponse, error)
-	// Batch does several writes as one, all or none. Not one of the 31. Errors:
+	// Batch does several writes as one, all or none. Errors:
 	// InvalidArgument, TooLarge, BatchRefused.
 	Batch(context.Context, *BatchRequest) (*BatchResponse, error)
 	// PruneTerminalProcesses deletes every terminal process last updated before the
 	// cutoff, with its events, acknowledgements, grants and lease. Atomic per
 	// process: a repeat goes on where it stopped.
 	PruneTerminalProcesses(context.Context, *PruneTerminalProcessesRequest) (*PruneTerminalProcessesResponse, error)
-	// PruneProcesses does so for the processes that a filter selects. Not one of the 31.
+	// PruneProcesses does so for the processes that a filter selects.
 	// Errors: InvalidArgument, Unsupported.
 	PruneProcesses(context.Context, *PruneProcessesRequest) (*PruneProcessesResponse, error)
 	// SetRetention makes the cluster delete what has ended, after a time. The rule
-	// replaces that of the same kind. Not one of the 31. Errors: InvalidArgument,
+	// replaces that of the same kind. Errors: InvalidArgument,
 	// TooLarge, Unsupported.
 	SetRetention(context.Context, *SetRetentionRequest) (*SetRetentionResponse, error)
-	// RemoveRetention removes the rule of a kind, if there is one. Not one of the 31.
+	// RemoveRetention removes the rule of a kind, if there is one.
 	// Errors: Unsupported.
 	RemoveRetention(context.Context, *RemoveRetentionRequest) (*RemoveRetentionResponse, error)
-	// ListRetention returns the rules, by kind. Without any, all is kept. Not one of the 31.
+	// ListRetention returns the rules, by kind. Without any, all is kept.
 	ListRetention(context.Context, *ListRetentionRequest) (*ListRetentionResponse, error)
 	// DeclareSchedule tells that a worker has a schedule, and returns the schedule as it is.
 	// The worker repeats the call before ttl_ms is over. Errors: InvalidArgument, TooLarge.
@@ -939,6 +1018,19 @@ type RegistryServer interface {
 	RunSchedule(context.Context, *RunScheduleRequest) (*RunScheduleResponse, error)
 	// ListSchedules reads one page of the schedules, by name and kind ascending.
 	ListSchedules(context.Context, *ListSchedulesRequest) (*ListSchedulesResponse, error)
+	// SetLimit replaces the limit of a key or a prefix. Errors: InvalidArgument, TooLarge.
+	SetLimit(context.Context, *SetLimitRequest) (*SetLimitResponse, error)
+	// RemoveLimit removes the limit, if there is one. A pause stays.
+	RemoveLimit(context.Context, *RemoveLimitRequest) (*RemoveLimitResponse, error)
+	// PauseLimit hands out nothing under a key or a prefix until ResumeLimit. The key of a kind is
+	// "kind/KIND". Errors: InvalidArgument, TooLarge.
+	PauseLimit(context.Context, *PauseLimitRequest) (*PauseLimitResponse, error)
+	// ResumeLimit ends the pause, if there is one.
+	ResumeLimit(context.Context, *ResumeLimitRequest) (*ResumeLimitResponse, error)
+	// ListLimits reads one page of the limits and pauses that were set: exact keys, then prefixes.
+	ListLimits(context.Context, *ListLimitsRequest) (*ListLimitsResponse, error)
+	// ListLimitKeys reads one page of the keys in use, with the limits and pauses that count for them.
+	ListLimitKeys(context.Context, *ListLimitKeysRequest) (*ListLimitKeysResponse, error)
 	mustEmbedUnimplementedRegistryServer()
 }
 
@@ -1104,6 +1196,24 @@ func (UnimplementedRegistryServer) RunSchedule(context.Context, *RunScheduleRequ
 }
 func (UnimplementedRegistryServer) ListSchedules(context.Context, *ListSchedulesRequest) (*ListSchedulesResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListSchedules not implemented")
+}
+func (UnimplementedRegistryServer) SetLimit(context.Context, *SetLimitRequest) (*SetLimitResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method SetLimit not implemented")
+}
+func (UnimplementedRegistryServer) RemoveLimit(context.Context, *RemoveLimitRequest) (*RemoveLimitResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method RemoveLimit not implemented")
+}
+func (UnimplementedRegistryServer) PauseLimit(context.Context, *PauseLimitRequest) (*PauseLimitResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method PauseLimit not implemented")
+}
+func (UnimplementedRegistryServer) ResumeLimit(context.Context, *ResumeLimitRequest) (*ResumeLimitResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ResumeLimit not implemented")
+}
+func (UnimplementedRegistryServer) ListLimits(context.Context, *ListLimitsRequest) (*ListLimitsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListLimits not implemented")
+}
+func (UnimplementedRegistryServer) ListLimitKeys(context.Context, *ListLimitKeysRequest) (*ListLimitKeysResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListLimitKeys not implemented")
 }
 func (UnimplementedRegistryServer) mustEmbedUnimplementedRegistryServer() {}
 func (UnimplementedRegistryServer) testEmbeddedByValue()                  {}
@@ -2062,6 +2172,114 @@ func _Registry_ListSchedules_Handler(srv interface{}, ctx context.Context, dec f
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Registry_SetLimit_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SetLimitRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(RegistryServer).SetLimit(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Registry_SetLimit_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(RegistryServer).SetLimit(ctx, req.(*SetLimitRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Registry_RemoveLimit_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RemoveLimitRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(RegistryServer).RemoveLimit(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Registry_RemoveLimit_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(RegistryServer).RemoveLimit(ctx, req.(*RemoveLimitRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Registry_PauseLimit_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(PauseLimitRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(RegistryServer).PauseLimit(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Registry_PauseLimit_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(RegistryServer).PauseLimit(ctx, req.(*PauseLimitRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Registry_ResumeLimit_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ResumeLimitRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(RegistryServer).ResumeLimit(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Registry_ResumeLimit_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(RegistryServer).ResumeLimit(ctx, req.(*ResumeLimitRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Registry_ListLimits_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListLimitsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(RegistryServer).ListLimits(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Registry_ListLimits_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(RegistryServer).ListLimits(ctx, req.(*ListLimitsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Registry_ListLimitKeys_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListLimitKeysRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(RegistryServer).ListLimitKeys(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Registry_ListLimitKeys_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(RegistryServer).ListLimitKeys(ctx, req.(*ListLimitKeysRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Registry_ServiceDesc is the grpc.ServiceDesc for Registry service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -2276,6 +2494,30 @@ var Registry_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ListSchedules",
 			Handler:    _Registry_ListSchedules_Handler,
+		},
+		{
+			MethodName: "SetLimit",
+			Handler:    _Registry_SetLimit_Handler,
+		},
+		{
+			MethodName: "RemoveLimit",
+			Handler:    _Registry_RemoveLimit_Handler,
+		},
+		{
+			MethodName: "PauseLimit",
+			Handler:    _Registry_PauseLimit_Handler,
+		},
+		{
+			MethodName: "ResumeLimit",
+			Handler:    _Registry_ResumeLimit_Handler,
+		},
+		{
+			MethodName: "ListLimits",
+			Handler:    _Registry_ListLimits_Handler,
+		},
+		{
+			MethodName: "ListLimitKeys",
+			Handler:    _Registry_ListLimitKeys_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

@@ -439,7 +439,9 @@ type UpdateProcessRequest struct {
 	// Makes the call happen once.
 	Session *SessionStamp `protobuf:"bytes,4,opt,name=session,proto3" json:"session,omitempty"`
 	// Added to those that the process declares. One of the same name must be equal.
-	EventTypes    []*ProcessEventType `protobuf:"bytes,5,rep,name=event_types,json=eventTypes,proto3" json:"event_types,omitempty"`
+	EventTypes []*ProcessEventType `protobuf:"bytes,5,rep,name=event_types,json=eventTypes,proto3" json:"event_types,omitempty"`
+	// Replace the keys of the process. A live lease keeps the keys that it has.
+	LimitKeys     *LimitKeys `protobuf:"bytes,6,opt,name=limit_keys,json=limitKeys,proto3" json:"limit_keys,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -509,6 +511,58 @@ func (x *UpdateProcessRequest) GetEventTypes() []*ProcessEventType {
 	return nil
 }
 
+func (x *UpdateProcessRequest) GetLimitKeys() *LimitKeys {
+	if x != nil {
+		return x.LimitKeys
+	}
+	return nil
+}
+
+// LimitKeys are the keys of a process in an update, where an empty list differs from none.
+type LimitKeys struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Keys          []string               `protobuf:"bytes,1,rep,name=keys,proto3" json:"keys,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LimitKeys) Reset() {
+	*x = LimitKeys{}
+	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LimitKeys) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LimitKeys) ProtoMessage() {}
+
+func (x *LimitKeys) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LimitKeys.ProtoReflect.Descriptor instead.
+func (*LimitKeys) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_registry_queue_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *LimitKeys) GetKeys() []string {
+	if x != nil {
+		return x.Keys
+	}
+	return nil
+}
+
 // UpdateProcessResponse is the answer of UpdateProcess.
 type UpdateProcessResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -519,7 +573,7 @@ type UpdateProcessResponse struct {
 
 func (x *UpdateProcessResponse) Reset() {
 	*x = UpdateProcessResponse{}
-	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[8]
+	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -531,7 +585,7 @@ func (x *UpdateProcessResponse) String() string {
 func (*UpdateProcessResponse) ProtoMessage() {}
 
 func (x *UpdateProcessResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[8]
+	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -544,7 +598,7 @@ func (x *UpdateProcessResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateProcessResponse.ProtoReflect.Descriptor instead.
 func (*UpdateProcessResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_registry_queue_proto_rawDescGZIP(), []int{8}
+	return file_holdfast_v1_registry_queue_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *UpdateProcessResponse) GetRecord() *ProcessRecord {
@@ -564,7 +618,7 @@ type WorkCountsRequest struct {
 
 func (x *WorkCountsRequest) Reset() {
 	*x = WorkCountsRequest{}
-	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[9]
+	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -576,7 +630,7 @@ func (x *WorkCountsRequest) String() string {
 func (*WorkCountsRequest) ProtoMessage() {}
 
 func (x *WorkCountsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[9]
+	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -589,7 +643,7 @@ func (x *WorkCountsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkCountsRequest.ProtoReflect.Descriptor instead.
 func (*WorkCountsRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_registry_queue_proto_rawDescGZIP(), []int{9}
+	return file_holdfast_v1_registry_queue_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *WorkCountsRequest) GetReadLevel() ReadLevel {
@@ -609,7 +663,7 @@ type WorkCountsResponse struct {
 
 func (x *WorkCountsResponse) Reset() {
 	*x = WorkCountsResponse{}
-	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[10]
+	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -621,7 +675,7 @@ func (x *WorkCountsResponse) String() string {
 func (*WorkCountsResponse) ProtoMessage() {}
 
 func (x *WorkCountsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[10]
+	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -634,7 +688,7 @@ func (x *WorkCountsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkCountsResponse.ProtoReflect.Descriptor instead.
 func (*WorkCountsResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_registry_queue_proto_rawDescGZIP(), []int{10}
+	return file_holdfast_v1_registry_queue_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *WorkCountsResponse) GetCounts() []*WorkCount {
@@ -677,7 +731,7 @@ const file_holdfast_v1_registry_queue_proto_rawDesc = "" +
 	"completion\x12.\n" +
 	"\aparking\x18\x02 \x01(\v2\x14.holdfast.v1.ParkingR\aparking\x123\n" +
 	"\asession\x18\x03 \x01(\v2\x19.holdfast.v1.SessionStampR\asession\"\x0e\n" +
-	"\fParkResponse\"\x92\x02\n" +
+	"\fParkResponse\"\xc9\x02\n" +
 	"\x14UpdateProcessRequest\x12\x1d\n" +
 	"\n" +
 	"process_id\x18\x01 \x01(\tR\tprocessId\x122\n" +
@@ -686,7 +740,11 @@ const file_holdfast_v1_registry_queue_proto_rawDesc = "" +
 	"not_before\x18\x03 \x01(\v2\x13.holdfast.v1.MomentR\tnotBefore\x123\n" +
 	"\asession\x18\x04 \x01(\v2\x19.holdfast.v1.SessionStampR\asession\x12>\n" +
 	"\vevent_types\x18\x05 \x03(\v2\x1d.holdfast.v1.ProcessEventTypeR\n" +
-	"eventTypes\"K\n" +
+	"eventTypes\x125\n" +
+	"\n" +
+	"limit_keys\x18\x06 \x01(\v2\x16.holdfast.v1.LimitKeysR\tlimitKeys\"\x1f\n" +
+	"\tLimitKeys\x12\x12\n" +
+	"\x04keys\x18\x01 \x03(\tR\x04keys\"K\n" +
 	"\x15UpdateProcessResponse\x122\n" +
 	"\x06record\x18\x01 \x01(\v2\x1a.holdfast.v1.ProcessRecordR\x06record\"J\n" +
 	"\x11WorkCountsRequest\x125\n" +
@@ -707,7 +765,7 @@ func file_holdfast_v1_registry_queue_proto_rawDescGZIP() []byte {
 	return file_holdfast_v1_registry_queue_proto_rawDescData
 }
 
-var file_holdfast_v1_registry_queue_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
+var file_holdfast_v1_registry_queue_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
 var file_holdfast_v1_registry_queue_proto_goTypes = []any{
 	(*ClaimNextRequest)(nil),        // 0: holdfast.v1.ClaimNextRequest
 	(*ClaimedProcess)(nil),          // 1: holdfast.v1.ClaimedProcess
@@ -717,47 +775,49 @@ var file_holdfast_v1_registry_queue_proto_goTypes = []any{
 	(*ParkRequest)(nil),             // 5: holdfast.v1.ParkRequest
 	(*ParkResponse)(nil),            // 6: holdfast.v1.ParkResponse
 	(*UpdateProcessRequest)(nil),    // 7: holdfast.v1.UpdateProcessRequest
-	(*UpdateProcessResponse)(nil),   // 8: holdfast.v1.UpdateProcessResponse
-	(*WorkCountsRequest)(nil),       // 9: holdfast.v1.WorkCountsRequest
-	(*WorkCountsResponse)(nil),      // 10: holdfast.v1.WorkCountsResponse
-	(*LeaseOwnerIdentity)(nil),      // 11: holdfast.v1.LeaseOwnerIdentity
-	(*SessionStamp)(nil),            // 12: holdfast.v1.SessionStamp
-	(*ProcessLease)(nil),            // 13: holdfast.v1.ProcessLease
-	(*ProcessRecord)(nil),           // 14: holdfast.v1.ProcessRecord
-	(*ProcessLeaseCompletion)(nil),  // 15: holdfast.v1.ProcessLeaseCompletion
-	(*Moment)(nil),                  // 16: holdfast.v1.Moment
-	(*RunFailure)(nil),              // 17: holdfast.v1.RunFailure
-	(*Parking)(nil),                 // 18: holdfast.v1.Parking
-	(*ProcessPolicy)(nil),           // 19: holdfast.v1.ProcessPolicy
-	(*ProcessEventType)(nil),        // 20: holdfast.v1.ProcessEventType
-	(ReadLevel)(0),                  // 21: holdfast.v1.ReadLevel
-	(*WorkCount)(nil),               // 22: holdfast.v1.WorkCount
+	(*LimitKeys)(nil),               // 8: holdfast.v1.LimitKeys
+	(*UpdateProcessResponse)(nil),   // 9: holdfast.v1.UpdateProcessResponse
+	(*WorkCountsRequest)(nil),       // 10: holdfast.v1.WorkCountsRequest
+	(*WorkCountsResponse)(nil),      // 11: holdfast.v1.WorkCountsResponse
+	(*LeaseOwnerIdentity)(nil),      // 12: holdfast.v1.LeaseOwnerIdentity
+	(*SessionStamp)(nil),            // 13: holdfast.v1.SessionStamp
+	(*ProcessLease)(nil),            // 14: holdfast.v1.ProcessLease
+	(*ProcessRecord)(nil),           // 15: holdfast.v1.ProcessRecord
+	(*ProcessLeaseCompletion)(nil),  // 16: holdfast.v1.ProcessLeaseCompletion
+	(*Moment)(nil),                  // 17: holdfast.v1.Moment
+	(*RunFailure)(nil),              // 18: holdfast.v1.RunFailure
+	(*Parking)(nil),                 // 19: holdfast.v1.Parking
+	(*ProcessPolicy)(nil),           // 20: holdfast.v1.ProcessPolicy
+	(*ProcessEventType)(nil),        // 21: holdfast.v1.ProcessEventType
+	(ReadLevel)(0),                  // 22: holdfast.v1.ReadLevel
+	(*WorkCount)(nil),               // 23: holdfast.v1.WorkCount
 }
 var file_holdfast_v1_registry_queue_proto_depIdxs = []int32{
-	11, // 0: holdfast.v1.ClaimNextRequest.owner:type_name -> holdfast.v1.LeaseOwnerIdentity
-	12, // 1: holdfast.v1.ClaimNextRequest.session:type_name -> holdfast.v1.SessionStamp
-	13, // 2: holdfast.v1.ClaimedProcess.lease:type_name -> holdfast.v1.ProcessLease
-	14, // 3: holdfast.v1.ClaimedProcess.record:type_name -> holdfast.v1.ProcessRecord
+	12, // 0: holdfast.v1.ClaimNextRequest.owner:type_name -> holdfast.v1.LeaseOwnerIdentity
+	13, // 1: holdfast.v1.ClaimNextRequest.session:type_name -> holdfast.v1.SessionStamp
+	14, // 2: holdfast.v1.ClaimedProcess.lease:type_name -> holdfast.v1.ProcessLease
+	15, // 3: holdfast.v1.ClaimedProcess.record:type_name -> holdfast.v1.ProcessRecord
 	1,  // 4: holdfast.v1.ClaimNextResponse.claims:type_name -> holdfast.v1.ClaimedProcess
-	15, // 5: holdfast.v1.ReleaseForRetryRequest.completion:type_name -> holdfast.v1.ProcessLeaseCompletion
-	16, // 6: holdfast.v1.ReleaseForRetryRequest.not_before:type_name -> holdfast.v1.Moment
-	12, // 7: holdfast.v1.ReleaseForRetryRequest.session:type_name -> holdfast.v1.SessionStamp
-	17, // 8: holdfast.v1.ReleaseForRetryRequest.failure:type_name -> holdfast.v1.RunFailure
-	15, // 9: holdfast.v1.ParkRequest.completion:type_name -> holdfast.v1.ProcessLeaseCompletion
-	18, // 10: holdfast.v1.ParkRequest.parking:type_name -> holdfast.v1.Parking
-	12, // 11: holdfast.v1.ParkRequest.session:type_name -> holdfast.v1.SessionStamp
-	19, // 12: holdfast.v1.UpdateProcessRequest.policy:type_name -> holdfast.v1.ProcessPolicy
-	16, // 13: holdfast.v1.UpdateProcessRequest.not_before:type_name -> holdfast.v1.Moment
-	12, // 14: holdfast.v1.UpdateProcessRequest.session:type_name -> holdfast.v1.SessionStamp
-	20, // 15: holdfast.v1.UpdateProcessRequest.event_types:type_name -> holdfast.v1.ProcessEventType
-	14, // 16: holdfast.v1.UpdateProcessResponse.record:type_name -> holdfast.v1.ProcessRecord
-	21, // 17: holdfast.v1.WorkCountsRequest.read_level:type_name -> holdfast.v1.ReadLevel
-	22, // 18: holdfast.v1.WorkCountsResponse.counts:type_name -> holdfast.v1.WorkCount
-	19, // [19:19] is the sub-list for method output_type
-	19, // [19:19] is the sub-list for method input_type
-	19, // [19:19] is the sub-list for extension type_name
-	19, // [19:19] is the sub-list for extension extendee
-	0,  // [0:19] is the sub-list for field type_name
+	16, // 5: holdfast.v1.ReleaseForRetryRequest.completion:type_name -> holdfast.v1.ProcessLeaseCompletion
+	17, // 6: holdfast.v1.ReleaseForRetryRequest.not_before:type_name -> holdfast.v1.Moment
+	13, // 7: holdfast.v1.ReleaseForRetryRequest.session:type_name -> holdfast.v1.SessionStamp
+	18, // 8: holdfast.v1.ReleaseForRetryRequest.failure:type_name -> holdfast.v1.RunFailure
+	16, // 9: holdfast.v1.ParkRequest.completion:type_name -> holdfast.v1.ProcessLeaseCompletion
+	19, // 10: holdfast.v1.ParkRequest.parking:type_name -> holdfast.v1.Parking
+	13, // 11: holdfast.v1.ParkRequest.session:type_name -> holdfast.v1.SessionStamp
+	20, // 12: holdfast.v1.UpdateProcessRequest.policy:type_name -> holdfast.v1.ProcessPolicy
+	17, // 13: holdfast.v1.UpdateProcessRequest.not_before:type_name -> holdfast.v1.Moment
+	13, // 14: holdfast.v1.UpdateProcessRequest.session:type_name -> holdfast.v1.SessionStamp
+	21, // 15: holdfast.v1.UpdateProcessRequest.event_types:type_name -> holdfast.v1.ProcessEventType
+	8,  // 16: holdfast.v1.UpdateProcessRequest.limit_keys:type_name -> holdfast.v1.LimitKeys
+	15, // 17: holdfast.v1.UpdateProcessResponse.record:type_name -> holdfast.v1.ProcessRecord
+	22, // 18: holdfast.v1.WorkCountsRequest.read_level:type_name -> holdfast.v1.ReadLevel
+	23, // 19: holdfast.v1.WorkCountsResponse.counts:type_name -> holdfast.v1.WorkCount
+	20, // [20:20] is the sub-list for method output_type
+	20, // [20:20] is the sub-list for method input_type
+	20, // [20:20] is the sub-list for extension type_name
+	20, // [20:20] is the sub-list for extension extendee
+	0,  // [0:20] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_v1_registry_queue_proto_init() }
@@ -775,7 +835,7 @@ func file_holdfast_v1_registry_queue_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_v1_registry_queue_proto_rawDesc), len(file_holdfast_v1_registry_queue_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   11,
+			NumMessages:   12,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

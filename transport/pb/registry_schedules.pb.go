@@ -21,6 +21,7 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+// ScheduleOverlap says what happens at a time when the last job has not ended.
 type ScheduleOverlap int32
 
 const (
@@ -298,6 +299,7 @@ func (x *Author) GetUnverified() bool {
 	return false
 }
 
+// SchedulePause tells who paused something, when and why.
 type SchedulePause struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	By            *Author                `protobuf:"bytes,1,opt,name=by,proto3" json:"by,omitempty"`
@@ -599,6 +601,7 @@ func (x *DeclareScheduleRequest) GetTtlMs() uint64 {
 	return 0
 }
 
+// DeclareScheduleResponse is the answer of DeclareSchedule.
 type DeclareScheduleResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Schedule      *ScheduleRecord        `protobuf:"bytes,1,opt,name=schedule,proto3" json:"schedule,omitempty"`
@@ -696,6 +699,7 @@ func (x *SetScheduleRequest) GetSession() *SessionStamp {
 	return nil
 }
 
+// SetScheduleResponse is the answer of SetSchedule.
 type SetScheduleResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Schedule      *ScheduleRecord        `protobuf:"bytes,1,opt,name=schedule,proto3" json:"schedule,omitempty"`
@@ -793,6 +797,7 @@ func (x *RemoveScheduleRequest) GetSession() *SessionStamp {
 	return nil
 }
 
+// RemoveScheduleResponse is the answer of RemoveSchedule.
 type RemoveScheduleResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -890,6 +895,7 @@ func (x *PauseScheduleRequest) GetSession() *SessionStamp {
 	return nil
 }
 
+// PauseScheduleResponse is the answer of PauseSchedule.
 type PauseScheduleResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Schedule      *ScheduleRecord        `protobuf:"bytes,1,opt,name=schedule,proto3" json:"schedule,omitempty"`
@@ -987,6 +993,7 @@ func (x *ResumeScheduleRequest) GetSession() *SessionStamp {
 	return nil
 }
 
+// ResumeScheduleResponse is the answer of ResumeSchedule.
 type ResumeScheduleResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Schedule      *ScheduleRecord        `protobuf:"bytes,1,opt,name=schedule,proto3" json:"schedule,omitempty"`
@@ -1084,6 +1091,7 @@ func (x *RunScheduleRequest) GetSession() *SessionStamp {
 	return nil
 }
 
+// RunScheduleResponse is the answer of RunSchedule.
 type RunScheduleResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Record        *ProcessRecord         `protobuf:"bytes,1,opt,name=record,proto3" json:"record,omitempty"`
@@ -1181,6 +1189,7 @@ func (x *ListSchedulesRequest) GetReadLevel() ReadLevel {
 	return ReadLevel_READ_LEVEL_UNSPECIFIED
 }
 
+// ListSchedulesResponse is the answer of ListSchedules.
 type ListSchedulesResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Schedules     []*ScheduleRecord      `protobuf:"bytes,1,rep,name=schedules,proto3" json:"schedules,omitempty"`

@@ -611,6 +611,8 @@ type WorkCount struct {
 	Failing uint64 `protobuf:"varint,5,opt,name=failing,proto3" json:"failing,omitempty"`
 	// When the oldest ready one was registered, 0 without one.
 	OldestReadyMs uint64 `protobuf:"varint,6,opt,name=oldest_ready_ms,json=oldestReadyMs,proto3" json:"oldest_ready_ms,omitempty"`
+	// The waiting ones that only a limit or a pause keeps from being ready.
+	HeldBack      uint64 `protobuf:"varint,7,opt,name=held_back,json=heldBack,proto3" json:"held_back,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -687,6 +689,13 @@ func (x *WorkCount) GetOldestReadyMs() uint64 {
 	return 0
 }
 
+func (x *WorkCount) GetHeldBack() uint64 {
+	if x != nil {
+		return x.HeldBack
+	}
+	return 0
+}
+
 var File_holdfast_v1_work_proto protoreflect.FileDescriptor
 
 const file_holdfast_v1_work_proto_rawDesc = "" +
@@ -738,14 +747,15 @@ const file_holdfast_v1_work_proto_rawDesc = "" +
 	"\rclaimed_at_ms\x18\x03 \x01(\x04R\vclaimedAtMs\x12\x1e\n" +
 	"\vended_at_ms\x18\x04 \x01(\x04R\tendedAtMs\x12\x12\n" +
 	"\x04code\x18\x05 \x01(\tR\x04code\x12\x18\n" +
-	"\amessage\x18\x06 \x01(\tR\amessage\"\xab\x01\n" +
+	"\amessage\x18\x06 \x01(\tR\amessage\"\xc8\x01\n" +
 	"\tWorkCount\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x14\n" +
 	"\x05ready\x18\x02 \x01(\x04R\x05ready\x12\x18\n" +
 	"\arunning\x18\x03 \x01(\x04R\arunning\x12\x18\n" +
 	"\awaiting\x18\x04 \x01(\x04R\awaiting\x12\x18\n" +
 	"\afailing\x18\x05 \x01(\x04R\afailing\x12&\n" +
-	"\x0foldest_ready_ms\x18\x06 \x01(\x04R\roldestReadyMsB7Z5github.com/holdfast-registry/holdfast/transport/pb;pbb\x06proto3"
+	"\x0foldest_ready_ms\x18\x06 \x01(\x04R\roldestReadyMs\x12\x1b\n" +
+	"\theld_back\x18\a \x01(\x04R\bheldBackB7Z5github.com/holdfast-registry/holdfast/transport/pb;pbb\x06proto3"
 
 var (
 	file_holdfast_v1_work_proto_rawDescOnce sync.Once

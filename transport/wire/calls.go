@@ -116,6 +116,13 @@ var rowsOfCalls = map[string]row{
 	"RunSchedule":     {Roles: apps},
 	"ListSchedules":   {Roles: readers},
 
+	"SetLimit":      {},
+	"RemoveLimit":   {},
+	"PauseLimit":    {},
+	"ResumeLimit":   {},
+	"ListLimits":    {Roles: readers, AllKinds: true},
+	"ListLimitKeys": {Roles: readers, AllKinds: true},
+
 	"WatchEvents":  {Roles: everybody},
 	"WatchChanges": {Roles: readers, AllKinds: true},
 

@@ -640,6 +640,130 @@ func (d *decoder) leaseOwnerLiveness(m *pb.LeaseOwnerLiveness) registry.LeaseOwn
 	}
 }
 
+func LimitToPB(in registry.Limit) *pb.Limit { return limitToPB(&in) }
+
+func LimitFromPB(m *pb.Limit) (registry.Limit, error) { return decode(m, "limit", (*decoder).limit) }
+
+func limitToPB(in *registry.Limit) *pb.Limit {
+	out := new(pb.Limit)
+	fillLimit(out, in)
+	return out
+}
+
+func fillLimit(out *pb.Limit, in *registry.Limit) {
+	out.Running = in.Running
+	out.Starts = in.Starts
+	out.PerMs = in.PerMs
+}
+
+func (d *decoder) limit(m *pb.Limit) registry.Limit {
+	if m == nil {
+		return registry.Limit{}
+	}
+	return registry.Limit{
+		Running: m.Running,
+		Starts:  m.Starts,
+		PerMs:   m.PerMs,
+	}
+}
+
+func LimitKeysToPB(in registry.LimitKeys) *pb.LimitKeys { return limitKeysToPB(&in) }
+
+func LimitKeysFromPB(m *pb.LimitKeys) (registry.LimitKeys, error) {
+	return decode(m, "limitKeys", (*decoder).limitKeys)
+}
+
+func limitKeysToPB(in *registry.LimitKeys) *pb.LimitKeys {
+	out := new(pb.LimitKeys)
+	fillLimitKeys(out, in)
+	return out
+}
+
+func fillLimitKeys(out *pb.LimitKeys, in *registry.LimitKeys) {
+	out.Keys = in.Keys
+}
+
+func (d *decoder) limitKeys(m *pb.LimitKeys) registry.LimitKeys {
+	if m == nil {
+		return registry.LimitKeys{}
+	}
+	return registry.LimitKeys{
+		Keys: m.Keys,
+	}
+}
+
+func LimitRecordToPB(in registry.LimitRecord) *pb.LimitRecord { return limitRecordToPB(&in) }
+
+func LimitRecordFromPB(m *pb.LimitRecord) (registry.LimitRecord, error) {
+	return decode(m, "limitRecord", (*decoder).limitRecord)
+}
+
+func limitRecordToPB(in *registry.LimitRecord) *pb.LimitRecord {
+	out := new(pb.LimitRecord)
+	fillLimitRecord(out, in)
+	return out
+}
+
+func fillLimitRecord(out *pb.LimitRecord, in *registry.LimitRecord) {
+	out.Key = in.Key
+	out.Each = in.Each
+	out.Limit = pointer(in.Limit, limitToPB)
+	if in.SetBy != (registry.Author{}) {
+		out.SetBy = authorToPB(&in.SetBy)
+	}
+	out.SetAtMs = in.SetAtMs
+	out.Paused = pointer(in.Paused, schedulePauseToPB)
+	out.Running = in.Running
+	out.Starts = in.Starts
+	out.HeldBack = in.HeldBack
+	out.OldestHeldBackMs = in.OldestHeldBackMs
+}
+
+func (d *decoder) limitRecord(m *pb.LimitRecord) registry.LimitRecord {
+	if m == nil {
+		return registry.LimitRecord{}
+	}
+	return registry.LimitRecord{
+		Key:              m.Key,
+		Each:             m.Each,
+		Limit:            optional(d, m.Limit, "limit", (*decoder).limit),
+		SetBy:            nested(d, m.SetBy, "set_by", (*decoder).author),
+		SetAtMs:          m.SetAtMs,
+		Paused:           optional(d, m.Paused, "paused", (*decoder).schedulePause),
+		Running:          m.Running,
+		Starts:           m.Starts,
+		HeldBack:         m.HeldBack,
+		OldestHeldBackMs: m.OldestHeldBackMs,
+	}
+}
+
+func LimitTargetToPB(in registry.LimitTarget) *pb.LimitTarget { return limitTargetToPB(&in) }
+
+func LimitTargetFromPB(m *pb.LimitTarget) (registry.LimitTarget, error) {
+	return decode(m, "limitTarget", (*decoder).limitTarget)
+}
+
+func limitTargetToPB(in *registry.LimitTarget) *pb.LimitTarget {
+	out := new(pb.LimitTarget)
+	fillLimitTarget(out, in)
+	return out
+}
+
+func fillLimitTarget(out *pb.LimitTarget, in *registry.LimitTarget) {
+	out.Key = in.Key
+	out.Each = in.Each
+}
+
+func (d *decoder) limitTarget(m *pb.LimitTarget) registry.LimitTarget {
+	if m == nil {
+		return registry.LimitTarget{}
+	}
+	return registry.LimitTarget{
+		Key:  m.Key,
+		Each: m.Each,
+	}
+}
+
 func LostEntriesToPB(in registry.LostEntries) *pb.LostEntries { return lostEntriesToPB(&in) }
 
 func LostEntriesFromPB(m *pb.LostEntries) (registry.LostEntries, error) {
@@ -1598,6 +1722,7 @@ func fillProcessRecordFields(out *pb.ProcessRecord, in *registry.ProcessRecord) 
 		out.Runs = processRunsToPB(&in.Runs)
 	}
 	out.EndedAtMs = in.EndedAtMs
+	out.HeldBackBy = in.HeldBackBy
 }
 
 func (d *decoder) processRecordFields(m *pb.ProcessRecord) registry.ProcessRecord {
@@ -1618,6 +1743,7 @@ func (d *decoder) processRecordFields(m *pb.ProcessRecord) registry.ProcessRecor
 		Revision:            m.Revision,
 		Runs:                nested(d, m.Runs, "runs", (*decoder).processRuns),
 		EndedAtMs:           m.EndedAtMs,
+		HeldBackBy:          m.HeldBackBy,
 	}
 }
 
@@ -1651,6 +1777,7 @@ func fillProcessRegistration(out *pb.ProcessRegistration, in *registry.ProcessRe
 	if in.NotBefore != (registry.Moment{}) {
 		out.NotBefore = momentToPB(&in.NotBefore)
 	}
+	out.LimitKeys = in.LimitKeys
 }
 
 func (d *decoder) processRegistration(m *pb.ProcessRegistration) registry.ProcessRegistration {
@@ -1669,6 +1796,7 @@ func (d *decoder) processRegistration(m *pb.ProcessRegistration) registry.Proces
 		Fencing:     word[registry.FencingMode](d, m.Fencing, "fencing"),
 		Policy:      nested(d, m.Policy, "policy", (*decoder).processPolicy),
 		NotBefore:   nested(d, m.NotBefore, "not_before", (*decoder).moment),
+		LimitKeys:   m.LimitKeys,
 	}
 }
 
@@ -2383,6 +2511,7 @@ func fillWorkCount(out *pb.WorkCount, in *registry.WorkCount) {
 	out.Waiting = in.Waiting
 	out.Failing = in.Failing
 	out.OldestReadyMs = in.OldestReadyMs
+	out.HeldBack = in.HeldBack
 }
 
 func (d *decoder) workCount(m *pb.WorkCount) registry.WorkCount {
@@ -2396,6 +2525,7 @@ func (d *decoder) workCount(m *pb.WorkCount) registry.WorkCount {
 		Waiting:       m.Waiting,
 		Failing:       m.Failing,
 		OldestReadyMs: m.OldestReadyMs,
+		HeldBack:      m.HeldBack,
 	}
 }
 
@@ -3301,6 +3431,7 @@ func UpdateProcessRequest(processID string, change registry.ProcessUpdate) *pb.U
 	out.Policy = pointer(change.Policy, processPolicyToPB)
 	out.NotBefore = pointer(change.NotBefore, momentToPB)
 	out.EventTypes = rows(change.EventTypes, fillProcessEventType)
+	out.LimitKeys = pointer(change.LimitKeys, limitKeysToPB)
 	return out
 }
 
@@ -3310,6 +3441,7 @@ func UpdateProcessArguments(m *pb.UpdateProcessRequest) (processID string, chang
 	change.Policy = optional(d, m.Policy, "policy", (*decoder).processPolicy)
 	change.NotBefore = optional(d, m.NotBefore, "not_before", (*decoder).moment)
 	change.EventTypes = list(d, m.EventTypes, "event_types", (*decoder).processEventType)
+	change.LimitKeys = optional(d, m.LimitKeys, "limit_keys", (*decoder).limitKeys)
 	return processID, change, d.failure()
 }
 
@@ -3599,6 +3731,112 @@ func ListSchedulesResult(m *pb.ListSchedulesResponse) (answer registry.Page[regi
 	return answer, d.failure()
 }
 
+func SetLimitRequest(target registry.LimitTarget, limit registry.Limit) *pb.SetLimitRequest {
+	out := new(pb.SetLimitRequest)
+	out.Target = limitTargetToPB(&target)
+	out.Limit = limitToPB(&limit)
+	return out
+}
+
+func SetLimitArguments(m *pb.SetLimitRequest) (target registry.LimitTarget, limit registry.Limit, err error) {
+	d := new(decoder)
+	target = argument(d, m.Target, "target", (*decoder).limitTarget)
+	limit = argument(d, m.Limit, "limit", (*decoder).limit)
+	return target, limit, d.failure()
+}
+
+func RemoveLimitRequest(target registry.LimitTarget) *pb.RemoveLimitRequest {
+	out := new(pb.RemoveLimitRequest)
+	out.Target = limitTargetToPB(&target)
+	return out
+}
+
+func RemoveLimitArguments(m *pb.RemoveLimitRequest) (target registry.LimitTarget, err error) {
+	d := new(decoder)
+	target = argument(d, m.Target, "target", (*decoder).limitTarget)
+	return target, d.failure()
+}
+
+func PauseLimitRequest(target registry.LimitTarget, reason string) *pb.PauseLimitRequest {
+	out := new(pb.PauseLimitRequest)
+	out.Target = limitTargetToPB(&target)
+	out.Reason = reason
+	return out
+}
+
+func PauseLimitArguments(m *pb.PauseLimitRequest) (target registry.LimitTarget, reason string, err error) {
+	d := new(decoder)
+	target = argument(d, m.Target, "target", (*decoder).limitTarget)
+	reason = m.Reason
+	return target, reason, d.failure()
+}
+
+func ResumeLimitRequest(target registry.LimitTarget) *pb.ResumeLimitRequest {
+	out := new(pb.ResumeLimitRequest)
+	out.Target = limitTargetToPB(&target)
+	return out
+}
+
+func ResumeLimitArguments(m *pb.ResumeLimitRequest) (target registry.LimitTarget, err error) {
+	d := new(decoder)
+	target = argument(d, m.Target, "target", (*decoder).limitTarget)
+	return target, d.failure()
+}
+
+func ListLimitsRequest(page registry.PageRequest) *pb.ListLimitsRequest {
+	out := new(pb.ListLimitsRequest)
+	out.Page = pageRequestToPB(&page)
+	return out
+}
+
+func ListLimitsArguments(m *pb.ListLimitsRequest) (page registry.PageRequest, err error) {
+	d := new(decoder)
+	page = nested(d, m.Page, "page", (*decoder).pageRequest)
+	return page, d.failure()
+}
+
+func ListLimitsResponse(answer registry.Page[registry.LimitRecord]) *pb.ListLimitsResponse {
+	out := new(pb.ListLimitsResponse)
+	out.Limits = rows(answer.Items, fillLimitRecord)
+	out.NextPageToken = answer.NextToken
+	return out
+}
+
+func ListLimitsResult(m *pb.ListLimitsResponse) (answer registry.Page[registry.LimitRecord], err error) {
+	d := new(decoder)
+	answer.Items = list(d, m.Limits, "limits", (*decoder).limitRecord)
+	answer.NextToken = m.NextPageToken
+	return answer, d.failure()
+}
+
+func ListLimitKeysRequest(prefix string, page registry.PageRequest) *pb.ListLimitKeysRequest {
+	out := new(pb.ListLimitKeysRequest)
+	out.Prefix = prefix
+	out.Page = pageRequestToPB(&page)
+	return out
+}
+
+func ListLimitKeysArguments(m *pb.ListLimitKeysRequest) (prefix string, page registry.PageRequest, err error) {
+	d := new(decoder)
+	prefix = m.Prefix
+	page = nested(d, m.Page, "page", (*decoder).pageRequest)
+	return prefix, page, d.failure()
+}
+
+func ListLimitKeysResponse(answer registry.Page[registry.LimitRecord]) *pb.ListLimitKeysResponse {
+	out := new(pb.ListLimitKeysResponse)
+	out.Keys = rows(answer.Items, fillLimitRecord)
+	out.NextPageToken = answer.NextToken
+	return out
+}
+
+func ListLimitKeysResult(m *pb.ListLimitKeysResponse) (answer registry.Page[registry.LimitRecord], err error) {
+	d := new(decoder)
+	answer.Items = list(d, m.Keys, "keys", (*decoder).limitRecord)
+	answer.NextToken = m.NextPageToken
+	return answer, d.failure()
+}
+
 func ClusterStatusResponse(answer registry.ClusterStatus) *pb.ClusterStatusResponse {
 	out := new(pb.ClusterStatusResponse)
 	out.ClusterId = answer.ClusterID
@@ -3816,6 +4054,8 @@ func SetSession(request proto.Message, value *pb.SessionStamp) bool {
 		m.Session = value
 	case *pb.ParkRequest:
 		m.Session = value
+	case *pb.PauseLimitRequest:
+		m.Session = value
 	case *pb.PauseScheduleRequest:
 		m.Session = value
 	case *pb.PruneTerminalProcessesRequest:
@@ -3828,6 +4068,8 @@ func SetSession(request proto.Message, value *pb.SessionStamp) bool {
 		m.Session = value
 	case *pb.ReleaseForRetryRequest:
 		m.Session = value
+	case *pb.RemoveLimitRequest:
+		m.Session = value
 	case *pb.RemoveRetentionRequest:
 		m.Session = value
 	case *pb.RemoveScheduleRequest:
@@ -3836,6 +4078,8 @@ func SetSession(request proto.Message, value *pb.SessionStamp) bool {
 		m.Session = value
 	case *pb.RequestProcessAbandonRequest:
 		m.Session = value
+	case *pb.ResumeLimitRequest:
+		m.Session = value
 	case *pb.ResumeScheduleRequest:
 		m.Session = value
 	case *pb.RevokeHandleRequest:
@@ -3843,6 +4087,8 @@ func SetSession(request proto.Message, value *pb.SessionStamp) bool {
 	case *pb.RunScheduleRequest:
 		m.Session = value
 	case *pb.SetExternalRefRequest:
+		m.Session = value
+	case *pb.SetLimitRequest:
 		m.Session = value
 	case *pb.SetProcessWaitRequest:
 		m.Session = value
@@ -3876,6 +4122,10 @@ func SetReadLevel(request proto.Message, value pb.ReadLevel) bool {
 	case *pb.HasHandleGrantRequest:
 		m.ReadLevel = value
 	case *pb.ListHandleGrantsRequest:
+		m.ReadLevel = value
+	case *pb.ListLimitKeysRequest:
+		m.ReadLevel = value
+	case *pb.ListLimitsRequest:
 		m.ReadLevel = value
 	case *pb.ListLiveHandleGrantsRequest:
 		m.ReadLevel = value

@@ -34,12 +34,12 @@ func badText(request proto.Message) *registry.Error {
 // fieldNames are the names that refusals have for fields with another name in the
 // .proto files.
 var fieldNames = map[protoreflect.FullName]string{
-	"holdfast.v1.SetExternalRefRequest.ref":              "external_ref",
-	"holdfast.v1.SettleWriteRequest.stamp":               "session",
-	"holdfast.v1.CloseSessionRequest.session_id":         "session.id",
-	"holdfast.v1.ProcessInput.Engine.engine":             "kind",
-	"holdfast.v1.CausalRef.process":                      "process_id",
-	"holdfast.v1.CausalRef.trigger_occurrence":           "occurrence_id",
+	"holdfast.v1.SetExternalRefRequest.ref":      "external_ref",
+	"holdfast.v1.SettleWriteRequest.stamp":       "session",
+	"holdfast.v1.CloseSessionRequest.session_id": "session.id",
+	"holdfast.v1.ProcessInput.Engine.engine":     "kind",
+	"holdfast.v1.CausalRef.process":              "process_id",
+	"holdfast.v1.CausalRef.trigger_occurrence":   "occurrence_id",
 }
 
 // findBadText returns the path of the text, and nothing if there is none.

@@ -1,0 +1,91 @@
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/holdfast-registry/holdfast/fsm"
+	"github.com/holdfast-registry/holdfast/internal/rules"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// Limits and pauses of keys, as metrics and findings.
+
+// limitRecords reads the applied state of this node, with or without a leader.
+func (n *Node) limitRecords() []registry.LimitRecord {
+	// The list fails for a foreign page token only.
+	records, _ := registry.Collect(context.Background(), func(_ context.Context, request registry.PageRequest) (page registry.Page[registry.LimitRecord], err error) {
+		n.replica.machine.Read(func(v fsm.View) { page, err = v.ListLimits(request) })
+		return page, err
+	})
+	return records
+}
+
+var (
+	limitSlotsDesc    = prometheus.NewDesc("holdfast_limit_slots", "How many leases the limit of an exact key allows.", []string{"key"}, nil)
+	limitRunningDesc  = prometheus.NewDesc("holdfast_limit_running", "Live leases under an exact key with a limit or a pause.", []string{"key"}, nil)
+	limitHeldBackDesc = prometheus.NewDesc("holdfast_limit_held_back", "Processes that are due while this exact key is full or paused.", []string{"key"}, nil)
+	limitPausedDesc   = prometheus.NewDesc("holdfast_limit_paused_timestamp_seconds", "Since when a key or a prefix is paused, in seconds since the epoch.", []string{"key", "each", "by", "reason"}, nil)
+)
+
+// The bounds of the labels: how many keys and how many pauses are measured, and how much of a
+// reason is told.
+const (
+	maxKeysMeasured = 200
+	maxReasonBytes  = 128
+)
+
+func collectLimits(out chan<- prometheus.Metric, records []registry.LimitRecord) {
+	pauses := 0
+	for i, r := range records {
+		gauge := func(desc *prometheus.Desc, value uint64, labels ...string) {
+			out <- prometheus.MustNewConstMetric(desc, prometheus.GaugeValue, float64(value), append([]string{r.Key}, labels...)...)
+		}
+		if pause := r.Paused; pause != nil && pauses < maxKeysMeasured {
+			pauses++
+			gauge(limitPausedDesc, pause.AtMs/1000, strconv.FormatBool(r.Each), strings.ToValidUTF8(pause.By.Name, "?"), rules.CutText(pause.Reason, maxReasonBytes))
+		}
+		if r.Each || i >= maxKeysMeasured {
+			continue
+		}
+		gauge(limitRunningDesc, r.Running)
+		gauge(limitHeldBackDesc, r.HeldBack)
+		if r.Limit != nil && r.Limit.Running != nil {
+			gauge(limitSlotsDesc, *r.Limit.Running)
+		}
+	}
+}
+
+// maxPausesTold bounds the findings about pauses.
+const maxPausesTold = 10
+
+// pauses are notices: somebody wanted them, and may have forgotten them since.
+func (c *checkup) pauses() {
+	count := 0
+	for _, r := range c.limits {
+		if r.Paused == nil {
+			continue
+		}
+		if count++; count > maxPausesTold {
+			continue
+		}
+		by, resume := cmp.Or(r.Paused.By.Name, "somebody"), "to go on: holdfast limit resume "+r.Key
+		if r.Paused.By.Unverified {
+			by += " (not verified)"
+		}
+		if r.Each {
+			resume += " --each"
+		}
+		since := time.UnixMilli(int64(r.Paused.AtMs)).UTC().Format("2006-01-02 15:04 UTC")
+		c.add(registry.SeverityNotice, "pause", "", fmt.Sprintf("work under %s is paused since %s, by %s: %s", r.Key, since, by, cmp.Or(r.Paused.Reason, "no reason was given")), resume)
+	}
+	if count > maxPausesTold {
+		c.add(registry.SeverityNotice, "pause", "", fmt.Sprintf("%d keys are paused in all", count), "see them: holdfast limit list")
+	}
+}

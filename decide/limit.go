@@ -1,0 +1,55 @@
+package decide
+
+import (
+	"cmp"
+	"context"
+
+	"github.com/holdfast-registry/holdfast/fsm"
+	"github.com/holdfast-registry/holdfast/internal/rules"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+var _ registry.Limits = (*Registry)(nil)
+
+// SetLimit implements registry.Limits.
+func (r *Registry) SetLimit(ctx context.Context, target registry.LimitTarget, limit registry.Limit) error {
+	return r.changeLimit(ctx, target, rules.ValidateLimit(limit), &fsm.SetLimit{Target: target, Limit: &limit, By: authorOf(ctx)})
+}
+
+// RemoveLimit implements registry.Limits.
+func (r *Registry) RemoveLimit(ctx context.Context, target registry.LimitTarget) error {
+	return r.changeLimit(ctx, target, nil, &fsm.SetLimit{Target: target})
+}
+
+// PauseLimit implements registry.Limits.
+func (r *Registry) PauseLimit(ctx context.Context, target registry.LimitTarget, reason string) error {
+	pause := &registry.SchedulePause{By: authorOf(ctx), Reason: reason}
+	return r.changeLimit(ctx, target, rules.ValidateString("reason", reason), &fsm.PauseLimit{Target: target, Pause: pause})
+}
+
+// ResumeLimit implements registry.Limits.
+func (r *Registry) ResumeLimit(ctx context.Context, target registry.LimitTarget) error {
+	return r.changeLimit(ctx, target, nil, &fsm.PauseLimit{Target: target})
+}
+
+// changeLimit proposes a command, unless the target or another argument is invalid.
+func (r *Registry) changeLimit(ctx context.Context, target registry.LimitTarget, invalid error, body fsm.Body) error {
+	if err := cmp.Or(rules.ValidateLimitTarget(target), invalid); err != nil {
+		return err
+	}
+	_, err := r.propose(ctx, command(body, nil))
+	return tooOld(err)
+}
+
+// ListLimits implements registry.Limits.
+func (r *Registry) ListLimits(ctx context.Context, page registry.PageRequest) (registry.Page[registry.LimitRecord], error) {
+	return readPage(ctx, r, "", page, func(v fsm.View) (registry.Page[registry.LimitRecord], error) { return v.ListLimits(page) })
+}
+
+// ListLimitKeys implements registry.Limits.
+func (r *Registry) ListLimitKeys(ctx context.Context, prefix string, page registry.PageRequest) (registry.Page[registry.LimitRecord], error) {
+	if err := rules.ValidateString("prefix", prefix); err != nil {
+		return registry.Page[registry.LimitRecord]{}, err
+	}
+	return readPage(ctx, r, "", page, func(v fsm.View) (registry.Page[registry.LimitRecord], error) { return v.ListLimitKeys(prefix, page) })
+}

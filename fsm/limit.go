@@ -1,0 +1,214 @@
+package fsm
+
+import (
+	"reflect"
+	"strings"
+
+	"github.com/tidwall/btree"
+
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// The limits and pauses that operators have set. limitkey.go counts the work under each key, and
+// line.go finds the next process that has room. Spec A31, ADR 0028.
+
+// limitRow has a limit, a pause, or both. A change makes no revision.
+type limitRow struct {
+	Target  registry.LimitTarget    `codec:"1"`
+	Limit   *registry.Limit         `codec:"2,omitempty"`
+	SetBy   registry.Author         `codec:"3,omitempty"`
+	SetAtMs uint64                  `codec:"4,omitempty"`
+	Paused  *registry.SchedulePause `codec:"5,omitempty"`
+}
+
+// before puts exact keys before prefixes.
+func (r limitRow) before(other limitRow) bool {
+	if r.Target.Each != other.Target.Each {
+		return other.Target.Each
+	}
+	return r.Target.Key < other.Target.Key
+}
+
+// limitTables has all stored rows that decide a grant, beside the processes.
+type limitTables struct {
+	limits  *btree.BTreeG[limitRow]
+	windows *btree.Map[string, window]
+	turns   *btree.BTreeG[turnRow]
+	// prunedLeases are in the order of their ends.
+	prunedLeases *btree.BTreeG[prunedLease]
+	// cursor is the first line that has not seen the last change of a prefix, nil if all have.
+	cursor *lineID
+}
+
+func newLimitTables() limitTables {
+	return limitTables{limits: newTree(limitRow.before), windows: new(btree.Map[string, window]), turns: newTree(turnRow.before), prunedLeases: newTree(prunedLease.before)}
+}
+
+func (t *limitTables) freeze() limitTables {
+	return limitTables{limits: t.limits.Copy(), windows: t.windows.Copy(), turns: t.turns.Copy(), prunedLeases: t.prunedLeases.Copy(), cursor: t.cursor}
+}
+
+// row returns an empty row for a target that has none.
+func (t *limitTables) row(target registry.LimitTarget) limitRow {
+	row, _ := t.limits.Get(limitRow{Target: target})
+	row.Target = target
+	return row
+}
+
+// inForce returns the limit and the pause that count for a key: its own, or else those of the
+// longest prefix. The key takes turns if any prefix has a limit.
+func (t *limitTables) inForce(key string) (row limitRow, takesTurns bool) {
+	row = t.row(registry.LimitTarget{Key: key})
+	// The last row up to rest is the longest prefix of rest, or else no prefix is longer than the
+	// beginning that the two have in common.
+	for rest := key; rest != ""; {
+		var last limitRow
+		t.limits.Descend(limitRow{Target: registry.LimitTarget{Key: rest, Each: true}}, func(r limitRow) bool { last = r; return false })
+		prefix := last.Target.Key
+		if !last.Target.Each || prefix == "" {
+			break
+		}
+		if !strings.HasPrefix(rest, prefix) {
+			rest = commonPrefix(rest, prefix)
+			continue
+		}
+		if row.Limit == nil {
+			row.Limit, row.SetBy, row.SetAtMs = last.Limit, last.SetBy, last.SetAtMs
+		}
+		if row.Paused == nil {
+			row.Paused = last.Paused
+		}
+		takesTurns = takesTurns || last.Limit != nil
+		rest = prefix[:len(prefix)-1]
+	}
+	return row, takesTurns
+}
+
+func commonPrefix(a, b string) string {
+	n := 0
+	for n < min(len(a), len(b)) && a[n] == b[n] {
+		n++
+	}
+	return a[:n]
+}
+
+// SetLimit replaces the limit of a target. A nil limit removes it.
+type SetLimit struct {
+	Target registry.LimitTarget `codec:"1"`
+	Limit  *registry.Limit      `codec:"2,omitempty"`
+	By     registry.Author      `codec:"3,omitempty"`
+}
+
+// PauseLimit replaces the pause of a target, whose time apply sets. A nil pause resumes.
+type PauseLimit struct {
+	Target registry.LimitTarget    `codec:"1"`
+	Pause  *registry.SchedulePause `codec:"2,omitempty"`
+}
+
+func (*SetLimit) Kind() Kind   { return KindSetLimit }
+func (*PauseLimit) Kind() Kind { return KindPauseLimit }
+
+func (c *SetLimit) apply(s *state, _ Command) Result {
+	row := s.lines.row(c.Target)
+	if row.Limit, row.SetBy, row.SetAtMs = c.Limit, c.By, 0; c.Limit != nil {
+		row.SetAtMs = s.ClockMs
+	}
+	return s.putLimit(row)
+}
+
+// A second pause replaces author and reason. The work has stood still since the first one.
+func (c *PauseLimit) apply(s *state, _ Command) Result {
+	row := s.lines.row(c.Target)
+	sinceMs := s.ClockMs
+	if row.Paused != nil {
+		sinceMs = row.Paused.AtMs
+	}
+	if row.Paused = nil; c.Pause != nil {
+		row.Paused = &registry.SchedulePause{By: c.Pause.By, AtMs: sinceMs, Reason: c.Pause.Reason}
+	}
+	return s.putLimit(row)
+}
+
+func (s *state) putLimit(row limitRow) Result {
+	l := s.lines
+	old, found := l.limits.Get(row)
+	switch count := uint64(l.limits.Len()) + 1; {
+	case row.Limit == nil && row.Paused == nil:
+		l.limits.Delete(row)
+	case !found && count > registry.MaxLimits:
+		return Result{Refusal: overLimit(registry.CodeTooLarge, registry.MaxLimits, count, registry.Fields{Field: "limits"})}
+	default:
+		l.limits.Set(row)
+	}
+	switch {
+	case !row.Target.Each:
+		l.refreshNamed(row.Target.Key)
+	// A program that sets its limits again and again must not keep claims waiting.
+	case (old.Paused == nil) != (row.Paused == nil) || !reflect.DeepEqual(old.Limit, row.Limit):
+		l.cursor = new(lineID)
+		l.reviewSome()
+	}
+	return Result{}
+}
+
+// ListLimits reads one page of the limits and pauses. Spec A15.
+func (v View) ListLimits(request registry.PageRequest) (registry.Page[registry.LimitRecord], error) {
+	pager, err := newPager[registry.LimitRecord](request, listLimits)
+	if err != nil {
+		return pager.page, err
+	}
+	const exact, each = "=", "*"
+	var after limitRow
+	if pager.after != "" {
+		after.Target = registry.LimitTarget{Key: pager.after[1:], Each: pager.after[:1] == each}
+	}
+	v.state.lines.limits.Ascend(after, func(row limitRow) bool {
+		cursor := exact + row.Target.Key
+		if row.Target.Each {
+			cursor = each + row.Target.Key
+		}
+		return cursor == pager.after || pager.more(cursor) && pager.add(v.state.lines.record(row), row.size())
+	})
+	return pager.page, nil
+}
+
+// ListLimitKeys reads one page of the keys in use that begin with a prefix. Spec A15.
+func (v View) ListLimitKeys(prefix string, request registry.PageRequest) (registry.Page[registry.LimitRecord], error) {
+	pager, err := newPager[registry.LimitRecord](request, listLimitKeys)
+	if err != nil {
+		return pager.page, err
+	}
+	l := v.state.lines
+	l.keys.Ascend(max(pager.after, prefix), func(name string, _ *limitKey) bool {
+		row, _ := l.inForce(name)
+		return name == pager.after || strings.HasPrefix(name, prefix) && pager.more(name) && pager.add(l.record(row), row.size())
+	})
+	return pager.page, nil
+}
+
+// size is about how many bytes the record of a row takes on the wire.
+func (r *limitRow) size() int {
+	size := 64 + len(r.Target.Key) + len(r.SetBy.Name)
+	if r.Paused != nil {
+		size += len(r.Paused.By.Name) + len(r.Paused.Reason)
+	}
+	return size
+}
+
+// record adds the counts of an exact key to its row.
+func (l *lines) record(row limitRow) registry.LimitRecord {
+	r := registry.LimitRecord{Key: row.Target.Key, Each: row.Target.Each, Limit: row.Limit, SetBy: row.SetBy, SetAtMs: row.SetAtMs, Paused: row.Paused}
+	if r.Each {
+		return r
+	}
+	inForce, _ := l.inForce(r.Key)
+	w, _ := l.windows.Get(r.Key)
+	r.Starts = w.startsUnder(inForce.Limit)
+	if key, ok := l.keys.Get(r.Key); ok {
+		if r.Running = uint64(key.leases); key.closed {
+			below := key.summary()
+			r.HeldBack, r.OldestHeldBackMs = uint64(below.due), below.oldestDueMs
+		}
+	}
+	return r
+}

@@ -1,0 +1,231 @@
+package fsm
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// The work under each limit key: its slots and its starts.
+
+// limitKey is a key in use. It is derived from the rows.
+type limitKey struct {
+	name string
+	// processes counts the processes with this key that have not ended, leases the live leases
+	// under it, and lines its lines.
+	processes, leases, lines int
+	branches                 []*branch
+	// closed tells that the key is full or paused. It is up to date while the key has branches.
+	closed bool
+}
+
+// window has the starts under a key within the last PerMs of lease time, the oldest first.
+type window struct {
+	Key    string       `codec:"1,omitempty"`
+	PerMs  uint64       `codec:"2,omitempty"`
+	Starts []startGroup `codec:"3,omitempty"`
+}
+
+// startGroup has the starts in one of the windowParts. All count until the latest one leaves the
+// window, so a rate is never exceeded, and a row is small whatever the rate.
+type startGroup struct {
+	LatestMs uint64 `codec:"1,omitempty"`
+	Count    uint64 `codec:"2,omitempty"`
+}
+
+const windowParts = 64
+
+// startsUnder returns the starts that count against a limit. A shorter window begins anew, or a
+// rate that was set for a day by mistake would hold for that day.
+func (w *window) startsUnder(limit *registry.Limit) (count uint64) {
+	if limit == nil || limit.PerMs < w.PerMs {
+		return 0
+	}
+	for _, group := range w.Starts {
+		count += group.Count
+	}
+	return count
+}
+
+func (w *window) addStart(nowMs, perMs uint64) {
+	if perMs < w.PerMs {
+		w.Starts = nil
+	}
+	group, partMs := startGroup{LatestMs: nowMs, Count: 1}, (perMs-1)/windowParts+1
+	for last := len(w.Starts) - 1; last >= 0 && w.Starts[last].LatestMs/partMs == nowMs/partMs; last-- {
+		group.Count += w.Starts[last].Count
+		w.Starts = w.Starts[:last]
+	}
+	w.PerMs, w.Starts = perMs, append(slices.Clip(w.Starts), group) // frozen copies share the old list
+}
+
+// due returns the lease time at which the oldest starts leave the window.
+func (w *window) due() moment {
+	if len(w.Starts) == 0 {
+		return moment{}
+	}
+	return moment{addClamped(w.Starts[0].LatestMs, w.PerMs, 0), w.Key}
+}
+
+// putWindow stores a window, or deletes it if it is empty.
+func (l *lines) putWindow(w window) {
+	old, _ := l.windows.Set(w.Key, w)
+	if len(w.Starts) == 0 {
+		l.windows.Delete(w.Key)
+	}
+	move(l.timers, old.due(), w.due())
+	l.refreshNamed(w.Key)
+}
+
+// keysOf returns all keys of a process, in the order in which they take the turn.
+func keysOf(kind string, named []string) []string {
+	return append(slices.Clip(named), registry.KindKeyPrefix+kind)
+}
+
+// countStart notes a grant of claim-next in the windows of its keys, and moves the turn on.
+func (s *state) countStart(p *process) {
+	l := s.lines
+	if l.limits.Len() == 0 {
+		return
+	}
+	keys := keysOf(p.common.Identity.Kind, p.limitKeys())
+	for _, key := range keys {
+		if row, _ := l.inForce(key); row.Limit != nil && row.Limit.PerMs > 0 {
+			w, _ := l.windows.Get(key)
+			w.Key = key
+			w.addStart(s.LeaseTimeMs, row.Limit.PerMs)
+			l.putWindow(w)
+		}
+	}
+	if key := l.turnKey(keys); key != "" {
+		l.putTurn(turnRow{Key: key, OfKind: p.common.Identity.Kind, Priority: p.common.Policy.Priority, Last: turn{s.Revision, p.fencing}})
+	}
+}
+
+// count adds processes and leases to the key of a kind, and to the named keys.
+func (l *lines) count(kind string, named []string, processes, leases int) {
+	l.countUnder(registry.KindKeyPrefix+kind, processes, leases)
+	for _, name := range named {
+		l.countUnder(name, processes, leases)
+	}
+}
+
+func (l *lines) countUnder(name string, processes, leases int) {
+	key, ok := l.keys.Get(name)
+	if !ok {
+		key = &limitKey{name: name}
+		l.keys.Set(name, key)
+	}
+	key.processes += processes
+	key.leases += leases
+	if processes < 0 && key.processes == 0 {
+		l.forgetTurns(name)
+	}
+	if key.processes == 0 && key.leases == 0 {
+		l.keys.Delete(name)
+	} else if leases != 0 && l.limits.Len() > 0 {
+		l.refresh(key)
+	}
+}
+
+func (l *lines) refreshNamed(name string) {
+	if key, ok := l.keys.Get(name); ok {
+		l.refresh(key)
+	}
+}
+
+// refresh brings a key and its branches up to date with its limit, its leases and its window.
+func (l *lines) refresh(key *limitKey) {
+	row, _ := l.inForce(key.name)
+	closed := row.Paused != nil
+	if limit := row.Limit; limit != nil && !closed {
+		w, _ := l.windows.Get(key.name)
+		closed = limit.Running != nil && uint64(key.leases) >= *limit.Running || limit.PerMs > 0 && w.startsUnder(limit) >= limit.Starts
+	}
+	if key.closed != closed {
+		key.closed = closed
+		l.updateBranches(key)
+	}
+}
+
+func (l *lines) updateBranches(key *limitKey) {
+	before := len(l.gained)
+	for _, b := range key.branches {
+		l.update(b)
+	}
+	// One waiting claim of a kind is enough: it wakes the next one if it leaves room.
+	slices.Sort(l.gained[before:])
+	l.gained = l.gained[:before+len(slices.Compact(l.gained[before:]))]
+}
+
+// summary sums up the lines that have the key.
+func (k *limitKey) summary() (sum summary) {
+	for _, b := range k.branches {
+		sum.add(&b.own)
+	}
+	return sum
+}
+
+// heldBackBy returns the keys that keep a process which is due from being ready.
+func (s *state) heldBackBy(p *process) (closed []string) {
+	if s.lines.limits.Len() == 0 || !p.isDue() {
+		return nil
+	}
+	for _, name := range keysOf(p.common.Identity.Kind, p.limitKeys()) {
+		if key, _ := s.lines.keys.Get(name); key.closed {
+			closed = append(closed, name)
+		}
+	}
+	return closed
+}
+
+// prunedLease keeps the slots of a live lease whose process was pruned: its holder may still work.
+type prunedLease struct {
+	EndMs   uint64   `codec:"1,omitempty"`
+	Fencing uint64   `codec:"2,omitempty"`
+	OfKind  string   `codec:"3,omitempty"`
+	Keys    []string `codec:"4,omitempty"`
+}
+
+func (a prunedLease) before(b prunedLease) bool {
+	return cmp.Or(cmp.Compare(a.EndMs, b.EndMs), cmp.Compare(a.Fencing, b.Fencing)) < 0
+}
+
+func (l *lines) keepSlots(lease prunedLease) {
+	l.prunedLeases.Set(lease)
+	l.count(lease.OfKind, lease.Keys, 0, 1)
+}
+
+func (l *lines) freeSlots(lease prunedLease) {
+	l.prunedLeases.Delete(lease)
+	l.count(lease.OfKind, lease.Keys, 0, -1)
+}
+
+// passTime frees the slots of pruned leases that have ended, and forgets starts that have left
+// their window.
+func (l *lines) passTime(leaseTimeMs uint64) {
+	for range maxDueSteps {
+		if lease, ok := l.prunedLeases.Min(); ok && lease.EndMs <= leaseTimeMs {
+			l.freeSlots(lease)
+		} else if next, ok := l.timers.Min(); ok && next.ms <= leaseTimeMs {
+			w, _ := l.windows.Get(next.id)
+			w.Starts = w.Starts[1:]
+			l.putWindow(w)
+		} else {
+			return
+		}
+	}
+}
+
+// dueMs returns the lease time at which passTime has work again.
+func (l *lines) dueMs() uint64 {
+	ms := never
+	if lease, ok := l.prunedLeases.Min(); ok {
+		ms = lease.EndMs
+	}
+	if next, ok := l.timers.Min(); ok {
+		ms = min(ms, next.ms)
+	}
+	return ms
+}

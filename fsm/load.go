@@ -1,0 +1,311 @@
+package fsm
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/tidwall/btree"
+
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// stateLoader builds a state frame by frame.
+type stateLoader struct {
+	frameReader
+	state *state
+	// last is the type of the frame before.
+	last byte
+	// process is the process whose events are being read; missing is how many events are
+	// still to come, terminal the sequence of the event that ended the process.
+	process  *process
+	missing  uint64
+	terminal uint64
+	// session is the client session whose answers are being read;
+	// missingAnswers is how many are still to come.
+	session        *session
+	missingAnswers uint64
+}
+
+// loaders have the frames that may come before the end frame.
+var loaders = map[byte]func(l *stateLoader, payload []byte) error{
+	framePosition: (*stateLoader).loadPosition,
+	frameMember:   (*stateLoader).loadMember,
+	frameProcess:  (*stateLoader).loadProcess,
+	frameEvent:    (*stateLoader).loadEvent,
+	frameGrant:    (*stateLoader).loadGrant,
+	frameSession:  (*stateLoader).loadSession,
+	frameAnswer:   (*stateLoader).loadAnswer,
+	frameToken:    (*stateLoader).loadToken,
+	frameTakeover: (*stateLoader).loadTakeover,
+
+	frameRetention: (*stateLoader).loadRetention,
+	frameSchedule:  (*stateLoader).loadSchedule,
+
+	frameLimit:       (*stateLoader).loadLimit,
+	frameWindow:      (*stateLoader).loadWindow,
+	frameTurn:        (*stateLoader).loadTurn,
+	framePrunedLease: (*stateLoader).loadPrunedLease,
+	frameReview:      (*stateLoader).loadReview,
+}
+
+func (l *stateLoader) load(frame byte, payload []byte) error {
+	load, ok := loaders[frame]
+	if !ok {
+		return unknownFrame(frame)
+	}
+	// Events belong to processes and answers to sessions, so these go to and fro.
+	if frame < l.last && !(frame == frameProcess && l.last == frameEvent) && !(frame == frameSession && l.last == frameAnswer) {
+		return fmt.Errorf("a frame of type %d behind one of type %d", frame, l.last)
+	}
+	l.last = frame
+	if frame != frameEvent && frame != frameAnswer {
+		if err := errors.Join(l.finishProcess(), l.finishSession()); err != nil {
+			return err
+		}
+	}
+	return load(l, payload)
+}
+
+func (l *stateLoader) loadPosition(payload []byte) error {
+	if err := decodeMsgpack(payload, &l.state.Position); err != nil {
+		return err
+	}
+	if l.state.Format < firstFormat || l.state.Format > NewestFormat {
+		return &FormatError{l.state.Format, l.state.FormatVersion}
+	}
+	return nil
+}
+
+func (l *stateLoader) loadMember(payload []byte) error {
+	var m member
+	if err := decodeMsgpack(payload, &m); err != nil {
+		return err
+	}
+	if last, _, ok := l.state.members.Max(); ok && m.NodeID <= last {
+		return fmt.Errorf("member %q out of order", m.NodeID)
+	}
+	l.state.members.Set(m.NodeID, m)
+	return nil
+}
+
+func (l *stateLoader) loadProcess(payload []byte) error {
+	var frame processFrame
+	if err := decodeMsgpack(payload, &frame); err != nil {
+		return err
+	}
+	if frame.EventCount > registry.MaxEventSequence {
+		return fmt.Errorf("process with %d events", frame.EventCount)
+	}
+	p, err := l.state.newProcess(&frame.row)
+	if err != nil {
+		return fmt.Errorf("process %q: %w", frame.Record.ID, err)
+	}
+	for i, sequence := range frame.Acks {
+		if sequence == 0 || sequence > registry.MaxEventSequence || i > 0 && sequence <= frame.Acks[i-1] {
+			return fmt.Errorf("the ack of sequence %d is out of order or range", sequence)
+		}
+		if p.acks == nil {
+			p.acks = new(btree.Set[uint32])
+		}
+		p.acks.Load(sequence)
+	}
+	l.process, l.missing, l.terminal = p, frame.EventCount, frame.Terminal
+	return nil
+}
+
+func (l *stateLoader) loadEvent(payload []byte) error {
+	if l.process == nil || l.missing == 0 {
+		return errors.New("an event that belongs to no process")
+	}
+	e := new(event)
+	if err := decodeMsgpack(payload, e); err != nil {
+		return err
+	}
+	e.ProcessID, e.Sequence = l.process.id, uint64(len(l.process.events))+1
+	l.process.append(e)
+	l.missing--
+	return nil
+}
+
+// finishProcess puts a process into the state once all its events were read.
+func (l *stateLoader) finishProcess() error {
+	p := l.process
+	if p == nil {
+		return nil
+	}
+	if l.missing > 0 {
+		return fmt.Errorf("process %q lacks %d events", p.id, l.missing)
+	}
+	if l.terminal > 0 {
+		if l.terminal > uint64(len(p.events)) || p.events[l.terminal-1].Semantics.Terminal == nil {
+			return fmt.Errorf("process %q was not ended by its event %d", p.id, l.terminal)
+		}
+		p.end(p.events[l.terminal-1])
+	}
+	if last, _, ok := l.state.processes.Max(); ok && p.id <= last {
+		return fmt.Errorf("process %q comes twice or out of order", p.id)
+	}
+	l.state.put(nil, p)
+	l.process = nil
+	return nil
+}
+
+func (l *stateLoader) loadGrant(payload []byte) error {
+	g := new(grant)
+	if err := decodeMsgpack(payload, g); err != nil {
+		return err
+	}
+	p, ok := l.state.processes.Get(g.ProcessID)
+	if !ok {
+		return fmt.Errorf("a grant of the process %q, which there is not", g.ProcessID)
+	}
+	table := &l.state.grants
+	if last, ok := table.byScope.Max(); ok && !table.byScope.Less(last, g) {
+		return fmt.Errorf("the grant of process %q to %q comes twice or out of order", g.ProcessID, g.Scope.ScopeID())
+	}
+	g.ProcessID = p.id
+	table.put(g)
+	return nil
+}
+
+func (l *stateLoader) loadSession(payload []byte) error {
+	var frame sessionFrame
+	if err := decodeMsgpack(payload, &frame); err != nil {
+		return err
+	}
+	if last, _, ok := l.state.sessions.rows.Max(); ok && string(frame.ID[:]) <= last {
+		return fmt.Errorf("session %x comes twice or out of order", frame.ID)
+	}
+	l.session, l.missingAnswers = &frame.session, frame.AnswerCount
+	return nil
+}
+
+func (l *stateLoader) loadAnswer(payload []byte) error {
+	row := l.session
+	if row == nil || l.missingAnswers == 0 {
+		return errors.New("an answer that belongs to no session")
+	}
+	var kept keptAnswer
+	if err := decodeMsgpack(payload, &kept); err != nil {
+		return err
+	}
+	if n := len(row.answers); kept.Sequence < row.Floor || n > 0 && kept.Sequence <= row.answers[n-1].Sequence {
+		return fmt.Errorf("the answer to sequence %d of session %x is out of order", kept.Sequence, row.ID)
+	}
+	if err := decodeMsgpack(kept.Answer, new(answer)); err != nil {
+		return fmt.Errorf("the answer to sequence %d of session %x: %w", kept.Sequence, row.ID, err)
+	}
+	row.answers = append(row.answers, kept)
+	row.bytes += uint64(len(kept.Answer))
+	l.missingAnswers--
+	return nil
+}
+
+func (l *stateLoader) loadToken(payload []byte) error {
+	row := new(token)
+	if err := decodeMsgpack(payload, row); err != nil {
+		return err
+	}
+	if last, _, ok := l.state.tokens.rows.Max(); ok && row.ID <= last || row.ID != tokenID(row.Hash) {
+		return fmt.Errorf("token %q comes twice, out of order or with another id", row.ID)
+	}
+	l.state.tokens.put(row)
+	return nil
+}
+
+func (l *stateLoader) loadTakeover(payload []byte) error {
+	var row TakeoverRow
+	if err := decodeMsgpack(payload, &row); err != nil {
+		return err
+	}
+	rows := l.state.takeovers
+	if n := len(rows); row.Word == 0 || n == maxTakeovers || n > 0 && row.Index <= rows[n-1].Index {
+		return fmt.Errorf("the takeover at entry %d comes twice, out of order or without a word", row.Index)
+	}
+	l.state.takeovers, l.state.Word = append(rows, row), row.Word
+	return nil
+}
+
+func (l *stateLoader) loadRetention(payload []byte) error {
+	var rule registry.RetentionRule
+	if err := decodeMsgpack(payload, &rule); err != nil {
+		return err
+	}
+	rules := l.state.retention
+	if n := len(rules); n == registry.MaxRetentionRules || n > 0 && rule.Kind <= rules[n-1].Kind {
+		return fmt.Errorf("the retention of kind %q comes twice or out of order", rule.Kind)
+	}
+	l.state.retention = append(rules, rule)
+	return nil
+}
+
+func (l *stateLoader) loadSchedule(payload []byte) error {
+	row := new(Schedule)
+	if err := decodeMsgpack(payload, row); err != nil {
+		return err
+	}
+	if last, _, ok := l.state.schedules.rows.Max(); ok && scheduleID(row.Key) <= last || row.Spec() == nil {
+		return fmt.Errorf("the schedule %q comes twice, out of order or without a spec", row.Key.Name)
+	}
+	l.state.schedules.put(row)
+	return nil
+}
+
+// loadInOrder decodes the next row of a table, and gives it to put.
+func loadInOrder[T any](payload []byte, table *btree.BTreeG[T], put func(T)) error {
+	var row T
+	if err := decodeMsgpack(payload, &row); err != nil {
+		return err
+	}
+	if last, ok := table.Max(); ok && !table.Less(last, row) {
+		return fmt.Errorf("the row %+v comes twice or out of order", row)
+	}
+	put(row)
+	return nil
+}
+
+func (l *stateLoader) loadLimit(payload []byte) error {
+	return loadInOrder(payload, l.state.lines.limits, func(row limitRow) { l.state.lines.limits.Set(row) })
+}
+
+func (l *stateLoader) loadTurn(payload []byte) error {
+	return loadInOrder(payload, l.state.lines.turns, l.state.lines.putTurn)
+}
+
+func (l *stateLoader) loadPrunedLease(payload []byte) error {
+	return loadInOrder(payload, l.state.lines.prunedLeases, l.state.lines.keepSlots)
+}
+
+func (l *stateLoader) loadWindow(payload []byte) error {
+	var row window
+	if err := decodeMsgpack(payload, &row); err != nil {
+		return err
+	}
+	if last, _, _ := l.state.lines.windows.Max(); row.Key <= last || len(row.Starts) == 0 {
+		return fmt.Errorf("the window of key %q comes twice, out of order or empty", row.Key)
+	}
+	l.state.lines.putWindow(row)
+	return nil
+}
+
+func (l *stateLoader) loadReview(payload []byte) error {
+	if l.state.lines.cursor != nil {
+		return errors.New("the cursor of the review comes twice")
+	}
+	l.state.lines.cursor = new(lineID)
+	return decodeMsgpack(payload, l.state.lines.cursor)
+}
+
+// finishSession puts a session into the state once all its answers were read.
+func (l *stateLoader) finishSession() error {
+	row := l.session
+	if row == nil {
+		return nil
+	}
+	if l.missingAnswers > 0 {
+		return fmt.Errorf("session %x lacks %d answers", row.ID, l.missingAnswers)
+	}
+	l.state.sessions.put(row)
+	l.session = nil
+	return nil
+}

@@ -1,0 +1,235 @@
+package model
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// Limits are the limits and pauses of A31, with the past grants that count for them.
+type Limits struct {
+	Set     map[registry.LimitTarget]registry.LimitRecord
+	Windows map[string]Window
+	Turns   map[Party]Turn
+	// Pruned are the processes that were pruned under a live lease.
+	Pruned []*Process
+}
+
+// Window has, for each start under a key, the lease time from which it counts.
+type Window struct {
+	PerMs   uint64
+	StartMs []uint64
+}
+
+// Party is a key that takes turns, with a kind and a priority.
+type Party struct {
+	Key, Kind string
+	Priority  uint8
+}
+
+// Turn is the revision and the fencing token of a grant.
+type Turn [2]uint64
+
+func (l Limits) clone() Limits {
+	return Limits{Set: maps.Clone(l.Set), Windows: maps.Clone(l.Windows), Turns: maps.Clone(l.Turns), Pruned: slices.Clone(l.Pruned)}
+}
+
+// SetLimit removes the limit if it has none, and PauseLimit resumes if it has no reason.
+type (
+	SetLimit struct {
+		Target registry.LimitTarget
+		Limit  *registry.Limit
+		By     registry.Author
+	}
+	PauseLimit struct {
+		Target registry.LimitTarget
+		Reason *string
+		By     registry.Author
+	}
+)
+
+func (op SetLimit) step(s *State) Answer {
+	r := registry.LimitRecord{Paused: s.Limits.Set[op.Target].Paused}
+	if op.Limit != nil {
+		r.Limit, r.SetBy, r.SetAtMs = op.Limit, op.By, s.ClockMs
+	}
+	return s.putLimit(op.Target, r)
+}
+
+func (op PauseLimit) step(s *State) Answer {
+	r := s.Limits.Set[op.Target]
+	since := cmp.Or(r.Paused, &registry.SchedulePause{AtMs: s.ClockMs})
+	if r.Paused = nil; op.Reason != nil {
+		r.Paused = &registry.SchedulePause{By: op.By, AtMs: since.AtMs, Reason: *op.Reason}
+	}
+	return s.putLimit(op.Target, r)
+}
+
+func (s *State) putLimit(target registry.LimitTarget, r registry.LimitRecord) Answer {
+	r.Key, r.Each = target.Key, target.Each
+	if s.Limits.Set[target] = r; r.Limit == nil && r.Paused == nil {
+		delete(s.Limits.Set, target)
+	}
+	return Answer{}
+}
+
+// keys are all keys of a process.
+func (p *Process) keys() []string {
+	return append(slices.Clone(p.Registration.LimitKeys), "kind/"+p.Registration.Identity.Kind)
+}
+
+// inForce returns the limit and the pause that count for a key, and whether it takes turns.
+func (s *State) inForce(key string) (r registry.LimitRecord, takesTurns bool) {
+	r = s.Limits.Set[registry.LimitTarget{Key: key}]
+	for n := len(key); n > 0; n-- {
+		prefix := s.Limits.Set[registry.LimitTarget{Key: key[:n], Each: true}]
+		if r.Limit == nil {
+			r.Limit, r.SetBy, r.SetAtMs = prefix.Limit, prefix.SetBy, prefix.SetAtMs
+		}
+		r.Paused, takesTurns = cmp.Or(r.Paused, prefix.Paused), takesTurns || prefix.Limit != nil
+	}
+	r.Key = key
+	return r, takesTurns
+}
+
+// slots has each key once for each live lease under it.
+func (s *State) slots() (keys []string) {
+	for _, p := range slices.AppendSeq(slices.Clone(s.Limits.Pruned), maps.Values(s.Processes)) {
+		if s.live(p.Lease) {
+			keys = append(keys, p.Lease.Keys...)
+		}
+	}
+	return keys
+}
+
+func (s *State) running(key string) uint64 {
+	return uint64(len(slices.DeleteFunc(s.slots(), func(other string) bool { return other != key })))
+}
+
+// starts returns the starts that count against the limit of a key.
+func (s *State) starts(key string) []uint64 {
+	r, _ := s.inForce(key)
+	w := s.Limits.Windows[key]
+	if r.Limit == nil || r.Limit.PerMs < w.PerMs {
+		return nil
+	}
+	return slices.DeleteFunc(slices.Clone(w.StartMs), func(ms uint64) bool { return ms+w.PerMs <= s.LeaseTimeMs })
+}
+
+func (s *State) hasRoom(key string) bool {
+	r, _ := s.inForce(key)
+	limit := cmp.Or(r.Limit, new(registry.Limit))
+	return r.Paused == nil && (limit.Running == nil || s.running(key) < *limit.Running) && (limit.Starts == 0 || uint64(len(s.starts(key))) < limit.Starts)
+}
+
+func (s *State) heldBackBy(p *Process) (keys []string) {
+	if len(s.Limits.Set) == 0 || !s.isDue(p) {
+		return nil
+	}
+	return append(keys, slices.DeleteFunc(p.keys(), s.hasRoom)...)
+}
+
+// partyOf returns the zero value for a process without a key that takes turns.
+func (s *State) partyOf(p *Process) Party {
+	for _, key := range p.keys() {
+		if _, takesTurns := s.inForce(key); takesTurns {
+			return Party{key, p.Registration.Identity.Kind, p.Registration.Policy.Priority}
+		}
+	}
+	return Party{}
+}
+
+// placeOf orders the processes of one priority.
+func (s *State) placeOf(p *Process) []uint64 {
+	if len(s.Limits.Turns) > 0 {
+		if turn := s.Limits.Turns[s.partyOf(p)]; turn[0] > p.Life {
+			return []uint64{turn[0], turn[1], p.Life}
+		}
+	}
+	return []uint64{p.Life}
+}
+
+func (s *State) countStart(p *Process) {
+	if party := s.partyOf(p); party != (Party{}) {
+		s.Limits.Turns[party] = Turn{s.Revision, s.Fencing}
+	}
+	for _, key := range p.keys() {
+		r, _ := s.inForce(key)
+		if r.Limit == nil || r.Limit.Starts == 0 {
+			continue
+		}
+		// The starts in one 64th of a window count from the last of them.
+		starts, partMs := append(s.starts(key), s.LeaseTimeMs), (r.Limit.PerMs+63)/64
+		for i, ms := range starts {
+			if ms/partMs == s.LeaseTimeMs/partMs {
+				starts[i] = s.LeaseTimeMs
+			}
+		}
+		s.Limits.Windows[key] = Window{r.Limit.PerMs, starts}
+	}
+}
+
+// namedKeys are the keys of the processes that have not ended.
+func (s *State) namedKeys() (keys []string) {
+	for _, p := range s.Processes {
+		if p.State == registry.StateRunning {
+			keys = append(keys, p.keys()...)
+		}
+	}
+	return keys
+}
+
+func (s *State) forgetTurns() {
+	maps.DeleteFunc(s.Limits.Turns, func(party Party, _ Turn) bool { return !slices.Contains(s.namedKeys(), party.Key) })
+}
+
+func (s *State) limitsNeedTime() bool {
+	for _, w := range s.Limits.Windows {
+		if slices.Max(w.StartMs)+w.PerMs > s.LeaseTimeMs {
+			return true
+		}
+	}
+	return len(s.slots()) > 0
+}
+
+// ListLimits and ListLimitKeys are 5.45.
+type (
+	ListLimits    struct{}
+	ListLimitKeys struct{ Prefix string }
+)
+
+func (ListLimits) step(s *State) (a Answer) {
+	var prefixes []registry.LimitRecord
+	for _, r := range slices.SortedFunc(maps.Values(s.Limits.Set), func(a, b registry.LimitRecord) int { return cmp.Compare(a.Key, b.Key) }) {
+		if r.Each {
+			prefixes = append(prefixes, r)
+		} else {
+			a.Limits = append(a.Limits, s.counted(r))
+		}
+	}
+	a.Limits = append(a.Limits, prefixes...)
+	return a
+}
+
+func (op ListLimitKeys) step(s *State) (a Answer) {
+	for _, key := range slices.Compact(slices.Sorted(slices.Values(append(s.namedKeys(), s.slots()...)))) {
+		if r, _ := s.inForce(key); strings.HasPrefix(key, op.Prefix) {
+			a.Limits = append(a.Limits, s.counted(r))
+		}
+	}
+	return a
+}
+
+func (s *State) counted(r registry.LimitRecord) registry.LimitRecord {
+	r.Running, r.Starts = s.running(r.Key), uint64(len(s.starts(r.Key)))
+	for _, p := range s.Processes {
+		if slices.Contains(s.heldBackBy(p), r.Key) {
+			r.HeldBack++
+			r.OldestHeldBackMs = min(cmp.Or(r.OldestHeldBackMs, p.CreatedAtMs), p.CreatedAtMs)
+		}
+	}
+	return r
+}
