@@ -41,6 +41,7 @@ var stories = []story{
 		"agent: books a table at eight",
 		"caller: got a table at eight",
 	}},
+	{"provider", []string{"submitted 30 jobs under a limit of 5", "the provider refused no call"}},
 	{"worker", []string{
 		"story: submitted 10 emails",
 		": sends email-",

@@ -61,6 +61,7 @@ JSON values may also be given as @file, and one of them as - for stdin.`,
 	flags.StringVar(&target.AgentFrameID, "wake-target-frame", "", "the agent `frame` inside that session")
 	bindWord(flags, &registration.Fencing, "fencing", "`mode`: optional, or required to refuse lifecycle writes without the current fence").orNone = true
 	a.bindPolicy(flags, &registration.Policy, &registration.NotBefore, "after how long lease next may hand it out, for example 5m")
+	bindList(flags, &registration.LimitKeys, "limit-keys", nil, "the `keys` under whose limits it is handed out, with commas between them")
 	require(cmd, "id", "disposition", "input")
 	cmd.PreRunE = func(*cobra.Command, []string) error {
 		if target.SessionID != "" {
@@ -306,7 +307,7 @@ func (a *app) showRecords(records []registry.ProcessRecord, nowMs uint64) error 
 		}
 		t.row("ID", "KIND", "STATUS", "ATTEMPTS", "FAILED", "WAITS FOR", "AGE", "UPDATED")
 		for _, r := range records {
-			t.row(r.ID, r.Identity.Kind, r.Status.State.String(), number(r.Runs.Attempts), number(r.Runs.Failures), waitsFor(&r.Runs),
+			t.row(r.ID, r.Identity.Kind, r.Status.State.String(), number(r.Runs.Attempts), number(r.Runs.Failures), waitsFor(&r),
 				since(r.CreatedAtMs, nowMs), since(r.UpdatedAtMs, nowMs)+" ago")
 		}
 	})
@@ -318,8 +319,12 @@ func since(thenMs, nowMs uint64) string {
 }
 
 // waitsFor says what a process waits for, "-" for nothing.
-func waitsFor(runs *registry.ProcessRuns) string {
+func waitsFor(r *registry.ProcessRecord) string {
+	runs := &r.Runs
 	var things []string
+	for _, key := range r.HeldBackBy {
+		things = append(things, "room under "+key)
+	}
 	if p := runs.Parked; p != nil {
 		things = append(things, p.EventTypes...)
 		if p.ProcessID != "" {

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -11,14 +12,14 @@ import (
 )
 
 func (a *app) queueCommand() *cobra.Command {
-	return &cobra.Command{
+	cmd := &cobra.Command{
 		Use:   "queue",
-		Short: "Show how much work there is, by kind",
+		Short: "Show how much work there is by kind, and pause a kind",
 		Long: `Counts the processes that have not ended, by kind. Ready is what lease next would
 hand out, running what somebody runs, and waiting the rest: it waits for a time, an
-event or the end of another process. Failing are those of them whose attempts
-failed; see process get for the reason.`,
-		Example: "  holdfast queue\n  holdfast queue --output json",
+event or the end of another process, or is held back by a limit or a pause. Failing are
+those of them whose attempts failed; see process get for the reason.`,
+		Example: "  holdfast queue\n  holdfast queue --output json\n  holdfast queue pause email",
 		Args:    cobra.NoArgs,
 		RunE: a.calls(func(ctx context.Context, s server, _ []string) error {
 			var answer registry.AnswerInfo
@@ -30,21 +31,24 @@ failed; see process get for the reason.`,
 				counts = []registry.WorkCount{}
 			}
 			return a.emit(counts, func(t *table) {
+				defer pauseLines(ctx, t, s, answer.ClockMs)
 				if len(counts) == 0 {
 					t.line("there is no work")
 					return
 				}
-				t.row("KIND", "READY", "RUNNING", "WAITING", "FAILING", "OLDEST READY")
+				t.row("KIND", "READY", "RUNNING", "WAITING", "FAILING", "OLDEST READY", "HELD BACK")
 				for _, c := range counts {
 					oldest := "-"
 					if c.Ready > 0 {
-						oldest = (time.Duration(answer.ClockMs-min(answer.ClockMs, c.OldestReadyMs)) * time.Millisecond).Round(time.Second).String()
+						oldest = since(c.OldestReadyMs, answer.ClockMs)
 					}
-					t.row(c.Kind, number(c.Ready), number(c.Running), number(c.Waiting), number(c.Failing), oldest)
+					t.row(c.Kind, number(c.Ready), number(c.Running), number(c.Waiting), number(c.Failing), oldest, number(c.HeldBack))
 				}
 			})
 		}),
 	}
+	cmd.AddCommand(a.queuePause(), a.queueResume())
+	return cmd
 }
 
 // bindPolicy binds the flags that say how a process is handed out.
@@ -70,13 +74,18 @@ An event type that it declares already must be the same.`,
 	}
 	a.bindPolicy(cmd.Flags(), &policy, &notBefore, "after how long lease next may hand it out; 0s for at once")
 	a.bindEventTypes(cmd.Flags(), &change.EventTypes)
-	cmd.MarkFlagsOneRequired("policy", "after", "event-type")
+	var keys registry.LimitKeys
+	bindList(cmd.Flags(), &keys.Keys, "limit-keys", nil, "replace its limit `keys`, with commas between them; an empty text removes all")
+	cmd.MarkFlagsOneRequired("policy", "after", "event-type", "limit-keys")
 	cmd.RunE = a.calls(func(ctx context.Context, s server, args []string) error {
 		if cmd.Flags().Changed("policy") {
 			change.Policy = &policy
 		}
 		if cmd.Flags().Changed("after") {
 			change.NotBefore = &notBefore
+		}
+		if cmd.Flags().Changed("limit-keys") {
+			change.LimitKeys = &keys
 		}
 		return a.showRecord(s.UpdateProcess(ctx, args[0], change))
 	})
@@ -125,6 +134,8 @@ func runsRows(t *table, r *registry.ProcessRecord) {
 	if text := jsonText(r.Policy); text != "{}" {
 		t.row("policy", text)
 	}
+	t.fact("limit keys", strings.Join(r.LimitKeys, ", "))
+	t.fact("held back by", strings.Join(r.HeldBackBy, ", "))
 	if r.Runs.Attempts > 0 {
 		t.row("attempts", number(r.Runs.Attempts))
 	}

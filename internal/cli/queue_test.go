@@ -21,7 +21,7 @@ func TestQueueCommand(t *testing.T) {
 	d.next("--kind", "email")
 	d.must("process", "update", "c", "--after", "1h")
 	d.nowMs += 90_000
-	if text := d.must("queue"); !strings.Contains(text, "email  1      1        0        0        1m30s\n") || !strings.Contains(text, "fax    0      0        1        0        -\n") {
+	if text := d.must("queue"); !strings.Contains(text, "email  1      1        0        0        1m30s         0\n") || !strings.Contains(text, "fax    0      0        1        0        -             0\n") {
 		t.Errorf("text:\n%s", text)
 	}
 	if text := d.must("process", "list", "--kind", "fax"); !strings.Contains(text, "c ") || strings.Contains(text, "email") {

@@ -100,6 +100,7 @@ func TestConsole(t *testing.T) {
 		{"a process is a timeline that goes on by itself", testTimeline},
 		{"an operator acts, and says why", testActions},
 		{"schedules are paused, resumed and run", testSchedules},
+		{"keys are seen, paused and resumed", testLimits},
 		{"everything can be reached by keys", testKeys},
 		{"every page fits on a phone, in the dark", testPhone},
 		{"text of others stays text", testText},
@@ -308,6 +309,37 @@ func testSchedules(t *testing.T, s *site, b *browser) {
 	b.see("-by-hand-", "Ready for the next free worker")
 }
 
+func testLimits(t *testing.T, s *site, b *browser) {
+	b.open("limits")
+	b.see("There are none.")
+	if err := s.SetLimit(t.Context(), registry.LimitTarget{Key: "customer/", Each: true}, registry.Limit{Running: new(uint64(1)), Starts: 600, PerMs: 90_000}); err != nil {
+		t.Fatal(err)
+	}
+	for _, id := range []string{"summary-1", "summary-2"} {
+		if _, err := work.Submit(t.Context(), s, "summary", id, work.ID(id), work.LimitKeys("customer/ann")); err != nil {
+			t.Fatal(err)
+		}
+	}
+	s.next(t, "summary")
+	b.see("for each key", "at most 600 in 90 s")
+	b.open("process?id=summary-2")
+	b.see("held back by customer/ann")
+	b.open("limits?prefix=customer/")
+	b.see("1 of 1", "1, the oldest for")
+	b.click("Pause")
+	b.see("1 running job goes on.")
+	b.fill("reason", "unpaid")
+	b.click("Pause it")
+	b.see("Paused by console (not verified)", "unpaid")
+	b.picture()
+	b.open("")
+	b.see("customer/ann is paused since", "1 held back")
+	b.open("limits")
+	b.click("Resume")
+	b.click("Resume it")
+	b.await("the pause is gone", `!document.body.innerText.includes('unpaid')`)
+}
+
 func testKeys(t *testing.T, _ *site, b *browser) {
 	b.open("")
 	b.shortcut("/")
@@ -333,7 +365,7 @@ func testPhone(t *testing.T, _ *site, b *browser) {
 	defer b.size(1280, 900)
 	b.dark(true)
 	defer b.dark(false)
-	for _, address := range []string{"", "processes", "schedules", "nodes", "process?id=trip-1"} {
+	for _, address := range []string{"", "processes", "schedules", "limits", "nodes", "process?id=trip-1"} {
 		b.open(address)
 		b.await("the page is as wide as the screen", `document.documentElement.scrollWidth <= 360`)
 		b.await("it is dark", `/^rgb\((\d|1\d), /.test(getComputedStyle(document.documentElement).backgroundColor)`)

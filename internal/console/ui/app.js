@@ -2,13 +2,14 @@
 
 import { isStale, token } from './api.js'
 import { h, update } from './dom.js'
+import * as limits from './limits.js'
 import * as nodes from './nodes.js'
 import * as overview from './overview.js'
 import * as process from './process.js'
 import * as processes from './processes.js'
 import * as schedules from './schedules.js'
 
-const pages = { '': overview, processes, process, schedules, nodes }
+const pages = { '': overview, processes, process, schedules, limits, nodes }
 const main = document.getElementById('main')
 const notice = document.getElementById('notice')
 
@@ -135,6 +136,7 @@ const keys = {
   o: ['overview', () => go('./')],
   p: ['processes', () => go('processes')],
   s: ['schedules', () => go('schedules')],
+  l: ['limits', () => go('limits')],
   n: ['nodes', () => go('nodes')],
   j: ['next row', () => step(1)],
   k: ['row before', () => step(-1)],

@@ -81,3 +81,6 @@ function updateNode(old, fresh) {
   // What somebody is typing is not taken away.
   if (['SELECT', 'INPUT'].includes(old.nodeName) && old !== document.activeElement && old.value !== fresh.value) old.value = fresh.value
 }
+
+// fact is a row of a list of names and values, or nothing without a value.
+export const fact = (name, value) => value !== undefined && value !== '' && h('div', {}, h('dt', {}, name), h('dd', {}, value))

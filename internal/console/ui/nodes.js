@@ -1,7 +1,7 @@
 // The nodes of the cluster: who leads, who follows how closely, what is wrong.
 
 import { call } from './api.js'
-import { h } from './dom.js'
+import { fact, h } from './dom.js'
 import { count, list, number, reason, sentence, span } from './words.js'
 
 export const title = () => 'Nodes'
@@ -68,8 +68,6 @@ export function show(cluster) {
       fact('Format', formatOf(cluster.members))),
   ]
 }
-
-const fact = (name, value) => value !== undefined && value !== '' && h('div', {}, h('dt', {}, name), h('dd', {}, value))
 
 function card(member, cluster) {
   const [state, text] = stateOf(member, cluster)

@@ -48,6 +48,7 @@ const overdue = (kind) => kind.ready > 0 && now() - kind.oldest_ready_ms > overd
 export function show({ cluster, work, look, failed }, params) {
   const told = nodesTold(cluster)
   const found = (cluster.findings ?? []).filter(({ severity, check }) => severity !== 'notice' && check !== 'leader') // the first sentence tells of the leader
+  const pauses = (cluster.findings ?? []).filter(({ check }) => check === 'pause')
   return [
     h('section', { class: 'lead' },
       headline(cluster, look, told, found, work?.filter(overdue) ?? []),
@@ -58,6 +59,7 @@ export function show({ cluster, work, look, failed }, params) {
       h('h2', { id: 'look' }, 'Needs a look'),
       rows(look.slice(0, shown)),
       look.length > shown && h('p', { class: 'empty more' }, `and ${number(look.length - shown)} more`)),
+    pauses.length > 0 && h('section', { 'aria-labelledby': 'paused' }, h('h2', { id: 'paused' }, h('a', { href: 'limits' }, 'Paused')), findings(pauses)),
     work && h('section', { 'aria-labelledby': 'work' }, h('h2', { id: 'work' }, 'Work'), workTable(work, params)),
     h('section', { 'aria-labelledby': 'nodes' },
       h('h2', { id: 'nodes' }, 'Nodes'),
@@ -97,7 +99,7 @@ function workTable(all, params) {
       h('td', { class: 'bar' }, bar(kind, most)),
       h('td', { 'data-name': 'running' }, number(kind.running)),
       h('td', { 'data-name': 'ready' }, number(kind.ready), overdue(kind) && h('small', { class: 'alarm' }, `for ${span(now() - kind.oldest_ready_ms)}`)),
-      h('td', { 'data-name': 'waiting' }, number(kind.waiting)),
+      h('td', { 'data-name': 'waiting' }, number(kind.waiting), kind.held_back > 0 && h('small', {}, h('a', { href: 'limits' }, `${number(kind.held_back)} held back`))),
       h('td', { 'data-name': 'failing', class: kind.failing ? 'alarm' : undefined }, number(kind.failing)))))),
   work.length < all.length && h('p', { class: 'more' }, h('a', { href: './?kinds=all' }, `All ${number(all.length)} kinds`))]
 }

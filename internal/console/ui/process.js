@@ -3,7 +3,7 @@
 
 import { actionsOf } from './actions.js'
 import { now, read } from './api.js'
-import { h } from './dom.js'
+import { fact, h } from './dom.js'
 import { find, processAddress, stateMark } from './processes.js'
 import { ago, awaited, clock, count, date, failure, number, span, told, within } from './words.js'
 
@@ -212,7 +212,6 @@ const dispositions = {
 
 function facts({ record, grants }) {
   const { runs = {}, policy = {}, input } = record
-  const fact = (name, content) => content !== undefined && content !== '' && h('div', {}, h('dt', {}, name), h('dd', {}, content))
   const { type, ...given } = input
   return h('aside', { 'aria-label': 'Facts' }, h('dl', { class: 'facts' },
     fact('Kind', h('a', { href: `processes?kind=${encodeURIComponent(record.identity.kind)}` }, record.identity.kind)),

@@ -42,6 +42,8 @@ export function clock(ms) {
 
 export const date = (ms) => new Date(ms).toLocaleDateString('en', { day: 'numeric', month: 'long', year: 'numeric' })
 
+export const author = ({ name, unverified }) => (name || 'somebody') + (unverified ? ' (not verified)' : '')
+
 const causes = {
   lease_expired: 'its worker was gone, or did not say that it still works',
   holder_died: 'the program that ran it died',
@@ -65,6 +67,7 @@ export function awaited(record, now) {
   if (parked && notBefore) things.push(clock(notBefore))
   if (things.length) return `waits for ${things.join(' or ')}`
   if (notBefore > now) return `${failures ? 'tries again' : 'starts'} ${within(notBefore, now)}`
+  if (record.held_back_by) return `is held back by ${list(record.held_back_by)}`
   if (record.wait) return `waits for the signal ${record.wait.kind.name}`
   return ''
 }

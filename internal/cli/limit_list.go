@@ -1,0 +1,141 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// busiestKeys is how many keys of each prefix the list of limits shows.
+const busiestKeys = 20
+
+func (a *app) limitList() *cobra.Command {
+	return &cobra.Command{
+		Use:   "list [PREFIX]",
+		Short: "Show limits and pauses, and the work under them",
+		Long: `Lists all limits and pauses. Under a prefix stand the 20 of its keys with the most work.
+With PREFIX it lists all keys in use that begin so, with or without a limit.
+
+HELD BACK counts the jobs that are due while the key is full or paused, and OLDEST is the age
+of the oldest of them.`,
+		Example: "  holdfast limit list\n  holdfast limit list customer/ --output json",
+		Args:    cobra.MaximumNArgs(1),
+		RunE: a.calls(func(ctx context.Context, s server, args []string) (err error) {
+			var answer registry.AnswerInfo
+			var records []registry.LimitRecord
+			var notes []string
+			if ctx = registry.WithAnswerInfo(ctx, &answer); len(args) > 0 {
+				records, err = keysInUse(ctx, s, args[0])
+			} else {
+				records, notes, err = a.limitsWithKeys(ctx, s)
+			}
+			if err != nil {
+				return err
+			}
+			return a.emit(append([]registry.LimitRecord{}, records...), func(t *table) {
+				if len(records) == 0 {
+					t.line([]string{"no limits: limit set makes one", "no job has such a key at present"}[len(args)])
+					return
+				}
+				limitRows(t, records, answer.ClockMs)
+				for _, note := range notes {
+					t.line(oneLine(note))
+				}
+			})
+		}),
+	}
+}
+
+func keysInUse(ctx context.Context, s server, prefix string) ([]registry.LimitRecord, error) {
+	return registry.Collect(ctx, func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.LimitRecord], error) {
+		page.Size = registry.MaxPageSize
+		return s.ListLimitKeys(ctx, prefix, page)
+	})
+}
+
+// limitsWithKeys returns the limits and the busiest keys of each prefix, by key. The notes tell of
+// the other keys.
+func (a *app) limitsWithKeys(ctx context.Context, s server) (records []registry.LimitRecord, notes []string, err error) {
+	limits, err := registry.Collect(ctx, s.ListLimits)
+	if err != nil {
+		return nil, nil, err
+	}
+	for _, limit := range limits {
+		if !limit.Each {
+			continue
+		}
+		keys, err := keysInUse(ctx, s, limit.Key)
+		if err != nil {
+			return nil, nil, err
+		}
+		if len(keys) > busiestKeys {
+			notes = append(notes, "all "+counted(len(keys), "key")+" of a prefix: "+a.program+" limit list "+limit.Key)
+			slices.SortStableFunc(keys, func(a, b registry.LimitRecord) int { return cmp.Compare(b.HeldBack+b.Running, a.HeldBack+a.Running) })
+			keys = keys[:busiestKeys]
+		}
+		records = append(records, keys...)
+	}
+	records = append(records, limits...)
+	slices.SortStableFunc(records, func(a, b registry.LimitRecord) int { return cmp.Compare(keyText(&a), keyText(&b)) })
+	return slices.CompactFunc(records, func(a, b registry.LimitRecord) bool { return a.Key == b.Key && a.Each == b.Each }), notes, nil
+}
+
+func keyText(r *registry.LimitRecord) string {
+	if r.Each {
+		return r.Key + " (each)"
+	}
+	return r.Key
+}
+
+func limitRows(t *table, records []registry.LimitRecord, nowMs uint64) {
+	t.row("KEY", "RUNNING", "OF", "STARTS", "OF", "HELD BACK", "OLDEST", "NOTE")
+	for _, r := range records {
+		running, most, starts, rate, held, oldest, note := number(r.Running), "-", "-", "-", number(r.HeldBack), "-", "no limit, no pause"
+		if limit := r.Limit; limit != nil {
+			note = "set by " + authorText(r.SetBy) + " " + since(r.SetAtMs, nowMs) + " ago"
+			if limit.Running != nil {
+				most = number(*limit.Running)
+			}
+			if limit.Starts > 0 {
+				starts, rate = number(r.Starts), rateText(limit.Starts, limit.PerMs)
+			}
+		}
+		if r.Each {
+			running, starts, held = "-", "-", "-"
+		}
+		if r.HeldBack > 0 {
+			oldest = since(r.OldestHeldBackMs, nowMs)
+		}
+		if r.Paused != nil {
+			note = pauseText(r.Paused, nowMs)
+		}
+		t.row(keyText(&r), running, most, starts, rate, held, oldest, note)
+	}
+}
+
+// rateText writes "600/1m", and not "600/1m0s".
+func rateText(starts, perMs uint64) string {
+	return number(starts) + "/" + strings.NewReplacer("h0m0s", "h", "m0s", "m").Replace((time.Duration(perMs) * time.Millisecond).String())
+}
+
+func pauseText(pause *registry.SchedulePause, nowMs uint64) string {
+	return strings.TrimSuffix("paused by "+authorText(pause.By)+" "+since(pause.AtMs, nowMs)+" ago: "+pause.Reason, ": ")
+}
+
+// pauseLines tells of all pauses. It tells of none if the cluster is older, or the caller may not
+// read them.
+func pauseLines(ctx context.Context, t *table, s server, nowMs uint64) {
+	for r, err := range registry.Each(ctx, s.ListLimits) {
+		if code := registry.CodeOf(err); err != nil && code != registry.CodeUnsupported && code != registry.CodePermissionDenied {
+			t.line(oneLine("pauses could not be read: " + err.Error()))
+		} else if r.Paused != nil {
+			t.line(oneLine(keyText(&r) + " was " + pauseText(r.Paused, nowMs)))
+		}
+	}
+}

@@ -1,0 +1,64 @@
+package cli
+
+import (
+	"regexp"
+	"strings"
+	"testing"
+)
+
+// shows runs a command, and wants a pattern in its output, in which all blanks count as one.
+func (d *desk) shows(t *testing.T, command, pattern string) {
+	t.Helper()
+	got := d.run(strings.Fields(command)...)
+	if text := got.stdout + got.stderr; !regexp.MustCompile(pattern).MatchString(strings.Join(strings.Fields(text), " ")) {
+		t.Errorf("%s does not show %q:\n%s", command, pattern, text)
+	}
+}
+
+func TestLimitCommands(t *testing.T) {
+	d := newDesk(t)
+	const register = `process register --disposition rerunnable --input {"type":"external"} --limit-keys api,customer/a --id `
+	for _, step := range [][2]string{
+		{"limit list --output json", `^\[\]$`},
+		{"limit set api --running 5 --starts 600/min", `api 0 5 0 600/1m 0 - set by \S+@\S+ \(not verified\).* no job has the key api`},
+		{"limit set api --running 2", `api 0 2 0 600/1m `},
+		{"limit set customer/ --running 1", `say customer/ --each`},
+		{"limit set customer/ --each --running 1", `customer/ \(each\) - 1 `},
+		{register + "one", `limit keys api, customer/a`},
+		{register + "two", `id two`},
+		{"lease next --owner me", `one`},
+		{"lease next --owner me", `nothing is ready`},
+		{"limit list", `api 1 2 1 600/1m 0 - .* customer/ \(each\) .* customer/a 1 1 - - 1 \d+s`},
+		{"queue pause external --reason down", `kind/external 1 - - - 1 .*paused by .*: down$`},
+		{"queue", `external 0 1 1 0 - 1 kind/external was paused by .* ago: down`},
+		{"process get two", `held back by customer/a, kind/external`},
+		{"process list", `room under customer/a`},
+		{"queue resume external", `no limit, no pause$`},
+		{"limit pause customer/", `\(each\) .* paused by`},
+		{"limit resume customer/a", `paused by`},
+		{"process update two --limit-keys api", `limit keys api$`},
+		{"lease next --owner me", `two`},
+		{"limit set api --starts none", `api 2 2 - - `},
+		{"limit remove api", `api 2 - - - 0 - no limit`},
+		{"limit list kind/", `kind/external 2 `},
+		{"limit set api --starts 600", `--starts.*600/1m`},
+		{"limit set api --running -1", `--running.*or none`},
+	} {
+		d.shows(t, step[0], step[1])
+	}
+}
+
+func FuzzParseRate(f *testing.F) {
+	for _, seed := range []string{"600/1m", "10 / s", "1/day", "5/1h30m", "3/10m0.5s", "none", "0/1m", "1/-1s", "1/1ns", "/"} {
+		f.Add(seed)
+	}
+	f.Fuzz(func(t *testing.T, text string) {
+		starts, perMs, err := parseRate(text)
+		if err != nil || text == noBound {
+			return
+		}
+		if again, againMs, err := parseRate(rateText(starts, perMs)); err != nil || again != starts || againMs != perMs {
+			t.Errorf("%q is shown as %q, which reads as %d in %d ms: %v", text, rateText(starts, perMs), again, againMs, err)
+		}
+	})
+}
