@@ -386,6 +386,64 @@ func (c *Client) ListLimitKeys(ctx context.Context, prefix string, page registry
 	return ask(ctx, c, "ListLimitKeys", wire.ListLimitKeysRequest(prefix, page), new(pb.ListLimitKeysResponse), wire.ListLimitKeysResult)
 }
 
+// ContinueProcess begins the next life of a process, and before it that of each child whose
+// failure stopped the process. Errors: NotFound, Busy (the process or such a child has a live
+// lease), InvalidArgument (it cannot go on; the message says why), QuotaExceeded.
+func (c *Client) ContinueProcess(ctx context.Context, processID string, how registry.Continuation) (registry.ProcessRecord, error) {
+	return ask(ctx, c, "ContinueProcess", wire.ContinueProcessRequest(processID, how), new(pb.ContinueProcessResponse), wire.ContinueProcessResult)
+}
+
+// PreviewContinue tells what ContinueProcess would do, or returns its refusal.
+func (c *Client) PreviewContinue(ctx context.Context, processID string, how registry.Continuation) (registry.ContinuePreview, error) {
+	return ask(ctx, c, "PreviewContinue", wire.PreviewContinueRequest(processID, how), new(pb.PreviewContinueResponse), wire.PreviewContinueResult)
+}
+
+// EarlierEvents reads a page of the log of the life before the present one. It is empty for a
+// process that never went on. Errors: NotFound, LifeEnded.
+func (c *Client) EarlierEvents(ctx context.Context, processID string, page registry.PageRequest) (registry.Page[registry.ProcessEvent], error) {
+	return ask(ctx, c, "EarlierEvents", wire.EarlierEventsRequest(processID, page), new(pb.EarlierEventsResponse), wire.EarlierEventsResult)
+}
+
+// StartBulk stores a bulk and returns it. A repeat without a session stamp starts another one.
+// Errors: InvalidArgument (an empty filter, among others), TooLarge.
+func (c *Client) StartBulk(ctx context.Context, spec registry.BulkSpec) (registry.BulkRecord, error) {
+	return ask(ctx, c, "StartBulk", wire.StartBulkRequest(spec), new(pb.StartBulkResponse), wire.StartBulkResult)
+}
+
+// PreviewBulk tells what a bulk would do. It looks at all processes, and changes nothing.
+// Errors: as for StartBulk.
+func (c *Client) PreviewBulk(ctx context.Context, spec registry.BulkSpec) (registry.BulkPreview, error) {
+	return ask(ctx, c, "PreviewBulk", wire.PreviewBulkRequest(spec), new(pb.PreviewBulkResponse), wire.PreviewBulkResult)
+}
+
+// SetBulkState pauses a bulk, lets it run again, or stops it for good. Repeatable. Errors:
+// NotFound, InvalidArgument (it has ended).
+func (c *Client) SetBulkState(ctx context.Context, id uint64, state registry.BulkState, reason string) (registry.BulkRecord, error) {
+	return ask(ctx, c, "SetBulkState", wire.SetBulkStateRequest(id, state, reason), new(pb.SetBulkStateResponse), wire.SetBulkStateResult)
+}
+
+// RemoveBulk deletes a bulk that has ended, with its refusals. Errors: NotFound,
+// InvalidArgument (it has not ended).
+func (c *Client) RemoveBulk(ctx context.Context, id uint64) error {
+	return c.call(ctx, "RemoveBulk", wire.RemoveBulkRequest(id), new(pb.RemoveBulkResponse))
+}
+
+// GetBulk reads a bulk. Errors: NotFound.
+func (c *Client) GetBulk(ctx context.Context, id uint64) (registry.BulkRecord, error) {
+	return ask(ctx, c, "GetBulk", wire.GetBulkRequest(id), new(pb.GetBulkResponse), wire.GetBulkResult)
+}
+
+// ListBulks reads a page of the bulks, the newest first.
+func (c *Client) ListBulks(ctx context.Context, page registry.PageRequest) (registry.Page[registry.BulkRecord], error) {
+	return ask(ctx, c, "ListBulks", wire.ListBulksRequest(page), new(pb.ListBulksResponse), wire.ListBulksResult)
+}
+
+// ListBulkRefusals reads a page of the processes that a bulk left as they were, by id. Errors:
+// NotFound.
+func (c *Client) ListBulkRefusals(ctx context.Context, id uint64, page registry.PageRequest) (registry.Page[registry.BulkRefusal], error) {
+	return ask(ctx, c, "ListBulkRefusals", wire.ListBulkRefusalsRequest(id, page), new(pb.ListBulkRefusalsResponse), wire.ListBulkRefusalsResult)
+}
+
 // ClusterStatus describes each member that can be reached.
 func (c *Client) ClusterStatus(ctx context.Context) (registry.ClusterStatus, error) {
 	return ask(ctx, c, "ClusterStatus", new(pb.ClusterStatusRequest), new(pb.ClusterStatusResponse), wire.ClusterStatusResult)

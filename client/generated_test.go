@@ -225,6 +225,44 @@ var plainMethods = []methodCase{
 		return c.ListLimitKeys(ctx, wiretest.Full[string](1), wiretest.Full[registry.PageRequest](2))
 	},
 		wire.ListLimitKeysRequest(wiretest.Full[string](1), wiretest.Full[registry.PageRequest](2)), wire.ListLimitKeysResponse(wiretest.Full[registry.Page[registry.LimitRecord]](9)), wiretest.Full[registry.Page[registry.LimitRecord]](9)},
+	{"ContinueProcess", func(ctx context.Context, c *Client) (any, error) {
+		return c.ContinueProcess(ctx, wiretest.Full[string](1), wiretest.Full[registry.Continuation](2))
+	},
+		wire.ContinueProcessRequest(wiretest.Full[string](1), wiretest.Full[registry.Continuation](2)), wire.ContinueProcessResponse(wiretest.Full[registry.ProcessRecord](9)), wiretest.Full[registry.ProcessRecord](9)},
+	{"PreviewContinue", func(ctx context.Context, c *Client) (any, error) {
+		return c.PreviewContinue(ctx, wiretest.Full[string](1), wiretest.Full[registry.Continuation](2))
+	},
+		wire.PreviewContinueRequest(wiretest.Full[string](1), wiretest.Full[registry.Continuation](2)), wire.PreviewContinueResponse(wiretest.Full[registry.ContinuePreview](9)), wiretest.Full[registry.ContinuePreview](9)},
+	{"EarlierEvents", func(ctx context.Context, c *Client) (any, error) {
+		return c.EarlierEvents(ctx, wiretest.Full[string](1), wiretest.Full[registry.PageRequest](2))
+	},
+		wire.EarlierEventsRequest(wiretest.Full[string](1), wiretest.Full[registry.PageRequest](2)), wire.EarlierEventsResponse(wiretest.Full[registry.Page[registry.ProcessEvent]](9)), wiretest.Full[registry.Page[registry.ProcessEvent]](9)},
+	{"StartBulk", func(ctx context.Context, c *Client) (any, error) {
+		return c.StartBulk(ctx, wiretest.Full[registry.BulkSpec](1))
+	},
+		wire.StartBulkRequest(wiretest.Full[registry.BulkSpec](1)), wire.StartBulkResponse(wiretest.Full[registry.BulkRecord](9)), wiretest.Full[registry.BulkRecord](9)},
+	{"PreviewBulk", func(ctx context.Context, c *Client) (any, error) {
+		return c.PreviewBulk(ctx, wiretest.Full[registry.BulkSpec](1))
+	},
+		wire.PreviewBulkRequest(wiretest.Full[registry.BulkSpec](1)), wire.PreviewBulkResponse(wiretest.Full[registry.BulkPreview](9)), wiretest.Full[registry.BulkPreview](9)},
+	{"SetBulkState", func(ctx context.Context, c *Client) (any, error) {
+		return c.SetBulkState(ctx, wiretest.Full[uint64](1), wiretest.Full[registry.BulkState](2), wiretest.Full[string](3))
+	},
+		wire.SetBulkStateRequest(wiretest.Full[uint64](1), wiretest.Full[registry.BulkState](2), wiretest.Full[string](3)), wire.SetBulkStateResponse(wiretest.Full[registry.BulkRecord](9)), wiretest.Full[registry.BulkRecord](9)},
+	{"RemoveBulk", func(ctx context.Context, c *Client) (any, error) {
+		return nil, c.RemoveBulk(ctx, wiretest.Full[uint64](1))
+	},
+		wire.RemoveBulkRequest(wiretest.Full[uint64](1)), new(pb.RemoveBulkResponse), nil},
+	{"GetBulk", func(ctx context.Context, c *Client) (any, error) { return c.GetBulk(ctx, wiretest.Full[uint64](1)) },
+		wire.GetBulkRequest(wiretest.Full[uint64](1)), wire.GetBulkResponse(wiretest.Full[registry.BulkRecord](9)), wiretest.Full[registry.BulkRecord](9)},
+	{"ListBulks", func(ctx context.Context, c *Client) (any, error) {
+		return c.ListBulks(ctx, wiretest.Full[registry.PageRequest](1))
+	},
+		wire.ListBulksRequest(wiretest.Full[registry.PageRequest](1)), wire.ListBulksResponse(wiretest.Full[registry.Page[registry.BulkRecord]](9)), wiretest.Full[registry.Page[registry.BulkRecord]](9)},
+	{"ListBulkRefusals", func(ctx context.Context, c *Client) (any, error) {
+		return c.ListBulkRefusals(ctx, wiretest.Full[uint64](1), wiretest.Full[registry.PageRequest](2))
+	},
+		wire.ListBulkRefusalsRequest(wiretest.Full[uint64](1), wiretest.Full[registry.PageRequest](2)), wire.ListBulkRefusalsResponse(wiretest.Full[registry.Page[registry.BulkRefusal]](9)), wiretest.Full[registry.Page[registry.BulkRefusal]](9)},
 	{"ClusterStatus", func(ctx context.Context, c *Client) (any, error) { return c.ClusterStatus(ctx) },
 		new(pb.ClusterStatusRequest), wire.ClusterStatusResponse(wiretest.Full[registry.ClusterStatus](9)), wiretest.Full[registry.ClusterStatus](9)},
 	{"TransferLeadership", func(ctx context.Context, c *Client) (any, error) {

@@ -50,8 +50,8 @@ func (c *Client) WatchEvents(watch registry.EventWatch) *EventWatch {
 }
 
 // Next waits for the next event. After an error it returns the same error
-// again. Errors: NotFound, LifeEnded (the process was pruned; one registered
-// later under the same id needs another watch), InvalidArgument, TooLarge,
+// again. Errors: NotFound, LifeEnded (the process was pruned, or went on and
+// all events of its earlier life were read; the next life needs another watch), InvalidArgument, TooLarge,
 // Overloaded (the stream has as many watches as it may), NoLeader (the watch or
 // its client was closed), Unsupported. If the context ends first, its error is
 // returned, and the watch continues.

@@ -76,7 +76,7 @@ func (s *state) lookUp(r *Result) {
 	r.Claims = nil
 	for _, claim := range claims {
 		// Leases of processes that were pruned went with them.
-		if p, ok := s.processes.Get(claim.Lease.ProcessID); ok && p.life == claim.Life {
+		if p := s.inLife(claim.Lease.ProcessID, claim.Life); p != nil {
 			claim.Process = p
 			r.Claims = append(r.Claims, claim)
 		}
@@ -91,11 +91,11 @@ func (s *state) lookUp(r *Result) {
 	if r.Subject == nil {
 		return
 	}
-	p, ok := s.processes.Get(r.Subject.ProcessID)
-	if !ok || p.life != r.Subject.Life {
+	p := s.inLife(r.Subject.ProcessID, r.Subject.Life)
+	if p == nil {
 		r.Refusal = &registry.Error{
 			Code: registry.CodeLifeEnded, Unknown: true, Fields: registry.Fields{ProcessID: r.Subject.ProcessID},
-			Message: fmt.Sprintf("the write was done at revision %d, and process `%s` was pruned since: there is no record to answer with", r.Revision, r.Subject.ProcessID),
+			Message: fmt.Sprintf("the write was done at revision %d, and process `%s` was pruned or went on twice since: there is no record to answer with", r.Revision, r.Subject.ProcessID),
 		}
 		return
 	}

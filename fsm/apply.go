@@ -39,6 +39,8 @@ type Result struct {
 	DeletedSession *registry.ProcessSessionDeleteReport `codec:"11,omitempty"`
 	// Pruned is the result of one step of a prune.
 	Pruned *PruneStep `codec:"12,omitempty"`
+	// Bulk is the id of the bulk that was started or changed.
+	Bulk uint64 `codec:"13,omitempty,format=2"`
 }
 
 // Answered is the position of the state after a command.

@@ -61,6 +61,10 @@ const (
 	KindClearProcessWait      Kind = 22
 	KindUpdateProcess         Kind = 23
 	KindEndExhausted          Kind = 24
+	KindContinueProcesses     Kind = 25
+	KindStartBulk             Kind = 26
+	KindSetBulkState          Kind = 27
+	KindStepBulk              Kind = 28
 
 	KindAppendEvent Kind = 32
 	KindAckWake     Kind = 33
@@ -123,6 +127,10 @@ var kinds = map[Kind]struct {
 	KindClearProcessWait:      {body: empty[ClearProcessWait], batchable: true},
 	KindUpdateProcess:         {body: empty[UpdateProcess], batchable: true},
 	KindEndExhausted:          {body: empty[EndExhausted]},
+	KindContinueProcesses:     {body: empty[ContinueProcesses], format: 2},
+	KindStartBulk:             {body: empty[StartBulk], format: 2},
+	KindSetBulkState:          {body: empty[SetBulkState], format: 2},
+	KindStepBulk:              {body: empty[StepBulk], format: 2},
 
 	KindAppendEvent: {body: empty[AppendEvent], batchable: true},
 	KindAckWake:     {body: empty[AckWake], batchable: true},

@@ -21,7 +21,7 @@ const listOfStored = "stored.txt"
 var storedRows = []any{Position{}, member{}, processFrame{}, event{}, grant{}, sessionFrame{}, keptAnswer{}, answer{}, token{}, TakeoverRow{}}
 
 // rowsOfFormat2 are the further rows that no command has.
-var rowsOfFormat2 = []any{limitRow{}, window{}, turnRow{}, prunedLease{}, lineID{}}
+var rowsOfFormat2 = []any{limitRow{}, window{}, turnRow{}, prunedLease{}, lineID{}, Bulk{}}
 
 // stored has the first format that writes each kind, field and word. They are given
 // by name and number.
@@ -161,6 +161,7 @@ var rebuilt = map[string]string{
 	"ScheduleRun.State":        "that of the process",
 	"state.lines":              "frames of their own, and a tree that is made from the processes",
 	"ProcessRecord.HeldBackBy": "follows from the limits",
+	"state.bulks":              "frames of their own",
 	"state.bytes":              "added up",
 	"state.running":            "made from the processes",
 	"state.ended":              "made from the processes",
@@ -311,6 +312,9 @@ func TestEveryFieldOfACommandComesBack(t *testing.T) {
 		case *UpdateProcess:
 			fill(b)
 			b.Refusal.Code = registry.CodeAlreadyExists
+		case *ContinueProcesses:
+			fill(b)
+			b.Refusal.Code = registry.CodeBusy
 		default:
 			fill(body)
 		}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"slices"
+	"strconv"
 
 	"github.com/tidwall/btree"
 
@@ -234,6 +235,9 @@ func (s *state) storeEvent(old *process, e *event, wake *rules.MaterialisedWake)
 	e.OccurredAtMs = s.ClockMs
 	if wake != nil {
 		stored := wake.Wake(e.ProcessID, e.Sequence)
+		if wake.EventIdentity && old.past != nil { // an earlier life had the same sequence
+			stored.DedupeKey += ":" + strconv.FormatUint(old.life, 10)
+		}
 		e.Semantics.Wake = &stored
 	}
 	p, kind := *old, registry.ChangeAppended

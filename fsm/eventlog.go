@@ -164,8 +164,9 @@ func (v View) WakeEventsAfter(id string, after uint64, request registry.PageRequ
 }
 
 // eventPlace says where the next page of a list of events begins, and where the list
-// ends: after is the last sequence already listed, end the last sequence of the list.
-type eventPlace struct{ after, end uint64 }
+// ends: after is the last sequence already listed, end the last sequence of the list. life is 0
+// for the present one.
+type eventPlace struct{ life, after, end uint64 }
 
 // eventBehind returns the next event of the log, nil at the end.
 func (p *process) eventBehind(place eventPlace) *event {
@@ -210,8 +211,13 @@ func (v View) eventPage(id string, request registry.PageRequest, list byte, star
 	}
 	place := start(p)
 	if request.Token != "" {
-		if place, err = resumeEvents(pager.after, p); err != nil {
+		if place.life, place.after, place.end, err = parseEventCursor(pager.after); err != nil {
 			return pager.page, err
+		}
+	}
+	if place.life != 0 || request.Token != "" {
+		if p = v.state.inLife(id, place.life); p == nil {
+			return pager.page, lifeEnded(id, "events")
 		}
 	}
 	for e := next(p, place); e != nil; e = next(p, place) {
@@ -224,19 +230,6 @@ func (v View) eventPage(id string, request registry.PageRequest, list byte, star
 		place.after = e.Sequence
 	}
 	return pager.page, nil
-}
-
-// resumeEvents returns the place that a cursor names. A cursor of an earlier life of
-// the process is refused.
-func resumeEvents(cursor string, p *process) (eventPlace, error) {
-	life, after, end, err := parseEventCursor(cursor)
-	if err != nil {
-		return eventPlace{}, err
-	}
-	if life != p.life {
-		return eventPlace{}, lifeEnded(p.id, "events")
-	}
-	return eventPlace{after: after, end: end}, nil
 }
 
 // lifeEnded is the refusal of a page token of another life.
@@ -259,17 +252,22 @@ func (e *event) size() int {
 
 // WatchEvents reads the next events of a watch from the state, without a wait
 // for any. Errors: NotFound (the cursor names no life and there is none),
-// LifeEnded (there is another life than the cursor's, or none). Spec 7.1.
+// LifeEnded (the cursor's life is gone, or the process went on and the cursor is at the end of
+// its earlier life). Spec 8.1.
 func (v View) WatchEvents(watch registry.EventWatch) (registry.WatchedEvents, error) {
-	p, ok := v.state.processes.Get(watch.ProcessID)
-	switch life := watch.After.Life; {
-	case !ok && life == 0:
+	present, ok := v.state.processes.Get(watch.ProcessID)
+	p := present
+	if watch.After.Life != 0 {
+		p = v.state.inLife(watch.ProcessID, watch.After.Life)
+	} else if !ok {
 		return registry.WatchedEvents{}, notFound(watch.ProcessID)
-	case !ok || life != 0 && life != p.life:
-		return registry.WatchedEvents{}, registry.Errorf(registry.CodeLifeEnded, registry.Fields{ProcessID: watch.ProcessID},
-			"the watched life of process `%s` has ended: it was pruned", watch.ProcessID)
 	}
-	page := registry.WatchedEvents{Life: p.life}
+	if p == nil || p != present && p.watched(watch) == nil {
+		return registry.WatchedEvents{}, registry.Errorf(registry.CodeLifeEnded, registry.Fields{ProcessID: watch.ProcessID},
+			"the watched life of process `%s` has ended: it was pruned, or the process went on in another life", watch.ProcessID)
+	}
+	// No change will wake the watch of an earlier life, so it has to read on until LifeEnded.
+	page := registry.WatchedEvents{Life: p.life, More: p != present}
 	bytes := 0
 	for e := p.watched(watch); e != nil; e = p.watched(watch) {
 		if len(page.Events) >= registry.WatchPageRows || bytes > 0 && bytes+e.size() > registry.WatchPageBytes {

@@ -73,6 +73,11 @@ func (m *Machine) CheckConsistency() error {
 	schedules := newSchedules()
 	c.state.schedules.rows.Scan(func(_ string, row *Schedule) bool { schedules.put(row); return true })
 	c.want(schedules.bytes == c.state.schedules.bytes, "the schedules take %d bytes, counted %d", schedules.bytes, c.state.schedules.bytes)
+	items := 0
+	for _, b := range c.bulks.rows {
+		items += b.items()
+	}
+	c.want(items == c.bulks.items, "the bulks have %d items, counted %d", items, c.bulks.items)
 	return errors.Join(c.errs...)
 }
 

@@ -344,7 +344,7 @@ func (v View) HandleGrantsForProcess(id string, request registry.PageRequest) (r
 		if life, after, err = parseScopeCursor(p.after); err != nil {
 			return p.page, err
 		}
-		if life != row.life {
+		if v.state.inLife(id, life) == nil {
 			return p.page, lifeEnded(id, "grants")
 		}
 	}

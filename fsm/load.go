@@ -20,6 +20,8 @@ type stateLoader struct {
 	process  *process
 	missing  uint64
 	terminal uint64
+	// earlier is an earlier life, until the frame of its present life is read.
+	earlier *process
 	// session is the client session whose answers are being read;
 	// missingAnswers is how many are still to come.
 	session        *session
@@ -46,6 +48,10 @@ var loaders = map[byte]func(l *stateLoader, payload []byte) error{
 	frameTurn:        (*stateLoader).loadTurn,
 	framePrunedLease: (*stateLoader).loadPrunedLease,
 	frameReview:      (*stateLoader).loadReview,
+
+	frameBulk:        (*stateLoader).loadBulk,
+	frameBulkItem:    (*stateLoader).loadBulkItem,
+	frameEarlierLife: (*stateLoader).loadEarlierLife,
 }
 
 func (l *stateLoader) load(frame byte, payload []byte) error {
@@ -53,8 +59,15 @@ func (l *stateLoader) load(frame byte, payload []byte) error {
 	if !ok {
 		return unknownFrame(frame)
 	}
-	// Events belong to processes and answers to sessions, so these go to and fro.
-	if frame < l.last && !(frame == frameProcess && l.last == frameEvent) && !(frame == frameSession && l.last == frameAnswer) {
+	if l.earlier != nil && frame != frameEvent && frame != frameProcess {
+		return errNoPresentLife
+	}
+	if frame == frameEarlierLife {
+		frame = frameProcess
+	}
+	// Processes, sessions and bulks are followed by their parts, which have the next type.
+	hasParts := frame == frameProcess || frame == frameSession || frame == frameBulk
+	if frame < l.last && !(hasParts && l.last == frame+1) {
 		return fmt.Errorf("a frame of type %d behind one of type %d", frame, l.last)
 	}
 	l.last = frame
@@ -88,7 +101,29 @@ func (l *stateLoader) loadMember(payload []byte) error {
 	return nil
 }
 
+var errNoPresentLife = errors.New("an earlier life is not followed by its present life")
+
+func (l *stateLoader) loadEarlierLife(payload []byte) error {
+	err := l.loadLife(payload)
+	l.earlier = l.process
+	return err
+}
+
 func (l *stateLoader) loadProcess(payload []byte) error {
+	if err := l.loadLife(payload); err != nil {
+		return err
+	}
+	p := l.process
+	if (p.past == nil) != (l.earlier == nil) || l.earlier != nil && l.earlier.id != p.id {
+		return fmt.Errorf("process %q and the earlier life before it do not belong together", p.id)
+	}
+	if p.past != nil {
+		p.past.last, l.earlier = l.earlier, nil
+	}
+	return nil
+}
+
+func (l *stateLoader) loadLife(payload []byte) error {
 	var frame processFrame
 	if err := decodeMsgpack(payload, &frame); err != nil {
 		return err
@@ -145,7 +180,11 @@ func (l *stateLoader) finishProcess() error {
 	if last, _, ok := l.state.processes.Max(); ok && p.id <= last {
 		return fmt.Errorf("process %q comes twice or out of order", p.id)
 	}
-	l.state.put(nil, p)
+	if p == l.earlier {
+		p.bytes += p.memory()
+	} else {
+		l.state.put(nil, p)
+	}
 	l.process = nil
 	return nil
 }
@@ -294,6 +333,43 @@ func (l *stateLoader) loadReview(payload []byte) error {
 	}
 	l.state.lines.cursor = new(lineID)
 	return decodeMsgpack(payload, l.state.lines.cursor)
+}
+
+func (l *stateLoader) loadBulk(payload []byte) error {
+	var row Bulk
+	if err := decodeMsgpack(payload, &row); err != nil {
+		return err
+	}
+	rows := l.state.bulks.rows
+	if n := len(rows); n == registry.MaxBulks || n > 0 && row.ID <= rows[n-1].ID {
+		return fmt.Errorf("bulk %d comes twice or out of order", row.ID)
+	}
+	l.state.bulks.rows = append(rows, newBulk(row))
+	return nil
+}
+
+func (l *stateLoader) loadBulkItem(payload []byte) error {
+	var item BulkItem
+	if err := decodeMsgpack(payload, &item); err != nil {
+		return err
+	}
+	table := &l.state.bulks
+	if len(table.rows) == 0 {
+		return errors.New("an item that belongs to no bulk")
+	}
+	b := table.rows[len(table.rows)-1]
+	lastPending, _, _ := b.pending.Max()
+	lastRefused, _, _ := b.refused.Max()
+	switch {
+	case item.Refusal != "" && item.ProcessID > lastRefused:
+		b.refused.Load(item.ProcessID, item)
+	case item.Refusal == "" && item.ProcessID > lastPending && lastRefused == "":
+		b.add(item)
+	default:
+		return fmt.Errorf("the item %q of bulk %d comes twice or out of order", item.ProcessID, b.ID)
+	}
+	table.items++
+	return nil
 }
 
 // finishSession puts a session into the state once all its answers were read.

@@ -20,6 +20,8 @@ const (
 	listSchedules        byte = 8
 	listLimits           byte = 9
 	listLimitKeys        byte = 10
+	listBulks            byte = 11
+	listBulkRefusals     byte = 12
 )
 
 // pageTokenFormat is the first byte of a token.

@@ -205,6 +205,10 @@ func pageBytes(r *registry.ProcessRecord) int {
 	return max(recordSize(r), rules.RegistrationBytes(&r.ProcessRegistration))
 }
 
+func pastLifeSize(l *registry.PastLife) int {
+	return 128 + len(l.Code) + len(l.Message) + len(l.By.Name) + len(l.Reason)
+}
+
 // recordSize is about how many bytes a record takes on the wire. Claim-next uses it too,
 // so it changes with a format only.
 func recordSize(r *registry.ProcessRecord) int {
@@ -218,6 +222,9 @@ func recordSize(r *registry.ProcessRecord) int {
 	}
 	for i := range r.Runs.PastLeases {
 		size += 64 + len(r.Runs.PastLeases[i].OwnerID) + len(r.Runs.PastLeases[i].Message)
+	}
+	for i := range r.PastLives {
+		size += pastLifeSize(&r.PastLives[i])
 	}
 	if out := r.Status.AwaitOutput; out != nil {
 		size += len(out.Value) + len(out.Raw) + len(out.Message) + len(out.Control)

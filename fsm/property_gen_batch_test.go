@@ -135,6 +135,8 @@ func otherLife(state *model.State, command fsm.Command) bool {
 	case *fsm.AppendEvent:
 		return ofLife(body.ProcessID) || body.Refusal != nil && body.Refusal.Code == registry.CodeUndeclaredEvent &&
 			slices.ContainsFunc(state.EventTypes(body.ProcessID), func(t registry.ProcessEventType) bool { return t.Name == body.EventType })
+	case *fsm.ContinueProcesses:
+		return outdatedLife(state, body)
 	case *fsm.UpdateProcess:
 		types := len(state.EventTypes(body.ProcessID))
 		return ofLife(body.ProcessID) || body.Declared > 0 && types > 0 && body.Declared != uint64(types)

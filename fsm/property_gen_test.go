@@ -116,6 +116,7 @@ var generators = []generator{
 	{"retention", 2, (*harness).retentionCall},
 	{"schedule", 3, (*harness).scheduleCall},
 	{"limit", 3, (*harness).limitCall},
+	{"continue", 3, (*harness).continueCall},
 	{"ack", 3, (*harness).ackCall},
 	{"transfer", 3, (*harness).transferCall},
 	{"release", 1, (*harness).releaseCall},

@@ -67,6 +67,9 @@ func (h *harness) checkLog(t *rapid.T, id string, size int) {
 	listed(h, t, model.RecentEvents{ProcessID: id, Limit: limit}, size, events, func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.ProcessEvent], error) {
 		return h.registry.RecentEvents(ctx, id, limit, page)
 	})
+	listed(h, t, model.EarlierEvents{ProcessID: id}, size, events, func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.ProcessEvent], error) {
+		return h.registry.EarlierEvents(ctx, id, page)
+	})
 	for _, after := range []uint64{0, after} {
 		listed(h, t, model.WakeEventsAfter{ProcessID: id, After: after}, size, events, func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.ProcessEvent], error) {
 			return h.registry.WakeEventsAfter(ctx, id, after, page)

@@ -66,9 +66,11 @@ func (p *process) placeInQueue() (x queuePlace) {
 
 // isDue tells that the process waits for nothing but a worker, and room under its keys.
 func (p *process) isDue() bool {
-	waits := p.ran != nil && (p.ran.NotBeforeMs > 0 || p.ran.Parked != nil)
-	return !p.ended() && !waits && p.idle() && !p.exhausted() && p.abandonRequest == nil
+	return !p.ended() && !p.waits() && p.idle() && !p.exhausted() && p.abandonRequest == nil
 }
+
+// waits tells that the process is delayed or parked.
+func (p *process) waits() bool { return p.ran != nil && (p.ran.NotBeforeMs > 0 || p.ran.Parked != nil) }
 
 func (p *process) ended() bool { return p.terminal != nil }
 

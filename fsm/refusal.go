@@ -11,6 +11,12 @@ import (
 // anew by whoever answers, for a kept answer too.
 func (s *state) textOf(c Command, e *registry.Error) string {
 	f := &e.Fields
+	if f.Field == fieldBulk && f.Value != nil {
+		if e.Code == registry.CodeNotFound {
+			return unknownBulk(*f.Value).Message
+		}
+		return fmt.Sprintf("bulk %d is %s: a bulk can be paused, resumed or stopped until it has ended, and removed afterwards", *f.Value, f.State)
+	}
 	switch e.Code {
 	case registry.CodeNotFound:
 		return fmt.Sprintf("unknown process `%s`", f.ProcessID)
@@ -108,6 +114,8 @@ func textOfLimit(f *registry.Fields) string {
 		remedy = "revoke some, or wait until they end"
 	case "schedules", "limits":
 		remedy = "remove some"
+	case "bulks":
+		remedy = "stop some"
 	case "answer_bytes":
 		remedy = "try again later"
 	}

@@ -21,6 +21,9 @@ func readSnapshot(r io.Reader) (*state, error) {
 	if err := errors.Join(l.finishProcess(), l.finishSession()); err != nil {
 		return nil, fmt.Errorf("read snapshot: %w", err)
 	}
+	if l.earlier != nil {
+		return nil, fmt.Errorf("read snapshot: %w", errNoPresentLife)
+	}
 	// The lines were made before the limits were read.
 	l.state.lines.all.Scan(func(its *line) bool { l.state.lines.review(its); return true })
 	l.state.lines.gained = nil

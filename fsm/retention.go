@@ -81,7 +81,7 @@ func (s *state) needed(p *process) bool {
 	}
 	cause, ok := s.processes.Get(p.provenance.CausedBy.ProcessID)
 	// Of two that name each other as their cause, the older one can go.
-	return ok && (!cause.ended() || !cause.succeeded() && cause.life < p.life)
+	return ok && (!cause.ended() || !cause.succeeded() && cause.firstLife() < p.firstLife())
 }
 
 // Retention returns the rules, by kind ascending. They must not be changed.

@@ -30,6 +30,8 @@ type row struct {
 	// WokenBy is the process whose end has woken this one. It stays until this one parks
 	// again, which may still want to read the output of the other.
 	WokenBy string `codec:"11,omitempty,format=2"`
+	// FirstLife is the revision of the registration, if the process went on since.
+	FirstLife uint64 `codec:"12,omitempty,format=2"`
 }
 
 // process is one process with its events. A node holds millions of them, so it takes less
@@ -59,6 +61,8 @@ type process struct {
 	wait                     *registry.WaitState
 	// ran is nil for the zero value. See runs and setRuns.
 	ran *registry.ProcessRuns
+	// past is nil unless the process went on from an earlier life.
+	past *past
 
 	// As in row.
 	lease          *lease
@@ -97,6 +101,9 @@ func (s *state) newProcess(r *row) (*process, error) {
 	}
 	if r.WokenBy != "" {
 		p.wokenBy = new(r.WokenBy) // a copy, or the whole row would stay in memory
+	}
+	if len(record.PastLives) > 0 {
+		p.past = &past{lives: record.PastLives, firstLife: r.FirstLife}
 	}
 	hash, _ := hex.DecodeString(record.RegistrationHash)
 	copy(p.registrationHash[:], hash)
@@ -182,6 +189,9 @@ func (p *process) read(r *registry.ProcessRecord) {
 	if r.ExternalRef = nil; p.externalRef != nil {
 		r.ExternalRef = &p.externalRef.ProcessExternalRef
 	}
+	if r.PastLives = nil; p.past != nil {
+		r.PastLives = p.past.lives
+	}
 	if r.EndedAtMs = 0; p.terminal != nil {
 		r.EndedAtMs = p.terminal.OccurredAtMs
 	}
@@ -201,6 +211,9 @@ func (p *process) row() row {
 	r.Record.EventTypes = rules.DeclaredEventTypes(r.Record.EventTypes)
 	if p.externalRef != nil {
 		r.RefHash = p.externalRef.hash
+	}
+	if p.past != nil {
+		r.FirstLife = p.past.firstLife
 	}
 	if p.wokenBy != nil {
 		r.WokenBy = *p.wokenBy

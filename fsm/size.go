@@ -15,8 +15,10 @@ const (
 	// scheduleBytes are for the texts of the row as well.
 	scheduleBytes = 1536
 	// limitBytes are for a limit, a key in use, a window, a turn or a pruned lease.
-	limitBytes = 256
-	lineBytes  = 768
+	limitBytes    = 256
+	lineBytes     = 768
+	bulkBytes     = 4096
+	bulkItemBytes = 160
 )
 
 // memory is about how much memory a new process takes.
@@ -26,6 +28,12 @@ func (p *process) memory() int {
 	bytes := processBytes + rules.RegistrationMemory(&declared)
 	if ref := p.externalRef; ref != nil {
 		bytes += len(ref.Metadata)
+	}
+	for i := 0; p.past != nil && i < len(p.past.lives); i++ {
+		bytes += pastLifeSize(&p.past.lives[i])
+	}
+	if earlier := p.earlier(); earlier != nil {
+		bytes += earlier.bytes
 	}
 	for _, key := range declared.LimitKeys {
 		bytes += keyBytes + len(key)
@@ -54,15 +62,17 @@ func (l *lines) memory() int {
 	return (l.limits.Len()+l.keys.Len()+l.windows.Len()+l.turns.Len()+l.prunedLeases.Len())*limitBytes + l.all.Len()*lineBytes
 }
 
+func (t *bulks) memory() int { return len(t.rows)*bulkBytes + t.items*bulkItemBytes }
+
 // Bytes is about how much memory the state takes. It is the same on all members,
 // and after a restore.
 func (v View) Bytes() uint64 {
 	s := v.state
-	return uint64(s.bytes+s.grants.bytes+s.schedules.bytes+s.lines.memory()+s.sessions.rows.Len()*sessionBytes+s.tokens.rows.Len()*tokenBytes) + s.sessions.all.bytes
+	return uint64(s.bytes+s.grants.bytes+s.schedules.bytes+s.lines.memory()+s.bulks.memory()+s.sessions.rows.Len()*sessionBytes+s.tokens.rows.Len()*tokenBytes) + s.sessions.all.bytes
 }
 
 // Grows tells whether a command would add something that only a deletion removes again: a
-// process, an event that does not end one, a grant or a schedule. A repeat of an earlier write adds
+// life, an event that does not end one, a grant or a schedule. A repeat of an earlier write adds
 // nothing.
 func (v View) Grows(c *Command) bool {
 	if c.Session != nil && v.Answered(c.Session.ID, c.Session.Sequence) {
@@ -89,6 +99,10 @@ func (v View) Grows(c *Command) bool {
 				return true
 			}
 		}
+	case *ContinueProcesses:
+		return body.Refusal == nil
+	case *StepBulk:
+		return len(body.Lives) > 0
 	case *Batch:
 		for i := range body.commands {
 			if v.Grows(&body.commands[i]) {

@@ -26,7 +26,7 @@ import (
 //	      frames by sequence, then the tokens by id, then the takeovers as they
 //	      came, then the rules of retention by kind, then the schedules by name and
 //	      kind, then the limits, windows, turns, pruned leases and the cursor of a
-//	      review, last the end frame
+//	      review, then each bulk with its items, last the end frame
 //
 //	frame
 //	1     frame type, zero is invalid
@@ -53,6 +53,10 @@ const (
 	frameTurn        byte = 14
 	framePrunedLease byte = 15
 	frameReview      byte = 16
+	frameBulk        byte = 17
+	frameBulkItem    byte = 18
+	// frameEarlierLife is like frameProcess. With its events it stands before the present life.
+	frameEarlierLife byte = 19
 	frameEnd         byte = 255
 )
 
@@ -174,7 +178,7 @@ func (s *frozen) write(f *frameWriter, written *atomic.Uint64) {
 	f.write(framePosition, &s.Position)
 	s.members.Scan(func(_ string, m member) bool { return f.write(frameMember, &m) })
 	var frame processFrame
-	s.processes.Scan(func(_ string, p *process) bool {
+	writeLife := func(p *process, frameType byte) {
 		frame = processFrame{row: p.row(), EventCount: uint64(len(p.events))}
 		if p.terminal != nil {
 			frame.Terminal = p.terminal.Sequence
@@ -182,10 +186,16 @@ func (s *frozen) write(f *frameWriter, written *atomic.Uint64) {
 		if p.acks != nil {
 			frame.Acks = p.acks.Keys()
 		}
-		f.write(frameProcess, &frame)
+		f.write(frameType, &frame)
 		for _, e := range p.events {
 			f.write(frameEvent, e)
 		}
+	}
+	s.processes.Scan(func(_ string, p *process) bool {
+		if p.earlier() != nil {
+			writeLife(p.earlier(), frameEarlierLife)
+		}
+		writeLife(p, frameProcess)
 		written.Add(1)
 		return f.err == nil
 	})
@@ -211,5 +221,10 @@ func (s *frozen) write(f *frameWriter, written *atomic.Uint64) {
 	s.prunedLeases.Scan(func(row prunedLease) bool { return f.write(framePrunedLease, &row) })
 	if s.cursor != nil {
 		f.write(frameReview, s.cursor)
+	}
+	for _, b := range s.bulks {
+		f.write(frameBulk, &b.Bulk)
+		b.pending.Scan(func(_ string, item BulkItem) bool { return f.write(frameBulkItem, &item) })
+		b.refused.Scan(func(_ string, item BulkItem) bool { return f.write(frameBulkItem, &item) })
 	}
 }

@@ -117,6 +117,15 @@ func goldenLaterState(t testing.TB) *rig {
 	r.submit("limited", "limited-1 limited-2", "customer/a")
 	r.granted(2, "limited")
 	r.must(&PruneProcesses{Processes: []Prunable{{"limited-1", r.must(completion("limited-1", success("1"))).Process.revision}}})
+	// A bulk with a process that went on, a refused one and a pending one.
+	r.submit("failed", "failed-1")
+	r.must(note("failed-1", "1", "key"))
+	ended := r.must(completion("failed-1", fullOutput())).Process
+	r.must(&StepBulk{
+		ID: r.must(&StartBulk{Spec: registry.BulkSpec{Action: registry.BulkContinue}}).Bulk, Cursor: BulkCursor{Listed: true},
+		Select: []BulkItem{{ProcessID: "failed-1", Life: ended.life}, {ProcessID: "failed-2", Life: 1}, {ProcessID: "failed-3", Life: 2, OtherID: "failed-1"}},
+		Lives:  []NextLife{{ProcessID: "failed-1", Revision: ended.revision, Kept: []byte{1}}}, Refuse: []BulkItem{{ProcessID: "failed-2", Refusal: RefusedPruned}},
+	})
 	// "parked" is woken by the end of "delayed".
 	r.must(completion("delayed", success("1")))
 	for _, body := range broughtBy(2) {

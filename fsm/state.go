@@ -35,6 +35,8 @@ type Position struct {
 	// GivenUp is the revision up to which the loss of writes was accepted, see
 	// AcceptLoss.
 	GivenUp uint64 `codec:"13,omitempty,format=2"`
+	// LastBulk is the id of the last bulk that was started.
+	LastBulk uint64 `codec:"14,omitempty,format=2"`
 	// Word is the word of the last takeover. It is stored in History.
 	Word uint64 `codec:"-"`
 }
@@ -51,6 +53,7 @@ type state struct {
 	// retention has the rules by kind. The list is replaced, and never changed.
 	retention []registry.RetentionRule
 	schedules schedules
+	bulks     bulks
 	// lines has the tables of limits, with the index of the processes that are due.
 	lines *lines
 
@@ -131,6 +134,7 @@ type frozen struct {
 	tokens    *btree.Map[string, *token]
 	retention []registry.RetentionRule
 	schedules *btree.Map[string, *Schedule]
+	bulks     []*bulk
 	limitTables
 }
 
@@ -139,7 +143,7 @@ func (s *state) freeze() *frozen {
 	return &frozen{
 		Position: s.Position, processes: s.processes.Copy(), members: s.members.Copy(),
 		takeovers: s.takeovers, grants: s.grants.byScope.Copy(), sessions: s.sessions.rows.Copy(), tokens: s.tokens.rows.Copy(), retention: s.retention, schedules: s.schedules.rows.Copy(),
-		limitTables: s.lines.freeze(),
+		limitTables: s.lines.freeze(), bulks: s.bulks.freeze(),
 	}
 }
 

@@ -39,6 +39,7 @@ const (
 	CodeOtherCluster     Code = 26
 	CodeQuotaExceeded    Code = 27
 	CodeHistoryLost      Code = 28
+	CodeBusy             Code = 29
 )
 
 // CodeInfo is one row of the catalogue.
@@ -63,11 +64,11 @@ type CodeInfo struct {
 var codeTable = []CodeInfo{
 	{CodeInvalidArgument, "InvalidArgument", true,
 		"is returned when an argument breaks a rule or a limit; field, limit and value tell which.",
-		"field, limit, value, process_id, event_type, operation, operation_code",
+		"field, limit, value, process_id, event_type, operation, operation_code, state, detail",
 		"Correct the argument that field names, of the operation that is named if it was a batch."},
 	{CodeNotFound, "NotFound", true,
-		"is returned when the process is not known, or the schedule that field names.",
-		"process_id, field",
+		"is returned when the process is not known, or the schedule or bulk that field names.",
+		"process_id, field, value",
 		"Register the process first, or look for the id: it may be misspelt, or pruned."},
 	{CodeAlreadyExists, "AlreadyExists", true,
 		"is returned when another registration, external ref or event type is stored under this id or name.",
@@ -173,6 +174,10 @@ var codeTable = []CodeInfo{
 		"is returned when the caller asks for work, and the cluster has lost writes that it acknowledged to this caller.",
 		"",
 		"See `holdfast cluster status`. A data folder came back from an old copy: find out what is missing, then confirm by `holdfast cluster accept-loss`. Ask again until then."},
+	{CodeBusy, "Busy", true,
+		"is returned when a process cannot go on yet, because its ended life or that of a child has a live lease. A claim that meets a lease is no error.",
+		"process_id, field, detail",
+		"Try again when the lease was released or has run out."},
 }
 
 // Codes returns the catalogue, ordered by number.
@@ -228,7 +233,7 @@ type Fields struct {
 	// The refused operation of a batch.
 	Operation     *uint64 `codec:"17,omitempty" json:"operation,omitempty"`
 	OperationCode string  `codec:"18,omitempty" json:"operation_code,omitempty"`
-	// Detail says what is wrong with a payload, and where.
+	// Detail says what is wrong with a payload and where, or why a process cannot go on.
 	Detail string `codec:"19,omitempty" json:"detail,omitempty"`
 }
 
@@ -320,4 +325,5 @@ var (
 	ErrOtherCluster     error = sentinel(CodeOtherCluster)
 	ErrQuotaExceeded    error = sentinel(CodeQuotaExceeded)
 	ErrHistoryLost      error = sentinel(CodeHistoryLost)
+	ErrBusy             error = sentinel(CodeBusy)
 )

@@ -2,6 +2,106 @@
 
 package registry
 
+func (w AbandonWriter) Known() bool                      { return abandonWriters.known(w) }
+func (w AbandonWriter) String() string                   { return abandonWriters.text(w) }
+func (w AbandonWriter) MarshalText() ([]byte, error)     { return []byte(w.String()), nil }
+func (w *AbandonWriter) UnmarshalText(text []byte) error { return abandonWriters.read(w, text) }
+
+func (w BulkAction) Known() bool                      { return bulkActions.known(w) }
+func (w BulkAction) String() string                   { return bulkActions.text(w) }
+func (w BulkAction) MarshalText() ([]byte, error)     { return []byte(w.String()), nil }
+func (w *BulkAction) UnmarshalText(text []byte) error { return bulkActions.read(w, text) }
+
+func (w BulkState) Known() bool                      { return bulkStates.known(w) }
+func (w BulkState) String() string                   { return bulkStates.text(w) }
+func (w BulkState) MarshalText() ([]byte, error)     { return []byte(w.String()), nil }
+func (w *BulkState) UnmarshalText(text []byte) error { return bulkStates.read(w, text) }
+
+func (w CausalKind) Known() bool                      { return causalKinds.known(w) }
+func (w CausalKind) String() string                   { return causalKinds.text(w) }
+func (w CausalKind) MarshalText() ([]byte, error)     { return []byte(w.String()), nil }
+func (w *CausalKind) UnmarshalText(text []byte) error { return causalKinds.read(w, text) }
+
+func (w ChangeKind) Known() bool                      { return changeKinds.known(w) }
+func (w ChangeKind) String() string                   { return changeKinds.text(w) }
+func (w ChangeKind) MarshalText() ([]byte, error)     { return []byte(w.String()), nil }
+func (w *ChangeKind) UnmarshalText(text []byte) error { return changeKinds.read(w, text) }
+
+func (w DedupeKind) Known() bool                      { return dedupeKinds.known(w) }
+func (w DedupeKind) String() string                   { return dedupeKinds.text(w) }
+func (w DedupeKind) MarshalText() ([]byte, error)     { return []byte(w.String()), nil }
+func (w *DedupeKind) UnmarshalText(text []byte) error { return dedupeKinds.read(w, text) }
+
+func (w DurabilityTier) Known() bool                      { return durabilityTiers.known(w) }
+func (w DurabilityTier) String() string                   { return durabilityTiers.text(w) }
+func (w DurabilityTier) MarshalText() ([]byte, error)     { return []byte(w.String()), nil }
+func (w *DurabilityTier) UnmarshalText(text []byte) error { return durabilityTiers.read(w, text) }
+
+func (w FailureClass) Known() bool                      { return failureClasses.known(w) }
+func (w FailureClass) String() string                   { return failureClasses.text(w) }
+func (w FailureClass) MarshalText() ([]byte, error)     { return []byte(w.String()), nil }
+func (w *FailureClass) UnmarshalText(text []byte) error { return failureClasses.read(w, text) }
+
+func (w FencingMode) Known() bool                      { return fencingModes.known(w) }
+func (w FencingMode) String() string                   { return fencingModes.text(w) }
+func (w FencingMode) MarshalText() ([]byte, error)     { return []byte(w.String()), nil }
+func (w *FencingMode) UnmarshalText(text []byte) error { return fencingModes.read(w, text) }
+
+func (w HolderVerdict) Known() bool                      { return holderVerdicts.known(w) }
+func (w HolderVerdict) String() string                   { return holderVerdicts.text(w) }
+func (w HolderVerdict) MarshalText() ([]byte, error)     { return []byte(w.String()), nil }
+func (w *HolderVerdict) UnmarshalText(text []byte) error { return holderVerdicts.read(w, text) }
+
+func (w InputKind) Known() bool                      { return inputKinds.known(w) }
+func (w InputKind) String() string                   { return inputKinds.text(w) }
+func (w InputKind) MarshalText() ([]byte, error)     { return []byte(w.String()), nil }
+func (w *InputKind) UnmarshalText(text []byte) error { return inputKinds.read(w, text) }
+
+func (w LivenessKind) Known() bool                      { return livenessKinds.known(w) }
+func (w LivenessKind) String() string                   { return livenessKinds.text(w) }
+func (w LivenessKind) MarshalText() ([]byte, error)     { return []byte(w.String()), nil }
+func (w *LivenessKind) UnmarshalText(text []byte) error { return livenessKinds.read(w, text) }
+
+func (w OutputKind) Known() bool                      { return outputKinds.known(w) }
+func (w OutputKind) String() string                   { return outputKinds.text(w) }
+func (w OutputKind) MarshalText() ([]byte, error)     { return []byte(w.String()), nil }
+func (w *OutputKind) UnmarshalText(text []byte) error { return outputKinds.read(w, text) }
+
+func (w ProcessState) Known() bool                      { return processStates.known(w) }
+func (w ProcessState) String() string                   { return processStates.text(w) }
+func (w ProcessState) MarshalText() ([]byte, error)     { return []byte(w.String()), nil }
+func (w *ProcessState) UnmarshalText(text []byte) error { return processStates.read(w, text) }
+
+func (w RecoveryDisposition) Known() bool                      { return dispositions.known(w) }
+func (w RecoveryDisposition) String() string                   { return dispositions.text(w) }
+func (w RecoveryDisposition) MarshalText() ([]byte, error)     { return []byte(w.String()), nil }
+func (w *RecoveryDisposition) UnmarshalText(text []byte) error { return dispositions.read(w, text) }
+
+func (w Role) Known() bool                      { return roles.known(w) }
+func (w Role) String() string                   { return roles.text(w) }
+func (w Role) MarshalText() ([]byte, error)     { return []byte(w.String()), nil }
+func (w *Role) UnmarshalText(text []byte) error { return roles.read(w, text) }
+
+func (w ScheduleOverlap) Known() bool                      { return scheduleOverlaps.known(w) }
+func (w ScheduleOverlap) String() string                   { return scheduleOverlaps.text(w) }
+func (w ScheduleOverlap) MarshalText() ([]byte, error)     { return []byte(w.String()), nil }
+func (w *ScheduleOverlap) UnmarshalText(text []byte) error { return scheduleOverlaps.read(w, text) }
+
+func (w SelectorKind) Known() bool                      { return selectorKinds.known(w) }
+func (w SelectorKind) String() string                   { return selectorKinds.text(w) }
+func (w SelectorKind) MarshalText() ([]byte, error)     { return []byte(w.String()), nil }
+func (w *SelectorKind) UnmarshalText(text []byte) error { return selectorKinds.read(w, text) }
+
+func (w StatusFilter) Known() bool                      { return statusFilters.known(w) }
+func (w StatusFilter) String() string                   { return statusFilters.text(w) }
+func (w StatusFilter) MarshalText() ([]byte, error)     { return []byte(w.String()), nil }
+func (w *StatusFilter) UnmarshalText(text []byte) error { return statusFilters.read(w, text) }
+
+func (w WaitKind) Known() bool                      { return waitKinds.known(w) }
+func (w WaitKind) String() string                   { return waitKinds.text(w) }
+func (w WaitKind) MarshalText() ([]byte, error)     { return []byte(w.String()), nil }
+func (w *WaitKind) UnmarshalText(text []byte) error { return waitKinds.read(w, text) }
+
 // Every type of spec 3 implements json.Marshaler and json.Unmarshaler. MarshalJSON fails
 // with InvalidArgument if a required part is missing or a kind is unknown. UnmarshalJSON
 // is stricter than encoding/json: names must match exactly, required members must be
@@ -227,6 +327,47 @@ func readParking(in source) (Parking, error) {
 		AfterSequence: o.optU64("after_sequence"),
 		Until:         orDefault(o, "until", Moment{}, readMoment),
 		ProcessID:     o.optText("process_id"),
+	}, o.done()
+}
+
+func (x PastLife) MarshalJSON() ([]byte, error)    { return marshal(x) }
+func (x *PastLife) UnmarshalJSON(raw []byte) error { return x.read(source{text: raw}) }
+func (x *PastLife) read(in source) error           { return unmarshal(x, in, readPastLife) }
+
+func (x PastLife) encode(e *encoder) {
+	e.open('{')
+	e.u64("life", uint64(x.Life))
+	e.word("state", x.State)
+	if x.Code != "" {
+		e.str("code", x.Code)
+	}
+	if x.Message != "" {
+		e.str("message", x.Message)
+	}
+	e.u64("ended_at_ms", uint64(x.EndedAtMs))
+	e.u64("continued_at_ms", uint64(x.ContinuedAtMs))
+	e.object("by", x.By)
+	if x.Reason != "" {
+		e.str("reason", x.Reason)
+	}
+	e.optU64("bulk", uint64(x.Bulk))
+	e.optU64("kept_events", uint64(x.KeptEvents))
+	e.close('}')
+}
+
+func readPastLife(in source) (PastLife, error) {
+	o := readObject(in)
+	return PastLife{
+		Life:          o.u64("life"),
+		State:         required(o, "state", readWord[ProcessState]),
+		Code:          o.optText("code"),
+		Message:       o.optText("message"),
+		EndedAtMs:     o.u64("ended_at_ms"),
+		ContinuedAtMs: o.u64("continued_at_ms"),
+		By:            required(o, "by", readAuthor),
+		Reason:        o.optText("reason"),
+		Bulk:          o.optU64("bulk"),
+		KeptEvents:    o.optU64("kept_events"),
 	}, o.done()
 }
 
@@ -479,6 +620,9 @@ func (x *ProcessRecord) members(e *encoder) {
 	if len(x.HeldBackBy) > 0 {
 		encodeStrings(e, "held_back_by", x.HeldBackBy)
 	}
+	if len(x.PastLives) > 0 {
+		encodeList(e, "past_lives", x.PastLives)
+	}
 }
 
 func readProcessRecordMembers(o *object) ProcessRecord {
@@ -495,6 +639,7 @@ func readProcessRecordMembers(o *object) ProcessRecord {
 		Runs:           orDefault(o, "runs", ProcessRuns{}, readProcessRuns),
 		EndedAtMs:      o.optU64("ended_at_ms"),
 		HeldBackBy:     orDefault(o, "held_back_by", nil, listOf(readString)),
+		PastLives:      orDefault(o, "past_lives", nil, listOf(readPastLife)),
 	}
 }
 

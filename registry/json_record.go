@@ -151,3 +151,17 @@ func readPastLease(in source) (PastLease, error) {
 		Code: o.optText("code"), Message: o.optText("message"),
 	}, o.done()
 }
+
+func (a Author) encode(e *encoder) {
+	e.open('{')
+	e.str("name", a.Name)
+	if a.Unverified {
+		e.free("unverified", JSON("true"))
+	}
+	e.close('}')
+}
+
+func readAuthor(in source) (Author, error) {
+	o := readObject(in)
+	return Author{Name: o.str("name"), Unverified: string(o.optFree("unverified")) == "true"}, o.done()
+}

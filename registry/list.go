@@ -93,31 +93,33 @@ const (
 type ProcessListFilter struct {
 	// Definition must equal identity.definition of the record as a JSON value, if
 	// it is given.
-	Definition JSON
-	Status     StatusFilter
+	Definition JSON         `codec:"1,omitempty"`
+	Status     StatusFilter `codec:"2,omitempty"`
 	// Waiting tells whether the record must have a wait, if it is given.
-	Waiting *bool
+	Waiting *bool `codec:"3,omitempty"`
 	// Kind is that of the identity; none means all.
-	Kind string
+	Kind string `codec:"4,omitempty"`
 	// Labels that the record must have, all of them.
-	Labels []Label
+	Labels []Label `codec:"5,omitempty"`
 	// IDPrefix is what the id begins with.
-	IDPrefix string
+	IDPrefix string `codec:"6,omitempty"`
 	// Owner is the owner id of the live lease.
-	Owner string
+	Owner string `codec:"7,omitempty"`
 	// CausedBy is the id of the process that caused it.
-	CausedBy string
+	CausedBy string `codec:"8,omitempty"`
 	// The times are on the cluster's clock: since is included, until is not, and 0
 	// is no bound. What has not ended has no time of its end.
-	RegisteredSinceMs, RegisteredUntilMs uint64
-	EndedSinceMs, EndedUntilMs           uint64
+	RegisteredSinceMs uint64 `codec:"9,omitempty"`
+	RegisteredUntilMs uint64 `codec:"10,omitempty"`
+	EndedSinceMs      uint64 `codec:"11,omitempty"`
+	EndedUntilMs      uint64 `codec:"12,omitempty"`
 	// Stuck selects what needs a look: it runs, and an attempt failed, it may not be
 	// tried again, or its record has not changed for StuckAfterMs and it waits for
 	// no time.
-	Stuck bool
+	Stuck bool `codec:"13,omitempty"`
 	// Code is that of the failure with which the process ended, or of its last failed
 	// attempt while it runs.
-	Code string
+	Code string `codec:"14,omitempty"`
 }
 
 // StuckAfterMs is after how long without a change a running process is stuck.

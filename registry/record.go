@@ -143,7 +143,7 @@ type ProcessRecord struct {
 	Wait                *WaitState          `codec:"8,omitempty" form:"wait"`
 	Status              ProcessStatus       `codec:"-" form:"status,default"`
 	// Life is the revision at which this process was registered. If the id is
-	// pruned and registered again, the new process has another life.
+	// pruned and registered again, or the process goes on, it has another life.
 	Life uint64 `codec:"9,omitempty" form:"life,default"`
 	// Revision is that of the record's last change. Runs change without it, as
 	// leases do.
@@ -154,4 +154,6 @@ type ProcessRecord struct {
 	// HeldBackBy are the full or paused keys that keep the process from being ready. Only
 	// GetProcess and the lists of processes tell them.
 	HeldBackBy []string `codec:"-" form:"held_back_by,omitempty"`
+	// PastLives are the last lives from which the process went on, the newest last.
+	PastLives []PastLife `codec:"12,omitempty,format=2" form:"past_lives,omitempty"`
 }

@@ -55,11 +55,20 @@ func (l *auditLog) record(caller *registry.Caller, request any, fullMethod strin
 	if m, ok := request.(interface{ GetTarget() *pb.LimitTarget }); ok {
 		fields = append(fields, "key", m.GetTarget().GetKey(), "each", m.GetTarget().GetEach())
 	}
-	if m, ok := request.(*pb.SetLimitRequest); ok {
-		fields = append(fields, "limit", m.GetLimit().String())
-	}
 	if m, ok := request.(interface{ GetReason() string }); ok {
 		fields = append(fields, "reason", m.GetReason())
+	}
+	switch m := request.(type) {
+	case *pb.ContinueProcessRequest:
+		fields = append(fields, "how", m.GetHow().String())
+	case *pb.StartBulkRequest:
+		fields = append(fields, "bulk", m.GetSpec().String())
+	case *pb.SetBulkStateRequest:
+		fields = append(fields, "bulk", m.GetId(), "state", registry.BulkState(m.GetState()))
+	case *pb.RemoveBulkRequest:
+		fields = append(fields, "bulk", m.GetId())
+	case *pb.SetLimitRequest:
+		fields = append(fields, "limit", m.GetLimit().String())
 	}
 	// A refused request may have texts of any length.
 	for i, field := range fields {

@@ -23,7 +23,8 @@ func TestEveryMethodHasItsRoles(t *testing.T) {
 			RenewProcessLease:a GetProcessLease:oa CompleteProcessLease:a CheckFence:oa ClaimNext:a ReleaseForRetry:a Park:a UpdateProcess:a WorkCounts:oa Batch:a
 			PruneTerminalProcesses: PruneProcesses: SetRetention: RemoveRetention: ListRetention:oa
 			DeclareSchedule:a SetSchedule: RemoveSchedule: PauseSchedule: ResumeSchedule: RunSchedule:a ListSchedules:oa
-			SetLimit: RemoveLimit: PauseLimit: ResumeLimit: ListLimits:oa ListLimitKeys:oa`,
+			SetLimit: RemoveLimit: PauseLimit: ResumeLimit: ListLimits:oa ListLimitKeys:oa
+			ContinueProcess:a PreviewContinue:oa EarlierEvents:oas StartBulk: SetBulkState: RemoveBulk: PreviewBulk:oa GetBulk:oa ListBulks:oa ListBulkRefusals:oa`,
 		"Watches": `WatchEvents:oas WatchChanges:oa`,
 		"Admin": `ClusterStatus:oa TransferLeadership: FormCluster: AddMember: RemoveMember: TakeSnapshot: VerifyState: MendClock: AcceptLoss: SetLogLevel: Diagnose: SaveBackup:
 			CreateToken:a RevokeToken: ListTokens:`,

@@ -564,6 +564,138 @@ func (s *registryService) ListLimitKeys(ctx context.Context, in *pb.ListLimitKey
 	return wire.ListLimitKeysResponse(answer), err
 }
 
+func (s *registryService) ContinueProcess(ctx context.Context, in *pb.ContinueProcessRequest) (*pb.ContinueProcessResponse, error) {
+	backend, err := offered[registry.Lives](s.backend)
+	if err != nil {
+		return nil, err
+	}
+	processID, how, err := wire.ContinueProcessArguments(in)
+	if err != nil {
+		return nil, err
+	}
+	answer, err := backend.ContinueProcess(ctx, processID, how)
+	return wire.ContinueProcessResponse(answer), err
+}
+
+func (s *registryService) PreviewContinue(ctx context.Context, in *pb.PreviewContinueRequest) (*pb.PreviewContinueResponse, error) {
+	backend, err := offered[registry.Lives](s.backend)
+	if err != nil {
+		return nil, err
+	}
+	processID, how, err := wire.PreviewContinueArguments(in)
+	if err != nil {
+		return nil, err
+	}
+	answer, err := backend.PreviewContinue(ctx, processID, how)
+	return wire.PreviewContinueResponse(answer), err
+}
+
+func (s *registryService) EarlierEvents(ctx context.Context, in *pb.EarlierEventsRequest) (*pb.EarlierEventsResponse, error) {
+	backend, err := offered[registry.Lives](s.backend)
+	if err != nil {
+		return nil, err
+	}
+	processID, page, err := wire.EarlierEventsArguments(in)
+	if err != nil {
+		return nil, err
+	}
+	answer, err := backend.EarlierEvents(ctx, processID, page)
+	defer s.cpu.take()()
+	return wire.EarlierEventsResponse(answer), err
+}
+
+func (s *registryService) StartBulk(ctx context.Context, in *pb.StartBulkRequest) (*pb.StartBulkResponse, error) {
+	backend, err := offered[registry.Bulks](s.backend)
+	if err != nil {
+		return nil, err
+	}
+	spec, err := wire.StartBulkArguments(in)
+	if err != nil {
+		return nil, err
+	}
+	answer, err := backend.StartBulk(ctx, spec)
+	return wire.StartBulkResponse(answer), err
+}
+
+func (s *registryService) PreviewBulk(ctx context.Context, in *pb.PreviewBulkRequest) (*pb.PreviewBulkResponse, error) {
+	backend, err := offered[registry.Bulks](s.backend)
+	if err != nil {
+		return nil, err
+	}
+	spec, err := wire.PreviewBulkArguments(in)
+	if err != nil {
+		return nil, err
+	}
+	answer, err := backend.PreviewBulk(ctx, spec)
+	return wire.PreviewBulkResponse(answer), err
+}
+
+func (s *registryService) SetBulkState(ctx context.Context, in *pb.SetBulkStateRequest) (*pb.SetBulkStateResponse, error) {
+	backend, err := offered[registry.Bulks](s.backend)
+	if err != nil {
+		return nil, err
+	}
+	id, state, reason, err := wire.SetBulkStateArguments(in)
+	if err != nil {
+		return nil, err
+	}
+	answer, err := backend.SetBulkState(ctx, id, state, reason)
+	return wire.SetBulkStateResponse(answer), err
+}
+
+func (s *registryService) RemoveBulk(ctx context.Context, in *pb.RemoveBulkRequest) (*pb.RemoveBulkResponse, error) {
+	backend, err := offered[registry.Bulks](s.backend)
+	if err != nil {
+		return nil, err
+	}
+	id, err := wire.RemoveBulkArguments(in)
+	if err != nil {
+		return nil, err
+	}
+	return new(pb.RemoveBulkResponse), backend.RemoveBulk(ctx, id)
+}
+
+func (s *registryService) GetBulk(ctx context.Context, in *pb.GetBulkRequest) (*pb.GetBulkResponse, error) {
+	backend, err := offered[registry.Bulks](s.backend)
+	if err != nil {
+		return nil, err
+	}
+	id, err := wire.GetBulkArguments(in)
+	if err != nil {
+		return nil, err
+	}
+	answer, err := backend.GetBulk(ctx, id)
+	return wire.GetBulkResponse(answer), err
+}
+
+func (s *registryService) ListBulks(ctx context.Context, in *pb.ListBulksRequest) (*pb.ListBulksResponse, error) {
+	backend, err := offered[registry.Bulks](s.backend)
+	if err != nil {
+		return nil, err
+	}
+	page, err := wire.ListBulksArguments(in)
+	if err != nil {
+		return nil, err
+	}
+	answer, err := backend.ListBulks(ctx, page)
+	defer s.cpu.take()()
+	return wire.ListBulksResponse(answer), err
+}
+
+func (s *registryService) ListBulkRefusals(ctx context.Context, in *pb.ListBulkRefusalsRequest) (*pb.ListBulkRefusalsResponse, error) {
+	backend, err := offered[registry.Bulks](s.backend)
+	if err != nil {
+		return nil, err
+	}
+	id, page, err := wire.ListBulkRefusalsArguments(in)
+	if err != nil {
+		return nil, err
+	}
+	answer, err := backend.ListBulkRefusals(ctx, id, page)
+	defer s.cpu.take()()
+	return wire.ListBulkRefusalsResponse(answer), err
+}
+
 func (s *adminService) TransferLeadership(ctx context.Context, in *pb.TransferLeadershipRequest) (*pb.TransferLeadershipResponse, error) {
 	toID, err := wire.TransferLeadershipArguments(in)
 	if err != nil {

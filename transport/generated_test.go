@@ -233,6 +233,46 @@ func (f *fakeBackend) ListLimitKeys(ctx context.Context, prefix string, page reg
 	return reply[registry.Page[registry.LimitRecord]](f, ctx, "ListLimitKeys", prefix, page)
 }
 
+func (f *fakeBackend) ContinueProcess(ctx context.Context, processID string, how registry.Continuation) (registry.ProcessRecord, error) {
+	return reply[registry.ProcessRecord](f, ctx, "ContinueProcess", processID, how)
+}
+
+func (f *fakeBackend) PreviewContinue(ctx context.Context, processID string, how registry.Continuation) (registry.ContinuePreview, error) {
+	return reply[registry.ContinuePreview](f, ctx, "PreviewContinue", processID, how)
+}
+
+func (f *fakeBackend) EarlierEvents(ctx context.Context, processID string, page registry.PageRequest) (registry.Page[registry.ProcessEvent], error) {
+	return reply[registry.Page[registry.ProcessEvent]](f, ctx, "EarlierEvents", processID, page)
+}
+
+func (f *fakeBackend) StartBulk(ctx context.Context, spec registry.BulkSpec) (registry.BulkRecord, error) {
+	return reply[registry.BulkRecord](f, ctx, "StartBulk", spec)
+}
+
+func (f *fakeBackend) PreviewBulk(ctx context.Context, spec registry.BulkSpec) (registry.BulkPreview, error) {
+	return reply[registry.BulkPreview](f, ctx, "PreviewBulk", spec)
+}
+
+func (f *fakeBackend) SetBulkState(ctx context.Context, id uint64, state registry.BulkState, reason string) (registry.BulkRecord, error) {
+	return reply[registry.BulkRecord](f, ctx, "SetBulkState", id, state, reason)
+}
+
+func (f *fakeBackend) RemoveBulk(ctx context.Context, id uint64) error {
+	return done(f, ctx, "RemoveBulk", id)
+}
+
+func (f *fakeBackend) GetBulk(ctx context.Context, id uint64) (registry.BulkRecord, error) {
+	return reply[registry.BulkRecord](f, ctx, "GetBulk", id)
+}
+
+func (f *fakeBackend) ListBulks(ctx context.Context, page registry.PageRequest) (registry.Page[registry.BulkRecord], error) {
+	return reply[registry.Page[registry.BulkRecord]](f, ctx, "ListBulks", page)
+}
+
+func (f *fakeBackend) ListBulkRefusals(ctx context.Context, id uint64, page registry.PageRequest) (registry.Page[registry.BulkRefusal], error) {
+	return reply[registry.Page[registry.BulkRefusal]](f, ctx, "ListBulkRefusals", id, page)
+}
+
 func (f *fakeBackend) ClusterStatus(ctx context.Context) (registry.ClusterStatus, error) {
 	return reply[registry.ClusterStatus](f, ctx, "ClusterStatus")
 }
@@ -402,6 +442,26 @@ var plainCalls = []callRow{
 	{"ListLimitKeys", []any{wiretest.Full[string](1), wiretest.Full[registry.PageRequest](2)}, answerOf[registry.Page[registry.LimitRecord]](), func(args []any) proto.Message {
 		return wire.ListLimitKeysRequest(args[0].(string), args[1].(registry.PageRequest))
 	}, result(wire.ListLimitKeysResult)},
+	{"ContinueProcess", []any{wiretest.Full[string](1), wiretest.Full[registry.Continuation](2)}, answerOf[registry.ProcessRecord](), func(args []any) proto.Message {
+		return wire.ContinueProcessRequest(args[0].(string), args[1].(registry.Continuation))
+	}, result(wire.ContinueProcessResult)},
+	{"PreviewContinue", []any{wiretest.Full[string](1), wiretest.Full[registry.Continuation](2)}, answerOf[registry.ContinuePreview](), func(args []any) proto.Message {
+		return wire.PreviewContinueRequest(args[0].(string), args[1].(registry.Continuation))
+	}, result(wire.PreviewContinueResult)},
+	{"EarlierEvents", []any{wiretest.Full[string](1), wiretest.Full[registry.PageRequest](2)}, answerOf[registry.Page[registry.ProcessEvent]](), func(args []any) proto.Message {
+		return wire.EarlierEventsRequest(args[0].(string), args[1].(registry.PageRequest))
+	}, result(wire.EarlierEventsResult)},
+	{"StartBulk", []any{wiretest.Full[registry.BulkSpec](1)}, answerOf[registry.BulkRecord](), func(args []any) proto.Message { return wire.StartBulkRequest(args[0].(registry.BulkSpec)) }, result(wire.StartBulkResult)},
+	{"PreviewBulk", []any{wiretest.Full[registry.BulkSpec](1)}, answerOf[registry.BulkPreview](), func(args []any) proto.Message { return wire.PreviewBulkRequest(args[0].(registry.BulkSpec)) }, result(wire.PreviewBulkResult)},
+	{"SetBulkState", []any{wiretest.Full[uint64](1), wiretest.Full[registry.BulkState](2), wiretest.Full[string](3)}, answerOf[registry.BulkRecord](), func(args []any) proto.Message {
+		return wire.SetBulkStateRequest(args[0].(uint64), args[1].(registry.BulkState), args[2].(string))
+	}, result(wire.SetBulkStateResult)},
+	{"RemoveBulk", []any{wiretest.Full[uint64](1)}, nil, func(args []any) proto.Message { return wire.RemoveBulkRequest(args[0].(uint64)) }, nil},
+	{"GetBulk", []any{wiretest.Full[uint64](1)}, answerOf[registry.BulkRecord](), func(args []any) proto.Message { return wire.GetBulkRequest(args[0].(uint64)) }, result(wire.GetBulkResult)},
+	{"ListBulks", []any{wiretest.Full[registry.PageRequest](1)}, answerOf[registry.Page[registry.BulkRecord]](), func(args []any) proto.Message { return wire.ListBulksRequest(args[0].(registry.PageRequest)) }, result(wire.ListBulksResult)},
+	{"ListBulkRefusals", []any{wiretest.Full[uint64](1), wiretest.Full[registry.PageRequest](2)}, answerOf[registry.Page[registry.BulkRefusal]](), func(args []any) proto.Message {
+		return wire.ListBulkRefusalsRequest(args[0].(uint64), args[1].(registry.PageRequest))
+	}, result(wire.ListBulkRefusalsResult)},
 	{"ClusterStatus", nil, answerOf[registry.ClusterStatus](), func(args []any) proto.Message { return new(pb.ClusterStatusRequest) }, result(wire.ClusterStatusResult)},
 	{"TransferLeadership", []any{wiretest.Full[string](1)}, nil, func(args []any) proto.Message { return wire.TransferLeadershipRequest(args[0].(string)) }, nil},
 	{"FormCluster", []any{wiretest.Full[[]string](1)}, nil, func(args []any) proto.Message { return wire.FormClusterRequest(args[0].([]string)) }, nil},

@@ -40,11 +40,11 @@ func Ask[T any](ctx context.Context, run *Run, name string, within time.Duration
 	if err := run.mayPark(); err != nil {
 		return value, err
 	}
-	number, err := Step(ctx, run, questionStep+name, func(context.Context) (uint64, error) { return newNumber(), nil })
+	number, err := Step(ctx, run, rules.QuestionStep+name, func(context.Context) (uint64, error) { return newNumber(), nil })
 	if err != nil {
 		return value, err
 	}
-	until, err := Step(ctx, run, fmt.Sprint("work.asked ", number), func(ctx context.Context) (int64, error) {
+	until, err := Step(ctx, run, fmt.Sprint(rules.AskedStep, number), func(ctx context.Context) (int64, error) {
 		now, err := clusterClock(ctx, run.registry)
 		if err != nil {
 			return 0, err
@@ -64,9 +64,6 @@ func Ask[T any](ctx context.Context, run *Run, name string, within time.Duration
 	return value, nil
 }
 
-// questionStep begins the names of the steps that keep numbers of questions.
-const questionStep = "work.question "
-
 // maxNumber is the greatest integer that JavaScript reads exactly.
 const maxNumber = 1<<53 - 1
 
@@ -74,16 +71,14 @@ const maxNumber = 1<<53 - 1
 // another one has its id.
 func newNumber() uint64 { return 1 + rand.Uint64N(maxNumber) }
 
-// The event that closes a question is a signal with a replay key made of its number.
+// closing makes the event that closes a question: a signal with a replay key made of its number.
 // So there is one for each question, a parked job wakes up from it, and no WaitFor
 // gets it.
-const answerKey = "work.answer:"
-
 func closing(number uint64, how closed) registry.ProcessEventAppendRequest {
 	how.Once = newNumber()
 	value, _ := json.Marshal(how)
 	payload, _ := json.Marshal(named{"work.answer", value})
-	return registry.ProcessEventAppendRequest{EventType: EventSignal, Payload: payload, Replay: &registry.Replay{Key: fmt.Sprint(answerKey, number)}}
+	return registry.ProcessEventAppendRequest{EventType: EventSignal, Payload: payload, Replay: &registry.Replay{Key: fmt.Sprint(rules.AnswerKey, number)}}
 }
 
 // closed is the value of the event that closes a question.
@@ -102,7 +97,7 @@ func (j *journal) answer(ctx context.Context, run *Run, number uint64, until int
 	if run.parked() {
 		return nil, ErrWaiting
 	}
-	key := fmt.Sprint(answerKey, number)
+	key := fmt.Sprint(rules.AnswerKey, number)
 	if j.answers[key] == nil {
 		if err := j.update(ctx, run); err != nil {
 			return nil, err
@@ -152,7 +147,7 @@ func Answer(ctx context.Context, r registry.Registry, id string, number uint64, 
 	}
 	question, err := lastEvent(ctx, r, id, EventStep, func(event registry.ProcessEvent) bool {
 		var step named
-		return json.Unmarshal(event.Payload, &step) == nil && strings.HasPrefix(step.Name, questionStep) && string(step.Value) == fmt.Sprint(number)
+		return json.Unmarshal(event.Payload, &step) == nil && strings.HasPrefix(step.Name, rules.QuestionStep) && string(step.Value) == fmt.Sprint(number)
 	})
 	if err != nil {
 		return err

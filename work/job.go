@@ -33,6 +33,9 @@ type Job struct {
 	// LimitKeys are the keys of the option. HeldBackBy are the full or paused keys that the job
 	// waits for; Submit does not tell them.
 	LimitKeys, HeldBackBy []string
+	// PastLives are the last ends after which somebody let the job go on. The times and Runs are
+	// of the present life.
+	PastLives []registry.PastLife
 	// Progress is the last value of Run.Progress, nil if there is none. Only Status
 	// and Watch read it.
 	Progress registry.JSON
@@ -42,7 +45,7 @@ func jobOf(record registry.ProcessRecord) Job {
 	job := Job{
 		ID: record.ID, Kind: record.Identity.Kind, State: record.Status.State, Runs: record.Runs,
 		Code: rules.FailureCode(&record), Input: inputOf(record.Input),
-		SubmittedAt: timeOf(record.CreatedAtMs), LimitKeys: record.LimitKeys, HeldBackBy: record.HeldBackBy,
+		SubmittedAt: timeOf(record.CreatedAtMs), LimitKeys: record.LimitKeys, HeldBackBy: record.HeldBackBy, PastLives: record.PastLives,
 	}
 	if job.State.Terminal() {
 		// Older nodes tell only when the record was last changed.
@@ -73,9 +76,9 @@ func timeOf(ms uint64) time.Time {
 const (
 	// EventStep is a result that Step has kept, EventProgress a value of
 	// Run.Progress, EventSignal a signal.
-	EventStep     = "work.step"
-	EventProgress = "work.progress"
-	EventSignal   = "work.signal"
+	EventStep     = rules.EventStep
+	EventProgress = rules.EventProgress
+	EventSignal   = rules.EventSignal
 )
 
 // eventTypes are declared for each job. A new version may add some, and changes none.

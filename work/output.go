@@ -25,6 +25,9 @@ const (
 	// FailureCannotWait: the registry refused to let the job wait without a worker,
 	// or the job is started once at most.
 	FailureCannotWait = "cannot_wait"
+	// FailureStepChanged: the job went on after its end, and the handler cannot read a result that
+	// it had kept.
+	FailureStepChanged = "step_changed"
 )
 
 // Fail is an error with which a handler ends its job as failed, without another

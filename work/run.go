@@ -217,6 +217,7 @@ func (w *Worker) perform(ctx, writeCtx context.Context, run *Run) result {
 	}
 	output, err := w.runHandler(writeCtx, run)
 	if err == nil && !run.parked() {
+		w.tellOfKeptSteps(run.lease.Context(), run)
 		return endWith(OutcomeCompleted, output, nil)
 	}
 	if end := run.interrupted(err); end != nil {

@@ -30,7 +30,7 @@ func Step[T any](ctx context.Context, run *Run, name string, fn func(ctx context
 	if err := cmp.Or(present(ctx, "run", run), rules.ValidatePresent("fn", fn)); err != nil {
 		return value, err
 	}
-	kept, err := run.journal.kept(ctx, run, name)
+	kept, inherited, err := run.journal.kept(ctx, run, name)
 	if err != nil {
 		return value, err
 	}
@@ -40,10 +40,7 @@ func Step[T any](ctx context.Context, run *Run, name string, fn func(ctx context
 		}
 		return value, run.journal.keep(ctx, run, name, value)
 	}
-	if err := json.Unmarshal(kept, &value); err != nil {
-		return value, fmt.Errorf("the kept result of step %q is no %T: %w", name, value, err)
-	}
-	return value, nil
+	return decodeKept[T](run, name, kept, inherited)
 }
 
 // journal has the results and signals in the events of a job, and counts the ones that this
@@ -61,41 +58,47 @@ type journal struct {
 	// done counts the steps of this attempt that have a result, by name, and taken
 	// the signals that it was given.
 	done, taken map[string]int
+	// unasked has the names of the inherited steps that this attempt was not given, by replay key.
+	// retyped are those with fields that the handler does not know.
+	unasked map[string]string
+	retyped []string
 }
 
 func newJournal() *journal {
 	return &journal{
 		steps: make(map[string]registry.JSON), answers: make(map[string]registry.JSON), signals: make(map[string][]registry.JSON),
-		done: make(map[string]int), taken: make(map[string]int),
+		done: make(map[string]int), taken: make(map[string]int), unasked: make(map[string]string),
 	}
 }
 
 // kept returns the result of the next step of a name, or nil if there is none
-// yet.
-func (j *journal) kept(ctx context.Context, run *Run, name string) (registry.JSON, error) {
+// yet. inherited tells that an earlier life of the job stored it.
+func (j *journal) kept(ctx context.Context, run *Run, name string) (result registry.JSON, inherited bool, err error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if run.parked() {
-		return nil, ErrWaiting
+		return nil, false, ErrWaiting
 	}
 	if !j.complete {
 		if err := j.update(ctx, run); err != nil {
-			return nil, err
+			return nil, false, err
 		}
 	}
 	if value := j.steps[j.nextKey(name)]; value != nil {
+		_, inherited = j.unasked[j.nextKey(name)]
+		delete(j.unasked, j.nextKey(name))
 		j.done[name]++
-		return value, nil
+		return value, inherited, nil
 	}
 	// A step is not run if its result could not be kept.
 	_, invalid := rules.ValidateAppendRequest(j.event(name, registry.JSON(`null`)))
 	if err := cmp.Or(rules.ValidateUTF8("name", name), invalid); err != nil {
-		return nil, run.cannotKeep(name, err)
+		return nil, false, run.cannotKeep(name, err)
 	}
 	if j.read >= registry.MaxEventsPerProcess {
-		return nil, run.cannotKeep(name, fmt.Errorf("the job has %d events, and may have no more", j.read))
+		return nil, false, run.cannotKeep(name, fmt.Errorf("the job has %d events, and may have no more", j.read))
 	}
-	return nil, nil
+	return nil, false, nil
 }
 
 // signal returns the next signal of a name, or parks the job until one comes.
@@ -192,7 +195,10 @@ func (j *journal) update(ctx context.Context, run *Run) error {
 		switch {
 		case event.EventType == EventStep:
 			j.steps[event.ReplayKey] = payload.Value
-		case strings.HasPrefix(event.ReplayKey, answerKey):
+			if event.Sequence <= run.keptEvents() {
+				j.unasked[event.ReplayKey] = payload.Name
+			}
+		case strings.HasPrefix(event.ReplayKey, rules.AnswerKey):
 			j.answers[event.ReplayKey] = payload.Value
 		default:
 			j.signals[payload.Name] = append(j.signals[payload.Name], payload.Value)

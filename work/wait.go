@@ -65,7 +65,7 @@ func AwaitChild[T any](ctx context.Context, run *Run, id string) (T, error) {
 		var none T
 		return none, Fail(FailureCannotWait, err)
 	}
-	output, err := Step(ctx, run, "work.await "+id, func(ctx context.Context) (registry.ProcessAwaitOutput, error) {
+	output, err := Step(ctx, run, rules.AwaitStep+id, func(ctx context.Context) (registry.ProcessAwaitOutput, error) {
 		child, err := run.registry.GetProcess(ctx, id)
 		switch {
 		case err != nil:

@@ -15,7 +15,7 @@ import (
 // registry and its rules every function and constant is named, with its value.
 var reached = map[string]string{
 	"Go's library: what these return follows from their arguments, in every version": `
-		bufio bytes cmp crypto/sha256 encoding/base64 encoding/binary encoding/hex errors hash hash/crc32 io reflect slices strconv strings`,
+		bufio bytes cmp crypto/sha256 encoding/base64 encoding/binary encoding/hex errors hash hash/crc32 io iter reflect slices strconv strings`,
 	"texts of errors are no part of the state":                   `fmt`,
 	"locks, pools and progress: no result depends on them":       `sync sync/atomic`,
 	"an ordered map: what it returns follows from what is in it": `github.com/tidwall/btree`,
@@ -29,11 +29,11 @@ var reached = map[string]string{
 		CodeInvalidArgument=1 CodeNotFound=2 CodeAlreadyExists=3 CodeTerminal=4 CodeUndeclaredEvent=5 CodeMissingReplayKey=6
 		CodeReplayConflict=7 CodePayloadRejected=8 CodeNotGranted=9 CodeLeaseExpired=10 CodeFenced=11 CodeTooLarge=12 CodeOverloaded=13
 		CodeSessionExpired=14 CodeLifeEnded=15 CodeBatchRefused=17 CodeUnauthenticated=21 CodePermissionDenied=22 CodeUnsupported=23 CodeInternal=25
-		RoleOperator=1 RoleApp=3 RoleSession=4`,
+		RoleOperator=1 RoleApp=3 RoleSession=4 CodeBusy=29 BulkRunning=1 BulkDone=4 BulkState.Ended`,
 	"names of words and codes stand in refusals that are kept: the same tests": `
-		ProcessState.String Code.String CodeByName Word.Known`,
+		BulkState.String ProcessState.String Code.String CodeByName Word.Known`,
 	"limits that apply refuses by: another one is a rule of a new format": `
-		MaxAnswerBytes=268435456 MaxBatchOperations=100 MaxDelayMs=31622400000 MaxParkedOnProcess=10000 MaxLimits=10000 MaxRetentionRules=100 MaxSchedules=10000 MaxEventSequence=100004 MaxEventsPerProcess=100000 MaxGrantsPerSession=10000
+		MaxAnswerBytes=268435456 MaxBatchOperations=100 MaxDelayMs=31622400000 MaxParkedOnProcess=10000 MaxLimits=10000 MaxBulks=1000 MaxRetentionRules=100 MaxSchedules=10000 MaxEventSequence=100004 MaxEventsPerProcess=100000 MaxGrantsPerSession=10000
 		MaxSelectorDepth=16 MaxSessionAnswerBytes=1048576 MaxSessionAnswers=256 MaxSessions=100000 MaxStringBytes=4096
 		MaxTokens=10000 MaxWakeTargetsPerSession=10000 SessionKeptMs=60000 SessionTTLMs=900000
 		MaxSessionsOfCaller=10000 MaxAnswerBytesOfCaller=33554432`,
@@ -44,10 +44,10 @@ var reached = map[string]string{
 		FailureLeaseExpired="lease_expired" FailureHolderDied="holder_died" FailureAttemptTimeout="attempt_timeout"`,
 	"spec 3.15, A5 and A27 fix what these compare and write": `
 		Caller.MayUse LeaseOwnerIdentity.SameIncarnation LeaseOwnerLiveness.SameHost MaterialisedWake.Wake ProcessExternalRef.MarshalJSON`,
-	"spec 3.21 fixes how much is kept of past leases": `
-		MaxPastLeases=8 MaxPastLeaseMessageBytes=256 CutText`,
+	"spec 3.21 fixes how much is kept of past leases and lives": `
+		MaxPastLives=8 MaxPastLeases=8 MaxPastLeaseMessageBytes=256 CutText`,
 	"only reads and texts go by these": `
-		StuckAfterMs=3600000
+		StuckAfterMs=3600000 StatusAny=6 BulkRelease=4 BulkAction.Continues DescribeBulk
 		DefaultPageSize=500 MaxPageBytes=1048576 MaxPageExamined=10000 MaxPageSize=5000 WatchPageBytes=262144 WatchPageRows=500
 		MatchesFilter SessionScope.ScopeID Errorf RegistrationBytes`,
 	"an estimate that no result depends on": `RegistrationMemory MaxLimitKeys=4`,

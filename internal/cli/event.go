@@ -60,8 +60,13 @@ func (a *app) eventList() *cobra.Command {
 		Args: one("process id"),
 	}
 	cmd.Flags().Uint64Var(&after, "after", 0, "only events with a greater sequence than this `number`")
+	earlier := cmd.Flags().Bool("earlier", false, "the events of the life from which the process went on")
+	cmd.MarkFlagsMutuallyExclusive("after", "earlier")
 	cmd.RunE = a.calls(func(ctx context.Context, s server, args []string) error {
 		return a.showEvents(collect(ctx, func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.ProcessEvent], error) {
+			if *earlier {
+				return s.EarlierEvents(ctx, args[0], page)
+			}
 			return s.EventsAfter(ctx, args[0], after, page)
 		}))
 	})

@@ -33,6 +33,9 @@ func (f *filterFlags) bind(flags *pflag.FlagSet) {
 // checkGiven refuses a filter that was given empty, as by a variable that is not set: it
 // would select everything.
 func (f *filterFlags) checkGiven(cmd *cobra.Command) (err error) {
+	if f.registered < 0 || f.ended < 0 {
+		return wrongUsage("--ended-within", "--ended-within and --registered-within count back from now: give a time without a minus, such as 2h")
+	}
 	filters := pflag.NewFlagSet("", pflag.ContinueOnError)
 	(&filterFlags{}).bind(filters)
 	cmd.Flags().Visit(func(given *pflag.Flag) {

@@ -172,6 +172,9 @@ func (a *app) nextStep(e *registry.Error) string {
 	}
 	switch e.Code {
 	case registry.CodeNotFound:
+		if e.Fields.Field == "bulk" {
+			return "what there is: " + call("bulk list")
+		}
 		if e.Fields.Field == "key" {
 			return "what there is: " + call("schedule list")
 		}
@@ -208,7 +211,7 @@ func (a *app) nextStep(e *registry.Error) string {
 		return "nothing was moved; what the session holds: " + call("grant list --session "+session)
 	case registry.CodeOutcomeUnknown:
 		return "it may or may not have happened: look before you repeat it"
-	case registry.CodeInvalidArgument:
+	case registry.CodeInvalidArgument, registry.CodeBusy:
 		return ""
 	default:
 		return e.Code.Info().Remedy

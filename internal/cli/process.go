@@ -21,6 +21,7 @@ func (a *app) processCommand() *cobra.Command {
 		`  holdfast process register --id hello --disposition rerunnable --input '{"type":"external"}'
   holdfast process list --status any`,
 		a.processRegister(), a.processGet(), a.processList(), a.processStarted(), a.processCancel(), a.processComplete(),
+		a.processContinue(), a.processRestart(), a.processRelease(),
 		a.processWait(), a.processRetry(), a.processAbandonRequest(), a.processExternalRef(), a.processUpdate(), a.processAwait(), a.processPrune())
 }
 
@@ -197,24 +198,6 @@ anything; every call shows the record, so compare its owner with your own.`,
 	return cmd
 }
 
-func (a *app) processCancel() *cobra.Command {
-	var reason *string
-	cmd := &cobra.Command{
-		Use:   "cancel ID",
-		Short: "Ask a process to stop",
-		Long: `Appends the event process.cancel_requested, which whoever runs the process is to
-look out for. What nobody runs ends with it as cancelled. The same reason twice is
-one event, another reason a second one.`,
-		Example: "  holdfast process cancel hello --reason 'no longer needed'",
-		Args:    one("process id"),
-	}
-	bindOptional(cmd.Flags(), &reason, "reason", "why, a `text`")
-	cmd.RunE = a.calls(func(ctx context.Context, s server, args []string) error {
-		return a.showAppended(s.AppendEvent(ctx, args[0], registry.CancelRequest(args[0], reason), nil))
-	})
-	return cmd
-}
-
 func (a *app) processComplete() *cobra.Command {
 	var output registry.ProcessAwaitOutput
 	cmd := &cobra.Command{
@@ -276,6 +259,9 @@ func (a *app) showRecord(r registry.ProcessRecord, err error) error {
 			t.row("waiting for", r.Wait.Kind.String()+" "+r.Wait.Name)
 		}
 		runsRows(t, &r)
+		for _, life := range r.PastLives {
+			t.row("earlier life", pastLifeText(life))
+		}
 		if request := r.AbandonRequest; request != nil {
 			t.row("abandon request", atTime(request.RequestedAtMs)+" by "+request.RequestedBy)
 		}

@@ -25,7 +25,10 @@ the old one, and shows that.
 
 What did not succeed is run again once: while the new process runs, and when it has
 succeeded, a repeated retry shows it. --again starts another one. What has succeeded
-is run again each time.`,
+is run again each time.
+
+The new process does every step again, under another id. "process continue" keeps the id
+and the results of steps, so that nothing is paid twice.`,
 		Example: "  holdfast process retry mail-1\n  holdfast process retry mail-1 --output json",
 		Args:    one("process id"),
 	}
@@ -48,14 +51,13 @@ is run again each time.`,
 			}
 			return a.showRecord(*earlier, nil)
 		}
+		if preview, err := s.PreviewContinue(ctx, record.ID, registry.Continuation{}); err == nil && a.output == outputText {
+			fmt.Fprintln(a.stderr, oneLine(fmt.Sprintf("this copy does every step again, under another id. %s process continue %s would keep the id, and %s", a.program, record.ID, previewText(preview))))
+		}
 		return a.showRecord(s.RegisterProcess(ctx, next))
 	})
 	return cmd
 }
-
-// retryMark stands between the id of a process that did not succeed and the number of its
-// retry. The console knows it too.
-const retryMark = "-retry-"
 
 // nextRetry returns how to run an ended process again, or an earlier retry that makes this
 // needless. Two callers at the same time get the same id, and so one process.
@@ -69,11 +71,11 @@ func nextRetry(ctx context.Context, s server, ended registry.ProcessRecord, anot
 		return next, nil, nil
 	}
 	// The retry of a retry is one of the first process.
-	if cause := ended.Provenance.CausedBy; cause != nil && cause.Kind == registry.CausalProcess && strings.HasPrefix(ended.ID, cause.ProcessID+retryMark) {
+	if cause := ended.Provenance.CausedBy; cause != nil && cause.Kind == registry.CausalProcess && strings.HasPrefix(ended.ID, cause.ProcessID+rules.RetryMark) {
 		next.Provenance.CausedBy = cause
 	}
 	first := next.Provenance.CausedBy.ProcessID
-	next.ID = first + retryMark + random
+	next.ID = first + rules.RetryMark + random
 	if another {
 		return next, nil, nil
 	}
@@ -86,7 +88,7 @@ func nextRetry(ctx context.Context, s server, ended registry.ProcessRecord, anot
 		}
 		life = record.Life
 	}
-	retries := registry.ProcessListFilter{Status: registry.StatusAny, CausedBy: first, IDPrefix: first + retryMark}
+	retries := registry.ProcessListFilter{Status: registry.StatusAny, CausedBy: first, IDPrefix: first + rules.RetryMark}
 	count := uint64(0)
 	for record, err := range registry.Each(ctx, func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.ProcessRecord], error) {
 		return s.ListProcesses(ctx, retries, page)
@@ -98,10 +100,10 @@ func nextRetry(ctx context.Context, s server, ended registry.ProcessRecord, anot
 			return next, &record, nil
 		}
 		// Earlier ones may be pruned, so the greatest number counts.
-		n, _ := strconv.ParseUint(strings.TrimPrefix(record.ID, first+retryMark), 10, 32)
+		n, _ := strconv.ParseUint(strings.TrimPrefix(record.ID, first+rules.RetryMark), 10, 32)
 		count = max(count, n)
 	}
-	next.ID = first + retryMark + number(count+1)
+	next.ID = first + rules.RetryMark + number(count+1)
 	return next, nil, nil
 }
 

@@ -101,6 +101,7 @@ func TestConsole(t *testing.T) {
 		{"an operator acts, and says why", testActions},
 		{"schedules are paused, resumed and run", testSchedules},
 		{"keys are seen, paused and resumed", testLimits},
+		{"failed jobs go on, one or all that match", testRepairs},
 		{"everything can be reached by keys", testKeys},
 		{"every page fits on a phone, in the dark", testPhone},
 		{"text of others stays text", testText},
@@ -340,6 +341,32 @@ func testLimits(t *testing.T, s *site, b *browser) {
 	b.await("the pause is gone", `!document.body.innerText.includes('unpaid')`)
 }
 
+func testRepairs(t *testing.T, s *site, b *browser) {
+	for id, option := range map[string]work.Option{"fax-1": work.Priority(0), "fax-2": work.Priority(0), "fax-3": work.Priority(0), "fax-4": work.Once()} {
+		if _, err := work.Submit(t.Context(), s, "fax", id, work.ID(id), option); err != nil {
+			t.Fatal(err)
+		}
+		if err := work.Cancel(t.Context(), s, id, "by mistake"); err != nil {
+			t.Fatal(err)
+		}
+	}
+	b.open("process?id=fax-1")
+	b.click("Go on")
+	b.see("It keeps its id")
+	b.fill("reason", "it is needed")
+	b.click("Let it go on")
+	b.see("Ended as cancelled", "lets it go on", "it is needed", "Ready for the next free worker")
+	b.open("processes?status=cancelled&kind=fax")
+	b.click("Go on")
+	b.see("2 of 3 go on, 1 refused (once)", "3 × fax: cancelled")
+	b.fill("reason", "all are needed")
+	b.click("Begin")
+	b.see("Bulk 1", "done", "2 of 3 go on", "all are needed")
+	b.open("bulks?id=1")
+	b.see("fax-4: once")
+	b.picture()
+}
+
 func testKeys(t *testing.T, _ *site, b *browser) {
 	b.open("")
 	b.shortcut("/")
@@ -365,7 +392,7 @@ func testPhone(t *testing.T, _ *site, b *browser) {
 	defer b.size(1280, 900)
 	b.dark(true)
 	defer b.dark(false)
-	for _, address := range []string{"", "processes", "schedules", "limits", "nodes", "process?id=trip-1"} {
+	for _, address := range []string{"", "processes", "schedules", "limits", "bulks", "nodes", "process?id=trip-1"} {
 		b.open(address)
 		b.await("the page is as wide as the screen", `document.documentElement.scrollWidth <= 360`)
 		b.await("it is dark", `/^rgb\((\d|1\d), /.test(getComputedStyle(document.documentElement).backgroundColor)`)

@@ -8,9 +8,8 @@ import (
 	"unicode/utf8"
 )
 
-// withoutMethods are parts of other forms, and were released without a JSON form of
-// their own.
-var withoutMethods = map[string]bool{"Backoff": true, "PastLease": true}
+// withoutMethods are parts of other forms, without a MarshalJSON of their own.
+var withoutMethods = map[string]bool{"Backoff": true, "PastLease": true, "Author": true}
 
 // forms writes the JSON forms of package registry. The tag `form:"name"` gives the name of
 // a member that is always there, unless the field is a pointer that is nil. With omitempty
@@ -19,6 +18,14 @@ var withoutMethods = map[string]bool{"Backoff": true, "PastLease": true}
 // fields: it belongs to the hash of a registration, and never changes.
 func (g *generator) forms() {
 	write := g.begin("registry", "registry")
+	for _, name := range sortedKeys(g.registry.words) {
+		write(`func (w %[1]s) Known() bool { return %[2]s.known(w) }
+func (w %[1]s) String() string { return %[2]s.text(w) }
+func (w %[1]s) MarshalText() ([]byte, error) { return []byte(w.String()), nil }
+func (w *%[1]s) UnmarshalText(text []byte) error { return %[2]s.read(w, text) }
+
+`, name, g.registry.words[name])
+	}
 	write(`// Every type of spec 3 implements json.Marshaler and json.Unmarshaler. MarshalJSON fails
 // with InvalidArgument if a required part is missing or a kind is unknown. UnmarshalJSON
 // is stricter than encoding/json: names must match exactly, required members must be

@@ -19,6 +19,8 @@ type sources struct {
 	others map[string]string
 	// declared has functions and variables by name, and methods as "Type.Name".
 	declared map[string]bool
+	// words has the variable with the words of each enumeration.
+	words map[string]string
 	// used has all names that functions mention.
 	used map[string]bool
 }
@@ -44,7 +46,7 @@ type method struct {
 func readSources(folder string) (*sources, error) {
 	s := &sources{
 		structs: make(map[string][]field), interfaces: make(map[string][]method), others: make(map[string]string),
-		declared: make(map[string]bool), used: make(map[string]bool),
+		declared: make(map[string]bool), used: make(map[string]bool), words: make(map[string]string),
 	}
 	entries, err := os.ReadDir(folder)
 	if err != nil {
@@ -85,6 +87,11 @@ func (s *sources) add(declaration ast.Decl) {
 		case *ast.ValueSpec:
 			for _, name := range spec.Names {
 				s.declared[name.Name] = true
+			}
+			for i, value := range spec.Values {
+				if rest, ok := strings.CutPrefix(types.ExprString(value), "words["); ok {
+					s.words[rest[:strings.IndexByte(rest, ']')]] = spec.Names[i].Name
+				}
 			}
 		case *ast.TypeSpec:
 			switch described := spec.Type.(type) {

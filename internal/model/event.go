@@ -60,7 +60,11 @@ func (s *State) append(op AppendEvent, p *Process, declared *registry.ProcessEve
 		return about(registry.CodePayloadRejected)
 	}
 	sequence := uint64(len(p.Events)) + 1
-	semantics, ok := materialise(declared.Semantics, request.Payload, fmt.Sprintf("%s:%d", op.ProcessID, sequence)) // 7
+	identity := fmt.Sprintf("%s:%d", op.ProcessID, sequence)
+	if p.Earlier != nil { // A32
+		identity += fmt.Sprint(":", p.Life)
+	}
+	semantics, ok := materialise(declared.Semantics, request.Payload, identity) // 7
 	if !ok {
 		return about(registry.CodePayloadRejected)
 	}

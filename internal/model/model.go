@@ -76,6 +76,10 @@ type Process struct {
 	BeganMs uint64
 	// WokenBy is the process whose end has woken this one, until it parks again.
 	WokenBy string
+	// FirstLife is the revision of the registration, and Earlier the life before this one. A32.
+	FirstLife uint64
+	Earlier   *Process
+	PastLives []registry.PastLife
 }
 
 // Event is a stored event. Repeats of it have the same hash.
@@ -261,7 +265,7 @@ func (p *Process) recordAnswer() Answer {
 		ProcessRegistration: p.Registration, RegistrationHash: p.Hash,
 		CreatedAtMs: p.CreatedAtMs, UpdatedAtMs: p.UpdatedAtMs, ExternalRef: p.ExternalRef, FirstStarted: p.FirstStarted,
 		AbandonRequest: p.AbandonRequest, Wait: p.Wait, Status: registry.ProcessStatus{State: p.State, AwaitOutput: p.Output},
-		Life: p.Life, Revision: p.Revision, Runs: p.Runs, EndedAtMs: endedAtMs,
+		Life: p.Life, Revision: p.Revision, Runs: p.Runs, EndedAtMs: endedAtMs, PastLives: p.PastLives,
 	}}
 }
 

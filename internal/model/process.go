@@ -31,7 +31,7 @@ func (s *State) registerProcess(op RegisterProcess) Answer {
 	p.Registration.NotBefore = registry.Moment{} // the record has it in its runs
 	s.waitUntil(p, r.NotBefore)
 	s.changed(p)
-	p.Life = p.Revision
+	p.Life, p.FirstLife = p.Revision, p.Revision
 	s.Processes[r.ID] = p
 	return p.recordAnswer()
 }

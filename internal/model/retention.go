@@ -73,7 +73,7 @@ func (s *State) Needed(p *Process) bool {
 		return false
 	}
 	cause := s.Processes[p.Registration.Provenance.CausedBy.ProcessID]
-	return cause != nil && (cause.State == registry.StateRunning || cause.State != registry.StateCompleted && cause.Life < p.Life)
+	return cause != nil && (cause.State == registry.StateRunning || cause.State != registry.StateCompleted && cause.FirstLife < p.FirstLife)
 }
 
 // wakeBy makes a process ready because the one that it waited for has ended.

@@ -137,21 +137,21 @@ func (s *State) refresh(op Op, a Answer) Answer {
 	}
 	switch {
 	case a.Record != nil:
-		p := s.Processes[a.Record.ID]
+		p := s.lifeAt(a.Record.ID, a.Record.Life)
 		if p == nil || p.Life != a.Record.Life {
 			return refuse(registry.CodeLifeEnded, a.Record.ID)
 		}
 		a.Record = p.recordAnswer().Record
 	case a.Event != nil:
 		// The process was registered again after the first answer.
-		if p := s.Processes[a.Event.ProcessID]; p == nil || p.Life > a.Revision {
+		if s.lifeAt(a.Event.ProcessID, a.Revision) == nil {
 			return refuse(registry.CodeLifeEnded, a.Event.ProcessID)
 		}
 	}
 	var claims []registry.ClaimedProcess
 	for _, c := range a.Claims {
 		// The lease of a pruned process is gone too.
-		if p := s.Processes[c.Record.ID]; p != nil && p.Life == c.Record.Life {
+		if p := s.lifeAt(c.Record.ID, c.Record.Life); p != nil && p.Life == c.Record.Life {
 			c.Record = *p.recordAnswer().Record
 			claims = append(claims, c)
 		}

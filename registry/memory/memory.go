@@ -169,6 +169,15 @@ func (l *log) runSchedules() error {
 	return err
 }
 
+// runBulks makes the steps of bulks that are due.
+func (l *log) runBulks() error {
+	for {
+		if next, err := l.leader.RunBulks(context.Background()); next > 0 || err != nil {
+			return err
+		}
+	}
+}
+
 // NowMs implements decide.Log.
 func (l *log) NowMs() uint64 { return l.nowMs() }
 
@@ -202,7 +211,7 @@ func (l *log) Propose(ctx context.Context, decide decide.Decision) (fsm.Result, 
 	if err := ctx.Err(); err != nil {
 		return fsm.Result{}, registry.Errorf(registry.CodeNoLeader, registry.Fields{}, "the call had ended before it was begun: %v", err)
 	}
-	if err := errors.Join(l.prune(), l.runSchedules()); err != nil {
+	if err := errors.Join(l.prune(), l.runSchedules(), l.runBulks()); err != nil {
 		return fsm.Result{}, err
 	}
 	c, err := decide(l.machine)
@@ -231,7 +240,7 @@ func (l *log) Read(ctx context.Context, read func(fsm.View)) error {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if err := errors.Join(l.prune(), l.runSchedules()); err != nil {
+	if err := errors.Join(l.prune(), l.runSchedules(), l.runBulks()); err != nil {
 		return err
 	}
 	var needsTime bool

@@ -27,6 +27,7 @@ var onlyWith = map[registry.Code]Need{
 	registry.CodeOverloaded:     NeedsSessions,
 	registry.CodeSessionExpired: NeedsSessions,
 	registry.CodeBatchRefused:   NeedsBatches,
+	registry.CodeBusy:           NeedsLives,
 }
 
 // codeLog notes which codes the calls of a run were refused with.

@@ -84,6 +84,10 @@ const (
 	NeedsSchedules Need = "schedules"
 	// NeedsLimits checks want a registry.Limits that is a registry.Queue too.
 	NeedsLimits Need = "limits"
+	// NeedsLives checks want a registry.Lives, and NeedsBulks ones a registry.Bulks too. Both want a
+	// registry.Queue.
+	NeedsLives Need = "lives"
+	NeedsBulks Need = "bulks"
 )
 
 // offers tells whether a check with this need can run.
@@ -113,6 +117,12 @@ func (h Harness) offers(need Need) bool {
 	case NeedsLimits:
 		_, ok := h.Registry.(registry.Limits)
 		return ok && h.offers(NeedsQueue)
+	case NeedsLives:
+		_, ok := h.Registry.(registry.Lives)
+		return ok && h.offers(NeedsQueue)
+	case NeedsBulks:
+		_, ok := h.Registry.(registry.Bulks)
+		return ok && h.offers(NeedsLives)
 	case NeedsSchedules:
 		_, ok := h.Registry.(registry.Schedules)
 		return ok

@@ -36,4 +36,5 @@ var topics = []topic{
 	{"Retention", retentionChecks},
 	{"Schedules", scheduleChecks},
 	{"Limit keys", limitKeyChecks},
+	{"Lives and bulks", lifeChecks},
 }

@@ -136,6 +136,8 @@ const (
 	ErrorCode_ERROR_CODE_QUOTA_EXCEEDED ErrorCode = 27
 	// The cluster has lost writes that the caller has seen; no work was given.
 	ErrorCode_ERROR_CODE_HISTORY_LOST ErrorCode = 28
+	// A process cannot go on while its ended life has a live lease.
+	ErrorCode_ERROR_CODE_BUSY ErrorCode = 29
 )
 
 // Enum value maps for ErrorCode.
@@ -170,6 +172,7 @@ var (
 		26: "ERROR_CODE_OTHER_CLUSTER",
 		27: "ERROR_CODE_QUOTA_EXCEEDED",
 		28: "ERROR_CODE_HISTORY_LOST",
+		29: "ERROR_CODE_BUSY",
 	}
 	ErrorCode_value = map[string]int32{
 		"ERROR_CODE_UNSPECIFIED":        0,
@@ -201,6 +204,7 @@ var (
 		"ERROR_CODE_OTHER_CLUSTER":      26,
 		"ERROR_CODE_QUOTA_EXCEEDED":     27,
 		"ERROR_CODE_HISTORY_LOST":       28,
+		"ERROR_CODE_BUSY":               29,
 	}
 )
 
@@ -793,7 +797,7 @@ const file_holdfast_v1_call_proto_rawDesc = "" +
 	"\tReadLevel\x12\x1a\n" +
 	"\x16READ_LEVEL_UNSPECIFIED\x10\x00\x12\x1b\n" +
 	"\x17READ_LEVEL_LINEARIZABLE\x10\x01\x12\x14\n" +
-	"\x10READ_LEVEL_STALE\x10\x02*\xd6\x06\n" +
+	"\x10READ_LEVEL_STALE\x10\x02*\xeb\x06\n" +
 	"\tErrorCode\x12\x1a\n" +
 	"\x16ERROR_CODE_UNSPECIFIED\x10\x00\x12\x1f\n" +
 	"\x1bERROR_CODE_INVALID_ARGUMENT\x10\x01\x12\x18\n" +
@@ -824,7 +828,8 @@ const file_holdfast_v1_call_proto_rawDesc = "" +
 	"\x13ERROR_CODE_INTERNAL\x10\x19\x12\x1c\n" +
 	"\x18ERROR_CODE_OTHER_CLUSTER\x10\x1a\x12\x1d\n" +
 	"\x19ERROR_CODE_QUOTA_EXCEEDED\x10\x1b\x12\x1b\n" +
-	"\x17ERROR_CODE_HISTORY_LOST\x10\x1cB7Z5github.com/holdfast-registry/holdfast/transport/pb;pbb\x06proto3"
+	"\x17ERROR_CODE_HISTORY_LOST\x10\x1c\x12\x13\n" +
+	"\x0fERROR_CODE_BUSY\x10\x1dB7Z5github.com/holdfast-registry/holdfast/transport/pb;pbb\x06proto3"
 
 var (
 	file_holdfast_v1_call_proto_rawDescOnce sync.Once

@@ -2160,7 +2160,9 @@ type ProcessRecord struct {
 	// The time of the event that ended it, 0 while it runs.
 	EndedAtMs uint64 `protobuf:"varint,13,opt,name=ended_at_ms,json=endedAtMs,proto3" json:"ended_at_ms,omitempty"`
 	// The full or paused keys that keep it from being ready. Only GetProcess and lists tell them.
-	HeldBackBy    []string `protobuf:"bytes,14,rep,name=held_back_by,json=heldBackBy,proto3" json:"held_back_by,omitempty"`
+	HeldBackBy []string `protobuf:"bytes,14,rep,name=held_back_by,json=heldBackBy,proto3" json:"held_back_by,omitempty"`
+	// The last eight lives from which it went on, the newest last.
+	PastLives     []*PastLife `protobuf:"bytes,15,rep,name=past_lives,json=pastLives,proto3" json:"past_lives,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2293,6 +2295,133 @@ func (x *ProcessRecord) GetHeldBackBy() []string {
 	return nil
 }
 
+func (x *ProcessRecord) GetPastLives() []*PastLife {
+	if x != nil {
+		return x.PastLives
+	}
+	return nil
+}
+
+// PastLife tells how an earlier life ended, and who let the process go on.
+type PastLife struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Life  uint64                 `protobuf:"varint,1,opt,name=life,proto3" json:"life,omitempty"`
+	State ProcessState           `protobuf:"varint,2,opt,name=state,proto3,enum=holdfast.v1.ProcessState" json:"state,omitempty"`
+	// From its output. The message is cut to 256 bytes.
+	Code          string  `protobuf:"bytes,3,opt,name=code,proto3" json:"code,omitempty"`
+	Message       string  `protobuf:"bytes,4,opt,name=message,proto3" json:"message,omitempty"`
+	EndedAtMs     uint64  `protobuf:"varint,5,opt,name=ended_at_ms,json=endedAtMs,proto3" json:"ended_at_ms,omitempty"`
+	ContinuedAtMs uint64  `protobuf:"varint,6,opt,name=continued_at_ms,json=continuedAtMs,proto3" json:"continued_at_ms,omitempty"`
+	By            *Author `protobuf:"bytes,7,opt,name=by,proto3" json:"by,omitempty"`
+	Reason        string  `protobuf:"bytes,8,opt,name=reason,proto3" json:"reason,omitempty"`
+	// The id of the bulk that did it, or 0.
+	Bulk uint64 `protobuf:"varint,9,opt,name=bulk,proto3" json:"bulk,omitempty"`
+	// How many events the next life began with.
+	KeptEvents    uint64 `protobuf:"varint,10,opt,name=kept_events,json=keptEvents,proto3" json:"kept_events,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PastLife) Reset() {
+	*x = PastLife{}
+	mi := &file_holdfast_v1_process_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PastLife) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PastLife) ProtoMessage() {}
+
+func (x *PastLife) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_process_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PastLife.ProtoReflect.Descriptor instead.
+func (*PastLife) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_process_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *PastLife) GetLife() uint64 {
+	if x != nil {
+		return x.Life
+	}
+	return 0
+}
+
+func (x *PastLife) GetState() ProcessState {
+	if x != nil {
+		return x.State
+	}
+	return ProcessState_PROCESS_STATE_UNSPECIFIED
+}
+
+func (x *PastLife) GetCode() string {
+	if x != nil {
+		return x.Code
+	}
+	return ""
+}
+
+func (x *PastLife) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
+func (x *PastLife) GetEndedAtMs() uint64 {
+	if x != nil {
+		return x.EndedAtMs
+	}
+	return 0
+}
+
+func (x *PastLife) GetContinuedAtMs() uint64 {
+	if x != nil {
+		return x.ContinuedAtMs
+	}
+	return 0
+}
+
+func (x *PastLife) GetBy() *Author {
+	if x != nil {
+		return x.By
+	}
+	return nil
+}
+
+func (x *PastLife) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *PastLife) GetBulk() uint64 {
+	if x != nil {
+		return x.Bulk
+	}
+	return 0
+}
+
+func (x *PastLife) GetKeptEvents() uint64 {
+	if x != nil {
+		return x.KeptEvents
+	}
+	return 0
+}
+
 // ProcessListFilter selects records. An empty one selects running records.
 type ProcessListFilter struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2328,7 +2457,7 @@ type ProcessListFilter struct {
 
 func (x *ProcessListFilter) Reset() {
 	*x = ProcessListFilter{}
-	mi := &file_holdfast_v1_process_proto_msgTypes[22]
+	mi := &file_holdfast_v1_process_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2340,7 +2469,7 @@ func (x *ProcessListFilter) String() string {
 func (*ProcessListFilter) ProtoMessage() {}
 
 func (x *ProcessListFilter) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_process_proto_msgTypes[22]
+	mi := &file_holdfast_v1_process_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2353,7 +2482,7 @@ func (x *ProcessListFilter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProcessListFilter.ProtoReflect.Descriptor instead.
 func (*ProcessListFilter) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_process_proto_rawDescGZIP(), []int{22}
+	return file_holdfast_v1_process_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ProcessListFilter) GetDefinition() []byte {
@@ -2469,7 +2598,7 @@ type ProcessSessionDeleteReport struct {
 
 func (x *ProcessSessionDeleteReport) Reset() {
 	*x = ProcessSessionDeleteReport{}
-	mi := &file_holdfast_v1_process_proto_msgTypes[23]
+	mi := &file_holdfast_v1_process_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2481,7 +2610,7 @@ func (x *ProcessSessionDeleteReport) String() string {
 func (*ProcessSessionDeleteReport) ProtoMessage() {}
 
 func (x *ProcessSessionDeleteReport) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_process_proto_msgTypes[23]
+	mi := &file_holdfast_v1_process_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2494,7 +2623,7 @@ func (x *ProcessSessionDeleteReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProcessSessionDeleteReport.ProtoReflect.Descriptor instead.
 func (*ProcessSessionDeleteReport) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_process_proto_rawDescGZIP(), []int{23}
+	return file_holdfast_v1_process_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ProcessSessionDeleteReport) GetSessionId() string {
@@ -2543,7 +2672,7 @@ type ProcessPruneReport struct {
 
 func (x *ProcessPruneReport) Reset() {
 	*x = ProcessPruneReport{}
-	mi := &file_holdfast_v1_process_proto_msgTypes[24]
+	mi := &file_holdfast_v1_process_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2555,7 +2684,7 @@ func (x *ProcessPruneReport) String() string {
 func (*ProcessPruneReport) ProtoMessage() {}
 
 func (x *ProcessPruneReport) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_process_proto_msgTypes[24]
+	mi := &file_holdfast_v1_process_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2568,7 +2697,7 @@ func (x *ProcessPruneReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProcessPruneReport.ProtoReflect.Descriptor instead.
 func (*ProcessPruneReport) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_process_proto_rawDescGZIP(), []int{24}
+	return file_holdfast_v1_process_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ProcessPruneReport) GetPrunedProcesses() uint64 {
@@ -2596,7 +2725,7 @@ type ProcessHandleDescriptor struct {
 
 func (x *ProcessHandleDescriptor) Reset() {
 	*x = ProcessHandleDescriptor{}
-	mi := &file_holdfast_v1_process_proto_msgTypes[25]
+	mi := &file_holdfast_v1_process_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2608,7 +2737,7 @@ func (x *ProcessHandleDescriptor) String() string {
 func (*ProcessHandleDescriptor) ProtoMessage() {}
 
 func (x *ProcessHandleDescriptor) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_process_proto_msgTypes[25]
+	mi := &file_holdfast_v1_process_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2621,7 +2750,7 @@ func (x *ProcessHandleDescriptor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProcessHandleDescriptor.ProtoReflect.Descriptor instead.
 func (*ProcessHandleDescriptor) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_process_proto_rawDescGZIP(), []int{25}
+	return file_holdfast_v1_process_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ProcessHandleDescriptor) GetKind() string {
@@ -2650,7 +2779,7 @@ type ProcessHandleGrant struct {
 
 func (x *ProcessHandleGrant) Reset() {
 	*x = ProcessHandleGrant{}
-	mi := &file_holdfast_v1_process_proto_msgTypes[26]
+	mi := &file_holdfast_v1_process_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2662,7 +2791,7 @@ func (x *ProcessHandleGrant) String() string {
 func (*ProcessHandleGrant) ProtoMessage() {}
 
 func (x *ProcessHandleGrant) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_process_proto_msgTypes[26]
+	mi := &file_holdfast_v1_process_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2675,7 +2804,7 @@ func (x *ProcessHandleGrant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProcessHandleGrant.ProtoReflect.Descriptor instead.
 func (*ProcessHandleGrant) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_process_proto_rawDescGZIP(), []int{26}
+	return file_holdfast_v1_process_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ProcessHandleGrant) GetSessionId() string {
@@ -2710,7 +2839,7 @@ type ProcessHandleGrantEntry struct {
 
 func (x *ProcessHandleGrantEntry) Reset() {
 	*x = ProcessHandleGrantEntry{}
-	mi := &file_holdfast_v1_process_proto_msgTypes[27]
+	mi := &file_holdfast_v1_process_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2722,7 +2851,7 @@ func (x *ProcessHandleGrantEntry) String() string {
 func (*ProcessHandleGrantEntry) ProtoMessage() {}
 
 func (x *ProcessHandleGrantEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_process_proto_msgTypes[27]
+	mi := &file_holdfast_v1_process_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2735,7 +2864,7 @@ func (x *ProcessHandleGrantEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProcessHandleGrantEntry.ProtoReflect.Descriptor instead.
 func (*ProcessHandleGrantEntry) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_process_proto_rawDescGZIP(), []int{27}
+	return file_holdfast_v1_process_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ProcessHandleGrantEntry) GetGrant() *ProcessHandleGrant {
@@ -2763,7 +2892,7 @@ type CausalRef_Turn struct {
 
 func (x *CausalRef_Turn) Reset() {
 	*x = CausalRef_Turn{}
-	mi := &file_holdfast_v1_process_proto_msgTypes[28]
+	mi := &file_holdfast_v1_process_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2775,7 +2904,7 @@ func (x *CausalRef_Turn) String() string {
 func (*CausalRef_Turn) ProtoMessage() {}
 
 func (x *CausalRef_Turn) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_process_proto_msgTypes[28]
+	mi := &file_holdfast_v1_process_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2817,7 +2946,7 @@ type CausalRef_Effect struct {
 
 func (x *CausalRef_Effect) Reset() {
 	*x = CausalRef_Effect{}
-	mi := &file_holdfast_v1_process_proto_msgTypes[29]
+	mi := &file_holdfast_v1_process_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2829,7 +2958,7 @@ func (x *CausalRef_Effect) String() string {
 func (*CausalRef_Effect) ProtoMessage() {}
 
 func (x *CausalRef_Effect) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_process_proto_msgTypes[29]
+	mi := &file_holdfast_v1_process_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2877,7 +3006,7 @@ type CausalRef_ToolCall struct {
 
 func (x *CausalRef_ToolCall) Reset() {
 	*x = CausalRef_ToolCall{}
-	mi := &file_holdfast_v1_process_proto_msgTypes[30]
+	mi := &file_holdfast_v1_process_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2889,7 +3018,7 @@ func (x *CausalRef_ToolCall) String() string {
 func (*CausalRef_ToolCall) ProtoMessage() {}
 
 func (x *CausalRef_ToolCall) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_process_proto_msgTypes[30]
+	mi := &file_holdfast_v1_process_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2930,7 +3059,7 @@ type CausalRef_Event struct {
 
 func (x *CausalRef_Event) Reset() {
 	*x = CausalRef_Event{}
-	mi := &file_holdfast_v1_process_proto_msgTypes[31]
+	mi := &file_holdfast_v1_process_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2942,7 +3071,7 @@ func (x *CausalRef_Event) String() string {
 func (*CausalRef_Event) ProtoMessage() {}
 
 func (x *CausalRef_Event) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_process_proto_msgTypes[31]
+	mi := &file_holdfast_v1_process_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2983,7 +3112,7 @@ type CausalRef_SessionNode struct {
 
 func (x *CausalRef_SessionNode) Reset() {
 	*x = CausalRef_SessionNode{}
-	mi := &file_holdfast_v1_process_proto_msgTypes[32]
+	mi := &file_holdfast_v1_process_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2995,7 +3124,7 @@ func (x *CausalRef_SessionNode) String() string {
 func (*CausalRef_SessionNode) ProtoMessage() {}
 
 func (x *CausalRef_SessionNode) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_process_proto_msgTypes[32]
+	mi := &file_holdfast_v1_process_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3035,7 +3164,7 @@ type ProcessInput_ToolCall struct {
 
 func (x *ProcessInput_ToolCall) Reset() {
 	*x = ProcessInput_ToolCall{}
-	mi := &file_holdfast_v1_process_proto_msgTypes[33]
+	mi := &file_holdfast_v1_process_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3047,7 +3176,7 @@ func (x *ProcessInput_ToolCall) String() string {
 func (*ProcessInput_ToolCall) ProtoMessage() {}
 
 func (x *ProcessInput_ToolCall) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_process_proto_msgTypes[33]
+	mi := &file_holdfast_v1_process_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3082,7 +3211,7 @@ type ProcessInput_Engine struct {
 
 func (x *ProcessInput_Engine) Reset() {
 	*x = ProcessInput_Engine{}
-	mi := &file_holdfast_v1_process_proto_msgTypes[34]
+	mi := &file_holdfast_v1_process_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3094,7 +3223,7 @@ func (x *ProcessInput_Engine) String() string {
 func (*ProcessInput_Engine) ProtoMessage() {}
 
 func (x *ProcessInput_Engine) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_process_proto_msgTypes[34]
+	mi := &file_holdfast_v1_process_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3136,7 +3265,7 @@ type ProcessInput_SessionTurn struct {
 
 func (x *ProcessInput_SessionTurn) Reset() {
 	*x = ProcessInput_SessionTurn{}
-	mi := &file_holdfast_v1_process_proto_msgTypes[35]
+	mi := &file_holdfast_v1_process_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3148,7 +3277,7 @@ func (x *ProcessInput_SessionTurn) String() string {
 func (*ProcessInput_SessionTurn) ProtoMessage() {}
 
 func (x *ProcessInput_SessionTurn) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_process_proto_msgTypes[35]
+	mi := &file_holdfast_v1_process_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3196,7 +3325,7 @@ type ProcessInput_External struct {
 
 func (x *ProcessInput_External) Reset() {
 	*x = ProcessInput_External{}
-	mi := &file_holdfast_v1_process_proto_msgTypes[36]
+	mi := &file_holdfast_v1_process_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3208,7 +3337,7 @@ func (x *ProcessInput_External) String() string {
 func (*ProcessInput_External) ProtoMessage() {}
 
 func (x *ProcessInput_External) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_process_proto_msgTypes[36]
+	mi := &file_holdfast_v1_process_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3240,7 +3369,7 @@ type Selector_Payload struct {
 
 func (x *Selector_Payload) Reset() {
 	*x = Selector_Payload{}
-	mi := &file_holdfast_v1_process_proto_msgTypes[37]
+	mi := &file_holdfast_v1_process_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3252,7 +3381,7 @@ func (x *Selector_Payload) String() string {
 func (*Selector_Payload) ProtoMessage() {}
 
 func (x *Selector_Payload) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_process_proto_msgTypes[37]
+	mi := &file_holdfast_v1_process_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3278,7 +3407,7 @@ type Selector_Constant struct {
 
 func (x *Selector_Constant) Reset() {
 	*x = Selector_Constant{}
-	mi := &file_holdfast_v1_process_proto_msgTypes[38]
+	mi := &file_holdfast_v1_process_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3290,7 +3419,7 @@ func (x *Selector_Constant) String() string {
 func (*Selector_Constant) ProtoMessage() {}
 
 func (x *Selector_Constant) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_process_proto_msgTypes[38]
+	mi := &file_holdfast_v1_process_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3325,7 +3454,7 @@ type Selector_Template struct {
 
 func (x *Selector_Template) Reset() {
 	*x = Selector_Template{}
-	mi := &file_holdfast_v1_process_proto_msgTypes[39]
+	mi := &file_holdfast_v1_process_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3337,7 +3466,7 @@ func (x *Selector_Template) String() string {
 func (*Selector_Template) ProtoMessage() {}
 
 func (x *Selector_Template) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_process_proto_msgTypes[39]
+	mi := &file_holdfast_v1_process_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3376,7 +3505,7 @@ type DedupeKey_EventIdentity struct {
 
 func (x *DedupeKey_EventIdentity) Reset() {
 	*x = DedupeKey_EventIdentity{}
-	mi := &file_holdfast_v1_process_proto_msgTypes[40]
+	mi := &file_holdfast_v1_process_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3388,7 +3517,7 @@ func (x *DedupeKey_EventIdentity) String() string {
 func (*DedupeKey_EventIdentity) ProtoMessage() {}
 
 func (x *DedupeKey_EventIdentity) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_process_proto_msgTypes[40]
+	mi := &file_holdfast_v1_process_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3414,7 +3543,7 @@ type ProcessAwaitOutput_Success struct {
 
 func (x *ProcessAwaitOutput_Success) Reset() {
 	*x = ProcessAwaitOutput_Success{}
-	mi := &file_holdfast_v1_process_proto_msgTypes[41]
+	mi := &file_holdfast_v1_process_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3426,7 +3555,7 @@ func (x *ProcessAwaitOutput_Success) String() string {
 func (*ProcessAwaitOutput_Success) ProtoMessage() {}
 
 func (x *ProcessAwaitOutput_Success) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_process_proto_msgTypes[41]
+	mi := &file_holdfast_v1_process_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3462,7 +3591,7 @@ type ProcessAwaitOutput_Failure struct {
 
 func (x *ProcessAwaitOutput_Failure) Reset() {
 	*x = ProcessAwaitOutput_Failure{}
-	mi := &file_holdfast_v1_process_proto_msgTypes[42]
+	mi := &file_holdfast_v1_process_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3474,7 +3603,7 @@ func (x *ProcessAwaitOutput_Failure) String() string {
 func (*ProcessAwaitOutput_Failure) ProtoMessage() {}
 
 func (x *ProcessAwaitOutput_Failure) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_process_proto_msgTypes[42]
+	mi := &file_holdfast_v1_process_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3529,7 +3658,7 @@ type ProcessAwaitOutput_Cancelled struct {
 
 func (x *ProcessAwaitOutput_Cancelled) Reset() {
 	*x = ProcessAwaitOutput_Cancelled{}
-	mi := &file_holdfast_v1_process_proto_msgTypes[43]
+	mi := &file_holdfast_v1_process_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3541,7 +3670,7 @@ func (x *ProcessAwaitOutput_Cancelled) String() string {
 func (*ProcessAwaitOutput_Cancelled) ProtoMessage() {}
 
 func (x *ProcessAwaitOutput_Cancelled) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_process_proto_msgTypes[43]
+	mi := &file_holdfast_v1_process_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3581,7 +3710,7 @@ type ProcessAwaitOutput_Abandoned struct {
 
 func (x *ProcessAwaitOutput_Abandoned) Reset() {
 	*x = ProcessAwaitOutput_Abandoned{}
-	mi := &file_holdfast_v1_process_proto_msgTypes[44]
+	mi := &file_holdfast_v1_process_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3593,7 +3722,7 @@ func (x *ProcessAwaitOutput_Abandoned) String() string {
 func (*ProcessAwaitOutput_Abandoned) ProtoMessage() {}
 
 func (x *ProcessAwaitOutput_Abandoned) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_process_proto_msgTypes[44]
+	mi := &file_holdfast_v1_process_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3813,7 +3942,7 @@ const file_holdfast_v1_process_proto_rawDesc = "" +
 	"event_type\x18\x03 \x01(\tR\teventType\x12\x10\n" +
 	"\x03key\x18\x04 \x01(\tR\x03key\x12\x18\n" +
 	"\aordinal\x18\x05 \x01(\x04R\aordinal\x12\x19\n" +
-	"\bsince_ms\x18\x06 \x01(\x04R\asinceMs\"\x96\x05\n" +
+	"\bsince_ms\x18\x06 \x01(\x04R\asinceMs\"\xcc\x05\n" +
 	"\rProcessRecord\x12D\n" +
 	"\fregistration\x18\x01 \x01(\v2 .holdfast.v1.ProcessRegistrationR\fregistration\x12+\n" +
 	"\x11registration_hash\x18\x02 \x01(\tR\x10registrationHash\x12\"\n" +
@@ -3830,7 +3959,22 @@ const file_holdfast_v1_process_proto_rawDesc = "" +
 	"\x04runs\x18\f \x01(\v2\x18.holdfast.v1.ProcessRunsR\x04runs\x12\x1e\n" +
 	"\vended_at_ms\x18\r \x01(\x04R\tendedAtMs\x12 \n" +
 	"\fheld_back_by\x18\x0e \x03(\tR\n" +
-	"heldBackBy\"\x8b\x04\n" +
+	"heldBackBy\x124\n" +
+	"\n" +
+	"past_lives\x18\x0f \x03(\v2\x15.holdfast.v1.PastLifeR\tpastLives\"\xb7\x02\n" +
+	"\bPastLife\x12\x12\n" +
+	"\x04life\x18\x01 \x01(\x04R\x04life\x12/\n" +
+	"\x05state\x18\x02 \x01(\x0e2\x19.holdfast.v1.ProcessStateR\x05state\x12\x12\n" +
+	"\x04code\x18\x03 \x01(\tR\x04code\x12\x18\n" +
+	"\amessage\x18\x04 \x01(\tR\amessage\x12\x1e\n" +
+	"\vended_at_ms\x18\x05 \x01(\x04R\tendedAtMs\x12&\n" +
+	"\x0fcontinued_at_ms\x18\x06 \x01(\x04R\rcontinuedAtMs\x12#\n" +
+	"\x02by\x18\a \x01(\v2\x13.holdfast.v1.AuthorR\x02by\x12\x16\n" +
+	"\x06reason\x18\b \x01(\tR\x06reason\x12\x12\n" +
+	"\x04bulk\x18\t \x01(\x04R\x04bulk\x12\x1f\n" +
+	"\vkept_events\x18\n" +
+	" \x01(\x04R\n" +
+	"keptEvents\"\x8b\x04\n" +
 	"\x11ProcessListFilter\x12#\n" +
 	"\n" +
 	"definition\x18\x01 \x01(\fH\x00R\n" +
@@ -3938,7 +4082,7 @@ func file_holdfast_v1_process_proto_rawDescGZIP() []byte {
 }
 
 var file_holdfast_v1_process_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
-var file_holdfast_v1_process_proto_msgTypes = make([]protoimpl.MessageInfo, 45)
+var file_holdfast_v1_process_proto_msgTypes = make([]protoimpl.MessageInfo, 46)
 var file_holdfast_v1_process_proto_goTypes = []any{
 	(RecoveryDisposition)(0),             // 0: holdfast.v1.RecoveryDisposition
 	(ProcessState)(0),                    // 1: holdfast.v1.ProcessState
@@ -3970,55 +4114,57 @@ var file_holdfast_v1_process_proto_goTypes = []any{
 	(*ProcessExternalRef)(nil),           // 27: holdfast.v1.ProcessExternalRef
 	(*WaitState)(nil),                    // 28: holdfast.v1.WaitState
 	(*ProcessRecord)(nil),                // 29: holdfast.v1.ProcessRecord
-	(*ProcessListFilter)(nil),            // 30: holdfast.v1.ProcessListFilter
-	(*ProcessSessionDeleteReport)(nil),   // 31: holdfast.v1.ProcessSessionDeleteReport
-	(*ProcessPruneReport)(nil),           // 32: holdfast.v1.ProcessPruneReport
-	(*ProcessHandleDescriptor)(nil),      // 33: holdfast.v1.ProcessHandleDescriptor
-	(*ProcessHandleGrant)(nil),           // 34: holdfast.v1.ProcessHandleGrant
-	(*ProcessHandleGrantEntry)(nil),      // 35: holdfast.v1.ProcessHandleGrantEntry
-	(*CausalRef_Turn)(nil),               // 36: holdfast.v1.CausalRef.Turn
-	(*CausalRef_Effect)(nil),             // 37: holdfast.v1.CausalRef.Effect
-	(*CausalRef_ToolCall)(nil),           // 38: holdfast.v1.CausalRef.ToolCall
-	(*CausalRef_Event)(nil),              // 39: holdfast.v1.CausalRef.Event
-	(*CausalRef_SessionNode)(nil),        // 40: holdfast.v1.CausalRef.SessionNode
-	(*ProcessInput_ToolCall)(nil),        // 41: holdfast.v1.ProcessInput.ToolCall
-	(*ProcessInput_Engine)(nil),          // 42: holdfast.v1.ProcessInput.Engine
-	(*ProcessInput_SessionTurn)(nil),     // 43: holdfast.v1.ProcessInput.SessionTurn
-	(*ProcessInput_External)(nil),        // 44: holdfast.v1.ProcessInput.External
-	(*Selector_Payload)(nil),             // 45: holdfast.v1.Selector.Payload
-	(*Selector_Constant)(nil),            // 46: holdfast.v1.Selector.Constant
-	(*Selector_Template)(nil),            // 47: holdfast.v1.Selector.Template
-	(*DedupeKey_EventIdentity)(nil),      // 48: holdfast.v1.DedupeKey.EventIdentity
-	(*ProcessAwaitOutput_Success)(nil),   // 49: holdfast.v1.ProcessAwaitOutput.Success
-	(*ProcessAwaitOutput_Failure)(nil),   // 50: holdfast.v1.ProcessAwaitOutput.Failure
-	(*ProcessAwaitOutput_Cancelled)(nil), // 51: holdfast.v1.ProcessAwaitOutput.Cancelled
-	(*ProcessAwaitOutput_Abandoned)(nil), // 52: holdfast.v1.ProcessAwaitOutput.Abandoned
-	(*ProcessPolicy)(nil),                // 53: holdfast.v1.ProcessPolicy
-	(*Moment)(nil),                       // 54: holdfast.v1.Moment
-	(*LeaseOwnerIdentity)(nil),           // 55: holdfast.v1.LeaseOwnerIdentity
-	(*ProcessRuns)(nil),                  // 56: holdfast.v1.ProcessRuns
-	(*Label)(nil),                        // 57: holdfast.v1.Label
+	(*PastLife)(nil),                     // 30: holdfast.v1.PastLife
+	(*ProcessListFilter)(nil),            // 31: holdfast.v1.ProcessListFilter
+	(*ProcessSessionDeleteReport)(nil),   // 32: holdfast.v1.ProcessSessionDeleteReport
+	(*ProcessPruneReport)(nil),           // 33: holdfast.v1.ProcessPruneReport
+	(*ProcessHandleDescriptor)(nil),      // 34: holdfast.v1.ProcessHandleDescriptor
+	(*ProcessHandleGrant)(nil),           // 35: holdfast.v1.ProcessHandleGrant
+	(*ProcessHandleGrantEntry)(nil),      // 36: holdfast.v1.ProcessHandleGrantEntry
+	(*CausalRef_Turn)(nil),               // 37: holdfast.v1.CausalRef.Turn
+	(*CausalRef_Effect)(nil),             // 38: holdfast.v1.CausalRef.Effect
+	(*CausalRef_ToolCall)(nil),           // 39: holdfast.v1.CausalRef.ToolCall
+	(*CausalRef_Event)(nil),              // 40: holdfast.v1.CausalRef.Event
+	(*CausalRef_SessionNode)(nil),        // 41: holdfast.v1.CausalRef.SessionNode
+	(*ProcessInput_ToolCall)(nil),        // 42: holdfast.v1.ProcessInput.ToolCall
+	(*ProcessInput_Engine)(nil),          // 43: holdfast.v1.ProcessInput.Engine
+	(*ProcessInput_SessionTurn)(nil),     // 44: holdfast.v1.ProcessInput.SessionTurn
+	(*ProcessInput_External)(nil),        // 45: holdfast.v1.ProcessInput.External
+	(*Selector_Payload)(nil),             // 46: holdfast.v1.Selector.Payload
+	(*Selector_Constant)(nil),            // 47: holdfast.v1.Selector.Constant
+	(*Selector_Template)(nil),            // 48: holdfast.v1.Selector.Template
+	(*DedupeKey_EventIdentity)(nil),      // 49: holdfast.v1.DedupeKey.EventIdentity
+	(*ProcessAwaitOutput_Success)(nil),   // 50: holdfast.v1.ProcessAwaitOutput.Success
+	(*ProcessAwaitOutput_Failure)(nil),   // 51: holdfast.v1.ProcessAwaitOutput.Failure
+	(*ProcessAwaitOutput_Cancelled)(nil), // 52: holdfast.v1.ProcessAwaitOutput.Cancelled
+	(*ProcessAwaitOutput_Abandoned)(nil), // 53: holdfast.v1.ProcessAwaitOutput.Abandoned
+	(*ProcessPolicy)(nil),                // 54: holdfast.v1.ProcessPolicy
+	(*Moment)(nil),                       // 55: holdfast.v1.Moment
+	(*LeaseOwnerIdentity)(nil),           // 56: holdfast.v1.LeaseOwnerIdentity
+	(*ProcessRuns)(nil),                  // 57: holdfast.v1.ProcessRuns
+	(*Author)(nil),                       // 58: holdfast.v1.Author
+	(*Label)(nil),                        // 59: holdfast.v1.Label
 }
 var file_holdfast_v1_process_proto_depIdxs = []int32{
-	36, // 0: holdfast.v1.CausalRef.turn:type_name -> holdfast.v1.CausalRef.Turn
-	37, // 1: holdfast.v1.CausalRef.effect:type_name -> holdfast.v1.CausalRef.Effect
-	38, // 2: holdfast.v1.CausalRef.tool_call:type_name -> holdfast.v1.CausalRef.ToolCall
-	39, // 3: holdfast.v1.CausalRef.process_event:type_name -> holdfast.v1.CausalRef.Event
-	40, // 4: holdfast.v1.CausalRef.session_node:type_name -> holdfast.v1.CausalRef.SessionNode
+	37, // 0: holdfast.v1.CausalRef.turn:type_name -> holdfast.v1.CausalRef.Turn
+	38, // 1: holdfast.v1.CausalRef.effect:type_name -> holdfast.v1.CausalRef.Effect
+	39, // 2: holdfast.v1.CausalRef.tool_call:type_name -> holdfast.v1.CausalRef.ToolCall
+	40, // 3: holdfast.v1.CausalRef.process_event:type_name -> holdfast.v1.CausalRef.Event
+	41, // 4: holdfast.v1.CausalRef.session_node:type_name -> holdfast.v1.CausalRef.SessionNode
 	8,  // 5: holdfast.v1.Originator.scope:type_name -> holdfast.v1.SessionScope
 	10, // 6: holdfast.v1.Provenance.originator:type_name -> holdfast.v1.Originator
 	9,  // 7: holdfast.v1.Provenance.caused_by:type_name -> holdfast.v1.CausalRef
-	41, // 8: holdfast.v1.ProcessInput.tool_call:type_name -> holdfast.v1.ProcessInput.ToolCall
-	42, // 9: holdfast.v1.ProcessInput.engine:type_name -> holdfast.v1.ProcessInput.Engine
-	43, // 10: holdfast.v1.ProcessInput.session_turn:type_name -> holdfast.v1.ProcessInput.SessionTurn
-	44, // 11: holdfast.v1.ProcessInput.external:type_name -> holdfast.v1.ProcessInput.External
-	45, // 12: holdfast.v1.Selector.payload:type_name -> holdfast.v1.Selector.Payload
-	46, // 13: holdfast.v1.Selector.constant:type_name -> holdfast.v1.Selector.Constant
-	47, // 14: holdfast.v1.Selector.template:type_name -> holdfast.v1.Selector.Template
+	42, // 8: holdfast.v1.ProcessInput.tool_call:type_name -> holdfast.v1.ProcessInput.ToolCall
+	43, // 9: holdfast.v1.ProcessInput.engine:type_name -> holdfast.v1.ProcessInput.Engine
+	44, // 10: holdfast.v1.ProcessInput.session_turn:type_name -> holdfast.v1.ProcessInput.SessionTurn
+	45, // 11: holdfast.v1.ProcessInput.external:type_name -> holdfast.v1.ProcessInput.External
+	46, // 12: holdfast.v1.Selector.payload:type_name -> holdfast.v1.Selector.Payload
+	47, // 13: holdfast.v1.Selector.constant:type_name -> holdfast.v1.Selector.Constant
+	48, // 14: holdfast.v1.Selector.template:type_name -> holdfast.v1.Selector.Template
 	14, // 15: holdfast.v1.TemplateField.selector:type_name -> holdfast.v1.Selector
 	1,  // 16: holdfast.v1.TerminalSpec.state:type_name -> holdfast.v1.ProcessState
 	14, // 17: holdfast.v1.TerminalSpec.await_output:type_name -> holdfast.v1.Selector
-	48, // 18: holdfast.v1.DedupeKey.event_identity:type_name -> holdfast.v1.DedupeKey.EventIdentity
+	49, // 18: holdfast.v1.DedupeKey.event_identity:type_name -> holdfast.v1.DedupeKey.EventIdentity
 	14, // 19: holdfast.v1.DedupeKey.selector:type_name -> holdfast.v1.Selector
 	14, // 20: holdfast.v1.WakeSpec.when:type_name -> holdfast.v1.Selector
 	14, // 21: holdfast.v1.WakeSpec.input:type_name -> holdfast.v1.Selector
@@ -4033,17 +4179,17 @@ var file_holdfast_v1_process_proto_depIdxs = []int32{
 	11, // 30: holdfast.v1.ProcessRegistration.provenance:type_name -> holdfast.v1.Provenance
 	8,  // 31: holdfast.v1.ProcessRegistration.wake_target:type_name -> holdfast.v1.SessionScope
 	2,  // 32: holdfast.v1.ProcessRegistration.fencing:type_name -> holdfast.v1.FencingMode
-	53, // 33: holdfast.v1.ProcessRegistration.policy:type_name -> holdfast.v1.ProcessPolicy
-	54, // 34: holdfast.v1.ProcessRegistration.not_before:type_name -> holdfast.v1.Moment
-	49, // 35: holdfast.v1.ProcessAwaitOutput.success:type_name -> holdfast.v1.ProcessAwaitOutput.Success
-	50, // 36: holdfast.v1.ProcessAwaitOutput.failure:type_name -> holdfast.v1.ProcessAwaitOutput.Failure
-	51, // 37: holdfast.v1.ProcessAwaitOutput.cancelled:type_name -> holdfast.v1.ProcessAwaitOutput.Cancelled
-	52, // 38: holdfast.v1.ProcessAwaitOutput.abandoned:type_name -> holdfast.v1.ProcessAwaitOutput.Abandoned
+	54, // 33: holdfast.v1.ProcessRegistration.policy:type_name -> holdfast.v1.ProcessPolicy
+	55, // 34: holdfast.v1.ProcessRegistration.not_before:type_name -> holdfast.v1.Moment
+	50, // 35: holdfast.v1.ProcessAwaitOutput.success:type_name -> holdfast.v1.ProcessAwaitOutput.Success
+	51, // 36: holdfast.v1.ProcessAwaitOutput.failure:type_name -> holdfast.v1.ProcessAwaitOutput.Failure
+	52, // 37: holdfast.v1.ProcessAwaitOutput.cancelled:type_name -> holdfast.v1.ProcessAwaitOutput.Cancelled
+	53, // 38: holdfast.v1.ProcessAwaitOutput.abandoned:type_name -> holdfast.v1.ProcessAwaitOutput.Abandoned
 	4,  // 39: holdfast.v1.AbandonEvidence.writer:type_name -> holdfast.v1.AbandonWriter
-	55, // 40: holdfast.v1.AbandonEvidence.owner:type_name -> holdfast.v1.LeaseOwnerIdentity
+	56, // 40: holdfast.v1.AbandonEvidence.owner:type_name -> holdfast.v1.LeaseOwnerIdentity
 	1,  // 41: holdfast.v1.ProcessStatus.state:type_name -> holdfast.v1.ProcessState
 	22, // 42: holdfast.v1.ProcessStatus.await_output:type_name -> holdfast.v1.ProcessAwaitOutput
-	55, // 43: holdfast.v1.ProcessStarted.owner:type_name -> holdfast.v1.LeaseOwnerIdentity
+	56, // 43: holdfast.v1.ProcessStarted.owner:type_name -> holdfast.v1.LeaseOwnerIdentity
 	5,  // 44: holdfast.v1.WaitState.kind:type_name -> holdfast.v1.WaitKind
 	21, // 45: holdfast.v1.ProcessRecord.registration:type_name -> holdfast.v1.ProcessRegistration
 	27, // 46: holdfast.v1.ProcessRecord.external_ref:type_name -> holdfast.v1.ProcessExternalRef
@@ -4051,20 +4197,23 @@ var file_holdfast_v1_process_proto_depIdxs = []int32{
 	26, // 48: holdfast.v1.ProcessRecord.abandon_request:type_name -> holdfast.v1.AbandonRequest
 	28, // 49: holdfast.v1.ProcessRecord.wait:type_name -> holdfast.v1.WaitState
 	24, // 50: holdfast.v1.ProcessRecord.status:type_name -> holdfast.v1.ProcessStatus
-	56, // 51: holdfast.v1.ProcessRecord.runs:type_name -> holdfast.v1.ProcessRuns
-	6,  // 52: holdfast.v1.ProcessListFilter.status:type_name -> holdfast.v1.StatusFilter
-	57, // 53: holdfast.v1.ProcessListFilter.labels:type_name -> holdfast.v1.Label
-	33, // 54: holdfast.v1.ProcessHandleGrant.descriptor:type_name -> holdfast.v1.ProcessHandleDescriptor
-	34, // 55: holdfast.v1.ProcessHandleGrantEntry.grant:type_name -> holdfast.v1.ProcessHandleGrant
-	29, // 56: holdfast.v1.ProcessHandleGrantEntry.record:type_name -> holdfast.v1.ProcessRecord
-	15, // 57: holdfast.v1.Selector.Template.fields:type_name -> holdfast.v1.TemplateField
-	3,  // 58: holdfast.v1.ProcessAwaitOutput.Failure.class:type_name -> holdfast.v1.FailureClass
-	23, // 59: holdfast.v1.ProcessAwaitOutput.Abandoned.evidence:type_name -> holdfast.v1.AbandonEvidence
-	60, // [60:60] is the sub-list for method output_type
-	60, // [60:60] is the sub-list for method input_type
-	60, // [60:60] is the sub-list for extension type_name
-	60, // [60:60] is the sub-list for extension extendee
-	0,  // [0:60] is the sub-list for field type_name
+	57, // 51: holdfast.v1.ProcessRecord.runs:type_name -> holdfast.v1.ProcessRuns
+	30, // 52: holdfast.v1.ProcessRecord.past_lives:type_name -> holdfast.v1.PastLife
+	1,  // 53: holdfast.v1.PastLife.state:type_name -> holdfast.v1.ProcessState
+	58, // 54: holdfast.v1.PastLife.by:type_name -> holdfast.v1.Author
+	6,  // 55: holdfast.v1.ProcessListFilter.status:type_name -> holdfast.v1.StatusFilter
+	59, // 56: holdfast.v1.ProcessListFilter.labels:type_name -> holdfast.v1.Label
+	34, // 57: holdfast.v1.ProcessHandleGrant.descriptor:type_name -> holdfast.v1.ProcessHandleDescriptor
+	35, // 58: holdfast.v1.ProcessHandleGrantEntry.grant:type_name -> holdfast.v1.ProcessHandleGrant
+	29, // 59: holdfast.v1.ProcessHandleGrantEntry.record:type_name -> holdfast.v1.ProcessRecord
+	15, // 60: holdfast.v1.Selector.Template.fields:type_name -> holdfast.v1.TemplateField
+	3,  // 61: holdfast.v1.ProcessAwaitOutput.Failure.class:type_name -> holdfast.v1.FailureClass
+	23, // 62: holdfast.v1.ProcessAwaitOutput.Abandoned.evidence:type_name -> holdfast.v1.AbandonEvidence
+	63, // [63:63] is the sub-list for method output_type
+	63, // [63:63] is the sub-list for method input_type
+	63, // [63:63] is the sub-list for extension type_name
+	63, // [63:63] is the sub-list for extension extendee
+	0,  // [0:63] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_v1_process_proto_init() }
@@ -4112,25 +4261,25 @@ func file_holdfast_v1_process_proto_init() {
 	}
 	file_holdfast_v1_process_proto_msgTypes[18].OneofWrappers = []any{}
 	file_holdfast_v1_process_proto_msgTypes[19].OneofWrappers = []any{}
-	file_holdfast_v1_process_proto_msgTypes[22].OneofWrappers = []any{}
-	file_holdfast_v1_process_proto_msgTypes[25].OneofWrappers = []any{}
-	file_holdfast_v1_process_proto_msgTypes[28].OneofWrappers = []any{}
+	file_holdfast_v1_process_proto_msgTypes[23].OneofWrappers = []any{}
+	file_holdfast_v1_process_proto_msgTypes[26].OneofWrappers = []any{}
 	file_holdfast_v1_process_proto_msgTypes[29].OneofWrappers = []any{}
-	file_holdfast_v1_process_proto_msgTypes[33].OneofWrappers = []any{}
+	file_holdfast_v1_process_proto_msgTypes[30].OneofWrappers = []any{}
 	file_holdfast_v1_process_proto_msgTypes[34].OneofWrappers = []any{}
 	file_holdfast_v1_process_proto_msgTypes[35].OneofWrappers = []any{}
 	file_holdfast_v1_process_proto_msgTypes[36].OneofWrappers = []any{}
-	file_holdfast_v1_process_proto_msgTypes[38].OneofWrappers = []any{}
-	file_holdfast_v1_process_proto_msgTypes[41].OneofWrappers = []any{}
+	file_holdfast_v1_process_proto_msgTypes[37].OneofWrappers = []any{}
+	file_holdfast_v1_process_proto_msgTypes[39].OneofWrappers = []any{}
 	file_holdfast_v1_process_proto_msgTypes[42].OneofWrappers = []any{}
 	file_holdfast_v1_process_proto_msgTypes[43].OneofWrappers = []any{}
+	file_holdfast_v1_process_proto_msgTypes[44].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_v1_process_proto_rawDesc), len(file_holdfast_v1_process_proto_rawDesc)),
 			NumEnums:      8,
-			NumMessages:   45,
+			NumMessages:   46,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

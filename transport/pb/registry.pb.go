@@ -24,7 +24,7 @@ var File_holdfast_v1_registry_proto protoreflect.FileDescriptor
 
 const file_holdfast_v1_registry_proto_rawDesc = "" +
 	"\n" +
-	"\x1aholdfast/v1/registry.proto\x12\vholdfast.v1\x1a holdfast/v1/registry_batch.proto\x1a!holdfast/v1/registry_events.proto\x1a\"holdfast/v1/registry_handles.proto\x1a!holdfast/v1/registry_leases.proto\x1a!holdfast/v1/registry_limits.proto\x1a$holdfast/v1/registry_processes.proto\x1a holdfast/v1/registry_queue.proto\x1a$holdfast/v1/registry_schedules.proto\x1a#holdfast/v1/registry_sessions.proto2\xda)\n" +
+	"\x1aholdfast/v1/registry.proto\x12\vholdfast.v1\x1a holdfast/v1/registry_batch.proto\x1a holdfast/v1/registry_bulks.proto\x1a!holdfast/v1/registry_events.proto\x1a\"holdfast/v1/registry_handles.proto\x1a!holdfast/v1/registry_leases.proto\x1a!holdfast/v1/registry_limits.proto\x1a holdfast/v1/registry_lives.proto\x1a$holdfast/v1/registry_processes.proto\x1a holdfast/v1/registry_queue.proto\x1a$holdfast/v1/registry_schedules.proto\x1a#holdfast/v1/registry_sessions.proto2\xc10\n" +
 	"\bRegistry\x12P\n" +
 	"\vOpenSession\x12\x1f.holdfast.v1.OpenSessionRequest\x1a .holdfast.v1.OpenSessionResponse\x12S\n" +
 	"\fCloseSession\x12 .holdfast.v1.CloseSessionRequest\x1a!.holdfast.v1.CloseSessionResponse\x12P\n" +
@@ -88,7 +88,18 @@ const file_holdfast_v1_registry_proto_rawDesc = "" +
 	"\vResumeLimit\x12\x1f.holdfast.v1.ResumeLimitRequest\x1a .holdfast.v1.ResumeLimitResponse\x12R\n" +
 	"\n" +
 	"ListLimits\x12\x1e.holdfast.v1.ListLimitsRequest\x1a\x1f.holdfast.v1.ListLimitsResponse\"\x03\x90\x02\x01\x12[\n" +
-	"\rListLimitKeys\x12!.holdfast.v1.ListLimitKeysRequest\x1a\".holdfast.v1.ListLimitKeysResponse\"\x03\x90\x02\x01B7Z5github.com/holdfast-registry/holdfast/transport/pb;pbb\x06proto3"
+	"\rListLimitKeys\x12!.holdfast.v1.ListLimitKeysRequest\x1a\".holdfast.v1.ListLimitKeysResponse\"\x03\x90\x02\x01\x12\\\n" +
+	"\x0fContinueProcess\x12#.holdfast.v1.ContinueProcessRequest\x1a$.holdfast.v1.ContinueProcessResponse\x12a\n" +
+	"\x0fPreviewContinue\x12#.holdfast.v1.PreviewContinueRequest\x1a$.holdfast.v1.PreviewContinueResponse\"\x03\x90\x02\x01\x12[\n" +
+	"\rEarlierEvents\x12!.holdfast.v1.EarlierEventsRequest\x1a\".holdfast.v1.EarlierEventsResponse\"\x03\x90\x02\x01\x12J\n" +
+	"\tStartBulk\x12\x1d.holdfast.v1.StartBulkRequest\x1a\x1e.holdfast.v1.StartBulkResponse\x12U\n" +
+	"\vPreviewBulk\x12\x1f.holdfast.v1.PreviewBulkRequest\x1a .holdfast.v1.PreviewBulkResponse\"\x03\x90\x02\x01\x12S\n" +
+	"\fSetBulkState\x12 .holdfast.v1.SetBulkStateRequest\x1a!.holdfast.v1.SetBulkStateResponse\x12M\n" +
+	"\n" +
+	"RemoveBulk\x12\x1e.holdfast.v1.RemoveBulkRequest\x1a\x1f.holdfast.v1.RemoveBulkResponse\x12I\n" +
+	"\aGetBulk\x12\x1b.holdfast.v1.GetBulkRequest\x1a\x1c.holdfast.v1.GetBulkResponse\"\x03\x90\x02\x01\x12O\n" +
+	"\tListBulks\x12\x1d.holdfast.v1.ListBulksRequest\x1a\x1e.holdfast.v1.ListBulksResponse\"\x03\x90\x02\x01\x12d\n" +
+	"\x10ListBulkRefusals\x12$.holdfast.v1.ListBulkRefusalsRequest\x1a%.holdfast.v1.ListBulkRefusalsResponse\"\x03\x90\x02\x01B7Z5github.com/holdfast-registry/holdfast/transport/pb;pbb\x06proto3"
 
 var file_holdfast_v1_registry_proto_goTypes = []any{
 	(*OpenSessionRequest)(nil),                // 0: holdfast.v1.OpenSessionRequest
@@ -149,64 +160,84 @@ var file_holdfast_v1_registry_proto_goTypes = []any{
 	(*ResumeLimitRequest)(nil),                // 55: holdfast.v1.ResumeLimitRequest
 	(*ListLimitsRequest)(nil),                 // 56: holdfast.v1.ListLimitsRequest
 	(*ListLimitKeysRequest)(nil),              // 57: holdfast.v1.ListLimitKeysRequest
-	(*OpenSessionResponse)(nil),               // 58: holdfast.v1.OpenSessionResponse
-	(*CloseSessionResponse)(nil),              // 59: holdfast.v1.CloseSessionResponse
-	(*SettleWriteResponse)(nil),               // 60: holdfast.v1.SettleWriteResponse
-	(*DurabilityTierResponse)(nil),            // 61: holdfast.v1.DurabilityTierResponse
-	(*RegisterProcessResponse)(nil),           // 62: holdfast.v1.RegisterProcessResponse
-	(*SetExternalRefResponse)(nil),            // 63: holdfast.v1.SetExternalRefResponse
-	(*GetProcessResponse)(nil),                // 64: holdfast.v1.GetProcessResponse
-	(*ListProcessesResponse)(nil),             // 65: holdfast.v1.ListProcessesResponse
-	(*ListNonTerminalResponse)(nil),           // 66: holdfast.v1.ListNonTerminalResponse
-	(*CompleteProcessResponse)(nil),           // 67: holdfast.v1.CompleteProcessResponse
-	(*RecordFirstStartedResponse)(nil),        // 68: holdfast.v1.RecordFirstStartedResponse
-	(*RequestProcessAbandonResponse)(nil),     // 69: holdfast.v1.RequestProcessAbandonResponse
-	(*SetProcessWaitResponse)(nil),            // 70: holdfast.v1.SetProcessWaitResponse
-	(*ClearProcessWaitResponse)(nil),          // 71: holdfast.v1.ClearProcessWaitResponse
-	(*AppendEventResponse)(nil),               // 72: holdfast.v1.AppendEventResponse
-	(*EventsAfterResponse)(nil),               // 73: holdfast.v1.EventsAfterResponse
-	(*CountEventsThroughResponse)(nil),        // 74: holdfast.v1.CountEventsThroughResponse
-	(*RecentEventsResponse)(nil),              // 75: holdfast.v1.RecentEventsResponse
-	(*WakeEventsAfterResponse)(nil),           // 76: holdfast.v1.WakeEventsAfterResponse
-	(*AckWakeResponse)(nil),                   // 77: holdfast.v1.AckWakeResponse
-	(*GrantHandleResponse)(nil),               // 78: holdfast.v1.GrantHandleResponse
-	(*RevokeHandleResponse)(nil),              // 79: holdfast.v1.RevokeHandleResponse
-	(*TransferHandleGrantsResponse)(nil),      // 80: holdfast.v1.TransferHandleGrantsResponse
-	(*ListHandleGrantsResponse)(nil),          // 81: holdfast.v1.ListHandleGrantsResponse
-	(*ListLiveHandleGrantsResponse)(nil),      // 82: holdfast.v1.ListLiveHandleGrantsResponse
-	(*HasHandleGrantResponse)(nil),            // 83: holdfast.v1.HasHandleGrantResponse
-	(*HandleGrantsForProcessResponse)(nil),    // 84: holdfast.v1.HandleGrantsForProcessResponse
-	(*DeleteSessionProcessStateResponse)(nil), // 85: holdfast.v1.DeleteSessionProcessStateResponse
-	(*ClaimProcessLeaseResponse)(nil),         // 86: holdfast.v1.ClaimProcessLeaseResponse
-	(*ReclaimProcessLeaseResponse)(nil),       // 87: holdfast.v1.ReclaimProcessLeaseResponse
-	(*RenewProcessLeaseResponse)(nil),         // 88: holdfast.v1.RenewProcessLeaseResponse
-	(*GetProcessLeaseResponse)(nil),           // 89: holdfast.v1.GetProcessLeaseResponse
-	(*CompleteProcessLeaseResponse)(nil),      // 90: holdfast.v1.CompleteProcessLeaseResponse
-	(*CheckFenceResponse)(nil),                // 91: holdfast.v1.CheckFenceResponse
-	(*ClaimNextResponse)(nil),                 // 92: holdfast.v1.ClaimNextResponse
-	(*ReleaseForRetryResponse)(nil),           // 93: holdfast.v1.ReleaseForRetryResponse
-	(*ParkResponse)(nil),                      // 94: holdfast.v1.ParkResponse
-	(*UpdateProcessResponse)(nil),             // 95: holdfast.v1.UpdateProcessResponse
-	(*WorkCountsResponse)(nil),                // 96: holdfast.v1.WorkCountsResponse
-	(*BatchResponse)(nil),                     // 97: holdfast.v1.BatchResponse
-	(*PruneTerminalProcessesResponse)(nil),    // 98: holdfast.v1.PruneTerminalProcessesResponse
-	(*PruneProcessesResponse)(nil),            // 99: holdfast.v1.PruneProcessesResponse
-	(*SetRetentionResponse)(nil),              // 100: holdfast.v1.SetRetentionResponse
-	(*RemoveRetentionResponse)(nil),           // 101: holdfast.v1.RemoveRetentionResponse
-	(*ListRetentionResponse)(nil),             // 102: holdfast.v1.ListRetentionResponse
-	(*DeclareScheduleResponse)(nil),           // 103: holdfast.v1.DeclareScheduleResponse
-	(*SetScheduleResponse)(nil),               // 104: holdfast.v1.SetScheduleResponse
-	(*RemoveScheduleResponse)(nil),            // 105: holdfast.v1.RemoveScheduleResponse
-	(*PauseScheduleResponse)(nil),             // 106: holdfast.v1.PauseScheduleResponse
-	(*ResumeScheduleResponse)(nil),            // 107: holdfast.v1.ResumeScheduleResponse
-	(*RunScheduleResponse)(nil),               // 108: holdfast.v1.RunScheduleResponse
-	(*ListSchedulesResponse)(nil),             // 109: holdfast.v1.ListSchedulesResponse
-	(*SetLimitResponse)(nil),                  // 110: holdfast.v1.SetLimitResponse
-	(*RemoveLimitResponse)(nil),               // 111: holdfast.v1.RemoveLimitResponse
-	(*PauseLimitResponse)(nil),                // 112: holdfast.v1.PauseLimitResponse
-	(*ResumeLimitResponse)(nil),               // 113: holdfast.v1.ResumeLimitResponse
-	(*ListLimitsResponse)(nil),                // 114: holdfast.v1.ListLimitsResponse
-	(*ListLimitKeysResponse)(nil),             // 115: holdfast.v1.ListLimitKeysResponse
+	(*ContinueProcessRequest)(nil),            // 58: holdfast.v1.ContinueProcessRequest
+	(*PreviewContinueRequest)(nil),            // 59: holdfast.v1.PreviewContinueRequest
+	(*EarlierEventsRequest)(nil),              // 60: holdfast.v1.EarlierEventsRequest
+	(*StartBulkRequest)(nil),                  // 61: holdfast.v1.StartBulkRequest
+	(*PreviewBulkRequest)(nil),                // 62: holdfast.v1.PreviewBulkRequest
+	(*SetBulkStateRequest)(nil),               // 63: holdfast.v1.SetBulkStateRequest
+	(*RemoveBulkRequest)(nil),                 // 64: holdfast.v1.RemoveBulkRequest
+	(*GetBulkRequest)(nil),                    // 65: holdfast.v1.GetBulkRequest
+	(*ListBulksRequest)(nil),                  // 66: holdfast.v1.ListBulksRequest
+	(*ListBulkRefusalsRequest)(nil),           // 67: holdfast.v1.ListBulkRefusalsRequest
+	(*OpenSessionResponse)(nil),               // 68: holdfast.v1.OpenSessionResponse
+	(*CloseSessionResponse)(nil),              // 69: holdfast.v1.CloseSessionResponse
+	(*SettleWriteResponse)(nil),               // 70: holdfast.v1.SettleWriteResponse
+	(*DurabilityTierResponse)(nil),            // 71: holdfast.v1.DurabilityTierResponse
+	(*RegisterProcessResponse)(nil),           // 72: holdfast.v1.RegisterProcessResponse
+	(*SetExternalRefResponse)(nil),            // 73: holdfast.v1.SetExternalRefResponse
+	(*GetProcessResponse)(nil),                // 74: holdfast.v1.GetProcessResponse
+	(*ListProcessesResponse)(nil),             // 75: holdfast.v1.ListProcessesResponse
+	(*ListNonTerminalResponse)(nil),           // 76: holdfast.v1.ListNonTerminalResponse
+	(*CompleteProcessResponse)(nil),           // 77: holdfast.v1.CompleteProcessResponse
+	(*RecordFirstStartedResponse)(nil),        // 78: holdfast.v1.RecordFirstStartedResponse
+	(*RequestProcessAbandonResponse)(nil),     // 79: holdfast.v1.RequestProcessAbandonResponse
+	(*SetProcessWaitResponse)(nil),            // 80: holdfast.v1.SetProcessWaitResponse
+	(*ClearProcessWaitResponse)(nil),          // 81: holdfast.v1.ClearProcessWaitResponse
+	(*AppendEventResponse)(nil),               // 82: holdfast.v1.AppendEventResponse
+	(*EventsAfterResponse)(nil),               // 83: holdfast.v1.EventsAfterResponse
+	(*CountEventsThroughResponse)(nil),        // 84: holdfast.v1.CountEventsThroughResponse
+	(*RecentEventsResponse)(nil),              // 85: holdfast.v1.RecentEventsResponse
+	(*WakeEventsAfterResponse)(nil),           // 86: holdfast.v1.WakeEventsAfterResponse
+	(*AckWakeResponse)(nil),                   // 87: holdfast.v1.AckWakeResponse
+	(*GrantHandleResponse)(nil),               // 88: holdfast.v1.GrantHandleResponse
+	(*RevokeHandleResponse)(nil),              // 89: holdfast.v1.RevokeHandleResponse
+	(*TransferHandleGrantsResponse)(nil),      // 90: holdfast.v1.TransferHandleGrantsResponse
+	(*ListHandleGrantsResponse)(nil),          // 91: holdfast.v1.ListHandleGrantsResponse
+	(*ListLiveHandleGrantsResponse)(nil),      // 92: holdfast.v1.ListLiveHandleGrantsResponse
+	(*HasHandleGrantResponse)(nil),            // 93: holdfast.v1.HasHandleGrantResponse
+	(*HandleGrantsForProcessResponse)(nil),    // 94: holdfast.v1.HandleGrantsForProcessResponse
+	(*DeleteSessionProcessStateResponse)(nil), // 95: holdfast.v1.DeleteSessionProcessStateResponse
+	(*ClaimProcessLeaseResponse)(nil),         // 96: holdfast.v1.ClaimProcessLeaseResponse
+	(*ReclaimProcessLeaseResponse)(nil),       // 97: holdfast.v1.ReclaimProcessLeaseResponse
+	(*RenewProcessLeaseResponse)(nil),         // 98: holdfast.v1.RenewProcessLeaseResponse
+	(*GetProcessLeaseResponse)(nil),           // 99: holdfast.v1.GetProcessLeaseResponse
+	(*CompleteProcessLeaseResponse)(nil),      // 100: holdfast.v1.CompleteProcessLeaseResponse
+	(*CheckFenceResponse)(nil),                // 101: holdfast.v1.CheckFenceResponse
+	(*ClaimNextResponse)(nil),                 // 102: holdfast.v1.ClaimNextResponse
+	(*ReleaseForRetryResponse)(nil),           // 103: holdfast.v1.ReleaseForRetryResponse
+	(*ParkResponse)(nil),                      // 104: holdfast.v1.ParkResponse
+	(*UpdateProcessResponse)(nil),             // 105: holdfast.v1.UpdateProcessResponse
+	(*WorkCountsResponse)(nil),                // 106: holdfast.v1.WorkCountsResponse
+	(*BatchResponse)(nil),                     // 107: holdfast.v1.BatchResponse
+	(*PruneTerminalProcessesResponse)(nil),    // 108: holdfast.v1.PruneTerminalProcessesResponse
+	(*PruneProcessesResponse)(nil),            // 109: holdfast.v1.PruneProcessesResponse
+	(*SetRetentionResponse)(nil),              // 110: holdfast.v1.SetRetentionResponse
+	(*RemoveRetentionResponse)(nil),           // 111: holdfast.v1.RemoveRetentionResponse
+	(*ListRetentionResponse)(nil),             // 112: holdfast.v1.ListRetentionResponse
+	(*DeclareScheduleResponse)(nil),           // 113: holdfast.v1.DeclareScheduleResponse
+	(*SetScheduleResponse)(nil),               // 114: holdfast.v1.SetScheduleResponse
+	(*RemoveScheduleResponse)(nil),            // 115: holdfast.v1.RemoveScheduleResponse
+	(*PauseScheduleResponse)(nil),             // 116: holdfast.v1.PauseScheduleResponse
+	(*ResumeScheduleResponse)(nil),            // 117: holdfast.v1.ResumeScheduleResponse
+	(*RunScheduleResponse)(nil),               // 118: holdfast.v1.RunScheduleResponse
+	(*ListSchedulesResponse)(nil),             // 119: holdfast.v1.ListSchedulesResponse
+	(*SetLimitResponse)(nil),                  // 120: holdfast.v1.SetLimitResponse
+	(*RemoveLimitResponse)(nil),               // 121: holdfast.v1.RemoveLimitResponse
+	(*PauseLimitResponse)(nil),                // 122: holdfast.v1.PauseLimitResponse
+	(*ResumeLimitResponse)(nil),               // 123: holdfast.v1.ResumeLimitResponse
+	(*ListLimitsResponse)(nil),                // 124: holdfast.v1.ListLimitsResponse
+	(*ListLimitKeysResponse)(nil),             // 125: holdfast.v1.ListLimitKeysResponse
+	(*ContinueProcessResponse)(nil),           // 126: holdfast.v1.ContinueProcessResponse
+	(*PreviewContinueResponse)(nil),           // 127: holdfast.v1.PreviewContinueResponse
+	(*EarlierEventsResponse)(nil),             // 128: holdfast.v1.EarlierEventsResponse
+	(*StartBulkResponse)(nil),                 // 129: holdfast.v1.StartBulkResponse
+	(*PreviewBulkResponse)(nil),               // 130: holdfast.v1.PreviewBulkResponse
+	(*SetBulkStateResponse)(nil),              // 131: holdfast.v1.SetBulkStateResponse
+	(*RemoveBulkResponse)(nil),                // 132: holdfast.v1.RemoveBulkResponse
+	(*GetBulkResponse)(nil),                   // 133: holdfast.v1.GetBulkResponse
+	(*ListBulksResponse)(nil),                 // 134: holdfast.v1.ListBulksResponse
+	(*ListBulkRefusalsResponse)(nil),          // 135: holdfast.v1.ListBulkRefusalsResponse
 }
 var file_holdfast_v1_registry_proto_depIdxs = []int32{
 	0,   // 0: holdfast.v1.Registry.OpenSession:input_type -> holdfast.v1.OpenSessionRequest
@@ -267,66 +298,86 @@ var file_holdfast_v1_registry_proto_depIdxs = []int32{
 	55,  // 55: holdfast.v1.Registry.ResumeLimit:input_type -> holdfast.v1.ResumeLimitRequest
 	56,  // 56: holdfast.v1.Registry.ListLimits:input_type -> holdfast.v1.ListLimitsRequest
 	57,  // 57: holdfast.v1.Registry.ListLimitKeys:input_type -> holdfast.v1.ListLimitKeysRequest
-	58,  // 58: holdfast.v1.Registry.OpenSession:output_type -> holdfast.v1.OpenSessionResponse
-	59,  // 59: holdfast.v1.Registry.CloseSession:output_type -> holdfast.v1.CloseSessionResponse
-	60,  // 60: holdfast.v1.Registry.SettleWrite:output_type -> holdfast.v1.SettleWriteResponse
-	61,  // 61: holdfast.v1.Registry.DurabilityTier:output_type -> holdfast.v1.DurabilityTierResponse
-	62,  // 62: holdfast.v1.Registry.RegisterProcess:output_type -> holdfast.v1.RegisterProcessResponse
-	63,  // 63: holdfast.v1.Registry.SetExternalRef:output_type -> holdfast.v1.SetExternalRefResponse
-	64,  // 64: holdfast.v1.Registry.GetProcess:output_type -> holdfast.v1.GetProcessResponse
-	65,  // 65: holdfast.v1.Registry.ListProcesses:output_type -> holdfast.v1.ListProcessesResponse
-	66,  // 66: holdfast.v1.Registry.ListNonTerminal:output_type -> holdfast.v1.ListNonTerminalResponse
-	67,  // 67: holdfast.v1.Registry.CompleteProcess:output_type -> holdfast.v1.CompleteProcessResponse
-	68,  // 68: holdfast.v1.Registry.RecordFirstStarted:output_type -> holdfast.v1.RecordFirstStartedResponse
-	69,  // 69: holdfast.v1.Registry.RequestProcessAbandon:output_type -> holdfast.v1.RequestProcessAbandonResponse
-	70,  // 70: holdfast.v1.Registry.SetProcessWait:output_type -> holdfast.v1.SetProcessWaitResponse
-	71,  // 71: holdfast.v1.Registry.ClearProcessWait:output_type -> holdfast.v1.ClearProcessWaitResponse
-	72,  // 72: holdfast.v1.Registry.AppendEvent:output_type -> holdfast.v1.AppendEventResponse
-	73,  // 73: holdfast.v1.Registry.EventsAfter:output_type -> holdfast.v1.EventsAfterResponse
-	74,  // 74: holdfast.v1.Registry.CountEventsThrough:output_type -> holdfast.v1.CountEventsThroughResponse
-	75,  // 75: holdfast.v1.Registry.RecentEvents:output_type -> holdfast.v1.RecentEventsResponse
-	76,  // 76: holdfast.v1.Registry.WakeEventsAfter:output_type -> holdfast.v1.WakeEventsAfterResponse
-	77,  // 77: holdfast.v1.Registry.AckWake:output_type -> holdfast.v1.AckWakeResponse
-	78,  // 78: holdfast.v1.Registry.GrantHandle:output_type -> holdfast.v1.GrantHandleResponse
-	79,  // 79: holdfast.v1.Registry.RevokeHandle:output_type -> holdfast.v1.RevokeHandleResponse
-	80,  // 80: holdfast.v1.Registry.TransferHandleGrants:output_type -> holdfast.v1.TransferHandleGrantsResponse
-	81,  // 81: holdfast.v1.Registry.ListHandleGrants:output_type -> holdfast.v1.ListHandleGrantsResponse
-	82,  // 82: holdfast.v1.Registry.ListLiveHandleGrants:output_type -> holdfast.v1.ListLiveHandleGrantsResponse
-	83,  // 83: holdfast.v1.Registry.HasHandleGrant:output_type -> holdfast.v1.HasHandleGrantResponse
-	84,  // 84: holdfast.v1.Registry.HandleGrantsForProcess:output_type -> holdfast.v1.HandleGrantsForProcessResponse
-	85,  // 85: holdfast.v1.Registry.DeleteSessionProcessState:output_type -> holdfast.v1.DeleteSessionProcessStateResponse
-	86,  // 86: holdfast.v1.Registry.ClaimProcessLease:output_type -> holdfast.v1.ClaimProcessLeaseResponse
-	87,  // 87: holdfast.v1.Registry.ReclaimProcessLease:output_type -> holdfast.v1.ReclaimProcessLeaseResponse
-	88,  // 88: holdfast.v1.Registry.RenewProcessLease:output_type -> holdfast.v1.RenewProcessLeaseResponse
-	89,  // 89: holdfast.v1.Registry.GetProcessLease:output_type -> holdfast.v1.GetProcessLeaseResponse
-	90,  // 90: holdfast.v1.Registry.CompleteProcessLease:output_type -> holdfast.v1.CompleteProcessLeaseResponse
-	91,  // 91: holdfast.v1.Registry.CheckFence:output_type -> holdfast.v1.CheckFenceResponse
-	92,  // 92: holdfast.v1.Registry.ClaimNext:output_type -> holdfast.v1.ClaimNextResponse
-	93,  // 93: holdfast.v1.Registry.ReleaseForRetry:output_type -> holdfast.v1.ReleaseForRetryResponse
-	94,  // 94: holdfast.v1.Registry.Park:output_type -> holdfast.v1.ParkResponse
-	95,  // 95: holdfast.v1.Registry.UpdateProcess:output_type -> holdfast.v1.UpdateProcessResponse
-	96,  // 96: holdfast.v1.Registry.WorkCounts:output_type -> holdfast.v1.WorkCountsResponse
-	97,  // 97: holdfast.v1.Registry.Batch:output_type -> holdfast.v1.BatchResponse
-	98,  // 98: holdfast.v1.Registry.PruneTerminalProcesses:output_type -> holdfast.v1.PruneTerminalProcessesResponse
-	99,  // 99: holdfast.v1.Registry.PruneProcesses:output_type -> holdfast.v1.PruneProcessesResponse
-	100, // 100: holdfast.v1.Registry.SetRetention:output_type -> holdfast.v1.SetRetentionResponse
-	101, // 101: holdfast.v1.Registry.RemoveRetention:output_type -> holdfast.v1.RemoveRetentionResponse
-	102, // 102: holdfast.v1.Registry.ListRetention:output_type -> holdfast.v1.ListRetentionResponse
-	103, // 103: holdfast.v1.Registry.DeclareSchedule:output_type -> holdfast.v1.DeclareScheduleResponse
-	104, // 104: holdfast.v1.Registry.SetSchedule:output_type -> holdfast.v1.SetScheduleResponse
-	105, // 105: holdfast.v1.Registry.RemoveSchedule:output_type -> holdfast.v1.RemoveScheduleResponse
-	106, // 106: holdfast.v1.Registry.PauseSchedule:output_type -> holdfast.v1.PauseScheduleResponse
-	107, // 107: holdfast.v1.Registry.ResumeSchedule:output_type -> holdfast.v1.ResumeScheduleResponse
-	108, // 108: holdfast.v1.Registry.RunSchedule:output_type -> holdfast.v1.RunScheduleResponse
-	109, // 109: holdfast.v1.Registry.ListSchedules:output_type -> holdfast.v1.ListSchedulesResponse
-	110, // 110: holdfast.v1.Registry.SetLimit:output_type -> holdfast.v1.SetLimitResponse
-	111, // 111: holdfast.v1.Registry.RemoveLimit:output_type -> holdfast.v1.RemoveLimitResponse
-	112, // 112: holdfast.v1.Registry.PauseLimit:output_type -> holdfast.v1.PauseLimitResponse
-	113, // 113: holdfast.v1.Registry.ResumeLimit:output_type -> holdfast.v1.ResumeLimitResponse
-	114, // 114: holdfast.v1.Registry.ListLimits:output_type -> holdfast.v1.ListLimitsResponse
-	115, // 115: holdfast.v1.Registry.ListLimitKeys:output_type -> holdfast.v1.ListLimitKeysResponse
-	58,  // [58:116] is the sub-list for method output_type
-	0,   // [0:58] is the sub-list for method input_type
+	58,  // 58: holdfast.v1.Registry.ContinueProcess:input_type -> holdfast.v1.ContinueProcessRequest
+	59,  // 59: holdfast.v1.Registry.PreviewContinue:input_type -> holdfast.v1.PreviewContinueRequest
+	60,  // 60: holdfast.v1.Registry.EarlierEvents:input_type -> holdfast.v1.EarlierEventsRequest
+	61,  // 61: holdfast.v1.Registry.StartBulk:input_type -> holdfast.v1.StartBulkRequest
+	62,  // 62: holdfast.v1.Registry.PreviewBulk:input_type -> holdfast.v1.PreviewBulkRequest
+	63,  // 63: holdfast.v1.Registry.SetBulkState:input_type -> holdfast.v1.SetBulkStateRequest
+	64,  // 64: holdfast.v1.Registry.RemoveBulk:input_type -> holdfast.v1.RemoveBulkRequest
+	65,  // 65: holdfast.v1.Registry.GetBulk:input_type -> holdfast.v1.GetBulkRequest
+	66,  // 66: holdfast.v1.Registry.ListBulks:input_type -> holdfast.v1.ListBulksRequest
+	67,  // 67: holdfast.v1.Registry.ListBulkRefusals:input_type -> holdfast.v1.ListBulkRefusalsRequest
+	68,  // 68: holdfast.v1.Registry.OpenSession:output_type -> holdfast.v1.OpenSessionResponse
+	69,  // 69: holdfast.v1.Registry.CloseSession:output_type -> holdfast.v1.CloseSessionResponse
+	70,  // 70: holdfast.v1.Registry.SettleWrite:output_type -> holdfast.v1.SettleWriteResponse
+	71,  // 71: holdfast.v1.Registry.DurabilityTier:output_type -> holdfast.v1.DurabilityTierResponse
+	72,  // 72: holdfast.v1.Registry.RegisterProcess:output_type -> holdfast.v1.RegisterProcessResponse
+	73,  // 73: holdfast.v1.Registry.SetExternalRef:output_type -> holdfast.v1.SetExternalRefResponse
+	74,  // 74: holdfast.v1.Registry.GetProcess:output_type -> holdfast.v1.GetProcessResponse
+	75,  // 75: holdfast.v1.Registry.ListProcesses:output_type -> holdfast.v1.ListProcessesResponse
+	76,  // 76: holdfast.v1.Registry.ListNonTerminal:output_type -> holdfast.v1.ListNonTerminalResponse
+	77,  // 77: holdfast.v1.Registry.CompleteProcess:output_type -> holdfast.v1.CompleteProcessResponse
+	78,  // 78: holdfast.v1.Registry.RecordFirstStarted:output_type -> holdfast.v1.RecordFirstStartedResponse
+	79,  // 79: holdfast.v1.Registry.RequestProcessAbandon:output_type -> holdfast.v1.RequestProcessAbandonResponse
+	80,  // 80: holdfast.v1.Registry.SetProcessWait:output_type -> holdfast.v1.SetProcessWaitResponse
+	81,  // 81: holdfast.v1.Registry.ClearProcessWait:output_type -> holdfast.v1.ClearProcessWaitResponse
+	82,  // 82: holdfast.v1.Registry.AppendEvent:output_type -> holdfast.v1.AppendEventResponse
+	83,  // 83: holdfast.v1.Registry.EventsAfter:output_type -> holdfast.v1.EventsAfterResponse
+	84,  // 84: holdfast.v1.Registry.CountEventsThrough:output_type -> holdfast.v1.CountEventsThroughResponse
+	85,  // 85: holdfast.v1.Registry.RecentEvents:output_type -> holdfast.v1.RecentEventsResponse
+	86,  // 86: holdfast.v1.Registry.WakeEventsAfter:output_type -> holdfast.v1.WakeEventsAfterResponse
+	87,  // 87: holdfast.v1.Registry.AckWake:output_type -> holdfast.v1.AckWakeResponse
+	88,  // 88: holdfast.v1.Registry.GrantHandle:output_type -> holdfast.v1.GrantHandleResponse
+	89,  // 89: holdfast.v1.Registry.RevokeHandle:output_type -> holdfast.v1.RevokeHandleResponse
+	90,  // 90: holdfast.v1.Registry.TransferHandleGrants:output_type -> holdfast.v1.TransferHandleGrantsResponse
+	91,  // 91: holdfast.v1.Registry.ListHandleGrants:output_type -> holdfast.v1.ListHandleGrantsResponse
+	92,  // 92: holdfast.v1.Registry.ListLiveHandleGrants:output_type -> holdfast.v1.ListLiveHandleGrantsResponse
+	93,  // 93: holdfast.v1.Registry.HasHandleGrant:output_type -> holdfast.v1.HasHandleGrantResponse
+	94,  // 94: holdfast.v1.Registry.HandleGrantsForProcess:output_type -> holdfast.v1.HandleGrantsForProcessResponse
+	95,  // 95: holdfast.v1.Registry.DeleteSessionProcessState:output_type -> holdfast.v1.DeleteSessionProcessStateResponse
+	96,  // 96: holdfast.v1.Registry.ClaimProcessLease:output_type -> holdfast.v1.ClaimProcessLeaseResponse
+	97,  // 97: holdfast.v1.Registry.ReclaimProcessLease:output_type -> holdfast.v1.ReclaimProcessLeaseResponse
+	98,  // 98: holdfast.v1.Registry.RenewProcessLease:output_type -> holdfast.v1.RenewProcessLeaseResponse
+	99,  // 99: holdfast.v1.Registry.GetProcessLease:output_type -> holdfast.v1.GetProcessLeaseResponse
+	100, // 100: holdfast.v1.Registry.CompleteProcessLease:output_type -> holdfast.v1.CompleteProcessLeaseResponse
+	101, // 101: holdfast.v1.Registry.CheckFence:output_type -> holdfast.v1.CheckFenceResponse
+	102, // 102: holdfast.v1.Registry.ClaimNext:output_type -> holdfast.v1.ClaimNextResponse
+	103, // 103: holdfast.v1.Registry.ReleaseForRetry:output_type -> holdfast.v1.ReleaseForRetryResponse
+	104, // 104: holdfast.v1.Registry.Park:output_type -> holdfast.v1.ParkResponse
+	105, // 105: holdfast.v1.Registry.UpdateProcess:output_type -> holdfast.v1.UpdateProcessResponse
+	106, // 106: holdfast.v1.Registry.WorkCounts:output_type -> holdfast.v1.WorkCountsResponse
+	107, // 107: holdfast.v1.Registry.Batch:output_type -> holdfast.v1.BatchResponse
+	108, // 108: holdfast.v1.Registry.PruneTerminalProcesses:output_type -> holdfast.v1.PruneTerminalProcessesResponse
+	109, // 109: holdfast.v1.Registry.PruneProcesses:output_type -> holdfast.v1.PruneProcessesResponse
+	110, // 110: holdfast.v1.Registry.SetRetention:output_type -> holdfast.v1.SetRetentionResponse
+	111, // 111: holdfast.v1.Registry.RemoveRetention:output_type -> holdfast.v1.RemoveRetentionResponse
+	112, // 112: holdfast.v1.Registry.ListRetention:output_type -> holdfast.v1.ListRetentionResponse
+	113, // 113: holdfast.v1.Registry.DeclareSchedule:output_type -> holdfast.v1.DeclareScheduleResponse
+	114, // 114: holdfast.v1.Registry.SetSchedule:output_type -> holdfast.v1.SetScheduleResponse
+	115, // 115: holdfast.v1.Registry.RemoveSchedule:output_type -> holdfast.v1.RemoveScheduleResponse
+	116, // 116: holdfast.v1.Registry.PauseSchedule:output_type -> holdfast.v1.PauseScheduleResponse
+	117, // 117: holdfast.v1.Registry.ResumeSchedule:output_type -> holdfast.v1.ResumeScheduleResponse
+	118, // 118: holdfast.v1.Registry.RunSchedule:output_type -> holdfast.v1.RunScheduleResponse
+	119, // 119: holdfast.v1.Registry.ListSchedules:output_type -> holdfast.v1.ListSchedulesResponse
+	120, // 120: holdfast.v1.Registry.SetLimit:output_type -> holdfast.v1.SetLimitResponse
+	121, // 121: holdfast.v1.Registry.RemoveLimit:output_type -> holdfast.v1.RemoveLimitResponse
+	122, // 122: holdfast.v1.Registry.PauseLimit:output_type -> holdfast.v1.PauseLimitResponse
+	123, // 123: holdfast.v1.Registry.ResumeLimit:output_type -> holdfast.v1.ResumeLimitResponse
+	124, // 124: holdfast.v1.Registry.ListLimits:output_type -> holdfast.v1.ListLimitsResponse
+	125, // 125: holdfast.v1.Registry.ListLimitKeys:output_type -> holdfast.v1.ListLimitKeysResponse
+	126, // 126: holdfast.v1.Registry.ContinueProcess:output_type -> holdfast.v1.ContinueProcessResponse
+	127, // 127: holdfast.v1.Registry.PreviewContinue:output_type -> holdfast.v1.PreviewContinueResponse
+	128, // 128: holdfast.v1.Registry.EarlierEvents:output_type -> holdfast.v1.EarlierEventsResponse
+	129, // 129: holdfast.v1.Registry.StartBulk:output_type -> holdfast.v1.StartBulkResponse
+	130, // 130: holdfast.v1.Registry.PreviewBulk:output_type -> holdfast.v1.PreviewBulkResponse
+	131, // 131: holdfast.v1.Registry.SetBulkState:output_type -> holdfast.v1.SetBulkStateResponse
+	132, // 132: holdfast.v1.Registry.RemoveBulk:output_type -> holdfast.v1.RemoveBulkResponse
+	133, // 133: holdfast.v1.Registry.GetBulk:output_type -> holdfast.v1.GetBulkResponse
+	134, // 134: holdfast.v1.Registry.ListBulks:output_type -> holdfast.v1.ListBulksResponse
+	135, // 135: holdfast.v1.Registry.ListBulkRefusals:output_type -> holdfast.v1.ListBulkRefusalsResponse
+	68,  // [68:136] is the sub-list for method output_type
+	0,   // [0:68] is the sub-list for method input_type
 	0,   // [0:0] is the sub-list for extension type_name
 	0,   // [0:0] is the sub-list for extension extendee
 	0,   // [0:0] is the sub-list for field type_name
@@ -338,10 +389,12 @@ func file_holdfast_v1_registry_proto_init() {
 		return
 	}
 	file_holdfast_v1_registry_batch_proto_init()
+	file_holdfast_v1_registry_bulks_proto_init()
 	file_holdfast_v1_registry_events_proto_init()
 	file_holdfast_v1_registry_handles_proto_init()
 	file_holdfast_v1_registry_leases_proto_init()
 	file_holdfast_v1_registry_limits_proto_init()
+	file_holdfast_v1_registry_lives_proto_init()
 	file_holdfast_v1_registry_processes_proto_init()
 	file_holdfast_v1_registry_queue_proto_init()
 	file_holdfast_v1_registry_schedules_proto_init()

@@ -77,6 +77,16 @@ const (
 	Registry_ResumeLimit_FullMethodName               = "/holdfast.v1.Registry/ResumeLimit"
 	Registry_ListLimits_FullMethodName                = "/holdfast.v1.Registry/ListLimits"
 	Registry_ListLimitKeys_FullMethodName             = "/holdfast.v1.Registry/ListLimitKeys"
+	Registry_ContinueProcess_FullMethodName           = "/holdfast.v1.Registry/ContinueProcess"
+	Registry_PreviewContinue_FullMethodName           = "/holdfast.v1.Registry/PreviewContinue"
+	Registry_EarlierEvents_FullMethodName             = "/holdfast.v1.Registry/EarlierEvents"
+	Registry_StartBulk_FullMethodName                 = "/holdfast.v1.Registry/StartBulk"
+	Registry_PreviewBulk_FullMethodName               = "/holdfast.v1.Registry/PreviewBulk"
+	Registry_SetBulkState_FullMethodName              = "/holdfast.v1.Registry/SetBulkState"
+	Registry_RemoveBulk_FullMethodName                = "/holdfast.v1.Registry/RemoveBulk"
+	Registry_GetBulk_FullMethodName                   = "/holdfast.v1.Registry/GetBulk"
+	Registry_ListBulks_FullMethodName                 = "/holdfast.v1.Registry/ListBulks"
+	Registry_ListBulkRefusals_FullMethodName          = "/holdfast.v1.Registry/ListBulkRefusals"
 )
 
 // RegistryClient is the client API for Registry service.
@@ -260,6 +270,28 @@ type RegistryClient interface {
 	ListLimits(ctx context.Context, in *ListLimitsRequest, opts ...grpc.CallOption) (*ListLimitsResponse, error)
 	// ListLimitKeys reads one page of the keys in use, with the limits and pauses that count for them.
 	ListLimitKeys(ctx context.Context, in *ListLimitKeysRequest, opts ...grpc.CallOption) (*ListLimitKeysResponse, error)
+	// ContinueProcess begins the next life of a process that did not succeed, with the results that
+	// it had. Errors: NotFound, Busy, InvalidArgument, QuotaExceeded.
+	ContinueProcess(ctx context.Context, in *ContinueProcessRequest, opts ...grpc.CallOption) (*ContinueProcessResponse, error)
+	// PreviewContinue tells what ContinueProcess would do, or returns its refusal.
+	PreviewContinue(ctx context.Context, in *PreviewContinueRequest, opts ...grpc.CallOption) (*PreviewContinueResponse, error)
+	// EarlierEvents reads one page of the log of the life before the present one.
+	EarlierEvents(ctx context.Context, in *EarlierEventsRequest, opts ...grpc.CallOption) (*EarlierEventsResponse, error)
+	// StartBulk has the cluster change all processes that match a filter, each once. Errors:
+	// InvalidArgument, TooLarge.
+	StartBulk(ctx context.Context, in *StartBulkRequest, opts ...grpc.CallOption) (*StartBulkResponse, error)
+	// PreviewBulk tells what a bulk would do.
+	PreviewBulk(ctx context.Context, in *PreviewBulkRequest, opts ...grpc.CallOption) (*PreviewBulkResponse, error)
+	// SetBulkState pauses a bulk, lets it run again, or stops it. Errors: NotFound, InvalidArgument.
+	SetBulkState(ctx context.Context, in *SetBulkStateRequest, opts ...grpc.CallOption) (*SetBulkStateResponse, error)
+	// RemoveBulk deletes a bulk that has ended. Errors: NotFound, InvalidArgument.
+	RemoveBulk(ctx context.Context, in *RemoveBulkRequest, opts ...grpc.CallOption) (*RemoveBulkResponse, error)
+	// GetBulk reads a bulk. Errors: NotFound.
+	GetBulk(ctx context.Context, in *GetBulkRequest, opts ...grpc.CallOption) (*GetBulkResponse, error)
+	// ListBulks reads one page of the bulks, the newest first.
+	ListBulks(ctx context.Context, in *ListBulksRequest, opts ...grpc.CallOption) (*ListBulksResponse, error)
+	// ListBulkRefusals reads one page of the processes that a bulk left as they were.
+	ListBulkRefusals(ctx context.Context, in *ListBulkRefusalsRequest, opts ...grpc.CallOption) (*ListBulkRefusalsResponse, error)
 }
 
 type registryClient struct {
@@ -850,6 +882,106 @@ func (c *registryClient) ListLimitKeys(ctx context.Context, in *ListLimitKeysReq
 	return out, nil
 }
 
+func (c *registryClient) ContinueProcess(ctx context.Context, in *ContinueProcessRequest, opts ...grpc.CallOption) (*ContinueProcessResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ContinueProcessResponse)
+	err := c.cc.Invoke(ctx, Registry_ContinueProcess_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *registryClient) PreviewContinue(ctx context.Context, in *PreviewContinueRequest, opts ...grpc.CallOption) (*PreviewContinueResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(PreviewContinueResponse)
+	err := c.cc.Invoke(ctx, Registry_PreviewContinue_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *registryClient) EarlierEvents(ctx context.Context, in *EarlierEventsRequest, opts ...grpc.CallOption) (*EarlierEventsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(EarlierEventsResponse)
+	err := c.cc.Invoke(ctx, Registry_EarlierEvents_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *registryClient) StartBulk(ctx context.Context, in *StartBulkRequest, opts ...grpc.CallOption) (*StartBulkResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(StartBulkResponse)
+	err := c.cc.Invoke(ctx, Registry_StartBulk_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *registryClient) PreviewBulk(ctx context.Context, in *PreviewBulkRequest, opts ...grpc.CallOption) (*PreviewBulkResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(PreviewBulkResponse)
+	err := c.cc.Invoke(ctx, Registry_PreviewBulk_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *registryClient) SetBulkState(ctx context.Context, in *SetBulkStateRequest, opts ...grpc.CallOption) (*SetBulkStateResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SetBulkStateResponse)
+	err := c.cc.Invoke(ctx, Registry_SetBulkState_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *registryClient) RemoveBulk(ctx context.Context, in *RemoveBulkRequest, opts ...grpc.CallOption) (*RemoveBulkResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RemoveBulkResponse)
+	err := c.cc.Invoke(ctx, Registry_RemoveBulk_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *registryClient) GetBulk(ctx context.Context, in *GetBulkRequest, opts ...grpc.CallOption) (*GetBulkResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(GetBulkResponse)
+	err := c.cc.Invoke(ctx, Registry_GetBulk_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *registryClient) ListBulks(ctx context.Context, in *ListBulksRequest, opts ...grpc.CallOption) (*ListBulksResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListBulksResponse)
+	err := c.cc.Invoke(ctx, Registry_ListBulks_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *registryClient) ListBulkRefusals(ctx context.Context, in *ListBulkRefusalsRequest, opts ...grpc.CallOption) (*ListBulkRefusalsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListBulkRefusalsResponse)
+	err := c.cc.Invoke(ctx, Registry_ListBulkRefusals_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // RegistryServer is the server API for Registry service.
 // All implementations must embed UnimplementedRegistryServer
 // for forward compatibility.
@@ -1031,6 +1163,28 @@ type RegistryServer interface {
 	ListLimits(context.Context, *ListLimitsRequest) (*ListLimitsResponse, error)
 	// ListLimitKeys reads one page of the keys in use, with the limits and pauses that count for them.
 	ListLimitKeys(context.Context, *ListLimitKeysRequest) (*ListLimitKeysResponse, error)
+	// ContinueProcess begins the next life of a process that did not succeed, with the results that
+	// it had. Errors: NotFound, Busy, InvalidArgument, QuotaExceeded.
+	ContinueProcess(context.Context, *ContinueProcessRequest) (*ContinueProcessResponse, error)
+	// PreviewContinue tells what ContinueProcess would do, or returns its refusal.
+	PreviewContinue(context.Context, *PreviewContinueRequest) (*PreviewContinueResponse, error)
+	// EarlierEvents reads one page of the log of the life before the present one.
+	EarlierEvents(context.Context, *EarlierEventsRequest) (*EarlierEventsResponse, error)
+	// StartBulk has the cluster change all processes that match a filter, each once. Errors:
+	// InvalidArgument, TooLarge.
+	StartBulk(context.Context, *StartBulkRequest) (*StartBulkResponse, error)
+	// PreviewBulk tells what a bulk would do.
+	PreviewBulk(context.Context, *PreviewBulkRequest) (*PreviewBulkResponse, error)
+	// SetBulkState pauses a bulk, lets it run again, or stops it. Errors: NotFound, InvalidArgument.
+	SetBulkState(context.Context, *SetBulkStateRequest) (*SetBulkStateResponse, error)
+	// RemoveBulk deletes a bulk that has ended. Errors: NotFound, InvalidArgument.
+	RemoveBulk(context.Context, *RemoveBulkRequest) (*RemoveBulkResponse, error)
+	// GetBulk reads a bulk. Errors: NotFound.
+	GetBulk(context.Context, *GetBulkRequest) (*GetBulkResponse, error)
+	// ListBulks reads one page of the bulks, the newest first.
+	ListBulks(context.Context, *ListBulksRequest) (*ListBulksResponse, error)
+	// ListBulkRefusals reads one page of the processes that a bulk left as they were.
+	ListBulkRefusals(context.Context, *ListBulkRefusalsRequest) (*ListBulkRefusalsResponse, error)
 	mustEmbedUnimplementedRegistryServer()
 }
 
@@ -1214,6 +1368,36 @@ func (UnimplementedRegistryServer) ListLimits(context.Context, *ListLimitsReques
 }
 func (UnimplementedRegistryServer) ListLimitKeys(context.Context, *ListLimitKeysRequest) (*ListLimitKeysResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListLimitKeys not implemented")
+}
+func (UnimplementedRegistryServer) ContinueProcess(context.Context, *ContinueProcessRequest) (*ContinueProcessResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ContinueProcess not implemented")
+}
+func (UnimplementedRegistryServer) PreviewContinue(context.Context, *PreviewContinueRequest) (*PreviewContinueResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method PreviewContinue not implemented")
+}
+func (UnimplementedRegistryServer) EarlierEvents(context.Context, *EarlierEventsRequest) (*EarlierEventsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method EarlierEvents not implemented")
+}
+func (UnimplementedRegistryServer) StartBulk(context.Context, *StartBulkRequest) (*StartBulkResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method StartBulk not implemented")
+}
+func (UnimplementedRegistryServer) PreviewBulk(context.Context, *PreviewBulkRequest) (*PreviewBulkResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method PreviewBulk not implemented")
+}
+func (UnimplementedRegistryServer) SetBulkState(context.Context, *SetBulkStateRequest) (*SetBulkStateResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method SetBulkState not implemented")
+}
+func (UnimplementedRegistryServer) RemoveBulk(context.Context, *RemoveBulkRequest) (*RemoveBulkResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method RemoveBulk not implemented")
+}
+func (UnimplementedRegistryServer) GetBulk(context.Context, *GetBulkRequest) (*GetBulkResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetBulk not implemented")
+}
+func (UnimplementedRegistryServer) ListBulks(context.Context, *ListBulksRequest) (*ListBulksResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListBulks not implemented")
+}
+func (UnimplementedRegistryServer) ListBulkRefusals(context.Context, *ListBulkRefusalsRequest) (*ListBulkRefusalsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListBulkRefusals not implemented")
 }
 func (UnimplementedRegistryServer) mustEmbedUnimplementedRegistryServer() {}
 func (UnimplementedRegistryServer) testEmbeddedByValue()                  {}
@@ -2280,6 +2464,186 @@ func _Registry_ListLimitKeys_Handler(srv interface{}, ctx context.Context, dec f
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Registry_ContinueProcess_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ContinueProcessRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(RegistryServer).ContinueProcess(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Registry_ContinueProcess_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(RegistryServer).ContinueProcess(ctx, req.(*ContinueProcessRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Registry_PreviewContinue_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(PreviewContinueRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(RegistryServer).PreviewContinue(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Registry_PreviewContinue_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(RegistryServer).PreviewContinue(ctx, req.(*PreviewContinueRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Registry_EarlierEvents_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(EarlierEventsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(RegistryServer).EarlierEvents(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Registry_EarlierEvents_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(RegistryServer).EarlierEvents(ctx, req.(*EarlierEventsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Registry_StartBulk_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(StartBulkRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(RegistryServer).StartBulk(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Registry_StartBulk_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(RegistryServer).StartBulk(ctx, req.(*StartBulkRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Registry_PreviewBulk_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(PreviewBulkRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(RegistryServer).PreviewBulk(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Registry_PreviewBulk_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(RegistryServer).PreviewBulk(ctx, req.(*PreviewBulkRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Registry_SetBulkState_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SetBulkStateRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(RegistryServer).SetBulkState(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Registry_SetBulkState_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(RegistryServer).SetBulkState(ctx, req.(*SetBulkStateRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Registry_RemoveBulk_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RemoveBulkRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(RegistryServer).RemoveBulk(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Registry_RemoveBulk_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(RegistryServer).RemoveBulk(ctx, req.(*RemoveBulkRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Registry_GetBulk_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetBulkRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(RegistryServer).GetBulk(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Registry_GetBulk_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(RegistryServer).GetBulk(ctx, req.(*GetBulkRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Registry_ListBulks_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListBulksRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(RegistryServer).ListBulks(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Registry_ListBulks_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(RegistryServer).ListBulks(ctx, req.(*ListBulksRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Registry_ListBulkRefusals_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListBulkRefusalsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(RegistryServer).ListBulkRefusals(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Registry_ListBulkRefusals_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(RegistryServer).ListBulkRefusals(ctx, req.(*ListBulkRefusalsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Registry_ServiceDesc is the grpc.ServiceDesc for Registry service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -2518,6 +2882,46 @@ var Registry_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ListLimitKeys",
 			Handler:    _Registry_ListLimitKeys_Handler,
+		},
+		{
+			MethodName: "ContinueProcess",
+			Handler:    _Registry_ContinueProcess_Handler,
+		},
+		{
+			MethodName: "PreviewContinue",
+			Handler:    _Registry_PreviewContinue_Handler,
+		},
+		{
+			MethodName: "EarlierEvents",
+			Handler:    _Registry_EarlierEvents_Handler,
+		},
+		{
+			MethodName: "StartBulk",
+			Handler:    _Registry_StartBulk_Handler,
+		},
+		{
+			MethodName: "PreviewBulk",
+			Handler:    _Registry_PreviewBulk_Handler,
+		},
+		{
+			MethodName: "SetBulkState",
+			Handler:    _Registry_SetBulkState_Handler,
+		},
+		{
+			MethodName: "RemoveBulk",
+			Handler:    _Registry_RemoveBulk_Handler,
+		},
+		{
+			MethodName: "GetBulk",
+			Handler:    _Registry_GetBulk_Handler,
+		},
+		{
+			MethodName: "ListBulks",
+			Handler:    _Registry_ListBulks_Handler,
+		},
+		{
+			MethodName: "ListBulkRefusals",
+			Handler:    _Registry_ListBulkRefusals_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

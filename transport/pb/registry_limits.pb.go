@@ -859,7 +859,7 @@ var File_holdfast_v1_registry_limits_proto protoreflect.FileDescriptor
 
 const file_holdfast_v1_registry_limits_proto_rawDesc = "" +
 	"\n" +
-	"!holdfast/v1/registry_limits.proto\x12\vholdfast.v1\x1a\x16holdfast/v1/call.proto\x1a$holdfast/v1/registry_schedules.proto\"3\n" +
+	"!holdfast/v1/registry_limits.proto\x12\vholdfast.v1\x1a\x16holdfast/v1/call.proto\x1a\x16holdfast/v1/work.proto\"3\n" +
 	"\vLimitTarget\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x12\n" +
 	"\x04each\x18\x02 \x01(\bR\x04each\"a\n" +
@@ -982,7 +982,7 @@ func file_holdfast_v1_registry_limits_proto_init() {
 		return
 	}
 	file_holdfast_v1_call_proto_init()
-	file_holdfast_v1_registry_schedules_proto_init()
+	file_holdfast_v1_work_proto_init()
 	file_holdfast_v1_registry_limits_proto_msgTypes[1].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

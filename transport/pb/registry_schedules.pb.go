@@ -246,120 +246,6 @@ func (x *ScheduleSpec) GetOverlap() ScheduleOverlap {
 	return ScheduleOverlap_SCHEDULE_OVERLAP_UNSPECIFIED
 }
 
-// Author is who did something. Nobody has checked an unverified name.
-type Author struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Unverified    bool                   `protobuf:"varint,2,opt,name=unverified,proto3" json:"unverified,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *Author) Reset() {
-	*x = Author{}
-	mi := &file_holdfast_v1_registry_schedules_proto_msgTypes[3]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *Author) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*Author) ProtoMessage() {}
-
-func (x *Author) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_registry_schedules_proto_msgTypes[3]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use Author.ProtoReflect.Descriptor instead.
-func (*Author) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_registry_schedules_proto_rawDescGZIP(), []int{3}
-}
-
-func (x *Author) GetName() string {
-	if x != nil {
-		return x.Name
-	}
-	return ""
-}
-
-func (x *Author) GetUnverified() bool {
-	if x != nil {
-		return x.Unverified
-	}
-	return false
-}
-
-// SchedulePause tells who paused something, when and why.
-type SchedulePause struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	By            *Author                `protobuf:"bytes,1,opt,name=by,proto3" json:"by,omitempty"`
-	AtMs          uint64                 `protobuf:"varint,2,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`
-	Reason        string                 `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *SchedulePause) Reset() {
-	*x = SchedulePause{}
-	mi := &file_holdfast_v1_registry_schedules_proto_msgTypes[4]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *SchedulePause) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*SchedulePause) ProtoMessage() {}
-
-func (x *SchedulePause) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_registry_schedules_proto_msgTypes[4]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use SchedulePause.ProtoReflect.Descriptor instead.
-func (*SchedulePause) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_registry_schedules_proto_rawDescGZIP(), []int{4}
-}
-
-func (x *SchedulePause) GetBy() *Author {
-	if x != nil {
-		return x.By
-	}
-	return nil
-}
-
-func (x *SchedulePause) GetAtMs() uint64 {
-	if x != nil {
-		return x.AtMs
-	}
-	return 0
-}
-
-func (x *SchedulePause) GetReason() string {
-	if x != nil {
-		return x.Reason
-	}
-	return ""
-}
-
 // ScheduleRun is a job that a schedule made.
 type ScheduleRun struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -374,7 +260,7 @@ type ScheduleRun struct {
 
 func (x *ScheduleRun) Reset() {
 	*x = ScheduleRun{}
-	mi := &file_holdfast_v1_registry_schedules_proto_msgTypes[5]
+	mi := &file_holdfast_v1_registry_schedules_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -386,7 +272,7 @@ func (x *ScheduleRun) String() string {
 func (*ScheduleRun) ProtoMessage() {}
 
 func (x *ScheduleRun) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_registry_schedules_proto_msgTypes[5]
+	mi := &file_holdfast_v1_registry_schedules_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -399,7 +285,7 @@ func (x *ScheduleRun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduleRun.ProtoReflect.Descriptor instead.
 func (*ScheduleRun) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_registry_schedules_proto_rawDescGZIP(), []int{5}
+	return file_holdfast_v1_registry_schedules_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *ScheduleRun) GetAtMs() uint64 {
@@ -442,7 +328,7 @@ type ScheduleRecord struct {
 
 func (x *ScheduleRecord) Reset() {
 	*x = ScheduleRecord{}
-	mi := &file_holdfast_v1_registry_schedules_proto_msgTypes[6]
+	mi := &file_holdfast_v1_registry_schedules_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -454,7 +340,7 @@ func (x *ScheduleRecord) String() string {
 func (*ScheduleRecord) ProtoMessage() {}
 
 func (x *ScheduleRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_registry_schedules_proto_msgTypes[6]
+	mi := &file_holdfast_v1_registry_schedules_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -467,7 +353,7 @@ func (x *ScheduleRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduleRecord.ProtoReflect.Descriptor instead.
 func (*ScheduleRecord) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_registry_schedules_proto_rawDescGZIP(), []int{6}
+	return file_holdfast_v1_registry_schedules_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *ScheduleRecord) GetName() string {
@@ -552,7 +438,7 @@ type DeclareScheduleRequest struct {
 
 func (x *DeclareScheduleRequest) Reset() {
 	*x = DeclareScheduleRequest{}
-	mi := &file_holdfast_v1_registry_schedules_proto_msgTypes[7]
+	mi := &file_holdfast_v1_registry_schedules_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -564,7 +450,7 @@ func (x *DeclareScheduleRequest) String() string {
 func (*DeclareScheduleRequest) ProtoMessage() {}
 
 func (x *DeclareScheduleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_registry_schedules_proto_msgTypes[7]
+	mi := &file_holdfast_v1_registry_schedules_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -577,7 +463,7 @@ func (x *DeclareScheduleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeclareScheduleRequest.ProtoReflect.Descriptor instead.
 func (*DeclareScheduleRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_registry_schedules_proto_rawDescGZIP(), []int{7}
+	return file_holdfast_v1_registry_schedules_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *DeclareScheduleRequest) GetSpec() *ScheduleSpec {
@@ -611,7 +497,7 @@ type DeclareScheduleResponse struct {
 
 func (x *DeclareScheduleResponse) Reset() {
 	*x = DeclareScheduleResponse{}
-	mi := &file_holdfast_v1_registry_schedules_proto_msgTypes[8]
+	mi := &file_holdfast_v1_registry_schedules_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -623,7 +509,7 @@ func (x *DeclareScheduleResponse) String() string {
 func (*DeclareScheduleResponse) ProtoMessage() {}
 
 func (x *DeclareScheduleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_registry_schedules_proto_msgTypes[8]
+	mi := &file_holdfast_v1_registry_schedules_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -636,7 +522,7 @@ func (x *DeclareScheduleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeclareScheduleResponse.ProtoReflect.Descriptor instead.
 func (*DeclareScheduleResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_registry_schedules_proto_rawDescGZIP(), []int{8}
+	return file_holdfast_v1_registry_schedules_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *DeclareScheduleResponse) GetSchedule() *ScheduleRecord {
@@ -657,7 +543,7 @@ type SetScheduleRequest struct {
 
 func (x *SetScheduleRequest) Reset() {
 	*x = SetScheduleRequest{}
-	mi := &file_holdfast_v1_registry_schedules_proto_msgTypes[9]
+	mi := &file_holdfast_v1_registry_schedules_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -669,7 +555,7 @@ func (x *SetScheduleRequest) String() string {
 func (*SetScheduleRequest) ProtoMessage() {}
 
 func (x *SetScheduleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_registry_schedules_proto_msgTypes[9]
+	mi := &file_holdfast_v1_registry_schedules_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -682,7 +568,7 @@ func (x *SetScheduleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetScheduleRequest.ProtoReflect.Descriptor instead.
 func (*SetScheduleRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_registry_schedules_proto_rawDescGZIP(), []int{9}
+	return file_holdfast_v1_registry_schedules_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *SetScheduleRequest) GetSpec() *ScheduleSpec {
@@ -709,7 +595,7 @@ type SetScheduleResponse struct {
 
 func (x *SetScheduleResponse) Reset() {
 	*x = SetScheduleResponse{}
-	mi := &file_holdfast_v1_registry_schedules_proto_msgTypes[10]
+	mi := &file_holdfast_v1_registry_schedules_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -721,7 +607,7 @@ func (x *SetScheduleResponse) String() string {
 func (*SetScheduleResponse) ProtoMessage() {}
 
 func (x *SetScheduleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_registry_schedules_proto_msgTypes[10]
+	mi := &file_holdfast_v1_registry_schedules_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -734,7 +620,7 @@ func (x *SetScheduleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetScheduleResponse.ProtoReflect.Descriptor instead.
 func (*SetScheduleResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_registry_schedules_proto_rawDescGZIP(), []int{10}
+	return file_holdfast_v1_registry_schedules_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *SetScheduleResponse) GetSchedule() *ScheduleRecord {
@@ -755,7 +641,7 @@ type RemoveScheduleRequest struct {
 
 func (x *RemoveScheduleRequest) Reset() {
 	*x = RemoveScheduleRequest{}
-	mi := &file_holdfast_v1_registry_schedules_proto_msgTypes[11]
+	mi := &file_holdfast_v1_registry_schedules_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -767,7 +653,7 @@ func (x *RemoveScheduleRequest) String() string {
 func (*RemoveScheduleRequest) ProtoMessage() {}
 
 func (x *RemoveScheduleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_registry_schedules_proto_msgTypes[11]
+	mi := &file_holdfast_v1_registry_schedules_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -780,7 +666,7 @@ func (x *RemoveScheduleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveScheduleRequest.ProtoReflect.Descriptor instead.
 func (*RemoveScheduleRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_registry_schedules_proto_rawDescGZIP(), []int{11}
+	return file_holdfast_v1_registry_schedules_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *RemoveScheduleRequest) GetKey() *ScheduleKey {
@@ -806,7 +692,7 @@ type RemoveScheduleResponse struct {
 
 func (x *RemoveScheduleResponse) Reset() {
 	*x = RemoveScheduleResponse{}
-	mi := &file_holdfast_v1_registry_schedules_proto_msgTypes[12]
+	mi := &file_holdfast_v1_registry_schedules_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -818,7 +704,7 @@ func (x *RemoveScheduleResponse) String() string {
 func (*RemoveScheduleResponse) ProtoMessage() {}
 
 func (x *RemoveScheduleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_registry_schedules_proto_msgTypes[12]
+	mi := &file_holdfast_v1_registry_schedules_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -831,7 +717,7 @@ func (x *RemoveScheduleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveScheduleResponse.ProtoReflect.Descriptor instead.
 func (*RemoveScheduleResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_registry_schedules_proto_rawDescGZIP(), []int{12}
+	return file_holdfast_v1_registry_schedules_proto_rawDescGZIP(), []int{10}
 }
 
 // PauseScheduleRequest has the arguments of PauseSchedule.
@@ -846,7 +732,7 @@ type PauseScheduleRequest struct {
 
 func (x *PauseScheduleRequest) Reset() {
 	*x = PauseScheduleRequest{}
-	mi := &file_holdfast_v1_registry_schedules_proto_msgTypes[13]
+	mi := &file_holdfast_v1_registry_schedules_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -858,7 +744,7 @@ func (x *PauseScheduleRequest) String() string {
 func (*PauseScheduleRequest) ProtoMessage() {}
 
 func (x *PauseScheduleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_registry_schedules_proto_msgTypes[13]
+	mi := &file_holdfast_v1_registry_schedules_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -871,7 +757,7 @@ func (x *PauseScheduleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PauseScheduleRequest.ProtoReflect.Descriptor instead.
 func (*PauseScheduleRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_registry_schedules_proto_rawDescGZIP(), []int{13}
+	return file_holdfast_v1_registry_schedules_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *PauseScheduleRequest) GetKey() *ScheduleKey {
@@ -905,7 +791,7 @@ type PauseScheduleResponse struct {
 
 func (x *PauseScheduleResponse) Reset() {
 	*x = PauseScheduleResponse{}
-	mi := &file_holdfast_v1_registry_schedules_proto_msgTypes[14]
+	mi := &file_holdfast_v1_registry_schedules_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -917,7 +803,7 @@ func (x *PauseScheduleResponse) String() string {
 func (*PauseScheduleResponse) ProtoMessage() {}
 
 func (x *PauseScheduleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_registry_schedules_proto_msgTypes[14]
+	mi := &file_holdfast_v1_registry_schedules_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -930,7 +816,7 @@ func (x *PauseScheduleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PauseScheduleResponse.ProtoReflect.Descriptor instead.
 func (*PauseScheduleResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_registry_schedules_proto_rawDescGZIP(), []int{14}
+	return file_holdfast_v1_registry_schedules_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *PauseScheduleResponse) GetSchedule() *ScheduleRecord {
@@ -951,7 +837,7 @@ type ResumeScheduleRequest struct {
 
 func (x *ResumeScheduleRequest) Reset() {
 	*x = ResumeScheduleRequest{}
-	mi := &file_holdfast_v1_registry_schedules_proto_msgTypes[15]
+	mi := &file_holdfast_v1_registry_schedules_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -963,7 +849,7 @@ func (x *ResumeScheduleRequest) String() string {
 func (*ResumeScheduleRequest) ProtoMessage() {}
 
 func (x *ResumeScheduleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_registry_schedules_proto_msgTypes[15]
+	mi := &file_holdfast_v1_registry_schedules_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -976,7 +862,7 @@ func (x *ResumeScheduleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeScheduleRequest.ProtoReflect.Descriptor instead.
 func (*ResumeScheduleRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_registry_schedules_proto_rawDescGZIP(), []int{15}
+	return file_holdfast_v1_registry_schedules_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ResumeScheduleRequest) GetKey() *ScheduleKey {
@@ -1003,7 +889,7 @@ type ResumeScheduleResponse struct {
 
 func (x *ResumeScheduleResponse) Reset() {
 	*x = ResumeScheduleResponse{}
-	mi := &file_holdfast_v1_registry_schedules_proto_msgTypes[16]
+	mi := &file_holdfast_v1_registry_schedules_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1015,7 +901,7 @@ func (x *ResumeScheduleResponse) String() string {
 func (*ResumeScheduleResponse) ProtoMessage() {}
 
 func (x *ResumeScheduleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_registry_schedules_proto_msgTypes[16]
+	mi := &file_holdfast_v1_registry_schedules_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1028,7 +914,7 @@ func (x *ResumeScheduleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeScheduleResponse.ProtoReflect.Descriptor instead.
 func (*ResumeScheduleResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_registry_schedules_proto_rawDescGZIP(), []int{16}
+	return file_holdfast_v1_registry_schedules_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ResumeScheduleResponse) GetSchedule() *ScheduleRecord {
@@ -1049,7 +935,7 @@ type RunScheduleRequest struct {
 
 func (x *RunScheduleRequest) Reset() {
 	*x = RunScheduleRequest{}
-	mi := &file_holdfast_v1_registry_schedules_proto_msgTypes[17]
+	mi := &file_holdfast_v1_registry_schedules_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1061,7 +947,7 @@ func (x *RunScheduleRequest) String() string {
 func (*RunScheduleRequest) ProtoMessage() {}
 
 func (x *RunScheduleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_registry_schedules_proto_msgTypes[17]
+	mi := &file_holdfast_v1_registry_schedules_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1074,7 +960,7 @@ func (x *RunScheduleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunScheduleRequest.ProtoReflect.Descriptor instead.
 func (*RunScheduleRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_registry_schedules_proto_rawDescGZIP(), []int{17}
+	return file_holdfast_v1_registry_schedules_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *RunScheduleRequest) GetKey() *ScheduleKey {
@@ -1101,7 +987,7 @@ type RunScheduleResponse struct {
 
 func (x *RunScheduleResponse) Reset() {
 	*x = RunScheduleResponse{}
-	mi := &file_holdfast_v1_registry_schedules_proto_msgTypes[18]
+	mi := &file_holdfast_v1_registry_schedules_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1113,7 +999,7 @@ func (x *RunScheduleResponse) String() string {
 func (*RunScheduleResponse) ProtoMessage() {}
 
 func (x *RunScheduleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_registry_schedules_proto_msgTypes[18]
+	mi := &file_holdfast_v1_registry_schedules_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1126,7 +1012,7 @@ func (x *RunScheduleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunScheduleResponse.ProtoReflect.Descriptor instead.
 func (*RunScheduleResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_registry_schedules_proto_rawDescGZIP(), []int{18}
+	return file_holdfast_v1_registry_schedules_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *RunScheduleResponse) GetRecord() *ProcessRecord {
@@ -1147,7 +1033,7 @@ type ListSchedulesRequest struct {
 
 func (x *ListSchedulesRequest) Reset() {
 	*x = ListSchedulesRequest{}
-	mi := &file_holdfast_v1_registry_schedules_proto_msgTypes[19]
+	mi := &file_holdfast_v1_registry_schedules_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1159,7 +1045,7 @@ func (x *ListSchedulesRequest) String() string {
 func (*ListSchedulesRequest) ProtoMessage() {}
 
 func (x *ListSchedulesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_registry_schedules_proto_msgTypes[19]
+	mi := &file_holdfast_v1_registry_schedules_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1172,7 +1058,7 @@ func (x *ListSchedulesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSchedulesRequest.ProtoReflect.Descriptor instead.
 func (*ListSchedulesRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_registry_schedules_proto_rawDescGZIP(), []int{19}
+	return file_holdfast_v1_registry_schedules_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ListSchedulesRequest) GetPage() *PageRequest {
@@ -1200,7 +1086,7 @@ type ListSchedulesResponse struct {
 
 func (x *ListSchedulesResponse) Reset() {
 	*x = ListSchedulesResponse{}
-	mi := &file_holdfast_v1_registry_schedules_proto_msgTypes[20]
+	mi := &file_holdfast_v1_registry_schedules_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1212,7 +1098,7 @@ func (x *ListSchedulesResponse) String() string {
 func (*ListSchedulesResponse) ProtoMessage() {}
 
 func (x *ListSchedulesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_registry_schedules_proto_msgTypes[20]
+	mi := &file_holdfast_v1_registry_schedules_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1225,7 +1111,7 @@ func (x *ListSchedulesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSchedulesResponse.ProtoReflect.Descriptor instead.
 func (*ListSchedulesResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_registry_schedules_proto_rawDescGZIP(), []int{20}
+	return file_holdfast_v1_registry_schedules_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ListSchedulesResponse) GetSchedules() []*ScheduleRecord {
@@ -1246,7 +1132,7 @@ var File_holdfast_v1_registry_schedules_proto protoreflect.FileDescriptor
 
 const file_holdfast_v1_registry_schedules_proto_rawDesc = "" +
 	"\n" +
-	"$holdfast/v1/registry_schedules.proto\x12\vholdfast.v1\x1a\x16holdfast/v1/call.proto\x1a\x19holdfast/v1/process.proto\"5\n" +
+	"$holdfast/v1/registry_schedules.proto\x12\vholdfast.v1\x1a\x16holdfast/v1/call.proto\x1a\x19holdfast/v1/process.proto\x1a\x16holdfast/v1/work.proto\"5\n" +
 	"\vScheduleKey\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\"j\n" +
@@ -1257,16 +1143,7 @@ const file_holdfast_v1_registry_schedules_proto_rawDesc = "" +
 	"\x04jobs\x18\x01 \x03(\v2\x19.holdfast.v1.ScheduledJobR\x04jobs\x12\x1b\n" +
 	"\x06missed\x18\x02 \x01(\x04H\x00R\x06missed\x88\x01\x01\x126\n" +
 	"\aoverlap\x18\x03 \x01(\x0e2\x1c.holdfast.v1.ScheduleOverlapR\aoverlapB\t\n" +
-	"\a_missed\"<\n" +
-	"\x06Author\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1e\n" +
-	"\n" +
-	"unverified\x18\x02 \x01(\bR\n" +
-	"unverified\"a\n" +
-	"\rSchedulePause\x12#\n" +
-	"\x02by\x18\x01 \x01(\v2\x13.holdfast.v1.AuthorR\x02by\x12\x13\n" +
-	"\x05at_ms\x18\x02 \x01(\x04R\x04atMs\x12\x16\n" +
-	"\x06reason\x18\x03 \x01(\tR\x06reason\"r\n" +
+	"\a_missed\"r\n" +
 	"\vScheduleRun\x12\x13\n" +
 	"\x05at_ms\x18\x01 \x01(\x04R\x04atMs\x12\x1d\n" +
 	"\n" +
@@ -1341,71 +1218,70 @@ func file_holdfast_v1_registry_schedules_proto_rawDescGZIP() []byte {
 }
 
 var file_holdfast_v1_registry_schedules_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_holdfast_v1_registry_schedules_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
+var file_holdfast_v1_registry_schedules_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
 var file_holdfast_v1_registry_schedules_proto_goTypes = []any{
 	(ScheduleOverlap)(0),            // 0: holdfast.v1.ScheduleOverlap
 	(*ScheduleKey)(nil),             // 1: holdfast.v1.ScheduleKey
 	(*ScheduledJob)(nil),            // 2: holdfast.v1.ScheduledJob
 	(*ScheduleSpec)(nil),            // 3: holdfast.v1.ScheduleSpec
-	(*Author)(nil),                  // 4: holdfast.v1.Author
-	(*SchedulePause)(nil),           // 5: holdfast.v1.SchedulePause
-	(*ScheduleRun)(nil),             // 6: holdfast.v1.ScheduleRun
-	(*ScheduleRecord)(nil),          // 7: holdfast.v1.ScheduleRecord
-	(*DeclareScheduleRequest)(nil),  // 8: holdfast.v1.DeclareScheduleRequest
-	(*DeclareScheduleResponse)(nil), // 9: holdfast.v1.DeclareScheduleResponse
-	(*SetScheduleRequest)(nil),      // 10: holdfast.v1.SetScheduleRequest
-	(*SetScheduleResponse)(nil),     // 11: holdfast.v1.SetScheduleResponse
-	(*RemoveScheduleRequest)(nil),   // 12: holdfast.v1.RemoveScheduleRequest
-	(*RemoveScheduleResponse)(nil),  // 13: holdfast.v1.RemoveScheduleResponse
-	(*PauseScheduleRequest)(nil),    // 14: holdfast.v1.PauseScheduleRequest
-	(*PauseScheduleResponse)(nil),   // 15: holdfast.v1.PauseScheduleResponse
-	(*ResumeScheduleRequest)(nil),   // 16: holdfast.v1.ResumeScheduleRequest
-	(*ResumeScheduleResponse)(nil),  // 17: holdfast.v1.ResumeScheduleResponse
-	(*RunScheduleRequest)(nil),      // 18: holdfast.v1.RunScheduleRequest
-	(*RunScheduleResponse)(nil),     // 19: holdfast.v1.RunScheduleResponse
-	(*ListSchedulesRequest)(nil),    // 20: holdfast.v1.ListSchedulesRequest
-	(*ListSchedulesResponse)(nil),   // 21: holdfast.v1.ListSchedulesResponse
-	(*ProcessRegistration)(nil),     // 22: holdfast.v1.ProcessRegistration
-	(ProcessState)(0),               // 23: holdfast.v1.ProcessState
+	(*ScheduleRun)(nil),             // 4: holdfast.v1.ScheduleRun
+	(*ScheduleRecord)(nil),          // 5: holdfast.v1.ScheduleRecord
+	(*DeclareScheduleRequest)(nil),  // 6: holdfast.v1.DeclareScheduleRequest
+	(*DeclareScheduleResponse)(nil), // 7: holdfast.v1.DeclareScheduleResponse
+	(*SetScheduleRequest)(nil),      // 8: holdfast.v1.SetScheduleRequest
+	(*SetScheduleResponse)(nil),     // 9: holdfast.v1.SetScheduleResponse
+	(*RemoveScheduleRequest)(nil),   // 10: holdfast.v1.RemoveScheduleRequest
+	(*RemoveScheduleResponse)(nil),  // 11: holdfast.v1.RemoveScheduleResponse
+	(*PauseScheduleRequest)(nil),    // 12: holdfast.v1.PauseScheduleRequest
+	(*PauseScheduleResponse)(nil),   // 13: holdfast.v1.PauseScheduleResponse
+	(*ResumeScheduleRequest)(nil),   // 14: holdfast.v1.ResumeScheduleRequest
+	(*ResumeScheduleResponse)(nil),  // 15: holdfast.v1.ResumeScheduleResponse
+	(*RunScheduleRequest)(nil),      // 16: holdfast.v1.RunScheduleRequest
+	(*RunScheduleResponse)(nil),     // 17: holdfast.v1.RunScheduleResponse
+	(*ListSchedulesRequest)(nil),    // 18: holdfast.v1.ListSchedulesRequest
+	(*ListSchedulesResponse)(nil),   // 19: holdfast.v1.ListSchedulesResponse
+	(*ProcessRegistration)(nil),     // 20: holdfast.v1.ProcessRegistration
+	(ProcessState)(0),               // 21: holdfast.v1.ProcessState
+	(*Author)(nil),                  // 22: holdfast.v1.Author
+	(*SchedulePause)(nil),           // 23: holdfast.v1.SchedulePause
 	(*SessionStamp)(nil),            // 24: holdfast.v1.SessionStamp
 	(*ProcessRecord)(nil),           // 25: holdfast.v1.ProcessRecord
 	(*PageRequest)(nil),             // 26: holdfast.v1.PageRequest
 	(ReadLevel)(0),                  // 27: holdfast.v1.ReadLevel
 }
 var file_holdfast_v1_registry_schedules_proto_depIdxs = []int32{
-	22, // 0: holdfast.v1.ScheduledJob.registration:type_name -> holdfast.v1.ProcessRegistration
+	20, // 0: holdfast.v1.ScheduledJob.registration:type_name -> holdfast.v1.ProcessRegistration
 	2,  // 1: holdfast.v1.ScheduleSpec.jobs:type_name -> holdfast.v1.ScheduledJob
 	0,  // 2: holdfast.v1.ScheduleSpec.overlap:type_name -> holdfast.v1.ScheduleOverlap
-	4,  // 3: holdfast.v1.SchedulePause.by:type_name -> holdfast.v1.Author
-	23, // 4: holdfast.v1.ScheduleRun.state:type_name -> holdfast.v1.ProcessState
-	3,  // 5: holdfast.v1.ScheduleRecord.spec:type_name -> holdfast.v1.ScheduleSpec
-	4,  // 6: holdfast.v1.ScheduleRecord.set_by:type_name -> holdfast.v1.Author
-	5,  // 7: holdfast.v1.ScheduleRecord.paused:type_name -> holdfast.v1.SchedulePause
-	6,  // 8: holdfast.v1.ScheduleRecord.last:type_name -> holdfast.v1.ScheduleRun
-	3,  // 9: holdfast.v1.DeclareScheduleRequest.spec:type_name -> holdfast.v1.ScheduleSpec
-	7,  // 10: holdfast.v1.DeclareScheduleResponse.schedule:type_name -> holdfast.v1.ScheduleRecord
-	3,  // 11: holdfast.v1.SetScheduleRequest.spec:type_name -> holdfast.v1.ScheduleSpec
-	24, // 12: holdfast.v1.SetScheduleRequest.session:type_name -> holdfast.v1.SessionStamp
-	7,  // 13: holdfast.v1.SetScheduleResponse.schedule:type_name -> holdfast.v1.ScheduleRecord
-	1,  // 14: holdfast.v1.RemoveScheduleRequest.key:type_name -> holdfast.v1.ScheduleKey
-	24, // 15: holdfast.v1.RemoveScheduleRequest.session:type_name -> holdfast.v1.SessionStamp
-	1,  // 16: holdfast.v1.PauseScheduleRequest.key:type_name -> holdfast.v1.ScheduleKey
-	24, // 17: holdfast.v1.PauseScheduleRequest.session:type_name -> holdfast.v1.SessionStamp
-	7,  // 18: holdfast.v1.PauseScheduleResponse.schedule:type_name -> holdfast.v1.ScheduleRecord
-	1,  // 19: holdfast.v1.ResumeScheduleRequest.key:type_name -> holdfast.v1.ScheduleKey
-	24, // 20: holdfast.v1.ResumeScheduleRequest.session:type_name -> holdfast.v1.SessionStamp
-	7,  // 21: holdfast.v1.ResumeScheduleResponse.schedule:type_name -> holdfast.v1.ScheduleRecord
-	1,  // 22: holdfast.v1.RunScheduleRequest.key:type_name -> holdfast.v1.ScheduleKey
-	24, // 23: holdfast.v1.RunScheduleRequest.session:type_name -> holdfast.v1.SessionStamp
-	25, // 24: holdfast.v1.RunScheduleResponse.record:type_name -> holdfast.v1.ProcessRecord
-	26, // 25: holdfast.v1.ListSchedulesRequest.page:type_name -> holdfast.v1.PageRequest
-	27, // 26: holdfast.v1.ListSchedulesRequest.read_level:type_name -> holdfast.v1.ReadLevel
-	7,  // 27: holdfast.v1.ListSchedulesResponse.schedules:type_name -> holdfast.v1.ScheduleRecord
-	28, // [28:28] is the sub-list for method output_type
-	28, // [28:28] is the sub-list for method input_type
-	28, // [28:28] is the sub-list for extension type_name
-	28, // [28:28] is the sub-list for extension extendee
-	0,  // [0:28] is the sub-list for field type_name
+	21, // 3: holdfast.v1.ScheduleRun.state:type_name -> holdfast.v1.ProcessState
+	3,  // 4: holdfast.v1.ScheduleRecord.spec:type_name -> holdfast.v1.ScheduleSpec
+	22, // 5: holdfast.v1.ScheduleRecord.set_by:type_name -> holdfast.v1.Author
+	23, // 6: holdfast.v1.ScheduleRecord.paused:type_name -> holdfast.v1.SchedulePause
+	4,  // 7: holdfast.v1.ScheduleRecord.last:type_name -> holdfast.v1.ScheduleRun
+	3,  // 8: holdfast.v1.DeclareScheduleRequest.spec:type_name -> holdfast.v1.ScheduleSpec
+	5,  // 9: holdfast.v1.DeclareScheduleResponse.schedule:type_name -> holdfast.v1.ScheduleRecord
+	3,  // 10: holdfast.v1.SetScheduleRequest.spec:type_name -> holdfast.v1.ScheduleSpec
+	24, // 11: holdfast.v1.SetScheduleRequest.session:type_name -> holdfast.v1.SessionStamp
+	5,  // 12: holdfast.v1.SetScheduleResponse.schedule:type_name -> holdfast.v1.ScheduleRecord
+	1,  // 13: holdfast.v1.RemoveScheduleRequest.key:type_name -> holdfast.v1.ScheduleKey
+	24, // 14: holdfast.v1.RemoveScheduleRequest.session:type_name -> holdfast.v1.SessionStamp
+	1,  // 15: holdfast.v1.PauseScheduleRequest.key:type_name -> holdfast.v1.ScheduleKey
+	24, // 16: holdfast.v1.PauseScheduleRequest.session:type_name -> holdfast.v1.SessionStamp
+	5,  // 17: holdfast.v1.PauseScheduleResponse.schedule:type_name -> holdfast.v1.ScheduleRecord
+	1,  // 18: holdfast.v1.ResumeScheduleRequest.key:type_name -> holdfast.v1.ScheduleKey
+	24, // 19: holdfast.v1.ResumeScheduleRequest.session:type_name -> holdfast.v1.SessionStamp
+	5,  // 20: holdfast.v1.ResumeScheduleResponse.schedule:type_name -> holdfast.v1.ScheduleRecord
+	1,  // 21: holdfast.v1.RunScheduleRequest.key:type_name -> holdfast.v1.ScheduleKey
+	24, // 22: holdfast.v1.RunScheduleRequest.session:type_name -> holdfast.v1.SessionStamp
+	25, // 23: holdfast.v1.RunScheduleResponse.record:type_name -> holdfast.v1.ProcessRecord
+	26, // 24: holdfast.v1.ListSchedulesRequest.page:type_name -> holdfast.v1.PageRequest
+	27, // 25: holdfast.v1.ListSchedulesRequest.read_level:type_name -> holdfast.v1.ReadLevel
+	5,  // 26: holdfast.v1.ListSchedulesResponse.schedules:type_name -> holdfast.v1.ScheduleRecord
+	27, // [27:27] is the sub-list for method output_type
+	27, // [27:27] is the sub-list for method input_type
+	27, // [27:27] is the sub-list for extension type_name
+	27, // [27:27] is the sub-list for extension extendee
+	0,  // [0:27] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_v1_registry_schedules_proto_init() }
@@ -1415,6 +1291,7 @@ func file_holdfast_v1_registry_schedules_proto_init() {
 	}
 	file_holdfast_v1_call_proto_init()
 	file_holdfast_v1_process_proto_init()
+	file_holdfast_v1_work_proto_init()
 	file_holdfast_v1_registry_schedules_proto_msgTypes[2].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -1422,7 +1299,7 @@ func file_holdfast_v1_registry_schedules_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_v1_registry_schedules_proto_rawDesc), len(file_holdfast_v1_registry_schedules_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   21,
+			NumMessages:   19,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -696,6 +696,120 @@ func (x *WorkCount) GetHeldBack() uint64 {
 	return 0
 }
 
+// Author is who did something. Nobody has checked an unverified name.
+type Author struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Unverified    bool                   `protobuf:"varint,2,opt,name=unverified,proto3" json:"unverified,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Author) Reset() {
+	*x = Author{}
+	mi := &file_holdfast_v1_work_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Author) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Author) ProtoMessage() {}
+
+func (x *Author) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_work_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Author.ProtoReflect.Descriptor instead.
+func (*Author) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *Author) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Author) GetUnverified() bool {
+	if x != nil {
+		return x.Unverified
+	}
+	return false
+}
+
+// SchedulePause tells who paused something, when and why.
+type SchedulePause struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	By            *Author                `protobuf:"bytes,1,opt,name=by,proto3" json:"by,omitempty"`
+	AtMs          uint64                 `protobuf:"varint,2,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`
+	Reason        string                 `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SchedulePause) Reset() {
+	*x = SchedulePause{}
+	mi := &file_holdfast_v1_work_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SchedulePause) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SchedulePause) ProtoMessage() {}
+
+func (x *SchedulePause) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_work_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SchedulePause.ProtoReflect.Descriptor instead.
+func (*SchedulePause) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *SchedulePause) GetBy() *Author {
+	if x != nil {
+		return x.By
+	}
+	return nil
+}
+
+func (x *SchedulePause) GetAtMs() uint64 {
+	if x != nil {
+		return x.AtMs
+	}
+	return 0
+}
+
+func (x *SchedulePause) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
 var File_holdfast_v1_work_proto protoreflect.FileDescriptor
 
 const file_holdfast_v1_work_proto_rawDesc = "" +
@@ -755,7 +869,16 @@ const file_holdfast_v1_work_proto_rawDesc = "" +
 	"\awaiting\x18\x04 \x01(\x04R\awaiting\x12\x18\n" +
 	"\afailing\x18\x05 \x01(\x04R\afailing\x12&\n" +
 	"\x0foldest_ready_ms\x18\x06 \x01(\x04R\roldestReadyMs\x12\x1b\n" +
-	"\theld_back\x18\a \x01(\x04R\bheldBackB7Z5github.com/holdfast-registry/holdfast/transport/pb;pbb\x06proto3"
+	"\theld_back\x18\a \x01(\x04R\bheldBack\"<\n" +
+	"\x06Author\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1e\n" +
+	"\n" +
+	"unverified\x18\x02 \x01(\bR\n" +
+	"unverified\"a\n" +
+	"\rSchedulePause\x12#\n" +
+	"\x02by\x18\x01 \x01(\v2\x13.holdfast.v1.AuthorR\x02by\x12\x13\n" +
+	"\x05at_ms\x18\x02 \x01(\x04R\x04atMs\x12\x16\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reasonB7Z5github.com/holdfast-registry/holdfast/transport/pb;pbb\x06proto3"
 
 var (
 	file_holdfast_v1_work_proto_rawDescOnce sync.Once
@@ -769,7 +892,7 @@ func file_holdfast_v1_work_proto_rawDescGZIP() []byte {
 	return file_holdfast_v1_work_proto_rawDescData
 }
 
-var file_holdfast_v1_work_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
+var file_holdfast_v1_work_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
 var file_holdfast_v1_work_proto_goTypes = []any{
 	(*ProcessPolicy)(nil),      // 0: holdfast.v1.ProcessPolicy
 	(*Backoff)(nil),            // 1: holdfast.v1.Backoff
@@ -780,21 +903,24 @@ var file_holdfast_v1_work_proto_goTypes = []any{
 	(*ProcessRuns)(nil),        // 6: holdfast.v1.ProcessRuns
 	(*PastLease)(nil),          // 7: holdfast.v1.PastLease
 	(*WorkCount)(nil),          // 8: holdfast.v1.WorkCount
-	(*LeaseOwnerIdentity)(nil), // 9: holdfast.v1.LeaseOwnerIdentity
+	(*Author)(nil),             // 9: holdfast.v1.Author
+	(*SchedulePause)(nil),      // 10: holdfast.v1.SchedulePause
+	(*LeaseOwnerIdentity)(nil), // 11: holdfast.v1.LeaseOwnerIdentity
 }
 var file_holdfast_v1_work_proto_depIdxs = []int32{
-	1, // 0: holdfast.v1.ProcessPolicy.backoff:type_name -> holdfast.v1.Backoff
-	2, // 1: holdfast.v1.ProcessPolicy.labels:type_name -> holdfast.v1.Label
-	9, // 2: holdfast.v1.RunFailure.owner:type_name -> holdfast.v1.LeaseOwnerIdentity
-	3, // 3: holdfast.v1.Parking.until:type_name -> holdfast.v1.Moment
-	4, // 4: holdfast.v1.ProcessRuns.last_failure:type_name -> holdfast.v1.RunFailure
-	5, // 5: holdfast.v1.ProcessRuns.parked:type_name -> holdfast.v1.Parking
-	7, // 6: holdfast.v1.ProcessRuns.past_leases:type_name -> holdfast.v1.PastLease
-	7, // [7:7] is the sub-list for method output_type
-	7, // [7:7] is the sub-list for method input_type
-	7, // [7:7] is the sub-list for extension type_name
-	7, // [7:7] is the sub-list for extension extendee
-	0, // [0:7] is the sub-list for field type_name
+	1,  // 0: holdfast.v1.ProcessPolicy.backoff:type_name -> holdfast.v1.Backoff
+	2,  // 1: holdfast.v1.ProcessPolicy.labels:type_name -> holdfast.v1.Label
+	11, // 2: holdfast.v1.RunFailure.owner:type_name -> holdfast.v1.LeaseOwnerIdentity
+	3,  // 3: holdfast.v1.Parking.until:type_name -> holdfast.v1.Moment
+	4,  // 4: holdfast.v1.ProcessRuns.last_failure:type_name -> holdfast.v1.RunFailure
+	5,  // 5: holdfast.v1.ProcessRuns.parked:type_name -> holdfast.v1.Parking
+	7,  // 6: holdfast.v1.ProcessRuns.past_leases:type_name -> holdfast.v1.PastLease
+	9,  // 7: holdfast.v1.SchedulePause.by:type_name -> holdfast.v1.Author
+	8,  // [8:8] is the sub-list for method output_type
+	8,  // [8:8] is the sub-list for method input_type
+	8,  // [8:8] is the sub-list for extension type_name
+	8,  // [8:8] is the sub-list for extension extendee
+	0,  // [0:8] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_v1_work_proto_init() }
@@ -809,7 +935,7 @@ func file_holdfast_v1_work_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_v1_work_proto_rawDesc), len(file_holdfast_v1_work_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   9,
+			NumMessages:   11,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -123,6 +123,17 @@ var rowsOfCalls = map[string]row{
 	"ListLimits":    {Roles: readers, AllKinds: true},
 	"ListLimitKeys": {Roles: readers, AllKinds: true},
 
+	"ContinueProcess":  {Roles: apps},
+	"PreviewContinue":  {Roles: readers},
+	"EarlierEvents":    {Roles: everybody},
+	"StartBulk":        {},
+	"SetBulkState":     {},
+	"RemoveBulk":       {},
+	"PreviewBulk":      {Roles: readers, AllKinds: true, Long: true},
+	"GetBulk":          {Roles: readers, AllKinds: true},
+	"ListBulks":        {Roles: readers, AllKinds: true},
+	"ListBulkRefusals": {Roles: readers, AllKinds: true},
+
 	"WatchEvents":  {Roles: everybody},
 	"WatchChanges": {Roles: readers, AllKinds: true},
 

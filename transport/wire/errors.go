@@ -45,6 +45,7 @@ var grpcCodes = map[registry.Code]codes.Code{
 	registry.CodeOtherCluster:     codes.FailedPrecondition,
 	registry.CodeQuotaExceeded:    codes.ResourceExhausted,
 	registry.CodeHistoryLost:      codes.FailedPrecondition,
+	registry.CodeBusy:             codes.FailedPrecondition,
 }
 
 // GRPCCode returns the gRPC code for a code of the catalogue.

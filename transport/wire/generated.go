@@ -198,6 +198,181 @@ func (d *decoder) backoff(m *pb.Backoff) registry.Backoff {
 	}
 }
 
+func BulkCountToPB(in registry.BulkCount) *pb.BulkCount { return bulkCountToPB(&in) }
+
+func BulkCountFromPB(m *pb.BulkCount) (registry.BulkCount, error) {
+	return decode(m, "bulkCount", (*decoder).bulkCount)
+}
+
+func bulkCountToPB(in *registry.BulkCount) *pb.BulkCount {
+	out := new(pb.BulkCount)
+	fillBulkCount(out, in)
+	return out
+}
+
+func fillBulkCount(out *pb.BulkCount, in *registry.BulkCount) {
+	out.Name = in.Name
+	out.Count = in.Count
+}
+
+func (d *decoder) bulkCount(m *pb.BulkCount) registry.BulkCount {
+	if m == nil {
+		return registry.BulkCount{}
+	}
+	return registry.BulkCount{
+		Name:  m.Name,
+		Count: m.Count,
+	}
+}
+
+func BulkPreviewToPB(in registry.BulkPreview) *pb.BulkPreview { return bulkPreviewToPB(&in) }
+
+func BulkPreviewFromPB(m *pb.BulkPreview) (registry.BulkPreview, error) {
+	return decode(m, "bulkPreview", (*decoder).bulkPreview)
+}
+
+func bulkPreviewToPB(in *registry.BulkPreview) *pb.BulkPreview {
+	out := new(pb.BulkPreview)
+	fillBulkPreview(out, in)
+	return out
+}
+
+func fillBulkPreview(out *pb.BulkPreview, in *registry.BulkPreview) {
+	out.Selected = in.Selected
+	out.Refused = rows(in.Refused, fillBulkCount)
+	out.Busy = in.Busy
+	out.Children = in.Children
+	out.Causes = rows(in.Causes, fillBulkCount)
+}
+
+func (d *decoder) bulkPreview(m *pb.BulkPreview) registry.BulkPreview {
+	if m == nil {
+		return registry.BulkPreview{}
+	}
+	return registry.BulkPreview{
+		Selected: m.Selected,
+		Refused:  list(d, m.Refused, "refused", (*decoder).bulkCount),
+		Busy:     m.Busy,
+		Children: m.Children,
+		Causes:   list(d, m.Causes, "causes", (*decoder).bulkCount),
+	}
+}
+
+func BulkRecordToPB(in registry.BulkRecord) *pb.BulkRecord { return bulkRecordToPB(&in) }
+
+func BulkRecordFromPB(m *pb.BulkRecord) (registry.BulkRecord, error) {
+	return decode(m, "bulkRecord", (*decoder).bulkRecord)
+}
+
+func bulkRecordToPB(in *registry.BulkRecord) *pb.BulkRecord {
+	out := new(pb.BulkRecord)
+	fillBulkRecord(out, in)
+	return out
+}
+
+func fillBulkRecord(out *pb.BulkRecord, in *registry.BulkRecord) {
+	out.Id = in.ID
+	out.Action = pb.BulkAction(in.Action)
+	out.Description = in.Description
+	out.By = authorToPB(&in.By)
+	out.Reason = in.Reason
+	out.BeganAtMs = in.BeganAtMs
+	out.State = pb.BulkState(in.State)
+	out.Halted = pointer(in.Halted, schedulePauseToPB)
+	out.EndedAtMs = in.EndedAtMs
+	out.Selecting = in.Selecting
+	out.Selected = in.Selected
+	out.Done = in.Done
+	out.Refused = rows(in.Refused, fillBulkCount)
+	out.Children = in.Children
+}
+
+func (d *decoder) bulkRecord(m *pb.BulkRecord) registry.BulkRecord {
+	if m == nil {
+		return registry.BulkRecord{}
+	}
+	return registry.BulkRecord{
+		ID:          m.Id,
+		Action:      word[registry.BulkAction](d, m.Action, "action"),
+		Description: m.Description,
+		By:          nested(d, m.By, "by", (*decoder).author),
+		Reason:      m.Reason,
+		BeganAtMs:   m.BeganAtMs,
+		State:       word[registry.BulkState](d, m.State, "state"),
+		Halted:      optional(d, m.Halted, "halted", (*decoder).schedulePause),
+		EndedAtMs:   m.EndedAtMs,
+		Selecting:   m.Selecting,
+		Selected:    m.Selected,
+		Done:        m.Done,
+		Refused:     list(d, m.Refused, "refused", (*decoder).bulkCount),
+		Children:    m.Children,
+	}
+}
+
+func BulkRefusalToPB(in registry.BulkRefusal) *pb.BulkRefusal { return bulkRefusalToPB(&in) }
+
+func BulkRefusalFromPB(m *pb.BulkRefusal) (registry.BulkRefusal, error) {
+	return decode(m, "bulkRefusal", (*decoder).bulkRefusal)
+}
+
+func bulkRefusalToPB(in *registry.BulkRefusal) *pb.BulkRefusal {
+	out := new(pb.BulkRefusal)
+	fillBulkRefusal(out, in)
+	return out
+}
+
+func fillBulkRefusal(out *pb.BulkRefusal, in *registry.BulkRefusal) {
+	out.ProcessId = in.ProcessID
+	out.Reason = in.Reason
+	out.OtherId = in.OtherID
+}
+
+func (d *decoder) bulkRefusal(m *pb.BulkRefusal) registry.BulkRefusal {
+	if m == nil {
+		return registry.BulkRefusal{}
+	}
+	return registry.BulkRefusal{
+		ProcessID: m.ProcessId,
+		Reason:    m.Reason,
+		OtherID:   m.OtherId,
+	}
+}
+
+func BulkSpecToPB(in registry.BulkSpec) *pb.BulkSpec { return bulkSpecToPB(&in) }
+
+func BulkSpecFromPB(m *pb.BulkSpec) (registry.BulkSpec, error) {
+	return decode(m, "bulkSpec", (*decoder).bulkSpec)
+}
+
+func bulkSpecToPB(in *registry.BulkSpec) *pb.BulkSpec {
+	out := new(pb.BulkSpec)
+	fillBulkSpec(out, in)
+	return out
+}
+
+func fillBulkSpec(out *pb.BulkSpec, in *registry.BulkSpec) {
+	out.Action = pb.BulkAction(in.Action)
+	out.Filter = processListFilterToPB(&in.Filter)
+	out.From = in.From
+	out.IncludeOnce = in.IncludeOnce
+	out.Reason = in.Reason
+	out.OverMs = in.OverMs
+}
+
+func (d *decoder) bulkSpec(m *pb.BulkSpec) registry.BulkSpec {
+	if m == nil {
+		return registry.BulkSpec{}
+	}
+	return registry.BulkSpec{
+		Action:      word[registry.BulkAction](d, m.Action, "action"),
+		Filter:      required(d, m.Filter, "filter", (*decoder).processListFilter),
+		From:        m.From,
+		IncludeOnce: m.IncludeOnce,
+		Reason:      m.Reason,
+		OverMs:      m.OverMs,
+	}
+}
+
 func CausalRefToPB(in registry.CausalRef) *pb.CausalRef { return causalRefToPB(&in) }
 
 func CausalRefFromPB(m *pb.CausalRef) (registry.CausalRef, error) {
@@ -279,6 +454,72 @@ func (d *decoder) claimedProcess(m *pb.ClaimedProcess) registry.ClaimedProcess {
 		Lease:   required(d, m.Lease, "lease", (*decoder).processLease),
 		Record:  required(d, m.Record, "record", (*decoder).processRecord),
 		Attempt: m.Attempt,
+	}
+}
+
+func ContinuationToPB(in registry.Continuation) *pb.Continuation { return continuationToPB(&in) }
+
+func ContinuationFromPB(m *pb.Continuation) (registry.Continuation, error) {
+	return decode(m, "continuation", (*decoder).continuation)
+}
+
+func continuationToPB(in *registry.Continuation) *pb.Continuation {
+	out := new(pb.Continuation)
+	fillContinuation(out, in)
+	return out
+}
+
+func fillContinuation(out *pb.Continuation, in *registry.Continuation) {
+	out.Restart = in.Restart
+	out.From = in.From
+	out.IncludeOnce = in.IncludeOnce
+	out.Reason = in.Reason
+}
+
+func (d *decoder) continuation(m *pb.Continuation) registry.Continuation {
+	if m == nil {
+		return registry.Continuation{}
+	}
+	return registry.Continuation{
+		Restart:     m.Restart,
+		From:        m.From,
+		IncludeOnce: m.IncludeOnce,
+		Reason:      m.Reason,
+	}
+}
+
+func ContinuePreviewToPB(in registry.ContinuePreview) *pb.ContinuePreview {
+	return continuePreviewToPB(&in)
+}
+
+func ContinuePreviewFromPB(m *pb.ContinuePreview) (registry.ContinuePreview, error) {
+	return decode(m, "continuePreview", (*decoder).continuePreview)
+}
+
+func continuePreviewToPB(in *registry.ContinuePreview) *pb.ContinuePreview {
+	out := new(pb.ContinuePreview)
+	fillContinuePreview(out, in)
+	return out
+}
+
+func fillContinuePreview(out *pb.ContinuePreview, in *registry.ContinuePreview) {
+	out.Kept = in.Kept
+	out.Forgotten = in.Forgotten
+	out.Children = in.Children
+	out.ChildIds = in.ChildIDs
+	out.Handled = in.Handled
+}
+
+func (d *decoder) continuePreview(m *pb.ContinuePreview) registry.ContinuePreview {
+	if m == nil {
+		return registry.ContinuePreview{}
+	}
+	return registry.ContinuePreview{
+		Kept:      m.Kept,
+		Forgotten: m.Forgotten,
+		Children:  m.Children,
+		ChildIDs:  m.ChildIds,
+		Handled:   m.Handled,
 	}
 }
 
@@ -1169,6 +1410,49 @@ func (d *decoder) pastLease(m *pb.PastLease) registry.PastLease {
 	}
 }
 
+func PastLifeToPB(in registry.PastLife) *pb.PastLife { return pastLifeToPB(&in) }
+
+func PastLifeFromPB(m *pb.PastLife) (registry.PastLife, error) {
+	return decode(m, "pastLife", (*decoder).pastLife)
+}
+
+func pastLifeToPB(in *registry.PastLife) *pb.PastLife {
+	out := new(pb.PastLife)
+	fillPastLife(out, in)
+	return out
+}
+
+func fillPastLife(out *pb.PastLife, in *registry.PastLife) {
+	out.Life = in.Life
+	out.State = pb.ProcessState(in.State)
+	out.Code = in.Code
+	out.Message = in.Message
+	out.EndedAtMs = in.EndedAtMs
+	out.ContinuedAtMs = in.ContinuedAtMs
+	out.By = authorToPB(&in.By)
+	out.Reason = in.Reason
+	out.Bulk = in.Bulk
+	out.KeptEvents = in.KeptEvents
+}
+
+func (d *decoder) pastLife(m *pb.PastLife) registry.PastLife {
+	if m == nil {
+		return registry.PastLife{}
+	}
+	return registry.PastLife{
+		Life:          m.Life,
+		State:         word[registry.ProcessState](d, m.State, "state"),
+		Code:          m.Code,
+		Message:       m.Message,
+		EndedAtMs:     m.EndedAtMs,
+		ContinuedAtMs: m.ContinuedAtMs,
+		By:            nested(d, m.By, "by", (*decoder).author),
+		Reason:        m.Reason,
+		Bulk:          m.Bulk,
+		KeptEvents:    m.KeptEvents,
+	}
+}
+
 func ProcessAwaitOutputToPB(in registry.ProcessAwaitOutput) *pb.ProcessAwaitOutput {
 	return processAwaitOutputToPB(&in)
 }
@@ -1723,6 +2007,7 @@ func fillProcessRecordFields(out *pb.ProcessRecord, in *registry.ProcessRecord) 
 	}
 	out.EndedAtMs = in.EndedAtMs
 	out.HeldBackBy = in.HeldBackBy
+	out.PastLives = rows(in.PastLives, fillPastLife)
 }
 
 func (d *decoder) processRecordFields(m *pb.ProcessRecord) registry.ProcessRecord {
@@ -1744,6 +2029,7 @@ func (d *decoder) processRecordFields(m *pb.ProcessRecord) registry.ProcessRecor
 		Runs:                nested(d, m.Runs, "runs", (*decoder).processRuns),
 		EndedAtMs:           m.EndedAtMs,
 		HeldBackBy:          m.HeldBackBy,
+		PastLives:           list(d, m.PastLives, "past_lives", (*decoder).pastLife),
 	}
 }
 
@@ -3837,6 +4123,252 @@ func ListLimitKeysResult(m *pb.ListLimitKeysResponse) (answer registry.Page[regi
 	return answer, d.failure()
 }
 
+func ContinueProcessRequest(processID string, how registry.Continuation) *pb.ContinueProcessRequest {
+	out := new(pb.ContinueProcessRequest)
+	out.ProcessId = processID
+	out.How = continuationToPB(&how)
+	return out
+}
+
+func ContinueProcessArguments(m *pb.ContinueProcessRequest) (processID string, how registry.Continuation, err error) {
+	d := new(decoder)
+	processID = m.ProcessId
+	how = nested(d, m.How, "how", (*decoder).continuation)
+	return processID, how, d.failure()
+}
+
+func ContinueProcessResponse(answer registry.ProcessRecord) *pb.ContinueProcessResponse {
+	out := new(pb.ContinueProcessResponse)
+	out.Record = processRecordToPB(&answer)
+	return out
+}
+
+func ContinueProcessResult(m *pb.ContinueProcessResponse) (answer registry.ProcessRecord, err error) {
+	d := new(decoder)
+	answer = argument(d, m.Record, "record", (*decoder).processRecord)
+	return answer, d.failure()
+}
+
+func PreviewContinueRequest(processID string, how registry.Continuation) *pb.PreviewContinueRequest {
+	out := new(pb.PreviewContinueRequest)
+	out.ProcessId = processID
+	out.How = continuationToPB(&how)
+	return out
+}
+
+func PreviewContinueArguments(m *pb.PreviewContinueRequest) (processID string, how registry.Continuation, err error) {
+	d := new(decoder)
+	processID = m.ProcessId
+	how = nested(d, m.How, "how", (*decoder).continuation)
+	return processID, how, d.failure()
+}
+
+func PreviewContinueResponse(answer registry.ContinuePreview) *pb.PreviewContinueResponse {
+	out := new(pb.PreviewContinueResponse)
+	out.Preview = continuePreviewToPB(&answer)
+	return out
+}
+
+func PreviewContinueResult(m *pb.PreviewContinueResponse) (answer registry.ContinuePreview, err error) {
+	d := new(decoder)
+	answer = argument(d, m.Preview, "preview", (*decoder).continuePreview)
+	return answer, d.failure()
+}
+
+func EarlierEventsRequest(processID string, page registry.PageRequest) *pb.EarlierEventsRequest {
+	out := new(pb.EarlierEventsRequest)
+	out.ProcessId = processID
+	out.Page = pageRequestToPB(&page)
+	return out
+}
+
+func EarlierEventsArguments(m *pb.EarlierEventsRequest) (processID string, page registry.PageRequest, err error) {
+	d := new(decoder)
+	processID = m.ProcessId
+	page = nested(d, m.Page, "page", (*decoder).pageRequest)
+	return processID, page, d.failure()
+}
+
+func EarlierEventsResponse(answer registry.Page[registry.ProcessEvent]) *pb.EarlierEventsResponse {
+	out := new(pb.EarlierEventsResponse)
+	out.Events = rows(answer.Items, fillProcessEvent)
+	out.NextPageToken = answer.NextToken
+	return out
+}
+
+func EarlierEventsResult(m *pb.EarlierEventsResponse) (answer registry.Page[registry.ProcessEvent], err error) {
+	d := new(decoder)
+	answer.Items = list(d, m.Events, "events", (*decoder).processEvent)
+	answer.NextToken = m.NextPageToken
+	return answer, d.failure()
+}
+
+func StartBulkRequest(spec registry.BulkSpec) *pb.StartBulkRequest {
+	out := new(pb.StartBulkRequest)
+	out.Spec = bulkSpecToPB(&spec)
+	return out
+}
+
+func StartBulkArguments(m *pb.StartBulkRequest) (spec registry.BulkSpec, err error) {
+	d := new(decoder)
+	spec = argument(d, m.Spec, "spec", (*decoder).bulkSpec)
+	return spec, d.failure()
+}
+
+func StartBulkResponse(answer registry.BulkRecord) *pb.StartBulkResponse {
+	out := new(pb.StartBulkResponse)
+	out.Bulk = bulkRecordToPB(&answer)
+	return out
+}
+
+func StartBulkResult(m *pb.StartBulkResponse) (answer registry.BulkRecord, err error) {
+	d := new(decoder)
+	answer = argument(d, m.Bulk, "bulk", (*decoder).bulkRecord)
+	return answer, d.failure()
+}
+
+func PreviewBulkRequest(spec registry.BulkSpec) *pb.PreviewBulkRequest {
+	out := new(pb.PreviewBulkRequest)
+	out.Spec = bulkSpecToPB(&spec)
+	return out
+}
+
+func PreviewBulkArguments(m *pb.PreviewBulkRequest) (spec registry.BulkSpec, err error) {
+	d := new(decoder)
+	spec = argument(d, m.Spec, "spec", (*decoder).bulkSpec)
+	return spec, d.failure()
+}
+
+func PreviewBulkResponse(answer registry.BulkPreview) *pb.PreviewBulkResponse {
+	out := new(pb.PreviewBulkResponse)
+	out.Preview = bulkPreviewToPB(&answer)
+	return out
+}
+
+func PreviewBulkResult(m *pb.PreviewBulkResponse) (answer registry.BulkPreview, err error) {
+	d := new(decoder)
+	answer = argument(d, m.Preview, "preview", (*decoder).bulkPreview)
+	return answer, d.failure()
+}
+
+func SetBulkStateRequest(id uint64, state registry.BulkState, reason string) *pb.SetBulkStateRequest {
+	out := new(pb.SetBulkStateRequest)
+	out.Id = id
+	out.State = pb.BulkState(state)
+	out.Reason = reason
+	return out
+}
+
+func SetBulkStateArguments(m *pb.SetBulkStateRequest) (id uint64, state registry.BulkState, reason string, err error) {
+	d := new(decoder)
+	id = m.Id
+	state = word[registry.BulkState](d, m.State, "state")
+	reason = m.Reason
+	return id, state, reason, d.failure()
+}
+
+func SetBulkStateResponse(answer registry.BulkRecord) *pb.SetBulkStateResponse {
+	out := new(pb.SetBulkStateResponse)
+	out.Bulk = bulkRecordToPB(&answer)
+	return out
+}
+
+func SetBulkStateResult(m *pb.SetBulkStateResponse) (answer registry.BulkRecord, err error) {
+	d := new(decoder)
+	answer = argument(d, m.Bulk, "bulk", (*decoder).bulkRecord)
+	return answer, d.failure()
+}
+
+func RemoveBulkRequest(id uint64) *pb.RemoveBulkRequest {
+	out := new(pb.RemoveBulkRequest)
+	out.Id = id
+	return out
+}
+
+func RemoveBulkArguments(m *pb.RemoveBulkRequest) (id uint64, err error) {
+	d := new(decoder)
+	id = m.Id
+	return id, d.failure()
+}
+
+func GetBulkRequest(id uint64) *pb.GetBulkRequest {
+	out := new(pb.GetBulkRequest)
+	out.Id = id
+	return out
+}
+
+func GetBulkArguments(m *pb.GetBulkRequest) (id uint64, err error) {
+	d := new(decoder)
+	id = m.Id
+	return id, d.failure()
+}
+
+func GetBulkResponse(answer registry.BulkRecord) *pb.GetBulkResponse {
+	out := new(pb.GetBulkResponse)
+	out.Bulk = bulkRecordToPB(&answer)
+	return out
+}
+
+func GetBulkResult(m *pb.GetBulkResponse) (answer registry.BulkRecord, err error) {
+	d := new(decoder)
+	answer = argument(d, m.Bulk, "bulk", (*decoder).bulkRecord)
+	return answer, d.failure()
+}
+
+func ListBulksRequest(page registry.PageRequest) *pb.ListBulksRequest {
+	out := new(pb.ListBulksRequest)
+	out.Page = pageRequestToPB(&page)
+	return out
+}
+
+func ListBulksArguments(m *pb.ListBulksRequest) (page registry.PageRequest, err error) {
+	d := new(decoder)
+	page = nested(d, m.Page, "page", (*decoder).pageRequest)
+	return page, d.failure()
+}
+
+func ListBulksResponse(answer registry.Page[registry.BulkRecord]) *pb.ListBulksResponse {
+	out := new(pb.ListBulksResponse)
+	out.Bulks = rows(answer.Items, fillBulkRecord)
+	out.NextPageToken = answer.NextToken
+	return out
+}
+
+func ListBulksResult(m *pb.ListBulksResponse) (answer registry.Page[registry.BulkRecord], err error) {
+	d := new(decoder)
+	answer.Items = list(d, m.Bulks, "bulks", (*decoder).bulkRecord)
+	answer.NextToken = m.NextPageToken
+	return answer, d.failure()
+}
+
+func ListBulkRefusalsRequest(id uint64, page registry.PageRequest) *pb.ListBulkRefusalsRequest {
+	out := new(pb.ListBulkRefusalsRequest)
+	out.Id = id
+	out.Page = pageRequestToPB(&page)
+	return out
+}
+
+func ListBulkRefusalsArguments(m *pb.ListBulkRefusalsRequest) (id uint64, page registry.PageRequest, err error) {
+	d := new(decoder)
+	id = m.Id
+	page = nested(d, m.Page, "page", (*decoder).pageRequest)
+	return id, page, d.failure()
+}
+
+func ListBulkRefusalsResponse(answer registry.Page[registry.BulkRefusal]) *pb.ListBulkRefusalsResponse {
+	out := new(pb.ListBulkRefusalsResponse)
+	out.Refusals = rows(answer.Items, fillBulkRefusal)
+	out.NextPageToken = answer.NextToken
+	return out
+}
+
+func ListBulkRefusalsResult(m *pb.ListBulkRefusalsResponse) (answer registry.Page[registry.BulkRefusal], err error) {
+	d := new(decoder)
+	answer.Items = list(d, m.Refusals, "refusals", (*decoder).bulkRefusal)
+	answer.NextToken = m.NextPageToken
+	return answer, d.failure()
+}
+
 func ClusterStatusResponse(answer registry.ClusterStatus) *pb.ClusterStatusResponse {
 	out := new(pb.ClusterStatusResponse)
 	out.ClusterId = answer.ClusterID
@@ -4048,6 +4580,8 @@ func SetSession(request proto.Message, value *pb.SessionStamp) bool {
 		m.Session = value
 	case *pb.CompleteProcessRequest:
 		m.Session = value
+	case *pb.ContinueProcessRequest:
+		m.Session = value
 	case *pb.DeleteSessionProcessStateRequest:
 		m.Session = value
 	case *pb.GrantHandleRequest:
@@ -4068,6 +4602,8 @@ func SetSession(request proto.Message, value *pb.SessionStamp) bool {
 		m.Session = value
 	case *pb.ReleaseForRetryRequest:
 		m.Session = value
+	case *pb.RemoveBulkRequest:
+		m.Session = value
 	case *pb.RemoveLimitRequest:
 		m.Session = value
 	case *pb.RemoveRetentionRequest:
@@ -4086,6 +4622,8 @@ func SetSession(request proto.Message, value *pb.SessionStamp) bool {
 		m.Session = value
 	case *pb.RunScheduleRequest:
 		m.Session = value
+	case *pb.SetBulkStateRequest:
+		m.Session = value
 	case *pb.SetExternalRefRequest:
 		m.Session = value
 	case *pb.SetLimitRequest:
@@ -4095,6 +4633,8 @@ func SetSession(request proto.Message, value *pb.SessionStamp) bool {
 	case *pb.SetRetentionRequest:
 		m.Session = value
 	case *pb.SetScheduleRequest:
+		m.Session = value
+	case *pb.StartBulkRequest:
 		m.Session = value
 	case *pb.TransferHandleGrantsRequest:
 		m.Session = value
@@ -4111,7 +4651,11 @@ func SetReadLevel(request proto.Message, value pb.ReadLevel) bool {
 	switch m := request.(type) {
 	case *pb.CountEventsThroughRequest:
 		m.ReadLevel = value
+	case *pb.EarlierEventsRequest:
+		m.ReadLevel = value
 	case *pb.EventsAfterRequest:
+		m.ReadLevel = value
+	case *pb.GetBulkRequest:
 		m.ReadLevel = value
 	case *pb.GetProcessLeaseRequest:
 		m.ReadLevel = value
@@ -4120,6 +4664,10 @@ func SetReadLevel(request proto.Message, value pb.ReadLevel) bool {
 	case *pb.HandleGrantsForProcessRequest:
 		m.ReadLevel = value
 	case *pb.HasHandleGrantRequest:
+		m.ReadLevel = value
+	case *pb.ListBulkRefusalsRequest:
+		m.ReadLevel = value
+	case *pb.ListBulksRequest:
 		m.ReadLevel = value
 	case *pb.ListHandleGrantsRequest:
 		m.ReadLevel = value
@@ -4136,6 +4684,10 @@ func SetReadLevel(request proto.Message, value pb.ReadLevel) bool {
 	case *pb.ListRetentionRequest:
 		m.ReadLevel = value
 	case *pb.ListSchedulesRequest:
+		m.ReadLevel = value
+	case *pb.PreviewBulkRequest:
+		m.ReadLevel = value
+	case *pb.PreviewContinueRequest:
 		m.ReadLevel = value
 	case *pb.RecentEventsRequest:
 		m.ReadLevel = value

@@ -5,13 +5,16 @@ import { call, losesDigits, now } from './api.js'
 import { refresh, go } from './app.js'
 import { h } from './dom.js'
 import { find, processAddress } from './processes.js'
+import { count, list } from './words.js'
 
 const random = (bytes) => [...crypto.getRandomValues(new Uint8Array(bytes))].map((byte) => byte.toString(16).padStart(2, '0')).join('')
 
 // actionsOf returns what can be done to a process now.
 export function actionsOf(record, lease) {
   const id = record.id
-  if (record.status.state !== 'running') return [{ name: 'Run again', act: () => again(record) }]
+  if (record.status.state !== 'running') {
+    return [record.status.state !== 'completed' && { name: 'Go on', act: () => goOn(id) }, { name: 'Run again', act: () => again(record) }].filter(Boolean)
+  }
   const held = lease && lease.expires_at_epoch_ms > now()
   return [
     !held && (record.runs?.not_before_ms || record.runs?.parked) && { name: 'Run now', act: () => runNow(id) },
@@ -20,6 +23,20 @@ export function actionsOf(record, lease) {
     { name: 'Cancel', act: () => cancel(id) },
   ].filter(Boolean)
 }
+
+const goOn = (id) => ask({
+  title: `Let ${id} go on?`,
+  async text() {
+    const { kept, children, handled } = await call('PreviewContinue', { process_id: id })
+    return [
+      `It keeps its id${kept.length > 0 ? `, and ${list(kept)}` : ''}. Its attempts begin anew.`,
+      children > 0 && `${count(children, 'child goes', 'children go')} on with it.`,
+      handled.length > 0 && `The failure of ${list(handled)} stays, since it took a step behind that.`,
+    ].filter(Boolean).join(' ')
+  },
+  button: 'Let it go on',
+  act: ({ reason }) => call('ContinueProcess', { process_id: id, how: { reason } }),
+})
 
 const cancel = (id) => ask({
   title: `Cancel ${id}?`,
@@ -53,7 +70,7 @@ function again(record) {
   const unique = random(3)
   return ask({
     title: `Run ${record.id} again?`,
-    text: 'What has ended stays as it is. A new process gets the same input.' + (succeeded ? '' : ' If there is one already that runs or has succeeded, you see that.'),
+    text: 'What has ended stays as it is. A new process gets the same input, and does every step again.' + (succeeded ? '' : ' If there is one already that runs or has succeeded, you see that.'),
     button: 'Run it again',
     fields: succeeded ? [] : [h('label', { class: 'check' }, h('input', { type: 'checkbox', name: 'another', value: '1' }), h('span', {}, 'Start another one in any case'))],
     async act({ reason, another }, key) {
@@ -71,7 +88,7 @@ function again(record) {
 // recordOnly are the members of a record that its registration does not have.
 const recordOnly = [
   'registration_hash', 'created_at_ms', 'updated_at_ms', 'external_ref', 'first_started', 'abandon_request', 'wait', 'status', 'life', 'revision', 'runs', 'ended_at_ms',
-  'held_back_by',
+  'held_back_by', 'past_lives',
 ]
 
 const registrationOf = (record) => Object.fromEntries(Object.entries(record).filter(([name]) => !recordOnly.includes(name)))
@@ -123,11 +140,23 @@ function signal(record) {
 }
 
 // ask shows a dialog, and acts when it is confirmed. key stays the same when
-// somebody tries again, so that nothing happens twice.
+// somebody tries again, so that nothing happens twice. If text is a function, it asks the
+// cluster what would happen, and nobody can confirm before the answer is there.
 export function ask({ title, text, button, keep = 'Not now', fields = [], reason = true, act }) {
   const key = random(8)
   const problem = h('p', { class: 'problem', role: 'alert' })
   const send = h('button', { class: 'strong' }, button)
+  const told = h('p', { 'aria-live': 'polite' }, typeof text === 'string' ? text : 'Looking at what would happen …')
+  if (typeof text !== 'string') {
+    send.disabled = true
+    text().then((answer) => {
+      told.textContent = answer
+      send.disabled = false
+    }, (error) => {
+      told.remove()
+      problem.textContent = error.message
+    })
+  }
   const form = h('form', {
     async onsubmit(event) {
       event.preventDefault()
@@ -143,7 +172,7 @@ export function ask({ title, text, button, keep = 'Not now', fields = [], reason
       send.disabled = false
     },
   },
-  h('h2', { id: 'asked' }, title), h('p', {}, text), fields,
+  h('h2', { id: 'asked' }, title), told, fields,
   reason && h('label', {}, h('span', {}, 'Reason'), h('input', { name: 'reason', required: true, autocomplete: 'off', maxlength: 500 })),
   problem,
   h('div', { class: 'buttons' }, h('button', { type: 'button', onclick: () => dialog.close() }, keep), send))

@@ -2,6 +2,7 @@
 
 import { isStale, token } from './api.js'
 import { h, update } from './dom.js'
+import * as bulks from './bulks.js'
 import * as limits from './limits.js'
 import * as nodes from './nodes.js'
 import * as overview from './overview.js'
@@ -9,7 +10,7 @@ import * as process from './process.js'
 import * as processes from './processes.js'
 import * as schedules from './schedules.js'
 
-const pages = { '': overview, processes, process, schedules, limits, nodes }
+const pages = { '': overview, processes, process, schedules, limits, bulks, nodes }
 const main = document.getElementById('main')
 const notice = document.getElementById('notice')
 
@@ -137,6 +138,7 @@ const keys = {
   p: ['processes', () => go('processes')],
   s: ['schedules', () => go('schedules')],
   l: ['limits', () => go('limits')],
+  b: ['repairs', () => go('bulks')],
   n: ['nodes', () => go('nodes')],
   j: ['next row', () => step(1)],
   k: ['row before', () => step(-1)],

@@ -5,7 +5,7 @@ import { actionsOf } from './actions.js'
 import { now, read } from './api.js'
 import { fact, h } from './dom.js'
 import { find, processAddress, stateMark } from './processes.js'
-import { ago, awaited, clock, count, date, failure, number, span, told, within } from './words.js'
+import { ago, author, awaited, clock, count, date, failure, number, span, told, within } from './words.js'
 
 export const title = (params) => params.get('id')
 export const every = 1000
@@ -48,7 +48,7 @@ export async function load(params) {
     childrenOf(id),
   ])
   if (tail.life && tail.life !== record.life) {
-    // It was pruned, and another one has its id.
+    // It went on, or was pruned and another one has its id.
     tail = {}
     return load(params)
   }
@@ -85,7 +85,7 @@ function summary(record, lease) {
 function timeline({ record, lease, events, wakes, children }) {
   const waking = new Set(wakes.map((event) => event.sequence))
   const moments = [
-    { at: record.created_at_ms, key: 'registered', mark: 'begin', text: 'Registered', detail: cause(record) },
+    ...record.past_lives?.flatMap(pastLife) ?? [{ at: record.created_at_ms, key: 'registered', mark: 'begin', text: 'Registered', detail: cause(record) }],
     ...holds(record, lease),
     ...children.map((child) => ({
       at: child.created_at_ms, key: `child ${child.id}`, text: ['Starts ', h('a', { href: processAddress(child.id) }, child.id)], detail: told(child, now()) || 'has not ended',
@@ -115,6 +115,12 @@ function timeline({ record, lease, events, wakes, children }) {
   if (record.status.state === 'running') rows.push(present(record, lease, held))
   return rows.reverse()
 }
+
+// pastLife returns how an earlier life ended, and who let the process go on.
+const pastLife = (life) => [
+  { at: life.ended_at_ms, key: `life ${life.life}`, mark: 'alarm', text: `Ended as ${life.state}`, detail: failure(life) },
+  { at: life.continued_at_ms, key: `after ${life.life}`, mark: 'begin', text: [h('b', {}, author(life.by)), ' lets it go on'], detail: life.reason },
+]
 
 // holds returns who took the process, and how he came to lose it.
 function holds(record, lease) {

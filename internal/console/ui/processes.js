@@ -1,6 +1,7 @@
 // Processes by filter, a page at a time.
 
 import { now, read } from './api.js'
+import { allThatMatch } from './bulks.js'
 import { h } from './dom.js'
 import { go } from './app.js'
 import { ago, told } from './words.js'
@@ -60,6 +61,7 @@ export function show({ records, next, kinds }, params) {
       h('label', { class: 'check' }, h('input', { type: 'checkbox', name: 'look', value: '1', checked: Boolean(params.get('look')) }), h('span', {}, 'Needs a look')),
       h('datalist', { id: 'kinds' }, kinds.map((value) => h('option', { value }))),
       h('button', { class: 'unseen' }, 'Show')),
+    records.length > 0 && allThatMatch(chosen),
     records.length > 0 ? rows(records) : h('p', { class: 'empty' }, params.get('page') ? 'That was the last of them.' : 'No process is like that.'),
     h('p', { class: 'more' },
       params.get('page') && h('a', { href: address(params, { page: null }) }, 'From the beginning'),

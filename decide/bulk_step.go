@@ -1,0 +1,171 @@
+package decide
+
+import (
+	"cmp"
+	"context"
+	"iter"
+	"time"
+
+	"github.com/holdfast-registry/holdfast/fsm"
+	"github.com/holdfast-registry/holdfast/internal/rules"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// bulkTickMs is how often a leader looks for new bulks, and makes a step of a bulk that is spread
+// over a time.
+const bulkTickMs = 250
+
+// maxStepBytes bounds the requests to cancel in one step.
+const maxStepBytes = 256 << 10
+
+// RunBulks makes one step of each running bulk, for the leader. It returns in how long to call it
+// again: 0 if a step was made.
+func (r *Registry) RunBulks(ctx context.Context) (next time.Duration, failure error) {
+	next = bulkTickMs * time.Millisecond
+	var ids []uint64
+	r.readOn(ctx, &failure)(func(v fsm.View) { ids = v.RunningBulks() })
+	for _, id := range ids {
+		_, err := r.propose(ctx, func(records Records) (fsm.Command, error) { return r.decideStep(ctx, records, id) })
+		if registry.CodeOf(err) == registry.CodeQuotaExceeded {
+			_, err = r.propose(ctx, command(&fsm.SetBulkState{
+				ID: id, State: registry.BulkPaused, Reason: "the state has reached its quota: prune ended processes or raise --state-quota, and then resume",
+			}, nil))
+		}
+		if err == nil {
+			next = 0
+		} else if err != errUnchanged {
+			failure = err
+		}
+	}
+	return next, failure
+}
+
+// decideStep returns errUnchanged if the bulk has nothing to do now.
+func (r *Registry) decideStep(ctx context.Context, records Records, id uint64) (fsm.Command, error) {
+	machine, err := machineOf(records)
+	if err != nil {
+		return fsm.Command{}, err
+	}
+	var row fsm.Bulk
+	machine.Read(func(v fsm.View) { row, _ = v.Bulk(id) }) // one that was removed has no state
+	nowMs, dueMs, overMs := r.nowMs(machine.Read), row.Cursor.NotBeforeMs, row.Spec.OverMs
+	// A time that is further away than the whole bulk takes is from a clock that was ahead.
+	if row.State != registry.BulkRunning || nowMs < dueMs && dueMs <= nowMs+overMs {
+		return fsm.Command{}, errUnchanged
+	}
+	step := &fsm.StepBulk{ID: id, Steps: row.Steps, Cursor: row.Cursor}
+	if !row.Cursor.Listed {
+		machine.Read(func(v fsm.View) { step.Select, step.Cursor = v.Select(&row, maxStepProcesses) })
+		return fsm.Command{Body: step}, nil
+	}
+	most := maxStepProcesses
+	if overMs > 0 {
+		most = int(min(maxStepProcesses, row.Selected*bulkTickMs/overMs+1))
+	}
+	var changed int
+	if row.Spec.Action.Continues() {
+		changed = r.planLives(ctx, machine, &row, step, most)
+	} else if changed, err = r.planRunning(ctx, machine, &row, step, most); err != nil {
+		return fsm.Command{}, err
+	}
+	if changed == 0 && len(step.Lives) == 0 && len(step.Refuse) == 0 {
+		return fsm.Command{}, errUnchanged
+	}
+	// Time that was lost in a pause or an outage is not made up by a burst.
+	if dueMs > nowMs || dueMs+4*bulkTickMs < nowMs {
+		dueMs = nowMs
+	}
+	step.Cursor.NotBeforeMs = dueMs + uint64(changed)*overMs/row.Selected
+	return fsm.Command{Body: step}, nil
+}
+
+// pendingOf yields each pending process once: first behind the cursor, and then before it, where
+// the busy ones were left.
+func pendingOf(machine *fsm.Machine, row *fsm.Bulk) iter.Seq[fsm.BulkItem] {
+	return func(yield func(fsm.BulkItem) bool) {
+		for round, after := range []string{row.Cursor.After, ""} {
+			for more := true; more; {
+				var items []fsm.BulkItem
+				machine.Read(func(v fsm.View) { items = v.Pending(row.ID, after, maxStepProcesses) })
+				for _, item := range items {
+					if after = item.ProcessID; round == 1 && after > row.Cursor.After || !yield(item) {
+						return
+					}
+				}
+				more = len(items) == maxStepProcesses
+			}
+		}
+	}
+}
+
+// planLives fills a step with next lives and refusals. It returns how many selected processes go on.
+func (r *Registry) planLives(ctx context.Context, machine *fsm.Machine, row *fsm.Bulk, step *fsm.StepBulk, most int) (changed int) {
+	plan := r.newPlan(ctx, machine.Read, rules.ContinuationOf(row.Spec))
+	plan.leavesOut = func(child *fsm.Life) bool { return child.Life > row.Revision }
+	plan.careful = true
+	for item := range pendingOf(machine, row) {
+		// A parent that went on first would read the old failure of its child.
+		var childFirst bool
+		if machine.Read(func(v fsm.View) { childFirst = v.HasPendingChild(row.ID, item.ProcessID) }); childFirst {
+			continue
+		}
+		var refusal *lifeRefusal
+		if life := plan.look(item.ProcessID); life != nil && life.Life != item.Life {
+			refusal = &lifeRefusal{reason: fsm.RefusedOtherLife}
+		} else if !plan.planned[item.ProcessID] {
+			_, refusal = plan.add(life)
+		}
+		if refusal != nil && refusal.reason != refusedBusy {
+			step.Refuse = append(step.Refuse, fsm.BulkItem{ProcessID: item.ProcessID, Refusal: refusal.reason, OtherID: cmp.Or(refusal.child, refusal.other)})
+		}
+		// The cursor stays before the last process: not all of its family may fit into this step.
+		if plan.full() || len(plan.lives) >= most || len(step.Refuse) == maxStepProcesses {
+			break
+		}
+		step.Cursor.After = item.ProcessID
+	}
+	step.Lives = plan.firstStep()
+	machine.Read(func(v fsm.View) {
+		for _, next := range step.Lives {
+			if v.IsPending(row.ID, next.ProcessID) {
+				changed++
+			}
+		}
+	})
+	return changed
+}
+
+// planRunning fills a step with releases or requests to cancel, and returns their number.
+func (r *Registry) planRunning(ctx context.Context, machine *fsm.Machine, row *fsm.Bulk, step *fsm.StepBulk, most int) (changed int, err error) {
+	bytes := 0
+	for item := range pendingOf(machine, row) {
+		if row.Spec.Action == registry.BulkRelease {
+			step.Release = append(step.Release, item.ProcessID)
+		} else {
+			cancel, err := r.cancelRequest(ctx, item.ProcessID, row.Spec.Reason)
+			if err != nil {
+				return 0, err
+			}
+			step.Cancel = append(step.Cancel, cancel)
+			bytes += 512 + 3*(len(cancel.ProcessID)+len(cancel.Payload))
+		}
+		step.Cursor.After = item.ProcessID
+		if changed++; changed == most || bytes >= maxStepBytes {
+			break
+		}
+	}
+	return changed, nil
+}
+
+// cancelRequest decides as AppendEvent does. Every process declares the core type alike.
+func (r *Registry) cancelRequest(ctx context.Context, processID, reason string) (fsm.AppendEvent, error) {
+	request := registry.CancelRequest(processID, &reason)
+	payload, err := rules.ValidateAppendRequest(request)
+	if err != nil {
+		return fsm.AppendEvent{}, err
+	}
+	body := fsm.AppendEvent{ProcessID: processID, EventType: request.EventType, Payload: payload.Text(), PayloadHash: payload.Hash(), Replay: request.Replay}
+	core, _ := rules.CoreEventType(request.EventType)
+	err = r.decideAppend(r.newWork(ctx), &body, []registry.ProcessEventType{core}, payload)
+	return body, err
+}

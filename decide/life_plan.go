@@ -1,0 +1,257 @@
+package decide
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/holdfast-registry/holdfast/fsm"
+	"github.com/holdfast-registry/holdfast/internal/rules"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// plan gathers next lives, each child before its parent. It holds the lock of the state for one
+// process at a time.
+type plan struct {
+	read   func(func(fsm.View))
+	caller *registry.Caller
+	how    registry.Continuation
+	nowMs  uint64
+	// leavesOut tells whether a child has gone on already.
+	leavesOut func(child *fsm.Life) bool
+	// careful is for a bulk, in which no person looks at each process: see rivalOf and handlerOf.
+	careful bool
+	// handled has the children whose failures a parent has dealt with, by parent.
+	handled map[string][]string
+
+	lives   []plannedLife
+	planned map[string]bool
+}
+
+type plannedLife struct {
+	fsm.NextLife
+	// eventsSoFar counts the events of this process and of all before it in the plan.
+	eventsSoFar uint64
+}
+
+func (r *Registry) newPlan(ctx context.Context, read func(func(fsm.View)), how registry.Continuation) *plan {
+	no := func(*fsm.Life) bool { return false }
+	return &plan{
+		read: read, caller: registry.OptionsFrom(ctx).Caller, how: how, nowMs: r.nowMs(read), leavesOut: no,
+		handled: make(map[string][]string), planned: make(map[string]bool),
+	}
+}
+
+func (r *Registry) nowMs(read func(func(fsm.View))) (ms uint64) {
+	if r.clock != nil {
+		return r.clock.NowMs()
+	}
+	read(func(v fsm.View) { ms = v.Position().ClockMs })
+	return ms
+}
+
+func (p *plan) look(id string) (life *fsm.Life) {
+	p.read(func(v fsm.View) { life = v.Life(id) })
+	return life
+}
+
+// add plans a process with its failed descendants, or none of them.
+func (p *plan) add(life *fsm.Life) (*journal, *lifeRefusal) {
+	if refusal := p.check(life); refusal != nil {
+		return nil, refusal
+	}
+	if parent := p.handlerOf(life); parent != "" {
+		return nil, &lifeRefusal{reason: refusedHandled, other: parent}
+	}
+	j := readJournal(life, p.how, p.nowMs)
+	if !j.hasFrom {
+		return nil, &lifeRefusal{reason: refusedNoStep, steps: j.labels(false)}
+	}
+	before := len(p.lives)
+	refusal := p.addFamily(life, j, p.how.Restart)
+	if refusal != nil {
+		for _, undone := range p.lives[before:] {
+			delete(p.planned, undone.ProcessID)
+		}
+		p.lives = p.lives[:before]
+	}
+	return j, refusal
+}
+
+func (p *plan) addFamily(life *fsm.Life, j *journal, restart bool) *lifeRefusal {
+	p.planned[life.ID] = true // before the children, which may have waited for it in turn
+	for _, id := range j.failedChildren {
+		if refusal := p.addChild(p.look(id)); refusal != nil {
+			delete(p.planned, life.ID)
+			refusal.child = cmp.Or(refusal.child, id)
+			return refusal
+		}
+	}
+	next := plannedLife{NextLife: fsm.NextLife{ProcessID: life.ID, Revision: life.Revision, Restart: restart}}
+	for _, entry := range j.entries {
+		if next.eventsSoFar = entry.event.Sequence; !entry.forgotten {
+			next.Keep(entry.event.Sequence)
+		}
+	}
+	if n := len(p.lives); n > 0 {
+		next.eventsSoFar += p.lives[n-1].eventsSoFar
+	}
+	p.lives = append(p.lives, next)
+	return nil
+}
+
+func (p *plan) addChild(child *fsm.Life) *lifeRefusal {
+	if child != nil && (p.planned[child.ID] || !child.Status.State.Terminal() || child.Status.State == registry.StateCompleted || p.leavesOut(child)) {
+		return nil
+	}
+	if child == nil && p.how.Restart {
+		return nil // the parent submits it anew
+	}
+	if refusal := p.check(child); refusal != nil {
+		return refusal
+	}
+	return p.addFamily(child, readJournal(child, registry.Continuation{}, p.nowMs), false)
+}
+
+// The bounds of one command that changes many processes. A single process may have more events.
+const (
+	maxStepProcesses = 500
+	maxStepEvents    = 20_000
+)
+
+// full tells that a command has no room for a further life.
+func (p *plan) full() bool {
+	n := len(p.lives)
+	return n >= maxStepProcesses || n > 0 && p.lives[n-1].eventsSoFar >= maxStepEvents
+}
+
+// firstStep returns the first lives, as many as one command takes.
+func (p *plan) firstStep() (lives []fsm.NextLife) {
+	for i, next := range p.lives {
+		if i == maxStepProcesses || i > 0 && next.eventsSoFar > maxStepEvents {
+			break
+		}
+		lives = append(lives, next.NextLife)
+	}
+	return lives
+}
+
+// lifeRefusal tells why a process cannot go on.
+type lifeRefusal struct {
+	reason string
+	// child is the descendant that the reason is about, and other the retry or the parent.
+	child, other string
+	steps        []string
+}
+
+// The reasons, beside those of package fsm. A bulk stores them.
+const (
+	refusedRunning   = "running"
+	refusedCompleted = "completed"
+	refusedExternal  = "externally_owned"
+	refusedOnce      = "once"
+	refusedRetried   = "retried"
+	refusedHandled   = "handled"
+	refusedNoStep    = "no_such_step"
+	refusedDenied    = "denied"
+	refusedBusy      = "busy"
+)
+
+func (p *plan) check(life *fsm.Life) *lifeRefusal {
+	switch {
+	case life == nil:
+		return &lifeRefusal{reason: fsm.RefusedPruned}
+	case p.caller != nil && !p.caller.MayUse(life.Identity.Kind):
+		return &lifeRefusal{reason: refusedDenied}
+	case !life.Status.State.Terminal():
+		return &lifeRefusal{reason: refusedRunning}
+	case life.Status.State == registry.StateCompleted:
+		return &lifeRefusal{reason: refusedCompleted}
+	case life.Disposition == registry.ExternallyOwned:
+		return &lifeRefusal{reason: refusedExternal}
+	case life.Disposition == registry.OwnerBound && !p.how.IncludeOnce:
+		return &lifeRefusal{reason: refusedOnce}
+	case life.Leased:
+		return &lifeRefusal{reason: refusedBusy}
+	}
+	if retry := p.rivalOf(life); retry != "" {
+		return &lifeRefusal{reason: refusedRetried, other: retry}
+	}
+	return nil
+}
+
+// handlerOf returns the parent of a process if it has read the failure, and did without the process.
+func (p *plan) handlerOf(life *fsm.Life) string {
+	if life.Provenance.CausedBy == nil || !p.careful {
+		return ""
+	}
+	id := life.Provenance.CausedBy.ProcessID
+	children, known := p.handled[id]
+	if parent := p.look(id); parent != nil && !known {
+		j := readJournal(parent, registry.Continuation{}, p.nowMs)
+		if children = j.handled; parent.Status.State == registry.StateCompleted || p.rivalOf(parent) != "" {
+			children = append(children, j.failedChildren...)
+		}
+		slices.Sort(children)
+		p.handled[id] = children
+	}
+	if _, found := slices.BinarySearch(children, life.ID); found {
+		return id
+	}
+	return ""
+}
+
+// rivalOf looks at a process and the copies that `process retry` has made of it. It returns another
+// one of them that runs or has completed: the work would be done twice. A careful plan takes any
+// other one, since only a person knows which has paid.
+func (p *plan) rivalOf(life *fsm.Life) (id string) {
+	originalID := life.ID
+	if cause := life.Provenance.CausedBy; cause != nil && cause.ProcessID != "" && strings.HasPrefix(life.ID, cause.ProcessID+rules.RetryMark) {
+		originalID = cause.ProcessID
+	}
+	var family []registry.ProcessRecord
+	p.read(func(v fsm.View) {
+		// Without a token the list cannot fail.
+		copies, _ := v.ListProcesses(registry.ProcessListFilter{Status: registry.StatusAny, IDPrefix: originalID + rules.RetryMark, CausedBy: originalID}, registry.PageRequest{})
+		family = copies.Items
+		if original := v.Life(originalID); original != nil {
+			// Older copies are of a pruned process with the same id.
+			family = append(slices.DeleteFunc(family, func(r registry.ProcessRecord) bool { return r.Life < original.First }), original.ProcessRecord)
+		}
+	})
+	for _, other := range family {
+		state := other.Status.State
+		if other.ID != life.ID && other.Identity.Kind == life.Identity.Kind && (!state.Terminal() || state == registry.StateCompleted || p.careful) {
+			return other.ID
+		}
+	}
+	return ""
+}
+
+func (r *lifeRefusal) asError(processID string) *registry.Error {
+	code, subject := registry.CodeInvalidArgument, "it"
+	switch {
+	case r.reason == fsm.RefusedPruned && r.child == "":
+		return registry.Errorf(registry.CodeNotFound, registry.Fields{ProcessID: processID}, "unknown process `%s`", processID)
+	case r.reason == refusedBusy:
+		code = registry.CodeBusy
+	}
+	if r.child != "" {
+		subject = "its child `" + r.child + "`"
+	}
+	why := map[string]string{
+		fsm.RefusedPruned: "was pruned, with the results of its steps. A restart submits it anew",
+		refusedDenied:     "is of a kind that the caller's token does not allow",
+		refusedRunning:    "has not ended. To end a wait, release it",
+		refusedCompleted:  "has completed. To do the work again, submit it under another id",
+		refusedExternal:   "is externally owned, so no worker would run it",
+		refusedOnce:       "was to start once at most. If a second start does no harm, say --include-once",
+		refusedBusy:       "has a live lease, so its handler may still run. Try again when the lease has ended",
+		refusedRetried:    "has the same work as `" + r.other + "`, which runs or has completed",
+		refusedNoStep:     fmt.Sprintf("has kept nothing of that name. A step that failed runs again anyway. Kept are %q", r.steps),
+	}[r.reason]
+	text := rules.CutText(fmt.Sprintf("process `%s` cannot go on: %s %s", processID, subject, why), 2*maxDetailBytes)
+	return registry.Errorf(code, registry.Fields{ProcessID: processID, Field: "process_id", Detail: text}, "%s", text)
+}

@@ -1,0 +1,259 @@
+package fsm
+
+import (
+	"slices"
+
+	"github.com/tidwall/btree"
+
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// The table of bulks. A bulk first lists its processes. Each then leaves the list in the command
+// that changes or refuses it, so none is changed twice, and none is left out. Spec A33, ADR 0029.
+
+// Bulk is the row of a bulk. A change of it makes no revision.
+type Bulk struct {
+	ID   uint64            `codec:"1,omitempty"`
+	Spec registry.BulkSpec `codec:"2"`
+	By   registry.Author   `codec:"3,omitempty"`
+	// BeganAtMs and Revision are those of the state at its start.
+	BeganAtMs uint64 `codec:"4,omitempty"`
+	Revision  uint64 `codec:"5,omitempty"`
+
+	State     registry.BulkState      `codec:"6,omitempty"`
+	Halted    *registry.SchedulePause `codec:"7,omitempty"`
+	EndedAtMs uint64                  `codec:"8,omitempty"`
+	Cursor    BulkCursor              `codec:"9"`
+	// Steps counts the steps that were applied.
+	Steps uint64 `codec:"10,omitempty"`
+
+	Selected uint64               `codec:"11,omitempty"`
+	Done     uint64               `codec:"12,omitempty"`
+	Children uint64               `codec:"13,omitempty"`
+	Refused  []registry.BulkCount `codec:"14,omitempty"`
+}
+
+// BulkCursor says where and when the next step begins.
+type BulkCursor struct {
+	// Listed tells that the list is complete. After is a process id: in the list if so, and else
+	// among all processes.
+	Listed bool   `codec:"1,omitempty"`
+	After  string `codec:"2,omitempty"`
+	// NotBeforeMs is on the clock.
+	NotBeforeMs uint64 `codec:"3,omitempty"`
+}
+
+// BulkItem is a selected process: with its life and the id of its parent while it is pending, or
+// with a refusal and the id that this is about.
+type BulkItem struct {
+	ProcessID string `codec:"1,omitempty"`
+	Life      uint64 `codec:"2,omitempty"`
+	Refusal   string `codec:"3,omitempty"`
+	OtherID   string `codec:"4,omitempty"`
+}
+
+// bulk is a row with its lists. It is changed in place, so a frozen state has copies.
+type bulk struct {
+	Bulk
+	pending *btree.Map[string, BulkItem]
+	refused *btree.Map[string, BulkItem]
+	// pendingChildren counts the pending processes by the id of their parent.
+	pendingChildren map[string]int
+}
+
+func newBulk(row Bulk) *bulk {
+	return &bulk{Bulk: row, pending: new(btree.Map[string, BulkItem]), refused: new(btree.Map[string, BulkItem]), pendingChildren: make(map[string]int)}
+}
+
+func (b *bulk) add(item BulkItem) {
+	b.pending.Set(item.ProcessID, item)
+	b.pendingChildren[item.OtherID]++
+}
+
+// bulks are in the order of their ids.
+type bulks struct {
+	rows []*bulk
+	// items counts the processes in all their lists.
+	items int
+}
+
+func (t *bulks) freeze() (copies []*bulk) {
+	for _, b := range t.rows {
+		copies = append(copies, &bulk{Bulk: b.Bulk, pending: b.pending.Copy(), refused: b.refused.Copy()})
+	}
+	return copies
+}
+
+func (t *bulks) get(id uint64) *bulk {
+	for _, b := range slices.Backward(t.rows) {
+		if b.ID == id {
+			return b
+		}
+	}
+	return nil
+}
+
+func (t *bulks) remove(b *bulk) {
+	t.items -= b.items()
+	t.rows = slices.DeleteFunc(t.rows, func(other *bulk) bool { return other == b })
+}
+
+func (b *bulk) items() int { return b.pending.Len() + b.refused.Len() }
+
+func (b *bulk) end(nowMs uint64) {
+	b.EndedAtMs, b.pending, b.pendingChildren = nowMs, new(btree.Map[string, BulkItem]), nil
+}
+
+// StartBulk stores a bulk, and answers with its id.
+type StartBulk struct {
+	Spec registry.BulkSpec `codec:"1"`
+	By   registry.Author   `codec:"2,omitempty"`
+}
+
+// SetBulkState pauses, resumes or stops a bulk. Without a state it removes one that has ended.
+type SetBulkState struct {
+	ID     uint64             `codec:"1,omitempty"`
+	State  registry.BulkState `codec:"2,omitempty"`
+	By     registry.Author    `codec:"3,omitempty"`
+	Reason string             `codec:"4,omitempty"`
+}
+
+// StepBulk is one bounded step of a running bulk. The leader proposes it by itself.
+type StepBulk struct {
+	ID uint64 `codec:"1,omitempty"`
+	// Steps is the count in the row that the leader read. Cursor is the place behind this step.
+	Steps  uint64     `codec:"2,omitempty"`
+	Cursor BulkCursor `codec:"3"`
+
+	Select  []BulkItem    `codec:"4,omitempty"`
+	Refuse  []BulkItem    `codec:"5,omitempty"`
+	Lives   []NextLife    `codec:"6,omitempty"`
+	Cancel  []AppendEvent `codec:"7,omitempty"`
+	Release []string      `codec:"8,omitempty"`
+}
+
+func (*StartBulk) Kind() Kind    { return KindStartBulk }
+func (*SetBulkState) Kind() Kind { return KindSetBulkState }
+func (*StepBulk) Kind() Kind     { return KindStepBulk }
+
+func (c *StartBulk) apply(s *state, _ Command) Result {
+	if len(s.bulks.rows) >= registry.MaxBulks {
+		oldest := slices.IndexFunc(s.bulks.rows, func(b *bulk) bool { return b.State.Ended() })
+		if oldest < 0 {
+			return Result{Refusal: overLimit(registry.CodeTooLarge, registry.MaxBulks, registry.MaxBulks+1, registry.Fields{Field: "bulks"})}
+		}
+		s.bulks.remove(s.bulks.rows[oldest])
+	}
+	s.LastBulk++
+	s.bulks.rows = append(s.bulks.rows, newBulk(Bulk{ID: s.LastBulk, Spec: c.Spec, By: c.By, BeganAtMs: s.ClockMs, Revision: s.Revision, State: registry.BulkRunning}))
+	return Result{Bulk: s.LastBulk}
+}
+
+func (c *SetBulkState) apply(s *state, _ Command) Result {
+	switch b, remove := s.bulks.get(c.ID), c.State == 0; {
+	case b == nil:
+		return Result{Refusal: unknownBulk(c.ID)}
+	case b.State == c.State:
+	case b.State.Ended() != remove:
+		return refuse(registry.CodeInvalidArgument, registry.Fields{Field: fieldBulk, Value: &c.ID, State: b.State.String()})
+	case remove:
+		s.bulks.remove(b)
+	case c.State == registry.BulkRunning:
+		b.State, b.Halted = c.State, nil
+	default:
+		b.State, b.Halted = c.State, &registry.SchedulePause{By: c.By, AtMs: s.ClockMs, Reason: c.Reason}
+		if b.State.Ended() {
+			s.bulks.items -= b.pending.Len()
+			b.end(s.ClockMs)
+		}
+	}
+	return Result{Bulk: c.ID}
+}
+
+// fieldBulk marks a refusal that is about a bulk. Its value is the id.
+const fieldBulk = "bulk"
+
+func unknownBulk(id uint64) *registry.Error {
+	return registry.Errorf(registry.CodeNotFound, registry.Fields{Field: fieldBulk, Value: &id}, "there is no bulk %d", id)
+}
+
+func (c *StepBulk) apply(s *state, _ Command) Result {
+	b := s.bulks.get(c.ID)
+	if b == nil || b.State != registry.BulkRunning || b.Steps != c.Steps || !s.mayBegin(c.Lives) {
+		return Result{LifeMismatch: true}
+	}
+	s.bulks.items -= b.items()
+	for _, item := range c.Select {
+		b.add(item)
+		b.Selected++
+	}
+	for _, next := range c.Lives {
+		s.beginLife(next, registry.PastLife{By: b.By, Reason: b.Spec.Reason, Bulk: b.ID})
+		if !b.settle(BulkItem{ProcessID: next.ProcessID}) {
+			b.Children++
+		}
+	}
+	for _, item := range c.Refuse {
+		b.settle(item)
+	}
+	for i := range c.Cancel {
+		s.changeRunning(b, c.Cancel[i].ProcessID, &c.Cancel[i])
+	}
+	for _, id := range c.Release {
+		s.changeRunning(b, id, &UpdateProcess{ProcessID: id, NotBefore: new(registry.Moment)})
+	}
+	s.bulks.items += b.items()
+	b.Cursor = c.Cursor
+	if b.Steps++; b.Cursor.Listed && b.pending.Len() == 0 {
+		b.State = registry.BulkDone
+		b.end(s.ClockMs)
+	}
+	return Result{}
+}
+
+// The reasons of refusals that apply gives. Package decide has more.
+const (
+	RefusedPruned    = "pruned"
+	RefusedOtherLife = "other_life"
+	refusedEnded     = "ended"
+	refusedEvent     = "event_refused"
+)
+
+// changeRunning applies a command to a pending process. Running processes change too often for the
+// leader to decide whether they still can take it.
+func (s *state) changeRunning(b *bulk, id string, body Body) {
+	item := BulkItem{ProcessID: id}
+	selected, _ := b.pending.Get(id)
+	switch p, ok := s.processes.Get(id); {
+	case !ok:
+		item.Refusal = RefusedPruned
+	case p.life != selected.Life:
+		item.Refusal = RefusedOtherLife
+	case p.ended():
+		item.Refusal = refusedEnded
+	case body.apply(s, Command{}).Refusal != nil:
+		item.Refusal = refusedEvent
+	}
+	b.settle(item)
+}
+
+// settle counts a process as done or refused. It returns false if the process was not pending.
+func (b *bulk) settle(item BulkItem) bool {
+	selected, pending := b.pending.Delete(item.ProcessID)
+	if !pending {
+		return false
+	}
+	b.pendingChildren[selected.OtherID]--
+	if item.Refusal == "" {
+		b.Done++
+		return true
+	}
+	b.refused.Set(item.ProcessID, item)
+	b.Refused = slices.Clone(b.Refused) // records and frozen copies share the old list
+	if i := slices.IndexFunc(b.Refused, func(c registry.BulkCount) bool { return c.Name == item.Refusal }); i >= 0 {
+		b.Refused[i].Count++
+	} else {
+		b.Refused = append(b.Refused, registry.BulkCount{Name: item.Refusal, Count: 1})
+	}
+	return true
+}

@@ -1,0 +1,150 @@
+package fsm
+
+import (
+	"cmp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/holdfast-registry/holdfast/internal/rules"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// Bulk returns a copy of the row of a bulk.
+func (v View) Bulk(id uint64) (Bulk, error) {
+	if b := v.state.bulks.get(id); b != nil {
+		return b.Bulk, nil
+	}
+	return Bulk{}, unknownBulk(id)
+}
+
+// RunningBulks returns the ids of the bulks that the leader has to work on.
+func (v View) RunningBulks() (ids []uint64) {
+	for _, b := range v.state.bulks.rows {
+		if b.State == registry.BulkRunning {
+			ids = append(ids, b.ID)
+		}
+	}
+	return ids
+}
+
+// Record returns the public form of the row.
+func (b *Bulk) Record() registry.BulkRecord {
+	return registry.BulkRecord{
+		ID: b.ID, Action: b.Spec.Action, Description: rules.DescribeBulk(b.Spec), By: b.By, Reason: b.Spec.Reason, BeganAtMs: b.BeganAtMs,
+		State: b.State, Halted: b.Halted, EndedAtMs: b.EndedAtMs, Selecting: !b.Cursor.Listed && !b.State.Ended(),
+		Selected: b.Selected, Done: b.Done, Refused: b.Refused, Children: b.Children,
+	}
+}
+
+// ListBulks reads one page of the bulks, the newest first. Spec A15.
+func (v View) ListBulks(request registry.PageRequest) (registry.Page[registry.BulkRecord], error) {
+	pager, err := newPager[registry.BulkRecord](request, listBulks)
+	if err != nil {
+		return pager.page, err
+	}
+	before := never
+	if request.Token != "" {
+		if before, err = strconv.ParseUint(pager.after, 10, 64); err != nil {
+			return pager.page, errForeignToken()
+		}
+	}
+	for _, b := range slices.Backward(v.state.bulks.rows) {
+		if b.ID >= before {
+			continue
+		}
+		if record := b.Record(); !pager.more(strconv.FormatUint(b.ID, 10)) || !pager.add(record, bulkBytes+len(record.Description)) {
+			break
+		}
+	}
+	return pager.page, nil
+}
+
+// ListBulkRefusals reads one page of the refusals of a bulk, by process id. Spec A15.
+func (v View) ListBulkRefusals(id uint64, request registry.PageRequest) (registry.Page[registry.BulkRefusal], error) {
+	pager, err := newPager[registry.BulkRefusal](request, listBulkRefusals)
+	b := v.state.bulks.get(id)
+	if err != nil || b == nil {
+		return pager.page, cmp.Or[error](err, unknownBulk(id))
+	}
+	b.refused.Ascend(pager.after, func(id string, item BulkItem) bool {
+		refusal := registry.BulkRefusal{ProcessID: id, Reason: item.Refusal, OtherID: item.OtherID}
+		return id == pager.after || pager.more(id) && pager.add(refusal, bulkItemBytes+len(id)+len(item.OtherID))
+	})
+	return pager.page, nil
+}
+
+// Pending returns the first processes behind an id that a bulk has yet to change.
+func (v View) Pending(bulk uint64, after string, most int) (items []BulkItem) {
+	if b := v.state.bulks.get(bulk); b != nil {
+		b.pending.Ascend(after+"\x00", func(_ string, item BulkItem) bool {
+			items = append(items, item)
+			return len(items) < most
+		})
+	}
+	return items
+}
+
+// IsPending tells whether a bulk has yet to change a process.
+func (v View) IsPending(bulk uint64, processID string) (pending bool) {
+	if b := v.state.bulks.get(bulk); b != nil {
+		_, pending = b.pending.Get(processID)
+	}
+	return pending
+}
+
+// HasPendingChild tells whether a bulk has yet to change a process that another one caused.
+func (v View) HasPendingChild(bulk uint64, parentID string) bool {
+	b := v.state.bulks.get(bulk)
+	return b != nil && b.pendingChildren[parentID] > 0
+}
+
+// parentOf returns the id of the older process that caused another one, or "". Older, so that no
+// two wait for each other.
+func (s *state) parentOf(p *process) string {
+	if cause := p.provenance.CausedBy; cause != nil {
+		if parent, ok := s.processes.Get(cause.ProcessID); ok && parent.firstLife() < p.firstLife() {
+			return parent.id
+		}
+	}
+	return ""
+}
+
+// Select looks at a bounded number of processes behind the cursor of a bulk. It returns those that
+// the bulk is for, and the cursor behind them.
+func (v View) Select(b *Bulk, most int) (items []BulkItem, next BulkCursor) {
+	filter := b.Spec.Filter
+	filter.Status = cmp.Or(filter.Status, registry.StatusAny)
+	next.Listed = true
+	var record registry.ProcessRecord
+	examined := 0
+	v.state.processes.Ascend(max(b.Cursor.After+"\x00", filter.IDPrefix), func(id string, p *process) bool {
+		if !strings.HasPrefix(id, filter.IDPrefix) {
+			return false
+		}
+		if b.isFor(p) {
+			if p.read(&record); v.state.matches(&filter, p, &record) {
+				items = append(items, BulkItem{ProcessID: id, Life: p.life, OtherID: v.state.parentOf(p)})
+			}
+		}
+		if examined++; examined == registry.MaxPageExamined || len(items) == most {
+			next = BulkCursor{After: id}
+		}
+		return next.Listed
+	})
+	return items, next
+}
+
+// isFor tells whether the action fits a process. A life that began or ended after the start of the
+// bulk never does.
+func (b *Bulk) isFor(p *process) bool {
+	switch {
+	case p.life > b.Revision:
+		return false
+	case b.Spec.Action.Continues():
+		return p.ended() && !p.succeeded() && (p.revision <= b.Revision || p.terminal.OccurredAtMs < b.BeganAtMs)
+	case b.Spec.Action == registry.BulkRelease:
+		return p.waits()
+	}
+	return !p.ended()
+}

@@ -1,0 +1,46 @@
+package cli
+
+import "testing"
+
+func TestRepairCommands(t *testing.T) {
+	d := newDesk(t)
+	for _, id := range []string{"a", "b", "c", "d", "e"} {
+		d.must("process", "register", "--id", id, "--disposition", "rerunnable", "--input", `{"type":"external"}`, "--event-type", "work.step")
+		d.must("event", "append", id, "--type", "work.step", "--payload", `{"name":"pay","value":1}`)
+		d.must("process", "complete", id, "--result", `{"type":"failure","class":"execution","code":"down","message":"away"}`)
+	}
+	for _, step := range [][2]string{
+		{"bulk list --output json", `^\[\]$`},
+		{"process continue a --dry-run", `a would keep pay$`},
+		{"process restart a --dry-run", `begin at the top; forget pay$`},
+		{"process continue a --from pya", `Kept are \["pay"\]`},
+		{"process continue a --reason back", `status running .* earlier life failed down at .*continued by .*: back`},
+		{"process continue a", `it has not ended`},
+		{"event list a --earlier", `process.failed`},
+		{"process retry e", `e-retry-1 .* process continue e.* keep pay`},
+		{"process continue", `process id`},
+		{"process continue a --kind external", `either an id or filters`},
+		{"process continue --kind= --status failed", `--kind is empty`},
+		{"process continue --ended-within=-2h --status failed", `--ended-within`},
+		{"process cancel --status running", `the filter is empty`},
+		{"process cancel a --dry-run", `either an id or filters`},
+		{"process continue --code down --dry-run", `3 of 4 go on, 1 refused \(retried\) .* 4 external: down`},
+		{"process continue --code down --over 1h --reason back", `bulk 1 has begun`},
+		{"bulk pause 1 --reason again", `^1 of 4 go on by .*: back state paused by .*: again selects code down, over 1h`},
+		{"bulk remove 1", `bulk 1 is paused`},
+		{"bulk resume 1", `state running`},
+		{"bulk stop 1", `state stopped`},
+		{"process restart --status failed", `bulk 2`},
+		{"bulk show 2 --wait", `^2 of 3 restart, 1 refused .* state done`},
+		{"bulk refusals 2", `e retried e-retry-1$`},
+		{"process update a --after 1h", `not before`},
+		{"process release --kind external", `bulk 3`},
+		{"process cancel --kind external", `bulk 4`},
+		{"bulk remove 1", `deleted`},
+		{"bulk show 1", `there is no bulk 1 .* bulk list`},
+		{"bulk list", `4 done 5 of 5 are asked to stop .* 3 done 1 of 1 are released .* 2 done`},
+		{"process list", `no processes match`},
+	} {
+		d.shows(t, step[0], step[1])
+	}
+}

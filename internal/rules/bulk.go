@@ -1,0 +1,83 @@
+package rules
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// ValidateReason checks the text with which somebody explains a repair.
+func ValidateReason(reason string) error {
+	return validateText("reason", reason, registry.MaxReasonBytes)
+}
+
+// ValidateContinuation checks how a process is to go on. Spec A32.
+func ValidateContinuation(how registry.Continuation) error {
+	if how.Restart && how.From != "" {
+		return invalid("from", "a restart begins at the top: leave from out, or continue instead")
+	}
+	return cmp.Or(ValidateString("from", how.From), ValidateReason(how.Reason))
+}
+
+// ContinuationOf returns how the processes of a bulk go on.
+func ContinuationOf(spec registry.BulkSpec) registry.Continuation {
+	return registry.Continuation{Restart: spec.Action == registry.BulkRestart, From: spec.From, IncludeOnce: spec.IncludeOnce, Reason: spec.Reason}
+}
+
+// ValidateBulk checks a bulk. Spec A33.
+func ValidateBulk(spec registry.BulkSpec) error {
+	f, continues := spec.Filter, spec.Action.Continues()
+	err := cmp.Or(ValidateFilter(f), ValidateString("filter.definition", string(f.Definition)), ValidateContinuation(ContinuationOf(spec)), validateDelay("over_ms", spec.OverMs))
+	if err != nil {
+		return err
+	}
+	ofEnded := f.Status != 0 && f.Status != registry.StatusAny && f.Status != registry.StatusRunning
+	switch {
+	case !spec.Action.Known():
+		return invalid("action", "the action is missing: give continue, restart, cancel or release")
+	case continues && (f.Status == registry.StatusRunning || f.Status == registry.StatusCompleted):
+		return invalid("filter.status", "%s is for processes that are failed, cancelled or abandoned, and the filter selects %s ones", spec.Action, f.Status)
+	case !continues && (ofEnded || f.EndedSinceMs > 0 || f.EndedUntilMs > 0):
+		return invalid("filter.status", "%s is for processes that have not ended, and the filter selects ended ones", spec.Action)
+	case !continues && (spec.From != "" || spec.IncludeOnce):
+		return invalid("action", "from and include_once mean nothing for %s: leave them out", spec.Action)
+	case DescribeBulk(registry.BulkSpec{Filter: f}) == "":
+		return invalid("filter", "the filter is empty, and would %s all processes: name a kind, a label, a code or a time", spec.Action)
+	}
+	return nil
+}
+
+// DescribeBulk says the options of a bulk, and the parts of its filter that leave something out.
+func DescribeBulk(spec registry.BulkSpec) string {
+	var parts []string
+	add := func(given bool, format string, args ...any) {
+		if given {
+			parts = append(parts, fmt.Sprintf(format, args...))
+		}
+	}
+	addTime := func(name string, ms uint64) {
+		add(ms > 0, "%s %s", name, time.UnixMilli(int64(ms)).UTC().Format("2006-01-02 15:04:05 UTC"))
+	}
+	f := spec.Filter
+	add(f.Status != 0 && f.Status != registry.StatusAny && f.Status != registry.StatusRunning, "%s", f.Status)
+	for _, t := range []text{{"kind", f.Kind}, {"code", f.Code}, {"id prefix", f.IDPrefix}, {"owner", f.Owner}, {"caused by", f.CausedBy}, {"definition", string(f.Definition)}} {
+		add(t.value != "", "%s %s", t.field, t.value)
+	}
+	for _, label := range f.Labels {
+		add(true, "label %s=%s", label.Key, label.Value)
+	}
+	add(f.Stuck, "stuck")
+	add(f.Waiting != nil && *f.Waiting, "with a wait")
+	add(f.Waiting != nil && !*f.Waiting, "without a wait")
+	addTime("registered since", f.RegisteredSinceMs)
+	addTime("registered before", f.RegisteredUntilMs)
+	addTime("ended since", f.EndedSinceMs)
+	addTime("ended before", f.EndedUntilMs)
+	add(spec.From != "", "from step %s", spec.From)
+	add(spec.IncludeOnce, "with jobs that start once")
+	add(spec.OverMs > 0, "over %v", time.Duration(spec.OverMs)*time.Millisecond)
+	return strings.Join(parts, ", ")
+}

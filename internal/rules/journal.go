@@ -1,0 +1,22 @@
+package rules
+
+// The names under which package work keeps the journal of a job in its events. The leader reads
+// them when a job goes on. They are stored, and never change.
+const (
+	EventStep     = "work.step"
+	EventProgress = "work.progress"
+	EventSignal   = "work.signal"
+
+	// AwaitStep and the id of a child name the step that has the child's output.
+	AwaitStep = "work.await "
+	// QuestionStep and the name of a question name the step that has its number. AskedStep and the
+	// number name the step that sent it, and has its deadline.
+	QuestionStep = "work.question "
+	AskedStep    = "work.asked "
+	// AnswerKey and the number are the replay key of the signal that closes a question.
+	AnswerKey = "work.answer:"
+)
+
+// RetryMark stands between the id of a process that did not succeed and the number of the copy
+// that `process retry` made of it. The console knows it too.
+const RetryMark = "-retry-"
