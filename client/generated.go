@@ -323,13 +323,15 @@ func (c *Client) SetSchedule(ctx context.Context, spec registry.ScheduleSpec) (r
 
 // RemoveSchedule takes the operator's spec away: that of the workers counts again. A
 // schedule that no living worker declares is deleted. Its jobs stay. Repeatable.
-// Errors: InvalidArgument (workers declare it, and no operator has set it: pause it).
+// Errors: InvalidArgument (workers declare it, and no operator has set it: pause it; or
+// workers of an older version submit its jobs, and the call cannot stop them).
 func (c *Client) RemoveSchedule(ctx context.Context, key registry.ScheduleKey) error {
 	return c.call(ctx, "RemoveSchedule", wire.RemoveScheduleRequest(key), new(pb.RemoveScheduleResponse))
 }
 
 // PauseSchedule makes no jobs until ResumeSchedule. The times in between are not made
-// up. Repeatable. Errors: NotFound.
+// up. It cannot stop workers of an older version, and Problem says so. Repeatable.
+// Errors: NotFound, InvalidArgument (only such workers have the schedule).
 func (c *Client) PauseSchedule(ctx context.Context, key registry.ScheduleKey, reason string) (registry.ScheduleRecord, error) {
 	return ask(ctx, c, "PauseSchedule", wire.PauseScheduleRequest(key, reason), new(pb.PauseScheduleResponse), wire.PauseScheduleResult)
 }

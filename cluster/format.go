@@ -16,8 +16,10 @@ import (
 const raiseInterval = time.Second
 
 // raiseFormat brings the state to the newest format that every member reads. It
-// runs while this node leads, and ends when there is nothing left to raise.
-func (n *Node) raiseFormat(ctx context.Context) {
+// runs while this node leads, and ends when there is nothing left to raise. It calls tried
+// after each try.
+func (n *Node) raiseFormat(ctx context.Context, tried func()) {
+	defer tried()
 	told := ""
 	for n.replica.position().Format < n.config.ReadsFormat {
 		readable, holders := n.readableFormat(ctx)
@@ -28,12 +30,27 @@ func (n *Node) raiseFormat(ctx context.Context) {
 		if err := n.raiseFormatTo(ctx, readable); err != nil && ctx.Err() == nil {
 			n.logger.Warn("could not raise the format", "format", readable, "error", err)
 		}
+		tried()
 		select {
 		case <-ctx.Done():
 			return
 		case <-time.After(raiseInterval):
 		}
 	}
+}
+
+// encode encodes a command. One that needs a newer format waits for the first try of this leader to
+// raise it, or the first calls to a new cluster would be told to upgrade.
+func (n *Node) encode(ctx context.Context, r *leadership, c fsm.Command) ([]byte, error) {
+	data, err := n.replica.machine.Encode(c)
+	if registry.CodeOf(err) != registry.CodeUnsupported {
+		return data, err
+	}
+	select {
+	case <-r.formatTried:
+	case <-ctx.Done():
+	}
+	return n.replica.machine.Encode(c)
 }
 
 // raiseFormatTo raises the format, unless the members have changed since they were

@@ -37,6 +37,8 @@ type leadership struct {
 	// ended is closed when leadership is over.
 	ended    chan struct{}
 	confirms *confirmations
+	// formatTried is closed when this leader has tried once to raise the format.
+	formatTried chan struct{}
 
 	mu sync.Mutex
 	// paused refuses proposals while leadership is handed over.
@@ -361,7 +363,7 @@ func (n *Node) proposeEntry(ctx context.Context, decide decide.Decision) (outcom
 	}
 	kind := c.Body.Kind()
 	p := &proposal{alone: kind == fsm.KindMendClock || kind == fsm.KindAcceptLoss, done: make(chan outcome, 1)}
-	if p.command, err = n.replica.machine.Encode(c); err != nil {
+	if p.command, err = n.encode(ctx, r, c); err != nil {
 		return outcome{}, err
 	}
 	if size, limit := uint64(len(p.command)), uint64(maxCommandBytes); size > limit {

@@ -66,6 +66,9 @@ func (n *Node) takeOver(ctx context.Context, begun func()) {
 	}
 	r := newLeadership(term, newLeaderClock(n.config.Clock, result.ClockMs), n.config.queue, n.metrics.overloaded)
 	r.confirms = newConfirmations(n, term, r.ended)
+	r.formatTried = make(chan struct{})
+	tried := sync.OnceFunc(func() { close(r.formatTried) })
+	defer tried()
 	n.leadership.Store(r)
 	if ctx.Err() != nil {
 		return
@@ -73,7 +76,7 @@ func (n *Node) takeOver(ctx context.Context, begun func()) {
 	n.logger.Info("serving as leader", "term", term, "revision", result.Revision)
 	n.metrics.takeovers.Inc()
 	n.announceLeader()
-	n.background.Go(func() { n.raiseFormat(ctx) })
+	n.background.Go(func() { n.raiseFormat(ctx, tried) })
 	n.background.Go(func() { n.recordAddresses(ctx) })
 	n.background.Go(func() { n.recordLogs(ctx) })
 	begun()

@@ -154,7 +154,7 @@ func redeclare(times string) func(*schedule) {
 	}
 }
 
-func pause(s *schedule) { s.change(func() { s.Paused = &registry.SchedulePause{AtMs: s.nowMs} }) }
+func pause(s *schedule) { s.change(func() { s.Paused = &registry.Pause{AtMs: s.nowMs} }) }
 
 // TestNoTimeIsLostOrHasTwoJobs tells random stories: workers come and go, leaders change, and
 // people pause the schedule. In the end workers live, and each time outside of the pauses has

@@ -23,7 +23,7 @@ func (r *Registry) RemoveLimit(ctx context.Context, target registry.LimitTarget)
 
 // PauseLimit implements registry.Limits.
 func (r *Registry) PauseLimit(ctx context.Context, target registry.LimitTarget, reason string) error {
-	pause := &registry.SchedulePause{By: authorOf(ctx), Reason: reason}
+	pause := &registry.Pause{By: authorOf(ctx), Reason: reason}
 	return r.changeLimit(ctx, target, rules.ValidateString("reason", reason), &fsm.PauseLimit{Target: target, Pause: pause})
 }
 

@@ -71,7 +71,7 @@ func (r *Registry) PauseSchedule(ctx context.Context, key registry.ScheduleKey, 
 		return record, err
 	}
 	return r.changeExisting(ctx, key, func(s *schedule) {
-		pause := registry.SchedulePause{By: authorOf(ctx), AtMs: s.nowMs, Reason: reason}
+		pause := registry.Pause{By: authorOf(ctx), AtMs: s.nowMs, Reason: reason}
 		if s.Paused != nil {
 			pause.AtMs = s.Paused.AtMs
 		}

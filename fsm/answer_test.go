@@ -37,7 +37,7 @@ func answeredCommands() []Command {
 func TestEveryAnswerIsTheSameAgain(t *testing.T) {
 	r := newSessionRig(t)
 	seen := map[string]bool{}
-	for i, c := range answeredCommands() {
+	for i, c := range append(answeredCommands(), Command{Body: &StartBulk{}}, Command{Body: &SetBulkState{ID: 1}}, Command{Body: &SetBulkState{ID: 9}}) {
 		c.Session = &SessionHeader{ID: sessionA, Sequence: uint64(i) + 1}
 		first := r.command(c)
 		again := r.command(c)

@@ -20,10 +20,10 @@ type Bulk struct {
 	BeganAtMs uint64 `codec:"4,omitempty"`
 	Revision  uint64 `codec:"5,omitempty"`
 
-	State     registry.BulkState      `codec:"6,omitempty"`
-	Halted    *registry.SchedulePause `codec:"7,omitempty"`
-	EndedAtMs uint64                  `codec:"8,omitempty"`
-	Cursor    BulkCursor              `codec:"9"`
+	State     registry.BulkState `codec:"6,omitempty"`
+	Halted    *registry.Pause    `codec:"7,omitempty"`
+	EndedAtMs uint64             `codec:"8,omitempty"`
+	Cursor    BulkCursor         `codec:"9"`
 	// Steps counts the steps that were applied.
 	Steps uint64 `codec:"10,omitempty"`
 
@@ -161,7 +161,7 @@ func (c *SetBulkState) apply(s *state, _ Command) Result {
 	case c.State == registry.BulkRunning:
 		b.State, b.Halted = c.State, nil
 	default:
-		b.State, b.Halted = c.State, &registry.SchedulePause{By: c.By, AtMs: s.ClockMs, Reason: c.Reason}
+		b.State, b.Halted = c.State, &registry.Pause{By: c.By, AtMs: s.ClockMs, Reason: c.Reason}
 		if b.State.Ended() {
 			s.bulks.items -= b.pending.Len()
 			b.end(s.ClockMs)

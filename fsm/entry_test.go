@@ -188,7 +188,7 @@ func fullSchedule() *ChangeSchedule {
 	job := registration("nightly-20260131T030000Z", registry.FencingOptional)
 	return &ChangeSchedule{ClockMs: 7, Jobs: []RegisterProcess{*job}, Row: Schedule{
 		Key: registry.ScheduleKey{Name: "nightly", Kind: job.Registration.Identity.Kind}, Declared: spec, DeclaredBy: "w", TTLMs: 30_000, Texts: []uint64{1 << 63, TextOf(spec)}, Dropped: true,
-		Set: spec, SetBy: registry.Author{Name: "ann@lap", Unverified: true}, Paused: &registry.SchedulePause{By: registry.Author{Name: "ann"}, AtMs: 1 << 41, Reason: "month end"},
+		Set: spec, SetBy: registry.Author{Name: "ann@lap", Unverified: true}, Paused: &registry.Pause{By: registry.Author{Name: "ann"}, AtMs: 1 << 41, Reason: "month end"},
 		NextMs: 1 << 41, Gaps: []Gap{{5, 6}}, Last: &registry.ScheduleRun{AtMs: 1 << 40, ProcessID: job.Registration.ID}, Problem: "too many", Version: 7,
 	}}
 }

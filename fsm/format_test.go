@@ -52,6 +52,9 @@ func broughtBy(format uint32) (bodies []Body) {
 		}
 		body := kinds[kind].body()
 		fillFormat(reflect.ValueOf(body).Elem(), format, 0)
+		if c, ok := body.(*ContinueProcesses); ok { // no entry of format 1 has this refusal
+			c.Refusal = &registry.Error{Code: registry.CodeBusy}
+		}
 		if _, needed, err := appendCommand(nil, Command{Body: body}); err == nil && needed.format == format {
 			bodies = append(bodies, body)
 		}

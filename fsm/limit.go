@@ -14,11 +14,11 @@ import (
 
 // limitRow has a limit, a pause, or both. A change makes no revision.
 type limitRow struct {
-	Target  registry.LimitTarget    `codec:"1"`
-	Limit   *registry.Limit         `codec:"2,omitempty"`
-	SetBy   registry.Author         `codec:"3,omitempty"`
-	SetAtMs uint64                  `codec:"4,omitempty"`
-	Paused  *registry.SchedulePause `codec:"5,omitempty"`
+	Target  registry.LimitTarget `codec:"1"`
+	Limit   *registry.Limit      `codec:"2,omitempty"`
+	SetBy   registry.Author      `codec:"3,omitempty"`
+	SetAtMs uint64               `codec:"4,omitempty"`
+	Paused  *registry.Pause      `codec:"5,omitempty"`
 }
 
 // before puts exact keys before prefixes.
@@ -101,8 +101,8 @@ type SetLimit struct {
 
 // PauseLimit replaces the pause of a target, whose time apply sets. A nil pause resumes.
 type PauseLimit struct {
-	Target registry.LimitTarget    `codec:"1"`
-	Pause  *registry.SchedulePause `codec:"2,omitempty"`
+	Target registry.LimitTarget `codec:"1"`
+	Pause  *registry.Pause      `codec:"2,omitempty"`
 }
 
 func (*SetLimit) Kind() Kind   { return KindSetLimit }
@@ -124,7 +124,7 @@ func (c *PauseLimit) apply(s *state, _ Command) Result {
 		sinceMs = row.Paused.AtMs
 	}
 	if row.Paused = nil; c.Pause != nil {
-		row.Paused = &registry.SchedulePause{By: c.Pause.By, AtMs: sinceMs, Reason: c.Pause.Reason}
+		row.Paused = &registry.Pause{By: c.Pause.By, AtMs: sinceMs, Reason: c.Pause.Reason}
 	}
 	return s.putLimit(row)
 }

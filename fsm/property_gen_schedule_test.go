@@ -70,7 +70,7 @@ func (h *harness) drawSchedule(t *rapid.T, record *registry.ScheduleRecord, row 
 	record.SetBy, record.NextMs = registry.Author{Name: "ann"}, rapid.Uint64Range(0, 2).Draw(t, "next")
 	record.Problem = pick(t, []string{"", "why"}, "problem")
 	if rapid.Bool().Draw(t, "paused") {
-		record.Paused = &registry.SchedulePause{By: record.SetBy, AtMs: 1, Reason: "month end"}
+		record.Paused = &registry.Pause{By: record.SetBy, AtMs: 1, Reason: "month end"}
 	}
 	if rapid.Bool().Draw(t, "has a last job") {
 		record.Last = &registry.ScheduleRun{AtMs: 1, ProcessID: pick(t, processIDs, "last job")}

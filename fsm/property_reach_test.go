@@ -210,6 +210,7 @@ var mustReach = map[string][]string{
 	"RecordFirstStarted":        {"changed", "unchanged", "NotFound", "Fenced"},
 	"RegisterProcess":           {"changed", "unchanged", "AlreadyExists"},
 	"ReleaseForRetry":           {"changed", "unchanged"},
+	"ContinueProcess":           {"changed", "InvalidArgument"},
 	"Park":                      {"changed", "unchanged", "InvalidArgument", "NotFound"},
 	"UpdateProcess":             {"changed", "unchanged", "NotFound", "Terminal", "AlreadyExists"},
 	"EndExhausted":              {"changed", "unchanged"},

@@ -28,9 +28,9 @@ type Schedule struct {
 	// Dropped: living workers of this kind do not declare the schedule any more.
 	Dropped bool `codec:"6,omitempty"`
 	// Set is the spec of an operator, which goes before that of the workers.
-	Set    *registry.ScheduleSpec  `codec:"7,omitempty"`
-	SetBy  registry.Author         `codec:"8,omitempty"`
-	Paused *registry.SchedulePause `codec:"9,omitempty"`
+	Set    *registry.ScheduleSpec `codec:"7,omitempty"`
+	SetBy  registry.Author        `codec:"8,omitempty"`
+	Paused *registry.Pause        `codec:"9,omitempty"`
 	// NextMs is the first time that is not settled: it will have a job, or none. It is 0 if
 	// the spec has no later time.
 	NextMs uint64 `codec:"10,omitempty"`

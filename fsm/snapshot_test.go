@@ -234,6 +234,7 @@ func TestEveryFieldOfARowComesBackFromASnapshot(t *testing.T) {
 				t.Errorf("process.%s is not made from the row: say in rebuilt how it comes back", f.Name)
 			}
 		}
+		p.past.last, _ = s.newProcess(&filled)
 		p.ack(3)
 		for sequence := range uint64(2) {
 			e := new(event)
@@ -281,6 +282,7 @@ func TestEveryFieldOfARowComesBackFromASnapshot(t *testing.T) {
 	s.processes.Scan(func(id string, a *process) bool {
 		b, _ := back.state.processes.Get(id)
 		same(id, a.row(), b.row())
+		same("earlier life", a.earlier().row(), b.earlier().row())
 		same("events", a.events, b.events)
 		same("acks", a.acks.Keys(), b.acks.Keys())
 		same("terminal", a.terminal, b.terminal)

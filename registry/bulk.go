@@ -93,8 +93,8 @@ type BulkRecord struct {
 
 	State BulkState `json:"state"`
 	// Halted tells who paused or stopped it. The name is empty if the cluster did so itself.
-	Halted    *SchedulePause `json:"halted,omitempty"`
-	EndedAtMs uint64         `json:"ended_at_ms,omitempty"`
+	Halted    *Pause `json:"halted,omitempty"`
+	EndedAtMs uint64 `json:"ended_at_ms,omitempty"`
 	// Selecting tells that Selected still grows. No process is changed until that is over.
 	Selecting bool   `json:"selecting,omitempty"`
 	Selected  uint64 `json:"selected"`

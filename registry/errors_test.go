@@ -24,7 +24,7 @@ var sentinels = []struct {
 	{16, registry.ErrCompacted}, {17, registry.ErrBatchRefused}, {18, registry.ErrNotLeader},
 	{19, registry.ErrNoLeader}, {20, registry.ErrOutcomeUnknown}, {21, registry.ErrUnauthenticated},
 	{22, registry.ErrPermissionDenied}, {23, registry.ErrUnsupported}, {24, registry.ErrCorrupt},
-	{25, registry.ErrInternal}, {26, registry.ErrOtherCluster}, {27, registry.ErrQuotaExceeded}, {28, registry.ErrHistoryLost},
+	{25, registry.ErrInternal}, {26, registry.ErrOtherCluster}, {27, registry.ErrQuotaExceeded}, {28, registry.ErrHistoryLost}, {29, registry.ErrBusy},
 }
 
 // fieldNames are the JSON names of all fields.

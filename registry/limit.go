@@ -69,10 +69,10 @@ type LimitRecord struct {
 	Key  string `json:"key"`
 	Each bool   `json:"each,omitempty"`
 	// Limit is nil if there is none. SetBy and SetAtMs tell who set it, and when.
-	Limit   *Limit         `json:"limit,omitempty"`
-	SetBy   Author         `json:"set_by,omitzero"`
-	SetAtMs uint64         `json:"set_at_ms,omitempty"`
-	Paused  *SchedulePause `json:"paused,omitempty"`
+	Limit   *Limit `json:"limit,omitempty"`
+	SetBy   Author `json:"set_by,omitzero"`
+	SetAtMs uint64 `json:"set_at_ms,omitempty"`
+	Paused  *Pause `json:"paused,omitempty"`
 	// Running counts the live leases, and Starts the starts in the present window. A prefix has no
 	// counts: ListLimitKeys has them for its keys.
 	Running uint64 `json:"running"`

@@ -112,19 +112,6 @@ type ScheduleDeclaration struct {
 	TTLMs uint64 `json:"ttl_ms"`
 }
 
-// Author is who did something. Without certificates nobody checks the name.
-type Author struct {
-	Name       string `codec:"1,omitempty" json:"name"`
-	Unverified bool   `codec:"2,omitempty" json:"unverified,omitempty"`
-}
-
-// SchedulePause tells of a pause.
-type SchedulePause struct {
-	By     Author `codec:"1" json:"by"`
-	AtMs   uint64 `codec:"2,omitempty" json:"at_ms"`
-	Reason string `codec:"3,omitempty" json:"reason,omitempty"`
-}
-
 // ScheduleRun is a job that a schedule made.
 type ScheduleRun struct {
 	// AtMs is the time that the job is for.
@@ -143,8 +130,8 @@ type ScheduleRecord struct {
 	SetBy    Author       `json:"set_by"`
 	ByWorker bool         `json:"by_worker,omitempty"`
 	// NextMs is the first time that has no job yet, 0 if no time is left.
-	NextMs uint64         `json:"next_ms,omitempty"`
-	Paused *SchedulePause `json:"paused,omitempty"`
+	NextMs uint64 `json:"next_ms,omitempty"`
+	Paused *Pause `json:"paused,omitempty"`
 	// Resting: living workers of this kind do not declare the schedule any more.
 	Resting bool `json:"resting,omitempty"`
 	// Last is the last job, nil if there was none.

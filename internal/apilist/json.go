@@ -56,14 +56,11 @@ func registryTypes() []reflect.Type {
 			found = append(found, t)
 		}
 	}
-	// The released version has no schedules, and a test runs this program there too.
-	if pause, ok := reflect.TypeFor[*client.Client]().MethodByName("PauseSchedule"); ok {
-		for in := range pause.Type.Ins() {
-			if in.PkgPath() == reflect.TypeFor[registry.JSON]().PkgPath() {
-				add(in)
-			}
+	// Later calls go by name: a test runs this program in the released version too.
+	for _, name := range []string{"PauseSchedule", "GetBulk"} {
+		if method, ok := reflect.TypeFor[*client.Client]().MethodByName(name); ok {
+			add(method.Type.Out(0))
 		}
-		add(pause.Type.Out(0))
 	}
 	for _, calls := range []reflect.Type{
 		reflect.TypeFor[registry.Registry](), reflect.TypeFor[registry.Queue](), reflect.TypeFor[registry.Admin](), reflect.TypeFor[registry.Tokens](),

@@ -125,6 +125,9 @@ func (a *app) run(ctx context.Context, args []string) int {
 			return exitError
 		}
 		return wrong
+	case errors.Is(err, registry.ErrBusy):
+		a.report(err, a.output == outputJSON)
+		return exitBusy
 	case !a.begun:
 		a.report(refuseUsage(cmd, err).err, a.wantsJSON(args))
 		return wrong

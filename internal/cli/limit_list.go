@@ -124,7 +124,7 @@ func rateText(starts, perMs uint64) string {
 	return number(starts) + "/" + strings.NewReplacer("h0m0s", "h", "m0s", "m").Replace((time.Duration(perMs) * time.Millisecond).String())
 }
 
-func pauseText(pause *registry.SchedulePause, nowMs uint64) string {
+func pauseText(pause *registry.Pause, nowMs uint64) string {
 	return strings.TrimSuffix("paused by "+authorText(pause.By)+" "+since(pause.AtMs, nowMs)+" ago: "+pause.Reason, ": ")
 }
 

@@ -61,9 +61,9 @@ func (op SetLimit) step(s *State) Answer {
 
 func (op PauseLimit) step(s *State) Answer {
 	r := s.Limits.Set[op.Target]
-	since := cmp.Or(r.Paused, &registry.SchedulePause{AtMs: s.ClockMs})
+	since := cmp.Or(r.Paused, &registry.Pause{AtMs: s.ClockMs})
 	if r.Paused = nil; op.Reason != nil {
-		r.Paused = &registry.SchedulePause{By: op.By, AtMs: since.AtMs, Reason: *op.Reason}
+		r.Paused = &registry.Pause{By: op.By, AtMs: since.AtMs, Reason: *op.Reason}
 	}
 	return s.putLimit(op.Target, r)
 }

@@ -62,7 +62,7 @@ func All() []Mutant {
 		},
 		{
 			Name: "retry_delay", Breaks: "claim-next hands out a process before its delay is over",
-			Edits: []variant.Edit{{File: "fsm/queue.go", Old: `runs.NotBeforeMs == 0 && `, New: ``}},
+			Edits: []variant.Edit{{File: "fsm/queue.go", Old: `p.ran.NotBeforeMs > 0 || `, New: ``}},
 			Run:   Run{"queue", "none", 5 * time.Second, []check.Sentence{check.NoEarlyRetry, check.AnswersAgree}},
 		},
 		{
@@ -72,7 +72,7 @@ func All() []Mutant {
 		},
 		{
 			Name: "parked", Breaks: "claim-next hands out a process that is parked",
-			Edits: []variant.Edit{{File: "fsm/queue.go", Old: ` && runs.Parked == nil {`, New: ` {`}},
+			Edits: []variant.Edit{{File: "fsm/queue.go", Old: ` || p.ran.Parked != nil)`, New: `)`}},
 			Run:   Run{"jobs", "none", 5 * time.Second, []check.Sentence{check.ParkedWaits}},
 		},
 		{
@@ -172,8 +172,8 @@ func All() []Mutant {
 		{
 			Name: "answer_next", Breaks: "an answer also answers the next question of its job",
 			Edits: []variant.Edit{
-				{File: "work/ask.go", Old: `registry.Replay{Key: fmt.Sprint(answerKey, number)}`, New: `registry.Replay{Key: answerKey}`},
-				{File: "work/ask.go", Old: `key := fmt.Sprint(answerKey, number)`, New: `key := answerKey`},
+				{File: "work/ask.go", Old: `registry.Replay{Key: fmt.Sprint(rules.AnswerKey, number)}`, New: `registry.Replay{Key: rules.AnswerKey}`},
+				{File: "work/ask.go", Old: `key := fmt.Sprint(rules.AnswerKey, number)`, New: `key := rules.AnswerKey`},
 			},
 			Run: Run{"jobs", "none", 10 * time.Second, []check.Sentence{check.AnswersArrive}},
 		},

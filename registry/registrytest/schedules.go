@@ -12,7 +12,7 @@ const minute, hour = 60_000, 3_600_000
 var scheduleChecks = []Check{
 	{
 		Name:  "a schedule is as it was set, until it is removed",
-		Why:   "spec A30: what an operator has set, workers do not change",
+		Why:   "spec 5.44, A30: what an operator has set, workers do not change",
 		Needs: NeedsSchedules,
 		check: func(s *scene) {
 			all := s.Registry.(registry.Schedules)

@@ -286,8 +286,8 @@ type BulkRecord struct {
 	BeganAtMs   uint64    `protobuf:"varint,6,opt,name=began_at_ms,json=beganAtMs,proto3" json:"began_at_ms,omitempty"`
 	State       BulkState `protobuf:"varint,7,opt,name=state,proto3,enum=holdfast.v1.BulkState" json:"state,omitempty"`
 	// Who paused or stopped it. The name is empty if the cluster did so itself.
-	Halted    *SchedulePause `protobuf:"bytes,8,opt,name=halted,proto3" json:"halted,omitempty"`
-	EndedAtMs uint64         `protobuf:"varint,9,opt,name=ended_at_ms,json=endedAtMs,proto3" json:"ended_at_ms,omitempty"`
+	Halted    *Pause `protobuf:"bytes,8,opt,name=halted,proto3" json:"halted,omitempty"`
+	EndedAtMs uint64 `protobuf:"varint,9,opt,name=ended_at_ms,json=endedAtMs,proto3" json:"ended_at_ms,omitempty"`
 	// selected still grows, and no process was changed yet.
 	Selecting bool         `protobuf:"varint,10,opt,name=selecting,proto3" json:"selecting,omitempty"`
 	Selected  uint64       `protobuf:"varint,11,opt,name=selected,proto3" json:"selected,omitempty"`
@@ -378,7 +378,7 @@ func (x *BulkRecord) GetState() BulkState {
 	return BulkState_BULK_STATE_UNSPECIFIED
 }
 
-func (x *BulkRecord) GetHalted() *SchedulePause {
+func (x *BulkRecord) GetHalted() *Pause {
 	if x != nil {
 		return x.Halted
 	}
@@ -1300,7 +1300,7 @@ const file_holdfast_v1_registry_bulks_proto_rawDesc = "" +
 	"\aover_ms\x18\x06 \x01(\x04R\x06overMs\"5\n" +
 	"\tBulkCount\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
-	"\x05count\x18\x02 \x01(\x04R\x05count\"\xea\x03\n" +
+	"\x05count\x18\x02 \x01(\x04R\x05count\"\xe2\x03\n" +
 	"\n" +
 	"BulkRecord\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12/\n" +
@@ -1309,8 +1309,8 @@ const file_holdfast_v1_registry_bulks_proto_rawDesc = "" +
 	"\x02by\x18\x04 \x01(\v2\x13.holdfast.v1.AuthorR\x02by\x12\x16\n" +
 	"\x06reason\x18\x05 \x01(\tR\x06reason\x12\x1e\n" +
 	"\vbegan_at_ms\x18\x06 \x01(\x04R\tbeganAtMs\x12,\n" +
-	"\x05state\x18\a \x01(\x0e2\x16.holdfast.v1.BulkStateR\x05state\x122\n" +
-	"\x06halted\x18\b \x01(\v2\x1a.holdfast.v1.SchedulePauseR\x06halted\x12\x1e\n" +
+	"\x05state\x18\a \x01(\x0e2\x16.holdfast.v1.BulkStateR\x05state\x12*\n" +
+	"\x06halted\x18\b \x01(\v2\x12.holdfast.v1.PauseR\x06halted\x12\x1e\n" +
 	"\vended_at_ms\x18\t \x01(\x04R\tendedAtMs\x12\x1c\n" +
 	"\tselecting\x18\n" +
 	" \x01(\bR\tselecting\x12\x1a\n" +
@@ -1424,7 +1424,7 @@ var file_holdfast_v1_registry_bulks_proto_goTypes = []any{
 	(*ListBulkRefusalsResponse)(nil), // 20: holdfast.v1.ListBulkRefusalsResponse
 	(*ProcessListFilter)(nil),        // 21: holdfast.v1.ProcessListFilter
 	(*Author)(nil),                   // 22: holdfast.v1.Author
-	(*SchedulePause)(nil),            // 23: holdfast.v1.SchedulePause
+	(*Pause)(nil),                    // 23: holdfast.v1.Pause
 	(*SessionStamp)(nil),             // 24: holdfast.v1.SessionStamp
 	(ReadLevel)(0),                   // 25: holdfast.v1.ReadLevel
 	(*PageRequest)(nil),              // 26: holdfast.v1.PageRequest
@@ -1435,7 +1435,7 @@ var file_holdfast_v1_registry_bulks_proto_depIdxs = []int32{
 	0,  // 2: holdfast.v1.BulkRecord.action:type_name -> holdfast.v1.BulkAction
 	22, // 3: holdfast.v1.BulkRecord.by:type_name -> holdfast.v1.Author
 	1,  // 4: holdfast.v1.BulkRecord.state:type_name -> holdfast.v1.BulkState
-	23, // 5: holdfast.v1.BulkRecord.halted:type_name -> holdfast.v1.SchedulePause
+	23, // 5: holdfast.v1.BulkRecord.halted:type_name -> holdfast.v1.Pause
 	3,  // 6: holdfast.v1.BulkRecord.refused:type_name -> holdfast.v1.BulkCount
 	3,  // 7: holdfast.v1.BulkPreview.refused:type_name -> holdfast.v1.BulkCount
 	3,  // 8: holdfast.v1.BulkPreview.causes:type_name -> holdfast.v1.BulkCount

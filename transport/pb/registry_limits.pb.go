@@ -147,7 +147,7 @@ type LimitRecord struct {
 	Limit   *Limit                 `protobuf:"bytes,3,opt,name=limit,proto3" json:"limit,omitempty"`
 	SetBy   *Author                `protobuf:"bytes,4,opt,name=set_by,json=setBy,proto3" json:"set_by,omitempty"`
 	SetAtMs uint64                 `protobuf:"varint,5,opt,name=set_at_ms,json=setAtMs,proto3" json:"set_at_ms,omitempty"`
-	Paused  *SchedulePause         `protobuf:"bytes,6,opt,name=paused,proto3" json:"paused,omitempty"`
+	Paused  *Pause                 `protobuf:"bytes,6,opt,name=paused,proto3" json:"paused,omitempty"`
 	// The live leases, and the starts in the present window.
 	Running uint64 `protobuf:"varint,7,opt,name=running,proto3" json:"running,omitempty"`
 	Starts  uint64 `protobuf:"varint,8,opt,name=starts,proto3" json:"starts,omitempty"`
@@ -224,7 +224,7 @@ func (x *LimitRecord) GetSetAtMs() uint64 {
 	return 0
 }
 
-func (x *LimitRecord) GetPaused() *SchedulePause {
+func (x *LimitRecord) GetPaused() *Pause {
 	if x != nil {
 		return x.Paused
 	}
@@ -868,14 +868,14 @@ const file_holdfast_v1_registry_limits_proto_rawDesc = "" +
 	"\x06starts\x18\x02 \x01(\x04R\x06starts\x12\x15\n" +
 	"\x06per_ms\x18\x03 \x01(\x04R\x05perMsB\n" +
 	"\n" +
-	"\b_running\"\xd7\x02\n" +
+	"\b_running\"\xcf\x02\n" +
 	"\vLimitRecord\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x12\n" +
 	"\x04each\x18\x02 \x01(\bR\x04each\x12(\n" +
 	"\x05limit\x18\x03 \x01(\v2\x12.holdfast.v1.LimitR\x05limit\x12*\n" +
 	"\x06set_by\x18\x04 \x01(\v2\x13.holdfast.v1.AuthorR\x05setBy\x12\x1a\n" +
-	"\tset_at_ms\x18\x05 \x01(\x04R\asetAtMs\x122\n" +
-	"\x06paused\x18\x06 \x01(\v2\x1a.holdfast.v1.SchedulePauseR\x06paused\x12\x18\n" +
+	"\tset_at_ms\x18\x05 \x01(\x04R\asetAtMs\x12*\n" +
+	"\x06paused\x18\x06 \x01(\v2\x12.holdfast.v1.PauseR\x06paused\x12\x18\n" +
 	"\arunning\x18\a \x01(\x04R\arunning\x12\x16\n" +
 	"\x06starts\x18\b \x01(\x04R\x06starts\x12\x1b\n" +
 	"\theld_back\x18\t \x01(\x04R\bheldBack\x12-\n" +
@@ -945,7 +945,7 @@ var file_holdfast_v1_registry_limits_proto_goTypes = []any{
 	(*ListLimitKeysRequest)(nil),  // 13: holdfast.v1.ListLimitKeysRequest
 	(*ListLimitKeysResponse)(nil), // 14: holdfast.v1.ListLimitKeysResponse
 	(*Author)(nil),                // 15: holdfast.v1.Author
-	(*SchedulePause)(nil),         // 16: holdfast.v1.SchedulePause
+	(*Pause)(nil),                 // 16: holdfast.v1.Pause
 	(*SessionStamp)(nil),          // 17: holdfast.v1.SessionStamp
 	(*PageRequest)(nil),           // 18: holdfast.v1.PageRequest
 	(ReadLevel)(0),                // 19: holdfast.v1.ReadLevel
@@ -953,7 +953,7 @@ var file_holdfast_v1_registry_limits_proto_goTypes = []any{
 var file_holdfast_v1_registry_limits_proto_depIdxs = []int32{
 	1,  // 0: holdfast.v1.LimitRecord.limit:type_name -> holdfast.v1.Limit
 	15, // 1: holdfast.v1.LimitRecord.set_by:type_name -> holdfast.v1.Author
-	16, // 2: holdfast.v1.LimitRecord.paused:type_name -> holdfast.v1.SchedulePause
+	16, // 2: holdfast.v1.LimitRecord.paused:type_name -> holdfast.v1.Pause
 	0,  // 3: holdfast.v1.SetLimitRequest.target:type_name -> holdfast.v1.LimitTarget
 	1,  // 4: holdfast.v1.SetLimitRequest.limit:type_name -> holdfast.v1.Limit
 	17, // 5: holdfast.v1.SetLimitRequest.session:type_name -> holdfast.v1.SessionStamp

@@ -318,7 +318,7 @@ type ScheduleRecord struct {
 	SetBy         *Author                `protobuf:"bytes,4,opt,name=set_by,json=setBy,proto3" json:"set_by,omitempty"`
 	ByWorker      bool                   `protobuf:"varint,5,opt,name=by_worker,json=byWorker,proto3" json:"by_worker,omitempty"`
 	NextMs        uint64                 `protobuf:"varint,6,opt,name=next_ms,json=nextMs,proto3" json:"next_ms,omitempty"`
-	Paused        *SchedulePause         `protobuf:"bytes,7,opt,name=paused,proto3" json:"paused,omitempty"`
+	Paused        *Pause                 `protobuf:"bytes,7,opt,name=paused,proto3" json:"paused,omitempty"`
 	Resting       bool                   `protobuf:"varint,8,opt,name=resting,proto3" json:"resting,omitempty"`
 	Last          *ScheduleRun           `protobuf:"bytes,9,opt,name=last,proto3" json:"last,omitempty"`
 	Problem       string                 `protobuf:"bytes,10,opt,name=problem,proto3" json:"problem,omitempty"`
@@ -398,7 +398,7 @@ func (x *ScheduleRecord) GetNextMs() uint64 {
 	return 0
 }
 
-func (x *ScheduleRecord) GetPaused() *SchedulePause {
+func (x *ScheduleRecord) GetPaused() *Pause {
 	if x != nil {
 		return x.Paused
 	}
@@ -1148,15 +1148,15 @@ const file_holdfast_v1_registry_schedules_proto_rawDesc = "" +
 	"\x05at_ms\x18\x01 \x01(\x04R\x04atMs\x12\x1d\n" +
 	"\n" +
 	"process_id\x18\x02 \x01(\tR\tprocessId\x12/\n" +
-	"\x05state\x18\x03 \x01(\x0e2\x19.holdfast.v1.ProcessStateR\x05state\"\xdf\x02\n" +
+	"\x05state\x18\x03 \x01(\x0e2\x19.holdfast.v1.ProcessStateR\x05state\"\xd7\x02\n" +
 	"\x0eScheduleRecord\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12-\n" +
 	"\x04spec\x18\x03 \x01(\v2\x19.holdfast.v1.ScheduleSpecR\x04spec\x12*\n" +
 	"\x06set_by\x18\x04 \x01(\v2\x13.holdfast.v1.AuthorR\x05setBy\x12\x1b\n" +
 	"\tby_worker\x18\x05 \x01(\bR\bbyWorker\x12\x17\n" +
-	"\anext_ms\x18\x06 \x01(\x04R\x06nextMs\x122\n" +
-	"\x06paused\x18\a \x01(\v2\x1a.holdfast.v1.SchedulePauseR\x06paused\x12\x18\n" +
+	"\anext_ms\x18\x06 \x01(\x04R\x06nextMs\x12*\n" +
+	"\x06paused\x18\a \x01(\v2\x12.holdfast.v1.PauseR\x06paused\x12\x18\n" +
 	"\aresting\x18\b \x01(\bR\aresting\x12,\n" +
 	"\x04last\x18\t \x01(\v2\x18.holdfast.v1.ScheduleRunR\x04last\x12\x18\n" +
 	"\aproblem\x18\n" +
@@ -1243,7 +1243,7 @@ var file_holdfast_v1_registry_schedules_proto_goTypes = []any{
 	(*ProcessRegistration)(nil),     // 20: holdfast.v1.ProcessRegistration
 	(ProcessState)(0),               // 21: holdfast.v1.ProcessState
 	(*Author)(nil),                  // 22: holdfast.v1.Author
-	(*SchedulePause)(nil),           // 23: holdfast.v1.SchedulePause
+	(*Pause)(nil),                   // 23: holdfast.v1.Pause
 	(*SessionStamp)(nil),            // 24: holdfast.v1.SessionStamp
 	(*ProcessRecord)(nil),           // 25: holdfast.v1.ProcessRecord
 	(*PageRequest)(nil),             // 26: holdfast.v1.PageRequest
@@ -1256,7 +1256,7 @@ var file_holdfast_v1_registry_schedules_proto_depIdxs = []int32{
 	21, // 3: holdfast.v1.ScheduleRun.state:type_name -> holdfast.v1.ProcessState
 	3,  // 4: holdfast.v1.ScheduleRecord.spec:type_name -> holdfast.v1.ScheduleSpec
 	22, // 5: holdfast.v1.ScheduleRecord.set_by:type_name -> holdfast.v1.Author
-	23, // 6: holdfast.v1.ScheduleRecord.paused:type_name -> holdfast.v1.SchedulePause
+	23, // 6: holdfast.v1.ScheduleRecord.paused:type_name -> holdfast.v1.Pause
 	4,  // 7: holdfast.v1.ScheduleRecord.last:type_name -> holdfast.v1.ScheduleRun
 	3,  // 8: holdfast.v1.DeclareScheduleRequest.spec:type_name -> holdfast.v1.ScheduleSpec
 	5,  // 9: holdfast.v1.DeclareScheduleResponse.schedule:type_name -> holdfast.v1.ScheduleRecord

@@ -749,8 +749,8 @@ func (x *Author) GetUnverified() bool {
 	return false
 }
 
-// SchedulePause tells who paused something, when and why.
-type SchedulePause struct {
+// Pause tells who paused something, when and why.
+type Pause struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	By            *Author                `protobuf:"bytes,1,opt,name=by,proto3" json:"by,omitempty"`
 	AtMs          uint64                 `protobuf:"varint,2,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`
@@ -759,20 +759,20 @@ type SchedulePause struct {
 	sizeCache     protoimpl.SizeCache
 }
 
-func (x *SchedulePause) Reset() {
-	*x = SchedulePause{}
+func (x *Pause) Reset() {
+	*x = Pause{}
 	mi := &file_holdfast_v1_work_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
 
-func (x *SchedulePause) String() string {
+func (x *Pause) String() string {
 	return protoimpl.X.MessageStringOf(x)
 }
 
-func (*SchedulePause) ProtoMessage() {}
+func (*Pause) ProtoMessage() {}
 
-func (x *SchedulePause) ProtoReflect() protoreflect.Message {
+func (x *Pause) ProtoReflect() protoreflect.Message {
 	mi := &file_holdfast_v1_work_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -784,26 +784,26 @@ func (x *SchedulePause) ProtoReflect() protoreflect.Message {
 	return mi.MessageOf(x)
 }
 
-// Deprecated: Use SchedulePause.ProtoReflect.Descriptor instead.
-func (*SchedulePause) Descriptor() ([]byte, []int) {
+// Deprecated: Use Pause.ProtoReflect.Descriptor instead.
+func (*Pause) Descriptor() ([]byte, []int) {
 	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{10}
 }
 
-func (x *SchedulePause) GetBy() *Author {
+func (x *Pause) GetBy() *Author {
 	if x != nil {
 		return x.By
 	}
 	return nil
 }
 
-func (x *SchedulePause) GetAtMs() uint64 {
+func (x *Pause) GetAtMs() uint64 {
 	if x != nil {
 		return x.AtMs
 	}
 	return 0
 }
 
-func (x *SchedulePause) GetReason() string {
+func (x *Pause) GetReason() string {
 	if x != nil {
 		return x.Reason
 	}
@@ -874,8 +874,8 @@ const file_holdfast_v1_work_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1e\n" +
 	"\n" +
 	"unverified\x18\x02 \x01(\bR\n" +
-	"unverified\"a\n" +
-	"\rSchedulePause\x12#\n" +
+	"unverified\"Y\n" +
+	"\x05Pause\x12#\n" +
 	"\x02by\x18\x01 \x01(\v2\x13.holdfast.v1.AuthorR\x02by\x12\x13\n" +
 	"\x05at_ms\x18\x02 \x01(\x04R\x04atMs\x12\x16\n" +
 	"\x06reason\x18\x03 \x01(\tR\x06reasonB7Z5github.com/holdfast-registry/holdfast/transport/pb;pbb\x06proto3"
@@ -904,7 +904,7 @@ var file_holdfast_v1_work_proto_goTypes = []any{
 	(*PastLease)(nil),          // 7: holdfast.v1.PastLease
 	(*WorkCount)(nil),          // 8: holdfast.v1.WorkCount
 	(*Author)(nil),             // 9: holdfast.v1.Author
-	(*SchedulePause)(nil),      // 10: holdfast.v1.SchedulePause
+	(*Pause)(nil),              // 10: holdfast.v1.Pause
 	(*LeaseOwnerIdentity)(nil), // 11: holdfast.v1.LeaseOwnerIdentity
 }
 var file_holdfast_v1_work_proto_depIdxs = []int32{
@@ -915,7 +915,7 @@ var file_holdfast_v1_work_proto_depIdxs = []int32{
 	4,  // 4: holdfast.v1.ProcessRuns.last_failure:type_name -> holdfast.v1.RunFailure
 	5,  // 5: holdfast.v1.ProcessRuns.parked:type_name -> holdfast.v1.Parking
 	7,  // 6: holdfast.v1.ProcessRuns.past_leases:type_name -> holdfast.v1.PastLease
-	9,  // 7: holdfast.v1.SchedulePause.by:type_name -> holdfast.v1.Author
+	9,  // 7: holdfast.v1.Pause.by:type_name -> holdfast.v1.Author
 	8,  // [8:8] is the sub-list for method output_type
 	8,  // [8:8] is the sub-list for method input_type
 	8,  // [8:8] is the sub-list for extension type_name

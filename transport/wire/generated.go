@@ -278,7 +278,7 @@ func fillBulkRecord(out *pb.BulkRecord, in *registry.BulkRecord) {
 	out.Reason = in.Reason
 	out.BeganAtMs = in.BeganAtMs
 	out.State = pb.BulkState(in.State)
-	out.Halted = pointer(in.Halted, schedulePauseToPB)
+	out.Halted = pointer(in.Halted, pauseToPB)
 	out.EndedAtMs = in.EndedAtMs
 	out.Selecting = in.Selecting
 	out.Selected = in.Selected
@@ -299,7 +299,7 @@ func (d *decoder) bulkRecord(m *pb.BulkRecord) registry.BulkRecord {
 		Reason:      m.Reason,
 		BeganAtMs:   m.BeganAtMs,
 		State:       word[registry.BulkState](d, m.State, "state"),
-		Halted:      optional(d, m.Halted, "halted", (*decoder).schedulePause),
+		Halted:      optional(d, m.Halted, "halted", (*decoder).pause),
 		EndedAtMs:   m.EndedAtMs,
 		Selecting:   m.Selecting,
 		Selected:    m.Selected,
@@ -953,7 +953,7 @@ func fillLimitRecord(out *pb.LimitRecord, in *registry.LimitRecord) {
 		out.SetBy = authorToPB(&in.SetBy)
 	}
 	out.SetAtMs = in.SetAtMs
-	out.Paused = pointer(in.Paused, schedulePauseToPB)
+	out.Paused = pointer(in.Paused, pauseToPB)
 	out.Running = in.Running
 	out.Starts = in.Starts
 	out.HeldBack = in.HeldBack
@@ -970,7 +970,7 @@ func (d *decoder) limitRecord(m *pb.LimitRecord) registry.LimitRecord {
 		Limit:            optional(d, m.Limit, "limit", (*decoder).limit),
 		SetBy:            nested(d, m.SetBy, "set_by", (*decoder).author),
 		SetAtMs:          m.SetAtMs,
-		Paused:           optional(d, m.Paused, "paused", (*decoder).schedulePause),
+		Paused:           optional(d, m.Paused, "paused", (*decoder).pause),
 		Running:          m.Running,
 		Starts:           m.Starts,
 		HeldBack:         m.HeldBack,
@@ -1450,6 +1450,33 @@ func (d *decoder) pastLife(m *pb.PastLife) registry.PastLife {
 		Reason:        m.Reason,
 		Bulk:          m.Bulk,
 		KeptEvents:    m.KeptEvents,
+	}
+}
+
+func PauseToPB(in registry.Pause) *pb.Pause { return pauseToPB(&in) }
+
+func PauseFromPB(m *pb.Pause) (registry.Pause, error) { return decode(m, "pause", (*decoder).pause) }
+
+func pauseToPB(in *registry.Pause) *pb.Pause {
+	out := new(pb.Pause)
+	fillPause(out, in)
+	return out
+}
+
+func fillPause(out *pb.Pause, in *registry.Pause) {
+	out.By = authorToPB(&in.By)
+	out.AtMs = in.AtMs
+	out.Reason = in.Reason
+}
+
+func (d *decoder) pause(m *pb.Pause) registry.Pause {
+	if m == nil {
+		return registry.Pause{}
+	}
+	return registry.Pause{
+		By:     nested(d, m.By, "by", (*decoder).author),
+		AtMs:   m.AtMs,
+		Reason: m.Reason,
 	}
 }
 
@@ -2400,35 +2427,6 @@ func (d *decoder) scheduleKey(m *pb.ScheduleKey) registry.ScheduleKey {
 	}
 }
 
-func SchedulePauseToPB(in registry.SchedulePause) *pb.SchedulePause { return schedulePauseToPB(&in) }
-
-func SchedulePauseFromPB(m *pb.SchedulePause) (registry.SchedulePause, error) {
-	return decode(m, "schedulePause", (*decoder).schedulePause)
-}
-
-func schedulePauseToPB(in *registry.SchedulePause) *pb.SchedulePause {
-	out := new(pb.SchedulePause)
-	fillSchedulePause(out, in)
-	return out
-}
-
-func fillSchedulePause(out *pb.SchedulePause, in *registry.SchedulePause) {
-	out.By = authorToPB(&in.By)
-	out.AtMs = in.AtMs
-	out.Reason = in.Reason
-}
-
-func (d *decoder) schedulePause(m *pb.SchedulePause) registry.SchedulePause {
-	if m == nil {
-		return registry.SchedulePause{}
-	}
-	return registry.SchedulePause{
-		By:     nested(d, m.By, "by", (*decoder).author),
-		AtMs:   m.AtMs,
-		Reason: m.Reason,
-	}
-}
-
 func ScheduleRecordToPB(in registry.ScheduleRecord) *pb.ScheduleRecord {
 	return scheduleRecordToPB(&in)
 }
@@ -2450,7 +2448,7 @@ func fillScheduleRecord(out *pb.ScheduleRecord, in *registry.ScheduleRecord) {
 	out.SetBy = authorToPB(&in.SetBy)
 	out.ByWorker = in.ByWorker
 	out.NextMs = in.NextMs
-	out.Paused = pointer(in.Paused, schedulePauseToPB)
+	out.Paused = pointer(in.Paused, pauseToPB)
 	out.Resting = in.Resting
 	out.Last = pointer(in.Last, scheduleRunToPB)
 	out.Problem = in.Problem
@@ -2467,7 +2465,7 @@ func (d *decoder) scheduleRecord(m *pb.ScheduleRecord) registry.ScheduleRecord {
 		SetBy:    nested(d, m.SetBy, "set_by", (*decoder).author),
 		ByWorker: m.ByWorker,
 		NextMs:   m.NextMs,
-		Paused:   optional(d, m.Paused, "paused", (*decoder).schedulePause),
+		Paused:   optional(d, m.Paused, "paused", (*decoder).pause),
 		Resting:  m.Resting,
 		Last:     optional(d, m.Last, "last", (*decoder).scheduleRun),
 		Problem:  m.Problem,

@@ -3,9 +3,9 @@
 import { ask } from './actions.js'
 import { call, now, read } from './api.js'
 import { go } from './app.js'
-import { h } from './dom.js'
+import { fact, h } from './dom.js'
 import { processAddress, stateMark } from './processes.js'
-import { ago, clock, count, date, sentence, within } from './words.js'
+import { ago, author, clock, count, date, sentence, within } from './words.js'
 
 export const title = () => 'Schedules'
 export const every = 3000
@@ -47,10 +47,6 @@ function card(schedule) {
       h('button', { type: 'button', onclick: () => run(schedule) }, 'Run now'),
       h('button', { type: 'button', onclick: () => schedule.paused ? resume(schedule) : pause(schedule) }, schedule.paused ? 'Resume' : 'Pause')))
 }
-
-const fact = (name, value) => h('div', {}, h('dt', {}, name), h('dd', {}, value))
-
-const author = ({ name, unverified }) => (name || 'somebody') + (unverified ? ' (not verified)' : '')
 
 function nextOf({ paused, resting, next_ms: next }) {
   if (paused) return `paused by ${author(paused.by)}${paused.reason ? `: ${paused.reason}` : ''}`

@@ -1,15 +1,16 @@
 package cluster
 
 import (
+	"context"
 	"time"
 
 	"github.com/holdfast-registry/holdfast/internal/retry"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// runSchedules makes the jobs of schedules at their times, while this node leads. It writes
-// nothing as long as nothing is due.
-func (n *Node) runSchedules() {
+// whileLeading does a duty of the leader again and again, each time after the wait that it returns.
+// A duty writes nothing as long as nothing is due. failure is the line for the log.
+func (n *Node) whileLeading(duty func(context.Context) (time.Duration, error), failure string) {
 	ctx, cancel := n.untilClosed()
 	defer cancel()
 	failures := 0
@@ -19,14 +20,14 @@ func (n *Node) runSchedules() {
 			wait, failures = time.Second, 0
 			continue
 		}
-		next, err := n.RunSchedules(ctx)
+		next, err := duty(ctx)
 		if wait = next; err == nil {
 			failures = 0
 			continue
 		}
 		if failures++; n.leadership.Load() == led && ctx.Err() == nil {
 			wait = max(time.Second, retry.Delay(registry.AsError(err), failures))
-			n.logger.Warn("jobs of schedules could not be made, and are tried again", "error", err)
+			n.logger.Warn(failure, "error", err)
 		}
 	}
 }
