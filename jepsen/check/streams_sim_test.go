@@ -3,6 +3,7 @@ package check
 import (
 	"maps"
 	"math"
+	"reflect"
 	"slices"
 
 	"github.com/holdfast-registry/holdfast/internal/model"
@@ -92,9 +93,9 @@ func becameOf(was, is *model.Process, call model.Op) registry.ChangeKind {
 		return registry.ChangeAppended
 	case was.FirstStarted == nil && is.FirstStarted != nil:
 		return registry.ChangeStarted
-	case was.Lease != is.Lease && was.Lease.Held && is.Lease.Held && was.Lease.Fencing == is.Lease.Fencing:
+	case !reflect.DeepEqual(was.Lease, is.Lease) && was.Lease.Held && is.Lease.Held && was.Lease.Fencing == is.Lease.Fencing:
 		return registry.ChangeLeaseExtended
-	case was.Lease != is.Lease:
+	case !reflect.DeepEqual(was.Lease, is.Lease):
 		return registry.ChangeLease
 	case !single || id != is.Registration.ID:
 		return 0
