@@ -82,6 +82,7 @@ func (r *Registry) PreviewContinue(ctx context.Context, processID string, how re
 		return preview, cmp.Or[error](err, refusal.asError(processID))
 	}
 	preview = registry.ContinuePreview{Kept: journal.labels(false), Forgotten: journal.labels(true), Children: uint64(len(plan.lives) - 1)}
+	preview.HandledBy = plan.handlerOf(root)
 	preview.Handled = journal.handled[:min(len(journal.handled), registry.MaxPreviewed)]
 	for _, child := range plan.lives[:min(preview.Children, registry.MaxPreviewed)] {
 		preview.ChildIDs = append(preview.ChildIDs, child.ProcessID)

@@ -62,7 +62,7 @@ func (p *plan) add(life *fsm.Life) (*journal, *lifeRefusal) {
 	if refusal := p.check(life); refusal != nil {
 		return nil, refusal
 	}
-	if parent := p.handlerOf(life); parent != "" {
+	if parent := p.handlerOf(life); parent != "" && p.careful {
 		return nil, &lifeRefusal{reason: refusedHandled, other: parent}
 	}
 	j := readJournal(life, p.how, p.nowMs)
@@ -182,23 +182,31 @@ func (p *plan) check(life *fsm.Life) *lifeRefusal {
 	return nil
 }
 
-// handlerOf returns the parent of a process if it has read the failure, and did without the process.
+// handlerOf returns the ancestor that does without a failed process: it has read the failure, and
+// has not simply failed of it. To continue the process alone may then do its work twice.
 func (p *plan) handlerOf(life *fsm.Life) string {
-	if life.Provenance.CausedBy == nil || !p.careful {
+	if life.Provenance.CausedBy == nil {
 		return ""
 	}
-	id := life.Provenance.CausedBy.ProcessID
-	children, known := p.handled[id]
-	if parent := p.look(id); parent != nil && !known {
+	parent := p.look(life.Provenance.CausedBy.ProcessID)
+	if parent == nil || parent.First >= life.First {
+		return ""
+	}
+	failed := parent.Status.State == registry.StateFailed
+	children, known := p.handled[parent.ID]
+	if !known {
 		j := readJournal(parent, registry.Continuation{}, p.nowMs)
-		if children = j.handled; parent.Status.State == registry.StateCompleted || p.rivalOf(parent) != "" {
+		if children = j.handled; !failed || p.rivalOf(parent) != "" {
 			children = append(children, j.failedChildren...)
 		}
 		slices.Sort(children)
-		p.handled[id] = children
+		p.handled[parent.ID] = children
 	}
 	if _, found := slices.BinarySearch(children, life.ID); found {
-		return id
+		return parent.ID
+	}
+	if failed {
+		return p.handlerOf(parent)
 	}
 	return ""
 }
@@ -248,7 +256,7 @@ func (r *lifeRefusal) asError(processID string) *registry.Error {
 		refusedCompleted:  "has completed. To do the work again, submit it under another id",
 		refusedExternal:   "is externally owned, so no worker would run it",
 		refusedOnce:       "was to start once at most. If a second start does no harm, say --include-once",
-		refusedBusy:       "has a live lease, so its handler may still run. Try again when the lease has ended",
+		refusedBusy:       "has a live lease, so its handler may still run",
 		refusedRetried:    "has the same work as `" + r.other + "`, which runs or has completed",
 		refusedNoStep:     fmt.Sprintf("has kept nothing of that name. A step that failed runs again anyway. Kept are %q", r.steps),
 	}[r.reason]

@@ -190,7 +190,7 @@ func (c *StepBulk) apply(s *state, _ Command) Result {
 	for _, next := range c.Lives {
 		s.beginLife(next, registry.PastLife{By: b.By, Reason: b.Spec.Reason, Bulk: b.ID})
 		if !b.settle(BulkItem{ProcessID: next.ProcessID}) {
-			b.Children++
+			b.takeAlong(next.ProcessID)
 		}
 	}
 	for _, item := range c.Refuse {
@@ -249,11 +249,28 @@ func (b *bulk) settle(item BulkItem) bool {
 		return true
 	}
 	b.refused.Set(item.ProcessID, item)
-	b.Refused = slices.Clone(b.Refused) // records and frozen copies share the old list
-	if i := slices.IndexFunc(b.Refused, func(c registry.BulkCount) bool { return c.Name == item.Refusal }); i >= 0 {
-		b.Refused[i].Count++
-	} else {
-		b.Refused = append(b.Refused, registry.BulkCount{Name: item.Refusal, Count: 1})
-	}
+	b.countRefusal(item.Refusal, func(count uint64) uint64 { return count + 1 })
 	return true
+}
+
+// takeAlong counts a child that goes on with its parent. If it was selected and could not go on by
+// itself, it is refused no longer.
+func (b *bulk) takeAlong(id string) {
+	item, selected := b.refused.Delete(id)
+	if !selected {
+		b.Children++
+		return
+	}
+	b.Done++
+	b.countRefusal(item.Refusal, func(count uint64) uint64 { return count - 1 })
+}
+
+func (b *bulk) countRefusal(reason string, change func(uint64) uint64) {
+	counts := slices.Clone(b.Refused) // records and frozen copies share the old list
+	i := slices.IndexFunc(counts, func(c registry.BulkCount) bool { return c.Name == reason })
+	if i < 0 {
+		i, counts = len(counts), append(counts, registry.BulkCount{Name: reason})
+	}
+	counts[i].Count = change(counts[i].Count)
+	b.Refused = slices.DeleteFunc(counts, func(c registry.BulkCount) bool { return c.Count == 0 })
 }

@@ -114,7 +114,9 @@ func (s *state) parentOf(p *process) string {
 // the bulk is for, and the cursor behind them.
 func (v View) Select(b *Bulk, most int) (items []BulkItem, next BulkCursor) {
 	filter := b.Spec.Filter
-	filter.Status = cmp.Or(filter.Status, registry.StatusAny)
+	if b.Spec.Action.Continues() { // a process that was cancelled on purpose goes on only if the filter says so
+		filter.Status = cmp.Or(filter.Status, registry.StatusFailed)
+	}
 	next.Listed = true
 	var record registry.ProcessRecord
 	examined := 0

@@ -123,6 +123,7 @@ func TestNoWindowHasMoreStartsThanTheRate(t *testing.T) {
 	r.takeover(2)
 	want(t, "after an hour without a leader", r.granted(100), "")
 	r.must(limitOf("api", registry.Limit{Starts: starts, PerMs: 2 * perMs}))
+	r.tick(2000)
 	want(t, "under a stricter rate", r.granted(100), "")
 }
 

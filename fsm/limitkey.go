@@ -210,7 +210,11 @@ func (l *lines) passTime(leaseTimeMs uint64) {
 			l.freeSlots(lease)
 		} else if next, ok := l.timers.Min(); ok && next.ms <= leaseTimeMs {
 			w, _ := l.windows.Get(next.id)
-			w.Starts = w.Starts[1:]
+			if row, _ := l.inForce(w.Key); row.Limit != nil && row.Limit.PerMs > w.PerMs {
+				w.PerMs = row.Limit.PerMs // the window was made longer since the last start
+			} else {
+				w.Starts = w.Starts[1:]
+			}
 			l.putWindow(w)
 		} else {
 			return

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/holdfast-registry/holdfast/internal/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -121,16 +122,30 @@ func (r *RetentionPass) Next(v View) (found []Prunable) {
 		if addClamped(at.ms, shortest, 0) > r.NowMs {
 			return false
 		}
-		if looked == maxLooked || len(found) == maxPrunedProcesses {
+		if looked >= maxLooked || len(found) == maxPrunedProcesses {
 			r.Done = false
 			return false
 		}
 		looked++
 		r.last = at
-		if p, _ := s.processes.Get(at.id); s.outlived(p, r.NowMs) {
+		if p, _ := s.processes.Get(at.id); s.outlived(p, r.NowMs) && !s.didWithoutAChild(p, &looked) {
 			found = append(found, Prunable{ProcessID: p.id, Revision: p.revision})
 		}
 		return true
 	})
 	return found
+}
+
+// didWithoutAChild tells that a process has completed although a child that it waited for has not
+// succeeded. Only its log keeps a bulk from continuing this child. Each child counts as looked at.
+func (s *state) didWithoutAChild(p *process, looked *int) bool {
+	return p.succeeded() && slices.ContainsFunc(p.events, func(e *event) bool {
+		id, awaited := rules.AwaitedChild(e.ReplayKey)
+		if !awaited {
+			return false
+		}
+		*looked++
+		child, ok := s.processes.Get(id)
+		return ok && child.ended() && !child.succeeded()
+	})
 }

@@ -71,7 +71,7 @@ func (s BulkState) Ended() bool { return s == BulkStopped || s == BulkDone }
 // BulkSpec says what a bulk does, and to which processes.
 type BulkSpec struct {
 	Action BulkAction `codec:"1,omitempty"`
-	// Filter must not be empty. Without a status it selects all states that the action is for.
+	// Filter must not be empty. Without a status it selects failed processes to continue or restart.
 	Filter ProcessListFilter `codec:"2"`
 	// From, IncludeOnce and Reason are as in a Continuation.
 	From        string `codec:"3,omitempty"`

@@ -51,6 +51,8 @@ type ContinuePreview struct {
 	ChildIDs []string `json:"child_ids,omitempty"`
 	// Handled are the children whose failures stay, because the process took a step behind them.
 	Handled []string `json:"handled,omitempty"`
+	// HandledBy is an ancestor that has read the failure of the process, and does without it.
+	HandledBy string `json:"handled_by,omitempty"`
 }
 
 // PastLife tells how an earlier life ended, and who let the process go on.

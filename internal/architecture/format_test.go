@@ -47,7 +47,7 @@ var reached = map[string]string{
 	"spec 3.21 fixes how much is kept of past leases and lives": `
 		MaxPastLives=8 MaxPastLeases=8 MaxPastLeaseMessageBytes=256 CutText`,
 	"only reads and texts go by these": `
-		StuckAfterMs=3600000 StatusAny=6 BulkRelease=4 BulkAction.Continues DescribeBulk
+		StuckAfterMs=3600000 StatusFailed=3 AwaitedChild BulkRelease=4 BulkAction.Continues DescribeBulk
 		DefaultPageSize=500 MaxPageBytes=1048576 MaxPageExamined=10000 MaxPageSize=5000 WatchPageBytes=262144 WatchPageRows=500
 		MatchesFilter SessionScope.ScopeID Errorf RegistrationBytes`,
 	"an estimate that no result depends on": `RegistrationMemory MaxLimitKeys=4`,

@@ -3,6 +3,7 @@ package cli
 import (
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -269,18 +270,16 @@ func TestEveryCommandExplainsItself(t *testing.T) {
 	walk((&app{}).rootCommand())
 }
 
-// exampleCalls takes the arguments out of examples, which quote with ' only and
+var exampleWord = regexp.MustCompile(`'([^']*)'|"([^"]*)"|([^\s'"]+)`)
+
+// exampleCalls takes the arguments out of examples, which quote whole words only and
 // know no variable but the pid.
 func exampleCalls(t *testing.T, example string) [][]string {
 	var calls [][]string
 	for _, line := range strings.Split(strings.ReplaceAll(example, "\\\n", " "), "\n") {
 		var args []string
-		for i, part := range strings.Split(strings.ReplaceAll(line, "$$", strconv.Itoa(os.Getpid())), "'") {
-			if i%2 == 0 {
-				args = append(args, strings.Fields(part)...)
-			} else {
-				args = append(args, part)
-			}
+		for _, word := range exampleWord.FindAllStringSubmatch(strings.ReplaceAll(line, "$$", strconv.Itoa(os.Getpid())), -1) {
+			args = append(args, strings.Join(word[1:], ""))
 		}
 		if len(args) < 2 || args[0] != "holdfast" {
 			t.Fatalf("the example %q does not call holdfast", line)

@@ -31,8 +31,8 @@ func (a *app) limitSet() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "set KEY",
 		Short: "Say how many jobs may run and start under a key",
-		Long: `Sets the limit of a key. A bound that is not given stays as it is. A lower limit stops no
-job that runs.
+		Long: `Sets the limit of a key. A bound that is not given stays as it is, or is copied from the
+prefix that counted so far. A lower limit stops no job that runs.
 
 With --each, KEY is a prefix: each key that begins with it has the limit for itself, and
 these keys take turns. The limit of an exact key wins, and else that of the longest prefix.`,
@@ -63,11 +63,10 @@ these keys take turns. The limit of an exact key wins, and else that of the long
 		if strings.HasSuffix(target.Key, "*") || strings.HasSuffix(target.Key, "/") && !flags.Changed("each") {
 			return wrongUsage("--each", "%s looks like a prefix: for each key that begins so, say %s --each. For all together, give their jobs a common key", target.Key, strings.TrimSuffix(target.Key, "*"))
 		}
-		present, err := findLimit(ctx, s, target)
+		limit, err := limitInForce(ctx, s, target)
 		if err != nil {
 			return err
 		}
-		limit := *cmp.Or(present.Limit, &given)
 		if flags.Changed("running") {
 			limit.Running = given.Running
 		}
@@ -134,6 +133,9 @@ func (a *app) queuePause() *cobra.Command {
 func (a *app) pauses(cmd *cobra.Command, targetOf func(string) registry.LimitTarget) *cobra.Command {
 	reason := cmd.Flags().String("reason", "", "a `text` for others")
 	return a.changesLimit(cmd, targetOf, func(s server, ctx context.Context, target registry.LimitTarget) error {
+		if prefix, starred := strings.CutSuffix(target.Key, "*"); starred {
+			return wrongUsage("--each", "a key has no wildcards: to pause each key that begins so, say limit pause %s --each", prefix)
+		}
 		return s.PauseLimit(ctx, target, *reason)
 	})
 }
@@ -181,6 +183,22 @@ func (a *app) changesLimit(cmd *cobra.Command, targetOf func(string) registry.Li
 	return cmd
 }
 
+// limitInForce returns the limit of a target, or else that of its longest prefix.
+func limitInForce(ctx context.Context, s server, target registry.LimitTarget) (limit registry.Limit, err error) {
+	for r, err := range registry.Each(ctx, s.ListLimits) {
+		switch {
+		case err != nil:
+			return limit, err
+		case r.Limit == nil:
+		case r.Key == target.Key && r.Each == target.Each:
+			return *r.Limit, nil
+		case r.Each && strings.HasPrefix(target.Key, r.Key): // longer ones come later
+			limit = *r.Limit
+		}
+	}
+	return limit, nil
+}
+
 // findLimit returns a record without limit and pause if the target has neither.
 func findLimit(ctx context.Context, s server, target registry.LimitTarget) (registry.LimitRecord, error) {
 	for r, err := range registry.Each(ctx, s.ListLimits) {
@@ -207,12 +225,15 @@ func (a *app) showLimit(ctx context.Context, s server, target registry.LimitTarg
 		return err
 	}
 	used := len(keys.Items) > 0 && (target.Each || keys.Items[0].Key == target.Key)
+	ownPause := record.Paused != nil
 	if used && !target.Each {
 		record = keys.Items[0] // with the limit or pause of a prefix
 	}
 	return a.emit(record, func(t *table) {
 		if limitRows(t, []registry.LimitRecord{record}, answer.ClockMs); !used {
 			t.line(oneLine(fmt.Sprintf("no job has the key %s at present", keyText(&record))))
+		} else if record.Paused != nil && !ownPause {
+			t.line("the pause is that of a prefix: limit list shows it")
 		}
 	})
 }

@@ -211,7 +211,7 @@ func (a *app) nextStep(e *registry.Error) string {
 		return "nothing was moved; what the session holds: " + call("grant list --session "+session)
 	case registry.CodeOutcomeUnknown:
 		return "it may or may not have happened: look before you repeat it"
-	case registry.CodeInvalidArgument, registry.CodeBusy:
+	case registry.CodeInvalidArgument:
 		return ""
 	default:
 		return e.Code.Info().Remedy

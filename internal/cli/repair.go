@@ -26,7 +26,7 @@ func (a *app) processContinue() *cobra.Command {
 		Short: "Let a process that did not succeed go on behind its last step",
 		Long: `Begins the next life of a failed, cancelled or abandoned process, under the same id. Results
 of steps, signals and answers are kept; attempts and the time limit begin anew. Children whose
-failure stopped the process go on with it.` + withFilters,
+failure stopped the process go on with it. Filters without --status select failed ones.` + withFilters,
 		Example: `  holdfast process continue invoice-17
   holdfast process continue invoice-17 --from draft --dry-run
   holdfast process continue --status failed --kind invoice --code provider_down --ended-within 2h --dry-run
@@ -74,6 +74,9 @@ func previewText(p registry.ContinuePreview) string {
 	}
 	if len(p.Handled) > 0 {
 		parts = append(parts, "keep the failure of "+strings.Join(p.Handled, ", ")+", since it took a step behind that (--from forgets the step)")
+	}
+	if p.HandledBy != "" {
+		parts = append(parts, "but "+p.HandledBy+" has read its failure, and may have done the work in another way")
 	}
 	return strings.Join(parts, "; ")
 }

@@ -116,7 +116,7 @@ func (s *State) starts(key string) []uint64 {
 	if r.Limit == nil || r.Limit.PerMs < w.PerMs {
 		return nil
 	}
-	return slices.DeleteFunc(slices.Clone(w.StartMs), func(ms uint64) bool { return ms+w.PerMs <= s.LeaseTimeMs })
+	return slices.Clone(w.StartMs)
 }
 
 func (s *State) hasRoom(key string) bool {
@@ -186,14 +186,21 @@ func (s *State) forgetTurns() {
 	maps.DeleteFunc(s.Limits.Turns, func(party Party, _ Turn) bool { return !slices.Contains(s.namedKeys(), party.Key) })
 }
 
-func (s *State) limitsNeedTime() bool {
-	for _, w := range s.Limits.Windows {
-		if slices.Max(w.StartMs)+w.PerMs > s.LeaseTimeMs {
-			return true
+// passWindows forgets the starts that have left their window, unless the limit has a longer one now.
+func (s *State) passWindows() {
+	for key, w := range s.Limits.Windows {
+		left := func(ms uint64) bool { return ms+w.PerMs <= s.LeaseTimeMs }
+		if r, _ := s.inForce(key); r.Limit != nil && left(w.StartMs[0]) {
+			w.PerMs = max(w.PerMs, r.Limit.PerMs)
+		}
+		w.StartMs = slices.DeleteFunc(slices.Clone(w.StartMs), left)
+		if s.Limits.Windows[key] = w; len(w.StartMs) == 0 {
+			delete(s.Limits.Windows, key)
 		}
 	}
-	return len(s.slots()) > 0
 }
+
+func (s *State) limitsNeedTime() bool { return len(s.Limits.Windows) > 0 || len(s.slots()) > 0 }
 
 // ListLimits and ListLimitKeys are 5.45.
 type (

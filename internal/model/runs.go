@@ -12,6 +12,7 @@ import (
 // passTime counts the leases that have run out, and ends the waits whose time has
 // come. A28.
 func (s *State) passTime() {
+	s.passWindows()
 	for _, p := range s.Processes {
 		if p.Runs.NotBeforeMs > 0 && !s.waits(p) {
 			p.wake()

@@ -255,8 +255,8 @@ func (i identity) Greeting(peer transport.Hello) []byte {
 	return i.Identity.Greeting(peer.NodeID, peer.InstanceID)
 }
 
-func (i identity) Greeted(peer transport.Hello, sure bool, greeting []byte) {
-	i.Identity.Greeted(peer.NodeID, peer.InstanceID, sure, greeting)
+func (i identity) Greeted(peer transport.Hello, verified bool, greeting []byte) {
+	i.Identity.Greeted(peer.NodeID, peer.InstanceID, verified, greeting)
 }
 
 // serveRPC starts the two gRPC servers: a public one, and one for other nodes.

@@ -32,7 +32,7 @@ func withCancelledJobs(t *testing.T, nodes *nodetest.Cluster, count int) *client
 }
 
 func continueJobs(t *testing.T, c *client.Client, overMs uint64) {
-	if _, err := c.StartBulk(t.Context(), registry.BulkSpec{Action: registry.BulkContinue, Filter: registry.ProcessListFilter{Kind: "job"}, OverMs: overMs}); err != nil {
+	if _, err := c.StartBulk(t.Context(), registry.BulkSpec{Action: registry.BulkContinue, Filter: registry.ProcessListFilter{Kind: "job", Status: registry.StatusCancelled}, OverMs: overMs}); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -1,5 +1,7 @@
 package rules
 
+import "strings"
+
 // The names under which package work keeps the journal of a job in its events. The leader reads
 // them when a job goes on. They are stored, and never change.
 const (
@@ -16,6 +18,11 @@ const (
 	// AnswerKey and the number are the replay key of the signal that closes a question.
 	AnswerKey = "work.answer:"
 )
+
+// AwaitedChild returns the child whose output the event with a replay key has first stored.
+func AwaitedChild(replayKey string) (id string, ok bool) {
+	return strings.CutPrefix(replayKey, EventStep+":1:"+AwaitStep)
+}
 
 // RetryMark stands between the id of a process that did not succeed and the number of the copy
 // that `process retry` made of it. The console knows it too.

@@ -32,6 +32,11 @@ func (f *failures) must(_ any, err error) {
 // add makes a failed job that has read the failures of some children. Its kind stands in its id
 // before the dash.
 func (f *failures) add(id, parent string, read ...string) {
+	f.addRunning(id, parent, read...)
+	f.end(id)
+}
+
+func (f *failures) addRunning(id, parent string, read ...string) {
 	kind, _, _ := strings.Cut(id, "-")
 	job := registry.ProcessRegistration{
 		ID: id, Identity: registry.ProcessIdentity{Kind: kind}, Input: registry.ProcessInput{Kind: registry.InputExternal}, Disposition: registry.Rerunnable,
@@ -43,13 +48,12 @@ func (f *failures) add(id, parent string, read ...string) {
 	f.must(f.RegisterProcess(f.Context(), job))
 	for _, child := range read {
 		payload := fmt.Appendf(nil, `{"name":"work.await %s","value":{"type":"cancelled","message":""}}`, child)
-		f.must(f.AppendEvent(f.Context(), id, registry.ProcessEventAppendRequest{EventType: "work.step", Payload: payload}, nil))
+		f.must(f.AppendEvent(f.Context(), id, registry.ProcessEventAppendRequest{EventType: "work.step", Payload: payload, Replay: &registry.Replay{Key: "work.step:1:work.await " + child}}, nil))
 	}
-	f.end(id)
 }
 
 func (f *failures) end(id string) {
-	f.must(f.CompleteProcess(f.Context(), id, registry.ProcessAwaitOutput{Kind: registry.OutputCancelled}, nil))
+	f.must(f.CompleteProcess(f.Context(), id, registry.ProcessAwaitOutput{Kind: registry.OutputFailure, Class: registry.ClassExternal, Code: "down"}, nil))
 }
 
 func (f *failures) record(id string) registry.ProcessRecord {
@@ -142,5 +146,35 @@ func TestAJobAndItsRetryDoNotBothGoOn(t *testing.T) {
 	f.must(f.ContinueProcess(f.Context(), "job-1", registry.Continuation{}))
 	if _, err := f.ContinueProcess(f.Context(), "job-1-retry-1", registry.Continuation{}); registry.CodeOf(err) != registry.CodeInvalidArgument {
 		t.Errorf("the copy: %v", err)
+	}
+}
+
+func TestABulkLeavesJobsAloneThatAnAncestorDoesWithout(t *testing.T) {
+	for _, completes := range []bool{false, true} {
+		f := newFailures(t)
+		f.must(nil, f.SetRetention(t.Context(), registry.RetentionRule{CompletedMs: 60_000}))
+		f.addRunning("order", "", "job-payment")
+		f.add("job-payment", "order", "job-charge")
+		f.add("job-charge", "job-payment")
+		if completes {
+			f.must(f.CompleteProcess(t.Context(), "order", registry.ProcessAwaitOutput{Kind: registry.OutputSuccess, Value: registry.JSON(`1`)}, nil))
+		}
+		f.nowMs += 3_600_000 // retention has to keep the order
+		f.startBulk("job", 0)
+		f.after(0, "done 0/2 +0 [{handled 2}]")
+		if preview, err := f.PreviewContinue(t.Context(), "job-charge", registry.Continuation{}); preview.HandledBy != "order" {
+			t.Errorf("the preview is %+v, %v", preview, err)
+		}
+	}
+}
+
+func TestCancelledJobsGoOnOnlyIfTheFilterSaysSo(t *testing.T) {
+	for status, want := range map[registry.StatusFilter]string{0: "done 0/1 +0 [{handled 1}]", registry.StatusAny: "done 2/2 +0 []"} {
+		f := newFailures(t)
+		f.addRunning("job-parent", "", "job-child")
+		f.add("job-child", "job-parent")
+		f.must(f.AppendEvent(t.Context(), "job-parent", registry.CancelRequest("job-parent", nil), nil))
+		f.must(f.StartBulk(t.Context(), registry.BulkSpec{Action: registry.BulkContinue, Filter: registry.ProcessListFilter{Kind: "job", Status: status}}))
+		f.after(0, want)
 	}
 }

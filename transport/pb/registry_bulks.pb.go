@@ -137,7 +137,7 @@ func (BulkState) EnumDescriptor() ([]byte, []int) {
 type BulkSpec struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Action BulkAction             `protobuf:"varint,1,opt,name=action,proto3,enum=holdfast.v1.BulkAction" json:"action,omitempty"` // required
-	// Not empty. Without a status it selects all states that the action is for.
+	// Not empty. Without a status it selects failed processes to continue or restart.
 	Filter *ProcessListFilter `protobuf:"bytes,2,opt,name=filter,proto3" json:"filter,omitempty"` // required
 	// These three are as in a Continuation.
 	From        string `protobuf:"bytes,3,opt,name=from,proto3" json:"from,omitempty"`

@@ -103,7 +103,9 @@ type ContinuePreview struct {
 	Children uint64   `protobuf:"varint,3,opt,name=children,proto3" json:"children,omitempty"`
 	ChildIds []string `protobuf:"bytes,4,rep,name=child_ids,json=childIds,proto3" json:"child_ids,omitempty"`
 	// The children whose failures stay, because the process took a step behind them.
-	Handled       []string `protobuf:"bytes,5,rep,name=handled,proto3" json:"handled,omitempty"`
+	Handled []string `protobuf:"bytes,5,rep,name=handled,proto3" json:"handled,omitempty"`
+	// An ancestor that has read the failure of the process, and does without it.
+	HandledBy     string `protobuf:"bytes,6,opt,name=handled_by,json=handledBy,proto3" json:"handled_by,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -171,6 +173,13 @@ func (x *ContinuePreview) GetHandled() []string {
 		return x.Handled
 	}
 	return nil
+}
+
+func (x *ContinuePreview) GetHandledBy() string {
+	if x != nil {
+		return x.HandledBy
+	}
+	return ""
 }
 
 // ContinueProcessRequest has the arguments of ContinueProcess.
@@ -508,13 +517,15 @@ const file_holdfast_v1_registry_lives_proto_rawDesc = "" +
 	"\arestart\x18\x01 \x01(\bR\arestart\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\tR\x04from\x12!\n" +
 	"\finclude_once\x18\x03 \x01(\bR\vincludeOnce\x12\x16\n" +
-	"\x06reason\x18\x04 \x01(\tR\x06reason\"\x96\x01\n" +
+	"\x06reason\x18\x04 \x01(\tR\x06reason\"\xb5\x01\n" +
 	"\x0fContinuePreview\x12\x12\n" +
 	"\x04kept\x18\x01 \x03(\tR\x04kept\x12\x1c\n" +
 	"\tforgotten\x18\x02 \x03(\tR\tforgotten\x12\x1a\n" +
 	"\bchildren\x18\x03 \x01(\x04R\bchildren\x12\x1b\n" +
 	"\tchild_ids\x18\x04 \x03(\tR\bchildIds\x12\x18\n" +
-	"\ahandled\x18\x05 \x03(\tR\ahandled\"\x99\x01\n" +
+	"\ahandled\x18\x05 \x03(\tR\ahandled\x12\x1d\n" +
+	"\n" +
+	"handled_by\x18\x06 \x01(\tR\thandledBy\"\x99\x01\n" +
 	"\x16ContinueProcessRequest\x12\x1d\n" +
 	"\n" +
 	"process_id\x18\x01 \x01(\tR\tprocessId\x12+\n" +

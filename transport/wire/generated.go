@@ -508,6 +508,7 @@ func fillContinuePreview(out *pb.ContinuePreview, in *registry.ContinuePreview) 
 	out.Children = in.Children
 	out.ChildIds = in.ChildIDs
 	out.Handled = in.Handled
+	out.HandledBy = in.HandledBy
 }
 
 func (d *decoder) continuePreview(m *pb.ContinuePreview) registry.ContinuePreview {
@@ -520,6 +521,7 @@ func (d *decoder) continuePreview(m *pb.ContinuePreview) registry.ContinuePrevie
 		Children:  m.Children,
 		ChildIDs:  m.ChildIds,
 		Handled:   m.Handled,
+		HandledBy: m.HandledBy,
 	}
 }
 

@@ -27,11 +27,12 @@ export function actionsOf(record, lease) {
 const goOn = (id) => ask({
   title: `Let ${id} go on?`,
   async text() {
-    const { kept, children, handled } = await call('PreviewContinue', { process_id: id })
+    const { kept, children, handled, handled_by: ancestor } = await call('PreviewContinue', { process_id: id })
     return [
       `It keeps its id${kept.length > 0 ? `, and ${list(kept)}` : ''}. Its attempts begin anew.`,
       children > 0 && `${count(children, 'child goes', 'children go')} on with it.`,
       handled.length > 0 && `The failure of ${list(handled)} stays, since it took a step behind that.`,
+      ancestor && `Take care: ${ancestor} has read its failure, and may have done the work in another way.`,
     ].filter(Boolean).join(' ')
   },
   button: 'Let it go on',
