@@ -98,7 +98,7 @@ func (l *large) load(ctx context.Context) (string, error) {
 func rowID(n int) string { return fmt.Sprintf("row-%07d", n) }
 
 // each makes one operation for each of so many processes, in batches.
-func (l *large) each(ctx context.Context, count int, make func(n int) registry.Operation, answered func(n int, a registry.OperationAnswer)) error {
+func (h *holdfast) each(ctx context.Context, count int, make func(n int) registry.Operation, answered func(n int, a registry.OperationAnswer)) error {
 	var next atomic.Int64
 	var working errgroup.Group
 	for range 16 {
@@ -112,7 +112,7 @@ func (l *large) each(ctx context.Context, count int, make func(n int) registry.O
 				for n := first; n < min(count, first+registry.MaxBatchOperations); n++ {
 					batch = append(batch, make(n))
 				}
-				answers, err := l.Batch(ctx, batch)
+				answers, err := h.Batch(ctx, batch)
 				if err != nil {
 					return err
 				}

@@ -79,7 +79,7 @@ All nodes and the load share this machine. Keep it quiet meanwhile.`,
 		}
 		return compare(cmd.Context(), &o)
 	}
-	cmd.AddCommand(largeCommand())
+	cmd.AddCommand(largeCommand(), jobsCommand())
 	return cmd
 }
 

@@ -36,6 +36,7 @@ type Client struct {
 	// sessions is nil with WithoutSessions.
 	sessions *sessionPool
 	watches  *watchStream
+	ends     endQueue
 	// ctx ends with Close.
 	ctx   context.Context
 	close context.CancelFunc

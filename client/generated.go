@@ -446,6 +446,13 @@ func (c *Client) ListBulkRefusals(ctx context.Context, id uint64, page registry.
 	return ask(ctx, c, "ListBulkRefusals", wire.ListBulkRefusalsRequest(id, page), new(pb.ListBulkRefusalsResponse), wire.ListBulkRefusalsResult)
 }
 
+// FinishProcesses does CompleteProcess under its fence for each end, and releases the lease if
+// that succeeds. Unlike in a batch, an end that is refused leaves the others done: the answer
+// has the refused ones. Errors, after which none is done: InvalidArgument, TooLarge, Unsupported.
+func (c *Client) FinishProcesses(ctx context.Context, ends []registry.ProcessEnd) ([]registry.RefusedEnd, error) {
+	return ask(ctx, c, "FinishProcesses", wire.FinishProcessesRequest(ends), new(pb.FinishProcessesResponse), wire.FinishProcessesResult)
+}
+
 // ClusterStatus describes each member that can be reached.
 func (c *Client) ClusterStatus(ctx context.Context) (registry.ClusterStatus, error) {
 	return ask(ctx, c, "ClusterStatus", new(pb.ClusterStatusRequest), new(pb.ClusterStatusResponse), wire.ClusterStatusResult)

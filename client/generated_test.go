@@ -263,6 +263,10 @@ var plainMethods = []methodCase{
 		return c.ListBulkRefusals(ctx, wiretest.Full[uint64](1), wiretest.Full[registry.PageRequest](2))
 	},
 		wire.ListBulkRefusalsRequest(wiretest.Full[uint64](1), wiretest.Full[registry.PageRequest](2)), wire.ListBulkRefusalsResponse(wiretest.Full[registry.Page[registry.BulkRefusal]](9)), wiretest.Full[registry.Page[registry.BulkRefusal]](9)},
+	{"FinishProcesses", func(ctx context.Context, c *Client) (any, error) {
+		return c.FinishProcesses(ctx, wiretest.Full[[]registry.ProcessEnd](1))
+	},
+		wire.FinishProcessesRequest(wiretest.Full[[]registry.ProcessEnd](1)), wire.FinishProcessesResponse(wiretest.Full[[]registry.RefusedEnd](9)), wiretest.Full[[]registry.RefusedEnd](9)},
 	{"ClusterStatus", func(ctx context.Context, c *Client) (any, error) { return c.ClusterStatus(ctx) },
 		new(pb.ClusterStatusRequest), wire.ClusterStatusResponse(wiretest.Full[registry.ClusterStatus](9)), wiretest.Full[registry.ClusterStatus](9)},
 	{"TransferLeadership", func(ctx context.Context, c *Client) (any, error) {

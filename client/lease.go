@@ -244,7 +244,9 @@ func (l *Lease) finish(why *leaseError, barred bool) {
 // It may be called again, and Release still works after it.
 func (l *Lease) Close() {
 	l.mu.Lock()
-	l.finish(l.closedError(), true)
+	if l.writesBarred = true; l.end == nil {
+		l.finish(l.closedError(), true)
+	}
 	l.mu.Unlock()
 	<-l.keeperDone
 }

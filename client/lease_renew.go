@@ -24,6 +24,15 @@ type renewal struct {
 // at a time runs in a goroutine of its own.
 func (l *Lease) keepRenewed(lifetime context.Context) {
 	defer close(l.keeperDone)
+	// Most leases end before anything is due for them.
+	timer := time.NewTimer(min(clockCheckInterval, l.firstDue()-l.clock()))
+	defer timer.Stop()
+	select {
+	case <-l.ended:
+		return
+	case <-timer.C:
+	case <-lifetime.Done():
+	}
 	// An attempt that hangs must leave time for one at another node.
 	ctx, cancel := context.WithCancel(withAttemptTimeout(lifetime, l.renewEvery))
 	answers := make(chan renewal, 1)
@@ -36,8 +45,7 @@ func (l *Lease) keepRenewed(lifetime context.Context) {
 	}()
 
 	due, failures := l.firstDue(), 0
-	timer := time.NewTimer(0)
-	defer timer.Stop()
+	timer.Reset(0)
 	for {
 		select {
 		case <-timer.C:

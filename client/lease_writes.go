@@ -28,8 +28,8 @@ func (l *Lease) CompleteProcess(ctx context.Context, output registry.ProcessAwai
 	})
 }
 
-// CompleteAndRelease ends the process and gives the lease back in one batch. If
-// the registry has no batches, it only ends the process.
+// CompleteAndRelease ends the process and gives the lease back in one write, which the leases of
+// a Client share if they end together. If the registry has no batches, it only ends the process.
 func (l *Lease) CompleteAndRelease(ctx context.Context, output registry.ProcessAwaitOutput) error {
 	batches, ok := l.registry.(registry.Batches)
 	if !ok {
@@ -37,6 +37,11 @@ func (l *Lease) CompleteAndRelease(ctx context.Context, output registry.ProcessA
 		return err
 	}
 	_, err := withFence(l, func(processID string, fence *registry.Fence) ([]registry.OperationAnswer, error) {
+		if c, ok := l.registry.(*Client); ok {
+			if err := c.finish(ctx, registry.ProcessEnd{ProcessID: processID, Output: output, Fence: *fence}); err != errSendAlone {
+				return nil, err
+			}
+		}
 		answers, err := batches.Batch(ctx, []registry.Operation{
 			operation.CompleteProcess{ProcessID: processID, Output: output, Fence: fence},
 			operation.CompleteProcessLease{Completion: registry.ProcessLeaseCompletion{ProcessID: processID, LeaseToken: fence.LeaseToken}},

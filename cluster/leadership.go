@@ -287,6 +287,9 @@ func (p *proposer) propose() bool {
 	var times *entryTimes
 	if err == nil {
 		times = p.node.timesOf(result.Index, begin)
+		if len(result.Changes) > 0 && p.held == nil && len(p.leadership.queue) == 0 {
+			p.node.notices.committed(result.Changes)
+		}
 	}
 	for i, proposed := range p.batch {
 		if err != nil {

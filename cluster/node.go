@@ -28,6 +28,7 @@ type Node struct {
 	*decide.Registry
 
 	config   Config
+	notices  *commitNotices
 	logger   *slog.Logger
 	raft     *raft.Raft
 	replica  *replica
@@ -162,6 +163,9 @@ func Open(config Config) (*Node, error) {
 	config.Storage.snapshots.failed, config.Storage.snapshots.check = n.snapshotFailed, n.checkSnapshot
 	stable := &watchedStable{StableStore: config.Storage.store, disk: writes}
 	transport := newWatchedTransport(n)
+	n.notices = newCommitNotices(n.config.Transport, func() (commit, term, last uint64) {
+		return n.raft.CommitIndex(), n.raft.CurrentTerm(), n.raft.LastIndex()
+	})
 	if n.raft, err = writes.start(func() (*raft.Raft, error) {
 		return raft.NewRaft(rc, n.replica, recent, stable, config.Storage.snapshots, transport)
 	}); err != nil {

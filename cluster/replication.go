@@ -47,6 +47,8 @@ func (w *watchedTransport) AppendEntries(id raft.ServerID, target raft.ServerAdd
 		// failed it has to step down, which raft does when it hears of a later term.
 		if w.node.log.awaitStored(args.Entries[sent-1].Index) != nil {
 			resp.Term = args.Term + 1
+		} else {
+			w.node.notices.acknowledged(id, target, args)
 		}
 		return nil
 	}

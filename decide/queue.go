@@ -35,7 +35,7 @@ func (r *Registry) ClaimNext(ctx context.Context, request registry.ClaimNextRequ
 			return nil, err
 		}
 	}
-	result, err := r.propose(ctx, command(&fsm.ClaimNextLease{Owner: request.Owner, TTLMs: request.TTLMs, Kinds: request.Kinds, LeaseTokens: tokens}, nil))
+	result, err := r.propose(ctx, command(&fsm.ClaimNextLease{Owner: request.Owner, TTLMs: request.TTLMs, Kinds: request.Kinds, LeaseTokens: tokens, Start: request.Start}, nil))
 	if err != nil {
 		return nil, err
 	}

@@ -37,7 +37,11 @@ func answeredCommands() []Command {
 func TestEveryAnswerIsTheSameAgain(t *testing.T) {
 	r := newSessionRig(t)
 	seen := map[string]bool{}
-	for i, c := range append(answeredCommands(), Command{Body: &StartBulk{}}, Command{Body: &SetBulkState{ID: 1}}, Command{Body: &SetBulkState{ID: 9}}) {
+	ofFormat2 := []Command{
+		{Body: &StartBulk{}}, {Body: &SetBulkState{ID: 1}}, {Body: &SetBulkState{ID: 9}},
+		{Body: &FinishProcesses{Ends: []FencedEnd{{Complete: *completion("p", fullOutput()), LeaseToken: "stale"}}}},
+	}
+	for i, c := range append(answeredCommands(), ofFormat2...) {
 		c.Session = &SessionHeader{ID: sessionA, Sequence: uint64(i) + 1}
 		first := r.command(c)
 		again := r.command(c)

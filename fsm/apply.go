@@ -41,6 +41,8 @@ type Result struct {
 	Pruned *PruneStep `codec:"12,omitempty"`
 	// Bulk is the id of the bulk that was started or changed.
 	Bulk uint64 `codec:"13,omitempty,format=2"`
+	// RefusedEnds is the answer of FinishProcesses.
+	RefusedEnds []registry.RefusedEnd `codec:"14,omitempty,format=2"`
 }
 
 // Answered is the position of the state after a command.
@@ -161,6 +163,9 @@ func (s *state) apply(c Command) Result {
 	}
 	if refusal := result.Refusal; refusal != nil && refusal.Message == "" {
 		refusal.Message = s.textOf(c, refusal)
+	}
+	for _, end := range result.RefusedEnds {
+		end.Refusal.Message = s.textOf(c, end.Refusal)
 	}
 	return result
 }

@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -182,5 +183,21 @@ func BenchmarkSnapshotFreeze100kRows(b *testing.B) {
 	r := snapshotOf100k(b)
 	for b.Loop() {
 		r.m.Snapshot()
+	}
+}
+
+// BenchmarkSnapshotRestoreJobs restores waiting jobs with 300 bytes of input.
+func BenchmarkSnapshotRestoreJobs(b *testing.B) {
+	r := newRig(b)
+	r.fill(300_000, func(i int, p *process) {
+		p.registrationHash, p.texts = hashOf(i), []registry.JSON{fmt.Appendf(nil, `"%298d"`, i)}
+	})
+	file := write(b, r.m.Snapshot())
+	r.m = nil
+	b.ReportAllocs()
+	for b.Loop() {
+		if err := errors.Join(VerifySnapshot(bytes.NewReader(file)), NewMachine().Restore(bytes.NewReader(file))); err != nil {
+			b.Fatal(err)
+		}
 	}
 }

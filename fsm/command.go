@@ -65,6 +65,7 @@ const (
 	KindStartBulk             Kind = 26
 	KindSetBulkState          Kind = 27
 	KindStepBulk              Kind = 28
+	KindFinishProcesses       Kind = 29
 
 	KindAppendEvent Kind = 32
 	KindAckWake     Kind = 33
@@ -131,6 +132,7 @@ var kinds = map[Kind]struct {
 	KindStartBulk:             {body: empty[StartBulk], format: 2},
 	KindSetBulkState:          {body: empty[SetBulkState], format: 2},
 	KindStepBulk:              {body: empty[StepBulk], format: 2},
+	KindFinishProcesses:       {body: empty[FinishProcesses], format: 2},
 
 	KindAppendEvent: {body: empty[AppendEvent], batchable: true},
 	KindAckWake:     {body: empty[AckWake], batchable: true},

@@ -195,7 +195,7 @@ func (d *decoder) list(v reflect.Value) {
 	v.Set(reflect.MakeSlice(v.Type(), room, room))
 	for i := 0; i < n && d.err == nil; i++ {
 		if i == room {
-			room = min(n, 2*room)
+			room = min(n, 8*room)
 			longer := reflect.MakeSlice(v.Type(), room, room)
 			reflect.Copy(longer, v)
 			v.Set(longer)

@@ -196,12 +196,17 @@ func (c *RenewProcessLease) apply(s *state, _ Command) Result {
 // error.
 func (c *CompleteProcessLease) apply(s *state, _ Command) Result {
 	if old := s.heldUnder(c.ProcessID, c.LeaseToken); old != nil {
-		p := *old
-		s.release(&p)
-		s.changed(&p, registry.ChangeLease, 0)
-		s.put(old, &p)
+		s.giveBack(old)
 	}
 	return Result{}
+}
+
+// giveBack stores a process without its lease.
+func (s *state) giveBack(old *process) {
+	p := *old
+	s.release(&p)
+	s.changed(&p, registry.ChangeLease, 0)
+	s.put(old, &p)
 }
 
 // heldUnder returns a process if it has a lease with this token.

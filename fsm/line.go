@@ -185,7 +185,7 @@ func (l *lines) enter(id lineID, p *process) {
 		l.all.Set(its)
 		l.attach(its)
 	}
-	its.byLife.Set(p.life, inLine{p.id, p.createdAtMs})
+	its.byLife.Load(p.life, inLine{p.id, p.createdAtMs}) // Set, but without a search for the youngest
 	l.updateLine(its)
 }
 

@@ -20,6 +20,8 @@ type stateLoader struct {
 	process  *process
 	missing  uint64
 	terminal uint64
+	// frame is used again for each process.
+	frame processFrame
 	// earlier is an earlier life, until the frame of its present life is read.
 	earlier *process
 	// session is the client session whose answers are being read;
@@ -124,8 +126,8 @@ func (l *stateLoader) loadProcess(payload []byte) error {
 }
 
 func (l *stateLoader) loadLife(payload []byte) error {
-	var frame processFrame
-	if err := decodeMsgpack(payload, &frame); err != nil {
+	frame := &l.frame
+	if err := decodeMsgpack(payload, frame); err != nil {
 		return err
 	}
 	if frame.EventCount > registry.MaxEventSequence {

@@ -16,11 +16,31 @@ var claimKinds = [][]string{nil, {"mail"}, {"external"}, {"mail", "external"}, {
 func (h *harness) claimNextCall(t *rapid.T, _ string) *call {
 	op := model.ClaimNext{
 		Owner: pick(t, owners, "owner"), TTLMs: max(1, pick(t, ttls, "ttl")),
-		Limit: pick(t, []int{1, 2, 100}, "limit"), Kinds: pick(t, claimKinds, "kinds"),
+		Limit: pick(t, []int{1, 2, 100}, "limit"), Kinds: pick(t, claimKinds, "kinds"), Start: h.position().Format >= 2 && rapid.Bool().Draw(t, "start"),
 	}
 	return made(op, func(ctx context.Context, r *decide.Registry) model.Answer {
-		claims, err := r.ClaimNext(ctx, registry.ClaimNextRequest{Owner: op.Owner, TTLMs: op.TTLMs, Limit: op.Limit, Kinds: op.Kinds})
+		claims, err := r.ClaimNext(ctx, registry.ClaimNextRequest{Owner: op.Owner, TTLMs: op.TTLMs, Limit: op.Limit, Kinds: op.Kinds, Start: op.Start})
 		return answerOf(err, func(a *model.Answer) { a.Claims = claims })
+	})
+}
+
+func (h *harness) finishCall(t *rapid.T, id string) *call {
+	if len(h.leases) == 0 || h.position().Format < 2 {
+		return h.claimNextCall(t, id)
+	}
+	var op model.FinishProcesses
+	for range rapid.IntRange(1, 3).Draw(t, "ends") {
+		lease := h.lease(t, pick(t, processIDs, "process"))
+		op.Ends = append(op.Ends, registry.ProcessEnd{ProcessID: lease.ProcessID, Output: pick(t, outputs, "output"), Fence: *lease.Fence()})
+	}
+	return made(op, func(ctx context.Context, r *decide.Registry) model.Answer {
+		refused, err := r.FinishProcesses(ctx, op.Ends)
+		return answerOf(err, func(a *model.Answer) {
+			a.Ends = make([]registry.Code, len(op.Ends))
+			for _, end := range refused {
+				a.Ends[end.Index] = end.Refusal.Code
+			}
+		})
 	})
 }
 

@@ -117,6 +117,7 @@ var generators = []generator{
 	{"schedule", 3, (*harness).scheduleCall},
 	{"limit", 3, (*harness).limitCall},
 	{"continue", 3, (*harness).continueCall},
+	{"finish", 1, (*harness).finishCall},
 	{"ack", 3, (*harness).ackCall},
 	{"transfer", 3, (*harness).transferCall},
 	{"release", 1, (*harness).releaseCall},

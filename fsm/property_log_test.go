@@ -190,7 +190,7 @@ func dump(v any) string {
 		if v.Outcome != nil {
 			out += fmt.Sprintf(" outcome=%+v", *v.Outcome)
 		}
-		out += fmt.Sprintf(" session=%s work=%v", v.Session, v.Work)
+		out += fmt.Sprintf(" session=%s work=%v ends=%v", v.Session, v.Work, v.Ends)
 		for _, c := range v.Claims {
 			out += fmt.Sprintf("\n  attempt=%d lease=%s record=%s", c.Attempt, dump(c.Lease), dump(c.Record))
 		}

@@ -126,7 +126,7 @@ func (q *queue) move(old, p *process) {
 		q.kinds.Set(kind, of)
 	}
 	if before.id == "" {
-		of.ids.Insert(after.id)
+		of.ids.Load(after.id)
 	} else if after.id == "" {
 		of.ids.Delete(before.id)
 	}
@@ -151,6 +151,7 @@ type ClaimNextLease struct {
 	TTLMs       uint64                      `codec:"2,omitempty"`
 	Kinds       []string                    `codec:"3,omitempty"`
 	LeaseTokens []string                    `codec:"4,omitempty"`
+	Start       bool                        `codec:"5,omitempty,format=2"`
 }
 
 func (*ClaimNextLease) Kind() Kind { return KindClaimNextLease }
@@ -174,6 +175,7 @@ const maxClaimedBytes = 1 << 20
 // of its own. It stops early if the records are large.
 func (c *ClaimNextLease) apply(s *state, command Command) Result {
 	var result Result
+	started := &registry.ProcessStarted{Owner: c.Owner, StartedAtMs: s.ClockMs}
 	for bytes := 0; len(result.Claims) < len(c.LeaseTokens); {
 		id, ok := s.lines.first(c.Kinds)
 		if !ok {
@@ -194,12 +196,24 @@ func (c *ClaimNextLease) apply(s *state, command Command) Result {
 			s.Revision++
 		}
 		s.noteChange(&p, registry.ChangeLease, 0)
+		if c.Start && p.startsWithItsClaim() {
+			p.firstStarted, p.updatedAtMs, p.revision = started, s.ClockMs, s.Revision
+			s.noteChange(&p, registry.ChangeStarted, 0)
+		}
 		s.put(old, &p)
 		s.countStart(&p)
 		result.Claims = append(result.Claims, Claim{Lease: s.show(&p), Process: &p, Life: p.life, Attempt: runs.Attempts})
 	}
 	s.lines.wakeNext(c.Kinds)
 	return result
+}
+
+// startsWithItsClaim is false for an owner_bound process, since a claim whose answer is lost must
+// not use up its only start. It is false after a request to cancel, so a worker whose claim has
+// started the process need not look for one.
+func (p *process) startsWithItsClaim() bool {
+	_, requests := p.ofType(registry.EventCancelRequested, 0)
+	return p.firstStarted == nil && p.common.Disposition == registry.Rerunnable && requests == 0
 }
 
 // AnyReady tells whether claim-next would hand out a process of some kinds; no

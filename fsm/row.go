@@ -138,7 +138,8 @@ func (s *state) register(p *process, r registry.ProcessRegistration) {
 			*text = ownText
 		}
 	}
-	p.common = s.share(&r)
+	s.scratchRegistration = r
+	p.common = s.share(&s.scratchRegistration)
 }
 
 // ownText marks, in a common registration, an input text that is stored with each process.
@@ -251,6 +252,7 @@ func (s *state) share(r *registry.ProcessRegistration) *registry.ProcessRegistra
 	if same := s.shared[key]; same != nil {
 		return same
 	}
+	r = new(*r)
 	r.EventTypes = rules.CompleteEventTypes(r.EventTypes)
 	if len(s.shared) >= maxShared {
 		clear(s.shared)

@@ -69,6 +69,8 @@ type state struct {
 
 	// scratch is a buffer for encoding.
 	scratch []byte
+	// scratchRegistration is a buffer for register.
+	scratchRegistration registry.ProcessRegistration
 	// freezes counts the frozen copies.
 	freezes uint64
 	// shared has the common parts of registrations by their hash, see share. It saves memory,
@@ -152,8 +154,10 @@ func (s *state) freeze() *frozen {
 func (s *state) put(old, p *process) {
 	if old == nil {
 		p.bytes += p.memory()
+		s.processes.Load(p.id, p) // Set, but without a search for the greatest id, as in a restore
+	} else {
+		s.processes.Set(p.id, p)
 	}
-	s.processes.Set(p.id, p)
 	s.reindex(old, p)
 	if s.undo.active {
 		s.undo.note(func() { s.takeBack(old, p) })
@@ -216,7 +220,7 @@ func (s *state) reindex(old, p *process) {
 		if before.running != "" {
 			s.running.Delete(before.running)
 		} else {
-			s.running.Insert(after.running)
+			s.running.Load(after.running)
 		}
 	}
 	move(s.ended, before.ended, after.ended)

@@ -70,6 +70,9 @@ type ClaimNextRequest struct {
 	Kinds []string `json:"kinds,omitempty"`
 	// WaitMs is how long to wait for a ready process, at most MaxClaimWaitMs.
 	WaitMs uint64 `json:"wait_ms,omitempty"`
+	// Start records the first start of rerunnable processes with the claim, as RecordFirstStarted
+	// would, unless somebody has asked to cancel them. An older cluster answers Unsupported.
+	Start bool `json:"start,omitempty"`
 }
 
 // ClaimedProcess is a process that ClaimNext leased.

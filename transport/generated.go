@@ -696,6 +696,19 @@ func (s *registryService) ListBulkRefusals(ctx context.Context, in *pb.ListBulkR
 	return wire.ListBulkRefusalsResponse(answer), err
 }
 
+func (s *registryService) FinishProcesses(ctx context.Context, in *pb.FinishProcessesRequest) (*pb.FinishProcessesResponse, error) {
+	backend, err := offered[registry.Finisher](s.backend)
+	if err != nil {
+		return nil, err
+	}
+	ends, err := wire.FinishProcessesArguments(in)
+	if err != nil {
+		return nil, err
+	}
+	answer, err := backend.FinishProcesses(ctx, ends)
+	return wire.FinishProcessesResponse(answer), err
+}
+
 func (s *adminService) TransferLeadership(ctx context.Context, in *pb.TransferLeadershipRequest) (*pb.TransferLeadershipResponse, error) {
 	toID, err := wire.TransferLeadershipArguments(in)
 	if err != nil {

@@ -273,6 +273,10 @@ func (f *fakeBackend) ListBulkRefusals(ctx context.Context, id uint64, page regi
 	return reply[registry.Page[registry.BulkRefusal]](f, ctx, "ListBulkRefusals", id, page)
 }
 
+func (f *fakeBackend) FinishProcesses(ctx context.Context, ends []registry.ProcessEnd) ([]registry.RefusedEnd, error) {
+	return reply[[]registry.RefusedEnd](f, ctx, "FinishProcesses", ends)
+}
+
 func (f *fakeBackend) ClusterStatus(ctx context.Context) (registry.ClusterStatus, error) {
 	return reply[registry.ClusterStatus](f, ctx, "ClusterStatus")
 }
@@ -462,6 +466,7 @@ var plainCalls = []callRow{
 	{"ListBulkRefusals", []any{wiretest.Full[uint64](1), wiretest.Full[registry.PageRequest](2)}, answerOf[registry.Page[registry.BulkRefusal]](), func(args []any) proto.Message {
 		return wire.ListBulkRefusalsRequest(args[0].(uint64), args[1].(registry.PageRequest))
 	}, result(wire.ListBulkRefusalsResult)},
+	{"FinishProcesses", []any{wiretest.Full[[]registry.ProcessEnd](1)}, answerOf[[]registry.RefusedEnd](), func(args []any) proto.Message { return wire.FinishProcessesRequest(args[0].([]registry.ProcessEnd)) }, result(wire.FinishProcessesResult)},
 	{"ClusterStatus", nil, answerOf[registry.ClusterStatus](), func(args []any) proto.Message { return new(pb.ClusterStatusRequest) }, result(wire.ClusterStatusResult)},
 	{"TransferLeadership", []any{wiretest.Full[string](1)}, nil, func(args []any) proto.Message { return wire.TransferLeadershipRequest(args[0].(string)) }, nil},
 	{"FormCluster", []any{wiretest.Full[[]string](1)}, nil, func(args []any) proto.Message { return wire.FormClusterRequest(args[0].([]string)) }, nil},

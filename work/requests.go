@@ -28,12 +28,17 @@ const watchDelay = 100 * time.Millisecond
 // process, until ctx ends. It looks for both each time a renewal is due. A
 // watch reports requests to cancel at once.
 func (w *Worker) followRequests(ctx context.Context, run *Run) {
+	interval := w.leaseTTL / 3
+	first := min(watchDelay, interval)
+	if !retry.Sleep(ctx, first) {
+		return
+	}
 	var watching sync.WaitGroup
 	defer watching.Wait()
 	if watcher, ok := w.registry.(eventWatcher); ok {
 		watching.Go(func() { w.watchCancelRequest(ctx, watcher, run) })
 	}
-	for retry.Sleep(ctx, w.leaseTTL/3) {
+	for wait := interval - first; retry.Sleep(ctx, wait); wait = interval {
 		if err := w.checkRequests(ctx, run); err != nil && ctx.Err() == nil {
 			w.logger.Debug("looking for requests failed", "job", run.granted.ProcessID, "error", err)
 		}
@@ -41,9 +46,6 @@ func (w *Worker) followRequests(ctx context.Context, run *Run) {
 }
 
 func (w *Worker) watchCancelRequest(ctx context.Context, watcher eventWatcher, run *Run) {
-	if !retry.Sleep(ctx, watchDelay) {
-		return
-	}
 	watch := watcher.WatchEvents(registry.EventWatch{
 		ProcessID: run.granted.ProcessID, EventType: registry.EventCancelRequested, After: registry.EventCursor{Life: run.process.Life},
 	})

@@ -206,11 +206,13 @@ func (w *Worker) perform(ctx, writeCtx context.Context, run *Run) result {
 		run.interrupt(ErrDraining, func() { run.draining = true })
 		return result{outcome: OutcomeReleased}
 	}
-	if end := w.recordStart(writeCtx, run); end != nil {
-		return *end
-	}
-	if err := w.checkRequests(writeCtx, run); err != nil {
-		w.logger.Debug("looking for requests failed", "job", run.process.ID, "error", err)
+	if !run.startedByItsClaim() {
+		if end := w.recordStart(writeCtx, run); end != nil {
+			return *end
+		}
+		if err := w.checkRequests(writeCtx, run); err != nil {
+			w.logger.Debug("looking for requests failed", "job", run.process.ID, "error", err)
+		}
 	}
 	if end := run.interrupted(errors.New("before it was run")); end != nil {
 		return *end
@@ -258,6 +260,12 @@ func (w *Worker) recordStart(writeCtx context.Context, run *Run) *result {
 		return &result{outcome: OutcomeReleased, err: fmt.Errorf("%q has started it", run.process.FirstStarted.Owner.OwnerID)}
 	}
 	return nil
+}
+
+// startedByItsClaim tells that the claim has recorded the start, and so has found no request to
+// stop. The answer to a repeated claim has a newer record, which may have changed since.
+func (r *Run) startedByItsClaim() bool {
+	return r.startedHere() && r.process.UpdatedAtMs == r.granted.ClaimedAtMs && r.process.AbandonRequest == nil && !r.process.Status.State.Terminal()
 }
 
 // startedHere tells whether this attempt was the first to start the process.

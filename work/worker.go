@@ -145,8 +145,18 @@ func (w *Worker) run(ctx context.Context) error {
 	var sweeping, working sync.WaitGroup
 	sweeping.Go(func() { w.sweeper.run(ctx) })
 	sweeping.Go(func() { w.runSchedules(ctx) })
-	err := w.claimWork(ctx, writeCtx, &working)
-	cancel()
+	// A large worker asks twice at once, so that one answer is on its way while it starts another.
+	claimers := min(2, max(1, w.concurrency/registry.MaxClaims))
+	ended, idle := make(chan error), make(chan func())
+	for range claimers {
+		go func() { ended <- w.claimWork(ctx, writeCtx, &working, idle) }()
+	}
+	var err error
+	for range claimers {
+		err = cmp.Or(err, <-ended)
+		cancel()
+	}
+	close(idle)
 	sweeping.Wait()
 	drainErr := w.drain(cancelWrites, &working)
 	ctx, cancel = context.WithTimeout(context.WithoutCancel(ctx), releaseTimeout)
@@ -180,18 +190,22 @@ func (w *Worker) stop() {
 
 // claimWork asks for as many processes as there are free slots, and starts an
 // attempt for each, until ctx ends.
-func (w *Worker) claimWork(ctx, writeCtx context.Context, working *sync.WaitGroup) error {
+func (w *Worker) claimWork(ctx, writeCtx context.Context, working *sync.WaitGroup, idle chan func()) error {
 	failures, kinds := 0, slices.Sorted(maps.Keys(w.handlers))
+	// Any other registry may watch the call that records the start, as that of package worktest does.
+	_, isClient := w.registry.(*client.Client)
+	var plainUntil time.Time // the cluster is too old to start a job with its claim
 	for {
 		free := w.takeSlots(ctx)
 		if free == 0 {
 			return nil
 		}
-		sent := w.clock()
-		claims, err := w.registry.ClaimNext(ctx, w.claimRequest(free, kinds))
+		sent, request := w.clock(), w.claimRequest(free, kinds)
+		request.Start = isClient && !time.Now().Before(plainUntil)
+		claims, err := w.registry.ClaimNext(ctx, request)
 		for _, claim := range claims {
 			run := w.newRun(claim)
-			working.Go(func() {
+			spawn(working, idle, func() {
 				defer func() { <-w.slots }()
 				w.runAttempt(ctx, writeCtx, run, sent)
 			})
@@ -204,6 +218,8 @@ func (w *Worker) claimWork(ctx, writeCtx context.Context, working *sync.WaitGrou
 			return nil
 		case err == nil:
 			failures = 0
+		case request.Start && registry.CodeOf(err) == registry.CodeUnsupported:
+			plainUntil = time.Now().Add(retry.UpgradeInterval)
 		case retry.Permanent(err):
 			return err
 		default:
@@ -212,6 +228,20 @@ func (w *Worker) claimWork(ctx, writeCtx context.Context, working *sync.WaitGrou
 			w.logger.Warn("asking for work failed", "failures", failures, "wait", wait, "error", err)
 			retry.Sleep(ctx, wait)
 		}
+	}
+}
+
+// spawn gives an attempt to an idle goroutine, or to a new one. A new stack has to grow first,
+// which takes longer than a short job.
+func spawn(working *sync.WaitGroup, idle chan func(), attempt func()) {
+	select {
+	case idle <- attempt:
+	default:
+		working.Go(func() {
+			for next := attempt; next != nil; next = <-idle {
+				next()
+			}
+		})
 	}
 }
 

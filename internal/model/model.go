@@ -132,6 +132,8 @@ type Answer struct {
 	// Schedules is the answer of ListSchedules.
 	Schedules []registry.ScheduleRecord
 	Limits    []registry.LimitRecord
+	// Ends has the code of each end of FinishProcesses, 0 if it was done.
+	Ends []registry.Code
 	// Again: a write of a session is answered a second time. Revision is set for
 	// writes of a session and operations of a batch, to that of the state after
 	// them.

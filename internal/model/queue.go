@@ -16,6 +16,7 @@ type ClaimNext struct {
 	Limit  int
 	Kinds  []string
 	Tokens []string
+	Start  bool `json:",omitempty"`
 }
 
 func (op ClaimNext) step(s *State) Answer {
@@ -30,9 +31,26 @@ func (op ClaimNext) step(s *State) Answer {
 		lease := s.grantLease(p, op.Owner, op.TTLMs, op.Tokens[i]).Lease
 		s.Revision = before + 1 // one write
 		s.countStart(p)
+		asked := slices.ContainsFunc(p.Events, func(e Event) bool { return e.EventType == "process.cancel_requested" })
+		if op.Start && p.Registration.Disposition == registry.Rerunnable && p.FirstStarted == nil && !asked {
+			p.FirstStarted, p.UpdatedAtMs, p.Revision = &registry.ProcessStarted{Owner: op.Owner, StartedAtMs: s.ClockMs}, s.ClockMs, s.Revision
+		}
 		p.Runs.Attempts++
 		p.wake()
 		a.Claims = append(a.Claims, registry.ClaimedProcess{Lease: *lease, Record: *p.recordAnswer().Record, Attempt: p.Runs.Attempts})
+	}
+	return a
+}
+
+// FinishProcesses is 5.48.
+type FinishProcesses struct{ Ends []registry.ProcessEnd }
+
+func (op FinishProcesses) step(s *State) (a Answer) {
+	for _, end := range op.Ends {
+		code := s.Do(CompleteProcess{ProcessID: end.ProcessID, Output: end.Output, Fence: &end.Fence}).Code
+		if a.Ends = append(a.Ends, code); code == 0 {
+			s.release(s.Processes[end.ProcessID])
+		}
 	}
 	return a
 }

@@ -61,3 +61,6 @@ func Sleep(ctx context.Context, wait time.Duration) bool {
 		return false
 	}
 }
+
+// UpgradeInterval is how long a caller goes without a faster call that the cluster was too old for.
+const UpgradeInterval = time.Minute

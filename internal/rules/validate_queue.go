@@ -34,6 +34,17 @@ func ValidateClaimNext(r registry.ClaimNextRequest) error {
 	return nil
 }
 
+// ValidateEndCount checks how many ends travel together.
+func ValidateEndCount(count int) error {
+	if count > registry.MaxEnds {
+		return tooLarge("ends", "ends", registry.MaxEnds, count)
+	}
+	if count == 0 {
+		return invalid("ends", "ends is empty: give at least one")
+	}
+	return nil
+}
+
 // ValidateRetry checks how a process is given back.
 func ValidateRetry(r registry.Retry) error {
 	if err := ValidateMoment("not_before", r.NotBefore); err != nil || r.Failure == nil {

@@ -88,6 +88,8 @@ const (
 	// registry.Queue.
 	NeedsLives Need = "lives"
 	NeedsBulks Need = "bulks"
+	// NeedsFinisher checks want a registry.Finisher, whose registry.Queue knows ClaimNextRequest.Start.
+	NeedsFinisher Need = "finisher"
 )
 
 // offers tells whether a check with this need can run.
@@ -123,6 +125,9 @@ func (h Harness) offers(need Need) bool {
 	case NeedsBulks:
 		_, ok := h.Registry.(registry.Bulks)
 		return ok && h.offers(NeedsLives)
+	case NeedsFinisher:
+		_, ok := h.Registry.(registry.Finisher)
+		return ok && h.offers(NeedsQueue)
 	case NeedsSchedules:
 		_, ok := h.Registry.(registry.Schedules)
 		return ok

@@ -29,6 +29,7 @@ var topics = []topic{
 	{"Sessions", sessionChecks},
 	{"Queue", queueChecks},
 	{"Runs", runChecks},
+	{"Starts and ends", finishChecks},
 	{"Batches", batchChecks},
 	{"Lists and pages", listChecks},
 	{"Limits", slices.Concat(limitChecks, countedLimitChecks)},

@@ -87,6 +87,7 @@ const (
 	Registry_GetBulk_FullMethodName                   = "/holdfast.v1.Registry/GetBulk"
 	Registry_ListBulks_FullMethodName                 = "/holdfast.v1.Registry/ListBulks"
 	Registry_ListBulkRefusals_FullMethodName          = "/holdfast.v1.Registry/ListBulkRefusals"
+	Registry_FinishProcesses_FullMethodName           = "/holdfast.v1.Registry/FinishProcesses"
 )
 
 // RegistryClient is the client API for Registry service.
@@ -292,6 +293,9 @@ type RegistryClient interface {
 	ListBulks(ctx context.Context, in *ListBulksRequest, opts ...grpc.CallOption) (*ListBulksResponse, error)
 	// ListBulkRefusals reads one page of the processes that a bulk left as they were.
 	ListBulkRefusals(ctx context.Context, in *ListBulkRefusalsRequest, opts ...grpc.CallOption) (*ListBulkRefusalsResponse, error)
+	// FinishProcesses completes processes and releases their leases, each under its own fence. An end
+	// that is refused leaves the others done. Errors: InvalidArgument, TooLarge.
+	FinishProcesses(ctx context.Context, in *FinishProcessesRequest, opts ...grpc.CallOption) (*FinishProcessesResponse, error)
 }
 
 type registryClient struct {
@@ -982,6 +986,16 @@ func (c *registryClient) ListBulkRefusals(ctx context.Context, in *ListBulkRefus
 	return out, nil
 }
 
+func (c *registryClient) FinishProcesses(ctx context.Context, in *FinishProcessesRequest, opts ...grpc.CallOption) (*FinishProcessesResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(FinishProcessesResponse)
+	err := c.cc.Invoke(ctx, Registry_FinishProcesses_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // RegistryServer is the server API for Registry service.
 // All implementations must embed UnimplementedRegistryServer
 // for forward compatibility.
@@ -1185,6 +1199,9 @@ type RegistryServer interface {
 	ListBulks(context.Context, *ListBulksRequest) (*ListBulksResponse, error)
 	// ListBulkRefusals reads one page of the processes that a bulk left as they were.
 	ListBulkRefusals(context.Context, *ListBulkRefusalsRequest) (*ListBulkRefusalsResponse, error)
+	// FinishProcesses completes processes and releases their leases, each under its own fence. An end
+	// that is refused leaves the others done. Errors: InvalidArgument, TooLarge.
+	FinishProcesses(context.Context, *FinishProcessesRequest) (*FinishProcessesResponse, error)
 	mustEmbedUnimplementedRegistryServer()
 }
 
@@ -1398,6 +1415,9 @@ func (UnimplementedRegistryServer) ListBulks(context.Context, *ListBulksRequest)
 }
 func (UnimplementedRegistryServer) ListBulkRefusals(context.Context, *ListBulkRefusalsRequest) (*ListBulkRefusalsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListBulkRefusals not implemented")
+}
+func (UnimplementedRegistryServer) FinishProcesses(context.Context, *FinishProcessesRequest) (*FinishProcessesResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method FinishProcesses not implemented")
 }
 func (UnimplementedRegistryServer) mustEmbedUnimplementedRegistryServer() {}
 func (UnimplementedRegistryServer) testEmbeddedByValue()                  {}
@@ -2644,6 +2664,24 @@ func _Registry_ListBulkRefusals_Handler(srv interface{}, ctx context.Context, de
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Registry_FinishProcesses_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(FinishProcessesRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(RegistryServer).FinishProcesses(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Registry_FinishProcesses_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(RegistryServer).FinishProcesses(ctx, req.(*FinishProcessesRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Registry_ServiceDesc is the grpc.ServiceDesc for Registry service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -2922,6 +2960,10 @@ var Registry_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ListBulkRefusals",
 			Handler:    _Registry_ListBulkRefusals_Handler,
+		},
+		{
+			MethodName: "FinishProcesses",
+			Handler:    _Registry_FinishProcesses_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

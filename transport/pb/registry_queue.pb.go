@@ -35,7 +35,10 @@ type ClaimNextRequest struct {
 	// at once.
 	WaitMs uint64 `protobuf:"varint,5,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
 	// Makes the call happen once.
-	Session       *SessionStamp `protobuf:"bytes,6,opt,name=session,proto3" json:"session,omitempty"`
+	Session *SessionStamp `protobuf:"bytes,6,opt,name=session,proto3" json:"session,omitempty"`
+	// Records the first start of rerunnable processes with the claim, unless somebody has asked to
+	// cancel them.
+	Start         bool `protobuf:"varint,7,opt,name=start,proto3" json:"start,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -110,6 +113,13 @@ func (x *ClaimNextRequest) GetSession() *SessionStamp {
 		return x.Session
 	}
 	return nil
+}
+
+func (x *ClaimNextRequest) GetStart() bool {
+	if x != nil {
+		return x.Start
+	}
+	return false
 }
 
 // ClaimedProcess is one process that ClaimNext leased.
@@ -698,18 +708,232 @@ func (x *WorkCountsResponse) GetCounts() []*WorkCount {
 	return nil
 }
 
+// ProcessEnd is the output of a process, with the fence of the attempt that came to it.
+type ProcessEnd struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	ProcessId     string                 `protobuf:"bytes,1,opt,name=process_id,json=processId,proto3" json:"process_id,omitempty"` // required
+	Output        *ProcessAwaitOutput    `protobuf:"bytes,2,opt,name=output,proto3" json:"output,omitempty"`                        // required
+	Fence         *Fence                 `protobuf:"bytes,3,opt,name=fence,proto3" json:"fence,omitempty"`                          // required
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ProcessEnd) Reset() {
+	*x = ProcessEnd{}
+	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ProcessEnd) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ProcessEnd) ProtoMessage() {}
+
+func (x *ProcessEnd) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ProcessEnd.ProtoReflect.Descriptor instead.
+func (*ProcessEnd) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_registry_queue_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *ProcessEnd) GetProcessId() string {
+	if x != nil {
+		return x.ProcessId
+	}
+	return ""
+}
+
+func (x *ProcessEnd) GetOutput() *ProcessAwaitOutput {
+	if x != nil {
+		return x.Output
+	}
+	return nil
+}
+
+func (x *ProcessEnd) GetFence() *Fence {
+	if x != nil {
+		return x.Fence
+	}
+	return nil
+}
+
+// RefusedEnd is an end that changed nothing.
+type RefusedEnd struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Its place in the request, from 0.
+	Index         uint64       `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
+	Refusal       *ErrorDetail `protobuf:"bytes,2,opt,name=refusal,proto3" json:"refusal,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RefusedEnd) Reset() {
+	*x = RefusedEnd{}
+	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RefusedEnd) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RefusedEnd) ProtoMessage() {}
+
+func (x *RefusedEnd) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RefusedEnd.ProtoReflect.Descriptor instead.
+func (*RefusedEnd) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_registry_queue_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *RefusedEnd) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *RefusedEnd) GetRefusal() *ErrorDetail {
+	if x != nil {
+		return x.Refusal
+	}
+	return nil
+}
+
+// FinishProcessesRequest has from 1 to 256 ends.
+type FinishProcessesRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Ends          []*ProcessEnd          `protobuf:"bytes,1,rep,name=ends,proto3" json:"ends,omitempty"` // required
+	Session       *SessionStamp          `protobuf:"bytes,100,opt,name=session,proto3" json:"session,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FinishProcessesRequest) Reset() {
+	*x = FinishProcessesRequest{}
+	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FinishProcessesRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FinishProcessesRequest) ProtoMessage() {}
+
+func (x *FinishProcessesRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FinishProcessesRequest.ProtoReflect.Descriptor instead.
+func (*FinishProcessesRequest) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_registry_queue_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *FinishProcessesRequest) GetEnds() []*ProcessEnd {
+	if x != nil {
+		return x.Ends
+	}
+	return nil
+}
+
+func (x *FinishProcessesRequest) GetSession() *SessionStamp {
+	if x != nil {
+		return x.Session
+	}
+	return nil
+}
+
+// FinishProcessesResponse has the ends that were refused. All others are done.
+type FinishProcessesResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Refused       []*RefusedEnd          `protobuf:"bytes,1,rep,name=refused,proto3" json:"refused,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FinishProcessesResponse) Reset() {
+	*x = FinishProcessesResponse{}
+	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FinishProcessesResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FinishProcessesResponse) ProtoMessage() {}
+
+func (x *FinishProcessesResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FinishProcessesResponse.ProtoReflect.Descriptor instead.
+func (*FinishProcessesResponse) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_registry_queue_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *FinishProcessesResponse) GetRefused() []*RefusedEnd {
+	if x != nil {
+		return x.Refused
+	}
+	return nil
+}
+
 var File_holdfast_v1_registry_queue_proto protoreflect.FileDescriptor
 
 const file_holdfast_v1_registry_queue_proto_rawDesc = "" +
 	"\n" +
-	" holdfast/v1/registry_queue.proto\x12\vholdfast.v1\x1a\x16holdfast/v1/call.proto\x1a\x17holdfast/v1/lease.proto\x1a\x19holdfast/v1/process.proto\x1a\x16holdfast/v1/work.proto\"\xda\x01\n" +
+	" holdfast/v1/registry_queue.proto\x12\vholdfast.v1\x1a\x16holdfast/v1/call.proto\x1a\x17holdfast/v1/lease.proto\x1a\x19holdfast/v1/process.proto\x1a\x16holdfast/v1/work.proto\"\xf0\x01\n" +
 	"\x10ClaimNextRequest\x125\n" +
 	"\x05owner\x18\x01 \x01(\v2\x1f.holdfast.v1.LeaseOwnerIdentityR\x05owner\x12\x15\n" +
 	"\x06ttl_ms\x18\x02 \x01(\x04R\x05ttlMs\x12\x14\n" +
 	"\x05limit\x18\x03 \x01(\x03R\x05limit\x12\x14\n" +
 	"\x05kinds\x18\x04 \x03(\tR\x05kinds\x12\x17\n" +
 	"\await_ms\x18\x05 \x01(\x04R\x06waitMs\x123\n" +
-	"\asession\x18\x06 \x01(\v2\x19.holdfast.v1.SessionStampR\asession\"\x8f\x01\n" +
+	"\asession\x18\x06 \x01(\v2\x19.holdfast.v1.SessionStampR\asession\x12\x14\n" +
+	"\x05start\x18\a \x01(\bR\x05start\"\x8f\x01\n" +
 	"\x0eClaimedProcess\x12/\n" +
 	"\x05lease\x18\x01 \x01(\v2\x19.holdfast.v1.ProcessLeaseR\x05lease\x122\n" +
 	"\x06record\x18\x02 \x01(\v2\x1a.holdfast.v1.ProcessRecordR\x06record\x12\x18\n" +
@@ -751,7 +975,22 @@ const file_holdfast_v1_registry_queue_proto_rawDesc = "" +
 	"\n" +
 	"read_level\x18d \x01(\x0e2\x16.holdfast.v1.ReadLevelR\treadLevel\"D\n" +
 	"\x12WorkCountsResponse\x12.\n" +
-	"\x06counts\x18\x01 \x03(\v2\x16.holdfast.v1.WorkCountR\x06countsB7Z5github.com/holdfast-registry/holdfast/transport/pb;pbb\x06proto3"
+	"\x06counts\x18\x01 \x03(\v2\x16.holdfast.v1.WorkCountR\x06counts\"\x8e\x01\n" +
+	"\n" +
+	"ProcessEnd\x12\x1d\n" +
+	"\n" +
+	"process_id\x18\x01 \x01(\tR\tprocessId\x127\n" +
+	"\x06output\x18\x02 \x01(\v2\x1f.holdfast.v1.ProcessAwaitOutputR\x06output\x12(\n" +
+	"\x05fence\x18\x03 \x01(\v2\x12.holdfast.v1.FenceR\x05fence\"V\n" +
+	"\n" +
+	"RefusedEnd\x12\x14\n" +
+	"\x05index\x18\x01 \x01(\x04R\x05index\x122\n" +
+	"\arefusal\x18\x02 \x01(\v2\x18.holdfast.v1.ErrorDetailR\arefusal\"z\n" +
+	"\x16FinishProcessesRequest\x12+\n" +
+	"\x04ends\x18\x01 \x03(\v2\x17.holdfast.v1.ProcessEndR\x04ends\x123\n" +
+	"\asession\x18d \x01(\v2\x19.holdfast.v1.SessionStampR\asession\"L\n" +
+	"\x17FinishProcessesResponse\x121\n" +
+	"\arefused\x18\x01 \x03(\v2\x17.holdfast.v1.RefusedEndR\arefusedB7Z5github.com/holdfast-registry/holdfast/transport/pb;pbb\x06proto3"
 
 var (
 	file_holdfast_v1_registry_queue_proto_rawDescOnce sync.Once
@@ -765,7 +1004,7 @@ func file_holdfast_v1_registry_queue_proto_rawDescGZIP() []byte {
 	return file_holdfast_v1_registry_queue_proto_rawDescData
 }
 
-var file_holdfast_v1_registry_queue_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
+var file_holdfast_v1_registry_queue_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
 var file_holdfast_v1_registry_queue_proto_goTypes = []any{
 	(*ClaimNextRequest)(nil),        // 0: holdfast.v1.ClaimNextRequest
 	(*ClaimedProcess)(nil),          // 1: holdfast.v1.ClaimedProcess
@@ -779,45 +1018,58 @@ var file_holdfast_v1_registry_queue_proto_goTypes = []any{
 	(*UpdateProcessResponse)(nil),   // 9: holdfast.v1.UpdateProcessResponse
 	(*WorkCountsRequest)(nil),       // 10: holdfast.v1.WorkCountsRequest
 	(*WorkCountsResponse)(nil),      // 11: holdfast.v1.WorkCountsResponse
-	(*LeaseOwnerIdentity)(nil),      // 12: holdfast.v1.LeaseOwnerIdentity
-	(*SessionStamp)(nil),            // 13: holdfast.v1.SessionStamp
-	(*ProcessLease)(nil),            // 14: holdfast.v1.ProcessLease
-	(*ProcessRecord)(nil),           // 15: holdfast.v1.ProcessRecord
-	(*ProcessLeaseCompletion)(nil),  // 16: holdfast.v1.ProcessLeaseCompletion
-	(*Moment)(nil),                  // 17: holdfast.v1.Moment
-	(*RunFailure)(nil),              // 18: holdfast.v1.RunFailure
-	(*Parking)(nil),                 // 19: holdfast.v1.Parking
-	(*ProcessPolicy)(nil),           // 20: holdfast.v1.ProcessPolicy
-	(*ProcessEventType)(nil),        // 21: holdfast.v1.ProcessEventType
-	(ReadLevel)(0),                  // 22: holdfast.v1.ReadLevel
-	(*WorkCount)(nil),               // 23: holdfast.v1.WorkCount
+	(*ProcessEnd)(nil),              // 12: holdfast.v1.ProcessEnd
+	(*RefusedEnd)(nil),              // 13: holdfast.v1.RefusedEnd
+	(*FinishProcessesRequest)(nil),  // 14: holdfast.v1.FinishProcessesRequest
+	(*FinishProcessesResponse)(nil), // 15: holdfast.v1.FinishProcessesResponse
+	(*LeaseOwnerIdentity)(nil),      // 16: holdfast.v1.LeaseOwnerIdentity
+	(*SessionStamp)(nil),            // 17: holdfast.v1.SessionStamp
+	(*ProcessLease)(nil),            // 18: holdfast.v1.ProcessLease
+	(*ProcessRecord)(nil),           // 19: holdfast.v1.ProcessRecord
+	(*ProcessLeaseCompletion)(nil),  // 20: holdfast.v1.ProcessLeaseCompletion
+	(*Moment)(nil),                  // 21: holdfast.v1.Moment
+	(*RunFailure)(nil),              // 22: holdfast.v1.RunFailure
+	(*Parking)(nil),                 // 23: holdfast.v1.Parking
+	(*ProcessPolicy)(nil),           // 24: holdfast.v1.ProcessPolicy
+	(*ProcessEventType)(nil),        // 25: holdfast.v1.ProcessEventType
+	(ReadLevel)(0),                  // 26: holdfast.v1.ReadLevel
+	(*WorkCount)(nil),               // 27: holdfast.v1.WorkCount
+	(*ProcessAwaitOutput)(nil),      // 28: holdfast.v1.ProcessAwaitOutput
+	(*Fence)(nil),                   // 29: holdfast.v1.Fence
+	(*ErrorDetail)(nil),             // 30: holdfast.v1.ErrorDetail
 }
 var file_holdfast_v1_registry_queue_proto_depIdxs = []int32{
-	12, // 0: holdfast.v1.ClaimNextRequest.owner:type_name -> holdfast.v1.LeaseOwnerIdentity
-	13, // 1: holdfast.v1.ClaimNextRequest.session:type_name -> holdfast.v1.SessionStamp
-	14, // 2: holdfast.v1.ClaimedProcess.lease:type_name -> holdfast.v1.ProcessLease
-	15, // 3: holdfast.v1.ClaimedProcess.record:type_name -> holdfast.v1.ProcessRecord
+	16, // 0: holdfast.v1.ClaimNextRequest.owner:type_name -> holdfast.v1.LeaseOwnerIdentity
+	17, // 1: holdfast.v1.ClaimNextRequest.session:type_name -> holdfast.v1.SessionStamp
+	18, // 2: holdfast.v1.ClaimedProcess.lease:type_name -> holdfast.v1.ProcessLease
+	19, // 3: holdfast.v1.ClaimedProcess.record:type_name -> holdfast.v1.ProcessRecord
 	1,  // 4: holdfast.v1.ClaimNextResponse.claims:type_name -> holdfast.v1.ClaimedProcess
-	16, // 5: holdfast.v1.ReleaseForRetryRequest.completion:type_name -> holdfast.v1.ProcessLeaseCompletion
-	17, // 6: holdfast.v1.ReleaseForRetryRequest.not_before:type_name -> holdfast.v1.Moment
-	13, // 7: holdfast.v1.ReleaseForRetryRequest.session:type_name -> holdfast.v1.SessionStamp
-	18, // 8: holdfast.v1.ReleaseForRetryRequest.failure:type_name -> holdfast.v1.RunFailure
-	16, // 9: holdfast.v1.ParkRequest.completion:type_name -> holdfast.v1.ProcessLeaseCompletion
-	19, // 10: holdfast.v1.ParkRequest.parking:type_name -> holdfast.v1.Parking
-	13, // 11: holdfast.v1.ParkRequest.session:type_name -> holdfast.v1.SessionStamp
-	20, // 12: holdfast.v1.UpdateProcessRequest.policy:type_name -> holdfast.v1.ProcessPolicy
-	17, // 13: holdfast.v1.UpdateProcessRequest.not_before:type_name -> holdfast.v1.Moment
-	13, // 14: holdfast.v1.UpdateProcessRequest.session:type_name -> holdfast.v1.SessionStamp
-	21, // 15: holdfast.v1.UpdateProcessRequest.event_types:type_name -> holdfast.v1.ProcessEventType
+	20, // 5: holdfast.v1.ReleaseForRetryRequest.completion:type_name -> holdfast.v1.ProcessLeaseCompletion
+	21, // 6: holdfast.v1.ReleaseForRetryRequest.not_before:type_name -> holdfast.v1.Moment
+	17, // 7: holdfast.v1.ReleaseForRetryRequest.session:type_name -> holdfast.v1.SessionStamp
+	22, // 8: holdfast.v1.ReleaseForRetryRequest.failure:type_name -> holdfast.v1.RunFailure
+	20, // 9: holdfast.v1.ParkRequest.completion:type_name -> holdfast.v1.ProcessLeaseCompletion
+	23, // 10: holdfast.v1.ParkRequest.parking:type_name -> holdfast.v1.Parking
+	17, // 11: holdfast.v1.ParkRequest.session:type_name -> holdfast.v1.SessionStamp
+	24, // 12: holdfast.v1.UpdateProcessRequest.policy:type_name -> holdfast.v1.ProcessPolicy
+	21, // 13: holdfast.v1.UpdateProcessRequest.not_before:type_name -> holdfast.v1.Moment
+	17, // 14: holdfast.v1.UpdateProcessRequest.session:type_name -> holdfast.v1.SessionStamp
+	25, // 15: holdfast.v1.UpdateProcessRequest.event_types:type_name -> holdfast.v1.ProcessEventType
 	8,  // 16: holdfast.v1.UpdateProcessRequest.limit_keys:type_name -> holdfast.v1.LimitKeys
-	15, // 17: holdfast.v1.UpdateProcessResponse.record:type_name -> holdfast.v1.ProcessRecord
-	22, // 18: holdfast.v1.WorkCountsRequest.read_level:type_name -> holdfast.v1.ReadLevel
-	23, // 19: holdfast.v1.WorkCountsResponse.counts:type_name -> holdfast.v1.WorkCount
-	20, // [20:20] is the sub-list for method output_type
-	20, // [20:20] is the sub-list for method input_type
-	20, // [20:20] is the sub-list for extension type_name
-	20, // [20:20] is the sub-list for extension extendee
-	0,  // [0:20] is the sub-list for field type_name
+	19, // 17: holdfast.v1.UpdateProcessResponse.record:type_name -> holdfast.v1.ProcessRecord
+	26, // 18: holdfast.v1.WorkCountsRequest.read_level:type_name -> holdfast.v1.ReadLevel
+	27, // 19: holdfast.v1.WorkCountsResponse.counts:type_name -> holdfast.v1.WorkCount
+	28, // 20: holdfast.v1.ProcessEnd.output:type_name -> holdfast.v1.ProcessAwaitOutput
+	29, // 21: holdfast.v1.ProcessEnd.fence:type_name -> holdfast.v1.Fence
+	30, // 22: holdfast.v1.RefusedEnd.refusal:type_name -> holdfast.v1.ErrorDetail
+	12, // 23: holdfast.v1.FinishProcessesRequest.ends:type_name -> holdfast.v1.ProcessEnd
+	17, // 24: holdfast.v1.FinishProcessesRequest.session:type_name -> holdfast.v1.SessionStamp
+	13, // 25: holdfast.v1.FinishProcessesResponse.refused:type_name -> holdfast.v1.RefusedEnd
+	26, // [26:26] is the sub-list for method output_type
+	26, // [26:26] is the sub-list for method input_type
+	26, // [26:26] is the sub-list for extension type_name
+	26, // [26:26] is the sub-list for extension extendee
+	0,  // [0:26] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_v1_registry_queue_proto_init() }
@@ -835,7 +1087,7 @@ func file_holdfast_v1_registry_queue_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_v1_registry_queue_proto_rawDesc), len(file_holdfast_v1_registry_queue_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   12,
+			NumMessages:   16,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

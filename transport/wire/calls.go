@@ -106,6 +106,7 @@ var rowsOfCalls = map[string]row{
 	"Park":                 {Roles: apps},
 	"UpdateProcess":        {Roles: apps},
 	"WorkCounts":           {Roles: readers},
+	"FinishProcesses":      {Roles: apps},
 	"Batch":                {Roles: apps},
 
 	"DeclareSchedule": {Roles: apps, Repeatable: true},

@@ -411,6 +411,7 @@ func fillClaimNextRequest(out *pb.ClaimNextRequest, in *registry.ClaimNextReques
 	out.Limit = int64(in.Limit)
 	out.Kinds = in.Kinds
 	out.WaitMs = in.WaitMs
+	out.Start = in.Start
 }
 
 func (d *decoder) claimNextRequest(m *pb.ClaimNextRequest) registry.ClaimNextRequest {
@@ -423,6 +424,7 @@ func (d *decoder) claimNextRequest(m *pb.ClaimNextRequest) registry.ClaimNextReq
 		Limit:  clampInt(m.Limit),
 		Kinds:  m.Kinds,
 		WaitMs: m.WaitMs,
+		Start:  m.Start,
 	}
 }
 
@@ -1523,6 +1525,35 @@ func (d *decoder) processChange(m *pb.ProcessChange) registry.ProcessChange {
 	}
 }
 
+func ProcessEndToPB(in registry.ProcessEnd) *pb.ProcessEnd { return processEndToPB(&in) }
+
+func ProcessEndFromPB(m *pb.ProcessEnd) (registry.ProcessEnd, error) {
+	return decode(m, "processEnd", (*decoder).processEnd)
+}
+
+func processEndToPB(in *registry.ProcessEnd) *pb.ProcessEnd {
+	out := new(pb.ProcessEnd)
+	fillProcessEnd(out, in)
+	return out
+}
+
+func fillProcessEnd(out *pb.ProcessEnd, in *registry.ProcessEnd) {
+	out.ProcessId = in.ProcessID
+	out.Output = processAwaitOutputToPB(&in.Output)
+	out.Fence = fenceToPB(&in.Fence)
+}
+
+func (d *decoder) processEnd(m *pb.ProcessEnd) registry.ProcessEnd {
+	if m == nil {
+		return registry.ProcessEnd{}
+	}
+	return registry.ProcessEnd{
+		ProcessID: m.ProcessId,
+		Output:    required(d, m.Output, "output", (*decoder).processAwaitOutput),
+		Fence:     required(d, m.Fence, "fence", (*decoder).fence),
+	}
+}
+
 func ProcessEventToPB(in registry.ProcessEvent) *pb.ProcessEvent { return processEventToPB(&in) }
 
 func ProcessEventFromPB(m *pb.ProcessEvent) (registry.ProcessEvent, error) {
@@ -2314,6 +2345,33 @@ func (d *decoder) provenance(m *pb.Provenance) registry.Provenance {
 	return registry.Provenance{
 		Originator: nested(d, m.Originator, "originator", (*decoder).originator),
 		CausedBy:   optional(d, m.CausedBy, "caused_by", (*decoder).causalRef),
+	}
+}
+
+func RefusedEndToPB(in registry.RefusedEnd) *pb.RefusedEnd { return refusedEndToPB(&in) }
+
+func RefusedEndFromPB(m *pb.RefusedEnd) (registry.RefusedEnd, error) {
+	return decode(m, "refusedEnd", (*decoder).refusedEnd)
+}
+
+func refusedEndToPB(in *registry.RefusedEnd) *pb.RefusedEnd {
+	out := new(pb.RefusedEnd)
+	fillRefusedEnd(out, in)
+	return out
+}
+
+func fillRefusedEnd(out *pb.RefusedEnd, in *registry.RefusedEnd) {
+	out.Index = in.Index
+	out.Refusal = pointer(in.Refusal, errorToPB)
+}
+
+func (d *decoder) refusedEnd(m *pb.RefusedEnd) registry.RefusedEnd {
+	if m == nil {
+		return registry.RefusedEnd{}
+	}
+	return registry.RefusedEnd{
+		Index:   m.Index,
+		Refusal: optional(d, m.Refusal, "refusal", (*decoder).error),
 	}
 }
 
@@ -3656,6 +3714,7 @@ func ClaimNextRequest(request registry.ClaimNextRequest) *pb.ClaimNextRequest {
 	out.Limit = int64(request.Limit)
 	out.Kinds = request.Kinds
 	out.WaitMs = request.WaitMs
+	out.Start = request.Start
 	return out
 }
 
@@ -3666,6 +3725,7 @@ func ClaimNextArguments(m *pb.ClaimNextRequest) (request registry.ClaimNextReque
 	request.Limit = clampInt(m.Limit)
 	request.Kinds = m.Kinds
 	request.WaitMs = m.WaitMs
+	request.Start = m.Start
 	return request, d.failure()
 }
 
@@ -4369,6 +4429,30 @@ func ListBulkRefusalsResult(m *pb.ListBulkRefusalsResponse) (answer registry.Pag
 	return answer, d.failure()
 }
 
+func FinishProcessesRequest(ends []registry.ProcessEnd) *pb.FinishProcessesRequest {
+	out := new(pb.FinishProcessesRequest)
+	out.Ends = rows(ends, fillProcessEnd)
+	return out
+}
+
+func FinishProcessesArguments(m *pb.FinishProcessesRequest) (ends []registry.ProcessEnd, err error) {
+	d := new(decoder)
+	ends = list(d, m.Ends, "ends", (*decoder).processEnd)
+	return ends, d.failure()
+}
+
+func FinishProcessesResponse(answer []registry.RefusedEnd) *pb.FinishProcessesResponse {
+	out := new(pb.FinishProcessesResponse)
+	out.Refused = rows(answer, fillRefusedEnd)
+	return out
+}
+
+func FinishProcessesResult(m *pb.FinishProcessesResponse) (answer []registry.RefusedEnd, err error) {
+	d := new(decoder)
+	answer = list(d, m.Refused, "refused", (*decoder).refusedEnd)
+	return answer, d.failure()
+}
+
 func ClusterStatusResponse(answer registry.ClusterStatus) *pb.ClusterStatusResponse {
 	out := new(pb.ClusterStatusResponse)
 	out.ClusterId = answer.ClusterID
@@ -4583,6 +4667,8 @@ func SetSession(request proto.Message, value *pb.SessionStamp) bool {
 	case *pb.ContinueProcessRequest:
 		m.Session = value
 	case *pb.DeleteSessionProcessStateRequest:
+		m.Session = value
+	case *pb.FinishProcessesRequest:
 		m.Session = value
 	case *pb.GrantHandleRequest:
 		m.Session = value

@@ -1,0 +1,279 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"sync/atomic"
+	"text/tabwriter"
+	"time"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/sync/errgroup"
+)
+
+// jobSystem is a job queue with its default options. A job is a number, and has no work in it.
+type jobSystem interface {
+	Label() string
+	// Submit returns a function that waits for the result of the job.
+	Submit(ctx context.Context, number int) (await func() error, err error)
+	// Work starts one worker, whose handlers call ran.
+	Work(ctx context.Context, handlers int, ran func(number int)) (stop func() error, err error)
+	// Open counts the jobs that have not ended. Clear deletes the completed ones, and counts them.
+	Open(ctx context.Context) (int, error)
+	Clear(ctx context.Context) (int, error)
+	Close() error
+}
+
+var jobStarters = map[string]func(ctx context.Context, work string, d disks) (jobSystem, error){
+	"holdfast": startHoldfastJobs, "river": startRiver, "asynq": startAsynq,
+}
+
+type jobOptions struct {
+	disks, only        []string
+	handlers           []int
+	jobs, rounds, size int
+	time               time.Duration
+}
+
+func jobsCommand() *cobra.Command {
+	var o jobOptions
+	cmd := &cobra.Command{
+		Use:   "jobs",
+		Short: "Compare jobs a second with River and Asynq",
+		Long: `Starts three nodes of Holdfast, and where they are installed one PostgreSQL for River and
+one Redis for Asynq, which syncs each write. Each gets empty jobs in turn: 64 callers submit
+them, and then one worker does them. Every job has to run once and to be stored as completed.
+
+Then it measures the time from submit to the result: alone, and beside 10, 50 and 90 % of the
+greatest load, at which submits and work together take all the time.`,
+		Example: "  go run . jobs\n  go run . jobs --only holdfast --size 1000000",
+		Args:    cobra.NoArgs,
+	}
+	flags := cmd.Flags()
+	flags.StringSliceVar(&o.disks, "disks", []string{os.TempDir()}, "`folders` for the nodes' data")
+	flags.StringSliceVar(&o.only, "only", []string{"holdfast", "river", "asynq"}, "`names` of what to start")
+	flags.IntSliceVar(&o.handlers, "handlers", []int{10, 100, 1000}, "`numbers` of handlers at once")
+	flags.IntVar(&o.jobs, "jobs", 20_000, "`number` of jobs, but at most 100 for each handler")
+	flags.IntVar(&o.rounds, "rounds", 3, "`number` of rounds")
+	flags.DurationVar(&o.time, "time", 3*time.Second, "how long each latency is measured; 0 for none")
+	flags.IntVar(&o.size, "size", 0, "add a cluster with this `number` of waiting and of ended jobs, and a tenth as many leases")
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error { return compareJobs(cmd.Context(), &o, os.Stdout) }
+	return cmd
+}
+
+func compareJobs(ctx context.Context, o *jobOptions, out io.Writer) (err error) {
+	if o.jobs < 1 || o.rounds < 1 || o.size < 0 || len(o.disks) == 0 || len(o.handlers) == 0 || slices.Min(o.handlers) < 1 {
+		return errors.New("at least one job, round, disk and handler are needed")
+	}
+	names := o.only
+	if o.size > 0 {
+		names = append(slices.Clip(names), "holdfast")
+	}
+	var runs []*jobRun
+	for i, name := range names {
+		if jobStarters[name] == nil {
+			return fmt.Errorf("--only names holdfast, river or asynq, not %q", name)
+		}
+		work, d, remove, failure := makeFolders(o.disks)
+		defer remove()
+		if failure != nil {
+			return failure
+		}
+		progress("starting %s", name)
+		s, failure := jobStarters[name](ctx, work, d)
+		if errors.Is(failure, errAbsent) {
+			progress("the server of %s is not installed, so it is left out", name)
+			continue
+		}
+		if s != nil {
+			defer func() { err = errors.Join(err, s.Close()) }()
+		}
+		if failure == nil && i == len(o.only) {
+			failure = s.(*holdfastJobs).fill(ctx, o.size)
+		}
+		if failure != nil {
+			return fmt.Errorf("start %s: %w", name, failure)
+		}
+		runs = append(runs, &jobRun{jobSystem: s, figures: make(map[string][]float64)})
+	}
+	for round := range o.rounds {
+		for _, r := range runs {
+			progress("round %d of %d: %s", round+1, o.rounds, r.Label())
+			if err := r.round(ctx, o); err != nil {
+				return fmt.Errorf("%s: %w", r.Label(), err)
+			}
+		}
+	}
+	return printJobs(out, runs)
+}
+
+// printJobs writes the median of each figure, with the lowest and the highest round.
+func printJobs(out io.Writer, runs []*jobRun) error {
+	table := tabwriter.NewWriter(out, 0, 8, 3, ' ', 0)
+	var rows []string
+	for _, r := range runs {
+		if fmt.Fprint(table, "\t", r.Label()); len(r.rows) > len(rows) {
+			rows = r.rows
+		}
+	}
+	for _, row := range rows {
+		fmt.Fprint(table, "\n", row)
+		for _, r := range runs {
+			fmt.Fprint(table, "\t")
+			if all := slices.Sorted(slices.Values(r.figures[row])); len(all) > 0 {
+				fmt.Fprintf(table, "%s (%s to %s)", short(all[len(all)/2]), short(all[0]), short(all[len(all)-1]))
+			}
+		}
+	}
+	fmt.Fprintln(table)
+	return table.Flush()
+}
+
+// jobRun has the figures of a system, by row and round.
+type jobRun struct {
+	jobSystem
+	rows    []string
+	figures map[string][]float64
+}
+
+func (r *jobRun) note(value float64, format string, args ...any) {
+	row := fmt.Sprintf(format, args...)
+	if r.figures[row] == nil {
+		r.rows = append(r.rows, row)
+	}
+	r.figures[row] = append(r.figures[row], value)
+}
+
+func (r *jobRun) round(ctx context.Context, o *jobOptions) error {
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Minute) // a lost job must not make it wait for ever
+	defer cancel()
+	var submitted, done float64
+	for _, handlers := range o.handlers {
+		jobs, begin := min(o.jobs, 100*handlers), time.Now()
+		if err := r.submit(ctx, jobs, 0); err != nil {
+			return err
+		}
+		submitted = float64(jobs) / time.Since(begin).Seconds()
+		took, err := r.work(ctx, handlers, jobs, func() (int, error) { return 0, nil })
+		if err != nil {
+			return err
+		}
+		done = float64(jobs) / took.Seconds()
+		r.note(done, "jobs/s, %d handlers", handlers)
+	}
+	if r.note(submitted, "submits/s, %d callers", submitters); o.time == 0 {
+		return nil
+	}
+	greatest := 1 / (1/submitted + 1/done)
+	r.note(greatest, "greatest load, jobs/s")
+	for _, percent := range []float64{0, 10, 50, 90} {
+		if err := r.latency(ctx, o, r.jobSystem, greatest*percent/100, fmt.Sprintf("%.0f %% load", percent)); err != nil {
+			return err
+		}
+	}
+	if h, ok := r.jobSystem.(*holdfastJobs); ok {
+		return h.throughEachNode(func(id string, one jobSystem) error { return r.latency(ctx, o, one, 0, "through "+id) })
+	}
+	return nil
+}
+
+const submitters = 64
+
+// submit submits jobs evenly over a time, or as fast as it can.
+func (r *jobRun) submit(ctx context.Context, jobs int, over time.Duration) error {
+	var next atomic.Int64
+	var callers errgroup.Group
+	begin := time.Now()
+	for range submitters {
+		callers.Go(func() (err error) {
+			for n := int(next.Add(1)) - 1; n < jobs && err == nil; n = int(next.Add(1)) - 1 {
+				time.Sleep(time.Until(begin.Add(over * time.Duration(n) / time.Duration(jobs))))
+				_, err = r.Submit(ctx, n)
+			}
+			return err
+		})
+	}
+	return callers.Wait()
+}
+
+// work runs a worker until all jobs are stored as ended, and checks that each ran once. meanwhile
+// may submit probes, which have the number jobs, and returns how many.
+func (r *jobRun) work(ctx context.Context, handlers, jobs int, meanwhile func() (probes int, err error)) (time.Duration, error) {
+	runs, begin := make([]atomic.Int32, jobs+1), time.Now()
+	var all atomic.Int64
+	stop, err := r.Work(ctx, handlers, func(number int) { runs[number].Add(1); all.Add(1) })
+	if err != nil {
+		return 0, err
+	}
+	probes, err := meanwhile()
+	if err == nil {
+		err = poll(ctx, func() (bool, error) {
+			if all.Load() < int64(jobs+probes) {
+				return false, nil
+			}
+			open, err := r.Open(ctx)
+			return open == 0, err
+		})
+	}
+	took := time.Since(begin)
+	if err := errors.Join(err, stop()); err != nil {
+		return 0, err
+	}
+	for number := range jobs {
+		if count := runs[number].Load(); count != 1 {
+			return 0, fmt.Errorf("job %d ran %d times", number, count)
+		}
+	}
+	completed, err := r.Clear(ctx)
+	if err == nil && (completed != jobs+probes || all.Load() != int64(completed)) {
+		err = fmt.Errorf("%d jobs ran %d times, and %d are stored as completed", jobs+probes, all.Load(), completed)
+	}
+	return took, err
+}
+
+// latency submits one probe after the other and waits for its result, beside a steady load.
+func (r *jobRun) latency(ctx context.Context, o *jobOptions, prober jobSystem, perSecond float64, name string) error {
+	var ms []float64
+	jobs := int(perSecond * o.time.Seconds())
+	_, err := r.work(ctx, o.handlers[len(o.handlers)-1], jobs, func() (int, error) {
+		var both errgroup.Group
+		both.Go(func() error { return r.submit(ctx, jobs, o.time) })
+		both.Go(func() error {
+			for end := time.Now().Add(o.time); len(ms) == 0 || time.Now().Before(end); time.Sleep(pollInterval) {
+				begin := time.Now()
+				await, err := prober.Submit(ctx, jobs)
+				if err == nil {
+					err = await()
+				}
+				if err != nil {
+					return err
+				}
+				ms = append(ms, time.Since(begin).Seconds()*1000)
+			}
+			return nil
+		})
+		err := both.Wait()
+		return len(ms), err
+	})
+	if slices.Sort(ms); err == nil {
+		r.note(ms[len(ms)/2], "ms to the result, %s, median", name)
+		r.note(ms[len(ms)*99/100], "ms to the result, %s, p99", name)
+	}
+	return err
+}
+
+// pollInterval is how often a system is asked that has no call which waits.
+const pollInterval = 5 * time.Millisecond
+
+func poll(ctx context.Context, done func() (bool, error)) error {
+	for ; ctx.Err() == nil; time.Sleep(pollInterval) {
+		if yes, err := done(); yes || err != nil {
+			return err
+		}
+	}
+	return ctx.Err()
+}

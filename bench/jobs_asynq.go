@@ -1,0 +1,87 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"net"
+	"os/exec"
+	"strconv"
+	"time"
+
+	"github.com/hibiken/asynq"
+
+	"github.com/holdfast-registry/holdfast/internal/process"
+)
+
+// asynqJobs has one Redis, which syncs each write before it answers.
+type asynqJobs struct {
+	server    *exec.Cmd
+	redis     asynq.RedisClientOpt
+	client    *asynq.Client
+	inspector *asynq.Inspector
+}
+
+const asynqQueue = "default"
+
+func startAsynq(ctx context.Context, _ string, d disks) (jobSystem, error) {
+	program, err := exec.LookPath("redis-server")
+	if err != nil {
+		return nil, errAbsent
+	}
+	port, noPort := process.FreePorts()
+	dir, noFolder := d.folder(0, "redis")
+	if err := errors.Join(noPort, noFolder); err != nil {
+		return nil, err
+	}
+	a := &asynqJobs{
+		server: exec.Command(program, "--bind", "127.0.0.1", "--port", strconv.Itoa(port), "--dir", dir, "--appendonly", "yes", "--appendfsync", "always", "--save", ""),
+		redis:  asynq.RedisClientOpt{Addr: net.JoinHostPort("127.0.0.1", strconv.Itoa(port))},
+	}
+	if err := a.server.Start(); err != nil {
+		return nil, err
+	}
+	a.client, a.inspector = asynq.NewClient(a.redis), asynq.NewInspector(a.redis)
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	return a, poll(ctx, func() (bool, error) { return a.client.Ping() == nil, nil })
+}
+
+func (a *asynqJobs) Label() string { return "Asynq, Redis, one node" }
+
+// Submit asks for a retention: without one no end would be stored.
+func (a *asynqJobs) Submit(ctx context.Context, number int) (func() error, error) {
+	task, err := a.client.EnqueueContext(ctx, asynq.NewTask(jobKind, []byte(strconv.Itoa(number))), asynq.Retention(time.Hour))
+	return func() error {
+		return poll(ctx, func() (bool, error) {
+			now, err := a.inspector.GetTaskInfo(asynqQueue, task.ID)
+			return err == nil && now.State == asynq.TaskStateCompleted, err
+		})
+	}, err
+}
+
+func (a *asynqJobs) Work(_ context.Context, handlers int, ran func(int)) (func() error, error) {
+	worker := asynq.NewServer(a.redis, asynq.Config{Concurrency: handlers, LogLevel: asynq.WarnLevel})
+	return func() error { worker.Shutdown(); return nil }, worker.Start(asynq.HandlerFunc(func(_ context.Context, task *asynq.Task) error {
+		number, err := strconv.Atoi(string(task.Payload()))
+		ran(number)
+		return err
+	}))
+}
+
+func (a *asynqJobs) Open(context.Context) (int, error) {
+	queue, err := a.inspector.GetQueueInfo(asynqQueue)
+	if err != nil {
+		return 0, err
+	}
+	return queue.Pending + queue.Active + queue.Retry + queue.Scheduled, nil
+}
+
+func (a *asynqJobs) Clear(context.Context) (int, error) {
+	return a.inspector.DeleteAllCompletedTasks(asynqQueue)
+}
+
+func (a *asynqJobs) Close() error {
+	err := errors.Join(a.client.Close(), a.inspector.Close(), a.server.Process.Kill())
+	_ = a.server.Wait() // it was killed
+	return err
+}

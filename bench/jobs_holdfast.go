@@ -1,0 +1,110 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/holdfast-registry/holdfast/client"
+	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/registry/operation"
+	"github.com/holdfast-registry/holdfast/work"
+)
+
+const jobKind = "job"
+
+type holdfastJobs struct {
+	nodes *holdfast
+	// client has the default options, and so sessions.
+	client *client.Client
+	label  string
+}
+
+func startHoldfastJobs(ctx context.Context, work string, d disks) (jobSystem, error) {
+	s, err := startHoldfast(ctx, work, d, 3)
+	if s == nil {
+		return nil, err
+	}
+	h := &holdfastJobs{nodes: s.(*holdfast), label: s.Label()}
+	if err == nil {
+		h.client, err = client.Dial(h.nodes.cluster.Addrs())
+	}
+	return h, err
+}
+
+func (h *holdfastJobs) Label() string { return h.label }
+
+func (h *holdfastJobs) Submit(ctx context.Context, number int) (func() error, error) {
+	job, err := work.Submit(ctx, h.client, jobKind, number)
+	return func() error { _, err := work.Await[int](ctx, h.client, job.ID); return err }, err
+}
+
+func (h *holdfastJobs) Work(ctx context.Context, handlers int, ran func(int)) (func() error, error) {
+	w := work.NewWorker(h.client, work.WithConcurrency(handlers))
+	work.Handle(w, jobKind, func(_ context.Context, _ *work.Run, number int) (int, error) { ran(number); return number, nil })
+	ctx, stop := context.WithCancel(ctx)
+	ended := make(chan error, 1)
+	go func() { ended <- w.Run(ctx) }()
+	return func() error { stop(); return <-ended }, nil
+}
+
+func (h *holdfastJobs) Open(ctx context.Context) (int, error) {
+	counts, err := h.client.WorkCounts(ctx)
+	for _, c := range counts {
+		if c.Kind == jobKind {
+			return int(c.Ready + c.Running + c.Waiting), err
+		}
+	}
+	return 0, err
+}
+
+func (h *holdfastJobs) Clear(ctx context.Context) (int, error) {
+	report, err := h.client.PruneProcesses(ctx, 1<<62, registry.ProcessListFilter{IDPrefix: jobKind, Status: registry.StatusCompleted})
+	return int(report.PrunedProcesses), err
+}
+
+// throughEachNode calls measure with a client that was given the address of one node only.
+func (h *holdfastJobs) throughEachNode(measure func(id string, one jobSystem) error) error {
+	for _, node := range h.nodes.cluster.Nodes() {
+		c, err := client.Dial([]string{node.Addr})
+		if err == nil {
+			err = errors.Join(measure(node.ID, &holdfastJobs{client: c}), c.Close())
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// fill adds jobs of another kind: size that have ended, size that wait, and a tenth as many under
+// leases that outlast the run.
+func (h *holdfastJobs) fill(ctx context.Context, size int) error {
+	h.label = fmt.Sprintf("Holdfast at size %d", size)
+	for _, step := range []struct {
+		name  string
+		count int
+		make  func(n int) registry.Operation
+	}{
+		{"registering", 2*size + size/10, func(n int) registry.Operation { return operation.RegisterProcess{Registration: registration(rowID(n))} }},
+		{"ending", size, func(n int) registry.Operation {
+			return operation.CompleteProcess{ProcessID: rowID(n), Output: registry.ProcessAwaitOutput{Kind: registry.OutputSuccess, Value: registry.JSON(`1`)}}
+		}},
+		{"leasing", size / 10, func(n int) registry.Operation {
+			return operation.ClaimProcessLease{ProcessID: rowID(size + n), Owner: registry.LeaseOwnerIdentity{OwnerID: "bench", IncarnationID: "1"}, TTLMs: registry.MaxLeaseTTLMs}
+		}},
+	} {
+		progress("%s %d processes", step.name, step.count)
+		if err := h.nodes.each(ctx, step.count, step.make, func(int, registry.OperationAnswer) {}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (h *holdfastJobs) Close() error {
+	if h.client != nil {
+		_ = h.client.Close() // the nodes end next
+	}
+	return h.nodes.Close()
+}

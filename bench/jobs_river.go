@@ -1,0 +1,74 @@
+package main
+
+import (
+	"context"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/riverqueue/river"
+	"github.com/riverqueue/river/riverdriver/riverpgxv5"
+	"github.com/riverqueue/river/rivermigrate"
+	"github.com/riverqueue/river/rivertype"
+)
+
+type riverJobs struct {
+	*postgres
+	client *river.Client[pgx.Tx]
+}
+
+type riverJob struct{ Number int }
+
+func (riverJob) Kind() string { return jobKind }
+
+func startRiver(ctx context.Context, work string, d disks) (jobSystem, error) {
+	s, err := startPostgres(ctx, work, d, 1)
+	if s == nil {
+		return nil, err
+	}
+	r := &riverJobs{postgres: s.(*postgres)}
+	if err != nil {
+		return r, err
+	}
+	migrator, err := rivermigrate.New(riverpgxv5.New(r.pool), nil)
+	if err == nil {
+		_, err = migrator.Migrate(ctx, rivermigrate.DirectionUp, nil)
+	}
+	if err == nil {
+		r.client, err = river.NewClient(riverpgxv5.New(r.pool), &river.Config{})
+	}
+	return r, err
+}
+
+func (r *riverJobs) Label() string { return "River, " + r.postgres.Label() }
+
+func (r *riverJobs) Submit(ctx context.Context, number int) (func() error, error) {
+	inserted, err := r.client.Insert(ctx, riverJob{number}, nil)
+	return func() error {
+		return poll(ctx, func() (bool, error) {
+			job, err := r.client.JobGet(ctx, inserted.Job.ID)
+			return err == nil && job.State == rivertype.JobStateCompleted, err
+		})
+	}, err
+}
+
+func (r *riverJobs) Work(ctx context.Context, handlers int, ran func(int)) (func() error, error) {
+	workers := river.NewWorkers()
+	river.AddWorker(workers, river.WorkFunc(func(_ context.Context, job *river.Job[riverJob]) error { ran(job.Args.Number); return nil }))
+	worker, err := river.NewClient(riverpgxv5.New(r.pool), &river.Config{Queues: map[string]river.QueueConfig{river.QueueDefault: {MaxWorkers: handlers}}, Workers: workers})
+	if err != nil {
+		return nil, err
+	}
+	return func() error { return worker.Stop(ctx) }, worker.Start(ctx)
+}
+
+func (r *riverJobs) Open(ctx context.Context) (count int, err error) {
+	err = r.pool.QueryRow(ctx, "select count(*) from river_job where state in ('available', 'running', 'retryable', 'scheduled')").Scan(&count)
+	return count, err
+}
+
+// Clear truncates, since deleted rows would slow the next round down.
+func (r *riverJobs) Clear(ctx context.Context) (count int, err error) {
+	if err = r.pool.QueryRow(ctx, "select count(*) from river_job where state = 'completed'").Scan(&count); err == nil {
+		_, err = r.pool.Exec(ctx, "truncate river_job")
+	}
+	return count, err
+}
