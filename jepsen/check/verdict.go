@@ -54,6 +54,9 @@ const (
 	OneJobATime      Sentence = "no time of a schedule has two jobs, and no job is made before its time"
 	PausesHold       Sentence = "a schedule stays paused until it is resumed, and no time in the pause has a job"
 	NewestCounts     Sentence = "while a worker of a newer release lives, a schedule makes no job of an older release"
+	LimitsHold       Sentence = "claim-next hands out no job with a key that is paused, or has as many live leases as its limit"
+	RoomIsUsed       Sentence = "a claim that wants more leaves no job whose keys have room, and is answered within ten seconds without a fault"
+	TurnsAreTaken    Sentence = "jobs with room are handed out in their order, and after a grant the jobs of a key that takes turns go to the end"
 	NoEarlyEnd       Sentence = "no lease ends before its ttl has passed in lease time, and lease time passes no faster than real time"
 	LeasesOutlive    Sentence = "while no majority can write, no lease time passes, but for two seconds where the leader stays, and one where it does not: an interruption ends no lease that has more left"
 	LeaseTimePasses  Sentence = "while nothing is wrong, lease time keeps up with real time to within a second, so an interruption lengthens leases by no more than its length and that"
@@ -182,6 +185,7 @@ func Judge(h *history.History, options Options) Verdicts {
 		{"holders", each, checkHolders},
 		{"queue", v, checkQueue},
 		{"workers", v, checkWorkers},
+		{"limits", v, checkLimits},
 		{"lease time", each, checkLeaseTime},
 		{"porcupine register", each, checkRegisters},
 		{"porcupine lease", each, checkLeases},

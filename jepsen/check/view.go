@@ -48,6 +48,11 @@ func newView(h *history.History, options Options) *view {
 	return v
 }
 
+// calms returns the times in which nothing was wrong.
+func (v *view) calms() []calm {
+	return calmTimes(v, slices.DeleteFunc(slices.Clone(v.judged), func(o *history.Op) bool { return isRead(o.Call) }))
+}
+
 // rank puts operations that may have made a revision before those that were refused at it.
 func rank(o *history.Op) int {
 	if o.Outcome == history.OK {

@@ -29,7 +29,7 @@ func checkWorkers(v *view) (violations []Violation, checked, undecided string) {
 	w := &workers{
 		attempts: make(map[string][]history.Attempt), clicks: make(map[string][]history.Click),
 		jobs: make(map[string]*history.Job), lives: make(map[string]history.Life),
-		calms: calmTimes(v, slices.DeleteFunc(slices.Clone(v.judged), func(o *history.Op) bool { return isRead(o.Call) })),
+		calms: v.calms(),
 	}
 	for _, a := range v.Attempts {
 		w.attempts[a.Job] = append(w.attempts[a.Job], a)

@@ -172,9 +172,7 @@ func TestWhatWorkersDidWrongIsFound(t *testing.T) {
 			h := workHistory()
 			test.spoil(h)
 			violations, _, _ := checkWorkers(newView(h, Options{}))
-			if test.want == "" && len(violations) > 0 || test.want != "" && (len(violations) != 1 || violations[0].Sentence != test.want) {
-				t.Errorf("found %v, want %q", violations, test.want)
-			}
+			expectOnly(t, violations, test.want)
 		})
 	}
 }

@@ -25,6 +25,7 @@ const (
 	typePause     = "pause"
 	typeLife      = "life"
 	typeJob       = "job"
+	typeLimit     = "limit"
 	typeLeader    = "leader"
 )
 
@@ -55,6 +56,8 @@ type line struct {
 	Life    *Life    `json:"life,omitempty"`
 	Job     *Job     `json:"job,omitempty"`
 	Leader  *Leader  `json:"leader,omitempty"`
+
+	Limit *LimitWrite `json:"limit,omitempty"`
 }
 
 // calls are the operations that a history can hold, by name.

@@ -147,6 +147,8 @@ type Work struct {
 	Pauses   []Pause
 	Lives    []Life
 	Jobs     []Job
+	// LimitWrites are from the callers beside the workers.
+	LimitWrites []LimitWrite
 }
 
 // Attempt notes an attempt that is over.
@@ -184,6 +186,8 @@ func (w *Work) add(l *line) error {
 		w.Lives = append(w.Lives, *l.Life)
 	case l.Type == typeJob && l.Job != nil:
 		w.Jobs = append(w.Jobs, *l.Job)
+	case l.Type == typeLimit && l.Limit != nil:
+		w.LimitWrites = append(w.LimitWrites, *l.Limit)
 	default:
 		return fmt.Errorf("a line of type %q without one", l.Type)
 	}

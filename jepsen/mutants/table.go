@@ -210,5 +210,25 @@ func All() []Mutant {
 			Edits: []variant.Edit{{File: "fsm/snapshot.go", Old: `return f.write(frameSchedule, row)`, New: `kept := *row; kept.Paused = nil; return f.write(frameSchedule, &kept)`}},
 			Run:   Run{"jobs", "snapshot,restart", 15 * time.Second, []check.Sentence{check.PausesHold}},
 		},
+		{
+			Name: "slot_off", Breaks: "one live lease of each key takes no slot",
+			Edits: []variant.Edit{{File: "fsm/limitkey.go", Old: `>= *limit.Running`, New: `> *limit.Running`}},
+			Run:   Run{"jobs", "none", 5 * time.Second, []check.Sentence{check.LimitsHold}},
+		},
+		{
+			Name: "limit_snapshot", Breaks: "limits are not in the snapshot",
+			Edits: []variant.Edit{{File: "fsm/snapshot.go", Old: `f.write(frameLimit, &row)`, New: `true`}},
+			Run:   Run{"jobs", "snapshot,restart", 15 * time.Second, []check.Sentence{check.LimitsHold}},
+		},
+		{
+			Name: "held_forgotten", Breaks: "held-back work is forgotten when a slot comes back",
+			Edits: []variant.Edit{{File: "fsm/limitkey.go", Old: `leases != 0 &&`, New: `leases > 0 &&`}},
+			Run:   Run{"jobs", "none", 5 * time.Second, []check.Sentence{check.RoomIsUsed}},
+		},
+		{
+			Name: "no_turns", Breaks: "a key keeps its place in the queue after its turn",
+			Edits: []variant.Edit{{File: "fsm/turn.go", Old: `return row.Last`, New: `row.Last = turn{}; return row.Last`}},
+			Run:   Run{"jobs", "none", 5 * time.Second, []check.Sentence{check.TurnsAreTaken}},
+		},
 	}
 }

@@ -237,15 +237,20 @@ func (r *run) underLoad(ctx context.Context) error {
 	}
 	r.watchers.Start(ctx)
 	var working sync.WaitGroup
-	working.Go(func() { r.workload.Run(ctx, clients, r.Seed) })
-	working.Go(func() { workload.RunReaders(ctx, readers, r.Seed) })
 	var failed error
 	if r.workload.Workers {
-		r.workers = workload.NewWorkers(r.recorder, r.admin, []string{r.Worker, WorkerCommand}, worker.Options{
+		patient, err := client.Dial(r.cluster.Addrs(), r.cluster.Credentials(), client.WithAttemptTimeout(time.Second), client.WithRetryTimeout(2*recoverTimeout))
+		if err != nil {
+			return err
+		}
+		defer patient.Close()
+		r.workers = workload.NewWorkers(r.recorder, r.admin, patient, []string{r.Worker, WorkerCommand}, worker.Options{
 			Addrs: r.cluster.Addrs(), Seed: r.Seed, CA: ca, Token: token,
 		})
 		working.Go(func() { failed = r.workers.Run(ctx) })
 	}
+	working.Go(func() { r.workload.Run(ctx, clients, r.Seed) })
+	working.Go(func() { workload.RunReaders(ctx, readers, r.Seed) })
 	err = r.strike(ctx)
 	if err != nil || r.stuck {
 		stop()

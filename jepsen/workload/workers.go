@@ -33,6 +33,8 @@ type Workers struct {
 	// do the latter two.
 	outside *client.Client
 	people  sync.WaitGroup
+	// patient repeats a write for longer than any fault lasts.
+	patient *client.Client
 
 	// submitted are the jobs that the cluster has acked.
 	submitted []string
@@ -49,10 +51,10 @@ type Workers struct {
 
 // NewWorkers returns workers that do not work yet. They run a program that calls
 // worker.Run, with options for all of them.
-func NewWorkers(recorder *history.Recorder, outside *client.Client, program []string, options worker.Options) *Workers {
+func NewWorkers(recorder *history.Recorder, outside, patient *client.Client, program []string, options worker.Options) *Workers {
 	options.Began = recorder.Began()
 	return &Workers{
-		recorder: recorder, program: program, options: options, began: time.Now(), outside: outside,
+		recorder: recorder, program: program, options: options, began: time.Now(), outside: outside, patient: patient,
 		random: rand.New(rand.NewPCG(options.Seed, 3000)), plans: make(map[string]history.Plan),
 	}
 }
@@ -86,6 +88,7 @@ func (ws *Workers) Run(load context.Context) error {
 	}
 	working.Go(func() { failures[workerCount] = ws.submit(load) })
 	working.Go(func() { ws.operate(load) })
+	working.Go(func() { ws.runCallers(load) })
 	working.Wait()
 	ws.people.Wait()
 	return errors.Join(failures...)

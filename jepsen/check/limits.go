@@ -1,0 +1,222 @@
+package check
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+
+	"github.com/holdfast-registry/holdfast/jepsen/history"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// limits replays the writes of the callers in the order of the log, and counts their live leases
+// itself. Revisions and lease time decide, so slow machines and wrong clocks change nothing. Spec A31.
+type limits struct {
+	running map[registry.LimitTarget]*uint64
+	paused  map[registry.LimitTarget]bool
+	// queue has the jobs that have not ended, in the order in which they are to be handed out.
+	queue []*keyedJob
+	// now is the write that is being replayed.
+	now history.LimitWrite
+	// metFull and metPause count how often a claim had to pass over a job.
+	grants, metFull, metPause int
+	found                     []Violation
+}
+
+// keyedJob is a job with its last lease.
+type keyedJob struct {
+	history.KeyedJob
+	token, endMs uint64
+}
+
+func checkLimits(v *view) (violations []Violation, checked, undecided string) {
+	l := &limits{running: make(map[registry.LimitTarget]*uint64), paused: make(map[registry.LimitTarget]bool)}
+	l.judgeWaits(v)
+	// Neither a change nor a claim without grants makes a revision, so two in one entry have no
+	// known order.
+	changed := make(map[[2]uint64]bool)
+	for _, w := range v.LimitWrites {
+		if w.Change != nil {
+			changed[[2]uint64{w.Revision, w.LeaseTimeMs}] = true
+		}
+	}
+	writes := certainWrites(v.LimitWrites)
+	for _, w := range writes {
+		if makesRevision(w) || w.Claim == nil || !changed[[2]uint64{w.Revision, w.LeaseTimeMs}] {
+			l.replay(w)
+		}
+	}
+	checked = fmt.Sprintf("%d of %d writes, %d grants; jobs were held back %d times by full keys, %d times by pauses", len(writes), len(v.LimitWrites), l.grants, l.metFull, l.metPause)
+	if l.metFull == 0 || l.metPause == 0 {
+		checked, undecided = v.untested("full keys and pauses have not both held back a job")
+	}
+	return l.found, checked, undecided
+}
+
+// untested is the verdict on a run that never used a feature of format 2. A whole run with workers
+// has to use it, unless it began in an older format.
+func (v *view) untested(why string) (checked, undecided string) {
+	if len(v.Lives) > 0 && v.options.Complete && !v.options.Released {
+		undecided = why + ": make a longer run"
+	}
+	return "nothing: " + why, undecided
+}
+
+// certainWrites returns the writes in the order of the log, as far as no unknown write can be
+// among them.
+func certainWrites(all []history.LimitWrite) (writes []history.LimitWrite) {
+	unknownNs := int64(math.MaxInt64)
+	for _, w := range all {
+		if w.Unknown == "" {
+			writes = append(writes, w)
+		} else {
+			unknownNs = min(unknownNs, w.InvokeNs)
+		}
+	}
+	rank := func(w history.LimitWrite) int64 {
+		if makesRevision(w) {
+			return -1
+		}
+		return w.InvokeNs // one operator makes all changes, one after the other
+	}
+	slices.SortFunc(writes, func(a, b history.LimitWrite) int {
+		return cmp.Or(cmp.Compare(a.Revision, b.Revision), cmp.Compare(a.LeaseTimeMs, b.LeaseTimeMs), cmp.Compare(rank(a), rank(b)))
+	})
+	if i := slices.IndexFunc(writes, func(w history.LimitWrite) bool { return w.ReturnNs >= unknownNs }); i >= 0 {
+		return writes[:i]
+	}
+	return writes
+}
+
+// makesRevision is also true for the release of a lost lease, whose place does not matter.
+func makesRevision(w history.LimitWrite) bool {
+	return w.Change == nil && (w.Claim == nil || len(w.Claim.Grants) > 0)
+}
+
+// judgeWaits finds claims that hung. Only time counts in which other clients were served.
+func (l *limits) judgeWaits(v *view) {
+	calms := v.calms()
+	for _, l.now = range v.LimitWrites {
+		var waitedNs int64
+		for _, c := range calms {
+			waitedNs += max(0, min(c.toNs, l.now.ReturnNs)-max(c.fromNs, l.now.InvokeNs))
+		}
+		if l.now.Claim != nil && waitedNs > foundWithinNs {
+			l.violated(RoomIsUsed, "no answer came for %.1f s in which nothing was wrong", ms(waitedNs)/1e3)
+		}
+	}
+}
+
+// violated keeps the first violation of each sentence: later ones mostly follow from it.
+func (l *limits) violated(sentence Sentence, format string, args ...any) {
+	if !slices.ContainsFunc(l.found, func(v Violation) bool { return v.Sentence == sentence }) {
+		l.found = append(l.found, Violation{Sentence: sentence, Detail: fmt.Sprintf(format, args...) + ": " + jsonText(l.now), AtNs: l.now.ReturnNs})
+	}
+}
+
+func (l *limits) replay(w history.LimitWrite) {
+	switch l.now = w; {
+	case w.Change != nil && w.Change.Paused != nil:
+		l.paused[w.Change.Target] = *w.Change.Paused
+	case w.Change != nil:
+		l.running[w.Change.Target] = w.Change.Running
+	case w.Release != nil:
+		if i := l.index(w.Release.Job); i >= 0 && w.Release.Done {
+			l.queue = slices.Delete(l.queue, i, i+1)
+		} else if i >= 0 && l.queue[i].token == w.Release.Token {
+			l.queue[i].endMs = 0
+		}
+	case w.Claim != nil:
+		for _, grant := range w.Claim.Grants {
+			l.grant(grant)
+		}
+		if len(w.Claim.Grants) == w.Claim.Wanted {
+			return
+		}
+		if next := l.next(); next != nil {
+			l.violated(RoomIsUsed, "%v had room, and was left", next.KeyedJob)
+		}
+	default:
+		for _, job := range w.Add {
+			l.queue = append(l.queue, &keyedJob{KeyedJob: job})
+		}
+	}
+}
+
+func (l *limits) index(id string) int {
+	return slices.IndexFunc(l.queue, func(j *keyedJob) bool { return j.ID == id })
+}
+
+func (l *limits) leased(j *keyedJob) bool { return j.endMs > l.now.LeaseTimeMs }
+
+// grant judges a grant, and moves the jobs of its customer to the end of the queue.
+func (l *limits) grant(grant history.Grant) {
+	i := l.index(grant.Job)
+	if i < 0 {
+		l.violated(OnlyWhatRuns, "%s has ended, or was never added", grant.Job)
+		return
+	}
+	job := l.queue[i]
+	switch next := l.next(); {
+	case l.leased(job):
+		l.violated(OneHolder, "%s has a lease until %d", job.ID, job.endMs)
+	case slices.ContainsFunc(job.Keys, l.isPaused):
+		l.violated(LimitsHold, "a key of %v is paused", job.KeyedJob)
+	case slices.ContainsFunc(job.Keys, l.isFull):
+		l.violated(LimitsHold, "a key of %v is full", job.KeyedJob)
+	case next != job:
+		l.violated(TurnsAreTaken, "%v was next, and not %v", next.KeyedJob, job.KeyedJob)
+	}
+	l.grants++
+	job.token, job.endMs = grant.Token, l.now.LeaseTimeMs+l.now.Claim.TTLMs
+	var others, own []*keyedJob
+	for _, j := range l.queue {
+		if j.Keys[0] == job.Keys[0] && prefixOf(j.Keys[0]).Each {
+			own = append(own, j)
+		} else {
+			others = append(others, j)
+		}
+	}
+	l.queue = append(others, own...)
+}
+
+// next returns the first job that has room, nil if none has.
+func (l *limits) next() *keyedJob {
+	for _, j := range l.queue {
+		switch {
+		case l.leased(j):
+		case slices.ContainsFunc(j.Keys, l.isPaused):
+			l.metPause++
+		case slices.ContainsFunc(j.Keys, l.isFull):
+			l.metFull++
+		default:
+			return j
+		}
+	}
+	return nil
+}
+
+// prefixOf returns the zero target for a key that is no customer.
+func prefixOf(key string) registry.LimitTarget {
+	if strings.HasPrefix(key, history.Customers) {
+		return registry.LimitTarget{Key: history.Customers, Each: true}
+	}
+	return registry.LimitTarget{}
+}
+
+func (l *limits) isPaused(key string) bool {
+	return l.paused[registry.LimitTarget{Key: key}] || l.paused[prefixOf(key)]
+}
+
+func (l *limits) isFull(key string) bool {
+	var live uint64
+	for _, j := range l.queue {
+		if l.leased(j) && slices.Contains(j.Keys, key) {
+			live++
+		}
+	}
+	most := cmp.Or(l.running[registry.LimitTarget{Key: key}], l.running[prefixOf(key)])
+	return most != nil && live >= *most
+}

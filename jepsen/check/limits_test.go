@@ -1,0 +1,103 @@
+package check
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/holdfast-registry/holdfast/internal/model"
+	"github.com/holdfast-registry/holdfast/jepsen/history"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// limitHistory has two customers with one slot each, and a write every 10 ms.
+func limitHistory() *history.History {
+	ann, bob := []string{history.Customers + "ann"}, []string{history.Customers + "bob"}
+	claim := func(wanted int, grants ...history.Grant) history.LimitWrite {
+		return history.LimitWrite{Claim: &history.Claim{Wanted: wanted, TTLMs: 100, Grants: grants}}
+	}
+	h := &history.History{Work: history.Work{Lives: []history.Life{{}}, LimitWrites: []history.LimitWrite{
+		0: {Change: &history.LimitChange{Target: prefixOf(ann[0]), Running: new(uint64(1))}},
+		1: {Add: []history.KeyedJob{{ID: "a1", Keys: ann}, {ID: "a2", Keys: ann}, {ID: "b1", Keys: bob}, {ID: "b2", Keys: bob}}},
+		2: claim(1, history.Grant{Job: "a1", Token: 1}),
+		3: {Release: &history.Release{Grant: history.Grant{Job: "a1", Token: 1}, Done: true}},
+		4: claim(1, history.Grant{Job: "b1", Token: 2}),
+		5: {Change: &history.LimitChange{Target: registry.LimitTarget{Key: ann[0]}, Paused: new(true)}},
+		6: claim(1),
+		7: {Change: &history.LimitChange{Target: registry.LimitTarget{Key: ann[0]}, Paused: new(false)}},
+		8: claim(2, history.Grant{Job: "a2", Token: 3}),
+	}}}
+	var revision uint64
+	for i := range h.LimitWrites {
+		w := &h.LimitWrites[i]
+		if makesRevision(*w) {
+			revision++
+		}
+		w.Revision, w.LeaseTimeMs, w.InvokeNs, w.ReturnNs = revision, uint64(10*i), int64(i)*1e7, int64(i)*1e7+1
+	}
+	return h
+}
+
+func expectOnly(t *testing.T, violations []Violation, want Sentence) {
+	t.Helper()
+	if want == "" && len(violations) > 0 || want != "" && (len(violations) != 1 || violations[0].Sentence != want) {
+		t.Errorf("found %v, want %q", violations, want)
+	}
+}
+
+func TestALimitThatDidNotHoldIsFound(t *testing.T) {
+	type writes = []history.LimitWrite
+	also := func(w writes, job string) {
+		w[8].Claim.Grants = append(w[8].Claim.Grants, history.Grant{Job: job, Token: 4})
+	}
+	for _, test := range []struct {
+		name  string
+		spoil func(w writes)
+		want  Sentence
+	}{
+		{"nothing is wrong", func(writes) {}, ""},
+		{"answers came in another order", slices.Reverse[writes], ""},
+		{"a full key got a further lease", func(w writes) { also(w, "b2") }, LimitsHold},
+		{"a paused key got a lease", func(w writes) { *w[7].Change.Paused = true }, LimitsHold},
+		{"a key stayed closed after its pause", func(w writes) { w[8].Claim.Grants = nil }, RoomIsUsed},
+		{"a lease is in its last millisecond", func(w writes) { w[8].LeaseTimeMs = 139 }, ""},
+		{"a lease that ran out kept its slot", func(w writes) { w[8].LeaseTimeMs = 140 }, RoomIsUsed},
+		{"a customer had two turns in a row", func(w writes) { w[4].Claim.Grants[0].Job, w[5].Unknown = "a2", "lost" }, TurnsAreTaken},
+		{"a job with a lease was handed out", func(w writes) { also(w, "b1") }, OneHolder},
+		{"a completed job was handed out", func(w writes) { also(w, "a1") }, OnlyWhatRuns},
+		{"a write of unknown outcome ended the pause", func(w writes) { w[7].Unknown = "lost" }, ""},
+		{"a claim overtook a change in one entry", func(w writes) { w[6].LeaseTimeMs, w[6].InvokeNs = w[7].LeaseTimeMs, w[7].ReturnNs }, ""},
+		{"the machine stood still", func(w writes) { w[8].ReturnNs = 60 * second }, ""},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			h := limitHistory()
+			test.spoil(h.LimitWrites)
+			violations, _, _ := checkLimits(newView(h, Options{}))
+			expectOnly(t, violations, test.want)
+		})
+	}
+}
+
+func TestAClaimThatHangsBesideOtherWritesIsFound(t *testing.T) {
+	h := limitHistory()
+	h.LimitWrites[8].ReturnNs = 11 * second
+	for at := int64(0); at < 11*second; at += second / 10 {
+		h.Ops = append(h.Ops, &history.Op{Call: model.AppendEvent{}, InvokeNs: at, ReturnNs: at + 1, Outcome: history.OK, Info: registry.AnswerInfo{Term: 1}})
+	}
+	violations, _, _ := checkLimits(newView(h, Options{}))
+	expectOnly(t, violations, RoomIsUsed)
+}
+
+func TestARunWithoutAFullKeyIsNoTestOfLimits(t *testing.T) {
+	h := limitHistory()
+	if _, _, undecided := checkLimits(newView(h, Options{Complete: true})); undecided != "" {
+		t.Errorf("with a full key: %s", undecided)
+	}
+	h.LimitWrites = h.LimitWrites[:5]
+	for _, released := range []bool{false, true} {
+		_, checked, undecided := checkLimits(newView(h, Options{Complete: true, Released: released}))
+		if !strings.HasPrefix(checked, "nothing") || (undecided == "") != released {
+			t.Errorf("released %v: checked %q, undecided %q", released, checked, undecided)
+		}
+	}
+}
