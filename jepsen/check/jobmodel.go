@@ -11,7 +11,7 @@ import (
 )
 
 // jobModel is the model of one job of package work. It goes through the attempts in the order of
-// their fencing tokens, and knows the steps that later ones must not do again.
+// their fencing tokens, through all its lives, and knows the steps that later ones must not do again.
 //
 // Only smaller tokens bind an attempt: its log was read after its own lease was
 // granted, and nothing is stored under an earlier lease after that. A handler that
@@ -72,7 +72,7 @@ func (m *jobModel) follows(before, a history.Attempt) {
 	if a.BeganNs <= before.HeldNs {
 		m.violated(OneAttempt, a.BeganNs, "%+v held the lease when %+v began", before, a)
 	}
-	if a.Number <= before.Number {
+	if a.Life == before.Life && a.Number <= before.Number {
 		m.violated(AttemptsCount, a.BeganNs, "%+v came after %+v", a, before)
 	}
 	if passed := ms(a.BeganNs - before.ReturnNs); m.undisturbed(before.Worker) && passed < float64(before.AfterMs-roundingMs) {

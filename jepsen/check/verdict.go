@@ -57,6 +57,8 @@ const (
 	LimitsHold       Sentence = "claim-next hands out no job with a key that is paused, or has as many live leases as its limit"
 	RoomIsUsed       Sentence = "a claim that wants more leaves no job whose keys have room, and is answered within ten seconds without a fault"
 	TurnsAreTaken    Sentence = "jobs with room are handed out in their order, and after a grant the jobs of a key that takes turns go to the end"
+	ContinuedOnce    Sentence = "a bulk continues a job at most once, and only if the job matched its filter when the bulk began"
+	BulksMissNone    Sentence = "every bulk comes to its end, and by then each job has gone on that matched its filter when it began"
 	NoEarlyEnd       Sentence = "no lease ends before its ttl has passed in lease time, and lease time passes no faster than real time"
 	LeasesOutlive    Sentence = "while no majority can write, no lease time passes, but for two seconds where the leader stays, and one where it does not: an interruption ends no lease that has more left"
 	LeaseTimePasses  Sentence = "while nothing is wrong, lease time keeps up with real time to within a second, so an interruption lengthens leases by no more than its length and that"
@@ -186,6 +188,7 @@ func Judge(h *history.History, options Options) Verdicts {
 		{"queue", v, checkQueue},
 		{"workers", v, checkWorkers},
 		{"limits", v, checkLimits},
+		{"repair", v, checkRepair},
 		{"lease time", each, checkLeaseTime},
 		{"porcupine register", each, checkRegisters},
 		{"porcupine lease", each, checkLeases},

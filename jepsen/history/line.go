@@ -26,6 +26,7 @@ const (
 	typeLife      = "life"
 	typeJob       = "job"
 	typeLimit     = "limit"
+	typeBulk      = "bulk"
 	typeLeader    = "leader"
 )
 
@@ -57,7 +58,8 @@ type line struct {
 	Job     *Job     `json:"job,omitempty"`
 	Leader  *Leader  `json:"leader,omitempty"`
 
-	Limit *LimitWrite `json:"limit,omitempty"`
+	Limit *LimitWrite          `json:"limit,omitempty"`
+	Bulk  *registry.BulkRecord `json:"bulk,omitempty"`
 }
 
 // calls are the operations that a history can hold, by name.

@@ -63,7 +63,7 @@ func (h *History) add(text []byte) error {
 		h.Faults = append(h.Faults, *l.Fault)
 	case typeFollow, typeItem, typeLeave, typeComplaint:
 		return h.addToStream(&l)
-	case typeAttempt, typeClick, typePause, typeLife, typeJob, typeLimit:
+	case typeAttempt, typeClick, typePause, typeLife, typeJob, typeLimit, typeBulk:
 		return h.Work.add(&l)
 	case typeLeader:
 		if l.Leader == nil {

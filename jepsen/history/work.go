@@ -37,7 +37,12 @@ const (
 	Sleep    Act = "sleep"
 	Children Act = "children"
 	PutOff   Act = "put off"
+	// Call fails with the code ProviderDown during an outage of the provider.
+	Call Act = "call"
 )
+
+// ProviderDown is the code by which bulks select the jobs that they continue.
+const ProviderDown = "provider_down"
 
 // Does tells whether an act of the plan is such a one.
 func (p Plan) Does(i int, act Act) bool { return i < len(p.Acts) && p.Acts[i] == act }
@@ -51,9 +56,10 @@ func ChildrenOf(job string, act int) []string {
 type Attempt struct {
 	Job    string `json:"job"`
 	Worker string `json:"worker"`
-	// Token is the fencing token of its lease, Number how often the job was handed out.
+	// Token is the fencing token of its lease, Number how often the job was handed out in its Life.
 	Token  uint64 `json:"token"`
 	Number uint64 `json:"number"`
+	Life   uint64 `json:"life"`
 	// BeganNs is when the handler began, HeldNs the last time at which it knew that
 	// it held the lease, and ReturnNs when it returned.
 	BeganNs  int64 `json:"began_ns"`
@@ -147,6 +153,7 @@ type Work struct {
 	Pauses   []Pause
 	Lives    []Life
 	Jobs     []Job
+	Bulks    []registry.BulkRecord
 	// LimitWrites are from the callers beside the workers.
 	LimitWrites []LimitWrite
 }
@@ -165,6 +172,9 @@ func (r *Recorder) Life(l Life) { r.work(line{Type: typeLife, Client: l.Worker, 
 
 // Job notes how a job was in the end.
 func (r *Recorder) Job(j Job) { r.work(line{Type: typeJob, Job: &j}) }
+
+// Bulk notes how a bulk was in the end.
+func (r *Recorder) Bulk(b registry.BulkRecord) { r.work(line{Type: typeBulk, Bulk: &b}) }
 
 func (r *Recorder) work(l line) {
 	r.mu.Lock()
@@ -186,6 +196,8 @@ func (w *Work) add(l *line) error {
 		w.Lives = append(w.Lives, *l.Life)
 	case l.Type == typeJob && l.Job != nil:
 		w.Jobs = append(w.Jobs, *l.Job)
+	case l.Type == typeBulk && l.Bulk != nil:
+		w.Bulks = append(w.Bulks, *l.Bulk)
 	case l.Type == typeLimit && l.Limit != nil:
 		w.LimitWrites = append(w.LimitWrites, *l.Limit)
 	default:

@@ -22,6 +22,7 @@ const module = "github.com/holdfast-registry/holdfast/"
 // fastTests are the packages whose tests are run against the mutants of a package.
 var fastTests = map[string][]string{
 	"fsm":       {"fsm", "decide", "internal/model", "registry/memory"},
+	"decide":    {"decide", "registry/memory", "work"},
 	"cluster":   {"cluster"},
 	"transport": {"transport"},
 	"client":    {"client", "work"},

@@ -230,5 +230,20 @@ func All() []Mutant {
 			Edits: []variant.Edit{{File: "fsm/turn.go", Old: `return row.Last`, New: `row.Last = turn{}; return row.Last`}},
 			Run:   Run{"jobs", "none", 5 * time.Second, []check.Sentence{check.TurnsAreTaken}},
 		},
+		{
+			Name: "continued_twice", Breaks: "a job stays in the list of the bulk that has continued it",
+			Edits: []variant.Edit{{File: "fsm/bulk.go", Old: `!b.settle(BulkItem{ProcessID: next.ProcessID})`, New: `b.pending.Set(next.ProcessID, BulkItem{ProcessID: next.ProcessID, Life: s.Revision}); false`}},
+			Run:   Run{"jobs", "none", 10 * time.Second, []check.Sentence{check.ContinuedOnce}},
+		},
+		{
+			Name: "result_lost", Breaks: "the next life lacks the result of the last step",
+			Edits: []variant.Edit{{File: "decide/journal.go", Old: `stepFollows = true`, New: `stepFollows, entry.forgotten = true, true`}},
+			Run:   Run{"jobs", "none", 10 * time.Second, []check.Sentence{check.StepsAreKept}},
+		},
+		{
+			Name: "cursor_ahead", Breaks: "each step of a bulk takes a further job off the list without its change",
+			Edits: []variant.Edit{{File: "fsm/bulk.go", Old: `b.Cursor = c.Cursor`, New: `b.Cursor = c.Cursor; if _, item, ok := b.pending.Min(); ok && len(c.Lives) > 0 { b.settle(item) }`}},
+			Run:   Run{"jobs", "none", 10 * time.Second, []check.Sentence{check.BulksMissNone}},
+		},
 	}
 }

@@ -15,6 +15,9 @@ import (
 // deafFor is how long a handler goes on at most that does not listen to its context.
 const deafFor = 2 * time.Second
 
+// The provider is down for the first part of each period, for all workers alike.
+const outage, outagePeriod = 6 * time.Second, 8 * time.Second
+
 // attempt is one attempt at a plan.
 type attempt struct {
 	*worker
@@ -26,7 +29,7 @@ type attempt struct {
 // attempt.
 func (w *worker) handle(ctx context.Context, run *work.Run, plan history.Plan) (token uint64, err error) {
 	a := &attempt{w, run, history.Attempt{
-		Job: run.ID(), Worker: w.Name, Token: run.Lease().Fence().FencingToken, Number: run.Attempt(), BeganNs: w.nowNs(),
+		Job: run.ID(), Worker: w.Name, Token: run.Lease().Fence().FencingToken, Number: run.Attempt(), Life: run.Process().Life, BeganNs: w.nowNs(),
 	}}
 	a.held()
 	a.tell(a.seen)
@@ -149,6 +152,8 @@ func (a *attempt) act(ctx context.Context, i int, act history.Act) (got string, 
 			err = &ending{err, history.Final, work.FailureOutput, 0}
 		}
 		return "", err
+	case history.Call:
+		return "", a.call()
 	case history.WaitFor:
 		return work.WaitFor[string](ctx, a.run, Signal)
 	case history.Ask:
@@ -177,6 +182,17 @@ func (a *attempt) act(ctx context.Context, i int, act history.Act) (got string, 
 			func(r *registry.ProcessRegistration) { work.ID(ids[1])(r); work.Timeout(-time.Second)(r) })
 	}
 	return "", fmt.Errorf("nobody knows the act %q", act)
+}
+
+// call calls the provider. In an outage a job uses up its attempts, or fails at once if they have no bound.
+func (a *attempt) call() error {
+	switch {
+	case !a.Outages || time.Duration(a.nowNs())%outagePeriod >= outage:
+		return nil
+	case a.run.Process().Policy.MaxFailures > 0:
+		return &ending{work.Code(history.ProviderDown, nil), history.Failed, history.ProviderDown, 0}
+	}
+	return &ending{work.Fail(history.ProviderDown, nil), history.Final, history.ProviderDown, 0}
 }
 
 // farAway is later than any run, and than a time.Duration can count.

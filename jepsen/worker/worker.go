@@ -39,6 +39,8 @@ type Options struct {
 	Seed        uint64   `json:"seed"`
 	// Release is in the input of the schedule, so that a deploy changes the schedule.
 	Release int `json:"release"`
+	// Outages tells that the provider is down at times.
+	Outages bool `json:"outages"`
 	// Began is when the history began.
 	Began time.Time `json:"began"`
 	// CA and Token are empty where nodes have no certificates.

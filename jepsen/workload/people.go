@@ -51,6 +51,10 @@ func (ws *Workers) makePlan() (plan history.Plan) {
 	for range ws.draw(4) {
 		plan.Acts = append(plan.Acts, acts[ws.draw(len(acts))])
 	}
+	if ws.draw(3) == 0 {
+		// Behind a step, the next life keeps all earlier results, also a question without an answer.
+		plan.Acts = append(plan.Acts, history.Step, history.Call, history.Step)
+	}
 	switch ws.draw(16) {
 	case 0:
 		plan.Acts = append(plan.Acts, history.Unkept)

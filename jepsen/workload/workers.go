@@ -52,7 +52,7 @@ type Workers struct {
 // NewWorkers returns workers that do not work yet. They run a program that calls
 // worker.Run, with options for all of them.
 func NewWorkers(recorder *history.Recorder, outside, patient *client.Client, program []string, options worker.Options) *Workers {
-	options.Began = recorder.Began()
+	options.Began, options.Outages = recorder.Began(), true
 	return &Workers{
 		recorder: recorder, program: program, options: options, began: time.Now(), outside: outside, patient: patient,
 		random: rand.New(rand.NewPCG(options.Seed, 3000)), plans: make(map[string]history.Plan),
@@ -89,6 +89,7 @@ func (ws *Workers) Run(load context.Context) error {
 	working.Go(func() { failures[workerCount] = ws.submit(load) })
 	working.Go(func() { ws.operate(load) })
 	working.Go(func() { ws.runCallers(load) })
+	working.Go(func() { ws.repair(load) })
 	working.Wait()
 	ws.people.Wait()
 	return errors.Join(failures...)
@@ -122,6 +123,7 @@ func (ws *Workers) Finish(ctx context.Context) error {
 	for _, id := range ws.submitted {
 		ws.people.Go(func() { ws.signal(ctx, id) }) // many have ended
 	}
+	ws.options.Outages = false
 	last, err := ws.start("last worker", 16)
 	if err != nil {
 		return err
@@ -130,9 +132,14 @@ func (ws *Workers) Finish(ctx context.Context) error {
 	for _, id := range ws.submitted {
 		jobs = append(jobs, history.Job{ID: id})
 	}
-	for _, j := range jobs {
-		_, _ = work.Await[any](ctx, ws.outside, j.ID)
+	awaitJobs := func() {
+		for _, j := range jobs {
+			_, _ = work.Await[any](ctx, ws.outside, j.ID)
+		}
 	}
+	awaitJobs() // so that no job fails by the outage behind the last bulk
+	ws.finishRepair(ctx)
+	awaitJobs()
 	children := ws.children()
 	for _, id := range children {
 		// It may not be there, or wait for ever.
