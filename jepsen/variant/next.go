@@ -44,10 +44,10 @@ func (*Touch) apply(s *state, _ Command) Result {
 		{File: "fsm/lease.go", Old: "func (s *state) putLease(old, p *process) Result {\n", New: "func (s *state) putLease(old, p *process) Result {\n\tif s.Format >= NEXT {\n\t\tp.leases++\n\t}\n"},
 		{File: "fsm/refusal.go", Old: "is missing or expired", New: "is not there any more"},
 		{File: "registry/list.go", Old: "MaxPageBytes    = 1 << 20", New: "MaxPageBytes    = 1 << 16"},
-		// The leader writes the new kind as soon as it may.
+		// The leader writes the new kind in place of a tick as soon as it may.
 		{
 			File: "cluster/leadership.go", Old: "encoded, err = n.replica.machine.Encode(command)",
-			New: "encoded, err = n.replica.machine.Encode(fsm.Command{Body: &fsm.Touch{}})\n\t\tif err != nil {\n\t\t\tencoded, err = n.replica.machine.Encode(command)\n\t\t}",
+			New: "encoded, err = n.replica.machine.Encode(fsm.Command{Body: &fsm.Touch{}})\n\t\tif err != nil || command.Body.Kind() != fsm.KindTick {\n\t\t\tencoded, err = n.replica.machine.Encode(command)\n\t\t}",
 		},
 	}
 	for i := range edits {
