@@ -25,6 +25,8 @@ const (
 	typePause     = "pause"
 	typeLife      = "life"
 	typeJob       = "job"
+	typeLimit     = "limit"
+	typeBulk      = "bulk"
 	typeLeader    = "leader"
 )
 
@@ -55,6 +57,9 @@ type line struct {
 	Life    *Life    `json:"life,omitempty"`
 	Job     *Job     `json:"job,omitempty"`
 	Leader  *Leader  `json:"leader,omitempty"`
+
+	Limit *LimitWrite          `json:"limit,omitempty"`
+	Bulk  *registry.BulkRecord `json:"bulk,omitempty"`
 }
 
 // calls are the operations that a history can hold, by name.

@@ -210,5 +210,40 @@ func All() []Mutant {
 			Edits: []variant.Edit{{File: "fsm/snapshot.go", Old: `return f.write(frameSchedule, row)`, New: `kept := *row; kept.Paused = nil; return f.write(frameSchedule, &kept)`}},
 			Run:   Run{"jobs", "snapshot,restart", 15 * time.Second, []check.Sentence{check.PausesHold}},
 		},
+		{
+			Name: "slot_off", Breaks: "one live lease of each key takes no slot",
+			Edits: []variant.Edit{{File: "fsm/limitkey.go", Old: `>= *limit.Running`, New: `> *limit.Running`}},
+			Run:   Run{"jobs", "none", 5 * time.Second, []check.Sentence{check.LimitsHold}},
+		},
+		{
+			Name: "limit_snapshot", Breaks: "limits are not in the snapshot",
+			Edits: []variant.Edit{{File: "fsm/snapshot.go", Old: `f.write(frameLimit, &row)`, New: `true`}},
+			Run:   Run{"jobs", "snapshot,restart", 15 * time.Second, []check.Sentence{check.LimitsHold}},
+		},
+		{
+			Name: "held_forgotten", Breaks: "held-back work is forgotten when a slot comes back",
+			Edits: []variant.Edit{{File: "fsm/limitkey.go", Old: `leases != 0 &&`, New: `leases > 0 &&`}},
+			Run:   Run{"jobs", "none", 5 * time.Second, []check.Sentence{check.RoomIsUsed}},
+		},
+		{
+			Name: "no_turns", Breaks: "a key keeps its place in the queue after its turn",
+			Edits: []variant.Edit{{File: "fsm/turn.go", Old: `return row.Last`, New: `row.Last = turn{}; return row.Last`}},
+			Run:   Run{"jobs", "none", 5 * time.Second, []check.Sentence{check.TurnsAreTaken}},
+		},
+		{
+			Name: "continued_twice", Breaks: "a job stays in the list of the bulk that has continued it",
+			Edits: []variant.Edit{{File: "fsm/bulk.go", Old: `!b.settle(BulkItem{ProcessID: next.ProcessID})`, New: `b.pending.Set(next.ProcessID, BulkItem{ProcessID: next.ProcessID, Life: s.Revision}); false`}},
+			Run:   Run{"jobs", "none", 10 * time.Second, []check.Sentence{check.ContinuedOnce}},
+		},
+		{
+			Name: "result_lost", Breaks: "the next life lacks the result of the last step",
+			Edits: []variant.Edit{{File: "decide/journal.go", Old: `stepFollows = true`, New: `stepFollows, entry.forgotten = true, true`}},
+			Run:   Run{"jobs", "none", 10 * time.Second, []check.Sentence{check.StepsAreKept}},
+		},
+		{
+			Name: "cursor_ahead", Breaks: "each step of a bulk takes a further job off the list without its change",
+			Edits: []variant.Edit{{File: "fsm/bulk.go", Old: `b.Cursor = c.Cursor`, New: `b.Cursor = c.Cursor; if _, item, ok := b.pending.Min(); ok && len(c.Lives) > 0 { b.settle(item) }`}},
+			Run:   Run{"jobs", "none", 10 * time.Second, []check.Sentence{check.BulksMissNone}},
+		},
 	}
 }
