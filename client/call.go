@@ -110,19 +110,26 @@ func (c *Client) try(ctx context.Context, call *wire.Call, request proto.Message
 // caller who has left before his deadline, it asks for that answer first: until the
 // leases run out nobody else would get the work, and then it would count as failed.
 func (c *Client) giveUp(ctx context.Context, state *retryState, final error, invoke invoke) error {
+	if context.Cause(ctx) == errCallerLeft && state.ticket != nil && !registry.IsDefinite(final) {
+		return c.settleGroup(state, final, invoke)
+	}
 	if !state.call.Grants || ctx.Err() != context.Canceled || state.ticket == nil || registry.IsDefinite(final) {
 		return final
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), releaseTimeout)
 	defer cancel()
-	stamp := state.ticket.stamp()
-	// From then on the request grants nothing that it has not granted yet.
-	outcome, err := c.SettleWrite(ctx, registry.SessionStamp{ID: stamp.GetId(), Sequence: stamp.GetSequence(), Floor: stamp.GetFloor()})
+	outcome, err := c.settle(ctx, state)
 	if err != nil || !outcome.Done {
 		return final
 	}
 	// The request still has its stamp, so it gets the answer that was kept.
 	return c.try(ctx, state.call, state.request, invoke)
+}
+
+// settle asks whether a write was done. If not, it can no longer take effect.
+func (c *Client) settle(ctx context.Context, state *retryState) (registry.WriteOutcome, error) {
+	stamp := state.ticket.stamp()
+	return c.SettleWrite(ctx, registry.SessionStamp{ID: stamp.GetId(), Sequence: stamp.GetSequence(), Floor: stamp.GetFloor()})
 }
 
 // otherCluster avoids a node of another cluster for a while. It returns true if

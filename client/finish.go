@@ -8,6 +8,8 @@ import (
 	"sync"
 	"time"
 
+	"google.golang.org/grpc/metadata"
+
 	"github.com/holdfast-registry/holdfast/internal/retry"
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -24,12 +26,15 @@ type endQueue struct {
 
 type queuedEnd struct {
 	registry.ProcessEnd
+	caller context.Context
 	answer chan error
 }
 
 const (
-	// maxSenders is more than one, so that a call which hangs does not hold up the next ends.
+	// maxSenders lets one call gather its ends and travel while another is committed.
 	maxSenders = 2
+	// maxQueueTime bounds the wait behind calls that hang. Then an end goes alone.
+	maxQueueTime = 250 * time.Millisecond
 	// maxSharedOutput keeps a call with registry.MaxEnds outputs far below the limit of a request.
 	maxSharedOutput = 2 << 10
 )
@@ -37,17 +42,28 @@ const (
 // errSendAlone tells that an end was not written, and has to go in a call of its own.
 var errSendAlone = errors.New("the end cannot share a call")
 
+var errCallerLeft = errors.New("a caller has left the shared call")
+
+// mayShare is false if the end is large, or needs its own context: for options, headers or the
+// user's interceptors. It is false without sessions, which tell the outcome of a stopped call.
+func (c *Client) mayShare(ctx context.Context, out *registry.ProcessAwaitOutput) bool {
+	if ctx == nil || ctx.Err() != nil || !c.options.pipeline || c.sessions == nil {
+		return false
+	}
+	_, headers := metadata.FromOutgoingContext(ctx)
+	return !headers && registry.OptionsFrom(ctx) == (registry.CallOptions{}) && out.Evidence == nil &&
+		len(out.Value)+len(out.Raw)+len(out.Code)+len(out.Message)+len(out.Control) <= maxSharedOutput
+}
+
 // finish completes a process and releases its lease, in a call that it shares with others.
 func (c *Client) finish(ctx context.Context, end registry.ProcessEnd) error {
 	out := &end.Output
-	// Options belong to one call.
-	if ctx == nil || ctx.Err() != nil || registry.OptionsFrom(ctx) != (registry.CallOptions{}) ||
-		len(out.Value)+len(out.Raw)+len(out.Code)+len(out.Message)+len(out.Control) > maxSharedOutput {
+	if !c.mayShare(ctx, out) {
 		return errSendAlone
 	}
 	// The call may outlast this one, after which the caller may use its buffers again.
 	out.Value, out.Raw, out.Control = slices.Clone(out.Value), slices.Clone(out.Raw), slices.Clone(out.Control)
-	q, own := &c.ends, &queuedEnd{end, make(chan error, 1)}
+	q, own := &c.ends, &queuedEnd{end, ctx, make(chan error, 1)}
 	q.mu.Lock()
 	if time.Now().Before(q.aloneUntil) {
 		q.mu.Unlock()
@@ -58,28 +74,27 @@ func (c *Client) finish(ctx context.Context, end registry.ProcessEnd) error {
 		go c.sendEnds()
 	}
 	q.mu.Unlock()
-	select {
-	case err := <-own.answer:
-		return err
-	case <-ctx.Done():
+	for late := time.After(maxQueueTime); ; {
+		select {
+		case err := <-own.answer:
+			return err
+		case <-late:
+			if q.leave(own) {
+				return errSendAlone
+			}
+		case <-ctx.Done():
+			if q.leave(own) {
+				return errSendAlone // which reports the context's end, and sends nothing
+			}
+			return withCause(ctx, registry.Errorf(registry.CodeOutcomeUnknown, registry.Fields{}, "the call ended before the answer came: the process may or may not have ended"), false)
+		}
 	}
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	if i := slices.Index(q.waiting, own); i >= 0 {
-		q.waiting = slices.Delete(q.waiting, i, i+1)
-		return withCause(ctx, registry.Errorf(registry.CodeNoLeader, registry.Fields{}, "the call ended while earlier ends were unanswered: nothing was sent"), false)
-	}
-	return withCause(ctx, registry.Errorf(registry.CodeOutcomeUnknown, registry.Fields{}, "the call ended before the answer came: the process may or may not have ended"), false)
 }
 
 // sendEnds makes calls until no end waits.
 func (c *Client) sendEnds() {
 	for group := c.ends.take(); len(group) > 0; group = c.ends.take() {
-		ends := make([]registry.ProcessEnd, len(group))
-		for i := range group {
-			ends[i] = group[i].ProcessEnd
-		}
-		refused, err := c.FinishProcesses(c.ctx, ends)
+		refused, err := c.sendGroup(group)
 		if errors.Is(err, registry.ErrUnsupported) {
 			c.ends.mu.Lock()
 			c.ends.aloneUntil = time.Now().Add(retry.UpgradeInterval)
@@ -98,6 +113,53 @@ func (c *Client) sendEnds() {
 			group[i].answer <- answers[i]
 		}
 	}
+}
+
+// sendGroup makes one call. The call stops when any of its callers leaves, since an end must not be
+// sent once its lease is no longer trusted.
+func (c *Client) sendGroup(group []*queuedEnd) ([]registry.RefusedEnd, error) {
+	ctx, cancel := context.WithCancelCause(c.ctx)
+	defer cancel(nil)
+	leave := func() { cancel(errCallerLeft) }
+	ends := make([]registry.ProcessEnd, len(group))
+	for i, end := range group {
+		if ends[i] = end.ProcessEnd; end.caller.Err() != nil {
+			return nil, errSendAlone
+		}
+		defer context.AfterFunc(end.caller, leave)()
+	}
+	refused, err := c.FinishProcesses(ctx, ends)
+	if err != nil && ctx.Err() != nil && registry.IsDefinite(err) {
+		err = errSendAlone
+	}
+	return refused, err
+}
+
+// settleGroup finds the outcome of a stopped call, for the callers that still wait.
+func (c *Client) settleGroup(state *retryState, final error, invoke invoke) error {
+	unknown := registry.AsError(final) // without the context's error, which is not theirs
+	switch outcome, err := c.settle(c.ctx, state); {
+	case err != nil:
+		return unknown
+	case !outcome.Done:
+		return errSendAlone
+	}
+	// The write is done, so sending it again only fetches the answer that was kept.
+	if c.try(c.ctx, state.call, state.request, invoke) != nil {
+		return unknown
+	}
+	return nil
+}
+
+// leave takes an end out of the queue. It returns false if a sender has the end.
+func (q *endQueue) leave(end *queuedEnd) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	i := slices.Index(q.waiting, end)
+	if i >= 0 {
+		q.waiting = slices.Delete(q.waiting, i, i+1)
+	}
+	return i >= 0
 }
 
 // take returns the next ends for a sender. Without any, the sender has to end.

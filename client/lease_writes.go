@@ -41,6 +41,9 @@ func (l *Lease) CompleteAndRelease(ctx context.Context, output registry.ProcessA
 			if err := c.finish(ctx, registry.ProcessEnd{ProcessID: processID, Output: output, Fence: *fence}); err != errSendAlone {
 				return nil, err
 			}
+			if _, _, err := l.mayWrite(); err != nil { // trust may have ended meanwhile
+				return nil, err
+			}
 		}
 		answers, err := batches.Batch(ctx, []registry.Operation{
 			operation.CompleteProcess{ProcessID: processID, Output: output, Fence: fence},
