@@ -109,7 +109,7 @@ func TestAFollowerCommitsNothingBehindWhatItWasAskedAbout(t *testing.T) {
 		for i := range test.entries {
 			sent.Entries = append(sent.Entries, &raft.Log{Index: 11 + i})
 		}
-		w := watchedTransport{Transport: acceptingTransport{}, node: &Node{log: &watchedLog{}}}
+		w := watchedTransport{Transport: acceptingTransport{}, node: &Node{log: &watchedLog{}, notices: newCommitNotices(nil, nil)}}
 		if err := w.AppendEntries("f", "f", sent, &raft.AppendEntriesResponse{}); err != nil || sent.LeaderCommitIndex != test.told {
 			t.Errorf("entry 10 and %d more: told that %d are committed, want %d; %v", test.entries, sent.LeaderCommitIndex, test.told, err)
 		}

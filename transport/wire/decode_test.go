@@ -131,6 +131,8 @@ func spots(m protoreflect.Message, path string) []spot {
 	m.Range(func(field protoreflect.FieldDescriptor, value protoreflect.Value) bool {
 		path := path + "." + string(field.Name())
 		switch {
+		case field.FullName() == "holdfast.v1.ErrorDetail.code": // a later version may add codes
+			found = append(found, spot{path: path, damage: func() { m.Set(field, protoreflect.ValueOfEnum(-1)) }})
 		case field.Enum() != nil:
 			found = append(found, spot{path: path, damage: func() { m.Set(field, protoreflect.ValueOfEnum(9999)) }})
 		case field.IsList() && field.Message() != nil:
