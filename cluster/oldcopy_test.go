@@ -210,10 +210,15 @@ func TestHealthyFoldersAreNeverRefused(t *testing.T) {
 		for _, id := range ids {
 			c.start(id, c.peers)
 		}
+		// A leader may step down if one follower stops before it has heard the other one again.
+		written := func() bool {
+			_, err := c.leader().RegisterProcess(t.Context(), registration(newID()))
+			return err == nil
+		}
 		for _, id := range ids {
-			mustRegister(t, c.leader(), newID())
+			c.eventually("three nodes take a write", written)
 			c.stop(id)
-			mustRegister(t, c.leader(), newID())
+			c.eventually("two nodes take a write", written)
 			c.start(id, c.peers)
 		}
 	}

@@ -71,7 +71,8 @@ func (f Filler) fill(v reflect.Value, depth int) {
 			f.fill(v.Index(i), depth+1)
 		}
 	default:
-		if !f.Absent() {
+		// The wire carries no error without a code.
+		if !f.Absent() || !f.Stored && v.Type() == reflect.TypeFor[registry.Code]() {
 			f.fillLeaf(v)
 		}
 	}
