@@ -210,15 +210,10 @@ func TestHealthyFoldersAreNeverRefused(t *testing.T) {
 		for _, id := range ids {
 			c.start(id, c.peers)
 		}
-		// A leader may step down if one follower stops before it has heard the other one again.
-		written := func() bool {
-			_, err := c.leader().RegisterProcess(t.Context(), registration(newID()))
-			return err == nil
-		}
 		for _, id := range ids {
-			c.eventually("three nodes take a write", written)
+			mustRegister(t, c.leader(), newID())
 			c.stop(id)
-			c.eventually("two nodes take a write", written)
+			mustRegister(t, c.leader(), newID())
 			c.start(id, c.peers)
 		}
 	}

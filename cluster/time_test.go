@@ -370,12 +370,12 @@ func TestTicksAreWrittenWhileALeaseLives(t *testing.T) {
 	tookForTicks := time.Since(begin)
 	quiet := func(what string) {
 		t.Helper()
-		// One tick may be on its way. Ticks that went on would be about sixty.
+		// A tick may be on its way.
 		if err := n.Read(t.Context(), func(fsm.View) {}); err != nil {
 			t.Fatal(err)
 		}
 		before := index()
-		if idle(t.Context(), 2*tookForTicks); index() > before+1 {
+		if idle(t.Context(), 2*tookForTicks); index() != before {
 			t.Errorf("%s: %d entries were written in %v, 30 ticks took %v", what, index()-before, 2*tookForTicks, tookForTicks)
 		}
 	}
