@@ -147,7 +147,7 @@ func (r *replica) restore(source io.Reader) error {
 	if failpoints && r.started.Load() {
 		file.atEnd = func() { failpoint("snapshot.install.before_swap") }
 	}
-	if err := r.machine.Restore(file); err != nil {
+	if err := r.machine.RestoreWith(file, new(sync.WaitGroup)); err != nil {
 		return err
 	}
 	r.metrics.snapshots.WithLabelValues("restore").Observe(time.Since(begin).Seconds())

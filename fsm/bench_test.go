@@ -7,6 +7,7 @@ import (
 	"io"
 	"maps"
 	"slices"
+	"sync"
 	"testing"
 
 	"github.com/holdfast-registry/holdfast/registry"
@@ -196,7 +197,7 @@ func BenchmarkSnapshotRestoreJobs(b *testing.B) {
 	r.m = nil
 	b.ReportAllocs()
 	for b.Loop() {
-		if err := errors.Join(VerifySnapshot(bytes.NewReader(file)), NewMachine().Restore(bytes.NewReader(file))); err != nil {
+		if err := errors.Join(VerifySnapshot(bytes.NewReader(file)), NewMachine().RestoreWith(bytes.NewReader(file), new(sync.WaitGroup))); err != nil {
 			b.Fatal(err)
 		}
 	}

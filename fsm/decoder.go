@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -29,6 +30,10 @@ func decodeMsgpack(data []byte, to any) error {
 	v := reflect.ValueOf(to).Elem()
 	v.SetZero()
 	d.value(v)
+	return d.end()
+}
+
+func (d *decoder) end() error {
 	if d.err == nil && len(d.in) > 0 {
 		return errNotCanonical
 	}
@@ -72,10 +77,7 @@ func (d *decoder) bigEndian(bytes int) (n uint64) {
 func (d *decoder) value(v reflect.Value) {
 	switch v.Kind() {
 	case reflect.Struct:
-		if d.enter() {
-			d.fields(v)
-			d.depth--
-		}
+		d.fields(v, nil)
 	case reflect.Pointer:
 		if !d.isNil() {
 			v.Set(reflect.New(v.Type().Elem()))
@@ -204,44 +206,81 @@ func (d *decoder) list(v reflect.Value) {
 	}
 }
 
-func (d *decoder) fields(v reflect.Value) {
-	known := fieldsOf(v.Type()) // and not read yet
+// fields reads a struct. It is zero, or holds the value that a memo describes.
+func (d *decoder) fields(v reflect.Value, m *memo) {
+	if !d.enter() {
+		return
+	}
+	if m == nil {
+		m = &memo{stored: fieldsOf(v.Type())}
+	}
+	next := 0 // the first field that was not read yet
 	for range d.length(0x80, 15, 0, 0xde, 0) {
 		if len(d.in) == 0 {
 			d.fail(io.ErrUnexpectedEOF)
 			return
 		}
 		key := d.take(1 + int(d.in[0]&31))
-		place := 0
-		for place < len(known) && known[place].key != string(key) {
+		place := next
+		for place < len(m.stored) && m.stored[place].key != string(key) {
 			place++
 		}
-		if place == len(known) {
+		if place == len(m.stored) {
 			d.unknownField(v.Type(), key)
 			return
 		}
-		d.leaveOut(known[:place])
-		f := &known[place]
-		known = known[place+1:]
-		field := f.of(v)
-		d.value(field)
-		switch {
-		case d.err != nil:
-			return
-		case f.omitEmpty && isEmpty(field):
-			d.fail(errNotCanonical)
-		case f.words != nil && field.Uint() >= uint64(len(f.words)):
-			d.fail(fmt.Errorf("%s has no word for the number %d", field.Type().Name(), field.Uint()))
+		d.leaveOut(v, m, next, place)
+		if next = place + 1; m.fields == nil {
+			d.field(v, &m.stored[place], nil)
+		} else {
+			d.fieldIfChanged(v, &m.stored[place], &m.fields[place])
 		}
 	}
-	d.leaveOut(known)
+	d.leaveOut(v, m, next, len(m.stored))
+	d.depth--
 }
 
-// leaveOut checks that fields may be left out.
-func (d *decoder) leaveOut(fields []storedField) {
-	for i := range fields {
-		if !fields[i].omitEmpty {
+func (d *decoder) fieldIfChanged(v reflect.Value, f *storedField, m *memo) {
+	// No encoded value is the beginning of another one.
+	if m.changed = len(m.encoded) == 0 || !bytes.HasPrefix(d.in, m.encoded); !m.changed {
+		d.in = d.in[len(m.encoded):]
+		return
+	}
+	before := d.in
+	d.field(v, f, m)
+	m.encoded = append(m.encoded[:0], before[:len(before)-len(d.in)]...)
+}
+
+func (d *decoder) field(v reflect.Value, f *storedField, m *memo) {
+	field := f.of(v)
+	switch {
+	case m == nil:
+		d.value(field)
+	case m.stored != nil:
+		d.fields(field, m)
+	default:
+		field.SetZero()
+		d.value(field)
+	}
+	switch {
+	case d.err != nil:
+	case f.omitEmpty && isEmpty(field):
+		d.fail(errNotCanonical)
+	case f.words != nil && field.Uint() >= uint64(len(f.words)):
+		d.fail(fmt.Errorf("%s has no word for the number %d", field.Type().Name(), field.Uint()))
+	}
+}
+
+// leaveOut checks that some fields may be left out, and clears their last values.
+func (d *decoder) leaveOut(v reflect.Value, m *memo, from, to int) {
+	for i := from; i < to; i++ {
+		if !m.stored[i].omitEmpty {
 			d.fail(errNotCanonical)
+		}
+		if m.fields != nil {
+			if m.fields[i].forget(); m.fields[i].changed {
+				m.stored[i].of(v).SetZero()
+			}
 		}
 	}
 }

@@ -1,6 +1,10 @@
 package fsm
 
-import "github.com/holdfast-registry/holdfast/registry"
+import (
+	"slices"
+
+	"github.com/holdfast-registry/holdfast/registry"
+)
 
 // FinishProcesses is FinishProcesses of spec 5.48.
 type FinishProcesses struct {
@@ -24,6 +28,7 @@ func (c *FinishProcesses) processes() (ids []string) {
 }
 
 func (c *FinishProcesses) apply(s *state, _ Command) (result Result) {
+	s.changes = slices.Grow(s.changes, 2*len(c.Ends))
 	for i := range c.Ends {
 		end := &c.Ends[i]
 		fenced := Command{Fence: &registry.Fence{LeaseToken: end.LeaseToken, FencingToken: end.FencingToken}}

@@ -176,7 +176,7 @@ func (r *rig) fill(count int, change func(i int, p *process)) {
 	template := row{Record: registration("template", registry.FencingOptional).Record()}
 	template.Record.EventTypes = nil
 	for i := range count {
-		p, err := s.newProcess(&template)
+		p, err := s.newProcess(&template, s.share)
 		if err != nil {
 			r.Fatal(err)
 		}

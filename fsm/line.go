@@ -31,6 +31,8 @@ type lines struct {
 	branches map[edge]*branch
 	// probe saves an allocation for each search in all.
 	probe line
+	// restoring puts off the sums until all processes stand in their lines.
+	restoring bool
 	// reviewed counts the lines that this entry has reviewed.
 	reviewed int
 	// gained has a kind for each waiting claim that this entry should wake.
@@ -186,7 +188,9 @@ func (l *lines) enter(id lineID, p *process) {
 		l.attach(its)
 	}
 	its.byLife.Load(p.life, inLine{p.id, p.createdAtMs}) // Set, but without a search for the youngest
-	l.updateLine(its)
+	if !l.restoring {
+		l.updateLine(its)
+	}
 }
 
 func (l *lines) leave(id lineID, life uint64) {

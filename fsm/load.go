@@ -3,6 +3,7 @@ package fsm
 import (
 	"errors"
 	"fmt"
+	"reflect"
 
 	"github.com/tidwall/btree"
 
@@ -13,6 +14,10 @@ import (
 type stateLoader struct {
 	frameReader
 	state *state
+	// helper puts the decoded processes into the state. lastID is the id of the last one.
+	helper  Helper
+	decoded []*process
+	lastID  *string
 	// last is the type of the frame before.
 	last byte
 	// process is the process whose events are being read; missing is how many events are
@@ -20,8 +25,13 @@ type stateLoader struct {
 	process  *process
 	missing  uint64
 	terminal uint64
-	// frame is used again for each process.
-	frame processFrame
+	// frame and event are the last ones that were read, see memo.
+	frame                processFrame
+	event                event
+	frameMemo, eventMemo memo
+	// common is the last result of share, and declared its argument.
+	common   *registry.ProcessRegistration
+	declared registry.ProcessRegistration
 	// earlier is an earlier life, until the frame of its present life is read.
 	earlier *process
 	// session is the client session whose answers are being read;
@@ -78,7 +88,38 @@ func (l *stateLoader) load(frame byte, payload []byte) error {
 			return err
 		}
 	}
+	if frame > frameEvent {
+		l.putDecoded()
+		l.helper.Wait()
+	}
 	return load(l, payload)
+}
+
+// finish is called behind the last frame.
+func (l *stateLoader) finish() error {
+	if l.earlier != nil {
+		return errNoPresentLife
+	}
+	err := errors.Join(l.finishProcess(), l.finishSession())
+	l.putDecoded()
+	l.helper.Wait()
+	return err
+}
+
+// processesInTask is how many processes the helper gets at once.
+const processesInTask = 2048
+
+func (l *stateLoader) putDecoded() {
+	task, s := l.decoded, l.state
+	if l.decoded = nil; len(task) == 0 {
+		return
+	}
+	l.helper.Wait()
+	l.helper.Go(func() {
+		for _, p := range task {
+			s.put(nil, p)
+		}
+	})
 }
 
 func (l *stateLoader) loadPosition(payload []byte) error {
@@ -127,13 +168,13 @@ func (l *stateLoader) loadProcess(payload []byte) error {
 
 func (l *stateLoader) loadLife(payload []byte) error {
 	frame := &l.frame
-	if err := decodeMsgpack(payload, frame); err != nil {
+	if err := l.frameMemo.decode(payload, frame); err != nil {
 		return err
 	}
 	if frame.EventCount > registry.MaxEventSequence {
 		return fmt.Errorf("process with %d events", frame.EventCount)
 	}
-	p, err := l.state.newProcess(&frame.row)
+	p, err := l.state.newProcess(&frame.row, l.share)
 	if err != nil {
 		return fmt.Errorf("process %q: %w", frame.Record.ID, err)
 	}
@@ -150,21 +191,30 @@ func (l *stateLoader) loadLife(payload []byte) error {
 	return nil
 }
 
+// share is state.share, with a short cut for the registration of the row before.
+func (l *stateLoader) share(r *registry.ProcessRegistration) *registry.ProcessRegistration {
+	m := l.frameMemo.field("row.Record").field("ProcessRecord.ProcessRegistration")
+	if l.common == nil || !m.sameWhereChanged(reflect.ValueOf(r).Elem(), reflect.ValueOf(&l.declared).Elem()) {
+		l.common, l.declared = l.state.share(r), *r
+	}
+	return l.common
+}
+
 func (l *stateLoader) loadEvent(payload []byte) error {
 	if l.process == nil || l.missing == 0 {
 		return errors.New("an event that belongs to no process")
 	}
-	e := new(event)
-	if err := decodeMsgpack(payload, e); err != nil {
+	if err := l.eventMemo.decode(payload, &l.event); err != nil {
 		return err
 	}
+	e := new(l.event)
 	e.ProcessID, e.Sequence = l.process.id, uint64(len(l.process.events))+1
 	l.process.append(e)
 	l.missing--
 	return nil
 }
 
-// finishProcess puts a process into the state once all its events were read.
+// finishProcess hands a process on once all its events were read.
 func (l *stateLoader) finishProcess() error {
 	p := l.process
 	if p == nil {
@@ -179,13 +229,13 @@ func (l *stateLoader) finishProcess() error {
 		}
 		p.end(p.events[l.terminal-1])
 	}
-	if last, _, ok := l.state.processes.Max(); ok && p.id <= last {
+	if l.lastID != nil && p.id <= *l.lastID {
 		return fmt.Errorf("process %q comes twice or out of order", p.id)
 	}
 	if p == l.earlier {
 		p.bytes += p.memory()
-	} else {
-		l.state.put(nil, p)
+	} else if l.decoded, l.lastID = append(l.decoded, p), &p.id; len(l.decoded) == processesInTask {
+		l.putDecoded()
 	}
 	l.process = nil
 	return nil

@@ -59,8 +59,24 @@ func (m *Machine) Snapshot() *Snapshot {
 
 // Restore replaces the state by the one in a snapshot. On an error the state
 // stays as it was.
-func (m *Machine) Restore(r io.Reader) error {
-	restored, err := readSnapshot(r)
+func (m *Machine) Restore(r io.Reader) error { return m.RestoreWith(r, inTurn{}) }
+
+// Helper runs a task beside its caller, as a sync.WaitGroup does.
+type Helper interface {
+	Go(task func())
+	Wait()
+}
+
+// inTurn is a Helper without a thread.
+type inTurn struct{}
+
+func (inTurn) Go(task func()) { task() }
+func (inTurn) Wait()          {}
+
+// RestoreWith is Restore with a helper, which indexes processes while the next ones are decoded. It gets
+// one task at a time, in the order of the snapshot, so the state is the same with every helper.
+func (m *Machine) RestoreWith(r io.Reader, helper Helper) error {
+	restored, err := readSnapshot(r, helper)
 	if err != nil {
 		return err
 	}

@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"cmp"
+	"slices"
 
 	"github.com/tidwall/btree"
 
@@ -175,6 +176,7 @@ const maxClaimedBytes = 1 << 20
 // of its own. It stops early if the records are large.
 func (c *ClaimNextLease) apply(s *state, command Command) Result {
 	var result Result
+	s.changes = slices.Grow(s.changes, 2*min(len(c.LeaseTokens), s.lines.ofKinds(c.Kinds...).ready))
 	started := &registry.ProcessStarted{Owner: c.Owner, StartedAtMs: s.ClockMs}
 	for bytes := 0; len(result.Claims) < len(c.LeaseTokens); {
 		id, ok := s.lines.first(c.Kinds)

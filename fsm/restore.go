@@ -13,20 +13,20 @@ import (
 
 // readSnapshot reads a whole snapshot into a new state. Anything that is not
 // exactly what Write would have written is an error.
-func readSnapshot(r io.Reader) (*state, error) {
-	l := &stateLoader{state: newState()}
+func readSnapshot(r io.Reader, helper Helper) (*state, error) {
+	defer helper.Wait()
+	l := &stateLoader{state: newState(), helper: helper}
+	lines := l.state.lines
+	lines.restoring = true
 	if err := l.readAll(r, l.load); err != nil {
 		return nil, err
 	}
-	if err := errors.Join(l.finishProcess(), l.finishSession()); err != nil {
+	if err := l.finish(); err != nil {
 		return nil, fmt.Errorf("read snapshot: %w", err)
 	}
-	if l.earlier != nil {
-		return nil, fmt.Errorf("read snapshot: %w", errNoPresentLife)
-	}
 	// The lines were made before the limits were read.
-	l.state.lines.all.Scan(func(its *line) bool { l.state.lines.review(its); return true })
-	l.state.lines.gained = nil
+	lines.all.Scan(func(its *line) bool { lines.updateLine(its); lines.review(its); return true })
+	lines.restoring, lines.gained = false, nil
 	return l.state, nil
 }
 

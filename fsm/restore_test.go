@@ -7,8 +7,10 @@ import (
 	"errors"
 	"hash/crc32"
 	"io"
+	"math/rand/v2"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/klauspost/compress/zstd"
@@ -228,8 +230,8 @@ func FuzzReadSnapshot(f *testing.F) {
 		if whole, ok := split(frames); ok {
 			frames = ended(whole...)
 		}
-		l := &stateLoader{state: newState()}
-		if errors.Join(l.readFrames(bytes.NewReader(frames), l.load), l.finishProcess(), l.finishSession()) != nil {
+		l := &stateLoader{state: newState(), helper: inTurn{}}
+		if errors.Join(l.readFrames(bytes.NewReader(frames), l.load), l.finish()) != nil {
 			return
 		}
 		var again bytes.Buffer
@@ -252,4 +254,38 @@ func split(rest []byte) (frames [][]byte, ok bool) {
 		frames, rest = append(frames, rest[:length]), rest[length:]
 	}
 	return frames, len(rest) == 0
+}
+
+// TestNeighboursInASnapshotStayApart: a row takes nothing from the row before that it did not have itself.
+func TestNeighboursInASnapshotStayApart(t *testing.T) {
+	seed := rand.Uint64()
+	t.Log("seed", seed)
+	random, r := rand.New(rand.NewPCG(seed, 0)), newRig(t)
+	r.fill(3*processesInTask+1, func(i int, p *process) {
+		own := p.Registration()
+		own.EventTypes = nil
+		for _, change := range []func(){
+			func() { own.Input.Metadata, own.Input.Payload = nil, registry.JSON(`1`) },
+			func() { own.Identity.Definition = registry.JSON{'1' + byte(i%2)} },
+			func() { own.Identity.Label = new("") },
+			func() { own.Policy.Backoff.FirstMs = 1 },
+			func() { own.Policy.Priority = 1 },
+			func() { own.Policy.Labels = []registry.Label{{Key: "k"}} },
+			func() { own.EventTypes = []registry.ProcessEventType{{Name: "e"}} },
+			func() { p.setRuns(registry.ProcessRuns{Attempts: 1}) },
+		} {
+			if random.IntN(3) == 0 {
+				change()
+			}
+		}
+		r.m.state.register(p, own)
+	})
+	file, restored := write(t, r.m.Snapshot()), NewMachine()
+	if err := restored.RestoreWith(bytes.NewReader(file), new(sync.WaitGroup)); err != nil {
+		t.Fatal(err)
+	}
+	if !bytes.Equal(write(t, restored.Snapshot()), file) {
+		t.Error("the restored state is another one")
+	}
+	want(t, "ready processes", restored.state.lines.ofKinds().ready, r.m.state.lines.ofKinds().ready)
 }

@@ -44,12 +44,9 @@ type process struct {
 	registrationHash [sha256.Size]byte
 	// common is the registration without the values that nearly every process has for
 	// itself: those are in the next fields. Its event types are complete.
-	common     *registry.ProcessRegistration
-	texts      []registry.JSON // of the input
-	label      *string
-	labels     []registry.Label
-	provenance registry.Provenance
-	envRef     *string
+	common *registry.ProcessRegistration
+	texts  []registry.JSON // of the input
+	*details
 	wakeTarget *registry.SessionScope
 	keys       *[]string // see limitKeys
 
@@ -85,6 +82,16 @@ type process struct {
 	index *eventIndex
 }
 
+// details are values of a registration that many processes lack. These share noDetails.
+type details struct {
+	label      *string
+	labels     []registry.Label
+	provenance registry.Provenance
+	envRef     *string
+}
+
+var noDetails details
+
 type storedRef struct {
 	registry.ProcessExternalRef
 	hash []byte
@@ -92,7 +99,7 @@ type storedRef struct {
 
 // newProcess makes a process out of its row, which has the declared event types
 // only. It has no events, so it has not ended.
-func (s *state) newProcess(r *row) (*process, error) {
+func (s *state) newProcess(r *row, share func(*registry.ProcessRegistration) *registry.ProcessRegistration) (*process, error) {
 	record := &r.Record
 	p := &process{
 		createdAtMs: record.CreatedAtMs, updatedAtMs: record.UpdatedAtMs, life: record.Life, revision: record.Revision,
@@ -105,9 +112,10 @@ func (s *state) newProcess(r *row) (*process, error) {
 	if len(record.PastLives) > 0 {
 		p.past = &past{lives: record.PastLives, firstLife: r.FirstLife}
 	}
-	hash, _ := hex.DecodeString(record.RegistrationHash)
-	copy(p.registrationHash[:], hash)
-	if hexOf(p.registrationHash) != record.RegistrationHash {
+	var text [2 * sha256.Size]byte
+	copy(text[:], record.RegistrationHash)
+	_, _ = hex.Decode(p.registrationHash[:], text[:]) // the way back shows each error, and capitals too
+	if hex.Encode(text[:], p.registrationHash[:]); string(text[:]) != record.RegistrationHash {
 		return nil, errors.New("the registration hash is none")
 	}
 	if r.Lease != nil && r.Lease.Owner == (registry.LeaseOwnerIdentity{}) {
@@ -119,14 +127,24 @@ func (s *state) newProcess(r *row) (*process, error) {
 	if !reflect.ValueOf(&record.Runs).Elem().IsZero() {
 		p.setRuns(record.Runs)
 	}
-	s.register(p, record.ProcessRegistration)
+	p.common = share(s.split(p, &record.ProcessRegistration))
 	return p, nil
 }
 
 // register gives a process its registration, which has the declared event types
 // only.
 func (s *state) register(p *process, r registry.ProcessRegistration) {
-	p.id, p.label, p.labels, p.provenance, p.envRef, p.wakeTarget = r.ID, r.Identity.Label, r.Policy.Labels, r.Provenance, r.EnvRef, r.WakeTarget
+	p.common = s.share(s.split(p, &r))
+}
+
+// split gives a process its own values of a registration, and returns the rest in a buffer.
+func (s *state) split(p *process, whole *registry.ProcessRegistration) *registry.ProcessRegistration {
+	r := &s.scratchRegistration
+	*r = *whole
+	p.id, p.details, p.wakeTarget = r.ID, &noDetails, r.WakeTarget
+	if r.Identity.Label != nil || r.Policy.Labels != nil || r.Provenance != (registry.Provenance{}) || r.EnvRef != nil {
+		p.details = &details{r.Identity.Label, r.Policy.Labels, r.Provenance, r.EnvRef}
+	}
 	r.ID, r.Identity.Label, r.Policy.Labels, r.Provenance, r.EnvRef, r.WakeTarget = "", nil, nil, registry.Provenance{}, nil, nil
 	if p.keys = nil; len(r.LimitKeys) > 0 {
 		p.keys = new(r.LimitKeys)
@@ -138,8 +156,7 @@ func (s *state) register(p *process, r registry.ProcessRegistration) {
 			*text = ownText
 		}
 	}
-	s.scratchRegistration = r
-	p.common = s.share(&s.scratchRegistration)
+	return r
 }
 
 // ownText marks, in a common registration, an input text that is stored with each process.

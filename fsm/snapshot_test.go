@@ -222,7 +222,7 @@ func TestEveryFieldOfARowComesBackFromASnapshot(t *testing.T) {
 		fill(&filled)
 		filled.Record.ID, filled.Record.Status, filled.Record.RegistrationHash = id, registry.ProcessStatus{State: registry.StateRunning}, strings.Repeat("07", 32)
 		filled.Record.EndedAtMs = 0
-		p, err := s.newProcess(&filled)
+		p, err := s.newProcess(&filled, s.share)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -234,7 +234,7 @@ func TestEveryFieldOfARowComesBackFromASnapshot(t *testing.T) {
 				t.Errorf("process.%s is not made from the row: say in rebuilt how it comes back", f.Name)
 			}
 		}
-		p.past.last, _ = s.newProcess(&filled)
+		p.past.last, _ = s.newProcess(&filled, s.share)
 		p.ack(3)
 		for sequence := range uint64(2) {
 			e := new(event)

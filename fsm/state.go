@@ -69,7 +69,7 @@ type state struct {
 
 	// scratch is a buffer for encoding.
 	scratch []byte
-	// scratchRegistration is a buffer for register.
+	// scratchRegistration is a buffer for split.
 	scratchRegistration registry.ProcessRegistration
 	// freezes counts the frozen copies.
 	freezes uint64

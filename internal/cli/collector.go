@@ -3,6 +3,7 @@ package cli
 import (
 	"runtime/debug"
 	"runtime/metrics"
+	"sync/atomic"
 	"time"
 )
 
@@ -13,11 +14,15 @@ import (
 // bounded there. GOGC and GOMEMLIMIT override this.
 const (
 	maxGCPercent = 400
-	minGCPercent = 50
-	garbageBytes = 512 << 20
+	minGCPercent = 33
+	garbageBytes = 320 << 20
 	// paceInterval is short enough for a node that restores a large snapshot.
 	paceInterval = time.Second
 )
+
+// starting counts the nodes that read their folder. A restore makes little garbage, so a collection
+// would only delay the start.
+var starting atomic.Int32
 
 // gcPercent is the garbage that is let gather, as a part of what lives.
 func gcPercent(liveBytes uint64) int {
@@ -30,8 +35,12 @@ func paceCollector() {
 	current := 0
 	for ticker := time.NewTicker(paceInterval); ; <-ticker.C {
 		metrics.Read(live)
+		next := gcPercent(live[0].Value.Uint64())
+		if starting.Load() > 0 {
+			next = maxGCPercent
+		}
 		// Each change stops the world for a moment.
-		if next := gcPercent(live[0].Value.Uint64()); next > current+current/10 || next < current-current/10 {
+		if next > current+current/10 || next < current-current/10 {
 			debug.SetGCPercent(next)
 			current = next
 		}

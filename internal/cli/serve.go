@@ -174,6 +174,8 @@ func over(failure error) bool {
 // startNode returns a plain nil if the start failed, not an interface with a
 // nil pointer.
 func startNode(ctx context.Context, config node.Config) (runningNode, error) {
+	starting.Add(1)
+	defer starting.Add(-1)
 	n, err := node.Start(ctx, config)
 	if err != nil {
 		return nil, err
