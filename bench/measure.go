@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
-	"strings"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -210,12 +209,10 @@ func outage(ctx context.Context, s system) (longest time.Duration, err error) {
 	}
 }
 
-// input is what a process of fill is to do: 300 bytes.
-var input = registry.JSON(`{"text":"` + strings.Repeat("x", 300-len(`{"text":""}`)) + `"}`)
-
+// registration has an input of 300 bytes. No two are equal, since a node could share them.
 func registration(id string) registry.ProcessRegistration {
 	return registry.ProcessRegistration{
 		ID: id, Disposition: registry.Rerunnable, Identity: registry.ProcessIdentity{Kind: "bench"},
-		Input: registry.ProcessInput{Kind: registry.InputExternal, Metadata: input},
+		Input: registry.ProcessInput{Kind: registry.InputExternal, Metadata: fmt.Appendf(nil, `{"text":"%289s"}`, id)},
 	}
 }

@@ -28,12 +28,13 @@ type Lease struct {
 	ctx    context.Context
 	cancel context.CancelCauseFunc
 	lost   chan struct{}
-	// ended is closed when the handle ends, keeperDone when the goroutine that
-	// renews has returned.
-	ended, keeperDone chan struct{}
+	// keeperDone is closed when the handle has ended, and no renewal is under way.
+	keeperDone chan struct{}
 
-	mu    sync.Mutex
-	lease registry.ProcessLease
+	mu sync.Mutex
+	// stopKeeper is called when the handle ends.
+	stopKeeper func()
+	lease      registry.ProcessLease
 	// sent is when the last answered request was first sent.
 	sent time.Duration
 	// failed is the error of the last renewal.
@@ -131,10 +132,12 @@ func Clock(r registry.Registry) func() time.Duration {
 	return bootclock.Now
 }
 
+var noLogger = slog.New(slog.DiscardHandler)
+
 // newLease returns a handle without a lease, and the context that ends it with
 // the client.
 func newLease(r registry.Registry) (l *Lease, lifetime context.Context) {
-	l = &Lease{registry: r, clock: Clock(r), logger: slog.New(slog.DiscardHandler)}
+	l = &Lease{registry: r, clock: Clock(r), logger: noLogger}
 	if c, ok := r.(*Client); ok {
 		l.logger = c.options.logger
 		return l, c.ctx
@@ -144,17 +147,9 @@ func newLease(r registry.Registry) (l *Lease, lifetime context.Context) {
 
 func (l *Lease) prepare(ctx context.Context, t timings) {
 	l.timings = t
-	l.lost, l.ended, l.keeperDone = make(chan struct{}), make(chan struct{}), make(chan struct{})
+	l.lost, l.keeperDone = make(chan struct{}), make(chan struct{})
 	// Options for the claim, such as a stamp, must not apply to the work.
 	l.ctx, l.cancel = context.WithCancelCause(registry.WithOptions(ctx, registry.CallOptions{}))
-}
-
-func (l *Lease) startKeeper(lifetime context.Context) (*Lease, error) {
-	if err := l.Err(); err != nil {
-		return nil, err
-	}
-	go l.keepRenewed(lifetime)
-	return l, nil
 }
 
 // Context is for the work under the lease. It is cancelled when the handle
@@ -232,7 +227,9 @@ func (l *Lease) finish(why *leaseError, barred bool) {
 	}
 	l.end = why
 	l.cancel(why)
-	close(l.ended)
+	if l.stopKeeper != nil {
+		l.stopKeeper()
+	}
 	if why.reason == ErrLeaseLost {
 		close(l.lost)
 	}
@@ -245,7 +242,7 @@ func (l *Lease) finish(why *leaseError, barred bool) {
 func (l *Lease) Close() {
 	l.mu.Lock()
 	if l.writesBarred = true; l.end == nil {
-		l.finish(l.closedError(), true)
+		l.finish(&leaseError{reason: ErrLeaseClosed, processID: l.lease.ProcessID}, true)
 	}
 	l.mu.Unlock()
 	<-l.keeperDone

@@ -23,12 +23,21 @@ var (
 // ErrLeaseClosed.
 type leaseError struct {
 	reason error
-	failed *registry.Error
+	// failed is nil for a closed handle: every job ends so, and hardly anybody reads the text.
+	failed    *registry.Error
+	processID string
 }
 
-func (e *leaseError) Error() string { return e.failed.Error() }
+func (e *leaseError) detail() *registry.Error {
+	if e.failed != nil {
+		return e.failed
+	}
+	return leaseExpired(e.processID, "the handle of the lease of process `%s` is closed: claim the process again to go on with it", e.processID)
+}
 
-func (e *leaseError) Unwrap() []error { return []error{e.reason, e.failed} }
+func (e *leaseError) Error() string { return e.detail().Error() }
+
+func (e *leaseError) Unwrap() []error { return []error{e.reason, e.detail()} }
 
 func leaseExpired(processID, format string, args ...any) *registry.Error {
 	return registry.Errorf(registry.CodeLeaseExpired, registry.Fields{ProcessID: processID}, format, args...)
@@ -40,14 +49,9 @@ func (l *Lease) expiredError(now time.Duration) *leaseError {
 	if l.failed != nil {
 		why = fmt.Sprintf("; the last attempt to renew it: %v", l.failed)
 	}
-	return &leaseError{ErrLeaseLost, leaseExpired(l.lease.ProcessID,
+	return &leaseError{reason: ErrLeaseLost, failed: leaseExpired(l.lease.ProcessID,
 		"the lease of process `%s` with fencing token %d is not to be trusted: %v ago it was last renewed, for %v: stop the work, or claim it again%s",
 		l.lease.ProcessID, l.lease.FencingToken, (now - l.sent).Round(time.Millisecond), l.ttl, why)}
-}
-
-func (l *Lease) closedError() *leaseError {
-	return &leaseError{ErrLeaseClosed, leaseExpired(l.lease.ProcessID,
-		"the handle of the lease of process `%s` is closed: claim the process again to go on with it", l.lease.ProcessID)}
 }
 
 // BusyError says that another owner holds the lease. It is no *registry.Error,

@@ -20,19 +20,30 @@ type renewal struct {
 	err   error
 }
 
-// keepRenewed renews the lease until the handle or lifetime ends. One renewal
-// at a time runs in a goroutine of its own.
-func (l *Lease) keepRenewed(lifetime context.Context) {
-	defer close(l.keeperDone)
-	// Most leases end before anything is due for them.
-	timer := time.NewTimer(min(clockCheckInterval, l.firstDue()-l.clock()))
-	defer timer.Stop()
-	select {
-	case <-l.ended:
-		return
-	case <-timer.C:
-	case <-lifetime.Done():
+// startKeeper sees to the renewals until the handle or lifetime ends. Most leases end before anything
+// is due for them, so a timer starts the goroutine.
+func (l *Lease) startKeeper(lifetime context.Context) (*Lease, error) {
+	now := l.lockAndCheckTime()
+	defer l.mu.Unlock()
+	if l.end != nil {
+		return nil, l.end
 	}
+	ended := make(chan struct{})
+	timer := time.AfterFunc(min(clockCheckInterval, l.sent+l.renewEvery-now), func() { l.keepRenewed(lifetime, ended) })
+	forget := context.AfterFunc(lifetime, l.Close)
+	l.stopKeeper = func() {
+		forget()
+		if close(ended); timer.Stop() {
+			close(l.keeperDone)
+		}
+	}
+	return l, nil
+}
+
+// keepRenewed renews the lease until the handle has ended. One renewal at a time runs in a goroutine
+// of its own.
+func (l *Lease) keepRenewed(lifetime context.Context, ended <-chan struct{}) {
+	defer close(l.keeperDone)
 	// An attempt that hangs must leave time for one at another node.
 	ctx, cancel := context.WithCancel(withAttemptTimeout(lifetime, l.renewEvery))
 	answers := make(chan renewal, 1)
@@ -45,7 +56,8 @@ func (l *Lease) keepRenewed(lifetime context.Context) {
 	}()
 
 	due, failures := l.firstDue(), 0
-	timer.Reset(0)
+	timer := time.NewTimer(0)
+	defer timer.Stop()
 	for {
 		select {
 		case <-timer.C:
@@ -56,19 +68,14 @@ func (l *Lease) keepRenewed(lifetime context.Context) {
 			} else {
 				due = l.clock() + min(retry.Delay(l.lastFailure(), failures), l.renewEvery)
 			}
-		case <-l.ended:
-			return
-		case <-lifetime.Done():
-			l.mu.Lock()
-			l.finish(l.closedError(), true)
-			l.mu.Unlock()
+		case <-ended:
 			return
 		}
 		now := l.lockAndCheckTime()
-		ended, wait := l.end != nil, min(clockCheckInterval, l.sent+l.workTime()-now)
+		over, wait := l.end != nil, min(clockCheckInterval, l.sent+l.workTime()-now)
 		l.mu.Unlock()
 		switch {
-		case ended:
+		case over:
 			return
 		case underWay:
 		case now >= due:
@@ -120,6 +127,6 @@ func (l *Lease) lastFailure() *registry.Error {
 // or has another owner. It needs the lock.
 func (l *Lease) endIfRefused(err error) {
 	if code := registry.CodeOf(err); code == registry.CodeFenced || code == registry.CodeLeaseExpired {
-		l.finish(&leaseError{ErrLeaseLost, registry.AsError(err)}, true)
+		l.finish(&leaseError{reason: ErrLeaseLost, failed: registry.AsError(err)}, true)
 	}
 }

@@ -45,7 +45,7 @@ func decodeKept[T any](run *Run, name string, kept registry.JSON, inherited bool
 // tellOfKeptSteps logs the inherited steps that did not fit. It is for the attempt that succeeds:
 // only then is it known that the handler will not ask for them.
 func (w *Worker) tellOfKeptSteps(ctx context.Context, run *Run) {
-	j := run.journal
+	j := &run.journal
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if run.keptEvents() == 0 || !j.complete && j.update(ctx, run) != nil {

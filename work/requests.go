@@ -25,16 +25,20 @@ var _ eventWatcher = (*client.Client)(nil)
 const watchDelay = 100 * time.Millisecond
 
 // followRequests interrupts a run when somebody asks to cancel or abandon its
-// process, until ctx ends. It looks for both each time a renewal is due. A
+// process, until it has finished. It looks for both each time a renewal is due. A
 // watch reports requests to cancel at once.
-func (w *Worker) followRequests(ctx context.Context, run *Run) {
+func (w *Worker) followRequests(ctx context.Context, run *Run, finished <-chan struct{}) {
 	interval := w.leaseTTL / 3
 	first := min(watchDelay, interval)
-	if !retry.Sleep(ctx, first) {
+	select {
+	case <-finished:
 		return
+	case <-time.After(first):
 	}
 	var watching sync.WaitGroup
 	defer watching.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	watching.Go(func() { <-finished; cancel() })
 	if watcher, ok := w.registry.(eventWatcher); ok {
 		watching.Go(func() { w.watchCancelRequest(ctx, watcher, run) })
 	}

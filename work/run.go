@@ -37,7 +37,7 @@ type Run struct {
 	attempt  uint64
 	began    time.Duration
 	lease    *client.Lease
-	journal  *journal
+	journal  journal
 
 	mu sync.Mutex
 	// stop cancels the handler's context. cause is set by the first interrupt,
@@ -140,8 +140,8 @@ func (r *Run) start(stop context.CancelCauseFunc) {
 	}
 }
 
-func (w *Worker) newRun(claim registry.ClaimedProcess) *Run {
-	run := &Run{registry: w.registry, journal: newJournal(), process: claim.Record, granted: claim.Lease, attempt: claim.Attempt, began: w.clock()}
+func (w *Worker) newRun(claim *registry.ClaimedProcess, began time.Duration) *Run {
+	run := &Run{registry: w.registry, process: claim.Record, granted: claim.Lease, attempt: claim.Attempt, began: began}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.runs[run] = struct{}{}
@@ -308,6 +308,8 @@ func (r *Run) interrupted(err error) *result {
 	return &end
 }
 
+var errGoexit = &codedError{code: FailurePanic, cause: errors.New("the handler ended its goroutine (runtime.Goexit)")}
+
 // runHandler runs the handler in a goroutine of its own, because the handler
 // may end it with runtime.Goexit, and watches for requests meanwhile. The value
 // is encoded there too, since its MarshalJSON may panic.
@@ -315,13 +317,11 @@ func (w *Worker) runHandler(writeCtx context.Context, run *Run) (output registry
 	ctx, cancel := context.WithCancelCause(run.lease.Context())
 	defer cancel(nil)
 	run.start(cancel)
-	following, done := context.WithCancel(writeCtx)
 	finished := make(chan struct{})
 	go func() {
 		defer close(finished)
-		defer done()
 		// Stays only if the handler does not return.
-		err = &codedError{code: FailurePanic, cause: errors.New("the handler ended its goroutine (runtime.Goexit)")}
+		err = errGoexit
 		defer func() {
 			if panicked := recover(); panicked != nil {
 				err = &codedError{code: FailurePanic, cause: fmt.Errorf("%v\n\n%s", panicked, debug.Stack())}
@@ -340,7 +340,7 @@ func (w *Worker) runHandler(writeCtx context.Context, run *Run) (output registry
 			output = success(value)
 		}
 	}()
-	w.followRequests(following, run)
+	w.followRequests(writeCtx, run, finished)
 	<-finished
 	return output, err
 }

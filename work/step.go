@@ -64,13 +64,6 @@ type journal struct {
 	retyped []string
 }
 
-func newJournal() *journal {
-	return &journal{
-		steps: make(map[string]registry.JSON), answers: make(map[string]registry.JSON), signals: make(map[string][]registry.JSON),
-		done: make(map[string]int), taken: make(map[string]int), unasked: make(map[string]string),
-	}
-}
-
 // kept returns the result of the next step of a name, or nil if there is none
 // yet. inherited tells that an earlier life of the job stored it.
 func (j *journal) kept(ctx context.Context, run *Run, name string) (result registry.JSON, inherited bool, err error) {
@@ -167,6 +160,10 @@ func (j *journal) nextKey(name string) string {
 
 // update reads the events that have come since the last time. It needs the lock.
 func (j *journal) update(ctx context.Context, run *Run) error {
+	if j.steps == nil { // only now, since most jobs have no steps
+		j.steps, j.answers, j.signals = make(map[string]registry.JSON), make(map[string]registry.JSON), make(map[string][]registry.JSON)
+		j.done, j.taken, j.unasked = make(map[string]int), make(map[string]int), make(map[string]string)
+	}
 	if !j.complete {
 		// The job may come from an older version, or from another program.
 		if err := addEventTypes(ctx, run.registry, run.process); err != nil {

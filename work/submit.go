@@ -28,7 +28,7 @@ type Option func(*registry.ProcessRegistration)
 // ID sets the id of the job, at most registry.MaxIDBytes. Submitting the same
 // job again under its id changes nothing, so a caller that does not know whether
 // it came through submits again. That ends when the job is pruned. Without an id
-// each call makes another job.
+// each call makes another job, whose id sorts by the time of the call.
 func ID(id string) Option { return func(r *registry.ProcessRegistration) { r.ID = id } }
 
 // Once makes sure that the job is started once at most. If that attempt does
@@ -148,7 +148,7 @@ func newRegistration(kind string, input any, opts []Option) (registry.ProcessReg
 		return registry.ProcessRegistration{}, err
 	}
 	registration := registry.ProcessRegistration{
-		ID: kind + "-" + rand.Text(), Identity: registry.ProcessIdentity{Kind: kind},
+		ID: newID(kind, time.Now()), Identity: registry.ProcessIdentity{Kind: kind},
 		Input:       registry.ProcessInput{Kind: registry.InputExternal, Metadata: text},
 		Disposition: registry.Rerunnable,
 		// A superseded worker must not end the job.
@@ -163,6 +163,19 @@ func newRegistration(kind string, input any, opts []Option) (registry.ProcessReg
 		registration.NotBefore = delay(longestDelay)
 	}
 	return registration, nil
+}
+
+// idLetters are the letters of rand.Text, in ascending order.
+const idLetters = "234567ABCDEFGHIJKLMNOPQRSTUVWXYZ"
+
+// newID returns an id with 45 bits of time in front of 85 random bits. So jobs that are done together
+// are neighbours in the tables of a node, which then finds them in the processor's cache.
+func newID(kind string, now time.Time) string {
+	var stamp [9]byte
+	for i, ms := len(stamp)-1, uint64(now.UnixMilli()); i >= 0; i, ms = i-1, ms/32 {
+		stamp[i] = idLetters[ms%32]
+	}
+	return kind + "-" + string(stamp[:]) + rand.Text()[len(stamp):]
 }
 
 // existing returns the job that has the id already if only its options differ

@@ -145,8 +145,8 @@ func (w *Worker) run(ctx context.Context) error {
 	var sweeping, working sync.WaitGroup
 	sweeping.Go(func() { w.sweeper.run(ctx) })
 	sweeping.Go(func() { w.runSchedules(ctx) })
-	// A large worker asks twice at once, so that one answer is on its way while it starts another.
-	claimers := min(2, max(1, w.concurrency/registry.MaxClaims))
+	// A large worker asks several times at once, so that one answer is on its way while it starts another.
+	claimers := min(3, max(1, w.concurrency/registry.MaxClaims))
 	ended, idle := make(chan error), make(chan func())
 	for range claimers {
 		go func() { ended <- w.claimWork(ctx, writeCtx, &working, idle) }()
@@ -203,8 +203,9 @@ func (w *Worker) claimWork(ctx, writeCtx context.Context, working *sync.WaitGrou
 		sent, request := w.clock(), w.claimRequest(free, kinds)
 		request.Start = isClient && !time.Now().Before(plainUntil)
 		claims, err := w.registry.ClaimNext(ctx, request)
-		for _, claim := range claims {
-			run := w.newRun(claim)
+		answered := w.clock()
+		for i := range claims {
+			run := w.newRun(&claims[i], answered)
 			spawn(working, idle, func() {
 				defer func() { <-w.slots }()
 				w.runAttempt(ctx, writeCtx, run, sent)
@@ -314,6 +315,8 @@ func (w *Worker) report(s Settled, err error) {
 	case OutcomeRetried, OutcomeFailed, OutcomeLost:
 		level, message = slog.LevelWarn, "an attempt has failed"
 	}
-	w.logger.Log(context.Background(), level, message, "job", s.JobID, "kind", s.Kind, "attempt", s.Attempt, "outcome", s.Outcome, "took", s.Took, "error", err)
+	if ctx := context.Background(); w.logger.Enabled(ctx, level) {
+		w.logger.Log(ctx, level, message, "job", s.JobID, "kind", s.Kind, "attempt", s.Attempt, "outcome", s.Outcome, "took", s.Took, "error", err)
+	}
 	w.observe(s)
 }

@@ -57,9 +57,9 @@ func CompleteEventTypes(declared []registry.ProcessEventType) []registry.Process
 	}
 	// Clip, so that append does not write into the caller's array.
 	complete := slices.Clip(declared)
-	for _, core := range coreTypes {
+	for i, core := range coreTypes {
 		if !slices.ContainsFunc(declared, func(t registry.ProcessEventType) bool { return t.Name == core.Name }) {
-			complete = append(complete, core)
+			complete = append(slices.Grow(complete, len(coreTypes)-i), core)
 		}
 	}
 	return complete
