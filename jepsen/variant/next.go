@@ -39,7 +39,7 @@ func (*Touch) apply(s *state, _ Command) Result {
 		// A row has a new field, which a new rule fills.
 		{File: "fsm/row.go", Old: "type row struct {\n", New: "type row struct {\n\tLeases uint64 `codec:\"99,omitempty,format=NEXT\"`\n"},
 		{File: "fsm/row.go", Old: "type process struct {\n", New: "type process struct {\n\tleases uint64\n"},
-		{File: "fsm/row.go", Old: "\ts.register(p, record.ProcessRegistration)\n", New: "\tp.leases = r.Leases\n\ts.register(p, record.ProcessRegistration)\n"},
+		{File: "fsm/row.go", Old: "\tif r.WokenBy != \"\" {\n", New: "\tp.leases = r.Leases\n\tif r.WokenBy != \"\" {\n"},
 		{File: "fsm/row.go", Old: "\tif p.externalRef != nil {\n\t\tr.RefHash", New: "\tr.Leases = p.leases\n\tif p.externalRef != nil {\n\t\tr.RefHash"},
 		{File: "fsm/lease.go", Old: "func (s *state) putLease(old, p *process) Result {\n", New: "func (s *state) putLease(old, p *process) Result {\n\tif s.Format >= NEXT {\n\t\tp.leases++\n\t}\n"},
 		{File: "fsm/refusal.go", Old: "is missing or expired", New: "is not there any more"},
