@@ -237,7 +237,7 @@ func (r *jobRun) work(ctx context.Context, handlers, jobs int, meanwhile func() 
 
 // latency submits one probe after the other and waits for its result, beside a steady load.
 func (r *jobRun) latency(ctx context.Context, o *jobOptions, prober jobSystem, perSecond float64, name string) error {
-	var ms []float64
+	var ms, submitMs []float64
 	jobs := int(perSecond * o.time.Seconds())
 	_, err := r.work(ctx, o.handlers[len(o.handlers)-1], jobs, func() (int, error) {
 		var both errgroup.Group
@@ -246,7 +246,7 @@ func (r *jobRun) latency(ctx context.Context, o *jobOptions, prober jobSystem, p
 			for end := time.Now().Add(o.time); len(ms) == 0 || time.Now().Before(end); time.Sleep(pollInterval) {
 				begin := time.Now()
 				await, err := prober.Submit(ctx, jobs)
-				if err == nil {
+				if submitMs = append(submitMs, time.Since(begin).Seconds()*1000); err == nil {
 					err = await()
 				}
 				if err != nil {
@@ -259,7 +259,9 @@ func (r *jobRun) latency(ctx context.Context, o *jobOptions, prober jobSystem, p
 		err := both.Wait()
 		return len(ms), err
 	})
+	slices.Sort(submitMs)
 	if slices.Sort(ms); err == nil {
+		r.note(submitMs[len(ms)/2], "ms for the submit, %s, median", name)
 		r.note(ms[len(ms)/2], "ms to the result, %s, median", name)
 		r.note(ms[len(ms)*99/100], "ms to the result, %s, p99", name)
 	}

@@ -34,6 +34,8 @@ package liveness
 import (
 	"fmt"
 	"os"
+	"sync"
+	"time"
 
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -46,7 +48,26 @@ type Judgement struct {
 }
 
 // Self returns the liveness of this process; it is opaque if it cannot be read.
-func Self() registry.LeaseOwnerLiveness { return here().self() }
+func Self() registry.LeaseOwnerLiveness { return lastSelf.read(here(), time.Now()) }
+
+// selfCache saves a worker six reads of /proc for each claim. It forgets after a second, since
+// a process that is restored from a checkpoint has another start time.
+type selfCache struct {
+	mu       sync.Mutex
+	liveness registry.LeaseOwnerLiveness
+	until    time.Time
+}
+
+var lastSelf selfCache
+
+func (c *selfCache) read(h host, now time.Time) registry.LeaseOwnerLiveness {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.liveness.Kind != registry.LivenessLocalProcess || !now.Before(c.until) {
+		c.liveness, c.until = h.self(), now.Add(time.Second)
+	}
+	return c.liveness
+}
 
 // Of returns the liveness of another process on this host, for a lease that is
 // taken for it. It fails if there is no such process.

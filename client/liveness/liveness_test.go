@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -214,4 +215,17 @@ func TestWhatIsNotDeath(t *testing.T) {
 		expect(t, h.judge(holder, h.self()), registry.VerdictDead, "has ended")
 		expect(t, h.judge(holder, registry.LeaseOwnerLiveness{}), registry.VerdictUnknown, "the claimant does not say")
 	})
+}
+
+func TestSelfIsReadAgainAfterASecond(t *testing.T) {
+	h, now := made(t), time.Now()
+	var cache selfCache
+	cache.read(h, now)
+	h.write(t, "proc/7/stat", statLine(7, "restored", "200"))
+	if start := cache.read(h, now.Add(time.Second-1)).ProcessStart; start != "100" {
+		t.Errorf("within the second the start is %q", start)
+	}
+	if start := cache.read(h, now.Add(time.Second)).ProcessStart; start != "200" {
+		t.Errorf("after the second the start is %q", start)
+	}
 }
