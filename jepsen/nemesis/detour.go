@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/holdfast-registry/holdfast/internal/network"
 	"github.com/holdfast-registry/holdfast/internal/process"
-	"github.com/holdfast-registry/holdfast/jepsen/network"
 )
 
 // drawDetour keeps clients from the leader, so that other nodes hand their calls

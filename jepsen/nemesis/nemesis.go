@@ -9,10 +9,10 @@ import (
 	"sync"
 	"time"
 
+	"github.com/holdfast-registry/holdfast/internal/network"
 	"github.com/holdfast-registry/holdfast/internal/process"
 	"github.com/holdfast-registry/holdfast/internal/rules"
 	"github.com/holdfast-registry/holdfast/jepsen/history"
-	"github.com/holdfast-registry/holdfast/jepsen/network"
 	"github.com/holdfast-registry/holdfast/jepsen/powerloss"
 	"github.com/holdfast-registry/holdfast/jepsen/volume"
 	"github.com/holdfast-registry/holdfast/registry"

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/holdfast-registry/holdfast/jepsen/network"
+	"github.com/holdfast-registry/holdfast/internal/network"
 )
 
 // shapes draws many partitions and sorts them by the kind of their name.

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/holdfast-registry/holdfast/internal/network"
 	"github.com/holdfast-registry/holdfast/internal/process"
-	"github.com/holdfast-registry/holdfast/jepsen/network"
 )
 
 // partition is which links are cut, in which order.

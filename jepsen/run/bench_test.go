@@ -10,10 +10,10 @@ import (
 	"time"
 
 	"github.com/holdfast-registry/holdfast/client"
+	"github.com/holdfast-registry/holdfast/internal/network"
 	"github.com/holdfast-registry/holdfast/internal/process"
 	"github.com/holdfast-registry/holdfast/internal/turntest"
 	"github.com/holdfast-registry/holdfast/jepsen/nemesis"
-	"github.com/holdfast-registry/holdfast/jepsen/network"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 

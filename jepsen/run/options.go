@@ -11,8 +11,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/holdfast-registry/holdfast/internal/network"
 	"github.com/holdfast-registry/holdfast/jepsen/nemesis"
-	"github.com/holdfast-registry/holdfast/jepsen/network"
 	"github.com/holdfast-registry/holdfast/jepsen/workload"
 )
 

@@ -13,11 +13,11 @@ import (
 
 	"github.com/holdfast-registry/holdfast/client"
 	"github.com/holdfast-registry/holdfast/internal/certs"
+	"github.com/holdfast-registry/holdfast/internal/network"
 	"github.com/holdfast-registry/holdfast/internal/process"
 	"github.com/holdfast-registry/holdfast/jepsen/check"
 	"github.com/holdfast-registry/holdfast/jepsen/history"
 	"github.com/holdfast-registry/holdfast/jepsen/nemesis"
-	"github.com/holdfast-registry/holdfast/jepsen/network"
 	"github.com/holdfast-registry/holdfast/jepsen/volume"
 	"github.com/holdfast-registry/holdfast/jepsen/worker"
 	"github.com/holdfast-registry/holdfast/jepsen/workload"
