@@ -94,6 +94,8 @@ type ServerConfig struct {
 	// Trace, when set, gets the calls of gRPC. Then there is no pipeline, so that it sees each
 	// call.
 	Trace stats.Handler
+	// Observe, when set, runs around each call that is let in, also one that is handed on.
+	Observe grpc.UnaryServerInterceptor
 }
 
 // Server is a gRPC server with the services of a node. Drain stops it.
@@ -145,6 +147,9 @@ func NewServer(config ServerConfig) *Server {
 	cpu, ending := newCPUSlots(), newEnding()
 	if config.Node == nil {
 		inner = append(inner, newPageLimiter(cpu).wait)
+	}
+	if config.Observe != nil {
+		inner = append(inner, config.Observe)
 	}
 	if config.Leader != nil {
 		inner = append(inner, (&forwarder{leader: config.Backend.Leader, conns: config.Leader, stopping: ending.waits}).forward)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/holdfast-registry/holdfast/client"
+	"github.com/holdfast-registry/holdfast/internal/probe"
 	"github.com/holdfast-registry/holdfast/internal/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -47,6 +48,8 @@ type workerOptions struct {
 	// stopTimeout is how long a drain waits for handlers after it has cancelled
 	// their contexts.
 	stopTimeout time.Duration
+	// kit is the URL of the `holdfast break` that has started this program, or empty.
+	kit string
 }
 
 // WithWorkerID sets the owner id of the worker's leases. Workers may share an
@@ -108,6 +111,9 @@ func newWorkerOptions(r Registry, opts []WorkerOption) workerOptions {
 	}
 	if c, ok := r.(*client.Client); ok {
 		o.lifetime = c.Context()
+	}
+	if o.kit = os.Getenv(probe.Variable); o.kit != "" {
+		o.middleware = []Middleware{tellOfHandler}
 	}
 	for _, opt := range opts {
 		opt(&o)

@@ -38,6 +38,8 @@ type Run struct {
 	began    time.Duration
 	lease    *client.Lease
 	journal  journal
+	// kit is workerOptions.kit.
+	kit string
 
 	mu sync.Mutex
 	// stop cancels the handler's context. cause is set by the first interrupt,
@@ -141,7 +143,7 @@ func (r *Run) start(stop context.CancelCauseFunc) {
 }
 
 func (w *Worker) newRun(claim *registry.ClaimedProcess, began time.Duration) *Run {
-	run := &Run{registry: w.registry, process: claim.Record, granted: claim.Lease, attempt: claim.Attempt, began: began}
+	run := &Run{registry: w.registry, process: claim.Record, granted: claim.Lease, attempt: claim.Attempt, began: began, kit: w.kit}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.runs[run] = struct{}{}

@@ -35,7 +35,7 @@ func Step[T any](ctx context.Context, run *Run, name string, fn func(ctx context
 		return value, err
 	}
 	if kept == nil {
-		if value, err = fn(ctx); err != nil {
+		if value, err = runStep(ctx, run, name, fn); err != nil {
 			return value, err
 		}
 		return value, run.journal.keep(ctx, run, name, value)

@@ -11,7 +11,8 @@
 //     Containers number their processes independently, so two containers must
 //     not look like one host. In two time namespaces the same process has two
 //     start times. The machine's part is a digest of /etc/machine-id, or of the
-//     host name if there is none.
+//     host name if there is none. The variable HOLDFAST_MACHINE goes into the digest,
+//     so a test can put its workers on different machines.
 //   - The boot id comes from the kernel and is new at every boot.
 //   - The start time is field 22 of /proc/PID/stat. It tells a process from a
 //     later one with the same pid.
@@ -84,13 +85,17 @@ func Judge(holder, claimant registry.LeaseOwnerLiveness) Judgement {
 type host struct {
 	// root is where the file system is; tests use a prepared folder.
 	root string
+	// name is the value of HOLDFAST_MACHINE.
+	name string
 	// pid is the id of this process in its own PID namespace.
 	pid uint32
 	// gone tells that the kernel knows no process with the pid.
 	gone func(pid uint32) bool
 }
 
-func here() host { return host{root: "/", pid: uint32(os.Getpid()), gone: gone} }
+func here() host {
+	return host{root: "/", name: os.Getenv("HOLDFAST_MACHINE"), pid: uint32(os.Getpid()), gone: gone}
+}
 
 func (h host) self() registry.LeaseOwnerLiveness {
 	l, err := h.of(h.pid)

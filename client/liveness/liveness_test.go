@@ -229,3 +229,16 @@ func TestSelfIsReadAgainAfterASecond(t *testing.T) {
 		t.Errorf("after the second the start is %q", start)
 	}
 }
+
+func TestAProcessOnAnotherNamedMachineIsNeverJudged(t *testing.T) {
+	h := made(t)
+	other := h
+	other.name = "worker-2"
+	holder, err := other.of(41)
+	if err != nil {
+		t.Fatal(err)
+	}
+	h.remove(t, "proc/41")
+	expect(t, other.judge(holder, other.self()), registry.VerdictDead, "has ended")
+	expect(t, h.judge(holder, h.self()), registry.VerdictUnknown, "another host")
+}

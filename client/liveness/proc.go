@@ -87,7 +87,7 @@ func (h host) machine() (string, error) {
 	for _, name := range []string{"etc/machine-id", "proc/sys/kernel/hostname"} {
 		text, err := h.read(name)
 		if err == nil && text != "" {
-			digest := sha256.Sum256([]byte("holdfast host\x00" + name + "\x00" + text))
+			digest := sha256.Sum256([]byte("holdfast host\x00" + name + "\x00" + text + h.name))
 			return hex.EncodeToString(digest[:16]), nil
 		}
 		last = err

@@ -4,7 +4,7 @@
 //
 // Start a cluster with `go run ./cmd/node dev`, then `go run ./examples/worker`.
 // It exits with 0 if everything went as it says. What a worker is made of is in
-// work.go.
+// work.go. With --shop it is the worker of shop.go, which docs/break-your-own.md breaks.
 package main
 
 import (
@@ -12,6 +12,7 @@ import (
 	"crypto/rand"
 	"flag"
 	"fmt"
+	"log"
 	"os"
 	"slices"
 	"strings"
@@ -26,7 +27,15 @@ func main() {
 	addrs := flag.String("addrs", "127.0.0.1:7400,127.0.0.1:7401,127.0.0.1:7402", "addresses of nodes of the cluster")
 	name := flag.String("name", "", "internal: be the worker of this name")
 	kind := flag.String("kind", "", "internal: the kind of the emails")
+	shop := flag.Bool("shop", false, "be the worker of a shop, for `holdfast break`")
+	plant := flag.String("plant", "", "with --shop, a fault to make: no-key, deaf or clock-id")
 	flag.Parse()
+	if *shop {
+		if err := runShop(*plant); err != nil {
+			log.Fatal(err)
+		}
+		return
+	}
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	if err := run(ctx, *addrs, *name, *kind); err != nil {

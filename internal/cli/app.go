@@ -205,7 +205,7 @@ has an old copy of its data. A command that lease hold ran to its end gives its 
 	root.SetErr(a.stderr)
 	a.bindGlobalFlags(root.PersistentFlags())
 	root.AddCommand(a.demoCommand(), a.devCommand(), a.serveCommand(), a.configCommand(), a.certCommand(), a.processCommand(), a.eventCommand(),
-		a.queueCommand(), a.limitCommand(), a.bulkCommand(), a.leaseCommand(), a.grantCommand(), a.wakeCommand(), a.sessionCommand(), a.changesCommand(), a.clusterCommand(), a.scheduleCommand(), a.retentionCommand(), a.tokenCommand(), a.backupCommand(), a.debugCommand(), a.inspectCommand(), a.recoverCommand(), a.benchCommand(),
+		a.queueCommand(), a.limitCommand(), a.bulkCommand(), a.leaseCommand(), a.grantCommand(), a.wakeCommand(), a.sessionCommand(), a.changesCommand(), a.clusterCommand(), a.scheduleCommand(), a.retentionCommand(), a.tokenCommand(), a.backupCommand(), a.debugCommand(), a.inspectCommand(), a.recoverCommand(), a.benchCommand(), a.breakCommand(),
 		a.healthCommand(), a.completionCommand(), a.versionCommand())
 	a.addCompletions(root, nil)
 	return root

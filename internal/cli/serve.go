@@ -57,6 +57,8 @@ trusted.`,
 		Args: cobra.NoArgs,
 	}
 	f.bind(cmd)
+	breakKit := cmd.Flags().String("break-kit", "", "report each call to the `URL` of holdfast break, which may set the clock")
+	cmd.Flag("break-kit").Hidden = true
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		config, err := f.config()
 		if err != nil {
@@ -66,7 +68,7 @@ trusted.`,
 		// Otherwise Go ends a program that panics with 2, as if a setting were wrong, and
 		// nobody starts the node again.
 		debug.SetTraceback("crash")
-		config.Settings = a.settings(cmd.Flags())
+		config.Settings, config.BreakKit = a.settings(cmd.Flags()), *breakKit
 		return a.serve(cmd.Context(), config)
 	}
 	return cmd

@@ -20,6 +20,9 @@ type Proxy struct {
 	done chan struct{}
 	// lost is how many of a thousand answers to clients are lost.
 	lost atomic.Int32
+	// dialers are by the local address of the connection to the node. An entry outlives its
+	// connection, since the node may still work on a call.
+	dialers sync.Map
 
 	mu     sync.Mutex
 	closed bool
@@ -39,6 +42,12 @@ func NewProxy() *Proxy {
 // Front opens an address that leads to the node that listens on backend. It
 // stays open while the node is down; connections end at once then.
 func (p *Proxy) Front(node, backend string) (addr string, err error) {
+	return p.FrontFor("", node, backend)
+}
+
+// FrontFor is Front for one dialer: all connections to the address belong to its links,
+// whatever they carry. Without a dialer the first bytes of a connection tell.
+func (p *Proxy) FrontFor(dialer, node, backend string) (addr string, err error) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		return "", err
@@ -50,11 +59,11 @@ func (p *Proxy) Front(node, backend string) (addr string, err error) {
 		return "", net.ErrClosed
 	}
 	p.fronts = append(p.fronts, l)
-	p.tasks.Go(func() { p.accept(l, node, backend) })
+	p.tasks.Go(func() { p.accept(l, Link{dialer, node}, backend) })
 	return l.Addr().String(), nil
 }
 
-func (p *Proxy) accept(l net.Listener, node, backend string) {
+func (p *Proxy) accept(l net.Listener, there Link, backend string) {
 	for {
 		conn, err := l.Accept()
 		if errors.Is(err, net.ErrClosed) {
@@ -73,7 +82,7 @@ func (p *Proxy) accept(l net.Listener, node, backend string) {
 		}
 		p.tasks.Go(func() {
 			defer p.exit(conn)
-			p.serve(conn, node, backend)
+			p.serve(conn, there, backend)
 		})
 	}
 }
@@ -97,12 +106,14 @@ func (p *Proxy) exit(conn net.Conn) {
 }
 
 // serve is one connection.
-func (p *Proxy) serve(conn net.Conn, node, backend string) {
-	from, first, err := identify(conn)
-	if err != nil {
-		return
+func (p *Proxy) serve(conn net.Conn, there Link, backend string) {
+	var first []byte
+	if there.From == "" {
+		var err error
+		if there.From, first, err = identify(conn); err != nil {
+			return
+		}
 	}
-	there := Link{from, node}
 	// The node must not see a connection on which nothing can come, nor one
 	// whose dialer has given up: its first packet would never have come through.
 	waited, open := p.awaitOpen(there)
@@ -125,10 +136,18 @@ func (p *Proxy) serve(conn net.Conn, node, backend string) {
 	}
 	defer p.exit(onward)
 	s := &session{dialer: conn, node: onward, done: make(chan struct{})}
-	if from == Clients {
+	p.dialers.Store(onward.LocalAddr().String(), there.From)
+	if there.From == Clients {
 		s.lost = &p.lost
 	}
 	s.run(first, p.gate(there), p.gate(there.Back()))
+}
+
+// Dialer tells who is behind the address from which a node got a connection, "" if that is not known.
+func (p *Proxy) Dialer(addr string) string {
+	dialer, _ := p.dialers.Load(addr)
+	name, _ := dialer.(string)
+	return name
 }
 
 // awaitOpen waits until a link lets something through, which is when the first

@@ -89,6 +89,8 @@ type Config struct {
 	ClientLimits transport.Limits
 	// WrapLogStore may wrap raft's log store, to inject faults.
 	WrapLogStore func(raft.LogStore) raft.LogStore
+	// BreakKit is the URL of a `holdfast break`, which gets reports of calls and sets the clock.
+	BreakKit string
 }
 
 // raftTimeout bounds an RPC of raft. The transfer of a snapshot gets more time
@@ -192,7 +194,7 @@ func Start(ctx context.Context, config Config) (_ *Node, err error) {
 		Transport: n.rpc, Peers: n.peers, Timing: config.Timing, Limits: config.Limits,
 		SnapshotEntries: config.SnapshotEntries, SnapshotInterval: config.SnapshotInterval, TrailingLogs: config.TrailingLogs,
 		Logger: config.Logger, Fatal: n.fatal, Version: config.Version, ReadsFormat: config.HoldFormat,
-		CertificateEnds: certificateEnds, Credentials: credentials, Tracer: traces.cluster(),
+		CertificateEnds: certificateEnds, Credentials: credentials, Tracer: traces.cluster(), Clock: breakKit(config.BreakKit).clock(),
 	})
 	if err != nil {
 		return nil, err
@@ -271,6 +273,7 @@ func (n *Node) serveRPC() {
 	n.public = transport.NewServer(transport.ServerConfig{
 		Backend: n, Cluster: n.clusterID, Callers: callers, Certificates: n.certificates, Watches: n.Node, WatchLimits: n.config.WatchLimits,
 		Limits: n.config.ClientLimits, Leader: leaderConns{n}, Log: n.logger, AuditAll: n.config.AuditAll, Metrics: n.calls, Trace: trace,
+		Observe: breakKit(n.config.BreakKit).observer(),
 	})
 	n.internal = transport.NewServer(transport.ServerConfig{
 		Backend: n, Cluster: n.clusterID, Callers: callers, Node: n.Node, Log: n.logger, AuditAll: n.config.AuditAll, Metrics: n.calls, Trace: trace,

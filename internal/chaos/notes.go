@@ -1,0 +1,239 @@
+package chaos
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// notes are the findings about all rounds with faults together.
+func notes(o *Options, rounds []*history, jobs int) []Finding {
+	faulty := rounds[1:]
+	return slices.Concat(repeatedSteps(faulty, jobs), repeatedHandlers(faulty, jobs), standstills(faulty), notKnown(o, rounds))
+}
+
+func note(check Check, subject, format string, args ...any) Finding {
+	return Finding{Level: LevelNote, Check: check, Subject: subject, Text: fmt.Sprintf(format, args...)}
+}
+
+// repeatedSteps tells which steps began again, and whether the payment service could tell a repeat.
+func repeatedSteps(rounds []*history, jobs int) (found []Finding) {
+	type tally struct{ jobs, paying, otherKeys int }
+	tallies := make(map[string]tally)
+	for _, h := range rounds {
+		requests := make(map[string][]*payment)
+		for _, p := range h.payments {
+			requests[p.job] = append(requests[p.job], p)
+		}
+		for job, attempts := range h.byJob {
+			for name, keys := range keysOfRepeats(attempts, requests[job]) {
+				t := tallies[name]
+				if t.jobs++; keys != noRequests {
+					t.paying++
+				}
+				if keys == otherKeys {
+					t.otherKeys++
+				}
+				tallies[name] = t
+			}
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(tallies)) {
+		t, keys := tallies[name], ", and sent the same key each time"
+		if t.paying == 0 {
+			keys = "; it paid nothing, so whether a repeat does harm is not known"
+		} else if t.otherKeys > 0 {
+			keys = fmt.Sprintf(", and in %d of them with another key or none", t.otherKeys)
+		}
+		found = append(found, note(checkBeganAgain, fmt.Sprintf("step %q", name), "began again in %d of %s%s", t.jobs, counted(jobs, "job"), keys))
+	}
+	return found
+}
+
+// repeatKeys is how the runs of a step have used keys, the worst last.
+type repeatKeys int
+
+const (
+	noRequests repeatKeys = iota
+	sameKeys
+	otherKeys
+)
+
+// keysOfRepeats has the steps of one job that ran more than once.
+func keysOfRepeats(attempts []*attempt, requests []*payment) map[string]repeatKeys {
+	type place struct {
+		name  string
+		index int
+	}
+	runs := make(map[place][][]string)
+	for _, a := range attempts {
+		for _, s := range a.steps {
+			var keys []string
+			for _, p := range requests {
+				if p.worker == a.worker && p.at >= s.from && (s.to == 0 || p.at <= s.to) {
+					keys = append(keys, p.key)
+				}
+			}
+			runs[place{s.name, s.index}] = append(runs[place{s.name, s.index}], slices.Compact(keys))
+		}
+	}
+	repeats := make(map[string]repeatKeys)
+	for at, keys := range runs {
+		if len(keys) < 2 {
+			continue
+		}
+		// A run that was broken off has sent only the first keys of a whole one.
+		longest, use := slices.MaxFunc(keys, func(a, b []string) int { return len(a) - len(b) }), noRequests
+		if len(longest) > 0 {
+			use = sameKeys
+		}
+		if slices.ContainsFunc(keys, func(run []string) bool {
+			return slices.ContainsFunc(run, func(key string) bool { return key == "" || !slices.Contains(longest, key) })
+		}) {
+			use = otherKeys
+		}
+		repeats[at.name] = max(repeats[at.name], use)
+	}
+	return repeats
+}
+
+// repeatedHandlers tells how many jobs of a kind needed another attempt, and why.
+func repeatedHandlers(rounds []*history, jobs int) (found []Finding) {
+	again, reasons := make(map[string]int), make(map[string]map[string]int)
+	for _, h := range rounds {
+		for _, j := range h.jobs {
+			kind, repeated := j.Identity.Kind, false
+			if reasons[kind] == nil {
+				reasons[kind] = make(map[string]int)
+			}
+			for _, lease := range j.Runs.PastLeases[:max(0, len(j.Runs.PastLeases)-1)] {
+				if reason := h.whyEnded(j.ID, lease); reason != "" {
+					reasons[kind][reason]++
+					repeated = true
+				}
+			}
+			if repeated {
+				again[kind]++
+			}
+		}
+	}
+	for _, kind := range slices.Sorted(maps.Keys(again)) {
+		var why []string
+		for _, reason := range slices.Sorted(maps.Keys(reasons[kind])) {
+			why = append(why, fmt.Sprintf("%d after %s", reasons[kind][reason], reason))
+		}
+		found = append(found, note(checkBeganAgain, fmt.Sprintf("handler %q", kind), "began again in %d of %s: %s", again[kind], counted(jobs, "job"), strings.Join(why, ", ")))
+	}
+	return found
+}
+
+// whyEnded names the fault or the failure that has ended a lease. It is empty for a job that only waited.
+func (h *history) whyEnded(job string, lease registry.PastLease) string {
+	i := slices.IndexFunc(h.byJob[job], func(a *attempt) bool { return a.fencingToken == lease.FencingToken })
+	silent := lease.Code == registry.FailureLeaseExpired || lease.Code == registry.FailureHolderDied
+	if lease.Code != "" && !silent {
+		return fmt.Sprintf("the failure %q", lease.Code)
+	}
+	cause := ""
+	if silent {
+		cause = "a lease that ran out"
+	}
+	for _, f := range h.faults {
+		if i < 0 || h.held(h.byJob[job][i]).overlap(f.span) == 0 {
+			continue
+		}
+		if f.worker == h.byJob[job][i].worker && (silent || f.name == deploy) {
+			return f.name
+		}
+		if f.worker == nil && silent {
+			cause = f.name
+		}
+	}
+	return cause
+}
+
+// standstills names the faults after which work stood still for longest. The report has all.
+func standstills(rounds []*history) []Finding {
+	longest := make(map[string]time.Duration)
+	for _, h := range rounds {
+		for _, f := range h.faults {
+			longest[f.name] = max(longest[f.name], h.standstill(f))
+		}
+	}
+	var times []string
+	for _, name := range slices.SortedFunc(maps.Keys(longest), func(a, b string) int { return cmp.Or(cmp.Compare(longest[b], longest[a]), cmp.Compare(a, b)) }) {
+		times = append(times, fmt.Sprintf("%s after %s", seconds(longest[name]), name))
+	}
+	if times == nil {
+		return nil
+	}
+	return []Finding{note(checkStandstill, "work", "stood still for at most %s", some(times))}
+}
+
+// evidence is what a run has met.
+type evidence struct {
+	payments, handlers, lostInHandler, takeovers, schedules, sharedHost bool
+	refused, unfenced                                                   int
+	injected                                                            map[string]bool
+}
+
+func evidenceOf(rounds []*history) evidence {
+	e := evidence{injected: make(map[string]bool)}
+	for _, h := range rounds {
+		e.payments, e.schedules = e.payments || len(h.payments) > 0, e.schedules || h.schedules
+		e.refused, e.unfenced = e.refused+h.refused, e.unfenced+len(h.unfenced)
+		e.injected[badAnswers] = e.injected[badAnswers] || h.spoiled() > 0
+		for _, f := range h.faults {
+			e.injected[f.name] = true
+		}
+		for _, a := range h.attempts {
+			e.handlers, e.lostInHandler = e.handlers || a.handler.from != 0, e.lostInHandler || a.lost != 0
+			next := h.successor(a)
+			e.takeovers = e.takeovers || next != nil && (a.released == 0 || a.released > next.granted) && a.worker.to > next.granted
+		}
+		hosts := make(map[string]bool)
+		for _, w := range h.workers {
+			e.sharedHost, hosts[w.hostID] = e.sharedHost || hosts[w.hostID], w.hostID != ""
+		}
+	}
+	return e
+}
+
+// notKnown says which questions the run could not answer. Silence would read as "fine".
+func notKnown(o *Options, rounds []*history) (found []Finding) {
+	e := evidenceOf(rounds)
+	unknown := func(unless bool, check Check, subject, why string) {
+		if !unless {
+			f := note(check, subject, "not known: %s", why)
+			f.NotKnown, found = true, append(found, f)
+		}
+	}
+	if e.refused > 0 {
+		found = append(found, note(checkLateWrite, "late writes", "were refused by their fences: %d", e.refused))
+	}
+	if e.unfenced > 0 {
+		found = append(found, note(checkLateWrite, "writes", "without a fence: %d. The store cannot stop a late one of these", e.unfenced))
+	}
+	unknown(e.payments, checkPaidTwice, "payments", "no worker has called $HOLDFAST_EFFECTS")
+	unknown(e.handlers, checkBeganAgain, "steps", "the worker does not tell when a handler or a step begins")
+	if e.handlers {
+		unknown(e.lostInHandler, checkWentOn, "lost leases", "no handler ran when its lease was lost; a shorter ttl makes that happen")
+	} else {
+		unknown(false, checkWentOn, "lost leases", "the worker does not tell when a handler returns, so only late payments were looked for")
+	}
+	unknown(e.takeovers, checkLateWrite, "late writes", "no job was taken from a worker that still ran")
+	unknown(!e.schedules, checkLost, "lost or doubled jobs", "schedules make more jobs in a longer round")
+	unknown(rounds[0].asksForWork(), checkHangs, "hanging workers", "the worker does not ask for work with ClaimNext")
+	if e.sharedHost && !o.SameHost {
+		found = append(found, note(checkCoverage, "workers", "counted as being on one machine: their client does not know $HOLDFAST_MACHINE"))
+	}
+	if missing := slices.DeleteFunc(slices.Clone(o.Faults), func(name string) bool { return e.injected[name] || name == badAnswers && !e.payments }); len(missing) > 0 {
+		found = append(found, note(checkCoverage, "not tried", "%s: give more --time", strings.Join(missing, ", ")))
+	}
+	return found
+}
