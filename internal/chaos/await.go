@@ -165,9 +165,12 @@ func (d *round) awaitWorkers(ctx context.Context) {
 	for waiting := true; waiting && d.now() < reset+d.allowance() && retry.Sleep(ctx, pollInterval); {
 		d.locked(func(h *history) {
 			waiting = slices.ContainsFunc(h.attempts, func(a *attempt) bool { return a.lost != 0 && a.handler.to == 0 && a.worker.to == 0 })
+			// A copy may be one process that hangs, or many that fail to start.
+			h.silent = nil
 			for _, w := range copies {
-				w.silent = d.baseline.asksForWork() && w.to == 0 && w.asked < reset
-				waiting = waiting || w.silent
+				if d.baseline.asksForWork() && !slices.ContainsFunc(h.workers, func(start *worker) bool { return start.index == w.index && start.asked >= reset }) {
+					h.silent, waiting = append(h.silent, d.copies[w.index].worker), true
+				}
 			}
 		})
 	}

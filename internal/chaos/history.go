@@ -1,6 +1,7 @@
 package chaos
 
 import (
+	"errors"
 	"slices"
 	"time"
 
@@ -28,8 +29,11 @@ type history struct {
 	// byWorker has the ids of the jobs that workers have submitted.
 	byWorker map[string]bool
 	// ttl is the longest one of a lease.
-	ttl           time.Duration
+	ttl time.Duration
+	// submitFailure is errSubmitHangs if the submit had to be killed.
 	submitFailure error
+	// silent are the last processes of the copies that did not ask for work after the faults.
+	silent []*worker
 
 	// jobs are read at the end, without those of schedules. clockMs is the cluster's clock then.
 	jobs      []job
@@ -38,6 +42,8 @@ type history struct {
 
 	byJob map[string][]*attempt
 }
+
+var errSubmitHangs = errors.New("it had not ended when the round was over")
 
 type span struct{ from, to time.Duration }
 
@@ -61,10 +67,9 @@ type worker struct {
 	pauses []span
 	// asked is when it last asked for work.
 	asked time.Duration
-	// exit is set if it ended by itself, silent if it did not ask for work any more, and stubborn if it
-	// had to be killed in a deploy.
-	exit             string
-	silent, stubborn bool
+	// exit is set if it ended by itself, and stubborn if it had to be killed in a deploy.
+	exit     string
+	stubborn bool
 }
 
 // awake is the part of a span in which the worker was not paused.
@@ -131,6 +136,7 @@ func newHistory(number int, now time.Duration) *history {
 // record notes a report about a worker, and returns the attempt that it belongs to, if any.
 func (h *history) record(now time.Duration, w *worker, report probe.Report) *attempt {
 	a := h.attemptOf(report)
+	h.ttl = max(h.ttl, time.Duration(report.TTLMs)*time.Millisecond)
 	switch report.Event {
 	case probe.Asked:
 		w.asked = now
@@ -143,7 +149,7 @@ func (h *history) record(now time.Duration, w *worker, report probe.Report) *att
 			a = &attempt{job: report.Job, kind: report.Name, leaseToken: report.LeaseToken, fencingToken: report.FencingToken, worker: w, granted: now}
 			h.attempts, h.byJob[a.job] = append(h.attempts, a), append(h.byJob[a.job], a)
 		}
-		w.hostID, h.ttl = report.HostID, max(h.ttl, time.Duration(report.TTLMs)*time.Millisecond)
+		w.hostID = report.HostID
 	case probe.Wrote:
 		// Signals and requests to cancel come from outside, also from a worker that once had the job.
 		if report.FencingToken == 0 && report.Name != rules.EventSignal && report.Name != registry.EventCancelRequested {
@@ -244,8 +250,13 @@ func (h *history) healed() (last time.Duration) {
 func (h *history) standstill(f *fault) (longest time.Duration) {
 	if f.worker != nil {
 		for _, a := range h.attempts {
-			if held := h.held(a); a.worker == f.worker && held.overlap(f.span) > 0 && h.successor(a) != nil {
-				longest = max(longest, h.successor(a).granted-max(f.from, a.granted))
+			if a.worker != f.worker || h.held(a).overlap(f.span) == 0 {
+				continue
+			}
+			if next := h.successor(a); next != nil {
+				longest = max(longest, next.granted-max(f.from, a.granted))
+			} else if slices.ContainsFunc(h.jobs, func(j job) bool { return j.ID == a.job && !j.Status.State.Terminal() }) {
+				longest = max(longest, h.to-max(f.from, a.granted))
 			}
 		}
 		return longest
@@ -255,6 +266,9 @@ func (h *history) standstill(f *fault) (longest time.Duration) {
 		if at > f.from && last <= f.to {
 			longest, last = max(longest, at-last), at
 		}
+	}
+	if last <= f.to && h.open() > 0 { // no write came any more
+		longest = max(longest, h.to-last)
 	}
 	return longest
 }

@@ -105,7 +105,7 @@ func (j *roundJudge) judgeCounts() {
 	ids := make(map[sort][]string)
 	// Jobs are missing only if all were submitted, and none was kept from submitting its own.
 	complete := j.submitFailure == nil && j.submittedFromOutside() == j.measure.submitted
-	if !complete {
+	if j.submittedFromOutside() != j.measure.submitted {
 		j.add(LevelNote, checkLost, "--submit", noKind, j.to, "has submitted %s under faults, and %d without: whether workers have lost any is not known", counted(j.submittedFromOutside(), "job"), j.measure.submitted)
 	}
 	for _, job := range j.jobs {
@@ -120,7 +120,7 @@ func (j *roundJudge) judgeCounts() {
 		wanted := cmp.Or(j.measure.sorts[job.sort()], &usual{count: 1}).count
 		if kind != nil && len(ids[sort{kind: job.Identity.Kind}]) > kind.count && len(same) > wanted && same[0] == job.ID {
 			doubled[job.Identity.Kind] = true
-			j.addForJob(LevelFault, checkSubmittedTwice, job, "is one of %d jobs with this input, and without faults of %d; the others: %s. Give it an id that a repeat would use again", len(same), wanted, some(same[1:]))
+			j.addForJob(LevelFault, checkSubmittedTwice, job, "was submitted again, as %s: give it an id that a repeat would use too", some(same[wanted:]))
 		}
 	}
 	for _, s := range slices.SortedFunc(maps.Keys(j.measure.sorts), func(a, b sort) int { return cmp.Compare(a.kind, b.kind) }) {

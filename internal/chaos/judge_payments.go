@@ -38,9 +38,9 @@ func (h *history) spoiled() (count int) {
 }
 
 func (j *roundJudge) judgePayments() {
-	usuals := make(map[string]*usual)
+	usuals, sorts := make(map[string]*usual), make(map[string]sort)
 	for _, job := range j.jobs {
-		usuals[job.ID] = j.measure.of(job)
+		usuals[job.ID], sorts[job.ID] = j.measure.of(job), job.sort()
 	}
 	for _, id := range slices.Sorted(maps.Keys(j.paid)) {
 		j.judgeKeys(id, usuals[id])
@@ -56,12 +56,17 @@ func (j *roundJudge) judgePayments() {
 				answered[p.job] = make(map[[2]string]bool)
 			}
 			answered[p.job][key] = true
-			j.add(LevelNote, checkNotPaid, p.job, j.kindOf(p.job), p.at, "sent the key %s, which %s had used: nothing was paid for it", p.key, payer[key])
+			// Jobs that stand for the same thing share a key on purpose.
+			level, own, other := LevelNote, sorts[p.job], sorts[payer[key]]
+			if own.kind == other.kind && own.input != other.input {
+				level = LevelFault
+			}
+			j.add(level, checkNotPaid, p.job, j.kindOf(p.job), p.at, "sent the key %s, which %s had used: nothing was paid for it", p.key, payer[key])
 		}
 	}
 	for _, job := range j.jobs {
 		if paid, wanted := len(j.paid[job.ID])+len(answered[job.ID]), usuals[job.ID].fewest; job.Status.State == registry.StateCompleted && paid < wanted {
-			j.addForJob(LevelFault, checkNotPaid, job, "has completed with %s; without faults it has %d", counted(paid, "payment"), wanted)
+			j.addForJob(LevelFault, checkNotPaid, job, "has completed with %s; without faults it has %d. If the worker has a database, --submit has to reset it", counted(paid, "payment"), wanted)
 		}
 	}
 }

@@ -2,6 +2,8 @@ package chaos
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -139,9 +141,12 @@ func TestTheJudge(t *testing.T) {
 			s.now += time.Minute
 			s.pay(s.a, "charge", "k")
 		}},
-		{name: "a worker that hangs", want: checkHangs, happens: func(s *story) { s.b.silent = true }},
+		{name: "a worker that hangs", want: checkHangs, happens: func(s *story) { s.silent = []*worker{s.b} }},
 		{name: "a worker that ends is started again", happens: func(s *story) { s.b.exit = "exit status 1" }},
-		{name: "a next version that does not start", want: checkHangs, happens: func(s *story) { s.b.exit, s.b.next, s.b.from = "exit status 1", true, s.now }},
+		{name: "a submit that hangs", want: checkHangs, happens: func(s *story) { s.submitFailure = errSubmitHangs }},
+		{name: "one key for two invoices", want: checkNotPaid, happens: func(s *story) {
+			s.payments = append(s.payments, &payment{worker: s.a, job: "child", name: "charge", key: "k"})
+		}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			baseline, round := plain(0), plain(1)
@@ -213,6 +218,13 @@ func TestMissingEvidenceIsNeverFine(t *testing.T) {
 		wantLine(t, v, "note "+subject+" not known")
 	}
 	wantLine(t, v, "not tried outage")
+	path := filepath.Join(t.TempDir(), "junit.xml")
+	if err := v.WriteJUnit(path); err != nil {
+		t.Fatal(err)
+	}
+	if text, _ := os.ReadFile(path); !strings.Contains(string(text), `failures="0" skipped="6"`) {
+		t.Errorf("%s", text)
+	}
 }
 
 func TestAcceptedFindingsDoNotFail(t *testing.T) {

@@ -2,6 +2,7 @@ package chaos
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"time"
 )
@@ -48,29 +49,29 @@ func (j *roundJudge) answersOwed(job string, w *worker, s span) (owed time.Durat
 }
 
 func (j *roundJudge) judgeWorkers() {
+	for _, w := range j.silent {
+		why := ""
+		for _, start := range j.workers {
+			if start.index == w.index && start.exit != "" && start.asked == 0 {
+				why = fmt.Sprintf(": it ends at its start (%s)", start.exit)
+			}
+		}
+		if w.next {
+			why = ", in the next version" + why
+		}
+		j.add(LevelFault, checkHangs, w.name, noKind, j.to, "does not ask for work after the faults%s", why)
+	}
 	for _, w := range j.workers {
-		switch {
-		case w.silent:
-			j.add(LevelFault, checkHangs, w.name, noKind, j.to, "has not asked for work in the last %s, although all faults are over", seconds(j.to-max(w.from, w.asked)))
-		case w.stubborn:
+		if w.stubborn {
 			j.add(LevelNote, checkExit, w.name, "SIGTERM", w.to, "did not end within 30 s after SIGTERM, and was killed")
-		case w.exit != "" && w.next && w.asked == 0 && j.neverStarts():
-			j.add(LevelFault, checkHangs, w.name, "--next", w.to, "does not start in the next version (%s)", w.exit)
-		case w.exit != "":
+		} else if w.exit != "" {
 			j.add(LevelNote, checkExit, w.name, w.exit, w.to, "has ended by itself (%s), and was started again", w.exit)
 		}
 	}
-}
-
-// neverStarts tells that no worker of the next version has asked for work or got any, although the
-// cluster was there.
-func (j *roundJudge) neverStarts() bool {
-	endedAfterFaults := false
-	for _, w := range j.workers {
-		if w.next && (w.asked != 0 || w.hostID != "") {
-			return false
-		}
-		endedAfterFaults = endedAfterFaults || w.next && w.exit != "" && w.from > j.healed()
+	// A submit may wait for its jobs, so it is to blame only if all of them have ended.
+	if errors.Is(j.submitFailure, errSubmitHangs) && j.open() == 0 {
+		j.add(LevelFault, checkHangs, "--submit", "--submit", j.to, "hangs under faults: %v", j.submitFailure)
+	} else if j.submitFailure != nil {
+		j.add(LevelNote, checkExit, "--submit", "--submit", j.to, "has failed under faults: %v", j.submitFailure)
 	}
-	return endedAfterFaults
 }

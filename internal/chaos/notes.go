@@ -210,7 +210,8 @@ func notKnown(o *Options, rounds []*history) (found []Finding) {
 	unknown := func(unless bool, check Check, subject, why string) {
 		if !unless {
 			f := note(check, subject, "not known: %s", why)
-			f.NotKnown, found = true, append(found, f)
+			f.NotKnown = true
+			found = append(found, f)
 		}
 	}
 	if e.refused > 0 {

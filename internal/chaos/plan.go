@@ -34,13 +34,13 @@ func (m moment) matches(came moment) bool {
 func (m moment) describe(job string) string {
 	switch m.event {
 	case paid:
-		return "behind the payment of " + job
+		return "after the payment of " + job
 	case probe.Submitted:
-		return "behind the submit of " + job
+		return "after the submit of " + job
 	case probe.StepBegan:
 		return "before a step of " + job
 	case probe.StepReturned:
-		return "behind a step of " + job
+		return "after a step of " + job
 	}
 	return "in " + job
 }

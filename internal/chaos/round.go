@@ -155,7 +155,9 @@ func (d *round) play(ctx context.Context) error {
 	tasks.Go(func() {
 		defer close(progress.submitted)
 		err := d.submit(ctx)
-		if err != nil && d.baseline == nil {
+		if err != nil && ctx.Err() != nil {
+			err = errSubmitHangs
+		} else if err != nil && d.baseline == nil {
 			d.fail(err)
 		}
 		d.locked(func(h *history) { h.submitFailure = err })

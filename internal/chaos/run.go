@@ -41,6 +41,9 @@ func Run(ctx context.Context, options Options) (verdict *Verdict, err error) {
 		return nil, fmt.Errorf("without faults: %w", err)
 	}
 	r.baseline, r.until = baseline, r.now()+r.Time
+	if baseline.ttl > r.Time {
+		r.say("leases last %s, and a round with a fault of a worker at least as long", seconds(baseline.ttl))
+	}
 	r.plan = newPlan(&r.Options, baseline, r.random)
 	rounds := []*history{baseline}
 	for len(rounds) == 1 || r.now() < r.until {

@@ -146,7 +146,8 @@ func (v *Verdict) WriteJUnit(path string) error {
 		c := junit.Case{Name: string(check)}
 		var all strings.Builder
 		for _, f := range v.Findings {
-			if f.Check != check {
+			// Without payments none of their three checks has evidence.
+			if f.Check != check && !(f.NotKnown && f.Check == checkPaidTwice && (check == checkNoKey || check == checkNotPaid)) {
 				continue
 			}
 			line := f.line()

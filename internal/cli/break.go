@@ -9,9 +9,11 @@ import (
 	"math/rand/v2"
 	"os"
 	"os/exec"
+	"os/signal"
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -111,7 +113,7 @@ func (f *breakFlags) findCommands(worker []string) (err error) {
 		return err
 	}
 	if f.submit != "" {
-		f.Submit = []string{"/bin/sh", "-c", f.submit}
+		f.Submit = []string{"/bin/sh", "-c", withPath(f.submit)}
 	}
 	switch _, missing := os.Stat(f.next); {
 	case f.next == "":
@@ -119,9 +121,19 @@ func (f *breakFlags) findCommands(worker []string) (err error) {
 		f.Next, err = findCommand("--next", append([]string{f.next}, worker[1:]...))
 	default:
 		// With exec the worker gets the place of the shell, which would end at SIGTERM at once.
-		f.Next = []string{"/bin/sh", "-c", "exec env " + f.next}
+		f.Next = []string{"/bin/sh", "-c", "exec env " + withPath(f.next)}
 	}
 	return err
+}
+
+// withPath replaces the first word of a command for the shell by its path, such as a virtual
+// environment's python3.
+func withPath(command string) string {
+	first, rest, _ := strings.Cut(strings.TrimSpace(command), " ")
+	if path, err := exec.LookPath(first); err == nil {
+		return "'" + strings.ReplaceAll(path, "'", `'\''`) + "' " + rest
+	}
+	return command
 }
 
 func findCommand(flag string, words []string) ([]string, error) {
@@ -193,6 +205,9 @@ func (f *breakFlags) readEnv(lookup func(string) (string, bool)) error {
 }
 
 func (a *app) breakWorker(ctx context.Context, f *breakFlags) error {
+	// The user's processes have groups of their own, so a closed terminal would leave them running.
+	ctx, restore := signal.NotifyContext(ctx, syscall.SIGHUP)
+	defer restore()
 	f.Progress = func(at time.Duration, line string) {
 		if a.output == outputText {
 			fmt.Fprintf(a.stderr, "%6.1f s  %s\n", at.Seconds(), oneLine(line))
@@ -219,6 +234,8 @@ func (a *app) breakWorker(ctx context.Context, f *breakFlags) error {
 		a.report(err, a.output == outputJSON)
 	case verdict.Failed():
 		return commandEnded{exitError}
+	case verdict.Faults == 0:
+		a.report(errors.New("no fault was injected, so nothing was tested: give more jobs, --time or --faults"), a.output == outputJSON)
 	case !verdict.Stopped:
 		return nil
 	}

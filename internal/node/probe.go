@@ -85,6 +85,8 @@ func reportsOf(request, answer any, err error) (reports []probe.Report) {
 		if lease := acquired(answer); lease != nil {
 			reports = append(reports, granted(lease, "", m.(interface{ GetTtlMs() uint64 }).GetTtlMs()))
 		}
+	case *pb.RenewProcessLeaseRequest:
+		reports = append(reports, probe.Report{Event: probe.Renewed, TTLMs: m.GetTtlMs()})
 	case *pb.FinishProcessesRequest:
 		for i, end := range m.GetEnds() {
 			if slices.ContainsFunc(answer.(*pb.FinishProcessesResponse).GetRefused(), func(r *pb.RefusedEnd) bool { return r.GetIndex() == uint64(i) }) {

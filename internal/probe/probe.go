@@ -30,6 +30,7 @@ const (
 	Asked     Event = "asked"
 	Submitted Event = "submitted"
 	Granted   Event = "granted"
+	Renewed   Event = "renewed"
 	Released  Event = "released"
 	Wrote     Event = "wrote"
 	// Refused is a write that its fence has stopped.
