@@ -453,6 +453,19 @@ func (c *Client) FinishProcesses(ctx context.Context, ends []registry.ProcessEnd
 	return ask(ctx, c, "FinishProcesses", wire.FinishProcessesRequest(ends), new(pb.FinishProcessesResponse), wire.FinishProcessesResult)
 }
 
+// SearchProcesses reads a page of the processes that match, in an order, and counts them all. Each
+// call looks at all processes, so a program that wants every one uses ListProcesses. Errors:
+// InvalidArgument, TooLarge, Unsupported.
+func (c *Client) SearchProcesses(ctx context.Context, query registry.ProcessQuery, page registry.PageRequest) (registry.SearchResult, error) {
+	return ask(ctx, c, "SearchProcesses", wire.SearchProcessesRequest(query, page), new(pb.SearchProcessesResponse), wire.SearchProcessesResult)
+}
+
+// Activity reads the figures of the last spanMs, at most MaxActivityMs, which 0 stands for too.
+// They come from the memory of the node that answers. Errors: InvalidArgument, Unsupported.
+func (c *Client) Activity(ctx context.Context, spanMs uint64) (registry.Activity, error) {
+	return ask(ctx, c, "Activity", wire.ActivityRequest(spanMs), new(pb.ActivityResponse), wire.ActivityResult)
+}
+
 // ClusterStatus describes each member that can be reached.
 func (c *Client) ClusterStatus(ctx context.Context) (registry.ClusterStatus, error) {
 	return ask(ctx, c, "ClusterStatus", new(pb.ClusterStatusRequest), new(pb.ClusterStatusResponse), wire.ClusterStatusResult)

@@ -267,6 +267,12 @@ var plainMethods = []methodCase{
 		return c.FinishProcesses(ctx, wiretest.Full[[]registry.ProcessEnd](1))
 	},
 		wire.FinishProcessesRequest(wiretest.Full[[]registry.ProcessEnd](1)), wire.FinishProcessesResponse(wiretest.Full[[]registry.RefusedEnd](9)), wiretest.Full[[]registry.RefusedEnd](9)},
+	{"SearchProcesses", func(ctx context.Context, c *Client) (any, error) {
+		return c.SearchProcesses(ctx, wiretest.Full[registry.ProcessQuery](1), wiretest.Full[registry.PageRequest](2))
+	},
+		wire.SearchProcessesRequest(wiretest.Full[registry.ProcessQuery](1), wiretest.Full[registry.PageRequest](2)), wire.SearchProcessesResponse(wiretest.Full[registry.SearchResult](9)), wiretest.Full[registry.SearchResult](9)},
+	{"Activity", func(ctx context.Context, c *Client) (any, error) { return c.Activity(ctx, wiretest.Full[uint64](1)) },
+		wire.ActivityRequest(wiretest.Full[uint64](1)), wire.ActivityResponse(wiretest.Full[registry.Activity](9)), wiretest.Full[registry.Activity](9)},
 	{"ClusterStatus", func(ctx context.Context, c *Client) (any, error) { return c.ClusterStatus(ctx) },
 		new(pb.ClusterStatusRequest), wire.ClusterStatusResponse(wiretest.Full[registry.ClusterStatus](9)), wiretest.Full[registry.ClusterStatus](9)},
 	{"TransferLeadership", func(ctx context.Context, c *Client) (any, error) {

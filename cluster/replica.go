@@ -35,8 +35,9 @@ type replica struct {
 	snapshotBegins func() (written func())
 	metrics        *metrics
 	// waiting are the calls to wake when processes become ready.
-	waiting decide.Waiting
-	hub     *hub
+	waiting  decide.Waiting
+	hub      *hub
+	activity activity
 
 	// last has the times of the last entry if it is traced.
 	traced bool
@@ -91,6 +92,9 @@ func (r *replica) Apply(entry *raft.Log) any {
 	}
 	if result.Checkpoint != nil {
 		r.hashes.begin(entry.Index, result.Checkpoint)
+	}
+	if r.activity.applied(result.ClockMs, result.Milestones) {
+		time.AfterFunc(sampleDelay, func() { r.machine.Read(r.activity.sample) })
 	}
 	r.advance(entry.Index)
 	r.waiting.Wake(result.Ready)

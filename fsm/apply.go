@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -77,6 +78,8 @@ type EntryResult struct {
 	// Changes are the changes of processes, by revision ascending. Every revision that the
 	// entry made has at least one.
 	Changes []registry.ProcessChange
+	// Milestones are the registrations and ends among them.
+	Milestones []Milestone
 	// Ready has a kind for each waiting claim that should be woken: a process of the kind became
 	// ready, a key opened, or a claim left ready work.
 	Ready []string
@@ -129,6 +132,11 @@ func (s *state) applyEntry(index, term uint64, data []byte) (EntryResult, error)
 	result.Ready = s.lines.gained
 	result.Founded, result.GaveUp = s.ClusterID != clusterID, s.GivenUp != givenUp
 	result.Changes, s.changes = s.changes, nil
+	result.Milestones = slices.Grow(result.Milestones, len(s.milestones))
+	for _, p := range s.milestones {
+		result.Milestones = append(result.Milestones, p.milestone())
+	}
+	s.milestones = slices.Delete(s.milestones, 0, len(s.milestones))
 	result.ClockMs, result.LeaseTimeMs, result.Revision, result.Word = s.ClockMs, s.LeaseTimeMs, s.Revision, s.Word
 	return result, nil
 }

@@ -115,15 +115,16 @@ func (u *undoLog) note(step func()) { u.steps = append(u.steps, step) }
 
 // mark has the parts of a state that are not in tables, as they were before a batch.
 type mark struct {
-	position Position
-	changes  int
-	gained   int
+	position   Position
+	changes    int
+	milestones int
+	gained     int
 }
 
 // beginBatch has all changes noted in the undo log until endBatch or rollBack.
 func (s *state) beginBatch() mark {
 	s.undo.active = true
-	return mark{position: s.Position, changes: len(s.changes), gained: len(s.lines.gained)}
+	return mark{position: s.Position, changes: len(s.changes), milestones: len(s.milestones), gained: len(s.lines.gained)}
 }
 
 // endBatch keeps the changes of the batch.
@@ -139,7 +140,7 @@ func (s *state) rollBack(m mark) {
 		step()
 	}
 	s.Position = m.position
-	s.changes = s.changes[:m.changes]
+	s.changes, s.milestones = s.changes[:m.changes], s.milestones[:m.milestones]
 	s.lines.gained = s.lines.gained[:m.gained]
 }
 

@@ -22,6 +22,7 @@ const (
 	listLimitKeys        byte = 10
 	listBulks            byte = 11
 	listBulkRefusals     byte = 12
+	listSearch           byte = 13
 )
 
 // pageTokenFormat is the first byte of a token.

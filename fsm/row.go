@@ -210,9 +210,7 @@ func (p *process) read(r *registry.ProcessRecord) {
 	if r.PastLives = nil; p.past != nil {
 		r.PastLives = p.past.lives
 	}
-	if r.EndedAtMs = 0; p.terminal != nil {
-		r.EndedAtMs = p.terminal.OccurredAtMs
-	}
+	r.EndedAtMs = p.endedAtMs()
 }
 
 func (p *process) status() registry.ProcessStatus {

@@ -81,6 +81,8 @@ type state struct {
 	// changes has the changes that the entry being applied has made so far. They are
 	// returned with its result, and are no part of the state.
 	changes []registry.ProcessChange
+	// milestones are the versions of processes that these changes have registered or ended.
+	milestones []*process
 }
 
 func newState() *state {
@@ -285,4 +287,7 @@ func (s *state) noteChange(p *process, kind registry.ChangeKind, sequence uint64
 	s.changes = append(s.changes, registry.ProcessChange{
 		Revision: s.Revision, ProcessID: p.id, Life: p.life, Kind: kind, Sequence: sequence,
 	})
+	if kind == registry.ChangeRegistered || kind == registry.ChangeEnded {
+		s.milestones = append(s.milestones, p)
+	}
 }

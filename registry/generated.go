@@ -67,6 +67,11 @@ func (w OutputKind) String() string                   { return outputKinds.text(
 func (w OutputKind) MarshalText() ([]byte, error)     { return []byte(w.String()), nil }
 func (w *OutputKind) UnmarshalText(text []byte) error { return outputKinds.read(w, text) }
 
+func (w ProcessOrder) Known() bool                      { return processOrders.known(w) }
+func (w ProcessOrder) String() string                   { return processOrders.text(w) }
+func (w ProcessOrder) MarshalText() ([]byte, error)     { return []byte(w.String()), nil }
+func (w *ProcessOrder) UnmarshalText(text []byte) error { return processOrders.read(w, text) }
+
 func (w ProcessState) Known() bool                      { return processStates.known(w) }
 func (w ProcessState) String() string                   { return processStates.text(w) }
 func (w ProcessState) MarshalText() ([]byte, error)     { return []byte(w.String()), nil }

@@ -88,6 +88,7 @@ var (
 		ChangeWakeTarget: "wake_target", ChangePruned: "pruned", ChangeUpdated: "updated",
 	}
 	scheduleOverlaps = words[ScheduleOverlap]{OverlapStart: "start", OverlapSkip: "skip", OverlapWait: "wait"}
+	processOrders    = words[ProcessOrder]{OrderNewest: "newest", OrderEnded: "ended", OrderDuration: "duration", OrderAttempts: "attempts"}
 	bulkActions      = words[BulkAction]{BulkContinue: "continue", BulkRestart: "restart", BulkCancel: "cancel", BulkRelease: "release"}
 	bulkStates       = words[BulkState]{BulkRunning: "running", BulkPaused: "paused", BulkStopped: "stopped", BulkDone: "done"}
 )

@@ -709,6 +709,32 @@ func (s *registryService) FinishProcesses(ctx context.Context, in *pb.FinishProc
 	return wire.FinishProcessesResponse(answer), err
 }
 
+func (s *registryService) SearchProcesses(ctx context.Context, in *pb.SearchProcessesRequest) (*pb.SearchProcessesResponse, error) {
+	backend, err := offered[registry.Search](s.backend)
+	if err != nil {
+		return nil, err
+	}
+	query, page, err := wire.SearchProcessesArguments(in)
+	if err != nil {
+		return nil, err
+	}
+	answer, err := backend.SearchProcesses(ctx, query, page)
+	return wire.SearchProcessesResponse(answer), err
+}
+
+func (s *registryService) Activity(ctx context.Context, in *pb.ActivityRequest) (*pb.ActivityResponse, error) {
+	backend, err := offered[registry.Activities](s.backend)
+	if err != nil {
+		return nil, err
+	}
+	spanMs, err := wire.ActivityArguments(in)
+	if err != nil {
+		return nil, err
+	}
+	answer, err := backend.Activity(ctx, spanMs)
+	return wire.ActivityResponse(answer), err
+}
+
 func (s *adminService) TransferLeadership(ctx context.Context, in *pb.TransferLeadershipRequest) (*pb.TransferLeadershipResponse, error) {
 	toID, err := wire.TransferLeadershipArguments(in)
 	if err != nil {

@@ -277,6 +277,14 @@ func (f *fakeBackend) FinishProcesses(ctx context.Context, ends []registry.Proce
 	return reply[[]registry.RefusedEnd](f, ctx, "FinishProcesses", ends)
 }
 
+func (f *fakeBackend) SearchProcesses(ctx context.Context, query registry.ProcessQuery, page registry.PageRequest) (registry.SearchResult, error) {
+	return reply[registry.SearchResult](f, ctx, "SearchProcesses", query, page)
+}
+
+func (f *fakeBackend) Activity(ctx context.Context, spanMs uint64) (registry.Activity, error) {
+	return reply[registry.Activity](f, ctx, "Activity", spanMs)
+}
+
 func (f *fakeBackend) ClusterStatus(ctx context.Context) (registry.ClusterStatus, error) {
 	return reply[registry.ClusterStatus](f, ctx, "ClusterStatus")
 }
@@ -467,6 +475,10 @@ var plainCalls = []callRow{
 		return wire.ListBulkRefusalsRequest(args[0].(uint64), args[1].(registry.PageRequest))
 	}, result(wire.ListBulkRefusalsResult)},
 	{"FinishProcesses", []any{wiretest.Full[[]registry.ProcessEnd](1)}, answerOf[[]registry.RefusedEnd](), func(args []any) proto.Message { return wire.FinishProcessesRequest(args[0].([]registry.ProcessEnd)) }, result(wire.FinishProcessesResult)},
+	{"SearchProcesses", []any{wiretest.Full[registry.ProcessQuery](1), wiretest.Full[registry.PageRequest](2)}, answerOf[registry.SearchResult](), func(args []any) proto.Message {
+		return wire.SearchProcessesRequest(args[0].(registry.ProcessQuery), args[1].(registry.PageRequest))
+	}, result(wire.SearchProcessesResult)},
+	{"Activity", []any{wiretest.Full[uint64](1)}, answerOf[registry.Activity](), func(args []any) proto.Message { return wire.ActivityRequest(args[0].(uint64)) }, result(wire.ActivityResult)},
 	{"ClusterStatus", nil, answerOf[registry.ClusterStatus](), func(args []any) proto.Message { return new(pb.ClusterStatusRequest) }, result(wire.ClusterStatusResult)},
 	{"TransferLeadership", []any{wiretest.Full[string](1)}, nil, func(args []any) proto.Message { return wire.TransferLeadershipRequest(args[0].(string)) }, nil},
 	{"FormCluster", []any{wiretest.Full[[]string](1)}, nil, func(args []any) proto.Message { return wire.FormClusterRequest(args[0].([]string)) }, nil},

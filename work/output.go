@@ -16,18 +16,18 @@ import (
 // as registry.FailureLeaseExpired, come from the cluster.
 const (
 	// FailureHandler: the handler returned an error without a code.
-	FailureHandler = "handler_failed"
+	FailureHandler = rules.FailureHandler
 	// FailurePanic: the handler panicked or ended its goroutine.
-	FailurePanic = "panic"
+	FailurePanic = rules.FailurePanic
 	// FailureOutput: the value of the handler, of a step or of Run.Progress cannot
 	// be stored.
-	FailureOutput = "output_refused"
+	FailureOutput = rules.FailureOutput
 	// FailureCannotWait: the registry refused to let the job wait without a worker,
 	// or the job is started once at most.
-	FailureCannotWait = "cannot_wait"
+	FailureCannotWait = rules.FailureCannotWait
 	// FailureStepChanged: the job went on after its end, and the handler cannot read a result that
 	// it had kept.
-	FailureStepChanged = "step_changed"
+	FailureStepChanged = rules.FailureStepChanged
 )
 
 // Fail is an error with which a handler ends its job as failed, without another

@@ -21,6 +21,33 @@ func ValidateFilter(f registry.ProcessListFilter) error {
 	return checkOptional("filter.definition", f.Definition)
 }
 
+// ValidateQuery checks the query of a search. Spec 5.49.
+func ValidateQuery(q registry.ProcessQuery) error {
+	if q.Order != 0 && !q.Order.Known() {
+		return invalid("query.order", "order %q is not known", q.Order)
+	}
+	return ValidateFilter(q.Filter)
+}
+
+// The codes with which package work ends a job whose handler has not chosen one.
+const (
+	FailureHandler     = "handler_failed"
+	FailurePanic       = "panic"
+	FailureOutput      = "output_refused"
+	FailureCannotWait  = "cannot_wait"
+	FailureStepChanged = "step_changed"
+)
+
+// Unforeseen tells a failure that happened to a program from one that it has chosen, such as a
+// refused approval. Spec 5.49.
+func Unforeseen(failure *registry.ProcessAwaitOutput) bool {
+	switch failure.Class {
+	case registry.ClassInternal, registry.ClassUnavailable, registry.ClassResourceLimit, registry.ClassTimeout:
+		return true
+	}
+	return slices.Contains([]string{FailureHandler, FailurePanic, FailureOutput, FailureCannotWait, FailureStepChanged}, failure.Code)
+}
+
 // within tells whether a time is between two bounds, of which 0 is none.
 func within(ms, since, until uint64) bool { return ms >= since && (until == 0 || ms < until) }
 

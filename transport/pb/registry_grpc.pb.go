@@ -88,6 +88,8 @@ const (
 	Registry_ListBulks_FullMethodName                 = "/holdfast.v1.Registry/ListBulks"
 	Registry_ListBulkRefusals_FullMethodName          = "/holdfast.v1.Registry/ListBulkRefusals"
 	Registry_FinishProcesses_FullMethodName           = "/holdfast.v1.Registry/FinishProcesses"
+	Registry_SearchProcesses_FullMethodName           = "/holdfast.v1.Registry/SearchProcesses"
+	Registry_Activity_FullMethodName                  = "/holdfast.v1.Registry/Activity"
 )
 
 // RegistryClient is the client API for Registry service.
@@ -296,6 +298,11 @@ type RegistryClient interface {
 	// FinishProcesses completes processes and releases their leases, each under its own fence. An end
 	// that is refused leaves the others done. Errors: InvalidArgument, TooLarge.
 	FinishProcesses(ctx context.Context, in *FinishProcessesRequest, opts ...grpc.CallOption) (*FinishProcessesResponse, error)
+	// SearchProcesses reads one page of the records that match, in an order, and counts them all. Each
+	// call looks at all processes.
+	SearchProcesses(ctx context.Context, in *SearchProcessesRequest, opts ...grpc.CallOption) (*SearchProcessesResponse, error)
+	// Activity reads how much work came and went in the last hours, by kind.
+	Activity(ctx context.Context, in *ActivityRequest, opts ...grpc.CallOption) (*ActivityResponse, error)
 }
 
 type registryClient struct {
@@ -996,6 +1003,26 @@ func (c *registryClient) FinishProcesses(ctx context.Context, in *FinishProcesse
 	return out, nil
 }
 
+func (c *registryClient) SearchProcesses(ctx context.Context, in *SearchProcessesRequest, opts ...grpc.CallOption) (*SearchProcessesResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SearchProcessesResponse)
+	err := c.cc.Invoke(ctx, Registry_SearchProcesses_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *registryClient) Activity(ctx context.Context, in *ActivityRequest, opts ...grpc.CallOption) (*ActivityResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ActivityResponse)
+	err := c.cc.Invoke(ctx, Registry_Activity_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // RegistryServer is the server API for Registry service.
 // All implementations must embed UnimplementedRegistryServer
 // for forward compatibility.
@@ -1202,6 +1229,11 @@ type RegistryServer interface {
 	// FinishProcesses completes processes and releases their leases, each under its own fence. An end
 	// that is refused leaves the others done. Errors: InvalidArgument, TooLarge.
 	FinishProcesses(context.Context, *FinishProcessesRequest) (*FinishProcessesResponse, error)
+	// SearchProcesses reads one page of the records that match, in an order, and counts them all. Each
+	// call looks at all processes.
+	SearchProcesses(context.Context, *SearchProcessesRequest) (*SearchProcessesResponse, error)
+	// Activity reads how much work came and went in the last hours, by kind.
+	Activity(context.Context, *ActivityRequest) (*ActivityResponse, error)
 	mustEmbedUnimplementedRegistryServer()
 }
 
@@ -1418,6 +1450,12 @@ func (UnimplementedRegistryServer) ListBulkRefusals(context.Context, *ListBulkRe
 }
 func (UnimplementedRegistryServer) FinishProcesses(context.Context, *FinishProcessesRequest) (*FinishProcessesResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method FinishProcesses not implemented")
+}
+func (UnimplementedRegistryServer) SearchProcesses(context.Context, *SearchProcessesRequest) (*SearchProcessesResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method SearchProcesses not implemented")
+}
+func (UnimplementedRegistryServer) Activity(context.Context, *ActivityRequest) (*ActivityResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Activity not implemented")
 }
 func (UnimplementedRegistryServer) mustEmbedUnimplementedRegistryServer() {}
 func (UnimplementedRegistryServer) testEmbeddedByValue()                  {}
@@ -2682,6 +2720,42 @@ func _Registry_FinishProcesses_Handler(srv interface{}, ctx context.Context, dec
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Registry_SearchProcesses_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SearchProcessesRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(RegistryServer).SearchProcesses(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Registry_SearchProcesses_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(RegistryServer).SearchProcesses(ctx, req.(*SearchProcessesRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Registry_Activity_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ActivityRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(RegistryServer).Activity(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Registry_Activity_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(RegistryServer).Activity(ctx, req.(*ActivityRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Registry_ServiceDesc is the grpc.ServiceDesc for Registry service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -2964,6 +3038,14 @@ var Registry_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "FinishProcesses",
 			Handler:    _Registry_FinishProcesses_Handler,
+		},
+		{
+			MethodName: "SearchProcesses",
+			Handler:    _Registry_SearchProcesses_Handler,
+		},
+		{
+			MethodName: "Activity",
+			Handler:    _Registry_Activity_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

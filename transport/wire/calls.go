@@ -67,6 +67,7 @@ var rowsOfCalls = map[string]row{
 	"SetExternalRef":         {Roles: apps},
 	"GetProcess":             {Roles: everybody},
 	"ListProcesses":          {Roles: readers},
+	"SearchProcesses":        {Roles: readers},
 	"ListNonTerminal":        {Roles: readers},
 	"CompleteProcess":        {Roles: apps},
 	"RecordFirstStarted":     {Roles: apps},
@@ -106,6 +107,7 @@ var rowsOfCalls = map[string]row{
 	"Park":                 {Roles: apps},
 	"UpdateProcess":        {Roles: apps},
 	"WorkCounts":           {Roles: readers},
+	"Activity":             {Roles: readers},
 	"FinishProcesses":      {Roles: apps},
 	"Batch":                {Roles: apps},
 

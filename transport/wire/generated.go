@@ -72,6 +72,47 @@ func (d *decoder) abandonRequest(m *pb.AbandonRequest) registry.AbandonRequest {
 	}
 }
 
+func ActivityPointToPB(in registry.ActivityPoint) *pb.ActivityPoint { return activityPointToPB(&in) }
+
+func ActivityPointFromPB(m *pb.ActivityPoint) (registry.ActivityPoint, error) {
+	return decode(m, "activityPoint", (*decoder).activityPoint)
+}
+
+func activityPointToPB(in *registry.ActivityPoint) *pb.ActivityPoint {
+	out := new(pb.ActivityPoint)
+	fillActivityPoint(out, in)
+	return out
+}
+
+func fillActivityPoint(out *pb.ActivityPoint, in *registry.ActivityPoint) {
+	out.AtMs = in.AtMs
+	out.Submitted = in.Submitted
+	out.Ended = in.Ended
+	out.Failed = in.Failed
+	out.Waiting = in.Waiting
+	out.MeanWaitMs = in.MeanWaitMs
+	out.LongestWaitMs = in.LongestWaitMs
+	out.MeanRunMs = in.MeanRunMs
+	out.LongestRunMs = in.LongestRunMs
+}
+
+func (d *decoder) activityPoint(m *pb.ActivityPoint) registry.ActivityPoint {
+	if m == nil {
+		return registry.ActivityPoint{}
+	}
+	return registry.ActivityPoint{
+		AtMs:          m.AtMs,
+		Submitted:     m.Submitted,
+		Ended:         m.Ended,
+		Failed:        m.Failed,
+		Waiting:       m.Waiting,
+		MeanWaitMs:    m.MeanWaitMs,
+		LongestWaitMs: m.LongestWaitMs,
+		MeanRunMs:     m.MeanRunMs,
+		LongestRunMs:  m.LongestRunMs,
+	}
+}
+
 func AlarmToPB(in registry.Alarm) *pb.Alarm { return alarmToPB(&in) }
 
 func AlarmFromPB(m *pb.Alarm) (registry.Alarm, error) { return decode(m, "alarm", (*decoder).alarm) }
@@ -791,6 +832,35 @@ func (d *decoder) finding(m *pb.Finding) registry.Finding {
 		Node:     m.Node,
 		Text:     m.Text,
 		Advice:   m.Advice,
+	}
+}
+
+func KindActivityToPB(in registry.KindActivity) *pb.KindActivity { return kindActivityToPB(&in) }
+
+func KindActivityFromPB(m *pb.KindActivity) (registry.KindActivity, error) {
+	return decode(m, "kindActivity", (*decoder).kindActivity)
+}
+
+func kindActivityToPB(in *registry.KindActivity) *pb.KindActivity {
+	out := new(pb.KindActivity)
+	fillKindActivity(out, in)
+	return out
+}
+
+func fillKindActivity(out *pb.KindActivity, in *registry.KindActivity) {
+	out.Kind = in.Kind
+	out.Others = in.Others
+	out.Points = rows(in.Points, fillActivityPoint)
+}
+
+func (d *decoder) kindActivity(m *pb.KindActivity) registry.KindActivity {
+	if m == nil {
+		return registry.KindActivity{}
+	}
+	return registry.KindActivity{
+		Kind:   m.Kind,
+		Others: m.Others,
+		Points: list(d, m.Points, "points", (*decoder).activityPoint),
 	}
 }
 
@@ -2035,6 +2105,35 @@ func (d *decoder) processPruneReport(m *pb.ProcessPruneReport) registry.ProcessP
 	return registry.ProcessPruneReport{
 		PrunedProcesses: m.PrunedProcesses,
 		PrunedEvents:    m.PrunedEvents,
+	}
+}
+
+func ProcessQueryToPB(in registry.ProcessQuery) *pb.ProcessQuery { return processQueryToPB(&in) }
+
+func ProcessQueryFromPB(m *pb.ProcessQuery) (registry.ProcessQuery, error) {
+	return decode(m, "processQuery", (*decoder).processQuery)
+}
+
+func processQueryToPB(in *registry.ProcessQuery) *pb.ProcessQuery {
+	out := new(pb.ProcessQuery)
+	fillProcessQuery(out, in)
+	return out
+}
+
+func fillProcessQuery(out *pb.ProcessQuery, in *registry.ProcessQuery) {
+	out.Filter = processListFilterToPB(&in.Filter)
+	out.Order = pb.ProcessOrder(in.Order)
+	out.NeedsLook = in.NeedsLook
+}
+
+func (d *decoder) processQuery(m *pb.ProcessQuery) registry.ProcessQuery {
+	if m == nil {
+		return registry.ProcessQuery{}
+	}
+	return registry.ProcessQuery{
+		Filter:    nested(d, m.Filter, "filter", (*decoder).processListFilter),
+		Order:     word[registry.ProcessOrder](d, m.Order, "order"),
+		NeedsLook: m.NeedsLook,
 	}
 }
 
@@ -4453,6 +4552,64 @@ func FinishProcessesResult(m *pb.FinishProcessesResponse) (answer []registry.Ref
 	return answer, d.failure()
 }
 
+func SearchProcessesRequest(query registry.ProcessQuery, page registry.PageRequest) *pb.SearchProcessesRequest {
+	out := new(pb.SearchProcessesRequest)
+	out.Query = processQueryToPB(&query)
+	out.Page = pageRequestToPB(&page)
+	return out
+}
+
+func SearchProcessesArguments(m *pb.SearchProcessesRequest) (query registry.ProcessQuery, page registry.PageRequest, err error) {
+	d := new(decoder)
+	query = nested(d, m.Query, "query", (*decoder).processQuery)
+	page = nested(d, m.Page, "page", (*decoder).pageRequest)
+	return query, page, d.failure()
+}
+
+func SearchProcessesResponse(answer registry.SearchResult) *pb.SearchProcessesResponse {
+	out := new(pb.SearchProcessesResponse)
+	out.Records = rows(answer.Records, fillProcessRecord)
+	out.NextPageToken = answer.NextPageToken
+	out.Total = answer.Total
+	return out
+}
+
+func SearchProcessesResult(m *pb.SearchProcessesResponse) (answer registry.SearchResult, err error) {
+	d := new(decoder)
+	answer.Records = list(d, m.Records, "records", (*decoder).processRecord)
+	answer.NextPageToken = m.NextPageToken
+	answer.Total = m.Total
+	return answer, d.failure()
+}
+
+func ActivityRequest(spanMs uint64) *pb.ActivityRequest {
+	out := new(pb.ActivityRequest)
+	out.SpanMs = spanMs
+	return out
+}
+
+func ActivityArguments(m *pb.ActivityRequest) (spanMs uint64, err error) {
+	d := new(decoder)
+	spanMs = m.SpanMs
+	return spanMs, d.failure()
+}
+
+func ActivityResponse(answer registry.Activity) *pb.ActivityResponse {
+	out := new(pb.ActivityResponse)
+	out.StepMs = answer.StepMs
+	out.KnownSinceMs = answer.KnownSinceMs
+	out.Kinds = rows(answer.Kinds, fillKindActivity)
+	return out
+}
+
+func ActivityResult(m *pb.ActivityResponse) (answer registry.Activity, err error) {
+	d := new(decoder)
+	answer.StepMs = m.StepMs
+	answer.KnownSinceMs = m.KnownSinceMs
+	answer.Kinds = list(d, m.Kinds, "kinds", (*decoder).kindActivity)
+	return answer, d.failure()
+}
+
 func ClusterStatusResponse(answer registry.ClusterStatus) *pb.ClusterStatusResponse {
 	out := new(pb.ClusterStatusResponse)
 	out.ClusterId = answer.ClusterID
@@ -4735,6 +4892,8 @@ func SetSession(request proto.Message, value *pb.SessionStamp) bool {
 // SetReadLevel returns false if the request has no such field.
 func SetReadLevel(request proto.Message, value pb.ReadLevel) bool {
 	switch m := request.(type) {
+	case *pb.ActivityRequest:
+		m.ReadLevel = value
 	case *pb.CountEventsThroughRequest:
 		m.ReadLevel = value
 	case *pb.EarlierEventsRequest:
@@ -4776,6 +4935,8 @@ func SetReadLevel(request proto.Message, value pb.ReadLevel) bool {
 	case *pb.PreviewContinueRequest:
 		m.ReadLevel = value
 	case *pb.RecentEventsRequest:
+		m.ReadLevel = value
+	case *pb.SearchProcessesRequest:
 		m.ReadLevel = value
 	case *pb.WakeEventsAfterRequest:
 		m.ReadLevel = value

@@ -5,6 +5,7 @@ package wire
 var trips = []trip{
 	newTrip(AbandonEvidenceToPB, AbandonEvidenceFromPB),
 	newTrip(AbandonRequestToPB, AbandonRequestFromPB),
+	newTrip(ActivityPointToPB, ActivityPointFromPB),
 	newTrip(AlarmToPB, AlarmFromPB),
 	newTrip(AnswerInfoToPB, AnswerInfoFromPB),
 	newTrip(AuthorToPB, AuthorFromPB),
@@ -29,6 +30,7 @@ var trips = []trip{
 	newTrip(FenceToPB, FenceFromPB),
 	newTrip(FenceStatusToPB, FenceStatusFromPB),
 	newTrip(FindingToPB, FindingFromPB),
+	newTrip(KindActivityToPB, KindActivityFromPB),
 	newTrip(LabelToPB, LabelFromPB),
 	newTrip(LeaseOwnerIdentityToPB, LeaseOwnerIdentityFromPB),
 	newTrip(LeaseOwnerLivenessToPB, LeaseOwnerLivenessFromPB),
@@ -68,6 +70,7 @@ var trips = []trip{
 	newTrip(ProcessListFilterToPB, ProcessListFilterFromPB),
 	newTrip(ProcessPolicyToPB, ProcessPolicyFromPB),
 	newTrip(ProcessPruneReportToPB, ProcessPruneReportFromPB),
+	newTrip(ProcessQueryToPB, ProcessQueryFromPB),
 	newTrip(ProcessRecordToPB, ProcessRecordFromPB),
 	newTrip(ProcessRegistrationToPB, ProcessRegistrationFromPB),
 	newTrip(ProcessRunsToPB, ProcessRunsFromPB),

@@ -1,0 +1,34 @@
+package decide
+
+import (
+	"cmp"
+	"context"
+
+	"github.com/holdfast-registry/holdfast/fsm"
+	"github.com/holdfast-registry/holdfast/internal/rules"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+var _ registry.Search = (*Registry)(nil)
+
+// SearchProcesses implements registry.Search.
+func (r *Registry) SearchProcesses(ctx context.Context, query registry.ProcessQuery, page registry.PageRequest) (registry.SearchResult, error) {
+	if err := cmp.Or(rules.ValidateQuery(query), rules.ValidatePage(page)); err != nil {
+		return registry.SearchResult{}, err
+	}
+	caller := registry.OptionsFrom(ctx).Caller
+	search, err := fsm.NewSearch(query, page, func(kind string) bool { return caller == nil || caller.MayUse(kind) })
+	if err != nil {
+		return registry.SearchResult{}, err
+	}
+	// Only the first part needs a read barrier: the state of this node never goes back behind it.
+	for part, later := ctx, registry.WithReadLevel(ctx, registry.Stale); !search.Done; part = later {
+		if ctx.Err() != nil {
+			return registry.SearchResult{}, registry.Errorf(registry.CodeOverloaded, registry.Fields{}, "the call ended before all processes were looked at")
+		}
+		if err := r.log.Read(part, search.Next); err != nil {
+			return registry.SearchResult{}, err
+		}
+	}
+	return search.Result, nil
+}

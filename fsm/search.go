@@ -1,0 +1,250 @@
+package fsm
+
+import (
+	"cmp"
+	"encoding/binary"
+	"reflect"
+	"slices"
+	"strings"
+
+	"github.com/holdfast-registry/holdfast/internal/rules"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// Search finds one page of processes in an order that no index has. It looks at all of them, a part
+// in each call of Next, so writes go on meanwhile. Spec 5.49.
+type Search struct {
+	// Done is set when Result is.
+	Done   bool
+	Result registry.SearchResult
+
+	query   registry.ProcessQuery
+	visible func(kind string) bool
+	// plain tells that the filter needs no record.
+	plain bool
+	pager *pager[registry.ProcessRecord]
+	// nowMs is the same for all pages, so that the duration of a running process stands still.
+	nowMs uint64
+	// below is the id before which the search goes on. It goes down, since ids that sort by time
+	// then bring the best ones first.
+	below string
+	// after is the last rank of the page before. A process behind worst cannot get on this page.
+	after, worst *rank
+	best         []ranked
+}
+
+// rank is the place of a process in an order: the greater value first, then the greater id.
+type rank struct {
+	value uint64
+	id    string
+}
+
+func (r rank) compare(other rank) int {
+	if r.value != other.value {
+		return cmp.Compare(other.value, r.value)
+	}
+	return strings.Compare(other.id, r.id)
+}
+
+type ranked struct {
+	rank
+	*process
+}
+
+// NewSearch begins a search among the processes of the visible kinds.
+func NewSearch(query registry.ProcessQuery, request registry.PageRequest, visible func(kind string) bool) (*Search, error) {
+	if query.NeedsLook {
+		query.Filter.Status = cmp.Or(query.Filter.Status, registry.StatusAny)
+	}
+	query.Order, query.Filter.Status = cmp.Or(query.Order, registry.OrderNewest), cmp.Or(query.Filter.Status, registry.StatusRunning)
+	pager, err := newPager[registry.ProcessRecord](request, listSearch)
+	if err != nil {
+		return nil, err
+	}
+	rest := query.Filter
+	rest.Status, rest.Kind, rest.IDPrefix = 0, "", ""
+	// No text in UTF-8 has the byte 0xff.
+	q := &Search{query: query, visible: visible, plain: reflect.ValueOf(rest).IsZero(), pager: pager, below: query.Filter.IDPrefix + "\xff"}
+	if cursor := []byte(pager.after); request.Token != "" {
+		if len(cursor) < 17 || cursor[0] != byte(query.Order) {
+			return nil, errForeignToken()
+		}
+		q.nowMs, q.after = binary.BigEndian.Uint64(cursor[1:]), &rank{binary.BigEndian.Uint64(cursor[9:]), string(cursor[17:])}
+	}
+	return q, nil
+}
+
+func (q *Search) cursor(r rank) string {
+	return string(binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64([]byte{byte(q.query.Order)}, q.nowMs), r.value)) + r.id
+}
+
+// Next looks at the next processes.
+func (q *Search) Next(v View) {
+	s, examined, start := v.state, 0, q.below
+	q.nowMs = cmp.Or(q.nowMs, s.ClockMs)
+	var record registry.ProcessRecord
+	s.processes.Descend(start, func(id string, p *process) bool {
+		if examined == 0 && id == start {
+			return true
+		}
+		if !strings.HasPrefix(id, q.query.Filter.IDPrefix) {
+			return false
+		}
+		if q.matches(s, p, &record) {
+			q.Result.Total++
+			q.consider(ranked{rank{q.valueOf(p), id}, p})
+		}
+		q.below = id
+		examined++
+		return examined < registry.MaxPageExamined
+	})
+	if examined < registry.MaxPageExamined {
+		q.finish(s)
+	}
+}
+
+// matches makes the record, which takes longest, only if the rest cannot decide.
+func (q *Search) matches(s *state, p *process, record *registry.ProcessRecord) bool {
+	f, kind := &q.query.Filter, p.common.Identity.Kind
+	switch {
+	case f.Kind != "" && f.Kind != kind, f.Status != registry.StatusAny && registry.ProcessState(f.Status) != p.status().State:
+		return false
+	case len(f.Labels) > len(p.labels), p.createdAtMs < f.RegisteredSinceMs, p.updatedAtMs < f.EndedSinceMs:
+		return false
+	case !q.visible(kind), q.query.NeedsLook && !s.needsLook(p, q.nowMs):
+		return false
+	case q.plain:
+		return true
+	}
+	p.read(record)
+	return s.matches(f, p, record)
+}
+
+func (q *Search) valueOf(p *process) uint64 {
+	switch q.query.Order {
+	case registry.OrderEnded:
+		return p.endedAtMs()
+	case registry.OrderDuration:
+		if startedMs, ok := p.startedAtMs(); ok {
+			return max(startedMs, cmp.Or(p.endedAtMs(), q.nowMs)) - startedMs
+		}
+		return 0
+	case registry.OrderAttempts:
+		return p.runs().Attempts
+	}
+	return p.life
+}
+
+// consider keeps one more than a page, to know whether another page follows.
+func (q *Search) consider(r ranked) {
+	if q.after != nil && r.compare(*q.after) <= 0 || q.worst != nil && r.compare(*q.worst) > 0 {
+		return
+	}
+	if q.best = append(q.best, r); len(q.best) >= 2*(q.pager.size+1) {
+		q.sort()
+		q.best = q.best[:q.pager.size+1]
+		q.worst = new(q.best[q.pager.size].rank)
+	}
+}
+
+func (q *Search) sort() {
+	slices.SortFunc(q.best, func(a, b ranked) int { return a.compare(b.rank) })
+}
+
+func (q *Search) finish(s *state) {
+	q.sort()
+	for _, r := range q.best {
+		record := r.Record()
+		record.HeldBackBy = s.heldBackBy(r.process)
+		if !q.pager.more(q.cursor(r.rank)) || !q.pager.add(record, pageBytes(&record)) {
+			break
+		}
+	}
+	q.Done, q.Result.Records, q.Result.NextPageToken = true, q.pager.page.Items, q.pager.page.NextToken
+}
+
+func (p *process) endedAtMs() uint64 {
+	if p.terminal == nil {
+		return 0
+	}
+	return p.terminal.OccurredAtMs
+}
+
+// startedAtMs is the first start, or the oldest lease that is known if no worker has recorded one. A
+// worker's clock may be wrong, so it is never before the registration.
+func (p *process) startedAtMs() (ms uint64, started bool) {
+	switch {
+	case p.firstStarted != nil:
+		ms = p.firstStarted.StartedAtMs
+	case p.ran != nil && len(p.ran.PastLeases) > 0:
+		ms = p.ran.PastLeases[0].ClaimedAtMs
+	case p.lease != nil:
+		ms = p.lease.ClaimedAtMs
+	default:
+		return 0, false
+	}
+	return max(ms, p.createdAtMs), true
+}
+
+const (
+	// lookBackMs is for how long a failure needs a look.
+	lookBackMs = 24 * 60 * 60 * 1000
+	// repeatedFailures is after how many a process is not expected to mend itself.
+	repeatedFailures = 3
+)
+
+// needsLook tells that a person has to act on a process. Spec 5.49.
+func (s *state) needsLook(p *process, nowMs uint64) bool {
+	if p.ended() {
+		return addClamped(p.terminal.OccurredAtMs, lookBackMs, 0) > nowMs && p.failedUnforeseen() && !s.dealtWith(p)
+	}
+	runs := p.runs()
+	switch {
+	case p.exhausted():
+		return true
+	case runs.Parked != nil || p.wait != nil || p.common.Disposition == registry.ExternallyOwned:
+		return false
+	case runs.Failures >= repeatedFailures:
+		return true
+	case p.leased() || runs.NotBeforeMs > 0 || nowMs <= addClamped(p.updatedAtMs, registry.StuckAfterMs, 0):
+		return false
+	}
+	return s.heldBackBy(p) == nil
+}
+
+// failedUnforeseen is false for an end that a program or a person has chosen.
+func (p *process) failedUnforeseen() bool {
+	end := p.terminal.Semantics.Terminal
+	switch output := &end.AwaitOutput; end.State {
+	case registry.StateAbandoned:
+		return p.abandonRequest == nil
+	case registry.StateFailed:
+		return p.exhausted() || rules.Unforeseen(output)
+	}
+	return false
+}
+
+// dealtWith tells that a failed process was run again as a copy, or that its cause has completed
+// without it.
+func (s *state) dealtWith(p *process) (yes bool) {
+	original := p.id
+	if cause := p.provenance.CausedBy; cause != nil {
+		parent, known := s.processes.Get(cause.ProcessID)
+		if known && parent.succeeded() && parent.revision > p.revision {
+			return true
+		}
+		if strings.HasPrefix(p.id, cause.ProcessID+rules.RetryMark) {
+			original = cause.ProcessID
+		}
+	}
+	prefix := original + rules.RetryMark
+	s.processes.Ascend(prefix, func(id string, retry *process) bool {
+		if !strings.HasPrefix(id, prefix) {
+			return false
+		}
+		cause := retry.provenance.CausedBy
+		yes = retry.life > p.life && cause != nil && cause.ProcessID == original
+		return !yes
+	})
+	return yes
+}
