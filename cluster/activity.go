@@ -77,6 +77,13 @@ func (a *activity) of(kind string, minute uint64) *kindActivity {
 	return a.kinds[kind]
 }
 
+// forget is for a snapshot, whose entries nobody has counted.
+func (a *activity) forget() {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.sinceMs, a.kinds, a.others = 0, nil, kindActivity{}
+}
+
 // applied counts an entry. It returns true if the caller has to call sample after sampleDelay.
 func (a *activity) applied(clockMs uint64, milestones []fsm.Milestone) (sample bool) {
 	a.mu.Lock()

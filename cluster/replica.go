@@ -139,6 +139,7 @@ func (r *replica) Restore(source io.ReadCloser) error {
 	}
 	if r.started.Load() {
 		failpoint("snapshot.install.after")
+		r.activity.forget()
 		p := r.position()
 		r.replaced(logEnd{p.Term, p.Index})
 	}

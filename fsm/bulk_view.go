@@ -118,16 +118,13 @@ func (v View) Select(b *Bulk, most int) (items []BulkItem, next BulkCursor) {
 		filter.Status = cmp.Or(filter.Status, registry.StatusFailed)
 	}
 	next.Listed = true
-	var record registry.ProcessRecord
 	examined := 0
 	v.state.processes.Ascend(max(b.Cursor.After+"\x00", filter.IDPrefix), func(id string, p *process) bool {
 		if !strings.HasPrefix(id, filter.IDPrefix) {
 			return false
 		}
-		if b.isFor(p) {
-			if p.read(&record); v.state.matches(&filter, p, &record) {
-				items = append(items, BulkItem{ProcessID: id, Life: p.life, OtherID: v.state.parentOf(p)})
-			}
+		if b.isFor(p) && v.state.matches(&filter, p) {
+			items = append(items, BulkItem{ProcessID: id, Life: p.life, OtherID: v.state.parentOf(p)})
 		}
 		if examined++; examined == registry.MaxPageExamined || len(items) == most {
 			next = BulkCursor{After: id}

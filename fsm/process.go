@@ -1,6 +1,8 @@
 package fsm
 
 import (
+	"cmp"
+	"slices"
 	"strings"
 
 	"github.com/holdfast-registry/holdfast/internal/rules"
@@ -136,16 +138,15 @@ func (v View) ListProcesses(filter registry.ProcessListFilter, request registry.
 	if err != nil {
 		return pager.page, err
 	}
-	var record registry.ProcessRecord
 	examine := func(p *process) bool {
 		if !strings.HasPrefix(p.id, filter.IDPrefix) || !pager.more(p.id) {
 			return false
 		}
-		p.read(&record)
-		if !v.state.matches(&filter, p, &record) {
+		if !v.state.matches(&filter, p) {
 			return true
 		}
-		record.RegistrationHash, record.HeldBackBy = hexOf(p.registrationHash), v.state.heldBackBy(p)
+		record := p.Record()
+		record.HeldBackBy = v.state.heldBackBy(p)
 		return pager.add(record, pageBytes(&record))
 	}
 	// What begins with the prefix stands together.
@@ -174,17 +175,44 @@ func (v View) ListProcesses(filter registry.ProcessListFilter, request registry.
 	return pager.page, nil
 }
 
-// matches tells whether a list has the process.
-func (s *state) matches(f *registry.ProcessListFilter, p *process, record *registry.ProcessRecord) bool {
-	if f.Owner != "" && (!s.live(p.lease) || f.Owner != p.lease.Owner.OwnerID) {
+// matches tells whether a list has the process. It makes no record, which would take most of the time
+// of a search. Spec 3.20.
+func (s *state) matches(f *registry.ProcessListFilter, p *process) bool {
+	status := cmp.Or(f.Status, registry.StatusRunning)
+	switch {
+	case f.Kind != "" && f.Kind != p.common.Identity.Kind,
+		!within(p.createdAtMs, f.RegisteredSinceMs, f.RegisteredUntilMs),
+		status == registry.StatusRunning && p.ended(),
+		status != registry.StatusAny && registry.ProcessState(status) != p.status().State,
+		(f.EndedSinceMs > 0 || f.EndedUntilMs > 0) && (!p.ended() || !within(p.endedAtMs(), f.EndedSinceMs, f.EndedUntilMs)),
+		f.Waiting != nil && *f.Waiting != (p.wait != nil),
+		!strings.HasPrefix(p.id, f.IDPrefix),
+		f.Owner != "" && (!s.live(p.lease) || f.Owner != p.lease.Owner.OwnerID),
+		f.CausedBy != "" && (p.provenance.CausedBy == nil || p.provenance.CausedBy.ProcessID != f.CausedBy),
+		f.Code != "" && f.Code != p.failureCode(),
+		f.Stuck && !s.stuck(p):
 		return false
 	}
-	if f.EndedSinceMs > 0 || f.EndedUntilMs > 0 {
-		if p.terminal == nil || p.terminal.OccurredAtMs < f.EndedSinceMs || f.EndedUntilMs > 0 && p.terminal.OccurredAtMs >= f.EndedUntilMs {
+	for _, label := range f.Labels {
+		if !slices.Contains(p.labels, label) {
 			return false
 		}
 	}
-	return (!f.Stuck || s.stuck(p)) && rules.MatchesFilter(*f, record)
+	return len(f.Definition) == 0 || rules.HasDefinition(&p.common.Identity, f.Definition)
+}
+
+// within tells whether a time is between two bounds, of which 0 is none.
+func within(ms, since, until uint64) bool { return ms >= since && (until == 0 || ms < until) }
+
+// failureCode is rules.FailureCode without a record.
+func (p *process) failureCode() string {
+	switch {
+	case p.ended():
+		return p.terminal.Semantics.Terminal.AwaitOutput.Code
+	case p.ran != nil && p.ran.LastFailure != nil:
+		return p.ran.LastFailure.Code
+	}
+	return ""
 }
 
 // stuck tells that somebody should look at the process. Spec 3.20.

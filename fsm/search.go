@@ -3,7 +3,6 @@ package fsm
 import (
 	"cmp"
 	"encoding/binary"
-	"reflect"
 	"slices"
 	"strings"
 
@@ -20,9 +19,7 @@ type Search struct {
 
 	query   registry.ProcessQuery
 	visible func(kind string) bool
-	// plain tells that the filter needs no record.
-	plain bool
-	pager *pager[registry.ProcessRecord]
+	pager   *pager[registry.ProcessRecord]
 	// nowMs is the same for all pages, so that the duration of a running process stands still.
 	nowMs uint64
 	// below is the id before which the search goes on. It goes down, since ids that sort by time
@@ -31,6 +28,9 @@ type Search struct {
 	// after is the last rank of the page before. A process behind worst cannot get on this page.
 	after, worst *rank
 	best         []ranked
+	// part is a buffer. sink keeps the compiler from dropping the reads of prefetch.
+	part []*process
+	sink uint64
 }
 
 // rank is the place of a process in an order: the greater value first, then the greater id.
@@ -56,15 +56,13 @@ func NewSearch(query registry.ProcessQuery, request registry.PageRequest, visibl
 	if query.NeedsLook {
 		query.Filter.Status = cmp.Or(query.Filter.Status, registry.StatusAny)
 	}
-	query.Order, query.Filter.Status = cmp.Or(query.Order, registry.OrderNewest), cmp.Or(query.Filter.Status, registry.StatusRunning)
+	query.Order = cmp.Or(query.Order, registry.OrderNewest)
 	pager, err := newPager[registry.ProcessRecord](request, listSearch)
 	if err != nil {
 		return nil, err
 	}
-	rest := query.Filter
-	rest.Status, rest.Kind, rest.IDPrefix = 0, "", ""
 	// No text in UTF-8 has the byte 0xff.
-	q := &Search{query: query, visible: visible, plain: reflect.ValueOf(rest).IsZero(), pager: pager, below: query.Filter.IDPrefix + "\xff"}
+	q := &Search{query: query, visible: visible, pager: pager, below: query.Filter.IDPrefix + "\xff"}
 	if cursor := []byte(pager.after); request.Token != "" {
 		if len(cursor) < 17 || cursor[0] != byte(query.Order) {
 			return nil, errForeignToken()
@@ -80,44 +78,57 @@ func (q *Search) cursor(r rank) string {
 
 // Next looks at the next processes.
 func (q *Search) Next(v View) {
-	s, examined, start := v.state, 0, q.below
-	q.nowMs = cmp.Or(q.nowMs, s.ClockMs)
-	var record registry.ProcessRecord
-	s.processes.Descend(start, func(id string, p *process) bool {
-		if examined == 0 && id == start {
-			return true
-		}
-		if !strings.HasPrefix(id, q.query.Filter.IDPrefix) {
+	s := v.state
+	q.nowMs, q.part = cmp.Or(q.nowMs, s.ClockMs), q.part[:0]
+	s.processes.Descend(q.below, func(id string, p *process) bool {
+		if q.query.Filter.IDPrefix != "" && !strings.HasPrefix(id, q.query.Filter.IDPrefix) {
 			return false
 		}
-		if q.matches(s, p, &record) {
-			q.Result.Total++
-			q.consider(ranked{rank{q.valueOf(p), id}, p})
+		if len(q.part) > 0 || id != q.below {
+			q.part = append(q.part, p)
 		}
-		q.below = id
-		examined++
-		return examined < registry.MaxPageExamined
+		return len(q.part) < registry.MaxPageExamined
 	})
-	if examined < registry.MaxPageExamined {
-		q.finish(s)
+	for some := range slices.Chunk(q.part, prefetched) {
+		q.sink += prefetch(some)
+		for _, p := range some {
+			if s.matches(&q.query.Filter, p) && q.visible(p.common.Identity.Kind) && (!q.query.NeedsLook || s.needsLook(p, q.nowMs)) {
+				q.Result.Total++
+				q.consider(ranked{rank{q.valueOf(p), p.id}, p})
+			}
+		}
 	}
+	if len(q.part) < registry.MaxPageExamined {
+		q.finish(s)
+		return
+	}
+	q.below = q.part[len(q.part)-1].id
 }
 
-// matches makes the record, which takes longest, only if the rest cannot decide.
-func (q *Search) matches(s *state, p *process, record *registry.ProcessRecord) bool {
-	f, kind := &q.query.Filter, p.common.Identity.Kind
-	switch {
-	case f.Kind != "" && f.Kind != kind, f.Status != registry.StatusAny && registry.ProcessState(f.Status) != p.status().State:
-		return false
-	case len(f.Labels) > len(p.labels), p.createdAtMs < f.RegisteredSinceMs, p.updatedAtMs < f.EndedSinceMs:
-		return false
-	case !q.visible(kind), q.query.NeedsLook && !s.needsLook(p, q.nowMs):
-		return false
-	case q.plain:
-		return true
+// prefetched processes fit into the processor's cache.
+const prefetched = 128
+
+// prefetch reads the values that a search needs, and returns a number without meaning. A search waits
+// for memory most of the time, and in loops as short as these the processor waits for many reads at once.
+func prefetch(some []*process) (sum uint64) {
+	for _, p := range some {
+		sum += uint64(len(p.id)) + p.createdAtMs + p.beganMs + uint64(p.bytes) + uint64(len(p.labels))
 	}
-	p.read(record)
-	return s.matches(f, p, record)
+	for _, p := range some {
+		if p.firstStarted != nil {
+			sum += p.firstStarted.StartedAtMs
+		}
+		if p.ran != nil {
+			sum += p.ran.Attempts
+		}
+		if len(p.labels) > 0 {
+			sum += uint64(len(p.labels[0].Key))
+		}
+		if p.terminal != nil {
+			sum += p.terminal.OccurredAtMs + uint64(p.terminal.Semantics.Terminal.State)
+		}
+	}
+	return sum
 }
 
 func (q *Search) valueOf(p *process) uint64 {

@@ -50,7 +50,7 @@ var reached = map[string]string{
 		StuckAfterMs=3600000 StatusFailed=3 AwaitedChild BulkRelease=4 BulkAction.Continues DescribeBulk
 		DefaultPageSize=500 MaxPageBytes=1048576 MaxPageExamined=10000 MaxPageSize=5000 WatchPageBytes=262144 WatchPageRows=500
 		StatusAny=6 StateFailed=3 StateAbandoned=5 OrderNewest=1 OrderEnded=2 OrderDuration=3 OrderAttempts=4 RetryMark="-retry-" Unforeseen
-		MatchesFilter SessionScope.ScopeID Errorf RegistrationBytes`,
+		HasDefinition SessionScope.ScopeID Errorf RegistrationBytes`,
 	"an estimate that no result depends on": `RegistrationMemory MaxLimitKeys=4`,
 	"spec A31 fixes the key of a kind":      `KindKeyPrefix="kind/"`,
 }

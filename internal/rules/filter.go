@@ -3,7 +3,6 @@ package rules
 import (
 	"cmp"
 	"slices"
-	"strings"
 
 	"github.com/holdfast-registry/holdfast/internal/jsontext"
 	"github.com/holdfast-registry/holdfast/registry"
@@ -48,9 +47,6 @@ func Unforeseen(failure *registry.ProcessAwaitOutput) bool {
 	return slices.Contains([]string{FailureHandler, FailurePanic, FailureOutput, FailureCannotWait, FailureStepChanged}, failure.Code)
 }
 
-// within tells whether a time is between two bounds, of which 0 is none.
-func within(ms, since, until uint64) bool { return ms >= since && (until == 0 || ms < until) }
-
 // FailureCode is the code of the failure with which a process has ended, or of its
 // last failed attempt while it runs. It is empty without such a failure.
 func FailureCode(r *registry.ProcessRecord) string {
@@ -63,37 +59,7 @@ func FailureCode(r *registry.ProcessRecord) string {
 	return ""
 }
 
-// MatchesFilter tells whether a record is selected, as far as the record tells: not
-// by its owner, its end, and whether it is stuck. A filter with a definition,
-// even null, never matches a record without one. Spec 3.20.
-func MatchesFilter(f registry.ProcessListFilter, r *registry.ProcessRecord) bool {
-	status := f.Status
-	if status == 0 {
-		status = registry.StatusRunning
-	}
-	if status != registry.StatusAny && registry.ProcessState(status) != r.Status.State {
-		return false
-	}
-	if f.Waiting != nil && *f.Waiting != (r.Wait != nil) {
-		return false
-	}
-	if f.Kind != "" && f.Kind != r.Identity.Kind {
-		return false
-	}
-	if !strings.HasPrefix(r.ID, f.IDPrefix) || !within(r.CreatedAtMs, f.RegisteredSinceMs, f.RegisteredUntilMs) {
-		return false
-	}
-	if cause := r.Provenance.CausedBy; f.CausedBy != "" && (cause == nil || cause.ProcessID != f.CausedBy) {
-		return false
-	}
-	if f.Code != "" && f.Code != FailureCode(r) {
-		return false
-	}
-	for _, label := range f.Labels {
-		if !slices.Contains(r.Policy.Labels, label) {
-			return false
-		}
-	}
-	// This comparison is slow, so it comes last.
-	return len(f.Definition) == 0 || !jsontext.Absent(r.Identity.Definition) && registry.EqualJSON(f.Definition, r.Identity.Definition)
+// HasDefinition compares as JSON values. An identity without a definition has none, not even null.
+func HasDefinition(identity *registry.ProcessIdentity, definition registry.JSON) bool {
+	return !jsontext.Absent(identity.Definition) && registry.EqualJSON(definition, identity.Definition)
 }

@@ -192,42 +192,21 @@ func TestValidateOutput(t *testing.T) {
 }
 
 func TestFilter(t *testing.T) {
-	record := func(state registry.ProcessState, definition string, waiting bool) *registry.ProcessRecord {
-		r := &registry.ProcessRecord{Status: registry.ProcessStatus{State: state}}
-		r.Identity.Definition = registry.JSON(definition)
-		if waiting {
-			r.Wait = &registry.WaitState{}
-		}
-		return r
-	}
 	type filter = registry.ProcessListFilter
 	for _, c := range []struct {
-		name   string
-		filter filter
-		record *registry.ProcessRecord
-		want   bool
+		name, wanted, definition string
+		want                     bool
 	}{
-		{"the default matches running records", filter{}, record(registry.StateRunning, "", true), true},
-		{"the default hides terminal records", filter{}, record(registry.StateFailed, "", false), false},
-		{"a state matches itself", filter{Status: registry.StatusFailed}, record(registry.StateFailed, "", false), true},
-		{"a state matches no other", filter{Status: registry.StatusFailed}, record(registry.StateRunning, "", false), false},
-		{"any matches terminal records", filter{Status: registry.StatusAny}, record(registry.StateFailed, "", false), true},
-		{"any matches running records", filter{Status: registry.StatusAny}, record(registry.StateRunning, "", false), true},
-		{"a definition is compared as JSON", filter{Definition: registry.JSON(`{"b":1,"a":0.0}`)}, record(registry.StateRunning, `{"a":-0.0, "b":1}`, false), true},
-		{"another definition does not match", filter{Definition: registry.JSON(`1`)}, record(registry.StateRunning, `1.0`, false), false},
-		{"no definition matches no filter for one", filter{Definition: registry.JSON(`1`)}, record(registry.StateRunning, ``, false), false},
-		{"a null definition matches nothing", filter{Definition: registry.JSON(`null`)}, record(registry.StateRunning, `null`, false), false},
-		{"a definition does not matter without a filter", filter{}, record(registry.StateRunning, `1`, false), true},
-		{"waiting matches a wait", filter{Waiting: new(true)}, record(registry.StateRunning, "", true), true},
-		{"waiting does not match without", filter{Waiting: new(true)}, record(registry.StateRunning, "", false), false},
-		{"not waiting matches without", filter{Waiting: new(false)}, record(registry.StateRunning, "", false), true},
-		{"not waiting does not match a wait", filter{Waiting: new(false)}, record(registry.StateRunning, "", true), false},
+		{"a definition is compared as JSON", `{"b":1,"a":0.0}`, `{"a":-0.0, "b":1}`, true},
+		{"another definition does not match", `1`, `1.0`, false},
+		{"no definition matches no filter for one", `1`, ``, false},
+		{"a null definition matches nothing", `null`, `null`, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			if got := rules.MatchesFilter(c.filter, c.record); got != c.want {
+			if got := rules.HasDefinition(&registry.ProcessIdentity{Definition: registry.JSON(c.definition)}, registry.JSON(c.wanted)); got != c.want {
 				t.Errorf("got %v", got)
 			}
-			refusal{}.check(t, rules.ValidateFilter(c.filter))
+			refusal{}.check(t, rules.ValidateFilter(filter{Status: registry.StatusAny, Definition: registry.JSON(c.wanted)}))
 		})
 	}
 	t.Run("an unknown status is refused", func(t *testing.T) {

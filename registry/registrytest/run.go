@@ -90,6 +90,8 @@ const (
 	NeedsBulks Need = "bulks"
 	// NeedsFinisher checks want a registry.Finisher, whose registry.Queue knows ClaimNextRequest.Start.
 	NeedsFinisher Need = "finisher"
+	// NeedsSearch checks want a registry.Search that is a registry.Queue too.
+	NeedsSearch Need = "search"
 )
 
 // offers tells whether a check with this need can run.
@@ -127,6 +129,9 @@ func (h Harness) offers(need Need) bool {
 		return ok && h.offers(NeedsLives)
 	case NeedsFinisher:
 		_, ok := h.Registry.(registry.Finisher)
+		return ok && h.offers(NeedsQueue)
+	case NeedsSearch:
+		_, ok := h.Registry.(registry.Search)
 		return ok && h.offers(NeedsQueue)
 	case NeedsSchedules:
 		_, ok := h.Registry.(registry.Schedules)

@@ -30,6 +30,7 @@ var topics = []topic{
 	{"Queue", queueChecks},
 	{"Runs", runChecks},
 	{"Starts and ends", finishChecks},
+	{"Search", searchChecks},
 	{"Batches", batchChecks},
 	{"Lists and pages", listChecks},
 	{"Limits", slices.Concat(limitChecks, countedLimitChecks)},
