@@ -45,7 +45,7 @@ func lookAhead(v *view, never map[*history.Op]bool, groups map[uint64][]*history
 		case onGrants(o.Call):
 		case id != "":
 			a.about[id] = append(a.about[id], o)
-		case !isRead(o.Call):
+		case !history.IsRead(o.Call):
 			a.several = append(a.several, o)
 		}
 	}
@@ -205,7 +205,7 @@ func (w *world) only(id string) *world {
 }
 
 // onlyLooks tells whether an operation cannot have made its revision.
-func onlyLooks(o *history.Op) bool { return o.Outcome != history.OK || isRead(o.Call) }
+func onlyLooks(o *history.Op) bool { return o.Outcome != history.OK || history.IsRead(o.Call) }
 
 // crosses tells whether an operation on several processes may have changed the row of this
 // one between two revisions.

@@ -64,7 +64,7 @@ func sameLife(a, b *registry.ProcessRecord) bool {
 // newer than the write.
 func readAgain(o *history.Op) bool {
 	r := o.Answer.Record
-	return r != nil && !isRead(o.Call) && r.Revision > o.Info.Revision
+	return r != nil && !history.IsRead(o.Call) && r.Revision > o.Info.Revision
 }
 
 // unseen are the fields of the model's answers that no caller gets.

@@ -150,7 +150,7 @@ func (j *job) isLost(end history.ProcessEnd, ops []*history.Op, healed int64, la
 	}
 	touchedNs := healed
 	for _, o := range ops {
-		if o.Outcome != history.Refused && !isRead(o.Call) {
+		if o.Outcome != history.Refused && !history.IsRead(o.Call) {
 			touchedNs = max(touchedNs, o.ReturnNs)
 		}
 	}

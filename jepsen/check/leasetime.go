@@ -27,7 +27,7 @@ func checkLeaseTime(v *view) (violations []Violation, checked, _ string) {
 	// before; an entry that was written for a call is as old as the call at most.
 	var writes []*history.Op
 	for _, o := range v.judged {
-		if !isRead(o.Call) {
+		if !history.IsRead(o.Call) {
 			writes = append(writes, o)
 		}
 	}

@@ -103,7 +103,7 @@ func newProven(v *view) *provenEvents {
 
 // send notes the event or the life that a call may have written.
 func (l *provenEvents) send(o *history.Op) {
-	if !isRead(o.Call) {
+	if !history.IsRead(o.Call) {
 		l.quietNs = max(l.quietNs, o.ReturnNs)
 	}
 	switch call := o.Call.(type) {

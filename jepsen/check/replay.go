@@ -142,7 +142,7 @@ func (r *replay) reach(revision uint64, group []*history.Op, maker *history.Op) 
 			if i > 0 && (o.Info.LeaseTimeMs > group[0].Info.LeaseTimeMs || o.Info.ClockMs > group[0].Info.ClockMs) {
 				break
 			}
-			if isRead(o.Call) || o.Outcome != history.OK || maker != nil && o != maker {
+			if history.IsRead(o.Call) || o.Outcome != history.OK || maker != nil && o != maker {
 				continue
 			}
 			for _, made := range r.known(w, o) {
@@ -275,7 +275,7 @@ func (w *world) looks(o *history.Op) *unlike {
 	w.correct(o)
 	w.at(place(o.Info))
 	asks := w
-	if !isRead(o.Call) {
+	if !history.IsRead(o.Call) {
 		asks = w.forkAt(place(o.Info), o.Call)
 	}
 	answer := asks.state.Do(asked(o))

@@ -111,7 +111,7 @@ func clockAround(v *view, atNs int64) (beforeMs, afterMs uint64) {
 	for _, o := range v.judged {
 		if o.ReturnNs < atNs {
 			beforeMs = max(beforeMs, o.Info.ClockMs)
-		} else if o.InvokeNs > atNs && o.Outcome == history.OK && !isRead(o.Call) {
+		} else if o.InvokeNs > atNs && o.Outcome == history.OK && !history.IsRead(o.Call) {
 			afterMs = min(afterMs, o.Info.ClockMs)
 		}
 	}

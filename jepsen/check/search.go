@@ -23,7 +23,7 @@ const defaultSearch = 20 * time.Second
 func byProcess(v *view) map[string][]*history.Op {
 	all := make(map[string][]*history.Op)
 	for _, o := range v.Ops {
-		if !o.Judged() && (o.Outcome != history.Unknown || isRead(o.Call)) {
+		if !o.Judged() && (o.Outcome != history.Unknown || history.IsRead(o.Call)) {
 			continue
 		}
 		if id, ok := processOf(o.Call); ok {

@@ -32,6 +32,7 @@ const (
 	TokensAreUnique  Sentence = "no two grants of a lease have the same fencing token"
 	TokensGrow       Sentence = "a claim gets a greater fencing token than every grant that was acked before it was called, or has a smaller revision"
 	OneHolder        Sentence = "at most one owner holds the lease of a process at any lease time: none is granted before the one before has ended"
+	TrustEndsFirst   Sentence = "the handle of a lease stops trusting it before the next holder gets it, however late answers come"
 	NoEarlyRetry     Sentence = "claim-next hands out no process before the delay of its release is over"
 	OnlyWhatRuns     Sentence = "claim-next hands out no process whose completion was acked"
 	AttemptsCount    Sentence = "each time that claim-next hands out a process has a greater number than the one before"
@@ -185,6 +186,7 @@ func Judge(h *history.History, options Options) Verdicts {
 		{"feeds", v, checkFeeds},
 		{"tokens", each, checkTokens},
 		{"holders", each, checkHolders},
+		{"trust", v, checkTrust},
 		{"queue", v, checkQueue},
 		{"workers", v, checkWorkers},
 		{"limits", v, checkLimits},

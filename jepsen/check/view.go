@@ -37,7 +37,7 @@ func newView(h *history.History, options Options) *view {
 			v.noInfo = append(v.noInfo, o)
 		case o.Judged():
 			v.judged = append(v.judged, o)
-		case o.Outcome == history.Unknown && !isRead(o.Call):
+		case o.Outcome == history.Unknown && !history.IsRead(o.Call):
 			v.unknown = append(v.unknown, o)
 		}
 	}
@@ -50,7 +50,7 @@ func newView(h *history.History, options Options) *view {
 
 // calms returns the times in which nothing was wrong.
 func (v *view) calms() []calm {
-	return calmTimes(v, slices.DeleteFunc(slices.Clone(v.judged), func(o *history.Op) bool { return isRead(o.Call) }))
+	return calmTimes(v, slices.DeleteFunc(slices.Clone(v.judged), func(o *history.Op) bool { return history.IsRead(o.Call) }))
 }
 
 // rank puts operations that may have made a revision before those that were refused at it.
@@ -59,17 +59,6 @@ func rank(o *history.Op) int {
 		return 0
 	}
 	return 1
-}
-
-// isRead tells whether a call changes nothing.
-func isRead(call model.Op) bool {
-	switch call.(type) {
-	case model.GetProcess, model.ListProcesses, model.ListNonTerminal, model.EventsAfter, model.RecentEvents,
-		model.CountEventsThrough, model.WakeEventsAfter, model.GetProcessLease, model.ListHandleGrants,
-		model.HasHandleGrant, model.HandleGrantsForProcess, model.CheckFence:
-		return true
-	}
-	return false
 }
 
 // processOf is the process that a call is about; false when it is about several

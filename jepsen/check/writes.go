@@ -32,7 +32,7 @@ func newWrites(v *view) *writes {
 		if o.Outcome == history.OK && o.Answer.Record != nil {
 			w.changed[o.Answer.Record.Revision] = o
 		}
-		if o.Outcome == history.OK && !isRead(o.Call) {
+		if o.Outcome == history.OK && !history.IsRead(o.Call) {
 			w.acked[o.Info.Revision] = append(w.acked[o.Info.Revision], o)
 		}
 	}

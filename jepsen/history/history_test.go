@@ -57,13 +57,15 @@ func record(t *testing.T) (*History, string) {
 	r.Fault(Fault{Name: "kill", Number: 1, Phase: Begin, Detail: "n1 (leader)"})
 	r.Fault(Fault{Name: "kill", Number: 1, Phase: Recovered})
 	r.Attempt(Attempt{Job: "j", Worker: "w", Token: 3, Number: 1, BeganNs: 4, HeldNs: 5, ReturnNs: 6, Effects: []Effect{{Act: 0, Value: "3.0"}}, Got: []string{"3.0"}, Return: Completed})
+	r.Hold(Hold{Process: "p", Worker: "w", Token: 4, BeganNs: 1, HeldNs: 2, LookedNs: 3, Renewals: 1})
 	r.Click(Click{Job: "j", Value: "7/0", Outcome: OK})
 	r.Life(Life{Worker: "w", BeganNs: 1, StopNs: 7, EndNs: 8, Lost: true})
 	r.Job(Job{ID: "j", TimeMs: 1000, Record: registered.Answer.Record, Events: []registry.ProcessEvent{{ProcessID: "j", Sequence: 1, EventType: "e", Payload: registry.JSON("1")}}})
 	log := filepath.Join(t.TempDir(), "n2.log")
 	text := "time=2026-01-02T03:04:05.678Z level=INFO msg=\"entering leader state\" node=n2 component=raft\n" +
-		"time=2026-01-02T03:04:05.679Z level=INFO msg=\"serving as leader\" node=n2 term=8 revision=9\n"
-	if err := errors.Join(os.WriteFile(log, []byte(text), 0o600), r.Leaders(log)); err != nil {
+		"time=2026-01-02T03:04:05.679Z level=INFO msg=\"serving as leader\" node=n2 term=8 revision=9\n" +
+		"time=2026-01-02T03:04:06.000Z level=INFO msg=\"wrote a snapshot\" node=n2 index=345 bytes=7478224 took=63ms\n"
+	if err := errors.Join(os.WriteFile(log, []byte(text), 0o600), r.NodeLog(log)); err != nil {
 		t.Fatal(err)
 	}
 	r.Note("a %s", "remark")
@@ -103,6 +105,9 @@ func TestAHistoryIsReadAsItWasRecorded(t *testing.T) {
 		jsonOf(t, h.Work) != jsonOf(t, again.Work) || len(h.Attempts) != 1 || len(h.Clicks) != 1 || len(h.Lives) != 1 || len(h.Jobs) != 1 ||
 		!reflect.DeepEqual(h.Leaders, again.Leaders) || len(h.Leaders) != 1 || h.Leaders[0].Node != "n2" || h.Leaders[0].Term != 8 {
 		t.Errorf("%+v\nwas read as\n%+v", h, again)
+	}
+	if s := again.Snapshots; len(again.Holds) != 1 || len(s) != 1 || s[0].Bytes != 7478224 || s[0].ToNs-s[0].FromNs != 63e6 {
+		t.Errorf("holds %+v, snapshots %+v", again.Holds, s)
 	}
 	if !reflect.DeepEqual(h.Streams, again.Streams) || !reflect.DeepEqual(h.Complaints, again.Complaints) || len(h.Streams) != 2 || again.Streams[1].Over() || again.Streams[0].Code != registry.CodeLifeEnded {
 		t.Errorf("the streams %+v\nwere read as %+v", h.Streams, again.Streams)

@@ -27,7 +27,10 @@ const (
 	typeJob       = "job"
 	typeLimit     = "limit"
 	typeBulk      = "bulk"
+	typeHold      = "hold"
 	typeLeader    = "leader"
+	typeSnapshot  = "snapshot"
+	typeFullLog   = "full_log"
 )
 
 // line is one line of a history file. Which fields are there depends on Type.
@@ -56,7 +59,11 @@ type line struct {
 	Pause   *Pause   `json:"pause,omitempty"`
 	Life    *Life    `json:"life,omitempty"`
 	Job     *Job     `json:"job,omitempty"`
-	Leader  *Leader  `json:"leader,omitempty"`
+	Hold    *Hold    `json:"hold,omitempty"`
+	// From the logs and folders of the nodes.
+	Leader   *Leader   `json:"leader,omitempty"`
+	Snapshot *Snapshot `json:"snapshot,omitempty"`
+	FullLog  *FullLog  `json:"full_log,omitempty"`
 
 	Limit *LimitWrite          `json:"limit,omitempty"`
 	Bulk  *registry.BulkRecord `json:"bulk,omitempty"`

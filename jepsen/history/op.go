@@ -25,6 +25,10 @@ const (
 // Pending is the return time of an operation that has not returned.
 const Pending int64 = -1
 
+// LaneMark stands between the name of a client and the number of a lane, as in "c1/2". The
+// lanes of a client call at the same time; each lane makes one call at a time.
+const LaneMark = "/"
+
 // Op is one operation.
 type Op struct {
 	Index  int
@@ -54,6 +58,17 @@ func (o *Op) Judged() bool {
 		return true
 	case Refused:
 		return ofState(o.Answer.Code)
+	}
+	return false
+}
+
+// IsRead tells whether a call changes nothing.
+func IsRead(call model.Op) bool {
+	switch call.(type) {
+	case model.GetProcess, model.ListProcesses, model.ListNonTerminal, model.EventsAfter, model.RecentEvents,
+		model.CountEventsThrough, model.WakeEventsAfter, model.GetProcessLease, model.ListHandleGrants,
+		model.HasHandleGrant, model.HandleGrantsForProcess, model.CheckFence:
+		return true
 	}
 	return false
 }
@@ -117,8 +132,7 @@ type History struct {
 	Faults     []Fault
 	Notes      []Note
 	Work
-	// Leaders are those of which the logs of the nodes tell.
-	Leaders []Leader
+	Nodes
 	// State is the comparison of all replicas at the end, nil when the run did
 	// not get there.
 	State *registry.StateReport

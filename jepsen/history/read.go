@@ -63,13 +63,10 @@ func (h *History) add(text []byte) error {
 		h.Faults = append(h.Faults, *l.Fault)
 	case typeFollow, typeItem, typeLeave, typeComplaint:
 		return h.addToStream(&l)
-	case typeAttempt, typeClick, typePause, typeLife, typeJob, typeLimit, typeBulk:
+	case typeAttempt, typeClick, typePause, typeLife, typeJob, typeLimit, typeBulk, typeHold:
 		return h.Work.add(&l)
-	case typeLeader:
-		if l.Leader == nil {
-			return errors.New("a leader without a leader")
-		}
-		h.Leaders = append(h.Leaders, *l.Leader)
+	case typeLeader, typeSnapshot, typeFullLog:
+		return h.Nodes.add(&l)
 	case typeNote:
 		h.Notes = append(h.Notes, Note{Text: l.Text, AtNs: l.AtNs})
 	case typeState:

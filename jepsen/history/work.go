@@ -75,6 +75,20 @@ type Attempt struct {
 	AfterMs int64  `json:"after_ms,omitempty"`
 }
 
+// Hold is a lease that a worker kept with a handle of package client, beside its jobs.
+type Hold struct {
+	Process string `json:"process"`
+	Worker  string `json:"worker"`
+	Token   uint64 `json:"token"`
+	// BeganNs is when the worker had the handle, HeldNs the last time at which the handle
+	// trusted the lease, and LookedNs the last time at which the worker asked the handle.
+	BeganNs  int64 `json:"began_ns"`
+	HeldNs   int64 `json:"held_ns"`
+	LookedNs int64 `json:"looked_ns"`
+	// Renewals is how many renewals had been answered by HeldNs.
+	Renewals int64 `json:"renewals,omitempty"`
+}
+
 // Effect is a side effect of a job. It is counted outside of the cluster: there the
 // id of the job and the act make its key.
 type Effect struct {
@@ -130,6 +144,9 @@ type Life struct {
 	Release int `json:"release,omitempty"`
 	// Lost is a worker that was killed, or stood still for a while.
 	Lost bool `json:"lost,omitempty"`
+	// PausedNs is when it was told to stand still, ResumedNs when to go on; 0 without a pause.
+	PausedNs  int64 `json:"paused_ns,omitempty"`
+	ResumedNs int64 `json:"resumed_ns,omitempty"`
 	// Error says how it ended, if that was not as it was told to.
 	Error string `json:"error,omitempty"`
 }
@@ -149,6 +166,7 @@ type Job struct {
 // history.
 type Work struct {
 	Attempts []Attempt
+	Holds    []Hold
 	Clicks   []Click
 	Pauses   []Pause
 	Lives    []Life
@@ -160,6 +178,9 @@ type Work struct {
 
 // Attempt notes an attempt that is over.
 func (r *Recorder) Attempt(a Attempt) { r.work(line{Type: typeAttempt, Client: a.Worker, Attempt: &a}) }
+
+// Hold notes a lease that its worker holds no more.
+func (r *Recorder) Hold(h Hold) { r.work(line{Type: typeHold, Client: h.Worker, Hold: &h}) }
 
 // Click notes an answer.
 func (r *Recorder) Click(c Click) { r.work(line{Type: typeClick, Click: &c}) }
@@ -188,6 +209,8 @@ func (w *Work) add(l *line) error {
 	switch {
 	case l.Type == typeAttempt && l.Attempt != nil:
 		w.Attempts = append(w.Attempts, *l.Attempt)
+	case l.Type == typeHold && l.Hold != nil:
+		w.Holds = append(w.Holds, *l.Hold)
 	case l.Type == typeClick && l.Click != nil:
 		w.Clicks = append(w.Clicks, *l.Click)
 	case l.Type == typePause && l.Pause != nil:

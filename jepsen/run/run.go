@@ -185,7 +185,7 @@ func (r *run) make(ctx context.Context) (*Config, error) {
 		return config, err
 	}
 	for _, log := range logs {
-		if err := r.recorder.Leaders(log); err != nil {
+		if err := r.recorder.NodeLog(log); err != nil {
 			return config, err
 		}
 	}

@@ -7,6 +7,7 @@ package worker
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"io"
 	"log/slog"
 	"math/rand/v2"
@@ -58,8 +59,14 @@ type worker struct {
 	out    *json.Encoder
 }
 
+// Message tells all that is known of an attempt or a hold so far. One field is set.
+type Message struct {
+	Attempt *history.Attempt `json:"attempt,omitempty"`
+	Hold    *history.Hold    `json:"hold,omitempty"`
+}
+
 // Run works until the context ends, as a program of a user does. To out it writes a
-// history.Attempt each time that something comes to one.
+// Message each time that an attempt or a hold goes on.
 func Run(ctx context.Context, in io.Reader, out io.Writer) error {
 	w := &worker{out: json.NewEncoder(out)}
 	if err := json.NewDecoder(in).Decode(&w.Options); err != nil {
@@ -80,6 +87,10 @@ func Run(ctx context.Context, in io.Reader, out io.Writer) error {
 	work.Handle(worker, Kind, w.handle)
 	work.Schedule(worker, Schedule, "@every "+history.Tick.String(), Kind, history.Plan{Release: w.Release}, Policy(0)...)
 	work.Schedule(worker, Idle, "0 0 29 2 *", Kind, history.Plan{Release: w.Release})
+	// Nobody waits for the holders: a claim that hangs must not delay the end of the program.
+	for i := range heldProcesses {
+		go w.compete(ctx, fmt.Sprint("held-", i+1))
+	}
 	return worker.Run(ctx)
 }
 
@@ -111,9 +122,12 @@ func (w *worker) rest(ctx context.Context, most time.Duration) {
 	}
 }
 
-// tell writes how far an attempt is. An error says that nobody listens any more.
-func (w *worker) tell(a history.Attempt) {
+// tell writes how far an attempt is.
+func (w *worker) tell(a history.Attempt) { w.send(Message{Attempt: &a}) }
+
+// send ignores errors: they say that nobody listens any more.
+func (w *worker) send(m Message) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	_ = w.out.Encode(a)
+	_ = w.out.Encode(m)
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-registry/holdfast/internal/process"
 	"github.com/holdfast-registry/holdfast/jepsen/history"
+	"github.com/holdfast-registry/holdfast/jepsen/worker"
 )
 
 // workerProcess is a worker that runs.
@@ -19,10 +20,13 @@ type workerProcess struct {
 	command *exec.Cmd
 	life    history.Life
 	stderr  bytes.Buffer
-	// attempts are those that it told of, and told is closed when there come no more.
+	// attempts and holds are by fencing token. told is closed when no more messages come.
 	attempts map[uint64]history.Attempt
+	holds    map[uint64]history.Hold
 	told     chan struct{}
-	garbled  error
+	// holding is closed when it has got its first hold.
+	holding chan struct{}
+	garbled error
 }
 
 func (ws *Workers) start(name string, concurrency int) (*workerProcess, error) {
@@ -33,7 +37,7 @@ func (ws *Workers) start(name string, concurrency int) (*workerProcess, error) {
 	if err != nil {
 		return nil, err
 	}
-	p := &workerProcess{Workers: ws, attempts: make(map[uint64]history.Attempt), told: make(chan struct{})}
+	p := &workerProcess{Workers: ws, attempts: make(map[uint64]history.Attempt), holds: make(map[uint64]history.Hold), told: make(chan struct{}), holding: make(chan struct{})}
 	p.command = exec.Command(ws.program[0], ws.program[1:]...)
 	p.command.Stdin, p.command.Stderr = bytes.NewReader(in), &p.stderr
 	out, err := p.command.StdoutPipe()
@@ -51,16 +55,23 @@ func (ws *Workers) start(name string, concurrency int) (*workerProcess, error) {
 	return p, nil
 }
 
-// listen reads what the program tells of its attempts. Each time it tells all that
-// there is to one.
+// listen reads the messages of the program.
 func (p *workerProcess) listen(out io.Reader) error {
 	for decoder := json.NewDecoder(out); ; {
-		var a history.Attempt
-		if err := decoder.Decode(&a); err == io.EOF || errors.Is(err, io.ErrUnexpectedEOF) {
+		var m worker.Message
+		if err := decoder.Decode(&m); err == io.EOF || errors.Is(err, io.ErrUnexpectedEOF) {
 			return nil
 		} else if err != nil {
 			return err
 		}
+		if m.Hold != nil {
+			if len(p.holds) == 0 {
+				close(p.holding)
+			}
+			p.holds[m.Hold.Token] = *m.Hold
+			continue
+		}
+		a := *m.Attempt
 		for _, e := range a.Effects[len(p.attempts[a.Token].Effects):] {
 			if p.plan(a.Job).Does(e.Act, history.Ask) {
 				p.people.Go(func() { p.answer(a.Job, e.Value) })
@@ -85,6 +96,9 @@ func (p *workerProcess) end(signal syscall.Signal) error {
 	p.recorder.Life(p.life)
 	for _, a := range p.attempts {
 		p.recorder.Attempt(a)
+	}
+	for _, h := range p.holds {
+		p.recorder.Hold(h)
 	}
 	return errors.Join(err, p.garbled)
 }

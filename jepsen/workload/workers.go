@@ -81,7 +81,7 @@ func (ws *Workers) Run(load context.Context) error {
 	for i := range workerCount {
 		working.Go(func() {
 			for n := 0; load.Err() == nil && failures[i] == nil; n++ {
-				failures[i] = ws.live(load, fmt.Sprintf("worker%d.%d", i+1, n))
+				failures[i] = ws.live(load, fmt.Sprintf("worker%d.%d", i+1, n), i == 0 && n == 0)
 				ws.rest(load, 0, time.Second)
 			}
 		})
@@ -95,23 +95,33 @@ func (ws *Workers) Run(load context.Context) error {
 	return errors.Join(failures...)
 }
 
-// live is the life of one worker, which is over early if the load ends.
-func (ws *Workers) live(load context.Context, name string) error {
+// live is the life of one worker, which is over early if the load ends. If paused is set, the
+// worker is paused while it holds a lease: by chance alone, many runs would have no such pause.
+func (ws *Workers) live(load context.Context, name string, paused bool) error {
 	p, err := ws.start(name, 4)
 	if err != nil {
 		return err
 	}
-	ws.rest(load, 300*time.Millisecond, 3*time.Second)
-	switch ws.draw(6) {
-	case 0, 1:
+	if paused {
+		select {
+		case <-p.holding:
+		case <-p.told:
+		case <-load.Done():
+		}
+	} else {
+		ws.rest(load, 300*time.Millisecond, 3*time.Second)
+	}
+	switch fate := ws.draw(6); {
+	case fate < 2 && !paused:
 		return p.end(syscall.SIGKILL)
-	case 2:
+	case fate == 2 || paused:
 		// Its leases may run out, and its handlers go on all the same.
-		p.life.Lost = true
+		p.life.Lost, p.life.PausedNs = true, ws.recorder.NowNs()
 		err := p.command.Process.Signal(syscall.SIGSTOP)
 		ws.rest(load, worker.LeaseTTL/2, 2*worker.LeaseTTL)
+		p.life.ResumedNs = ws.recorder.NowNs()
 		err = errors.Join(err, p.command.Process.Signal(syscall.SIGCONT))
-		ws.rest(load, 0, time.Second)
+		ws.rest(load, 100*time.Millisecond, time.Second)
 		return errors.Join(err, p.end(syscall.SIGTERM))
 	}
 	return p.end(syscall.SIGTERM)

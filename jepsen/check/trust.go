@@ -1,0 +1,30 @@
+package check
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/holdfast-registry/holdfast/jepsen/history"
+)
+
+// checkTrust judges the handles of leases in real time: the trust of a holder has to end
+// before the next holder begins. checkHolders judges the cluster's side, in lease time.
+func checkTrust(v *view) (violations []Violation, checked, _ string) {
+	holds := slices.SortedFunc(slices.Values(v.Holds), func(a, b history.Hold) int { return cmp.Compare(a.Token, b.Token) })
+	// longest has, for each process, the earlier lease that was trusted until the latest time.
+	longest := make(map[string]history.Hold)
+	for _, h := range holds {
+		before, known := longest[h.Process]
+		if known && h.BeganNs <= before.HeldNs {
+			violation := violated(TrustEndsFirst, "%s trusted its lease of %s (fencing token %d) %.0f ms after %s had got the lease (fencing token %d)",
+				before.Worker, h.Process, before.Token, ms(before.HeldNs-h.BeganNs), h.Worker, h.Token)
+			violation.AtNs = h.BeganNs
+			violations = append(violations, violation)
+		}
+		if h.HeldNs > before.HeldNs {
+			longest[h.Process] = h
+		}
+	}
+	return violations, fmt.Sprintf("%d handles of leases", len(holds)), ""
+}

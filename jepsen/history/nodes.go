@@ -1,0 +1,108 @@
+package history
+
+import (
+	"bufio"
+	"errors"
+	"fmt"
+	"os"
+	"regexp"
+	"strconv"
+	"time"
+)
+
+// Leader is a leadership of which a node's log tells.
+type Leader struct {
+	Node string `json:"node"`
+	Term uint64 `json:"term"`
+	// AtNs is when the node began to serve.
+	AtNs int64 `json:"at_ns"`
+}
+
+// Snapshot is a snapshot that a node has written, by its log. Bytes is the compressed size.
+type Snapshot struct {
+	Node   string `json:"node"`
+	Bytes  uint64 `json:"bytes"`
+	FromNs int64  `json:"from_ns"`
+	ToNs   int64  `json:"to_ns"`
+}
+
+// FullLog is a file of raft's log that a node has filled, and followed by a new file.
+type FullLog struct {
+	Node string `json:"node"`
+	File string `json:"file"`
+}
+
+// Nodes has the facts from the logs and the folders of the nodes.
+type Nodes struct {
+	Leaders   []Leader
+	Snapshots []Snapshot
+	FullLogs  []FullLog
+}
+
+var (
+	serves        = regexp.MustCompile(`^time=(\S+) .*msg="serving as leader" node=(\S+) term=(\d+)`)
+	wroteSnapshot = regexp.MustCompile(`^time=(\S+) .*msg="wrote a snapshot" node=(\S+) .*bytes=(\d+) took=(\S+)`)
+)
+
+// NodeLog notes every leadership and every snapshot of which the log of a node tells.
+func (r *Recorder) NodeLog(path string) error {
+	file, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	defer file.Close()
+	lines := bufio.NewScanner(file)
+	lines.Buffer(nil, 1<<20)
+	for number := 1; lines.Scan(); number++ {
+		if err := r.logLine(lines.Text()); err != nil {
+			return fmt.Errorf("%s, line %d: %w", path, number, err)
+		}
+	}
+	return lines.Err()
+}
+
+func (r *Recorder) logLine(text string) error {
+	if found := serves.FindStringSubmatch(text); found != nil {
+		atNs, badTime := r.sinceBeginning(found[1])
+		term, badTerm := strconv.ParseUint(found[3], 10, 64)
+		r.nodes(line{Type: typeLeader, Leader: &Leader{Node: found[2], Term: term, AtNs: atNs}})
+		return errors.Join(badTime, badTerm)
+	}
+	if found := wroteSnapshot.FindStringSubmatch(text); found != nil {
+		atNs, badTime := r.sinceBeginning(found[1])
+		bytes, badSize := strconv.ParseUint(found[3], 10, 64)
+		took, badLength := time.ParseDuration(found[4])
+		r.nodes(line{Type: typeSnapshot, Snapshot: &Snapshot{Node: found[2], Bytes: bytes, FromNs: atNs - took.Nanoseconds(), ToNs: atNs}})
+		return errors.Join(badTime, badSize, badLength)
+	}
+	return nil
+}
+
+func (r *Recorder) sinceBeginning(stamp string) (ns int64, err error) {
+	at, err := time.Parse(time.RFC3339, stamp)
+	return at.Sub(r.began).Nanoseconds(), err
+}
+
+// FullLog notes a log file that was filled.
+func (r *Recorder) FullLog(f FullLog) { r.nodes(line{Type: typeFullLog, FullLog: &f}) }
+
+func (r *Recorder) nodes(l line) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	l.AtNs = r.NowNs()
+	r.write(l, r.history.Nodes.add(&l))
+}
+
+func (n *Nodes) add(l *line) error {
+	switch {
+	case l.Type == typeLeader && l.Leader != nil:
+		n.Leaders = append(n.Leaders, *l.Leader)
+	case l.Type == typeSnapshot && l.Snapshot != nil:
+		n.Snapshots = append(n.Snapshots, *l.Snapshot)
+	case l.Type == typeFullLog && l.FullLog != nil:
+		n.FullLogs = append(n.FullLogs, *l.FullLog)
+	default:
+		return fmt.Errorf("a line of type %q without one", l.Type)
+	}
+	return nil
+}
