@@ -40,6 +40,29 @@ func drawBlind(w *World, random *rand.Rand, leader *process.Node) Fault {
 	}
 }
 
+// drawDeaf has the leader step down while it lives, with an entry that the others have stored.
+// It cannot know the outcome of these writes, and must not call them refused.
+func drawDeaf(w *World, random *rand.Rand, leader *process.Node) Fault {
+	others := slices.DeleteFunc(ids(w.Cluster.Nodes()), func(id string) bool { return id == leader.ID })
+	return Fault{
+		Detail: nameOf(leader, leader) + " is deaf to the others",
+		// A leader that hears nothing for half a second steps down.
+		Hold: between(random, 700*time.Millisecond, 1200*time.Millisecond),
+		Begin: func(ctx context.Context) error {
+			// A leader has one entry in flight. While commits are slow, it has the writes of many clients.
+			for _, rule := range []network.Rule{{Delay: 100 * time.Millisecond}, {Cut: true}} {
+				for _, link := range oneWay(others, []string{leader.ID}) {
+					if err := w.Network.Set(link, rule); err != nil {
+						return err
+					}
+				}
+				pass(ctx, 300*time.Millisecond)
+			}
+			return nil
+		},
+	}
+}
+
 // drawEcho has what others say reach the leader late, while it hands its
 // leadership over: for as long, what they said before they chose another leader
 // goes on coming in, and the old one has no reason to doubt that it leads. A
@@ -66,6 +89,16 @@ func drawEcho(w *World, random *rand.Rand, leader *process.Node) Fault {
 			return w.handOver(ctx, to, moveTimeout)
 		},
 	}
+}
+
+// Lead has leadership handed to a node, if it is a member. That need not come about.
+func (w *World) Lead(ctx context.Context, id string) error {
+	nodes := w.Cluster.Nodes()
+	i := slices.Index(ids(nodes), id)
+	if i < 0 {
+		return nil
+	}
+	return w.leadAgain(ctx, nodes[i])
 }
 
 // handOver asks once for leadership to be handed to a node.
