@@ -1,0 +1,100 @@
+package met
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/holdfast-registry/holdfast/jepsen/history"
+)
+
+// largeBytes is a snapshot that takes long enough for many writes to come in between.
+const largeBytes = 8 << 20
+
+func count[T any](all []T, counts func(T) bool) (n int) {
+	for _, one := range all {
+		if counts(one) {
+			n++
+		}
+	}
+	return n
+}
+
+func writes(h *history.History) []*history.Op {
+	return slices.DeleteFunc(slices.Clone(h.Ops), func(o *history.Op) bool { return history.IsRead(o.Call) || !o.Returned() })
+}
+
+// writesAtFalls counts the writes that were called before the last answer of a leader, and
+// that this leader did not answer. A write that was called later may have reached nobody, so
+// it counts only if its outcome is unknown: then it was sent.
+func writesAtFalls(h *history.History) int {
+	all := writes(h)
+	leaders := slices.SortedFunc(slices.Values(h.Leaders), func(a, b history.Leader) int { return cmp.Compare(a.Term, b.Term) })
+	inFlight := make(map[int]bool)
+	for i := 1; i < len(leaders); i++ {
+		fallen, next := leaders[i-1], leaders[i]
+		var lastNs int64
+		for _, o := range all {
+			// Later, the next leader may repeat an answer of that term to a session.
+			if o.Judged() && o.Info.Term == fallen.Term && o.ReturnNs < next.AtNs {
+				lastNs = max(lastNs, o.ReturnNs)
+			}
+		}
+		for _, o := range all {
+			if lastNs == 0 || o.InvokeNs < fallen.AtNs || o.InvokeNs > next.AtNs || o.ReturnNs <= lastNs {
+				continue
+			}
+			if o.InvokeNs < lastNs || o.Outcome == history.Unknown {
+				inFlight[o.Index] = true
+			}
+		}
+	}
+	return len(inFlight)
+}
+
+// writesOfDeposed counts the writes that a leader had in its log when it stepped down, alive.
+// Only the text of the error tells them from writes whose connection broke.
+func writesOfDeposed(h *history.History) int {
+	return count(h.Ops, func(o *history.Op) bool { return strings.Contains(o.Error, raft.ErrLeadershipLost.Error()) })
+}
+
+func renewedHolds(h *history.History) int {
+	return count(h.Holds, func(hold history.Hold) bool { return hold.Renewals > 0 })
+}
+
+func pausedHolds(h *history.History) int {
+	return count(h.Holds, func(hold history.Hold) bool {
+		return slices.ContainsFunc(h.Lives, func(l history.Life) bool {
+			return l.Worker == hold.Worker && hold.BeganNs < l.PausedNs && l.ResumedNs <= hold.LookedNs
+		})
+	})
+}
+
+// largeSnapshots counts the large snapshots during which a write was called and acked.
+func largeSnapshots(h *history.History) int {
+	all := writes(h)
+	return count(h.Snapshots, func(s history.Snapshot) bool {
+		return s.Bytes >= largeBytes && slices.ContainsFunc(all, func(o *history.Op) bool {
+			return o.Outcome == history.OK && s.FromNs <= o.InvokeNs && o.ReturnNs <= s.ToNs
+		})
+	})
+}
+
+// overtakingWrites counts the acked writes that have a smaller revision than a write that
+// the same client had called before. Calls that only overlap still arrive in order.
+func overtakingWrites(h *history.History) (n int) {
+	greatest := make(map[string]uint64)
+	for _, o := range writes(h) {
+		client, _, _ := strings.Cut(o.Client, history.LaneMark)
+		if o.Outcome != history.OK {
+			continue
+		}
+		if o.Info.Revision < greatest[client] {
+			n++
+		}
+		greatest[client] = max(greatest[client], o.Info.Revision)
+	}
+	return n
+}

@@ -1,0 +1,76 @@
+// Package met counts the situations of a run in which a promise could have broken. A run
+// without violations says nothing about a situation that it did not meet. All counts come
+// from the history, never from the options of the run.
+package met
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/holdfast-registry/holdfast/jepsen/history"
+)
+
+// Situation is a circumstance that some mistakes need in order to show.
+type Situation struct {
+	// Name is how the command line calls it. Counted is a plural that follows a number.
+	Name    string `json:"name"`
+	Counted string `json:"counted"`
+	// Flags are flags of a run that meets it.
+	Flags string `json:"-"`
+	count func(*history.History) int
+}
+
+// All are the situations.
+func All() []Situation {
+	return []Situation{
+		{"leader-fell", "writes in flight when a leader fell", "--nemesis deaf,kill", writesAtFalls},
+		{"leader-deposed", "writes that a deposed leader answered as unknown", "--nemesis deaf", writesOfDeposed},
+		{"lease-renewed", "lease handles that outlived a renewal", "--workload jobs", renewedHolds},
+		{"lease-paused", "lease handles whose holder was paused and went on", "--workload jobs", pausedHolds},
+		{"large-snapshot", "snapshots of 8 MiB or more written under load", "--workload heavy", largeSnapshots},
+		{"full-log", "log files filled (16 MiB) and followed by the next", "--workload heavy", func(h *history.History) int { return len(h.FullLogs) }},
+		{"calls-at-once", "writes that overtook an earlier write of their client", "--workload heavy", overtakingWrites},
+	}
+}
+
+// CheckNames returns an error if a name is not the name of a situation.
+func CheckNames(names []string) error {
+	var known []string
+	for _, s := range All() {
+		known = append(known, s.Name)
+	}
+	for _, name := range names {
+		if !slices.Contains(known, name) {
+			return fmt.Errorf("there is no situation %q: choose some of %s", name, strings.Join(known, ","))
+		}
+	}
+	return nil
+}
+
+// Count is how often a run met a situation.
+type Count struct {
+	Situation
+	Times int `json:"times"`
+}
+
+// Counts has a count for each situation.
+type Counts []Count
+
+// In counts the situations in a history.
+func In(h *history.History) (counts Counts) {
+	for _, s := range All() {
+		counts = append(counts, Count{s, s.count(h)})
+	}
+	return counts
+}
+
+// Missed returns the names of the situations that were not met.
+func (counts Counts) Missed() (names []string) {
+	for _, c := range counts {
+		if c.Times == 0 {
+			names = append(names, c.Name)
+		}
+	}
+	return names
+}

@@ -1,0 +1,76 @@
+package met
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/holdfast-registry/holdfast/internal/model"
+	"github.com/holdfast-registry/holdfast/jepsen/history"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// everything meets each situation once. The leader of term 1 answers last at 30, and the next
+// one serves from 100.
+func everything() *history.History {
+	h := new(history.History)
+	write := func(client string, fromNs, toNs int64, term, revision uint64) *history.Op {
+		o := &history.Op{
+			Index: len(h.Ops), Client: client, Call: model.AppendEvent{}, InvokeNs: fromNs, ReturnNs: toNs,
+			Outcome: history.OK, Info: registry.AnswerInfo{Term: term, Revision: revision},
+		}
+		h.Ops = append(h.Ops, o)
+		return o
+	}
+	write("c1", 10, 30, 1, 2)
+	write("c1/2", 11, 20, 1, 1)
+	lost := write("c2", 40, 60, 0, 0)
+	lost.Outcome, lost.Error = history.Unknown, "the write may or may not have happened: leadership lost while committing log"
+	write("c3", 50, 110, 2, 3) // it only waited for the next leader
+	h.Leaders = []history.Leader{{Node: "n2", Term: 2, AtNs: 100}, {Node: "n1", Term: 1, AtNs: 1}}
+	h.Snapshots = []history.Snapshot{{Bytes: largeBytes, FromNs: 5, ToNs: 25}}
+	h.FullLogs = []history.FullLog{{Node: "n1"}}
+	h.Holds = []history.Hold{{Worker: "w", BeganNs: 10, HeldNs: 20, LookedNs: 50, Renewals: 1}}
+	h.Lives = []history.Life{{Worker: "w", PausedNs: 21, ResumedNs: 49}}
+	return h
+}
+
+func TestEachSituationIsCountedOnce(t *testing.T) {
+	for _, c := range In(everything()) {
+		if c.Times != 1 {
+			t.Errorf("%s was met %d times", c.Name, c.Times)
+		}
+	}
+	if missed := In(new(history.History)).Missed(); len(missed) != len(All()) {
+		t.Errorf("an empty history missed only %v", missed)
+	}
+}
+
+func TestANearMissDoesNotCount(t *testing.T) {
+	for _, test := range []struct {
+		name   string
+		change func(*history.History)
+		missed string
+	}{
+		{"the leader stays", func(h *history.History) { h.Leaders = h.Leaders[1:] }, "leader-fell"},
+		{"only a read is in flight", func(h *history.History) { h.Ops[2].Call, h.Ops[2].Error = model.GetProcess{}, "" }, "leader-fell leader-deposed"},
+		{"the write reached nobody", func(h *history.History) { h.Ops[2].Outcome, h.Ops[2].Error = history.Refused, "" }, "leader-fell leader-deposed"},
+		{"the leader was killed", func(h *history.History) { h.Ops[2].Error = "connection reset" }, "leader-deposed"},
+		{"no renewal was answered", func(h *history.History) { h.Holds[0].Renewals = 0 }, "lease-renewed"},
+		{"the hold ended before the pause", func(h *history.History) { h.Holds[0].LookedNs = 20 }, "lease-paused"},
+		{"the worker was never paused", func(h *history.History) { h.Lives[0] = history.Life{Worker: "w"} }, "lease-paused"},
+		{"another worker was paused", func(h *history.History) { h.Lives[0].Worker = "x" }, "lease-paused"},
+		{"the snapshot is small", func(h *history.History) { h.Snapshots[0].Bytes-- }, "large-snapshot"},
+		{"nobody wrote during the snapshot", func(h *history.History) { h.Snapshots[0].ToNs = 15 }, "large-snapshot"},
+		{"another client overtook", func(h *history.History) { h.Ops[1].Client = "c11" }, "calls-at-once"},
+		{"the writes arrived in order", func(h *history.History) { h.Ops[1].Info.Revision = 3 }, "calls-at-once"},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			h := everything()
+			test.change(h)
+			if missed := In(h).Missed(); !slices.Equal(missed, strings.Fields(test.missed)) {
+				t.Errorf("missed %v, want %s", missed, test.missed)
+			}
+		})
+	}
+}
