@@ -249,7 +249,7 @@ func (r *run) underLoad(ctx context.Context) error {
 		})
 		working.Go(func() { failed = r.workers.Run(ctx) })
 	}
-	working.Go(func() { r.workload.Run(ctx, clients, r.Seed) })
+	working.Go(func() { r.workload.Run(ctx, clients, r.Seed, r.Time) })
 	working.Go(func() { workload.RunReaders(ctx, readers, r.Seed) })
 	err = r.strike(ctx)
 	if err != nil || r.stuck {

@@ -42,7 +42,8 @@ func (c *Client) Do(ctx context.Context, call model.Op) *history.Op {
 	ctx, cancel := context.WithTimeout(registry.WithAnswerInfo(context.WithoutCancel(ctx), &info), callTimeout)
 	defer cancel()
 	o := c.recorder.Invoke(c.name, call)
-	answer, err := perform(ctx, c.registry, call)
+	answer, err := perform(ctx, c.registry, withPad(call))
+	answer = withoutPads(answer)
 	outcome := history.OK
 	if err != nil {
 		outcome = history.Unknown

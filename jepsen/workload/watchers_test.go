@@ -64,7 +64,7 @@ func TestStreamsAreJudgedRightOverASoundNode(t *testing.T) {
 		}
 	})
 	work := NewClient("c1", c, recorder)
-	w.Run(load, []*Client{work, NewClient("c2", c, recorder)}, 1)
+	w.Run(load, []*Client{work, NewClient("c2", c, recorder)}, 1, 3*time.Second)
 	cutting.Wait()
 	if err := ReadBack(t.Context(), work, recorder.Processes()); err != nil {
 		t.Fatal(err)

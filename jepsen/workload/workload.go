@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -27,6 +28,10 @@ type Workload struct {
 	Watchers int
 	// Workers says that workers of package work have jobs of their own beside.
 	Workers bool
+	// Lanes is how many calls each client with a session makes at once, if more than one.
+	Lanes int
+	// Flags are flags of the nodes. They win over the flags of nemeses.
+	Flags []string
 }
 
 // All are the workloads.
@@ -37,13 +42,17 @@ func All() []Workload {
 		{Name: "log", Help: "owners that append under a fence that they may have lost, and complete once", turn: (*actor).logTurn},
 		{Name: "once", Help: "writes in sessions whose answers are lost: unkeyed appends, moving handles, claims", turn: (*actor).onceTurn, LosesAnswers: true},
 		{Name: "queue", Help: "work that is added all the time, handed out, done, given back, delayed or left until the lease ends", turn: (*actor).queueTurn},
-		{Name: "jobs", Help: "work with priorities, delays and limited failures, which is parked, signalled, failed, done, or left until the lease ends; workers of package work with steps, a schedule, and bulks after outages; callers under limits that change", turn: (*actor).jobTurn, Workers: true},
+		{Name: "jobs", Help: "work with priorities, delays and limited failures, which is parked, signalled, failed, done, or left until the lease ends; workers of package work with steps, a schedule, and bulks after outages; holders of leases whose answers come late; callers under limits that change", turn: (*actor).jobTurn, Workers: true},
 		{Name: "grants", Help: "handles that are granted, revoked and moved, one or two at once; sessions that end; lists", turn: (*actor).grantTurn},
 		{Name: "waits", Help: "waits that are set and cleared, first starts, references and requests to abandon, with and without a lease", turn: (*actor).waitTurn},
 		{Name: "prune", Help: "processes that are pruned and registered anew while others append to them and lease them", turn: (*actor).lifeTurn},
 		{Name: "batches", Help: "several writes made one: on shared logs, refused in the middle, and whole lives of processes", turn: (*actor).batchTurn},
 		{Name: "watch", Help: "streams of events and changes, followed, let go of and resumed while processes are written to, pruned and registered anew", turn: (*actor).streamTurn, Watchers: 2},
 		{Name: "mixed", Help: "all of the above but jobs, and what else there is to call; a few streams", turn: (*actor).mixedTurn, prunesEarly: true, Watchers: 1},
+		{
+			Name: "heavy", Help: "24 MiB of large events that fill log files, a snapshot every second or two, and clients with several writes at once",
+			turn: (*actor).heavyTurn, Lanes: 4, Flags: []string{"--snapshot-entries", "64", "--snapshot-interval", "1s"},
+		},
 	}
 }
 
@@ -59,11 +68,11 @@ func ByName(name string) (Workload, error) {
 	return Workload{}, fmt.Errorf("there is no workload %q: choose one of %s", name, strings.Join(names, ", "))
 }
 
-// Run lets the clients work until the context ends.
-func (w Workload) Run(ctx context.Context, clients []*Client, seed uint64) {
+// Run lets the clients work until the context ends, which takes about length.
+func (w Workload) Run(ctx context.Context, clients []*Client, seed uint64, length time.Duration) {
 	shared := &places{count: max(2, (len(clients)+1)/2)}
-	if deadline, bounded := ctx.Deadline(); bounded && w.prunesEarly {
-		shared.prunesUntil = time.Now().Add(time.Until(deadline) / 3)
+	if w.prunesEarly {
+		shared.prunesUntil = time.Now().Add(length / 3)
 	}
 	var all sync.WaitGroup
 	for i, c := range clients {
@@ -93,6 +102,8 @@ type places struct {
 	count int
 	// prunesUntil is when prunes end, zero for never.
 	prunesUntil time.Time
+	// padded counts the large events that were acked.
+	padded atomic.Int64
 
 	mu   sync.Mutex
 	used map[place]*usage

@@ -71,7 +71,7 @@ func loadWith(ctx context.Context, w Workload, r Registry, recorder *history.Rec
 	defer stop()
 	var working sync.WaitGroup
 	working.Go(func() { RunReaders(ctx, readers, seed) })
-	w.Run(ctx, clients, seed)
+	w.Run(ctx, clients, seed, time.Second)
 	working.Wait()
 }
 
