@@ -68,7 +68,8 @@ func Look(ctx context.Context, browser, page, picture string) error {
 	return judge(drawn)
 }
 
-// drawings is how many a page has: faults, leaders, throughput, latency, leases.
+// drawings is how many each page has: faults, leaders, throughput, latency, leases. A run with
+// workers has one more.
 const drawings = 5
 
 var (
@@ -88,8 +89,12 @@ func judge(drawn string) error {
 	if !strings.Contains(drawn, `data-drawn="yes"`) {
 		return errors.New("the page's script did not come to its end")
 	}
-	if n := strings.Count(drawn, "<svg "); n != drawings {
-		return fmt.Errorf("the page has %d drawings instead of %d", n, drawings)
+	want := drawings
+	if strings.Contains(drawn, `"workers":[`) {
+		want++
+	}
+	if n := strings.Count(drawn, "<svg "); n != want {
+		return fmt.Errorf("the page has %d drawings instead of %d", n, want)
 	}
 	if m := nowhere.FindString(drawn); m != "" {
 		return fmt.Errorf("something is drawn nowhere: %s", m)

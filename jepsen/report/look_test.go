@@ -23,7 +23,7 @@ func TestAReportIsDrawn(t *testing.T) {
 		return
 	}
 	var sound bytes.Buffer
-	if err := Write(&sound, nil, sample(), check.Verdicts{{Checker: "model"}}); err != nil {
+	if err := Write(&sound, nil, withWorkers(sample()), check.Verdicts{{Checker: "model", Violations: []check.Violation{{AtNs: 1e9}}}}, nil); err != nil {
 		t.Fatal(err)
 	}
 	look := func(text string) (string, error) {
@@ -48,7 +48,7 @@ func TestAReportIsDrawn(t *testing.T) {
 	}
 	for what, change := range map[string][2]string{
 		"script failed: Uncaught ReferenceError": {"const charts = ", "nothing(); const charts = "},
-		"6 drawings instead of 5":                {"document.body.dataset.drawn", `chart("one more", 10); document.body.dataset.drawn`},
+		"7 drawings instead of 6":                {"document.body.dataset.drawn", `chart("one more", 10); document.body.dataset.drawn`},
 		"is drawn nowhere":                       {"picture.end, 1", "picture.begin, 1"},
 		"reaches out of its drawing":             {"plot = width - left - right", "plot = width"},
 	} {

@@ -1,7 +1,7 @@
 "use strict";
 window.onerror = (message) => { document.body.dataset.failed = message; };
 // Charts share their time axis: each is one SVG with the faults behind it.
-const width = 1160, left = 90, right = 10, plot = width - left - right;
+const width = 1160, left = 110, right = 10, plot = width - left - right;
 const end = Math.max(picture.end, 1);
 const x = (t) => left + (t / end) * plot;
 const names = "http://www.w3.org/2000/svg";
@@ -50,7 +50,13 @@ function rows(title, spans, draw) {
   for (const s of spans) draw(svg, s, order.indexOf(s.row) * tall + 1, tall - 2);
 }
 
-rows("faults", picture.faults || [], (svg, s, y, h) => {
+const violations = picture.violations || [];
+rows("faults", [...violations, ...(picture.faults || [])], (svg, s, y, h) => {
+  if (violations.includes(s)) {
+    const at = x(s.from), mark = add(svg, "polygon", { points: `${at - 7},${y} ${at + 7},${y} ${at},${y + h}`, class: "violation" }, `violated at ${seconds(s.from)}:\n${s.label}`);
+    mark.onclick = () => document.getElementById("violation-" + violations.indexOf(s)).scrollIntoView();
+    return;
+  }
   const to = s.to || end;
   const text = `${s.row}: ${s.label}\n${seconds(s.from)} to ${seconds(to)}` + (s.back ? `, served again at ${seconds(s.back)}` : ", never served again");
   add(svg, "rect", { x: x(s.from), y: y, width: Math.max(2, x(to) - x(s.from)), height: h, class: "fault" }, text);
@@ -94,9 +100,20 @@ rows("leader, as answers named it", picture.leaders || [], (svg, s, y, h) => {
     }
   }
 }
-rows("holders of leases, by process", picture.leases || [], (svg, s, y, h) => {
+if (picture.workers) {
+  const title = "workers: grey runs, blue is paused, a red end is a kill; attempts at jobs: green completed, yellow put off or stopped, red failed or lost";
+  rows(title, [...picture.workers, ...(picture.attempts || [])], (svg, s, y, h) => {
+    add(svg, "rect", { x: x(s.from), y: y, width: Math.max(1.5, x(s.to) - x(s.from)), height: h, class: s.class }, `${s.label}\n${seconds(s.from)} to ${seconds(s.to)}`);
+  });
+}
+rows("holders of leases, by process; of work that was handed out, by client", picture.leases || [], (svg, s, y, h) => {
   add(svg, "rect", { x: x(s.from), y: y, width: Math.max(1.5, x(s.to) - x(s.from)), height: h, fill: `hsl(${hue(s.label)} 50% 50%)` }, `${s.row}\n${s.label}\nseen from ${seconds(s.from)} to ${seconds(s.to)}`);
 });
+
+// The lines come last, so that no shape hides them.
+for (const svg of charts.querySelectorAll("svg")) {
+  for (const v of violations) add(svg, "line", { x1: x(v.from), x2: x(v.from), y1: 0, y2: svg.viewBox.baseVal.height - 18, class: "violated" });
+}
 
 document.addEventListener("mousemove", (e) => {
   const text = e.target.dataset && e.target.dataset.tip;

@@ -13,12 +13,15 @@ import (
 
 // Times of a picture are milliseconds since the beginning of the run.
 type picture struct {
-	EndMs   float64  `json:"end"`
-	Faults  []span   `json:"faults"`
-	Leaders []span   `json:"leaders"`
-	Leases  []span   `json:"leases"`
-	Buckets []bucket `json:"buckets"`
-	Points  []point  `json:"points"`
+	EndMs      float64  `json:"end"`
+	Faults     []span   `json:"faults"`
+	Leaders    []span   `json:"leaders"`
+	Leases     []span   `json:"leases"`
+	Workers    []span   `json:"workers"`
+	Attempts   []span   `json:"attempts"`
+	Violations []span   `json:"violations"`
+	Buckets    []bucket `json:"buckets"`
+	Points     []point  `json:"points"`
 }
 
 // span is something that lasted; Row is where it is drawn.
@@ -29,6 +32,8 @@ type span struct {
 	ToMs   float64 `json:"to"`
 	// BackMs is when the cluster served again after a fault, 0 if it did not.
 	BackMs float64 `json:"back,omitempty"`
+	// Class is the style of a worker or an attempt in page.css.
+	Class string `json:"class,omitempty"`
 }
 
 // bucket counts what returned in a quarter of a second.
@@ -60,12 +65,15 @@ const (
 func ms(ns int64) float64 { return float64(ns/1000) / 1000 }
 
 func newPicture(h *history.History) picture {
-	p := picture{Faults: faultSpans(h), Leaders: leaderSpans(h), Leases: leaseSpans(h)}
+	p := picture{Faults: faultSpans(h), Leaders: leaderSpans(h), Leases: slices.Concat(holdSpans(h), leaseSpans(h), claimSpans(h)), Workers: workerSpans(h), Attempts: attemptSpans(h)}
 	for _, o := range h.Ops {
 		p.EndMs = max(p.EndMs, ms(o.InvokeNs), ms(o.ReturnNs))
 	}
 	for _, f := range h.Faults {
 		p.EndMs = max(p.EndMs, ms(f.AtNs))
+	}
+	for _, s := range slices.Concat(p.Workers, p.Attempts, p.Leases) {
+		p.EndMs = max(p.EndMs, s.ToMs)
 	}
 	p.Buckets, p.Points = buckets(h, p.EndMs), points(h)
 	return p

@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-registry/holdfast/jepsen/check"
 	"github.com/holdfast-registry/holdfast/jepsen/history"
+	"github.com/holdfast-registry/holdfast/jepsen/met"
 )
 
 //go:embed page.html
@@ -24,8 +25,13 @@ var page = template.Must(template.New("page").Funcs(template.FuncMap{
 }).Parse(pageText))
 
 // Write writes the page of a run. config is shown as it is.
-func Write(w io.Writer, config json.RawMessage, h *history.History, verdicts check.Verdicts) error {
-	data, err := json.Marshal(newPicture(h))
+func Write(w io.Writer, config json.RawMessage, h *history.History, verdicts check.Verdicts, counts met.Counts) error {
+	drawn := newPicture(h)
+	found := violations(h, verdicts, drawn.EndMs)
+	for _, v := range found {
+		drawn.Violations = append(drawn.Violations, span{Row: "violations", Label: string(v.Sentence), FromMs: v.AtMs, ToMs: v.AtMs})
+	}
+	data, err := json.Marshal(drawn)
 	if err != nil {
 		return err
 	}
@@ -37,6 +43,7 @@ func Write(w io.Writer, config json.RawMessage, h *history.History, verdicts che
 		Verdicts   check.Verdicts
 		Violations []violation
 		Undecided  []string
+		Met        met.Counts
 		Errors     []errorCount
 		Faults     []span
 		Notes      []history.Note
@@ -44,7 +51,7 @@ func Write(w io.Writer, config json.RawMessage, h *history.History, verdicts che
 	}{
 		// The JSON encoder writes no "<", so the data cannot end its element.
 		Style: template.CSS(style), Script: template.JS(script), Data: template.JS(data), Config: string(config),
-		Verdicts: verdicts, Violations: violations(h, verdicts), Undecided: verdicts.Undecided(),
+		Verdicts: verdicts, Violations: found, Met: counts, Undecided: verdicts.Undecided(),
 		Errors: countErrors(h), Faults: faultSpans(h), Notes: h.Notes, Ops: len(h.Ops),
 	})
 }
@@ -53,11 +60,16 @@ func Write(w io.Writer, config json.RawMessage, h *history.History, verdicts che
 type violation struct {
 	check.Violation
 	Operations []string
+	// AtMs is the end of the run for a violation that has no time of its own.
+	AtMs float64
 }
 
-func violations(h *history.History, verdicts check.Verdicts) (all []violation) {
+func violations(h *history.History, verdicts check.Verdicts, endMs float64) (all []violation) {
 	for _, v := range verdicts.Violations() {
-		shown := violation{Violation: v}
+		shown := violation{Violation: v, AtMs: endMs}
+		if v.AtNs > 0 {
+			shown.AtMs = min(ms(v.AtNs), endMs)
+		}
 		for _, i := range v.Ops {
 			if i >= 0 && i < len(h.Ops) {
 				shown.Operations = append(shown.Operations, history.Describe(h.Ops[i]))

@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/model"
 	"github.com/holdfast-registry/holdfast/jepsen/check"
 	"github.com/holdfast-registry/holdfast/jepsen/history"
+	"github.com/holdfast-registry/holdfast/jepsen/met"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -64,7 +65,7 @@ func TestAPictureHoldsWhatHappened(t *testing.T) {
 func TestThePageNeedsNothingElse(t *testing.T) {
 	verdicts := check.Verdicts{{Checker: "model", Checked: "4 answers", Violations: []check.Violation{{Sentence: check.AckedStays, Detail: "here & there", Ops: []int{0, 99}}}}}
 	var out bytes.Buffer
-	if err := Write(&out, json.RawMessage(`{"seed":7}`), sample(), verdicts); err != nil {
+	if err := Write(&out, json.RawMessage(`{"seed":7}`), sample(), verdicts, nil); err != nil {
 		t.Fatal(err)
 	}
 	text := out.String()
@@ -81,7 +82,35 @@ func TestThePageNeedsNothingElse(t *testing.T) {
 		t.Errorf("%d ends of the one script", n)
 	}
 	out.Reset()
-	if err := Write(&out, nil, sample(), check.Verdicts{{Checker: "model"}}); err != nil || !strings.Contains(out.String(), "Every promise held") {
+	if err := Write(&out, nil, sample(), check.Verdicts{{Checker: "model"}}, nil); err != nil || !strings.Contains(out.String(), "Every promise held") {
 		t.Errorf("a sound run: %v", err)
+	}
+}
+
+// withWorkers adds a worker that is paused and one that is killed, and ends at 2 s.
+func withWorkers(h *history.History) *history.History {
+	h.Lives = []history.Life{
+		{Worker: "worker1.0", BeganNs: 1e6, PausedNs: 100e6, ResumedNs: 200e6, EndNs: 300e6, Lost: true},
+		{Worker: "worker1.1", BeganNs: 400e6, StopNs: 1999e6, EndNs: 2000e6, Lost: true},
+	}
+	h.Attempts = []history.Attempt{{Job: "plan-1", Worker: "worker1.1", BeganNs: 500e6, HeldNs: 600e6}}
+	h.Holds = []history.Hold{{Process: "held-1", Worker: "worker1.0", Token: 4, BeganNs: 50e6, HeldNs: 99e6}}
+	return h
+}
+
+func TestWorkersAndViolationsAreOnTheTimeAxis(t *testing.T) {
+	verdicts := check.Verdicts{{Violations: []check.Violation{{Sentence: "timed", AtNs: 700e6}, {Sentence: "untimed"}}}}
+	var out bytes.Buffer
+	if err := Write(&out, nil, withWorkers(sample()), verdicts, met.In(sample())); err != nil {
+		t.Fatal(err)
+	}
+	for _, want := range []string{
+		`"label":"timed","from":700,`, `"label":"untimed","from":2000,`, "0.70 s: timed",
+		`{"row":"worker1","label":"worker1.0 is paused","from":100,"to":200,`, `{"row":"worker1","label":"worker1.1 is killed","from":1999,`,
+		`"row":"worker1 jobs"`, `{"row":"held-1","label":"worker1.0, fencing token 4","from":50,"to":99}`, "not met, and so not tested",
+	} {
+		if !strings.Contains(out.String(), want) {
+			t.Errorf("the page has no %s", want)
+		}
 	}
 }

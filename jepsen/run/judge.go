@@ -56,7 +56,7 @@ func (r *Result) write(dir string) error {
 	return errors.Join(
 		os.WriteFile(filepath.Join(dir, VerdictsFile), append(verdicts, '\n'), 0o640),
 		writeFile(filepath.Join(dir, history.EDNFile), r.History.WriteEDN),
-		writeFile(filepath.Join(dir, ReportFile), func(w io.Writer) error { return report.Write(w, settings, r.History, r.Verdicts) }),
+		writeFile(filepath.Join(dir, ReportFile), func(w io.Writer) error { return report.Write(w, settings, r.History, r.Verdicts, nil) }),
 	)
 }
 
