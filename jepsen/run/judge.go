@@ -9,20 +9,21 @@ import (
 
 	"github.com/holdfast-registry/holdfast/jepsen/check"
 	"github.com/holdfast-registry/holdfast/jepsen/history"
+	"github.com/holdfast-registry/holdfast/jepsen/met"
 	"github.com/holdfast-registry/holdfast/jepsen/report"
 )
 
-// VerdictsFile and ReportFile are the names of what judging leaves in the
-// folder of a run.
+// The files that judging leaves in the folder of a run.
 const (
-	VerdictsFile = "verdicts.json"
-	ReportFile   = "report.html"
+	VerdictsFile   = "verdicts.json"
+	SituationsFile = "situations.json"
+	ReportFile     = "report.html"
 )
 
 // Judge judges a history and writes what it came to.
 func Judge(dir string, config *Config, h *history.History) (*Result, error) {
 	options := check.Options{Nodes: config.Members, Complete: config.Complete, Dir: dir, Released: config.released()}
-	result := &Result{Config: *config, History: h, Verdicts: check.Judge(h, options), Ops: len(h.Ops)}
+	result := &Result{Config: *config, History: h, Verdicts: check.Judge(h, options), Met: met.In(h), Ops: len(h.Ops)}
 	for _, f := range h.Faults {
 		if _, found := check.BrokenBy(f.Name); !found && f.Phase == history.Begin {
 			result.Faults++
@@ -49,14 +50,19 @@ func (r *Result) write(dir string) error {
 	if err != nil {
 		return err
 	}
+	situations, err := json.MarshalIndent(r.Met, "", "  ")
+	if err != nil {
+		return err
+	}
 	settings, err := json.Marshal(r.Config)
 	if err != nil {
 		return err
 	}
 	return errors.Join(
 		os.WriteFile(filepath.Join(dir, VerdictsFile), append(verdicts, '\n'), 0o640),
+		os.WriteFile(filepath.Join(dir, SituationsFile), append(situations, '\n'), 0o640),
 		writeFile(filepath.Join(dir, history.EDNFile), r.History.WriteEDN),
-		writeFile(filepath.Join(dir, ReportFile), func(w io.Writer) error { return report.Write(w, settings, r.History, r.Verdicts, nil) }),
+		writeFile(filepath.Join(dir, ReportFile), func(w io.Writer) error { return report.Write(w, settings, r.History, r.Verdicts, r.Met) }),
 	)
 }
 

@@ -54,6 +54,9 @@ type Options struct {
 	TLS bool `json:"tls,omitempty"`
 	// Net is NetProxy or NetNS.
 	Net string `json:"net"`
+	// Repeat has faults of an earlier run, which are done in place of random ones. The load
+	// then lasts beyond Time until all of them are done.
+	Repeat []Round `json:"repeat,omitempty"`
 	// Progress gets a line for every fault.
 	Progress io.Writer `json:"-"`
 }
@@ -113,17 +116,24 @@ func (o Options) Check() error {
 	return s.network.Close()
 }
 
+func (o Options) checkNumbers() error {
+	switch {
+	case o.Nodes < 1 || o.Clients < 1:
+		return errors.New("a run needs at least one node and one client")
+	case o.Time <= 0:
+		return errors.New("a run needs some time, for example 30s")
+	}
+	return nil
+}
+
 // prepare finds out whether a run is possible.
 func prepare(o Options) (s *setup, err error) {
 	s = &setup{Options: o}
 	if o.Progress == nil {
 		s.Progress = io.Discard
 	}
-	switch {
-	case o.Nodes < 1 || o.Clients < 1:
-		return nil, errors.New("a run needs at least one node and one client")
-	case o.Time <= 0:
-		return nil, errors.New("a run needs some time, for example 30s")
+	if err := o.checkNumbers(); err != nil {
+		return nil, err
 	}
 	if s.workload, err = workload.ByName(o.Workload); err != nil {
 		return nil, err
@@ -159,6 +169,11 @@ func prepare(o Options) (s *setup, err error) {
 	}
 	if len(chosen) > 0 && len(s.nemeses) == 0 {
 		return nil, errors.Join(errors.New(strings.Join(s.skipped, "; ")), s.network.Close())
+	}
+	for _, round := range o.Repeat {
+		if _, err := s.nemesesOf(round); err != nil {
+			return nil, errors.Join(err, s.network.Close())
+		}
 	}
 	return s, nil
 }

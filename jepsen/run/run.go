@@ -4,10 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
-	"slices"
 	"sync"
 	"time"
 
@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/process"
 	"github.com/holdfast-registry/holdfast/jepsen/check"
 	"github.com/holdfast-registry/holdfast/jepsen/history"
+	"github.com/holdfast-registry/holdfast/jepsen/met"
 	"github.com/holdfast-registry/holdfast/jepsen/nemesis"
 	"github.com/holdfast-registry/holdfast/jepsen/volume"
 	"github.com/holdfast-registry/holdfast/jepsen/worker"
@@ -51,6 +52,7 @@ type Result struct {
 	Config   Config
 	History  *history.History
 	Verdicts check.Verdicts
+	Met      met.Counts
 	// Ops are the operations that were called, Faults the faults that were done.
 	Ops, Faults int
 }
@@ -67,8 +69,12 @@ type run struct {
 	watchers *workload.Watchers
 	// workers is nil if the workload has none.
 	workers *workload.Workers
-	random  *rand.Rand
-	began   time.Time
+	// random draws the faults from source, whose state is noted before each fault.
+	source           *rand.PCG
+	random           *rand.Rand
+	began, loadBegan time.Time
+	// onVolumes tells that nodes have file systems of their own.
+	onVolumes bool
 	// faults counts them; stuck is set when the cluster did not come back.
 	faults int
 	stuck  bool
@@ -81,7 +87,8 @@ func Run(ctx context.Context, options Options) (result *Result, err error) {
 	if err != nil {
 		return nil, err
 	}
-	r := &run{setup: s, random: rand.New(rand.NewPCG(options.Seed, 0)), began: time.Now()}
+	r := &run{setup: s, source: rand.NewPCG(options.Seed, 0), began: time.Now()}
+	r.random = rand.New(r.source)
 	defer func() { err = errors.Join(err, r.network.Close()) }()
 	if err := volume.CleanUp(); err != nil {
 		return nil, err
@@ -126,8 +133,9 @@ func (r *run) build() (err error) {
 		options.Args = append(options.Args, n.Flags...)
 		volumes = max(volumes, n.Volume)
 	}
+	options.Args = append(options.Args, r.workload.Flags...)
 	r.world = &nemesis.World{Network: r.network, Dir: r.Dir, Programs: r.Programs}
-	if volumes != nemesis.NoVolume {
+	if r.onVolumes = volumes != nemesis.NoVolume; r.onVolumes {
 		options.Volume = func(id, dir string) error { return r.world.AddVolume(volumes, id, dir) }
 	}
 	options.Env = func(id string) []string { return nemesis.Env(r.Dir, id) }
@@ -155,7 +163,7 @@ func (r *run) build() (err error) {
 // back. What it returns as an error kept the run from being made.
 func (r *run) make(ctx context.Context) (*Config, error) {
 	config := &Config{Options: r.Options, Skipped: r.skipped, Began: r.began, Members: r.Nodes}
-	if err := config.write(r.Dir); err != nil {
+	if err := errors.Join(config.write(r.Dir), beginFaults(r.Options)); err != nil {
 		return config, err
 	}
 	if err := r.cluster.Start(); err != nil {
@@ -195,8 +203,14 @@ func (r *run) make(ctx context.Context) (*Config, error) {
 
 // underLoad lets the clients work while nemeses strike.
 func (r *run) underLoad(ctx context.Context) error {
-	ctx, stop := context.WithTimeout(ctx, r.Time)
+	r.loadBegan = time.Now()
+	strike, limit := r.strike, r.Time
+	if len(r.Repeat) > 0 {
+		strike, limit = r.repeat, math.MaxInt64 // repeat ends the load itself
+	}
+	ctx, stop := context.WithTimeout(ctx, limit)
 	defer stop()
+	defer r.watchLogFiles()()
 	var clients, readers []*workload.Client
 	ca, token, err := r.token(ctx)
 	if err != nil {
@@ -207,17 +221,12 @@ func (r *run) underLoad(ctx context.Context) error {
 		callers = append(callers, client.WithTLS(client.TLSFiles{CA: ca}), client.WithToken(token))
 	}
 	for i := range r.Clients {
-		options := append(slices.Clone(callers), client.WithAttemptTimeout(time.Second), client.WithRetryTimeout(2*time.Second))
-		if i%2 == 1 && !r.workload.LosesAnswers {
-			// A session leaves few outcomes unknown.
-			options = append(options, client.WithoutSessions())
-		}
-		c, err := client.Dial(r.cluster.Addrs(), options...)
+		c, lanes, err := r.dialClient(i, callers)
 		if err != nil {
 			return err
 		}
 		defer c.Close()
-		clients = append(clients, workload.NewClient(fmt.Sprintf("c%d", i+1), c, r.recorder))
+		clients = append(clients, lanes...)
 	}
 	for i := range readersPerNode * r.Nodes {
 		// Readers wait for a node that is paused.
@@ -251,10 +260,8 @@ func (r *run) underLoad(ctx context.Context) error {
 	}
 	working.Go(func() { r.workload.Run(ctx, clients, r.Seed, r.Time) })
 	working.Go(func() { workload.RunReaders(ctx, readers, r.Seed) })
-	err = r.strike(ctx)
-	if err != nil || r.stuck {
-		stop()
-	}
+	err = strike(ctx)
+	stop()
 	working.Wait()
 	return errors.Join(err, failed)
 }

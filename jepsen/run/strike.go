@@ -2,6 +2,7 @@ package run
 
 import (
 	"context"
+	"encoding/hex"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -30,7 +31,7 @@ func (r *run) strike(ctx context.Context) error {
 		if len(r.nemeses) == 0 {
 			continue
 		}
-		if err := r.round(ctx, bag); err != nil || r.stuck {
+		if _, err := r.round(ctx, bag.draw()); err != nil || r.stuck {
 			return err
 		}
 	}
@@ -38,22 +39,30 @@ func (r *run) strike(ctx context.Context) error {
 
 // round is one fault, or two at once, and the recovery from it. The end of the
 // run cuts it short but never leaves it out.
-func (r *run) round(ctx context.Context, b *bag) error {
+func (r *run) round(ctx context.Context, chosen []nemesis.Nemesis) (round Round, err error) {
 	number := r.faults + 1
 	r.faults++
 	leader, err := r.cluster.Leader(context.WithoutCancel(ctx))
 	if err != nil {
 		r.stuck = true
 		r.recorder.Fault(history.Fault{Name: "no leader", Number: number, Phase: history.End, Detail: err.Error()})
-		return nil
+		return round, nil
+	}
+	state, err := r.source.MarshalBinary()
+	if err != nil {
+		return round, err
 	}
 	var faults []nemesis.Fault
 	var names, details []string
-	for _, n := range b.draw() {
+	for _, n := range chosen {
 		f := n.Draw(r.world, r.random, r.cluster.Node(leader))
 		faults, names, details = append(faults, f), append(names, n.Name), append(details, f.Detail)
 	}
 	name, detail := strings.Join(names, "+"), strings.Join(details, "; ")
+	round = Round{number, uint32(time.Since(r.loadBegan).Milliseconds()), detail, names, r.cluster.Node(leader).ID, hex.EncodeToString(state)}
+	if err := addToFaults(r.Dir, round); err != nil {
+		return round, err
+	}
 	stops := slices.ContainsFunc(faults, func(f nemesis.Fault) bool { return f.Stops })
 	mark := func(phase history.Phase) {
 		r.recorder.Fault(history.Fault{Name: name, Number: number, Phase: phase, Detail: detail, Stops: stops})
@@ -62,19 +71,19 @@ func (r *run) round(ctx context.Context, b *bag) error {
 	mark(history.Begin)
 	ended, err := r.harm(ctx, faults, mark)
 	if err != nil {
-		return fmt.Errorf("fault %d, %s: %w", number, detail, err)
+		return round, fmt.Errorf("fault %d, %s: %w", number, detail, err)
 	}
 	if err := r.recover(context.WithoutCancel(ctx)); err != nil {
 		r.stuck = true
 		r.recorder.Note("fault %d: %v", number, err)
-		return nil
+		return round, nil
 	}
 	r.world.Recovered()
 	mark(history.Recovered)
 	ok, refused, unknown := r.recorder.Counts()
 	fmt.Fprintf(r.Progress, "%6.1fs  fault %d: %s; %v, back after %v; ops: %d ok, %d refused, %d unknown\n", began.Seconds(), number, detail,
 		ended.Sub(r.began.Add(began)).Round(time.Millisecond), time.Since(ended).Round(time.Millisecond), ok, refused, unknown)
-	return r.recorder.Flush()
+	return round, r.recorder.Flush()
 }
 
 // harm begins faults, lets them last, and ends them. Only the lasting is cut
