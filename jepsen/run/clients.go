@@ -13,8 +13,9 @@ import (
 	"github.com/holdfast-registry/holdfast/jepsen/workload"
 )
 
-// mostDelay bounds how long a call of a client with lanes is held up.
-const mostDelay = 40 * time.Millisecond
+// One call in lateCalls of a client with lanes is held up, for mostDelay at most. Many later
+// writes overtake it, so that a session nearly always has a gap in its answers.
+const lateCalls, mostDelay = 4, 150 * time.Millisecond
 
 // dialClient makes the client with a number, and its lanes: callers that share the client and
 // its session. The caller closes the client.
@@ -45,6 +46,8 @@ func (r *run) dialClient(i int, credentials []client.Option) (*client.Client, []
 // delayCall holds a call up after it got its stamp, as a busy machine does. On loopback the
 // writes of a session would nearly always arrive in their order.
 func delayCall(ctx context.Context, method string, request, answer any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, options ...grpc.CallOption) error {
-	time.Sleep(rand.N(mostDelay))
+	if rand.N(lateCalls) == 0 {
+		time.Sleep(rand.N(mostDelay))
+	}
 	return invoke(ctx, method, request, answer, conn, options...)
 }

@@ -24,7 +24,7 @@ const (
 // heavyTurn appends a large event, until the state is large, or makes a small write that
 // must happen once.
 func (a *actor) heavyTurn(ctx context.Context) {
-	if a.random.IntN(3) > 0 || a.places.padded.Load() >= paddedEvents {
+	if a.random.IntN(3) == 0 || a.places.padded.Load() >= paddedEvents {
 		a.onceTurn(ctx)
 		return
 	}
