@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -16,6 +15,7 @@ import (
 	"github.com/holdfast-registry/holdfast/fsm"
 	"github.com/holdfast-registry/holdfast/internal/process"
 	"github.com/holdfast-registry/holdfast/internal/release"
+	"github.com/holdfast-registry/holdfast/jepsen/met"
 	"github.com/holdfast-registry/holdfast/jepsen/nemesis"
 	"github.com/holdfast-registry/holdfast/jepsen/run"
 	"github.com/holdfast-registry/holdfast/jepsen/variant"
@@ -37,13 +37,18 @@ func choices() string {
 	for _, n := range nemesis.All() {
 		fmt.Fprintf(&b, "  %-12s %s\n", n.Name, n.Help)
 	}
+	b.WriteString("\nSituations, which each run counts:\n")
+	for _, s := range met.All() {
+		fmt.Fprintf(&b, "  %-15s %s (%s)\n", s.Name, s.Counted, s.Flags)
+	}
 	return b.String()
 }
 
 // runFlags are the flags of a run.
 type runFlags struct {
 	run.Options
-	keep bool
+	keep    bool
+	verdict verdictFlags
 }
 
 func (f *runFlags) bind(cmd *cobra.Command, length time.Duration) {
@@ -62,29 +67,40 @@ func (f *runFlags) bind(cmd *cobra.Command, length time.Duration) {
 
 func runCommand() *cobra.Command {
 	var f runFlags
+	var repeat repeatFlags
 	cmd := &cobra.Command{
 		Use:   "run",
 		Short: "Let clients work on a cluster while nemeses harm it, and judge what they saw",
 		Long: `Starts real node processes behind a network that can be cut, lets clients work
 and nemeses strike for a while, makes everything well, reads everything back and
-judges the whole. The exit code is 0 when every promise held, 1 when one did not,
-and 2 when the run could not be made or judged. The folder with the history, the
-verdicts, the nodes' logs and report.html is kept when it was named by --dir,
-with --keep, and when the exit code is not 0.
+judges the whole. The last lines say which situations the run met, and which it did
+not meet and so did not test. The exit code is 0 when every promise held, 1 when one
+did not, and 2 when the run could not be made or judged, or missed a situation that
+--require names. The folder with the history, the faults, the verdicts, the nodes'
+logs and report.html is kept when it was named by --dir, with --keep, and when the
+exit code is not 0.
 
 ` + choices(),
 		Example: "  go run ./jepsen run --time 30s --workload mixed --nemesis kill,pause,partition --seed 7\n" +
-			"  go run ./jepsen run --nodes 5 --time 5m --nemesis slow,partition,membership --dir /tmp/run",
+			"  go run ./jepsen run --nodes 5 --time 5m --nemesis slow,partition,membership --dir /tmp/run\n" +
+			"  go run ./jepsen run --faults /tmp/run/faults.jsonl            # the same faults again\n" +
+			"  go run ./jepsen run --faults /tmp/run/faults.jsonl --only 3   # the third alone\n" +
+			"  go run ./jepsen run --workload heavy --require full-log,large-snapshot --junit verdicts.xml",
 		Args: cobra.NoArgs,
 	}
 	f.bind(cmd, 30*time.Second)
+	f.verdict.bind(cmd)
+	repeat.bind(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		return f.with(cmd, func(ctx context.Context) error {
-			result, err := f.make(ctx)
-			if err != nil {
-				return err
+		return f.verdict.tell(cmd.OutOrStdout(), func() (result *run.Result, err error) {
+			if err := repeat.apply(cmd, &f.Options); err != nil {
+				return nil, err
 			}
-			return conclude(f.Progress, result)
+			err = f.with(cmd, func(ctx context.Context) (err error) {
+				result, err = f.make(ctx)
+				return err
+			})
+			return result, err
 		})
 	}
 	return cmd
@@ -162,8 +178,7 @@ func (f *runFlags) make(ctx context.Context) (result *run.Result, err error) {
 	for _, text := range result.Config.Skipped {
 		fmt.Fprintln(f.Progress, text)
 	}
-	sound := len(result.Verdicts.Violations()) == 0 && len(result.Verdicts.Undecided()) == 0
-	switch {
+	switch sound := f.verdict.sound(result); {
 	case sound && !named && !f.keep:
 		err = os.RemoveAll(options.Dir)
 	case sound && !f.keep:
@@ -190,47 +205,27 @@ func folder(dir string) (string, error) {
 	return filepath.Abs(dir)
 }
 
-// conclude writes what a run came to, with the summary in the last line.
-func conclude(out io.Writer, result *run.Result) error {
-	violations, undecided := result.Verdicts.Violations(), result.Verdicts.Undecided()
-	for _, v := range result.Verdicts {
-		fmt.Fprintf(out, "  %-20s %s\n", v.Checker, v.Checked)
-	}
-	for _, v := range violations {
-		fmt.Fprintln(out, v.Error())
-	}
-	for _, text := range undecided {
-		fmt.Fprintln(out, "undecided:", text)
-	}
-	if len(violations) > 0 || len(undecided) > 0 {
-		fmt.Fprintf(out, "the report is %s\n", filepath.Join(result.Config.Dir, run.ReportFile))
-	}
-	fmt.Fprintf(out, "%d ops, %d faults, %d violations\n", result.Ops, result.Faults, len(violations))
-	switch {
-	case len(violations) > 0:
-		return errViolated
-	case len(undecided) > 0:
-		return errors.New("not everything could be decided")
-	}
-	return nil
-}
-
 func checkCommand() *cobra.Command {
-	return &cobra.Command{
+	var verdict verdictFlags
+	cmd := &cobra.Command{
 		Use:   "check DIR",
 		Short: "Judge the history of an earlier run again",
 		Long: `Reads the history that a run has left in its folder, judges it again, and writes
 verdicts and report anew. The exit codes are those of run.`,
-		Args: cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			result, err := run.JudgeAgain(args[0])
-			if err != nil {
-				return err
-			}
-			result.Config.Dir = args[0]
-			return conclude(cmd.OutOrStdout(), result)
-		},
+		Example: "  go run ./jepsen check /tmp/run\n  go run ./jepsen check /tmp/run --require leader-fell --junit verdicts.xml",
+		Args:    cobra.ExactArgs(1),
 	}
+	verdict.bind(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		return verdict.tell(cmd.OutOrStdout(), func() (*run.Result, error) {
+			result, err := run.JudgeAgain(args[0])
+			if err == nil {
+				result.Config.Dir = args[0]
+			}
+			return result, err
+		})
+	}
+	return cmd
 }
 
 func soakCommand() *cobra.Command {
@@ -271,7 +266,7 @@ func (f *runFlags) soak(ctx context.Context, each time.Duration) error {
 			return err
 		}
 		runs, ops, faults = runs+1, ops+result.Ops, faults+result.Faults
-		if err := conclude(f.Progress, result); err != nil {
+		if err := f.verdict.conclude(f.Progress, result); err != nil {
 			return err
 		}
 		fmt.Fprintf(f.Progress, "%d runs in %v of %v: %d ops, %d faults, 0 violations\n",

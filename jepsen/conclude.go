@@ -1,0 +1,145 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-registry/holdfast/internal/junit"
+	"github.com/holdfast-registry/holdfast/jepsen/met"
+	"github.com/holdfast-registry/holdfast/jepsen/run"
+)
+
+// verdictFlags say how the result of a run is judged and told.
+type verdictFlags struct {
+	required []string
+	junit    string
+}
+
+func (f *verdictFlags) bind(cmd *cobra.Command) {
+	cmd.Flags().StringSliceVar(&f.required, "require", nil, "`names` of situations, with commas between them: a run that misses one has no verdict, and ends with 2")
+	cmd.Flags().StringVar(&f.junit, "junit", "", "`file` for the verdicts and situations as JUnit XML")
+}
+
+// tell gets a result and tells it. Bad flags are refused first: a run takes long.
+func (f *verdictFlags) tell(out io.Writer, get func() (*run.Result, error)) error {
+	if err := met.CheckNames(f.required); err != nil {
+		return err
+	}
+	began := time.Now()
+	// If the program is killed, no verdict of an earlier run is left in the file.
+	if err := f.writeJUnit(began, noRun(errors.New("the run did not come to its end"))); err != nil {
+		return err
+	}
+	result, err := get()
+	if err != nil {
+		return errors.Join(err, f.writeJUnit(began, noRun(err)))
+	}
+	return errors.Join(f.conclude(out, result), f.writeJUnit(began, f.cases(result)))
+}
+
+// lacking returns the required situations that the run did not meet.
+func (f *verdictFlags) lacking(result *run.Result) []string {
+	return slices.DeleteFunc(result.Met.Missed(), func(name string) bool { return !slices.Contains(f.required, name) })
+}
+
+// sound tells whether the run ends with exit code 0.
+func (f *verdictFlags) sound(result *run.Result) bool {
+	return len(result.Verdicts.Violations())+len(result.Verdicts.Undecided())+len(f.lacking(result)) == 0
+}
+
+// conclude writes the result of a run, with the summary in the last line.
+func (f *verdictFlags) conclude(out io.Writer, result *run.Result) error {
+	violations, undecided := result.Verdicts.Violations(), result.Verdicts.Undecided()
+	for _, v := range result.Verdicts {
+		fmt.Fprintf(out, "  %-20s %s\n", v.Checker, v.Checked)
+	}
+	for _, v := range violations {
+		fmt.Fprintln(out, v.Error())
+	}
+	for _, text := range undecided {
+		fmt.Fprintln(out, "undecided:", text)
+	}
+	writeSituations(out, result.Met)
+	report := filepath.Join(result.Config.Dir, run.ReportFile)
+	if _, err := os.Stat(report); err == nil {
+		fmt.Fprintln(out, "the report is", report)
+	}
+	fmt.Fprintf(out, "%d ops, %d faults, %d violations\n", result.Ops, result.Faults, len(violations))
+	switch lacking := f.lacking(result); {
+	case len(violations) > 0:
+		return errViolated
+	case len(undecided) > 0:
+		return errors.New("not everything could be decided")
+	case len(lacking) > 0:
+		return fmt.Errorf("no verdict: the run did not meet %s, which --require names", strings.Join(lacking, ", "))
+	}
+	return nil
+}
+
+func writeSituations(out io.Writer, counts met.Counts) {
+	var seen, missed string
+	for _, c := range counts {
+		if c.Times > 0 {
+			seen += fmt.Sprintf("  %-20s %d %s\n", c.Name, c.Times, c.Counted)
+		} else {
+			missed += fmt.Sprintf("  %-20s %s (try %s)\n", c.Name, c.Counted, c.Flags)
+		}
+	}
+	if seen != "" {
+		fmt.Fprint(out, "met:\n", seen)
+	}
+	if missed != "" {
+		fmt.Fprint(out, "not met, and so not tested:\n", missed)
+	}
+}
+
+func (f *verdictFlags) writeJUnit(began time.Time, cases []junit.Case) error {
+	if f.junit == "" {
+		return nil
+	}
+	if err := junit.WriteFile(f.junit, "jepsen", time.Since(began).Seconds(), cases); err != nil {
+		return fmt.Errorf("--junit: %w", err)
+	}
+	return nil
+}
+
+func noRun(why error) []junit.Case {
+	return []junit.Case{{Name: "run", Failure: &junit.Message{Summary: "the run could not be made or judged", Text: why.Error()}}}
+}
+
+// cases has a case for each checker and each situation.
+func (f *verdictFlags) cases(result *run.Result) (cases []junit.Case) {
+	for _, v := range result.Verdicts {
+		c := junit.Case{Class: "jepsen.checkers", Name: v.Checker, Output: v.Checked}
+		switch {
+		case len(v.Violations) > 0:
+			c.Failure = &junit.Message{Summary: "violated: " + string(v.Violations[0].Sentence), Text: fmt.Sprintln("seed", result.Config.Seed)}
+			for _, violation := range v.Violations {
+				c.Failure.Text += violation.Error() + "\n"
+			}
+		case v.Undecided != "":
+			c.Skipped = &junit.Message{Summary: "undecided: " + v.Undecided}
+		}
+		cases = append(cases, c)
+	}
+	for _, count := range result.Met {
+		c := junit.Case{Class: "jepsen.situations", Name: count.Name, Output: fmt.Sprint(count.Times, " ", count.Counted)}
+		switch {
+		case count.Times > 0:
+		case slices.Contains(f.required, count.Name):
+			c.Failure = &junit.Message{Summary: "required, and not met"}
+		default:
+			c.Skipped = &junit.Message{Summary: "not met, and so not tested"}
+		}
+		cases = append(cases, c)
+	}
+	return cases
+}

@@ -1,0 +1,60 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-registry/holdfast/jepsen/run"
+)
+
+// repeatFlags name faults of an earlier run.
+type repeatFlags struct {
+	file string
+	only int
+}
+
+func (f *repeatFlags) bind(cmd *cobra.Command) {
+	cmd.Flags().StringVar(&f.file, "faults", "", "repeat the faults in this `file`, the "+run.FaultsFile+" of an earlier run, with its options unless flags name others")
+	cmd.Flags().IntVar(&f.only, "only", 0, "with --faults: repeat the fault with this `number` alone")
+	cmd.MarkFlagsMutuallyExclusive("faults", "nemesis")
+}
+
+// apply gives a run the faults of the earlier run, and each of its options that no flag names.
+func (f *repeatFlags) apply(cmd *cobra.Command, o *run.Options) error {
+	given := cmd.Flags().Changed
+	if !given("faults") {
+		if given("only") {
+			return errors.New("--only needs --faults")
+		}
+		return nil
+	}
+	earlier, err := run.ReadFaults(f.file)
+	if err != nil {
+		return err
+	}
+	o.Nemeses, o.Repeat = earlier.Nemeses, earlier.Repeat
+	for flag, value := range map[string]any{
+		"nodes": earlier.Nodes, "clients": earlier.Clients, "time": earlier.Time, "workload": earlier.Workload,
+		"seed": earlier.Seed, "net": earlier.Net, "tls": earlier.TLS,
+	} {
+		if !given(flag) {
+			err = errors.Join(err, cmd.Flags().Set(flag, fmt.Sprint(value)))
+		}
+	}
+	if err != nil || !given("only") {
+		return err
+	}
+	var numbers []int
+	for _, round := range o.Repeat {
+		numbers = append(numbers, round.Number)
+	}
+	i := slices.Index(numbers, f.only)
+	if i < 0 {
+		return fmt.Errorf("%s has no fault %d: choose one of %v", f.file, f.only, numbers)
+	}
+	o.Repeat = o.Repeat[i : i+1]
+	return nil
+}
