@@ -245,5 +245,23 @@ func All() []Mutant {
 			Edits: []variant.Edit{{File: "fsm/bulk.go", Old: `b.Cursor = c.Cursor`, New: `b.Cursor = c.Cursor; if _, item, ok := b.pending.Min(); ok && len(c.Lives) > 0 { b.settle(item) }`}},
 			Run:   Run{"jobs", "none", 10 * time.Second, []check.Sentence{check.BulksMissNone}},
 		},
+		{
+			Name: "deposed_refuses", Breaks: "a leader that is deposed with a write in flight answers that nothing was done",
+			Edits: []variant.Edit{{File: "cluster/leadership.go", Old: `case errors.Is(err, raft.ErrNotLeader),`, New: `case errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrLeadershipLost),`}},
+			Run:   Run{"heavy", "deaf", 15 * time.Second, []check.Sentence{check.AtMostOnce, check.RefusedIsAbsent, check.AnswersAgree}},
+		},
+		{
+			Name: "trust_late", Breaks: "a lease is trusted from when the answer came, not from when the request was sent",
+			Edits: []variant.Edit{
+				{File: "client/lease.go", Old: `l.lease = *outcome.Acquired`, New: `l.lease, l.sent = *outcome.Acquired, l.clock()`},
+				{File: "client/lease_renew.go", Old: `return renewal{sent, lease, err}`, New: `sent = l.clock(); return renewal{sent, lease, err}`},
+			},
+			Run: Run{"jobs", "none", 10 * time.Second, []check.Sentence{check.TrustEndsFirst}},
+		},
+		{
+			Name: "snapshot_shares", Breaks: "a snapshot shares the answers of a session with later writes",
+			Edits: []variant.Edit{{File: "fsm/session.go", Old: `if r.freezes != freezes {`, New: `if r.freezes == 0 && r.answers == nil {`}},
+			Run:   Run{"heavy", "kill", 15 * time.Second, []check.Sentence{check.ReplicasAgree, check.AnswersAgree, check.AckedStays, check.NodesStay, check.LeaderReturns}},
+		},
 	}
 }
