@@ -61,7 +61,9 @@ type options struct {
 	retryTimeout   time.Duration
 	attemptTimeout time.Duration
 	logger         *slog.Logger
-	dial           []grpc.DialOption
+	// ownLogger: logger is that of WithLogger.
+	ownLogger bool
+	dial      []grpc.DialOption
 	// pipeline: calls of a connection share a stream.
 	pipeline   bool
 	noSessions bool
@@ -109,9 +111,9 @@ func WithCluster(id string) Option {
 }
 
 // WithLogger makes the client log its retries at debug level. By default it
-// logs nothing, and so with nil.
+// logs only the warning of Dial, to slog.Default. With nil it logs nothing.
 func WithLogger(logger *slog.Logger) Option {
-	return func(o *options) { o.logger = cmp.Or(logger, slog.New(slog.DiscardHandler)) }
+	return func(o *options) { o.logger, o.ownLogger = cmp.Or(logger, slog.New(slog.DiscardHandler)), true }
 }
 
 // WithDialOptions adds gRPC options to every connection. Interceptors and stats handlers see
@@ -125,7 +127,8 @@ func WithDialOptions(dial ...grpc.DialOption) Option {
 // (host:port). One address is enough; with more the client continues when a node
 // is down. Empty addresses, and blanks around others, are ignored. Without
 // addresses the client takes those of HOLDFAST_ADDRS, else DefaultAddrs, and
-// WithEnvironment applies.
+// WithEnvironment applies. The first client of a program that falls back to
+// DefaultAddrs logs a warning: see WithLogger.
 //
 // Dial does not wait for a connection: if nobody listens, the first call fails.
 // Errors: InvalidArgument.
@@ -137,8 +140,10 @@ func Dial(addrs []string, opts ...Option) (*Client, error) {
 		bootClock:      bootclock.Now,
 		streamSilence:  defaultSilence,
 	}
+	fallsBack := false
 	if len(addrs) == 0 {
-		addrs = strings.Split(cmp.Or(os.Getenv("HOLDFAST_ADDRS"), DefaultAddrs), ",")
+		named := os.Getenv("HOLDFAST_ADDRS")
+		addrs, fallsBack = strings.Split(cmp.Or(named, devAddrs), ","), named == ""
 		opts = append([]Option{WithEnvironment()}, opts...)
 	}
 	if err := rules.ValidateAllPresent("opts", opts); err != nil {
@@ -175,6 +180,9 @@ func Dial(addrs []string, opts ...Option) (*Client, error) {
 			return nil, invalid("addrs", "%q cannot be dialed: %v", addr, err)
 		}
 	}
+	if fallsBack {
+		devWarning.Do(o.warnOfDev)
+	}
 	targets.cluster = o.cluster
 	c := &Client{options: o, targets: targets}
 	if !o.noSessions {
@@ -183,6 +191,23 @@ func Dial(addrs []string, opts ...Option) (*Client, error) {
 	c.watches = newWatchStream(c)
 	c.ctx, c.close = context.WithCancel(context.Background())
 	return c, nil
+}
+
+var (
+	// devAddrs is a variable so that tests can put nodes of their own in the place of dev.
+	// Those of the examples do so by its name, with -ldflags.
+	devAddrs   = DefaultAddrs
+	devWarning sync.Once
+)
+
+// warnOfDev does not keep to the silent default logger: who forgot the variable has
+// not asked for a log either.
+func (o *options) warnOfDev() {
+	logger := slog.Default()
+	if o.ownLogger {
+		logger = o.logger
+	}
+	logger.Warn("HOLDFAST_ADDRS is not set: using the addresses of `holdfast dev`", "addrs", devAddrs)
 }
 
 func invalid(field, format string, args ...any) error {

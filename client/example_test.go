@@ -14,7 +14,7 @@ import (
 
 // A worker takes the lease of a process, appends an event under it and completes
 // the process. It needs a running cluster, so it is compiled only:
-// `go run ./cmd/node dev` starts one.
+// `holdfast dev` starts one.
 func Example() {
 	c, err := client.Dial([]string{"127.0.0.1:7400", "127.0.0.1:7401", "127.0.0.1:7402"},
 		client.WithRetryTimeout(5*time.Second))
