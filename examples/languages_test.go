@@ -11,6 +11,7 @@ import (
 	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
+	"os"
 	"os/exec"
 	"path"
 	"path/filepath"
@@ -111,6 +112,25 @@ func TestWorkersInOtherLanguages(t *testing.T) {
 				t.Fatal(err)
 			}
 		})
+		t.Run(language.name+" says that it calls dev", func(t *testing.T) {
+			// A copy has the nodes of this test in the place of dev.
+			command := language.command(t)
+			source, err := os.ReadFile(command[1])
+			const dev = "http://127.0.0.1:8400,http://127.0.0.1:8401,http://127.0.0.1:8402"
+			if err != nil || !bytes.Contains(source, []byte(dev)) {
+				t.Fatalf("the addresses of dev were not found: %v", err)
+			}
+			command[1] = filepath.Join(t.TempDir(), filepath.Base(command[1]))
+			if err := os.WriteFile(command[1], bytes.ReplaceAll(source, []byte(dev), []byte(strings.Join(urls, ","))), 0o600); err != nil {
+				t.Fatal(err)
+			}
+			stop := startWorker(t, command, "HOLDFAST_HTTP=")
+			submitGreeting(t, c, language.name+"-dev")
+			checkGreeting(t, c, language.name+"-dev")
+			if stderr := stop(); strings.Count(stderr, "HOLDFAST_HTTP is not set") != 1 {
+				t.Errorf("on stderr: %q", stderr)
+			}
+		})
 		t.Run(language.name+" outlives bad answers and a job that it cannot do", func(t *testing.T) {
 			front := badFront(t, urls[0])
 			startWorker(t, language.command(t), "HOLDFAST_HTTP= "+front+"/ , ")
@@ -173,23 +193,28 @@ func badFront(t *testing.T, node string) string {
 	return front.URL
 }
 
-func startWorker(t *testing.T, command []string, environment ...string) {
+// startWorker returns a function that ends the worker, and returns what it wrote to stderr.
+func startWorker(t *testing.T, command []string, environment ...string) (stop func() string) {
 	t.Helper()
-	var output bytes.Buffer
-	ctx, stop := context.WithCancel(t.Context())
+	var stdout, stderr bytes.Buffer
+	ctx, cancel := context.WithCancel(t.Context())
 	worker := exec.CommandContext(ctx, command[0], command[1:]...)
 	worker.Env = append(worker.Environ(), environment...)
-	worker.Stdout, worker.Stderr = &output, &output
+	worker.Stdout, worker.Stderr = &stdout, &stderr
+	stop = sync.OnceValue(func() string {
+		cancel()
+		worker.Wait()
+		return stderr.String()
+	})
 	if err := worker.Start(); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		stop()
-		worker.Wait()
-		if t.Failed() {
-			t.Logf("the worker wrote\n%s", output.String())
+		if stop(); t.Failed() {
+			t.Logf("the worker wrote\n%s%s", &stdout, &stderr)
 		}
 	})
+	return stop
 }
 
 func submitGreeting(t *testing.T, c *client.Client, id string, change ...func(*registry.ProcessRegistration)) {

@@ -2,7 +2,7 @@
 // for the answer, and ends. While it waits no worker is busy with it, and any
 // worker can go on with it.
 //
-// Start a cluster with `go run ./cmd/node dev`, then `go run ./examples/agent`.
+// Start a cluster with `holdfast dev`, then `go run ./examples/agent`.
 // It exits with 0 if everything went as it says.
 package main
 
@@ -20,11 +20,11 @@ import (
 )
 
 func main() {
-	addrs := flag.String("addrs", client.DefaultAddrs, "addresses of nodes of the cluster")
+	addrs := flag.String("addrs", "", "addresses of nodes of the cluster (default $HOLDFAST_ADDRS, else those of holdfast dev)")
 	flag.Parse()
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
-	if err := run(ctx, strings.Split(*addrs, ",")); err != nil {
+	if err := run(ctx, strings.Fields(strings.ReplaceAll(*addrs, ",", " "))); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}

@@ -1,5 +1,5 @@
 // Command email is the first program to write: a worker, a job for it, and the
-// result. Start a cluster with `go run ./cmd/node dev`, then
+// result. Start a cluster with `holdfast dev`, then
 // `go run ./examples/email`.
 package main
 

@@ -3,7 +3,7 @@
 // fencing token only. Worker a, a process of its own, is suspended just before a
 // write; worker b takes over; worker a goes on, and its write is refused.
 //
-// Start a cluster with `go run ./cmd/node dev`, then `go run
+// Start a cluster with `holdfast dev`, then `go run
 // ./examples/fenced-resource`. It exits with 0 if everything went as it says.
 // It suspends a process, and so needs a Unix.
 package main
@@ -25,7 +25,7 @@ import (
 )
 
 func main() {
-	addrs := flag.String("addrs", "127.0.0.1:7400,127.0.0.1:7401,127.0.0.1:7402", "addresses of nodes of the cluster")
+	addrs := flag.String("addrs", "", "addresses of nodes of the cluster (default $HOLDFAST_ADDRS, else those of holdfast dev)")
 	storeURL := flag.String("store", "", "internal: be worker a, and write to this store")
 	process := flag.String("process", "", "internal: the process of worker a")
 	flag.Parse()
@@ -38,7 +38,7 @@ func main() {
 }
 
 func run(ctx context.Context, addrs, storeURL, process string) error {
-	c, err := client.Dial(strings.Split(addrs, ","), client.WithEnvironment())
+	c, err := client.Dial(strings.Fields(strings.ReplaceAll(addrs, ",", " ")), client.WithEnvironment())
 	if err != nil {
 		return err
 	}

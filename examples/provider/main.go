@@ -1,7 +1,7 @@
 // Command provider calls a slow service from three workers. They could make thirty calls at
 // once, and the service takes five. One limit in the cluster keeps them to that.
 //
-// Start a cluster with `go run ./cmd/node dev`, then `go run ./examples/provider`.
+// Start a cluster with `holdfast dev`, then `go run ./examples/provider`.
 // It exits with 0 if everything went as it says.
 package main
 
@@ -38,9 +38,9 @@ func summarize(_ context.Context, _ *work.Run, text string) (string, error) {
 }
 
 func main() {
-	addrs := flag.String("addrs", client.DefaultAddrs, "addresses of nodes of the cluster")
+	addrs := flag.String("addrs", "", "addresses of nodes of the cluster (default $HOLDFAST_ADDRS, else those of holdfast dev)")
 	flag.Parse()
-	if err := run(strings.Split(*addrs, ",")); err != nil {
+	if err := run(strings.Fields(strings.ReplaceAll(*addrs, ",", " "))); err != nil {
 		log.Fatal(err)
 	}
 }

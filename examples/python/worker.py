@@ -4,9 +4,12 @@ It outlives the death of any node, and when it dies itself, the next worker goes
 with its job. Run it beside `holdfast dev`, and submit a job as in docs/clients.md.
 """
 
-import http.client, json, os, threading, time, urllib.error, urllib.request, uuid
+import http.client, json, os, sys, threading, time, urllib.error, urllib.request, uuid
 
-NODES = os.environ.get("HOLDFAST_HTTP") or "http://127.0.0.1:8400,http://127.0.0.1:8401,http://127.0.0.1:8402"
+NODES = os.environ.get("HOLDFAST_HTTP")
+if not NODES:
+    NODES = "http://127.0.0.1:8400,http://127.0.0.1:8401,http://127.0.0.1:8402"
+    print(f"HOLDFAST_HTTP is not set: using the addresses of `holdfast dev` ({NODES})", file=sys.stderr)
 NODES = [node.strip().rstrip("/") for node in NODES.split(",") if node.strip()]
 TOKEN = os.environ.get("HOLDFAST_TOKEN")
 TTL = 10.0  # seconds until others may take the job of a worker that is silent

@@ -5,8 +5,9 @@
 
 import { uptime } from "node:os"
 
-const nodes = (process.env.HOLDFAST_HTTP || "http://127.0.0.1:8400,http://127.0.0.1:8401,http://127.0.0.1:8402")
-  .split(",").map((node) => node.trim().replace(/\/+$/, "")).filter(Boolean)
+const dev = "http://127.0.0.1:8400,http://127.0.0.1:8401,http://127.0.0.1:8402"
+if (!process.env.HOLDFAST_HTTP) console.warn(`HOLDFAST_HTTP is not set: using the addresses of \`holdfast dev\` (${dev})`)
+const nodes = (process.env.HOLDFAST_HTTP || dev).split(",").map((node) => node.trim().replace(/\/+$/, "")).filter(Boolean)
 const token = process.env.HOLDFAST_TOKEN
 const ttl = 10_000 // milliseconds until others may take the job of a worker that is silent
 const me = { owner_id: "typescript", incarnation_id: crypto.randomUUID() }
