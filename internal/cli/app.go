@@ -82,6 +82,8 @@ type app struct {
 	// sources says where flags got their values from that were not given on the
 	// command line. Flags that are not in it have their default.
 	sources map[string]source
+	// fallsBack is set while the user is still to be told that addrs are those of dev.
+	fallsBack bool
 
 	// begun is set when a command starts. Errors before that are wrong usage.
 	begun bool
@@ -196,7 +198,6 @@ has an old copy of its data. A command that lease hold ran to its end gives its 
 		SilenceErrors:     true,
 		SilenceUsage:      true,
 		CompletionOptions: cobra.CompletionOptions{DisableDefaultCmd: true},
-		PersistentPreRunE: a.prepare,
 	}
 	root.SetUsageTemplate(usageTemplate)
 	root.SetFlagErrorFunc(refuseFlag)
@@ -207,6 +208,7 @@ has an old copy of its data. A command that lease hold ran to its end gives its 
 	root.AddCommand(a.demoCommand(), a.devCommand(), a.serveCommand(), a.configCommand(), a.certCommand(), a.processCommand(), a.eventCommand(),
 		a.queueCommand(), a.limitCommand(), a.bulkCommand(), a.leaseCommand(), a.grantCommand(), a.wakeCommand(), a.sessionCommand(), a.changesCommand(), a.clusterCommand(), a.scheduleCommand(), a.retentionCommand(), a.tokenCommand(), a.backupCommand(), a.debugCommand(), a.inspectCommand(), a.recoverCommand(), a.benchCommand(), a.breakCommand(),
 		a.healthCommand(), a.completionCommand(), a.versionCommand())
+	a.bindVersion(root)
 	a.addCompletions(root, nil)
 	return root
 }
@@ -226,6 +228,7 @@ func (a *app) prepare(cmd *cobra.Command, _ []string) error {
 	if err := a.checkFolders(cmd.Flags()); err != nil {
 		return err
 	}
+	a.fallsBack = !cmd.Flags().Changed("addrs")
 	dial, always := a.dial, a.clientOptions()
 	a.dial = func(addrs []string, timeout time.Duration, options ...client.Option) (server, error) {
 		return dial(addrs, timeout, append(options, always...)...)
@@ -342,6 +345,11 @@ func (a *app) countAnswers(ctx context.Context, err error) error {
 }
 
 func (a *app) withClient(body func(s server) error, options ...client.Option) error {
+	// With --output json, programs read stderr as one object.
+	if a.fallsBack && a.output == outputText {
+		a.fallsBack = false
+		fmt.Fprintf(a.stderr, "holdfast: HOLDFAST_ADDRS is not set: using the addresses of `holdfast dev` (%s)\n", strings.Join(a.addrs, ","))
+	}
 	s, err := a.dial(a.addrs, a.timeout, options...)
 	if err != nil {
 		return fmt.Errorf("open the client: %w", err)

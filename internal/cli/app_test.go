@@ -44,7 +44,8 @@ func TestGlobalFlags(t *testing.T) {
 	}
 	t.Run("defaults are the development cluster and ten seconds", func(t *testing.T) {
 		d := newDesk(t)
-		d.must("process", "list")
+		d.env["HOLDFAST_ADDRS"] = ""
+		d.run("process", "list")
 		if !slices.Equal(d.dialed, defaultAddrs) || d.timeout != 10*time.Second {
 			t.Errorf("the client was opened for %v with %v", d.dialed, d.timeout)
 		}
@@ -354,5 +355,19 @@ func TestEveryErrorSaysWhatToDoNext(t *testing.T) {
 				t.Errorf("what follows is %q", lines[1:])
 			}
 		})
+	}
+}
+
+func TestTheVersionIsAFlagToo(t *testing.T) {
+	d := newDesk(t)
+	for _, output := range []string{outputText, outputJSON} {
+		d.env["HOLDFAST_OUTPUT"] = output
+		if flag, command := d.must("--version"), d.must("version"); flag != command {
+			t.Errorf("--version wrote %q, and version %q", flag, command)
+		}
+	}
+	d.env["HOLDFAST_TIMEOUT"] = "wrong"
+	if bare, help := d.must([]string{}...), d.must("--help"); bare != help {
+		t.Errorf("without arguments it wrote %q", bare)
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -256,14 +257,29 @@ func (a *app) versionCommand() *cobra.Command {
 		Long:    "Shows the version of this program, the revision it was built from and the Go version it was built with.",
 		Example: "  holdfast version\n  holdfast version --output json",
 		Args:    cobra.NoArgs,
-		RunE: func(*cobra.Command, []string) error {
-			a.begun = true
-			v := currentVersion()
-			return a.emit(v, func(t *table) {
-				t.row("version", v.Version)
-				t.fact("revision", v.Revision)
-				t.row("go", v.Go)
-			})
-		},
+		RunE:    func(*cobra.Command, []string) error { return a.showVersion() },
 	}
+}
+
+// bindVersion makes --version the same as the command version. cobra's own flag knows
+// nothing of --output.
+func (a *app) bindVersion(root *cobra.Command) {
+	asked := root.Flags().Bool("version", false, "show the version of this program")
+	root.PersistentPreRunE = func(cmd *cobra.Command, args []string) error {
+		if cmd == root && !*asked {
+			return pflag.ErrHelp // whatever the variables hold
+		}
+		return a.prepare(cmd, args)
+	}
+	root.RunE = func(*cobra.Command, []string) error { return a.showVersion() }
+}
+
+func (a *app) showVersion() error {
+	a.begun = true
+	v := currentVersion()
+	return a.emit(v, func(t *table) {
+		t.row("version", v.Version)
+		t.fact("revision", v.Revision)
+		t.row("go", v.Go)
+	})
 }

@@ -108,7 +108,7 @@ func (a *app) complete(list lister) cobra.CompletionFunc {
 		}
 		ctx, cancel := context.WithTimeout(cmd.Context(), completeWithin)
 		defer cancel()
-		a.timeout = completeWithin
+		a.timeout, a.fallsBack = completeWithin, false
 		_ = a.withClient(func(s server) (err error) {
 			found, err = list(ctx, s, prefix)
 			return err

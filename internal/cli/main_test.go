@@ -70,6 +70,9 @@ func (d *desk) runWith(stdin string, args ...string) outcome {
 		stderr:  &stderr,
 		lookupEnv: func(name string) (string, bool) {
 			value, ok := d.env[name]
+			if name == "HOLDFAST_ADDRS" && !ok {
+				return client.DefaultAddrs, true // or each command would warn
+			}
 			return value, ok
 		},
 		interactive: func() bool { return !d.unattended },
