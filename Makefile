@@ -19,7 +19,7 @@ DOCKER    ?= docker
 PLATFORMS ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64 windows/amd64 windows/arm64
 
 .DEFAULT_GOAL := help
-.PHONY: help build test race vet staticcheck lint generate check-generated fuzz-short jepsen-short bench bench-compare release image ci clean
+.PHONY: help build test race vet staticcheck lint generate check-generated fuzz-short jepsen-short bench bench-compare programs release image ci clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## /{printf "  %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -90,7 +90,10 @@ bench-compare: ## compare the benchmarks with those of the commit BASE (BASE=<co
 	$(TOOLS) benchstat base="$$dir/base.txt" now="$$dir/now.txt"
 
 # The same commit and version of Go give the same bytes, wherever they are built.
-release: ## build the program for PLATFORMS into dist/, with checksums
+release: programs ## build programs, archives, deb and rpm for PLATFORMS into dist/, with checksums
+	nfpm=$$($(GO) tool -n -modfile=tools/nfpm.mod nfpm) && $(GO) run ./internal/pack -nfpm "$$nfpm" dist $(PLATFORMS)
+
+programs: ## build the bare programs of release only
 	rm -rf dist
 	@for platform in $(PLATFORMS); do \
 		os=$${platform%/*}; arch=$${platform#*/}; file=dist/holdfast-$$os-$$arch; \
@@ -101,7 +104,7 @@ release: ## build the program for PLATFORMS into dist/, with checksums
 	cd dist && if command -v sha256sum >/dev/null; then sha256sum holdfast-*; else shasum -a 256 holdfast-*; fi > SHA256SUMS
 
 image: PLATFORMS = linux/$(shell $(GO) env GOARCH)
-image: release ## build the image holdfast with DOCKER (docker)
+image: programs ## build the image holdfast with DOCKER (docker)
 	mkdir dist/data
 	$(DOCKER) build --build-arg TARGETARCH=$(shell $(GO) env GOARCH) --tag holdfast --file deploy/Dockerfile dist
 

@@ -1,0 +1,26 @@
+# The deb and the rpm. internal/pack runs nfpm beside the files of the archive.
+name: holdfast
+arch: ${ARCH}
+version: ${VERSION}
+release: 1
+section: database
+maintainer: Holdfast maintainers <holdfast-registry@users.noreply.github.com>
+description: A replicated registry of durable background processes
+homepage: https://github.com/holdfast-registry/holdfast
+license: Apache-2.0
+contents:
+  - {src: bin/holdfast, dst: /usr/bin/holdfast}
+  - {src: share/doc/holdfast/holdfast.yaml, dst: /etc/holdfast/holdfast.yaml, type: config|noreplace}
+  - {src: share/doc/holdfast/LICENSE, dst: /usr/share/doc/holdfast/copyright, packager: deb}
+  - {src: share/doc/holdfast/LICENSE, dst: /usr/share/licenses/holdfast/LICENSE, type: license, packager: rpm}
+  - {src: lib/systemd/system/*, dst: /usr/lib/systemd/system/}
+  - {src: share/man/man1/*, dst: /usr/share/man/man1/}
+  - {src: share/bash-completion/completions/*, dst: /usr/share/bash-completion/completions/}
+  - {src: share/fish/vendor_completions.d/*, dst: /usr/share/fish/vendor_completions.d/}
+  - {src: share/zsh/site-functions/*, dst: /usr/share/zsh/vendor-completions/, packager: deb}
+  - {src: share/zsh/site-functions/*, dst: /usr/share/zsh/site-functions/, packager: rpm}
+scripts: {postinstall: postinstall, preremove: preremove}
+overrides:
+  deb: {depends: [passwd]}
+  rpm: {depends: [/usr/sbin/useradd]}
+rpm: {buildhost: holdfast} # not the name of the machine, which would change the bytes
