@@ -4,7 +4,7 @@ arch: ${ARCH}
 version: ${VERSION}
 release: 1
 section: database
-maintainer: Holdfast maintainers <holdfast-registry@users.noreply.github.com>
+maintainer: Holdfast maintainers
 description: A replicated registry of durable background processes
 homepage: https://github.com/holdfast-registry/holdfast
 license: Apache-2.0
