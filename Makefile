@@ -93,13 +93,14 @@ bench-compare: ## compare the benchmarks with those of the commit BASE (BASE=<co
 release: programs ## build programs, archives, deb and rpm for PLATFORMS into dist/, with checksums
 	nfpm=$$($(GO) tool -n -modfile=tools/nfpm.mod nfpm) && $(GO) run ./internal/pack -nfpm "$$nfpm" dist $(PLATFORMS)
 
+# GOFLAGS is not empty, or that of "go env -w" would count.
 programs: ## build the bare programs of release only
 	rm -rf dist
 	@for platform in $(PLATFORMS); do \
 		os=$${platform%/*}; arch=$${platform#*/}; file=dist/holdfast-$$os-$$arch; \
 		test $$os != windows || file=$$file.exe; \
 		echo "$$file"; \
-		CGO_ENABLED=0 GOOS=$$os GOARCH=$$arch GOFLAGS= $(GO) build -trimpath -ldflags '-s -w' -o $$file ./cmd/holdfast || exit 1; \
+		CGO_ENABLED=0 GOOS=$$os GOARCH=$$arch GOFLAGS=-buildvcs=auto $(GO) build -trimpath -ldflags '-s -w' -o $$file ./cmd/holdfast || exit 1; \
 	done
 	cd dist && if command -v sha256sum >/dev/null; then sha256sum holdfast-*; else shasum -a 256 holdfast-*; fi > SHA256SUMS
 
