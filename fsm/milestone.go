@@ -22,3 +22,26 @@ func (p *process) milestone() Milestone {
 	}
 	return m
 }
+
+func (p *process) endedAtMs() uint64 {
+	if p.terminal == nil {
+		return 0
+	}
+	return p.terminal.OccurredAtMs
+}
+
+// startedAtMs is the first start, or the oldest lease that is known if no worker has recorded one. A
+// worker's clock may be wrong, so it is never before the registration.
+func (p *process) startedAtMs() (ms uint64, started bool) {
+	switch {
+	case p.firstStarted != nil:
+		ms = p.firstStarted.StartedAtMs
+	case p.ran != nil && len(p.ran.PastLeases) > 0:
+		ms = p.ran.PastLeases[0].ClaimedAtMs
+	case p.lease != nil:
+		ms = p.lease.ClaimedAtMs
+	default:
+		return 0, false
+	}
+	return max(ms, p.createdAtMs), true
+}

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/holdfast-registry/holdfast/internal/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -172,90 +171,4 @@ func (q *Search) finish(s *state) {
 		}
 	}
 	q.Done, q.Result.Records, q.Result.NextPageToken = true, q.pager.page.Items, q.pager.page.NextToken
-}
-
-func (p *process) endedAtMs() uint64 {
-	if p.terminal == nil {
-		return 0
-	}
-	return p.terminal.OccurredAtMs
-}
-
-// startedAtMs is the first start, or the oldest lease that is known if no worker has recorded one. A
-// worker's clock may be wrong, so it is never before the registration.
-func (p *process) startedAtMs() (ms uint64, started bool) {
-	switch {
-	case p.firstStarted != nil:
-		ms = p.firstStarted.StartedAtMs
-	case p.ran != nil && len(p.ran.PastLeases) > 0:
-		ms = p.ran.PastLeases[0].ClaimedAtMs
-	case p.lease != nil:
-		ms = p.lease.ClaimedAtMs
-	default:
-		return 0, false
-	}
-	return max(ms, p.createdAtMs), true
-}
-
-const (
-	// lookBackMs is for how long a failure needs a look.
-	lookBackMs = 24 * 60 * 60 * 1000
-	// repeatedFailures is after how many a process is not expected to mend itself.
-	repeatedFailures = 3
-)
-
-// needsLook tells that a person has to act on a process. Spec 5.49.
-func (s *state) needsLook(p *process, nowMs uint64) bool {
-	if p.ended() {
-		return addClamped(p.terminal.OccurredAtMs, lookBackMs, 0) > nowMs && p.failedUnforeseen() && !s.dealtWith(p)
-	}
-	runs := p.runs()
-	switch {
-	case p.exhausted():
-		return true
-	case runs.Parked != nil || p.wait != nil || p.common.Disposition == registry.ExternallyOwned:
-		return false
-	case runs.Failures >= repeatedFailures:
-		return true
-	case p.leased() || runs.NotBeforeMs > 0 || nowMs <= addClamped(p.updatedAtMs, registry.StuckAfterMs, 0):
-		return false
-	}
-	return s.heldBackBy(p) == nil
-}
-
-// failedUnforeseen is false for an end that a program or a person has chosen.
-func (p *process) failedUnforeseen() bool {
-	end := p.terminal.Semantics.Terminal
-	switch output := &end.AwaitOutput; end.State {
-	case registry.StateAbandoned:
-		return p.abandonRequest == nil
-	case registry.StateFailed:
-		return p.exhausted() || rules.Unforeseen(output)
-	}
-	return false
-}
-
-// dealtWith tells that a failed process was run again as a copy, or that its cause has completed
-// without it.
-func (s *state) dealtWith(p *process) (yes bool) {
-	original := p.id
-	if cause := p.provenance.CausedBy; cause != nil {
-		parent, known := s.processes.Get(cause.ProcessID)
-		if known && parent.succeeded() && parent.revision > p.revision {
-			return true
-		}
-		if strings.HasPrefix(p.id, cause.ProcessID+rules.RetryMark) {
-			original = cause.ProcessID
-		}
-	}
-	prefix := original + rules.RetryMark
-	s.processes.Ascend(prefix, func(id string, retry *process) bool {
-		if !strings.HasPrefix(id, prefix) {
-			return false
-		}
-		cause := retry.provenance.CausedBy
-		yes = retry.life > p.life && cause != nil && cause.ProcessID == original
-		return !yes
-	})
-	return yes
 }

@@ -2,7 +2,7 @@
 // workers, each a process of its own, kills one of them while it sends, and
 // looks what became of the emails in the end.
 //
-// Start a cluster with `go run ./cmd/node dev`, then `go run ./examples/worker`.
+// Start a cluster with `holdfast dev`, then `go run ./examples/worker`.
 // It exits with 0 if everything went as it says. What a worker is made of is in
 // work.go. With --shop it is the worker of shop.go, which docs/break-your-own.md breaks.
 package main
@@ -24,10 +24,10 @@ import (
 )
 
 func main() {
-	addrs := flag.String("addrs", "127.0.0.1:7400,127.0.0.1:7401,127.0.0.1:7402", "addresses of nodes of the cluster")
+	addrs := flag.String("addrs", "", "addresses of nodes of the cluster (default $HOLDFAST_ADDRS, else those of holdfast dev)")
 	name := flag.String("name", "", "internal: be the worker of this name")
 	kind := flag.String("kind", "", "internal: the kind of the emails")
-	shop := flag.Bool("shop", false, "be the worker of a shop, for `holdfast break`")
+	shop := flag.Bool("shop", false, "be the worker of a shop, for holdfast break")
 	plant := flag.String("plant", "", "with --shop, a fault to make: no-key, deaf or clock-id")
 	flag.Parse()
 	if *shop {
@@ -45,7 +45,7 @@ func main() {
 }
 
 func run(ctx context.Context, addrs, name, kind string) error {
-	c, err := client.Dial(strings.Split(addrs, ","), client.WithEnvironment())
+	c, err := client.Dial(strings.Fields(strings.ReplaceAll(addrs, ",", " ")), client.WithEnvironment())
 	if err != nil {
 		return err
 	}
