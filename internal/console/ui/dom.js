@@ -1,4 +1,7 @@
-// Making and updating the page. Whatever comes from the cluster is put in as text.
+// Making and updating the page. Whatever comes from the cluster is put in as text,
+// with signs for the characters that cannot be seen.
+
+import { visible } from './text.js'
 
 const svgTags = new Set(['svg', 'path', 'circle', 'rect', 'line'])
 const handlers = ['onclick', 'onsubmit', 'oninput', 'onchange']
@@ -13,8 +16,9 @@ export function h(tag, props, ...children) {
     if (value === undefined || value === null || value === false) continue
     if (handlers.includes(name)) element[name] = value
     else if (name === 'style') for (const [property, text] of Object.entries(value)) element.style.setProperty(property, text)
-    else element.setAttribute(name, value === true ? '' : value)
+    else element.setAttribute(name, value === true ? '' : name === 'aria-label' ? visible(value) : value)
   }
+  if (tag === 'h1') element.tabIndex = -1 // for focusPage
   append(element, children)
   return element
 }
@@ -23,17 +27,25 @@ function append(element, children) {
   for (const child of children) {
     if (Array.isArray(child)) append(element, child)
     else if (child instanceof Node) element.append(child)
-    else if (child !== undefined && child !== null && child !== false) element.append(String(child))
+    else if (child !== undefined && child !== null && child !== false) element.append(shown(String(child), element))
   }
 }
+
+const shown = (text, parent) => parent.nodeName === 'PRE' ? text.split('\n').map(visible).join('\n') : visible(text)
 
 // update makes the children of an element those that are given. It changes no more
 // than differs, so that focus, selection and what is open stay as they are.
 export function update(element, ...children) {
   const fresh = document.createDocumentFragment()
   append(fresh, children)
+  const focused = document.activeElement
   updateChildren(element, fresh)
+  // An element loses the focus when it is moved or removed.
+  if (focused !== document.activeElement) focused.isConnected ? focused.focus({ preventScroll: true }) : focusPage()
 }
+
+// focusPage puts the focus on the heading, which a screen reader then reads.
+export const focusPage = () => document.querySelector('h1')?.focus({ preventScroll: true })
 
 // Elements with the same key stand for the same thing, wherever they are in the
 // list.
@@ -41,7 +53,8 @@ const keyOf = (node) => node.nodeType === Node.ELEMENT_NODE ? node.getAttribute(
 
 function updateChildren(old, fresh) {
   const keyed = new Map()
-  for (const child of old.childNodes) if (keyOf(child)) keyed.set(keyOf(child), child)
+  const wanted = new Set([...fresh.childNodes].map(keyOf))
+  for (const child of [...old.childNodes].filter(keyOf)) wanted.has(keyOf(child)) ? keyed.set(keyOf(child), child) : child.remove()
   let place = old.firstChild
   for (const child of [...fresh.childNodes]) {
     const key = keyOf(child)
@@ -77,10 +90,38 @@ function updateNode(old, fresh) {
   }
   if (old.style.cssText !== fresh.style.cssText) old.style.cssText = fresh.style.cssText
   for (const name of handlers) old[name] = fresh[name]
+  // A select forgets its value when its options move.
+  const { value, checked } = fresh
   updateChildren(old, fresh)
   // What somebody is typing is not taken away.
-  if (['SELECT', 'INPUT'].includes(old.nodeName) && old !== document.activeElement && old.value !== fresh.value) old.value = fresh.value
+  if (['SELECT', 'INPUT'].includes(old.nodeName) && old !== document.activeElement && (old.value !== value || old.checked !== checked)) Object.assign(old, { value, checked })
 }
 
 // fact is a row of a list of names and values, or nothing without a value.
-export const fact = (name, value) => value !== undefined && value !== '' && h('div', {}, h('dt', {}, name), h('dd', {}, value))
+export const fact = (name, value) => ![undefined, '', false].includes(value) && h('div', {}, h('dt', {}, name), h('dd', {}, value))
+
+export const field = (label, control) => h('label', {}, h('span', {}, label), control)
+
+// changed returns the present address with other parameters. null removes one.
+export function changed(params, change) {
+  const all = Object.entries({ ...Object.fromEntries(params), ...change }).filter(([, value]) => value !== null)
+  return `${location.pathname.split('/').pop()}?${new URLSearchParams(all)}`
+}
+
+// pager has the links to the first and the next page of a list.
+export const pager = (params, next, size) => h('p', { class: 'more', 'data-key': 'pager' },
+  Boolean(params.get('page')) && h('a', { href: changed(params, { page: null }) }, 'From the beginning'),
+  next && h('a', { href: changed(params, { page: next }), rel: 'next' }, `The next ${size}`))
+
+// showDialog opens a dialog. When it closes, the browser gives the focus back to the button
+// that opened it, unless that button is gone.
+export function showDialog(props, ...children) {
+  const dialog = h('dialog', props, children)
+  dialog.addEventListener('close', () => {
+    dialog.remove()
+    if (document.activeElement === document.body) focusPage()
+  })
+  document.body.append(dialog)
+  dialog.showModal()
+  return dialog
+}

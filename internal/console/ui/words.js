@@ -1,5 +1,7 @@
 // What there is, said in plain words.
 
+import { short } from './text.js'
+
 const units = [['day', 86_400_000], ['h', 3_600_000], ['min', 60_000], ['s', 1000]]
 
 // span says how long something takes: "3 min", "2 days".
@@ -9,6 +11,13 @@ export function span(ms) {
     if (n >= 1) return name === 'day' && n > 1 ? `${n} days` : `${n} ${name}`
   }
   return 'a moment'
+}
+
+// duration is span for times that are compared: "40 ms", "1.5 s", "2.3 h".
+export function duration(ms) {
+  const [name, size] = units.find(([, size]) => ms >= size) ?? ['ms', 1]
+  const n = Number((ms / size).toFixed(ms < 10 * size ? 1 : 0))
+  return name === 'day' ? count(n, name) : `${n} ${name}`
 }
 
 export const ago = (then, now) => now - then < 1000 ? 'just now' : `${span(now - then)} ago`
@@ -42,7 +51,7 @@ export function clock(ms) {
 
 export const date = (ms) => new Date(ms).toLocaleDateString('en', { day: 'numeric', month: 'long', year: 'numeric' })
 
-export const author = ({ name, unverified }) => (name || 'somebody') + (unverified ? ' (not verified)' : '')
+export const author = ({ name, unverified }) => short(name || 'somebody') + (unverified ? ' (not verified)' : '')
 
 const causes = {
   lease_expired: 'its worker was gone, or did not say that it still works',
@@ -54,8 +63,8 @@ const causes = {
 
 // failure says why an attempt or a process failed.
 export function failure({ code, message }) {
-  const known = causes[code]
-  return [known ?? code, message && message !== known ? message : ''].filter(Boolean).join(': ') || 'without a reason'
+  const known = Object.hasOwn(causes, code) ? causes[code] : undefined
+  return [known ?? code, message && message !== known ? message.trim().replace(/\r?\n\s*/g, ' ↵ ') : ''].filter(Boolean).join(': ') || 'without a reason'
 }
 
 // awaited says what a process waits for, '' if for nothing but a worker.
@@ -63,11 +72,11 @@ export function awaited(record, now) {
   const { parked, not_before_ms: notBefore, failures } = record.runs ?? {}
   const things = []
   if (parked?.event_types) things.push(parked.event_types.includes('work.signal') ? 'a signal' : parked.event_types.join(' or '))
-  if (parked?.process_id) things.push(`the end of ${parked.process_id}`)
+  if (parked?.process_id) things.push(`the end of ${short(parked.process_id)}`)
   if (parked && notBefore) things.push(clock(notBefore))
   if (things.length) return `waits for ${things.join(' or ')}`
   if (notBefore > now) return `${failures ? 'tries again' : 'starts'} ${within(notBefore, now)}`
-  if (record.held_back_by) return `is held back by ${list(record.held_back_by)}`
+  if (record.held_back_by) return `is held back by ${list(record.held_back_by.map((key) => short(key)))}`
   if (record.wait) return `waits for the signal ${record.wait.kind.name}`
   return ''
 }
