@@ -70,9 +70,33 @@ export async function read(method, request = {}) {
     try {
       return await call(method, request)
     } catch (error) {
-      if (!['NoLeader', 'NotLeader'].includes(error.code)) throw error
-      staleUntil = Date.now() + 10_000
+      // During an upgrade the leader may lack a call that this node has. The node then answers itself.
+      if (!['NoLeader', 'NotLeader', 'Unsupported'].includes(error.code)) throw error
+      if (error.code !== 'Unsupported') staleUntil = Date.now() + 10_000
     }
   }
   return call(method, { ...request, read_level: 'stale' })
 }
+
+const kept = new Map()
+
+// readKept is read for the side of a page. It keeps an answer for some seconds, and longer
+// if it took the cluster long.
+export async function readKept(method, request) {
+  const key = method + JSON.stringify(request)
+  if (kept.get(key)?.until > Date.now()) return kept.get(key).answer
+  const began = Date.now()
+  const entry = {}
+  kept.set(key, entry)
+  entry.answer = await read(method, request)
+  entry.until = Date.now() + Math.min(Math.max(2000, 50 * (Date.now() - began)), 10_000)
+  return entry.answer
+}
+
+// forget drops the kept answers, after an action or for another page.
+export const forget = () => kept.clear()
+
+// optional turns an answer that this version or this token does not get into undefined.
+export const optional = (answer) => answer.catch((error) => {
+  if (!['Unsupported', 'PermissionDenied'].includes(error.code)) throw error
+})
