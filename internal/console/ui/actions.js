@@ -2,12 +2,13 @@
 // the process.
 
 import { call, losesDigits, now } from './api.js'
-import { refresh, go } from './app.js'
-import { h } from './dom.js'
-import { find, processAddress } from './processes.js'
+import { ask, random } from './ask.js'
+import { field, h } from './dom.js'
+import { processAddress } from './rows.js'
+import { fromField, short, toField } from './text.js'
 import { count, list } from './words.js'
 
-const random = (bytes) => [...crypto.getRandomValues(new Uint8Array(bytes))].map((byte) => byte.toString(16).padStart(2, '0')).join('')
+const names = (all) => list(all.map((name) => short(name)))
 
 // actionsOf returns what can be done to a process now.
 export function actionsOf(record, lease) {
@@ -25,14 +26,14 @@ export function actionsOf(record, lease) {
 }
 
 const goOn = (id) => ask({
-  title: `Let ${id} go on?`,
+  title: `Let ${short(id)} go on?`,
   async text() {
     const { kept, children, handled, handled_by: ancestor } = await call('PreviewContinue', { process_id: id })
     return [
-      `It keeps its id${kept.length > 0 ? `, and ${list(kept)}` : ''}. Its attempts begin anew.`,
+      `One process goes on. It keeps its id${kept.length > 0 ? `, and ${list(kept)}` : ''}. Its attempts begin anew.`,
       children > 0 && `${count(children, 'child goes', 'children go')} on with it.`,
-      handled.length > 0 && `The failure of ${list(handled)} stays, since it took a step behind that.`,
-      ancestor && `Take care: ${ancestor} has read its failure, and may have done the work in another way.`,
+      handled.length > 0 && `The failure of ${names(handled)} stays, since it took a step behind that.`,
+      ancestor && `Take care: ${short(ancestor)} has read its failure, and may have done the work in another way.`,
     ].filter(Boolean).join(' ')
   },
   button: 'Let it go on',
@@ -40,8 +41,8 @@ const goOn = (id) => ask({
 })
 
 const cancel = (id) => ask({
-  title: `Cancel ${id}?`,
-  text: 'Its worker is asked to stop. If nobody works on it, it ends at once.',
+  title: `Cancel ${short(id)}?`,
+  text: 'This one process is asked to stop. If nobody works on it, it ends at once.',
   button: 'Cancel it', keep: 'Leave it',
   act: ({ reason }, key) => call('AppendEvent', {
     process_id: id, request: { event_type: 'process.cancel_requested', payload: { reason }, replay: { key: `cancel:${key}` } },
@@ -51,15 +52,15 @@ const cancel = (id) => ask({
 const resumed = (id, reason, key) => ({ append_event: { process_id: id, request: { event_type: 'process.resumed', payload: { reason }, replay: { key: `resumed:${key}` } } } })
 
 const runNow = (id) => ask({
-  title: `Run ${id} now?`,
-  text: 'It no longer waits: the next free worker takes it.',
+  title: `Run ${short(id)} now?`,
+  text: 'This one process no longer waits. The next free worker takes it, as far as limits and pauses allow.',
   button: 'Run it now',
   act: ({ reason }, key) => call('Batch', { operations: [{ update_process: { process_id: id, not_before: {} } }, resumed(id, reason, key)] }),
 })
 
 const release = (id, lease) => ask({
-  title: `Take ${id} away from ${lease.owner.owner_id}?`,
-  text: 'The attempt counts as failed, and what that worker still writes is refused. Another one takes over.',
+  title: `Take ${short(id)} away from ${short(lease.owner.owner_id)}?`,
+  text: 'One attempt counts as failed, and what that worker still writes for this process is refused. If attempts are left, another worker takes over.',
   button: 'Take it away',
   act: ({ reason }) => call('ReleaseForRetry', {
     completion: { process_id: id, lease_token: lease.lease_token }, failure: { code: 'released', message: reason },
@@ -70,18 +71,18 @@ function again(record) {
   const succeeded = record.status.state === 'completed'
   const unique = random(3)
   return ask({
-    title: `Run ${record.id} again?`,
-    text: 'What has ended stays as it is. A new process gets the same input, and does every step again.' + (succeeded ? '' : ' If there is one already that runs or has succeeded, you see that.'),
+    title: `Run ${short(record.id)} again?`,
+    text: 'What has ended stays as it is. One new process gets the same input, and does every step again.' + (succeeded ? '' : ' If there is one already that runs or has succeeded, you see that.'),
     button: 'Run it again',
     fields: succeeded ? [] : [h('label', { class: 'check' }, h('input', { type: 'checkbox', name: 'another', value: '1' }), h('span', {}, 'Start another one in any case'))],
     async act({ reason, another }, key) {
       const registration = registrationOf(record)
       if (losesDigits(registration)) throw new Error(`This browser would change long numbers in the input. Use: holdfast process retry ${record.id}`)
       const { id, caused_by, earlier } = succeeded ? { id: `${record.id}-${unique}`, caused_by: causeOf(record.id) } : await nextRetry(record, another && unique)
-      if (earlier) return go(processAddress(earlier.id))
+      if (earlier) return processAddress(earlier.id)
       Object.assign(registration, { id, provenance: { ...record.provenance, caused_by } })
       await call('Batch', { operations: [{ register_process: { registration } }, resumed(id, reason, key)] })
-      go(processAddress(id))
+      return processAddress(id)
     },
   })
 }
@@ -104,12 +105,17 @@ async function nextRetry(record, unique) {
   const first = cause?.type === 'process' && record.id.startsWith(cause.process_id + mark) ? cause.process_id : record.id
   const caused_by = causeOf(first)
   if (unique) return { id: first + mark + unique, caused_by }
-  const { records } = await find({ status: 'any', caused_by: first, id_prefix: first + mark }, 1000)
+  const records = await retriesOf(first, first + mark)
   const numbers = records.map(({ id }) => id.slice((first + mark).length)).filter((end) => /^\d{1,9}$/.test(end)).map(Number)
   return {
     id: first + mark + (Math.max(0, ...numbers) + 1), caused_by,
     earlier: records.find(({ status }) => ['running', 'completed'].includes(status.state)),
   }
+}
+
+async function retriesOf(id, prefix, token = '') {
+  const page = await call('ListProcesses', { filter: { status: 'any', caused_by: id, id_prefix: prefix }, page: { token } })
+  return page.next_page_token ? [...page.records, ...await retriesOf(id, prefix, page.next_page_token)] : page.records
 }
 
 // signals are the types of events that others may send to a process.
@@ -119,13 +125,13 @@ function signal(record) {
   const types = signals(record)
   const named = types.includes('work.signal')
   return ask({
-    title: `Send a signal to ${record.id}`,
-    text: 'It is kept until the process waits for it.',
+    title: `Send a signal to ${short(record.id)}`,
+    text: 'This one process gets one signal. It is kept until the process waits for it.',
     button: 'Send',
     fields: [
-      named ? h('label', {}, h('span', {}, 'Name'), h('input', { name: 'name', required: true, autocomplete: 'off', placeholder: 'approve' }))
-        : h('label', {}, h('span', {}, 'Type'), h('select', { name: 'type' }, types.map((type) => h('option', {}, type)))),
-      h('label', {}, h('span', {}, 'Value, as JSON'), h('textarea', { name: 'value', rows: 2, spellcheck: 'false' }, 'true')),
+      named ? field('Name', h('input', { name: 'name', required: true, autocomplete: 'off', placeholder: 'approve' }))
+        : field('Type', h('select', { name: 'type' }, types.map((type) => h('option', { value: toField(type) }, type)))),
+      field('Value, as JSON', h('textarea', { name: 'value', rows: 2, spellcheck: 'false' }, 'true')),
     ],
     act({ name, type, value, reason }, key) {
       let payload
@@ -135,52 +141,7 @@ function signal(record) {
         throw new Error('The value is no JSON. A text needs quotation marks.')
       }
       if (named) payload = { name, value: payload, reason }
-      return call('AppendEvent', { process_id: record.id, request: { event_type: named ? 'work.signal' : type, payload, replay: { key: `signal:${key}` } } })
+      return call('AppendEvent', { process_id: record.id, request: { event_type: named ? 'work.signal' : fromField(type), payload, replay: { key: `signal:${key}` } } })
     },
   })
-}
-
-// ask shows a dialog, and acts when it is confirmed. key stays the same when
-// somebody tries again, so that nothing happens twice. If text is a function, it asks the
-// cluster what would happen, and nobody can confirm before the answer is there.
-export function ask({ title, text, button, keep = 'Not now', fields = [], reason = true, act }) {
-  const key = random(8)
-  const problem = h('p', { class: 'problem', role: 'alert' })
-  const send = h('button', { class: 'strong' }, button)
-  const told = h('p', { 'aria-live': 'polite' }, typeof text === 'string' ? text : 'Looking at what would happen …')
-  if (typeof text !== 'string') {
-    send.disabled = true
-    text().then((answer) => {
-      told.textContent = answer
-      send.disabled = false
-    }, (error) => {
-      told.remove()
-      problem.textContent = error.message
-    })
-  }
-  const form = h('form', {
-    async onsubmit(event) {
-      event.preventDefault()
-      send.disabled = true
-      problem.textContent = ''
-      try {
-        await act(Object.fromEntries(new FormData(form)), key)
-        dialog.close()
-        refresh()
-      } catch (error) {
-        problem.textContent = error.message
-      }
-      send.disabled = false
-    },
-  },
-  h('h2', { id: 'asked' }, title), told, fields,
-  reason && h('label', {}, h('span', {}, 'Reason'), h('input', { name: 'reason', required: true, autocomplete: 'off', maxlength: 500 })),
-  problem,
-  h('div', { class: 'buttons' }, h('button', { type: 'button', onclick: () => dialog.close() }, keep), send))
-  const dialog = h('dialog', { 'aria-labelledby': 'asked' }, form)
-  dialog.addEventListener('close', () => dialog.remove())
-  document.body.append(dialog)
-  dialog.showModal()
-  const first = form.querySelector('input:not([type=checkbox]), select') ?? send
-  first.focus()
 }

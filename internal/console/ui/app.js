@@ -1,7 +1,10 @@
 // Which page is shown, keeping it fresh, and the keys.
 
-import { isStale, token } from './api.js'
-import { h, update } from './dom.js'
+import { forget, isStale, token } from './api.js'
+import { field, focusPage, h, showDialog, update } from './dom.js'
+import { processAddress } from './rows.js'
+import { fromField, visible } from './text.js'
+import * as activity from './activity.js'
 import * as bulks from './bulks.js'
 import * as limits from './limits.js'
 import * as nodes from './nodes.js'
@@ -10,13 +13,14 @@ import * as process from './process.js'
 import * as processes from './processes.js'
 import * as schedules from './schedules.js'
 
-const pages = { '': overview, processes, process, schedules, limits, bulks, nodes }
+const pages = { '': overview, processes, process, activity, schedules, limits, bulks, nodes }
 const main = document.getElementById('main')
 const notice = document.getElementById('notice')
 
-// shown counts the pages that were opened: what was asked for an earlier one comes
-// too late.
+// shown counts the pages that were opened, and loads the times that one was asked for: the
+// answer to an earlier load comes too late.
 let shown = 0
+let loads = 0
 let timer
 // known tells that there is something on the page that is worth keeping.
 let known = false
@@ -26,65 +30,81 @@ function here() {
   return { name, page: pages[name] ?? overview, params: new URLSearchParams(location.search) }
 }
 
-// go opens an address below /ui/.
-export function go(address) {
+// go opens an address below /ui/. With stay, the focus and the place on the page stay as
+// they are, as somebody needs it who fills in a form.
+export async function go(address, { stay } = {}) {
   history.replaceState({ top: scrollY }, '')
   history.pushState(null, '', address || './')
-  main.focus({ preventScroll: true })
-  open()
+  if (!stay) return arrive()
+  const data = await open()
+  if (data) announce(here().page.spoken(data))
 }
 
-// open shows the page of the present address, scrolled to where it was left.
-async function open(top = 0) {
+// arrive opens the present address, scrolled to where it was left, and has its heading read.
+async function arrive(top = 0) {
+  main.focus({ preventScroll: true })
+  const opening = open()
+  const asked = shown
+  await opening
+  if (asked !== shown) return
+  scrollTo(0, top)
+  if (document.activeElement === main) focusPage()
+}
+
+// open shows the page of the present address, and returns its data.
+function open() {
   shown++
   known = false
+  forget()
   const { name } = here()
-  for (const link of document.querySelectorAll('nav a')) {
-    const active = link.getAttribute('href').replace('./', '') === (name === 'process' ? 'processes' : name)
+  for (const link of document.querySelectorAll('header nav a')) {
+    const active = link.pathname.split('/').pop() === (name === 'process' ? 'processes' : name)
     active ? link.setAttribute('aria-current', 'page') : link.removeAttribute('aria-current')
   }
   main.setAttribute('aria-busy', 'true')
-  await refresh()
-  scrollTo(0, top)
+  return refresh()
 }
+
+// announce tells a screen reader of a change that others see.
+export const announce = (text) => document.getElementById('spoken').replaceChildren(h('span', {}, text))
 
 // refresh asks anew for what is shown, and goes on doing so.
 export async function refresh() {
   clearTimeout(timer)
-  const asked = shown
+  const asked = ++loads
   const { page, params } = here()
   const began = performance.now()
+  let data
   try {
-    const data = await page.load(params)
-    if (asked !== shown) return
+    data = await page.load(params)
+    if (asked !== loads) return
     update(main, page.show(data, params))
     known = true
     say(isStale() ? 'Nobody leads the cluster now. This is what the node knew last, and may be old.' : '')
   } catch (error) {
-    if (asked !== shown) return
+    if (asked !== loads) return
     failed(error)
   }
-  document.title = `${page.title(params)} · Holdfast`
+  document.title = visible(`${page.title(params)} · Holdfast`)
   main.removeAttribute('aria-busy')
   document.getElementById('leave').hidden = !token.get()
   clearTimeout(timer)
   if (!document.hidden && !main.querySelector('#login')) {
-    // What takes the cluster long is asked for less often.
-    timer = setTimeout(refresh, Math.max(page.every, 20 * (performance.now() - began)))
+    // What takes the cluster long is asked for less often, but one slow answer does not stop the page for minutes.
+    timer = setTimeout(refresh, Math.max(page.every, Math.min(20 * (performance.now() - began), 15_000)))
   }
+  return data
 }
 
-function say(text) {
-  notice.hidden = !text
-  if (notice.textContent !== text) notice.textContent = text
-}
+const say = (text) => update(notice, text)
 
 function failed(error) {
   if (error.code === 'Unauthenticated') return login(error)
   // What was known is worth more than an empty page.
   if (known) return say(`${error.message} This is what was known before.`)
   say('')
-  update(main, h('section', { class: 'lead' }, h('h1', {}, h('em', {}, error.code === 'NotFound' ? 'There is no such process.' : 'That did not work.')), h('p', {}, error.message)))
+  update(main, h('section', { class: 'lead' }, h('h1', {}, h('em', {}, error.code === 'NotFound' ? `There is no such ${here().name === 'bulks' ? 'repair' : 'process'}.` : 'That did not work.')),
+    h('p', {}, error.code === 'Unsupported' ? 'This page works again when all nodes have the new version.' : error.message)))
 }
 
 function login(error) {
@@ -95,10 +115,10 @@ function login(error) {
       event.preventDefault()
       token.set(new FormData(event.currentTarget).get('token').trim())
       main.replaceChildren()
-      open()
+      arrive()
     },
   },
-  h('label', {}, h('span', {}, 'Token'), h('input', { name: 'token', type: 'password', required: true, autocomplete: 'off' })),
+  field('Token', h('input', { name: 'token', type: 'password', required: true, autocomplete: 'off' })),
   h('button', { class: 'strong' }, 'Log in'))
   update(main, h('section', { class: 'lead' }, h('h1', {}, 'Who are you?'),
     h('p', {}, token.get() ? error.message : 'This cluster answers those whom it knows. An operator makes a token with: '),
@@ -115,27 +135,26 @@ document.getElementById('leave').onclick = () => {
 document.getElementById('find').onsubmit = (event) => {
   event.preventDefault()
   const input = event.currentTarget.elements.id
-  const id = input.value.trim()
+  const id = fromField(input.value)
   if (!id) return
   input.value = ''
-  input.blur()
-  go(processes.processAddress(id))
+  go(processAddress(id))
 }
 
-addEventListener('popstate', (event) => open(event.state?.top))
+addEventListener('popstate', (event) => arrive(event.state?.top))
 document.addEventListener('visibilitychange', () => document.hidden ? clearTimeout(timer) : refresh())
 document.addEventListener('click', (event) => {
   const link = event.target.closest('a[href]')
   if (!link || event.defaultPrevented || event.button || event.ctrlKey || event.metaKey || event.shiftKey || event.altKey) return
-  if (link.getAttribute('href').startsWith('#')) return
   event.preventDefault()
-  go(link.getAttribute('href'))
+  link.hash ? focusPage() : go(link.getAttribute('href'))
 })
 
 const keys = {
   '/': ['find a process', () => document.querySelector('#find input').focus()],
   o: ['overview', () => go('./')],
-  p: ['processes', () => go('processes')],
+  p: ['processes', () => go('processes?status=any')],
+  a: ['activity', () => go('activity')],
   s: ['schedules', () => go('schedules')],
   l: ['limits', () => go('limits')],
   b: ['repairs', () => go('bulks')],
@@ -146,27 +165,24 @@ const keys = {
 }
 
 function step(by) {
-  const rows = [...main.querySelectorAll('[data-row] a')]
-  const at = rows.indexOf(document.activeElement)
+  const rows = [...main.querySelectorAll('[data-row]')].map((row) => row.querySelector('a, button')).filter(Boolean)
+  const at = rows.findIndex((first) => first.closest('[data-row]').contains(document.activeElement))
   rows[at < 0 ? 0 : Math.min(Math.max(at + by, 0), rows.length - 1)]?.focus()
 }
 
 document.addEventListener('keydown', (event) => {
   if (event.ctrlKey || event.metaKey || event.altKey || event.target.closest('input, textarea, select, dialog')) return
   const key = { ArrowDown: 'j', ArrowUp: 'k' }[event.key] ?? event.key
-  if (!keys[key] || (key !== event.key && !document.activeElement.closest('[data-row]'))) return
+  if (!keys[key] || (key !== event.key && !document.activeElement.matches('[data-row] :is(a, button)'))) return
   event.preventDefault()
   keys[key][1]()
 })
 
 function help() {
-  const dialog = h('dialog', { 'aria-label': 'Keys' },
+  showDialog({ 'aria-label': 'Keys' },
     h('h2', {}, 'Keys'),
     h('dl', { class: 'keys' }, Object.entries(keys).map(([key, [does]]) => h('div', {}, h('dt', {}, h('kbd', {}, key)), h('dd', {}, does)))),
     h('form', { method: 'dialog', class: 'buttons' }, h('button', {}, 'Close')))
-  dialog.addEventListener('close', () => dialog.remove())
-  document.body.append(dialog)
-  dialog.showModal()
 }
 document.getElementById('help').onclick = help
 

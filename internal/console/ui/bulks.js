@@ -1,10 +1,9 @@
 // Repairs of many processes: the dialog that begins one, and the page that follows them.
 
-import { ask } from './actions.js'
 import { call, now, read } from './api.js'
-import { go } from './app.js'
-import { fact, h } from './dom.js'
-import { processAddress } from './processes.js'
+import { action, ask } from './ask.js'
+import { fact, field, h, pager } from './dom.js'
+import { processLink } from './rows.js'
 import { ago, author, count, number } from './words.js'
 
 export const title = () => 'Repairs'
@@ -19,7 +18,10 @@ const actions = {
   cancel: { name: 'Cancel', done: 'are asked to stop', effect: 'Each that nobody works on ends at once.' },
 }
 
-function progress({ action, done, selected, children, refused }) {
+const sum = (counts) => counts.reduce((all, { count }) => all + count, 0)
+
+function progress({ action, done, selecting, selected, children, refused }) {
+  if (selecting) return `Selects processes, ${number(selected)} so far`
   return [
     `${number(done)} of ${number(selected)} ${actions[action]?.done ?? action}`,
     children > 0 && `with ${count(children, 'child', 'children')}`,
@@ -31,8 +33,8 @@ function progress({ action, done, selected, children, refused }) {
 export function allThatMatch(filter) {
   const running = filter.status === 'running'
   if (['any', 'completed'].includes(filter.status) || running && Object.keys(filter).length === 1) return false
-  return h('div', { class: 'actions matching' }, h('span', {}, 'All that match:'), (running ? ['release', 'cancel'] : ['continue', 'restart']).map((action) =>
-    h('button', { type: 'button', onclick: () => begin({ action, filter }) }, actions[action].name)))
+  return h('div', { class: 'actions' }, h('span', { 'aria-hidden': 'true' }, 'All that match:'), (running ? ['release', 'cancel'] : ['continue', 'restart']).map((name) =>
+    action(actions[name].name, 'all that match', () => begin({ action: name, filter }))))
 }
 
 const spreads = { 0: 'At once', 60_000: 'Over a minute', 600_000: 'Over ten minutes', 3_600_000: 'Over an hour' }
@@ -41,15 +43,15 @@ const begin = (spec) => ask({
   title: `${actions[spec.action].name}: all that match?`,
   async text() {
     const preview = await read('PreviewBulk', { spec })
-    const done = preview.refused.reduce((left, reason) => left - reason.count, preview.selected)
+    const done = preview.selected - sum(preview.refused)
     const causes = preview.causes.slice(0, 5).map((cause) => `${number(cause.count)} × ${cause.name}`).join('; ')
     return `${progress({ ...spec, ...preview, done })}. ${actions[spec.action].effect} ${causes}`
   },
-  fields: [h('label', {}, h('span', {}, 'How fast'), h('select', { name: 'over' }, Object.entries(spreads).map(([value, name]) => h('option', { value }, name))))],
+  fields: [field('How fast', h('select', { name: 'over' }, Object.entries(spreads).map(([value, name]) => h('option', { value }, name))))],
   button: 'Begin',
   async act({ reason, over }) {
     await call('StartBulk', { spec: { ...spec, reason, over_ms: Number(over) } })
-    go('bulks')
+    return 'bulks'
   },
 })
 
@@ -65,27 +67,41 @@ export function show({ bulks, refusals, next_page_token: next }, params) {
     bulks.length > 0 ? h('section', { class: 'cards' }, bulks.map(card))
       : h('p', { class: 'empty' }, 'There are none. To begin one, ', h('a', { href: 'processes?status=failed' }, 'filter processes'), ' and act on all that match.'),
     refusals && h('section', {}, h('h2', {}, 'Refused'), refusals.map(({ process_id: id, reason, other_id: other }) =>
-      h('p', { 'data-key': id }, h('a', { href: processAddress(id) }, id), `: ${reason} `, other && h('a', { href: processAddress(other) }, other)))),
-    next && h('p', { class: 'more' }, h('a', { href: `bulks?${new URLSearchParams({ ...Object.fromEntries(params), page: next })}`, rel: 'next' }, `The next ${pageSize}`)),
+      h('p', { 'data-key': id }, processLink(id), `: ${reason} `, other && processLink(other)))),
+    pager(params, next, pageSize),
   ]
 }
 
 function card(bulk) {
   const { id, state, halted } = bulk
-  const button = (name, to, text) => h('button', {
-    type: 'button',
-    onclick: () => ask({ title: `${name} bulk ${id}?`, text, button: `${name} it`, reason: to !== 'running', act: ({ reason }) => call('SetBulkState', { id, state: to, reason }) }),
-  }, name)
-  return h('article', { 'data-key': `${id} ${state}`, 'data-row': true },
+  return h('article', { 'data-key': id, 'data-row': true },
     h('h2', {}, `Bulk ${id}`, h('span', {}, state)),
-    h('p', {}, bulk.selecting ? `Selects processes, ${number(bulk.selected)} so far` : progress(bulk)),
+    h('p', {}, progress(bulk)),
     halted && h('p', { class: 'alarm' }, `${state === 'paused' ? 'Paused' : 'Stopped'} by ${halted.by?.name || halted.by?.unverified ? author(halted.by) : 'the cluster'}: ${halted.reason}`),
     h('dl', {},
       fact('Selects', bulk.description),
       fact('Begun by', `${author(bulk.by)}, ${ago(bulk.began_at_ms, now())}`),
       fact('Reason', bulk.reason),
       bulk.refused.length > 0 && fact('Refused', h('a', { href: `bulks?id=${id}` }, 'See which'))),
-    !bulk.ended_at_ms && h('div', { class: 'actions' },
-      state === 'paused' ? button('Resume', 'running', 'It goes on at its old pace.') : button('Pause', 'paused', 'It changes no more processes until it is resumed.'),
-      button('Stop', 'stopped', 'Its changes stay. The other processes stay as they are, for good.')))
+    !bulk.ended_at_ms && h('div', { class: 'actions' }, pauseButton(bulk), steer(bulk, 'Stop', 'stopped', (left) => `Its changes stay. It leaves ${left} unchanged, for good.`)))
 }
+
+export const bulkLine = (bulk) => ({
+  key: bulk.id,
+  text: [h('a', { href: `bulks?id=${bulk.id}` }, `Bulk ${bulk.id}`), bulk.state === 'paused' ? [' ', h('em', {}, 'is paused')] : ' runs', `: ${progress(bulk)}. It selects: ${bulk.description}`],
+  button: pauseButton(bulk),
+})
+
+const pauseButton = (bulk) => bulk.state === 'paused'
+  ? steer(bulk, 'Resume', 'running', (left) => `It goes on with ${left}, at its old pace.`)
+  : steer(bulk, 'Pause', 'paused', (left) => `It leaves ${left} unchanged until it is resumed.`)
+
+const steer = ({ id }, name, state, tell) => action(name, `bulk ${id}`, () => ask({
+  title: `${name} bulk ${id}?`,
+  async text() {
+    const { selecting, selected, done, refused } = await read('GetBulk', { id })
+    return tell((selecting ? 'at least ' : '') + count(selected - done - sum(refused), 'process', 'processes'))
+  },
+  button: `${name} it`, reason: state !== 'running',
+  act: ({ reason }) => call('SetBulkState', { id, state, reason }),
+}))

@@ -1,8 +1,10 @@
 // The limits and pauses: how full each key is, and how much work waits for it.
 
-import { ask } from './actions.js'
-import { call, now, read } from './api.js'
-import { fact, h } from './dom.js'
+import { call, now, read, readKept } from './api.js'
+import { action, ask } from './ask.js'
+import { fact, h, pager } from './dom.js'
+import { kindAddress } from './rows.js'
+import { short } from './text.js'
 import { ago, author, count, number, span } from './words.js'
 
 export const title = () => 'Limits'
@@ -19,11 +21,11 @@ export async function load(params) {
 export function show({ records, next }, params) {
   const prefix = params.get('prefix')
   return [
-    h('section', { class: 'lead short' }, h('h1', {}, prefix === null ? 'Limits' : `Keys in use${prefix && `: ${prefix}…`}`),
+    h('section', { class: 'lead short' }, h('h1', {}, prefix === null ? 'Limits' : `Keys in use${prefix && `: ${short(prefix)}…`}`),
       h('p', {}, 'A job is handed out while all its keys have room. See ', h('a', { href: keysAddress('kind/') }, 'the kinds'), ' or ', h('a', { href: keysAddress('') }, 'all keys in use'), ' to pause one.')),
     records.length > 0 ? h('section', { class: 'cards' }, records.map(card))
       : h('p', { class: 'empty' }, 'There are none. ', prefix === null && [h('code', {}, 'holdfast limit set'), ' makes one.']),
-    next && h('p', { class: 'more' }, h('a', { href: `limits?${new URLSearchParams({ ...Object.fromEntries(params), page: next })}`, rel: 'next' }, `The next ${pageSize}`)),
+    pager(params, next, pageSize),
   ]
 }
 
@@ -32,30 +34,76 @@ const keysAddress = (prefix) => `limits?prefix=${encodeURIComponent(prefix)}`
 // exactly says a time without rounding: "1 min", "90 s".
 const exactly = (ms) => span(ms) === span(ms - 1) || ms < 1000 ? `${ms / 1000} s` : span(ms)
 
-function card(record) {
-  const { key, each, limit, paused } = record
-  const of = (present, most) => each ? `at most ${number(most)}` : `${number(present)} of ${number(most)}`
-  return h('article', { 'data-key': `${key} ${each}`, 'data-row': true },
-    h('h2', {}, each ? [h('a', { href: keysAddress(key) }, key), h('span', {}, 'for each key')] : key),
-    paused && h('p', { class: 'alarm' }, `Paused by ${author(paused.by)}, ${ago(paused.at_ms, now())}${paused.reason ? `: ${paused.reason}` : ''}`),
-    h('dl', {},
-      limit?.running === undefined ? !each && fact('Running', number(record.running)) : fact('Running', of(record.running, limit.running)),
-      limit?.starts > 0 && fact('Starts', `${of(record.starts, limit.starts)} in ${exactly(limit.per_ms)}`),
-      record.held_back > 0 && fact('Held back', `${number(record.held_back)}, the oldest for ${span(now() - record.oldest_held_back_ms)}`),
-      limit && fact('Set by', `${author(record.set_by ?? {})}, ${ago(record.set_at_ms, now())}`)),
-    h('div', { class: 'actions' }, h('button', { type: 'button', onclick: () => paused ? resume(record) : pause(record) }, paused ? 'Resume' : 'Pause')))
+// keyInUse returns the record of a key, or nothing if no job has the key.
+export async function keyInUse(key) {
+  const { keys } = await readKept('ListLimitKeys', { prefix: key, page: { size: 1 } })
+  return keys.find((record) => record.key === key)
 }
 
-const pause = ({ key, each, running }) => ask({
-  title: `Pause ${key}?`,
-  text: `No job with ${each ? 'such a' : 'this'} key is handed out until it is resumed. ${each ? 'Running jobs go' : count(running, 'running job goes', 'running jobs go')} on.`,
+const of = ({ each }, present, most) => each ? `at most ${number(most)}` : `${number(present)} of ${number(most)}`
+const running = (record) => record.limit?.running === undefined ? !record.each && number(record.running) : of(record, record.running, record.limit.running)
+const starts = (record) => record.limit?.starts > 0 && `${of(record, record.starts, record.limit.starts)} in ${exactly(record.limit.per_ms)}`
+const pausedBy = ({ by, at_ms: at, reason }) => `by ${author(by)}, ${ago(at, now())}${reason ? `: ${reason}` : ''}`
+const kindOf = ({ key, each }) => !each && key.startsWith('kind/') && key.slice('kind/'.length)
+
+function card(record) {
+  const { key, each, limit, paused } = record
+  const kind = kindOf(record)
+  return h('article', { 'data-key': `${key} ${each}`, 'data-row': true },
+    h('h2', {}, each || kind ? h('a', { href: each ? keysAddress(key) : kindAddress(kind) }, short(key)) : short(key), each && h('span', {}, 'for each key')),
+    paused && h('p', { class: 'alarm' }, `Paused ${pausedBy(paused)}`),
+    h('dl', {},
+      fact('Running', running(record)),
+      fact('Starts', starts(record)),
+      record.held_back > 0 && fact('Held back', `${number(record.held_back)}, the oldest for ${span(now() - record.oldest_held_back_ms)}`),
+      limit && fact('Set by', `${author(record.set_by ?? {})}, ${ago(record.set_at_ms, now())}`)),
+    h('div', { class: 'actions' }, pauseButton(record)))
+}
+
+export function limitLine(record) {
+  const { key, each, limit, paused, held_back: held } = record
+  const fill = [running(record) && `${running(record)} running`, starts(record) && `starts: ${starts(record)}`].filter(Boolean).join(', ')
+  return {
+    key: `${key} ${each}`,
+    text: [
+      each ? 'Each key under ' : 'The key ', h('a', { href: keysAddress(key) }, short(key)), ' ',
+      paused ? [h('em', {}, 'is paused'), ` ${pausedBy(paused)}.`] : `has ${limit ? 'a' : 'no'} limit: ${fill}.`,
+      held > 0 && ` It holds back ${count(held, 'job')}.`,
+    ],
+    button: pauseButton(record),
+  }
+}
+
+const pauseButton = (record) => record.paused ? action('Resume', short(record.key), () => resume(record)) : action('Pause', short(record.key), () => pause(record))
+
+// jobsUnder counts now, since a prefix has no counts of its own. It reads one page of keys.
+async function jobsUnder({ key, each }) {
+  const page = await read('ListLimitKeys', { prefix: key, page: { size: each ? 5000 : 1 } })
+  const keys = page.keys.filter((record) => each || record.key === key)
+  const more = each && page.next_page_token ? 'At least ' : ''
+  const jobs = (member, one, many) => more + count(keys.reduce((all, record) => all + record[member], 0), one, many)
+  return { keys: each ? `${more}${count(keys.length, 'such key is', 'such keys are')} in use. ` : '', jobs }
+}
+
+const pause = ({ key, each }) => ask({
+  title: `Pause ${short(key)}?`,
+  async text() {
+    const kind = kindOf({ key, each })
+    const [{ keys, jobs }, work] = await Promise.all([jobsUnder({ key, each }), kind && read('WorkCounts')])
+    const { ready = 0, waiting = 0 } = work && work.counts.find((counts) => counts.kind === kind) || {}
+    return `No job with ${each ? 'such a' : 'this'} key is handed out until it is resumed. ${keys}` +
+      `${kind ? `${count(ready + waiting, 'job waits', 'jobs wait')} now. ` : ''}${jobs('running', 'running job goes', 'running jobs go')} on.`
+  },
   button: 'Pause it', keep: 'Leave it',
   act: ({ reason }) => call('PauseLimit', { target: { key, each }, reason }),
 })
 
-const resume = ({ key, each, held_back: held }) => ask({
-  title: `Resume ${key}?`,
-  text: `${each ? 'Waiting jobs are' : count(held, 'waiting job is', 'waiting jobs are')} handed out, as far as limits allow. The pause of a shorter prefix stays.`,
+const resume = ({ key, each }) => ask({
+  title: `Resume ${short(key)}?`,
+  async text() {
+    const { keys, jobs } = await jobsUnder({ key, each })
+    return `${keys}${jobs('held_back', 'waiting job is', 'waiting jobs are')} handed out, as far as limits allow. The pause of a shorter prefix stays.`
+  },
   button: 'Resume it', reason: false,
   act: () => call('ResumeLimit', { target: { key, each } }),
 })

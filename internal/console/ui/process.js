@@ -2,12 +2,16 @@
 // somebody holds the process, and dotted while nobody does.
 
 import { actionsOf } from './actions.js'
-import { now, read } from './api.js'
+import { now, optional, read, readKept } from './api.js'
+import { announce } from './app.js'
+import { aroundProcess } from './around.js'
+import { action } from './ask.js'
 import { fact, h } from './dom.js'
-import { find, processAddress, stateMark } from './processes.js'
-import { ago, author, awaited, clock, count, date, failure, number, span, told, within } from './words.js'
+import { kindAddress, processAddress, processLink, stateMark } from './rows.js'
+import { json, short, spaced } from './text.js'
+import { ago, author, awaited, clock, count, date, failure, number, span, told } from './words.js'
 
-export const title = (params) => params.get('id')
+export const title = (params) => short(params.get('id') ?? 'Process')
 export const every = 1000
 
 const firstEvents = 200
@@ -27,15 +31,8 @@ async function newest(id, limit) {
   return tail.events
 }
 
-// children are read anew every ten seconds: the cluster looks at all processes for it.
-let children = { until: 0 }
-
-async function childrenOf(id) {
-  if (children.id !== id || Date.now() > children.until) {
-    children = { id, until: Date.now() + 10_000, records: (await find({ caused_by: id, status: 'any' }, 100)).records }
-  }
-  return children.records
-}
+const childrenOf = async (id) =>
+  await optional(readKept('SearchProcesses', { query: { filter: { caused_by: id, status: 'any' } }, page: { size: 100 } })) ?? { records: [], total: 0 }
 
 export async function load(params) {
   const id = params.get('id')
@@ -53,18 +50,19 @@ export async function load(params) {
     return load(params)
   }
   tail.life = record.life
-  return { record, lease, events, wakes: wakes.events, grants: grants.grants, children }
+  return { record, lease, events, wakes: wakes.events, grants: grants.grants, children: children.records, childCount: children.total, around: await aroundProcess(record) }
 }
 
 export function show(data, params) {
   const { record, lease, events } = data
   return [
     h('section', { class: 'lead process' },
-      h('h1', {}, record.id),
+      h('h1', {}, short(record.id)),
       h('p', {}, stateMark(record), h('span', {}, summary(record, lease))),
-      h('div', { class: 'actions' }, actionsOf(record, lease).map(({ name, act }) => h('button', { type: 'button', onclick: act }, name)))),
-    h('div', { class: 'columns' },
-      h('section', { 'aria-label': 'What happened' },
+      h('div', { class: 'actions' }, actionsOf(record, lease).map(({ name, act }) => action(name, null, act)))),
+    data.around,
+    h('div', { class: 'columns', 'data-key': 'columns' },
+      h('section', {}, h('h2', { class: 'unseen' }, 'What happened, the newest first'),
         h('ol', { class: 'timeline' }, timeline(data)),
         events[0]?.sequence > 1 && h('p', { class: 'more' },
           h('a', { href: `${processAddress(record.id)}&events=${4 * (Number(params.get('events')) || firstEvents)}` }, `${count(events[0].sequence - 1, 'earlier event')}`))),
@@ -75,9 +73,9 @@ export function show(data, params) {
 const live = (lease) => lease && lease.expires_at_epoch_ms > now()
 
 function summary(record, lease) {
-  const kind = record.identity.kind
-  if (record.status.state !== 'running') return `${kind}, ${told(record, now())}`
-  if (live(lease)) return `${kind}, with ${lease.owner.owner_id} for ${span(now() - lease.claimed_at_epoch_ms)}`
+  const kind = short(record.identity.kind)
+  if (record.status.state !== 'running') return `${kind}, ${short(told(record, now()), 150)}`
+  if (live(lease)) return `${kind}, with ${short(lease.owner.owner_id)} for ${span(now() - lease.claimed_at_epoch_ms)}`
   return `${kind}, ${awaited(record, now()) || (record.disposition === 'externally_owned' ? 'runs elsewhere' : 'ready for the next free worker')}`
 }
 
@@ -88,7 +86,7 @@ function timeline({ record, lease, events, wakes, children }) {
     ...record.past_lives?.flatMap(pastLife) ?? [{ at: record.created_at_ms, key: 'registered', mark: 'begin', text: 'Registered', detail: cause(record) }],
     ...holds(record, lease),
     ...children.map((child) => ({
-      at: child.created_at_ms, key: `child ${child.id}`, text: ['Starts ', h('a', { href: processAddress(child.id) }, child.id)], detail: told(child, now()) || 'has not ended',
+      at: child.created_at_ms, key: `child ${child.id}`, text: ['Starts ', processLink(child.id)], detail: told(child, now()) || 'has not ended',
     })),
     ...events.map((event) => eventMoment(event, waking.has(event.sequence))),
   ]
@@ -119,21 +117,21 @@ function timeline({ record, lease, events, wakes, children }) {
 // pastLife returns how an earlier life ended, and who let the process go on.
 const pastLife = (life) => [
   { at: life.ended_at_ms, key: `life ${life.life}`, mark: 'alarm', text: `Ended as ${life.state}`, detail: failure(life) },
-  { at: life.continued_at_ms, key: `after ${life.life}`, mark: 'begin', text: [h('b', {}, author(life.by)), ' lets it go on'], detail: life.reason },
+  { at: life.continued_at_ms, key: `after ${life.life}`, mark: 'begin', text: [h('b', {}, author(life.by)), ' lets it go on', life.bulk > 0 && [', in ', h('a', { href: `bulks?id=${life.bulk}` }, `bulk ${life.bulk}`)]], detail: life.reason },
 ]
 
 // holds returns who took the process, and how he came to lose it.
 function holds(record, lease) {
   const { past_leases: past = [], last_failure: last } = record.runs ?? {}
   const moments = []
-  const take = (owner, token, at) => moments.push({ at, key: `token ${token}`, mark: 'hold', takes: true, text: [h('b', {}, owner), ' takes it'], detail: `under token ${token}` })
+  const take = (owner, token, at) => moments.push({ at, key: `token ${token}`, mark: 'hold', takes: true, text: [h('b', {}, short(owner)), ' takes it'], detail: `under token ${token}` })
   for (const { owner_id: owner, fencing_token: token, claimed_at_ms: from, ended_at_ms: at, code, message } of past) {
     take(owner, token, from)
     // Of the last failure all is known, of those before the beginning.
     const cause = code && failure(last?.at_ms === at ? last : { code, message })
     moments.push({
       at, key: `end of ${token}`, ends: true, mark: code && 'alarm',
-      text: [h('b', {}, owner), code ? ` fails after ${span(at - from)}` : ' gives it back'], detail: cause,
+      text: [h('b', {}, short(owner)), code ? ` fails after ${span(at - from)}` : ' gives it back'], detail: cause,
     })
   }
   // A lease that ran out is among those that ended, until another worker comes.
@@ -156,7 +154,7 @@ function present(record, lease, held) {
   const says = (text, detail) => h('li', { 'data-key': 'now', class: `now${held ? ' held' : ''}` },
     h('time', {}, 'now'), h('div', {}, h('p', {}, text), detail && h('p', { class: 'detail' }, detail)))
   if (live(lease)) {
-    return says(['With ', h('b', {}, lease.owner.owner_id)], `It has to say within ${span(lease.expires_at_epoch_ms - now())} that it still works.`)
+    return says(['With ', h('b', {}, short(lease.owner.owner_id))], `It has to say within ${span(lease.expires_at_epoch_ms - now())} that it still works.`)
   }
   const waits = awaited(record, now())
   if (waits) return says(waits[0].toUpperCase() + waits.slice(1), record.runs?.not_before_ms > now() && `until ${clock(record.runs.not_before_ms)}`)
@@ -166,7 +164,7 @@ function present(record, lease, held) {
 
 function cause(record) {
   const { originator, caused_by: by } = record.provenance
-  if (by?.process_id) return h('p', { class: 'detail' }, 'because of ', h('a', { href: processAddress(by.process_id) }, by.process_id))
+  if (by?.process_id) return h('p', { class: 'detail' }, 'because of ', processLink(by.process_id))
   return originator.type === 'session' ? `for session ${originator.scope.session_id}` : ''
 }
 
@@ -201,29 +199,45 @@ function eventTold({ event_type: type, payload, semantics }) {
 function storedWait({ name, value: kept }) {
   if (name === 'work.sleep') return { text: 'Sleeps', detail: `until ${clock(kept)}` }
   const child = name.replace('work.await ', '')
-  return { text: [h('a', { href: processAddress(child) }, child), ' has ended'], detail: kept?.type === 'success' ? value(kept.value) : kept?.message }
+  return { text: [processLink(child), ' has ended'], detail: kept?.type === 'success' ? value(kept.value) : kept?.message }
 }
 
 // value shows free JSON: short on its line, long behind a click.
-function value(json) {
-  const text = JSON.stringify(json)
+function value(free) {
+  const text = json(free)
   if (text === undefined || text === 'null' || text === '{}') return ''
   if (text.length <= 72) return h('p', { class: 'detail' }, h('code', {}, text))
-  return h('details', {}, h('summary', {}, h('code', {}, `${text.slice(0, 64)}…`)), h('pre', { tabindex: 0 }, JSON.stringify(json, null, 2)))
+  return h('details', {}, h('summary', {}, h('code', {}, `${[...text].slice(0, 64).join('')}…`)), h('pre', { tabindex: 0 }, json(free, 2)))
 }
 
 const dispositions = {
   rerunnable: 'by another worker, if one is lost', owner_bound: 'never: it is started once', externally_owned: 'not from here: it runs elsewhere',
 }
 
-function facts({ record, grants }) {
+// copy has the text itself, where a selection would have its signs. A page without TLS has
+// no navigator.clipboard.
+async function copy(text, button) {
+  const put = (event) => {
+    event.clipboardData.setData('text/plain', text)
+    event.preventDefault()
+  }
+  document.addEventListener('copy', put)
+  const copied = document.execCommand('copy') || await navigator.clipboard?.writeText(text).then(() => true, () => false)
+  document.removeEventListener('copy', put)
+  button.textContent = copied ? 'Copied' : 'The browser does not allow it'
+  announce(button.textContent)
+}
+
+function facts({ record, grants, childCount }) {
   const { runs = {}, policy = {}, input } = record
   const { type, ...given } = input
   return h('aside', { 'aria-label': 'Facts' }, h('dl', { class: 'facts' },
-    fact('Kind', h('a', { href: `processes?kind=${encodeURIComponent(record.identity.kind)}` }, record.identity.kind)),
+    fact('Id', [h('code', { id: 'id' }, spaced(record.id)), h('button', { type: 'button', class: 'quiet', onclick: (event) => copy(record.id, event.currentTarget) }, 'Copy the id')]),
+    fact('Kind', h('a', { href: kindAddress(record.identity.kind) }, record.identity.kind)),
     fact('Name', record.identity.label),
     fact('Attempts', runs.attempts ? number(runs.attempts) : 'none yet'),
     fact('Failed attempts', runs.failures && `${number(runs.failures)}${policy.max_failures ? ` of ${number(policy.max_failures)} allowed` : ''}`),
+    childCount > 0 && fact('Has started', h('a', { href: `processes?cause=${encodeURIComponent(record.id)}` }, count(childCount, 'process', 'processes'))),
     fact('Priority', policy.priority),
     fact('May take', [policy.attempt_ms && `${span(policy.attempt_ms)} each time`, policy.total_ms && `${span(policy.total_ms)} in all`].filter(Boolean).join(', ')),
     fact('Is run again', dispositions[record.disposition]),
@@ -231,5 +245,5 @@ function facts({ record, grants }) {
     fact('Elsewhere', record.external_ref && `${record.external_ref.id} in ${record.external_ref.backend}`),
     fact('Sessions', grants.length ? grants.map((grant) => grant.session_id).join(', ') : ''),
     fact('Last change', ago(record.updated_at_ms, now())),
-    fact('Input', h('pre', { tabindex: 0 }, JSON.stringify(Object.keys(given).length === 1 ? Object.values(given)[0] : given, null, 2)))))
+    fact('Input', h('pre', { tabindex: 0 }, json(Object.keys(given).length === 1 ? Object.values(given)[0] : given, 2)))))
 }

@@ -1,10 +1,10 @@
 // The schedules: which job comes when, and how the last one ended.
 
-import { ask } from './actions.js'
 import { call, now, read } from './api.js'
-import { go } from './app.js'
-import { fact, h } from './dom.js'
-import { processAddress, stateMark } from './processes.js'
+import { action, ask } from './ask.js'
+import { fact, h, pager } from './dom.js'
+import { kindAddress, processAddress, stateMark } from './rows.js'
+import { short } from './text.js'
 import { ago, author, clock, count, date, sentence, within } from './words.js'
 
 export const title = () => 'Schedules'
@@ -24,16 +24,14 @@ export function show({ schedules, next }, params) {
       paused > 0 && h('p', {}, `${count(paused, 'schedule is', 'schedules are')} paused.`)),
     schedules.length > 0 ? h('section', { class: 'cards' }, schedules.map(card))
       : h('p', { class: 'empty' }, 'There are none. Workers bring theirs, and ', h('code', {}, 'holdfast schedule set'), ' makes one.'),
-    h('p', { class: 'more' },
-      params.get('page') && h('a', { href: 'schedules' }, 'From the beginning'),
-      next && h('a', { href: `schedules?page=${encodeURIComponent(next)}`, rel: 'next' }, `The next ${pageSize}`)),
+    pager(params, next, pageSize),
   ]
 }
 
 function card(schedule) {
   const { name, kind, spec, last } = schedule
   return h('article', { 'data-key': `${name} ${kind}`, 'data-row': true },
-    h('h2', {}, name, h('span', {}, kind)),
+    h('h2', {}, short(name), h('span', {}, h('a', { href: kindAddress(kind) }, short(kind)))),
     schedule.problem && h('p', { class: 'alarm' }, sentence(schedule.problem)),
     h('dl', {},
       fact(spec.jobs.length > 1 ? 'Times' : 'Time', spec.jobs.map(({ times }) => h('div', {}, h('code', {}, times)))),
@@ -43,13 +41,28 @@ function card(schedule) {
         last.state ? h('a', { href: processAddress(last.process_id) }, ago(last.at_ms, now())) : `${ago(last.at_ms, now())}, deleted since`,
       ]),
       fact('Set by', (schedule.by_worker ? 'worker ' : '') + author(schedule.set_by))),
-    h('div', { class: 'actions' },
-      h('button', { type: 'button', onclick: () => run(schedule) }, 'Run now'),
-      h('button', { type: 'button', onclick: () => schedule.paused ? resume(schedule) : pause(schedule) }, schedule.paused ? 'Resume' : 'Pause')))
+    h('div', { class: 'actions' }, action('Run now', short(name), () => run(schedule)), pauseButton(schedule)))
 }
 
+export function scheduleLine(schedule) {
+  const { name, kind, paused, problem } = schedule
+  return {
+    key: `${name} ${kind}`,
+    text: [
+      'The schedule ', h('a', { href: 'schedules' }, short(name)), ' ',
+      paused ? [h('em', {}, 'is paused'), ` ${pausedBy(paused)}.`] : schedule.resting ? `${nextOf(schedule)}.` : `makes its next job: ${nextOf(schedule)}.`,
+      problem && [' ', h('em', {}, sentence(problem))],
+    ],
+    button: pauseButton(schedule),
+  }
+}
+
+const pauseButton = (schedule) => schedule.paused ? action('Resume', short(schedule.name), () => resume(schedule)) : action('Pause', short(schedule.name), () => pause(schedule))
+
+const pausedBy = ({ by, reason }) => `by ${author(by)}${reason ? `: ${reason}` : ''}`
+
 function nextOf({ paused, resting, next_ms: next }) {
-  if (paused) return `paused by ${author(paused.by)}${paused.reason ? `: ${paused.reason}` : ''}`
+  if (paused) return `paused ${pausedBy(paused)}`
   if (resting) return 'rests: no worker has it any more'
   if (!next) return 'never'
   const day = date(next) === date(now()) ? '' : `${date(next)}, `
@@ -59,25 +72,25 @@ function nextOf({ paused, resting, next_ms: next }) {
 const keyOf = ({ name, kind }) => ({ name, kind })
 
 const pause = (schedule) => ask({
-  title: `Pause ${schedule.name}?`,
-  text: 'It makes no jobs until it is resumed. Times in the pause are not made up.',
+  title: `Pause ${short(schedule.name)}?`,
+  text: 'This one schedule makes no jobs until it is resumed. Times in the pause are not made up. Jobs that it has made go on.',
   button: 'Pause it', keep: 'Leave it',
   act: ({ reason }) => call('PauseSchedule', { key: keyOf(schedule), reason }),
 })
 
 const resume = (schedule) => ask({
-  title: `Resume ${schedule.name}?`,
-  text: 'The next job comes at its next time.',
+  title: `Resume ${short(schedule.name)}?`,
+  text: 'This one schedule makes jobs again, from its next time on. No job is made for the times in the pause.',
   button: 'Resume it', reason: false,
   act: () => call('ResumeSchedule', { key: keyOf(schedule) }),
 })
 
 const run = (schedule) => ask({
-  title: `Run ${schedule.name} now?`,
+  title: `Run ${short(schedule.name)} now?`,
   text: 'One more job is made, like the one of the next time.',
   button: 'Run it now', reason: false,
   async act() {
     const record = await call('RunSchedule', { key: keyOf(schedule) })
-    go(processAddress(record.id))
+    return processAddress(record.id)
   },
 })

@@ -1,0 +1,97 @@
+// Which processes a list shows: as an address, as a query for the cluster, and as a form.
+
+import { now } from './api.js'
+import { go } from './app.js'
+import { field, h } from './dom.js'
+import { fromField, toField } from './text.js'
+
+const statuses = { any: 'All', running: 'Not ended', failed: 'Failed', completed: 'Completed', cancelled: 'Cancelled', abandoned: 'Abandoned' }
+const orders = { newest: 'Newest first', ended: 'Last ended first', duration: 'Longest first', attempts: 'Most attempts first' }
+const lasts = { '': 'Any time', '15m': 'Last 15 minutes', '1h': 'Last hour', '6h': 'Last 6 hours', '24h': 'Last 24 hours', '7d': 'Last 7 days' }
+const moments = { registered: 'Registration', ended: 'End' }
+
+// texts are the names in the address of the texts of a filter.
+const texts = { kind: 'kind', id: 'id_prefix', owner: 'owner', cause: 'caused_by', code: 'code' }
+
+// queryOf throws for what it cannot read. To leave that out would select more than was meant.
+export function queryOf(params) {
+  const look = Boolean(params.get('look'))
+  const filter = { status: oneOf(params, 'status', statuses, look || params.get('id') || params.get('cause') ? 'any' : 'running') }
+  for (const [name, member] of Object.entries(texts)) if (params.get(name)) filter[member] = params.get(name)
+  if (params.get('label')) {
+    const [key, ...value] = params.get('label').split('=')
+    filter.labels = { [key.trim()]: value.join('=').trim() }
+  }
+  const moment = oneOf(params, 'time', moments, 'registered')
+  const since = Math.max(instant(params, 'since'), lastBegins(params))
+  if (since) filter[`${moment}_since_ms`] = since
+  if (params.get('until')) filter[`${moment}_until_ms`] = instant(params, 'until')
+  return { filter, order: oneOf(params, 'order', orders, 'newest'), needs_look: look }
+}
+
+function unreadable(params, name, wanted) {
+  throw new Error(`The address has ${name}=${params.get(name)}. Use ${wanted}.`)
+}
+
+function oneOf(params, name, choices, usual) {
+  const value = params.get(name) || usual
+  return Object.hasOwn(choices, value) ? value : unreadable(params, name, `one of: ${Object.keys(choices).join(', ')}`)
+}
+
+// instant is 0 for no bound, and so at least 1 for a bound.
+function instant(params, name) {
+  if (!params.get(name)) return 0
+  return Math.max(1, Date.parse(params.get(name))) || unreadable(params, name, 'a time such as 2026-03-01T14:30Z')
+}
+
+function lastBegins(params) {
+  if (!params.get('last')) return 0
+  const [, n, unit] = /^(\d+)([mhd])$/.exec(params.get('last')) ?? unreadable(params, 'last', 'a time such as 15m, 6h or 7d')
+  return Math.max(1, Math.floor(now()) - n * { m: 60_000, h: 3_600_000, d: 86_400_000 }[unit])
+}
+
+// The address has times in UTC, so that it means the same for everybody. A field has them
+// in the reader's zone.
+const local = (ms) => ms ? new Date(ms - new Date(ms).getTimezoneOffset() * 60_000).toISOString().slice(0, 19).replace(/:00$/, '') : ''
+
+const rare = ['id', 'owner', 'cause', 'time', 'since', 'until']
+
+export function queryForm(query, params, kinds) {
+  const text = (name, placeholder, more) => h('input', { name, placeholder, value: toField(params.get(name) ?? ''), autocomplete: 'off', spellcheck: 'false', autocapitalize: 'off', ...more })
+  const choice = (name, choices, chosen) => h('select', { name }, Object.entries(choices).map(([value, words]) => h('option', { value, selected: value === chosen }, words)))
+  const time = (name) => h('input', { name, type: 'datetime-local', step: 'any', max: '9999-12-31T00:00', value: local(instant(params, name)) })
+  const last = params.get('last') ?? ''
+  const used = rare.filter((name) => params.get(name)).length
+  return h('form', { class: 'filter', 'data-key': 'filter', 'aria-label': 'Filter', onsubmit: apply, onchange: apply },
+    h('div', {},
+      field('State', choice('status', statuses, query.filter.status)),
+      field('Kind', text('kind', 'any', { list: 'kinds' })),
+      field('Failed with', text('code', 'any code')),
+      field('Label', text('label', 'name=value')),
+      field('Time', choice('last', { ...lasts, [last]: lasts[last] ?? `Last ${last}` }, last)),
+      field('Order', choice('order', orders, query.order))),
+    h('label', { class: 'check' }, h('input', { type: 'checkbox', name: 'look', value: '1', checked: query.needs_look }), h('span', {}, 'Needs a look')),
+    h('details', { open: used > 0 }, h('summary', {}, 'More filters', used > 0 && ` (${used} in use)`), h('div', {},
+      field('Id begins with', text('id', 'anything')),
+      field('Worker', text('owner', 'any')),
+      field('Started by', text('cause', 'id of a process')),
+      field('Times are those of the', choice('time', moments, params.get('time') || 'registered')),
+      field('From', time('since')),
+      field('Until', time('until')))),
+    h('datalist', { id: 'kinds' }, kinds.map((kind) => h('option', { value: toField(kind) }))),
+    // Enter needs a button. Nobody else does: each change is applied.
+    h('button', { hidden: true }, 'Show'))
+}
+
+const usual = { order: 'newest', time: 'registered' }
+
+function apply(event) {
+  event.preventDefault()
+  const chosen = new URLSearchParams()
+  for (const [name, entered] of new FormData(event.currentTarget)) {
+    const value = entered && ['since', 'until'].includes(name) ? new Date(entered).toISOString().replace('.000', '') : fromField(entered)
+    if (value && value !== usual[name]) chosen.set(name, value)
+  }
+  // Enter in a field is a change and a submit.
+  if (`?${chosen}` !== location.search) go(`processes?${chosen}`, { stay: true })
+}

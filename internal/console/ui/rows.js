@@ -1,0 +1,51 @@
+// Processes as rows of a list, and links to them.
+
+import { now } from './api.js'
+import { h } from './dom.js'
+import { short } from './text.js'
+import { ago, count, duration, told } from './words.js'
+
+export const processAddress = (id) => `process?id=${encodeURIComponent(id)}`
+
+export const processLink = (id) => h('a', { href: processAddress(id) }, short(id))
+
+export const kindAddress = (kind) => `processes?status=any&kind=${encodeURIComponent(kind)}`
+
+// figures tell for each order the value by which a row has its place.
+const figures = {
+  newest: (record) => ago(record.past_lives?.at(-1).continued_at_ms ?? record.created_at_ms, now()),
+  ended: (record) => record.ended_at_ms ? `ended ${ago(record.ended_at_ms, now())}` : 'not ended',
+  duration(record) {
+    const started = record.first_started?.started_at_ms ?? record.runs?.past_leases?.[0]?.claimed_at_ms
+    if (!started) return record.runs?.attempts ? '' : 'not started'
+    return duration(Math.max(0, (record.ended_at_ms || now()) - Math.max(started, record.created_at_ms)))
+  },
+  attempts: (record) => count(record.runs?.attempts ?? 0, 'attempt'),
+}
+
+export function rows(records, order = 'newest') {
+  return h('ul', { class: 'processes', 'data-key': 'rows' }, records.map((record) => h('li', { 'data-key': record.id, 'data-row': true },
+    h('a', { href: processAddress(record.id) },
+      stateMark(record),
+      h('b', {}, short(record.id, 36)),
+      h('span', { class: 'kind' }, short(record.identity.kind)),
+      h('span', { class: 'told' }, told(record, now())),
+      h('small', {}, figures[order](record))))))
+}
+
+const shapes = {
+  running: [['circle', { cx: 8, cy: 8, r: 4.5 }]],
+  completed: [['path', { d: 'M3 8.5l3.2 3.2L13 5' }]],
+  failed: [['path', { d: 'M4 4l8 8M12 4l-8 8' }]],
+  cancelled: [['path', { d: 'M3.5 8h9' }]],
+  abandoned: [['path', { d: 'M3.5 8h9' }]],
+}
+
+const names = { running: 'not ended', completed: 'completed', failed: 'failed', cancelled: 'cancelled', abandoned: 'abandoned' }
+
+export function stateMark(record) {
+  const state = record.status.state
+  const failing = state === 'running' && record.runs?.failures > 0
+  return h('svg', { class: `mark ${state}${failing ? ' failing' : ''}`, viewBox: '0 0 16 16', role: 'img', 'aria-label': names[state] ?? state },
+    (shapes[state] ?? []).map(([tag, props]) => h(tag, props)))
+}
