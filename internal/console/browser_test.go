@@ -131,10 +131,17 @@ func (b *browser) shortcut(key string) {
 	}
 }
 
-// click clicks the first thing with this text, once it is there.
+// paste puts the clipboard where the focus is.
+func (b *browser) paste() {
+	b.t.Helper()
+	_, err := chromedp.Call(b.ctx, input.DispatchKeyEvent, input.DispatchKeyEventParams{Type: input.DispatchKeyEventTypeKeyDown, Commands: []string{"paste"}})
+	check(b.t, err)
+}
+
+// click clicks the first thing with this text or label, once it is there.
 func (b *browser) click(text string) {
 	b.t.Helper()
-	found := fmt.Sprintf(`[...document.querySelectorAll('dialog button, dialog label, main button, a, footer button')].find((e) => e.textContent.trim() === %q && e.offsetParent)`, text)
+	found := fmt.Sprintf(`[...document.querySelectorAll('dialog button, dialog label, main button, a, footer button')].find((e) => [e.textContent.trim(), e.ariaLabel].includes(%q) && e.offsetParent && !e.disabled)`, text)
 	b.await("there is "+text, "Boolean("+found+")")
 	b.do("click "+text, chromedp.Evaluate[chromedp.Void]("void "+found+".click()"))
 }

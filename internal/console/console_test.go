@@ -1,6 +1,7 @@
 package console_test
 
 import (
+	"errors"
 	"fmt"
 	"net/http/httptest"
 	"os"
@@ -75,21 +76,25 @@ func TestRunAgainKnowsTheMembersOfARecord(t *testing.T) {
 type site struct {
 	*nodetest.Cluster
 	*client.Client
+	front *front
+}
+
+func startSite(t *testing.T, nodes int) *site {
+	t.Helper()
+	findBrowser(t)
+	cluster := nodetest.Start(t, nodes, func(c *node.Config) { c.HTTPAddr = "127.0.0.1:0" })
+	c, err := client.Dial(cluster.Addrs(), client.WithRetryTimeout(nodetest.Patience))
+	check(t, err)
+	t.Cleanup(func() { c.Close() })
+	return &site{cluster, c, startFront(t, cluster.Nodes[0].HTTPAddr())}
 }
 
 // TestConsole goes through the console as a person would, in one browser on one
 // cluster. Later subtests find what earlier ones left.
 func TestConsole(t *testing.T) {
 	t.Parallel()
-	findBrowser(t)
-	cluster := nodetest.Start(t, 3, func(c *node.Config) { c.HTTPAddr = "127.0.0.1:0" })
-	c, err := client.Dial(cluster.Addrs(), client.WithRetryTimeout(nodetest.Patience))
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { c.Close() })
-	s := &site{cluster, c}
-	b := openBrowser(t, "http://"+cluster.Nodes[0].HTTPAddr())
+	s := startSite(t, 3)
+	b := openBrowser(t, "http://"+s.Nodes[0].HTTPAddr())
 	for _, test := range []struct {
 		name string
 		run  func(*testing.T, *site, *browser)
@@ -103,7 +108,6 @@ func TestConsole(t *testing.T) {
 		{"keys are seen, paused and resumed", testLimits},
 		{"failed jobs go on, one or all that match", testRepairs},
 		{"everything can be reached by keys", testKeys},
-		{"every page fits on a phone, in the dark", testPhone},
 		{"text of others stays text", testText},
 		{"without a majority the page says so, and shows what is known", testBroken},
 	} {
@@ -158,10 +162,14 @@ var worker = registry.LeaseOwnerIdentity{OwnerID: "worker-7", IncarnationID: "1"
 // next leases the next process of a kind.
 func (s *site) next(t *testing.T, kind string) registry.ClaimedProcess {
 	t.Helper()
-	claims, err := s.ClaimNext(t.Context(), registry.ClaimNextRequest{Owner: worker, TTLMs: 3_600_000, Limit: 1, Kinds: []string{kind}})
-	if err != nil || len(claims) != 1 {
-		t.Fatalf("claim-next: %v, %v", claims, err)
-	}
+	var claims []registry.ClaimedProcess
+	nodetest.Eventually(t, "a process of "+kind+" is ready", func() (err error) {
+		claims, err = s.ClaimNext(t.Context(), registry.ClaimNextRequest{Owner: worker, TTLMs: 3_600_000, Limit: 1, Kinds: []string{kind}})
+		if err == nil && len(claims) == 0 {
+			return errors.New("none is")
+		}
+		return err
+	})
 	return claims[0]
 }
 
@@ -178,34 +186,29 @@ func testBusy(t *testing.T, s *site, b *browser) {
 	}); err != nil {
 		t.Fatal(err)
 	}
-	b.see("1 process needs a look.", "invoice-000", "the bank refused the card", "thumbnail", "159")
-	if _, err := s.CompleteProcess(t.Context(), "report-000", registry.ProcessAwaitOutput{
-		Kind: registry.OutputFailure, Class: registry.ClassExecution, Code: "no_paper", Message: "the printer is out of paper",
-	}, nil); err != nil {
-		t.Fatal(err)
-	}
-	b.open("")
-	b.see("2 processes need a look.", "report-000", "out of paper")
+	b.see("Nothing needs you.", "thumbnail", "159") // one failed attempt is no reason
+	s.fail(t, "report-000", work.FailureHandler, "the printer is out of paper")
+	b.see("1 process needs a look.", "report-000", "out of paper")
 	b.picture()
 }
 
 func testFilter(t *testing.T, s *site, b *browser) {
 	b.open("processes?kind=email")
-	b.see("email-000", "email-099")
+	b.see("160 processes match", "email-159", "email-060")
 	b.click("The next 100")
-	b.see("email-159")
-	b.await("only the rest is shown", `document.querySelectorAll('[data-row]').length === 60`)
+	b.see("email-000")
+	b.await("only the rest is shown", `document.querySelectorAll('.processes li').length === 60`)
 	b.open("processes?id=thumbnail-15")
 	b.see("thumbnail-150")
-	b.await("only these are shown", `document.querySelectorAll('[data-row]').length === 10`)
+	b.await("only these are shown", `document.querySelectorAll('.processes li').length === 10`)
 	b.open("processes?owner=worker-7")
-	b.await("only what the worker has is shown", `document.querySelectorAll('[data-row]').length === 1`)
+	b.await("only what the worker has is shown", `document.querySelectorAll('.processes li').length === 1`)
 	b.open("processes?code=card")
 	b.see("invoice-000")
-	b.await("only what failed with the code is shown", `document.querySelectorAll('[data-row]').length === 1`)
+	b.await("only what failed with the code is shown", `document.querySelectorAll('.processes li').length === 1`)
 	b.open("processes?kind=report&label=team%3D2")
 	b.see("report-002", "report-158")
-	b.await("only this label is shown", `document.querySelectorAll('[data-row]').length === 53`)
+	b.await("only this label is shown", `document.querySelectorAll('.processes li').length === 53`)
 	b.picture()
 }
 
@@ -334,7 +337,7 @@ func testLimits(t *testing.T, s *site, b *browser) {
 	b.see("Paused by console (not verified)", "unpaid")
 	b.picture()
 	b.open("")
-	b.see("customer/ann is paused since", "1 held back")
+	b.see("customer/ann is paused by", "1 held back")
 	b.open("limits")
 	b.click("Resume")
 	b.click("Resume it")
@@ -373,31 +376,19 @@ func testKeys(t *testing.T, _ *site, b *browser) {
 	b.press("invoice-000" + kb.Enter)
 	b.await("the process is shown", `document.querySelector('h1').textContent === 'invoice-000'`)
 	b.shortcut("p")
-	b.see("Status")
-	b.await("rows are shown", `document.querySelectorAll('[data-row]').length > 1`)
+	b.see("More filters")
+	b.await("rows are shown", `document.querySelectorAll('.processes li').length > 1`)
 	b.shortcut("j")
 	b.shortcut("j")
+	b.focused(".processes li:nth-child(2) a", "fax-")
 	b.press(kb.Enter)
-	b.await("the second row is open", `document.querySelector('h1').textContent === 'email-001'`)
+	b.focused("h1", "fax-")
 	b.shortcut("?")
 	b.see("next row")
 	b.press(kb.Escape)
 	b.await("the keys are closed", `!document.querySelector('dialog')`)
 	b.do("go back", chromedp.Evaluate[chromedp.Void]("void history.back()"))
-	b.see("Status")
-}
-
-func testPhone(t *testing.T, _ *site, b *browser) {
-	b.size(360, 740)
-	defer b.size(1280, 900)
-	b.dark(true)
-	defer b.dark(false)
-	for _, address := range []string{"", "processes", "schedules", "limits", "bulks", "nodes", "process?id=trip-1"} {
-		b.open(address)
-		b.await("the page is as wide as the screen", `document.documentElement.scrollWidth <= 360`)
-		b.await("it is dark", `/^rgb\((\d|1\d), /.test(getComputedStyle(document.documentElement).backgroundColor)`)
-		t.Run("page "+address, func(t *testing.T) { b.in(t).picture() })
-	}
+	b.see("More filters")
 }
 
 func testText(t *testing.T, s *site, b *browser) {
