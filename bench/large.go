@@ -27,8 +27,8 @@ func largeCommand() *cobra.Command {
 		Use:   "large",
 		Short: "Measure Holdfast with a million processes",
 		Long: `Registers many processes with inputs of 300 bytes in a cluster of three nodes, and
-measures: the memory of a node, the speed before and after, writes while the leader
-writes a snapshot, the start of a node from one, and what it costs to keep many
+measures: the memory of a node, a search, the speed before and after, writes while the
+leader writes a snapshot, the start of a node from one, and what it costs to keep many
 leases.`,
 		Example: "  go run . large\n  go run . large --processes 100000 --leases 10000",
 		Args:    cobra.NoArgs,
@@ -71,6 +71,7 @@ func (l *large) measure(ctx context.Context) error {
 		{"life cycles in an empty cluster, 64 callers", l.load},
 		{"registering", l.fill},
 		{"memory of a node", l.memory},
+		{"a page of the console", l.search},
 		{"life cycles, 64 callers", l.load},
 		{"life cycles while the leader writes a snapshot", l.loadDuringSnapshot},
 		{"start of a node from its snapshot", l.restart},
@@ -144,6 +145,23 @@ func (l *large) memory(ctx context.Context) (string, error) {
 	}
 	slices.Sort(sizes)
 	return fmt.Sprintf("%v GB", sizes), nil
+}
+
+// search makes the call of the console's list, five times in each order.
+func (l *large) search(ctx context.Context) (string, error) {
+	var ms []int64
+	for range 5 {
+		for order := registry.OrderNewest; order.Known(); order++ {
+			begin := time.Now()
+			query := registry.ProcessQuery{Filter: registry.ProcessListFilter{Status: registry.StatusAny}, Order: order}
+			if _, err := l.SearchProcesses(ctx, query, registry.PageRequest{Size: 100}); err != nil {
+				return "", err
+			}
+			ms = append(ms, time.Since(begin).Milliseconds())
+		}
+	}
+	slices.Sort(ms)
+	return fmt.Sprintf("median %d ms, at most %d ms", ms[len(ms)/2], ms[len(ms)-1]), nil
 }
 
 func (l *large) loadDuringSnapshot(ctx context.Context) (string, error) {
