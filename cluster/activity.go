@@ -26,8 +26,9 @@ type activity struct {
 	sinceMs uint64
 	kinds   map[string]*kindActivity
 	others  kindActivity
-	// sampling is set while a count of the waiting processes is due.
+	// sampling is set while a count of the waiting processes is due. clockMs is that of the last entry.
 	sampling bool
+	clockMs  uint64
 	// sweptIn is the last minute in which idle kinds were looked for.
 	sweptIn uint64
 }
@@ -84,11 +85,29 @@ func (a *activity) forget() {
 	a.sinceMs, a.kinds, a.others = 0, nil, kindActivity{}
 }
 
-// applied counts an entry. It returns true if the caller has to call sample after sampleDelay.
+// count is called after each entry.
+func (a *activity) count(machine *fsm.Machine, entry *fsm.EntryResult) {
+	// A node that replays its log passes many minutes before its timer fires.
+	if a.overdue(entry.ClockMs) {
+		machine.Read(a.sample)
+	}
+	if a.applied(entry.ClockMs, entry.Milestones) {
+		time.AfterFunc(sampleDelay, func() { machine.Read(a.sample) })
+	}
+}
+
+// overdue tells that a minute has ended whose waiting processes were not counted.
+func (a *activity) overdue(clockMs uint64) bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.sampling && clockMs/minuteMs > a.clockMs/minuteMs
+}
+
+// applied returns true if sample has to be called after sampleDelay.
 func (a *activity) applied(clockMs uint64, milestones []fsm.Milestone) (sample bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.sinceMs = min(cmp.Or(a.sinceMs, clockMs), clockMs)
+	a.sinceMs, a.clockMs = min(cmp.Or(a.sinceMs, clockMs), clockMs), clockMs
 	for _, m := range milestones {
 		a.of(m.Kind, clockMs/minuteMs).at(clockMs / minuteMs).add(tallyOf(m))
 	}
@@ -117,16 +136,16 @@ func (t *tally) add(more tally) {
 	t.longestWaitMs, t.longestRunMs = max(t.longestWaitMs, more.longestWaitMs), max(t.longestRunMs, more.longestRunMs)
 }
 
-// sample counts the waiting processes. It runs under the lock of the state, so no later minute has begun.
+// sample counts the waiting processes for the minute of the last entry that was counted.
 func (a *activity) sample(v fsm.View) {
-	a.setWaiting(v.Position().ClockMs, v.WorkCounts(registry.MaxWorkCounts, func(string) bool { return true }))
+	a.setWaiting(v.WorkCounts(registry.MaxWorkCounts, func(string) bool { return true }))
 }
 
-func (a *activity) setWaiting(clockMs uint64, counts []registry.WorkCount) {
+func (a *activity) setWaiting(counts []registry.WorkCount) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.sampling = false
-	minute, waiting := clockMs/minuteMs, make(map[*kindActivity]uint64)
+	minute, waiting := a.clockMs/minuteMs, make(map[*kindActivity]uint64)
 	for _, c := range counts {
 		waiting[a.of(c.Kind, minute)] += c.Ready + c.Waiting
 	}

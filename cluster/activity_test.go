@@ -17,13 +17,16 @@ func submitted(kind string) []fsm.Milestone {
 func TestActivityHasTheFiguresOfEachMinute(t *testing.T) {
 	var a activity
 	a.applied(someMinute, submitted("mail"))
-	a.setWaiting(someMinute, []registry.WorkCount{{Kind: "mail", Ready: 2, Waiting: 1, Running: 9}})
+	if a.overdue(someMinute+1) || !a.overdue(someMinute+minuteMs) {
+		t.Error("the count is overdue when its minute has ended, and not before")
+	}
+	a.setWaiting([]registry.WorkCount{{Kind: "mail", Ready: 2, Waiting: 1, Running: 9}})
 	a.applied(someMinute+2*minuteMs, []fsm.Milestone{
 		{Kind: "mail", State: registry.StateCompleted, Started: true, WaitedMs: 10, RanMs: 100},
 		{Kind: "mail", State: registry.StateFailed, Started: true, WaitedMs: 30, RanMs: 300},
 		{Kind: "mail", State: registry.StateCancelled},
 	})
-	a.setWaiting(someMinute+2*minuteMs, nil)
+	a.setWaiting(nil)
 	got := a.read(someMinute+3*minuteMs, 4*minuteMs, nil)
 	want := []registry.ActivityPoint{
 		{AtMs: someMinute, Submitted: 1, Waiting: 3},

@@ -93,9 +93,7 @@ func (r *replica) Apply(entry *raft.Log) any {
 	if result.Checkpoint != nil {
 		r.hashes.begin(entry.Index, result.Checkpoint)
 	}
-	if r.activity.applied(result.ClockMs, result.Milestones) {
-		time.AfterFunc(sampleDelay, func() { r.machine.Read(r.activity.sample) })
-	}
+	r.activity.count(r.machine, &result)
 	r.advance(entry.Index)
 	r.waiting.Wake(result.Ready)
 	if result.GaveUp {

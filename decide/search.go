@@ -16,8 +16,11 @@ func (r *Registry) SearchProcesses(ctx context.Context, query registry.ProcessQu
 	if err := cmp.Or(rules.ValidateQuery(query), rules.ValidatePage(page)); err != nil {
 		return registry.SearchResult{}, err
 	}
-	caller := registry.OptionsFrom(ctx).Caller
-	search, err := fsm.NewSearch(query, page, func(kind string) bool { return caller == nil || caller.MayUse(kind) })
+	caller, nowMs := registry.OptionsFrom(ctx).Caller, uint64(0)
+	if r.clock != nil {
+		nowMs = r.clock.NowMs()
+	}
+	search, err := fsm.NewSearch(query, page, nowMs, func(kind string) bool { return caller == nil || caller.MayUse(kind) })
 	if err != nil {
 		return registry.SearchResult{}, err
 	}

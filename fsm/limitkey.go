@@ -173,7 +173,8 @@ func (s *state) heldBackBy(p *process) (closed []string) {
 		return nil
 	}
 	for _, name := range keysOf(p.common.Identity.Kind, p.limitKeys()) {
-		if key, _ := s.lines.keys.Get(name); key.closed {
+		// A search may have kept a version of the process whose keys are gone.
+		if key, ok := s.lines.keys.Get(name); ok && key.closed {
 			closed = append(closed, name)
 		}
 	}

@@ -30,7 +30,10 @@ func (s *state) needsLook(p *process, nowMs uint64) bool {
 	case p.leased() || runs.NotBeforeMs > 0 || nowMs <= addClamped(p.updatedAtMs, registry.StuckAfterMs, 0):
 		return false
 	}
-	return s.heldBackBy(p) == nil
+	// While workers run its kind, a process that is due only waits for its turn. It may have been
+	// asleep until a moment ago, which changes no time of its record.
+	of, _ := s.queue.kinds.Get(p.common.Identity.Kind)
+	return !p.isDue() || (of == nil || of.running == 0) && s.heldBackBy(p) == nil
 }
 
 // failedUnforeseen is false for an end that a program or a person has chosen.
@@ -51,7 +54,7 @@ func (s *state) dealtWith(p *process) (yes bool) {
 	original := p.id
 	if cause := p.provenance.CausedBy; cause != nil {
 		parent, known := s.processes.Get(cause.ProcessID)
-		if known && parent.succeeded() && parent.revision > p.revision {
+		if known && parent.succeeded() && parent.endedAtMs() >= p.endedAtMs() {
 			return true
 		}
 		if strings.HasPrefix(p.id, cause.ProcessID+rules.RetryMark) {

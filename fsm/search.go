@@ -50,8 +50,9 @@ type ranked struct {
 	*process
 }
 
-// NewSearch begins a search among the processes of the visible kinds.
-func NewSearch(query registry.ProcessQuery, request registry.PageRequest, visible func(kind string) bool) (*Search, error) {
+// NewSearch begins a search among the processes of the visible kinds. nowMs is the present time, or 0:
+// the clock of the state stands still while nobody writes.
+func NewSearch(query registry.ProcessQuery, request registry.PageRequest, nowMs uint64, visible func(kind string) bool) (*Search, error) {
 	if query.NeedsLook {
 		query.Filter.Status = cmp.Or(query.Filter.Status, registry.StatusAny)
 	}
@@ -61,7 +62,7 @@ func NewSearch(query registry.ProcessQuery, request registry.PageRequest, visibl
 		return nil, err
 	}
 	// No text in UTF-8 has the byte 0xff.
-	q := &Search{query: query, visible: visible, pager: pager, below: query.Filter.IDPrefix + "\xff"}
+	q := &Search{query: query, visible: visible, nowMs: nowMs, pager: pager, below: query.Filter.IDPrefix + "\xff"}
 	if cursor := []byte(pager.after); request.Token != "" {
 		if len(cursor) < 17 || cursor[0] != byte(query.Order) {
 			return nil, errForeignToken()

@@ -10,7 +10,7 @@ import (
 )
 
 func (r *rig) search(query registry.ProcessQuery, page registry.PageRequest) registry.SearchResult {
-	search, err := NewSearch(query, page, func(string) bool { return true })
+	search, err := NewSearch(query, page, 0, func(string) bool { return true })
 	if err != nil {
 		r.Fatal(err)
 	}
@@ -79,5 +79,17 @@ func BenchmarkSearchAMillion(b *testing.B) {
 				r.search(c.query, registry.PageRequest{Size: 100})
 			}
 		})
+	}
+}
+
+func TestASearchOutlivesTheKeysOfAProcessThatItHasFound(t *testing.T) {
+	r := newRig(t)
+	r.fill(1, nil)
+	s := r.m.state
+	found, _ := s.processes.Get(rowID(0))
+	(&SetLimit{Target: registry.LimitTarget{Key: "other"}, Limit: &registry.Limit{Running: new(uint64(1))}}).apply(s, Command{})
+	s.remove(found)
+	if keys := s.heldBackBy(found); keys != nil || !found.isDue() || s.lines.limits.Len() == 0 {
+		t.Errorf("held back by %v", keys)
 	}
 }

@@ -28,12 +28,6 @@ func (f *failures) endWith(id, code string) {
 	f.must(f.CompleteProcess(f.Context(), id, output, nil))
 }
 
-// pass moves the clock of the state, which only a write does.
-func (f *failures) pass(ms uint64) {
-	f.nowMs += ms
-	f.add(fmt.Sprint("tick-", f.nowMs), "")
-}
-
 func TestOnlyFailuresThatNobodyChoseOrMendedNeedALook(t *testing.T) {
 	f := newFailures(t)
 	f.addRunning("a", "")
@@ -57,10 +51,11 @@ func TestOnlyFailuresThatNobodyChoseOrMendedNeedALook(t *testing.T) {
 	f.endWith("parent", "")
 	f.wantLook("its parent did without it", "[]")
 
+	f.nowMs++
 	f.addRunning("late", "parent")
 	f.endWith("late", work.FailurePanic)
 	f.wantLook("its parent had ended before", "[late]")
-	f.pass(24 * 3_600_000)
+	f.nowMs += 24 * 3_600_000
 	f.wantLook("a day later", "[]")
 }
 
@@ -81,6 +76,9 @@ func TestRunningProcessesNeedALookIfTheyFailAgainAndAgainOrAreForgotten(t *testi
 		f.must(nil, f.ReleaseForRetry(t.Context(), claim("failing"), registry.Retry{Failure: &registry.RunFailure{Code: "down"}}))
 	}
 	f.wantLook("the third failure", "[failing]")
-	f.pass(registry.StuckAfterMs + 1)
+	f.nowMs += registry.StuckAfterMs + 1
 	f.wantLook("an hour later", "[forgotten failing]")
+	f.addRunning("forgotten-2", "")
+	f.must(f.ClaimProcessLease(t.Context(), "forgotten-2", registry.LeaseOwnerIdentity{OwnerID: "w", IncarnationID: "1"}, 1000))
+	f.wantLook("a worker runs its kind", "[failing]")
 }
