@@ -148,6 +148,7 @@ var rebuilt = map[string]string{
 	"state.freezes":             "says who shares memory",
 	"state.shared":              "saves copies",
 	"state.scratch":             "saves memory",
+	"state.milestones":          "of the entry that is being applied",
 	"session.bytes":             "added up",
 	"state.processes":           "frames of their own",
 	"state.members":             "frames of their own",

@@ -2,10 +2,10 @@ package registrytest
 
 import "github.com/holdfast-registry/holdfast/registry"
 
-// searched reads all pages of a search among the processes of this check, two on each.
+// searched reads all pages of a search among the work of this check, two on each.
 func (s *scene) searched(query registry.ProcessQuery) []string {
 	s.Helper()
-	query.Filter.IDPrefix = s.prefix
+	query.Filter.Kind = s.prefix
 	ids := []string{}
 	for page := (registry.PageRequest{Size: 2}); ; {
 		result, err := s.Registry.(registry.Search).SearchProcesses(s.ctx, query, page)
