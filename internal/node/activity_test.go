@@ -43,7 +43,4 @@ func TestActivityCountsJobsButNoRefusedBatch(t *testing.T) {
 	if sum != (registry.ActivityPoint{Submitted: 2, Ended: 1, Failed: 1, Waiting: 1}) {
 		t.Errorf("%+v", sum)
 	}
-	if _, err := c.Activity(ctx, registry.MaxActivityMs+1); registry.CodeOf(err) != registry.CodeInvalidArgument {
-		t.Errorf("too long a span: %v", err)
-	}
 }

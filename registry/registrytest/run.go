@@ -92,6 +92,8 @@ const (
 	NeedsFinisher Need = "finisher"
 	// NeedsSearch checks want a registry.Search that is a registry.Queue too.
 	NeedsSearch Need = "search"
+	// NeedsActivities checks want a registry.Activities.
+	NeedsActivities Need = "activities"
 )
 
 // offers tells whether a check with this need can run.
@@ -133,6 +135,9 @@ func (h Harness) offers(need Need) bool {
 	case NeedsSearch:
 		_, ok := h.Registry.(registry.Search)
 		return ok && h.offers(NeedsQueue)
+	case NeedsActivities:
+		_, ok := h.Registry.(registry.Activities)
+		return ok
 	case NeedsSchedules:
 		_, ok := h.Registry.(registry.Schedules)
 		return ok

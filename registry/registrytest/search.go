@@ -53,4 +53,27 @@ var searchChecks = []Check{
 			s.refused(registry.CodeInvalidArgument, failure(search.SearchProcesses(s.ctx, registry.ProcessQuery{Order: 99}, registry.PageRequest{})))
 		},
 	},
+	{
+		Name:  "activity counts a registration, and has no more than six hours",
+		Why:   "spec 5.50",
+		Needs: NeedsActivities,
+		check: func(s *scene) {
+			activities := s.Registry.(registry.Activities)
+			s.work("a", registry.Rerunnable)
+			activity, err := activities.Activity(s.ctx, 0)
+			s.done(err)
+			submitted := uint64(0)
+			for _, of := range activity.Kinds {
+				equal(s, "points", len(of.Points), registry.MaxActivityPoints)
+				for _, point := range of.Points {
+					// Other checks may have taken the room for kinds.
+					if of.Kind == s.prefix || of.Others {
+						submitted += point.Submitted
+					}
+				}
+			}
+			s.holds(submitted > 0, "the registration was not counted: %+v", activity)
+			s.refused(registry.CodeInvalidArgument, failure(activities.Activity(s.ctx, registry.MaxActivityMs+1)))
+		},
+	},
 }
