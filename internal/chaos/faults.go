@@ -31,13 +31,13 @@ const (
 
 // injectFaults strikes until the jobs have ended or the time is over, and waits until all faults
 // are healed. Faults of workers last while the next ones come.
-func (d *round) injectFaults(ctx context.Context, idle <-chan struct{}) {
+func (d *round) injectFaults(ctx context.Context, p *progress) {
 	var healing sync.WaitGroup
 	defer healing.Wait()
 	d.plan.newRound()
 	// Else a long job could be struck again and again, and the round would never be judged.
 	until := min(d.until, d.now()+2*d.allowance())
-	for first, struck := true, 0; !isClosed(idle) && ctx.Err() == nil && (first || d.now() < until); {
+	for first, struck := true, 0; !isClosed(p.idle) && ctx.Err() == nil && (first || d.now() < until); {
 		next, ok := d.plan.next()
 		if !ok {
 			return
@@ -50,7 +50,7 @@ func (d *round) injectFaults(ctx context.Context, idle <-chan struct{}) {
 		if first {
 			wait = d.allowance()
 		}
-		t := d.awaitMoment(ctx, next.moment, wait, idle)
+		t := d.awaitMoment(ctx, next.moment, wait, p.idle)
 		switch {
 		case t == nil && !first && !slices.Contains(d.plan.missed, next):
 			d.plan.missed = append(d.plan.missed, next)
@@ -62,6 +62,9 @@ func (d *round) injectFaults(ctx context.Context, idle <-chan struct{}) {
 			}
 		case t != nil:
 			close(t.release)
+			if d.Submit == nil { // the kit itself submits a file, and is not under test
+				<-p.submitted
+			}
 			if err := d.strikeCluster(ctx, next.fault); err != nil {
 				d.fail(fmt.Errorf("%s: %w; see %s", next.fault, err, logPath(d.Dir, nodesLog)))
 			}

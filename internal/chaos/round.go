@@ -149,7 +149,7 @@ func (d *round) play(ctx context.Context) error {
 	tasks.Go(func() {
 		defer close(progress.healed)
 		if d.plan != nil {
-			d.injectFaults(ctx, progress.idle)
+			d.injectFaults(ctx, progress)
 		}
 	})
 	tasks.Go(func() {

@@ -77,6 +77,13 @@ func TestBreakFindsPlantedFaultsAndAccusesNoRightWorker(t *testing.T) {
 			wantFaults(t, c.want, "--time", c.time, "--faults", c.fault, "--jobs", shopJobs, "--", shop, "--shop", "--plant", c.plant)
 		})
 	}
+	t.Run("an outage waits for the jobs of the file", func(t *testing.T) {
+		t.Parallel()
+		page := wantFaults(t, nil, "--time", "1s", "--faults", "outage", "--outage", "12s", "--jobs", shopJobs, "--", shop, "--shop")
+		if !strings.Contains(page, "41 jobs, 1 fault;") {
+			t.Error("jobs are missing")
+		}
+	})
 	t.Run("right", func(t *testing.T) {
 		t.Parallel()
 		page := wantFaults(t, nil, "--time", "15s", "--outage", "2s", "--next", shop, "--jobs", shopJobs, "--", shop, "--shop")
