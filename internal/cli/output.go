@@ -11,6 +11,7 @@ import (
 	"strings"
 	"text/tabwriter"
 	"time"
+	"unicode"
 
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -76,10 +77,10 @@ func (t *table) line(text string) {
 func (t *table) flush() error { return errors.Join(t.err, t.w.Flush()) }
 
 // oneLine replaces control characters, because text of others must not move the
-// cursor or break the columns.
+// cursor, break the columns or reverse the rest of the line.
 func oneLine(text string) string {
 	return strings.Map(func(r rune) rune {
-		if r < ' ' || r >= 0x7f && r < 0xa0 {
+		if unicode.In(r, unicode.Cc, unicode.Bidi_Control) {
 			return ' '
 		}
 		return r
