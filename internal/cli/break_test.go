@@ -116,6 +116,17 @@ func TestBreakHandsOnOnlyNamedVariablesAndExplainsAWorkerThatEnds(t *testing.T) 
 	}
 }
 
+func TestBreakGivesEachWorkerAMachineUnlessTheyShareOne(t *testing.T) {
+	t.Parallel()
+	turntest.Await(t)
+	for flag, want := range map[string]string{"--same-host=false": "<own>", "--same-host": "<>"} {
+		out, _ := runBreak(t, flag, "--jobs", shopJobs, "--", "sh", "-c", `echo "<${HOLDFAST_MACHINE:+own}>"; exit 3`)
+		if !strings.Contains(out.stderr, want) {
+			t.Errorf("%s: want %s in %+v", flag, want, out)
+		}
+	}
+}
+
 func TestBreakRefusesWrongUsageByName(t *testing.T) {
 	t.Parallel()
 	for args, says := range map[string]string{
