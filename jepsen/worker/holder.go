@@ -60,7 +60,7 @@ func (w *worker) hold(ctx context.Context, lease *client.Lease, link *badLink) {
 }
 
 // badLink brings the answers to a claim and to a few renewals late, and then lets no renewal
-// through. The proxy cannot do so: it does not tell one client from another.
+// through. The proxy cannot do so: it does not tell one call from another.
 type badLink struct {
 	registry.Registry
 	worker *worker
