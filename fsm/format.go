@@ -17,7 +17,7 @@ import (
 const (
 	firstFormat uint32 = 1
 	// NewestFormat is the newest format that this program reads.
-	NewestFormat uint32 = 2
+	NewestFormat uint32 = 3
 )
 
 // laterWords has the words of package registry that format 1 lacks, with the first format

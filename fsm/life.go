@@ -29,6 +29,14 @@ func (p *process) firstLife() uint64 {
 	return p.past.firstLife
 }
 
+// epoch is the life from which the idempotency keys of the job's steps are derived.
+func (p *process) epoch() uint64 {
+	if p.past == nil {
+		return p.life
+	}
+	return rules.Epoch(p.life, p.past.lives)
+}
+
 // earlier returns the life before this one, nil if none is kept.
 func (p *process) earlier() *process {
 	if p.past == nil {
@@ -55,6 +63,9 @@ type NextLife struct {
 	Kept []byte `codec:"3,omitempty"`
 	// Restart forgets the external ref too.
 	Restart bool `codec:"4,omitempty"`
+	// Discards reports that the operator chose to drop recorded steps, so the next life starts a
+	// new epoch. Restart implies it.
+	Discards bool `codec:"5,omitempty,format=3"`
 }
 
 // Keep adds the event of a sequence to the kept ones.
@@ -156,6 +167,11 @@ func (s *state) beginLife(next NextLife, told registry.PastLife) *process {
 	told.Life, told.State, told.Code, told.EndedAtMs = old.life, end.State, end.AwaitOutput.Code, old.terminal.OccurredAtMs
 	told.Message = strings.Clone(rules.CutText(end.AwaitOutput.Message, registry.MaxPastLeaseMessageBytes))
 	told.ContinuedAtMs, told.KeptEvents = s.ClockMs, uint64(len(p.events))
+	if s.Format >= 3 {
+		if told.Epoch = old.epoch(); next.Discards || next.Restart {
+			told.Epoch = p.life
+		}
+	}
 	last := *old
 	var lives []registry.PastLife
 	if old.past != nil {

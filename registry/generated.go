@@ -357,6 +357,7 @@ func (x PastLife) encode(e *encoder) {
 	}
 	e.optU64("bulk", uint64(x.Bulk))
 	e.optU64("kept_events", uint64(x.KeptEvents))
+	e.optU64("epoch", uint64(x.Epoch))
 	e.close('}')
 }
 
@@ -373,6 +374,7 @@ func readPastLife(in source) (PastLife, error) {
 		Reason:        o.optText("reason"),
 		Bulk:          o.optU64("bulk"),
 		KeptEvents:    o.optU64("kept_events"),
+		Epoch:         o.optU64("epoch"),
 	}, o.done()
 }
 
@@ -700,18 +702,26 @@ func (x ProcessRuns) encode(e *encoder) {
 	if len(x.PastLeases) > 0 {
 		encodeList(e, "past_leases", x.PastLeases)
 	}
+	if len(x.FailingSteps) > 0 {
+		encodeList(e, "failing_steps", x.FailingSteps)
+	}
+	if len(x.Warnings) > 0 {
+		encodeStrings(e, "warnings", x.Warnings)
+	}
 	e.close('}')
 }
 
 func readProcessRuns(in source) (ProcessRuns, error) {
 	o := readObject(in)
 	return ProcessRuns{
-		Attempts:    o.optU64("attempts"),
-		Failures:    o.optU64("failures"),
-		LastFailure: optional(o, "last_failure", readRunFailure),
-		NotBeforeMs: o.optU64("not_before_ms"),
-		Parked:      optional(o, "parked", readParking),
-		PastLeases:  orDefault(o, "past_leases", nil, listOf(readPastLease)),
+		Attempts:     o.optU64("attempts"),
+		Failures:     o.optU64("failures"),
+		LastFailure:  optional(o, "last_failure", readRunFailure),
+		NotBeforeMs:  o.optU64("not_before_ms"),
+		Parked:       optional(o, "parked", readParking),
+		PastLeases:   orDefault(o, "past_leases", nil, listOf(readPastLease)),
+		FailingSteps: orDefault(o, "failing_steps", nil, listOf(readStepFailure)),
+		Warnings:     orDefault(o, "warnings", nil, listOf(readString)),
 	}, o.done()
 }
 
@@ -852,6 +862,35 @@ func readSessionScope(in source) (SessionScope, error) {
 	return SessionScope{
 		SessionID:    o.str("session_id"),
 		AgentFrameID: o.optText("agent_frame_id"),
+	}, o.done()
+}
+
+func (x StepFailure) MarshalJSON() ([]byte, error)    { return marshal(x) }
+func (x *StepFailure) UnmarshalJSON(raw []byte) error { return x.read(source{text: raw}) }
+func (x *StepFailure) read(in source) error           { return unmarshal(x, in, readStepFailure) }
+
+func (x StepFailure) encode(e *encoder) {
+	e.open('{')
+	e.str("step", x.Step)
+	if x.Code != "" {
+		e.str("code", x.Code)
+	}
+	if x.Message != "" {
+		e.str("message", x.Message)
+	}
+	e.optU64("attempts", uint64(x.Attempts))
+	e.optU64("at_ms", uint64(x.AtMs))
+	e.close('}')
+}
+
+func readStepFailure(in source) (StepFailure, error) {
+	o := readObject(in)
+	return StepFailure{
+		Step:     o.str("step"),
+		Code:     o.optText("code"),
+		Message:  o.optText("message"),
+		Attempts: o.optU64("attempts"),
+		AtMs:     o.optU64("at_ms"),
 	}, o.done()
 }
 

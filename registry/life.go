@@ -71,4 +71,8 @@ type PastLife struct {
 	Bulk uint64 `codec:"9,omitempty" form:"bulk,omitempty"`
 	// KeptEvents is how many events the next life began with.
 	KeptEvents uint64 `codec:"10,omitempty" form:"kept_events,omitempty"`
+	// Epoch is the epoch of the next life, from which the idempotency keys of its steps are
+	// derived: the job's first life, or the latest one that began with From or Restart. It is 0 if
+	// the job was continued before the cluster had format 3.
+	Epoch uint64 `codec:"11,omitempty,format=3" form:"epoch,omitempty"`
 }

@@ -194,6 +194,36 @@ type ProcessRuns struct {
 	// PastLeases are the last leases that ended, at most MaxPastLeases, the newest
 	// last.
 	PastLeases []PastLease `codec:"6,omitempty" form:"past_leases,omitempty"`
+	// FailingSteps are the steps of a running job that have a failed attempt and no outcome yet:
+	// at most MaxFailingSteps, the newest last. Retries of steps do not count as Failures.
+	// It is empty until the cluster has format 3.
+	FailingSteps []StepFailure `codec:"7,omitempty,format=3" form:"failing_steps,omitempty"`
+	// Warnings are the last MaxWarnings warnings that workers recorded for the job, the newest
+	// last, such as a signal that did not decode. Each is cut to MaxWarningBytes. They remain when
+	// the job finishes. It is empty until the cluster has format 3.
+	Warnings []string `codec:"8,omitempty,format=3" form:"warnings,omitempty"`
+}
+
+// The bounds of ProcessRuns.FailingSteps and ProcessRuns.Warnings. The job's events have the
+// full texts.
+const (
+	MaxFailingSteps            = 8
+	MaxStepFailureMessageBytes = 256
+	MaxWarnings                = 4
+	MaxWarningBytes            = 512
+)
+
+// StepFailure is the latest failed attempt of a step that will be retried.
+type StepFailure struct {
+	// Step is the path of the step, such as "order/charge".
+	Step string `codec:"1,omitempty" form:"step"`
+	// Code and Message are those of the error. Each is cut to MaxStepFailureMessageBytes.
+	Code    string `codec:"2,omitempty" form:"code,omitempty"`
+	Message string `codec:"3,omitempty" form:"message,omitempty"`
+	// Attempts counts the failed attempts of the step so far.
+	Attempts uint64 `codec:"4,omitempty" form:"attempts,omitempty"`
+	// AtMs is when the failure was recorded, on the cluster's clock.
+	AtMs uint64 `codec:"5,omitempty" form:"at_ms,omitempty"`
 }
 
 // PastLease tells who had a process, and how that ended.
@@ -217,7 +247,7 @@ type WorkCount struct {
 	Ready   uint64 `json:"ready"`
 	Running uint64 `json:"running"`
 	Waiting uint64 `json:"waiting"`
-	// Failing are those of them with a failed attempt.
+	// Failing are those of them with a failed attempt or a failing step.
 	Failing uint64 `json:"failing"`
 	// OldestReadyMs is when the oldest ready one was registered, 0 without one.
 	OldestReadyMs uint64 `json:"oldest_ready_ms,omitempty"`

@@ -2317,7 +2317,10 @@ type PastLife struct {
 	// The id of the bulk that did it, or 0.
 	Bulk uint64 `protobuf:"varint,9,opt,name=bulk,proto3" json:"bulk,omitempty"`
 	// How many events the next life began with.
-	KeptEvents    uint64 `protobuf:"varint,10,opt,name=kept_events,json=keptEvents,proto3" json:"kept_events,omitempty"`
+	KeptEvents uint64 `protobuf:"varint,10,opt,name=kept_events,json=keptEvents,proto3" json:"kept_events,omitempty"`
+	// The epoch of the next life, from which the idempotency keys of its steps
+	// are derived. 0 if the job was continued before the cluster had format 3.
+	Epoch         uint64 `protobuf:"varint,11,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2418,6 +2421,13 @@ func (x *PastLife) GetBulk() uint64 {
 func (x *PastLife) GetKeptEvents() uint64 {
 	if x != nil {
 		return x.KeptEvents
+	}
+	return 0
+}
+
+func (x *PastLife) GetEpoch() uint64 {
+	if x != nil {
+		return x.Epoch
 	}
 	return 0
 }
@@ -3961,7 +3971,7 @@ const file_holdfast_v1_process_proto_rawDesc = "" +
 	"\fheld_back_by\x18\x0e \x03(\tR\n" +
 	"heldBackBy\x124\n" +
 	"\n" +
-	"past_lives\x18\x0f \x03(\v2\x15.holdfast.v1.PastLifeR\tpastLives\"\xb7\x02\n" +
+	"past_lives\x18\x0f \x03(\v2\x15.holdfast.v1.PastLifeR\tpastLives\"\xcd\x02\n" +
 	"\bPastLife\x12\x12\n" +
 	"\x04life\x18\x01 \x01(\x04R\x04life\x12/\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x19.holdfast.v1.ProcessStateR\x05state\x12\x12\n" +
@@ -3974,7 +3984,8 @@ const file_holdfast_v1_process_proto_rawDesc = "" +
 	"\x04bulk\x18\t \x01(\x04R\x04bulk\x12\x1f\n" +
 	"\vkept_events\x18\n" +
 	" \x01(\x04R\n" +
-	"keptEvents\"\x8b\x04\n" +
+	"keptEvents\x12\x14\n" +
+	"\x05epoch\x18\v \x01(\x04R\x05epoch\"\x8b\x04\n" +
 	"\x11ProcessListFilter\x12#\n" +
 	"\n" +
 	"definition\x18\x01 \x01(\fH\x00R\n" +

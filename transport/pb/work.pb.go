@@ -436,7 +436,13 @@ type ProcessRuns struct {
 	NotBeforeMs uint64   `protobuf:"varint,4,opt,name=not_before_ms,json=notBeforeMs,proto3" json:"not_before_ms,omitempty"`
 	Parked      *Parking `protobuf:"bytes,5,opt,name=parked,proto3" json:"parked,omitempty"`
 	// The last leases that ended, the newest last.
-	PastLeases    []*PastLease `protobuf:"bytes,6,rep,name=past_leases,json=pastLeases,proto3" json:"past_leases,omitempty"`
+	PastLeases []*PastLease `protobuf:"bytes,6,rep,name=past_leases,json=pastLeases,proto3" json:"past_leases,omitempty"`
+	// The steps of a running job that have a failed attempt and no outcome yet:
+	// at most 8, the newest last. Needs format 3.
+	FailingSteps []*StepFailure `protobuf:"bytes,7,rep,name=failing_steps,json=failingSteps,proto3" json:"failing_steps,omitempty"`
+	// The last 4 warnings that workers recorded for the job, the newest last.
+	// Needs format 3.
+	Warnings      []string `protobuf:"bytes,8,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -513,6 +519,100 @@ func (x *ProcessRuns) GetPastLeases() []*PastLease {
 	return nil
 }
 
+func (x *ProcessRuns) GetFailingSteps() []*StepFailure {
+	if x != nil {
+		return x.FailingSteps
+	}
+	return nil
+}
+
+func (x *ProcessRuns) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
+// StepFailure is the latest failed attempt of a step that will be retried.
+type StepFailure struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The path of the step, such as "order/charge".
+	Step string `protobuf:"bytes,1,opt,name=step,proto3" json:"step,omitempty"`
+	// Those of the error, each cut to 256 bytes.
+	Code    string `protobuf:"bytes,2,opt,name=code,proto3" json:"code,omitempty"`
+	Message string `protobuf:"bytes,3,opt,name=message,proto3" json:"message,omitempty"`
+	// The failed attempts of the step so far.
+	Attempts      uint64 `protobuf:"varint,4,opt,name=attempts,proto3" json:"attempts,omitempty"`
+	AtMs          uint64 `protobuf:"varint,5,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StepFailure) Reset() {
+	*x = StepFailure{}
+	mi := &file_holdfast_v1_work_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StepFailure) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StepFailure) ProtoMessage() {}
+
+func (x *StepFailure) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_work_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StepFailure.ProtoReflect.Descriptor instead.
+func (*StepFailure) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *StepFailure) GetStep() string {
+	if x != nil {
+		return x.Step
+	}
+	return ""
+}
+
+func (x *StepFailure) GetCode() string {
+	if x != nil {
+		return x.Code
+	}
+	return ""
+}
+
+func (x *StepFailure) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
+func (x *StepFailure) GetAttempts() uint64 {
+	if x != nil {
+		return x.Attempts
+	}
+	return 0
+}
+
+func (x *StepFailure) GetAtMs() uint64 {
+	if x != nil {
+		return x.AtMs
+	}
+	return 0
+}
+
 // PastLease tells who had a process, and how that ended.
 type PastLease struct {
 	state        protoimpl.MessageState `protogen:"open.v1"`
@@ -530,7 +630,7 @@ type PastLease struct {
 
 func (x *PastLease) Reset() {
 	*x = PastLease{}
-	mi := &file_holdfast_v1_work_proto_msgTypes[7]
+	mi := &file_holdfast_v1_work_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -542,7 +642,7 @@ func (x *PastLease) String() string {
 func (*PastLease) ProtoMessage() {}
 
 func (x *PastLease) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_work_proto_msgTypes[7]
+	mi := &file_holdfast_v1_work_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -555,7 +655,7 @@ func (x *PastLease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PastLease.ProtoReflect.Descriptor instead.
 func (*PastLease) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{7}
+	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *PastLease) GetOwnerId() string {
@@ -607,7 +707,7 @@ type WorkCount struct {
 	Ready   uint64                 `protobuf:"varint,2,opt,name=ready,proto3" json:"ready,omitempty"`
 	Running uint64                 `protobuf:"varint,3,opt,name=running,proto3" json:"running,omitempty"`
 	Waiting uint64                 `protobuf:"varint,4,opt,name=waiting,proto3" json:"waiting,omitempty"`
-	// Those of them with a failed attempt.
+	// Those of them with a failed attempt or a failing step.
 	Failing uint64 `protobuf:"varint,5,opt,name=failing,proto3" json:"failing,omitempty"`
 	// When the oldest ready one was registered, 0 without one.
 	OldestReadyMs uint64 `protobuf:"varint,6,opt,name=oldest_ready_ms,json=oldestReadyMs,proto3" json:"oldest_ready_ms,omitempty"`
@@ -619,7 +719,7 @@ type WorkCount struct {
 
 func (x *WorkCount) Reset() {
 	*x = WorkCount{}
-	mi := &file_holdfast_v1_work_proto_msgTypes[8]
+	mi := &file_holdfast_v1_work_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -631,7 +731,7 @@ func (x *WorkCount) String() string {
 func (*WorkCount) ProtoMessage() {}
 
 func (x *WorkCount) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_work_proto_msgTypes[8]
+	mi := &file_holdfast_v1_work_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -644,7 +744,7 @@ func (x *WorkCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkCount.ProtoReflect.Descriptor instead.
 func (*WorkCount) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{8}
+	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *WorkCount) GetKind() string {
@@ -707,7 +807,7 @@ type Author struct {
 
 func (x *Author) Reset() {
 	*x = Author{}
-	mi := &file_holdfast_v1_work_proto_msgTypes[9]
+	mi := &file_holdfast_v1_work_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -719,7 +819,7 @@ func (x *Author) String() string {
 func (*Author) ProtoMessage() {}
 
 func (x *Author) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_work_proto_msgTypes[9]
+	mi := &file_holdfast_v1_work_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -732,7 +832,7 @@ func (x *Author) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Author.ProtoReflect.Descriptor instead.
 func (*Author) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{9}
+	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Author) GetName() string {
@@ -761,7 +861,7 @@ type Pause struct {
 
 func (x *Pause) Reset() {
 	*x = Pause{}
-	mi := &file_holdfast_v1_work_proto_msgTypes[10]
+	mi := &file_holdfast_v1_work_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -773,7 +873,7 @@ func (x *Pause) String() string {
 func (*Pause) ProtoMessage() {}
 
 func (x *Pause) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_work_proto_msgTypes[10]
+	mi := &file_holdfast_v1_work_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -786,7 +886,7 @@ func (x *Pause) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pause.ProtoReflect.Descriptor instead.
 func (*Pause) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{10}
+	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Pause) GetBy() *Author {
@@ -846,7 +946,7 @@ const file_holdfast_v1_work_proto_rawDesc = "" +
 	"\x0eafter_sequence\x18\x02 \x01(\x04R\rafterSequence\x12)\n" +
 	"\x05until\x18\x03 \x01(\v2\x13.holdfast.v1.MomentR\x05until\x12\x1d\n" +
 	"\n" +
-	"process_id\x18\x04 \x01(\tR\tprocessId\"\x8c\x02\n" +
+	"process_id\x18\x04 \x01(\tR\tprocessId\"\xe7\x02\n" +
 	"\vProcessRuns\x12\x1a\n" +
 	"\battempts\x18\x01 \x01(\x04R\battempts\x12\x1a\n" +
 	"\bfailures\x18\x02 \x01(\x04R\bfailures\x12:\n" +
@@ -854,7 +954,15 @@ const file_holdfast_v1_work_proto_rawDesc = "" +
 	"\rnot_before_ms\x18\x04 \x01(\x04R\vnotBeforeMs\x12,\n" +
 	"\x06parked\x18\x05 \x01(\v2\x14.holdfast.v1.ParkingR\x06parked\x127\n" +
 	"\vpast_leases\x18\x06 \x03(\v2\x16.holdfast.v1.PastLeaseR\n" +
-	"pastLeases\"\xbd\x01\n" +
+	"pastLeases\x12=\n" +
+	"\rfailing_steps\x18\a \x03(\v2\x18.holdfast.v1.StepFailureR\ffailingSteps\x12\x1a\n" +
+	"\bwarnings\x18\b \x03(\tR\bwarnings\"\x80\x01\n" +
+	"\vStepFailure\x12\x12\n" +
+	"\x04step\x18\x01 \x01(\tR\x04step\x12\x12\n" +
+	"\x04code\x18\x02 \x01(\tR\x04code\x12\x18\n" +
+	"\amessage\x18\x03 \x01(\tR\amessage\x12\x1a\n" +
+	"\battempts\x18\x04 \x01(\x04R\battempts\x12\x13\n" +
+	"\x05at_ms\x18\x05 \x01(\x04R\x04atMs\"\xbd\x01\n" +
 	"\tPastLease\x12\x19\n" +
 	"\bowner_id\x18\x01 \x01(\tR\aownerId\x12#\n" +
 	"\rfencing_token\x18\x02 \x01(\x04R\ffencingToken\x12\"\n" +
@@ -892,7 +1000,7 @@ func file_holdfast_v1_work_proto_rawDescGZIP() []byte {
 	return file_holdfast_v1_work_proto_rawDescData
 }
 
-var file_holdfast_v1_work_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
+var file_holdfast_v1_work_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
 var file_holdfast_v1_work_proto_goTypes = []any{
 	(*ProcessPolicy)(nil),      // 0: holdfast.v1.ProcessPolicy
 	(*Backoff)(nil),            // 1: holdfast.v1.Backoff
@@ -901,26 +1009,28 @@ var file_holdfast_v1_work_proto_goTypes = []any{
 	(*RunFailure)(nil),         // 4: holdfast.v1.RunFailure
 	(*Parking)(nil),            // 5: holdfast.v1.Parking
 	(*ProcessRuns)(nil),        // 6: holdfast.v1.ProcessRuns
-	(*PastLease)(nil),          // 7: holdfast.v1.PastLease
-	(*WorkCount)(nil),          // 8: holdfast.v1.WorkCount
-	(*Author)(nil),             // 9: holdfast.v1.Author
-	(*Pause)(nil),              // 10: holdfast.v1.Pause
-	(*LeaseOwnerIdentity)(nil), // 11: holdfast.v1.LeaseOwnerIdentity
+	(*StepFailure)(nil),        // 7: holdfast.v1.StepFailure
+	(*PastLease)(nil),          // 8: holdfast.v1.PastLease
+	(*WorkCount)(nil),          // 9: holdfast.v1.WorkCount
+	(*Author)(nil),             // 10: holdfast.v1.Author
+	(*Pause)(nil),              // 11: holdfast.v1.Pause
+	(*LeaseOwnerIdentity)(nil), // 12: holdfast.v1.LeaseOwnerIdentity
 }
 var file_holdfast_v1_work_proto_depIdxs = []int32{
 	1,  // 0: holdfast.v1.ProcessPolicy.backoff:type_name -> holdfast.v1.Backoff
 	2,  // 1: holdfast.v1.ProcessPolicy.labels:type_name -> holdfast.v1.Label
-	11, // 2: holdfast.v1.RunFailure.owner:type_name -> holdfast.v1.LeaseOwnerIdentity
+	12, // 2: holdfast.v1.RunFailure.owner:type_name -> holdfast.v1.LeaseOwnerIdentity
 	3,  // 3: holdfast.v1.Parking.until:type_name -> holdfast.v1.Moment
 	4,  // 4: holdfast.v1.ProcessRuns.last_failure:type_name -> holdfast.v1.RunFailure
 	5,  // 5: holdfast.v1.ProcessRuns.parked:type_name -> holdfast.v1.Parking
-	7,  // 6: holdfast.v1.ProcessRuns.past_leases:type_name -> holdfast.v1.PastLease
-	9,  // 7: holdfast.v1.Pause.by:type_name -> holdfast.v1.Author
-	8,  // [8:8] is the sub-list for method output_type
-	8,  // [8:8] is the sub-list for method input_type
-	8,  // [8:8] is the sub-list for extension type_name
-	8,  // [8:8] is the sub-list for extension extendee
-	0,  // [0:8] is the sub-list for field type_name
+	8,  // 6: holdfast.v1.ProcessRuns.past_leases:type_name -> holdfast.v1.PastLease
+	7,  // 7: holdfast.v1.ProcessRuns.failing_steps:type_name -> holdfast.v1.StepFailure
+	10, // 8: holdfast.v1.Pause.by:type_name -> holdfast.v1.Author
+	9,  // [9:9] is the sub-list for method output_type
+	9,  // [9:9] is the sub-list for method input_type
+	9,  // [9:9] is the sub-list for extension type_name
+	9,  // [9:9] is the sub-list for extension extendee
+	0,  // [0:9] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_v1_work_proto_init() }
@@ -935,7 +1045,7 @@ func file_holdfast_v1_work_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_v1_work_proto_rawDesc), len(file_holdfast_v1_work_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   11,
+			NumMessages:   12,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

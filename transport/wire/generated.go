@@ -1507,6 +1507,7 @@ func fillPastLife(out *pb.PastLife, in *registry.PastLife) {
 	out.Reason = in.Reason
 	out.Bulk = in.Bulk
 	out.KeptEvents = in.KeptEvents
+	out.Epoch = in.Epoch
 }
 
 func (d *decoder) pastLife(m *pb.PastLife) registry.PastLife {
@@ -1524,6 +1525,7 @@ func (d *decoder) pastLife(m *pb.PastLife) registry.PastLife {
 		Reason:        m.Reason,
 		Bulk:          m.Bulk,
 		KeptEvents:    m.KeptEvents,
+		Epoch:         m.Epoch,
 	}
 }
 
@@ -2161,7 +2163,7 @@ func fillProcessRecordFields(out *pb.ProcessRecord, in *registry.ProcessRecord) 
 	out.Status = processStatusToPB(&in.Status)
 	out.Life = in.Life
 	out.Revision = in.Revision
-	if in.Runs.Attempts != 0 || in.Runs.Failures != 0 || in.Runs.LastFailure != nil || in.Runs.NotBeforeMs != 0 || in.Runs.Parked != nil || in.Runs.PastLeases != nil {
+	if in.Runs.Attempts != 0 || in.Runs.Failures != 0 || in.Runs.LastFailure != nil || in.Runs.NotBeforeMs != 0 || in.Runs.Parked != nil || in.Runs.PastLeases != nil || in.Runs.FailingSteps != nil || in.Runs.Warnings != nil {
 		out.Runs = processRunsToPB(&in.Runs)
 	}
 	out.EndedAtMs = in.EndedAtMs
@@ -2264,6 +2266,8 @@ func fillProcessRuns(out *pb.ProcessRuns, in *registry.ProcessRuns) {
 	out.NotBeforeMs = in.NotBeforeMs
 	out.Parked = pointer(in.Parked, parkingToPB)
 	out.PastLeases = rows(in.PastLeases, fillPastLease)
+	out.FailingSteps = rows(in.FailingSteps, fillStepFailure)
+	out.Warnings = in.Warnings
 }
 
 func (d *decoder) processRuns(m *pb.ProcessRuns) registry.ProcessRuns {
@@ -2271,12 +2275,14 @@ func (d *decoder) processRuns(m *pb.ProcessRuns) registry.ProcessRuns {
 		return registry.ProcessRuns{}
 	}
 	return registry.ProcessRuns{
-		Attempts:    m.Attempts,
-		Failures:    m.Failures,
-		LastFailure: optional(d, m.LastFailure, "last_failure", (*decoder).runFailure),
-		NotBeforeMs: m.NotBeforeMs,
-		Parked:      optional(d, m.Parked, "parked", (*decoder).parking),
-		PastLeases:  list(d, m.PastLeases, "past_leases", (*decoder).pastLease),
+		Attempts:     m.Attempts,
+		Failures:     m.Failures,
+		LastFailure:  optional(d, m.LastFailure, "last_failure", (*decoder).runFailure),
+		NotBeforeMs:  m.NotBeforeMs,
+		Parked:       optional(d, m.Parked, "parked", (*decoder).parking),
+		PastLeases:   list(d, m.PastLeases, "past_leases", (*decoder).pastLease),
+		FailingSteps: list(d, m.FailingSteps, "failing_steps", (*decoder).stepFailure),
+		Warnings:     m.Warnings,
 	}
 }
 
@@ -2775,6 +2781,39 @@ func (d *decoder) sessionStamp(m *pb.SessionStamp) registry.SessionStamp {
 		ID:       m.Id,
 		Sequence: m.Sequence,
 		Floor:    m.Floor,
+	}
+}
+
+func StepFailureToPB(in registry.StepFailure) *pb.StepFailure { return stepFailureToPB(&in) }
+
+func StepFailureFromPB(m *pb.StepFailure) (registry.StepFailure, error) {
+	return decode(m, "stepFailure", (*decoder).stepFailure)
+}
+
+func stepFailureToPB(in *registry.StepFailure) *pb.StepFailure {
+	out := new(pb.StepFailure)
+	fillStepFailure(out, in)
+	return out
+}
+
+func fillStepFailure(out *pb.StepFailure, in *registry.StepFailure) {
+	out.Step = in.Step
+	out.Code = in.Code
+	out.Message = in.Message
+	out.Attempts = in.Attempts
+	out.AtMs = in.AtMs
+}
+
+func (d *decoder) stepFailure(m *pb.StepFailure) registry.StepFailure {
+	if m == nil {
+		return registry.StepFailure{}
+	}
+	return registry.StepFailure{
+		Step:     m.Step,
+		Code:     m.Code,
+		Message:  m.Message,
+		Attempts: m.Attempts,
+		AtMs:     m.AtMs,
 	}
 }
 

@@ -91,6 +91,7 @@ var trips = []trip{
 	newTrip(SelectorToPB, SelectorFromPB),
 	newTrip(SessionScopeToPB, SessionScopeFromPB),
 	newTrip(SessionStampToPB, SessionStampFromPB),
+	newTrip(StepFailureToPB, StepFailureFromPB),
 	newTrip(TemplateFieldToPB, TemplateFieldFromPB),
 	newTrip(TerminalSpecToPB, TerminalSpecFromPB),
 	newTrip(TokenToPB, TokenFromPB),
