@@ -81,7 +81,7 @@ func (l *operationLog) Propose(_ context.Context, decide Decision) (fsm.Result, 
 // decideBatch decides the operations in their order. Each operation sees the
 // processes that earlier ones register.
 func decideBatch(records Records, logs []operationLog) (fsm.Command, error) {
-	seen := batchRecords{Records: records, changed: make(map[string]*registry.ProcessRecord)}
+	seen := batchRecords{Records: records, changed: make(map[string]*registry.ProcessRecord), retried: make(map[string][]registry.StepFailure)}
 	var commands []fsm.Command
 	for i := range logs {
 		c, err := logs[i].decision(&seen)
@@ -115,6 +115,8 @@ func refusedAt(operation int, err error) error {
 type batchRecords struct {
 	Records
 	changed map[string]*registry.ProcessRecord
+	// retried has, by process, the step failures that the batch appends.
+	retried map[string][]registry.StepFailure
 }
 
 func (b *batchRecords) Process(id string) *registry.ProcessRecord {
@@ -134,6 +136,9 @@ func (b *batchRecords) add(c *fsm.Command) {
 			b.changed[record.ID] = &record
 		}
 	case *fsm.AppendEvent:
+		if body.Effect != nil && body.Effect.Failing != nil {
+			b.retried[body.ProcessID] = append(b.retried[body.ProcessID], *body.Effect.Failing)
+		}
 		b.dropLife(c, body.ProcessID)
 	case *fsm.UpdateProcess:
 		if old := b.Process(body.ProcessID); old != nil && len(body.EventTypes) > 0 {

@@ -26,6 +26,7 @@ func (r *Registry) AppendEvent(ctx context.Context, processID string, request re
 		var err error
 		if types != nil {
 			err = r.decideAppend(r.newWork(ctx), body, types, payload)
+			body.Effect = stepEffect(records, body)
 		}
 		return fsm.Command{Fence: fence, Life: &life, Body: body}, err
 	})

@@ -38,6 +38,8 @@ type AppendEvent struct {
 	Refusal      *registry.Error         `codec:"10,omitempty"`
 	// End, in a request to cancel, ends the process if nobody runs it.
 	End *Ending `codec:"11,omitempty"`
+	// Effect applies only if the event is stored: not for a repeated or rejected append.
+	Effect *StepEffect `codec:"12,omitempty,format=3"`
 }
 
 // CompleteProcess is CompleteProcess of spec 5.17: the terminal event of an
@@ -139,7 +141,7 @@ func (c *AppendEvent) append(s *state, command Command) Result {
 	if c.Replay != nil {
 		e.ReplayKey = c.Replay.Key
 	}
-	return s.storeEvent(p, e, c.Wake)
+	return s.storeEvent(p, e, c.Wake, c.Effect)
 }
 
 // apply is an append of the output's terminal event, but that completing again
@@ -161,7 +163,7 @@ func (c *CompleteProcess) apply(s *state, command Command) Result {
 	if p.ended() {
 		return Result{Refusal: alreadyTerminal(p)}
 	}
-	return s.storeEvent(p, c.event(), nil)
+	return s.storeEvent(p, c.event(), nil, nil)
 }
 
 func (e *Ending) event() *event {
@@ -192,7 +194,7 @@ func (s *state) endByStore(p *process, end *Ending) Result {
 	if p.withKey(e.ReplayKey) != nil {
 		e.ReplayKey = ""
 	}
-	return s.storeEvent(p, e, nil)
+	return s.storeEvent(p, e, nil, nil)
 }
 
 // endsProcess tells the four core event types that every process may reach
@@ -229,7 +231,7 @@ func (s *state) replayEvent(old *process, key string, payloadHash [32]byte) (Res
 
 // storeEvent appends an event to a process and applies its semantics. Nothing
 // can refuse it any more.
-func (s *state) storeEvent(old *process, e *event, wake *rules.MaterialisedWake) Result {
+func (s *state) storeEvent(old *process, e *event, wake *rules.MaterialisedWake, effect *StepEffect) Result {
 	e.ProcessID = old.id
 	e.Sequence = uint64(len(old.events)) + 1
 	e.OccurredAtMs = s.ClockMs
@@ -244,6 +246,9 @@ func (s *state) storeEvent(old *process, e *event, wake *rules.MaterialisedWake)
 	p.append(e)
 	if s.undo.active && old.index != nil {
 		s.undo.note(func() { old.index.drop(e) })
+	}
+	if effect != nil {
+		s.applyEffect(&p, effect)
 	}
 	if parked := p.runs().Parked; parked != nil && e.signals(parked) {
 		p.wake()
@@ -273,6 +278,9 @@ func (p *process) append(e *event) {
 func (p *process) end(e *event) {
 	p.terminal, p.wait = e, nil
 	p.wake()
+	if p.ran != nil && len(p.ran.FailingSteps) > 0 {
+		p.setStepFacts(nil, p.ran.Warnings)
+	}
 }
 
 // The sequence need not exist: an ack that comes first suppresses the wake. One

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"slices"
 	"strings"
 
 	"github.com/holdfast-registry/holdfast/internal/rules"
@@ -23,7 +24,12 @@ func (s *state) needsLook(p *process, nowMs uint64) bool {
 	switch {
 	case p.exhausted():
 		return true
-	case runs.Parked != nil || p.wait != nil || p.common.Disposition == registry.ExternallyOwned:
+	case p.common.Disposition == registry.ExternallyOwned:
+		return false
+	case slices.ContainsFunc(runs.FailingSteps, failsRepeatedly) && (runs.Parked == nil || runs.NotBeforeMs > 0):
+		// A step's backoff parks the job until a time. Parked without one, the job retries nothing.
+		return true
+	case runs.Parked != nil || p.wait != nil:
 		return false
 	case runs.Failures >= repeatedFailures:
 		return true
@@ -35,6 +41,8 @@ func (s *state) needsLook(p *process, nowMs uint64) bool {
 	of, _ := s.queue.kinds.Get(p.common.Identity.Kind)
 	return !p.isDue() || (of == nil || of.running == 0) && s.heldBackBy(p) == nil
 }
+
+func failsRepeatedly(step registry.StepFailure) bool { return step.Attempts >= repeatedFailures }
 
 // failedUnforeseen is false for an end that a program or a person has chosen.
 func (p *process) failedUnforeseen() bool {

@@ -209,8 +209,8 @@ func (p *process) failureCode() string {
 	switch {
 	case p.ended():
 		return p.terminal.Semantics.Terminal.AwaitOutput.Code
-	case p.ran != nil && p.ran.LastFailure != nil:
-		return p.ran.LastFailure.Code
+	case p.ran != nil:
+		return rules.LatestFailureCode(p.ran)
 	}
 	return ""
 }
@@ -218,7 +218,7 @@ func (p *process) failureCode() string {
 // stuck tells that somebody should look at the process. Spec 3.20.
 func (s *state) stuck(p *process) bool {
 	runs := p.runs()
-	return !p.ended() && (runs.Failures > 0 || p.exhausted() || runs.NotBeforeMs == 0 && s.ClockMs > addClamped(p.updatedAtMs, registry.StuckAfterMs, 0))
+	return !p.ended() && (p.failing() || p.exhausted() || runs.NotBeforeMs == 0 && s.ClockMs > addClamped(p.updatedAtMs, registry.StuckAfterMs, 0))
 }
 
 // ListNonTerminal reads one page of the running records, by id ascending. Spec
@@ -251,6 +251,7 @@ func recordSize(r *registry.ProcessRecord) int {
 	for i := range r.Runs.PastLeases {
 		size += 64 + len(r.Runs.PastLeases[i].OwnerID) + len(r.Runs.PastLeases[i].Message)
 	}
+	size += stepFactsSize(&r.Runs)
 	for i := range r.PastLives {
 		size += pastLifeSize(&r.PastLives[i])
 	}

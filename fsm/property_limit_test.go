@@ -73,8 +73,7 @@ func TestLimitsAgreeWithTheModel(t *testing.T) {
 	seen := &reach{counts: map[string]int{}, pruned: map[string]bool{}}
 	rapid.Check(t, func(t *rapid.T) {
 		h := newHarness(t, seen)
-		h.run(t, &fsm.RaiseFormat{Format: fsm.NewestFormat})
-		h.model.Remembers = true
+		h.raiseFormat(t, fsm.NewestFormat)
 		do := func(t *rapid.T, c *call) { h.runBatch(t, []*call{c}) }
 		var ids []string
 		submit := func(t *rapid.T) {

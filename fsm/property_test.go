@@ -114,8 +114,7 @@ func TestMachineAgreesWithTheModel(t *testing.T) {
 			},
 			"a member is recorded": h.recordMember,
 			"the format is raised": func(t *rapid.T) {
-				h.run(t, &fsm.RaiseFormat{Format: fsm.NewestFormat})
-				h.model.Remembers = true
+				h.raiseFormat(t, rapid.Uint32Range(2, fsm.NewestFormat).Draw(t, "format"))
 			},
 			"raft takes an index": func(*rapid.T) {
 				h.index++

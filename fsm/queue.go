@@ -55,7 +55,7 @@ func (p *process) placeInQueue() (x queuePlace) {
 		return x
 	}
 	runs := p.runs()
-	x = queuePlace{id: p.id, kind: p.common.Identity.Kind, running: !p.idle(), failing: runs.Failures > 0, exhausted: !p.leased() && p.exhausted()}
+	x = queuePlace{id: p.id, kind: p.common.Identity.Kind, running: !p.idle(), failing: p.failing(), exhausted: !p.leased() && p.exhausted()}
 	if runs.Parked != nil {
 		x.awaits = runs.Parked.ProcessID
 	}

@@ -29,6 +29,9 @@ func (p *process) memory() int {
 	if ref := p.externalRef; ref != nil {
 		bytes += len(ref.Metadata)
 	}
+	if p.ran != nil {
+		bytes += stepFactsSize(p.ran)
+	}
 	for i := 0; p.past != nil && i < len(p.past.lives); i++ {
 		bytes += pastLifeSize(&p.past.lives[i])
 	}

@@ -80,6 +80,7 @@ func (s *State) append(op AppendEvent, p *Process, declared *registry.ProcessEve
 		e.ReplayKey = request.Replay.Key
 	}
 	before := s.Revision
+	s.showEntry(p, e)
 	s.store(p, Event{ProcessEvent: e, PayloadHash: hash})
 	if asksToCancel {
 		s.endIdle(p, before, cancelled(request.Payload))
@@ -95,7 +96,7 @@ func (s *State) store(p *Process, e Event) {
 	}
 	s.changed(p)
 	if end := e.Semantics.Terminal; end != nil {
-		p.State, p.Output, p.Wait = end.State, &end.AwaitOutput, nil
+		p.State, p.Output, p.Wait, p.Runs.FailingSteps = end.State, &end.AwaitOutput, nil, nil
 		p.wake()
 		for _, other := range s.Processes {
 			if parked := other.Runs.Parked; parked != nil && parked.ProcessID == e.ProcessID {

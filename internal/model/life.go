@@ -35,6 +35,11 @@ func (op ContinueProcess) step(s *State) Answer {
 			ContinuedAtMs: s.ClockMs, By: op.By, Reason: op.How.Reason, KeptEvents: uint64(len(p.Events)),
 		})
 		s.changed(p)
+		if newest := &lives[len(lives)-1]; s.ShowsSteps && op.How.Restart {
+			newest.Epoch = p.Revision
+		} else if s.ShowsSteps {
+			newest.Epoch = old.epoch()
+		}
 		p.Life, p.PastLives = p.Revision, lives[max(0, len(lives)-8):]
 		s.Processes[op.ProcessID] = p
 		return p.recordAnswer()

@@ -39,6 +39,8 @@ type State struct {
 	// Remembers: processes remember whose end has woken them, and pruned leases keep their slots,
 	// as from format 2 on.
 	Remembers bool
+	// ShowsSteps: records have failing steps, warnings and the epoch, as from format 3 on. 9.8.
+	ShowsSteps bool
 }
 
 // Grant is a scope and a process. A18.

@@ -97,12 +97,14 @@ func (s *State) ids() []string { return slices.Sorted(maps.Keys(s.Processes)) }
 
 // matches is the rule of 3.20.
 func (s *State) matches(f registry.ProcessListFilter, p *Process) bool {
-	if f.Stuck && !(p.State == registry.StateRunning && (p.Runs.Failures > 0 || s.isExhausted(p) || p.Runs.NotBeforeMs == 0 && s.ClockMs-p.UpdatedAtMs > 3_600_000)) {
+	if f.Stuck && !(p.State == registry.StateRunning && (p.isFailing() || s.isExhausted(p) || p.Runs.NotBeforeMs == 0 && s.ClockMs-p.UpdatedAtMs > 3_600_000)) {
 		return false
 	}
 	var code string
 	if p.Output != nil {
 		code = p.Output.Code
+	} else if steps := p.Runs.FailingSteps; steps != nil && (p.Runs.LastFailure == nil || p.Runs.LastFailure.AtMs < steps[len(steps)-1].AtMs) {
+		code = steps[len(steps)-1].Code
 	} else if p.Runs.LastFailure != nil {
 		code = p.Runs.LastFailure.Code
 	}

@@ -250,7 +250,7 @@ func (WorkCounts) step(s *State) Answer {
 		if len(s.heldBackBy(p)) > 0 {
 			count.HeldBack++
 		}
-		if p.Runs.Failures > 0 {
+		if p.isFailing() {
 			count.Failing++
 		}
 		counts[kind] = count

@@ -47,16 +47,13 @@ func Unforeseen(failure *registry.ProcessAwaitOutput) bool {
 	return slices.Contains([]string{FailureHandler, FailurePanic, FailureOutput, FailureCannotWait, FailureStepChanged}, failure.Code)
 }
 
-// FailureCode is the code of the failure with which a process has ended, or of its
-// last failed attempt while it runs. It is empty without such a failure.
+// FailureCode is the code of the failure with which a process has ended, or its
+// [LatestFailureCode] while it runs. It is empty without such a failure.
 func FailureCode(r *registry.ProcessRecord) string {
-	switch output, last := r.Status.AwaitOutput, r.Runs.LastFailure; {
-	case output != nil:
+	if output := r.Status.AwaitOutput; output != nil {
 		return output.Code
-	case last != nil:
-		return last.Code
 	}
-	return ""
+	return LatestFailureCode(&r.Runs)
 }
 
 // HasDefinition compares as JSON values. An identity without a definition has none, not even null.
