@@ -77,13 +77,13 @@ func (r *Registry) PreviewContinue(ctx context.Context, processID string, how re
 		return preview, err
 	}
 	plan := r.newPlan(ctx, r.readOn(ctx, &err), how)
-	journal, refusal := plan.add(root)
+	steps, refusal := plan.add(root)
 	if refusal != nil {
 		return preview, cmp.Or[error](err, refusal.asError(processID))
 	}
-	preview = registry.ContinuePreview{Kept: journal.labels(false), Forgotten: journal.labels(true), Children: uint64(len(plan.lives) - 1)}
+	preview = registry.ContinuePreview{Kept: steps.Kept(), Forgotten: steps.Discarded(), Children: uint64(len(plan.lives) - 1)}
 	preview.HandledBy = plan.handlerOf(root)
-	preview.Handled = journal.handled[:min(len(journal.handled), registry.MaxPreviewed)]
+	preview.Handled = steps.Handled[:min(len(steps.Handled), registry.MaxPreviewed)]
 	for _, child := range plan.lives[:min(preview.Children, registry.MaxPreviewed)] {
 		preview.ChildIDs = append(preview.ChildIDs, child.ProcessID)
 	}

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-registry/holdfast/fsm"
+	"github.com/holdfast-registry/holdfast/internal/journal"
 	"github.com/holdfast-registry/holdfast/internal/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -19,6 +20,8 @@ type plan struct {
 	caller *registry.Caller
 	how    registry.Continuation
 	nowMs  uint64
+	// epochs reports that the cluster's format can record that idempotency keys have changed.
+	epochs bool
 	// leavesOut tells whether a child has gone on already.
 	leavesOut func(child *fsm.Life) bool
 	// careful is for a bulk, in which no person looks at each process: see rivalOf and handlerOf.
@@ -38,10 +41,12 @@ type plannedLife struct {
 
 func (r *Registry) newPlan(ctx context.Context, read func(func(fsm.View)), how registry.Continuation) *plan {
 	no := func(*fsm.Life) bool { return false }
-	return &plan{
+	p := &plan{
 		read: read, caller: registry.OptionsFrom(ctx).Caller, how: how, nowMs: r.nowMs(read), leavesOut: no,
 		handled: make(map[string][]string), planned: make(map[string]bool),
 	}
+	read(func(v fsm.View) { p.epochs = v.Position().Format >= 3 })
+	return p
 }
 
 func (r *Registry) nowMs(read func(func(fsm.View))) (ms uint64) {
@@ -57,20 +62,20 @@ func (p *plan) look(id string) (life *fsm.Life) {
 	return life
 }
 
+func (p *plan) journal(life *fsm.Life, how registry.Continuation) *journal.Plan {
+	return journal.Continue(life.Events(), life.Status.AwaitOutput, how, p.nowMs)
+}
+
 // add plans a process with its failed descendants, or none of them.
-func (p *plan) add(life *fsm.Life) (*journal, *lifeRefusal) {
+func (p *plan) add(life *fsm.Life) (*journal.Plan, *lifeRefusal) {
 	if refusal := p.check(life); refusal != nil {
 		return nil, refusal
 	}
 	if parent := p.handlerOf(life); parent != "" && p.careful {
 		return nil, &lifeRefusal{reason: refusedHandled, other: parent}
 	}
-	j := readJournal(life, p.how, p.nowMs)
-	if !j.hasFrom {
-		return nil, &lifeRefusal{reason: refusedNoStep, steps: j.labels(false)}
-	}
-	before := len(p.lives)
-	refusal := p.addFamily(life, j, p.how.Restart)
+	j, before := p.journal(life, p.how), len(p.lives)
+	refusal := p.addFamily(life, j, p.how)
 	if refusal != nil {
 		for _, undone := range p.lives[before:] {
 			delete(p.planned, undone.ProcessID)
@@ -80,19 +85,28 @@ func (p *plan) add(life *fsm.Life) (*journal, *lifeRefusal) {
 	return j, refusal
 }
 
-func (p *plan) addFamily(life *fsm.Life, j *journal, restart bool) *lifeRefusal {
+func (p *plan) addFamily(life *fsm.Life, j *journal.Plan, how registry.Continuation) *lifeRefusal {
+	switch {
+	case j.NoSuchStep:
+		return &lifeRefusal{reason: refusedNoStep, steps: j.Kept()}
+	case j.Unsafe != nil:
+		return &lifeRefusal{reason: refusedUnsafe, unsafe: j.Unsafe}
+	case j.NewKeys && !p.epochs:
+		return &lifeRefusal{reason: refusedFormat}
+	}
 	p.planned[life.ID] = true // before the children, which may have waited for it in turn
-	for _, id := range j.failedChildren {
+	for _, id := range j.FailedChildren {
 		if refusal := p.addChild(p.look(id)); refusal != nil {
 			delete(p.planned, life.ID)
 			refusal.child = cmp.Or(refusal.child, id)
 			return refusal
 		}
 	}
-	next := plannedLife{NextLife: fsm.NextLife{ProcessID: life.ID, Revision: life.Revision, Restart: restart}}
-	for _, entry := range j.entries {
-		if next.eventsSoFar = entry.event.Sequence; !entry.forgotten {
-			next.Keep(entry.event.Sequence)
+	next := plannedLife{NextLife: fsm.NextLife{ProcessID: life.ID, Revision: life.Revision, Restart: how.Restart}}
+	next.Discards = p.epochs && how.From != "" && how.From != journal.FromEnd
+	for sequence, kept := range j.Events {
+		if next.eventsSoFar = sequence; kept {
+			next.Keep(sequence)
 		}
 	}
 	if n := len(p.lives); n > 0 {
@@ -112,7 +126,7 @@ func (p *plan) addChild(child *fsm.Life) *lifeRefusal {
 	if refusal := p.check(child); refusal != nil {
 		return refusal
 	}
-	return p.addFamily(child, readJournal(child, registry.Continuation{}, p.nowMs), false)
+	return p.addFamily(child, p.journal(child, registry.Continuation{}), registry.Continuation{})
 }
 
 // The bounds of one command that changes many processes. A single process may have more events.
@@ -144,6 +158,7 @@ type lifeRefusal struct {
 	// child is the descendant that the reason is about, and other the retry or the parent.
 	child, other string
 	steps        []string
+	unsafe       *journal.Unsafe
 }
 
 // The reasons, beside those of package fsm. A bulk stores them.
@@ -155,6 +170,8 @@ const (
 	refusedRetried   = "retried"
 	refusedHandled   = "handled"
 	refusedNoStep    = "no_such_step"
+	refusedUnsafe    = "needs_from"
+	refusedFormat    = "needs_format"
 	refusedDenied    = "denied"
 	refusedBusy      = "busy"
 )
@@ -195,9 +212,9 @@ func (p *plan) handlerOf(life *fsm.Life) string {
 	failed := parent.Status.State == registry.StateFailed
 	children, known := p.handled[parent.ID]
 	if !known {
-		j := readJournal(parent, registry.Continuation{}, p.nowMs)
-		if children = j.handled; !failed || p.rivalOf(parent) != "" {
-			children = append(children, j.failedChildren...)
+		j := p.journal(parent, registry.Continuation{})
+		if children = j.Handled; !failed || p.rivalOf(parent) != "" {
+			children = append(children, j.FailedChildren...)
 		}
 		slices.Sort(children)
 		p.handled[parent.ID] = children
@@ -259,7 +276,23 @@ func (r *lifeRefusal) asError(processID string) *registry.Error {
 		refusedBusy:       "has a live lease, so its handler may still run",
 		refusedRetried:    "has the same work as `" + r.other + "`, which runs or has completed",
 		refusedNoStep:     fmt.Sprintf("has kept nothing of that name. A step that failed runs again anyway. Kept are %q", r.steps),
+		refusedFormat:     "has steps whose idempotency keys can change only from format 3 on: finish the upgrade (see `cluster status`), or continue without --from",
 	}[r.reason]
+	if r.unsafe != nil {
+		why = unsafeText(r.unsafe)
+	}
 	text := rules.CutText(fmt.Sprintf("process `%s` cannot go on: %s %s", processID, subject, why), 2*maxDetailBytes)
 	return registry.Errorf(code, registry.Fields{ProcessID: processID, Field: "process_id", Detail: text}, "%s", text)
+}
+
+// unsafeText says which --from an operator has to choose between. The advice comes before the list
+// of steps, which may be cut.
+func unsafeText(u *journal.Unsafe) string {
+	from := "--from " + rules.ShellWord(u.Failure)
+	if !u.CauseKnown {
+		return fmt.Sprintf("has a recorded failure, and no step is known to have ended the job. Use --from %s to keep that failure and every result, "+
+			"or %s to run the failed step and all later ones again: %q", journal.FromEnd, from, append([]string{u.Failure}, u.Later...))
+	}
+	return fmt.Sprintf("ran steps after the failure that ended it. If they undid earlier steps, use --from with the first step that was undone. "+
+		"Otherwise use %s to run the failed step and the later ones again, or --from %s to run only the failed step. The later steps are %q", from, journal.FromEnd, u.Later)
 }

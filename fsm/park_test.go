@@ -3,6 +3,7 @@ package fsm
 import (
 	"testing"
 
+	"github.com/holdfast-registry/holdfast/internal/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -41,6 +42,6 @@ func TestBackoff(t *testing.T) {
 		{registry.Backoff{FirstMs: 100, FactorPercent: registry.MaxBackoffPercent, LongestMs: 5000}, 1 << 60, 5000},
 		{registry.Backoff{FirstMs: 100, LongestMs: 50}, 1, 50},
 	} {
-		want(t, "wait", backoffMs(test.backoff, test.failures), test.want)
+		want(t, "wait", rules.BackoffMs(test.backoff, test.failures), test.want)
 	}
 }

@@ -136,7 +136,7 @@ func (s *state) fail(p *process, failure registry.RunFailure) {
 	p.setRuns(runs)
 	s.endLease(p, &failure)
 	if runs.NotBeforeMs == 0 && runs.Parked == nil {
-		s.waitFor(p, registry.Moment{AfterMs: backoffMs(p.common.Policy.Backoff, runs.Failures)})
+		s.waitFor(p, registry.Moment{AfterMs: rules.BackoffMs(p.common.Policy.Backoff, runs.Failures)})
 	}
 }
 
@@ -158,26 +158,6 @@ func (s *state) endLease(p *process, failure *registry.RunFailure) {
 	kept := runs.PastLeases[max(0, len(runs.PastLeases)+1-registry.MaxPastLeases):]
 	runs.PastLeases = append(kept[:len(kept):len(kept)], past)
 	p.setRuns(runs)
-}
-
-// backoffMs is how long a process waits after so many failures.
-func backoffMs(b registry.Backoff, failures uint64) uint64 {
-	longest, factor := b.LongestMs, b.FactorPercent
-	if longest == 0 {
-		longest = registry.MaxDelayMs
-	}
-	if factor == 0 {
-		factor = 200
-	}
-	wait := b.FirstMs
-	for ; failures > 1 && wait < longest; failures-- {
-		next := wait * factor / 100
-		if next == wait {
-			break
-		}
-		wait = next
-	}
-	return min(wait, longest)
 }
 
 // release takes the lease from a process. An attempt that took too long failed,

@@ -10,6 +10,7 @@ import (
 	"reflect"
 	"unicode/utf8"
 
+	"github.com/holdfast-registry/holdfast/internal/journal"
 	"github.com/holdfast-registry/holdfast/internal/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -31,7 +32,7 @@ func checkKind(kind string) error {
 // encode returns the JSON form of an argument. It refuses text that is not UTF-8:
 // encoding/json writes U+FFFD for that, so two values could become the same.
 func encode(field string, value any) (registry.JSON, error) {
-	text, err := json.Marshal(value)
+	text, err := journal.Marshal(value)
 	if err != nil {
 		return nil, invalid(field, "%s has no JSON form: %v", field, err)
 	}

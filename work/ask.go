@@ -3,140 +3,196 @@ package work
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"strings"
 	"time"
 
+	"github.com/holdfast-registry/holdfast/internal/journal"
 	"github.com/holdfast-registry/holdfast/internal/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// ErrNoAnswer is returned by Ask when the time for an answer is over.
+// ErrNoAnswer matches the error of a [Question] or [Ask] whose deadline has passed.
 var ErrNoAnswer = errors.New("nobody has answered the question in time")
 
-// ErrQuestionClosed is returned by Answer for a number that no open question has.
+// ErrQuestionClosed is returned by [Answer] for a number that no open question has.
 var ErrQuestionClosed = errors.New("the question is closed: it was answered, its time is over, or it was never asked")
 
-// Ask puts a question to somebody outside, and waits for the answer as WaitFor
-// waits for a signal. It calls send once with the number of the question, for
-// example to mail a link that has it, and again only if that failed or its worker
-// died. Whoever is asked calls Answer with that number. Signal answers no
-// question.
+// Question asks a person or another system for an answer, within a time. It calls send with the number
+// of the question, for example to mail a link that contains it. The recipient calls [Answer] with that
+// number. A number is never used again, so a second click cannot answer the next question.
 //
-// Each call asks a new question, and a number is never used again: somebody who
-// answers twice does not answer the next one. After within, counted from the call
-// of send, the question is closed. Errors: ErrWaiting, ErrNoAnswer.
+// send runs as a step inside the question's name, and is retried by the job's policy. After within,
+// counted from that call, the question expires: [Future.Await] returns a [*StepError] that matches
+// [ErrNoAnswer]. If an answer does not decode into T, send is called again with a new number, and the
+// deadline stays.
+func Question[T any](ctx context.Context, run *Run, name string, within time.Duration, send func(ctx context.Context, number uint64) error) *Future[T] {
+	f := new(Future[T])
+	var first round
+	open := func(ctx context.Context, c *call, previous round) (next round, err error) {
+		next.n = previous.n + 1
+		start := c.replay.Round(f.path, next.n)
+		if start == nil {
+			start = &journal.Entry{Kind: journal.KindQuestion, Path: f.path, N: next.n, Value: registry.JSON(fmt.Sprint(newNumber()))}
+			if err := c.recordStart(ctx, start); err != nil {
+				return next, err
+			}
+		}
+		next.number = start.Number()
+		next.untilMs, err = namedStep(ctx, c, f.path, f.path.Child(journal.SendStep(next.n)), func(ctx context.Context) (int64, error) {
+			run.journal.mu.Lock()
+			now := timeOf(run.journal.nowMs())
+			run.journal.mu.Unlock()
+			return next.send(ctx, run, previous, now, within, send)
+		}, nil)
+		return next, err
+	}
+	f.resolve = func(ctx context.Context, c *call) (*journal.Entry, error) {
+		last, _, err := awaitAnswer[T](ctx, c, name, first, open)
+		if err == ErrNoAnswer {
+			return &journal.Entry{Kind: journal.KindExpired, Error: &journal.Error{Code: FailureNoAnswer, Message: err.Error()}}, nil
+		}
+		return &journal.Entry{Kind: journal.KindAnswered, Question: last.number}, err
+	}
+	f.result = func(c *call, outcome *journal.Entry) (T, error) {
+		closing, _ := c.replay.Closing(outcome.Question)
+		if closing == nil {
+			var none T
+			return none, c.missing(f.path, "answer")
+		}
+		return decodeResult[T](c, &journal.Entry{Name: outcome.Name, Sequence: outcome.Sequence, Value: closing.Answer()})
+	}
+	return f.create(ctx, run, name, journal.KindQuestion, func(c *call) (err error) {
+		if err := rules.ValidatePresent("send", send); err != nil {
+			return c.end(Fail(FailureInvalidStep, fmt.Errorf("question %q: %w", name, err)))
+		}
+		if err := run.mayPark(); err != nil {
+			return c.end(err)
+		}
+		first, err = open(ctx, c, round{})
+		return err
+	})
+}
+
+// Ask is [Question] for handlers that use [Step]: each call asks a new question and waits for it, and
+// an error of send is returned. Errors: [ErrWaiting], [ErrNoAnswer].
+//
+// Deprecated: Use [Question]. Questions of one name are told apart by their order.
 func Ask[T any](ctx context.Context, run *Run, name string, within time.Duration, send func(ctx context.Context, number uint64) error) (T, error) {
-	var value T
+	var none T
 	if err := cmp.Or(present(ctx, "run", run), rules.ValidatePresent("send", send)); err != nil {
-		return value, err
+		return none, err
 	}
 	if name == "" {
-		return value, Fail(FailureCannotWait, invalid("name", "name is empty: give the question a name"))
+		return none, Fail(FailureCannotWait, invalid("name", "name is empty: give the question a name"))
 	}
 	if err := run.mayPark(); err != nil {
-		return value, err
+		return none, err
 	}
-	number, err := Step(ctx, run, rules.QuestionStep+name, func(context.Context) (uint64, error) { return newNumber(), nil })
-	if err != nil {
-		return value, err
-	}
-	until, err := Step(ctx, run, fmt.Sprint(rules.AskedStep, number), func(ctx context.Context) (int64, error) {
-		now, err := clusterClock(ctx, run.registry)
-		if err != nil {
-			return 0, err
+	c := run.enter(ctx, deprecatedCall)
+	defer c.leave()
+	open := func(ctx context.Context, c *call, previous round) (next round, err error) {
+		next.n = previous.n + 1
+		if next.number, err = countedStep(ctx, c, rules.QuestionStep+name, func(context.Context) (uint64, error) { return newNumber(), nil }); err != nil {
+			return next, err
 		}
-		return now.Add(within).UnixMilli(), send(ctx, number)
-	})
+		next.untilMs, err = countedStep(ctx, c, fmt.Sprint(rules.AskedStep, next.number), func(ctx context.Context) (int64, error) {
+			now, err := clusterClock(ctx, run.registry)
+			if err != nil {
+				return 0, err
+			}
+			return next.send(ctx, run, previous, now, within, send)
+		})
+		return next, err
+	}
+	first, err := open(ctx, c, round{})
 	if err != nil {
-		return value, err
+		return none, err
 	}
-	answer, err := run.journal.answer(ctx, run, number, until)
-	if err != nil {
-		return value, err
+	_, answer, err := awaitAnswer[T](ctx, c, name, first, open)
+	return answer, err
+}
+
+// round is one sending of a question. There is another after each answer that does not decode.
+type round struct {
+	n, number uint64
+	untilMs   int64
+}
+
+// send sends the round unless its time is over, and returns its deadline.
+func (r round) send(ctx context.Context, run *Run, previous round, now time.Time, within time.Duration, send func(context.Context, uint64) error) (int64, error) {
+	// A continue gives a question whose time ran out in the previous generation a new deadline.
+	if r.n == 1 || previous.untilMs <= int64(run.process.CreatedAtMs) {
+		return now.Add(within).UnixMilli(), send(ctx, r.number)
 	}
-	if err := json.Unmarshal(answer, &value); err != nil {
-		return value, fmt.Errorf("the answer to question %q is no %T: %w", name, value, err)
+	if now.UnixMilli() >= previous.untilMs {
+		return previous.untilMs, nil
 	}
-	return value, nil
+	return previous.untilMs, send(ctx, r.number)
 }
 
 // maxNumber is the greatest integer that JavaScript reads exactly.
 const maxNumber = 1<<53 - 1
 
-// newNumber draws a number. Counting would use one again when a job was pruned and
-// another one has its id.
+// newNumber draws a number. Counting would repeat one when a deleted job's ID is used again.
 func newNumber() uint64 { return 1 + rand.Uint64N(maxNumber) }
 
-// closing makes the event that closes a question: a signal with a replay key made of its number.
-// So there is one for each question, a parked job wakes up from it, and no WaitFor
-// gets it.
-func closing(number uint64, how closed) registry.ProcessEventAppendRequest {
-	how.Once = newNumber()
-	value, _ := json.Marshal(how)
-	payload, _ := json.Marshal(named{"work.answer", value})
-	return registry.ProcessEventAppendRequest{EventType: EventSignal, Payload: payload, Replay: &registry.Replay{Key: fmt.Sprint(rules.AnswerKey, number)}}
-}
-
-// closed is the value of the event that closes a question.
-type closed struct {
-	// Answer is missing if nobody answered in time.
-	Answer registry.JSON `json:"answer,omitempty"`
-	// Once makes two equal answers differ, so that the second one is refused.
-	Once uint64 `json:"once"`
-}
-
-// answer returns the answer to a question, parks the job until it comes, or closes
-// the question if it is later than until, in epoch milliseconds.
-func (j *journal) answer(ctx context.Context, run *Run, number uint64, until int64) (registry.JSON, error) {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	if run.parked() {
-		return nil, ErrWaiting
-	}
-	key := fmt.Sprint(rules.AnswerKey, number)
-	if j.answers[key] == nil {
-		if err := j.update(ctx, run); err != nil {
-			return nil, err
+// awaitAnswer returns the first answer that decodes, and its round. open starts the next round.
+func awaitAnswer[T any](ctx context.Context, c *call, name string, r round, open func(context.Context, *call, round) (round, error)) (round, T, error) {
+	var none T
+	for {
+		if err := c.awaitClosing(ctx, r); err != nil {
+			return r, none, err
 		}
-	}
-	if j.answers[key] == nil {
-		now, err := clusterClock(ctx, run.registry)
+		closing, skipped := c.replay.Closing(r.number)
+		if closing == nil || closing.Answer() == nil {
+			return r, none, ErrNoAnswer
+		}
+		var err error
+		if !skipped {
+			var answer T
+			if err = c.decode(closing.Answer(), &answer); err == nil {
+				return r, answer, nil
+			}
+			err = c.skip(ctx, closing, &journal.Entry{Question: r.number}, fmt.Errorf("cannot decode the answer to question %q into %T: %w", name, none, err))
+		}
+		if err == nil {
+			r, err = open(ctx, c, r)
+		}
 		if err != nil {
-			return nil, err
-		}
-		if now.UnixMilli() < until {
-			return nil, run.park(registry.Parking{EventTypes: []string{EventSignal}, AfterSequence: j.read, Until: registry.Moment{AtMs: uint64(until)}})
-		}
-		// An answer that comes at this moment is either first, and counts, or refused.
-		_, err = run.lease.AppendEvent(ctx, closing(number, closed{}))
-		if neverStored(err) {
-			return nil, ErrNoAnswer // the log is full, also for answers
-		}
-		if err != nil && !errors.Is(err, registry.ErrReplayConflict) {
-			return nil, err
-		}
-		if err := j.update(ctx, run); err != nil {
-			return nil, err
+			return r, none, err
 		}
 	}
-	var how closed
-	if err := json.Unmarshal(j.answers[key], &how); err != nil {
-		return nil, err
-	}
-	if how.Answer == nil {
-		return nil, ErrNoAnswer
-	}
-	return how.Answer, nil
 }
 
-// Answer answers a question of a job: see Ask. If it returns nil, the job goes on
-// with this answer. After an OutcomeUnknown the answer may count already: a second
-// call returns ErrQuestionClosed then. Errors: ErrQuestionClosed, NotFound, Terminal
-// (the job has ended).
+// awaitClosing blocks until a round is answered, and closes it at its deadline.
+func (c *call) awaitClosing(ctx context.Context, r round) error {
+	j, untilMs := &c.run.journal, uint64(max(0, r.untilMs))
+	closed := func() bool { closing, _ := c.replay.Closing(r.number); return closing != nil }
+	if closed() {
+		return nil
+	}
+	err := c.read(ctx, c.fresh)
+	if err == nil && !closed() {
+		err = c.awaitEvent(ctx, &wait{signals: true, untilMs: untilMs, ready: func() bool { return closed() || j.nowMs() >= untilMs }})
+	}
+	if err != nil || closed() {
+		return err
+	}
+	// An answer that arrives at this moment is either first, and counts, or is rejected.
+	switch err = c.run.record(ctx, journal.Closing(r.number, nil, newNumber())); {
+	case errors.Is(err, registry.ErrReplayConflict):
+		return c.read(ctx, j.reads+1)
+	case neverStored(err):
+		return nil // the log is full, for answers too
+	}
+	return c.ours(err)
+}
+
+// Answer answers a question of a job: see [Question]. If it returns nil, the job gets this answer.
+// After an OutcomeUnknown the answer may count already, and a second call then returns
+// [ErrQuestionClosed]. Errors: [ErrQuestionClosed], NotFound, Terminal (the job has finished).
 func Answer(ctx context.Context, r registry.Registry, id string, number uint64, value any) error {
 	text, err := encode("value", value)
 	if err = cmp.Or(present(ctx, "registry", r), err); err != nil {
@@ -146,14 +202,14 @@ func Answer(ctx context.Context, r registry.Registry, id string, number uint64, 
 		return err
 	}
 	question, err := lastEvent(ctx, r, id, EventStep, func(event registry.ProcessEvent) bool {
-		var step named
-		return json.Unmarshal(event.Payload, &step) == nil && strings.HasPrefix(step.Name, rules.QuestionStep) && string(step.Value) == fmt.Sprint(number)
+		entry := journal.Parse(&event)
+		return entry != nil && entry.Asks(number)
 	})
 	if err != nil {
 		return err
 	}
 	if question != nil {
-		_, err = r.AppendEvent(ctx, id, closing(number, closed{Answer: text}), nil)
+		err = appendEntry(ctx, r, id, journal.Closing(number, text, newNumber()))
 	}
 	if question == nil || errors.Is(err, registry.ErrReplayConflict) {
 		return fmt.Errorf("job `%s`, question %d: %w", id, number, ErrQuestionClosed)

@@ -9,6 +9,7 @@ import (
 	"reflect"
 	"time"
 
+	"github.com/holdfast-registry/holdfast/internal/journal"
 	"github.com/holdfast-registry/holdfast/internal/retry"
 	"github.com/holdfast-registry/holdfast/internal/rules"
 	"github.com/holdfast-registry/holdfast/registry"
@@ -74,8 +75,8 @@ func timeOf(ms uint64) time.Time {
 // The events of a job. Signals and progress have one type for all names, so that
 // nothing has to be declared before it is used.
 const (
-	// EventStep is a result that Step has kept, EventProgress a value of
-	// Run.Progress, EventSignal a signal.
+	// EventStep is an entry of the job's journal, such as the result of a step. EventProgress is a
+	// value of [Run.Progress], and EventSignal a signal.
 	EventStep     = rules.EventStep
 	EventProgress = rules.EventProgress
 	EventSignal   = rules.EventSignal
@@ -254,27 +255,26 @@ func poll(ctx context.Context, look func() (end bool, err error)) error {
 	}
 }
 
-// named is the payload of EventStep and EventSignal.
-type named struct {
-	Name  string        `json:"name"`
-	Value registry.JSON `json:"value"`
-}
-
-// Signal sends a value to a job, for WaitFor. It is kept until the job waits for
-// it. Errors: NotFound, Terminal (the job has ended).
+// Signal sends a value to a job, for [OnSignal]. It is stored until the job waits for it. Errors:
+// NotFound, Terminal (the job has finished).
 func Signal(ctx context.Context, r registry.Registry, id, name string, value any) error {
 	text, err := encode("value", value)
 	if err = cmp.Or(present(ctx, "registry", r), rules.ValidateUTF8("name", name), err); err != nil {
 		return err
 	}
-	payload, err := json.Marshal(named{name, text})
-	if err != nil {
-		return invalid("value", "the signal has no JSON form: %v", err)
-	}
 	if err := checkRunning(ctx, r, id); err != nil {
 		return err
 	}
-	_, err = r.AppendEvent(ctx, id, registry.ProcessEventAppendRequest{EventType: EventSignal, Payload: payload}, nil)
+	return appendEntry(ctx, r, id, &journal.Entry{Kind: journal.KindSignal, Name: name, Value: text})
+}
+
+// appendEntry appends a signal or an answer, which need no lease.
+func appendEntry(ctx context.Context, r registry.Registry, id string, entry *journal.Entry) error {
+	request, err := entry.Request()
+	if err != nil {
+		return invalid("value", "the value has no JSON form: %v", err)
+	}
+	_, err = r.AppendEvent(ctx, id, request, nil)
 	return err
 }
 
@@ -290,7 +290,7 @@ func checkRunning(ctx context.Context, r registry.Registry, id string) error {
 
 // Cancel asks that a job stops. If a worker runs it, the handler's context ends
 // with ErrCancelRequested, and the job ends as cancelled unless the handler
-// finishes it all the same. Errors: NotFound, Terminal (the job has ended).
+// finishes it all the same, with no [Do] or wait interrupted. Errors: NotFound, Terminal (the job has ended).
 func Cancel(ctx context.Context, r registry.Registry, id, reason string) error {
 	if err := cmp.Or(present(ctx, "registry", r), rules.ValidateUTF8("reason", reason)); err != nil {
 		return err

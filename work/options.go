@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/holdfast-registry/holdfast/client"
+	"github.com/holdfast-registry/holdfast/internal/journal"
 	"github.com/holdfast-registry/holdfast/internal/probe"
 	"github.com/holdfast-registry/holdfast/internal/rules"
 	"github.com/holdfast-registry/holdfast/registry"
@@ -50,6 +51,8 @@ type workerOptions struct {
 	stopTimeout time.Duration
 	// kit is the URL of the `holdfast break` that has started this program, or empty.
 	kit string
+	// dryRun is set by worktest.Replay.
+	dryRun journal.DryRun
 }
 
 // WithWorkerID sets the owner id of the worker's leases. Workers may share an
@@ -112,9 +115,8 @@ func newWorkerOptions(r Registry, opts []WorkerOption) workerOptions {
 	if c, ok := r.(*client.Client); ok {
 		o.lifetime = c.Context()
 	}
-	if o.kit = os.Getenv(probe.Variable); o.kit != "" {
-		o.middleware = []Middleware{tellOfHandler}
-	}
+	o.kit = os.Getenv(probe.Variable)
+	o.dryRun, _ = r.(journal.DryRun)
 	for _, opt := range opts {
 		opt(&o)
 	}

@@ -2,12 +2,13 @@ package work
 
 import (
 	"cmp"
-	"encoding/json"
 	"errors"
 	"fmt"
+	"runtime/debug"
 	"strings"
 	"time"
 
+	"github.com/holdfast-registry/holdfast/internal/journal"
 	"github.com/holdfast-registry/holdfast/internal/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -25,13 +26,22 @@ const (
 	// FailureCannotWait: the registry refused to let the job wait without a worker,
 	// or the job is started once at most.
 	FailureCannotWait = rules.FailureCannotWait
-	// FailureStepChanged: the job went on after its end, and the handler cannot read a result that
-	// it had kept.
+	// FailureStepChanged: the handler does not fit the job's journal. A recorded value no longer
+	// decodes, a name belongs to another kind of call, or a recorded version is too new.
 	FailureStepChanged = rules.FailureStepChanged
+	// FailureInvalidStep: the handler uses steps in a way that a replay could not follow, such as one
+	// name twice in a scope.
+	FailureInvalidStep = rules.FailureInvalidStep
+	// FailureStepTimeout: a step took longer than its [StepTimeout]. It may have taken effect.
+	FailureStepTimeout = "step_timeout"
+	// FailureInterrupted: the caller's context ended a step or wait. The step may have taken effect.
+	FailureInterrupted = rules.FailureInterrupted
+	// FailureNoAnswer: a [Question] has expired.
+	FailureNoAnswer = "no_answer"
 )
 
-// Fail is an error with which a handler ends its job as failed, without another
-// attempt. The code is for programs: see Failure. The error may be nil.
+// Fail returns an error that fails the job, or the step of [Do] whose function returns it, without
+// another attempt. The code is for programs: see [Failure] and [StepError]. err may be nil.
 func Fail(code string, err error) error { return &codedError{code: code, cause: err, final: true} }
 
 // Code gives an error a code for programs: see Failure. The job is tried again as
@@ -98,13 +108,21 @@ func (e *retryError) Unwrap() error { return e.cause }
 func failureOf(err error) (failure registry.RunFailure, final bool) {
 	var coded *codedError
 	if !errors.As(err, &coded) {
-		return registry.RunFailure{Code: FailureHandler, Message: truncate(err.Error())}, false
+		failure = registry.RunFailure{Code: FailureHandler, Message: truncate(err.Error())}
+		if step, ok := errors.AsType[*StepError](err); ok {
+			failure.Code = truncate(cmp.Or(step.Code, FailureHandler))
+		}
+		return failure, false
 	}
 	failure.Code = truncate(cmp.Or(coded.code, FailureHandler))
 	if coded.cause != nil {
 		failure.Message = truncate(coded.cause.Error())
 	}
 	return failure, errors.Is(err, errFinal)
+}
+
+func panicError(panicked any) error {
+	return &codedError{code: FailurePanic, cause: fmt.Errorf("%v\n\n%s", panicked, debug.Stack())}
 }
 
 // retryOf says when a job is tried again after an error of its handler.
@@ -165,7 +183,7 @@ func success(value any) registry.ProcessAwaitOutput {
 	text, ok := value.(registry.JSON)
 	if !ok || text == nil {
 		var err error
-		if text, err = json.Marshal(value); err != nil {
+		if text, err = journal.Marshal(value); err != nil {
 			return failed(FailureOutput, fmt.Sprintf("the handler's value has no JSON form: %v", err))
 		}
 	}

@@ -13,12 +13,17 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// eventWatcher is a registry that can push events. The one in memory cannot.
+// eventWatcher is a registry that can stream events.
 type eventWatcher interface {
 	WatchEvents(registry.EventWatch) *client.EventWatch
 }
 
 var _ eventWatcher = (*client.Client)(nil)
+
+// eventAwaiter is a registry that can wait for an event, such as the one in memory.
+type eventAwaiter interface {
+	AwaitEvent(ctx context.Context, processID, eventType string, after uint64) (registry.ProcessEvent, error)
+}
 
 // watchDelay is how long a run lasts before its events are watched. Short runs
 // look for requests only once, when they start.
@@ -29,18 +34,23 @@ const watchDelay = 100 * time.Millisecond
 // watch reports requests to cancel at once.
 func (w *Worker) followRequests(ctx context.Context, run *Run, finished <-chan struct{}) {
 	interval := w.leaseTTL / 3
-	first := min(watchDelay, interval)
-	select {
-	case <-finished:
-		return
-	case <-time.After(first):
+	watcher, streams := w.registry.(eventWatcher)
+	awaiter, awaits := w.registry.(eventAwaiter)
+	var first time.Duration
+	if streams { // a watch costs a round trip, which short runs are spared
+		first = min(watchDelay, interval)
+		select {
+		case <-finished:
+			return
+		case <-time.After(first):
+		}
 	}
 	var watching sync.WaitGroup
 	defer watching.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	watching.Go(func() { <-finished; cancel() })
-	if watcher, ok := w.registry.(eventWatcher); ok {
-		watching.Go(func() { w.watchCancelRequest(ctx, watcher, run) })
+	if streams || awaits {
+		watching.Go(func() { w.watchCancelRequest(ctx, watcher, awaiter, run) })
 	}
 	for wait := interval - first; retry.Sleep(ctx, wait); wait = interval {
 		if err := w.checkRequests(ctx, run); err != nil && ctx.Err() == nil {
@@ -49,12 +59,18 @@ func (w *Worker) followRequests(ctx context.Context, run *Run, finished <-chan s
 	}
 }
 
-func (w *Worker) watchCancelRequest(ctx context.Context, watcher eventWatcher, run *Run) {
-	watch := watcher.WatchEvents(registry.EventWatch{
-		ProcessID: run.granted.ProcessID, EventType: registry.EventCancelRequested, After: registry.EventCursor{Life: run.process.Life},
-	})
-	defer watch.Close()
-	event, err := watch.Next(ctx)
+func (w *Worker) watchCancelRequest(ctx context.Context, watcher eventWatcher, awaiter eventAwaiter, run *Run) {
+	var event registry.ProcessEvent
+	var err error
+	if watcher != nil {
+		watch := watcher.WatchEvents(registry.EventWatch{
+			ProcessID: run.granted.ProcessID, EventType: registry.EventCancelRequested, After: registry.EventCursor{Life: run.process.Life},
+		})
+		defer watch.Close()
+		event, err = watch.Next(ctx)
+	} else {
+		event, err = awaiter.AwaitEvent(ctx, run.granted.ProcessID, registry.EventCancelRequested, 0)
+	}
 	if err == nil {
 		run.interrupt(ErrCancelRequested, func() { run.cancelling = cancelReason(event) })
 	} else if ctx.Err() == nil {

@@ -3,15 +3,14 @@ package work
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"runtime/debug"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/holdfast-registry/holdfast/client"
+	"github.com/holdfast-registry/holdfast/internal/journal"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -31,15 +30,14 @@ var (
 // Run is one attempt at a job. Its handler gets it. All methods are safe for
 // concurrent use.
 type Run struct {
+	worker   *Worker
 	registry Registry
 	process  registry.ProcessRecord
 	granted  registry.ProcessLease
 	attempt  uint64
 	began    time.Duration
 	lease    *client.Lease
-	journal  journal
-	// kit is workerOptions.kit.
-	kit string
+	journal  runJournal
 
 	mu sync.Mutex
 	// stop cancels the handler's context. cause is set by the first interrupt,
@@ -56,8 +54,7 @@ type Run struct {
 	unkept error
 }
 
-// ID returns the id of the job. With the name of a step it makes a key by which
-// others can tell a repeated request.
+// ID returns the ID of the job.
 func (r *Run) ID() string { return r.process.ID }
 
 // Process returns the record as it was when the attempt began.
@@ -76,11 +73,12 @@ func (r *Run) Lease() *client.Lease { return r.lease }
 // handler that returns the error of a value that can never be stored ends its
 // job as failed.
 func (r *Run) Progress(value any) error {
-	payload, err := json.Marshal(value)
+	payload, err := journal.Marshal(value)
 	if err != nil {
 		return Fail(FailureOutput, fmt.Errorf("the progress has no JSON form: %w", err))
 	}
-	_, err = r.lease.AppendEvent(r.lease.Context(), registry.ProcessEventAppendRequest{EventType: EventProgress, Payload: payload})
+	stored, err := r.lease.AppendEvent(r.lease.Context(), registry.ProcessEventAppendRequest{EventType: EventProgress, Payload: payload})
+	r.journal.noteOwnEvent(stored.Event.Sequence)
 	if neverStored(err) {
 		return Fail(FailureOutput, fmt.Errorf("the progress cannot be stored: %w", err))
 	}
@@ -119,6 +117,36 @@ func (r *Run) requestReason(at **string) (string, bool) {
 	return **at, true
 }
 
+// stopRequested reports whether the job is to be canceled or abandoned.
+func (r *Run) stopRequested() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.cancelling != nil || r.abandoning != nil
+}
+
+// trouble returns why this worker must start no further step, or nil. A cancel request is no such
+// reason, because the handler may run clean-up steps.
+func (r *Run) trouble() error {
+	if err := r.lease.Err(); err != nil {
+		return err
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	switch {
+	case r.ended:
+		return ErrProcessEnded
+	case r.draining:
+		return ErrDraining
+	}
+	return nil
+}
+
+func (r *Run) parked() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.parking != nil
+}
+
 // interrupt cancels the handler's context, now or when it starts. note records
 // why, under the lock.
 func (r *Run) interrupt(cause error, note func()) {
@@ -143,7 +171,7 @@ func (r *Run) start(stop context.CancelCauseFunc) {
 }
 
 func (w *Worker) newRun(claim *registry.ClaimedProcess, began time.Duration) *Run {
-	run := &Run{registry: w.registry, process: claim.Record, granted: claim.Lease, attempt: claim.Attempt, began: began, kit: w.kit}
+	run := &Run{worker: w, registry: w.registry, process: claim.Record, granted: claim.Lease, attempt: claim.Attempt, began: began}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.runs[run] = struct{}{}
@@ -221,7 +249,7 @@ func (w *Worker) perform(ctx, writeCtx context.Context, run *Run) result {
 	}
 	output, err := w.runHandler(writeCtx, run)
 	if err == nil && !run.parked() {
-		w.tellOfKeptSteps(run.lease.Context(), run)
+		run.reportUnused()
 		return endWith(OutcomeCompleted, output, nil)
 	}
 	if end := run.interrupted(err); end != nil {
@@ -231,13 +259,16 @@ func (w *Worker) perform(ctx, writeCtx context.Context, run *Run) result {
 		err = cmp.Or(run.mayPark(), err)
 	}
 	failure, final := failureOf(err)
+	output, recorded := run.failedOutput(err)
 	switch {
 	case run.lease.Err() != nil:
 		return result{outcome: OutcomeLost, err: errors.Join(run.lease.Err(), err)}
+	case recorded:
+		return endWith(OutcomeFailed, output, err)
 	case snoozed(err):
 		return result{outcome: OutcomeWaiting, retry: retryOf(err, nil)}
 	case final || run.process.Disposition != registry.Rerunnable:
-		return endWith(OutcomeFailed, failed(failure.Code, failure.Message), err)
+		return endWith(OutcomeFailed, output, err)
 	}
 	return result{outcome: OutcomeRetried, retry: retryOf(err, &failure), err: err}
 }
@@ -312,39 +343,51 @@ func (r *Run) interrupted(err error) *result {
 
 var errGoexit = &codedError{code: FailurePanic, cause: errors.New("the handler ended its goroutine (runtime.Goexit)")}
 
-// runHandler runs the handler in a goroutine of its own, because the handler
-// may end it with runtime.Goexit, and watches for requests meanwhile. The value
-// is encoded there too, since its MarshalJSON may panic.
+// runHandler runs the passes of an attempt in a goroutine of their own, because the handler may end
+// it with runtime.Goexit, and watches for requests meanwhile.
 func (w *Worker) runHandler(writeCtx context.Context, run *Run) (output registry.ProcessAwaitOutput, err error) {
-	ctx, cancel := context.WithCancelCause(run.lease.Context())
-	defer cancel(nil)
-	run.start(cancel)
 	finished := make(chan struct{})
 	go func() {
 		defer close(finished)
-		// Stays only if the handler does not return.
-		err = errGoexit
-		defer func() {
-			if panicked := recover(); panicked != nil {
-				err = &codedError{code: FailurePanic, cause: fmt.Errorf("%v\n\n%s", panicked, debug.Stack())}
-			}
-		}()
-		var value any
-		call := func(ctx context.Context) (err error) {
-			value, err = w.handlers[run.process.Identity.Kind](ctx, run)
-			return err
+		if w.kit != "" {
+			defer run.tellOfHandler()()
 		}
-		for _, around := range slices.Backward(w.middleware) {
-			next := call
-			call = func(ctx context.Context) error { return around(ctx, run, next) }
-		}
-		if err = call(ctx); err == nil {
-			output = success(value)
+		for next := new(pass); next != nil; {
+			func(p *pass) {
+				ctx := p.begin(run)
+				err = errGoexit // stays only if the handler does not return
+				defer func() {
+					if panicked := recover(); panicked != nil {
+						err = panicError(panicked)
+					}
+					next, err = p.finish(ctx, err)
+				}()
+				markHandler(func() { output, err = w.callHandler(ctx, p) })
+			}(next)
 		}
 	}()
 	w.followRequests(writeCtx, run, finished)
 	<-finished
 	return output, err
+}
+
+// callHandler calls the handler through the middleware. It encodes the value too, since its
+// MarshalJSON may panic.
+func (w *Worker) callHandler(ctx context.Context, p *pass) (registry.ProcessAwaitOutput, error) {
+	var value any
+	call := func(ctx context.Context) (err error) {
+		p.enterHandler(ctx)
+		value, err = w.handlers[p.run.process.Identity.Kind](ctx, p.run)
+		return err
+	}
+	for _, around := range slices.Backward(w.middleware) {
+		next := call
+		call = func(ctx context.Context) error { return around(ctx, p.run, next) }
+	}
+	if err := call(ctx); err != nil {
+		return registry.ProcessAwaitOutput{}, err
+	}
+	return success(value), nil
 }
 
 func (r *Run) report(outcome Outcome, now time.Duration) Settled {

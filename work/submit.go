@@ -67,9 +67,11 @@ func Attempts(n uint64) Option {
 // is 366 days, and no wait is longer. The defaults are DefaultFirstWait and
 // DefaultLongestWait.
 func Backoff(first, longest time.Duration) Option {
-	return func(r *registry.ProcessRegistration) {
-		r.Policy.Backoff = registry.Backoff{FirstMs: milliseconds(first), LongestMs: limit(max(0, longest))}
-	}
+	return func(r *registry.ProcessRegistration) { r.Policy.Backoff = backoff(first, longest) }
+}
+
+func backoff(first, longest time.Duration) registry.Backoff {
+	return registry.Backoff{FirstMs: milliseconds(first), LongestMs: limit(max(0, longest))}
 }
 
 // AttemptTimeout sets how long an attempt may take. Then its context ends, and

@@ -42,6 +42,8 @@ type Worker struct {
 
 	// slots has a token for each running handler.
 	slots chan struct{}
+	// warned has the warnings about handlers that have been logged.
+	warned sync.Map
 
 	mu      sync.Mutex
 	running bool
@@ -290,7 +292,7 @@ const (
 	// OutcomeRetried: the attempt failed. The job is tried again, unless that was
 	// the last attempt that it may have.
 	OutcomeRetried Outcome = "retried"
-	// OutcomeWaiting: the job waits without a worker, for example in WaitFor.
+	// OutcomeWaiting: the job waits without a worker, for example for a signal or a step's backoff.
 	OutcomeWaiting Outcome = "waiting"
 	// OutcomeReleased: the process was given back unfinished. The worker drained,
 	// a sweep took it from a dead holder, or another owner has it.

@@ -8,13 +8,13 @@ import (
 	"slices"
 	"strings"
 	"time"
-	"unicode"
 
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-registry/holdfast/client"
 	"github.com/holdfast-registry/holdfast/cluster"
 	"github.com/holdfast-registry/holdfast/internal/node"
+	"github.com/holdfast-registry/holdfast/internal/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -164,23 +164,13 @@ func (a *app) emitRecovered(r recovered, nodeID string, err error) error {
 		t.line("")
 		t.line("No token of the old cluster is valid. Once " + nodeID + " runs, make these anew with an operator's certificate, and give them to their programs:")
 		for _, token := range r.VoidTokens {
-			command := fmt.Sprintf("  holdfast token create --name %s --role %s", shellWord(token.Name), token.Role)
+			command := fmt.Sprintf("  holdfast token create --name %s --role %s", rules.ShellWord(oneLine(token.Name)), token.Role)
 			if len(token.Kinds) > 0 {
-				command += " --kinds " + shellWord(strings.Join(token.Kinds, ","))
+				command += " --kinds " + rules.ShellWord(oneLine(strings.Join(token.Kinds, ",")))
 			}
 			t.line(command)
 		}
 	})
-}
-
-// shellWord quotes a text for a shell if it has to be.
-func shellWord(text string) string {
-	if text != "" && !strings.ContainsFunc(text, func(r rune) bool {
-		return !strings.ContainsRune("-_./:,@", r) && !unicode.IsLetter(r) && !unicode.IsDigit(r)
-	}) {
-		return text
-	}
-	return "'" + strings.ReplaceAll(oneLine(text), "'", `'\''`) + "'"
 }
 
 // newestBackup returns a file as it is, and of a folder the newest backup.

@@ -71,8 +71,10 @@ type Entry struct {
 	// Attempts counts the failed runs of a step so far.
 	Attempts uint64 `json:"attempts,omitempty"`
 	DelayMs  uint64 `json:"delay_ms,omitempty"`
-	Deadline bool   `json:"deadline,omitempty"`
-	Causes   []Path `json:"causes,omitempty"`
+	// Exhausted marks a failure that the step did not choose: it, or a cause, ran out of attempts.
+	Exhausted bool   `json:"exhausted,omitempty"`
+	Deadline  bool   `json:"deadline,omitempty"`
+	Causes    []Path `json:"causes,omitempty"`
 	// After is the latest failure that was recorded when the step's function started.
 	After    Path   `json:"after,omitempty"`
 	Signal   string `json:"signal,omitempty"`
@@ -103,7 +105,7 @@ func (e *Entry) Failure() bool {
 // DueMs returns when a timer fires or a backoff ends, on the cluster's clock.
 func (e *Entry) DueMs() uint64 { return e.AtMs + e.DelayMs }
 
-// Request returns the event that stores the entry. It fills in Name.
+// Request returns the event that stores the entry, and fills in the fields that follow from the key.
 func (e *Entry) Request() (registry.ProcessEventAppendRequest, error) {
 	request := registry.ProcessEventAppendRequest{EventType: rules.EventStep}
 	var key string
@@ -139,7 +141,7 @@ func (e *Entry) Request() (registry.ProcessEventAppendRequest, error) {
 		sum := sha256.Sum256(request.Payload)
 		key = fmt.Sprintf("%s%x", keyNote, sum[:16])
 	}
-	if key != "" {
+	if e.place, _, _ = splitKey(key); key != "" {
 		request.Replay = &registry.Replay{Key: key}
 	}
 	return request, err

@@ -35,6 +35,8 @@ const (
 	FailureOutput      = "output_refused"
 	FailureCannotWait  = "cannot_wait"
 	FailureStepChanged = "step_changed"
+	FailureInvalidStep = "invalid_step"
+	FailureInterrupted = "interrupted"
 )
 
 // Unforeseen tells a failure that happened to a program from one that it has chosen, such as a
@@ -44,7 +46,7 @@ func Unforeseen(failure *registry.ProcessAwaitOutput) bool {
 	case registry.ClassInternal, registry.ClassUnavailable, registry.ClassResourceLimit, registry.ClassTimeout:
 		return true
 	}
-	return slices.Contains([]string{FailureHandler, FailurePanic, FailureOutput, FailureCannotWait, FailureStepChanged}, failure.Code)
+	return slices.Contains([]string{FailureHandler, FailurePanic, FailureOutput, FailureCannotWait, FailureStepChanged, FailureInvalidStep, FailureInterrupted}, failure.Code)
 }
 
 // FailureCode is the code of the failure with which a process has ended, or its

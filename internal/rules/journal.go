@@ -2,8 +2,8 @@ package rules
 
 import "strings"
 
-// The names under which package work keeps the journal of a job in its events. The leader reads
-// them when a job goes on. They are stored, and never change.
+// The names under which package work keeps the journal of a job in its events. They are stored,
+// and never change. Package journal has the rules for them.
 const (
 	EventStep     = "work.step"
 	EventProgress = "work.progress"

@@ -62,6 +62,7 @@ type log struct {
 	nowMs   func() uint64
 	index   uint64
 	waiting decide.Waiting
+	watches watches
 	// pruneMs is when what has outlived its time is looked for next.
 	pruneMs uint64
 }
@@ -79,6 +80,7 @@ func (l *log) append(c fsm.Command) (fsm.EntryResult, error) {
 	}
 	result, err := l.machine.Apply(l.index, term, fsm.AppendEntry(nil, term, l.nowMs(), 1, command))
 	l.waiting.Wake(result.Ready)
+	l.watches.wake(result.Changes)
 	return result, err
 }
 

@@ -1,0 +1,23 @@
+package rules
+
+import "github.com/holdfast-registry/holdfast/registry"
+
+// BackoffMs returns how long a job or a step waits after its nth failure. Spec A28.
+func BackoffMs(b registry.Backoff, failures uint64) uint64 {
+	longest, factor := b.LongestMs, b.FactorPercent
+	if longest == 0 {
+		longest = registry.MaxDelayMs
+	}
+	if factor == 0 {
+		factor = 200
+	}
+	wait := b.FirstMs
+	for ; failures > 1 && wait < longest; failures-- {
+		next := wait * factor / 100
+		if next == wait {
+			break
+		}
+		wait = next
+	}
+	return min(wait, longest)
+}

@@ -1,0 +1,74 @@
+package memory
+
+import (
+	"context"
+	"sync"
+
+	"github.com/holdfast-registry/holdfast/internal/rules"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// AwaitEvent waits for the first event of a type with a sequence greater than after, as the
+// client's method of that name does. A worker uses it to learn of a cancel request at once.
+// Errors: NotFound, and that of the context.
+func (r *Registry) AwaitEvent(ctx context.Context, processID, eventType string, after uint64) (registry.ProcessEvent, error) {
+	if err := rules.ValidateContext(ctx); err != nil {
+		return registry.ProcessEvent{}, err
+	}
+	changed := make(chan struct{}, 1)
+	defer r.log.watches.add(processID, changed)()
+	for {
+		from := after
+		for event, err := range registry.Each(ctx, func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.ProcessEvent], error) {
+			return r.EventsAfter(ctx, processID, from, page)
+		}) {
+			if err != nil || event.EventType == eventType {
+				return event, err
+			}
+			after = event.Sequence
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return registry.ProcessEvent{}, ctx.Err()
+		}
+	}
+}
+
+// watches notifies callers of changes to the processes that they follow.
+type watches struct {
+	mu        sync.Mutex
+	byProcess map[string]map[chan struct{}]bool
+}
+
+func (w *watches) add(processID string, changed chan struct{}) (remove func()) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.byProcess == nil {
+		w.byProcess = make(map[string]map[chan struct{}]bool)
+	}
+	if w.byProcess[processID] == nil {
+		w.byProcess[processID] = make(map[chan struct{}]bool)
+	}
+	w.byProcess[processID][changed] = true
+	return func() {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		if delete(w.byProcess[processID], changed); len(w.byProcess[processID]) == 0 {
+			delete(w.byProcess, processID)
+		}
+	}
+}
+
+func (w *watches) wake(changes []registry.ProcessChange) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, change := range changes {
+		for changed := range w.byProcess[change.ProcessID] {
+			select {
+			case changed <- struct{}{}:
+			default:
+			}
+		}
+	}
+}

@@ -1,0 +1,363 @@
+package work
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/holdfast-registry/holdfast/internal/journal"
+	"github.com/holdfast-registry/holdfast/internal/probe"
+	"github.com/holdfast-registry/holdfast/internal/retry"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// call is one call of a step, wait or version marker. It holds the journal's lock from enter to leave.
+type call struct {
+	*pass
+	// step is the function that made the call, and scope is where its name is resolved.
+	step  *stepRun
+	scope journal.Path
+	// named is false for the deprecated calls, whose errors do not end the attempt.
+	named bool
+	// misuse is a fault in the handler's code that the call will report.
+	misuse error
+	// fresh is the number of the first read of the journal that starts after the call did.
+	fresh uint64
+}
+
+// stepRun is one run of a step's function, or of the handler.
+type stepRun struct {
+	pass   *pass
+	parent *stepRun
+	depth  int
+	frame  *journal.Frame
+	// ctx is the context that the function was given.
+	ctx context.Context
+	// path is empty for the handler, and for a deprecated Step that cannot be a scope.
+	path    journal.Path
+	counted bool
+	// calls counts the inner calls in progress.
+	calls    int
+	returned bool
+	// stopped is set when an inner call has returned the pass's stop error.
+	stopped bool
+	// interrupted has the inner interruptions that are not recorded yet.
+	interrupted []interruption
+}
+
+type interruption struct {
+	*journal.Entry
+	started bool
+}
+
+const (
+	namedCall      = true
+	deprecatedCall = false
+)
+
+// enter starts a call. The caller must defer leave, and then call load.
+func (r *Run) enter(ctx context.Context, named bool) *call {
+	j := &r.journal
+	j.mu.Lock()
+	s := scopeOf(ctx)
+	if s.step == nil || s.step.pass.run != r {
+		s.step = &j.pass.root
+	}
+	c := &call{pass: s.step.pass, step: s.step, scope: s.path, named: named, fresh: j.reads + 1}
+	c.place()
+	c.pass.named = c.pass.named || named
+	c.concurrent = c.concurrent || c.step.calls > 0
+	// An inner call is in flight instead of the step that makes it.
+	if c.step.calls++; c.step.calls > 1 || c.step.parent == nil {
+		c.inFlight++
+	}
+	return c
+}
+
+// place corrects or rejects a call whose context does not lead to the step that makes it.
+func (c *call) place() {
+	for c.step.returned {
+		if c.step, c.scope = c.step.parent, c.step.parent.path; c.named {
+			c.misuse = errReturned
+		}
+	}
+	if len(c.running) > c.step.depth && inspectStack().steps > c.step.depth {
+		for s := range c.running {
+			if s.depth == len(c.running) { // every other running step encloses it
+				c.step, c.scope = s, s.path
+			}
+		}
+		if c.named {
+			c.misuse = Fail(FailureInvalidStep, errors.New("a step or wait inside a step was given an outer context: pass on the context that the step's function received"))
+		}
+	}
+	for s := c.step; c.named && c.misuse == nil && s.parent != nil; s = s.parent {
+		if s.path == "" {
+			c.misuse = Fail(FailureInvalidStep, errors.New("a named step or wait is inside a work.Step whose name is used more than once: change the outer step to work.Do first"))
+		}
+	}
+}
+
+func (c *call) leave() {
+	s := c.step
+	if s.calls--; s.calls > 0 || s.parent == nil || s.returned {
+		c.land()
+	}
+	if s.calls == 0 && s.returned {
+		c.notify()
+	}
+	c.run.journal.mu.Unlock()
+}
+
+// load makes the journal available to the call.
+func (c *call) load(ctx context.Context) error {
+	switch {
+	case c.misuse == errReturned:
+		return c.misuse
+	case c.misuse != nil:
+		return c.end(c.misuse)
+	}
+	if err := c.read(ctx, 1); err != nil {
+		return err
+	}
+	if c.replay == nil {
+		c.startReplay()
+	}
+	if c.stop == nil {
+		c.warnOfFailedStep()
+	}
+	return nil
+}
+
+// read brings the journal up to date. A named call does so even if ctx has ended, because it still
+// returns recorded outcomes.
+func (c *call) read(ctx context.Context, number uint64) error {
+	j := &c.run.journal
+	if j.lastRead >= number {
+		return nil
+	}
+	if !c.named {
+		return c.run.readJournal(ctx, number)
+	}
+	ctx, cancel := c.run.whileLeased(ctx)
+	defer cancel()
+	var err error
+	j.unlocked(func() {
+		err = retryWhileTrusted(ctx, c.run.lease, func(ctx context.Context) error {
+			j.mu.Lock()
+			defer j.mu.Unlock()
+			return c.run.readJournal(ctx, number)
+		})
+	})
+	return c.ours(err)
+}
+
+// end ends the attempt, and returns the error for the handler.
+func (c *call) end(reason error) error {
+	for s := c.step; s != nil; s = s.parent {
+		s.stopped = true
+	}
+	return c.halt(reason)
+}
+
+// ours handles an error that is not the step's. After a named call it ends the attempt, so that a
+// handler cannot mistake it for a failure and fall back.
+func (c *call) ours(err error) error {
+	if err != nil && c.named {
+		return c.end(err)
+	}
+	return err
+}
+
+// mayProceed is called before anything that the journal does not have yet. key identifies the call
+// across passes.
+func (c *call) mayProceed(key string) error {
+	delete(c.expected, key)
+	if c.stop == ErrWaiting {
+		c.noteLate(key)
+	}
+	return c.stopError()
+}
+
+// stopError returns the error that has ended the attempt, or nil.
+func (c *call) stopError() error {
+	if c.stop != nil {
+		return c.end(c.stop)
+	}
+	if c.named {
+		return c.ours(c.run.trouble())
+	}
+	return nil
+}
+
+// errCut reports that the caller's context has ended a named call.
+var errCut = errors.New("the caller's context has ended")
+
+// prepare is called before a step's function runs, or before a wait starts or blocks. step is the
+// step's name, or empty for a wait. Errors: errCut, and those that end the attempt.
+func (c *call) prepare(ctx context.Context, step string) error {
+	check := func() error {
+		if err := c.stopError(); err != nil || !c.named || ctx.Err() == nil {
+			return err
+		}
+		return errCut
+	}
+	if j := &c.run.journal; c.named && j.stale() {
+		if err := c.read(ctx, j.reads+1); err != nil {
+			return err
+		}
+	}
+	if err := check(); err != nil {
+		return err
+	}
+	if err := c.awaitAlignment(step); err != nil {
+		return err
+	}
+	if err := c.recordInterruptions(ctx, c.step, all); err != nil {
+		return err
+	}
+	return check()
+}
+
+// alignmentTime is how long another goroutine may take to replay its results after a stand-in.
+const alignmentTime = 250 * time.Millisecond
+
+// awaitAlignment restarts the handler if a stand-in error has led it to this call.
+func (c *call) awaitAlignment(step string) error {
+	const interval = 5 * time.Millisecond
+	for waited := time.Duration(0); ; waited += interval {
+		misled := c.replay.Diverges(step)
+		if misled == "" {
+			return nil
+		}
+		if waited >= alignmentTime {
+			return c.end(divergence{misled})
+		}
+		c.run.journal.unlocked(func() { time.Sleep(interval) })
+	}
+}
+
+// checkRoom keeps a step from running if its result could not be recorded.
+func (c *call) checkRoom(name string) error {
+	if events := c.run.journal.read; events >= registry.MaxEventsPerProcess {
+		return c.ours(c.run.cannotKeep(name, fmt.Errorf("the job has %d events, which is the limit", events)))
+	}
+	return nil
+}
+
+// record stores an entry. Failures are stored one at a time, so that the journal has them in the
+// order in which the handler gets them.
+func (c *call) record(ctx context.Context, entry *journal.Entry) error {
+	if j := &c.run.journal; entry.Failure() {
+		return j.exclusively(j.failing, func() error { return c.write(ctx, entry) })
+	}
+	return c.write(ctx, entry)
+}
+
+func (c *call) write(ctx context.Context, entry *journal.Entry) error {
+	err := c.run.record(ctx, entry)
+	if c.stop != nil {
+		c.notify() // a next pass waits for the writes of this one
+	}
+	if neverStored(err) {
+		err = c.run.cannotKeep(entry.Name, err)
+	}
+	return c.ours(err)
+}
+
+// interrupt returns the error of a call that its context has ended. It is recorded only if the
+// function that made the call carries on, so that a handler which returns it can be retried.
+func (c *call) interrupt(ctx context.Context, entry *journal.Entry, started bool) error {
+	entry.Kind, entry.Deadline = journal.KindInterrupted, errors.Is(ctx.Err(), context.DeadlineExceeded)
+	entry.Error = &journal.Error{Code: FailureInterrupted, Message: truncate(context.Cause(ctx).Error())}
+	c.step.interrupted = append(c.step.interrupted, interruption{entry, started})
+	c.canceled = c.canceled || c.run.stopRequested()
+	return stepErrorOf(entry)
+}
+
+// Which interruptions recordInterruptions stores. When a step or job fails for good, only those
+// that may have had an effect matter.
+const (
+	all         = false
+	startedOnly = true
+)
+
+func (c *call) recordInterruptions(ctx context.Context, s *stepRun, skipUnstarted bool) error {
+	if len(s.interrupted) == 0 {
+		return nil
+	}
+	j := &c.run.journal
+	return j.exclusively(j.failing, func() error {
+		// An entry leaves the list after its write, so that other goroutines wait for that too.
+		for ; len(s.interrupted) > 0; s.interrupted = slices.Delete(s.interrupted, 0, 1) {
+			if next := s.interrupted[0]; next.started || !skipUnstarted {
+				if err := c.write(ctx, next.Entry); err != nil {
+					return c.end(err)
+				}
+			}
+		}
+		return nil
+	})
+}
+
+// The delay of a failure is rankDelay for each concurrent failure before it, up to maxRankDelay.
+const (
+	rankDelay    = 50 * time.Millisecond
+	maxRankDelay = time.Second
+)
+
+// failure returns the error of a recorded failure. An errgroup reports the first error that it sees,
+// so a failure that lost this race waits for the winner to cancel its context, on every replay too.
+func (c *call) failure(ctx context.Context, entry *journal.Entry) error {
+	delay := min(time.Duration(c.replay.Rank(entry.Path))*rankDelay, maxRankDelay-rankDelay)
+	if entry.Kind == journal.KindInterrupted && !entry.Deadline {
+		delay = maxRankDelay
+	}
+	if done := ctx.Done(); delay > 0 && done != nil && done != c.step.ctx.Done() {
+		c.run.journal.unlocked(func() { retry.Sleep(ctx, delay) })
+	}
+	return stepErrorOf(entry)
+}
+
+// runStep calls a step's function. name and index identify it for `holdfast break`.
+func (c *call) runStep(ctx context.Context, s *stepRun, name string, index uint64, fn func(context.Context)) {
+	s.pass, s.parent, s.depth, s.ctx = c.pass, c.step, c.step.depth+1, ctx
+	c.running[s] = true
+	defer func() {
+		if s.returned = true; s.calls > 0 {
+			c.inFlight++ // the inner calls no longer stand in for this one
+		}
+		if delete(c.running, s); c.stop != nil {
+			c.notify()
+		}
+	}()
+	c.run.journal.unlocked(func() {
+		c.run.tell(probe.StepBegan, name, int(index))
+		defer c.run.tell(probe.StepReturned, name, int(index))
+		markStep(func() { fn(context.WithValue(ctx, scopeKey{}, scope{s, s.path})) })
+	})
+}
+
+// errRehearsed makes a call of a dry run return a zero value.
+var errRehearsed = errors.New("the step was not run")
+
+// rehearse takes the place of a step or wait that is not recorded, in a dry run. It returns nil in
+// any other run.
+func (c *call) rehearse(ctx context.Context, name string, path journal.Path) error {
+	dry := c.run.worker.dryRun
+	if dry == nil {
+		return nil
+	}
+	resumes := path != "" && c.replay.Started(path)
+	if resumes {
+		c.replay.Settle(path)
+	}
+	// On the fake clock this returns when all other goroutines have replayed what they can.
+	c.run.journal.unlocked(func() { time.Sleep(time.Nanosecond) })
+	if !resumes && dry.WouldRun(name, len(c.replay.Unreached()) > 0) {
+		return errRehearsed
+	}
+	return c.block(context.WithoutCancel(ctx), &wait{signals: true, ready: func() bool { return false }})
+}

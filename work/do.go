@@ -1,0 +1,361 @@
+package work
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/holdfast-registry/holdfast/internal/journal"
+	"github.com/holdfast-registry/holdfast/internal/rules"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// Do runs fn as a durable step. It records the outcome in the job's journal, and every replay of the
+// handler gets that outcome without running fn again.
+//
+// A name is used once in its scope: a second use fails the job with [FailureInvalidStep]. In a loop,
+// add the item's ID to the name, or use [Scope]. A step is the scope of the calls that fn makes with
+// the context it receives. Do is safe to call from several goroutines.
+//
+// The value is stored as JSON, at most [registry.MaxJSONBytes], and Do returns what decodes from
+// that, on the first run too. Unexported fields are lost, and a number in an interface value is a
+// [json.Number].
+//
+// If fn fails or panics, it is retried as the options say, or else by the job's policy, without
+// using up the job's attempts. fn can return [Fail], [Code], [Retry] and [Snooze]. A final failure
+// is recorded, and Do returns a [*StepError]. It also does so if ctx ends before or while fn runs;
+// clean-up steps need [context.WithoutCancel]. Any other error, such as [ErrWaiting] or a lost lease,
+// ends the attempt: no further step starts, whatever the handler returns.
+//
+// Steps run at least once. If the worker dies before the outcome is recorded, fn runs again, even
+// with StepAttempts(1), and a step that timed out or was interrupted may have taken effect. Pass
+// [IdempotencyKey] to other services.
+func Do[T any](ctx context.Context, run *Run, name string, fn func(ctx context.Context) (T, error), opts ...StepOption) (T, error) {
+	var none T
+	if err := present(ctx, "run", run); err != nil {
+		return none, err
+	}
+	c := run.enter(ctx, namedCall)
+	defer c.leave()
+	if err := cmp.Or(rules.ValidatePresent("fn", fn), rules.ValidateAllPresent("opts", opts)); err != nil {
+		return none, c.end(Fail(FailureInvalidStep, fmt.Errorf("step %q: %w", name, err)))
+	}
+	if err := c.load(ctx); err != nil {
+		return none, err
+	}
+	return namedStep(ctx, c, c.step.path, c.scope.Child(name), fn, opts)
+}
+
+// StepOption changes how [Do] runs a step.
+type StepOption func(*stepOptions)
+
+type stepOptions struct {
+	journal.RetryPolicy
+	timeout time.Duration
+}
+
+// StepAttempts sets how many runs of the step may fail before the failure is final; 0 is no limit.
+// The default is the job's [Attempts], or 1 in a job with [Once]. A run that a worker's death or a
+// suspension cuts short does not count.
+func StepAttempts(n uint64) StepOption { return func(o *stepOptions) { o.Attempts = n } }
+
+// StepBackoff sets the exponential backoff between the runs of the step, as [Backoff] does for the
+// job, which is the default. Backoffs of a few seconds in all wait in the worker; longer ones suspend
+// the job.
+func StepBackoff(first, longest time.Duration) StepOption {
+	return func(o *stepOptions) { o.Backoff = backoff(first, longest) }
+}
+
+// StepTimeout cancels the context of each run of the step after d; 0 is no limit. A run that then
+// returns an error has failed with [FailureStepTimeout], and is retried like any other.
+func StepTimeout(d time.Duration) StepOption { return func(o *stepOptions) { o.timeout = d } }
+
+// StepError is the final failure of a step or wait. It has the same value on the first run and on
+// every replay, so it does not wrap the function's error: tell failures apart by [Code] or [Fail].
+//
+// If the handler returns it, wrapped or not, the job fails at once, and `holdfast process continue`
+// runs the step again. The exception is an interruption that the handler has not acted on, which
+// fails only the attempt.
+type StepError struct {
+	// Step is the path of the step, such as "order/charge".
+	Step string
+	// Code is the one that the function chose, or a constant such as [FailureHandler],
+	// [FailureStepTimeout] or [FailureInterrupted].
+	Code, Message string
+
+	path journal.Path
+}
+
+func (e *StepError) Error() string {
+	if e.Message == "" {
+		return fmt.Sprintf("step %q failed: %s", e.Step, e.Code)
+	}
+	return fmt.Sprintf("step %q failed: %s: %s", e.Step, e.Code, e.Message)
+}
+
+// Is matches [ErrNoAnswer] if a [Question] has expired.
+func (e *StepError) Is(target error) bool { return target == ErrNoAnswer && e.Code == FailureNoAnswer }
+
+func stepErrorOf(entry *journal.Entry) error {
+	return &StepError{Step: entry.Path.String(), Code: entry.Error.Code, Message: entry.Error.Message, path: entry.Path}
+}
+
+// stepErrorPaths returns the paths of all step errors that err wraps.
+func stepErrorPaths(err error) (paths []journal.Path) {
+	for _, wrapped := range errorTree(err) {
+		if failed, ok := wrapped.(*StepError); ok && failed != nil {
+			paths = append(paths, failed.path)
+		}
+	}
+	return paths
+}
+
+// errorTree returns err and all errors that it wraps, in the order in which errors.Is visits them.
+func errorTree(err error) []error {
+	switch wrapper := err.(type) {
+	case nil:
+		return nil
+	case interface{ Unwrap() []error }:
+		tree := []error{err}
+		for _, wrapped := range wrapper.Unwrap() {
+			tree = append(tree, errorTree(wrapped)...)
+		}
+		return tree
+	}
+	return append([]error{err}, errorTree(errors.Unwrap(err))...)
+}
+
+// claim uses a name, and returns its recorded outcome or nil.
+func (c *call) claim(owner, path journal.Path, kind journal.Kind) (*journal.Entry, error) {
+	outcome, err := c.replay.Claim(c.step.frame, owner, path, kind)
+	if _, misuse := err.(journal.NameError); misuse {
+		return nil, c.end(Fail(FailureInvalidStep, err))
+	} else if err != nil {
+		return nil, c.end(Code(FailureStepChanged, err))
+	}
+	return outcome, nil
+}
+
+// namedStep replays or runs the step at path. owner is the step or question around it.
+func namedStep[T any](ctx context.Context, c *call, owner, path journal.Path, fn func(context.Context) (T, error), opts []StepOption) (value T, err error) {
+	outcome, err := c.claim(owner, path, journal.KindResult)
+	if outcome == nil && err == nil {
+		o := stepOptions{RetryPolicy: journal.PolicyOf(&c.run.process)}
+		for _, opt := range opts {
+			opt(&o)
+		}
+		outcome, err = c.runToOutcome(ctx, path, func(ctx context.Context) (any, error) { return fn(ctx) }, o)
+	}
+	switch {
+	case err == errRehearsed:
+		return value, nil
+	case err != nil:
+		return value, err
+	case outcome.Failure():
+		return value, c.failure(ctx, outcome)
+	}
+	return decodeResult[T](c, outcome)
+}
+
+// runToOutcome runs a step's function until it has a result or a final failure, and records that.
+func (c *call) runToOutcome(ctx context.Context, path journal.Path, fn func(context.Context) (any, error), o stepOptions) (*journal.Entry, error) {
+	if err := c.mayProceed(string(path)); err != nil {
+		return nil, err
+	}
+	if err := c.rehearse(ctx, path.String(), path); err != nil {
+		return nil, err
+	}
+	for {
+		err := c.awaitBackoff(ctx, path)
+		if err == nil {
+			err = c.prepare(ctx, path.String())
+		}
+		if err == nil {
+			err = c.checkRoom(path.String())
+		}
+		if err == errCut {
+			entry, retry := &journal.Entry{Path: path}, c.replay.LastRetry(path)
+			if retry != nil {
+				entry.After = retry.After
+			}
+			return nil, c.interrupt(ctx, entry, retry != nil)
+		} else if err != nil {
+			return nil, err
+		}
+		entry, err := c.runOnce(ctx, path, fn, o)
+		if err == nil {
+			err = c.record(ctx, entry)
+		}
+		if err != nil {
+			return nil, err
+		}
+		if entry.Kind != journal.KindRetry {
+			c.passedOutcome(path)
+			return entry, nil
+		}
+		if entry.Error != nil {
+			c.run.worker.logger.Warn("step failed; will retry", "job", c.run.process.ID, "step", path.String(), "attempts", entry.Attempts,
+				"backoff", time.Duration(entry.DelayMs)*time.Millisecond, "code", entry.Error.Code, "error", entry.Error.Message)
+		}
+	}
+}
+
+// passedOutcome is called when this attempt has recorded the outcome of a path.
+func (c *call) passedOutcome(path journal.Path) {
+	if c.replay.StoppedAt(path) {
+		c.passFrontier()
+	}
+}
+
+// runOnce runs a step's function once, and returns the entry to record. Spec 9.3 has the table.
+func (c *call) runOnce(ctx context.Context, path journal.Path, fn func(context.Context) (any, error), o stepOptions) (*journal.Entry, error) {
+	s := &stepRun{frame: c.replay.Enter(c.step.frame, path), path: path}
+	after := c.replay.LastFailure()
+	value, timedOut, err := c.callFunction(ctx, s, fn, o.timeout)
+
+	var entry *journal.Entry
+	var setback journal.Setback
+	if err != nil {
+		setback = setbackOf(err, c.replay.Causes(stepErrorPaths(err)))
+	}
+	final := setback.Final || len(setback.Causes) > 0
+	switch misled := c.replay.GaveUp(s.frame); {
+	case s.stopped || err != nil && c.stopError() != nil:
+		return nil, c.stopError()
+	case err != nil && !final && ctx.Err() != nil:
+		return nil, c.interrupt(ctx, &journal.Entry{Path: path, After: after, Used: c.replay.Leave(s.frame)}, true)
+	case misled != "":
+		return nil, c.end(divergence{misled})
+	case err == nil:
+		entry = &journal.Entry{Kind: journal.KindResult, Path: path}
+		if c.run.journal.unlocked(func() { entry.Value, err = journal.Marshal(value) }); err != nil {
+			return nil, c.end(c.run.cannotKeep(path.String(), err))
+		}
+	default:
+		if timedOut && !final && setback.Error != nil {
+			setback.Error = &journal.Error{Code: FailureStepTimeout, Message: truncate(fmt.Sprintf("timed out after %v: %v", o.timeout, err))}
+		}
+		entry = c.replay.AfterSetback(path, o.RetryPolicy, setback)
+	}
+	if entry.After = after; entry.Kind == journal.KindRetry {
+		c.replay.Rewind(s.frame)
+		c.failedStep = "" // the function did not carry on
+		return entry, nil
+	}
+	entry.Used = c.replay.Leave(s.frame)
+	return entry, c.recordInterruptions(ctx, s, entry.Failure())
+}
+
+// callFunction calls a step's function, and waits for the inner calls that it has left running.
+func (c *call) callFunction(ctx context.Context, s *stepRun, fn func(context.Context) (any, error), timeout time.Duration) (value any, timedOut bool, err error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	if timeout != 0 {
+		var stop context.CancelFunc
+		ctx, stop = context.WithTimeout(ctx, timeout)
+		defer stop()
+	}
+	exited := true
+	defer func() {
+		if exited { // by runtime.Goexit, so the caller never learns the outcome
+			c.end(errGoexit)
+		}
+	}()
+	c.runStep(ctx, s, s.path.String(), 0, func(ctx context.Context) {
+		defer func() {
+			if panicked := recover(); panicked != nil {
+				err = panicError(panicked)
+			}
+		}()
+		value, err = fn(ctx)
+	})
+	exited, timedOut = false, errors.Is(ctx.Err(), context.DeadlineExceeded)
+	if cancel(); s.calls > 0 {
+		c.land()
+		c.waitUntil(func() bool { return s.calls == 0 })
+		c.inFlight++
+	}
+	return value, timedOut, err
+}
+
+func setbackOf(err error, causes []journal.Path) journal.Setback {
+	failure, final := failureOf(err)
+	setback := journal.Setback{Final: final, Causes: causes}
+	if chosen, ok := errors.AsType[*retryError](err); ok {
+		setback.DelayMs = max(1, milliseconds(chosen.after))
+	}
+	if !snoozed(err) || final || len(causes) > 0 {
+		setback.Error = &journal.Error{Code: failure.Code, Message: failure.Message}
+	}
+	return setback
+}
+
+// Backoffs wait in the worker for maxInPlace per attempt. A canceled job is never woken, so its
+// clean-up steps get longer.
+const (
+	maxInPlace         = 5 * time.Second
+	maxInPlaceCanceled = time.Minute
+)
+
+// awaitBackoff waits until a step may run again.
+func (c *call) awaitBackoff(ctx context.Context, path journal.Path) error {
+	retry := c.replay.LastRetry(path)
+	if retry == nil {
+		return nil
+	}
+	j, job := &c.run.journal, &c.run.process
+	once, canceled, own := job.Disposition == registry.OwnerBound, c.run.stopRequested(), retry.Sequence > j.inherited
+	// Only a claim is subject to rates and pauses.
+	requeue := own && len(job.LimitKeys) > 0 && !once && !canceled
+	left, budget := j.until(retry.DueMs()), maxInPlace
+	if canceled {
+		budget = maxInPlaceCanceled
+	}
+	fits := j.waitedInPlace+left <= budget && (job.Policy.AttemptMs == 0 || retry.DueMs() <= c.run.granted.ClaimedAtMs+job.Policy.AttemptMs/2)
+	w := &wait{untilMs: retry.DueMs(), backoff: true, inPlace: once || fits && !requeue}
+	w.ready = func() bool { return !requeue && j.nowMs() >= w.untilMs || !own && c.backoffsWaived }
+	if w.inPlace {
+		j.waitedInPlace += left
+	}
+	return c.block(ctx, w)
+}
+
+// decodeResult decodes the recorded result of a step.
+func decodeResult[T any](c *call, entry *journal.Entry) (value T, err error) {
+	inherited, reshaped := entry.Sequence <= c.run.keptEvents(), false
+	c.run.journal.unlocked(func() {
+		if err = c.decode(entry.Value, &value); err == nil && inherited {
+			strict := json.NewDecoder(bytes.NewReader(entry.Value))
+			strict.DisallowUnknownFields()
+			reshaped = strict.Decode(new(T)) != nil
+		}
+	})
+	if reshaped {
+		c.run.journal.reshaped = append(c.run.journal.reshaped, entry.Name)
+	}
+	if err == nil {
+		return value, nil
+	}
+	var none T
+	switch err = fmt.Errorf("cannot decode the recorded result of step %q into %T: %w", entry.Name, value, err); {
+	case inherited: // an operator is watching, and every further attempt would say the same
+		err = Fail(FailureStepChanged, fmt.Errorf("%w. To run the step again, continue the job with --from", err))
+	case c.named:
+		err = Code(FailureStepChanged, err)
+	}
+	return none, c.ours(err)
+}
+
+// decode decodes a recorded value. Named calls keep numbers in interface values exact.
+func (c *call) decode(text registry.JSON, value any) error {
+	if !c.named {
+		return json.Unmarshal(text, value)
+	}
+	decoder := json.NewDecoder(bytes.NewReader(text))
+	decoder.UseNumber()
+	return decoder.Decode(value)
+}

@@ -1,0 +1,252 @@
+package work
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/holdfast-registry/holdfast/internal/journal"
+	"github.com/holdfast-registry/holdfast/internal/rules"
+)
+
+// Future is a durable wait: a [Timer], an [OnSignal] or a [Question]. Like a step, it has a name that
+// is used once in its scope. Its start is recorded when it is created, and its outcome when it is
+// awaited. It is valid only in the function that created it, and in the steps inside that.
+type Future[T any] struct {
+	run  *Run
+	path journal.Path
+	// resolve waits for the outcome and records it. result decodes a successful one.
+	resolve func(ctx context.Context, c *call) (*journal.Entry, error)
+	result  func(c *call, outcome *journal.Entry) (T, error)
+
+	// The journal's lock guards the rest. err is that of the start, or an interruption.
+	err       error
+	resolving bool
+}
+
+// Await returns the outcome of the wait, and returns the same when it is called again.
+//
+// If there is none yet, Await blocks while steps of other goroutines are in flight, then suspends the
+// job and returns [ErrWaiting]. Other errors are as for [Do]: a [*StepError] if ctx ends first or a
+// question expires, or one that ends the attempt. A deadline of ctx starts anew in every replay, so it
+// cannot limit a suspension; use a [Question] or the job's [Timeout]. A job with [Once] cannot be
+// suspended, and fails with [FailureCannotWait].
+func (f *Future[T]) Await(ctx context.Context) (T, error) {
+	var none T
+	if err := present(ctx, "future", f); err != nil {
+		return none, err
+	}
+	if f.run == nil {
+		return none, present(ctx, "run", f.run)
+	}
+	c := f.run.enter(ctx, namedCall)
+	defer c.leave()
+	if err := c.load(ctx); err != nil {
+		return none, err
+	}
+	outcome, err := f.outcome(ctx, c)
+	switch {
+	case err == errRehearsed:
+		return none, nil
+	case err != nil && err == c.stop:
+		return none, c.end(err) // the enclosing step may not be the one that created the future
+	case err != nil:
+		return none, err
+	case outcome.Failure():
+		return none, c.failure(ctx, outcome)
+	}
+	return f.result(c, outcome)
+}
+
+func (f *Future[T]) outcome(ctx context.Context, c *call) (outcome *journal.Entry, err error) {
+	if f.resolving {
+		if err := c.block(context.WithoutCancel(ctx), &wait{ready: func() bool { return !f.resolving }}); err != nil {
+			return nil, err
+		}
+	}
+	if outcome = c.replay.Outcome(f.path); f.err != nil || outcome != nil {
+		return outcome, f.err
+	}
+	f.resolving = true
+	defer func() { f.resolving = false; c.notify() }()
+	if err = c.mayProceed("await " + string(f.path)); err == nil {
+		err = c.prepare(ctx, "")
+	}
+	if err == nil {
+		outcome, err = f.resolve(ctx, c)
+	}
+	if err == nil {
+		outcome.Path = f.path
+		err = c.record(ctx, outcome)
+	}
+	switch {
+	case err == errCut:
+		err = c.interrupt(ctx, &journal.Entry{Path: f.path}, false)
+	case err == nil:
+		c.passedOutcome(f.path)
+	case err == ErrWaiting && ownDeadline(ctx, c.step.ctx):
+		c.run.warnOnce("a context deadline does not limit a wait that suspends the job: use work.Question or work.Timeout", f.path.String())
+	}
+	f.err = err
+	return outcome, err
+}
+
+// ownDeadline reports whether ctx has a deadline that it did not inherit from outer.
+func ownDeadline(ctx, outer context.Context) bool {
+	deadline, has := ctx.Deadline()
+	inherited, _ := outer.Deadline()
+	return has && !deadline.Equal(inherited)
+}
+
+// create claims the future's name, and calls start unless the outcome is recorded.
+func (f *Future[T]) create(ctx context.Context, run *Run, name string, kind journal.Kind, start func(c *call) error) *Future[T] {
+	if present(ctx, "run", run) != nil {
+		return f // Await reports it
+	}
+	c := run.enter(ctx, namedCall)
+	defer c.leave()
+	f.run, f.path = run, c.scope.Child(name)
+	if f.err = c.load(ctx); f.err != nil {
+		return f
+	}
+	outcome, err := c.claim(c.step.path, f.path, kind)
+	if err == nil && outcome == nil {
+		err = start(c)
+	}
+	if f.err = err; err == errCut {
+		f.err = c.interrupt(ctx, &journal.Entry{Path: f.path}, false)
+	}
+	return f
+}
+
+// recordStart records the start of a wait, or of a question's round.
+func (c *call) recordStart(ctx context.Context, entry *journal.Entry) error {
+	err := c.mayProceed(string(entry.Path))
+	if err == nil {
+		err = c.rehearse(ctx, entry.Path.String(), entry.Path)
+	}
+	if err == nil {
+		err = c.prepare(ctx, "")
+	}
+	if err == nil {
+		err = c.record(ctx, entry)
+	}
+	return err
+}
+
+// Timer starts a durable timer that fires after d, on the cluster's clock. Its value is the time at
+// which it was due. A timer that has started keeps its recorded duration.
+//
+//	if _, err := work.Timer(ctx, run, "grace period", 30*24*time.Hour).Await(ctx); err != nil {
+//		return err
+//	}
+func Timer(ctx context.Context, run *Run, name string, d time.Duration) *Future[time.Time] {
+	f := new(Future[time.Time])
+	f.resolve = func(ctx context.Context, c *call) (*journal.Entry, error) {
+		return &journal.Entry{Kind: journal.KindFired}, c.awaitTime(ctx, c.replay.Start(f.path).DueMs())
+	}
+	f.result = func(c *call, _ *journal.Entry) (time.Time, error) {
+		start := c.replay.Start(f.path)
+		if start == nil {
+			return time.Time{}, c.missing(f.path, "start")
+		}
+		return timeOf(start.DueMs()), nil
+	}
+	return f.create(ctx, run, name, journal.KindTimer, func(c *call) error {
+		if c.replay.Start(f.path) != nil {
+			return nil
+		}
+		delayMs := uint64(max(0, d/time.Millisecond))
+		if d%time.Millisecond > 0 {
+			delayMs++
+		}
+		return c.recordStart(ctx, &journal.Entry{Kind: journal.KindTimer, Path: f.path, DelayMs: delayMs})
+	})
+}
+
+func (c *call) awaitTime(ctx context.Context, ms uint64) error {
+	return c.block(ctx, &wait{untilMs: ms, ready: func() bool { return c.run.journal.nowMs() >= ms }})
+}
+
+// missing ends the attempt because an outcome refers to an event that is not in the journal.
+func (c *call) missing(path journal.Path, what string) error {
+	return c.end(Code(FailureStepChanged, fmt.Errorf("the journal has the outcome of %q, but not its %s", path, what)))
+}
+
+// OnSignal starts a wait for a signal that is sent with [Signal]. When it is awaited, it takes the
+// oldest signal of that name that no other wait has taken, even one that arrived earlier.
+//
+// The name also identifies the wait. A [Scope] applies only to the latter, so each iteration of a
+// loop can wait for its own "approve". A signal that does not decode into T is skipped, and shown
+// on the job as a warning.
+func OnSignal[T any](ctx context.Context, run *Run, name string) *Future[T] {
+	f := new(Future[T])
+	f.resolve = func(ctx context.Context, c *call) (*journal.Entry, error) {
+		signal, _, err := takeSignal[T](ctx, c, name)
+		if err != nil {
+			return nil, err
+		}
+		c.replay.Reserve(signal)
+		return &journal.Entry{Kind: journal.KindReceived, Signal: name, Ordinal: signal.Ordinal}, nil
+	}
+	f.result = func(c *call, outcome *journal.Entry) (T, error) {
+		signal := c.replay.Signal(outcome.Signal, outcome.Ordinal)
+		if signal == nil {
+			var none T
+			return none, c.missing(f.path, "signal")
+		}
+		return decodeResult[T](c, &journal.Entry{Name: outcome.Name, Sequence: outcome.Sequence, Value: signal.Value})
+	}
+	return f.create(ctx, run, name, journal.KindListen, func(c *call) error {
+		if c.replay.Start(f.path) != nil {
+			return nil
+		}
+		return c.recordStart(ctx, &journal.Entry{Kind: journal.KindListen, Path: f.path, Signal: name})
+	})
+}
+
+// takeSignal returns the oldest free signal that decodes. The caller marks it as taken.
+func takeSignal[T any](ctx context.Context, c *call, name string) (signal *journal.Entry, value T, err error) {
+	arrived := func() bool { return c.replay.NextSignal(name) != nil }
+	for {
+		if !arrived() {
+			if err = c.read(ctx, c.fresh); err == nil && !arrived() {
+				err = c.awaitEvent(ctx, &wait{signals: true, ready: arrived})
+			}
+			if err != nil {
+				return nil, value, err
+			}
+		}
+		var decoded T
+		signal = c.replay.NextSignal(name)
+		if err = c.decode(signal.Value, &decoded); err == nil {
+			return signal, decoded, nil
+		}
+		err = fmt.Errorf("cannot decode signal %q into %T: %w", name, value, err)
+		c.replay.Reserve(signal)
+		if err = c.skip(ctx, signal, &journal.Entry{Signal: name, Ordinal: signal.Ordinal}, err); err != nil {
+			c.replay.Release(signal)
+			return nil, value, err
+		}
+	}
+}
+
+// awaitEvent blocks for a signal, an answer or a child.
+func (c *call) awaitEvent(ctx context.Context, w *wait) error {
+	if err := c.prepare(ctx, ""); err != nil {
+		return err
+	}
+	return c.block(ctx, w)
+}
+
+// skip records that a signal or answer does not decode, so that it cannot block the job.
+func (c *call) skip(ctx context.Context, bad, note *journal.Entry, why error) error {
+	// A deprecated wait does not record what it took. If the job has moved past this value, it did
+	// decode once, and the fault is in the new code.
+	if !c.named && c.replay.MovedPast(bad) {
+		return why
+	}
+	c.run.worker.logger.Warn("skipping a signal or answer that does not decode", "job", c.run.process.ID, "error", why)
+	note.Kind, note.Error = journal.KindSkipped, &journal.Error{Message: rules.CutText(truncate("skipped: "+why.Error()), 1024)}
+	return c.record(ctx, note)
+}

@@ -1,0 +1,215 @@
+package work
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/holdfast-registry/holdfast/internal/journal"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// runJournal is an attempt's copy of the job's journal. It reads and writes the events; the rules
+// are in package journal.
+type runJournal struct {
+	// mu guards this struct and every pass, step and call of the attempt. A call holds it except
+	// during I/O, sleeps and step functions, so the methods below expect it to be held.
+	mu sync.Mutex
+	// pass is the current run of the handler.
+	pass *pass
+
+	// entries is nil until the first call, because most jobs have no steps.
+	entries *journal.Journal
+	// All events up to the sequence read are known, and those up to inherited come from earlier
+	// attempts. ahead has this attempt's own events beyond read.
+	read, inherited uint64
+	ahead           map[uint64]bool
+	// reads counts the reads that have started, and lastRead is the number of the latest that
+	// succeeded.
+	reads, lastRead uint64
+	readAt          time.Time
+	writes          int
+	// reading and failing admit one reader, and one writer of a failure, at a time. Unlike a mutex,
+	// a channel lets the fake clock of testing/synctest advance.
+	reading, failing chan struct{}
+
+	// clockMs is the latest known time on the cluster's clock, learned at clockAt.
+	clockMs uint64
+	clockAt time.Time
+	// progressed is set once the attempt has recorded an entry or passed a wait that has none.
+	progressed bool
+	// waitedInPlace adds up the backoffs that did not suspend the job.
+	waitedInPlace time.Duration
+	// reshaped lists the steps of an earlier generation that have fields which the handler lacks.
+	reshaped []string
+}
+
+// unlocked runs f without the lock.
+func (j *runJournal) unlocked(f func()) {
+	j.mu.Unlock()
+	defer j.mu.Lock()
+	f()
+}
+
+// exclusively runs f while it holds a semaphore.
+func (j *runJournal) exclusively(semaphore chan struct{}, f func() error) error {
+	j.unlocked(func() { semaphore <- struct{}{} })
+	defer func() { <-semaphore }()
+	return f()
+}
+
+// observeClock takes note of a time that the cluster's clock has reached.
+func (j *runJournal) observeClock(ms uint64) {
+	if j.clockAt.IsZero() || ms > j.nowMs() {
+		j.clockMs, j.clockAt = ms, time.Now()
+	}
+}
+
+// nowMs estimates the cluster's clock from below, so that replaying a timer needs no call.
+func (j *runJournal) nowMs() uint64 { return j.clockMs + uint64(time.Since(j.clockAt).Milliseconds()) }
+
+// until returns the time that is left before the cluster's clock reaches ms.
+func (j *runJournal) until(ms uint64) time.Duration {
+	return time.Duration(min(ms-min(ms, j.nowMs()), registry.MaxDelayMs)) * time.Millisecond
+}
+
+// stale reports that others have appended events, such as a cancel request, between our own.
+func (j *runJournal) stale() bool { return len(j.ahead) > 0 && j.writes == 0 }
+
+// readJournal reads the new events, unless a read with at least this number has succeeded.
+// Concurrent callers thus share one read.
+func (r *Run) readJournal(ctx context.Context, number uint64) error {
+	j := &r.journal
+	if j.entries == nil {
+		j.entries, j.ahead = journal.New(), make(map[uint64]bool)
+		j.reading, j.failing = make(chan struct{}, 1), make(chan struct{}, 1)
+		j.observeClock(r.granted.ClaimedAtMs)
+	}
+	if j.lastRead >= number {
+		return nil
+	}
+	return j.exclusively(j.reading, func() (err error) {
+		if j.lastRead >= number {
+			return nil
+		}
+		j.reads++
+		first, after := j.lastRead == 0, j.read
+		var events []registry.ProcessEvent
+		var info registry.AnswerInfo
+		// The handler's own call options, such as stale reads, must not apply here.
+		ctx := registry.WithOptions(ctx, registry.CallOptions{Answer: &info})
+		j.unlocked(func() {
+			if first { // the job may come from an older version, or from another client
+				if err = addEventTypes(ctx, r.registry, r.process); err != nil {
+					return
+				}
+			}
+			events, err = registry.Collect(ctx, func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.ProcessEvent], error) {
+				page.Size = registry.MaxPageSize
+				return r.registry.EventsAfter(ctx, r.process.ID, after, page)
+			})
+		})
+		if err != nil {
+			return err
+		}
+		j.observeClock(info.ClockMs)
+		r.addEvents(events)
+		if j.lastRead, j.readAt = j.reads, time.Now(); first {
+			j.inherited = j.read
+		}
+		return nil
+	})
+}
+
+func (r *Run) addEvents(events []registry.ProcessEvent) {
+	j := &r.journal
+	for i := range events {
+		event := &events[i]
+		if !j.learn(event.Sequence) {
+			continue
+		}
+		if event.EventType == registry.EventCancelRequested {
+			// A parked job is woken only by events after the last one that it has read.
+			r.interrupt(ErrCancelRequested, func() { r.cancelling = cancelReason(*event) })
+		}
+		if entry := journal.Parse(event); entry != nil {
+			j.entries.Add(entry)
+			j.pass.notify()
+		}
+	}
+}
+
+// learn marks a sequence as known, and reports whether it was new.
+func (j *runJournal) learn(sequence uint64) bool {
+	if sequence <= j.read || j.ahead[sequence] {
+		return false
+	}
+	for j.ahead[sequence] = true; j.ahead[j.read+1]; j.read++ {
+		delete(j.ahead, j.read+1)
+	}
+	return true
+}
+
+// record stores an entry. The effect has happened by now, so it keeps trying for as long as the
+// lease is trusted, even if ctx has ended.
+func (r *Run) record(ctx context.Context, entry *journal.Entry) error {
+	j := &r.journal
+	var stored registry.ProcessEventAppendResult
+	var err error
+	j.writes++
+	j.unlocked(func() {
+		var request registry.ProcessEventAppendRequest
+		for request, err = entry.Request(); err == nil && len(request.Payload) > registry.MaxJSONBytes && entry.Shrink(); {
+			request, err = entry.Request()
+		}
+		if err != nil {
+			return
+		}
+		ctx, cancel := r.whileLeased(ctx)
+		defer cancel()
+		err = retryWhileTrusted(ctx, r.lease, func(ctx context.Context) (err error) {
+			stored, err = r.lease.AppendEvent(ctx, request)
+			return err
+		})
+	})
+	if j.writes--; err != nil {
+		return err
+	}
+	entry.Sequence, entry.AtMs, j.progressed = stored.Event.Sequence, stored.Event.OccurredAtMs, true
+	if j.observeClock(entry.AtMs); j.learn(entry.Sequence) {
+		j.entries.Add(entry)
+	}
+	return nil
+}
+
+// whileLeased returns a context with the values of ctx that ends with the lease instead of with ctx.
+func (r *Run) whileLeased(ctx context.Context) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(registry.WithOptions(context.WithoutCancel(ctx), registry.CallOptions{}))
+	stop := context.AfterFunc(r.lease.Context(), cancel)
+	return ctx, func() { stop(); cancel() }
+}
+
+// noteOwnEvent keeps an event that is not an entry from making the journal look stale.
+func (j *runJournal) noteOwnEvent(sequence uint64) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if j.lastRead > 0 {
+		j.learn(sequence)
+	}
+}
+
+// previousLease returns the lease of the attempt before this one. It is zero for the first attempt.
+func (r *Run) previousLease() (lease registry.PastLease) {
+	if past := r.process.Runs.PastLeases; len(past) > 0 {
+		lease = past[len(past)-1]
+	}
+	return lease
+}
+
+// keptEvents is how many events the job took over from its previous generation.
+func (r *Run) keptEvents() uint64 {
+	if lives := r.process.PastLives; len(lives) > 0 {
+		return lives[len(lives)-1].KeptEvents
+	}
+	return 0
+}

@@ -1,0 +1,242 @@
+package work
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/holdfast-registry/holdfast/internal/journal"
+	"github.com/holdfast-registry/holdfast/internal/rules"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// pass is one run of the handler from the top. An attempt usually has one. It has another when a
+// stand-in error misled the handler, or when a goroutine was too slow for a suspension.
+type pass struct {
+	run    *Run
+	root   stepRun
+	cancel context.CancelCauseFunc
+	// replay is nil until the first call.
+	replay     *journal.Replay
+	noStandIns bool
+	// stop is why no further step may start. It replaces whatever the handler returns.
+	stop error
+	// changed is closed when blocked calls have to check their conditions. It is nil while none waits.
+	changed chan struct{}
+	// running has the step functions that have not returned.
+	running map[*stepRun]bool
+	suspension
+
+	// named is set once the handler has made a call that is not deprecated. Until then it is
+	// suspended exactly as released versions do it.
+	named bool
+	// beyond is set when the handler passes the point at which the previous attempt stopped, and
+	// concurrent once two of its calls have overlapped.
+	beyond, concurrent bool
+	// canceled is set when a request to cancel or abandon the job interrupts a call.
+	canceled bool
+	// failedStep is the last deprecated Step that returned an error.
+	failedStep string
+}
+
+// errReturned stops the goroutines that outlive their handler or step.
+var errReturned = errors.New("the handler or step that this call belongs to has already returned")
+
+// divergence stops a pass in which a stand-in error led the handler off its recorded course.
+type divergence struct{ step string }
+
+func (d divergence) Error() string {
+	return fmt.Sprintf("the handler restarts, because it did not repeat step %q as recorded", d.step)
+}
+
+// begin makes p the current pass, and returns the handler's context.
+func (p *pass) begin(run *Run) context.Context {
+	ctx, cancel := context.WithCancelCause(run.lease.Context())
+	run.start(cancel)
+	run.journal.mu.Lock()
+	defer run.journal.mu.Unlock()
+	p.run, p.cancel, p.root, run.journal.pass = run, cancel, stepRun{pass: p, ctx: ctx}, p
+	return context.WithValue(ctx, scopeKey{}, scope{step: &p.root})
+}
+
+// enterHandler notes the context that middleware has given to the handler.
+func (p *pass) enterHandler(ctx context.Context) {
+	p.run.journal.mu.Lock()
+	defer p.run.journal.mu.Unlock()
+	p.root.ctx = ctx
+}
+
+func (p *pass) notify() {
+	if p.changed != nil {
+		close(p.changed)
+		p.changed = nil
+	}
+}
+
+func (p *pass) nextChange() <-chan struct{} {
+	if p.changed == nil {
+		p.changed = make(chan struct{})
+	}
+	return p.changed
+}
+
+// waitUntil blocks until a condition holds that is followed by a notify.
+func (p *pass) waitUntil(done func() bool) {
+	for !done() {
+		changed := p.nextChange()
+		p.run.journal.unlocked(func() { <-changed })
+	}
+}
+
+// halt stops the pass, and returns the first reason. Steps in flight may still finish and record.
+func (p *pass) halt(reason error) error {
+	if p.stop == nil {
+		p.stop = reason
+		p.notify()
+	}
+	return p.stop
+}
+
+// finish ends the pass after the handler has returned err. It returns the next pass, or nil and the
+// error that ends the attempt.
+func (p *pass) finish(ctx context.Context, err error) (*pass, error) {
+	run := p.run
+	run.journal.mu.Lock()
+	defer run.journal.mu.Unlock()
+	if p.stop == nil && p.replay != nil {
+		p.checkReturn(ctx, err)
+	}
+	stop := p.halt(errReturned)
+	p.cancel(nil)
+	var next *pass
+	switch diverged, misled := stop.(divergence); {
+	case misled:
+		run.worker.logger.Warn("replay diverged after a recorded failure of work.Step; restarting the handler without stand-in errors, "+
+			"which can give a call in a loop another call's result: use work.Do", "job", run.process.ID, "step", diverged.step)
+		next = &pass{noStandIns: true}
+	case stop == ErrWaiting:
+		if next = p.forLateCalls(); next == nil {
+			run.interrupt(ErrWaiting, func() { run.parking = &p.parking })
+		}
+	case stop != errReturned:
+		err = stop
+	}
+	if next != nil {
+		p.waitUntil(func() bool { return len(p.running) == 0 && run.journal.writes == 0 })
+	} else if run.worker.dryRun != nil {
+		run.worker.dryRun.Returned(p.unusedSteps(), err)
+	}
+	return next, err
+}
+
+// checkReturn stops the pass if the handler's result cannot be trusted, and otherwise records the
+// interruptions that the result depends on.
+func (p *pass) checkReturn(ctx context.Context, err error) {
+	c := &call{pass: p, step: &p.root, named: true}
+	if err != nil {
+		if step := p.replay.GaveUp(nil); step != "" && ctx.Err() == nil {
+			p.halt(divergence{step})
+		} else if len(p.replay.Causes(stepErrorPaths(err))) > 0 {
+			_ = c.recordInterruptions(ctx, &p.root, startedOnly) // a failed write stops the pass
+		}
+		return
+	}
+	if step := p.replay.Diverges(""); step != "" {
+		p.halt(divergence{step})
+	} else if p.canceled {
+		p.halt(ErrCancelRequested)
+	} else {
+		p.warnOfFailedStep()
+		_ = c.recordInterruptions(ctx, &p.root, all) // likewise
+	}
+}
+
+// warnOfFailedStep is called when the handler carries on, which it may do after a failed Step.
+func (p *pass) warnOfFailedStep() {
+	if p.failedStep != "" {
+		p.run.warnOnce("handler carried on after work.Step failed; the failure is not recorded, so the step may run again in a replay: use work.Do", p.failedStep)
+		p.failedStep = ""
+	}
+}
+
+// warnOnce logs a problem of the handler's code once per worker and job kind.
+func (r *Run) warnOnce(message, step string) {
+	kind := r.process.Identity.Kind
+	if _, warned := r.worker.warned.LoadOrStore([2]string{message, kind}, true); !warned {
+		r.worker.logger.Warn(message, "job", r.process.ID, "kind", kind, "step", step)
+	}
+}
+
+// unusedSteps lists the recorded steps and waits that the handler has not reached.
+func (p *pass) unusedSteps() (names []string) {
+	if p.run.readJournal(p.run.lease.Context(), 1) != nil {
+		return nil
+	}
+	if p.replay == nil {
+		p.startReplay()
+	}
+	for _, entry := range p.replay.Unreached() {
+		if !strings.HasPrefix(entry.Name, rules.AskedStep) {
+			names = append(names, strings.TrimPrefix(entry.Path.String(), rules.QuestionStep))
+		}
+	}
+	return firstNames(names)
+}
+
+func (p *pass) startReplay() {
+	j := &p.run.journal
+	p.replay, p.running = journal.NewReplay(j.entries, j.inherited, !p.noStandIns), make(map[*stepRun]bool)
+}
+
+func firstNames(names []string) []string {
+	names = slices.Compact(slices.Sorted(slices.Values(names)))
+	return names[:min(len(names), registry.MaxPreviewed)]
+}
+
+// reportUnused logs the recorded steps that do not fit the handler, and shows them on the job. It is
+// for the attempt that succeeds: only then is it known that the handler will not ask for them.
+func (r *Run) reportUnused() {
+	hasSteps := func(t registry.ProcessEventType) bool { return t.Name == EventStep }
+	j := &r.journal
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if j.lastRead == 0 && (r.attempt == 1 && r.keptEvents() == 0 || !slices.ContainsFunc(r.process.EventTypes, hasSteps)) {
+		return
+	}
+	report := func(message string, names []string) {
+		if len(names) == 0 {
+			return
+		}
+		r.worker.logger.Warn(message, "job", r.process.ID, "steps", names)
+		warning := &journal.Entry{Kind: journal.KindWarning, Error: &journal.Error{Message: truncate(fmt.Sprintf("%s: %q", message, names))}}
+		if err := r.record(r.lease.Context(), warning); err != nil { // no reason to lose the result
+			r.worker.logger.Debug("recording a warning failed", "job", r.process.ID, "error", err)
+		}
+	}
+	report("the handler did not ask for recorded steps, which may have been renamed or removed", j.pass.unusedSteps())
+	report("recorded steps have fields that the handler's types lack", firstNames(j.reshaped))
+}
+
+// failedOutput returns the output of a job whose handler returned err, and whether err has recorded
+// step failures, which no further attempt could change.
+func (r *Run) failedOutput(err error) (output registry.ProcessAwaitOutput, recorded bool) {
+	failure, final := failureOf(err)
+	output = failed(failure.Code, failure.Message)
+	j := &r.journal
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if j.entries == nil {
+		return output, false
+	}
+	causes := j.entries.Causes(stepErrorPaths(err))
+	if len(causes) == 0 {
+		return output, false
+	}
+	if output.Raw = journal.RawCauses(causes); !final && j.entries.Exhausted(causes) {
+		// Like a job that has used up its own attempts, this one needs attention.
+		output.Class = registry.ClassResourceLimit
+	}
+	return output, true
+}

@@ -1,0 +1,93 @@
+package work
+
+import (
+	"context"
+	"reflect"
+	"runtime"
+
+	"github.com/holdfast-registry/holdfast/internal/journal"
+	"github.com/holdfast-registry/holdfast/internal/rules"
+)
+
+// scope is the context value that tells a call where it is made.
+type scope struct {
+	step *stepRun
+	path journal.Path
+}
+
+type scopeKey struct{}
+
+func scopeOf(ctx context.Context) scope {
+	s, _ := ctx.Value(scopeKey{}).(scope)
+	return s
+}
+
+// Scope returns a context in which the names of steps and waits are independent of those outside.
+// Use it for the body of a loop, or for a helper that is called more than once:
+//
+//	for _, customer := range customers {
+//		ctx := work.Scope(ctx, customer.ID)
+//		receipt, err := work.Do(ctx, run, "charge", charge(customer))
+//		…
+//	}
+//
+// The name must be the same in every replay, and must differ from the names of the steps beside it.
+func Scope(ctx context.Context, name string) context.Context {
+	s := scopeOf(ctx)
+	if s.path = s.path.Child(name); name == "" {
+		s.path += "/" // an invalid path, which the first call in the scope reports
+	}
+	return context.WithValue(ctx, scopeKey{}, s)
+}
+
+// IdempotencyKey returns a UUID that identifies the step whose function received ctx. Send it with
+// a request, so that the other service recognizes a repeat after a timeout or a worker's death.
+//
+// The key is the same in every attempt, on every worker, and after `holdfast process continue`. It
+// changes for the steps that run after a continue with --from or a restart, and differs between jobs
+// that reuse an ID. A step that needs several keys gets them from a [Scope] each.
+//
+// IdempotencyKey panics unless ctx comes from the function of a [Do] or [Question], because any other
+// key would be shared by different requests.
+func IdempotencyKey(ctx context.Context) string {
+	s := scopeOf(ctx)
+	if s.step == nil || s.step.parent == nil || s.step.counted || inspectStack().steps > s.step.depth {
+		panic("work.IdempotencyKey needs the context that work.Do passes to the step's function")
+	}
+	job := &s.step.pass.run.process
+	return journal.IdempotencyKey(job.ID, rules.Epoch(job.Life, job.PastLives), s.path)
+}
+
+// A function that ignores its context argument, and uses the one that it has captured, would give
+// its inner steps the wrong scope. The compiler cannot see that mistake, but the stack can: the two
+// functions below leave a mark on it.
+
+//go:noinline
+func markStep(fn func()) { fn() }
+
+//go:noinline
+func markHandler(fn func()) { fn() }
+
+// stack describes the calling goroutine.
+type stack struct {
+	// steps counts the step functions that it is inside of.
+	steps int
+	// handler reports that it is the goroutine on which the handler was called.
+	handler bool
+}
+
+func inspectStack() (s stack) {
+	step, handler := reflect.ValueOf(markStep).Pointer(), reflect.ValueOf(markHandler).Pointer()
+	var pcs [64]uintptr
+	for skip, n := 0, len(pcs); n == len(pcs); skip += n {
+		n = runtime.Callers(skip, pcs[:])
+		for _, pc := range pcs[:n] {
+			if f := runtime.FuncForPC(pc - 1); f != nil && f.Entry() == step {
+				s.steps++
+			} else if f != nil && f.Entry() == handler {
+				s.handler = true
+			}
+		}
+	}
+	return s
+}

@@ -1,0 +1,249 @@
+package work
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"math"
+	"time"
+
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// ErrWaiting is returned by waits, and by steps in a long backoff, when the job is suspended.
+// Return it from the handler. The job then holds no worker and has not failed. When it can proceed,
+// the handler is replayed from the top, perhaps on another worker, and gets the recorded outcomes.
+var ErrWaiting = errors.New("the job waits, and the handler should return this error")
+
+const (
+	// quietTime is how long no call must be in flight before the job is suspended. A wait on another
+	// goroutine than the handler's probably has siblings, which get longer to reach their next step.
+	quietTime           = 10 * time.Millisecond
+	concurrentQuietTime = 500 * time.Millisecond
+	// lateMargin is added to the time for which a replay waits for a call that came too late.
+	lateMargin = 250 * time.Millisecond
+	// maxLatePasses and maxLateCalls bound those replays, and the calls that they wait for.
+	maxLatePasses = 3
+	maxLateCalls  = 1000
+	// pollInterval is how often a wait looks for its signal or child while steps are in flight.
+	pollInterval = 200 * time.Millisecond
+)
+
+// suspension is the part of a pass that decides when to suspend the job. Spec 9.4.
+type suspension struct {
+	// inFlight counts the calls that are neither blocked nor running an inner call. It has been 0
+	// since quietSince.
+	inFlight   int
+	quietSince time.Time
+	waits      map[*wait]bool
+	// backoffsWaived is set when an operator has released the job from its backoff.
+	backoffsWaived bool
+
+	parking     registry.Parking
+	suspendedAt time.Time
+	// late has the calls that arrived after the suspension, the last of them lateBy after it.
+	late   map[string]bool
+	lateBy time.Duration
+	// expected has the late calls of the previous pass that are still missing. They delay the
+	// suspension by hold. awaited has those of all earlier passes.
+	expected, awaited map[string]bool
+	hold              time.Duration
+	latePasses        int
+}
+
+// wait is the condition of a blocked call.
+type wait struct {
+	ready func() bool
+	// untilMs, signals and child are what can make it ready.
+	untilMs uint64
+	signals bool
+	child   string
+	// poll looks for the child.
+	poll func()
+	// backoff marks the backoff of a step. One that waits inPlace keeps the job from being suspended.
+	backoff, inPlace bool
+
+	ctx   context.Context
+	quiet time.Duration
+}
+
+// land takes a call out of flight.
+func (p *pass) land() {
+	if p.inFlight--; p.inFlight == 0 {
+		p.quietSince = time.Now()
+		p.notify()
+	}
+}
+
+// block returns nil when a wait is ready, and ErrWaiting when the job is suspended first.
+func (c *call) block(ctx context.Context, w *wait) error {
+	if w.ready() {
+		return nil
+	}
+	if !w.inPlace {
+		if err := c.run.mayPark(); err != nil {
+			return c.ours(err)
+		}
+		if w.ctx, w.quiet = ctx, quietTime; c.pass.named && !inspectStack().handler {
+			w.quiet = concurrentQuietTime
+		}
+		if c.waits == nil {
+			c.waits = make(map[*wait]bool)
+		}
+		c.waits[w] = true
+		c.land()
+		defer func() { delete(c.waits, w); c.inFlight++ }()
+	}
+	for polled := time.Now(); ; {
+		switch err := c.stopError(); {
+		case err != nil:
+			return err
+		case w.ready():
+			return nil
+		case c.named && ctx.Err() != nil:
+			return errCut
+		case c.pass.named && ctx.Err() != nil:
+			return context.Cause(ctx)
+		}
+		sleep := c.suspendIfQuiet()
+		if c.stop != nil {
+			continue
+		}
+		if c.inFlight > 0 && (w.signals || w.poll != nil) {
+			if time.Since(polled) >= pollInterval {
+				polled = time.Now()
+				c.poll(ctx, w)
+				continue
+			}
+			sleep = min(sleep, pollInterval-time.Since(polled))
+		}
+		c.sleep(ctx, w, sleep)
+	}
+}
+
+// poll ignores errors: the next poll, or the attempt after the suspension, sees what it has missed.
+func (c *call) poll(ctx context.Context, w *wait) {
+	if j := &c.run.journal; w.poll != nil {
+		w.poll()
+	} else if time.Since(j.readAt) >= pollInterval {
+		_ = c.run.readJournal(ctx, j.reads+1)
+	}
+}
+
+// sleep returns when the condition of a wait may have changed, and after longest at the latest.
+func (c *call) sleep(ctx context.Context, w *wait, longest time.Duration) {
+	j := &c.run.journal
+	if left := j.until(w.untilMs); left > 0 {
+		longest = min(longest, left)
+	}
+	changed, timer := c.nextChange(), time.NewTimer(longest)
+	defer timer.Stop()
+	j.unlocked(func() {
+		select {
+		case <-changed:
+		case <-timer.C:
+		case <-ctx.Done():
+		}
+	})
+}
+
+// recheckInterval bounds a sleep, so that a call under context.WithoutCancel notices a drain or a
+// lost lease.
+const recheckInterval = time.Second
+
+// suspendIfQuiet suspends the job if nothing can make progress. Otherwise it returns how soon that
+// may change without a notify.
+func (p *pass) suspendIfQuiet() time.Duration {
+	if p.named && p.inFlight > 0 {
+		return recheckInterval
+	}
+	parking, quiet := registry.Parking{AfterSequence: p.run.journal.read}, time.Duration(0)
+	backoffs := false
+	for w := range p.waits {
+		if p.named && (w.ready() || w.ctx.Err() != nil) {
+			return time.Millisecond // its goroutine is about to proceed
+		}
+		if w.signals {
+			parking.EventTypes = []string{EventSignal}
+		}
+		if w.untilMs > 0 && (parking.Until.AtMs == 0 || w.untilMs < parking.Until.AtMs) {
+			parking.Until.AtMs = min(w.untilMs, math.MaxInt64)
+		}
+		parking.ProcessID, quiet, backoffs = max(parking.ProcessID, w.child), max(quiet, w.quiet), backoffs || w.backoff
+	}
+	if len(p.expected) > 0 {
+		quiet = max(quiet, p.hold)
+	}
+	if left := quiet - time.Since(p.quietSince); p.named && left > 0 {
+		return min(left, recheckInterval)
+	}
+	if parking.EventTypes == nil {
+		parking.AfterSequence = 0
+	}
+	if backoffs && !p.backoffsWaived && p.wokenByOperator(parking) {
+		p.backoffsWaived = true
+		p.notify()
+		return 0
+	}
+	p.parking, p.suspendedAt = parking, time.Now()
+	p.cancel(p.halt(ErrWaiting))
+	return 0
+}
+
+// wokenByOperator reports that the job was woken although nothing that it waits for has happened.
+// That is what `holdfast process release` does, and the operator expects a retry.
+func (p *pass) wokenByOperator(parking registry.Parking) bool {
+	j, previous := &p.run.journal, p.run.previousLease()
+	signaled := parking.EventTypes != nil && j.entries.SignaledSince(previous.ClaimedAtMs)
+	return previous.EndedAtMs > 0 && previous.Code == "" && !j.progressed && !signaled
+}
+
+func (p *pass) noteLate(key string) {
+	if p.late == nil {
+		p.late = make(map[string]bool)
+	}
+	if !p.awaited[key] && len(p.late) < maxLateCalls {
+		p.late[key], p.lateBy = true, time.Since(p.suspendedAt)
+	}
+}
+
+// forLateCalls returns another pass if calls arrived after the suspension, or nil. Such a call is
+// either a reaction to ErrWaiting, or comes from a slow goroutine, and then the job might wait for
+// ever for the reply to a request that it has not sent. Only a replay can tell the two apart.
+func (p *pass) forLateCalls() *pass {
+	if !p.named || len(p.late) == 0 || p.latePasses == maxLatePasses || p.run.trouble() != nil || p.run.stopRequested() {
+		return nil
+	}
+	awaited := maps.Clone(p.late)
+	maps.Copy(awaited, p.awaited)
+	return &pass{named: true, noStandIns: p.noStandIns, suspension: suspension{
+		expected: maps.Clone(p.late), awaited: awaited, hold: max(p.hold, 2*p.lateBy+lateMargin), latePasses: p.latePasses + 1,
+	}}
+}
+
+// mayPark returns an error if the job cannot start again after a wait, or would repeat a step whose
+// result could not be recorded.
+func (r *Run) mayPark() error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.unkept != nil {
+		return r.unkept
+	}
+	if r.process.Disposition == registry.OwnerBound {
+		return Fail(FailureCannotWait, errors.New("a job that is started once at most has to wait in its worker: submit it without Once, or wait with client.AwaitEvent"))
+	}
+	return nil
+}
+
+// passedWait notes that the handler got past a deprecated wait whose condition was met at a time.
+// Such a wait records no outcome, so only the time shows that no earlier attempt got past it.
+func (p *pass) passedWait(metAtMs uint64) {
+	if previous := p.run.previousLease(); previous.EndedAtMs > 0 && metAtMs > previous.EndedAtMs {
+		p.run.journal.progressed = true
+		p.passFrontier()
+	}
+}
+
+// passFrontier notes that the handler has passed the point at which the previous attempt stopped.
+// With goroutines, that attempt may have stopped at other points as well.
+func (p *pass) passFrontier() { p.beyond = p.beyond || !p.concurrent }

@@ -1,0 +1,68 @@
+package work
+
+import (
+	"context"
+	"fmt"
+	"math"
+
+	"github.com/holdfast-registry/holdfast/internal/journal"
+	"github.com/holdfast-registry/holdfast/internal/rules"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// Version lets a deploy change a handler while jobs are in flight. The first call records latest if
+// the job has not been past this point before, and 0 if it has or may have been. Every replay gets
+// the recorded number:
+//
+//	version, err := work.Version(ctx, run, "fraud check", 1)
+//	if err != nil {
+//		return err
+//	}
+//	if version >= 1 {
+//		… // the new step
+//	}
+//
+// The name is used once in its scope, like that of a step. A job that was retried before it reached
+// the call gets 0, even if it never ran older code. If the recorded number is above latest, as after
+// a rollback, the attempt fails with [FailureStepChanged] so that a newer worker can take the job.
+// Other errors are as for [Do].
+func Version(ctx context.Context, run *Run, name string, latest int) (int, error) {
+	if err := present(ctx, "run", run); err != nil {
+		return 0, err
+	}
+	c := run.enter(ctx, namedCall)
+	defer c.leave()
+	if latest < 0 || latest > math.MaxInt32 {
+		return 0, c.end(Fail(FailureInvalidStep, fmt.Errorf("the latest version of %q is %d, and must be from 0 to %d", name, latest, math.MaxInt32)))
+	}
+	if err := c.load(ctx); err != nil {
+		return 0, err
+	}
+	path := c.scope.Child(name)
+	marker, err := c.claim(c.step.path, path, journal.KindVersion)
+	if marker == nil && err == nil {
+		marker, err = c.recordVersion(ctx, path, uint64(latest))
+	}
+	if err != nil {
+		return 0, err
+	}
+	if marker.Number() > uint64(latest) {
+		return 0, c.end(Code(FailureStepChanged, fmt.Errorf("the job has version %d of %q, and this worker knows up to %d: deploy the newer code", marker.Number(), path, latest)))
+	}
+	return int(marker.Number()), nil
+}
+
+func (c *call) recordVersion(ctx context.Context, path journal.Path, latest uint64) (*journal.Entry, error) {
+	if err := c.mayProceed(string(path)); err != nil {
+		return nil, err
+	}
+	if err := c.prepare(context.WithoutCancel(ctx), ""); err != nil {
+		return nil, err
+	}
+	// A plain continue is not a first attempt: the previous generation may have stopped anywhere.
+	job := &c.run.process
+	first := c.run.attempt == 1 && rules.Epoch(job.Life, job.PastLives) == job.Life
+	value := fmt.Sprint(c.replay.Version(latest, first || c.beyond))
+	marker := &journal.Entry{Kind: journal.KindVersion, Path: path, Value: registry.JSON(value)}
+	return marker, c.record(ctx, marker)
+}
