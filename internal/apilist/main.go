@@ -12,8 +12,8 @@ import (
 	"strings"
 )
 
-// next holds the lines that no released version has. Every other folder of api is
-// called by the commit of the version that its lines came with.
+// next holds the lines that no released version has. It may be empty or absent. The other
+// directory in api has the lists of the newest release, and is named after its commit.
 const next = "next"
 
 // list is one text file of api.

@@ -3,6 +3,7 @@
 package main
 
 import (
+	"errors"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -70,5 +71,31 @@ func TestWhatProgramsRelyOnCannotChangeInSilence(t *testing.T) {
 		if (wrong == "") != (test.want == "") || !strings.Contains(wrong, test.want) {
 			t.Errorf("%s: judged as %q", test.name, wrong)
 		}
+	}
+}
+
+// TestNextMayBeAbsentOrEmpty covers the state after a release, when no line is new yet.
+func TestNextMayBeAbsentOrEmpty(t *testing.T) {
+	all := lists
+	t.Cleanup(func() { lists = all })
+	for name, dir := range map[string]string{"absent": "api", "empty": "api/next"} {
+		t.Run(name, func(t *testing.T) {
+			t.Chdir(t.TempDir())
+			today := []string{"func Old()"}
+			lists = []list{{"go.txt", func() ([]string, error) { return today, nil }}}
+			if err := errors.Join(os.MkdirAll(dir, 0o755), writeLines("api/v1/go.txt", today), addNew()); err != nil {
+				t.Fatal(err)
+			}
+			if files, _ := os.ReadDir("api/next"); len(files) > 0 {
+				t.Errorf("no line is new, but api/next has %v", files)
+			}
+			today = append(today, "func New()")
+			if err := addNew(); err != nil {
+				t.Fatal(err)
+			}
+			if text, err := os.ReadFile("api/next/go.txt"); string(text) != "func New()\n" {
+				t.Errorf("api/next/go.txt has %q, %v", text, err)
+			}
+		})
 	}
 }
