@@ -1,54 +1,85 @@
 //go:build unix
 
-// Package api_test holds the lists of the released version against that version.
+// Package api_test checks the API lists against the source of the releases.
 package api_test
 
 import (
 	"bytes"
-	"errors"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
+	"strings"
 	"testing"
 
 	"github.com/holdfast-registry/holdfast/internal/release"
+	"github.com/holdfast-registry/holdfast/internal/release/releasetest"
 )
 
-// TestTheListsAreThoseOfTheRelease makes the lists again out of the released commit. So
-// nobody adds to what is released, or takes from it.
+// TestTheListsAreThoseOfTheRelease regenerates the lists from the commit of the newest release, so
+// that no line can be added to them or removed.
 func TestTheListsAreThoseOfTheRelease(t *testing.T) {
-	folder := release.Commit[:7]
-	kept, err := os.ReadDir(folder)
+	dir := release.Newest().Name()
+	kept, err := os.ReadDir(dir)
 	if err != nil {
-		t.Fatalf("the released version has no lists: %v", err)
+		t.Fatalf("the newest release has no lists: %v", err)
 	}
-	source, err := release.Checkout(t.Context(), t.TempDir())
-	if errors.Is(err, release.ErrNoHistory) {
-		t.Skip(err)
-	} else if err != nil {
-		t.Fatal(err)
+	made := generateLists(t, release.Newest())
+	files, err := os.ReadDir(made)
+	if err != nil || len(files) != len(kept) {
+		t.Errorf("api/%s has %d files instead of %d, %v", dir, len(kept), len(files), err)
 	}
+	for _, file := range files {
+		if !bytes.Equal(read(t, filepath.Join(dir, file.Name())), read(t, filepath.Join(made, file.Name()))) {
+			t.Errorf("api/%s/%s is not what that version has. Lines of later versions belong into api/next", dir, file.Name())
+		}
+	}
+}
+
+// TestTheListsCoverEarlierReleases: only the lists of the newest release are stored, so they must
+// have every line of the earlier releases, apart from the documented exceptions.
+func TestTheListsCoverEarlierReleases(t *testing.T) {
+	page, dir := string(read(t, "../docs/compatibility.md")), release.Newest().Name()
+	all := release.All()
+	for _, r := range all[:len(all)-1] {
+		t.Run(r.Name(), func(t *testing.T) {
+			lists, err := filepath.Glob(filepath.Join(generateLists(t, r), "*.txt"))
+			if err != nil || len(lists) == 0 {
+				t.Fatalf("no lists were generated: %v", err)
+			}
+			for _, list := range lists {
+				name := filepath.Base(list)
+				kept := lines(t, filepath.Join(dir, name))
+				for _, line := range lines(t, list) {
+					// A line with "needs" is a requirement on the user, which a release may drop.
+					if !slices.Contains(kept, line) && !strings.Contains(line, " needs ") && !strings.Contains(page, "\n* `"+line+"`: ") {
+						t.Errorf("api/%s/%s lacks %q of release %s, and docs/compatibility.md has no exception for it", dir, name, line, r.Version)
+					}
+				}
+			}
+		})
+	}
+}
+
+// generateLists runs today's lister on the source of a release and returns the output directory.
+func generateLists(t *testing.T, r release.Release) string {
+	source := releasetest.Checkout(t, r)
 	addLister(t, source)
 	made := t.TempDir()
 	command := exec.CommandContext(t.Context(), "go", "run", "./internal/apilist", "-whole", made)
 	command.Dir = source
 	if output, err := command.CombinedOutput(); err != nil {
-		t.Fatalf("the lister does not work in the released version: %v\n%s", err, output)
+		t.Fatalf("the lister does not work in release %s: %v\n%s", r.Version, err, output)
 	}
-	files, err := os.ReadDir(made)
-	if err != nil || len(files) != len(kept) {
-		t.Errorf("api/%s has %d files instead of %d, %v", folder, len(kept), len(files), err)
-	}
-	for _, file := range files {
-		if !bytes.Equal(read(t, filepath.Join(folder, file.Name())), read(t, filepath.Join(made, file.Name()))) {
-			t.Errorf("api/%s/%s is not what that version has. Lines of later versions belong into api/next", folder, file.Name())
-		}
-	}
+	return made
 }
 
-// addLister adds today's lister to the source of a version.
+// addLister puts today's lister into the source of a release, in place of the release's own.
 func addLister(t *testing.T, source string) {
 	lister, err := filepath.Glob("../internal/apilist/*.go")
+	if err == nil {
+		err = os.RemoveAll(filepath.Join(source, "internal/apilist"))
+	}
 	if err == nil {
 		err = os.MkdirAll(filepath.Join(source, "internal/apilist"), 0o755)
 	}
@@ -60,6 +91,10 @@ func addLister(t *testing.T, source string) {
 			t.Fatal(err)
 		}
 	}
+}
+
+func lines(t *testing.T, file string) []string {
+	return strings.Split(strings.TrimSpace(string(read(t, file))), "\n")
 }
 
 func read(t *testing.T, file string) []byte {

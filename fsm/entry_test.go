@@ -16,7 +16,7 @@ import (
 	"strings"
 	"testing"
 
-	newest "github.com/holdfast-registry/holdfast/internal/release"
+	releases "github.com/holdfast-registry/holdfast/internal/release"
 	"github.com/holdfast-registry/holdfast/internal/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -24,7 +24,7 @@ import (
 // releasedFormat is the newest format that a release has. The files of testdata/format-N
 // never change for it and those before: the logs and snapshots of somebody's cluster
 // have such bytes.
-const releasedFormat = newest.Format
+var releasedFormat = releases.Newest().Format
 
 // update writes the files of formats that no release has yet.
 var update = flag.Bool("update", false, "write the golden files of formats that were not released")

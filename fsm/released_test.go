@@ -17,7 +17,8 @@ import (
 
 	"github.com/klauspost/compress/zstd"
 
-	newest "github.com/holdfast-registry/holdfast/internal/release"
+	releases "github.com/holdfast-registry/holdfast/internal/release"
+	"github.com/holdfast-registry/holdfast/internal/release/releasetest"
 )
 
 // A released program has left a file in testdata/released, which is never written
@@ -82,8 +83,9 @@ func (l ReleasedLog) replay(from int) error {
 // TestReleasedLogsComeToTheSameStates replays each log from its beginning, and from
 // each snapshot on.
 func TestReleasedLogsComeToTheSameStates(t *testing.T) {
-	for name, logs := range releasedLogs(t) {
-		t.Run(name, func(t *testing.T) {
+	for _, r := range releases.All() {
+		t.Run(r.Name(), func(t *testing.T) {
+			logs := releasedLogs(t, r)
 			entries, snapshots := 0, 0
 			for number, log := range logs {
 				for i, e := range log {
@@ -104,8 +106,14 @@ func TestReleasedLogsComeToTheSameStates(t *testing.T) {
 
 // TestReleasedLogsHaveEveryKindAndField: what is missing in them is not tested.
 func TestReleasedLogsHaveEveryKindAndField(t *testing.T) {
+	for _, r := range releases.All() {
+		t.Run(r.Name(), func(t *testing.T) { checkEveryKindAndField(t, r) })
+	}
+}
+
+func checkEveryKindAndField(t *testing.T, r releases.Release) {
 	written := map[string]bool{}
-	for _, log := range releasedLogs(t)[newest.Commit[:7]] {
+	for _, log := range releasedLogs(t, r) {
 		for _, e := range log {
 			noteEntry(t, e.Data, written)
 		}
@@ -114,13 +122,13 @@ func TestReleasedLogsHaveEveryKindAndField(t *testing.T) {
 	since := stored()
 	for _, known := range kinds {
 		body := reflect.TypeOf(known.body()).Elem()
-		if known.format > newest.Format {
+		if known.format > r.Format {
 			continue
 		}
 		want = append(want, body.Name())
 		walkStored(body, func(name string, f reflect.StructField) {
 			number, _, _ := strings.Cut(f.Tag.Get("codec"), ",")
-			if since[fmt.Sprintln(name, number)] <= newest.Format {
+			if since[fmt.Sprintln(name, number)] <= r.Format {
 				want = append(want, name)
 			}
 		})
@@ -130,6 +138,48 @@ func TestReleasedLogsHaveEveryKindAndField(t *testing.T) {
 			t.Errorf("no log has %s", what)
 		}
 	}
+}
+
+// TestGoldenFilesOfReleasedFormatsAreFrozen compares the files with those in each release's commit.
+// The other golden tests would pass if the encoding and its files were changed together.
+func TestGoldenFilesOfReleasedFormatsAreFrozen(t *testing.T) {
+	for _, r := range releases.All() {
+		t.Run(r.Name(), func(t *testing.T) {
+			source := releasetest.Checkout(t, r)
+			for format := firstFormat; format <= r.Format; format++ {
+				dir := filepath.Join("testdata", fmt.Sprintf("format-%d", format))
+				released, today := readFiles(t, filepath.Join(source, "fsm", dir)), readFiles(t, dir)
+				for name, text := range released {
+					if got, ok := today[name]; !ok || got != text {
+						t.Errorf("%s was changed or removed after release %s: restore it, and use a new format", filepath.Join(dir, name), r.Version)
+					}
+					delete(today, name)
+				}
+				delete(today, listOfStored) // 0.1.0 has none; later releases cover it
+				for name := range today {
+					t.Errorf("%s was added after release %s: use a new format", filepath.Join(dir, name), r.Version)
+				}
+			}
+		})
+	}
+}
+
+// readFiles returns the contents of the files in a directory, by name.
+func readFiles(t *testing.T, dir string) map[string]string {
+	t.Helper()
+	entries, err := os.ReadDir(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	files := map[string]string{}
+	for _, entry := range entries {
+		text, err := os.ReadFile(filepath.Join(dir, entry.Name()))
+		if err != nil {
+			t.Fatal(err)
+		}
+		files[entry.Name()] = string(text)
+	}
+	return files
 }
 
 // noteEntry notes the kinds and the fields of an entry's commands.
@@ -164,31 +214,22 @@ func TestTheNextReleaseCanBeRecorded(t *testing.T) {
 	}
 }
 
-func releasedLogs(t testing.TB) map[string][]ReleasedLog {
+func releasedLogs(t testing.TB, r releases.Release) (logs []ReleasedLog) {
 	t.Helper()
-	paths, err := filepath.Glob(filepath.Join(releasedFolder, "*.logs"))
-	if err != nil || len(paths) == 0 {
-		t.Fatalf("there are no logs of released programs: %v", err)
+	file, err := os.Open(filepath.Join(releasedFolder, r.Name()+".logs"))
+	if err != nil {
+		t.Fatal(err)
 	}
-	found := map[string][]ReleasedLog{}
-	for _, path := range paths {
-		file, err := os.Open(path)
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer file.Close()
-		plain, err := zstd.NewReader(file)
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer plain.Close()
-		var logs []ReleasedLog
-		if err := gob.NewDecoder(plain).Decode(&logs); err != nil {
-			t.Fatalf("%s: %v", path, err)
-		}
-		found[strings.TrimSuffix(filepath.Base(path), ".logs")] = logs
+	defer file.Close()
+	plain, err := zstd.NewReader(file)
+	if err != nil {
+		t.Fatal(err)
 	}
-	return found
+	defer plain.Close()
+	if err := gob.NewDecoder(plain).Decode(&logs); err != nil {
+		t.Fatalf("%s: %v", file.Name(), err)
+	}
+	return logs
 }
 
 // RecordRelease writes the file of a release, if one is to be recorded.

@@ -35,7 +35,7 @@ func choices() string {
 	}
 	b.WriteString("\nNemeses:\n")
 	for _, n := range nemesis.All() {
-		fmt.Fprintf(&b, "  %-12s %s\n", n.Name, n.Help)
+		fmt.Fprintf(&b, "  %-14s %s\n", n.Name, n.Help)
 	}
 	b.WriteString("\nSituations, which each run counts:\n")
 	for _, s := range met.All() {
@@ -132,20 +132,22 @@ func (f *runFlags) with(cmd *cobra.Command, do func(context.Context) error) (err
 	return do(cmd.Context())
 }
 
-// buildVersions builds what nodes are upgraded through: the released version, if the
-// history has it, this one, and a next one.
+// buildVersions builds what nodes are upgraded through: a release, if the git history has it,
+// this version, and a next one.
 func (f *runFlags) buildVersions(ctx context.Context, dir string) error {
+	from := f.Release()
 	if name := f.Mended(); name != "" {
-		fmt.Fprintln(f.Progress, "no upgrade from the released version, which fails under the nemesis", name)
+		fmt.Fprintf(f.Progress, "no upgrade from release %s, which fails under the nemesis %s\n", from.Version, name)
 	} else {
-		released, err := process.BuildReleased(ctx, dir, f.BuildFlags()...)
+		released, err := process.BuildReleased(ctx, from, dir, f.BuildFlags()...)
 		switch {
 		case errors.Is(err, release.ErrNoHistory):
-			fmt.Fprintln(f.Progress, "no upgrade from the released version:", err)
+			fmt.Fprintf(f.Progress, "no upgrade from release %s: %v\n", from.Version, err)
 		case err != nil:
 			return err
 		default:
-			f.Programs = append(f.Programs, nemesis.Program{Name: nemesis.Released, Binary: released, Format: release.Format})
+			fmt.Fprintf(f.Progress, "upgrades begin with release %s (%s, format %d)\n", from.Version, from.Name(), from.Format)
+			f.Programs = append(f.Programs, nemesis.Program{Name: nemesis.Released, Binary: released, Format: from.Format})
 		}
 	}
 	overlay, err := variant.Overlay(filepath.Join(dir, "next"), variant.Next())

@@ -6,10 +6,10 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/release"
 )
 
-// BuildReleased compiles the released program as Build does, from the history of the
-// repository that the calling program runs in.
-func BuildReleased(ctx context.Context, dir string, flags ...string) (binary string, err error) {
-	source, err := release.Checkout(ctx, dir)
+// BuildReleased compiles the binary of a release as Build does, from the git history of the
+// repository in the working directory.
+func BuildReleased(ctx context.Context, r release.Release, dir string, flags ...string) (binary string, err error) {
+	source, err := r.Checkout(ctx, dir)
 	if err != nil {
 		return "", err
 	}

@@ -10,7 +10,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strings"
 	"testing"
 	"time"
 
@@ -27,14 +26,10 @@ import (
 )
 
 // eachRelease runs a test with the files of each release: see told.
-func eachRelease(t *testing.T, test func(t *testing.T, files fs.FS, known told)) {
-	paths, err := filepath.Glob(filepath.Join(releasedFolder, "*.zip"))
-	if err != nil || len(paths) == 0 {
-		t.Fatalf("there are no folders of released programs: %v", err)
-	}
-	for _, path := range paths {
-		t.Run(strings.TrimSuffix(filepath.Base(path), ".zip"), func(t *testing.T) {
-			archive, err := zip.OpenReader(path)
+func eachRelease(t *testing.T, test func(t *testing.T, r release.Release, files fs.FS, known told)) {
+	for _, r := range release.All() {
+		t.Run(r.Name(), func(t *testing.T) {
+			archive, err := zip.OpenReader(filepath.Join(releasedFolder, r.Name()+".zip"))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -47,7 +42,7 @@ func eachRelease(t *testing.T, test func(t *testing.T, files fs.FS, known told))
 			if err := json.Unmarshal(text, &known); err != nil {
 				t.Fatal(err)
 			}
-			test(t, archive, known)
+			test(t, r, archive, known)
 		})
 	}
 }
@@ -133,7 +128,7 @@ func copyFolder(t *testing.T, to string, files fs.FS, name string) {
 
 // TestReleasedFoldersHoldTheSameStates compares them before any node serves.
 func TestReleasedFoldersHoldTheSameStates(t *testing.T) {
-	eachRelease(t, func(t *testing.T, files fs.FS, known told) {
+	eachRelease(t, func(t *testing.T, _ release.Release, files fs.FS, known told) {
 		for name, want := range known.States {
 			if got := stateOf(t, files, name); got != want {
 				t.Errorf("%s holds the state %s, and held %s for the program that made it", name, got, want)
@@ -145,7 +140,7 @@ func TestReleasedFoldersHoldTheSameStates(t *testing.T) {
 // TestReleasedFoldersServe starts nodes on the folders of a cluster that was killed,
 // at other addresses.
 func TestReleasedFoldersServe(t *testing.T) {
-	eachRelease(t, func(t *testing.T, files fs.FS, known told) {
+	eachRelease(t, func(t *testing.T, _ release.Release, files fs.FS, known told) {
 		c := startReleased(t, files, &known, binary, binary, binary)
 		known.await(t, dialWorker(t, c, &known))
 		awaitSameState(t, c)
@@ -155,7 +150,7 @@ func TestReleasedFoldersServe(t *testing.T) {
 // TestAReleasedBackupBeginsANewCluster: nobody holds a lease there, and fencing tokens go
 // on above those of the old one.
 func TestAReleasedBackupBeginsANewCluster(t *testing.T) {
-	eachRelease(t, func(t *testing.T, files fs.FS, known told) {
+	eachRelease(t, func(t *testing.T, _ release.Release, files fs.FS, known told) {
 		turntest.Await(t)
 		one, err := process.NewCluster(process.Options{Binary: binary, Dir: t.TempDir(), Nodes: 1, Args: nodetest.FastFlags})
 		if err != nil {
@@ -188,17 +183,18 @@ func TestAReleasedBackupBeginsANewCluster(t *testing.T) {
 	})
 }
 
-// TestReleasedNodesAndOthersAreOneCluster has nodes of both programs lead, and then
-// takes the place of the released ones.
+// TestReleasedNodesAndOthersAreOneCluster is a rolling upgrade from each release, on the data
+// directories that it left. Nodes of both versions lead. The cluster keeps the release's format
+// until the last released node is upgraded.
 func TestReleasedNodesAndOthersAreOneCluster(t *testing.T) {
-	released, err := process.BuildReleased(t.Context(), t.TempDir(), "-tags=failpoints")
-	if errors.Is(err, release.ErrNoHistory) {
-		t.Skip(err)
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	eachRelease(t, func(t *testing.T, files fs.FS, known told) {
+	eachRelease(t, func(t *testing.T, r release.Release, files fs.FS, known told) {
+		released, err := process.BuildReleased(t.Context(), r, t.TempDir(), "-tags=failpoints")
+		if errors.Is(err, release.ErrNoHistory) {
+			t.Skip(err)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
 		c := startReleased(t, files, &known, binary, released, released)
 		worker := dialWorker(t, c, &known)
 		known.await(t, worker)
@@ -224,6 +220,7 @@ func TestReleasedNodesAndOthersAreOneCluster(t *testing.T) {
 		for _, n := range c.Nodes() {
 			lead(n)
 		}
+		awaitFormat(t, c, r.Format)
 		for _, n := range c.Nodes()[1:] {
 			if err := n.Stop(); err != nil {
 				t.Fatal(err)
@@ -234,6 +231,7 @@ func TestReleasedNodesAndOthersAreOneCluster(t *testing.T) {
 			}
 		}
 		lead(c.Node(2))
+		awaitFormat(t, c, fsm.NewestFormat)
 	})
 }
 
@@ -259,6 +257,25 @@ func startReleased(t *testing.T, files fs.FS, known *told, binaries ...string) *
 		t.Fatal(err)
 	}
 	return c
+}
+
+// awaitFormat waits until the state of every member has the given format.
+func awaitFormat(t *testing.T, c *process.Cluster, format uint32) {
+	t.Helper()
+	operator, err := client.Dial(c.Addrs(), c.Credentials())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer operator.Close()
+	nodetest.Eventually(t, fmt.Sprint("all members have format ", format), func() error {
+		status, err := operator.ClusterStatus(t.Context())
+		for _, m := range status.Members {
+			if m.Format != format {
+				return fmt.Errorf("%+v", m)
+			}
+		}
+		return err
+	})
 }
 
 func awaitSameState(t *testing.T, c *process.Cluster) {

@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/nodetest"
 	"github.com/holdfast-registry/holdfast/internal/process"
 	"github.com/holdfast-registry/holdfast/internal/release"
+	"github.com/holdfast-registry/holdfast/internal/release/releasetest"
 	"github.com/holdfast-registry/holdfast/internal/times"
 	"github.com/holdfast-registry/holdfast/internal/turntest"
 	"github.com/holdfast-registry/holdfast/registry"
@@ -58,14 +59,14 @@ func startScheduled(t *testing.T, program, name, addr string) (stop func() strin
 // TestReleasedWorkersAndOthersShareASchedule: a released worker runs alone, then none, then a new
 // worker, then both, and in the end the new worker alone. Each time runs once.
 func TestReleasedWorkersAndOthersShareASchedule(t *testing.T) {
-	ctx := t.Context()
-	source, err := release.Checkout(ctx, t.TempDir())
-	if errors.Is(err, release.ErrNoHistory) {
-		t.Skip(err)
-	} else if err != nil {
-		t.Fatal(err)
+	for _, r := range release.All() {
+		t.Run(r.Name(), func(t *testing.T) { shareASchedule(t, r) })
 	}
-	released, today := buildScheduled(t, source), buildScheduled(t, ".")
+}
+
+func shareASchedule(t *testing.T, r release.Release) {
+	ctx := t.Context()
+	released, today := buildScheduled(t, releasetest.Checkout(t, r)), buildScheduled(t, ".")
 	turntest.Await(t)
 	one, err := process.NewCluster(process.Options{Binary: binary, Dir: t.TempDir(), Nodes: 1, Args: nodetest.FastFlags})
 	if err != nil {
@@ -110,18 +111,40 @@ func TestReleasedWorkersAndOthersShareASchedule(t *testing.T) {
 		})
 	}
 
+	// Workers of 0.1.0 submit each job ahead of its time, which an operator cannot stop. Later
+	// workers declare the schedule, and the leader creates its jobs.
+	submitsAhead := r == release.V0_1
+
 	stopReleased := startScheduled(t, released, "released", addr)
-	schedule("cannot stop", "pause", "tick")
-	schedule("cannot stop", "remove", "tick")
+	if submitsAhead {
+		schedule("cannot stop", "pause", "tick")
+		schedule("cannot stop", "remove", "tick")
+	} else {
+		awaitJobs("the released worker runs the leader's jobs", madeByLeader)
+		schedule("workers declare", "remove", "tick")
+	}
 	ran := stopReleased()
-	awaitJobs("a time has passed without a job", func(_ registry.ProcessRecord, at time.Time) bool { return time.Since(at) > 1100*time.Millisecond })
+	stopped := time.Now()
+	awaitJobs("a time has passed without a worker", func(_ registry.ProcessRecord, at time.Time) bool {
+		if submitsAhead {
+			return time.Since(at) > 1100*time.Millisecond
+		}
+		return time.Since(stopped) > 1100*time.Millisecond
+	})
 	stopToday := startScheduled(t, today, "today", addr)
 	awaitJobs("the leader has caught up", madeByLeader)
 
 	stopReleased = startScheduled(t, released, "released", addr)
-	schedule("cannot stop", "remove", "tick")
-	schedule("cannot stop", "pause", "tick")
-	schedule("tick", "resume", "tick")
+	if submitsAhead {
+		schedule("cannot stop", "remove", "tick")
+		schedule("cannot stop", "pause", "tick")
+		schedule("tick", "resume", "tick")
+	} else {
+		started := time.Now()
+		awaitJobs("two times have passed with both workers", func(newest registry.ProcessRecord, at time.Time) bool {
+			return at.Sub(started) > 2*time.Second && madeByLeader(newest, at)
+		})
+	}
 	ran += stopReleased()
 	awaitJobs("the leader makes the jobs again", madeByLeader)
 	ran += stopToday()
@@ -130,6 +153,9 @@ func TestReleasedWorkersAndOthersShareASchedule(t *testing.T) {
 	for i, job := range jobs {
 		if id := times.JobID("tick", first.Add(time.Duration(i)*time.Second)); job.ID != id || strings.Count(ran, id) != 1 {
 			t.Fatalf("job %d is %s, want %s and one run of it; these ran:\n%s", i, job.ID, id, ran)
+		}
+		if at, _ := times.TimeOf(job.ID, "tick"); !submitsAhead && int64(job.CreatedAtMs) < at.UnixMilli() {
+			t.Errorf("%s was submitted ahead of its time, at %d", job.ID, job.CreatedAtMs)
 		}
 	}
 }

@@ -1,5 +1,5 @@
-// Package release brings the source of the newest released version out of git, for
-// tests that hold today's version against it.
+// Package release lists the released versions and checks out their source from git, for
+// compatibility and upgrade tests.
 package release
 
 import (
@@ -12,23 +12,44 @@ import (
 	"strings"
 )
 
-// Commit is that of the newest released version, and Format the newest format that it
-// reads.
-const (
-	Commit        = "f0268758fed1e6cab41ed5081acb69269282cdbb"
-	Format uint32 = 1
+// Release is a released version of Holdfast.
+type Release struct {
+	// Version is its heading in CHANGELOG.md.
+	Version string
+	// Commit is the full hash of its commit.
+	Commit string
+	// Format is the newest format that it reads. It may equal fsm.NewestFormat or be lower.
+	Format uint32
+}
+
+// The releases, for tests of behavior that is specific to one of them.
+var (
+	V0_1 = Release{Version: "0.1.0", Commit: "f0268758fed1e6cab41ed5081acb69269282cdbb", Format: 1}
+	V0_2 = Release{Version: "0.2.0", Commit: "da15a02adf566aade094e4243e058541b757756f", Format: 2}
 )
 
-// ErrNoHistory is returned where the source of the released version is not at hand.
-var ErrNoHistory = errors.New("the released version is not at hand, since git has no commit " + Commit[:7] + ": `git fetch --unshallow` brings it")
+// All returns every release, oldest first.
+func All() []Release { return []Release{V0_1, V0_2} }
 
-// Checkout writes the files of the released version below a folder, and returns where.
-// They come from the repository that the calling program runs in.
-func Checkout(ctx context.Context, dir string) (source string, err error) {
+// Newest returns the latest release, which is the default wherever only one is needed.
+func Newest() Release {
+	all := All()
+	return all[len(all)-1]
+}
+
+// Name returns the abbreviated commit hash, which names the release's fixtures and API lists.
+func (r Release) Name() string { return r.Commit[:7] }
+
+// ErrNoHistory means that git lacks the commit of a release, as in a shallow clone.
+var ErrNoHistory = errors.New("the source of the release is not available")
+
+// Checkout writes the source of the release to a subdirectory of dir and returns its path. Several
+// releases can share one dir. The source comes from the repository of the working directory.
+func (r Release) Checkout(ctx context.Context, dir string) (source string, err error) {
 	git := func(args ...string) (string, error) {
 		command := exec.CommandContext(ctx, "git", args...)
 		// The files are listed in an index of their own, so that the repository stays as it is.
-		command.Env = append(os.Environ(), "GIT_INDEX_FILE="+filepath.Join(dir, "released.index"))
+		command.Env = append(os.Environ(), "GIT_INDEX_FILE="+filepath.Join(dir, r.Name()+".index"))
 		output, err := command.CombinedOutput()
 		if err != nil {
 			err = fmt.Errorf("git %s: %w\n%s", args[0], err, output)
@@ -38,15 +59,16 @@ func Checkout(ctx context.Context, dir string) (source string, err error) {
 	if dir, err = filepath.Abs(dir); err != nil {
 		return "", err
 	}
-	if _, err := git("cat-file", "-e", Commit+"^{commit}"); err != nil {
-		return "", errors.Join(ErrNoHistory, ctx.Err())
+	if _, err := git("cat-file", "-e", r.Commit+"^{commit}"); err != nil {
+		missing := fmt.Errorf("%w: git has no commit %s (%s); run `git fetch --unshallow`", ErrNoHistory, r.Name(), r.Version)
+		return "", errors.Join(missing, ctx.Err())
 	}
 	root, err := git("rev-parse", "--show-toplevel")
 	if err != nil {
 		return "", err
 	}
-	source = filepath.Join(dir, "released")
-	if _, err := git("read-tree", Commit); err != nil {
+	source = filepath.Join(dir, r.Name())
+	if _, err := git("read-tree", r.Commit); err != nil {
 		return "", err
 	}
 	_, err = git("-C", root, "checkout-index", "--all", "--force", "--prefix="+source+"/")

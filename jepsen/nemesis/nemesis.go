@@ -139,7 +139,9 @@ type Nemesis struct {
 	TLS bool
 	// Upgrades says that it needs World.Programs.
 	Upgrades bool
-	// Mended says that the released program fails under it: none takes part.
+	// FromOldest says that the upgrades begin with the oldest release instead of the newest.
+	FromOldest bool
+	// Mended says that release 0.1.0 fails under it, so no node of that release takes part.
 	Mended bool
 	// Nodes is how many nodes it needs, if not one.
 	Nodes int
@@ -162,7 +164,8 @@ func All() []Nemesis {
 		{Name: "slow", Help: "links that delay, lose and let little through", Draw: drawSlow, Cannot: needsDelays},
 		{Name: "transfer", Help: "leadership handed to another node", Draw: drawTransfer},
 		{Name: "restart", Help: "every node stopped gracefully and started again, one after the other", Draw: drawRestart, Alone: true},
-		{Name: "upgrade", Help: "all nodes upgraded one by one, back again, and up for good: from the released version to this one, and to a next one", Draw: drawUpgrade, Upgrades: true, Alone: true},
+		{Name: "upgrade", Help: "all nodes upgraded one by one, back again, and up for good: from the newest release to this version, and to a next one", Draw: drawUpgrade, Upgrades: true, Alone: true},
+		{Name: "upgrade-oldest", Help: "the same as upgrade, but from the oldest release", Draw: drawUpgrade, Upgrades: true, FromOldest: true, Alone: true},
 		{
 			Name: "snapshot", Help: "snapshots all the time, and little log behind them", Draw: drawSnapshots,
 			Flags: []string{"--snapshot-entries", "64", "--snapshot-interval", "200ms", "--trailing-logs", "16"},

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/holdfast-registry/holdfast/internal/network"
+	"github.com/holdfast-registry/holdfast/internal/release"
 	"github.com/holdfast-registry/holdfast/jepsen/nemesis"
 	"github.com/holdfast-registry/holdfast/jepsen/workload"
 )
@@ -91,8 +92,20 @@ func (o Options) Upgrades() bool {
 	return slices.ContainsFunc(chosen, func(n nemesis.Nemesis) bool { return n.Upgrades })
 }
 
-// Mended names a nemesis under which the released program fails, "" for none.
+// Release returns the release with which the upgrades begin.
+func (o Options) Release() release.Release {
+	chosen, _ := nemesis.ByNames(o.Nemeses)
+	if slices.ContainsFunc(chosen, func(n nemesis.Nemesis) bool { return n.FromOldest }) {
+		return release.All()[0]
+	}
+	return release.Newest()
+}
+
+// Mended names a nemesis under which the nodes of that release fail, "" for none.
 func (o Options) Mended() string {
+	if o.Release() != release.V0_1 {
+		return ""
+	}
 	chosen, _ := nemesis.ByNames(o.Nemeses)
 	for _, n := range chosen {
 		if n.Mended {
@@ -102,9 +115,10 @@ func (o Options) Mended() string {
 	return ""
 }
 
-// released tells whether released nodes take part.
-func (o Options) released() bool {
-	return len(o.Programs) > 0 && o.Programs[0].Name == nemesis.Released
+// hasFirstRelease reports whether nodes of 0.1.0 take part. The checkers make allowances for that
+// release only (check.Options.Released). It is the only release that reads no more than format 1.
+func (o Options) hasFirstRelease() bool {
+	return len(o.Programs) > 0 && o.Programs[0].Name == nemesis.Released && o.Programs[0].Format == release.V0_1.Format
 }
 
 // Check tells why a run with these options cannot be made here.

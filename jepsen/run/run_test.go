@@ -10,8 +10,10 @@ import (
 
 	"github.com/holdfast-registry/holdfast/internal/model"
 	"github.com/holdfast-registry/holdfast/internal/process"
+	"github.com/holdfast-registry/holdfast/internal/release"
 	"github.com/holdfast-registry/holdfast/internal/turntest"
 	"github.com/holdfast-registry/holdfast/jepsen/history"
+	"github.com/holdfast-registry/holdfast/jepsen/nemesis"
 )
 
 // logged logs what is written to it.
@@ -141,9 +143,26 @@ func TestNemesesThatLackSomethingAreLeftOut(t *testing.T) {
 }
 
 func TestReleasedNodesAreSparedWhatTheyFailUnder(t *testing.T) {
-	for nemeses, want := range map[string]string{"upgrade,kill": "", "upgrade,late": "late"} {
+	for nemeses, want := range map[string]string{"upgrade-oldest,kill": "", "upgrade-oldest,late": "late", "upgrade,late": ""} {
 		if got := (Options{Nemeses: nemeses}).Mended(); got != want {
 			t.Errorf("under %s released nodes fail under %q", nemeses, got)
+		}
+	}
+}
+
+func TestTheNemesisChoosesTheRelease(t *testing.T) {
+	for nemeses, want := range map[string]release.Release{"upgrade": release.Newest(), "kill,upgrade-oldest": release.V0_1, "upgrade,upgrade-oldest": release.V0_1} {
+		if o := (Options{Nemeses: nemeses}); !o.Upgrades() || o.Release() != want {
+			t.Errorf("%s: upgrades %v, from %s; want from %s", nemeses, o.Upgrades(), o.Release().Version, want.Version)
+		}
+	}
+}
+
+func TestCheckersMakeAllowancesForTheFirstReleaseOnly(t *testing.T) {
+	for _, r := range release.All() {
+		o := Options{Programs: []nemesis.Program{{Name: nemesis.Released, Format: r.Format}}}
+		if got := o.hasFirstRelease(); got != (r == release.V0_1) {
+			t.Errorf("allowances for %s: %v", r.Version, got)
 		}
 	}
 }

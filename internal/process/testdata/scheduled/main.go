@@ -1,4 +1,4 @@
-// This worker is built with the released version and with today's. It has a schedule with a time
+// This worker is built with each release and with today's source. It has a schedule with a time
 // each second, and prints the id of each job that it runs. Arguments: its name, and an address.
 package main
 
