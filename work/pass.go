@@ -126,7 +126,11 @@ func (p *pass) finish(ctx context.Context, err error) (*pass, error) {
 	if next != nil {
 		p.waitUntil(func() bool { return len(p.running) == 0 && run.journal.writes == 0 })
 	} else if run.worker.dryRun != nil {
-		run.worker.dryRun.Returned(p.unusedSteps(), err)
+		var failure registry.RunFailure
+		if err != nil {
+			failure, _ = failureOf(err)
+		}
+		run.worker.dryRun.Returned(p.unusedSteps(), failure.Code, err)
 	}
 	return next, err
 }

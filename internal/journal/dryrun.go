@@ -7,6 +7,7 @@ type DryRun interface {
 	// entries are still unreached. If it returns true the call yields a zero value; otherwise the
 	// job is suspended there.
 	WouldRun(name string, early bool) (proceed bool)
-	// Returned reports the end of the handler, with the recorded steps that it did not reach.
-	Returned(unused []string, err error)
+	// Returned reports the end of the handler, with the recorded steps that it did not reach, and
+	// its error with the failure code.
+	Returned(unused []string, code string, err error)
 }

@@ -1,7 +1,7 @@
 package worktest
 
 import (
-	"encoding/json"
+	"cmp"
 	"fmt"
 	"regexp"
 	"slices"
@@ -9,6 +9,8 @@ import (
 
 	"github.com/holdfast-registry/holdfast/decide"
 	"github.com/holdfast-registry/holdfast/fsm"
+	"github.com/holdfast-registry/holdfast/internal/journal"
+	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/work"
 )
 
@@ -40,21 +42,28 @@ func describe(c fsm.Command, records decide.Records) string {
 }
 
 func describeEvent(event *fsm.AppendEvent) string {
-	var payload struct{ Name string }
-	_ = json.Unmarshal(event.Payload, &payload) // progress has no name
-	switch event.EventType {
-	case work.EventStep:
-		// A loop has several steps of one name, and the key has their number.
-		if number := strings.Split(event.Replay.Key, ":")[1]; number != "1" {
-			payload.Name += "#" + number
-		}
-		return "step " + payload.Name + " of " + event.ProcessID
-	case work.EventSignal:
-		return "signal " + payload.Name + " to " + event.ProcessID
-	case work.EventProgress:
-		return "progress of " + event.ProcessID
+	stored := registry.ProcessEvent{EventType: event.EventType, Payload: event.Payload}
+	if event.Replay != nil {
+		stored.ReplayKey = event.Replay.Key
 	}
-	return "event " + event.EventType + " of " + event.ProcessID
+	entry := journal.Parse(&stored)
+	switch {
+	case event.EventType == work.EventProgress:
+		return "progress of " + event.ProcessID
+	case entry == nil:
+		return "event " + event.EventType + " of " + event.ProcessID
+	case event.EventType == work.EventSignal:
+		return "signal " + entry.Name + " to " + event.ProcessID
+	}
+	what, name := string(entry.Kind), cmp.Or(entry.Path.String(), entry.Signal, entry.Name)
+	if entry.Kind == journal.KindCounted || entry.Kind == journal.KindResult {
+		what = "step"
+	}
+	// A name may have several results, retries, rounds or skipped signals.
+	if n := max(entry.N, entry.Ordinal); n > 1 {
+		name += fmt.Sprint("#", n)
+	}
+	return what + " " + name + " of " + event.ProcessID
 }
 
 // madeUp matches what differs in each run: an id that Submit has made up, and the

@@ -1,0 +1,145 @@
+package work_test
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/work"
+)
+
+func (s *scenario) isRejected(advice ...string) {
+	s.Helper()
+	err := s.resume(registry.Continuation{})
+	for _, text := range advice {
+		if !errors.Is(err, registry.ErrInvalidArgument) || !strings.Contains(err.Error(), text) {
+			s.Fatalf("continue returned %v, want %q", err, text)
+		}
+	}
+}
+
+func TestContinueRerunsTheInnermostCause(t *testing.T) {
+	play(t, func(ctx context.Context, s script) (any, error) {
+		if s.do(ctx, "card", errDeclined) != nil {
+			_ = s.do(ctx, "wallet", nil)
+		}
+		return work.Do(ctx, s.run, "deliver", func(ctx context.Context) (any, error) {
+			return nil, group(ctx,
+				func(ctx context.Context) error {
+					time.Sleep(time.Millisecond)
+					return errors.Join(s.do(ctx, "pack", nil), s.do(ctx, "ship", s.down()))
+				},
+				func(ctx context.Context) error {
+					_, err := work.Do(ctx, s.run, "invoice", s.slow("invoice", time.Second))
+					return err
+				})
+		})
+	}, func(s *scenario) {
+		s.fails("down", `"deliver/ship"`)
+		check(s.T, s.resume(registry.Continuation{}))
+		s.completes("<nil>")
+		s.did("card wallet invoice pack ship invoice ship")
+	})
+}
+
+func TestContinueGivesAStepItsAttemptsBack(t *testing.T) {
+	play(t, func(ctx context.Context, s script) (any, error) {
+		return nil, s.do(ctx, "x", errors.New("503"), work.StepAttempts(2))
+	}, func(s *scenario) {
+		s.fails(work.FailureHandler, "503")
+		check(s.T, s.resume(registry.Continuation{}))
+		s.fails(work.FailureHandler, "503")
+		s.did("x x x x")
+	})
+}
+
+func TestContinueAfterARefundNeedsFrom(t *testing.T) {
+	for from, effects := range map[string]string{"charge": "charge ship it refund charge ship it", "work.end": "charge ship it refund ship it"} {
+		for _, refundTakes := range []time.Duration{0, time.Hour} { // the slow one is interrupted
+			play(t, func(ctx context.Context, s script) (any, error) {
+				err := errors.Join(s.do(ctx, "charge", nil), s.do(ctx, "ship it", s.down()))
+				if err != nil {
+					ctx, cancel := context.WithTimeout(ctx, time.Second)
+					defer cancel()
+					_, _ = work.Do(ctx, s.run, "refund", s.slow("refund", refundTakes))
+				}
+				return nil, err
+			}, func(s *scenario) {
+				s.fails("down", "")
+				s.isRejected(`--from 'ship it'`, `["refund"]`)
+				check(s.T, s.resume(registry.Continuation{From: from}))
+				s.completes("<nil>")
+				s.did(effects)
+			})
+		}
+	}
+}
+
+func TestContinueWithoutAKnownCauseNeedsFrom(t *testing.T) {
+	play(t, func(ctx context.Context, s script) (any, error) {
+		if s.do(ctx, "card", errDeclined) != nil {
+			_ = s.do(ctx, "wallet", nil)
+		}
+		return nil, s.down()
+	}, func(s *scenario) {
+		s.fails("down", "")
+		s.isRejected("--from card", "--from work.end")
+		bulks := s.r.(registry.Bulks)
+		bulk, err := bulks.StartBulk(s.Context(), registry.BulkSpec{Action: registry.BulkContinue, Filter: registry.ProcessListFilter{Code: "down"}})
+		check(s.T, err)
+		time.Sleep(time.Second)
+		if refusals, err := bulks.ListBulkRefusals(s.Context(), bulk.ID, registry.PageRequest{}); len(refusals.Items) != 1 || refusals.Items[0].Reason != "needs_from" {
+			s.Errorf("the bulk left %+v, %v", refusals.Items, err)
+		}
+		check(s.T, s.resume(registry.Continuation{From: "work.end"}))
+		s.completes("<nil>")
+		s.did("card wallet")
+	})
+}
+
+func TestAnIdempotencyKeyChangesOnlyWhenItsStepIsDiscarded(t *testing.T) {
+	var keys []string
+	play(t, func(ctx context.Context, s script) (any, error) {
+		return work.Do(ctx, s.run, "order", func(ctx context.Context) (any, error) {
+			_ = s.do(ctx, "reserve", nil)
+			return work.Do(ctx, s.run, "charge", func(ctx context.Context) (any, error) {
+				if keys = append(keys, work.IdempotencyKey(ctx)); work.IdempotencyKey(work.Scope(ctx, "fee")) == keys[len(keys)-1] {
+					s.note("one key for two requests")
+				}
+				return nil, work.Retry(time.Minute, nil)
+			}, work.StepAttempts(2))
+		})
+	}, func(s *scenario) {
+		same := make([]registry.Continuation, registry.MaxPastLives+1, 20)
+		for _, how := range append(same, registry.Continuation{From: "work.end"}, registry.Continuation{From: "order"}, registry.Continuation{}, registry.Continuation{Restart: true}) {
+			s.fails(work.FailureHandler, "")
+			last := keys[len(keys)-1]
+			check(s.T, s.resume(how))
+			s.fails(work.FailureHandler, "")
+			n := len(keys)
+			if changes := how.Restart || how.From == "order"; keys[n-1] != keys[n-2] || changes == (keys[n-1] == last) {
+				s.Errorf("after %+v the keys are %q, and before it %q", how, keys[n-2:], last)
+			}
+		}
+		s.did("reserve reserve reserve")
+	})
+}
+
+func TestContinueSendsAnExpiredQuestionAgain(t *testing.T) {
+	var numbers []uint64
+	play(t, func(ctx context.Context, s script) (any, error) {
+		return work.Question[string](ctx, s.run, "ok?", time.Minute, func(_ context.Context, n uint64) error { numbers = append(numbers, n); return nil }).Await(ctx)
+	}, func(s *scenario) {
+		s.fails(work.FailureNoAnswer, "")
+		check(s.T, s.resume(registry.Continuation{}))
+		s.suspends()
+		check(s.T, work.Answer(s.Context(), s.r, "job", numbers[0], "yes"))
+		s.completes("yes")
+	})
+	if len(numbers) != 2 || numbers[0] != numbers[1] {
+		t.Errorf("sent %v", numbers)
+	}
+}

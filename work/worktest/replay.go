@@ -1,0 +1,175 @@
+package worktest
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/holdfast-registry/holdfast/internal/journal"
+	"github.com/holdfast-registry/holdfast/internal/rules"
+	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/registry/memory"
+	"github.com/holdfast-registry/holdfast/work"
+)
+
+// Report is what [Replay] found out about a handler and a recorded job.
+type Report struct {
+	// Repeated lists the steps and waits that are not in the journal, although the job had passed the
+	// point at which the handler now calls them. They were renamed or added, and would run.
+	Repeated []string
+	// Unused lists the recorded steps and waits that the handler did not ask for.
+	Unused []string
+	// Next lists the steps and waits with which the job would resume. They are no problem.
+	Next []string
+	// Returned is the handler's error. It is [work.ErrWaiting] if the job would resume or wait.
+	Returned error
+
+	// code is that of the recorded job's last failure, and returnedCode that of Returned.
+	code, returnedCode string
+}
+
+// Err returns an error that names every problem, or nil if the handler fits the journal. An error of
+// the handler is a problem, unless the recorded job's last failure had the same code.
+func (r Report) Err() error {
+	var problems []error
+	for _, step := range r.Repeated {
+		problems = append(problems, fmt.Errorf("step %q would run, although the job has passed it: keep its old name, or guard it with work.Version", step))
+	}
+	for _, step := range r.Unused {
+		problems = append(problems, fmt.Errorf("the handler does not ask for the recorded step %q", step))
+	}
+	if r.Returned != nil && !errors.Is(r.Returned, work.ErrWaiting) && r.returnedCode != r.code {
+		problems = append(problems, fmt.Errorf("the handler fails: %w", r.Returned))
+	}
+	return errors.Join(problems...)
+}
+
+// Replay runs a handler against the journal of a real job, to check a change before it is deployed.
+// history is the output of `holdfast process history ID --output json`, and setup registers the
+// handlers as for [Run].
+//
+// No step's function is called. A step in [Report.Repeated] returns a zero value, so that the handler
+// can reach the later ones; the calls inside a step that has not finished are not checked. Code
+// outside of steps runs as usual.
+func Replay(t *testing.T, history []byte, setup func(w *work.Worker), opts ...work.WorkerOption) Report {
+	t.Helper()
+	var h journal.History
+	err := json.Unmarshal(bytes.TrimPrefix(history, []byte("\ufeff")), &h)
+	if err == nil && h.Record.ID == "" {
+		err = errors.New("it has no record")
+	}
+	if err != nil {
+		t.Fatalf("the history is not the output of `holdfast process history ID --output json`: %v", err)
+	}
+	var report Report
+	synctest.Test(t, func(t *testing.T) {
+		r, err := newRehearsal(t.Context(), &h)
+		if err != nil {
+			t.Fatalf("loading the history of job %q: %v", h.Record.ID, err)
+		}
+		var handlers sync.WaitGroup
+		quiet := work.WithLogger(slog.New(slog.DiscardHandler))
+		w := work.NewWorker(r, slices.Concat(options(t.Output(), &handlers), []work.WorkerOption{quiet}, opts)...)
+		setup(w)
+		ctx, stop := context.WithTimeout(t.Context(), time.Hour)
+		defer stop()
+		r.stop = stop
+		err = w.Run(ctx)
+		handlers.Wait()
+		synctest.Wait()
+		if report = r.report; err != nil || !r.returned {
+			t.Fatalf("no handler for kind %q has returned: %v", h.Record.Identity.Kind, errors.Join(err, ctx.Err()))
+		}
+	})
+	return report
+}
+
+// rehearsal is a registry that holds a copy of one job.
+type rehearsal struct {
+	*memory.Registry
+	job  registry.ProcessRecord
+	stop func()
+
+	mu       sync.Mutex
+	returned bool
+	report   Report
+}
+
+var _ journal.DryRun = (*rehearsal)(nil)
+
+func newRehearsal(ctx context.Context, h *journal.History) (*rehearsal, error) {
+	// Timers and backoffs count from the times of their events, so the clock follows the history.
+	began, baseMs := time.Now(), h.Record.CreatedAtMs
+	if len(h.Events) > 0 {
+		baseMs = min(baseMs, h.Events[0].OccurredAtMs)
+	}
+	r := &rehearsal{job: h.Record, Registry: memory.New(memory.WithClock(func() uint64 { return baseMs + uint64(time.Since(began).Milliseconds()) }))}
+	r.report.code = rules.FailureCode(&h.Record)
+	_, err := work.Submit(ctx, r.Registry, h.Record.Identity.Kind, nil, work.ID(h.Record.ID))
+	for _, event := range h.Events {
+		if err != nil || journal.Parse(&event) == nil {
+			continue
+		}
+		request := registry.ProcessEventAppendRequest{EventType: event.EventType, Payload: event.Payload}
+		if baseMs = event.OccurredAtMs; event.ReplayKey != "" {
+			request.Replay = &registry.Replay{Key: event.ReplayKey}
+		}
+		_, err = r.AppendEvent(ctx, h.Record.ID, request, nil)
+	}
+	baseMs = max(baseMs, h.Record.UpdatedAtMs)
+	return r, err
+}
+
+// ClaimNext gives the handler the recorded job's input, policy and past, as its next attempt.
+func (r *rehearsal) ClaimNext(ctx context.Context, request registry.ClaimNextRequest) ([]registry.ClaimedProcess, error) {
+	claims, err := r.Registry.ClaimNext(ctx, request)
+	for i := range claims {
+		claims[i].Record, claims[i].Attempt = r.asRecorded(claims[i].Record), r.job.Runs.Attempts+1
+	}
+	return claims, err
+}
+
+// RecordFirstStarted returns the record that the handler sees.
+func (r *rehearsal) RecordFirstStarted(ctx context.Context, id string, started registry.ProcessStarted, fence *registry.Fence) (registry.ProcessRecord, error) {
+	record, err := r.Registry.RecordFirstStarted(ctx, id, started, fence)
+	return r.asRecorded(record), err
+}
+
+func (r *rehearsal) asRecorded(record registry.ProcessRecord) registry.ProcessRecord {
+	job := &r.job
+	record.Input, record.Policy, record.LimitKeys, record.Provenance = job.Input, job.Policy, job.LimitKeys, job.Provenance
+	record.CreatedAtMs, record.Runs, record.PastLives = job.CreatedAtMs, job.Runs, job.PastLives
+	return record
+}
+
+// WouldRun implements [journal.DryRun].
+func (r *rehearsal) WouldRun(name string, early bool) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	// Zero values can keep a loop going for ever, so the list has a limit.
+	if (early || r.job.Status.State == registry.StateCompleted) && len(r.report.Repeated) < registry.MaxPreviewed {
+		r.report.Repeated = append(r.report.Repeated, name)
+		return true
+	}
+	if !slices.Contains(r.report.Next, name) {
+		r.report.Next = append(r.report.Next, name)
+	}
+	return false
+}
+
+// Returned implements [journal.DryRun].
+func (r *rehearsal) Returned(unused []string, code string, err error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.report.Repeated = slices.Compact(slices.Sorted(slices.Values(r.report.Repeated)))
+	r.report.Unused, r.report.Returned, r.report.returnedCode, r.returned = unused, err, code, true
+	r.stop()
+}
