@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -17,10 +18,10 @@ var errMissed = fmt.Errorf("%w: a mutant was not caught", errViolated)
 
 func mutantsCommand() *cobra.Command {
 	var only string
-	var quick, fast bool
+	var quick, fast, rules bool
 	options := mutants.Options{}
 	var help strings.Builder
-	for _, m := range mutants.All() {
+	for _, m := range append(mutants.All(), mutants.Rules()...) {
 		fmt.Fprintf(&help, "  %-18s %s\n", m.Name, m.Breaks)
 	}
 	cmd := &cobra.Command{
@@ -30,7 +31,7 @@ func mutantsCommand() *cobra.Command {
 is broken. The exit code is 1 when a mutant was not caught, and 2 when that could not
 be found out. With --control the protections stay on, and nothing must be found.
 With --fast no runs are made: tests run against each mutant, and those that fail
-are named.
+are named. The mutants of the journal's rules are only tested that way: see --rules.
 
 Mutants:
 ` + help.String(),
@@ -44,17 +45,25 @@ Mutants:
 	flags.Uint64Var(&options.Seed, "seed", 1, "`number` of the first run's seed")
 	flags.BoolVar(&options.Control, "control", false, "leave the protections on: nothing must be found")
 	flags.BoolVar(&fast, "fast", false, "run the tests of the edited package, and of those close to it, instead of nodes")
-	cmd.MarkFlagsMutuallyExclusive("fast", "control")
+	flags.BoolVar(&rules, "rules", false, "test the mutants of the journal's rules instead, each with the test that has to catch it")
+	cmd.MarkFlagsMutuallyExclusive("fast", "control", "rules")
+	cmd.MarkFlagsMutuallyExclusive("quick", "rules")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) (err error) {
 		chosen, err := mutants.Choose(only, quick)
 		if err != nil {
 			return err
 		}
+		if rules && only == "" {
+			chosen = mutants.Rules()
+		}
+		if i := slices.IndexFunc(chosen, func(m mutants.Mutant) bool { return m.CaughtBy != "" }); i >= 0 && !fast && !rules {
+			return fmt.Errorf("mutant %s has no run: add --rules", chosen[i].Name)
+		}
 		if options.Dir, err = os.MkdirTemp("", "holdfast-mutants-"); err != nil {
 			return err
 		}
 		defer func() { err = errors.Join(err, os.RemoveAll(options.Dir)) }()
-		if fast {
+		if fast || rules {
 			return test(cmd, chosen, options.Dir)
 		}
 		return hunt(cmd, chosen, options)

@@ -73,7 +73,7 @@ func SubmitAll(ctx context.Context, r registry.Registry, submissions []Submissio
 // error has the *Failure of each, and the other results are there.
 //
 // The handler starts again a few times at most, however many there are, because it
-// waits for the last one first. Submit them in a Step, with SubmitAll and
+// waits for the last one first. Submit them in a [Do], with SubmitAll and
 // CausedBy. Errors:
 // ErrWaiting, *Failure, NotFound.
 func AwaitChildren[T any](ctx context.Context, run *Run, ids ...string) ([]T, error) {

@@ -16,10 +16,11 @@
 //
 // # What happens once
 //
-// A job ends once, with one result. Its handler may begin several times: after
-// an error, and when its worker died or lost its lease. What must not be
-// repeated goes into a Step. A job that is submitted with Once is started once
-// at most, and may then end without a result.
+// A job finishes once, with one result. Its handler may run several times: after an error, after a
+// wait, and when its worker died or lost its lease. What must not be repeated goes into a durable
+// step, with [Do]: a replay gets the recorded outcome. [Timer], [OnSignal] and [Question] suspend
+// the job without holding a worker, and [Version] lets code change while jobs are in flight. A job
+// that is submitted with [Once] is started at most once, and may then finish without a result.
 //
 // # Stopping
 //

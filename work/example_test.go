@@ -37,25 +37,25 @@ func ExampleWorker_Run() {
 	}
 }
 
-// A job that waits for days occupies no worker. Here the answer is there already.
-func ExampleWaitFor() {
+// A job that waits for days occupies no worker. Here the signal has already arrived.
+func ExampleDo() {
 	ctx, stop := context.WithCancel(context.Background())
 	defer stop()
 	r := memory.New()
 	w := work.NewWorker(r)
 	work.Handle(w, "order", func(ctx context.Context, run *work.Run, in Order) (Receipt, error) {
-		payment, err := work.Step(ctx, run, "charge", func(ctx context.Context) (string, error) {
-			return charge(ctx, run.ID(), in) // not done again when the handler starts again
-		})
+		payment, err := work.Do(ctx, run, "charge", func(ctx context.Context) (string, error) {
+			return charge(ctx, work.IdempotencyKey(ctx), in)
+		}, work.StepAttempts(5), work.StepTimeout(time.Minute))
 		if err != nil {
 			return Receipt{}, err
 		}
-		approved, err := work.WaitFor[bool](ctx, run, "approve") // for days, without a worker
+		approved, err := work.OnSignal[bool](ctx, run, "approve").Await(ctx) // for days, without a worker
 		if err != nil {
 			return Receipt{}, err
 		}
 		if !approved {
-			return Receipt{}, work.Fail("refused", fmt.Errorf("%s is to be paid back", payment))
+			return Receipt{}, work.Fail("rejected", fmt.Errorf("%s has to be refunded", payment))
 		}
 		return send(ctx, in)
 	})
@@ -71,26 +71,72 @@ func ExampleWaitFor() {
 	// Output: {r-1} <nil>
 }
 
-// An answer counts for one question only, the one whose number it has. A real service
-// would mail a link with that number.
-func ExampleAsk() {
+// A fallback is safe only for a failure that is known to have had no effect.
+func ExampleStepError() {
+	_ = func(ctx context.Context, run *work.Run, payByCard, payByWallet func(context.Context) (Receipt, error)) (Receipt, error) {
+		receipt, err := work.Do(ctx, run, "card", payByCard) // returns work.Fail("declined", err)
+		if failed, ok := errors.AsType[*work.StepError](err); ok && failed.Code == "declined" {
+			receipt, err = work.Do(ctx, run, "wallet", payByWallet)
+		}
+		return receipt, err
+	}
+}
+
+// Each iteration has its own "charge" and its own "pause".
+func ExampleScope() {
+	_ = func(ctx context.Context, run *work.Run, customers []string, bill func(context.Context, string) (Receipt, error)) error {
+		for _, customer := range customers {
+			ctx := work.Scope(ctx, customer)
+			if _, err := work.Do(ctx, run, "charge", func(ctx context.Context) (Receipt, error) { return bill(ctx, customer) }); err != nil {
+				return err
+			}
+			if _, err := work.Timer(ctx, run, "pause", time.Hour).Await(ctx); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+}
+
+// Only jobs that have not passed this point get the new step.
+func ExampleVersion() {
+	_ = func(ctx context.Context, run *work.Run, checkFraud func(context.Context) (bool, error)) error {
+		version, err := work.Version(ctx, run, "add fraud check", 1)
+		if err == nil && version >= 1 {
+			_, err = work.Do(ctx, run, "check fraud", checkFraud)
+		}
+		return err
+	}
+}
+
+// A test that a changed handler still fits the journal of a real job.
+func Example_replay() {
+	_ = func(t *testing.T, handle func(*work.Worker)) {
+		history, err := os.ReadFile("testdata/order.json")
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := worktest.Replay(t, history, handle).Err(); err != nil {
+			t.Error(err)
+		}
+	}
+}
+
+// An answer counts only for the question whose number it has. A real service would mail a link
+// with that number.
+func ExampleQuestion() {
 	ctx, stop := context.WithCancel(context.Background())
 	defer stop()
 	r := memory.New()
 	mailed := make(chan uint64, 1)
+	mailLink := func(_ context.Context, number uint64) error { mailed <- number; return nil }
 	w := work.NewWorker(r)
 	work.Handle(w, "order", func(ctx context.Context, run *work.Run, in Order) (string, error) {
-		approved, err := work.Ask[bool](ctx, run, "approve", 48*time.Hour, func(_ context.Context, number uint64) error {
-			mailed <- number
-			return nil
-		})
-		switch {
-		case errors.Is(err, work.ErrNoAnswer):
-			return "nobody cared for " + in.Item, nil
-		case err != nil:
-			return "", err
+		approved, err := work.Question[bool](ctx, run, "approve", 48*time.Hour, mailLink).Await(ctx)
+		if errors.Is(err, work.ErrNoAnswer) {
+			return "not approved in time", nil
 		}
-		return fmt.Sprint("approved: ", approved), nil
+		return fmt.Sprint("approved: ", approved), err
 	})
 	go w.Run(ctx)
 	job, err := work.Submit(ctx, r, "order", Order{Item: "tea"})

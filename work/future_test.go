@@ -175,6 +175,12 @@ func TestVersion(t *testing.T) {
 		}
 		return err
 	}
+	movedStep := func(ctx context.Context, s script) error {
+		if !s.deployed.Load() {
+			_ = s.do(ctx, "moved", nil)
+		}
+		return listen(ctx, s)
+	}
 	none := func(context.Context, script) error { return nil }
 	for _, test := range []struct {
 		name, want    string
@@ -186,6 +192,12 @@ func TestVersion(t *testing.T) {
 		{"it waits there in WaitFor, which leaves no entry", "0", none, waitFor},
 		{"a new step before the marker proves nothing", "0", newStep, waitFor},
 		{"it has a result after the marker", "0", none, stepThenWait},
+		{"it has one that new code calls later", "0", movedStep, func(ctx context.Context, s script) (err error) {
+			if s.deployed.Load() {
+				err = s.do(ctx, "moved", nil)
+			}
+			return err
+		}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			play(t, func(ctx context.Context, s script) (version any, _ error) {

@@ -98,7 +98,8 @@ func WithObserver(observe func(Settled)) WorkerOption {
 
 // Middleware runs around each call of a handler, for example in a span of a
 // trace. It calls next once, with its own context or one made of it, and returns
-// its error or another one. A panic of the handler passes through it.
+// its error or another one. A panic of the handler passes through it. An attempt
+// may call the handler again after it has returned [ErrWaiting].
 type Middleware func(ctx context.Context, run *Run, next func(context.Context) error) error
 
 // WithMiddleware adds middleware. The first one is the outermost.

@@ -149,6 +149,8 @@ retry that the reason is about. The reasons:
   once              it was to start once at most: see --include-once
   externally_owned  no worker would run it
   no_such_step      it has no result of the step of --from
+  needs_from        it handled a failed step: continue it by its id to see which --from to use
+  needs_format      its idempotency keys cannot change before the cluster has format 3
   retried           "process retry" made a copy: continue the right one by its id
   handled           its parent went on without it: continue it by its id if that is safe`,
 		Example: "  holdfast bulk refusals 17\n  holdfast bulk refusals 17 --output json",

@@ -185,7 +185,7 @@ func (j *Journal) Causes(paths []Path) (causes []Path) {
 // Exhausted reports whether one of the causes ran out of attempts.
 func (j *Journal) Exhausted(causes []Path) bool {
 	for _, path := range causes {
-		if j.outcomes[path].Exhausted {
+		if j.Outcome(path).Exhausted {
 			return true
 		}
 	}

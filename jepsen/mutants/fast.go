@@ -37,7 +37,11 @@ func (m Mutant) Test(ctx context.Context, dir string) (red []string, err error) 
 		return nil, err
 	}
 	arguments := []string{"test", "-json", "-vet=off", "-timeout=5m", overlay}
-	for _, folder := range fastTests[path.Dir(m.Edits[0].File)] {
+	folders := fastTests[path.Dir(m.Edits[0].File)]
+	if m.CaughtBy != "" {
+		arguments, folders = append(arguments, "-run=^"+m.CaughtBy+"$"), []string{"work"}
+	}
+	for _, folder := range folders {
 		arguments = append(arguments, module+folder)
 	}
 	var output, stderr bytes.Buffer

@@ -17,8 +17,9 @@ type Mutant struct {
 	Name, Breaks string
 	// Edits switch the protection off. They are all in one package.
 	Edits []variant.Edit
-	// Run is what finds it.
-	Run Run
+	// Run is what finds it, unless CaughtBy names a test of package work.
+	Run      Run
+	CaughtBy string
 	// Quick mutants are those that are caught soonest.
 	Quick bool
 }
@@ -43,10 +44,10 @@ type Run struct {
 func Choose(list string, quick bool) (chosen []Mutant, err error) {
 	table := make(map[string]Mutant)
 	var names []string
-	for _, m := range All() {
+	for _, m := range append(All(), Rules()...) {
 		table[m.Name] = m
 		names = append(names, m.Name)
-		if list == "" && (m.Quick || !quick) {
+		if list == "" && (m.Quick || !quick) && m.CaughtBy == "" {
 			chosen = append(chosen, m)
 		}
 	}

@@ -83,7 +83,7 @@ func TestEveryMutantCompiles(t *testing.T) {
 			}
 		})
 	}
-	for _, m := range All() {
+	for _, m := range append(All(), Rules()...) {
 		check(m.Name, path.Dir(m.Edits[0].File), m.Edits)
 	}
 }
