@@ -105,7 +105,7 @@ func (c *call) leave() {
 	if s.calls--; s.calls > 0 || s.parent == nil || s.returned {
 		c.land()
 	}
-	if s.calls == 0 && s.returned {
+	if s.calls == 0 && (s.returned || c.stop != nil) {
 		c.notify()
 	}
 	c.run.journal.mu.Unlock()
@@ -258,9 +258,6 @@ func (c *call) record(ctx context.Context, entry *journal.Entry) error {
 
 func (c *call) write(ctx context.Context, entry *journal.Entry) error {
 	err := c.run.record(ctx, entry)
-	if c.stop != nil {
-		c.notify() // a next pass waits for the writes of this one
-	}
 	if neverStored(err) {
 		err = c.run.cannotKeep(entry.Name, err)
 	}
@@ -329,9 +326,7 @@ func (c *call) runStep(ctx context.Context, s *stepRun, name string, index uint6
 		if s.returned = true; s.calls > 0 {
 			c.inFlight++ // the inner calls no longer stand in for this one
 		}
-		if delete(c.running, s); c.stop != nil {
-			c.notify()
-		}
+		delete(c.running, s)
 	}()
 	c.run.journal.unlocked(func() {
 		c.run.tell(probe.StepBegan, name, int(index))

@@ -19,9 +19,11 @@ type Future[T any] struct {
 	resolve func(ctx context.Context, c *call) (*journal.Entry, error)
 	result  func(c *call, outcome *journal.Entry) (T, error)
 
-	// The journal's lock guards the rest. err is that of the start, or an interruption.
+	// The journal's lock guards the rest. err is that of the start, or of an earlier Await.
 	err       error
 	resolving bool
+	// awaitedIn is the step in which Await returned err.
+	awaitedIn *stepRun
 }
 
 // Await returns the outcome of the wait, and returns the same when it is called again.
@@ -64,6 +66,9 @@ func (f *Future[T]) outcome(ctx context.Context, c *call) (outcome *journal.Entr
 			return nil, err
 		}
 	}
+	if f.awaitedIn != nil && f.awaitedIn.returned {
+		f.err = nil // an interruption that was not recorded ends with the run of its step
+	}
 	if outcome = c.replay.Outcome(f.path); f.err != nil || outcome != nil {
 		return outcome, f.err
 	}
@@ -87,7 +92,7 @@ func (f *Future[T]) outcome(ctx context.Context, c *call) (outcome *journal.Entr
 	case err == ErrWaiting && ownDeadline(ctx, c.step.ctx):
 		c.run.warnOnce("a context deadline does not limit a wait that suspends the job: use work.Question or work.Timeout", f.path.String())
 	}
-	f.err = err
+	f.err, f.awaitedIn = err, c.step
 	return outcome, err
 }
 

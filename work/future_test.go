@@ -241,3 +241,18 @@ func TestVersion(t *testing.T) {
 		})
 	})
 }
+
+func TestARetriedStepAwaitsAFutureAgain(t *testing.T) {
+	play(t, func(ctx context.Context, s script) (any, error) {
+		timer := work.Timer(ctx, s.run, "timer", time.Minute)
+		return work.Do(ctx, s.run, "outer", func(ctx context.Context) (string, error) {
+			ctx, cancel := context.WithCancel(ctx)
+			defer cancel()
+			if s.note("outer") == 1 {
+				cancel()
+			}
+			_, err := timer.Await(ctx)
+			return "fired", err
+		}, work.StepAttempts(2))
+	}, func(s *scenario) { s.completes("fired") })
+}

@@ -124,7 +124,7 @@ func (p *pass) finish(ctx context.Context, err error) (*pass, error) {
 		err = stop
 	}
 	if next != nil {
-		p.waitUntil(func() bool { return len(p.running) == 0 && run.journal.writes == 0 })
+		p.waitUntil(func() bool { return p.root.calls == 0 }) // or a step could run twice at once
 	} else if run.worker.dryRun != nil {
 		var failure registry.RunFailure
 		if err != nil {
