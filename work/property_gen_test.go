@@ -1,0 +1,368 @@
+package work_test
+
+import (
+	"cmp"
+	"fmt"
+	"math/rand/v2"
+	"strings"
+	"time"
+)
+
+// This file generates handlers as small programs, and computes what they return with an interpreter
+// that uses no Holdfast code. property_test.go runs them as jobs.
+
+type opKind string
+
+const (
+	opStep     opKind = "step"     // runs body inside a step
+	opTimer    opKind = "timer"    // starts a timer, runs body, and awaits the timer
+	opSignal   opKind = "signal"   // likewise for a signal
+	opQuestion opKind = "question" // likewise for a question
+	opVersion  opKind = "version"  // runs body if the version is not 0
+	opLoop     opKind = "loop"     // runs body count times
+	opParallel opKind = "parallel" // runs each branch in a goroutine
+	opDelay    opKind = "delay"    // takes time outside any step
+)
+
+// opMode selects a variant of an operation.
+type opMode string
+
+const (
+	// Loops.
+	modeScoped   opMode = "scoped"
+	modeSuffixed opMode = "suffixed"
+	// Questions.
+	modeAnswered opMode = "answered"
+	modeGarbled  opMode = "garbled" // the first answer does not decode
+	modeExpires  opMode = "expires"
+	// Steps of Do, after their count of failures.
+	modeSucceeds opMode = "succeeds"
+	modeFails    opMode = "fails"
+	// Deprecated steps. In the flaky modes the failures are counted across replays, so a call that
+	// failed may succeed when it runs again.
+	modeRetried      opMode = "retried"
+	modeSkipped      opMode = "skipped"
+	modeFlakyRetried opMode = "flaky-retried"
+	modeFlakySkipped opMode = "flaky-skipped"
+)
+
+// statement is one operation of a generated handler.
+type statement struct {
+	kind opKind
+	mode opMode
+	// name is unique in its scope. shared is the name of a signal or of a deprecated step.
+	name, shared string
+	// count is the number of a loop's iterations, or of a step's failures.
+	count, attempts int
+	// early makes a step fail before its body instead of after it.
+	early         bool
+	took, backoff time.Duration
+	body          []statement
+	branches      [][]statement
+	// If handled is set, a step error runs fallback instead of being returned.
+	handled  bool
+	fallback []statement
+}
+
+type program struct {
+	ops        []statement
+	deprecated bool
+	// signals has an upper bound on the waits for each signal. One of each arrives every signalGap.
+	signals   map[string]int
+	signalGap time.Duration
+	// garbled puts a signal that does not decode before every second one.
+	garbled bool
+}
+
+func (p *program) String() string {
+	var text strings.Builder
+	var list func(indent, label string, ops []statement)
+	list = func(indent, label string, ops []statement) {
+		for _, op := range ops {
+			fmt.Fprintf(&text, "%s%s%s %s %q %s count=%d attempts=%d early=%t took=%v backoff=%v handled=%t\n",
+				indent, label, op.kind, op.name, op.shared, op.mode, op.count, op.attempts, op.early, op.took, op.backoff, op.handled)
+			list(indent+"    ", "", op.body)
+			for i, branch := range op.branches {
+				list(indent+"    ", fmt.Sprintf("go %d: ", i), branch)
+			}
+			list(indent+"    ", "fallback: ", op.fallback)
+		}
+	}
+	list("", "", p.ops)
+	return fmt.Sprintf("%ssignals=%v gap=%v garbled=%t", &text, p.signals, p.signalGap, p.garbled)
+}
+
+type generator struct {
+	*rand.Rand
+	*program
+	// budget is roughly how many more operations the program may execute.
+	budget, lanes int
+}
+
+// site describes where a block is generated.
+type site struct {
+	depth int
+	// repeats is how often the block runs.
+	repeats int
+	// names counts the names of the scope. Each scope starts anew, so that names recur.
+	names *int
+	// lane names the signal of the goroutine. Goroutines that shared one would race for its values.
+	lane int
+	// enclosing has the names of the deprecated steps around the block.
+	enclosing string
+}
+
+func oneOf[T any](g *generator, choices ...T) T { return choices[g.IntN(len(choices))] }
+
+func generateProgram(seed uint64, deprecated bool) *program {
+	g := &generator{Rand: rand.New(rand.NewPCG(seed, 0)), program: &program{deprecated: deprecated, signals: map[string]int{}}}
+	g.budget, g.garbled = 6+g.IntN(12), g.IntN(3) == 0
+	g.signalGap = oneOf(g, 0, 300*time.Millisecond, 2*time.Second)
+	for top := (site{repeats: 1, names: new(int)}); g.budget > 0; {
+		g.ops = append(g.ops, g.block(top, 1)...)
+	}
+	return g.program
+}
+
+// block returns at least least operations.
+func (g *generator) block(at site, least int) (ops []statement) {
+	at.depth++
+	for n := g.IntN(4); len(ops) < least || len(ops) < n && g.budget > 0 && at.depth <= 4; {
+		*at.names++
+		g.budget -= at.repeats
+		op := statement{name: fmt.Sprint("n", *at.names)}
+		if g.deprecated {
+			g.fillDeprecated(&op, at)
+		} else {
+			g.fill(&op, at)
+		}
+		if op.kind == opSignal {
+			op.shared = fmt.Sprint("signal", at.lane)
+			g.signals[op.shared] += at.repeats
+		}
+		ops = append(ops, op)
+	}
+	return ops
+}
+
+func (g *generator) fill(op *statement, at site) {
+	op.kind = oneOf(g, opStep, opStep, opStep, opStep, opStep, opTimer, opSignal, opSignal, opQuestion, opVersion, opDelay, opLoop, opParallel, opParallel)
+	if g.budget <= 0 && (op.kind == opLoop || op.kind == opParallel) {
+		op.kind = opStep
+	}
+	op.took = oneOf(g, 0, 0, 5*time.Millisecond, 30*time.Millisecond, 700*time.Millisecond)
+	inner, mayFail := at, false
+	switch op.kind {
+	case opStep:
+		op.mode, op.early = oneOf(g, modeSucceeds, modeSucceeds, modeSucceeds, modeFails), g.IntN(3) == 0
+		op.count = oneOf(g, 0, 0, 0, 1, 2, 3)
+		op.attempts = oneOf(g, 0, op.count+1, op.count+1, max(1, op.count))
+		op.backoff = oneOf(g, time.Millisecond, 400*time.Millisecond, 3*time.Second, 6*time.Second)
+		inner.names, mayFail = new(int), op.mode == modeFails || op.attempts == op.count
+	case opQuestion:
+		op.mode = oneOf(g, modeAnswered, modeGarbled, modeExpires)
+		mayFail = op.mode == modeExpires
+	case opLoop:
+		op.mode, op.count = oneOf(g, modeScoped, modeSuffixed), 2+g.IntN(2)
+		if inner.repeats *= op.count; op.mode == modeScoped {
+			inner.names = new(int)
+		}
+		op.body = g.block(inner, 1)
+	case opParallel:
+		for range 2 + g.IntN(2) {
+			g.lanes++
+			inner.lane = g.lanes
+			op.branches = append(op.branches, g.block(inner, 1))
+		}
+	}
+	if op.kind != opLoop && op.kind != opParallel && op.kind != opDelay && g.IntN(2) == 0 {
+		op.body = g.block(inner, 0)
+	}
+	// Most errors are handled soon, or few programs would get far.
+	if op.handled = g.IntN(2) == 0 || mayFail && g.IntN(4) > 0; op.handled && mayFail {
+		op.fallback = g.block(at, 0)
+	}
+}
+
+func (g *generator) fillDeprecated(op *statement, at site) {
+	op.kind = oneOf(g, opStep, opStep, opStep, opStep, opStep, opTimer, opSignal, opLoop)
+	if g.budget <= 0 && op.kind == opLoop {
+		op.kind = opStep
+	}
+	switch op.kind {
+	case opTimer:
+		op.took = oneOf(g, 0, 30*time.Millisecond, time.Second)
+	case opLoop:
+		op.mode, op.count = modeScoped, 2+g.IntN(2)
+		at.repeats *= op.count
+		op.body = g.block(at, 1)
+	case opStep:
+		// A step inside one of the same name overlaps with it, which fails the job by design.
+		for op.shared = oneOf(g, "a", "a", "b", "c"); strings.Contains(at.enclosing, op.shared); {
+			op.shared += "'"
+		}
+		at.enclosing += op.shared
+		op.mode, op.early = oneOf(g, modeRetried, modeRetried, modeRetried, modeSkipped, modeFlakyRetried, modeFlakySkipped), g.IntN(3) == 0
+		op.count = oneOf(g, 0, 0, 1, 2)
+		// A flaky step has no body, because its replays would make other inner calls than it recorded.
+		if (op.mode == modeRetried || op.mode == modeSkipped) && g.IntN(2) == 0 {
+			at.repeats *= op.count + 1
+			op.body = g.block(at, 0)
+		}
+	}
+}
+
+// position is where a block runs: the path of its scope, and the suffix of the loops that have none.
+type position struct{ scope, suffix string }
+
+func (p position) nameOf(op *statement) string { return op.name + p.suffix }
+func (p position) pathOf(op *statement) string { return p.scope + p.nameOf(op) }
+
+func within(path string) position { return position{scope: path + "/"} }
+
+// iteration returns the position of a loop's body, and the name of its scope if it has one.
+func (p position) iteration(op *statement, i int) (position, string) {
+	if op.mode == modeSuffixed {
+		return position{p.scope, fmt.Sprint(p.suffix, "-", i)}, ""
+	}
+	name := fmt.Sprint(p.nameOf(op), "#", i)
+	return within(p.scope + name), name
+}
+
+// endPoint is the point after the last operation of a step or handler.
+func (p position) endPoint() string { return p.scope + "end" }
+
+// modelError is the interpreter's step error.
+type modelError struct{ step, code, message string }
+
+func (e *modelError) String() string {
+	return fmt.Sprintf("step %q failed: %s: %s", e.step, e.code, e.message)
+}
+
+// interpreter runs a program in order, without a journal.
+type interpreter struct {
+	deprecated bool
+	// versions has the numbers that a job got. They depend on where it was interrupted.
+	versions map[string]int
+
+	result string
+	// points has the places at which a job can be suspended.
+	points []string
+	// verdicts counts how often each step's function decides to succeed or fail.
+	verdicts map[string]int
+	taken    map[string]int
+}
+
+func interpret(p *program, versions map[string]int) *interpreter {
+	m := &interpreter{deprecated: p.deprecated, versions: versions, verdicts: map[string]int{}, taken: map[string]int{}}
+	var err *modelError
+	if m.result, err = m.function(position{}, p.ops); err != nil {
+		m.result = fmt.Sprintf("job failed: %s: %s", err.code, err)
+	}
+	return m
+}
+
+func (m *interpreter) function(at position, ops []statement) (string, *modelError) {
+	trace, err := m.block(at, ops)
+	if err == nil {
+		m.points = append(m.points, at.endPoint())
+	}
+	return trace, err
+}
+
+func (m *interpreter) block(at position, ops []statement) (trace string, _ *modelError) {
+	for _, op := range ops {
+		m.points = append(m.points, at.pathOf(&op))
+		value, err := m.statement(at, &op)
+		if err != nil && op.handled {
+			trace += "{" + err.String() + "}"
+			value, err = m.block(at, op.fallback)
+		}
+		if err != nil {
+			return "", err
+		}
+		trace += "(" + value + ")"
+	}
+	return trace, nil
+}
+
+func (m *interpreter) statement(at position, op *statement) (trace string, err *modelError) {
+	path := at.pathOf(op)
+	switch op.kind {
+	case opStep:
+		if m.deprecated {
+			return m.deprecatedStep(path, op), nil
+		}
+		return m.step(path, op)
+	case opVersion:
+		if m.versions[path] == 0 {
+			return "old", nil
+		}
+	case opLoop:
+		for i := 0; i < op.count && err == nil; i++ {
+			var value string
+			inner, _ := at.iteration(op, i)
+			value, err = m.block(inner, op.body)
+			trace += value
+		}
+		return trace, err
+	case opParallel:
+		for _, branch := range op.branches {
+			value, failed := m.block(at, branch)
+			trace, err = trace+value, cmp.Or(err, failed)
+		}
+		return trace, err
+	}
+	switch trace, err = m.block(at, op.body); {
+	case err != nil:
+	case op.kind == opSignal:
+		m.taken[op.shared]++
+		trace += fmt.Sprint(op.shared, "#", m.taken[op.shared])
+	case op.kind == opQuestion && op.mode == modeExpires:
+		err = &modelError{path, "no_answer", "nobody has answered the question in time"}
+	case op.kind == opQuestion:
+		trace += "answer to " + path
+	}
+	return trace, err
+}
+
+func (m *interpreter) step(path string, op *statement) (trace string, err *modelError) {
+	exhausted := op.attempts > 0 && op.attempts <= op.count
+	if !op.early || !exhausted && op.mode == modeSucceeds {
+		if trace, err = m.function(within(path), op.body); err != nil {
+			if op.early {
+				m.verdicts[path] = op.count
+			}
+			return "", &modelError{path, err.code, err.String()}
+		}
+	}
+	if exhausted {
+		m.verdicts[path] = op.attempts
+		return "", &modelError{path, "busy", fmt.Sprint("try ", op.attempts)}
+	}
+	if m.verdicts[path] = op.count + 1; op.mode == modeFails {
+		return "", &modelError{path, "declined", path}
+	}
+	return path + "=" + trace, nil
+}
+
+func (m *interpreter) deprecatedStep(path string, op *statement) string {
+	switch op.mode {
+	case modeFlakySkipped:
+		return ""
+	case modeFlakyRetried:
+		return path + "="
+	}
+	for try := 0; ; try++ {
+		call, trace := fmt.Sprint(path, "@", try), ""
+		fails := op.mode == modeSkipped || try < op.count
+		if !fails || !op.early {
+			trace, _ = m.function(within(call), op.body) // these programs handle every error
+		}
+		if !fails {
+			return call + "=" + trace
+		} else if op.mode == modeSkipped {
+			return "skipped"
+		}
+	}
+}

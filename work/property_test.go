@@ -1,0 +1,586 @@
+package work_test
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"flag"
+	"fmt"
+	"log/slog"
+	"maps"
+	"math/rand/v2"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/holdfast-registry/holdfast/decide"
+	"github.com/holdfast-registry/holdfast/fsm"
+	"github.com/holdfast-registry/holdfast/internal/journal"
+	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/registry/memory"
+	"github.com/holdfast-registry/holdfast/work"
+)
+
+var (
+	programSeed  = flag.Uint64("program-seed", 1, "the seed of the first generated handler; 0 picks one at random")
+	programCount = flag.Uint64("programs", 25, "how many handlers each property test generates")
+)
+
+// A handler that uses Do, named waits and Version returns what a plain interpreter computes, wherever
+// the job is suspended or its worker dies.
+func TestPropertyNamedCalls(t *testing.T) { checkPrograms(t, false) }
+
+// The same holds for a sequential handler that uses Step, Sleep and WaitFor.
+func TestPropertyDeprecatedCalls(t *testing.T) { checkPrograms(t, true) }
+
+func checkPrograms(t *testing.T, deprecated bool) {
+	first := cmp.Or(*programSeed, 1+rand.Uint64N(1<<40))
+	for i := range *programCount {
+		t.Run(fmt.Sprint("seed=", first+i), func(t *testing.T) {
+			p := generateProgram(first+i, deprecated)
+			defer func() {
+				if t.Failed() {
+					t.Logf("repeat with -program-seed=%d -programs=1:\n%v", first+i, p)
+				}
+			}()
+			straight := runProgram(t, p, fault{})
+			runProgram(t, p, fault{timerAt: everyPoint})
+			for _, point := range interpret(p, straight.versions).points {
+				runProgram(t, p, fault{timerAt: point})
+				runProgram(t, p, fault{snoozeAt: point})
+			}
+			for write := 1; write <= straight.writes; write++ {
+				runProgram(t, p, fault{dieBefore: write})
+				runProgram(t, p, fault{dieAfter: write})
+			}
+		})
+	}
+}
+
+// fault is what disturbs one run of a program.
+type fault struct {
+	// timerAt is a point with an extra timer, and snoozeAt one that returns Snooze the first time.
+	timerAt, snoozeAt string
+	// dieBefore and dieAfter number the worker's writes from 1.
+	dieBefore, dieAfter int
+}
+
+const (
+	everyPoint    = "*"
+	programJob    = "program"
+	latestVersion = 2
+)
+
+// experiment is one run of a program as a job. It is the world outside the workers, and it learns
+// what is recorded by watching their writes.
+type experiment struct {
+	*program
+	fault
+	registry *memory.Registry
+	// ctx ends when the job has finished. goroutines has all that must return after that.
+	ctx        context.Context
+	goroutines sync.WaitGroup
+
+	mu       sync.Mutex
+	problems []string
+	// history has the writes and the workers' logs.
+	history       strings.Builder
+	writes        int
+	died, snoozed bool
+	// recorded has the calls with a stored outcome, and retries counts each step's stored failures.
+	recorded          map[string]bool
+	retries, verdicts map[string]int
+	versions          map[string]int
+	// firstSeen has the facts that must never change.
+	firstSeen map[string]string
+}
+
+// runProgram runs a program with a fault, and stops the test if a property does not hold.
+func runProgram(t *testing.T, p *program, f fault) *experiment {
+	e := &experiment{
+		program: p, fault: f, recorded: map[string]bool{}, retries: map[string]int{}, verdicts: map[string]int{},
+		versions: map[string]int{}, firstSeen: map[string]string{},
+	}
+	var result string
+	var job work.Job
+	synctest.Test(t, func(t *testing.T) {
+		var stop context.CancelFunc
+		e.ctx, stop = context.WithTimeout(t.Context(), 30*time.Minute)
+		defer func() {
+			stop()
+			e.goroutines.Wait()
+			synctest.Wait()
+		}()
+		e.registry = memory.New()
+		_, err := work.Submit(e.ctx, e.registry, programJob, nil, work.ID(programJob), work.Attempts(3), work.Backoff(time.Millisecond, time.Millisecond))
+		check(t, err)
+		e.goroutines.Go(e.sendSignals)
+		synctest.Wait()
+		e.goroutines.Go(e.runWorkers)
+		result, err = work.Await[string](e.ctx, e.registry, programJob)
+		if failed, ok := errors.AsType[*work.Failure](err); ok {
+			result = fmt.Sprintf("job failed: %s: %s", failed.Code, failed.Message)
+		} else if err != nil {
+			result = "job did not finish: " + err.Error()
+		}
+		job, err = work.Status(t.Context(), e.registry, programJob)
+		check(t, err)
+	})
+	e.compare(result, job.Runs)
+	if len(e.problems) > 0 {
+		t.Fatalf("with %+v:\n%s\nhistory:\n%s", f, strings.Join(e.problems, "\n"), &e.history)
+	}
+	return e
+}
+
+func (e *experiment) compare(result string, runs registry.ProcessRuns) {
+	want := interpret(e.program, e.versions)
+	if result != want.result {
+		e.problemf("wrong result:\n got %s\nwant %s", result, want.result)
+	}
+	if runs.Failures > 1 || runs.Failures == 1 && !e.died {
+		e.problemf("the job has %d failures, the last of them %+v", runs.Failures, runs.LastFailure)
+	}
+	if len(runs.FailingSteps) > 0 {
+		e.problemf("the finished job has failing steps: %+v", runs.FailingSteps)
+	}
+	for _, warning := range runs.Warnings {
+		if !strings.HasPrefix(warning, "skipped") {
+			e.problemf("the job has a warning: %s", warning)
+		}
+	}
+	if e.deprecated {
+		return
+	}
+	paths := maps.Clone(want.verdicts)
+	maps.Copy(paths, e.verdicts)
+	for path := range paths {
+		// A death repeats the run that was in flight.
+		if got, want := e.verdicts[path], want.verdicts[path]; got != want && !(e.died && want > 0 && got == want+1) {
+			e.problemf("step %s ran to its end %d times, want %d", path, got, want)
+		}
+	}
+}
+
+// problemf and constant expect the lock to be held while the job runs.
+func (e *experiment) problemf(format string, args ...any) {
+	e.problems = append(e.problems, fmt.Sprintf(format, args...))
+}
+
+// constant checks that a fact has the value that it had the first time.
+func (e *experiment) constant(fact string, value any) {
+	text := fmt.Sprint(value)
+	if first, seen := e.firstSeen[fact]; !seen {
+		e.firstSeen[fact] = text
+	} else if first != text {
+		e.problemf("%s was %s, and is now %s", fact, first, text)
+	}
+}
+
+// sendSignals ignores errors, because the job may finish without taking every signal.
+func (e *experiment) sendSignals() {
+	for i, more := 1, true; more && sleepUnlessDone(e.ctx, e.signalGap); i++ {
+		more = false
+		for name, count := range e.signals {
+			if i > count {
+				continue
+			}
+			if more = true; e.garbled && i%2 == 1 {
+				_ = work.Signal(e.ctx, e.registry, programJob, name, i)
+			}
+			_ = work.Signal(e.ctx, e.registry, programJob, name, fmt.Sprint(name, "#", i))
+		}
+	}
+}
+
+// sleepUnlessDone passes time on the fake clock, and reports whether ctx is still live.
+func sleepUnlessDone(ctx context.Context, d time.Duration) bool {
+	if d > 0 {
+		select {
+		case <-ctx.Done():
+		case <-time.After(d):
+		}
+	}
+	return ctx.Err() == nil
+}
+
+// runWorkers starts a worker, and another one if that dies.
+func (e *experiment) runWorkers() {
+	for e.ctx.Err() == nil {
+		m := &mortal{e: e}
+		m.ctx, m.kill = context.WithCancel(e.ctx)
+		view := *e.registry
+		view.Registry = decide.Through(view.Registry, func(log decide.Log) decide.Log { m.Log = log; return m })
+		w := work.NewWorker(&view, work.WithConcurrency(1), work.WithLeaseTTL(3*time.Second), work.WithSweepInterval(time.Hour),
+			work.WithLogger(slog.New(slog.NewTextHandler(m, nil))))
+		work.Handle(w, programJob, func(ctx context.Context, run *work.Run, _ any) (string, error) {
+			e.goroutines.Add(1)
+			defer e.goroutines.Done()
+			return execution{m, run}.function(ctx, position{}, e.ops)
+		})
+		e.goroutines.Go(func() {
+			if err := w.Run(m.ctx); m.ctx.Err() == nil {
+				m.ifAlive(func() { e.problemf("the worker stopped: %v", err) })
+			}
+		})
+		<-m.ctx.Done()
+	}
+}
+
+// mortal is the log of a worker that can die. Its goroutines cannot be killed, but from then on their
+// calls fail and the experiment ignores what they do.
+type mortal struct {
+	decide.Log
+	e    *experiment
+	ctx  context.Context
+	kill context.CancelFunc
+	// proposing keeps a write and its observation together.
+	proposing sync.Mutex
+	dead      bool // guarded by e.mu
+}
+
+var errWorkerDied error = registry.Errorf(registry.CodePermissionDenied, registry.Fields{}, "the worker has died")
+
+// ifAlive calls f with the experiment's lock, unless the worker is dead.
+func (m *mortal) ifAlive(f func()) error {
+	m.e.mu.Lock()
+	defer m.e.mu.Unlock()
+	if !m.dead {
+		f()
+	}
+	if m.dead {
+		return errWorkerDied
+	}
+	return nil
+}
+
+func (m *mortal) dieIf(now bool) {
+	if now && !m.e.died {
+		m.dead, m.e.died = true, true
+		m.e.history.WriteString("the worker dies\n")
+		m.kill()
+	}
+}
+
+func (m *mortal) Write(line []byte) (int, error) {
+	return len(line), m.ifAlive(func() { m.e.history.Write(line) })
+}
+
+func (m *mortal) Read(ctx context.Context, read func(fsm.View)) error {
+	if err := m.ifAlive(func() {}); err != nil {
+		return err
+	}
+	return m.Log.Read(ctx, read)
+}
+
+func (m *mortal) Propose(ctx context.Context, decision decide.Decision) (fsm.Result, error) {
+	m.proposing.Lock()
+	defer m.proposing.Unlock()
+	var write fsm.Command
+	result, err := m.Log.Propose(ctx, func(records decide.Records) (c fsm.Command, err error) {
+		if c, err = decision(records); err != nil {
+			return c, err
+		}
+		if _, renewal := c.Body.(*fsm.RenewProcessLease); !renewal {
+			write = c
+		}
+		return c, m.ifAlive(func() { m.dieIf(write.Body != nil && m.e.writes+1 == m.e.dieBefore) })
+	})
+	if err != nil || result.Refusal != nil || write.Body == nil {
+		return result, err
+	}
+	return result, m.ifAlive(func() {
+		m.e.observe(write)
+		m.dieIf(m.e.writes == m.e.dieAfter)
+	})
+}
+
+// observe takes note of a stored write.
+func (e *experiment) observe(write fsm.Command) {
+	e.writes++
+	fmt.Fprintf(&e.history, "%s write %d: ", time.Now().Format("04:05.000"), e.writes)
+	event, ok := write.Body.(*fsm.AppendEvent)
+	if !ok || event.Replay == nil {
+		fmt.Fprintf(&e.history, "%T\n", write.Body)
+		return
+	}
+	fmt.Fprintf(&e.history, "%s %s\n", event.Replay.Key, event.Payload)
+	entry := journal.Parse(&registry.ProcessEvent{EventType: event.EventType, Payload: event.Payload, ReplayKey: event.Replay.Key})
+	switch entry.Kind {
+	case journal.KindResult, journal.KindFailure:
+		e.recorded[entry.Name] = true
+	case journal.KindRetry:
+		if entry.Error != nil {
+			e.retries[entry.Name]++
+		}
+	case journal.KindCounted:
+		var value string
+		if json.Unmarshal(entry.Value, &value) == nil { // otherwise it is a Sleep
+			call, _, _ := strings.Cut(value, "=")
+			e.recorded[call] = true
+		}
+	}
+}
+
+// execution runs a program as a handler. It mirrors interpreter.
+type execution struct {
+	*mortal
+	run *work.Run
+}
+
+func (x execution) function(ctx context.Context, at position, ops []statement) (string, error) {
+	trace, err := x.block(ctx, at, ops)
+	if err == nil {
+		err = x.point(ctx, at.endPoint(), "end")
+	}
+	return trace, err
+}
+
+// point suspends the job if the fault says so.
+func (x execution) point(ctx context.Context, point, name string) (err error) {
+	switch e := x.e; {
+	case e.snoozeAt == point:
+		_ = x.ifAlive(func() {
+			if !e.snoozed {
+				e.snoozed, err = true, work.Snooze(6*time.Second) // too long for a step to wait in place
+			}
+		})
+	case e.timerAt != point && e.timerAt != everyPoint:
+	case e.deprecated:
+		err = work.Sleep(ctx, x.run, 2*time.Second)
+	default:
+		_, err = work.Timer(ctx, x.run, "before "+name, 2*time.Second).Await(ctx)
+	}
+	return err
+}
+
+func (x execution) block(ctx context.Context, at position, ops []statement) (trace string, _ error) {
+	for _, op := range ops {
+		if err := x.point(ctx, at.pathOf(&op), at.nameOf(&op)); err != nil {
+			return "", err
+		}
+		value, err := x.statement(ctx, at, &op)
+		if failed, ok := errors.AsType[*work.StepError](err); ok && op.handled {
+			trace += "{" + failed.Error() + "}"
+			value, err = x.block(ctx, at, op.fallback)
+		}
+		if err != nil {
+			return "", err
+		}
+		trace += "(" + value + ")"
+	}
+	return trace, nil
+}
+
+func (x execution) statement(ctx context.Context, at position, op *statement) (trace string, err error) {
+	name, path := at.nameOf(op), at.pathOf(op)
+	switch {
+	case op.kind == opLoop:
+		return x.loop(ctx, at, op)
+	case x.e.deprecated:
+		return x.deprecatedCall(ctx, path, op)
+	case op.kind == opStep:
+		return work.Do(ctx, x.run, name, func(ctx context.Context) (string, error) { return x.step(ctx, path, op) },
+			work.StepAttempts(uint64(op.attempts)), work.StepBackoff(op.backoff, op.backoff))
+	case op.kind == opParallel:
+		return x.parallel(ctx, at, op)
+	case op.kind == opDelay:
+		sleepUnlessDone(x.ctx, op.took)
+		return "", nil
+	case op.kind == opVersion:
+		if version, err := x.version(ctx, name, path); err != nil || version == 0 {
+			return "old", err
+		}
+		return x.block(ctx, at, op.body)
+	}
+	await := x.startWait(ctx, name, path, op)
+	if trace, err = x.block(ctx, at, op.body); err != nil {
+		return "", err
+	}
+	value, err := await(ctx)
+	return trace + value, err
+}
+
+func (x execution) loop(ctx context.Context, at position, op *statement) (trace string, _ error) {
+	for i := range op.count {
+		ctx := ctx
+		inner, scope := at.iteration(op, i)
+		if scope != "" && !x.e.deprecated {
+			ctx = work.Scope(ctx, scope)
+		}
+		value, err := x.block(ctx, inner, op.body)
+		if err != nil {
+			return "", err
+		}
+		trace += value
+	}
+	return trace, nil
+}
+
+// parallel returns the error of the first branch that failed, unless a branch did not finish.
+func (x execution) parallel(ctx context.Context, at position, op *statement) (string, error) {
+	traces, errs := make([]string, len(op.branches)), make([]error, len(op.branches))
+	var branches sync.WaitGroup
+	for i, branch := range op.branches {
+		branches.Go(func() { traces[i], errs[i] = x.block(ctx, at, branch) })
+	}
+	branches.Wait()
+	for _, err := range errs {
+		if _, failed := errors.AsType[*work.StepError](err); err != nil && !failed {
+			return "", err
+		}
+	}
+	return strings.Join(traces, ""), cmp.Or(errs...)
+}
+
+func (x execution) version(ctx context.Context, name, path string) (int, error) {
+	version, err := work.Version(ctx, x.run, name, latestVersion)
+	if err != nil {
+		return 0, err
+	}
+	return version, x.ifAlive(func() {
+		x.e.constant("the version of "+path, version)
+		if x.e.versions[path] = version; x.run.Attempt() == 1 && version != latestVersion {
+			x.e.problemf("the first attempt got version %d of %s", version, path)
+		}
+	})
+}
+
+func (x execution) startWait(ctx context.Context, name, path string, op *statement) (await func(context.Context) (string, error)) {
+	switch op.kind {
+	case opSignal:
+		return work.OnSignal[string](work.Scope(ctx, name), x.run, op.shared).Await
+	case opQuestion:
+		within := time.Hour
+		if op.mode == modeExpires {
+			within = time.Second
+		}
+		return work.Question[string](ctx, x.run, name, within, func(ctx context.Context, number uint64) error {
+			return x.sendQuestion(ctx, path, op, number)
+		}).Await
+	}
+	timer := work.Timer(ctx, x.run, name, 2*op.took)
+	return func(ctx context.Context) (string, error) {
+		due, err := timer.Await(ctx)
+		if err != nil {
+			return "", err
+		}
+		return "", x.ifAlive(func() {
+			if x.e.constant("the due time of "+path, due); time.Now().Before(due) {
+				x.e.problemf("timer %s fired %v early", path, time.Until(due))
+			}
+		})
+	}
+}
+
+func (x execution) sendQuestion(ctx context.Context, path string, op *statement, number uint64) error {
+	e := x.e
+	return x.ifAlive(func() {
+		var answer any = "answer to " + path
+		step, fact := path+"/send", "the first number of "+path
+		if first, sent := e.firstSeen[fact]; op.mode == modeGarbled && sent && first != fmt.Sprint(number) {
+			step, fact = path+"/send 2", "the second number of "+path
+		} else if op.mode == modeGarbled {
+			answer = 42
+		}
+		e.constant(fact, number)
+		e.beginStep(ctx, step)
+		if op.mode != modeExpires {
+			e.goroutines.Go(func() {
+				sleepUnlessDone(e.ctx, op.took)
+				// This fails if the question is sent twice, or if the job finishes without awaiting it.
+				_ = work.Answer(e.ctx, e.registry, programJob, number, answer)
+			})
+		}
+	})
+}
+
+// beginStep checks a run of a step's function.
+func (e *experiment) beginStep(ctx context.Context, path string) {
+	if e.recorded[path] {
+		e.problemf("step %s runs again although its outcome is recorded", path)
+	}
+	if !e.deprecated {
+		key := work.IdempotencyKey(ctx)
+		e.constant("the idempotency key of "+path, key)
+		e.constant("the step with the idempotency key "+key, path)
+	}
+}
+
+// step is the function of a Do. It goes by the stored failures, so that a lost one is repeated.
+func (x execution) step(ctx context.Context, path string, op *statement) (trace string, err error) {
+	var failures int
+	if err := x.ifAlive(func() { x.e.beginStep(ctx, path); failures = x.e.retries[path] }); err != nil {
+		return "", err
+	}
+	if !sleepUnlessDone(ctx, op.took) {
+		_ = x.ifAlive(func() { x.e.problemf("step %s was canceled in flight: %v", path, context.Cause(ctx)) })
+		return "", ctx.Err()
+	}
+	var verdict error
+	if failures < op.count {
+		verdict = work.Code("busy", fmt.Errorf("try %d", failures+1))
+	} else if op.mode == modeFails {
+		verdict = work.Fail("declined", errors.New(path))
+	}
+	if verdict == nil || !op.early {
+		if trace, err = x.function(ctx, within(path), op.body); err != nil {
+			return "", err
+		}
+	}
+	return path + "=" + trace, cmp.Or(x.ifAlive(func() { x.e.verdicts[path]++ }), verdict)
+}
+
+var errGenerated = errors.New("the generated step failed")
+
+func (x execution) deprecatedCall(ctx context.Context, path string, op *statement) (string, error) {
+	switch op.kind {
+	case opTimer:
+		return "", work.Sleep(ctx, x.run, op.took)
+	case opSignal:
+		return work.WaitFor[string](ctx, x.run, op.shared)
+	}
+	for try := 0; ; try++ {
+		value, err := x.deprecatedStep(ctx, path, op, try)
+		switch failed := errors.Is(err, errGenerated); {
+		case err != nil && !failed:
+			return "", err
+		case op.mode == modeFlakySkipped:
+			return "", nil // it may have succeeded in a replay, and either outcome is correct
+		case !failed:
+			return value, nil
+		case op.mode == modeSkipped:
+			return "skipped", nil
+		}
+	}
+}
+
+func (x execution) deprecatedStep(ctx context.Context, path string, op *statement, try int) (string, error) {
+	call, flaky := path, op.mode == modeFlakyRetried || op.mode == modeFlakySkipped
+	if !flaky {
+		call = fmt.Sprint(path, "@", try)
+	}
+	value, err := work.Step(ctx, x.run, op.shared, func(ctx context.Context) (trace string, err error) {
+		fails := op.mode == modeSkipped || try < op.count
+		err = x.ifAlive(func() {
+			if x.e.beginStep(ctx, call); flaky {
+				x.e.verdicts[call]++
+				fails = x.e.verdicts[call] <= op.count
+			}
+		})
+		if err == nil && !flaky && (!fails || !op.early) {
+			trace, err = x.function(ctx, within(call), op.body)
+		}
+		if err == nil && fails {
+			err = fmt.Errorf("%s: %w", call, errGenerated)
+		}
+		return call + "=" + trace, err
+	})
+	if err == nil && !strings.HasPrefix(value, call+"=") {
+		_ = x.ifAlive(func() { x.e.problemf("call %s got the result %s", call, value) })
+	}
+	return value, err
+}
