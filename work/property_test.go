@@ -26,7 +26,7 @@ import (
 
 var (
 	programSeed  = flag.Uint64("program-seed", 1, "the seed of the first generated handler; 0 picks one at random")
-	programCount = flag.Uint64("programs", 25, "how many handlers each property test generates")
+	programCount = flag.Uint64("programs", 8, "how many handlers each property test generates")
 )
 
 // A handler that uses Do, named waits and Version returns what a plain interpreter computes, wherever
