@@ -42,3 +42,28 @@ func TestSecondPassFindsOwnResults(t *testing.T) {
 		}
 	})
 }
+
+// The replay for a late call must wait for it even if it only just missed the quiet time. Otherwise
+// the job waits for ever for the reply to a request that it has not sent.
+func TestSecondPassWaitsForBarelyLateCall(t *testing.T) {
+	var requested atomic.Bool
+	worktest.Run(t, func(w *work.Worker) {
+		work.Handle(w, "job", func(ctx context.Context, run *work.Run, _ any) (any, error) {
+			var both sync.WaitGroup
+			var requestErr, replyErr error
+			both.Go(func() { _, replyErr = work.OnSignal[any](ctx, run, "reply").Await(ctx) })
+			both.Go(func() {
+				time.Sleep(600 * time.Millisecond)
+				_, requestErr = work.Do(ctx, run, "request", func(context.Context) (any, error) { requested.Store(true); return nil, nil })
+			})
+			both.Wait()
+			return nil, cmp.Or(requestErr, replyErr)
+		})
+	}, func(t *testing.T, r work.Registry) {
+		submit(t, r, "job", nil, work.ID("job"))
+		time.Sleep(10 * time.Second)
+		if !requested.Load() {
+			t.Error("the job was suspended before it sent its request")
+		}
+	})
+}

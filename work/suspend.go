@@ -172,7 +172,7 @@ func (p *pass) suspendIfQuiet() time.Duration {
 		parking.ProcessID, quiet, backoffs = max(parking.ProcessID, w.child), max(quiet, w.quiet), backoffs || w.backoff
 	}
 	if len(p.expected) > 0 {
-		quiet = max(quiet, p.hold)
+		quiet += p.hold
 	}
 	if left := quiet - time.Since(p.quietSince); p.named && left > 0 {
 		return min(left, recheckInterval)
