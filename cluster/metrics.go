@@ -168,7 +168,7 @@ var gauges = []gauge{
 // The gauges of work have the kind as a label.
 var (
 	workDesc         = prometheus.NewDesc("holdfast_work", "Processes that have not ended, by kind and by whether they are ready, running or waiting.", []string{"kind", "state"}, nil)
-	workFailingDesc  = prometheus.NewDesc("holdfast_work_failing", "Processes that have not ended and whose attempts failed, by kind.", []string{"kind"}, nil)
+	workFailingDesc  = prometheus.NewDesc("holdfast_work_failing", "Unfinished processes with a failed attempt or a step that is being retried, by kind.", []string{"kind"}, nil)
 	workHeldBackDesc = prometheus.NewDesc("holdfast_work_held_back", "Waiting processes that only a limit or a pause keeps from being ready, by kind.", []string{"kind"}, nil)
 	workOldestDesc   = prometheus.NewDesc("holdfast_work_oldest_ready_seconds", "Age of the oldest process that is ready, by kind; 0 without one.", []string{"kind"}, nil)
 )

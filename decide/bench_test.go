@@ -35,6 +35,22 @@ func BenchmarkAppend(b *testing.B) {
 	}
 }
 
+// BenchmarkAppendStep appends the results of steps, at the top level and inside a scope.
+func BenchmarkAppendStep(b *testing.B) {
+	for _, c := range []struct{ name, key string }{{"top", "work.step:1:charge "}, {"nested", "work.outcome:order/charge "}} {
+		b.Run(c.name, func(b *testing.B) {
+			n := 0
+			benchmarkWrites(b, jobWithJournal(""), func(r *Registry, id string) error {
+				n++
+				request := appendNote(step, fmt.Sprint(c.key, n))
+				request.EventType = "work.step"
+				_, err := r.AppendEvent(b.Context(), id, request, nil)
+				return err
+			})
+		})
+	}
+}
+
 // BenchmarkRegister repeats registrations.
 func BenchmarkRegister(b *testing.B) {
 	registration := job("", stepSchema, registry.EventSemanticsSpec{})

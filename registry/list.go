@@ -113,12 +113,12 @@ type ProcessListFilter struct {
 	RegisteredUntilMs uint64 `codec:"10,omitempty"`
 	EndedSinceMs      uint64 `codec:"11,omitempty"`
 	EndedUntilMs      uint64 `codec:"12,omitempty"`
-	// Stuck selects what needs a look: it runs, and an attempt failed, it may not be
-	// tried again, or its record has not changed for StuckAfterMs and it waits for
-	// no time.
+	// Stuck selects what needs a look: it runs, and an attempt failed, a step is failing,
+	// it may not be tried again, or its record has not changed for StuckAfterMs and it
+	// waits for no time.
 	Stuck bool `codec:"13,omitempty"`
-	// Code is that of the failure with which the process ended, or of its last failed
-	// attempt while it runs.
+	// Code is that of the failure with which the process ended, or, while it runs, of its
+	// last failed attempt or its newest failing step, whichever failed later.
 	Code string `codec:"14,omitempty"`
 }
 

@@ -2455,11 +2455,13 @@ type ProcessListFilter struct {
 	RegisteredUntilMs uint64 `protobuf:"varint,10,opt,name=registered_until_ms,json=registeredUntilMs,proto3" json:"registered_until_ms,omitempty"`
 	EndedSinceMs      uint64 `protobuf:"varint,11,opt,name=ended_since_ms,json=endedSinceMs,proto3" json:"ended_since_ms,omitempty"`
 	EndedUntilMs      uint64 `protobuf:"varint,12,opt,name=ended_until_ms,json=endedUntilMs,proto3" json:"ended_until_ms,omitempty"`
-	// Only what needs a look: it runs, and an attempt failed, it may not be tried
-	// again, or nothing has changed for an hour and it waits for no time.
+	// Only what needs a look: it runs, and an attempt failed, a step is failing,
+	// it may not be tried again, or nothing has changed for an hour and it waits
+	// for no time.
 	Stuck bool `protobuf:"varint,13,opt,name=stuck,proto3" json:"stuck,omitempty"`
-	// When not empty, the code of the failure with which it ended, or of its last
-	// failed attempt while it runs.
+	// When not empty, the code of the failure with which it ended, or, while it
+	// runs, of its last failed attempt or its newest failing step, whichever
+	// failed later.
 	Code          string `protobuf:"bytes,14,opt,name=code,proto3" json:"code,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
