@@ -73,7 +73,7 @@ func (c *Client) CreateToken(ctx context.Context, request registry.TokenRequest)
 // SaveBackup implements registry.Admin. The called node answers, or another one
 // if it cannot start. A backup that was interrupted is not continued.
 func (c *Client) SaveBackup(ctx context.Context, receive func(registry.BackupPart) error) error {
-	ctx, cancel := context.WithCancel(ctx)
+	ctx, cancel := context.WithCancel(wire.AppendBackupFormat(ctx, registry.OptionsFrom(ctx).BackupFormat))
 	defer cancel()
 	var stream grpc.ServerStreamingClient[pb.SaveBackupResponse]
 	var part *pb.SaveBackupResponse

@@ -48,7 +48,7 @@ func (n *Node) SaveBackup(ctx context.Context, receive func(registry.BackupPart)
 		part.Processes, part.AllProcesses = snapshot.Progress()
 		return len(data), receive(part)
 	}), backupPartBytes)
-	if err := errors.Join(snapshot.Write(parts), parts.Flush()); err != nil {
+	if err := errors.Join(snapshot.WriteBackup(parts, registry.OptionsFrom(ctx).BackupFormat), parts.Flush()); err != nil {
 		return err
 	}
 	now := n.config.Clock.WallMs()

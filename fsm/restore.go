@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"bufio"
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -93,12 +94,18 @@ func unknownFrame(frame byte) error { return fmt.Errorf("unknown frame type %d",
 type frameReader struct {
 	crc   uint32
 	count uint64
+	// header and payload are buffers for the current frame.
+	header  [frameHeaderBytes]byte
+	payload []byte
+	// wrapped is set inside the wrapper of a backup, where no other wrapper may follow.
+	wrapped bool
 }
 
 // readAll hands every frame of a snapshot, but for the end frame, to load. The
-// payload is used again for the next frame.
+// payload is used again for the next frame. It looks through the wrapper of a backup.
 func (f *frameReader) readAll(r io.Reader, load func(frame byte, payload []byte) error) error {
-	if err := readHeader(r); err != nil {
+	format, err := readHeader(r)
+	if err != nil {
 		return fmt.Errorf("read snapshot: %w", err)
 	}
 	decompressor, err := zstd.NewReader(r, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxMemory(256<<20))
@@ -106,64 +113,72 @@ func (f *frameReader) readAll(r io.Reader, load func(frame byte, payload []byte)
 		return fmt.Errorf("read snapshot: %w", err)
 	}
 	defer decompressor.Close()
-	if err := f.readFrames(bufio.NewReaderSize(decompressor, 256<<10), load); err != nil {
-		return fmt.Errorf("read snapshot: frame %d: %w", f.count+1, err)
+	frames := bufio.NewReaderSize(decompressor, 256<<10)
+	if format == firstFormat && !f.wrapped && isWrapper(frames) {
+		return readWrapped(frames, load)
 	}
-	return nil
+	for {
+		number := f.count + 1
+		frame, payload, err := f.next(frames)
+		if err == io.EOF {
+			return nil
+		}
+		if err == nil {
+			err = load(frame, payload)
+		}
+		if err != nil {
+			return fmt.Errorf("read snapshot: frame %d: %w", number, err)
+		}
+	}
 }
 
-func readHeader(r io.Reader) error {
+func readHeader(r io.Reader) (format uint32, err error) {
 	header := make([]byte, len(snapshotMagic)+5)
 	if _, err := io.ReadFull(r, header); err != nil {
-		return fmt.Errorf("header: %w", noEOF(err))
+		return 0, fmt.Errorf("header: %w", noEOF(err))
 	}
 	if string(header[:len(snapshotMagic)]) != snapshotMagic {
-		return errors.New("this is not a snapshot of holdfast")
+		return 0, errors.New("this is not a snapshot of holdfast")
 	}
-	format := binary.BigEndian.Uint32(header[len(snapshotMagic):])
+	format = binary.BigEndian.Uint32(header[len(snapshotMagic):])
 	version := make([]byte, header[len(header)-1])
 	if _, err := io.ReadFull(r, version); err != nil {
-		return fmt.Errorf("header: %w", noEOF(err))
+		return 0, fmt.Errorf("header: %w", noEOF(err))
 	}
 	if format < firstFormat {
-		return fmt.Errorf("there is no format %d", format)
+		return 0, fmt.Errorf("there is no format %d", format)
 	}
 	if format > NewestFormat {
-		return &FormatError{format, string(version)}
+		return 0, &FormatError{format, string(version)}
 	}
-	return nil
+	return format, nil
 }
 
-func (f *frameReader) readFrames(r io.Reader, load func(frame byte, payload []byte) error) error {
-	var header [frameHeaderBytes]byte
-	var payload []byte
-	for {
-		if _, err := io.ReadFull(r, header[:]); err != nil {
-			return noEOF(err)
-		}
-		length := binary.BigEndian.Uint32(header[1:])
-		if length > maxFrameBytes {
-			return fmt.Errorf("%d bytes long, the limit is %d", length, maxFrameBytes)
-		}
-		if uint32(cap(payload)) < length {
-			payload = make([]byte, length)
-		}
-		payload = payload[:length]
-		if _, err := io.ReadFull(r, payload); err != nil {
-			return noEOF(err)
-		}
-		if header[0] == frameEnd {
-			return f.end(r, payload)
-		}
-		if (f.count == 0) != (header[0] == framePosition) {
-			return errors.New("the position must come first, and once")
-		}
-		if err := load(header[0], payload); err != nil {
-			return err
-		}
-		f.crc = crc32.Update(crc32.Update(f.crc, castagnoli, header[:]), castagnoli, payload)
-		f.count++
+// next returns the next frame, or io.EOF for a valid end frame.
+func (f *frameReader) next(r io.Reader) (frame byte, payload []byte, err error) {
+	if _, err := io.ReadFull(r, f.header[:]); err != nil {
+		return 0, nil, noEOF(err)
 	}
+	frame, length := f.header[0], binary.BigEndian.Uint32(f.header[1:])
+	if length > maxFrameBytes {
+		return 0, nil, fmt.Errorf("%d bytes long, the limit is %d", length, maxFrameBytes)
+	}
+	if uint32(cap(f.payload)) < length {
+		f.payload = make([]byte, length)
+	}
+	payload = f.payload[:length]
+	if _, err := io.ReadFull(r, payload); err != nil {
+		return 0, nil, noEOF(err)
+	}
+	if frame == frameEnd {
+		return 0, nil, cmp.Or(f.end(r, payload), io.EOF)
+	}
+	if (f.count == 0) != (frame == framePosition) {
+		return 0, nil, errors.New("the position must come first, and once")
+	}
+	f.crc = crc32.Update(crc32.Update(f.crc, castagnoli, f.header[:]), castagnoli, payload)
+	f.count++
+	return frame, payload, nil
 }
 
 // noEOF keeps a stream that ends too early from looking like one that ended.

@@ -104,8 +104,13 @@ func (s *Snapshot) Progress() (written, all uint64) {
 
 // Write writes the snapshot, row by row.
 func (s *Snapshot) Write(w io.Writer) error {
-	version := s.frozen.FormatVersion[:min(len(s.frozen.FormatVersion), 255)]
-	header := binary.BigEndian.AppendUint32([]byte(snapshotMagic), s.frozen.Format)
+	return writeCompressed(w, s.frozen.Format, s.frozen.FormatVersion, s.writeFrames)
+}
+
+// writeCompressed writes a header, and the compressed frames after it.
+func writeCompressed(w io.Writer, format uint32, version string, writeFrames func(*bufio.Writer) error) error {
+	version = version[:min(len(version), 255)]
+	header := binary.BigEndian.AppendUint32([]byte(snapshotMagic), format)
 	header = append(append(header, byte(len(version))), version...)
 	if _, err := w.Write(header); err != nil {
 		return err
@@ -114,7 +119,7 @@ func (s *Snapshot) Write(w io.Writer) error {
 	if err != nil {
 		return err
 	}
-	if err := s.writeFrames(bufio.NewWriterSize(compressor, 256<<10)); err != nil {
+	if err := writeFrames(bufio.NewWriterSize(compressor, 256<<10)); err != nil {
 		return err
 	}
 	return compressor.Close()
@@ -157,6 +162,20 @@ func (f *frameWriter) write(frame byte, payload any) bool {
 	}
 	f.out = append(f.out[:0], frame, 0, 0, 0, 0)
 	f.value(reflect.ValueOf(payload))
+	return f.finishFrame()
+}
+
+// writeRaw is write for a payload that is not encoded.
+func (f *frameWriter) writeRaw(frame byte, payload []byte) bool {
+	if f.err != nil {
+		return false
+	}
+	f.out = append(append(f.out[:0], frame, 0, 0, 0, 0), payload...)
+	return f.finishFrame()
+}
+
+// finishFrame fills in the length of the frame in the buffer, and writes it.
+func (f *frameWriter) finishFrame() bool {
 	binary.BigEndian.PutUint32(f.out[1:], uint32(len(f.out)-frameHeaderBytes))
 	f.crc = crc32.Update(f.crc, castagnoli, f.out)
 	f.count++

@@ -75,6 +75,10 @@ type CallOptions struct {
 	// Seen is what a caller remembers who asks for work, if he says so. Only nodes set
 	// it: clients send it by themselves.
 	Seen *Seen
+	// BackupFormat is the newest storage format that the caller of SaveBackup reads. If it is 0 or
+	// older than the cluster's format, a backup of format 3 or later comes in a wrapper that every
+	// version can verify. A version that reads the format restores both forms.
+	BackupFormat uint32
 	// Answer, if not nil, is filled in before the call returns, also with an
 	// error.
 	Answer *AnswerInfo

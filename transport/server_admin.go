@@ -37,7 +37,9 @@ func (s *adminService) ClusterStatus(ctx context.Context, _ *pb.ClusterStatusReq
 }
 
 func (s *adminService) SaveBackup(_ *pb.SaveBackupRequest, stream grpc.ServerStreamingServer[pb.SaveBackupResponse]) error {
-	ctx, cancel := context.WithCancelCause(stream.Context())
+	options := registry.OptionsFrom(stream.Context())
+	options.BackupFormat = wire.BackupFormatFrom(stream.Context())
+	ctx, cancel := context.WithCancelCause(registry.WithOptions(stream.Context(), options))
 	defer cancel(nil)
 	saved := make(chan error, 1)
 	// A part that nobody reads holds up whoever sends it, until this returns.

@@ -158,7 +158,9 @@ func (a *app) receiveBackup(ctx context.Context, s server, to io.Writer) (backup
 	}()
 	var bytes int64
 	progress := a.newProgress()
-	err := s.SaveBackup(ctx, func(part registry.BackupPart) error {
+	options := registry.OptionsFrom(ctx)
+	options.BackupFormat = fsm.NewestFormat
+	err := s.SaveBackup(registry.WithOptions(ctx, options), func(part registry.BackupPart) error {
 		if _, err := to.Write(part.Data); err != nil {
 			return fmt.Errorf("write the backup: %w", err)
 		}

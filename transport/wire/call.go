@@ -3,6 +3,7 @@ package wire
 import (
 	"context"
 	"net/url"
+	"strconv"
 	"unicode/utf8"
 
 	"google.golang.org/grpc/metadata"
@@ -31,6 +32,28 @@ const AnswerKey = "holdfast-answer-bin"
 // ClusterKey is the metadata with the id of the cluster that the caller
 // expects.
 const ClusterKey = "holdfast-cluster"
+
+// backupFormatKey is the metadata with CallOptions.BackupFormat. It is no field of the request,
+// because older nodes reject unknown fields.
+const backupFormatKey = "holdfast-backup-format"
+
+// AppendBackupFormat adds the newest format that the caller reads to the metadata of a call.
+func AppendBackupFormat(ctx context.Context, format uint32) context.Context {
+	if format == 0 {
+		return ctx
+	}
+	return metadata.AppendToOutgoingContext(ctx, backupFormatKey, strconv.FormatUint(uint64(format), 10))
+}
+
+// BackupFormatFrom returns the newest format that the caller reads, or 0 if it does not say.
+func BackupFormatFrom(ctx context.Context) uint32 {
+	for _, value := range metadata.ValueFromIncomingContext(ctx, backupFormatKey) {
+		if format, err := strconv.ParseUint(value, 10, 32); err == nil {
+			return uint32(format)
+		}
+	}
+	return 0
+}
 
 // AuthorKey is the metadata with CallOptions.Author, escaped as in a URL.
 const AuthorKey = "holdfast-author"
