@@ -25,7 +25,7 @@ func (f *filterFlags) bind(flags *pflag.FlagSet) {
 	flags.StringVar(&f.filter.IDPrefix, "id-prefix", "", "only ids that begin with this `text`")
 	flags.StringVar(&f.filter.Owner, "owner", "", "only those that this owner runs now, an `id`")
 	flags.StringVar(&f.filter.CausedBy, "caused-by", "", "only those that this process caused, an `id`")
-	flags.StringVar(&f.filter.Code, "code", "", "only those that failed with this `code`: at the end, or in the last attempt while they run")
+	flags.StringVar(&f.filter.Code, "code", "", "only those that failed with this `code`: at the end, or in the last attempt or step retry while they run")
 	flags.DurationVar(&f.registered, "registered-within", 0, "only those registered in the last `time`, for example 24h")
 	flags.DurationVar(&f.ended, "ended-within", 0, "only those that ended in the last `time`; needs another --status than running")
 }

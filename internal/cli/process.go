@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -20,7 +21,7 @@ func (a *app) processCommand() *cobra.Command {
 		"A process is a durable background activity: an agent run, a job, a tool call.",
 		`  holdfast process register --id hello --disposition rerunnable --input '{"type":"external"}'
   holdfast process list --status any`,
-		a.processRegister(), a.processGet(), a.processList(), a.processStarted(), a.processCancel(), a.processComplete(),
+		a.processRegister(), a.processGet(), a.processHistory(), a.processList(), a.processStarted(), a.processCancel(), a.processComplete(),
 		a.processContinue(), a.processRestart(), a.processRelease(),
 		a.processWait(), a.processRetry(), a.processAbandonRequest(), a.processExternalRef(), a.processUpdate(), a.processAwait(), a.processPrune())
 }
@@ -136,8 +137,9 @@ func (a *app) processList() *cobra.Command {
 only running ones are shown. A long list is read in several steps, so it is not
 one moment of the registry; a process that matched all the time is in it once.
 
-With --stuck only those are shown that need a look: an attempt failed, they may not be
-tried again, or nothing has happened for an hour although they wait for no time.`,
+With --stuck only those are shown that need a look: an attempt failed, a step is being
+retried, they may not be tried again, or nothing has happened for an hour although they
+wait for no time.`,
 		Example: "  holdfast process list\n  holdfast process list --stuck\n  holdfast process list --status any --limit 20\n  holdfast process list --status failed --output json\n  holdfast process list --kind email --label team=mail\n  holdfast process list --owner worker-1\n  holdfast process list --status failed --ended-within 1h\n  holdfast process list --status failed --code no_such_customer",
 		Args:    cobra.NoArgs,
 	}
@@ -291,12 +293,39 @@ func (a *app) showRecords(records []registry.ProcessRecord, nowMs uint64) error 
 			t.line("no processes match")
 			return
 		}
-		t.row("ID", "KIND", "STATUS", "ATTEMPTS", "FAILED", "WAITS FOR", "AGE", "UPDATED")
+		// The last column is wide, so it is there only when it has something to show.
+		header := []string{"ID", "KIND", "STATUS", "ATTEMPTS", "FAILED", "WAITS FOR", "AGE", "UPDATED", "FAILING STEP"}
+		if !slices.ContainsFunc(records, func(r registry.ProcessRecord) bool { return len(r.Runs.FailingSteps) > 0 }) {
+			header = header[:len(header)-1]
+		}
+		t.row(header...)
 		for _, r := range records {
-			t.row(r.ID, r.Identity.Kind, r.Status.State.String(), number(r.Runs.Attempts), number(r.Runs.Failures), waitsFor(&r),
-				since(r.CreatedAtMs, nowMs), since(r.UpdatedAtMs, nowMs)+" ago")
+			cells := []string{r.ID, r.Identity.Kind, r.Status.State.String(), number(r.Runs.Attempts), number(r.Runs.Failures), waitsFor(&r),
+				since(r.CreatedAtMs, nowMs), since(r.UpdatedAtMs, nowMs) + " ago", failingStepCell(r.Runs.FailingSteps)}
+			t.row(cells[:len(header)]...)
 		}
 	})
+}
+
+// failingStepCell describes the newest failing step, or returns "-".
+func failingStepCell(steps []registry.StepFailure) string {
+	if len(steps) == 0 {
+		return "-"
+	}
+	newest := steps[len(steps)-1]
+	text := fmt.Sprintf("%s, attempt %d: %s", shorten(newest.Step, maxNameBytes), newest.Attempts, errorText(newest.Code, newest.Message))
+	if len(steps) > 1 {
+		text += fmt.Sprintf(" (and %d more)", len(steps)-1)
+	}
+	return text
+}
+
+// stepInBackoff returns the newest failing step of a job that is parked until a time.
+func stepInBackoff(runs *registry.ProcessRuns) (step string, ok bool) {
+	if runs.Parked == nil || runs.NotBeforeMs == 0 || len(runs.FailingSteps) == 0 {
+		return "", false
+	}
+	return runs.FailingSteps[len(runs.FailingSteps)-1].Step, true
 }
 
 // since is the time between two moments of the cluster's clock.
@@ -317,7 +346,9 @@ func waitsFor(r *registry.ProcessRecord) string {
 			things = append(things, "the end of "+p.ProcessID)
 		}
 	}
-	if runs.NotBeforeMs > 0 {
+	if step, ok := stepInBackoff(runs); ok {
+		things = append(things, "the retry of "+shorten(step, maxNameBytes)+" at "+atTime(runs.NotBeforeMs))
+	} else if runs.NotBeforeMs > 0 {
 		things = append(things, atTime(runs.NotBeforeMs))
 	}
 	if len(things) == 0 {

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"fmt"
 	"strings"
 	"time"
 
@@ -18,7 +19,8 @@ func (a *app) queueCommand() *cobra.Command {
 		Long: `Counts the processes that have not ended, by kind. Ready is what lease next would
 hand out, running what somebody runs, and waiting the rest: it waits for a time, an
 event or the end of another process, or is held back by a limit or a pause. Failing are
-those of them whose attempts failed; see process get for the reason.`,
+those of them with a failed attempt or a step that is being retried: process list --stuck
+lists them, and process get has the step and the error.`,
 		Example: "  holdfast queue\n  holdfast queue --output json\n  holdfast queue pause email",
 		Args:    cobra.NoArgs,
 		RunE: a.calls(func(ctx context.Context, s server, _ []string) error {
@@ -147,10 +149,19 @@ func runsRows(t *table, r *registry.ProcessRecord) {
 		}
 		t.row("last failure", text)
 	}
-	if r.Runs.NotBeforeMs > 0 {
+	for _, step := range r.Runs.FailingSteps {
+		t.row("failing step", fmt.Sprintf("%s %s, attempt %d: %s", atTime(step.AtMs), step.Step, step.Attempts, codeAndMessage(step.Code, step.Message)))
+	}
+	if step, ok := stepInBackoff(&r.Runs); ok {
+		t.row("backing off", "until "+atTime(r.Runs.NotBeforeMs)+", to retry "+step)
+	} else if r.Runs.NotBeforeMs > 0 {
 		t.row("not before", atTime(r.Runs.NotBeforeMs))
 	}
-	if r.Runs.Parked != nil {
-		t.row("parked for", jsonText(*r.Runs.Parked))
+	// A job that is parked for nothing but a time has that time in the row above.
+	if p := r.Runs.Parked; p != nil && (len(p.EventTypes) > 0 || p.ProcessID != "" || r.Runs.NotBeforeMs == 0) {
+		t.row("parked for", jsonText(*p))
+	}
+	for _, warning := range r.Runs.Warnings {
+		t.row("warning", warning)
 	}
 }

@@ -26,14 +26,20 @@ func (a *app) processContinue() *cobra.Command {
 		Short: "Let a process that did not succeed go on behind its last step",
 		Long: `Begins the next life of a failed, cancelled or abandoned process, under the same id. Results
 of steps, signals and answers are kept; attempts and the time limit begin anew. Children whose
-failure stopped the process go on with it. Filters without --status select failed ones.` + withFilters,
+failure stopped the process go on with it. Filters without --status select failed ones.
+
+--from takes the path of a step, such as order/charge, as "process history" shows it. That
+step and everything after it run again, with new idempotency keys. --from work.end keeps
+every result and reruns only the recorded cause of the failure.` + withFilters,
 		Example: `  holdfast process continue invoice-17
   holdfast process continue invoice-17 --from draft --dry-run
+  holdfast process continue order-17 --from order/charge
+  holdfast process continue order-17 --from work.end
   holdfast process continue --status failed --kind invoice --code provider_down --ended-within 2h --dry-run
   holdfast process continue --status failed --kind invoice --over 10m --reason "provider is back"`,
 	}
 	spec := &registry.BulkSpec{Action: registry.BulkContinue}
-	cmd.Flags().StringVar(&spec.From, "from", "", "forget the results, signals and answers from this `step` on")
+	cmd.Flags().StringVar(&spec.From, "from", "", "forget the results, signals and answers from this `step` on, a path such as order/charge; work.end keeps them all")
 	return a.continues(cmd, spec)
 }
 
