@@ -53,9 +53,11 @@ func (j *roundJudge) excuses() map[string]string {
 			excuses[job.ID] = "it may start only once"
 		case job.Policy.TotalMs > 0 && rules.FailureCode(&job.ProcessRecord) == registry.FailureTimeout:
 			excuses[job.ID] = "its time limit is shorter than the faults"
-		case failures > harm:
+		case failures > harm, slices.ContainsFunc(job.Runs.FailingSteps, func(step registry.StepFailure) bool { return step.Attempts > harm }):
 		case most > 0 && failures >= most:
 			excuses[job.ID] = fmt.Sprintf("the faults have used up its %s", counted(int(most), "attempt"))
+		case len(job.Runs.FailingSteps) > 0 && job.Runs.NotBeforeMs > j.clockMs:
+			excuses[job.ID] = "the step is retried in " + seconds(time.Duration(job.Runs.NotBeforeMs-j.clockMs)*time.Millisecond)
 		case !job.Status.State.Terminal() && job.Runs.NotBeforeMs > j.clockMs:
 			excuses[job.ID] = "its next attempt is due in " + seconds(time.Duration(job.Runs.NotBeforeMs-j.clockMs)*time.Millisecond)
 		}
@@ -82,6 +84,10 @@ func (j *roundJudge) describe(job job) string {
 		return "was taken by no worker"
 	case attempts[last].released == 0:
 		return fmt.Sprintf("has not ended %s after %s took it", seconds(j.to-attempts[last].granted), attempts[last].worker.name)
+	case len(job.Runs.FailingSteps) > 0:
+		step := job.Runs.FailingSteps[len(job.Runs.FailingSteps)-1]
+		return fmt.Sprintf("has not ended, after %s of its step %s (%s)", counted(int(step.Attempts), "failed attempt"),
+			rules.CutText(step.Step, 200), rules.CutText(cmp.Or(step.Message, step.Code), 200))
 	case job.Runs.Parked == nil && job.Runs.LastFailure != nil:
 		return fmt.Sprintf("has not ended, after %s (%s)", counted(int(job.Runs.Failures), "failed attempt"), rules.CutText(job.Runs.LastFailure.Message, 200))
 	}
