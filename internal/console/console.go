@@ -1,6 +1,7 @@
 // Package console is the page for people at /ui/: what needs a look, the work by
 // kind, and each process as a timeline. It is files for a browser, which asks the
-// JSON API of the same node for everything else.
+// JSON API of the same node for everything else, and reads events through
+// [JournalHandler].
 package console
 
 import (

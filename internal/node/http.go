@@ -115,7 +115,9 @@ func (n *Node) handler() http.Handler {
 		}
 		fmt.Fprintln(w, "ready")
 	})
-	mux.Handle(httpapi.Prefix, tracing{n.config.Tracing}.http(httpapi.Prefix, httpapi.New(n.public)))
+	api := tracing{n.config.Tracing}.http(httpapi.Prefix, httpapi.New(n.public))
+	mux.Handle(httpapi.Prefix, api)
+	mux.Handle("POST "+console.JournalPrefix, console.JournalHandler(api))
 	mux.Handle("GET "+console.Prefix, console.Handler())
 	mux.Handle("GET /{$}", http.RedirectHandler(console.Prefix, http.StatusFound))
 	mux.Handle("GET /metrics", n.only(registry.RoleObserver, promhttp.HandlerFor(n.metrics, promhttp.HandlerOpts{})))

@@ -35,12 +35,15 @@ function parse(text) {
 // losesDigits tells whether a value that was read here is not what was sent.
 export const losesDigits = (value) => !exact && /\d{16}|\d\.0\b|\de/i.test(JSON.stringify(value))
 
+// Events come through the console's own route, which adds what each one means in the journal.
+const address = (method) => ['RecentEvents', 'EventsAfter'].includes(method) ? `journal/${method}` : `../api/v1/${method}`
+
 export async function call(method, request = {}) {
   const headers = { 'Content-Type': 'application/json', 'Holdfast-Author': 'console' }
   if (token.get()) headers.Authorization = `Bearer ${token.get()}`
   let response, text
   try {
-    response = await fetch(`../api/v1/${method}`, { method: 'POST', headers, body: JSON.stringify(request), signal: AbortSignal.timeout(15_000) })
+    response = await fetch(address(method), { method: 'POST', headers, body: JSON.stringify(request), signal: AbortSignal.timeout(15_000) })
     text = await response.text()
   } catch {
     throw new CallError('Unreachable', 'This node does not answer.')

@@ -9,7 +9,7 @@ import { action } from './ask.js'
 import { fact, h } from './dom.js'
 import { kindAddress, processAddress, processLink, stateMark } from './rows.js'
 import { json, short, spaced } from './text.js'
-import { ago, author, awaited, clock, count, date, failure, number, span, told } from './words.js'
+import { ago, author, awaited, clock, count, date, failure, number, span, stepFailure, told } from './words.js'
 
 export const title = (params) => short(params.get('id') ?? 'Process')
 export const every = 1000
@@ -20,14 +20,16 @@ const firstEvents = 200
 // them are asked for.
 let tail = {}
 
+const withLines = (page) => page.events.map((event, i) => ({ ...event, line: page.lines[i] }))
+
 async function newest(id, limit) {
   if (tail.id !== id || tail.limit !== limit) {
     const page = await read('RecentEvents', { process_id: id, limit, page: { size: limit } })
-    tail = { id, limit, events: page.events }
+    tail = { id, limit, events: withLines(page) }
   }
   const last = tail.events.at(-1)?.sequence ?? 0
   const page = await read('EventsAfter', { process_id: id, after_sequence: last })
-  tail.events = [...tail.events, ...page.events.filter((event) => event.sequence > (tail.events.at(-1)?.sequence ?? 0))]
+  tail.events = [...tail.events, ...withLines(page).filter((event) => event.sequence > (tail.events.at(-1)?.sequence ?? 0))]
   return tail.events
 }
 
@@ -178,28 +180,54 @@ function eventMoment(event, waking) {
   return moment
 }
 
-function eventTold({ event_type: type, payload, semantics }) {
+function eventTold({ event_type: type, payload, semantics, line }) {
   if (semantics.terminal) {
     const { state, await_output: output } = semantics.terminal
     if (output.type === 'success') return { mark: 'end', text: ends[type] ?? `Completed: ${type}`, detail: value(output.value) }
     return { mark: state === 'failed' ? 'end alarm' : 'end', text: ends[type] ?? `${type}: ${state}`, detail: output.type === 'failure' ? failure(output) : output.message ?? '' }
   }
+  if (line) return lineTold(line)
   switch (type) {
     case 'process.cancel_requested': return { text: 'Asked to stop', detail: payload?.reason ?? '' }
     case 'process.resumed': return { text: 'Sent on its way again', detail: payload?.reason ?? value(payload) }
-    case 'work.step': if (payload.name?.startsWith('work.')) return storedWait(payload)
-      return { text: ['Step ', h('b', {}, payload.name), ' is done'], detail: value(payload.value) }
-    case 'work.signal': return { text: ['Signal ', h('b', {}, payload.name)], detail: value(payload.value) }
     case 'work.progress': return { text: 'Progress', detail: value(payload) }
     default: return { text: h('b', {}, type), detail: value(payload) }
   }
 }
 
-// storedWait tells of the steps in which package work keeps what came of a wait.
-function storedWait({ name, value: kept }) {
-  if (name === 'work.sleep') return { text: 'Sleeps', detail: `until ${clock(kept)}` }
-  const child = name.replace('work.await ', '')
-  return { text: [processLink(child), ' has ended'], detail: kept?.type === 'success' ? value(kept.value) : kept?.message }
+// dayAndClock adds the date to a time that is not today.
+const dayAndClock = (ms) => date(ms) === date(now()) ? clock(ms) : `${date(ms)}, ${clock(ms)}`
+
+// lineTold puts an entry of the journal into words. The node has parsed it: see journal.Line.
+function lineTold({ kind, name, value: kept, error, attempts, due_ms: due, question, ordinal }) {
+  const named = name ? h('b', {}, short(name, 96)) : ''
+  const why = error && failure(error)
+  // Question numbers have 64 bits, which only json keeps whole.
+  const asked = name ? ['Question ', named] : `Question ${json(question)}`
+  switch (kind) {
+    case 'result': return { text: ['Step ', named, ' is done'], detail: value(kept) }
+    case 'retry': return error
+      ? { mark: 'alarm', text: ['Step ', named, ` failed in attempt ${attempts ?? 1}, next attempt at ${dayAndClock(due)}`], detail: why }
+      : { text: ['Step ', named, ' is snoozed'], detail: `until ${dayAndClock(due)}` }
+    case 'failure': return { mark: 'alarm', text: ['Step ', named, ' failed for good'], detail: why }
+    case 'interrupted': return { text: [named, ' was interrupted'], detail: why }
+    case 'timer': return { text: name ? ['Timer ', named, ' starts'] : 'Sleeps', detail: `until ${dayAndClock(due)}` }
+    case 'fired': return { text: ['Timer ', named, ' fires'] }
+    case 'listen': return { text: [named, ' starts to wait for a signal'] }
+    case 'signal': return { text: ['Signal ', named], detail: value(kept) }
+    case 'received': return { text: [named, ` takes signal ${ordinal}`] }
+    case 'question': return { text: [asked, ' is opened'], detail: `number ${json(question)}` }
+    case 'sent': return { text: [asked, ' is sent'], detail: due && `open until ${dayAndClock(due)}` }
+    case 'answer': return { text: [asked, ' is answered'], detail: value(kept) }
+    case 'answered': return { text: [asked, ' takes its answer'] }
+    case 'closed': return { text: [asked, ' is closed without an answer'] }
+    case 'expired': return { mark: 'alarm', text: [asked, ' has expired'], detail: why }
+    case 'child': return { text: [processLink(name), ' has ended'], detail: why || value(kept) }
+    case 'version': return { text: ['Version ', named, ` is ${json(kept)}`] }
+    case 'skipped': return { mark: 'alarm', text: question ? `The answer to question ${json(question)} was skipped` : ['Signal ', named, ' was skipped'], detail: why }
+    case 'warning': return { mark: 'alarm', text: 'Warning', detail: why }
+    default: return { text: [`Entry of kind ${short(kind)} `, named], detail: why || value(kept) }
+  }
 }
 
 // value shows free JSON: short on its line, long behind a click.
@@ -237,6 +265,8 @@ function facts({ record, grants, childCount }) {
     fact('Name', record.identity.label),
     fact('Attempts', runs.attempts ? number(runs.attempts) : 'none yet'),
     fact('Failed attempts', runs.failures && `${number(runs.failures)}${policy.max_failures ? ` of ${number(policy.max_failures)} allowed` : ''}`),
+    fact('Failing steps', runs.failing_steps?.map((step) => h('p', { class: 'alarm' }, stepFailure(step)))),
+    fact('Warnings', runs.warnings?.map((warning) => h('p', {}, warning))),
     childCount > 0 && fact('Has started', h('a', { href: `processes?cause=${encodeURIComponent(record.id)}` }, count(childCount, 'process', 'processes'))),
     fact('Priority', policy.priority),
     fact('May take', [policy.attempt_ms && `${span(policy.attempt_ms)} each time`, policy.total_ms && `${span(policy.total_ms)} in all`].filter(Boolean).join(', ')),

@@ -45,7 +45,7 @@ const names = { running: 'not ended', completed: 'completed', failed: 'failed', 
 
 export function stateMark(record) {
   const state = record.status.state
-  const failing = state === 'running' && record.runs?.failures > 0
+  const failing = state === 'running' && (record.runs?.failures > 0 || record.runs?.failing_steps?.length > 0)
   return h('svg', { class: `mark ${state}${failing ? ' failing' : ''}`, viewBox: '0 0 16 16', role: 'img', 'aria-label': names[state] ?? state },
     (shapes[state] ?? []).map(([tag, props]) => h(tag, props)))
 }

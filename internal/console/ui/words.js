@@ -67,12 +67,19 @@ export function failure({ code, message }) {
   return [known ?? code, message && message !== known ? message.trim().replace(/\r?\n\s*/g, ' ↵ ') : ''].filter(Boolean).join(': ') || 'without a reason'
 }
 
+// stepFailure says which step is being retried, and why.
+export const stepFailure = ({ step, attempts = 1, ...error }) => `step ${short(step)} failed ${attempts === 1 ? 'once' : `${attempts} times`}: ${failure(error)}`
+
 // awaited says what a process waits for, '' if for nothing but a worker.
 export function awaited(record, now) {
-  const { parked, not_before_ms: notBefore, failures } = record.runs ?? {}
+  const { parked, not_before_ms: notBefore, failures, failing_steps: steps } = record.runs ?? {}
   const things = []
   if (parked?.event_types) things.push(parked.event_types.includes('work.signal') ? 'a signal' : parked.event_types.join(' or '))
   if (parked?.process_id) things.push(`the end of ${short(parked.process_id)}`)
+  if (parked && notBefore && steps) {
+    const retry = `retries step ${short(steps.at(-1).step)} ${within(notBefore, now)}`
+    return things.length ? `${retry}, and waits for ${things.join(' or ')}` : retry
+  }
   if (parked && notBefore) things.push(clock(notBefore))
   if (things.length) return `waits for ${things.join(' or ')}`
   if (notBefore > now) return `${failures ? 'tries again' : 'starts'} ${within(notBefore, now)}`
@@ -93,6 +100,8 @@ export function told(record, now) {
     default: return 'abandoned'
   }
   const waits = awaited(record, now)
+  const step = runs.failing_steps?.at(-1)
+  if (step && !(runs.last_failure?.at_ms >= step.at_ms)) return waits ? `${stepFailure(step)}; ${waits}` : stepFailure(step)
   if (runs.failures) {
     const last = `failed ${runs.failures === 1 ? 'once' : `${runs.failures} times`}: ${failure(runs.last_failure)}`
     return waits ? `${last}; ${waits}` : last
