@@ -117,9 +117,13 @@ func (f *frameReader) readAll(r io.Reader, load func(frame byte, payload []byte)
 	if format == firstFormat && !f.wrapped && isWrapper(frames) {
 		return readWrapped(frames, load)
 	}
+	return f.readFrames(frames, load)
+}
+
+func (f *frameReader) readFrames(r io.Reader, load func(frame byte, payload []byte) error) error {
 	for {
 		number := f.count + 1
-		frame, payload, err := f.next(frames)
+		frame, payload, err := f.next(r)
 		if err == io.EOF {
 			return nil
 		}
