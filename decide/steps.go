@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/holdfast-registry/holdfast/fsm"
-	jobjournal "github.com/holdfast-registry/holdfast/internal/journal"
+	"github.com/holdfast-registry/holdfast/internal/journal"
 	"github.com/holdfast-registry/holdfast/internal/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -22,7 +22,7 @@ func stepEffect(records Records, body *fsm.AppendEvent) *fsm.StepEffect {
 	if !supported {
 		return nil
 	}
-	switch effect := jobjournal.EffectOf(&registry.ProcessEvent{EventType: body.EventType, ReplayKey: body.Replay.Key, Payload: body.Payload}); {
+	switch effect := journal.EffectOf(&registry.ProcessEvent{EventType: body.EventType, ReplayKey: body.Replay.Key, Payload: body.Payload}); {
 	case effect.Failing != nil && effect.Failing.Path != "":
 		// The replay key bounds the path. It is not cut, because outcomes are matched against it.
 		retry := effect.Failing
@@ -36,7 +36,7 @@ func stepEffect(records Records, body *fsm.AppendEvent) *fsm.StepEffect {
 	case effect.Settled != "":
 		var settled []string
 		for i := range failing {
-			if step := failing[i].Step; jobjournal.Within(step, effect.Settled) && !slices.Contains(settled, step) {
+			if step := failing[i].Step; journal.Within(step, effect.Settled) && !slices.Contains(settled, step) {
 				settled = append(settled, step)
 			}
 		}

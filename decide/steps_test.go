@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-registry/holdfast/fsm"
-	jobjournal "github.com/holdfast-registry/holdfast/internal/journal"
+	"github.com/holdfast-registry/holdfast/internal/journal"
 	"github.com/holdfast-registry/holdfast/internal/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -17,7 +17,7 @@ func jobWithJournal(id string) registry.ProcessRegistration {
 }
 
 // appendEntry appends an entry to the job "p", and returns its command and the record after it.
-func appendEntry(t *testing.T, r *Registry, log *testLog, entry jobjournal.Entry) (*fsm.AppendEvent, *registry.ProcessRecord) {
+func appendEntry(t *testing.T, r *Registry, log *testLog, entry journal.Entry) (*fsm.AppendEvent, *registry.ProcessRecord) {
 	t.Helper()
 	request, err := entry.Request()
 	if err == nil {
@@ -29,8 +29,8 @@ func appendEntry(t *testing.T, r *Registry, log *testLog, entry jobjournal.Entry
 	return log.commands[len(log.commands)-1].Body.(*fsm.AppendEvent), log.machine.Process("p")
 }
 
-var chargeFailed = jobjournal.Entry{
-	Kind: jobjournal.KindRetry, Path: "order/charge", N: 1, Attempts: 1, Error: &jobjournal.Error{Code: "down", Message: "no route"},
+var chargeFailed = journal.Entry{
+	Kind: journal.KindRetry, Path: "order/charge", N: 1, Attempts: 1, Error: &journal.Error{Code: "down", Message: "no route"},
 }
 
 func TestOnlyTheOutcomeOfAFailingStepGrowsItsCommand(t *testing.T) {
@@ -41,10 +41,10 @@ func TestOnlyTheOutcomeOfAFailingStepGrowsItsCommand(t *testing.T) {
 	if got := record.Runs.FailingSteps; len(got) != 1 || got[0] != failure || rules.FailureCode(record) != "down" {
 		t.Fatalf("the failing steps are %+v, and the code is %q", got, rules.FailureCode(record))
 	}
-	if body, _ := appendEntry(t, r, log, jobjournal.Entry{Kind: jobjournal.KindResult, Path: "ord", Value: registry.JSON("1")}); body.Effect != nil {
+	if body, _ := appendEntry(t, r, log, journal.Entry{Kind: journal.KindResult, Path: "ord", Value: registry.JSON("1")}); body.Effect != nil {
 		t.Errorf("the result of another step has the effect %+v", body.Effect)
 	}
-	appendEntry(t, r, log, jobjournal.Entry{Kind: jobjournal.KindResult, Path: "order", Value: registry.JSON("1")})
+	appendEntry(t, r, log, journal.Entry{Kind: journal.KindResult, Path: "order", Value: registry.JSON("1")})
 	if _, record = appendEntry(t, r, log, chargeFailed); record.Runs.FailingSteps != nil {
 		t.Errorf("after the enclosing step's result and a repeated append, the failing steps are %+v", record.Runs.FailingSteps)
 	}
@@ -58,7 +58,7 @@ func TestEntriesAreAppendedBeforeFormat3(t *testing.T) {
 		r := NewRegistry(log, registry.TierDurable, rand.Reader)
 		mustRegister(t, r, jobWithJournal("p"))
 		appendEntry(t, r, log, chargeFailed)
-		_, record := appendEntry(t, r, log, jobjournal.Entry{Kind: jobjournal.KindWarning, Error: &jobjournal.Error{Message: "unused steps"}})
+		_, record := appendEntry(t, r, log, journal.Entry{Kind: journal.KindWarning, Error: &journal.Error{Message: "unused steps"}})
 		if record.Runs.FailingSteps != nil || record.Runs.Warnings != nil {
 			t.Errorf("in format %d the record has %+v", format+1, record.Runs)
 		}

@@ -82,6 +82,13 @@ func verdictOf(o Options, baseline, round *story) *Verdict {
 	return judge(&o, []*history{baseline.history, round.history})
 }
 
+// retryStep leaves the first job in the backoff of a step.
+func (s *story) retryStep(attempts uint64) {
+	s.jobs[0].Status, s.jobs[0].Runs = registry.ProcessStatus{State: registry.StateRunning}, registry.ProcessRuns{
+		FailingSteps: []registry.StepFailure{{Step: "charge", Message: "no route", Attempts: attempts}}, Parked: &registry.Parking{}, NotBeforeMs: 3_600_000,
+	}
+}
+
 func TestTheJudge(t *testing.T) {
 	for _, c := range []struct {
 		name string
@@ -122,6 +129,8 @@ func TestTheJudge(t *testing.T) {
 		{name: "a long backoff", happens: func(s *story) {
 			s.jobs[0].Status, s.jobs[0].Runs = registry.ProcessStatus{State: registry.StateRunning}, registry.ProcessRuns{Failures: 1, NotBeforeMs: 3_600_000}
 		}},
+		{name: "a long backoff of a step", happens: func(s *story) { s.retryStep(1) }},
+		{name: "a step with more failures than faults", want: checkNotEnded, happens: func(s *story) { s.retryStep(5) }},
 		{name: "two ends", want: checkEndedTwice, happens: func(s *story) { s.jobs[0].ends = 2 }},
 
 		{name: "a late write without a fence", want: checkLateWrite, happens: func(s *story) { s.takeOver(); s.tell(s.a, probe.Wrote, 0, "note") }},

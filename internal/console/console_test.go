@@ -454,6 +454,9 @@ func TestLogIn(t *testing.T) {
 	b := openBrowser(t, "https://"+cluster.Nodes[0].HTTPAddr())
 	b.open("")
 	b.see("Who are you?", "holdfast token create")
+	b.do("read a journal without a token", chromedp.Evaluate[chromedp.Void](`void fetch('journal/EventsAfter', {
+		method: 'POST', headers: { 'Content-Type': 'application/json' }, body: '{"process_id":"p"}' }).then((response) => { window.journalStatus = response.status })`))
+	b.await("the journal needs a token too", "window.journalStatus === 401")
 	b.press("guessed" + kb.Enter)
 	b.see("The token is not valid")
 	b.picture()
@@ -461,6 +464,10 @@ func TestLogIn(t *testing.T) {
 	b.see("Nothing needs you.")
 	b.open("nodes")
 	b.see("n1 leads.") // the token is still known
+	_, err = work.Submit(t.Context(), operator, "trip", 1, work.ID("trip-1"))
+	check(t, err)
+	b.open("process?id=trip-1")
+	b.see("Registered")
 	if err := operator.RevokeToken(t.Context(), token.ID); err != nil {
 		t.Fatal(err)
 	}
