@@ -275,7 +275,7 @@ func (r *lifeRefusal) asError(processID string) *registry.Error {
 		refusedOnce:       "was to start once at most. If a second start does no harm, say --include-once",
 		refusedBusy:       "has a live lease, so its handler may still run",
 		refusedRetried:    "has the same work as `" + r.other + "`, which runs or has completed",
-		refusedNoStep:     fmt.Sprintf("has kept nothing of that name. A step that failed runs again anyway. Kept are %q", r.steps),
+		refusedNoStep:     fmt.Sprintf("has recorded nothing of that name. A nested step needs its whole path, and a step without an outcome runs again anyway. Recorded are %q", r.steps),
 		refusedFormat:     "has steps whose idempotency keys can change only from format 3 on: finish the upgrade (see `cluster status`), or continue without --from",
 	}[r.reason]
 	if r.unsafe != nil {
@@ -290,8 +290,8 @@ func (r *lifeRefusal) asError(processID string) *registry.Error {
 func unsafeText(u *journal.Unsafe) string {
 	from := "--from " + rules.ShellWord(u.Failure)
 	if !u.CauseKnown {
-		return fmt.Sprintf("has a recorded failure, and no step is known to have ended the job. Use --from %s to keep that failure and every result, "+
-			"or %s to run the failed step and all later ones again: %q", journal.FromEnd, from, append([]string{u.Failure}, u.Later...))
+		return fmt.Sprintf("carried on after a step failed or was interrupted, and no step is known to have ended the job. If it undid earlier steps, use --from with the first of those. "+
+			"Otherwise use --from %s to keep that failure and every result, or %s to run these steps again: %q", journal.FromEnd, from, append([]string{u.Failure}, u.Later...))
 	}
 	return fmt.Sprintf("ran steps after the failure that ended it. If they undid earlier steps, use --from with the first step that was undone. "+
 		"Otherwise use %s to run the failed step and the later ones again, or --from %s to run only the failed step. The later steps are %q", from, journal.FromEnd, u.Later)

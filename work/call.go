@@ -90,7 +90,7 @@ func (c *call) place() {
 			}
 		}
 		if c.named {
-			c.misuse = Fail(FailureInvalidStep, errors.New("a step or wait inside a step was given an outer context: pass on the context that the step's function received"))
+			c.misuse = Fail(FailureInvalidStep, fmt.Errorf("a call inside step %q was given an outer context: pass on the context that the step's function received", c.scope))
 		}
 	}
 	for s := c.step; c.named && c.misuse == nil && s.parent != nil; s = s.parent {
@@ -215,7 +215,11 @@ func (c *call) prepare(ctx context.Context, step string) error {
 	if err := c.awaitAlignment(step); err != nil {
 		return err
 	}
-	if err := c.recordInterruptions(ctx, c.step, all); err != nil {
+	why := carryingOn
+	if step != "" {
+		why = startingStep
+	}
+	if err := c.recordInterruptions(ctx, c.step, why); err != nil {
 		return err
 	}
 	return check()
@@ -274,14 +278,18 @@ func (c *call) interrupt(ctx context.Context, entry *journal.Entry, started bool
 	return stepErrorOf(entry)
 }
 
-// Which interruptions recordInterruptions stores. When a step or job fails for good, only those
-// that may have had an effect matter.
+// occasion is why interruptions are recorded.
+type occasion int
+
 const (
-	all         = false
-	startedOnly = true
+	// carryingOn is a wait or a successful return.
+	carryingOn occasion = iota
+	startingStep
+	// failingForGood needs only the interruptions that may have had an effect.
+	failingForGood
 )
 
-func (c *call) recordInterruptions(ctx context.Context, s *stepRun, skipUnstarted bool) error {
+func (c *call) recordInterruptions(ctx context.Context, s *stepRun, why occasion) error {
 	if len(s.interrupted) == 0 {
 		return nil
 	}
@@ -289,7 +297,8 @@ func (c *call) recordInterruptions(ctx context.Context, s *stepRun, skipUnstarte
 	return j.exclusively(j.failing, func() error {
 		// An entry leaves the list after its write, so that other goroutines wait for that too.
 		for ; len(s.interrupted) > 0; s.interrupted = slices.Delete(s.interrupted, 0, 1) {
-			if next := s.interrupted[0]; next.started || !skipUnstarted {
+			if next := s.interrupted[0]; next.started || why != failingForGood {
+				next.Followed = why == startingStep
 				if err := c.write(ctx, next.Entry); err != nil {
 					return c.end(err)
 				}

@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"reflect"
 	"time"
 
 	"github.com/holdfast-registry/holdfast/internal/journal"
@@ -247,7 +248,10 @@ func (c *call) runOnce(ctx context.Context, path journal.Path, fn func(context.C
 		return entry, nil
 	}
 	entry.Used = c.replay.Leave(s.frame)
-	return entry, c.recordInterruptions(ctx, s, entry.Failure())
+	if entry.Failure() {
+		return entry, c.recordInterruptions(ctx, s, failingForGood)
+	}
+	return entry, c.recordInterruptions(ctx, s, carryingOn)
 }
 
 // callFunction calls a step's function, and waits for the inner calls that it has left running.
@@ -341,7 +345,7 @@ func decodeResult[T any](c *call, entry *journal.Entry) (value T, err error) {
 		return value, nil
 	}
 	var none T
-	switch err = fmt.Errorf("cannot decode the recorded result of step %q into %T: %w", entry.Name, value, err); {
+	switch err = fmt.Errorf("cannot decode the recorded result of step %q into %v: %w", entry.Name, reflect.TypeFor[T](), err); {
 	case inherited: // an operator is watching, and every further attempt would say the same
 		err = Fail(FailureStepChanged, fmt.Errorf("%w. To run the step again, continue the job with --from", err))
 	case c.named:

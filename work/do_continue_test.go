@@ -3,6 +3,7 @@ package work_test
 import (
 	"context"
 	"errors"
+	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -142,4 +143,25 @@ func TestContinueSendsAnExpiredQuestionAgain(t *testing.T) {
 	if len(numbers) != 2 || numbers[0] != numbers[1] {
 		t.Errorf("sent %v", numbers)
 	}
+}
+
+func TestContinueAfterAnUnrecordedRefundNeedsFrom(t *testing.T) {
+	play(t, func(ctx context.Context, s script) (any, error) {
+		_ = s.do(ctx, "charge", nil)
+		_, err := work.Do(ctx, s.run, "ship", s.slow("ship", time.Minute))
+		if err != nil {
+			_, _ = work.Do(context.WithoutCancel(ctx), s.run, "refund", func(context.Context) (any, error) {
+				s.note("refund")
+				runtime.Goexit() // leaves no entry, as a worker's death would
+				return nil, nil
+			})
+		}
+		return nil, err
+	}, func(s *scenario) {
+		time.Sleep(time.Second)
+		check(s.T, work.Cancel(s.Context(), s.r, "job", ""))
+		s.fails("", "cancelled")
+		s.isRejected("--from ship")
+		s.did("charge ship refund")
+	})
 }

@@ -100,10 +100,10 @@ func ExampleScope() {
 
 // Only jobs that have not passed this point get the new step.
 func ExampleVersion() {
-	_ = func(ctx context.Context, run *work.Run, checkFraud func(context.Context) (bool, error)) error {
-		version, err := work.Version(ctx, run, "add fraud check", 1)
+	_ = func(ctx context.Context, run *work.Run, sendReminder func(context.Context) (bool, error)) error {
+		version, err := work.Version(ctx, run, "add reminder", 1)
 		if err == nil && version >= 1 {
-			_, err = work.Do(ctx, run, "check fraud", checkFraud)
+			_, err = work.Do(ctx, run, "remind", sendReminder)
 		}
 		return err
 	}

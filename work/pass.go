@@ -143,7 +143,7 @@ func (p *pass) checkReturn(ctx context.Context, err error) {
 		if step := p.replay.GaveUp(nil); step != "" && ctx.Err() == nil {
 			p.halt(divergence{step})
 		} else if len(p.replay.Causes(stepErrorPaths(err))) > 0 {
-			_ = c.recordInterruptions(ctx, &p.root, startedOnly) // a failed write stops the pass
+			_ = c.recordInterruptions(ctx, &p.root, failingForGood) // a failed write stops the pass
 		}
 		return
 	}
@@ -153,7 +153,7 @@ func (p *pass) checkReturn(ctx context.Context, err error) {
 		p.halt(ErrCancelRequested)
 	} else {
 		p.warnOfFailedStep()
-		_ = c.recordInterruptions(ctx, &p.root, all) // likewise
+		_ = c.recordInterruptions(ctx, &p.root, carryingOn) // likewise
 	}
 }
 

@@ -52,7 +52,7 @@ func Scope(ctx context.Context, name string) context.Context {
 func IdempotencyKey(ctx context.Context) string {
 	s := scopeOf(ctx)
 	if s.step == nil || s.step.parent == nil || s.step.counted || inspectStack().steps > s.step.depth {
-		panic("work.IdempotencyKey needs the context that work.Do passes to the step's function")
+		panic("work.IdempotencyKey needs the context that work.Do passes to the innermost step's function")
 	}
 	job := &s.step.pass.run.process
 	return journal.IdempotencyKey(job.ID, rules.Epoch(job.Life, job.PastLives), s.path)

@@ -123,7 +123,7 @@ func (c *call) runCounted(ctx context.Context, name string, next journal.Counted
 	case s.stopped && (c.pass.named || c.stop != ErrWaiting):
 		return c.stopError()
 	}
-	if err := c.recordInterruptions(ctx, s, all); err != nil {
+	if err := c.recordInterruptions(ctx, s, carryingOn); err != nil {
 		return err
 	}
 	entry, abort := c.replay.FinishCounted(s.frame, text)

@@ -14,7 +14,7 @@ import (
 // the job has not been past this point before, and 0 if it has or may have been. Every replay gets
 // the recorded number:
 //
-//	version, err := work.Version(ctx, run, "fraud check", 1)
+//	version, err := work.Version(ctx, run, "add reminder", 1)
 //	if err != nil {
 //		return err
 //	}
@@ -59,9 +59,9 @@ func (c *call) recordVersion(ctx context.Context, path journal.Path, latest uint
 	if err := c.prepare(context.WithoutCancel(ctx), ""); err != nil {
 		return nil, err
 	}
-	// A plain continue is not a first attempt: the previous generation may have stopped anywhere.
+	// After a plain continue this is no first run: the previous generation may have stopped anywhere.
 	job := &c.run.process
-	first := c.run.attempt == 1 && rules.Epoch(job.Life, job.PastLives) == job.Life
+	first := (c.run.attempt == 1 || c.run.startedHere()) && rules.Epoch(job.Life, job.PastLives) == job.Life
 	value := fmt.Sprint(c.replay.Version(latest, first || c.beyond))
 	marker := &journal.Entry{Kind: journal.KindVersion, Path: path, Value: registry.JSON(value)}
 	return marker, c.record(ctx, marker)

@@ -163,9 +163,9 @@ func (p *Plan) discardCauses(output *registry.ProcessAwaitOutput, check bool) {
 	for i := range slices.Backward(p.events) {
 		switch event, e := &p.events[i], p.events[i].Entry; {
 		case !e.Failure() || event.discarded || outcomes[e.Path] != event || finished(outcomes, e.Path.Parent()):
-		case e.Kind != KindFailure:
-			event.discarded = event.Sequence > actedOn
-		case check && first == nil && p.Unsafe == nil:
+		case e.Kind != KindFailure && event.Sequence > actedOn && !e.Followed:
+			event.discarded = true
+		case check && first == nil && p.Unsafe == nil && e.Kind != KindExpired:
 			p.Unsafe = &Unsafe{Failure: event.label(), Later: p.startedAfter(event, outcomes)}
 		}
 	}

@@ -72,9 +72,12 @@ type Entry struct {
 	Attempts uint64 `json:"attempts,omitempty"`
 	DelayMs  uint64 `json:"delay_ms,omitempty"`
 	// Exhausted marks a failure that the step did not choose: it, or a cause, ran out of attempts.
-	Exhausted bool   `json:"exhausted,omitempty"`
-	Deadline  bool   `json:"deadline,omitempty"`
-	Causes    []Path `json:"causes,omitempty"`
+	Exhausted bool `json:"exhausted,omitempty"`
+	Deadline  bool `json:"deadline,omitempty"`
+	// Followed marks an interruption that was recorded because another step was about to start. That
+	// step leaves no entry of its own if the worker dies.
+	Followed bool   `json:"followed,omitempty"`
+	Causes   []Path `json:"causes,omitempty"`
 	// After is the latest failure that was recorded when the step's function started.
 	After    Path   `json:"after,omitempty"`
 	Signal   string `json:"signal,omitempty"`

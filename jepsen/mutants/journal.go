@@ -31,6 +31,8 @@ func Rules() []Mutant {
 		rule("version_passed", "a job with later entries gets the latest version", replay, " || len(r.Unreached()) > 0 {", " {", "TestVersion"),
 		rule("inner_cause", "continue keeps the inner cause", plan, "true, append(causes, cause.Entry.Causes...)", "true, causes", "TestContinueRerunsTheInnermostCause"),
 		rule("cut_stays", "continue keeps every interruption", plan, "event.Sequence > actedOn", "false", "TestContinueRerunsTheInnermostCause"),
+		rule("cut_rerun", "continue overlooks a step that died after an interruption", plan, " && !e.Followed", "", "TestContinueAfterAnUnrecordedRefundNeedsFrom"),
+		rule("own_result_lost", "a second pass repeats the steps of the first", "internal/journal/entry.go", "e.N, key = 1, Counted", "key = Counted", "TestSecondPassFindsOwnResults"),
 		rule("refund_unseen", "continue overlooks steps after the cause", plan, "len(later) > 0", "false", "TestContinueAfterARefundNeedsFrom"),
 		rule("cause_guessed", "continue accepts a job without a cause", plan, "case check && first == nil", "case false && first == nil", "TestContinueWithoutAKnownCauseNeedsFrom"),
 		rule("key_kept", "--from keeps the idempotency keys", "decide/life_plan.go", "next.Discards = p.epochs", "next.Discards = false", "TestAnIdempotencyKeyChangesOnlyWhenItsStepIsDiscarded"),
