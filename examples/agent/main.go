@@ -35,22 +35,22 @@ func say(who, format string, args ...any) {
 	fmt.Printf("%s: %s\n", who, fmt.Sprintf(format, args...))
 }
 
-// book is the agent. After the wait it starts again from the top, and gets the
-// results of its steps instead of taking them again.
+// book is the agent. After the wait it is replayed from the top, and completed steps return their
+// recorded results without running again.
 func book(ctx context.Context, run *work.Run, task string) (string, error) {
-	table, err := work.Step(ctx, run, "find", func(context.Context) (string, error) {
+	table, err := work.Do(ctx, run, "find", func(context.Context) (string, error) {
 		say("agent", "looks for %s", task)
 		return "a table at eight", nil
 	})
 	if err != nil {
 		return "", err
 	}
-	answer, err := work.WaitFor[string](ctx, run, "answer")
+	answer, err := work.OnSignal[string](ctx, run, "answer").Await(ctx)
 	if err != nil {
 		return "", err
 	}
 	say("agent", "was told %q, and goes on in attempt %d", answer, run.Attempt())
-	return work.Step(ctx, run, "book", func(context.Context) (string, error) {
+	return work.Do(ctx, run, "book", func(context.Context) (string, error) {
 		say("agent", "books %s", table)
 		return table, nil
 	})

@@ -43,11 +43,11 @@ func handleOrders(w *work.Worker, r work.Registry, bank *fakeBank) {
 	work.Handle(w, "parcel", func(context.Context, *work.Run, string) (string, error) { return "sent", nil })
 }
 
-// payOnce pays in a step. If the worker dies before the step is stored, it is done
-// again, but with the same key.
+// payOnce pays in a step. If the worker dies before the result is recorded, the step runs again
+// with the same idempotency key.
 func payOnce(ctx context.Context, run *work.Run, bank *fakeBank, cents int) (string, error) {
-	return work.Step(ctx, run, "pay", func(context.Context) (string, error) {
-		return bank.pay(run.ID(), cents), nil
+	return work.Do(ctx, run, "pay", func(ctx context.Context) (string, error) {
+		return bank.pay(work.IdempotencyKey(ctx), cents), nil
 	})
 }
 

@@ -44,8 +44,8 @@ func runShop(plant string) error {
 }
 
 func (s shop) invoice(ctx context.Context, run *work.Run, in invoice) (string, error) {
-	_, err := work.Step(ctx, run, "charge", func(ctx context.Context) (bool, error) {
-		key := run.ID() + "/charge" // the same in each attempt
+	_, err := work.Do(ctx, run, "charge", func(ctx context.Context) (bool, error) {
+		key := work.IdempotencyKey(ctx) // the same in every attempt, on every worker
 		if s.plant == "no-key" {
 			key = ""
 		}

@@ -26,9 +26,8 @@ func sendAll(ctx context.Context, c *client.Client, name, kind string) error {
 		work.WithLeaseTTL(3*time.Second), work.WithSweepInterval(time.Second))
 	work.Handle(w, kind, func(ctx context.Context, run *work.Run, in email) (string, error) {
 		say(name, "sends %s, attempt %d, to %s", run.ID(), run.Attempt(), in.To)
-		// What is sent is not sent again, also when an attempt after this one comes
-		// so far.
-		return work.Step(ctx, run, "send", func(ctx context.Context) (string, error) {
+		// Once the result is recorded, a later attempt does not send the email again.
+		return work.Do(ctx, run, "send", func(ctx context.Context) (string, error) {
 			select {
 			case <-time.After(sendingTime): // stands for the work
 				return name, nil

@@ -38,8 +38,8 @@ func (a *app) demoWorker(ctx context.Context, name string) error {
 		}))
 	work.Handle(w, demoKind, func(ctx context.Context, run *work.Run, _ any) (string, error) {
 		a.writeDemoLine(demoLine{Worker: name, Did: demoBegan, ID: run.ID(), Token: run.Lease().Fence().FencingToken})
-		// What is sent is not sent again.
-		return work.Step(ctx, run, "send", func(ctx context.Context) (string, error) {
+		// Once the result is recorded, a later attempt does not send the email again.
+		return work.Do(ctx, run, "send", func(ctx context.Context) (string, error) {
 			select {
 			case <-time.After(demoWork):
 				return name, nil
