@@ -46,7 +46,7 @@ func repeatedSteps(rounds []*history, jobs int) (found []Finding) {
 	for _, name := range slices.Sorted(maps.Keys(tallies)) {
 		t, keys := tallies[name], ", and sent the same key each time"
 		if t.paying == 0 {
-			keys = "; it paid nothing, so whether a repeat does harm is not known"
+			keys = "; no payment can be attributed to it, so whether a repeat does harm is not known"
 		} else if t.otherKeys > 0 {
 			keys = fmt.Sprintf(", and in %d of them with another key or none", t.otherKeys)
 		}
@@ -75,7 +75,7 @@ func keysOfRepeats(attempts []*attempt, requests []*payment) map[string]repeatKe
 		for _, s := range a.steps {
 			var keys []string
 			for _, p := range requests {
-				if p.worker == a.worker && p.at >= s.from && (s.to == 0 || p.at <= s.to) {
+				if p.worker == a.worker && a.onlyStepAt(s, p.at) {
 					keys = append(keys, p.key)
 				}
 			}
@@ -100,6 +100,15 @@ func keysOfRepeats(attempts []*attempt, requests []*payment) map[string]repeatKe
 		repeats[at.name] = max(repeats[at.name], use)
 	}
 	return repeats
+}
+
+// onlyStepAt reports whether s was running at the given time, and no other step was except those
+// around it. Otherwise a request at that time may come from an inner or a concurrent step.
+func (a *attempt) onlyStepAt(s *step, at time.Duration) bool {
+	running := func(s *step) bool { return at >= s.from && (s.to == 0 || at <= s.to) }
+	return running(s) && !slices.ContainsFunc(a.steps, func(other *step) bool {
+		return other.name != s.name && running(other) && !strings.HasPrefix(s.name, other.name+"/")
+	})
 }
 
 // repeatedHandlers tells how many jobs of a kind needed another attempt, and why.
