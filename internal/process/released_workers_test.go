@@ -23,25 +23,29 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// buildScheduled builds testdata/scheduled with the module that a folder is in.
-func buildScheduled(t *testing.T, dir string) string {
+// buildWorker builds the given files of testdata against the module that contains dir.
+func buildWorker(t *testing.T, dir string, files ...string) string {
 	t.Helper()
-	source, err := filepath.Abs("testdata/scheduled/main.go")
-	if err != nil {
-		t.Fatal(err)
+	program := filepath.Join(t.TempDir(), "worker")
+	args := []string{"build", "-C", dir, "-o", program}
+	for _, file := range files {
+		source, err := filepath.Abs(filepath.Join("testdata", file))
+		if err != nil {
+			t.Fatal(err)
+		}
+		args = append(args, source)
 	}
-	program := filepath.Join(t.TempDir(), "scheduled")
-	if output, err := exec.CommandContext(t.Context(), "go", "build", "-C", dir, "-o", program, source).CombinedOutput(); err != nil {
+	if output, err := exec.CommandContext(t.Context(), "go", args...).CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, output)
 	}
 	return program
 }
 
-// startScheduled starts such a program. stop returns the ids of the jobs that it has run.
-func startScheduled(t *testing.T, program, name, addr string) (stop func() string) {
+// startWorker starts a worker binary whose first argument is its name. stop returns its output.
+func startWorker(t *testing.T, program, name string, args ...string) (stop func() string) {
 	t.Helper()
 	var ran bytes.Buffer
-	command := exec.Command(program, name, addr)
+	command := exec.Command(program, append([]string{name}, args...)...)
 	command.Stdout, command.Stderr = &ran, t.Output()
 	if err := process.Spawn(command); err != nil {
 		t.Fatal(err)
@@ -56,6 +60,24 @@ func startScheduled(t *testing.T, program, name, addr string) (stop func() strin
 	return stop
 }
 
+// startSingleNode starts a one-node cluster from the given binary, and connects to it.
+func startSingleNode(t *testing.T, binary string) (c *client.Client, addr string) {
+	t.Helper()
+	one, err := process.NewCluster(process.Options{Binary: binary, Dir: t.TempDir(), Nodes: 1, Args: nodetest.FastFlags})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { one.Close() })
+	if err := errors.Join(one.Start(), one.AwaitReady(t.Context())); err != nil {
+		t.Fatal(err)
+	}
+	if c, err = client.Dial(one.Addrs()); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { c.Close() })
+	return c, one.Addrs()[0]
+}
+
 // TestReleasedWorkersAndOthersShareASchedule: a released worker runs alone, then none, then a new
 // worker, then both, and in the end the new worker alone. Each time runs once.
 func TestReleasedWorkersAndOthersShareASchedule(t *testing.T) {
@@ -66,22 +88,9 @@ func TestReleasedWorkersAndOthersShareASchedule(t *testing.T) {
 
 func shareASchedule(t *testing.T, r release.Release) {
 	ctx := t.Context()
-	released, today := buildScheduled(t, releasetest.Checkout(t, r)), buildScheduled(t, ".")
+	released, today := buildWorker(t, releasetest.Checkout(t, r), "scheduled/main.go"), buildWorker(t, ".", "scheduled/main.go")
 	turntest.Await(t)
-	one, err := process.NewCluster(process.Options{Binary: binary, Dir: t.TempDir(), Nodes: 1, Args: nodetest.FastFlags})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { one.Close() })
-	if err := errors.Join(one.Start(), one.AwaitReady(ctx)); err != nil {
-		t.Fatal(err)
-	}
-	addr := one.Addrs()[0]
-	c, err := client.Dial(one.Addrs())
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.Close()
+	c, addr := startSingleNode(t, binary)
 
 	var jobs []registry.ProcessRecord
 	awaitJobs := func(what string, done func(newest registry.ProcessRecord, at time.Time) bool) {
@@ -115,7 +124,7 @@ func shareASchedule(t *testing.T, r release.Release) {
 	// workers declare the schedule, and the leader creates its jobs.
 	submitsAhead := r == release.V0_1
 
-	stopReleased := startScheduled(t, released, "released", addr)
+	stopReleased := startWorker(t, released, "released", addr)
 	if submitsAhead {
 		schedule("cannot stop", "pause", "tick")
 		schedule("cannot stop", "remove", "tick")
@@ -131,10 +140,10 @@ func shareASchedule(t *testing.T, r release.Release) {
 		}
 		return time.Since(stopped) > 1100*time.Millisecond
 	})
-	stopToday := startScheduled(t, today, "today", addr)
+	stopToday := startWorker(t, today, "today", addr)
 	awaitJobs("the leader has caught up", madeByLeader)
 
-	stopReleased = startScheduled(t, released, "released", addr)
+	stopReleased = startWorker(t, released, "released", addr)
 	if submitsAhead {
 		schedule("cannot stop", "remove", "tick")
 		schedule("cannot stop", "pause", "tick")
