@@ -1,9 +1,15 @@
 package chaos
 
 import (
+	"context"
+	"errors"
 	"testing"
 
+	"github.com/holdfast-registry/holdfast/internal/journal"
 	"github.com/holdfast-registry/holdfast/internal/probe"
+	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/work"
+	"github.com/holdfast-registry/holdfast/work/worktest"
 )
 
 // TestStepsThatAreRetriedInPlace covers work.Do, which can run a step several times in one attempt.
@@ -57,6 +63,64 @@ func TestStepsThatAreRetriedInPlace(t *testing.T) {
 				t.Errorf("failed is %v, want %v: %+v", v.Failed(), c.fails, v.Lines())
 			}
 			wantLine(t, v, c.want)
+		})
+	}
+}
+
+// TestAStepThatRunsOutOfAttempts checks jobs that a real worker has failed. In a round without other
+// faults, one spoiled response explains one failed attempt.
+func TestAStepThatRunsOutOfAttempts(t *testing.T) {
+	unavailable := errors.New("unavailable")
+	for _, c := range []struct {
+		name          string
+		attempts      uint64
+		err           error
+		nested, fails bool
+	}{
+		{name: "one attempt", attempts: 1, err: unavailable},
+		{name: "one attempt of an inner step", attempts: 1, err: unavailable, nested: true},
+		{name: "more attempts than faults", attempts: 3, err: unavailable, fails: true},
+		{name: "more attempts of an inner step", attempts: 3, err: unavailable, nested: true, fails: true},
+		{name: "a step that gives up early", attempts: 3, err: work.Fail("gave_up", unavailable), fails: true},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			worktest.Run(t, func(w *work.Worker) {
+				work.Handle(w, "invoice", func(ctx context.Context, run *work.Run, _ any) (any, error) {
+					charge := func(ctx context.Context) (any, error) {
+						return work.Do(ctx, run, "charge", func(context.Context) (any, error) { return nil, c.err }, work.StepAttempts(c.attempts))
+					}
+					if c.nested {
+						return work.Do(ctx, run, "order", charge)
+					}
+					return charge(ctx)
+				})
+			}, func(t *testing.T, r work.Registry) {
+				ctx := t.Context()
+				if _, err := work.Submit(ctx, r, "invoice", nil, work.ID("j")); err != nil {
+					t.Fatal(err)
+				}
+				if _, err := work.Await[any](ctx, r, "j"); err == nil {
+					t.Fatal("the job has completed")
+				}
+				record, recordErr := r.GetProcess(ctx, "j")
+				events, eventsErr := r.EventsAfter(ctx, "j", 0, registry.PageRequest{})
+				if err := errors.Join(recordErr, eventsErr); err != nil {
+					t.Fatal(err)
+				}
+				failures := make(map[journal.Path]*journal.Entry)
+				for _, event := range events.Items {
+					if entry := journal.Parse(&event); entry != nil && entry.Kind == journal.KindFailure {
+						failures[entry.Path] = entry
+					}
+				}
+				round := plain(1)
+				failed := &round.jobs[0]
+				failed.Status, failed.Runs, failed.Policy = record.Status, record.Runs, record.Policy
+				failed.adoptStepAttempts(failures)
+				if v := verdictOf(Options{}, plain(0), round); v.Failed() != c.fails {
+					t.Errorf("failed is %v, want %v: %+v", v.Failed(), c.fails, v.Lines())
+				}
+			})
 		})
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"sync"
 
 	"github.com/holdfast-registry/holdfast/client"
+	"github.com/holdfast-registry/holdfast/internal/journal"
 	"github.com/holdfast-registry/holdfast/internal/network"
 	"github.com/holdfast-registry/holdfast/internal/probe"
 	"github.com/holdfast-registry/holdfast/internal/process"
@@ -244,6 +245,7 @@ func (d *round) readJobs(ctx context.Context) error {
 		}
 	}
 	for i := range jobs {
+		failures := make(map[journal.Path]*journal.Entry)
 		for event, err := range d.observer.AllEvents(ctx, jobs[i].ID, 0) {
 			if err != nil {
 				return fmt.Errorf("read the log of %s: %w", jobs[i].ID, err)
@@ -251,7 +253,11 @@ func (d *round) readJobs(ctx context.Context) error {
 			if event.Semantics.Terminal != nil {
 				jobs[i].ends++
 			}
+			if entry := journal.Parse(&event); entry != nil && entry.Kind == journal.KindFailure {
+				failures[entry.Path] = entry
+			}
 		}
+		jobs[i].adoptStepAttempts(failures)
 	}
 	d.locked(func(h *history) { h.jobs, h.clockMs, h.schedules = jobs, answer.ClockMs, len(scheduled) > 0 })
 	return nil
