@@ -39,14 +39,16 @@ func (w *workers) judge(j *history.Job) {
 		}
 		m.readLog()
 		w.judgeLeases(j.Record.Runs, attempts)
+		w.checkFailureCount(j)
 		w.judgeEnd(j, m.plan, attempts)
 	}
 	for i, a := range attempts {
-		if i > 0 {
+		if i > 0 && a.Pass == 0 {
 			m.follows(attempts[i-1], a)
 		}
 		m.acts(a)
 	}
+	w.checkSteps(j, attempts)
 }
 
 // readLog reads the results of steps and the signals that the plan has stored in the
@@ -113,11 +115,11 @@ func (m *jobModel) isRight(i int, got string, a history.Attempt) {
 		if stored := count(m.steps, got); stored != 1 || !slices.Contains(m.effects(i), got) {
 			m.violated(StepsAreKept, a.ReturnNs, "act %d has the result %q, which is in the log %d times; its side effects: %q; %+v", i, got, stored, m.effects(i), a)
 		}
-	case m.plan.Does(i, history.WaitFor):
-		if n := count(m.plan.Acts[:i], history.WaitFor); n >= len(m.signals) || got != m.signals[n] {
+	case m.plan.Does(i, history.WaitFor), m.plan.Does(i, history.NestedSignal):
+		if n := count(m.plan.Acts[:i], history.WaitFor) + count(m.plan.Acts[:i], history.NestedSignal); n >= len(m.signals) || got != m.signals[n] {
 			m.violated(SignalsArrive, a.ReturnNs, "act %d got %q; the signals were %q; %+v", i, got, m.signals, a)
 		}
-	case m.plan.Does(i, history.Ask):
+	case m.plan.Asks(i):
 		m.isAnswer(i, got, a)
 	case m.plan.Does(i, history.Children):
 		var values []string

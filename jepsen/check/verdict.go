@@ -44,6 +44,8 @@ const (
 	JobsEndOnce      Sentence = "every job of the workers ends once: as its last attempt returned, or because its failures or its time are used up"
 	OneAttempt       Sentence = "no attempt at a job begins while an earlier one knows that it holds the lease"
 	StepsAreKept     Sentence = "the result of a step or a wait that an attempt got, every later one gets; none does the step again"
+	KeysAreStable    Sentence = "the idempotency key of a step is the same in every run, and no other step has it"
+	CausesRunAgain   Sentence = "a job that is continued runs the step again whose failure ended it"
 	SignalsArrive    Sentence = "signals reach a job in their order, each once"
 	AnswersArrive    Sentence = "an answer that was accepted reaches the question that it was given to, and no other"
 	ChildrenAwaited  Sentence = "a job that waits for others gets their results"
@@ -151,9 +153,12 @@ type Options struct {
 	// Complete says that the run came to its end: all faults were healed and
 	// everything was read back.
 	Complete bool
-	// Released says that released nodes took part. Their answers may name a new term
-	// with the leader of the one before.
+	// Released says that nodes of 0.1.0 took part; later releases do not set it. Their answers may
+	// name a new term with the leader of the one before.
 	Released bool
+	// Upgraded says that the run began with the nodes of any release. When those continue a job,
+	// they keep the recorded failures of its steps.
+	Upgraded bool
 	// Porcupine bounds the time of each of its searches.
 	Porcupine time.Duration
 	// Dir takes porcupine's pictures of what it refuted, if it is set.

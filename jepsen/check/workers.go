@@ -13,14 +13,18 @@ import (
 
 // workers has the history of the workers of package work, by job.
 type workers struct {
-	// attempts at each job are in the order of their tokens.
+	// attempts at each job are in the order of their tokens and passes.
 	attempts map[string][]history.Attempt
 	clicks   map[string][]history.Click
 	jobs     map[string]*history.Job
 	lives    map[string]history.Life
 	// calms are times in which nothing was wrong.
 	calms []calm
-	found []Violation
+	// keyOwners has the job and step that used each idempotency key.
+	keyOwners map[string][2]string
+	// upgraded reports that the run began with the nodes of a release.
+	upgraded bool
+	found    []Violation
 }
 
 // checkWorkers judges each job by a model of one job. What became of the jobs is
@@ -29,7 +33,7 @@ func checkWorkers(v *view) (violations []Violation, checked, undecided string) {
 	w := &workers{
 		attempts: make(map[string][]history.Attempt), clicks: make(map[string][]history.Click),
 		jobs: make(map[string]*history.Job), lives: make(map[string]history.Life),
-		calms: v.calms(),
+		calms: v.calms(), keyOwners: make(map[string][2]string), upgraded: v.options.Upgraded,
 	}
 	for _, a := range v.Attempts {
 		w.attempts[a.Job] = append(w.attempts[a.Job], a)
@@ -54,7 +58,9 @@ func checkWorkers(v *view) (violations []Violation, checked, undecided string) {
 	}
 	w.judgeSchedule(v)
 	for _, id := range slices.Sorted(maps.Keys(w.jobs)) {
-		slices.SortFunc(w.attempts[id], func(a, b history.Attempt) int { return cmp.Compare(a.Token, b.Token) })
+		slices.SortFunc(w.attempts[id], func(a, b history.Attempt) int {
+			return cmp.Or(cmp.Compare(a.Token, b.Token), cmp.Compare(a.Pass, b.Pass))
+		})
 		w.judge(w.jobs[id])
 	}
 	well := 0
@@ -63,7 +69,12 @@ func checkWorkers(v *view) (violations []Violation, checked, undecided string) {
 			well++
 		}
 	}
-	return w.found, fmt.Sprintf("%d attempts at %d jobs, of %d workers, %d of them while nothing was wrong", len(v.Attempts), len(v.Jobs), len(v.Lives), well), ""
+	repeated := 0
+	for _, a := range v.Attempts {
+		repeated += min(1, a.Pass)
+	}
+	return w.found, fmt.Sprintf("%d attempts and %d further passes at %d jobs with %d named steps, of %d workers, %d of them while nothing was wrong",
+		len(v.Attempts)-repeated, repeated, len(v.Jobs), len(w.keyOwners), len(v.Lives), well), ""
 }
 
 func (w *workers) violated(sentence Sentence, atNs int64, format string, args ...any) {
@@ -82,10 +93,11 @@ func (w *workers) undisturbed(worker string) bool {
 // judgeLeases judges how leases of a job have ended, as far as its record tells.
 func (w *workers) judgeLeases(runs registry.ProcessRuns, attempts []history.Attempt) {
 	for _, lease := range runs.PastLeases {
-		i := slices.IndexFunc(attempts, func(a history.Attempt) bool { return a.Token == lease.FencingToken })
 		var a history.Attempt
-		if i >= 0 {
-			a = attempts[i]
+		for _, pass := range attempts {
+			if pass.Token == lease.FencingToken {
+				a = pass // the last pass decides how the attempt ends
+			}
 		}
 		life, well := w.lives[lease.OwnerID], w.undisturbed(lease.OwnerID)
 		switch lease.Code {
@@ -103,6 +115,20 @@ func (w *workers) judgeLeases(runs registry.ProcessRuns, attempts []history.Atte
 				w.violated(FailuresCount, a.ReturnNs, "%+v counts as failed: %+v", a, lease)
 			}
 		}
+	}
+}
+
+// checkFailureCount checks that only attempts count as failures of a job, and the retries of its
+// steps do not. It needs a record that still lists all leases.
+func (w *workers) checkFailureCount(j *history.Job) {
+	runs, failed := j.Record.Runs, uint64(0)
+	for _, lease := range runs.PastLeases {
+		if lease.Code != "" {
+			failed++
+		}
+	}
+	if runs.Attempts > 0 && runs.Attempts <= uint64(len(runs.PastLeases)) && runs.Failures > failed {
+		w.violated(FailuresCount, 0, "%s has %d failures, but %d failed attempts: %s", j.ID, runs.Failures, failed, jsonText(runs))
 	}
 }
 

@@ -41,11 +41,39 @@ const (
 	Call Act = "call"
 )
 
+// The acts that use work.Do and the named waits. Those above use the deprecated calls.
+const (
+	// Retried is a step that fails, panics or snoozes a few times before it succeeds.
+	Retried Act = "retried"
+	// Fallback is a step that may fail for good, and a second step that runs if it has.
+	Fallback Act = "fallback"
+	// Loop runs a step of one name for several items, each in its own scope. Any may fail for good.
+	Loop Act = "loop"
+	// NestedTimer and NestedSignal are retried steps with two steps and a wait inside.
+	NestedTimer  Act = "nested timer"
+	NestedSignal Act = "nested signal"
+	// Parallel runs steps in goroutines while the handler waits for a timer.
+	Parallel Act = "parallel"
+	// Question is Ask with work.Question.
+	Question Act = "question"
+	// DoCall is Call inside a step, so that the job's failure has a recorded cause.
+	DoCall Act = "do call"
+)
+
+// TakesSignal reports whether the act takes one signal.
+func (a Act) TakesSignal() bool { return a == WaitFor || a == NestedSignal }
+
+// RecordsFailure reports whether the handler may proceed after a recorded failure in the act.
+func (a Act) RecordsFailure() bool { return a == Fallback || a == Loop }
+
 // ProviderDown is the code by which bulks select the jobs that they continue.
 const ProviderDown = "provider_down"
 
 // Does tells whether an act of the plan is such a one.
 func (p Plan) Does(i int, act Act) bool { return i < len(p.Acts) && p.Acts[i] == act }
+
+// Asks reports whether an act of the plan asks a question.
+func (p Plan) Asks(i int) bool { return p.Does(i, Ask) || p.Does(i, Question) }
 
 // ChildrenOf are the jobs that an act of a job submits.
 func ChildrenOf(job string, act int) []string {
@@ -60,6 +88,9 @@ type Attempt struct {
 	Token  uint64 `json:"token"`
 	Number uint64 `json:"number"`
 	Life   uint64 `json:"life"`
+	// Pass counts the earlier calls of the handler under this lease. The worker calls it again
+	// when a goroutine starts a step after the job was suspended.
+	Pass int `json:"pass,omitempty"`
 	// BeganNs is when the handler began, HeldNs the last time at which it knew that
 	// it held the lease, and ReturnNs when it returned.
 	BeganNs  int64 `json:"began_ns"`
@@ -68,6 +99,10 @@ type Attempt struct {
 	// Effects are the side effects that it began, Got the results of the first acts.
 	Effects []Effect `json:"effects,omitempty"`
 	Got     []string `json:"got,omitempty"`
+	// Runs are the functions of named steps that it started, in order. Outcomes are what its named
+	// steps and waits returned, whether they ran or were replayed.
+	Runs     []StepRun     `json:"runs,omitempty"`
+	Outcomes []StepOutcome `json:"outcomes,omitempty"`
 	// Return says how the handler returned, and is empty if it was killed. Code is that
 	// of its error. The next attempt may begin after AfterMs, where it said so.
 	Return  Return `json:"return,omitempty"`
@@ -95,6 +130,33 @@ type Effect struct {
 	Act int `json:"act"`
 	// Value is the number of the question, or else one that no other effect has.
 	Value string `json:"value"`
+}
+
+// StepRun is one run of the function of a named step, counted outside of the cluster.
+type StepRun struct {
+	// Step is the path of the step, and Key its idempotency key.
+	Step string `json:"step"`
+	Key  string `json:"key"`
+	// ID is unique. The function puts it into its result, or into the message of its error.
+	ID string `json:"id"`
+	// Code is that of the error which the function will return, or empty.
+	Code string `json:"code,omitempty"`
+}
+
+// StepOutcome is the result or final failure that a handler got from a named step or wait.
+type StepOutcome struct {
+	Step string `json:"step"`
+	// Run is the ID of the run that produced it, and is empty for a wait.
+	Run   string `json:"run,omitempty"`
+	Value string `json:"value,omitempty"`
+	// Code is empty unless the step has failed.
+	Code string `json:"code,omitempty"`
+}
+
+// StepResult is the value that the function of a named step returns.
+type StepResult struct {
+	Run   string `json:"run"`
+	Value string `json:"value,omitempty"`
 }
 
 // Return is how a handler returned.

@@ -22,7 +22,7 @@ const (
 
 // Judge judges a history and writes what it came to.
 func Judge(dir string, config *Config, h *history.History) (*Result, error) {
-	options := check.Options{Nodes: config.Members, Complete: config.Complete, Dir: dir, Released: config.hasFirstRelease()}
+	options := check.Options{Nodes: config.Members, Complete: config.Complete, Dir: dir, Released: config.hasFirstRelease(), Upgraded: len(config.Programs) > 0}
 	result := &Result{Config: *config, History: h, Verdicts: check.Judge(h, options), Met: met.In(h), Ops: len(h.Ops)}
 	for _, f := range h.Faults {
 		if _, found := check.BrokenBy(f.Name); !found && f.Phase == history.Begin {

@@ -1,3 +1,5 @@
+//lint:file-ignore SA1019 Released applications use the deprecated calls, so the workload covers them too.
+
 package worker
 
 import (
@@ -5,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"sync"
 	"time"
 
 	"github.com/holdfast-registry/holdfast/jepsen/history"
@@ -21,22 +24,22 @@ const outage, outagePeriod = 6 * time.Second, 8 * time.Second
 // attempt is one attempt at a plan.
 type attempt struct {
 	*worker
-	run  *work.Run
-	seen history.Attempt
+	run *work.Run
+
+	// seenMu guards seen while an act has several goroutines.
+	seenMu sync.Mutex
+	seen   history.Attempt
 }
 
 // handle makes an attempt at a plan. The result of the job is the token of the
 // attempt.
 func (w *worker) handle(ctx context.Context, run *work.Run, plan history.Plan) (token uint64, err error) {
-	a := &attempt{w, run, history.Attempt{
+	a := &attempt{worker: w, run: run, seen: history.Attempt{
 		Job: run.ID(), Worker: w.Name, Token: run.Lease().Fence().FencingToken, Number: run.Attempt(), Life: run.Process().Life, BeganNs: w.nowNs(),
 	}}
-	a.held()
-	a.tell(a.seen)
+	a.note(func() { a.seen.Pass = w.nextPass(a.seen.Token) })
 	returns := func(how history.Return, code string) {
-		a.held()
-		a.seen.ReturnNs, a.seen.Return, a.seen.Code = a.nowNs(), how, code
-		a.tell(a.seen)
+		a.note(func() { a.seen.ReturnNs, a.seen.Return, a.seen.Code = a.nowNs(), how, code })
 	}
 	defer func() {
 		if panicked := recover(); panicked != nil {
@@ -62,6 +65,10 @@ func (w *worker) handle(ctx context.Context, run *work.Run, plan history.Plan) (
 		returns(chosen.how, chosen.code)
 	case context.Cause(listens) == work.ErrDraining:
 		returns(history.Stopped, "")
+	case stepCode(err) == work.FailureInterrupted:
+		returns(history.Failed, work.FailureInterrupted)
+	case stepCode(err) != "":
+		returns(history.Final, stepCode(err))
 	default:
 		returns(history.Failed, work.FailureHandler)
 	}
@@ -84,6 +91,15 @@ func (a *attempt) held() {
 	if now := a.nowNs(); a.run.Lease().Err() == nil {
 		a.seen.HeldNs = now
 	}
+}
+
+// note changes what is known of the attempt, and reports it to the harness.
+func (a *attempt) note(change func()) {
+	a.seenMu.Lock()
+	defer a.seenMu.Unlock()
+	a.held()
+	change()
+	a.send(Message{Attempt: &a.seen})
 }
 
 // do does what the plan says, and fails at times.
@@ -126,15 +142,13 @@ func (a *attempt) mishap(ctx context.Context) error {
 
 // effect notes a side effect before it is done.
 func (a *attempt) effect(act int, value string) {
-	a.held()
-	a.seen.Effects = append(a.seen.Effects, history.Effect{Act: act, Value: value})
-	a.tell(a.seen)
+	a.note(func() { a.seen.Effects = append(a.seen.Effects, history.Effect{Act: act, Value: value}) })
 }
 
 // act does one act, and returns its result.
 func (a *attempt) act(ctx context.Context, i int, act history.Act) (got string, err error) {
 	// No other effect has this value.
-	name, effect := fmt.Sprint(act, " ", i), fmt.Sprintf("%d.%d", a.seen.Token, i)
+	name, effect := fmt.Sprint(act, " ", i), fmt.Sprintf("%d.%d.%d", a.seen.Token, a.seen.Pass, i)
 	switch act {
 	case history.Step:
 		return work.Step(ctx, a.run, name, func(context.Context) (string, error) {
@@ -157,8 +171,7 @@ func (a *attempt) act(ctx context.Context, i int, act history.Act) (got string, 
 	case history.WaitFor:
 		return work.WaitFor[string](ctx, a.run, Signal)
 	case history.Ask:
-		within := []time.Duration{50 * time.Millisecond, 2 * time.Second}[min(1, a.draw(5))]
-		got, err := work.Ask[string](ctx, a.run, name, within, func(_ context.Context, number uint64) error {
+		got, err := work.Ask[string](ctx, a.run, name, a.drawDeadline(), func(_ context.Context, number uint64) error {
 			a.effect(i, fmt.Sprint(number))
 			return nil
 		})
@@ -181,13 +194,22 @@ func (a *attempt) act(ctx context.Context, i int, act history.Act) (got string, 
 			func(r *registry.ProcessRegistration) { work.ID(ids[0])(r); work.After(time.Until(farAway))(r) },
 			func(r *registry.ProcessRegistration) { work.ID(ids[1])(r); work.Timeout(-time.Second)(r) })
 	}
-	return "", fmt.Errorf("nobody knows the act %q", act)
+	return a.namedAct(ctx, i, act, name)
+}
+
+// drawDeadline draws the time for an answer, which is sometimes too short.
+func (a *attempt) drawDeadline() time.Duration {
+	return []time.Duration{50 * time.Millisecond, 2 * time.Second}[min(1, a.draw(5))]
+}
+
+func (a *attempt) providerIsDown() bool {
+	return a.Outages && time.Duration(a.nowNs())%outagePeriod < outage
 }
 
 // call calls the provider. In an outage a job uses up its attempts, or fails at once if they have no bound.
 func (a *attempt) call() error {
 	switch {
-	case !a.Outages || time.Duration(a.nowNs())%outagePeriod >= outage:
+	case !a.providerIsDown():
 		return nil
 	case a.run.Process().Policy.MaxFailures > 0:
 		return &ending{work.Code(history.ProviderDown, nil), history.Failed, history.ProviderDown, 0}

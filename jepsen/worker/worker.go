@@ -57,6 +57,8 @@ type worker struct {
 	mu     sync.Mutex
 	random *rand.Rand
 	out    *json.Encoder
+	// passes counts the calls of the handler by fencing token.
+	passes map[uint64]int
 }
 
 // Message tells all that is known of an attempt or a hold so far. One field is set.
@@ -68,7 +70,7 @@ type Message struct {
 // Run works until the context ends, as a program of a user does. To out it writes a
 // Message each time that an attempt or a hold goes on.
 func Run(ctx context.Context, in io.Reader, out io.Writer) error {
-	w := &worker{out: json.NewEncoder(out)}
+	w := &worker{out: json.NewEncoder(out), passes: make(map[uint64]int)}
 	if err := json.NewDecoder(in).Decode(&w.Options); err != nil {
 		return err
 	}
@@ -103,6 +105,14 @@ func Policy(attempts uint64) []work.Option {
 // share.
 func (w *worker) nowNs() int64 { return time.Now().UnixNano() - w.Began.UnixNano() }
 
+// nextPass counts a call of the handler, and returns how many came before it under that lease.
+func (w *worker) nextPass(token uint64) int {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.passes[token]++
+	return w.passes[token] - 1
+}
+
 // draw is a random number below n.
 func (w *worker) draw(n int) int {
 	w.mu.Lock()
@@ -121,9 +131,6 @@ func (w *worker) rest(ctx context.Context, most time.Duration) {
 	case <-ctx.Done():
 	}
 }
-
-// tell writes how far an attempt is.
-func (w *worker) tell(a history.Attempt) { w.send(Message{Attempt: &a}) }
 
 // send ignores errors: they say that nobody listens any more.
 func (w *worker) send(m Message) {

@@ -44,16 +44,35 @@ func (ws *Workers) submit(load context.Context) error {
 	return nil
 }
 
-// makePlan draws what a job does.
+// The acts that plans are drawn from.
+var (
+	deprecatedActs = []history.Act{
+		history.Step, history.Step, history.Step, history.Step,
+		history.WaitFor, history.WaitFor, history.Ask, history.Ask, history.Sleep, history.Children, history.PutOff,
+	}
+	namedActs = []history.Act{
+		history.Retried, history.Fallback, history.Loop, history.NestedTimer, history.NestedSignal, history.Parallel, history.Question,
+	}
+)
+
+// makePlan draws what a job does. Half of the plans use only the deprecated calls, as released
+// applications do. In the others, most acts use named calls.
 func (ws *Workers) makePlan() (plan history.Plan) {
-	acts := slices.Concat(slices.Repeat([]history.Act{history.Step}, 4),
-		[]history.Act{history.WaitFor, history.WaitFor, history.Ask, history.Ask, history.Sleep, history.Children, history.PutOff})
+	acts, step, call := deprecatedActs, history.Step, history.Call
+	if ws.draw(2) == 0 {
+		acts = slices.Concat(deprecatedActs, slices.Repeat(namedActs, 4))
+		step = []history.Act{history.Step, history.Retried}[ws.draw(2)]
+	}
 	for range ws.draw(4) {
 		plan.Acts = append(plan.Acts, acts[ws.draw(len(acts))])
 	}
+	// A job with a recorded failure can be continued only if its own failure has a recorded cause.
+	if step == history.Retried || slices.ContainsFunc(plan.Acts, history.Act.RecordsFailure) {
+		call = history.DoCall
+	}
 	if ws.draw(3) == 0 {
-		// Behind a step, the next life keeps all earlier results, also a question without an answer.
-		plan.Acts = append(plan.Acts, history.Step, history.Call, history.Step)
+		// After a step, the next generation keeps all earlier results, also a question without an answer.
+		plan.Acts = append(plan.Acts, step, call, step)
 	}
 	switch ws.draw(16) {
 	case 0:
@@ -73,7 +92,7 @@ func (ws *Workers) plan(job string) history.Plan {
 // signal sends as many signals as a job waits for, often before it does.
 func (ws *Workers) signal(ctx context.Context, job string) {
 	for _, act := range ws.plan(job).Acts {
-		if act == history.WaitFor {
+		if act.TakesSignal() {
 			ws.rest(ctx, 0, 400*time.Millisecond)
 			ws.mu.Lock()
 			ws.signals++

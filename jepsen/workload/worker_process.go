@@ -20,13 +20,19 @@ type workerProcess struct {
 	command *exec.Cmd
 	life    history.Life
 	stderr  bytes.Buffer
-	// attempts and holds are by fencing token. told is closed when no more messages come.
-	attempts map[uint64]history.Attempt
+	// holds are by fencing token. told is closed when no more messages come.
+	attempts map[handlerCall]history.Attempt
 	holds    map[uint64]history.Hold
 	told     chan struct{}
 	// holding is closed when it has got its first hold.
 	holding chan struct{}
 	garbled error
+}
+
+// handlerCall identifies a history.Attempt.
+type handlerCall struct {
+	token uint64
+	pass  int
 }
 
 func (ws *Workers) start(name string, concurrency int) (*workerProcess, error) {
@@ -37,7 +43,7 @@ func (ws *Workers) start(name string, concurrency int) (*workerProcess, error) {
 	if err != nil {
 		return nil, err
 	}
-	p := &workerProcess{Workers: ws, attempts: make(map[uint64]history.Attempt), holds: make(map[uint64]history.Hold), told: make(chan struct{}), holding: make(chan struct{})}
+	p := &workerProcess{Workers: ws, attempts: make(map[handlerCall]history.Attempt), holds: make(map[uint64]history.Hold), told: make(chan struct{}), holding: make(chan struct{})}
 	p.command = exec.Command(ws.program[0], ws.program[1:]...)
 	p.command.Stdin, p.command.Stderr = bytes.NewReader(in), &p.stderr
 	out, err := p.command.StdoutPipe()
@@ -72,12 +78,13 @@ func (p *workerProcess) listen(out io.Reader) error {
 			continue
 		}
 		a := *m.Attempt
-		for _, e := range a.Effects[len(p.attempts[a.Token].Effects):] {
-			if p.plan(a.Job).Does(e.Act, history.Ask) {
+		call := handlerCall{a.Token, a.Pass}
+		for _, e := range a.Effects[len(p.attempts[call].Effects):] {
+			if p.plan(a.Job).Asks(e.Act) {
 				p.people.Go(func() { p.answer(a.Job, e.Value) })
 			}
 		}
-		p.attempts[a.Token] = a
+		p.attempts[call] = a
 	}
 }
 
