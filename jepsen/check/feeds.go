@@ -72,7 +72,7 @@ func (f *feed) judge() []Violation {
 			}
 		}
 	}
-	if f.Code != 0 && f.Code != registry.CodeCompacted {
+	if f.Code != 0 && f.Code != registry.CodeCompacted && !f.proven.view.endedByOldBinary(f.Stream) {
 		return []Violation{*f.fail(StreamEnds, f.LeftNs, "%s", f.Error)}
 	}
 	return f.proven.caughtUp(f.Stream)

@@ -3,6 +3,7 @@ package check
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/holdfast-registry/holdfast/jepsen/history"
@@ -211,9 +212,22 @@ func (w *watch) ended() *Violation {
 	case registry.CodeNotFound:
 		return w.notFound(fail)
 	default:
-		return fail(StreamEnds, "%s", w.Error)
+		if !w.proven.view.endedByOldBinary(w.Stream) {
+			return fail(StreamEnds, "%s", w.Error)
+		}
 	}
 	return nil
+}
+
+// readerLag is how long a slow watcher may take to reach an error that it has received.
+const readerLag = 5 * time.Second
+
+// endedByOldBinary reports whether a stream was ended by a node that the upgrade nemesis had started
+// with a binary that is too old. Such a node ends its streams with Corrupt before it exits.
+func (v *view) endedByOldBinary(s *history.Stream) bool {
+	return s.Code == registry.CodeCorrupt && slices.ContainsFunc(v.OldBinaries, func(b history.OldBinary) bool {
+		return strings.Contains(s.Error, "node "+b.Node+":") && s.BeganNs <= b.ToNs && b.FromNs <= s.LeftNs && s.LeftNs <= b.ToNs+readerLag.Nanoseconds()
+	})
 }
 
 // lifeEnded judges that the life of a watch is over.

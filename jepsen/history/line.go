@@ -31,6 +31,7 @@ const (
 	typeLeader    = "leader"
 	typeSnapshot  = "snapshot"
 	typeFullLog   = "full_log"
+	typeOldBinary = "old_binary"
 )
 
 // line is one line of a history file. Which fields are there depends on Type.
@@ -64,6 +65,8 @@ type line struct {
 	Leader   *Leader   `json:"leader,omitempty"`
 	Snapshot *Snapshot `json:"snapshot,omitempty"`
 	FullLog  *FullLog  `json:"full_log,omitempty"`
+
+	OldBinary *OldBinary `json:"old_binary,omitempty"`
 
 	Limit *LimitWrite          `json:"limit,omitempty"`
 	Bulk  *registry.BulkRecord `json:"bulk,omitempty"`

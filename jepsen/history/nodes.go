@@ -32,11 +32,21 @@ type FullLog struct {
 	File string `json:"file"`
 }
 
+// OldBinary is a time in which the upgrade nemesis ran a node with a binary that cannot read the
+// cluster's format, to check that the node exits.
+type OldBinary struct {
+	Node   string `json:"node"`
+	FromNs int64  `json:"from_ns"`
+	ToNs   int64  `json:"to_ns"`
+}
+
 // Nodes has the facts from the logs and the folders of the nodes.
 type Nodes struct {
 	Leaders   []Leader
 	Snapshots []Snapshot
 	FullLogs  []FullLog
+	// OldBinaries come from the upgrade nemesis.
+	OldBinaries []OldBinary
 }
 
 var (
@@ -86,6 +96,9 @@ func (r *Recorder) sinceBeginning(stamp string) (ns int64, err error) {
 // FullLog notes a log file that was filled.
 func (r *Recorder) FullLog(f FullLog) { r.nodes(line{Type: typeFullLog, FullLog: &f}) }
 
+// OldBinary notes that a node has run with a binary that is too old.
+func (r *Recorder) OldBinary(b OldBinary) { r.nodes(line{Type: typeOldBinary, OldBinary: &b}) }
+
 func (r *Recorder) nodes(l line) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -101,6 +114,8 @@ func (n *Nodes) add(l *line) error {
 		n.Snapshots = append(n.Snapshots, *l.Snapshot)
 	case l.Type == typeFullLog && l.FullLog != nil:
 		n.FullLogs = append(n.FullLogs, *l.FullLog)
+	case l.Type == typeOldBinary && l.OldBinary != nil:
+		n.OldBinaries = append(n.OldBinaries, *l.OldBinary)
 	default:
 		return fmt.Errorf("a line of type %q without one", l.Type)
 	}

@@ -65,7 +65,7 @@ func (h *History) add(text []byte) error {
 		return h.addToStream(&l)
 	case typeAttempt, typeClick, typePause, typeLife, typeJob, typeLimit, typeBulk, typeHold:
 		return h.Work.add(&l)
-	case typeLeader, typeSnapshot, typeFullLog:
+	case typeLeader, typeSnapshot, typeFullLog, typeOldBinary:
 		return h.Nodes.add(&l)
 	case typeNote:
 		h.Notes = append(h.Notes, Note{Text: l.Text, AtNs: l.AtNs})

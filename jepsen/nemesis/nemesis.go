@@ -35,6 +35,8 @@ type World struct {
 	// begin with first. upgrades counts the steps.
 	Programs []Program
 	upgrades int
+	// Recorder is told when a node runs a binary that is too old.
+	Recorder *history.Recorder
 
 	mu sync.Mutex
 	// volumes are the file systems of nodes that have their own, by id.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/holdfast-registry/holdfast/internal/process"
+	"github.com/holdfast-registry/holdfast/jepsen/history"
 )
 
 // upgradeTimeout bounds how long a node may take to refuse a newer format, and
@@ -96,11 +97,15 @@ func (w *World) refuseOldProgram(ctx context.Context, n *process.Node, from, to 
 		return err
 	}
 	w.expectEnd(n.ID)
+	old := history.OldBinary{Node: n.ID, FromNs: w.Recorder.NowNs()}
 	n.Use(from.Binary)
 	if err := n.Start(); err != nil {
 		return err
 	}
-	if err := n.AwaitCrash(ctx); err != nil {
+	err := n.AwaitCrash(ctx)
+	old.ToNs = w.Recorder.NowNs()
+	w.Recorder.OldBinary(old)
+	if err != nil {
 		return fmt.Errorf("the old program did not refuse the new format: %w", err)
 	}
 	return startWith(ctx, n, to.Binary)

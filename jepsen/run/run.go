@@ -134,7 +134,7 @@ func (r *run) build() (err error) {
 		volumes = max(volumes, n.Volume)
 	}
 	options.Args = append(options.Args, r.workload.Flags...)
-	r.world = &nemesis.World{Network: r.network, Dir: r.Dir, Programs: r.Programs}
+	r.world = &nemesis.World{Network: r.network, Dir: r.Dir, Programs: r.Programs, Recorder: r.recorder}
 	if r.onVolumes = volumes != nemesis.NoVolume; r.onVolumes {
 		options.Volume = func(id, dir string) error { return r.world.AddVolume(volumes, id, dir) }
 	}
