@@ -27,6 +27,8 @@ var fastTests = map[string][]string{
 	"transport": {"transport"},
 	"client":    {"client", "work"},
 	"work":      {"work"},
+
+	"internal/journal": {"internal/journal", "work"},
 }
 
 // Test runs the fast tests against the mutant. It returns those that failed or

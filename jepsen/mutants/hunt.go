@@ -101,10 +101,13 @@ func (m Mutant) Hunt(ctx context.Context, options Options) (f Finding, err error
 		if err != nil {
 			return f, err
 		}
-		if !m.isOfWorkers() {
+		if m.isOfNodes() {
 			flags = append(flags, overlay)
-		} else if o.Worker, err = process.BuildProgram(ctx, module+"jepsen", options.Dir, overlay); err != nil {
-			return f, err
+		}
+		if m.isOfWorkers() {
+			if o.Worker, err = process.BuildProgram(ctx, module+"jepsen", options.Dir, overlay); err != nil {
+				return f, err
+			}
 		}
 	}
 	if o.Binary, err = process.Build(ctx, options.Dir, flags...); err != nil {

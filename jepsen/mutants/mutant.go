@@ -23,11 +23,16 @@ type Mutant struct {
 	Quick bool
 }
 
-// isOfWorkers tells whether the mutant is the program of the workers, and not that
-// of the nodes.
+// isOfWorkers reports whether the workers are built with the mutant's edits.
 func (m Mutant) isOfWorkers() bool {
-	folder := path.Dir(m.Edits[0].File)
-	return folder == "work" || folder == "client"
+	dir := path.Dir(m.Edits[0].File)
+	return dir == "work" || dir == "client" || dir == "internal/journal"
+}
+
+// isOfNodes reports whether the nodes are built with the mutant's edits. Package journal is part of
+// both binaries: workers replay a journal, and the leader plans a continue.
+func (m Mutant) isOfNodes() bool {
+	return !m.isOfWorkers() || path.Dir(m.Edits[0].File) == "internal/journal"
 }
 
 // Run is a run that is to find a mutant.

@@ -158,7 +158,7 @@ func All() []Mutant {
 		},
 		{
 			Name: "step_lost", Breaks: "the result of a step is not stored",
-			Edits: []variant.Edit{{File: "work/step.go", Old: `return value, run.journal.keep(ctx, run, name, value)`, New: `return value, nil`}},
+			Edits: []variant.Edit{{File: "work/step.go", Old: `if err = c.record(ctx, entry); err != nil {`, New: `if err != nil {`}},
 			Run:   Run{"jobs", "none", 10 * time.Second, []check.Sentence{check.StepsAreKept}},
 		},
 		{
@@ -172,10 +172,28 @@ func All() []Mutant {
 		{
 			Name: "answer_next", Breaks: "an answer also answers the next question of its job",
 			Edits: []variant.Edit{
-				{File: "work/ask.go", Old: `registry.Replay{Key: fmt.Sprint(rules.AnswerKey, number)}`, New: `registry.Replay{Key: rules.AnswerKey}`},
-				{File: "work/ask.go", Old: `key := fmt.Sprint(rules.AnswerKey, number)`, New: `key := rules.AnswerKey`},
+				{File: "work/ask.go", Old: `closing, skipped := c.replay.Closing(r.number)`, New: `closing, skipped := c.replay.Closing(1)`},
+				{File: "work/ask.go", Old: `closing, _ := c.replay.Closing(r.number)`, New: `closing, _ := c.replay.Closing(1)`},
+				{File: "work/ask.go", Old: `c.replay.Closing(outcome.Question)`, New: `c.replay.Closing(1)`},
+				{File: "work/ask.go", Old: `journal.Closing(r.number, nil,`, New: `journal.Closing(1, nil,`},
+				{File: "work/ask.go", Old: `journal.Closing(number, text,`, New: `journal.Closing(1, text,`},
 			},
 			Run: Run{"jobs", "none", 10 * time.Second, []check.Sentence{check.AnswersArrive}},
+		},
+		{
+			Name: "failure_lost", Breaks: "the final failure of a step is not recorded",
+			Edits: []variant.Edit{{File: "work/call.go", Old: `return j.exclusively(j.failing, func() error { return c.write(ctx, entry) })`, New: `return j.exclusively(j.failing, func() error { return nil })`}},
+			Run:   Run{"jobs", "none", 10 * time.Second, []check.Sentence{check.StepsAreKept}},
+		},
+		{
+			Name: "scope_ignored", Breaks: "a replay ignores the scope of a loop's body",
+			Edits: []variant.Edit{{File: "work/call.go", Old: `c.place()`, New: `if c.place(); r.attempt > 1 { c.scope = c.step.path }`}},
+			Run:   Run{"jobs", "none", 10 * time.Second, []check.Sentence{check.StepsAreKept}},
+		},
+		{
+			Name: "key_per_attempt", Breaks: "the idempotency key of a step depends on the attempt",
+			Edits: []variant.Edit{{File: "work/scope.go", Old: `rules.Epoch(job.Life, job.PastLives)`, New: `rules.Epoch(job.Life, job.PastLives)+s.step.pass.run.attempt`}},
+			Run:   Run{"jobs", "none", 10 * time.Second, []check.Sentence{check.KeysAreStable}},
 		},
 		{
 			Name: "delay_overflow", Breaks: "a job that is put off for thousands of years begins at once",
@@ -237,7 +255,7 @@ func All() []Mutant {
 		},
 		{
 			Name: "result_lost", Breaks: "the next life lacks the result of the last step",
-			Edits: []variant.Edit{{File: "decide/journal.go", Old: `stepFollows = true`, New: `stepFollows, entry.forgotten = true, true`}},
+			Edits: []variant.Edit{{File: "internal/journal/continue.go", Old: `if stepFollows = true;`, New: `if stepFollows, event.discarded = true, true;`}},
 			Run:   Run{"jobs", "none", 10 * time.Second, []check.Sentence{check.StepsAreKept}},
 		},
 		{
