@@ -84,7 +84,7 @@ func (a *attempt) loop(ctx context.Context, name string) (charged string, err er
 			return "", err
 		}
 		if item == "b" {
-			if err := a.timer(ctx, scope, "pause"); err != nil {
+			if err := a.timer(ctx, scope, "pause", 400*time.Millisecond); err != nil {
 				return "", err
 			}
 		}
@@ -101,7 +101,7 @@ func (a *attempt) nested(ctx context.Context, act history.Act, name string) (str
 			return "", err
 		}
 		if act == history.NestedTimer {
-			err = a.timer(ctx, scope, "timer")
+			err = a.timer(ctx, scope, "timer", 400*time.Millisecond)
 		} else if signal, err = work.OnSignal[string](ctx, a.run, Signal).Await(ctx); err == nil {
 			a.got(history.StepOutcome{Step: scope + Signal, Value: signal})
 		}
@@ -112,18 +112,22 @@ func (a *attempt) nested(ctx context.Context, act history.Act, name string) (str
 	}})
 }
 
-// parallel runs three steps beside a timer. The goroutines start slowly, so some reach their step
-// after the job was suspended, and the worker calls the handler again under the same lease.
+// parallel runs three steps beside a timer. In the first pass, one goroutine is so slow that it
+// reaches its step only after the wait has returned. If that has suspended the job, the worker calls
+// the handler again under the same lease.
 func (a *attempt) parallel(ctx context.Context, name string) error {
 	var steps sync.WaitGroup
-	errs := make([]error, 4)
+	errs, waited := make([]error, 4), make(chan struct{})
 	for n := 1; n < len(errs); n++ {
 		steps.Go(func() {
-			time.Sleep(a.drawTime(0, time.Duration(n*n)*30*time.Millisecond))
+			if n == 1 && a.seen.Pass == 0 {
+				<-waited
+			}
 			_, errs[n] = a.step(ctx, step{name: fmt.Sprint(name, " branch ", n), fault: a.half(flaky)})
 		})
 	}
-	errs[0] = a.timer(ctx, "", name)
+	errs[0] = a.timer(ctx, "", name, 1500*time.Millisecond)
+	close(waited)
 	steps.Wait()
 	for _, err := range errs {
 		if err != nil && stepCode(err) == "" {
@@ -133,9 +137,9 @@ func (a *attempt) parallel(ctx context.Context, name string) error {
 	return cmp.Or(errs...)
 }
 
-// timer waits for a short time, and notes when the timer was due.
-func (a *attempt) timer(ctx context.Context, scope, name string) error {
-	due, err := work.Timer(ctx, a.run, name, a.drawTime(50*time.Millisecond, 400*time.Millisecond)).Await(ctx)
+// timer waits for a random time, and notes when the timer was due.
+func (a *attempt) timer(ctx context.Context, scope, name string, longest time.Duration) error {
+	due, err := work.Timer(ctx, a.run, name, a.drawTime(50*time.Millisecond, longest)).Await(ctx)
 	if err == nil {
 		a.got(history.StepOutcome{Step: scope + name, Value: fmt.Sprint(due.UnixMilli())})
 	}
