@@ -128,7 +128,7 @@ func (e *Entry) Request() (registry.ProcessEventAppendRequest, error) {
 	default:
 		e.Name, key = e.Path.String(), keyOutcome+path
 		if e.Kind == KindResult && e.Path.Parent() == "" {
-			key = CountedKey(e.Name, 1) // lets a job move between Step and Do
+			e.N, key = 1, CountedKey(e.Name, 1) // lets a job move between Step and Do
 		}
 	}
 	payload := *e
