@@ -33,15 +33,15 @@ var reached = map[string]string{
 	"names of words and codes stand in refusals that are kept: the same tests": `
 		BulkState.String ProcessState.String Code.String CodeByName Word.Known`,
 	"limits that apply refuses by: another one is a rule of a new format": `
-		MaxAnswerBytes=268435456 MaxBatchOperations=100 MaxDelayMs=31622400000 MaxParkedOnProcess=10000 MaxLimits=10000 MaxBulks=1000 MaxRetentionRules=100 MaxSchedules=10000 MaxEventSequence=100004 MaxEventsPerProcess=100000 MaxGrantsPerSession=10000
+		MaxAnswerBytes=268435456 MaxBatchOperations=100 MaxParkedOnProcess=10000 MaxLimits=10000 MaxBulks=1000 MaxRetentionRules=100 MaxSchedules=10000 MaxEventSequence=100004 MaxEventsPerProcess=100000 MaxGrantsPerSession=10000
 		MaxSelectorDepth=16 MaxSessionAnswerBytes=1048576 MaxSessionAnswers=256 MaxSessions=100000 MaxStringBytes=4096
 		MaxTokens=10000 MaxWakeTargetsPerSession=10000 SessionKeptMs=60000 SessionTTLMs=900000
 		MaxSessionsOfCaller=10000 MaxAnswerBytesOfCaller=33554432`,
 	"the core event types are fixed by spec 4.1": `
 		EventCancelRequested="process.cancel_requested" EventCompleted="process.completed" EventFailed="process.failed" EventCancelled="process.cancelled" EventAbandoned="process.abandoned"
 		CompleteEventTypes DeclaredEventTypes`,
-	"spec A28 fixes the codes of failures": `
-		FailureLeaseExpired="lease_expired" FailureHolderDied="holder_died" FailureAttemptTimeout="attempt_timeout"`,
+	"spec A28 fixes the backoff and the codes of failures": `
+		BackoffMs FailureLeaseExpired="lease_expired" FailureHolderDied="holder_died" FailureAttemptTimeout="attempt_timeout"`,
 	"spec 3.15, A5 and A27 fix what these compare and write": `
 		Caller.MayUse LeaseOwnerIdentity.SameIncarnation LeaseOwnerLiveness.SameHost MaterialisedWake.Wake ProcessExternalRef.MarshalJSON`,
 	"spec 3.21 fixes how much is kept of past leases and lives": `

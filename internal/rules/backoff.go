@@ -2,7 +2,8 @@ package rules
 
 import "github.com/holdfast-registry/holdfast/registry"
 
-// BackoffMs returns how long a job or a step waits after its nth failure. Spec A28.
+// BackoffMs returns how long a job or a step waits after its nth failure. Spec A28. The state
+// machine calls it, so its result, and with it the limit of 366 days, must never change.
 func BackoffMs(b registry.Backoff, failures uint64) uint64 {
 	longest, factor := b.LongestMs, b.FactorPercent
 	if longest == 0 {
