@@ -15,14 +15,9 @@ func TestWhatTheNewestFormatBroughtWaitsForTheLastMember(t *testing.T) {
 	reads := map[string]uint32{"n1": fsm.NewestFormat - 1, "n2": fsm.NewestFormat - 1, "n3": fsm.NewestFormat - 1}
 	c := newTestCluster(t, 3, func(config *Config) { config.ReadsFormat = reads[config.ID] })
 	mustRegister(t, c.leader(), "p")
-	record := func(index uint64) error {
-		n := c.leader()
-		var logs []fsm.MemberLog
-		n.replica.machine.Read(func(v fsm.View) { logs = v.MemberLogs() })
-		for i := range logs {
-			logs[i].Index = index
-		}
-		_, err := n.Propose(t.Context(), func(decide.Records) (fsm.Command, error) { return fsm.Command{Body: &fsm.RecordLogs{Logs: logs}}, nil })
+	warn := func() error {
+		body := &fsm.AppendEvent{ProcessID: "p", EventType: "note", Payload: registry.JSON("1"), Effect: &fsm.StepEffect{Warning: "unused steps"}}
+		_, err := c.leader().Propose(t.Context(), func(decide.Records) (fsm.Command, error) { return fsm.Command{Body: body}, nil })
 		return err
 	}
 	agree := func() bool {
@@ -30,7 +25,7 @@ func TestWhatTheNewestFormatBroughtWaitsForTheLastMember(t *testing.T) {
 		return err == nil && report.Agree
 	}
 	for id := range reads {
-		if err := record(7); registry.CodeOf(err) != registry.CodeUnsupported {
+		if err := warn(); registry.CodeOf(err) != registry.CodeUnsupported {
 			t.Errorf("before %s reads the newest format: %v", id, err)
 		}
 		c.eventually("all have the same state", agree)
@@ -46,15 +41,13 @@ func TestWhatTheNewestFormatBroughtWaitsForTheLastMember(t *testing.T) {
 		}
 		return true
 	})
-	if err := record(7); err != nil {
+	if err := warn(); err != nil {
 		t.Fatal(err)
 	}
 	c.eventually("all have the same state", agree)
 	for id := range reads {
-		var logs []fsm.MemberLog
-		c.node(id).replica.machine.Read(func(v fsm.View) { logs = v.MemberLogs() })
-		if len(logs) != 3 || logs[0].Index < 7 || logs[2].Index < 7 {
-			t.Errorf("%s knows %+v", id, logs)
+		if runs := c.node(id).replica.machine.Process("p").Runs; len(runs.Warnings) != 1 {
+			t.Errorf("%s has %+v", id, runs)
 		}
 	}
 }
