@@ -96,12 +96,7 @@ func (n oneNode) must(t *testing.T, binary string, args ...string) string {
 func TestCLIsAndNodesOfDifferentFormatsWorkTogether(t *testing.T) {
 	for _, r := range release.All() {
 		t.Run(r.Name(), func(t *testing.T) {
-			released, err := process.BuildReleased(t.Context(), r, t.TempDir())
-			if errors.Is(err, release.ErrNoHistory) {
-				t.Skip(err)
-			} else if err != nil {
-				t.Fatal(err)
-			}
+			_, released := buildRelease(t, r)
 			turntest.Await(t)
 			t.Run("released CLI", func(t *testing.T) { testReleasedCLI(t, released, r) })
 			t.Run("released node", func(t *testing.T) { testReleasedNode(t, released, r) })

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"os/exec"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -14,9 +13,7 @@ import (
 
 	"github.com/holdfast-registry/holdfast/client"
 	"github.com/holdfast-registry/holdfast/internal/nodetest"
-	"github.com/holdfast-registry/holdfast/internal/process"
 	"github.com/holdfast-registry/holdfast/internal/release"
-	"github.com/holdfast-registry/holdfast/internal/release/releasetest"
 	"github.com/holdfast-registry/holdfast/internal/turntest"
 	"github.com/holdfast-registry/holdfast/work"
 )
@@ -41,7 +38,7 @@ func TestReleasedJournals(t *testing.T) {
 			if r != release.V0_1 {
 				files, waits = append(files, "journals/ask.go"), append(waits, "Ask")
 			}
-			source := releasetest.Checkout(t, r)
+			source, node := buildRelease(t, r)
 			released := journalWorker{buildWorker(t, source, files...), "Step"}
 			for _, call := range []string{"Step", "Do"} {
 				t.Run("upgrade to "+call, func(t *testing.T) {
@@ -56,11 +53,6 @@ func TestReleasedJournals(t *testing.T) {
 			}
 			t.Run("its Answer answers a Question", func(t *testing.T) { answerAQuestion(t, c, addr, released.program) })
 			t.Run("its node runs Do", func(t *testing.T) {
-				// Building in the same checkout reuses the packages that were compiled for the worker.
-				node, err := process.BuildReleased(t.Context(), r, filepath.Dir(source))
-				if err != nil {
-					t.Fatal(err)
-				}
 				c, _ := startSingleNode(t, node)
 				runNamedSteps(t, c)
 			})

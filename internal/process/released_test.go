@@ -188,13 +188,7 @@ func TestAReleasedBackupBeginsANewCluster(t *testing.T) {
 // until the last released node is upgraded.
 func TestReleasedNodesAndOthersAreOneCluster(t *testing.T) {
 	eachRelease(t, func(t *testing.T, r release.Release, files fs.FS, known told) {
-		released, err := process.BuildReleased(t.Context(), r, t.TempDir(), "-tags=failpoints")
-		if errors.Is(err, release.ErrNoHistory) {
-			t.Skip(err)
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
+		_, released := buildRelease(t, r)
 		c := startReleased(t, files, &known, binary, released, released)
 		worker := dialWorker(t, c, &known)
 		known.await(t, worker)

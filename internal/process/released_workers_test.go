@@ -17,11 +17,42 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/nodetest"
 	"github.com/holdfast-registry/holdfast/internal/process"
 	"github.com/holdfast-registry/holdfast/internal/release"
-	"github.com/holdfast-registry/holdfast/internal/release/releasetest"
 	"github.com/holdfast-registry/holdfast/internal/times"
 	"github.com/holdfast-registry/holdfast/internal/turntest"
 	"github.com/holdfast-registry/holdfast/registry"
 )
+
+// releases has the source and binary of each release that a test has asked for. The build cache is
+// keyed by directory, so a checkout per test would compile everything again.
+var releases struct {
+	sync.Mutex
+	built map[release.Release][2]string
+}
+
+func buildRelease(t *testing.T, r release.Release) (source, node string) {
+	t.Helper()
+	releases.Lock()
+	defer releases.Unlock()
+	if built, ok := releases.built[r]; ok {
+		return built[0], built[1]
+	}
+	dir := filepath.Dir(binary) // TestMain removes it
+	source, err := r.Checkout(t.Context(), dir)
+	if errors.Is(err, release.ErrNoHistory) {
+		t.Skip(err)
+	}
+	if err == nil {
+		node, err = process.BuildReleased(t.Context(), r, dir, "-tags=failpoints")
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	if releases.built == nil {
+		releases.built = make(map[release.Release][2]string)
+	}
+	releases.built[r] = [2]string{source, node}
+	return source, node
+}
 
 // buildWorker builds the given files of testdata against the module that contains dir.
 func buildWorker(t *testing.T, dir string, files ...string) string {
@@ -88,7 +119,8 @@ func TestReleasedWorkersAndOthersShareASchedule(t *testing.T) {
 
 func shareASchedule(t *testing.T, r release.Release) {
 	ctx := t.Context()
-	released, today := buildWorker(t, releasetest.Checkout(t, r), "scheduled/main.go"), buildWorker(t, ".", "scheduled/main.go")
+	source, _ := buildRelease(t, r)
+	released, today := buildWorker(t, source, "scheduled/main.go"), buildWorker(t, ".", "scheduled/main.go")
 	turntest.Await(t)
 	c, addr := startSingleNode(t, binary)
 
