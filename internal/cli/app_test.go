@@ -278,6 +278,7 @@ var exampleWord = regexp.MustCompile(`'([^']*)'|"([^"]*)"|([^\s'"]+)`)
 func exampleCalls(t *testing.T, example string) [][]string {
 	var calls [][]string
 	for _, line := range strings.Split(strings.ReplaceAll(example, "\\\n", " "), "\n") {
+		line, _, _ = strings.Cut(line, " > ") // a redirection is the shell's
 		var args []string
 		for _, word := range exampleWord.FindAllStringSubmatch(strings.ReplaceAll(line, "$$", strconv.Itoa(os.Getpid())), -1) {
 			args = append(args, strings.Join(word[1:], ""))

@@ -67,7 +67,7 @@ func readHistory(ctx context.Context, r registry.Registry, id string) (journal.H
 		}
 		record = after
 	}
-	return journal.History{}, registry.Errorf(registry.CodeOverloaded, registry.Fields{ProcessID: id},
+	return journal.History{}, registry.Errorf(registry.CodeOverloaded, registry.Fields{},
 		"`%s` was continued or registered again while its history was read", id)
 }
 

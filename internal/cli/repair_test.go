@@ -13,7 +13,7 @@ func TestRepairCommands(t *testing.T) {
 		{"bulk list --output json", `^\[\]$`},
 		{"process continue a --dry-run", `a would keep pay$`},
 		{"process restart a --dry-run", `begin at the top; forget pay$`},
-		{"process continue a --from pya", `Kept are \["pay"\]`},
+		{"process continue a --from pya", `Recorded are \["pay"\]`},
 		{"process continue a --reason back", `status running .* earlier life failed down at .*continued by .*: back`},
 		{"process continue a", `it has not ended`},
 		{"event list a --earlier", `process.failed`},
