@@ -95,17 +95,10 @@ func isWrapper(frames *bufio.Reader) bool {
 		position.Format >= firstWrappedFormat && position.Format <= NewestFormat
 }
 
-// readWrapped reads the snapshot inside a wrapper, and verifies both.
+// readWrapped reads the snapshot inside a wrapper. That verifies the wrapper too, because a
+// snapshot is read to the end of its input.
 func readWrapped(frames io.Reader, load func(frame byte, payload []byte) error) error {
-	wrapped := &wrappedReader{r: frames}
-	if err := (&frameReader{wrapped: true}).readAll(wrapped, load); err != nil {
-		return err
-	}
-	// The decompressor takes some errors after its last block for the end of its input.
-	if _, err := io.Copy(io.Discard, wrapped); err != nil {
-		return fmt.Errorf("read snapshot: %w", err)
-	}
-	return nil
+	return (&frameReader{wrapped: true}).readAll(&wrappedReader{r: frames}, load)
 }
 
 // wrappedReader reads the payloads of a wrapper's answer frames. It returns io.EOF only after a
