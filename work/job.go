@@ -21,7 +21,7 @@ type Job struct {
 	// State is running until the job has ended, also while it waits for a worker.
 	State registry.ProcessState
 	// Code is the code of the failure with which the job ended: see Failure. While the job
-	// runs, it is the code of the last failed attempt. Lists filter by it.
+	// runs, it is that of the last failed attempt, or of a step that is being retried. Lists filter by it.
 	Code string
 	// Input is the input that Submit was given, and Labels has the labels of Label.
 	Input  registry.JSON

@@ -39,7 +39,12 @@ func (p Path) Child(name string) Path {
 func (p Path) Parent() Path { return p[:max(0, strings.LastIndexByte(string(p), '/'))] }
 
 // String returns the display form. Names may contain slashes, so it is not always unique.
-func (p Path) String() string { return unescaper.Replace(string(p)) }
+func (p Path) String() string {
+	if !strings.Contains(string(p), "%") { // spares the leader an allocation for each step
+		return string(p)
+	}
+	return unescaper.Replace(string(p))
+}
 
 // Check reports why p cannot identify an entry, or returns nil.
 func (p Path) Check() error {
