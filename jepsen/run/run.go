@@ -100,6 +100,7 @@ func Run(ctx context.Context, options Options) (result *Result, err error) {
 	if r.recorder, err = history.NewRecorder(filepath.Join(options.Dir, history.File)); err != nil {
 		return nil, err
 	}
+	r.world.Recorder = r.recorder
 	config, failure := r.make(ctx)
 	if r.watchers != nil {
 		failure = errors.Join(failure, r.watchers.Close())
@@ -134,7 +135,7 @@ func (r *run) build() (err error) {
 		volumes = max(volumes, n.Volume)
 	}
 	options.Args = append(options.Args, r.workload.Flags...)
-	r.world = &nemesis.World{Network: r.network, Dir: r.Dir, Programs: r.Programs, Recorder: r.recorder}
+	r.world = &nemesis.World{Network: r.network, Dir: r.Dir, Programs: r.Programs}
 	if r.onVolumes = volumes != nemesis.NoVolume; r.onVolumes {
 		options.Volume = func(id, dir string) error { return r.world.AddVolume(volumes, id, dir) }
 	}

@@ -1,3 +1,5 @@
+//lint:file-ignore SA1019 the moments of the deprecated Step, which may repeat a name, have to keep their names
+
 package worktest_test
 
 import (
