@@ -41,7 +41,7 @@ func (m Mutant) Test(ctx context.Context, dir string) (red []string, err error) 
 	arguments := []string{"test", "-json", "-vet=off", "-timeout=5m", overlay}
 	folders := fastTests[path.Dir(m.Edits[0].File)]
 	if m.CaughtBy != "" {
-		arguments, folders = append(arguments, "-run=^"+m.CaughtBy+"$"), []string{"work"}
+		arguments, folders = append(arguments, "-timeout=30s", "-run=^"+m.CaughtBy+"$"), []string{"work"}
 	}
 	for _, folder := range folders {
 		arguments = append(arguments, module+folder)

@@ -15,7 +15,7 @@ func Rules() []Mutant {
 		rule("no_rewind", "a retried step does not free its names", "work/do.go", "c.replay.Rewind(s.frame)", "c.replay.Leave(s.frame)", "TestAnOuterStepRunsAgainAndItsInnerStepsStand"),
 		rule("wait_swallowed", "a step that ignores ErrWaiting is recorded", "work/do.go", "case s.stopped || err", "case err", "TestAnOuterStepRunsAgainAndItsInnerStepsStand"),
 		rule("float_numbers", "large integers are rounded", "work/do.go", "decoder.UseNumber()", "", "TestValuesGoThroughTheirStoredForm"),
-		rule("retry_uncounted", "the attempts of a step are not counted", "internal/journal/journal.go", "last.N+1, last.Attempts", "last.N+1, last.Attempts/2", "TestAStepUsesUpItsOwnAttempts"),
+		rule("retry_extra", "a step gets one attempt too many", "internal/journal/journal.go", "e.Attempts >= policy.Attempts", "e.Attempts > policy.Attempts", "TestAStepUsesUpItsOwnAttempts"),
 		rule("retry_unlimited", "a retry bypasses limit keys", "work/do.go", "own && len(job.LimitKeys) > 0", "false", "TestAStepUsesUpItsOwnAttempts"),
 		rule("backoff_woken", "any signal ends a backoff", "work/suspend.go", "&& !j.progressed && !signaled", "&& (!j.progressed || signaled)", "TestASignalDoesNotShortenABackoff"),
 		rule("cut_unrecorded", "an interruption is not recorded", "work/call.go", "if len(s.interrupted) == 0 {", "if true {", "TestAnInterruptionIsRecordedIfTheHandlerCarriesOn"),
