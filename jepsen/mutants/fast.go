@@ -39,12 +39,12 @@ func (m Mutant) Test(ctx context.Context, dir string) (red []string, err error) 
 		return nil, err
 	}
 	arguments := []string{"test", "-json", "-vet=off", "-timeout=5m", overlay}
-	folders := fastTests[path.Dir(m.Edits[0].File)]
+	packages := fastTests[path.Dir(m.Edits[0].File)]
 	if m.CaughtBy != "" {
-		arguments, folders = append(arguments, "-timeout=30s", "-run=^"+m.CaughtBy+"$"), []string{"work"}
+		arguments, packages = append(arguments, "-timeout=30s", "-run=^"+m.CaughtBy+"$"), []string{"work"}
 	}
-	for _, folder := range folders {
-		arguments = append(arguments, module+folder)
+	for _, name := range packages {
+		arguments = append(arguments, module+name)
 	}
 	var output, stderr bytes.Buffer
 	command := exec.CommandContext(ctx, "go", arguments...)
