@@ -47,7 +47,7 @@ lint: vet staticcheck ## run gofmt, go vet, staticcheck and buf lint
 
 generate: ## generate code: of the .proto files, and the forms, conversions and calls that follow from declarations
 	$(TOOLS) buf generate
-	$(GO) run ./internal/generate
+	$(GO) run ./internal/tools/generate
 
 check-generated: ## fail when the generated code is not that of the .proto files
 	@fresh=$$(mktemp -d) && trap 'rm -rf "$$fresh"' EXIT && \
@@ -91,7 +91,7 @@ bench-compare: ## compare the benchmarks with those of the commit BASE (BASE=<co
 
 # The same commit and version of Go give the same bytes, wherever they are built.
 release: programs ## build programs, archives, deb and rpm for PLATFORMS into dist/, with checksums
-	nfpm=$$($(GO) tool -n -modfile=tools/nfpm.mod nfpm) && $(GO) run ./internal/pack -nfpm "$$nfpm" dist $(PLATFORMS)
+	nfpm=$$($(GO) tool -n -modfile=tools/nfpm.mod nfpm) && $(GO) run ./internal/tools/pack -nfpm "$$nfpm" dist $(PLATFORMS)
 
 # GOFLAGS is not empty, or that of "go env -w" would count.
 programs: ## build the bare programs of release only

@@ -5,6 +5,7 @@ package api_test
 
 import (
 	"bytes"
+	"errors"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -12,8 +13,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/holdfast-registry/holdfast/internal/release"
-	"github.com/holdfast-registry/holdfast/internal/release/releasetest"
+	"github.com/holdfast-registry/holdfast/internal/testkit/release"
+	"github.com/holdfast-registry/holdfast/internal/testkit/release/releasetest"
 )
 
 // TestTheListsAreThoseOfTheRelease regenerates the lists from the commit of the newest release, so
@@ -39,7 +40,7 @@ func TestTheListsAreThoseOfTheRelease(t *testing.T) {
 // TestTheListsCoverEarlierReleases: only the lists of the newest release are stored, so they must
 // have every line of the earlier releases, apart from the documented exceptions.
 func TestTheListsCoverEarlierReleases(t *testing.T) {
-	page, dir := string(read(t, "../docs/compatibility.md")), release.Newest().Name()
+	page, dir := string(read(t, "../docs/reference/compatibility.md")), release.Newest().Name()
 	all := release.All()
 	for _, r := range all[:len(all)-1] {
 		t.Run(r.Name(), func(t *testing.T) {
@@ -53,7 +54,7 @@ func TestTheListsCoverEarlierReleases(t *testing.T) {
 				for _, line := range lines(t, list) {
 					// A line with "needs" is a requirement on the user, which a release may drop.
 					if !slices.Contains(kept, line) && !strings.Contains(line, " needs ") && !strings.Contains(page, "\n* `"+line+"`: ") {
-						t.Errorf("api/%s/%s lacks %q of release %s, and docs/compatibility.md has no exception for it", dir, name, line, r.Version)
+						t.Errorf("api/%s/%s lacks %q of release %s, and docs/reference/compatibility.md has no exception for it", dir, name, line, r.Version)
 					}
 				}
 			}
@@ -64,9 +65,9 @@ func TestTheListsCoverEarlierReleases(t *testing.T) {
 // generateLists runs today's lister on the source of a release and returns the output directory.
 func generateLists(t *testing.T, r release.Release) string {
 	source := releasetest.Checkout(t, r)
-	addLister(t, source)
+	lister := addLister(t, source)
 	made := t.TempDir()
-	command := exec.CommandContext(t.Context(), "go", "run", "./internal/apilist", "-whole", made)
+	command := exec.CommandContext(t.Context(), "go", "run", "./"+lister, "-whole", made)
 	command.Dir = source
 	if output, err := command.CombinedOutput(); err != nil {
 		t.Fatalf("the lister does not work in release %s: %v\n%s", r.Version, err, output)
@@ -74,23 +75,29 @@ func generateLists(t *testing.T, r release.Release) string {
 	return made
 }
 
-// addLister puts today's lister into the source of a release, in place of the release's own.
-func addLister(t *testing.T, source string) {
-	lister, err := filepath.Glob("../internal/apilist/*.go")
-	if err == nil {
-		err = os.RemoveAll(filepath.Join(source, "internal/apilist"))
+// flatLayout maps today's paths to those of 0.1.0 and 0.2.0, in which internal/ and docs/ had no
+// groups.
+var flatLayout = strings.NewReplacer("internal/app/", "internal/", "internal/tools/", "internal/", "docs/reference/", "docs/")
+
+// addLister replaces the lister in the source of a release with today's, and returns its directory.
+func addLister(t *testing.T, source string) string {
+	const lister = "internal/tools/apilist"
+	inRelease := flatLayout.Replace
+	if _, err := os.Stat(filepath.Join(source, "internal/app")); err == nil {
+		inRelease = func(text string) string { return text }
 	}
-	if err == nil {
-		err = os.MkdirAll(filepath.Join(source, "internal/apilist"), 0o755)
-	}
-	if err != nil {
+	dir := filepath.Join(source, inRelease(lister))
+	files, err := filepath.Glob("../" + lister + "/*.go")
+	if err := errors.Join(err, os.RemoveAll(dir), os.MkdirAll(dir, 0o755)); err != nil {
 		t.Fatal(err)
 	}
-	for _, file := range append(lister, "../internal/cli/commands.go") {
-		if err := os.WriteFile(filepath.Join(source, file[len("../"):]), read(t, file), 0o644); err != nil {
+	for _, file := range append(files, "../internal/app/cli/commands.go") {
+		to := filepath.Join(source, inRelease(strings.TrimPrefix(file, "../")))
+		if err := os.WriteFile(to, []byte(inRelease(string(read(t, file)))), 0o644); err != nil {
 			t.Fatal(err)
 		}
 	}
+	return inRelease(lister)
 }
 
 func lines(t *testing.T, file string) []string {

@@ -17,7 +17,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
-	"github.com/holdfast-registry/holdfast/internal/process"
+	"github.com/holdfast-registry/holdfast/internal/app/localcluster"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -49,7 +49,7 @@ func startEtcd(ctx context.Context, work string, d disks, nodes int) (system, er
 	for i := range distances {
 		distances[i] = i
 	}
-	first, err := process.FreePorts(distances...)
+	first, err := localcluster.FreePorts(distances...)
 	if err != nil {
 		return nil, err
 	}
@@ -96,7 +96,7 @@ func (m *member) start() error {
 	defer log.Close() // the process has its own
 	m.running = exec.Command(m.command[0], m.command[1:]...)
 	m.running.Stdout, m.running.Stderr = log, log
-	return process.Spawn(m.running)
+	return localcluster.Spawn(m.running)
 }
 
 func (m *member) kill() {

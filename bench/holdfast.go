@@ -7,13 +7,13 @@ import (
 	"path/filepath"
 
 	"github.com/holdfast-registry/holdfast/client"
-	"github.com/holdfast-registry/holdfast/internal/process"
+	"github.com/holdfast-registry/holdfast/internal/app/localcluster"
 )
 
 type holdfast struct {
 	*client.Client
-	cluster *process.Cluster
-	killed  *process.Node
+	cluster *localcluster.Cluster
+	killed  *localcluster.Node
 }
 
 func startHoldfast(ctx context.Context, work string, d disks, nodes int) (system, error) {
@@ -23,7 +23,7 @@ func startHoldfast(ctx context.Context, work string, d disks, nodes int) (system
 		return nil, err
 	}
 	node := 0
-	cluster, err := process.NewCluster(process.Options{Binary: binary, Dir: work, Nodes: nodes, Volume: func(id, dir string) error {
+	cluster, err := localcluster.NewCluster(localcluster.Options{Binary: binary, Dir: work, Nodes: nodes, Volume: func(id, dir string) error {
 		target, err := d.folder(node, "holdfast-"+id)
 		node++
 		if err != nil {

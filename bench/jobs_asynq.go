@@ -10,7 +10,7 @@ import (
 
 	"github.com/hibiken/asynq"
 
-	"github.com/holdfast-registry/holdfast/internal/process"
+	"github.com/holdfast-registry/holdfast/internal/app/localcluster"
 )
 
 // asynqJobs has one Redis, which syncs each write before it answers.
@@ -28,7 +28,7 @@ func startAsynq(ctx context.Context, _ string, d disks) (jobSystem, error) {
 	if err != nil {
 		return nil, errAbsent
 	}
-	port, noPort := process.FreePorts()
+	port, noPort := localcluster.FreePorts()
 	dir, noFolder := d.folder(0, "redis")
 	if err := errors.Join(noPort, noFolder); err != nil {
 		return nil, err

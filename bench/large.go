@@ -15,7 +15,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/holdfast-registry/holdfast/client"
-	"github.com/holdfast-registry/holdfast/internal/bench"
+	"github.com/holdfast-registry/holdfast/internal/app/loadgen"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/registry/operation"
 )
@@ -89,7 +89,7 @@ func (l *large) measure(ctx context.Context) error {
 }
 
 func (l *large) load(ctx context.Context) (string, error) {
-	result, err := bench.Run(ctx, l.Client, bench.Config{
+	result, err := loadgen.Run(ctx, l.Client, loadgen.Config{
 		Workload: lifecycles, Callers: 64, Time: 8 * time.Second, WarmUp: 2 * time.Second, PayloadBytes: 256,
 		Prefix: fmt.Sprintf("load-%d", rand.Uint32()),
 	})

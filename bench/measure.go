@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/holdfast-registry/holdfast/internal/bench"
+	"github.com/holdfast-registry/holdfast/internal/app/loadgen"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -38,7 +38,7 @@ type measured struct {
 	system system
 	disks  disks
 	// results are by load, in the order of loads, one for each round.
-	results [][]bench.Result
+	results [][]loadgen.Result
 	// memory and disk are bytes of all nodes for each process that it keeps.
 	memory, disk float64
 	// outages are the times without a write after a leader was killed.
@@ -72,7 +72,7 @@ func measure(ctx context.Context, o *options, systems []*measured) (*report, err
 	}
 	r.loads = append(r.loads, load{reads, readers})
 	for _, m := range systems {
-		m.results = make([][]bench.Result, len(r.loads))
+		m.results = make([][]loadgen.Result, len(r.loads))
 	}
 	for round := range o.rounds {
 		for i, l := range r.loads {
@@ -104,7 +104,7 @@ func measure(ctx context.Context, o *options, systems []*measured) (*report, err
 }
 
 func (m *measured) run(ctx context.Context, o *options, round, index int, l load) error {
-	result, err := bench.Run(ctx, m.system, bench.Config{
+	result, err := loadgen.Run(ctx, m.system, loadgen.Config{
 		Workload: l.workload, Callers: l.callers, Time: o.time, WarmUp: o.time / 4, PayloadBytes: o.payload,
 		Prefix: fmt.Sprintf("r%d-%d", round, index),
 	})
@@ -164,7 +164,7 @@ func (m *measured) diskUse() (size uint64) {
 }
 
 // speed is what a workload is compared by.
-func speed(r bench.Result) float64 {
+func speed(r loadgen.Result) float64 {
 	if r.Workload == lifecycles {
 		return r.LifecyclesPerSec
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 
-	"github.com/holdfast-registry/holdfast/internal/process"
+	"github.com/holdfast-registry/holdfast/internal/app/localcluster"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -42,7 +42,7 @@ func startPostgres(ctx context.Context, work string, d disks, _ int) (system, er
 	if err != nil {
 		return nil, err
 	}
-	port, err := process.FreePorts()
+	port, err := localcluster.FreePorts()
 	if err != nil {
 		return nil, err
 	}

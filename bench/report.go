@@ -12,7 +12,7 @@ import (
 	"strings"
 	"text/tabwriter"
 
-	"github.com/holdfast-registry/holdfast/internal/bench"
+	"github.com/holdfast-registry/holdfast/internal/app/loadgen"
 )
 
 // spread is the median of all rounds with the lowest and the highest.
@@ -39,7 +39,7 @@ func short(v float64) string {
 	return fmt.Sprintf("%.3g", v)
 }
 
-func (m *measured) over(load int, value func(bench.Result) float64) spread {
+func (m *measured) over(load int, value func(loadgen.Result) float64) spread {
 	var values []float64
 	for _, result := range m.results[load] {
 		values = append(values, value(result))
@@ -99,8 +99,8 @@ func (r *report) print(w io.Writer) {
 	row("no writes after a kill, s", func(m *measured) string { return m.outage() })
 }
 
-func p50(r bench.Result) float64 { return r.LatencyMs.P50 }
-func p99(r bench.Result) float64 { return r.LatencyMs.P99 }
+func p50(r loadgen.Result) float64 { return r.LatencyMs.P50 }
+func p99(r loadgen.Result) float64 { return r.LatencyMs.P99 }
 
 func (m *measured) outage() string {
 	if len(m.outages) == 0 {

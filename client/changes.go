@@ -5,7 +5,7 @@ import (
 	"iter"
 	"time"
 
-	"github.com/holdfast-registry/holdfast/internal/retry"
+	"github.com/holdfast-registry/holdfast/internal/core/retry"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/transport/pb"
 	"github.com/holdfast-registry/holdfast/transport/wire"

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/holdfast-registry/holdfast/client"
-	"github.com/holdfast-registry/holdfast/internal/certs"
-	"github.com/holdfast-registry/holdfast/internal/node"
-	"github.com/holdfast-registry/holdfast/internal/nodetest"
+	"github.com/holdfast-registry/holdfast/internal/app/node"
+	"github.com/holdfast-registry/holdfast/internal/core/certs"
+	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 

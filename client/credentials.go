@@ -16,7 +16,7 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 
-	"github.com/holdfast-registry/holdfast/internal/certs"
+	"github.com/holdfast-registry/holdfast/internal/core/certs"
 )
 
 // TLSFiles are the paths of PEM files.

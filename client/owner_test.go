@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-registry/holdfast/client/liveness"
-	"github.com/holdfast-registry/holdfast/internal/rules"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/registry/memory"
 )

@@ -4,7 +4,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/holdfast-registry/holdfast/internal/bootclock"
+	"github.com/holdfast-registry/holdfast/internal/core/bootclock"
 )
 
 // Clock is where a leader's time comes from.

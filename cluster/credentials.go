@@ -37,7 +37,7 @@ var renewals = map[string]renewal{
 	registry.CredentialNode: {"certificate", 30 * day, true, "its certificate",
 		"holdfast cert issue --dir FOLDER --node NAME --renew (FOLDER has ca-key.pem), and copy both files over those that it uses"},
 	registry.CredentialCA: {"certificate", 90 * day, true, "NAME, with each certificate that it has issued,",
-		"put another CA in its place, in the steps of docs/security.md, \"Replace the CA\""},
+		"put another CA in its place, in the steps of docs/operations/security.md, \"Replace the CA\""},
 	registry.CredentialClient: {"certificate", 30 * day, false, "the certificate of the client NAME",
 		"holdfast cert issue --dir FOLDER --client NAME --role ROLE --renew (FOLDER has ca-key.pem), and copy both files over those that it uses"},
 	registry.CredentialToken: {"token", 14 * day, false, "the token NAME",

@@ -14,11 +14,11 @@ import (
 
 	"github.com/holdfast-registry/holdfast/decide"
 	"github.com/holdfast-registry/holdfast/fsm"
-	"github.com/holdfast-registry/holdfast/internal/turntest"
+	"github.com/holdfast-registry/holdfast/internal/testkit/paralleltest"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-func TestMain(m *testing.M) { os.Exit(turntest.Main(m)) }
+func TestMain(m *testing.M) { os.Exit(paralleltest.Main(m)) }
 
 // patience bounds every wait: far more than anything takes.
 const patience = 30 * time.Second

@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/holdfast-registry/holdfast/fsm"
-	"github.com/holdfast-registry/holdfast/internal/retry"
+	"github.com/holdfast-registry/holdfast/internal/core/retry"
 )
 
 const (

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/holdfast-registry/holdfast/fsm"
-	"github.com/holdfast-registry/holdfast/internal/times"
+	"github.com/holdfast-registry/holdfast/internal/core/cron"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -238,10 +238,10 @@ func (s *schedule) runByHand(records Records) error {
 		registration = table.jobAt(table.next(s.nowMs))
 	}
 	at := time.UnixMilli(int64(s.nowMs))
-	id := times.JobID(s.Key.Name+"-by-hand", at)
+	id := cron.JobID(s.Key.Name+"-by-hand", at)
 	for records.Process(id) != nil { // the second job in a second
 		at = at.Add(time.Second)
-		id = times.JobID(s.Key.Name+"-by-hand", at)
+		id = cron.JobID(s.Key.Name+"-by-hand", at)
 	}
 	s.makeJob(s.nowMs, registration)
 	s.jobs[len(s.jobs)-1].id = id
@@ -254,7 +254,7 @@ func (s *schedule) isChanged() bool {
 
 // timetable has the jobs of a spec with their times.
 type timetable []struct {
-	times.Times
+	cron.Times
 	registration *registry.ProcessRegistration
 }
 
@@ -263,7 +263,7 @@ type timetable []struct {
 func timesOf(spec *registry.ScheduleSpec) timetable {
 	table := make(timetable, 0, len(spec.Jobs))
 	for i := range spec.Jobs {
-		if read, err := times.Parse(spec.Jobs[i].Times); err == nil {
+		if read, err := cron.Parse(spec.Jobs[i].Times); err == nil {
 			table = append(table, timetable{{read, &spec.Jobs[i].Registration}}...)
 		}
 	}

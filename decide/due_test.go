@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/holdfast-registry/holdfast/fsm"
-	"github.com/holdfast-registry/holdfast/internal/times"
+	"github.com/holdfast-registry/holdfast/internal/core/cron"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -194,7 +194,7 @@ func TestNoTimeIsLostOrHasTwoJobs(t *testing.T) {
 			for end := log.stamp + ms; log.stamp < end; {
 				step := min(end-log.stamp, 30_000)
 				if log.stamp += step; log.stamp/3_600_000 > (log.stamp-step)/3_600_000 && pausedMs == 0 {
-					want = append(want, times.JobID("s", time.UnixMilli(int64(log.stamp/3_600_000*3_600_000))))
+					want = append(want, cron.JobID("s", time.UnixMilli(int64(log.stamp/3_600_000*3_600_000))))
 				}
 				if live {
 					works()

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/holdfast-registry/holdfast/fsm"
-	"github.com/holdfast-registry/holdfast/internal/rules"
-	"github.com/holdfast-registry/holdfast/internal/times"
+	"github.com/holdfast-registry/holdfast/internal/core/cron"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -139,7 +139,7 @@ func (r *Registry) checkSpec(ctx context.Context, spec registry.ScheduleSpec) (r
 		return spec, err
 	}
 	for i := range jobs {
-		if _, err := times.Parse(jobs[i].Times); err != nil {
+		if _, err := cron.Parse(jobs[i].Times); err != nil {
 			field := fmt.Sprintf("spec.jobs[%d].times", i)
 			return spec, registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: field}, "the times `%s` of schedule `%s`: %v", jobs[i].Times, jobs[i].Registration.ID, err)
 		}
@@ -318,7 +318,7 @@ func (s *schedule) command(records Records) (fsm.Command, error) {
 // jobID returns the id of the job for a time. It has the kind behind it if another kind has the
 // id.
 func (s *schedule) jobID(records Records, atMs uint64) string {
-	id := times.JobID(s.Key.Name, time.UnixMilli(int64(atMs)))
+	id := cron.JobID(s.Key.Name, time.UnixMilli(int64(atMs)))
 	for p := records.Process(id); p != nil && p.Identity.Kind != s.Key.Kind; p = records.Process(id) {
 		id += "-" + s.Key.Kind
 	}

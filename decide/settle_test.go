@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast-registry/holdfast/fsm"
-	"github.com/holdfast-registry/holdfast/internal/times"
+	"github.com/holdfast-registry/holdfast/internal/core/cron"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -211,7 +211,7 @@ type scheduleStory struct {
 // newScheduleStory begins some hours before the clocks of a zone change.
 func newScheduleStory(t *testing.T, random *rand.Rand) *scheduleStory {
 	names := strings.Fields("Europe/Berlin Europe/Dublin America/New_York America/Havana America/Santiago Australia/Adelaide Pacific/Chatham")
-	zone := times.Zone("TZ=" + names[random.IntN(len(names))])
+	zone := cron.Zone("TZ=" + names[random.IntN(len(names))])
 	_, change := time.Date(2026+random.IntN(40), time.Month(1+random.IntN(9)), 1, 0, 0, 0, 0, zone).ZoneBounds()
 	s := &scheduleStory{scheduleRig: newScheduleRig(t, change.Truncate(quarter).Add(-time.Duration(4+random.IntN(16))*quarter)), random: random}
 	for i := range 3 {
@@ -398,7 +398,7 @@ func TestRareStoriesOfASchedule(t *testing.T) {
 		{"the jobs of an older worker are found beside a longer name", func(r *scheduleRig) {
 			for _, name := range []string{"s", "s-5m"} {
 				job := hourly.Jobs[0].Registration
-				job.ID = times.JobID(name, day.Add(2*hour))
+				job.ID = cron.JobID(name, day.Add(2*hour))
 				r.must(r.RegisterProcess(r.t.Context(), job))
 			}
 			r.work(false)

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/holdfast-registry/holdfast/fsm"
-	"github.com/holdfast-registry/holdfast/internal/times"
+	"github.com/holdfast-registry/holdfast/internal/core/cron"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -23,12 +23,12 @@ type submittedJob struct {
 func lastSubmitted(v fsm.View, key registry.ScheduleKey) submittedJob {
 	nowMs := v.Position().ClockMs
 	// No next time is nine years away. The bound keeps the jobs of "sync-5m" apart from "sync".
-	bound := times.JobID(key.Name, time.UnixMilli(int64(nowMs)).AddDate(9, 0, 0))
+	bound := cron.JobID(key.Name, time.UnixMilli(int64(nowMs)).AddDate(9, 0, 0))
 	job := v.Process(v.LastProcess(key.Kind, key.Name+"-", bound, nowMs))
 	if job == nil {
 		return submittedJob{}
 	}
-	at, ok := times.TimeOf(strings.TrimSuffix(job.ID, "-"+job.Identity.Kind), key.Name)
+	at, ok := cron.TimeOf(strings.TrimSuffix(job.ID, "-"+job.Identity.Kind), key.Name)
 	if !ok || int64(job.CreatedAtMs) >= at.UnixMilli() { // the leader makes no job before its time
 		return submittedJob{}
 	}

@@ -9,7 +9,7 @@ import (
 
 	"github.com/santhosh-tekuri/jsonschema/v6"
 
-	"github.com/holdfast-registry/holdfast/internal/jsontext"
+	"github.com/holdfast-registry/holdfast/internal/core/jsontext"
 )
 
 // The types of JSON Schema, as sets with one element.

@@ -1,5 +1,5 @@
 # Begins a new cluster with the newest backup, on the volume of holdfast-0. Only after
-# all pods of the old one have ended: docs/install.md has the steps.
+# all pods of the old one have ended: docs/operations/install.md has the steps.
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:

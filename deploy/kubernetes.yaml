@@ -1,4 +1,4 @@
-# A cluster of three nodes, and a backup every hour. docs/install.md says how to
+# A cluster of three nodes, and a backup every hour. docs/operations/install.md says how to
 # make the two secrets, and how to scale it.
 apiVersion: v1
 kind: Service

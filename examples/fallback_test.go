@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/holdfast-registry/holdfast/internal/nodetest"
+	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
 )
 
 // TestExamplesSayThatTheyCallDev links them with a node of its own in the place of dev.

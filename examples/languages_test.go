@@ -20,9 +20,10 @@ import (
 	"testing"
 
 	"github.com/holdfast-registry/holdfast/client"
-	"github.com/holdfast-registry/holdfast/internal/nodetest"
-	"github.com/holdfast-registry/holdfast/internal/process"
-	"github.com/holdfast-registry/holdfast/internal/turntest"
+	"github.com/holdfast-registry/holdfast/internal/app/localcluster"
+	"github.com/holdfast-registry/holdfast/internal/testkit/gobuild"
+	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
+	"github.com/holdfast-registry/holdfast/internal/testkit/paralleltest"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -58,12 +59,12 @@ func installed(t *testing.T, program string) string {
 // finish all jobs.
 func TestWorkersInOtherLanguages(t *testing.T) {
 	t.Parallel()
-	turntest.Await(t)
-	binary, err := process.Build(t.Context(), t.TempDir())
+	paralleltest.Await(t)
+	binary, err := gobuild.Holdfast(t.Context(), t.TempDir())
 	if err != nil {
 		t.Fatal(err)
 	}
-	cluster, err := process.NewCluster(process.Options{Binary: binary, Dir: t.TempDir(), Args: nodetest.FastFlags})
+	cluster, err := localcluster.NewCluster(localcluster.Options{Binary: binary, Dir: t.TempDir(), Args: nodetest.FastFlags})
 	if err != nil {
 		t.Fatal(err)
 	}

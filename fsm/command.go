@@ -30,7 +30,7 @@ type SessionHeader struct {
 
 // Body is the content of a command: one Go struct for each kind, which says
 // itself what it does to the state. Its fields are stored under the numbers in
-// their tags, see docs/formats.md.
+// their tags, see docs/internals/storage-formats.md.
 type Body interface {
 	Kind() Kind
 	apply(s *state, c Command) Result

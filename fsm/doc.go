@@ -13,6 +13,6 @@
 // A raft log entry is a batch of commands. Its header says in which term the
 // batch was decided; Apply refuses the whole entry unless raft committed it in
 // that very term and the term's takeover was applied before, so that nothing
-// that a deposed leader decided can take effect later. docs/formats.md draws
+// that a deposed leader decided can take effect later. docs/internals/storage-formats.md draws
 // the bytes.
 package fsm

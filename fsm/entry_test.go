@@ -16,8 +16,8 @@ import (
 	"strings"
 	"testing"
 
-	releases "github.com/holdfast-registry/holdfast/internal/release"
-	"github.com/holdfast-registry/holdfast/internal/rules"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	releases "github.com/holdfast-registry/holdfast/internal/testkit/release"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 

@@ -3,7 +3,7 @@ package fsm_test
 import (
 	"pgregory.net/rapid"
 
-	"github.com/holdfast-registry/holdfast/internal/model"
+	"github.com/holdfast-registry/holdfast/internal/testkit/model"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 

@@ -6,7 +6,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/holdfast-registry/holdfast/fsm"
-	"github.com/holdfast-registry/holdfast/internal/model"
+	"github.com/holdfast-registry/holdfast/internal/testkit/model"
 )
 
 // Few nodes and instances, so that records meet. The instance "" is nobody.

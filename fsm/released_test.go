@@ -17,12 +17,12 @@ import (
 
 	"github.com/klauspost/compress/zstd"
 
-	releases "github.com/holdfast-registry/holdfast/internal/release"
-	"github.com/holdfast-registry/holdfast/internal/release/releasetest"
+	releases "github.com/holdfast-registry/holdfast/internal/testkit/release"
+	"github.com/holdfast-registry/holdfast/internal/testkit/release/releasetest"
 )
 
 // A released program has left a file in testdata/released, which is never written
-// again: log entries with the hashes of the states that they came to. docs/formats.md
+// again: log entries with the hashes of the states that they came to. docs/internals/storage-formats.md
 // says how to add that of the next release.
 var recorded = flag.String("release", "", "record the logs of this program as those of the release `name`")
 

@@ -1,6 +1,6 @@
 package fsm
 
-import "github.com/holdfast-registry/holdfast/internal/rules"
+import "github.com/holdfast-registry/holdfast/internal/core/rules"
 
 // About how much memory a row takes beside its texts, indexes included. The sums
 // are estimates for the quota of the leader. Apply never looks at them, so these

@@ -12,7 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/holdfast-registry/holdfast/internal/junit"
+	"github.com/holdfast-registry/holdfast/internal/app/junit"
 	"github.com/holdfast-registry/holdfast/jepsen/met"
 	"github.com/holdfast-registry/holdfast/jepsen/run"
 )

@@ -80,7 +80,7 @@ func TestEachSituationIsRequiredByCIAndInTheDocs(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	docs, err := os.ReadFile("../docs/testing.md")
+	docs, err := os.ReadFile("../docs/internals/fault-injection.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -93,7 +93,7 @@ func TestEachSituationIsRequiredByCIAndInTheDocs(t *testing.T) {
 			t.Errorf("no run of .ci/run requires %s", s.Name)
 		}
 		if !strings.Contains(string(docs), "\n| `"+s.Name+"` |") {
-			t.Errorf("docs/testing.md lacks %s", s.Name)
+			t.Errorf("docs/internals/fault-injection.md lacks %s", s.Name)
 		}
 	}
 }

@@ -13,8 +13,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-registry/holdfast/fsm"
-	"github.com/holdfast-registry/holdfast/internal/process"
-	"github.com/holdfast-registry/holdfast/internal/release"
+	"github.com/holdfast-registry/holdfast/internal/testkit/gobuild"
+	"github.com/holdfast-registry/holdfast/internal/testkit/release"
 	"github.com/holdfast-registry/holdfast/jepsen/met"
 	"github.com/holdfast-registry/holdfast/jepsen/nemesis"
 	"github.com/holdfast-registry/holdfast/jepsen/run"
@@ -121,7 +121,7 @@ func (f *runFlags) with(cmd *cobra.Command, do func(context.Context) error) (err
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	if f.Binary, err = process.Build(cmd.Context(), dir, f.BuildFlags()...); err != nil {
+	if f.Binary, err = gobuild.Holdfast(cmd.Context(), dir, f.BuildFlags()...); err != nil {
 		return err
 	}
 	if f.Upgrades() {
@@ -139,7 +139,7 @@ func (f *runFlags) buildVersions(ctx context.Context, dir string) error {
 	if name := f.Mended(); name != "" {
 		fmt.Fprintf(f.Progress, "no upgrade from release %s, which fails under the nemesis %s\n", from.Version, name)
 	} else {
-		released, err := process.BuildReleased(ctx, from, dir, f.BuildFlags()...)
+		released, err := gobuild.Release(ctx, from, dir, f.BuildFlags()...)
 		switch {
 		case errors.Is(err, release.ErrNoHistory):
 			fmt.Fprintf(f.Progress, "no upgrade from release %s: %v\n", from.Version, err)
@@ -154,7 +154,7 @@ func (f *runFlags) buildVersions(ctx context.Context, dir string) error {
 	if err != nil {
 		return err
 	}
-	next, err := process.Build(ctx, dir, append(f.BuildFlags(), overlay)...)
+	next, err := gobuild.Holdfast(ctx, dir, append(f.BuildFlags(), overlay)...)
 	if err != nil {
 		return err
 	}

@@ -3,7 +3,7 @@ package registry
 import (
 	"encoding/hex"
 
-	"github.com/holdfast-registry/holdfast/internal/jsontext"
+	"github.com/holdfast-registry/holdfast/internal/core/jsontext"
 )
 
 // The seven core event types that every process declares. Spec 4.1.

@@ -6,5 +6,5 @@
 // they cause, the grants that let sessions use it, and the lease of its single
 // owner.
 //
-// Its comments cite docs/spec.md, the contract.
+// Its comments cite docs/reference/spec.md, the contract.
 package registry

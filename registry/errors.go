@@ -57,9 +57,9 @@ type CodeInfo struct {
 	Remedy string
 }
 
-//go:generate go run ../internal/errordoc
+//go:generate go run ../internal/tools/errordoc
 
-// codeTable is the only list of codes. Names, wire forms and docs/errors.md
+// codeTable is the only list of codes. Names, wire forms and docs/reference/errors.md
 // come from it.
 var codeTable = []CodeInfo{
 	{CodeInvalidArgument, "InvalidArgument", true,

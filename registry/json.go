@@ -3,7 +3,7 @@ package registry
 import (
 	"bytes"
 
-	"github.com/holdfast-registry/holdfast/internal/jsontext"
+	"github.com/holdfast-registry/holdfast/internal/core/jsontext"
 )
 
 // CanonicalJSON returns the canonical text of a free JSON value: no white

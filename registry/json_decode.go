@@ -9,7 +9,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/holdfast-registry/holdfast/internal/jsontext"
+	"github.com/holdfast-registry/holdfast/internal/core/jsontext"
 )
 
 // maxDocumentDepth bounds the nesting of a document: that of free JSON, and of

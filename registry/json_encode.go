@@ -9,7 +9,7 @@ import (
 	"strconv"
 	"unicode/utf8"
 
-	"github.com/holdfast-registry/holdfast/internal/jsontext"
+	"github.com/holdfast-registry/holdfast/internal/core/jsontext"
 )
 
 // encodable is a type with a JSON form of its own.

@@ -9,7 +9,7 @@ import (
 // stored and sent, and never reused; zero is invalid.
 type Role uint8
 
-// The roles. What each may do is in docs/security.md.
+// The roles. What each may do is in docs/operations/security.md.
 const (
 	// RoleOperator may do everything.
 	RoleOperator Role = 1

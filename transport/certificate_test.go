@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/holdfast-registry/holdfast/internal/certs"
+	"github.com/holdfast-registry/holdfast/internal/core/certs"
 )
 
 // TestANodeHearsWhyItsCertificateIsRefused: TLS alone would say "bad certificate".

@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/net/http2"
 
-	"github.com/holdfast-registry/holdfast/internal/certs"
+	"github.com/holdfast-registry/holdfast/internal/core/certs"
 )
 
 // TLS checks certificates once, when a connection begins, and connections last. So a node

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/holdfast-registry/holdfast/internal/retry"
-	"github.com/holdfast-registry/holdfast/internal/times"
+	"github.com/holdfast-registry/holdfast/internal/core/cron"
+	"github.com/holdfast-registry/holdfast/internal/core/retry"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -112,7 +112,7 @@ func (s *schedule) lastSubmitted(ctx context.Context, r Registry, now time.Time,
 // jobIDs returns the ids that the job of a time can have: the second one if a schedule of
 // another kind has the same name, and was first.
 func (s *schedule) jobIDs(t time.Time) [2]string {
-	id := times.JobID(s.key.Name, t)
+	id := cron.JobID(s.key.Name, t)
 	return [2]string{id, id + "-" + s.key.Kind}
 }
 

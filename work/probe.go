@@ -5,7 +5,7 @@ import (
 	"errors"
 
 	"github.com/holdfast-registry/holdfast/client"
-	"github.com/holdfast-registry/holdfast/internal/probe"
+	"github.com/holdfast-registry/holdfast/internal/core/probe"
 )
 
 // tell reports an event of the attempt to `holdfast break`, if that has started this program.

@@ -9,9 +9,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/holdfast-registry/holdfast/internal/retry"
-	"github.com/holdfast-registry/holdfast/internal/rules"
-	"github.com/holdfast-registry/holdfast/internal/times"
+	"github.com/holdfast-registry/holdfast/internal/core/cron"
+	"github.com/holdfast-registry/holdfast/internal/core/retry"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -120,13 +120,13 @@ type schedule struct {
 // scheduledJob is a job that is made again and again.
 type scheduledJob struct {
 	registry.ScheduledJob
-	times times.Times
+	times cron.Times
 	// last is the time of the last job that was submitted ahead, zero before the first look.
 	last time.Time
 }
 
 func (s ScheduleSpec) parse() (*schedule, error) {
-	parsed, err := times.Parse(s.Times)
+	parsed, err := cron.Parse(s.Times)
 	if err != nil {
 		return nil, invalid("schedule", "the times %q of schedule %q: %v", s.Times, s.Name, err)
 	}

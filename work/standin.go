@@ -11,8 +11,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/holdfast-registry/holdfast/internal/journal"
-	"github.com/holdfast-registry/holdfast/internal/rules"
+	"github.com/holdfast-registry/holdfast/internal/core/journal"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
 )
 
 // standIn replays a failed call of the deprecated Step. Running that call again would give it the

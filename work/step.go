@@ -5,8 +5,8 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/holdfast-registry/holdfast/internal/journal"
-	"github.com/holdfast-registry/holdfast/internal/rules"
+	"github.com/holdfast-registry/holdfast/internal/core/journal"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 

@@ -1,6 +1,6 @@
 // Command holdfast is the program of Holdfast: see "holdfast --help".
 package main
 
-import "github.com/holdfast-registry/holdfast/internal/cli"
+import "github.com/holdfast-registry/holdfast/internal/app/cli"
 
 func main() { cli.Main() }

@@ -1,4 +1,4 @@
-# The deb and the rpm. internal/pack runs nfpm beside the files of the archive.
+# The deb and the rpm. internal/tools/pack runs nfpm beside the files of the archive.
 name: holdfast
 arch: ${ARCH}
 version: ${VERSION}

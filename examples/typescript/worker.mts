@@ -1,7 +1,7 @@
 // A worker for jobs of the kind "greeting", with nothing but fetch.
 //
 // It outlives the death of any node, and when it dies itself, the next worker goes on
-// with its job. Run it beside `holdfast dev`, and submit a job as in docs/clients.md.
+// with its job. Run it beside `holdfast dev`, and submit a job as in docs/reference/writing-a-client.md.
 
 import { uptime } from "node:os"
 

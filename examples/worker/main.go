@@ -4,7 +4,7 @@
 //
 // Start a cluster with `holdfast dev`, then `go run ./examples/worker`.
 // It exits with 0 if everything went as it says. What a worker is made of is in
-// work.go. With --shop it is the worker of shop.go, which docs/break-your-own.md breaks.
+// work.go. With --shop it is the worker of shop.go, which docs/guides/chaos-testing.md breaks.
 package main
 
 import (

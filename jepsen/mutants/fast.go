@@ -21,14 +21,14 @@ const module = "github.com/holdfast-registry/holdfast/"
 
 // fastTests are the packages whose tests are run against the mutants of a package.
 var fastTests = map[string][]string{
-	"fsm":       {"fsm", "decide", "internal/model", "registry/memory"},
+	"fsm":       {"fsm", "decide", "internal/testkit/model", "registry/memory"},
 	"decide":    {"decide", "registry/memory", "work"},
 	"cluster":   {"cluster"},
 	"transport": {"transport"},
 	"client":    {"client", "work"},
 	"work":      {"work"},
 
-	"internal/journal": {"internal/journal", "work"},
+	"internal/core/journal": {"internal/core/journal", "work"},
 }
 
 // Test runs the fast tests against the mutant. It returns those that failed or

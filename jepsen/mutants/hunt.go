@@ -9,8 +9,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/holdfast-registry/holdfast/internal/network"
-	"github.com/holdfast-registry/holdfast/internal/process"
+	"github.com/holdfast-registry/holdfast/internal/app/faultnet"
+	"github.com/holdfast-registry/holdfast/internal/testkit/gobuild"
 	"github.com/holdfast-registry/holdfast/jepsen/check"
 	"github.com/holdfast-registry/holdfast/jepsen/nemesis"
 	"github.com/holdfast-registry/holdfast/jepsen/run"
@@ -105,12 +105,12 @@ func (m Mutant) Hunt(ctx context.Context, options Options) (f Finding, err error
 			flags = append(flags, overlay)
 		}
 		if m.isOfWorkers() {
-			if o.Worker, err = process.BuildProgram(ctx, module+"jepsen", options.Dir, overlay); err != nil {
+			if o.Worker, err = gobuild.Package(ctx, module+"jepsen", options.Dir, overlay); err != nil {
 				return f, err
 			}
 		}
 	}
-	if o.Binary, err = process.Build(ctx, options.Dir, flags...); err != nil {
+	if o.Binary, err = gobuild.Holdfast(ctx, options.Dir, flags...); err != nil {
 		return f, err
 	}
 	var failures error
@@ -140,7 +140,7 @@ func (r Run) cannot() string {
 		if n.Cannot == nil {
 			continue
 		}
-		if reason := n.Cannot(new(network.Proxy)); reason != "" {
+		if reason := n.Cannot(new(faultnet.Proxy)); reason != "" {
 			return reason
 		}
 	}

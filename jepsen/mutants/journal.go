@@ -8,14 +8,14 @@ func Rules() []Mutant {
 	rule := func(name, breaks, file, old, replacement, test string) Mutant {
 		return Mutant{Name: name, Breaks: breaks, Edits: []variant.Edit{{File: file, Old: old, New: replacement}}, CaughtBy: test}
 	}
-	const replay, counted, plan = "internal/journal/replay.go", "internal/journal/counted.go", "internal/journal/continue.go"
+	const replay, counted, plan = "internal/core/journal/replay.go", "internal/core/journal/counted.go", "internal/core/journal/continue.go"
 	return []Mutant{
 		rule("name_reused", "a name may be used twice", replay, "if r.names[path] != 0 {", "if false {", "TestAMisusedNameFailsTheJob"),
 		rule("outer_context", "a captured context goes unnoticed", "work/call.go", "inspectStack().steps > c.step.depth", "false", "TestAMisusedNameFailsTheJob"),
 		rule("no_rewind", "a retried step does not free its names", "work/do.go", "c.replay.Rewind(s.frame)", "c.replay.Leave(s.frame)", "TestAnOuterStepRunsAgainAndItsInnerStepsStand"),
 		rule("wait_swallowed", "a step that ignores ErrWaiting is recorded", "work/do.go", "case s.stopped || err", "case err", "TestAnOuterStepRunsAgainAndItsInnerStepsStand"),
 		rule("float_numbers", "large integers are rounded", "work/do.go", "decoder.UseNumber()", "", "TestValuesGoThroughTheirStoredForm"),
-		rule("retry_extra", "a step gets one attempt too many", "internal/journal/journal.go", "e.Attempts >= policy.Attempts", "e.Attempts > policy.Attempts", "TestAStepUsesUpItsOwnAttempts"),
+		rule("retry_extra", "a step gets one attempt too many", "internal/core/journal/journal.go", "e.Attempts >= policy.Attempts", "e.Attempts > policy.Attempts", "TestAStepUsesUpItsOwnAttempts"),
 		rule("retry_unlimited", "a retry bypasses limit keys", "work/do.go", "own && len(job.LimitKeys) > 0", "false", "TestAStepUsesUpItsOwnAttempts"),
 		rule("backoff_woken", "any signal ends a backoff", "work/suspend.go", "&& !j.progressed && !signaled", "&& (!j.progressed || signaled)", "TestASignalDoesNotShortenABackoff"),
 		rule("cut_unrecorded", "an interruption is not recorded", "work/call.go", "if len(s.interrupted) == 0 {", "if true {", "TestAnInterruptionIsRecordedIfTheHandlerCarriesOn"),
@@ -32,7 +32,7 @@ func Rules() []Mutant {
 		rule("inner_cause", "continue keeps the inner cause", plan, "true, append(causes, cause.Entry.Causes...)", "true, causes", "TestContinueRerunsTheInnermostCause"),
 		rule("cut_stays", "continue keeps every interruption", plan, "event.Sequence > actedOn", "false", "TestContinueRerunsTheInnermostCause"),
 		rule("cut_rerun", "continue overlooks a step that died after an interruption", plan, " && !e.Followed", "", "TestContinueAfterAnUnrecordedRefundNeedsFrom"),
-		rule("own_result_lost", "a second pass repeats the steps of the first", "internal/journal/entry.go", "e.N, key = 1, Counted", "key = Counted", "TestSecondPassFindsOwnResults"),
+		rule("own_result_lost", "a second pass repeats the steps of the first", "internal/core/journal/entry.go", "e.N, key = 1, Counted", "key = Counted", "TestSecondPassFindsOwnResults"),
 		rule("refund_unseen", "continue overlooks steps after the cause", plan, "len(later) > 0", "false", "TestContinueAfterARefundNeedsFrom"),
 		rule("cause_guessed", "continue accepts a job without a cause", plan, "case check && first == nil", "case false && first == nil", "TestContinueWithoutAKnownCauseNeedsFrom"),
 		rule("key_kept", "--from keeps the idempotency keys", "decide/life_plan.go", "next.Discards = p.epochs", "next.Discards = false", "TestAnIdempotencyKeyChangesOnlyWhenItsStepIsDiscarded"),

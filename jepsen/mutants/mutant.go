@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/holdfast-registry/holdfast/internal/rules"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/jepsen/check"
 	"github.com/holdfast-registry/holdfast/jepsen/variant"
 )
@@ -27,13 +27,13 @@ type Mutant struct {
 // isOfWorkers reports whether the workers are built with the mutant's edits.
 func (m Mutant) isOfWorkers() bool {
 	dir := path.Dir(m.Edits[0].File)
-	return dir == "work" || dir == "client" || dir == "internal/journal"
+	return dir == "work" || dir == "client" || dir == "internal/core/journal"
 }
 
 // isOfNodes reports whether the nodes are built with the mutant's edits. Package journal is part of
 // both binaries: workers replay a journal, and the leader plans a continue.
 func (m Mutant) isOfNodes() bool {
-	return !m.isOfWorkers() || path.Dir(m.Edits[0].File) == "internal/journal"
+	return !m.isOfWorkers() || path.Dir(m.Edits[0].File) == "internal/core/journal"
 }
 
 // Run is a run that is to find a mutant.

@@ -89,13 +89,13 @@ func TestEveryMutantCompiles(t *testing.T) {
 }
 
 func TestEveryMutantIsInTheTableOfTheDocs(t *testing.T) {
-	text, err := os.ReadFile("../../docs/testing.md")
+	text, err := os.ReadFile("../../docs/internals/fault-injection.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, m := range All() {
 		if !strings.Contains(string(text), "\n| `"+m.Name+"` |") {
-			t.Errorf("docs/testing.md does not tell how %s is noticed", m.Name)
+			t.Errorf("docs/internals/fault-injection.md does not tell how %s is noticed", m.Name)
 		}
 	}
 }

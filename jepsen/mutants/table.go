@@ -255,7 +255,7 @@ func All() []Mutant {
 		},
 		{
 			Name: "result_lost", Breaks: "the next life lacks the result of the last step",
-			Edits: []variant.Edit{{File: "internal/journal/continue.go", Old: `if stepFollows = true;`, New: `if stepFollows, event.discarded = true, true;`}},
+			Edits: []variant.Edit{{File: "internal/core/journal/continue.go", Old: `if stepFollows = true;`, New: `if stepFollows, event.discarded = true, true;`}},
 			Run:   Run{"jobs", "none", 10 * time.Second, []check.Sentence{check.StepsAreKept}},
 		},
 		{

@@ -5,7 +5,7 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"github.com/holdfast-registry/holdfast/internal/process"
+	"github.com/holdfast-registry/holdfast/internal/app/localcluster"
 )
 
 // crashPoints are the steps at which nodes crash. Some only a leader comes to.
@@ -20,7 +20,7 @@ const crashTimeout = time.Second
 
 // drawCrash has nodes crash at one step, and gives them reason to come there: clients
 // write, and the nodes take snapshots and vote for another leader.
-func drawCrash(w *World, random *rand.Rand, leader *process.Node) Fault {
+func drawCrash(w *World, random *rand.Rand, leader *localcluster.Node) Fault {
 	struck := victims(w, random, leader)
 	point := crashPoints[random.IntN(len(crashPoints))]
 	return Fault{

@@ -8,18 +8,18 @@ import (
 	"slices"
 	"time"
 
-	"github.com/holdfast-registry/holdfast/internal/network"
-	"github.com/holdfast-registry/holdfast/internal/process"
+	"github.com/holdfast-registry/holdfast/internal/app/faultnet"
+	"github.com/holdfast-registry/holdfast/internal/app/localcluster"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
 // drawBlind keeps the leader from noticing that it was deposed: its raft hangs
 // in the log, and no message of the others comes through. What keeps it from
 // serving old state is the read barrier alone.
-func drawBlind(w *World, random *rand.Rand, leader *process.Node) Fault {
+func drawBlind(w *World, random *rand.Rand, leader *localcluster.Node) Fault {
 	others := slices.DeleteFunc(ids(w.Cluster.Nodes()), func(id string) bool { return id == leader.ID })
 	links := apart([]string{leader.ID}, others)
-	self := []*process.Node{leader}
+	self := []*localcluster.Node{leader}
 	return Fault{
 		Detail: "blind " + nameOf(leader, leader),
 		Hold:   between(random, 3*time.Second, 5*time.Second),
@@ -30,7 +30,7 @@ func drawBlind(w *World, random *rand.Rand, leader *process.Node) Fault {
 			// The next write has to come to the log before the leader steps down.
 			pass(ctx, 100*time.Millisecond)
 			for _, link := range links {
-				if err := w.Network.Set(link, network.Rule{Cut: true}); err != nil {
+				if err := w.Network.Set(link, faultnet.Rule{Cut: true}); err != nil {
 					return err
 				}
 			}
@@ -42,7 +42,7 @@ func drawBlind(w *World, random *rand.Rand, leader *process.Node) Fault {
 
 // drawDeaf has the leader step down while it lives, with an entry that the others have stored.
 // It cannot know the outcome of these writes, and must not call them refused.
-func drawDeaf(w *World, random *rand.Rand, leader *process.Node) Fault {
+func drawDeaf(w *World, random *rand.Rand, leader *localcluster.Node) Fault {
 	others := slices.DeleteFunc(ids(w.Cluster.Nodes()), func(id string) bool { return id == leader.ID })
 	return Fault{
 		Detail: nameOf(leader, leader) + " is deaf to the others",
@@ -50,7 +50,7 @@ func drawDeaf(w *World, random *rand.Rand, leader *process.Node) Fault {
 		Hold: between(random, 700*time.Millisecond, 1200*time.Millisecond),
 		Begin: func(ctx context.Context) error {
 			// A leader has one entry in flight. While commits are slow, it has the writes of many clients.
-			for _, rule := range []network.Rule{{Delay: 100 * time.Millisecond}, {Cut: true}} {
+			for _, rule := range []faultnet.Rule{{Delay: 100 * time.Millisecond}, {Cut: true}} {
 				for _, link := range oneWay(others, []string{leader.ID}) {
 					if err := w.Network.Set(link, rule); err != nil {
 						return err
@@ -67,14 +67,14 @@ func drawDeaf(w *World, random *rand.Rand, leader *process.Node) Fault {
 // leadership over: for as long, what they said before they chose another leader
 // goes on coming in, and the old one has no reason to doubt that it leads. A
 // read that took such an answer for one to itself would be served old state.
-func drawEcho(w *World, random *rand.Rand, leader *process.Node) Fault {
+func drawEcho(w *World, random *rand.Rand, leader *localcluster.Node) Fault {
 	others := slices.DeleteFunc(ids(w.Cluster.Nodes()), func(id string) bool { return id == leader.ID })
 	to := leader.ID
 	if len(others) > 0 {
 		to = others[random.IntN(len(others))]
 	}
 	// A leader that hears nothing for half a second steps down.
-	rule := network.Rule{Delay: between(random, 250*time.Millisecond, 350*time.Millisecond)}
+	rule := faultnet.Rule{Delay: between(random, 250*time.Millisecond, 350*time.Millisecond)}
 	return Fault{
 		Detail: nameOf(leader, leader) + " hears the others " + rule.Delay.String() + " late, and hands over to " + to,
 		Hold:   between(random, 300*time.Millisecond, time.Second),
@@ -128,9 +128,9 @@ const (
 // others are paused, so that its term ends, until it leads again. What it then
 // proposes was decided in its earlier term and is stamped by the clock of that
 // one, which has counted the time in which nobody led.
-func drawLinger(w *World, random *rand.Rand, leader *process.Node) Fault {
-	others := slices.DeleteFunc(w.Cluster.Nodes(), func(n *process.Node) bool { return n == leader })
-	self := []*process.Node{leader}
+func drawLinger(w *World, random *rand.Rand, leader *localcluster.Node) Fault {
+	others := slices.DeleteFunc(w.Cluster.Nodes(), func(n *localcluster.Node) bool { return n == leader })
+	self := []*localcluster.Node{leader}
 	return Fault{
 		Detail: nameOf(leader, leader) + " lingers before it proposes, for longer than its term: the others are paused",
 		Stops:  w.isMajority(others),
@@ -146,10 +146,10 @@ func drawLinger(w *World, random *rand.Rand, leader *process.Node) Fault {
 			}
 			// The next write has to come to the proposer before the term ends.
 			pass(ctx, 100*time.Millisecond)
-			return each(ctx, others, 0, (*process.Node).Pause)
+			return each(ctx, others, 0, (*localcluster.Node).Pause)
 		},
 		End: func(ctx context.Context) error {
-			err := each(ctx, others, 0, (*process.Node).Resume)
+			err := each(ctx, others, 0, (*localcluster.Node).Resume)
 			err = errors.Join(err, w.leadAgain(ctx, leader), w.disarm(self))
 			for _, n := range others {
 				err = errors.Join(err, forget(ClockFile(w.Dir, n.ID)))
@@ -161,14 +161,14 @@ func drawLinger(w *World, random *rand.Rand, leader *process.Node) Fault {
 
 // leadAgain waits until a node leads by its own account, which has its raft lead
 // and may be all of it that does, and has leadership handed to it meanwhile.
-func (w *World) leadAgain(ctx context.Context, n *process.Node) error {
+func (w *World) leadAgain(ctx context.Context, n *localcluster.Node) error {
 	return w.awaitStatus(ctx, n, leadAgainTimeout, func(s registry.ClusterStatus) bool { return s.Leader == n.ID },
 		func(ctx context.Context) error { return w.handOver(ctx, n.ID, handOverTry) })
 }
 
 // awaitStatus asks a node for the status of the cluster until it is as wanted, and does
 // something else in between. It gives up when that does not come about in time.
-func (w *World) awaitStatus(ctx context.Context, n *process.Node, limit time.Duration, wanted func(registry.ClusterStatus) bool, between func(context.Context) error) (err error) {
+func (w *World) awaitStatus(ctx context.Context, n *localcluster.Node, limit time.Duration, wanted func(registry.ClusterStatus) bool, between func(context.Context) error) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	admin, err := w.Dial(n.Bind)

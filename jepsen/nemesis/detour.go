@@ -6,14 +6,14 @@ import (
 	"slices"
 	"time"
 
-	"github.com/holdfast-registry/holdfast/internal/network"
-	"github.com/holdfast-registry/holdfast/internal/process"
+	"github.com/holdfast-registry/holdfast/internal/app/faultnet"
+	"github.com/holdfast-registry/holdfast/internal/app/localcluster"
 )
 
 // drawDetour keeps clients from the leader, so that other nodes hand their calls
 // on, and breaks the connections between those and the leader: again and again
 // a write has happened whose answer is lost on the way back.
-func drawDetour(w *World, random *rand.Rand, leader *process.Node) Fault {
+func drawDetour(w *World, random *rand.Rand, leader *localcluster.Node) Fault {
 	others := slices.DeleteFunc(ids(w.Cluster.Nodes()), func(id string) bool { return id == leader.ID })
 	gap := between(random, 20*time.Millisecond, 120*time.Millisecond)
 	// Fewer than it takes for the others to give the leader up.
@@ -21,8 +21,8 @@ func drawDetour(w *World, random *rand.Rand, leader *process.Node) Fault {
 	return Fault{
 		Detail: "only others reach " + nameOf(leader, leader) + ", over connections that break every " + gap.String(),
 		Begin: func(ctx context.Context) error {
-			for _, link := range apart([]string{leader.ID}, []string{network.Clients}) {
-				if err := w.Network.Set(link, network.Rule{Cut: true}); err != nil {
+			for _, link := range apart([]string{leader.ID}, []string{faultnet.Clients}) {
+				if err := w.Network.Set(link, faultnet.Rule{Cut: true}); err != nil {
 					return err
 				}
 				w.Network.Reset(link)
@@ -30,7 +30,7 @@ func drawDetour(w *World, random *rand.Rand, leader *process.Node) Fault {
 			// Clients find out within the timeout of one try.
 			pass(ctx, time.Second)
 			for i := range breaks {
-				w.Network.Reset(network.Link{From: others[i%len(others)], To: leader.ID})
+				w.Network.Reset(faultnet.Link{From: others[i%len(others)], To: leader.ID})
 				pass(ctx, gap)
 			}
 			return nil

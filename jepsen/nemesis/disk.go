@@ -5,12 +5,12 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"github.com/holdfast-registry/holdfast/internal/process"
+	"github.com/holdfast-registry/holdfast/internal/app/localcluster"
 )
 
 // drawDisk fills file systems. A node that cannot write to its log ends itself,
 // and may be started again when there is room.
-func drawDisk(w *World, random *rand.Rand, leader *process.Node) Fault {
+func drawDisk(w *World, random *rand.Rand, leader *localcluster.Node) Fault {
 	struck := victims(w, random, leader)
 	return Fault{
 		Detail: "the disk is full: " + namesOf(struck, leader),

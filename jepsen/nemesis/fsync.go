@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/holdfast-registry/holdfast/internal/process"
+	"github.com/holdfast-registry/holdfast/internal/app/localcluster"
 )
 
 // endTimeout is how long a node has to notice that its disk is broken, which it
@@ -34,7 +34,7 @@ func drawSyncPoint(random *rand.Rand) (point, detail string) {
 }
 
 // arm arms failpoints of nodes, in place of those that were armed.
-func (w *World) arm(nodes []*process.Node, points ...string) error {
+func (w *World) arm(nodes []*localcluster.Node, points ...string) error {
 	for _, n := range nodes {
 		path := FailpointFile(w.Dir, n.ID)
 		// Renamed into place: the node reads it all the time, and half of it disarms.
@@ -45,7 +45,7 @@ func (w *World) arm(nodes []*process.Node, points ...string) error {
 	return nil
 }
 
-func (w *World) disarm(nodes []*process.Node) (err error) {
+func (w *World) disarm(nodes []*localcluster.Node) (err error) {
 	for _, n := range nodes {
 		err = errors.Join(err, forget(FailpointFile(w.Dir, n.ID)))
 	}
@@ -53,7 +53,7 @@ func (w *World) disarm(nodes []*process.Node) (err error) {
 }
 
 // awaitEnds waits for nodes to end. One that does not write does not.
-func (w *World) awaitEnds(ctx context.Context, nodes []*process.Node) {
+func (w *World) awaitEnds(ctx context.Context, nodes []*localcluster.Node) {
 	ctx, cancel := context.WithTimeout(ctx, endTimeout)
 	defer cancel()
 	for _, n := range nodes {
@@ -68,7 +68,7 @@ func (w *World) awaitEnds(ctx context.Context, nodes []*process.Node) {
 // a disk that may lack it. Two times of three the disk seems well again after one
 // failure; otherwise nodes are started on it while it still fails, as a
 // supervisor would, and have to end again.
-func drawFsyncFail(w *World, random *rand.Rand, leader *process.Node) Fault {
+func drawFsyncFail(w *World, random *rand.Rand, leader *localcluster.Node) Fault {
 	struck := victims(w, random, leader)
 	if random.IntN(2) == 0 {
 		struck = w.Cluster.Nodes() // then nobody else has what was not written
@@ -104,7 +104,7 @@ func drawFsyncFail(w *World, random *rand.Rand, leader *process.Node) Fault {
 			w.awaitEnds(ctx, struck)
 			// One that goes on has not written. It has to start again as well: what
 			// counts is what is on the disk.
-			return errors.Join(atOnce(struck, (*process.Node).Kill), w.disarm(struck))
+			return errors.Join(atOnce(struck, (*localcluster.Node).Kill), w.disarm(struck))
 		},
 	}
 }
@@ -112,7 +112,7 @@ func drawFsyncFail(w *World, random *rand.Rand, leader *process.Node) Fault {
 // drawFsyncHang has a disk hang in a sync, for less or more than a node bears. In
 // the latter case it has to end itself: its heartbeats would keep others from
 // taking over.
-func drawFsyncHang(w *World, random *rand.Rand, leader *process.Node) Fault {
+func drawFsyncHang(w *World, random *rand.Rand, leader *localcluster.Node) Fault {
 	struck := victims(w, random, leader)
 	point, detail := drawSyncPoint(random)
 	hold, length := between(random, 200*time.Millisecond, 3500*time.Millisecond), "for less than a node bears"

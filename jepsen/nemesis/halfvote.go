@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/holdfast-registry/holdfast/internal/process"
+	"github.com/holdfast-registry/holdfast/internal/app/localcluster"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -21,7 +21,7 @@ import (
 //	next    leads on and acknowledges writes, which voter stores
 //	voter   is handed the leadership, votes for itself, crashes, and starts again
 //	voter   gets the question of behind, which lacks the writes
-func drawHalfVote(w *World, random *rand.Rand, leader *process.Node) Fault {
+func drawHalfVote(w *World, random *rand.Rand, leader *localcluster.Node) Fault {
 	nodes := w.Cluster.Nodes()
 	place := slices.Index(nodes, leader)
 	turn := 1 + random.IntN(2)
@@ -35,7 +35,7 @@ func drawHalfVote(w *World, random *rand.Rand, leader *process.Node) Fault {
 			if err := errors.Join(w.handOver(ctx, next.ID, moveTimeout), voter.Start(), voter.AwaitReady(ctx)); err != nil {
 				return err
 			}
-			if err := w.arm([]*process.Node{behind}, "hang message.question", "hang message.deposes"); err != nil {
+			if err := w.arm([]*localcluster.Node{behind}, "hang message.question", "hang message.deposes"); err != nil {
 				return err
 			}
 			if err := w.handOver(ctx, behind.ID, handOverTry); err != nil {
@@ -44,14 +44,14 @@ func drawHalfVote(w *World, random *rand.Rand, leader *process.Node) Fault {
 			// For so long next takes no writes, as it waits for its successor.
 			pass(ctx, slowElection)
 			w.expectEnd(voter.ID)
-			if err := w.arm([]*process.Node{voter}, "vote.half"); err != nil {
+			if err := w.arm([]*localcluster.Node{voter}, "vote.half"); err != nil {
 				return err
 			}
 			if err := w.handOver(ctx, voter.ID, handOverTry); err != nil {
 				return err
 			}
-			w.awaitEnds(ctx, []*process.Node{voter})
-			return w.disarm([]*process.Node{voter})
+			w.awaitEnds(ctx, []*localcluster.Node{voter})
+			return w.disarm([]*localcluster.Node{voter})
 		},
 		End: func(ctx context.Context) error {
 			if !voter.Running() {
@@ -61,7 +61,7 @@ func drawHalfVote(w *World, random *rand.Rand, leader *process.Node) Fault {
 			}
 			answers := func(registry.ClusterStatus) bool { return true }
 			err := w.awaitStatus(ctx, voter, restartTimeout, answers, func(ctx context.Context) error { pass(ctx, 10*time.Millisecond); return nil })
-			return errors.Join(err, w.disarm([]*process.Node{behind}))
+			return errors.Join(err, w.disarm([]*localcluster.Node{behind}))
 		},
 	}
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-registry/holdfast/client"
-	"github.com/holdfast-registry/holdfast/internal/certs"
-	"github.com/holdfast-registry/holdfast/internal/process"
+	"github.com/holdfast-registry/holdfast/internal/app/localcluster"
+	"github.com/holdfast-registry/holdfast/internal/core/certs"
 	"github.com/holdfast-registry/holdfast/jepsen/history"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/transport"
@@ -24,7 +24,7 @@ const attemptTimeout = 5 * time.Second
 
 // drawIntruder lets somebody try one way in after the other, at any node. A node
 // that cannot say no in time has not let anybody in.
-func drawIntruder(w *World, random *rand.Rand, _ *process.Node) Fault {
+func drawIntruder(w *World, random *rand.Rand, _ *localcluster.Node) Fault {
 	nodes := w.Cluster.Nodes()
 	at := nodes[random.IntN(len(nodes))]
 	number := random.Uint64()
@@ -39,7 +39,7 @@ func drawIntruder(w *World, random *rand.Rand, _ *process.Node) Fault {
 
 type intruder struct {
 	world  *World
-	at     *process.Node
+	at     *localcluster.Node
 	number uint64
 }
 

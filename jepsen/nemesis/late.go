@@ -5,7 +5,7 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"github.com/holdfast-registry/holdfast/internal/process"
+	"github.com/holdfast-registry/holdfast/internal/app/localcluster"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -17,7 +17,7 @@ const slowElection = 3 * time.Second
 const successorTimeout = 4 * time.Second
 
 // drawLate has single messages arrive late while leadership moves.
-func drawLate(w *World, random *rand.Rand, leader *process.Node) Fault {
+func drawLate(w *World, random *rand.Rand, leader *localcluster.Node) Fault {
 	if random.IntN(4) == 0 {
 		return lateHeartbeats(w, random, leader)
 	}
@@ -26,7 +26,7 @@ func drawLate(w *World, random *rand.Rand, leader *process.Node) Fault {
 
 // lateHeartbeats has nodes get heartbeats late: of a leader that leads no more, or after
 // what the leader sent behind them.
-func lateHeartbeats(w *World, random *rand.Rand, leader *process.Node) Fault {
+func lateHeartbeats(w *World, random *rand.Rand, leader *localcluster.Node) Fault {
 	struck := victims(w, random, leader)
 	return Fault{
 		Detail: "heartbeats for " + namesOf(struck, leader) + " arrive late, and leadership moves",
@@ -43,7 +43,7 @@ func lateHeartbeats(w *World, random *rand.Rand, leader *process.Node) Fault {
 
 // lateVotes has a candidate get its votes late: when it knows the leader of a later
 // term, from whom it has heard nothing but heartbeats. The votes must not count then.
-func lateVotes(w *World, random *rand.Rand, leader *process.Node) Fault {
+func lateVotes(w *World, random *rand.Rand, leader *localcluster.Node) Fault {
 	nodes := w.Cluster.Nodes()
 	random.Shuffle(len(nodes), func(i, j int) { nodes[i], nodes[j] = nodes[j], nodes[i] })
 	if nodes[0] == leader {

@@ -9,9 +9,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/holdfast-registry/holdfast/internal/network"
-	"github.com/holdfast-registry/holdfast/internal/process"
-	"github.com/holdfast-registry/holdfast/internal/rules"
+	"github.com/holdfast-registry/holdfast/internal/app/faultnet"
+	"github.com/holdfast-registry/holdfast/internal/app/localcluster"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/jepsen/history"
 	"github.com/holdfast-registry/holdfast/jepsen/powerloss"
 	"github.com/holdfast-registry/holdfast/jepsen/volume"
@@ -20,8 +20,8 @@ import (
 
 // World is what harm can be done to.
 type World struct {
-	Cluster *process.Cluster
-	Network network.Network
+	Cluster *localcluster.Cluster
+	Network faultnet.Network
 	// Admin asks the cluster for what operators ask.
 	Admin interface {
 		registry.Admin
@@ -152,9 +152,9 @@ type Nemesis struct {
 	// Alone says that its faults wait for nodes, and do not go with others.
 	Alone bool
 	// Cannot says why it cannot be used here, on a network; it may be nil.
-	Cannot func(network.Network) string
+	Cannot func(faultnet.Network) string
 	// Draw draws a fault. leader is the node that leads.
-	Draw func(w *World, random *rand.Rand, leader *process.Node) Fault
+	Draw func(w *World, random *rand.Rand, leader *localcluster.Node) Fault
 }
 
 // All are the nemeses.
@@ -188,7 +188,7 @@ func All() []Nemesis {
 			Draw: drawHalfVote, Tags: []string{Failpoints}, Alone: true, Mended: true, Flags: []string{"--election-timeout", slowElection.String()},
 		},
 		{Name: "detour", Help: "clients reach the leader only by other nodes, whose connections to it break all the time", Draw: drawDetour, Cannot: needsDelays},
-		{Name: "disk", Help: "the file system of a node, a majority or all is full; emptied, and the nodes started again", Draw: drawDisk, Volume: SmallVolume, Cannot: func(network.Network) string { return volume.Cannot() }},
+		{Name: "disk", Help: "the file system of a node, a majority or all is full; emptied, and the nodes started again", Draw: drawDisk, Volume: SmallVolume, Cannot: func(faultnet.Network) string { return volume.Cannot() }},
 		{
 			Name: "fsync-fail", Help: "syncing log, term and vote fails, once or always, on a node, a majority or all; what ends is started again, also while it fails",
 			Draw: drawFsyncFail, Tags: []string{Failpoints}, Alone: true,
@@ -199,7 +199,7 @@ func All() []Nemesis {
 		},
 		{
 			Name: "powerloss", Help: "power lost by a node, a majority or all at once, and with it what was not synced; started again",
-			Draw: drawPowerLoss, Volume: UnsyncedVolume, Cannot: func(network.Network) string { return powerloss.Cannot() },
+			Draw: drawPowerLoss, Volume: UnsyncedVolume, Cannot: func(faultnet.Network) string { return powerloss.Cannot() },
 		},
 		{Name: "corrupt", Help: "bytes flipped or cut off in the log or a snapshot of one node that is down", Draw: drawCorrupt, Alone: true},
 		{Name: "wipe", Help: "a majority comes back with empty disks while the rest is away; once it was seen to wait, it gets its data back", Draw: drawWipe, Alone: true},
@@ -236,7 +236,7 @@ func ByNames(list string) (chosen []Nemesis, err error) {
 	return chosen, nil
 }
 
-func needsDelays(n network.Network) string {
+func needsDelays(n faultnet.Network) string {
 	if n.CanDelay() {
 		return ""
 	}
@@ -287,14 +287,14 @@ func pass(ctx context.Context, d time.Duration) {
 }
 
 // nameOf is a node's id, and that it leads.
-func nameOf(n, leader *process.Node) string {
+func nameOf(n, leader *localcluster.Node) string {
 	if n == leader {
 		return n.ID + " (leader)"
 	}
 	return n.ID
 }
 
-func namesOf(nodes []*process.Node, leader *process.Node) string {
+func namesOf(nodes []*localcluster.Node, leader *localcluster.Node) string {
 	var names []string
 	for _, n := range nodes {
 		names = append(names, nameOf(n, leader))
@@ -303,18 +303,18 @@ func namesOf(nodes []*process.Node, leader *process.Node) string {
 }
 
 // isMajority tells whether these nodes are so many that the others cannot go on.
-func (w *World) isMajority(nodes []*process.Node) bool {
+func (w *World) isMajority(nodes []*localcluster.Node) bool {
 	all := w.Cluster.Len()
 	return all-len(nodes) <= all/2
 }
 
 // victims draws whom to strike: the leader, one node, a majority or all.
-func victims(w *World, random *rand.Rand, leader *process.Node) []*process.Node {
+func victims(w *World, random *rand.Rand, leader *localcluster.Node) []*localcluster.Node {
 	nodes := w.Cluster.Nodes()
 	random.Shuffle(len(nodes), func(i, j int) { nodes[i], nodes[j] = nodes[j], nodes[i] })
 	switch random.IntN(8) {
 	case 0, 1, 2:
-		return []*process.Node{leader}
+		return []*localcluster.Node{leader}
 	case 3, 4:
 		return nodes[:1]
 	case 5, 6:

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/holdfast-registry/holdfast/internal/network"
+	"github.com/holdfast-registry/holdfast/internal/app/faultnet"
 )
 
 // shapes draws many partitions and sorts them by the kind of their name.
@@ -37,7 +37,7 @@ func TestPartitionsHaveTheShapesThatTheyAreNamedBy(t *testing.T) {
 		}
 	}
 	cut := func(p partition, from, to string) bool {
-		return slices.Contains(p.links, network.Link{From: from, To: to})
+		return slices.Contains(p.links, faultnet.Link{From: from, To: to})
 	}
 	for kind, partitions := range all {
 		for _, p := range partitions {

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/holdfast-registry/holdfast/fsm"
-	"github.com/holdfast-registry/holdfast/internal/process"
+	"github.com/holdfast-registry/holdfast/internal/app/localcluster"
 	"github.com/holdfast-registry/holdfast/jepsen/history"
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -29,8 +29,8 @@ const startsOfCopy = 2
 // oldFolder is an old copy of the data folder of a node.
 type oldFolder struct {
 	*World
-	node   *process.Node
-	others []*process.Node
+	node   *localcluster.Node
+	others []*localcluster.Node
 	// dir is where the copy is.
 	dir string
 	// goesOn is for how long clients write before the next step.
@@ -39,14 +39,14 @@ type oldFolder struct {
 
 // drawOldFolder copies the data folder of a node, and brings the copy back when a member
 // has recorded that the node has more. Nobody can know that of a fresher copy.
-func drawOldFolder(w *World, random *rand.Rand, leader *process.Node) Fault {
+func drawOldFolder(w *World, random *rand.Rand, leader *localcluster.Node) Fault {
 	stays, nodes := w.mayLeave()
 	random.Shuffle(len(nodes), func(i, j int) { nodes[i], nodes[j] = nodes[j], nodes[i] })
 	if at := slices.Index(nodes, leader); at > 0 && random.IntN(2) == 0 {
 		nodes[0], nodes[at] = nodes[at], nodes[0]
 	}
 	o := &oldFolder{
-		World: w, node: nodes[0], others: append([]*process.Node{stays}, nodes[1:]...),
+		World: w, node: nodes[0], others: append([]*localcluster.Node{stays}, nodes[1:]...),
 		goesOn: between(random, 500*time.Millisecond, 1500*time.Millisecond),
 	}
 	take, taken := o.copyStopped, "stopped"
@@ -123,11 +123,11 @@ func (o *oldFolder) comeBackBehind(ctx context.Context) error {
 	if err := o.awaitRecord(ctx, behind[0]); err != nil {
 		return err
 	}
-	if err := each(ctx, behind, 0, (*process.Node).Kill); err != nil {
+	if err := each(ctx, behind, 0, (*localcluster.Node).Kill); err != nil {
 		return err
 	}
 	pass(ctx, o.goesOn)
-	if err := each(ctx, append([]*process.Node{o.node}, ahead...), 0, (*process.Node).Kill); err != nil {
+	if err := each(ctx, append([]*localcluster.Node{o.node}, ahead...), 0, (*localcluster.Node).Kill); err != nil {
 		return err
 	}
 	for _, n := range behind {
@@ -163,7 +163,7 @@ func (o *oldFolder) comeBackBeside(ctx context.Context) error {
 	return o.mustEnd(ctx, twin)
 }
 
-func (w *World) replace(ctx context.Context, n *process.Node) error {
+func (w *World) replace(ctx context.Context, n *localcluster.Node) error {
 	if err := w.remove(ctx, n); err != nil {
 		return err
 	}
@@ -171,7 +171,7 @@ func (w *World) replace(ctx context.Context, n *process.Node) error {
 }
 
 // mustEnd starts a node that is down with the copy. It has to end by itself.
-func (o *oldFolder) mustEnd(ctx context.Context, n *process.Node) error {
+func (o *oldFolder) mustEnd(ctx context.Context, n *localcluster.Node) error {
 	n.DataDir = o.dir
 	for range startsOfCopy {
 		if err := n.Start(); err != nil {
@@ -193,7 +193,7 @@ func (o *oldFolder) mustEnd(ctx context.Context, n *process.Node) error {
 
 // awaitRecord waits until a witness has the record of a log entry of the node that the copy
 // lacks. VerifyState writes one, also if no client writes any more.
-func (o *oldFolder) awaitRecord(ctx context.Context, witness *process.Node) error {
+func (o *oldFolder) awaitRecord(ctx context.Context, witness *localcluster.Node) error {
 	var written, recorded uint64
 	for recorded < max(1, written) {
 		var err error
@@ -213,7 +213,7 @@ func (o *oldFolder) awaitRecord(ctx context.Context, witness *process.Node) erro
 }
 
 // recorded returns up to which entry the node has the log, as a backup of the witness says.
-func (o *oldFolder) recorded(ctx context.Context, witness *process.Node) (index uint64, err error) {
+func (o *oldFolder) recorded(ctx context.Context, witness *localcluster.Node) (index uint64, err error) {
 	admin, err := o.Dial(witness.Bind)
 	if err != nil {
 		return 0, err

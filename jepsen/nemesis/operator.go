@@ -7,7 +7,7 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"github.com/holdfast-registry/holdfast/internal/process"
+	"github.com/holdfast-registry/holdfast/internal/app/localcluster"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -26,7 +26,7 @@ func mayFail(err error) error {
 	return err
 }
 
-func drawTransfer(w *World, random *rand.Rand, leader *process.Node) Fault {
+func drawTransfer(w *World, random *rand.Rand, leader *localcluster.Node) Fault {
 	nodes := w.Cluster.Nodes()
 	count := 1 + random.IntN(3)
 	var to []string
@@ -53,10 +53,10 @@ func drawTransfer(w *World, random *rand.Rand, leader *process.Node) Fault {
 	}
 }
 
-func drawSnapshots(w *World, random *rand.Rand, leader *process.Node) Fault {
+func drawSnapshots(w *World, random *rand.Rand, leader *localcluster.Node) Fault {
 	nodes := w.Cluster.Nodes()
 	count := 2 + random.IntN(6)
-	var struck []*process.Node
+	var struck []*localcluster.Node
 	for range count {
 		struck = append(struck, nodes[random.IntN(len(nodes))])
 	}
@@ -66,13 +66,13 @@ func drawSnapshots(w *World, random *rand.Rand, leader *process.Node) Fault {
 		Begin: func(ctx context.Context) error {
 			ctx, cancel := context.WithTimeout(ctx, operatorTimeout)
 			defer cancel()
-			return each(ctx, struck, 50*time.Millisecond, func(n *process.Node) error { return w.takeSnapshot(ctx, n) })
+			return each(ctx, struck, 50*time.Millisecond, func(n *localcluster.Node) error { return w.takeSnapshot(ctx, n) })
 		},
 	}
 }
 
 // takeSnapshot asks one node.
-func (w *World) takeSnapshot(ctx context.Context, n *process.Node) (err error) {
+func (w *World) takeSnapshot(ctx context.Context, n *localcluster.Node) (err error) {
 	admin, err := w.Dial(n.Bind)
 	if err != nil {
 		return err
@@ -87,13 +87,13 @@ func (w *World) takeSnapshot(ctx context.Context, n *process.Node) (err error) {
 // mayLeave returns the nodes that may be replaced, and the one that may not. Clients know
 // the nodes that the run began with, and learn of others by the leader alone: if all that
 // they know had left, they would find nobody.
-func (w *World) mayLeave() (stays *process.Node, others []*process.Node) {
+func (w *World) mayLeave() (stays *localcluster.Node, others []*localcluster.Node) {
 	nodes := w.Cluster.Nodes()
 	return nodes[0], nodes[1:]
 }
 
 // drawMembership replaces a node by a new one.
-func drawMembership(w *World, random *rand.Rand, leader *process.Node) Fault {
+func drawMembership(w *World, random *rand.Rand, leader *localcluster.Node) Fault {
 	_, nodes := w.mayLeave()
 	leaves := nodes[random.IntN(len(nodes))]
 	first := random.IntN(2) == 0
@@ -130,7 +130,7 @@ func (w *World) joinOne(ctx context.Context) error {
 	return w.insist(ctx, func() error { return w.Admin.AddMember(ctx, n.ID, n.Addr, false) }, "add "+n.ID)
 }
 
-func (w *World) remove(ctx context.Context, n *process.Node) error {
+func (w *World) remove(ctx context.Context, n *localcluster.Node) error {
 	if err := w.insist(ctx, func() error { return w.Admin.RemoveMember(ctx, n.ID, false) }, "remove "+n.ID); err != nil {
 		return err
 	}

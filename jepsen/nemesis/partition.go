@@ -6,21 +6,21 @@ import (
 	"slices"
 	"time"
 
-	"github.com/holdfast-registry/holdfast/internal/network"
-	"github.com/holdfast-registry/holdfast/internal/process"
+	"github.com/holdfast-registry/holdfast/internal/app/faultnet"
+	"github.com/holdfast-registry/holdfast/internal/app/localcluster"
 )
 
 // partition is which links are cut, in which order.
 type partition struct {
 	name  string
-	links []network.Link
+	links []faultnet.Link
 	// gap is the time from one cut to the next.
 	gap time.Duration
 }
 
 // drawPartition cuts links. Half of the time the connections over them break
 // when they are mended; otherwise what was held back arrives late.
-func drawPartition(w *World, random *rand.Rand, leader *process.Node) Fault {
+func drawPartition(w *World, random *rand.Rand, leader *localcluster.Node) Fault {
 	p := newPartition(ids(w.Cluster.Nodes()), leader.ID, random)
 	breaks := random.IntN(2) == 0
 	detail := p.name
@@ -37,7 +37,7 @@ func drawPartition(w *World, random *rand.Rand, leader *process.Node) Fault {
 				if i > 0 && p.gap > 0 {
 					pass(ctx, p.gap)
 				}
-				if err := w.Network.Set(link, network.Rule{Cut: true}); err != nil {
+				if err := w.Network.Set(link, faultnet.Rule{Cut: true}); err != nil {
 					return err
 				}
 			}
@@ -50,7 +50,7 @@ func drawPartition(w *World, random *rand.Rand, leader *process.Node) Fault {
 				if breaks {
 					w.Network.Reset(link)
 				}
-				if err := w.Network.Set(link, network.Rule{}); err != nil {
+				if err := w.Network.Set(link, faultnet.Rule{}); err != nil {
 					return err
 				}
 				if p.gap > 0 {
@@ -62,7 +62,7 @@ func drawPartition(w *World, random *rand.Rand, leader *process.Node) Fault {
 	}
 }
 
-func ids(nodes []*process.Node) (all []string) {
+func ids(nodes []*localcluster.Node) (all []string) {
 	for _, n := range nodes {
 		all = append(all, n.ID)
 	}
@@ -78,10 +78,10 @@ func newPartition(nodes []string, leader string, random *rand.Rand) partition {
 	case 0:
 		return partition{name: "isolate " + leader + " (leader) from the others", links: apart([]string{leader}, others)}
 	case 1:
-		return partition{name: "isolate " + leader + " (leader) from everybody", links: append(apart([]string{leader}, others), apart([]string{leader}, []string{network.Clients})...)}
+		return partition{name: "isolate " + leader + " (leader) from everybody", links: append(apart([]string{leader}, others), apart([]string{leader}, []string{faultnet.Clients})...)}
 	case 2:
 		rest := slices.DeleteFunc(slices.Clone(nodes), func(id string) bool { return id == one })
-		return partition{name: "isolate " + one + " from everybody", links: append(apart([]string{one}, rest), apart([]string{one}, []string{network.Clients})...)}
+		return partition{name: "isolate " + one + " from everybody", links: append(apart([]string{one}, rest), apart([]string{one}, []string{faultnet.Clients})...)}
 	case 3:
 		half := len(nodes)/2 + 1
 		return partition{name: "halves " + text(nodes[:half]) + " and " + text(nodes[half:]), links: apart(nodes[:half], nodes[half:])}
@@ -112,21 +112,21 @@ func text(nodes []string) string {
 }
 
 // oneWay are the links from some to others.
-func oneWay(from, to []string) (links []network.Link) {
+func oneWay(from, to []string) (links []faultnet.Link) {
 	for _, a := range from {
 		for _, b := range to {
-			links = append(links, network.Link{From: a, To: b})
+			links = append(links, faultnet.Link{From: a, To: b})
 		}
 	}
 	return links
 }
 
 // apart are the links between two sides, both ways.
-func apart(a, b []string) []network.Link { return append(oneWay(a, b), oneWay(b, a)...) }
+func apart(a, b []string) []faultnet.Link { return append(oneWay(a, b), oneWay(b, a)...) }
 
 // ring leaves each node its two neighbours, both ways; of three nodes, which
 // are all neighbours, it makes a chain.
-func ring(nodes []string) (links []network.Link) {
+func ring(nodes []string) (links []faultnet.Link) {
 	n := len(nodes)
 	if n <= 3 {
 		return apart(nodes[:1], nodes[n-1:])
@@ -142,9 +142,9 @@ func ring(nodes []string) (links []network.Link) {
 }
 
 // drawSlow makes some links bad.
-func drawSlow(w *World, random *rand.Rand, leader *process.Node) Fault {
-	nodes := append(ids(w.Cluster.Nodes()), network.Clients)
-	rule := network.Rule{
+func drawSlow(w *World, random *rand.Rand, leader *localcluster.Node) Fault {
+	nodes := append(ids(w.Cluster.Nodes()), faultnet.Clients)
+	rule := faultnet.Rule{
 		Delay:       between(random, 0, 150*time.Millisecond),
 		Jitter:      between(random, time.Millisecond, 300*time.Millisecond),
 		LossPercent: random.IntN(20),
@@ -152,11 +152,11 @@ func drawSlow(w *World, random *rand.Rand, leader *process.Node) Fault {
 	if random.IntN(3) == 0 {
 		rule.BytesPerSecond = 20_000 + random.IntN(100_000)
 	}
-	var links []network.Link
+	var links []faultnet.Link
 	for _, a := range nodes {
 		for _, b := range nodes {
 			if a != b && random.IntN(2) == 0 {
-				links = append(links, network.Link{From: a, To: b})
+				links = append(links, faultnet.Link{From: a, To: b})
 			}
 		}
 	}

@@ -7,14 +7,14 @@ import (
 	"sync"
 	"time"
 
-	"github.com/holdfast-registry/holdfast/internal/process"
+	"github.com/holdfast-registry/holdfast/internal/app/localcluster"
 	"github.com/holdfast-registry/holdfast/jepsen/powerloss"
 )
 
 // drawPowerLoss takes the power from nodes at once, all of them as often as not:
 // then nobody has what a disk has lost. What they had not synced is lost, or a
 // part of it.
-func drawPowerLoss(w *World, random *rand.Rand, leader *process.Node) Fault {
+func drawPowerLoss(w *World, random *rand.Rand, leader *localcluster.Node) Fault {
 	struck := victims(w, random, leader)
 	if random.IntN(2) == 0 {
 		struck = w.Cluster.Nodes()
@@ -29,7 +29,7 @@ func drawPowerLoss(w *World, random *rand.Rand, leader *process.Node) Fault {
 		Stops:  w.isMajority(struck),
 		Hold:   between(random, 200*time.Millisecond, 1500*time.Millisecond),
 		Begin: func(context.Context) error {
-			if err := atOnce(struck, (*process.Node).Kill); err != nil {
+			if err := atOnce(struck, (*localcluster.Node).Kill); err != nil {
 				return err
 			}
 			for i, n := range struck {
@@ -45,7 +45,7 @@ func drawPowerLoss(w *World, random *rand.Rand, leader *process.Node) Fault {
 
 // atOnce strikes nodes at the same time. Those that do not run any more are left
 // alone.
-func atOnce(nodes []*process.Node, strike func(*process.Node) error) error {
+func atOnce(nodes []*localcluster.Node, strike func(*localcluster.Node) error) error {
 	errs := make([]error, len(nodes))
 	var striking sync.WaitGroup
 	for i, n := range nodes {

@@ -6,10 +6,10 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"github.com/holdfast-registry/holdfast/internal/process"
+	"github.com/holdfast-registry/holdfast/internal/app/localcluster"
 )
 
-func drawKill(w *World, random *rand.Rand, leader *process.Node) Fault {
+func drawKill(w *World, random *rand.Rand, leader *localcluster.Node) Fault {
 	struck := victims(w, random, leader)
 	gap := between(random, 0, 300*time.Millisecond)
 	return Fault{
@@ -17,12 +17,12 @@ func drawKill(w *World, random *rand.Rand, leader *process.Node) Fault {
 		Stops:  w.isMajority(struck),
 		Hold:   between(random, 200*time.Millisecond, 2500*time.Millisecond),
 		Begin: func(ctx context.Context) error {
-			return each(ctx, struck, gap, (*process.Node).Kill)
+			return each(ctx, struck, gap, (*localcluster.Node).Kill)
 		},
 	}
 }
 
-func drawPause(w *World, random *rand.Rand, leader *process.Node) Fault {
+func drawPause(w *World, random *rand.Rand, leader *localcluster.Node) Fault {
 	struck := victims(w, random, leader)
 	// An election begins after a second or two without the leader.
 	hold, length := between(random, 200*time.Millisecond, 800*time.Millisecond), "shorter than an election"
@@ -33,13 +33,13 @@ func drawPause(w *World, random *rand.Rand, leader *process.Node) Fault {
 		Detail: fmt.Sprintf("pause %s, %s", namesOf(struck, leader), length),
 		Hold:   hold,
 		Stops:  w.isMajority(struck),
-		Begin:  func(ctx context.Context) error { return each(ctx, struck, 0, (*process.Node).Pause) },
+		Begin:  func(ctx context.Context) error { return each(ctx, struck, 0, (*localcluster.Node).Pause) },
 	}
 }
 
 // each strikes one node after the other. Those that do not run any more, by
 // another fault, are left alone.
-func each(ctx context.Context, nodes []*process.Node, gap time.Duration, strike func(*process.Node) error) error {
+func each(ctx context.Context, nodes []*localcluster.Node, gap time.Duration, strike func(*localcluster.Node) error) error {
 	for i, n := range nodes {
 		if i > 0 && gap > 0 {
 			pass(ctx, gap)
@@ -57,13 +57,13 @@ func each(ctx context.Context, nodes []*process.Node, gap time.Duration, strike 
 // restartTimeout bounds the wait for a node that was restarted.
 const restartTimeout = 30 * time.Second
 
-func drawRestart(w *World, random *rand.Rand, leader *process.Node) Fault {
+func drawRestart(w *World, random *rand.Rand, leader *localcluster.Node) Fault {
 	nodes := w.Cluster.Nodes()
 	random.Shuffle(len(nodes), func(i, j int) { nodes[i], nodes[j] = nodes[j], nodes[i] })
 	return Fault{
 		Detail: "restart " + namesOf(nodes, leader),
 		Begin: func(ctx context.Context) error {
-			return each(ctx, nodes, 0, func(n *process.Node) error {
+			return each(ctx, nodes, 0, func(n *localcluster.Node) error {
 				if err := n.Stop(); err != nil {
 					return err
 				}

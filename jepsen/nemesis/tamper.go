@@ -10,12 +10,12 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/holdfast-registry/holdfast/internal/process"
+	"github.com/holdfast-registry/holdfast/internal/app/localcluster"
 )
 
 // drawClock sets wall clocks wrong. Only a takeover looks at the wall clock, so
 // leadership moves meanwhile.
-func drawClock(w *World, random *rand.Rand, leader *process.Node) Fault {
+func drawClock(w *World, random *rand.Rand, leader *localcluster.Node) Fault {
 	nodes := w.Cluster.Nodes()
 	offsets := []time.Duration{-24 * time.Hour, -time.Hour, -3 * time.Second, -200 * time.Millisecond, 200 * time.Millisecond, 3 * time.Second, time.Hour, 24 * time.Hour}
 	strobe := random.IntN(3) == 0
@@ -78,7 +78,7 @@ func (w *World) moveLeadership(ctx context.Context) error {
 
 // drawStall has appends to the log hang. A leader keeps its leadership
 // meanwhile, since heartbeats need no disk.
-func drawStall(w *World, random *rand.Rand, leader *process.Node) Fault {
+func drawStall(w *World, random *rand.Rand, leader *localcluster.Node) Fault {
 	struck := victims(w, random, leader)
 	return Fault{
 		Detail: "the disk hangs: " + namesOf(struck, leader),
@@ -96,7 +96,7 @@ const corruptTimeout = 10 * time.Second
 // start, or to come up with the right state: what it holds is compared with the
 // others at the end. A node that refused gets its files back, as from a copy of
 // the disk. Only one node is struck at a time: a majority has all there is.
-func drawCorrupt(w *World, random *rand.Rand, leader *process.Node) Fault {
+func drawCorrupt(w *World, random *rand.Rand, leader *localcluster.Node) Fault {
 	nodes := w.Cluster.Nodes()
 	struck := nodes[random.IntN(len(nodes))]
 	seed := random.Uint64()

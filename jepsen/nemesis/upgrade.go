@@ -6,7 +6,7 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"github.com/holdfast-registry/holdfast/internal/process"
+	"github.com/holdfast-registry/holdfast/internal/app/localcluster"
 	"github.com/holdfast-registry/holdfast/jepsen/history"
 )
 
@@ -31,7 +31,7 @@ const stepsOfUpgrade = 3
 // drawUpgrade draws the next step of the upgrades under load, from each program to the
 // next one. When a format was raised, a node that is started with the old program has
 // to refuse.
-func drawUpgrade(w *World, random *rand.Rand, leader *process.Node) Fault {
+func drawUpgrade(w *World, random *rand.Rand, leader *localcluster.Node) Fault {
 	nodes := w.Cluster.Nodes()
 	random.Shuffle(len(nodes), func(i, j int) { nodes[i], nodes[j] = nodes[j], nodes[i] })
 	// The last upgrade for good is repeated until the run ends.
@@ -59,8 +59,8 @@ func drawUpgrade(w *World, random *rand.Rand, leader *process.Node) Fault {
 }
 
 // roll restarts one node after the other with a program.
-func roll(ctx context.Context, nodes []*process.Node, binary string, flags ...string) error {
-	return each(ctx, nodes, 0, func(n *process.Node) error {
+func roll(ctx context.Context, nodes []*localcluster.Node, binary string, flags ...string) error {
+	return each(ctx, nodes, 0, func(n *localcluster.Node) error {
 		if err := n.Stop(); err != nil {
 			return err
 		}
@@ -68,7 +68,7 @@ func roll(ctx context.Context, nodes []*process.Node, binary string, flags ...st
 	})
 }
 
-func startWith(ctx context.Context, n *process.Node, binary string, flags ...string) error {
+func startWith(ctx context.Context, n *localcluster.Node, binary string, flags ...string) error {
 	n.Use(binary, flags...)
 	if err := n.Start(); err != nil {
 		return err
@@ -80,7 +80,7 @@ func startWith(ctx context.Context, n *process.Node, binary string, flags ...str
 
 // refuseOldProgram waits until the format is raised, and starts a node with the
 // old program, which must end by itself.
-func (w *World) refuseOldProgram(ctx context.Context, n *process.Node, from, to Program) error {
+func (w *World) refuseOldProgram(ctx context.Context, n *localcluster.Node, from, to Program) error {
 	ctx, cancel := context.WithTimeout(ctx, upgradeTimeout)
 	defer cancel()
 	for raised := false; !raised; {

@@ -5,11 +5,11 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/holdfast-registry/holdfast/internal/process"
+	"github.com/holdfast-registry/holdfast/internal/app/localcluster"
 )
 
 func TestAnUpgradeGoesThroughAllProgramsInOrder(t *testing.T) {
-	cluster, err := process.NewCluster(process.Options{Dir: t.TempDir()})
+	cluster, err := localcluster.NewCluster(localcluster.Options{Dir: t.TempDir()})
 	if err != nil {
 		t.Fatal(err)
 	}

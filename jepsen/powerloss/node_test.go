@@ -8,9 +8,10 @@ import (
 	"testing"
 
 	"github.com/holdfast-registry/holdfast/client"
-	"github.com/holdfast-registry/holdfast/internal/nodetest"
-	"github.com/holdfast-registry/holdfast/internal/process"
-	"github.com/holdfast-registry/holdfast/internal/turntest"
+	"github.com/holdfast-registry/holdfast/internal/app/localcluster"
+	"github.com/holdfast-registry/holdfast/internal/testkit/gobuild"
+	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
+	"github.com/holdfast-registry/holdfast/internal/testkit/paralleltest"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -22,13 +23,13 @@ func TestANodeOutlivesLossOfPower(t *testing.T) {
 	if here, _ := mounted(t); here == nil {
 		return
 	}
-	turntest.Await(t)
-	binary, err := process.Build(t.Context(), t.TempDir())
+	paralleltest.Await(t)
+	binary, err := gobuild.Holdfast(t.Context(), t.TempDir())
 	if err != nil {
 		t.Fatal(err)
 	}
 	var v *Volume
-	c, err := process.NewCluster(process.Options{
+	c, err := localcluster.NewCluster(localcluster.Options{
 		Binary: binary, Dir: t.TempDir(), Nodes: 1, Args: append([]string{"--trailing-logs", "1", "--snapshot-interval", "1h"}, nodetest.FastFlags...),
 		Volume: func(_, dir string) (err error) {
 			v, err = Mount(dir)

@@ -10,9 +10,10 @@ import (
 	"time"
 
 	"github.com/holdfast-registry/holdfast/client"
-	"github.com/holdfast-registry/holdfast/internal/network"
-	"github.com/holdfast-registry/holdfast/internal/process"
-	"github.com/holdfast-registry/holdfast/internal/turntest"
+	"github.com/holdfast-registry/holdfast/internal/app/faultnet"
+	"github.com/holdfast-registry/holdfast/internal/app/localcluster"
+	"github.com/holdfast-registry/holdfast/internal/testkit/gobuild"
+	"github.com/holdfast-registry/holdfast/internal/testkit/paralleltest"
 	"github.com/holdfast-registry/holdfast/jepsen/nemesis"
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -20,29 +21,29 @@ import (
 // watched is for how long writes are looked at after a fault.
 const watched = 6 * time.Second
 
-// BenchmarkWritesAfterAFault measures what docs/performance.md has under "After a fault":
+// BenchmarkWritesAfterAFault measures what docs/benchmarks.md has under "After a fault":
 //
 //	go test ./jepsen/run -run none -bench AfterAFault -benchtime 1x -count 6
 func BenchmarkWritesAfterAFault(t *testing.B) {
-	turntest.Await(t)
-	binary, err := process.Build(t.Context(), t.TempDir())
+	paralleltest.Await(t)
+	binary, err := gobuild.Holdfast(t.Context(), t.TempDir())
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, fault := range []struct {
 		name   string
-		strike func(s *scene, leader, follower, other *process.Node)
+		strike func(s *scene, leader, follower, other *localcluster.Node)
 	}{
-		{"the leader is killed", func(s *scene, leader, _, _ *process.Node) { s.check(leader.Kill()) }},
-		{"a follower is killed", func(s *scene, _, follower, _ *process.Node) { s.check(follower.Kill()) }},
-		{"the killed leader is started again", func(s *scene, leader, _, _ *process.Node) {
+		{"the leader is killed", func(s *scene, leader, _, _ *localcluster.Node) { s.check(leader.Kill()) }},
+		{"a follower is killed", func(s *scene, _, follower, _ *localcluster.Node) { s.check(follower.Kill()) }},
+		{"the killed leader is started again", func(s *scene, leader, _, _ *localcluster.Node) {
 			s.check(leader.Kill())
 			s.pass(3 * time.Second)
 			s.check(leader.Start())
 		}},
-		{"the leader was cut off for five seconds", func(s *scene, leader, _, _ *process.Node) { s.cutOff(leader, 5*time.Second) }},
-		{"a follower was cut off for five seconds", func(s *scene, _, follower, _ *process.Node) { s.cutOff(follower, 5*time.Second) }},
-		{"a follower is killed just after the other one came back from twelve seconds away", func(s *scene, _, follower, other *process.Node) {
+		{"the leader was cut off for five seconds", func(s *scene, leader, _, _ *localcluster.Node) { s.cutOff(leader, 5*time.Second) }},
+		{"a follower was cut off for five seconds", func(s *scene, _, follower, _ *localcluster.Node) { s.cutOff(follower, 5*time.Second) }},
+		{"a follower is killed just after the other one came back from twelve seconds away", func(s *scene, _, follower, other *localcluster.Node) {
 			s.check(follower.Kill())
 			s.pass(12 * time.Second)
 			s.check(follower.Start())
@@ -69,8 +70,8 @@ func BenchmarkWritesAfterAFault(t *testing.B) {
 // BenchmarkInterruption measures how much of the time in which the leader's
 // disk hangs counts for leases.
 func BenchmarkInterruption(t *testing.B) {
-	turntest.Await(t)
-	binary, err := process.Build(t.Context(), t.TempDir(), "-tags="+nemesis.Failpoints)
+	paralleltest.Await(t)
+	binary, err := gobuild.Holdfast(t.Context(), t.TempDir(), "-tags="+nemesis.Failpoints)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -105,16 +106,16 @@ func BenchmarkInterruption(t *testing.B) {
 type scene struct {
 	t       testing.TB
 	dir     string
-	cluster *process.Cluster
-	network *network.Proxy
+	cluster *localcluster.Cluster
+	network *faultnet.Proxy
 	clients map[string]*client.Client
 }
 
 func newScene(t testing.TB, binary string) *scene {
-	s := &scene{t: t, dir: t.TempDir(), network: network.NewProxy(), clients: make(map[string]*client.Client)}
+	s := &scene{t: t, dir: t.TempDir(), network: faultnet.NewProxy(), clients: make(map[string]*client.Client)}
 	t.Cleanup(func() { s.network.Close() })
 	var err error
-	s.cluster, err = process.NewCluster(process.Options{
+	s.cluster, err = localcluster.NewCluster(localcluster.Options{
 		Binary: binary, Dir: s.dir, Front: s.network.Front, Env: func(id string) []string { return nemesis.Env(s.dir, id) },
 	})
 	s.check(err)
@@ -146,10 +147,10 @@ func (s *scene) pass(d time.Duration) {
 }
 
 // cutOff cuts a node off from everybody for a time.
-func (s *scene) cutOff(n *process.Node, d time.Duration) {
-	for _, other := range append(s.cluster.Nodes(), &process.Node{ID: network.Clients}) {
-		for _, link := range []network.Link{{From: n.ID, To: other.ID}, {From: other.ID, To: n.ID}} {
-			s.check(s.network.Set(link, network.Rule{Cut: other != n}))
+func (s *scene) cutOff(n *localcluster.Node, d time.Duration) {
+	for _, other := range append(s.cluster.Nodes(), &localcluster.Node{ID: faultnet.Clients}) {
+		for _, link := range []faultnet.Link{{From: n.ID, To: other.ID}, {From: other.ID, To: n.ID}} {
+			s.check(s.network.Set(link, faultnet.Rule{Cut: other != n}))
 		}
 	}
 	s.pass(d)

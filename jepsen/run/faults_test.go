@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/holdfast-registry/holdfast/internal/process"
-	"github.com/holdfast-registry/holdfast/internal/turntest"
+	"github.com/holdfast-registry/holdfast/internal/testkit/gobuild"
+	"github.com/holdfast-registry/holdfast/internal/testkit/paralleltest"
 )
 
 const soundFaults = `{"binary":"/bin/other","dir":"/etc","nodes":3,"clients":8,"time_ns":1000000000,"workload":"heavy","nemeses":"kill,deaf","seed":2,"net":"proxy"}
@@ -81,8 +81,8 @@ func FuzzParseFaults(f *testing.F) {
 // TestFaultsAreRepeated makes a run, and repeats its last fault alone under another seed and
 // in too little time.
 func TestFaultsAreRepeated(t *testing.T) {
-	turntest.Await(t)
-	binary, err := process.Build(t.Context(), t.TempDir())
+	paralleltest.Await(t)
+	binary, err := gobuild.Holdfast(t.Context(), t.TempDir())
 	if err != nil {
 		t.Fatal(err)
 	}

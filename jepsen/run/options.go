@@ -11,8 +11,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/holdfast-registry/holdfast/internal/network"
-	"github.com/holdfast-registry/holdfast/internal/release"
+	"github.com/holdfast-registry/holdfast/internal/app/faultnet"
+	"github.com/holdfast-registry/holdfast/internal/testkit/release"
 	"github.com/holdfast-registry/holdfast/jepsen/nemesis"
 	"github.com/holdfast-registry/holdfast/jepsen/workload"
 )
@@ -67,7 +67,7 @@ type setup struct {
 	Options
 	workload workload.Workload
 	nemeses  []nemesis.Nemesis
-	network  network.Network
+	network  faultnet.Network
 	// skipped says which nemeses cannot be used here, and why.
 	skipped []string
 }
@@ -163,9 +163,9 @@ func prepare(o Options) (s *setup, err error) {
 	}
 	switch o.Net {
 	case NetProxy:
-		s.network = network.NewProxy()
+		s.network = faultnet.NewProxy()
 	case NetNS:
-		if s.network, err = network.NewNamespaces(); err != nil {
+		if s.network, err = faultnet.NewNamespaces(); err != nil {
 			return nil, err
 		}
 	default:

@@ -12,9 +12,9 @@ import (
 	"time"
 
 	"github.com/holdfast-registry/holdfast/client"
-	"github.com/holdfast-registry/holdfast/internal/certs"
-	"github.com/holdfast-registry/holdfast/internal/network"
-	"github.com/holdfast-registry/holdfast/internal/process"
+	"github.com/holdfast-registry/holdfast/internal/app/faultnet"
+	"github.com/holdfast-registry/holdfast/internal/app/localcluster"
+	"github.com/holdfast-registry/holdfast/internal/core/certs"
 	"github.com/holdfast-registry/holdfast/jepsen/check"
 	"github.com/holdfast-registry/holdfast/jepsen/history"
 	"github.com/holdfast-registry/holdfast/jepsen/met"
@@ -60,7 +60,7 @@ type Result struct {
 // run is a run under way.
 type run struct {
 	*setup
-	cluster  *process.Cluster
+	cluster  *localcluster.Cluster
 	recorder *history.Recorder
 	admin    *client.Client
 	world    *nemesis.World
@@ -128,7 +128,7 @@ func (r *run) takeDown() (err error) {
 
 // build makes the cluster and what asks it.
 func (r *run) build() (err error) {
-	options := process.Options{Binary: r.Binary, Dir: r.Dir, Nodes: r.Nodes, TLS: r.TLS}
+	options := localcluster.Options{Binary: r.Binary, Dir: r.Dir, Nodes: r.Nodes, TLS: r.TLS}
 	volumes := nemesis.NoVolume
 	for _, n := range r.nemeses {
 		options.Args = append(options.Args, n.Flags...)
@@ -141,12 +141,12 @@ func (r *run) build() (err error) {
 	}
 	options.Env = func(id string) []string { return nemesis.Env(r.Dir, id) }
 	switch n := r.network.(type) {
-	case *network.Proxy:
+	case *faultnet.Proxy:
 		options.Front = n.Front
-	case *network.Namespaces:
+	case *faultnet.Namespaces:
 		options.Place = n.Place
 	}
-	if r.cluster, err = process.NewCluster(options); err != nil {
+	if r.cluster, err = localcluster.NewCluster(options); err != nil {
 		return err
 	}
 	dial := func(addrs ...string) (*client.Client, error) {
@@ -238,7 +238,7 @@ func (r *run) underLoad(ctx context.Context) error {
 		defer c.Close()
 		readers = append(readers, workload.NewClient(fmt.Sprintf("r%d", i+1), c, r.recorder))
 	}
-	if p, ok := r.network.(*network.Proxy); ok && r.workload.LosesAnswers {
+	if p, ok := r.network.(*faultnet.Proxy); ok && r.workload.LosesAnswers {
 		p.LoseAnswers(lostAnswers)
 		defer p.LoseAnswers(0)
 	}

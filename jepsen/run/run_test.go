@@ -8,10 +8,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/holdfast-registry/holdfast/internal/model"
-	"github.com/holdfast-registry/holdfast/internal/process"
-	"github.com/holdfast-registry/holdfast/internal/release"
-	"github.com/holdfast-registry/holdfast/internal/turntest"
+	"github.com/holdfast-registry/holdfast/internal/testkit/gobuild"
+	"github.com/holdfast-registry/holdfast/internal/testkit/model"
+	"github.com/holdfast-registry/holdfast/internal/testkit/paralleltest"
+	"github.com/holdfast-registry/holdfast/internal/testkit/release"
 	"github.com/holdfast-registry/holdfast/jepsen/history"
 	"github.com/holdfast-registry/holdfast/jepsen/nemesis"
 )
@@ -27,9 +27,9 @@ func (l logged) Write(text []byte) (int, error) {
 // TestAShortRunHoldsEveryPromise makes a real run, judges its history again,
 // and judges it a third time with a broken answer in it.
 func TestAShortRunHoldsEveryPromise(t *testing.T) {
-	turntest.Await(t)
+	paralleltest.Await(t)
 	dir := t.TempDir()
-	binary, err := process.Build(t.Context(), t.TempDir())
+	binary, err := gobuild.Holdfast(t.Context(), t.TempDir())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/holdfast-registry/holdfast/internal/model"
+	"github.com/holdfast-registry/holdfast/internal/testkit/model"
 )
 
 // readable is among how many of the latest processes readers choose.

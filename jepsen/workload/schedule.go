@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/holdfast-registry/holdfast/internal/times"
+	"github.com/holdfast-registry/holdfast/internal/core/cron"
 	"github.com/holdfast-registry/holdfast/jepsen/history"
 	"github.com/holdfast-registry/holdfast/jepsen/worker"
 	"github.com/holdfast-registry/holdfast/registry"
@@ -89,7 +89,7 @@ func (ws *Workers) scheduledJobs(ctx context.Context) (jobs []history.Job, err e
 		return err
 	})
 	end := time.UnixMilli(int64(info.ClockMs)).Truncate(history.Tick).Add(history.Tick)
-	last := history.Job{ID: times.JobID(worker.Schedule, end), TimeMs: end.UnixMilli()}
+	last := history.Job{ID: cron.JobID(worker.Schedule, end), TimeMs: end.UnixMilli()}
 	for ctx.Err() == nil && !ws.isSettled(ctx, last) {
 		ws.rest(ctx, 0, history.Tick/10)
 	}
@@ -102,7 +102,7 @@ func (ws *Workers) scheduledJobs(ctx context.Context) (jobs []history.Job, err e
 	})
 	for _, record := range records {
 		id, _, _ := strings.Cut(record.ID, "-"+worker.Kind) // as a second job of a time would have it
-		if at, ok := times.TimeOf(id, worker.Schedule); ok && at.Before(end) {
+		if at, ok := cron.TimeOf(id, worker.Schedule); ok && at.Before(end) {
 			jobs = append(jobs, history.Job{ID: record.ID, TimeMs: at.UnixMilli()})
 		}
 	}

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/holdfast-registry/holdfast/client"
-	"github.com/holdfast-registry/holdfast/internal/network"
-	"github.com/holdfast-registry/holdfast/internal/nodetest"
+	"github.com/holdfast-registry/holdfast/internal/app/faultnet"
+	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
 	"github.com/holdfast-registry/holdfast/jepsen/check"
 	"github.com/holdfast-registry/holdfast/jepsen/history"
 	"github.com/holdfast-registry/holdfast/registry"
@@ -35,7 +35,7 @@ func TestStreamsAreJudgedRightOverASoundNode(t *testing.T) {
 		t.Fatal(err)
 	}
 	watchers := NewWatchers(recorder, 1)
-	proxy := network.NewProxy()
+	proxy := faultnet.NewProxy()
 	t.Cleanup(func() { proxy.Close() })
 	front, err := proxy.Front("n1", cluster.Addrs()[0])
 	if err != nil {
@@ -60,7 +60,7 @@ func TestStreamsAreJudgedRightOverASoundNode(t *testing.T) {
 		defer cut.Stop()
 		for cuts.Err() == nil {
 			<-cut.C
-			proxy.Reset(network.Link{From: network.Clients, To: "n1"})
+			proxy.Reset(faultnet.Link{From: faultnet.Clients, To: "n1"})
 		}
 	})
 	work := NewClient("c1", c, recorder)

@@ -9,7 +9,7 @@ import (
 	"os/exec"
 	"syscall"
 
-	"github.com/holdfast-registry/holdfast/internal/process"
+	"github.com/holdfast-registry/holdfast/internal/app/localcluster"
 	"github.com/holdfast-registry/holdfast/jepsen/history"
 	"github.com/holdfast-registry/holdfast/jepsen/worker"
 )
@@ -51,7 +51,7 @@ func (ws *Workers) start(name string, concurrency int) (*workerProcess, error) {
 		return nil, err
 	}
 	p.life = history.Life{Worker: name, Release: options.Release, BeganNs: ws.recorder.NowNs()}
-	if err := process.Spawn(p.command); err != nil {
+	if err := localcluster.Spawn(p.command); err != nil {
 		return nil, err
 	}
 	go func() {

@@ -1,5 +1,5 @@
 // Package registrytest is the contract of a process registry as tests: every
-// sentence of docs/spec.md that a caller can see is one check. It serves whoever
+// sentence of docs/reference/spec.md that a caller can see is one check. It serves whoever
 // implements registry.Registry, or puts something in front of one, and links
 // nothing but package registry and the standard library.
 //

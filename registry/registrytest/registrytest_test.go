@@ -99,7 +99,7 @@ var (
 // TestEveryCheckSaysWhatForAndEverySectionIsChecked compares the checks with
 // the contract's headings.
 func TestEveryCheckSaysWhatForAndEverySectionIsChecked(t *testing.T) {
-	spec, err := os.ReadFile("../../docs/spec.md")
+	spec, err := os.ReadFile("../../docs/reference/spec.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -50,7 +50,7 @@ type Check struct {
 	Topic string
 	// Name is the sentence.
 	Name string
-	// Why says which section of docs/spec.md asks for it, and what for if the
+	// Why says which section of docs/reference/spec.md asks for it, and what for if the
 	// name does not tell.
 	Why string
 	// Alone tells that the check disturbs others, and must not run beside them.

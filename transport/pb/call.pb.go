@@ -382,7 +382,7 @@ type AnswerInfo struct {
 	// Stands for the history of the state, and makes the revision a position:
 	// another state with this revision may have other writes. 0 in format 1. Who
 	// names its last positions in the metadata `holdfast-position` gets no work
-	// from a cluster that has lost them: see docs/clients.md.
+	// from a cluster that has lost them: see docs/reference/writing-a-client.md.
 	Word          uint64 `protobuf:"varint,9,opt,name=word,proto3" json:"word,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

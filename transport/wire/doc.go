@@ -4,7 +4,7 @@
 // ThingToPB returns the message for a Thing, and ThingFromPB the Thing in a
 // message. For a call X, XRequest and XArguments convert what the client sends, and
 // XResponse and XResult the answer. A value that may be absent is nil in both forms.
-// Most of it is generated, see internal/generate.
+// Most of it is generated, see internal/tools/generate.
 //
 // The conversions copy every field, check no rules of the registry, and leave
 // JSON as it is. Only unknown numbers of enumerations and missing required

@@ -1,0 +1,120 @@
+package chaos
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"unicode/utf16"
+	"unicode/utf8"
+
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/work"
+)
+
+// Job is an entry of a file with jobs: a job of package work, or a whole registration.
+type Job struct {
+	id, kind     string
+	input        json.RawMessage
+	registration *registry.ProcessRegistration
+}
+
+// ParseJobs reads JSON objects, one after the other or in one array. Errors name the line.
+func ParseJobs(file []byte) ([]Job, error) {
+	text, err := plainText(file)
+	if err != nil {
+		return nil, err
+	}
+	decoder := json.NewDecoder(bytes.NewReader(text))
+	decoder.DisallowUnknownFields()
+	inArray := bytes.HasPrefix(bytes.TrimSpace(text), []byte("["))
+	if inArray {
+		_, _ = decoder.Token() // the bracket
+	}
+	line := func() int {
+		rest := bytes.TrimLeft(text[decoder.InputOffset():], ", \t\r\n")
+		return 1 + bytes.Count(text[:len(text)-len(rest)], []byte("\n"))
+	}
+	var jobs []Job
+	for decoder.More() {
+		at := line()
+		job, err := decodeJob(decoder)
+		if err == nil && len(jobs) == MaxJobs {
+			err = fmt.Errorf("a round has at most %d jobs", MaxJobs)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("line %d: %w", at, err)
+		}
+		jobs = append(jobs, job)
+	}
+	if inArray {
+		if _, err := decoder.Token(); err != nil {
+			return nil, fmt.Errorf("line %d: the array is not closed", line())
+		}
+	}
+	at := line()
+	if _, err := decoder.Token(); err != io.EOF {
+		return nil, fmt.Errorf("line %d: text follows the last job", at)
+	}
+	if len(jobs) == 0 {
+		return nil, errors.New("line 1: the file has no job; one looks like " + exampleJob)
+	}
+	return jobs, nil
+}
+
+const exampleJob = `{"kind": "invoice", "input": {"cents": 100}}`
+
+func decodeJob(decoder *json.Decoder) (Job, error) {
+	var form struct {
+		ID, Kind            string
+		Input, Registration json.RawMessage
+	}
+	if err := decoder.Decode(&form); err != nil {
+		return Job{}, fmt.Errorf(`a job looks like %s, and may have an "id": %w`, exampleJob, err)
+	}
+	job := Job{id: form.ID, kind: form.Kind, input: form.Input}
+	switch {
+	case form.Registration != nil && (form.ID != "" || form.Kind != "" || form.Input != nil):
+		return Job{}, errors.New(`"registration" stands alone: id, kind and input belong into it`)
+	case form.Registration != nil:
+		job.registration = new(registry.ProcessRegistration)
+		return job, registry.UnmarshalStrict(form.Registration, job.registration)
+	case form.Kind == "":
+		return Job{}, errors.New(`the job has no "kind"`)
+	case form.ID != "":
+		return job, rules.ValidateID("id", form.ID)
+	}
+	return job, nil
+}
+
+func (j Job) submit(ctx context.Context, r registry.Registry) (err error) {
+	switch {
+	case j.registration != nil:
+		_, err = r.RegisterProcess(ctx, *j.registration)
+	case j.id != "":
+		_, err = work.Submit(ctx, r, j.kind, j.input, work.ID(j.id))
+	default:
+		_, err = work.Submit(ctx, r, j.kind, j.input)
+	}
+	return err
+}
+
+// plainText returns UTF-8 without a byte order mark. PowerShell writes UTF-16.
+func plainText(file []byte) ([]byte, error) {
+	if rest, ok := bytes.CutPrefix(file, []byte{0xff, 0xfe}); ok {
+		units := make([]uint16, len(rest)/2)
+		for i := range units {
+			units[i] = uint16(rest[2*i]) | uint16(rest[2*i+1])<<8
+		}
+		return []byte(string(utf16.Decode(units))), nil
+	}
+	for i, line := range bytes.Split(file, []byte("\n")) {
+		if !utf8.Valid(line) {
+			return nil, fmt.Errorf("line %d: the text is not UTF-8: save the file as UTF-8", i+1)
+		}
+	}
+	return bytes.TrimPrefix(file, []byte("\ufeff")), nil
+}

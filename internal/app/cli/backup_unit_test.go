@@ -1,0 +1,44 @@
+package cli
+
+import (
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/holdfast-registry/holdfast/internal/testkit/paralleltest"
+)
+
+// TestTheBackupUnitKeepsSoMany runs the command of deploy/holdfast-backup.service with real
+// nodes, and looks whether the documented line for cron names the program as that does.
+func TestTheBackupUnitKeepsSoMany(t *testing.T) {
+	t.Parallel()
+	unit, err := os.ReadFile("../../../deploy/holdfast-backup.service")
+	if err != nil {
+		t.Fatal(err)
+	}
+	const program, folder = "/usr/local/bin/holdfast", "/var/lib/holdfast-backup"
+	start := regexp.MustCompile(`(?m)^ExecStart=` + program + ` (backup save ` + folder + ` --keep 48)$`).FindSubmatch(unit)
+	if start == nil || !strings.Contains(string(unit), "\nStateDirectory="+filepath.Base(folder)+"\n") {
+		t.Fatalf("the unit starts another command, or has another folder:\n%s", unit)
+	}
+	if page, err := os.ReadFile("../../../docs/operations/troubleshooting.md"); err != nil || !regexp.MustCompile(`(?m)^15 \* \* \* \* .* `+program+` backup save `).Match(page) {
+		t.Errorf("%v; the line for cron does not say where the program is", err)
+	}
+
+	paralleltest.Await(t)
+	s := newSite(t, 1)
+	dir := t.TempDir()
+	for hour := range 50 {
+		old := time.Date(2020, 1, 1, hour, 15, 0, 0, time.UTC).Format(backupName)
+		s.check(os.WriteFile(filepath.Join(dir, old), nil, 0o600))
+	}
+	s.must(strings.Fields(strings.Replace(string(start[1]), folder, dir, 1))...)
+	files, err := os.ReadDir(dir)
+	if s.check(err); len(files) != 48 {
+		t.Fatalf("%d backups are left", len(files))
+	}
+	s.must("backup", "inspect", filepath.Join(dir, files[47].Name()))
+}

@@ -1,0 +1,243 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"os"
+	"os/exec"
+	"os/signal"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-registry/holdfast/internal/app/chaos"
+)
+
+// breakNoVerdict says that a run could not be made, so that a pipeline can tell that from a finding.
+const breakNoVerdict = 2
+
+// maxJobsFile bounds the files of --jobs and --accept.
+const maxJobsFile = 64 << 20
+
+type breakFlags struct {
+	chaos.Options
+	submit, jobs, next, accept, junit string
+	env                               []string
+}
+
+func (a *app) breakCommand() *cobra.Command {
+	var f breakFlags
+	cmd := &cobra.Command{
+		Use:   "break {--submit COMMAND | --jobs FILE} [flags] -- WORKER [ARGUMENT...]",
+		Short: "Run your own worker under faults, and judge it",
+		Long: `Starts three nodes and copies of your worker on this machine, and gives them your
+jobs: once without faults, and then again and again while workers and nodes are
+killed, paused, cut off and deployed. It reports jobs that were paid twice, lost or
+never ended, and handlers that went on without their lease. It needs no root, and
+calls no cluster but its own.
+
+The worker may be in any language. It finds the nodes in $HOLDFAST_ADDRS (gRPC) or
+$HOLDFAST_HTTP. $HOLDFAST_EFFECTS plays a payment service: POST to it with ?job=ID
+and the header Idempotency-Key.
+
+Exit codes: 0 no fault was found, 1 one was, 2 the run could not be made or was stopped.`,
+		Example: `  holdfast break --time 5m --copies 3 --submit ./submit.sh -- ./my-worker
+  holdfast break --jobs jobs.jsonl --env DATABASE_URL --next ./my-worker-v2 -- ./my-worker
+  holdfast break --jobs jobs.jsonl --faults kill-worker,outage --junit break.xml -- python3 worker.py`,
+		Args: atLeastOne("WORKER"),
+	}
+	flags := cmd.Flags()
+	flags.StringVar(&f.submit, "submit", "", "a `command` for the shell that submits the jobs of one round, and ends")
+	flags.StringVar(&f.jobs, "jobs", "", "a `file` with the jobs of one round, a line each: {\"kind\": \"mail\", \"input\": {}}")
+	flags.DurationVar(&f.Time, "time", 5*time.Minute, "for how long faults are injected; the last round is finished after that")
+	flags.IntVar(&f.Copies, "copies", 3, "the `number` of workers")
+	flags.StringVar(&f.next, "next", "", "the worker's next version, for deploys: a program that gets the same arguments, or a whole `command`")
+	flags.StringArrayVar(&f.env, "env", nil, "a variable for workers and --submit, as `NAME` or NAME=value; they get no others")
+	flags.BoolVar(&f.SameHost, "same-host", false, "let workers see that another one has died, as on one machine")
+	bindList(flags, &f.Faults, "faults", chaos.FaultNames(), "`names` of the faults to inject")
+	flags.DurationVar(&f.Outage, "outage", time.Minute, "for how long the whole cluster is away")
+	flags.DurationVar(&f.Patience, "patience", 30*time.Second, "how much longer than without faults a job may take, beside the ttl of its lease")
+	flags.StringVar(&f.accept, "accept", "", "a `file` with known findings that do not fail the run, a line each: CHECK [JOB or KIND]")
+	flags.StringVar(&f.junit, "junit", "", "a `file` for the result as JUnit XML")
+	flags.StringVar(&f.Dir, "dir", "holdfast-break", "the `folder` for report.html and the logs")
+	flags.Uint64Var(&f.Seed, "seed", 0, "a `number` that repeats the order of the faults (default: a random one)")
+	cmd.RunE = func(cmd *cobra.Command, worker []string) error {
+		if err := cmp.Or(f.checkNumbers(), f.findCommands(worker), f.readFiles(), f.readEnv(a.lookupEnv)); err != nil {
+			return err
+		}
+		a.begun = true
+		if !flags.Changed("seed") {
+			f.Seed = rand.Uint64N(1_000_000)
+		}
+		return a.breakWorker(cmd.Context(), &f)
+	}
+	return cmd
+}
+
+func (f *breakFlags) checkNumbers() error {
+	for _, d := range []struct {
+		flag  string
+		value time.Duration
+	}{{"--time", f.Time}, {"--outage", f.Outage}, {"--patience", f.Patience}} {
+		if d.value < time.Second || d.value > chaos.MaxTime {
+			return wrongUsage(d.flag, "%s is %v, and may be from 1s to %v", d.flag, d.value, chaos.MaxTime)
+		}
+	}
+	if f.Copies < 1 || f.Copies > chaos.MaxCopies {
+		return wrongUsage("--copies", "--copies is %d, and may be from 1 to %d", f.Copies, chaos.MaxCopies)
+	}
+	known := chaos.FaultNames()
+	if len(f.Faults) == 0 || slices.ContainsFunc(f.Faults, func(name string) bool { return !slices.Contains(known, name) }) {
+		return wrongUsage("--faults", "--faults is %q, and takes some of these: %s", strings.Join(f.Faults, ","), strings.Join(known, ", "))
+	}
+	if f.next != "" && !slices.Contains(f.Faults, "deploy") {
+		return wrongUsage("--next", "--next is started by the fault deploy: add that to --faults")
+	}
+	return nil
+}
+
+// findCommands looks the programs up now, since the user's processes get another PATH.
+func (f *breakFlags) findCommands(worker []string) (err error) {
+	if f.Program, err = os.Executable(); err != nil {
+		return err
+	}
+	if f.Worker, err = findCommand("WORKER", worker); err != nil {
+		return err
+	}
+	if f.submit != "" {
+		f.Submit = []string{"/bin/sh", "-c", withPath(f.submit)}
+	}
+	switch _, missing := os.Stat(f.next); {
+	case f.next == "":
+	case missing == nil || !strings.Contains(f.next, " "):
+		f.Next, err = findCommand("--next", append([]string{f.next}, worker[1:]...))
+	default:
+		// With exec the worker gets the place of the shell, which would end at SIGTERM at once.
+		f.Next = []string{"/bin/sh", "-c", "exec env " + withPath(f.next)}
+	}
+	return err
+}
+
+// withPath replaces the first word of a command for the shell by its path, such as a virtual
+// environment's python3.
+func withPath(command string) string {
+	first, rest, _ := strings.Cut(strings.TrimSpace(command), " ")
+	if path, err := exec.LookPath(first); err == nil {
+		return "'" + strings.ReplaceAll(path, "'", `'\''`) + "' " + rest
+	}
+	return command
+}
+
+func findCommand(flag string, words []string) ([]string, error) {
+	path, err := exec.LookPath(words[0])
+	if err != nil {
+		return nil, wrongUsage(flag, "%s: %q cannot be started: %v. A program in this folder begins with ./", flag, words[0], errors.Unwrap(err))
+	}
+	return append([]string{path}, words[1:]...), nil
+}
+
+func (f *breakFlags) readFiles() (err error) {
+	if (f.submit == "") == (f.jobs == "") {
+		return wrongUsage("--submit", "the jobs come from either --submit COMMAND or --jobs FILE: give one of them")
+	}
+	if _, err := os.Stat(filepath.Dir(f.junit)); err != nil {
+		return wrongUsage("--junit", "--junit: %v", err)
+	}
+	if f.Jobs, err = parseFile("--jobs", f.jobs, chaos.ParseJobs); err != nil {
+		return err
+	}
+	f.Accept, err = parseFile("--accept", f.accept, chaos.ParseAcceptances)
+	return err
+}
+
+func parseFile[T any](flag, path string, parse func([]byte) ([]T, error)) ([]T, error) {
+	if path == "" {
+		return nil, nil
+	}
+	file, err := os.Open(path)
+	if err != nil {
+		return nil, wrongUsage(flag, "%s: %v", flag, err)
+	}
+	defer file.Close()
+	text, err := io.ReadAll(io.LimitReader(file, maxJobsFile+1))
+	if len(text) > maxJobsFile {
+		err = fmt.Errorf("it has more than %d MiB", maxJobsFile>>20)
+	}
+	var parsed []T
+	if err == nil {
+		parsed, err = parse(text)
+	}
+	if err != nil {
+		return nil, wrongUsage(flag, "%s %s: %v", flag, path, err)
+	}
+	return parsed, nil
+}
+
+func (f *breakFlags) readEnv(lookup func(string) (string, bool)) error {
+	for _, entry := range f.env {
+		entries := []string{entry}
+		if !strings.Contains(entry, "=") {
+			entries = strings.Split(entry, ",")
+		}
+		for _, entry := range entries {
+			name, value, set := strings.Cut(entry, "=")
+			if name = strings.TrimSpace(name); !set {
+				value, set = lookup(name)
+			}
+			switch {
+			case slices.Contains(chaos.OwnVariables(), name):
+				return wrongUsage("--env", "--env %s: the run sets this variable itself, so that workers find its nodes", name)
+			case name == "" || !set:
+				return wrongUsage("--env", "--env %q: there is no such variable: export it, or write --env NAME=value", entry)
+			}
+			f.Env = append(f.Env, name+"="+value)
+		}
+	}
+	return nil
+}
+
+func (a *app) breakWorker(ctx context.Context, f *breakFlags) error {
+	// The user's processes have groups of their own, so a closed terminal would leave them running.
+	ctx, restore := signal.NotifyContext(ctx, syscall.SIGHUP)
+	defer restore()
+	f.Progress = func(at time.Duration, line string) {
+		if a.output == outputText {
+			fmt.Fprintf(a.stderr, "%6.1f s  %s\n", at.Seconds(), oneLine(line))
+		}
+	}
+	f.Progress(0, fmt.Sprintf("seed %d, logs in %s", f.Seed, f.Dir))
+	verdict, err := chaos.Run(ctx, f.Options)
+	if err == nil && f.junit != "" {
+		err = verdict.WriteJUnit(f.junit)
+	}
+	if err == nil {
+		err = a.emit(verdict, func(t *table) {
+			t.line(verdict.Headline())
+			for _, line := range verdict.Lines() {
+				t.row(" "+line.Level, line.Subject, line.Text)
+			}
+			t.line(fmt.Sprintf("%s has jobs, workers, nodes and faults on one time axis", verdict.Report))
+		})
+	}
+	switch {
+	case errors.Is(err, context.Canceled) || err != nil && ctx.Err() != nil:
+		a.report(errors.New("the run was stopped before a round with faults had ended"), a.output == outputJSON)
+	case err != nil:
+		a.report(err, a.output == outputJSON)
+	case verdict.Failed():
+		return commandEnded{exitError}
+	case verdict.Faults == 0:
+		a.report(errors.New("no fault was injected, so nothing was tested: give more jobs, --time or --faults"), a.output == outputJSON)
+	case !verdict.Stopped:
+		return nil
+	}
+	return commandEnded{breakNoVerdict}
+}

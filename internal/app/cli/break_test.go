@@ -1,0 +1,149 @@
+//go:build unix
+
+package cli
+
+import (
+	"bytes"
+	"encoding/json"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/holdfast-registry/holdfast/internal/app/chaos"
+	"github.com/holdfast-registry/holdfast/internal/testkit/paralleltest"
+)
+
+const shopJobs = "../../../examples/worker/jobs.jsonl"
+
+// runBreak runs the command as a process of its own, and returns the folder of its report.
+func runBreak(t *testing.T, args ...string) (outcome, string) {
+	t.Helper()
+	dir := t.TempDir()
+	var stdout, stderr bytes.Buffer
+	command := exec.CommandContext(t.Context(), binary, append([]string{"break", "--dir", dir, "--junit", filepath.Join(dir, "junit.xml")}, args...)...)
+	command.Env, command.Stdout, command.Stderr = append(os.Environ(), "SECRET=s", "NAMED=n"), &stdout, &stderr
+	if err := command.Run(); command.ProcessState == nil {
+		t.Fatal(err)
+	}
+	return outcome{command.ProcessState.ExitCode(), stdout.String(), stderr.String()}, dir
+}
+
+// wantFaults runs the command, and compares the checks that fail. JUnit and the page have them too.
+func wantFaults(t *testing.T, want []string, args ...string) (report string) {
+	t.Helper()
+	paralleltest.Await(t)
+	out, dir := runBreak(t, append([]string{"--output", "json"}, args...)...)
+	var verdict chaos.Verdict
+	if err := json.Unmarshal([]byte(out.stdout), &verdict); err != nil {
+		t.Fatalf("%v: %+v", err, out)
+	}
+	t.Log("seed", verdict.Seed)
+	var got []string
+	for _, f := range verdict.Findings {
+		if f.Level == chaos.LevelFault {
+			got = append(got, string(f.Check))
+		}
+	}
+	if slices.Sort(got); !slices.Equal(slices.Compact(got), want) || out.code != min(1, len(want)) || verdict.Faults == 0 {
+		t.Fatalf("want the faults %v: %+v", want, out)
+	}
+	junit, _ := os.ReadFile(filepath.Join(dir, "junit.xml"))
+	page, _ := os.ReadFile(verdict.Report)
+	if bytes.Count(junit, []byte("<failure")) != len(want) || bytes.Contains(page, []byte(`class="finding"`)) != (len(want) > 0) || !bytes.Contains(page, []byte(`class="fault"`)) {
+		t.Errorf("JUnit or the page do not show %v:\n%s", want, junit)
+	}
+	return string(page)
+}
+
+func TestBreakFindsPlantedFaultsAndAccusesNoRightWorker(t *testing.T) {
+	t.Parallel()
+	shop := filepath.Join(t.TempDir(), "worker")
+	if output, err := exec.Command("go", "build", "-o", shop, "../../../examples/worker").CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, output)
+	}
+	for _, c := range []struct {
+		plant, fault, time string
+		want               []string
+	}{
+		{"no-key", "kill-worker", "1s", []string{"no-key", "paid-twice"}},
+		{"deaf", "cut-worker", "1s", []string{"went-on"}},
+		{"clock-id", "kill-worker", "6s", []string{"submitted-twice"}},
+	} {
+		t.Run(c.plant, func(t *testing.T) {
+			t.Parallel()
+			wantFaults(t, c.want, "--time", c.time, "--faults", c.fault, "--jobs", shopJobs, "--", shop, "--shop", "--plant", c.plant)
+		})
+	}
+	t.Run("an outage waits for the jobs of the file", func(t *testing.T) {
+		t.Parallel()
+		page := wantFaults(t, nil, "--time", "1s", "--faults", "outage", "--outage", "12s", "--jobs", shopJobs, "--", shop, "--shop")
+		if !strings.Contains(page, "41 jobs, 1 fault;") {
+			t.Error("jobs are missing")
+		}
+	})
+	t.Run("right", func(t *testing.T) {
+		t.Parallel()
+		page := wantFaults(t, nil, "--time", "15s", "--outage", "2s", "--next", shop, "--jobs", shopJobs, "--", shop, "--shop")
+		if !strings.Contains(page, "and sent the same key each time") || strings.Contains(page, "counted as being on one machine") {
+			t.Error("no step began again, or the workers were on one machine")
+		}
+	})
+}
+
+func TestBreakJudgesAWorkerInAnotherLanguage(t *testing.T) {
+	t.Parallel()
+	python, err := exec.Command("python3", "-c", "import sys; print(sys.executable, end='')").Output()
+	if err != nil {
+		t.Skip("python3 is not installed")
+	}
+	const submit = `holdfast process register --id a --disposition rerunnable --input '{"type":"external"}' --event-type paid`
+	page := wantFaults(t, []string{"hangs", "late-write", "paid-twice"},
+		"--time", "1s", "--patience", "3s", "--faults", "pause-worker", "--submit", submit, "--", string(python), "testdata/careless.py")
+	if !strings.Contains(page, "not known: the worker does not tell when a handler or a step begins") {
+		t.Error("the report is silent about steps")
+	}
+}
+
+func TestBreakHandsOnOnlyNamedVariablesAndExplainsAWorkerThatEnds(t *testing.T) {
+	t.Parallel()
+	paralleltest.Await(t)
+	out, _ := runBreak(t, "--env", "NAMED", "--env", "GIVEN=a,b", "--jobs", shopJobs, "--", "sh", "-c", `echo "<$SECRET><$NAMED><$GIVEN>"; exit 3`)
+	if out.code != breakNoVerdict || !strings.Contains(out.stderr, "(exit status 3)") || !strings.Contains(out.stderr, "<><n><a,b>") {
+		t.Errorf("%+v", out)
+	}
+}
+
+func TestBreakGivesEachWorkerAMachineUnlessTheyShareOne(t *testing.T) {
+	t.Parallel()
+	paralleltest.Await(t)
+	for flag, want := range map[string]string{"--same-host=false": "<own>", "--same-host": "<>"} {
+		out, _ := runBreak(t, flag, "--jobs", shopJobs, "--", "sh", "-c", `echo "<${HOLDFAST_MACHINE:+own}>"; exit 3`)
+		if !strings.Contains(out.stderr, want) {
+			t.Errorf("%s: want %s in %+v", flag, want, out)
+		}
+	}
+}
+
+func TestBreakRefusesWrongUsageByName(t *testing.T) {
+	t.Parallel()
+	for args, says := range map[string]string{
+		"--jobs " + shopJobs:                        "needs at least one WORKER",
+		"-- sh":                                     "either --submit COMMAND or --jobs FILE",
+		"--jobs break.go -- sh":                     "--jobs break.go: line 1",
+		"--submit x --accept break.go -- sh":        "--accept break.go: line 1",
+		"--submit x -- no-such-worker":              `"no-such-worker" cannot be started`,
+		"--submit x --next ./none -- sh":            "--next",
+		"--submit x --copies 0 -- sh":               "--copies is 0",
+		"--submit x --time 0s -- sh":                "--time is 0s",
+		"--submit x --faults kill -- sh":            "kill-worker, pause-worker",
+		"--submit x --env UNSET_NAME -- sh":         "no such variable",
+		"--submit x --env HOLDFAST_ADDRS=a:1 -- sh": "sets this variable itself",
+	} {
+		if out, _ := runBreak(t, strings.Fields(args)...); out.code != exitUsage || !strings.Contains(out.stderr, says) {
+			t.Errorf("%s: %+v", args, out)
+		}
+	}
+}

@@ -1,0 +1,254 @@
+package cli
+
+import (
+	"bytes"
+	"context"
+	"crypto/tls"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/peer"
+
+	"github.com/holdfast-registry/holdfast/internal/core/certs"
+	"github.com/holdfast-registry/holdfast/transport/pb"
+)
+
+// certDir is an empty folder in which commands make certificates.
+func certDir(t *testing.T) (dir string, file func(name string) string) {
+	dir = filepath.Join(t.TempDir(), "certs")
+	return dir, func(name string) string { return filepath.Join(dir, name) }
+}
+
+func TestCertInit(t *testing.T) {
+	d := newDesk(t)
+	dir, file := certDir(t)
+	initialize := []string{"cert", "init", "--dir", dir, "--output", "json", "--nodes"}
+	made := decode[[]certFile](t, d.must(append(initialize, "n1=127.0.0.5:7400,n2=10.0.0.2,n2=two.example")...))
+	names := []string{"ca.pem", "ca-key.pem", "n1.pem", "n1-key.pem", "n2.pem", "n2-key.pem", "operator.pem", "operator-key.pem"}
+	for i, name := range names {
+		if i >= len(made) || made[i].File != file(name) || !made[i].Made {
+			t.Fatalf("made %+v, not %v", made, names)
+		}
+		info, err := os.Stat(file(name))
+		if err != nil || strings.HasSuffix(name, "-key.pem") && info.Mode().Perm() != 0o600 {
+			t.Errorf("%s: %v, %v", name, info, err)
+		}
+	}
+	for _, name := range []string{"n1", "n2", "operator"} {
+		if _, err := certs.Open(certs.Files{CA: file("ca.pem"), Cert: file(name + ".pem"), Key: file(name + "-key.pem")}); err != nil {
+			t.Error(err)
+		}
+	}
+
+	shown := decode[[]shownCert](t, d.must("cert", "show", "--output", "json", file("ca.pem"), file("n1.pem"), file("n1-key.pem"), file("n2.pem"), file("operator.pem")))
+	want := []shownCert{
+		{Name: shown[0].Name, Role: "ca"}, {Name: "n1", Role: "node", Hosts: []string{"localhost", "127.0.0.1", "::1", "127.0.0.5"}},
+		{Name: "n2", Role: "node", Hosts: []string{"two.example", "10.0.0.2"}}, {Name: "operator", Role: "operator"},
+	}
+	for i, w := range want {
+		if got := shown[i]; got.Name != w.Name || got.Role != w.Role || !slices.Equal(got.Hosts, w.Hosts) || got.ExpiresAtMs == 0 {
+			t.Errorf("it shows %+v, not %+v", got, w)
+		}
+	}
+
+	t.Run("repeated it adds what is missing", func(t *testing.T) {
+		before, err := os.ReadFile(file("n1.pem"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		again := decode[[]certFile](t, d.must(append(initialize, "n1=localhost,n3=10.0.0.3")...))
+		var added []string
+		for _, f := range again {
+			if f.Made {
+				added = append(added, filepath.Base(f.File))
+			}
+		}
+		if after, err := os.ReadFile(file("n1.pem")); !slices.Equal(added, []string{"n3.pem", "n3-key.pem"}) || string(after) != string(before) {
+			t.Errorf("it made %v; n1.pem: %v", added, err)
+		}
+	})
+	t.Run("what is there must fit", func(t *testing.T) {
+		for nodes, says := range map[string]string{"n1=10.0.0.9": "not valid for 10.0.0.9", "operator=10.0.0.9": "somebody else"} {
+			if got := d.run(append(initialize, nodes)...); got.code != exitError || !strings.Contains(got.stderr, says) {
+				t.Errorf("%s: exit code %d, %s", nodes, got.code, got.stderr)
+			}
+		}
+		if err := os.Remove(file("ca-key.pem")); err != nil {
+			t.Fatal(err)
+		}
+		if got := d.run(append(initialize, "n4=h")...); got.code != exitError || !strings.Contains(got.stderr, "without "+file("ca-key.pem")) {
+			t.Errorf("without the key of the CA: exit code %d, %s", got.code, got.stderr)
+		}
+	})
+}
+
+func TestCertIssue(t *testing.T) {
+	d := newDesk(t)
+	dir, file := certDir(t)
+	if got := d.run("cert", "issue", "--dir", dir, "--node", "n1=h"); got.code != exitError || !strings.Contains(got.stderr, "cert init") {
+		t.Errorf("without a CA: exit code %d, %s", got.code, got.stderr)
+	}
+	d.must("cert", "init", "--dir", dir, "--nodes", "n1=10.0.0.1")
+	show := func(name string) shownCert {
+		t.Helper()
+		return decode[[]shownCert](t, d.must("cert", "show", file(name), "--output", "json"))[0]
+	}
+	issue := func(args string) outcome {
+		t.Helper()
+		return d.run(append([]string{"cert", "issue", "--dir", dir}, strings.Fields(args)...)...)
+	}
+
+	if got := issue("--client mail --role app --days 30"); got.code != exitOK || !strings.Contains(got.stdout, "mail-key.pem") {
+		t.Fatalf("exit code %d, %s%s", got.code, got.stdout, got.stderr)
+	}
+	mail, n1 := show("mail.pem"), show("n1.pem")
+	if mail.Role != "app" || len(mail.Hosts) > 0 || n1.ExpiresAtMs-mail.ExpiresAtMs < 330*24*3600*1000 {
+		t.Errorf("%+v", mail)
+	}
+	before, err := os.ReadFile(file("n1-key.pem"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := issue("--node n1=10.0.0.1"); got.code != exitError || !strings.Contains(got.stderr, "--renew") {
+		t.Errorf("over another: exit code %d, %s", got.code, got.stderr)
+	}
+	if got := issue("--node n1 --renew --days 400"); got.code != exitOK {
+		t.Errorf("exit code %d, %s", got.code, got.stderr)
+	}
+	if after, err := os.ReadFile(file("n1-key.pem")); err != nil || string(after) == string(before) {
+		t.Errorf("the key stayed: %v", err)
+	}
+	if renewed := show("n1.pem"); !slices.Equal(renewed.Hosts, n1.Hosts) || renewed.ExpiresAtMs <= n1.ExpiresAtMs {
+		t.Errorf("renewed to %+v", renewed)
+	}
+	for args, says := range map[string]string{
+		"--client n1 --role app --renew":      "somebody else",
+		"--client mail --role app":            "--renew",
+		"--client new --role app --renew":     "no such file",
+		"--client mail --role node":           "--role",
+		"--client ca --role app --renew":      "cannot be the name",
+		"--client ca-key --role app":          "cannot be the name",
+		"--client ../x --role app":            "cannot be the name",
+		"--client c --role app --dir=~/certs": "write the whole path",
+		"--node n9":                           "id=host",
+		"--node n9=a --node n8=b":             "2 nodes",
+		"--node n9=a --client c":              "exclude each other",
+		"--node n9=a --role app":              "exclude each other",
+		"--client c --role app --days 0":      "--days",
+		"--client c --role app --days 99999":  "--days",
+	} {
+		if got := issue(args); got.code == exitOK || !strings.Contains(got.stderr, says) {
+			t.Errorf("%s: exit code %d, %s, want %q", args, got.code, got.stderr, says)
+		}
+	}
+	if _, err := certs.OpenAuthority(file("ca.pem"), file("ca-key.pem")); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestServeTakesCertificates(t *testing.T) {
+	d := newDesk(t)
+	dir, file := certDir(t)
+	d.must("cert", "init", "--dir", dir, "--nodes", "n1=10.0.0.1,n2=10.0.0.2")
+	d.env = serveEnv()
+	d.env["HOLDFAST_ADDR"], d.env["HOLDFAST_HTTP_ADDR"] = "0.0.0.0:7501", "0.0.0.0:8501"
+	d.env["HOLDFAST_TLS_CA"], d.env["HOLDFAST_TLS_CERT"] = file("ca.pem"), file("n1.pem")
+	config := writeConfig(t, "tls-key: "+file("n1-key.pem")+"\n")
+	if got := served(t, d, "--config", config).TLS; got != (certs.Files{CA: file("ca.pem"), Cert: file("n1.pem"), Key: file("n1-key.pem")}) {
+		t.Errorf("the node has %+v", got)
+	}
+	authority, err := certs.OpenAuthority(file("ca.pem"), file("ca-key.pem"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	ended, err := authority.Issue(certs.Subject{Name: "n1", Role: certs.RoleNode}, nil, -time.Minute)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := ended.Create(file("ended.pem"), file("ended-key.pem")); err != nil {
+		t.Fatal(err)
+	}
+	for _, test := range []struct {
+		args, says string
+		code       int
+	}{
+		{"", "HOLDFAST_TLS_CA: a node needs all of --tls-ca", exitUsage},
+		{"--tls-cert " + file("n2.pem") + " --tls-key " + file("n2-key.pem"), `is for "n2" with the role node`, exitUsage},
+		{"--tls-cert " + file("operator.pem") + " --tls-key " + file("operator-key.pem"), "the role operator", exitUsage},
+		// These pass: the files are being replaced, are mounted late, or the clock is not set yet.
+		{"--tls-key " + file("n2-key.pem"), "is not the key of", exitError},
+		{"--tls-key " + file("not-there.pem"), "not-there.pem", exitError},
+		{"--tls-cert " + file("ended.pem") + " --tls-key " + file("ended-key.pem"), "set the clock", exitError},
+	} {
+		if got := d.run(append([]string{"serve"}, strings.Fields(test.args)...)...); got.code != test.code || !strings.Contains(got.stderr, test.says) {
+			t.Errorf("%s: exit code %d, %s, want %d and %q", test.args, got.code, got.stderr, test.code, test.says)
+		}
+	}
+}
+
+// TestCommandsSayWhoCalls calls a server over TLS, as real commands do.
+func TestCommandsSayWhoCalls(t *testing.T) {
+	d := newDesk(t)
+	dir, file := certDir(t)
+	d.must("cert", "init", "--dir", dir, "--nodes", "n1=localhost")
+	token := filepath.Join(t.TempDir(), "token")
+	if err := os.WriteFile(token, []byte("t-1\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	node, err := certs.Open(certs.Files{CA: file("ca.pem"), Cert: file("n1.pem"), Key: file("n1-key.pem")})
+	if err != nil {
+		t.Fatal(err)
+	}
+	callers := make(chan string, 1)
+	server := grpc.NewServer(
+		grpc.Creds(credentials.NewTLS(&tls.Config{
+			MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{*node.Certificate()}, ClientCAs: node.Roots(), ClientAuth: tls.VerifyClientCertIfGiven,
+		})),
+		grpc.UnaryInterceptor(func(ctx context.Context, _ any, _ *grpc.UnaryServerInfo, _ grpc.UnaryHandler) (any, error) {
+			who := metadata.ValueFromIncomingContext(ctx, "authorization")
+			if p, _ := peer.FromContext(ctx); len(p.AuthInfo.(credentials.TLSInfo).State.PeerCertificates) > 0 {
+				who = append(who, p.AuthInfo.(credentials.TLSInfo).State.PeerCertificates[0].Subject.CommonName)
+			}
+			callers <- strings.Join(who, ",")
+			return &pb.ClusterStatusResponse{}, nil
+		}))
+	pb.RegisterAdminServer(server, pb.UnimplementedAdminServer{})
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	go server.Serve(listener)
+	defer server.Stop()
+
+	_, port, _ := net.SplitHostPort(listener.Addr().String())
+	t.Setenv("HOLDFAST_ADDRS", "localhost:"+port)
+	t.Setenv("HOLDFAST_TLS_CA", file("ca.pem"))
+	for _, test := range []struct {
+		args  string
+		token string
+		want  string
+	}{
+		{"--tls-cert " + file("operator.pem") + " --tls-key " + file("operator-key.pem"), "", "operator"},
+		{"--token-file " + token, "", "Bearer t-1"},
+		{"", "t-2", "Bearer t-2"},
+		{"--token-file " + token, "t-2", "Bearer t-1"},
+	} {
+		t.Setenv("HOLDFAST_TOKEN", test.token)
+		var stdout, stderr bytes.Buffer
+		code := run(t.Context(), append([]string{"cluster", "status"}, strings.Fields(test.args)...), strings.NewReader(""), &stdout, &stderr)
+		if code != exitOK {
+			t.Fatalf("%s: exit code %d, %s", test.args, code, &stderr)
+		}
+		if got := <-callers; got != test.want {
+			t.Errorf("%s with the token %q: called by %q, not %q", test.args, test.token, got, test.want)
+		}
+	}
+}

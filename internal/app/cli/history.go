@@ -1,0 +1,150 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-registry/holdfast/internal/core/journal"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+func (a *app) processHistory() *cobra.Command {
+	return &cobra.Command{
+		Use:   "history ID",
+		Short: "Show or export the journal of a job",
+		Long: `Shows the journal of a job, oldest entry first: the results, retries and failures of its
+steps, and its timers, signals and questions. Long values are cut. After a continue it
+shows the job's current life, with the entries that were kept.
+
+With --output json it prints {"record": ..., "events": [...]} with every event in full.
+worktest.Replay runs new code against such a file. The file contains the job's input
+and all step results, so check it for secrets before you commit it.`,
+		Example: `  holdfast process history order-17
+  holdfast process history order-17 --output json > testdata/order.json`,
+		Args: one("process id"),
+		RunE: a.calls(func(ctx context.Context, s server, args []string) error {
+			history, err := readHistory(ctx, s, args[0])
+			if err != nil {
+				return err
+			}
+			return a.emit(history, func(t *table) { historyRows(t, &history) })
+		}),
+	}
+}
+
+// maxHistoryReads bounds how often readHistory catches up with a job that keeps changing.
+const maxHistoryReads = 5
+
+// readHistory returns a record with all events of the same life. No call reads both at once, so it
+// reads the record before and after the events, until it is unchanged. For a job that never holds
+// still, the events may be newer than the record, but never older.
+func readHistory(ctx context.Context, r registry.Registry, id string) (journal.History, error) {
+	record, err := r.GetProcess(ctx, id)
+	if err != nil {
+		return journal.History{}, err
+	}
+	events := []registry.ProcessEvent{}
+	for read := 1; read <= maxHistoryReads; read++ {
+		more, readErr := collect(ctx, func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.ProcessEvent], error) {
+			return r.EventsAfter(ctx, id, uint64(len(events)), page)
+		})
+		if readErr != nil && registry.CodeOf(readErr) != registry.CodeLifeEnded {
+			return journal.History{}, readErr
+		}
+		after, err := r.GetProcess(ctx, id)
+		switch events = append(events, more...); {
+		case err != nil:
+			return journal.History{}, err
+		case readErr != nil || after.Life != record.Life:
+			events = events[:0]
+		case after.Revision == record.Revision || read == maxHistoryReads:
+			return journal.History{Record: record, Events: events}, nil
+		}
+		record = after
+	}
+	return journal.History{}, registry.Errorf(registry.CodeOverloaded, registry.Fields{},
+		"`%s` was continued or registered again while its history was read", id)
+}
+
+// The widths in bytes at which the table cuts user text.
+const (
+	maxNameBytes   = 80
+	maxDetailBytes = 120
+)
+
+func historyRows(t *table, history *journal.History) {
+	rows := 0
+	row := func(atMs uint64, what, name, detail string) {
+		if rows++; rows == 1 {
+			t.row("TIME", "WHAT", "NAME", "DETAIL")
+		}
+		t.row(atTime(atMs), shorten(what, maxNameBytes), cmp.Or(shorten(name, maxNameBytes), "-"), cmp.Or(detail, "-"))
+	}
+	for i := range history.Events {
+		event := &history.Events[i]
+		if entry := journal.Parse(event); entry != nil {
+			line := entry.Describe()
+			row(event.OccurredAtMs, string(line.Kind), line.Name, lineDetail(&line))
+		} else if end := event.Semantics.Terminal; end != nil {
+			output := &end.AwaitOutput
+			row(event.OccurredAtMs, end.State.String(), "", cmp.Or(errorText(output.Code, output.Message), valueText(output.Value)))
+		}
+	}
+	if rows == 0 {
+		t.line("the journal is empty")
+	}
+}
+
+// lineDetail joins the facts that a line has. It names no kind but those whose facts need a label,
+// so that it also shows the entries of a newer worker.
+func lineDetail(line *journal.Line) string {
+	var parts []string
+	add := func(has bool, text string) {
+		if has {
+			parts = append(parts, text)
+		}
+	}
+	add(line.Question > 0, fmt.Sprint("question ", line.Question))
+	add(line.Ordinal > 0, fmt.Sprint("signal ", line.Ordinal))
+	if line.Error != nil {
+		text := errorText(line.Error.Code, line.Error.Message)
+		if line.Attempts > 0 {
+			text = fmt.Sprintf("attempt %d: %s", line.Attempts, text)
+		}
+		add(text != "", text)
+	}
+	add(line.Kind == journal.KindRetry && line.Error == nil, "snoozed")
+	add(len(line.Value) > 0, valueText(line.Value))
+	label := "due "
+	if line.Kind == journal.KindRetry {
+		label = "next attempt "
+	}
+	add(line.DueMs > 0, label+atTime(line.DueMs))
+	return strings.Join(parts, "; ")
+}
+
+func valueText(value registry.JSON) string { return shorten(compact(value), maxDetailBytes) }
+
+func errorText(code, message string) string {
+	return shorten(codeAndMessage(code, message), maxDetailBytes)
+}
+
+func codeAndMessage(code, message string) string {
+	if code == "" || message == "" {
+		return code + message
+	}
+	return code + ": " + message
+}
+
+// shorten cuts a text to a number of bytes, and marks the cut.
+func shorten(text string, limit int) string {
+	if len(text) <= limit {
+		return text
+	}
+	return rules.CutText(text, limit) + "…"
+}

@@ -1,0 +1,148 @@
+package cli
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/holdfast-registry/holdfast/client"
+	"github.com/holdfast-registry/holdfast/internal/app/node"
+	"github.com/holdfast-registry/holdfast/internal/core/certs"
+	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// TestNothingFailsWhileCredentialsAreRenewed lives two years in seconds: certificates and
+// tokens end soon, and are renewed by the commands of docs/operations/security.md. In between another
+// CA takes over. Two programs work all the time.
+func TestNothingFailsWhileCredentialsAreRenewed(t *testing.T) {
+	t.Parallel()
+	const (
+		life = 12 * time.Second
+		ttl  = "12s"
+		// read is when nodes and clients have read changed files, of which no event tells.
+		read = 2 * time.Second
+	)
+	place := t.TempDir()
+	used, next := filepath.Join(place, "certs"), filepath.Join(place, "next")
+	file := func(name string) string { return filepath.Join(used, name+".pem") }
+	files := func(name string) certs.Files {
+		return certs.Files{CA: file("ca"), Cert: file(name), Key: file(name + "-key")}
+	}
+	check := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	must := func(args ...string) string {
+		t.Helper()
+		var stdout, stderr bytes.Buffer
+		if code := run(t.Context(), append(args, "--output", "json"), strings.NewReader(""), &stdout, &stderr); code != exitOK {
+			t.Fatalf("holdfast %v: exit code %d, %s", args, code, stderr.String())
+		}
+		return stdout.String()
+	}
+	replace := func(path string, content []byte) {
+		t.Helper()
+		check(os.WriteFile(path+".new", content, 0o600))
+		check(os.Rename(path+".new", path))
+	}
+	makeCA := func(dir string) {
+		t.Helper()
+		must("cert", "init", "--dir", dir, "--nodes", "n1=127.0.0.1,n2=127.0.0.1,n3=127.0.0.1", "--ttl", ttl)
+		must("cert", "issue", "--dir", dir, "--client", "mail", "--role", "app", "--ttl", ttl)
+	}
+	makeCA(used)
+	nodes := nodetest.Start(t, 3, func(c *node.Config) { c.TLS = files(c.ID) })
+	operator := func(args ...string) string {
+		t.Helper()
+		own := files("operator")
+		return must(append(args, "--addrs", strings.Join(nodes.Addrs(), ","), "--tls-ca", own.CA, "--tls-cert", own.Cert, "--tls-key", own.Key)...)
+	}
+	tokenFile := filepath.Join(place, "token")
+	newToken := func() (id string) {
+		t.Helper()
+		made := decode[struct{ ID, Secret string }](t, operator("token", "create", "--name", "jobs", "--role", "app", "--ttl", ttl))
+		replace(tokenFile, []byte(made.Secret))
+		return made.ID
+	}
+	token := newToken()
+
+	var programs sync.WaitGroup
+	var stopped atomic.Bool
+	calls := map[string]*atomic.Int64{"certificate": {}, "token": {}}
+	began := time.Now()
+	for name, credentials := range map[string][]client.Option{
+		"certificate": {client.WithTLS(client.TLSFiles(files("mail")))},
+		"token":       {client.WithTLS(client.TLSFiles{CA: file("ca")}), client.WithTokenFile(tokenFile)},
+	} {
+		c, err := client.Dial(nodes.Addrs(), append(credentials, client.WithRetryTimeout(nodetest.Patience))...)
+		check(err)
+		t.Cleanup(func() { c.Close() })
+		programs.Go(func() {
+			for i := 0; !stopped.Load(); i++ {
+				if _, err := c.RegisterProcess(t.Context(), drillProcess(fmt.Sprint(name, i))); err != nil {
+					t.Errorf("after %v, the program with a %s: %v", time.Since(began), name, err)
+					return
+				}
+				calls[name].Add(1)
+				time.Sleep(10 * time.Millisecond)
+			}
+		})
+	}
+
+	for season := range 3 {
+		time.Sleep(life / 3)
+		if season == 1 {
+			// Another CA: first everybody trusts both, then all have certificates of the new
+			// one, then nobody trusts the old one.
+			makeCA(next)
+			both, err := os.ReadFile(file("ca"))
+			check(err)
+			ca, err := os.ReadFile(filepath.Join(next, "ca.pem"))
+			check(err)
+			replace(file("ca"), append(both, ca...))
+			time.Sleep(read)
+			made, err := filepath.Glob(filepath.Join(next, "*.pem"))
+			check(err)
+			for _, path := range made {
+				if name := filepath.Base(path); name != "ca.pem" {
+					content, err := os.ReadFile(path)
+					check(err)
+					replace(filepath.Join(used, name), content)
+				}
+			}
+			time.Sleep(read)
+			replace(file("ca"), ca)
+		} else {
+			for _, id := range []string{"n1", "n2", "n3"} {
+				must("cert", "issue", "--dir", used, "--node", id, "--renew", "--ttl", ttl)
+			}
+			must("cert", "issue", "--dir", used, "--client", "mail", "--role", "app", "--renew", "--ttl", ttl)
+			must("cert", "issue", "--dir", used, "--client", "operator", "--role", "operator", "--renew", "--ttl", ttl)
+		}
+		old := token
+		token = newToken()
+		time.Sleep(read)
+		operator("token", "revoke", old)
+	}
+	time.Sleep(life / 3) // until all has ended that came before the last renewal
+	stopped.Store(true)
+	programs.Wait()
+	for name, n := range calls {
+		if n.Load() < 100 {
+			t.Errorf("the program with a %s made %d calls in %v", name, n.Load(), time.Since(began))
+		}
+	}
+	status := decode[registry.ClusterStatus](t, operator("cluster", "status"))
+	if len(status.Members) != 3 {
+		t.Errorf("%+v", status)
+	}
+}

@@ -1,0 +1,165 @@
+package node
+
+import (
+	"bytes"
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"log"
+	"log/slog"
+	"net"
+	"net/http"
+	"net/http/pprof"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/collectors"
+	"github.com/prometheus/client_golang/prometheus/promhttp"
+
+	"github.com/holdfast-registry/holdfast/internal/app/console"
+	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/transport"
+	"github.com/holdfast-registry/holdfast/transport/httpapi"
+)
+
+// newMetrics does not use Prometheus's global registry, which would mix the
+// nodes of one process.
+func (n *Node) newMetrics() *prometheus.Registry {
+	ready := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "holdfast_ready", Help: "Whether linearizable reads are answered through this node, as the health service says.",
+	}, func() float64 {
+		select {
+		case <-n.stopping:
+			return 0
+		default:
+		}
+		if n.ready.Load() {
+			return 1
+		}
+		return 0
+	})
+	info := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "holdfast_node_info", Help: "Always 1; the labels are the node's id and the version it runs.",
+		ConstLabels: prometheus.Labels{"node": n.config.ID, "version": n.config.Version},
+	}, func() float64 { return 1 })
+	certificate := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "holdfast_certificate_end_timestamp_seconds", Help: "When the node's certificate or its CA ends, 0 without one.",
+	}, func() float64 {
+		if n.certificates == nil {
+			return 0
+		}
+		return float64(n.certificates.Expires().Unix())
+	})
+	metrics := prometheus.NewRegistry()
+	metrics.MustRegister(n.Node, certificate, n.calls, ready, info,
+		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	return metrics
+}
+
+// Metrics returns the metrics of /metrics. It can be registered with another
+// Prometheus registry.
+func (n *Node) Metrics() *prometheus.Registry { return n.metrics }
+
+func (n *Node) serveHTTP(ctx context.Context) error {
+	if n.config.HTTPAddr == "" {
+		return nil
+	}
+	var listen net.ListenConfig
+	socket, err := listen.Listen(ctx, "tcp", n.config.HTTPAddr)
+	if err != nil {
+		return fmt.Errorf("node %s: HTTP: %w", n.config.ID, err)
+	}
+	n.httpAddr = socket.Addr().String()
+	// Go's profiles extend the time to write by that which they take.
+	n.http = &http.Server{Handler: n.handler(), ErrorLog: log.New(httpLog{n.logger}, "", 0), ReadHeaderTimeout: 5 * time.Second, WriteTimeout: 10 * time.Second, IdleTimeout: time.Minute}
+	socket = n.listener.HTTP(n.http, socket)
+	if n.certificates != nil {
+		socket = tls.NewListener(socket, &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
+			return transport.ClientTLS(n.certificates, "http/1.1"), nil
+		}})
+	}
+	n.serving.Go(func() {
+		if err := n.http.Serve(socket); err != nil && !errors.Is(err, http.ErrServerClosed) {
+			n.logger.Error("HTTP server ended", "error", err)
+		}
+	})
+	return nil
+}
+
+// httpLog takes the lines of net/http into the node's log.
+type httpLog struct{ logger *slog.Logger }
+
+func (l httpLog) Write(line []byte) (int, error) {
+	level := slog.LevelWarn
+	if bytes.HasPrefix(line, []byte("http: TLS handshake error")) {
+		level = slog.LevelDebug // who has the wrong port tries again many times a second
+	}
+	l.logger.Log(context.Background(), level, "HTTP server", "line", string(bytes.TrimSpace(line)))
+	return len(line), nil
+}
+
+func (n *Node) handler() http.Handler {
+	mux := http.NewServeMux()
+	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "ok") })
+	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, r *http.Request) {
+		ctx, cancel := context.WithTimeout(r.Context(), readyTimeout)
+		defer cancel()
+		if err := n.checkReady(ctx); err != nil {
+			reason := "not ready"
+			if n.mayRead(r, registry.RoleObserver) == nil {
+				reason += ": " + err.Error()
+			}
+			http.Error(w, reason, http.StatusServiceUnavailable)
+			return
+		}
+		fmt.Fprintln(w, "ready")
+	})
+	api := tracing{n.config.Tracing}.http(httpapi.Prefix, httpapi.New(n.public))
+	mux.Handle(httpapi.Prefix, api)
+	mux.Handle("POST "+console.JournalPrefix, console.JournalHandler(api))
+	mux.Handle("GET "+console.Prefix, console.Handler())
+	mux.Handle("GET /{$}", http.RedirectHandler(console.Prefix, http.StatusFound))
+	mux.Handle("GET /metrics", n.only(registry.RoleObserver, promhttp.HandlerFor(n.metrics, promhttp.HandlerOpts{})))
+	if n.config.Pprof {
+		profiles := http.NewServeMux()
+		profiles.HandleFunc("/debug/pprof/", pprof.Index)
+		profiles.HandleFunc("/debug/pprof/cmdline", pprof.Cmdline)
+		profiles.HandleFunc("/debug/pprof/profile", pprof.Profile)
+		profiles.HandleFunc("/debug/pprof/symbol", pprof.Symbol)
+		profiles.HandleFunc("/debug/pprof/trace", pprof.Trace)
+		mux.Handle("/debug/pprof/", n.only(registry.RoleOperator, profiles))
+	}
+	return mux
+}
+
+// only serves callers of a role, and operators. Without certificates that is
+// everybody.
+func (n *Node) only(role registry.Role, handler http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		err := n.mayRead(r, role)
+		switch registry.CodeOf(err) {
+		case 0:
+			handler.ServeHTTP(w, r)
+		case registry.CodePermissionDenied:
+			http.Error(w, err.Error(), http.StatusForbidden)
+		case registry.CodeUnauthenticated:
+			w.Header().Set("WWW-Authenticate", "Bearer")
+			http.Error(w, err.Error(), http.StatusUnauthorized)
+		default:
+			http.Error(w, err.Error(), http.StatusServiceUnavailable)
+		}
+	})
+}
+
+// mayRead checks the caller of an HTTP request.
+func (n *Node) mayRead(r *http.Request, role registry.Role) error {
+	if n.certificates == nil {
+		return nil
+	}
+	caller, err := transport.CallerOfHTTP(n.Node, n.certificates, r)
+	if err == nil && caller.Role != registry.RoleOperator && caller.Role != role {
+		err = registry.Errorf(registry.CodePermissionDenied, registry.Fields{}, "%s has the role %s, and this needs %s", caller.Name, caller.Role, role)
+	}
+	return err
+}

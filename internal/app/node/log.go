@@ -1,0 +1,116 @@
+package node
+
+import (
+	"bytes"
+	"io"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// LogLevels are the levels of a log, by name.
+var LogLevels = map[string]slog.Level{"debug": slog.LevelDebug, "info": slog.LevelInfo, "warn": slog.LevelWarn, "error": slog.LevelError}
+
+// recentLogBytes is how much of the log is kept in memory, for Diagnose.
+const recentLogBytes = 1 << 20
+
+// Log is where a node writes its log. Its level can be changed meanwhile, and the
+// last lines are kept. It is safe for concurrent use.
+type Log struct {
+	handler    slog.Handler
+	out        io.Writer
+	configured slog.Level
+	level      slog.LevelVar
+
+	mu sync.Mutex
+	// reset sets the level back.
+	reset *time.Timer
+	// recent holds the last bytes; next is where the next one goes once it is full.
+	recent []byte
+	next   int
+}
+
+// NewLog writes lines of this level and above to out, as JSON or as text.
+func NewLog(out io.Writer, level slog.Level, json bool) *Log {
+	l := &Log{out: out, configured: level}
+	l.level.Set(level)
+	options := &slog.HandlerOptions{Level: &l.level}
+	if json {
+		l.handler = slog.NewJSONHandler(logWriter{l}, options)
+	} else {
+		l.handler = slog.NewTextHandler(logWriter{l}, options)
+	}
+	return l
+}
+
+// Logger returns a logger that writes here.
+func (l *Log) Logger() *slog.Logger { return slog.New(l.handler) }
+
+// logWriter gets one line with each Write.
+type logWriter struct{ l *Log }
+
+func (w logWriter) Write(line []byte) (int, error) {
+	w.l.keep(line)
+	return w.l.out.Write(line)
+}
+
+func (l *Log) keep(line []byte) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	line = line[max(0, len(line)-recentLogBytes):]
+	if room := recentLogBytes - len(l.recent); room > 0 {
+		n := min(room, len(line))
+		l.recent = append(l.recent, line[:n]...)
+		line = line[n:]
+	}
+	for len(line) > 0 {
+		n := copy(l.recent[l.next:], line)
+		l.next = (l.next + n) % len(l.recent)
+		line = line[n:]
+	}
+}
+
+// Recent returns the last lines.
+func (l *Log) Recent() []byte {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	lines := append(bytes.Clone(l.recent[l.next:]), l.recent[:l.next]...)
+	if len(l.recent) == recentLogBytes {
+		// The first line has lost its beginning.
+		lines = lines[bytes.IndexByte(lines, '\n')+1:]
+	}
+	return lines
+}
+
+// SetLevel changes the level until the time is over, or for good with 0. An empty
+// one is the configured one.
+func (l *Log) SetLevel(name string, during time.Duration) error {
+	level, ok := LogLevels[name]
+	if name == "" {
+		level = l.configured
+	} else if !ok {
+		return registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "level"}, "%q is none of debug, info, warn and error", rules.CutText(name, 32))
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.reset != nil {
+		l.reset.Stop()
+		l.reset = nil
+	}
+	l.level.Set(level)
+	if during > 0 && level != l.configured {
+		var reset *time.Timer
+		reset = time.AfterFunc(during, func() {
+			l.mu.Lock()
+			defer l.mu.Unlock()
+			if l.reset == reset {
+				l.level.Set(l.configured)
+			}
+		})
+		l.reset = reset
+	}
+	return nil
+}

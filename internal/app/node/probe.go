@@ -1,0 +1,135 @@
+package node
+
+import (
+	"context"
+	"slices"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/peer"
+	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"github.com/holdfast-registry/holdfast/cluster"
+	"github.com/holdfast-registry/holdfast/internal/core/probe"
+	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/transport/pb"
+	"github.com/holdfast-registry/holdfast/transport/wire"
+)
+
+// breakKit is the URL of the `holdfast break` that has started this node, or empty.
+type breakKit string
+
+// clock returns nil, which is the clock of the system, without a kit.
+func (k breakKit) clock() cluster.Clock {
+	if k == "" {
+		return nil
+	}
+	return kitClock{cluster.SystemClock(), string(k)}
+}
+
+type kitClock struct {
+	cluster.Clock
+	url string
+}
+
+func (c kitClock) WallMs() uint64 {
+	return c.Clock.WallMs() + uint64(probe.ClockOffset(c.url).Milliseconds())
+}
+
+// observer returns the interceptor that reports the calls of clients, nil without a kit.
+func (k breakKit) observer() grpc.UnaryServerInterceptor {
+	if k == "" {
+		return nil
+	}
+	return func(ctx context.Context, request any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
+		caller := ""
+		if from, ok := peer.FromContext(ctx); ok && from.Addr != nil {
+			caller = from.Addr.String()
+		}
+		if _, ok := request.(*pb.ClaimNextRequest); ok {
+			probe.Send(string(k), probe.Report{Event: probe.Asked, Peer: caller})
+		}
+		answer, err := handle(ctx, request)
+		if reports := reportsOf(request, answer, err); len(reports) > 0 {
+			for i := range reports {
+				reports[i].Peer = caller
+			}
+			probe.Send(string(k), reports...)
+		}
+		return answer, err
+	}
+}
+
+// reportsOf tells what a call did to jobs and their leases.
+func reportsOf(request, answer any, err error) (reports []probe.Report) {
+	if err != nil {
+		if refusal, ok := wire.ErrorFromStatus(err); ok && refusal.Code == registry.CodeFenced {
+			return []probe.Report{{Event: probe.Refused, Job: refusal.Fields.ProcessID}}
+		}
+		return nil
+	}
+	switch m := request.(type) {
+	case *pb.BatchRequest:
+		for i, operation := range m.GetOperations() {
+			operation.ProtoReflect().Range(func(_ protoreflect.FieldDescriptor, inner protoreflect.Value) bool {
+				reports = append(reports, reportsOf(inner.Message().Interface(), answer.(*pb.BatchResponse).GetAnswers()[i], nil)...)
+				return true
+			})
+		}
+	case *pb.RegisterProcessRequest:
+		reports = append(reports, probe.Report{Event: probe.Submitted, Job: m.GetRegistration().GetId()})
+	case *pb.ClaimNextRequest:
+		for _, claim := range answer.(*pb.ClaimNextResponse).GetClaims() {
+			reports = append(reports, granted(claim.GetLease(), claim.GetRecord().GetRegistration().GetIdentity().GetKind(), m.GetTtlMs()))
+		}
+	case *pb.ClaimProcessLeaseRequest, *pb.ReclaimProcessLeaseRequest:
+		if lease := acquired(answer); lease != nil {
+			reports = append(reports, granted(lease, "", m.(interface{ GetTtlMs() uint64 }).GetTtlMs()))
+		}
+	case *pb.RenewProcessLeaseRequest:
+		reports = append(reports, probe.Report{Event: probe.Renewed, TTLMs: m.GetTtlMs()})
+	case *pb.FinishProcessesRequest:
+		for i, end := range m.GetEnds() {
+			if slices.ContainsFunc(answer.(*pb.FinishProcessesResponse).GetRefused(), func(r *pb.RefusedEnd) bool { return r.GetIndex() == uint64(i) }) {
+				reports = append(reports, probe.Report{Event: probe.Refused, Job: end.GetProcessId()})
+			} else {
+				reports = append(reports, probe.Report{Event: probe.Released, Job: end.GetProcessId(), LeaseToken: end.GetFence().GetLeaseToken()})
+			}
+		}
+	case *pb.AppendEventRequest:
+		reports = append(reports, wrote(m, m.GetRequest().GetEventType()))
+	case *pb.RequestProcessAbandonRequest: // anybody may ask for that
+	case interface {
+		GetCompletion() *pb.ProcessLeaseCompletion
+	}:
+		reports = append(reports, probe.Report{Event: probe.Released, Job: m.GetCompletion().GetProcessId(), LeaseToken: m.GetCompletion().GetLeaseToken()})
+	case fencedWrite:
+		reports = append(reports, wrote(m, ""))
+	}
+	return reports
+}
+
+type fencedWrite interface {
+	GetProcessId() string
+	GetFence() *pb.Fence
+}
+
+func wrote(write fencedWrite, eventType string) probe.Report {
+	return probe.Report{Event: probe.Wrote, Job: write.GetProcessId(), FencingToken: write.GetFence().GetFencingToken(), Name: eventType}
+}
+
+func granted(lease *pb.ProcessLease, kind string, ttlMs uint64) probe.Report {
+	return probe.Report{
+		Event: probe.Granted, Job: lease.GetProcessId(), FencingToken: lease.GetFencingToken(), LeaseToken: lease.GetLeaseToken(),
+		Name: kind, TTLMs: ttlMs, HostID: lease.GetOwner().GetLiveness().GetHostId(),
+	}
+}
+
+// acquired returns the lease in the answer to a claim, alone or in a batch.
+func acquired(answer any) *pb.ProcessLease {
+	if inBatch, ok := answer.(*pb.BatchAnswer); ok {
+		return inBatch.GetClaim().GetAcquired()
+	}
+	return answer.(interface {
+		GetOutcome() *pb.ProcessLeaseClaimOutcome
+	}).GetOutcome().GetAcquired()
+}

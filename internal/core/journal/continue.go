@@ -1,0 +1,295 @@
+package journal
+
+import (
+	"encoding/json"
+	"iter"
+	"slices"
+	"strings"
+
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// FromEnd is the value of [registry.Continuation.From] that keeps every result, and reruns the
+// recorded causes even if the handler ran steps after them.
+const FromEnd = reservedPrefix + "end"
+
+// causesForm is the raw output of a job that failed because of recorded failures.
+type causesForm struct {
+	Causes []Path `json:"causes"`
+}
+
+// RawCauses returns the value for [registry.ProcessAwaitOutput.Raw] that records a job's causes.
+func RawCauses(causes []Path) registry.JSON {
+	raw, _ := Marshal(causesForm{causes}) // strings always encode
+	return raw
+}
+
+// Plan says which events of a finished job its next generation keeps. Spec A32 and 9.6.
+type Plan struct {
+	// NoSuchStep reports that the journal has nothing by the name in From.
+	NoSuchStep bool
+	// Unsafe is set if a plain continue might repeat or lose an effect.
+	Unsafe *Unsafe
+	// NewKeys reports that steps are discarded which may have used an idempotency key.
+	NewKeys bool
+	// FailedChildren are the jobs whose failures are discarded. The failures of the Handled ones are
+	// kept: the handler ran a step afterwards, and may have done their work in another way.
+	FailedChildren, Handled []string
+
+	events []plannedEvent
+}
+
+// Unsafe explains why a continue needs an explicit starting point.
+type Unsafe struct {
+	// Failure is the first cause, or the last recorded failure if no cause is known.
+	Failure    string
+	CauseKnown bool
+	// Later are the first steps that started after it.
+	Later []string
+}
+
+type plannedEvent struct {
+	*registry.ProcessEvent
+	// Entry is empty for an event that is not part of the journal.
+	Entry     *Entry
+	discarded bool
+}
+
+// Continue plans the next generation of a job that finished with an output.
+func Continue(events iter.Seq[*registry.ProcessEvent], output *registry.ProcessAwaitOutput, how registry.Continuation, nowMs uint64) *Plan {
+	p := new(Plan)
+	named := false
+	for event := range events {
+		if _, core := rules.CoreEventType(event.EventType); core || event.Semantics.Terminal != nil || event.EventType == rules.EventProgress {
+			continue
+		}
+		e := Parse(event)
+		if e == nil {
+			e = new(Entry)
+		}
+		named = named || e.named()
+		p.events = append(p.events, plannedEvent{ProcessEvent: event, Entry: e})
+	}
+	cut := len(p.events)
+	switch {
+	case how.Restart:
+		cut, p.NewKeys = 0, named
+	case how.From != "" && how.From != FromEnd:
+		if cut, p.NewKeys = p.find(how.From), named; cut < 0 {
+			cut, p.NoSuchStep = len(p.events), true
+		}
+	default:
+		p.discardCauses(output, how.From == "")
+	}
+	for i := range p.events[cut:] {
+		p.events[cut+i].discarded = true
+	}
+	p.resetUnfinished(nowMs)
+	p.discardChildFailures(nowMs)
+	return p
+}
+
+// named reports whether the entry is identified by a path.
+func (e *Entry) named() bool { return e.Path != "" && e.Kind != KindCounted }
+
+// find returns the index of the first event that belongs to a name, or -1. Retries count only if
+// there is nothing else, so that results which other goroutines recorded meanwhile are kept.
+func (p *Plan) find(name string) int {
+	retry := -1
+	for i, event := range p.events {
+		found := event.label() == name
+		for path := event.Entry.Path; event.Entry.named() && path != "" && !found; path = path.Parent() {
+			found = path.String() == name
+		}
+		if found && event.Entry.Kind != KindRetry {
+			return i
+		}
+		if found && retry < 0 {
+			retry = i
+		}
+	}
+	return retry
+}
+
+// outcomes returns the outcomes that are kept so far.
+func (p *Plan) outcomes() map[Path]*plannedEvent {
+	outcomes := make(map[Path]*plannedEvent)
+	for i := range p.events {
+		event := &p.events[i]
+		if e := event.Entry; !event.discarded && (e.place == keyOutcome || e.place == keyCounted && e.N == 1) {
+			outcomes[e.Path] = event
+		}
+	}
+	return outcomes
+}
+
+// finished reports whether a path, or a step around it, has an outcome that is kept.
+func finished(outcomes map[Path]*plannedEvent, path Path) bool {
+	for ; path != ""; path = path.Parent() {
+		if outcome := outcomes[path]; outcome != nil && !outcome.discarded {
+			return true
+		}
+	}
+	return false
+}
+
+// discardCauses discards the failures that ended the job, and the interruptions and expiries after
+// which no step started. With check it also looks for what makes that unsafe.
+func (p *Plan) discardCauses(output *registry.ProcessAwaitOutput, check bool) {
+	outcomes := p.outcomes()
+	var recorded causesForm
+	if output != nil {
+		_ = json.Unmarshal(output.Raw, &recorded) // other outputs have no causes
+	}
+	var first *plannedEvent
+	for causes := recorded.Causes; len(causes) > 0; causes = causes[1:] {
+		if cause := outcomes[causes[0]]; cause != nil && cause.Entry.Failure() && !cause.discarded {
+			cause.discarded, causes = true, append(causes, cause.Entry.Causes...)
+			if first == nil || cause.Sequence < first.Sequence {
+				first = cause
+			}
+		}
+	}
+	if check && first != nil {
+		if later := p.startedAfter(first, outcomes); len(later) > 0 {
+			p.Unsafe = &Unsafe{Failure: first.label(), CauseKnown: true, Later: later}
+		}
+	}
+	actedOn := uint64(0)
+	for _, event := range p.events {
+		actedOn = max(actedOn, event.after(outcomes))
+	}
+	for i := range slices.Backward(p.events) {
+		switch event, e := &p.events[i], p.events[i].Entry; {
+		case !e.Failure() || event.discarded || outcomes[e.Path] != event || finished(outcomes, e.Path.Parent()):
+		case e.Kind != KindFailure && event.Sequence > actedOn && !e.Followed:
+			event.discarded = true
+		case check && first == nil && p.Unsafe == nil && e.Kind != KindExpired:
+			p.Unsafe = &Unsafe{Failure: event.label(), Later: p.startedAfter(event, outcomes)}
+		}
+	}
+}
+
+// after returns the sequence of the latest failure that was recorded when a step started, or 0.
+func (e *plannedEvent) after(outcomes map[Path]*plannedEvent) uint64 {
+	// A later failure under that path comes from a generation that ran the failed step again.
+	if failure := outcomes[e.Entry.After]; failure != nil && failure.Entry.Failure() && failure.Sequence < e.Sequence {
+		return failure.Sequence
+	}
+	return 0
+}
+
+// startedAfter lists the steps that started after a failure and will not run again.
+func (p *Plan) startedAfter(failure *plannedEvent, outcomes map[Path]*plannedEvent) []string {
+	return p.labels(func(event *plannedEvent) bool {
+		outcome := outcomes[event.Entry.Path]
+		return event.after(outcomes) >= failure.Sequence && (outcome == nil || !outcome.discarded)
+	})
+}
+
+// resetUnfinished gives the steps without an outcome their attempts back, and has the questions
+// without an outcome sent again if their time is over.
+func (p *Plan) resetUnfinished(nowMs uint64) {
+	outcomes, closings := p.outcomes(), p.closings()
+	lastRounds := make(map[Path]*Entry)
+	for i := range p.events {
+		switch event, e := &p.events[i], p.events[i].Entry; {
+		case event.discarded || finished(outcomes, e.Path):
+		case e.Kind == KindRetry:
+			event.discarded = true
+		case e.Kind == KindQuestion:
+			lastRounds[e.Path] = e
+		}
+	}
+	for path, round := range lastRounds {
+		if sent := outcomes[path.Child(SendStep(round.N))]; sent != nil && sent.Entry.Kind == KindResult {
+			reopen(sent, closings[round.Number()], nowMs)
+		}
+	}
+}
+
+func (p *Plan) closings() map[uint64]*plannedEvent {
+	closings := make(map[uint64]*plannedEvent)
+	for i, event := range p.events {
+		if event.Entry.Kind == KindClosing {
+			closings[event.Entry.Question] = &p.events[i]
+		}
+	}
+	return closings
+}
+
+// reopen discards the sending of a question that has no answer and no time left. The question
+// keeps its number, so links that were sent earlier work again.
+func reopen(sent, closing *plannedEvent, nowMs uint64) {
+	if closing == nil {
+		sent.discarded = sent.Entry.Number() <= nowMs
+	} else if closing.discarded || closing.Entry.Answer() == nil {
+		sent.discarded, closing.discarded = true, true
+	}
+}
+
+// discardChildFailures discards the failures of children, and of a deprecated Ask, after which no
+// step is kept.
+func (p *Plan) discardChildFailures(nowMs uint64) {
+	stepFollows := false
+	for i := range slices.Backward(p.events) {
+		event := &p.events[i]
+		if kind := event.Entry.Kind; event.EventType != rules.EventStep || kind == KindRetry || kind == KindSkipped || kind == KindWarning {
+			continue
+		}
+		switch line := event.Entry.Describe(); {
+		case line.Kind != kindChild:
+			if !stepFollows && !event.discarded {
+				if stepFollows = true; line.Kind == kindSent {
+					reopen(event, p.closings()[line.Question], nowMs)
+				}
+			}
+		case line.Error == nil:
+		case stepFollows:
+			p.Handled = append(p.Handled, line.Name)
+		default:
+			p.FailedChildren, event.discarded = append(p.FailedChildren, line.Name), true
+		}
+	}
+}
+
+// label is the name that the handler gave to a step, wait or signal, or the type of another event.
+// It is empty for notes and for the further events of a deprecated question.
+func (e *plannedEvent) label() string {
+	switch entry := e.Entry; {
+	case entry.named():
+		return entry.Path.String()
+	case entry.Kind == KindClosing || entry.place == keyNote || entry.Kind == KindCounted && strings.HasPrefix(entry.Name, rules.AskedStep):
+		return ""
+	case entry.Name == "":
+		return e.EventType
+	}
+	return strings.TrimPrefix(e.Entry.Name, rules.QuestionStep)
+}
+
+func (p *Plan) labels(wanted func(*plannedEvent) bool) (labels []string) {
+	for i := 0; i < len(p.events) && len(labels) < registry.MaxPreviewed; i++ {
+		if label := rules.CutText(p.events[i].label(), registry.MaxReplayKeyBytes); label != "" && wanted(&p.events[i]) && !slices.Contains(labels, label) {
+			labels = append(labels, label)
+		}
+	}
+	return labels
+}
+
+// Kept returns the first names among the kept events, each once.
+func (p *Plan) Kept() []string { return p.labels(func(e *plannedEvent) bool { return !e.discarded }) }
+
+// Discarded returns the first names among the discarded events, each once.
+func (p *Plan) Discarded() []string {
+	return p.labels(func(e *plannedEvent) bool { return e.discarded })
+}
+
+// Events yields the sequence of each event that could be kept, and whether it is.
+func (p *Plan) Events(yield func(sequence uint64, kept bool) bool) {
+	for _, event := range p.events {
+		if !yield(event.Sequence, !event.discarded) {
+			return
+		}
+	}
+}

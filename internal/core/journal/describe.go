@@ -1,0 +1,88 @@
+package journal
+
+import (
+	"cmp"
+	"strconv"
+	"strings"
+
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// SleepStep is the counted step in which the deprecated Sleep records its deadline.
+const SleepStep = "work.sleep"
+
+// Line describes an entry for people. It hides how the deprecated waits are built on counted steps.
+type Line struct {
+	// Kind is that of the entry, except that counted steps are a result, timer, question, "sent" or
+	// "child", and a closing is an "answer" or "closed".
+	Kind Kind `json:"kind"`
+	// Name is the display form of the path, the name of a signal, or the ID of a child.
+	Name     string        `json:"name,omitempty"`
+	Value    registry.JSON `json:"value,omitempty"`
+	Error    *Error        `json:"error,omitempty"`
+	Attempts uint64        `json:"attempts,omitempty"`
+	// DueMs is the end of a timer or backoff, or the deadline of a question.
+	DueMs    uint64 `json:"due_ms,omitempty"`
+	Question uint64 `json:"question,omitempty"`
+	// Ordinal is that of the signal which a wait took.
+	Ordinal uint64 `json:"ordinal,omitempty"`
+}
+
+// Describe returns the line for an entry.
+func (e *Entry) Describe() Line {
+	line := Line{
+		Kind: e.Kind, Name: cmp.Or(e.Path.String(), e.Signal), Value: e.Value, Error: e.Error,
+		Attempts: e.Attempts, Question: e.Question, Ordinal: e.Ordinal,
+	}
+	switch e.Kind {
+	case KindRetry, KindTimer:
+		line.DueMs = e.DueMs()
+	case KindQuestion:
+		line.Value, line.Question = nil, e.Number()
+	case KindSignal:
+		line.Name = e.Name
+	case KindClosing:
+		if line.Kind, line.Value = "answer", e.Answer(); line.Value == nil {
+			line.Kind = "closed"
+		}
+	case KindCounted:
+		return e.describeCounted()
+	}
+	return line
+}
+
+func (e *Entry) describeCounted() Line {
+	if e.Name == SleepStep {
+		return Line{Kind: KindTimer, DueMs: e.Number()}
+	}
+	if name, ok := strings.CutPrefix(e.Name, rules.QuestionStep); ok {
+		return Line{Kind: KindQuestion, Name: name, Question: e.Number()}
+	}
+	if text, ok := strings.CutPrefix(e.Name, rules.AskedStep); ok {
+		number, _ := strconv.ParseUint(text, 10, 64)
+		return Line{Kind: kindSent, Question: number, DueMs: e.Number()}
+	}
+	if child, ok := strings.CutPrefix(e.Name, rules.AwaitStep); ok {
+		line := Line{Kind: kindChild, Name: child}
+		var output registry.ProcessAwaitOutput
+		if output.UnmarshalJSON(e.Value) == nil && output.Kind != registry.OutputSuccess {
+			line.Error = &Error{Code: cmp.Or(output.Code, output.Kind.State().String()), Message: output.Message}
+		}
+		line.Value = output.Value
+		return line
+	}
+	return Line{Kind: KindResult, Name: e.Name, Value: e.Value}
+}
+
+const (
+	kindSent  Kind = "sent"
+	kindChild Kind = "child"
+)
+
+// History is a job with all its events, as `holdfast process history --output json` prints it and
+// worktest.Replay reads it.
+type History struct {
+	Record registry.ProcessRecord  `json:"record"`
+	Events []registry.ProcessEvent `json:"events"`
+}

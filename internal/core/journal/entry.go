@@ -1,0 +1,257 @@
+package journal
+
+import (
+	"bytes"
+	"cmp"
+	"crypto/sha256"
+	"encoding/json"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// Kind says what an entry records. Spec 9.2 describes each kind.
+type Kind string
+
+// The kinds that are stored in payloads. They never change.
+const (
+	KindResult      Kind = "result"
+	KindRetry       Kind = "retry"
+	KindFailure     Kind = "failure"
+	KindInterrupted Kind = "interrupted"
+	KindTimer       Kind = "timer"
+	KindFired       Kind = "fired"
+	KindListen      Kind = "listen"
+	KindReceived    Kind = "received"
+	KindQuestion    Kind = "question"
+	KindAnswered    Kind = "answered"
+	KindExpired     Kind = "expired"
+	KindVersion     Kind = "version"
+	KindSkipped     Kind = "skipped"
+	KindWarning     Kind = "warning"
+)
+
+// The kinds of events that predate the kind field. They are told apart by type and replay key.
+const (
+	// KindCounted is the result of a deprecated Step, or of a wait that is built on it.
+	KindCounted Kind = "counted"
+	KindSignal  Kind = "signal"
+	// KindClosing closes a question, with or without an answer.
+	KindClosing Kind = "closing"
+)
+
+// The prefixes of replay keys.
+const (
+	keyCounted  = rules.EventStep + ":"
+	keyOutcome  = "work.outcome:"
+	keyStart    = "work.start:"
+	keyRetry    = "work.retry:"
+	keyQuestion = "work.question:"
+	keyNote     = "work.note:"
+)
+
+// Entry is one event of the journal. The JSON form is its payload.
+type Entry struct {
+	// Path, N and the number of a closed question are stored in the replay key. N numbers the
+	// retries of a step, the rounds of a question, or the successes of a counted name.
+	Path Path   `json:"-"`
+	N    uint64 `json:"-"`
+	// Sequence and AtMs are those of the event. A continue changes the sequence.
+	Sequence uint64 `json:"-"`
+	AtMs     uint64 `json:"-"`
+
+	// Name is for people and for released readers, except in signals and counted steps.
+	Name  string        `json:"name"`
+	Kind  Kind          `json:"kind,omitempty"`
+	Value registry.JSON `json:"value,omitempty"`
+	Error *Error        `json:"error,omitempty"`
+	// Attempts counts the failed runs of a step so far.
+	Attempts uint64 `json:"attempts,omitempty"`
+	DelayMs  uint64 `json:"delay_ms,omitempty"`
+	// Exhausted marks a failure that the step did not choose: it, or a cause, ran out of attempts.
+	Exhausted bool `json:"exhausted,omitempty"`
+	Deadline  bool `json:"deadline,omitempty"`
+	// Followed marks an interruption that was recorded because another step was about to start. That
+	// step leaves no entry of its own if the worker dies.
+	Followed bool   `json:"followed,omitempty"`
+	Causes   []Path `json:"causes,omitempty"`
+	// After is the latest failure that was recorded when the step's function started.
+	After    Path   `json:"after,omitempty"`
+	Signal   string `json:"signal,omitempty"`
+	Ordinal  uint64 `json:"ordinal,omitempty"`
+	Question uint64 `json:"question,omitempty"`
+
+	// The remaining fields keep counted steps aligned. Spec 9.7.
+	Used       *Usage       `json:"used,omitempty"`
+	Failed     []FailedCall `json:"failed,omitempty"`
+	Open       []string     `json:"open,omitempty"`
+	Overlapped bool         `json:"overlapped,omitempty"`
+
+	// place is the part of the replay key that says what the entry is to its path.
+	place string
+}
+
+// Error is a recorded error.
+type Error struct {
+	Code    string `json:"code,omitempty"`
+	Message string `json:"message"`
+}
+
+// Failure reports whether the entry is an outcome that the handler gets as a step error.
+func (e *Entry) Failure() bool {
+	return e.Kind == KindFailure || e.Kind == KindInterrupted || e.Kind == KindExpired
+}
+
+// DueMs returns when a timer fires or a backoff ends, on the cluster's clock.
+func (e *Entry) DueMs() uint64 { return e.AtMs + e.DelayMs }
+
+// Request returns the event that stores the entry, and fills in the fields that follow from the key.
+func (e *Entry) Request() (registry.ProcessEventAppendRequest, error) {
+	request := registry.ProcessEventAppendRequest{EventType: rules.EventStep}
+	var key string
+	switch path := string(e.Path); e.Kind {
+	case KindSignal:
+		request.EventType = rules.EventSignal
+	case KindClosing:
+		request.EventType, e.Name, key = rules.EventSignal, "work.answer", fmt.Sprint(rules.AnswerKey, e.Question)
+	case KindCounted:
+		key = CountedKey(e.Name, e.N)
+	case KindSkipped, KindWarning:
+		e.Name = reservedPrefix + string(e.Kind)
+	case KindQuestion:
+		// Released versions of Answer look for this name.
+		e.Name, key = rules.QuestionStep+e.Path.String(), fmt.Sprintf("%s%d:%s", keyQuestion, e.N, path)
+	case KindRetry:
+		e.Name, key = e.Path.String(), fmt.Sprintf("%s%d:%s", keyRetry, e.N, path)
+	case KindTimer, KindListen:
+		e.Name, key = e.Path.String(), keyStart+path
+	default:
+		e.Name, key = e.Path.String(), keyOutcome+path
+		if e.Kind == KindResult && e.Path.Parent() == "" {
+			e.N, key = 1, CountedKey(e.Name, 1) // lets a job move between Step and Do
+		}
+	}
+	payload := *e
+	if e.Kind == KindCounted || request.EventType == rules.EventSignal {
+		payload.Kind, payload.Question = "", 0
+	}
+	var err error
+	request.Payload, err = Marshal(&payload)
+	if e.Kind == KindSkipped || e.Kind == KindWarning {
+		sum := sha256.Sum256(request.Payload)
+		key = fmt.Sprintf("%s%x", keyNote, sum[:16])
+	}
+	if e.place, _, _ = splitKey(key); key != "" {
+		request.Replay = &registry.Replay{Key: key}
+	}
+	return request, err
+}
+
+// CountedKey returns the replay key of the nth success of a name.
+func CountedKey(name string, n uint64) string { return fmt.Sprintf("%s%d:%s", keyCounted, n, name) }
+
+// Parse returns the entry in an event, or nil if the event is not part of the journal.
+func Parse(event *registry.ProcessEvent) *Entry {
+	if event.EventType != rules.EventStep && event.EventType != rules.EventSignal {
+		return nil
+	}
+	e := &Entry{Sequence: event.Sequence, AtMs: event.OccurredAtMs}
+	// Anyone may append events, so only the name and value of a signal are trusted to have our types.
+	if event.EventType == rules.EventSignal {
+		var signal struct {
+			Name  string
+			Value registry.JSON
+		}
+		if json.Unmarshal(event.Payload, &signal) != nil {
+			return nil
+		}
+		e.Kind, e.Name, e.Value = KindSignal, signal.Name, signal.Value
+		if number, ok := strings.CutPrefix(event.ReplayKey, rules.AnswerKey); ok {
+			e.Kind = KindClosing
+			e.Question, _ = strconv.ParseUint(number, 10, 64)
+		}
+		return e
+	}
+	err := json.Unmarshal(event.Payload, e)
+	var name string
+	switch e.place, e.N, name = splitKey(event.ReplayKey); {
+	case e.place == "" && err != nil:
+		return nil
+	case e.place == "":
+		e.Kind = KindCounted // appended by hand: continue lists it, and no replay finds it
+	case e.place == keyCounted:
+		e.Name, e.Path, e.Kind = name, Path("").Child(name), cmp.Or(e.Kind, KindCounted)
+	case e.place != keyNote:
+		e.Path = Path(name)
+	}
+	if err != nil || e.Error == nil && (e.Failure() || e.place == keyNote) {
+		e.Kind, e.Value = kindMalformed, nil
+	}
+	return e
+}
+
+// kindMalformed stands in for the kind of a payload that does not fit its key. Like every unknown
+// kind, it fails the attempt that reaches it.
+const kindMalformed Kind = "malformed"
+
+// splitKey returns the prefix of a replay key, its number if it has one, and the rest. The prefix
+// is empty for a key that is not one of ours.
+func splitKey(key string) (prefix string, n uint64, rest string) {
+	colon := strings.IndexByte(key, ':')
+	switch prefix, rest = key[:colon+1], key[colon+1:]; prefix {
+	case keyOutcome, keyStart, keyNote:
+		return prefix, 0, rest
+	case keyCounted, keyRetry, keyQuestion:
+		number, rest, found := strings.Cut(rest, ":")
+		if n, err := strconv.ParseUint(number, 10, 64); err == nil && found && n > 0 {
+			return prefix, n, rest
+		}
+	}
+	return "", 0, ""
+}
+
+// Marshal is json.Marshal without the HTML escaping, which stores each < and > in six bytes.
+func Marshal(value any) (registry.JSON, error) {
+	var text bytes.Buffer
+	encoder := json.NewEncoder(&text)
+	encoder.SetEscapeHTML(false)
+	if err := encoder.Encode(value); err != nil {
+		return nil, err
+	}
+	return bytes.TrimSuffix(text.Bytes(), []byte("\n")), nil
+}
+
+// closing is the value of a [KindClosing] entry.
+type closing struct {
+	Answer registry.JSON `json:"answer,omitempty"`
+	// Once makes two equal answers differ, so that the store rejects the second one.
+	Once uint64 `json:"once"`
+}
+
+// Closing returns the entry that closes a question. answer is nil after the deadline, and once is
+// a random number.
+func Closing(question uint64, answer registry.JSON, once uint64) *Entry {
+	value, _ := Marshal(closing{answer, once}) // answer is valid JSON
+	return &Entry{Kind: KindClosing, Question: question, Value: value}
+}
+
+// Answer returns the answer in a [KindClosing] entry, or nil if the question expired.
+func (e *Entry) Answer() registry.JSON {
+	var c closing
+	_ = json.Unmarshal(e.Value, &c) // a closing that cannot be read carries no answer
+	return c.Answer
+}
+
+// Number returns a value that is a question number, a version or a time. It is 0 for other values.
+func (e *Entry) Number() uint64 {
+	n, _ := strconv.ParseUint(string(e.Value), 10, 64)
+	return n
+}
+
+// Asks reports whether the entry opens the question with this number.
+func (e *Entry) Asks(number uint64) bool {
+	return e.Kind != KindSignal && strings.HasPrefix(e.Name, rules.QuestionStep) && string(e.Value) == strconv.FormatUint(number, 10)
+}

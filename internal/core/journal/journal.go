@@ -1,0 +1,193 @@
+package journal
+
+import (
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// Journal indexes the entries of one job. Its zero value is not usable: call [New].
+type Journal struct {
+	// steps has the entries that belong to a path or a counted name, in the order of Add.
+	steps                     []*Entry
+	outcomes, starts, retries map[Path]*Entry
+	rounds                    map[numbered]*Entry
+	// counted has the entries under Step's keys, including the results of top-level steps.
+	counted map[numbered]*Entry
+	signals map[string][]*Entry
+	// taken has the signals that a wait has recorded or skipped.
+	taken        map[numbered]bool
+	closings     map[uint64]*Entry
+	badAnswers   map[uint64]bool
+	lastFailure  *Entry
+	ranks        map[Path]int
+	lastSignalMs uint64
+}
+
+// numbered is the nth signal, success or round of a name.
+type numbered struct {
+	name string
+	n    uint64
+}
+
+// New returns an empty journal.
+func New() *Journal {
+	return &Journal{
+		outcomes: map[Path]*Entry{}, starts: map[Path]*Entry{}, retries: map[Path]*Entry{}, rounds: map[numbered]*Entry{},
+		counted: map[numbered]*Entry{}, signals: map[string][]*Entry{}, taken: map[numbered]bool{},
+		closings: map[uint64]*Entry{}, badAnswers: map[uint64]bool{}, ranks: map[Path]int{},
+	}
+}
+
+// Add indexes a stored entry. Each entry is added once, and signals and failures in log order.
+func (j *Journal) Add(e *Entry) {
+	switch e.place {
+	case keyCounted:
+		j.counted[numbered{e.Name, e.N}] = e
+	case keyOutcome:
+		j.outcomes[e.Path] = e
+	case keyStart:
+		j.starts[e.Path] = e
+	case keyQuestion:
+		j.rounds[numbered{string(e.Path), e.N}] = e
+	case keyRetry:
+		j.retries[e.Path] = e
+	}
+	if e.place != "" && e.place != keyNote {
+		j.steps = append(j.steps, e)
+	}
+	switch {
+	case e.Kind == KindSignal:
+		j.signals[e.Name], j.lastSignalMs = append(j.signals[e.Name], e), e.AtMs
+		e.Ordinal = uint64(len(j.signals[e.Name]))
+	case e.Kind == KindClosing:
+		j.closings[e.Question], j.lastSignalMs = e, e.AtMs
+	case e.Kind == KindSkipped && e.Question > 0:
+		j.badAnswers[e.Question] = true
+	case e.Kind == KindSkipped || e.Kind == KindReceived:
+		j.taken[numbered{e.Signal, e.Ordinal}] = true
+	case e.Failure():
+		if last := j.lastFailure; last != nil && last.Path != e.After && !Within(string(last.Path), string(e.Path)) {
+			j.ranks[e.Path] = j.ranks[last.Path] + 1
+		}
+		j.lastFailure = e
+	}
+}
+
+// Outcome returns the recorded outcome of a path, or nil.
+func (j *Journal) Outcome(path Path) *Entry {
+	if path.Parent() == "" {
+		// Step ignores a failure that Do recorded, so its result is the later of the two.
+		if result := j.counted[numbered{path.String(), 1}]; result != nil {
+			return result
+		}
+	}
+	return j.outcomes[path]
+}
+
+// Start returns the recorded start of a timer or signal wait, or nil.
+func (j *Journal) Start(path Path) *Entry { return j.starts[path] }
+
+// LastRetry returns the latest retry of a step, or nil.
+func (j *Journal) LastRetry(path Path) *Entry { return j.retries[path] }
+
+// Round returns the entry with the number of a question's nth round, or nil.
+func (j *Journal) Round(path Path, n uint64) *Entry { return j.rounds[numbered{string(path), n}] }
+
+// Closing returns the entry that closed a question, or nil, and whether its answer was skipped.
+func (j *Journal) Closing(question uint64) (closing *Entry, skipped bool) {
+	return j.closings[question], j.badAnswers[question]
+}
+
+// Signal returns a signal by its identity, or nil.
+func (j *Journal) Signal(name string, ordinal uint64) *Entry {
+	if ordinal == 0 || ordinal > uint64(len(j.signals[name])) {
+		return nil
+	}
+	return j.signals[name][ordinal-1]
+}
+
+// SignaledSince reports whether a signal or answer has arrived at or after a time.
+func (j *Journal) SignaledSince(ms uint64) bool { return j.lastSignalMs >= ms }
+
+// LastFailure returns the value of [Entry.After] for a function that starts now.
+func (j *Journal) LastFailure() Path {
+	if j.lastFailure == nil {
+		return ""
+	}
+	return j.lastFailure.Path
+}
+
+// Rank orders the failures of steps that ran at the same time. It is 0 for a step that saw no
+// other one fail while it ran.
+func (j *Journal) Rank(path Path) int { return j.ranks[path] }
+
+// RetryPolicy says how often a step runs, and how long it waits in between.
+type RetryPolicy struct {
+	// Attempts is 0 for no limit.
+	Attempts uint64
+	Backoff  registry.Backoff
+}
+
+// PolicyOf returns the policy of a job's steps, unless they have their own.
+func PolicyOf(job *registry.ProcessRecord) RetryPolicy {
+	if job.Disposition == registry.OwnerBound {
+		return RetryPolicy{1, job.Policy.Backoff}
+	}
+	return RetryPolicy{job.Policy.MaxFailures, job.Policy.Backoff}
+}
+
+// Setback is a run of a step's function that returned no value.
+type Setback struct {
+	// Error is nil for a snooze.
+	Error *Error
+	Final bool
+	// Causes are the recorded failures that the error wraps. They make it final.
+	Causes []Path
+	// DelayMs replaces the backoff unless it is 0.
+	DelayMs uint64
+}
+
+// AfterSetback returns the retry or the failure that records a setback.
+func (j *Journal) AfterSetback(path Path, policy RetryPolicy, s Setback) *Entry {
+	e := &Entry{Kind: KindRetry, Path: path, N: 1, Error: s.Error, DelayMs: s.DelayMs}
+	if last := j.retries[path]; last != nil {
+		e.N, e.Attempts = last.N+1, last.Attempts
+	}
+	if s.Error == nil {
+		return e
+	}
+	e.Attempts++
+	switch {
+	case s.Final || len(s.Causes) > 0:
+		return &Entry{Kind: KindFailure, Path: path, Error: s.Error, Attempts: e.Attempts, Causes: s.Causes, Exhausted: !s.Final && j.Exhausted(s.Causes)}
+	case policy.Attempts > 0 && e.Attempts >= policy.Attempts:
+		return &Entry{Kind: KindFailure, Path: path, Error: s.Error, Attempts: e.Attempts, Exhausted: true}
+	case e.DelayMs == 0:
+		e.DelayMs = rules.BackoffMs(policy.Backoff, e.Attempts)
+	}
+	return e
+}
+
+// maxCausesBytes keeps a list of causes well below the size limit of an event.
+const maxCausesBytes = registry.MaxJSONBytes / 8
+
+// Causes returns those paths whose outcome is a recorded failure, as many as an event can hold.
+func (j *Journal) Causes(paths []Path) (causes []Path) {
+	size, seen := 0, make(map[Path]bool)
+	for _, path := range paths {
+		if e := j.Outcome(path); e != nil && e.Failure() && !seen[path] && size < maxCausesBytes {
+			causes, seen[path], size = append(causes, path), true, size+len(path)+len(`"",`)
+		}
+	}
+	return causes
+}
+
+// Exhausted reports whether one of the causes ran out of attempts.
+func (j *Journal) Exhausted(causes []Path) bool {
+	for _, path := range causes {
+		if j.Outcome(path).Exhausted {
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,86 @@
+package journal
+
+import (
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
+)
+
+// Path identifies a step, wait or version marker within a job: the names of its scopes and its own
+// name, escaped and joined by slashes. The empty path is the handler's top level.
+type Path string
+
+const (
+	// MaxPathBytes leaves room for the prefix of a replay key.
+	MaxPathBytes = 960
+	// reservedPrefix starts the top-level names that package work uses for its own steps.
+	reservedPrefix = "work."
+)
+
+var (
+	escaper   = strings.NewReplacer("%", "%25", "/", "%2F")
+	unescaper = strings.NewReplacer("%25", "%", "%2F", "/")
+)
+
+// Child returns the path of a name inside p.
+func (p Path) Child(name string) Path {
+	if p == "" {
+		return Path(escaper.Replace(name))
+	}
+	return p + "/" + Path(escaper.Replace(name))
+}
+
+// Parent returns the path of the enclosing scope.
+func (p Path) Parent() Path { return p[:max(0, strings.LastIndexByte(string(p), '/'))] }
+
+// String returns the display form. Names may contain slashes, so it is not always unique.
+func (p Path) String() string {
+	if !strings.Contains(string(p), "%") { // spares the leader an allocation for each step
+		return string(p)
+	}
+	return unescaper.Replace(string(p))
+}
+
+// Check reports why p cannot identify an entry, or returns nil.
+func (p Path) Check() error {
+	text := string(p)
+	switch {
+	case text == "" || text[0] == '/' || text[len(text)-1] == '/' || strings.Contains(text, "//"):
+		return errors.New("a step, wait or scope has an empty name")
+	case len(text) > MaxPathBytes:
+		return fmt.Errorf("the name %q… has %d bytes with its scopes, and the limit is %d: use a short ID or a hash",
+			rules.CutText(p.String(), 80), len(text), MaxPathBytes)
+	case !utf8.ValidString(text) || strings.ContainsFunc(text, unicode.IsControl):
+		return fmt.Errorf("the name %q is not UTF-8 or contains a control character", p)
+	case strings.HasPrefix(text, reservedPrefix):
+		return fmt.Errorf("the name %q starts with %q, which is reserved", p, reservedPrefix)
+	}
+	return nil
+}
+
+// Within reports whether the display form of a path is scope or lies inside it.
+func Within(path, scope string) bool {
+	rest, ok := strings.CutPrefix(path, scope)
+	return ok && (rest == "" || rest[0] == '/')
+}
+
+// SendStep returns the name of the step that sends a round of a question.
+func SendStep(round uint64) string {
+	if round == 1 {
+		return "send"
+	}
+	return fmt.Sprint("send ", round)
+}
+
+// IdempotencyKey returns the key of a step. It has the form of a UUID (version 8), which is the
+// one form that all payment and messaging APIs accept.
+func IdempotencyKey(jobID string, epoch uint64, step Path) string {
+	sum := sha256.Sum256(fmt.Appendf(nil, "%s\n%d\n%s", jobID, epoch, string(step)))
+	sum[6], sum[8] = sum[6]&0x0f|0x80, sum[8]&0x3f|0x80
+	return fmt.Sprintf("%x-%x-%x-%x-%x", sum[:4], sum[4:6], sum[6:8], sum[8:10], sum[10:16])
+}

@@ -1,0 +1,83 @@
+// Package probe tells `holdfast break` what workers and nodes do. Outside of such a run
+// nobody sends anything.
+package probe
+
+import (
+	"bytes"
+	"encoding/json"
+	"io"
+	"net/http"
+	"time"
+)
+
+// Variable names the environment variable with the URL that a worker reports to.
+const Variable = "HOLDFAST_BREAK"
+
+// Event is the subject of a report.
+type Event string
+
+// Workers report these events. docs/guides/chaos-testing.md promises them to other languages.
+const (
+	HandlerBegan    Event = "handler_began"
+	HandlerReturned Event = "handler_returned"
+	LeaseLost       Event = "lease_lost"
+	StepBegan       Event = "step_began"
+	StepReturned    Event = "step_returned"
+)
+
+// Nodes report Asked when a client asks for work, and the other events before they answer a call.
+const (
+	Asked     Event = "asked"
+	Submitted Event = "submitted"
+	Granted   Event = "granted"
+	Renewed   Event = "renewed"
+	Released  Event = "released"
+	Wrote     Event = "wrote"
+	// Refused is a write that its fence has stopped.
+	Refused Event = "refused"
+)
+
+// Report is one event.
+type Report struct {
+	Event Event  `json:"event"`
+	Job   string `json:"job,omitempty"`
+	// FencingToken is 0 for a write without a fence.
+	FencingToken uint64 `json:"fencing_token,omitempty"`
+	// Name is the name of a step, the kind of a granted job, or the type of a written event.
+	Name string `json:"name,omitempty"`
+	// Index tells steps of one name apart, as in a loop.
+	Index int `json:"index,omitempty"`
+
+	// Only nodes set the rest. Peer is the address that a call came from.
+	Peer       string `json:"peer,omitempty"`
+	LeaseToken string `json:"lease_token,omitempty"`
+	HostID     string `json:"host_id,omitempty"`
+	TTLMs      uint64 `json:"ttl_ms,omitempty"`
+}
+
+// client uses no proxy: the kit runs on this machine.
+var client = &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 64}, Timeout: 10 * time.Second}
+
+// Send posts reports, one JSON object after the other, and waits for the answer. So the kit can
+// put a fault exactly behind an event. A report that is lost must not change the program.
+func Send(url string, reports ...Report) {
+	var body bytes.Buffer
+	for _, report := range reports {
+		_ = json.NewEncoder(&body).Encode(report) // texts and numbers only
+	}
+	if answer, err := client.Post(url, "application/json", &body); err == nil {
+		answer.Body.Close()
+	}
+}
+
+// ClockOffset asks how wrong the wall clock of a node has to be. Without an answer it is right.
+func ClockOffset(url string) time.Duration {
+	answer, err := client.Get(url)
+	if err != nil {
+		return 0
+	}
+	defer answer.Body.Close()
+	text, _ := io.ReadAll(io.LimitReader(answer.Body, 64))
+	offset, _ := time.ParseDuration(string(text))
+	return offset
+}

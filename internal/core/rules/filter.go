@@ -1,0 +1,64 @@
+package rules
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/holdfast-registry/holdfast/internal/core/jsontext"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// ValidateFilter checks a list filter. Spec 3.20.
+func ValidateFilter(f registry.ProcessListFilter) error {
+	if f.Status != 0 && !f.Status.Known() {
+		return invalid("filter.status", "status filter %q is not known", f.Status)
+	}
+	if err := cmp.Or(ValidateString("filter.kind", f.Kind), validateLabels("filter.labels", f.Labels),
+		validateStrings(text{"filter.id_prefix", f.IDPrefix}, text{"filter.owner", f.Owner}, text{"filter.caused_by", f.CausedBy}, text{"filter.code", f.Code})); err != nil {
+		return err
+	}
+	return checkOptional("filter.definition", f.Definition)
+}
+
+// ValidateQuery checks the query of a search. Spec 5.49.
+func ValidateQuery(q registry.ProcessQuery) error {
+	if q.Order != 0 && !q.Order.Known() {
+		return invalid("query.order", "order %q is not known", q.Order)
+	}
+	return ValidateFilter(q.Filter)
+}
+
+// The codes with which package work ends a job whose handler has not chosen one.
+const (
+	FailureHandler     = "handler_failed"
+	FailurePanic       = "panic"
+	FailureOutput      = "output_refused"
+	FailureCannotWait  = "cannot_wait"
+	FailureStepChanged = "step_changed"
+	FailureInvalidStep = "invalid_step"
+	FailureInterrupted = "interrupted"
+)
+
+// Unforeseen tells a failure that happened to a program from one that it has chosen, such as a
+// refused approval. Spec 5.49.
+func Unforeseen(failure *registry.ProcessAwaitOutput) bool {
+	switch failure.Class {
+	case registry.ClassInternal, registry.ClassUnavailable, registry.ClassResourceLimit, registry.ClassTimeout:
+		return true
+	}
+	return slices.Contains([]string{FailureHandler, FailurePanic, FailureOutput, FailureCannotWait, FailureStepChanged, FailureInvalidStep, FailureInterrupted}, failure.Code)
+}
+
+// FailureCode is the code of the failure with which a process has ended, or its
+// [LatestFailureCode] while it runs. It is empty without such a failure.
+func FailureCode(r *registry.ProcessRecord) string {
+	if output := r.Status.AwaitOutput; output != nil {
+		return output.Code
+	}
+	return LatestFailureCode(&r.Runs)
+}
+
+// HasDefinition compares as JSON values. An identity without a definition has none, not even null.
+func HasDefinition(identity *registry.ProcessIdentity, definition registry.JSON) bool {
+	return !jsontext.Absent(identity.Definition) && registry.EqualJSON(definition, identity.Definition)
+}

@@ -1,0 +1,252 @@
+package model
+
+import (
+	"encoding/json"
+	"fmt"
+	"slices"
+
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// appendEvent is 5.12, with the order of A2. The numbers are those of its
+// steps.
+func (s *State) appendEvent(op AppendEvent) Answer {
+	p := s.Processes[op.ProcessID]
+	declared := p.declared(op.Request.EventType)
+	terminal := declared != nil && declared.Semantics.Terminal != nil
+	return s.withFence(op.ProcessID, op.Fence, terminal, func(p *Process) Answer { return s.append(op, p, declared) }) // 1
+}
+
+func (s *State) append(op AppendEvent, p *Process, declared *registry.ProcessEventType) Answer {
+	request := op.Request
+	payload, err := rules.CheckPayload("payload", request.EventType, request.Payload) // 2
+	if err != nil {
+		panic(err)
+	}
+	hash := payload.Hash()
+	if request.Replay != nil && request.Replay.Key != "" { // 3
+		for _, e := range p.Events {
+			if e.ReplayKey != request.Replay.Key {
+				continue
+			}
+			if e.PayloadHash != hash {
+				a := refuse(registry.CodeReplayConflict, op.ProcessID)
+				a.Fields.ReplayKey = request.Replay.Key
+				return a
+			}
+			if e.EventType == "process.cancel_requested" {
+				s.endIdle(p, s.Revision, cancelled(e.Payload))
+			}
+			return p.appendAnswer(e.ProcessEvent, request.WakeTargetScope)
+		}
+	}
+	about := func(code registry.Code) Answer {
+		a := refuse(code, op.ProcessID)
+		a.Fields.EventType = request.EventType
+		return a
+	}
+	if declared == nil { // 4
+		return about(registry.CodeUndeclaredEvent)
+	}
+	needsKey := declared.Semantics.Terminal != nil || request.EventType == "process.cancel_requested" // 5
+	if needsKey && (request.Replay == nil || request.Replay.Key == "") {
+		return about(registry.CodeMissingReplayKey)
+	}
+	if request.Replay != nil && request.Replay.Key == "" { // A16
+		return about(registry.CodeInvalidArgument)
+	}
+	if !accepts(declared.PayloadSchema, request.Payload) { // 6
+		return about(registry.CodePayloadRejected)
+	}
+	sequence := uint64(len(p.Events)) + 1
+	identity := fmt.Sprintf("%s:%d", op.ProcessID, sequence)
+	if p.Earlier != nil { // A32
+		identity += fmt.Sprint(":", p.Life)
+	}
+	semantics, ok := materialise(declared.Semantics, request.Payload, identity) // 7
+	if !ok {
+		return about(registry.CodePayloadRejected)
+	}
+	asksToCancel := request.EventType == "process.cancel_requested"
+	if (semantics.Terminal != nil || asksToCancel) && p.State != registry.StateRunning { // 8
+		return p.refuseTerminal()
+	}
+	e := registry.ProcessEvent{ // 9
+		ProcessID: op.ProcessID, Sequence: sequence, EventType: request.EventType, Payload: request.Payload,
+		Semantics: semantics, OccurredAtMs: s.ClockMs,
+	}
+	if request.Replay != nil {
+		e.ReplayKey = request.Replay.Key
+	}
+	before := s.Revision
+	s.showEntry(p, e)
+	s.store(p, Event{ProcessEvent: e, PayloadHash: hash})
+	if asksToCancel {
+		s.endIdle(p, before, cancelled(request.Payload))
+	}
+	return p.appendAnswer(e, request.WakeTargetScope) // 10
+}
+
+// store appends an event and does what it causes.
+func (s *State) store(p *Process, e Event) {
+	p.Events = append(p.Events, e)
+	if parked := p.Runs.Parked; parked != nil && signalledBy(*parked, e.ProcessEvent) {
+		p.wake()
+	}
+	s.changed(p)
+	if end := e.Semantics.Terminal; end != nil {
+		p.State, p.Output, p.Wait, p.Runs.FailingSteps = end.State, &end.AwaitOutput, nil, nil
+		p.wake()
+		for _, other := range s.Processes {
+			if parked := other.Runs.Parked; parked != nil && parked.ProcessID == e.ProcessID {
+				s.wakeBy(other, e.ProcessID)
+			}
+		}
+	}
+}
+
+// cancelled is what a request to cancel stands for. A28.
+func cancelled(payload registry.JSON) registry.ProcessAwaitOutput {
+	var reason string
+	_ = json.Unmarshal(members(payload)["reason"], &reason)
+	return registry.ProcessAwaitOutput{Kind: registry.OutputCancelled, Message: reason}
+}
+
+// endIdle ends a process if nobody runs it, all in one revision. A28.
+func (s *State) endIdle(p *Process, before uint64, output registry.ProcessAwaitOutput) {
+	if p.State == registry.StateRunning && s.isIdle(p) {
+		s.Revision = before
+		s.endByStore(p, output)
+	}
+}
+
+// endByStore writes the end of a process that no owner writes. A28.
+func (s *State) endByStore(p *Process, output registry.ProcessAwaitOutput) {
+	id, state := p.Registration.ID, output.Kind.State()
+	e := registry.ProcessEvent{
+		ProcessID: id, Sequence: uint64(len(p.Events)) + 1, EventType: "process." + state.String(), OccurredAtMs: s.ClockMs,
+		Payload: registry.JSON(`{"await_output":` + jsonText(output) + `}`), ReplayKey: "process:" + id + ":terminal:process." + state.String(),
+		Semantics: registry.EventSemantics{Terminal: &registry.EventTerminal{State: state, AwaitOutput: output}},
+	}
+	if slices.ContainsFunc(p.Events, func(other Event) bool { return other.ReplayKey == e.ReplayKey }) {
+		e.ReplayKey = ""
+	}
+	payload, err := rules.CheckPayload("payload", e.EventType, e.Payload)
+	if err != nil {
+		panic(err)
+	}
+	s.store(p, Event{ProcessEvent: e, PayloadHash: payload.Hash()})
+}
+
+func (p *Process) declared(name string) *registry.ProcessEventType {
+	if p == nil {
+		return nil
+	}
+	for i := range p.Registration.EventTypes {
+		if p.Registration.EventTypes[i].Name == name {
+			return &p.Registration.EventTypes[i]
+		}
+	}
+	return nil
+}
+
+// appendAnswer is an event with its delivery. 4.6.
+func (p *Process) appendAnswer(e registry.ProcessEvent, target *registry.SessionScope) Answer {
+	a := Answer{Event: &e}
+	if target == nil {
+		target = p.Registration.WakeTarget
+	}
+	wake := e.Semantics.Wake
+	if wake == nil || target == nil {
+		return a
+	}
+	scope := "session:" + target.SessionID
+	if target.AgentFrameID != "" {
+		scope += "/frame:" + target.AgentFrameID
+	}
+	a.Delivery = &registry.ProcessWakeDelivery{
+		WakeID: rules.WakeID(*target, wake.DedupeKey), TargetSessionID: target.SessionID, TargetScopeID: scope,
+		ProcessID: e.ProcessID, Sequence: e.Sequence, EventType: e.EventType, EventReplayKey: e.ReplayKey,
+		ProcessCausedBy: p.Registration.Provenance.CausedBy, DedupeKey: wake.DedupeKey, Input: wake.Input,
+		CreatedAtMs: e.OccurredAtMs,
+	}
+	return a
+}
+
+func (s *State) selectEvents(id string, wanted func(p *Process, e Event) bool) Answer {
+	return s.withProcess(id, func(p *Process) Answer {
+		var a Answer
+		for _, e := range p.Events {
+			if wanted(p, e) {
+				a.Events = append(a.Events, e.ProcessEvent)
+			}
+		}
+		return a
+	})
+}
+
+// EventsAfter is 5.13.
+type EventsAfter struct {
+	ProcessID string
+	After     uint64
+}
+
+func (op EventsAfter) step(s *State) Answer {
+	return s.selectEvents(op.ProcessID, func(_ *Process, e Event) bool { return e.Sequence > op.After })
+}
+
+// RecentEvents is 5.15.
+type RecentEvents struct {
+	ProcessID string
+	Limit     uint64
+}
+
+func (op RecentEvents) step(s *State) Answer {
+	return s.selectEvents(op.ProcessID, func(p *Process, e Event) bool {
+		newer := uint64(len(p.Events)) - e.Sequence
+		return newer < op.Limit
+	})
+}
+
+// CountEventsThrough is 5.14.
+type CountEventsThrough struct {
+	ProcessID string
+	EventType string
+	Through   uint64
+}
+
+func (op CountEventsThrough) step(s *State) Answer {
+	a := s.selectEvents(op.ProcessID, func(_ *Process, e Event) bool {
+		return e.EventType == op.EventType && e.Sequence <= op.Through
+	})
+	a.Count, a.Events = uint64(len(a.Events)), nil
+	return a
+}
+
+// WakeEventsAfter is 5.16. It does not matter whether the wake had a target.
+type WakeEventsAfter struct {
+	ProcessID string
+	After     uint64
+}
+
+func (op WakeEventsAfter) step(s *State) Answer {
+	return s.selectEvents(op.ProcessID, func(p *Process, e Event) bool {
+		return e.Sequence > op.After && e.Semantics.Wake != nil && !p.Acked[e.Sequence]
+	})
+}
+
+// lastSequence is the highest possible one: 100,000 events and the four that
+// can end a process. A16.
+const lastSequence = 100_004
+
+// ackWake is 5.24. The event need not exist yet.
+func (s *State) ackWake(op AckWake) Answer {
+	return s.withProcess(op.ProcessID, func(p *Process) Answer {
+		if op.Sequence > 0 && op.Sequence <= lastSequence && !p.Acked[op.Sequence] {
+			p.Acked[op.Sequence] = true
+			s.Revision++
+		}
+		return Answer{}
+	})
+}

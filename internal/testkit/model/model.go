@@ -1,0 +1,298 @@
+// Package model is a second, simple implementation of the registry, written
+// from the contract (docs/reference/spec.md), whose sections its comments name. Tests and
+// history checkers compare the real implementations with it, so it shares no
+// logic with them. From package registry it only uses types, and functions
+// whose output the contract defines byte for byte: canonical text, equality,
+// hashes and JSON forms.
+//
+// The model is deterministic. What an implementation may choose, such as lease
+// tokens and clock stamps, is part of the operation. The model has no pages,
+// expects valid arguments, and has none of the limits of A16.
+package model
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// State is the whole state.
+type State struct {
+	// Revision counts the operations that wrote something, even if it was equal.
+	Revision uint64
+	// ClockMs and LeaseTimeMs are the clocks of A3 and A4.
+	ClockMs     uint64
+	LeaseTimeMs uint64
+	// Fencing is the last fencing token. A1.
+	Fencing      uint64
+	TakeoverTerm uint64
+	Processes    map[string]*Process
+	Grants       map[Grant]registry.ProcessHandleDescriptor
+	Sessions     map[string]*Session
+	// Retention has the rules by kind. A29.
+	Retention map[string]registry.RetentionRule
+	Schedules map[registry.ScheduleKey]Schedule
+	// ScheduleChanges counts the changes of schedules. These make no revision.
+	ScheduleChanges uint64
+	Limits          Limits
+	// Remembers: processes remember whose end has woken them, and pruned leases keep their slots,
+	// as from format 2 on.
+	Remembers bool
+	// ShowsSteps: records have failing steps, warnings and the epoch, as from format 3 on. 9.8.
+	ShowsSteps bool
+}
+
+// Grant is a scope and a process. A18.
+type Grant struct {
+	Scope     registry.SessionScope
+	ProcessID string
+}
+
+// Process is a process with its events and its lease.
+type Process struct {
+	// Registration has complete event types. 4.1.
+	Registration registry.ProcessRegistration
+	Hash         string
+	// Life is the revision at which the process was registered, Revision that of
+	// its last change. Leases do not count.
+	Life           uint64
+	Revision       uint64
+	CreatedAtMs    uint64
+	UpdatedAtMs    uint64
+	ExternalRef    *registry.ProcessExternalRef
+	FirstStarted   *registry.ProcessStarted
+	AbandonRequest *registry.AbandonRequest
+	Wait           *registry.WaitState
+	State          registry.ProcessState
+	Output         *registry.ProcessAwaitOutput
+	Events         []Event
+	// Acked has the sequences whose wakes were consumed.
+	Acked map[uint64]bool
+	Lease Lease
+	// Runs is what the record shows. A25. If the time in it was given as a
+	// duration, NotBeforeMs is its end on lease time. A4.
+	Runs        registry.ProcessRuns
+	NotBeforeMs uint64
+	// BeganMs is the lease time of the registration.
+	BeganMs uint64
+	// WokenBy is the process whose end has woken this one, until it parks again.
+	WokenBy string
+	// FirstLife is the revision of the registration, and Earlier the life before this one. A32.
+	FirstLife uint64
+	Earlier   *Process
+	PastLives []registry.PastLife
+}
+
+// Event is a stored event. Repeats of it have the same hash.
+type Event struct {
+	registry.ProcessEvent
+	PayloadHash [32]byte
+}
+
+// Lease is the lease of a process. EndMs is in lease time. Fencing stays after
+// a release.
+type Lease struct {
+	Held        bool
+	Owner       registry.LeaseOwnerIdentity
+	Token       string
+	Fencing     uint64
+	ClaimedAtMs uint64
+	BeganMs     uint64
+	EndMs       uint64
+	// Over tells that the attempt was counted when the lease ran out.
+	Over bool
+	// Keys are all limit keys of the process at the grant. A31.
+	Keys []string
+}
+
+// Answer is what a call returns. If Code is 0, the field for the method's
+// result is set. Fields are those that the contract promises for a refusal.
+type Answer struct {
+	Code     registry.Code
+	Fields   registry.Fields
+	Record   *registry.ProcessRecord
+	Event    *registry.ProcessEvent
+	Delivery *registry.ProcessWakeDelivery
+	Lease    *registry.ProcessLease
+	// Busy: Lease has another owner.
+	Busy    bool
+	Records []registry.ProcessRecord
+	Events  []registry.ProcessEvent
+	Count   uint64
+	Has     bool
+	Grants  []registry.ProcessHandleGrant
+	Entries []registry.ProcessHandleGrantEntry
+	Deleted *registry.ProcessSessionDeleteReport
+	Pruned  *registry.ProcessPruneReport
+	Fence   *registry.FenceStatus
+	Claims  []registry.ClaimedProcess
+	Session string
+	Outcome *Outcome
+	Batch   []Answer
+	Work    []registry.WorkCount
+	// Schedules is the answer of ListSchedules.
+	Schedules []registry.ScheduleRecord
+	Limits    []registry.LimitRecord
+	// Ends has the code of each end of FinishProcesses, 0 if it was done.
+	Ends []registry.Code
+	// Again: a write of a session is answered a second time. Revision is set for
+	// writes of a session and operations of a batch, to that of the state after
+	// them.
+	Again    bool
+	Revision uint64
+}
+
+// Entry is a group of operations in the log, decided at one time.
+type Entry struct {
+	// Term is the term in which the entry was decided. It may be committed in
+	// another.
+	Term       uint64
+	CommitTerm uint64
+	StampMs    uint64
+	// Takeover is the first entry of a term. It has no operations.
+	Takeover bool
+	Ops      []Op
+}
+
+func New() *State {
+	return &State{
+		Processes: map[string]*Process{}, Grants: map[Grant]registry.ProcessHandleDescriptor{}, Sessions: map[string]*Session{},
+		Retention: map[string]registry.RetentionRule{}, Schedules: map[registry.ScheduleKey]Schedule{},
+		Limits: Limits{Set: map[registry.LimitTarget]registry.LimitRecord{}, Windows: map[string]Window{}, Turns: map[Party]Turn{}},
+	}
+}
+
+// Clone returns an independent copy.
+func (s *State) Clone() *State {
+	return s.Fork(slices.Collect(maps.Keys(s.Processes))...)
+}
+
+// Step returns the answer to an operation and the state after it. It does not
+// change s.
+func Step(s *State, op Op) (*State, Answer) {
+	next := s.Clone()
+	return next, next.Do(op)
+}
+
+// Apply applies an entry. It returns false and changes nothing if the entry was
+// committed in another term than it was decided in, or before the takeover of
+// its term.
+func (s *State) Apply(e Entry) ([]Answer, bool) {
+	if e.Term != e.CommitTerm {
+		return nil, false
+	}
+	if !e.Takeover && s.TakeoverTerm != e.Term {
+		return nil, false
+	}
+	if e.StampMs > s.ClockMs {
+		passed := e.StampMs - s.ClockMs
+		s.ClockMs = e.StampMs
+		if !e.Takeover {
+			s.LeaseTimeMs += min(passed, 2000)
+		}
+	}
+	s.passTime()
+	if e.Takeover {
+		s.TakeoverTerm = e.Term
+		return nil, true
+	}
+	var answers []Answer
+	for _, op := range e.Ops {
+		answers = append(answers, s.Do(op))
+	}
+	return answers, true
+}
+
+// Life returns the life of a process, or 0 if there is none. A12.
+func (s *State) Life(id string) uint64 {
+	if p := s.Processes[id]; p != nil {
+		return p.Life
+	}
+	return 0
+}
+
+func (s *State) withProcess(id string, do func(p *Process) Answer) Answer {
+	p := s.Processes[id]
+	if p == nil {
+		return refuse(registry.CodeNotFound, id)
+	}
+	return do(p)
+}
+
+// withFence checks the fence in the order of A2. required means that "fencing:
+// required" applies to the write.
+func (s *State) withFence(id string, f *registry.Fence, required bool, do func(p *Process) Answer) Answer {
+	return s.withProcess(id, func(p *Process) Answer {
+		if !p.passesFence(f, required) {
+			a := refuse(registry.CodeFenced, id)
+			current := p.Lease.Fencing
+			a.Fields.FencingToken = &current
+			return a
+		}
+		return do(p)
+	})
+}
+
+func (p *Process) passesFence(f *registry.Fence, required bool) bool {
+	if f == nil {
+		return !required || p.Registration.Fencing != registry.FencingRequired
+	}
+	// Whether the lease has expired does not matter: nobody superseded it.
+	return p.Lease.Held && p.Lease.Token == f.LeaseToken && p.Lease.Fencing == f.FencingToken
+}
+
+// changed counts a change of the record.
+func (s *State) changed(p *Process) {
+	s.Revision++
+	p.Revision = s.Revision
+	p.UpdatedAtMs = s.ClockMs
+}
+
+func refuse(code registry.Code, id string) Answer {
+	return Answer{Code: code, Fields: registry.Fields{ProcessID: id}}
+}
+
+func (p *Process) refuseTerminal() Answer {
+	a := refuse(registry.CodeTerminal, p.Registration.ID)
+	a.Fields.State = p.State.String()
+	return a
+}
+
+// recordAnswer is the present record. 3.13, A12.
+func (p *Process) recordAnswer() Answer {
+	var endedAtMs uint64
+	if end := slices.IndexFunc(p.Events, func(e Event) bool { return e.Semantics.Terminal != nil }); end >= 0 {
+		endedAtMs = p.Events[end].OccurredAtMs
+	}
+	return Answer{Record: &registry.ProcessRecord{
+		ProcessRegistration: p.Registration, RegistrationHash: p.Hash,
+		CreatedAtMs: p.CreatedAtMs, UpdatedAtMs: p.UpdatedAtMs, ExternalRef: p.ExternalRef, FirstStarted: p.FirstStarted,
+		AbandonRequest: p.AbandonRequest, Wait: p.Wait, Status: registry.ProcessStatus{State: p.State, AwaitOutput: p.Output},
+		Life: p.Life, Revision: p.Revision, Runs: p.Runs, EndedAtMs: endedAtMs, PastLives: p.PastLives,
+	}}
+}
+
+// Fork is a Clone that may change only these processes. The others are shared.
+func (s *State) Fork(ids ...string) *State {
+	c := *s
+	c.Processes, c.Grants = maps.Clone(s.Processes), maps.Clone(s.Grants)
+	for _, id := range ids {
+		if p := c.Processes[id]; p != nil {
+			c.Processes[id] = p.clone()
+		}
+	}
+	c.Sessions, c.Retention, c.Schedules = maps.Clone(s.Sessions), maps.Clone(s.Retention), maps.Clone(s.Schedules)
+	c.Limits = s.Limits.clone()
+	for id, session := range c.Sessions {
+		c.Sessions[id] = session.clone()
+	}
+	return &c
+}
+
+func (p *Process) clone() *Process {
+	row := *p
+	// Events never change, and Clip makes the next append copy them.
+	row.Events, row.Acked = slices.Clip(p.Events), maps.Clone(p.Acked)
+	return &row
+}

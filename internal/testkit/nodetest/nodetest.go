@@ -1,0 +1,191 @@
+// Package nodetest starts real nodes inside a test: real sockets on loopback,
+// real raft, real files in the test's folder.
+package nodetest
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/holdfast-registry/holdfast/cluster"
+	"github.com/holdfast-registry/holdfast/internal/app/localcluster"
+	"github.com/holdfast-registry/holdfast/internal/app/node"
+	"github.com/holdfast-registry/holdfast/internal/testkit/paralleltest"
+)
+
+// Patience bounds every wait of a test: far more than anything takes, so that
+// a slow machine is not taken for a broken program.
+const Patience = 60 * time.Second
+
+// FastTiming makes elections quick, and followers know at once what was committed.
+// Two busy cores still hold it.
+var FastTiming = cluster.Timing{
+	Heartbeat: 300 * time.Millisecond, Election: 300 * time.Millisecond, LeaderLease: 200 * time.Millisecond, Commit: 5 * time.Millisecond,
+}
+
+// FastFlags is FastTiming for nodes that are processes of their own.
+var FastFlags = []string{
+	"--heartbeat-timeout", FastTiming.Heartbeat.String(), "--election-timeout", FastTiming.Election.String(),
+	"--leader-lease-timeout", FastTiming.LeaderLease.String(),
+}
+
+// Cluster is a set of nodes in this process.
+type Cluster struct {
+	T     testing.TB
+	Peers []node.Peer
+	Nodes []*node.Node
+	// Fatals gets what nodes report as fatal.
+	Fatals chan error
+	change func(*node.Config)
+	dir    string
+}
+
+// Eventually repeats an attempt until it succeeds: during an election a call may
+// be refused, or end with an unknown outcome.
+func Eventually(t testing.TB, what string, attempt func() error) {
+	t.Helper()
+	deadline := time.NewTimer(Patience)
+	defer deadline.Stop()
+	again := time.NewTicker(25 * time.Millisecond)
+	defer again.Stop()
+	for {
+		err := attempt()
+		if err == nil {
+			return
+		}
+		select {
+		case <-again.C:
+		case <-deadline.C:
+			t.Fatalf("gave up waiting until %s: %v", what, err)
+		}
+	}
+}
+
+// FreeAddrs finds loopback addresses that nobody listens on.
+func FreeAddrs(t testing.TB, n int) []string {
+	t.Helper()
+	addrs, err := localcluster.FreeAddrs(n)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return addrs
+}
+
+// Start starts a cluster of n nodes and waits until a leader serves. change,
+// when given, alters each node's configuration.
+func Start(t testing.TB, n int, change func(*node.Config)) *Cluster {
+	t.Helper()
+	c := New(t, n, change)
+	for i := range c.Nodes {
+		c.StartNode(i, c.Dir(i))
+	}
+	c.AwaitLeader()
+	return c
+}
+
+// New is Start without starting any node.
+func New(t testing.TB, n int, change func(*node.Config)) *Cluster {
+	t.Helper()
+	paralleltest.Await(t)
+	c := &Cluster{T: t, Fatals: make(chan error, 16), change: change, Nodes: make([]*node.Node, n), dir: t.TempDir()}
+	for i, addr := range FreeAddrs(t, n) {
+		c.Peers = append(c.Peers, node.Peer{ID: fmt.Sprintf("n%d", i+1), Addr: addr})
+	}
+	t.Cleanup(c.Close)
+	return c
+}
+
+// Dir is the data folder of the i-th node.
+func (c *Cluster) Dir(i int) string { return filepath.Join(c.dir, c.Peers[i].ID) }
+
+// Join starts one more node, which waits to be let in, and returns its place.
+func (c *Cluster) Join() int {
+	c.T.Helper()
+	i := len(c.Nodes)
+	c.Peers = append(c.Peers, node.Peer{ID: fmt.Sprintf("n%d", i+1), Addr: FreeAddrs(c.T, 1)[0]})
+	c.Nodes = append(c.Nodes, nil)
+	c.startNode(i, c.Dir(i), func(config *node.Config) { config.Peers, config.Advertise = nil, config.Addr })
+	return i
+}
+
+// StartNode starts the i-th node on a data folder.
+func (c *Cluster) StartNode(i int, dir string) {
+	c.T.Helper()
+	c.startNode(i, dir, func(*node.Config) {})
+}
+
+func (c *Cluster) startNode(i int, dir string, join func(*node.Config)) {
+	c.T.Helper()
+	config := node.Config{
+		ID: c.Peers[i].ID, DataDir: dir, Addr: c.Peers[i].Addr, Peers: c.Peers, CountFromOne: true, Timing: FastTiming, Version: "test",
+		Fatal: func(err error) { c.Fatals <- err }, Logger: Logger(c.T),
+	}
+	if c.change != nil {
+		c.change(&config)
+	}
+	join(&config)
+	started, err := node.Start(c.T.Context(), config)
+	if err != nil {
+		c.T.Fatalf("start %s: %v", config.ID, err)
+	}
+	c.Nodes[i] = started
+}
+
+// Stop stops the i-th node.
+func (c *Cluster) Stop(i int) {
+	c.T.Helper()
+	if err := c.Nodes[i].Close(context.Background()); err != nil {
+		c.T.Errorf("stop %s: %v", c.Peers[i].ID, err)
+	}
+	c.Nodes[i] = nil
+}
+
+// Close stops all nodes.
+func (c *Cluster) Close() {
+	for _, n := range c.Nodes {
+		if n != nil {
+			n.Close(context.Background())
+		}
+	}
+}
+
+// AwaitLeader waits until a node serves as leader, and returns its place.
+func (c *Cluster) AwaitLeader() int {
+	c.T.Helper()
+	deadline := time.Now().Add(Patience)
+	for time.Now().Before(deadline) {
+		for i, n := range c.Nodes {
+			if n == nil {
+				continue
+			}
+			if _, _, self := n.Leader(); self {
+				return i
+			}
+		}
+		time.Sleep(5 * time.Millisecond)
+	}
+	c.T.Fatal("no node came to serve as leader")
+	return -1
+}
+
+// Addrs are the addresses of all nodes.
+func (c *Cluster) Addrs() []string {
+	addrs := make([]string, len(c.Peers))
+	for i, peer := range c.Peers {
+		addrs[i] = peer.Addr
+	}
+	return addrs
+}
+
+// Logger logs warnings into the test's output while the test runs.
+func Logger(t testing.TB) *slog.Logger {
+	level := slog.LevelWarn
+	if os.Getenv("HOLDFAST_TEST_LOG") != "" {
+		level = slog.LevelDebug
+	}
+	return slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: level}))
+}

@@ -1,0 +1,5 @@
+//go:build !linux
+
+package paralleltest
+
+func useMemory() (remove func(), err error) { return func() {}, nil }

@@ -1,0 +1,89 @@
+package release_test
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/holdfast-registry/holdfast/internal/testkit/release"
+)
+
+func TestWithoutHistoryThereIsNoReleasedVersion(t *testing.T) {
+	t.Chdir(t.TempDir())
+	for _, history := range []string{"no repository", "an empty one"} {
+		if source, err := release.Newest().Checkout(t.Context(), t.TempDir()); !errors.Is(err, release.ErrNoHistory) {
+			t.Errorf("in %s it was written to %q: %v", history, source, err)
+		}
+		if err := exec.Command("git", "init", "--quiet").Run(); err != nil {
+			t.Skip("there is no git:", err)
+		}
+	}
+}
+
+// TestEachReleaseReadsItsFormat compares the list with the source of each commit. All releases are
+// checked out into one directory first, so it also fails if they overwrite each other.
+func TestEachReleaseReadsItsFormat(t *testing.T) {
+	dir, sources := t.TempDir(), map[release.Release]string{}
+	for _, r := range release.All() {
+		source, err := r.Checkout(t.Context(), dir)
+		if errors.Is(err, release.ErrNoHistory) {
+			t.Skip(err)
+		} else if err != nil {
+			t.Fatal(err)
+		}
+		sources[r] = source
+	}
+	for r, source := range sources {
+		if want := fmt.Sprintf("NewestFormat uint32 = %d\n", r.Format); !strings.Contains(read(t, source, "fsm/format.go"), want) {
+			t.Errorf("fsm/format.go of %s does not have %q", r.Version, want)
+		}
+	}
+}
+
+// TestTheReleasesAreThoseOfTheChangelog also checks the order, on which Newest depends.
+func TestTheReleasesAreThoseOfTheChangelog(t *testing.T) {
+	var got, want []string
+	for line := range strings.Lines(read(t, "../../..", "CHANGELOG.md")) {
+		if heading, ok := strings.CutPrefix(line, "## "); ok {
+			heading, _, _ = strings.Cut(strings.TrimSpace(heading), ",") // the date follows
+			got = append(got, heading)
+		}
+	}
+	want = append(want, "[Unreleased]")
+	for _, r := range slices.Backward(release.All()) {
+		want = append(want, fmt.Sprintf("%s (%s)", r.Version, r.Name()))
+	}
+	if !slices.Equal(got, want) {
+		t.Errorf("CHANGELOG.md has the headings %q, want %q", got, want)
+	}
+}
+
+// TestEveryFixtureBelongsToARelease: tests open fixtures by release, so they would ignore others.
+func TestEveryFixtureBelongsToARelease(t *testing.T) {
+	for _, dir := range []string{"fsm/testdata/released", "internal/e2e/testdata/released"} {
+		files, err := os.ReadDir(filepath.Join("../../..", dir))
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, file := range files {
+			name, _, _ := strings.Cut(file.Name(), ".")
+			if !slices.ContainsFunc(release.All(), func(r release.Release) bool { return r.Name() == name }) {
+				t.Errorf("%s/%s belongs to no release: add the release to release.All", dir, file.Name())
+			}
+		}
+	}
+}
+
+func read(t *testing.T, dir, file string) string {
+	t.Helper()
+	text, err := os.ReadFile(filepath.Join(dir, file))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(text)
+}

@@ -1,0 +1,112 @@
+// Command apilist lists what programs of users can rely on, a line each, and adds
+// new lines to api/next. Its test holds the lists of all released versions against
+// today's: see docs/reference/compatibility.md.
+package main
+
+import (
+	"flag"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+)
+
+// next holds the lines that no released version has. It may be empty or absent. The other
+// directory in api has the lists of the newest release, and is named after its commit.
+const next = "next"
+
+// list is one text file of api.
+type list struct {
+	name string
+	make func() ([]string, error)
+}
+
+// lists are made in the folder of the module. They use only what released versions
+// have as well: the test also makes the lists of these.
+var lists = []list{
+	{"go.txt", func() ([]string, error) { return exportedNames("./client/...", "./registry/...", "./work/...") }},
+	{"go-inside.txt", func() ([]string, error) { return exportedNames("./cluster", "./decide", "./fsm", "./transport") }},
+	{"commands.txt", commandLines},
+	{"settings.txt", settingLines},
+	{"http.txt", httpLines},
+	{"json.txt", jsonLines},
+	{"errors.txt", errorLines},
+	{"metrics.txt", metricLines},
+}
+
+func main() {
+	whole := flag.String("whole", "", "write the whole lists into this `folder`, instead of new lines into api/next")
+	flag.Parse()
+	write := addNew
+	if *whole != "" {
+		write = func() error { return writeWhole(*whole) }
+	}
+	if err := write(); err != nil {
+		fmt.Fprintln(os.Stderr, "apilist:", err)
+		os.Exit(1)
+	}
+}
+
+// addNew adds the new lines to api/next, and shows them. It takes no line away.
+func addNew() error {
+	for _, l := range lists {
+		known, err := readLists("api", l.name)
+		if err != nil {
+			return err
+		}
+		today, err := l.today()
+		if err != nil {
+			return err
+		}
+		added := known.added(today)
+		if len(added) == 0 {
+			continue
+		}
+		fmt.Printf("api/next/%s:\n\t%s\n", l.name, strings.Join(added, "\n\t"))
+		for line, version := range known {
+			if version == next {
+				added = append(added, line)
+			}
+		}
+		if err := writeLines(filepath.Join("api", next, l.name), added); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// writeWhole writes all lists of today, and the .proto files.
+func writeWhole(folder string) error {
+	for _, l := range lists {
+		today, err := l.today()
+		if err == nil {
+			err = writeLines(filepath.Join(folder, l.name), today)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return writeProtos(filepath.Join(folder, "protos.binpb"))
+}
+
+func writeLines(file string, lines []string) error {
+	slices.Sort(lines)
+	if err := os.MkdirAll(filepath.Dir(file), 0o755); err != nil {
+		return err
+	}
+	return os.WriteFile(file, []byte(strings.Join(lines, "\n")+"\n"), 0o644)
+}
+
+// today returns the lines in order, each once.
+func (l *list) today() ([]string, error) {
+	lines, err := l.make()
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", l.name, err)
+	}
+	if len(lines) == 0 {
+		return nil, fmt.Errorf("%s: nothing was found to list", l.name)
+	}
+	slices.Sort(lines)
+	return slices.Compact(lines), nil
+}

@@ -1,0 +1,148 @@
+package main
+
+import (
+	"archive/tar"
+	"archive/zip"
+	"bytes"
+	"compress/gzip"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path"
+	"path/filepath"
+
+	"github.com/holdfast-registry/holdfast/internal/app/cli"
+)
+
+// file is a file of an archive. Its path fits below /usr/local, where shells, man and
+// systemd find it.
+type file struct {
+	path    string
+	content []byte
+}
+
+func (f file) mode() fs.FileMode {
+	if path.Dir(f.path) == "bin" {
+		return 0o755
+	}
+	return 0o644
+}
+
+const (
+	docFolder  = "share/doc/holdfast"
+	unitFolder = "lib/systemd/system"
+)
+
+// files returns what the archive of a build holds.
+func (b *build) files(source fs.FS) ([]file, error) {
+	files := []file{{"bin/holdfast" + b.exe(), b.program}}
+	copied := [][2]string{{"LICENSE", docFolder}, {"deploy/holdfast.yaml", docFolder}}
+	if b.os == "linux" {
+		for _, unit := range []string{"holdfast.service", "holdfast-backup.service", "holdfast-backup.timer"} {
+			copied = append(copied, [2]string{"deploy/" + unit, unitFolder})
+		}
+	}
+	for _, c := range copied {
+		content, err := fs.ReadFile(source, c[0])
+		if err != nil {
+			return nil, err
+		}
+		files = append(files, file{path.Join(c[1], path.Base(c[0])), content})
+	}
+	for _, c := range [][2]string{
+		{"bash", "share/bash-completion/completions/holdfast"},
+		{"fish", "share/fish/vendor_completions.d/holdfast.fish"},
+		{"powershell", "share/powershell/holdfast.ps1"},
+		{"zsh", "share/zsh/site-functions/_holdfast"},
+	} {
+		var script bytes.Buffer
+		if err := cli.WriteCompletion(c[0], &script); err != nil {
+			return nil, err
+		}
+		files = append(files, file{c[1], script.Bytes()})
+	}
+	if b.os != "windows" {
+		for _, page := range manPages(b, cli.Commands()) {
+			files = append(files, file{"share/man/man1/" + page.path + ".gz", gzipped(page.content)})
+		}
+	}
+	return files, nil
+}
+
+func gzipped(content []byte) []byte {
+	var out bytes.Buffer
+	w := gzip.NewWriter(&out)
+	_, _ = w.Write(content) // a buffer does not fail
+	_ = w.Close()
+	return out.Bytes()
+}
+
+// tarOf has no entries for folders: tar would give their modes and owners to those of
+// /usr/local.
+func tarOf(b *build, files []file) ([]byte, error) {
+	var out bytes.Buffer
+	w := tar.NewWriter(&out)
+	for _, f := range files {
+		header := tar.Header{Name: b.name() + "/" + f.path, Mode: int64(f.mode()), Size: int64(len(f.content)), ModTime: b.time}
+		if err := w.WriteHeader(&header); err != nil {
+			return nil, err
+		}
+		if _, err := w.Write(f.content); err != nil {
+			return nil, err
+		}
+	}
+	err := w.Close()
+	return gzipped(out.Bytes()), err
+}
+
+func zipOf(b *build, files []file) ([]byte, error) {
+	var out bytes.Buffer
+	w := zip.NewWriter(&out)
+	for _, f := range files {
+		header := zip.FileHeader{Name: b.name() + "/" + f.path, Method: zip.Deflate, Modified: b.time}
+		header.SetMode(f.mode())
+		entry, err := w.CreateHeader(&header)
+		if err != nil {
+			return nil, err
+		}
+		if _, err := entry.Write(f.content); err != nil {
+			return nil, err
+		}
+	}
+	err := w.Close()
+	return out.Bytes(), err
+}
+
+// packageOf runs nfpm in a folder that has the files, and those of deploy/package.
+func packageOf(b *build, files []file, source fs.FS, nfpm, format string) ([]byte, error) {
+	dir, err := os.MkdirTemp("", "holdfast-pack-")
+	if err != nil {
+		return nil, err
+	}
+	defer os.RemoveAll(dir)
+	recipe, err := fs.Sub(source, "deploy/package")
+	if err != nil {
+		return nil, err
+	}
+	if err := os.CopyFS(dir, recipe); err != nil {
+		return nil, err
+	}
+	for _, f := range files {
+		if path.Dir(f.path) == unitFolder {
+			f.content = bytes.ReplaceAll(f.content, []byte("/usr/local/bin/"), []byte("/usr/bin/"))
+		}
+		to := filepath.Join(dir, f.path)
+		if err := errors.Join(os.MkdirAll(filepath.Dir(to), 0o755), os.WriteFile(to, f.content, f.mode()), os.Chmod(to, f.mode())); err != nil {
+			return nil, err
+		}
+	}
+	command := exec.Command(nfpm, "package", "--target", "made."+format)
+	command.Dir, command.Stderr = dir, os.Stderr
+	command.Env = append(os.Environ(), "ARCH="+b.arch, "VERSION="+b.version, fmt.Sprint("SOURCE_DATE_EPOCH=", b.time.Unix()))
+	if err := command.Run(); err != nil {
+		return nil, fmt.Errorf("make the %s: %w", format, err)
+	}
+	return os.ReadFile(filepath.Join(dir, "made."+format))
+}

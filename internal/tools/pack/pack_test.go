@@ -1,0 +1,102 @@
+package main
+
+import (
+	"archive/tar"
+	"archive/zip"
+	"bytes"
+	"compress/gzip"
+	"crypto/sha256"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/spf13/cobra"
+)
+
+const root = "../../.."
+
+func must[T any](value T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return value
+}
+
+// TestTheArchivesOfAllSystems lets the program of this test stand for each build.
+func TestTheArchivesOfAllSystems(t *testing.T) {
+	t.Parallel()
+	const unit, page = "lib/systemd/system/holdfast-backup.timer", "share/man/man1/holdfast-process-wait-set.1.gz"
+	for _, c := range []struct {
+		platform, program, archive string
+		has, lacks                 []string
+	}{
+		{"linux/arm64", "holdfast-linux-arm64", "holdfast_linux_arm64.tar.gz", []string{"bin/holdfast", unit, page}, nil},
+		{"darwin/arm64", "holdfast-darwin-arm64", "holdfast_darwin_arm64.tar.gz", []string{"bin/holdfast", page, "share/zsh/site-functions/_holdfast"}, []string{unit}},
+		{"windows/amd64", "holdfast-windows-amd64.exe", "holdfast_windows_amd64.zip", []string{"bin/holdfast.exe", "share/powershell/holdfast.ps1"}, []string{unit, page}},
+	} {
+		t.Run(c.platform, func(t *testing.T) {
+			dist := t.TempDir()
+			if err := os.WriteFile(filepath.Join(dist, c.program), must(os.ReadFile(must(os.Executable()))), 0o600); err != nil {
+				t.Fatal(err)
+			}
+			if err := pack(os.DirFS(root), "", dist, []string{c.platform}); err != nil {
+				t.Fatal(err)
+			}
+			archive := must(os.ReadFile(filepath.Join(dist, c.archive)))
+			if sums := must(os.ReadFile(filepath.Join(dist, "SHA256SUMS.packages"))); string(sums) != fmt.Sprintf("%x  %s\n", sha256.Sum256(archive), c.archive) {
+				t.Errorf("the checksums are %s", sums)
+			}
+			folder, _, _ := strings.Cut(c.archive, ".")
+			names := entries(t, archive)
+			for _, name := range append(c.has, "share/doc/holdfast/LICENSE", "share/doc/holdfast/holdfast.yaml") {
+				if !slices.Contains(names, folder+"/"+name) {
+					t.Errorf("%s is missing", name)
+				}
+			}
+			for _, name := range c.lacks {
+				if slices.Contains(names, folder+"/"+name) {
+					t.Errorf("%s is of no use there", name)
+				}
+			}
+		})
+	}
+}
+
+// entries returns the names in an archive, and checks that none has the time of packing.
+func entries(t *testing.T, archive []byte) (names []string) {
+	add := func(name string, year int) {
+		if names = append(names, name); year != 2000 {
+			t.Fatalf("%s is of the year %d", name, year)
+		}
+	}
+	if bytes.HasPrefix(archive, []byte("PK")) {
+		for _, f := range must(zip.NewReader(bytes.NewReader(archive), int64(len(archive)))).File {
+			add(f.Name, f.Modified.UTC().Year())
+		}
+		return names
+	}
+	for r := tar.NewReader(must(gzip.NewReader(bytes.NewReader(archive)))); ; {
+		header, err := r.Next()
+		if err == io.EOF {
+			return names
+		}
+		add(must(header, err).Name, header.ModTime.UTC().Year())
+	}
+}
+
+func TestAManPageSaysWhatTheHelpSays(t *testing.T) {
+	cmd := &cobra.Command{Use: "x ID", Short: "Do it", Long: "Reads\n.env files.\n\n  a  one\n  b  two", Example: `  x 'a' \`}
+	cmd.Flags().Int("tries", 3, "how many `times`")
+	cmd.Flags().Bool("secret", false, "")
+	cmd.Flag("secret").Hidden = true
+	page := string(manPages(&build{}, cmd)[0].content)
+	for _, want := range []string{`x \- Do it`, `\&x ID [flags]`, `\&.env files.`, ".nf\n\\&  a  one", `\fB\-\-tries times\fR`, `\&how many times (default 3)`, `\&  x \(aqa\(aq \e`} {
+		if !strings.Contains(page, "\n"+want+"\n") || strings.Contains(page, "secret") {
+			t.Errorf("no line %q, or a hidden flag, in\n%s", want, page)
+		}
+	}
+}
