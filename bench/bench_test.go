@@ -26,7 +26,7 @@ func TestAShortComparison(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, want := range []string{"Holdfast, 3 nodes", "etcd 3", "<polyline", "life cycles/s, 4 callers"} {
+	for _, want := range []string{"Holdfast, 3 nodes", "etcd 3", "<polyline", "lifecycles/s, 4 callers"} {
 		if !strings.Contains(string(text), want) {
 			t.Errorf("the page lacks %q", want)
 		}
@@ -35,7 +35,7 @@ func TestAShortComparison(t *testing.T) {
 
 func TestAShortComparisonOfJobs(t *testing.T) {
 	var out strings.Builder
-	o := jobOptions{disks: []string{os.TempDir()}, only: []string{"holdfast", "river", "asynq"}, handlers: []int{50}, jobs: 100, rounds: 1, size: 100, time: 100 * time.Millisecond}
+	o := jobOptions{disks: []string{os.TempDir()}, only: []string{"holdfast", "river", "river-tuned", "asynq"}, handlers: []int{50}, jobs: 100, rounds: 1, size: 100, time: 100 * time.Millisecond}
 	if err := compareJobs(t.Context(), &o, &out); err != nil {
 		t.Fatal(err)
 	}

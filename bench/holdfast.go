@@ -41,7 +41,7 @@ func startHoldfast(ctx context.Context, work string, d disks, nodes int) (system
 	if err := cluster.AwaitReady(ctx); err != nil {
 		return h, err
 	}
-	// As the others: a write whose answer was lost is not sent again.
+	// As the others: a write whose response was lost is not sent again.
 	h.Client, err = client.Dial(cluster.Addrs(), client.WithoutSessions())
 	return h, err
 }

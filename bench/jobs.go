@@ -15,21 +15,21 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// jobSystem is a job queue with its default options. A job is a number, and has no work in it.
+// jobSystem is a job queue under test. A job is a number, and its handler does nothing.
 type jobSystem interface {
 	Label() string
 	// Submit returns a function that waits for the result of the job.
 	Submit(ctx context.Context, number int) (await func() error, err error)
 	// Work starts one worker, whose handlers call ran.
 	Work(ctx context.Context, handlers int, ran func(number int)) (stop func() error, err error)
-	// Open counts the jobs that have not ended. Clear deletes the completed ones, and counts them.
+	// Open counts the jobs that have not finished. Clear deletes the completed ones, and counts them.
 	Open(ctx context.Context) (int, error)
 	Clear(ctx context.Context) (int, error)
 	Close() error
 }
 
 var jobStarters = map[string]func(ctx context.Context, work string, d disks) (jobSystem, error){
-	"holdfast": startHoldfastJobs, "river": startRiver, "asynq": startAsynq,
+	"holdfast": startHoldfastJobs, "river": startRiver, "river-tuned": startTunedRiver, "asynq": startAsynq,
 }
 
 type jobOptions struct {
@@ -43,24 +43,25 @@ func jobsCommand() *cobra.Command {
 	var o jobOptions
 	cmd := &cobra.Command{
 		Use:   "jobs",
-		Short: "Compare jobs a second with River and Asynq",
-		Long: `Starts three nodes of Holdfast, and where they are installed one PostgreSQL for River and
-one Redis for Asynq, which syncs each write. Each gets empty jobs in turn: 64 callers submit
-them, and then one worker does them. Every job has to run once and to be stored as completed.
+		Short: "Compare job throughput and latency with River and Asynq",
+		Long: `Starts three Holdfast nodes and, if their servers are installed, River on PostgreSQL and
+Asynq on a Redis that syncs every write. River runs twice: with its default fetch cooldown of
+100 ms, and as river-tuned with 1 ms.
 
-Then it measures the time from submit to the result: alone, and beside 10, 50 and 90 % of the
-greatest load, at which submits and work together take all the time.`,
+Each system gets empty jobs in turn: 64 callers submit them, and then one worker runs them.
+Every job must run once and be stored as completed. Then the latency from submit to result is
+measured on the idle system, and at 10, 50 and 90 % of its maximum load.`,
 		Example: "  go run . jobs\n  go run . jobs --only holdfast --size 1000000",
 		Args:    cobra.NoArgs,
 	}
 	flags := cmd.Flags()
-	flags.StringSliceVar(&o.disks, "disks", []string{os.TempDir()}, "`folders` for the nodes' data")
-	flags.StringSliceVar(&o.only, "only", []string{"holdfast", "river", "asynq"}, "`names` of what to start")
-	flags.IntSliceVar(&o.handlers, "handlers", []int{10, 100, 1000}, "`numbers` of handlers at once")
+	flags.StringSliceVar(&o.disks, "disks", []string{os.TempDir()}, "`directories` for the nodes' data")
+	flags.StringSliceVar(&o.only, "only", []string{"holdfast", "river", "river-tuned", "asynq"}, "`systems` to start")
+	flags.IntSliceVar(&o.handlers, "handlers", []int{10, 100, 1000}, "`numbers` of concurrent handlers")
 	flags.IntVar(&o.jobs, "jobs", 20_000, "`number` of jobs, but at most 100 for each handler")
 	flags.IntVar(&o.rounds, "rounds", 3, "`number` of rounds")
 	flags.DurationVar(&o.time, "time", 3*time.Second, "how long each latency is measured; 0 for none")
-	flags.IntVar(&o.size, "size", 0, "add a cluster with this `number` of waiting and of ended jobs, and a tenth as many leases")
+	flags.IntVar(&o.size, "size", 0, "add a cluster with this `number` of queued and of finished jobs, and a tenth as many leases")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error { return compareJobs(cmd.Context(), &o, os.Stdout) }
 	return cmd
 }
@@ -76,7 +77,7 @@ func compareJobs(ctx context.Context, o *jobOptions, out io.Writer) (err error) 
 	var runs []*jobRun
 	for i, name := range names {
 		if jobStarters[name] == nil {
-			return fmt.Errorf("--only names holdfast, river or asynq, not %q", name)
+			return fmt.Errorf("--only takes holdfast, river, river-tuned or asynq, not %q", name)
 		}
 		work, d, remove, failure := makeFolders(o.disks)
 		defer remove()
@@ -86,7 +87,7 @@ func compareJobs(ctx context.Context, o *jobOptions, out io.Writer) (err error) 
 		progress("starting %s", name)
 		s, failure := jobStarters[name](ctx, work, d)
 		if errors.Is(failure, errAbsent) {
-			progress("the server of %s is not installed, so it is left out", name)
+			progress("skipping %s: its server is not installed", name)
 			continue
 		}
 		if s != nil {
@@ -200,7 +201,7 @@ func (r *jobRun) submit(ctx context.Context, jobs int, over time.Duration) error
 	return callers.Wait()
 }
 
-// work runs a worker until all jobs are stored as ended, and checks that each ran once. meanwhile
+// work runs a worker until all jobs are stored as finished, and checks that each ran once. meanwhile
 // may submit probes, which have the number jobs, and returns how many.
 func (r *jobRun) work(ctx context.Context, handlers, jobs int, meanwhile func() (probes int, err error)) (time.Duration, error) {
 	runs, begin := make([]atomic.Int32, jobs+1), time.Now()

@@ -13,7 +13,7 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/app/localcluster"
 )
 
-// asynqJobs has one Redis, which syncs each write before it answers.
+// asynqJobs has one Redis, which syncs each write before it responds.
 type asynqJobs struct {
 	server    *exec.Cmd
 	redis     asynq.RedisClientOpt

@@ -77,7 +77,7 @@ func (h *holdfastJobs) throughEachNode(measure func(id string, one jobSystem) er
 	return nil
 }
 
-// fill adds jobs of another kind: size that have ended, size that wait, and a tenth as many under
+// fill adds jobs of another kind: size that have finished, size that wait, and a tenth as many under
 // leases that outlast the run.
 func (h *holdfastJobs) fill(ctx context.Context, size int) error {
 	h.label = fmt.Sprintf("Holdfast at size %d", size)

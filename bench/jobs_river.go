@@ -2,6 +2,8 @@ package main
 
 import (
 	"context"
+	"fmt"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/riverqueue/river"
@@ -13,6 +15,9 @@ import (
 type riverJobs struct {
 	*postgres
 	client *river.Client[pgx.Tx]
+	// fetchCooldown is the shortest interval between two fetches of a worker. With few handlers it
+	// bounds River's throughput, so the default alone would be an unfair comparison.
+	fetchCooldown time.Duration
 }
 
 type riverJob struct{ Number int }
@@ -20,11 +25,19 @@ type riverJob struct{ Number int }
 func (riverJob) Kind() string { return jobKind }
 
 func startRiver(ctx context.Context, work string, d disks) (jobSystem, error) {
+	return startRiverWith(ctx, work, d, river.FetchCooldownDefault)
+}
+
+func startTunedRiver(ctx context.Context, work string, d disks) (jobSystem, error) {
+	return startRiverWith(ctx, work, d, river.FetchCooldownMin)
+}
+
+func startRiverWith(ctx context.Context, work string, d disks, fetchCooldown time.Duration) (jobSystem, error) {
 	s, err := startPostgres(ctx, work, d, 1)
 	if s == nil {
 		return nil, err
 	}
-	r := &riverJobs{postgres: s.(*postgres)}
+	r := &riverJobs{postgres: s.(*postgres), fetchCooldown: fetchCooldown}
 	if err != nil {
 		return r, err
 	}
@@ -33,12 +46,14 @@ func startRiver(ctx context.Context, work string, d disks) (jobSystem, error) {
 		_, err = migrator.Migrate(ctx, rivermigrate.DirectionUp, nil)
 	}
 	if err == nil {
-		r.client, err = river.NewClient(riverpgxv5.New(r.pool), &river.Config{})
+		r.client, err = river.NewClient(riverpgxv5.New(r.pool), &river.Config{FetchCooldown: fetchCooldown})
 	}
 	return r, err
 }
 
-func (r *riverJobs) Label() string { return "River, " + r.postgres.Label() }
+func (r *riverJobs) Label() string {
+	return fmt.Sprintf("River (cooldown %v), %s", r.fetchCooldown, r.postgres.Label())
+}
 
 func (r *riverJobs) Submit(ctx context.Context, number int) (func() error, error) {
 	inserted, err := r.client.Insert(ctx, riverJob{number}, nil)
@@ -53,7 +68,11 @@ func (r *riverJobs) Submit(ctx context.Context, number int) (func() error, error
 func (r *riverJobs) Work(ctx context.Context, handlers int, ran func(int)) (func() error, error) {
 	workers := river.NewWorkers()
 	river.AddWorker(workers, river.WorkFunc(func(_ context.Context, job *river.Job[riverJob]) error { ran(job.Args.Number); return nil }))
-	worker, err := river.NewClient(riverpgxv5.New(r.pool), &river.Config{Queues: map[string]river.QueueConfig{river.QueueDefault: {MaxWorkers: handlers}}, Workers: workers})
+	worker, err := river.NewClient(riverpgxv5.New(r.pool), &river.Config{
+		Queues:        map[string]river.QueueConfig{river.QueueDefault: {MaxWorkers: handlers}},
+		Workers:       workers,
+		FetchCooldown: r.fetchCooldown,
+	})
 	if err != nil {
 		return nil, err
 	}

@@ -34,7 +34,7 @@ leases.`,
 		Args:    cobra.NoArgs,
 	}
 	flags := cmd.Flags()
-	flags.StringSliceVar(&folders, "disks", []string{os.TempDir()}, "`folders` for the nodes' data")
+	flags.StringSliceVar(&folders, "disks", []string{os.TempDir()}, "`directories` for the nodes' data")
 	flags.IntVar(&processes, "processes", 1_000_000, "`number` of processes")
 	flags.IntVar(&leases, "leases", 100_000, "`number` of leases, each renewed every ten seconds")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) (err error) {
@@ -68,12 +68,12 @@ func (l *large) measure(ctx context.Context) error {
 		name string
 		run  func(ctx context.Context) (string, error)
 	}{
-		{"life cycles in an empty cluster, 64 callers", l.load},
+		{"lifecycles in an empty cluster, 64 callers", l.load},
 		{"registering", l.fill},
 		{"memory of a node", l.memory},
 		{"a page of the console", l.search},
-		{"life cycles, 64 callers", l.load},
-		{"life cycles while the leader writes a snapshot", l.loadDuringSnapshot},
+		{"lifecycles, 64 callers", l.load},
+		{"lifecycles while the leader writes a snapshot", l.loadDuringSnapshot},
 		{"start of a node from its snapshot", l.restart},
 		{"keeping leases", l.keep},
 	}

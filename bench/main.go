@@ -48,7 +48,7 @@ func command() *cobra.Command {
 		Long: `Starts three nodes of Holdfast, three of etcd, which it builds first, and one
 PostgreSQL where that is installed. Each is loaded in turn, round after round:
 
-  life cycles  register, claim, two events and a result under the fence, release
+  lifecycles   register, claim, two events and a result under the fence, release
   reads        of one process, linearizable
 
 Then it finds out what a process costs in memory and on disk, and kills the leaders
@@ -63,15 +63,15 @@ All nodes and the load share this machine. Keep it quiet meanwhile.`,
 		SilenceUsage: true,
 	}
 	flags := cmd.Flags()
-	flags.StringSliceVar(&o.disks, "disks", []string{os.TempDir()}, "`folders` for the nodes' data: the first node uses the first one, and so on")
+	flags.StringSliceVar(&o.disks, "disks", []string{os.TempDir()}, "`directories` for the nodes' data: the first node uses the first one, and so on")
 	flags.IntVar(&o.nodes, "nodes", 3, "`number` of nodes of Holdfast and etcd")
 	flags.IntVar(&o.payload, "payload-bytes", 256, "`size` of an event's payload")
-	flags.IntSliceVar(&o.callers, "callers", []int{1, 8, 64, 256}, "`numbers` of callers beside each other")
+	flags.IntSliceVar(&o.callers, "callers", []int{1, 8, 64, 256}, "`numbers` of concurrent callers")
 	flags.IntVar(&o.rounds, "rounds", 3, "`number` of rounds")
 	flags.DurationVar(&o.time, "time", 4*time.Second, "how long each load lasts, after a quarter of that as warm-up")
 	flags.IntVar(&o.rows, "rows", 50_000, "`number` of processes that are registered to find out what one costs")
 	flags.IntVar(&o.failures, "failures", 3, "how `often` each leader is killed")
-	flags.StringSliceVar(&o.only, "only", nil, "`names` of what to start: holdfast, etcd, postgres (default all)")
+	flags.StringSliceVar(&o.only, "only", nil, "`systems` to start: holdfast, etcd, postgres (default all)")
 	flags.StringVar(&o.page, "page", "bench.html", "`file` for the charts")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if err := o.check(); err != nil {

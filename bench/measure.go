@@ -175,7 +175,7 @@ func speed(r loadgen.Result) float64 {
 const patience = 250 * time.Millisecond
 
 // outage kills the leader while one caller writes again and again, and returns
-// the longest time without an answer.
+// the longest time without a response.
 func outage(ctx context.Context, s system) (longest time.Duration, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
 	defer cancel()

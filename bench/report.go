@@ -59,7 +59,7 @@ func (r *report) ratio(m *measured, load int) spread {
 }
 
 func (l load) String() string {
-	what := "life cycles/s"
+	what := "lifecycles/s"
 	if l.workload == reads {
 		what = "reads/s"
 	}
@@ -245,8 +245,8 @@ func (r *report) bars(title string, value func(m *measured) float64, text func(m
 }
 
 func (r *report) writePage(path string) error {
-	throughput := chart{Title: "Life cycles a second, by callers", X: "callers", Y: "life cycles/s"}
-	latency := chart{Title: "Latency over load", X: "life cycles/s", Y: "p99 of a life cycle, ms"}
+	throughput := chart{Title: "Lifecycles per second, by callers", X: "callers", Y: "lifecycles/s"}
+	latency := chart{Title: "Latency over load", X: "lifecycles/s", Y: "p99 of a lifecycle, ms"}
 	for number, m := range r.systems {
 		name := strings.TrimRight(strings.Fields(m.system.Label())[0], ",")
 		t, l := line{Name: name, Number: number}, line{Name: name, Number: number}

@@ -16,7 +16,7 @@ import (
 )
 
 // system is one of those that are compared. Of the registry's methods it has
-// the ones that the workloads call: a life cycle, and a read.
+// the ones that the workloads call: a lifecycle, and a read.
 type system interface {
 	registry.Registry
 	// Label is its name, version and number of nodes.
@@ -34,7 +34,7 @@ type system interface {
 func build(ctx context.Context, binary, pkg string, flags ...string) error {
 	arguments := append(append([]string{"build"}, flags...), "-o", binary, pkg)
 	if output, err := exec.CommandContext(ctx, "go", arguments...).CombinedOutput(); err != nil {
-		return fmt.Errorf("go build %s (this program runs in its own folder): %w\n%s", pkg, err, output)
+		return fmt.Errorf("go build %s (this program runs in its own directory): %w\n%s", pkg, err, output)
 	}
 	return nil
 }

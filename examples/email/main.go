@@ -1,13 +1,11 @@
-// Command email is the first program to write: a worker, a job for it, and the
-// result. Start a cluster with `holdfast dev`, then
-// `go run ./examples/email`.
+// Command email runs a worker, submits a job with one durable step, and prints the result.
+// Start a cluster with `holdfast dev`, then run `go run ./examples/email`.
 package main
 
 import (
 	"context"
 	"fmt"
 	"log"
-	"time"
 
 	"github.com/holdfast-registry/holdfast/client"
 	"github.com/holdfast-registry/holdfast/work"
@@ -16,18 +14,27 @@ import (
 type Email struct{ To, Subject string }
 type Receipt struct{ ID string }
 
+// send stands in for a mail provider that ignores a repeated request with the same key.
+func send(_ context.Context, _ string, email Email) (Receipt, error) {
+	return Receipt{ID: "r-" + email.To}, nil
+}
+
 func main() {
 	ctx := context.Background()
-	c, err := client.Dial(nil) // HOLDFAST_ADDRS, else the addresses of `dev`
+	c, err := client.Dial(nil) // uses HOLDFAST_ADDRS, or the addresses of `dev`
 	if err != nil {
 		log.Fatal(err)
 	}
 	w := work.NewWorker(c)
 	work.Handle(w, "email", func(ctx context.Context, run *work.Run, in Email) (Receipt, error) {
-		return Receipt{ID: "r-" + in.To}, nil
+		// A step's result is checkpointed: a retry of the job does not run it again.
+		return work.Do(ctx, run, "send", func(ctx context.Context) (Receipt, error) {
+			return send(ctx, work.IdempotencyKey(ctx), in)
+		})
 	})
 	go w.Run(ctx)
-	job, err := work.Submit(ctx, c, "email", Email{To: "ann@example.com"}, work.ID("email-1"), work.After(2*time.Second))
+
+	job, err := work.Submit(ctx, c, "email", Email{To: "ann@example.com"}, work.ID("email-1"))
 	if err != nil {
 		log.Fatal(err)
 	}

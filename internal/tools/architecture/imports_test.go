@@ -45,7 +45,32 @@ type rule struct {
 // words are the registry's words, and what belongs to them.
 var words = []string{"/registry", "/registry/operation", "/internal/core/rules", "/internal/core/jsontext"}
 
+// libraries are the packages that users import, with everything below them.
+var libraries = []string{"/registry", "/decide", "/fsm", "/cluster", "/transport", "/client", "/work"}
+
 var rules = []rule{
+	{
+		name:        "libraries and internal/core import no other part of internal",
+		reason:      "core is the foundation; the binary, the test kits and the build tools are built on the libraries",
+		from:        within(append(libraries, "/internal/core")...),
+		banned:      within("/internal/app", "/internal/testkit", "/internal/tools", "/cmd"),
+		exampleFrom: "/client", example: "/internal/app/node",
+	},
+	{
+		name:        "internal/core imports no library but registry",
+		reason:      "the libraries are built on it",
+		from:        within("/internal/core"),
+		banned:      func(name string) bool { return ours(name) && name != "/registry" && !within("/internal/core")(name) },
+		exampleFrom: "/internal/core/retry", example: "/client",
+	},
+	{
+		name:        "the binary is linked with no test kit or build tool",
+		reason:      "internal/app and what it imports is all that ships",
+		from:        within("/cmd", "/internal/app"),
+		banned:      within("/internal/testkit", "/internal/tools"),
+		linked:      true,
+		exampleFrom: "/cmd/node", example: "/internal/testkit/release",
+	},
 	{
 		name:        "registry imports jsontext only of ours",
 		reason:      "it is the vocabulary: whoever speaks it must not inherit a server",
@@ -197,13 +222,6 @@ var rules = []rule{
 		from:        func(name string) bool { return !strings.HasSuffix(path.Base(name), "test") },
 		banned:      within("testing"),
 		exampleFrom: "/cluster", example: "testing",
-	},
-	{
-		name:        "only programs and tests start nodes by internal/app/node",
-		reason:      "it joins everything, so whoever imports it has everything",
-		from:        within("/registry", "/decide", "/fsm", "/cluster", "/transport", "/client"),
-		banned:      within("/internal/app/node", "/internal/testkit/nodetest", "/cmd"),
-		exampleFrom: "/client", example: "/internal/app/node",
 	},
 	{
 		name:        "nothing outside of jepsen imports jepsen",

@@ -14,7 +14,7 @@ var otherName = regexp.MustCompile(`go run \S*cmd/(?:node|holdfast)|(?:bin|\.)/n
 func TestTheProgramHasOneName(t *testing.T) {
 	documents := readTree(t, ".md")
 	delete(documents, "CHANGELOG.md")
-	before, after, found := strings.Cut(documents["README.md"], "`go run ./cmd/node` is the program `holdfast`")
+	before, after, found := strings.Cut(documents["README.md"], "`go run ./cmd/node` is the `holdfast` binary")
 	if line, _, _ := strings.Cut(after, "\n"); !found || !strings.Contains(line, "go install ./cmd/holdfast") {
 		t.Fatal("README.md has no line that says what the program is called, and how to get it")
 	}
