@@ -87,6 +87,8 @@ type app struct {
 
 	// begun is set when a command starts. Errors before that are wrong usage.
 	begun bool
+	// subject is the noun that hints use for the command that ran.
+	subject subject
 }
 
 // errBusy sets the exit code after a claim of a busy lease. The answer is
@@ -103,6 +105,7 @@ func (a *app) run(ctx context.Context, args []string) int {
 	root := a.rootCommand()
 	root.SetArgs(args)
 	cmd, err := root.ExecuteContextC(ctx)
+	a.subject = subjectOf(cmd)
 	wrong := exitUsage
 	if cmd.CommandPath() == checkPath {
 		wrong = checkNotReached
@@ -205,7 +208,7 @@ has an old copy of its data. A command that lease hold ran to its end gives its 
 	root.SetOut(a.stdout)
 	root.SetErr(a.stderr)
 	a.bindGlobalFlags(root.PersistentFlags())
-	root.AddCommand(a.demoCommand(), a.devCommand(), a.serveCommand(), a.configCommand(), a.certCommand(), a.processCommand(), a.eventCommand(),
+	root.AddCommand(a.demoCommand(), a.devCommand(), a.serveCommand(), a.configCommand(), a.certCommand(), a.jobCommand(), a.processCommand(), a.eventCommand(),
 		a.queueCommand(), a.limitCommand(), a.bulkCommand(), a.leaseCommand(), a.grantCommand(), a.wakeCommand(), a.sessionCommand(), a.changesCommand(), a.clusterCommand(), a.scheduleCommand(), a.retentionCommand(), a.tokenCommand(), a.backupCommand(), a.debugCommand(), a.inspectCommand(), a.recoverCommand(), a.benchCommand(), a.breakCommand(),
 		a.healthCommand(), a.completionCommand(), a.versionCommand())
 	a.bindVersion(root)
@@ -218,6 +221,9 @@ has an old copy of its data. A command that lease hold ran to its end gives its 
 func (a *app) prepare(cmd *cobra.Command, _ []string) error {
 	if cmd.Name() == cobra.ShellCompRequestCmd {
 		return nil // the flags of the command that is completed are not parsed yet
+	}
+	if err := resolveAliases(cmd.Flags()); err != nil {
+		return err
 	}
 	if err := a.applyEnv(cmd.Flags()); err != nil {
 		return err
@@ -244,7 +250,9 @@ func noun(name, short, long, example string, verbs ...*cobra.Command) *cobra.Com
 		Args: func(cmd *cobra.Command, args []string) error {
 			var names []string
 			for _, verb := range verbs {
-				names = append(names, verb.Name())
+				if !verb.Hidden {
+					names = append(names, verb.Name())
+				}
 			}
 			choice := strings.Join(names, ", ")
 			if len(args) == 0 {

@@ -10,21 +10,29 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-func (a *app) clusterMendClock() *cobra.Command {
-	var yes bool
-	cmd := &cobra.Command{
-		Use:   "mend-clock",
-		Short: "Set the cluster's clock back to that of its nodes",
-		Long: `The cluster has a clock of its own, by which processes are dated and pruned. It
-follows the clocks of most nodes and never goes back by itself. If these were set
-ahead and are right again, it is still ahead, and "process prune" is refused.
+func (a *app) clusterResetClock() *cobra.Command {
+	return a.resetsClock(&cobra.Command{Use: "reset-clock"})
+}
 
-This shows the clocks, asks, and sets the cluster's clock back to that of most nodes.
-A clock that is not ahead stays as it is. Leases, revisions and fencing tokens do not
-depend on it. What was dated ahead keeps its date, and is pruned when that has passed.`,
-		Example: "  holdfast cluster mend-clock\n  holdfast cluster mend-clock --yes --output json",
-		Args:    cobra.NoArgs,
-	}
+// clusterMendClock returns the hidden alias of reset-clock. It is a command of its own, rather than
+// a cobra alias, so that the API lists include it.
+func (a *app) clusterMendClock() *cobra.Command {
+	return a.resetsClock(&cobra.Command{Use: "mend-clock", Hidden: true})
+}
+
+func (a *app) resetsClock(cmd *cobra.Command) *cobra.Command {
+	var yes bool
+	cmd.Short = "Reset a cluster clock that is ahead of the nodes' clocks"
+	cmd.Long = `The cluster clock timestamps processes and decides when they can be pruned. It follows the
+system clocks of a majority of nodes and never moves backward on its own. If those clocks
+jumped ahead and were then corrected, it stays ahead and "process prune" is rejected.
+
+This command shows the clocks, asks for confirmation, and resets the cluster clock to the
+majority's time. A clock that is not ahead is left unchanged. Leases, revisions and fencing
+tokens do not depend on it. Records with future timestamps keep them, and can be pruned
+once that time has passed.`
+	cmd.Example = "  holdfast cluster reset-clock\n  holdfast cluster reset-clock --yes --output json"
+	cmd.Args = cobra.NoArgs
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if !yes && !a.interactive() {

@@ -90,7 +90,7 @@ func (a *app) addCompletions(cmd *cobra.Command, ids lister) {
 	for _, child := range cmd.Commands() {
 		of := ids
 		switch child.CommandPath() {
-		case "holdfast process", "holdfast event", "holdfast lease", "holdfast wake", "holdfast grant":
+		case "holdfast job", "holdfast process", "holdfast event", "holdfast lease", "holdfast wake", "holdfast grant":
 			of = runningProcesses
 		case "holdfast cluster":
 			of = members

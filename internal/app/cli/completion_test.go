@@ -22,6 +22,7 @@ func TestCompletion(t *testing.T) {
 	}{
 		{"process get ", []string{"mail-1", "render-1"}},
 		{"process get r", []string{"render-1"}},
+		{"job get r", []string{"render-1"}},
 		{"process get mail-1 ", nil},
 		{"process wait clear m", []string{"mail-1"}},
 		{"lease hold m", []string{"mail-1"}},

@@ -18,13 +18,13 @@ type filterFlags struct {
 	registered, ended time.Duration
 }
 
-func (f *filterFlags) bind(flags *pflag.FlagSet) {
+func (f *filterFlags) bind(flags *pflag.FlagSet, n subject) {
 	bindWord(flags, &f.filter.Status, "status", "`word`: any, running, completed, failed, cancelled or abandoned")
 	flags.StringVar(&f.filter.Kind, "kind", "", "only this `kind`")
 	flags.StringToStringVar(&f.labels, "label", nil, "only with this label, `KEY=VALUE`; may be given several times")
 	flags.StringVar(&f.filter.IDPrefix, "id-prefix", "", "only ids that begin with this `text`")
 	flags.StringVar(&f.filter.Owner, "owner", "", "only those that this owner runs now, an `id`")
-	flags.StringVar(&f.filter.CausedBy, "caused-by", "", "only those that this process caused, an `id`")
+	flags.StringVar(&f.filter.CausedBy, "caused-by", "", n.expand("only {jobs} caused by the {job} with this `id`"))
 	flags.StringVar(&f.filter.Code, "code", "", "only those that failed with this `code`: at the end, or in the last attempt or step retry while they run")
 	flags.DurationVar(&f.registered, "registered-within", 0, "only those registered in the last `time`, for example 24h")
 	flags.DurationVar(&f.ended, "ended-within", 0, "only those that ended in the last `time`; needs another --status than running")
@@ -37,7 +37,7 @@ func (f *filterFlags) checkGiven(cmd *cobra.Command) (err error) {
 		return wrongUsage("--ended-within", "--ended-within and --registered-within count back from now: give a time without a minus, such as 2h")
 	}
 	filters := pflag.NewFlagSet("", pflag.ContinueOnError)
-	(&filterFlags{}).bind(filters)
+	(&filterFlags{}).bind(filters, processSubject)
 	cmd.Flags().Visit(func(given *pflag.Flag) {
 		if known := filters.Lookup(given.Name); known != nil && given.Value.String() == known.DefValue {
 			err = wrongUsage("--"+given.Name, "--%s is empty: leave it out to select all", given.Name)

@@ -13,20 +13,20 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-func (a *app) processHistory() *cobra.Command {
+func (a *app) jobHistory(n subject) *cobra.Command {
 	return &cobra.Command{
 		Use:   "history ID",
-		Short: "Show or export the journal of a job",
-		Long: `Shows the journal of a job, oldest entry first: the results, retries and failures of its
+		Short: "Show or export the journal of a {job}",
+		Long: `Shows the journal of a {job}, oldest entry first: the results, retries and failures of its
 steps, and its timers, signals and questions. Long values are cut. After a continue it
-shows the job's current life, with the entries that were kept.
+shows the {job}'s current life, with the entries that were kept.
 
 With --output json it prints {"record": ..., "events": [...]} with every event in full.
-worktest.Replay runs new code against such a file. The file contains the job's input
+worktest.Replay runs new code against such a file. The file contains the {job}'s input
 and all step results, so check it for secrets before you commit it.`,
-		Example: `  holdfast process history order-17
-  holdfast process history order-17 --output json > testdata/order.json`,
-		Args: one("process id"),
+		Example: `  holdfast {job} history order-17
+  holdfast {job} history order-17 --output json > testdata/order.json`,
+		Args: n.oneID(),
 		RunE: a.calls(func(ctx context.Context, s server, args []string) error {
 			history, err := readHistory(ctx, s, args[0])
 			if err != nil {

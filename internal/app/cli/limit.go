@@ -19,11 +19,11 @@ func (a *app) limitCommand() *cobra.Command {
 		`A job names up to four keys, such as a provider and a customer, and has the key kind/KIND
 besides. It is handed out only while all its keys have room. A slot is a live lease, so a
 worker that dies leaves none behind.`,
-		"  holdfast limit set openai --running 20 --starts 600/1m\n  holdfast limit list",
+		"  holdfast limit set openai --concurrency 20 --rate 600/1m\n  holdfast limit list",
 		a.limitList(), a.limitSet(), a.limitPause(), a.limitResume(), a.limitRemove())
 }
 
-// noBound is the value of --running and --starts that takes a bound away.
+// noBound is the value of --concurrency and --rate that takes a bound away.
 const noBound = "none"
 
 func (a *app) limitSet() *cobra.Command {
@@ -36,10 +36,10 @@ prefix that counted so far. A lower limit stops no job that runs.
 
 With --each, KEY is a prefix: each key that begins with it has the limit for itself, and
 these keys take turns. The limit of an exact key wins, and else that of the longest prefix.`,
-		Example: `  holdfast limit set openai --running 20 --starts 600/1m
-  holdfast limit set customer/ --each --running 3
-  holdfast limit set customer/ann --running none
-  holdfast limit set kind/email --starts 10/s`,
+		Example: `  holdfast limit set openai --concurrency 20 --rate 600/1m
+  holdfast limit set customer/ --each --concurrency 3
+  holdfast limit set customer/ann --concurrency none
+  holdfast limit set kind/email --rate 10/s`,
 		Args: one("key"),
 	}
 	flags := cmd.Flags()
@@ -51,13 +51,15 @@ these keys take turns. The limit of an exact key wins, and else that of the long
 			return errors.New("give a number such as 20, or none")
 		}
 		return nil
-	}}, "running", "how many may run at once, a `number`, or none for no bound")
+	}}, "concurrency", "how many may run at once, a `number`, or none for no bound")
 	flags.Var(&field{kind: kindText, set: func(text string) (err error) {
 		given.Starts, given.PerMs, err = parseRate(text)
 		return err
-	}}, "starts", "how many may start within a time, a `rate` such as 600/1m, or none for no bound")
+	}}, "rate", "how many may start within a time, a `rate` such as 600/1m, or none for no bound")
+	addAlias(flags, "running", "concurrency")
+	addAlias(flags, "starts", "rate")
 	each := flags.Bool("each", false, "for each key that begins with KEY")
-	cmd.MarkFlagsOneRequired("running", "starts", "each")
+	cmd.MarkFlagsOneRequired("concurrency", "rate", "each")
 	cmd.RunE = a.calls(func(ctx context.Context, s server, args []string) error {
 		target := registry.LimitTarget{Key: args[0], Each: *each}
 		if strings.HasSuffix(target.Key, "*") || strings.HasSuffix(target.Key, "/") && !flags.Changed("each") {
@@ -67,10 +69,10 @@ these keys take turns. The limit of an exact key wins, and else that of the long
 		if err != nil {
 			return err
 		}
-		if flags.Changed("running") {
+		if flags.Changed("concurrency") {
 			limit.Running = given.Running
 		}
-		if flags.Changed("starts") {
+		if flags.Changed("rate") {
 			limit.Starts, limit.PerMs = given.Starts, given.PerMs
 		}
 		return a.showLimit(ctx, s, target, s.SetLimit(ctx, target, limit))

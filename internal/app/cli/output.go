@@ -2,6 +2,7 @@ package cli
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -164,6 +165,7 @@ func (a *app) report(err error, asJSON bool) {
 // does.
 func (a *app) nextStep(e *registry.Error) string {
 	call := func(command string) string { return a.program + " " + command }
+	noun := cmp.Or(a.subject, processSubject).name
 	process, session := e.Fields.ProcessID, e.Fields.SessionID
 	if process == "" {
 		process = "ID"
@@ -179,13 +181,13 @@ func (a *app) nextStep(e *registry.Error) string {
 		if e.Fields.Field == "key" {
 			return "what there is: " + call("schedule list")
 		}
-		return "what there is: " + call("process list --status any")
+		return "what there is: " + call(noun+" list --status any")
 	case registry.CodeAlreadyExists:
-		return "what is stored: " + call("process get "+process)
+		return "what is stored: " + call(noun+" get "+process)
 	case registry.CodeTerminal:
-		return "how it ended: " + call("process get "+process)
+		return "how it ended: " + call(noun+" get "+process)
 	case registry.CodeUndeclaredEvent, registry.CodePayloadRejected:
-		return "the declared event types are in: " + call("process get "+process+" --output json")
+		return "the declared event types are in: " + call(noun+" get "+process+" --output json")
 	case registry.CodeMissingReplayKey:
 		return "give the event a key that a repeat would use again: --replay-key KEY"
 	case registry.CodeReplayConflict:

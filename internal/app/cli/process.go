@@ -21,9 +21,8 @@ func (a *app) processCommand() *cobra.Command {
 		"A process is a durable background activity: an agent run, a job, a tool call.",
 		`  holdfast process register --id hello --disposition rerunnable --input '{"type":"external"}'
   holdfast process list --status any`,
-		a.processRegister(), a.processGet(), a.processHistory(), a.processList(), a.processStarted(), a.processCancel(), a.processComplete(),
-		a.processContinue(), a.processRestart(), a.processRelease(),
-		a.processWait(), a.processRetry(), a.processAbandonRequest(), a.processExternalRef(), a.processUpdate(), a.processAwait(), a.processPrune())
+		append(a.sharedCommands(processSubject), a.processRegister(), a.processStarted(), a.processComplete(), a.processWait(),
+			a.processAbandonRequest(), a.processExternalRef(), a.processUpdate(), a.processPrune())...)
 }
 
 func (a *app) processRegister() *cobra.Command {
@@ -114,37 +113,37 @@ func (a *app) bindEventTypes(flags *pflag.FlagSet, into *[]registry.ProcessEvent
 	}}, name, "one more event type, as `JSON` or a bare name; may be repeated")
 }
 
-func (a *app) processGet() *cobra.Command {
+func (a *app) jobGet(n subject) *cobra.Command {
 	return &cobra.Command{
 		Use:     "get ID",
-		Short:   "Show a process",
-		Long:    "Shows the record of a process as it stands: what was registered, its status, and the output once it has ended.",
-		Example: "  holdfast process get hello\n  holdfast process get hello --output json",
-		Args:    one("process id"),
+		Short:   "Show a {job}",
+		Long:    "Shows the record of a {job} as it stands: what was registered, its status, and the output once it has ended.",
+		Example: "  holdfast {job} get hello\n  holdfast {job} get hello --output json",
+		Args:    n.oneID(),
 		RunE: a.calls(func(ctx context.Context, s server, args []string) error {
 			return a.showRecord(s.GetProcess(ctx, args[0]))
 		}),
 	}
 }
 
-func (a *app) processList() *cobra.Command {
+func (a *app) jobList(n subject) *cobra.Command {
 	var limit int
 	f := filterFlags{filter: registry.ProcessListFilter{Status: registry.StatusRunning}}
 	cmd := &cobra.Command{
 		Use:   "list",
-		Short: "List processes by id",
-		Long: `Lists processes in the order of their ids, with all their pages. Without --status
+		Short: "List {jobs} by id",
+		Long: `Lists {jobs} in the order of their ids, with all their pages. Without --status
 only running ones are shown. A long list is read in several steps, so it is not
-one moment of the registry; a process that matched all the time is in it once.
+one moment of the registry; a {job} that matched all the time is in it once.
 
 With --stuck only those are shown that need a look: an attempt failed, a step is being
 retried, they may not be tried again, or nothing has happened for an hour although they
 wait for no time.`,
-		Example: "  holdfast process list\n  holdfast process list --stuck\n  holdfast process list --status any --limit 20\n  holdfast process list --status failed --output json\n  holdfast process list --kind email --label team=mail\n  holdfast process list --owner worker-1\n  holdfast process list --status failed --ended-within 1h\n  holdfast process list --status failed --code no_such_customer",
+		Example: "  holdfast {job} list\n  holdfast {job} list --stuck\n  holdfast {job} list --status any --limit 20\n  holdfast {job} list --status failed --output json\n  holdfast {job} list --kind email --label team=mail\n  holdfast {job} list --owner worker-1\n  holdfast {job} list --status failed --ended-within 1h\n  holdfast {job} list --status failed --code no_such_customer",
 		Args:    cobra.NoArgs,
 	}
-	f.bind(cmd.Flags())
-	cmd.Flags().IntVar(&limit, "limit", 0, "at most this `number` of processes; 0 for all")
+	f.bind(cmd.Flags(), n)
+	cmd.Flags().IntVar(&limit, "limit", 0, n.expand("maximum `number` of {jobs} to list; 0 lists all"))
 	cmd.Flags().BoolVar(&f.filter.Stuck, "stuck", false, "only those that need a look")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		filter := f.read()
@@ -171,7 +170,7 @@ wait for no time.`,
 					break
 				}
 			}
-			return a.showRecords(records, answer.ClockMs)
+			return a.showRecords(n, records, answer.ClockMs)
 		})(cmd, args)
 	}
 	return cmd
@@ -287,10 +286,10 @@ func declaredTypes(types []registry.ProcessEventType) string {
 	return strings.Join(names, ", ")
 }
 
-func (a *app) showRecords(records []registry.ProcessRecord, nowMs uint64) error {
+func (a *app) showRecords(n subject, records []registry.ProcessRecord, nowMs uint64) error {
 	return a.emit(records, func(t *table) {
 		if len(records) == 0 {
-			t.line("no processes match")
+			t.line(n.expand("no {jobs} match"))
 			return
 		}
 		// The last column is wide, so it is there only when it has something to show.

@@ -45,7 +45,7 @@ Give it more time with --timeout if there is much to delete.`,
 	}
 	cmd.Flags().DurationVar(&olderThan, "older-than", 0, "how long ago the last update must be, for example 168h")
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
-	f.bind(cmd.Flags())
+	f.bind(cmd.Flags(), processSubject)
 	require(cmd, "older-than")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		filter, err := f.read(), f.checkGiven(cmd)

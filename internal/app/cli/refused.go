@@ -3,6 +3,7 @@ package cli
 import (
 	"errors"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -41,12 +42,20 @@ func refuseFlag(cmd *cobra.Command, err error) error {
 func similarFlags(cmd *cobra.Command, name string) []string {
 	// cobra compares names of commands only.
 	names := &cobra.Command{SuggestionsMinimumDistance: 2}
+	canonical := make(map[string]string)
 	add := func(flag *pflag.Flag) {
+		canonical[flag.Name] = canonicalName(flag)
 		names.AddCommand(&cobra.Command{Use: flag.Name, Run: func(*cobra.Command, []string) {}})
 	}
 	cmd.LocalFlags().VisitAll(add)
 	cmd.InheritedFlags().VisitAll(add)
-	return names.SuggestionsFor(name)
+	var similar []string
+	for _, suggestion := range names.SuggestionsFor(name) {
+		if !slices.Contains(similar, canonical[suggestion]) {
+			similar = append(similar, canonical[suggestion])
+		}
+	}
+	return similar
 }
 
 // groupRefusals are cobra's texts about flags that belong together or exclude each other,

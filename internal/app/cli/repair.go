@@ -17,45 +17,45 @@ import (
 
 const withFilters = `
 
-With filters in place of the id, the cluster does it for each process that matches, also
+With filters in place of the id, the cluster does it for each {job} that matches, also
 when this terminal is closed: see "holdfast bulk". Try it with --dry-run first.`
 
-func (a *app) processContinue() *cobra.Command {
+func (a *app) jobContinue(n subject) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "continue ID | FILTERS",
-		Short: "Let a process that did not succeed go on behind its last step",
-		Long: `Begins the next life of a failed, cancelled or abandoned process, under the same id. Results
+		Short: "Let a {job} that did not succeed go on behind its last step",
+		Long: `Begins the next life of a failed, cancelled or abandoned {job}, under the same id. Results
 of steps, signals and answers are kept; attempts and the time limit begin anew. Children whose
-failure stopped the process go on with it. Filters without --status select failed ones.
+failure stopped the {job} go on with it. Filters without --status select failed ones.
 
---from takes the path of a step, such as order/charge, as "process history" shows it. That
+--from takes the path of a step, such as order/charge, as "{job} history" shows it. That
 step and everything after it run again, with new idempotency keys. --from work.end keeps
 every result and reruns only the recorded cause of the failure.` + withFilters,
-		Example: `  holdfast process continue invoice-17
-  holdfast process continue invoice-17 --from draft --dry-run
-  holdfast process continue order-17 --from order/charge
-  holdfast process continue order-17 --from work.end
-  holdfast process continue --status failed --kind invoice --code provider_down --ended-within 2h --dry-run
-  holdfast process continue --status failed --kind invoice --over 10m --reason "provider is back"`,
+		Example: `  holdfast {job} continue invoice-17
+  holdfast {job} continue invoice-17 --from draft --dry-run
+  holdfast {job} continue order-17 --from order/charge
+  holdfast {job} continue order-17 --from work.end
+  holdfast {job} continue --status failed --kind invoice --code provider_down --ended-within 2h --dry-run
+  holdfast {job} continue --status failed --kind invoice --spread 10m --reason "provider is back"`,
 	}
 	spec := &registry.BulkSpec{Action: registry.BulkContinue}
 	cmd.Flags().StringVar(&spec.From, "from", "", "forget the results, signals and answers from this `step` on, a path such as order/charge; work.end keeps them all")
-	return a.continues(cmd, spec)
+	return a.continues(n, cmd, spec)
 }
 
-func (a *app) processRestart() *cobra.Command {
-	return a.continues(&cobra.Command{
+func (a *app) jobRestart(n subject) *cobra.Command {
+	return a.continues(n, &cobra.Command{
 		Use:   "restart ID | FILTERS",
-		Short: "Run a process that did not succeed again from the top, under its id",
-		Long: `Begins the next life of a failed, cancelled or abandoned process, and keeps none of its
+		Short: "Run a {job} that did not succeed again from the top, under its id",
+		Long: `Begins the next life of a failed, cancelled or abandoned {job}, and keeps none of its
 results, signals and answers. Its children keep theirs.` + withFilters,
-		Example: "  holdfast process restart report-3\n  holdfast process restart --status failed --kind report --dry-run",
+		Example: "  holdfast {job} restart report-3\n  holdfast {job} restart --status failed --kind report --dry-run",
 	}, &registry.BulkSpec{Action: registry.BulkRestart})
 }
 
-func (a *app) continues(cmd *cobra.Command, spec *registry.BulkSpec) *cobra.Command {
-	cmd.Flags().BoolVar(&spec.IncludeOnce, "include-once", false, "also jobs that were to start once at most")
-	return a.repairs(cmd, spec, func(ctx context.Context, s server, id string, dryRun bool) error {
+func (a *app) continues(n subject, cmd *cobra.Command, spec *registry.BulkSpec) *cobra.Command {
+	cmd.Flags().BoolVar(&spec.IncludeOnce, "include-once", false, "also those that may start at most once")
+	return a.repairs(n, cmd, spec, func(ctx context.Context, s server, id string, dryRun bool) error {
 		if !dryRun {
 			return a.showRecord(s.ContinueProcess(ctx, id, rules.ContinuationOf(*spec)))
 		}
@@ -87,17 +87,17 @@ func previewText(p registry.ContinuePreview) string {
 	return strings.Join(parts, "; ")
 }
 
-func (a *app) processCancel() *cobra.Command {
+func (a *app) jobCancel(n subject) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "cancel ID | FILTERS",
-		Short: "Ask a process to stop",
-		Long: `Appends the event process.cancel_requested, which whoever runs the process is to
+		Short: "Ask a {job} to stop",
+		Long: `Appends the event process.cancel_requested, which whoever runs the {job} is to
 look out for. What nobody runs ends with it as cancelled. The same reason twice is
 one event, another reason a second one.` + withFilters,
-		Example: "  holdfast process cancel hello --reason 'no longer needed'\n  holdfast process cancel --kind fax --dry-run",
+		Example: "  holdfast {job} cancel hello --reason 'no longer needed'\n  holdfast {job} cancel --kind fax --dry-run",
 	}
 	spec := &registry.BulkSpec{Action: registry.BulkCancel}
-	return a.repairs(cmd, spec, func(ctx context.Context, s server, id string, _ bool) error {
+	return a.repairs(n, cmd, spec, func(ctx context.Context, s server, id string, _ bool) error {
 		var reason *string
 		if cmd.Flags().Changed("reason") {
 			reason = &spec.Reason
@@ -106,29 +106,30 @@ one event, another reason a second one.` + withFilters,
 	})
 }
 
-func (a *app) processRelease() *cobra.Command {
+func (a *app) jobRelease(n subject) *cobra.Command {
 	spec := &registry.BulkSpec{Action: registry.BulkRelease}
-	return a.repairs(&cobra.Command{
+	return a.repairs(n, &cobra.Command{
 		Use:   "release ID | FILTERS",
-		Short: "Make a process ready that is delayed or waits",
-		Long: `Ends the delay, backoff or parking of a process. A handler that still misses its signal, or
+		Short: "Make a {job} ready that is delayed or waits",
+		Long: `Ends the delay, backoff or parking of a {job}. A handler that still misses its signal, or
 the end of its sleep, waits again. Limits and pauses hold.` + withFilters,
-		Example: "  holdfast process release mail-1\n  holdfast process release --kind invoice --code provider_down --over 5m",
+		Example: "  holdfast {job} release mail-1\n  holdfast {job} release --kind invoice --code provider_down --spread 5m",
 	}, spec, func(ctx context.Context, s server, id string, _ bool) error {
 		if spec.Reason != "" {
-			return wrongUsage("--reason", "--reason is kept with a bulk only: leave it out for one process")
+			return wrongUsage("--reason", "--reason is kept with a bulk only: leave it out for one %s", n.name)
 		}
 		return a.showRecord(s.UpdateProcess(ctx, id, registry.ProcessUpdate{NotBefore: new(registry.Moment)}))
 	})
 }
 
 // repairs gives a command the flags of a bulk. With an id it calls single.
-func (a *app) repairs(cmd *cobra.Command, spec *registry.BulkSpec, single func(ctx context.Context, s server, id string, dryRun bool) error) *cobra.Command {
+func (a *app) repairs(n subject, cmd *cobra.Command, spec *registry.BulkSpec, single func(ctx context.Context, s server, id string, dryRun bool) error) *cobra.Command {
 	var f filterFlags
 	var dryRun bool
 	flags, ofBulks := cmd.Flags(), pflag.NewFlagSet("", pflag.ContinueOnError)
-	f.bind(ofBulks)
-	bindMs(ofBulks, &spec.OverMs, "over", 0, registry.MaxDelayMs*time.Millisecond, "with filters: spread the changes over this `time`, for example 10m")
+	f.bind(ofBulks, n)
+	bindMs(ofBulks, &spec.OverMs, "spread", 0, registry.MaxDelayMs*time.Millisecond, "with filters: spread the changes over this `time`, for example 10m")
+	addAlias(ofBulks, "over", "spread")
 	if spec.Action.Continues() {
 		flags.BoolVar(&dryRun, "dry-run", false, "only tell what would happen")
 	} else {
@@ -148,9 +149,9 @@ func (a *app) repairs(cmd *cobra.Command, spec *registry.BulkSpec, single func(c
 		case flags.Changed("from") && spec.From == "":
 			return wrongUsage("--from", "--from is empty: leave it out to keep all steps")
 		case given == "":
-			return one("process id")(cmd, args)
+			return n.oneID()(cmd, args)
 		case len(args) > 0:
-			return wrongUsage(given, "%s is for all processes that match: give either an id or filters", given)
+			return wrongUsage(given, "%s is for all %s that match: give either an id or filters", given, n.plural)
 		}
 		return f.checkGiven(cmd)
 	}

@@ -14,23 +14,23 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-func (a *app) processRetry() *cobra.Command {
+func (a *app) jobRetry(n subject) *cobra.Command {
 	var another bool
 	cmd := &cobra.Command{
 		Use:   "retry ID",
-		Short: "Run a process again now",
-		Long: `Makes a process ready that waits for its next attempt, or for anything else. One that
+		Short: "Run a {job} again now",
+		Long: `Makes a {job} ready that waits for its next attempt, or for anything else. One that
 has ended stays ended: then this registers a new one with the same input, caused by
 the old one, and shows that.
 
-What did not succeed is run again once: while the new process runs, and when it has
+What did not succeed is run again once: while the new {job} runs, and when it has
 succeeded, a repeated retry shows it. --again starts another one. What has succeeded
 is run again each time.
 
-The new process does every step again, under another id. "process continue" keeps the id
+The new {job} does every step again, under another id. "{job} continue" keeps the id
 and the results of steps, so that nothing is paid twice.`,
-		Example: "  holdfast process retry mail-1\n  holdfast process retry mail-1 --output json",
-		Args:    one("process id"),
+		Example: "  holdfast {job} retry mail-1\n  holdfast {job} retry mail-1 --output json",
+		Args:    n.oneID(),
 	}
 	cmd.Flags().BoolVar(&another, "again", false, "start another one, whatever became of earlier retries")
 	cmd.RunE = a.calls(func(ctx context.Context, s server, args []string) error {
@@ -47,12 +47,12 @@ and the results of steps, so that nothing is paid twice.`,
 		}
 		if earlier != nil {
 			if a.output == outputText {
-				fmt.Fprintf(a.stderr, "%s was run again already, as this process; --again starts another one\n", record.ID)
+				fmt.Fprintf(a.stderr, "%s was run again already, as this %s; --again starts another one\n", record.ID, n.name)
 			}
 			return a.showRecord(*earlier, nil)
 		}
 		if preview, err := s.PreviewContinue(ctx, record.ID, registry.Continuation{}); err == nil && a.output == outputText {
-			fmt.Fprintln(a.stderr, oneLine(fmt.Sprintf("this copy does every step again, under another id. %s process continue %s would keep the id, and %s", a.program, record.ID, previewText(preview))))
+			fmt.Fprintln(a.stderr, oneLine(fmt.Sprintf("this copy does every step again, under another id. %s %s continue %s would keep the id, and %s", a.program, n.name, record.ID, previewText(preview))))
 		}
 		return a.showRecord(s.RegisterProcess(ctx, next))
 	})

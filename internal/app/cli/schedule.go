@@ -211,7 +211,7 @@ func (a *app) scheduleSet() *cobra.Command {
 		Short: "Make a schedule, or change one",
 		Long: `Makes a schedule, or changes one, also if workers declare it. The change counts through all
 deploys, until "schedule remove". All that is not given stays as it is; a new schedule
-needs --times and --kind.
+needs --cron and --kind.
 
 The times are those of a crontab: minute, hour, day of the month, month and day of the week.
 They are UTC, unless a time zone stands before them. "@every 15m" counts from 1970 on;
@@ -219,15 +219,16 @@ They are UTC, unless a time zone stands before them. "@every 15m" counts from 19
 
 The jobs are for workers of package work. The input may also be given as @file, or as - for
 stdin.`,
-		Example: `  holdfast schedule set reports --times "TZ=Europe/Berlin 30 7 * * 1-5" --kind report --input '"yesterday"'
-  holdfast schedule set reports --times "0 6 * * *"
+		Example: `  holdfast schedule set reports --cron "TZ=Europe/Berlin 30 7 * * 1-5" --kind report --input '"yesterday"'
+  holdfast schedule set reports --cron "0 6 * * *"
   holdfast schedule set reports --missed 1 --overlap skip
   holdfast schedule set reports --policy '{"max_failures":3,"total_ms":3600000}'`,
 		Args: one("name"),
 	}
 	flags := cmd.Flags()
 	kind := bindKind(cmd)
-	flags.StringVar(&change.times, "times", "", "when, a `text` as in a crontab")
+	flags.StringVar(&change.times, "cron", "", "cron `expression`, optionally prefixed with TZ=ZONE")
+	addAlias(flags, "times", "cron")
 	a.bindForm(flags, &change.input, "input", "the input of each job, as `JSON`")
 	a.bindForm(flags, &change.policy, "policy", "how the jobs are handed out, as `JSON`: see process register")
 	flags.Uint64Var(&change.missed, "missed", change.missed, "how many missed times are made up, a `number`: the latest ones, from 0 for none to 10000")
@@ -267,7 +268,7 @@ type scheduleChange struct {
 // create makes a schedule whose jobs are like those that package work submits.
 func (c *scheduleChange) create(ctx context.Context, s server, key registry.ScheduleKey) error {
 	if key.Kind == "" || c.times == "" {
-		return wrongUsage("--times", "there is no schedule %s yet: a new one needs --times and --kind", key.Name)
+		return wrongUsage("--cron", "there is no schedule %s yet: a new one needs --cron and --kind", key.Name)
 	}
 	spec := work.ScheduleSpec{Name: key.Name, Times: c.times, Kind: key.Kind, Input: c.input, Overlap: c.overlap, Missed: int(min(c.missed, registry.MaxMissed+1))}
 	if c.missed == 0 {
@@ -294,7 +295,7 @@ func (c *scheduleChange) apply(spec *registry.ScheduleSpec) error {
 		first := spec.Jobs[0]
 		for _, job := range spec.Jobs {
 			if !registry.EqualJSON(registry.JSON(jsonText(job.Registration)), registry.JSON(jsonText(first.Registration))) {
-				return wrongUsage("--times", "its %d times have different jobs: give --input and --policy too", len(spec.Jobs))
+				return wrongUsage("--cron", "its %d times have different jobs: give --input and --policy too", len(spec.Jobs))
 			}
 		}
 		first.Times = c.times

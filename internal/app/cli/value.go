@@ -2,6 +2,7 @@ package cli
 
 import (
 	"errors"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -76,7 +77,7 @@ func suggestDuration(text string) string {
 // in --flag=~/x: a command would make a folder with that name.
 func (a *app) checkFolders(flags *pflag.FlagSet) (refusal error) {
 	flags.VisitAll(func(flag *pflag.Flag) {
-		if kind, _ := pflag.UnquoteUsage(flag); kind == "folder" && strings.HasPrefix(flag.Value.String(), "~") {
+		if kind, _ := pflag.UnquoteUsage(flag); slices.Contains([]string{"directory", "dir", "folder"}, kind) && strings.HasPrefix(flag.Value.String(), "~") {
 			refusal = a.blame(wrongUsage("--"+flag.Name, "--%s %s: ~ is not replaced here, write the whole path", flag.Name, flag.Value))
 		}
 	})

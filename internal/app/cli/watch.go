@@ -153,24 +153,24 @@ const (
 	exitAbandoned = 7
 )
 
-func (a *app) processAwait() *cobra.Command {
+func (a *app) jobAwait(n subject) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "await ID",
-		Short: "Wait until a process has ended",
-		Long: `Waits until a process has ended, for as long as it takes, and shows its output.
+		Short: "Wait until a {job} has ended",
+		Long: `Waits until a {job} has ended, for as long as it takes, and shows its output.
 With --timeout on the command line it gives up after that time. It goes on waiting
 when nodes and leaders go down.
 
-The exit code tells how the process ended: 0 success, 5 failure, 6 cancelled,
-7 abandoned. 1 is an error: the process is not known, was pruned meanwhile, or had
+The exit code tells how the {job} ended: 0 success, 5 failure, 6 cancelled,
+7 abandoned. 1 is an error: the {job} is not known, was pruned meanwhile, or had
 not ended in time.`,
-		Example: "  holdfast process await hello\n  holdfast process await hello --timeout 5m --output json",
-		Args:    one("process id"),
+		Example: "  holdfast {job} await hello\n  holdfast {job} await hello --timeout 5m --output json",
+		Args:    n.oneID(),
 	}
 	cmd.RunE = a.waits(func(ctx context.Context, _ server, w streams, args []string) error {
 		output, err := w.AwaitTerminal(ctx, args[0])
 		if interrupted(ctx, err) {
-			return fmt.Errorf("process `%s` runs on: it had not ended when --timeout was over, or the wait was interrupted (%w)", args[0], err)
+			return fmt.Errorf("%s `%s` runs on: it had not ended when --timeout was over, or the wait was interrupted (%w)", n.name, args[0], err)
 		} else if err != nil {
 			return err
 		}
