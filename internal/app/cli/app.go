@@ -19,19 +19,19 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// The exit codes.
+// Exit codes shared by all commands.
 const (
 	exitOK    = 0
 	exitError = 1
 	exitUsage = 2
 	exitBusy  = 3
 	exitLost  = 4
-	// exitRemoved is for a node that was removed from its cluster, or whose data folder is
-	// an old copy.
+	// exitRemoved means that the node was removed from its cluster, or that its data directory was
+	// rolled back.
 	exitRemoved = 5
 )
 
-// server is what the commands need of a cluster.
+// server is the cluster API that the commands use.
 type server interface {
 	registry.Registry
 	registry.Admin
@@ -48,7 +48,7 @@ type server interface {
 	Close() error
 }
 
-// runningNode is what dev and serve need of a node.
+// runningNode is the part of a node that dev and serve use.
 type runningNode interface {
 	AwaitLeader(ctx context.Context) error
 	Addr() string
@@ -56,17 +56,16 @@ type runningNode interface {
 	Close(ctx context.Context) error
 }
 
-// app is one run of the program.
+// app holds the state of one invocation.
 type app struct {
-	// program is how the user called this program. Proposed commands begin with
-	// it.
+	// program is the name by which the binary was invoked. Suggested commands start with it.
 	program        string
 	stdin          io.Reader
 	stdout, stderr io.Writer
 	lookupEnv      func(string) (string, bool)
-	// interactive tells whether there is somebody on stdin to answer a question.
+	// interactive reports whether stdin is a terminal on which a user can confirm a prompt.
 	interactive func() bool
-	// dial opens the client. Tests replace it by a registry in memory.
+	// dial opens the client. Tests substitute an in-memory registry.
 	dial      func(addrs []string, timeout time.Duration, options ...client.Option) (server, error)
 	startNode func(ctx context.Context, config node.Config) (runningNode, error)
 
@@ -79,23 +78,22 @@ type app struct {
 	output    string
 	logLevel  string
 	logFormat string
-	// sources says where flags got their values from that were not given on the
-	// command line. Flags that are not in it have their default.
+	// sources records the origin of flag values that came from the environment or the configuration
+	// file.
 	sources map[string]source
-	// fallsBack is set while the user is still to be told that addrs are those of dev.
+	// fallsBack is true until the user has been warned that addrs defaults to the dev cluster.
 	fallsBack bool
 
-	// begun is set when a command starts. Errors before that are wrong usage.
+	// begun is set once a command starts running. Any earlier error is a usage error.
 	begun bool
 	// subject is the noun that hints use for the command that ran.
 	subject subject
 }
 
-// errBusy sets the exit code after a claim of a busy lease. The answer is
-// already written.
+// errBusy selects the exit code for a claim of a busy lease. The result is already printed.
 var errBusy = errors.New("the lease is held by another owner")
 
-// silentError is an error that was already reported.
+// silentError wraps an error that has already been reported.
 type silentError struct{ err error }
 
 func (e silentError) Error() string { return e.err.Error() }
@@ -142,8 +140,8 @@ func (a *app) run(ctx context.Context, args []string) int {
 	}
 }
 
-// wantsJSON tells whether to write errors as JSON. If the flags could not be
-// parsed, --output may not be set yet, so this looks at the arguments.
+// wantsJSON reports whether errors should be written as JSON. It inspects the raw arguments because
+// --output may still be unset if flag parsing failed.
 func (a *app) wantsJSON(args []string) bool {
 	output := a.output
 	if value, ok := a.lookupEnv("HOLDFAST_OUTPUT"); ok {
@@ -166,7 +164,10 @@ const usageTemplate = `Usage:
   {{if .HasAvailableSubCommands}}{{.CommandPath}} COMMAND [flags]{{else}}{{.UseLine}}{{end}}{{if .HasExample}}
 
 Examples:
-{{.Example}}{{end}}{{if .HasAvailableSubCommands}}
+{{.Example}}{{end}}{{if .Groups}}{{range $group := .Groups}}
+
+{{.Title}}:{{range $.Commands}}{{if and .IsAvailableCommand (eq .GroupID $group.ID)}}
+  {{rpad .Name .NamePadding}} {{.Short}}{{end}}{{end}}{{end}}{{else if .HasAvailableSubCommands}}
 
 Commands:{{range .Commands}}{{if .IsAvailableCommand}}
   {{rpad .Name .NamePadding}} {{.Short}}{{end}}{{end}}{{end}}{{if .HasAvailableLocalFlags}}
@@ -181,23 +182,30 @@ Global flags:
 func (a *app) rootCommand() *cobra.Command {
 	root := &cobra.Command{
 		Use:   "holdfast",
-		Short: "A replicated registry of durable background processes",
-		Long: `Holdfast keeps durable background processes (agent runs, jobs, tool calls), their
-event logs and the single-owner leases over them in one replicated state machine,
-so that an owner who lost its lease is stopped by the store itself.
+		Short: "A replicated process registry and durable job queue",
+		Long: `Holdfast is a Raft-replicated process registry and durable job queue with fenced leases:
+one binary, no external database.
 
-Start a cluster to try things on with "holdfast dev"; run one node in production
-with "holdfast serve". The other commands talk to a running cluster.
+Start a local cluster with "holdfast dev", or run a production node with "holdfast serve".
+Most other commands are clients of a running cluster.
 
-Exit codes: 0 done, 1 an error, 2 wrong usage, 3 the lease is held by another owner,
-4 the lease, or the fencing token that was asked about, is not held any more; of
-process await: 5 failed, 6 cancelled, 7 abandoned; of cluster check: 1 a warning,
-2 critical, 3 not reached; of serve: 5 this node was removed from its cluster, or
-has an old copy of its data. A command that lease hold ran to its end gives its own.`,
+Exit codes:
+  0  success
+  1  error
+  2  usage error
+  3  the lease is held by another owner
+  4  the lease was lost, or the fencing token is stale
+
+Command-specific exit codes:
+  job await      5 failed, 6 canceled, 7 abandoned (also process await)
+  cluster check  1 warning, 2 critical, 3 unreachable
+  serve          5 node removed from its cluster, or data directory rolled back
+  break          1 a check failed, 2 the run could not be completed
+  lease hold     the exit code of the command, if it ran to completion`,
 		Example: `  holdfast dev
-  holdfast process register --id hello --disposition rerunnable --input '{"type":"external"}'
-  holdfast process get hello --output json
-  holdfast cluster status`,
+  holdfast queue
+  holdfast job list --status failed
+  holdfast cluster status --output json`,
 		SilenceErrors:     true,
 		SilenceUsage:      true,
 		CompletionOptions: cobra.CompletionOptions{DisableDefaultCmd: true},
@@ -208,16 +216,30 @@ has an old copy of its data. A command that lease hold ran to its end gives its 
 	root.SetOut(a.stdout)
 	root.SetErr(a.stderr)
 	a.bindGlobalFlags(root.PersistentFlags())
-	root.AddCommand(a.demoCommand(), a.devCommand(), a.serveCommand(), a.configCommand(), a.certCommand(), a.jobCommand(), a.processCommand(), a.eventCommand(),
-		a.queueCommand(), a.limitCommand(), a.bulkCommand(), a.leaseCommand(), a.grantCommand(), a.wakeCommand(), a.sessionCommand(), a.changesCommand(), a.clusterCommand(), a.scheduleCommand(), a.retentionCommand(), a.tokenCommand(), a.backupCommand(), a.debugCommand(), a.inspectCommand(), a.recoverCommand(), a.benchCommand(), a.breakCommand(),
-		a.healthCommand(), a.completionCommand(), a.versionCommand())
+	addGroup(root, "Getting started", a.demoCommand(), a.devCommand(), a.completionCommand(), a.versionCommand())
+	addGroup(root, "Jobs", a.jobCommand(), a.queueCommand(), a.scheduleCommand(), a.limitCommand(), a.bulkCommand())
+	addGroup(root, "Registry", a.processCommand(), a.eventCommand(), a.leaseCommand(), a.grantCommand(), a.wakeCommand(),
+		a.sessionCommand(), a.changesCommand())
+	addGroup(root, "Cluster operations", a.serveCommand(), a.configCommand(), a.clusterCommand(), a.healthCommand(),
+		a.retentionCommand(), a.backupCommand(), a.recoverCommand())
+	addGroup(root, "Security", a.certCommand(), a.tokenCommand())
+	addGroup(root, "Testing and diagnostics", a.breakCommand(), a.benchCommand(), a.debugCommand(), a.inspectCommand())
 	a.bindVersion(root)
 	a.addCompletions(root, nil)
 	return root
 }
 
-// prepare runs before every command. It reads flags that were not given from
-// the environment and the configuration file, and checks the global ones.
+// addGroup adds commands to root under a heading of the help.
+func addGroup(root *cobra.Command, title string, commands ...*cobra.Command) {
+	root.AddGroup(&cobra.Group{ID: title, Title: title})
+	for _, cmd := range commands {
+		cmd.GroupID = title
+	}
+	root.AddCommand(commands...)
+}
+
+// prepare runs before every command. It fills unset flags from the environment and the
+// configuration file, then validates the global flags.
 func (a *app) prepare(cmd *cobra.Command, _ []string) error {
 	if cmd.Name() == cobra.ShellCompRequestCmd {
 		return nil // the flags of the command that is completed are not parsed yet
@@ -242,8 +264,8 @@ func (a *app) prepare(cmd *cobra.Command, _ []string) error {
 	return a.blame(a.checkGlobalFlags())
 }
 
-// noun returns a command that only groups others. It has a RunE because cobra
-// would otherwise show the help and succeed if the verb is missing.
+// noun returns a command that only groups subcommands. It needs a RunE, or cobra would print the
+// help and exit successfully when the subcommand is missing.
 func noun(name, short, long, example string, verbs ...*cobra.Command) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: name, Short: short, Long: long, Example: example,
@@ -258,7 +280,7 @@ func noun(name, short, long, example string, verbs ...*cobra.Command) *cobra.Com
 			if len(args) == 0 {
 				return wrongUsage("", "%s needs a command: %s", cmd.CommandPath(), choice)
 			}
-			return wrongUsage("", "unknown command %q of %s: it has %s", args[0], cmd.CommandPath(), choice)
+			return wrongUsage("", "unknown command %q for %s; available commands: %s", args[0], cmd.CommandPath(), choice)
 		},
 		RunE: func(*cobra.Command, []string) error { return nil },
 	}
@@ -272,7 +294,7 @@ func (a *app) calls(body func(ctx context.Context, s server, args []string) erro
 	return func(cmd *cobra.Command, args []string) error { return a.callsWithin(a.timeout, body)(cmd, args) }
 }
 
-// callsWithin is calls with another limit.
+// callsWithin is like [app.calls] with an explicit timeout.
 func (a *app) callsWithin(limit time.Duration, body func(ctx context.Context, s server, args []string) error) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
 		a.begun = true
@@ -282,9 +304,9 @@ func (a *app) callsWithin(limit time.Duration, body func(ctx context.Context, s 
 		ctx, cancel := context.WithTimeout(registry.WithAuthor(cmd.Context(), author()), limit)
 		defer cancel()
 		patience := time.AfterFunc(silentFor, func() {
-			// A longer limit is for calls that wait on purpose.
+			// Commands with a longer timeout are expected to block.
 			if limit == a.timeout && a.output == outputText {
-				fmt.Fprintf(a.stderr, "holdfast: no answer from %s yet, still trying\n", strings.Join(a.addrs, ", "))
+				fmt.Fprintf(a.stderr, "holdfast: no response from %s yet, still trying\n", strings.Join(a.addrs, ", "))
 			}
 		})
 		err := a.withClient(func(s server) error {
@@ -298,7 +320,7 @@ func (a *app) callsWithin(limit time.Duration, body func(ctx context.Context, s 
 	}
 }
 
-// author is who runs the command, as in "ann@laptop".
+// author identifies the user who runs the command, for example "ann@laptop".
 func author() string {
 	name := "unknown"
 	if current, err := user.Current(); err == nil {
@@ -312,13 +334,14 @@ func author() string {
 }
 
 const (
-	// silentFor is how long a command waits before it says so.
+	// silentFor is how long a command waits for a response before it prints a notice.
 	silentFor = 3 * time.Second
-	// answerWithin bounds the question which nodes answer at all.
+	// answerWithin is the timeout for probing whether a node is reachable.
 	answerWithin = time.Second
 )
 
-// countAnswers says how many nodes answer when no leader does, and what they say.
+// countAnswers rewrites a NoLeader error to say how many nodes are reachable and what they are
+// waiting for.
 func (a *app) countAnswers(ctx context.Context, err error) error {
 	ctx, cancel := context.WithTimeout(ctx, answerWithin)
 	defer cancel()
@@ -333,7 +356,7 @@ func (a *app) countAnswers(ctx context.Context, err error) error {
 			defer func() { _ = s.Close() }()
 			status, err := s.ClusterStatus(ctx)
 			if err == nil && status.Waiting == "" {
-				status.Waiting = "there was no leader for a moment"
+				status.Waiting = "the cluster was briefly without a leader"
 			}
 			waiting <- status.Waiting
 		}()
@@ -345,28 +368,28 @@ func (a *app) countAnswers(ctx context.Context, err error) error {
 		}
 	}
 	refusal := *registry.AsError(err)
-	refusal.Message = fmt.Sprintf("%d of %d nodes answer, and none of them leads%s", answers, len(a.addrs), why)
+	refusal.Message = fmt.Sprintf("%d of %d nodes are reachable, but none is the leader%s", answers, len(a.addrs), why)
 	if answers == 0 {
-		refusal.Message = fmt.Sprintf("none of %d nodes answers: %v", len(a.addrs), err)
+		refusal.Message = fmt.Sprintf("none of %d nodes is reachable: %v", len(a.addrs), err)
 	}
 	return &refusal
 }
 
 func (a *app) withClient(body func(s server) error, options ...client.Option) error {
-	// With --output json, programs read stderr as one object.
+	// With --output json, callers parse stderr as a single object.
 	if a.fallsBack && a.output == outputText {
 		a.fallsBack = false
 		fmt.Fprintf(a.stderr, "holdfast: HOLDFAST_ADDRS is not set: using the addresses of `holdfast dev` (%s)\n", strings.Join(a.addrs, ","))
 	}
 	s, err := a.dial(a.addrs, a.timeout, options...)
 	if err != nil {
-		return fmt.Errorf("open the client: %w", err)
+		return fmt.Errorf("open client: %w", err)
 	}
 	defer func() { _ = s.Close() }()
 	return body(s)
 }
 
-// one requires exactly one argument. name is for the error.
+// one requires exactly one argument, which errors call name.
 func one(name string) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		switch {
@@ -388,11 +411,11 @@ func atLeastOne(name string) cobra.PositionalArgs {
 	}
 }
 
-// programName returns how to call this program again.
+// programName returns the command that invokes this binary again.
 func programName() string {
 	path, err := os.Executable()
 	if err != nil || strings.Contains(filepath.ToSlash(path), "/go-build") {
-		// `go run` deletes the program afterwards.
+		// `go run` deletes the binary when it exits.
 		return "go run ./cmd/node"
 	}
 	return os.Args[0]

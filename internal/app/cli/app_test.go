@@ -93,7 +93,7 @@ func TestWrongUsageEndsWithTwo(t *testing.T) {
 		{register + `- --event-type -`, "stdin"},
 		{`process complete p --result {"type":"odd"}`, "--result"},
 		{"process complete p --result -", "--result"},
-		{`process complete p --result {"type":"success","value":1} --lease-token t`, "--lease-token and --fencing-token go together"},
+		{`process complete p --result {"type":"success","value":1} --lease-token t`, "--lease-token and --fencing-token must be given together"},
 		{"process started p --owner o", "incarnation"},
 		{"event append p --type progress --payload 1 --fencing-token 1", "lease-token"},
 		{"event append p --type progress --payload 1 --lease-token t --fencing-token -1", "fencing-token"},
@@ -106,7 +106,7 @@ func TestWrongUsageEndsWithTwo(t *testing.T) {
 		{"lease claim p --owner o --ttl 1s --pid 4294967295", "--pid"},
 		{"lease reclaim p --owner o --ttl 1s", "pid"},
 		{"lease release p", "one of --lease-token and --force"},
-		{"lease release p --lease-token t --force", "exclude each other"},
+		{"lease release p --lease-token t --force", "mutually exclusive"},
 		{"lease release p --lease-token t --retry-after -1s", "--retry-after"},
 		{"lease release p --lease-token t --retry-after 8785h", "--retry-after"},
 		{"lease next", "owner"},
@@ -208,7 +208,7 @@ func TestRefusalsEndWithOne(t *testing.T) {
 		t.Errorf("exit code %d, %+v", got.code, object)
 	}
 
-	// A refusal with a number of its own: the current fencing token.
+	// An error with a numeric field: the current fencing token.
 	first := d.claim("p", "a")
 	d.must("lease", "release", "p", "--lease-token", first.LeaseToken)
 	second := d.claim("p", "b")
@@ -252,7 +252,7 @@ func TestEveryCommandExplainsItself(t *testing.T) {
 			}
 			for _, args := range exampleCalls(t, cmd.Example) {
 				if slices.Contains([]string{"demo", "dev", "serve", "bench", "break"}, args[0]) || slices.Contains(args, "--wait") {
-					// These last until they are stopped, or as long as asked.
+					// These run until they are stopped, or for as long as requested.
 					checkFlags(t, cmd.Root(), args)
 					continue
 				}
@@ -273,8 +273,8 @@ func TestEveryCommandExplainsItself(t *testing.T) {
 
 var exampleWord = regexp.MustCompile(`'([^']*)'|"([^"]*)"|([^\s'"]+)`)
 
-// exampleCalls takes the arguments out of examples, which quote whole words only and
-// know no variable but the pid.
+// exampleCalls splits examples into arguments. Examples quote only whole words and use no variable
+// but $$ (the PID).
 func exampleCalls(t *testing.T, example string) [][]string {
 	var calls [][]string
 	for _, line := range strings.Split(strings.ReplaceAll(example, "\\\n", " "), "\n") {
@@ -340,8 +340,8 @@ func TestJSONValues(t *testing.T) {
 	})
 }
 
-// TestEveryErrorSaysWhatToDoNext walks the catalogue. The text of an argument's
-// refusal says it all by itself.
+// TestEveryErrorSaysWhatToDoNext checks that every error code has a hint, except InvalidArgument,
+// whose message is self-explanatory.
 func TestEveryErrorSaysWhatToDoNext(t *testing.T) {
 	for _, info := range registry.Codes() {
 		t.Run(info.Name, func(t *testing.T) {

@@ -14,30 +14,33 @@ import (
 )
 
 func (a *app) bulkCommand() *cobra.Command {
-	return noun("bulk", "Follow, pause and stop changes to many processes",
-		`A bulk is begun by process continue, restart, cancel or release with filters. The cluster
-changes each selected process once, whichever leaders die meanwhile.`,
+	return noun("bulk", "Monitor, pause and stop bulk operations",
+		`"job continue", "restart", "cancel" and "release" start a bulk operation when they are given
+filters. The cluster changes each selected process exactly once, even across leader failovers.`,
 		"  holdfast bulk list\n  holdfast bulk show 17",
 		a.bulkList(), a.bulkShow(), a.bulkRefusals(), a.bulkPause(), a.bulkResume(), a.bulkStop(), a.bulkRemove())
 }
 
-// bindBulkID reads the argument of a command.
+// bindBulkID parses the command's only argument as the number of a bulk operation.
 func bindBulkID(cmd *cobra.Command) *uint64 {
 	id := new(uint64)
-	cmd.Args = cobra.MatchAll(one("number of a bulk"), func(_ *cobra.Command, args []string) (err error) {
+	cmd.Args = func(cmd *cobra.Command, args []string) (err error) {
+		if len(args) != 1 {
+			return wrongUsage("number of a bulk", "%s needs the number of exactly one bulk operation: %s", cmd.CommandPath(), cmd.UseLine())
+		}
 		if *id, err = strconv.ParseUint(args[0], 10, 64); err != nil {
-			return wrongUsage("id", "%q is not the number of a bulk: bulk list shows them", args[0])
+			return wrongUsage("id", "%q is not the number of a bulk operation: see bulk list", args[0])
 		}
 		return nil
-	})
+	}
 	return id
 }
 
 func (a *app) bulkList() *cobra.Command {
 	return &cobra.Command{
 		Use:     "list",
-		Short:   "List bulks, the newest first",
-		Long:    "Lists the bulks that the cluster keeps: how far each is, who began it, and why.",
+		Short:   "List bulk operations, newest first",
+		Long:    "Lists the retained bulk operations with their progress, who started them, and why.",
 		Example: "  holdfast bulk list\n  holdfast bulk list --output json",
 		Args:    cobra.NoArgs,
 		RunE: a.calls(func(ctx context.Context, s server, _ []string) error {
@@ -47,10 +50,10 @@ func (a *app) bulkList() *cobra.Command {
 			}
 			return a.emit(bulks, func(t *table) {
 				if len(bulks) == 0 {
-					t.line("no bulks")
+					t.line("no bulk operations")
 					return
 				}
-				t.row("ID", "STATE", "PROGRESS", "BEGAN", "BY", "REASON")
+				t.row("ID", "STATE", "PROGRESS", "STARTED", "BY", "REASON")
 				for _, b := range bulks {
 					t.row(number(b.ID), b.State.String(), progressText(&b), atTime(b.BeganAtMs), authorText(b.By), b.Reason)
 				}
@@ -62,11 +65,11 @@ func (a *app) bulkList() *cobra.Command {
 func (a *app) bulkShow() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "show NUMBER",
-		Short:   "Show how far a bulk is",
-		Long:    "Shows how many processes a bulk has selected, changed and refused, who began it, and why.",
+		Short:   "Show the progress of a bulk operation",
+		Long:    "Shows how many processes a bulk operation has selected, changed and rejected, who started it, and why.",
 		Example: "  holdfast bulk show 17\n  holdfast bulk show 17 --wait",
 	}
-	id, wait := bindBulkID(cmd), cmd.Flags().Bool("wait", false, "tell its progress until it has ended or is paused")
+	id, wait := bindBulkID(cmd), cmd.Flags().Bool("wait", false, "report progress until the operation finishes or is paused")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		var bulk registry.BulkRecord
 		read := a.calls(func(ctx context.Context, s server, _ []string) (err error) {
@@ -103,27 +106,27 @@ func (a *app) showBulk(b registry.BulkRecord, err error) error {
 			state += strings.TrimSuffix(" by "+by+" at "+atTime(halt.AtMs)+": "+halt.Reason, ": ")
 		}
 		t.row("state", state)
-		t.row("selects", b.Description)
-		t.fact("ended", atTime(b.EndedAtMs))
+		t.row("filter", b.Description)
+		t.fact("finished", atTime(b.EndedAtMs))
 		if len(b.Refused) > 0 {
 			t.row("refusals", a.program+" bulk refusals "+number(b.ID))
 		}
 	})
 }
 
-// progressText says "5012 of 5020 go on, 8 refused (pruned)".
+// progressText summarizes progress, as in "5012 of 5020 continued, 8 rejected (pruned)".
 func progressText(b *registry.BulkRecord) string {
 	if b.Selecting {
-		return fmt.Sprintf("selects processes to %s, %d so far", b.Action, b.Selected)
+		return fmt.Sprintf("selecting processes to %s, %d so far", b.Action, b.Selected)
 	}
 	text := fmt.Sprintf("%d of %d %s", b.Done, b.Selected, map[registry.BulkAction]string{
-		registry.BulkContinue: "go on", registry.BulkRestart: "restart", registry.BulkCancel: "are asked to stop", registry.BulkRelease: "are released",
+		registry.BulkContinue: "continued", registry.BulkRestart: "restarted", registry.BulkCancel: "asked to cancel", registry.BulkRelease: "released",
 	}[b.Action])
 	if b.Children > 0 {
 		text += fmt.Sprintf(", with %d of their children", b.Children)
 	}
 	for _, refused := range b.Refused {
-		text += fmt.Sprintf(", %d refused (%s)", refused.Count, refused.Name)
+		text += fmt.Sprintf(", %d rejected (%s)", refused.Count, refused.Name)
 	}
 	return text
 }
@@ -138,21 +141,21 @@ func sumOf(counts []registry.BulkCount) (sum uint64) {
 func (a *app) bulkRefusals() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "refusals NUMBER",
-		Short: "List the processes that a bulk left as they were",
-		Long: `Lists each selected process that a bulk could not change. ABOUT is the child, parent or
-retry that the reason is about. The reasons:
+		Short: "List the processes that a bulk operation could not change",
+		Long: `Lists each selected process that a bulk operation left unchanged. RELATED is the child, parent
+or retry that the reason refers to. The reasons are:
 
-  pruned            it was deleted before its turn
-  other_life        somebody else let it go on, or registered it anew
-  ended             it ended before it could be cancelled or released
-  event_refused     its log takes no request to cancel
-  once              it was to start once at most: see --include-once
+  pruned            it was deleted before the operation reached it
+  other_life        another caller continued it or registered it again
+  ended             it finished before it could be canceled or released
+  event_refused     its event log rejected the cancellation request
+  once              it must start at most once: see --include-once
   externally_owned  no worker would run it
-  no_such_step      it has no result of the step of --from
-  needs_from        it handled a failed step: continue it by its id to see which --from to use
-  needs_format      its idempotency keys cannot change before the cluster has format 3
-  retried           "process retry" made a copy: continue the right one by its id
-  handled           its parent went on without it: continue it by its id if that is safe`,
+  no_such_step      it has no result for the step given by --from
+  needs_from        it handled a failed step: continue it by ID to see which --from to use
+  needs_format      its idempotency keys cannot change until the cluster has format 3
+  retried           "job retry" made a copy: continue the right one by ID
+  handled           its parent proceeded without it: continue it by ID if that is safe`,
 		Example: "  holdfast bulk refusals 17\n  holdfast bulk refusals 17 --output json",
 	}
 	id := bindBulkID(cmd)
@@ -164,7 +167,7 @@ retry that the reason is about. The reasons:
 			return err
 		}
 		return a.emit(refusals, func(t *table) {
-			t.row("PROCESS", "REASON", "ABOUT")
+			t.row("PROCESS", "REASON", "RELATED")
 			for _, r := range refusals {
 				t.row(r.ProcessID, r.Reason, dash(&r.OtherID))
 			}
@@ -176,8 +179,8 @@ retry that the reason is about. The reasons:
 func (a *app) bulkPause() *cobra.Command {
 	return a.setsBulkState(registry.BulkPaused, &cobra.Command{
 		Use:     "pause NUMBER",
-		Short:   "Change no more processes until the bulk is resumed",
-		Long:    "Pauses a bulk. The processes that it has changed go their way.",
+		Short:   "Pause a bulk operation",
+		Long:    "Pauses a bulk operation until it is resumed. Processes that it has already changed are not affected.",
 		Example: "  holdfast bulk pause 17 --reason \"the provider is down again\"",
 	})
 }
@@ -185,8 +188,8 @@ func (a *app) bulkPause() *cobra.Command {
 func (a *app) bulkResume() *cobra.Command {
 	return a.setsBulkState(registry.BulkRunning, &cobra.Command{
 		Use:     "resume NUMBER",
-		Short:   "Let a paused bulk go on",
-		Long:    "Lets a bulk go on at its old pace, after a person or the quota has paused it.",
+		Short:   "Resume a paused bulk operation",
+		Long:    "Resumes a bulk operation at its original pace, after an operator or the state quota paused it.",
 		Example: "  holdfast bulk resume 17",
 	})
 }
@@ -194,8 +197,8 @@ func (a *app) bulkResume() *cobra.Command {
 func (a *app) bulkStop() *cobra.Command {
 	return a.setsBulkState(registry.BulkStopped, &cobra.Command{
 		Use:     "stop NUMBER",
-		Short:   "End a bulk for good",
-		Long:    "Ends a bulk. Its changes stay, and the other selected processes stay as they are.",
+		Short:   "Stop a bulk operation permanently",
+		Long:    "Stops a bulk operation permanently. Its changes are not rolled back, and the remaining processes are left unchanged.",
 		Example: "  holdfast bulk stop 17 --reason \"wrong filter\"",
 	})
 }
@@ -203,7 +206,7 @@ func (a *app) bulkStop() *cobra.Command {
 func (a *app) setsBulkState(state registry.BulkState, cmd *cobra.Command) *cobra.Command {
 	id, reason := bindBulkID(cmd), ""
 	if state != registry.BulkRunning {
-		cmd.Flags().StringVar(&reason, "reason", "", "a `text` for others")
+		cmd.Flags().StringVar(&reason, "reason", "", "`reason` to show to other operators")
 	}
 	cmd.RunE = a.calls(func(ctx context.Context, s server, _ []string) error {
 		return a.showBulk(s.SetBulkState(ctx, *id, state, reason))
@@ -214,8 +217,8 @@ func (a *app) setsBulkState(state registry.BulkState, cmd *cobra.Command) *cobra
 func (a *app) bulkRemove() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "remove NUMBER",
-		Short:   "Delete a bulk that has ended",
-		Long:    "Deletes a bulk with its list of refusals, which frees their memory. Without this the last 1,000 bulks are kept.",
+		Short:   "Delete a finished bulk operation",
+		Long:    "Deletes a finished bulk operation and its list of rejected processes, to free their memory. Otherwise the latest 1,000 operations are retained.",
 		Example: "  holdfast bulk remove 17",
 	}
 	id := bindBulkID(cmd)
@@ -223,7 +226,7 @@ func (a *app) bulkRemove() *cobra.Command {
 		if err := s.RemoveBulk(ctx, *id); err != nil {
 			return err
 		}
-		return a.emit(map[string]uint64{"id": *id}, func(t *table) { t.line("bulk " + number(*id) + " is deleted") })
+		return a.emit(map[string]uint64{"id": *id}, func(t *table) { t.line("deleted bulk operation " + number(*id)) })
 	})
 	return cmd
 }

@@ -15,13 +15,13 @@ import (
 )
 
 const (
-	// completeWithin bounds the question to the cluster after a press of the tab key.
+	// completeWithin is the timeout for querying the cluster during tab completion.
 	completeWithin = time.Second
-	// maxProposals is as much as a person looks through.
+	// maxProposals limits the number of IDs offered.
 	maxProposals = 100
 )
 
-// shells write the script that teaches a shell to complete.
+// shells maps each supported shell to the generator of its completion script.
 var shells = map[string]func(root *cobra.Command, to io.Writer) error{
 	"bash":       func(root *cobra.Command, to io.Writer) error { return root.GenBashCompletionV2(to, true) },
 	"fish":       func(root *cobra.Command, to io.Writer) error { return root.GenFishCompletion(to, true) },
@@ -32,17 +32,17 @@ var shells = map[string]func(root *cobra.Command, to io.Writer) error{
 func (a *app) completionCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "completion SHELL",
-		Short: "Write the script that completes commands in a shell",
-		Long: `Writes a script for bash, fish, powershell or zsh, with which the tab key completes
-commands, flags, and the ids and kinds of running processes. For these it asks the
-cluster, for a second at most.`,
+		Short: "Generate a shell completion script",
+		Long: `Prints a completion script for bash, fish, powershell or zsh. It completes commands, flags,
+job kinds and the IDs of unfinished processes. Kinds and IDs are fetched from the cluster,
+with a timeout of one second.`,
 		Example:   "  holdfast completion bash\n  holdfast completion zsh",
 		Args:      one("shell"),
 		ValidArgs: []string{"bash", "fish", "powershell", "zsh"},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			write, ok := shells[args[0]]
 			if !ok {
-				return wrongUsage("shell", "%q is none of %s", args[0], strings.Join(cmd.ValidArgs, ", "))
+				return wrongUsage("shell", "unsupported shell %q: must be one of %s", args[0], strings.Join(cmd.ValidArgs, ", "))
 			}
 			a.begun = true
 			return write(cmd.Root(), a.stdout)
@@ -50,17 +50,18 @@ cluster, for a second at most.`,
 	}
 }
 
-// lister finds what can stand in a place of a command, in any order.
+// lister returns completion candidates, in any order.
 type lister func(ctx context.Context, s server, prefix string) ([]string, error)
 
-// flagWords are the values of flags that have few.
+// flagWords lists the values of the global enum flags.
 var flagWords = map[string][]string{
 	"output":     {outputText, outputJSON},
 	"log-format": {logText, logJSON},
 	"log-level":  {"debug", "info", "warn", "error"},
 }
 
-// addCompletions walks a command and those below it. ids lists what they call ID.
+// addCompletions registers completions for cmd and its subcommands. ids supplies the candidates for
+// their ID argument.
 func (a *app) addCompletions(cmd *cobra.Command, ids lister) {
 	cmd.LocalFlags().VisitAll(func(flag *pflag.Flag) {
 		words := flagWords[flag.Name]
@@ -75,7 +76,7 @@ func (a *app) addCompletions(cmd *cobra.Command, ids lister) {
 			return
 		}
 		if err := cmd.RegisterFlagCompletionFunc(flag.Name, complete); err != nil {
-			panic(err) // twice for one flag
+			panic(err) // registered twice for the same flag
 		}
 	})
 	if words := strings.Fields(cmd.Use); ids != nil && len(words) > 1 && strings.HasPrefix(words[1], "ID") {
@@ -99,8 +100,8 @@ func (a *app) addCompletions(cmd *cobra.Command, ids lister) {
 	}
 }
 
-// complete proposes nothing when the cluster does not answer: a shell has no
-// place for an error.
+// complete adapts a lister to cobra. It offers nothing if the cluster is unreachable, because a
+// shell cannot display the error.
 func (a *app) complete(list lister) cobra.CompletionFunc {
 	return func(cmd *cobra.Command, _ []string, prefix string) (found []string, _ cobra.ShellCompDirective) {
 		if a.prepare(cmd, nil) != nil {
@@ -122,7 +123,7 @@ func runningProcesses(ctx context.Context, s server, prefix string) (found []str
 	list := func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.ProcessRecord], error) {
 		return s.ListProcesses(ctx, registry.ProcessListFilter{}, page)
 	}
-	// They come in the order of their ids.
+	// Records are sorted by ID, so the scan can stop after the prefix.
 	for record, err := range registry.Each(ctx, list) {
 		if err != nil || len(found) == maxProposals || record.ID > prefix && !strings.HasPrefix(record.ID, prefix) {
 			return found, err

@@ -102,7 +102,7 @@ func TestCommandsOverACluster(t *testing.T) {
 		}
 		s.must("process", "get", "p")
 		got := s.onTerminal("yes", prune...)
-		if got.code != exitOK || !strings.Contains(got.stderr, "1 process at the moment") {
+		if got.code != exitOK || !strings.Contains(got.stderr, "currently 1 process.") {
 			t.Fatalf("yes: exit code %d, %s", got.code, got.stderr)
 		}
 		if report := decode[registry.ProcessPruneReport](t, got.stdout); report.PrunedProcesses != 1 || report.PrunedEvents != 4 {
@@ -121,8 +121,7 @@ func (s *site) at(t *testing.T) *site {
 	return &inner
 }
 
-// onTerminal runs the program with a terminal as stdin, on which somebody types
-// a line as soon as the question is there.
+// onTerminal runs the binary with a terminal as stdin, and types a line once the prompt appears.
 func (s *site) onTerminal(line string, args ...string) outcome {
 	s.t.Helper()
 	keyboard, terminal := openTerminal(s.t)
@@ -149,7 +148,7 @@ type typist struct {
 
 func (w *typist) Write(text []byte) (int, error) {
 	w.read.Write(text)
-	if !w.done && strings.Contains(w.read.String(), "Type yes to go on: ") {
+	if !w.done && strings.Contains(w.read.String(), "Type yes to continue: ") {
 		w.done = true
 		if _, err := io.WriteString(w.to, w.line+"\n"); err != nil {
 			return 0, err

@@ -18,13 +18,13 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// defaultAddrs are those of dev without flags.
+// defaultAddrs are the default addresses of "holdfast dev".
 var defaultAddrs = strings.Split(client.DefaultAddrs, ",")
 
-// usageError is wrong usage. Nothing was sent to the cluster.
+// usageError reports an invalid command line. No change was sent to the cluster.
 type usageError struct {
 	err *registry.Error
-	// passing is set if the same command may work a moment later: see passingTrouble.
+	// passing marks a transient failure: see [passingTrouble].
 	passing bool
 }
 
@@ -35,16 +35,16 @@ func wrongUsage(field, format string, args ...any) *usageError {
 	return &usageError{err: registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: field}, format, args...)}
 }
 
-// passingTrouble is for settings that are right, while a file that they name is not: it is
-// mounted late, is being replaced, or the clock is not set yet. The exit code is that of an
-// error, so that a supervisor starts the node again.
+// passingTrouble reports a transient problem with a file named by a valid setting: it is not
+// mounted yet, is being replaced, or the clock is not set yet. The exit code is exitError rather
+// than exitUsage, so that a service manager restarts the node.
 func passingTrouble(field, format string, args ...any) *usageError {
 	trouble := wrongUsage(field, format, args...)
 	trouble.passing = true
 	return trouble
 }
 
-// badFlag returns a usageError for a flag whose value was refused.
+// badFlag returns a [usageError] for an invalid flag value.
 func badFlag(flag string, err error) *usageError {
 	var refusal *registry.Error
 	if !errors.As(err, &refusal) {
@@ -61,16 +61,16 @@ func badFlag(flag string, err error) *usageError {
 }
 
 func (a *app) bindGlobalFlags(flags *pflag.FlagSet) {
-	bindList(flags, &a.addrs, "addrs", defaultAddrs, "`addresses` of nodes of the cluster, with commas between them")
-	flags.StringVar(&a.cluster, "cluster", "", "the `id` of the cluster that is meant; others refuse the command")
-	flags.StringVar(&a.tls.CA, "tls-ca", "", "the `file` with the certificate of the CA, if the nodes have certificates")
-	flags.StringVar(&a.tls.Cert, "tls-cert", "", "the `file` with the own certificate: that of the caller, or with serve that of the node")
-	flags.StringVar(&a.tls.Key, "tls-key", "", "the `file` with the key of --tls-cert")
-	flags.StringVar(&a.tokenFile, "token-file", "", "the `file` with a token that says who calls, in place of --tls-cert; or the token itself in $HOLDFAST_TOKEN")
-	flags.DurationVar(&a.timeout, "timeout", 10*time.Second, "how long a command that talks to the cluster may take")
-	flags.StringVar(&a.output, "output", outputText, "`form` of what is written: text or json")
-	flags.StringVar(&a.logLevel, "log-level", "", "least `level` of the log lines of dev and serve: debug, info, warn or error (default info for serve, warn for dev)")
-	flags.StringVar(&a.logFormat, "log-format", logText, "`form` of the log lines of dev and serve: text or json")
+	bindList(flags, &a.addrs, "addrs", defaultAddrs, "comma-separated `addresses` of cluster nodes")
+	flags.StringVar(&a.cluster, "cluster", "", "expected cluster `id`; any other cluster rejects the command")
+	flags.StringVar(&a.tls.CA, "tls-ca", "", "CA certificate `file`, if the nodes use TLS")
+	flags.StringVar(&a.tls.Cert, "tls-cert", "", "certificate `file` of the client, or of the node for serve")
+	flags.StringVar(&a.tls.Key, "tls-key", "", "private key `file` for --tls-cert")
+	flags.StringVar(&a.tokenFile, "token-file", "", "`file` with an access token, instead of --tls-cert; $HOLDFAST_TOKEN takes the token itself")
+	flags.DurationVar(&a.timeout, "timeout", 10*time.Second, "timeout for commands that call the cluster")
+	flags.StringVar(&a.output, "output", outputText, "output `format`: text or json")
+	flags.StringVar(&a.logLevel, "log-level", "", "minimum log `level` of dev and serve: debug, info, warn or error (default info for serve, warn for dev)")
+	flags.StringVar(&a.logFormat, "log-format", logText, "log `format` of dev and serve: text or json")
 	fromEnv(flags, "addrs", "cluster", "tls-ca", "tls-cert", "tls-key", "token-file", "timeout", "output", "log-level", "log-format")
 	fromFile(flags, "tls-ca", "tls-cert", "tls-key", "log-level", "log-format")
 }
@@ -81,36 +81,36 @@ func (a *app) checkGlobalFlags() error {
 	}
 	switch {
 	case a.output != outputText && a.output != outputJSON:
-		return wrongUsage("--output", "--output %q is neither text nor json", a.output)
+		return wrongUsage("--output", "--output must be text or json, not %q", a.output)
 	case a.timeout <= 0:
 		return wrongUsage("--timeout", "--timeout must be positive, for example 10s")
 	case len(a.addrs) == 0:
-		return wrongUsage("--addrs", "--addrs names no node, for example %s", strings.Join(defaultAddrs, ","))
+		return wrongUsage("--addrs", "--addrs needs at least one address, for example %s", strings.Join(defaultAddrs, ","))
 	case a.logFormat != logText && a.logFormat != logJSON:
-		return wrongUsage("--log-format", "--log-format %q is neither text nor json", a.logFormat)
+		return wrongUsage("--log-format", "--log-format must be text or json, not %q", a.logFormat)
 	}
 	_, err := a.level(slog.LevelInfo)
 	return err
 }
 
-// level returns the level of --log-level, or the default of the command.
+// level returns the value of --log-level, or byDefault if it is unset.
 func (a *app) level(byDefault slog.Level) (slog.Level, error) {
 	level, ok := node.LogLevels[a.logLevel]
 	if a.logLevel == "" {
 		return byDefault, nil
 	} else if !ok {
-		return 0, wrongUsage("--log-level", "--log-level %q is none of debug, info, warn and error", a.logLevel)
+		return 0, wrongUsage("--log-level", "--log-level must be debug, info, warn or error, not %q", a.logLevel)
 	}
 	return level, nil
 }
 
-// The forms of --log-format.
+// Values of --log-format.
 const (
 	logText = "text"
 	logJSON = "json"
 )
 
-// nodeLog returns the log for a node.
+// nodeLog returns a node's logger, configured by --log-level and --log-format.
 func (a *app) nodeLog(byDefault slog.Level) (*node.Log, error) {
 	level, err := a.level(byDefault)
 	if err != nil {
@@ -119,11 +119,10 @@ func (a *app) nodeLog(byDefault slog.Level) (*node.Log, error) {
 	return node.NewLog(a.stderr, level, a.logFormat == logJSON), nil
 }
 
-// envAnnotation marks flags that can be set by a variable.
+// envAnnotation marks flags that can be set by an environment variable.
 const envAnnotation = "holdfast_env"
 
-// fromEnv allows these flags as environment variables, and says so in their
-// help.
+// fromEnv lets the named flags be set by environment variables, and adds these to their help.
 func fromEnv(flags *pflag.FlagSet, names ...string) {
 	for _, name := range names {
 		variable := "HOLDFAST_" + strings.ToUpper(strings.ReplaceAll(name, "-", "_"))
@@ -140,7 +139,7 @@ func annotate(flag *pflag.Flag, name, value string) {
 	flag.Annotations[name] = []string{value}
 }
 
-// applyEnv sets flags that were not given from their variables.
+// applyEnv fills unset flags from their environment variables.
 func (a *app) applyEnv(flags *pflag.FlagSet) error {
 	var refusal error
 	flags.VisitAll(func(flag *pflag.Flag) {
@@ -153,7 +152,7 @@ func (a *app) applyEnv(flags *pflag.FlagSet) error {
 			return
 		}
 		if err := flags.Set(flag.Name, value); err != nil {
-			refusal = wrongUsage(variable[0], "the variable %s: %v", variable[0], refuseValue(flag, value, errors.Unwrap(err)))
+			refusal = wrongUsage(variable[0], "environment variable %s: %v", variable[0], refuseValue(flag, value, errors.Unwrap(err)))
 			return
 		}
 		a.sources[flag.Name] = source{sourceEnv, variable[0]}
@@ -161,8 +160,7 @@ func (a *app) applyEnv(flags *pflag.FlagSet) error {
 	return refusal
 }
 
-// readJSON returns the JSON value of a flag. It may be given as it is, as
-// @file, or as - for stdin.
+// readJSON returns the JSON value of a flag, given inline, as @file, or as - for stdin.
 func (a *app) readJSON(flag, text string) (registry.JSON, error) {
 	raw := []byte(text)
 	var err error
@@ -182,7 +180,7 @@ func (a *app) readJSON(flag, text string) (registry.JSON, error) {
 	}
 	if err := registry.CheckJSON(flag, value); err != nil {
 		if _, missing := os.Stat(text); missing == nil {
-			return nil, wrongUsage(flag, "%s: %q is a file: write @%s to read it", flag, text, text)
+			return nil, wrongUsage(flag, "%s: %q is a file: use @%s to read it", flag, text, text)
 		}
 		return nil, badFlag(flag, err)
 	}
@@ -198,13 +196,13 @@ func readFile(path string) ([]byte, error) {
 	return raw, errors.Join(err, f.Close())
 }
 
-// readBounded stops behind the largest allowed size. The check of the size
-// refuses such a value later.
+// readBounded reads at most one byte more than the size limit, so that the later size check rejects
+// an oversized value.
 func readBounded(r io.Reader) ([]byte, error) {
 	return io.ReadAll(io.LimitReader(r, registry.MaxRequestBytes+1))
 }
 
-// fenceFlags are for commands whose write can have a fence.
+// fenceFlags holds --lease-token and --fencing-token for commands whose write can be fenced.
 type fenceFlags struct{ registry.Fence }
 
 const (
@@ -214,14 +212,14 @@ const (
 
 func bindFence(cmd *cobra.Command) *fenceFlags {
 	f := &fenceFlags{}
-	bindFenceTo(cmd, &f.LeaseToken, &f.FencingToken, "only while this lease is the current one: its `token`, as lease claim showed it")
+	bindFenceTo(cmd, &f.LeaseToken, &f.FencingToken, "apply the write only while the lease with this `token` is current")
 	cmd.MarkFlagsRequiredTogether(leaseTokenFlag, fencingTokenFlag)
 	return f
 }
 
 func bindFenceTo(cmd *cobra.Command, leaseToken *string, fencingToken *uint64, usage string) {
 	cmd.Flags().StringVar(leaseToken, leaseTokenFlag, "", usage)
-	cmd.Flags().Uint64Var(fencingToken, fencingTokenFlag, 0, "the lease's fencing token, a `number`")
+	cmd.Flags().Uint64Var(fencingToken, fencingTokenFlag, 0, "fencing `token` of the lease")
 }
 
 // fence returns nil if the flags were not given.
@@ -241,7 +239,7 @@ func require(cmd *cobra.Command, names ...string) {
 	}
 }
 
-// bindTTL binds --ttl to the milliseconds of a lease.
+// bindTTL binds --ttl to a lease duration in milliseconds.
 func bindTTL(cmd *cobra.Command, into *uint64, usage string) {
 	bindMs(cmd.Flags(), into, "ttl", time.Millisecond, registry.MaxLeaseTTLMs*time.Millisecond, usage)
 }

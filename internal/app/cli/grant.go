@@ -11,18 +11,18 @@ import (
 )
 
 func (a *app) grantCommand() *cobra.Command {
-	return noun("grant", "Say which sessions may address a process",
-		`A grant lets a session scope address a process. A scope is a session, or one agent
-frame inside it; each is a scope of its own. Grants guard nothing: who may execute
-a process is what its lease says.`,
+	return noun("grant", "Manage which session scopes hold a handle to a process",
+		`A handle grant lets a session scope address a process. A scope is either a session or one
+agent frame within it; the two are independent. Grants are not access control, and only a
+lease decides who may execute a process.`,
 		"  holdfast grant add hello --session s1\n  holdfast grant list --session s1",
 		a.grantAdd(), a.grantRevoke(), a.grantTransfer(), a.grantHas(), a.grantList())
 }
 
-// bindScope adds the two flags that name a scope, under these names.
+// bindScope adds the two flags that identify a session scope, under the given names.
 func bindScope(cmd *cobra.Command, scope *registry.SessionScope, session, frame string) {
-	cmd.Flags().StringVar(&scope.SessionID, session, "", "the `session`")
-	cmd.Flags().StringVar(&scope.AgentFrameID, frame, "", "the agent `frame` inside it (default the session itself)")
+	cmd.Flags().StringVar(&scope.SessionID, session, "", "`session` ID")
+	cmd.Flags().StringVar(&scope.AgentFrameID, frame, "", "agent `frame` within the session (default the session itself)")
 }
 
 func (a *app) grantAdd() *cobra.Command {
@@ -30,16 +30,15 @@ func (a *app) grantAdd() *cobra.Command {
 	var descriptor registry.ProcessHandleDescriptor
 	cmd := &cobra.Command{
 		Use:   "add ID --session SESSION",
-		Short: "Grant a process to a session",
-		Long: `Lets a session, or one frame of it, address a process, and shows the grant. Adding
-it again replaces how the grant shows the process. A process that has ended can
-be granted too.`,
+		Short: "Grant a session scope a handle to a process",
+		Long: `Lets a session, or one of its frames, address a process, and prints the grant. Adding it again
+replaces the grant's kind and label. Finished processes can be granted too.`,
 		Example: "  holdfast grant add hello --session s1\n  holdfast grant add hello --session s1 --frame f1 --kind tool --label grep",
 		Args:    one("process id"),
 	}
 	bindScope(cmd, &scope, "session", "frame")
-	bindOptional(cmd.Flags(), &descriptor.Kind, "kind", "how the grant shows the process: its kind, a `text`")
-	bindOptional(cmd.Flags(), &descriptor.Label, "label", "how the grant shows the process: its label, a `text`")
+	bindOptional(cmd.Flags(), &descriptor.Kind, "kind", "`kind` under which the grant displays the process")
+	bindOptional(cmd.Flags(), &descriptor.Label, "label", "`label` under which the grant displays the process")
 	require(cmd, "session")
 	cmd.RunE = a.calls(func(ctx context.Context, s server, args []string) error {
 		grant, err := s.GrantHandle(ctx, scope, args[0], descriptor)
@@ -60,8 +59,8 @@ func (a *app) grantRevoke() *cobra.Command {
 	var scope registry.SessionScope
 	cmd := &cobra.Command{
 		Use:     "revoke ID --session SESSION",
-		Short:   "Take a grant back",
-		Long:    "Takes the grant of a process back from exactly this scope. If there is none, nothing changes, and that is no error.",
+		Short:   "Revoke a handle grant",
+		Long:    "Revokes the grant of a process from exactly this scope. It succeeds even if there is no such grant.",
 		Example: "  holdfast grant revoke hello --session s1\n  holdfast grant revoke hello --session s1 --frame f1",
 		Args:    one("process id"),
 	}
@@ -72,13 +71,13 @@ func (a *app) grantRevoke() *cobra.Command {
 			return err
 		}
 		return a.emit(scopedProcess{scope, args[0]}, func(t *table) {
-			t.line(oneLine(scope.ScopeID() + " holds no grant of " + args[0] + " any more"))
+			t.line(oneLine(scope.ScopeID() + " no longer holds a grant of " + args[0]))
 		})
 	})
 	return cmd
 }
 
-// scopedProcess is the answer of grant revoke.
+// scopedProcess is the JSON output of "grant revoke".
 type scopedProcess struct {
 	Scope     registry.SessionScope `json:"scope"`
 	ProcessID string                `json:"process_id"`
@@ -88,13 +87,13 @@ func (a *app) grantTransfer() *cobra.Command {
 	var from, to registry.SessionScope
 	cmd := &cobra.Command{
 		Use:   "transfer ID... --from SESSION --to SESSION",
-		Short: "Move grants from one session to another",
-		Long: `Moves the grants of the named processes from one scope to another, all of them or
-none: if one is missing, nothing moves. Each keeps how it shows its process, and
-replaces a grant that is there already. Where wakes go does not change by it.
+		Short: "Transfer handle grants to another session scope",
+		Long: `Atomically transfers the grants of the given processes from one scope to another: if any is
+missing, none is transferred. Each keeps its kind and label and replaces any existing grant
+in the target scope. Wake targets do not change.
 
-After an unknown outcome look at both scopes before you repeat it: a transfer that
-happened is refused the second time.`,
+A transfer is not idempotent: repeating one that succeeded is rejected. After an unknown
+outcome, check both scopes before you retry.`,
 		Example: "  holdfast grant transfer hello --from s1 --to s2\n  holdfast grant transfer job-1 job-2 --from s1 --from-frame f1 --to s2 --output json",
 		Args:    atLeastOne("process id"),
 	}
@@ -106,7 +105,7 @@ happened is refused the second time.`,
 			return err
 		}
 		return a.emit(transfer{from, to, args}, func(t *table) {
-			t.line(oneLine(fmt.Sprintf("%s now holds %s of %s", to.ScopeID(), counted(len(args), "grant"), from.ScopeID())))
+			t.line(oneLine(fmt.Sprintf("transferred %s from %s to %s", counted(len(args), "grant"), from.ScopeID(), to.ScopeID())))
 		})
 	})
 	return cmd
@@ -122,9 +121,9 @@ func (a *app) grantHas() *cobra.Command {
 	var scope registry.SessionScope
 	cmd := &cobra.Command{
 		Use:   "has ID --session SESSION",
-		Short: "Tell whether a session holds a process",
-		Long: `Tells whether exactly this scope holds a grant of the process. The answer for what
-is not known is no.`,
+		Short: "Check whether a session scope holds a grant",
+		Long: `Prints whether exactly this scope holds a grant of the process. The result for an unknown
+process or scope is no.`,
 		Example: "  holdfast grant has hello --session s1\n  holdfast grant has hello --session s1 --output json",
 		Args:    one("process id"),
 	}
@@ -146,17 +145,18 @@ func (a *app) grantList() *cobra.Command {
 	var live bool
 	cmd := &cobra.Command{
 		Use:   "list --session SESSION | --process ID",
-		Short: "List the grants of a session, or of a process",
-		Long: `With --session: what exactly this scope holds, by process id, with the processes as
-they stand; a session without a frame shows no grants of its frames. With --live
-those that have ended are left out. With --process: who holds a process, in all
-scopes. With --output json a session's grants are pairs [grant, record].`,
+		Short: "List the grants of a session scope or a process",
+		Long: `With --session, lists the grants of exactly this scope, ordered by process ID, with each
+process's current status. A session's list does not include the grants of its frames. --live
+omits finished processes. With --output json, each entry is a pair [grant, record].
+
+With --process, lists every scope that holds a grant of the process.`,
 		Example: "  holdfast grant list --session s1\n  holdfast grant list --session s1 --frame f1 --live\n  holdfast grant list --process hello --output json",
 		Args:    cobra.NoArgs,
 	}
 	bindScope(cmd, &scope, "session", "frame")
-	cmd.Flags().StringVar(&process, "process", "", "the process `id`")
-	cmd.Flags().BoolVar(&live, "live", false, "only processes that have not ended")
+	cmd.Flags().StringVar(&process, "process", "", "process `id`")
+	cmd.Flags().BoolVar(&live, "live", false, "only unfinished processes")
 	cmd.MarkFlagsOneRequired("session", "process")
 	cmd.MarkFlagsMutuallyExclusive("session", "process")
 	cmd.MarkFlagsMutuallyExclusive("frame", "process")
@@ -185,7 +185,7 @@ func (a *app) listGrantsOf(ctx context.Context, s server, process string) error 
 	}
 	return a.emit(grants, func(t *table) {
 		if len(grants) == 0 {
-			t.line("no session holds it")
+			t.line("no grants")
 			return
 		}
 		t.row("SESSION", "KIND", "LABEL")
@@ -213,8 +213,8 @@ func (a *app) showEntries(entries []registry.ProcessHandleGrantEntry, err error)
 }
 
 func (a *app) sessionCommand() *cobra.Command {
-	return noun("session", "End what a session has in the registry",
-		"A session is known to the registry by its grants, and as the target of wakes.",
+	return noun("session", "Clean up the registry state of a session scope",
+		"The registry knows a session only as the holder of handle grants and as a wake target.",
 		"  holdfast session delete s1",
 		a.sessionDelete())
 }
@@ -222,12 +222,11 @@ func (a *app) sessionCommand() *cobra.Command {
 func (a *app) sessionDelete() *cobra.Command {
 	return &cobra.Command{
 		Use:   "delete SESSION",
-		Short: "Take all grants of a session back",
-		Long: `Takes every grant of a session back, those of its frames too, and stops sending
-wakes to it. No process is changed otherwise, or cancelled. The report counts the
-grants, and names the running processes that lost one: orphaned are those that no
-session holds any more, preserved the others. It is shown once: deleting the
-session again reports nothing.`,
+		Short: "Revoke all grants of a session and stop its wakes",
+		Long: `Revokes every grant of a session and its frames, and stops delivering wakes to it. Processes
+are not canceled or otherwise changed. The report counts the revoked grants and lists the
+unfinished processes that lost one: orphaned if no other session holds them, otherwise
+preserved. It is printed only once: deleting the session again reports nothing.`,
 		Example: "  holdfast session delete s1\n  holdfast session delete s1 --output json",
 		Args:    one("session id"),
 		RunE: a.calls(func(ctx context.Context, s server, args []string) error {
@@ -237,7 +236,7 @@ session again reports nothing.`,
 			}
 			return a.emit(report, func(t *table) {
 				t.row("session", report.SessionID)
-				t.row("grants taken back", number(report.RevokedHandleCount))
+				t.row("grants revoked", number(report.RevokedHandleCount))
 				t.fact("orphaned", strings.Join(report.OrphanedProcessIDs, ", "))
 				t.fact("preserved", strings.Join(report.PreservedProcessIDs, ", "))
 			})

@@ -102,7 +102,7 @@ func TestGrantCommands(t *testing.T) {
 		d.must("grant", "add", "a", "--session", "s1", "--label", "l")
 		d.must("grant", "add", "b", "--session", "s1")
 		got := d.run("grant", "transfer", "a", "c", "--from", "s1", "--to", "s2")
-		if got.code != exitError || !strings.Contains(got.stderr, "nothing was moved") || !strings.Contains(got.stderr, "grant list --session s1") {
+		if got.code != exitError || !strings.Contains(got.stderr, "nothing was transferred") || !strings.Contains(got.stderr, "grant list --session s1") {
 			t.Errorf("exit code %d, %s", got.code, got.stderr)
 		}
 		d.holds("a - l, b - -", "--session", "s1")
@@ -112,7 +112,7 @@ func TestGrantCommands(t *testing.T) {
 		}
 		d.holds("", "--session", "s1")
 		d.holds("a - l, b - -", "--session", "s2", "--frame", "f")
-		if text := d.must("grant", "transfer", "a", "--from", "s2", "--from-frame", "f", "--to", "s1"); text != "session:s1 now holds 1 grant of session:s2/frame:f\n" {
+		if text := d.must("grant", "transfer", "a", "--from", "s2", "--from-frame", "f", "--to", "s1"); text != "transferred 1 grant from session:s2/frame:f to session:s1\n" {
 			t.Errorf("text %q", text)
 		}
 	})
@@ -133,7 +133,7 @@ func TestSessionDeleteCommand(t *testing.T) {
 	d.holds("", "--session", "s1", "--frame", "f")
 	d.holds("b - -", "--session", "s2")
 	text = d.must("session", "delete", "s1")
-	if !strings.Contains(text, "grants taken back  0\n") || strings.Contains(text, "orphaned") {
+	if !strings.Contains(text, "grants revoked  0\n") || strings.Contains(text, "orphaned") {
 		t.Errorf("again:\n%s", text)
 	}
 }

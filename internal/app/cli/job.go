@@ -1,9 +1,13 @@
 package cli
 
 import (
+	"context"
+	"fmt"
 	"strings"
 
 	"github.com/spf13/cobra"
+
+	"github.com/holdfast-registry/holdfast/registry"
 )
 
 // subject is the noun under which a shared command is called. "job" and "process" share one
@@ -52,4 +56,130 @@ func (a *app) sharedCommands(n subject) []*cobra.Command {
 		cmd.Short, cmd.Long, cmd.Example = n.expand(cmd.Short), n.expand(cmd.Long), n.expand(cmd.Example)
 	}
 	return commands
+}
+
+func (a *app) jobGet(n subject) *cobra.Command {
+	return &cobra.Command{
+		Use:     "get ID",
+		Short:   "Show the status of a {job}",
+		Long:    "Prints the current record of a {job}: its input, status and attempts, and its output once it has finished.",
+		Example: "  holdfast {job} get hello\n  holdfast {job} get hello --output json",
+		Args:    n.oneID(),
+		RunE: a.calls(func(ctx context.Context, s server, args []string) error {
+			return a.showRecord(s.GetProcess(ctx, args[0]))
+		}),
+	}
+}
+
+func (a *app) jobList(n subject) *cobra.Command {
+	var limit int
+	f := filterFlags{filter: registry.ProcessListFilter{Status: registry.StatusRunning}}
+	cmd := &cobra.Command{
+		Use:   "list",
+		Short: "List {jobs}",
+		Long: `Lists {jobs} ordered by ID, fetching all pages. Without --status it lists only unfinished
+ones (status running). A long list is not a snapshot, but a {job} that matched throughout
+appears exactly once.
+
+--stuck lists only {jobs} that need attention: an attempt failed, a step is being retried,
+they cannot be retried, or they have not changed for an hour and are not waiting on a timer.`,
+		Example: "  holdfast {job} list\n  holdfast {job} list --stuck\n  holdfast {job} list --status any --limit 20\n  holdfast {job} list --status failed --output json\n  holdfast {job} list --kind email --label team=mail\n  holdfast {job} list --owner worker-1\n  holdfast {job} list --status failed --ended-within 1h\n  holdfast {job} list --status failed --code no_such_customer",
+		Args:    cobra.NoArgs,
+	}
+	f.bind(cmd.Flags(), n)
+	cmd.Flags().IntVar(&limit, "limit", 0, n.expand("maximum `number` of {jobs} to list; 0 lists all"))
+	cmd.Flags().BoolVar(&f.filter.Stuck, "stuck", false, n.expand("only {jobs} that need attention"))
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		filter := f.read()
+		if limit < 0 {
+			return wrongUsage("--limit", "--limit must not be negative")
+		}
+		return a.calls(func(ctx context.Context, s server, _ []string) error {
+			// Non-nil, so that an empty list encodes as [].
+			records := []registry.ProcessRecord{}
+			var answer registry.AnswerInfo
+			ctx = registry.WithAnswerInfo(ctx, &answer)
+			list := func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.ProcessRecord], error) {
+				if limit > 0 {
+					page.Size = min(limit-len(records), registry.MaxPageSize)
+				}
+				return s.ListProcesses(ctx, filter, page)
+			}
+			for record, err := range registry.Each(ctx, list) {
+				if err != nil {
+					return err
+				}
+				records = append(records, record)
+				if len(records) == limit {
+					break
+				}
+			}
+			return a.showRecords(n, records, answer.ClockMs)
+		})(cmd, args)
+	}
+	return cmd
+}
+
+// Exit codes of await for a process that did not succeed.
+const (
+	exitFailed    = 5
+	exitCancelled = 6
+	exitAbandoned = 7
+)
+
+func (a *app) jobAwait(n subject) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "await ID",
+		Short: "Wait for a {job} to finish",
+		Long: `Waits for a {job} to finish and prints its output. The wait survives node failures and leader
+changes, and has no time limit unless --timeout is given on the command line.
+
+The exit code reflects the outcome: 0 succeeded, 5 failed, 6 canceled, 7 abandoned. Code 1
+means an error: the {job} is unknown, was pruned meanwhile, or did not finish in time.`,
+		Example: "  holdfast {job} await hello\n  holdfast {job} await hello --timeout 5m --output json",
+		Args:    n.oneID(),
+	}
+	cmd.RunE = a.waits(func(ctx context.Context, _ server, w streams, args []string) error {
+		output, err := w.AwaitTerminal(ctx, args[0])
+		if interrupted(ctx, err) {
+			return fmt.Errorf("%s `%s` has not finished: --timeout expired or the wait was interrupted (%w)", n.name, args[0], err)
+		} else if err != nil {
+			return err
+		}
+		if err := a.showOutput(output); err != nil {
+			return err
+		}
+		switch output.Kind {
+		case registry.OutputSuccess:
+			return nil
+		case registry.OutputFailure:
+			return commandEnded{exitFailed}
+		case registry.OutputCancelled:
+			return commandEnded{exitCancelled}
+		default:
+			return commandEnded{exitAbandoned}
+		}
+	})
+	return cmd
+}
+
+func (a *app) showOutput(output registry.ProcessAwaitOutput) error {
+	return a.emit(output, func(t *table) {
+		t.row("type", output.Kind.String())
+		if output.Kind == registry.OutputSuccess {
+			t.row("value", compact(output.Value))
+		}
+		t.fact("class", output.Class.String())
+		t.fact("code", output.Code)
+		t.fact("message", output.Message)
+		if output.Raw != nil {
+			t.row("raw", compact(output.Raw))
+		}
+		if evidence := output.Evidence; evidence != nil {
+			t.row("writer", evidence.Writer.String())
+			if evidence.Owner != nil {
+				t.row("owner", evidence.Owner.OwnerID)
+			}
+		}
+	})
 }

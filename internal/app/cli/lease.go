@@ -12,15 +12,14 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-registry/holdfast/client/liveness"
-
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
 func (a *app) leaseCommand() *cobra.Command {
-	return noun("lease", "Claim, reclaim, renew, release and look at leases",
-		`A lease says who may execute a process now. Every new grant has a greater fencing
-token than all before it; writes that carry the token and fencing token of a
-lease apply only while it is the current one.`,
+	return noun("lease", "Claim, renew, release and inspect fenced leases",
+		`A lease gives one owner the right to execute a process, like a distributed lock with a TTL.
+Each new lease grant has a higher fencing token than all earlier ones. A write that carries
+a lease token and a fencing token applies only while that lease is current.`,
 		"  holdfast lease claim hello --owner me --ttl 30s\n  holdfast lease next --owner me\n  holdfast lease get hello",
 		a.leaseClaim(), a.leaseNext(), a.leaseReclaim(), a.leaseRenew(), a.leaseRelease(), a.leasePark(), a.leaseGet(), a.leaseList(),
 		a.leaseCheck(), a.leaseHold())
@@ -28,22 +27,22 @@ lease apply only while it is the current one.`,
 
 // bindOwner binds the flags that name the owner of a lease.
 func bindOwner(cmd *cobra.Command, owner *registry.LeaseOwnerIdentity, incarnationUsage string) {
-	cmd.Flags().StringVar(&owner.OwnerID, "owner", "", "the owner's `id`")
+	cmd.Flags().StringVar(&owner.OwnerID, "owner", "", "owner `id`")
 	cmd.Flags().StringVar(&owner.IncarnationID, "incarnation", "", incarnationUsage)
 	require(cmd, "owner")
 }
 
 const (
 	pidFlag  = "pid"
-	ttlUsage = "how long the lease lasts without a renewal, for example 30s"
+	ttlUsage = "time until the lease expires unless renewed, for example 30s"
 )
 
-// bindClaimant binds the flags that name the owner of a lease to claim. The incarnation is
-// random if none was given.
+// bindClaimant binds the flags that identify the claimant of a lease. The incarnation defaults to a
+// random ID.
 func bindClaimant(cmd *cobra.Command, owner *registry.LeaseOwnerIdentity, incarnationUsage string) {
 	bindOwner(cmd, owner, incarnationUsage)
-	// It is never the process of this program, which ends at once.
-	pid := cmd.Flags().Uint32(pidFlag, 0, "the process of this host that the lease is for, a `number` such as $$")
+	// The CLI's own PID is no useful default, because it exits immediately.
+	pid := cmd.Flags().Uint32(pidFlag, 0, "`pid` of the local OS process that holds the lease, such as $$")
 	cmd.PreRunE = func(*cobra.Command, []string) (err error) {
 		if !cmd.Flags().Changed("incarnation") {
 			owner.IncarnationID = randomID()
@@ -52,7 +51,7 @@ func bindClaimant(cmd *cobra.Command, owner *registry.LeaseOwnerIdentity, incarn
 			return nil
 		}
 		if owner.Liveness, err = liveness.Of(*pid); errors.Is(err, os.ErrNotExist) {
-			err = fmt.Errorf("there is no process %d on this host", *pid)
+			err = fmt.Errorf("no process with PID %d on this host", *pid)
 		}
 		if err != nil {
 			return wrongUsage("--"+pidFlag, "--%s: %v", pidFlag, err)
@@ -61,20 +60,20 @@ func bindClaimant(cmd *cobra.Command, owner *registry.LeaseOwnerIdentity, incarn
 	}
 }
 
-const ownIncarnation = "the owner's incarnation, an `id`; the same one extends its lease (default random, and shown)"
+const ownIncarnation = "incarnation `id` of the owner; reuse it to extend the lease (default random)"
 
 func (a *app) leaseClaim() *cobra.Command {
 	var claimant registry.LeaseOwnerIdentity
 	var ttlMs uint64
 	cmd := &cobra.Command{
-		Use:   "claim ID --owner OWNER --ttl TIME",
-		Short: "Take the lease of a process",
-		Long: `Takes the lease of a process if it is free, released or expired. The owner that
-already holds it, under the same incarnation, extends it and keeps its fencing
-token. If somebody else holds it, the holder is shown and the exit code is 3.
+		Use:   "claim ID --owner OWNER --ttl DURATION",
+		Short: "Acquire the lease on a process",
+		Long: `Acquires the lease on a process if it is free, released or expired. If the same owner and
+incarnation already hold it, the lease is extended and keeps its fencing token. If another
+owner holds it, the command prints the holder and exits with code 3.
 
-With --pid the lease also says which process of this host it is for, so that
-others here can take it over as soon as that process has ended: see lease reclaim.`,
+--pid ties the lease to a local OS process, so that other claimants on this host can take it
+over as soon as that process exits: see "lease reclaim".`,
 		Example: `  holdfast lease claim hello --owner me --ttl 30s
   holdfast lease claim hello --owner me --ttl 30s --pid $$
   holdfast lease claim hello --owner me --incarnation i1 --ttl 5m --output json`,
@@ -97,16 +96,14 @@ func (a *app) leaseReclaim() *cobra.Command {
 	var claimant registry.LeaseOwnerIdentity
 	var ttlMs uint64
 	cmd := &cobra.Command{
-		Use:   "reclaim ID --owner OWNER --ttl TIME --pid PID",
-		Short: "Take over the lease of a holder that has died",
-		Long: `Takes the lease of a process away from a holder whose own process has ended, before
-the lease does. That can be seen only where the holder ran: on the same host, in
-the same container and since the same boot, and only if it claimed with --pid or
-through the Go client. Every other holder keeps its lease: it is shown, with the
-reason, and the exit code is 3. A lease that nobody holds is claimed.
+		Use:   "reclaim ID --owner OWNER --ttl DURATION --pid PID",
+		Short: "Take over the lease of a dead holder",
+		Long: `Takes over a lease before it expires, if the holder's OS process has exited. This can be
+verified only on the same host, in the same container and since the same boot, and only if
+the holder claimed with --pid or through the Go client. Otherwise the command prints the
+holder and the reason, and exits with code 3. A lease that is not held is simply claimed.
 
-The lease is for the process that --pid names, so that it can be taken over in
-turn.`,
+The new lease is tied to --pid, so that it can be reclaimed in turn.`,
 		Example: "  holdfast lease reclaim hello --owner me --ttl 30s --pid $$",
 		Args:    one("process id"),
 	}
@@ -119,14 +116,14 @@ turn.`,
 	return cmd
 }
 
-// reclaim takes the lease if its holder is dead. It asks the cluster in any
-// case, because only that knows whether somebody holds the lease now.
+// reclaim takes over the lease if its holder is dead. It calls the cluster even if the holder looks
+// alive, because only the cluster knows whether the lease is still held.
 func (a *app) reclaim(ctx context.Context, s server, process string, claimant registry.LeaseOwnerIdentity, ttlMs uint64) error {
 	observed, err := s.GetProcessLease(ctx, process)
 	if err != nil {
 		return err
 	}
-	// If the answer to an earlier call was lost, a claim returns the same lease.
+	// If the response to an earlier call was lost, a claim returns the same lease.
 	if observed == nil || observed.Owner.SameIncarnation(claimant) {
 		outcome, err := s.ClaimProcessLease(ctx, process, claimant, ttlMs)
 		if err != nil {
@@ -141,7 +138,7 @@ func (a *app) reclaim(ctx context.Context, s server, process string, claimant re
 	}
 	reason := judged.Reason
 	if judged.Verdict == registry.VerdictDead {
-		reason = "somebody else was faster"
+		reason = "another claimant acquired the lease first"
 	}
 	return a.showClaim(outcome, reason)
 }
@@ -157,16 +154,16 @@ func (a *app) leaseRenew() *cobra.Command {
 	var lease registry.ProcessLease
 	var ttlMs uint64
 	cmd := &cobra.Command{
-		Use:   "renew ID --lease-token TOKEN --fencing-token N --owner OWNER --incarnation INCARNATION --ttl TIME",
-		Short: "Extend a lease that is still held",
-		Long: `Extends a live lease from now by the ttl. It is refused once the lease has
-expired or was released, or somebody else has the process.`,
+		Use:   "renew ID --lease-token TOKEN --fencing-token N --owner OWNER --incarnation INCARNATION --ttl DURATION",
+		Short: "Extend a live lease",
+		Long: `Extends a live lease so that it expires --ttl from now. The renewal is rejected if the lease
+has expired, was released, or has passed to another owner.`,
 		Example: "  holdfast lease renew hello --lease-token 5f0c --fencing-token 7 --owner me --incarnation i1 --ttl 30s",
 		Args:    one("process id"),
 	}
-	bindOwner(cmd, &lease.Owner, "the owner's incarnation, an `id`, as claimed")
+	bindOwner(cmd, &lease.Owner, "incarnation `id` that claimed the lease")
 	bindTTL(cmd, &ttlMs, ttlUsage)
-	bindFenceTo(cmd, &lease.LeaseToken, &lease.FencingToken, "the lease's `token`, as lease claim showed it")
+	bindFenceTo(cmd, &lease.LeaseToken, &lease.FencingToken, "lease `token`, as printed by lease claim")
 	require(cmd, "incarnation", "ttl", leaseTokenFlag, fencingTokenFlag)
 	cmd.RunE = a.calls(func(ctx context.Context, s server, args []string) error {
 		lease.ProcessID = args[0]
@@ -191,26 +188,26 @@ func (a *app) leaseRelease() *cobra.Command {
 	var force bool
 	cmd := &cobra.Command{
 		Use:   "release ID {--lease-token TOKEN | --force}",
-		Short: "Give a lease back",
-		Long: `Releases the lease with this token, so that the next claim need not wait for its
-end. A token that is not the current one changes nothing, and is no error.
+		Short: "Release a lease",
+		Long: `Releases the lease with this token, so that the next claimant need not wait for it to expire.
+With a stale token the command succeeds and changes nothing.
 
-With --retry-after the process is left alone by lease next for so long. A lease
-claim may still have it. With --failure the attempt counts as failed, and without
---retry-after the process waits for the backoff of its policy.
+--retry-after makes "lease next" skip the process for that long; "lease claim" can still
+acquire it. --failure counts the attempt as failed; without --retry-after, the backoff of the
+process's policy then applies.
 
-With --force the lease is taken from whoever has it: his writes are refused from then
-on. Say why by --failure; it is kept with the process.`,
+--force revokes the lease from its current holder, whose fenced writes are rejected from then
+on. Give the reason with --failure; it is stored with the process.`,
 		Example: `  holdfast lease release hello --lease-token 5f0c
   holdfast lease release hello --lease-token 5f0c --retry-after 5m
   holdfast lease release hello --lease-token 5f0c --failure 'the mail server is down'
   holdfast lease release hello --force --failure 'its host hangs'`,
 		Args: one("process id"),
 	}
-	cmd.Flags().StringVar(&token, leaseTokenFlag, "", "the lease's `token`, as lease claim showed it")
-	bindMs(cmd.Flags(), &retry.NotBefore.AfterMs, "retry-after", 0, registry.MaxDelayMs*time.Millisecond, "for how long lease next is not to hand the process out, for example 5m")
-	cmd.Flags().StringVar(&failure, "failure", "", "why the attempt failed, a `text`")
-	cmd.Flags().BoolVar(&force, "force", false, "whoever has the lease")
+	cmd.Flags().StringVar(&token, leaseTokenFlag, "", "lease `token`, as printed by lease claim")
+	bindMs(cmd.Flags(), &retry.NotBefore.AfterMs, "retry-after", 0, registry.MaxDelayMs*time.Millisecond, "delay before the process can be dispatched again, for example 5m")
+	cmd.Flags().StringVar(&failure, "failure", "", "record the attempt as failed, with this `message`")
+	cmd.Flags().BoolVar(&force, "force", false, "release the lease regardless of who holds it")
 	cmd.MarkFlagsOneRequired(leaseTokenFlag, "force")
 	cmd.MarkFlagsMutuallyExclusive(leaseTokenFlag, "force")
 	cmd.RunE = a.calls(func(ctx context.Context, s server, args []string) error {
@@ -243,9 +240,9 @@ func (a *app) release(ctx context.Context, s server, process, token string, retr
 	}
 	delay := retry.NotBefore.AfterMs
 	return a.emit(released{process, token, delay}, func(t *table) {
-		t.line("no lease of " + oneLine(process) + " has this token any more")
+		t.line("the lease on " + oneLine(process) + " is no longer held with this token")
 		if delay > 0 {
-			t.line("if it was the current one, lease next leaves the process alone for " + (time.Duration(delay) * time.Millisecond).String())
+			t.line("if the token was current, lease next skips the process for " + (time.Duration(delay) * time.Millisecond).String())
 		}
 	})
 }
@@ -253,16 +250,16 @@ func (a *app) release(ctx context.Context, s server, process, token string, retr
 func (a *app) leaseGet() *cobra.Command {
 	return &cobra.Command{
 		Use:   "get ID",
-		Short: "Show who holds the lease of a process",
-		Long: `Shows the lease that is held, expired or not: until somebody else claims it, an
-expired lease still passes as a fence.`,
+		Short: "Show the current lease on a process",
+		Long: `Shows the current lease, even if it has expired: an expired lease remains a valid fence until
+the process is claimed again.`,
 		Example: "  holdfast lease get hello\n  holdfast lease get hello --output json",
 		Args:    one("process id"),
 		RunE: a.calls(func(ctx context.Context, s server, args []string) error {
 			var answer registry.AnswerInfo
 			lease, err := s.GetProcessLease(registry.WithAnswerInfo(ctx, &answer), args[0])
 			if lease == nil && err == nil {
-				// A typo is no process without a lease.
+				// Distinguish a mistyped ID from a process without a lease.
 				_, err = s.GetProcess(ctx, args[0])
 			}
 			if err != nil {
@@ -275,21 +272,21 @@ expired lease still passes as a fence.`,
 				}
 				leaseRows(t, lease)
 				if answer.ClockMs >= lease.ExpiresAtMs {
-					t.row("state", "expired, and not yet taken by anybody else")
+					t.row("state", "expired, not yet claimed by another owner")
 				}
 			})
 		}),
 	}
 }
 
-// showClaim writes the outcome of a claim, and sets the exit code if the lease
-// is busy. reason is why a reclaim failed.
+// showClaim prints the outcome of a claim and returns [errBusy] if the lease is held by another
+// owner. reason explains a failed reclaim.
 func (a *app) showClaim(outcome registry.ProcessLeaseClaimOutcome, reason string) error {
 	err := a.emit(outcome, func(t *table) {
 		if outcome.Busy != nil {
 			t.line("busy: the lease is held by")
 			leaseRows(t, outcome.Busy)
-			t.fact("not dead", reason)
+			t.fact("not reclaimed", reason)
 			return
 		}
 		leaseRows(t, outcome.Acquired)
@@ -314,24 +311,23 @@ func ownerText(owner registry.LeaseOwnerIdentity) string {
 	return owner.OwnerID + " (incarnation " + owner.IncarnationID + ")"
 }
 
-// errNotHeld sets the exit code of a lost lease. The answer is already written.
-var errNotHeld = errors.New("the lease is not held any more")
+// errNotHeld selects the exit code for a lost lease. The result is already printed.
+var errNotHeld = errors.New("the lease is no longer held")
 
 func (a *app) leaseCheck() *cobra.Command {
 	var fencingToken uint64
 	cmd := &cobra.Command{
 		Use:   "check ID --fencing-token N",
-		Short: "Tell whether a fencing token is the current one",
-		Long: `Tells whether a fencing token is that of the lease which the process has: neither
-superseded nor released. If not, the exit code is 4. An expired lease that nobody
-has taken is still current.
+		Short: "Check whether a fencing token is current",
+		Long: `Checks whether a fencing token belongs to the process's current lease, and exits with code 4
+if that lease was superseded or released. An expired lease is current until it is claimed again.
 
-The answer may be old when it arrives. A resource that guards itself by fencing
-tokens also remembers the greatest that it let through, and refuses smaller ones.`,
+The result may be stale by the time it arrives. A resource protected by fencing tokens should
+also remember the highest token it has accepted, and reject lower ones.`,
 		Example: "  holdfast lease check hello --fencing-token 7\n  holdfast lease check hello --fencing-token 7 --output json",
 		Args:    one("process id"),
 	}
-	cmd.Flags().Uint64Var(&fencingToken, fencingTokenFlag, 0, "the fencing token to check, a `number`")
+	cmd.Flags().Uint64Var(&fencingToken, fencingTokenFlag, 0, "fencing `token` to check")
 	require(cmd, fencingTokenFlag)
 	cmd.RunE = a.calls(func(ctx context.Context, s server, args []string) error {
 		status, err := s.CheckFence(ctx, args[0], fencingToken)
@@ -350,4 +346,41 @@ tokens also remembers the greatest that it let through, and refuses smaller ones
 		return err
 	})
 	return cmd
+}
+
+func (a *app) leaseList() *cobra.Command {
+	return &cobra.Command{
+		Use:     "list",
+		Short:   "List live leases",
+		Long:    "Lists unexpired leases and their owners, ordered by process ID. It makes one request per unfinished process, so it is slow when there are many.",
+		Example: "  holdfast lease list\n  holdfast lease list --output json",
+		Args:    cobra.NoArgs,
+		RunE: a.calls(func(ctx context.Context, s server, _ []string) error {
+			var answer registry.AnswerInfo
+			ctx = registry.WithAnswerInfo(ctx, &answer)
+			leases := []registry.ProcessLease{}
+			for record, err := range registry.Each(ctx, s.ListNonTerminal) {
+				if err != nil {
+					return err
+				}
+				lease, err := s.GetProcessLease(ctx, record.ID)
+				if err != nil {
+					return err
+				}
+				if lease != nil && lease.ExpiresAtMs > answer.ClockMs {
+					leases = append(leases, *lease)
+				}
+			}
+			return a.emit(leases, func(t *table) {
+				if len(leases) == 0 {
+					t.line("no leases")
+					return
+				}
+				t.row("PROCESS", "OWNER", "FENCING TOKEN", "SINCE", "EXPIRES IN")
+				for _, l := range leases {
+					t.row(l.ProcessID, l.Owner.OwnerID, number(l.FencingToken), since(l.ClaimedAtMs, answer.ClockMs)+" ago", since(answer.ClockMs, l.ExpiresAtMs))
+				}
+			})
+		}),
+	}
 }

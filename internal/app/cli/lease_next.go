@@ -13,31 +13,30 @@ func (a *app) leaseNext() *cobra.Command {
 	request := registry.ClaimNextRequest{TTLMs: 30_000}
 	cmd := &cobra.Command{
 		Use:   "next --owner OWNER",
-		Short: "Take the leases of the oldest processes that are ready",
-		Long: `Takes the leases of processes without being told which: the oldest that are ready,
-each with a fencing token of its own. Ready is a running process that nobody asked
-to abandon, without a live lease or a delay (lease release --retry-after), and
-rerunnable, or owner_bound and not started.
+		Short: "Claim the next ready processes from the queue",
+		Long: `Claims ready processes, highest priority first and then oldest first, each with its own
+fencing token. A process is ready if it is unfinished, has no live lease or abandon request,
+is not delayed, suspended or throttled, and is rerunnable, or owner_bound and not yet started.
 
-With --wait it waits until something is ready. When nothing is, it says so, and the
-exit code is 0 all the same. --timeout counts on top of --wait.`,
+--wait blocks until a process is ready, and is added to --timeout. If nothing is ready, the
+command says so and still exits with code 0.`,
 		Example: `  holdfast lease next --owner me
   holdfast lease next --owner me --kind email --kind fax --limit 10 --ttl 1m --output json
   holdfast lease next --owner me --pid $$ --wait 30s`,
 		Args: cobra.NoArgs,
 	}
-	bindClaimant(cmd, &request.Owner, "the owner's incarnation, an `id` (default random, and shown)")
-	bindTTL(cmd, &request.TTLMs, "how long the leases last without a renewal")
+	bindClaimant(cmd, &request.Owner, "incarnation `id` of the owner (default random)")
+	bindTTL(cmd, &request.TTLMs, "time until the leases expire unless renewed")
 	flags := cmd.Flags()
-	flags.StringArrayVar(&request.Kinds, "kind", nil, "only processes whose identity has this `kind`; may be given several times (default all)")
-	flags.IntVar(&request.Limit, "limit", 1, "at most this `number` of processes")
-	bindMs(flags, &request.WaitMs, "wait", 0, registry.MaxClaimWaitMs*time.Millisecond, "how long to wait until something is ready")
+	flags.StringArrayVar(&request.Kinds, "kind", nil, "only processes of this `kind`; may be repeated (default all)")
+	flags.IntVar(&request.Limit, "limit", 1, "maximum `number` of processes to claim")
+	bindMs(flags, &request.WaitMs, "wait", 0, registry.MaxClaimWaitMs*time.Millisecond, "how long to wait for a ready process")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		switch {
 		case request.Limit < 1 || request.Limit > registry.MaxClaims:
 			return wrongUsage("--limit", "--limit %d is not between 1 and %d", request.Limit, registry.MaxClaims)
 		case len(request.Kinds) > registry.MaxClaimKinds:
-			return wrongUsage("--kind", "--kind is given %d times, and at most %d are allowed", len(request.Kinds), registry.MaxClaimKinds)
+			return wrongUsage("--kind", "--kind was given %d times, but the maximum is %d", len(request.Kinds), registry.MaxClaimKinds)
 		}
 		wait := time.Duration(request.WaitMs) * time.Millisecond
 		return a.callsWithin(a.timeout+wait, func(ctx context.Context, s server, _ []string) error {
@@ -47,7 +46,7 @@ exit code is 0 all the same. --timeout counts on top of --wait.`,
 	return cmd
 }
 
-// showClaimed writes an empty list as [] in JSON.
+// showClaimed prints the claimed processes. An empty list encodes as [].
 func (a *app) showClaimed(claimed []registry.ClaimedProcess, err error) error {
 	if err != nil {
 		return err
@@ -68,4 +67,41 @@ func (a *app) showClaimed(claimed []registry.ClaimedProcess, err error) error {
 			t.row("attempt", number(claimed[i].Attempt))
 		}
 	})
+}
+
+type parked struct {
+	ProcessID  string           `json:"process_id"`
+	LeaseToken string           `json:"lease_token"`
+	Parking    registry.Parking `json:"parking"`
+}
+
+func (a *app) leasePark() *cobra.Command {
+	var token string
+	var parking registry.Parking
+	cmd := &cobra.Command{
+		Use:   "park ID --lease-token TOKEN",
+		Short: "Release a lease and suspend the process until a condition is met",
+		Long: `Releases the lease with this token and suspends the process: "lease next" skips it until one
+of the given conditions is met. A condition that is already met counts. With a stale token
+the command succeeds and changes nothing.`,
+		Example: `  holdfast lease park hello --lease-token 5f0c --event approved --after-sequence 3
+  holdfast lease park hello --lease-token 5f0c --process other --after 1h`,
+		Args: one("process id"),
+	}
+	flags := cmd.Flags()
+	flags.StringVar(&token, leaseTokenFlag, "", "lease `token`, as printed by lease claim")
+	flags.StringArrayVar(&parking.EventTypes, "event", nil, "wait for an event of this `type`; may be repeated")
+	flags.Uint64Var(&parking.AfterSequence, "after-sequence", 0, "last event `sequence` already seen; only later events count")
+	flags.StringVar(&parking.ProcessID, "process", "", "wait for the process with this `id` to finish")
+	bindMs(flags, &parking.Until.AfterMs, "after", 0, registry.MaxDelayMs*time.Millisecond, "wait at most this long, for example 1h")
+	require(cmd, leaseTokenFlag)
+	cmd.RunE = a.calls(func(ctx context.Context, s server, args []string) error {
+		if err := s.Park(ctx, registry.ProcessLeaseCompletion{ProcessID: args[0], LeaseToken: token}, parking); err != nil {
+			return err
+		}
+		return a.emit(parked{args[0], token, parking}, func(t *table) {
+			t.line("the lease on " + oneLine(args[0]) + " is no longer held with this token")
+		})
+	})
+	return cmd
 }

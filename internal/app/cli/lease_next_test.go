@@ -107,7 +107,7 @@ func TestReleaseForRetry(t *testing.T) {
 		t.Fatalf("after the delay: %+v", got)
 	}
 	text := d.must("lease", "release", "p", "--lease-token", got[0].Lease.LeaseToken, "--retry-after", "90s")
-	if text != "no lease of p has this token any more\nif it was the current one, lease next leaves the process alone for 1m30s\n" {
+	if text != "the lease on p is no longer held with this token\nif the token was current, lease next skips the process for 1m30s\n" {
 		t.Errorf("text %q", text)
 	}
 }

@@ -15,27 +15,27 @@ import (
 )
 
 func (a *app) limitCommand() *cobra.Command {
-	return noun("limit", "Bound and pause the work under a key, over all workers",
-		`A job names up to four keys, such as a provider and a customer, and has the key kind/KIND
-besides. It is handed out only while all its keys have room. A slot is a live lease, so a
-worker that dies leaves none behind.`,
+	return noun("limit", "Manage concurrency limits, rate limits and pauses",
+		`Limits apply per key, across all workers. A job has up to four limit keys, such as a provider
+and a customer, plus the implicit key kind/KIND. It is dispatched only while all of its keys
+have capacity. A concurrency slot is a live lease, so a crashed worker cannot leak one.`,
 		"  holdfast limit set openai --concurrency 20 --rate 600/1m\n  holdfast limit list",
 		a.limitList(), a.limitSet(), a.limitPause(), a.limitResume(), a.limitRemove())
 }
 
-// noBound is the value of --concurrency and --rate that takes a bound away.
+// noBound is the value of --concurrency and --rate that removes the limit.
 const noBound = "none"
 
 func (a *app) limitSet() *cobra.Command {
 	var given registry.Limit
 	cmd := &cobra.Command{
 		Use:   "set KEY",
-		Short: "Say how many jobs may run and start under a key",
-		Long: `Sets the limit of a key. A bound that is not given stays as it is, or is copied from the
-prefix that counted so far. A lower limit stops no job that runs.
+		Short: "Set the concurrency limit or rate limit of a key",
+		Long: `Sets the limits of a key. An omitted limit is unchanged, or is copied from the prefix that
+applied to the key so far. Lowering a limit does not stop running jobs.
 
-With --each, KEY is a prefix: each key that begins with it has the limit for itself, and
-these keys take turns. The limit of an exact key wins, and else that of the longest prefix.`,
+With --each, KEY is a prefix: the limits apply separately to each key that starts with it,
+and those keys are served round-robin. An exact key takes precedence, then the longest prefix.`,
 		Example: `  holdfast limit set openai --concurrency 20 --rate 600/1m
   holdfast limit set customer/ --each --concurrency 3
   holdfast limit set customer/ann --concurrency none
@@ -48,22 +48,22 @@ these keys take turns. The limit of an exact key wins, and else that of the long
 		if given.Running = &most; text == noBound {
 			given.Running = nil
 		} else if err != nil {
-			return errors.New("give a number such as 20, or none")
+			return errors.New("expected a number such as 20, or none")
 		}
 		return nil
-	}}, "concurrency", "how many may run at once, a `number`, or none for no bound")
+	}}, "concurrency", "maximum `number` of jobs running at once, or none for no limit")
 	flags.Var(&field{kind: kindText, set: func(text string) (err error) {
 		given.Starts, given.PerMs, err = parseRate(text)
 		return err
-	}}, "rate", "how many may start within a time, a `rate` such as 600/1m, or none for no bound")
+	}}, "rate", "maximum `rate` of job starts, such as 600/1m, or none for no limit")
 	addAlias(flags, "running", "concurrency")
 	addAlias(flags, "starts", "rate")
-	each := flags.Bool("each", false, "for each key that begins with KEY")
+	each := flags.Bool("each", false, "treat KEY as a prefix, and limit each matching key separately")
 	cmd.MarkFlagsOneRequired("concurrency", "rate", "each")
 	cmd.RunE = a.calls(func(ctx context.Context, s server, args []string) error {
 		target := registry.LimitTarget{Key: args[0], Each: *each}
 		if strings.HasSuffix(target.Key, "*") || strings.HasSuffix(target.Key, "/") && !flags.Changed("each") {
-			return wrongUsage("--each", "%s looks like a prefix: for each key that begins so, say %s --each. For all together, give their jobs a common key", target.Key, strings.TrimSuffix(target.Key, "*"))
+			return wrongUsage("--each", "%s looks like a prefix: use %s --each to limit each matching key separately, or give the jobs a common key to limit them together", target.Key, strings.TrimSuffix(target.Key, "*"))
 		}
 		limit, err := limitInForce(ctx, s, target)
 		if err != nil {
@@ -80,12 +80,12 @@ these keys take turns. The limit of an exact key wins, and else that of the long
 	return cmd
 }
 
-// rateUnits are the words for a time that people write behind the slash.
+// rateUnits maps the unit names accepted after the slash to durations.
 var rateUnits = map[string]string{
 	"s": "1s", "sec": "1s", "second": "1s", "m": "1m", "min": "1m", "minute": "1m", "h": "1h", "hour": "1h", "d": "24h", "1d": "24h", "day": "24h",
 }
 
-// parseRate reads "600/1m", "10/s" or "none".
+// parseRate parses "600/1m", "10/s" or "none".
 func parseRate(text string) (starts, perMs uint64, err error) {
 	if text == noBound {
 		return 0, 0, nil
@@ -94,14 +94,15 @@ func parseRate(text string) (starts, perMs uint64, err error) {
 	starts, err = strconv.ParseUint(count, 10, 64)
 	per, wrongTime := time.ParseDuration(cmp.Or(rateUnits[unit], unit))
 	if err != nil || wrongTime != nil || starts == 0 || per <= 0 || per%time.Millisecond != 0 {
-		return 0, 0, errors.New("give a number from 1 and a time, as in 600/1m, 10/s or 5000/24h, or none")
+		return 0, 0, errors.New("expected a positive count per duration, such as 600/1m, 10/s or 5000/24h, or none")
 	}
 	return starts, uint64(per.Milliseconds()), nil
 }
 
-// bindTarget returns the target that a key names. One that ends with a slash is a prefix.
+// bindTarget adds --each and returns a function that resolves a key to its target. A key with a
+// trailing slash is a prefix by default.
 func bindTarget(cmd *cobra.Command) func(key string) registry.LimitTarget {
-	each := cmd.Flags().Bool("each", false, "KEY is a prefix; that is assumed if it ends with a slash")
+	each := cmd.Flags().Bool("each", false, "treat KEY as a prefix; implied by a trailing slash")
 	return func(key string) registry.LimitTarget {
 		return registry.LimitTarget{Key: key, Each: *each || strings.HasSuffix(key, "/") && !cmd.Flags().Changed("each")}
 	}
@@ -114,8 +115,8 @@ func targetOfKind(kind string) registry.LimitTarget {
 func (a *app) limitPause() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "pause KEY",
-		Short:   "Hand out no more jobs under a key",
-		Long:    "Hands out no job with this key until limit resume. Jobs that run go on, and new ones can be submitted.",
+		Short:   "Pause dispatch for a key",
+		Long:    "Stops dispatching jobs with this key until \"limit resume\". Running jobs are not affected, and new jobs can still be submitted.",
 		Example: "  holdfast limit pause openai --reason \"the provider is down\"",
 		Args:    one("key"),
 	}
@@ -125,18 +126,18 @@ func (a *app) limitPause() *cobra.Command {
 func (a *app) queuePause() *cobra.Command {
 	return a.pauses(&cobra.Command{
 		Use:     "pause KIND",
-		Short:   "Hand out no more jobs of a kind",
-		Long:    "Hands out no job of this kind until queue resume. Jobs that run go on, and new ones can be submitted.",
+		Short:   "Pause dispatch for a job kind",
+		Long:    "Stops dispatching jobs of this kind until \"queue resume\". Running jobs are not affected, and new jobs can still be submitted.",
 		Example: "  holdfast queue pause email --reason \"the provider is down\"",
 		Args:    one("kind"),
 	}, targetOfKind)
 }
 
 func (a *app) pauses(cmd *cobra.Command, targetOf func(string) registry.LimitTarget) *cobra.Command {
-	reason := cmd.Flags().String("reason", "", "a `text` for others")
+	reason := cmd.Flags().String("reason", "", "`reason` to show to other operators")
 	return a.changesLimit(cmd, targetOf, func(s server, ctx context.Context, target registry.LimitTarget) error {
 		if prefix, starred := strings.CutSuffix(target.Key, "*"); starred {
-			return wrongUsage("--each", "a key has no wildcards: to pause each key that begins so, say limit pause %s --each", prefix)
+			return wrongUsage("--each", "keys do not support wildcards: to pause every key with this prefix, use limit pause %s --each", prefix)
 		}
 		return s.PauseLimit(ctx, target, *reason)
 	})
@@ -145,8 +146,8 @@ func (a *app) pauses(cmd *cobra.Command, targetOf func(string) registry.LimitTar
 func (a *app) limitResume() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "resume KEY",
-		Short:   "End the pause of a key",
-		Long:    "Hands out jobs with this key again, as far as their limits allow.",
+		Short:   "Resume dispatch for a key",
+		Long:    "Resumes dispatching jobs with this key, subject to their limits.",
 		Example: "  holdfast limit resume openai",
 		Args:    one("key"),
 	}
@@ -156,8 +157,8 @@ func (a *app) limitResume() *cobra.Command {
 func (a *app) queueResume() *cobra.Command {
 	return a.changesLimit(&cobra.Command{
 		Use:     "resume KIND",
-		Short:   "End the pause of a kind",
-		Long:    "Hands out jobs of this kind again, as far as their limits allow.",
+		Short:   "Resume dispatch for a job kind",
+		Long:    "Resumes dispatching jobs of this kind, subject to their limits.",
 		Example: "  holdfast queue resume email",
 		Args:    one("kind"),
 	}, targetOfKind, server.ResumeLimit)
@@ -166,8 +167,8 @@ func (a *app) queueResume() *cobra.Command {
 func (a *app) limitRemove() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "remove KEY",
-		Short:   "Remove the limit of a key",
-		Long:    "Removes a limit. The limit of a prefix may then count for the key. A pause stays.",
+		Short:   "Remove the limits of a key",
+		Long:    "Removes the limits of a key. Those of a matching prefix then apply, if any. A pause is not lifted.",
 		Example: "  holdfast limit remove openai\n  holdfast limit remove customer/",
 		Args:    one("key"),
 	}
@@ -185,7 +186,7 @@ func (a *app) changesLimit(cmd *cobra.Command, targetOf func(string) registry.Li
 	return cmd
 }
 
-// limitInForce returns the limit of a target, or else that of its longest prefix.
+// limitInForce returns the target's own limit, or else that of its longest matching prefix.
 func limitInForce(ctx context.Context, s server, target registry.LimitTarget) (limit registry.Limit, err error) {
 	for r, err := range registry.Each(ctx, s.ListLimits) {
 		switch {
@@ -194,14 +195,14 @@ func limitInForce(ctx context.Context, s server, target registry.LimitTarget) (l
 		case r.Limit == nil:
 		case r.Key == target.Key && r.Each == target.Each:
 			return *r.Limit, nil
-		case r.Each && strings.HasPrefix(target.Key, r.Key): // longer ones come later
+		case r.Each && strings.HasPrefix(target.Key, r.Key): // longer prefixes sort later
 			limit = *r.Limit
 		}
 	}
 	return limit, nil
 }
 
-// findLimit returns a record without limit and pause if the target has neither.
+// findLimit returns the record of target, which is empty if it has neither a limit nor a pause.
 func findLimit(ctx context.Context, s server, target registry.LimitTarget) (registry.LimitRecord, error) {
 	for r, err := range registry.Each(ctx, s.ListLimits) {
 		if err != nil || r.Key == target.Key && r.Each == target.Each {
@@ -211,8 +212,8 @@ func findLimit(ctx context.Context, s server, target registry.LimitTarget) (regi
 	return registry.LimitRecord{Key: target.Key, Each: target.Each}, nil
 }
 
-// showLimit shows a target after a change, unless that failed. It warns of a key that nobody uses,
-// which may be mistyped.
+// showLimit prints a target after a change, or returns failure if the change failed. It points out
+// a key that no job uses, since that may be a typo.
 func (a *app) showLimit(ctx context.Context, s server, target registry.LimitTarget, failure error) error {
 	if failure != nil {
 		return failure
@@ -229,13 +230,13 @@ func (a *app) showLimit(ctx context.Context, s server, target registry.LimitTarg
 	used := len(keys.Items) > 0 && (target.Each || keys.Items[0].Key == target.Key)
 	ownPause := record.Paused != nil
 	if used && !target.Each {
-		record = keys.Items[0] // with the limit or pause of a prefix
+		record = keys.Items[0] // includes what is inherited from a prefix
 	}
 	return a.emit(record, func(t *table) {
 		if limitRows(t, []registry.LimitRecord{record}, answer.ClockMs); !used {
-			t.line(oneLine(fmt.Sprintf("no job has the key %s at present", keyText(&record))))
+			t.line(oneLine(fmt.Sprintf("no job currently has the key %s", keyText(&record))))
 		} else if record.Paused != nil && !ownPause {
-			t.line("the pause is that of a prefix: limit list shows it")
+			t.line("the pause is inherited from a prefix: see limit list")
 		}
 	})
 }

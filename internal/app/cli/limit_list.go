@@ -12,18 +12,18 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// busiestKeys is how many keys of each prefix the list of limits shows.
+// busiestKeys is the number of keys that "limit list" shows for each prefix.
 const busiestKeys = 20
 
 func (a *app) limitList() *cobra.Command {
 	return &cobra.Command{
 		Use:   "list [PREFIX]",
-		Short: "Show limits and pauses, and the work under them",
-		Long: `Lists all limits and pauses. Under a prefix stand the 20 of its keys with the most work.
-With PREFIX it lists all keys in use that begin so, with or without a limit.
+		Short: "List limits and pauses with their current usage",
+		Long: `Lists all limits and pauses, and the 20 busiest keys under each prefix. With PREFIX, it lists
+every key in use that starts with PREFIX, whether or not it has a limit.
 
-HELD BACK counts the jobs that are due while the key is full or paused, and OLDEST is the age
-of the oldest of them.`,
+THROTTLED counts the jobs that are due while the key is at its limit or paused. OLDEST is the
+age of the oldest of them.`,
 		Example: "  holdfast limit list\n  holdfast limit list customer/ --output json",
 		Args:    cobra.MaximumNArgs(1),
 		RunE: a.calls(func(ctx context.Context, s server, args []string) (err error) {
@@ -40,7 +40,7 @@ of the oldest of them.`,
 			}
 			return a.emit(append([]registry.LimitRecord{}, records...), func(t *table) {
 				if len(records) == 0 {
-					t.line([]string{"no limits: limit set makes one", "no job has such a key at present"}[len(args)])
+					t.line([]string{"no limits: create one with limit set", "no job currently has a key with this prefix"}[len(args)])
 					return
 				}
 				limitRows(t, records, answer.ClockMs)
@@ -59,8 +59,8 @@ func keysInUse(ctx context.Context, s server, prefix string) ([]registry.LimitRe
 	})
 }
 
-// limitsWithKeys returns the limits and the busiest keys of each prefix, by key. The notes tell of
-// the other keys.
+// limitsWithKeys returns all limits and the busiest keys of each prefix, sorted by key. The notes
+// say how to list the omitted keys.
 func (a *app) limitsWithKeys(ctx context.Context, s server) (records []registry.LimitRecord, notes []string, err error) {
 	limits, err := registry.Collect(ctx, s.ListLimits)
 	if err != nil {
@@ -75,7 +75,7 @@ func (a *app) limitsWithKeys(ctx context.Context, s server) (records []registry.
 			return nil, nil, err
 		}
 		if len(keys) > busiestKeys {
-			notes = append(notes, "all "+counted(len(keys), "key")+" of a prefix: "+a.program+" limit list "+limit.Key)
+			notes = append(notes, "to list all "+counted(len(keys), "key")+" of this prefix: "+a.program+" limit list "+limit.Key)
 			slices.SortStableFunc(keys, func(a, b registry.LimitRecord) int { return cmp.Compare(b.HeldBack+b.Running, a.HeldBack+a.Running) })
 			keys = keys[:busiestKeys]
 		}
@@ -94,7 +94,7 @@ func keyText(r *registry.LimitRecord) string {
 }
 
 func limitRows(t *table, records []registry.LimitRecord, nowMs uint64) {
-	t.row("KEY", "RUNNING", "OF", "STARTS", "OF", "HELD BACK", "OLDEST", "NOTE")
+	t.row("KEY", "RUNNING", "CONCURRENCY", "STARTS", "RATE", "THROTTLED", "OLDEST", "NOTE")
 	for _, r := range records {
 		running, most, starts, rate, held, oldest, note := number(r.Running), "-", "-", "-", number(r.HeldBack), "-", "no limit, no pause"
 		if limit := r.Limit; limit != nil {
@@ -119,7 +119,7 @@ func limitRows(t *table, records []registry.LimitRecord, nowMs uint64) {
 	}
 }
 
-// rateText writes "600/1m", and not "600/1m0s".
+// rateText formats a rate without trailing zero units: "600/1m" rather than "600/1m0s".
 func rateText(starts, perMs uint64) string {
 	return number(starts) + "/" + strings.NewReplacer("h0m0s", "h", "m0s", "m").Replace((time.Duration(perMs) * time.Millisecond).String())
 }
@@ -128,12 +128,12 @@ func pauseText(pause *registry.Pause, nowMs uint64) string {
 	return strings.TrimSuffix("paused by "+authorText(pause.By)+" "+since(pause.AtMs, nowMs)+" ago: "+pause.Reason, ": ")
 }
 
-// pauseLines tells of all pauses. It tells of none if the cluster is older, or the caller may not
-// read them.
+// pauseLines prints one line per pause. It prints nothing if the cluster does not support limits or
+// the caller may not read them.
 func pauseLines(ctx context.Context, t *table, s server, nowMs uint64) {
 	for r, err := range registry.Each(ctx, s.ListLimits) {
 		if code := registry.CodeOf(err); err != nil && code != registry.CodeUnsupported && code != registry.CodePermissionDenied {
-			t.line(oneLine("pauses could not be read: " + err.Error()))
+			t.line(oneLine("cannot read pauses: " + err.Error()))
 		} else if r.Paused != nil {
 			t.line(oneLine(keyText(&r) + " was " + pauseText(r.Paused, nowMs)))
 		}

@@ -6,7 +6,8 @@ import (
 	"testing"
 )
 
-// shows runs a command, and wants a pattern in its output, in which all blanks count as one.
+// shows runs a command and matches its output against a pattern. Runs of whitespace count as one
+// space.
 func (d *desk) shows(t *testing.T, command, pattern string) {
 	t.Helper()
 	got := d.run(strings.Fields(command)...)
@@ -20,10 +21,10 @@ func TestLimitCommands(t *testing.T) {
 	const register = `process register --disposition rerunnable --input {"type":"external"} --limit-keys api,customer/a --id `
 	for _, step := range [][2]string{
 		{"limit list --output json", `^\[\]$`},
-		{"limit set api --running 5 --starts 600/min", `api 0 5 0 600/1m 0 - set by \S+@\S+ \(not verified\).* no job has the key api`},
-		{"limit set api --running 2", `api 0 2 0 600/1m `},
-		{"limit set customer/ --running 1", `say customer/ --each`},
-		{"limit set customer/ --each --running 1", `customer/ \(each\) - 1 `},
+		{"limit set api --concurrency 5 --rate 600/min", `api 0 5 0 600/1m 0 - set by \S+@\S+ \(not verified\).* no job currently has the key api`},
+		{"limit set api --concurrency 2", `api 0 2 0 600/1m `},
+		{"limit set customer/ --concurrency 1", `use customer/ --each`},
+		{"limit set customer/ --each --concurrency 1", `customer/ \(each\) - 1 `},
 		{register + "one", `limit keys api, customer/a`},
 		{register + "two", `id two`},
 		{"lease next --owner me", `one`},
@@ -31,20 +32,20 @@ func TestLimitCommands(t *testing.T) {
 		{"limit list", `api 1 2 1 600/1m 0 - .* customer/ \(each\) .* customer/a 1 1 - - 1 \d+s`},
 		{"queue pause external --reason down", `kind/external 1 - - - 1 .*paused by .*: down$`},
 		{"queue", `external 0 1 1 0 - 1 kind/external was paused by .* ago: down`},
-		{"process get two", `held back by customer/a, kind/external`},
-		{"process list", `room under customer/a`},
+		{"process get two", `throttled by customer/a, kind/external`},
+		{"process list", `limit customer/a`},
 		{"queue resume external", `no limit, no pause$`},
 		{"limit pause customer/", `\(each\) .* paused by`},
-		{"limit resume customer/a", `paused by .* that of a prefix`},
-		{"limit pause customer/*", `no wildcards`},
-		{"limit set customer/b --starts 5/s", `customer/b 0 1 0 5/1s`},
+		{"limit resume customer/a", `paused by .* inherited from a prefix`},
+		{"limit pause customer/*", `do not support wildcards`},
+		{"limit set customer/b --rate 5/s", `customer/b 0 1 0 5/1s`},
 		{"process update two --limit-keys api", `limit keys api$`},
 		{"lease next --owner me", `two`},
-		{"limit set api --starts none", `api 2 2 - - `},
+		{"limit set api --rate none", `api 2 2 - - `},
 		{"limit remove api", `api 2 - - - 0 - no limit`},
 		{"limit list kind/", `kind/external 2 `},
-		{"limit set api --starts 600", `--starts.*600/1m`},
-		{"limit set api --running -1", `--running.*or none`},
+		{"limit set api --rate 600", `--rate.*600/1m`},
+		{"limit set api --concurrency -1", `--concurrency.*or none`},
 	} {
 		d.shows(t, step[0], step[1])
 	}

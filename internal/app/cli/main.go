@@ -1,7 +1,6 @@
-// Package cli is the program of Holdfast. It runs a development cluster (dev)
-// or a node (serve), and has commands for a running cluster.
-//
-// Exit codes: see "holdfast --help".
+// Package cli implements the holdfast command: it runs a node (serve) or a local development
+// cluster (dev), and provides the client commands for a running cluster. "holdfast --help" lists
+// the commands and exit codes.
 package cli
 
 import (
@@ -15,11 +14,10 @@ import (
 	"github.com/holdfast-registry/holdfast/cluster"
 )
 
-// memoryPercent is the part of the memory from which on the heap is collected
-// more often.
+// memoryPercent is the default soft memory limit (GOMEMLIMIT), as a percentage of available memory.
 const memoryPercent = 80
 
-// Main runs the command that the program was started with, and ends it.
+// Main runs the command given by [os.Args] and exits with its exit code.
 func Main() {
 	guardIfAsked()
 	if os.Getenv("GOGC") == "" {
@@ -28,13 +26,13 @@ func Main() {
 	if os.Getenv("GOMEMLIMIT") == "" {
 		debug.SetMemoryLimit(int64(cluster.AvailableMemory() / 100 * memoryPercent))
 	}
-	// The first signal stops the program cleanly, a second one at once.
+	// The first signal starts a graceful shutdown; a second one terminates immediately.
 	ctx, restore := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	context.AfterFunc(ctx, restore)
 	os.Exit(run(ctx, os.Args[1:], os.Stdin, os.Stdout, os.Stderr))
 }
 
-// run returns the exit code.
+// run executes one command line and returns its exit code.
 func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
 	a := &app{
 		program:   programName(),

@@ -17,19 +17,18 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// The forms of --output.
+// Values of --output.
 const (
 	outputText = "text"
 	outputJSON = "json"
 )
 
-// emit writes an answer: the value as JSON, or the text that the function
-// writes.
+// emit prints a result: value with --output json, otherwise the table that text writes.
 func (a *app) emit(value any, text func(t *table)) error {
 	if a.output == outputJSON {
 		line, err := registry.MarshalJSONText(value)
 		if err != nil {
-			return fmt.Errorf("encode the answer: %w", err)
+			return fmt.Errorf("encode result: %w", err)
 		}
 		_, err = a.stdout.Write(append(line, '\n'))
 		return err
@@ -39,7 +38,7 @@ func (a *app) emit(value any, text func(t *table)) error {
 	return t.flush()
 }
 
-// emitLine writes one of many answers. Its JSON is on one line.
+// emitLine is like [app.emit] for one item of a stream: its JSON takes exactly one line.
 func (a *app) emitLine(value any, text func(t *table)) error {
 	if a.output == outputJSON {
 		_, err := io.WriteString(a.stdout, jsonText(value)+"\n")
@@ -48,7 +47,7 @@ func (a *app) emitLine(value any, text func(t *table)) error {
 	return a.emit(value, text)
 }
 
-// table writes aligned columns. The first error is kept.
+// table writes aligned columns and remembers the first write error.
 type table struct {
 	w   *tabwriter.Writer
 	err error
@@ -61,7 +60,7 @@ func (t *table) row(cells ...string) {
 	t.line(strings.Join(cells, "\t"))
 }
 
-// fact writes a name and a value, unless the value is empty.
+// fact writes a name-value row, unless the value is empty.
 func (t *table) fact(name, value string) {
 	if value != "" {
 		t.row(name, value)
@@ -77,8 +76,8 @@ func (t *table) line(text string) {
 
 func (t *table) flush() error { return errors.Join(t.err, t.w.Flush()) }
 
-// oneLine replaces control characters, because text of others must not move the
-// cursor, break the columns or reverse the rest of the line.
+// oneLine replaces control characters, so that untrusted text cannot move the cursor, break the
+// columns or reverse the direction of the line.
 func oneLine(text string) string {
 	return strings.Map(func(r rune) rune {
 		if unicode.In(r, unicode.Cc, unicode.Bidi_Control) {
@@ -118,7 +117,7 @@ func text(value *string) string {
 	return *value
 }
 
-// dash returns "-" for a missing text.
+// dash returns "-" for a nil or empty string.
 func dash(value *string) string {
 	if text(value) == "" {
 		return "-"
@@ -139,8 +138,7 @@ func counted(n int, noun string) string {
 
 func number(n uint64) string { return strconv.FormatUint(n, 10) }
 
-// report writes an error to stderr: as JSON, or as a line with the message and
-// one with the next step.
+// report writes an error to stderr, either as JSON or as a message followed by a hint.
 func (a *app) report(err error, asJSON bool) {
 	var refusal *registry.Error
 	known := errors.As(err, &refusal)
@@ -151,7 +149,7 @@ func (a *app) report(err error, asJSON bool) {
 		fmt.Fprintln(a.stderr, err)
 		return
 	}
-	// Names of commands begin with that of the program.
+	// Usage errors start with the command path, which already includes the binary's name.
 	fmt.Fprintln(a.stderr, "holdfast: "+strings.TrimPrefix(oneLine(err.Error()), "holdfast "))
 	if !known {
 		return
@@ -161,11 +159,10 @@ func (a *app) report(err error, asJSON bool) {
 	}
 }
 
-// nextStep says what to do about an error. It is empty if the message already
-// does.
+// nextStep returns a hint on how to resolve an error, or "" if the message needs none.
 func (a *app) nextStep(e *registry.Error) string {
 	call := func(command string) string { return a.program + " " + command }
-	noun := cmp.Or(a.subject, processSubject).name
+	n := cmp.Or(a.subject, processSubject)
 	process, session := e.Fields.ProcessID, e.Fields.SessionID
 	if process == "" {
 		process = "ID"
@@ -176,44 +173,44 @@ func (a *app) nextStep(e *registry.Error) string {
 	switch e.Code {
 	case registry.CodeNotFound:
 		if e.Fields.Field == "bulk" {
-			return "what there is: " + call("bulk list")
+			return "to list bulk operations: " + call("bulk list")
 		}
 		if e.Fields.Field == "key" {
-			return "what there is: " + call("schedule list")
+			return "to list schedules: " + call("schedule list")
 		}
-		return "what there is: " + call(noun+" list --status any")
+		return "to list all " + n.plural + ": " + call(n.name+" list --status any")
 	case registry.CodeAlreadyExists:
-		return "what is stored: " + call(noun+" get "+process)
+		return "to see the existing record: " + call(n.name+" get "+process)
 	case registry.CodeTerminal:
-		return "how it ended: " + call(noun+" get "+process)
+		return "to see its outcome: " + call(n.name+" get "+process)
 	case registry.CodeUndeclaredEvent, registry.CodePayloadRejected:
-		return "the declared event types are in: " + call(noun+" get "+process+" --output json")
+		return "to see the declared event types: " + call(n.name+" get "+process+" --output json")
 	case registry.CodeMissingReplayKey:
-		return "give the event a key that a repeat would use again: --replay-key KEY"
+		return "add an idempotency key, and reuse it on retries: --replay-key KEY"
 	case registry.CodeReplayConflict:
-		return "what is stored under the key: " + call("event list "+process)
+		return "to see the event stored under that key: " + call("event list "+process)
 	case registry.CodeFenced:
-		return "nothing was changed; who holds the lease now: " + call("lease get "+process)
+		return "nothing was changed; to see the current lease holder: " + call("lease get "+process)
 	case registry.CodeLeaseExpired:
-		return "take it again if it is free: " + call("lease claim "+process+" --owner OWNER --ttl 30s")
+		return "to claim it again if it is free: " + call("lease claim "+process+" --owner OWNER --ttl 30s")
 	case registry.CodeNoLeader:
-		next := "nothing was done. Asked: " + strings.Join(a.addrs, ", ") + "."
+		next := "nothing was changed. Tried: " + strings.Join(a.addrs, ", ") + "."
 		if slices.ContainsFunc(a.addrs, func(addr string) bool { return strings.Contains(e.Message, ": "+addr+" ") }) {
-			return next // the client has found out what is wrong with the address
+			return next // the message already says what is wrong with the address
 		}
-		next += " Is a majority of the nodes running? Name others with --addrs or HOLDFAST_ADDRS."
+		next += " Is a majority of the nodes running? Set other addresses with --addrs or HOLDFAST_ADDRS."
 		if a.tls.CA == "" {
-			next += " If they have certificates, add --tls-ca."
+			next += " If the nodes use TLS, add --tls-ca."
 		}
 		return next
 	case registry.CodeUnauthenticated:
-		return "say who calls: --tls-ca with --tls-cert and --tls-key, or with --token-file"
+		return "provide credentials: --tls-ca with either --tls-cert and --tls-key, or --token-file"
 	case registry.CodeOverloaded:
-		return "nothing was done; try again"
+		return "nothing was changed; try again"
 	case registry.CodeNotGranted:
-		return "nothing was moved; what the session holds: " + call("grant list --session "+session)
+		return "nothing was transferred; to list the session's grants: " + call("grant list --session "+session)
 	case registry.CodeOutcomeUnknown:
-		return "it may or may not have happened: look before you repeat it"
+		return "the write may or may not have been applied: check before you retry"
 	case registry.CodeInvalidArgument:
 		return ""
 	default:

@@ -9,7 +9,7 @@ import (
 
 func TestQueueCommand(t *testing.T) {
 	d := newDesk(t)
-	if text := d.must("queue"); text != "there is no work\n" {
+	if text := d.must("queue"); text != "the queue is empty\n" {
 		t.Errorf("no work reads %q", text)
 	}
 	if text := d.must("queue", "--output", "json"); text != "[]\n" {

@@ -11,9 +11,9 @@ import (
 )
 
 func (a *app) retentionCommand() *cobra.Command {
-	return noun("retention", "Have ended processes deleted by themselves",
-		`Ended processes stay, in memory too, until somebody prunes them, or a rule says for
-how long they are kept.`,
+	return noun("retention", "Manage retention rules for finished jobs and processes",
+		`Finished processes are retained, in memory as well as on disk, until they are pruned manually
+or a retention rule deletes them.`,
 		"  holdfast retention set --completed 24h --failed 720h\n  holdfast retention list",
 		a.retentionSet(), a.retentionList(), a.retentionRemove())
 }
@@ -22,36 +22,36 @@ func (a *app) retentionSet() *cobra.Command {
 	var kind string
 	var completed, failed time.Duration
 	cmd := &cobra.Command{
-		Use:   "set --completed TIME --failed TIME",
-		Short: "Say for how long ended processes are kept",
-		Long: `From then on the cluster deletes a process that has ended when its last update is as
-long ago as the rule says. --failed is for all that did not succeed: cancelled and
-abandoned ones too. Without one of the two flags, these are kept for ever.
+		Use:   "set --completed DURATION --failed DURATION",
+		Short: "Set how long finished processes are retained",
+		Long: `Sets a retention rule: the cluster deletes a finished process once its last update is older
+than the retention period. --failed also covers canceled and abandoned processes. If one of
+the two flags is omitted, those processes are retained forever.
 
-A rule with --kind takes the place of the general one for that kind, as a whole. Setting
-a rule again replaces it.
+A rule with --kind overrides the whole default rule for that kind. Setting a rule again
+replaces it.
 
-A process stays longer while another one may need it: one that waited for its end and
-has not gone on, or one that has caused it (--caused-by in "process list") and still
-runs, or has failed and is kept.
+A process is retained longer while another may need it: one that waited for it and has not
+resumed yet, or its parent (--caused-by in "job list") if that is unfinished, or has failed
+and is still retained.
 
-The id of a deleted process is free: whoever submits a job under it again runs it again.
-After a change of leader nothing is deleted for ten minutes.`,
+Deleting a process frees its ID, so a job submitted under that ID runs again. Nothing is
+deleted for ten minutes after a leader change.`,
 		Example: "  holdfast retention set --completed 24h --failed 720h\n  holdfast retention set --kind email --completed 1h --failed 168h",
 		Args:    cobra.NoArgs,
 	}
-	cmd.Flags().DurationVar(&completed, "completed", 0, "how long those are kept that succeeded, for example 24h; 0 for ever")
-	cmd.Flags().DurationVar(&failed, "failed", 0, "how long all others are kept, for example 720h; 0 for ever")
-	cmd.Flags().StringVar(&kind, "kind", "", "only for this `kind`")
+	cmd.Flags().DurationVar(&completed, "completed", 0, "retention period of successful processes, for example 24h; 0 means forever")
+	cmd.Flags().DurationVar(&failed, "failed", 0, "retention period of all other finished processes, for example 720h; 0 means forever")
+	cmd.Flags().StringVar(&kind, "kind", "", "apply the rule only to this `kind`")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		flags := cmd.Flags()
 		switch {
 		case !flags.Changed("completed") && !flags.Changed("failed"):
-			return wrongUsage("--completed", "say how long processes are kept: --completed 24h, --failed 720h, or both")
+			return wrongUsage("--completed", "a retention period is required: --completed 24h, --failed 720h, or both")
 		case flags.Changed("kind") && kind == "":
-			return wrongUsage("--kind", "--kind is empty: leave it out for a rule for all kinds")
+			return wrongUsage("--kind", "--kind is empty: omit it to set the default rule")
 		case completed < 0 || failed < 0:
-			return wrongUsage("--completed", "a time must not be negative")
+			return wrongUsage("--completed", "a retention period must not be negative")
 		}
 		rule := registry.RetentionRule{Kind: kind, CompletedMs: roundedUp(completed), FailedMs: roundedUp(failed)}
 		return a.calls(func(ctx context.Context, s server, _ []string) error {
@@ -60,33 +60,33 @@ After a change of leader nothing is deleted for ten minutes.`,
 			}
 			older, more, err := countOutlived(ctx, s, rule)
 			if err != nil {
-				return fmt.Errorf("the rule is set, and how much is older already could not be counted: %w", err)
+				return fmt.Errorf("the rule was set, but counting the processes due for deletion failed: %w", err)
 			}
 			return a.emit(struct {
 				registry.RetentionRule
 				Older int `json:"older"`
 			}{rule, older}, func(t *table) {
-				t.row("for", ofKind(rule.Kind))
+				t.row("kind", ofKind(rule.Kind))
 				t.row("completed", keptFor(rule.CompletedMs))
 				t.row("failed", keptFor(rule.FailedMs))
 				text := number(uint64(older))
 				if more {
 					text = "at least " + text
 				}
-				t.row("to delete", text+", within minutes; those that another process may need stay longer")
-				t.line("A deleted id is free: a job that is submitted under it again runs again.")
+				t.row("to delete", text+", within minutes; those that another process may need are retained longer")
+				t.line("Deleting a job frees its ID: a job submitted under that ID runs again.")
 			})
 		})(cmd, args)
 	}
 	return cmd
 }
 
-// roundedUp keeps a time that is not zero from becoming zero, which is for ever.
+// roundedUp converts d to milliseconds, rounding up because zero means "retain forever".
 func roundedUp(d time.Duration) uint64 {
 	return uint64((d + time.Millisecond - 1) / time.Millisecond)
 }
 
-// countOutlived counts what is older than a rule allows now.
+// countOutlived counts the processes that are already past the rule's retention period.
 func countOutlived(ctx context.Context, s server, rule registry.RetentionRule) (older int, more bool, err error) {
 	nowMs, err := clusterClock(ctx, s)
 	if err != nil {
@@ -118,7 +118,7 @@ func ofKind(kind string) string {
 
 func keptFor(ms uint64) string {
 	if ms == 0 {
-		return "kept"
+		return "retained forever"
 	}
 	return "deleted after " + (time.Duration(ms) * time.Millisecond).String()
 }
@@ -126,8 +126,8 @@ func keptFor(ms uint64) string {
 func (a *app) retentionList() *cobra.Command {
 	return &cobra.Command{
 		Use:     "list",
-		Short:   "List for how long ended processes are kept",
-		Long:    "Lists the rules. What has none is kept.",
+		Short:   "List retention rules",
+		Long:    "Lists the retention rules. Processes that no rule covers are retained forever.",
 		Example: "  holdfast retention list\n  holdfast retention list --output json",
 		Args:    cobra.NoArgs,
 		RunE: a.calls(func(ctx context.Context, s server, _ []string) error {
@@ -137,7 +137,7 @@ func (a *app) retentionList() *cobra.Command {
 			}
 			return a.emit(rules, func(t *table) {
 				if len(rules) == 0 {
-					t.line("no rules: all ended processes are kept")
+					t.line("no retention rules: finished processes are retained forever")
 					return
 				}
 				t.row("KIND", "COMPLETED", "FAILED")
@@ -153,16 +153,16 @@ func (a *app) retentionRemove() *cobra.Command {
 	var kind string
 	cmd := &cobra.Command{
 		Use:   "remove",
-		Short: "Remove a rule",
-		Long: `Removes the rule of a kind, or without --kind the general one. Once the command returns,
-nothing is deleted by it any more. It is no error if there is no such rule.`,
+		Short: "Remove a retention rule",
+		Long: `Removes the rule for a kind, or the default rule if --kind is omitted. Once the command
+returns, the rule deletes nothing more. It succeeds even if there is no such rule.`,
 		Example: "  holdfast retention remove\n  holdfast retention remove --kind email",
 		Args:    cobra.NoArgs,
 	}
-	cmd.Flags().StringVar(&kind, "kind", "", "the rule of this `kind`")
+	cmd.Flags().StringVar(&kind, "kind", "", "remove the rule for this `kind`")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if cmd.Flags().Changed("kind") && kind == "" {
-			return wrongUsage("--kind", "--kind is empty: leave it out to remove the general rule")
+			return wrongUsage("--kind", "--kind is empty: omit it to remove the default rule")
 		}
 		return a.calls(func(ctx context.Context, s server, _ []string) error {
 			if err := s.RemoveRetention(ctx, kind); err != nil {
@@ -170,7 +170,7 @@ nothing is deleted by it any more. It is no error if there is no such rule.`,
 			}
 			return a.emit(struct {
 				Kind string `json:"kind"`
-			}{kind}, func(t *table) { t.line(oneLine("there is no rule for " + ofKind(kind) + " any more")) })
+			}{kind}, func(t *table) { t.line(oneLine("no retention rule remains for " + ofKind(kind))) })
 		})(cmd, args)
 	}
 	return cmd

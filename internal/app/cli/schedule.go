@@ -14,25 +14,25 @@ import (
 )
 
 func (a *app) scheduleCommand() *cobra.Command {
-	return noun("schedule", "See, pause, run and change what runs again and again",
-		`A schedule makes a job at each of its times. Workers declare those that their program
-has; an operator may pause them, run them by hand, or give them other times.`,
+	return noun("schedule", "Manage cron schedules",
+		`A schedule creates a job whenever its cron expression fires. Workers declare schedules in
+code; operators can pause them, trigger them manually, override them or create their own.`,
 		"  holdfast schedule list\n  holdfast schedule pause nightly --reason \"month end\"",
 		a.scheduleList(), a.scheduleShow(), a.scheduleSet(), a.schedulePause(), a.scheduleResume(), a.scheduleRun(), a.scheduleRemove())
 }
 
-// bindKind adds the flag that tells schedules of one name apart.
+// bindKind adds --kind, which disambiguates schedules that share a name.
 func bindKind(cmd *cobra.Command) *string {
-	return cmd.Flags().String("kind", "", "the `kind` of its jobs, if several schedules have this name")
+	return cmd.Flags().String("kind", "", "job `kind`, if several schedules have this name")
 }
 
 func (a *app) scheduleList() *cobra.Command {
 	return &cobra.Command{
 		Use:   "list",
-		Short: "List schedules by name",
-		Long: `Lists each schedule with its times, the next one, the last job and how that ended, and
-who has set it. One that no worker declares any more rests: it makes no jobs until one
-does again.`,
+		Short: "List schedules",
+		Long: `Lists each schedule with its cron expression, its next and last run, the status of the last
+job, and who set it. A schedule that workers have stopped declaring is inactive: it creates
+no jobs until a worker declares it again.`,
 		Example: "  holdfast schedule list\n  holdfast schedule list --output json",
 		Args:    cobra.NoArgs,
 		RunE: a.calls(func(ctx context.Context, s server, _ []string) error {
@@ -41,14 +41,14 @@ does again.`,
 				return err
 			}
 			if schedules == nil {
-				schedules = []registry.ScheduleRecord{} // [] in JSON, and not null
+				schedules = []registry.ScheduleRecord{} // encodes as [], not null
 			}
 			return a.emit(schedules, func(t *table) {
 				if len(schedules) == 0 {
-					t.line("no schedules: workers declare theirs, and schedule set makes one")
+					t.line("no schedules: declare one in a worker, or create one with schedule set")
 					return
 				}
-				t.row("NAME", "KIND", "TIMES", "NEXT", "LAST", "ENDED", "SET BY")
+				t.row("NAME", "KIND", "CRON", "NEXT", "LAST", "STATUS", "SET BY")
 				for i := range schedules {
 					r := &schedules[i]
 					last, ended := "-", "-"
@@ -62,7 +62,7 @@ does again.`,
 	}
 }
 
-// timesOf shows the times of the first job, and how many others there are.
+// timesOf returns a schedule's first cron expression and the number of further ones.
 func timesOf(r *registry.ScheduleRecord) string {
 	if len(r.Spec.Jobs) == 0 {
 		return "-"
@@ -79,7 +79,7 @@ func nextOf(r *registry.ScheduleRecord) string {
 	case r.Paused != nil:
 		return "paused by " + authorText(r.Paused.By)
 	case r.Resting:
-		return "no worker declares it"
+		return "inactive: no worker declares it"
 	case r.NextMs == 0:
 		return "never"
 	}
@@ -100,16 +100,16 @@ func setBy(r *registry.ScheduleRecord) string {
 	return authorText(r.SetBy)
 }
 
-// authorText says whether anybody has checked the name.
+// authorText formats an author's name, and marks it if it was not authenticated.
 func authorText(author registry.Author) string {
-	name := cmp.Or(author.Name, "somebody")
+	name := cmp.Or(author.Name, "unknown")
 	if author.Unverified {
 		name += " (not verified)"
 	}
 	return name
 }
 
-// atTimeOf shows a time in the time zone of a schedule, as in "Mon 07:30 (CET)".
+// atTimeOf formats a time in the schedule's time zone, as in "Mon 07:30 (CET)".
 func atTimeOf(r *registry.ScheduleRecord, epochMs uint64) string {
 	zone := time.UTC
 	if len(r.Spec.Jobs) > 0 {
@@ -142,7 +142,7 @@ func (a *app) showSchedule(r registry.ScheduleRecord, err error) error {
 		t.row("name", r.Name)
 		t.row("kind", r.Kind)
 		for _, job := range r.Spec.Jobs {
-			t.row("times", job.Times)
+			t.row("cron", job.Times)
 			t.row("  input", jsonText(job.Registration.Input))
 		}
 		t.row("next", nextOf(&r))
@@ -158,9 +158,9 @@ func (a *app) showSchedule(r registry.ScheduleRecord, err error) error {
 			missed = *r.Spec.Missed
 		}
 		if missed == 0 {
-			t.row("missed times", "are left out")
+			t.row("missed runs", "skipped")
 		} else {
-			t.row("missed times", "the latest "+number(missed)+" are made up")
+			t.row("missed runs", "backfill the latest "+number(missed))
 		}
 		if r.Spec.Overlap > registry.OverlapStart {
 			t.row("overlap", r.Spec.Overlap.String())
@@ -174,7 +174,7 @@ func (a *app) scheduleShow() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "show NAME",
 		Short:   "Show a schedule",
-		Long:    "Shows a schedule with the input of its jobs, its last job, and why a time got none.",
+		Long:    "Shows a schedule with its job input, its last run, and any problem that kept it from creating a job.",
 		Example: "  holdfast schedule show nightly\n  holdfast schedule show cleanup --kind mail --output json",
 		Args:    one("name"),
 	}
@@ -185,7 +185,7 @@ func (a *app) scheduleShow() *cobra.Command {
 	return cmd
 }
 
-// findSchedule returns the schedule with a name, and a kind if that is not empty.
+// findSchedule looks up a schedule by name, and also by kind if that is set.
 func (a *app) findSchedule(ctx context.Context, s server, key registry.ScheduleKey) (found registry.ScheduleRecord, err error) {
 	for r, err := range registry.Each(ctx, s.ListSchedules) {
 		switch {
@@ -193,13 +193,13 @@ func (a *app) findSchedule(ctx context.Context, s server, key registry.ScheduleK
 			return r, err
 		case r.Name != key.Name || key.Kind != "" && r.Kind != key.Kind:
 		case found.Name != "":
-			return r, wrongUsage("--kind", "schedules of %s and %s are called %s: say which one by --kind", found.Kind, r.Kind, r.Name)
+			return r, wrongUsage("--kind", "kinds %s and %s both have a schedule named %s: select one with --kind", found.Kind, r.Kind, r.Name)
 		default:
 			found = r
 		}
 	}
 	if found.Name == "" {
-		err = registry.Errorf(registry.CodeNotFound, registry.Fields{Field: "key"}, "there is no schedule `%s`", key.Name)
+		err = registry.Errorf(registry.CodeNotFound, registry.Fields{Field: "key"}, "schedule `%s` does not exist", key.Name)
 	}
 	return found, err
 }
@@ -208,17 +208,16 @@ func (a *app) scheduleSet() *cobra.Command {
 	change := scheduleChange{missed: registry.DefaultMissed}
 	cmd := &cobra.Command{
 		Use:   "set NAME",
-		Short: "Make a schedule, or change one",
-		Long: `Makes a schedule, or changes one, also if workers declare it. The change counts through all
-deploys, until "schedule remove". All that is not given stays as it is; a new schedule
-needs --cron and --kind.
+		Short: "Create or update a schedule",
+		Long: `Creates a schedule or updates one, even if workers declare it. The override survives deploys
+until "schedule remove". Omitted settings are unchanged; a new schedule needs --cron and --kind.
 
-The times are those of a crontab: minute, hour, day of the month, month and day of the week.
-They are UTC, unless a time zone stands before them. "@every 15m" counts from 1970 on;
-@hourly, @daily, @weekly, @monthly and @yearly are short for times.
+--cron takes a five-field cron expression: minute, hour, day of month, month and day of week.
+It is evaluated in UTC unless it starts with TZ=ZONE. @hourly, @daily, @weekly, @monthly and
+@yearly are accepted, and so are intervals such as "@every 15m", aligned to the Unix epoch.
 
-The jobs are for workers of package work. The input may also be given as @file, or as - for
-stdin.`,
+The jobs are meant for workers built with package work. The input can also be read from a
+file with @file, or from stdin with -.`,
 		Example: `  holdfast schedule set reports --cron "TZ=Europe/Berlin 30 7 * * 1-5" --kind report --input '"yesterday"'
   holdfast schedule set reports --cron "0 6 * * *"
   holdfast schedule set reports --missed 1 --overlap skip
@@ -229,11 +228,11 @@ stdin.`,
 	kind := bindKind(cmd)
 	flags.StringVar(&change.times, "cron", "", "cron `expression`, optionally prefixed with TZ=ZONE")
 	addAlias(flags, "times", "cron")
-	a.bindForm(flags, &change.input, "input", "the input of each job, as `JSON`")
-	a.bindForm(flags, &change.policy, "policy", "how the jobs are handed out, as `JSON`: see process register")
-	flags.Uint64Var(&change.missed, "missed", change.missed, "how many missed times are made up, a `number`: the latest ones, from 0 for none to 10000")
-	bindWord(flags, &change.overlap, "overlap", "at a time when the last job has not ended, a `word`: start another one, skip the time, or wait")
-	flags.Lookup("kind").Usage = "the `kind` of its jobs: needed for a new schedule, and if several have this name"
+	a.bindForm(flags, &change.input, "input", "input of each job, as `JSON`")
+	a.bindForm(flags, &change.policy, "policy", "priority, retry and timeout policy of each job, as `JSON`: see process register")
+	flags.Uint64Var(&change.missed, "missed", change.missed, "maximum `number` of missed runs to backfill, keeping the latest: 0 to 10000")
+	bindWord(flags, &change.overlap, "overlap", "`action` if the previous job is still unfinished: start another, skip the run, or wait")
+	flags.Lookup("kind").Usage = "job `kind`; required for a new schedule, or if several have this name"
 	cmd.RunE = a.calls(func(ctx context.Context, s server, args []string) error {
 		change.missedGiven, change.policyGiven = flags.Changed("missed"), flags.Changed("policy")
 		key := registry.ScheduleKey{Name: args[0], Kind: *kind}
@@ -255,7 +254,7 @@ stdin.`,
 	return cmd
 }
 
-// scheduleChange has what "schedule set" was given.
+// scheduleChange holds the flags of "schedule set".
 type scheduleChange struct {
 	times                    string
 	input                    registry.JSON
@@ -265,10 +264,10 @@ type scheduleChange struct {
 	missedGiven, policyGiven bool
 }
 
-// create makes a schedule whose jobs are like those that package work submits.
+// create creates a schedule whose jobs have the form that package work submits.
 func (c *scheduleChange) create(ctx context.Context, s server, key registry.ScheduleKey) error {
 	if key.Kind == "" || c.times == "" {
-		return wrongUsage("--cron", "there is no schedule %s yet: a new one needs --cron and --kind", key.Name)
+		return wrongUsage("--cron", "schedule %s does not exist: creating it requires --cron and --kind", key.Name)
 	}
 	spec := work.ScheduleSpec{Name: key.Name, Times: c.times, Kind: key.Kind, Input: c.input, Overlap: c.overlap, Missed: int(min(c.missed, registry.MaxMissed+1))}
 	if c.missed == 0 {
@@ -280,7 +279,7 @@ func (c *scheduleChange) create(ctx context.Context, s server, key registry.Sche
 	return work.SetSchedule(ctx, s, spec)
 }
 
-// apply changes a spec.
+// apply updates spec with the settings that were given.
 func (c *scheduleChange) apply(spec *registry.ScheduleSpec) error {
 	for i := range spec.Jobs {
 		registration := &spec.Jobs[i].Registration
@@ -295,7 +294,7 @@ func (c *scheduleChange) apply(spec *registry.ScheduleSpec) error {
 		first := spec.Jobs[0]
 		for _, job := range spec.Jobs {
 			if !registry.EqualJSON(registry.JSON(jsonText(job.Registration)), registry.JSON(jsonText(first.Registration))) {
-				return wrongUsage("--cron", "its %d times have different jobs: give --input and --policy too", len(spec.Jobs))
+				return wrongUsage("--cron", "the schedule's %d cron expressions create different jobs: also pass --input and --policy", len(spec.Jobs))
 			}
 		}
 		first.Times = c.times
@@ -314,13 +313,13 @@ func (a *app) schedulePause() *cobra.Command {
 	var reason string
 	cmd := &cobra.Command{
 		Use:   "pause NAME",
-		Short: "Make no jobs until the schedule is resumed",
-		Long: `Pauses a schedule, also through deploys. Times in the pause are not made up. A job that
-runs goes on; "process cancel" ends it.`,
+		Short: "Pause a schedule",
+		Long: `Stops a schedule from creating jobs until it is resumed. The pause survives deploys, and runs
+missed during it are not backfilled. Existing jobs keep running; use "job cancel" to stop them.`,
 		Example: "  holdfast schedule pause nightly --reason \"month end\"\n  holdfast schedule resume nightly",
 		Args:    one("name"),
 	}
-	cmd.Flags().StringVar(&reason, "reason", "", "a `text` for others")
+	cmd.Flags().StringVar(&reason, "reason", "", "`reason` to show to other operators")
 	kind := bindKind(cmd)
 	cmd.RunE = a.calls(func(ctx context.Context, s server, args []string) error {
 		return a.showSchedule(s.PauseSchedule(ctx, registry.ScheduleKey{Name: args[0], Kind: *kind}, reason))
@@ -331,8 +330,8 @@ runs goes on; "process cancel" ends it.`,
 func (a *app) scheduleResume() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "resume NAME",
-		Short:   "End a pause",
-		Long:    "Ends the pause of a schedule. The next job comes at its next time; schedule run makes one at once.",
+		Short:   "Resume a paused schedule",
+		Long:    "Resumes a paused schedule from its next scheduled time. Use \"schedule run\" to create a job immediately.",
 		Example: "  holdfast schedule resume nightly",
 		Args:    one("name"),
 	}
@@ -346,9 +345,9 @@ func (a *app) scheduleResume() *cobra.Command {
 func (a *app) scheduleRun() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "run NAME",
-		Short: "Make a job of the schedule now",
-		Long: `Makes one more job, like that of the next time, also while the schedule is paused. The
-times stay as they are.`,
+		Short: "Trigger a schedule now",
+		Long: `Creates an extra job like that of the next run, even if the schedule is paused. Scheduled
+runs are not affected.`,
 		Example: "  holdfast schedule run nightly",
 		Args:    one("name"),
 	}
@@ -362,10 +361,10 @@ times stay as they are.`,
 func (a *app) scheduleRemove() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "remove NAME",
-		Short: "Give a schedule back to the workers, or delete it",
-		Long: `Takes away what "schedule set" has set: then the times count that workers declare. A
-schedule that no worker declares is deleted; its jobs stay. One that workers declare
-cannot be removed: pause it.`,
+		Short: "Delete a schedule, or revert it to the workers' definition",
+		Long: `Removes what "schedule set" has set, so that the workers' definition applies again. If no
+worker declares the schedule, it is deleted; its jobs are kept. A schedule that workers
+declare cannot be deleted: pause it instead.`,
 		Example: "  holdfast schedule remove reports",
 		Args:    one("name"),
 	}
@@ -379,12 +378,12 @@ cannot be removed: pause it.`,
 		if err := s.RemoveSchedule(ctx, key); err != nil {
 			return err
 		}
-		result := "the schedule " + key.Name + " is deleted, and its jobs stay"
+		result := "deleted schedule " + key.Name + "; its jobs are kept"
 		switch _, err := a.findSchedule(ctx, s, key); {
 		case before.Name == "":
-			result = "there is no schedule " + key.Name + ": nothing was removed"
+			result = "schedule " + key.Name + " does not exist; nothing was removed"
 		case err == nil:
-			result = "the schedule " + key.Name + " goes on as its workers declare it"
+			result = "schedule " + key.Name + " reverted to the workers' definition"
 		case registry.CodeOf(err) != registry.CodeNotFound:
 			return err
 		}

@@ -16,7 +16,7 @@ func TestScheduleCommands(t *testing.T) {
 	if text := d.must("schedule", "list", "--output", "json"); text != "[]\n" {
 		t.Errorf("an empty list is %q", text)
 	}
-	set := schedule("set", "reports", "--times", "TZ=Europe/Berlin 30 7 * * 1-5", "--kind", "report", "--input", `"yesterday"`, "--policy", `{"max_failures":3}`)
+	set := schedule("set", "reports", "--cron", "TZ=Europe/Berlin 30 7 * * 1-5", "--kind", "report", "--input", `"yesterday"`, "--policy", `{"max_failures":3}`)
 	first := set.Spec.Jobs[0].Registration
 	if set.Name != "reports" || set.Kind != "report" || string(first.Input.Metadata) != `"yesterday"` || first.Policy.MaxFailures != 3 || set.Spec.Missed != nil && *set.Spec.Missed != registry.DefaultMissed {
 		t.Errorf("set: %+v", set)
@@ -25,7 +25,7 @@ func TestScheduleCommands(t *testing.T) {
 		t.Errorf("it was set by %+v", set.SetBy)
 	}
 	// What is not given stays.
-	changed := schedule("set", "reports", "--times", "0 6 * * *", "--missed", "0", "--overlap", "skip")
+	changed := schedule("set", "reports", "--cron", "0 6 * * *", "--missed", "0", "--overlap", "skip")
 	if job := changed.Spec.Jobs[0]; job.Times != "0 6 * * *" || jsonText(job.Registration) != jsonText(first) || *changed.Spec.Missed != 0 || changed.Spec.Overlap != registry.OverlapSkip {
 		t.Errorf("changed: %+v", changed)
 	}
@@ -55,15 +55,15 @@ func TestScheduleCommands(t *testing.T) {
 		}
 	}
 	// Two kinds have one name.
-	schedule("set", "reports", "--times", "@every 1h", "--kind", "other")
+	schedule("set", "reports", "--cron", "@every 1h", "--kind", "other")
 	refused(2, "--kind", "schedule", "show", "reports")
 	d.must("schedule", "remove", "reports", "--kind", "other")
-	for _, want := range []string{"is deleted", "nothing was removed"} {
+	for _, want := range []string{"deleted schedule reports", "nothing was removed"} {
 		if text := d.must("schedule", "remove", "reports"); !strings.Contains(text, want) {
 			t.Errorf("remove says %q, want %q", text, want)
 		}
 	}
 	refused(1, "schedule list", "schedule", "show", "reports")
-	refused(2, "--times and --kind", "schedule", "set", "reports", "--times", "0 6 * * *")
-	refused(1, `the minute is "61"`, "schedule", "set", "reports", "--times", "61 * * * *", "--kind", "report")
+	refused(2, "--cron and --kind", "schedule", "set", "reports", "--cron", "0 6 * * *")
+	refused(1, `the minute is "61"`, "schedule", "set", "reports", "--cron", "61 * * * *", "--kind", "report")
 }

@@ -40,7 +40,7 @@ func TestWakeCommands(t *testing.T) {
 	}
 	d.must("wake", "ack", "p", "--sequence", "1")
 	d.must("wake", "ack", "p", "--sequence", "4")
-	if text := d.must("wake", "list", "p"); text != "no wakes are left\n" {
+	if text := d.must("wake", "list", "p"); text != "no pending wakes\n" {
 		t.Errorf("none reads %q", text)
 	}
 	if text := d.must("wake", "list", "p", "--output", "json"); text != "[]\n" {

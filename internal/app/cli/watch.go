@@ -12,15 +12,15 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// streams has the methods for commands that wait.
+// streams is the part of the client that blocking commands use.
 type streams interface {
 	WatchEvents(watch registry.EventWatch) *client.EventWatch
 	WatchChanges(after registry.ChangeCursor) *client.ChangeWatch
 	AwaitTerminal(ctx context.Context, processID string) (registry.ProcessAwaitOutput, error)
 }
 
-// waits returns the RunE of a command that waits until there is an answer or it
-// is interrupted. --timeout limits it only if it is given on the command line.
+// waits returns the RunE of a command that blocks until it has a result or is interrupted.
+// --timeout applies only if it is given on the command line.
 func (a *app) waits(body func(ctx context.Context, s server, w streams, args []string) error) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
 		a.begun = true
@@ -32,25 +32,25 @@ func (a *app) waits(body func(ctx context.Context, s server, w streams, args []s
 		return a.withClient(func(s server) error {
 			w, ok := s.(streams)
 			if !ok {
-				return registry.Errorf(registry.CodeUnsupported, registry.Fields{}, "this registry has no streams")
+				return registry.Errorf(registry.CodeUnsupported, registry.Fields{}, "this registry does not support streams")
 			}
-			// A wrong address would otherwise look like a process that does nothing.
+			// Without this notice, a wrong address would look like an idle process.
 			defer time.AfterFunc(silentFor, func() { a.complainOfSilence(ctx, s) }).Stop()
 			return body(ctx, s, w, args)
 		}, client.WithoutSessions())
 	}
 }
 
-// complainOfSilence says if no node answers.
+// complainOfSilence prints a notice if no node is reachable.
 func (a *app) complainOfSilence(ctx context.Context, s server) {
 	ctx, cancel := context.WithTimeout(ctx, answerWithin)
 	defer cancel()
 	if _, err := s.ClusterStatus(ctx); registry.CodeOf(err) == registry.CodeNoLeader && a.output == outputText {
-		fmt.Fprintf(a.stderr, "holdfast: no answer yet, still trying: %v\n", err)
+		fmt.Fprintf(a.stderr, "holdfast: no response yet, still trying: %v\n", err)
 	}
 }
 
-// interrupted tells whether the error comes from the end of the context.
+// interrupted reports whether err was caused by the cancellation or expiry of ctx.
 func interrupted(ctx context.Context, err error) bool {
 	return ctx.Err() != nil && errors.Is(err, ctx.Err())
 }
@@ -60,21 +60,21 @@ func (a *app) eventWatch() *cobra.Command {
 	var untilTerminal bool
 	cmd := &cobra.Command{
 		Use:   "watch ID",
-		Short: "Follow the events of a process",
-		Long: `Shows the events of a process as they come, one on a line: first those that are
-stored, from the first one or from what follows --after, then the new ones, in
-order, each once. It goes on when nodes and leaders go down, and ends when it is
-interrupted, after --timeout if that is given here, or when the process is pruned.
+		Short: "Stream the events of a process",
+		Long: `Prints the stored events of a process, from the beginning or after --after, and then streams
+new ones: one per line, in order, each exactly once. The watch survives node failures and
+leader changes. It stops when it is interrupted, when the process is pruned, or after
+--timeout if that is given on the command line.
 
-With --until-terminal it ends with the event that ended the process.`,
+With --until-terminal it stops after the event that finished the process.`,
 		Example: `  holdfast event watch hello
   holdfast event watch hello --after 10 --output json
   holdfast event watch hello --type progress --until-terminal --timeout 5m`,
 		Args: one("process id"),
 	}
-	cmd.Flags().Uint64Var(&watch.After.Sequence, "after", 0, "only events with a greater sequence than this `number`")
+	cmd.Flags().Uint64Var(&watch.After.Sequence, "after", 0, "only events after this `sequence` number")
 	cmd.Flags().StringVar(&watch.EventType, "type", "", "only events of this `type`")
-	cmd.Flags().BoolVar(&untilTerminal, "until-terminal", false, "end when the process has ended")
+	cmd.Flags().BoolVar(&untilTerminal, "until-terminal", false, "exit when the process finishes")
 	cmd.RunE = a.waits(func(ctx context.Context, s server, w streams, args []string) error {
 		watch.ProcessID = args[0]
 		var err error
@@ -91,8 +91,7 @@ With --until-terminal it ends with the event that ended the process.`,
 	return cmd
 }
 
-// followEvents shows events until there is an error, and returns the sequence
-// of the last one.
+// followEvents prints events until an error occurs, and returns the last sequence number.
 func (a *app) followEvents(ctx context.Context, w streams, watch registry.EventWatch) (uint64, error) {
 	events := w.WatchEvents(watch)
 	defer events.Close()
@@ -107,11 +106,10 @@ func (a *app) followEvents(ctx context.Context, w streams, watch registry.EventW
 	return events.Cursor().Sequence, nil
 }
 
-var errProcessEnded = errors.New("the process has ended")
+var errProcessEnded = errors.New("the process has finished")
 
-// followUntilTerminal shows events until the process has ended. The event that
-// ended it may have another type than those that are asked for, so
-// AwaitTerminal waits for it.
+// followUntilTerminal prints events until the process finishes. The type filter may exclude the
+// terminal event, so it detects the finish with a concurrent AwaitTerminal.
 func (a *app) followUntilTerminal(ctx context.Context, s server, w streams, watch registry.EventWatch) error {
 	following, end := context.WithCancelCause(ctx)
 	waiting := make(chan struct{})
@@ -146,80 +144,14 @@ func (a *app) showEvent(event registry.ProcessEvent) error {
 	})
 }
 
-// The exit codes of process await, beside exitOK for success.
-const (
-	exitFailed    = 5
-	exitCancelled = 6
-	exitAbandoned = 7
-)
-
-func (a *app) jobAwait(n subject) *cobra.Command {
-	cmd := &cobra.Command{
-		Use:   "await ID",
-		Short: "Wait until a {job} has ended",
-		Long: `Waits until a {job} has ended, for as long as it takes, and shows its output.
-With --timeout on the command line it gives up after that time. It goes on waiting
-when nodes and leaders go down.
-
-The exit code tells how the {job} ended: 0 success, 5 failure, 6 cancelled,
-7 abandoned. 1 is an error: the {job} is not known, was pruned meanwhile, or had
-not ended in time.`,
-		Example: "  holdfast {job} await hello\n  holdfast {job} await hello --timeout 5m --output json",
-		Args:    n.oneID(),
-	}
-	cmd.RunE = a.waits(func(ctx context.Context, _ server, w streams, args []string) error {
-		output, err := w.AwaitTerminal(ctx, args[0])
-		if interrupted(ctx, err) {
-			return fmt.Errorf("%s `%s` runs on: it had not ended when --timeout was over, or the wait was interrupted (%w)", n.name, args[0], err)
-		} else if err != nil {
-			return err
-		}
-		if err := a.showOutput(output); err != nil {
-			return err
-		}
-		switch output.Kind {
-		case registry.OutputSuccess:
-			return nil
-		case registry.OutputFailure:
-			return commandEnded{exitFailed}
-		case registry.OutputCancelled:
-			return commandEnded{exitCancelled}
-		default:
-			return commandEnded{exitAbandoned}
-		}
-	})
-	return cmd
-}
-
-func (a *app) showOutput(output registry.ProcessAwaitOutput) error {
-	return a.emit(output, func(t *table) {
-		t.row("type", output.Kind.String())
-		if output.Kind == registry.OutputSuccess {
-			t.row("value", compact(output.Value))
-		}
-		t.fact("class", output.Class.String())
-		t.fact("code", output.Code)
-		t.fact("message", output.Message)
-		if output.Raw != nil {
-			t.row("raw", compact(output.Raw))
-		}
-		if evidence := output.Evidence; evidence != nil {
-			t.row("writer", evidence.Writer.String())
-			if evidence.Owner != nil {
-				t.row("owner", evidence.Owner.OwnerID)
-			}
-		}
-	})
-}
-
 func (a *app) changesCommand() *cobra.Command {
-	return noun("changes", "Follow what changes about processes",
-		"Every write that changes something about a process can be followed, over all processes.",
+	return noun("changes", "Watch the change feed of all processes",
+		"The change feed reports every write that modifies a process, across the whole cluster.",
 		"  holdfast changes watch",
 		a.changesWatch())
 }
 
-// changeLine is a change with the cursor behind it.
+// changeLine is a change together with the cursor that resumes the feed after it.
 type changeLine struct {
 	registry.ProcessChange
 	Cursor string `json:"cursor"`
@@ -229,23 +161,24 @@ func (a *app) changesWatch() *cobra.Command {
 	var after string
 	cmd := &cobra.Command{
 		Use:   "watch",
-		Short: "Follow the changes of all processes",
-		Long: `Shows the changes of all processes as they come, one on a line: at which revision,
-of which process and life, and of which kind, but not what the process is like now:
-"process get" tells that. It begins with the present, or behind a cursor, which comes
-with every change as JSON and with the first line otherwise; a cluster keeps the
-last 65,536 changes, and an older cursor is Compacted.
+		Short: "Stream the changes of all processes",
+		Long: `Streams the changes of all processes, one per line: revision, kind of change, generation and
+process. It does not print the new state; use "process get" for that.
 
-It goes on when nodes and leaders go down, and ends when it is interrupted, or after
---timeout if that is given here.`,
+The feed starts now, or after the cursor given by --after. JSON output has a cursor in every
+change, and text output has one in its first line. The cluster retains the latest 65,536
+changes; an older cursor is rejected with Compacted.
+
+The watch survives node failures and leader changes. It stops when it is interrupted, or
+after --timeout if that is given on the command line.`,
 		Example: "  holdfast changes watch\n  holdfast changes watch --after 6c1f0d.0.1234 --output json",
 		Args:    cobra.NoArgs,
 	}
-	cmd.Flags().StringVar(&after, "after", "", "only changes behind this `cursor` (default the present)")
+	cmd.Flags().StringVar(&after, "after", "", "only changes after this `cursor` (default now)")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		cursor, err := registry.ParseChangeCursor(after)
 		if err != nil {
-			return wrongUsage("--after", "--after %q is not a cursor of changes: take one that came with a change", after)
+			return wrongUsage("--after", "--after %q is not a valid cursor: use one printed by changes watch", after)
 		}
 		return a.waits(func(ctx context.Context, _ server, w streams, _ []string) error {
 			err := a.followChanges(ctx, w, cursor)
@@ -266,7 +199,7 @@ func (a *app) followChanges(ctx context.Context, w streams, after registry.Chang
 		return err
 	}
 	if a.output == outputText {
-		fmt.Fprintf(a.stdout, "# behind %v: revision, kind, life, sequence, process\n", begin)
+		fmt.Fprintf(a.stdout, "# after %v: revision, kind, generation, sequence, process\n", begin)
 	}
 	for change, err := range changes.All(ctx) {
 		if err != nil {

@@ -173,7 +173,7 @@ func TestWatchCommands(t *testing.T) {
 		register("slow")
 		r := start(t, addr, "process", "await", "slow", "--timeout", "100ms")
 		r.ends(exitError)
-		if !strings.Contains(r.stderr.String(), "had not ended") {
+		if !strings.Contains(r.stderr.String(), "has not finished") {
 			t.Errorf("stderr %q", r.stderr.String())
 		}
 	})
@@ -189,7 +189,7 @@ func TestWatchCommands(t *testing.T) {
 		first := start(t, addr, "changes", "watch")
 		header := first.line()
 		var cursor string
-		if n, err := fmt.Sscanf(header, "# behind %s", &cursor); n != 1 || err != nil {
+		if n, err := fmt.Sscanf(header, "# after %s", &cursor); n != 1 || err != nil {
 			t.Fatalf("header %q", header)
 		}
 		register("r")

@@ -33,10 +33,10 @@ tokens do not depend on it. Records with future timestamps keep them, and can be
 once that time has passed.`
 	cmd.Example = "  holdfast cluster reset-clock\n  holdfast cluster reset-clock --yes --output json"
 	cmd.Args = cobra.NoArgs
-	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
+	cmd.Flags().BoolVar(&yes, "yes", false, "skip the confirmation prompt")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if !yes && !a.interactive() {
-			return wrongUsage("--yes", "there is nobody to be asked, since stdin is no terminal: give --yes to set the clock without a question")
+			return wrongUsage("--yes", "cannot ask for confirmation because stdin is not a terminal: pass --yes to reset the clock")
 		}
 		if !yes {
 			var status registry.ClusterStatus
@@ -46,12 +46,12 @@ once that time has passed.`
 			})(cmd, nil); err != nil {
 				return err
 			}
-			agreed, err := a.ask(cmd.Context(), clocksText(&status)+"This sets the cluster's clock back to that of most nodes.\nType yes to go on: ")
+			agreed, err := a.ask(cmd.Context(), clocksText(&status)+"This resets the cluster clock to the time of a majority of nodes.\nType yes to continue: ")
 			if err != nil {
 				return err
 			}
 			if !agreed {
-				return registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "--yes"}, "the clock was left as it is, because the answer was not yes")
+				return registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "--yes"}, "not confirmed; the clock was not changed")
 			}
 		}
 		return a.calls(func(ctx context.Context, s server, _ []string) error {
@@ -59,25 +59,25 @@ once that time has passed.`
 			if err := s.MendClock(registry.WithAnswerInfo(ctx, &answer)); err != nil {
 				return err
 			}
-			mended := struct {
+			reset := struct {
 				ClockMs uint64 `json:"clock_ms"`
 			}{answer.ClockMs}
-			return a.emit(mended, func(t *table) { t.row("the cluster's clock", atTime(answer.ClockMs)) })
+			return a.emit(reset, func(t *table) { t.row("cluster clock", atTime(answer.ClockMs)) })
 		})(cmd, args)
 	}
 	return cmd
 }
 
-// clocksText shows the clocks of the nodes and of the cluster.
+// clocksText lists each node's system clock, followed by the cluster clock.
 func clocksText(status *registry.ClusterStatus) string {
 	text, clusterMs := "", uint64(0)
 	for _, m := range status.Members {
 		clusterMs = max(clusterMs, m.ClockMs)
 		if m.Error != "" {
-			text += fmt.Sprintf("%-12s does not answer\n", m.ID)
+			text += fmt.Sprintf("%-12s unreachable\n", m.ID)
 			continue
 		}
 		text += fmt.Sprintf("%-12s %s\n", m.ID, time.UnixMilli(int64(m.WallMs)).UTC().Format(time.RFC3339))
 	}
-	return text + fmt.Sprintf("%-12s %s\n", "the cluster", time.UnixMilli(int64(clusterMs)).UTC().Format(time.RFC3339))
+	return text + fmt.Sprintf("%-12s %s\n", "cluster", time.UnixMilli(int64(clusterMs)).UTC().Format(time.RFC3339))
 }

@@ -8,7 +8,8 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
 )
 
-// TestACommandSaysThatItCallsDev is not parallel: a node of its own takes the place of dev.
+// TestACommandSaysThatItCallsDev is not parallel, because it replaces the default addresses with
+// those of its own node.
 func TestACommandSaysThatItCallsDev(t *testing.T) {
 	defer func(addrs []string) { defaultAddrs = addrs }(defaultAddrs)
 	defaultAddrs = nodetest.Start(t, 1, nil).Addrs()

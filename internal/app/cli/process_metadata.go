@@ -11,9 +11,9 @@ import (
 )
 
 func (a *app) processWait() *cobra.Command {
-	return noun("wait", "Say what a process waits for",
-		`A process can show that it waits for a signal. It keeps running by its status, and
-no event is written.`,
+	return noun("wait", "Record or clear the signal that a process is waiting for",
+		`A process can record that it is waiting for a signal. Its status remains running, and no
+event is appended.`,
 		"  holdfast process wait set hello --signal approve --ordinal 1\n  holdfast process wait clear hello",
 		a.waitSet(), a.waitClear())
 }
@@ -22,20 +22,19 @@ func (a *app) waitSet() *cobra.Command {
 	wait := registry.WaitState{Kind: registry.WaitSignal}
 	cmd := &cobra.Command{
 		Use:   "set ID --signal NAME --ordinal NUMBER",
-		Short: "Store what a process waits for",
-		Long: `Stores that a process waits for a signal, in place of any earlier wait, and shows
-its record. Event type and key follow from the signal and the ordinal unless they
-are given.`,
+		Short: "Record that a process is waiting for a signal",
+		Long: `Records that a process is waiting for a signal, replacing any previous wait, and prints its
+record. By default the event type and key are derived from the signal and the ordinal.`,
 		Example: `  holdfast process wait set hello --signal approve --ordinal 1
   holdfast process wait set hello --signal approve --ordinal 2 --lease-token 5f0c --fencing-token 7`,
 		Args: one("process id"),
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&wait.Name, "signal", "", "the `name` of the signal")
-	flags.Uint64Var(&wait.Ordinal, "ordinal", 0, "which signal of this name, a `number` from 1")
-	flags.StringVar(&wait.EventType, "event-type", "", "the `type` of the event that ends the wait (default signal.NAME)")
-	flags.StringVar(&wait.Key, "key", "", "the wait's `key` (default process:ID:signal.NAME:NUMBER)")
-	flags.Uint64Var(&wait.SinceMs, "since-ms", 0, "since when it waits, in epoch `milliseconds` (default now)")
+	flags.StringVar(&wait.Name, "signal", "", "signal `name`")
+	flags.Uint64Var(&wait.Ordinal, "ordinal", 0, "`number` of the signal among those with this name, starting at 1")
+	flags.StringVar(&wait.EventType, "event-type", "", "`type` of the event that satisfies the wait (default signal.NAME)")
+	flags.StringVar(&wait.Key, "key", "", "wait `key` (default process:ID:signal.NAME:NUMBER)")
+	flags.Uint64Var(&wait.SinceMs, "since-ms", 0, "start of the wait in Unix `milliseconds` (default now)")
 	require(cmd, "signal", "ordinal")
 	fence := bindFence(cmd)
 	cmd.RunE = a.calls(func(ctx context.Context, s server, args []string) error {
@@ -56,9 +55,9 @@ are given.`,
 func (a *app) waitClear() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "clear ID",
-		Short: "Remove what a process waits for",
-		Long: `Removes the wait of a process, and shows its record. A process that does not wait,
-or has ended, is no error; its time of update moves all the same.`,
+		Short: "Clear the recorded wait of a process",
+		Long: `Clears the recorded wait of a process and prints its record. It also succeeds if the process
+is not waiting or has finished, and always advances the process's update time.`,
 		Example: "  holdfast process wait clear hello\n  holdfast process wait clear hello --lease-token 5f0c --fencing-token 7",
 		Args:    one("process id"),
 	}
@@ -72,17 +71,17 @@ or has ended, is no error; its time of update moves all the same.`,
 func (a *app) processAbandonRequest() *cobra.Command {
 	var request registry.AbandonRequest
 	cmd := &cobra.Command{
-		Use:   "abandon-request ID --by WHO",
-		Short: "Ask that a process be given up",
-		Long: `Stores that somebody wants a process given up, and shows its record. Whoever runs
-or recovers the process acts on it; what nobody runs ends with it as abandoned.
-Only the first request is stored. To ask a process to stop by itself, see process cancel.`,
+		Use:   "abandon-request ID --by NAME",
+		Short: "Request that a process be abandoned",
+		Long: `Records a request to abandon a process and prints its record. The owner that runs or recovers
+the process acts on the request; a process that is not being run is abandoned immediately.
+Only the first request is stored. To ask a process to stop gracefully, use "process cancel".`,
 		Example: "  holdfast process abandon-request hello --by operator --reason 'its host is gone'",
 		Args:    one("process id"),
 	}
-	cmd.Flags().StringVar(&request.RequestedBy, "by", "", "`who` asks")
-	bindOptional(cmd.Flags(), &request.Reason, "reason", "why, a `text`")
-	cmd.Flags().Uint64Var(&request.RequestedAtMs, "at-ms", 0, "when it was asked for, in epoch `milliseconds` (default now)")
+	cmd.Flags().StringVar(&request.RequestedBy, "by", "", "`name` of the requester")
+	bindOptional(cmd.Flags(), &request.Reason, "reason", "`reason` for the request")
+	cmd.Flags().Uint64Var(&request.RequestedAtMs, "at-ms", 0, "request time in Unix `milliseconds` (default now)")
 	require(cmd, "by")
 	fence := bindFence(cmd)
 	cmd.RunE = a.calls(func(ctx context.Context, s server, args []string) error {
@@ -98,18 +97,18 @@ func (a *app) processExternalRef() *cobra.Command {
 	var ref registry.ProcessExternalRef
 	cmd := &cobra.Command{
 		Use:   "external-ref ID --backend NAME --ref REF",
-		Short: "Say what a process is called elsewhere",
-		Long: `Attaches the reference under which another backend knows a process, and shows its
-record. The same again changes nothing; another reference is refused.
+		Short: "Attach a reference to an external system",
+		Long: `Records the ID under which an external backend knows a process, and prints its record.
+Repeating the same reference is a no-op; a different one is rejected.
 
-The metadata may also be given as @file, or as - for stdin.`,
+The metadata can also be read from a file with @file, or from stdin with -.`,
 		Example: `  holdfast process external-ref hello --backend restate --ref Workflow/hello
   holdfast process external-ref hello --backend restate --ref Workflow/hello --metadata '{"invocation_id":"i-1"}'`,
 		Args: one("process id"),
 	}
-	cmd.Flags().StringVar(&ref.Backend, "backend", "", "the `name` of the backend")
-	cmd.Flags().StringVar(&ref.ID, "ref", "", "the process's `id` there")
-	a.bindForm(cmd.Flags(), &ref.Metadata, "metadata", "what else is to be kept with it, as `JSON`")
+	cmd.Flags().StringVar(&ref.Backend, "backend", "", "backend `name`")
+	cmd.Flags().StringVar(&ref.ID, "ref", "", "`id` of the process in that backend")
+	a.bindForm(cmd.Flags(), &ref.Metadata, "metadata", "metadata to store with the reference, as `JSON`")
 	require(cmd, "backend", "ref")
 	fence := bindFence(cmd)
 	cmd.RunE = a.calls(func(ctx context.Context, s server, args []string) error {

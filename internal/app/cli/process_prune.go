@@ -1,13 +1,8 @@
 package cli
 
 import (
-	"bufio"
 	"context"
-	"errors"
 	"fmt"
-	"io"
-	"os"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -15,8 +10,7 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// The limits of the preview. It is for a person, so a large number need not be
-// exact.
+// Bounds on the count in the confirmation prompt, where a large number need not be exact.
 const (
 	maxPreviewed = 1_000
 	maxLookedAt  = 20_000
@@ -27,24 +21,22 @@ func (a *app) processPrune() *cobra.Command {
 	var yes bool
 	f := filterFlags{filter: registry.ProcessListFilter{Status: registry.StatusAny}}
 	cmd := &cobra.Command{
-		Use:   "prune --older-than TIME",
-		Short: "Delete processes that ended long ago",
-		Long: `Deletes every process that has ended and was last updated longer ago than a time,
-with its events, wake acks, grants and lease, and reports how many there were. The
-time is counted on the cluster's clock. Running processes are never deleted. What
-is deleted cannot be brought back; its ids can be registered again.
+		Use:   "prune --older-than DURATION",
+		Short: "Delete old finished processes",
+		Long: `Permanently deletes every finished process whose last update is older than --older-than on
+the cluster clock, along with its events, wake acks, handle grants and lease, and reports
+the count. Unfinished processes are never deleted. Deleted IDs can be registered again.
 
-With the filters of "process list" only what they select is deleted. A job that still
-runs may look for the ones that it has started: see --caused-by.
+The filters of "process list" restrict what is deleted. A running job may still need the
+children that it started: see --caused-by.
 
-It says what it is about to delete, and asks, unless --yes is given. A prune that
-is interrupted has deleted whole processes only, and goes on when it is repeated.
-Give it more time with --timeout if there is much to delete.`,
+The command asks for confirmation unless --yes is given. An interrupted prune never leaves
+a process partly deleted; run it again to finish. Raise --timeout for large deletions.`,
 		Example: "  holdfast process prune --older-than 168h\n  holdfast process prune --older-than 24h --kind email --status completed\n  holdfast process prune --older-than 720h --yes --timeout 10m --output json",
 		Args:    cobra.NoArgs,
 	}
-	cmd.Flags().DurationVar(&olderThan, "older-than", 0, "how long ago the last update must be, for example 168h")
-	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
+	cmd.Flags().DurationVar(&olderThan, "older-than", 0, "minimum time since the last update, for example 168h")
+	cmd.Flags().BoolVar(&yes, "yes", false, "skip the confirmation prompt")
 	f.bind(cmd.Flags(), processSubject)
 	require(cmd, "older-than")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -53,11 +45,11 @@ Give it more time with --timeout if there is much to delete.`,
 		case err != nil:
 			return err
 		case filter.Status == registry.StatusRunning:
-			return wrongUsage("--status", "running processes are never deleted: give another --status, or none")
+			return wrongUsage("--status", "running processes are never deleted: use another --status, or omit it")
 		case olderThan < 0:
 			return wrongUsage("--older-than", "--older-than must not be negative, for example 168h")
 		case !yes && !a.interactive():
-			return wrongUsage("--yes", "there is nobody to be asked, since stdin is no terminal: give --yes to delete without a question")
+			return wrongUsage("--yes", "cannot ask for confirmation because stdin is not a terminal: pass --yes to delete")
 		}
 		cutoffMs, ok, err := a.confirmCutoff(cmd, olderThan, filter, yes)
 		if err != nil || !ok {
@@ -82,8 +74,8 @@ Give it more time with --timeout if there is much to delete.`,
 	return cmd
 }
 
-// confirmCutoff returns the cutoff in the cluster's time, and asks whether to
-// go on. --timeout limits only the calls, not the question.
+// confirmCutoff computes the cutoff on the cluster clock and asks for confirmation. --timeout
+// applies to the calls only, not to the prompt.
 func (a *app) confirmCutoff(cmd *cobra.Command, olderThan time.Duration, filter registry.ProcessListFilter, yes bool) (cutoffMs uint64, ok bool, err error) {
 	var matches int
 	var more bool
@@ -107,22 +99,21 @@ func (a *app) confirmCutoff(cmd *cobra.Command, olderThan time.Duration, filter 
 	if more {
 		what = "at least " + what
 	}
-	which := "every process"
+	which := "every finished process"
 	if !selectsAll(&filter) {
-		which = "every selected process"
+		which = "every matching finished process"
 	}
-	question := fmt.Sprintf("This deletes %s that ended and was last updated before %s\n"+
-		"on the cluster's clock, with all that belongs to it: %s at the moment.\nType yes to go on: ", which, atTime(cutoffMs), what)
+	question := fmt.Sprintf("This deletes %s last updated before %s\n"+
+		"(cluster clock), with all its data: currently %s.\nType yes to continue: ", which, atTime(cutoffMs), what)
 	agreed, err := a.ask(cmd.Context(), question)
 	if err == nil && !agreed {
-		err = registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "--yes"}, "nothing was deleted, because the answer was not yes")
+		err = registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "--yes"}, "not confirmed; nothing was deleted")
 	}
 	return cutoffMs, agreed, err
 }
 
-// clusterClock returns the time of the cluster. A read would only return the
-// time of the last entry, which may be long ago. So this makes an entry without
-// effect: it releases a lease that does not exist.
+// clusterClock returns the current time on the cluster clock. A read only reports the time of the
+// last log entry, which may be old, so this commits a no-op: it releases a nonexistent lease.
 func clusterClock(ctx context.Context, s server) (nowMs uint64, err error) {
 	var answer registry.AnswerInfo
 	nothing := registry.ProcessLeaseCompletion{ProcessID: "no process, only the time", LeaseToken: randomID()}
@@ -130,8 +121,8 @@ func clusterClock(ctx context.Context, s server) (nowMs uint64, err error) {
 	return answer.ClockMs, err
 }
 
-// countPrunable counts what has ended and may go. more means that it stopped
-// early.
+// countPrunable counts the finished processes that match filter and may. If more is true, it
+// stopped early and the count is a lower bound.
 func countPrunable(ctx context.Context, s server, filter registry.ProcessListFilter, may func(*registry.ProcessRecord) bool) (matches int, more bool, err error) {
 	lookedAt := 0
 	states := []registry.StatusFilter{filter.Status}
@@ -156,39 +147,4 @@ func countPrunable(ctx context.Context, s server, filter registry.ProcessListFil
 		}
 	}
 	return matches, false, nil
-}
-
-// isTerminal tells whether a file is a character device other than /dev/null.
-func isTerminal(file *os.File) bool {
-	info, err := file.Stat()
-	if err != nil || info.Mode()&os.ModeCharDevice == 0 {
-		return false
-	}
-	nobody, err := os.Stat(os.DevNull)
-	return err == nil && !os.SameFile(info, nobody)
-}
-
-// ask writes a question to stderr and reads a line. Only "yes" is yes. If the
-// context ends first, a goroutine continues reading, but then the program ends
-// too.
-func (a *app) ask(ctx context.Context, question string) (bool, error) {
-	fmt.Fprint(a.stderr, question)
-	type reply struct {
-		line string
-		err  error
-	}
-	replies := make(chan reply, 1)
-	go func() {
-		line, err := bufio.NewReader(io.LimitReader(a.stdin, 1<<10)).ReadString('\n')
-		replies <- reply{line, err}
-	}()
-	select {
-	case r := <-replies:
-		if r.err != nil && !errors.Is(r.err, io.EOF) {
-			return false, fmt.Errorf("read the answer: %w", r.err)
-		}
-		return strings.TrimSpace(r.line) == "yes", nil
-	case <-ctx.Done():
-		return false, ctx.Err()
-	}
 }

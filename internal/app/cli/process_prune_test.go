@@ -8,11 +8,11 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// hour is in milliseconds.
+// hour is one hour in milliseconds.
 const hour = 3_600_000
 
-// pruneDesk has three processes that ended an hour apart, and one that runs.
-// It stands ten hours after the first end.
+// pruneDesk has three processes that finished an hour apart, and one running process. Its clock is
+// ten hours after the first one finished.
 func pruneDesk(t *testing.T) *desk {
 	d := newDesk(t)
 	d.nowMs = 100 * hour
@@ -43,7 +43,7 @@ func (d *desk) remain(want string) {
 func TestPruneCommand(t *testing.T) {
 	t.Run("it counts on the cluster's clock, which no call has moved for hours", func(t *testing.T) {
 		d := pruneDesk(t)
-		// The second one ended exactly nine hours ago: not longer.
+		// The second one finished exactly nine hours ago, so it is not older than the cutoff.
 		text := d.must("process", "prune", "--older-than", "9h", "--yes", "--output", "json")
 		if text != `{"pruned_processes":1,"pruned_events":1}`+"\n" {
 			t.Errorf("report %q", text)
@@ -56,7 +56,7 @@ func TestPruneCommand(t *testing.T) {
 	t.Run("it says what it will delete, asks, and reports", func(t *testing.T) {
 		d := pruneDesk(t)
 		got := d.runWith("yes\n", "process", "prune", "--older-than", "8h30m")
-		if got.code != exitOK || !strings.Contains(got.stderr, "before 1970-01-05 05:30:00.000 UTC") || !strings.Contains(got.stderr, "2 processes at the moment") {
+		if got.code != exitOK || !strings.Contains(got.stderr, "before 1970-01-05 05:30:00.000 UTC") || !strings.Contains(got.stderr, "currently 2 processes") {
 			t.Errorf("exit code %d, asked %q", got.code, got.stderr)
 		}
 		if !strings.Contains(got.stdout, "deleted processes    2\n") || !strings.Contains(got.stdout, "deleted events       2\n") {
@@ -77,7 +77,7 @@ func TestPruneCommand(t *testing.T) {
 	t.Run("it takes the filters of a list, and none that is empty", func(t *testing.T) {
 		d := pruneDesk(t)
 		got := d.runWith("yes\n", "process", "prune", "--older-than", "1h", "--status", "failed")
-		if got.code != exitOK || !strings.Contains(got.stderr, "every selected process") || !strings.Contains(got.stderr, "1 process at the moment") {
+		if got.code != exitOK || !strings.Contains(got.stderr, "every matching finished process") || !strings.Contains(got.stderr, "currently 1 process.") {
 			t.Errorf("exit code %d, asked %q", got.code, got.stderr)
 		}
 		d.remain("ended-0 ended-2 runs")
@@ -130,7 +130,7 @@ func TestPruneCommand(t *testing.T) {
 
 func TestRetentionCommands(t *testing.T) {
 	d := pruneDesk(t)
-	if got := d.must("retention", "list"); !strings.Contains(got, "no rules") {
+	if got := d.must("retention", "list"); !strings.Contains(got, "no retention rules") {
 		t.Errorf("without rules: %s", got)
 	}
 	got := d.must("retention", "set", "--completed", "9h30m", "--failed", "720h")

@@ -12,17 +12,17 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// field is the value of a flag that sets a field of the value that is sent. So a field is
-// named where its flag is bound, and nowhere else.
+// field is a [pflag.Value] that writes directly into a field of the request, so that each request
+// field is mentioned only where its flag is bound.
 type field struct {
 	kind, text string
 	set        func(text string) error
-	// words are all that it can be, if these are few.
+	// words lists the allowed values of an enum flag.
 	words []string
-	// orNone: an empty text changes nothing.
+	// orNone makes an empty value a no-op.
 	orNone bool
-	// late is for what can be in a file or come from stdin: it is read when the command
-	// begins, from texts, and not for --help or a completion.
+	// late defers parsing until the command runs, for values that may come from a file or stdin.
+	// They are collected in texts, and never read for --help or completion.
 	late  bool
 	texts []string
 }
@@ -33,7 +33,7 @@ func (f *field) String() string { return f.text }
 func (f *field) Set(text string) error {
 	f.text = text
 	if f.kind != kindTexts {
-		f.texts = nil // the last one counts
+		f.texts = nil // the last value wins
 	}
 	switch {
 	case text == "" && f.orNone:
@@ -45,7 +45,7 @@ func (f *field) Set(text string) error {
 	return nil
 }
 
-// readLate reads the flags that had to wait.
+// readLate parses the flags whose parsing was deferred.
 func readLate(flags *pflag.FlagSet) (err error) {
 	var reads []func() error
 	stdin := 0
@@ -73,7 +73,7 @@ func readLate(flags *pflag.FlagSet) (err error) {
 	return err
 }
 
-// bindWord binds a flag to an enumeration.
+// bindWord binds a flag to an enum.
 func bindWord[T ~uint8, P interface {
 	*T
 	registry.Word
@@ -85,7 +85,7 @@ func bindWord[T ~uint8, P interface {
 	}
 	f.set = func(text string) error {
 		if !slices.Contains(f.words, text) {
-			return fmt.Errorf("%q is none of %s", text, strings.Join(f.words, ", "))
+			return fmt.Errorf("%q is not one of %s", text, strings.Join(f.words, ", "))
 		}
 		return into.UnmarshalText([]byte(text))
 	}
@@ -93,12 +93,12 @@ func bindWord[T ~uint8, P interface {
 	return f
 }
 
-// bindOptional binds a flag to a text that is nil unless it is given.
+// bindOptional binds a flag to a string pointer that stays nil unless the flag is given.
 func bindOptional(flags *pflag.FlagSet, into **string, name, usage string) {
 	flags.Var(&field{kind: kindText, set: func(text string) error { *into = &text; return nil }}, name, usage)
 }
 
-// bindMs binds a flag to milliseconds, which people write as a duration.
+// bindMs binds a duration flag to a number of milliseconds.
 func bindMs(flags *pflag.FlagSet, into *uint64, name string, least, most time.Duration, usage string) {
 	f := &field{kind: kindDuration, set: func(text string) error {
 		d, err := time.ParseDuration(text)
@@ -114,15 +114,15 @@ func bindMs(flags *pflag.FlagSet, into *uint64, name string, least, most time.Du
 	flags.Var(f, name, usage)
 }
 
-// bindForm binds a flag to JSON.
+// bindForm binds a flag to a JSON value.
 func (a *app) bindForm(flags *pflag.FlagSet, into form, name, usage string) *field {
 	f := &field{kind: kindText, late: true, set: func(text string) error { return a.readForm("--"+name, text, into) }}
 	flags.Var(f, name, usage)
 	return f
 }
 
-// readForm reads the value of a flag. The registry ignores members that it does not know,
-// for the sake of later versions; a person has mistyped them, and would lose what is in them.
+// readForm decodes a JSON flag strictly. The registry ignores unknown fields for forward
+// compatibility, but on a command line they are typos whose content would be lost silently.
 func (a *app) readForm(flag, text string, into form) error {
 	raw, err := a.readJSON(flag, text)
 	if err != nil {

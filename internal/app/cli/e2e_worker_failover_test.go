@@ -13,8 +13,8 @@ import (
 	"github.com/holdfast-registry/holdfast/work"
 )
 
-// TestWorkersOutliveTheirLeader kills the leader, a real process, while three
-// workers are at work: every process ends, once, and none is run twice.
+// TestWorkersOutliveTheirLeader kills the leader's OS process while three workers are busy. Every
+// process must finish, and none may run twice.
 func TestWorkersOutliveTheirLeader(t *testing.T) {
 	t.Parallel()
 	const workers, processes, killAt = 3, 150, 50

@@ -13,24 +13,23 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// The commands that change one process by its id, or all that match a filter.
-
+// withFilters is the help paragraph of the commands that accept either an ID or filters.
 const withFilters = `
 
-With filters in place of the id, the cluster does it for each {job} that matches, also
-when this terminal is closed: see "holdfast bulk". Try it with --dry-run first.`
+With filters instead of an ID, the cluster runs a bulk operation on every matching {job}, even
+if this terminal is closed: see "holdfast bulk". Preview it with --dry-run first.`
 
 func (a *app) jobContinue(n subject) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "continue ID | FILTERS",
-		Short: "Let a {job} that did not succeed go on behind its last step",
-		Long: `Begins the next life of a failed, cancelled or abandoned {job}, under the same id. Results
-of steps, signals and answers are kept; attempts and the time limit begin anew. Children whose
-failure stopped the {job} go on with it. Filters without --status select failed ones.
+		Short: "Resume a failed {job} after its last completed step",
+		Long: `Starts a new generation of a failed, canceled or abandoned {job} under the same ID. Step
+results, signals and answers are kept; the attempt count and the timeout are reset. Children
+whose failure stopped the {job} are continued with it. Filters default to --status failed.
 
---from takes the path of a step, such as order/charge, as "{job} history" shows it. That
-step and everything after it run again, with new idempotency keys. --from work.end keeps
-every result and reruns only the recorded cause of the failure.` + withFilters,
+--from takes a step path such as order/charge, as shown by "{job} history". That step and
+everything after it run again, with new idempotency keys. --from work.end keeps every
+result and reruns only the recorded cause of the failure.` + withFilters,
 		Example: `  holdfast {job} continue invoice-17
   holdfast {job} continue invoice-17 --from draft --dry-run
   holdfast {job} continue order-17 --from order/charge
@@ -39,22 +38,22 @@ every result and reruns only the recorded cause of the failure.` + withFilters,
   holdfast {job} continue --status failed --kind invoice --spread 10m --reason "provider is back"`,
 	}
 	spec := &registry.BulkSpec{Action: registry.BulkContinue}
-	cmd.Flags().StringVar(&spec.From, "from", "", "forget the results, signals and answers from this `step` on, a path such as order/charge; work.end keeps them all")
+	cmd.Flags().StringVar(&spec.From, "from", "", "discard results, signals and answers from this `step` on, a path such as order/charge; work.end keeps them all")
 	return a.continues(n, cmd, spec)
 }
 
 func (a *app) jobRestart(n subject) *cobra.Command {
 	return a.continues(n, &cobra.Command{
 		Use:   "restart ID | FILTERS",
-		Short: "Run a {job} that did not succeed again from the top, under its id",
-		Long: `Begins the next life of a failed, cancelled or abandoned {job}, and keeps none of its
-results, signals and answers. Its children keep theirs.` + withFilters,
+		Short: "Rerun a failed {job} from the beginning, under the same ID",
+		Long: `Starts a new generation of a failed, canceled or abandoned {job} under the same ID, and
+discards all of its step results, signals and answers. Its children keep theirs.` + withFilters,
 		Example: "  holdfast {job} restart report-3\n  holdfast {job} restart --status failed --kind report --dry-run",
 	}, &registry.BulkSpec{Action: registry.BulkRestart})
 }
 
 func (a *app) continues(n subject, cmd *cobra.Command, spec *registry.BulkSpec) *cobra.Command {
-	cmd.Flags().BoolVar(&spec.IncludeOnce, "include-once", false, "also those that may start at most once")
+	cmd.Flags().BoolVar(&spec.IncludeOnce, "include-once", false, n.expand("include {jobs} that must start at most once"))
 	return a.repairs(n, cmd, spec, func(ctx context.Context, s server, id string, dryRun bool) error {
 		if !dryRun {
 			return a.showRecord(s.ContinueProcess(ctx, id, rules.ContinuationOf(*spec)))
@@ -63,26 +62,26 @@ func (a *app) continues(n subject, cmd *cobra.Command, spec *registry.BulkSpec) 
 		if err != nil {
 			return err
 		}
-		return a.emit(preview, func(t *table) { t.line(oneLine("nothing was changed. " + id + " would " + previewText(preview))) })
+		return a.emit(preview, func(t *table) { t.line(oneLine("dry run: " + id + " would " + previewText(preview))) })
 	})
 }
 
 func previewText(p registry.ContinuePreview) string {
-	parts := []string{"begin at the top"}
+	parts := []string{"start from the beginning"}
 	if len(p.Kept) > 0 {
 		parts[0] = "keep " + strings.Join(p.Kept, ", ")
 	}
 	if len(p.Forgotten) > 0 {
-		parts = append(parts, "forget "+strings.Join(p.Forgotten, ", "))
+		parts = append(parts, "discard "+strings.Join(p.Forgotten, ", "))
 	}
 	if p.Children > 0 {
-		parts = append(parts, fmt.Sprintf("take along %d of its children: %s", p.Children, strings.Join(p.ChildIDs, ", ")))
+		parts = append(parts, fmt.Sprintf("also continue %d of its children: %s", p.Children, strings.Join(p.ChildIDs, ", ")))
 	}
 	if len(p.Handled) > 0 {
-		parts = append(parts, "keep the failure of "+strings.Join(p.Handled, ", ")+", since it took a step behind that (--from forgets the step)")
+		parts = append(parts, "keep the failure of "+strings.Join(p.Handled, ", ")+", because it ran a later step (--from discards that step)")
 	}
 	if p.HandledBy != "" {
-		parts = append(parts, "but "+p.HandledBy+" has read its failure, and may have done the work in another way")
+		parts = append(parts, "but "+p.HandledBy+" has handled its failure and may have done the work another way")
 	}
 	return strings.Join(parts, "; ")
 }
@@ -90,10 +89,10 @@ func previewText(p registry.ContinuePreview) string {
 func (a *app) jobCancel(n subject) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "cancel ID | FILTERS",
-		Short: "Ask a {job} to stop",
-		Long: `Appends the event process.cancel_requested, which whoever runs the {job} is to
-look out for. What nobody runs ends with it as cancelled. The same reason twice is
-one event, another reason a second one.` + withFilters,
+		Short: "Request cancellation of a {job}",
+		Long: `Requests cancellation by appending the event process.cancel_requested, which the worker is
+expected to watch for. A {job} that no worker is running is canceled immediately. Repeating
+the command with the same reason is a no-op; a different reason appends another event.` + withFilters,
 		Example: "  holdfast {job} cancel hello --reason 'no longer needed'\n  holdfast {job} cancel --kind fax --dry-run",
 	}
 	spec := &registry.BulkSpec{Action: registry.BulkCancel}
@@ -110,48 +109,49 @@ func (a *app) jobRelease(n subject) *cobra.Command {
 	spec := &registry.BulkSpec{Action: registry.BulkRelease}
 	return a.repairs(n, &cobra.Command{
 		Use:   "release ID | FILTERS",
-		Short: "Make a {job} ready that is delayed or waits",
-		Long: `Ends the delay, backoff or parking of a {job}. A handler that still misses its signal, or
-the end of its sleep, waits again. Limits and pauses hold.` + withFilters,
+		Short: "Make a delayed or suspended {job} ready now",
+		Long: `Cuts short the delay, retry backoff or suspension of a {job}. If the handler is still waiting
+for a signal or a timer, the {job} is suspended again. Limits and pauses still apply.` + withFilters,
 		Example: "  holdfast {job} release mail-1\n  holdfast {job} release --kind invoice --code provider_down --spread 5m",
 	}, spec, func(ctx context.Context, s server, id string, _ bool) error {
 		if spec.Reason != "" {
-			return wrongUsage("--reason", "--reason is kept with a bulk only: leave it out for one %s", n.name)
+			return wrongUsage("--reason", "--reason is only recorded for bulk operations: omit it for a single %s", n.name)
 		}
 		return a.showRecord(s.UpdateProcess(ctx, id, registry.ProcessUpdate{NotBefore: new(registry.Moment)}))
 	})
 }
 
-// repairs gives a command the flags of a bulk. With an id it calls single.
+// repairs adds the flags for bulk operations to cmd. Given filters, the command starts or previews
+// a bulk operation; given an ID, it calls single.
 func (a *app) repairs(n subject, cmd *cobra.Command, spec *registry.BulkSpec, single func(ctx context.Context, s server, id string, dryRun bool) error) *cobra.Command {
 	var f filterFlags
 	var dryRun bool
-	flags, ofBulks := cmd.Flags(), pflag.NewFlagSet("", pflag.ContinueOnError)
-	f.bind(ofBulks, n)
-	bindMs(ofBulks, &spec.OverMs, "spread", 0, registry.MaxDelayMs*time.Millisecond, "with filters: spread the changes over this `time`, for example 10m")
-	addAlias(ofBulks, "over", "spread")
+	flags, bulkFlags := cmd.Flags(), pflag.NewFlagSet("", pflag.ContinueOnError)
+	f.bind(bulkFlags, n)
+	bindMs(bulkFlags, &spec.OverMs, "spread", 0, registry.MaxDelayMs*time.Millisecond, "with filters: spread the changes evenly over this `duration`, for example 10m")
+	addAlias(bulkFlags, "over", "spread")
 	if spec.Action.Continues() {
-		flags.BoolVar(&dryRun, "dry-run", false, "only tell what would happen")
+		flags.BoolVar(&dryRun, "dry-run", false, "show what would happen without changing anything")
 	} else {
-		ofBulks.BoolVar(&dryRun, "dry-run", false, "with filters: only tell what would happen")
-		ofBulks.BoolVar(&f.filter.Stuck, "stuck", false, "only those that need a look")
+		bulkFlags.BoolVar(&dryRun, "dry-run", false, "with filters: show what would happen without changing anything")
+		bulkFlags.BoolVar(&f.filter.Stuck, "stuck", false, n.expand("only {jobs} that need attention"))
 	}
-	flags.AddFlagSet(ofBulks)
-	flags.StringVar(&spec.Reason, "reason", "", "why, a `text`")
+	flags.AddFlagSet(bulkFlags)
+	flags.StringVar(&spec.Reason, "reason", "", "`reason` to record with the change")
 	cmd.Args = func(cmd *cobra.Command, args []string) error {
 		given := ""
-		ofBulks.VisitAll(func(flag *pflag.Flag) {
+		bulkFlags.VisitAll(func(flag *pflag.Flag) {
 			if flag.Changed {
 				given = "--" + flag.Name
 			}
 		})
 		switch {
 		case flags.Changed("from") && spec.From == "":
-			return wrongUsage("--from", "--from is empty: leave it out to keep all steps")
+			return wrongUsage("--from", "--from is empty: omit it to keep all steps")
 		case given == "":
 			return n.oneID()(cmd, args)
 		case len(args) > 0:
-			return wrongUsage(given, "%s is for all %s that match: give either an id or filters", given, n.plural)
+			return wrongUsage(given, "%s applies to all matching %s: pass either an ID or filters, not both", given, n.plural)
 		}
 		return f.checkGiven(cmd)
 	}
@@ -167,7 +167,7 @@ func (a *app) repairs(n subject, cmd *cobra.Command, spec *registry.BulkSpec, si
 			return err
 		}
 		return a.emit(bulk, func(t *table) {
-			t.line(fmt.Sprintf("bulk %d has begun. To follow it: %s bulk show %d --wait", bulk.ID, a.program, bulk.ID))
+			t.line(fmt.Sprintf("started bulk operation %d; to follow it: %s bulk show %d --wait", bulk.ID, a.program, bulk.ID))
 		})
 	})
 	return cmd
@@ -179,11 +179,11 @@ func (a *app) previewBulk(ctx context.Context, s server, spec registry.BulkSpec)
 		return err
 	}
 	return a.emit(p, func(t *table) {
-		t.line("nothing was changed. Without --dry-run: " + progressText(&registry.BulkRecord{
+		t.line("dry run, nothing was changed. Expected result: " + progressText(&registry.BulkRecord{
 			Action: spec.Action, Selected: p.Selected, Done: p.Selected - sumOf(p.Refused), Refused: p.Refused, Children: p.Children,
 		}))
 		if p.Busy > 0 {
-			t.line(fmt.Sprintf("%d of them first wait for the end of a lease", p.Busy))
+			t.line(fmt.Sprintf("%d of them must first wait for a lease to be released or to expire", p.Busy))
 		}
 		if len(p.Causes) > 0 {
 			t.row("COUNT", "KIND: CAUSE")
@@ -192,13 +192,4 @@ func (a *app) previewBulk(ctx context.Context, s server, spec registry.BulkSpec)
 			t.row(number(cause.Count), cause.Name)
 		}
 	})
-}
-
-// pastLifeText tells of an earlier life in one line.
-func pastLifeText(life registry.PastLife) string {
-	text := strings.TrimSpace(life.State.String()+" "+life.Code) + " at " + atTime(life.EndedAtMs) + "; continued by " + authorText(life.By)
-	if life.Bulk > 0 {
-		text += " in bulk " + number(life.Bulk)
-	}
-	return strings.TrimSuffix(text+": "+life.Reason, ": ")
 }

@@ -35,7 +35,7 @@ func (d *desk) record(id string, entries ...journal.Entry) {
 	}
 }
 
-// sees fails unless the output of a command has each text. Runs of spaces count as one.
+// sees fails unless the output of a command contains every text. Runs of spaces count as one.
 func (d *desk) sees(command string, texts ...string) string {
 	d.t.Helper()
 	output := d.must(strings.Fields(command)...)
@@ -101,7 +101,7 @@ func TestHistoryAsJSONIsReadBackUnchanged(t *testing.T) {
 	}
 }
 
-// meddler calls a function after each read of events.
+// meddler calls a function after each read of events, to simulate concurrent writes.
 type meddler struct {
 	registry.Registry
 	after func()
@@ -162,11 +162,11 @@ func TestAJobThatRetriesAStepShowsAsFailing(t *testing.T) {
 	const failure = "order/charge, attempt 2: bank_down: no route"
 	output := d.sees("process get p", "failing step 1970-01-01 00:16:40.001 UTC "+failure,
 		"backing off until 1970-01-01 00:17:40.002 UTC, to retry order/charge", "warning the step audit is no longer called")
-	if strings.Contains(output, "parked for") {
+	if strings.Contains(output, "suspended for") {
 		t.Errorf("a backoff reads as a wait:\n%s", output)
 	}
 	for _, filter := range []string{"--stuck", "--code bank_down"} {
-		if output := d.sees("process list "+filter, "FAILING STEP", "the retry of order/charge at", failure); strings.Contains(output, "healthy") {
+		if output := d.sees("process list "+filter, "FAILING STEP", "retry of order/charge at", failure); strings.Contains(output, "healthy") {
 			t.Errorf("%s lists a healthy job:\n%s", filter, output)
 		}
 	}

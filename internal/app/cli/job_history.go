@@ -17,9 +17,9 @@ func (a *app) jobHistory(n subject) *cobra.Command {
 	return &cobra.Command{
 		Use:   "history ID",
 		Short: "Show or export the journal of a {job}",
-		Long: `Shows the journal of a {job}, oldest entry first: the results, retries and failures of its
-steps, and its timers, signals and questions. Long values are cut. After a continue it
-shows the {job}'s current life, with the entries that were kept.
+		Long: `Prints the journal of a {job}, oldest entry first: step results, retries and failures, timers,
+signals and questions. Long values are truncated. After a continue it shows the current
+generation, including the entries that were carried over.
 
 With --output json it prints {"record": ..., "events": [...]} with every event in full.
 worktest.Replay runs new code against such a file. The file contains the {job}'s input
@@ -40,9 +40,9 @@ and all step results, so check it for secrets before you commit it.`,
 // maxHistoryReads bounds how often readHistory catches up with a job that keeps changing.
 const maxHistoryReads = 5
 
-// readHistory returns a record with all events of the same life. No call reads both at once, so it
-// reads the record before and after the events, until it is unchanged. For a job that never holds
-// still, the events may be newer than the record, but never older.
+// readHistory returns a record together with all events of the same generation. No call reads both
+// atomically, so it reads the record before and after the events until it is unchanged. If the job
+// keeps changing, the events may be newer than the record, but never older.
 func readHistory(ctx context.Context, r registry.Registry, id string) (journal.History, error) {
 	record, err := r.GetProcess(ctx, id)
 	if err != nil {
@@ -68,10 +68,10 @@ func readHistory(ctx context.Context, r registry.Registry, id string) (journal.H
 		record = after
 	}
 	return journal.History{}, registry.Errorf(registry.CodeOverloaded, registry.Fields{},
-		"`%s` was continued or registered again while its history was read", id)
+		"`%s` was continued or registered again while its history was being read", id)
 }
 
-// The widths in bytes at which the table cuts user text.
+// Widths in bytes at which tables truncate user-supplied text.
 const (
 	maxNameBytes   = 80
 	maxDetailBytes = 120
@@ -100,8 +100,8 @@ func historyRows(t *table, history *journal.History) {
 	}
 }
 
-// lineDetail joins the facts that a line has. It names no kind but those whose facts need a label,
-// so that it also shows the entries of a newer worker.
+// lineDetail formats the fields that are set in a journal line. It depends on the kind only to
+// choose labels, so that it also displays entries written by a newer worker.
 func lineDetail(line *journal.Line) string {
 	var parts []string
 	add := func(has bool, text string) {
@@ -141,7 +141,7 @@ func codeAndMessage(code, message string) string {
 	return code + ": " + message
 }
 
-// shorten cuts a text to a number of bytes, and marks the cut.
+// shorten truncates text to limit bytes and appends an ellipsis if it did.
 func shorten(text string, limit int) string {
 	if len(text) <= limit {
 		return text

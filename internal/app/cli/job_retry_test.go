@@ -7,8 +7,7 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// TestWhatAnOperatorDoesAtNight looks for what is stuck, takes a lease away and
-// has things run again.
+// TestWhatAnOperatorDoesAtNight lists stuck processes, force-releases a lease and retries.
 func TestWhatAnOperatorDoesAtNight(t *testing.T) {
 	d := newDesk(t)
 	d.register("fine")
@@ -79,7 +78,7 @@ func TestRetryTwiceIsOneProcess(t *testing.T) {
 	if again := retry("p"); again.ID != second.ID {
 		t.Errorf("%s has succeeded, and a retry shows %s", second.ID, again.ID)
 	}
-	// What has succeeded is run again each time.
+	// A successful process is copied on every retry.
 	if one, two := retry(second.ID), retry(second.ID); one.ID == two.ID || one.ID == second.ID {
 		t.Errorf("a completed process was run again as %s and %s", one.ID, two.ID)
 	}

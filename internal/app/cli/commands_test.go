@@ -306,7 +306,7 @@ func TestMistypedJSONIsRefused(t *testing.T) {
 	}
 	d.must("process", "register", "--id", "p", "--disposition", "rerunnable", "--input", `{"type":"external","metadata":{"metdata":null,"n":[1]}}`)
 	got := d.run("process", "register", "--id", "p", "--disposition", "owner_bound", "--input", `{"type":"external","metadata":{"metdata":null,"n":[2]}}`)
-	if got.code != exitError || !strings.Contains(got.stderr, "with another disposition, input.metadata.n[0]") {
+	if got.code != exitError || !strings.Contains(got.stderr, "with a different disposition, input.metadata.n[0]") {
 		t.Errorf("exit code %d, %s", got.code, got.stderr)
 	}
 	if got := d.run("lease", "get", "typo"); got.code != exitError || !strings.Contains(got.stderr, "unknown process") {

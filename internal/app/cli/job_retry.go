@@ -18,21 +18,21 @@ func (a *app) jobRetry(n subject) *cobra.Command {
 	var another bool
 	cmd := &cobra.Command{
 		Use:   "retry ID",
-		Short: "Run a {job} again now",
-		Long: `Makes a {job} ready that waits for its next attempt, or for anything else. One that
-has ended stays ended: then this registers a new one with the same input, caused by
-the old one, and shows that.
+		Short: "Retry a waiting {job} now, or rerun a finished one under a new ID",
+		Long: `If the {job} is waiting, for its next attempt or anything else, makes it ready now. If it has
+finished, registers a copy with the same input and a new ID, caused by the original, and
+prints the copy.
 
-What did not succeed is run again once: while the new {job} runs, and when it has
-succeeded, a repeated retry shows it. --again starts another one. What has succeeded
-is run again each time.
+Retrying an unsuccessful {job} is idempotent: while the copy is running, and after it has
+succeeded, repeating the command prints that copy. --again starts another one. A successful
+{job} is copied every time.
 
-The new {job} does every step again, under another id. "{job} continue" keeps the id
-and the results of steps, so that nothing is paid twice.`,
+The copy runs every step again. To avoid repeating side effects, use "{job} continue",
+which keeps the ID and the step results.`,
 		Example: "  holdfast {job} retry mail-1\n  holdfast {job} retry mail-1 --output json",
 		Args:    n.oneID(),
 	}
-	cmd.Flags().BoolVar(&another, "again", false, "start another one, whatever became of earlier retries")
+	cmd.Flags().BoolVar(&another, "again", false, "start another copy, regardless of earlier retries")
 	cmd.RunE = a.calls(func(ctx context.Context, s server, args []string) error {
 		record, err := s.UpdateProcess(ctx, args[0], registry.ProcessUpdate{NotBefore: &registry.Moment{}})
 		if registry.CodeOf(err) != registry.CodeTerminal {
@@ -47,20 +47,20 @@ and the results of steps, so that nothing is paid twice.`,
 		}
 		if earlier != nil {
 			if a.output == outputText {
-				fmt.Fprintf(a.stderr, "%s was run again already, as this %s; --again starts another one\n", record.ID, n.name)
+				fmt.Fprintf(a.stderr, "%s was already retried as this %s; use --again to start another copy\n", record.ID, n.name)
 			}
 			return a.showRecord(*earlier, nil)
 		}
 		if preview, err := s.PreviewContinue(ctx, record.ID, registry.Continuation{}); err == nil && a.output == outputText {
-			fmt.Fprintln(a.stderr, oneLine(fmt.Sprintf("this copy does every step again, under another id. %s %s continue %s would keep the id, and %s", a.program, n.name, record.ID, previewText(preview))))
+			fmt.Fprintln(a.stderr, oneLine(fmt.Sprintf("this copy reruns every step under a new ID; %s %s continue %s would keep the ID and %s", a.program, n.name, record.ID, previewText(preview))))
 		}
 		return a.showRecord(s.RegisterProcess(ctx, next))
 	})
 	return cmd
 }
 
-// nextRetry returns how to run an ended process again, or an earlier retry that makes this
-// needless. Two callers at the same time get the same id, and so one process.
+// nextRetry returns the registration for a copy of a finished process, or an earlier retry that
+// makes a new one unnecessary. Concurrent callers derive the same ID and so create only one copy.
 func nextRetry(ctx context.Context, s server, ended registry.ProcessRecord, another bool) (next registry.ProcessRegistration, earlier *registry.ProcessRecord, err error) {
 	next = ended.ProcessRegistration
 	next.EventTypes = rules.DeclaredEventTypes(next.EventTypes)
@@ -70,7 +70,7 @@ func nextRetry(ctx context.Context, s server, ended registry.ProcessRecord, anot
 		next.ID += "-" + random
 		return next, nil, nil
 	}
-	// The retry of a retry is one of the first process.
+	// A retry of a retry counts as a retry of the original process.
 	if cause := ended.Provenance.CausedBy; cause != nil && cause.Kind == registry.CausalProcess && strings.HasPrefix(ended.ID, cause.ProcessID+rules.RetryMark) {
 		next.Provenance.CausedBy = cause
 	}
@@ -79,7 +79,7 @@ func nextRetry(ctx context.Context, s server, ended registry.ProcessRecord, anot
 	if another {
 		return next, nil, nil
 	}
-	// An earlier process of the same id may be pruned, and its retries still be there.
+	// Retries of an earlier, pruned process with the same ID may still exist.
 	life := ended.Life
 	if first != ended.ID {
 		record, err := s.GetProcess(ctx, first)
@@ -99,47 +99,10 @@ func nextRetry(ctx context.Context, s server, ended registry.ProcessRecord, anot
 		if state := record.Status.State; record.Life > life && (state == registry.StateRunning || state == registry.StateCompleted) {
 			return next, &record, nil
 		}
-		// Earlier ones may be pruned, so the greatest number counts.
+		// Earlier retries may have been pruned, so continue from the highest number.
 		n, _ := strconv.ParseUint(strings.TrimPrefix(record.ID, first+rules.RetryMark), 10, 32)
 		count = max(count, n)
 	}
 	next.ID = first + rules.RetryMark + number(count+1)
 	return next, nil, nil
-}
-
-func (a *app) leaseList() *cobra.Command {
-	return &cobra.Command{
-		Use:     "list",
-		Short:   "List who runs what now",
-		Long:    "Lists the leases that have not ended, with their owners, by process id. It asks for the lease of each running process, so it takes a moment where there are many.",
-		Example: "  holdfast lease list\n  holdfast lease list --output json",
-		Args:    cobra.NoArgs,
-		RunE: a.calls(func(ctx context.Context, s server, _ []string) error {
-			var answer registry.AnswerInfo
-			ctx = registry.WithAnswerInfo(ctx, &answer)
-			leases := []registry.ProcessLease{}
-			for record, err := range registry.Each(ctx, s.ListNonTerminal) {
-				if err != nil {
-					return err
-				}
-				lease, err := s.GetProcessLease(ctx, record.ID)
-				if err != nil {
-					return err
-				}
-				if lease != nil && lease.ExpiresAtMs > answer.ClockMs {
-					leases = append(leases, *lease)
-				}
-			}
-			return a.emit(leases, func(t *table) {
-				if len(leases) == 0 {
-					t.line("no leases")
-					return
-				}
-				t.row("PROCESS", "OWNER", "FENCING TOKEN", "SINCE", "ENDS IN")
-				for _, l := range leases {
-					t.row(l.ProcessID, l.Owner.OwnerID, number(l.FencingToken), since(l.ClaimedAtMs, answer.ClockMs)+" ago", since(answer.ClockMs, l.ExpiresAtMs))
-				}
-			})
-		}),
-	}
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// refuseFlag says what is wrong with a flag on the command line.
+// refuseFlag rewrites pflag's parse errors as usage errors with a suggestion.
 func refuseFlag(cmd *cobra.Command, err error) error {
 	var invalid *pflag.InvalidValueError
 	var unknown *pflag.NotExistError
@@ -24,7 +24,7 @@ func refuseFlag(cmd *cobra.Command, err error) error {
 		_, usage := pflag.UnquoteUsage(empty.GetFlag())
 		return wrongUsage(flag, "%s needs a value: %s", flag, usage)
 	case errors.As(err, &unknown) && cmd.HasSubCommands() && cmd.Flags().NArg() > 0:
-		// The flag is one of a command that was misspelt.
+		// The flag probably belongs to a misspelled subcommand, so report that instead.
 		if refused := cmd.ValidateArgs(cmd.Flags().Args()); refused != nil {
 			return refused
 		}
@@ -38,9 +38,9 @@ func refuseFlag(cmd *cobra.Command, err error) error {
 	return err
 }
 
-// similarFlags returns the flags that were probably meant by another name.
+// similarFlags returns the flags whose name or alias resembles name.
 func similarFlags(cmd *cobra.Command, name string) []string {
-	// cobra compares names of commands only.
+	// cobra's suggestion logic only works on commands, so wrap each flag in one.
 	names := &cobra.Command{SuggestionsMinimumDistance: 2}
 	canonical := make(map[string]string)
 	add := func(flag *pflag.Flag) {
@@ -58,24 +58,23 @@ func similarFlags(cmd *cobra.Command, name string) []string {
 	return similar
 }
 
-// groupRefusals are cobra's texts about flags that belong together or exclude each other,
-// and ours.
+// groupRefusals maps cobra's errors about flag groups to clearer messages.
 var groupRefusals = []struct {
 	cobra *regexp.Regexp
 	ours  string
 }{
-	{regexp.MustCompile(`^if any flags in the group \[(.*)\] are set they must all be set; missing`), "%s go together: give all of them, or none"},
-	{regexp.MustCompile(`^at least one of the flags in the group \[(.*)\] is required`), "one of %s is needed"},
-	{regexp.MustCompile(`^if any flags in the group .* none of the others can be; \[(.*)\] were all set`), "%s exclude each other: give one of them"},
+	{regexp.MustCompile(`^if any flags in the group \[(.*)\] are set they must all be set; missing`), "%s must be given together"},
+	{regexp.MustCompile(`^at least one of the flags in the group \[(.*)\] is required`), "one of %s is required"},
+	{regexp.MustCompile(`^if any flags in the group .* none of the others can be; \[(.*)\] were all set`), "%s are mutually exclusive"},
 }
 
-// refuseUsage words what cobra refuses before a command starts. Its refusals have no
-// types.
+// refuseUsage rewrites the errors that cobra returns before a command runs. They are untyped, so it
+// has to match their text.
 func refuseUsage(cmd *cobra.Command, err error) *usageError {
 	text := strings.TrimSpace(err.Error())
 	args := cmd.Flags().Args()
 	if len(args) > 0 && cobra.NoArgs(cmd, args).Error() == text && !cmd.HasSubCommands() {
-		return wrongUsage("", "%s takes no argument, but got %q: names of flags begin with --, and a value with blanks is in quotes", cmd.CommandPath(), args[0])
+		return wrongUsage("", "%s takes no argument, but got %q: flags start with --, and values with spaces must be quoted", cmd.CommandPath(), args[0])
 	}
 	if missing := missingFlags(cmd); len(missing) > 0 && strings.HasPrefix(text, "required flag") {
 		return wrongUsage(missing[0], "%s needs %s: %s", cmd.CommandPath(), listed(missing), cmd.UseLine())
@@ -98,7 +97,7 @@ func missingFlags(cmd *cobra.Command) []string {
 	return missing
 }
 
-// listed writes "a, b and c".
+// listed joins words as in "a, b and c".
 func listed(words []string) string {
 	last := len(words) - 1
 	if last < 1 {

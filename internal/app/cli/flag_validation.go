@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// The types of flags, as pflag calls them.
+// Flag types, as named by [pflag.Value.Type].
 const (
 	kindText     = "string"
 	kindTexts    = "stringArray"
@@ -24,14 +24,14 @@ const (
 	kindBytes    = "bytes"
 )
 
-// refuseValue says how a flag, a variable or a key of the file is written whose value
-// was refused.
+// refuseValue turns a parse error into a message that describes the expected syntax. It serves
+// flags, environment variables and configuration keys alike.
 func refuseValue(flag *pflag.Flag, text string, refusal error) error {
 	switch flag.Value.Type() {
 	case kindBool:
 		return errors.New(strconv.Quote(text) + " is neither true nor false")
 	case kindNumber, kindSmall, kindCount, kindNatural:
-		return errors.New(strconv.Quote(text) + " is not a whole number, or too large")
+		return errors.New(strconv.Quote(text) + " is not a whole number, or is out of range")
 	case kindRate:
 		return errors.New(strconv.Quote(text) + " is not a number")
 	case kindDuration:
@@ -43,7 +43,7 @@ func refuseValue(flag *pflag.Flag, text string, refusal error) error {
 	return refusal
 }
 
-// timeWords are units that people write and Go does not read.
+// timeWords lists common unit names that [time.ParseDuration] does not accept.
 var timeWords = []struct {
 	word string
 	unit string
@@ -53,7 +53,7 @@ var timeWords = []struct {
 	{"milliseconds", "ms", 1}, {"msecs", "ms", 1}, {"days", "h", 24}, {"weeks", "h", 7 * 24}, {"years", "h", 365 * 24},
 }
 
-// suggestDuration returns the duration that was probably meant, or examples.
+// suggestDuration returns the duration that was probably intended, or a few examples.
 func suggestDuration(text string) string {
 	text = strings.ToLower(strings.Join(strings.Fields(text), ""))
 	if _, err := time.ParseDuration(text); err == nil {
@@ -73,12 +73,13 @@ func suggestDuration(text string) string {
 	return "500ms, 30s, 15m or 24h"
 }
 
-// checkFolders refuses ~ in the flags that name folders. Only a shell replaces it, and not
-// in --flag=~/x: a command would make a folder with that name.
+// checkFolders rejects a leading ~ in directory flags, which it recognizes by the placeholder in
+// their usage. Only a shell expands ~, and not in --flag=~/x, so the command would create a
+// directory named "~".
 func (a *app) checkFolders(flags *pflag.FlagSet) (refusal error) {
 	flags.VisitAll(func(flag *pflag.Flag) {
 		if kind, _ := pflag.UnquoteUsage(flag); slices.Contains([]string{"directory", "dir", "folder"}, kind) && strings.HasPrefix(flag.Value.String(), "~") {
-			refusal = a.blame(wrongUsage("--"+flag.Name, "--%s %s: ~ is not replaced here, write the whole path", flag.Name, flag.Value))
+			refusal = a.blame(wrongUsage("--"+flag.Name, "--%s %s: ~ is not expanded here; use the full path", flag.Name, flag.Value))
 		}
 	})
 	return refusal

@@ -8,8 +8,7 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// shown runs a command that shows a record, and checks that it is the stored
-// one.
+// shown runs a command that prints a record, and checks that it equals the stored one.
 func (d *desk) shown(args ...string) registry.ProcessRecord {
 	d.t.Helper()
 	text := d.must(append(args, "--output", "json")...)
@@ -88,7 +87,7 @@ func TestAbandonRequestCommand(t *testing.T) {
 	if request == nil || request.RequestedBy != "operator" || request.RequestedAtMs != 77 || *request.Reason != "host is gone" {
 		t.Errorf("request %+v", request)
 	}
-	// The first one stays.
+	// The first request is kept.
 	if record = d.shown("process", "abandon-request", "p", "--by", "somebody else"); record.AbandonRequest.RequestedBy != "operator" {
 		t.Errorf("request %+v", record.AbandonRequest)
 	}
@@ -125,7 +124,7 @@ func TestExternalRefCommand(t *testing.T) {
 func TestRecentAndCountedEvents(t *testing.T) {
 	d := newDesk(t)
 	d.register("p")
-	d.claim("p", "a") // or the request to cancel would end it
+	d.claim("p", "a") // otherwise the cancellation request would finish it
 	for range 12 {
 		d.must("event", "append", "p", "--type", "progress", "--payload", "1")
 	}

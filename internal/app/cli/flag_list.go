@@ -11,11 +11,11 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 )
 
-// list is the value of a flag with commas between its members; quotes keep a comma in a
-// member. Lists of pflag keep the blanks around a member, and end with the first line.
+// list is a [pflag.Value] for comma-separated lists; an item that contains a comma must be quoted.
+// Unlike pflag's own slices, it trims whitespace around items and reads past the first line.
 type list struct {
 	members *[]string
-	// given: the members are no longer the default, and more are added to them.
+	// given is set once the default has been replaced. Further values are appended.
 	given bool
 }
 
@@ -34,7 +34,7 @@ func (l *list) Set(text string) error {
 	}
 	members := rules.Members(slices.Concat(lines...))
 	if text != "" && len(members) == 0 {
-		// For some flags an empty list means all, which nobody asks for by a comma.
+		// For some flags an empty list means "all", which a stray comma must not select.
 		return errors.New("the list is empty")
 	}
 	if l.given {
@@ -51,5 +51,5 @@ func (l *list) String() string {
 	return "[" + strings.Join(*l.members, ",") + "]"
 }
 
-// Type is the name that pflag has for such flags.
+// Type returns pflag's name for string slices.
 func (l *list) Type() string { return "stringSlice" }

@@ -1,0 +1,68 @@
+package cli
+
+import (
+	"reflect"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// filterFlags holds the filters shared by list, prune and the bulk operations.
+type filterFlags struct {
+	filter            registry.ProcessListFilter
+	labels            map[string]string
+	registered, ended time.Duration
+}
+
+func (f *filterFlags) bind(flags *pflag.FlagSet, n subject) {
+	bindWord(flags, &f.filter.Status, "status", "filter by `status`: any, running, completed, failed, cancelled or abandoned")
+	flags.StringVar(&f.filter.Kind, "kind", "", "filter by `kind`")
+	flags.StringToStringVar(&f.labels, "label", nil, "filter by label, as `KEY=VALUE`; may be repeated")
+	flags.StringVar(&f.filter.IDPrefix, "id-prefix", "", "filter by ID `prefix`")
+	flags.StringVar(&f.filter.Owner, "owner", "", "filter by the `id` of the current lease owner")
+	flags.StringVar(&f.filter.CausedBy, "caused-by", "", n.expand("filter by the `id` of the parent {job}"))
+	flags.StringVar(&f.filter.Code, "code", "", "filter by error `code`: of the final failure or, if unfinished, of the last failed attempt or step")
+	flags.DurationVar(&f.registered, "registered-within", 0, "filter by registration within the last `duration`, for example 24h")
+	flags.DurationVar(&f.ended, "ended-within", 0, "filter by finish time within the last `duration`; needs a --status other than running")
+}
+
+// checkGiven rejects a filter with an empty value, as left by an unset shell variable, because it
+// would match everything.
+func (f *filterFlags) checkGiven(cmd *cobra.Command) (err error) {
+	if f.registered < 0 || f.ended < 0 {
+		return wrongUsage("--ended-within", "--ended-within and --registered-within count back from now: use a positive duration, such as 2h")
+	}
+	filters := pflag.NewFlagSet("", pflag.ContinueOnError)
+	(&filterFlags{}).bind(filters, processSubject)
+	cmd.Flags().Visit(func(given *pflag.Flag) {
+		if known := filters.Lookup(given.Name); known != nil && given.Value.String() == known.DefValue {
+			err = wrongUsage("--"+given.Name, "--%s is empty: omit it to select all", given.Name)
+		}
+	})
+	return err
+}
+
+// selectsAll reports whether filter matches every finished process.
+func selectsAll(filter *registry.ProcessListFilter) bool {
+	return reflect.DeepEqual(*filter, registry.ProcessListFilter{Status: registry.StatusAny})
+}
+
+func (f *filterFlags) read() registry.ProcessListFilter {
+	filter := f.filter
+	ago := func(d time.Duration) uint64 {
+		if d <= 0 {
+			return 0
+		}
+		return uint64(max(1, time.Now().Add(-d).UnixMilli()))
+	}
+	filter.RegisteredSinceMs, filter.EndedSinceMs = ago(f.registered), ago(f.ended)
+	for key, value := range f.labels {
+		// pflag keeps whitespace after a comma.
+		filter.Labels = append(filter.Labels, registry.Label{Key: strings.TrimSpace(key), Value: strings.TrimSpace(value)})
+	}
+	return filter
+}

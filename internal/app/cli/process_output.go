@@ -1,0 +1,186 @@
+package cli
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+func (a *app) showRecord(r registry.ProcessRecord, err error) error {
+	if err != nil {
+		return err
+	}
+	return a.emit(r, func(t *table) {
+		t.row("id", r.ID)
+		t.row("status", r.Status.State.String())
+		t.row("kind", r.Identity.Kind)
+		if r.Identity.Label != nil {
+			t.row("label", *r.Identity.Label)
+		}
+		t.row("disposition", r.Disposition.String())
+		if r.Fencing == registry.FencingRequired {
+			t.row("fencing", r.Fencing.String())
+		}
+		t.row("input", jsonText(r.Input))
+		t.fact("event types", declaredTypes(r.EventTypes))
+		if r.EnvRef != nil {
+			t.row("env ref", *r.EnvRef)
+		}
+		if r.WakeTarget != nil {
+			t.row("wake target", r.WakeTarget.ScopeID())
+		}
+		t.fact("created", atTime(r.CreatedAtMs))
+		t.fact("updated", atTime(r.UpdatedAtMs))
+		if r.EndedAtMs > 0 {
+			t.row("finished", atTime(r.EndedAtMs))
+		}
+		if r.FirstStarted != nil {
+			t.row("started", atTime(r.FirstStarted.StartedAtMs)+" by "+ownerText(r.FirstStarted.Owner))
+		}
+		if r.Wait != nil {
+			t.row("waiting for", r.Wait.Kind.String()+" "+r.Wait.Name)
+		}
+		runsRows(t, &r)
+		for _, life := range r.PastLives {
+			t.row("past generation", pastLifeText(life))
+		}
+		if request := r.AbandonRequest; request != nil {
+			t.row("abandon request", atTime(request.RequestedAtMs)+" by "+request.RequestedBy)
+		}
+		if r.ExternalRef != nil {
+			t.row("external ref", r.ExternalRef.Backend+" "+r.ExternalRef.ID)
+		}
+		if r.Status.AwaitOutput != nil {
+			t.row("output", jsonText(*r.Status.AwaitOutput))
+		}
+	})
+}
+
+// runsRows prints the policy, attempts, failures and waits of a process.
+func runsRows(t *table, r *registry.ProcessRecord) {
+	if text := jsonText(r.Policy); text != "{}" {
+		t.row("policy", text)
+	}
+	t.fact("limit keys", strings.Join(r.LimitKeys, ", "))
+	t.fact("throttled by", strings.Join(r.HeldBackBy, ", "))
+	if r.Runs.Attempts > 0 {
+		t.row("attempts", number(r.Runs.Attempts))
+	}
+	if failure := r.Runs.LastFailure; failure != nil {
+		t.row("failures", number(r.Runs.Failures))
+		text := atTime(failure.AtMs) + " " + failure.Code
+		if failure.Message != "" {
+			text += ": " + failure.Message
+		}
+		t.row("last failure", text)
+	}
+	for _, step := range r.Runs.FailingSteps {
+		t.row("failing step", fmt.Sprintf("%s %s, attempt %d: %s", atTime(step.AtMs), step.Step, step.Attempts, codeAndMessage(step.Code, step.Message)))
+	}
+	if step, ok := stepInBackoff(&r.Runs); ok {
+		t.row("backing off", "until "+atTime(r.Runs.NotBeforeMs)+", to retry "+step)
+	} else if r.Runs.NotBeforeMs > 0 {
+		t.row("not before", atTime(r.Runs.NotBeforeMs))
+	}
+	// For a job that waits only for a timer, the row above says it all.
+	if p := r.Runs.Parked; p != nil && (len(p.EventTypes) > 0 || p.ProcessID != "" || r.Runs.NotBeforeMs == 0) {
+		t.row("suspended for", jsonText(*p))
+	}
+	for _, warning := range r.Runs.Warnings {
+		t.row("warning", warning)
+	}
+}
+
+// pastLifeText summarizes a past generation in one line.
+func pastLifeText(life registry.PastLife) string {
+	text := strings.TrimSpace(life.State.String()+" "+life.Code) + " at " + atTime(life.EndedAtMs) + "; continued by " + authorText(life.By)
+	if life.Bulk > 0 {
+		text += " in bulk operation " + number(life.Bulk)
+	}
+	return strings.TrimSuffix(text+": "+life.Reason, ": ")
+}
+
+// declaredTypes lists the custom event types, omitting the core types that every process has.
+func declaredTypes(types []registry.ProcessEventType) string {
+	var names []string
+	for _, t := range types {
+		if _, core := rules.CoreEventType(t.Name); !core {
+			names = append(names, t.Name)
+		}
+	}
+	return strings.Join(names, ", ")
+}
+
+func (a *app) showRecords(n subject, records []registry.ProcessRecord, nowMs uint64) error {
+	return a.emit(records, func(t *table) {
+		if len(records) == 0 {
+			t.line(n.expand("no {jobs} match"))
+			return
+		}
+		// The last column is wide, so omit it when it would be empty.
+		header := []string{"ID", "KIND", "STATUS", "ATTEMPTS", "FAILED", "WAITS FOR", "AGE", "UPDATED", "FAILING STEP"}
+		if !slices.ContainsFunc(records, func(r registry.ProcessRecord) bool { return len(r.Runs.FailingSteps) > 0 }) {
+			header = header[:len(header)-1]
+		}
+		t.row(header...)
+		for _, r := range records {
+			cells := []string{r.ID, r.Identity.Kind, r.Status.State.String(), number(r.Runs.Attempts), number(r.Runs.Failures), waitsFor(&r),
+				since(r.CreatedAtMs, nowMs), since(r.UpdatedAtMs, nowMs) + " ago", failingStepCell(r.Runs.FailingSteps)}
+			t.row(cells[:len(header)]...)
+		}
+	})
+}
+
+// failingStepCell describes the newest failing step, or returns "-".
+func failingStepCell(steps []registry.StepFailure) string {
+	if len(steps) == 0 {
+		return "-"
+	}
+	newest := steps[len(steps)-1]
+	text := fmt.Sprintf("%s, attempt %d: %s", shorten(newest.Step, maxNameBytes), newest.Attempts, errorText(newest.Code, newest.Message))
+	if len(steps) > 1 {
+		text += fmt.Sprintf(" (and %d more)", len(steps)-1)
+	}
+	return text
+}
+
+// stepInBackoff returns the newest failing step of a job that is suspended until a retry time.
+func stepInBackoff(runs *registry.ProcessRuns) (step string, ok bool) {
+	if runs.Parked == nil || runs.NotBeforeMs == 0 || len(runs.FailingSteps) == 0 {
+		return "", false
+	}
+	return runs.FailingSteps[len(runs.FailingSteps)-1].Step, true
+}
+
+// since formats the time between two timestamps of the cluster clock.
+func since(thenMs, nowMs uint64) string {
+	return (time.Duration(nowMs-min(nowMs, thenMs)) * time.Millisecond).Round(time.Second).String()
+}
+
+// waitsFor describes what a process is waiting for, or returns "-".
+func waitsFor(r *registry.ProcessRecord) string {
+	runs := &r.Runs
+	var things []string
+	for _, key := range r.HeldBackBy {
+		things = append(things, "limit "+key)
+	}
+	if p := runs.Parked; p != nil {
+		things = append(things, p.EventTypes...)
+		if p.ProcessID != "" {
+			things = append(things, "completion of "+p.ProcessID)
+		}
+	}
+	if step, ok := stepInBackoff(runs); ok {
+		things = append(things, "retry of "+shorten(step, maxNameBytes)+" at "+atTime(runs.NotBeforeMs))
+	} else if runs.NotBeforeMs > 0 {
+		things = append(things, atTime(runs.NotBeforeMs))
+	}
+	if len(things) == 0 {
+		return "-"
+	}
+	return strings.Join(things, ", ")
+}
