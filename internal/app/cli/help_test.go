@@ -1,0 +1,58 @@
+package cli
+
+import (
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+)
+
+// TestTheRootHelpAndTheReferenceHaveTheSameGroups also catches a command without a group, which the
+// root help would omit.
+func TestTheRootHelpAndTheReferenceHaveTheSameGroups(t *testing.T) {
+	help, page := newDesk(t).must("--help"), readReference(t)
+	for _, cmd := range Commands().Commands() {
+		if !strings.Contains(between(help, "\n"+cmd.GroupID+":", "\n\n"), "\n  "+cmd.Name()+" ") {
+			t.Errorf("the root help does not list %s under %q", cmd.Name(), cmd.GroupID)
+		}
+		if !strings.Contains(between(page, "\n### "+cmd.GroupID+"\n", "\n#"), "\n| `"+cmd.Name()+"` |") {
+			t.Errorf("the reference does not list %s under %q", cmd.Name(), cmd.GroupID)
+		}
+	}
+}
+
+func TestEveryAliasIsDocumented(t *testing.T) {
+	aliases := between(readReference(t), "\n## Aliases\n", "\n#")
+	var walk func(cmd *cobra.Command)
+	walk = func(cmd *cobra.Command) {
+		if cmd.Hidden && !strings.Contains(aliases, cmd.Name()+"` |") {
+			t.Errorf("the reference does not list %s as an alias", cmd.CommandPath())
+		}
+		cmd.LocalFlags().VisitAll(func(flag *pflag.Flag) {
+			if canonicalName(flag) != flag.Name && !strings.Contains(aliases, "| `--"+flag.Name+"` |") {
+				t.Errorf("the reference does not list %s --%s as an alias", cmd.CommandPath(), flag.Name)
+			}
+		})
+		for _, child := range cmd.Commands() {
+			walk(child)
+		}
+	}
+	walk(Commands())
+}
+
+func readReference(t *testing.T) string {
+	page, err := os.ReadFile("../../../docs/reference/cli.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(page)
+}
+
+// between returns the text from the first start to the next end, or "" if start is missing.
+func between(text, start, end string) string {
+	_, text, _ = strings.Cut(text, start)
+	text, _, _ = strings.Cut(text, end)
+	return text
+}
