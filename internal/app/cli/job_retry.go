@@ -1,0 +1,108 @@
+package cli
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+func (a *app) jobRetry(n subject) *cobra.Command {
+	var another bool
+	cmd := &cobra.Command{
+		Use:   "retry ID",
+		Short: "Retry a waiting {job} now, or rerun a finished one under a new ID",
+		Long: `If the {job} is waiting, for its next attempt or anything else, makes it ready now. If it has
+finished, registers a copy with the same input and a new ID, caused by the original, and
+prints the copy.
+
+Retrying an unsuccessful {job} is idempotent: while the copy is running, and after it has
+succeeded, repeating the command prints that copy. --again starts another one. A successful
+{job} is copied every time.
+
+The copy runs every step again. To avoid repeating side effects, use "{job} continue",
+which keeps the ID and the step results.`,
+		Example: "  holdfast {job} retry mail-1\n  holdfast {job} retry mail-1 --output json",
+		Args:    n.oneID(),
+	}
+	cmd.Flags().BoolVar(&another, "again", false, "start another copy, regardless of earlier retries")
+	cmd.RunE = a.calls(func(ctx context.Context, s server, args []string) error {
+		record, err := s.UpdateProcess(ctx, args[0], registry.ProcessUpdate{NotBefore: &registry.Moment{}})
+		if registry.CodeOf(err) != registry.CodeTerminal {
+			return a.showRecord(record, err)
+		}
+		if record, err = s.GetProcess(ctx, args[0]); err != nil {
+			return err
+		}
+		next, earlier, err := nextRetry(ctx, s, record, another)
+		if err != nil {
+			return err
+		}
+		if earlier != nil {
+			if a.output == outputText {
+				fmt.Fprintf(a.stderr, "%s was already retried as this %s; use --again to start another copy\n", record.ID, n.name)
+			}
+			return a.showRecord(*earlier, nil)
+		}
+		if preview, err := s.PreviewContinue(ctx, record.ID, registry.Continuation{}); err == nil && a.output == outputText {
+			fmt.Fprintln(a.stderr, oneLine(fmt.Sprintf("this copy reruns every step under a new ID; %s %s continue %s would keep the ID and %s", a.program, n.name, record.ID, previewText(preview))))
+		}
+		return a.showRecord(s.RegisterProcess(ctx, next))
+	})
+	return cmd
+}
+
+// nextRetry returns the registration for a copy of a finished process, or an earlier retry that
+// makes a new one unnecessary. Concurrent callers derive the same ID and so create only one copy.
+func nextRetry(ctx context.Context, s server, ended registry.ProcessRecord, another bool) (next registry.ProcessRegistration, earlier *registry.ProcessRecord, err error) {
+	next = ended.ProcessRegistration
+	next.EventTypes = rules.DeclaredEventTypes(next.EventTypes)
+	next.Provenance.CausedBy = &registry.CausalRef{Kind: registry.CausalProcess, ProcessID: ended.ID}
+	random := strings.ToLower(rand.Text()[:6])
+	if ended.Status.State == registry.StateCompleted {
+		next.ID += "-" + random
+		return next, nil, nil
+	}
+	// A retry of a retry counts as a retry of the original process.
+	if cause := ended.Provenance.CausedBy; cause != nil && cause.Kind == registry.CausalProcess && strings.HasPrefix(ended.ID, cause.ProcessID+rules.RetryMark) {
+		next.Provenance.CausedBy = cause
+	}
+	first := next.Provenance.CausedBy.ProcessID
+	next.ID = first + rules.RetryMark + random
+	if another {
+		return next, nil, nil
+	}
+	// Retries of an earlier, pruned process with the same ID may still exist.
+	life := ended.Life
+	if first != ended.ID {
+		record, err := s.GetProcess(ctx, first)
+		if err != nil && !errors.Is(err, registry.ErrNotFound) {
+			return next, nil, err
+		}
+		life = record.Life
+	}
+	retries := registry.ProcessListFilter{Status: registry.StatusAny, CausedBy: first, IDPrefix: first + rules.RetryMark}
+	count := uint64(0)
+	for record, err := range registry.Each(ctx, func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.ProcessRecord], error) {
+		return s.ListProcesses(ctx, retries, page)
+	}) {
+		if err != nil {
+			return next, nil, err
+		}
+		if state := record.Status.State; record.Life > life && (state == registry.StateRunning || state == registry.StateCompleted) {
+			return next, &record, nil
+		}
+		// Earlier retries may have been pruned, so continue from the highest number.
+		n, _ := strconv.ParseUint(strings.TrimPrefix(record.ID, first+rules.RetryMark), 10, 32)
+		count = max(count, n)
+	}
+	next.ID = first + rules.RetryMark + number(count+1)
+	return next, nil, nil
+}
