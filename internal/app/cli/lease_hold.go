@@ -6,11 +6,13 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-registry/holdfast/client"
+	"github.com/holdfast-registry/holdfast/internal/app/supervisor"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -118,7 +120,7 @@ func (e commandEnded) Error() string {
 func (a *app) hold(ctx context.Context, s server, processID string, flags holdFlags, command []string) error {
 	// Before the claim, so that no signal is lost.
 	signals := make(chan os.Signal, 16)
-	signal.Notify(signals, forwardedSignals...)
+	supervisor.NotifySignals(signals)
 	defer signal.Stop(signals)
 
 	if flags.register {
@@ -142,11 +144,14 @@ func (a *app) hold(ctx context.Context, s server, processID string, flags holdFl
 		return fmt.Errorf("the command was not run: %w", err)
 	}
 
-	child, err := a.startChild(command, lease.Lease())
+	child, err := supervisor.Start(supervisor.Command{
+		Args: command, Env: a.leaseEnv(lease.Lease()), OwnGroup: !a.interactive(),
+		Stdin: a.stdin, Stdout: a.stdout, Stderr: a.stderr,
+	})
 	if err != nil {
 		return err
 	}
-	code, err := child.await(lease, signals)
+	code, err := child.Wait(lease, signals)
 	if err != nil {
 		a.report(err, a.output == outputJSON)
 		return errNotHeld
@@ -156,6 +161,23 @@ func (a *app) hold(ctx context.Context, s server, processID string, flags holdFl
 	}
 	return nil
 }
+
+// leaseEnv returns the environment variables that pass the lease and the cluster to the command.
+func (a *app) leaseEnv(lease registry.ProcessLease) []string {
+	return []string{
+		"HOLDFAST_ADDRS=" + strings.Join(a.addrs, ","),
+		"HOLDFAST_TLS_CA=" + a.tls.CA,
+		"HOLDFAST_TLS_CERT=" + a.tls.Cert,
+		"HOLDFAST_TLS_KEY=" + a.tls.Key,
+		"HOLDFAST_TOKEN_FILE=" + a.tokenFile,
+		"HOLDFAST_PROCESS_ID=" + lease.ProcessID,
+		"HOLDFAST_FENCING_TOKEN=" + number(lease.FencingToken),
+		"HOLDFAST_LEASE_TOKEN=" + lease.LeaseToken,
+	}
+}
+
+// guardIfAsked does not return if lease hold started this process as the guard of its command.
+func guardIfAsked() { supervisor.RunGuardIfRequested() }
 
 // registerName registers a process that is only a name for the lease, if there
 // is none. Workers ignore externally owned processes.

@@ -112,8 +112,9 @@ func settingLines() ([]string, error) {
 			}
 		})
 	})
-	for _, folder := range []string{"client", "internal/app/cli", "internal/app/tracing"} {
-		files, err := filepath.Glob(filepath.Join(folder, "*.go"))
+	// A directory that an older release lacks matches no files.
+	for _, dir := range []string{"client", "internal/app/cli", "internal/app/config", "internal/app/demo", "internal/app/supervisor", "internal/app/tracing"} {
+		files, err := filepath.Glob(filepath.Join(dir, "*.go"))
 		if err != nil {
 			return nil, err
 		}

@@ -1,0 +1,179 @@
+//go:build unix
+
+package supervisor
+
+import (
+	"encoding/gob"
+	"io"
+	"os"
+	"os/exec"
+	"os/signal"
+	"runtime"
+	"strconv"
+	"syscall"
+)
+
+// The guard sits between the supervisor and the command. If the supervisor is killed, the guard
+// kills the command and its descendants; a parent-death signal would reach only direct children.
+//
+// The guard reads from a pipe, the lifeline: first a guardRequest, then one byte if the lease is
+// lost. At EOF it kills the command. It forwards the signals that it receives to the command.
+
+// guardName is the guard's argv[0]. It differs from the names of this binary and of the command, so
+// that killing either of them by name spares the guard.
+const guardName = "lease-guard"
+
+// guardRequest names the command to run. Group is the process group to join, or 0 for a new one.
+type guardRequest struct {
+	Command []string
+	Group   int
+}
+
+// guardReply carries the PID of the command, or the reason why it could not be started.
+type guardReply struct {
+	PID   int
+	Error string
+}
+
+// RunGuardIfRequested runs the guard and exits if [Start] launched this process as one. Otherwise
+// it returns immediately.
+func RunGuardIfRequested() {
+	if os.Args[0] == guardName {
+		os.Exit(runGuard())
+	}
+}
+
+// runGuard runs the command and returns its exit code.
+func runGuard() int {
+	// The parent-death signal fires when the thread that started the command exits.
+	runtime.LockOSThread()
+	lifeline, replies := inherited(1, "lifeline"), inherited(2, "reply")
+	signals := make(chan os.Signal, 16)
+	signal.Notify(signals, forwardedSignals...)
+
+	var request guardRequest
+	if err := gob.NewDecoder(lifeline).Decode(&request); err != nil {
+		return exitFailure
+	}
+	adoptOrphans()
+	command := exec.Command(request.Command[0], request.Command[1:]...)
+	command.Stdin, command.Stdout, command.Stderr = os.Stdin, os.Stdout, os.Stderr
+	command.SysProcAttr = childAttributes(request.Group)
+	if err := command.Start(); err != nil {
+		_ = gob.NewEncoder(replies).Encode(guardReply{Error: err.Error()})
+		return exitFailure
+	}
+	g := guarded{pid: command.Process.Pid, group: request.Group == 0, exits: make(chan childExit)}
+	_ = gob.NewEncoder(replies).Encode(guardReply{PID: g.pid})
+	_ = replies.Close()
+	go g.reap()
+	return g.await(signals, listen(lifeline))
+}
+
+// inherited returns the file whose descriptor is the given command-line argument.
+func inherited(argument int, name string) *os.File {
+	fd, err := strconv.Atoi(os.Args[argument])
+	if err != nil {
+		panic(err) // the supervisor generates the arguments
+	}
+	syscall.CloseOnExec(fd)
+	return os.NewFile(uintptr(fd), name)
+}
+
+// listen returns a channel that receives each byte of the lifeline and is closed at EOF.
+func listen(lifeline io.Reader) <-chan byte {
+	messages := make(chan byte)
+	go func() {
+		defer close(messages)
+		for one := make([]byte, 1); ; messages <- one[0] {
+			if _, err := io.ReadFull(lifeline, one); err != nil {
+				return
+			}
+		}
+	}()
+	return messages
+}
+
+// guarded is the command as the guard tracks it.
+type guarded struct {
+	pid int
+	// group is set if the command leads a process group, which then receives its signals.
+	group bool
+	// exited is set once the command has been reaped, after which its PID may be reused.
+	exited bool
+	exits  chan childExit
+}
+
+type childExit struct {
+	pid    int
+	status syscall.WaitStatus
+}
+
+// reap reports the exit of every child: the command, and any orphans that the guard has adopted.
+func (g *guarded) reap() {
+	defer close(g.exits)
+	for {
+		var status syscall.WaitStatus
+		pid, err := syscall.Wait4(-1, &status, 0, nil)
+		if err == nil {
+			g.exits <- childExit{pid, status}
+		} else if err != syscall.EINTR {
+			return // no child is left
+		}
+	}
+}
+
+func (g *guarded) await(signals <-chan os.Signal, messages <-chan byte) (code int) {
+	lost := false
+	for {
+		select {
+		case s := <-signals:
+			g.signal(s.(syscall.Signal))
+		case _, lost = <-messages:
+			if !lost {
+				g.killAll()
+				return 128 + int(syscall.SIGKILL)
+			}
+			g.signal(syscall.SIGTERM)
+		case exit := <-g.exits:
+			if exit.pid != g.pid {
+				continue
+			}
+			g.exited = true
+			if lost {
+				g.killAll()
+			}
+			if exit.status.Signaled() {
+				return 128 + int(exit.status.Signal())
+			}
+			return exit.status.ExitStatus()
+		}
+	}
+}
+
+// signal ignores errors: the command may have exited.
+func (g *guarded) signal(s syscall.Signal) {
+	if g.group {
+		_ = syscall.Kill(-g.pid, s)
+	} else if !g.exited {
+		_ = syscall.Kill(g.pid, s)
+	}
+}
+
+// killAll kills the command and its descendants. The children of a killed process are reparented
+// to the guard, so it repeats until no child is left that it is permitted to kill.
+func (g *guarded) killAll() {
+	g.signal(syscall.SIGKILL)
+	for {
+		killed := false
+		for _, pid := range children() {
+			killed = syscall.Kill(pid, syscall.SIGKILL) == nil || killed
+		}
+		if !killed {
+			return
+		}
+		if _, more := <-g.exits; !more {
+			return
+		}
+	}
+}

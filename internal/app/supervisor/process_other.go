@@ -1,0 +1,34 @@
+//go:build !unix
+
+package supervisor
+
+import (
+	"os"
+	"os/exec"
+)
+
+// These systems have no process groups and can only kill a process, so there is no guard.
+
+var forwardedSignals = []os.Signal{os.Interrupt}
+
+func fromTerminal(os.Signal) bool { return true }
+
+type guardLink struct{}
+
+// RunGuardIfRequested does nothing on this system.
+func RunGuardIfRequested() {}
+
+func (p *Process) prepare(command []string) error {
+	p.cmd = exec.Command(command[0], command[1:]...)
+	return nil
+}
+
+func (p *Process) start() error { return p.cmd.Start() }
+
+func (p *Process) wait() error { return p.cmd.Wait() }
+
+func (p *Process) terminate() {}
+
+func (p *Process) kill() { _ = p.cmd.Process.Kill() }
+
+func killedBy(*os.ProcessState) (signal int, ok bool) { return 0, false }

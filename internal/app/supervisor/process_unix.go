@@ -1,0 +1,122 @@
+//go:build unix
+
+package supervisor
+
+import (
+	"encoding/gob"
+	"errors"
+	"os"
+	"os/exec"
+	"strconv"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+)
+
+// forwardedSignals are the signals that are passed on to the command.
+var forwardedSignals = []os.Signal{
+	syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT, syscall.SIGUSR1, syscall.SIGUSR2,
+}
+
+// fromTerminal reports whether a terminal sends the signal to its whole foreground process group.
+// Forwarding such a signal would deliver it twice.
+func fromTerminal(s os.Signal) bool { return s == syscall.SIGINT || s == syscall.SIGQUIT }
+
+// guardLink is the supervisor's connection to the guard.
+type guardLink struct {
+	request guardRequest
+	// pid is the PID of the command.
+	pid int
+	// lifeline is the pipe to the guard. Writing a byte sends SIGTERM to the command, and closing
+	// the pipe kills it.
+	lifeline *os.File
+}
+
+func (p *Process) prepare(command []string) error {
+	program, err := executable()
+	if err != nil {
+		return err
+	}
+	p.link.request.Command = command
+	if !p.ownGroup {
+		p.link.request.Group = syscall.Getpgrp()
+	}
+	p.cmd = &exec.Cmd{Path: program, Args: []string{guardName}}
+	// In a group of its own, the guard survives a signal to the supervisor's group.
+	p.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	return nil
+}
+
+// start returns once the guard has started the command.
+func (p *Process) start() error {
+	requests, lifeline, err := os.Pipe()
+	if err != nil {
+		return err
+	}
+	defer requests.Close()
+	replies, reply, err := os.Pipe()
+	if err != nil {
+		return errors.Join(err, lifeline.Close())
+	}
+	defer replies.Close()
+	p.link.lifeline = lifeline
+	err = p.startWith(requests, reply)
+	_ = reply.Close()
+	if err != nil {
+		return errors.Join(err, lifeline.Close())
+	}
+	var started guardReply
+	err = errors.Join(gob.NewEncoder(lifeline).Encode(p.link.request), gob.NewDecoder(replies).Decode(&started))
+	if err == nil && started.Error != "" {
+		err = errors.New(started.Error)
+	}
+	if err != nil {
+		_ = lifeline.Close()
+		_ = p.cmd.Wait()
+	}
+	p.link.pid = started.PID
+	return err
+}
+
+// startWith starts the guard and passes it files on unused descriptors. ExtraFiles would overwrite
+// descriptors that the command should inherit, such as a passphrase on descriptor 3.
+func (p *Process) startWith(files ...*os.File) error {
+	for _, f := range files {
+		fd, err := unix.FcntlInt(f.Fd(), unix.F_DUPFD, firstFreeFD)
+		if err != nil {
+			return err
+		}
+		defer unix.Close(fd)
+		p.cmd.Args = append(p.cmd.Args, strconv.Itoa(fd))
+	}
+	return p.cmd.Start()
+}
+
+// firstFreeFD is above the descriptors that shell redirections commonly use.
+const firstFreeFD = 10
+
+func (p *Process) wait() error {
+	err := p.cmd.Wait()
+	if _, killed := killedBy(p.cmd.ProcessState); killed && p.ownGroup {
+		// The guard was killed. The kernel then kills the command, but not the rest of its group.
+		_ = syscall.Kill(-p.link.pid, syscall.SIGKILL)
+	}
+	return err
+}
+
+// terminate asks the command to exit. Its descendants are killed once it has.
+func (p *Process) terminate() { _, _ = p.link.lifeline.Write([]byte{'T'}) }
+
+// kill kills the command and its descendants, unless the command has already exited.
+func (p *Process) kill() {
+	_ = p.link.lifeline.Close()
+	_ = p.cmd.Process.Signal(syscall.SIGCONT) // in case the guard was stopped
+}
+
+func killedBy(state *os.ProcessState) (signal int, ok bool) {
+	status, ok := state.Sys().(syscall.WaitStatus)
+	if !ok || !status.Signaled() {
+		return 0, false
+	}
+	return int(status.Signal()), true
+}

@@ -1,0 +1,123 @@
+// Package supervisor runs a command for as long as a lease is held, on behalf of
+// "holdfast lease hold". It forwards signals to the command, and terminates it before the lease
+// can pass to another owner.
+//
+// The command must not outlive a supervisor that is killed, because nothing would renew its lease.
+// On Unix it is therefore started through a guard, a second copy of this binary that kills the
+// command when its pipe to the supervisor closes:
+//
+//	supervisor ──pipe──► guard ──► command ──► descendants
+//
+// On Linux the guard is a subreaper and kills every descendant. On other Unix systems it reaches
+// only the command and its process group. Elsewhere there is no guard, and the command keeps
+// running.
+//
+// A binary that calls [Start] must call [RunGuardIfRequested] at the start of main, or of TestMain.
+package supervisor
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"os/signal"
+	"time"
+)
+
+// exitFailure is the exit code for a failure of the supervisor or the guard itself.
+const exitFailure = 1
+
+// Command describes the command to run.
+type Command struct {
+	// Args holds the executable and its arguments. It must not be empty.
+	Args []string
+	// Env holds NAME=value entries that are added to the environment of this process.
+	Env            []string
+	Stdin          io.Reader
+	Stdout, Stderr io.Writer
+	// OwnGroup makes the command the leader of a new process group, and sends signals to the whole
+	// group. Otherwise the command stays in the caller's group, so that it can use the terminal.
+	OwnGroup bool
+}
+
+// Lease is the lease under which a command runs.
+type Lease interface {
+	// Lost is closed when the lease is lost.
+	Lost() <-chan struct{}
+	// Err reports why the lease was lost.
+	Err() error
+	// TrustLeft returns the time left until the command must have exited.
+	TrustLeft() time.Duration
+}
+
+// Process is a command that has been started.
+type Process struct {
+	// cmd is the guard on Unix, and the command itself elsewhere.
+	cmd      *exec.Cmd
+	ownGroup bool
+	exited   chan error
+	link     guardLink
+}
+
+// NotifySignals relays to c the signals that [Process.Wait] should forward. Undo it with
+// [signal.Stop].
+func NotifySignals(c chan<- os.Signal) { signal.Notify(c, forwardedSignals...) }
+
+// Start starts a command. If it succeeds, the caller must call [Process.Wait].
+func Start(command Command) (*Process, error) {
+	p := &Process{ownGroup: command.OwnGroup, exited: make(chan error, 1)}
+	if err := p.prepare(command.Args); err != nil {
+		return nil, fmt.Errorf("run the command: %w", err)
+	}
+	p.cmd.Stdin, p.cmd.Stdout, p.cmd.Stderr = command.Stdin, command.Stdout, command.Stderr
+	p.cmd.Env = append(os.Environ(), command.Env...)
+	if err := p.start(); err != nil {
+		return nil, fmt.Errorf("run the command: %w", err)
+	}
+	go func() { p.exited <- p.wait() }()
+	return p, nil
+}
+
+// Wait forwards signals to the command until it exits, and returns the exit code that a shell would
+// report. If the lease is lost first, Wait sends SIGTERM, kills the command and its descendants
+// when [Lease.TrustLeft] has elapsed, and returns [Lease.Err].
+func (p *Process) Wait(lease Lease, signals <-chan os.Signal) (code int, lost error) {
+	kill := time.NewTimer(0)
+	kill.Stop()
+	defer kill.Stop()
+	defer p.kill()
+	leaseLost := lease.Lost()
+	for {
+		select {
+		case s := <-signals:
+			if p.ownGroup || !fromTerminal(s) {
+				_ = p.cmd.Process.Signal(s) // it may have exited
+			}
+		case <-leaseLost:
+			leaseLost, lost = nil, lease.Err()
+			p.terminate()
+			kill.Reset(lease.TrustLeft())
+		case <-kill.C:
+			p.kill()
+		case err := <-p.exited:
+			if lost != nil {
+				return 0, lost
+			}
+			return exitCode(p.cmd.ProcessState, err), nil
+		}
+	}
+}
+
+// exitCode returns the code that a shell would report.
+func exitCode(state *os.ProcessState, err error) int {
+	if signal, ok := killedBy(state); ok {
+		return 128 + signal
+	}
+	var exit *exec.ExitError
+	if err != nil && !errors.As(err, &exit) {
+		// The command succeeded, but its output could not be copied.
+		return exitFailure
+	}
+	return state.ExitCode()
+}
