@@ -11,13 +11,13 @@ import (
 func (a *app) demoCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:     "demo",
-		Short:   "Kill a leader and a worker (on a Unix only)",
-		Long:    "Starts a cluster and workers, and kills some of them. That needs a Unix.",
+		Short:   "Run a failover demo (Unix only)",
+		Long:    "Starts a cluster and workers, then kills the leader and a worker. Requires a Unix system.",
 		Example: "  holdfast demo",
 		Args:    cobra.NoArgs,
 		RunE: func(*cobra.Command, []string) error {
 			a.begun = true
-			return errors.New("the demo stops and kills processes as a Unix does, and this system is none: try holdfast dev")
+			return errors.New("the demo requires Unix process control, which this system lacks: try holdfast dev")
 		},
 	}
 }

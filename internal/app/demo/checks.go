@@ -1,6 +1,6 @@
 //go:build unix
 
-package cli
+package demo
 
 import (
 	"context"
@@ -13,25 +13,24 @@ import (
 	"github.com/holdfast-registry/holdfast/work"
 )
 
-// demoPoll is how often the registry is asked.
-const demoPoll = 100 * time.Millisecond
+// pollInterval is how often a check polls the cluster.
+const pollInterval = 100 * time.Millisecond
 
-// Each check returns how a promise was broken, or nil.
+// Each check returns the violation that it found, or nil.
 
 func sameLease(before, after *registry.ProcessLease) error {
 	switch {
 	case before == nil || after == nil:
 		return errors.New("there is no lease")
 	case after.LeaseToken != before.LeaseToken || after.FencingToken != before.FencingToken || after.ExpiresAtMs < before.ExpiresAtMs:
-		return fmt.Errorf("it was %+v, and is %+v", *before, *after)
+		return fmt.Errorf("the lease changed from %+v to %+v", *before, *after)
 	}
 	return nil
 }
 
-// stillCompleted checks that processes are completed whose completion was
-// acked.
-func (d *demo) stillCompleted(ctx context.Context, ended map[string]bool) error {
-	for id := range ended {
+// stillCompleted checks that every job whose completion was acknowledged is still completed.
+func (d *demo) stillCompleted(ctx context.Context, completed map[string]bool) error {
+	for id := range completed {
 		record, err := d.client.GetProcess(ctx, id)
 		if err != nil {
 			return err
@@ -43,25 +42,24 @@ func (d *demo) stillCompleted(ctx context.Context, ended map[string]bool) error 
 	return nil
 }
 
-// isRunning tells whether an attempt holds the lease and has not ended the
-// process.
-func (d *demo) isRunning(ctx context.Context, line demoLine) bool {
-	status, err := d.client.CheckFence(ctx, line.ID, line.Token)
+// isRunning reports whether an attempt still holds its lease and has not finished the job.
+func (d *demo) isRunning(ctx context.Context, event workerEvent) bool {
+	status, err := d.client.CheckFence(ctx, event.ID, event.Token)
 	if err != nil || !status.Live {
 		return false
 	}
-	record, err := d.client.GetProcess(ctx, line.ID)
+	record, err := d.client.GetProcess(ctx, event.ID)
 	return err == nil && !record.Status.State.Terminal()
 }
 
-func tookOver(from, to demoLine) error {
+func tookOver(from, to workerEvent) error {
 	if to.Worker == from.Worker || to.Token <= from.Token {
-		return fmt.Errorf("%s had token %d, and then %s token %d", from.Worker, from.Token, to.Worker, to.Token)
+		return fmt.Errorf("%s held fencing token %d, then %s held %d", from.Worker, from.Token, to.Worker, to.Token)
 	}
 	return nil
 }
 
-// lateWrite checks that a write with a superseded lease is refused.
+// lateWrite checks that a write with a superseded lease is rejected.
 func (d *demo) lateWrite(ctx context.Context, stale *registry.ProcessLease) error {
 	if stale == nil {
 		return errors.New("the worker had no lease")
@@ -69,18 +67,18 @@ func (d *demo) lateWrite(ctx context.Context, stale *registry.ProcessLease) erro
 	_, err := d.client.CompleteProcess(ctx, stale.ProcessID,
 		registry.ProcessAwaitOutput{Kind: registry.OutputSuccess, Value: registry.JSON(`"late"`)}, stale.Fence())
 	if !errors.Is(err, registry.ErrFenced) {
-		return fmt.Errorf("the answer was %w", errors.Join(err, errors.New("not Fenced")))
+		return fmt.Errorf("unexpected response: %w", errors.Join(err, errors.New("want Fenced")))
 	}
 	record, err := d.client.GetProcess(ctx, stale.ProcessID)
 	if err == nil && record.Status.AwaitOutput != nil && string(record.Status.AwaitOutput.Value) == `"late"` {
-		err = errors.New("it ended the process")
+		err = errors.New("the write completed the job")
 	}
 	return err
 }
 
-// awaitAll waits until all processes have ended, and shows what the workers do.
+// awaitAll waits until all jobs have finished, and reports the workers' progress.
 func (d *demo) awaitAll(ctx context.Context, ids []string) error {
-	again := time.NewTicker(demoPoll)
+	again := time.NewTicker(pollInterval)
 	defer again.Stop()
 	for len(ids) > 0 {
 		record, err := d.client.GetProcess(ctx, ids[0])
@@ -92,19 +90,20 @@ func (d *demo) awaitAll(ctx context.Context, ids []string) error {
 			continue
 		}
 		select {
-		case line := <-d.team.lines:
-			if line.Did == demoEnded {
-				d.say("  %s sent %s", line.Worker, line.ID)
+		case event := <-d.workers.events:
+			if event.Action == actionCompleted {
+				d.logf("  %s sent %s", event.Worker, event.ID)
 			}
 		case <-again.C:
 		case <-ctx.Done():
-			return fmt.Errorf("%s has not ended: %w", ids[0], ctx.Err())
+			return fmt.Errorf("%s did not finish: %w", ids[0], ctx.Err())
 		}
 	}
 	return nil
 }
 
-// eachSentOnce checks that each process has exactly the two events of one run.
+// eachSentOnce checks that each job has exactly the two events of a single run: one step and the
+// completion.
 func (d *demo) eachSentOnce(ctx context.Context, ids []string) error {
 	for _, id := range ids {
 		page, err := d.client.EventsAfter(ctx, id, 0, registry.PageRequest{})
@@ -116,14 +115,13 @@ func (d *demo) eachSentOnce(ctx context.Context, ids []string) error {
 			types = append(types, event.EventType)
 		}
 		if !slices.Equal(types, []string{work.EventStep, registry.EventCompleted}) {
-			return fmt.Errorf("the log of %s is %v", id, types)
+			return fmt.Errorf("the events of %s are %v", id, types)
 		}
 	}
 	return nil
 }
 
-// statesAgree waits until all nodes answer, and checks that their states are
-// equal.
+// statesAgree waits until every node responds, and checks that their state hashes are equal.
 func (d *demo) statesAgree(ctx context.Context) error {
 	for {
 		report, err := d.client.VerifyState(ctx)
@@ -133,13 +131,13 @@ func (d *demo) statesAgree(ctx context.Context) error {
 				missing = fmt.Errorf("%s: %s", m.ID, m.Error)
 			}
 		}
-		if missing == nil && (!report.Agree || len(report.Members) != demoNodes) {
-			return fmt.Errorf("at entry %d: %+v", report.Index, report.Members)
+		if missing == nil && (!report.Agree || len(report.Members) != Nodes) {
+			return fmt.Errorf("at log index %d: %+v", report.Index, report.Members)
 		} else if missing == nil {
 			return nil
 		}
 		select {
-		case <-time.After(demoPoll):
+		case <-time.After(pollInterval):
 		case <-ctx.Done():
 			return missing
 		}
