@@ -180,7 +180,7 @@ func TestServeTakesCertificates(t *testing.T) {
 		args, says string
 		code       int
 	}{
-		{"", "HOLDFAST_TLS_CA: a node needs all of --tls-ca", exitUsage},
+		{"", "HOLDFAST_TLS_CA: --tls-ca, --tls-cert and --tls-key must be set together", exitUsage},
 		{"--tls-cert " + file("n2.pem") + " --tls-key " + file("n2-key.pem"), `is for "n2" with the role node`, exitUsage},
 		{"--tls-cert " + file("operator.pem") + " --tls-key " + file("operator-key.pem"), "the role operator", exitUsage},
 		// These pass: the files are being replaced, are mounted late, or the clock is not set yet.

@@ -1,56 +1,43 @@
 package cli
 
 import (
+	"errors"
 	"fmt"
-	"log/slog"
-	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"github.com/holdfast-registry/holdfast/internal/app/config"
+	"github.com/holdfast-registry/holdfast/internal/app/node"
 )
 
 func (a *app) configCommand() *cobra.Command {
-	return noun("config", "Look at the configuration of a node",
-		"What a node is configured with comes from flags, variables and a file.",
+	return noun("config", "Inspect and validate the configuration of a node",
+		"A node is configured by flags, environment variables and a YAML file.",
 		"  holdfast config show --config holdfast.yaml",
 		a.configShow())
 }
 
-// setting is a setting as it is shown.
-type setting struct {
-	Name string `json:"name"`
-	// Value is a boolean, a number, or a text.
-	Value  any    `json:"value"`
-	Source string `json:"source"`
-	// From is the variable, or the file and line.
-	From string `json:"from,omitempty"`
-}
-
-type settingList struct {
-	Settings []setting `json:"settings"`
-}
-
 func (a *app) configShow() *cobra.Command {
-	f := serveFlags{tls: &a.tls}
 	cmd := &cobra.Command{
 		Use:   "show",
-		Short: "Show what serve would run with, and where each setting comes from",
-		Long: `Takes the flags of serve, and shows every setting with its value and its source: a
-flag, a variable, the file of --config, or the default. A flag wins over a variable,
-and that over the file. What serve would refuse is refused here in the same way, so
-that it serves to check a file too.`,
+		Short: "Show the effective configuration and the source of each setting",
+		Long: `Takes the same flags as serve, and shows the value of every setting with its source.
+In order of precedence, the sources are a flag, an environment variable, the --config
+file and the default. It rejects whatever serve would reject, so it also validates a
+configuration file.`,
 		Example: `  holdfast config show --config holdfast.yaml
   holdfast config show --config holdfast.yaml --heartbeat-timeout 500ms --output json`,
 		Args: cobra.NoArgs,
 	}
-	f.bind(cmd)
+	settings := a.bindSettings(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		if _, err := f.config(); err != nil {
-			return a.blame(err)
+		if _, err := a.nodeConfig(settings); err != nil {
+			return err
 		}
 		a.begun = true
-		list := a.settings(cmd.Flags())
+		list := config.Sources(a.sources).Effective(cmd.Flags())
 		return a.emit(list, func(t *table) {
 			t.row("SETTING", "VALUE", "SOURCE")
 			for _, s := range list.Settings {
@@ -61,32 +48,48 @@ that it serves to check a file too.`,
 	return cmd
 }
 
-func (a *app) settings(flags *pflag.FlagSet) (list settingList) {
-	for _, name := range settingNames {
-		list.Settings = append(list.Settings, a.setting(flags.Lookup(name)))
-	}
-	return list
+// bindSettings adds the settings of a node to the flags of cmd.
+func (a *app) bindSettings(cmd *cobra.Command) *config.Settings {
+	settings := config.Bind(cmd.Flags(), &a.tls)
+	require(cmd, "id", "data-dir", "addr")
+	return settings
 }
 
-func (a *app) setting(flag *pflag.Flag) setting {
-	s := setting{Name: flag.Name, Value: flag.Value.String(), Source: sourceDefault}
-	switch flag.Value.Type() {
-	case kindBool:
-		s.Value = flag.Value.String() == "true"
-	case kindNumber:
-		if n, err := strconv.ParseUint(flag.Value.String(), 10, 64); err == nil {
-			s.Value = n
-		}
+// nodeConfig validates the settings and returns the configuration to start a node with.
+func (a *app) nodeConfig(settings *config.Settings) (node.Config, error) {
+	resolved, err := settings.Resolve()
+	if err != nil {
+		return node.Config{}, a.blame(asUsageError(err))
 	}
-	from, ok := a.sources[flag.Name]
-	switch {
-	case ok:
-		s.Source, s.From = from.kind, from.where
-	case flag.Changed:
-		s.Source = sourceFlag
+	resolved.Version = currentVersion().Version
+	return resolved, nil
+}
+
+type source = config.Source
+
+const sourceEnv = config.SourceEnv
+
+func fromFile(flags *pflag.FlagSet, names ...string) { config.FromFile(flags, names...) }
+
+// applyFile sets the flags that are still unset from the environment and the configuration file.
+func (a *app) applyFile(flags *pflag.FlagSet) error {
+	return asUsageError(config.Sources(a.sources).Load(flags, a.lookupEnv, refuseValue))
+}
+
+// asUsageError converts a [config.Error] to the error that selects its exit code.
+func asUsageError(err error) error {
+	var invalid *config.Error
+	if errors.As(err, &invalid) {
+		return &usageError{invalid.Err, invalid.Transient}
 	}
-	if flag.Name == "log-level" && s.Value == "" {
-		s.Value = strings.ToLower(slog.LevelInfo.String())
+	return err
+}
+
+// blame prefixes a usage error with the variable, or the file and line, that set the flag at fault.
+func (a *app) blame(err error) error {
+	var usage *usageError
+	if !errors.As(err, &usage) {
+		return err
 	}
-	return s
+	return &usageError{config.Sources(a.sources).Locate(usage.err), usage.passing}
 }

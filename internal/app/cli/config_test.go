@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-registry/holdfast/cluster"
+	"github.com/holdfast-registry/holdfast/internal/app/config"
 	"github.com/holdfast-registry/holdfast/internal/app/node"
 )
 
@@ -64,22 +65,22 @@ func TestAFlagWinsOverAVariableAndThatOverTheFile(t *testing.T) {
 
 	d = newDesk(t)
 	d.env = map[string]string{"HOLDFAST_CONFIG": path, "HOLDFAST_HTTP_ADDR": "127.0.0.1:2", "HOLDFAST_HEARTBEAT_TIMEOUT": "2s", "HOLDFAST_LOG_FORMAT": "json"}
-	shown := make(map[string]setting)
-	for _, s := range decode[settingList](t, d.must(append([]string{"config", "show", "--output", "json"}, flags...)...)).Settings {
+	shown := make(map[string]config.Setting)
+	for _, s := range decode[config.Effective](t, d.must(append([]string{"config", "show", "--output", "json"}, flags...)...)).Settings {
 		shown[s.Name] = s
 	}
-	for _, want := range []setting{
-		{"id", "n1", "file", path + ":1"},
-		{"peers", "n1=127.0.0.1:7501,n2=127.0.0.1:7502", "file", path + ":4"},
-		{"http-addr", "127.0.0.1:2", "environment", "HOLDFAST_HTTP_ADDR"},
-		{"heartbeat-timeout", "3s", "flag", ""},
-		{"election-timeout", "7s", "file", path + ":9"},
-		{"leader-lease-timeout", "500ms", "default", ""},
-		{"snapshot-entries", 11.0, "file", path + ":10"},
-		{"snapshot-bytes", "64MiB", "file", path + ":11"},
-		{"insecure", false, "default", ""},
-		{"log-level", "info", "default", ""},
-		{"log-format", "json", "environment", "HOLDFAST_LOG_FORMAT"},
+	for _, want := range []config.Setting{
+		{Name: "id", Value: "n1", Source: "file", From: path + ":1"},
+		{Name: "peers", Value: "n1=127.0.0.1:7501,n2=127.0.0.1:7502", Source: "file", From: path + ":4"},
+		{Name: "http-addr", Value: "127.0.0.1:2", Source: "environment", From: "HOLDFAST_HTTP_ADDR"},
+		{Name: "heartbeat-timeout", Value: "3s", Source: "flag"},
+		{Name: "election-timeout", Value: "7s", Source: "file", From: path + ":9"},
+		{Name: "leader-lease-timeout", Value: "500ms", Source: "default"},
+		{Name: "snapshot-entries", Value: 11.0, Source: "file", From: path + ":10"},
+		{Name: "snapshot-bytes", Value: "64MiB", Source: "file", From: path + ":11"},
+		{Name: "insecure", Value: false, Source: "default"},
+		{Name: "log-level", Value: "info", Source: "default"},
+		{Name: "log-format", Value: "json", Source: "environment", From: "HOLDFAST_LOG_FORMAT"},
 	} {
 		if shown[want.Name] != want {
 			t.Errorf("%s is shown as %+v, not %+v", want.Name, shown[want.Name], want)
@@ -112,13 +113,12 @@ func TestEverySettingIsShown(t *testing.T) {
 	if err := cmd.ParseFlags(nil); err != nil { // merges the global flags in
 		t.Fatal(err)
 	}
-	file := configFile{flags: cmd.Flags()}
-	keys := strings.Split(strings.TrimPrefix(file.allowedKeys(), "the keys are "), ", ")
-	if sorted := slices.Sorted(slices.Values(settingNames)); !slices.Equal(keys, sorted) {
+	keys := config.FileKeys(cmd.Flags())
+	if sorted := slices.Sorted(slices.Values(config.Names())); !slices.Equal(keys, sorted) {
 		t.Errorf("keys of the file  %v\nsettings that are shown %v", keys, sorted)
 	}
-	for _, name := range settingNames {
-		if flag := cmd.Flags().Lookup(name); len(flag.Annotations[envAnnotation]) == 0 {
+	for _, name := range config.Names() {
+		if flag := cmd.Flags().Lookup(name); config.Variable(flag) == "" {
 			t.Errorf("--%s has no variable", name)
 		}
 	}
@@ -139,12 +139,12 @@ func TestEverySettingIsDocumented(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := append([]string{"config"}, settingNames...)
+	want := append([]string{"config"}, config.Names()...)
 	var listed []string
 	for _, row := range settingRow.FindAllStringSubmatch(string(text), -1) {
 		listed = append(listed, row[1])
 		flag := cmd.Flags().Lookup(row[1])
-		if flag == nil || row[2] != flag.Annotations[envAnnotation][0] {
+		if flag == nil || row[2] != config.Variable(flag) {
 			t.Errorf("it gives --%s the variable %s", row[1], row[2])
 			continue
 		}
@@ -172,7 +172,7 @@ func TestConfigurationFilesAreRefused(t *testing.T) {
 		says          []string
 	}{
 		{"for an unknown key", complete + "heartbeet-timeout: 1s\n", []string{":7", "heartbeet-timeout", "heartbeat-timeout, hold-format"}},
-		{"for a flag that is no setting", complete + "timeout: 1s\n", []string{":7", "key timeout", "the keys are"}},
+		{"for a flag that is no setting", complete + "timeout: 1s\n", []string{":7", "key timeout", "valid keys are"}},
 		{"for naming a file itself", complete + "config: x\n", []string{":7", "key config"}},
 		{"for a number as a duration", complete + "heartbeat-timeout: 1000\n", []string{":7", "heartbeat-timeout", `"1000" is not a duration: write 1000s, or 1000ms`}},
 		{"for days", complete + "snapshot-interval: 1d\n", []string{":7", "snapshot-interval", "write 24h"}},
@@ -188,15 +188,15 @@ func TestConfigurationFilesAreRefused(t *testing.T) {
 		{"for a list", complete + "data-dir: [a]\n", []string{"data-dir"}},
 		{"for peers in a list", strings.Replace(complete, "\n  n1: 127.0.0.1:7501\n  n2: 127.0.0.1:7502", " [n1]", 1), []string{"key peers", "id=host:port"}},
 		{"for a peer without an address", strings.Replace(complete, "n2: 127.0.0.1:7502", "n2:", 1), []string{"key peers", "n1: 10.0.0.1:7400"}},
-		{"for a key twice", complete + "id: n2\n", []string{":7", "key id", "line 1 already"}},
-		{"for two documents", complete + "---\nid: n2\n", []string{"more than one document"}},
-		{"for nothing", "", []string{"empty", "the keys are"}},
+		{"for a key twice", complete + "id: n2\n", []string{":7", "key id", "already set on line 1"}},
+		{"for two documents", complete + "---\nid: n2\n", []string{"more than one YAML document"}},
+		{"for nothing", "", []string{"empty", "valid keys are"}},
 		{"for a list of settings", "- id: n1\n", []string{"must be a mapping"}},
-		{"for no YAML", "id: [\n", []string{"not YAML"}},
+		{"for no YAML", "id: [\n", []string{"invalid YAML"}},
 		{"for a tab", complete + "\tpprof: true\n", []string{":7", "tab"}},
 		{"for a value that serve refuses", complete + "leader-lease-timeout: 2s\n", []string{":7", "key leader-lease-timeout", "longer than --heartbeat-timeout 1s"}},
 		{"for a level that there is not", complete + "log-level: loud\n", []string{":7", "key log-level", "none of debug"}},
-		{"for an address that all can reach", strings.Replace(complete, "addr: 127.0.0.1:7501", "addr: 0.0.0.0:7501", 1), []string{":3", "key addr", "without certificates"}},
+		{"for an address that all can reach", strings.Replace(complete, "addr: 127.0.0.1:7501", "addr: 0.0.0.0:7501", 1), []string{":3", "key addr", "without TLS"}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			path := writeConfig(t, test.content)
@@ -240,7 +240,7 @@ func TestTunablesAreRefused(t *testing.T) {
 		{"--snapshot-bytes 0", "at least 1"},
 		{"--snapshot-bytes 1TB", "write 1TiB"},
 		{"--snapshot-bytes 1.5GiB", "write 1536MiB"},
-		{"--tls-cert n1.pem", "give --tls-ca and --tls-key too"},
+		{"--tls-cert n1.pem", "missing --tls-ca and --tls-key"},
 		{"--trailing-logs 0", "at least 1"},
 		{"--trailing-bytes 0", "at least 1"},
 		{"--pprof", "--http-addr"},

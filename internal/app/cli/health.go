@@ -11,6 +11,8 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+
+	"github.com/holdfast-registry/holdfast/internal/app/config"
 )
 
 type healthReport struct {
@@ -35,7 +37,7 @@ has to answer reads: send it no traffic when it does not, but do not restart it.
 	}
 	cmd.Flags().StringVar(&httpAddr, "http-addr", loopback(7400+httpPortOffset), "the `address` that serve has for HTTP")
 	cmd.Flags().BoolVar(&ready, "ready", false, "whether reads are answered through the node")
-	fromEnv(cmd.Flags(), "http-addr")
+	config.FromEnv(cmd.Flags(), "http-addr")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		host, port, err := net.SplitHostPort(httpAddr)
 		if err != nil {

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net"
 	"runtime/debug"
 	"syscall"
 	"time"
@@ -13,9 +12,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-registry/holdfast/cluster"
+	"github.com/holdfast-registry/holdfast/internal/app/config"
 	"github.com/holdfast-registry/holdfast/internal/app/node"
 	"github.com/holdfast-registry/holdfast/internal/app/tracing"
-	"github.com/holdfast-registry/holdfast/internal/core/rules"
 )
 
 // closeTimeout bounds a clean stop. Supervisors kill a program that takes much
@@ -26,7 +25,6 @@ const closeTimeout = 15 * time.Second
 const lastTracesWithin = time.Second
 
 func (a *app) serveCommand() *cobra.Command {
-	f := serveFlags{tls: &a.tls}
 	cmd := &cobra.Command{
 		Use:   "serve --id ID --data-dir DIR --addr HOST:PORT {--peers ID=HOST:PORT,... | --join}",
 		Short: "Run one node of a cluster",
@@ -56,39 +54,22 @@ trusted.`,
   holdfast serve --config /etc/holdfast/n1.yaml --log-format json`,
 		Args: cobra.NoArgs,
 	}
-	f.bind(cmd)
+	settings := a.bindSettings(cmd)
 	breakKit := cmd.Flags().String("break-kit", "", "report each call to the `URL` of holdfast break, which may set the clock")
 	cmd.Flag("break-kit").Hidden = true
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		config, err := f.config()
+		nodeConfig, err := a.nodeConfig(settings)
 		if err != nil {
-			return a.blame(err)
+			return err
 		}
 		a.begun = true
 		// Otherwise Go ends a program that panics with 2, as if a setting were wrong, and
 		// nobody starts the node again.
 		debug.SetTraceback("crash")
-		config.Settings, config.BreakKit = a.settings(cmd.Flags()), *breakKit
-		return a.serve(cmd.Context(), config)
+		nodeConfig.Settings, nodeConfig.BreakKit = config.Sources(a.sources).Effective(cmd.Flags()), *breakKit
+		return a.serve(cmd.Context(), nodeConfig)
 	}
 	return cmd
-}
-
-// checkBind refuses addresses that other machines can reach, unless that is safe.
-// Names except localhost count as reachable: they can resolve to anything.
-func checkBind(flag string, given *string, safe bool) error {
-	addr, err := rules.Address(*given)
-	if err != nil {
-		return wrongUsage(flag, "%s %v", flag, err)
-	}
-	*given = addr
-	host, _, _ := net.SplitHostPort(addr)
-	ip := net.ParseIP(host)
-	if safe || host == "localhost" || ip != nil && ip.IsLoopback() {
-		return nil
-	}
-	return wrongUsage(flag, "%s %s can be reached from other machines, and without certificates nobody is asked who he is. "+
-		"Give --tls-ca, --tls-cert and --tls-key (`holdfast cert init` makes them), bind a loopback address, or add --insecure if the network itself keeps others out", flag, addr)
 }
 
 // serve runs one node until the context ends or the node cannot go on.

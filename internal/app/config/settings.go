@@ -1,0 +1,86 @@
+package config
+
+import (
+	"slices"
+	"time"
+
+	"github.com/spf13/pflag"
+
+	"github.com/holdfast-registry/holdfast/cluster"
+	"github.com/holdfast-registry/holdfast/internal/core/certs"
+	"github.com/holdfast-registry/holdfast/transport"
+)
+
+// Settings holds the values of the flags that [Bind] defines.
+type Settings struct {
+	configFile                         string
+	id, dataDir, addr, httpAddr, peers string
+	advertise                          string
+	join, insecure, pprof, auditAll    bool
+	// tls points to the values of the global TLS flags.
+	tls *certs.Files
+
+	heartbeat, election, leaderLease time.Duration
+	snapshotEntries, trailingLogs    uint64
+	snapshotBytes, trailingBytes     byteSize
+	stateQuota                       byteSize
+	snapshotInterval, appendLimit    time.Duration
+	holdFormat                       uint32
+	fencingFloor                     uint64
+	maxConnections, maxCalls         uint32
+	requestBytes                     byteSize
+}
+
+// Names returns the names of all settings of a node, in display order. The TLS and logging settings
+// are global flags, which [Bind] does not define.
+func Names() []string { return slices.Clone(names) }
+
+var names = []string{
+	"id", "data-dir", "addr", "peers", "join", "advertise-addr", "http-addr", "tls-ca", "tls-cert", "tls-key", "insecure", "pprof", "log-level", "log-format", "audit-all",
+	"heartbeat-timeout", "election-timeout", "leader-lease-timeout",
+	"snapshot-entries", "snapshot-bytes", "snapshot-interval", "trailing-logs", "trailing-bytes", "state-quota", "append-limit",
+	"max-connections", "max-calls", "request-bytes", "hold-format", "fencing-floor",
+}
+
+// Bind defines the flags of a node in flags. tls holds the values of --tls-ca, --tls-cert and
+// --tls-key, which all commands share.
+func Bind(flags *pflag.FlagSet, tls *certs.Files) *Settings {
+	s := &Settings{tls: tls}
+	flags.StringVar(&s.configFile, "config", "", "YAML configuration `file`; flags and environment variables take precedence")
+	flags.StringVar(&s.id, "id", "", "`id` of this node, as listed in --peers")
+	flags.StringVar(&s.dataDir, "data-dir", "", "data `directory` for the Raft log and snapshots")
+	flags.StringVar(&s.addr, "addr", "", "`address` to listen on for clients and peers")
+	flags.StringVar(&s.peers, "peers", "", "initial `members` to bootstrap the cluster with, as comma-separated id=host:port")
+	flags.BoolVar(&s.join, "join", false, "wait for \"cluster add\" to add this node to an existing cluster, unless --id is in --peers")
+	flags.StringVar(&s.advertise, "advertise-addr", "", "with --join, the `address` at which other nodes reach this one (default --addr)")
+	flags.StringVar(&s.httpAddr, "http-addr", "", "`address` to listen on for /healthz, /readyz, /metrics and /api/v1/ (default none)")
+	flags.BoolVar(&s.insecure, "insecure", false, "allow listening on non-loopback addresses without TLS")
+	flags.BoolVar(&s.pprof, "pprof", false, "serve Go runtime profiles on --http-addr under /debug/pprof/")
+	flags.BoolVar(&s.auditAll, "audit-all", false, "write an audit log line for every write, not only for operator writes and denied ones")
+
+	defaults := cluster.Defaults()
+	s.snapshotBytes, s.trailingBytes = byteSize(defaults.Limits.LogBytes), byteSize(defaults.Limits.TrailingBytes)
+	flags.DurationVar(&s.heartbeat, "heartbeat-timeout", defaults.Timing.Heartbeat, "how long a follower waits to hear from the leader before it starts an election")
+	flags.DurationVar(&s.election, "election-timeout", defaults.Timing.Election, "how long a candidate waits for votes before it starts a new election")
+	flags.DurationVar(&s.leaderLease, "leader-lease-timeout", defaults.Timing.LeaderLease, "how long a leader may go without contact with a quorum before it steps down")
+	flags.Uint64Var(&s.snapshotEntries, "snapshot-entries", defaults.SnapshotEntries, "take a snapshot after this many log `entries`")
+	flags.Var(&s.snapshotBytes, "snapshot-bytes", "take a snapshot after this many `bytes` of log, for example 256MiB")
+	flags.DurationVar(&s.snapshotInterval, "snapshot-interval", defaults.SnapshotInterval, "how often to check whether --snapshot-entries has been reached")
+	flags.Uint64Var(&s.trailingLogs, "trailing-logs", defaults.TrailingLogs, "log `entries` to retain after a snapshot, so that lagging followers can catch up")
+	flags.Var(&s.trailingBytes, "trailing-bytes", "maximum `bytes` of log to retain after a snapshot, for example 1GiB")
+	flags.Var(&s.stateQuota, "state-quota", "memory quota for the state in `bytes`, above which new processes, events and grants are rejected, for example 4GiB (default: a quarter of the memory)")
+	flags.DurationVar(&s.appendLimit, "append-limit", defaults.Limits.Append, "exit if a single log append stalls on disk for longer than this")
+	s.requestBytes = transport.DefaultRequestBytes
+	flags.Uint32Var(&s.maxConnections, "max-connections", transport.DefaultConnections, "maximum number of client `connections`; one caller may use half")
+	flags.Uint32Var(&s.maxCalls, "max-calls", transport.DefaultCalls, "maximum number of in-flight `calls`; one caller may use half")
+	flags.Var(&s.requestBytes, "request-bytes", "maximum total `bytes` of in-flight requests, for example 64MiB")
+	flags.Uint32Var(&s.holdFormat, "hold-format", 0, "do not upgrade the cluster beyond this storage `format`, so that a downgrade stays possible (default: no limit)")
+	flags.Uint64Var(&s.fencingFloor, "fencing-floor", 0, "issue fencing tokens above this `number`, if an external store has seen higher ones than this cluster's")
+
+	own := []string{"id", "data-dir", "addr", "peers", "join", "advertise-addr", "http-addr", "insecure", "pprof", "audit-all", "heartbeat-timeout", "election-timeout",
+		"leader-lease-timeout", "snapshot-entries", "snapshot-bytes", "snapshot-interval", "trailing-logs", "trailing-bytes", "state-quota", "append-limit",
+		"max-connections", "max-calls", "request-bytes", "hold-format", "fencing-floor"}
+	FromEnv(flags, append([]string{"config"}, own...)...)
+	FromFile(flags, own...)
+	return s
+}

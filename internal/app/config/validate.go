@@ -1,0 +1,213 @@
+package config
+
+import (
+	"errors"
+	"io/fs"
+	"net"
+	"strings"
+	"time"
+
+	"github.com/holdfast-registry/holdfast/cluster"
+	"github.com/holdfast-registry/holdfast/fsm"
+	"github.com/holdfast-registry/holdfast/internal/app/node"
+	"github.com/holdfast-registry/holdfast/internal/core/certs"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/transport"
+)
+
+// Resolve validates the settings and converts them to the configuration of a node. It reads the TLS
+// files, if there are any. The caller adds what is not a setting, such as the logger and the version.
+func (s *Settings) Resolve() (node.Config, error) {
+	if err := s.checkTLS(); err != nil {
+		return node.Config{}, err
+	}
+	secure := *s.tls != (certs.Files{})
+	if err := checkBind("--addr", &s.addr, secure || s.insecure); err != nil {
+		return node.Config{}, err
+	}
+	if s.httpAddr != "" {
+		if err := checkBind("--http-addr", &s.httpAddr, secure || s.insecure); err != nil {
+			return node.Config{}, err
+		}
+	}
+	peers, advertise, err := s.membership()
+	if err != nil {
+		return node.Config{}, err
+	}
+	if s.pprof && s.httpAddr == "" {
+		return node.Config{}, invalid("--pprof", "--pprof requires --http-addr")
+	}
+	if s.holdFormat > fsm.NewestFormat {
+		return node.Config{}, invalid("--hold-format", "--hold-format is %d, but this version supports formats only up to %d: remove the flag", s.holdFormat, fsm.NewestFormat)
+	}
+	if err := s.checkTunables(); err != nil {
+		return node.Config{}, err
+	}
+	return node.Config{
+		ID: s.id, DataDir: s.dataDir, Addr: s.addr, HTTPAddr: s.httpAddr, Pprof: s.pprof, AuditAll: s.auditAll, TLS: *s.tls, Peers: peers, Advertise: advertise, FencingFloor: s.fencingFloor,
+		Timing:          cluster.Timing{Heartbeat: s.heartbeat, Election: s.election, LeaderLease: s.leaderLease},
+		SnapshotEntries: s.snapshotEntries, SnapshotInterval: s.snapshotInterval, TrailingLogs: max(s.trailingLogs, minTrailingLogs),
+		Limits:       cluster.Limits{Append: s.appendLimit, LogBytes: uint64(s.snapshotBytes), TrailingBytes: uint64(s.trailingBytes), StateBytes: uint64(s.stateQuota)},
+		ClientLimits: transport.Limits{Connections: int(s.maxConnections), Calls: int(s.maxCalls), RequestBytes: uint64(s.requestBytes)},
+		HoldFormat:   s.holdFormat,
+	}, nil
+}
+
+// checkBind normalizes a listen address. Unless safe is set, it rejects one that other machines can
+// reach. Any host name except localhost counts as reachable, because it can resolve to anything.
+func checkBind(flag string, given *string, safe bool) error {
+	addr, err := rules.Address(*given)
+	if err != nil {
+		return invalid(flag, "%s %v", flag, err)
+	}
+	*given = addr
+	host, _, _ := net.SplitHostPort(addr)
+	ip := net.ParseIP(host)
+	if safe || host == "localhost" || ip != nil && ip.IsLoopback() {
+		return nil
+	}
+	return invalid(flag, "%s %s is reachable from other machines, and without TLS callers are not authenticated: "+
+		"set --tls-ca, --tls-cert and --tls-key (`holdfast cert init` creates the files), listen on a loopback address, or pass --insecure if the network is trusted", flag, addr)
+}
+
+// checkTLS loads the certificates, so that a problem with them is reported before the node starts.
+func (s *Settings) checkTLS() error {
+	if *s.tls == (certs.Files{}) {
+		return nil
+	}
+	files := []struct{ flag, path string }{{"--tls-ca", s.tls.CA}, {"--tls-cert", s.tls.Cert}, {"--tls-key", s.tls.Key}}
+	var given string
+	var missing []string
+	for _, file := range files {
+		if file.path == "" {
+			missing = append(missing, file.flag)
+		} else if given == "" {
+			given = file.flag
+		}
+	}
+	if len(missing) > 0 {
+		return invalid(given, "--tls-ca, --tls-cert and --tls-key must be set together: missing %s", strings.Join(missing, " and "))
+	}
+	_, err := certs.OpenNode(*s.tls, s.id)
+	if foreign := new(certs.ForeignError); errors.As(err, &foreign) {
+		return invalid("--tls-cert", "%v", err)
+	}
+	for _, file := range files {
+		// An error from OpenNode either starts with the path or is a PathError for it.
+		var system *fs.PathError
+		if err != nil && (errors.As(err, &system) && system.Path == file.path || strings.HasPrefix(err.Error(), file.path)) {
+			return transient(file.flag, "%v", err)
+		}
+	}
+	if err != nil {
+		return transient("--tls-cert", "%v", err)
+	}
+	return nil
+}
+
+// membership determines whether the node bootstraps a cluster or joins one. If both --peers and
+// --join are set, the ID decides, so that numbered nodes can share one command line, as in a
+// Kubernetes StatefulSet.
+func (s *Settings) membership() (peers []node.Peer, advertise string, err error) {
+	switch {
+	case !s.join && s.peers == "":
+		return nil, "", invalid("--peers", "set --peers to bootstrap a new cluster, or --join to join an existing one")
+	case !s.join && s.advertise != "":
+		return nil, "", invalid("--advertise-addr", "--advertise-addr requires --join: an initial member advertises its entry in --peers")
+	case s.peers != "":
+		if peers, err = node.ParsePeers(s.peers); err != nil {
+			return nil, "", invalidValue("--peers", err)
+		}
+	}
+	for _, peer := range peers {
+		if peer.ID == s.id {
+			return peers, "", nil
+		}
+	}
+	if !s.join {
+		return nil, "", invalid("--id", "--id %s is not listed in --peers %s: add --join to join an existing cluster", s.id, s.peers)
+	}
+	return nil, s.advertised(), checkReachable(s.advertised())
+}
+
+func (s *Settings) advertised() string {
+	if s.advertise != "" {
+		return s.advertise
+	}
+	return s.addr
+}
+
+// checkReachable rejects addresses that can be bound but not dialed.
+func checkReachable(addr string) error {
+	host, port, err := net.SplitHostPort(addr)
+	if ip := net.ParseIP(host); err == nil && host != "" && port != "" && port != "0" && (ip == nil || !ip.IsUnspecified()) {
+		return nil
+	}
+	return invalid("--advertise-addr", "other nodes cannot reach this node at %q: set --advertise-addr, for example 10.0.0.4:7400", addr)
+}
+
+// maxFencingFloor keeps fencing tokens below 2^53, the limit up to which every JSON parser
+// represents integers exactly.
+const maxFencingFloor = 1<<53 - 1<<50
+
+// minTrailingLogs is several times the size of a replication batch. With fewer trailing entries, a
+// follower whose last response was lost could be sent a snapshot that is older than the end of its
+// log, which hashicorp/raft 1.7.3 does not survive.
+const minTrailingLogs = 64
+
+// minBytes is smaller than any real log or state, so a size below it must be missing its unit.
+const minBytes = 1024
+
+// minTimeout is the shortest timeout that hashicorp/raft accepts.
+const minTimeout = 5 * time.Millisecond
+
+// checkTunables rejects values that hashicorp/raft would reject, and zeros, which would silently
+// select the defaults.
+func (s *Settings) checkTunables() error {
+	for _, d := range []struct {
+		flag  string
+		value time.Duration
+	}{
+		{"--heartbeat-timeout", s.heartbeat}, {"--election-timeout", s.election}, {"--leader-lease-timeout", s.leaderLease},
+		{"--snapshot-interval", s.snapshotInterval}, {"--append-limit", s.appendLimit},
+	} {
+		if d.value < minTimeout {
+			return invalid(d.flag, "%s %v is too short: use at least %v, for example 1s", d.flag, d.value, minTimeout)
+		}
+	}
+	for _, n := range []struct {
+		flag  string
+		value uint64
+	}{{"--snapshot-entries", s.snapshotEntries}, {"--snapshot-bytes", uint64(s.snapshotBytes)}, {"--trailing-logs", s.trailingLogs}, {"--trailing-bytes", uint64(s.trailingBytes)},
+		{"--max-connections", uint64(s.maxConnections)}, {"--max-calls", uint64(s.maxCalls)},
+	} {
+		if n.value == 0 {
+			return invalid(n.flag, "%s must be at least 1", n.flag)
+		}
+	}
+	for _, size := range []struct {
+		flag  string
+		value byteSize
+	}{{"--snapshot-bytes", s.snapshotBytes}, {"--trailing-bytes", s.trailingBytes}, {"--state-quota", s.stateQuota}} {
+		if size.value > 0 && size.value < minBytes {
+			return invalid(size.flag, "%s is %d bytes: did you mean %dMiB, or %dGiB?", size.flag, size.value, size.value, size.value)
+		}
+	}
+	switch {
+	case s.requestBytes < registry.MaxRequestBytes:
+		return invalid("--request-bytes", "--request-bytes %v is less than the maximum size of a single request, %d bytes", &s.requestBytes, registry.MaxRequestBytes)
+	case s.fencingFloor > maxFencingFloor:
+		return invalid("--fencing-floor", "--fencing-floor %d exceeds %d: JSON clients could not represent the tokens exactly", s.fencingFloor, uint64(maxFencingFloor))
+	case s.election < s.heartbeat:
+		return invalid("--election-timeout", "--election-timeout %v is shorter than --heartbeat-timeout %v: "+
+			"a candidate must wait for votes at least as long as a follower waits for its leader", s.election, s.heartbeat)
+	case s.leaderLease > s.heartbeat:
+		return invalid("--leader-lease-timeout", "--leader-lease-timeout %v is longer than --heartbeat-timeout %v: "+
+			"a partitioned leader would not step down before the other nodes elect a new one", s.leaderLease, s.heartbeat)
+	case s.appendLimit < s.heartbeat:
+		return invalid("--append-limit", "--append-limit %v is shorter than --heartbeat-timeout %v: "+
+			"a node would exit over a disk stall that its followers tolerate", s.appendLimit, s.heartbeat)
+	}
+	return nil
+}
