@@ -17,12 +17,12 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// maxBackupTime is long, because a backup takes as long as its size needs.
+// maxBackupTime is generous, because the time that a backup takes grows with the state.
 const maxBackupTime = 24 * time.Hour
 
 func (a *app) backupCommand() *cobra.Command {
-	return noun("backup", "Save the state of the cluster into a file",
-		"A backup is one file with the whole state at one revision. A new cluster can begin with it: see \"holdfast recover --help\".",
+	return noun("backup", "Save and inspect backups of the cluster state",
+		"A backup is a single file that holds the whole state at one revision. To restore it\ninto a new cluster, see \"holdfast recover --help\".",
 		"  holdfast backup save /backup/holdfast.hfs\n  holdfast backup inspect /backup/holdfast.hfs",
 		a.backupSave(), a.backupInspect())
 }
@@ -64,22 +64,22 @@ func (a *app) backupSave() *cobra.Command {
 	var keep uint
 	cmd := &cobra.Command{
 		Use:   "save FILE",
-		Short: "Save the whole state into a file",
-		Long: `Saves the state as it is now: everything that was acknowledged before the command
-began is in it. Any node can be asked, and none is held up.
+		Short: "Save a backup of the cluster state",
+		Long: `Saves a consistent snapshot that includes every write acknowledged before the command
+started. Any node can serve it, and no node is blocked meanwhile.
 
-The file is checked while it is written, and takes its name when it is whole: a
-command that fails leaves an older file as it was. With - the backup goes to stdout,
-and only exit code 0 says that it is whole.
+The backup is verified as it is written, and renamed into place only when it is
+complete, so a failure leaves an existing file untouched. If FILE is -, the backup goes
+to stdout and is complete only if the exit code is 0.
 
-With --keep, FILE is a folder. It gets a new file with the time in its name, and then
-loses the oldest of those beyond that number.
+With --keep, FILE is a directory. The backup gets a timestamped name in it, and the
+oldest backups beyond that number are then deleted.
 
-A backup holds lease tokens and all payloads: keep it from others.`,
+A backup contains lease tokens and all payloads: restrict access to it.`,
 		Example: "  holdfast backup save /backup/holdfast.hfs\n  holdfast backup save -\n  holdfast backup save /backup --keep 24",
 		Args:    one("file"),
 	}
-	cmd.Flags().UintVar(&keep, "keep", 0, "save into a folder, and keep this `number` of backups there")
+	cmd.Flags().UintVar(&keep, "keep", 0, "save into a directory, and retain this `number` of backups in it")
 	cmd.RunE = a.callsWithin(maxBackupTime, func(ctx context.Context, s server, args []string) error {
 		if args[0] == "-" {
 			report, err := a.receiveBackup(ctx, s, a.stdout)
@@ -92,7 +92,7 @@ A backup holds lease tokens and all payloads: keep it from others.`,
 		if info, err := os.Stat(file); keep > 0 {
 			file = filepath.Join(args[0], time.Now().UTC().Format(backupName))
 		} else if err == nil && info.IsDir() {
-			return wrongUsage("file", "%s is a folder: add --keep NUMBER, or name a file in it", file)
+			return wrongUsage("file", "%s is a directory: add --keep NUMBER, or name a file in it", file)
 		}
 		var report backupReport
 		if err := cluster.WriteFile(file, func(file io.Writer) (err error) {
@@ -104,7 +104,7 @@ A backup holds lease tokens and all payloads: keep it from others.`,
 		report.File = file
 		if keep > 0 {
 			if err := removeOldBackups(file, int(min(keep, maxKept))); err != nil {
-				return fmt.Errorf("the backup is saved, but older ones cannot be removed: %w", err)
+				return fmt.Errorf("the backup was saved, but removing older backups failed: %w", err)
 			}
 		}
 		return a.emit(report, report.rows)
@@ -112,14 +112,14 @@ A backup holds lease tokens and all payloads: keep it from others.`,
 	return cmd
 }
 
-// backupName is the form of a time. Such names have the order of their times.
+// backupName is the time layout of backup file names, which therefore sort chronologically.
 const backupName = "holdfast-20060102T150405Z.hfs"
 
-// maxKept is more than a folder ever has.
+// maxKept caps --keep at a number that no directory reaches.
 const maxKept = 1 << 30
 
-// removeOldBackups leaves a number of backups in the folder of the newest one.
-// That one stays, also if the clock was set back.
+// removeOldBackups deletes all but keep backups from the directory of newest. It never deletes
+// newest itself, even if the clock was set back.
 func removeOldBackups(newest string, keep int) error {
 	others, err := backupsIn(filepath.Dir(newest))
 	if err != nil {
@@ -132,7 +132,7 @@ func removeOldBackups(newest string, keep int) error {
 	return err
 }
 
-// backupsIn returns the files that --keep has made in a folder, the newest last.
+// backupsIn returns the backups that --keep has written to a directory, oldest first.
 func backupsIn(dir string) (files []string, err error) {
 	entries, err := os.ReadDir(dir) // in the order of their names
 	for _, entry := range entries {
@@ -173,7 +173,7 @@ func (a *app) receiveBackup(ctx context.Context, s server, to io.Writer) (backup
 	check.CloseWithError(err)
 	found := <-checked
 	if err == nil && found.err != nil {
-		err = fmt.Errorf("the backup arrived damaged, save it again: %w", found.err)
+		err = fmt.Errorf("the received backup is corrupt, try again: %w", found.err)
 	}
 	return newBackupReport("", bytes, found.Summary), err
 }
@@ -181,10 +181,10 @@ func (a *app) receiveBackup(ctx context.Context, s server, to io.Writer) (backup
 func (a *app) backupInspect() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "inspect FILE",
-		Short: "Check a backup and show what is in it",
-		Long: `Reads a backup to its end, compares its checksum, and shows of which cluster and
-which revision it is. No node is asked. The exit code is 1 if the file is damaged or
-no backup. With - it reads stdin.`,
+		Short: "Verify a backup and summarize its contents",
+		Long: `Reads the whole backup, verifies its checksum, and shows its cluster and revision. It
+does not contact a node. The exit code is 1 if the file is corrupt or is not a backup.
+If FILE is -, it reads stdin.`,
 		Example: "  holdfast backup inspect /backup/holdfast.hfs\n  holdfast backup inspect /backup/holdfast.hfs --output json",
 		Args:    one("file"),
 	}
@@ -202,7 +202,7 @@ no backup. With - it reads stdin.`,
 		var bytes counter
 		summary, err := fsm.SummarizeSnapshot(io.TeeReader(source, &bytes))
 		if err != nil {
-			return registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "file"}, "%s is no whole backup, take another one: %v", args[0], err)
+			return registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "file"}, "%s is not a complete backup, use another one: %v", args[0], err)
 		}
 		report := newBackupReport(name, int64(bytes), summary)
 		return a.emit(report, report.rows)

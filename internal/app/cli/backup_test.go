@@ -46,7 +46,7 @@ func TestBackupCommands(t *testing.T) {
 		damaged := bytes.Clone(whole.Bytes())
 		damaged[len(damaged)/2] ^= 1
 		for _, d.backup = range [][]byte{damaged, whole.Bytes()[:whole.Len()-3]} {
-			if got := d.run("backup", "save", path); got.code != exitError || !strings.Contains(got.stderr, "damaged") {
+			if got := d.run("backup", "save", path); got.code != exitError || !strings.Contains(got.stderr, "corrupt") {
 				t.Errorf("exit code %d: %s", got.code, got.stderr)
 			}
 		}
@@ -83,7 +83,7 @@ func TestBackupCommands(t *testing.T) {
 		}
 	})
 	t.Run("another file is no backup", func(t *testing.T) {
-		if got := d.runWith("hello, this is no backup", "backup", "inspect", "-"); got.code != exitError || !strings.Contains(got.stderr, "no whole backup") {
+		if got := d.runWith("hello, this is no backup", "backup", "inspect", "-"); got.code != exitError || !strings.Contains(got.stderr, "not a complete backup") {
 			t.Errorf("exit code %d: %s", got.code, got.stderr)
 		}
 	})

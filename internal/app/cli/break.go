@@ -21,7 +21,8 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/app/chaos"
 )
 
-// breakNoVerdict says that a run could not be made, so that a pipeline can tell that from a finding.
+// breakNoVerdict is the exit code of a run that could not be completed. It lets CI tell that apart
+// from a finding.
 const breakNoVerdict = 2
 
 // maxJobsFile bounds the files of --jobs and --accept.
@@ -37,38 +38,39 @@ func (a *app) breakCommand() *cobra.Command {
 	var f breakFlags
 	cmd := &cobra.Command{
 		Use:   "break {--submit COMMAND | --jobs FILE} [flags] -- WORKER [ARGUMENT...]",
-		Short: "Run your own worker under faults, and judge it",
-		Long: `Starts three nodes and copies of your worker on this machine, and gives them your
-jobs: once without faults, and then again and again while workers and nodes are
-killed, paused, cut off and deployed. It reports jobs that were paid twice, lost or
-never ended, and handlers that went on without their lease. It needs no root, and
-calls no cluster but its own.
+		Short: "Chaos-test your own worker under injected faults",
+		Long: `Starts three nodes and several copies of your worker on this machine, and runs your
+jobs: once without faults, then repeatedly while workers and nodes are killed, paused,
+partitioned and redeployed. It reports duplicate side effects, jobs that were lost or
+never finished, and handlers that kept running without their lease. It does not need
+root, and contacts no cluster but its own.
 
-The worker may be in any language. It finds the nodes in $HOLDFAST_ADDRS (gRPC) or
-$HOLDFAST_HTTP. $HOLDFAST_EFFECTS plays a payment service: POST to it with ?job=ID
-and the header Idempotency-Key.
+The worker can be written in any language. It finds the nodes in $HOLDFAST_ADDRS (gRPC)
+or $HOLDFAST_HTTP. $HOLDFAST_EFFECTS is a mock payment service: POST to it with ?job=ID
+and an Idempotency-Key header.
 
-Exit codes: 0 no fault was found, 1 one was, 2 the run could not be made or was stopped.`,
+Exit codes: 0 no violation found, 1 a violation found, 2 the run could not be completed
+or was interrupted.`,
 		Example: `  holdfast break --time 5m --copies 3 --submit ./submit.sh -- ./my-worker
   holdfast break --jobs jobs.jsonl --env DATABASE_URL --next ./my-worker-v2 -- ./my-worker
   holdfast break --jobs jobs.jsonl --faults kill-worker,outage --junit break.xml -- python3 worker.py`,
 		Args: atLeastOne("WORKER"),
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&f.submit, "submit", "", "a `command` for the shell that submits the jobs of one round, and ends")
-	flags.StringVar(&f.jobs, "jobs", "", "a `file` with the jobs of one round, a line each: {\"kind\": \"mail\", \"input\": {}}")
-	flags.DurationVar(&f.Time, "time", 5*time.Minute, "for how long faults are injected; the last round is finished after that")
-	flags.IntVar(&f.Copies, "copies", 3, "the `number` of workers")
-	flags.StringVar(&f.next, "next", "", "the worker's next version, for deploys: a program that gets the same arguments, or a whole `command`")
-	flags.StringArrayVar(&f.env, "env", nil, "a variable for workers and --submit, as `NAME` or NAME=value; they get no others")
-	flags.BoolVar(&f.SameHost, "same-host", false, "let workers see that another one has died, as on one machine")
+	flags.StringVar(&f.submit, "submit", "", "shell `command` that submits the jobs of one round and exits")
+	flags.StringVar(&f.jobs, "jobs", "", "`file` with the jobs of one round, one per line: {\"kind\": \"mail\", \"input\": {}}")
+	flags.DurationVar(&f.Time, "time", 5*time.Minute, "how long to inject faults; the last round then runs to completion")
+	flags.IntVar(&f.Copies, "copies", 3, "`number` of worker processes")
+	flags.StringVar(&f.next, "next", "", "next version of the worker, for deploys: a binary that takes the same arguments, or a full `command`")
+	flags.StringArrayVar(&f.env, "env", nil, "environment variable to pass to workers and --submit, as `NAME` or NAME=value; no others are inherited")
+	flags.BoolVar(&f.SameHost, "same-host", false, "let workers detect that another worker has died, as they can on a shared host")
 	bindList(flags, &f.Faults, "faults", chaos.FaultNames(), "`names` of the faults to inject")
-	flags.DurationVar(&f.Outage, "outage", time.Minute, "for how long the whole cluster is away")
-	flags.DurationVar(&f.Patience, "patience", 30*time.Second, "how much longer than without faults a job may take, beside the ttl of its lease")
-	flags.StringVar(&f.accept, "accept", "", "a `file` with known findings that do not fail the run, a line each: CHECK [JOB or KIND]")
-	flags.StringVar(&f.junit, "junit", "", "a `file` for the result as JUnit XML")
-	flags.StringVar(&f.Dir, "dir", "holdfast-break", "the `folder` for report.html and the logs")
-	flags.Uint64Var(&f.Seed, "seed", 0, "a `number` that repeats the order of the faults (default: a random one)")
+	flags.DurationVar(&f.Outage, "outage", time.Minute, "how long a full cluster outage lasts")
+	flags.DurationVar(&f.Patience, "patience", 30*time.Second, "how much longer a job may take than without faults, in addition to its lease TTL")
+	flags.StringVar(&f.accept, "accept", "", "`file` of known findings that do not fail the run, one per line: CHECK [JOB or KIND]")
+	flags.StringVar(&f.junit, "junit", "", "write the result to this `file` as JUnit XML")
+	flags.StringVar(&f.Dir, "dir", "holdfast-break", "output `directory` for report.html and the logs")
+	flags.Uint64Var(&f.Seed, "seed", 0, "seed `number` that reproduces the order of the faults (default random)")
 	cmd.RunE = func(cmd *cobra.Command, worker []string) error {
 		if err := cmp.Or(f.checkNumbers(), f.findCommands(worker), f.readFiles(), f.readEnv(a.lookupEnv)); err != nil {
 			return err
@@ -88,23 +90,23 @@ func (f *breakFlags) checkNumbers() error {
 		value time.Duration
 	}{{"--time", f.Time}, {"--outage", f.Outage}, {"--patience", f.Patience}} {
 		if d.value < time.Second || d.value > chaos.MaxTime {
-			return wrongUsage(d.flag, "%s is %v, and may be from 1s to %v", d.flag, d.value, chaos.MaxTime)
+			return wrongUsage(d.flag, "%s is %v, but must be between 1s and %v", d.flag, d.value, chaos.MaxTime)
 		}
 	}
 	if f.Copies < 1 || f.Copies > chaos.MaxCopies {
-		return wrongUsage("--copies", "--copies is %d, and may be from 1 to %d", f.Copies, chaos.MaxCopies)
+		return wrongUsage("--copies", "--copies is %d, but must be between 1 and %d", f.Copies, chaos.MaxCopies)
 	}
 	known := chaos.FaultNames()
 	if len(f.Faults) == 0 || slices.ContainsFunc(f.Faults, func(name string) bool { return !slices.Contains(known, name) }) {
-		return wrongUsage("--faults", "--faults is %q, and takes some of these: %s", strings.Join(f.Faults, ","), strings.Join(known, ", "))
+		return wrongUsage("--faults", "--faults is %q, but must list one or more of: %s", strings.Join(f.Faults, ","), strings.Join(known, ", "))
 	}
 	if f.next != "" && !slices.Contains(f.Faults, "deploy") {
-		return wrongUsage("--next", "--next is started by the fault deploy: add that to --faults")
+		return wrongUsage("--next", "--next requires the deploy fault: add it to --faults")
 	}
 	return nil
 }
 
-// findCommands looks the programs up now, since the user's processes get another PATH.
+// findCommands resolves the executables up front, because the user's processes get a different PATH.
 func (f *breakFlags) findCommands(worker []string) (err error) {
 	if f.Program, err = os.Executable(); err != nil {
 		return err
@@ -120,7 +122,7 @@ func (f *breakFlags) findCommands(worker []string) (err error) {
 	case missing == nil || !strings.Contains(f.next, " "):
 		f.Next, err = findCommand("--next", append([]string{f.next}, worker[1:]...))
 	default:
-		// With exec the worker gets the place of the shell, which would end at SIGTERM at once.
+		// exec replaces the shell with the worker. The shell would exit immediately on SIGTERM.
 		f.Next = []string{"/bin/sh", "-c", "exec env " + withPath(f.next)}
 	}
 	return err
@@ -139,14 +141,14 @@ func withPath(command string) string {
 func findCommand(flag string, words []string) ([]string, error) {
 	path, err := exec.LookPath(words[0])
 	if err != nil {
-		return nil, wrongUsage(flag, "%s: %q cannot be started: %v. A program in this folder begins with ./", flag, words[0], errors.Unwrap(err))
+		return nil, wrongUsage(flag, "%s: %q cannot be started: %v; prefix a binary in the current directory with ./", flag, words[0], errors.Unwrap(err))
 	}
 	return append([]string{path}, words[1:]...), nil
 }
 
 func (f *breakFlags) readFiles() (err error) {
 	if (f.submit == "") == (f.jobs == "") {
-		return wrongUsage("--submit", "the jobs come from either --submit COMMAND or --jobs FILE: give one of them")
+		return wrongUsage("--submit", "set either --submit COMMAND or --jobs FILE, but not both")
 	}
 	if _, err := os.Stat(filepath.Dir(f.junit)); err != nil {
 		return wrongUsage("--junit", "--junit: %v", err)
@@ -169,7 +171,7 @@ func parseFile[T any](flag, path string, parse func([]byte) ([]T, error)) ([]T, 
 	defer file.Close()
 	text, err := io.ReadAll(io.LimitReader(file, maxJobsFile+1))
 	if len(text) > maxJobsFile {
-		err = fmt.Errorf("it has more than %d MiB", maxJobsFile>>20)
+		err = fmt.Errorf("file is larger than %d MiB", maxJobsFile>>20)
 	}
 	var parsed []T
 	if err == nil {
@@ -194,9 +196,9 @@ func (f *breakFlags) readEnv(lookup func(string) (string, bool)) error {
 			}
 			switch {
 			case slices.Contains(chaos.OwnVariables(), name):
-				return wrongUsage("--env", "--env %s: the run sets this variable itself, so that workers find its nodes", name)
+				return wrongUsage("--env", "--env %s: the run sets this variable itself, to point workers at its nodes", name)
 			case name == "" || !set:
-				return wrongUsage("--env", "--env %q: there is no such variable: export it, or write --env NAME=value", entry)
+				return wrongUsage("--env", "--env %q: no such variable: export it, or use --env NAME=value", entry)
 			}
 			f.Env = append(f.Env, name+"="+value)
 		}
@@ -224,18 +226,18 @@ func (a *app) breakWorker(ctx context.Context, f *breakFlags) error {
 			for _, line := range verdict.Lines() {
 				t.row(" "+line.Level, line.Subject, line.Text)
 			}
-			t.line(fmt.Sprintf("%s has jobs, workers, nodes and faults on one time axis", verdict.Report))
+			t.line(fmt.Sprintf("%s shows jobs, workers, nodes and faults on one timeline", verdict.Report))
 		})
 	}
 	switch {
 	case errors.Is(err, context.Canceled) || err != nil && ctx.Err() != nil:
-		a.report(errors.New("the run was stopped before a round with faults had ended"), a.output == outputJSON)
+		a.report(errors.New("the run was interrupted before a round with faults had finished"), a.output == outputJSON)
 	case err != nil:
 		a.report(err, a.output == outputJSON)
 	case verdict.Failed():
 		return commandEnded{exitError}
 	case verdict.Faults == 0:
-		a.report(errors.New("no fault was injected, so nothing was tested: give more jobs, --time or --faults"), a.output == outputJSON)
+		a.report(errors.New("no fault was injected, so nothing was tested: add more jobs, --time or --faults"), a.output == outputJSON)
 	case !verdict.Stopped:
 		return nil
 	}

@@ -17,10 +17,10 @@ import (
 )
 
 func (a *app) certCommand() *cobra.Command {
-	return noun("cert", "Make the certificates of nodes and clients",
-		`Makes certificates for a cluster that has no CA to get them from. Nodes and clients
-take them as --tls-ca, --tls-cert and --tls-key, and read them again when they change.
-These commands work on files only, and call no cluster.`,
+	return noun("cert", "Create and rotate mTLS certificates for nodes and clients",
+		`Creates mTLS certificates for a cluster that has no CA of its own. Nodes and clients
+load them with --tls-ca, --tls-cert and --tls-key, and reload them when the files change.
+These commands work only on local files and do not contact a cluster.`,
 		`  holdfast cert init --dir certs --nodes n1=10.0.0.1,n2=10.0.0.2,n3=10.0.0.3
   holdfast cert issue --dir certs --client mail --role app
   holdfast cert show certs/*.pem`,
@@ -30,11 +30,11 @@ These commands work on files only, and call no cluster.`,
 // caName is the name of the files of the CA.
 const caName = "ca"
 
-// certFolder is the folder of a CA, and what a command made in it.
-type certFolder struct {
+// certDirectory is the directory of a CA, with the files that the command reports.
+type certDirectory struct {
 	dir  string
 	days uint
-	life time.Duration
+	ttl  time.Duration
 	made []certFile
 }
 
@@ -47,38 +47,38 @@ type certFile struct {
 	For string `json:"for"`
 }
 
-func bindCertFolder(cmd *cobra.Command) *certFolder {
-	folder := &certFolder{}
-	cmd.Flags().StringVar(&folder.dir, "dir", "", "the `folder` of the CA and the certificates")
-	cmd.Flags().UintVar(&folder.days, "days", uint(certs.DefaultLife/day), "for how many `days` nodes and clients can use their certificates")
-	cmd.Flags().DurationVar(&folder.life, "ttl", 0, "for how long instead of --days, for example 8h")
+func bindCertDirectory(cmd *cobra.Command) *certDirectory {
+	dir := &certDirectory{}
+	cmd.Flags().StringVar(&dir.dir, "dir", "", "`directory` that holds the CA and the certificates")
+	cmd.Flags().UintVar(&dir.days, "days", uint(certs.DefaultLife/day), "validity of node and client certificates, in `days`")
+	cmd.Flags().DurationVar(&dir.ttl, "ttl", 0, "validity as a duration instead of --days, for example 8h")
 	cmd.MarkFlagsMutuallyExclusive("days", "ttl")
 	require(cmd, "dir")
-	return folder
+	return dir
 }
 
 const day = 24 * time.Hour
 
-func (f *certFolder) checkLife() error {
+func (f *certDirectory) checkValidity() error {
 	const limit = uint(certs.AuthorityLife / day)
 	switch {
-	case f.life < 0 || f.life > certs.AuthorityLife:
-		return wrongUsage("--ttl", "--ttl is at most %v, and not %v", certs.AuthorityLife, f.life)
+	case f.ttl < 0 || f.ttl > certs.AuthorityLife:
+		return wrongUsage("--ttl", "--ttl must be positive and at most %v, got %v", certs.AuthorityLife, f.ttl)
 	case f.days < 1 || f.days > limit:
-		return wrongUsage("--days", "--days is 1 to %d, not %d", limit, f.days)
-	case f.life == 0:
-		f.life = time.Duration(f.days) * day
+		return wrongUsage("--days", "--days must be between 1 and %d, got %d", limit, f.days)
+	case f.ttl == 0:
+		f.ttl = time.Duration(f.days) * day
 	}
 	return nil
 }
 
-func (f *certFolder) paths(name string) (cert, key string) {
+func (f *certDirectory) paths(name string) (cert, key string) {
 	return filepath.Join(f.dir, name+".pem"), filepath.Join(f.dir, name+"-key.pem")
 }
 
 // present tells whether the files of a name are there. One without the other is
 // an error.
-func (f *certFolder) present(name string) (bool, error) {
+func (f *certDirectory) present(name string) (bool, error) {
 	cert, key := f.paths(name)
 	_, certErr := os.Stat(cert)
 	_, keyErr := os.Stat(key)
@@ -88,22 +88,22 @@ func (f *certFolder) present(name string) (bool, error) {
 	case errors.Is(certErr, os.ErrNotExist) && errors.Is(keyErr, os.ErrNotExist):
 		return false, nil
 	case errors.Is(certErr, os.ErrNotExist):
-		return false, fmt.Errorf("%s is there without %s: bring that back, or move the first away", key, cert)
+		return false, fmt.Errorf("%s exists without %s: restore the missing file, or move the other one away", key, cert)
 	case errors.Is(keyErr, os.ErrNotExist):
-		return false, fmt.Errorf("%s is there without %s: bring that back, or move the first away", cert, key)
+		return false, fmt.Errorf("%s exists without %s: restore the missing file, or move the other one away", cert, key)
 	default:
 		return false, errors.Join(certErr, keyErr)
 	}
 }
 
-func (f *certFolder) list(made bool, name, certFor, keyFor string) {
+func (f *certDirectory) list(made bool, name, certFor, keyFor string) {
 	cert, key := f.paths(name)
 	f.made = append(f.made, certFile{cert, made, certFor}, certFile{key, made, keyFor})
 }
 
 // issue makes a certificate, over an earlier one only if renew is set.
-func (f *certFolder) issue(ca *certs.Authority, subject certs.Subject, hosts []string, renew bool) error {
-	pair, err := ca.Issue(subject, hosts, f.life)
+func (f *certDirectory) issue(ca *certs.Authority, subject certs.Subject, hosts []string, renew bool) error {
+	pair, err := ca.Issue(subject, hosts, f.ttl)
 	if err != nil {
 		return err
 	}
@@ -118,63 +118,64 @@ func (f *certFolder) issue(ca *certs.Authority, subject certs.Subject, hosts []s
 	return nil
 }
 
-func (f *certFolder) listIssued(made bool, subject certs.Subject) {
+func (f *certDirectory) listIssued(made bool, subject certs.Subject) {
 	who := "client " + subject.Name + ", role " + subject.Role
 	if subject.Role == certs.RoleNode {
 		who = "node " + subject.Name
 	}
-	f.list(made, subject.Name, who+": its --tls-cert", who+": its --tls-key; nobody else needs it")
+	f.list(made, subject.Name, who+": its --tls-cert", who+": its --tls-key; keep it private")
 }
 
 func (a *app) certInit() *cobra.Command {
 	var nodes []string
 	cmd := &cobra.Command{
 		Use:   "init --dir DIR --nodes ID=HOST,...",
-		Short: "Make a CA, and certificates for the first nodes and an operator",
-		Long: `Makes a CA, a certificate for each node, and one for an operator, who may do
-everything. It overwrites nothing: repeated, it adds what is missing.
+		Short: "Create a CA, and certificates for the initial nodes and an operator",
+		Long: `Creates a CA, a certificate for each node, and a client certificate with the operator
+role, which has full access. It never overwrites a file: a second run adds what is
+missing.
 
-HOST is how clients reach a node: a name or an IP address, without a port or with one,
-as in --peers. Name a node twice to give it two. ca-key.pem can issue certificates for
-anybody: keep it where only you can read it, and on no node.`,
+HOST is the DNS name or IP address at which clients reach a node. It may have a port, as
+in --peers. List a node twice to give it two hosts. Anyone with ca-key.pem can issue
+certificates: keep it private, and never copy it to a node.`,
 		Example: `  holdfast cert init --dir certs --nodes n1=10.0.0.1,n2=10.0.0.2,n3=10.0.0.3
   holdfast cert init --dir certs --nodes n1=localhost,n2=localhost,n3=localhost`,
 		Args: cobra.NoArgs,
 	}
-	folder := bindCertFolder(cmd)
-	bindList(cmd.Flags(), &nodes, "nodes", nil, "the `nodes` as id=host, with commas between them")
+	dir := bindCertDirectory(cmd)
+	bindList(cmd.Flags(), &nodes, "nodes", nil, "comma-separated `nodes`, each as id=host")
 	require(cmd, "nodes")
 	cmd.RunE = func(*cobra.Command, []string) error {
 		wanted, err := parseCertNodes("--nodes", nodes)
 		if err != nil {
 			return err
 		}
-		if err := folder.checkLife(); err != nil {
+		if err := dir.checkValidity(); err != nil {
 			return err
 		}
 		a.begun = true
-		if err := asOwner(folder.dir, func() error { return os.MkdirAll(folder.dir, 0o700) }); err != nil {
+		if err := asOwner(dir.dir, func() error { return os.MkdirAll(dir.dir, 0o700) }); err != nil {
 			return err
 		}
-		ca, err := folder.authority()
+		ca, err := dir.authority()
 		if err != nil {
 			return err
 		}
 		for _, node := range wanted {
-			if err := folder.add(ca, certs.Subject{Name: node.id, Role: certs.RoleNode}, node.hosts); err != nil {
+			if err := dir.add(ca, certs.Subject{Name: node.id, Role: certs.RoleNode}, node.hosts); err != nil {
 				return err
 			}
 		}
-		if err := folder.add(ca, certs.Subject{Name: certs.RoleOperator, Role: certs.RoleOperator}, nil); err != nil {
+		if err := dir.add(ca, certs.Subject{Name: certs.RoleOperator, Role: certs.RoleOperator}, nil); err != nil {
 			return err
 		}
-		return a.emitCertFiles(folder)
+		return a.emitCertFiles(dir)
 	}
 	return cmd
 }
 
-// authority opens the CA of the folder, or makes it.
-func (f *certFolder) authority() (*certs.Authority, error) {
+// authority opens the CA in the directory, creating it if necessary.
+func (f *certDirectory) authority() (*certs.Authority, error) {
 	there, err := f.present(caName)
 	if err != nil {
 		return nil, err
@@ -188,12 +189,12 @@ func (f *certFolder) authority() (*certs.Authority, error) {
 			return nil, err
 		}
 	}
-	f.list(!there, caName, "every node and client: their --tls-ca", "you alone: it issues certificates, and belongs on no node")
+	f.list(!there, caName, "every node and client: their --tls-ca", "only you: it signs certificates; never copy it to a node")
 	return certs.OpenAuthority(f.paths(caName))
 }
 
 // add issues a certificate unless it is there.
-func (f *certFolder) add(ca *certs.Authority, subject certs.Subject, hosts []string) error {
+func (f *certDirectory) add(ca *certs.Authority, subject certs.Subject, hosts []string) error {
 	there, err := f.present(subject.Name)
 	if err != nil {
 		return err
@@ -208,7 +209,7 @@ func (f *certFolder) add(ca *certs.Authority, subject certs.Subject, hosts []str
 	}
 	for _, host := range hosts {
 		if !slices.Contains(old, host) {
-			return fmt.Errorf("%s is there, and not valid for %s: replace it by `cert issue --renew`", path, host)
+			return fmt.Errorf("%s exists but is not valid for %s: replace it with `cert issue --renew`", path, host)
 		}
 	}
 	f.listIssued(false, subject)
@@ -217,14 +218,14 @@ func (f *certFolder) add(ca *certs.Authority, subject certs.Subject, hosts []str
 
 // earlier returns the hosts of the certificate that is there, which must be for
 // the same subject.
-func (f *certFolder) earlier(subject certs.Subject) ([]string, error) {
+func (f *certDirectory) earlier(subject certs.Subject) ([]string, error) {
 	path, _ := f.paths(subject.Name)
 	found, err := certs.ReadCertificates(path)
 	if err != nil {
 		return nil, err
 	}
 	if old, err := certs.SubjectOf(found[0]); err != nil || old != subject {
-		return nil, fmt.Errorf("%s is there for somebody else, %q with the role %q: choose another name or folder", path, old.Name, old.Role)
+		return nil, fmt.Errorf("%s belongs to another identity, %q with the role %q: choose another name or directory", path, old.Name, old.Role)
 	}
 	return certs.Hosts(found[0]), nil
 }
@@ -235,24 +236,24 @@ func (a *app) certIssue() *cobra.Command {
 	var renew bool
 	cmd := &cobra.Command{
 		Use:   "issue --dir DIR {--node ID=HOST | --client NAME --role ROLE}",
-		Short: "Make or renew the certificate of one node or client",
-		Long: `Makes a certificate by the CA that cert init made. With --renew it takes the place of
-an earlier one, under a new key; a node then keeps its hosts unless others are given.
-Copy both files to where they are used: they are read again there without a restart.
+		Short: "Issue or renew the certificate of one node or client",
+		Long: `Issues a certificate from the CA that "cert init" created. With --renew it replaces an
+existing certificate and its key; a node keeps its hosts unless new ones are given.
+Copy both files to where they are used: they are reloaded without a restart.
 
-Roles: app registers and works on processes, observer reads, operator may do
-everything.`,
+Roles: app registers and runs processes, observer has read-only access, and operator
+has full access.`,
 		Example: `  holdfast cert issue --dir certs --node n4=10.0.0.4
   holdfast cert issue --dir certs --node n1 --renew
   holdfast cert issue --dir certs --client mail --role app --days 90
   holdfast cert issue --dir certs --client build-812 --role app --ttl 2h`,
 		Args: cobra.NoArgs,
 	}
-	folder := bindCertFolder(cmd)
-	bindList(cmd.Flags(), &node, "node", nil, "the `node` as id=host")
-	cmd.Flags().StringVar(&client, "client", "", "the `name` of the client")
-	cmd.Flags().StringVar(&role, "role", "", "what the client may do: app, observer or operator")
-	cmd.Flags().BoolVar(&renew, "renew", false, "replace the certificate and key that are there")
+	dir := bindCertDirectory(cmd)
+	bindList(cmd.Flags(), &node, "node", nil, "`node` to issue the certificate for, as id=host")
+	cmd.Flags().StringVar(&client, "client", "", "`name` of the client")
+	cmd.Flags().StringVar(&role, "role", "", "role of the client: app, observer or operator")
+	cmd.Flags().BoolVar(&renew, "renew", false, "replace the existing certificate and key")
 	cmd.MarkFlagsOneRequired("node", "client")
 	cmd.MarkFlagsMutuallyExclusive("node", "client")
 	cmd.MarkFlagsMutuallyExclusive("node", "role")
@@ -267,38 +268,38 @@ everything.`,
 					return err
 				}
 				if len(wanted) > 1 {
-					return wrongUsage("--node", "--node names %d nodes: issue one after the other", len(wanted))
+					return wrongUsage("--node", "--node names %d nodes: issue one certificate at a time", len(wanted))
 				}
 				hosts = wanted[0].hosts
 			}
 		} else if !slices.Contains(certs.ClientRoles, role) {
-			return wrongUsage("--role", "--role is one of %s, not %q", strings.Join(certs.ClientRoles, ", "), role)
+			return wrongUsage("--role", "--role must be one of %s, got %q", strings.Join(certs.ClientRoles, ", "), role)
 		}
 		if err := checkCertName(subject.Name); err != nil {
 			return err
 		}
-		if err := folder.checkLife(); err != nil {
+		if err := dir.checkValidity(); err != nil {
 			return err
 		}
 		a.begun = true
-		return a.issueCert(folder, subject, hosts, renew)
+		return a.issueCert(dir, subject, hosts, renew)
 	}
 	return cmd
 }
 
-func (a *app) issueCert(folder *certFolder, subject certs.Subject, hosts []string, renew bool) error {
-	ca, err := certs.OpenAuthority(folder.paths(caName))
+func (a *app) issueCert(dir *certDirectory, subject certs.Subject, hosts []string, renew bool) error {
+	ca, err := certs.OpenAuthority(dir.paths(caName))
 	if errors.Is(err, os.ErrNotExist) {
-		return fmt.Errorf("%w: --dir must be the folder that `cert init` made, with the key of its CA", err)
+		return fmt.Errorf("%w: --dir must be a directory created by `cert init`, including the CA key", err)
 	}
 	if err != nil {
 		return err
 	}
-	cert, _ := folder.paths(subject.Name)
+	cert, _ := dir.paths(subject.Name)
 	if renew {
-		// Only what is there for the same subject can be replaced. A key that is gone
-		// or does not fit is no obstacle.
-		old, err := folder.earlier(subject)
+		// Only a certificate for the same subject may be replaced. Its key may be missing or
+		// mismatched.
+		old, err := dir.earlier(subject)
 		if err != nil {
 			return err
 		}
@@ -306,19 +307,19 @@ func (a *app) issueCert(folder *certFolder, subject certs.Subject, hosts []strin
 			hosts = old
 		}
 	}
-	if err = folder.issue(ca, subject, hosts, renew); errors.Is(err, os.ErrExist) {
-		return fmt.Errorf("%s, or its key, is there already: add --renew to replace it", cert)
+	if err = dir.issue(ca, subject, hosts, renew); errors.Is(err, os.ErrExist) {
+		return fmt.Errorf("%s or its key already exists: add --renew to replace it", cert)
 	}
 	if err != nil {
 		return err
 	}
-	return a.emitCertFiles(folder)
+	return a.emitCertFiles(dir)
 }
 
-func (a *app) emitCertFiles(folder *certFolder) error {
-	return a.emit(folder.made, func(t *table) {
-		for _, file := range folder.made {
-			t.row(map[bool]string{true: "made", false: "kept"}[file.Made], file.File, file.For)
+func (a *app) emitCertFiles(dir *certDirectory) error {
+	return a.emit(dir.made, func(t *table) {
+		for _, file := range dir.made {
+			t.row(map[bool]string{true: "created", false: "exists"}[file.Made], file.File, file.For)
 		}
 	})
 }
@@ -327,7 +328,7 @@ func (a *app) emitCertFiles(folder *certFolder) error {
 type shownCert struct {
 	File string `json:"file"`
 	Name string `json:"name"`
-	// Role is "ca" for a CA, and empty for what this cluster would not let in.
+	// Role is "ca" for a CA, and empty for a certificate that a cluster would reject.
 	Role        string   `json:"role"`
 	Hosts       []string `json:"hosts"`
 	ExpiresAtMs uint64   `json:"expires_at_ms"`
@@ -336,8 +337,8 @@ type shownCert struct {
 func (a *app) certShow() *cobra.Command {
 	return &cobra.Command{
 		Use:     "show FILE...",
-		Short:   "Show whose certificates these are, and when they end",
-		Long:    "Shows each certificate in the files: the name, the role, the hosts and the end. Files\nthat hold a key only are left out.",
+		Short:   "Show the identity and expiry of certificates",
+		Long:    "Shows the name, role, hosts and expiry of each certificate in the files. Files that\ncontain only a key are skipped.",
 		Example: "  holdfast cert show certs/*.pem\n  holdfast cert show certs/n1.pem --output json",
 		Args:    atLeastOne("file"),
 		RunE: func(_ *cobra.Command, paths []string) error {
@@ -362,7 +363,7 @@ func (a *app) certShow() *cobra.Command {
 				}
 			}
 			return a.emit(shown, func(t *table) {
-				t.row("FILE", "NAME", "ROLE", "HOSTS", "ENDS")
+				t.row("FILE", "NAME", "ROLE", "HOSTS", "EXPIRES")
 				for _, s := range shown {
 					hosts := strings.Join(s.Hosts, " ")
 					t.row(s.File, s.Name, dash(&s.Role), dash(&hosts), atTime(s.ExpiresAtMs))
@@ -411,14 +412,14 @@ func parseCertNodes(flag string, entries []string) ([]certNode, error) {
 	return nodes, nil
 }
 
-// checkCertName refuses names that cannot be those of files, or are those of
-// other files.
+// checkCertName rejects names that are not valid file names, or that would collide with the files
+// of the CA or with another certificate's key.
 func checkCertName(name string) error {
 	if err := rules.ValidateID("name", name); err != nil {
 		return badFlag("name", err)
 	}
 	if strings.ContainsAny(name, `/\`) || name == caName || strings.HasSuffix(name, "-key") {
-		return wrongUsage("name", "%q cannot be the name of a file here: it has no slashes, and neither is %q nor ends in \"-key\"", name, caName)
+		return wrongUsage("name", "%q cannot be used as a certificate name: it must not contain slashes, be %q, or end in \"-key\"", name, caName)
 	}
 	return nil
 }

@@ -76,7 +76,7 @@ func TestCertInit(t *testing.T) {
 		}
 	})
 	t.Run("what is there must fit", func(t *testing.T) {
-		for nodes, says := range map[string]string{"n1=10.0.0.9": "not valid for 10.0.0.9", "operator=10.0.0.9": "somebody else"} {
+		for nodes, says := range map[string]string{"n1=10.0.0.9": "not valid for 10.0.0.9", "operator=10.0.0.9": "another identity"} {
 			if got := d.run(append(initialize, nodes)...); got.code != exitError || !strings.Contains(got.stderr, says) {
 				t.Errorf("%s: exit code %d, %s", nodes, got.code, got.stderr)
 			}
@@ -130,13 +130,13 @@ func TestCertIssue(t *testing.T) {
 		t.Errorf("renewed to %+v", renewed)
 	}
 	for args, says := range map[string]string{
-		"--client n1 --role app --renew":      "somebody else",
+		"--client n1 --role app --renew":      "another identity",
 		"--client mail --role app":            "--renew",
 		"--client new --role app --renew":     "no such file",
 		"--client mail --role node":           "--role",
-		"--client ca --role app --renew":      "cannot be the name",
-		"--client ca-key --role app":          "cannot be the name",
-		"--client ../x --role app":            "cannot be the name",
+		"--client ca --role app --renew":      "cannot be used as a certificate name",
+		"--client ca-key --role app":          "cannot be used as a certificate name",
+		"--client ../x --role app":            "cannot be used as a certificate name",
 		"--client c --role app --dir=~/certs": "write the whole path",
 		"--node n9":                           "id=host",
 		"--node n9=a --node n8=b":             "2 nodes",

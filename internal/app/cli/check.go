@@ -10,22 +10,23 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// The exit codes of cluster check are those that monitors expect.
+// The exit codes of cluster check follow the Nagios plugin convention.
 const (
-	checkWell       = 0
+	checkOK         = 0
 	checkWarning    = 1
 	checkCritical   = 2
 	checkNotReached = 3
 )
 
-// checkPath is the command. Wrong usage of it is no critical state of the cluster.
+// checkPath identifies the command. A usage error must exit with UNKNOWN rather than with 2, which
+// monitoring systems read as CRITICAL.
 const checkPath = "holdfast cluster check"
 
-var checkWords = map[int]string{checkWell: "OK", checkWarning: "WARNING", checkCritical: "CRITICAL", checkNotReached: "UNKNOWN"}
+var checkStates = map[int]string{checkOK: "OK", checkWarning: "WARNING", checkCritical: "CRITICAL", checkNotReached: "UNKNOWN"}
 
-// checkReport is the answer for a monitor.
+// checkReport is the result of cluster check.
 type checkReport struct {
-	// Code is the exit code, State the word for it.
+	// Code is the exit code, and State is its name.
 	Code  int    `json:"code"`
 	State string `json:"state"`
 	Text  string `json:"text"`
@@ -36,12 +37,12 @@ type checkReport struct {
 func (a *app) clusterCheck() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "check",
-		Short: "Say in one line whether somebody has to look, for monitors",
-		Long: `Says in one line whether somebody has to look at the cluster. The exit codes are those
-that Nagios, Icinga and the like expect: 0 well, 1 a warning, 2 critical, 3 no node was
-reached or answered. Notices of "cluster status" do not count.
+		Short: "Check cluster health in one line, for monitoring systems",
+		Long: `Reports in one line whether the cluster needs attention. The exit codes follow the
+convention of Nagios and Icinga: 0 OK, 1 warning, 2 critical, 3 no node responded.
+Findings that "cluster status" lists as notices are ignored.
 
-The role observer is enough.`,
+The observer role is sufficient.`,
 		Example: "  holdfast cluster check\n  holdfast cluster check --addrs 10.0.0.1:7400,10.0.0.2:7400 --timeout 5s --output json",
 		Args:    cobra.NoArgs,
 	}
@@ -51,11 +52,11 @@ The role observer is enough.`,
 			status, err = s.ClusterStatus(ctx)
 			return err
 		})(cmd, args)
-		report := checked(status, err)
+		report := newCheckReport(status, err)
 		if err := a.emit(report, func(t *table) { t.row(report.State + ": " + report.Text) }); err != nil {
 			return err
 		}
-		if report.Code != checkWell {
+		if report.Code != checkOK {
 			return commandEnded{report.Code}
 		}
 		return nil
@@ -63,19 +64,19 @@ The role observer is enough.`,
 	return cmd
 }
 
-// checked judges a status, or the reason why there is none.
-func checked(status registry.ClusterStatus, err error) checkReport {
+// newCheckReport derives the result from a cluster status, or from the error of fetching it.
+func newCheckReport(status registry.ClusterStatus, err error) checkReport {
 	report := checkReport{Findings: status.Findings, Text: fmt.Sprintf("%s leads %s", status.Leader, counted(len(status.Members), "node"))}
 	var texts []string
 	for _, f := range status.Findings {
-		code := checkWell
+		code := checkOK
 		switch f.Severity {
 		case registry.SeverityCritical:
 			code = checkCritical
 		case registry.SeverityWarning:
 			code = checkWarning
 		}
-		if code != checkWell {
+		if code != checkOK {
 			texts = append(texts, about(f))
 		}
 		report.Code = max(report.Code, code)
@@ -86,8 +87,8 @@ func checked(status registry.ClusterStatus, err error) checkReport {
 	if err != nil {
 		report.Code, report.Text = checkNotReached, err.Error()
 	}
-	report.State = checkWords[report.Code]
-	// Behind a "|" monitors expect numbers.
+	report.State = checkStates[report.Code]
+	// Nagios treats everything after a "|" as performance data.
 	report.Text = strings.ReplaceAll(report.Text, "|", "/")
 	return report
 }

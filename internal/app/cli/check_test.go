@@ -34,10 +34,10 @@ func TestClusterCheck(t *testing.T) {
 			}
 		})
 	}
-	if got := checked(registry.ClusterStatus{}, errors.New("refused")); got.Code != checkNotReached || got.Text != "refused" {
+	if got := newCheckReport(registry.ClusterStatus{}, errors.New("refused")); got.Code != checkNotReached || got.Text != "refused" {
 		t.Errorf("nobody answers: %+v", got)
 	}
-	// A monitor takes 2 for a cluster that is in trouble.
+	// A monitoring system would read exit code 2 as CRITICAL.
 	for _, args := range [][]string{{"--nonsense"}, {"n1"}, {"--timeout", "0s"}} {
 		if got := newDesk(t).run(append([]string{"cluster", "check"}, args...)...); got.code != checkNotReached || got.stderr == "" {
 			t.Errorf("wrong usage %q: exit code %d, %q", args, got.code, got.stderr)

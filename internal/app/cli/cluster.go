@@ -3,20 +3,17 @@ package cli
 import (
 	"context"
 	"fmt"
-	"runtime"
-	"runtime/debug"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
 
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
 func (a *app) clusterCommand() *cobra.Command {
-	return noun("cluster", "Look at the cluster, its leader and its members",
-		"The nodes of a cluster hold the same state; one of them leads.",
+	return noun("cluster", "Inspect and manage the cluster and its membership",
+		"The nodes of a cluster replicate the same state with Raft. One of them is the leader.",
 		"  holdfast cluster status\n  holdfast cluster transfer-leadership --to n2",
 		a.clusterStatus(), a.clusterCheck(), a.clusterInit(), a.clusterTransfer(), a.clusterAdd(), a.clusterReplace(), a.clusterRemove(), a.clusterMendClock(), a.clusterAcceptLoss(), a.clusterLogLevel())
 }
@@ -31,16 +28,17 @@ func (a *app) clusterStatus() *cobra.Command {
 	var verify bool
 	cmd := &cobra.Command{
 		Use:   "status",
-		Short: "Show the members of the cluster",
-		Long: `Shows the leader, the term and every member as far as it can be reached, and what
-somebody should look at, with what to do: voters that are away, clocks, disks, lag,
-certificates, versions, memory and the last backup. With
---verify every member also hashes its state at one and the same log entry; the
-exit code is 1 if the hashes differ or a member gave none.`,
+		Short: "Show the leader, the members and health findings",
+		Long: `Shows the leader, the term and the status of every member that is reachable. Findings
+list what needs attention and how to fix it: unreachable voters, clock skew, disks,
+replication lag, certificate expiry, versions, memory and the last backup.
+
+With --verify every member also hashes its state at the same log index. The exit code
+is 1 if the hashes differ or a member returned none.`,
 		Example: "  holdfast cluster status\n  holdfast cluster status --verify --output json",
 		Args:    cobra.NoArgs,
 	}
-	cmd.Flags().BoolVar(&verify, "verify", false, "compare the state of all members too")
+	cmd.Flags().BoolVar(&verify, "verify", false, "also compare the state hashes of all members")
 	cmd.RunE = a.calls(func(ctx context.Context, s server, _ []string) error {
 		var report clusterReport
 		if verify {
@@ -66,7 +64,7 @@ exit code is 1 if the hashes differ or a member gave none.`,
 	return cmd
 }
 
-// disagreement tells replicas that differ from members that did not answer.
+// disagreement returns an error that distinguishes diverged replicas from unreachable members.
 func disagreement(report *registry.StateReport) error {
 	hashes := map[string][]string{}
 	var missing []string
@@ -79,7 +77,7 @@ func disagreement(report *registry.StateReport) error {
 	}
 	if len(hashes) > 1 {
 		return registry.Errorf(registry.CodeCorrupt, registry.Fields{},
-			"the replicas differ at log index %d: keep the data folders of all of them, and do not restart any", report.Index)
+			"the replicas have diverged at log index %d: preserve all data directories, and do not restart any node", report.Index)
 	}
 	return registry.Errorf(registry.CodeInternal, registry.Fields{},
 		"not every member could be compared at log index %d: %s", report.Index, strings.Join(missing, ", "))
@@ -89,12 +87,12 @@ func (a *app) clusterTransfer() *cobra.Command {
 	var to string
 	cmd := &cobra.Command{
 		Use:     "transfer-leadership",
-		Short:   "Hand the leadership to another node",
-		Long:    "Hands the leadership to the named voter, or to the most advanced one, and shows the cluster once a leader is known again.",
+		Short:   "Transfer leadership to another node",
+		Long:    "Transfers leadership to the given voter, or to the most up-to-date one, and shows the\ncluster status once a leader is known.",
 		Example: "  holdfast cluster transfer-leadership\n  holdfast cluster transfer-leadership --to n2",
 		Args:    cobra.NoArgs,
 	}
-	cmd.Flags().StringVar(&to, "to", "", "the `id` of the node that is to lead")
+	cmd.Flags().StringVar(&to, "to", "", "`id` of the node that should become leader")
 	cmd.RunE = a.calls(func(ctx context.Context, s server, _ []string) error {
 		if err := s.TransferLeadership(ctx, to); err != nil {
 			return err
@@ -123,8 +121,8 @@ func awaitLeader(ctx context.Context, s server) (registry.ClusterStatus, error) 
 	}
 }
 
-// credentialWords are for people.
-var credentialWords = map[string]string{
+// credentialLabels describe each kind of credential in text output.
+var credentialLabels = map[string]string{
 	registry.CredentialNode: "certificate of node", registry.CredentialClient: "certificate of client", registry.CredentialCA: "certificate of", registry.CredentialToken: "token",
 }
 
@@ -145,18 +143,18 @@ func statusRows(t *table, report *clusterReport) {
 		format = max(format, m.Format)
 	}
 	t.row("format", number(uint64(format)))
-	t.row("may fail", fmt.Sprintf("%d more", report.FailureTolerance))
+	t.row("failure tolerance", fmt.Sprint(report.FailureTolerance))
 	for _, m := range report.Members {
 		if m.ID == report.Leader && m.Error == "" {
-			text := fmt.Sprintf("%d MiB of memory, the quota is %d MiB", m.StateBytes>>20, m.StateQuota>>20)
+			text := fmt.Sprintf("%d MiB of memory, quota %d MiB", m.StateBytes>>20, m.StateQuota>>20)
 			if m.StateFullMs > 0 {
-				text += ", which it reaches on " + time.UnixMilli(int64(m.StateFullMs)).UTC().Format(time.DateOnly) + " at this pace"
+				text += ", full on " + time.UnixMilli(int64(m.StateFullMs)).UTC().Format(time.DateOnly) + " at the current growth rate"
 			}
 			t.row("state", text)
 		}
 	}
 	if ends := report.Credentials(); len(ends) > 0 {
-		t.row("ends next", fmt.Sprintf("%s %s, %s", credentialWords[ends[0].Kind], ends[0].Name, atTime(ends[0].EndsMs)))
+		t.row("next expiry", fmt.Sprintf("%s %s, %s", credentialLabels[ends[0].Kind], ends[0].Name, atTime(ends[0].EndsMs)))
 	}
 	t.line("")
 	hashes := map[string]registry.MemberState{}
@@ -189,7 +187,7 @@ func statusRows(t *table, report *clusterReport) {
 	findingRows(t, report.Findings)
 }
 
-// findingRows show what somebody should look at, each with what to do below it.
+// findingRows prints each finding with its advice below it.
 func findingRows(t *table, findings []registry.Finding) {
 	for _, f := range findings {
 		t.line("")
@@ -221,65 +219,4 @@ func yesNo(b bool) string {
 		return "yes"
 	}
 	return "no"
-}
-
-type buildVersion struct {
-	Version  string `json:"version"`
-	Revision string `json:"revision,omitempty"`
-	Modified bool   `json:"modified,omitempty"`
-	Go       string `json:"go"`
-}
-
-func currentVersion() buildVersion {
-	v := buildVersion{Version: "unknown", Go: runtime.Version()}
-	info, ok := debug.ReadBuildInfo()
-	if !ok {
-		return v
-	}
-	if info.Main.Version != "" {
-		v.Version = info.Main.Version
-	}
-	for _, setting := range info.Settings {
-		switch setting.Key {
-		case "vcs.revision":
-			v.Revision = setting.Value
-		case "vcs.modified":
-			v.Modified = setting.Value == "true"
-		}
-	}
-	return v
-}
-
-func (a *app) versionCommand() *cobra.Command {
-	return &cobra.Command{
-		Use:     "version",
-		Short:   "Show the version of this program",
-		Long:    "Shows the version of this program, the revision it was built from and the Go version it was built with.",
-		Example: "  holdfast version\n  holdfast version --output json",
-		Args:    cobra.NoArgs,
-		RunE:    func(*cobra.Command, []string) error { return a.showVersion() },
-	}
-}
-
-// bindVersion makes --version the same as the command version. cobra's own flag knows
-// nothing of --output.
-func (a *app) bindVersion(root *cobra.Command) {
-	asked := root.Flags().Bool("version", false, "show the version of this program")
-	root.PersistentPreRunE = func(cmd *cobra.Command, args []string) error {
-		if cmd == root && !*asked {
-			return pflag.ErrHelp // whatever the variables hold
-		}
-		return a.prepare(cmd, args)
-	}
-	root.RunE = func(*cobra.Command, []string) error { return a.showVersion() }
-}
-
-func (a *app) showVersion() error {
-	a.begun = true
-	v := currentVersion()
-	return a.emit(v, func(t *table) {
-		t.row("version", v.Version)
-		t.fact("revision", v.Revision)
-		t.row("go", v.Go)
-	})
 }

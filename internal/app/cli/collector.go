@@ -7,29 +7,28 @@ import (
 	"time"
 )
 
-// Most of a node's heap is its state. To collect garbage the runtime reads all of
-// it, so a small heap may grow to five times what lives before that happens: with
-// Go's default of two times, a node under load spent a twelfth of the processor on
-// it. In a large heap that would be gigabytes of garbage, so the room for it is
-// bounded there. GOGC and GOMEMLIMIT override this.
+// Most of a node's heap is long-lived state, which every GC cycle has to scan. At Go's default GOGC
+// of 100, a node under load spent a twelfth of its CPU time on that, so a small heap may grow to
+// five times its live size. For a large heap that would mean gigabytes of garbage, so the percentage
+// falls as the heap grows. GOGC and GOMEMLIMIT override this.
 const (
 	maxGCPercent = 400
 	minGCPercent = 33
 	garbageBytes = 320 << 20
-	// paceInterval is short enough for a node that restores a large snapshot.
+	// paceInterval is short enough to keep up with the restore of a large snapshot.
 	paceInterval = time.Second
 )
 
-// starting counts the nodes that read their folder. A restore makes little garbage, so a collection
-// would only delay the start.
+// starting counts the nodes that are loading their data directory. A restore produces little
+// garbage, so a collection would only delay startup.
 var starting atomic.Int32
 
-// gcPercent is the garbage that is let gather, as a part of what lives.
+// gcPercent returns the GOGC value for a live heap of the given size.
 func gcPercent(liveBytes uint64) int {
 	return int(min(maxGCPercent, max(minGCPercent, garbageBytes*100/max(1, liveBytes))))
 }
 
-// paceCollector follows the size of the heap for as long as the program runs.
+// paceCollector adjusts GOGC to the size of the live heap. It never returns.
 func paceCollector() {
 	live := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
 	current := 0
@@ -39,7 +38,7 @@ func paceCollector() {
 		if starting.Load() > 0 {
 			next = maxGCPercent
 		}
-		// Each change stops the world for a moment.
+		// Each change briefly stops the world, so small ones are skipped.
 		if next > current+current/10 || next < current-current/10 {
 			debug.SetGCPercent(next)
 			current = next

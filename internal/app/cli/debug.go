@@ -7,7 +7,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"io"
 	"path"
 	"strings"
@@ -22,74 +21,8 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-func (a *app) clusterLogLevel() *cobra.Command {
-	var nodes []string
-	during := 30 * time.Minute
-	cmd := &cobra.Command{
-		Use:   "log-level {debug | info | warn | error | configured}",
-		Short: "Change what running nodes write into their logs",
-		Long: `Changes the least level of the lines that nodes log, without a restart. After --for
-the level that each is configured with is back, and with "configured" at once. All
-nodes are asked that can be reached, or those of --node.`,
-		Example: "  holdfast cluster log-level debug --node n2 --for 5m\n  holdfast cluster log-level configured",
-		Args:    one("level"),
-	}
-	bindList(cmd.Flags(), &nodes, "node", nil, "only these `nodes`")
-	cmd.Flags().DurationVar(&during, "for", during, "when the configured level is back; 0 for not before a restart")
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if during < 0 {
-			return wrongUsage("--for", "--for must not be negative")
-		}
-		level := strings.ToLower(args[0])
-		if level == "configured" {
-			level = ""
-		}
-		return a.calls(func(ctx context.Context, s server, _ []string) error {
-			status, err := s.ClusterStatus(ctx)
-			if err != nil {
-				return err
-			}
-			members, err := chosenMembers(status.Members, nodes)
-			if err != nil {
-				return err
-			}
-			failures := make([]error, len(members))
-			a.onEach(members, func(i int, s server) {
-				failures[i] = s.SetLogLevel(ctx, level, uint64(during.Milliseconds()))
-			}, failures)
-			for i, failure := range failures {
-				if failure != nil {
-					failures[i] = fmt.Errorf("%s: %w", members[i].ID, failure)
-				}
-			}
-			return errors.Join(failures...)
-		})(cmd, args)
-	}
-	return cmd
-}
-
-func chosenMembers(members []registry.MemberStatus, ids []string) ([]registry.MemberStatus, error) {
-	if len(ids) == 0 {
-		return members, nil
-	}
-	var chosen []registry.MemberStatus
-	for _, id := range ids {
-		before := len(chosen)
-		for _, m := range members {
-			if m.ID == id {
-				chosen = append(chosen, m)
-			}
-		}
-		if len(chosen) == before {
-			return nil, registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "--node"}, "%s is not a member of this cluster: see `holdfast cluster status`", id)
-		}
-	}
-	return chosen, nil
-}
-
-// onEach calls every member at its own address, all at the same time. Who cannot be
-// dialled gets a failure. A call that fails is not tried again: a member that is dead
-// would hold up the answers of all for the whole time-out.
+// onEach calls every member concurrently at its own address, and records dial errors in failures.
+// Calls are not retried, because a dead member would delay the result for the whole timeout.
 func (a *app) onEach(members []registry.MemberStatus, call func(i int, s server), failures []error) {
 	var called sync.WaitGroup
 	for i, m := range members {
@@ -115,7 +48,7 @@ const (
 type debugFile struct {
 	Name  string `json:"name"`
 	Bytes int    `json:"bytes"`
-	// Holds says what it is.
+	// Holds describes the contents.
 	Holds string `json:"holds"`
 	data  []byte
 }
@@ -129,36 +62,34 @@ func (a *app) debugCommand() *cobra.Command {
 	cpu := defaultCPUProfile
 	cmd := &cobra.Command{
 		Use:   "debug FILE",
-		Short: "Pack what nodes know about themselves into one file",
-		Long: `Asks every node that can be reached for its last log lines, metrics, settings,
-versions and profiles, and packs them with the status of the cluster into one .tar.gz.
-It needs the role operator.
+		Short: "Collect a diagnostic bundle from all nodes",
+		Long: `Collects recent logs, metrics, settings, versions and profiles from every reachable node,
+and writes them with the cluster status to a .tar.gz archive. Requires the operator role.
 
-No payloads, tokens and keys are in it. Names are: of processes, kinds, callers, hosts
-and folders. Look through it before you give it to others.`,
+The bundle contains no payloads, tokens or keys. It does contain the names of processes,
+kinds, callers, hosts and directories, so review it before you share it.`,
 		Example: "  holdfast debug holdfast-debug.tar.gz\n  holdfast debug problem.tar.gz --cpu 30s",
 		Args:    one("file"),
 	}
-	cmd.Flags().DurationVar(&cpu, "cpu", cpu, "how long the processor is profiled, a minute at most; 0 for not at all")
+	cmd.Flags().DurationVar(&cpu, "cpu", cpu, "length of the CPU profile, at most 1m; 0 disables it")
 	cmd.RunE = a.callsWithin(maxDebugTime, func(ctx context.Context, s server, args []string) error {
 		report := debugReport{File: args[0], Files: a.collectDebug(ctx, s, cpu)}
 		if err := cluster.WriteFile(args[0], func(file io.Writer) error { return writeArchive(file, report.Files) }); err != nil {
 			return err
 		}
 		return a.emit(report, func(t *table) {
-			t.row("FILE", "BYTES", "HOLDS")
+			t.row("FILE", "BYTES", "CONTENTS")
 			for _, f := range report.Files {
 				t.row(f.Name, number(uint64(f.Bytes)), f.Holds)
 			}
 			t.line("")
-			t.line("all of it is in " + report.File)
+			t.line("bundle written to " + report.File)
 		})
 	})
 	return cmd
 }
 
-// collectDebug gets what it can. What is missing has its error in the place of the
-// file.
+// collectDebug collects what it can. A file that cannot be fetched is replaced by its error.
 func (a *app) collectDebug(ctx context.Context, s server, cpu time.Duration) []debugFile {
 	statusCtx, cancel := context.WithTimeout(ctx, a.timeout)
 	defer cancel()
@@ -187,13 +118,13 @@ func (a *app) collectDebug(ctx context.Context, s server, cpu time.Duration) []d
 			data, err := s.Diagnose(fileCtx, file.Name, uint64(cpu.Milliseconds()))
 			cancel()
 			if code := registry.CodeOf(err); code == registry.CodeNoLeader || code == registry.CodePermissionDenied || code == registry.CodeUnauthenticated {
-				// The others would fail in the same way.
+				// The remaining files would fail in the same way.
 				failures[i] = err
 				return
 			}
 			ofNode[i] = append(ofNode[i], newDebugFile(path.Join(id, file.Name), file.Holds, data, err))
 			showing.Lock()
-			progress.show("%d of %d files, the last one is %s of %s", done.Add(1), all, file.Name, id)
+			progress.show("%d of %d files, last: %s from %s", done.Add(1), all, file.Name, id)
 			showing.Unlock()
 		}
 	}, failures)

@@ -37,18 +37,18 @@ func (a *app) devCommand() *cobra.Command {
 	var f devFlags
 	cmd := &cobra.Command{
 		Use:   "dev",
-		Short: "Run a whole cluster in one process, to try things on",
-		Long: `Runs real nodes (raft, disk, gRPC) in this one process on loopback, until Ctrl-C.
-When a leader serves it prints one line "ready: ADDRESSES" and some commands to
-try. Node i listens on --base-port + i, and for HTTP (the console at /ui/, /metrics
-and more) on 1000 more. Without --data-dir everything is in a temporary folder that is removed at
-the end.`,
+		Short: "Run a local development cluster in a single process",
+		Long: `Runs real nodes (Raft, disk, gRPC) on loopback in a single process, until Ctrl-C.
+Once a leader is serving, it prints the line "ready: ADDRESSES" and some commands to
+try. Node i listens on --base-port + i, and serves HTTP (the console at /ui/, /metrics
+and more) on that port + 1000. Without --data-dir, data is stored in a temporary
+directory that is removed on exit.`,
 		Example: "  holdfast dev\n  holdfast dev --nodes 1 --base-port 9400\n  holdfast dev --data-dir ./dev-data --log-level info",
 		Args:    cobra.NoArgs,
 	}
 	cmd.Flags().IntVar(&f.nodes, "nodes", 3, "`number` of nodes")
-	cmd.Flags().IntVar(&f.basePort, "base-port", 7400, "the first node's `port`")
-	cmd.Flags().StringVar(&f.dataDir, "data-dir", "", "`folder` to keep the data in (default a temporary one)")
+	cmd.Flags().IntVar(&f.basePort, "base-port", 7400, "`port` of the first node")
+	cmd.Flags().StringVar(&f.dataDir, "data-dir", "", "`directory` to store the data in (default a temporary one)")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if err := f.check(); err != nil {
 			return err
@@ -61,10 +61,10 @@ the end.`,
 
 func (f *devFlags) check() error {
 	if f.nodes < 1 || f.nodes > maxDevNodes {
-		return wrongUsage("--nodes", "--nodes %d is not between 1 and %d", f.nodes, maxDevNodes)
+		return wrongUsage("--nodes", "--nodes must be between 1 and %d, got %d", maxDevNodes, f.nodes)
 	}
 	if last := 65535 - httpPortOffset - f.nodes + 1; f.basePort < 1 || f.basePort > last {
-		return wrongUsage("--base-port", "--base-port %d is not between 1 and %d", f.basePort, last)
+		return wrongUsage("--base-port", "--base-port must be between 1 and %d, got %d", last, f.basePort)
 	}
 	return nil
 }
@@ -91,9 +91,9 @@ func (f *devFlags) checkPorts() error {
 			switch {
 			case errors.Is(err, syscall.EADDRINUSE):
 				_, port, _ := net.SplitHostPort(addr)
-				return fmt.Errorf("port %s is in use, perhaps by another development cluster: stop that, or choose other ports with --base-port (nodes take ports from it on, and from %d more)", port, httpPortOffset)
+				return fmt.Errorf("port %s is in use, perhaps by another development cluster: stop it, or choose other ports with --base-port (nodes use consecutive ports from there, and each port + %d for HTTP)", port, httpPortOffset)
 			case err != nil:
-				return fmt.Errorf("listen on %s: %w; other ports can be chosen with --base-port", addr, err)
+				return fmt.Errorf("listen on %s: %w; choose other ports with --base-port", addr, err)
 			}
 			if err := l.Close(); err != nil {
 				return err
@@ -103,7 +103,7 @@ func (f *devFlags) checkPorts() error {
 	return nil
 }
 
-// dev runs the cluster until the context ends.
+// dev runs the cluster until ctx is canceled.
 func (a *app) dev(ctx context.Context, f *devFlags) (err error) {
 	log, err := a.nodeLog(slog.LevelWarn)
 	if err != nil {
@@ -127,12 +127,12 @@ func (a *app) dev(ctx context.Context, f *devFlags) (err error) {
 	}
 	switch {
 	case ctx.Err() != nil:
-		// Stopped before it was ready.
+		// Canceled during startup.
 		return nil
 	case err != nil:
 		return err
 	}
-	if err := a.sayReady(f); err != nil {
+	if err := a.printReady(f); err != nil {
 		return err
 	}
 	select {
@@ -158,7 +158,7 @@ func (c *devCluster) start(ctx context.Context, f *devFlags, dataDir string, log
 		n, err := c.startNode(ctx, node.Config{
 			ID: peer.ID, DataDir: filepath.Join(dataDir, peer.ID), Addr: peer.Addr, HTTPAddr: f.httpAddr(i),
 			Peers: slices.Clone(peers), Log: log, Version: currentVersion().Version, NoHandover: true, CountFromOne: true,
-			Fatal: func(err error) { c.fatal <- fmt.Errorf("node %s cannot go on: %w", peer.ID, err) },
+			Fatal: func(err error) { c.fatal <- fmt.Errorf("node %s failed: %w", peer.ID, err) },
 		})
 		if err != nil {
 			return fmt.Errorf("start node %s on %s: %w", peer.ID, peer.Addr, err)
@@ -180,7 +180,7 @@ func (c *devCluster) awaitLeader(ctx context.Context) error {
 		select {
 		case err := <-ready:
 			if err != nil {
-				return fmt.Errorf("no leader came up: %w; --log-level info shows what the nodes do", err)
+				return fmt.Errorf("no leader was elected: %w; run with --log-level info for details", err)
 			}
 		case err := <-c.fatal:
 			return err
@@ -189,8 +189,8 @@ func (c *devCluster) awaitLeader(ctx context.Context) error {
 	return nil
 }
 
-// close stops all nodes at the same time. One after the other, the last ones
-// would wait for a majority that is gone.
+// close stops all nodes concurrently. Stopped one by one, the last nodes would wait for a quorum
+// that is gone.
 func (c *devCluster) close(ctx context.Context) error {
 	closeCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeTimeout)
 	defer cancel()
@@ -205,8 +205,8 @@ func (c *devCluster) close(ctx context.Context) error {
 	return err
 }
 
-// sayReady writes the line that programs wait for, and commands to try.
-func (a *app) sayReady(f *devFlags) error {
+// printReady prints the line that scripts wait for, and commands to try.
+func (a *app) printReady(f *devFlags) error {
 	addrs := f.addrs()
 	program := a.program
 	flag := ""
@@ -214,7 +214,7 @@ func (a *app) sayReady(f *devFlags) error {
 		flag = " --addrs " + strings.Join(addrs, ",")
 	}
 	var text strings.Builder
-	fmt.Fprintf(&text, "ready: %s\n\nSee it in a browser: http://%s%s\n\nTry in another terminal:\n", strings.Join(addrs, ","), f.httpAddr(0), console.Prefix)
+	fmt.Fprintf(&text, "ready: %s\n\nWeb console: http://%s%s\n\nTry in another terminal:\n", strings.Join(addrs, ","), f.httpAddr(0), console.Prefix)
 	for _, command := range []string{
 		`process register --id hello --disposition rerunnable --input '{"type":"external"}' --event-type progress`,
 		`lease claim hello --owner me --ttl 60s`,

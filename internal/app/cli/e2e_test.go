@@ -413,7 +413,7 @@ func TestDevelopmentCluster(t *testing.T) {
 		if line, ok = next(); !ok {
 			t.Fatalf("dev ended; stderr:\n%s", stderr.String())
 		}
-		if _, address, ok := strings.Cut(line, "in a browser: "); ok {
+		if _, address, ok := strings.Cut(line, "Web console: "); ok {
 			if answer, err := http.Get(address); err != nil || answer.StatusCode != http.StatusOK {
 				t.Errorf("the console at %s: %v, %v", address, answer, err)
 			}

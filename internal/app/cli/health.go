@@ -25,18 +25,19 @@ func (a *app) healthCommand() *cobra.Command {
 	var ready bool
 	cmd := &cobra.Command{
 		Use:   "health",
-		Short: "Ask the node on this machine whether it runs, or is ready",
-		Long: `Asks the HTTP address of one node, for supervisors that have no HTTP client. Exit code
-0 means yes. It reads the variables of serve, so that it needs no flag beside a node
-that is configured by them.
+		Short: "Probe the liveness or readiness of the local node",
+		Long: `Probes the HTTP address of one node, for service managers and containers that have no
+HTTP client. Exit code 0 means healthy. It reads the same environment variables as
+serve, so it needs no flags next to a node that is configured through them.
 
-Without --ready the node has to run: restart it when it does not. With --ready it also
-has to answer reads: send it no traffic when it does not, but do not restart it.`,
+By default it checks liveness: restart the node if the probe fails. With --ready it
+checks that the node can serve reads: if that fails, stop routing traffic to the node,
+but do not restart it.`,
 		Example: "  holdfast health --http-addr 127.0.0.1:8400\n  holdfast health --ready",
 		Args:    cobra.NoArgs,
 	}
-	cmd.Flags().StringVar(&httpAddr, "http-addr", loopback(7400+httpPortOffset), "the `address` that serve has for HTTP")
-	cmd.Flags().BoolVar(&ready, "ready", false, "whether reads are answered through the node")
+	cmd.Flags().StringVar(&httpAddr, "http-addr", loopback(7400+httpPortOffset), "HTTP `address` of the node")
+	cmd.Flags().BoolVar(&ready, "ready", false, "check readiness (the node can serve reads) instead of liveness")
 	config.FromEnv(cmd.Flags(), "http-addr")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		host, port, err := net.SplitHostPort(httpAddr)
@@ -65,7 +66,7 @@ has to answer reads: send it no traffic when it does not, but do not restart it.
 	return cmd
 }
 
-// askHealth returns the answer, or as an error one that is not 200.
+// askHealth returns the response body. A status other than 200 is an error.
 func askHealth(ctx context.Context, url string) (string, error) {
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
@@ -78,7 +79,7 @@ func askHealth(ctx context.Context, url string) (string, error) {
 		return "", err
 	}
 	if err != nil {
-		return "", fmt.Errorf("%w: is that the address of --http-addr, and --tls-ca right for it?", err)
+		return "", fmt.Errorf("%w: check that this is the node's --http-addr, and that --tls-ca is set if and only if the node uses TLS", err)
 	}
 	defer response.Body.Close()
 	text, err := io.ReadAll(io.LimitReader(response.Body, 4096))

@@ -14,23 +14,23 @@ func (a *app) inspectCommand() *cobra.Command {
 	var entries uint64
 	cmd := &cobra.Command{
 		Use:   "inspect --data-dir DIR",
-		Short: "Show what the data folder of a stopped node holds",
-		Long: `Shows whose folder it is, the members, the term, the snapshots and the end of the
-log. It writes nothing, and needs no other node; the node itself must be stopped.
+		Short: "Inspect the data directory of a stopped node",
+		Long: `Shows the node ID, members, term, snapshots and last log entries in a data directory. It
+is read-only and contacts no other node. The node itself must be stopped.
 
-To choose between the folders of several lost nodes, compare "last term", then "last
-index": the greatest has every acknowledged write that any of them has.
+To choose among the directories of several lost nodes, compare "last term", then "last
+index": the highest has every acknowledged write that any of them has.
 
-Of a folder that a node has set aside, DIR/before-1 for example, it shows the entries
+For a directory that a node has set aside, such as DIR/before-1, it shows the entries
 that the cluster has lost.
 
-With --output json the folder is one line, and each log entry another, with its
-commands in full. These show lease tokens and payloads.`,
+With --output json the summary is one line, followed by one line per log entry with its
+full commands. These include lease tokens and payloads.`,
 		Example: "  holdfast inspect --data-dir /var/lib/holdfast/n1\n  holdfast inspect --data-dir /var/lib/holdfast/n1 --entries 1000 --output json",
 		Args:    cobra.NoArgs,
 	}
-	cmd.Flags().StringVar(&dataDir, "data-dir", "", "the data `folder` of the node")
-	cmd.Flags().Uint64Var(&entries, "entries", 10, "how many `entries` of the log to show, the newest")
+	cmd.Flags().StringVar(&dataDir, "data-dir", "", "data `directory` of the node")
+	cmd.Flags().Uint64Var(&entries, "entries", 10, "number of most recent log `entries` to show")
 	require(cmd, "data-dir")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		a.begun = true
@@ -92,7 +92,7 @@ func folderRows(t *table, f *cluster.Folder) {
 	t.row("SNAPSHOT", "ENTRY", "TERM", "REVISION", "TIME", "BYTES")
 	for _, s := range f.Snapshots {
 		if s.Error != "" {
-			t.row(s.Name, number(s.Index), number(s.Term), "damaged: "+s.Error)
+			t.row(s.Name, number(s.Index), number(s.Term), "corrupt: "+s.Error)
 			continue
 		}
 		t.row(s.Name, number(s.Index), number(s.Term), number(s.Revision), atTime(s.ClockMs), number(uint64(s.Bytes)))
@@ -102,7 +102,7 @@ func folderRows(t *table, f *cluster.Folder) {
 func entryText(e *cluster.FolderEntry) string {
 	switch {
 	case e.Error != "":
-		return "damaged: " + e.Error
+		return "corrupt: " + e.Error
 	case e.Members != nil:
 		text := "members:"
 		for _, m := range e.Members {

@@ -27,45 +27,43 @@ func (a *app) leaseHold() *cobra.Command {
 	flags := holdFlags{ttlMs: 30_000}
 	cmd := &cobra.Command{
 		Use:   "hold ID [flags] -- COMMAND [ARGUMENT...]",
-		Short: "Run a command under a lease that is kept",
-		Long: `Takes the lease of a process, runs a command, keeps the lease renewed as long as it
-runs, and releases it afterwards. The exit code is the command's own; 128 and the
-number of the signal that killed it; 3 when the lease is held by somebody else
-(the command was not run then); 4 when the lease was lost (the command was ended).
+		Short: "Run a command while holding a lease (a distributed lock)",
+		Long: `Claims the lease of a process, runs a command, renews the lease while the command runs,
+and releases it afterwards. The exit code is the command's own, or 128 plus the number
+of the signal that killed it. It is 3 if another owner holds the lease (the command is
+not run), and 4 if the lease was lost (the command is terminated).
 
-The lease is that of a registered process. --register registers one first if there
-is none: a name that stands for nothing but its lease, and that no worker is handed.
+The process must be registered. With --register a missing one is created: it serves
+only as the name of the lock, and is never dispatched to a worker.
 
-The command finds its lease in HOLDFAST_PROCESS_ID, HOLDFAST_FENCING_TOKEN and
-HOLDFAST_LEASE_TOKEN, and the cluster in HOLDFAST_ADDRS and the variables for
-certificates and tokens. Signals to this program are handed on to it.
+The command receives its lease in HOLDFAST_PROCESS_ID, HOLDFAST_FENCING_TOKEN and
+HOLDFAST_LEASE_TOKEN, and the cluster in HOLDFAST_ADDRS and the TLS and token
+variables. Signals sent to holdfast are forwarded to it.
 
-When the lease cannot be renewed in time, or is another owner's, the command gets
-SIGTERM, and SIGKILL when its grace is over, which is before anybody else can get
-the lease. If this program is killed, the command is killed with it, before the lease
-runs out:
+If the lease cannot be renewed in time or has passed to another owner, the command gets
+SIGTERM, then SIGKILL after the grace period, which ends before the lease can expire.
+If holdfast itself is killed, the command is killed before the lease expires:
 
-  on Linux           with all that it has started, in the background too
+  on Linux           with all of its descendants, including background processes
   on other Unixes    with its process group (see below)
-  on other systems   not at all: it runs on
+  on other systems   not at all: it keeps running
 
-A command can still be late, if this program was only stopped: resources that it writes
-to should check its fencing token. What it has others start, such as systemd or a
-container engine, is theirs.
+The command can still outlive its lease if holdfast is suspended, so the resources that
+it writes to should check its fencing token. Processes that it starts through systemd
+or a container engine are not supervised.
 
-Without a terminal on stdin the command is the leader of a process group of its own,
-and signals reach all of that. With one it stays in the terminal's, which sends
-Ctrl-C to all by itself. What the command leaves running when it ends by itself is not
-under the lease any more.`,
+If stdin is not a terminal, the command leads its own process group and signals go to
+the whole group. Otherwise it stays in the terminal's group, which receives Ctrl-C
+directly. Processes left running after the command exits are not covered by the lease.`,
 		Example: `  holdfast lease hold nightly --register -- ./backup.sh
   holdfast lease hold job-7 --ttl 1m --grace 5s --owner host-a -- ./render.sh --full`,
 		Args: holdArgs,
 	}
-	cmd.Flags().StringVar(&flags.owner.OwnerID, "owner", "", "the owner's `id` (default the host name)")
-	cmd.Flags().StringVar(&flags.owner.IncarnationID, "incarnation", "", "the owner's incarnation, an `id`; the same one gets its lease back (default random)")
-	bindTTL(cmd, &flags.ttlMs, "how long the lease lasts without a renewal")
-	cmd.Flags().DurationVar(&flags.grace, "grace", 0, "how long the command may take to end after SIGTERM when the lease is lost (default a sixth of the ttl)")
-	cmd.Flags().BoolVar(&flags.register, "register", false, "register the process first if there is none with this id")
+	cmd.Flags().StringVar(&flags.owner.OwnerID, "owner", "", "owner `id` (default the host name)")
+	cmd.Flags().StringVar(&flags.owner.IncarnationID, "incarnation", "", "incarnation `id` of the owner; the same incarnation reacquires its own lease (default random)")
+	bindTTL(cmd, &flags.ttlMs, "how long the lease lasts without renewal")
+	cmd.Flags().DurationVar(&flags.grace, "grace", 0, "grace period between SIGTERM and SIGKILL when the lease is lost (default a sixth of --ttl)")
+	cmd.Flags().BoolVar(&flags.register, "register", false, "register the process if it does not exist")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := flags.complete(cmd); err != nil {
 			return err
@@ -82,7 +80,7 @@ func holdArgs(cmd *cobra.Command, args []string) error {
 	case len(args) == 0 || dash == 0:
 		return wrongUsage("process id", "%s needs the process id: %s", cmd.CommandPath(), cmd.UseLine())
 	case dash < 0 || dash == len(args):
-		return wrongUsage("command", "%s needs a command behind two dashes: %s", cmd.CommandPath(), cmd.UseLine())
+		return wrongUsage("command", "%s needs a command after two dashes: %s", cmd.CommandPath(), cmd.UseLine())
 	case dash > 1:
 		return wrongUsage("process id", "%s takes one process id before the two dashes, but got %d arguments", cmd.CommandPath(), dash)
 	}
@@ -94,7 +92,7 @@ func (f *holdFlags) complete(cmd *cobra.Command) error {
 	if !cmd.Flags().Changed("grace") {
 		f.grace = f.ttl / 6
 	} else if f.grace < 0 || f.grace > f.ttl/2 {
-		return wrongUsage("--grace", "--grace %v is not between 0s and half of --ttl %v: give the lease a longer ttl", f.grace, f.ttl)
+		return wrongUsage("--grace", "--grace %v must be between 0s and half of --ttl %v: use a longer --ttl", f.grace, f.ttl)
 	}
 	if !cmd.Flags().Changed("incarnation") {
 		f.owner.IncarnationID = randomID()
@@ -102,18 +100,18 @@ func (f *holdFlags) complete(cmd *cobra.Command) error {
 	if f.owner.OwnerID == "" {
 		host, err := os.Hostname()
 		if err != nil {
-			return wrongUsage("--owner", "the host has no name to be the owner's id: give --owner")
+			return wrongUsage("--owner", "cannot use the host name as the owner ID: set --owner")
 		}
 		f.owner.OwnerID = host
 	}
 	return nil
 }
 
-// commandEnded sets the exit code, where that is part of the answer.
+// commandEnded carries an exit code that is part of the result.
 type commandEnded struct{ code int }
 
 func (e commandEnded) Error() string {
-	return fmt.Sprintf("the command ended with exit code %d", e.code)
+	return fmt.Sprintf("the command exited with code %d", e.code)
 }
 
 // hold claims the lease, runs the command, and releases the lease.
@@ -128,14 +126,14 @@ func (a *app) hold(ctx context.Context, s server, processID string, flags holdFl
 			return err
 		}
 	}
-	// Without liveness: if this program dies, the command may still run, so
-	// nobody may take over the lease before it expires.
+	// The owner carries no liveness information: if this process dies the command may still be
+	// running, so no other owner may reclaim the lease before it expires.
 	lease, err := client.Claim(ctx, s, processID, flags.owner, flags.ttl, client.WithStopTime(flags.grace))
 	var busy *client.BusyError
 	if errors.As(err, &busy) {
 		return a.showBusy(busy)
 	} else if errors.Is(err, registry.ErrNotFound) {
-		return fmt.Errorf("%w; --register registers it", err)
+		return fmt.Errorf("%w; pass --register to create it", err)
 	} else if err != nil {
 		return err
 	}
@@ -197,7 +195,7 @@ func (a *app) releaseLease(ctx context.Context, lease *client.Lease) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), a.timeout)
 	defer cancel()
 	if err := lease.Release(ctx); err != nil {
-		a.report(fmt.Errorf("the lease was not released and runs out by itself: %w", err), a.output == outputJSON)
+		a.report(fmt.Errorf("failed to release the lease; it will expire on its own: %w", err), a.output == outputJSON)
 	}
 }
 
@@ -207,7 +205,7 @@ func (a *app) showBusy(busy *client.BusyError) error {
 	if a.output == outputJSON {
 		line, err := registry.MarshalJSONText(registry.ProcessLeaseClaimOutcome{Busy: &busy.Holder})
 		if err != nil {
-			return fmt.Errorf("encode the answer: %w", err)
+			return fmt.Errorf("encode the response: %w", err)
 		}
 		fmt.Fprintln(a.stderr, string(line))
 		return errBusy

@@ -14,21 +14,22 @@ func (a *app) clusterAcceptLoss() *cobra.Command {
 	var yes bool
 	cmd := &cobra.Command{
 		Use:   "accept-loss",
-		Short: "Go on although acknowledged writes are lost",
-		Long: `When data folders come back from old copies, a cluster can lose writes that it had
-acknowledged. Clients that have seen them get no work then (HistoryLost): they may have
-done some that the cluster knows nothing of.
+		Short: "Accept the loss of acknowledged writes and resume service",
+		Long: `A cluster can lose acknowledged writes when data directories are rolled back to older
+copies. Clients that have seen those writes are then given no work (HistoryLost),
+because they may have done work that the cluster has no record of.
 
-This shows what clients have seen, asks, and has them served again. Revisions and fencing
-tokens go on above all that were given. The lost writes do not come back: first look for
-a data folder that has them. If nothing is lost, nothing is changed.`,
+This command shows what clients have seen, asks for confirmation, and resumes serving
+them. Revisions and fencing tokens continue above all that were issued. The lost writes
+are not recovered, so first look for a data directory that still has them. If no writes
+were lost, nothing changes.`,
 		Example: "  holdfast cluster accept-loss\n  holdfast cluster accept-loss --yes --output json",
 		Args:    cobra.NoArgs,
 	}
-	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
+	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if !yes && !a.interactive() {
-			return wrongUsage("--yes", "there is nobody to be asked, since stdin is no terminal: give --yes to accept the loss without a question")
+			return wrongUsage("--yes", "cannot ask for confirmation because stdin is not a terminal: pass --yes to accept the loss")
 		}
 		var lost registry.MissingWrites
 		if err := a.calls(func(ctx context.Context, s server, _ []string) error {
@@ -39,18 +40,18 @@ a data folder that has them. If nothing is lost, nothing is changed.`,
 			return err
 		}
 		if lost.Revision == 0 {
-			nothing := lossAnswer{}
+			nothing := lossResult{}
 			return a.emit(nothing, nothing.rows)
 		}
 		if !yes {
-			agreed, err := a.ask(cmd.Context(), fmt.Sprintf("`%s` has seen revision %d, which the cluster has lost. Clients know of it since %s.\n"+
-				"This goes on without the lost writes, and gives such clients work again.\nType yes to go on: ",
+			agreed, err := a.ask(cmd.Context(), fmt.Sprintf("`%s` has seen revision %d, which the cluster has lost. Clients have reported the loss since %s.\n"+
+				"This continues without the lost writes, and resumes dispatching work to those clients.\nType yes to proceed: ",
 				lost.OwnerID, lost.Revision, time.UnixMilli(int64(lost.SinceMs)).UTC().Format(time.RFC3339)))
 			if err != nil {
 				return err
 			}
 			if !agreed {
-				return registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "--yes"}, "the loss was not accepted, because the answer was not yes")
+				return registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "--yes"}, "not confirmed: the loss was not accepted")
 			}
 		}
 		return a.calls(func(ctx context.Context, s server, _ []string) error {
@@ -58,24 +59,24 @@ a data folder that has them. If nothing is lost, nothing is changed.`,
 			if err := s.AcceptLoss(registry.WithAnswerInfo(ctx, &answer)); err != nil {
 				return err
 			}
-			accepted := lossAnswer{true, answer.Revision}
+			accepted := lossResult{true, answer.Revision}
 			return a.emit(accepted, accepted.rows)
 		})(cmd, args)
 	}
 	return cmd
 }
 
-// lossAnswer tells whether there was a loss to accept, and from where revisions go on.
-type lossAnswer struct {
+// lossResult reports whether there was a loss to accept, and the revision to continue from.
+type lossResult struct {
 	Accepted bool   `json:"accepted"`
 	Revision uint64 `json:"revision,omitempty"`
 }
 
-func (l lossAnswer) rows(t *table) {
+func (l lossResult) rows(t *table) {
 	if !l.Accepted {
-		t.row("lost writes", "no client has seen any, so nothing was changed")
+		t.row("lost writes", "none reported by any client; nothing changed")
 		return
 	}
 	t.row("lost writes", "accepted")
-	t.row("revisions go on from", number(l.Revision))
+	t.row("revisions continue from", number(l.Revision))
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// AcceptLoss of the fake cluster forgets what clients have said.
+// AcceptLoss clears the losses that clients have reported to the fake cluster.
 func (f *fakeAdmin) AcceptLoss(ctx context.Context) error {
 	f.status.Members = nil
 	if answer := registry.OptionsFrom(ctx).Answer; answer != nil {

@@ -17,18 +17,19 @@ func (a *app) clusterInit() *cobra.Command {
 	var yes bool
 	cmd := &cobra.Command{
 		Use:   "init",
-		Short: "Form a new cluster without the nodes that do not answer",
-		Long: `A new cluster forms by itself as soon as all nodes of --peers have met. This
-command forms it without those that do not answer, if more than half have met. The
-new cluster is empty: data that a missing node has would not be in it. So it names
-the missing nodes and asks, unless --yes is given; do not put that into a script that
-starts nodes. Whoever was left out comes in later by "holdfast cluster add".
+		Short: "Bootstrap a new cluster without its unreachable nodes",
+		Long: `A new cluster bootstraps automatically once all nodes in --peers have contacted each
+other. This command bootstraps it without the unreachable ones, provided that a majority
+is in contact. The new cluster is empty: it will not contain any data that a missing
+node holds. The command therefore lists the missing nodes and asks for confirmation,
+unless --yes is given. Do not put it in a startup script. Add the omitted nodes later
+with "holdfast cluster add".
 
-In a cluster that is formed it changes nothing.`,
+It has no effect on a cluster that is already bootstrapped.`,
 		Example: "  holdfast cluster init\n  holdfast cluster init --yes --timeout 30s",
 		Args:    cobra.NoArgs,
 	}
-	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
+	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		leaveOut, err := a.confirmLeaveOut(cmd, yes)
 		if err != nil {
@@ -44,8 +45,8 @@ In a cluster that is formed it changes nothing.`,
 	return cmd
 }
 
-// confirmLeaveOut returns the nodes that do not answer, and asks whether to
-// form a cluster without them.
+// confirmLeaveOut returns the unreachable nodes, after confirming that the cluster should be
+// bootstrapped without them.
 func (a *app) confirmLeaveOut(cmd *cobra.Command, yes bool) (leaveOut []string, err error) {
 	var reasons []string
 	err = a.calls(func(ctx context.Context, s server, _ []string) error {
@@ -65,37 +66,37 @@ func (a *app) confirmLeaveOut(cmd *cobra.Command, yes bool) (leaveOut []string, 
 		return leaveOut, err
 	}
 	if !a.interactive() {
-		return nil, wrongUsage("--yes", "%s would be left out, and there is nobody to be asked, since stdin is no terminal: give --yes if they have no data that you need", strings.Join(leaveOut, ", "))
+		return nil, wrongUsage("--yes", "%s would be left out; cannot ask for confirmation because stdin is not a terminal: pass --yes if they hold no data that you need", strings.Join(leaveOut, ", "))
 	}
-	agreed, err := a.ask(cmd.Context(), "These nodes do not answer:\n"+strings.Join(reasons, "")+
-		"This forms a NEW, EMPTY cluster without them. Data that they have will not be in it.\nType yes to go on: ")
+	agreed, err := a.ask(cmd.Context(), "These nodes are unreachable:\n"+strings.Join(reasons, "")+
+		"This bootstraps a NEW, EMPTY cluster without them. It will not contain any data that they hold.\nType yes to proceed: ")
 	if err == nil && !agreed {
-		err = registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "--yes"}, "no cluster was formed, because the answer was not yes")
+		err = registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "--yes"}, "not confirmed: the cluster was not bootstrapped")
 	}
 	return leaveOut, err
 }
 
-const forceHelp = "also if the cluster may lose its majority by it"
+const forceHelp = "proceed even if the cluster could lose quorum"
 
 func (a *app) clusterAdd() *cobra.Command {
 	var id, addr string
 	var force bool
 	cmd := &cobra.Command{
 		Use:   "add --id ID --addr HOST:PORT",
-		Short: "Let a new node into the cluster",
-		Long: `Lets a node in that runs with "holdfast serve --join": without a vote at first, and
-with one as soon as it has caught up. The id must never have been used by a node
-that lost its data. Repeat the command if it ends before the node has its vote;
-give it more time with --timeout if the node has much to fetch.
+		Short: "Add a node to the cluster",
+		Long: `Adds a node that was started with "holdfast serve --join". It joins as a non-voter, and
+is promoted to voter once it has caught up. Never reuse the ID of a node that lost its
+data. If the command exits before the promotion, run it again; raise --timeout if the
+node has a lot of data to replicate.
 
-While a voter is missing, the new node may get no vote: remove the missing one
-first, or use "holdfast cluster replace".`,
+While a voter is down, the new node may not be promoted: remove the failed voter first,
+or use "holdfast cluster replace".`,
 		Example: "  holdfast serve --id n4 --data-dir data/n4 --addr 127.0.0.1:7403 --join &\n" +
 			"  holdfast cluster add --id n4 --addr 127.0.0.1:7403 --timeout 5m",
 		Args: cobra.NoArgs,
 	}
-	cmd.Flags().StringVar(&id, "id", "", "the `id` of the node")
-	cmd.Flags().StringVar(&addr, "addr", "", "where the others reach it, `host:port`")
+	cmd.Flags().StringVar(&id, "id", "", "`id` of the new node")
+	cmd.Flags().StringVar(&addr, "addr", "", "`host:port` at which other nodes reach it")
 	cmd.Flags().BoolVar(&force, "force", false, forceHelp)
 	require(cmd, "id", "addr")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -119,17 +120,17 @@ const progressInterval = time.Second
 func (a *app) addMember(ctx context.Context, s server, id, addr string, force bool) error {
 	added := make(chan error, 1)
 	go func() { added <- s.AddMember(ctx, id, addr, force) }()
-	look := time.NewTicker(progressInterval)
-	defer look.Stop()
+	poll := time.NewTicker(progressInterval)
+	defer poll.Stop()
 	for {
 		select {
 		case err := <-added:
 			return err
-		case <-look.C:
+		case <-poll.C:
 		}
 		status, err := s.ClusterStatus(ctx)
 		if err != nil {
-			continue // AddMember returns what is wrong
+			continue // AddMember reports any failure
 		}
 		var last, have uint64
 		for _, m := range status.Members {
@@ -138,7 +139,7 @@ func (a *app) addMember(ctx context.Context, s server, id, addr string, force bo
 				have = m.AppliedIndex
 			}
 		}
-		fmt.Fprintf(a.stderr, "%s has log entry %d of %d\n", id, have, last)
+		fmt.Fprintf(a.stderr, "%s has applied log entry %d of %d\n", id, have, last)
 	}
 }
 
@@ -146,20 +147,19 @@ func (a *app) clusterReplace() *cobra.Command {
 	var with string
 	cmd := &cobra.Command{
 		Use:   "replace ID --with NEW-ID=HOST:PORT",
-		Short: "Put a new node in the place of another one",
-		Long: `Lets a node in that runs with "holdfast serve --join", and takes another one out for
-good: at the end if that one answers, so that the cluster bears as many failures as
-before all the time, and at the beginning if it does not. Repeat the command if it
-ends before it is done.`,
+		Short: "Replace a node with a new one",
+		Long: `Adds a node that was started with "holdfast serve --join", and permanently removes
+another. If the old node is reachable it is removed last, so that failure tolerance
+never drops; otherwise it is removed first. If the command exits early, run it again.`,
 		Example: "  holdfast cluster replace n1 --with n4=10.0.0.4:7400 --timeout 5m",
 		Args:    one("node id"),
 	}
-	cmd.Flags().StringVar(&with, "with", "", "the new `node`, id=host:port")
+	cmd.Flags().StringVar(&with, "with", "", "the new `node`, as id=host:port")
 	require(cmd, "with")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		id, addr, ok := strings.Cut(with, "=")
 		if !ok || id == "" || addr == "" || id == args[0] {
-			return wrongUsage("--with", "--with %q is not another node as id=host:port, for example n4=10.0.0.4:7400", with)
+			return wrongUsage("--with", "--with %q must name a different node as id=host:port, for example n4=10.0.0.4:7400", with)
 		}
 		addr, err := rules.Address(addr)
 		if err != nil {
@@ -191,12 +191,12 @@ func (a *app) clusterRemove() *cobra.Command {
 	var force bool
 	cmd := &cobra.Command{
 		Use:   "remove ID",
-		Short: "Take a node out of the cluster for good",
-		Long: `Takes a node out of the cluster. Do it with a node that lost its data or will not
-come back, before a new one is let in for it under another id. The id is used up:
-no node can come in under it again. The removed node ends with exit code 5.
+		Short: "Permanently remove a node from the cluster",
+		Long: `Removes a node from the cluster. Remove a node that has lost its data or will not return
+before you add its replacement under a new ID. The ID is retired and can never rejoin.
+The removed node exits with code 5.
 
-It is refused if those that stay have no majority that works.`,
+The removal is rejected if the remaining nodes would not have a working quorum.`,
 		Example: "  holdfast cluster remove n3",
 		Args:    one("node id"),
 	}
@@ -210,7 +210,7 @@ It is refused if those that stay have no majority that works.`,
 	return cmd
 }
 
-// emitStatus shows the cluster after a change.
+// emitStatus prints the cluster status after a change.
 func (a *app) emitStatus(ctx context.Context, s server) error {
 	status, err := awaitLeader(ctx, s)
 	if err != nil {

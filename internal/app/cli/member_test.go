@@ -9,7 +9,7 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// FormCluster, AddMember and RemoveMember of the fake cluster change its status.
+// The fake cluster implements FormCluster, AddMember and RemoveMember by changing its status.
 
 func (f *fakeAdmin) FormCluster(_ context.Context, leaveOut []string) error {
 	f.status.ClusterID, f.status.Leader = "without "+strings.Join(leaveOut, ","), "n1"
@@ -61,7 +61,7 @@ func TestMemberCommands(t *testing.T) {
 func TestAClusterIsFormedWithoutNodesThatDoNotAnswer(t *testing.T) {
 	d := newDesk(t)
 	d.status = registry.ClusterStatus{Members: []registry.MemberStatus{{ID: "n1", Addr: "a:1"}, {ID: "n3", Addr: "a:3", Error: "connection refused"}}}
-	if got := d.run("cluster", "init"); got.code != exitError || !strings.Contains(got.stderr, "  n3 at a:3: connection refused\nThis forms a NEW, EMPTY cluster") || d.status.ClusterID != "" {
+	if got := d.run("cluster", "init"); got.code != exitError || !strings.Contains(got.stderr, "  n3 at a:3: connection refused\nThis bootstraps a NEW, EMPTY cluster") || d.status.ClusterID != "" {
 		t.Fatalf("without an answer to the question: exit code %d, stderr %q", got.code, got.stderr)
 	}
 	d.must("cluster", "init", "--yes")

@@ -11,14 +11,14 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// form is a value that has a JSON form of its own.
+// form is a value with custom JSON encoding.
 type form interface {
 	json.Marshaler
 	json.Unmarshaler
 }
 
-// compare calls differ for each member in which two JSON values differ, with its
-// path and both values, nil for none.
+// compare calls differ for each field in which two JSON values differ, passing the path of the field
+// and both values. A missing value is nil.
 func compare(a, b registry.JSON, differ func(path string, a, b any)) {
 	var before, after any
 	if json.Unmarshal(a, &before) == nil && json.Unmarshal(b, &after) == nil {

@@ -2,6 +2,5 @@
 
 package cli
 
-// asOwner runs a function that writes into a folder, which hands its rights down to new
-// files here.
+// asOwner calls write. On these systems new files inherit the permissions of their directory.
 func asOwner(_ string, write func() error) error { return write() }

@@ -17,11 +17,11 @@ import (
 	"github.com/holdfast-registry/holdfast/fsm"
 )
 
-// serviceUser stands for the user of a service.
+// serviceUser is the user ID that the service runs as.
 const serviceUser = 65534
 
-// serviceFolder is an empty folder of another user than root, who can get there.
-func serviceFolder(t *testing.T) string {
+// serviceDir returns an empty directory that a user other than root owns and can reach.
+func serviceDir(t *testing.T) string {
 	t.Helper()
 	dir, err := os.MkdirTemp("/tmp", "holdfast-service-")
 	if err != nil {
@@ -37,7 +37,7 @@ func serviceFolder(t *testing.T) string {
 }
 
 func TestRootWritesAsTheOwnerOfTheFolder(t *testing.T) {
-	dir := serviceFolder(t)
+	dir := serviceDir(t)
 	user, group := ownerOf(dir)
 	var steps []string
 	step := func(format string, args ...any) error {
@@ -51,23 +51,23 @@ func TestRootWritesAsTheOwnerOfTheFolder(t *testing.T) {
 		1000: {"write"},
 	} {
 		steps = nil
-		if err := (rights{who, become}).asOwner(filepath.Join(dir, "not", "there"), write); err != nil || !slices.Equal(steps, want) {
+		if err := (identity{who, become}).asOwner(filepath.Join(dir, "not", "there"), write); err != nil || !slices.Equal(steps, want) {
 			t.Errorf("user %d: %v, %v, want %v", who, steps, err, want)
 		}
 	}
 }
 
-// TestWhatRootMakesBelongsToTheService has the kernel's word for it, which needs root.
+// TestWhatRootMakesBelongsToTheService checks the ownership of real files, which requires root.
 func TestWhatRootMakesBelongsToTheService(t *testing.T) {
 	if os.Getuid() != 0 {
-		t.Skip("only root can write as somebody else")
+		t.Skip("only root can write as another user")
 	}
 	t.Parallel()
-	backup := filepath.Join(t.TempDir(), "state.hfs") // which root alone can read
+	backup := filepath.Join(t.TempDir(), "state.hfs") // readable only by root
 	if err := cluster.WriteFile(backup, fsm.NewMachine().Snapshot().Write); err != nil {
 		t.Fatal(err)
 	}
-	dir := serviceFolder(t)
+	dir := serviceDir(t)
 	data := filepath.Join(dir, "data")
 	for _, args := range []string{
 		"recover --yes --peers n1=127.0.0.1:7501 --data-dir " + data + " --from-backup " + backup,

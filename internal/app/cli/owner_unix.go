@@ -11,35 +11,35 @@ import (
 	"syscall"
 )
 
-// asOwner runs a function that writes into a folder. If root runs this program, the
-// function has the rights of the folder's owner: the service that the folder belongs to
-// has to read the files. A folder that is not there yet gets the owner of the one above.
+// asOwner calls write, which writes into dir. When running as root it does so as the directory's
+// owner, so that the service can read the files. If dir does not exist yet, the owner of its nearest
+// existing ancestor is used.
 func asOwner(dir string, write func() error) error {
-	return rights{os.Getuid(), become}.asOwner(dir, write)
+	return identity{os.Getuid(), become}.asOwner(dir, write)
 }
 
-// rights are those of this process. Tests have some of their own.
-type rights struct {
+// identity is the user ID of this process and a way to switch it. Tests substitute their own.
+type identity struct {
 	user   int
 	become func(user, group int) error
 }
 
-func (r rights) asOwner(dir string, write func() error) error {
+func (id identity) asOwner(dir string, write func() error) error {
 	user, group := ownerOf(dir)
-	if r.user != 0 || user == 0 {
+	if id.user != 0 || user == 0 {
 		return write()
 	}
-	if err := r.become(user, group); err != nil {
-		return fmt.Errorf("%s belongs to the user %d, and this program cannot write as that user: %w", dir, user, err)
+	if err := id.become(user, group); err != nil {
+		return fmt.Errorf("%s is owned by user %d, and switching to that user failed: %w", dir, user, err)
 	}
 	err := write()
 	if errors.Is(err, fs.ErrPermission) {
-		err = fmt.Errorf("%w. The user %d, to whom the folder belongs, must own its files (chown -R %d:%d %s) and be able to enter the folders above it", err, user, user, group, dir)
+		err = fmt.Errorf("%w; user %d owns the directory, and must also own its files (chown -R %d:%d %s) and be able to enter its parent directories", err, user, user, group, dir)
 	}
-	return errors.Join(err, r.become(0, os.Getgid()))
+	return errors.Join(err, id.become(0, os.Getgid()))
 }
 
-// ownerOf returns whom a folder belongs to, or the first one above it that is there.
+// ownerOf returns the owner of dir, or of its nearest existing ancestor.
 func ownerOf(dir string) (user, group int) {
 	for {
 		info, err := os.Stat(dir)
@@ -47,16 +47,16 @@ func ownerOf(dir string) (user, group int) {
 			owner := info.Sys().(*syscall.Stat_t)
 			return int(owner.Uid), int(owner.Gid)
 		}
-		above := filepath.Dir(dir)
-		if above == dir || !errors.Is(err, fs.ErrNotExist) {
-			return 0, 0 // whoever writes there will say what is wrong
+		parent := filepath.Dir(dir)
+		if parent == dir || !errors.Is(err, fs.ErrNotExist) {
+			return 0, 0 // the write will report the problem
 		}
-		dir = above
+		dir = parent
 	}
 }
 
-// become changes the rights of all threads. Only root may change the group, so that root
-// gives up his own rights last, and takes them back first.
+// become sets the effective user and group of all threads. Only root may change the group, so the
+// user is changed last when dropping privileges, and first when regaining them.
 func become(user, group int) error {
 	if user == 0 {
 		return errors.Join(syscall.Setreuid(-1, user), syscall.Setregid(-1, group))

@@ -28,32 +28,33 @@ func (a *app) recoverCommand() *cobra.Command {
 	var f recoverFlags
 	cmd := &cobra.Command{
 		Use:   "recover --data-dir DIR --peers ID=HOST:PORT [--from-backup FILE]",
-		Short: "Begin a new cluster with what is left of a lost one",
-		Long: `For a cluster that has lost its majority for good, or everything. It makes a new
-cluster of one node, which begins with what is in the data folder, or in a backup. If
-most nodes of the old cluster can still be started with their folders, start them
-instead: then nothing is lost.
+		Short: "Recover from quorum loss, or restore a backup (disaster recovery)",
+		Long: `Disaster recovery for a cluster that has permanently lost its quorum, or all of its nodes.
+It creates a new single-node cluster from a data directory or a backup. If a majority of
+the old nodes can still be started with their data, start them instead: that loses nothing.
 
-Stop all nodes of the old cluster first. If several folders are left, compare them with
-"holdfast inspect", and take the one with the greatest last term, then last index.
+Stop all nodes of the old cluster first. If several data directories survive, compare them
+with "holdfast inspect" and use the one with the highest last term, then last index.
 
-It shows what it found, and asks. Then start the node as always, and let others in with
-"holdfast cluster add", with empty folders. No owner keeps a lease, and every new fencing
-token is greater than all before. Nothing is deleted: what was in the folder is moved to
-DIR/before-1. If the command is interrupted, run it again. Given by root, it writes as the
-owner of the folder, so that the service can read the files.`,
+The command shows what it found and asks for confirmation. Afterwards, start the node as
+usual, and add others with empty data directories using "holdfast cluster add". No lease
+survives, and every new fencing token is higher than all earlier ones.
+
+Nothing is deleted: the old contents move to DIR/before-1. If the command is interrupted,
+run it again. Run as root, it writes as the owner of the directory, so that the service can
+read the files.`,
 		Example: "  holdfast recover --data-dir /var/lib/holdfast/n1 --peers n1=10.0.0.1:7400\n" +
 			"  holdfast recover --data-dir /var/lib/holdfast/n1 --peers n1=10.0.0.1:7400 --from-backup /backup/holdfast.hfs --yes",
 		Args: cobra.NoArgs,
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&f.dataDir, "data-dir", "", "the data `folder` of the node")
-	flags.StringVar(&f.peers, "peers", "", "the `node`, and where others reach it, as id=host:port")
-	flags.StringVar(&f.backup, "from-backup", "", "begin with this `file`, or the newest in a folder of backup save --keep; the data folder must be empty")
-	flags.Uint64Var(&f.fencingFloor, "fencing-floor", 0, "begin fencing tokens above this `token`, if somebody has seen a greater one")
-	flags.BoolVar(&f.resetClock, "reset-clock", false, "the old cluster's clock was ahead: take that of this machine")
-	flags.BoolVar(&f.force, "force", false, "go on although another node of the old cluster answers")
-	flags.BoolVar(&f.yes, "yes", false, "do not ask")
+	flags.StringVar(&f.dataDir, "data-dir", "", "data `directory` of the node")
+	flags.StringVar(&f.peers, "peers", "", "this `node` and its advertised address, as id=host:port")
+	flags.StringVar(&f.backup, "from-backup", "", "restore this backup `file`, or the newest in a \"backup save --keep\" directory; the data directory must be empty")
+	flags.Uint64Var(&f.fencingFloor, "fencing-floor", 0, "issue fencing tokens above this `token`, if a client or an external store has seen a higher one")
+	flags.BoolVar(&f.resetClock, "reset-clock", false, "use this machine's time, if the old cluster's clock was ahead")
+	flags.BoolVar(&f.force, "force", false, "proceed even if another node of the old cluster is reachable")
+	flags.BoolVar(&f.yes, "yes", false, "do not ask for confirmation")
 	require(cmd, "data-dir", "peers")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		peers, err := node.ParsePeers(f.peers)
@@ -61,9 +62,9 @@ owner of the folder, so that the service can read the files.`,
 		case err != nil:
 			return badFlag("--peers", err)
 		case len(peers) != 1:
-			return wrongUsage("--peers", "--peers must name one node, as n1=10.0.0.1:7400: the others are let in by `holdfast cluster add`")
+			return wrongUsage("--peers", "--peers must name exactly one node, such as n1=10.0.0.1:7400: add the others later with `holdfast cluster add`")
 		case !f.yes && !a.interactive():
-			return wrongUsage("--yes", "there is nobody to be asked, since stdin is no terminal: give --yes to go on without a question")
+			return wrongUsage("--yes", "cannot ask for confirmation because stdin is not a terminal: pass --yes to proceed")
 		}
 		a.begun = true
 		log, err := a.nodeLog(slog.LevelWarn)
@@ -77,10 +78,10 @@ owner of the folder, so that the service can read the files.`,
 
 type recovered struct {
 	ClusterID string `json:"cluster_id"`
-	// OldFiles is the folder with the files that were there before.
+	// OldFiles is the directory to which the previous files were moved.
 	OldFiles string `json:"old_files,omitempty"`
 	// VoidTokens are those of the old cluster that the new one does not accept. Tokens that
-	// programs made for sessions are left out.
+	// applications created for sessions are omitted.
 	VoidTokens []registry.Token `json:"void_tokens,omitempty"`
 }
 
@@ -126,12 +127,12 @@ func (a *app) recover(ctx context.Context, f *recoverFlags, to node.Peer, log *s
 		}
 	}
 	if !f.yes {
-		agreed, err := a.ask(ctx, oldStateText(old)+"Type yes to begin a new cluster with this: ")
+		agreed, err := a.ask(ctx, oldStateText(old)+"Type yes to create a new cluster from this state: ")
 		if err != nil {
 			return err
 		}
 		if !agreed {
-			return registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "--yes"}, "nothing was changed, because the answer was not yes")
+			return registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "--yes"}, "not confirmed: nothing was changed")
 		}
 	}
 	var void []registry.Token
@@ -157,12 +158,12 @@ func (a *app) emitRecovered(r recovered, nodeID string, err error) error {
 	return a.emit(r, func(t *table) {
 		t.row("cluster id", r.ClusterID)
 		t.fact("old files", r.OldFiles)
-		t.row("next", "start "+nodeID+" as always, then let others in: holdfast cluster add")
+		t.row("next", "start "+nodeID+" as usual, then add the other nodes: holdfast cluster add")
 		if len(r.VoidTokens) == 0 {
 			return
 		}
 		t.line("")
-		t.line("No token of the old cluster is valid. Once " + nodeID + " runs, make these anew with an operator's certificate, and give them to their programs:")
+		t.line("The old cluster's tokens are invalid. Once " + nodeID + " is running, recreate these with an operator certificate and redistribute them:")
 		for _, token := range r.VoidTokens {
 			command := fmt.Sprintf("  holdfast token create --name %s --role %s", rules.ShellWord(oneLine(token.Name)), token.Role)
 			if len(token.Kinds) > 0 {
@@ -173,14 +174,14 @@ func (a *app) emitRecovered(r recovered, nodeID string, err error) error {
 	})
 }
 
-// newestBackup returns a file as it is, and of a folder the newest backup.
+// newestBackup returns path if it is a file, or the newest backup in it if it is a directory.
 func newestBackup(path string) (string, error) {
 	if info, err := os.Stat(path); err != nil || !info.IsDir() {
 		return path, err
 	}
 	files, err := backupsIn(path)
 	if err == nil && len(files) == 0 {
-		err = fmt.Errorf("the folder %s has no backup with a name such as %s: name the file", path, backupName)
+		err = fmt.Errorf("directory %s has no backup named like %s: specify the file", path, backupName)
 	}
 	if err != nil {
 		return "", err
@@ -189,7 +190,7 @@ func newestBackup(path string) (string, error) {
 }
 
 // checkOthersGone returns an error if another member of the old cluster
-// answers. The cluster may still work, or that node may have more data.
+// responds. The cluster may still work, or that node may have more data.
 func (a *app) checkOthersGone(ctx context.Context, folder *cluster.Folder) error {
 	if folder == nil {
 		return nil // a backup does not have the addresses of its nodes
@@ -211,7 +212,7 @@ func (a *app) checkOthersGone(ctx context.Context, folder *cluster.Folder) error
 		_ = s.Close()
 		if err == nil && status.ClusterID == folder.ClusterID {
 			return registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "--force"},
-				"%s of this cluster still runs at %s: nothing was changed. If most nodes can run, start them, and nothing is lost. Otherwise stop it, and compare its folder by `holdfast inspect`", m.ID, m.Addr)
+				"node %s of this cluster is still running at %s; nothing was changed. If a majority of the nodes can run, start them and no data is lost. Otherwise stop it, and compare its data directory using `holdfast inspect`", m.ID, m.Addr)
 		}
 	}
 	return nil
@@ -221,12 +222,12 @@ func (a *app) checkOthersGone(ctx context.Context, folder *cluster.Folder) error
 func oldStateText(old *cluster.OldState) string {
 	text := ""
 	if f := old.Source; f != nil {
-		text = fmt.Sprintf("The folder of %s, up to log entry %d of term %d.\n", f.NodeID, f.LastIndex, f.LastTerm)
+		text = fmt.Sprintf("Data directory of %s, up to log entry %d of term %d.\n", f.NodeID, f.LastIndex, f.LastTerm)
 	}
 	text += fmt.Sprintf("Cluster %s at revision %d, %s: %s, %d of them running.\n",
 		old.ClusterID, old.Revision, atTime(old.ClockMs), counted(old.Processes, "process"), old.Running)
 	if old.Source != nil {
-		return text + "What only the lost nodes have is missing. The last entries may be writes that were never acknowledged.\n"
+		return text + "Writes that reached only the lost nodes are missing. The last entries may be writes that were never acknowledged.\n"
 	}
-	return text + "What came after the backup is missing.\n"
+	return text + "Writes made after the backup are missing.\n"
 }

@@ -17,37 +17,35 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/app/tracing"
 )
 
-// closeTimeout bounds a clean stop. Supervisors kill a program that takes much
-// longer.
+// closeTimeout bounds a graceful shutdown. Service managers kill a process that takes much longer.
 const closeTimeout = 15 * time.Second
 
-// lastTracesWithin is short: a collector that is away must not hold up a stop.
-const lastTracesWithin = time.Second
+// traceFlushTimeout is short, so that an unreachable trace collector does not delay shutdown.
+const traceFlushTimeout = time.Second
 
 func (a *app) serveCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "serve --id ID --data-dir DIR --addr HOST:PORT {--peers ID=HOST:PORT,... | --join}",
 		Short: "Run one node of a cluster",
-		Long: `Runs one node until SIGTERM or SIGINT, which end it gracefully: it hands its
-leadership over, answers the calls under way and refuses new ones. All nodes of a
-new cluster are started with the same --peers; a node's own entry there is the
-address that the others and the clients use, while --addr is what it binds. A node
-with --join waits until "holdfast cluster add" lets it into a running cluster.
+		Long: `Runs one node. SIGTERM or SIGINT starts a graceful shutdown: the node transfers
+leadership, finishes in-flight calls and rejects new ones.
 
-Every setting can be a flag, a variable, or a key of the same name in a YAML file
-(--config); a flag wins over a variable, and that over the file. "holdfast config
-show" takes the same flags and shows what comes of them.
+To bootstrap a cluster, start all of its nodes with the same --peers. A node's entry
+there is the address that peers and clients dial; --addr is the address it listens on.
+A node started with --join waits for "holdfast cluster add" to add it to an existing
+cluster. A data directory is bound to its node ID: a node that has lost its data must
+rejoin under a new ID.
 
-Exit code 2 says that a setting is wrong, and 5 that this node was removed from its
-cluster or has an old copy of its data: then somebody has to do something. After 1, as
-of a disk that is full or a file that is not there yet, start the node again. After a
-fault of the program itself it ends by the signal SIGABRT: start it again too.
+Each setting can be a flag, an environment variable, or a key of the same name in the
+YAML file given by --config, in that order of precedence. "holdfast config show" takes
+the same flags and prints the effective configuration.
 
-A data folder belongs to its id: a node that lost it comes back under a new id.
+Without TLS (--tls-ca, --tls-cert and --tls-key; see "holdfast cert") a node listens
+only on loopback addresses, unless --insecure declares the network trusted.
 
-Without certificates (--tls-ca, --tls-cert, --tls-key; "holdfast cert" makes them) a
-node binds loopback addresses only, unless --insecure says that the network itself is
-trusted.`,
+Exit codes 2 (invalid setting) and 5 (removed from the cluster, or a rolled-back data
+directory) need an operator. Restart the node after exit code 1 (for example a full
+disk, or a file that does not exist yet) and after SIGABRT, which indicates a bug.`,
 		Example: `  holdfast serve --id n1 --data-dir /var/lib/holdfast/n1 --addr 127.0.0.1:7501 --http-addr 127.0.0.1:8501 \
     --peers n1=127.0.0.1:7501,n2=127.0.0.1:7502,n3=127.0.0.1:7503
   holdfast serve --id n4 --data-dir /var/lib/holdfast/n4 --addr 127.0.0.1:7504 --join
@@ -63,8 +61,8 @@ trusted.`,
 			return err
 		}
 		a.begun = true
-		// Otherwise Go ends a program that panics with 2, as if a setting were wrong, and
-		// nobody starts the node again.
+		// By default a panic exits with code 2, which means an invalid setting here, so the service
+		// manager would not restart the node.
 		debug.SetTraceback("crash")
 		nodeConfig.Settings, nodeConfig.BreakKit = config.Sources(a.sources).Effective(cmd.Flags()), *breakKit
 		return a.serve(cmd.Context(), nodeConfig)
@@ -72,7 +70,7 @@ trusted.`,
 	return cmd
 }
 
-// serve runs one node until the context ends or the node cannot go on.
+// serve runs one node until ctx is canceled or the node fails.
 func (a *app) serve(ctx context.Context, config node.Config) error {
 	nodeLog, err := a.nodeLog(slog.LevelInfo)
 	if err != nil {
@@ -87,49 +85,49 @@ func (a *app) serve(ctx context.Context, config node.Config) error {
 	if traces != nil {
 		config.Tracing = traces
 		defer func() {
-			last, cancel := context.WithTimeout(context.WithoutCancel(ctx), lastTracesWithin)
+			last, cancel := context.WithTimeout(context.WithoutCancel(ctx), traceFlushTimeout)
 			defer cancel()
 			if err := traces.Shutdown(last); err != nil {
-				log.Warn("the last traces were not sent", "error", err)
+				log.Warn("failed to flush traces", "error", err)
 			}
 		}()
 	}
 	for {
-		err := a.serveUntilEnd(ctx, config, log)
+		err := a.serveOnce(ctx, config, log)
 		if !errors.Is(err, cluster.ErrDisplaced) {
 			return err
 		}
-		log.Warn("starting this node again", "node", config.ID)
+		log.Warn("restarting node", "node", config.ID)
 	}
 }
 
-// serveUntilEnd returns cluster.ErrDisplaced if the node is to be started again.
-func (a *app) serveUntilEnd(ctx context.Context, config node.Config, log *slog.Logger) error {
+// serveOnce returns cluster.ErrDisplaced if the node should be restarted in place.
+func (a *app) serveOnce(ctx context.Context, config node.Config, log *slog.Logger) error {
 	fatal := make(chan error, 1)
 	config.Fatal = func(err error) { fatal <- err }
 	n, err := a.startNode(ctx, config)
 	switch {
 	case err != nil && ctx.Err() != nil:
-		// Stopped before it had started.
+		// Canceled during startup.
 		return nil
-	case over(err):
-		log.Error("this node cannot go on", "node", config.ID, "error", err)
+	case needsOperator(err):
+		log.Error("node failed", "node", config.ID, "error", err)
 		return commandEnded{exitRemoved}
 	case err != nil:
 		return startError(config.Addr, config.HTTPAddr, err)
 	}
-	log.Info("the node is running", "node", config.ID, "addr", n.Addr(), "http_addr", n.HTTPAddr())
+	log.Info("node started", "node", config.ID, "addr", n.Addr(), "http_addr", n.HTTPAddr())
 
 	var failure error
 	select {
 	case failure = <-fatal:
-		if over(failure) || errors.Is(failure, cluster.ErrDisplaced) {
+		if needsOperator(failure) || errors.Is(failure, cluster.ErrDisplaced) {
 			break // its message says what to do
 		}
-		log.Error("this node cannot go on", "node", config.ID, "error", failure,
-			"next", "nothing that was acked is lost as long as a majority runs; mend what the error names, then start this node again with the same command and folder")
+		log.Error("node failed", "node", config.ID, "error", failure,
+			"next", "acknowledged writes are safe while a quorum is running; fix the cause, then restart this node with the same command and data directory")
 	case <-ctx.Done():
-		log.Info("stopping", "node", config.ID)
+		log.Info("shutting down", "node", config.ID)
 	}
 	closeCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeTimeout)
 	defer cancel()
@@ -139,23 +137,21 @@ func (a *app) serveUntilEnd(ctx context.Context, config node.Config, log *slog.L
 	switch {
 	case errors.Is(failure, cluster.ErrDisplaced):
 		return failure
-	case over(failure):
+	case needsOperator(failure):
 		return commandEnded{exitRemoved}
 	case failure != nil:
 		return silentError{failure}
 	}
-	log.Info("stopped", "node", config.ID)
+	log.Info("node stopped", "node", config.ID)
 	return nil
 }
 
-// over tells that a node must not run again with its data folder: its supervisor should
-// leave it.
-func over(failure error) bool {
+// needsOperator reports whether the node must not be restarted with its current data directory.
+func needsOperator(failure error) bool {
 	return errors.Is(failure, cluster.ErrRemoved) || errors.Is(failure, cluster.ErrOldCopy)
 }
 
-// startNode returns a plain nil if the start failed, not an interface with a
-// nil pointer.
+// startNode returns an untyped nil on failure, not an interface that holds a nil pointer.
 func startNode(ctx context.Context, config node.Config) (runningNode, error) {
 	starting.Add(1)
 	defer starting.Add(-1)
@@ -166,7 +162,7 @@ func startNode(ctx context.Context, config node.Config) (runningNode, error) {
 	return n, nil
 }
 
-// startError names the address if another program uses it.
+// startError names the address if it is already in use.
 func startError(addr, httpAddr string, err error) error {
 	if !errors.Is(err, syscall.EADDRINUSE) {
 		return err
@@ -175,5 +171,5 @@ func startError(addr, httpAddr string, err error) error {
 	if httpAddr != "" {
 		taken += " or " + httpAddr
 	}
-	return fmt.Errorf("%s is in use by another program; is this node running already? %w", taken, err)
+	return fmt.Errorf("%s is in use by another process; is this node already running? %w", taken, err)
 }

@@ -154,11 +154,11 @@ func TestEndsOfNodes(t *testing.T) {
 	}{
 		{"a signal ends serve with success", serve, func(_ node.Config, stop func()) error { stop(); return nil }, exitOK, 1, "stopped"},
 		{"a node that cannot go on ends serve", serve, func(c node.Config, _ func()) error { c.Fatal(diskError); return nil }, exitError, 1,
-			`error="the disk is gone" next="nothing that was acked is lost`},
+			`error="the disk is gone" next="acknowledged writes are safe`},
 		{"a node that does not start ends serve", serve, func(node.Config, func()) error { return diskError }, exitError, 0, "the disk is gone"},
 		{"a signal before the start ends serve with success", serve, func(_ node.Config, stop func()) error { stop(); return context.Canceled }, exitOK, 0, ""},
 		{"a signal ends dev with success", dev, func(_ node.Config, stop func()) error { stop(); return nil }, exitOK, 2, ""},
-		{"a node that cannot go on ends dev", dev, func(c node.Config, _ func()) error { c.Fatal(diskError); return nil }, exitError, 2, "node n1 cannot go on: the disk is gone"},
+		{"a node that cannot go on ends dev", dev, func(c node.Config, _ func()) error { c.Fatal(diskError); return nil }, exitError, 2, "node n1 failed: the disk is gone"},
 		{"a node that does not start ends dev", dev, func(node.Config, func()) error { return diskError }, exitError, 0, "the disk is gone"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
@@ -206,7 +206,7 @@ func TestAPanicEndsServeByASignal(t *testing.T) {
 	}
 	defer serve.Process.Kill()
 	for lines := bufio.NewScanner(log); lines.Scan(); {
-		if strings.Contains(lines.Text(), "the node is running") {
+		if strings.Contains(lines.Text(), "node started") {
 			_ = serve.Process.Signal(syscall.SIGQUIT)
 			_, _ = io.Copy(io.Discard, log)
 		}

@@ -13,9 +13,9 @@ import (
 )
 
 func (a *app) tokenCommand() *cobra.Command {
-	return noun("token", "Make and revoke tokens, for callers without a certificate",
-		`In a cluster with certificates every caller says who it is: with a certificate, or
-with a token, which is easier to hand out, to limit and to take back.`,
+	return noun("token", "Manage bearer tokens for clients without a certificate",
+		`In a cluster that uses TLS every client must authenticate, either with a certificate
+(mTLS) or with a bearer token, which is easier to distribute, restrict and revoke.`,
 		"  holdfast token create --name mailer --role app --kinds email\n  holdfast token list",
 		a.tokenCreate(), a.tokenList(), a.tokenRevoke())
 }
@@ -26,27 +26,27 @@ func (a *app) tokenCreate() *cobra.Command {
 	var life time.Duration
 	cmd := &cobra.Command{
 		Use:   "create --name NAME --role ROLE",
-		Short: "Make a token",
-		Long: `Makes a token and shows it, once: the cluster keeps only its hash. Callers send it
-by HOLDFAST_TOKEN_FILE or HOLDFAST_TOKEN. The roles:
+		Short: "Create a token",
+		Long: `Creates a token and prints it once; the cluster stores only its hash. Clients supply it
+through HOLDFAST_TOKEN_FILE or HOLDFAST_TOKEN. The roles are:
 
-  operator  may do everything
-  observer  may read everything, except the tokens of leases
-  app       may register, read and run processes, and make tokens for sessions
-  session   may read, signal and cancel what its session has a grant of
+  operator  full access
+  observer  read everything except lease tokens
+  app       register, read and run processes, and create session tokens
+  session   read, signal and cancel the processes granted to its session
 
-A lease belongs to the name under which it was claimed. So give the token that
-replaces another one the same name.`,
+A lease belongs to the name under which it was claimed, so when you rotate a token,
+give the new one the same name.`,
 		Example: `  holdfast token create --name mailer --role app --kinds email,sms
   holdfast token create --name agent-7 --role session --session s1 --ttl 1h
   holdfast token create --name prometheus --role observer --output json`,
 		Args: cobra.NoArgs,
 	}
-	cmd.Flags().StringVar(&request.Name, "name", "", "who or what the token is for, a `text`")
-	bindWord(cmd.Flags(), &request.Role, "role", "operator, observer, app or session: what its holder may do, a `role`")
-	bindList(cmd.Flags(), &request.Kinds, "kinds", nil, "only processes of these `kinds`, separated by commas (default all)")
+	cmd.Flags().StringVar(&request.Name, "name", "", "`name` of the client that the token identifies")
+	bindWord(cmd.Flags(), &request.Role, "role", "`role` of the token: operator, observer, app or session")
+	bindList(cmd.Flags(), &request.Kinds, "kinds", nil, "restrict the token to these comma-separated process `kinds` (default all)")
 	bindScope(cmd, &scope, "session", "frame")
-	cmd.Flags().DurationVar(&life, "ttl", 90*24*time.Hour, "how long it is valid, a `duration` of at most 8784h")
+	cmd.Flags().DurationVar(&life, "ttl", 90*24*time.Hour, "`duration` until the token expires, at most 8784h")
 	require(cmd, "name", "role")
 	cmd.RunE = a.calls(func(ctx context.Context, s server, _ []string) error {
 		if cmd.Flags().Changed("session") {
@@ -64,8 +64,8 @@ replaces another one the same name.`,
 		return a.emit(created, func(t *table) {
 			t.row("token", secret)
 			t.row("id", token.ID)
-			t.row("ends", atTime(token.EndsAtMs))
-			t.line("It is not shown again.")
+			t.row("expires", atTime(token.EndsAtMs))
+			t.line("Store the token now: it will not be shown again.")
 		})
 	})
 	return cmd
@@ -88,7 +88,7 @@ func (a *app) tokenList() *cobra.Command {
 					t.line("no tokens")
 					return
 				}
-				t.row("ID", "NAME", "ROLE", "ONLY FOR", "ENDS", "MADE BY")
+				t.row("ID", "NAME", "ROLE", "RESTRICTED TO", "EXPIRES", "CREATED BY")
 				for _, token := range tokens {
 					t.row(token.ID, token.Name, token.Role.String(), limits(&token), atTime(token.EndsAtMs), token.MadeBy)
 				}
@@ -109,16 +109,16 @@ func limits(token *registry.Token) string {
 func (a *app) tokenRevoke() *cobra.Command {
 	return &cobra.Command{
 		Use:   "revoke ID",
-		Short: "End a token",
-		Long: `Ends a token, and the tokens of sessions that were made with it. Once the command
-returns, nothing is written with them any more; streams end within seconds. It is no
-error if there is no such token.`,
+		Short: "Revoke a token",
+		Long: `Revokes a token, and the session tokens that were created with it. Once the command
+returns, writes with them are rejected; open streams close within seconds. Revoking a
+token that does not exist is not an error.`,
 		Example: "  holdfast token revoke 0123456789abcdef",
 		Args:    one("token id"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			// Otherwise somebody who gives the name believes that the token has ended.
+			// Otherwise passing the token's name would appear to succeed, and revoke nothing.
 			if !tokenIDs.MatchString(args[0]) {
-				return wrongUsage("token id", "this is not the id of a token, which has 16 digits of 0-9 and a-f: token list shows them")
+				return wrongUsage("token id", "this is not the id of a token: expected 16 lowercase hex digits, as shown by `holdfast token list`")
 			}
 			return a.calls(func(ctx context.Context, s server, args []string) error {
 				if err := s.RevokeToken(ctx, args[0]); err != nil {
@@ -126,7 +126,7 @@ error if there is no such token.`,
 				}
 				return a.emit(struct {
 					ID string `json:"id"`
-				}{args[0]}, func(t *table) { t.line("the token " + args[0] + " is not valid any more") })
+				}{args[0]}, func(t *table) { t.line("revoked token " + args[0]) })
 			})(cmd, args)
 		},
 	}
