@@ -32,7 +32,7 @@ const caName = "ca"
 
 // certDirectory is the directory of a CA, with the files that the command reports.
 type certDirectory struct {
-	dir  string
+	path string
 	days uint
 	ttl  time.Duration
 	made []certFile
@@ -49,7 +49,7 @@ type certFile struct {
 
 func bindCertDirectory(cmd *cobra.Command) *certDirectory {
 	dir := &certDirectory{}
-	cmd.Flags().StringVar(&dir.dir, "dir", "", "`directory` that holds the CA and the certificates")
+	cmd.Flags().StringVar(&dir.path, "dir", "", "`directory` that holds the CA and the certificates")
 	cmd.Flags().UintVar(&dir.days, "days", uint(certs.DefaultLife/day), "validity of node and client certificates, in `days`")
 	cmd.Flags().DurationVar(&dir.ttl, "ttl", 0, "validity as a duration instead of --days, for example 8h")
 	cmd.MarkFlagsMutuallyExclusive("days", "ttl")
@@ -73,7 +73,7 @@ func (f *certDirectory) checkValidity() error {
 }
 
 func (f *certDirectory) paths(name string) (cert, key string) {
-	return filepath.Join(f.dir, name+".pem"), filepath.Join(f.dir, name+"-key.pem")
+	return filepath.Join(f.path, name+".pem"), filepath.Join(f.path, name+"-key.pem")
 }
 
 // present tells whether the files of a name are there. One without the other is
@@ -111,7 +111,7 @@ func (f *certDirectory) issue(ca *certs.Authority, subject certs.Subject, hosts 
 	if renew {
 		write = pair.Replace
 	}
-	if err := asOwner(f.dir, func() error { return write(f.paths(subject.Name)) }); err != nil {
+	if err := asOwner(f.path, func() error { return write(f.paths(subject.Name)) }); err != nil {
 		return err
 	}
 	f.listIssued(true, subject)
@@ -154,7 +154,7 @@ certificates: keep it private, and never copy it to a node.`,
 			return err
 		}
 		a.begun = true
-		if err := asOwner(dir.dir, func() error { return os.MkdirAll(dir.dir, 0o700) }); err != nil {
+		if err := asOwner(dir.path, func() error { return os.MkdirAll(dir.path, 0o700) }); err != nil {
 			return err
 		}
 		ca, err := dir.authority()
@@ -185,7 +185,7 @@ func (f *certDirectory) authority() (*certs.Authority, error) {
 		if err != nil {
 			return nil, err
 		}
-		if err := asOwner(f.dir, func() error { return ca.Pair().Create(f.paths(caName)) }); err != nil {
+		if err := asOwner(f.path, func() error { return ca.Pair().Create(f.paths(caName)) }); err != nil {
 			return nil, err
 		}
 	}

@@ -17,19 +17,17 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// drill is what workers were told before a cluster was lost.
+// drill records what was acknowledged to workers before the cluster was lost.
 type drill struct {
 	mu sync.Mutex
-	// revisions has each process by the revision at which its registration was
-	// acknowledged.
+	// revisions maps each process to the revision at which its registration was acknowledged.
 	revisions map[string]uint64
-	// tokens has who got each fencing token, leases the last lease of each process.
+	// tokens maps each fencing token to its process, and leases each process to its last lease.
 	tokens map[uint64]string
 	leases map[string]registry.ProcessLease
 }
 
-// work registers and claims one process after the other until ctx ends. told gets a
-// value after each.
+// work registers and claims processes until ctx is canceled, and sends on told after each one.
 func (d *drill) work(ctx context.Context, c *client.Client, worker int, told chan<- struct{}) {
 	for i := 0; ctx.Err() == nil; i++ {
 		id := fmt.Sprintf("w%d-%04d", worker, i)
@@ -55,7 +53,7 @@ func drillProcess(id string) registry.ProcessRegistration {
 		Input: registry.ProcessInput{Kind: registry.InputExternal}}
 }
 
-// claim takes a lease, whose fencing token nobody may have had before.
+// claim acquires a lease, and checks that its fencing token has never been issued before.
 func (d *drill) claim(ctx context.Context, c *client.Client, id string) error {
 	outcome, err := c.ClaimProcessLease(ctx, id, registry.LeaseOwnerIdentity{OwnerID: "worker", IncarnationID: id}, 60_000)
 	if err != nil {
@@ -81,7 +79,7 @@ func (d *drill) lastToken() uint64 {
 }
 
 // TestEverythingIsLostAndRestored: a backup is taken under load, all nodes are
-// destroyed, and the cluster begins again on one node and grows to three.
+// destroyed, and the cluster is restored on one node and grown to three.
 func TestEverythingIsLostAndRestored(t *testing.T) {
 	t.Parallel()
 	paralleltest.Await(t)
@@ -126,8 +124,8 @@ func TestEverythingIsLostAndRestored(t *testing.T) {
 		case <-told:
 		}
 	}
-	// Whatever was under way when the state was frozen is answered by then, and so
-	// many tokens were given that counting on from the backup would repeat some.
+	// Wait until the calls in flight at the time of the snapshot have returned, and until enough
+	// tokens have been issued that continuing from the backup would repeat some.
 	for d.lastToken() <= saved.Revision+atWork {
 		await(atWork)
 	}

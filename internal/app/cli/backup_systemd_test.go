@@ -11,8 +11,8 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/testkit/paralleltest"
 )
 
-// TestTheBackupUnitKeepsSoMany runs the command of deploy/holdfast-backup.service with real
-// nodes, and looks whether the documented line for cron names the program as that does.
+// TestTheBackupUnitKeepsSoMany runs the command of deploy/holdfast-backup.service against a
+// real node, and checks that the documented crontab line uses the same path to the binary.
 func TestTheBackupUnitKeepsSoMany(t *testing.T) {
 	t.Parallel()
 	unit, err := os.ReadFile("../../../deploy/holdfast-backup.service")

@@ -16,7 +16,7 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// retries counts what a client tries again, by the code of the refusal.
+// retries counts a client's retries by error code.
 type retries struct {
 	slog.Handler
 	mu     sync.Mutex
@@ -37,27 +37,27 @@ func (r *retries) Handle(_ context.Context, record slog.Record) error {
 	return nil
 }
 
-// rollingLoad is what goes on while the nodes are restarted.
+// rollingLoad is the workload that runs while the nodes are restarted.
 type rollingLoad struct {
 	t       *testing.T
 	client  *client.Client
 	running sync.WaitGroup
-	// over is set when the load should end.
+	// over is set when the load should stop.
 	over atomic.Bool
-	// acked is how many events each process has, as its writer knows.
+	// acked is the number of acknowledged events of each process.
 	acked []atomic.Uint64
-	// slowest is the longest time of a write, in nanoseconds.
+	// slowest is the highest write latency, in nanoseconds.
 	slowest atomic.Int64
 	reads   atomic.Uint64
 }
 
-// pace keeps the load from taking the processors from the elections.
+// pace keeps the load from starving the elections of CPU.
 const pace = 4 * time.Millisecond
 
 func rollingID(i int) string { return fmt.Sprintf("rolling-%d", i) }
 
-// write appends events to a process of its own. Every one must be acked as the
-// next one: a lost or a doubled event shows in the sequence.
+// write appends events to its own process. Each must be acknowledged with the next sequence number,
+// which exposes a lost or duplicated event.
 func (l *rollingLoad) write(i int) {
 	ticker := time.NewTicker(pace)
 	defer ticker.Stop()
@@ -81,7 +81,7 @@ func (l *rollingLoad) write(i int) {
 	}
 }
 
-// read asks for the last event that was acked before.
+// read reads back the last acknowledged event.
 func (l *rollingLoad) read(i int) {
 	ticker := time.NewTicker(pace)
 	defer ticker.Stop()
@@ -104,7 +104,7 @@ func (l *rollingLoad) read(i int) {
 	}
 }
 
-// newestTerm is the highest term of the members that answer one of the nodes.
+// newestTerm is the highest term among the members that one of the nodes can reach.
 func (s *site) newestTerm(addrs ...string) uint64 {
 	s.t.Helper()
 	c, err := client.Dial(addrs)
@@ -119,15 +119,14 @@ func (s *site) newestTerm(addrs ...string) uint64 {
 	return newest
 }
 
-// TestRollingRestart restarts the nodes one after the other, as an operator
-// does for a new version, while clients work. None of their calls may fail or
-// end in doubt: what is refused meanwhile is refused for certain, and the
-// client tries it again.
+// TestRollingRestart restarts the nodes one at a time under load, as in a rolling upgrade. No call
+// may fail or have an unknown outcome: every error must be definite, so that the client retries it.
 func TestRollingRestart(t *testing.T) {
 	t.Parallel()
 	const writers, readers = 4, 2
 	paralleltest.Await(t)
-	// With the defaults no busy machine costs a leader its lead, which leaves writes in doubt.
+	// The default timeouts prevent spurious elections on a busy machine, which would leave outcomes
+	// unknown.
 	s := newSite(t, 3, func(o *localcluster.Options) { o.Args = nil })
 	tried := &retries{Handler: slog.DiscardHandler, byCode: make(map[string]int)}
 	c, err := client.Dial(s.cluster.Addrs(), client.WithLogger(slog.New(tried)))
@@ -148,11 +147,11 @@ func TestRollingRestart(t *testing.T) {
 	for i := range readers {
 		load.running.Go(func() { load.read(i) })
 	}
-	// Whatever ends the test ends the load first: it must not outlive it.
+	// The load must not outlive the test, however the test finishes.
 	defer load.running.Wait()
 	defer load.over.Store(true)
 
-	// progress waits until every writer has had some more events acked.
+	// progress waits until every writer has had a few more events acknowledged.
 	progress := func() {
 		for i := range writers {
 			before := load.acked[i].Load()
@@ -171,7 +170,7 @@ func TestRollingRestart(t *testing.T) {
 		s.check(err)
 		next := restart
 		if restart == s.cluster.Len() {
-			next = leader // so that at least two restarts meet the leader
+			next = leader // so that at least two restarts hit the leader
 		}
 		node := s.cluster.Node(next)
 		var others []string

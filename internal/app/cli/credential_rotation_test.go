@@ -18,15 +18,15 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// TestNothingFailsWhileCredentialsAreRenewed lives two years in seconds: certificates and
-// tokens end soon, and are renewed by the commands of docs/operations/security.md. In between another
-// CA takes over. Two programs work all the time.
+// TestNothingFailsWhileCredentialsAreRenewed rotates short-lived certificates and tokens with the
+// commands of docs/operations/security.md, and rotates the CA in between, while two clients keep
+// making calls.
 func TestNothingFailsWhileCredentialsAreRenewed(t *testing.T) {
 	t.Parallel()
 	const (
 		life = 12 * time.Second
 		ttl  = "12s"
-		// read is when nodes and clients have read changed files, of which no event tells.
+		// read is long enough for nodes and clients to reload files; no event signals a reload.
 		read = 2 * time.Second
 	)
 	place := t.TempDir()
@@ -101,8 +101,8 @@ func TestNothingFailsWhileCredentialsAreRenewed(t *testing.T) {
 	for season := range 3 {
 		time.Sleep(life / 3)
 		if season == 1 {
-			// Another CA: first everybody trusts both, then all have certificates of the new
-			// one, then nobody trusts the old one.
+			// Rotate the CA: trust both, switch to certificates from the new one, then stop trusting
+			// the old one.
 			makeCA(next)
 			both, err := os.ReadFile(file("ca"))
 			check(err)
@@ -133,7 +133,7 @@ func TestNothingFailsWhileCredentialsAreRenewed(t *testing.T) {
 		time.Sleep(read)
 		operator("token", "revoke", old)
 	}
-	time.Sleep(life / 3) // until all has ended that came before the last renewal
+	time.Sleep(life / 3) // until everything issued before the last renewal has expired
 	stopped.Store(true)
 	programs.Wait()
 	for name, n := range calls {
