@@ -41,16 +41,16 @@ func TestServeFlags(t *testing.T) {
 	}{
 		{"without its flags serve names them", nil, "--id n1", "data-dir"},
 		{"a public address is refused", map[string]string{"HOLDFAST_ADDR": "0.0.0.0:7501"}, "", "--insecure"},
-		{"an address without a host is public", map[string]string{"HOLDFAST_ADDR": ":7501"}, "", "without certificates"},
-		{"a name is public", map[string]string{"HOLDFAST_ADDR": "n1.example:7501"}, "", "without certificates"},
+		{"an address without a host is public", map[string]string{"HOLDFAST_ADDR": ":7501"}, "", "without TLS"},
+		{"a name is public", map[string]string{"HOLDFAST_ADDR": "n1.example:7501"}, "", "without TLS"},
 		{"a public HTTP address is refused", nil, "--http-addr 192.0.2.1:8501", "--http-addr"},
 		{"an address without a port is refused", map[string]string{"HOLDFAST_ADDR": "127.0.0.1"}, "", "host:port"},
-		{"the id must be a peer", nil, "--id n2", "none of --peers"},
+		{"the id must be a peer", nil, "--id n2", "not listed in --peers"},
 		{"a flag wins over its variable", map[string]string{"HOLDFAST_ADDR": "0.0.0.0:7501"}, "--addr 127.0.0.1:7501 --id n3", "n3"},
-		{"--insecure lets public addresses through", map[string]string{"HOLDFAST_ADDR": "0.0.0.0:7501", "HOLDFAST_INSECURE": "true"}, "--peers n9=h:1", "none of --peers"},
+		{"--insecure lets public addresses through", map[string]string{"HOLDFAST_ADDR": "0.0.0.0:7501", "HOLDFAST_INSECURE": "true"}, "--peers n9=h:1", "not listed in --peers"},
 		{"peers must be readable", nil, "--peers n1", "--peers"},
-		{"a node needs peers or to join", map[string]string{"HOLDFAST_PEERS": ""}, "", "--join must say"},
-		{"only a node that joins advertises an address", nil, "--advertise-addr h:1", "goes with --join"},
+		{"a node needs peers or to join", map[string]string{"HOLDFAST_PEERS": ""}, "", "or --join to join"},
+		{"only a node that joins advertises an address", nil, "--advertise-addr h:1", "requires --join"},
 		{"what others cannot dial is not advertised", map[string]string{"HOLDFAST_PEERS": "", "HOLDFAST_ADDR": "0.0.0.0:7501"}, "--join --insecure", "--advertise-addr"},
 		{"a variable must be readable", map[string]string{"HOLDFAST_INSECURE": "perhaps"}, "", "HOLDFAST_INSECURE"},
 	} {
@@ -154,11 +154,11 @@ func TestEndsOfNodes(t *testing.T) {
 	}{
 		{"a signal ends serve with success", serve, func(_ node.Config, stop func()) error { stop(); return nil }, exitOK, 1, "stopped"},
 		{"a node that cannot go on ends serve", serve, func(c node.Config, _ func()) error { c.Fatal(diskError); return nil }, exitError, 1,
-			`error="the disk is gone" next="nothing that was acked is lost`},
+			`error="the disk is gone" next="acknowledged writes are safe`},
 		{"a node that does not start ends serve", serve, func(node.Config, func()) error { return diskError }, exitError, 0, "the disk is gone"},
 		{"a signal before the start ends serve with success", serve, func(_ node.Config, stop func()) error { stop(); return context.Canceled }, exitOK, 0, ""},
 		{"a signal ends dev with success", dev, func(_ node.Config, stop func()) error { stop(); return nil }, exitOK, 2, ""},
-		{"a node that cannot go on ends dev", dev, func(c node.Config, _ func()) error { c.Fatal(diskError); return nil }, exitError, 2, "node n1 cannot go on: the disk is gone"},
+		{"a node that cannot go on ends dev", dev, func(c node.Config, _ func()) error { c.Fatal(diskError); return nil }, exitError, 2, "node n1 failed: the disk is gone"},
 		{"a node that does not start ends dev", dev, func(node.Config, func()) error { return diskError }, exitError, 0, "the disk is gone"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
@@ -206,7 +206,7 @@ func TestAPanicEndsServeByASignal(t *testing.T) {
 	}
 	defer serve.Process.Kill()
 	for lines := bufio.NewScanner(log); lines.Scan(); {
-		if strings.Contains(lines.Text(), "the node is running") {
+		if strings.Contains(lines.Text(), "node started") {
 			_ = serve.Process.Signal(syscall.SIGQUIT)
 			_, _ = io.Copy(io.Discard, log)
 		}

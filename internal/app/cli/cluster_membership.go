@@ -1,0 +1,221 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+func (a *app) clusterInit() *cobra.Command {
+	var yes bool
+	cmd := &cobra.Command{
+		Use:   "init",
+		Short: "Bootstrap a new cluster without its unreachable nodes",
+		Long: `A new cluster bootstraps automatically once all nodes in --peers have contacted each
+other. This command bootstraps it without the unreachable ones, provided that a majority
+is in contact. The new cluster is empty: it will not contain any data that a missing
+node holds. The command therefore lists the missing nodes and asks for confirmation,
+unless --yes is given. Do not put it in a startup script. Add the omitted nodes later
+with "holdfast cluster add".
+
+It has no effect on a cluster that is already bootstrapped.`,
+		Example: "  holdfast cluster init\n  holdfast cluster init --yes --timeout 30s",
+		Args:    cobra.NoArgs,
+	}
+	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		leaveOut, err := a.confirmLeaveOut(cmd, yes)
+		if err != nil {
+			return err
+		}
+		return a.calls(func(ctx context.Context, s server, _ []string) error {
+			if err := s.FormCluster(ctx, leaveOut); err != nil {
+				return err
+			}
+			return a.emitStatus(ctx, s)
+		})(cmd, args)
+	}
+	return cmd
+}
+
+// confirmLeaveOut returns the unreachable nodes, after confirming that the cluster should be
+// bootstrapped without them.
+func (a *app) confirmLeaveOut(cmd *cobra.Command, yes bool) (leaveOut []string, err error) {
+	var reasons []string
+	err = a.calls(func(ctx context.Context, s server, _ []string) error {
+		status, err := s.ClusterStatus(ctx)
+		if status.ClusterID != "" {
+			return err
+		}
+		for _, m := range status.Members {
+			if m.Error != "" {
+				leaveOut = append(leaveOut, m.ID)
+				reasons = append(reasons, fmt.Sprintf("  %s at %s: %s\n", m.ID, m.Addr, oneLine(m.Error)))
+			}
+		}
+		return err
+	})(cmd, nil)
+	if err != nil || yes || len(leaveOut) == 0 {
+		return leaveOut, err
+	}
+	if !a.interactive() {
+		return nil, wrongUsage("--yes", "%s would be left out; cannot ask for confirmation because stdin is not a terminal: pass --yes if they hold no data that you need", strings.Join(leaveOut, ", "))
+	}
+	agreed, err := a.ask(cmd.Context(), "These nodes are unreachable:\n"+strings.Join(reasons, "")+
+		"This bootstraps a NEW, EMPTY cluster without them. It will not contain any data that they hold.\nType yes to proceed: ")
+	if err == nil && !agreed {
+		err = registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "--yes"}, "not confirmed: the cluster was not bootstrapped")
+	}
+	return leaveOut, err
+}
+
+const forceHelp = "proceed even if the cluster could lose quorum"
+
+func (a *app) clusterAdd() *cobra.Command {
+	var id, addr string
+	var force bool
+	cmd := &cobra.Command{
+		Use:   "add --id ID --addr HOST:PORT",
+		Short: "Add a node to the cluster",
+		Long: `Adds a node that was started with "holdfast serve --join". It joins as a non-voter, and
+is promoted to voter once it has caught up. Never reuse the ID of a node that lost its
+data. If the command exits before the promotion, run it again; raise --timeout if the
+node has a lot of data to replicate.
+
+While a voter is down, the new node may not be promoted: remove the failed voter first,
+or use "holdfast cluster replace".`,
+		Example: "  holdfast serve --id n4 --data-dir data/n4 --addr 127.0.0.1:7403 --join &\n" +
+			"  holdfast cluster add --id n4 --addr 127.0.0.1:7403 --timeout 5m",
+		Args: cobra.NoArgs,
+	}
+	cmd.Flags().StringVar(&id, "id", "", "`id` of the new node")
+	cmd.Flags().StringVar(&addr, "addr", "", "`host:port` at which other nodes reach it")
+	cmd.Flags().BoolVar(&force, "force", false, forceHelp)
+	require(cmd, "id", "addr")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		reached, err := rules.Address(addr)
+		if err != nil {
+			return wrongUsage("--addr", "--addr %v", err)
+		}
+		return a.calls(func(ctx context.Context, s server, _ []string) error {
+			if err := a.addMember(ctx, s, id, reached, force); err != nil {
+				return err
+			}
+			return a.emitStatus(ctx, s)
+		})(cmd, args)
+	}
+	return cmd
+}
+
+const progressInterval = time.Second
+
+// addMember adds a node and shows its progress on stderr.
+func (a *app) addMember(ctx context.Context, s server, id, addr string, force bool) error {
+	added := make(chan error, 1)
+	go func() { added <- s.AddMember(ctx, id, addr, force) }()
+	poll := time.NewTicker(progressInterval)
+	defer poll.Stop()
+	for {
+		select {
+		case err := <-added:
+			return err
+		case <-poll.C:
+		}
+		status, err := s.ClusterStatus(ctx)
+		if err != nil {
+			continue // AddMember reports any failure
+		}
+		var last, have uint64
+		for _, m := range status.Members {
+			last = max(last, m.CommitIndex)
+			if m.ID == id {
+				have = m.AppliedIndex
+			}
+		}
+		fmt.Fprintf(a.stderr, "%s has applied log entry %d of %d\n", id, have, last)
+	}
+}
+
+func (a *app) clusterReplace() *cobra.Command {
+	var with string
+	cmd := &cobra.Command{
+		Use:   "replace ID --with NEW-ID=HOST:PORT",
+		Short: "Replace a node with a new one",
+		Long: `Adds a node that was started with "holdfast serve --join", and permanently removes
+another. If the old node is reachable it is removed last, so that failure tolerance
+never drops; otherwise it is removed first. If the command exits early, run it again.`,
+		Example: "  holdfast cluster replace n1 --with n4=10.0.0.4:7400 --timeout 5m",
+		Args:    one("node id"),
+	}
+	cmd.Flags().StringVar(&with, "with", "", "the new `node`, as id=host:port")
+	require(cmd, "with")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		id, addr, ok := strings.Cut(with, "=")
+		if !ok || id == "" || addr == "" || id == args[0] {
+			return wrongUsage("--with", "--with %q must name a different node as id=host:port, for example n4=10.0.0.4:7400", with)
+		}
+		addr, err := rules.Address(addr)
+		if err != nil {
+			return wrongUsage("--with", "--with %s: %v", id, err)
+		}
+		return a.calls(func(ctx context.Context, s server, args []string) error {
+			status, err := s.ClusterStatus(ctx)
+			if err != nil {
+				return err
+			}
+			add := func() error { return a.addMember(ctx, s, id, addr, false) }
+			remove := func() error { return s.RemoveMember(ctx, args[0], false) }
+			steps := []func() error{add, remove}
+			if slices.ContainsFunc(status.Members, func(m registry.MemberStatus) bool { return m.ID == args[0] && m.Error != "" }) {
+				steps = []func() error{remove, add}
+			}
+			for _, step := range steps {
+				if err := step(); err != nil {
+					return err
+				}
+			}
+			return a.emitStatus(ctx, s)
+		})(cmd, args)
+	}
+	return cmd
+}
+
+func (a *app) clusterRemove() *cobra.Command {
+	var force bool
+	cmd := &cobra.Command{
+		Use:   "remove ID",
+		Short: "Permanently remove a node from the cluster",
+		Long: `Removes a node from the cluster. Remove a node that has lost its data or will not return
+before you add its replacement under a new ID. The ID is retired and can never rejoin.
+The removed node exits with code 5.
+
+The removal is rejected if the remaining nodes would not have a working quorum.`,
+		Example: "  holdfast cluster remove n3",
+		Args:    one("node id"),
+	}
+	cmd.Flags().BoolVar(&force, "force", false, forceHelp)
+	cmd.RunE = a.calls(func(ctx context.Context, s server, args []string) error {
+		if err := s.RemoveMember(ctx, args[0], force); err != nil {
+			return err
+		}
+		return a.emitStatus(ctx, s)
+	})
+	return cmd
+}
+
+// emitStatus prints the cluster status after a change.
+func (a *app) emitStatus(ctx context.Context, s server) error {
+	status, err := awaitLeader(ctx, s)
+	if err != nil {
+		return fmt.Errorf("the cluster was changed, but no leader is known yet: %w", err)
+	}
+	report := clusterReport{ClusterStatus: status}
+	return a.emit(report, func(t *table) { statusRows(t, &report) })
+}
