@@ -82,7 +82,7 @@ func TestANodeSetsWhatTheClusterLostAside(t *testing.T) {
 		}
 		return err
 	})
-	if log, err := os.ReadFile(n2.LogPath()); err != nil || strings.Count(string(log), "kills itself") != len(points) || !strings.Contains(string(log), "starting this node again") {
+	if log, err := os.ReadFile(n2.LogPath()); err != nil || strings.Count(string(log), "kills itself") != len(points) || !strings.Contains(string(log), "restarting node") {
 		t.Errorf("n2 was not killed at each step (%v):\n%s", err, log)
 	}
 

@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-registry/holdfast/client"
+	"github.com/holdfast-registry/holdfast/internal/app/config"
 	"github.com/holdfast-registry/holdfast/internal/app/node"
 	"github.com/holdfast-registry/holdfast/internal/core/certs"
 	"github.com/holdfast-registry/holdfast/registry"
@@ -80,7 +81,7 @@ type app struct {
 	logFormat string
 	// sources records the origin of flag values that came from the environment or the configuration
 	// file.
-	sources map[string]source
+	sources config.Sources
 	// fallsBack is true until the user has been warned that addrs defaults to the dev cluster.
 	fallsBack bool
 
@@ -99,7 +100,7 @@ type silentError struct{ err error }
 func (e silentError) Error() string { return e.err.Error() }
 
 func (a *app) run(ctx context.Context, args []string) int {
-	a.sources = make(map[string]source)
+	a.sources = make(config.Sources)
 	root := a.rootCommand()
 	root.SetArgs(args)
 	cmd, err := root.ExecuteContextC(ctx)
@@ -247,10 +248,7 @@ func (a *app) prepare(cmd *cobra.Command, _ []string) error {
 	if err := resolveAliases(cmd.Flags()); err != nil {
 		return err
 	}
-	if err := a.applyEnv(cmd.Flags()); err != nil {
-		return err
-	}
-	if err := a.applyFile(cmd.Flags()); err != nil {
+	if err := a.loadSettings(cmd.Flags()); err != nil {
 		return err
 	}
 	if err := a.checkFolders(cmd.Flags()); err != nil {

@@ -15,7 +15,7 @@ func (a *app) clusterCommand() *cobra.Command {
 	return noun("cluster", "Inspect and manage the cluster and its membership",
 		"The nodes of a cluster replicate the same state with Raft. One of them is the leader.",
 		"  holdfast cluster status\n  holdfast cluster transfer-leadership --to n2",
-		a.clusterStatus(), a.clusterCheck(), a.clusterInit(), a.clusterTransfer(), a.clusterAdd(), a.clusterReplace(), a.clusterRemove(), a.clusterMendClock(), a.clusterAcceptLoss(), a.clusterLogLevel())
+		a.clusterStatus(), a.clusterCheck(), a.clusterInit(), a.clusterTransfer(), a.clusterAdd(), a.clusterReplace(), a.clusterRemove(), a.clusterResetClock(), a.clusterMendClock(), a.clusterAcceptLoss(), a.clusterLogLevel())
 }
 
 // clusterReport is the status, with the state's hashes if they were asked for.

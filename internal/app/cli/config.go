@@ -37,7 +37,7 @@ configuration file.`,
 			return err
 		}
 		a.begun = true
-		list := config.Sources(a.sources).Effective(cmd.Flags())
+		list := a.sources.Effective(cmd.Flags())
 		return a.emit(list, func(t *table) {
 			t.row("SETTING", "VALUE", "SOURCE")
 			for _, s := range list.Settings {
@@ -65,15 +65,9 @@ func (a *app) nodeConfig(settings *config.Settings) (node.Config, error) {
 	return resolved, nil
 }
 
-type source = config.Source
-
-const sourceEnv = config.SourceEnv
-
-func fromFile(flags *pflag.FlagSet, names ...string) { config.FromFile(flags, names...) }
-
-// applyFile sets the flags that are still unset from the environment and the configuration file.
-func (a *app) applyFile(flags *pflag.FlagSet) error {
-	return asUsageError(config.Sources(a.sources).Load(flags, a.lookupEnv, refuseValue))
+// loadSettings sets the flags that are still unset from the environment and the configuration file.
+func (a *app) loadSettings(flags *pflag.FlagSet) error {
+	return asUsageError(a.sources.Load(flags, a.lookupEnv, refuseValue))
 }
 
 // asUsageError converts a [config.Error] to the error that selects its exit code.
@@ -91,5 +85,5 @@ func (a *app) blame(err error) error {
 	if !errors.As(err, &usage) {
 		return err
 	}
-	return &usageError{config.Sources(a.sources).Locate(usage.err), usage.passing}
+	return &usageError{a.sources.Locate(usage.err), usage.passing}
 }

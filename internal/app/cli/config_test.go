@@ -195,7 +195,7 @@ func TestConfigurationFilesAreRefused(t *testing.T) {
 		{"for no YAML", "id: [\n", []string{"invalid YAML"}},
 		{"for a tab", complete + "\tpprof: true\n", []string{":7", "tab"}},
 		{"for a value that serve refuses", complete + "leader-lease-timeout: 2s\n", []string{":7", "key leader-lease-timeout", "longer than --heartbeat-timeout 1s"}},
-		{"for a level that there is not", complete + "log-level: loud\n", []string{":7", "key log-level", "none of debug"}},
+		{"for a level that there is not", complete + "log-level: loud\n", []string{":7", "key log-level", "must be debug"}},
 		{"for an address that all can reach", strings.Replace(complete, "addr: 127.0.0.1:7501", "addr: 0.0.0.0:7501", 1), []string{":3", "key addr", "without TLS"}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
@@ -244,7 +244,7 @@ func TestTunablesAreRefused(t *testing.T) {
 		{"--trailing-logs 0", "at least 1"},
 		{"--trailing-bytes 0", "at least 1"},
 		{"--pprof", "--http-addr"},
-		{"--data-dir=~/n1", "write the whole path"},
+		{"--data-dir=~/n1", "use the full path"},
 	} {
 		t.Run(test.args, func(t *testing.T) {
 			d := newDesk(t)
@@ -324,16 +324,16 @@ func TestEveryCommandIsDocumented(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, table, found := strings.Cut(string(text), "\n| Noun | Commands |\n")
+	_, table, found := strings.Cut(string(text), "\n## Commands\n")
 	if !found {
 		t.Fatal("there is no table of commands")
 	}
-	table, _, _ = strings.Cut(table, "\n\n")
+	table, _, _ = strings.Cut(table, "## Global flags\n\n")
 	rows := map[string]string{}
 	for _, row := range strings.Split(table, "\n") {
 		cells := strings.Split(row, "|")
-		for _, noun := range strings.Split(strings.TrimSpace(cells[1]), ", ") {
-			rows[noun] = cells[2]
+		if len(cells) > 2 {
+			rows[strings.TrimSpace(cells[1])] = cells[2]
 		}
 	}
 	for _, noun := range (&app{}).rootCommand().Commands() {
@@ -346,7 +346,7 @@ func TestEveryCommandIsDocumented(t *testing.T) {
 			for _, verb := range cmd.Commands() {
 				walk(verb, strings.TrimSpace(words+" "+verb.Name()))
 			}
-			if words != "" && !cmd.HasSubCommands() && !strings.Contains(row, words+"`") {
+			if words != "" && !cmd.Hidden && !cmd.HasSubCommands() && !strings.Contains(row, words+"`") {
 				t.Errorf("docs/reference/cli.md does not list %s %s", noun.Name(), words)
 			}
 		}

@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/holdfast-registry/holdfast/client"
+	"github.com/holdfast-registry/holdfast/internal/app/config"
 	"github.com/holdfast-registry/holdfast/internal/app/node"
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -24,7 +25,7 @@ var defaultAddrs = strings.Split(client.DefaultAddrs, ",")
 // usageError reports an invalid command line. No change was sent to the cluster.
 type usageError struct {
 	err *registry.Error
-	// passing marks a transient failure: see [passingTrouble].
+	// passing marks a transient failure: see [config.Error].
 	passing bool
 }
 
@@ -33,15 +34,6 @@ func (e *usageError) Unwrap() error { return e.err }
 
 func wrongUsage(field, format string, args ...any) *usageError {
 	return &usageError{err: registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: field}, format, args...)}
-}
-
-// passingTrouble reports a transient problem with a file named by a valid setting: it is not
-// mounted yet, is being replaced, or the clock is not set yet. The exit code is exitError rather
-// than exitUsage, so that a service manager restarts the node.
-func passingTrouble(field, format string, args ...any) *usageError {
-	trouble := wrongUsage(field, format, args...)
-	trouble.passing = true
-	return trouble
 }
 
 // badFlag returns a [usageError] for an invalid flag value.
@@ -71,8 +63,8 @@ func (a *app) bindGlobalFlags(flags *pflag.FlagSet) {
 	flags.StringVar(&a.output, "output", outputText, "output `format`: text or json")
 	flags.StringVar(&a.logLevel, "log-level", "", "minimum log `level` of dev and serve: debug, info, warn or error (default info for serve, warn for dev)")
 	flags.StringVar(&a.logFormat, "log-format", logText, "log `format` of dev and serve: text or json")
-	fromEnv(flags, "addrs", "cluster", "tls-ca", "tls-cert", "tls-key", "token-file", "timeout", "output", "log-level", "log-format")
-	fromFile(flags, "tls-ca", "tls-cert", "tls-key", "log-level", "log-format")
+	config.FromEnv(flags, "addrs", "cluster", "tls-ca", "tls-cert", "tls-key", "token-file", "timeout", "output", "log-level", "log-format")
+	config.FromFile(flags, "tls-ca", "tls-cert", "tls-key", "log-level", "log-format")
 }
 
 func (a *app) checkGlobalFlags() error {
@@ -119,45 +111,11 @@ func (a *app) nodeLog(byDefault slog.Level) (*node.Log, error) {
 	return node.NewLog(a.stderr, level, a.logFormat == logJSON), nil
 }
 
-// envAnnotation marks flags that can be set by an environment variable.
-const envAnnotation = "holdfast_env"
-
-// fromEnv lets the named flags be set by environment variables, and adds these to their help.
-func fromEnv(flags *pflag.FlagSet, names ...string) {
-	for _, name := range names {
-		variable := "HOLDFAST_" + strings.ToUpper(strings.ReplaceAll(name, "-", "_"))
-		flag := flags.Lookup(name)
-		flag.Usage += " [$" + variable + "]"
-		annotate(flag, envAnnotation, variable)
-	}
-}
-
 func annotate(flag *pflag.Flag, name, value string) {
 	if flag.Annotations == nil {
 		flag.Annotations = make(map[string][]string)
 	}
 	flag.Annotations[name] = []string{value}
-}
-
-// applyEnv fills unset flags from their environment variables.
-func (a *app) applyEnv(flags *pflag.FlagSet) error {
-	var refusal error
-	flags.VisitAll(func(flag *pflag.Flag) {
-		variable := flag.Annotations[envAnnotation]
-		if len(variable) == 0 || flag.Changed || refusal != nil {
-			return
-		}
-		value, ok := a.lookupEnv(variable[0])
-		if !ok || value == "" {
-			return
-		}
-		if err := flags.Set(flag.Name, value); err != nil {
-			refusal = wrongUsage(variable[0], "environment variable %s: %v", variable[0], refuseValue(flag, value, errors.Unwrap(err)))
-			return
-		}
-		a.sources[flag.Name] = source{sourceEnv, variable[0]}
-	})
-	return refusal
 }
 
 // readJSON returns the JSON value of a flag, given inline, as @file, or as - for stdin.

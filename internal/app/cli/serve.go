@@ -12,7 +12,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-registry/holdfast/cluster"
-	"github.com/holdfast-registry/holdfast/internal/app/config"
 	"github.com/holdfast-registry/holdfast/internal/app/node"
 	"github.com/holdfast-registry/holdfast/internal/app/tracing"
 )
@@ -64,7 +63,7 @@ disk, or a file that does not exist yet) and after SIGABRT, which indicates a bu
 		// By default a panic exits with code 2, which means an invalid setting here, so the service
 		// manager would not restart the node.
 		debug.SetTraceback("crash")
-		nodeConfig.Settings, nodeConfig.BreakKit = config.Sources(a.sources).Effective(cmd.Flags()), *breakKit
+		nodeConfig.Settings, nodeConfig.BreakKit = a.sources.Effective(cmd.Flags()), *breakKit
 		return a.serve(cmd.Context(), nodeConfig)
 	}
 	return cmd
