@@ -235,6 +235,10 @@ file with @file, or from stdin with -.`,
 	flags.Lookup("kind").Usage = "job `kind`; required for a new schedule, or if several have this name"
 	cmd.RunE = a.calls(func(ctx context.Context, s server, args []string) error {
 		change.missedGiven, change.policyGiven = flags.Changed("missed"), flags.Changed("policy")
+		change.cronField = "--times"
+		if flags.Changed("cron") && !flags.Changed("times") {
+			change.cronField = "--cron"
+		}
 		key := registry.ScheduleKey{Name: args[0], Kind: *kind}
 		present, err := a.findSchedule(ctx, s, key)
 		if registry.CodeOf(err) == registry.CodeNotFound {
@@ -262,12 +266,15 @@ type scheduleChange struct {
 	missed                   uint64
 	overlap                  registry.ScheduleOverlap
 	missedGiven, policyGiven bool
+	// cronField is the field of usage errors about the expression. Scripts can match on it, so it
+	// is the released flag name unless the caller used the new one.
+	cronField string
 }
 
 // create creates a schedule whose jobs have the form that package work submits.
 func (c *scheduleChange) create(ctx context.Context, s server, key registry.ScheduleKey) error {
 	if key.Kind == "" || c.times == "" {
-		return wrongUsage("--cron", "schedule %s does not exist: creating it requires --cron and --kind", key.Name)
+		return wrongUsage(c.cronField, "schedule %s does not exist: creating it requires --cron and --kind", key.Name)
 	}
 	spec := work.ScheduleSpec{Name: key.Name, Times: c.times, Kind: key.Kind, Input: c.input, Overlap: c.overlap, Missed: int(min(c.missed, registry.MaxMissed+1))}
 	if c.missed == 0 {
@@ -294,7 +301,7 @@ func (c *scheduleChange) apply(spec *registry.ScheduleSpec) error {
 		first := spec.Jobs[0]
 		for _, job := range spec.Jobs {
 			if !registry.EqualJSON(registry.JSON(jsonText(job.Registration)), registry.JSON(jsonText(first.Registration))) {
-				return wrongUsage("--cron", "the schedule's %d cron expressions create different jobs: also pass --input and --policy", len(spec.Jobs))
+				return wrongUsage(c.cronField, "the schedule's %d cron expressions create different jobs: also pass --input and --policy", len(spec.Jobs))
 			}
 		}
 		first.Times = c.times
