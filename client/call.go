@@ -14,10 +14,10 @@ import (
 	"github.com/holdfast-registry/holdfast/transport/wire"
 )
 
-// deadlineSlack is how much earlier a deadline may pass on a server than here.
+// deadlineSlack is how much earlier a deadline may expire on the server than on the client.
 const deadlineSlack = 50 * time.Millisecond
 
-// call makes a call of the services Registry or Admin, and fills in the answer.
+// call makes a unary call to the Registry or Admin service, and stores the response in answer.
 func (c *Client) call(ctx context.Context, name string, request, answer proto.Message) error {
 	call, options := wire.CallNamed[name], registry.OptionsFrom(ctx)
 	if stamp := options.Session; stamp != nil {
@@ -32,7 +32,7 @@ func (c *Client) call(ctx context.Context, name string, request, answer proto.Me
 	})
 }
 
-// ask makes a call that returns something.
+// ask makes a call and decodes its result.
 func ask[M proto.Message, T any](ctx context.Context, c *Client, name string, request proto.Message, answer M, result func(M) (T, error)) (T, error) {
 	var value, none T
 	err := c.call(ctx, name, request, answer)
@@ -50,7 +50,7 @@ func ask[M proto.Message, T any](ctx context.Context, c *Client, name string, re
 	return value, nil
 }
 
-// waitOf is how long a request lets the node wait before it answers.
+// waitOf returns how long a long-poll request allows the node to block.
 func waitOf(request proto.Message) time.Duration {
 	waits, ok := request.(interface{ GetWaitMs() uint64 })
 	if !ok {
@@ -62,7 +62,7 @@ func waitOf(request proto.Message) time.Duration {
 // invoke sends the request once over a connection.
 type invoke func(ctx context.Context, conn *grpc.ClientConn, options ...grpc.CallOption) error
 
-// try repeats a call until it is answered, refused permanently or out of time.
+// try retries a call until it succeeds, fails permanently or runs out of time.
 func (c *Client) try(ctx context.Context, call *wire.Call, request proto.Message, invoke invoke) error {
 	if err := rules.ValidateContext(ctx); err != nil {
 		return err
@@ -106,9 +106,9 @@ func (c *Client) try(ctx context.Context, call *wire.Call, request proto.Message
 	}
 }
 
-// giveUp returns the final error of a call. If leases may have been granted to a
-// caller who has left before his deadline, it asks for that answer first: until the
-// leases run out nobody else would get the work, and then it would count as failed.
+// giveUp returns the final error of a call. If the caller canceled a call that may have granted
+// leases, it first recovers that response. Otherwise the jobs would be stuck until their leases
+// expired, and the attempts would count as failed.
 func (c *Client) giveUp(ctx context.Context, state *retryState, final error, invoke invoke) error {
 	if context.Cause(ctx) == errCallerLeft && state.ticket != nil && !registry.IsDefinite(final) {
 		return c.settleGroup(state, final, invoke)
@@ -122,25 +122,25 @@ func (c *Client) giveUp(ctx context.Context, state *retryState, final error, inv
 	if err != nil || !outcome.Done {
 		return final
 	}
-	// The request still has its stamp, so it gets the answer that was kept.
+	// The request still has its request ID, so the cluster returns the cached response.
 	return c.try(ctx, state.call, state.request, invoke)
 }
 
-// settle asks whether a write was done. If not, it can no longer take effect.
+// settle asks whether a write was applied. If it was not, it never will be.
 func (c *Client) settle(ctx context.Context, state *retryState) (registry.WriteOutcome, error) {
 	stamp := state.ticket.stamp()
 	return c.SettleWrite(ctx, registry.SessionStamp{ID: stamp.GetId(), Sequence: stamp.GetSequence(), Floor: stamp.GetFloor()})
 }
 
-// otherCluster avoids a node of another cluster for a while. It returns true if
-// another address is left.
+// otherCluster temporarily avoids a node that belongs to another cluster, and reports whether
+// another address is available.
 func (c *Client) otherCluster(other *target, refused *registry.Error) bool {
 	c.options.logger.Warn("a node of another cluster is avoided", "addr", other.addr, "error", refused)
 	return c.targets.avoidOtherCluster(other)
 }
 
-// attempt sends the request once and records what that says about the node.
-// answered means that the error is the node's own answer.
+// attempt sends the request once and updates the endpoint's health. answered reports that the error
+// came from the node rather than from the transport.
 func (c *Client) attempt(ctx context.Context, call *wire.Call, to *target, request proto.Message, info *registry.AnswerInfo, invoke invoke) (failed *registry.Error, answered bool) {
 	caller, wait := ctx, waitOf(request)
 	if !call.Long {
@@ -167,11 +167,11 @@ func (c *Client) attempt(ctx context.Context, call *wire.Call, to *target, reque
 		silent := sent.Sent() && ctx.Err() != nil
 		switch {
 		case failed.Code != registry.CodeNoLeader && failed.Code != registry.CodeOutcomeUnknown:
-			// The request is to blame, not the node: see wire.CallError.
+			// The request is at fault, not the node: see wire.CallError.
 		case caller.Err() == nil:
 			c.targets.markFailed(to, silent)
 		case caller.Err() == context.DeadlineExceeded && time.Since(began) >= minSilence+wait:
-			// A caller that gave the node too little time proves nothing.
+			// A timeout counts against the node only if the caller gave it enough time.
 			c.targets.markFailed(to, silent)
 		}
 	case failed.Code == registry.CodeNotLeader || failed.Code == registry.CodeNoLeader:
@@ -195,17 +195,16 @@ func (c *Client) attemptTimeout(ctx context.Context) time.Duration {
 	return c.options.attemptTimeout
 }
 
-// awaitNearDeadline waits for a deadline that is about to pass. Servers know
-// the deadline too, and often end the call a moment before it passes here. That
-// must not look like a failed connection.
+// awaitNearDeadline waits for a deadline that is about to expire. The server knows the deadline
+// too, and often aborts the call just before it expires here, which must not look like a connection
+// failure.
 func awaitNearDeadline(ctx context.Context) {
 	if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) < deadlineSlack {
 		<-ctx.Done()
 	}
 }
 
-// withCause adds the context's error if the end of the context is why there is
-// no answer.
+// withCause adds the context's error if that is why the call got no response.
 func withCause(ctx context.Context, failed *registry.Error, answered bool) error {
 	if ctx.Err() == nil || (answered && failed.Code != registry.CodeOutcomeUnknown) {
 		return failed
@@ -213,7 +212,7 @@ func withCause(ctx context.Context, failed *registry.Error, answered bool) error
 	return &endedError{failed: failed, cause: ctx.Err()}
 }
 
-// endedError is a registry.Error that also matches the error of the context.
+// endedError is a [registry.Error] that also matches the context's error.
 type endedError struct {
 	failed *registry.Error
 	cause  error

@@ -11,40 +11,38 @@ import (
 	"github.com/holdfast-registry/holdfast/transport/wire"
 )
 
-// ChangeWatch follows the changes of all processes. It holds two pages at most;
-// the rest stays in the cluster, as long as that keeps it. Its methods are for
-// one goroutine at a time, except Close.
+// ChangeWatch is a change feed over all processes: see [Client.WatchChanges]. It buffers at most
+// two pages; further changes wait in the cluster for as long as it retains them. Only Close is safe
+// to call concurrently with other methods.
 type ChangeWatch struct {
 	client *Client
 	cancel context.CancelFunc
 	done   chan struct{}
-	// pages are sent by the stream. It is closed after err is set.
+	// pages receives from the stream. It is closed after err is set.
 	pages chan registry.WatchedChanges
 	err   error
 
-	// begun: the first page has come. unread is the rest of page.
+	// begun is set once the first page has arrived. unread is the remainder of page.
 	begun  bool
 	page   registry.WatchedChanges
 	unread []registry.ProcessChange
 	cursor registry.ChangeCursor
 }
 
-// WatchChanges follows the changes of all processes behind a cursor; the zero
-// cursor means now. A change tells that a process changed, not how: read the
-// process for that. A copy of the registry elsewhere is kept up to date like
-// this:
+// WatchChanges streams the changes to all processes after a cursor; the zero cursor means now. A
+// change says which process changed, not how, so read the process for its new state. To maintain a
+// cache or projection of the registry, start the watch and then list:
 //
 //	w := c.WatchChanges(registry.ChangeCursor{})
 //	defer w.Close()
-//	if _, err := w.Begin(ctx); err != nil { … }        // no change from here on is missed
-//	for record, err := range c.AllProcesses(ctx, …) { … } // the present processes
-//	for change, err := range w.All(ctx) { … }             // their changes, and new ones
+//	if _, err := w.Begin(ctx); err != nil { … }         // no later change is missed
+//	for record, err := range c.AllProcesses(ctx, …) { … } // the existing processes
+//	for change, err := range w.All(ctx) { … }           // updates and new processes
 //
-// A node keeps the last 65,536 changes since it started or restored a snapshot.
-// An older cursor, or one of another cluster, ends with Compacted once as many
-// answers say so as the client has addresses: then start again as above. Any
-// node serves the stream; if it fails, the watch goes on at another node. Spec
-// 8.2.
+// A node retains the last 65,536 changes since it started or restored a snapshot. With an older
+// cursor, or one from another cluster, the watch fails with [registry.ErrCompacted] after as many
+// such responses as the client has addresses; start over as above. Any node can serve the stream,
+// and the watch fails over to another. Spec 8.2.
 func (c *Client) WatchChanges(after registry.ChangeCursor) *ChangeWatch {
 	ctx, cancel := context.WithCancel(c.ctx)
 	w := &ChangeWatch{client: c, cancel: cancel, done: make(chan struct{}), pages: make(chan registry.WatchedChanges), cursor: after}
@@ -56,8 +54,8 @@ func (c *Client) WatchChanges(after registry.ChangeCursor) *ChangeWatch {
 	return w
 }
 
-// Begin waits for the first answer, and returns the cursor at which the watch
-// begins. Errors: as for Next.
+// Begin waits until the watch is established, and returns its starting cursor. Errors are as for
+// [ChangeWatch.Next].
 func (w *ChangeWatch) Begin(ctx context.Context) (registry.ChangeCursor, error) {
 	if !w.begun {
 		if err := w.nextPage(ctx); err != nil {
@@ -67,10 +65,10 @@ func (w *ChangeWatch) Begin(ctx context.Context) (registry.ChangeCursor, error) 
 	return w.cursor, nil
 }
 
-// Next waits for the next change. After an error it returns the same error
-// again. Errors: Compacted (the changes behind the cursor are not kept any
-// more), Unsupported, NoLeader (the watch or its client was closed). If the
-// context ends first, its error is returned, and the watch continues.
+// Next blocks until the next change. If ctx is done first, Next returns its error and the watch
+// stays usable. Any other error is final, and later calls return it again: [registry.ErrCompacted]
+// if the changes after the cursor are no longer retained, [registry.ErrUnsupported], or
+// [registry.ErrNoLeader] if the watch or its client was closed.
 func (w *ChangeWatch) Next(ctx context.Context) (registry.ProcessChange, error) {
 	for len(w.unread) == 0 {
 		if err := w.nextPage(ctx); err != nil {
@@ -104,8 +102,8 @@ func (w *ChangeWatch) nextPage(ctx context.Context) error {
 	}
 }
 
-// All yields changes as Next does until the first error, which it yields too.
-// It closes the watch at the end.
+// All iterates over [ChangeWatch.Next], up to and including the first error. It closes the watch
+// when the iteration stops.
 func (w *ChangeWatch) All(ctx context.Context) iter.Seq2[registry.ProcessChange, error] {
 	return func(yield func(registry.ProcessChange, error) bool) {
 		defer w.Close()
@@ -113,12 +111,12 @@ func (w *ChangeWatch) All(ctx context.Context) iter.Seq2[registry.ProcessChange,
 	}
 }
 
-// Cursor is the place to go on from. All changes of a revision happened at
-// once: while Next has not returned the last of them, the cursor is before the
-// first, so that another watch gets them again.
+// Cursor returns the position from which another watch can resume. The changes of one revision are
+// atomic: until Next has returned the last of them, the cursor stays before the first, and a
+// resumed watch receives them all again.
 func (w *ChangeWatch) Cursor() registry.ChangeCursor { return w.cursor }
 
-// Close ends the watch. Later calls do nothing.
+// Close stops the watch. It is idempotent.
 func (w *ChangeWatch) Close() {
 	w.cancel()
 	<-w.done
@@ -152,9 +150,8 @@ func (w *ChangeWatch) run(ctx context.Context, after registry.ChangeCursor) {
 	}
 }
 
-// serve receives from one stream until that fails. While nobody reads a page it
-// does not receive the next one; the node notices, and ends the stream in the
-// end.
+// serve receives from one stream until it fails. It does not receive the next page until the
+// previous one is taken; the node eventually closes the stream of a slow reader.
 func (w *ChangeWatch) serve(ctx context.Context, to *target, after *registry.ChangeCursor) *registry.Error {
 	request := &pb.WatchChangesRequest{After: wire.ChangeCursorToPB(*after)}
 	if refused := wire.Sendable(request); refused != nil {

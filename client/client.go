@@ -21,7 +21,7 @@ import (
 	"github.com/holdfast-registry/holdfast/transport/wire"
 )
 
-// The defaults of the options.
+// Defaults for [WithRetryTimeout] and [WithAttemptTimeout].
 const (
 	// DefaultRetryTimeout is how long a call is retried.
 	DefaultRetryTimeout = 10 * time.Second
@@ -29,7 +29,8 @@ const (
 	DefaultAttemptTimeout = 5 * time.Second
 )
 
-// Client is a connection to a cluster. All methods are safe for concurrent use.
+// Client is a client for one cluster. Create it with [Dial]. All methods are safe for concurrent
+// use.
 type Client struct {
 	options options
 	targets *targets
@@ -37,7 +38,7 @@ type Client struct {
 	sessions *sessionPool
 	watches  *watchStream
 	ends     endQueue
-	// ctx ends with Close.
+	// ctx is canceled by Close.
 	ctx   context.Context
 	close context.CancelFunc
 
@@ -61,10 +62,10 @@ type options struct {
 	retryTimeout   time.Duration
 	attemptTimeout time.Duration
 	logger         *slog.Logger
-	// ownLogger: logger is that of WithLogger.
+	// ownLogger is set by WithLogger.
 	ownLogger bool
 	dial      []grpc.DialOption
-	// pipeline: calls of a connection share a stream.
+	// pipeline multiplexes the calls of a connection over one stream.
 	pipeline   bool
 	noSessions bool
 	cluster    string
@@ -77,61 +78,62 @@ type options struct {
 	streamSilence time.Duration
 }
 
-// Option changes how a Client behaves.
+// Option configures a [Client].
 type Option func(*options)
 
-// WithRetryTimeout sets how long a call is retried after its beginning. The
-// last attempt is not cut off, so a call may take one attempt timeout longer.
-// With 0 every call is sent once. The default is DefaultRetryTimeout.
+// WithRetryTimeout sets how long a call is retried, counted from its start. The last attempt is not
+// cut short, so a call can take one attempt timeout longer. 0 disables retries. The default is
+// [DefaultRetryTimeout].
 func WithRetryTimeout(timeout time.Duration) Option {
 	return func(o *options) { o.retryTimeout = timeout }
 }
 
-// WithAttemptTimeout bounds each attempt of a call, so that a node that never
-// answers leaves time for another one. PruneTerminalProcesses and the changing
-// methods of registry.Admin have no such bound, because they may take long:
-// only their context ends them. The default is DefaultAttemptTimeout.
+// WithAttemptTimeout limits each attempt of a call, so that an unresponsive node leaves time to try
+// another. It does not apply to [Client.PruneTerminalProcesses] and the mutating methods of
+// [registry.Admin], which can take long and are limited only by their context. The default is
+// [DefaultAttemptTimeout].
 func WithAttemptTimeout(timeout time.Duration) Option {
 	return func(o *options) { o.attemptTimeout = timeout }
 }
 
-// WithoutSessions makes the client send writes without a session. A write whose
-// answer is lost then ends with OutcomeUnknown instead of being retried. A
-// program that makes a single call saves the opening of a session.
+// WithoutSessions disables client sessions, and with them the deduplication of writes. A write
+// whose response is lost then fails with [registry.ErrOutcomeUnknown] instead of being retried.
+// This saves the round trip that opens a session, which matters to a client that makes a single
+// call.
 func WithoutSessions() Option {
 	return func(o *options) { o.noSessions = true }
 }
 
-// WithCluster sets the id of the client's cluster, as `holdfast cluster status`
-// shows it. Nodes of other clusters then refuse its calls. Without it the
-// client stays with the first cluster that answers, until the program is
-// restarted.
+// WithCluster pins the client to a cluster ID, as shown by `holdfast cluster status`. Nodes of
+// other clusters reject its calls. By default, the client pins itself for its lifetime to the first
+// cluster that responds.
 func WithCluster(id string) Option {
 	return func(o *options) { o.cluster = id }
 }
 
-// WithLogger makes the client log its retries at debug level. By default it
-// logs only the warning of Dial, to slog.Default. With nil it logs nothing.
+// WithLogger sets the client's logger, which receives retries at debug level. By default the client
+// logs only the warning described at [Dial], to [slog.Default]. A nil logger disables all logging.
 func WithLogger(logger *slog.Logger) Option {
 	return func(o *options) { o.logger, o.ownLogger = cmp.Or(logger, slog.New(slog.DiscardHandler)), true }
 }
 
-// WithDialOptions adds gRPC options to every connection. Interceptors and stats handlers see
-// each call. For that calls do not share a stream any more, which takes more processor time.
-// Do not add retry policies: gRPC would repeat writes that may have happened.
+// WithDialOptions adds gRPC dial options to every connection. So that interceptors and stats
+// handlers see each call, it also disables pipelining over a shared stream, which costs CPU time.
+// Do not add a gRPC retry policy: it would repeat writes that may have been applied.
 func WithDialOptions(dial ...grpc.DialOption) Option {
 	return func(o *options) { o.dial = append(o.dial, dial...) }
 }
 
-// Dial returns a client of the cluster whose nodes are at these addresses
-// (host:port). One address is enough; with more the client continues when a node
-// is down. Empty addresses, and blanks around others, are ignored. Without
-// addresses the client takes those of HOLDFAST_ADDRS, else DefaultAddrs, and
-// WithEnvironment applies. The first client of a program that falls back to
-// DefaultAddrs logs a warning: see WithLogger.
+// Dial returns a client for the cluster with nodes at the given host:port addresses. One address is
+// enough; more let the client fail over when a node is down. Empty addresses and surrounding
+// whitespace are ignored.
 //
-// Dial does not wait for a connection: if nobody listens, the first call fails.
-// Errors: InvalidArgument.
+// If addrs is empty, Dial applies [WithEnvironment] and uses the comma-separated HOLDFAST_ADDRS, or
+// else [DefaultAddrs]. The first client in a process that falls back to DefaultAddrs logs a
+// warning: see [WithLogger].
+//
+// Dial does not wait for a connection, so an unreachable cluster is reported by the first call. It
+// returns [registry.ErrInvalidArgument] for an invalid address or option.
 func Dial(addrs []string, opts ...Option) (*Client, error) {
 	o := options{
 		retryTimeout:   DefaultRetryTimeout,
@@ -194,14 +196,14 @@ func Dial(addrs []string, opts ...Option) (*Client, error) {
 }
 
 var (
-	// devAddrs is a variable so that tests can put nodes of their own in the place of dev.
-	// Those of the examples do so by its name, with -ldflags.
+	// devAddrs is a variable so that tests can substitute their own nodes. The tests of the
+	// examples set it by name, with -ldflags.
 	devAddrs   = DefaultAddrs
 	devWarning sync.Once
 )
 
-// warnOfDev does not keep to the silent default logger: who forgot the variable has
-// not asked for a log either.
+// warnOfDev bypasses the silent default logger, because a user who forgot the variable has probably
+// not configured a logger either.
 func (o *options) warnOfDev() {
 	logger := slog.Default()
 	if o.ownLogger {
@@ -214,9 +216,9 @@ func invalid(field, format string, args ...any) error {
 	return registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: field}, format, args...)
 }
 
-// Close closes the sessions of the client, which takes a second at most, and
-// all connections. Calls under way fail: a write that was sent, with
-// OutcomeUnknown. Later calls fail with NoLeader.
+// Close closes the client's sessions, which takes at most a second, and then its connections. Calls
+// in flight fail; a write that was already sent fails with [registry.ErrOutcomeUnknown]. Later
+// calls fail with [registry.ErrNoLeader].
 func (c *Client) Close() error {
 	if c.sessions != nil {
 		c.sessions.close(c.CloseSession)
@@ -226,7 +228,7 @@ func (c *Client) Close() error {
 	return nil
 }
 
-// Context ends with Close.
+// Context returns a context that is canceled when the client is closed.
 func (c *Client) Context() context.Context { return c.ctx }
 
 // connect makes a connection. The user's options come last, so they win.
@@ -234,11 +236,10 @@ func (o *options) connect(addr string) (*grpc.ClientConn, error) {
 	dial := []grpc.DialOption{
 		grpc.WithTransportCredentials(explained{o.transport, addr, o.tls != nil}),
 		grpc.WithConnectParams(grpc.ConnectParams{
-			// A node that comes back is found within a second.
+			// Reconnect to a restarted node within a second.
 			Backoff: backoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2, MaxDelay: time.Second},
-			// Half an attempt: if nobody answers at the address, the
-			// connection fails before the attempt does, and it is certain
-			// that nothing was sent.
+			// With half the attempt timeout, an unresponsive address fails the connection before
+			// the attempt times out, which proves that nothing was sent.
 			MinConnectTimeout: o.attemptTimeout / 2,
 		}),
 		// Only this package decides what is retried.

@@ -12,9 +12,9 @@ import (
 	"google.golang.org/grpc/credentials"
 )
 
-// explained adds the likely reason to the error of a connection that fails at its beginning:
-// a wrong port, or certificates on one side only. The errors of TLS and HTTP/2 name neither.
-// The texts begin with the address.
+// explained wraps transport credentials to add the likely cause to handshake errors: a wrong port,
+// or TLS on one side only. The errors of TLS and HTTP/2 mention neither. Each message starts with
+// the address.
 type explained struct {
 	credentials.TransportCredentials
 	addr   string
@@ -37,13 +37,13 @@ func (e explained) Clone() credentials.TransportCredentials {
 	return e
 }
 
-// The alerts of TLS (RFC 8446, section 6) with which nodes refuse clients.
+// The TLS alerts (RFC 8446, section 6) with which nodes reject clients.
 const (
 	alertInternalError         tls.AlertError = 80
 	alertNoApplicationProtocol tls.AlertError = 120
 )
 
-// explainTLS says what to do about a failed TLS handshake.
+// explainTLS adds the likely cause and remedy to a TLS handshake error.
 func explainTLS(addr string, err error) error {
 	var plain tls.RecordHeaderError
 	var foreign x509.UnknownAuthorityError
@@ -66,10 +66,10 @@ func explainTLS(addr string, err error) error {
 	return err
 }
 
-// wantsTLS is the beginning of the answer of a node with certificates to a client without TLS.
+// wantsTLS is the start of a TLS node's response to a plaintext client.
 const wantsTLS = "HTTP/1.1 426"
 
-// firstRead is a connection without TLS. It explains a first answer that is not HTTP/2.
+// firstRead is a plaintext connection that explains a first response which is not HTTP/2.
 type firstRead struct {
 	net.Conn
 	addr string

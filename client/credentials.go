@@ -19,38 +19,40 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/core/certs"
 )
 
-// TLSFiles are the paths of PEM files.
+// TLSFiles holds the paths of the PEM files for [WithTLS].
 type TLSFiles struct {
-	// CA has the certificate of the cluster's CA.
+	// CA is the certificate of the cluster's CA.
 	CA string
-	// Cert and Key are the client's own certificate and its key. Leave both empty
-	// if the client has a token.
+	// Cert and Key are the client certificate and its private key, for mTLS. Leave both empty to
+	// authenticate with a token.
 	Cert, Key string
 }
 
-// WithTLS makes the client call nodes that have certificates, and check these.
-// Without it nothing is encrypted. New connections use the files as they are
-// then, so a certificate can be renewed while the program runs.
+// WithTLS enables TLS and verifies the nodes' certificates against the CA. Without it, connections
+// are not encrypted. New connections use the current content of the files, so certificates can be
+// rotated without a restart.
 func WithTLS(files TLSFiles) Option {
 	return func(o *options) { o.tls = &files }
 }
 
-// WithToken makes the client show a token with each call, in place of a
-// certificate of its own. It needs WithTLS: a token is never sent in the open.
+// WithToken authenticates every call with a bearer token instead of a client certificate. It
+// requires [WithTLS]: a token is never sent in plaintext.
 func WithToken(token string) Option {
 	return func(o *options) { o.token = &tokenSource{token: token} }
 }
 
-// WithTokenFile is WithToken with the content of a file. The file is read again
-// while the program runs, so a token can be replaced before it ends.
+// WithTokenFile is like [WithToken], but reads the token from a file. The file is reread at most
+// once a second, so the token can be rotated before it expires.
 func WithTokenFile(path string) Option {
 	return func(o *options) { o.token = &tokenSource{path: path} }
 }
 
-// WithEnvironment does what WithTLS, WithTokenFile, WithToken and WithCluster
-// do, with the variables that the holdfast program reads too: HOLDFAST_TLS_CA,
-// HOLDFAST_TLS_CERT, HOLDFAST_TLS_KEY, HOLDFAST_TOKEN_FILE, if there is no such
-// file HOLDFAST_TOKEN, and HOLDFAST_CLUSTER. What is not set changes nothing.
+// WithEnvironment configures the client from the environment variables that the holdfast CLI reads.
+// Unset variables have no effect.
+//   - HOLDFAST_TLS_CA, HOLDFAST_TLS_CERT and HOLDFAST_TLS_KEY: see [WithTLS].
+//   - HOLDFAST_TOKEN_FILE or, if that is unset, HOLDFAST_TOKEN: see [WithTokenFile] and
+//     [WithToken].
+//   - HOLDFAST_CLUSTER: see [WithCluster].
 func WithEnvironment() Option {
 	return func(o *options) {
 		files := TLSFiles{CA: os.Getenv("HOLDFAST_TLS_CA"), Cert: os.Getenv("HOLDFAST_TLS_CERT"), Key: os.Getenv("HOLDFAST_TLS_KEY")}
@@ -66,12 +68,10 @@ func WithEnvironment() Option {
 	}
 }
 
-// DefaultAddrs are the addresses of `holdfast dev`, in the form of
-// HOLDFAST_ADDRS.
+// DefaultAddrs lists the addresses of `holdfast dev`, in the format of HOLDFAST_ADDRS.
 const DefaultAddrs = "127.0.0.1:7400,127.0.0.1:7401,127.0.0.1:7402"
 
-// credentials sets how connections are secured, and returns the gRPC options for who the
-// client is.
+// credentials sets the transport credentials, and returns the gRPC options that authenticate calls.
 func (o *options) credentials() ([]grpc.DialOption, error) {
 	o.transport = insecure.NewCredentials()
 	if o.tls != nil {
@@ -92,15 +92,14 @@ func (o *options) credentials() ([]grpc.DialOption, error) {
 	return []grpc.DialOption{grpc.WithPerRPCCredentials(o.token)}, nil
 }
 
-// nodeTLS makes a TLS configuration for each connection, so that changed files
-// count.
+// nodeTLS builds a new TLS configuration for each connection, to pick up rotated files.
 type nodeTLS struct {
 	credentials.TransportCredentials // for the methods besides the handshake
 	source                           *certs.Source
 }
 
 func (t nodeTLS) ClientHandshake(ctx context.Context, authority string, conn net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	// The refusal of the node would have only the number of a TLS alert.
+	// The node would reject an expired certificate with only a TLS alert number.
 	if ends := t.source.Expires(); time.Now().After(ends) {
 		return nil, nil, fmt.Errorf("the certificate of this client, or its CA, has ended on %s: put a new one into the same files, and it is used at once",
 			ends.UTC().Format(time.DateTime+" UTC"))
@@ -111,9 +110,9 @@ func (t nodeTLS) ClientHandshake(ctx context.Context, authority string, conn net
 func (t nodeTLS) Clone() credentials.TransportCredentials { return t }
 
 const (
-	// maxTokenBytes is far more than a token has.
+	// maxTokenBytes is far above the size of a real token.
 	maxTokenBytes = 4096
-	// tokenInterval is how often the file of a token is read at most.
+	// tokenInterval is the minimum time between two reads of a token file.
 	tokenInterval = time.Second
 )
 
@@ -127,7 +126,7 @@ type tokenSource struct {
 	looked time.Time
 }
 
-// RequireTransportSecurity makes gRPC refuse connections without TLS.
+// RequireTransportSecurity makes gRPC reject connections without TLS.
 func (*tokenSource) RequireTransportSecurity() bool { return true }
 
 func (t *tokenSource) GetRequestMetadata(context.Context, ...string) (map[string]string, error) {

@@ -1,6 +1,8 @@
-// Package client talks to a Holdfast cluster. A Client implements
-// registry.Registry and registry.Admin, so code that is written against those
-// interfaces runs on a cluster as it does on the registry in memory.
+// Package client is the Go client for a Holdfast cluster. It provides the registry's calls with
+// leader discovery, failover and retries, leases with fencing tokens, and watches. To submit and
+// run jobs, use package [github.com/holdfast-registry/holdfast/work], which is built on it.
+//
+// Create a [Client] with [Dial], share it between goroutines, and close it when done:
 //
 //	c, err := client.Dial([]string{"n1:7400", "n2:7400", "n3:7400"})
 //	if err != nil {
@@ -12,54 +14,53 @@
 //		…
 //	}
 //
-// Programs that submit jobs and work on them use package work, which is made of
-// these calls.
+// Client implements [registry.Registry] and [registry.Admin], so code written against those
+// interfaces runs unchanged on a cluster and on the in-memory registry.
 //
-// # Which node is called
+// # Leader discovery and failover
 //
-// Any node takes any call, and every answer names the leader. The client sends
-// writes and linearizable reads directly to the leader if it can connect to it.
-// If it cannot, for example behind NAT, it calls one of the addresses given to
-// Dial, and that node forwards to the leader. If that node does not answer, the
-// client goes on with the next address. The called node itself answers stale reads
-// and calls about one node, such as TakeSnapshot, Diagnose and SetLogLevel: to choose
-// the node, dial only its address.
+// Any node accepts any call, and every response names the leader. The client sends writes and
+// linearizable reads directly to the leader. If it cannot connect to the leader, for example behind
+// NAT, it calls one of the addresses given to [Dial], and that node forwards the call. If that node
+// does not respond, the client fails over to the next address.
 //
-// # Certificates and tokens
+// Stale reads and node-local calls, such as [Client.TakeSnapshot], [Client.Diagnose] and
+// [Client.SetLogLevel], are served by the node that receives them. To target one node, dial only
+// its address.
 //
-// Nodes that have certificates are called with the CA that issued these, and
-// want to know who calls. A client shows a certificate of its own or a token:
+// # TLS and authentication
+//
+// If the cluster uses TLS, the client needs the certificate of its CA, and must authenticate with
+// either a client certificate (mTLS) or a bearer token:
 //
 //	c, err := client.Dial(addrs, client.WithTLS(client.TLSFiles{CA: "ca.pem", Cert: "mail.pem", Key: "mail-key.pem"}))
 //	c, err := client.Dial(addrs, client.WithTLS(client.TLSFiles{CA: "ca.pem"}), client.WithTokenFile("token"))
 //
-// Files that change are read again. WithEnvironment takes all of this from the
-// variables of the holdfast program.
+// The files are reloaded when they change. [WithEnvironment] reads these settings from the same
+// environment variables as the holdfast CLI.
 //
-// # Retries
+// # Retries and exactly-once writes
 //
-// The client opens a session and stamps its writes with it. The cluster carries
-// out a stamped write once, however often it is sent. So the client sends a
-// write again when its answer was lost, and gets the answer of the first time.
-// The call ends with OutcomeUnknown only if no attempt is answered before the
-// context ends or the retry timeout is over. Reads are retried too. The delays
-// between attempts grow and are random in part.
+// The client opens a client session and tags its writes with request IDs. The cluster applies a
+// tagged write once, however often it is sent, so the client can retry after a lost response and
+// get the original result. A write fails with [registry.ErrOutcomeUnknown] only if no attempt gets
+// a response before the context is done or the retry timeout passes: see [WithRetryTimeout]. Reads
+// are retried too. Retries use exponential backoff with jitter.
 //
-// Without a session (WithoutSessions) a write is retried only after a refusal
-// that is certain and may pass: NotLeader, NoLeader, Overloaded, or a
-// connection that failed before anything was sent. If the write was sent and no
-// answer came, it ends with OutcomeUnknown. PruneTerminalProcesses and the
-// methods of registry.Admin always work like that.
+// With [WithoutSessions], a write is retried only after a transient error that proves it was not
+// applied: NotLeader, NoLeader, Overloaded, or a connection that failed before anything was sent. A
+// write that was sent and got no response fails with OutcomeUnknown.
+// [Client.PruneTerminalProcesses] and the methods of [registry.Admin] always behave this way.
 //
-// A program that must know after a crash what became of a write opens its own
-// session (OpenSession), stores the id, stamps the write
-// (registry.WithSession), and asks later with SettleWrite. A session ends after
-// 15 minutes without a write.
+// An application that must learn the outcome of a write after its own crash opens a session with
+// [Client.OpenSession], persists the session ID, tags the write with [registry.WithSession], and
+// later calls [Client.SettleWrite]. A session expires after 15 minutes without a write.
 //
-// # Leases
+// # Leases and fencing tokens
 //
-// Claim takes the lease of a process and returns a handle that renews it, by
-// default after each third of its ttl:
+// A lease is a distributed lock on a process, with a TTL and a fencing token. [Client.Claim]
+// acquires it and returns a [Lease] handle that renews it in the background, by default every third
+// of the TTL:
 //
 //	lease, err := c.Claim(ctx, "job-1", client.LocalOwner("worker-1"), 30*time.Second)
 //	if err != nil {
@@ -68,61 +69,58 @@
 //	defer lease.Release(ctx)
 //	… work under lease.Context(), and write through lease …
 //
-// The handle must stop trusting the lease before the cluster may give it to
-// another owner. The cluster counts the ttl from when it handles the request.
-// The handle cannot know that moment, so it counts from when the request was
-// first sent, which is earlier:
+// The handle must stop trusting the lease before the cluster can grant it to another owner. The
+// cluster starts the TTL when it handles the request. The handle cannot know that moment, so it
+// conservatively counts from when the request was first sent:
 //
-//	sent     answered                   cancelled   trust ends   others may claim
+//	sent     response                    canceled   trust ends   others may claim
 //	 ├──────────┼───────────────────────────┼────────────┼────────────┤
 //	 │                                      │ stop time  │   margin   │
-//	 ├─────────────────────────── ttl ────────────────────────────────┤
+//	 ├─────────────────────────── TTL ────────────────────────────────┤
 //
-// Each answered renewal starts this time again, from when the renewal was sent.
-// A renewal that fails does not end the lease; it is tried again after a short
-// pause. If none is answered, the handle first cancels its context. During the
-// stop time the work can still write. Then trust ends, and the handle refuses
-// to write. If the cluster answers that the lease has expired or has another
-// owner, all this happens at once.
+// Each successful renewal restarts this trust window from when the renewal was sent. A failed
+// renewal is retried after a short backoff. If none succeeds, the handle first cancels
+// [Lease.Context]. Writes are still allowed during the stop time; after that, the handle rejects
+// them. If the cluster responds that the lease has expired or has another owner, all of this
+// happens immediately.
 //
-// The time is read from the boot clock (CLOCK_BOOTTIME on Linux). It continues
-// while the process or the machine is suspended, and nobody can set it. So
-// after a pause the first write, or Err, notices that the lease has run out.
-// Timers do not run during a suspend; the context is cancelled within a second
-// after it. The margin covers clocks whose speeds differ by up to 5 percent.
+// The handle uses the boot clock (CLOCK_BOOTTIME on Linux), which cannot be set and keeps running
+// while the process is paused or the machine is suspended. The first write or [Lease.Err] after a
+// pause therefore detects an expired lease. Timers do not run during a suspend, so the context is
+// canceled up to a second after the machine resumes. The default margin tolerates clock drift of up
+// to 5 percent.
 //
-// The clock can miss time on other systems than Linux, and in a virtual machine
-// that was paused from outside. Time can also pass between a look at the clock
-// and the write. In all these cases the fence protects the process: the cluster
-// checks it with every write. A resource outside the registry must check it
-// too, with CheckFence.
+// The clock can miss time on systems other than Linux, and in a virtual machine that the hypervisor
+// pauses. A process can also stall between checking the clock and writing. In all these cases
+// fencing keeps the registry safe, because the cluster checks the fencing token on every write. An
+// external resource must check the token too, with [Client.CheckFence].
 //
-// A handle ends by Release, which gives the lease back; by Close, or Close of
-// the client, which leave it to expire; or because the lease is lost. To go on,
-// claim again. The same owner and incarnation get a live lease back with the
-// same tokens, also after a restart of the program.
+// A handle is finished when the lease is lost, when [Lease.Release] releases it, or when
+// [Lease.Close] or [Client.Close] leaves it to expire. To resume work, claim again. The same owner
+// and incarnation get a live lease back with the same tokens, even after a restart.
 //
-// LocalOwner returns an identity from which others on the same host can tell
-// whether the process has died. ClaimOrReclaim uses that to take over the work
-// of a crashed owner at once; from other hosts this waits for the end of the
-// lease.
+// [LocalOwner] returns an identity that lets other processes on the same host detect that the owner
+// has died. [ClaimOrReclaim] uses it to take over from a crashed owner immediately; claimants on
+// other hosts must wait for the lease to expire.
 //
 // # Watches
 //
-// AwaitTerminal waits for the end of a process and AwaitEvent for an event.
-// WatchEvents follows the events of a process, and WatchChanges tells which
-// processes changed. Only the context limits how long they wait. Any node
-// serves them. If it fails, they go on at another node from their cursors, so
-// no event is lost, repeated or out of order. All event watches of a client
-// share one stream and two goroutines. A watch holds two pages of events at
-// most; the cluster sends more when they are read.
+// [Client.AwaitTerminal] waits for a process to finish, and [Client.AwaitEvent] for one event.
+// [Client.WatchEvents] streams the events of a process, and [Client.WatchChanges] reports which
+// processes have changed. Only the context limits how long they wait.
+//
+// Any node can serve a watch. If it fails, the watch resumes from its cursor on another node, so no
+// event is lost, duplicated or reordered. All event watches of a client share one stream and two
+// goroutines. Watches apply backpressure: each buffers at most two pages, and the cluster sends
+// more as they are read.
 //
 // # Errors
 //
-// Every error except BusyError is a *registry.Error: match it with errors.Is
-// and the sentinels of package registry. If there is no answer because the
-// context ended, the error also matches context.Canceled or
-// context.DeadlineExceeded. If a Lease refuses a call itself, the error also
-// matches ErrLeaseLost or ErrLeaseClosed. Watches return the error of the
-// context when it ends first.
+// Every error except [*BusyError] is a [*registry.Error]. Match it with [errors.Is] and the
+// sentinels of package registry: the code NotFound in these docs is [registry.ErrNotFound], and so
+// on. [registry.IsDefinite] reports whether a failed write is known not to have been applied.
+//
+// If a call got no response because its context was done, the error also matches [context.Canceled]
+// or [context.DeadlineExceeded]. If a [Lease] rejects a call locally, the error also matches
+// [ErrLeaseLost] or [ErrLeaseClosed]. Watches return the context's own error if it is done first.
 package client

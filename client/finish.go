@@ -14,13 +14,13 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// endQueue sends the ends of leases that come together in one call. No end waits for company: ends
-// gather only while earlier calls are under way.
+// endQueue batches concurrent completions into one FinishProcesses call. It adds no delay:
+// completions accumulate only while earlier calls are in flight.
 type endQueue struct {
 	mu      sync.Mutex
 	waiting []*queuedEnd
 	senders int
-	// aloneUntil is set while the cluster is too old for the call.
+	// aloneUntil disables batching for a while after the cluster reported the call as unsupported.
 	aloneUntil time.Time
 }
 
@@ -31,21 +31,23 @@ type queuedEnd struct {
 }
 
 const (
-	// maxSenders lets one call gather its ends and travel while another is committed.
+	// maxSenders lets one batch fill and travel while another is being committed.
 	maxSenders = 2
-	// maxQueueTime bounds the wait behind calls that hang. Then an end goes alone.
+	// maxQueueTime bounds the wait behind calls that hang. After it, a completion is sent on its
+	// own.
 	maxQueueTime = 250 * time.Millisecond
-	// maxSharedOutput keeps a call with registry.MaxEnds outputs far below the limit of a request.
+	// maxSharedOutput keeps a batch of [registry.MaxEnds] outputs far below the request size limit.
 	maxSharedOutput = 2 << 10
 )
 
-// errSendAlone tells that an end was not written, and has to go in a call of its own.
+// errSendAlone reports that a completion was not written, and must be sent in a call of its own.
 var errSendAlone = errors.New("the end cannot share a call")
 
 var errCallerLeft = errors.New("a caller has left the shared call")
 
-// mayShare is false if the end is large, or needs its own context: for options, headers or the
-// user's interceptors. It is false without sessions, which tell the outcome of a stopped call.
+// mayShare reports whether a completion can be batched. It cannot if it is large, or needs its own
+// context for call options, headers or interceptors. Batching also requires sessions, which reveal
+// the outcome of a canceled call.
 func (c *Client) mayShare(ctx context.Context, out *registry.ProcessAwaitOutput) bool {
 	if ctx == nil || ctx.Err() != nil || !c.options.pipeline || c.sessions == nil {
 		return false
@@ -55,13 +57,13 @@ func (c *Client) mayShare(ctx context.Context, out *registry.ProcessAwaitOutput)
 		len(out.Value)+len(out.Raw)+len(out.Code)+len(out.Message)+len(out.Control) <= maxSharedOutput
 }
 
-// finish completes a process and releases its lease, in a call that it shares with others.
+// finish completes a process and releases its lease, as part of a batch.
 func (c *Client) finish(ctx context.Context, end registry.ProcessEnd) error {
 	out := &end.Output
 	if !c.mayShare(ctx, out) {
 		return errSendAlone
 	}
-	// The call may outlast this one, after which the caller may use its buffers again.
+	// The batch may outlive this call, after which the caller may reuse its buffers.
 	out.Value, out.Raw, out.Control = slices.Clone(out.Value), slices.Clone(out.Raw), slices.Clone(out.Control)
 	q, own := &c.ends, &queuedEnd{end, ctx, make(chan error, 1)}
 	q.mu.Lock()
@@ -91,7 +93,7 @@ func (c *Client) finish(ctx context.Context, end registry.ProcessEnd) error {
 	}
 }
 
-// sendEnds makes calls until no end waits.
+// sendEnds sends batches until the queue is empty.
 func (c *Client) sendEnds() {
 	for group := c.ends.take(); len(group) > 0; group = c.ends.take() {
 		refused, err := c.sendGroup(group)
@@ -115,8 +117,8 @@ func (c *Client) sendEnds() {
 	}
 }
 
-// sendGroup makes one call. The call stops when any of its callers leaves, since an end must not be
-// sent once its lease is no longer trusted.
+// sendGroup sends one batch. It cancels the call as soon as any caller's context is done, because a
+// completion must not be sent once its lease is no longer trusted.
 func (c *Client) sendGroup(group []*queuedEnd) ([]registry.RefusedEnd, error) {
 	ctx, cancel := context.WithCancelCause(c.ctx)
 	defer cancel(nil)
@@ -135,7 +137,7 @@ func (c *Client) sendGroup(group []*queuedEnd) ([]registry.RefusedEnd, error) {
 	return refused, err
 }
 
-// settleGroup finds the outcome of a stopped call, for the callers that still wait.
+// settleGroup determines the outcome of a canceled batch for the callers that are still waiting.
 func (c *Client) settleGroup(state *retryState, final error, invoke invoke) error {
 	unknown := registry.AsError(final) // without the context's error, which is not theirs
 	switch outcome, err := c.settle(c.ctx, state); {
@@ -144,14 +146,14 @@ func (c *Client) settleGroup(state *retryState, final error, invoke invoke) erro
 	case !outcome.Done:
 		return errSendAlone
 	}
-	// The write is done, so sending it again only fetches the answer that was kept.
+	// The write was applied, so resending it only fetches the cached response.
 	if c.try(c.ctx, state.call, state.request, invoke) != nil {
 		return unknown
 	}
 	return nil
 }
 
-// leave takes an end out of the queue. It returns false if a sender has the end.
+// leave removes a completion from the queue. It returns false if a sender has already taken it.
 func (q *endQueue) leave(end *queuedEnd) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -162,7 +164,7 @@ func (q *endQueue) leave(end *queuedEnd) bool {
 	return i >= 0
 }
 
-// take returns the next ends for a sender. Without any, the sender has to end.
+// take returns the next batch. If that is empty, the sender must exit.
 func (q *endQueue) take() []*queuedEnd {
 	runtime.Gosched() // handlers that were started together get to their ends first
 	q.mu.Lock()

@@ -12,12 +12,12 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// Lease is the handle of a lease. It renews the lease until it is released or
-// lost, and adds the fence to every write. All methods are safe for concurrent
-// use. The package comment explains how long the lease is trusted.
+// Lease is a handle to a held lease. It renews the lease in the background until it is released or
+// lost, and fences every write with the lease's token. All methods are safe for concurrent use. The
+// package documentation explains the trust window.
 //
-// Release or close every handle: otherwise it renews the lease until the client
-// is closed.
+// Always call [Lease.Release] or [Lease.Close]; otherwise the handle keeps renewing the lease until
+// the client is closed.
 type Lease struct {
 	timings
 	registry registry.Registry
@@ -28,14 +28,14 @@ type Lease struct {
 	ctx    context.Context
 	cancel context.CancelCauseFunc
 	lost   chan struct{}
-	// keeperDone is closed when the handle has ended, and no renewal is under way.
+	// keeperDone is closed when the handle has ended and no renewal is in flight.
 	keeperDone chan struct{}
 
 	mu sync.Mutex
 	// stopKeeper is called when the handle ends.
 	stopKeeper func()
 	lease      registry.ProcessLease
-	// sent is when the last answered request was first sent.
+	// sent is when the last successful claim or renewal was first sent.
 	sent time.Duration
 	// failed is the error of the last renewal.
 	failed error
@@ -45,31 +45,32 @@ type Lease struct {
 	writesBarred bool
 
 	releasing sync.Mutex
-	// released: there is nothing left to release.
+	// released is set when there is nothing left to release.
 	released bool
 }
 
-// Claim takes the lease of a process for an owner and keeps it renewed: see
-// Lease. The ttl is cut to whole milliseconds. If another owner holds the
-// lease, the error is a *BusyError with that lease.
+// Claim acquires the lease of a process for owner, and returns a [Lease] that keeps it renewed. ttl
+// is truncated to whole milliseconds. Claim does not wait for the lock: if another owner holds the
+// lease, it returns a [*BusyError].
 //
-// The context bounds the claim, and the handle's context descends from it. Its
-// end does not release the lease: call Release. If it ends just when the lease is
-// granted, Claim still returns the handle.
+// ctx bounds the claim, and is the parent of [Lease.Context]. Canceling it does not release the
+// lease; call [Lease.Release]. If ctx is canceled just as the lease is granted, Claim still returns
+// the handle.
 //
-// The same owner and incarnation get a live lease back, with its tokens and a
-// full ttl. So after OutcomeUnknown, or after a restart that kept the identity,
-// just claim again. Two programs with the same identity would both hold the
-// lease: LocalOwner returns a unique one.
+// Claim is idempotent: the same owner and incarnation get a live lease back, with the same tokens
+// and a full TTL. After an unknown outcome, or a restart that preserved the identity, simply claim
+// again. Two applications that share an identity would both hold the lease, so use [LocalOwner] to
+// get a unique one.
 //
-// Errors: BusyError, InvalidArgument (ttl or an option), NotFound, Terminal,
-// OutcomeUnknown, and ErrLeaseLost if the answer came too late.
+// Errors: [*BusyError], [registry.ErrInvalidArgument] for ttl or an option, [registry.ErrNotFound],
+// [registry.ErrTerminal], [registry.ErrOutcomeUnknown], and [ErrLeaseLost] if the response arrived
+// too late to trust the lease.
 func (c *Client) Claim(ctx context.Context, processID string, owner registry.LeaseOwnerIdentity, ttl time.Duration, opts ...LeaseOption) (*Lease, error) {
 	return Claim(ctx, c, processID, owner, ttl, opts...)
 }
 
-// Claim is Client.Claim for any registry, such as the one in memory in a test.
-// Calls of the registry must return when their context ends.
+// Claim is like [Client.Claim] for any registry, such as the in-memory one in tests. The methods of
+// r must return when their context is done.
 func Claim(ctx context.Context, r registry.Registry, processID string, owner registry.LeaseOwnerIdentity, ttl time.Duration, opts ...LeaseOption) (*Lease, error) {
 	o, err := newLeaseOptions(ttl, opts)
 	if err = cmp.Or(rules.ValidateContext(ctx), rules.ValidatePresent("registry", r), err); err != nil {
@@ -96,10 +97,10 @@ func Claim(ctx context.Context, r registry.Registry, processID string, owner reg
 	return l.startKeeper(lifetime)
 }
 
-// Keep returns the handle of a lease that was granted without one, by ClaimNext.
-// sent is the time of Clock before that request was sent: trust counts from there. If
-// the request waited for work for long, little trust is left, and Keep renews the lease
-// first. Errors: as for Claim, except BusyError.
+// Keep returns a handle that renews a lease granted by [Client.ClaimNext]. sent is the reading of
+// [Clock] from before that request was sent, where the trust window starts. If a renewal is already
+// due, as after a long poll, Keep renews the lease first. Errors are as for [Client.Claim], except
+// for BusyError.
 func Keep(ctx context.Context, r registry.Registry, granted registry.ProcessLease, sent, ttl time.Duration, opts ...LeaseOption) (*Lease, error) {
 	o, err := newLeaseOptions(ttl, opts)
 	if err = cmp.Or(rules.ValidateContext(ctx), rules.ValidatePresent("registry", r), err); err != nil {
@@ -119,9 +120,9 @@ func Keep(ctx context.Context, r registry.Registry, granted registry.ProcessLeas
 	return l.startKeeper(lifetime)
 }
 
-// Clock returns the clock by which leases of a registry are trusted. That is the
-// boot clock, which goes on while the machine is suspended and which nobody can
-// set. The registry in memory has a clock of its own, so that tests can move it.
+// Clock returns the monotonic clock that measures the trust window of r's leases. For a [Client] it
+// is the boot clock, which cannot be set and keeps running during system suspend. The in-memory
+// registry has its own clock, so that tests can advance it.
 func Clock(r registry.Registry) func() time.Duration {
 	switch r := r.(type) {
 	case *Client:
@@ -134,8 +135,7 @@ func Clock(r registry.Registry) func() time.Duration {
 
 var noLogger = slog.New(slog.DiscardHandler)
 
-// newLease returns a handle without a lease, and the context that ends it with
-// the client.
+// newLease returns a handle without a lease, and a context that is canceled when the client closes.
 func newLease(r registry.Registry) (l *Lease, lifetime context.Context) {
 	l = &Lease{registry: r, clock: Clock(r), logger: noLogger}
 	if c, ok := r.(*Client); ok {
@@ -148,25 +148,26 @@ func newLease(r registry.Registry) (l *Lease, lifetime context.Context) {
 func (l *Lease) prepare(ctx context.Context, t timings) {
 	l.timings = t
 	l.lost, l.keeperDone = make(chan struct{}), make(chan struct{})
-	// Options for the claim, such as a stamp, must not apply to the work.
+	// Call options of the claim, such as a request ID, must not apply to the work.
 	l.ctx, l.cancel = context.WithCancelCause(registry.WithOptions(ctx, registry.CallOptions{}))
 }
 
-// Context is for the work under the lease. It is cancelled when the handle
-// ends, a stop time before trust ends. context.Cause then returns why:
-// ErrLeaseLost or ErrLeaseClosed. It also ends with the context given to Claim.
+// Context returns the context for work done under the lease. It is canceled when the handle is
+// closed or the lease is lost, at the latest one stop time before the trust window ends: see
+// [WithStopTime]. [context.Cause] then matches [ErrLeaseLost] or [ErrLeaseClosed]. It is also
+// canceled with the context passed to Claim.
 //
-// After a suspend of the machine it is cancelled up to a second late. Before a
-// step that has effects outside the registry, call Err, which reads the clock.
+// After a system suspend, cancellation can be up to a second late. Before an external side effect,
+// call [Lease.Err], which checks the clock.
 func (l *Lease) Context() context.Context { return l.ctx }
 
-// Lost is closed when the lease is lost, and stays open when the handle is
-// closed.
+// Lost returns a channel that is closed when the lease is lost. Releasing or closing the handle
+// does not close it.
 func (l *Lease) Lost() <-chan struct{} { return l.lost }
 
-// Err is nil while the handle holds its lease. Afterwards it returns why the
-// handle ended. It reads the clock, so it notices a pause of the process at
-// once.
+// Err returns nil while the handle holds the lease, and afterwards an error that matches
+// [ErrLeaseLost] or [ErrLeaseClosed]. It checks the clock, so it detects expiry immediately after a
+// process pause.
 func (l *Lease) Err() error {
 	l.lockAndCheckTime()
 	defer l.mu.Unlock()
@@ -176,24 +177,25 @@ func (l *Lease) Err() error {
 	return l.end
 }
 
-// TrustLeft is how long the lease is trusted if no further renewal succeeds.
-// The work must have stopped by then.
+// TrustLeft returns how long the lease remains trusted if no further renewal succeeds. The work
+// must have stopped by then.
 func (l *Lease) TrustLeft() time.Duration {
 	now := l.lockAndCheckTime()
 	defer l.mu.Unlock()
 	return l.trustLeft(now)
 }
 
-// Lease returns the lease as it was last renewed. Its end is in the cluster's
-// time: use TrustLeft instead.
+// Lease returns the lease as of its last renewal. Its expiry is on the cluster's clock; for local
+// decisions use [Lease.TrustLeft].
 func (l *Lease) Lease() registry.ProcessLease {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.lease
 }
 
-// Fence returns the fence, for writes that the handle has no method for. The
-// cluster refuses it once another owner has got the lease.
+// Fence returns the fence, which holds the fencing token, for external resources and for writes
+// that the handle has no method for. The cluster rejects it once another owner has acquired the
+// lease.
 func (l *Lease) Fence() *registry.Fence {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -235,10 +237,9 @@ func (l *Lease) finish(why *leaseError, barred bool) {
 	}
 }
 
-// Close ends the handle and leaves the lease to expire. Until then other owners
-// cannot claim it, and the same incarnation can claim it back. Close of the
-// client does this to all its handles. Close waits for the handle's goroutine.
-// It may be called again, and Release still works after it.
+// Close stops renewing the lease and leaves it to expire. Until then no other owner can claim it,
+// but the same incarnation can. [Client.Close] closes all of the client's handles. Close waits for
+// the renewal goroutine to exit. It is idempotent, and [Lease.Release] still works after it.
 func (l *Lease) Close() {
 	l.mu.Lock()
 	if l.writesBarred = true; l.end == nil {
@@ -248,33 +249,36 @@ func (l *Lease) Close() {
 	<-l.keeperDone
 }
 
-// releaseTimeout bounds a release whose context has ended.
+// releaseTimeout bounds a release whose context is done.
 const releaseTimeout = 5 * time.Second
 
-// Release ends the handle and gives the lease back, so that the next owner need
-// not wait: stop the work first. It waits for a renewal under way. If the lease
-// is released already or has another owner, Release returns nil. After an error
-// call it again, or leave the lease to expire.
+// Release closes the handle and releases the lease, so that the next owner need not wait for it to
+// expire. Stop the work first. Release waits for a renewal in flight, and returns nil if the lease
+// is already released or has another owner. After an error, call it again or let the lease expire.
 //
-// If the context has already ended, or is cancelled meanwhile, as in a shutdown,
-// Release still tries for five seconds.
+// If ctx is already done or is canceled during the call, as in a shutdown, Release still tries for
+// five seconds.
 func (l *Lease) Release(ctx context.Context) error {
 	return l.release(ctx, l.registry.CompleteProcessLease)
 }
 
-// ReleaseForRetry is Release, and says when claim-next hands out the process
-// again and whether the attempt failed: see registry.Queue. Errors:
-// InvalidArgument, TooLarge, and Unsupported if the registry has no queue.
+// ReleaseForRetry is like [Lease.Release], and also records whether the attempt failed and when the
+// process may be dispatched again: see [registry.Queue].
+//
+// Errors: [registry.ErrInvalidArgument], [registry.ErrTooLarge], and [registry.ErrUnsupported] if
+// the registry has no queue.
 func (l *Lease) ReleaseForRetry(ctx context.Context, retry registry.Retry) error {
 	return l.releaseToQueue(ctx, func(ctx context.Context, queue registry.Queue, completion registry.ProcessLeaseCompletion) error {
 		return queue.ReleaseForRetry(ctx, completion, retry)
 	})
 }
 
-// Park is Release, and claim-next does not hand out the process until an event or
-// a time that it waits for has come: see registry.Queue. Errors: InvalidArgument,
-// TooLarge, NotFound, and Unsupported if the registry has no queue. After one
-// of them the lease is still there and is not renewed any more: give it back.
+// Park is like [Lease.Release], and also suspends the process: it is not dispatched again until the
+// event or time that it waits for arrives. See [registry.Queue].
+//
+// Errors: [registry.ErrInvalidArgument], [registry.ErrTooLarge], [registry.ErrNotFound], and
+// [registry.ErrUnsupported] if the registry has no queue. After any of these the lease is still
+// held but no longer renewed, so release it.
 func (l *Lease) Park(ctx context.Context, parking registry.Parking) error {
 	return l.releaseToQueue(ctx, func(ctx context.Context, queue registry.Queue, completion registry.ProcessLeaseCompletion) error {
 		return queue.Park(ctx, completion, parking)
@@ -314,7 +318,7 @@ func (l *Lease) release(ctx context.Context, call func(context.Context, registry
 	return err
 }
 
-// superseded tells that the cluster has granted the lease to another owner.
+// superseded reports whether the cluster has granted the lease to another owner.
 func (l *Lease) superseded() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()

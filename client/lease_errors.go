@@ -8,14 +8,13 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// Why a handle ended. Errors of its methods and the cause of its context match
-// one of these, and a *registry.Error too.
+// The reasons why a [Lease] stops being usable. [Lease.Err], the cause of [Lease.Context] and
+// writes that the handle rejects match one of these, and also a [*registry.Error].
 var (
-	// ErrLeaseLost is returned when the lease ran out (LeaseExpired) or the
-	// cluster refused it (Fenced).
+	// ErrLeaseLost is returned when the lease has expired (LeaseExpired) or was superseded
+	// (Fenced).
 	ErrLeaseLost = errors.New("the lease is lost")
-	// ErrLeaseClosed is returned after Release or Close of the handle, or Close of
-	// its client.
+	// ErrLeaseClosed is returned after [Lease.Release], [Lease.Close] or [Client.Close].
 	ErrLeaseClosed = errors.New("the handle of the lease is closed")
 )
 
@@ -23,7 +22,7 @@ var (
 // ErrLeaseClosed.
 type leaseError struct {
 	reason error
-	// failed is nil for a closed handle: every job ends so, and hardly anybody reads the text.
+	// failed is nil for a closed handle: every job closes one, and the message is rarely read.
 	failed    *registry.Error
 	processID string
 }
@@ -43,7 +42,7 @@ func leaseExpired(processID, format string, args ...any) *registry.Error {
 	return registry.Errorf(registry.CodeLeaseExpired, registry.Fields{ProcessID: processID}, format, args...)
 }
 
-// expiredError is for a handle whose renewals were not answered in time.
+// expiredError returns the error of a lease that was not renewed in time.
 func (l *Lease) expiredError(now time.Duration) *leaseError {
 	why := ""
 	if l.failed != nil {
@@ -54,10 +53,10 @@ func (l *Lease) expiredError(now time.Duration) *leaseError {
 		l.lease.ProcessID, l.lease.FencingToken, (now - l.sent).Round(time.Millisecond), l.ttl, why)}
 }
 
-// BusyError says that another owner holds the lease. It is no *registry.Error,
-// because a busy lease is a normal outcome of a claim.
+// BusyError is returned by a claim when another owner holds the lease. It is not a
+// [*registry.Error], because contention is a normal outcome of a claim.
 type BusyError struct {
-	// Holder is the lease of the other owner. Each renewal moves its end.
+	// Holder is the other owner's lease. Each renewal extends its expiry.
 	Holder registry.ProcessLease
 }
 

@@ -7,16 +7,16 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// LeaseOption changes how a lease is claimed and renewed.
+// LeaseOption configures how a lease is claimed and renewed.
 type LeaseOption func(*leaseOptions)
 
 type leaseOptions struct {
 	timings
-	// reclaim: the lease is taken away from dead holders.
+	// reclaim takes the lease over from a dead holder.
 	reclaim bool
 }
 
-// timings are the times of a lease.
+// timings holds the durations that govern a lease.
 type timings struct {
 	ttl        time.Duration
 	renewEvery time.Duration
@@ -24,40 +24,36 @@ type timings struct {
 	stopTime   time.Duration
 }
 
-// unset marks a time that is to be derived from the ttl.
+// unset marks a duration that is derived from the TTL.
 const unset = -1 << 63
 
-// WithRenewInterval sets the time from one renewal to the next, counted from
-// when they are sent. It is at least a millisecond, and at most a third of the
-// ttl, so that two renewals may fail. That is also the default.
+// WithRenewInterval sets the heartbeat interval: the time between the sending of two renewals. It
+// must be at least a millisecond and at most a third of the TTL, so that two renewals can fail. The
+// default is a third of the TTL.
 func WithRenewInterval(interval time.Duration) LeaseOption {
 	return func(o *leaseOptions) { o.renewEvery = interval }
 }
 
-// WithMargin sets how long before the cluster may grant the lease to another
-// owner trust ends. It covers differences in the speed of clocks. It is at
-// least a millisecond, the unit in which the cluster counts. The default is a
-// twentieth of the ttl and one millisecond.
+// WithMargin sets the safety margin for clock drift: the handle stops trusting the lease this long
+// before the cluster may grant it to another owner. It must be at least a millisecond, the
+// resolution of the cluster's clock. The default is a twentieth of the TTL plus one millisecond.
 func WithMargin(margin time.Duration) LeaseOption {
 	return func(o *leaseOptions) { o.margin = margin }
 }
 
-// WithStopTime sets how long before the end of trust the handle's context is
-// cancelled, so that the work has time to stop. The default is a twentieth of
-// the ttl.
+// WithStopTime sets the grace period for the work to stop: [Lease.Context] is canceled this long
+// before the trust window ends. The default is a twentieth of the TTL.
 func WithStopTime(stopTime time.Duration) LeaseOption {
 	return func(o *leaseOptions) { o.stopTime = stopTime }
 }
 
-// WithReclaim takes the lease away from a holder that has died, if that can be
-// seen from here: see ClaimOrReclaim. Processes that the dead holder started
-// may still run.
+// WithReclaim takes over the lease of a holder that this host can prove dead, without waiting for
+// it to expire: see [ClaimOrReclaim]. Child processes of the dead holder may still be running.
 func WithReclaim() LeaseOption { return func(o *leaseOptions) { o.reclaim = true } }
 
-// newLeaseOptions derives missing times and checks all, in the order of spec
-// 7.1.
+// newLeaseOptions applies the defaults and validates the durations, in the order of spec 7.1.
 func newLeaseOptions(ttl time.Duration, opts []LeaseOption) (leaseOptions, error) {
-	// The cluster counts whole milliseconds. Trust must not last longer.
+	// The cluster counts whole milliseconds, and the trust window must not outlast its TTL.
 	ttl = ttl.Truncate(time.Millisecond)
 	if err := rules.ValidateAllPresent("opts", opts); err != nil {
 		return leaseOptions{}, err
@@ -104,7 +100,7 @@ func (t timings) check() error {
 // trustTime is how long a lease is trusted after its request was first sent.
 func (t timings) trustTime() time.Duration { return t.ttl - t.margin }
 
-// workTime is how long the work may go on if no renewal succeeds.
+// workTime is how long the work may continue if no renewal succeeds.
 func (t timings) workTime() time.Duration { return t.trustTime() - t.stopTime }
 
 func (t timings) ttlMs() uint64 { return uint64(t.ttl.Milliseconds()) }

@@ -20,8 +20,8 @@ type renewal struct {
 	err   error
 }
 
-// startKeeper sees to the renewals until the handle or lifetime ends. Most leases end before anything
-// is due for them, so a timer starts the goroutine.
+// startKeeper renews the lease until the handle ends or lifetime is canceled. Most leases are
+// released before their first renewal, so the goroutine is started lazily, by a timer.
 func (l *Lease) startKeeper(lifetime context.Context) (*Lease, error) {
 	now := l.lockAndCheckTime()
 	defer l.mu.Unlock()
@@ -94,16 +94,16 @@ func (l *Lease) firstDue() time.Duration {
 	return l.sent + l.renewEvery
 }
 
-// renew sends one renewal. It is a new request each time, because trust counts
-// from when the answered request was first sent.
+// renew sends one renewal. Each is a new request, because the trust window starts when the
+// successful request was first sent.
 func (l *Lease) renew(ctx context.Context) renewal {
 	sent := l.clock()
 	lease, err := l.registry.RenewProcessLease(ctx, l.Lease(), l.ttlMs())
 	return renewal{sent, lease, err}
 }
 
-// recordRenewal returns how many renewals have failed in a row. A failure does
-// not end the lease, unless the cluster refused it.
+// recordRenewal returns the number of consecutive failures. A failure ends the handle only if the
+// cluster rejected the lease.
 func (l *Lease) recordRenewal(answer renewal, failures int) int {
 	l.mu.Lock()
 	defer l.mu.Unlock()

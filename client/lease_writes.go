@@ -8,28 +8,28 @@ import (
 	"github.com/holdfast-registry/holdfast/registry/operation"
 )
 
-// These are the writes of registry.Registry, for the process and under the fence
-// of the lease. If the lease is not trusted any more, nothing is sent, and the
-// error is ErrLeaseLost or ErrLeaseClosed. A write that the cluster answers with
-// Fenced ends the handle at once.
+// The methods below are the writes of registry.Registry, bound to the lease's process and fence.
+// Once the lease is no longer trusted they send nothing, and return ErrLeaseLost or ErrLeaseClosed.
+// A Fenced response ends the handle immediately.
 
-// AppendEvent stores one event: registry.Events.
+// AppendEvent is [Client.AppendEvent], fenced by the lease. Like every write through the handle, it
+// sends nothing once the trust window has ended, and returns [ErrLeaseLost] or [ErrLeaseClosed].
 func (l *Lease) AppendEvent(ctx context.Context, request registry.ProcessEventAppendRequest) (registry.ProcessEventAppendResult, error) {
 	return withFence(l, func(processID string, fence *registry.Fence) (registry.ProcessEventAppendResult, error) {
 		return l.registry.AppendEvent(ctx, processID, request, fence)
 	})
 }
 
-// CompleteProcess ends the process: registry.Processes. It does not release the
-// lease.
+// CompleteProcess is [Client.CompleteProcess], fenced by the lease. It does not release the lease.
 func (l *Lease) CompleteProcess(ctx context.Context, output registry.ProcessAwaitOutput) (registry.ProcessRecord, error) {
 	return withFence(l, func(processID string, fence *registry.Fence) (registry.ProcessRecord, error) {
 		return l.registry.CompleteProcess(ctx, processID, output, fence)
 	})
 }
 
-// CompleteAndRelease ends the process and gives the lease back in one write, which the leases of
-// a Client share if they end together. If the registry has no batches, it only ends the process.
+// CompleteAndRelease completes the process and releases the lease in one atomic write. A [Client]
+// batches concurrent completions into one call. If the registry does not implement
+// [registry.Batches], it only completes the process.
 func (l *Lease) CompleteAndRelease(ctx context.Context, output registry.ProcessAwaitOutput) error {
 	batches, ok := l.registry.(registry.Batches)
 	if !ok {
@@ -60,8 +60,7 @@ func (l *Lease) CompleteAndRelease(ctx context.Context, output registry.ProcessA
 	return err
 }
 
-// unbatchedError returns the error that the refused operation of a batch would
-// have got without the batch.
+// unbatchedError returns the error that a batch's rejected operation would have had on its own.
 func unbatchedError(err error) error {
 	var refused *registry.Error
 	if !errors.As(err, &refused) || refused.Code != registry.CodeBatchRefused {
@@ -70,9 +69,9 @@ func unbatchedError(err error) error {
 	return registry.Errorf(registry.CodeByName(refused.Fields.OperationCode), refused.Fields, "%s", refused.Message)
 }
 
-// RecordFirstStarted records that the owner of this lease has started the
-// process: registry.Processes. Only the first call of all owners counts; the
-// returned record has its owner. Spec A21.
+// RecordFirstStarted is [Client.RecordFirstStarted] for the lease's owner, fenced by the lease.
+// Only the first call by any owner takes effect, and the returned record names that owner.
+// Spec A21.
 func (l *Lease) RecordFirstStarted(ctx context.Context, startedAtMs uint64) (registry.ProcessRecord, error) {
 	started := registry.ProcessStarted{Owner: l.Lease().Owner, StartedAtMs: startedAtMs}
 	return withFence(l, func(processID string, fence *registry.Fence) (registry.ProcessRecord, error) {
@@ -80,21 +79,21 @@ func (l *Lease) RecordFirstStarted(ctx context.Context, startedAtMs uint64) (reg
 	})
 }
 
-// SetProcessWait stores what the process waits for: registry.Processes.
+// SetProcessWait is [Client.SetProcessWait], fenced by the lease.
 func (l *Lease) SetProcessWait(ctx context.Context, wait registry.WaitState) (registry.ProcessRecord, error) {
 	return withFence(l, func(processID string, fence *registry.Fence) (registry.ProcessRecord, error) {
 		return l.registry.SetProcessWait(ctx, processID, wait, fence)
 	})
 }
 
-// ClearProcessWait removes the wait, if any: registry.Processes.
+// ClearProcessWait is [Client.ClearProcessWait], fenced by the lease.
 func (l *Lease) ClearProcessWait(ctx context.Context) (registry.ProcessRecord, error) {
 	return withFence(l, func(processID string, fence *registry.Fence) (registry.ProcessRecord, error) {
 		return l.registry.ClearProcessWait(ctx, processID, fence)
 	})
 }
 
-// SetExternalRef attaches a reference to the process: registry.Processes.
+// SetExternalRef is [Client.SetExternalRef], fenced by the lease.
 func (l *Lease) SetExternalRef(ctx context.Context, ref registry.ProcessExternalRef) (registry.ProcessRecord, error) {
 	return withFence(l, func(processID string, fence *registry.Fence) (registry.ProcessRecord, error) {
 		return l.registry.SetExternalRef(ctx, processID, ref, fence)

@@ -12,10 +12,10 @@ import (
 	"github.com/holdfast-registry/holdfast/transport/wire"
 )
 
-// The methods that do more than to make their call. All others are generated.
+// These methods need more than a plain call, so they are not in generated.go.
 
-// DurabilityTier asks a node once and keeps the answer. Until a node answers it
-// returns TierInline.
+// DurabilityTier returns the cluster's durability tier, which it fetches once and caches. Until a
+// node has responded it returns [registry.TierInline].
 func (c *Client) DurabilityTier() registry.DurabilityTier {
 	c.tierMu.Lock()
 	defer c.tierMu.Unlock()
@@ -29,14 +29,16 @@ func (c *Client) DurabilityTier() registry.DurabilityTier {
 	return c.tier
 }
 
-// CheckFence implements registry.Fences. It ignores the read level of the
-// context.
+// CheckFence reports whether a fencing token belongs to the current lease of a process, so that an
+// external resource can reject a superseded holder. The read is always linearizable, whatever the
+// read level of ctx. See [registry.Fences].
 func (c *Client) CheckFence(ctx context.Context, processID string, fencingToken uint64) (registry.FenceStatus, error) {
 	ctx = registry.WithReadLevel(ctx, registry.Linearizable)
 	return ask(ctx, c, "CheckFence", wire.CheckFenceRequest(processID, fencingToken), new(pb.CheckFenceResponse), wire.CheckFenceResult)
 }
 
-// Batch implements registry.Batches:
+// Batch applies several operations as one transaction: either all take effect, exactly once, or
+// none does. See [registry.Batches].
 //
 //	answers, err := c.Batch(ctx, []registry.Operation{
 //		operation.RegisterProcess{Registration: registration},
@@ -45,8 +47,6 @@ func (c *Client) CheckFence(ctx context.Context, processID string, fencingToken 
 //	})
 //	…
 //	lease := answers[2].Claim.Acquired
-//
-// Either all operations are carried out, once, or none.
 func (c *Client) Batch(ctx context.Context, operations []registry.Operation) ([]registry.OperationAnswer, error) {
 	request, err := wire.BatchRequest(operations)
 	if err != nil {
@@ -57,7 +57,8 @@ func (c *Client) Batch(ctx context.Context, operations []registry.Operation) ([]
 	return answers, err
 }
 
-// CreateToken implements registry.Tokens.
+// CreateToken creates a bearer token, and returns its secret and its metadata. See
+// [registry.Tokens].
 func (c *Client) CreateToken(ctx context.Context, request registry.TokenRequest) (string, registry.Token, error) {
 	answer := new(pb.CreateTokenResponse)
 	if err := c.call(ctx, "CreateToken", wire.CreateTokenRequest(request), answer); err != nil {
@@ -70,8 +71,8 @@ func (c *Client) CreateToken(ctx context.Context, request registry.TokenRequest)
 	return secret, token, nil
 }
 
-// SaveBackup implements registry.Admin. The called node answers, or another one
-// if it cannot start. A backup that was interrupted is not continued.
+// SaveBackup streams a backup to receive: see [registry.Admin]. The node that gets the call serves
+// it; the client fails over only if the backup cannot start. An interrupted backup is not resumed.
 func (c *Client) SaveBackup(ctx context.Context, receive func(registry.BackupPart) error) error {
 	ctx, cancel := context.WithCancel(wire.AppendBackupFormat(ctx, registry.OptionsFrom(ctx).BackupFormat))
 	defer cancel()
@@ -98,23 +99,23 @@ func (c *Client) SaveBackup(ctx context.Context, receive func(registry.BackupPar
 	return err
 }
 
-// AllProcesses yields all records that match the filter, by ascending id. The
-// zero filter selects running processes. It reads page after page, so the whole
-// is not one snapshot, but a record that matched the whole time comes exactly
-// once. It stops after the first error.
+// AllProcesses iterates over the records that match filter, in ascending order of ID, and stops
+// after the first error. The zero filter selects running processes. It paginates, so the result is
+// not a consistent snapshot, but a record that matches throughout is yielded exactly once.
 func (c *Client) AllProcesses(ctx context.Context, filter registry.ProcessListFilter) iter.Seq2[registry.ProcessRecord, error] {
 	return registry.Each(ctx, func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.ProcessRecord], error) {
 		return c.ListProcesses(ctx, filter, page)
 	})
 }
 
-// AllNonTerminal yields all running records, like AllProcesses.
+// AllNonTerminal iterates over all running processes, like [Client.AllProcesses].
 func (c *Client) AllNonTerminal(ctx context.Context) iter.Seq2[registry.ProcessRecord, error] {
 	return registry.Each(ctx, c.ListNonTerminal)
 }
 
-// AllEvents yields the stored events of a process with a sequence greater than
-// after, like AllProcesses. It does not wait for new ones. Errors: NotFound.
+// AllEvents iterates over the stored events of a process whose sequence is greater than after, like
+// [Client.AllProcesses]. It does not wait for new events; [Client.WatchEvents] does. It yields
+// [registry.ErrNotFound] if the process does not exist.
 func (c *Client) AllEvents(ctx context.Context, processID string, after uint64) iter.Seq2[registry.ProcessEvent, error] {
 	return registry.Each(ctx, func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.ProcessEvent], error) {
 		return c.EventsAfter(ctx, processID, after, page)

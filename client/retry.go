@@ -12,19 +12,18 @@ import (
 	"github.com/holdfast-registry/holdfast/transport/wire"
 )
 
-// retryState decides after each failure whether a call is sent again, and what
-// its final error is. A write with a session's stamp may be sent again whatever
-// happened: spec A9.
+// retryState decides after each failure whether a call is retried, and what its final error is. A
+// write with a request ID (a session stamp) is always safe to retry: spec A9.
 type retryState struct {
 	call    *wire.Call
 	request proto.Message
-	// pool gives the stamp. It is nil when the call needs none: it is no write,
-	// its caller stamped it, or the client uses no sessions.
+	// pool supplies the request ID. It is nil if the call needs none: it is a read, the caller
+	// supplied one, or sessions are disabled.
 	pool   *sessionPool
 	ticket *ticket
-	// stamped: the request carries a stamp, the caller's or the pool's.
+	// stamped is set if the request carries a request ID, from the caller or the pool.
 	stamped bool
-	// unknown: an earlier attempt may have taken effect without an answer.
+	// unknown is set if an earlier attempt got no response and may have taken effect.
 	unknown bool
 }
 
@@ -39,8 +38,8 @@ func (c *Client) newRetryState(call *wire.Call, request proto.Message) *retrySta
 	return o
 }
 
-// stampRequest stamps the request before the first attempt, and again when the
-// session has expired.
+// stampRequest assigns a request ID before the first attempt, and a new one if the session has
+// expired.
 func (o *retryState) stampRequest(ctx context.Context) error {
 	if o.pool == nil || o.ticket != nil {
 		return nil
@@ -72,9 +71,8 @@ func (o *retryState) done() {
 	}
 }
 
-// mayRetry tells whether another attempt is safe and may succeed. Reads get
-// NoLeader also when their connection failed after they were sent: see
-// wire.CallError.
+// mayRetry reports whether another attempt is safe and may succeed. A read also gets NoLeader if
+// its connection failed after it was sent: see wire.CallError.
 func (o *retryState) mayRetry(failed *registry.Error) bool {
 	safe := !o.call.Write || o.call.Repeatable || o.stamped
 	switch failed.Code {
@@ -102,9 +100,8 @@ func (o *retryState) mayRetry(failed *registry.Error) bool {
 	return safe
 }
 
-// finalError is the error that the caller gets. If an earlier attempt may have
-// taken effect, a refusal of the last one does not tell whether the write was
-// done.
+// finalError returns the error for the caller. If an earlier attempt may have taken effect, a
+// rejection of the last one does not prove that the write was not applied.
 func (o *retryState) finalError(failed *registry.Error) *registry.Error {
 	if !o.unknown || !o.call.Write || !failed.Definite() {
 		return failed
@@ -119,7 +116,7 @@ func (o *retryState) finalError(failed *registry.Error) *registry.Error {
 	return failed
 }
 
-// sleep returns false if the context or the client ends first.
+// sleep returns false if ctx is done or the client is closed first.
 func (c *Client) sleep(ctx context.Context, wait time.Duration) bool {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

@@ -7,17 +7,16 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// maxPositions is how many positions a client remembers. One is not enough: a leader that
-// lacks its write may count on to a later revision, under a word of its own.
+// maxPositions is how many log positions a client remembers. One is not enough: a leader that has
+// lost the client's write may reach a later revision under a history ID of its own.
 const maxPositions = 8
 
-// seen has the last positions of the cluster that the client knows. It sends them with its
-// calls. If the cluster lacks one of them, it has lost acknowledged writes, and gives this client
-// no work.
+// seen holds the latest positions that the client has observed, which it sends with every call. A
+// cluster that lacks one of them has lost acknowledged writes, and grants this client no leases.
 type seen struct {
 	registry.Seen
-	// lost is set while the cluster answers HistoryLost. The positions are kept until somebody
-	// has accepted the loss, however many leaders there are meanwhile.
+	// lost is set while the cluster responds with HistoryLost. The positions are then retained,
+	// across any number of leader changes, until an operator accepts the loss.
 	lost bool
 }
 
@@ -40,8 +39,8 @@ func (s *seen) learn(at registry.Position) {
 	s.Positions = append(s.Positions, at)
 }
 
-// askedForWork notes how a call for work ended, and what it was granted. A batch asks for
-// work if it has a claim.
+// askedForWork records the outcome of a call that can grant leases, and the highest fencing token
+// granted. A batch counts only if it contains a claim.
 func (c *Client) askedForWork(err error, answer any) {
 	var granted []*registry.ProcessLease
 	asked := true

@@ -9,17 +9,15 @@ import (
 	"github.com/holdfast-registry/holdfast/transport/pb"
 )
 
-// maxOutstanding bounds the unanswered writes of a session. It is below the
-// number of answers that the cluster keeps, because the cluster learns only
-// with the next write which answers it may drop.
+// maxOutstanding bounds the in-flight writes of a session. It is below the number of responses that
+// the cluster caches, because the cluster learns which it may drop only from the next write.
 const maxOutstanding = registry.MaxSessionAnswers * 3 / 4
 
-// closeTimeout bounds how long Close tries to close sessions. What is left
-// expires.
+// closeTimeout bounds how long Close tries to close sessions. The rest are left to expire.
 const closeTimeout = time.Second
 
-// sessionPool holds the sessions for the client's own stamps: one, unless very
-// many writes are outstanding.
+// sessionPool holds the client sessions from which request IDs are drawn: one, unless very many
+// writes are in flight.
 type sessionPool struct {
 	open func(context.Context) (string, error)
 
@@ -117,15 +115,15 @@ func (p *sessionPool) close(closeSession func(ctx context.Context, id string) er
 	closing.Wait()
 }
 
-// stamp returns the stamp with the present floor.
+// stamp returns the request ID with the session's current floor.
 func (t *ticket) stamp() *pb.SessionStamp {
 	t.pool.mu.Lock()
 	defer t.pool.mu.Unlock()
 	return &pb.SessionStamp{Id: t.session.id, Sequence: t.sequence, Floor: t.session.floor}
 }
 
-// done marks the write as finished. The floor rises to the lowest outstanding
-// write; the cluster drops the answers below it.
+// done marks the write as finished. The floor rises to the lowest outstanding write, and the
+// cluster drops the cached responses below it.
 func (t *ticket) done() {
 	t.pool.mu.Lock()
 	defer t.pool.mu.Unlock()
@@ -137,5 +135,5 @@ func (t *ticket) done() {
 	}
 }
 
-// stampable is a request with a field for a stamp.
+// stampable is a request that can carry a request ID.
 type stampable interface{ GetSession() *pb.SessionStamp }

@@ -13,37 +13,35 @@ import (
 )
 
 const (
-	// avoidSilentLeader is how long calls are not sent directly to a leader that
-	// did not answer. Going through another node costs one hop a call; a leader
-	// that cannot be reached costs an attempt timeout.
+	// avoidSilentLeader is how long calls bypass a leader that did not respond. Forwarding through
+	// another node costs one hop per call, whereas an unreachable leader costs an attempt timeout.
 	avoidSilentLeader = time.Minute
-	// minSilence is how long a node must have had to answer before the end of the
-	// caller's context counts against it.
+	// minSilence is how long a node must have had to respond before the caller's deadline counts
+	// against it.
 	minSilence = time.Second
 	// otherClusterPause is how long a node of another cluster is avoided.
 	otherClusterPause = time.Minute
-	// maxLearned bounds the connections to addresses that nodes told us.
+	// maxLearned bounds the number of connections to discovered addresses.
 	maxLearned = 16
 )
 
-// target is one address with its connection.
+// target is one endpoint: an address and its connection.
 type target struct {
 	addr string
 	conn *grpc.ClientConn
-	// given to Dial by the user. Other addresses come from answers, which name the
-	// leader.
+	// given is set for the addresses passed to Dial. The others were discovered from responses,
+	// which name the leader.
 	given bool
-	// avoidUntil is for a leader that did not answer, otherClusterUntil for a node
-	// of another cluster.
+	// avoidUntil is set for an unresponsive leader, and otherClusterUntil for a node of another
+	// cluster.
 	avoidUntil, otherClusterUntil time.Time
 }
 
-// targets chooses the node for each call.
+// targets selects the endpoint for each call.
 //
-// Calls go directly to the leader if there is a connection to it. Otherwise
-// they go to one of the given addresses, always the same until it fails. A call
-// never waits for a connection to an address that came from an answer: it may
-// not be reachable from here.
+// Calls go directly to the leader if it is connected. Otherwise they stick to one of the given
+// addresses until it fails. A call never waits for a connection to a discovered address, which may
+// be unreachable from this client.
 type targets struct {
 	connect func(addr string) (*grpc.ClientConn, error)
 
@@ -53,16 +51,16 @@ type targets struct {
 	given   []*target
 	current int // index in given
 	leader  *target
-	// former is the last leader that failed and whose address was not given. failures
-	// counts since a given address answered: when all of them failed, they may have
-	// been replaced, and the former leader is asked in turn with them.
+	// former is the last discovered leader that failed. failures counts the failures since a given
+	// address last responded. Once all have failed, they may have been replaced, so the former
+	// leader is tried in alternation with them.
 	former   *target
 	failures int
-	// term is the term of the answer that named the leader. An answer of an older
-	// term does not replace the leader.
+	// term is the Raft term of the response that named the leader. A response from an older term
+	// does not replace the leader.
 	term uint64
-	// cluster is the id of the client's cluster, once it is known. seen has the last positions
-	// of that cluster.
+	// cluster is the cluster ID, once it is known, and seen holds the positions observed in that
+	// cluster.
 	cluster string
 	seen    seen
 }
@@ -96,8 +94,7 @@ func (t *targets) add(addr string) (*target, error) {
 	return added, nil
 }
 
-// pick returns the node for the next attempt: the leader if that is asked for
-// and it is connected.
+// pick returns the endpoint for the next attempt: the leader, if it is wanted and connected.
 func (t *targets) pick(toLeader bool) *target {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -110,7 +107,7 @@ func (t *targets) pick(toLeader bool) *target {
 	return t.inTurn()
 }
 
-// inTurn is the node for calls that do not go to the leader. It needs the lock.
+// inTurn returns the endpoint for calls that do not go to the leader. The caller holds the lock.
 func (t *targets) inTurn() *target {
 	if more := t.failures - len(t.given); t.former != nil && more >= 0 && more%2 == 0 {
 		return t.former
@@ -118,8 +115,8 @@ func (t *targets) inTurn() *target {
 	return t.given[t.current]
 }
 
-// learnLeader connects to the leader that an answer named. The first answer
-// also sets the client's cluster, and each adds its position to seen.
+// learnLeader connects to the leader that a response names. The first response also pins the
+// cluster ID, and each adds its position to seen.
 func (t *targets) learnLeader(from *target, answer registry.AnswerInfo) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -152,9 +149,8 @@ func (t *targets) learnLeader(from *target, answer registry.AnswerInfo) {
 	next.conn.Connect()
 }
 
-// makeRoom closes the connection to an address that came from an answer, if
-// there are too many. It spares connections in use, and returns false if all
-// are.
+// makeRoom closes the connection to a discovered address if there are too many. It spares
+// connections in use, and returns false if all are.
 func (t *targets) makeRoom() bool {
 	if len(t.byAddr)-len(t.given) < maxLearned {
 		return true
@@ -169,9 +165,9 @@ func (t *targets) makeRoom() bool {
 	return false
 }
 
-// markFailed makes later calls go elsewhere: a leader is forgotten until an
-// answer names it again, and a given address is replaced by the next one.
-// silent means that the node took a call and did not answer.
+// markFailed fails over from an endpoint: a leader is forgotten until a response names it again,
+// and a given address is replaced by the next. silent means that the node accepted a call and did
+// not respond.
 func (t *targets) markFailed(bad *target, silent bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -193,8 +189,8 @@ func (t *targets) markFailed(bad *target, silent bool) {
 	}
 }
 
-// nextGiven goes to the next given address of the client's own cluster. It
-// returns false if there is none. It needs the lock.
+// nextGiven advances to the next given address that is not known to belong to another cluster, and
+// returns false if there is none. The caller holds the lock.
 func (t *targets) nextGiven() bool {
 	for range t.given {
 		t.current = (t.current + 1) % len(t.given)
@@ -205,8 +201,7 @@ func (t *targets) nextGiven() bool {
 	return false
 }
 
-// avoidOtherCluster avoids an address for a while. It returns true if another
-// one is left.
+// avoidOtherCluster temporarily avoids an address, and reports whether another is available.
 func (t *targets) avoidOtherCluster(other *target) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -223,8 +218,8 @@ func (t *targets) avoidOtherCluster(other *target) bool {
 	return t.nextGiven()
 }
 
-// GetRequestMetadata implements credentials.PerRPCCredentials: each call and stream names the
-// client's cluster, and the positions that the client has seen.
+// GetRequestMetadata implements credentials.PerRPCCredentials. It attaches the cluster ID and the
+// observed positions to every call and stream.
 func (t *targets) GetRequestMetadata(context.Context, ...string) (map[string]string, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -7,54 +7,53 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// pagesAhead is how many pages a node may send before the first is read: one to
-// read, and one on its way.
+// pagesAhead is the flow-control window: one page being read, and one in flight.
 const pagesAhead = 2
 
-// EventWatch follows the events of one process. It holds at most two pages of
-// them (registry.WatchPageBytes each, or one larger event); the cluster sends
-// more only when they are read. Its methods are for one goroutine at a time,
-// except Close.
+// EventWatch is a stream of the events of one process: see [Client.WatchEvents]. It buffers at most
+// two pages, each of [registry.WatchPageBytes] or one larger event, and the cluster sends more only
+// as they are read. Only Close is safe to call concurrently with other methods.
 type EventWatch struct {
 	stream *watchStream
-	// maxPages bounds the pages held here.
+	// maxPages bounds the buffered pages.
 	maxPages int
 	// ready wakes Next.
 	ready chan struct{}
 
-	// The lock of the stream guards the rest. The cursor of watch is behind the
-	// last event that arrived, readCursor behind the last one that Next returned.
+	// The stream's lock guards the fields below. The cursor in watch is after the last event
+	// received, and readCursor after the last one that Next returned.
 	watch      registry.EventWatch
 	readCursor registry.EventCursor
 	pages      [][]registry.ProcessEvent
-	// err is why the watch has ended. Next returns the pages first.
+	// err is why the watch stopped. Next returns the buffered pages first.
 	err error
-	// id is the watch's number on the present stream; 0 means that the node does
-	// not know it.
+	// id identifies the watch on the current stream, or is 0 if the node does not know the watch.
 	id uint64
-	// creditDue is how many more pages the node may send and was not told of yet.
+	// creditDue is the flow-control credit, in pages, that has not been sent to the node yet.
 	creditDue uint32
-	// tries counts how often in a row the node refused the watch.
+	// tries counts the consecutive rejections of the watch.
 	tries int
 }
 
-// WatchEvents follows the events of a process in order, each once: first those
-// that are stored behind the cursor, then new ones. It sends nothing yet, so an
-// unknown process shows in the first Next.
+// WatchEvents streams the events of a process in order, each exactly once: first the stored events
+// after the cursor, then new ones. It does not block, so an unknown process is reported by the
+// first [EventWatch.Next].
 //
-// Any node serves it. If that node goes down or loses the leader, the watch
-// goes on at another one from its cursor. All watches of a client share one
-// stream, which may have 20,000 of them. Spec 8.1.
+// Any node can serve the watch. If that node fails or loses contact with the leader, the watch
+// resumes from its cursor on another. All watches of a client share one stream, which carries up to
+// 20,000 of them. Spec 8.1.
 func (c *Client) WatchEvents(watch registry.EventWatch) *EventWatch {
 	return c.watches.add(watch, pagesAhead)
 }
 
-// Next waits for the next event. After an error it returns the same error
-// again. Errors: NotFound, LifeEnded (the process was pruned, or went on and
-// all events of its earlier life were read; the next life needs another watch), InvalidArgument, TooLarge,
-// Overloaded (the stream has as many watches as it may), NoLeader (the watch or
-// its client was closed), Unsupported. If the context ends first, its error is
-// returned, and the watch continues.
+// Next blocks until the next event. If ctx is done first, Next returns its error and the watch
+// stays usable. Any other error is final, and later calls return it again:
+//   - [registry.ErrLifeEnded]: the process was pruned, or it has a new generation and all events of
+//     the watched one were read. The new generation needs a new watch.
+//   - [registry.ErrOverloaded]: the stream has reached its limit of watches.
+//   - [registry.ErrNoLeader]: the watch or its client was closed.
+//   - [registry.ErrNotFound], [registry.ErrInvalidArgument], [registry.ErrTooLarge],
+//     [registry.ErrUnsupported].
 func (w *EventWatch) Next(ctx context.Context) (registry.ProcessEvent, error) {
 	for {
 		event, ok, err := w.stream.next(w)
@@ -69,8 +68,8 @@ func (w *EventWatch) Next(ctx context.Context) (registry.ProcessEvent, error) {
 	}
 }
 
-// All yields events as Next does until the first error, which it yields too. It
-// closes the watch at the end.
+// All iterates over [EventWatch.Next], up to and including the first error. It closes the watch
+// when the iteration stops.
 func (w *EventWatch) All(ctx context.Context) iter.Seq2[registry.ProcessEvent, error] {
 	return func(yield func(registry.ProcessEvent, error) bool) {
 		defer w.Close()
@@ -87,22 +86,22 @@ func each[T any](ctx context.Context, next func(context.Context) (T, error), yie
 	}
 }
 
-// Cursor is the place behind the last event that Next returned. Another watch
-// can start there, also on another client.
+// Cursor returns the position after the last event that Next returned. Another watch can resume
+// from it, on any client.
 func (w *EventWatch) Cursor() registry.EventCursor {
 	w.stream.mu.Lock()
 	defer w.stream.mu.Unlock()
 	return w.readCursor
 }
 
-// Close ends the watch. Later calls do nothing.
+// Close stops the watch. It is idempotent.
 func (w *EventWatch) Close() { w.stream.remove(w, errWatchClosed) }
 
 var errWatchClosed = registry.Errorf(registry.CodeNoLeader, registry.Fields{}, "the watch was closed")
 
-// AwaitTerminal waits until a process has ended, and returns its output. Only
-// the context limits how long. Errors: NotFound (the process is unknown, or was
-// pruned meanwhile), and those of EventWatch.Next. Spec 8.3.
+// AwaitTerminal blocks until a process has finished, and returns its output. Only ctx limits the
+// wait. It returns [registry.ErrNotFound] if the process does not exist or is pruned meanwhile;
+// other errors are as for [EventWatch.Next]. Spec 8.3.
 func (c *Client) AwaitTerminal(ctx context.Context, processID string) (registry.ProcessAwaitOutput, error) {
 	event, err := c.await(ctx, registry.EventWatch{ProcessID: processID, EndOnly: true})
 	if err != nil {
@@ -111,9 +110,9 @@ func (c *Client) AwaitTerminal(ctx context.Context, processID string) (registry.
 	return event.Semantics.Terminal.AwaitOutput, nil
 }
 
-// AwaitEvent waits for the first event of a type with a sequence greater than
-// after; it may be stored already. It continues waiting when the process ends.
-// Otherwise it is like AwaitTerminal.
+// AwaitEvent returns the first event of a type whose sequence is greater than after, and blocks
+// until there is one. It keeps waiting even after the process has finished. Otherwise it behaves
+// like [Client.AwaitTerminal].
 func (c *Client) AwaitEvent(ctx context.Context, processID, eventType string, after uint64) (registry.ProcessEvent, error) {
 	if eventType == "" {
 		return registry.ProcessEvent{}, invalid("event_type", "the type of the event to wait for is missing")

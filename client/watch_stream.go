@@ -26,8 +26,8 @@ const (
 	// stableStream: a stream that lasted this long does not count as a failure
 	// when it ends. The next one is opened without backoff.
 	stableStream = 5 * time.Second
-	// slowReaderField is the field of the Overloaded with which a node ends the
-	// stream of a client that does not read. Another node would do the same.
+	// slowReaderField identifies the Overloaded error with which a node closes the stream of a slow
+	// reader. Failing over would not help.
 	slowReaderField = "stream"
 	// maxWatchesPerRequest keeps a request with the longest ids below the size
 	// limit.
@@ -47,7 +47,7 @@ type watchStream struct {
 	mu      sync.Mutex
 	running bool
 	watches map[*EventWatch]struct{}
-	// byID has the watches that the node of the present stream knows.
+	// byID holds the watches that the node of the current stream knows.
 	byID   map[uint64]*EventWatch
 	lastID uint64
 	// What the node is to be told next. A watch in toAdd may have been closed
@@ -92,7 +92,7 @@ func (s *watchStream) add(watch registry.EventWatch, most int) *EventWatch {
 		w.err = errClientClosed
 		return w
 	}
-	// All watches share the stream, and a text that cannot be sent would end it.
+	// All watches share the stream, so an unencodable string in one would break it for all.
 	if w.err = rules.ValidateEventWatch(watch); w.err != nil {
 		return w
 	}
@@ -342,8 +342,7 @@ func (s *watchStream) receive(response *pb.WatchEventsResponse) error {
 	return nil
 }
 
-// receiveOne handles what the node answers about one watch. The caller holds
-// the lock.
+// receiveOne handles the node's response for one watch. The caller holds the lock.
 func (s *watchStream) receiveOne(answer *pb.WatchedEvents, events []registry.ProcessEvent) error {
 	w := s.byID[answer.GetId()]
 	if w == nil {
@@ -372,9 +371,8 @@ func (s *watchStream) receiveOne(answer *pb.WatchedEvents, events []registry.Pro
 	return nil
 }
 
-// checkPage checks that a page continues what has arrived, and returns the
-// cursor behind it. If it does not, the whole page is dropped and the stream
-// opened again from the old cursor.
+// checkPage verifies that a page continues the events received so far, and returns the cursor after
+// it. Otherwise the whole page is dropped, and the stream is reopened from the old cursor.
 func (w *EventWatch) checkPage(life uint64, events []registry.ProcessEvent) (after registry.EventCursor, err error) {
 	after = w.watch.After
 	if life != after.Life {
@@ -396,13 +394,13 @@ func (w *EventWatch) checkPage(life uint64, events []registry.ProcessEvent) (aft
 	return after, nil
 }
 
-// protocolError ends a stream whose node does not keep to the protocol.
+// protocolError closes a stream whose node violates the protocol.
 func protocolError(format string, args ...any) error {
 	return registry.Errorf(registry.CodeInternal, registry.Fields{}, format, args...)
 }
 
-// endedByNode ends a watch that the node refused, or asks for it again after a
-// while if the error may pass. The caller holds the lock.
+// endedByNode stops a watch that the node rejected, or resubscribes after a backoff if the error is
+// transient. The caller holds the lock.
 func (s *watchStream) endedByNode(w *EventWatch, why *registry.Error) {
 	tooManyWatches := why.Code == registry.CodeOverloaded && why.Fields.Field == "watches"
 	if !retry.Transient(why) || tooManyWatches {

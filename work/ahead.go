@@ -12,16 +12,15 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// A cluster of an older version or format keeps no schedules, nor do registries that users have
-// made. There the workers submit each job ahead of its time, under the id that the cluster would
-// give it.
+// Clusters on an older version or format do not store schedules, and neither do custom registries.
+// As a fallback, workers submit each job in advance, under the ID that the cluster would give it.
 
-// submitAhead submits the jobs whose times come before the next call, and the one after them.
+// submitAhead submits every run that is due before the next call, plus one more.
 func (w *Worker) submitAhead(ctx context.Context, schedules []*schedule) (failed error) {
 	isNew := func(j *scheduledJob) bool { return j.last.IsZero() }
 	if slices.ContainsFunc(schedules, func(s *schedule) bool { return slices.ContainsFunc(s.jobs, isNew) }) {
-		// The clock of a quiet cluster stands still. Any write moves it, such as the
-		// release of a lease that nobody holds.
+		// An idle cluster's clock does not advance. Any write updates it, even the release of a
+		// lease that does not exist.
 		err := w.registry.CompleteProcessLease(ctx, registry.ProcessLeaseCompletion{ProcessID: "none", LeaseToken: "none"})
 		if err != nil {
 			w.logger.Warn("the time of schedules could not be set", "error", err)
@@ -33,7 +32,7 @@ func (w *Worker) submitAhead(ctx context.Context, schedules []*schedule) (failed
 		w.logger.Warn("the time of schedules could not be read", "error", err)
 		return err
 	}
-	// The next call comes after one and a half intervals at most.
+	// The next call is at most one and a half intervals away.
 	horizon := now.Add(2 * w.declareInterval())
 	for _, s := range schedules {
 		for _, job := range s.jobs {
@@ -46,10 +45,10 @@ func (w *Worker) submitAhead(ctx context.Context, schedules []*schedule) (failed
 	return failed
 }
 
-// submit submits the jobs of one call of AddSchedule.
+// submit submits the runs of one [AddSchedule] call, up to the first one after horizon.
 func (s *schedule) submit(ctx context.Context, r Registry, job *scheduledJob, now, horizon time.Time) (err error) {
 	if job.last.Before(now) {
-		// The last job may be older than the times that are made up.
+		// The last submitted run may be older than the backfill window.
 		latest := job.times.Latest(now, max(s.missed, registry.DefaultMissed)+1)
 		if job.last.IsZero() {
 			if job.last, err = s.lastSubmitted(ctx, r, now, append([]time.Time{job.times.Next(now)}, latest[:min(len(latest), registry.DefaultMissed+1)]...)); err != nil {
@@ -75,15 +74,15 @@ func (s *schedule) submit(ctx context.Context, r Registry, job *scheduledJob, no
 	return nil
 }
 
-// submitJob submits the job of a time, unless there is one.
+// submitJob submits the job for the run at next, unless it exists.
 func (s *schedule) submitJob(ctx context.Context, r Registry, registration registry.ProcessRegistration, now, next time.Time) (err error) {
 	registration.NotBefore = registry.Moment{AtMs: uint64(next.UnixMilli())}
 	if total := registration.Policy.TotalMs; total > noTimeLeft {
-		// The limit counts from now on, and the job waits for its time first.
+		// The timeout counts from submission, so extend it by the wait for the scheduled time.
 		registration.Policy.TotalMs = limit(time.Duration(total)*time.Millisecond + max(0, next.Sub(now)))
 	}
 	for _, registration.ID = range s.jobIDs(next) {
-		// After a change of the input, the job of another worker may have the old one.
+		// If the input has changed, another worker may have submitted the job with the old one.
 		if _, err = register(ctx, r, registration); !errors.Is(err, registry.ErrAlreadyExists) {
 			return err
 		}
@@ -94,8 +93,8 @@ func (s *schedule) submitJob(ctx context.Context, r Registry, registration regis
 	return err
 }
 
-// lastSubmitted returns the first of the times that has a job, or now if there is none.
-// Workers submit in the order of the times, so nothing before it was missed.
+// lastSubmitted returns the newest run that has a job, or now if none has. Workers submit runs in
+// order, so no earlier run was missed.
 func (s *schedule) lastSubmitted(ctx context.Context, r Registry, now time.Time, newestFirst []time.Time) (time.Time, error) {
 	for _, t := range newestFirst {
 		for _, id := range s.jobIDs(t) {
@@ -109,14 +108,14 @@ func (s *schedule) lastSubmitted(ctx context.Context, r Registry, now time.Time,
 	return now, nil
 }
 
-// jobIDs returns the ids that the job of a time can have: the second one if a schedule of
-// another kind has the same name, and was first.
+// jobIDs returns the possible IDs of the job for the run at t. The second is used if a schedule
+// with the same name and another kind has taken the first.
 func (s *schedule) jobIDs(t time.Time) [2]string {
 	id := cron.JobID(s.key.Name, t)
 	return [2]string{id, id + "-" + s.key.Kind}
 }
 
-// hasJob reports whether a job of this kind has the id.
+// hasJob reports whether a job with this ID exists and has the schedule's kind.
 func (s *schedule) hasJob(ctx context.Context, r Registry, id string) (bool, error) {
 	record, err := r.GetProcess(ctx, id)
 	if errors.Is(err, registry.ErrNotFound) {
@@ -125,8 +124,8 @@ func (s *schedule) hasJob(ctx context.Context, r Registry, id string) (bool, err
 	return err == nil && record.Identity.Kind == s.key.Kind, err
 }
 
-// notBeforeRetention returns the last time that has a job, or a later one: the time from which
-// on ended jobs are kept. A job that is missing before that may have been done and deleted.
+// notBeforeRetention returns last or the start of the retention window, whichever is later. A job
+// that is missing from before that window may have finished and been deleted.
 func (s *schedule) notBeforeRetention(ctx context.Context, r Registry, now, last time.Time) (time.Time, error) {
 	pruning, ok := r.(registry.Pruning)
 	if !ok || !last.Before(now) {
@@ -148,7 +147,7 @@ func (s *schedule) notBeforeRetention(ctx context.Context, r Registry, now, last
 	return last, nil
 }
 
-// clusterClock reads the clock that registry.Moment counts on.
+// clusterClock reads the cluster's clock, to which a [registry.Moment] refers.
 func clusterClock(ctx context.Context, r Registry) (time.Time, error) {
 	var info registry.AnswerInfo
 	_, err := r.ListNonTerminal(registry.WithAnswerInfo(ctx, &info), registry.PageRequest{Size: 1}) // any small answer has it

@@ -15,13 +15,12 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// present refuses a call without a context or without the registry or run that it is
-// about.
+// present rejects a nil context or a nil required argument.
 func present(ctx context.Context, field string, value any) error {
 	return cmp.Or(rules.ValidateContext(ctx), rules.ValidatePresent(field, value))
 }
 
-// checkKind refuses a kind that no worker could ask for.
+// checkKind rejects a kind that no worker could claim.
 func checkKind(kind string) error {
 	if kind == "" {
 		return invalid("kind", "kind is empty: it says which handler does the job")
@@ -29,8 +28,8 @@ func checkKind(kind string) error {
 	return rules.ValidateUTF8("kind", kind)
 }
 
-// encode returns the JSON form of an argument. It refuses text that is not UTF-8:
-// encoding/json writes U+FFFD for that, so two values could become the same.
+// encode marshals an argument as JSON. It rejects invalid UTF-8, which encoding/json would replace
+// with U+FFFD, so that two different values could become equal.
 func encode(field string, value any) (registry.JSON, error) {
 	text, err := journal.Marshal(value)
 	if err != nil {
@@ -48,8 +47,8 @@ func encode(field string, value any) (registry.JSON, error) {
 	return text, nil
 }
 
-// badText returns the place of a text in a value that is not UTF-8, "" for none. It does not
-// look into types that make their own JSON or text.
+// badText returns the path of a string in v that is not valid UTF-8, or "" if there is none. It
+// does not inspect types with their own JSON or text marshaler.
 func badText(v reflect.Value, at string) (found string) {
 	if !v.IsValid() || v.Type().Implements(reflect.TypeFor[json.Marshaler]()) || v.Type().Implements(reflect.TypeFor[encoding.TextMarshaler]()) {
 		return ""

@@ -16,7 +16,8 @@ import (
 // ErrNoAnswer matches the error of a [Question] or [Ask] whose deadline has passed.
 var ErrNoAnswer = errors.New("nobody has answered the question in time")
 
-// ErrQuestionClosed is returned by [Answer] for a number that no open question has.
+// ErrQuestionClosed is returned by [Answer] when no open question has the number: it was already
+// answered, has expired, or was never asked.
 var ErrQuestionClosed = errors.New("the question is closed: it was answered, its time is over, or it was never asked")
 
 // Question asks a person or another system for an answer, within a time. It calls send with the number
@@ -190,9 +191,12 @@ func (c *call) awaitClosing(ctx context.Context, r round) error {
 	return c.ours(err)
 }
 
-// Answer answers a question of a job: see [Question]. If it returns nil, the job gets this answer.
-// After an OutcomeUnknown the answer may count already, and a second call then returns
-// [ErrQuestionClosed]. Errors: [ErrQuestionClosed], NotFound, Terminal (the job has finished).
+// Answer replies to the [Question] with the given number. If it returns nil, the job receives this
+// value. After an OutcomeUnknown error the answer may have been stored, in which case a second call
+// returns [ErrQuestionClosed].
+//
+// Errors: [ErrQuestionClosed], [registry.ErrNotFound], and [registry.ErrTerminal] if the job has
+// finished.
 func Answer(ctx context.Context, r registry.Registry, id string, number uint64, value any) error {
 	text, err := encode("value", value)
 	if err = cmp.Or(present(ctx, "registry", r), err); err != nil {

@@ -13,7 +13,8 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// call is one call of a step, wait or version marker. It holds the journal's lock from enter to leave.
+// call is one call of a step, wait or version marker. It holds the journal's lock from enter to
+// leave.
 type call struct {
 	*pass
 	// step is the function that made the call, and scope is where its name is resolved.
@@ -131,7 +132,7 @@ func (c *call) load(ctx context.Context) error {
 	return nil
 }
 
-// read brings the journal up to date. A named call does so even if ctx has ended, because it still
+// read brings the journal up to date. A named call does so even if ctx is done, because it still
 // returns recorded outcomes.
 func (c *call) read(ctx context.Context, number uint64) error {
 	j := &c.run.journal
@@ -192,7 +193,7 @@ func (c *call) stopError() error {
 	return nil
 }
 
-// errCut reports that the caller's context has ended a named call.
+// errCut reports that the caller's context has interrupted a named call.
 var errCut = errors.New("the caller's context has ended")
 
 // prepare is called before a step's function runs, or before a wait starts or blocks. step is the
@@ -268,8 +269,8 @@ func (c *call) write(ctx context.Context, entry *journal.Entry) error {
 	return c.ours(err)
 }
 
-// interrupt returns the error of a call that its context has ended. It is recorded only if the
-// function that made the call carries on, so that a handler which returns it can be retried.
+// interrupt returns the error of a call whose context is done. It is recorded only if the function
+// that made the call carries on, so that a handler which returns it can be retried.
 func (c *call) interrupt(ctx context.Context, entry *journal.Entry, started bool) error {
 	entry.Kind, entry.Deadline = journal.KindInterrupted, errors.Is(ctx.Err(), context.DeadlineExceeded)
 	entry.Error = &journal.Error{Code: FailureInterrupted, Message: truncate(context.Cause(ctx).Error())}

@@ -9,21 +9,21 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// Submission is a job for SubmitAll. Its fields are the arguments of Submit.
+// Submission is one job for [SubmitAll]. Its fields are the arguments of [Submit].
 type Submission struct {
 	Kind    string
 	Input   any
 	Options []Option
 }
 
-// submitting is how many jobs SubmitAll submits at a time. The cluster writes such
-// calls together.
+// submitting is how many submissions SubmitAll keeps in flight. The cluster commits concurrent
+// writes together.
 const submitting = 32
 
-// SubmitAll submits many jobs, and returns them in the same order. After an error
-// it begins with no other job. Those that were not submitted have no ID in the
-// result. Give each an id, and submit them all again: see ID. Errors: as for
-// Submit.
+// SubmitAll submits jobs concurrently and returns them in the same order. It is not atomic: after
+// an error it starts no further submission, and jobs that were not submitted have an empty ID in
+// the result. If every job has an [ID], it is safe to call SubmitAll again with the whole list.
+// Errors are as for [Submit].
 func SubmitAll(ctx context.Context, r registry.Registry, submissions []Submission) ([]Job, error) {
 	if err := present(ctx, "registry", r); err != nil {
 		return nil, err
@@ -58,7 +58,7 @@ func SubmitAll(ctx context.Context, r registry.Registry, submissions []Submissio
 	}
 	close(next)
 	working.Wait()
-	// The others come in any order. AwaitChildren counts on this one to be the youngest.
+	// The others are created in any order. AwaitChildren relies on this job being the newest.
 	if last >= 0 && !failed.Load() {
 		submit(last)
 	}
@@ -68,14 +68,14 @@ func SubmitAll(ctx context.Context, r registry.Registry, submissions []Submissio
 	return jobs, errors.Join(errs...)
 }
 
-// AwaitChildren is AwaitChild for many jobs, and returns their results in the order
-// of the ids. It waits until all have ended. If some ended without a result, the
-// error has the *Failure of each, and the other results are there.
+// AwaitChildren is the fan-in of [AwaitChild]: it waits until all the jobs have finished, and
+// returns their results in the order of ids. If some did not succeed, the error joins the
+// [*Failure] of each, and the results of the others are still returned.
 //
-// The handler starts again a few times at most, however many there are, because it
-// waits for the last one first. Submit them in a [Do], with SubmitAll and
-// CausedBy. Errors:
-// ErrWaiting, *Failure, NotFound.
+// It waits for the last job first, so the handler is replayed only a few times, however many
+// children there are. Submit them inside a [Do], with [SubmitAll] and [CausedBy].
+//
+// Errors: [ErrWaiting], [*Failure], [registry.ErrNotFound].
 func AwaitChildren[T any](ctx context.Context, run *Run, ids ...string) ([]T, error) {
 	results := make([]T, len(ids))
 	var failures []error

@@ -1,5 +1,8 @@
-// Package work is for programs that have work done on a cluster. A job is your
-// function and your types:
+// Package work submits and runs durable background jobs on a Holdfast cluster, with retries, cron
+// schedules and checkpointed steps.
+//
+// Register a handler for each kind of job with [Handle], start the [Worker], and enqueue jobs with
+// [Submit]. Inputs and results are your own types, stored as JSON:
 //
 //	w := work.NewWorker(c)
 //	work.Handle(w, "email", func(ctx context.Context, run *work.Run, in Email) (Receipt, error) {
@@ -10,21 +13,45 @@
 //	…
 //	receipt, err := work.Await[Receipt](ctx, c, job.ID)
 //
-// A job is a process of the registry, and the cluster keeps all that matters of
-// it: a worker that dies loses nothing. So what is done by hand with package
-// client or the holdfast program works on jobs too.
+// The cluster stores all of a job's state, so a worker can crash without losing a job. Every job is
+// a process in the registry, so package [client] and the holdfast CLI work on jobs too.
 //
-// # What happens once
+// # At-least-once execution
 //
-// A job finishes once, with one result. Its handler may run several times: after an error, after a
-// wait, and when its worker died or lost its lease. What must not be repeated goes into a durable
-// step, with [Do]: a replay gets the recorded outcome. [Timer], [OnSignal] and [Question] suspend
-// the job without holding a worker, and [Version] lets code change while jobs are in flight. A job
-// that is submitted with [Once] is started at most once, and may then finish without a result.
+// A job finishes exactly once, with one result, but its handler may run several times: after an
+// error, after a suspension, and when its worker crashes or loses its lease. Handlers must
+// therefore be idempotent. A job submitted with [Once] is started at most once instead, and may
+// finish without a result. [ID] makes the submission itself idempotent.
 //
-// # Stopping
+// # Retries and timeouts
 //
-// A handler must stop when its context ends. Nothing can stop it from outside,
-// but from then on its writes are refused. To let a program end cleanly, end
-// the context of Worker.Run and wait until it returns.
+// A handler that returns an error or panics is retried with exponential backoff: see [Attempts] and
+// [Backoff]. It can return [Fail] to fail the job permanently, [Retry] to choose the delay, or
+// [Snooze] to postpone the job without using up an attempt. [AttemptTimeout] limits one attempt,
+// and [Timeout] the whole job. [Await] reports a job that did not succeed as a [*Failure].
+//
+// # Durable execution
+//
+// [Do] runs a function as a step and checkpoints its outcome in the job's journal. When the handler
+// is replayed, the step returns the recorded outcome instead of running again. [Timer], [OnSignal]
+// and [Question] suspend the job without holding a worker. [SubmitAll] and [AwaitChildren] fan out
+// to child jobs, and [Version] lets code change while jobs are in flight.
+//
+// # Scheduling and limits
+//
+// [Schedule] creates jobs from a cron expression. [After] and [NotBefore] delay a single job,
+// [Priority] moves it ahead in the queue, and [LimitKeys] subjects it to cluster-wide concurrency
+// and rate limits.
+//
+// # Cancellation and graceful shutdown
+//
+// A handler must return when its context is canceled. Nothing can stop it from outside, but once it
+// has lost its lease, its writes to the job are rejected. [Cancel] cancels one job. To shut a
+// worker down gracefully, cancel the context of [Worker.Run] and wait for it to return.
+//
+// # Observability and testing
+//
+// [Status], [List] and [Watch] read jobs, including what a handler reports with [Run.Progress].
+// [WithMiddleware], [WithObserver] and [WithLogger] are the hooks for tracing, metrics and logs.
+// Package [github.com/holdfast-registry/holdfast/work/worktest] tests handlers without a cluster.
 package work

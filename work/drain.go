@@ -10,21 +10,21 @@ import (
 	"time"
 )
 
-// ErrStillRunning is returned by Worker.Run when handlers did not return after
-// their contexts were cancelled. Their leases expire.
+// ErrStillRunning is returned by [Worker.Run] when handlers have not returned after their contexts
+// were canceled. Their leases are left to expire.
 var ErrStillRunning = errors.New("handlers have not returned")
 
-// Drained lists the work that a drain could not finish. Each list is ascending.
+// Drained lists the IDs of the jobs that a graceful shutdown interrupted. Each list is sorted.
 type Drained struct {
-	// Released is rerunnable work that was given back.
+	// Released lists the rerunnable jobs that were released for another worker to run.
 	Released []string
-	// Abandoned is owner_bound work that was started.
+	// Abandoned lists the at-most-once jobs (see [Once]) that had started, and were abandoned.
 	Abandoned []string
-	// Running is work whose handler has not returned.
+	// Running lists the jobs whose handlers had not returned.
 	Running []string
 }
 
-// Drained returns the outcome of the last Run's drain.
+// Drained reports the jobs that were interrupted when the latest [Worker.Run] shut down.
 func (w *Worker) Drained() Drained {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -51,9 +51,8 @@ func (w *Worker) recordDrained(run *Run, outcome Outcome) {
 	}
 }
 
-// drain waits for the handlers to finish, then cancels their contexts and waits
-// again. If some still run, it closes their leases and ends what is still being
-// written with cancelWrites. Spec 7.4.
+// drain waits for the handlers to finish, then cancels their contexts and waits again. If some
+// still run, it closes their leases and aborts in-flight writes with cancelWrites. Spec 7.4.
 func (w *Worker) drain(cancelWrites context.CancelFunc, working *sync.WaitGroup) error {
 	done := make(chan struct{})
 	go func() {

@@ -15,30 +15,32 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// Job is a job as it was when it was read.
+// Job is a snapshot of a job at the time it was read.
 type Job struct {
 	ID, Kind string
-	// State is running until the job has ended, also while it waits for a worker.
+	// State is [registry.StateRunning] until the job has finished, even while it waits for a
+	// worker.
 	State registry.ProcessState
-	// Code is the code of the failure with which the job ended: see Failure. While the job
-	// runs, it is that of the last failed attempt, or of a step that is being retried. Lists filter by it.
+	// Code is the failure code with which the job finished: see [Failure]. While the job runs, it
+	// is the code of the last failed attempt, or of a step that is being retried. [List] can filter
+	// by it.
 	Code string
-	// Input is the input that Submit was given, and Labels has the labels of Label.
+	// Input is the JSON input given to [Submit], and Labels holds the labels set with [Label].
 	Input  registry.JSON
 	Labels map[string]string
-	// The times are on the cluster's clock. StartedAt is when a worker first got the job. It
-	// and EndedAt are zero before that has happened.
+	// SubmittedAt, StartedAt and EndedAt are on the cluster's clock. StartedAt is when a worker
+	// first started the job, and EndedAt when the job finished; each is zero until then.
 	SubmittedAt, StartedAt, EndedAt time.Time
-	// Runs has the attempts and failures of the job, and the reason why it waits.
+	// Runs holds the job's attempts and failures, and the reason why it is waiting.
 	Runs registry.ProcessRuns
-	// LimitKeys are the keys of the option. HeldBackBy are the full or paused keys that the job
-	// waits for; Submit does not tell them.
+	// LimitKeys are the keys set with [LimitKeys]. HeldBackBy lists those that throttle the job
+	// because they are at their limit or paused; [Submit] does not report them.
 	LimitKeys, HeldBackBy []string
-	// PastLives are the last ends after which somebody let the job go on. The times and Runs are
-	// of the present life.
+	// PastLives describes the most recent earlier generations, after each of which the finished job
+	// was continued or restarted. The times and Runs above belong to the current generation.
 	PastLives []registry.PastLife
-	// Progress is the last value of Run.Progress, nil if there is none. Only Status
-	// and Watch read it.
+	// Progress is the latest value passed to [Run.Progress], or nil. Only [Status] and [Watch] set
+	// it.
 	Progress registry.JSON
 }
 
@@ -64,7 +66,7 @@ func jobOf(record registry.ProcessRecord) Job {
 	return job
 }
 
-// timeOf returns a time of the cluster's clock, and zero for none.
+// timeOf converts milliseconds on the cluster's clock to a time, and 0 to the zero time.
 func timeOf(ms uint64) time.Time {
 	if ms == 0 {
 		return time.Time{}
@@ -72,24 +74,24 @@ func timeOf(ms uint64) time.Time {
 	return time.UnixMilli(int64(ms)).UTC()
 }
 
-// The events of a job. Signals and progress have one type for all names, so that
-// nothing has to be declared before it is used.
+// The event types in a job's event log. All signals share one type, as does all progress, so that
+// no name has to be declared before it is used.
 const (
-	// EventStep is an entry of the job's journal, such as the result of a step. EventProgress is a
-	// value of [Run.Progress], and EventSignal a signal.
+	// EventStep is an entry in the job's journal, such as the result of a step.
 	EventStep     = rules.EventStep
 	EventProgress = rules.EventProgress
 	EventSignal   = rules.EventSignal
 )
 
-// eventTypes are declared for each job. A new version may add some, and changes none.
+// eventTypes are declared for every job. A new version may add types, but must not change any.
 var eventTypes = []registry.ProcessEventType{
 	{Name: EventStep, PayloadSchema: registry.JSON(`{}`)},
 	{Name: EventProgress, PayloadSchema: registry.JSON(`{}`)},
 	{Name: EventSignal, PayloadSchema: registry.JSON(`{}`)},
 }
 
-// Status reads a job, with its progress. Errors: NotFound.
+// Status returns the current state of a job, including its progress. It returns
+// [registry.ErrNotFound] if the job does not exist.
 func Status(ctx context.Context, r registry.Registry, id string) (Job, error) {
 	if err := present(ctx, "registry", r); err != nil {
 		return Job{}, err
@@ -103,7 +105,8 @@ func Status(ctx context.Context, r registry.Registry, id string) (Job, error) {
 	return job, err
 }
 
-// List reads the jobs that match a filter, without their progress.
+// List iterates over the jobs that match filter, without their progress. It handles pagination, and
+// stops after the first error. The zero filter selects the jobs that have not finished.
 func List(ctx context.Context, r registry.Registry, filter registry.ProcessListFilter) iter.Seq2[Job, error] {
 	return func(yield func(Job, error) bool) {
 		if err := present(ctx, "registry", r); err != nil {
@@ -120,8 +123,8 @@ func List(ctx context.Context, r registry.Registry, filter registry.ProcessListF
 	}
 }
 
-// Watch yields a job with its progress, and again whenever it has changed, until it has
-// ended. It reads the job about once a second, so it may miss a short attempt.
+// Watch yields a job, including its progress, and yields it again whenever it changes, until it has
+// finished. It polls about once a second, so it may miss short-lived states.
 func Watch(ctx context.Context, r registry.Registry, id string) iter.Seq2[Job, error] {
 	return func(yield func(Job, error) bool) {
 		var last Job
@@ -152,8 +155,8 @@ func lastProgress(ctx context.Context, r registry.Registry, id string) (registry
 	return event.Payload, nil
 }
 
-// lastEvent returns the last event of a type for which wanted is true, or nil. It reads the
-// newest events first, and more of them until it finds one.
+// lastEvent returns the newest event of a type for which wanted is true, or nil. It searches
+// growing suffixes of the event log.
 func lastEvent(ctx context.Context, r registry.Registry, id, eventType string, wanted func(registry.ProcessEvent) bool) (*registry.ProcessEvent, error) {
 	count, err := r.CountEventsThrough(ctx, id, eventType, registry.MaxEventSequence)
 	if err != nil || count == 0 {
@@ -177,13 +180,13 @@ func lastEvent(ctx context.Context, r registry.Registry, id, eventType string, w
 	}
 }
 
-// Failure is the error of Await for a job that ended without a result.
+// Failure is the error that [Await] returns for a job that finished without a result.
 type Failure struct {
 	JobID string
-	// State is failed, cancelled or abandoned.
+	// State is [registry.StateFailed], [registry.StateCancelled] or [registry.StateAbandoned].
 	State registry.ProcessState
-	// Code is for programs: the code given to Fail, or one of the constants such as
-	// FailurePanic. Message is for people.
+	// Code is machine-readable: the code given to [Fail] or [Code], or a constant such as
+	// [FailurePanic]. Message is human-readable.
 	Code, Message string
 }
 
@@ -197,8 +200,10 @@ func (f *Failure) Error() string {
 	return text
 }
 
-// Await waits until a job has ended, and returns its result. Only the context
-// limits how long. Errors: *Failure (it ended without a result), NotFound.
+// Await blocks until a job has finished, and returns its result decoded into T. Only ctx limits the
+// wait. Inside a handler, use [AwaitChild], which does not hold a worker.
+//
+// Errors: [*Failure] if the job did not succeed, [registry.ErrNotFound].
 func Await[T any](ctx context.Context, r registry.Registry, id string) (T, error) {
 	output, err := awaitEnd(ctx, r, id)
 	if err != nil {
@@ -208,7 +213,7 @@ func Await[T any](ctx context.Context, r registry.Registry, id string) (T, error
 	return resultOf[T](id, output)
 }
 
-// resultOf decodes the result of a job that has ended.
+// resultOf decodes the result of a finished job.
 func resultOf[T any](id string, output registry.ProcessAwaitOutput) (T, error) {
 	var value T
 	if output.Kind != registry.OutputSuccess {
@@ -220,7 +225,7 @@ func resultOf[T any](id string, output registry.ProcessAwaitOutput) (T, error) {
 	return value, nil
 }
 
-// longestPoll is the longest time between two looks at a job.
+// longestPoll is the maximum interval between two polls of a job.
 const longestPoll = time.Second
 
 func awaitEnd(ctx context.Context, r registry.Registry, id string) (registry.ProcessAwaitOutput, error) {
@@ -243,7 +248,7 @@ func awaitEnd(ctx context.Context, r registry.Registry, id string) (registry.Pro
 	return output, err
 }
 
-// poll calls look until it returns end or an error, at first often and then once a second.
+// poll calls look until it reports end or an error, backing off to once a second.
 func poll(ctx context.Context, look func() (end bool, err error)) error {
 	for wait := time.Millisecond; ; wait = min(2*wait, longestPoll) {
 		if end, err := look(); end || err != nil {
@@ -255,8 +260,10 @@ func poll(ctx context.Context, look func() (end bool, err error)) error {
 	}
 }
 
-// Signal sends a value to a job, for [OnSignal]. It is stored until the job waits for it. Errors:
-// NotFound, Terminal (the job has finished).
+// Signal sends a named value to a job, which receives it with [OnSignal]. The signal is buffered
+// until the job waits for it.
+//
+// Errors: [registry.ErrNotFound], and [registry.ErrTerminal] if the job has finished.
 func Signal(ctx context.Context, r registry.Registry, id, name string, value any) error {
 	text, err := encode("value", value)
 	if err = cmp.Or(present(ctx, "registry", r), rules.ValidateUTF8("name", name), err); err != nil {
@@ -278,8 +285,8 @@ func appendEntry(ctx context.Context, r registry.Registry, id string, entry *jou
 	return err
 }
 
-// checkRunning refuses an event for a job that has ended. The registry would keep
-// it, and nobody would read it.
+// checkRunning rejects an event for a finished job. The registry would store it, but no handler
+// would ever read it.
 func checkRunning(ctx context.Context, r registry.Registry, id string) error {
 	record, err := r.GetProcess(ctx, id)
 	if err == nil && record.Status.State.Terminal() {
@@ -288,9 +295,11 @@ func checkRunning(ctx context.Context, r registry.Registry, id string) error {
 	return err
 }
 
-// Cancel asks that a job stops. If a worker runs it, the handler's context ends
-// with ErrCancelRequested, and the job ends as cancelled unless the handler
-// finishes it all the same, with no [Do] or wait interrupted. Errors: NotFound, Terminal (the job has ended).
+// Cancel requests the cancellation of a job, and does not wait for it. If the job is running, its
+// handler's context is canceled with the cause [ErrCancelRequested]. The job finishes as cancelled,
+// unless the handler succeeds anyway and no [Do] or wait was interrupted.
+//
+// Errors: [registry.ErrNotFound], and [registry.ErrTerminal] if the job has finished.
 func Cancel(ctx context.Context, r registry.Registry, id, reason string) error {
 	if err := cmp.Or(present(ctx, "registry", r), rules.ValidateUTF8("reason", reason)); err != nil {
 		return err

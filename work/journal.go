@@ -129,7 +129,7 @@ func (r *Run) addEvents(events []registry.ProcessEvent) {
 			continue
 		}
 		if event.EventType == registry.EventCancelRequested {
-			// A parked job is woken only by events after the last one that it has read.
+			// A suspended job is woken only by events after the last one that it has read.
 			r.interrupt(ErrCancelRequested, func() { r.cancelling = cancelReason(*event) })
 		}
 		if entry := journal.Parse(event); entry != nil {
@@ -150,8 +150,8 @@ func (j *runJournal) learn(sequence uint64) bool {
 	return true
 }
 
-// record stores an entry. The effect has happened by now, so it keeps trying for as long as the
-// lease is trusted, even if ctx has ended.
+// record stores an entry. The effect has already happened, so it keeps trying for as long as the
+// lease is trusted, even if ctx is done.
 func (r *Run) record(ctx context.Context, entry *journal.Entry) error {
 	j := &r.journal
 	var stored registry.ProcessEventAppendResult
@@ -182,7 +182,7 @@ func (r *Run) record(ctx context.Context, entry *journal.Entry) error {
 	return nil
 }
 
-// whileLeased returns a context with the values of ctx that ends with the lease instead of with ctx.
+// whileLeased returns a context that has the values of ctx, but is canceled only with the lease.
 func (r *Run) whileLeased(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(registry.WithOptions(context.WithoutCancel(ctx), registry.CallOptions{}))
 	stop := context.AfterFunc(r.lease.Context(), cancel)

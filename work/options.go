@@ -15,7 +15,7 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// The defaults of a worker's options.
+// Defaults for [WithConcurrency], [WithLeaseTTL], [WithSweepInterval] and [WithDrainTimeout].
 const (
 	DefaultConcurrency   = 10
 	DefaultLeaseTTL      = 30 * time.Second
@@ -23,14 +23,14 @@ const (
 	DefaultDrainTimeout  = 10 * time.Second
 )
 
-// defaultStopTimeout and the drain timeout together stay below the 30 s that
-// most supervisors wait.
+// defaultStopTimeout plus the default drain timeout stays below the 30 s grace period of most
+// process supervisors.
 const defaultStopTimeout = 10 * time.Second
 
 // minLeaseTTL leaves time for a renewal.
 const minLeaseTTL = 10 * time.Millisecond
 
-// WorkerOption changes how a Worker behaves.
+// WorkerOption configures a [Worker]. An invalid value is reported by [Worker.Run].
 type WorkerOption func(*workerOptions)
 
 type workerOptions struct {
@@ -43,66 +43,66 @@ type workerOptions struct {
 	observe       func(Settled)
 	middleware    []Middleware
 
-	// clock measures how long leases are trusted. The worker ends with lifetime.
+	// clock measures how long leases are trusted. The worker stops when lifetime is canceled.
 	clock    func() time.Duration
 	lifetime context.Context
-	// stopTimeout is how long a drain waits for handlers after it has cancelled
-	// their contexts.
+	// stopTimeout is how long a drain waits for handlers after it has canceled their contexts.
 	stopTimeout time.Duration
-	// kit is the URL of the `holdfast break` that has started this program, or empty.
+	// kit is the URL of the `holdfast break` that started this worker, or empty.
 	kit string
 	// dryRun is set by worktest.Replay.
 	dryRun journal.DryRun
 }
 
-// WithWorkerID sets the owner id of the worker's leases. Workers may share an
-// id, because each attempt has its own incarnation. The default is the host's
-// name, a colon and the pid.
+// WithWorkerID sets the owner ID of the worker's leases. Workers may share an ID, because each
+// attempt has its own incarnation. The default is "hostname:pid".
 func WithWorkerID(id string) WorkerOption { return func(o *workerOptions) { o.id = id } }
 
-// WithConcurrency sets how many handlers run at a time, at least 1. The default
-// is DefaultConcurrency.
+// WithConcurrency sets the maximum number of handlers that run at once. It must be at least 1. The
+// default is [DefaultConcurrency].
 func WithConcurrency(n int) WorkerOption { return func(o *workerOptions) { o.concurrency = n } }
 
-// WithLeaseTTL sets the ttl of the worker's leases. It is how long others wait
-// for the work of a host that is gone, and how long an outage of the cluster
-// may last without stopping the work. The default is DefaultLeaseTTL.
+// WithLeaseTTL sets the TTL of the worker's leases, which it renews in the background as a
+// heartbeat. The TTL is how long the jobs of a failed host wait before another worker takes them
+// over, and also the longest cluster outage that running handlers can survive. It must be at least
+// 10 ms. The default is [DefaultLeaseTTL].
 func WithLeaseTTL(ttl time.Duration) WorkerOption { return func(o *workerOptions) { o.leaseTTL = ttl } }
 
-// WithSweepInterval sets how often the worker looks for processes that others
-// left behind. The real interval varies at random between half and one and a
-// half times this. The default is DefaultSweepInterval.
+// WithSweepInterval sets how often the worker scans for jobs orphaned by other workers. Each
+// interval is jittered to between 0.5 and 1.5 times this value. The default is
+// [DefaultSweepInterval].
 func WithSweepInterval(interval time.Duration) WorkerOption {
 	return func(o *workerOptions) { o.sweepInterval = interval }
 }
 
-// WithDrainTimeout sets how long handlers may finish their work when the worker
-// stops, before their contexts are cancelled. 0 cancels them at once. The
-// default is DefaultDrainTimeout.
+// WithDrainTimeout sets the grace period of a graceful shutdown: how long running handlers have to
+// finish before their contexts are canceled. 0 cancels them immediately. The default is
+// [DefaultDrainTimeout].
 func WithDrainTimeout(timeout time.Duration) WorkerOption {
 	return func(o *workerOptions) { o.drainTimeout = timeout }
 }
 
-// WithLogger sets where the worker logs. It warns of attempts that failed and
-// of a cluster that does not answer, and tells of all other attempts at debug
-// level. The default is slog.Default, also for nil.
+// WithLogger sets the worker's logger. Failed attempts and an unreachable cluster are logged as
+// warnings, and all other attempts at debug level. The default, also used for nil, is
+// [slog.Default].
 func WithLogger(logger *slog.Logger) WorkerOption {
 	return func(o *workerOptions) { o.logger = cmp.Or(logger, slog.Default()) }
 }
 
-// WithObserver calls a function with each outcome, for metrics. Several
-// goroutines call it at the same time, and it must not block.
+// WithObserver sets a function that is called with the outcome of every attempt, and of every job
+// that a sweep recovers, for example to export metrics. It is called concurrently and must not
+// block.
 func WithObserver(observe func(Settled)) WorkerOption {
 	return func(o *workerOptions) { o.observe = observe }
 }
 
-// Middleware runs around each call of a handler, for example in a span of a
-// trace. It calls next once, with its own context or one made of it, and returns
-// its error or another one. A panic of the handler passes through it. An attempt
-// may call the handler again after it has returned [ErrWaiting].
+// Middleware wraps each call of a handler, for example in a tracing span. It must call next once,
+// with ctx or a context derived from it, and may return next's error or a different one. A panic in
+// the handler propagates through it. One attempt may call the handler again after it has returned
+// [ErrWaiting].
 type Middleware func(ctx context.Context, run *Run, next func(context.Context) error) error
 
-// WithMiddleware adds middleware. The first one is the outermost.
+// WithMiddleware adds [Middleware] to every handler of the worker. The first is the outermost.
 func WithMiddleware(middleware ...Middleware) WorkerOption {
 	return func(o *workerOptions) { o.middleware = append(o.middleware, middleware...) }
 }

@@ -13,49 +13,51 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// The codes of failures that the worker writes. Those of package registry, such
-// as registry.FailureLeaseExpired, come from the cluster.
+// Failure codes that the worker sets in [Failure] and [StepError]. The codes in package registry,
+// such as [registry.FailureLeaseExpired], are set by the cluster.
 const (
-	// FailureHandler: the handler returned an error without a code.
+	// FailureHandler means that the handler returned an error without a code.
 	FailureHandler = rules.FailureHandler
-	// FailurePanic: the handler panicked or ended its goroutine.
+	// FailurePanic means that the handler panicked or called [runtime.Goexit].
 	FailurePanic = rules.FailurePanic
-	// FailureOutput: the value of the handler, of a step or of Run.Progress cannot
-	// be stored.
+	// FailureOutput means that the result of the handler or of a step, or a value passed to
+	// [Run.Progress], cannot be stored.
 	FailureOutput = rules.FailureOutput
-	// FailureCannotWait: the registry refused to let the job wait without a worker,
-	// or the job is started once at most.
+	// FailureCannotWait means that the job cannot be suspended: it was submitted with [Once], or
+	// the registry rejected the suspension.
 	FailureCannotWait = rules.FailureCannotWait
-	// FailureStepChanged: the handler does not fit the job's journal. A recorded value no longer
-	// decodes, a name belongs to another kind of call, or a recorded version is too new.
+	// FailureStepChanged means that the handler does not match the job's journal: a recorded value
+	// does not decode, a name belongs to another kind of call, or a recorded version is too new.
 	FailureStepChanged = rules.FailureStepChanged
-	// FailureInvalidStep: the handler uses steps in a way that a replay could not follow, such as one
-	// name twice in a scope.
+	// FailureInvalidStep means that the handler uses steps in a way that cannot be replayed, such
+	// as the same name twice in one scope.
 	FailureInvalidStep = rules.FailureInvalidStep
-	// FailureStepTimeout: a step took longer than its [StepTimeout]. It may have taken effect.
+	// FailureStepTimeout means that a step exceeded its [StepTimeout]. It may have taken effect.
 	FailureStepTimeout = "step_timeout"
-	// FailureInterrupted: the caller's context ended a step or wait. The step may have taken effect.
+	// FailureInterrupted means that the caller's context interrupted a step or wait. The step may
+	// have taken effect.
 	FailureInterrupted = rules.FailureInterrupted
-	// FailureNoAnswer: a [Question] has expired.
+	// FailureNoAnswer means that a [Question] has expired.
 	FailureNoAnswer = "no_answer"
 )
 
-// Fail returns an error that fails the job, or the step of [Do] whose function returns it, without
-// another attempt. The code is for programs: see [Failure] and [StepError]. err may be nil.
+// Fail returns a non-retryable error. It permanently fails the job whose handler returns it, or the
+// [Do] step whose function returns it. code is machine-readable, and is reported in [Failure] and
+// [StepError]. err may be nil.
 func Fail(code string, err error) error { return &codedError{code: code, cause: err, final: true} }
 
-// Code gives an error a code for programs: see Failure. The job is tried again as
-// after any other error, also inside Retry. The error may be nil.
+// Code attaches a machine-readable failure code to err, which may be nil: see [Failure]. Unlike
+// with [Fail], the job is retried as after any other error. The result may be wrapped in [Retry].
 func Code(code string, err error) error { return &codedError{code: code, cause: err} }
 
-// errFinal matches each error of Fail with errors.Is.
+// errFinal is matched by every error from Fail.
 var errFinal = errors.New("no further attempt")
 
-// codedError is an error with a code for programs.
+// codedError is an error with a failure code.
 type codedError struct {
 	code  string
 	cause error
-	// final: the job is not tried again.
+	// final makes the error non-retryable.
 	final bool
 }
 
@@ -70,14 +72,12 @@ func (e *codedError) Unwrap() error { return e.cause }
 
 func (e *codedError) Is(target error) bool { return e.final && target == errFinal }
 
-// Retry is an error with which a handler says when its job is tried again: after
-// this time, rather than when the job's policy says. The attempt has failed with
-// err, which may be nil.
+// Retry returns an error that fails the attempt with err, which may be nil, and schedules the next
+// attempt after the given delay instead of the job's [Backoff]. It counts against [Attempts].
 func Retry(after time.Duration, err error) error { return &retryError{after: after, cause: err} }
 
-// Snooze is an error with which a handler puts its job off: it begins again from
-// the top after this time, and the attempt has not failed. It is for a service that
-// says when it has time again:
+// Snooze returns an error that postpones the job: the handler runs again from the top after d, and
+// the attempt does not count as failed. Use it when a service responds with a retry-after time:
 //
 //	return Receipt{}, work.Snooze(time.Minute)
 func Snooze(d time.Duration) error { return &retryError{after: d, snoozed: true} }
@@ -85,7 +85,7 @@ func Snooze(d time.Duration) error { return &retryError{after: d, snoozed: true}
 type retryError struct {
 	after time.Duration
 	cause error
-	// snoozed: the attempt has not failed.
+	// snoozed means that the attempt does not count as failed.
 	snoozed bool
 }
 
@@ -103,8 +103,7 @@ func snoozed(err error) bool {
 
 func (e *retryError) Unwrap() error { return e.cause }
 
-// failureOf describes an error of a handler. final tells that the handler wants
-// no further attempt.
+// failureOf converts a handler's error to a failure. final reports that it is non-retryable.
 func failureOf(err error) (failure registry.RunFailure, final bool) {
 	var coded *codedError
 	if !errors.As(err, &coded) {
@@ -125,28 +124,28 @@ func panicError(panicked any) error {
 	return &codedError{code: FailurePanic, cause: fmt.Errorf("%v\n\n%s", panicked, debug.Stack())}
 }
 
-// retryOf says when a job is tried again after an error of its handler.
+// retryOf returns the retry request for a handler's error.
 func retryOf(err error, failure *registry.RunFailure) *registry.Retry {
 	retry := &registry.Retry{Failure: failure}
 	var chosen *retryError
 	if errors.As(err, &chosen) {
-		// Without a time the policy's backoff would count.
+		// A zero delay would select the policy's backoff.
 		retry.NotBefore = delay(max(time.Millisecond, chosen.after))
 	}
 	return retry
 }
 
-// longestDelay is the longest duration that the registry counts.
+// longestDelay is the longest duration that the registry accepts.
 const longestDelay = registry.MaxDelayMs * time.Millisecond
 
-// milliseconds rounds up, and cuts to the longest delay of the registry.
+// milliseconds rounds d up, and clamps it to the range that the registry accepts.
 func milliseconds(d time.Duration) uint64 {
 	d = min(max(0, d), longestDelay)
 	return uint64((d + time.Millisecond - 1) / time.Millisecond)
 }
 
-// delay returns the moment after this time. A delay that is too long for the registry becomes
-// a time on the cluster's clock, which the clock of this machine is close enough to.
+// delay returns the moment d from now. A delay above the registry's limit becomes an absolute time;
+// at that distance, the skew between the local and the cluster's clock does not matter.
 func delay(d time.Duration) registry.Moment {
 	if d > longestDelay {
 		return registry.Moment{AtMs: uint64(time.Now().Add(d).UnixMilli())}
@@ -154,11 +153,11 @@ func delay(d time.Duration) registry.Moment {
 	return registry.Moment{AfterMs: milliseconds(d)}
 }
 
-// noTimeLeft is the limit, in milliseconds, for a job whose deadline has passed already.
+// noTimeLeft is the timeout, in milliseconds, of a job whose deadline has already passed.
 const noTimeLeft = 1
 
-// limit converts a time limit to milliseconds. 0 is no limit. A limit that is too long for the
-// registry becomes 0 too.
+// limit converts a timeout to milliseconds. 0 means no timeout, and a timeout above the registry's
+// limit also becomes 0.
 func limit(d time.Duration) uint64 {
 	switch {
 	case d < 0:
@@ -169,7 +168,7 @@ func limit(d time.Duration) uint64 {
 	return milliseconds(d)
 }
 
-// neverStored tells that the registry refused a value which it will never take.
+// neverStored reports whether the registry rejected a value permanently.
 func neverStored(err error) bool {
 	switch registry.CodeOf(err) {
 	case registry.CodeInvalidArgument, registry.CodeTooLarge, registry.CodePayloadRejected:
@@ -178,7 +177,7 @@ func neverStored(err error) bool {
 	return false
 }
 
-// success is the output for the value of a handler.
+// success returns the output for a handler's result.
 func success(value any) registry.ProcessAwaitOutput {
 	text, ok := value.(registry.JSON)
 	if !ok || text == nil {
@@ -204,7 +203,7 @@ func abandoned(writer registry.AbandonWriter, owner *registry.LeaseOwnerIdentity
 	}}
 }
 
-// ownerOf returns who started the process, or nil.
+// ownerOf returns the owner that first started the process, or nil.
 func ownerOf(record registry.ProcessRecord) *registry.LeaseOwnerIdentity {
 	if record.FirstStarted == nil {
 		return nil
@@ -213,10 +212,10 @@ func ownerOf(record registry.ProcessRecord) *registry.LeaseOwnerIdentity {
 	return &owner
 }
 
-// nowMs is the wall clock, for evidence, which the cluster stores as sent. Spec 7.2.
+// nowMs reads the wall clock for abandon evidence, which the cluster stores as sent. Spec 7.2.
 func nowMs() uint64 { return uint64(time.Now().UnixMilli()) }
 
-// truncate returns valid UTF-8 that is short enough for the registry.
+// truncate returns valid UTF-8 that fits the registry's limit for strings.
 func truncate(text string) string {
 	text = strings.ToValidUTF8(text, "\uFFFD")
 	if len(text) <= registry.MaxStringBytes {

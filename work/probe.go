@@ -8,14 +8,14 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/core/probe"
 )
 
-// tell reports an event of the attempt to `holdfast break`, if that has started this program.
+// tell reports an event of the attempt to `holdfast break`, if that started this worker.
 func (r *Run) tell(event probe.Event, step string, index int) {
 	if kit := r.worker.kit; kit != "" {
 		probe.Send(kit, probe.Report{Event: event, Job: r.granted.ProcessID, FencingToken: r.granted.FencingToken, Name: step, Index: index})
 	}
 }
 
-// tellOfHandler reports that the handler starts. The function that it returns reports its end.
+// tellOfHandler reports the start of the handler, and returns a function that reports its return.
 func (r *Run) tellOfHandler() (returned func()) {
 	r.tell(probe.HandlerBegan, "", 0)
 	lease := r.lease.Context()

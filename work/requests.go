@@ -20,18 +20,18 @@ type eventWatcher interface {
 
 var _ eventWatcher = (*client.Client)(nil)
 
-// eventAwaiter is a registry that can wait for an event, such as the one in memory.
+// eventAwaiter is a registry that can block until an event arrives, such as the in-memory one.
 type eventAwaiter interface {
 	AwaitEvent(ctx context.Context, processID, eventType string, after uint64) (registry.ProcessEvent, error)
 }
 
-// watchDelay is how long a run lasts before its events are watched. Short runs
-// look for requests only once, when they start.
+// watchDelay is how long an attempt runs before its events are watched. Shorter attempts check for
+// cancellation only once, when they start.
 const watchDelay = 100 * time.Millisecond
 
-// followRequests interrupts a run when somebody asks to cancel or abandon its
-// process, until it has finished. It looks for both each time a renewal is due. A
-// watch reports requests to cancel at once.
+// followRequests interrupts an attempt when a cancel or abandon request arrives, until finished is
+// closed. It polls for both at the lease renewal interval; a watch also delivers cancel requests
+// immediately.
 func (w *Worker) followRequests(ctx context.Context, run *Run, finished <-chan struct{}) {
 	interval := w.leaseTTL / 3
 	watcher, streams := w.registry.(eventWatcher)
@@ -78,8 +78,7 @@ func (w *Worker) watchCancelRequest(ctx context.Context, watcher eventWatcher, a
 	}
 }
 
-// checkRequests interrupts a run if its process has ended or there is a
-// request.
+// checkRequests interrupts an attempt if its job has finished, or has a cancel or abandon request.
 func (w *Worker) checkRequests(ctx context.Context, run *Run) error {
 	record, err := w.registry.GetProcess(ctx, run.granted.ProcessID)
 	gone := errors.Is(err, registry.ErrNotFound)
@@ -88,8 +87,8 @@ func (w *Worker) checkRequests(ctx context.Context, run *Run) error {
 	}
 	switch {
 	case gone || record.Status.State.Terminal() || record.Life != run.process.Life:
-		// After a pause the lease has run out, which let the others end the process.
-		// Err reads the clock, and then ErrLeaseLost is the cause.
+		// If this worker was paused, its lease has expired, which allowed another to finish the
+		// job. Err checks the clock, and makes ErrLeaseLost the cause in that case.
 		if run.lease.Err() == nil {
 			run.interrupt(ErrProcessEnded, func() { run.ended = true })
 		}
@@ -114,8 +113,8 @@ func reasonOf(request *registry.AbandonRequest) *string {
 	return request.Reason
 }
 
-// findCancelRequest returns the reason of the first request to cancel a
-// process, or nil if there is none. It reads the events only if there is one.
+// findCancelRequest returns the reason of the job's first cancel request, or nil if there is none.
+// It counts first, to avoid reading the event log in the common case.
 func (w *Worker) findCancelRequest(ctx context.Context, processID string) (*string, error) {
 	count, err := w.registry.CountEventsThrough(ctx, processID, registry.EventCancelRequested, math.MaxUint64)
 	if err != nil || count == 0 {
@@ -135,8 +134,8 @@ func (w *Worker) findCancelRequest(ctx context.Context, processID string) (*stri
 	return nil, nil
 }
 
-// cancelReason returns the reason, or an empty string. Anybody may write the
-// payload, so it may have no reason.
+// cancelReason returns the reason of a cancel request. Any client can write the payload, so the
+// reason may be missing, and is then empty.
 func cancelReason(event registry.ProcessEvent) *string {
 	var payload struct{ Reason string }
 	_ = json.Unmarshal(event.Payload, &payload)

@@ -14,21 +14,20 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// Why the context of a handler ended, besides client.ErrLeaseLost.
+// The causes with which a handler's context is canceled, besides [client.ErrLeaseLost] and
+// [ErrWaiting]. Read them with [context.Cause].
 var (
-	// ErrCancelRequested: somebody called Cancel. The job ends as cancelled.
+	// ErrCancelRequested means that [Cancel] was called. The job finishes as cancelled.
 	ErrCancelRequested = errors.New("somebody asked the job to stop")
-	// ErrAbandonRequested: somebody stored an abandon request. The job ends as
-	// abandoned.
+	// ErrAbandonRequested means that an abandon request was stored. The job finishes as abandoned.
 	ErrAbandonRequested = errors.New("somebody asked that the job be given up")
-	// ErrDraining: the worker stops.
+	// ErrDraining means that the worker is shutting down and its drain timeout has passed.
 	ErrDraining = errors.New("the worker is stopping")
-	// ErrProcessEnded: somebody else ended the job.
+	// ErrProcessEnded means that another client has finished the job.
 	ErrProcessEnded = errors.New("the job was ended by somebody else")
 )
 
-// Run is one attempt at a job. Its handler gets it. All methods are safe for
-// concurrent use.
+// Run is one attempt at a job, as passed to its handler. All methods are safe for concurrent use.
 type Run struct {
 	worker   *Worker
 	registry Registry
@@ -48,30 +47,31 @@ type Run struct {
 	// of requests.
 	cancelling, abandoning *string
 	draining, ended        bool
-	// parking is what the job waits for without a worker.
+	// parking is what the suspended job waits for.
 	parking *registry.Parking
-	// unkept is the error of a step whose result can never be kept.
+	// unkept is the error of a step whose result can never be stored.
 	unkept error
 }
 
 // ID returns the ID of the job.
 func (r *Run) ID() string { return r.process.ID }
 
-// Process returns the record as it was when the attempt began.
+// Process returns the job's registry record as of the start of the attempt.
 func (r *Run) Process() registry.ProcessRecord { return r.process }
 
-// Attempt returns how often the job was handed out, from 1. After a wait it is
-// handed out again.
+// Attempt returns how many times the job has been dispatched, starting at 1. Resuming after a
+// suspension counts as a dispatch, so this is not the number of failures.
 func (r *Run) Attempt() uint64 { return r.attempt }
 
-// Lease returns the lease of the attempt. Stores outside the registry need its
-// fencing token: run.Lease().Fence().FencingToken. The worker releases the lease.
+// Lease returns the attempt's lease. Pass its fencing token, run.Lease().Fence().FencingToken, to
+// external stores so that they can reject a superseded worker. The worker releases the lease; the
+// handler must not.
 func (r *Run) Lease() *client.Lease { return r.lease }
 
-// Progress stores how far the job is, as JSON, for Status. Each call is a write
-// to the cluster, and a job has registry.MaxEventsPerProcess events at most. A
-// handler that returns the error of a value that can never be stored ends its
-// job as failed.
+// Progress stores value, as JSON, as the job's progress, for [Status] and [Watch] to read. Each
+// call is a replicated write and counts against [registry.MaxEventsPerProcess]. If the value can
+// never be stored, the error is non-retryable, and a handler that returns it fails the job with
+// [FailureOutput].
 func (r *Run) Progress(value any) error {
 	payload, err := journal.Marshal(value)
 	if err != nil {
@@ -85,9 +85,8 @@ func (r *Run) Progress(value any) error {
 	return err
 }
 
-// cannotKeep returns the error of a step whose result can never be kept. If the
-// handler fails, with this error or another one, the job is not tried again: that
-// would repeat the step.
+// cannotKeep returns the error of a step whose result can never be stored. If the handler then
+// fails, with any error, the job is not retried, because that would repeat the step.
 func (r *Run) cannotKeep(step string, why error) error {
 	err := Fail(FailureOutput, fmt.Errorf("the result of step %q cannot be kept: %w", step, why))
 	r.mu.Lock()
@@ -96,14 +95,12 @@ func (r *Run) cannotKeep(step string, why error) error {
 	return err
 }
 
-// CancelRequested tells whether somebody asked to cancel the job, and the
-// reason if there is one.
+// CancelRequested reports whether cancellation of the job was requested, and the reason, if any.
 func (r *Run) CancelRequested() (reason string, requested bool) {
 	return r.requestReason(&r.cancelling)
 }
 
-// AbandonRequested tells whether somebody asked to abandon the job, and the
-// reason if there is one.
+// AbandonRequested reports whether an abandon request was made for the job, and the reason, if any.
 func (r *Run) AbandonRequested() (reason string, requested bool) {
 	return r.requestReason(&r.abandoning)
 }
@@ -178,8 +175,8 @@ func (w *Worker) newRun(claim *registry.ClaimedProcess, began time.Duration) *Ru
 	return run
 }
 
-// runAttempt makes one attempt at a process, from the claim to the release. ctx
-// ends when the worker stops, writeCtx when it must not write any more.
+// runAttempt runs one attempt, from the claim to the release of the lease. ctx is canceled when the
+// worker begins to shut down, and writeCtx when it must stop writing.
 func (w *Worker) runAttempt(ctx, writeCtx context.Context, run *Run, sent time.Duration) {
 	defer func() {
 		w.mu.Lock()
@@ -203,11 +200,11 @@ func (w *Worker) runAttempt(ctx, writeCtx context.Context, run *Run, sent time.D
 	w.report(run.report(outcome, w.clock()), errors.Join(end.err, err))
 }
 
-// result is how an attempt ended. At most one of output, retry and parking is
-// set; without them the process is given back as if it had not been run.
+// result is the outcome of an attempt. At most one of output, retry and parking is set; with none,
+// the job is released as if it had not run.
 type result struct {
 	outcome Outcome
-	// output ends the process.
+	// output finishes the job.
 	output  *registry.ProcessAwaitOutput
 	retry   *registry.Retry
 	parking *registry.Parking
@@ -232,7 +229,7 @@ func (e result) release(ctx context.Context, lease *client.Lease) error {
 // perform runs the handler and returns the result, which is not written yet.
 func (w *Worker) perform(ctx, writeCtx context.Context, run *Run) result {
 	if ctx.Err() != nil {
-		// The worker was stopped while claim-next answered.
+		// The worker began to shut down while the claim was in flight.
 		run.interrupt(ErrDraining, func() { run.draining = true })
 		return result{outcome: OutcomeReleased}
 	}
@@ -273,8 +270,7 @@ func (w *Worker) perform(ctx, writeCtx context.Context, run *Run) result {
 	return result{outcome: OutcomeRetried, retry: retryOf(err, &failure), err: err}
 }
 
-// recordStart records that the attempt starts. If it must not, it returns the
-// result of the attempt.
+// recordStart records the start of the attempt. It returns a result if the handler must not run.
 func (w *Worker) recordStart(writeCtx context.Context, run *Run) *result {
 	err := retryWhileTrusted(writeCtx, run.lease, func(ctx context.Context) error {
 		record, err := run.lease.RecordFirstStarted(ctx, run.granted.ClaimedAtMs)
@@ -289,31 +285,31 @@ func (w *Worker) recordStart(writeCtx context.Context, run *Run) *result {
 	case run.process.Status.State.Terminal():
 		return &result{outcome: OutcomeReleased, err: ErrProcessEnded}
 	case run.process.Disposition == registry.OwnerBound && !run.startedHere():
-		// Only the owner that started it may go on. Spec A21.
+		// Only the owner that started the job may run it. Spec A21.
 		return &result{outcome: OutcomeReleased, err: fmt.Errorf("%q has started it", run.process.FirstStarted.Owner.OwnerID)}
 	}
 	return nil
 }
 
-// startedByItsClaim tells that the claim has recorded the start, and so has found no request to
-// stop. The answer to a repeated claim has a newer record, which may have changed since.
+// startedByItsClaim reports whether the claim recorded the start, which implies that it found no
+// cancel or abandon request. A retried claim returns a newer record, which may have changed since.
 func (r *Run) startedByItsClaim() bool {
 	return r.startedHere() && r.process.UpdatedAtMs == r.granted.ClaimedAtMs && r.process.AbandonRequest == nil && !r.process.Status.State.Terminal()
 }
 
-// startedHere tells whether this attempt was the first to start the process.
+// startedHere reports whether this attempt was the first to start the job.
 func (r *Run) startedHere() bool {
 	return r.process.FirstStarted != nil && r.process.FirstStarted.Owner.SameIncarnation(r.granted.Owner)
 }
 
-// mayHaveBegun tells whether this attempt may have started an owner_bound
-// process. If the answer to recordStart was lost, that is not known.
+// mayHaveBegun reports whether this attempt may have started an owner_bound job. That is uncertain
+// if the response to recordStart was lost.
 func (r *Run) mayHaveBegun() bool {
 	return r.process.Disposition == registry.OwnerBound && (r.process.FirstStarted == nil || r.startedHere())
 }
 
-// interrupted returns the result of an attempt that was interrupted and ended
-// with an error. It returns nil if there was no interrupt.
+// interrupted returns the result of an interrupted attempt whose handler returned err, or nil if
+// the attempt was not interrupted.
 func (r *Run) interrupted(err error) *result {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -328,7 +324,7 @@ func (r *Run) interrupted(err error) *result {
 	case r.parking != nil:
 		end = result{outcome: OutcomeWaiting, parking: r.parking}
 	case r.unkept != nil:
-		// A code that the handler chose goes before the code of the step.
+		// A code that the handler chose takes precedence over the step's.
 		failure, _ := failureOf(errors.Join(err, r.unkept))
 		end = endWith(OutcomeFailed, failed(failure.Code, failure.Message), err)
 	case !r.draining:
@@ -394,7 +390,7 @@ func (r *Run) report(outcome Outcome, now time.Duration) Settled {
 	return Settled{JobID: r.process.ID, Kind: r.process.Identity.Kind, Attempt: r.attempt, Outcome: outcome, Took: now - r.began}
 }
 
-// inputOf returns the part of the input that is the caller's own.
+// inputOf returns the caller-supplied payload of an input.
 func inputOf(input registry.ProcessInput) registry.JSON {
 	switch input.Kind {
 	case registry.InputToolCall:

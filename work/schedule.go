@@ -15,57 +15,58 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// ScheduleSpec says when which job is made: see Schedule.
+// ScheduleSpec describes a cron schedule for [AddSchedule] and [SetSchedule].
 type ScheduleSpec struct {
-	// Name is the begin of the ids of the jobs. Schedules of different kinds may have one name.
+	// Name is the prefix of the job IDs. Schedules of different kinds may share a name.
 	Name string
-	// Times are as in a crontab.
+	// Times is a cron expression: see [Schedule].
 	Times string
-	// Kind, Input and Options are those of each job, as in Submit.
+	// Kind, Input and Options apply to every job, as in [Submit].
 	Kind    string
 	Input   any
 	Options []Option
-	// Missed is how many times are made up at which the schedule could make no job: the latest
-	// ones. 0 means registry.DefaultMissed. MissedAll and MissedNone are the others.
+	// Missed is how many of the latest missed runs are backfilled: a count, [MissedAll] or
+	// [MissedNone]. 0 means [registry.DefaultMissed].
 	Missed int
-	// Overlap is what happens at a time when the last job has not ended. 0 means
-	// registry.OverlapStart: another job begins.
+	// Overlap is the policy for a run that is due while the previous job has not finished. 0 means
+	// [registry.OverlapStart], which creates the job regardless.
 	Overlap registry.ScheduleOverlap
 }
 
-// Values of ScheduleSpec.Missed.
+// Special values for the Missed field of [ScheduleSpec].
 const (
-	// MissedAll makes up as many times as a cluster allows: the latest 10,000.
+	// MissedAll backfills as many runs as a cluster allows: the latest 10,000.
 	MissedAll = registry.MaxMissed
-	// MissedNone makes up no time.
+	// MissedNone disables backfill.
 	MissedNone = -1
 )
 
-// Schedule has a job made again and again: "0 3 * * *" is each day at three, "@every 15m" each
-// quarter of an hour. Call it before Run. The job of a time has the name of the schedule and that
-// time as its id, as in "report-20260131T030000Z". All workers may have the schedule, and one job
-// comes of each time.
+// Schedule adds a cron schedule (a periodic job) to the worker. spec is a cron expression such as
+// "0 3 * * *", or an interval such as "@every 15m". Call Schedule before [Worker.Run], which
+// reports invalid arguments. Every worker may declare the same schedule: each run creates one job,
+// whose ID is the name and the scheduled time, as in "report-20260131T030000Z".
 //
-// The worker tells the cluster its schedules, and the cluster makes the jobs, also while no worker
-// runs. When a release has other times or another input, these count as soon as a worker has told
-// them. A schedule that no worker has any more rests. Operators can see, pause and run schedules.
+// Workers declare their schedules to the cluster, and the cluster creates the jobs, even while no
+// worker is running. A changed expression or input takes effect as soon as one worker declares it.
+// A schedule that no worker declares any longer becomes inactive. Operators can list, pause and
+// trigger schedules with `holdfast schedule`.
 //
-// Times at which the schedule could make no job, because no worker ran or the cluster was away,
-// are made up as soon as possible, but only the latest 100.
+// Runs that were missed, because the schedule was inactive or the cluster was down, are backfilled
+// as soon as possible, by default the latest 100. [AddSchedule] can change that.
 //
-// Times are UTC. "TZ=Europe/Berlin 0 3 * * *" names a zone. Where its clocks go
-// forward, the first of the times that do not exist moves by the length of the gap, and the
-// others are left out. Where they go back, a time that comes twice counts once, but "0 * * * *"
-// and others that name all hours count in each real hour.
+// Expressions are in UTC unless they name a time zone, as in "TZ=Europe/Berlin 0 3 * * *". When
+// daylight saving time starts, the first run in the skipped interval is shifted by the length of
+// the gap, and the others are dropped. When it ends, a repeated time runs once, but expressions
+// that match every hour, such as "0 * * * *", run in each elapsed hour.
 //
-// Several calls may have one name and kind. If they name the same time, only the first call
-// makes a job, and the worker logs an error. A limit by Timeout counts from the time of the job.
+// Several calls may share a name and kind. If two of them match the same time, only the first
+// creates a job, and the worker logs an error. A [Timeout] counts from the scheduled time.
 func Schedule(w *Worker, name, spec, kind string, input any, opts ...Option) {
 	AddSchedule(w, ScheduleSpec{Name: name, Times: spec, Kind: kind, Input: input, Options: opts})
 }
 
-// AddSchedule is Schedule with more to choose. Calls with one name and kind must have the same
-// Missed and Overlap.
+// AddSchedule is like [Schedule], and also sets the backfill and overlap policies. Calls that share
+// a name and kind must agree on Missed and Overlap.
 func AddSchedule(w *Worker, spec ScheduleSpec) {
 	added, err := spec.parse()
 	w.mu.Lock()
@@ -91,9 +92,9 @@ func AddSchedule(w *Worker, spec ScheduleSpec) {
 	w.schedules = append(w.schedules, added)
 }
 
-// SetSchedule gives a cluster a schedule that no worker has, or replaces that of workers, until
-// "holdfast schedule remove". It is for programs of operators. Errors: those of
-// registry.Schedules.
+// SetSchedule stores a schedule in the cluster independently of any worker, for administrative
+// tools. It overrides a schedule that workers declare with the same name and kind, until
+// `holdfast schedule remove` removes it. Errors are those of [registry.Schedules].
 func SetSchedule(ctx context.Context, r Registry, spec ScheduleSpec) error {
 	s, err := spec.parse()
 	if err = cmp.Or(present(ctx, "registry", r), err); err != nil {
@@ -107,21 +108,21 @@ func SetSchedule(ctx context.Context, r Registry, spec ScheduleSpec) error {
 	return err
 }
 
-// schedule has the calls of AddSchedule with one name and kind.
+// schedule merges the AddSchedule calls that share a name and kind.
 type schedule struct {
 	key     registry.ScheduleKey
 	jobs    []*scheduledJob
 	missed  int
 	overlap registry.ScheduleOverlap
-	// told are the errors that the log has.
+	// told holds the errors that have been logged.
 	told map[string]bool
 }
 
-// scheduledJob is a job that is made again and again.
+// scheduledJob is one cron expression with its job template.
 type scheduledJob struct {
 	registry.ScheduledJob
 	times cron.Times
-	// last is the time of the last job that was submitted ahead, zero before the first look.
+	// last is the latest run submitted by the fallback, or zero before the first lookup.
 	last time.Time
 }
 
@@ -154,7 +155,7 @@ func (s *schedule) spec() registry.ScheduleSpec {
 	return spec
 }
 
-// jobAt returns the job that is made at a time: that of the first call that names it.
+// jobAt returns the job for the run at t: that of the first call whose expression matches.
 func (s *schedule) jobAt(t time.Time) *scheduledJob {
 	return s.jobs[slices.IndexFunc(s.jobs, func(j *scheduledJob) bool { return j.times.Next(t.Add(-time.Second)).Equal(t) })]
 }
@@ -167,10 +168,10 @@ func (s *schedule) tell(w *Worker, message string, args ...any) {
 	}
 }
 
-// declareInterval is about how often a worker declares its schedules.
+// declareInterval is the mean interval at which a worker declares its schedules.
 func (w *Worker) declareInterval() time.Duration { return min(w.sweepInterval, time.Hour) }
 
-// runSchedules keeps the schedules going until ctx ends.
+// runSchedules declares the schedules periodically until ctx is canceled.
 func (w *Worker) runSchedules(ctx context.Context) {
 	for failures := 0; len(w.schedules) > 0; {
 		err := w.declareSchedules(ctx)
@@ -186,8 +187,8 @@ func (w *Worker) runSchedules(ctx context.Context) {
 	}
 }
 
-// declareSchedules tells the cluster which schedules this worker has. The jobs of those that
-// the cluster cannot keep are submitted ahead.
+// declareSchedules declares the worker's schedules to the cluster, and falls back to submitAhead
+// for those that the cluster cannot store.
 func (w *Worker) declareSchedules(ctx context.Context) (failed error) {
 	var ahead []*schedule
 	for _, s := range w.schedules {
@@ -215,7 +216,7 @@ func (w *Worker) declareSchedules(ctx context.Context) (failed error) {
 	return failed
 }
 
-// declare reports whether the cluster keeps the schedule.
+// declare declares a schedule, and reports whether the cluster stores it.
 func (w *Worker) declare(ctx context.Context, s *schedule) (kept bool, err error) {
 	schedules, ok := w.registry.(registry.Schedules)
 	if !ok {
@@ -228,8 +229,8 @@ func (w *Worker) declare(ctx context.Context, s *schedule) (kept bool, err error
 	} else if !neverStored(err) {
 		return err == nil, err
 	}
-	// Clusters that keep schedules have narrower limits for them than for jobs. One that is
-	// there already may be paused, and must not run beside that.
+	// The cluster's limits are tighter for schedules than for jobs. If an earlier version of the
+	// schedule is stored, it may be paused, so the fallback must not run alongside it.
 	for record, err := range registry.Each(ctx, schedules.ListSchedules) {
 		if err != nil {
 			return false, err
@@ -241,7 +242,7 @@ func (w *Worker) declare(ctx context.Context, s *schedule) (kept bool, err error
 	return kept, nil
 }
 
-// tellMeeting logs which calls name the same time soon.
+// tellMeeting logs an error if the next run of one expression collides with an earlier expression.
 func (s *schedule) tellMeeting(w *Worker) {
 	for _, job := range s.jobs[1:] {
 		next := job.times.Next(time.Now())

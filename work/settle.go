@@ -11,11 +11,11 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// releaseTimeout bounds the writes with which a worker stops.
+// releaseTimeout bounds the final writes of an attempt or of a shutdown.
 const releaseTimeout = 5 * time.Second
 
-// finishAttempt writes the result: it ends the process if there is an output,
-// and gives the lease back.
+// finishAttempt writes the result of an attempt: it completes the job if there is an output, and
+// releases the lease.
 func (w *Worker) finishAttempt(writeCtx context.Context, run *Run, end result) (Outcome, error) {
 	outcome, err := end.outcome, error(nil)
 	if end.output != nil {
@@ -41,8 +41,8 @@ func (w *Worker) finishAttempt(writeCtx context.Context, run *Run, end result) (
 	return outcome, err
 }
 
-// complete ends the process. If the registry refuses the output, the process
-// fails instead, with the refusal as the message.
+// complete finishes the job. If the registry rejects the output, the job fails instead, with that
+// error as its message.
 func (w *Worker) complete(writeCtx context.Context, run *Run, end result) (Outcome, error) {
 	output, unknown := *end.output, false
 	write := func(ctx context.Context) error {
@@ -56,7 +56,7 @@ func (w *Worker) complete(writeCtx context.Context, run *Run, end result) (Outco
 		err = retryWhileTrusted(writeCtx, run.lease, write)
 	}
 	if unknown && errors.Is(err, registry.ErrFenced) && w.hasEnded(writeCtx, run, output.Kind) {
-		// An earlier attempt ended the process and released the lease.
+		// An earlier try, whose response was lost, completed the job and released the lease.
 		err = nil
 	}
 	switch registry.CodeOf(err) {
@@ -69,7 +69,7 @@ func (w *Worker) complete(writeCtx context.Context, run *Run, end result) (Outco
 	return OutcomeLost, err
 }
 
-// hasEnded tells whether the process has ended in the way that the output says.
+// hasEnded reports whether the job has finished in the state that kind implies.
 func (w *Worker) hasEnded(writeCtx context.Context, run *Run, kind registry.OutputKind) bool {
 	ctx, cancel := context.WithTimeout(writeCtx, releaseTimeout)
 	defer cancel()
@@ -77,8 +77,8 @@ func (w *Worker) hasEnded(writeCtx context.Context, run *Run, kind registry.Outp
 	return err == nil && record.Life == run.process.Life && record.Status.State == kind.State()
 }
 
-// retryWhileTrusted repeats an idempotent write until it is answered or the
-// lease is not trusted any more.
+// retryWhileTrusted retries an idempotent write after transient errors, for as long as the lease is
+// trusted.
 func retryWhileTrusted(writeCtx context.Context, lease *client.Lease, write func(context.Context) error) error {
 	for tries := 1; ; tries++ {
 		ctx, cancel := context.WithTimeout(writeCtx, lease.TrustLeft())
@@ -94,11 +94,10 @@ func retryWhileTrusted(writeCtx context.Context, lease *client.Lease, write func
 	}
 }
 
-// abandonLost ends an owner_bound process that this worker started and whose
-// lease it lost. Nobody may start it again, and others do not judge the owner
-// dead while this program runs. It claims with the identity of the attempt, so
-// it gets a lease back that is still live. If that fails, for example because
-// another owner has the lease, the next sweep tries again. Spec A22.
+// abandonLost abandons an owner_bound job that this worker started and whose lease it lost. No
+// worker may start the job again, and no other will consider its owner dead while this process
+// runs. The claim uses the attempt's identity, so it recovers the lease if that is still live. If
+// it fails, for example because another owner holds the lease, the next sweep retries. Spec A22.
 func (w *Worker) abandonLost(ctx context.Context, processID string, owner registry.LeaseOwnerIdentity) (written bool) {
 	written, err := w.claimAndAbandon(ctx, processID, owner)
 	w.mu.Lock()
@@ -139,7 +138,7 @@ func (w *Worker) claimAndAbandon(ctx context.Context, processID string, owner re
 	return err == nil, err
 }
 
-// claim takes the lease of a process that claim-next did not hand out.
+// claim acquires the lease of a specific job, outside of ClaimNext.
 func (w *Worker) claim(ctx context.Context, processID string, owner registry.LeaseOwnerIdentity, opts ...client.LeaseOption) (*client.Lease, error) {
 	return client.Claim(ctx, w.registry, processID, owner, w.leaseTTL, opts...)
 }

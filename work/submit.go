@@ -15,57 +15,56 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// The defaults of a job's policy: 25 attempts take about half a day.
+// Defaults for [Attempts] and [Backoff]. With them, a job is retried for about half a day.
 const (
 	DefaultAttempts    = 25
 	DefaultFirstWait   = time.Second
 	DefaultLongestWait = time.Hour
 )
 
-// Option changes a job that is submitted.
+// Option configures a job in [Submit] or [Schedule].
 type Option func(*registry.ProcessRegistration)
 
-// ID sets the id of the job, at most registry.MaxIDBytes. Submitting the same
-// job again under its id changes nothing, so a caller that does not know whether
-// it came through submits again. That ends when the job is pruned. Without an id
-// each call makes another job, whose id sorts by the time of the call.
+// ID sets the job ID, of at most [registry.MaxIDBytes], and so makes submission idempotent:
+// submitting the same job again returns the existing one, and a caller that is unsure of the
+// outcome can safely retry. The ID is an idempotency key until retention deletes the job. Without
+// this option, every call creates a new job, with a generated ID that sorts by submission time.
 func ID(id string) Option { return func(r *registry.ProcessRegistration) { r.ID = id } }
 
-// Once makes sure that the job is started once at most. If that attempt does
-// not finish it, because its worker died or stopped, the job ends as abandoned.
+// Once selects at-most-once execution: the job is never started a second time. If its worker
+// crashes or shuts down before the handler finishes, the job is abandoned.
 func Once() Option {
 	return func(r *registry.ProcessRegistration) { r.Disposition = registry.OwnerBound }
 }
 
-// After delays the first attempt.
+// After delays the first attempt by d.
 func After(d time.Duration) Option {
 	return func(r *registry.ProcessRegistration) { r.NotBefore = delay(d) }
 }
 
-// NotBefore delays the first attempt until a time on the cluster's clock.
+// NotBefore delays the first attempt until t on the cluster's clock.
 func NotBefore(t time.Time) Option {
 	return func(r *registry.ProcessRegistration) {
 		r.NotBefore = registry.Moment{AtMs: uint64(max(1, t.UnixMilli()))}
 	}
 }
 
-// Priority puts the job before those with a smaller one, from 0 to
-// registry.MaxPriority. The default is 0.
+// Priority sets the job's priority, from 0, the default, to [registry.MaxPriority]. Jobs with a
+// higher priority are dispatched first.
 func Priority(priority uint8) Option {
 	return func(r *registry.ProcessRegistration) { r.Policy.Priority = priority }
 }
 
-// Attempts sets how many attempts may fail: with the last one the job has
-// failed. 0 means no limit. An attempt whose worker died counts, one whose worker
-// was stopped does not. The default is DefaultAttempts.
+// Attempts sets the maximum number of failed attempts, after which the job fails permanently. 0
+// means no limit. An attempt whose worker crashed counts; one that a graceful shutdown interrupted
+// does not. The default is [DefaultAttempts].
 func Attempts(n uint64) Option {
 	return func(r *registry.ProcessRegistration) { r.Policy.MaxFailures = n }
 }
 
-// Backoff sets how long the job waits after a failed attempt: first after the
-// first one, and each time twice as long, up to longest. With a longest of 0 that
-// is 366 days, and no wait is longer. The defaults are DefaultFirstWait and
-// DefaultLongestWait.
+// Backoff sets the exponential backoff between attempts. The delay starts at first and doubles
+// after each failure, up to longest. No delay exceeds 366 days, which is also the cap if longest is
+// 0. The defaults are [DefaultFirstWait] and [DefaultLongestWait].
 func Backoff(first, longest time.Duration) Option {
 	return func(r *registry.ProcessRegistration) { r.Policy.Backoff = backoff(first, longest) }
 }
@@ -74,23 +73,23 @@ func backoff(first, longest time.Duration) registry.Backoff {
 	return registry.Backoff{FirstMs: milliseconds(first), LongestMs: limit(max(0, longest))}
 }
 
-// AttemptTimeout sets how long an attempt may take. Then its context ends, and
-// it has failed. As a lease is not cut short, that may come late by its ttl: see
-// WithLeaseTTL. 0 is no limit, and so is more than 366 days.
+// AttemptTimeout limits the duration of each attempt. When it passes, the handler's context is
+// canceled and the attempt fails. A lease is never cut short, so this can happen up to one lease
+// TTL late: see [WithLeaseTTL]. 0, the default, means no limit, as does more than 366 days.
 func AttemptTimeout(d time.Duration) Option {
 	return func(r *registry.ProcessRegistration) { r.Policy.AttemptMs = limit(max(0, d)) }
 }
 
-// Timeout sets how long the job may take from when it is submitted, with all
-// attempts and waits. Then it has failed, with registry.FailureTimeout. An attempt
-// under way ends as with AttemptTimeout. 0 is no limit, and so is more than 366
-// days. With a negative time, as when a deadline has passed, the job fails
-// without an attempt.
+// Timeout limits the total time from submission, including all attempts and waits. When it passes,
+// the job fails with [registry.FailureTimeout], and a running attempt is stopped as by
+// [AttemptTimeout]. 0, the default, means no limit, as does more than 366 days. If d is negative,
+// as for a deadline in the past, the job fails without an attempt.
 func Timeout(d time.Duration) Option {
 	return func(r *registry.ProcessRegistration) { r.Policy.TotalMs = limit(d) }
 }
 
-// Label adds a label, for people and for lists: see registry.ProcessListFilter.
+// Label sets a key-value label on the job, which operators can see and [List] can filter by: see
+// [registry.ProcessListFilter].
 func Label(key, value string) Option {
 	return func(r *registry.ProcessRegistration) {
 		labels := slices.DeleteFunc(r.Policy.Labels, func(l registry.Label) bool { return l.Key == key })
@@ -99,9 +98,9 @@ func Label(key, value string) Option {
 	}
 }
 
-// LimitKeys adds keys under whose limits the job runs, such as the name of a provider and of a
-// customer: see registry.Limits. A job has at most registry.MaxLimitKeys. A key without a limit
-// holds nothing back.
+// LimitKeys subjects the job to the concurrency and rate limits of the given keys, such as a
+// provider and a tenant: see [registry.Limits]. A job has at most [registry.MaxLimitKeys] keys. A
+// key for which no limit is set does not throttle the job.
 func LimitKeys(keys ...string) Option {
 	return func(r *registry.ProcessRegistration) {
 		for _, key := range keys {
@@ -112,21 +111,22 @@ func LimitKeys(keys ...string) Option {
 	}
 }
 
-// CausedBy records the job because of which this one is submitted. While that job
-// runs, no rule of retention deletes this one.
+// CausedBy records the parent job. Retention does not delete the child until the parent has
+// finished.
 func CausedBy(jobID string) Option {
 	return func(r *registry.ProcessRegistration) {
 		r.Provenance.CausedBy = &registry.CausalRef{Kind: registry.CausalProcess, ProcessID: jobID}
 	}
 }
 
-// Submit hands a job to the workers that handle its kind: see Handle. The input
-// is stored as encoding/json writes it. Its text has to be UTF-8; []byte may have any
-// bytes.
+// Submit enqueues a job for the workers that [Handle] its kind. The input is encoded with
+// [encoding/json]. Its strings must be valid UTF-8; use []byte for binary data.
 //
-// If the id is taken by the same job, running or ended, that job is returned.
-// Errors: AlreadyExists (another job has this id; the message says what
-// differs), and the errors of registry.Processes.
+// If a job with the same [ID], kind, input and [Once] setting exists, Submit returns that job, even
+// if it has finished. Other options are not compared.
+//
+// Errors: [registry.ErrAlreadyExists] if a different job has the ID (the message says what
+// differs), and those of [registry.Processes].
 func Submit(ctx context.Context, r registry.Registry, kind string, input any, opts ...Option) (Job, error) {
 	registration, err := newRegistration(kind, input, opts)
 	if err = cmp.Or(present(ctx, "registry", r), err); err != nil {
@@ -143,7 +143,7 @@ func register(ctx context.Context, r registry.Registry, registration registry.Pr
 	return jobOf(record), err
 }
 
-// newRegistration returns the registration of the process for a job.
+// newRegistration builds the process registration for a job.
 func newRegistration(kind string, input any, opts []Option) (registry.ProcessRegistration, error) {
 	text, err := encode("input", input)
 	if err = cmp.Or(checkKind(kind), err, rules.ValidateAllPresent("opts", opts)); err != nil {
@@ -153,7 +153,7 @@ func newRegistration(kind string, input any, opts []Option) (registry.ProcessReg
 		ID: newID(kind, time.Now()), Identity: registry.ProcessIdentity{Kind: kind},
 		Input:       registry.ProcessInput{Kind: registry.InputExternal, Metadata: text},
 		Disposition: registry.Rerunnable,
-		// A superseded worker must not end the job.
+		// A superseded worker must not be able to complete the job.
 		Fencing:    registry.FencingRequired,
 		EventTypes: eventTypes,
 	}
@@ -161,17 +161,17 @@ func newRegistration(kind string, input any, opts []Option) (registry.ProcessReg
 		opt(&registration)
 	}
 	if registration.Policy.TotalMs == noTimeLeft {
-		// No worker gets it before the cluster ends it.
+		// Keep workers from claiming the job before the cluster times it out.
 		registration.NotBefore = delay(longestDelay)
 	}
 	return registration, nil
 }
 
-// idLetters are the letters of rand.Text, in ascending order.
+// idLetters is the alphabet of rand.Text, in ascending order.
 const idLetters = "234567ABCDEFGHIJKLMNOPQRSTUVWXYZ"
 
-// newID returns an id with 45 bits of time in front of 85 random bits. So jobs that are done together
-// are neighbours in the tables of a node, which then finds them in the processor's cache.
+// newID returns an ID with a 45-bit timestamp followed by 85 random bits. Jobs that run at about
+// the same time are thus adjacent in a node's tables, which improves CPU cache locality.
 func newID(kind string, now time.Time) string {
 	var stamp [9]byte
 	for i, ms := len(stamp)-1, uint64(now.UnixMilli()); i >= 0; i, ms = i-1, ms/32 {
@@ -180,8 +180,8 @@ func newID(kind string, now time.Time) string {
 	return kind + "-" + string(stamp[:]) + rand.Text()[len(stamp):]
 }
 
-// existing returns the job that has the id already if only its options differ
-// from what was submitted.
+// existing returns the job that already has the ID, if it differs from the submission only in its
+// options.
 func existing(ctx context.Context, r registry.Registry, submitted registry.ProcessRegistration, refusal error) (Job, error) {
 	record, err := r.GetProcess(ctx, submitted.ID)
 	if err != nil {
@@ -210,7 +210,8 @@ func addEventTypes(ctx context.Context, r registry.Registry, record registry.Pro
 	return err
 }
 
-// difference names the first difference of two jobs that matters to a handler, "" for none.
+// difference describes the first difference between two jobs that matters to a handler, or returns
+// "".
 func difference(stored, submitted registry.ProcessRegistration) string {
 	switch before, now := inputOf(stored.Input), inputOf(submitted.Input); {
 	case stored.Identity.Kind != submitted.Identity.Kind:
@@ -223,7 +224,7 @@ func difference(stored, submitted registry.ProcessRegistration) string {
 	return ""
 }
 
-// differentInput names the first member of two objects that differs.
+// differentInput describes how two inputs differ; for objects, it names the first differing field.
 func differentInput(before, now registry.JSON) string {
 	const shown = 200
 	at := "its input"

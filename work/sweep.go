@@ -11,34 +11,33 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// The limits of one sweep; the next one continues where it stopped. Leases are
-// read only for processes that a sweep could help.
+// The limits of one sweep; the next one resumes where it stopped. Leases are read only for jobs
+// that may need recovery.
 const (
 	maxSweptRows   = 5000
 	maxSweptLeases = 500
 )
 
-// answerTimeout is how long a sweep waits for a page. Any node can answer it,
-// also without a leader.
+// answerTimeout is how long a sweep waits for a page. Any node can serve it, even without a leader.
 const answerTimeout = 2 * time.Second
 
-// sweeper looks for processes that other workers left behind. It takes all
-// kinds, because any worker can do this. Spec A22, 7.3.
+// sweeper recovers jobs that other workers have orphaned. It covers all kinds, because recovery
+// needs no handler. Spec A22, 7.3.
 type sweeper struct {
 	worker *Worker
-	// next is the token of the page where the next sweep begins.
+	// next is the page token at which the next sweep starts.
 	next string
 }
 
-// run sweeps at once, because this worker may replace one that died, and then
-// at intervals.
+// run sweeps immediately, because this worker may be replacing one that crashed, and then
+// periodically.
 func (s *sweeper) run(ctx context.Context) {
 	for {
 		if err := s.sweep(ctx); err != nil && ctx.Err() == nil {
 			message := "a sweep for work that others left behind failed"
 			if retry.Transient(err) {
-				// The first sweep comes with the start. So this is also how a wrong address
-				// is noticed: claim-next may wait for a minute.
+				// The first sweep runs at startup, so it also reveals a wrong address early:
+				// ClaimNext may block for a minute.
 				message = "the cluster does not answer the worker, which goes on trying"
 			}
 			s.worker.logger.Warn(message, "error", err)
@@ -50,7 +49,7 @@ func (s *sweeper) run(ctx context.Context) {
 	}
 }
 
-// sweep checks processes until a limit is reached or all were seen.
+// sweep scans unfinished jobs until it reaches a limit or the end of the list.
 func (s *sweeper) sweep(ctx context.Context) error {
 	w, self := s.worker, client.LocalOwner(s.worker.id)
 	w.abandonOrphans(ctx)
@@ -70,7 +69,7 @@ func (s *sweeper) sweep(ctx context.Context) error {
 			case ctx.Err() != nil || retry.Transient(err) || errors.Is(err, registry.ErrHistoryLost):
 				return err
 			case err != nil:
-				// One process with a problem must not stop the sweep.
+				// An error on one job must not stop the sweep.
 				w.logger.Warn("a row could not be swept", "job", record.ID, "error", err)
 			}
 			if looked {
@@ -85,21 +84,21 @@ func (s *sweeper) sweep(ctx context.Context) error {
 	return nil
 }
 
-// sweepAction is what a sweep does with a process.
+// sweepAction is what a sweep does with a job.
 type sweepAction uint8
 
 const (
-	// ignoreRow: its owner continues, or nobody may.
+	// ignoreRow leaves the job alone: its owner is still running it, or no worker may.
 	ignoreRow sweepAction = iota + 1
-	// abandonRequested: end it, because somebody asked for that.
+	// abandonRequested abandons the job because it has an abandon request.
 	abandonRequested
-	// requeueWork: release it, so that claim-next hands it out.
+	// requeueWork releases the lease, so that ClaimNext dispatches the job again.
 	requeueWork
-	// abandonDead: end it, because only its dead owner could go on.
+	// abandonDead abandons the job because the only owner that may run it is dead.
 	abandonDead
 )
 
-// sweepActionFor decides by the record alone, in the order of spec A22.
+// sweepActionFor chooses the action from the record alone, in the order of spec A22.
 func (w *Worker) sweepActionFor(record registry.ProcessRecord, self registry.LeaseOwnerIdentity) sweepAction {
 	switch {
 	case record.Status.State.Terminal():
@@ -116,8 +115,8 @@ func (w *Worker) sweepActionFor(record registry.ProcessRecord, self registry.Lea
 	return ignoreRow
 }
 
-// sweepRow does what a process needs, if its lease is free or its holder is
-// dead. looked means that the lease was read.
+// sweepRow recovers a job if its lease is free or its holder is dead. looked reports whether the
+// lease was read.
 func (s *sweeper) sweepRow(ctx context.Context, record registry.ProcessRecord, self registry.LeaseOwnerIdentity) (looked bool, err error) {
 	w := s.worker
 	first := w.sweepActionFor(record, self)
@@ -126,7 +125,7 @@ func (s *sweeper) sweepRow(ctx context.Context, record registry.ProcessRecord, s
 	}
 	free, dead, err := s.leaseState(ctx, record.ID, self)
 	if err != nil || !free && !dead || free && first == requeueWork {
-		// The holder may be alive, or claim-next will hand it out anyway.
+		// The holder may be alive, or ClaimNext will dispatch the job anyway.
 		return true, err
 	}
 	lease, err := w.claim(ctx, record.ID, self, client.WithReclaim())
@@ -154,8 +153,8 @@ func (s *sweeper) leaseState(ctx context.Context, processID string, self registr
 	return false, client.JudgeHolder(lease.Owner, self) == registry.VerdictDead, nil
 }
 
-// actOn reads process and lease again, now that the lease is held, and does
-// what is still needed. The caller releases the lease.
+// actOn rereads the job and its lease while holding the lease, and applies the action that is still
+// needed. The caller releases the lease.
 func (s *sweeper) actOn(ctx context.Context, lease *client.Lease, self registry.LeaseOwnerIdentity) (Outcome, error) {
 	w, id := s.worker, lease.Lease().ProcessID
 	held, err := w.registry.GetProcessLease(ctx, id)
@@ -184,7 +183,7 @@ func (s *sweeper) actOn(ctx context.Context, lease *client.Lease, self registry.
 	return OutcomeAbandoned, err
 }
 
-// ignoreOvertaken drops errors that mean that somebody else was faster.
+// ignoreOvertaken drops the errors that result from losing a race with another worker.
 func ignoreOvertaken(err error) error {
 	var busy *client.BusyError
 	switch code := registry.CodeOf(err); {

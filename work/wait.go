@@ -63,9 +63,11 @@ func Sleep(ctx context.Context, run *Run, d time.Duration) error {
 	return err
 }
 
-// AwaitChild is [Await] inside a handler: it suspends the job until another job has finished. Submit
-// that job with [CausedBy], and under an ID derived from this job's, so that a replay finds it again.
-// Errors: [ErrWaiting], [*Failure], NotFound.
+// AwaitChild is [Await] for use inside a handler: it suspends the job until a child job has
+// finished. Submit the child with [CausedBy], and with an [ID] derived from the parent's, so that a
+// replay finds it again.
+//
+// Errors: [ErrWaiting], [*Failure], [registry.ErrNotFound].
 func AwaitChild[T any](ctx context.Context, run *Run, id string) (T, error) {
 	var none T
 	if err := rules.ValidateID("id", id); err != nil {

@@ -17,25 +17,23 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// Registry is the registry that this package works on: a client.Client, or the registry in
-// memory in a test.
+// Registry is the backend of a [Worker]: a [*client.Client], or the in-memory registry in tests.
 type Registry interface {
 	registry.Registry
 	registry.Queue
 }
 
-// handler does one attempt at a job. The value is stored as JSON.
+// handler runs one attempt at a job. Its result is stored as JSON.
 type handler func(ctx context.Context, run *Run) (any, error)
 
-// Worker runs jobs of the kinds that it has handlers for: see Handle. For each
-// it keeps a lease renewed, runs the handler and stores the result. It also
-// looks for work that other workers left behind. Spec 7.2 to 7.4. Its methods
-// are safe for concurrent use.
+// Worker claims and runs jobs of the kinds registered with [Handle]. For each job it keeps a lease
+// renewed, calls the handler and stores the result. It also recovers jobs orphaned by other
+// workers. Its methods are safe for concurrent use. Spec 7.2 to 7.4.
 type Worker struct {
 	workerOptions
 	registry Registry
 	handlers map[string]handler
-	// misuse is the error of a wrong call of NewWorker, Handle or Schedule. Run returns it.
+	// misuse is the error from an invalid call of NewWorker, Handle or Schedule. Run returns it.
 	misuse    error
 	schedules []*schedule
 	sweeper   sweeper
@@ -47,16 +45,16 @@ type Worker struct {
 
 	mu      sync.Mutex
 	running bool
-	// runs are the attempts under way.
+	// runs holds the attempts in flight.
 	runs map[*Run]struct{}
-	// orphans are owner_bound processes that this worker has started and lost, and
-	// that it could not end as abandoned yet.
+	// orphans holds the owner_bound jobs that this worker started and lost, and has not yet been
+	// able to abandon.
 	orphans map[string]registry.LeaseOwnerIdentity
 	drained Drained
 }
 
-// NewWorker returns a worker. Give it handlers with Handle, and start it with
-// Run, which also tells if an option was wrong.
+// NewWorker returns a worker for r. Register handlers with [Handle], then start it with
+// [Worker.Run], which also reports invalid options.
 func NewWorker(r Registry, opts ...WorkerOption) *Worker {
 	misuse := cmp.Or(rules.ValidatePresent("registry", r), rules.ValidateAllPresent("opts", opts))
 	if misuse != nil {
@@ -70,17 +68,18 @@ func NewWorker(r Registry, opts ...WorkerOption) *Worker {
 	return w
 }
 
-// Handle makes the worker run jobs of a kind with fn. Call it before Run, once
-// for each kind. The input of the job is decoded into an In, and the result is
-// stored, both with encoding/json.
+// Handle registers fn as the handler for jobs of the given kind. Call it once per kind, before
+// [Worker.Run]. The job's input is decoded into In, and fn's result is encoded, with
+// [encoding/json].
 //
-// An error of fn is a failed attempt, and the job's own policy says when it is
-// tried again: see Attempts and Backoff. Return Retry to choose that time, or
-// Fail to end the job. A panic counts as an error.
+// If fn returns an error or panics, the attempt fails, and the job is retried according to its
+// [Attempts] and [Backoff]. Return [Retry] to choose the delay, or [Fail] to fail the job
+// permanently.
 //
-// The context of fn ends when the work has to stop. context.Cause then tells
-// why: client.ErrLeaseLost, ErrCancelRequested, ErrAbandonRequested, ErrDraining
-// or ErrProcessEnded. Return soon then, with an error.
+// The context passed to fn is canceled when the attempt must stop, and fn should then promptly
+// return an error. [context.Cause] reports why: [client.ErrLeaseLost], [ErrCancelRequested],
+// [ErrAbandonRequested], [ErrDraining], [ErrProcessEnded], or [ErrWaiting] when the job is
+// suspended.
 func Handle[In, Out any](w *Worker, kind string, fn func(ctx context.Context, run *Run, in In) (Out, error)) {
 	if fn == nil {
 		w.handle(kind, nil)
@@ -112,16 +111,16 @@ func (w *Worker) handle(kind string, h handler) {
 	}
 }
 
-// Run works until the context ends or the client is closed. Then it drains: it
-// takes no new work, gives handlers the drain timeout to finish, cancels their
-// contexts, and waits for them. Work that was stopped is released if it is
-// rerunnable. Otherwise it ends as abandoned, because nobody may run it again.
-// Drained lists both.
+// Run processes jobs until ctx is canceled or the client is closed, and then shuts down gracefully:
+// it stops claiming jobs, gives running handlers the drain timeout to finish (see
+// [WithDrainTimeout]), cancels their contexts, and waits for them to return. Interrupted jobs are
+// released for another worker, except that jobs submitted with [Once] are abandoned.
+// [Worker.Drained] lists both.
 //
-// Run returns nil after that. It returns an error, which it also logs, if an
-// option or a handler was wrong, if a handler has not returned 10 s after its
-// context was cancelled, or if the cluster refuses this worker permanently, for
-// example with PermissionDenied. Only one Run at a time is possible.
+// Run returns nil after a graceful shutdown. It logs and returns an error if an option, handler or
+// schedule is invalid, if a handler has not returned 10 s after its context was canceled
+// ([ErrStillRunning]), or if the cluster rejects the worker permanently, for example with
+// [registry.ErrPermissionDenied]. Only one call of Run may be active at a time.
 func (w *Worker) Run(ctx context.Context) error {
 	err := w.run(ctx)
 	if err != nil {
@@ -135,9 +134,9 @@ func (w *Worker) run(ctx context.Context) error {
 		return err
 	}
 	defer w.stop()
-	// Options for one call, such as a stamp, must not apply to the work.
+	// Per-call options, such as a request ID, must not leak into the worker's calls.
 	ctx = registry.WithOptions(ctx, registry.CallOptions{})
-	// Attempts under way may write until the drain is over.
+	// Attempts in flight may write until the drain is over.
 	writeCtx, cancelWrites := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancelWrites()
 	ctx, cancel := context.WithCancel(ctx)
@@ -147,7 +146,8 @@ func (w *Worker) run(ctx context.Context) error {
 	var sweeping, working sync.WaitGroup
 	sweeping.Go(func() { w.sweeper.run(ctx) })
 	sweeping.Go(func() { w.runSchedules(ctx) })
-	// A large worker asks several times at once, so that one answer is on its way while it starts another.
+	// A large worker keeps several claims in flight, so that one response travels while it starts
+	// the jobs of another.
 	claimers := min(3, max(1, w.concurrency/registry.MaxClaims))
 	ended, idle := make(chan error), make(chan func())
 	for range claimers {
@@ -190,11 +190,12 @@ func (w *Worker) stop() {
 	w.running = false
 }
 
-// claimWork asks for as many processes as there are free slots, and starts an
-// attempt for each, until ctx ends.
+// claimWork claims as many jobs as there are free slots and starts an attempt for each, until ctx
+// is canceled.
 func (w *Worker) claimWork(ctx, writeCtx context.Context, working *sync.WaitGroup, idle chan func()) error {
 	failures, kinds := 0, slices.Sorted(maps.Keys(w.handlers))
-	// Any other registry may watch the call that records the start, as that of package worktest does.
+	// Other registries, such as that of package worktest, may intercept the call that records the
+	// start.
 	_, isClient := w.registry.(*client.Client)
 	var plainUntil time.Time // the cluster is too old to start a job with its claim
 	for {
@@ -248,8 +249,7 @@ func spawn(working *sync.WaitGroup, idle chan func(), attempt func()) {
 	}
 }
 
-// claimRequest gives each request an incarnation of its own, so that each
-// attempt at a process has another one.
+// claimRequest uses a new incarnation for each request, so that no two attempts at a job share one.
 func (w *Worker) claimRequest(limit int, kinds []string) registry.ClaimNextRequest {
 	return registry.ClaimNextRequest{
 		Owner: client.LocalOwner(w.id), TTLMs: uint64(w.leaseTTL.Milliseconds()), Limit: limit, Kinds: kinds,
@@ -257,8 +257,8 @@ func (w *Worker) claimRequest(limit int, kinds []string) registry.ClaimNextReque
 	}
 }
 
-// takeSlots waits for a free slot, and takes as many as one request can fill.
-// It returns 0 once ctx has ended.
+// takeSlots waits for a free slot, and takes as many as one request can fill. It returns 0 once ctx
+// is canceled.
 func (w *Worker) takeSlots(ctx context.Context) int {
 	if ctx.Err() != nil {
 		return 0
@@ -280,34 +280,36 @@ func (w *Worker) takeSlots(ctx context.Context) int {
 	}
 }
 
-// Outcome is how an attempt ended, or what a sweep did with a process.
+// Outcome is the result of an attempt, or of a sweep's recovery of a job.
 type Outcome string
 
-// The outcomes.
+// The outcomes reported in [Settled]. The first four mean that the job has finished in the state of
+// the same name.
 const (
 	OutcomeCompleted Outcome = "completed"
 	OutcomeFailed    Outcome = "failed"
 	OutcomeCancelled Outcome = "cancelled"
 	OutcomeAbandoned Outcome = "abandoned"
-	// OutcomeRetried: the attempt failed. The job is tried again, unless that was
-	// the last attempt that it may have.
+	// OutcomeRetried means that the attempt failed. The job is retried, unless it has used up its
+	// [Attempts].
 	OutcomeRetried Outcome = "retried"
-	// OutcomeWaiting: the job waits without a worker, for example for a signal or a step's backoff.
+	// OutcomeWaiting means that the job is suspended, for example until a signal arrives or a
+	// step's backoff is over.
 	OutcomeWaiting Outcome = "waiting"
-	// OutcomeReleased: the process was given back unfinished. The worker drained,
-	// a sweep took it from a dead holder, or another owner has it.
+	// OutcomeReleased means that the job was released unfinished: the worker shut down, a sweep
+	// took it from a dead holder, or another owner has it.
 	OutcomeReleased Outcome = "released"
-	// OutcomeLost: the lease was lost, and nothing was written.
+	// OutcomeLost means that the lease was lost before a result was written.
 	OutcomeLost Outcome = "lost"
 )
 
-// Settled is the end of an attempt, or a process that a sweep changed.
+// Settled describes a finished attempt, or a job that a sweep recovered: see [WithObserver].
 type Settled struct {
 	JobID, Kind string
-	// Attempt counts from 1; 0 is a sweep.
+	// Attempt is as for [Run.Attempt], or 0 for a sweep.
 	Attempt uint64
 	Outcome Outcome
-	// Took is the time from the answer of claim-next to the last write.
+	// Took is the time from the response to the claim until the attempt's last write.
 	Took time.Duration
 }
 

@@ -1,35 +1,30 @@
-// Package liveness tells whether the holder of a lease has died. It can judge
-// only holders on the same host since its last boot. Spec A5 and 5.27.
+// Package liveness is a local failure detector: it proves that the holder of a lease is dead, so
+// that the lease can be taken over before it expires. It works only for holders on the same host,
+// since its last boot. Spec A5 and 5.27.
 //
-// # Who can be judged
+// # Process identity
 //
-// The identity of an owner contains where it runs: a local_process liveness
-// with host id, boot id, pid and the start time of the process. Self and Of
-// read it from /proc:
+// An owner's identity says where it runs: a local_process liveness with a host ID, a boot ID, a PID
+// and the process's start time. [Self] and [Of] read it from /proc:
+//   - The host ID identifies the machine, the PID namespace and the time namespace. Containers
+//     assign PIDs independently, so two containers must not look like one host, and a process has a
+//     different start time in each time namespace. The machine is a digest of /etc/machine-id, or
+//     of the hostname if that is missing. HOLDFAST_MACHINE is mixed into the digest, so that tests
+//     can simulate separate machines.
+//   - The boot ID comes from the kernel and changes at every boot.
+//   - The start time is field 22 of /proc/PID/stat. It guards against PID reuse.
 //
-//   - The host id names the machine, the PID namespace and the time namespace.
-//     Containers number their processes independently, so two containers must
-//     not look like one host. In two time namespaces the same process has two
-//     start times. The machine's part is a digest of /etc/machine-id, or of the
-//     host name if there is none. The variable HOLDFAST_MACHINE goes into the digest,
-//     so a test can put its workers on different machines.
-//   - The boot id comes from the kernel and is new at every boot.
-//   - The start time is field 22 of /proc/PID/stat. It tells a process from a
-//     later one with the same pid.
+// If any of this is unavailable (not Linux, no /proc, or the /proc of another PID namespace), the
+// liveness is opaque, and the owner is never considered dead.
 //
-// If any of this cannot be read (no Linux, no /proc, the /proc of another PID
-// namespace), the liveness is opaque, and the owner is never judged dead.
+// # When a holder is dead
 //
-// # What counts as death
+// A holder is dead if no process has its PID, or if the process with its PID has a different start
+// time. In every other case the verdict is unknown. A zombie still has its PID, so a killed process
+// is not considered dead until its parent has reaped it.
 //
-// A holder is dead if no process has its pid, or if the process with its pid
-// started at another time. In all other cases the verdict is unknown. A killed
-// process whose parent has not waited for it yet (a zombie) still has its pid,
-// so it is not judged dead before that.
-//
-// After a reboot nothing is known about owners from before it. A virtual
-// machine that was copied while it ran has the same ids as the copy: the two
-// cannot be told apart.
+// Nothing is known about owners from before a reboot. A virtual machine that was cloned while
+// running has the same IDs as its clone, and the two cannot be told apart.
 package liveness
 
 import (
@@ -41,18 +36,18 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// Judgement is a verdict and its reason.
+// Judgement is the result of [Judge]: a verdict and its reason.
 type Judgement struct {
 	Verdict registry.HolderVerdict
-	// Reason is a clause for people, such as "process 4711 has ended".
+	// Reason is a human-readable clause, such as "process 4711 has exited".
 	Reason string
 }
 
-// Self returns the liveness of this process; it is opaque if it cannot be read.
+// Self returns the liveness of the calling process, or an opaque liveness if that is unavailable.
 func Self() registry.LeaseOwnerLiveness { return lastSelf.read(here(), time.Now()) }
 
-// selfCache saves a worker six reads of /proc for each claim. It forgets after a second, since
-// a process that is restored from a checkpoint has another start time.
+// selfCache saves a worker six reads of /proc per claim. It expires after a second, because a
+// process that is restored from a checkpoint has a new start time.
 type selfCache struct {
 	mu       sync.Mutex
 	liveness registry.LeaseOwnerLiveness
@@ -70,26 +65,25 @@ func (c *selfCache) read(h host, now time.Time) registry.LeaseOwnerLiveness {
 	return c.liveness
 }
 
-// Of returns the liveness of another process on this host, for a lease that is
-// taken for it. It fails if there is no such process.
+// Of returns the liveness of another process on this host, for a lease that is acquired on its
+// behalf. It returns an error if there is no such process.
 func Of(pid uint32) (registry.LeaseOwnerLiveness, error) { return here().of(pid) }
 
-// Judge tells whether the holder of a lease has died. It can do so only if the
-// holder, the claimant and this process run on the same host and boot. A
-// verdict of dead stays true.
+// Judge reports whether the holder of a lease is dead. The verdict is unknown unless the holder,
+// the claimant and the calling process share a host and a boot. A verdict of dead is final.
 func Judge(holder, claimant registry.LeaseOwnerLiveness) Judgement {
 	return here().judge(holder, claimant)
 }
 
 // host is the machine as this process sees it.
 type host struct {
-	// root is where the file system is; tests use a prepared folder.
+	// root is the root of the file system; tests use a prepared directory.
 	root string
 	// name is the value of HOLDFAST_MACHINE.
 	name string
 	// pid is the id of this process in its own PID namespace.
 	pid uint32
-	// gone tells that the kernel knows no process with the pid.
+	// gone reports whether the kernel has no process with the PID.
 	gone func(pid uint32) bool
 }
 

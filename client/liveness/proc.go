@@ -37,10 +37,9 @@ func (h host) place() (registry.LeaseOwnerLiveness, error) {
 	return registry.LeaseOwnerLiveness{Kind: registry.LivenessLocalProcess, HostID: id, BootID: boot}, nil
 }
 
-// checkProc refuses the /proc of an outer PID namespace, where our pids belong
-// to other processes. NSpid in /proc/self/status lists our pid in each namespace
-// from the one of the /proc down to our own. If the two are the same, it has only
-// our own pid.
+// checkProc rejects the /proc of an outer PID namespace, where our PIDs belong to other processes.
+// NSpid in /proc/self/status lists our PID in each namespace from that of /proc down to our own. If
+// the two are the same, it lists only our own PID.
 func (h host) checkProc() error {
 	status, err := h.read("proc/self/status")
 	if err != nil {

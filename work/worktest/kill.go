@@ -9,22 +9,21 @@ import (
 	"github.com/holdfast-registry/holdfast/work"
 )
 
-// Start starts the worker of a test, with the handlers that setup gives it. Handlers
-// that call the registry, for example to submit other jobs, need r for it.
+// Start starts the worker of a [RunWithKills] test, with the handlers that setup registers.
+// Handlers that call the registry, for example to submit other jobs, must use r.
 type Start func(setup func(w *work.Worker, r work.Registry))
 
-// The limits of RunWithKills: the writes of the worker, and how long a run takes in
-// the time of the test. That is a day, and an hour to try again what was killed.
+// The limits of RunWithKills: the number of writes by the worker, and the fake time per run, which
+// is a day plus an hour to retry the killed attempt.
 const (
 	maxWrites = 200
 	maxTime   = 25 * time.Hour
 )
 
-// RunWithKills finds what is done twice, or never, because a worker died. It runs a
-// test as Run does. Then it runs the test again for each moment at which the worker
-// can die: just before and just after each of its writes. There the worker is killed,
-// its lease runs out, and another one goes on. What the test checks must hold each
-// time:
+// RunWithKills is a crash test: it finds side effects that are duplicated or lost when a worker
+// dies. It first runs test as [Run] does, and then once for each kill point: just before and just
+// after each of the worker's writes. At that point the worker is killed, its lease expires, and a
+// second worker takes over. The test's assertions must hold in every run:
 //
 //	worktest.RunWithKills(t, func(t *testing.T, r work.Registry, start worktest.Start) {
 //		bank := &fakeBank{}
@@ -38,24 +37,23 @@ const (
 //		}
 //	})
 //
-// Each moment is a subtest, such as "after step charge of order-1 was stored". A write
-// that comes again, as progress does, counts the first time. Waits and retries do not
-// count, since the handler starts again after them in every run.
+// Each kill point is a subtest, such as "after step charge of order-1 was stored". A write that
+// recurs, such as progress, is a kill point only the first time. Suspensions and retries are not
+// kill points, because the handler restarts after them in every run.
 //
-// The test calls start once. Both workers get their handlers from setup, which is like
-// the main function of a program: what it makes is lost with the worker. What the
-// worker only talks to, such as a bank, is made in the test before start.
+// The test must call start once. Each of the two workers calls setup, which plays the role of main:
+// whatever it creates is lost with the worker. Create external systems, such as the bank above, in
+// the test before calling start.
 //
-// A killed worker does nothing more. The write at which it dies does not return before
-// the test has ended, so a mutex that is held over it stays locked. The contexts of
-// other handlers end, and their calls fail. So handlers return errors, and do not
-// report them to t. As a worker dies at a write, what a handler does between two writes
-// is done as a whole or not at all.
+// A killed worker has no further effect. The write at which it dies blocks until the test is over,
+// so a mutex held across that write stays locked. The contexts of its other handlers are canceled
+// and their calls fail, so handlers must return errors rather than report them to t. Because
+// workers die only at writes, the code between two writes runs completely or not at all.
 //
-// The worker must make the same writes in each run. So it has one handler at a time,
-// unless opts say otherwise. Give jobs fixed ids or none, and wait for all that was
-// begun. There may be 200 writes, and a run may take a day of its time. A job whose
-// worker died is tried again after half a minute, and that attempt has failed.
+// The worker must make the same writes in every run, so its concurrency is 1 unless opts override
+// that. Give jobs fixed or generated IDs, and wait for every job that the test starts. A run is
+// limited to 200 writes and one day of fake time. The killed attempt counts as failed, and its job
+// is retried after 30 seconds.
 func RunWithKills(t *testing.T, test func(t *testing.T, r work.Registry, start Start), opts ...work.WorkerOption) {
 	t.Helper()
 	whole := try(t, "", test, opts)
@@ -79,7 +77,7 @@ func RunWithKills(t *testing.T, test func(t *testing.T, r work.Registry, start S
 	}
 }
 
-// patternOf returns a pattern for go test that stands in single quotes.
+// patternOf returns a -run pattern for a test name that is safe inside single quotes.
 func patternOf(name string) string {
 	return strings.ReplaceAll(regexp.QuoteMeta(name), "'", ".") + "$"
 }

@@ -9,17 +9,17 @@ import (
 	"github.com/holdfast-registry/holdfast/work"
 )
 
-// errKilled is permanent, so that a dead worker tries nothing again.
+// errKilled is a permanent error, so that a killed worker does not retry.
 var errKilled error = registry.Errorf(registry.CodePermissionDenied, registry.Fields{}, "worktest has killed this worker")
 
-// life is the registry of one worker and its handlers. A goroutine cannot be killed.
-// So the write at which the worker dies does not return before the test has ended, and
-// calls of the worker's other goroutines fail. If these calls did not return either,
-// one of them could hold a mutex, for which others would wait: time stands still then.
+// life wraps the registry's log for one worker, and simulates that worker's crash. A goroutine
+// cannot be killed, so the fatal write blocks until the test is over, and calls from the worker's
+// other goroutines fail. If those blocked too, one might hold a mutex that others wait for, which
+// would stop the fake clock.
 type life struct {
 	decide.Log
 	trial *trial
-	// ctx ends when the worker is killed.
+	// ctx is canceled when the worker is killed.
 	ctx  context.Context
 	kill context.CancelCauseFunc
 }
@@ -30,7 +30,7 @@ func newLife(r *trial) *life {
 	return l
 }
 
-// Read implements decide.Log.
+// Read implements [decide.Log].
 func (l *life) Read(ctx context.Context, read func(fsm.View)) error {
 	if l.ctx.Err() != nil {
 		return errKilled
@@ -38,7 +38,7 @@ func (l *life) Read(ctx context.Context, read func(fsm.View)) error {
 	return l.Log.Read(ctx, read)
 }
 
-// AwaitReady implements decide.Log.
+// AwaitReady implements [decide.Log].
 func (l *life) AwaitReady(ctx context.Context, kinds []string, waitMs uint64, done func(fsm.View) bool) error {
 	if l.ctx.Err() != nil {
 		return errKilled
@@ -46,8 +46,8 @@ func (l *life) AwaitReady(ctx context.Context, kinds []string, waitMs uint64, do
 	return l.Log.AwaitReady(ctx, kinds, waitMs, done)
 }
 
-// Propose implements decide.Log. Every write comes through here, so here the worker
-// dies.
+// Propose implements [decide.Log]. Every write passes through it, so this is where the kill
+// happens.
 func (l *life) Propose(ctx context.Context, decision decide.Decision) (fsm.Result, error) {
 	before, after, died := "", "", false
 	dieAt := func(moment string) {
@@ -78,7 +78,7 @@ func (l *life) Propose(ctx context.Context, decision decide.Decision) (fsm.Resul
 	return result, err
 }
 
-// endContext is middleware that ends the context of a handler with its worker.
+// endContext is middleware that cancels a handler's context when its worker is killed.
 func (l *life) endContext(ctx context.Context, _ *work.Run, next func(context.Context) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -86,7 +86,7 @@ func (l *life) endContext(ctx context.Context, _ *work.Run, next func(context.Co
 	return next(ctx)
 }
 
-// Write takes the log of the worker. A dead one says nothing.
+// Write forwards the worker's log to the test, until the worker is killed.
 func (l *life) Write(line []byte) (int, error) {
 	if l.ctx.Err() != nil {
 		return len(line), nil

@@ -14,9 +14,9 @@ import (
 	"github.com/holdfast-registry/holdfast/work"
 )
 
-// describe names a write. It returns "" for writes that show nothing and do not come
-// in each run: writes of leases and schedules, writes that change nothing, and waits and retries, after
-// which the handler starts again anyway.
+// describe names a write. It returns "" for writes that reveal nothing and do not occur in every
+// run: lease and schedule writes, no-ops, and suspensions and retries, after which the handler
+// restarts anyway.
 func describe(c fsm.Command, records decide.Records) string {
 	switch body := c.Body.(type) {
 	case *fsm.Batch:
@@ -66,11 +66,10 @@ func describeEvent(event *fsm.AppendEvent) string {
 	return what + " " + name + " of " + event.ProcessID
 }
 
-// madeUp matches what differs in each run: an id that Submit has made up, and the
-// number of a question.
+// madeUp matches the values that differ between runs: generated job IDs and question numbers.
 var madeUp = regexp.MustCompile(`(\S+)-[A-Z2-7]{26}\b|(work\.asked) [0-9]+`)
 
-// nameOf names a write in the same way in each run.
+// nameOf returns a name for a write that is stable across runs.
 func (r *trial) nameOf(c fsm.Command, records decide.Records) string {
 	r.mu.Lock()
 	defer r.mu.Unlock()

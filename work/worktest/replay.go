@@ -20,14 +20,14 @@ import (
 	"github.com/holdfast-registry/holdfast/work"
 )
 
-// Report is what [Replay] found out about a handler and a recorded job.
+// Report is the result of a [Replay].
 type Report struct {
 	// Repeated lists the steps and waits that are not in the journal, although the job had passed the
 	// point at which the handler now calls them. They were renamed or added, and would run.
 	Repeated []string
 	// Unused lists the recorded steps and waits that the handler did not ask for.
 	Unused []string
-	// Next lists the steps and waits with which the job would resume. They are no problem.
+	// Next lists the steps and waits with which the job would resume. They are not errors.
 	Next []string
 	// Returned is the handler's error. It is [work.ErrWaiting] if the job would resume or wait.
 	Returned error

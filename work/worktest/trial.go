@@ -16,26 +16,26 @@ import (
 	"github.com/holdfast-registry/holdfast/work"
 )
 
-// trial is one run of a test by RunWithKills.
+// trial is one run of a RunWithKills test.
 type trial struct {
 	t        *testing.T
 	registry *memory.Registry
 	opts     []work.WorkerOption
-	// killAt is the moment at which the worker is killed, "" for never.
+	// killAt is the kill point, or "" for a run without a kill.
 	killAt string
-	// ctx ends with the test. Then all goroutines of workers end, also of dead ones.
+	// ctx is canceled when the test is over, which stops the goroutines of live and killed workers.
 	ctx        context.Context
 	goroutines sync.WaitGroup
 
 	mu              sync.Mutex
 	started, killed bool
-	// madeUp has the texts that differ in each run, by their constant part.
+	// madeUp holds the generated values seen so far, keyed by their constant prefix.
 	madeUp map[string][]string
-	// moments has the moments before and after each write.
+	// moments lists the kill points before and after each write.
 	moments []string
 }
 
-// try runs a test once, in a bubble of testing/synctest.
+// try runs a test once, in a testing/synctest bubble.
 func try(t *testing.T, killAt string, test func(*testing.T, work.Registry, Start), opts []work.WorkerOption) *trial {
 	t.Helper()
 	r := &trial{killAt: killAt, opts: opts, madeUp: make(map[string][]string)}
@@ -55,15 +55,14 @@ func try(t *testing.T, killAt string, test func(*testing.T, work.Registry, Start
 	return r
 }
 
-// through returns the registry for somebody whose calls pass through what wrap makes
-// of its log.
+// through returns a view of the registry whose log is wrapped by wrap.
 func (r *trial) through(wrap func(decide.Log) decide.Log) *memory.Registry {
 	view := *r.registry
 	view.Registry = decide.Through(view.Registry, wrap)
 	return &view
 }
 
-// start is the Start of the test.
+// start implements [Start].
 func (r *trial) start(setup func(*work.Worker, work.Registry)) {
 	if r.started {
 		r.t.Fatal("start was called twice: one worker has all handlers")
@@ -72,7 +71,7 @@ func (r *trial) start(setup func(*work.Worker, work.Registry)) {
 	r.startWorker(setup)
 }
 
-// startWorker starts a worker, and another one when that was killed.
+// startWorker starts a worker, and a replacement if it is killed.
 func (r *trial) startWorker(setup func(*work.Worker, work.Registry)) {
 	l := newLife(r)
 	view := r.through(func(log decide.Log) decide.Log { l.Log = log; return l })
@@ -96,8 +95,8 @@ func (r *trial) startWorker(setup func(*work.Worker, work.Registry)) {
 	})
 }
 
-// abandonStarted has those jobs given up that nobody may start again. In a cluster
-// other workers on the machine do so, which see that the worker is dead.
+// abandonStarted requests the abandonment of at-most-once jobs that have started. In a cluster,
+// another worker on the same host abandons them when it detects that their owner is dead.
 func (r *trial) abandonStarted() {
 	for _, record := range r.running() {
 		if record.Disposition == registry.OwnerBound && record.FirstStarted != nil {
@@ -119,27 +118,27 @@ func (r *trial) running() (records []registry.ProcessRecord) {
 	return records
 }
 
-// outsider is the registry of the test itself.
+// outsider wraps the registry's log for the calls of the test function.
 type outsider struct {
 	decide.Log
 	trial *trial
 	began time.Time
 }
 
-// Read implements decide.Log.
+// Read implements [decide.Log].
 func (o outsider) Read(ctx context.Context, read func(fsm.View)) error {
 	o.wait()
 	return o.Log.Read(ctx, read)
 }
 
-// Propose implements decide.Log.
+// Propose implements [decide.Log].
 func (o outsider) Propose(ctx context.Context, decision decide.Decision) (fsm.Result, error) {
 	o.wait()
 	return o.Log.Propose(ctx, decision)
 }
 
-// wait lets a moment pass. So the worker does first what it can do at this time, and
-// does the same in each run. A test that waits for ever ends here.
+// wait advances the fake clock by an instant, so that the worker first does everything it can and
+// every run has the same order. It also fails a test that would wait forever.
 func (o outsider) wait() {
 	time.Sleep(time.Nanosecond)
 	if time.Since(o.began) > maxTime {
@@ -151,8 +150,8 @@ func (o outsider) wait() {
 	}
 }
 
-// addMoments adds the moments around a write. Writes of one name, such as reports of
-// progress, count once: a handler that starts again repeats them.
+// addMoments adds the kill points around a write. Writes with the same name, such as progress,
+// count once, because a restarted handler repeats them.
 func (r *trial) addMoments(before, after string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -161,8 +160,8 @@ func (r *trial) addMoments(before, after string) {
 	}
 }
 
-// killsAt tells whether the worker dies at this moment. That happens once, and not after
-// the test.
+// killsAt reports whether to kill the worker at this point. It does so at most once, and never
+// after the test.
 func (r *trial) killsAt(moment string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -1,4 +1,8 @@
-// Package worktest tests handlers without a cluster and without waiting.
+// Package worktest tests job handlers without a cluster, on an in-memory registry and a fake clock.
+//   - [Run] runs a test against a worker, and skips over backoffs, timers and sleeps.
+//   - [RunWithKills] crashes the worker before and after each of its writes, to check that handlers
+//     are idempotent.
+//   - [Replay] checks changed code against the journal of a real job before it is deployed.
 package worktest
 
 import (
@@ -14,15 +18,13 @@ import (
 	"github.com/holdfast-registry/holdfast/work"
 )
 
-// Run runs a test over a registry in memory, beside a worker to which setup gives
-// its handlers. Both live in a bubble of testing/synctest: time stands still
-// while anybody is at work, and passes at once while everybody waits. So
-// time.Sleep(time.Hour) in the test or in a handler, and a job that is tried again
-// after an hour, take a moment; a day takes some seconds. Handlers must not wait
-// for a network.
+// Run calls test with an in-memory registry and a running worker, whose handlers setup registers.
+// Both run in a [testing/synctest] bubble, where the clock advances only when every goroutine is
+// blocked, and then jumps. A time.Sleep(time.Hour) or an hour of backoff thus passes almost
+// instantly, and a day takes a few seconds. Handlers must not block on the network.
 //
-// The worker is stopped when test returns. A test that awaits a job which never
-// ends runs until `go test -timeout` stops it.
+// The worker is stopped when test returns. A test that awaits a job which never finishes runs until
+// `go test -timeout` stops it.
 func Run(t *testing.T, setup func(w *work.Worker), test func(t *testing.T, r work.Registry), opts ...work.WorkerOption) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
@@ -45,8 +47,9 @@ func Run(t *testing.T, setup func(w *work.Worker), test func(t *testing.T, r wor
 	})
 }
 
-// options returns the options of each worker in a test. handlers counts the handlers that run:
-// time stands still after the test, so one that sleeps then would never return.
+// options returns the options of every test worker. handlers counts the running handlers, so that
+// the test can wait for them: the fake clock stops after the test, and a sleeping handler would
+// never return.
 func options(log io.Writer, handlers *sync.WaitGroup) []work.WorkerOption {
 	return []work.WorkerOption{
 		work.WithLogger(slog.New(slog.NewTextHandler(log, nil))), work.WithSweepInterval(time.Minute),

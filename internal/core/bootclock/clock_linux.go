@@ -6,8 +6,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// now reads CLOCK_BOOTTIME: CLOCK_MONOTONIC, which Go's clock and timers run
-// on, stands still while the machine is suspended.
+// now reads CLOCK_BOOTTIME. Go's clock and timers use CLOCK_MONOTONIC, which stops during suspend.
 func now() time.Duration {
 	var ts unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &ts); err != nil {

@@ -1,5 +1,5 @@
-// Package probe tells `holdfast break` what workers and nodes do. Outside of such a run
-// nobody sends anything.
+// Package probe reports the activity of workers and nodes to `holdfast break`, the chaos-testing
+// command. Outside of a chaos test nothing is sent.
 package probe
 
 import (
@@ -16,7 +16,8 @@ const Variable = "HOLDFAST_BREAK"
 // Event is the subject of a report.
 type Event string
 
-// Workers report these events. docs/guides/chaos-testing.md promises them to other languages.
+// The events that workers report. They are a public protocol for SDKs in other languages: see
+// docs/guides/chaos-testing.md.
 const (
 	HandlerBegan    Event = "handler_began"
 	HandlerReturned Event = "handler_returned"
@@ -25,7 +26,8 @@ const (
 	StepReturned    Event = "step_returned"
 )
 
-// Nodes report Asked when a client asks for work, and the other events before they answer a call.
+// The events that nodes report: Asked when a client polls for work, and the others just before the
+// response to a call.
 const (
 	Asked     Event = "asked"
 	Submitted Event = "submitted"
@@ -33,7 +35,7 @@ const (
 	Renewed   Event = "renewed"
 	Released  Event = "released"
 	Wrote     Event = "wrote"
-	// Refused is a write that its fence has stopped.
+	// Refused is a write that was rejected by fencing.
 	Refused Event = "refused"
 )
 
@@ -55,11 +57,12 @@ type Report struct {
 	TTLMs      uint64 `json:"ttl_ms,omitempty"`
 }
 
-// client uses no proxy: the kit runs on this machine.
+// client uses no proxy, because `holdfast break` runs on the same host.
 var client = &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 64}, Timeout: 10 * time.Second}
 
-// Send posts reports, one JSON object after the other, and waits for the answer. So the kit can
-// put a fault exactly behind an event. A report that is lost must not change the program.
+// Send posts reports as a stream of JSON objects and waits for the response, which lets the
+// receiver inject a fault right after an event. Errors are ignored: a lost report must not affect
+// the sender.
 func Send(url string, reports ...Report) {
 	var body bytes.Buffer
 	for _, report := range reports {
@@ -70,7 +73,7 @@ func Send(url string, reports ...Report) {
 	}
 }
 
-// ClockOffset asks how wrong the wall clock of a node has to be. Without an answer it is right.
+// ClockOffset fetches the skew to apply to a node's wall clock. It returns 0 on any error.
 func ClockOffset(url string) time.Duration {
 	answer, err := client.Get(url)
 	if err != nil {

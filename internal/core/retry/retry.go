@@ -1,5 +1,5 @@
-// Package retry says when a call that failed may be sent again, for the client
-// and for workers.
+// Package retry classifies errors as transient or permanent and computes the backoff between
+// retries, for the client and for workers.
 package retry
 
 import (
@@ -10,14 +10,13 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// The delay before a retry doubles from the first to the last; up to half of it
-// is taken off at random.
+// The backoff doubles from firstDelay up to lastDelay. Jitter subtracts up to half of it.
 const (
 	firstDelay = 20 * time.Millisecond
 	lastDelay  = time.Second
 )
 
-// Delay is how long to wait before the next attempt, after this many failures.
+// Delay returns the backoff after the given number of consecutive failures.
 func Delay(failed *registry.Error, failures int) time.Duration {
 	wait := lastDelay
 	if doubled := firstDelay << min(failures-1, 10); doubled < lastDelay {
@@ -25,14 +24,13 @@ func Delay(failed *registry.Error, failures int) time.Duration {
 	}
 	wait -= rand.N(wait / 2)
 	if hint := failed.Fields.RetryAfterMs; hint != nil {
-		// The node's hint is a lower bound. It is cut to an hour.
+		// The node's retry-after hint is a lower bound, capped at an hour.
 		wait = max(wait, time.Duration(min(*hint, 3_600_000))*time.Millisecond)
 	}
 	return wait
 }
 
-// Permanent tells that another attempt, here or elsewhere, would get the same
-// error.
+// Permanent reports whether a retry would get the same error on any node.
 func Permanent(err error) bool {
 	switch registry.CodeOf(err) {
 	case registry.CodeInvalidArgument, registry.CodeTooLarge, registry.CodeUnsupported, registry.CodeUnauthenticated, registry.CodePermissionDenied, registry.CodeOtherCluster:
@@ -41,7 +39,7 @@ func Permanent(err error) bool {
 	return false
 }
 
-// Transient tells that an idempotent write may succeed when it is repeated.
+// Transient reports whether an idempotent write may succeed if it is retried.
 func Transient(err error) bool {
 	switch registry.CodeOf(err) {
 	case registry.CodeOutcomeUnknown, registry.CodeNoLeader, registry.CodeNotLeader, registry.CodeOverloaded, registry.CodeSessionExpired:
@@ -50,7 +48,7 @@ func Transient(err error) bool {
 	return false
 }
 
-// Sleep returns false if the context ends first.
+// Sleep waits for the duration, and returns false if ctx is done first.
 func Sleep(ctx context.Context, wait time.Duration) bool {
 	timer := time.NewTimer(wait)
 	defer timer.Stop()
@@ -62,5 +60,6 @@ func Sleep(ctx context.Context, wait time.Duration) bool {
 	}
 }
 
-// UpgradeInterval is how long a caller goes without a faster call that the cluster was too old for.
+// UpgradeInterval is how long a caller waits before it retries an optimized call that the cluster's
+// version did not support.
 const UpgradeInterval = time.Minute
