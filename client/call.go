@@ -98,7 +98,7 @@ func (c *Client) try(ctx context.Context, call *wire.Call, request proto.Message
 		if !state.mayRetry(failed) || time.Since(began)+wait > limit {
 			return c.giveUp(ctx, state, withCause(ctx, state.finalError(failed), answered), invoke)
 		}
-		c.options.logger.Debug("retrying a call", "request", request.ProtoReflect().Descriptor().Name(),
+		c.options.logger.Debug("retrying call", "request", request.ProtoReflect().Descriptor().Name(),
 			"addr", target.addr, "tries", tries, "wait", wait, "code", failed.Code, "error", failed)
 		if !c.sleep(ctx, wait) {
 			return c.giveUp(ctx, state, withCause(ctx, state.finalError(failed), false), invoke)
@@ -135,7 +135,7 @@ func (c *Client) settle(ctx context.Context, state *retryState) (registry.WriteO
 // otherCluster temporarily avoids a node that belongs to another cluster, and reports whether
 // another address is available.
 func (c *Client) otherCluster(other *target, refused *registry.Error) bool {
-	c.options.logger.Warn("a node of another cluster is avoided", "addr", other.addr, "error", refused)
+	c.options.logger.Warn("avoiding node that belongs to another cluster", "addr", other.addr, "error", refused)
 	return c.targets.avoidOtherCluster(other)
 }
 

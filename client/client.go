@@ -158,7 +158,7 @@ func Dial(addrs []string, opts ...Option) (*Client, error) {
 		return nil, err
 	}
 	if o.attemptTimeout <= 0 {
-		return nil, invalid("attempt_timeout", "the attempt timeout is %s and must be positive", o.attemptTimeout)
+		return nil, invalid("attempt_timeout", "attempt timeout must be positive, got %s", o.attemptTimeout)
 	}
 	who, err := o.credentials()
 	if err != nil {
@@ -169,7 +169,7 @@ func Dial(addrs []string, opts ...Option) (*Client, error) {
 	o.dial = append(append(who, grpc.WithPerRPCCredentials(targets)), o.dial...)
 	if addrs = rules.Members(addrs); len(addrs) == 0 {
 		targets.close()
-		return nil, invalid("addrs", "the list of addresses names no node, for example %s", DefaultAddrs)
+		return nil, invalid("addrs", "address list is empty: give at least one host:port, for example %s", DefaultAddrs)
 	}
 	for _, written := range addrs {
 		addr, err := rules.Address(written)
@@ -179,7 +179,7 @@ func Dial(addrs []string, opts ...Option) (*Client, error) {
 		}
 		if err := targets.addGiven(addr); err != nil {
 			targets.close()
-			return nil, invalid("addrs", "%q cannot be dialed: %v", addr, err)
+			return nil, invalid("addrs", "cannot dial %q: %v", addr, err)
 		}
 	}
 	if fallsBack {
@@ -257,7 +257,7 @@ func (o *options) connect(addr string) (*grpc.ClientConn, error) {
 	}
 	conn, err := grpc.NewClient("dns:///"+addr, append(dial, o.dial...)...)
 	if err != nil && o.token != nil && o.tls == nil {
-		err = errors.New("a token is sent over TLS only: give the certificate of the cluster's CA too")
+		err = errors.New("token authentication requires TLS: also set the cluster's CA certificate")
 	}
 	return conn, err
 }

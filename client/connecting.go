@@ -51,17 +51,17 @@ func explainTLS(addr string, err error) error {
 	var alert *net.OpError
 	switch {
 	case errors.As(err, &plain) && bytes.HasPrefix(plain.RecordHeader[:], []byte("HTTP")):
-		return fmt.Errorf("%s speaks HTTP without TLS: give the port of the node's --addr, and leave the CA out if the nodes have no certificates", addr)
+		return fmt.Errorf("%s speaks HTTP without TLS: use the port of the node's --addr, and omit the CA if the cluster does not use TLS", addr)
 	case errors.As(err, &foreign):
-		return fmt.Errorf("%s has a certificate that the given CA did not issue: give the CA of that cluster (%w)", addr, err)
+		return fmt.Errorf("%s has a certificate that is not signed by the configured CA: use that cluster's CA (%w)", addr, err)
 	case errors.As(err, &elsewhere):
-		return fmt.Errorf("%s is not in the certificate of that node: call it as the certificate does, or issue one with this name (%w)", addr, err)
+		return fmt.Errorf("%s does not match the node's certificate: dial a name that the certificate lists, or reissue it with this name (%w)", addr, err)
 	case !errors.As(err, &alert) || alert.Op != "remote error":
 		return err
 	case alert.Err.Error() == alertNoApplicationProtocol.Error():
-		return fmt.Errorf("%s speaks HTTP: give the port of the node's --addr", addr)
+		return fmt.Errorf("%s speaks HTTP: use the port of the node's --addr", addr)
 	case alert.Err.Error() == alertInternalError.Error():
-		return fmt.Errorf("%s refuses TLS: if the nodes have no certificates, leave the CA out", addr)
+		return fmt.Errorf("%s rejected the TLS handshake: omit the CA if the cluster does not use TLS", addr)
 	}
 	return err
 }
@@ -84,11 +84,11 @@ func (c *firstRead) Read(p []byte) (int, error) {
 	c.done = true
 	switch {
 	case bytes.HasPrefix(p[:n], []byte(wantsTLS)):
-		return 0, fmt.Errorf("%s has certificates: give that of their CA too (--tls-ca, HOLDFAST_TLS_CA or WithTLS)", c.addr)
+		return 0, fmt.Errorf("%s requires TLS: set the cluster's CA certificate (--tls-ca, HOLDFAST_TLS_CA or WithTLS)", c.addr)
 	case bytes.HasPrefix(p[:n], []byte("HTTP")):
-		return 0, fmt.Errorf("%s speaks HTTP: give the port of the node's --addr", c.addr)
+		return 0, fmt.Errorf("%s speaks HTTP: use the port of the node's --addr", c.addr)
 	case n == 0 && !errors.Is(err, net.ErrClosed):
-		return 0, fmt.Errorf("%s ended the connection at once: if the nodes have certificates, give that of their CA too (--tls-ca, HOLDFAST_TLS_CA or WithTLS); if not, is it the port of a node's --addr? (%w)", c.addr, err)
+		return 0, fmt.Errorf("%s closed the connection immediately: if the cluster uses TLS, set its CA certificate (--tls-ca, HOLDFAST_TLS_CA or WithTLS); otherwise check that this is the port of a node's --addr (%w)", c.addr, err)
 	}
 	return n, err
 }

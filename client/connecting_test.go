@@ -48,13 +48,13 @@ func TestAWrongPortOrCertificateIsNamed(t *testing.T) {
 		ca         string
 		says       string
 	}{
-		{"HTTP", plainHTTP, "", " speaks HTTP: give the port of the node's --addr"},
-		{"HTTPWithTLS", secureHTTP, files.CA, " speaks HTTP: give the port of the node's --addr"},
-		{"HTTPWithTLSAndNoCA", secureHTTP, "", " ended the connection at once: if the nodes have certificates, give that of their CA"},
-		{"NoCA", secure, "", " has certificates: give that of their CA too"},
-		{"ACAForNoCertificates", plain, files.CA, " refuses TLS: if the nodes have no certificates, leave the CA out"},
-		{"ACAAndHTTP", plainHTTP, files.CA, " speaks HTTP without TLS: give the port of the node's --addr"},
-		{"AnotherCA", secure, foreign.CA, " has a certificate that the given CA did not issue"},
+		{"HTTP", plainHTTP, "", " speaks HTTP: use the port of the node's --addr"},
+		{"HTTPWithTLS", secureHTTP, files.CA, " speaks HTTP: use the port of the node's --addr"},
+		{"HTTPWithTLSAndNoCA", secureHTTP, "", " closed the connection immediately: if the cluster uses TLS, set its CA certificate"},
+		{"NoCA", secure, "", " requires TLS: set the cluster's CA certificate"},
+		{"ACAForNoCertificates", plain, files.CA, " rejected the TLS handshake: omit the CA if the cluster does not use TLS"},
+		{"ACAAndHTTP", plainHTTP, files.CA, " speaks HTTP without TLS: use the port of the node's --addr"},
+		{"AnotherCA", secure, foreign.CA, " has a certificate that is not signed by the configured CA"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			options := []client.Option{client.WithRetryTimeout(0)}

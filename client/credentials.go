@@ -101,7 +101,7 @@ type nodeTLS struct {
 func (t nodeTLS) ClientHandshake(ctx context.Context, authority string, conn net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	// The node would reject an expired certificate with only a TLS alert number.
 	if ends := t.source.Expires(); time.Now().After(ends) {
-		return nil, nil, fmt.Errorf("the certificate of this client, or its CA, has ended on %s: put a new one into the same files, and it is used at once",
+		return nil, nil, fmt.Errorf("the client certificate or its CA expired on %s: replace the files, which are reloaded without a restart",
 			ends.UTC().Format(time.DateTime+" UTC"))
 	}
 	return credentials.NewTLS(t.source.ClientTLS()).ClientHandshake(ctx, authority, conn)
@@ -134,7 +134,7 @@ func (t *tokenSource) GetRequestMetadata(context.Context, ...string) (map[string
 	defer t.mu.Unlock()
 	if t.path != "" && time.Since(t.looked) >= tokenInterval {
 		if err := t.read(); err != nil {
-			t.logger.Warn("the earlier token stays in use", "error", err)
+			t.logger.Warn("failed to reload token file; keeping the previous token", "error", err)
 		}
 	}
 	return map[string]string{"authorization": "Bearer " + t.token}, nil
@@ -147,20 +147,20 @@ func (t *tokenSource) read() error {
 		t.looked = time.Now()
 		f, err := os.Open(t.path)
 		if err != nil {
-			return invalid("token", "the file of the token: %v", err)
+			return invalid("token", "cannot read token file: %v", err)
 		}
 		defer f.Close()
 		raw, err := io.ReadAll(io.LimitReader(f, maxTokenBytes+1))
 		if err != nil {
-			return invalid("token", "the file of the token: %v", err)
+			return invalid("token", "cannot read token file: %v", err)
 		}
 		next = strings.TrimSpace(string(raw))
 	}
 	if next == "" || len(next) > maxTokenBytes || strings.ContainsFunc(next, func(r rune) bool { return r <= ' ' || r > '~' }) {
 		if t.path != "" {
-			return invalid("token", "%s holds no token: that is one word of letters, digits and signs", t.path)
+			return invalid("token", "%s does not contain a valid token: expected printable ASCII without spaces", t.path)
 		}
-		return invalid("token", "the token is not one word of letters, digits and signs")
+		return invalid("token", "invalid token: expected printable ASCII without spaces")
 	}
 	t.token = next
 	return nil

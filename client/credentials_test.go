@@ -163,7 +163,7 @@ func TestTokens(t *testing.T) {
 	t.Run("AreNeverSentInTheOpen", func(t *testing.T) {
 		plain := newFakeNode(t, ok(registry.AnswerInfo{}))
 		_, err := Dial([]string{plain.addr}, WithToken("t-1"))
-		if failed := mustBe(t, err, registry.CodeInvalidArgument); !strings.Contains(failed.Message, "over TLS only") {
+		if failed := mustBe(t, err, registry.CodeInvalidArgument); !strings.Contains(failed.Message, "token authentication requires TLS") {
 			t.Error(failed)
 		}
 	})

@@ -41,9 +41,9 @@ const (
 )
 
 // errSendAlone reports that a completion was not written, and must be sent in a call of its own.
-var errSendAlone = errors.New("the end cannot share a call")
+var errSendAlone = errors.New("completion cannot be batched")
 
-var errCallerLeft = errors.New("a caller has left the shared call")
+var errCallerLeft = errors.New("a caller canceled the batched call")
 
 // mayShare reports whether a completion can be batched. It cannot if it is large, or needs its own
 // context for call options, headers or interceptors. Batching also requires sessions, which reveal
@@ -88,7 +88,7 @@ func (c *Client) finish(ctx context.Context, end registry.ProcessEnd) error {
 			if q.leave(own) {
 				return errSendAlone // which reports the context's end, and sends nothing
 			}
-			return withCause(ctx, registry.Errorf(registry.CodeOutcomeUnknown, registry.Fields{}, "the call ended before the answer came: the process may or may not have ended"), false)
+			return withCause(ctx, registry.Errorf(registry.CodeOutcomeUnknown, registry.Fields{}, "the call was canceled or timed out before a response arrived: the process may or may not have been completed"), false)
 		}
 	}
 }

@@ -288,7 +288,7 @@ func (l *Lease) Park(ctx context.Context, parking registry.Parking) error {
 func (l *Lease) releaseToQueue(ctx context.Context, call func(context.Context, registry.Queue, registry.ProcessLeaseCompletion) error) error {
 	queue, ok := l.registry.(registry.Queue)
 	if !ok {
-		return registry.Errorf(registry.CodeUnsupported, registry.Fields{Field: "queue"}, "this registry hands out no work")
+		return registry.Errorf(registry.CodeUnsupported, registry.Fields{Field: "queue"}, "this registry has no job queue")
 	}
 	return l.release(ctx, func(ctx context.Context, completion registry.ProcessLeaseCompletion) error {
 		return call(ctx, queue, completion)

@@ -31,7 +31,7 @@ func (e *leaseError) detail() *registry.Error {
 	if e.failed != nil {
 		return e.failed
 	}
-	return leaseExpired(e.processID, "the handle of the lease of process `%s` is closed: claim the process again to go on with it", e.processID)
+	return leaseExpired(e.processID, "the lease handle of process `%s` is closed: claim the process again to resume", e.processID)
 }
 
 func (e *leaseError) Error() string { return e.detail().Error() }
@@ -46,10 +46,10 @@ func leaseExpired(processID, format string, args ...any) *registry.Error {
 func (l *Lease) expiredError(now time.Duration) *leaseError {
 	why := ""
 	if l.failed != nil {
-		why = fmt.Sprintf("; the last attempt to renew it: %v", l.failed)
+		why = fmt.Sprintf("; last renewal error: %v", l.failed)
 	}
 	return &leaseError{reason: ErrLeaseLost, failed: leaseExpired(l.lease.ProcessID,
-		"the lease of process `%s` with fencing token %d is not to be trusted: %v ago it was last renewed, for %v: stop the work, or claim it again%s",
+		"the lease of process `%s` with fencing token %d may have expired: it was last renewed %v ago with a TTL of %v; stop the work, or claim it again%s",
 		l.lease.ProcessID, l.lease.FencingToken, (now - l.sent).Round(time.Millisecond), l.ttl, why)}
 }
 
@@ -62,6 +62,6 @@ type BusyError struct {
 
 func (e *BusyError) Error() string {
 	owner := e.Holder.Owner
-	return fmt.Sprintf("process `%s` is leased to owner %q (incarnation %q) with fencing token %d: leave the work to it, or claim again once it has released the lease or let it expire",
+	return fmt.Sprintf("process `%s` is leased to owner %q (incarnation %q) with fencing token %d: claim it again after the lease is released or expires",
 		e.Holder.ProcessID, owner.OwnerID, owner.IncarnationID, e.Holder.FencingToken)
 }

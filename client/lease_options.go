@@ -78,21 +78,21 @@ func orDefault(given, otherwise time.Duration) time.Duration {
 func (t timings) check() error {
 	switch {
 	case t.ttl < time.Millisecond:
-		return invalid("ttl", "the ttl of a lease is at least 1ms, for example 30s")
+		return invalid("ttl", "lease TTL must be at least 1ms, for example 30s")
 	case t.ttl > registry.MaxLeaseTTLMs*time.Millisecond:
 		limit, value := uint64(registry.MaxLeaseTTLMs), uint64(t.ttl.Milliseconds())
 		return registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "ttl", Limit: &limit, Value: &value},
-			"the ttl of a lease is %v and at most %v", t.ttl, registry.MaxLeaseTTLMs*time.Millisecond)
+			"lease TTL %v exceeds the maximum of %v", t.ttl, registry.MaxLeaseTTLMs*time.Millisecond)
 	case t.renewEvery < time.Millisecond:
-		return invalid("renew_interval", "a lease of %v is renewed every %v, and the renew interval is at least 1ms: give it a longer ttl", t.ttl, t.renewEvery)
+		return invalid("renew_interval", "a lease of %v would be renewed every %v, but the renew interval must be at least 1ms: use a longer TTL", t.ttl, t.renewEvery)
 	case t.renewEvery > t.ttl/3:
-		return invalid("renew_interval", "the renew interval is %v, and at most %v, a third of the ttl of %v", t.renewEvery, t.ttl/3, t.ttl)
+		return invalid("renew_interval", "renew interval %v exceeds %v, a third of the TTL of %v", t.renewEvery, t.ttl/3, t.ttl)
 	case t.margin < time.Millisecond:
-		return invalid("margin", "the margin is %v and at least 1ms", t.margin)
+		return invalid("margin", "margin must be at least 1ms, got %v", t.margin)
 	case t.stopTime < 0:
-		return invalid("stop_time", "the stop time is %v and must not be negative", t.stopTime)
+		return invalid("stop_time", "stop time must not be negative, got %v", t.stopTime)
 	case t.margin > t.ttl || t.stopTime > t.ttl || t.workTime() <= t.renewEvery:
-		return invalid("stop_time", "margin %v and stop time %v leave nothing of a ttl of %v that is renewed every %v: give it a longer ttl", t.margin, t.stopTime, t.ttl, t.renewEvery)
+		return invalid("stop_time", "margin %v and stop time %v are too long for a TTL of %v that is renewed every %v: use a longer TTL", t.margin, t.stopTime, t.ttl, t.renewEvery)
 	}
 	return nil
 }

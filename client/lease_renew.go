@@ -112,7 +112,7 @@ func (l *Lease) recordRenewal(answer renewal, failures int) int {
 		l.sent, l.lease.ExpiresAtMs = answer.sent, answer.lease.ExpiresAtMs
 		return 0
 	}
-	l.logger.Debug("a renewal failed", "process", l.lease.ProcessID, "failures", failures+1, "error", answer.err)
+	l.logger.Debug("lease renewal failed", "process", l.lease.ProcessID, "failures", failures+1, "error", answer.err)
 	l.endIfRefused(answer.err)
 	return failures + 1
 }

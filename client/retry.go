@@ -62,7 +62,7 @@ func unsent(err error) error {
 	if !errors.As(err, &failed) || failed.Definite() {
 		return err
 	}
-	return registry.Errorf(registry.CodeNoLeader, failed.Fields, "no session could be opened, so the write was not sent: %v", failed)
+	return registry.Errorf(registry.CodeNoLeader, failed.Fields, "write was not sent: failed to open a client session: %v", failed)
 }
 
 func (o *retryState) done() {
@@ -111,7 +111,7 @@ func (o *retryState) finalError(failed *registry.Error) *registry.Error {
 		registry.CodeNotLeader, registry.CodeNoLeader, registry.CodeUnsupported, registry.CodeUnauthenticated, registry.CodePermissionDenied, registry.CodeOtherCluster,
 		registry.CodeQuotaExceeded, registry.CodeHistoryLost:
 		return registry.Errorf(registry.CodeOutcomeUnknown, failed.Fields,
-			"the write was sent, and neither it nor its retries were answered: %v", failed)
+			"the write was sent, but neither it nor its retries returned its outcome: %v", failed)
 	}
 	return failed
 }

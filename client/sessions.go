@@ -71,7 +71,7 @@ func (p *sessionPool) take(ctx context.Context) (*ticket, error) {
 		case <-opening:
 		case <-ctx.Done():
 			return nil, registry.Errorf(registry.CodeNoLeader, registry.Fields{},
-				"nothing was sent: the call ended while a session was being opened: %v", ctx.Err())
+				"nothing was sent: the call was interrupted while opening a client session: %v", ctx.Err())
 		}
 	}
 }

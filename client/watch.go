@@ -115,7 +115,7 @@ func (c *Client) AwaitTerminal(ctx context.Context, processID string) (registry.
 // like [Client.AwaitTerminal].
 func (c *Client) AwaitEvent(ctx context.Context, processID, eventType string, after uint64) (registry.ProcessEvent, error) {
 	if eventType == "" {
-		return registry.ProcessEvent{}, invalid("event_type", "the type of the event to wait for is missing")
+		return registry.ProcessEvent{}, invalid("event_type", "event type is empty: name the type of event to wait for")
 	}
 	return c.await(ctx, registry.EventWatch{ProcessID: processID, EventType: eventType, After: registry.EventCursor{Sequence: after}})
 }

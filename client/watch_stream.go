@@ -189,7 +189,7 @@ func (c *Client) beforeReopening(ctx context.Context, to *target, tries int, fai
 		c.targets.markFailed(to, false)
 	}
 	wait := retry.Delay(failed, tries)
-	c.options.logger.Debug("opening a stream again", "addr", to.addr, "tries", tries, "wait", wait, "error", failed)
+	c.options.logger.Debug("reopening watch stream", "addr", to.addr, "tries", tries, "wait", wait, "error", failed)
 	retry.Sleep(ctx, wait)
 }
 
@@ -376,18 +376,18 @@ func (s *watchStream) receiveOne(answer *pb.WatchedEvents, events []registry.Pro
 func (w *EventWatch) checkPage(life uint64, events []registry.ProcessEvent) (after registry.EventCursor, err error) {
 	after = w.watch.After
 	if life != after.Life {
-		return after, protocolError("events of life %d of process `%s`, asked for those of life %d", life, w.watch.ProcessID, after.Life)
+		return after, protocolError("received events of generation %d of process `%s`, expected generation %d", life, w.watch.ProcessID, after.Life)
 	}
 	if len(events) > 0 && len(w.pages) >= w.maxPages {
-		return after, protocolError("%d pages of process `%s` came, asked for %d", len(w.pages)+1, w.watch.ProcessID, w.maxPages)
+		return after, protocolError("received %d pages of process `%s`, expected at most %d", len(w.pages)+1, w.watch.ProcessID, w.maxPages)
 	}
 	for i := range events {
 		next, complete := events[i].Sequence, w.watch.EventType == "" && !w.watch.EndOnly
 		if next <= after.Sequence || complete && next != after.Sequence+1 {
-			return after, protocolError("event %d of process `%s` came behind event %d", next, w.watch.ProcessID, after.Sequence)
+			return after, protocolError("received event %d of process `%s` out of order, after event %d", next, w.watch.ProcessID, after.Sequence)
 		}
 		if events[i].Semantics.Terminal == nil && w.watch.EndOnly {
-			return after, protocolError("event %d of process `%s` ended nothing, asked for the one that did", next, w.watch.ProcessID)
+			return after, protocolError("received non-terminal event %d of process `%s`, expected the terminal event", next, w.watch.ProcessID)
 		}
 		after.Sequence = next
 	}
@@ -421,7 +421,7 @@ func (s *watchStream) endedByNode(w *EventWatch, why *registry.Error) {
 	})
 }
 
-var errSilent = registry.Errorf(registry.CodeNoLeader, registry.Fields{}, "the node has sent nothing for too long")
+var errSilent = registry.Errorf(registry.CodeNoLeader, registry.Fields{}, "watch stream timed out: no heartbeat from the node")
 
 // streamError returns why a stream failed: the cause of its context if there is
 // one.
@@ -440,5 +440,5 @@ func streamError(ctx context.Context, err error) *registry.Error {
 	if status.Code(err) == codes.Unimplemented {
 		code = registry.CodeUnsupported
 	}
-	return registry.Errorf(code, registry.Fields{}, "the stream ended: %v", err)
+	return registry.Errorf(code, registry.Fields{}, "stream failed: %v", err)
 }

@@ -23,13 +23,13 @@ func (w *Worker) submitAhead(ctx context.Context, schedules []*schedule) (failed
 		// lease that does not exist.
 		err := w.registry.CompleteProcessLease(ctx, registry.ProcessLeaseCompletion{ProcessID: "none", LeaseToken: "none"})
 		if err != nil {
-			w.logger.Warn("the time of schedules could not be set", "error", err)
+			w.logger.Warn("failed to advance the cluster clock for schedules; will retry", "error", err)
 			return err
 		}
 	}
 	now, err := clusterClock(ctx, w.registry)
 	if err != nil {
-		w.logger.Warn("the time of schedules could not be read", "error", err)
+		w.logger.Warn("failed to read the cluster clock for schedules; will retry", "error", err)
 		return err
 	}
 	// The next call is at most one and a half intervals away.
@@ -37,7 +37,7 @@ func (w *Worker) submitAhead(ctx context.Context, schedules []*schedule) (failed
 	for _, s := range schedules {
 		for _, job := range s.jobs {
 			if err := s.submit(ctx, w.registry, job, now, horizon); err != nil && ctx.Err() == nil {
-				w.logger.Warn("a scheduled job could not be submitted", "schedule", s.key.Name, "error", err)
+				w.logger.Warn("failed to submit scheduled job; will retry", "schedule", s.key.Name, "error", err)
 				failed = err
 			}
 		}

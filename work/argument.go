@@ -23,7 +23,7 @@ func present(ctx context.Context, field string, value any) error {
 // checkKind rejects a kind that no worker could claim.
 func checkKind(kind string) error {
 	if kind == "" {
-		return invalid("kind", "kind is empty: it says which handler does the job")
+		return invalid("kind", "kind is empty: it selects the job's handler")
 	}
 	return rules.ValidateUTF8("kind", kind)
 }
@@ -33,7 +33,7 @@ func checkKind(kind string) error {
 func encode(field string, value any) (registry.JSON, error) {
 	text, err := journal.Marshal(value)
 	if err != nil {
-		return nil, invalid(field, "%s has no JSON form: %v", field, err)
+		return nil, invalid(field, "cannot encode %s as JSON: %v", field, err)
 	}
 	at := ""
 	if !utf8.Valid(text) {
@@ -42,7 +42,7 @@ func encode(field string, value any) (registry.JSON, error) {
 		at = badText(reflect.ValueOf(value), field)
 	}
 	if at != "" {
-		return nil, invalid(at, "%s is not valid UTF-8: []byte can have any bytes", at)
+		return nil, invalid(at, "%s is not valid UTF-8: use []byte for binary data", at)
 	}
 	return text, nil
 }

@@ -78,7 +78,7 @@ func StepTimeout(d time.Duration) StepOption { return func(o *stepOptions) { o.t
 // StepError is the final failure of a step or wait. It has the same value on the first run and on
 // every replay, so it does not wrap the function's error: tell failures apart by [Code] or [Fail].
 //
-// If the handler returns it, wrapped or not, the job fails at once, and `holdfast process continue`
+// If the handler returns it, wrapped or not, the job fails at once, and `holdfast job continue`
 // runs the step again. The exception is an interruption that the handler has not acted on, which
 // fails only the attempt.
 type StepError struct {

@@ -220,7 +220,7 @@ func resultOf[T any](id string, output registry.ProcessAwaitOutput) (T, error) {
 		return value, &Failure{JobID: id, State: output.Kind.State(), Code: output.Code, Message: output.Message}
 	}
 	if err := json.Unmarshal(output.Value, &value); err != nil {
-		return value, fmt.Errorf("the result of job `%s` is no %T: %w", id, value, err)
+		return value, fmt.Errorf("cannot decode the result of job `%s` into %T: %w", id, value, err)
 	}
 	return value, nil
 }
@@ -279,7 +279,7 @@ func Signal(ctx context.Context, r registry.Registry, id, name string, value any
 func appendEntry(ctx context.Context, r registry.Registry, id string, entry *journal.Entry) error {
 	request, err := entry.Request()
 	if err != nil {
-		return invalid("value", "the value has no JSON form: %v", err)
+		return invalid("value", "cannot encode value as JSON: %v", err)
 	}
 	_, err = r.AppendEvent(ctx, id, request, nil)
 	return err
@@ -290,7 +290,7 @@ func appendEntry(ctx context.Context, r registry.Registry, id string, entry *jou
 func checkRunning(ctx context.Context, r registry.Registry, id string) error {
 	record, err := r.GetProcess(ctx, id)
 	if err == nil && record.Status.State.Terminal() {
-		return registry.Errorf(registry.CodeTerminal, registry.Fields{ProcessID: id}, "job `%s` is %s: nobody waits for this", id, record.Status.State)
+		return registry.Errorf(registry.CodeTerminal, registry.Fields{ProcessID: id}, "job `%s` is %s: a finished job cannot receive signals or answers", id, record.Status.State)
 	}
 	return err
 }

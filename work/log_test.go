@@ -82,7 +82,7 @@ func TestErrorsThatPassAreWaitedFor(t *testing.T) {
 	if err := stop(); err != nil {
 		t.Fatal(err)
 	}
-	if got := strings.Count(log.String(), "asking for work failed"); got != 3 {
+	if got := strings.Count(log.String(), "failed to claim jobs"); got != 3 {
 		t.Errorf("%d failures were logged:\n%s", got, &log)
 	}
 }

@@ -131,13 +131,13 @@ func (o *workerOptions) check() error {
 	}
 	switch {
 	case o.concurrency < 1:
-		return invalid("concurrency", "the concurrency is %d and must be at least 1", o.concurrency)
+		return invalid("concurrency", "concurrency must be at least 1, got %d", o.concurrency)
 	case o.leaseTTL < minLeaseTTL || o.leaseTTL > registry.MaxLeaseTTLMs*time.Millisecond:
-		return invalid("ttl", "the ttl of a worker's leases is %v, and may be from %v to %v", o.leaseTTL, minLeaseTTL, registry.MaxLeaseTTLMs*time.Millisecond)
+		return invalid("ttl", "lease TTL %v is out of range: must be between %v and %v", o.leaseTTL, minLeaseTTL, registry.MaxLeaseTTLMs*time.Millisecond)
 	case o.sweepInterval < time.Millisecond:
-		return invalid("sweep_interval", "the sweep interval is %v and at least 1ms", o.sweepInterval)
+		return invalid("sweep_interval", "sweep interval must be at least 1ms, got %v", o.sweepInterval)
 	case o.drainTimeout < 0:
-		return invalid("drain_timeout", "the drain timeout is %v and must not be negative", o.drainTimeout)
+		return invalid("drain_timeout", "drain timeout must not be negative, got %v", o.drainTimeout)
 	}
 	return nil
 }

@@ -91,7 +91,7 @@ type retryError struct {
 
 func (e *retryError) Error() string {
 	if e.cause == nil {
-		return fmt.Sprintf("to be tried again after %v", e.after)
+		return fmt.Sprintf("retry after %v", e.after)
 	}
 	return e.cause.Error()
 }
@@ -183,7 +183,7 @@ func success(value any) registry.ProcessAwaitOutput {
 	if !ok || text == nil {
 		var err error
 		if text, err = journal.Marshal(value); err != nil {
-			return failed(FailureOutput, fmt.Sprintf("the handler's value has no JSON form: %v", err))
+			return failed(FailureOutput, fmt.Sprintf("cannot encode the handler's result as JSON: %v", err))
 		}
 	}
 	return registry.ProcessAwaitOutput{Kind: registry.OutputSuccess, Value: text}

@@ -216,7 +216,7 @@ func (r *Run) reportUnused() {
 		r.worker.logger.Warn(message, "job", r.process.ID, "steps", names)
 		warning := &journal.Entry{Kind: journal.KindWarning, Error: &journal.Error{Message: truncate(fmt.Sprintf("%s: %q", message, names))}}
 		if err := r.record(r.lease.Context(), warning); err != nil { // no reason to lose the result
-			r.worker.logger.Debug("recording a warning failed", "job", r.process.ID, "error", err)
+			r.worker.logger.Debug("failed to record job warning", "job", r.process.ID, "error", err)
 		}
 	}
 	report("the handler did not ask for recorded steps, which may have been renamed or removed", j.pass.unusedSteps())

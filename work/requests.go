@@ -54,7 +54,7 @@ func (w *Worker) followRequests(ctx context.Context, run *Run, finished <-chan s
 	}
 	for wait := interval - first; retry.Sleep(ctx, wait); wait = interval {
 		if err := w.checkRequests(ctx, run); err != nil && ctx.Err() == nil {
-			w.logger.Debug("looking for requests failed", "job", run.granted.ProcessID, "error", err)
+			w.logger.Debug("failed to check for cancel and abandon requests", "job", run.granted.ProcessID, "error", err)
 		}
 	}
 }
@@ -74,7 +74,7 @@ func (w *Worker) watchCancelRequest(ctx context.Context, watcher eventWatcher, a
 	if err == nil {
 		run.interrupt(ErrCancelRequested, func() { run.cancelling = cancelReason(event) })
 	} else if ctx.Err() == nil {
-		w.logger.Debug("watching for requests failed", "job", run.granted.ProcessID, "error", err)
+		w.logger.Debug("failed to watch for cancel requests", "job", run.granted.ProcessID, "error", err)
 	}
 }
 

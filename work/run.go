@@ -75,12 +75,12 @@ func (r *Run) Lease() *client.Lease { return r.lease }
 func (r *Run) Progress(value any) error {
 	payload, err := journal.Marshal(value)
 	if err != nil {
-		return Fail(FailureOutput, fmt.Errorf("the progress has no JSON form: %w", err))
+		return Fail(FailureOutput, fmt.Errorf("cannot encode progress as JSON: %w", err))
 	}
 	stored, err := r.lease.AppendEvent(r.lease.Context(), registry.ProcessEventAppendRequest{EventType: EventProgress, Payload: payload})
 	r.journal.noteOwnEvent(stored.Event.Sequence)
 	if neverStored(err) {
-		return Fail(FailureOutput, fmt.Errorf("the progress cannot be stored: %w", err))
+		return Fail(FailureOutput, fmt.Errorf("cannot store progress: %w", err))
 	}
 	return err
 }
@@ -88,7 +88,7 @@ func (r *Run) Progress(value any) error {
 // cannotKeep returns the error of a step whose result can never be stored. If the handler then
 // fails, with any error, the job is not retried, because that would repeat the step.
 func (r *Run) cannotKeep(step string, why error) error {
-	err := Fail(FailureOutput, fmt.Errorf("the result of step %q cannot be kept: %w", step, why))
+	err := Fail(FailureOutput, fmt.Errorf("the result of step %q cannot be stored: %w", step, why))
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.unkept = err
@@ -238,10 +238,10 @@ func (w *Worker) perform(ctx, writeCtx context.Context, run *Run) result {
 			return *end
 		}
 		if err := w.checkRequests(writeCtx, run); err != nil {
-			w.logger.Debug("looking for requests failed", "job", run.process.ID, "error", err)
+			w.logger.Debug("failed to check for cancel and abandon requests", "job", run.process.ID, "error", err)
 		}
 	}
-	if end := run.interrupted(errors.New("before it was run")); end != nil {
+	if end := run.interrupted(errors.New("interrupted before the handler started")); end != nil {
 		return *end
 	}
 	output, err := w.runHandler(writeCtx, run)
@@ -286,7 +286,7 @@ func (w *Worker) recordStart(writeCtx context.Context, run *Run) *result {
 		return &result{outcome: OutcomeReleased, err: ErrProcessEnded}
 	case run.process.Disposition == registry.OwnerBound && !run.startedHere():
 		// Only the owner that started the job may run it. Spec A21.
-		return &result{outcome: OutcomeReleased, err: fmt.Errorf("%q has started it", run.process.FirstStarted.Owner.OwnerID)}
+		return &result{outcome: OutcomeReleased, err: fmt.Errorf("job was already started by owner %q", run.process.FirstStarted.Owner.OwnerID)}
 	}
 	return nil
 }
@@ -337,7 +337,7 @@ func (r *Run) interrupted(err error) *result {
 	return &end
 }
 
-var errGoexit = &codedError{code: FailurePanic, cause: errors.New("the handler ended its goroutine (runtime.Goexit)")}
+var errGoexit = &codedError{code: FailurePanic, cause: errors.New("the handler called runtime.Goexit")}
 
 // runHandler runs the passes of an attempt in a goroutine of their own, because the handler may end
 // it with runtime.Goexit, and watches for requests meanwhile.

@@ -73,7 +73,7 @@ func AddSchedule(w *Worker, spec ScheduleSpec) {
 	defer w.mu.Unlock()
 	switch {
 	case w.running:
-		w.logger.Error("a schedule came after Run and is not used: call Schedule before it", "schedule", spec.Name)
+		w.logger.Error("ignoring schedule added after Run; call Schedule before Run", "schedule", spec.Name)
 		return
 	case err != nil:
 		w.misuse = err
@@ -102,7 +102,7 @@ func SetSchedule(ctx context.Context, r Registry, spec ScheduleSpec) error {
 	}
 	schedules, ok := r.(registry.Schedules)
 	if !ok {
-		return registry.Errorf(registry.CodeUnsupported, registry.Fields{Field: "registry"}, "this registry keeps no schedules")
+		return registry.Errorf(registry.CodeUnsupported, registry.Fields{Field: "registry"}, "this registry does not support schedules")
 	}
 	_, err = schedules.SetSchedule(ctx, s.spec())
 	return err
@@ -129,14 +129,14 @@ type scheduledJob struct {
 func (s ScheduleSpec) parse() (*schedule, error) {
 	parsed, err := cron.Parse(s.Times)
 	if err != nil {
-		return nil, invalid("schedule", "the times %q of schedule %q: %v", s.Times, s.Name, err)
+		return nil, invalid("schedule", "invalid cron expression %q in schedule %q: %v", s.Times, s.Name, err)
 	}
 	registration, err := newRegistration(s.Kind, s.Input, s.Options)
 	if err = cmp.Or(rules.ValidateUTF8("name", s.Name), err); err != nil {
 		return nil, fmt.Errorf("schedule %q: %w", s.Name, err)
 	}
 	if s.Missed < MissedNone || s.Missed > MissedAll {
-		return nil, invalid("schedule", "schedule %q makes up %d missed times: at most %d are possible", s.Name, s.Missed, MissedAll)
+		return nil, invalid("schedule", "schedule %q: Missed is %d, but must be MissedNone or between 0 and %d", s.Name, s.Missed, MissedAll)
 	}
 	registration.ID, registration.NotBefore = s.Name, registry.Moment{} // the schedule has the times
 	missed := max(0, cmp.Or(s.Missed, registry.DefaultMissed))
@@ -197,7 +197,7 @@ func (w *Worker) declareSchedules(ctx context.Context) (failed error) {
 		switch {
 		case err != nil:
 			if ctx.Err() == nil {
-				w.logger.Warn("a schedule could not be declared", "schedule", s.key.Name, "error", err)
+				w.logger.Warn("failed to declare schedule; will retry", "schedule", s.key.Name, "error", err)
 			}
 			failed = err
 		case kept:
@@ -205,7 +205,7 @@ func (w *Worker) declareSchedules(ctx context.Context) (failed error) {
 				job.last = time.Time{}
 			}
 		case s.overlap > registry.OverlapStart:
-			s.tell(w, "this schedule cannot run: only a newer cluster, in the newest format, sees whether the last job has ended")
+			s.tell(w, "schedule cannot run: its overlap policy requires a newer cluster version and format")
 		default:
 			ahead = append(ahead, s)
 		}
@@ -238,7 +238,7 @@ func (w *Worker) declare(ctx context.Context, s *schedule) (kept bool, err error
 			kept = true
 		}
 	}
-	s.tell(w, "the cluster refuses this schedule", "error", err, "runs", !kept)
+	s.tell(w, "cluster rejected schedule", "error", err, "runs", !kept)
 	return kept, nil
 }
 
@@ -250,7 +250,7 @@ func (s *schedule) tellMeeting(w *Worker) {
 			continue
 		}
 		if first := s.jobAt(next); first != job {
-			s.tell(w, "two schedules have the same name, kind and time, and only the first one makes a job: give them two names, or other times",
+			s.tell(w, "schedules with the same name and kind match the same time, so only the first creates a job; rename one or change its cron expression",
 				"first", first.Times, "second", job.Times)
 		}
 	}

@@ -43,7 +43,7 @@ func Scope(ctx context.Context, name string) context.Context {
 // IdempotencyKey returns a UUID that identifies the step whose function received ctx. Send it with
 // a request, so that the other service recognizes a repeat after a timeout or a worker's death.
 //
-// The key is the same in every attempt, on every worker, and after `holdfast process continue`. It
+// The key is the same in every attempt, on every worker, and after `holdfast job continue`. It
 // changes for the steps that run after a continue with --from or a restart, and differs between jobs
 // that reuse an ID. A step that needs several keys gets them from a [Scope] each.
 //

@@ -36,7 +36,7 @@ func (w *Worker) finishAttempt(writeCtx context.Context, run *Run, end result) (
 		release = run.lease.ReleaseForRetry(ctx, registry.Retry{Failure: &registry.RunFailure{Code: FailureCannotWait, Message: truncate(release.Error())}})
 	}
 	if release != nil {
-		w.logger.Warn("a release failed: the lease will expire", "job", run.process.ID, "error", release)
+		w.logger.Warn("failed to release lease; leaving it to expire", "job", run.process.ID, "error", release)
 	}
 	return outcome, err
 }
@@ -65,7 +65,7 @@ func (w *Worker) complete(writeCtx context.Context, run *Run, end result) (Outco
 	case registry.CodeTerminal, registry.CodeReplayConflict, registry.CodeNotFound:
 		return OutcomeReleased, errors.Join(ErrProcessEnded, err)
 	}
-	w.logger.Warn("the end of a process could not be written", "job", run.process.ID, "outcome", outcome, "error", err)
+	w.logger.Warn("failed to record job result", "job", run.process.ID, "outcome", outcome, "error", err)
 	return OutcomeLost, err
 }
 
@@ -107,7 +107,7 @@ func (w *Worker) abandonLost(ctx context.Context, processID string, owner regist
 		delete(w.orphans, processID)
 	default:
 		w.orphans[processID] = owner
-		w.logger.Warn("work that was started and lost could not be abandoned yet", "job", processID, "error", err)
+		w.logger.Warn("failed to abandon at-most-once job after losing its lease; will retry", "job", processID, "error", err)
 	}
 	return written
 }

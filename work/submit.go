@@ -189,7 +189,7 @@ func existing(ctx context.Context, r registry.Registry, submitted registry.Proce
 	}
 	if differs := difference(record.ProcessRegistration, submitted); differs != "" {
 		return Job{}, registry.Errorf(registry.CodeAlreadyExists, registry.Fields{ProcessID: submitted.ID},
-			"there is another job `%s`: %s. Submit this one under another id", submitted.ID, differs)
+			"a different job `%s` already exists: %s; submit this one with another ID", submitted.ID, differs)
 	}
 	return jobOf(record), addEventTypes(ctx, r, record)
 }
@@ -215,9 +215,9 @@ func addEventTypes(ctx context.Context, r registry.Registry, record registry.Pro
 func difference(stored, submitted registry.ProcessRegistration) string {
 	switch before, now := inputOf(stored.Input), inputOf(submitted.Input); {
 	case stored.Identity.Kind != submitted.Identity.Kind:
-		return fmt.Sprintf("its kind is %q, and not %q", stored.Identity.Kind, submitted.Identity.Kind)
+		return fmt.Sprintf("its kind is %q, not %q", stored.Identity.Kind, submitted.Identity.Kind)
 	case stored.Disposition != submitted.Disposition:
-		return fmt.Sprintf("it is %s, and not %s", stored.Disposition, submitted.Disposition)
+		return fmt.Sprintf("it is %s, not %s", stored.Disposition, submitted.Disposition)
 	case !registry.EqualJSON(before, now):
 		return differentInput(before, now)
 	}
@@ -234,7 +234,7 @@ func differentInput(before, now registry.JSON) string {
 		maps.Copy(names, new)
 		for _, name := range slices.Sorted(maps.Keys(names)) {
 			if !registry.EqualJSON(old[name], new[name]) {
-				at, before, now = fmt.Sprintf("%q of its input", name), old[name], new[name]
+				at, before, now = fmt.Sprintf("input field %q", name), old[name], new[name]
 				break
 			}
 		}
@@ -245,5 +245,5 @@ func differentInput(before, now registry.JSON) string {
 		}
 		return rules.CutText(string(value), shown)
 	}
-	return fmt.Sprintf("%s is %s, and not %s", at, show(before), show(now))
+	return fmt.Sprintf("%s is %s, not %s", at, show(before), show(now))
 }

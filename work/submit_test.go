@@ -32,11 +32,11 @@ func TestAJobIsSubmittedAgain(t *testing.T) {
 		opts  []work.Option
 		says  string
 	}{
-		{"email", email{"ann", "bye"}, nil, `"Subject" of its input is "hello", and not "bye"`},
-		{"email", map[string]string{"To": "ann"}, nil, `"Subject" of its input is "hello", and not missing`},
-		{"email", "ann", nil, `its input is {"To":"ann","Subject":"hello"}, and not "ann"`},
-		{"fax", email{"ann", "hello"}, nil, `its kind is "email", and not "fax"`},
-		{"email", email{"ann", "hello"}, []work.Option{work.Once()}, `it is rerunnable, and not owner_bound`},
+		{"email", email{"ann", "bye"}, nil, `input field "Subject" is "hello", not "bye"`},
+		{"email", map[string]string{"To": "ann"}, nil, `input field "Subject" is "hello", not missing`},
+		{"email", "ann", nil, `its input is {"To":"ann","Subject":"hello"}, not "ann"`},
+		{"fax", email{"ann", "hello"}, nil, `its kind is "email", not "fax"`},
+		{"email", email{"ann", "hello"}, []work.Option{work.Once()}, `it is rerunnable, not owner_bound`},
 	} {
 		_, err := work.Submit(t.Context(), r, test.kind, test.input, append(test.opts, work.ID("p"))...)
 		if !errors.Is(err, registry.ErrAlreadyExists) || !strings.Contains(err.Error(), test.says) {

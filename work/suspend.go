@@ -191,7 +191,7 @@ func (p *pass) suspendIfQuiet() time.Duration {
 }
 
 // wokenByOperator reports that the job was woken although nothing that it waits for has happened.
-// That is what `holdfast process release` does, and the operator expects a retry.
+// That is what `holdfast job release` does, and the operator expects a retry.
 func (p *pass) wokenByOperator(parking registry.Parking) bool {
 	j, previous := &p.run.journal, p.run.previousLease()
 	signaled := parking.EventTypes != nil && j.entries.SignaledSince(previous.ClaimedAtMs)
@@ -230,7 +230,7 @@ func (r *Run) mayPark() error {
 		return r.unkept
 	}
 	if r.process.Disposition == registry.OwnerBound {
-		return Fail(FailureCannotWait, errors.New("a job that is started once at most has to wait in its worker: submit it without Once, or wait with client.AwaitEvent"))
+		return Fail(FailureCannotWait, errors.New("an at-most-once job cannot be suspended: submit it without Once, or wait in the worker with client.AwaitEvent"))
 	}
 	return nil
 }

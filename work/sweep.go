@@ -34,11 +34,11 @@ type sweeper struct {
 func (s *sweeper) run(ctx context.Context) {
 	for {
 		if err := s.sweep(ctx); err != nil && ctx.Err() == nil {
-			message := "a sweep for work that others left behind failed"
+			message := "sweep for orphaned jobs failed; will retry"
 			if retry.Transient(err) {
 				// The first sweep runs at startup, so it also reveals a wrong address early:
 				// ClaimNext may block for a minute.
-				message = "the cluster does not answer the worker, which goes on trying"
+				message = "worker cannot reach the cluster; will retry"
 			}
 			s.worker.logger.Warn(message, "error", err)
 		}
@@ -70,7 +70,7 @@ func (s *sweeper) sweep(ctx context.Context) error {
 				return err
 			case err != nil:
 				// An error on one job must not stop the sweep.
-				w.logger.Warn("a row could not be swept", "job", record.ID, "error", err)
+				w.logger.Warn("failed to recover orphaned job", "job", record.ID, "error", err)
 			}
 			if looked {
 				leases++

@@ -88,7 +88,7 @@ func Handle[In, Out any](w *Worker, kind string, fn func(ctx context.Context, ru
 	w.handle(kind, func(ctx context.Context, run *Run) (any, error) {
 		var in In
 		if err := json.Unmarshal(inputOf(run.process.Input), &in); err != nil {
-			return nil, fmt.Errorf("the input is no %T: %w", in, err)
+			return nil, fmt.Errorf("cannot decode input into %T: %w", in, err)
 		}
 		return fn(ctx, run, in)
 	})
@@ -99,13 +99,13 @@ func (w *Worker) handle(kind string, h handler) {
 	defer w.mu.Unlock()
 	switch {
 	case w.running:
-		w.logger.Error("a handler came after Run and is not used: call Handle before it", "kind", kind)
+		w.logger.Error("ignoring handler registered after Run; call Handle before Run", "kind", kind)
 	case checkKind(kind) != nil:
 		w.misuse = checkKind(kind)
 	case h == nil:
 		w.misuse = invalid("fn", "fn is nil: kind %q has no handler", kind)
 	case w.handlers[kind] != nil:
-		w.misuse = invalid("kind", "kind %q has two handlers", kind)
+		w.misuse = invalid("kind", "kind %q already has a handler", kind)
 	default:
 		w.handlers[kind] = h
 	}
@@ -124,7 +124,7 @@ func (w *Worker) handle(kind string, h handler) {
 func (w *Worker) Run(ctx context.Context) error {
 	err := w.run(ctx)
 	if err != nil {
-		w.logger.Error("the worker has stopped", "worker", w.id, "error", err)
+		w.logger.Error("worker stopped with an error", "worker", w.id, "error", err)
 	}
 	return err
 }
@@ -171,13 +171,13 @@ func (w *Worker) start() error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.running {
-		return invalid("worker", "the worker runs already: create another one, or set its concurrency")
+		return invalid("worker", "worker is already running: create another worker, or use WithConcurrency")
 	}
 	if err := cmp.Or(w.misuse, w.check()); err != nil {
 		return err
 	}
 	if len(w.handlers) == 0 || len(w.handlers) > registry.MaxClaimKinds {
-		return invalid("handlers", "a worker has handlers for 1 to %d kinds, and this one for %d: call Handle before Run", registry.MaxClaimKinds, len(w.handlers))
+		return invalid("handlers", "a worker needs handlers for 1 to %d kinds, got %d: call Handle before Run", registry.MaxClaimKinds, len(w.handlers))
 	}
 	w.slots = make(chan struct{}, w.concurrency)
 	w.running, w.drained = true, Drained{}
@@ -229,7 +229,7 @@ func (w *Worker) claimWork(ctx, writeCtx context.Context, working *sync.WaitGrou
 		default:
 			failures++
 			wait := retry.Delay(registry.AsError(err), failures)
-			w.logger.Warn("asking for work failed", "failures", failures, "wait", wait, "error", err)
+			w.logger.Warn("failed to claim jobs; will retry", "failures", failures, "wait", wait, "error", err)
 			retry.Sleep(ctx, wait)
 		}
 	}
@@ -314,10 +314,10 @@ type Settled struct {
 }
 
 func (w *Worker) report(s Settled, err error) {
-	level, message := slog.LevelDebug, "an attempt has ended"
+	level, message := slog.LevelDebug, "job attempt finished"
 	switch s.Outcome {
 	case OutcomeRetried, OutcomeFailed, OutcomeLost:
-		level, message = slog.LevelWarn, "an attempt has failed"
+		level, message = slog.LevelWarn, "job attempt failed"
 	}
 	if ctx := context.Background(); w.logger.Enabled(ctx, level) {
 		w.logger.Log(ctx, level, message, "job", s.JobID, "kind", s.Kind, "attempt", s.Attempt, "outcome", s.Outcome, "took", s.Took, "error", err)

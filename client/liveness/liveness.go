@@ -106,7 +106,7 @@ func (h host) of(pid uint32) (registry.LeaseOwnerLiveness, error) {
 	}
 	l.PID = pid
 	if l.ProcessStart, err = h.start(pid); err != nil {
-		return registry.LeaseOwnerLiveness{}, fmt.Errorf("process %d cannot be looked at: %w", pid, err)
+		return registry.LeaseOwnerLiveness{}, fmt.Errorf("cannot inspect process %d: %w", pid, err)
 	}
 	return l, nil
 }
@@ -117,9 +117,9 @@ func (h host) judge(holder, claimant registry.LeaseOwnerLiveness) Judgement {
 
 	switch {
 	case holder.Kind != registry.LivenessLocalProcess:
-		return unknown("the holder does not say where it runs")
+		return unknown("the holder has no liveness information")
 	case claimant.Kind != registry.LivenessLocalProcess:
-		return unknown("the claimant does not say where it runs")
+		return unknown("the claimant has no liveness information")
 	case !holder.SameHost(claimant):
 		return unknown("the holder runs on another host, in another container, or ran before the last boot")
 	}
@@ -128,7 +128,7 @@ func (h host) judge(holder, claimant registry.LeaseOwnerLiveness) Judgement {
 		return unknown(err.Error())
 	}
 	if !holder.SameHost(place) {
-		return unknown("holder and claimant run on another host than the one that judges")
+		return unknown("the holder and the claimant run on another host than this process")
 	}
 	if holder.ProcessStart == "" || !possible(holder.PID) {
 		return unknown("the holder's pid or start time is missing")
@@ -137,12 +137,12 @@ func (h host) judge(holder, claimant registry.LeaseOwnerLiveness) Judgement {
 	start, err := h.start(holder.PID)
 	switch {
 	case err == nil && start != holder.ProcessStart:
-		return dead(fmt.Sprintf("process %d has ended, and another one has its pid", holder.PID))
+		return dead(fmt.Sprintf("process %d has exited, and its pid was reused", holder.PID))
 	case err == nil:
-		return unknown(fmt.Sprintf("process %d is still there", holder.PID))
+		return unknown(fmt.Sprintf("process %d still exists", holder.PID))
 	case os.IsNotExist(err) && h.gone(holder.PID):
-		return dead(fmt.Sprintf("process %d has ended", holder.PID))
+		return dead(fmt.Sprintf("process %d has exited", holder.PID))
 	default:
-		return unknown(fmt.Sprintf("process %d cannot be looked at: %v", holder.PID, err))
+		return unknown(fmt.Sprintf("cannot inspect process %d: %v", holder.PID, err))
 	}
 }

@@ -179,20 +179,20 @@ func TestWhatIsNotDeath(t *testing.T) {
 		{"a process that /proc hides", func(t *testing.T, h *host, _ *registry.LeaseOwnerLiveness) {
 			h.remove(t, "proc/41")
 			h.gone = func(uint32) bool { return false }
-		}, "cannot be looked at"},
+		}, "cannot inspect process"},
 		{"a stat line that cannot be read", func(t *testing.T, h *host, _ *registry.LeaseOwnerLiveness) {
 			h.remove(t, "proc/41/stat")
 			if err := os.Mkdir(filepath.Join(h.root, "proc/41/stat"), 0o700); err != nil {
 				t.Fatal(err)
 			}
-		}, "cannot be looked at"},
+		}, "cannot inspect process"},
 		{"a stat line that makes no sense", func(t *testing.T, h *host, _ *registry.LeaseOwnerLiveness) {
 			h.write(t, "proc/41/stat", "41 (worker) S 1 2")
-		}, "cannot be looked at"},
+		}, "cannot inspect process"},
 		{"a holder without a pid", func(_ *testing.T, _ *host, l *registry.LeaseOwnerLiveness) { l.PID = 0 }, "missing"},
 		{"a holder with a pid that no process has", func(_ *testing.T, _ *host, l *registry.LeaseOwnerLiveness) { l.PID = 1 << 31 }, "missing"},
 		{"a holder without a start time", func(_ *testing.T, _ *host, l *registry.LeaseOwnerLiveness) { l.ProcessStart = "" }, "missing"},
-		{"an opaque holder", func(_ *testing.T, _ *host, l *registry.LeaseOwnerLiveness) { l.Kind = registry.LivenessOpaque }, "the holder does not say"},
+		{"an opaque holder", func(_ *testing.T, _ *host, l *registry.LeaseOwnerLiveness) { l.Kind = registry.LivenessOpaque }, "the holder has no liveness"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			h := made(t)
@@ -212,8 +212,8 @@ func TestWhatIsNotDeath(t *testing.T) {
 			t.Fatal(err)
 		}
 		h.remove(t, "proc/41")
-		expect(t, h.judge(holder, h.self()), registry.VerdictDead, "has ended")
-		expect(t, h.judge(holder, registry.LeaseOwnerLiveness{}), registry.VerdictUnknown, "the claimant does not say")
+		expect(t, h.judge(holder, h.self()), registry.VerdictDead, "has exited")
+		expect(t, h.judge(holder, registry.LeaseOwnerLiveness{}), registry.VerdictUnknown, "the claimant has no liveness")
 	})
 }
 
@@ -239,6 +239,6 @@ func TestAProcessOnAnotherNamedMachineIsNeverJudged(t *testing.T) {
 		t.Fatal(err)
 	}
 	h.remove(t, "proc/41")
-	expect(t, other.judge(holder, other.self()), registry.VerdictDead, "has ended")
+	expect(t, other.judge(holder, other.self()), registry.VerdictDead, "has exited")
 	expect(t, h.judge(holder, h.self()), registry.VerdictUnknown, "another host")
 }

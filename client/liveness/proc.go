@@ -18,7 +18,7 @@ import (
 // place returns the part of the liveness that all processes of this host share.
 func (h host) place() (registry.LeaseOwnerLiveness, error) {
 	fail := func(err error) (registry.LeaseOwnerLiveness, error) {
-		return registry.LeaseOwnerLiveness{}, fmt.Errorf("processes of this host cannot be identified: %w", err)
+		return registry.LeaseOwnerLiveness{}, fmt.Errorf("cannot identify processes on this host: %w", err)
 	}
 	if err := h.checkProc(); err != nil {
 		return fail(err)
@@ -48,7 +48,7 @@ func (h host) checkProc() error {
 	for line := range strings.Lines(status) {
 		if pids, ok := strings.CutPrefix(line, "NSpid:"); ok {
 			if own := strconv.FormatUint(uint64(h.pid), 10); strings.TrimSpace(pids) != own {
-				return fmt.Errorf("/proc is that of another PID namespace: this process is %s there, and %s here", strings.TrimSpace(pids), own)
+				return fmt.Errorf("/proc belongs to another PID namespace: this process is %s there, and %s here", strings.TrimSpace(pids), own)
 			}
 			return nil
 		}
@@ -92,7 +92,7 @@ func (h host) machine() (string, error) {
 		last = err
 	}
 	if last == nil {
-		last = errors.New("the host has neither a machine id nor a name")
+		last = errors.New("the host has neither a machine ID nor a hostname")
 	}
 	return "", last
 }

@@ -60,14 +60,14 @@ func TestRealProcesses(t *testing.T) {
 		t.Fatalf("this process is %+v", self)
 	}
 	t.Run("a process is no dead holder to itself", func(t *testing.T) {
-		expect(t, Judge(self, self), registry.VerdictUnknown, "still there")
+		expect(t, Judge(self, self), registry.VerdictUnknown, "still exists")
 	})
 	t.Run("a child that runs is not dead", func(t *testing.T) {
 		holder := of(t, spawn(t))
 		if !holder.SameHost(self) {
 			t.Fatalf("%+v and %+v are on different hosts", holder, self)
 		}
-		expect(t, Judge(holder, self), registry.VerdictUnknown, "still there")
+		expect(t, Judge(holder, self), registry.VerdictUnknown, "still exists")
 	})
 	t.Run("a child that was killed is dead only when it was waited for", func(t *testing.T) {
 		child := spawn(t)
@@ -76,23 +76,23 @@ func TestRealProcesses(t *testing.T) {
 			t.Fatal(err)
 		}
 		awaitZombie(t, child.Process.Pid)
-		expect(t, Judge(holder, self), registry.VerdictUnknown, "still there")
+		expect(t, Judge(holder, self), registry.VerdictUnknown, "still exists")
 		if err := child.Wait(); err == nil {
 			t.Fatal("the child ended well")
 		}
-		expect(t, Judge(holder, self), registry.VerdictDead, "has ended")
+		expect(t, Judge(holder, self), registry.VerdictDead, "has exited")
 	})
 	t.Run("a pid that another process has means death", func(t *testing.T) {
 		holder := of(t, spawn(t))
 		holder.ProcessStart += "0"
-		expect(t, Judge(holder, self), registry.VerdictDead, "another one has its pid")
+		expect(t, Judge(holder, self), registry.VerdictDead, "its pid was reused")
 	})
 	t.Run("a holder of another boot or host is not judged", func(t *testing.T) {
 		child := spawn(t)
 		holder := of(t, child)
 		_ = child.Process.Kill()
 		_ = child.Wait()
-		expect(t, Judge(holder, self), registry.VerdictDead, "has ended")
+		expect(t, Judge(holder, self), registry.VerdictDead, "has exited")
 		for _, change := range []func(l *registry.LeaseOwnerLiveness){
 			func(l *registry.LeaseOwnerLiveness) { l.BootID = "of before the reboot" },
 			func(l *registry.LeaseOwnerLiveness) { l.HostID = "of another container" },
@@ -104,7 +104,7 @@ func TestRealProcesses(t *testing.T) {
 			change(&claimant)
 			expect(t, Judge(holder, claimant), registry.VerdictUnknown, "another host")
 			// The two agree with each other, but not with the machine that looks.
-			expect(t, Judge(other, claimant), registry.VerdictUnknown, "than the one that judges")
+			expect(t, Judge(other, claimant), registry.VerdictUnknown, "than this process")
 		}
 	})
 	t.Run("a process that is not there has no liveness", func(t *testing.T) {

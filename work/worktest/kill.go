@@ -59,19 +59,19 @@ func RunWithKills(t *testing.T, test func(t *testing.T, r work.Registry, start S
 	whole := try(t, "", test, opts)
 	switch writes := len(whole.moments) / 2; {
 	case writes == 0:
-		t.Fatal("the worker wrote nothing, so it cannot be killed at a write: call start, submit a job, and wait for its end")
+		t.Fatal("the worker made no writes, so there are no kill points: call start, submit a job, and wait for it to finish")
 	case writes > maxWrites:
-		t.Fatalf("the worker wrote %d times. The test would run twice for each, so %d are the limit: submit fewer jobs", writes, maxWrites)
+		t.Fatalf("the worker made %d writes, and the limit is %d because the test runs twice per write: submit fewer jobs", writes, maxWrites)
 	}
 	for _, moment := range whole.moments {
 		t.Run(moment, func(t *testing.T) {
 			defer func() {
 				if t.Failed() {
-					t.Logf("to run this moment again: go test -run '%s'", patternOf(t.Name()))
+					t.Logf("to rerun this kill point: go test -run '%s'", patternOf(t.Name()))
 				}
 			}()
 			if !try(t, moment, test, opts).killed {
-				t.Error("this time the worker did not come to this moment: give jobs fixed ids or none, and wait for all that was begun")
+				t.Error("the worker did not reach this kill point in this run: give jobs fixed or generated IDs, and wait for every job that the test starts")
 			}
 		})
 	}

@@ -78,7 +78,7 @@ var faults = []fault{
 	{"a job with another id each time", func(b *bank, _ map[string]bool, _ *work.Run) error {
 		b.payments = 1
 		return nil
-	}, func() string { return strings.ToLower(rand.Text()) }, "before_the_result", []string{""}, "did not come to this moment"},
+	}, func() string { return strings.ToLower(rand.Text()) }, "before_the_result", []string{""}, "did not reach this kill point"},
 
 	{"a worker that writes too often", func(b *bank, _ map[string]bool, run *work.Run) error {
 		for range 200 {
@@ -88,7 +88,7 @@ var faults = []fault{
 		}
 		b.payments++
 		return nil
-	}, fixed, "", nil, "200 are the limit"},
+	}, fixed, "", nil, "the limit is 200"},
 }
 
 // test is what an author would write.

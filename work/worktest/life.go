@@ -10,7 +10,7 @@ import (
 )
 
 // errKilled is a permanent error, so that a killed worker does not retry.
-var errKilled error = registry.Errorf(registry.CodePermissionDenied, registry.Fields{}, "worktest has killed this worker")
+var errKilled error = registry.Errorf(registry.CodePermissionDenied, registry.Fields{}, "worker was killed by worktest")
 
 // life wraps the registry's log for one worker, and simulates that worker's crash. A goroutine
 // cannot be killed, so the fatal write blocks until the test is over, and calls from the worker's

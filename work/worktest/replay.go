@@ -53,7 +53,7 @@ func (r Report) Err() error {
 }
 
 // Replay runs a handler against the journal of a real job, to check a change before it is deployed.
-// history is the output of `holdfast process history ID --output json`, and setup registers the
+// history is the output of `holdfast job history ID --output json`, and setup registers the
 // handlers as for [Run].
 //
 // No step's function is called. A step in [Report.Repeated] returns a zero value, so that the handler
@@ -67,7 +67,7 @@ func Replay(t *testing.T, history []byte, setup func(w *work.Worker), opts ...wo
 		err = errors.New("it has no record")
 	}
 	if err != nil {
-		t.Fatalf("the history is not the output of `holdfast process history ID --output json`: %v", err)
+		t.Fatalf("the history is not the output of `holdfast job history ID --output json`: %v", err)
 	}
 	var report Report
 	synctest.Test(t, func(t *testing.T) {

@@ -65,7 +65,7 @@ func (r *trial) through(wrap func(decide.Log) decide.Log) *memory.Registry {
 // start implements [Start].
 func (r *trial) start(setup func(*work.Worker, work.Registry)) {
 	if r.started {
-		r.t.Fatal("start was called twice: one worker has all handlers")
+		r.t.Fatal("start was called twice: register all handlers on one worker")
 	}
 	r.started = true
 	r.startWorker(setup)
@@ -146,7 +146,7 @@ func (o outsider) wait() {
 		for _, record := range o.trial.running() {
 			jobs = append(jobs, record.ID)
 		}
-		o.trial.t.Fatalf("the test still waits after %v of its time. These jobs have not ended: %s", maxTime, strings.Join(jobs, ", "))
+		o.trial.t.Fatalf("the test is still waiting after %v of fake time; unfinished jobs: %s", maxTime, strings.Join(jobs, ", "))
 	}
 }
 

@@ -80,7 +80,7 @@ const (
 	kindChild Kind = "child"
 )
 
-// History is a job with all its events, as `holdfast process history --output json` prints it and
+// History is a job with all its events, as `holdfast job history --output json` prints it and
 // worktest.Replay reads it.
 type History struct {
 	Record registry.ProcessRecord  `json:"record"`
