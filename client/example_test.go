@@ -12,9 +12,8 @@ import (
 	"github.com/holdfast-registry/holdfast/registry/memory"
 )
 
-// A worker takes the lease of a process, appends an event under it and completes
-// the process. It needs a running cluster, so it is compiled only:
-// `holdfast dev` starts one.
+// Register a process, acquire its lease, append a fenced event, and complete the process. This
+// example needs a running cluster, such as the one that `holdfast dev` starts.
 func Example() {
 	c, err := client.Dial([]string{"127.0.0.1:7400", "127.0.0.1:7401", "127.0.0.1:7402"},
 		client.WithRetryTimeout(5*time.Second))
@@ -72,8 +71,8 @@ func Example() {
 	}
 }
 
-// Where an owner can be seen to have died, its work is taken over at once. The
-// same code runs on a cluster; here it is the registry in memory.
+// A lease is taken over only from a holder that is provably dead. This example uses the in-memory
+// registry; the same code works on a cluster.
 func ExampleClaimOrReclaim() {
 	ctx, r := context.Background(), memory.New()
 	input := registry.ProcessInput{Kind: registry.InputExternal}
@@ -98,8 +97,7 @@ func ExampleClaimOrReclaim() {
 	// worker-2 leaves it to worker-1
 }
 
-// Waiting for a process, and following another one. These examples need a running
-// cluster, so they are compiled only.
+// Wait for one process to finish, then stream the events of another.
 func ExampleClient_AwaitTerminal() {
 	_ = func(ctx context.Context, c *client.Client) error {
 		output, err := c.AwaitTerminal(ctx, "job-7") // until it has ended, through any failover
@@ -117,7 +115,7 @@ func ExampleClient_AwaitTerminal() {
 	}
 }
 
-// A projection: what there is, and then whatever changes.
+// Maintain a projection: start the watch, list the existing processes, then apply changes.
 func ExampleClient_WatchChanges() {
 	_ = func(ctx context.Context, c *client.Client, project func(processID string) error) error {
 		changes := c.WatchChanges(registry.ChangeCursor{})
@@ -141,4 +139,102 @@ func ExampleClient_WatchChanges() {
 		}
 		return nil
 	}
+}
+
+// A lease is a distributed lock. Every new holder gets a higher fencing token, so an external
+// resource can reject the writes of a holder that has been superseded.
+func ExampleClient_Claim() {
+	c, stop := dialExampleNode() // client.Dial, with a node started for this example
+	defer stop()
+	ctx := context.Background()
+	input := registry.ProcessInput{Kind: registry.InputExternal}
+	if _, err := c.RegisterProcess(ctx, registry.ProcessRegistration{
+		ID: "lock-1", Input: input, Disposition: registry.Rerunnable, Identity: registry.DeriveIdentity(input)}); err != nil {
+		log.Fatal(err)
+	}
+
+	ann, bob := client.LocalOwner("ann"), client.LocalOwner("bob")
+	first, err := c.Claim(ctx, "lock-1", ann, 30*time.Second)
+	if err != nil {
+		log.Fatal(err)
+	}
+	_, err = c.Claim(ctx, "lock-1", bob, 30*time.Second)
+	if busy, ok := errors.AsType[*client.BusyError](err); ok {
+		fmt.Println("held by", busy.Holder.Owner.OwnerID)
+	}
+
+	if err := first.Release(ctx); err != nil {
+		log.Fatal(err)
+	}
+	second, err := c.Claim(ctx, "lock-1", bob, 30*time.Second)
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer second.Release(ctx)
+
+	// The resource checks the token that comes with each write.
+	for _, token := range []uint64{first.Fence().FencingToken, second.Fence().FencingToken} {
+		status, err := c.CheckFence(ctx, "lock-1", token)
+		if err != nil {
+			log.Fatal(err)
+		}
+		fmt.Printf("token %d is current: %t\n", token, status.Current)
+	}
+	// Output:
+	// held by ann
+	// token 1 is current: false
+	// token 2 is current: true
+}
+
+// A watch delivers the stored events and then new ones, and its cursor lets another watch resume.
+func ExampleClient_WatchEvents() {
+	c, stop := dialExampleNode() // client.Dial, with a node started for this example
+	defer stop()
+	ctx := context.Background()
+	input := registry.ProcessInput{Kind: registry.InputExternal}
+	if _, err := c.RegisterProcess(ctx, registry.ProcessRegistration{
+		ID: "import-1", Input: input, Disposition: registry.Rerunnable, Identity: registry.DeriveIdentity(input),
+		EventTypes: []registry.ProcessEventType{{Name: "row.imported", PayloadSchema: registry.JSON(`{}`)}},
+	}); err != nil {
+		log.Fatal(err)
+	}
+
+	var cursor registry.EventCursor
+	for _, payload := range []string{`{"row":1}`, `{"row":2}`} {
+		watch := c.WatchEvents(registry.EventWatch{ProcessID: "import-1", After: cursor})
+		request := registry.ProcessEventAppendRequest{EventType: "row.imported", Payload: registry.JSON(payload)}
+		if _, err := c.AppendEvent(ctx, "import-1", request, nil); err != nil {
+			log.Fatal(err)
+		}
+		event, err := watch.Next(ctx)
+		if err != nil {
+			log.Fatal(err)
+		}
+		fmt.Println(event.Sequence, event.EventType, string(event.Payload))
+		cursor = watch.Cursor() // persist this to resume after a restart
+		watch.Close()
+	}
+	// Output:
+	// 1 row.imported {"row":1}
+	// 2 row.imported {"row":2}
+}
+
+// Match errors by their sentinel, never by their text.
+func Example_errorHandling() {
+	c, stop := dialExampleNode() // client.Dial, with a node started for this example
+	defer stop()
+
+	output := registry.ProcessAwaitOutput{Kind: registry.OutputSuccess, Value: registry.JSON(`true`)}
+	_, err := c.CompleteProcess(context.Background(), "job-404", output, nil)
+	switch {
+	case err == nil:
+		fmt.Println("completed")
+	case errors.Is(err, registry.ErrNotFound):
+		fmt.Println("no such process:", registry.AsError(err).Fields.ProcessID)
+	case !registry.IsDefinite(err):
+		fmt.Println("outcome unknown: the write may have been applied")
+	default:
+		fmt.Println("not applied:", err)
+	}
+	// Output: no such process: job-404
 }
