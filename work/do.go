@@ -28,7 +28,7 @@ import (
 //
 // If fn fails or panics, it is retried as the options say, or else by the job's policy, without
 // using up the job's attempts. fn can return [Fail], [Code], [Retry] and [Snooze]. A final failure
-// is recorded, and Do returns a [*StepError]. It also does so if ctx ends before or while fn runs;
+// is recorded, and Do returns a [*StepError]. It also does so if ctx is done before or while fn runs;
 // clean-up steps need [context.WithoutCancel]. Any other error, such as [ErrWaiting] or a lost lease,
 // ends the attempt: no further step starts, whatever the handler returns.
 //

@@ -17,6 +17,7 @@ import (
 
 // Job is a snapshot of a job at the time it was read.
 type Job struct {
+	// ID identifies the job, and Kind selects its handler.
 	ID, Kind string
 	// State is [registry.StateRunning] until the job has finished, even while it waits for a
 	// worker.
@@ -78,9 +79,11 @@ func timeOf(ms uint64) time.Time {
 // no name has to be declared before it is used.
 const (
 	// EventStep is an entry in the job's journal, such as the result of a step.
-	EventStep     = rules.EventStep
+	EventStep = rules.EventStep
+	// EventProgress is a value passed to [Run.Progress].
 	EventProgress = rules.EventProgress
-	EventSignal   = rules.EventSignal
+	// EventSignal is a value sent with [Signal], or an [Answer].
+	EventSignal = rules.EventSignal
 )
 
 // eventTypes are declared for every job. A new version may add types, but must not change any.
@@ -182,6 +185,7 @@ func lastEvent(ctx context.Context, r registry.Registry, id, eventType string, w
 
 // Failure is the error that [Await] returns for a job that finished without a result.
 type Failure struct {
+	// JobID is the ID of the job.
 	JobID string
 	// State is [registry.StateFailed], [registry.StateCancelled] or [registry.StateAbandoned].
 	State registry.ProcessState

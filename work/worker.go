@@ -58,7 +58,7 @@ type Worker struct {
 func NewWorker(r Registry, opts ...WorkerOption) *Worker {
 	misuse := cmp.Or(rules.ValidatePresent("registry", r), rules.ValidateAllPresent("opts", opts))
 	if misuse != nil {
-		r, opts = nil, nil // Run tells
+		r, opts = nil, nil // Run reports the misuse
 	}
 	w := &Worker{
 		workerOptions: newWorkerOptions(r, opts), registry: r, handlers: make(map[string]handler), misuse: misuse,
@@ -305,6 +305,7 @@ const (
 
 // Settled describes a finished attempt, or a job that a sweep recovered: see [WithObserver].
 type Settled struct {
+	// JobID and Kind identify the job.
 	JobID, Kind string
 	// Attempt is as for [Run.Attempt], or 0 for a sweep.
 	Attempt uint64

@@ -86,7 +86,7 @@ func (c *Client) finish(ctx context.Context, end registry.ProcessEnd) error {
 			}
 		case <-ctx.Done():
 			if q.leave(own) {
-				return errSendAlone // which reports the context's end, and sends nothing
+				return errSendAlone // the single call then reports the context's error without sending
 			}
 			return withCause(ctx, registry.Errorf(registry.CodeOutcomeUnknown, registry.Fields{}, "the call was canceled or timed out before a response arrived: the process may or may not have been completed"), false)
 		}
@@ -103,7 +103,7 @@ func (c *Client) sendEnds() {
 			c.ends.mu.Unlock()
 		}
 		if err != nil && registry.IsDefinite(err) && !retry.Transient(err) || errors.Is(err, registry.ErrQuotaExceeded) {
-			err = errSendAlone // one wrong output, or the size of all, must not fail the others
+			err = errSendAlone // one invalid output, or the batch's size, must not fail the rest
 		}
 		answers := slices.Repeat([]error{err}, len(group))
 		for _, one := range refused {
@@ -139,7 +139,7 @@ func (c *Client) sendGroup(group []*queuedEnd) ([]registry.RefusedEnd, error) {
 
 // settleGroup determines the outcome of a canceled batch for the callers that are still waiting.
 func (c *Client) settleGroup(state *retryState, final error, invoke invoke) error {
-	unknown := registry.AsError(final) // without the context's error, which is not theirs
+	unknown := registry.AsError(final) // drop the context's error, which belongs to another caller
 	switch outcome, err := c.settle(c.ctx, state); {
 	case err != nil:
 		return unknown
@@ -166,7 +166,7 @@ func (q *endQueue) leave(end *queuedEnd) bool {
 
 // take returns the next batch. If that is empty, the sender must exit.
 func (q *endQueue) take() []*queuedEnd {
-	runtime.Gosched() // handlers that were started together get to their ends first
+	runtime.Gosched() // handlers that were started together can join the batch
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	n := min(len(q.waiting), registry.MaxEnds)

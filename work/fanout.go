@@ -35,7 +35,7 @@ func SubmitAll(ctx context.Context, r registry.Registry, submissions []Submissio
 	var panicked atomic.Pointer[any]
 	submit := func(i int) {
 		defer func() {
-			if cause := recover(); cause != nil { // by an option, or the JSON form of an input
+			if cause := recover(); cause != nil { // raised by an option or an input's MarshalJSON
 				panicked.Store(&cause)
 				failed.Store(true)
 			}

@@ -62,7 +62,7 @@ func (s *schedule) submit(ctx context.Context, r Registry, job *scheduledJob, no
 	for !job.last.After(horizon) {
 		next := job.times.Next(job.last)
 		if next.IsZero() {
-			return nil // there is no later time
+			return nil // the expression has no further run
 		}
 		if s.jobAt(next) == job {
 			if err := s.submitJob(ctx, r, job.Registration, now, next); err != nil {
@@ -137,7 +137,7 @@ func (s *schedule) notBeforeRetention(ctx context.Context, r Registry, now, last
 	}
 	var keptMs uint64 // an older cluster has no rules
 	for _, rule := range rules {
-		if rule.Kind == s.key.Kind || rule.Kind == "" { // which comes first
+		if rule.Kind == s.key.Kind || rule.Kind == "" { // the default rule is listed first, so the kind's rule overrides it
 			keptMs = min(cmp.Or(rule.CompletedMs, rule.FailedMs), cmp.Or(rule.FailedMs, rule.CompletedMs))
 		}
 	}
@@ -150,6 +150,6 @@ func (s *schedule) notBeforeRetention(ctx context.Context, r Registry, now, last
 // clusterClock reads the cluster's clock, to which a [registry.Moment] refers.
 func clusterClock(ctx context.Context, r Registry) (time.Time, error) {
 	var info registry.AnswerInfo
-	_, err := r.ListNonTerminal(registry.WithAnswerInfo(ctx, &info), registry.PageRequest{Size: 1}) // any small answer has it
+	_, err := r.ListNonTerminal(registry.WithAnswerInfo(ctx, &info), registry.PageRequest{Size: 1}) // every response carries the clock
 	return time.UnixMilli(int64(info.ClockMs)).UTC(), err
 }

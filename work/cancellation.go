@@ -37,7 +37,7 @@ func (w *Worker) followRequests(ctx context.Context, run *Run, finished <-chan s
 	watcher, streams := w.registry.(eventWatcher)
 	awaiter, awaits := w.registry.(eventAwaiter)
 	var first time.Duration
-	if streams { // a watch costs a round trip, which short runs are spared
+	if streams { // a watch costs a round trip, which short attempts can skip
 		first = min(watchDelay, interval)
 		select {
 		case <-finished:
