@@ -9,7 +9,7 @@ import (
 )
 
 // clockCheckInterval is how often the boot clock is read. Timers stop while the
-// machine is suspended, so after that the handle's context is cancelled this
+// machine is suspended, so after that the handle's context is canceled this
 // much late.
 const clockCheckInterval = time.Second
 

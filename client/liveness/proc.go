@@ -98,7 +98,7 @@ func (h host) machine() (string, error) {
 }
 
 // start returns the start time of a process, field 22 of its stat line. Field 2
-// is the program's name in parentheses. It can contain anything, so fields are
+// is the command name in parentheses. It can contain anything, so fields are
 // counted from the last ") ".
 func (h host) start(pid uint32) (string, error) {
 	stat, err := h.read(fmt.Sprintf("proc/%d/stat", pid))

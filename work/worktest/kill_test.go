@@ -73,7 +73,7 @@ var faults = []fault{
 		b.locked = true
 		b.payments++
 		return nil
-	}, fixed, "before_step", []string{"before_step_email_of_order-1_was_stored"}, "These jobs have not ended: order-1"},
+	}, fixed, "before_step", []string{"before_step_email_of_order-1_was_stored"}, "unfinished jobs: order-1"},
 
 	{"a job with another id each time", func(b *bank, _ map[string]bool, _ *work.Run) error {
 		b.payments = 1

@@ -154,7 +154,7 @@ func (r *rehearsal) asRecorded(record registry.ProcessRecord) registry.ProcessRe
 func (r *rehearsal) WouldRun(name string, early bool) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	// Zero values can keep a loop going for ever, so the list has a limit.
+	// Zero values can keep a loop going forever, so the list has a limit.
 	if (early || r.job.Status.State == registry.StateCompleted) && len(r.report.Repeated) < registry.MaxPreviewed {
 		r.report.Repeated = append(r.report.Repeated, name)
 		return true
