@@ -8,14 +8,13 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// Why a handle ended. Errors of its methods and the cause of its context match
-// one of these, and a *registry.Error too.
+// The reasons why a [Lease] stops being usable. [Lease.Err], the cause of [Lease.Context] and
+// writes that the handle rejects match one of these, and also a [*registry.Error].
 var (
-	// ErrLeaseLost is returned when the lease ran out (LeaseExpired) or the
-	// cluster refused it (Fenced).
+	// ErrLeaseLost is returned when the lease has expired (LeaseExpired) or was superseded
+	// (Fenced).
 	ErrLeaseLost = errors.New("the lease is lost")
-	// ErrLeaseClosed is returned after Release or Close of the handle, or Close of
-	// its client.
+	// ErrLeaseClosed is returned after [Lease.Release], [Lease.Close] or [Client.Close].
 	ErrLeaseClosed = errors.New("the handle of the lease is closed")
 )
 
@@ -23,7 +22,7 @@ var (
 // ErrLeaseClosed.
 type leaseError struct {
 	reason error
-	// failed is nil for a closed handle: every job ends so, and hardly anybody reads the text.
+	// failed is nil for a closed handle: every job closes one, and the message is rarely read.
 	failed    *registry.Error
 	processID string
 }
@@ -32,7 +31,7 @@ func (e *leaseError) detail() *registry.Error {
 	if e.failed != nil {
 		return e.failed
 	}
-	return leaseExpired(e.processID, "the handle of the lease of process `%s` is closed: claim the process again to go on with it", e.processID)
+	return leaseExpired(e.processID, "the lease handle of process `%s` is closed: claim the process again to resume", e.processID)
 }
 
 func (e *leaseError) Error() string { return e.detail().Error() }
@@ -43,26 +42,26 @@ func leaseExpired(processID, format string, args ...any) *registry.Error {
 	return registry.Errorf(registry.CodeLeaseExpired, registry.Fields{ProcessID: processID}, format, args...)
 }
 
-// expiredError is for a handle whose renewals were not answered in time.
+// expiredError returns the error of a lease that was not renewed in time.
 func (l *Lease) expiredError(now time.Duration) *leaseError {
 	why := ""
 	if l.failed != nil {
-		why = fmt.Sprintf("; the last attempt to renew it: %v", l.failed)
+		why = fmt.Sprintf("; last renewal error: %v", l.failed)
 	}
 	return &leaseError{reason: ErrLeaseLost, failed: leaseExpired(l.lease.ProcessID,
-		"the lease of process `%s` with fencing token %d is not to be trusted: %v ago it was last renewed, for %v: stop the work, or claim it again%s",
+		"the lease of process `%s` with fencing token %d may have expired: it was last renewed %v ago with a TTL of %v; stop the work, or claim it again%s",
 		l.lease.ProcessID, l.lease.FencingToken, (now - l.sent).Round(time.Millisecond), l.ttl, why)}
 }
 
-// BusyError says that another owner holds the lease. It is no *registry.Error,
-// because a busy lease is a normal outcome of a claim.
+// BusyError is returned by a claim when another owner holds the lease. It is not a
+// [*registry.Error], because contention is a normal outcome of a claim.
 type BusyError struct {
-	// Holder is the lease of the other owner. Each renewal moves its end.
+	// Holder is the other owner's lease. Each renewal extends its expiry.
 	Holder registry.ProcessLease
 }
 
 func (e *BusyError) Error() string {
 	owner := e.Holder.Owner
-	return fmt.Sprintf("process `%s` is leased to owner %q (incarnation %q) with fencing token %d: leave the work to it, or claim again once it has released the lease or let it expire",
+	return fmt.Sprintf("process `%s` is leased to owner %q (incarnation %q) with fencing token %d: claim it again after the lease is released or expires",
 		e.Holder.ProcessID, owner.OwnerID, owner.IncarnationID, e.Holder.FencingToken)
 }

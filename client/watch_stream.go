@@ -26,8 +26,8 @@ const (
 	// stableStream: a stream that lasted this long does not count as a failure
 	// when it ends. The next one is opened without backoff.
 	stableStream = 5 * time.Second
-	// slowReaderField is the field of the Overloaded with which a node ends the
-	// stream of a client that does not read. Another node would do the same.
+	// slowReaderField identifies the Overloaded error with which a node closes the stream of a slow
+	// reader. Failing over would not help.
 	slowReaderField = "stream"
 	// maxWatchesPerRequest keeps a request with the longest ids below the size
 	// limit.
@@ -47,7 +47,7 @@ type watchStream struct {
 	mu      sync.Mutex
 	running bool
 	watches map[*EventWatch]struct{}
-	// byID has the watches that the node of the present stream knows.
+	// byID holds the watches that the node of the current stream knows.
 	byID   map[uint64]*EventWatch
 	lastID uint64
 	// What the node is to be told next. A watch in toAdd may have been closed
@@ -92,7 +92,7 @@ func (s *watchStream) add(watch registry.EventWatch, most int) *EventWatch {
 		w.err = errClientClosed
 		return w
 	}
-	// All watches share the stream, and a text that cannot be sent would end it.
+	// All watches share the stream, so an unencodable string in one would break it for all.
 	if w.err = rules.ValidateEventWatch(watch); w.err != nil {
 		return w
 	}
@@ -189,7 +189,7 @@ func (c *Client) beforeReopening(ctx context.Context, to *target, tries int, fai
 		c.targets.markFailed(to, false)
 	}
 	wait := retry.Delay(failed, tries)
-	c.options.logger.Debug("opening a stream again", "addr", to.addr, "tries", tries, "wait", wait, "error", failed)
+	c.options.logger.Debug("reopening watch stream", "addr", to.addr, "tries", tries, "wait", wait, "error", failed)
 	retry.Sleep(ctx, wait)
 }
 
@@ -342,8 +342,7 @@ func (s *watchStream) receive(response *pb.WatchEventsResponse) error {
 	return nil
 }
 
-// receiveOne handles what the node answers about one watch. The caller holds
-// the lock.
+// receiveOne handles the node's response for one watch. The caller holds the lock.
 func (s *watchStream) receiveOne(answer *pb.WatchedEvents, events []registry.ProcessEvent) error {
 	w := s.byID[answer.GetId()]
 	if w == nil {
@@ -372,37 +371,36 @@ func (s *watchStream) receiveOne(answer *pb.WatchedEvents, events []registry.Pro
 	return nil
 }
 
-// checkPage checks that a page continues what has arrived, and returns the
-// cursor behind it. If it does not, the whole page is dropped and the stream
-// opened again from the old cursor.
+// checkPage verifies that a page continues the events received so far, and returns the cursor after
+// it. Otherwise the whole page is dropped, and the stream is reopened from the old cursor.
 func (w *EventWatch) checkPage(life uint64, events []registry.ProcessEvent) (after registry.EventCursor, err error) {
 	after = w.watch.After
 	if life != after.Life {
-		return after, protocolError("events of life %d of process `%s`, asked for those of life %d", life, w.watch.ProcessID, after.Life)
+		return after, protocolError("received events of generation %d of process `%s`, expected generation %d", life, w.watch.ProcessID, after.Life)
 	}
 	if len(events) > 0 && len(w.pages) >= w.maxPages {
-		return after, protocolError("%d pages of process `%s` came, asked for %d", len(w.pages)+1, w.watch.ProcessID, w.maxPages)
+		return after, protocolError("received %d pages of process `%s`, expected at most %d", len(w.pages)+1, w.watch.ProcessID, w.maxPages)
 	}
 	for i := range events {
 		next, complete := events[i].Sequence, w.watch.EventType == "" && !w.watch.EndOnly
 		if next <= after.Sequence || complete && next != after.Sequence+1 {
-			return after, protocolError("event %d of process `%s` came behind event %d", next, w.watch.ProcessID, after.Sequence)
+			return after, protocolError("received event %d of process `%s` out of order, after event %d", next, w.watch.ProcessID, after.Sequence)
 		}
 		if events[i].Semantics.Terminal == nil && w.watch.EndOnly {
-			return after, protocolError("event %d of process `%s` ended nothing, asked for the one that did", next, w.watch.ProcessID)
+			return after, protocolError("received non-terminal event %d of process `%s`, expected the terminal event", next, w.watch.ProcessID)
 		}
 		after.Sequence = next
 	}
 	return after, nil
 }
 
-// protocolError ends a stream whose node does not keep to the protocol.
+// protocolError closes a stream whose node violates the protocol.
 func protocolError(format string, args ...any) error {
 	return registry.Errorf(registry.CodeInternal, registry.Fields{}, format, args...)
 }
 
-// endedByNode ends a watch that the node refused, or asks for it again after a
-// while if the error may pass. The caller holds the lock.
+// endedByNode stops a watch that the node rejected, or resubscribes after a backoff if the error is
+// transient. The caller holds the lock.
 func (s *watchStream) endedByNode(w *EventWatch, why *registry.Error) {
 	tooManyWatches := why.Code == registry.CodeOverloaded && why.Fields.Field == "watches"
 	if !retry.Transient(why) || tooManyWatches {
@@ -423,7 +421,7 @@ func (s *watchStream) endedByNode(w *EventWatch, why *registry.Error) {
 	})
 }
 
-var errSilent = registry.Errorf(registry.CodeNoLeader, registry.Fields{}, "the node has sent nothing for too long")
+var errSilent = registry.Errorf(registry.CodeNoLeader, registry.Fields{}, "watch stream timed out: no heartbeat from the node")
 
 // streamError returns why a stream failed: the cause of its context if there is
 // one.
@@ -442,5 +440,5 @@ func streamError(ctx context.Context, err error) *registry.Error {
 	if status.Code(err) == codes.Unimplemented {
 		code = registry.CodeUnsupported
 	}
-	return registry.Errorf(code, registry.Fields{}, "the stream ended: %v", err)
+	return registry.Errorf(code, registry.Fields{}, "stream failed: %v", err)
 }

@@ -28,7 +28,7 @@ import (
 //
 // If fn fails or panics, it is retried as the options say, or else by the job's policy, without
 // using up the job's attempts. fn can return [Fail], [Code], [Retry] and [Snooze]. A final failure
-// is recorded, and Do returns a [*StepError]. It also does so if ctx ends before or while fn runs;
+// is recorded, and Do returns a [*StepError]. It also does so if ctx is done before or while fn runs;
 // clean-up steps need [context.WithoutCancel]. Any other error, such as [ErrWaiting] or a lost lease,
 // ends the attempt: no further step starts, whatever the handler returns.
 //
@@ -78,7 +78,7 @@ func StepTimeout(d time.Duration) StepOption { return func(o *stepOptions) { o.t
 // StepError is the final failure of a step or wait. It has the same value on the first run and on
 // every replay, so it does not wrap the function's error: tell failures apart by [Code] or [Fail].
 //
-// If the handler returns it, wrapped or not, the job fails at once, and `holdfast process continue`
+// If the handler returns it, wrapped or not, the job fails at once, and `holdfast job continue`
 // runs the step again. The exception is an interruption that the handler has not acted on, which
 // fails only the attempt.
 type StepError struct {

@@ -18,7 +18,7 @@ import (
 // place returns the part of the liveness that all processes of this host share.
 func (h host) place() (registry.LeaseOwnerLiveness, error) {
 	fail := func(err error) (registry.LeaseOwnerLiveness, error) {
-		return registry.LeaseOwnerLiveness{}, fmt.Errorf("processes of this host cannot be identified: %w", err)
+		return registry.LeaseOwnerLiveness{}, fmt.Errorf("cannot identify processes on this host: %w", err)
 	}
 	if err := h.checkProc(); err != nil {
 		return fail(err)
@@ -37,10 +37,9 @@ func (h host) place() (registry.LeaseOwnerLiveness, error) {
 	return registry.LeaseOwnerLiveness{Kind: registry.LivenessLocalProcess, HostID: id, BootID: boot}, nil
 }
 
-// checkProc refuses the /proc of an outer PID namespace, where our pids belong
-// to other processes. NSpid in /proc/self/status lists our pid in each namespace
-// from the one of the /proc down to our own. If the two are the same, it has only
-// our own pid.
+// checkProc rejects the /proc of an outer PID namespace, where our PIDs belong to other processes.
+// NSpid in /proc/self/status lists our PID in each namespace from that of /proc down to our own. If
+// the two are the same, it lists only our own PID.
 func (h host) checkProc() error {
 	status, err := h.read("proc/self/status")
 	if err != nil {
@@ -49,7 +48,7 @@ func (h host) checkProc() error {
 	for line := range strings.Lines(status) {
 		if pids, ok := strings.CutPrefix(line, "NSpid:"); ok {
 			if own := strconv.FormatUint(uint64(h.pid), 10); strings.TrimSpace(pids) != own {
-				return fmt.Errorf("/proc is that of another PID namespace: this process is %s there, and %s here", strings.TrimSpace(pids), own)
+				return fmt.Errorf("/proc belongs to another PID namespace: this process is %s there, and %s here", strings.TrimSpace(pids), own)
 			}
 			return nil
 		}
@@ -93,13 +92,13 @@ func (h host) machine() (string, error) {
 		last = err
 	}
 	if last == nil {
-		last = errors.New("the host has neither a machine id nor a name")
+		last = errors.New("the host has neither a machine ID nor a hostname")
 	}
 	return "", last
 }
 
 // start returns the start time of a process, field 22 of its stat line. Field 2
-// is the program's name in parentheses. It can contain anything, so fields are
+// is the command name in parentheses. It can contain anything, so fields are
 // counted from the last ") ".
 func (h host) start(pid uint32) (string, error) {
 	stat, err := h.read(fmt.Sprintf("proc/%d/stat", pid))

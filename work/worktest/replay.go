@@ -20,14 +20,14 @@ import (
 	"github.com/holdfast-registry/holdfast/work"
 )
 
-// Report is what [Replay] found out about a handler and a recorded job.
+// Report is the result of a [Replay].
 type Report struct {
 	// Repeated lists the steps and waits that are not in the journal, although the job had passed the
 	// point at which the handler now calls them. They were renamed or added, and would run.
 	Repeated []string
 	// Unused lists the recorded steps and waits that the handler did not ask for.
 	Unused []string
-	// Next lists the steps and waits with which the job would resume. They are no problem.
+	// Next lists the steps and waits with which the job would resume. They are not errors.
 	Next []string
 	// Returned is the handler's error. It is [work.ErrWaiting] if the job would resume or wait.
 	Returned error
@@ -53,7 +53,7 @@ func (r Report) Err() error {
 }
 
 // Replay runs a handler against the journal of a real job, to check a change before it is deployed.
-// history is the output of `holdfast process history ID --output json`, and setup registers the
+// history is the output of `holdfast job history ID --output json`, and setup registers the
 // handlers as for [Run].
 //
 // No step's function is called. A step in [Report.Repeated] returns a zero value, so that the handler
@@ -67,7 +67,7 @@ func Replay(t *testing.T, history []byte, setup func(w *work.Worker), opts ...wo
 		err = errors.New("it has no record")
 	}
 	if err != nil {
-		t.Fatalf("the history is not the output of `holdfast process history ID --output json`: %v", err)
+		t.Fatalf("the history is not the output of `holdfast job history ID --output json`: %v", err)
 	}
 	var report Report
 	synctest.Test(t, func(t *testing.T) {
@@ -154,7 +154,7 @@ func (r *rehearsal) asRecorded(record registry.ProcessRecord) registry.ProcessRe
 func (r *rehearsal) WouldRun(name string, early bool) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	// Zero values can keep a loop going for ever, so the list has a limit.
+	// Zero values can keep a loop going forever, so the list has a limit.
 	if (early || r.job.Status.State == registry.StateCompleted) && len(r.report.Repeated) < registry.MaxPreviewed {
 		r.report.Repeated = append(r.report.Repeated, name)
 		return true

@@ -15,26 +15,25 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// present refuses a call without a context or without the registry or run that it is
-// about.
+// present rejects a nil context or a nil required argument.
 func present(ctx context.Context, field string, value any) error {
 	return cmp.Or(rules.ValidateContext(ctx), rules.ValidatePresent(field, value))
 }
 
-// checkKind refuses a kind that no worker could ask for.
+// checkKind rejects a kind that no worker could claim.
 func checkKind(kind string) error {
 	if kind == "" {
-		return invalid("kind", "kind is empty: it says which handler does the job")
+		return invalid("kind", "kind is empty: it selects the job's handler")
 	}
 	return rules.ValidateUTF8("kind", kind)
 }
 
-// encode returns the JSON form of an argument. It refuses text that is not UTF-8:
-// encoding/json writes U+FFFD for that, so two values could become the same.
+// encode marshals an argument as JSON. It rejects invalid UTF-8, which encoding/json would replace
+// with U+FFFD, so that two different values could become equal.
 func encode(field string, value any) (registry.JSON, error) {
 	text, err := journal.Marshal(value)
 	if err != nil {
-		return nil, invalid(field, "%s has no JSON form: %v", field, err)
+		return nil, invalid(field, "cannot encode %s as JSON: %v", field, err)
 	}
 	at := ""
 	if !utf8.Valid(text) {
@@ -43,13 +42,13 @@ func encode(field string, value any) (registry.JSON, error) {
 		at = badText(reflect.ValueOf(value), field)
 	}
 	if at != "" {
-		return nil, invalid(at, "%s is not valid UTF-8: []byte can have any bytes", at)
+		return nil, invalid(at, "%s is not valid UTF-8: use []byte for binary data", at)
 	}
 	return text, nil
 }
 
-// badText returns the place of a text in a value that is not UTF-8, "" for none. It does not
-// look into types that make their own JSON or text.
+// badText returns the path of a string in v that is not valid UTF-8, or "" if there is none. It
+// does not inspect types with their own JSON or text marshaler.
 func badText(v reflect.Value, at string) (found string) {
 	if !v.IsValid() || v.Type().Implements(reflect.TypeFor[json.Marshaler]()) || v.Type().Implements(reflect.TypeFor[encoding.TextMarshaler]()) {
 		return ""

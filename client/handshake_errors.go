@@ -12,9 +12,9 @@ import (
 	"google.golang.org/grpc/credentials"
 )
 
-// explained adds the likely reason to the error of a connection that fails at its beginning:
-// a wrong port, or certificates on one side only. The errors of TLS and HTTP/2 name neither.
-// The texts begin with the address.
+// explained wraps transport credentials to add the likely cause to handshake errors: a wrong port,
+// or TLS on one side only. The errors of TLS and HTTP/2 mention neither. Each message starts with
+// the address.
 type explained struct {
 	credentials.TransportCredentials
 	addr   string
@@ -37,13 +37,13 @@ func (e explained) Clone() credentials.TransportCredentials {
 	return e
 }
 
-// The alerts of TLS (RFC 8446, section 6) with which nodes refuse clients.
+// The TLS alerts (RFC 8446, section 6) with which nodes reject clients.
 const (
 	alertInternalError         tls.AlertError = 80
 	alertNoApplicationProtocol tls.AlertError = 120
 )
 
-// explainTLS says what to do about a failed TLS handshake.
+// explainTLS adds the likely cause and remedy to a TLS handshake error.
 func explainTLS(addr string, err error) error {
 	var plain tls.RecordHeaderError
 	var foreign x509.UnknownAuthorityError
@@ -51,25 +51,25 @@ func explainTLS(addr string, err error) error {
 	var alert *net.OpError
 	switch {
 	case errors.As(err, &plain) && bytes.HasPrefix(plain.RecordHeader[:], []byte("HTTP")):
-		return fmt.Errorf("%s speaks HTTP without TLS: give the port of the node's --addr, and leave the CA out if the nodes have no certificates", addr)
+		return fmt.Errorf("%s speaks HTTP without TLS: use the port of the node's --addr, and omit the CA if the cluster does not use TLS", addr)
 	case errors.As(err, &foreign):
-		return fmt.Errorf("%s has a certificate that the given CA did not issue: give the CA of that cluster (%w)", addr, err)
+		return fmt.Errorf("%s has a certificate that is not signed by the configured CA: use that cluster's CA (%w)", addr, err)
 	case errors.As(err, &elsewhere):
-		return fmt.Errorf("%s is not in the certificate of that node: call it as the certificate does, or issue one with this name (%w)", addr, err)
+		return fmt.Errorf("%s does not match the node's certificate: dial a name that the certificate lists, or reissue it with this name (%w)", addr, err)
 	case !errors.As(err, &alert) || alert.Op != "remote error":
 		return err
 	case alert.Err.Error() == alertNoApplicationProtocol.Error():
-		return fmt.Errorf("%s speaks HTTP: give the port of the node's --addr", addr)
+		return fmt.Errorf("%s speaks HTTP: use the port of the node's --addr", addr)
 	case alert.Err.Error() == alertInternalError.Error():
-		return fmt.Errorf("%s refuses TLS: if the nodes have no certificates, leave the CA out", addr)
+		return fmt.Errorf("%s rejected the TLS handshake: omit the CA if the cluster does not use TLS", addr)
 	}
 	return err
 }
 
-// wantsTLS is the beginning of the answer of a node with certificates to a client without TLS.
+// wantsTLS is the start of a TLS node's response to a plaintext client.
 const wantsTLS = "HTTP/1.1 426"
 
-// firstRead is a connection without TLS. It explains a first answer that is not HTTP/2.
+// firstRead is a plaintext connection that explains a first response which is not HTTP/2.
 type firstRead struct {
 	net.Conn
 	addr string
@@ -84,11 +84,11 @@ func (c *firstRead) Read(p []byte) (int, error) {
 	c.done = true
 	switch {
 	case bytes.HasPrefix(p[:n], []byte(wantsTLS)):
-		return 0, fmt.Errorf("%s has certificates: give that of their CA too (--tls-ca, HOLDFAST_TLS_CA or WithTLS)", c.addr)
+		return 0, fmt.Errorf("%s requires TLS: set the cluster's CA certificate (--tls-ca, HOLDFAST_TLS_CA or WithTLS)", c.addr)
 	case bytes.HasPrefix(p[:n], []byte("HTTP")):
-		return 0, fmt.Errorf("%s speaks HTTP: give the port of the node's --addr", c.addr)
+		return 0, fmt.Errorf("%s speaks HTTP: use the port of the node's --addr", c.addr)
 	case n == 0 && !errors.Is(err, net.ErrClosed):
-		return 0, fmt.Errorf("%s ended the connection at once: if the nodes have certificates, give that of their CA too (--tls-ca, HOLDFAST_TLS_CA or WithTLS); if not, is it the port of a node's --addr? (%w)", c.addr, err)
+		return 0, fmt.Errorf("%s closed the connection immediately: if the cluster uses TLS, set its CA certificate (--tls-ca, HOLDFAST_TLS_CA or WithTLS); otherwise check that this is the port of a node's --addr (%w)", c.addr, err)
 	}
 	return n, err
 }
