@@ -8,25 +8,25 @@ func Rules() []Mutant {
 	rule := func(name, breaks, file, old, replacement, test string) Mutant {
 		return Mutant{Name: name, Breaks: breaks, Edits: []variant.Edit{{File: file, Old: old, New: replacement}}, CaughtBy: test}
 	}
-	const replay, counted, plan = "internal/core/journal/replay.go", "internal/core/journal/counted.go", "internal/core/journal/continue.go"
+	const replay, counted, plan = "internal/core/journal/replay.go", "internal/core/journal/deprecated_steps.go", "internal/core/journal/continue.go"
 	return []Mutant{
 		rule("name_reused", "a name may be used twice", replay, "if r.names[path] != 0 {", "if false {", "TestAMisusedNameFailsTheJob"),
-		rule("outer_context", "a captured context goes unnoticed", "work/call.go", "inspectStack().steps > c.step.depth", "false", "TestAMisusedNameFailsTheJob"),
+		rule("outer_context", "a captured context goes unnoticed", "work/step_call.go", "inspectStack().steps > c.step.depth", "false", "TestAMisusedNameFailsTheJob"),
 		rule("no_rewind", "a retried step does not free its names", "work/do.go", "c.replay.Rewind(s.frame)", "c.replay.Leave(s.frame)", "TestAnOuterStepRunsAgainAndItsInnerStepsStand"),
 		rule("wait_swallowed", "a step that ignores ErrWaiting is recorded", "work/do.go", "case s.stopped || err", "case err", "TestAnOuterStepRunsAgainAndItsInnerStepsStand"),
 		rule("float_numbers", "large integers are rounded", "work/do.go", "decoder.UseNumber()", "", "TestValuesGoThroughTheirStoredForm"),
 		rule("retry_extra", "a step gets one attempt too many", "internal/core/journal/journal.go", "e.Attempts >= policy.Attempts", "e.Attempts > policy.Attempts", "TestAStepUsesUpItsOwnAttempts"),
 		rule("retry_unlimited", "a retry bypasses limit keys", "work/do.go", "own && len(job.LimitKeys) > 0", "false", "TestAStepUsesUpItsOwnAttempts"),
 		rule("backoff_woken", "any signal ends a backoff", "work/suspend.go", "&& !j.progressed && !signaled", "&& (!j.progressed || signaled)", "TestASignalDoesNotShortenABackoff"),
-		rule("cut_unrecorded", "an interruption is not recorded", "work/call.go", "if len(s.interrupted) == 0 {", "if true {", "TestAnInterruptionIsRecordedIfTheHandlerCarriesOn"),
-		rule("failures_race", "concurrent failures replay in any order", "work/call.go", "delay > 0 && done != nil", "false && done != nil", "TestAGroupReportsTheSameErrorInEveryReplay"),
-		rule("starts_canceled", "a step starts after a cancel", "work/call.go", "return errCut", "return nil", "TestOnlyCleanUpRunsAfterACancel"),
-		rule("cancel_completes", "a canceled job completes without its steps", "work/pass.go", "else if p.canceled {", "else if false {", "TestOnlyCleanUpRunsAfterACancel"),
-		rule("trouble_ignored", "the handler's result outweighs a failed call", "work/pass.go", "case stop != errReturned:", "case false:", "TestOurOwnTroubleEndsTheAttempt"),
+		rule("cut_unrecorded", "an interruption is not recorded", "work/step_call.go", "if len(s.interrupted) == 0 {", "if true {", "TestAnInterruptionIsRecordedIfTheHandlerCarriesOn"),
+		rule("failures_race", "concurrent failures replay in any order", "work/step_call.go", "delay > 0 && done != nil", "false && done != nil", "TestAGroupReportsTheSameErrorInEveryReplay"),
+		rule("starts_canceled", "a step starts after a cancel", "work/step_call.go", "return errCut", "return nil", "TestOnlyCleanUpRunsAfterACancel"),
+		rule("cancel_completes", "a canceled job completes without its steps", "work/replay_pass.go", "else if p.canceled {", "else if false {", "TestOnlyCleanUpRunsAfterACancel"),
+		rule("trouble_ignored", "the handler's result outweighs a failed call", "work/replay_pass.go", "case stop != errReturned:", "case false:", "TestOurOwnTroubleEndsTheAttempt"),
 		rule("wait_cancels", "a wait cancels steps in flight", "work/suspend.go", "if p.named && p.inFlight > 0 {", "if false {", "TestAWaitLetsStepsInOtherGoroutinesFinish"),
 		rule("late_lost", "a slow goroutine's step waits for the wake-up", "work/suspend.go", "len(p.late) == 0 ||", "true ||", "TestAWaitLetsStepsInOtherGoroutinesFinish"),
 		rule("signal_twice", "a recorded signal is taken again", replay, "!r.taken[id] && !r.consumed[id]", "!r.consumed[id]", "TestEachSignalIsTakenOnce"),
-		rule("deadline_renewed", "a question that is sent again gets more time", "work/ask.go", "if r.n == 1 ||", "if true ||", "TestAnAnswerThatDoesNotDecodeIsAskedAgain"),
+		rule("deadline_renewed", "a question that is sent again gets more time", "work/question.go", "if r.n == 1 ||", "if true ||", "TestAnAnswerThatDoesNotDecodeIsAskedAgain"),
 		rule("version_doubt", "a job in doubt gets the latest version", replay, "if !beyond || len(", "if len(", "TestVersion"),
 		rule("version_passed", "a job with later entries gets the latest version", replay, " || len(r.Unreached()) > 0 {", " {", "TestVersion"),
 		rule("inner_cause", "continue keeps the inner cause", plan, "true, append(causes, cause.Entry.Causes...)", "true, causes", "TestContinueRerunsTheInnermostCause"),
@@ -39,6 +39,6 @@ func Rules() []Mutant {
 		rule("no_stand_in", "a failed Step gets the next result", counted, "call.StandIn != nil && r.standIns", "false", "TestAStepInALoopGetsItsOwnResult"),
 		rule("inner_counts", "a replay does not skip nested counts", counted, "r.skip(f, e.Used)", "", "TestAReplaySkipsWhatWasUsedInsideAStep"),
 		rule("overlap_replays", "overlapping Steps are replayed", counted, "if e.Overlapped {", "if false {", "TestAReplayOfOverlappingStepsFailsTheJob"),
-		rule("stand_in_misleads", "a step runs because of a stand-in", "work/call.go", `if misled == "" {`, "if true {", "TestARetryLoopAroundAStepWorksAsReleased"),
+		rule("stand_in_misleads", "a step runs because of a stand-in", "work/step_call.go", `if misled == "" {`, "if true {", "TestARetryLoopAroundAStepWorksAsReleased"),
 	}
 }

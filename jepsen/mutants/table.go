@@ -138,7 +138,7 @@ func All() []Mutant {
 		},
 		{
 			Name: "claim_left", Breaks: "a worker that stops leaves a job behind that it was just given",
-			Edits: []variant.Edit{{File: "client/call.go", Old: `if !state.call.Grants ||`, New: `if true || !state.call.Grants ||`}},
+			Edits: []variant.Edit{{File: "client/rpc.go", Old: `if !state.call.Grants ||`, New: `if true || !state.call.Grants ||`}},
 			Run:   Run{"jobs", "none", 15 * time.Second, []check.Sentence{check.LeasesGivenBack}},
 		},
 		{
@@ -158,7 +158,7 @@ func All() []Mutant {
 		},
 		{
 			Name: "step_lost", Breaks: "the result of a step is not stored",
-			Edits: []variant.Edit{{File: "work/step.go", Old: `if err = c.record(ctx, entry); err != nil {`, New: `if err != nil {`}},
+			Edits: []variant.Edit{{File: "work/step_deprecated.go", Old: `if err = c.record(ctx, entry); err != nil {`, New: `if err != nil {`}},
 			Run:   Run{"jobs", "none", 10 * time.Second, []check.Sentence{check.StepsAreKept}},
 		},
 		{
@@ -172,22 +172,22 @@ func All() []Mutant {
 		{
 			Name: "answer_next", Breaks: "an answer also answers the next question of its job",
 			Edits: []variant.Edit{
-				{File: "work/ask.go", Old: `closing, skipped := c.replay.Closing(r.number)`, New: `closing, skipped := c.replay.Closing(1)`},
-				{File: "work/ask.go", Old: `closing, _ := c.replay.Closing(r.number)`, New: `closing, _ := c.replay.Closing(1)`},
-				{File: "work/ask.go", Old: `c.replay.Closing(outcome.Question)`, New: `c.replay.Closing(1)`},
-				{File: "work/ask.go", Old: `journal.Closing(r.number, nil,`, New: `journal.Closing(1, nil,`},
-				{File: "work/ask.go", Old: `journal.Closing(number, text,`, New: `journal.Closing(1, text,`},
+				{File: "work/question.go", Old: `closing, skipped := c.replay.Closing(r.number)`, New: `closing, skipped := c.replay.Closing(1)`},
+				{File: "work/question.go", Old: `closing, _ := c.replay.Closing(r.number)`, New: `closing, _ := c.replay.Closing(1)`},
+				{File: "work/question.go", Old: `c.replay.Closing(outcome.Question)`, New: `c.replay.Closing(1)`},
+				{File: "work/question.go", Old: `journal.Closing(r.number, nil,`, New: `journal.Closing(1, nil,`},
+				{File: "work/question.go", Old: `journal.Closing(number, text,`, New: `journal.Closing(1, text,`},
 			},
 			Run: Run{"jobs", "none", 10 * time.Second, []check.Sentence{check.AnswersArrive}},
 		},
 		{
 			Name: "failure_lost", Breaks: "the final failure of a step is not recorded",
-			Edits: []variant.Edit{{File: "work/call.go", Old: `return j.exclusively(j.failing, func() error { return c.write(ctx, entry) })`, New: `return j.exclusively(j.failing, func() error { return nil })`}},
+			Edits: []variant.Edit{{File: "work/step_call.go", Old: `return j.exclusively(j.failing, func() error { return c.write(ctx, entry) })`, New: `return j.exclusively(j.failing, func() error { return nil })`}},
 			Run:   Run{"jobs", "none", 10 * time.Second, []check.Sentence{check.StepsAreKept}},
 		},
 		{
 			Name: "scope_ignored", Breaks: "a replay ignores the scope of a loop's body",
-			Edits: []variant.Edit{{File: "work/call.go", Old: `c.place()`, New: `if c.place(); r.attempt > 1 { c.scope = c.step.path }`}},
+			Edits: []variant.Edit{{File: "work/step_call.go", Old: `c.place()`, New: `if c.place(); r.attempt > 1 { c.scope = c.step.path }`}},
 			Run:   Run{"jobs", "none", 10 * time.Second, []check.Sentence{check.StepsAreKept}},
 		},
 		{
@@ -197,12 +197,12 @@ func All() []Mutant {
 		},
 		{
 			Name: "delay_overflow", Breaks: "a job that is put off for thousands of years begins at once",
-			Edits: []variant.Edit{{File: "work/output.go", Old: "if d > longestDelay {\n", New: "if d += time.Millisecond - 1; d > longestDelay {\n"}},
+			Edits: []variant.Edit{{File: "work/failure.go", Old: "if d > longestDelay {\n", New: "if d += time.Millisecond - 1; d > longestDelay {\n"}},
 			Run:   Run{"jobs", "none", 10 * time.Second, []check.Sentence{check.UnseenStays}},
 		},
 		{
 			Name: "no_time_left", Breaks: "a job whose time was over when it was submitted has no limit",
-			Edits: []variant.Edit{{File: "work/output.go", Old: `return noTimeLeft`, New: `return 0`}},
+			Edits: []variant.Edit{{File: "work/failure.go", Old: `return noTimeLeft`, New: `return 0`}},
 			Run:   Run{"jobs", "none", 10 * time.Second, []check.Sentence{check.UnseenStays}},
 		},
 		{

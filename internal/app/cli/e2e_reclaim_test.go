@@ -38,7 +38,7 @@ func TestADeadOwnersLeaseIsTakenOverAtOnce(t *testing.T) {
 	if busy := decode[registry.ProcessLeaseClaimOutcome](t, got.stdout).Busy; got.code != exitBusy || busy == nil || *busy != first {
 		t.Fatalf("while it lives: exit code %d, %s%s", got.code, got.stdout, got.stderr)
 	}
-	if got := s.run(append(reclaim, "--output", "text")...); got.code != exitBusy || !strings.Contains(got.stdout, fmt.Sprintf("process %d is still there", owner.Process.Pid)) {
+	if got := s.run(append(reclaim, "--output", "text")...); got.code != exitBusy || !strings.Contains(got.stdout, fmt.Sprintf("process %d still exists", owner.Process.Pid)) {
 		t.Errorf("as text: exit code %d, %s", got.code, got.stdout)
 	}
 
