@@ -13,9 +13,9 @@ import (
 var (
 	// ErrLeaseLost is returned when the lease has expired (LeaseExpired) or was superseded
 	// (Fenced).
-	ErrLeaseLost = errors.New("the lease is lost")
+	ErrLeaseLost = errors.New("lease lost")
 	// ErrLeaseClosed is returned after [Lease.Release], [Lease.Close] or [Client.Close].
-	ErrLeaseClosed = errors.New("the handle of the lease is closed")
+	ErrLeaseClosed = errors.New("lease handle is closed")
 )
 
 // leaseError is why a handle ended. Its reason is ErrLeaseLost or

@@ -319,7 +319,7 @@ func (m *interpreter) statement(at position, op *statement) (trace string, err *
 		m.taken[op.shared]++
 		trace += fmt.Sprint(op.shared, "#", m.taken[op.shared])
 	case op.kind == opQuestion && op.mode == modeExpires:
-		err = &modelError{path, "no_answer", "nobody has answered the question in time"}
+		err = &modelError{path, "no_answer", "question expired without an answer"}
 	case op.kind == opQuestion:
 		trace += "answer to " + path
 	}

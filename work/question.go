@@ -14,11 +14,11 @@ import (
 )
 
 // ErrNoAnswer matches the error of a [Question] or [Ask] whose deadline has passed.
-var ErrNoAnswer = errors.New("nobody has answered the question in time")
+var ErrNoAnswer = errors.New("question expired without an answer")
 
 // ErrQuestionClosed is returned by [Answer] when no open question has the number: it was already
 // answered, has expired, or was never asked.
-var ErrQuestionClosed = errors.New("the question is closed: it was answered, its time is over, or it was never asked")
+var ErrQuestionClosed = errors.New("question is closed: already answered, expired or never asked")
 
 // Question asks a person or another system for an answer, within a time. It calls send with the number
 // of the question, for example to mail a link that contains it. The recipient calls [Answer] with that

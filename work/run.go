@@ -18,13 +18,13 @@ import (
 // [ErrWaiting]. Read them with [context.Cause].
 var (
 	// ErrCancelRequested means that [Cancel] was called. The job finishes as cancelled.
-	ErrCancelRequested = errors.New("somebody asked the job to stop")
+	ErrCancelRequested = errors.New("job cancellation requested")
 	// ErrAbandonRequested means that an abandon request was stored. The job finishes as abandoned.
-	ErrAbandonRequested = errors.New("somebody asked that the job be given up")
+	ErrAbandonRequested = errors.New("job abandonment requested")
 	// ErrDraining means that the worker is shutting down and its drain timeout has passed.
-	ErrDraining = errors.New("the worker is stopping")
+	ErrDraining = errors.New("worker is shutting down")
 	// ErrProcessEnded means that another client has finished the job.
-	ErrProcessEnded = errors.New("the job was ended by somebody else")
+	ErrProcessEnded = errors.New("job was finished by another client")
 )
 
 // Run is one attempt at a job, as passed to its handler. All methods are safe for concurrent use.

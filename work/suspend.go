@@ -13,7 +13,7 @@ import (
 // ErrWaiting is returned by waits, and by steps in a long backoff, when the job is suspended.
 // Return it from the handler. The job then holds no worker and has not failed. When it can proceed,
 // the handler is replayed from the top, perhaps on another worker, and gets the recorded outcomes.
-var ErrWaiting = errors.New("the job waits, and the handler should return this error")
+var ErrWaiting = errors.New("job is suspended: return this error from the handler")
 
 const (
 	// quietTime is how long no call must be in flight before the job is suspended. A wait on another
