@@ -1,12 +1,12 @@
-# Three nodes on one machine. "make image" builds the image, and
-# "docker compose -f deploy/compose.yaml up --wait" starts them.
-# Nobody needs a certificate: only this machine and this network reach them.
+# A three-node development cluster. "make image" builds the image, and
+# "docker compose -f deploy/compose.yaml up --wait" starts it.
+# It runs without TLS: only this host and the Compose network can reach the nodes.
 name: holdfast
 
 x-node: &node
   image: holdfast
   restart: unless-stopped
-  # A node that stops hands over, for 15 seconds at most.
+  # A graceful shutdown transfers leadership and takes up to 15 seconds.
   stop_grace_period: 20s
   healthcheck:
     test: [CMD, /usr/local/bin/holdfast, health, --ready]

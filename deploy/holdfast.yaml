@@ -1,36 +1,36 @@
-# The settings of one Holdfast node. As it is, this file runs a cluster of one node,
-# once the three files of certificates are there.
+# Configuration of one Holdfast node. Unchanged, it runs a single-node cluster
+# once the three TLS files exist.
 #
 # All settings:     man holdfast-serve
 # Check this file:  holdfast config show --config /etc/holdfast/holdfast.yaml
 
-# The name of this node. It is also the name in its certificate.
+# The node ID. It must match the common name in the node's certificate.
 id: n1
 
-# The first nodes of the cluster, and where clients and other nodes reach them.
-# One node does not outlive the loss of its machine. For three, list all three here
-# BEFORE the first start, the same on each server. Later, use "holdfast cluster add".
+# The initial cluster members, and the addresses at which clients and peers reach them.
+# A single node does not survive the loss of its machine. For three, list all three on
+# every server BEFORE the first start. After that, use "holdfast cluster add".
 peers:
   n1: localhost:7400
   # n1: 10.0.0.1:7400
   # n2: 10.0.0.2:7400
   # n3: 10.0.0.3:7400
 
-# Where this node listens for clients and other nodes: on all addresses of the machine.
+# Listen address for clients and peers, here on all interfaces.
 addr: ":7400"
-# The same for health, metrics, the JSON API and the console at /ui/.
+# Listen address for health checks, metrics, the HTTP API and the console at /ui/.
 http-addr: ":8400"
 
-# The log and the snapshots. The unit for systemd names this folder too, and wins.
+# Holds the Raft log and snapshots. The systemd unit overrides this with --data-dir.
 data-dir: /var/lib/holdfast
 
-# "holdfast cert init" makes these files. The user holdfast has to read them.
-# New ones are taken into use without a restart.
+# "holdfast cert init" creates these files. The user holdfast must be able to read them.
+# Changed files are reloaded without a restart.
 tls-ca: /etc/holdfast/ca.pem
 tls-cert: /etc/holdfast/n1.pem
 tls-key: /etc/holdfast/n1-key.pem
 
-# How much memory the state may take. Without this: a quarter of the machine's.
+# Memory that the state may use. The default is a quarter of the machine's memory.
 # state-quota: 4GiB
 
 # debug, info, warn or error; text or json.

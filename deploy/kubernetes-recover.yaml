@@ -1,9 +1,9 @@
-# Begins a new cluster with the newest backup, on the volume of holdfast-0. Only after
-# all pods of the old one have ended: docs/operations/install.md has the steps.
+# Restores the newest backup into a new cluster on the volume of holdfast-0. Apply it only after
+# all pods of the old cluster have terminated: see docs/operations/disaster-recovery.md.
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:
-  # As the StatefulSet names and makes it: give it the same size.
+  # The name and size must match the claim that the StatefulSet would create.
   name: data-holdfast-0
   labels: {app: holdfast}
 spec:
@@ -33,7 +33,7 @@ spec:
         - --yes
         - --data-dir=/data/node
         - --peers=holdfast-0=holdfast-0.holdfast:7400
-        # Without this line it begins with what is on the volume.
+        # Remove this line to recover from the data on the volume instead.
         - --from-backup=/backup
       securityContext:
         allowPrivilegeEscalation: false

@@ -1,14 +1,14 @@
-# A cluster of three nodes, and a backup every hour. docs/operations/install.md says how to
-# make the two secrets, and how to scale it.
+# A three-node cluster with hourly backups. See docs/operations/install.md for creating the two
+# secrets, and docs/operations/membership.md for scaling.
 apiVersion: v1
 kind: Service
 metadata:
   name: holdfast
   labels: {app: holdfast}
 spec:
-  # Each pod has a name of its own: holdfast-0.holdfast, and so on. Clients list them.
+  # Headless: clients list the DNS names of the pods, holdfast-0.holdfast and so on.
   clusterIP: None
-  # A new cluster forms when its nodes have met, and none is ready before that.
+  # Nodes must reach each other to bootstrap, and none is ready until they have.
   publishNotReadyAddresses: true
   selector: {app: holdfast}
   ports:
@@ -32,7 +32,7 @@ spec:
   serviceName: holdfast
   replicas: 3
   podManagementPolicy: Parallel
-  # One pod after the other, each when the one before is ready.
+  # Replaces one pod at a time, once the previous one is ready.
   updateStrategy: {type: RollingUpdate}
   selector:
     matchLabels: {app: holdfast}
@@ -40,7 +40,7 @@ spec:
     metadata:
       labels: {app: holdfast}
     spec:
-      # A node that stops hands over, for 15 seconds at most.
+      # A graceful shutdown transfers leadership and takes up to 15 seconds.
       terminationGracePeriodSeconds: 30
       automountServiceAccountToken: false
       enableServiceLinks: false
@@ -69,7 +69,7 @@ spec:
           env:
             - name: HOLDFAST_ID
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
-            # The first nodes, for good. Pods beyond them join.
+            # The initial members. Do not change this list: additional pods join.
             - name: HOLDFAST_PEERS
               value: holdfast-0=holdfast-0.holdfast:7400,holdfast-1=holdfast-1.holdfast:7400,holdfast-2=holdfast-2.holdfast:7400
             - {name: HOLDFAST_JOIN, value: "true"}
@@ -84,7 +84,7 @@ spec:
           ports:
             - {name: grpc, containerPort: 7400}
             - {name: http, containerPort: 8400}
-          # A node reads its whole state before it answers anything.
+          # A node loads its whole state before it responds to any probe.
           startupProbe:
             httpGet: {path: /healthz, port: http, scheme: HTTPS}
             periodSeconds: 2
@@ -100,7 +100,7 @@ spec:
             timeoutSeconds: 5
           resources:
             requests: {cpu: 500m, memory: 2Gi}
-            # The state may take a quarter of it.
+            # The state quota defaults to a quarter of this limit.
             limits: {memory: 2Gi}
           securityContext:
             allowPrivilegeEscalation: false

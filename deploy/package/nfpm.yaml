@@ -1,11 +1,11 @@
-# The deb and the rpm. internal/tools/pack runs nfpm beside the files of the archive.
+# Describes the deb and the rpm. internal/tools/pack runs nfpm on the files of the archive.
 name: holdfast
 arch: ${ARCH}
 version: ${VERSION}
 release: 1
 section: database
 maintainer: Holdfast maintainers
-description: A replicated registry of durable background processes
+description: Raft-replicated process registry and durable job queue
 homepage: https://github.com/holdfast-registry/holdfast
 license: Apache-2.0
 contents:
@@ -23,4 +23,4 @@ scripts: {postinstall: postinstall, preremove: preremove}
 overrides:
   deb: {depends: [passwd]}
   rpm: {depends: [/usr/sbin/useradd]}
-rpm: {buildhost: holdfast} # not the name of the machine, which would change the bytes
+rpm: {buildhost: holdfast} # fixed, so that the build is reproducible

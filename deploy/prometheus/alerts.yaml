@@ -1,98 +1,98 @@
-# Alerts for a Holdfast cluster. They expect that its nodes are scraped as the job
-# "holdfast"; several clusters need a label of their own in each "by (job)".
-# docs/reference/metrics.md explains the metrics.
+# Prometheus alert rules for a Holdfast cluster. They expect its nodes to be scraped as the job
+# "holdfast". To monitor several clusters, add a cluster label to each "by (job)".
+# The metrics are documented in docs/reference/metrics.md.
 groups:
   - name: holdfast
     rules:
       - alert: HoldfastNodeDown
-        # A node that ends again and again answers now and then.
+        # Averaged, because a crash-looping node is occasionally up.
         expr: avg_over_time(up{job="holdfast"}[3m]) < 0.5
         for: 1m
         labels:
           severity: warning
         annotations:
-          summary: '{{ $labels.instance }} does not answer, or only now and then.'
-          description: 'The last lines of its log say why it ended. Mend that, and start it with its data folder. If the folder is lost, replace the node.'
-          runbook_url: https://github.com/holdfast-registry/holdfast/blob/main/docs/operations/troubleshooting.md#when-a-node-ends
+          summary: '{{ $labels.instance }} is down or only intermittently reachable.'
+          description: 'Its last log lines say why it exited. Fix the cause and restart it with its data directory. If the directory is lost, replace the node.'
+          runbook_url: https://github.com/holdfast-registry/holdfast/blob/main/docs/operations/troubleshooting.md#a-node-is-down
       - alert: HoldfastRestarts
         expr: changes(process_start_time_seconds{job="holdfast"}[30m]) > 3
         labels:
           severity: warning
         annotations:
-          summary: '{{ $labels.instance }} was started {{ $value }} times within half an hour.'
-          description: 'The last lines of its log before each start say why it ended: often its disk is full.'
-          runbook_url: https://github.com/holdfast-registry/holdfast/blob/main/docs/operations/troubleshooting.md#when-a-node-ends
+          summary: '{{ $labels.instance }} restarted {{ $value }} times in 30 minutes.'
+          description: 'The last log lines before each restart say why it exited. A full disk is a common cause.'
+          runbook_url: https://github.com/holdfast-registry/holdfast/blob/main/docs/operations/troubleshooting.md#a-node-is-down
       - alert: HoldfastNoLeader
-        # When no node answers, there is nothing to sum.
+        # The fallbacks yield 0 when no node is up and there is nothing to sum.
         expr: (sum by (job) (holdfast_raft_leader) or 0 * sum by (job) (up{job="holdfast"}) or 0 * absent(up{job="holdfast"})) != 1
         for: 1m
         labels:
           severity: critical
         annotations:
-          summary: '{{ $value }} nodes lead, and one should.'
-          description: 'Nothing is written without a leader. Start the nodes that are away: a majority is needed. If all run, see whether Prometheus may still read /metrics: its token may have ended.'
-          runbook_url: https://github.com/holdfast-registry/holdfast/blob/main/docs/operations/troubleshooting.md#no-majority
+          summary: 'The cluster has {{ $value }} leaders instead of one.'
+          description: 'Writes fail without a leader. Start the nodes that are down to restore quorum. If all are running, check that Prometheus can still scrape /metrics: its token may have expired.'
+          runbook_url: https://github.com/holdfast-registry/holdfast/blob/main/docs/operations/disaster-recovery.md#quorum-loss
       - alert: HoldfastNotReady
         expr: holdfast_ready == 0
         for: 2m
         labels:
           severity: warning
         annotations:
-          summary: '{{ $labels.instance }} answers no linearizable reads.'
-          description: '/readyz and the log of the node say what it waits for. Do not restart it for that.'
-          runbook_url: https://github.com/holdfast-registry/holdfast/blob/main/docs/operations/troubleshooting.md#watch-its-health
+          summary: '{{ $labels.instance }} is not ready and cannot serve linearizable reads.'
+          description: '/readyz and the node log say what it is waiting for. Do not restart it because of this alert.'
+          runbook_url: https://github.com/holdfast-registry/holdfast/blob/main/docs/operations/troubleshooting.md#a-node-is-not-ready
       - alert: HoldfastFewVoters
         expr: max by (job) (holdfast_raft_voters) < 3
         for: 1h
         labels:
           severity: warning
         annotations:
-          summary: 'The cluster has {{ $value }} voters, and may lose none.'
-          description: 'Let nodes in until there are three: holdfast cluster add.'
-          runbook_url: https://github.com/holdfast-registry/holdfast/blob/main/docs/operations/troubleshooting.md#replace-a-node
+          summary: 'The cluster has only {{ $value }} voters and cannot tolerate a failure.'
+          description: 'Add nodes with "holdfast cluster add" until there are three.'
+          runbook_url: https://github.com/holdfast-registry/holdfast/blob/main/docs/operations/membership.md#add-remove-or-replace-a-node
       - alert: HoldfastAlarm
         expr: increase(holdfast_watchdog_alarms_total[10m]) > 0
         labels:
           severity: warning
         annotations:
-          summary: 'The watchdog {{ $labels.watchdog }} of {{ $labels.instance }} raised an alarm.'
-          description: 'The log of the node says what to do, and so does the table of alarms.'
-          runbook_url: https://github.com/holdfast-registry/holdfast/blob/main/docs/operations/troubleshooting.md#alarms
+          summary: 'The {{ $labels.watchdog }} watchdog on {{ $labels.instance }} raised an alarm.'
+          description: 'The node log and the runbook give the cause and the remedy.'
+          runbook_url: https://github.com/holdfast-registry/holdfast/blob/main/docs/operations/troubleshooting.md#watchdog-alarms
       - alert: HoldfastElections
         expr: sum by (job) (increase(holdfast_takeovers_total[1h])) > 4
         labels:
           severity: warning
         annotations:
-          summary: 'The leader changed {{ $value | humanize }} times within an hour.'
-          description: 'Unless you restarted nodes: look for a slow network, disk or processor.'
-          runbook_url: https://github.com/holdfast-registry/holdfast/blob/main/docs/operations/troubleshooting.md#time-outs
+          summary: 'The leader changed {{ $value | humanize }} times in the last hour.'
+          description: 'Unless you restarted nodes, look for a slow network, disk or CPU.'
+          runbook_url: https://github.com/holdfast-registry/holdfast/blob/main/docs/operations/membership.md#leader-election-and-timeouts
       - alert: HoldfastLeaderUnheard
         expr: holdfast_raft_last_contact_seconds > 3
         for: 1m
         labels:
           severity: warning
         annotations:
-          summary: '{{ $labels.instance }} has not heard the leader for {{ $value | humanizeDuration }}.'
-          description: 'Look at the network between this node and the leader.'
-          runbook_url: https://github.com/holdfast-registry/holdfast/blob/main/docs/operations/troubleshooting.md#watch-its-health
+          summary: '{{ $labels.instance }} has had no contact with the leader for {{ $value | humanizeDuration }}.'
+          description: 'Check the network between this node and the leader.'
+          runbook_url: https://github.com/holdfast-registry/holdfast/blob/main/docs/operations/troubleshooting.md#a-node-is-not-ready
       - alert: HoldfastFollowerLags
         expr: holdfast_follower_lag_entries > 10000
         for: 5m
         labels:
           severity: warning
         annotations:
-          summary: '{{ $labels.peer }} has yet to apply {{ $value }} log entries.'
-          description: 'See in the log of that node whether its disk is full or slow. If disk and log are well and the number grows, restart the node.'
-          runbook_url: https://github.com/holdfast-registry/holdfast/blob/main/docs/operations/troubleshooting.md#alarms
+          summary: 'Follower {{ $labels.peer }} is {{ $value }} log entries behind.'
+          description: 'Check its log for a full or slow disk. If it looks healthy and the lag keeps growing, restart it.'
+          runbook_url: https://github.com/holdfast-registry/holdfast/blob/main/docs/operations/troubleshooting.md#watchdog-alarms
       - alert: HoldfastSlowDisk
         expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(holdfast_log_append_seconds_bucket[5m]))) > 0.5
         for: 5m
         labels:
           severity: warning
         annotations:
-          summary: 'Writes of {{ $labels.instance }} to its disk take {{ $value | humanizeDuration }}.'
-          description: 'While the node leads, hand over: holdfast cluster transfer-leadership. Then mend its disk or replace the node.'
-          runbook_url: https://github.com/holdfast-registry/holdfast/blob/main/docs/operations/troubleshooting.md#trouble-with-a-disk
+          summary: 'The p99 log append latency on {{ $labels.instance }} is {{ $value | humanizeDuration }}.'
+          description: 'If the node is the leader, run "holdfast cluster transfer-leadership". Then repair its disk or replace the node.'
+          runbook_url: https://github.com/holdfast-registry/holdfast/blob/main/docs/operations/troubleshooting.md#slow-disk
       - alert: HoldfastNoSnapshots
         expr: holdfast_log_bytes_since_snapshot > 512 * 1024 * 1024
         for: 15m
@@ -100,103 +100,103 @@ groups:
           severity: warning
         annotations:
           summary: '{{ $labels.instance }} has written {{ $value | humanize1024 }}B of log since its last snapshot.'
-          description: 'Make room on the disk, or mend it. Raise the threshold if you have raised --snapshot-bytes.'
-          runbook_url: https://github.com/holdfast-registry/holdfast/blob/main/docs/operations/troubleshooting.md#alarms
+          description: 'Free space on the disk or repair it. If you raised --snapshot-bytes, raise the threshold of this alert too.'
+          runbook_url: https://github.com/holdfast-registry/holdfast/blob/main/docs/operations/troubleshooting.md#watchdog-alarms
       - alert: HoldfastCorruptSnapshot
         expr: holdfast_snapshot_corrupt > 0
         labels:
           severity: critical
         annotations:
-          summary: 'A snapshot of {{ $labels.instance }} cannot be read.'
-          description: 'Check the disk. Do not stop the node before its log says that it took a new snapshot.'
-          runbook_url: https://github.com/holdfast-registry/holdfast/blob/main/docs/operations/troubleshooting.md#alarms
+          summary: 'A snapshot on {{ $labels.instance }} is corrupt.'
+          description: 'Check the disk. Do not stop the node until its log shows that it has taken a new snapshot.'
+          runbook_url: https://github.com/holdfast-registry/holdfast/blob/main/docs/operations/troubleshooting.md#watchdog-alarms
       - alert: HoldfastOldBackup
         expr: time() - max by (job) (holdfast_backup_timestamp_seconds) > 26 * 3600
         for: 1h
         labels:
           severity: warning
         annotations:
-          summary: 'The newest backup is older than a day, or there is none.'
-          description: 'Save one, and see why the regular ones fail: holdfast backup save FILE.'
-          runbook_url: https://github.com/holdfast-registry/holdfast/blob/main/docs/operations/troubleshooting.md#backups
+          summary: 'There is no backup from the last 26 hours.'
+          description: 'Take one with "holdfast backup save FILE", and find out why the scheduled backups are failing.'
+          runbook_url: https://github.com/holdfast-registry/holdfast/blob/main/docs/operations/backup-and-restore.md#schedule-backups
       - alert: HoldfastCertificateEnds
-        # A certificate for hours is renewed in the last sixth of its life.
+        # A short-lived certificate is not due until the last sixth of its validity.
         expr: (holdfast_certificate_end_timestamp_seconds > 0) - time() < 14 * 86400 unless on (job, instance) min by (job, instance) (holdfast_credential_renew_timestamp_seconds{kind=~"node|ca"}) > time()
         labels:
           severity: critical
         annotations:
-          summary: 'The certificate of {{ $labels.instance }}, or its CA, ends in {{ $value | humanizeDuration }}.'
-          description: 'Renew it: holdfast cert issue --dir FOLDER --node ID --renew.'
-          runbook_url: https://github.com/holdfast-registry/holdfast/blob/main/docs/operations/security.md#renew-and-take-back
+          summary: 'The TLS certificate or CA of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}.'
+          description: 'Renew the certificate with "holdfast cert issue --dir DIR --node ID --renew", or replace the CA.'
+          runbook_url: https://github.com/holdfast-registry/holdfast/blob/main/docs/operations/security.md#certificate-rotation
       - alert: HoldfastRenew
         expr: max by (job, kind, name) (holdfast_credential_renew_timestamp_seconds) < time()
         for: 10m
         labels:
           severity: warning
         annotations:
-          summary: 'The {{ if eq $labels.kind "token" }}token{{ else }}certificate{{ end }} of {{ $labels.name }} ends soon.'
-          description: 'Renew it: "holdfast cluster status" says when it ends, and the command.'
-          runbook_url: https://github.com/holdfast-registry/holdfast/blob/main/docs/operations/security.md#renew-and-take-back
+          summary: 'The {{ if eq $labels.kind "token" }}token{{ else }}certificate{{ end }} of {{ $labels.name }} expires soon.'
+          description: '"holdfast cluster status" shows the expiry time and the command that renews it.'
+          runbook_url: https://github.com/holdfast-registry/holdfast/blob/main/docs/operations/security.md#certificate-rotation
       - alert: HoldfastCallersUnknown
         expr: sum by (job) (rate(holdfast_grpc_calls_total{server="public", code="Unauthenticated"}[5m])) > 0
         for: 5m
         labels:
           severity: warning
         annotations:
-          summary: 'Nodes refuse calls, because the caller has no valid token or certificate.'
-          description: 'The token of a program has ended, or was revoked. The log names its address: "a call was denied".'
-          runbook_url: https://github.com/holdfast-registry/holdfast/blob/main/docs/operations/security.md#renew-and-take-back
+          summary: 'Nodes are rejecting calls that have no valid token or certificate.'
+          description: 'A client token has expired or was revoked. The node logs record denied calls with the client address.'
+          runbook_url: https://github.com/holdfast-registry/holdfast/blob/main/docs/operations/security.md#certificate-rotation
       - alert: HoldfastStateFull
         expr: holdfast_state_bytes / holdfast_state_quota_bytes > 0.8
         for: 5m
         labels:
           severity: warning
         annotations:
-          summary: 'The state takes {{ $value | humanizePercentage }} of its quota on {{ $labels.instance }}.'
-          description: 'Prune ended processes, or give the nodes more memory. At the quota new processes are refused.'
-          runbook_url: https://github.com/holdfast-registry/holdfast/blob/main/docs/operations/troubleshooting.md#a-full-state
+          summary: 'The state on {{ $labels.instance }} uses {{ $value | humanizePercentage }} of its memory quota.'
+          description: 'Prune finished jobs or give the nodes more memory. At the quota, new jobs are rejected.'
+          runbook_url: https://github.com/holdfast-registry/holdfast/blob/main/docs/operations/troubleshooting.md#state-quota-exceeded
       - alert: HoldfastOverloaded
         expr: rate(holdfast_proposer_overloaded_total[5m]) > 0
         for: 5m
         labels:
           severity: warning
         annotations:
-          summary: '{{ $labels.instance }} refuses writes, because too many wait.'
-          description: 'See whether its disk is slow. If not, clients write more than the cluster can order.'
-          runbook_url: https://github.com/holdfast-registry/holdfast/blob/main/docs/operations/troubleshooting.md#trouble-with-a-disk
+          summary: '{{ $labels.instance }} is rejecting writes because its proposal queue is full.'
+          description: 'Check for a slow disk. Otherwise, clients are writing faster than the cluster can commit.'
+          runbook_url: https://github.com/holdfast-registry/holdfast/blob/main/docs/operations/troubleshooting.md#calls-are-failing
       - alert: HoldfastCallsBreak
         expr: sum by (job, method, code) (rate(holdfast_grpc_calls_total{code=~"Internal|DataLoss"}[5m])) > 0
         for: 5m
         labels:
           severity: critical
         annotations:
-          summary: 'Calls of {{ $labels.method }} end as {{ $labels.code }}.'
-          description: 'The logs of the nodes say why. Pack them: holdfast debug FILE.'
-          runbook_url: https://github.com/holdfast-registry/holdfast/blob/main/docs/operations/troubleshooting.md#watch-its-health
+          summary: '{{ $labels.method }} calls are failing with {{ $labels.code }}.'
+          description: 'The node logs give the cause. Collect them with "holdfast debug FILE".'
+          runbook_url: https://github.com/holdfast-registry/holdfast/blob/main/docs/operations/troubleshooting.md#calls-are-failing
       - alert: HoldfastCallsRefused
         expr: sum by (job) (rate(holdfast_grpc_calls_total{server="public", code=~"Unknown|Unavailable"}[5m])) / sum by (job) (rate(holdfast_grpc_calls_total{server="public"}[5m])) > 0.05
         for: 10m
         labels:
           severity: warning
         annotations:
-          summary: '{{ $value | humanizePercentage }} of all calls find no leader or end in doubt.'
-          description: 'holdfast cluster status says what is wrong.'
-          runbook_url: https://github.com/holdfast-registry/holdfast/blob/main/docs/operations/troubleshooting.md#watch-its-health
+          summary: '{{ $value | humanizePercentage }} of calls fail with no leader or an unknown outcome.'
+          description: 'Run "holdfast cluster status" to find the cause.'
+          runbook_url: https://github.com/holdfast-registry/holdfast/blob/main/docs/operations/troubleshooting.md#calls-are-failing
       - alert: HoldfastWorkWaits
         expr: max by (job, kind) (holdfast_work_oldest_ready_seconds) > 3600
         for: 5m
         labels:
           severity: warning
         annotations:
-          summary: 'Work of the kind {{ $labels.kind }} has been ready for {{ $value | humanizeDuration }}.'
-          description: 'Start more workers for it, or see why they take none: holdfast queue. Set the time to what your work may wait.'
-          runbook_url: https://github.com/holdfast-registry/holdfast/blob/main/docs/operations/troubleshooting.md#watch-its-health
+          summary: 'The oldest ready job of kind {{ $labels.kind }} has waited for {{ $value | humanizeDuration }}.'
+          description: 'Start more workers for this kind, or find out why they claim no jobs: see "holdfast queue". Set the threshold of this alert to your acceptable queue latency.'
+          runbook_url: https://github.com/holdfast-registry/holdfast/blob/main/docs/operations/troubleshooting.md#jobs-are-not-being-picked-up
       - alert: HoldfastFewFiles
         expr: process_open_fds{job="holdfast"} / process_max_fds{job="holdfast"} > 0.8
         for: 5m
         labels:
           severity: warning
         annotations:
-          summary: '{{ $labels.instance }} has opened {{ $value | humanizePercentage }} of the files that it may open.'
-          description: 'Raise its limit (ulimit -n), or lower --max-connections.'
-          runbook_url: https://github.com/holdfast-registry/holdfast/blob/main/docs/operations/troubleshooting.md#watch-its-health
+          summary: '{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its file descriptor limit.'
+          description: 'Raise the limit (ulimit -n) or lower --max-connections.'
+          runbook_url: https://github.com/holdfast-registry/holdfast/blob/main/docs/operations/troubleshooting.md#too-many-open-files

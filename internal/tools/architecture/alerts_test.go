@@ -15,21 +15,21 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// outage is something that happens to three nodes after calm minutes.
+// outage is a failure scenario for a three-node cluster, which starts after [calm] minutes.
 type outage struct {
 	name string
-	// series are those that differ from healthy then, by node and metric; without a node
-	// they are those of all. Metric "*" is all of a node but `up`: "_" is no answer, and "1" is
-	// one with the usual value.
+	// series overrides [healthy] during the outage. A key is "NODE METRIC", or "METRIC" for all
+	// nodes. The metric "*" means every metric except `up`; in its value, "_" is a failed scrape
+	// and "1" is a scrape with the healthy value.
 	series map[string]string
-	// after is how many minutes later the alerts are looked at, 35 by default.
+	// after is how many minutes into the outage the alerts are evaluated, 35 by default.
 	after int
-	// want are the alerts that fire, and no others.
+	// want lists exactly the alerts that must fire.
 	want []string
 }
 
-// healthy are the series of nodes with which nothing is wrong. A value is that of a gauge,
-// "0+2" a counter, and several are repeated; "_" is no value. One comes each 15 s.
+// healthy holds the series of healthy nodes, sampled every 15 seconds. A single value is a constant
+// gauge, "0+2" is a counter, a list of values repeats, and "_" is a missing sample.
 var healthy = map[string]string{
 	"up": "1", "process_start_time_seconds": "1", "process_open_fds": "40", "process_max_fds": "1024",
 	"holdfast_ready": "1", "holdfast_raft_leader": "0", "n1 holdfast_raft_leader": "1", "holdfast_raft_voters": "3", "holdfast_raft_last_contact_seconds": "0",
@@ -45,8 +45,7 @@ var healthy = map[string]string{
 	`holdfast_grpc_calls_total{server="public",method="GetProcess",code="Internal"}`:        "0",
 }
 
-// A node whose disk is full ends each minute, and runs for so long that it is asked once or
-// for most of the time.
+// A node with a full disk exits once a minute, after being up for one scrape or for most of them.
 const (
 	seldomUp = "_ _ 1 _"
 	mostlyUp = "1 1 1 _"
@@ -65,19 +64,19 @@ var outages = []outage{
 	{"a disk is full, and its node is mostly up", map[string]string{"n3 up": "1 1 1 0", "n3 *": mostlyUp, "n3 process_start_time_seconds": "1 1 1 _ 2 2 2 _"}, 0, []string{"HoldfastRestarts warning"}},
 	{"a disk was full once", map[string]string{`n3 holdfast_watchdog_alarms_total{watchdog="log_append"}`: "_ _" + strings.Repeat(" 1", 400)}, 5, []string{"HoldfastAlarm warning"}},
 	{"a follower hears no leader", map[string]string{"n3 holdfast_raft_last_contact_seconds": "0+15", "n3 holdfast_ready": "0"}, 0, []string{"HoldfastLeaderUnheard warning", "HoldfastNotReady warning"}},
-	{"two nodes were taken out", map[string]string{"holdfast_raft_voters": "1"}, 70, []string{"HoldfastFewVoters warning"}},
+	{"two nodes were removed", map[string]string{"holdfast_raft_voters": "1"}, 70, []string{"HoldfastFewVoters warning"}},
 	{"elections", map[string]string{"holdfast_takeovers_total": "0+0.1"}, 0, []string{"HoldfastElections warning"}},
 	{"a follower is too slow", map[string]string{`n1 holdfast_follower_lag_entries{peer="n3"}`: "0+500"}, 0, []string{"HoldfastFollowerLags warning"}},
 	{"a disk is slow", map[string]string{`n1 holdfast_log_append_seconds_bucket{le="0.4096"}`: "0"}, 0, []string{"HoldfastSlowDisk warning"}},
 	{"a disk takes no snapshots", map[string]string{"n3 holdfast_log_bytes_since_snapshot": "600000000"}, 0, []string{"HoldfastNoSnapshots warning"}},
 	{"a disk damages files", map[string]string{"n3 holdfast_snapshot_corrupt": "1"}, 1, []string{"HoldfastCorruptSnapshot critical"}},
 	{"backups fail", map[string]string{"holdfast_backup_timestamp_seconds": "-100000"}, 70, []string{"HoldfastOldBackup warning"}},
-	{"a certificate ends", map[string]string{"n3 holdfast_certificate_end_timestamp_seconds": "900000"}, 1, []string{"HoldfastCertificateEnds critical"}},
-	{"nobody renews a token", map[string]string{`holdfast_credential_renew_timestamp_seconds{kind="token",name="mailer"}`: "1000"}, 0, []string{"HoldfastRenew warning"}},
-	{"a token has ended", map[string]string{`holdfast_grpc_calls_total{server="public",method="GetProcess",code="Unauthenticated"}`: "0+1"}, 0, []string{"HoldfastCallersUnknown warning"}},
+	{"a certificate expires", map[string]string{"n3 holdfast_certificate_end_timestamp_seconds": "900000"}, 1, []string{"HoldfastCertificateEnds critical"}},
+	{"a token is not renewed", map[string]string{`holdfast_credential_renew_timestamp_seconds{kind="token",name="mailer"}`: "1000"}, 0, []string{"HoldfastRenew warning"}},
+	{"a token has expired", map[string]string{`holdfast_grpc_calls_total{server="public",method="GetProcess",code="Unauthenticated"}`: "0+1"}, 0, []string{"HoldfastCallersUnknown warning"}},
 	{"the state is full", map[string]string{"holdfast_state_bytes": "85"}, 0, []string{"HoldfastStateFull warning"}},
 	{"too many writes", map[string]string{"n1 holdfast_proposer_overloaded_total": "0+9"}, 0, []string{"HoldfastOverloaded warning"}},
-	{"a fault of the program", map[string]string{`n2 holdfast_grpc_calls_total{server="public",method="GetProcess",code="Internal"}`: "0+1"}, 0, []string{"HoldfastCallsBreak critical"}},
+	{"a server bug", map[string]string{`n2 holdfast_grpc_calls_total{server="public",method="GetProcess",code="Internal"}`: "0+1"}, 0, []string{"HoldfastCallsBreak critical"}},
 	{"calls find no leader", map[string]string{`holdfast_grpc_calls_total{server="public",method="GetProcess",code="Unavailable"}`: "0+50"}, 0, []string{"HoldfastCallsRefused warning"}},
 	{"no workers", map[string]string{`holdfast_work_oldest_ready_seconds{kind="email"}`: "0+15"}, 70, []string{"HoldfastWorkWaits warning"}},
 	{"connections are not closed", map[string]string{"n2 process_open_fds": "1000"}, 0, []string{"HoldfastFewFiles warning"}},
@@ -86,11 +85,11 @@ var outages = []outage{
 // calm is how many minutes pass before the outage.
 const calm = 10
 
-// inputSeries are all series of an outage.
+// inputSeries returns all series of the scenario in the format of promtool.
 func (o outage) inputSeries() (all []map[string]string) {
 	const before, during = 4 * calm, 4 * 90
 	for _, node := range []string{"n1", "n2", "n3"} {
-		// Of two texts about a metric the one that names the node counts.
+		// A key that names the node takes precedence.
 		find := func(series map[string]string, metric string) string {
 			return cmp.Or(series[node+" "+metric], series[metric])
 		}
@@ -116,7 +115,7 @@ func (o outage) inputSeries() (all []map[string]string) {
 	return all
 }
 
-// values writes n values for promtool, where "1x4" are five.
+// values formats n samples for promtool, in whose notation "1x4" means five.
 func values(pattern string, n int) string {
 	each := strings.Fields(pattern)
 	if len(each) == 1 && pattern != "_" {
@@ -126,14 +125,14 @@ func values(pattern string, n int) string {
 	for i := range all {
 		all[i] = each[i%len(each)]
 		if all[i] == "_" {
-			all[i] = "stale" // as for a node that does not answer
+			all[i] = "stale" // as after a failed scrape
 		}
 	}
 	return strings.Join(all, " ")
 }
 
-// TestTheAlertsOfEachOutage has Prometheus' own tool play outages, and says which alerts
-// fire. Each alert fires in one of them.
+// TestTheAlertsOfEachOutage replays each outage with promtool and checks which alerts fire. Every
+// alert must fire in at least one.
 func TestTheAlertsOfEachOutage(t *testing.T) {
 	rules, err := filepath.Abs(filepath.Join(root, "deploy/prometheus/alerts.yaml"))
 	if err != nil {

@@ -12,9 +12,8 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// What docs/reference/metrics.md says is compared with running nodes by
-// internal/app/node.TestTheDocumentedMetricsAreThose. So the alerts and the dashboard
-// are compared with that page.
+// internal/app/node.TestTheDocumentedMetricsAreThose checks docs/reference/metrics.md against
+// running nodes, so these tests check the alerts and the dashboard against that page.
 
 var (
 	metricRow    = regexp.MustCompile("(?m)^\\| `(holdfast_[a-z_]+)` \\| (\\w+) \\| ([a-z, ]*?) ?\\|(.*)$")
@@ -53,8 +52,8 @@ func documentedMetrics(t *testing.T) map[string]documentedMetric {
 	return metrics
 }
 
-// wrongNames tells which metrics and labels of an expression do not exist. shown are
-// texts with labels of its result.
+// wrongNames returns the undocumented metrics and labels that expr uses. shown holds templates
+// that refer to the labels of its result.
 func wrongNames(metrics map[string]documentedMetric, expr string, shown ...string) (wrong []string) {
 	labels := []string{"job", "instance"}
 	for _, name := range metricInUse.FindAllString(expr, -1) {
@@ -109,14 +108,14 @@ func TestTheAlertsFitTheMetricsAndTheManual(t *testing.T) {
 		for _, rule := range group.Rules {
 			used += " " + rule.Expr
 			if wrong := wrongNames(metrics, rule.Expr, rule.Annotations.Summary, rule.Annotations.Description); len(wrong) > 0 {
-				t.Errorf("%s uses what does not exist: %v", rule.Alert, wrong)
+				t.Errorf("%s uses unknown metrics or labels: %v", rule.Alert, wrong)
 			}
 			if rule.Labels.Severity != "warning" && rule.Labels.Severity != "critical" || rule.Annotations.Summary == "" || rule.Annotations.Description == "" {
-				t.Errorf("%s does not say how urgent it is, what it saw, and what to do", rule.Alert)
+				t.Errorf("%s lacks a severity, summary or description", rule.Alert)
 			}
 			page, anchor, _ := strings.Cut(strings.TrimPrefix(rule.Annotations.Runbook, "https://"+module+"/blob/main/"), "#")
 			if !anchors(documents[page])[anchor] {
-				t.Errorf("%s links to %s, which leads nowhere", rule.Alert, rule.Annotations.Runbook)
+				t.Errorf("%s links to %s, which does not exist", rule.Alert, rule.Annotations.Runbook)
 			}
 		}
 	}
@@ -126,7 +125,33 @@ func TestTheAlertsFitTheMetricsAndTheManual(t *testing.T) {
 		}
 	}
 	if got := wrongNames(metrics, `sum by (job, nobody) (rate(holdfast_ready_total{job="a", who="b"}[5m]))`, "{{ $labels.where }}"); len(got) != 4 {
-		t.Errorf("four names that do not exist were judged as %q", got)
+		t.Errorf("want four unknown names, got %q", got)
+	}
+}
+
+// TestReleasedRunbookLinksStillResolve pins the headings that the alert rules and messages of
+// releases 0.1.0 and 0.2.0 refer to. Deployed copies link to the main branch, so these headings
+// must stay. TestLinks checks where the link under each one leads.
+func TestReleasedRunbookLinksStillResolve(t *testing.T) {
+	documents := readTree(t, ".md")
+	for page, released := range map[string][]string{
+		"docs/operating.md": {
+			"a-full-state", "alarms", "backups", "no-majority", "replace-a-node", "time-outs",
+			"trouble-with-a-disk", "watch-its-health", "when-a-node-ends",
+		},
+		"docs/security.md": {"renew-and-take-back", "replace-the-ca"},
+	} {
+		forwarded := make(map[string]bool)
+		for _, section := range strings.Split(documents[page], "\n#") {
+			for anchor := range anchors("#" + section) {
+				forwarded[anchor] = link.MatchString(section)
+			}
+		}
+		for _, anchor := range released {
+			if !forwarded[anchor] {
+				t.Errorf("%s needs a heading for #%s, followed by a link to the current runbook", page, anchor)
+			}
+		}
 	}
 }
 
@@ -149,11 +174,11 @@ func TestTheDashboardFitsTheMetrics(t *testing.T) {
 		for _, target := range panel.Targets {
 			expressions++
 			if wrong := wrongNames(metrics, target.Expr, target.LegendFormat); len(wrong) > 0 {
-				t.Errorf("%q uses what does not exist: %v", panel.Title, wrong)
+				t.Errorf("%q uses unknown metrics or labels: %v", panel.Title, wrong)
 			}
 		}
 	}
 	if expressions == 0 {
-		t.Error("there is nothing in it")
+		t.Error("the dashboard has no queries")
 	}
 }
