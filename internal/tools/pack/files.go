@@ -16,8 +16,8 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/app/cli"
 )
 
-// file is a file of an archive. Its path fits below /usr/local, where shells, man and
-// systemd find it.
+// file is an archive entry. Its path is relative to /usr/local, where shells, man and systemd
+// find it.
 type file struct {
 	path    string
 	content []byte
@@ -31,17 +31,17 @@ func (f file) mode() fs.FileMode {
 }
 
 const (
-	docFolder  = "share/doc/holdfast"
-	unitFolder = "lib/systemd/system"
+	docDir  = "share/doc/holdfast"
+	unitDir = "lib/systemd/system"
 )
 
-// files returns what the archive of a build holds.
+// files returns the contents of a build's archive.
 func (b *build) files(source fs.FS) ([]file, error) {
-	files := []file{{"bin/holdfast" + b.exe(), b.program}}
-	copied := [][2]string{{"LICENSE", docFolder}, {"deploy/holdfast.yaml", docFolder}}
+	files := []file{{"bin/holdfast" + b.exe(), b.binary}}
+	copied := [][2]string{{"LICENSE", docDir}, {"deploy/holdfast.yaml", docDir}}
 	if b.os == "linux" {
 		for _, unit := range []string{"holdfast.service", "holdfast-backup.service", "holdfast-backup.timer"} {
-			copied = append(copied, [2]string{"deploy/" + unit, unitFolder})
+			copied = append(copied, [2]string{"deploy/" + unit, unitDir})
 		}
 	}
 	for _, c := range copied {
@@ -74,13 +74,13 @@ func (b *build) files(source fs.FS) ([]file, error) {
 func gzipped(content []byte) []byte {
 	var out bytes.Buffer
 	w := gzip.NewWriter(&out)
-	_, _ = w.Write(content) // a buffer does not fail
+	_, _ = w.Write(content) // writing to a buffer cannot fail
 	_ = w.Close()
 	return out.Bytes()
 }
 
-// tarOf has no entries for folders: tar would give their modes and owners to those of
-// /usr/local.
+// tarOf writes no directory entries, because tar would apply their modes and owners to the
+// existing directories in /usr/local.
 func tarOf(b *build, files []file) ([]byte, error) {
 	var out bytes.Buffer
 	w := tar.NewWriter(&out)
@@ -115,7 +115,7 @@ func zipOf(b *build, files []file) ([]byte, error) {
 	return out.Bytes(), err
 }
 
-// packageOf runs nfpm in a folder that has the files, and those of deploy/package.
+// packageOf builds a deb or rpm by running nfpm on files and the contents of deploy/package.
 func packageOf(b *build, files []file, source fs.FS, nfpm, format string) ([]byte, error) {
 	dir, err := os.MkdirTemp("", "holdfast-pack-")
 	if err != nil {
@@ -130,7 +130,7 @@ func packageOf(b *build, files []file, source fs.FS, nfpm, format string) ([]byt
 		return nil, err
 	}
 	for _, f := range files {
-		if path.Dir(f.path) == unitFolder {
+		if path.Dir(f.path) == unitDir {
 			f.content = bytes.ReplaceAll(f.content, []byte("/usr/local/bin/"), []byte("/usr/bin/"))
 		}
 		to := filepath.Join(dir, f.path)
@@ -142,7 +142,7 @@ func packageOf(b *build, files []file, source fs.FS, nfpm, format string) ([]byt
 	command.Dir, command.Stderr = dir, os.Stderr
 	command.Env = append(os.Environ(), "ARCH="+b.arch, "VERSION="+b.version, fmt.Sprint("SOURCE_DATE_EPOCH=", b.time.Unix()))
 	if err := command.Run(); err != nil {
-		return nil, fmt.Errorf("make the %s: %w", format, err)
+		return nil, fmt.Errorf("build %s package: %w", format, err)
 	}
 	return os.ReadFile(filepath.Join(dir, "made."+format))
 }

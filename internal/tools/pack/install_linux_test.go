@@ -16,10 +16,10 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/app/localcluster"
 )
 
-// TestTheInstallPage follows docs/operations/install.md without root: the program from its sources, the
-// completions, and a node from the archive with the example settings. A folder stands for /,
-// free ports for the usual ones, and a script for systemd. deploy/check-packages does the same
-// on a Debian, with nothing moved.
+// TestTheInstallPage follows docs/operations/install.md without root: it installs the binary from
+// source and the completions, then runs a node from the archive with the example configuration. It
+// substitutes a temporary directory for /, free ports for the defaults, and a stub for systemd.
+// deploy/check-packages does the same on Debian with the real paths and ports.
 func TestTheInstallPage(t *testing.T) {
 	t.Parallel()
 	page := string(must(os.ReadFile(root + "/docs/operations/install.md")))
@@ -28,7 +28,7 @@ func TestTheInstallPage(t *testing.T) {
 		if strings.Contains(match[1], t.Name()) {
 			blocks = append(blocks, match[2])
 		} else if !regexp.MustCompile(`^run$|check-packages|needs (Docker|Kubernetes)`).MatchString(match[1]) {
-			t.Errorf("nothing follows\n%s", match[2])
+			t.Errorf("no test runs this block:\n%s", match[2])
 		}
 	}
 	completions := regexp.MustCompile("(?m)^\\| (?:bash|fish) \\| `(.*)` \\|$").FindAllStringSubmatch(page, -1)
@@ -50,7 +50,7 @@ func TestTheInstallPage(t *testing.T) {
 			"GOMODCACHE="+strings.TrimSpace(string(must(exec.Command("go", "env", "GOMODCACHE").Output()))),
 			"PATH="+dir+"/usr/local/bin:"+must(filepath.Abs(root+"/deploy/testdata"))+":"+os.Getenv("PATH"))
 		output, err := command.CombinedOutput()
-		if command.Process != nil { // a node that is left
+		if command.Process != nil { // kill any leftover node
 			_ = syscall.Kill(-command.Process.Pid, syscall.SIGKILL)
 		}
 		if err != nil {
@@ -71,7 +71,7 @@ func TestTheInstallPage(t *testing.T) {
 		t.Fatal(err)
 	}
 	shell(dir, `useradd() { :; }
-		sleep() { kill -0 "$(cat run/holdfast.pid)" || exit; command sleep 0.1; } # nobody waits for a node that has ended
+		sleep() { kill -0 "$(cat run/holdfast.pid)" || exit; command sleep 0.1; } # fail instead of polling a node that has exited
 		`+here.Replace(install+start)+`
 		holdfast process register --id kept --disposition rerunnable --input '{"type":"external"}'
 		`+here.Replace(upgrade)+`

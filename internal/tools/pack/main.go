@@ -1,11 +1,11 @@
-// Command pack puts the programs that "make release" built into archives, and those for
-// Linux into deb and rpm packages too. It runs in the root of the module:
+// Command pack builds release archives from the binaries of "make release", plus deb and rpm
+// packages for Linux. Run it from the module root:
 //
-//	pack [-nfpm PROGRAM] FOLDER OS/ARCH...
+//	pack [-nfpm BINARY] DIR OS/ARCH...
 //
-// What it writes depends on the programs and the sources alone, not on the time, the user
-// or the umask. The names begin with "holdfast_" and have a file of checksums of their own,
-// because scripts take "holdfast-*" and each line of SHA256SUMS for a bare program.
+// The output is reproducible: it depends only on the binaries and the sources, not on the time,
+// user or umask. Its file names start with "holdfast_" and have a separate checksum file, because
+// scripts assume that "holdfast-*" and every line of SHA256SUMS is a bare binary.
 package main
 
 import (
@@ -25,17 +25,17 @@ import (
 
 func main() {
 	log.SetFlags(0)
-	nfpm := flag.String("nfpm", "", "the `program` that makes deb and rpm packages (default: make none)")
+	nfpm := flag.String("nfpm", "", "the nfpm `binary` that builds deb and rpm packages (default: build none)")
 	flag.Parse()
 	if flag.NArg() < 2 {
-		log.Fatal("usage: pack [-nfpm PROGRAM] FOLDER OS/ARCH...")
+		log.Fatal("usage: pack [-nfpm BINARY] DIR OS/ARCH...")
 	}
 	if err := pack(os.DirFS("."), *nfpm, flag.Arg(0), flag.Args()[1:]); err != nil {
 		log.Fatal("pack: ", err)
 	}
 }
 
-// pack reads the programs in the folder dist, and writes beside them.
+// pack reads the binaries in dist, and writes the archives, packages and checksums there.
 func pack(source fs.FS, nfpm, dist string, platforms []string) error {
 	var sums []byte
 	for _, platform := range platforms {
@@ -74,19 +74,19 @@ func pack(source fs.FS, nfpm, dist string, platforms []string) error {
 	return os.WriteFile(filepath.Join(dist, "SHA256SUMS.packages"), sums, 0o644)
 }
 
-// build is the program for one platform.
+// build is the binary for one platform.
 type build struct {
 	os, arch string
-	program  []byte
-	// version is what "holdfast version" shows, and time that of the commit.
+	binary   []byte
+	// version is what "holdfast version" prints, and time is the commit time.
 	version string
 	time    time.Time
 }
 
-// name has no version, like that of the bare program, so that instructions stay true.
+// name omits the version, as the bare binary does, so that install instructions stay valid.
 func (b *build) name() string { return "holdfast_" + b.os + "_" + b.arch }
 
-// exe is the suffix of programs.
+// exe returns the file name suffix of executables.
 func (b *build) exe() string {
 	if b.os == "windows" {
 		return ".exe"
@@ -95,7 +95,7 @@ func (b *build) exe() string {
 }
 
 func readBuild(dist, platform string) (*build, error) {
-	// Sources without git have neither version nor time. zip knows no year before 1980.
+	// Defaults for a build outside git. The zip format cannot represent a year before 1980.
 	b := &build{version: "v0.0.0-0", time: time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)}
 	b.os, b.arch, _ = strings.Cut(platform, "/")
 	path := filepath.Join(dist, "holdfast-"+b.os+"-"+b.arch+b.exe())
@@ -113,6 +113,6 @@ func readBuild(dist, platform string) (*build, error) {
 			}
 		}
 	}
-	b.program, err = os.ReadFile(path)
+	b.binary, err = os.ReadFile(path)
 	return b, err
 }

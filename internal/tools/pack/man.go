@@ -9,8 +9,8 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// manPages returns a page for a command and for each one below it, made of their help.
-// cobra's own generator would add modules to the product's go.mod, and takes help for Markdown.
+// manPages generates man pages for cmd and its subcommands from their help. Cobra's own generator
+// would add dependencies to go.mod, and it treats help text as Markdown.
 func manPages(b *build, cmd *cobra.Command) []file {
 	var page strings.Builder
 	line := func(format string, texts ...string) {
@@ -74,18 +74,18 @@ func manPages(b *build, cmd *cobra.Command) []file {
 	lines(cmd.Example)
 	line(".fi")
 	if cmd.HasParent() {
-		line(".SH SEE ALSO\n.BR holdfast (1)\nhas the flags that all commands take, and the exit codes.")
+		line(".SH SEE ALSO\n.BR holdfast (1)\nlists the global flags and the exit codes.")
 	}
 	return append([]file{{pageName(cmd) + ".1", []byte(page.String())}}, below...)
 }
 
-// roff keeps the characters that man would read as escapes, or set in a form that no shell takes.
+// roff escapes the characters that man would interpret, or typeset in a form that shells reject.
 var roff = strings.NewReplacer(`\`, `\e`, "-", `\-`, "'", `\(aq`, "`", `\(ga`, "~", `\(ti`, "^", `\(ha`, "…", "...")
 
 func pageName(cmd *cobra.Command) string { return strings.ReplaceAll(cmd.CommandPath(), " ", "-") }
 
-// flagHelp returns the two columns that --help has for a flag. Only pflag knows which
-// defaults are worth showing.
+// flagHelp returns the two columns that --help has for a flag. It lets pflag format them,
+// since only pflag knows which defaults are worth showing.
 func flagHelp(flag *pflag.Flag) (form, meaning string) {
 	var alone pflag.FlagSet
 	alone.AddFlag(flag)

@@ -26,7 +26,7 @@ func must[T any](value T, err error) T {
 	return value
 }
 
-// TestTheArchivesOfAllSystems lets the program of this test stand for each build.
+// TestTheArchivesOfAllSystems uses the test binary in place of each release binary.
 func TestTheArchivesOfAllSystems(t *testing.T) {
 	t.Parallel()
 	const unit, page = "lib/systemd/system/holdfast-backup.timer", "share/man/man1/holdfast-process-wait-set.1.gz"
@@ -66,7 +66,7 @@ func TestTheArchivesOfAllSystems(t *testing.T) {
 	}
 }
 
-// entries returns the names in an archive, and checks that none has the time of packing.
+// entries returns the names in an archive, and checks that no timestamp is the build time.
 func entries(t *testing.T, archive []byte) (names []string) {
 	add := func(name string, year int) {
 		if names = append(names, name); year != 2000 {
