@@ -27,17 +27,17 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// languages have a worker each in the folder of their name.
+// languages lists the example workers in other languages, each in the directory of its name.
 var languages = []struct {
 	name string
-	// command is what runs the worker. It skips the test where the language is not
+	// command returns the worker's command line. It skips the test if the language is not
 	// installed.
 	command func(t *testing.T) []string
 }{
 	{"python", func(t *testing.T) []string { return []string{installed(t, "python3"), "python/worker.py"} }},
 	{"typescript", func(t *testing.T) []string {
 		node := installed(t, "node")
-		// Node runs the file as it is from version 22.18 on; esbuild leaves out the types for others.
+		// Node 22.18 and later run the file directly; esbuild strips the types for older versions.
 		script := filepath.Join(t.TempDir(), "worker.mjs")
 		if output, code := run(t, "go", "tool", "-modfile=../tools/go.mod", "esbuild", "typescript/worker.mts", "--outfile="+script); code != 0 {
 			t.Fatal(output)
@@ -55,8 +55,8 @@ func installed(t *testing.T, program string) string {
 	return path
 }
 
-// TestWorkersInOtherLanguages kills the leader while a worker is at work, which has to
-// finish all jobs.
+// TestWorkersInOtherLanguages kills the leader during a job, and checks that the worker still
+// finishes all jobs.
 func TestWorkersInOtherLanguages(t *testing.T) {
 	t.Parallel()
 	paralleltest.Await(t)
@@ -114,7 +114,7 @@ func TestWorkersInOtherLanguages(t *testing.T) {
 			}
 		})
 		t.Run(language.name+" says that it calls dev", func(t *testing.T) {
-			// A copy has the nodes of this test in the place of dev.
+			// Run a copy whose default addresses are the nodes of this test.
 			command := language.command(t)
 			source, err := os.ReadFile(command[1])
 			const dev = "http://127.0.0.1:8400,http://127.0.0.1:8401,http://127.0.0.1:8402"
@@ -155,8 +155,8 @@ func TestWorkersInOtherLanguages(t *testing.T) {
 	}
 }
 
-// badFront stands before a node, and answers the calls about a good job badly the first time:
-// by silence, by half an answer, and by a page as proxies have them.
+// badFront proxies a node, and breaks the first call of each method about a "-good" job: with no
+// response, a truncated response, or an HTML error page.
 func badFront(t *testing.T, node string) string {
 	target, err := url.Parse(node)
 	if err != nil {
@@ -194,7 +194,7 @@ func badFront(t *testing.T, node string) string {
 	return front.URL
 }
 
-// startWorker returns a function that ends the worker, and returns what it wrote to stderr.
+// startWorker returns a function that stops the worker and returns its stderr.
 func startWorker(t *testing.T, command []string, environment ...string) (stop func() string) {
 	t.Helper()
 	var stdout, stderr bytes.Buffer
@@ -233,7 +233,7 @@ func submitGreeting(t *testing.T, c *client.Client, id string, change ...func(*r
 	}
 }
 
-// checkGreeting waits for the end of a job, and looks whether each step is there once.
+// checkGreeting waits for a job to finish, and checks that each step was recorded once.
 func checkGreeting(t *testing.T, c *client.Client, id string) {
 	t.Helper()
 	nodetest.Eventually(t, id+" is done", func() error {

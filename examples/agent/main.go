@@ -1,9 +1,8 @@
-// Command agent is one run of an agent: it works in steps, asks somebody, waits
-// for the answer, and ends. While it waits no worker is busy with it, and any
-// worker can go on with it.
+// Command agent shows durable execution with a human in the loop. An agent runs a step, waits for a
+// signal, and runs another step. While it waits it holds no worker, and any worker can resume it.
 //
-// Start a cluster with `holdfast dev`, then `go run ./examples/agent`.
-// It exits with 0 if everything went as it says.
+// Start a cluster with `holdfast dev`, then run `go run ./examples/agent`. It exits with 0 if the
+// outcome is as expected.
 package main
 
 import (
@@ -20,7 +19,7 @@ import (
 )
 
 func main() {
-	addrs := flag.String("addrs", "", "addresses of nodes of the cluster (default $HOLDFAST_ADDRS, else those of holdfast dev)")
+	addrs := flag.String("addrs", "", "comma-separated node addresses (default $HOLDFAST_ADDRS, or those of holdfast dev)")
 	flag.Parse()
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
@@ -30,7 +29,7 @@ func main() {
 	}
 }
 
-// say prints a line of the story.
+// say prints one line of output, prefixed with who it is from.
 func say(who, format string, args ...any) {
 	fmt.Printf("%s: %s\n", who, fmt.Sprintf(format, args...))
 }
@@ -49,14 +48,14 @@ func book(ctx context.Context, run *work.Run, task string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	say("agent", "was told %q, and goes on in attempt %d", answer, run.Attempt())
+	say("agent", "was told %q, and resumes in attempt %d", answer, run.Attempt())
 	return work.Do(ctx, run, "book", func(context.Context) (string, error) {
 		say("agent", "books %s", table)
 		return table, nil
 	})
 }
 
-// run submits a task, works on it, and answers the agent.
+// run submits a task, starts a worker, and answers the agent.
 func run(ctx context.Context, addrs []string) error {
 	c, err := client.Dial(addrs, client.WithEnvironment())
 	if err != nil {
@@ -70,16 +69,16 @@ func run(ctx context.Context, addrs []string) error {
 	say("caller", "submitted %s", job.ID)
 
 	working, stop := context.WithCancel(ctx)
-	ended := make(chan error, 1)
+	done := make(chan error, 1)
 	w := work.NewWorker(c)
 	work.Handle(w, "booking", book)
-	go func() { ended <- w.Run(working) }()
+	go func() { done <- w.Run(working) }()
 	err = answer(ctx, c, job.ID)
 	stop()
-	return errors.Join(err, <-ended)
+	return errors.Join(err, <-done)
 }
 
-// answer is somebody else: once the agent waits, they answer it.
+// answer plays the human: it sends the signal once the job is suspended.
 func answer(ctx context.Context, c *client.Client, id string) error {
 	for job, err := range work.Watch(ctx, c, id) {
 		if err != nil {

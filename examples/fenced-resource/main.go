@@ -1,11 +1,9 @@
-// Command fenced-resource is a store outside the registry that is safe from
-// late owners. It keeps texts over HTTP, and takes them under the current
-// fencing token only. Worker a, a process of its own, is suspended just before a
-// write; worker b takes over; worker a goes on, and its write is refused.
+// Command fenced-resource shows how an external store uses fencing tokens to reject writes from a
+// stale lease owner. Worker a, a subprocess, is paused just before a write to the store. Worker b
+// takes over the lease, worker a resumes, and the store rejects its write.
 //
-// Start a cluster with `holdfast dev`, then `go run
-// ./examples/fenced-resource`. It exits with 0 if everything went as it says.
-// It suspends a process, and so needs a Unix.
+// Start a cluster with `holdfast dev`, then run `go run ./examples/fenced-resource`. It exits with
+// 0 if the outcome is as expected. It needs Unix, because it sends SIGSTOP.
 package main
 
 import (
@@ -25,9 +23,9 @@ import (
 )
 
 func main() {
-	addrs := flag.String("addrs", "", "addresses of nodes of the cluster (default $HOLDFAST_ADDRS, else those of holdfast dev)")
-	storeURL := flag.String("store", "", "internal: be worker a, and write to this store")
-	process := flag.String("process", "", "internal: the process of worker a")
+	addrs := flag.String("addrs", "", "comma-separated node addresses (default $HOLDFAST_ADDRS, or those of holdfast dev)")
+	storeURL := flag.String("store", "", "internal: run as worker a and write to the store at this URL")
+	process := flag.String("process", "", "internal: the process ID that worker a claims")
 	flag.Parse()
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
@@ -44,19 +42,19 @@ func run(ctx context.Context, addrs, storeURL, process string) error {
 	}
 	defer c.Close()
 	if storeURL != "" {
-		return lateWorker(ctx, c, storeURL, process)
+		return staleWorker(ctx, c, storeURL, process)
 	}
-	return story(ctx, c, addrs)
+	return scenario(ctx, c, addrs)
 }
 
-// say prints a line of the story.
+// say prints one line of output, prefixed with who it is from.
 func say(who, format string, args ...any) {
 	fmt.Printf("%s: %s\n", who, fmt.Sprintf(format, args...))
 }
 
-// story registers a process, lets worker a begin and worker b take over, and
-// judges what the store holds in the end.
-func story(ctx context.Context, c *client.Client, addrs string) error {
+// scenario registers a process, has worker b take it over from worker a, and checks what the store
+// holds afterwards.
+func scenario(ctx context.Context, c *client.Client, addrs string) error {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		return err
@@ -72,7 +70,7 @@ func story(ctx context.Context, c *client.Client, addrs string) error {
 		Identity: registry.DeriveIdentity(input), Disposition: registry.Rerunnable, Fencing: registry.FencingRequired}); err != nil {
 		return err
 	}
-	a, err := startLateWorker(ctx, "--addrs", addrs, "--store", storeURL, "--process", process)
+	a, err := startStaleWorker(ctx, "--addrs", addrs, "--store", storeURL, "--process", process)
 	if err != nil {
 		return err
 	}
@@ -94,13 +92,13 @@ func story(ctx context.Context, c *client.Client, addrs string) error {
 	if got := s.read(process); got != (text{"report of b", b.Fence().FencingToken}) {
 		return fmt.Errorf("the store holds %q under fencing token %d", got.content, got.token)
 	}
-	say("story", "the store holds \"report of b\": the late writes changed nothing")
-	return a.end()
+	say("main", "the store holds \"report of b\": the stale writes changed nothing")
+	return a.stop()
 }
 
-// compete lets both workers write: a before b has written, when only the
-// cluster knows that it is late, and again afterwards.
-func compete(ctx context.Context, a *child, b *client.Lease, storeURL string) error {
+// compete has worker a write twice: before b's write, when only the cluster knows that a is stale,
+// and after it.
+func compete(ctx context.Context, a *subprocess, b *client.Lease, storeURL string) error {
 	lease := b.Lease()
 	if err := a.writeOnce(); err != nil {
 		return err
@@ -115,14 +113,14 @@ func compete(ctx context.Context, a *child, b *client.Lease, storeURL string) er
 	return err
 }
 
-// takeOver claims the process for worker b as soon as the lease of a has ended.
+// takeOver claims the process for worker b as soon as worker a's lease has expired.
 func takeOver(ctx context.Context, c *client.Client, process string) (*client.Lease, error) {
 	owner := client.LocalOwner("worker-b")
 	for {
 		lease, err := c.Claim(ctx, process, owner, time.Minute)
 		var busy *client.BusyError
 		if err == nil {
-			say("worker b", "has %s under fencing token %d", process, lease.Fence().FencingToken)
+			say("worker b", "holds %s under fencing token %d", process, lease.Fence().FencingToken)
 			return lease, nil
 		} else if !errors.As(err, &busy) {
 			return nil, err

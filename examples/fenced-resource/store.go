@@ -14,12 +14,12 @@ import (
 // tokenHeader carries the fencing token of a write.
 const tokenHeader = "Fencing-Token"
 
-// maxContent bounds what is read of a request.
+// maxContent limits the size of a request body.
 const maxContent = 1 << 20
 
-// store is a resource outside the registry: it keeps one text for each process,
-// and takes it from the current owner only. PUT /PROCESS writes, with the
-// fencing token in a header, and GET /PROCESS reads.
+// store is an external resource that holds one text per process and accepts writes only from the
+// current lease owner. PUT /PROCESS writes, with the fencing token in a header, and GET /PROCESS
+// reads.
 type store struct {
 	fences registry.Fences
 
@@ -27,8 +27,8 @@ type store struct {
 	texts map[string]text
 }
 
-// text is what is kept for a process. Its token is the greatest that was let
-// through; a store that lasts keeps it with the content, in one write.
+// text is the stored value of one process, with the greatest fencing token accepted so far. A
+// durable store must write both atomically.
 type text struct {
 	content string
 	token   uint64
@@ -51,15 +51,15 @@ func (s *store) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	token, err := strconv.ParseUint(r.Header.Get(tokenHeader), 10, 64)
 	if err != nil {
-		http.Error(w, "a write needs the header "+tokenHeader, http.StatusBadRequest)
+		http.Error(w, "missing or invalid header "+tokenHeader, http.StatusBadRequest)
 		return
 	}
 	if err := s.write(r.Context(), process, text{string(content), token}); err != nil {
-		say("store", "refused %q: %v", content, err)
+		say("store", "rejected %q: %v", content, err)
 		http.Error(w, err.Error(), http.StatusConflict)
 		return
 	}
-	say("store", "took %q under fencing token %d", content, token)
+	say("store", "accepted %q under fencing token %d", content, token)
 	w.WriteHeader(http.StatusNoContent)
 }
 
@@ -69,22 +69,22 @@ func (s *store) read(process string) text {
 	return s.texts[process]
 }
 
-// write takes a text if its token is the current one. The cluster is asked,
-// since only it knows of an owner that has not written here yet. Its answer may
-// be old once it is here, so the greatest token is remembered too: behind a
-// write of its successor an owner gets nothing through.
+// write stores a text if its fencing token is current. It asks the cluster, because only the
+// cluster knows about a new owner that has not written here yet. That response can be outdated on
+// arrival, so write also compares with the greatest accepted token: once a successor has written,
+// its predecessor is always rejected.
 func (s *store) write(ctx context.Context, process string, wanted text) error {
 	status, err := s.fences.CheckFence(ctx, process, wanted.token)
 	if err != nil {
-		return fmt.Errorf("whether fencing token %d is current is not known: %w", wanted.token, err)
+		return fmt.Errorf("cannot check fencing token %d: %w", wanted.token, err)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if greatest := s.texts[process].token; wanted.token < greatest {
-		return fmt.Errorf("fencing token %d is smaller than %d, which has written already", wanted.token, greatest)
+		return fmt.Errorf("fencing token %d is smaller than %d, which has already written", wanted.token, greatest)
 	}
 	if !status.Current {
-		return fmt.Errorf("fencing token %d is not the current one, which is %d", wanted.token, status.FencingToken)
+		return fmt.Errorf("fencing token %d is stale: the current token is %d", wanted.token, status.FencingToken)
 	}
 	s.texts[process] = wanted
 	return nil

@@ -1,6 +1,6 @@
-// Package payment_test shows how to find out whether a handler pays twice when its
-// worker dies: run `go test ./examples/payment`. With CARELESS=1 before it, the test has
-// a handler that looks right as well, and fails where it is wrong.
+// Package payment_test shows how to test that a handler does not pay twice when its worker dies.
+// Run `go test ./examples/payment`. With CARELESS=1 the test uses a plausible but incorrect
+// handler, and fails at the crash points that expose it.
 package payment_test
 
 import (
@@ -18,7 +18,7 @@ type Order struct {
 	Cents int
 }
 
-// fakeBank takes a payment once for each key, like most payment services.
+// fakeBank deduplicates payments by idempotency key, like most payment services.
 type fakeBank struct{ payments map[string]int }
 
 func (b *fakeBank) pay(key string, cents int) string {
@@ -26,7 +26,7 @@ func (b *fakeBank) pay(key string, cents int) string {
 	return "receipt for " + key
 }
 
-// handleOrders has an order paid, and then another job send it.
+// handleOrders registers a handler that pays for an order and submits a child job to ship it.
 func handleOrders(w *work.Worker, r work.Registry, bank *fakeBank) {
 	pay := payOnce
 	if os.Getenv("CARELESS") != "" {
@@ -51,7 +51,7 @@ func payOnce(ctx context.Context, run *work.Run, bank *fakeBank, cents int) (str
 	})
 }
 
-// payCarelessly pays each time when the handler starts.
+// payCarelessly pays again on every run of the handler.
 func payCarelessly(_ context.Context, _ *work.Run, bank *fakeBank, cents int) (string, error) {
 	return bank.pay(rand.Text(), cents), nil
 }

@@ -1,8 +1,9 @@
-// Command provider calls a slow service from three workers. They could make thirty calls at
-// once, and the service takes five. One limit in the cluster keeps them to that.
+// Command provider shows a concurrency limit shared by three workers. Together they could make
+// thirty concurrent calls to a service that accepts five, and one limit in the cluster holds them
+// to five.
 //
-// Start a cluster with `holdfast dev`, then `go run ./examples/provider`.
-// It exits with 0 if everything went as it says.
+// Start a cluster with `holdfast dev`, then run `go run ./examples/provider`. It exits with 0 if
+// the outcome is as expected.
 package main
 
 import (
@@ -20,25 +21,25 @@ import (
 	"github.com/holdfast-registry/holdfast/work"
 )
 
-const callsAtOnce = 5
+const maxConcurrent = 5
 
-// calls has a place for each call that the service takes at the same time.
-var calls = make(chan struct{}, callsAtOnce)
+// calls is a semaphore that models the service's capacity.
+var calls = make(chan struct{}, maxConcurrent)
 
-// summarize stands for the call to the service. It knows nothing of limits.
+// summarize simulates the call to the service. It needs no knowledge of the limit.
 func summarize(_ context.Context, _ *work.Run, text string) (string, error) {
 	select {
 	case calls <- struct{}{}:
 		defer func() { <-calls }()
 	default:
-		return "", work.Fail("too_many_calls", errors.New("the provider has refused the call"))
+		return "", work.Fail("too_many_calls", errors.New("the provider rejected the call"))
 	}
 	time.Sleep(200 * time.Millisecond)
 	return "summary of " + text, nil
 }
 
 func main() {
-	addrs := flag.String("addrs", "", "addresses of nodes of the cluster (default $HOLDFAST_ADDRS, else those of holdfast dev)")
+	addrs := flag.String("addrs", "", "comma-separated node addresses (default $HOLDFAST_ADDRS, or those of holdfast dev)")
 	flag.Parse()
 	if err := run(strings.Fields(strings.ReplaceAll(*addrs, ",", " "))); err != nil {
 		log.Fatal(err)
@@ -56,8 +57,8 @@ func run(addrs []string) error {
 	ctx, stop := context.WithTimeout(context.Background(), time.Minute)
 	defer stop()
 
-	// The same as `holdfast limit set provider --running 5`.
-	if err := c.SetLimit(ctx, registry.LimitTarget{Key: "provider"}, registry.Limit{Running: new(uint64(callsAtOnce))}); err != nil {
+	// The same as `holdfast limit set provider --concurrency 5`.
+	if err := c.SetLimit(ctx, registry.LimitTarget{Key: "provider"}, registry.Limit{Running: new(uint64(maxConcurrent))}); err != nil {
 		return err
 	}
 	jobs := make([]work.Job, 30)
@@ -66,7 +67,7 @@ func run(addrs []string) error {
 			return err
 		}
 	}
-	fmt.Printf("submitted %d jobs under a limit of %d\n", len(jobs), callsAtOnce)
+	fmt.Printf("submitted %d jobs under a limit of %d\n", len(jobs), maxConcurrent)
 	for range 3 {
 		w := work.NewWorker(c, work.WithConcurrency(10))
 		work.Handle(w, "summary", summarize)
@@ -81,6 +82,6 @@ func run(addrs []string) error {
 			return err
 		}
 	}
-	fmt.Println("three workers did them all, and the provider refused no call")
+	fmt.Println("three workers completed them, and the provider rejected no call")
 	return nil
 }

@@ -1,10 +1,11 @@
-// Command worker shows work that moves on. It submits ten emails, starts three
-// workers, each a process of its own, kills one of them while it sends, and
-// looks what became of the emails in the end.
+// Command worker shows recovery from a worker crash. It submits ten emails, starts three workers as
+// subprocesses, kills one in the middle of a job, and checks that every job completes once. The
+// worker itself is in worker.go.
 //
-// Start a cluster with `holdfast dev`, then `go run ./examples/worker`.
-// It exits with 0 if everything went as it says. What a worker is made of is in
-// work.go. With --shop it is the worker of shop.go, which docs/guides/chaos-testing.md breaks.
+// Start a cluster with `holdfast dev`, then run `go run ./examples/worker`. It exits with 0 if the
+// outcome is as expected.
+//
+// With --shop it runs the worker in shop.go instead, which docs/guides/chaos-testing.md tests.
 package main
 
 import (
@@ -24,11 +25,11 @@ import (
 )
 
 func main() {
-	addrs := flag.String("addrs", "", "addresses of nodes of the cluster (default $HOLDFAST_ADDRS, else those of holdfast dev)")
-	name := flag.String("name", "", "internal: be the worker of this name")
-	kind := flag.String("kind", "", "internal: the kind of the emails")
-	shop := flag.Bool("shop", false, "be the worker of a shop, for holdfast break")
-	plant := flag.String("plant", "", "with --shop, a fault to make: no-key, deaf or clock-id")
+	addrs := flag.String("addrs", "", "comma-separated node addresses (default $HOLDFAST_ADDRS, or those of holdfast dev)")
+	name := flag.String("name", "", "internal: run as the worker with this name")
+	kind := flag.String("kind", "", "internal: the job kind to handle")
+	shop := flag.Bool("shop", false, "run the shop worker, for holdfast break")
+	plant := flag.String("plant", "", "with --shop, the bug to plant: no-key, deaf or clock-id")
 	flag.Parse()
 	if *shop {
 		if err := runShop(*plant); err != nil {
@@ -53,22 +54,22 @@ func run(ctx context.Context, addrs, name, kind string) error {
 	if name != "" {
 		return sendAll(ctx, c, name, kind)
 	}
-	return story(ctx, c, addrs)
+	return scenario(ctx, c, addrs)
 }
 
-// say prints a line of the story.
+// say prints one line of output, prefixed with who it is from.
 func say(who, format string, args ...any) {
 	fmt.Printf("%s: %s\n", who, fmt.Sprintf(format, args...))
 }
 
 type email struct{ To string }
 
-// The size of the story.
+// The number of jobs and of workers.
 const emails, workers = 10, 3
 
-// story submits the emails, has them sent, and judges what was done.
-func story(ctx context.Context, c *client.Client, addrs string) error {
-	// A kind of its own, so that the workers find nothing else.
+// scenario submits the emails, runs the workers, and checks the outcome.
+func scenario(ctx context.Context, c *client.Client, addrs string) error {
+	// A unique kind keeps the workers from claiming unrelated jobs.
 	kind := "email-" + rand.Text()[:6]
 	var ids []string
 	for i := range emails {
@@ -78,32 +79,32 @@ func story(ctx context.Context, c *client.Client, addrs string) error {
 		}
 		ids = append(ids, id)
 	}
-	say("story", "submitted %d emails", emails)
+	say("main", "submitted %d emails", emails)
 
-	team, err := startTeam(ctx, workers, "--addrs", addrs, "--kind", kind)
+	pool, err := startPool(ctx, workers, "--addrs", addrs, "--kind", kind)
 	if err != nil {
 		return err
 	}
-	defer team.kill()
-	victim, interrupted, err := team.killOneThatSends(ctx)
+	defer pool.kill()
+	victim, interrupted, err := pool.killBusyWorker(ctx)
 	if err != nil {
 		return err
 	}
-	say("story", "killed %s while it sent %s", victim, interrupted)
+	say("main", "killed %s while it was sending %s", victim, interrupted)
 	for _, id := range ids {
 		if _, err := work.Await[string](ctx, c, id); err != nil {
 			return err
 		}
 	}
-	if err := judge(ctx, c, ids, victim, interrupted); err != nil {
+	if err := verify(ctx, c, ids, victim, interrupted); err != nil {
 		return err
 	}
-	return team.end()
+	return pool.stop()
 }
 
-// judge looks into the logs: every email was sent and completed once, and the
-// one that was interrupted by somebody else than who began it.
-func judge(ctx context.Context, c *client.Client, ids []string, victim, interrupted string) error {
+// verify checks in the event logs that every email was sent and completed once, and that another
+// worker finished the interrupted one.
+func verify(ctx context.Context, c *client.Client, ids []string, victim, interrupted string) error {
 	for _, id := range ids {
 		record, err := c.GetProcess(ctx, id)
 		if err != nil {
@@ -123,12 +124,12 @@ func judge(ctx context.Context, c *client.Client, ids []string, victim, interrup
 		if id != interrupted {
 			continue
 		}
-		began, ended := record.FirstStarted.Owner.OwnerID, string(record.Status.AwaitOutput.Value)
-		if began != victim || ended == fmt.Sprintf("%q", victim) {
-			return fmt.Errorf("%s was begun by %s and ended by %s", id, began, ended)
+		starter, finisher := record.FirstStarted.Owner.OwnerID, string(record.Status.AwaitOutput.Value)
+		if starter != victim || finisher == fmt.Sprintf("%q", victim) {
+			return fmt.Errorf("%s was started by %s and finished by %s", id, starter, finisher)
 		}
-		say("story", "%s was begun by %s and ended by %s", id, began, strings.Trim(ended, `"`))
+		say("main", "%s was started by %s and finished by %s", id, starter, strings.Trim(finisher, `"`))
 	}
-	say("story", "all %d emails were sent and completed, each once", len(ids))
+	say("main", "all %d emails were sent and completed, each once", len(ids))
 	return nil
 }

@@ -15,7 +15,8 @@ import (
 	"github.com/holdfast-registry/holdfast/work"
 )
 
-// shop charges invoices, sends receipts and writes reports. It is right, unless a fault is planted.
+// shop charges invoices, sends receipts and writes reports. It is correct unless --plant adds a
+// bug.
 type shop struct {
 	client *client.Client
 	plant  string
@@ -25,7 +26,7 @@ type invoice struct{ Number int }
 
 func runShop(plant string) error {
 	if !slices.Contains([]string{"", "no-key", "deaf", "clock-id"}, plant) {
-		return fmt.Errorf("--plant is no-key, deaf or clock-id, not %q", plant)
+		return fmt.Errorf("--plant must be no-key, deaf or clock-id, not %q", plant)
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, os.Interrupt)
 	defer stop()
@@ -35,7 +36,7 @@ func runShop(plant string) error {
 	}
 	defer c.Close()
 	s := shop{c, plant}
-	// Short times, so that a run meets many faults.
+	// A short TTL and drain timeout fit more faults into a run.
 	w := work.NewWorker(c, work.WithLeaseTTL(2*time.Second), work.WithDrainTimeout(time.Second))
 	work.Handle(w, "invoice", s.invoice)
 	work.Handle(w, "receipt", func(context.Context, *work.Run, invoice) (string, error) { return "sent", nil })
@@ -54,7 +55,7 @@ func (s shop) invoice(ctx context.Context, run *work.Run, in invoice) (string, e
 	if err != nil {
 		return "", err
 	}
-	id := run.ID() + "-receipt" // a repeat finds the first one
+	id := run.ID() + "-receipt" // deterministic, so that a replay submits the same job
 	if s.plant == "clock-id" {
 		id = fmt.Sprint("receipt-", time.Now().UnixNano())
 	}
@@ -70,13 +71,13 @@ func charge(ctx context.Context, job, key string) error {
 	if key != "" {
 		request.Header.Set("Idempotency-Key", key)
 	}
-	answer, err := http.DefaultClient.Do(request)
+	response, err := http.DefaultClient.Do(request)
 	if err != nil {
 		return err
 	}
-	defer answer.Body.Close()
-	if answer.StatusCode != http.StatusOK {
-		return fmt.Errorf("the payment service answers %s", answer.Status)
+	defer response.Body.Close()
+	if response.StatusCode != http.StatusOK {
+		return fmt.Errorf("the payment service returned %s", response.Status)
 	}
 	return nil
 }
@@ -86,7 +87,7 @@ func (s shop) report(ctx context.Context, _ *work.Run, _ struct{}) (string, erro
 		ctx = context.Background()
 	}
 	select {
-	case <-time.After(6 * time.Second): // stands for the work
+	case <-time.After(6 * time.Second): // simulates the work
 		return "written", nil
 	case <-ctx.Done():
 		return "", context.Cause(ctx)

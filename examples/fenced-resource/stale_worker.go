@@ -13,33 +13,33 @@ import (
 	"github.com/holdfast-registry/holdfast/client"
 )
 
-// ttl is that of the leases: short, so that the story is.
+// ttl is the TTL of worker a's lease. It is short so that the example finishes quickly.
 const ttl = 2 * time.Second
 
-// lateWorker is worker a, in a process of its own. It looks at its lease before
-// it writes, as it should, and is suspended between the look and the write,
-// which nobody can rule out. Every line on stdin lets it write once more.
-func lateWorker(ctx context.Context, c *client.Client, storeURL, process string) error {
+// staleWorker runs worker a. It checks its lease before writing, as it should, but is paused
+// between the check and the write, which no check can prevent. Each line on stdin triggers another
+// write.
+func staleWorker(ctx context.Context, c *client.Client, storeURL, process string) error {
 	lease, err := c.Claim(ctx, process, client.LocalOwner("worker-a"), ttl)
 	if err != nil {
 		return err
 	}
 	defer lease.Release(ctx)
 	token := lease.Fence().FencingToken
-	say("worker a", "has %s under fencing token %d", process, token)
+	say("worker a", "holds %s under fencing token %d", process, token)
 	if err := put(ctx, storeURL, process, "draft of a", token); err != nil {
 		return err
 	}
 	if err := lease.Err(); err != nil {
 		return err
 	}
-	say("worker a", "holds its lease, and is about to write")
+	say("worker a", "checked its lease and is about to write")
 
 	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
-		if err := put(ctx, storeURL, process, "late words of a", token); err == nil {
-			return fmt.Errorf("worker a: the store took a late write under fencing token %d", token)
+		if err := put(ctx, storeURL, process, "stale write of a", token); err == nil {
+			return fmt.Errorf("worker a: the store accepted a stale write under fencing token %d", token)
 		}
-		say("worker a", "was refused; its lease: %v", lease.Err())
+		say("worker a", "was rejected; lease error: %v", lease.Err())
 	}
 	return nil
 }
@@ -57,7 +57,7 @@ func put(ctx context.Context, storeURL, process, content string, token uint64) e
 	}
 	defer response.Body.Close()
 	if response.StatusCode != http.StatusNoContent {
-		return fmt.Errorf("the store answers %s", response.Status)
+		return fmt.Errorf("the store returned %s", response.Status)
 	}
 	return nil
 }

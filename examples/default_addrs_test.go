@@ -13,7 +13,8 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
 )
 
-// TestExamplesSayThatTheyCallDev links them with a node of its own in the place of dev.
+// TestExamplesSayThatTheyCallDev checks the warning about the default addresses. It links the
+// examples with the address of a test node instead of those of `holdfast dev`.
 func TestExamplesSayThatTheyCallDev(t *testing.T) {
 	t.Parallel()
 	dir, addr := t.TempDir(), nodetest.Start(t, 1, nil).Addrs()[0]
