@@ -24,7 +24,7 @@ func TestTheBackupUnitKeepsSoMany(t *testing.T) {
 	if start == nil || !strings.Contains(string(unit), "\nStateDirectory="+filepath.Base(folder)+"\n") {
 		t.Fatalf("the unit starts another command, or has another folder:\n%s", unit)
 	}
-	if page, err := os.ReadFile("../../../docs/operations/troubleshooting.md"); err != nil || !regexp.MustCompile(`(?m)^15 \* \* \* \* .* `+program+` backup save `).Match(page) {
+	if page, err := os.ReadFile("../../../docs/operations/backup-and-restore.md"); err != nil || !regexp.MustCompile(`(?m)^15 \* \* \* \* .* `+program+` backup save `).Match(page) {
 		t.Errorf("%v; the line for cron does not say where the program is", err)
 	}
 

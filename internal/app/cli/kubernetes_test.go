@@ -147,7 +147,7 @@ func (p *pods) awaitReady(i int) {
 
 // TestTheKubernetesManifestStartsUpgradesAndScales does with processes what the
 // controllers of a StatefulSet and a CronJob do with pods. Then a volume is lost, and
-// the cluster moves to new pods as docs/operations/install.md says. In the end all volumes are.
+// the cluster moves to new pods as docs/operations/membership.md says. In the end all volumes are.
 func TestTheKubernetesManifestStartsUpgradesAndScales(t *testing.T) {
 	t.Parallel()
 	paralleltest.Await(t)

@@ -105,13 +105,13 @@ func TestLinks(t *testing.T) {
 	}
 }
 
-// TestTheTableOfContentsHasEveryPage looks at the pages of docs, not at the
-// single decisions.
+// TestTheTableOfContentsHasEveryPage exempts the ADRs, which have their own index, and the pages
+// that only redirect the links of released alert rules.
 func TestTheTableOfContentsHasEveryPage(t *testing.T) {
 	documents := readTree(t, ".md")
 	for name := range documents {
 		page, found := strings.CutPrefix(name, "docs/")
-		if found && page != "README.md" && !strings.HasPrefix(page, "internals/adr/0") && !strings.Contains(documents["docs/README.md"], "]("+page+")") {
+		if found && !slices.Contains([]string{"README.md", "operating.md", "security.md"}, page) && !strings.HasPrefix(page, "internals/adr/0") && !strings.Contains(documents["docs/README.md"], "]("+page+")") {
 			t.Errorf("docs/README.md does not lead to %s", page)
 		}
 	}
