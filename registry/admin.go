@@ -7,65 +7,80 @@ import (
 	"slices"
 )
 
-// Admin is for operators of a cluster. It is safe for concurrent use.
+// Admin is the cluster administration API. Implementations are safe for concurrent use.
 type Admin interface {
-	// ClusterStatus describes each member that can be reached.
+	// ClusterStatus returns the status of the cluster and of every reachable member.
 	ClusterStatus(ctx context.Context) (ClusterStatus, error)
-	// TransferLeadership makes another voter the leader; with an empty toID, the
-	// one whose log is longest. Errors: InvalidArgument, NotLeader, Overloaded.
+	// TransferLeadership hands leadership to another voter. If toID is empty, it picks the voter
+	// with the longest log.
+	//
+	// Errors: InvalidArgument, NotLeader, Overloaded.
 	TransferLeadership(ctx context.Context, toID string) error
-	// FormCluster forms a new cluster without the nodes in leaveOut, which do not
-	// answer. It does nothing if the called node belongs to a cluster. Errors:
-	// InvalidArgument, NoLeader.
+	// FormCluster bootstraps a new cluster without the unreachable nodes listed in leaveOut. It
+	// does nothing if the called node already belongs to a cluster.
+	//
+	// Errors: InvalidArgument, NoLeader.
 	FormCluster(ctx context.Context, leaveOut []string) error
-	// AddMember adds a node that was started to join. The node gets a vote when it
-	// has caught up. The call may be repeated: it continues where it stopped. It
-	// also updates the address of a member. Unless force is set, it is refused if
-	// the cluster could lose its majority. Errors: InvalidArgument, Unsupported,
-	// NotLeader, OutcomeUnknown.
+	// AddMember adds a node that was started in join mode and promotes it to voter once it has
+	// caught up. Calling it again resumes an interrupted attempt, or updates the address of an
+	// existing member. Unless force is set, the change is rejected if it could cost the cluster its
+	// quorum.
+	//
+	// Errors: InvalidArgument, Unsupported, NotLeader, OutcomeUnknown.
 	AddMember(ctx context.Context, id, addr string, force bool) error
-	// RemoveMember removes a node permanently. Its id cannot be used again. Unless
-	// force is set, it is refused if the other voters have no working majority.
+	// RemoveMember removes a node permanently; its ID cannot be reused. Unless force is set, the
+	// change is rejected if the remaining voters have no working quorum.
+	//
 	// Errors: InvalidArgument, NotLeader, OutcomeUnknown.
 	RemoveMember(ctx context.Context, id string, force bool) error
-	// TakeSnapshot makes the called node write a snapshot now. It succeeds if
-	// there is nothing new to write.
+	// TakeSnapshot makes the called node write a snapshot immediately. It also succeeds if nothing
+	// has changed since the last one.
 	TakeSnapshot(ctx context.Context) error
-	// VerifyState makes every member hash its state at the same log entry. Errors:
-	// NotLeader, OutcomeUnknown.
+	// VerifyState checks for divergence by having every member hash its state at the same log
+	// index.
+	//
+	// Errors: NotLeader, OutcomeUnknown.
 	VerifyState(ctx context.Context) (StateReport, error)
-	// MendClock sets the cluster's clock back to that of its members, if it is
-	// ahead. Errors: NotLeader, Overloaded, OutcomeUnknown.
+	// MendClock resets the cluster clock to the members' wall clocks if it has run ahead of them.
+	//
+	// Errors: NotLeader, Overloaded, OutcomeUnknown.
 	MendClock(ctx context.Context) error
-	// SaveBackup calls receive with the parts of a backup file of the called
-	// node's present state. Writes go on meanwhile. An error of receive ends it.
+	// SaveBackup streams a backup of the called node's current state to receive, chunk by chunk,
+	// without blocking writes. An error from receive aborts the backup.
+	//
 	// Errors: NotLeader, NoLeader, Overloaded.
 	SaveBackup(ctx context.Context, receive func(BackupPart) error) error
 }
 
-// Losses are for operators of a cluster whose data folders went back to earlier copies.
-// It is safe for concurrent use.
+// Losses is the API for recovering from data loss after data directories were rolled back to
+// earlier copies. Implementations are safe for concurrent use.
 type Losses interface {
-	// AcceptLoss has clients served again that have seen writes which are lost.
-	// Revisions and fencing tokens go on above all that can have been given. It does
-	// nothing if no client has said so. Errors: InvalidArgument (the clock of the leader
-	// is wrong), Unsupported, NotLeader, Overloaded, OutcomeUnknown.
+	// AcceptLoss acknowledges that writes were lost, so that the clients that observed them are
+	// served again. Revisions and fencing tokens skip past every value that could have been issued.
+	// It does nothing if no client has reported a loss.
+	//
+	// Errors: InvalidArgument (the leader's clock is wrong), Unsupported, NotLeader, Overloaded,
+	// OutcomeUnknown.
 	AcceptLoss(ctx context.Context) error
 }
 
-// Diagnostics show what the called node does. It is safe for concurrent use.
+// Diagnostics is the API for debugging the called node. Implementations are safe for concurrent
+// use.
 type Diagnostics interface {
-	// SetLogLevel sets the least level of the lines in the node's log: debug, info,
-	// warn or error. After forMs, unless that is 0, the configured level is back, and
-	// with an empty level at once. Errors: InvalidArgument, Unsupported.
+	// SetLogLevel sets the node's minimum log level: debug, info, warn or error. The configured
+	// level is restored after forMs milliseconds, unless forMs is 0. An empty level restores it
+	// immediately.
+	//
+	// Errors: InvalidArgument, Unsupported.
 	SetLogLevel(ctx context.Context, level string, forMs uint64) error
-	// Diagnose returns one of DiagnosticFiles. The profile of the processor covers
-	// cpuMs, a minute at most. No file has payloads or secrets. Errors:
-	// InvalidArgument, Overloaded.
+	// Diagnose returns one of the [DiagnosticFiles]. The CPU profile covers cpuMs milliseconds, at
+	// most one minute. No file contains payloads or secrets.
+	//
+	// Errors: InvalidArgument, Overloaded.
 	Diagnose(ctx context.Context, file string, cpuMs uint64) ([]byte, error)
 }
 
-// DiagnosticFiles are what a node tells about itself, by name, and what each holds.
+// DiagnosticFiles lists the files that [Diagnostics.Diagnose] can return, each with a description.
 var DiagnosticFiles = []struct{ Name, Holds string }{
 	{"log.txt", "the last lines of the log"},
 	{"metrics.txt", "the metrics, as /metrics shows them"},
@@ -76,34 +91,33 @@ var DiagnosticFiles = []struct{ Name, Holds string }{
 	{"cpu.pprof", "a profile of the processor: go tool pprof"},
 }
 
-// BackupPart is a part of a backup. Data is valid only until receive returns.
+// BackupPart is one chunk of a backup. Data is valid only until the receive callback returns.
 type BackupPart struct {
 	Data []byte
-	// Processes of AllProcesses are in the parts so far.
+	// Processes is how many processes have been streamed so far, out of AllProcesses.
 	Processes    uint64
 	AllProcesses uint64
 }
 
 // ClusterStatus describes the cluster as one node sees it.
 type ClusterStatus struct {
-	// ClusterID is empty while the called node belongs to no cluster. Members are
-	// then the nodes that are to form it.
+	// ClusterID is empty until the called node belongs to a cluster. Members then lists the nodes
+	// that are expected to bootstrap it.
 	ClusterID string `json:"cluster_id"`
 	Leader    string `json:"leader"`
-	// Waiting says why there is no leader and what to do, as far as the node
-	// knows.
+	// Waiting explains why there is no leader and what to do about it, if the node can tell.
 	Waiting string         `json:"waiting,omitempty"`
 	Term    uint64         `json:"term"`
 	Members []MemberStatus `json:"members"`
-	// FailureTolerance is how many voters may fail now before nothing is written
-	// any more.
+	// FailureTolerance is how many more voters can fail before the cluster loses quorum.
 	FailureTolerance uint32 `json:"failure_tolerance"`
-	// Findings are what somebody should look at, the most urgent first.
+	// Findings lists the problems that need attention, most urgent first.
 	Findings []Finding `json:"findings,omitempty"`
 }
 
-// Missing has the greatest numbers of lost writes that clients have told any member. It is
-// zero if none has seen such a write, or if somebody has accepted the loss.
+// Missing returns the highest revision and fencing token among the lost writes that clients have
+// reported to any member. It is zero if no client has observed a lost write, or if an operator has
+// accepted the loss.
 func (s *ClusterStatus) Missing() (all MissingWrites) {
 	for i := range s.Members {
 		told := s.Members[i].Missing
@@ -116,8 +130,9 @@ func (s *ClusterStatus) Missing() (all MissingWrites) {
 	return all
 }
 
-// Credentials returns what the members know, the first to end first. Of several with one
-// name it has the last: a client may have shown his new certificate to one member only.
+// Credentials returns the credentials known to any member, ordered by expiry. Of several with the
+// same kind and name it returns the one that expires last, because a client may have presented its
+// renewed certificate to only one member.
 func (s *ClusterStatus) Credentials() []Credential {
 	last := make(map[[2]string]Credential)
 	for _, m := range s.Members {
@@ -135,31 +150,31 @@ func (s *ClusterStatus) Credentials() []Credential {
 	})
 }
 
-// The severities of findings.
+// Severities of a [Finding].
 const (
-	// SeverityCritical: nothing is written, or soon nothing will be.
+	// SeverityCritical means that the cluster cannot accept writes, or soon will not.
 	SeverityCritical = "critical"
-	// SeverityWarning: the cluster serves, and is less safe than it should be.
+	// SeverityWarning means that the cluster is available but less safe than it should be.
 	SeverityWarning = "warning"
-	// SeverityNotice: nothing is wrong yet.
+	// SeverityNotice means that nothing is wrong yet.
 	SeverityNotice = "notice"
 )
 
-// Finding is something that somebody should look at.
+// Finding is a health check result that needs an operator's attention.
 type Finding struct {
 	Severity string `json:"severity"`
-	// Check is what was looked at: leader, quorum, member, clock, disk, lag,
-	// certificate, token, version, format, memory, backup, history or alarm. Programs can rely
-	// on it, while the texts change.
+	// Check names the health check: leader, quorum, member, clock, disk, lag, certificate, token,
+	// version, format, memory, backup, history or alarm. These names are stable, whereas Text and
+	// Advice may change.
 	Check string `json:"check"`
-	// Node is empty if the finding is about the cluster.
+	// Node is empty if the finding concerns the whole cluster.
 	Node string `json:"node,omitempty"`
 	Text string `json:"text"`
-	// Advice is what to do.
+	// Advice is the recommended action.
 	Advice string `json:"advice"`
 }
 
-// MemberStatus describes a member. Error says why the rest is missing.
+// MemberStatus describes a member. If its [NodeStatus] is unavailable, Error says why.
 type MemberStatus struct {
 	ID    string `json:"id"`
 	Addr  string `json:"addr"`
@@ -175,65 +190,66 @@ type NodeStatus struct {
 	Term uint64 `json:"term"`
 	// LastContactMs is the time since the node last heard from the leader.
 	LastContactMs uint64 `json:"last_contact_ms"`
-	// CommitIndex is that of raft, AppliedIndex that of the state machine.
+	// CommitIndex is the Raft commit index, and AppliedIndex the last index that the state machine
+	// has applied.
 	CommitIndex  uint64 `json:"commit_index"`
 	AppliedIndex uint64 `json:"applied_index"`
 	LastLogIndex uint64 `json:"last_log_index"`
-	// SnapshotIndex is that of the last snapshot, or 0.
+	// SnapshotIndex is the log index of the latest snapshot, or 0 if there is none.
 	SnapshotIndex uint64 `json:"snapshot_index"`
 	Revision      uint64 `json:"revision"`
 	ClockMs       uint64 `json:"clock_ms"`
-	// WallMs is the node's wall clock, ClockMs the clock of its state.
+	// WallMs is the node's wall clock, whereas ClockMs is the cluster clock in its state.
 	WallMs uint64 `json:"wall_ms"`
-	// CertificateEndsMs is when the node's certificate or its CA ends, 0 without
-	// one.
+	// CertificateEndsMs is when the node's certificate or its CA expires, or 0 without TLS.
 	CertificateEndsMs uint64 `json:"certificate_ends_ms,omitempty"`
 	LeaseTimeMs       uint64 `json:"lease_time_ms"`
 	InstanceID        string `json:"instance_id"`
 	Version           string `json:"version"`
-	// Format is that of the node's state. ReadsFormat is the newest one that the
-	// node reads, or the limit of `--hold-format`.
+	// Format is the storage format of the node's state. ReadsFormat is the newest format that the
+	// node supports, or the cap set by --hold-format.
 	Format      uint32 `json:"format"`
 	ReadsFormat uint32 `json:"reads_format"`
-	// StateBytes is about how much memory the state takes. StateQuota is how much
-	// it may take while this node leads.
+	// StateBytes is the approximate size of the state in memory. StateQuota is the limit that this
+	// node enforces while it is the leader.
 	StateBytes uint64 `json:"state_bytes"`
 	StateQuota uint64 `json:"state_quota"`
-	// StateFullMs is when the state will reach its quota at the pace of the last day, 0
-	// if that is unknown or never.
+	// StateFullMs is when the state will reach its quota at the last day's growth rate, or 0 if
+	// that is unknown or never.
 	StateFullMs uint64 `json:"state_full_ms,omitempty"`
-	// LogAppendUs is the median of the last 100 writes to the log, in microseconds.
+	// LogAppendUs is the median latency of the last 100 log appends, in microseconds.
 	LogAppendUs uint64 `json:"log_append_us"`
-	// BackedUpMs is when a backup was last read from this node, 0 for never.
+	// BackedUpMs is when a backup was last taken from this node, or 0 if never.
 	BackedUpMs uint64 `json:"backed_up_ms"`
-	// Lost are log entries that this node has kept, and the cluster has not. Of several
-	// folders with such entries it is the first.
+	// Lost describes log entries that this node preserved after the cluster lost them. If several
+	// directories hold such entries, it describes the first.
 	Lost LostEntries `json:"lost,omitzero"`
-	// Missing are writes that clients have seen, and the cluster has lost.
+	// Missing describes writes that clients have observed and the cluster has lost.
 	Missing MissingWrites `json:"missing,omitzero"`
-	// Word stands for the history of the node's state. States with different ones have
-	// lost writes of each other, or one is behind. 0 in format 1.
+	// Word is the history ID of the node's state; see [Position]. If two nodes report different
+	// IDs, either their histories have diverged or one is lagging. It is 0 in storage format 1.
 	Word uint64 `json:"word,omitempty"`
-	// Start tells the starts of a node apart: a count times 2^20, and a random number.
+	// Start identifies this run of the node: a start count times 2^20, plus a random number.
 	Start uint64 `json:"start,omitempty"`
-	// Credentials are nil in a cluster without certificates.
+	// Credentials is nil in a cluster without TLS.
 	Credentials *Credentials `json:"credentials,omitempty"`
-	// Alarm is the last one that the node has raised within a day, before its last start too.
-	// It is zero if there was none, or only such as have a finding of their own.
+	// Alarm is the latest alarm that the node raised in the past day, even before a restart. It is
+	// zero if there was none. Alarms that have a [Finding] of their own are omitted.
 	Alarm Alarm `json:"alarm,omitzero"`
 }
 
-// Credentials are what a node knows of certificates and tokens.
+// Credentials describes the certificates and tokens that a node knows about.
 type Credentials struct {
-	// Refused says why changed files of the node's certificate are not in use, and what to
-	// do. It is empty if they are.
+	// Refused explains why the node rejected its updated certificate files, and what to do. It is
+	// empty if the files are in use.
 	Refused string `json:"refused,omitempty"`
-	// Known are those that end first: the node's own certificate and its CA, those that
-	// clients have shown to it lately, and tokens. Of several with one name it is the last.
+	// Known lists the credentials that expire soonest, among the node's certificate, its CA,
+	// recently presented client certificates, and tokens. Of several with the same name, only the
+	// latest is listed.
 	Known []Credential `json:"known,omitempty"`
 }
 
-// The kinds of credentials.
+// Kinds of [Credential].
 const (
 	CredentialNode   = "node"
 	CredentialCA     = "ca"
@@ -241,72 +257,73 @@ const (
 	CredentialToken  = "token"
 )
 
-// Credential is a certificate or token, which ends.
+// Credential describes a certificate or token and its validity period.
 type Credential struct {
 	Kind string `json:"kind"`
 	Name string `json:"name"`
-	// Role is what its holder may do, empty for those of nodes and CAs.
+	// Role is the holder's role. It is empty for node and CA certificates.
 	Role    string `json:"role,omitempty"`
 	SinceMs uint64 `json:"since_ms"`
 	EndsMs  uint64 `json:"ends_ms"`
 }
 
-// Alarm is what a watchdog of a node has found.
+// Alarm is a problem detected by one of a node's watchdogs.
 type Alarm struct {
-	// Watchdog is its name, as in the metric holdfast_watchdog_alarms_total.
+	// Watchdog is the watchdog's name, as in the metric holdfast_watchdog_alarms_total.
 	Watchdog string `json:"watchdog"`
-	// Count is how often it was raised since the data folder was made, LastMs when it was
-	// raised last.
+	// Count is how often the alarm was raised since the data directory was created, and LastMs is
+	// when it was last raised.
 	Count  uint64 `json:"count"`
 	LastMs uint64 `json:"last_ms"`
-	// Text says what was wrong then, and what to do.
+	// Text describes the latest occurrence and what to do about it.
 	Text string `json:"text"`
 }
 
-// LostEntries are log entries that a node had applied, so that they were acknowledged, and
-// that are not in the history of its cluster any more. Zero values are unknown.
+// LostEntries describes log entries that a node had applied, and that were therefore acknowledged,
+// but that are missing from its cluster's history. A zero field means unknown.
 type LostEntries struct {
-	// Folder, on the machine of the node, has them, "" if there are none. Who deletes it has
-	// seen to them.
+	// Folder is the directory on the node's host that preserves the entries, or empty if there are
+	// none. Deleting it marks the loss as handled.
 	Folder string `json:"folder,omitempty"`
-	// FirstIndex and LastIndex are the entries. Term and Revision are those of the last.
+	// FirstIndex and LastIndex delimit the entries. Term and Revision belong to the last one.
 	FirstIndex uint64 `json:"first_index,omitempty"`
 	LastIndex  uint64 `json:"last_index,omitempty"`
 	Term       uint64 `json:"term,omitempty"`
 	Revision   uint64 `json:"revision,omitempty"`
-	// FromMs and ToMs are when the first and the last were written.
+	// FromMs and ToMs are when the first and the last entry were written.
 	FromMs uint64 `json:"from_ms,omitempty"`
 	ToMs   uint64 `json:"to_ms,omitempty"`
-	// Leader of LeaderTerm had other entries in their place, which the node learned at AtMs.
+	// Leader is the node that, as leader of LeaderTerm, had different entries at these indexes.
+	// AtMs is when this node found out.
 	Leader     string `json:"leader,omitempty"`
 	LeaderTerm uint64 `json:"leader_term,omitempty"`
 	AtMs       uint64 `json:"at_ms,omitempty"`
 }
 
-// MissingWrites are acknowledged writes that are not in the cluster's state, as the leader
-// has learned from clients. It is zero once somebody has accepted the loss.
+// MissingWrites describes acknowledged writes that are missing from the cluster's state, as
+// reported to the leader by clients. It is zero once an operator has accepted the loss.
 type MissingWrites struct {
-	// Revision and Word are the latest position that a client has seen.
+	// Revision and Word are the latest [Position] that a client has observed.
 	Revision uint64 `json:"revision"`
 	Word     uint64 `json:"word"`
-	// FencingToken is the greatest one that such a client was granted.
+	// FencingToken is the highest token that such a client was granted.
 	FencingToken uint64 `json:"fencing_token"`
-	// OwnerID is the owner for whom that client wanted work.
+	// OwnerID is the lease owner on whose behalf that client asked for work.
 	OwnerID string `json:"owner_id"`
-	// SinceMs is when the first client said so, by the clock of the node.
+	// SinceMs is when the loss was first reported, by the node's clock.
 	SinceMs uint64 `json:"since_ms"`
 }
 
-// StateReport is the result of VerifyState: the hash of each member's state at
-// the same log index.
+// StateReport is the result of [Admin.VerifyState]: the hash of each member's state at the same log
+// index.
 type StateReport struct {
 	Index uint64 `json:"index"`
-	// Agree is true if all members answered with the same hash.
+	// Agree is true if all members responded with the same hash.
 	Agree   bool          `json:"agree"`
 	Members []MemberState `json:"members"`
 }
 
-// MemberState is the hash of a member, or why it is missing.
+// MemberState holds a member's state hash, or the error that prevented getting it.
 type MemberState struct {
 	ID    string `json:"id"`
 	Hash  string `json:"hash,omitempty"`

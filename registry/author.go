@@ -1,12 +1,13 @@
 package registry
 
-// Author is who did something. Without certificates nobody checks the name.
+// Author identifies who performed an action, for auditing. In a cluster without TLS the name is
+// self-reported and Unverified is set.
 type Author struct {
 	Name       string `codec:"1,omitempty" json:"name"`
 	Unverified bool   `codec:"2,omitempty" json:"unverified,omitempty"`
 }
 
-// Pause tells who paused a schedule, a key or a bulk, when and why.
+// Pause records who paused a schedule, a limit key or a bulk operation, when, and why.
 type Pause struct {
 	By     Author `codec:"1" json:"by"`
 	AtMs   uint64 `codec:"2,omitempty" json:"at_ms"`

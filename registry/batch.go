@@ -2,33 +2,34 @@ package registry
 
 import "context"
 
-// Batches carries out several writes as one. Spec A26.
+// Batches applies several writes as one transaction. See spec A26.
 type Batches interface {
-	// Batch carries out the operations in their order, all or none, as one log
-	// entry. Each sees what those before it did, and gets the answer that it would
-	// get alone. If one is refused, or a claim is Busy, nothing is done; the error
-	// is BatchRefused with the operation's index and code. It is safe for
-	// concurrent use. Errors: InvalidArgument (no operation, or an invalid one),
-	// TooLarge (more than MaxBatchOperations, or a request over MaxRequestBytes),
-	// BatchRefused, NotLeader, NoLeader, Overloaded, OutcomeUnknown.
+	// Batch applies the operations atomically and in order, as one log entry. Each operation sees
+	// the effects of the earlier ones and returns the result that it would return on its own. If an
+	// operation is rejected, or a claim finds its lease busy, nothing is applied and the error is
+	// BatchRefused, with that operation's index and code. Batch is safe for concurrent use.
+	//
+	// Errors: InvalidArgument (an empty batch or an invalid operation), TooLarge (more than
+	// [MaxBatchOperations], or a request over [MaxRequestBytes]), BatchRefused, NotLeader,
+	// NoLeader, Overloaded, OutcomeUnknown.
 	Batch(ctx context.Context, operations []Operation) ([]OperationAnswer, error)
 }
 
-// Operation is one write of a batch. Its fields are the arguments of the method
-// of the same name.
+// Operation is one write in a batch. Package registry/operation has the implementations, whose
+// fields are the arguments of the method of the same name.
 type Operation interface {
-	// Do carries out the operation alone, without a batch.
+	// Do runs the operation on its own, outside a batch.
 	Do(ctx context.Context, r Batchable) (OperationAnswer, error)
 }
 
-// Batchable has a method for each operation.
+// Batchable has a method for every [Operation].
 type Batchable interface {
 	Registry
 	Queue
 }
 
-// OperationAnswer is what the operation's method returned. The other fields are
-// nil.
+// OperationAnswer is the result of one [Operation]. Only the field that matches the return type of
+// the operation's method is set.
 type OperationAnswer struct {
 	Record  *ProcessRecord
 	Append  *ProcessEventAppendResult

@@ -2,62 +2,73 @@ package registry
 
 import "context"
 
-// Bulks change all processes that match a filter, each once. The cluster does the work, through
-// changes of the leader and without the caller. It is safe for concurrent use. Spec A33.
+// Bulks manages bulk operations, which apply an action once to every process that matches a filter.
+// The cluster runs them in the background, so they survive leader changes and do not need the
+// caller to stay connected. Implementations are safe for concurrent use. See spec A33.
 //
-// All methods can return Unsupported: the cluster runs an older version, or is in an older format.
+// Every method returns Unsupported if the cluster's version or storage format is too old.
 type Bulks interface {
-	// StartBulk stores a bulk and returns it. A repeat without a session stamp starts another one.
-	// Errors: InvalidArgument (an empty filter, among others), TooLarge.
+	// StartBulk creates a bulk operation and returns it. A retry without a [SessionStamp] starts a
+	// second one.
+	//
+	// Errors: InvalidArgument (for example, an empty filter), TooLarge.
 	StartBulk(ctx context.Context, spec BulkSpec) (BulkRecord, error)
 
-	// PreviewBulk tells what a bulk would do. It looks at all processes, and changes nothing.
+	// PreviewBulk is a dry run of StartBulk. It scans all processes and changes nothing.
+	//
 	// Errors: as for StartBulk.
 	PreviewBulk(ctx context.Context, spec BulkSpec) (BulkPreview, error)
 
-	// SetBulkState pauses a bulk, lets it run again, or stops it for good. Repeatable. Errors:
-	// NotFound, InvalidArgument (it has ended).
+	// SetBulkState pauses, resumes or permanently stops a bulk operation. It is idempotent.
+	//
+	// Errors: NotFound, InvalidArgument (it has finished).
 	SetBulkState(ctx context.Context, id uint64, state BulkState, reason string) (BulkRecord, error)
 
-	// RemoveBulk deletes a bulk that has ended, with its refusals. Errors: NotFound,
-	// InvalidArgument (it has not ended).
+	// RemoveBulk deletes a finished bulk operation and its list of skipped processes.
+	//
+	// Errors: NotFound, InvalidArgument (it has not finished).
 	RemoveBulk(ctx context.Context, id uint64) error
 
-	// GetBulk reads a bulk. Errors: NotFound.
+	// GetBulk returns a bulk operation.
+	//
+	// Errors: NotFound.
 	GetBulk(ctx context.Context, id uint64) (BulkRecord, error)
 
-	// ListBulks reads a page of the bulks, the newest first.
+	// ListBulks returns a page of bulk operations, newest first.
 	ListBulks(ctx context.Context, page PageRequest) (Page[BulkRecord], error)
 
-	// ListBulkRefusals reads a page of the processes that a bulk left as they were, by id. Errors:
-	// NotFound.
+	// ListBulkRefusals returns a page of the processes that a bulk operation skipped, ordered by
+	// ID.
+	//
+	// Errors: NotFound.
 	ListBulkRefusals(ctx context.Context, id uint64, page PageRequest) (Page[BulkRefusal], error)
 }
 
-// MaxBulks is how many bulks are kept. A further one takes the place of the oldest that has ended.
+// MaxBulks is how many bulk operations are retained. A new one evicts the oldest finished one.
 const MaxBulks = 1000
 
-// BulkAction is the change that a bulk makes to each process.
+// BulkAction is the action that a bulk operation applies to each process.
 type BulkAction uint8
 
-// The actions.
+// Values of [BulkAction].
 const (
-	// BulkContinue and BulkRestart are ContinueProcess, for processes that ended without success.
+	// BulkContinue and BulkRestart apply [Lives.ContinueProcess] to processes that finished
+	// unsuccessfully.
 	BulkContinue BulkAction = 1
 	BulkRestart  BulkAction = 2
-	// BulkCancel appends a request to cancel, to processes that have not ended.
+	// BulkCancel requests cancellation of unfinished processes.
 	BulkCancel BulkAction = 3
-	// BulkRelease ends the wait of processes that are delayed or parked.
+	// BulkRelease makes delayed or suspended processes ready.
 	BulkRelease BulkAction = 4
 )
 
-// Continues tells whether the action begins next lives.
+// Continues reports whether the action starts a new generation of each process.
 func (a BulkAction) Continues() bool { return a == BulkContinue || a == BulkRestart }
 
-// BulkState tells whether the cluster works on a bulk.
+// BulkState is the lifecycle state of a bulk operation.
 type BulkState uint8
 
-// The states of a bulk.
+// Values of [BulkState].
 const (
 	BulkRunning BulkState = 1
 	BulkPaused  BulkState = 2
@@ -65,68 +76,71 @@ const (
 	BulkDone    BulkState = 4
 )
 
-// Ended tells whether the bulk will change nothing more.
+// Ended reports whether the bulk operation has finished and will make no further changes.
 func (s BulkState) Ended() bool { return s == BulkStopped || s == BulkDone }
 
-// BulkSpec says what a bulk does, and to which processes.
+// BulkSpec defines a bulk operation: an action and the processes to apply it to.
 type BulkSpec struct {
 	Action BulkAction `codec:"1,omitempty"`
-	// Filter must not be empty. Without a status it selects failed processes to continue or restart.
+	// Filter must not be empty. For continue and restart, its status defaults to failed.
 	Filter ProcessListFilter `codec:"2"`
-	// From, IncludeOnce and Reason are as in a Continuation.
+	// From, IncludeOnce and Reason have the same meaning as in [Continuation].
 	From        string `codec:"3,omitempty"`
 	IncludeOnce bool   `codec:"4,omitempty"`
 	Reason      string `codec:"5,omitempty"`
-	// OverMs spreads the changes evenly over this time, at most MaxDelayMs.
+	// OverMs spreads the changes evenly over this duration, at most [MaxDelayMs].
 	OverMs uint64 `codec:"6,omitempty"`
 }
 
-// BulkRecord is the present state of a bulk.
+// BulkRecord is the current state of a bulk operation.
 type BulkRecord struct {
 	ID     uint64     `json:"id"`
 	Action BulkAction `json:"action"`
-	// Description has the filter and the options as a text for people.
+	// Description is a human-readable summary of the filter and options.
 	Description string `json:"description"`
 	By          Author `json:"by"`
 	Reason      string `json:"reason,omitempty"`
 	BeganAtMs   uint64 `json:"began_at_ms"`
 
 	State BulkState `json:"state"`
-	// Halted tells who paused or stopped it. The name is empty if the cluster did so itself.
+	// Halted records who paused or stopped the operation. The name is empty if the cluster did.
 	Halted    *Pause `json:"halted,omitempty"`
 	EndedAtMs uint64 `json:"ended_at_ms,omitempty"`
-	// Selecting tells that Selected still grows. No process is changed until that is over.
+	// Selecting is true while Selected is still growing. No process is changed until selection is
+	// complete.
 	Selecting bool   `json:"selecting,omitempty"`
 	Selected  uint64 `json:"selected"`
-	// Done counts the selected processes that were changed, and Refused the others by reason.
-	// Children counts further processes that went on with their parents.
+	// Done counts the selected processes that were changed, and Refused the skipped ones by reason.
+	// Children counts the additional processes that were continued with their parents.
 	Done     uint64      `json:"done"`
 	Refused  []BulkCount `json:"refused,omitempty"`
 	Children uint64      `json:"children,omitempty"`
 }
 
-// BulkCount counts the processes that have a reason or a cause in common.
+// BulkCount is the number of processes that share a skip reason or a failure cause.
 type BulkCount struct {
 	Name  string `codec:"1,omitempty" json:"name"`
 	Count uint64 `codec:"2,omitempty" json:"count"`
 }
 
-// BulkPreview tells what a bulk would do.
+// BulkPreview is the result of a dry run of a bulk operation.
 type BulkPreview struct {
 	Selected uint64      `json:"selected"`
 	Refused  []BulkCount `json:"refused,omitempty"`
-	// Busy counts the selected processes that would have to wait for the end of a lease.
+	// Busy counts the selected processes that would first have to wait for a lease to be released
+	// or to expire.
 	Busy     uint64 `json:"busy,omitempty"`
 	Children uint64 `json:"children,omitempty"`
-	// Causes counts the selected processes by "KIND: CODE", the MaxPreviewed most frequent ones.
+	// Causes counts the selected processes by "KIND: CODE". It lists the [MaxPreviewed] most
+	// frequent causes.
 	Causes []BulkCount `json:"causes,omitempty"`
 }
 
-// BulkRefusal tells why a bulk left a selected process as it was.
+// BulkRefusal explains why a bulk operation skipped a selected process.
 type BulkRefusal struct {
 	ProcessID string `json:"process_id"`
-	// Reason is a word, such as "pruned": spec A33 has them all.
+	// Reason is an enum value such as "pruned". Spec A33 lists them all.
 	Reason string `json:"reason"`
-	// OtherID is the child, parent or retry that the reason is about, if there is one.
+	// OtherID is the child, parent or retry that the reason refers to, if any.
 	OtherID string `json:"other_id,omitempty"`
 }

@@ -2,100 +2,100 @@ package registry
 
 import "context"
 
-// ReadLevel says how current a read must be.
+// ReadLevel is the consistency level of a read.
 type ReadLevel uint8
 
-// The read levels.
+// Values of [ReadLevel].
 const (
-	// Linearizable reads see every write that was acked before they began.
+	// Linearizable reads observe every write that was acknowledged before they began.
 	Linearizable ReadLevel = 0
-	// Stale reads are answered by the called node from its own state. The answer
-	// info tells how old that may be.
+	// Stale reads are served from the called node's local state. [AnswerInfo] indicates how far
+	// behind that state may be.
 	Stale ReadLevel = 1
 )
 
-// SessionStamp identifies a write, so that it happens once however often it is
-// sent. Spec A9.
+// SessionStamp is the request ID of a write within a client session. The write is applied at most
+// once, however often it is sent. See [Sessions] and spec A9.
 type SessionStamp struct {
-	// ID is the session's id from OpenSession.
+	// ID is the session ID returned by [Sessions.OpenSession].
 	ID string
-	// Sequence numbers the writes of the session from 1.
+	// Sequence numbers the session's writes, starting at 1.
 	Sequence uint64
-	// Floor is the lowest sequence whose answer is still wanted.
+	// Floor is the lowest sequence number whose response the client still needs.
 	Floor uint64
 }
 
-// AnswerInfo describes the state behind an answer, and who leads.
+// AnswerInfo is the response header of a call. It identifies the state that served the call, and
+// the current leader.
 type AnswerInfo struct {
-	// Revision, ClockMs and LeaseTimeMs are those of the state just after a write,
-	// or of the state that was read.
+	// Revision, ClockMs and LeaseTimeMs describe the state that was read, or the state immediately
+	// after a write.
 	Revision    uint64
 	ClockMs     uint64
 	LeaseTimeMs uint64
-	// Term is the raft term known to the answering node.
+	// Term is the Raft term known to the responding node.
 	Term uint64
 	// LeaderID and LeaderAddr are empty if the leader is not known.
 	LeaderID   string
 	LeaderAddr string
-	// LastContactMs is the time since the answering node last heard from the
-	// leader; 0 on the leader itself.
+	// LastContactMs is the time since the responding node last heard from the leader. It is 0 on
+	// the leader.
 	LastContactMs uint64
 	// ClusterID is empty if the node belongs to no cluster.
 	ClusterID string
-	// Word stands for the history of the state, see Position. It is 0 in format 1.
+	// Word is the history ID of the state; see [Position]. It is 0 in storage format 1.
 	Word uint64
 }
 
-// Position is a revision of a cluster, with the word for the history in which it was
-// made. A state that went back to an earlier copy may come to the same revision again,
-// with other writes. It does not get the same word.
+// Position is a revision together with its history ID, Word, which identifies the sequence of
+// leaders under which the revision was written. A cluster that was rolled back to an earlier copy
+// can reach the same revision again with different writes, but not with the same history ID.
 type Position struct {
 	Revision uint64 `json:"revision"`
 	Word     uint64 `json:"word"`
 }
 
-// Seen is what a client remembers of a cluster. A cluster that does not have it has lost
-// writes which it had acknowledged.
+// Seen is what a client has observed of a cluster. If the cluster's history does not include it,
+// the cluster has lost acknowledged writes.
 type Seen struct {
-	// Positions are the latest ones in answers, one for each word.
+	// Positions holds the latest position seen in a response, one per history ID.
 	Positions []Position
-	// FencingToken is the greatest one that the client was granted.
+	// FencingToken is the highest token that the client was granted.
 	FencingToken uint64
 }
 
-// CallOptions are the options of one call. They are passed in the context, so
-// that the methods keep the arguments of the contract.
+// CallOptions are per-call options. They travel in the context so that the method signatures match
+// the spec.
 type CallOptions struct {
 	ReadLevel ReadLevel
 	Session   *SessionStamp
-	// Caller is nil without certificates. Only nodes set it: clients cannot.
+	// Caller is the authenticated caller, or nil without TLS. Only nodes can set it.
 	Caller *Caller
-	// Author is who makes the call, as he says himself: see WithAuthor.
+	// Author is the caller's self-reported name; see [WithAuthor].
 	Author string
-	// Seen is what a caller remembers who asks for work, if he says so. Only nodes set
-	// it: clients send it by themselves.
+	// Seen is what a caller that asks for work has observed, if it reports that. Only nodes set
+	// this field; clients send the information automatically.
 	Seen *Seen
 	// BackupFormat is the newest storage format that the caller of SaveBackup reads. If it is 0 or
 	// older than the cluster's format, a backup of format 3 or later comes in a wrapper that every
 	// version can verify. A version that reads the format restores both forms.
 	BackupFormat uint32
-	// Answer, if not nil, is filled in before the call returns, also with an
-	// error.
+	// Answer, if not nil, receives the response header before the call returns, even on error.
 	Answer *AnswerInfo
 }
 
 type callOptionsKey struct{}
 
-// OptionsFrom returns the call options of a context.
+// OptionsFrom returns the call options carried by ctx.
 func OptionsFrom(ctx context.Context) CallOptions {
 	if ctx == nil {
-		return CallOptions{} // the call refuses it by name
+		return CallOptions{} // the call itself rejects a nil context
 	}
 	options, _ := ctx.Value(callOptionsKey{}).(CallOptions)
 	return options
 }
 
-// WithOptions replaces all call options of a context.
+// WithOptions returns a context that carries options in place of any earlier call options.
 func WithOptions(ctx context.Context, options CallOptions) context.Context {
 	if ctx == nil {
 		return nil // as in OptionsFrom
@@ -103,33 +103,34 @@ func WithOptions(ctx context.Context, options CallOptions) context.Context {
 	return context.WithValue(ctx, callOptionsKey{}, options)
 }
 
-// WithReadLevel sets the level of reads under the context.
+// WithReadLevel returns a context whose reads use the given consistency level.
 func WithReadLevel(ctx context.Context, level ReadLevel) context.Context {
 	options := OptionsFrom(ctx)
 	options.ReadLevel = level
 	return WithOptions(ctx, options)
 }
 
-// WithSession stamps the next write under the context.
+// WithSession returns a context that attaches the request ID stamp to the next write.
 func WithSession(ctx context.Context, stamp SessionStamp) context.Context {
 	options := OptionsFrom(ctx)
 	options.Session = &stamp
 	return WithOptions(ctx, options)
 }
 
-// WithAnswerInfo makes calls fill in info. Concurrent calls must not share it.
+// WithAnswerInfo returns a context whose calls store their response header in info. Concurrent
+// calls must not share info.
 func WithAnswerInfo(ctx context.Context, info *AnswerInfo) context.Context {
 	options := OptionsFrom(ctx)
 	options.Answer = info
 	return WithOptions(ctx, options)
 }
 
-// MaxAuthorBytes bounds the name of WithAuthor. What is longer is cut.
+// MaxAuthorBytes limits the name passed to [WithAuthor]. Longer names are truncated.
 const MaxAuthorBytes = 256
 
-// WithAuthor says who makes the calls under the context, such as "ann@laptop". Where
-// something is recorded with its author, and the cluster has no certificates that tell who
-// calls, this name is recorded, as one that nobody has checked.
+// WithAuthor returns a context whose calls are attributed to name, such as "ann@laptop". If an
+// action is recorded with its [Author] and the cluster has no certificates to identify the caller,
+// this name is recorded as unverified.
 func WithAuthor(ctx context.Context, name string) context.Context {
 	options := OptionsFrom(ctx)
 	options.Author = name

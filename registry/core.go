@@ -6,7 +6,7 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/core/jsontext"
 )
 
-// The seven core event types that every process declares. Spec 4.1.
+// The seven core event types, which every process declares. See spec 4.1.
 const (
 	EventCancelRequested = "process.cancel_requested"
 	EventWaiting         = "process.waiting"
@@ -17,9 +17,9 @@ const (
 	EventAbandoned       = "process.abandoned"
 )
 
-// CancelRequest returns the append that asks a process to stop. It does not
-// change the status. Its replay key makes the same reason one event, however
-// often it is sent. The reason must be valid UTF-8. Spec 5.12.
+// CancelRequest builds the event that requests cancellation of a process. Appending it does not
+// change the status of the process. Its replay key deduplicates requests that have the same reason,
+// which must be valid UTF-8. See spec 5.12.
 func CancelRequest(processID string, reason *string) ProcessEventAppendRequest {
 	payload := []byte(`{"reason":`)
 	if reason == nil {
@@ -28,15 +28,14 @@ func CancelRequest(processID string, reason *string) ProcessEventAppendRequest {
 		payload = append(jsontext.AppendString(payload, *reason), '}')
 	}
 	request := ProcessEventAppendRequest{EventType: EventCancelRequested, Payload: payload}
-	// A reason that is not UTF-8 has no hash. Validation refuses its payload.
+	// A reason that is not UTF-8 has no hash, but validation rejects its payload anyway.
 	hash, _ := jsontext.Hash(request.EventType, request.Payload, MaxJSONDepth)
 	request.Replay = &Replay{Key: "process:" + processID + ":cancel_requested:" + hex.EncodeToString(hash[:])}
 	return request
 }
 
-// DeriveIdentity returns the identity that clients usually give to a process
-// with this input: the kind of work, and a label if the input has one. Spec
-// 3.7.
+// DeriveIdentity returns the conventional identity for a process with this input: the kind of work,
+// and a label if the input has one. See spec 3.7.
 func DeriveIdentity(input ProcessInput) ProcessIdentity {
 	switch input.Kind {
 	case InputToolCall:
@@ -54,7 +53,7 @@ func DeriveIdentity(input ProcessInput) ProcessIdentity {
 	default:
 		identity := ProcessIdentity{Kind: "external"}
 		for _, key := range [...]string{"label", "name", "title"} {
-			// The first key that exists counts, even if its value is no string.
+			// The first key that is present wins, even if its value is not a string.
 			if memberOf(input.Metadata, key) != nil {
 				identity.Label = textAt(input.Metadata, key)
 				break
@@ -64,7 +63,7 @@ func DeriveIdentity(input ProcessInput) ProcessIdentity {
 	}
 }
 
-// memberOf returns a member of a JSON object, or nil.
+// memberOf returns a field of a JSON object, or nil.
 func memberOf(raw JSON, name string) JSON {
 	value, err := decode(source{text: raw}, func(in source) (JSON, error) {
 		o := readObject(in)
@@ -76,7 +75,7 @@ func memberOf(raw JSON, name string) JSON {
 	return value
 }
 
-// textAt returns the string at a path of members, or nil.
+// textAt returns the string at a path of field names, or nil.
 func textAt(raw JSON, path ...string) *string {
 	for _, name := range path {
 		raw = memberOf(raw, name)

@@ -1,10 +1,41 @@
-// Package registry defines the words of Holdfast: the types of a process
-// registry, the interfaces with its calls, and the error catalogue.
+// Package registry defines Holdfast's data model, API interfaces and error codes. Package client
+// implements the interfaces against a cluster, and package registry/memory implements the registry
+// in memory for tests. To submit and run background jobs, start with package work, which is built
+// on this API.
 //
-// A process is background work that must not be forgotten: an agent run, a job,
-// a tool call. The registry stores its registration, its events, the wakes that
-// they cause, the grants that let sessions use it, and the lease of its single
-// owner.
+// # Processes
 //
-// Its comments cite docs/reference/spec.md, the contract.
+// A process is a durable record of background work, such as a job, a tool call or an agent run.
+// [Registry] is the core API. For each process it stores the registration and status ([Processes]),
+// an append-only event log with the wakes that the events trigger ([Events]), the handle grants
+// that give session scopes access to it ([Handles]), and the lease of its single owner ([Leases]).
+// Every lease carries a fencing token, so that writes from a superseded owner can be rejected; see
+// [Fence].
+//
+// Further interfaces extend the core:
+//
+//   - [Queue] and [Finisher]: job dispatch, retries and timeouts
+//   - [Schedules]: cron schedules
+//   - [Limits]: concurrency limits, rate limits and pauses
+//   - [Lives] and [Bulks]: continuing and restarting failed jobs, singly or in bulk
+//   - [Batches]: atomic multi-operation writes
+//   - [Sessions]: deduplication of retried writes
+//   - [Fences]: fencing token checks for external resources
+//   - [Pruning]: retention
+//   - [Search] and [Activities]: queries and statistics
+//   - [Admin], [Tokens], [Diagnostics] and [Losses]: cluster administration
+//
+// # Errors
+//
+// Calls fail with an [*Error], which carries a [Code]. Match it with [errors.Is] and a sentinel
+// such as [ErrNotFound]. If a write fails, [IsDefinite] reports whether it is certain that the
+// write was not applied. Method comments list codes by name: NotFound stands for [CodeNotFound].
+//
+// # Time
+//
+// Fields whose names end in Ms are in milliseconds. Timestamps are Unix time on the cluster clock
+// unless stated otherwise. Leases and delays are measured in lease time, which stops while the
+// cluster is unavailable, so that an outage does not expire them.
+//
+// References such as "spec 5.12" are to the sections of docs/reference/spec.md.
 package registry

@@ -5,11 +5,11 @@ import (
 	"fmt"
 )
 
-// Code is the number of an error. Programs may rely on codes and fields, but
-// not on texts. Numbers are never reused; zero is invalid. Spec A8.
+// Code is a numeric error code. Codes and [Fields] are stable API; message text is not. Numbers are
+// never reused, and zero is invalid. See spec A8.
 type Code uint16
 
-// The codes. codeTable describes each.
+// Error codes. [Code.Info] and docs/reference/errors.md describe each one.
 const (
 	CodeInvalidArgument  Code = 1
 	CodeNotFound         Code = 2
@@ -42,148 +42,146 @@ const (
 	CodeBusy             Code = 29
 )
 
-// CodeInfo is one row of the catalogue.
+// CodeInfo is the error catalog's entry for a [Code].
 type CodeInfo struct {
 	Code Code
 	Name string
-	// Definite: a write that was refused with this code did not happen.
+	// Definite is true if a write that fails with this code was not applied.
 	Definite bool
-	// Meaning is one sentence: "is returned when …".
+	// Meaning completes a sentence about the code: "is returned when …".
 	Meaning string
-	// Fields names the fields that such an error can have, in their JSON form,
-	// separated by commas.
+	// Fields is a comma-separated list of the JSON names of the [Fields] that the error can carry.
 	Fields string
-	// Remedy says what to do.
+	// Remedy is the recommended action.
 	Remedy string
 }
 
 //go:generate go run ../internal/tools/errordoc
 
-// codeTable is the only list of codes. Names, wire forms and docs/reference/errors.md
-// come from it.
+// codeTable is the single source for code names, wire mappings and docs/reference/errors.md.
 var codeTable = []CodeInfo{
 	{CodeInvalidArgument, "InvalidArgument", true,
-		"is returned when an argument breaks a rule or a limit; field, limit and value tell which.",
+		"is returned when an argument violates a rule or a limit; field, limit and value say which.",
 		"field, limit, value, process_id, event_type, operation, operation_code, state, detail",
-		"Correct the argument that field names, of the operation that is named if it was a batch."},
+		"Correct the argument named in field. In a batch, operation is the index of the invalid operation."},
 	{CodeNotFound, "NotFound", true,
-		"is returned when the process is not known, or the schedule or bulk that field names.",
+		"is returned when the process does not exist, or the schedule or bulk operation indicated by field does not.",
 		"process_id, field, value",
-		"Register the process first, or look for the id: it may be misspelt, or pruned."},
+		"Register the process first, or check the ID: it may be misspelled, or the process may have been pruned."},
 	{CodeAlreadyExists, "AlreadyExists", true,
-		"is returned when another registration, external ref or event type is stored under this id or name.",
+		"is returned when a different registration, external reference or event type is already stored under this ID or name.",
 		"process_id, existing_hash, new_hash, existing, new, event_type",
-		"Read what is stored. Take another id, or repeat exactly what was registered."},
+		"Read what is stored. Use another ID, or resend exactly what was registered."},
 	{CodeTerminal, "Terminal", true,
-		"is returned when the process has already ended.",
+		"is returned when the process has already finished.",
 		"process_id, state",
-		"Read the record for the outcome. There is nothing left to do for this process."},
+		"Read the record for the outcome, and stop working on the process."},
 	{CodeUndeclaredEvent, "UndeclaredEvent", true,
 		"is returned when the registration does not declare the event type.",
 		"process_id, event_type",
-		"Use one of the record's event types. UpdateProcess adds types to a running process."},
+		"Use one of the record's event types, or add the type to the running process with UpdateProcess."},
 	{CodeMissingReplayKey, "MissingReplayKey", true,
-		"is returned when an event of this type needs a replay key and has none.",
+		"is returned when the event type requires a replay key (an idempotency key) and the request has none.",
 		"process_id, event_type",
-		"Send a key that a repeat of the same event would carry again."},
+		"Send a replay key that stays the same when the append is retried."},
 	{CodeReplayConflict, "ReplayConflict", true,
-		"is returned when the replay key belongs to an event with another type or payload.",
+		"is returned when the replay key was already used for an event with a different type or payload.",
 		"process_id, replay_key",
-		"Read the event that is stored under the key. A key stands for one event: take another one for other content."},
+		"Read the event stored under the key. A key identifies one event, so use a new key for different content."},
 	{CodePayloadRejected, "PayloadRejected", true,
-		"is returned when a payload does not fit the schema, selectors or state that its type declares.",
+		"is returned when a payload does not match the schema, selectors or state that its event type declares.",
 		"process_id, event_type, state",
-		"Send a payload that fits the type as it is declared in the record."},
+		"Send a payload that matches the event type as declared in the record."},
 	{CodeNotGranted, "NotGranted", true,
-		"is returned when the scope holds no grant of the process.",
+		"is returned when the session scope has no handle grant for the process.",
 		"process_id, session_id",
-		"List the grants of the scope that was named. If an earlier try of a transfer may have happened, look at the other scope first."},
+		"List the scope's handle grants. If an earlier attempt at a transfer may have succeeded, check the destination scope first."},
 	{CodeLeaseExpired, "LeaseExpired", true,
 		"is returned when the lease to renew is missing, superseded, released or expired.",
 		"process_id",
-		"Stop the work, then claim again. Until a claim succeeds somebody else may be at work."},
+		"Stop the work, then claim the lease again. Until a claim succeeds, another worker may be running the process."},
 	{CodeFenced, "Fenced", true,
-		"is returned when the fence is not that of the current lease; nothing was changed.",
+		"is returned when the fence does not match the current lease; nothing was changed.",
 		"process_id, fencing_token",
-		"Stop the work: another owner has the process, or nobody has. Do not retry under this lease."},
+		"Stop the work: the lease was taken over or released. Do not retry with this lease."},
 	{CodeTooLarge, "TooLarge", true,
-		"is returned when a value or request is over its size limit.",
+		"is returned when a value or request exceeds its size limit.",
 		"field, limit, value, process_id, session_id, operation, operation_code",
-		"Make what field names smaller, or keep the bulk elsewhere and send a reference."},
+		"Shrink the value named in field, or store the data elsewhere and send a reference to it."},
 	{CodeOverloaded, "Overloaded", true,
-		"is returned when a queue is full; nothing was done, retry after the hint.",
+		"is returned when a queue is full and the node applies backpressure; nothing was applied.",
 		"retry_after_ms, field, limit, value, session_id",
-		"Try again after retry_after_ms, with fewer calls at a time."},
+		"Retry after retry_after_ms, with fewer concurrent calls."},
 	{CodeSessionExpired, "SessionExpired", true,
-		"is returned when the session is not known any more; nothing was applied by this attempt.",
+		"is returned when the client session has expired or is unknown; this attempt was not applied.",
 		"session_id",
-		"Open another session. Whether an earlier attempt was applied can only be seen in the state."},
+		"Open a new session. Read the state to find out whether an earlier attempt was applied."},
 	{CodeLifeEnded, "LifeEnded", true,
-		"is returned when the life of the process that the call speaks of was pruned.",
+		"is returned when the call refers to a generation of the process that has been pruned.",
 		"process_id",
-		"Start over from the current record: the id was pruned, and perhaps registered anew."},
+		"Start over from the current record: the process was pruned, and its ID may have been registered again."},
 	{CodeCompacted, "Compacted", true,
-		"is returned when the asked for history is no longer kept.",
+		"is returned when the requested history has been compacted.",
 		"process_id, field",
-		"Begin anew: take the present cursor of changes, list what there is, and go on from that cursor."},
+		"Resynchronize: get the current change cursor, list the current state, then watch from that cursor."},
 	{CodeBatchRefused, "BatchRefused", true,
-		"is returned when one operation of a batch was refused; none was applied.",
+		"is returned when one operation of a batch was rejected; none was applied.",
 		"operation, operation_code, process_id, session_id, event_type, replay_key, state, fencing_token, field, limit, value, existing_hash, new_hash, existing, new",
-		"Correct the operation with this index, counted from 0, and send the whole batch again."},
+		"Correct the operation at the zero-based index in operation, and resend the whole batch."},
 	{CodeNotLeader, "NotLeader", true,
-		"is returned by a node that does not lead; the leader is named if known.",
+		"is returned by a node that is not the leader; the error names the leader if it is known.",
 		"leader_id, leader_addr",
-		"Send it to leader_addr, or to any node a little later; the Go client does so by itself."},
+		"Retry at leader_addr, or at any node after a short delay. The Go client does this automatically."},
 	{CodeNoLeader, "NoLeader", true,
-		"is returned when no leader could be reached; nothing was sent to one.",
+		"is returned when no leader could be reached; the request was not sent to one.",
 		"leader_id, leader_addr",
-		"Try again in a moment. If it lasts, see whether a majority of the nodes runs."},
+		"Retry shortly. If the error persists, check that a quorum of nodes is running."},
 	{CodeOutcomeUnknown, "OutcomeUnknown", false,
-		"is returned when the write may or may not have happened.",
+		"is returned when the write may or may not have been applied.",
 		"process_id",
-		"Read the state before you repeat it. Writes that change nothing when repeated may be sent again at once."},
+		"Read the state before retrying. Idempotent writes can be retried immediately."},
 	{CodeUnauthenticated, "Unauthenticated", true,
-		"is returned when the caller did not prove who it is.",
+		"is returned when the caller presented no valid credentials.",
 		"",
 		"Send valid credentials."},
 	{CodePermissionDenied, "PermissionDenied", true,
-		"is returned when the caller may not do this.",
+		"is returned when the caller is not authorized to make the call.",
 		"process_id, session_id",
-		"Ask an operator for the right, or call as somebody who has it."},
+		"Ask an operator for the permission, or use credentials that have it."},
 	{CodeUnsupported, "Unsupported", true,
-		"is returned for a call that this version or format does not offer.",
+		"is returned when the cluster's version or storage format does not support the call.",
 		"field",
-		"Do without it, or upgrade all nodes to a version that has it."},
+		"Avoid the call, or upgrade all nodes to a version that supports it."},
 	{CodeCorrupt, "Corrupt", false,
 		"is returned when stored data cannot be read.",
 		"",
-		"Keep the data folder as it is and look at the node's log, which says what cannot be read."},
+		"Leave the data directory untouched and check the node's log, which says what cannot be read."},
 	{CodeInternal, "Internal", false,
-		"is returned when something went wrong that should not.",
+		"is returned when an unexpected internal error occurs.",
 		"",
-		"Look at the node's log and report what is there. Read the state before you repeat a write."},
+		"Check the node's log and report the error. Read the state before retrying a write."},
 	{CodeOtherCluster, "OtherCluster", true,
-		"is returned by a node of another cluster than the one that the caller expects.",
+		"is returned by a node that belongs to a different cluster than the caller expects.",
 		"",
-		"Correct the addresses. If the caller is meant to change over to that cluster, start it again, without HOLDFAST_CLUSTER or with the new id there."},
+		"Correct the addresses. To switch the caller to that cluster, restart it with HOLDFAST_CLUSTER unset or set to the new cluster ID."},
 	{CodeQuotaExceeded, "QuotaExceeded", true,
-		"is returned when the state takes as much memory as it may, and the write would add to it.",
+		"is returned when the state has reached its memory quota and the write would grow it.",
 		"field, limit, value",
-		"Prune ended processes, or give the nodes more memory and a larger --state-quota. Running processes can still be claimed, renewed and ended."},
+		"Prune finished processes, or give the nodes more memory and a larger --state-quota. Running processes can still be claimed, renewed and completed."},
 	{CodeHistoryLost, "HistoryLost", true,
-		"is returned when the caller asks for work, and the cluster has lost writes that it acknowledged to this caller.",
+		"is returned when the caller asks for work after the cluster has lost writes that it acknowledged to that caller.",
 		"",
-		"See `holdfast cluster status`. A data folder came back from an old copy: find out what is missing, then confirm by `holdfast cluster accept-loss`. Ask again until then."},
+		"A data directory was rolled back. Run `holdfast cluster status`, find out what is missing, then confirm with `holdfast cluster accept-loss`. Callers should keep retrying until then."},
 	{CodeBusy, "Busy", true,
-		"is returned when a process cannot go on yet, because its ended life or that of a child has a live lease. A claim that meets a lease is no error.",
+		"is returned when a process cannot be continued yet, because its finished generation or that of a child still has a live lease. A claim that finds a lease held is not an error.",
 		"process_id, field, detail",
-		"Try again when the lease was released or has run out."},
+		"Retry after the lease has been released or has expired."},
 }
 
-// Codes returns the catalogue, ordered by number.
+// Codes returns the error catalog, ordered by code.
 func Codes() []CodeInfo { return append([]CodeInfo(nil), codeTable...) }
 
-// Info describes the code. An unknown code is not definite.
+// Info returns the catalog entry for the code. An unknown code is not definite.
 func (c Code) Info() CodeInfo {
 	if c >= 1 && int(c) <= len(codeTable) {
 		return codeTable[c-1]
@@ -194,7 +192,7 @@ func (c Code) Info() CodeInfo {
 // String returns the code's name.
 func (c Code) String() string { return c.Info().Name }
 
-// CodeByName returns 0 if no code has the name.
+// CodeByName returns the code with the given name, or 0 if there is none.
 func CodeByName(name string) Code {
 	for _, info := range codeTable {
 		if info.Name == name {
@@ -204,9 +202,10 @@ func CodeByName(name string) Code {
 	return 0
 }
 
-// Fields are the details of an error. Those that do not apply are nil or empty.
+// Fields holds the structured details of an [Error]. Fields that do not apply are nil or empty.
 type Fields struct {
-	// Field is the invalid argument. Limit and Value tell which limit it broke.
+	// Field names the invalid argument. If it exceeded a limit, Limit and Value give the limit and
+	// the actual value.
 	Field string  `codec:"1,omitempty" json:"field,omitempty"`
 	Limit *uint64 `codec:"2,omitempty" json:"limit,omitempty"`
 	Value *uint64 `codec:"3,omitempty" json:"value,omitempty"`
@@ -215,57 +214,59 @@ type Fields struct {
 	SessionID string `codec:"5,omitempty" json:"session_id,omitempty"`
 	EventType string `codec:"6,omitempty" json:"event_type,omitempty"`
 	ReplayKey string `codec:"7,omitempty" json:"replay_key,omitempty"`
-	// State is the state of a terminal process.
+	// State is the terminal state of a finished process.
 	State string `codec:"8,omitempty" json:"state,omitempty"`
-	// FencingToken is the current one of the process, or 0 if it was never leased.
+	// FencingToken is the process's current token, or 0 if it was never leased.
 	FencingToken *uint64 `codec:"9,omitempty" json:"fencing_token,omitempty"`
-	// The hashes of conflicting registrations.
+	// ExistingHash and NewHash are the hashes of two conflicting registrations.
 	ExistingHash string `codec:"10,omitempty" json:"existing_hash,omitempty"`
 	NewHash      string `codec:"11,omitempty" json:"new_hash,omitempty"`
-	// Conflicting external refs as JSON, without metadata over 1 KiB.
+	// Existing and New are two conflicting external references as JSON. Metadata over 1 KiB is
+	// omitted.
 	Existing string `codec:"12,omitempty" json:"existing,omitempty"`
 	New      string `codec:"13,omitempty" json:"new,omitempty"`
-	// The leader, if it is known.
+	// LeaderID and LeaderAddr identify the leader, if it is known.
 	LeaderID   string `codec:"14,omitempty" json:"leader_id,omitempty"`
 	LeaderAddr string `codec:"15,omitempty" json:"leader_addr,omitempty"`
-	// RetryAfterMs is how long to wait before a retry.
+	// RetryAfterMs is how long to wait before retrying.
 	RetryAfterMs *uint64 `codec:"16,omitempty" json:"retry_after_ms,omitempty"`
-	// The refused operation of a batch.
+	// Operation and OperationCode are the index and error code of the rejected batch operation.
 	Operation     *uint64 `codec:"17,omitempty" json:"operation,omitempty"`
 	OperationCode string  `codec:"18,omitempty" json:"operation_code,omitempty"`
-	// Detail says what is wrong with a payload and where, or why a process cannot go on.
+	// Detail says where and why a payload is invalid, or why a process cannot be continued.
 	Detail string `codec:"19,omitempty" json:"detail,omitempty"`
 }
 
-// Error is the type of all errors of a Registry. Compare codes with errors.Is
-// and the Err variables, and read fields with errors.As.
+// Error is the type of every error that a [Registry] returns. Match its code with [errors.Is] and a
+// sentinel such as [ErrNotFound], and read its fields with [errors.As].
 type Error struct {
 	Code    Code   `codec:"1,omitempty"`
 	Message string `codec:"-"`
 	Fields  Fields `codec:"2"`
-	// Unknown: the write may have happened although the code is definite, because
+	// Unknown means that the write may have been applied even though the code is definite, because
 	// an earlier attempt was sent.
 	Unknown bool `codec:"-"`
 }
 
+// Error returns the message.
 func (e *Error) Error() string { return e.Message }
 
-// Definite tells whether the write certainly did not happen.
+// Definite reports whether it is certain that the write was not applied.
 func (e *Error) Definite() bool { return e.Code.Info().Definite && !e.Unknown }
 
-// Is matches the Err variable of the error's code.
+// Is reports whether target is the sentinel error for e's code.
 func (e *Error) Is(target error) bool {
 	code, ok := target.(sentinel)
 	return ok && Code(code) == e.Code
 }
 
-// Errorf returns an error with a formatted message.
+// Errorf returns an [Error] with the given code, fields and formatted message.
 func Errorf(code Code, fields Fields, format string, args ...any) *Error {
 	return &Error{Code: code, Message: fmt.Sprintf(format, args...), Fields: fields}
 }
 
-// AsError returns the Error in err. If there is none, it returns an Internal one
-// with the text of err, which must not be nil.
+// AsError returns the [Error] in err's chain. If there is none, it returns an Internal error with
+// the text of err, which must not be nil.
 func AsError(err error) *Error {
 	var e *Error
 	if errors.As(err, &e) {
@@ -274,8 +275,7 @@ func AsError(err error) *Error {
 	return Errorf(CodeInternal, Fields{}, "%v", err)
 }
 
-// CodeOf returns the code of an error: 0 for nil, Internal for errors of other
-// types.
+// CodeOf returns the code of err: 0 for nil, and [CodeInternal] if err is not an [Error].
 func CodeOf(err error) Code {
 	if err == nil {
 		return 0
@@ -283,19 +283,19 @@ func CodeOf(err error) Code {
 	return AsError(err).Code
 }
 
-// IsDefinite tells whether a write with this error certainly did not happen.
-// That is never so for errors of other types.
+// IsDefinite reports whether it is certain that a write that failed with err was not applied. It
+// returns false if err is not an [Error].
 func IsDefinite(err error) bool {
 	var e *Error
 	return errors.As(err, &e) && e.Definite()
 }
 
-// sentinel matches each Error of its code in errors.Is.
+// sentinel matches every [Error] with its code in errors.Is.
 type sentinel Code
 
 func (s sentinel) Error() string { return Code(s).String() }
 
-// The errors for errors.Is, one for each code.
+// Sentinel errors for use with [errors.Is], one per [Code].
 var (
 	ErrInvalidArgument  error = sentinel(CodeInvalidArgument)
 	ErrNotFound         error = sentinel(CodeNotFound)

@@ -1,25 +1,25 @@
 package registry
 
-// EventSemantics is what an event caused when it was appended.
+// EventSemantics records the effects that an event had when it was appended.
 type EventSemantics struct {
 	Terminal *EventTerminal `codec:"1,omitempty" form:"terminal"`
 	Wake     *EventWake     `codec:"2,omitempty" form:"wake"`
 }
 
-// EventTerminal is the end of the process.
+// EventTerminal is the terminal state and output with which an event finished its process.
 type EventTerminal struct {
 	State       ProcessState       `codec:"1,omitempty"`
 	AwaitOutput ProcessAwaitOutput `codec:"2"`
 }
 
-// EventWake is a wake.
+// EventWake is the wake that an event triggered: a notification for the target session.
 type EventWake struct {
 	Input     string `codec:"1,omitempty" form:"input"`
 	DedupeKey string `codec:"2,omitempty" form:"dedupe_key"`
 }
 
-// ProcessEvent is a stored event. The sequences of a process are 1, 2, 3 and so
-// on without gaps. ReplayKey is empty if the append had none.
+// ProcessEvent is an entry in a process's event log. Sequence numbers start at 1 and have no gaps.
+// ReplayKey is empty if the append had none.
 type ProcessEvent struct {
 	ProcessID    string         `codec:"-"`
 	Sequence     uint64         `codec:"-"`
@@ -30,13 +30,13 @@ type ProcessEvent struct {
 	OccurredAtMs uint64         `codec:"5,omitempty"`
 }
 
-// Replay makes an append repeatable: if an event with the same key, type and
-// payload is stored, that event is returned and no second one stored.
+// Replay carries the replay key, the idempotency key of an append. If an event with the same key,
+// type and payload is already stored, it is returned instead of being appended again.
 type Replay struct {
 	Key string `codec:"1,omitempty" form:"key"`
 }
 
-// ProcessEventAppendRequest is an event to append. WakeTargetScope replaces the
+// ProcessEventAppendRequest describes an event to append. WakeTargetScope, if set, overrides the
 // record's wake target for this append.
 type ProcessEventAppendRequest struct {
 	EventType       string        `form:"event_type"`
@@ -45,20 +45,20 @@ type ProcessEventAppendRequest struct {
 	WakeTargetScope *SessionScope `form:"wake_target_scope"`
 }
 
-// ProcessEventAppendResult is the stored event. WakeDelivery is nil if it
-// causes no wake or no target is known.
+// ProcessEventAppendResult holds the stored event. WakeDelivery is nil if the event triggers no
+// wake or there is no wake target.
 type ProcessEventAppendResult struct {
 	Event        ProcessEvent         `form:"event"`
 	WakeDelivery *ProcessWakeDelivery `form:"wake_delivery"`
 }
 
-// ProcessWakeDelivery is a wake for a session. The consumer drops deliveries
-// with a WakeID that it has seen.
+// ProcessWakeDelivery is a wake addressed to a session scope. Consumers deduplicate deliveries by
+// WakeID.
 type ProcessWakeDelivery struct {
 	WakeID          string
 	TargetSessionID string
 	TargetScopeID   string
-	// ProcessID, Sequence, EventType and EventReplayKey are those of the event.
+	// ProcessID, Sequence, EventType and EventReplayKey identify the triggering event.
 	ProcessID       string
 	Sequence        uint64
 	EventType       string

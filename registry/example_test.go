@@ -9,19 +9,18 @@ import (
 	"github.com/holdfast-registry/holdfast/registry/memory"
 )
 
-// A registration says what a process is to do, what may be done when its owner
-// is gone, and which events it emits.
+// A registration describes the work, how it may be recovered if its owner is lost, and which events
+// it emits.
 func ExampleProcessRegistration() {
 	input := registry.ProcessInput{Kind: registry.InputExternal, Metadata: registry.JSON(`{"title":"nightly report"}`)}
 	report := registry.ProcessRegistration{
 		ID:          "report-7",
 		Input:       input,
 		Disposition: registry.Rerunnable,
-		// The identity is how lists show it: here an external process with the
-		// label "nightly report".
+		// The identity is what listings show: an external process labeled "nightly report".
 		Identity: registry.DeriveIdentity(input),
 		EventTypes: []registry.ProcessEventType{{
-			// A page that is ready wakes the session; its number is the text.
+			// Each finished page wakes the session, with the page number as input.
 			Name:          "page",
 			PayloadSchema: registry.JSON(`{"type":"object","required":["number"]}`),
 			Semantics: registry.EventSemanticsSpec{Wake: &registry.WakeSpec{
@@ -30,7 +29,7 @@ func ExampleProcessRegistration() {
 			}},
 		}},
 		WakeTarget: &registry.SessionScope{SessionID: "s1"},
-		// Only the holder of the lease may start and end it.
+		// Only the lease holder may start and complete the process.
 		Fencing: registry.FencingRequired,
 	}
 	ctx, r := context.Background(), memory.New()
@@ -49,7 +48,7 @@ func ExampleProcessRegistration() {
 	}
 	fmt.Println("wakes", result.WakeDelivery.TargetSessionID, "with", result.WakeDelivery.Input)
 
-	// The same again is the same process, another content is refused.
+	// Registration is idempotent, but a different registration with the same ID is rejected.
 	_, err = r.RegisterProcess(ctx, report)
 	fmt.Println(err)
 	report.Disposition = registry.OwnerBound
@@ -63,7 +62,7 @@ func ExampleProcessRegistration() {
 	// true true
 }
 
-// Errors carry a code, which errors.Is matches, and fields.
+// An error carries a code, which errors.Is matches, and structured fields.
 func ExampleError() {
 	ctx, r := context.Background(), memory.New()
 	_, err := r.GetProcess(ctx, "nobody")
@@ -77,10 +76,10 @@ func ExampleError() {
 	// Output:
 	// true
 	// NotFound nobody
-	// Register the process first, or look for the id: it may be misspelt, or pruned.
+	// Register the process first, or check the ID: it may be misspelled, or the process may have been pruned.
 }
 
-// Each walks a list page by page.
+// Each iterates over a paginated list.
 func ExampleEach() {
 	ctx, r := context.Background(), memory.New()
 	for _, id := range []string{"b", "a", "c"} {

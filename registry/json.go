@@ -6,14 +6,14 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/core/jsontext"
 )
 
-// CanonicalJSON returns the canonical text of a free JSON value: no white
-// space, keys in bytewise order, of equal keys only the last, and one way to
-// write each string and number. Two values are equal if their canonical texts
-// are; only 0.0 and -0.0 are equal and differ in text.
+// CanonicalJSON returns the canonical encoding of a JSON value: no whitespace, keys sorted
+// bytewise, only the last of duplicate keys, and a single spelling for each string and number. Two
+// values are equal if their canonical encodings are. Only 0.0 and -0.0 are equal despite different
+// encodings.
 //
-// It fails with InvalidArgument if raw is not JSON or not UTF-8, has a lone
-// surrogate escape or a number beyond the finite floats, or is nested deeper
-// than MaxJSONDepth. Spec 2.2, 2.3, A13.
+// It fails with InvalidArgument if raw is not valid JSON or UTF-8, has an unpaired surrogate escape
+// or a number that overflows a float64, or is nested deeper than [MaxJSONDepth]. See spec 2.2, 2.3
+// and A13.
 func CanonicalJSON(raw JSON) ([]byte, error) {
 	out, err := jsontext.Append(nil, raw, MaxJSONDepth, false)
 	if err != nil {
@@ -22,10 +22,9 @@ func CanonicalJSON(raw JSON) ([]byte, error) {
 	return out, nil
 }
 
-// EqualJSON tells whether two free JSON values are equal by spec 2.2. The order
-// of keys does not matter, 0.0 equals -0.0, and 1 does not equal 1.0. An absent
-// value equals only an absent one, and text that is not JSON only the same
-// text.
+// EqualJSON reports whether two JSON values are equal according to spec 2.2. Key order is
+// irrelevant, 0.0 equals -0.0, and 1 does not equal 1.0. An absent value equals only an absent
+// value, and invalid JSON equals only identical text.
 func EqualJSON(a, b JSON) bool {
 	if len(a) == 0 || len(b) == 0 {
 		return len(a) == len(b)
@@ -41,9 +40,9 @@ func EqualJSON(a, b JSON) bool {
 	return err == nil && bytes.Equal(left, right)
 }
 
-// CheckJSON checks free JSON that a caller sent. Errors: InvalidArgument if it
-// is missing or CanonicalJSON refuses it, TooLarge if it is over MaxJSONBytes.
-// Both name the field. Spec A13, A16.
+// CheckJSON validates a caller-supplied JSON value. It returns InvalidArgument if the value is
+// missing or [CanonicalJSON] rejects it, and TooLarge if it exceeds [MaxJSONBytes]. Both errors
+// name field. See spec A13 and A16.
 func CheckJSON(field string, raw JSON) error {
 	if len(raw) == 0 {
 		return Errorf(CodeInvalidArgument, Fields{Field: field}, "%s is missing", field)

@@ -85,10 +85,10 @@ func unmarshal[T any](dst *T, in source, read reader[T]) error {
 	return err
 }
 
-// UnmarshalStrict is UnmarshalJSON for the types of this package with a JSON form of
-// their own, but refuses a member that the form does not have: who wrote it has
-// mistyped a name, or wants something of a later version. Only a member without
-// content passes (null, 0, "", [] or {}). Errors: InvalidArgument.
+// UnmarshalStrict is like UnmarshalJSON for the types in this package that have their own JSON
+// encoding, but returns InvalidArgument for an unknown field, which is either a typo or a feature
+// of a newer version. An unknown field is tolerated only if its value is empty: null, 0, "", [] or
+// {}.
 func UnmarshalStrict(text []byte, into json.Unmarshaler) error {
 	form, ok := into.(interface{ read(in source) error })
 	if !ok {

@@ -172,14 +172,13 @@ func marshal(value encodable) ([]byte, error) {
 	return e.buf, e.err
 }
 
-// MarshalJSONText is json.Marshal without HTML escapes, and with free JSON
-// exactly as its sender wrote it. It takes the types of this package, pointers
-// to them, slices and string-keyed maps of them, and whatever json.Marshal
-// takes. In a struct that json.Marshal encodes, free JSON loses its white
-// space.
+// MarshalJSONText is like [json.Marshal], but does not escape HTML and preserves raw [JSON] values
+// byte for byte. It accepts the types in this package, pointers to them, slices and string-keyed
+// maps of them, and anything else that json.Marshal accepts. Raw JSON inside a struct that falls
+// back to json.Marshal loses its whitespace.
 //
-// json.Marshal also takes the types of this package, but escapes <, >, & and
-// two Unicode line separators in their text.
+// json.Marshal also accepts the types in this package, but escapes <, >, & and the two Unicode line
+// separators.
 func MarshalJSONText(v any) ([]byte, error) {
 	return appendText(nil, reflect.ValueOf(v))
 }

@@ -2,7 +2,7 @@ package registry
 
 import "errors"
 
-// ErrorJSON is the JSON form of an error.
+// ErrorJSON is the JSON representation of an [Error].
 type ErrorJSON struct {
 	Code     string `json:"code"`
 	Message  string `json:"message"`
@@ -10,7 +10,7 @@ type ErrorJSON struct {
 	Fields
 }
 
-// ErrorToJSON returns the form of an error, which may be of any type.
+// ErrorToJSON returns the JSON representation of err, which may be of any type.
 func ErrorToJSON(err error) ErrorJSON {
 	form := ErrorJSON{Code: CodeOf(err).String(), Message: err.Error(), Definite: IsDefinite(err)}
 	var refusal *Error

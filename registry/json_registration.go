@@ -163,9 +163,9 @@ func (s Selector) encode(e *encoder) {
 	e.close('}')
 }
 
-// SortedFields returns the fields of a template in bytewise order of their
-// names, and of equal names only the last. Callers should keep them so. If one
-// does not, the same template must still have the same hash.
+// SortedFields returns a template's fields sorted bytewise by name, keeping only the last of
+// duplicate names. Callers should supply them that way, but a template must hash the same if they
+// do not.
 func (s Selector) SortedFields() []TemplateField {
 	for i := 1; i < len(s.Fields); i++ {
 		if s.Fields[i-1].Name >= s.Fields[i].Name {

@@ -2,64 +2,74 @@ package registry
 
 import "context"
 
-// Lives lets a process that did not succeed go on under its id, with the results that it had. It is
-// safe for concurrent use. Spec A32.
+// Lives continues or restarts a process that finished unsuccessfully. The process keeps its ID and
+// starts a new generation (a "life" in identifiers), by default with the results of its completed
+// steps. Implementations are safe for concurrent use. See spec A32.
 //
-// All methods can return Unsupported: the cluster runs an older version, or is in an older format.
+// Every method returns Unsupported if the cluster's version or storage format is too old.
 type Lives interface {
-	// ContinueProcess begins the next life of a process, and before it that of each child whose
-	// failure stopped the process. Errors: NotFound, Busy (the process or such a child has a live
-	// lease), InvalidArgument (it cannot go on; the message says why), QuotaExceeded.
+	// ContinueProcess starts the next generation of a process, after doing the same for each child
+	// whose failure caused it to fail.
+	//
+	// Errors: NotFound, Busy (the process or such a child has a live lease), InvalidArgument (it
+	// cannot be continued; the message says why), QuotaExceeded.
 	ContinueProcess(ctx context.Context, processID string, how Continuation) (ProcessRecord, error)
 
-	// PreviewContinue tells what ContinueProcess would do, or returns its refusal.
+	// PreviewContinue is a dry run of ContinueProcess and returns the same rejections.
 	PreviewContinue(ctx context.Context, processID string, how Continuation) (ContinuePreview, error)
 
-	// EarlierEvents reads a page of the log of the life before the present one. It is empty for a
-	// process that never went on. Errors: NotFound, LifeEnded.
+	// EarlierEvents returns a page of the previous generation's event log. It is empty for a
+	// process that was never continued or restarted.
+	//
+	// Errors: NotFound, LifeEnded.
 	EarlierEvents(ctx context.Context, processID string, page PageRequest) (Page[ProcessEvent], error)
 }
 
-// Continuation says how a process goes on. The zero value keeps all results, signals and answers.
+// Continuation holds the options of [Lives.ContinueProcess]. The zero value keeps all step results,
+// signals and answers.
 type Continuation struct {
-	// Restart keeps none of them.
+	// Restart discards all of them.
 	Restart bool `json:"restart,omitempty"`
-	// From names a step, question or signal. Its first event and all later ones are forgotten.
+	// From names a step, question or signal. Its first event and all later events are discarded.
 	From string `json:"from,omitempty"`
-	// IncludeOnce lets owner_bound processes go on too, which were to start once at most.
+	// IncludeOnce also continues [OwnerBound] processes, overriding their at-most-once guarantee.
 	IncludeOnce bool `json:"include_once,omitempty"`
-	// Reason is for people, and has at most MaxReasonBytes.
+	// Reason is a human-readable note of at most [MaxReasonBytes].
 	Reason string `json:"reason,omitempty"`
 }
 
-// The bounds of lives.
+// Limits on generations and previews.
 const (
-	// MaxPastLives is how many earlier lives a record tells of.
+	// MaxPastLives is how many earlier generations a record lists.
 	MaxPastLives   = 8
 	MaxReasonBytes = 1024
-	// MaxPreviewed is how many names each list of a preview has.
+	// MaxPreviewed is the maximum length of each list in a preview.
 	MaxPreviewed = 100
 )
 
-// ContinuePreview tells what the next life of a process would begin with.
+// ContinuePreview describes what the next generation of a process would start with.
 type ContinuePreview struct {
-	// Kept and Forgotten name steps, questions and signals, each name once.
+	// Kept and Forgotten name the retained and the discarded steps, questions and signals, without
+	// duplicates.
 	Kept      []string `json:"kept,omitempty"`
 	Forgotten []string `json:"forgotten,omitempty"`
-	// Children counts the other processes that would go on, and ChildIDs names the first ones.
+	// Children counts the other processes that would be continued, and ChildIDs lists the first of
+	// them.
 	Children uint64   `json:"children"`
 	ChildIDs []string `json:"child_ids,omitempty"`
-	// Handled are the children whose failures stay, because the process took a step behind them.
+	// Handled lists the children that stay failed because the process completed a step after their
+	// failure.
 	Handled []string `json:"handled,omitempty"`
-	// HandledBy is an ancestor that has read the failure of the process, and does without it.
+	// HandledBy is an ancestor that has already read this process's failure and proceeded without
+	// it.
 	HandledBy string `json:"handled_by,omitempty"`
 }
 
-// PastLife tells how an earlier life ended, and who let the process go on.
+// PastLife records how an earlier generation finished, and who continued or restarted it.
 type PastLife struct {
 	Life  uint64       `codec:"1,omitempty" form:"life"`
 	State ProcessState `codec:"2,omitempty" form:"state"`
-	// Code and Message are from its output. The message is cut to MaxPastLeaseMessageBytes.
+	// Code and Message come from its output. Message is truncated to [MaxPastLeaseMessageBytes].
 	Code      string `codec:"3,omitempty" form:"code,omitempty"`
 	Message   string `codec:"4,omitempty" form:"message,omitempty"`
 	EndedAtMs uint64 `codec:"5,omitempty" form:"ended_at_ms"`
@@ -67,12 +77,12 @@ type PastLife struct {
 	ContinuedAtMs uint64 `codec:"6,omitempty" form:"continued_at_ms"`
 	By            Author `codec:"7" form:"by"`
 	Reason        string `codec:"8,omitempty" form:"reason,omitempty"`
-	// Bulk is the id of the bulk that did it, or 0.
+	// Bulk is the ID of the bulk operation that continued it, or 0.
 	Bulk uint64 `codec:"9,omitempty" form:"bulk,omitempty"`
-	// KeptEvents is how many events the next life began with.
+	// KeptEvents is how many events were carried over into the next generation.
 	KeptEvents uint64 `codec:"10,omitempty" form:"kept_events,omitempty"`
-	// Epoch is the epoch of the next life, from which the idempotency keys of its steps are
-	// derived: the job's first life, or the latest one that began with From or Restart. It is 0 if
-	// the job was continued before the cluster had format 3.
+	// Epoch is the next generation's epoch, from which the idempotency keys of its steps are
+	// derived: the job's first generation, or the latest one started with From or Restart. It is 0
+	// if the job was continued before the cluster used storage format 3.
 	Epoch uint64 `codec:"11,omitempty,format=3" form:"epoch,omitempty"`
 }

@@ -5,9 +5,9 @@ import (
 	"iter"
 )
 
-// The limits of a page. A page also ends at MaxPageBytes, or after
-// MaxPageExamined rows were looked at. So it may be short or empty: a list ends
-// only when NextToken is empty. Spec A15.
+// Pagination limits. A page is also cut off at MaxPageBytes, or after MaxPageExamined rows have
+// been scanned, so it may be short or even empty. A list is complete only when [Page.NextToken] is
+// empty. See spec A15.
 const (
 	DefaultPageSize = 500
 	MaxPageSize     = 5000
@@ -15,32 +15,27 @@ const (
 	MaxPageExamined = 10_000
 )
 
-// PageRequest asks for a page of a list. The zero value asks for the first
-// page.
+// PageRequest requests one page of a list. The zero value requests the first page.
 type PageRequest struct {
-	// Size is the number of rows wanted, at most MaxPageSize; 0 means
-	// DefaultPageSize.
+	// Size is the number of rows requested, at most [MaxPageSize]. 0 means [DefaultPageSize].
 	Size int
 	// Token is the NextToken of the previous page.
 	Token string
 }
 
-// Page is a part of a list, read at one moment. Over all pages, a row that
-// matched the whole time appears exactly once. The pages together are not one
-// snapshot.
+// Page is one page of a list, read at a single point in time. The pages together are not a
+// snapshot, but a row that matches throughout the listing appears exactly once.
 type Page[T any] struct {
 	Items []T
-	// NextToken asks for the next page; it is empty at the end of the list.
+	// NextToken requests the next page. It is empty on the last page.
 	NextToken string
 }
 
-// Each walks a whole list, page by page:
+// Each returns an iterator over a paginated list that fetches pages as needed:
 //
-//	for record, err := range registry.Each(ctx, func(ctx context.Context, p registry.PageRequest) (registry.Page[registry.ProcessRecord], error) {
-//		return r.ListProcesses(ctx, filter, p)
-//	}) { … }
+//	for record, err := range registry.Each(ctx, r.ListNonTerminal) { … }
 //
-// It yields the first error with a zero item, and stops.
+// On the first error it yields that error with a zero item and stops.
 func Each[T any](ctx context.Context, list func(context.Context, PageRequest) (Page[T], error)) iter.Seq2[T, error] {
 	return func(yield func(T, error) bool) {
 		var request PageRequest
@@ -64,7 +59,7 @@ func Each[T any](ctx context.Context, list func(context.Context, PageRequest) (P
 	}
 }
 
-// Collect reads a whole list into memory.
+// Collect fetches all pages of a list and returns their items.
 func Collect[T any](ctx context.Context, list func(context.Context, PageRequest) (Page[T], error)) ([]T, error) {
 	var items []T
 	for item, err := range Each(ctx, list) {
@@ -76,10 +71,10 @@ func Collect[T any](ctx context.Context, list func(context.Context, PageRequest)
 	return items, nil
 }
 
-// StatusFilter selects records by state. Zero means running.
+// StatusFilter selects records by state. The zero value means [StatusRunning].
 type StatusFilter uint8
 
-// The status filters. The filter for a state has the number of that state.
+// Values of [StatusFilter]. The filter for a [ProcessState] has that state's number.
 const (
 	StatusRunning   StatusFilter = StatusFilter(StateRunning)
 	StatusCompleted StatusFilter = StatusFilter(StateCompleted)
@@ -89,38 +84,38 @@ const (
 	StatusAny       StatusFilter = 6
 )
 
-// ProcessListFilter selects records. The zero value selects running ones.
+// ProcessListFilter selects the records that match all of its non-zero fields. The zero value
+// selects running processes.
 type ProcessListFilter struct {
-	// Definition must equal identity.definition of the record as a JSON value, if
-	// it is given.
+	// Definition matches identity.definition, compared as a JSON value.
 	Definition JSON         `codec:"1,omitempty"`
 	Status     StatusFilter `codec:"2,omitempty"`
-	// Waiting tells whether the record must have a wait, if it is given.
+	// Waiting matches on whether the record has a wait.
 	Waiting *bool `codec:"3,omitempty"`
-	// Kind is that of the identity; none means all.
+	// Kind matches the kind in the record's identity.
 	Kind string `codec:"4,omitempty"`
-	// Labels that the record must have, all of them.
+	// Labels matches records that have all of these labels.
 	Labels []Label `codec:"5,omitempty"`
-	// IDPrefix is what the id begins with.
+	// IDPrefix matches the start of the process ID.
 	IDPrefix string `codec:"6,omitempty"`
-	// Owner is the owner id of the live lease.
+	// Owner matches the owner ID of the live lease.
 	Owner string `codec:"7,omitempty"`
-	// CausedBy is the id of the process that caused it.
+	// CausedBy matches the ID of the process that caused this one.
 	CausedBy string `codec:"8,omitempty"`
-	// The times are on the cluster's clock: since is included, until is not, and 0
-	// is no bound. What has not ended has no time of its end.
+	// The time ranges are on the cluster clock. Since is inclusive, Until is exclusive, and 0 means
+	// unbounded. An unfinished process has no finish time.
 	RegisteredSinceMs uint64 `codec:"9,omitempty"`
 	RegisteredUntilMs uint64 `codec:"10,omitempty"`
 	EndedSinceMs      uint64 `codec:"11,omitempty"`
 	EndedUntilMs      uint64 `codec:"12,omitempty"`
-	// Stuck selects what needs a look: it runs, and an attempt failed, a step is failing,
-	// it may not be tried again, or its record has not changed for StuckAfterMs and it
-	// waits for no time.
+	// Stuck matches running processes that need attention: an attempt failed, a step is failing, no
+	// retry is left, or the record has not changed for [StuckAfterMs] although the process is not
+	// waiting for a timer.
 	Stuck bool `codec:"13,omitempty"`
-	// Code is that of the failure with which the process ended, or, while it runs, of its
-	// last failed attempt or its newest failing step, whichever failed later.
+	// Code matches the failure code with which the process finished. For a running process it
+	// matches that of the last failed attempt or the newest failing step, whichever is later.
 	Code string `codec:"14,omitempty"`
 }
 
-// StuckAfterMs is after how long without a change a running process is stuck.
+// StuckAfterMs is how long a running process can go unchanged before it counts as stuck.
 const StuckAfterMs = 60 * 60 * 1000

@@ -2,19 +2,19 @@ package registry
 
 import "encoding/json"
 
-// JSON is a free JSON value. It is kept byte for byte as it was sent. nil means
-// that the value is absent, which is not the same as null.
+// JSON is an arbitrary raw JSON value, stored byte for byte as it was sent. Nil means that the
+// value is absent, which is distinct from null.
 type JSON = json.RawMessage
 
-// SessionScope names a session, or an agent frame in it. A scope without a
-// frame does not include the frames of its session.
+// SessionScope identifies an application's session, or an agent frame within it. A scope without a
+// frame does not include the session's frames. It is unrelated to client [Sessions].
 type SessionScope struct {
 	SessionID    string `codec:"1,omitempty" form:"session_id"`
 	AgentFrameID string `codec:"2,omitempty" form:"agent_frame_id,omitempty"`
 }
 
-// ScopeID is the text "session:S" or "session:S/frame:F". Different scopes can
-// have the same text, so it is only used in wake ids.
+// ScopeID returns "session:S" or "session:S/frame:F". Distinct scopes can have the same scope ID,
+// so it is used only in wake IDs.
 func (s SessionScope) ScopeID() string {
 	if s.AgentFrameID == "" {
 		return "session:" + s.SessionID
@@ -25,7 +25,7 @@ func (s SessionScope) ScopeID() string {
 // CausalKind says which fields of a CausalRef are set.
 type CausalKind uint8
 
-// The kinds of a CausalRef.
+// Values of [CausalKind].
 const (
 	CausalTurn              CausalKind = 1
 	CausalEffect            CausalKind = 2
@@ -36,10 +36,15 @@ const (
 	CausalSessionNode       CausalKind = 7
 )
 
-// CausalRef points at a cause. The fields by kind: turn {SessionID, TurnID},
-// effect {SessionID, TurnID optional, EffectID}, tool_call {SessionID, CallID},
-// process {ProcessID}, process_event {ProcessID, Sequence}, trigger_occurrence
-// {OccurrenceID}, session_node {SessionID, NodeID}.
+// CausalRef refers to what caused a process. Kind determines which fields are set:
+//
+//   - turn: SessionID, TurnID
+//   - effect: SessionID, EffectID, and optionally TurnID
+//   - tool_call: SessionID, CallID
+//   - process: ProcessID
+//   - process_event: ProcessID, Sequence
+//   - trigger_occurrence: OccurrenceID
+//   - session_node: SessionID, NodeID
 type CausalRef struct {
 	Kind         CausalKind `codec:"1,omitempty"`
 	SessionID    string     `codec:"2,omitempty"`
@@ -52,13 +57,12 @@ type CausalRef struct {
 	NodeID       string     `codec:"9,omitempty"`
 }
 
-// Originator is who asked for a process: a session, or the host if Scope is
-// nil.
+// Originator identifies who requested a process: a session scope, or the host if Scope is nil.
 type Originator struct {
 	Scope *SessionScope `codec:"1,omitempty"`
 }
 
-// Provenance is where a process came from.
+// Provenance records who requested a process and what caused it.
 type Provenance struct {
 	Originator Originator `codec:"1" form:"originator"`
 	CausedBy   *CausalRef `codec:"2,omitempty" form:"caused_by"`

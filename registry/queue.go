@@ -2,210 +2,220 @@ package registry
 
 import "context"
 
-// Queue hands out work: it leases processes that the caller does not name, and
-// keeps when and how often they run. It is safe for concurrent use. Spec A25.
+// Queue is the job queue API. It dispatches ready processes to workers under a lease, and tracks
+// their attempts, retries and delays. Implementations are safe for concurrent use. See spec A25.
 type Queue interface {
-	// ClaimNext leases processes that are ready, all in one atomic step, and
-	// returns them in the order in which they are due: the greatest priority
-	// first, and of one priority the oldest. A process is ready if it is running,
-	// nobody asked to abandon it, it has no live lease, does not wait for anything
-	// (NotBefore, ReleaseForRetry, Park, Limits), and is rerunnable, or owner_bound and not
-	// started. With WaitMs the call waits until one is ready; the list is empty if
-	// the time runs out. Errors: InvalidArgument, TooLarge, NotLeader, NoLeader,
-	// Overloaded, OutcomeUnknown.
+	// ClaimNext atomically leases ready processes and returns them in dispatch order: highest
+	// priority first, and oldest first within a priority. If WaitMs is set, it long-polls until a
+	// process is ready, and returns an empty list on timeout.
+	//
+	// A process is ready if it is running, has no abandon request and no live lease, is not
+	// delayed, suspended or throttled (see NotBefore, ReleaseForRetry, Park and [Limits]), and is
+	// either [Rerunnable], or [OwnerBound] and not yet started.
+	//
+	// Errors: InvalidArgument, TooLarge, NotLeader, NoLeader, Overloaded, OutcomeUnknown.
 	ClaimNext(ctx context.Context, request ClaimNextRequest) ([]ClaimedProcess, error)
 
-	// ReleaseForRetry releases a lease like CompleteProcessLease, and says when
-	// ClaimNext may hand the process out again; other claims may take it before.
-	// With a failure the attempt counts as failed. Errors: InvalidArgument,
-	// TooLarge.
+	// ReleaseForRetry releases a lease like [Leases.CompleteProcessLease] and sets when ClaimNext
+	// may dispatch the process again. A claim by ID can still take it earlier. If retry has a
+	// failure, the attempt counts as failed.
+	//
+	// Errors: InvalidArgument, TooLarge.
 	ReleaseForRetry(ctx context.Context, completion ProcessLeaseCompletion, retry Retry) error
 
-	// Park releases a lease like CompleteProcessLease. ClaimNext does not hand out
-	// the process until one of the things has come that it waits for; what has
-	// come already counts. The attempt did not fail. Errors: InvalidArgument (it
-	// waits for nothing, or the process is owner_bound and was started), TooLarge,
-	// NotFound (the process whose end it waits for).
+	// Park releases a lease like [Leases.CompleteProcessLease] and suspends the process. ClaimNext
+	// does not dispatch it until one of the conditions in parking is met, which may already be the
+	// case. The attempt does not count as failed.
+	//
+	// Errors: InvalidArgument (there is no condition, or the process is [OwnerBound] and has
+	// started), TooLarge, NotFound (the awaited process does not exist).
 	Park(ctx context.Context, completion ProcessLeaseCompletion, parking Parking) error
 
-	// UpdateProcess changes how a running process is handed out, or adds types of
-	// events. Repeatable. Errors: InvalidArgument, TooLarge, NotFound, Terminal,
-	// AlreadyExists (it declares an event type with this name in another way).
+	// UpdateProcess changes how a running process is dispatched, or adds event types to it. It is
+	// idempotent.
+	//
+	// Errors: InvalidArgument, TooLarge, NotFound, Terminal, AlreadyExists (an event type of that
+	// name is declared differently).
 	UpdateProcess(ctx context.Context, processID string, change ProcessUpdate) (ProcessRecord, error)
 
-	// WorkCounts counts the processes that have not ended, by kind in ascending
-	// order. Of more than MaxWorkCounts kinds it answers the first ones.
+	// WorkCounts returns the queue depth: counts of unfinished processes per kind, for the first
+	// [MaxWorkCounts] kinds in ascending order.
 	WorkCounts(ctx context.Context) ([]WorkCount, error)
 }
 
-// The limits of work that is handed out.
+// Limits of the job queue.
 const (
 	MaxClaims      = 100
 	MaxClaimKinds  = 64
 	MaxClaimWaitMs = 60 * 1000
-	// MaxPriority is the greatest priority.
+	// MaxPriority is the highest priority.
 	MaxPriority = 9
-	// MaxDelayMs bounds every duration of a policy and of a Moment.
+	// MaxDelayMs limits every duration in a [ProcessPolicy] or [Moment].
 	MaxDelayMs        = 366 * 24 * 60 * 60 * 1000
 	MaxBackoffPercent = 10_000
-	// MaxLabels, MaxLabelBytes: a key or a value of a label has so many bytes.
+	// MaxLabels limits the labels of a process, and MaxLabelBytes each key and value.
 	MaxLabels     = 16
 	MaxLabelBytes = 128
-	// MaxPastLeases is how many ended leases a record tells of.
+	// MaxPastLeases is how many past leases a record lists.
 	MaxPastLeases = 8
-	// MaxPastLeaseMessageBytes: what is longer is cut.
+	// MaxPastLeaseMessageBytes is the length to which the message of a [PastLease] is truncated.
 	MaxPastLeaseMessageBytes = 256
-	// MaxParkedEventTypes is how many types of events a process can wait for.
+	// MaxParkedEventTypes is how many event types a suspended process can wait for.
 	MaxParkedEventTypes = 16
 )
 
+// ClaimNextRequest holds the arguments of [Queue.ClaimNext].
 type ClaimNextRequest struct {
 	Owner LeaseOwnerIdentity `json:"owner"`
-	// TTLMs is the ttl of the leases, from 1 to MaxLeaseTTLMs.
+	// TTLMs is the TTL of the leases, from 1 to [MaxLeaseTTLMs].
 	TTLMs uint64 `json:"ttl_ms"`
-	// Limit is the number of processes wanted, from 1 to MaxClaims. There are
-	// fewer if their records are over MaxPageBytes together.
+	// Limit is the maximum number of processes to claim, from 1 to [MaxClaims]. Fewer are returned
+	// if their records would exceed [MaxPageBytes] in total.
 	Limit int `json:"limit"`
-	// Kinds are kinds of ProcessIdentity, at most MaxClaimKinds. None means all.
+	// Kinds restricts the claim to at most [MaxClaimKinds] kinds of [ProcessIdentity]. Empty means
+	// all kinds.
 	Kinds []string `json:"kinds,omitempty"`
-	// WaitMs is how long to wait for a ready process, at most MaxClaimWaitMs.
+	// WaitMs is how long to wait for a ready process, at most [MaxClaimWaitMs].
 	WaitMs uint64 `json:"wait_ms,omitempty"`
-	// Start records the first start of rerunnable processes with the claim, as RecordFirstStarted
-	// would, unless somebody has asked to cancel them. An older cluster answers Unsupported.
+	// Start also records the first start of each [Rerunnable] process, as
+	// [Processes.RecordFirstStarted] would, unless its cancellation has been requested. An older
+	// cluster returns Unsupported.
 	Start bool `json:"start,omitempty"`
 }
 
-// ClaimedProcess is a process that ClaimNext leased.
+// ClaimedProcess is a process leased by [Queue.ClaimNext].
 type ClaimedProcess struct {
 	Lease  ProcessLease  `json:"lease"`
 	Record ProcessRecord `json:"record"`
-	// Attempt counts how often ClaimNext handed out the process, this time
-	// included.
+	// Attempt is how many times the process has been dispatched, including this time.
 	Attempt uint64 `json:"attempt"`
 }
 
-// ProcessPolicy is how a process is handed out. Whoever works on it, the store
-// keeps to it. It is no part of the registration's hash.
+// ProcessPolicy holds the priority, retry policy, timeouts and labels of a process. The registry
+// enforces it, whichever worker runs the process. It is not part of the registration hash.
 type ProcessPolicy struct {
-	// Priority: what has a greater one is handed out first. At most MaxPriority.
+	// Priority orders dispatch, highest first. The maximum is [MaxPriority].
 	Priority uint8 `codec:"1,omitempty" form:"priority,omitempty"`
-	// MaxFailures: the process ends as failed with this failure. 0 is no limit.
+	// MaxFailures is the number of failed attempts at which the process fails permanently. 0 means
+	// unlimited.
 	MaxFailures uint64 `codec:"2,omitempty" form:"max_failures,omitempty"`
-	// Backoff is how long the process waits after a failure.
+	// Backoff is the delay before a failed attempt is retried.
 	Backoff Backoff `codec:"3,omitempty" form:"backoff,omitempty"`
-	// AttemptMs is how long an attempt may take: its lease cannot be renewed after
-	// that. 0 is no limit.
+	// AttemptMs is the timeout of one attempt, after which its lease cannot be renewed. 0 means no
+	// timeout.
 	AttemptMs uint64 `codec:"4,omitempty" form:"attempt_ms,omitempty"`
-	// TotalMs is how long the process may take, from its registration. Then it
-	// ends as failed, as soon as it has no live lease. 0 is no limit.
+	// TotalMs is the overall timeout, measured from registration. Once it has elapsed, the process
+	// fails as soon as it has no live lease. 0 means no timeout.
 	TotalMs uint64 `codec:"5,omitempty" form:"total_ms,omitempty"`
-	// Labels are for people and filters, in the order of their keys.
+	// Labels are for display and filtering. They are sorted by key.
 	Labels []Label `codec:"6,omitempty" form:"labels,omitempty"`
 }
 
-// Backoff is the wait after a failure: FirstMs after the first one, then each
-// time FactorPercent of the wait before, but at most LongestMs.
+// Backoff configures exponential backoff. The delay is FirstMs after the first failure, and
+// FactorPercent percent of the previous delay after each later one, capped at LongestMs.
 type Backoff struct {
 	FirstMs uint64 `codec:"1,omitempty" form:"first_ms,omitempty"`
-	// FactorPercent is at least 100; 0 means 200, which doubles the wait.
+	// FactorPercent is at least 100. 0 means 200, which doubles the delay each time.
 	FactorPercent uint64 `codec:"2,omitempty" form:"factor_percent,omitempty"`
-	// LongestMs 0 means MaxDelayMs.
+	// LongestMs defaults to [MaxDelayMs].
 	LongestMs uint64 `codec:"3,omitempty" form:"longest_ms,omitempty"`
 }
 
+// Label is a key-value pair attached to a process.
 type Label struct {
 	Key   string `codec:"1,omitempty"`
 	Value string `codec:"2,omitempty"`
 }
 
-// Moment is a time to come. At most one field is set; none means no time.
+// Moment is a future time, relative or absolute. At most one field may be set, and the zero value
+// means no time.
 type Moment struct {
-	// AfterMs counts from the call, on lease time: it does not pass while the
-	// cluster is interrupted. At most MaxDelayMs.
+	// AfterMs is a delay from the call, at most [MaxDelayMs]. It is measured in lease time, which
+	// stops while the cluster is unavailable.
 	AfterMs uint64 `codec:"1,omitempty" form:"after_ms,omitempty"`
-	// AtMs is a time on the cluster's clock, in epoch milliseconds.
+	// AtMs is a time on the cluster clock, in Unix milliseconds.
 	AtMs uint64 `codec:"2,omitempty" form:"at_ms,omitempty"`
 }
 
-// Retry is how a process is given back.
+// Retry holds the options of [Queue.ReleaseForRetry].
 type Retry struct {
-	// NotBefore is when ClaimNext may hand it out again. Without a time that is
-	// after the backoff of the policy if the attempt failed, and else at once.
+	// NotBefore is when the process may be dispatched again. If it is zero, that is after the
+	// policy's backoff for a failed attempt, and immediately otherwise.
 	NotBefore Moment
-	// Failure is why the attempt failed, nil if it did not.
+	// Failure is why the attempt failed, or nil if it did not.
 	Failure *RunFailure
 }
 
-// RunFailure is why an attempt failed. A caller gives code and message.
+// RunFailure describes why an attempt failed. The caller supplies Code and Message.
 type RunFailure struct {
 	Code    string `codec:"1,omitempty" form:"code"`
 	Message string `codec:"2,omitempty" form:"message"`
-	// AtMs and Owner are set by the registry: when it was, and whose attempt.
+	// AtMs and Owner are set by the registry to the time of the failure and the attempt's owner.
 	AtMs  uint64              `codec:"3,omitempty" form:"at_ms,omitempty"`
 	Owner *LeaseOwnerIdentity `codec:"4,omitempty" form:"owner"`
 }
 
-// The codes of failures that the registry counts by itself.
+// Codes of the failures that the registry records on its own.
 const (
 	FailureLeaseExpired   = "lease_expired"
 	FailureHolderDied     = "holder_died"
 	FailureAttemptTimeout = "attempt_timeout"
-	// FailureTimeout is the code of a process that took longer than TotalMs.
+	// FailureTimeout means that the process exceeded [ProcessPolicy.TotalMs].
 	FailureTimeout = "timeout"
 )
 
-// Parking is what a process waits for without a worker. The first thing that
-// comes makes it ready.
+// Parking lists the conditions that a suspended process waits for without occupying a worker. The
+// first one that is met makes the process ready.
 type Parking struct {
-	// EventTypes with a sequence greater than AfterSequence, which is the last one
-	// that the worker has seen. At most MaxParkedEventTypes.
+	// EventTypes waits for an event of one of these types, at most [MaxParkedEventTypes], whose
+	// sequence number is greater than AfterSequence, the last one that the worker has seen.
 	EventTypes    []string `codec:"1,omitempty" form:"event_types,omitempty"`
 	AfterSequence uint64   `codec:"2,omitempty" form:"after_sequence,omitempty"`
 	Until         Moment   `codec:"3,omitempty" form:"until,omitempty"`
-	// ProcessID is a process whose end it waits for.
+	// ProcessID waits for that process to finish.
 	ProcessID string `codec:"4,omitempty" form:"process_id,omitempty"`
 }
 
-// ProcessUpdate replaces what is given, and adds the event types.
+// ProcessUpdate is a partial update. Fields that are set replace the stored values, except for
+// EventTypes, which are added.
 type ProcessUpdate struct {
 	Policy *ProcessPolicy
-	// NotBefore replaces the time that the process waits for, and ends its
-	// parking. The zero Moment makes it ready.
+	// NotBefore replaces the process's delay and lifts its suspension. The zero [Moment] makes it
+	// ready.
 	NotBefore *Moment
-	// EventTypes that the process declares already must be equal.
+	// EventTypes that the process already declares must match their declarations.
 	EventTypes []ProcessEventType
-	// LimitKeys replace the keys of the process. A live lease keeps the keys that it has.
+	// LimitKeys replaces the process's limit keys. A live lease keeps the keys that it has.
 	LimitKeys *LimitKeys
 }
 
-// ProcessRuns tells how it goes with a process.
+// ProcessRuns is the attempt history and scheduling state of a process.
 type ProcessRuns struct {
-	// Attempts is how often ClaimNext handed it out.
+	// Attempts is how many times [Queue.ClaimNext] has dispatched the process.
 	Attempts uint64 `codec:"1,omitempty" form:"attempts,omitempty"`
-	// Failures is how many attempts failed: by ReleaseForRetry with a failure, or
-	// because the lease ran out or its holder died.
+	// Failures counts the failed attempts: those released with a failure, and those whose lease
+	// expired or whose holder died.
 	Failures    uint64      `codec:"2,omitempty" form:"failures,omitempty"`
 	LastFailure *RunFailure `codec:"3,omitempty" form:"last_failure"`
-	// NotBeforeMs is when ClaimNext may hand it out, on the cluster's clock; 0 if
-	// it waits for no time. An interruption of the cluster can make it later.
+	// NotBeforeMs is when the process may next be dispatched, on the cluster clock, or 0 if it is
+	// not delayed. A cluster outage can postpone it.
 	NotBeforeMs uint64 `codec:"4,omitempty" form:"not_before_ms,omitempty"`
-	// Parked is what it waits for, nil if it is not parked.
+	// Parked is what the process waits for, or nil if it is not suspended.
 	Parked *Parking `codec:"5,omitempty" form:"parked"`
-	// PastLeases are the last leases that ended, at most MaxPastLeases, the newest
-	// last.
+	// PastLeases lists the last [MaxPastLeases] past leases, newest last.
 	PastLeases []PastLease `codec:"6,omitempty" form:"past_leases,omitempty"`
-	// FailingSteps are the steps of a running job that have a failed attempt and no outcome yet:
-	// at most MaxFailingSteps, the newest last. Retries of steps do not count as Failures.
-	// It is empty until the cluster has format 3.
+	// FailingSteps lists the steps of a running job that have a failed attempt and no outcome yet,
+	// at most [MaxFailingSteps], newest last. Step retries do not count as Failures. It is empty
+	// until the cluster uses storage format 3.
 	FailingSteps []StepFailure `codec:"7,omitempty,format=3" form:"failing_steps,omitempty"`
-	// Warnings are the last MaxWarnings warnings that workers recorded for the job, the newest
-	// last, such as a signal that did not decode. Each is cut to MaxWarningBytes. They remain when
-	// the job finishes. It is empty until the cluster has format 3.
+	// Warnings lists the last [MaxWarnings] warnings that workers recorded for the job, such as a
+	// signal that could not be decoded, newest last. Each is truncated to [MaxWarningBytes]. They
+	// remain when the job finishes. It is empty until the cluster uses storage format 3.
 	Warnings []string `codec:"8,omitempty,format=3" form:"warnings,omitempty"`
 }
 
-// The bounds of ProcessRuns.FailingSteps and ProcessRuns.Warnings. The job's events have the
-// full texts.
+// Limits on [ProcessRuns.FailingSteps] and [ProcessRuns.Warnings]. The job's events have the full
+// texts.
 const (
 	MaxFailingSteps            = 8
 	MaxStepFailureMessageBytes = 256
@@ -217,40 +227,41 @@ const (
 type StepFailure struct {
 	// Step is the path of the step, such as "order/charge".
 	Step string `codec:"1,omitempty" form:"step"`
-	// Code and Message are those of the error. Each is cut to MaxStepFailureMessageBytes.
+	// Code and Message describe the error. Each is truncated to [MaxStepFailureMessageBytes].
 	Code    string `codec:"2,omitempty" form:"code,omitempty"`
 	Message string `codec:"3,omitempty" form:"message,omitempty"`
 	// Attempts counts the failed attempts of the step so far.
 	Attempts uint64 `codec:"4,omitempty" form:"attempts,omitempty"`
-	// AtMs is when the failure was recorded, on the cluster's clock.
+	// AtMs is when the failure was recorded, on the cluster clock.
 	AtMs uint64 `codec:"5,omitempty" form:"at_ms,omitempty"`
 }
 
-// PastLease tells who had a process, and how that ended.
+// PastLease records who held an earlier lease and how that attempt turned out.
 type PastLease struct {
 	OwnerID      string `codec:"1,omitempty"`
 	FencingToken uint64 `codec:"2,omitempty"`
 	ClaimedAtMs  uint64 `codec:"3,omitempty"`
-	// EndedAtMs is when it was released, taken over, or ran out.
+	// EndedAtMs is when the lease was released, was taken over, or expired.
 	EndedAtMs uint64 `codec:"4,omitempty"`
-	// Code and Message are those of the failure, empty if the attempt did not
-	// fail. The message is cut to MaxPastLeaseMessageBytes.
+	// Code and Message describe the failure, and are empty if the attempt did not fail. Message is
+	// truncated to [MaxPastLeaseMessageBytes].
 	Code    string `codec:"5,omitempty"`
 	Message string `codec:"6,omitempty"`
 }
 
-// WorkCount counts the processes of a kind that have not ended.
+// WorkCount counts the unfinished processes of one kind.
 type WorkCount struct {
 	Kind string `json:"kind"`
-	// Ready are those that ClaimNext would hand out, Running those that somebody
-	// runs, Waiting all others.
+	// Ready counts the processes that can be dispatched, Running those that a worker is running,
+	// and Waiting all others.
 	Ready   uint64 `json:"ready"`
 	Running uint64 `json:"running"`
 	Waiting uint64 `json:"waiting"`
-	// Failing are those of them with a failed attempt or a failing step.
+	// Failing counts those with a failed attempt or a failing step.
 	Failing uint64 `json:"failing"`
-	// OldestReadyMs is when the oldest ready one was registered, 0 without one.
+	// OldestReadyMs is when the oldest ready process was registered, or 0 if there is none.
 	OldestReadyMs uint64 `json:"oldest_ready_ms,omitempty"`
-	// HeldBack are the waiting ones that only a limit or a pause keeps from being ready.
+	// HeldBack counts the throttled processes: waiting ones that would be ready but for a limit or
+	// a pause.
 	HeldBack uint64 `json:"held_back,omitempty"`
 }

@@ -1,9 +1,11 @@
 package registry
 
+// ProcessState is the lifecycle state of a process. Running covers every unfinished process,
+// whether or not a worker holds it.
 type ProcessState uint8
 
-// The states. All except running are terminal: a terminal event sets them, and
-// they never change again.
+// Values of [ProcessState]. All but StateRunning are terminal: a terminal event sets them, and they
+// are final for that generation of the process.
 const (
 	StateRunning   ProcessState = 1
 	StateCompleted ProcessState = 2
@@ -12,13 +14,13 @@ const (
 	StateAbandoned ProcessState = 5
 )
 
-// Terminal tells whether the process has ended.
+// Terminal reports whether the process has finished.
 func (s ProcessState) Terminal() bool { return s != StateRunning }
 
 // OutputKind says which fields of a ProcessAwaitOutput are set.
 type OutputKind uint8
 
-// The kinds of output.
+// Values of [OutputKind].
 const (
 	OutputSuccess   OutputKind = 1
 	OutputFailure   OutputKind = 2
@@ -26,7 +28,7 @@ const (
 	OutputAbandoned OutputKind = 4
 )
 
-// State is the terminal state that belongs to the output.
+// State returns the terminal state that corresponds to this kind of output.
 func (k OutputKind) State() ProcessState {
 	switch k {
 	case OutputSuccess:
@@ -40,9 +42,10 @@ func (k OutputKind) State() ProcessState {
 	}
 }
 
+// FailureClass is the broad category of a failure.
 type FailureClass uint8
 
-// The failure classes.
+// Values of [FailureClass].
 const (
 	ClassInvalidRequest   FailureClass = 1
 	ClassUnavailable      FailureClass = 2
@@ -54,9 +57,13 @@ const (
 	ClassInternal         FailureClass = 8
 )
 
-// ProcessAwaitOutput is the result of a process. The fields by kind: success
-// {Value}, failure {Class, Code, Message, Raw optional}, cancelled {Message,
-// Raw optional}, abandoned {Evidence}. Control is always optional.
+// ProcessAwaitOutput is the result of a finished process. Control is always optional, and Kind
+// determines which other fields are set:
+//
+//   - success: Value
+//   - failure: Class, Code, Message, and optionally Raw
+//   - cancelled: Message, and optionally Raw
+//   - abandoned: Evidence
 type ProcessAwaitOutput struct {
 	Kind     OutputKind       `codec:"1,omitempty"`
 	Value    JSON             `codec:"2,omitempty"`
@@ -65,48 +72,47 @@ type ProcessAwaitOutput struct {
 	Message  string           `codec:"5,omitempty"`
 	Raw      JSON             `codec:"6,omitempty"`
 	Evidence *AbandonEvidence `codec:"7,omitempty"`
-	// Control is a tool control in its normal form: see spec 3.15.
+	// Control is a tool control in normalized form. See spec 3.15.
 	Control JSON `codec:"8,omitempty"`
 }
 
-// AbandonWriter says why a process was ended as abandoned.
+// AbandonWriter says which mechanism marked a process as abandoned.
 type AbandonWriter uint8
 
-// The abandon writers.
+// Values of [AbandonWriter].
 const (
 	WriterOwnerDrain        AbandonWriter = 1
 	WriterSweep             AbandonWriter = 2
 	WriterReconciledRequest AbandonWriter = 3
 )
 
-// AbandonEvidence says who ended a process as abandoned, and who had started
-// it.
+// AbandonEvidence records what marked a process as abandoned, and which owner had started it.
 type AbandonEvidence struct {
 	Writer  AbandonWriter       `codec:"1,omitempty" form:"writer"`
 	Owner   *LeaseOwnerIdentity `codec:"2,omitempty" form:"owner"`
 	EpochMs uint64              `codec:"3,omitempty" form:"epoch_ms"`
 }
 
-// ProcessStatus is the state of a process, with its output if it has ended.
+// ProcessStatus is the state of a process, with its output if it has finished.
 type ProcessStatus struct {
 	State       ProcessState
 	AwaitOutput *ProcessAwaitOutput
 }
 
-// ProcessStarted says who started a process. It is written once.
+// ProcessStarted records who first started a process and when. It is written once.
 type ProcessStarted struct {
 	Owner       LeaseOwnerIdentity `codec:"1" form:"owner"`
 	StartedAtMs uint64             `codec:"2,omitempty" form:"started_at_ms"`
 }
 
-// AbandonRequest asks to abandon a process.
+// AbandonRequest is a request to abandon a process.
 type AbandonRequest struct {
 	RequestedBy   string  `codec:"1,omitempty" form:"requested_by"`
 	RequestedAtMs uint64  `codec:"2,omitempty" form:"requested_at_ms"`
 	Reason        *string `codec:"3,omitempty" form:"reason"`
 }
 
-// ProcessExternalRef names the same process in another system.
+// ProcessExternalRef identifies the process in an external system.
 type ProcessExternalRef struct {
 	Backend  string `codec:"1,omitempty" form:"backend"`
 	ID       string `codec:"2,omitempty" form:"id"`
@@ -116,9 +122,10 @@ type ProcessExternalRef struct {
 // WaitKind says what a process waits for.
 type WaitKind uint8
 
-// WaitSignal is a wait for the Ordinal-th signal with this Name.
+// WaitSignal waits for the Ordinal-th signal with the given Name; see [WaitState].
 const WaitSignal WaitKind = 1
 
+// WaitState records what a process is waiting for, and since when.
 type WaitState struct {
 	Kind      WaitKind `codec:"1,omitempty"`
 	Name      string   `codec:"2,omitempty"`
@@ -128,11 +135,11 @@ type WaitState struct {
 	SinceMs   uint64   `codec:"6,omitempty"`
 }
 
-// ProcessRecord is the present state of a process. Records that a registry
-// returns are shared and must not be changed.
+// ProcessRecord is the current state of a process. Records returned by a registry may share memory
+// and must not be modified.
 type ProcessRecord struct {
-	// ProcessRegistration is the registration with complete event types. Its wake
-	// target is the present one.
+	// ProcessRegistration is the registration, with the core event types added and the current wake
+	// target.
 	ProcessRegistration `codec:"1" form:"-"`
 	RegistrationHash    string              `codec:"2,omitempty" form:"-"`
 	CreatedAtMs         uint64              `codec:"3,omitempty" form:"created_at_ms,default"`
@@ -142,18 +149,19 @@ type ProcessRecord struct {
 	AbandonRequest      *AbandonRequest     `codec:"7,omitempty" form:"abandon_request"`
 	Wait                *WaitState          `codec:"8,omitempty" form:"wait"`
 	Status              ProcessStatus       `codec:"-" form:"status,default"`
-	// Life is the revision at which this process was registered. If the id is
-	// pruned and registered again, or the process goes on, it has another life.
+	// Life is the generation of the process: the revision at which it was registered. The
+	// generation changes if the ID is pruned and registered again, or if the process is continued
+	// or restarted.
 	Life uint64 `codec:"9,omitempty" form:"life,default"`
-	// Revision is that of the record's last change. Runs change without it, as
-	// leases do.
+	// Revision is the revision of the record's last change. Changes to Runs and to the lease do not
+	// update it.
 	Revision uint64      `codec:"10,omitempty" form:"revision,default"`
 	Runs     ProcessRuns `codec:"11,omitempty" form:"runs,omitempty"`
-	// EndedAtMs is the time of the event that ended it, 0 while it runs.
+	// EndedAtMs is the time of the terminal event, or 0 while the process is running.
 	EndedAtMs uint64 `codec:"-" form:"ended_at_ms,omitempty"`
-	// HeldBackBy are the full or paused keys that keep the process from being ready. Only
-	// GetProcess and the lists of processes tell them.
+	// HeldBackBy lists the limit keys that are throttling the process because they are at their
+	// limit or paused. Only GetProcess and the process listings fill it in.
 	HeldBackBy []string `codec:"-" form:"held_back_by,omitempty"`
-	// PastLives are the last lives from which the process went on, the newest last.
+	// PastLives lists the most recent earlier generations, newest last.
 	PastLives []PastLife `codec:"12,omitempty,format=2" form:"past_lives,omitempty"`
 }

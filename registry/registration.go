@@ -1,23 +1,23 @@
 package registry
 
-// RecoveryDisposition says what may happen to a process whose owner has gone.
-// It is required.
+// RecoveryDisposition says how a process may be recovered if its owner is lost. Every registration
+// must set one.
 type RecoveryDisposition uint8
 
-// The dispositions.
+// Values of [RecoveryDisposition].
 const (
-	// Rerunnable work may be run again by any worker.
+	// Rerunnable work may be run again by any worker (at-least-once execution).
 	Rerunnable RecoveryDisposition = 1
-	// OwnerBound work may be started once. Then only the same owner can go on.
+	// OwnerBound work is started at most once. After that, only the same owner may resume it.
 	OwnerBound RecoveryDisposition = 2
-	// ExternallyOwned work runs elsewhere. The registry only records it.
+	// ExternallyOwned work runs in another system. The registry only tracks it.
 	ExternallyOwned RecoveryDisposition = 3
 )
 
 // InputKind says which fields of a ProcessInput are set.
 type InputKind uint8
 
-// The kinds of input.
+// Values of [InputKind].
 const (
 	InputToolCall    InputKind = 1
 	InputEngine      InputKind = 2
@@ -25,10 +25,15 @@ const (
 	InputExternal    InputKind = 4
 )
 
-// ProcessInput says what a process is to do. The registry only stores it. The
-// fields by kind: tool_call {Call}, engine {Engine, Payload}, session_turn
-// {CreateRequest, TurnInput, OutputContract}, external {Metadata}. Payload and
-// Metadata default to null.
+// ProcessInput describes the work to do. The registry stores it without interpreting it. Kind
+// determines which fields are set:
+//
+//   - tool_call: Call
+//   - engine: Engine, Payload
+//   - session_turn: CreateRequest, TurnInput, OutputContract
+//   - external: Metadata
+//
+// Payload and Metadata default to null.
 type ProcessInput struct {
 	Kind           InputKind `codec:"1,omitempty"`
 	Call           JSON      `codec:"2,omitempty"`
@@ -40,7 +45,7 @@ type ProcessInput struct {
 	Metadata       JSON      `codec:"8,omitempty"`
 }
 
-// ProcessIdentity is for showing and filtering processes. See DeriveIdentity.
+// ProcessIdentity classifies a process for display and filtering. See [DeriveIdentity].
 type ProcessIdentity struct {
 	Kind       string  `codec:"1,omitempty" form:"kind,default"`
 	Label      *string `codec:"2,omitempty" form:"label"`
@@ -50,7 +55,7 @@ type ProcessIdentity struct {
 // SelectorKind says which fields of a Selector are set.
 type SelectorKind uint8
 
-// The kinds of selector.
+// Values of [SelectorKind].
 const (
 	SelectPayload  SelectorKind = 1
 	SelectPointer  SelectorKind = 2
@@ -59,9 +64,9 @@ const (
 	SelectPresent  SelectorKind = 5
 )
 
-// Selector takes a value out of an event's payload. Text is a JSON pointer
-// (pointer, present) or a template. Fields are the fields of the template, in
-// bytewise order of their names.
+// Selector extracts a value from an event's payload. Text is a JSON Pointer for [SelectPointer] and
+// [SelectPresent], and a template for [SelectTemplate]. Fields holds the template's fields, sorted
+// bytewise by name.
 type Selector struct {
 	Kind   SelectorKind    `codec:"1,omitempty"`
 	Text   string          `codec:"2,omitempty"`
@@ -69,14 +74,14 @@ type Selector struct {
 	Fields []TemplateField `codec:"4,omitempty"`
 }
 
-// TemplateField is the value for one {name} in a template.
+// TemplateField supplies the value for one {name} placeholder in a template.
 type TemplateField struct {
 	Name     string   `codec:"1,omitempty"`
 	Selector Selector `codec:"2"`
 }
 
-// TerminalSpec declares that events of the type end the process in State. Only
-// completed works without a selector.
+// TerminalSpec declares that events of a type finish the process in State. AwaitOutput is required
+// unless State is [StateCompleted].
 type TerminalSpec struct {
 	State       ProcessState `codec:"1,omitempty"`
 	AwaitOutput *Selector    `codec:"2,omitempty"`
@@ -85,55 +90,53 @@ type TerminalSpec struct {
 // DedupeKind says which field of a DedupeKey is set.
 type DedupeKind uint8
 
-// The kinds of dedupe key.
+// Values of [DedupeKind].
 const (
 	DedupeEventIdentity DedupeKind = 1
 	DedupeSelector      DedupeKind = 2
 	DedupeConst         DedupeKind = 3
 )
 
-// DedupeKey says how the dedupe key of a wake is made.
+// DedupeKey says how the deduplication key of a wake is derived.
 type DedupeKey struct {
 	Kind     DedupeKind `codec:"1,omitempty"`
 	Selector *Selector  `codec:"2,omitempty"`
 	Const    string     `codec:"3,omitempty"`
 }
 
-// WakeSpec declares that events of the type wake the target session.
+// WakeSpec declares that events of a type wake the target session scope.
 type WakeSpec struct {
 	When      *Selector `codec:"1,omitempty" form:"when"`
 	Input     Selector  `codec:"2" form:"input"`
 	DedupeKey DedupeKey `codec:"3" form:"dedupe_key,default"`
 }
 
-// EventSemanticsSpec declares what events of the type cause.
+// EventSemanticsSpec declares the effects of events of a type.
 type EventSemanticsSpec struct {
 	Terminal *TerminalSpec `codec:"1,omitempty" form:"terminal"`
 	Wake     *WakeSpec     `codec:"2,omitempty" form:"wake"`
 }
 
-// ProcessEventType declares a type of event. PayloadSchema is a JSON Schema; {}
-// accepts everything.
+// ProcessEventType declares an event type. PayloadSchema is a JSON Schema; {} accepts any payload.
 type ProcessEventType struct {
 	Name          string             `codec:"1,omitempty"`
 	PayloadSchema JSON               `codec:"2,omitempty"`
 	Semantics     EventSemanticsSpec `codec:"3"`
 }
 
-// FencingMode says whether writes need a fence.
+// FencingMode says whether writes to a process require a [Fence].
 type FencingMode uint8
 
-// The fencing modes.
+// Values of [FencingMode].
 const (
-	// FencingOptional: a fence is checked if there is one.
+	// FencingOptional checks the fence only if a write carries one.
 	FencingOptional FencingMode = 1
-	// FencingRequired: terminal writes, first_started and waits are refused
-	// without the current fence.
+	// FencingRequired rejects terminal writes, the first start and wait changes unless they carry
+	// the current fence.
 	FencingRequired FencingMode = 2
 )
 
-// ProcessRegistration describes a process to register. Fencing is optional by
-// default.
+// ProcessRegistration describes a process to register. Fencing defaults to [FencingOptional].
 type ProcessRegistration struct {
 	ID          string              `codec:"1,omitempty" form:"-"`
 	Input       ProcessInput        `codec:"2" form:"input"`
@@ -144,11 +147,11 @@ type ProcessRegistration struct {
 	EnvRef      *string             `codec:"7,omitempty" form:"env_ref"`
 	WakeTarget  *SessionScope       `codec:"8,omitempty" form:"wake_target"`
 	Fencing     FencingMode         `codec:"9,omitempty" form:"fencing,omitempty"`
-	// The last three are no part of the hash: a repeated registration may
-	// have others, and changes nothing. NotBefore is when ClaimNext may hand the
-	// process out; the record has it in Runs.
+	// Policy, NotBefore and LimitKeys are not part of the registration hash, so a duplicate
+	// registration may differ in them and still has no effect. NotBefore is when the process may
+	// first be dispatched; the record reports it in Runs.
 	Policy    ProcessPolicy `codec:"10" form:"policy,omitempty"`
 	NotBefore Moment        `codec:"11,omitempty" form:"not_before,omitempty"`
-	// LimitKeys are the keys under whose Limits ClaimNext hands the process out.
+	// LimitKeys are the keys whose [Limits] apply when the process is dispatched.
 	LimitKeys []string `codec:"12,omitempty,format=2" form:"limit_keys,omitempty"`
 }

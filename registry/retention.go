@@ -2,43 +2,48 @@ package registry
 
 import "context"
 
-// Pruning deletes processes that have ended: chosen ones, or by itself all that ended
-// long ago. It is safe for concurrent use. Spec A29.
+// Pruning deletes finished processes, either on request or automatically by retention rules.
+// Implementations are safe for concurrent use. See spec A29.
 type Pruning interface {
-	// PruneProcesses is PruneTerminalProcesses for the processes that a filter
-	// selects. Its zero status selects all that have ended. What changes meanwhile
-	// may stay. A repeat deletes and reports only the rest. Errors: InvalidArgument
-	// (the filter selects running processes), Unsupported.
+	// PruneProcesses is like [Retention.PruneTerminalProcesses] but deletes only processes that
+	// match the filter. A zero status selects all finished processes. A process that changes during
+	// the call may be skipped. A retry deletes and reports only the rest.
+	//
+	// Errors: InvalidArgument (the filter selects running processes), Unsupported.
 	PruneProcesses(ctx context.Context, cutoffEpochMs uint64, filter ProcessListFilter) (ProcessPruneReport, error)
 
-	// SetRetention makes the cluster delete what has ended, after a time. The rule
-	// replaces that of the same kind. Repeatable. Errors: InvalidArgument, TooLarge
-	// (too many rules), Unsupported.
+	// SetRetention sets the retention rule for a kind, replacing any existing one. It is
+	// idempotent.
+	//
+	// Errors: InvalidArgument, TooLarge (too many rules), Unsupported.
 	SetRetention(ctx context.Context, rule RetentionRule) error
 
-	// RemoveRetention removes the rule of a kind, if there is one. Once it returns,
-	// nothing is deleted by that rule. Repeatable. Errors: Unsupported.
+	// RemoveRetention removes the retention rule for a kind, if any. Once it returns, that rule
+	// deletes nothing more. It is idempotent.
+	//
+	// Errors: Unsupported.
 	RemoveRetention(ctx context.Context, kind string) error
 
-	// ListRetention returns the rules, by kind ascending. Without any, all is kept.
+	// ListRetention returns the retention rules, ordered by kind. Without rules, processes are
+	// retained forever.
 	ListRetention(ctx context.Context) ([]RetentionRule, error)
 }
 
-// The limits of retention rules.
+// Limits on retention rules.
 const (
 	MaxRetentionRules = 100
 	MinRetentionMs    = 60 * 1000
 	MaxRetentionMs    = 10 * MaxDelayMs
 )
 
-// RetentionRule says how long processes stay after their last update, once they have
-// ended. A time is 0, which keeps them for ever, or from MinRetentionMs to
-// MaxRetentionMs. A process stays longer while another one may need it.
+// RetentionRule says how long finished processes are retained after their last update. Each period
+// is either 0, which means forever, or between [MinRetentionMs] and [MaxRetentionMs]. A process is
+// retained longer while another process may still need it.
 type RetentionRule struct {
-	// Kind is that of the processes. The rule without one is for all kinds that have
-	// none of their own.
+	// Kind is the process kind that the rule applies to. The rule with an empty kind is the default
+	// for kinds that have no rule of their own.
 	Kind string `codec:"1,omitempty" json:"kind,omitempty"`
-	// CompletedMs is for those that have succeeded, FailedMs for all others.
+	// CompletedMs is the period for processes that succeeded, and FailedMs that for all others.
 	CompletedMs uint64 `codec:"2,omitempty" json:"completed_ms,omitempty"`
 	FailedMs    uint64 `codec:"3,omitempty" json:"failed_ms,omitempty"`
 }

@@ -2,141 +2,149 @@ package registry
 
 import "context"
 
-// Schedules make a job at each of their times. Workers declare those that their program
-// has, and operators may change, pause and run them. It is safe for concurrent use.
-// Spec A30.
+// Schedules manages cron schedules, which create a job at each scheduled time. Workers declare the
+// schedules defined in their code, and operators can override, pause and trigger them.
+// Implementations are safe for concurrent use. See spec A30.
 //
-// All methods can return Unsupported: the cluster runs an older version, or is in an
-// older format.
+// Every method returns Unsupported if the cluster's version or storage format is too old.
 type Schedules interface {
-	// DeclareSchedule tells that a worker has a schedule, and returns the schedule as it
-	// is. The worker repeats the call before TTLMs is over. Of the specs that living
-	// workers declare, the one counts that first appeared last. Repeatable. Errors:
-	// InvalidArgument, TooLarge.
+	// DeclareSchedule announces that a worker defines a schedule, and returns the schedule's
+	// current state. The worker must renew the declaration within TTLMs. If live workers declare
+	// different specs, the one that was introduced most recently wins. It is idempotent.
+	//
+	// Errors: InvalidArgument, TooLarge.
 	DeclareSchedule(ctx context.Context, declaration ScheduleDeclaration) (ScheduleRecord, error)
 
-	// SetSchedule gives a schedule the spec of an operator. Workers do not change it until
-	// RemoveSchedule. Repeatable. Errors: InvalidArgument, TooLarge.
+	// SetSchedule creates or overrides a schedule as an operator. Workers cannot change it until
+	// RemoveSchedule is called. It is idempotent.
+	//
+	// Errors: InvalidArgument, TooLarge.
 	SetSchedule(ctx context.Context, spec ScheduleSpec) (ScheduleRecord, error)
 
-	// RemoveSchedule takes the operator's spec away: that of the workers counts again. A
-	// schedule that no living worker declares is deleted. Its jobs stay. Repeatable.
-	// Errors: InvalidArgument (workers declare it, and no operator has set it: pause it; or
-	// workers of an older version submit its jobs, and the call cannot stop them).
+	// RemoveSchedule removes the operator's override, so that the workers' spec applies again. If
+	// no live worker declares the schedule, it is deleted, but its jobs are not. It is idempotent.
+	//
+	// Errors: InvalidArgument (workers declare the schedule and there is no override, so pause it
+	// instead; or older workers submit its jobs themselves, which the call cannot stop).
 	RemoveSchedule(ctx context.Context, key ScheduleKey) error
 
-	// PauseSchedule makes no jobs until ResumeSchedule. The times in between are not made
-	// up. It cannot stop workers of an older version, and Problem says so. Repeatable.
+	// PauseSchedule stops creating jobs until ResumeSchedule is called. Runs that fall in the pause
+	// are not backfilled. It cannot stop older workers that submit the jobs themselves;
+	// [ScheduleRecord.Problem] reports that. It is idempotent.
+	//
 	// Errors: NotFound, InvalidArgument (only such workers have the schedule).
 	PauseSchedule(ctx context.Context, key ScheduleKey, reason string) (ScheduleRecord, error)
 
-	// ResumeSchedule ends a pause, if there is one. Repeatable. Errors: NotFound.
+	// ResumeSchedule lifts the pause, if any. It is idempotent.
+	//
+	// Errors: NotFound.
 	ResumeSchedule(ctx context.Context, key ScheduleKey) (ScheduleRecord, error)
 
-	// RunSchedule makes a job now, beside those of the times, also in a pause. A repeat
-	// without a session stamp makes another one. Errors: NotFound, InvalidArgument (the last job has
-	// not ended, and the schedule starts no other beside it).
+	// RunSchedule triggers an extra run immediately, even if the schedule is paused. A retry
+	// without a [SessionStamp] creates a second job.
+	//
+	// Errors: NotFound, InvalidArgument (the previous job is unfinished and the overlap policy
+	// forbids concurrent runs).
 	RunSchedule(ctx context.Context, key ScheduleKey) (ProcessRecord, error)
 
-	// ListSchedules reads a page of the schedules, by ascending name and kind.
+	// ListSchedules returns a page of schedules, ordered by name and kind.
 	ListSchedules(ctx context.Context, page PageRequest) (Page[ScheduleRecord], error)
 }
 
-// The limits of schedules.
+// Limits on schedules.
 const (
 	MaxSchedules = 10_000
-	// MaxScheduledJobs is how many jobs with times of their own a schedule has.
+	// MaxScheduledJobs is how many jobs, each with its own cron expression, a schedule can have.
 	MaxScheduledJobs = 16
-	// MaxScheduleBytes bounds the spec of a schedule.
+	// MaxScheduleBytes limits the size of a [ScheduleSpec].
 	MaxScheduleBytes = 64 << 10
 	MaxTimesBytes    = 256
-	// DefaultMissed is how many missed times are made up, MaxMissed the most.
+	// DefaultMissed and MaxMissed are the default and the maximum of [ScheduleSpec.Missed].
 	DefaultMissed = 100
 	MaxMissed     = 10_000
-	// MinScheduleTTLMs and MaxScheduleTTLMs bound for how long a declaration counts.
+	// MinScheduleTTLMs and MaxScheduleTTLMs bound the TTL of a [ScheduleDeclaration].
 	MinScheduleTTLMs = 1000
 	MaxScheduleTTLMs = 24 * 60 * 60 * 1000
 )
 
-// ScheduleKey names a schedule. Kind may be empty if no other kind has a schedule of this
-// name.
+// ScheduleKey identifies a schedule. Kind may be empty if the name is unique across kinds.
 type ScheduleKey struct {
 	Name string `codec:"1,omitempty" json:"name"`
 	Kind string `codec:"2,omitempty" json:"kind"`
 }
 
-// ScheduleSpec says when which jobs are made.
+// ScheduleSpec defines which jobs a schedule creates and when.
 type ScheduleSpec struct {
-	// Jobs are at most MaxScheduledJobs. All have the same id, which is the name of the
-	// schedule, and the same kind. If two have the same time, the first one is made.
+	// Jobs has at most [MaxScheduledJobs] entries. All must have the same kind and the same ID,
+	// which is the schedule's name. If two are due at the same time, only the first is created.
 	Jobs []ScheduledJob `codec:"1,omitempty" json:"jobs"`
-	// Missed is how many of the times are made up at which the schedule could make no job:
-	// the latest ones, at most MaxMissed. nil means DefaultMissed.
+	// Missed is how many of the latest missed runs are backfilled, at most [MaxMissed]. Nil means
+	// [DefaultMissed].
 	Missed *uint64 `codec:"2,omitempty" json:"missed,omitempty"`
-	// Overlap is what happens at a time when the last job has not ended. 0 means
-	// OverlapStart.
+	// Overlap is the overlap policy. 0 means [OverlapStart].
 	Overlap ScheduleOverlap `codec:"3,omitempty" json:"overlap,omitempty"`
 }
 
-// ScheduledJob is a job that is made again and again.
+// ScheduledJob is a recurring job.
 type ScheduledJob struct {
-	// Times are as in a crontab, in UTC: "0 3 * * *", "TZ=Europe/Berlin 30 7 * * 1-5",
-	// "@every 15m". Spec A30.
+	// Times is a cron expression, in UTC by default: "0 3 * * *", "@every 15m", "TZ=Europe/Berlin
+	// 30 7 * * 1-5". See spec A30.
 	Times string `codec:"1,omitempty" json:"times"`
-	// Registration is that of each job. The job of a time has that time behind its id, as
-	// in "nightly-20260131T030000Z".
+	// Registration is the template for each job. The scheduled time is appended to its ID, as in
+	// "nightly-20260131T030000Z".
 	Registration ProcessRegistration `codec:"2" json:"registration"`
 }
 
-// ScheduleOverlap says what happens at a time when the last job has not ended.
+// ScheduleOverlap says what happens if a run is due while the previous job is unfinished.
 type ScheduleOverlap uint8
 
-// The overlaps.
+// Values of [ScheduleOverlap].
 const (
-	// OverlapStart makes another job.
+	// OverlapStart creates the job anyway.
 	OverlapStart ScheduleOverlap = 1
-	// OverlapSkip makes none.
+	// OverlapSkip skips the run.
 	OverlapSkip ScheduleOverlap = 2
-	// OverlapWait makes it when the last one has ended. Times that come meanwhile are
-	// missed ones.
+	// OverlapWait delays the run until the previous job finishes. Runs that become due in the
+	// meantime count as missed.
 	OverlapWait ScheduleOverlap = 3
 )
 
-// ScheduleDeclaration is a schedule that a worker has.
+// ScheduleDeclaration is a worker's announcement of a schedule that it defines.
 type ScheduleDeclaration struct {
 	Spec ScheduleSpec `json:"spec"`
-	// Worker is the owner id of the worker.
+	// Worker is the worker's owner ID.
 	Worker string `json:"worker"`
-	// TTLMs is for how long the worker counts as living without a repeat, from
-	// MinScheduleTTLMs to MaxScheduleTTLMs.
+	// TTLMs is how long the worker counts as live unless it renews the declaration, from
+	// [MinScheduleTTLMs] to [MaxScheduleTTLMs].
 	TTLMs uint64 `json:"ttl_ms"`
 }
 
-// ScheduleRun is a job that a schedule made.
+// ScheduleRun identifies a job created by a schedule.
 type ScheduleRun struct {
-	// AtMs is the time that the job is for.
+	// AtMs is the job's scheduled time.
 	AtMs      uint64 `codec:"1,omitempty" json:"at_ms"`
 	ProcessID string `codec:"2,omitempty" json:"process_id"`
-	// State is that of the process, 0 if it was deleted.
+	// State is the job's state, or 0 if the job has been deleted.
 	State ProcessState `codec:"-" json:"state,omitempty"`
 }
 
-// ScheduleRecord is the present state of a schedule.
+// ScheduleRecord is the current state of a schedule.
 type ScheduleRecord struct {
 	Name string `json:"name"`
 	Kind string `json:"kind"`
-	// Spec is the one that counts. SetBy is who gave it: an operator, or a worker.
+	// Spec is the effective spec. SetBy is the operator or worker that supplied it.
 	Spec     ScheduleSpec `json:"spec"`
 	SetBy    Author       `json:"set_by"`
 	ByWorker bool         `json:"by_worker,omitempty"`
-	// NextMs is the first time that has no job yet, 0 if no time is left.
+	// NextMs is the earliest scheduled time that has no job yet, or 0 if none remains.
 	NextMs uint64 `json:"next_ms,omitempty"`
 	Paused *Pause `json:"paused,omitempty"`
-	// Resting: living workers of this kind do not declare the schedule any more.
+	// Resting means that the schedule is inactive, because the live workers of its kind have
+	// stopped declaring it.
 	Resting bool `json:"resting,omitempty"`
-	// Last is the last job, nil if there was none.
+	// Last is the most recent job, or nil if there has been none.
 	Last *ScheduleRun `json:"last,omitempty"`
-	// Problem is why the last time got no job, "" if it got one. It also tells if workers of
-	// an older version submit jobs although the schedule is paused, set or resting.
+	// Problem explains why the latest run created no job, and is empty if it did. It also reports
+	// older workers that submit jobs although the schedule is paused, overridden or inactive.
 	Problem string `json:"problem,omitempty"`
 }

@@ -2,44 +2,46 @@ package registry
 
 import "context"
 
-// Search finds processes for people. It is safe for concurrent use. Spec 5.49.
+// Search runs interactive queries over processes. Implementations are safe for concurrent use. See
+// spec 5.49.
 type Search interface {
-	// SearchProcesses reads a page of the processes that match, in an order, and counts them all. Each
-	// call looks at all processes, so a program that wants every one uses ListProcesses. Errors:
-	// InvalidArgument, TooLarge, Unsupported.
+	// SearchProcesses returns a sorted page of the matching processes, and their total count. Every
+	// call scans all processes, so use [Processes.ListProcesses] to iterate over them.
+	//
+	// Errors: InvalidArgument, TooLarge, Unsupported.
 	SearchProcesses(ctx context.Context, query ProcessQuery, page PageRequest) (SearchResult, error)
 }
 
-// ProcessQuery selects processes and orders them.
+// ProcessQuery filters and sorts processes.
 type ProcessQuery struct {
 	Filter ProcessListFilter
-	// Order is OrderNewest if it is zero.
+	// Order defaults to [OrderNewest].
 	Order ProcessOrder
-	// NeedsLook keeps only the processes that a person has to act on. Without a status in the filter
-	// they may have any.
+	// NeedsLook selects only processes that need an operator's attention. If the filter has no
+	// status, they may be in any state.
 	NeedsLook bool
 }
 
-// ProcessOrder is the order of a search. The greatest value comes first.
+// ProcessOrder is the sort key of a search. Results are in descending order.
 type ProcessOrder uint8
 
-// The orders.
+// Values of [ProcessOrder].
 const (
-	// OrderNewest is by registration, or by the beginning of the present life.
+	// OrderNewest sorts by registration time, or by the start of the current generation.
 	OrderNewest ProcessOrder = 1
-	// OrderEnded is by the time of the end. Processes that run come last.
+	// OrderEnded sorts by finish time. Running processes come last.
 	OrderEnded ProcessOrder = 2
-	// OrderDuration is by the time from the first start to the end, or to now.
+	// OrderDuration sorts by the time from the first start to the finish, or to now.
 	OrderDuration ProcessOrder = 3
-	// OrderAttempts is by ProcessRuns.Attempts.
+	// OrderAttempts sorts by [ProcessRuns.Attempts].
 	OrderAttempts ProcessOrder = 4
 )
 
-// SearchResult is a page of a search.
+// SearchResult is one page of search results.
 type SearchResult struct {
 	Records []ProcessRecord
 	// NextPageToken is empty on the last page.
 	NextPageToken string
-	// Total counts the processes that match, on all pages.
+	// Total is the number of matching processes across all pages.
 	Total uint64
 }

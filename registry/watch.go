@@ -8,84 +8,79 @@ import (
 	"unicode/utf8"
 )
 
-// ChangeKind says what changed. The numbers are stored and sent, and never
-// reused; zero is invalid.
+// ChangeKind is the type of a [ProcessChange]. The numbers are stored and sent on the wire, so they
+// are never reused. Zero is invalid.
 type ChangeKind uint8
 
-// The kinds of change. If your version does not know a kind, read the process
-// again.
+// Values of [ChangeKind]. A client that receives an unknown kind should read the process again.
 const (
-	// ChangeRegistered begins a life of the process.
+	// ChangeRegistered means that a generation of the process began.
 	ChangeRegistered ChangeKind = 1
-	// ChangeAppended is an event that did not end the process; the change has its
-	// sequence.
+	// ChangeAppended means that a non-terminal event was appended at Sequence.
 	ChangeAppended ChangeKind = 2
-	// ChangeEnded is the event that ended the process; the change has its
-	// sequence.
+	// ChangeEnded means that the terminal event was appended at Sequence.
 	ChangeEnded ChangeKind = 3
-	// ChangeStarted is the first start.
+	// ChangeStarted means that the first start was recorded.
 	ChangeStarted ChangeKind = 4
-	// ChangeExternalRef is a new external ref.
+	// ChangeExternalRef means that an external reference was attached.
 	ChangeExternalRef ChangeKind = 5
-	// ChangeAbandonRequested is the first abandon request.
+	// ChangeAbandonRequested means that the first abandon request was recorded.
 	ChangeAbandonRequested ChangeKind = 6
-	// ChangeWait is a wait that was set or cleared.
+	// ChangeWait means that the wait was set or cleared.
 	ChangeWait ChangeKind = 7
-	// ChangeLease is a lease that was granted or released. An expired lease is no
-	// change.
+	// ChangeLease means that a lease was granted or released. Expiry produces no change.
 	ChangeLease ChangeKind = 8
-	// ChangeLeaseExtended is a lease whose end was moved.
+	// ChangeLeaseExtended means that the lease's expiry time was moved.
 	ChangeLeaseExtended ChangeKind = 9
-	// ChangeGrant is a grant that was made, moved or revoked.
+	// ChangeGrant means that a handle grant was created, transferred or revoked.
 	ChangeGrant ChangeKind = 10
-	// ChangeAck is a wake that was acked.
+	// ChangeAck means that a wake was acknowledged.
 	ChangeAck ChangeKind = 11
-	// ChangeWakeTarget is a wake target that was removed with its session.
+	// ChangeWakeTarget means that the wake target was cleared because its session was deleted.
 	ChangeWakeTarget ChangeKind = 12
-	// ChangePruned ends a life of the process. Its record, events, acks, grants
-	// and lease are gone.
+	// ChangePruned means that a generation of the process was deleted, with its record, events,
+	// wake acknowledgments, handle grants and lease.
 	ChangePruned ChangeKind = 13
-	// ChangeUpdated is a change by UpdateProcess.
+	// ChangeUpdated means that [Queue.UpdateProcess] changed the process.
 	ChangeUpdated ChangeKind = 14
 )
 
-// ProcessChange tells that a process changed, not how: read the process for
-// that. It may have changed again since.
+// ProcessChange is a notification in the change feed. It does not carry the new state, so read the
+// process to get it. The process may have changed again by then.
 type ProcessChange struct {
-	// Revision is that of the state after the change. Changes with the same
-	// revision happened at once.
+	// Revision is the revision after the change. Changes with the same revision are atomic.
 	Revision  uint64     `json:"revision"`
 	ProcessID string     `json:"process_id"`
 	Life      uint64     `json:"life"`
 	Kind      ChangeKind `json:"kind"`
-	// Sequence is that of the new event, or 0.
+	// Sequence is the sequence number of the appended event, or 0.
 	Sequence uint64 `json:"sequence,omitempty"`
 }
 
-// EventCursor is the place behind an event in the log of a process. Life 0
-// means the present life when the cursor is first used. The zero cursor is the
-// beginning of the log.
+// EventCursor is the position after an event in a process's log. Life is the generation, where 0
+// means the one that is current when the cursor is first used. The zero cursor is the start of the
+// log.
 type EventCursor struct {
 	Life     uint64
 	Sequence uint64
 }
 
-// ChangeCursor is the place behind all changes up to a revision. It is valid on
-// every node. The zero cursor means now, when it is first used.
+// ChangeCursor is the position in the change feed after all changes up to a revision. It is valid
+// on every node. The zero cursor means the revision that is current when it is first used.
 type ChangeCursor struct {
-	// ClusterID names the history of the revision. A restored backup begins a new
-	// cluster.
+	// ClusterID identifies the cluster that the revision belongs to. Restoring a backup creates a
+	// new cluster.
 	ClusterID string
 	Revision  uint64
 }
 
-// String is the form that ParseChangeCursor reads.
+// String returns the cursor in the format that [ParseChangeCursor] accepts.
 func (c ChangeCursor) String() string {
 	return fmt.Sprintf("%s.%d", c.ClusterID, c.Revision)
 }
 
-// ParseChangeCursor reads a cursor; an empty text is the zero cursor. Errors:
-// InvalidArgument.
+// ParseChangeCursor parses the result of [ChangeCursor.String]. The empty string is the zero
+// cursor. It returns InvalidArgument if text is malformed.
 func ParseChangeCursor(text string) (ChangeCursor, error) {
 	if text == "" {
 		return ChangeCursor{}, nil
@@ -102,34 +97,33 @@ func ParseChangeCursor(text string) (ChangeCursor, error) {
 	return ChangeCursor{ClusterID: text[:dot], Revision: revision}, nil
 }
 
-// EventWatch asks for the events of a process behind a cursor, stored ones and
-// later ones.
+// EventWatch requests the events of a process after a cursor, both stored and future ones.
 type EventWatch struct {
 	ProcessID string
 	After     EventCursor
 	// EventType, if not empty, selects the events of one type.
 	EventType string
-	// EndOnly selects only the event that ended the process.
+	// EndOnly selects only the terminal event.
 	EndOnly bool
 }
 
-// The limits of a page of events or changes. It has at least one event, and all
-// changes of a revision.
+// Limits on a page of watched events or changes. A page always holds at least one event, and never
+// splits the changes of one revision.
 const (
 	WatchPageRows  = 500
 	WatchPageBytes = 256 << 10
 )
 
-// WatchedEvents is a page of a watch.
+// WatchedEvents is a page of events delivered by a watch.
 type WatchedEvents struct {
-	// Life is the life of the process that the events belong to.
+	// Life is the generation of the process that the events belong to.
 	Life   uint64
 	Events []ProcessEvent
-	// More: further events are stored already.
+	// More is true if further events are already available.
 	More bool
 }
 
-// WatchedChanges is a page of changes. Cursor is the place behind them.
+// WatchedChanges is a page of the change feed. Cursor is the position after it.
 type WatchedChanges struct {
 	Changes []ProcessChange
 	Cursor  ChangeCursor

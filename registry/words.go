@@ -8,22 +8,22 @@ import (
 	"strings"
 )
 
-// words has the words of an enumeration, by number. The log, snapshots and the
-// network have the number, so it never changes and is never reused. Zero means
-// none. JSON and people use the word.
+// words holds the names of an enum's values, indexed by number. The log, snapshots and the wire
+// protocol use the number, so it never changes and is never reused. Zero means unset. JSON and
+// human-readable output use the name.
 type words[T ~uint8] []string
 
-// Word is a value of an enumeration.
+// Word is an enum value. All enum types in this package that have a text encoding implement it.
 type Word interface {
 	fmt.Stringer
 	encoding.TextMarshaler
-	// Known tells whether this version knows the value.
+	// Known reports whether this version defines the value.
 	Known() bool
 }
 
 func (w words[T]) known(value T) bool { return value > 0 && int(value) < len(w) }
 
-// text returns "" for zero, which means that there is no value.
+// text returns the name of value, or "" for zero.
 func (w words[T]) text(value T) string {
 	switch {
 	case value == 0:
@@ -34,10 +34,10 @@ func (w words[T]) text(value T) string {
 	return unknownWord + strconv.Itoa(int(value))
 }
 
-// unknownWord and the number stand for a value of a later version.
+// unknownWord followed by the number is the name of a value defined by a newer version.
 const unknownWord = "unknown_"
 
-// read reads what text returned, also of a later version.
+// read parses a name returned by text, including that of an unknown value.
 func (w words[T]) read(value *T, text []byte) error {
 	number, err := uint64(max(slices.Index(w, string(text)), 0)), error(nil)
 	if later, ok := strings.CutPrefix(string(text), unknownWord); ok {

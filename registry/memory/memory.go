@@ -1,6 +1,6 @@
-// Package memory has a registry in memory, for tests of programs that use the
-// client. It makes the same decisions as a cluster, with the same state
-// machine.
+// Package memory provides an in-memory registry for testing code that would otherwise need a
+// cluster. It runs the same validation, decision logic and state machine as a cluster does, without
+// Raft or storage.
 package memory
 
 import (
@@ -16,18 +16,17 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// Registry is an in-memory registry.Registry. It is safe for concurrent use.
+// Registry is an in-memory [registry.Registry]. It is safe for concurrent use.
 type Registry struct {
 	*decide.Registry
 	log *log
 }
 
-// Option changes how a Registry is made.
+// Option configures a [Registry].
 type Option func(*log)
 
-// WithClock sets the clock, which returns epoch milliseconds. The default is
-// the wall clock. As in a cluster, a step of the clock counts at most two
-// seconds for leases.
+// WithClock replaces the wall clock with nowMs, which returns Unix milliseconds. As in a cluster, a
+// single clock jump advances lease time by at most two seconds.
 func WithClock(nowMs func() uint64) Option { return func(l *log) { l.nowMs = nowMs } }
 
 // New returns an empty registry.
@@ -46,15 +45,15 @@ func New(options ...Option) *Registry {
 	return &Registry{Registry: r, log: l}
 }
 
-// LeaseClock is the clock of the registry, for clients that keep its leases.
+// LeaseClock returns the registry's clock, so that clients can time lease renewals against it.
 func (r *Registry) LeaseClock() time.Duration {
 	return time.Duration(r.log.nowMs()) * time.Millisecond
 }
 
-// log applies each command at once.
+// log applies each command immediately, in place of a Raft log.
 type log struct {
 	mu sync.Mutex
-	// leader does what the leader of a cluster does by itself. It has the log without the mutex.
+	// leader runs the background work of a cluster's leader. It uses the log without locking mu.
 	leader *decide.Registry
 	// dueMs is when a schedule may be due next.
 	dueMs   uint64
@@ -63,11 +62,11 @@ type log struct {
 	index   uint64
 	waiting decide.Waiting
 	watches watches
-	// pruneMs is when what has outlived its time is looked for next.
+	// pruneMs is when retention runs next.
 	pruneMs uint64
 }
 
-// tick is how often time moves while calls wait, as in a cluster.
+// tick is how often time advances while calls wait, as in a cluster.
 const tick = time.Second
 
 const term = 1
@@ -84,8 +83,7 @@ func (l *log) append(c fsm.Command) (fsm.EntryResult, error) {
 	return result, err
 }
 
-// upkeep does what the leader of a cluster does by itself: it ends processes that
-// may not be tried again.
+// upkeep fails the processes that have no retry left, as a cluster's leader does.
 func (l *log) upkeep() error {
 	for {
 		var exhausted bool
@@ -103,10 +101,10 @@ func (l *log) upkeep() error {
 	}
 }
 
-// retentionMs is how often what has outlived its time is deleted, as in a cluster.
+// retentionMs is the interval between retention passes, as in a cluster.
 const retentionMs = 60_000
 
-// prune deletes what has outlived its time by the rules of retention.
+// prune deletes the processes whose retention period has elapsed.
 func (l *log) prune() error {
 	nowMs := l.nowMs()
 	if nowMs < l.pruneMs {
@@ -135,7 +133,7 @@ func (l *log) prune() error {
 	return nil
 }
 
-// ownLog is the log for somebody who holds its mutex.
+// ownLog is the log for callers that already hold its mutex.
 type ownLog struct {
 	*log
 	mu sync.Mutex
@@ -160,7 +158,7 @@ func (l *ownLog) Read(_ context.Context, read func(fsm.View)) error {
 	return nil
 }
 
-// runSchedules makes the jobs that are due.
+// runSchedules creates the scheduled jobs that are due.
 func (l *log) runSchedules() error {
 	nowMs := l.nowMs()
 	if nowMs < l.dueMs {
@@ -171,7 +169,7 @@ func (l *log) runSchedules() error {
 	return err
 }
 
-// runBulks makes the steps of bulks that are due.
+// runBulks advances the bulk operations that are due.
 func (l *log) runBulks() error {
 	for {
 		if next, err := l.leader.RunBulks(context.Background()); next > 0 || err != nil {
@@ -235,7 +233,7 @@ func (l *log) Propose(ctx context.Context, decide decide.Decision) (fsm.Result, 
 	return result.Results[0], nil
 }
 
-// Read implements decide.Log. It moves lease time if that is needed.
+// Read implements decide.Log. It first advances lease time if necessary.
 func (l *log) Read(ctx context.Context, read func(fsm.View)) error {
 	if err := rules.ValidateContext(ctx); err != nil {
 		return err

@@ -8,9 +8,9 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// AwaitEvent waits for the first event of a type with a sequence greater than after, as the
-// client's method of that name does. A worker uses it to learn of a cancel request at once.
-// Errors: NotFound, and that of the context.
+// AwaitEvent waits for the first event of a type whose sequence number is greater than after, like
+// the client method of the same name. Workers use it to learn of cancellation requests immediately.
+// It returns NotFound for an unknown process, or the context's error.
 func (r *Registry) AwaitEvent(ctx context.Context, processID, eventType string, after uint64) (registry.ProcessEvent, error) {
 	if err := rules.ValidateContext(ctx); err != nil {
 		return registry.ProcessEvent{}, err

@@ -1,4 +1,4 @@
-// Package operation has the writes that a batch can hold (registry.Batches).
-// Each is named like the method that does it alone, and has its arguments as
-// fields.
+// Package operation defines the writes that can be combined in an atomic batch; see
+// [registry.Batches]. Each type is named after the method that performs the write on its own, and
+// has that method's arguments as its fields.
 package operation

@@ -1,9 +1,8 @@
-// Package registrytest is the contract of a process registry as tests: every
-// sentence of docs/reference/spec.md that a caller can see is one check. It serves whoever
-// implements registry.Registry, or puts something in front of one, and links
-// nothing but package registry and the standard library.
+// Package registrytest is the conformance test suite for implementations of [registry.Registry] and
+// for proxies in front of one. Every observable requirement in docs/reference/spec.md is one
+// [Check]. The package depends only on package registry and the standard library.
 //
-// A backend is put to the test by one call:
+// One call tests a backend:
 //
 //	func TestConformance(t *testing.T) {
 //		registrytest.Run(t, func(t *testing.T) registrytest.Harness {
@@ -11,30 +10,27 @@
 //		})
 //	}
 //
-// The function is called once for every check. A backend that costs little
-// returns a new one each time; one that costs much, such as a cluster, is
-// started before and returned every time. Both work, because every check
-// makes up process and session ids of its own, also over several runs.
+// The function is called once per check. It can return a fresh backend each time, or share one that
+// is expensive to start, such as a cluster. Sharing works because every check generates process and
+// session IDs that are unique, even across runs.
 //
-// Checks run beside each other as far as -parallel allows. Those that prune run
-// alone, since a prune takes the ended processes of everybody: never run the
-// suite on a registry that holds something you need, or while somebody else
-// writes to it.
+// Checks run in parallel, up to -parallel. Those that prune run alone, because pruning deletes all
+// finished processes. Never run the suite against a registry that holds data you need, or that has
+// other writers.
 //
-// No check waits for time to pass unless it must. A backend whose clock can be
-// moved offers Harness.Advance; then nothing waits at all, and the moment at
-// which a lease expires is checked to the millisecond. Without it the checks of
-// expiry use leases that are expired at birth, and a few short ones that they
-// poll. A backend that can be stopped and started offers Harness.Reopen.
+// # Optional capabilities
 //
-// Checks that need something which not every backend has say so (Need): the
-// interfaces beside registry.Registry, a clock, a restart, or writes so cheap that
-// ten thousand of them do not matter. They do not run where it is missing.
+// A backend with a controllable clock sets [Harness.Advance]. No check then sleeps, and lease
+// expiry is verified to the millisecond. Otherwise the expiry checks use leases that are granted
+// already expired, and poll a few short ones. A backend that can be restarted sets
+// [Harness.Reopen].
 //
-// What is expected comes from the contract and is written out in each check.
-// Hashes are computed here by the recipe of the contract, never by the helpers
-// of package registry.
+// A check declares a [Need] if it requires an optional interface, a controllable clock, a restart,
+// or ten thousand cheap writes. It does not run if the harness lacks that capability.
 //
-// The suite is judged too: its own tests break a registry on purpose, in one way
-// after the other, and expect the check that speaks of it to fail.
+// # How the suite is verified
+//
+// Expected values come from the spec and are written out in each check. Hashes are computed from
+// the spec's definition, never with the helpers in package registry. The suite's own tests inject
+// one bug at a time into a registry and expect the corresponding check to fail.
 package registrytest

@@ -9,18 +9,17 @@ import (
 	"github.com/holdfast-registry/holdfast/registry/registrytest"
 )
 
-// A backend's own test is a few lines; here the backend is the registry in
-// memory.
+// A conformance test takes a few lines. This one tests the in-memory registry.
 func ExampleRun() {
 	testConformance := func(t *testing.T) {
 		registrytest.Run(t, func(*testing.T) registrytest.Harness {
 			return registrytest.Harness{Registry: memory.New(), Tier: registry.TierInline}
 		})
 	}
-	_ = testConformance // go test calls it when it is called TestConformance
+	_ = testConformance // go test runs it if it is declared as TestConformance
 }
 
-// The checks can be read as the contract's table of contents.
+// The list of checks reads as a summary of the spec.
 func ExampleChecks() {
 	for _, check := range registrytest.Checks() {
 		if check.Topic == "Abandon" {

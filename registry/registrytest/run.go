@@ -12,91 +12,87 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// Harness is a registry under test and what can be done to it beside calling
-// it. Only Registry and Tier are required.
+// Harness is a registry under test, with optional hooks to control it. Only Registry and Tier are
+// required.
 type Harness struct {
 	registry.Registry
-	// Tier is the durability tier that the registry has to answer.
+	// Tier is the durability tier that the registry must report.
 	Tier registry.DurabilityTier
-	// Others are further ways to the same state, such as clients of other
-	// nodes. What was written through Registry must be seen through them.
+	// Others are additional handles to the same state, such as clients of other nodes. Writes
+	// through Registry must be visible through them.
 	Others []registry.Registry
-	// Advance, if set, moves the registry's clock on by so many milliseconds;
-	// otherwise it stands still. The registry then belongs to one check, so the
-	// function given to Run must return a new one every time.
+	// Advance, if set, advances the registry's otherwise frozen clock by ms milliseconds. Checks
+	// then cannot share the registry, so the function passed to [Run] must return a new one every
+	// time.
 	Advance func(ms uint64)
-	// Costly leaves out the checks that make ten thousand writes and more, which
-	// are those of limits that only many rows reach.
+	// Costly omits the checks that need ten thousand writes or more to reach a limit.
 	Costly bool
-	// Reopen, if set, stops the registry, starts it again on what it stored and
-	// returns it. It is called by checks that run alone.
+	// Reopen, if set, restarts the registry from its stored data and returns it. Only checks that
+	// run alone call it.
 	Reopen func(t TB) registry.Registry
 }
 
-// TB is what a check needs of a test. *testing.T is one.
+// TB is the subset of [testing.TB] that a check uses.
 type TB interface {
 	Helper()
 	Logf(format string, args ...any)
 	Errorf(format string, args ...any)
-	// Fatalf ends the goroutine of the check.
+	// Fatalf terminates the check's goroutine.
 	Fatalf(format string, args ...any)
 	Context() context.Context
 }
 
-// Check is one sentence of the contract and the code that holds a registry to
-// it.
+// Check is one requirement of the spec and the code that verifies it.
 type Check struct {
-	// Topic groups the checks that speak of the same thing.
+	// Topic groups related checks.
 	Topic string
-	// Name is the sentence.
+	// Name states the requirement as a sentence.
 	Name string
-	// Why says which section of docs/reference/spec.md asks for it, and what for if the
-	// name does not tell.
+	// Why cites the section of docs/reference/spec.md, and gives the rationale if it is not
+	// obvious.
 	Why string
-	// Alone tells that the check disturbs others, and must not run beside them.
+	// Alone is true if the check interferes with others and must not run in parallel.
 	Alone bool
-	// Needs is what the harness must offer for the check to run.
+	// Needs is the capability that the harness must have for the check to run.
 	Needs Need
 	check func(*scene)
 }
 
-// Need is something that not every backend offers.
+// Need is an optional capability of a backend.
 type Need string
 
-// The needs of checks.
+// Values of [Need].
 const (
-	// NeedsReopen checks restart the registry: Harness.Reopen.
+	// NeedsReopen requires [Harness.Reopen], to restart the registry.
 	NeedsReopen Need = "reopen"
-	// NeedsClock checks let minutes pass: Harness.Advance.
+	// NeedsClock requires [Harness.Advance], to let minutes pass.
 	NeedsClock Need = "clock"
-	// NeedsCheapWrites checks make ten thousand writes and more: not
-	// Harness.Costly.
+	// NeedsCheapWrites requires that [Harness.Costly] is not set.
 	NeedsCheapWrites Need = "cheap writes"
-	// NeedsSessions checks want a registry.Sessions, NeedsFences ones a
-	// registry.Fences, NeedsQueue ones a registry.Queue and NeedsBatches ones a
-	// registry.Batches. NeedsPruning checks want a registry.Pruning, and NeedsSchedules ones
-	// a registry.Schedules.
+	// NeedsSessions, NeedsFences, NeedsQueue, NeedsBatches, NeedsPruning and NeedsSchedules each
+	// require the interface of that name in package registry.
 	NeedsSessions  Need = "sessions"
 	NeedsFences    Need = "fences"
 	NeedsQueue     Need = "queue"
 	NeedsBatches   Need = "batches"
 	NeedsPruning   Need = "pruning"
 	NeedsSchedules Need = "schedules"
-	// NeedsLimits checks want a registry.Limits that is a registry.Queue too.
+	// NeedsLimits requires [registry.Limits] and [registry.Queue].
 	NeedsLimits Need = "limits"
-	// NeedsLives checks want a registry.Lives, and NeedsBulks ones a registry.Bulks too. Both want a
-	// registry.Queue.
+	// NeedsLives requires [registry.Lives] and [registry.Queue]. NeedsBulks also requires
+	// [registry.Bulks].
 	NeedsLives Need = "lives"
 	NeedsBulks Need = "bulks"
-	// NeedsFinisher checks want a registry.Finisher, whose registry.Queue knows ClaimNextRequest.Start.
+	// NeedsFinisher requires [registry.Finisher], and a [registry.Queue] that supports
+	// ClaimNextRequest.Start.
 	NeedsFinisher Need = "finisher"
-	// NeedsSearch checks want a registry.Search that is a registry.Queue too.
+	// NeedsSearch requires [registry.Search] and [registry.Queue].
 	NeedsSearch Need = "search"
-	// NeedsActivities checks want a registry.Activities.
+	// NeedsActivities requires [registry.Activities].
 	NeedsActivities Need = "activities"
 )
 
-// offers tells whether a check with this need can run.
+// offers reports whether the harness has the capability.
 func (h Harness) offers(need Need) bool {
 	switch need {
 	case NeedsReopen:
@@ -145,13 +141,13 @@ func (h Harness) offers(need Need) bool {
 	return true
 }
 
-// topic is the checks of one topic, in the order in which they are to be read.
+// topic is a group of related checks, in reading order.
 type topic struct {
 	name   string
 	checks []Check
 }
 
-// Checks returns all checks, topic by topic.
+// Checks returns all checks, grouped by topic.
 func Checks() []Check {
 	var all []Check
 	for _, topic := range topics {
@@ -163,9 +159,8 @@ func Checks() []Check {
 	return all
 }
 
-// Run runs all checks as subtests, one level by topic and one by name. open is
-// called once before the first check and once for every check; what it starts
-// must end with its t.
+// Run runs all checks as subtests named Topic/Name. It calls open once up front and once per check.
+// Whatever open starts must be cleaned up with the t that it receives.
 func Run(t *testing.T, open func(t *testing.T) Harness) {
 	t.Helper()
 	first := open(t)
@@ -188,7 +183,7 @@ func Run(t *testing.T, open func(t *testing.T) Harness) {
 			}
 		})
 	}
-	// With -run only a part may have run, which does not meet every code.
+	// A subset selected with -run would not produce every error code.
 	if ran == len(Checks()) {
 		t.Run("Errors", func(t *testing.T) {
 			t.Run("every code comes from a call or has a reason not to", func(t *testing.T) { codes.judge(t, first) })
@@ -196,9 +191,8 @@ func Run(t *testing.T, open func(t *testing.T) Harness) {
 	}
 }
 
-// Judge runs one check on a registry and reports to t. It returns when the check
-// is over, or ends the goroutine by t.Fatalf. A harness that does not offer what
-// the check needs fails it.
+// Judge runs a single check against h and reports to t. It either returns when the check is done or
+// terminates the goroutine through t.Fatalf. The check fails if h lacks a capability that it needs.
 func (c Check) Judge(t TB, h Harness) {
 	t.Helper()
 	if !h.offers(c.Needs) {
@@ -207,8 +201,7 @@ func (c Check) Judge(t TB, h Harness) {
 	c.judge(t, h, newCodeLog())
 }
 
-// checkTimeout bounds one check. Nothing takes nearly as long, but a registry
-// that does not answer must fail and not hang.
+// checkTimeout makes a check fail instead of hanging if the registry does not respond.
 const checkTimeout = 2 * time.Minute
 
 func (c Check) judge(t TB, h Harness, codes *codeLog) {
@@ -217,8 +210,7 @@ func (c Check) judge(t TB, h Harness, codes *codeLog) {
 	defer cancel()
 	s := &scene{TB: noted{TB: t, why: c.Why}, Harness: h, ctx: ctx, prefix: newPrefix(), codes: codes}
 	defer func() {
-		// An answer without a part that the contract promises must not end the
-		// checks that are still to come.
+		// A response that lacks a required field must not abort the remaining checks.
 		if cause := recover(); cause != nil {
 			s.Errorf("the check panicked, most likely since an answer lacks something: %v\n%s", cause, debug.Stack())
 		}
@@ -226,7 +218,7 @@ func (c Check) judge(t TB, h Harness, codes *codeLog) {
 	c.check(s)
 }
 
-// noted adds to every failure what the contract says.
+// noted appends the spec reference to every failure.
 type noted struct {
 	TB
 	why string
@@ -247,11 +239,10 @@ var prefixes struct {
 	next uint64
 }
 
-// run tells the ids of this program apart from those that another one left in
-// the same registry.
+// run distinguishes this run's IDs from those that earlier runs left in the same registry.
 var run = rand.Uint64()
 
-// newPrefix makes the beginning of all ids of one check.
+// newPrefix returns a unique prefix for the IDs of one check.
 func newPrefix() string {
 	prefixes.Lock()
 	defer prefixes.Unlock()

@@ -1,5 +1,5 @@
-// Command errordoc writes docs/reference/errors.md out of the catalogue of errors. It runs
-// by go generate in the folder of package registry.
+// Command errordoc generates docs/reference/errors.md from the catalog of errors. It runs
+// by go generate in the directory of package registry.
 package main
 
 import (
@@ -22,19 +22,24 @@ const introduction = `# Errors
 
 <!-- Generated from the table in registry/errors.go by "go generate ./registry": change it there. -->
 
-Every error of a registry has one of these codes. Numbers, names and fields are API; texts are for people, and may change.
-In Go an error is a ` + "`*registry.Error`" + `: match its code with ` + "`errors.Is(err, registry.ErrFenced)`" + `, and read its fields with
-` + "`errors.As`" + `. Over gRPC it is the one detail ` + "`holdfast.v1.ErrorDetail`" + ` of the status; the status code is only the nearest that gRPC
-has. The commands write it to stderr, with ` + "`--output json`" + ` as an object with ` + "`code`, `message`, `definite`" + ` and the fields.
+Every Holdfast error has one of these codes. Code numbers, names and fields are stable API. Message text is for humans and may change.
 
-*Definite* means that a write which got the error did not happen. An error of a definite code can still say that it is not, when
-an earlier attempt of the same write had been sent: go by the error, not by its code. A code that is not listed here comes from
-a later version, and is not definite.
+* **Go:** the error is a ` + "`*registry.Error`" + `. Match its code with ` + "`errors.Is(err, registry.ErrFenced)`" + `, and read its fields with ` + "`errors.As`" + `.
+* **gRPC:** the status carries one ` + "`holdfast.v1.ErrorDetail`" + `. The status code is only the closest gRPC equivalent.
+* **CLI:** the error goes to stderr. With ` + "`--output json`" + ` it is an object with ` + "`code`" + `, ` + "`message`" + `, ` + "`definite`" + ` and the fields.
 
-A status without that detail does not come from a node: the caller's gRPC made it, mostly as ` + "`Unavailable`" + `, because there was
-no connection or it broke. No detail means that a write may have happened. Nodes that are stopped in good order answer every call under way.
+[The spec](spec.md#5-the-calls) and the comments on ` + "`registry.Registry`" + ` list the errors that each call can return.
 
-What each call can answer is in the [contract](spec.md#5-the-calls), and in the comments of ` + "`registry.Registry`" + `.
+## Definite errors and unknown outcomes
+
+An error is *definite* if the failed write was certainly not applied. Check the error itself, not just its code: an error with a
+definite code is marked indefinite if an earlier attempt at the same write had been sent. A code that is not listed here comes from
+a newer version and is not definite.
+
+A gRPC status without an ` + "`ErrorDetail`" + ` did not come from a node. The caller's gRPC library produced it, usually as ` + "`Unavailable`" + `,
+because the connection failed or broke, and the write may have been applied. A node that shuts down gracefully responds to every call in flight.
+
+## Error codes
 
 | No. | Code | Definite | gRPC status |
 |---:|---|---|---|
@@ -63,9 +68,9 @@ func definite(info registry.CodeInfo) string {
 
 func outcome(info registry.CodeInfo) string {
 	if info.Definite {
-		return "definite, a write did not happen."
+		return "definite, the write was not applied."
 	}
-	return "unknown, a write may have happened."
+	return "unknown, the write may have been applied."
 }
 
 func fields(info registry.CodeInfo) string {
