@@ -7,546 +7,631 @@ import "github.com/holdfast-registry/holdfast/registry"
 import "github.com/holdfast-registry/holdfast/transport/pb"
 import "github.com/holdfast-registry/holdfast/transport/wire"
 
-// OpenSession returns the id of a new session. It may be repeated: unused
-// sessions expire. Errors: NotLeader, NoLeader, Overloaded (too many
-// sessions), OutcomeUnknown.
+// OpenSession opens a client session and returns its ID. It is safe to retry, because unused
+// sessions expire.
+//
+// Errors: NotLeader, NoLeader, Overloaded (too many sessions), OutcomeUnknown.
 func (c *Client) OpenSession(ctx context.Context) (string, error) {
 	return ask(ctx, c, "OpenSession", new(pb.OpenSessionRequest), new(pb.OpenSessionResponse), wire.OpenSessionResult)
 }
 
-// CloseSession ends a session. It is no error if the session is unknown.
-// Repeatable. Errors: InvalidArgument, NotLeader, NoLeader, OutcomeUnknown.
+// CloseSession closes a client session. It is idempotent: closing an unknown session is not an
+// error.
+//
+// Errors: InvalidArgument, NotLeader, NoLeader, OutcomeUnknown.
 func (c *Client) CloseSession(ctx context.Context, id string) error {
 	return c.call(ctx, "CloseSession", wire.CloseSessionRequest(id), new(pb.CloseSessionResponse))
 }
 
-// SettleWrite returns the outcome of a write. If the write has not happened,
-// it never will, even if a late attempt arrives afterwards. Repeatable.
-// Errors: InvalidArgument, SessionExpired (the answer is not kept any more),
-// NotLeader, NoLeader, Overloaded, OutcomeUnknown.
+// SettleWrite resolves the outcome of a write. If the write has not been applied, it never will
+// be, even if a delayed attempt arrives later. It is idempotent.
+//
+// Errors: InvalidArgument, SessionExpired (the response has been evicted), NotLeader, NoLeader,
+// Overloaded, OutcomeUnknown.
 func (c *Client) SettleWrite(ctx context.Context, stamp registry.SessionStamp) (registry.WriteOutcome, error) {
 	return ask(ctx, c, "SettleWrite", wire.SettleWriteRequest(stamp), new(pb.SettleWriteResponse), wire.SettleWriteResult)
 }
 
-// RegisterProcess adds a process. If an equal registration is stored, its
-// record is returned unchanged, also if it has ended. Repeatable. Errors:
-// InvalidArgument, TooLarge, AlreadyExists (another registration has this id).
-// Spec 5.2.
+// RegisterProcess creates a process. It is idempotent: if an equal registration is already
+// stored, its record is returned unchanged, even if the process has finished. See spec 5.2.
+//
+// Errors: InvalidArgument, TooLarge, AlreadyExists (a different registration has this ID).
 func (c *Client) RegisterProcess(ctx context.Context, registration registry.ProcessRegistration) (registry.ProcessRecord, error) {
 	return ask(ctx, c, "RegisterProcess", wire.RegisterProcessRequest(registration), new(pb.RegisterProcessResponse), wire.RegisterProcessResult)
 }
 
-// SetExternalRef attaches a reference to a process, running or ended.
-// Repeatable. Errors: NotFound, AlreadyExists (another reference is attached),
-// Fenced. Spec 5.3.
+// SetExternalRef attaches an external reference to a running or finished process. It is
+// idempotent. See spec 5.3.
+//
+// Errors: NotFound, AlreadyExists (a different reference is attached), Fenced.
 func (c *Client) SetExternalRef(ctx context.Context, processID string, ref registry.ProcessExternalRef, fence *registry.Fence) (registry.ProcessRecord, error) {
 	return ask(ctx, c, "SetExternalRef", wire.SetExternalRefRequest(processID, ref, fence), new(pb.SetExternalRefResponse), wire.SetExternalRefResult)
 }
 
-// GetProcess reads a record. Errors: NotFound. Spec 5.22, A7.
+// GetProcess returns the record of a process. See spec 5.22 and A7.
+//
+// Errors: NotFound.
 func (c *Client) GetProcess(ctx context.Context, processID string) (registry.ProcessRecord, error) {
 	return ask(ctx, c, "GetProcess", wire.GetProcessRequest(processID), new(pb.GetProcessResponse), wire.GetProcessResult)
 }
 
-// ListProcesses reads a page of the records that match the filter, by
-// ascending id. The zero filter selects running processes. Spec 5.23, A15.
+// ListProcesses returns a page of the records that match the filter, ordered by ID. The zero
+// filter selects running processes. See spec 5.23 and A15.
 func (c *Client) ListProcesses(ctx context.Context, filter registry.ProcessListFilter, page registry.PageRequest) (registry.Page[registry.ProcessRecord], error) {
 	return ask(ctx, c, "ListProcesses", wire.ListProcessesRequest(filter, page), new(pb.ListProcessesResponse), wire.ListProcessesResult)
 }
 
-// ListNonTerminal reads a page of all running records, by ascending id. Spec
-// 5.25, A15.
+// ListNonTerminal returns a page of all running processes, ordered by ID. See spec 5.25 and
+// A15.
 func (c *Client) ListNonTerminal(ctx context.Context, page registry.PageRequest) (registry.Page[registry.ProcessRecord], error) {
 	return ask(ctx, c, "ListNonTerminal", wire.ListNonTerminalRequest(page), new(pb.ListNonTerminalResponse), wire.ListNonTerminalResult)
 }
 
-// CompleteProcess ends a process: it appends the terminal event for the
-// output's kind. It does not release the lease. If the process has ended with
-// an equal output (except evidence.epoch_ms), the record is returned
-// unchanged. Repeatable while the fence is current, if one is given or
-// required. Errors: InvalidArgument, NotFound, Fenced, ReplayConflict,
-// Terminal. Spec 5.17, A20.
+// CompleteProcess finishes a process by appending the terminal event for the output's kind. It
+// does not release the lease. If the process has already finished with an equal output
+// (ignoring evidence.epoch_ms), the record is returned unchanged. The call is thus idempotent
+// for as long as the fence, if given or required, is current. See spec 5.17 and A20.
+//
+// Errors: InvalidArgument, NotFound, Fenced, ReplayConflict, Terminal.
 func (c *Client) CompleteProcess(ctx context.Context, processID string, output registry.ProcessAwaitOutput, fence *registry.Fence) (registry.ProcessRecord, error) {
 	return ask(ctx, c, "CompleteProcess", wire.CompleteProcessRequest(processID, output, fence), new(pb.CompleteProcessResponse), wire.CompleteProcessResult)
 }
 
-// RecordFirstStarted records who started the process. Only the first call has
-// an effect; later ones return the record unchanged, so compare its owner with
-// your own. Repeatable. Errors: NotFound, Fenced. Spec 5.18.
+// RecordFirstStarted records who started the process. It is idempotent: only the first call has
+// an effect, and later calls return the record unchanged, so compare the recorded owner with
+// your own. See spec 5.18.
+//
+// Errors: NotFound, Fenced.
 func (c *Client) RecordFirstStarted(ctx context.Context, processID string, started registry.ProcessStarted, fence *registry.Fence) (registry.ProcessRecord, error) {
 	return ask(ctx, c, "RecordFirstStarted", wire.RecordFirstStartedRequest(processID, started, fence), new(pb.RecordFirstStartedResponse), wire.RecordFirstStartedResult)
 }
 
-// RequestProcessAbandon records that somebody wants the process abandoned.
-// Only the first call has an effect. Repeatable. Errors: NotFound, Fenced,
-// Terminal. Spec 5.19.
+// RequestProcessAbandon records a request to abandon the process. It is idempotent: only the
+// first call has an effect. See spec 5.19.
+//
+// Errors: NotFound, Fenced, Terminal.
 func (c *Client) RequestProcessAbandon(ctx context.Context, processID string, request registry.AbandonRequest, fence *registry.Fence) (registry.ProcessRecord, error) {
 	return ask(ctx, c, "RequestProcessAbandon", wire.RequestProcessAbandonRequest(processID, request, fence), new(pb.RequestProcessAbandonResponse), wire.RequestProcessAbandonResult)
 }
 
-// SetProcessWait records what the process waits for, and replaces an earlier
-// wait. A repeat also replaces waits that were set in between. Errors:
-// NotFound, Fenced, Terminal. Spec 5.20.
+// SetProcessWait records what the process is waiting for, replacing any earlier wait. A retry
+// also overwrites a wait that was set in the meantime. See spec 5.20.
+//
+// Errors: NotFound, Fenced, Terminal.
 func (c *Client) SetProcessWait(ctx context.Context, processID string, wait registry.WaitState, fence *registry.Fence) (registry.ProcessRecord, error) {
 	return ask(ctx, c, "SetProcessWait", wire.SetProcessWaitRequest(processID, wait, fence), new(pb.SetProcessWaitResponse), wire.SetProcessWaitResult)
 }
 
-// ClearProcessWait removes the wait, if any, of a running or ended process. A
-// repeat also removes a wait that was set in between. Errors: NotFound,
-// Fenced. Spec 5.21.
+// ClearProcessWait removes the wait, if any, of a running or finished process. A retry also
+// removes a wait that was set in the meantime. See spec 5.21.
+//
+// Errors: NotFound, Fenced.
 func (c *Client) ClearProcessWait(ctx context.Context, processID string, fence *registry.Fence) (registry.ProcessRecord, error) {
 	return ask(ctx, c, "ClearProcessWait", wire.ClearProcessWaitRequest(processID, fence), new(pb.ClearProcessWaitResponse), wire.ClearProcessWaitResult)
 }
 
-// AppendEvent stores an event and does what its type declares. If an event
-// with the same replay key, type and payload is stored, that event is returned
-// instead: an append with a replay key is repeatable. Without a key a repeat
-// stores a second event. Errors: InvalidArgument, TooLarge, NotFound, Fenced,
-// ReplayConflict, UndeclaredEvent, MissingReplayKey, PayloadRejected,
-// Terminal. Spec 5.12.
+// AppendEvent appends an event and applies the effects that its type declares. With a replay
+// key it is idempotent: if an event with the same key, type and payload is stored, that event
+// is returned. Without a key, a retry appends a duplicate. See spec 5.12.
+//
+// Errors: InvalidArgument, TooLarge, NotFound, Fenced, ReplayConflict, UndeclaredEvent,
+// MissingReplayKey, PayloadRejected, Terminal.
 func (c *Client) AppendEvent(ctx context.Context, processID string, request registry.ProcessEventAppendRequest, fence *registry.Fence) (registry.ProcessEventAppendResult, error) {
 	return ask(ctx, c, "AppendEvent", wire.AppendEventRequest(processID, request, fence), new(pb.AppendEventResponse), wire.AppendEventResult)
 }
 
-// EventsAfter reads a page of the events with a greater sequence, ascending.
-// Errors: NotFound, LifeEnded (the process of the page token was pruned). Spec
-// 5.13, A15.
+// EventsAfter returns a page of the events after afterSequence, in order. See spec 5.13 and
+// A15.
+//
+// Errors: NotFound, LifeEnded (the process was pruned after the page token was issued).
 func (c *Client) EventsAfter(ctx context.Context, processID string, afterSequence uint64, page registry.PageRequest) (registry.Page[registry.ProcessEvent], error) {
 	return ask(ctx, c, "EventsAfter", wire.EventsAfterRequest(processID, afterSequence, page), new(pb.EventsAfterResponse), wire.EventsAfterResult)
 }
 
-// CountEventsThrough counts the events of a type up to and including a
-// sequence. Errors: NotFound. Spec 5.14.
+// CountEventsThrough counts the events of a type up to and including upToSequence. See
+// spec 5.14.
+//
+// Errors: NotFound.
 func (c *Client) CountEventsThrough(ctx context.Context, processID string, eventType string, upToSequence uint64) (uint64, error) {
 	return ask(ctx, c, "CountEventsThrough", wire.CountEventsThroughRequest(processID, eventType, upToSequence), new(pb.CountEventsThroughResponse), wire.CountEventsThroughResult)
 }
 
-// RecentEvents reads a page of the last limit events, ascending. Errors:
-// NotFound, LifeEnded. Spec 5.15, A15.
+// RecentEvents returns a page of the last limit events, oldest first. See spec 5.15 and A15.
+//
+// Errors: NotFound, LifeEnded.
 func (c *Client) RecentEvents(ctx context.Context, processID string, limit uint64, page registry.PageRequest) (registry.Page[registry.ProcessEvent], error) {
 	return ask(ctx, c, "RecentEvents", wire.RecentEventsRequest(processID, limit, page), new(pb.RecentEventsResponse), wire.RecentEventsResult)
 }
 
-// WakeEventsAfter reads a page of the events with a greater sequence that have
-// a wake and are not acked, ascending, whether or not the wake had a target.
-// Errors: NotFound, LifeEnded. Spec 5.16, A15.
+// WakeEventsAfter returns a page of the events after afterSequence that have an unacknowledged
+// wake, in order, whether or not the wake had a target. See spec 5.16 and A15.
+//
+// Errors: NotFound, LifeEnded.
 func (c *Client) WakeEventsAfter(ctx context.Context, processID string, afterSequence uint64, page registry.PageRequest) (registry.Page[registry.ProcessEvent], error) {
 	return ask(ctx, c, "WakeEventsAfter", wire.WakeEventsAfterRequest(processID, afterSequence, page), new(pb.WakeEventsAfterResponse), wire.WakeEventsAfterResult)
 }
 
-// AckWake marks a sequence as consumed, permanently. The event need not exist
-// yet. A sequence above MaxEventSequence is accepted and not stored.
-// Repeatable. Errors: NotFound. Spec 5.24.
+// AckWake permanently acknowledges the wake at a sequence number. The event does not need to
+// exist yet. A sequence number above [registry.MaxEventSequence] is accepted but not stored. It is
+// idempotent. See spec 5.24.
+//
+// Errors: NotFound.
 func (c *Client) AckWake(ctx context.Context, processID string, sequence uint64) error {
 	return c.call(ctx, "AckWake", wire.AckWakeRequest(processID, sequence), new(pb.AckWakeResponse))
 }
 
-// GrantHandle grants a process, running or ended, to a scope. It replaces the
-// descriptor of an earlier grant. A repeat also undoes changes that were made
-// in between. Errors: NotFound, TooLarge (the session has too many grants).
-// Spec 5.4, A16.
+// GrantHandle gives a scope access to a running or finished process, replacing the descriptor
+// of any earlier grant. A retry also overwrites changes made in the meantime. See spec 5.4 and
+// A16.
+//
+// Errors: NotFound, TooLarge (the session has too many grants).
 func (c *Client) GrantHandle(ctx context.Context, scope registry.SessionScope, processID string, descriptor registry.ProcessHandleDescriptor) (registry.ProcessHandleGrant, error) {
 	return ask(ctx, c, "GrantHandle", wire.GrantHandleRequest(scope, processID, descriptor), new(pb.GrantHandleResponse), wire.GrantHandleResult)
 }
 
-// RevokeHandle removes a grant, if there is one. A repeat also removes a grant
-// that was made in between. Spec 5.5.
+// RevokeHandle removes a handle grant, if it exists. A retry also removes a grant made in the
+// meantime. See spec 5.5.
 func (c *Client) RevokeHandle(ctx context.Context, scope registry.SessionScope, processID string) error {
 	return c.call(ctx, "RevokeHandle", wire.RevokeHandleRequest(scope, processID), new(pb.RevokeHandleResponse))
 }
 
-// TransferHandleGrants moves grants to another scope, all or none. Not
-// repeatable: the second time it returns NotGranted, because the grants have
-// moved. Errors: NotGranted, TooLarge (too many ids, or too many grants of the
-// session). Spec 5.6, A16.
+// TransferHandleGrants atomically moves handle grants to another scope. It is not idempotent: a
+// retry returns NotGranted, because the grants have moved. See spec 5.6 and A16.
+//
+// Errors: NotGranted, TooLarge (too many IDs, or the session has too many grants).
 func (c *Client) TransferHandleGrants(ctx context.Context, from registry.SessionScope, to registry.SessionScope, processIDs []string) error {
 	return c.call(ctx, "TransferHandleGrants", wire.TransferHandleGrantsRequest(from, to, processIDs), new(pb.TransferHandleGrantsResponse))
 }
 
-// ListHandleGrants reads a page of the grants of exactly this scope with the
-// current records, running or ended, by ascending process id. Spec 5.7, A15.
+// ListHandleGrants returns a page of the handle grants of exactly this scope, ordered by
+// process ID, with the current records of their processes, running or finished. See spec 5.7
+// and A15.
 func (c *Client) ListHandleGrants(ctx context.Context, scope registry.SessionScope, page registry.PageRequest) (registry.Page[registry.ProcessHandleGrantEntry], error) {
 	return ask(ctx, c, "ListHandleGrants", wire.ListHandleGrantsRequest(scope, page), new(pb.ListHandleGrantsResponse), wire.ListHandleGrantsResult)
 }
 
-// ListLiveHandleGrants is ListHandleGrants for running processes. Spec 5.8.
+// ListLiveHandleGrants is like ListHandleGrants but lists only running processes. See spec 5.8.
 func (c *Client) ListLiveHandleGrants(ctx context.Context, scope registry.SessionScope, page registry.PageRequest) (registry.Page[registry.ProcessHandleGrantEntry], error) {
 	return ask(ctx, c, "ListLiveHandleGrants", wire.ListLiveHandleGrantsRequest(scope, page), new(pb.ListLiveHandleGrantsResponse), wire.ListLiveHandleGrantsResult)
 }
 
-// HasHandleGrant tells whether exactly this scope has a grant of the process.
-// For an unknown process or scope it is false. Spec 5.9.
+// HasHandleGrant reports whether exactly this scope has a handle grant for the process. It
+// returns false for an unknown process or scope. See spec 5.9.
 func (c *Client) HasHandleGrant(ctx context.Context, scope registry.SessionScope, processID string) (bool, error) {
 	return ask(ctx, c, "HasHandleGrant", wire.HasHandleGrantRequest(scope, processID), new(pb.HasHandleGrantResponse), wire.HasHandleGrantResult)
 }
 
-// HandleGrantsForProcess reads a page of the grants of a process, by ascending
-// session id and scope id. Errors: NotFound. Spec 5.10.
+// HandleGrantsForProcess returns a page of a process's handle grants, ordered by session ID and
+// scope ID. See spec 5.10.
+//
+// Errors: NotFound.
 func (c *Client) HandleGrantsForProcess(ctx context.Context, processID string, page registry.PageRequest) (registry.Page[registry.ProcessHandleGrant], error) {
 	return ask(ctx, c, "HandleGrantsForProcess", wire.HandleGrantsForProcessRequest(processID, page), new(pb.HandleGrantsForProcessResponse), wire.HandleGrantsForProcessResult)
 }
 
-// DeleteSessionProcessState removes all grants of a session and its frames,
-// and removes it as wake target. A repeat changes nothing, but reports zeros:
-// only the first answer lists the orphaned processes. Spec 5.11.
+// DeleteSessionProcessState removes all handle grants of a session and its frames, and clears
+// the session as a wake target. A retry changes nothing but reports zero counts: only the first
+// response lists the orphaned processes. See spec 5.11.
 func (c *Client) DeleteSessionProcessState(ctx context.Context, sessionID string) (registry.ProcessSessionDeleteReport, error) {
 	return ask(ctx, c, "DeleteSessionProcessState", wire.DeleteSessionProcessStateRequest(sessionID), new(pb.DeleteSessionProcessStateResponse), wire.DeleteSessionProcessStateResult)
 }
 
-// ClaimProcessLease takes the lease of a process. If it is free, released or
-// expired, it is granted with a new fencing token. If the caller holds it, it
-// is extended and keeps its token. If another owner holds it, the outcome is
-// Busy, which is no error. Repeatable by the same incarnation. Errors:
-// InvalidArgument, NotFound, Terminal. Spec 5.26, A6.
+// ClaimProcessLease acquires the lease of a process. A free, released or expired lease is
+// granted with a new fencing token. A lease that the caller already holds is extended and keeps
+// its token, so the call is idempotent for one incarnation. If another owner holds the lease,
+// the outcome is Busy, which is not an error. See spec 5.26 and A6.
+//
+// Errors: InvalidArgument, NotFound, Terminal.
 func (c *Client) ClaimProcessLease(ctx context.Context, processID string, owner registry.LeaseOwnerIdentity, ttlMs uint64) (registry.ProcessLeaseClaimOutcome, error) {
 	return ask(ctx, c, "ClaimProcessLease", wire.ClaimProcessLeaseRequest(processID, owner, ttlMs), new(pb.ClaimProcessLeaseResponse), wire.ClaimProcessLeaseResult)
 }
 
-// ReclaimProcessLease takes a live lease away from a holder that the caller
-// found dead. observed is the lease that the caller saw. If there is no live
-// lease, it is a claim. Not repeatable: the second time it returns Busy with
-// the caller's own lease; use ClaimProcessLease to get that back. Errors:
-// InvalidArgument, NotFound, Terminal. Spec 5.27, A5, A6.
+// ReclaimProcessLease takes over a live lease whose holder the caller has found dead; observed
+// is the lease that the caller saw. If there is no live lease, it acts as a claim. It is not
+// idempotent: a retry returns Busy with the caller's own lease, which ClaimProcessLease can
+// then recover. See spec 5.27, A5 and A6.
+//
+// Errors: InvalidArgument, NotFound, Terminal.
 func (c *Client) ReclaimProcessLease(ctx context.Context, processID string, owner registry.LeaseOwnerIdentity, observed registry.ProcessLease, verdict registry.HolderVerdict, ttlMs uint64) (registry.ProcessLeaseClaimOutcome, error) {
 	return ask(ctx, c, "ReclaimProcessLease", wire.ReclaimProcessLeaseRequest(processID, owner, observed, verdict, ttlMs), new(pb.ReclaimProcessLeaseResponse), wire.ReclaimProcessLeaseResult)
 }
 
-// RenewProcessLease makes a live lease of the caller end ttlMs from now, which
-// may be earlier than before. Repeatable. Errors: InvalidArgument,
-// LeaseExpired. Spec 5.28.
+// RenewProcessLease sets the caller's live lease to expire ttlMs from now, which may shorten
+// it. It is safe to retry. See spec 5.28.
+//
+// Errors: InvalidArgument, LeaseExpired.
 func (c *Client) RenewProcessLease(ctx context.Context, lease registry.ProcessLease, ttlMs uint64) (registry.ProcessLease, error) {
 	return ask(ctx, c, "RenewProcessLease", wire.RenewProcessLeaseRequest(lease, ttlMs), new(pb.RenewProcessLeaseResponse), wire.RenewProcessLeaseResult)
 }
 
-// GetProcessLease reads the lease, also if it has expired. It is nil if there
-// is none, or if the process is unknown. Spec 5.29, A7.
+// GetProcessLease returns the lease of a process, even if it has expired. It returns nil if
+// there is no lease or no such process. See spec 5.29 and A7.
 func (c *Client) GetProcessLease(ctx context.Context, processID string) (*registry.ProcessLease, error) {
 	return ask(ctx, c, "GetProcessLease", wire.GetProcessLeaseRequest(processID), new(pb.GetProcessLeaseResponse), wire.GetProcessLeaseResult)
 }
 
-// CompleteProcessLease releases the lease with this token. If the token is not
-// the current one, nothing changes, and there is no error. Repeatable. Spec
-// 5.30.
+// CompleteProcessLease releases the lease with the given token. If the token is not current,
+// the call succeeds and changes nothing, so it is idempotent. See spec 5.30.
 func (c *Client) CompleteProcessLease(ctx context.Context, completion registry.ProcessLeaseCompletion) error {
 	return c.call(ctx, "CompleteProcessLease", wire.CompleteProcessLeaseRequest(completion), new(pb.CompleteProcessLeaseResponse))
 }
 
-// ClaimNext leases processes that are ready, all in one atomic step, and
-// returns them in the order in which they are due: the greatest priority
-// first, and of one priority the oldest. A process is ready if it is running,
-// nobody asked to abandon it, it has no live lease, does not wait for anything
-// (NotBefore, ReleaseForRetry, Park, Limits), and is rerunnable, or owner_bound and not
-// started. With WaitMs the call waits until one is ready; the list is empty if
-// the time runs out. Errors: InvalidArgument, TooLarge, NotLeader, NoLeader,
-// Overloaded, OutcomeUnknown.
+// ClaimNext atomically leases ready processes and returns them in dispatch order: highest
+// priority first, and oldest first within a priority. If WaitMs is set, it long-polls until a
+// process is ready, and returns an empty list on timeout.
+//
+// A process is ready if it is running, has no abandon request and no live lease, is not
+// delayed, suspended or throttled (see NotBefore, ReleaseForRetry, Park and [registry.Limits]), and is
+// either [registry.Rerunnable], or [registry.OwnerBound] and not yet started.
+//
+// Errors: InvalidArgument, TooLarge, NotLeader, NoLeader, Overloaded, OutcomeUnknown.
 func (c *Client) ClaimNext(ctx context.Context, request registry.ClaimNextRequest) ([]registry.ClaimedProcess, error) {
 	return ask(ctx, c, "ClaimNext", wire.ClaimNextRequest(request), new(pb.ClaimNextResponse), wire.ClaimNextResult)
 }
 
-// ReleaseForRetry releases a lease like CompleteProcessLease, and says when
-// ClaimNext may hand the process out again; other claims may take it before.
-// With a failure the attempt counts as failed. Errors: InvalidArgument,
-// TooLarge.
+// ReleaseForRetry releases a lease like [registry.Leases.CompleteProcessLease] and sets when ClaimNext
+// may dispatch the process again. A claim by ID can still take it earlier. If retry has a
+// failure, the attempt counts as failed.
+//
+// Errors: InvalidArgument, TooLarge.
 func (c *Client) ReleaseForRetry(ctx context.Context, completion registry.ProcessLeaseCompletion, retry registry.Retry) error {
 	return c.call(ctx, "ReleaseForRetry", wire.ReleaseForRetryRequest(completion, retry), new(pb.ReleaseForRetryResponse))
 }
 
-// Park releases a lease like CompleteProcessLease. ClaimNext does not hand out
-// the process until one of the things has come that it waits for; what has
-// come already counts. The attempt did not fail. Errors: InvalidArgument (it
-// waits for nothing, or the process is owner_bound and was started), TooLarge,
-// NotFound (the process whose end it waits for).
+// Park releases a lease like [registry.Leases.CompleteProcessLease] and suspends the process. ClaimNext
+// does not dispatch it until one of the conditions in parking is met, which may already be the
+// case. The attempt does not count as failed.
+//
+// Errors: InvalidArgument (there is no condition, or the process is [registry.OwnerBound] and has
+// started), TooLarge, NotFound (the awaited process does not exist).
 func (c *Client) Park(ctx context.Context, completion registry.ProcessLeaseCompletion, parking registry.Parking) error {
 	return c.call(ctx, "Park", wire.ParkRequest(completion, parking), new(pb.ParkResponse))
 }
 
-// UpdateProcess changes how a running process is handed out, or adds types of
-// events. Repeatable. Errors: InvalidArgument, TooLarge, NotFound, Terminal,
-// AlreadyExists (it declares an event type with this name in another way).
+// UpdateProcess changes how a running process is dispatched, or adds event types to it. It is
+// idempotent.
+//
+// Errors: InvalidArgument, TooLarge, NotFound, Terminal, AlreadyExists (an event type of that
+// name is declared differently).
 func (c *Client) UpdateProcess(ctx context.Context, processID string, change registry.ProcessUpdate) (registry.ProcessRecord, error) {
 	return ask(ctx, c, "UpdateProcess", wire.UpdateProcessRequest(processID, change), new(pb.UpdateProcessResponse), wire.UpdateProcessResult)
 }
 
-// WorkCounts counts the processes that have not ended, by kind in ascending
-// order. Of more than MaxWorkCounts kinds it answers the first ones.
+// WorkCounts returns the queue depth: counts of unfinished processes per kind, for the first
+// [registry.MaxWorkCounts] kinds in ascending order.
 func (c *Client) WorkCounts(ctx context.Context) ([]registry.WorkCount, error) {
 	return ask(ctx, c, "WorkCounts", new(pb.WorkCountsRequest), new(pb.WorkCountsResponse), wire.WorkCountsResult)
 }
 
-// PruneTerminalProcesses deletes every ended process that was last updated
-// before the cutoff, with its events, acks, grants and lease. It is atomic for
-// each process: after an error some may be gone. A repeat deletes and reports
-// only the rest. Spec 5.31, A10.
+// PruneTerminalProcesses deletes every finished process that was last updated before the
+// cutoff, with its events, wake acknowledgments, handle grants and lease. It is atomic only per
+// process, so some may have been deleted when it fails. A retry deletes and reports only the
+// rest. See spec 5.31 and A10.
 func (c *Client) PruneTerminalProcesses(ctx context.Context, cutoffEpochMs uint64) (registry.ProcessPruneReport, error) {
 	return ask(ctx, c, "PruneTerminalProcesses", wire.PruneTerminalProcessesRequest(cutoffEpochMs), new(pb.PruneTerminalProcessesResponse), wire.PruneTerminalProcessesResult)
 }
 
-// PruneProcesses is PruneTerminalProcesses for the processes that a filter
-// selects. Its zero status selects all that have ended. What changes meanwhile
-// may stay. A repeat deletes and reports only the rest. Errors: InvalidArgument
-// (the filter selects running processes), Unsupported.
+// PruneProcesses is like [registry.Retention.PruneTerminalProcesses] but deletes only processes that
+// match the filter. A zero status selects all finished processes. A process that changes during
+// the call may be skipped. A retry deletes and reports only the rest.
+//
+// Errors: InvalidArgument (the filter selects running processes), Unsupported.
 func (c *Client) PruneProcesses(ctx context.Context, cutoffEpochMs uint64, filter registry.ProcessListFilter) (registry.ProcessPruneReport, error) {
 	return ask(ctx, c, "PruneProcesses", wire.PruneProcessesRequest(cutoffEpochMs, filter), new(pb.PruneProcessesResponse), wire.PruneProcessesResult)
 }
 
-// SetRetention makes the cluster delete what has ended, after a time. The rule
-// replaces that of the same kind. Repeatable. Errors: InvalidArgument, TooLarge
-// (too many rules), Unsupported.
+// SetRetention sets the retention rule for a kind, replacing any existing one. It is
+// idempotent.
+//
+// Errors: InvalidArgument, TooLarge (too many rules), Unsupported.
 func (c *Client) SetRetention(ctx context.Context, rule registry.RetentionRule) error {
 	return c.call(ctx, "SetRetention", wire.SetRetentionRequest(rule), new(pb.SetRetentionResponse))
 }
 
-// RemoveRetention removes the rule of a kind, if there is one. Once it returns,
-// nothing is deleted by that rule. Repeatable. Errors: Unsupported.
+// RemoveRetention removes the retention rule for a kind, if any. Once it returns, that rule
+// deletes nothing more. It is idempotent.
+//
+// Errors: Unsupported.
 func (c *Client) RemoveRetention(ctx context.Context, kind string) error {
 	return c.call(ctx, "RemoveRetention", wire.RemoveRetentionRequest(kind), new(pb.RemoveRetentionResponse))
 }
 
-// ListRetention returns the rules, by kind ascending. Without any, all is kept.
+// ListRetention returns the retention rules, ordered by kind. Without rules, processes are
+// retained forever.
 func (c *Client) ListRetention(ctx context.Context) ([]registry.RetentionRule, error) {
 	return ask(ctx, c, "ListRetention", new(pb.ListRetentionRequest), new(pb.ListRetentionResponse), wire.ListRetentionResult)
 }
 
-// DeclareSchedule tells that a worker has a schedule, and returns the schedule as it
-// is. The worker repeats the call before TTLMs is over. Of the specs that living
-// workers declare, the one counts that first appeared last. Repeatable. Errors:
-// InvalidArgument, TooLarge.
+// DeclareSchedule announces that a worker defines a schedule, and returns the schedule's
+// current state. The worker must renew the declaration within TTLMs. If live workers declare
+// different specs, the one that was introduced most recently wins. It is idempotent.
+//
+// Errors: InvalidArgument, TooLarge.
 func (c *Client) DeclareSchedule(ctx context.Context, declaration registry.ScheduleDeclaration) (registry.ScheduleRecord, error) {
 	return ask(ctx, c, "DeclareSchedule", wire.DeclareScheduleRequest(declaration), new(pb.DeclareScheduleResponse), wire.DeclareScheduleResult)
 }
 
-// SetSchedule gives a schedule the spec of an operator. Workers do not change it until
-// RemoveSchedule. Repeatable. Errors: InvalidArgument, TooLarge.
+// SetSchedule creates or overrides a schedule as an operator. Workers cannot change it until
+// RemoveSchedule is called. It is idempotent.
+//
+// Errors: InvalidArgument, TooLarge.
 func (c *Client) SetSchedule(ctx context.Context, spec registry.ScheduleSpec) (registry.ScheduleRecord, error) {
 	return ask(ctx, c, "SetSchedule", wire.SetScheduleRequest(spec), new(pb.SetScheduleResponse), wire.SetScheduleResult)
 }
 
-// RemoveSchedule takes the operator's spec away: that of the workers counts again. A
-// schedule that no living worker declares is deleted. Its jobs stay. Repeatable.
-// Errors: InvalidArgument (workers declare it, and no operator has set it: pause it; or
-// workers of an older version submit its jobs, and the call cannot stop them).
+// RemoveSchedule removes the operator's override, so that the workers' spec applies again. If
+// no live worker declares the schedule, it is deleted, but its jobs are not. It is idempotent.
+//
+// Errors: InvalidArgument (workers declare the schedule and there is no override, so pause it
+// instead; or older workers submit its jobs themselves, which the call cannot stop).
 func (c *Client) RemoveSchedule(ctx context.Context, key registry.ScheduleKey) error {
 	return c.call(ctx, "RemoveSchedule", wire.RemoveScheduleRequest(key), new(pb.RemoveScheduleResponse))
 }
 
-// PauseSchedule makes no jobs until ResumeSchedule. The times in between are not made
-// up. It cannot stop workers of an older version, and Problem says so. Repeatable.
+// PauseSchedule stops creating jobs until ResumeSchedule is called. Runs that fall in the pause
+// are not backfilled. It cannot stop older workers that submit the jobs themselves;
+// [registry.ScheduleRecord.Problem] reports that. It is idempotent.
+//
 // Errors: NotFound, InvalidArgument (only such workers have the schedule).
 func (c *Client) PauseSchedule(ctx context.Context, key registry.ScheduleKey, reason string) (registry.ScheduleRecord, error) {
 	return ask(ctx, c, "PauseSchedule", wire.PauseScheduleRequest(key, reason), new(pb.PauseScheduleResponse), wire.PauseScheduleResult)
 }
 
-// ResumeSchedule ends a pause, if there is one. Repeatable. Errors: NotFound.
+// ResumeSchedule lifts the pause, if any. It is idempotent.
+//
+// Errors: NotFound.
 func (c *Client) ResumeSchedule(ctx context.Context, key registry.ScheduleKey) (registry.ScheduleRecord, error) {
 	return ask(ctx, c, "ResumeSchedule", wire.ResumeScheduleRequest(key), new(pb.ResumeScheduleResponse), wire.ResumeScheduleResult)
 }
 
-// RunSchedule makes a job now, beside those of the times, also in a pause. A repeat
-// without a session stamp makes another one. Errors: NotFound, InvalidArgument (the last job has
-// not ended, and the schedule starts no other beside it).
+// RunSchedule triggers an extra run immediately, even if the schedule is paused. A retry
+// without a [registry.SessionStamp] creates a second job.
+//
+// Errors: NotFound, InvalidArgument (the previous job is unfinished and the overlap policy
+// forbids concurrent runs).
 func (c *Client) RunSchedule(ctx context.Context, key registry.ScheduleKey) (registry.ProcessRecord, error) {
 	return ask(ctx, c, "RunSchedule", wire.RunScheduleRequest(key), new(pb.RunScheduleResponse), wire.RunScheduleResult)
 }
 
-// ListSchedules reads a page of the schedules, by ascending name and kind.
+// ListSchedules returns a page of schedules, ordered by name and kind.
 func (c *Client) ListSchedules(ctx context.Context, page registry.PageRequest) (registry.Page[registry.ScheduleRecord], error) {
 	return ask(ctx, c, "ListSchedules", wire.ListSchedulesRequest(page), new(pb.ListSchedulesResponse), wire.ListSchedulesResult)
 }
 
-// SetLimit replaces the limit of a key or a prefix. Running work goes on, and a pause stays.
-// Repeatable. Errors: InvalidArgument, TooLarge.
+// SetLimit sets or replaces the limit of a key or prefix. It affects neither running work nor a
+// pause. It is idempotent.
+//
+// Errors: InvalidArgument, TooLarge.
 func (c *Client) SetLimit(ctx context.Context, target registry.LimitTarget, limit registry.Limit) error {
 	return c.call(ctx, "SetLimit", wire.SetLimitRequest(target, limit), new(pb.SetLimitResponse))
 }
 
-// RemoveLimit removes the limit, if there is one. A pause stays. Repeatable. Errors:
-// InvalidArgument.
+// RemoveLimit removes the limit, if any, and leaves a pause in place. It is idempotent.
+//
+// Errors: InvalidArgument.
 func (c *Client) RemoveLimit(ctx context.Context, target registry.LimitTarget) error {
 	return c.call(ctx, "RemoveLimit", wire.RemoveLimitRequest(target), new(pb.RemoveLimitResponse))
 }
 
-// PauseLimit hands out nothing under a key or a prefix until ResumeLimit. Running work goes
-// on. The target needs no limit. Repeatable. Errors: InvalidArgument, TooLarge.
+// PauseLimit stops dispatching under a key or prefix until ResumeLimit is called. Running work
+// is not affected, and the target does not need to have a limit. It is idempotent.
+//
+// Errors: InvalidArgument, TooLarge.
 func (c *Client) PauseLimit(ctx context.Context, target registry.LimitTarget, reason string) error {
 	return c.call(ctx, "PauseLimit", wire.PauseLimitRequest(target, reason), new(pb.PauseLimitResponse))
 }
 
-// ResumeLimit ends the pause, if there is one. Repeatable. Errors: InvalidArgument.
+// ResumeLimit lifts the pause, if any. It is idempotent.
+//
+// Errors: InvalidArgument.
 func (c *Client) ResumeLimit(ctx context.Context, target registry.LimitTarget) error {
 	return c.call(ctx, "ResumeLimit", wire.ResumeLimitRequest(target), new(pb.ResumeLimitResponse))
 }
 
-// ListLimits reads a page of the limits and pauses that were set: exact keys in ascending
-// order, and then prefixes.
+// ListLimits returns a page of the configured limits and pauses: exact keys in ascending order,
+// then prefixes.
 func (c *Client) ListLimits(ctx context.Context, page registry.PageRequest) (registry.Page[registry.LimitRecord], error) {
 	return ask(ctx, c, "ListLimits", wire.ListLimitsRequest(page), new(pb.ListLimitsResponse), wire.ListLimitsResult)
 }
 
-// ListLimitKeys reads a page of the keys that begin with a prefix and are in use, by a live
-// lease or a process that has not ended. Each has the limit and the pause that count for it.
+// ListLimitKeys returns a page of the keys with the given prefix that are in use by a live
+// lease or an unfinished process, each with its effective limit and pause.
 func (c *Client) ListLimitKeys(ctx context.Context, prefix string, page registry.PageRequest) (registry.Page[registry.LimitRecord], error) {
 	return ask(ctx, c, "ListLimitKeys", wire.ListLimitKeysRequest(prefix, page), new(pb.ListLimitKeysResponse), wire.ListLimitKeysResult)
 }
 
-// ContinueProcess begins the next life of a process, and before it that of each child whose
-// failure stopped the process. Errors: NotFound, Busy (the process or such a child has a live
-// lease), InvalidArgument (it cannot go on; the message says why), QuotaExceeded.
+// ContinueProcess starts the next generation of a process, after doing the same for each child
+// whose failure caused it to fail.
+//
+// Errors: NotFound, Busy (the process or such a child has a live lease), InvalidArgument (it
+// cannot be continued; the message says why), QuotaExceeded.
 func (c *Client) ContinueProcess(ctx context.Context, processID string, how registry.Continuation) (registry.ProcessRecord, error) {
 	return ask(ctx, c, "ContinueProcess", wire.ContinueProcessRequest(processID, how), new(pb.ContinueProcessResponse), wire.ContinueProcessResult)
 }
 
-// PreviewContinue tells what ContinueProcess would do, or returns its refusal.
+// PreviewContinue is a dry run of ContinueProcess and returns the same rejections.
 func (c *Client) PreviewContinue(ctx context.Context, processID string, how registry.Continuation) (registry.ContinuePreview, error) {
 	return ask(ctx, c, "PreviewContinue", wire.PreviewContinueRequest(processID, how), new(pb.PreviewContinueResponse), wire.PreviewContinueResult)
 }
 
-// EarlierEvents reads a page of the log of the life before the present one. It is empty for a
-// process that never went on. Errors: NotFound, LifeEnded.
+// EarlierEvents returns a page of the previous generation's event log. It is empty for a
+// process that was never continued or restarted.
+//
+// Errors: NotFound, LifeEnded.
 func (c *Client) EarlierEvents(ctx context.Context, processID string, page registry.PageRequest) (registry.Page[registry.ProcessEvent], error) {
 	return ask(ctx, c, "EarlierEvents", wire.EarlierEventsRequest(processID, page), new(pb.EarlierEventsResponse), wire.EarlierEventsResult)
 }
 
-// StartBulk stores a bulk and returns it. A repeat without a session stamp starts another one.
-// Errors: InvalidArgument (an empty filter, among others), TooLarge.
+// StartBulk creates a bulk operation and returns it. A retry without a [registry.SessionStamp] starts a
+// second one.
+//
+// Errors: InvalidArgument (for example, an empty filter), TooLarge.
 func (c *Client) StartBulk(ctx context.Context, spec registry.BulkSpec) (registry.BulkRecord, error) {
 	return ask(ctx, c, "StartBulk", wire.StartBulkRequest(spec), new(pb.StartBulkResponse), wire.StartBulkResult)
 }
 
-// PreviewBulk tells what a bulk would do. It looks at all processes, and changes nothing.
+// PreviewBulk is a dry run of StartBulk. It scans all processes and changes nothing.
+//
 // Errors: as for StartBulk.
 func (c *Client) PreviewBulk(ctx context.Context, spec registry.BulkSpec) (registry.BulkPreview, error) {
 	return ask(ctx, c, "PreviewBulk", wire.PreviewBulkRequest(spec), new(pb.PreviewBulkResponse), wire.PreviewBulkResult)
 }
 
-// SetBulkState pauses a bulk, lets it run again, or stops it for good. Repeatable. Errors:
-// NotFound, InvalidArgument (it has ended).
+// SetBulkState pauses, resumes or permanently stops a bulk operation. It is idempotent.
+//
+// Errors: NotFound, InvalidArgument (it has finished).
 func (c *Client) SetBulkState(ctx context.Context, id uint64, state registry.BulkState, reason string) (registry.BulkRecord, error) {
 	return ask(ctx, c, "SetBulkState", wire.SetBulkStateRequest(id, state, reason), new(pb.SetBulkStateResponse), wire.SetBulkStateResult)
 }
 
-// RemoveBulk deletes a bulk that has ended, with its refusals. Errors: NotFound,
-// InvalidArgument (it has not ended).
+// RemoveBulk deletes a finished bulk operation and its list of skipped processes.
+//
+// Errors: NotFound, InvalidArgument (it has not finished).
 func (c *Client) RemoveBulk(ctx context.Context, id uint64) error {
 	return c.call(ctx, "RemoveBulk", wire.RemoveBulkRequest(id), new(pb.RemoveBulkResponse))
 }
 
-// GetBulk reads a bulk. Errors: NotFound.
+// GetBulk returns a bulk operation.
+//
+// Errors: NotFound.
 func (c *Client) GetBulk(ctx context.Context, id uint64) (registry.BulkRecord, error) {
 	return ask(ctx, c, "GetBulk", wire.GetBulkRequest(id), new(pb.GetBulkResponse), wire.GetBulkResult)
 }
 
-// ListBulks reads a page of the bulks, the newest first.
+// ListBulks returns a page of bulk operations, newest first.
 func (c *Client) ListBulks(ctx context.Context, page registry.PageRequest) (registry.Page[registry.BulkRecord], error) {
 	return ask(ctx, c, "ListBulks", wire.ListBulksRequest(page), new(pb.ListBulksResponse), wire.ListBulksResult)
 }
 
-// ListBulkRefusals reads a page of the processes that a bulk left as they were, by id. Errors:
-// NotFound.
+// ListBulkRefusals returns a page of the processes that a bulk operation skipped, ordered by
+// ID.
+//
+// Errors: NotFound.
 func (c *Client) ListBulkRefusals(ctx context.Context, id uint64, page registry.PageRequest) (registry.Page[registry.BulkRefusal], error) {
 	return ask(ctx, c, "ListBulkRefusals", wire.ListBulkRefusalsRequest(id, page), new(pb.ListBulkRefusalsResponse), wire.ListBulkRefusalsResult)
 }
 
-// FinishProcesses does CompleteProcess under its fence for each end, and releases the lease if
-// that succeeds. Unlike in a batch, an end that is refused leaves the others done: the answer
-// has the refused ones. Errors, after which none is done: InvalidArgument, TooLarge, Unsupported.
+// FinishProcesses applies [registry.Processes.CompleteProcess] to each item under its fence, and
+// releases the lease if that succeeds. Unlike a batch it is not all-or-nothing: it returns the
+// rejected items and applies the rest. If it returns one of the following errors, nothing was
+// applied.
+//
+// Errors: InvalidArgument, TooLarge, Unsupported.
 func (c *Client) FinishProcesses(ctx context.Context, ends []registry.ProcessEnd) ([]registry.RefusedEnd, error) {
 	return ask(ctx, c, "FinishProcesses", wire.FinishProcessesRequest(ends), new(pb.FinishProcessesResponse), wire.FinishProcessesResult)
 }
 
-// SearchProcesses reads a page of the processes that match, in an order, and counts them all. Each
-// call looks at all processes, so a program that wants every one uses ListProcesses. Errors:
-// InvalidArgument, TooLarge, Unsupported.
+// SearchProcesses returns a sorted page of the matching processes, and their total count. Every
+// call scans all processes, so use [registry.Processes.ListProcesses] to iterate over them.
+//
+// Errors: InvalidArgument, TooLarge, Unsupported.
 func (c *Client) SearchProcesses(ctx context.Context, query registry.ProcessQuery, page registry.PageRequest) (registry.SearchResult, error) {
 	return ask(ctx, c, "SearchProcesses", wire.SearchProcessesRequest(query, page), new(pb.SearchProcessesResponse), wire.SearchProcessesResult)
 }
 
-// Activity reads the figures of the last spanMs, at most MaxActivityMs, which 0 stands for too.
-// They come from the memory of the node that answers. Errors: InvalidArgument, Unsupported.
+// Activity returns time series for the last spanMs milliseconds. The span is at most
+// [registry.MaxActivityMs], and 0 means that maximum. The statistics come from the memory of the node
+// that serves the call.
+//
+// Errors: InvalidArgument, Unsupported.
 func (c *Client) Activity(ctx context.Context, spanMs uint64) (registry.Activity, error) {
 	return ask(ctx, c, "Activity", wire.ActivityRequest(spanMs), new(pb.ActivityResponse), wire.ActivityResult)
 }
 
-// ClusterStatus describes each member that can be reached.
+// ClusterStatus returns the status of the cluster and of every reachable member.
 func (c *Client) ClusterStatus(ctx context.Context) (registry.ClusterStatus, error) {
 	return ask(ctx, c, "ClusterStatus", new(pb.ClusterStatusRequest), new(pb.ClusterStatusResponse), wire.ClusterStatusResult)
 }
 
-// TransferLeadership makes another voter the leader; with an empty toID, the
-// one whose log is longest. Errors: InvalidArgument, NotLeader, Overloaded.
+// TransferLeadership hands leadership to another voter. If toID is empty, it picks the voter
+// with the longest log.
+//
+// Errors: InvalidArgument, NotLeader, Overloaded.
 func (c *Client) TransferLeadership(ctx context.Context, toID string) error {
 	return c.call(ctx, "TransferLeadership", wire.TransferLeadershipRequest(toID), new(pb.TransferLeadershipResponse))
 }
 
-// FormCluster forms a new cluster without the nodes in leaveOut, which do not
-// answer. It does nothing if the called node belongs to a cluster. Errors:
-// InvalidArgument, NoLeader.
+// FormCluster bootstraps a new cluster without the unreachable nodes listed in leaveOut. It
+// does nothing if the called node already belongs to a cluster.
+//
+// Errors: InvalidArgument, NoLeader.
 func (c *Client) FormCluster(ctx context.Context, leaveOut []string) error {
 	return c.call(ctx, "FormCluster", wire.FormClusterRequest(leaveOut), new(pb.FormClusterResponse))
 }
 
-// AddMember adds a node that was started to join. The node gets a vote when it
-// has caught up. The call may be repeated: it continues where it stopped. It
-// also updates the address of a member. Unless force is set, it is refused if
-// the cluster could lose its majority. Errors: InvalidArgument, Unsupported,
-// NotLeader, OutcomeUnknown.
+// AddMember adds a node that was started in join mode and promotes it to voter once it has
+// caught up. Calling it again resumes an interrupted attempt, or updates the address of an
+// existing member. Unless force is set, the change is rejected if it could cost the cluster its
+// quorum.
+//
+// Errors: InvalidArgument, Unsupported, NotLeader, OutcomeUnknown.
 func (c *Client) AddMember(ctx context.Context, id string, addr string, force bool) error {
 	return c.call(ctx, "AddMember", wire.AddMemberRequest(id, addr, force), new(pb.AddMemberResponse))
 }
 
-// RemoveMember removes a node permanently. Its id cannot be used again. Unless
-// force is set, it is refused if the other voters have no working majority.
+// RemoveMember removes a node permanently; its ID cannot be reused. Unless force is set, the
+// change is rejected if the remaining voters have no working quorum.
+//
 // Errors: InvalidArgument, NotLeader, OutcomeUnknown.
 func (c *Client) RemoveMember(ctx context.Context, id string, force bool) error {
 	return c.call(ctx, "RemoveMember", wire.RemoveMemberRequest(id, force), new(pb.RemoveMemberResponse))
 }
 
-// TakeSnapshot makes the called node write a snapshot now. It succeeds if
-// there is nothing new to write.
+// TakeSnapshot makes the called node write a snapshot immediately. It also succeeds if nothing
+// has changed since the last one.
 func (c *Client) TakeSnapshot(ctx context.Context) error {
 	return c.call(ctx, "TakeSnapshot", new(pb.TakeSnapshotRequest), new(pb.TakeSnapshotResponse))
 }
 
-// VerifyState makes every member hash its state at the same log entry. Errors:
-// NotLeader, OutcomeUnknown.
+// VerifyState checks for divergence by having every member hash its state at the same log
+// index.
+//
+// Errors: NotLeader, OutcomeUnknown.
 func (c *Client) VerifyState(ctx context.Context) (registry.StateReport, error) {
 	return ask(ctx, c, "VerifyState", new(pb.VerifyStateRequest), new(pb.VerifyStateResponse), wire.VerifyStateResult)
 }
 
-// MendClock sets the cluster's clock back to that of its members, if it is
-// ahead. Errors: NotLeader, Overloaded, OutcomeUnknown.
+// MendClock resets the cluster clock to the members' wall clocks if it has run ahead of them.
+//
+// Errors: NotLeader, Overloaded, OutcomeUnknown.
 func (c *Client) MendClock(ctx context.Context) error {
 	return c.call(ctx, "MendClock", new(pb.MendClockRequest), new(pb.MendClockResponse))
 }
 
-// AcceptLoss has clients served again that have seen writes which are lost.
-// Revisions and fencing tokens go on above all that can have been given. It does
-// nothing if no client has said so. Errors: InvalidArgument (the clock of the leader
-// is wrong), Unsupported, NotLeader, Overloaded, OutcomeUnknown.
+// AcceptLoss acknowledges that writes were lost, so that the clients that observed them are
+// served again. Revisions and fencing tokens skip past every value that could have been issued.
+// It does nothing if no client has reported a loss.
+//
+// Errors: InvalidArgument (the leader's clock is wrong), Unsupported, NotLeader, Overloaded,
+// OutcomeUnknown.
 func (c *Client) AcceptLoss(ctx context.Context) error {
 	return c.call(ctx, "AcceptLoss", new(pb.AcceptLossRequest), new(pb.AcceptLossResponse))
 }
 
-// SetLogLevel sets the least level of the lines in the node's log: debug, info,
-// warn or error. After forMs, unless that is 0, the configured level is back, and
-// with an empty level at once. Errors: InvalidArgument, Unsupported.
+// SetLogLevel sets the node's minimum log level: debug, info, warn or error. The configured
+// level is restored after forMs milliseconds, unless forMs is 0. An empty level restores it
+// immediately.
+//
+// Errors: InvalidArgument, Unsupported.
 func (c *Client) SetLogLevel(ctx context.Context, level string, forMs uint64) error {
 	return c.call(ctx, "SetLogLevel", wire.SetLogLevelRequest(level, forMs), new(pb.SetLogLevelResponse))
 }
 
-// Diagnose returns one of DiagnosticFiles. The profile of the processor covers
-// cpuMs, a minute at most. No file has payloads or secrets. Errors:
-// InvalidArgument, Overloaded.
+// Diagnose returns one of the [registry.DiagnosticFiles]. The CPU profile covers cpuMs milliseconds, at
+// most one minute. No file contains payloads or secrets.
+//
+// Errors: InvalidArgument, Overloaded.
 func (c *Client) Diagnose(ctx context.Context, file string, cpuMs uint64) ([]byte, error) {
 	return ask(ctx, c, "Diagnose", wire.DiagnoseRequest(file, cpuMs), new(pb.DiagnoseResponse), wire.DiagnoseResult)
 }
 
-// RevokeToken ends a token and those that were made with it. Once it returns,
-// nothing is written with them. It is no error if there is none. Repeatable.
+// RevokeToken revokes a token and the tokens created with it. Once it returns, no write is
+// accepted with them. It is idempotent: revoking an unknown token is not an error.
 func (c *Client) RevokeToken(ctx context.Context, id string) error {
 	return c.call(ctx, "RevokeToken", wire.RevokeTokenRequest(id), new(pb.RevokeTokenResponse))
 }
 
-// ListTokens returns the tokens that are valid, by id ascending.
+// ListTokens returns the valid tokens, ordered by ID.
 func (c *Client) ListTokens(ctx context.Context) ([]registry.Token, error) {
 	return ask(ctx, c, "ListTokens", new(pb.ListTokensRequest), new(pb.ListTokensResponse), wire.ListTokensResult)
 }

@@ -93,7 +93,7 @@ func decideBatch(records Records, logs []operationLog) (fsm.Command, error) {
 	}
 	body, err := fsm.NewBatch(commands)
 	if err != nil {
-		return fsm.Command{}, registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "operations"}, "the operations make no batch: %v", err)
+		return fsm.Command{}, registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "operations"}, "the operations do not form a valid batch: %v", err)
 	}
 	return fsm.Command{Body: body}, nil
 }

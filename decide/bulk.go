@@ -38,7 +38,7 @@ func (r *Registry) proposeForBulk(ctx context.Context, body fsm.Body) (registry.
 	}
 	record, err := r.GetBulk(registry.WithReadLevel(ctx, registry.Stale), result.Bulk)
 	if err != nil { // which must not pass for a refusal of the write
-		err = registry.Errorf(registry.CodeOutcomeUnknown, registry.Fields{}, "bulk %d was written, and cannot be read: %v", result.Bulk, err)
+		err = registry.Errorf(registry.CodeOutcomeUnknown, registry.Fields{}, "bulk operation %d was written but cannot be read back: %v", result.Bulk, err)
 	}
 	return record, err
 }

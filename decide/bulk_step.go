@@ -18,8 +18,8 @@ const bulkTickMs = 250
 // maxStepBytes bounds the requests to cancel in one step.
 const maxStepBytes = 256 << 10
 
-// RunBulks makes one step of each running bulk, for the leader. It returns in how long to call it
-// again: 0 if a step was made.
+// RunBulks advances each running bulk operation by one step. The leader calls it, and calls it
+// again after the returned delay, which is 0 if there was progress.
 func (r *Registry) RunBulks(ctx context.Context) (next time.Duration, failure error) {
 	next = bulkTickMs * time.Millisecond
 	var ids []uint64
@@ -71,7 +71,7 @@ func (r *Registry) decideStep(ctx context.Context, records Records, id uint64) (
 	if changed == 0 && len(step.Lives) == 0 && len(step.Refuse) == 0 {
 		return fsm.Command{}, errUnchanged
 	}
-	// Time that was lost in a pause or an outage is not made up by a burst.
+	// Do not catch up in a burst after a pause or an outage.
 	if dueMs > nowMs || dueMs+4*bulkTickMs < nowMs {
 		dueMs = nowMs
 	}
@@ -79,8 +79,8 @@ func (r *Registry) decideStep(ctx context.Context, records Records, id uint64) (
 	return fsm.Command{Body: step}, nil
 }
 
-// pendingOf yields each pending process once: first behind the cursor, and then before it, where
-// the busy ones were left.
+// pendingOf yields each pending process once: first those after the cursor, then the busy ones left
+// before it.
 func pendingOf(machine *fsm.Machine, row *fsm.Bulk) iter.Seq[fsm.BulkItem] {
 	return func(yield func(fsm.BulkItem) bool) {
 		for round, after := range []string{row.Cursor.After, ""} {
@@ -98,13 +98,14 @@ func pendingOf(machine *fsm.Machine, row *fsm.Bulk) iter.Seq[fsm.BulkItem] {
 	}
 }
 
-// planLives fills a step with next lives and refusals. It returns how many selected processes go on.
+// planLives fills a step with new generations and skipped processes. It returns how many selected
+// processes are continued.
 func (r *Registry) planLives(ctx context.Context, machine *fsm.Machine, row *fsm.Bulk, step *fsm.StepBulk, most int) (changed int) {
 	plan := r.newPlan(ctx, machine.Read, rules.ContinuationOf(row.Spec))
 	plan.leavesOut = func(child *fsm.Life) bool { return child.Life > row.Revision }
 	plan.careful = true
 	for item := range pendingOf(machine, row) {
-		// A parent that went on first would read the old failure of its child.
+		// A parent that was continued first would read its child's old failure.
 		var childFirst bool
 		if machine.Read(func(v fsm.View) { childFirst = v.HasPendingChild(row.ID, item.ProcessID) }); childFirst {
 			continue

@@ -1,17 +1,17 @@
-// Package decide turns a request into a command for the log, and the result of
-// the command into the answer.
+// Package decide is the request handling layer in front of the state machine. It validates a
+// request, turns it into a command for the log, and turns the command's result into the response.
 //
-// Payload schemas, hashes, selectors and random tokens are worked out here,
-// once, on the leader, and their results are put into the command. So replicas
-// with different library versions cannot disagree. The command also names the
-// life of the process that it was decided for. If apply finds another one, it
-// changes nothing, and the request is decided again.
+// Work that is nondeterministic or depends on libraries (payload schemas, hashes, selectors, random
+// tokens) is done here, once, on the leader, and the results go into the command. Replicas with
+// different library versions therefore cannot diverge. The command also names the generation
+// ("life") of the process that it was decided for. If the state machine finds a different one, it
+// changes nothing and the request is decided again, as in optimistic concurrency control.
 //
-// A refusal that depends on the state also travels in the command, and apply
-// decides whether it is the answer. So no refusal is based on a state older
-// than an acked write, and none needs a read barrier. Only InvalidArgument and
-// TooLarge, which depend on the request alone, are returned at once.
+// A rejection that depends on the state also travels in the command, and the state machine decides
+// whether it still applies. So no rejection is based on a state older than an acknowledged write,
+// and none needs a read barrier. Only InvalidArgument and TooLarge errors that depend on the
+// request alone are returned immediately.
 //
-// Registry works over a Log. Package cluster has a replicated one, package
-// registry/memory one that is not.
+// [Registry] runs on top of a [Log]. Package cluster provides a replicated one, and package
+// registry/memory an in-memory one.
 package decide

@@ -15,7 +15,7 @@ import (
 func (r *Registry) newToken() (string, error) {
 	var token [16]byte
 	if _, err := io.ReadFull(r.entropy, token[:]); err != nil {
-		return "", registry.Errorf(registry.CodeInternal, registry.Fields{}, "no random bits for a lease token: %v", err)
+		return "", registry.Errorf(registry.CodeInternal, registry.Fields{}, "generate a lease token: %v", err)
 	}
 	return hex.EncodeToString(token[:]), nil
 }

@@ -82,7 +82,7 @@ func (r *Registry) Park(ctx context.Context, completion registry.ProcessLeaseCom
 	}
 	if parking.ProcessID == completion.ProcessID {
 		return registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "parking.process_id", ProcessID: parking.ProcessID},
-			"process `%s` cannot wait for its own end", parking.ProcessID)
+			"process `%s` cannot wait for itself to finish", parking.ProcessID)
 	}
 	_, err := r.propose(ctx, command(&fsm.Park{ProcessID: completion.ProcessID, LeaseToken: completion.LeaseToken, Parking: parking}, nil))
 	return err

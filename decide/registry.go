@@ -9,25 +9,24 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// Log is where a Registry writes and reads.
+// Log is the command log and state that a [Registry] runs on.
 type Log interface {
-	// Propose decides a command on the applied state, commits and applies it, and
-	// returns its result. Errors are of type *registry.Error. If the state machine
-	// refuses the command, the refusal is in the result.
+	// Propose runs decide on the applied state, commits and applies the command, and returns its
+	// result. Errors have type [*registry.Error]. A rejection by the state machine is returned in
+	// the result.
 	Propose(ctx context.Context, decide Decision) (fsm.Result, error)
-	// Read calls a function with a state that is as current as the context's read
-	// level asks for.
+	// Read calls read with a state that satisfies the context's read level.
 	Read(ctx context.Context, read func(fsm.View)) error
-	// AwaitReady waits up to waitMs until done is true for the applied state. It
-	// checks again when a process of these kinds becomes ready; none means all
-	// kinds. It may return early. Errors are of type *registry.Error.
+	// AwaitReady waits up to waitMs until done is true for the applied state. It checks again
+	// whenever a process of the given kinds, or of any kind if none is given, becomes ready. It may
+	// return early. Errors have type [*registry.Error].
 	AwaitReady(ctx context.Context, kinds []string, waitMs uint64, done func(fsm.View) bool) error
 }
 
-// Clock is what a Log needs, beside its own methods, for schedules.
+// Clock is the optional interface that a [Log] must implement to support schedules.
 type Clock interface {
-	// NowMs is the time of the next entry, or a little less. The clock of the state stands
-	// still while nobody writes.
+	// NowMs returns the timestamp of the next entry, or slightly less. The state's own clock does
+	// not advance without writes.
 	NowMs() uint64
 }
 
@@ -37,13 +36,12 @@ type Records interface {
 	Process(id string) *registry.ProcessRecord
 }
 
-// Decision makes a command. It runs without the lock of the state, because
-// checking a payload may take long. So the state may have changed when the
-// command is applied: the command's life tells.
+// Decision builds a command. It runs without the state lock, because validating a payload may be
+// slow. The state may therefore change before the command is applied, which [fsm.Command.Life]
+// detects.
 type Decision func(Records) (fsm.Command, error)
 
-// Registry implements registry.Registry over a Log. It is safe for concurrent
-// use.
+// Registry implements [registry.Registry] on top of a [Log]. It is safe for concurrent use.
 type Registry struct {
 	log     Log
 	tier    registry.DurabilityTier
@@ -67,22 +65,21 @@ var (
 	_ registry.Schedules = (*Registry)(nil)
 )
 
-// NewRegistry returns a registry over a log. entropy gives the random bits for
-// tokens; it must be safe for concurrent use and never fail.
+// NewRegistry returns a registry on top of log. entropy supplies random bytes for tokens; it must
+// be safe for concurrent use and never fail.
 func NewRegistry(log Log, tier registry.DurabilityTier, entropy io.Reader) *Registry {
 	clock, _ := log.(Clock)
 	return &Registry{log: log, clock: clock, tier: tier, entropy: entropy, schemas: newSchemaCache(), heard: new(heard)}
 }
 
-// Through returns a copy of a registry that writes to and reads from the log that wrap
-// returns.
+// Through returns a copy of r that uses the log returned by wrap.
 func Through(r *Registry, wrap func(Log) Log) *Registry {
 	through := *r
 	through.log = wrap(r.log)
 	return &through
 }
 
-// newWork counts the steps of one call.
+// newWork returns the CPU budget for one call.
 func (r *Registry) newWork(ctx context.Context) *rules.Work {
 	if r.work != nil {
 		return r.work
@@ -90,12 +87,10 @@ func (r *Registry) newWork(ctx context.Context) *rules.Work {
 	return rules.NewWork(ctx)
 }
 
-// maxDecisions is how often a request is decided if the process is pruned and
-// registered anew each time. Spec A12.
+// maxDecisions limits how often a request is decided when it keeps conflicting. See spec A12.
 const maxDecisions = 3
 
-// propose proposes the decision, and decides again if the process was pruned
-// and registered anew in between.
+// propose proposes the decision, and decides again if the process's generation changed in between.
 func (r *Registry) propose(ctx context.Context, decide Decision) (fsm.Result, error) {
 	if stamp := registry.OptionsFrom(ctx).Session; stamp != nil {
 		header, err := sessionHeader(*stamp)
@@ -121,7 +116,7 @@ func (r *Registry) propose(ctx context.Context, decide Decision) (fsm.Result, er
 		return result, nil
 	}
 	return fsm.Result{}, registry.Errorf(registry.CodeOverloaded, registry.Fields{},
-		"the process was registered anew, or got event types, or the schedule changed, %d times while the call was decided: nothing was done, try again", maxDecisions)
+		"the call conflicted %d times with concurrent changes (a new generation, new event types or a schedule change): nothing was applied, try again", maxDecisions)
 }
 
 // by adds the caller to the command.

@@ -9,10 +9,9 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// PruneTerminalProcesses implements registry.Retention. It prunes in steps,
-// each an entry of its own, so that other writes need not wait. The first step
-// fixes the cutoff, and only it has the session stamp: repeating the others
-// does no harm. Spec A10.
+// PruneTerminalProcesses implements registry.Retention. It prunes in steps, one log entry each, so
+// that it does not block other writes. The first step fixes the cutoff and is the only one with the
+// request ID, since the others are idempotent. See spec A10.
 func (r *Registry) PruneTerminalProcesses(ctx context.Context, cutoffEpochMs uint64) (registry.ProcessPruneReport, error) {
 	var report registry.ProcessPruneReport
 	for step := ctx; ; step = unstamped(ctx) {
@@ -36,7 +35,7 @@ func interruptedPrune(done registry.ProcessPruneReport, cause error) error {
 		return cause
 	}
 	return registry.Errorf(registry.CodeOutcomeUnknown, registry.Fields{},
-		"%d processes with %d events were pruned, and then the call ended: call again to go on: %v", done.PrunedProcesses, done.PrunedEvents, cause)
+		"%d processes with %d events were pruned before the call was interrupted: call again for the rest: %v", done.PrunedProcesses, done.PrunedEvents, cause)
 }
 
 // PruneProcesses implements registry.Pruning. It reads the processes page by page,
@@ -100,10 +99,9 @@ func (r *Registry) prune(ctx context.Context, report *registry.ProcessPruneRepor
 	return nil
 }
 
-// PruneOutlived deletes the processes that have outlived their time by the rules of
-// retention, in one pass over all that have ended. nowMs is the time of the next entry.
-// After each look at the state it calls pause with the time that the look took, and ends
-// if pause returns false.
+// PruneOutlived makes one pass over all finished processes and deletes those whose retention period
+// has elapsed. nowMs is the timestamp of the next entry. After each scan it calls pause with the
+// time that the scan held the state lock, and stops if pause returns false.
 func (r *Registry) PruneOutlived(ctx context.Context, nowMs uint64, pause func(held time.Duration) bool) (report registry.ProcessPruneReport, err error) {
 	for pass := (fsm.RetentionPass{NowMs: nowMs}); !pass.Done; {
 		var chosen []fsm.Prunable
@@ -126,13 +124,13 @@ func (r *Registry) PruneOutlived(ctx context.Context, nowMs uint64, pause func(h
 	return report, nil
 }
 
-// tooOld says what to do when the cluster has too old a format.
+// tooOld adds advice to the error for a storage format that is too old.
 func tooOld(err error) error {
 	if registry.CodeOf(err) != registry.CodeUnsupported {
 		return err
 	}
 	return registry.Errorf(registry.CodeUnsupported, registry.AsError(err).Fields,
-		"this cluster cannot do that yet: upgrade all nodes, and start them without --hold-format. `holdfast cluster status` says which (%v)", err)
+		"this cluster does not support that yet: upgrade all nodes and start them without --hold-format; `holdfast cluster status` shows which nodes are affected (%v)", err)
 }
 
 // SetRetention implements registry.Pruning.

@@ -141,7 +141,7 @@ func (r *Registry) checkSpec(ctx context.Context, spec registry.ScheduleSpec) (r
 	for i := range jobs {
 		if _, err := cron.Parse(jobs[i].Times); err != nil {
 			field := fmt.Sprintf("spec.jobs[%d].times", i)
-			return spec, registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: field}, "the times `%s` of schedule `%s`: %v", jobs[i].Times, jobs[i].Registration.ID, err)
+			return spec, registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: field}, "invalid cron expression `%s` in schedule `%s`: %v", jobs[i].Times, jobs[i].Registration.ID, err)
 		}
 		job := &jobs[i].Registration
 		if err := r.compileSchemas(ctx, job.ID, job.EventTypes); err != nil {
@@ -232,7 +232,7 @@ func (r *Registry) changeSchedule(ctx context.Context, key registry.ScheduleKey,
 	decide := func(records Records) (fsm.Command, error) {
 		machine, ok := records.(*fsm.Machine)
 		if !ok || r.clock == nil {
-			return fsm.Command{}, registry.Errorf(registry.CodeUnsupported, registry.Fields{}, "this registry runs no schedules")
+			return fsm.Command{}, registry.Errorf(registry.CodeUnsupported, registry.Fields{}, "this registry does not support schedules")
 		}
 		s := r.lookAt(machine, key)
 		s.full = full
@@ -325,8 +325,8 @@ func (s *schedule) jobID(records Records, atMs uint64) string {
 	return id
 }
 
-// RunSchedules does what is due, for the leader. It returns in how long something is due again,
-// a second at most, because schedules change and workers come and go.
+// RunSchedules creates the scheduled jobs that are due. The leader calls it, and calls it again
+// after the returned delay, which is at most a second because schedules and workers change.
 func (r *Registry) RunSchedules(ctx context.Context) (next time.Duration, err error) {
 	const most = time.Second
 	ctx = registry.WithReadLevel(ctx, registry.Stale)
@@ -378,8 +378,8 @@ func (r *Registry) RunSchedules(ctx context.Context) (next time.Duration, err er
 // runsAtOnce is how many schedules a leader changes at the same time.
 const runsAtOnce = 64
 
-// runSchedule does once what is due for a schedule, and tells whether more is. If a job is
-// refused for good, its time is settled without it.
+// runSchedule processes a schedule once, and reports whether more is due. If a job is rejected
+// permanently, its run is settled without it.
 func (r *Registry) runSchedule(ctx context.Context, key registry.ScheduleKey) (more bool, err error) {
 	for problem := ""; ; problem = err.Error() {
 		_, err = r.changeSchedule(ctx, key, func(s *schedule, _ Records) error {

@@ -27,7 +27,7 @@ func (r *Registry) SearchProcesses(ctx context.Context, query registry.ProcessQu
 	// Only the first part needs a read barrier: the state of this node never goes back behind it.
 	for part, later := ctx, registry.WithReadLevel(ctx, registry.Stale); !search.Done; part = later {
 		if ctx.Err() != nil {
-			return registry.SearchResult{}, registry.Errorf(registry.CodeOverloaded, registry.Fields{}, "the call ended before all processes were looked at")
+			return registry.SearchResult{}, registry.Errorf(registry.CodeOverloaded, registry.Fields{}, "the call was canceled before all processes were scanned")
 		}
 		if err := r.log.Read(part, search.Next); err != nil {
 			return registry.SearchResult{}, err

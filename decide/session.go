@@ -23,7 +23,7 @@ func sessionHeader(stamp registry.SessionStamp) (*fsm.SessionHeader, error) {
 	if floor > stamp.Sequence {
 		return nil, registry.Errorf(registry.CodeInvalidArgument,
 			registry.Fields{Field: "session.floor", Limit: &stamp.Sequence, Value: &floor},
-			"session.floor is %d, above the sequence %d of the write itself, whose answer is wanted", floor, stamp.Sequence)
+			"session.floor is %d, above the sequence %d of the write itself, whose response is still needed", floor, stamp.Sequence)
 	}
 	return &fsm.SessionHeader{ID: id, Sequence: stamp.Sequence, Floor: floor}, nil
 }
@@ -32,7 +32,7 @@ func sessionHeader(stamp registry.SessionStamp) (*fsm.SessionHeader, error) {
 func sessionID(text string) (id fsm.SessionID, err error) {
 	if n, err := hex.Decode(id[:], []byte(text[:min(len(text), 2*len(id))])); err != nil || n < len(id) || len(text) > 2*len(id) {
 		return id, registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "session.id"},
-			"session.id is not one that was given: it has 32 hexadecimal digits")
+			"session.id is invalid: expected the 32 hexadecimal digits returned by OpenSession")
 	}
 	return id, nil
 }
@@ -50,7 +50,7 @@ func (d Decision) inSession(header *fsm.SessionHeader) Decision {
 func (r *Registry) OpenSession(ctx context.Context) (string, error) {
 	var id fsm.SessionID
 	if _, err := io.ReadFull(r.entropy, id[:]); err != nil {
-		return "", registry.Errorf(registry.CodeInternal, registry.Fields{}, "no random bits for a session: %v", err)
+		return "", registry.Errorf(registry.CodeInternal, registry.Fields{}, "generate a session id: %v", err)
 	}
 	_, err := r.propose(unstamped(ctx), command(&fsm.OpenSession{ID: id}, nil))
 	if err != nil {

@@ -7,93 +7,89 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// maxLeaseAdvanceMs is the most lease time that one entry adds, so that an
-// interruption lengthens leases instead of ending them. Spec A4.
+// maxLeaseAdvanceMs is the most that one entry can advance lease time, so that an outage extends
+// leases instead of expiring them. See spec A4.
 const maxLeaseAdvanceMs = 2000
 
-// Result is the answer to one command. The pointers are to shared, immutable
-// values. A session keeps the fields that have numbers.
+// Result is the response to one command. Its pointers refer to shared, immutable values. A client
+// session caches the fields that have numbered tags.
 type Result struct {
-	// Refusal tells why nothing was changed; nil when the command applied.
+	// Refusal is the error with which the command was rejected, or nil if it was applied.
 	Refusal *registry.Error `codec:"1,omitempty"`
-	// LifeMismatch tells that the command was decided against another life of
-	// its process: nothing was changed and the leader decides again.
+	// LifeMismatch means that the command was decided against another generation of its process.
+	// Nothing was changed, and the leader decides again.
 	LifeMismatch bool `codec:"-"`
 	Answered
-	// Settled tells that SettleWrite took the place of the write.
+	// Settled means that [SettleWrite] took the place of the write.
 	Settled bool `codec:"5,omitempty"`
-	// Process is the process after the command, for commands that answer with a record:
-	// Process.Record makes that if it is needed. Event is the stored or replayed event of
-	// AppendEvent. A kept answer has Subject in their place.
+	// Process is the process after the command, for commands that return a record; Process.Record
+	// builds the record on demand. Event is the stored or replayed event of [AppendEvent]. A cached
+	// response has Subject instead of both.
 	Process *process               `codec:"-"`
 	Event   *registry.ProcessEvent `codec:"-"`
 	Subject *subject               `codec:"6,omitempty"`
-	// Lease is the lease acquired or renewed, or the live one of another
-	// holder if Busy.
+	// Lease is the acquired or renewed lease or, if Busy is set, another holder's live lease.
 	Lease *registry.ProcessLease `codec:"7,omitempty"`
 	Busy  bool                   `codec:"8,omitempty"`
-	// Claims are the processes that claim-next handed out.
+	// Claims lists the processes that [ClaimNextLease] leased.
 	Claims []Claim `codec:"9,omitempty"`
-	// Batch are the results of a batch's operations.
+	// Batch holds the results of a batch's operations.
 	Batch []Result `codec:"10,omitempty"`
 	// DeletedSession is the report of DeleteSessionProcessState.
 	DeletedSession *registry.ProcessSessionDeleteReport `codec:"11,omitempty"`
 	// Pruned is the result of one step of a prune.
 	Pruned *PruneStep `codec:"12,omitempty"`
-	// Bulk is the id of the bulk that was started or changed.
+	// Bulk is the ID of the bulk operation that was started or changed.
 	Bulk uint64 `codec:"13,omitempty,format=2"`
-	// RefusedEnds is the answer of FinishProcesses.
+	// RefusedEnds is the result of [FinishProcesses].
 	RefusedEnds []registry.RefusedEnd `codec:"14,omitempty,format=2"`
 }
 
 // Answered is the position of the state after a command.
 type Answered struct {
-	// Again tells that a write of a session had been done before, and this is
-	// the answer that it had then.
+	// Again means that this is the cached response to a retried write.
 	Again       bool   `codec:"-"`
 	Revision    uint64 `codec:"2,omitempty"`
 	ClockMs     uint64 `codec:"3,omitempty"`
 	LeaseTimeMs uint64 `codec:"4,omitempty"`
 }
 
-// answered returns the present position for an answer.
+// answered returns the current position, for a response.
 func (s *state) answered() Answered {
 	return Answered{Revision: s.Revision, ClockMs: s.ClockMs, LeaseTimeMs: s.LeaseTimeMs}
 }
 
-// EntryResult is the answer to a whole entry.
+// EntryResult is the result of applying a log entry.
 type EntryResult struct {
 	// Index is the log index of the entry.
 	Index uint64
-	// Refused tells that the term check refused the entry: no command of it
-	// was applied and neither clock nor revision moved.
+	// Refused means that the term check rejected the entry. None of its commands was applied, and
+	// neither the clock nor the revision advanced.
 	Refused bool
 	Results []Result
-	// ClockMs, LeaseTimeMs and Revision are the state's after the entry.
+	// ClockMs, LeaseTimeMs and Revision describe the state after the entry.
 	ClockMs     uint64
 	LeaseTimeMs uint64
 	Revision    uint64
-	// Word is the word of the takeover under which the entry was applied, see History.
+	// Word is the history ID under which the entry was applied; see [History].
 	Word uint64
-	// Changes are the changes of processes, by revision ascending. Every revision that the
-	// entry made has at least one.
+	// Changes lists the process changes in revision order, at least one per new revision.
 	Changes []registry.ProcessChange
-	// Milestones are the registrations and ends among them.
+	// Milestones lists the registrations and completions among them.
 	Milestones []Milestone
-	// Ready has a kind for each waiting claim that should be woken: a process of the kind became
-	// ready, a key opened, or a claim left ready work.
+	// Ready holds one kind per long-polling claim to wake, because a process became ready, a key
+	// was unthrottled, or a claim left ready work behind.
 	Ready []string
-	// Founded tells that the entry gave the state its cluster id.
+	// Founded means that the entry assigned the cluster ID.
 	Founded bool
-	// GaveUp tells that the entry left revisions out, because lost writes may have had
-	// them.
+	// GaveUp means that the entry skipped revisions that lost writes may have used.
 	GaveUp bool
-	// Checkpoint is set when the entry asked for one: the state to hash.
+	// Checkpoint is the state to hash, if the entry requested that.
 	Checkpoint *Snapshot
 }
 
-// applyEntry applies one log entry. An error means that this replica cannot go
-// on: index and kind are named, and the state was not changed.
+// applyEntry applies one log entry. An error is fatal for this replica. It names the index and
+// kind, and leaves the state unchanged.
 func (s *state) applyEntry(index, term uint64, data []byte) (EntryResult, error) {
 	e, err := DecodeEntry(data)
 	if err != nil {
@@ -141,14 +137,14 @@ func (s *state) applyEntry(index, term uint64, data []byte) (EntryResult, error)
 	return result, nil
 }
 
-// isTakeover tells whether an entry is a takeover, which is always alone.
+// isTakeover reports whether an entry is a takeover, which is always the only command in its entry.
 func isTakeover(e Entry) bool {
 	return len(e.Commands) == 1 && e.Commands[0].Body.Kind() == KindTakeover
 }
 
-// advanceClock brings the entry's stamp into the state. Within a term the
-// leader's stamps grow with the time that passed; between terms nobody knows
-// how much did, so a takeover moves the clock but never lease time.
+// advanceClock applies the entry's timestamp. Within a term, the leader's timestamps track elapsed
+// time. Between terms the elapsed time is unknown, so a takeover advances the clock but never lease
+// time.
 func (s *state) advanceClock(stampMs uint64, takeover bool) {
 	if stampMs <= s.ClockMs {
 		return
@@ -178,12 +174,12 @@ func (s *state) apply(c Command) Result {
 	return result
 }
 
-// refuse answers with a refusal. Its text is made by textOf.
+// refuse returns a rejection. textOf adds its message later.
 func refuse(code registry.Code, fields registry.Fields) Result {
 	return Result{Refusal: &registry.Error{Code: code, Fields: fields}}
 }
 
-// overLimit is the refusal of a command after which a value would be over its limit.
+// overLimit returns the error for a command that would exceed a limit.
 func overLimit(code registry.Code, limit, value uint64, fields registry.Fields) *registry.Error {
 	fields.Limit, fields.Value = &limit, &value
 	return &registry.Error{Code: code, Fields: fields}

@@ -9,17 +9,17 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// Batch is Batch of spec A26: operations that apply all or not at all. Each is
-// a command as it would stand in an entry, without its length.
+// Batch applies its operations atomically; see spec A26. Each operation is encoded like a command
+// in an entry, without the length prefix.
 type Batch struct {
 	Operations [][]byte `codec:"1,omitempty"`
 
 	commands []Command
-	// needed is the format that the operations need.
+	// needed is the storage format that the operations require.
 	needed need
 }
 
-// NewBatch makes the command body of a batch.
+// NewBatch returns the command for a batch.
 func NewBatch(commands []Command) (*Batch, error) {
 	b := &Batch{}
 	for _, c := range commands {
@@ -47,7 +47,7 @@ func (b *Batch) check() error {
 	}
 	b.commands = make([]Command, 0, len(b.Operations))
 	for i, data := range b.Operations {
-		// Looked at before it is decoded, so that batches never nest.
+		// Check the kind before decoding, so that batches never nest.
 		if len(data) < 2 || !kinds[Kind(binary.BigEndian.Uint16(data))].batchable {
 			return fmt.Errorf("operation %d cannot be part of a batch", i)
 		}
@@ -63,11 +63,11 @@ func (b *Batch) check() error {
 	return nil
 }
 
-// busy takes the place of an error code if a claim found somebody else's lease. Outside of a
-// batch that is no error, so it has no code.
+// busy is the operation code for a claim that found the lease held. That is not an error outside a
+// batch, so it has no error code.
 const busy = "Busy"
 
-// Each operation sees the changes of the earlier ones, and has a revision of its own.
+// apply gives each operation its own revision, and lets it see the changes of the earlier ones.
 func (b *Batch) apply(s *state, batch Command) Result {
 	begin := s.beginBatch()
 	result := Result{Batch: make([]Result, 0, len(b.commands))}
@@ -95,15 +95,14 @@ func (b *Batch) apply(s *state, batch Command) Result {
 	return result
 }
 
-// refuseBatch refuses a batch because one of its operations was refused.
+// refuseBatch rejects a batch because one of its operations was rejected.
 func refuseBatch(operation int, code string, fields registry.Fields) Result {
 	fields.Operation, fields.OperationCode = new(uint64(operation)), code
 	return refuse(registry.CodeBatchRefused, fields)
 }
 
-// undoLog takes the changes of a batch back when one of its operations is refused. Tables
-// are changed in few places. While a batch is being applied, each of them notes here how to
-// undo its change.
+// undoLog rolls back a batch when one of its operations is rejected. During a batch, each of the
+// few functions that modify a table records here how to undo its change.
 type undoLog struct {
 	active bool
 	steps  []func()
@@ -113,7 +112,7 @@ type undoLog struct {
 // costs an allocation.
 func (u *undoLog) note(step func()) { u.steps = append(u.steps, step) }
 
-// mark has the parts of a state that are not in tables, as they were before a batch.
+// mark saves the parts of the state outside the tables at the start of a batch.
 type mark struct {
 	position   Position
 	changes    int
@@ -121,7 +120,7 @@ type mark struct {
 	gained     int
 }
 
-// beginBatch has all changes noted in the undo log until endBatch or rollBack.
+// beginBatch records all changes in the undo log until endBatch or rollBack.
 func (s *state) beginBatch() mark {
 	s.undo.active = true
 	return mark{position: s.Position, changes: len(s.changes), milestones: len(s.milestones), gained: len(s.lines.gained)}
@@ -130,9 +129,8 @@ func (s *state) beginBatch() mark {
 // endBatch keeps the changes of the batch.
 func (s *state) endBatch() { *s.undo = undoLog{} }
 
-// rollBack takes back all changes since the batch began. A revision or a
-// fencing token that an operation took is given to the next command, since
-// nobody was told of it.
+// rollBack undoes all changes since the batch began. Revisions and fencing tokens that it consumed
+// are reused, which is safe because no client has seen them.
 func (s *state) rollBack(m mark) {
 	steps := s.undo.steps
 	*s.undo = undoLog{}

@@ -8,15 +8,16 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// The table of bulks. A bulk first lists its processes. Each then leaves the list in the command
-// that changes or refuses it, so none is changed twice, and none is left out. Spec A33, ADR 0029.
+// This file holds the table of bulk operations. An operation first lists its processes. Each leaves
+// the list in the same command that changes or skips it, so it is handled exactly once. See spec
+// A33 and ADR 0029.
 
-// Bulk is the row of a bulk. A change of it makes no revision.
+// Bulk is the stored row of a bulk operation. Changing it does not create a revision.
 type Bulk struct {
 	ID   uint64            `codec:"1,omitempty"`
 	Spec registry.BulkSpec `codec:"2"`
 	By   registry.Author   `codec:"3,omitempty"`
-	// BeganAtMs and Revision are those of the state at its start.
+	// BeganAtMs and Revision describe the state when the operation started.
 	BeganAtMs uint64 `codec:"4,omitempty"`
 	Revision  uint64 `codec:"5,omitempty"`
 
@@ -35,16 +36,16 @@ type Bulk struct {
 
 // BulkCursor says where and when the next step begins.
 type BulkCursor struct {
-	// Listed tells that the list is complete. After is a process id: in the list if so, and else
-	// among all processes.
+	// Listed is true once the list is complete. After is a process ID: a position in that list if
+	// so, and among all processes otherwise.
 	Listed bool   `codec:"1,omitempty"`
 	After  string `codec:"2,omitempty"`
-	// NotBeforeMs is on the clock.
+	// NotBeforeMs is on the cluster clock.
 	NotBeforeMs uint64 `codec:"3,omitempty"`
 }
 
-// BulkItem is a selected process: with its life and the id of its parent while it is pending, or
-// with a refusal and the id that this is about.
+// BulkItem is a selected process. While it is pending, it has its generation and its parent's ID.
+// Once skipped, it has the reason and the ID that the reason refers to.
 type BulkItem struct {
 	ProcessID string `codec:"1,omitempty"`
 	Life      uint64 `codec:"2,omitempty"`
@@ -52,7 +53,7 @@ type BulkItem struct {
 	OtherID   string `codec:"4,omitempty"`
 }
 
-// bulk is a row with its lists. It is changed in place, so a frozen state has copies.
+// bulk is a row with its lists. It is modified in place, so freezing the state copies it.
 type bulk struct {
 	Bulk
 	pending *btree.Map[string, BulkItem]
@@ -70,7 +71,7 @@ func (b *bulk) add(item BulkItem) {
 	b.pendingChildren[item.OtherID]++
 }
 
-// bulks are in the order of their ids.
+// bulks holds the bulk operations in ID order.
 type bulks struct {
 	rows []*bulk
 	// items counts the processes in all their lists.
@@ -104,13 +105,13 @@ func (b *bulk) end(nowMs uint64) {
 	b.EndedAtMs, b.pending, b.pendingChildren = nowMs, new(btree.Map[string, BulkItem]), nil
 }
 
-// StartBulk stores a bulk, and answers with its id.
+// StartBulk creates a bulk operation and returns its ID.
 type StartBulk struct {
 	Spec registry.BulkSpec `codec:"1"`
 	By   registry.Author   `codec:"2,omitempty"`
 }
 
-// SetBulkState pauses, resumes or stops a bulk. Without a state it removes one that has ended.
+// SetBulkState pauses, resumes or stops a bulk operation. A zero State removes a finished one.
 type SetBulkState struct {
 	ID     uint64             `codec:"1,omitempty"`
 	State  registry.BulkState `codec:"2,omitempty"`
@@ -118,10 +119,10 @@ type SetBulkState struct {
 	Reason string             `codec:"4,omitempty"`
 }
 
-// StepBulk is one bounded step of a running bulk. The leader proposes it by itself.
+// StepBulk is one bounded step of a running bulk operation. The leader proposes it on its own.
 type StepBulk struct {
 	ID uint64 `codec:"1,omitempty"`
-	// Steps is the count in the row that the leader read. Cursor is the place behind this step.
+	// Steps is the step count that the leader read. Cursor is the position after this step.
 	Steps  uint64     `codec:"2,omitempty"`
 	Cursor BulkCursor `codec:"3"`
 
@@ -170,11 +171,11 @@ func (c *SetBulkState) apply(s *state, _ Command) Result {
 	return Result{Bulk: c.ID}
 }
 
-// fieldBulk marks a refusal that is about a bulk. Its value is the id.
+// fieldBulk marks an error that refers to a bulk operation. The error's Value is its ID.
 const fieldBulk = "bulk"
 
 func unknownBulk(id uint64) *registry.Error {
-	return registry.Errorf(registry.CodeNotFound, registry.Fields{Field: fieldBulk, Value: &id}, "there is no bulk %d", id)
+	return registry.Errorf(registry.CodeNotFound, registry.Fields{Field: fieldBulk, Value: &id}, "unknown bulk operation %d", id)
 }
 
 func (c *StepBulk) apply(s *state, _ Command) Result {
@@ -211,7 +212,7 @@ func (c *StepBulk) apply(s *state, _ Command) Result {
 	return Result{}
 }
 
-// The reasons of refusals that apply gives. Package decide has more.
+// Skip reasons assigned by the state machine. Package decide has more.
 const (
 	RefusedPruned    = "pruned"
 	RefusedOtherLife = "other_life"
@@ -220,7 +221,7 @@ const (
 )
 
 // changeRunning applies a command to a pending process. Running processes change too often for the
-// leader to decide whether they still can take it.
+// leader to decide whether the command is still valid.
 func (s *state) changeRunning(b *bulk, id string, body Body) {
 	item := BulkItem{ProcessID: id}
 	selected, _ := b.pending.Get(id)
@@ -237,7 +238,7 @@ func (s *state) changeRunning(b *bulk, id string, body Body) {
 	b.settle(item)
 }
 
-// settle counts a process as done or refused. It returns false if the process was not pending.
+// settle counts a process as done or skipped. It returns false if the process was not pending.
 func (b *bulk) settle(item BulkItem) bool {
 	selected, pending := b.pending.Delete(item.ProcessID)
 	if !pending {
@@ -253,8 +254,8 @@ func (b *bulk) settle(item BulkItem) bool {
 	return true
 }
 
-// takeAlong counts a child that goes on with its parent. If it was selected and could not go on by
-// itself, it is refused no longer.
+// takeAlong counts a child that is continued with its parent. If the child was selected and skipped
+// earlier, it is reclassified as done.
 func (b *bulk) takeAlong(id string) {
 	item, selected := b.refused.Delete(id)
 	if !selected {

@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// Bulk returns a copy of the row of a bulk.
+// Bulk returns a copy of a bulk operation's row.
 func (v View) Bulk(id uint64) (Bulk, error) {
 	if b := v.state.bulks.get(id); b != nil {
 		return b.Bulk, nil
@@ -18,7 +18,7 @@ func (v View) Bulk(id uint64) (Bulk, error) {
 	return Bulk{}, unknownBulk(id)
 }
 
-// RunningBulks returns the ids of the bulks that the leader has to work on.
+// RunningBulks returns the IDs of the bulk operations that the leader must advance.
 func (v View) RunningBulks() (ids []uint64) {
 	for _, b := range v.state.bulks.rows {
 		if b.State == registry.BulkRunning {
@@ -37,7 +37,7 @@ func (b *Bulk) Record() registry.BulkRecord {
 	}
 }
 
-// ListBulks reads one page of the bulks, the newest first. Spec A15.
+// ListBulks returns a page of bulk operations, newest first. See spec A15.
 func (v View) ListBulks(request registry.PageRequest) (registry.Page[registry.BulkRecord], error) {
 	pager, err := newPager[registry.BulkRecord](request, listBulks)
 	if err != nil {
@@ -60,7 +60,8 @@ func (v View) ListBulks(request registry.PageRequest) (registry.Page[registry.Bu
 	return pager.page, nil
 }
 
-// ListBulkRefusals reads one page of the refusals of a bulk, by process id. Spec A15.
+// ListBulkRefusals returns a page of the processes that a bulk operation skipped, ordered by ID.
+// See spec A15.
 func (v View) ListBulkRefusals(id uint64, request registry.PageRequest) (registry.Page[registry.BulkRefusal], error) {
 	pager, err := newPager[registry.BulkRefusal](request, listBulkRefusals)
 	b := v.state.bulks.get(id)
@@ -74,7 +75,7 @@ func (v View) ListBulkRefusals(id uint64, request registry.PageRequest) (registr
 	return pager.page, nil
 }
 
-// Pending returns the first processes behind an id that a bulk has yet to change.
+// Pending returns up to most processes after the given ID that a bulk operation has yet to change.
 func (v View) Pending(bulk uint64, after string, most int) (items []BulkItem) {
 	if b := v.state.bulks.get(bulk); b != nil {
 		b.pending.Ascend(after+"\x00", func(_ string, item BulkItem) bool {
@@ -85,7 +86,7 @@ func (v View) Pending(bulk uint64, after string, most int) (items []BulkItem) {
 	return items
 }
 
-// IsPending tells whether a bulk has yet to change a process.
+// IsPending reports whether a bulk operation has yet to change a process.
 func (v View) IsPending(bulk uint64, processID string) (pending bool) {
 	if b := v.state.bulks.get(bulk); b != nil {
 		_, pending = b.pending.Get(processID)
@@ -93,14 +94,14 @@ func (v View) IsPending(bulk uint64, processID string) (pending bool) {
 	return pending
 }
 
-// HasPendingChild tells whether a bulk has yet to change a process that another one caused.
+// HasPendingChild reports whether a bulk operation has yet to change a child of parentID.
 func (v View) HasPendingChild(bulk uint64, parentID string) bool {
 	b := v.state.bulks.get(bulk)
 	return b != nil && b.pendingChildren[parentID] > 0
 }
 
-// parentOf returns the id of the older process that caused another one, or "". Older, so that no
-// two wait for each other.
+// parentOf returns the ID of the process that caused p, or "". Only an older process counts, which
+// rules out cycles.
 func (s *state) parentOf(p *process) string {
 	if cause := p.provenance.CausedBy; cause != nil {
 		if parent, ok := s.processes.Get(cause.ProcessID); ok && parent.firstLife() < p.firstLife() {
@@ -110,11 +111,11 @@ func (s *state) parentOf(p *process) string {
 	return ""
 }
 
-// Select looks at a bounded number of processes behind the cursor of a bulk. It returns those that
-// the bulk is for, and the cursor behind them.
+// Select scans a bounded number of processes after the cursor of a bulk operation. It returns those
+// that match, and the next cursor.
 func (v View) Select(b *Bulk, most int) (items []BulkItem, next BulkCursor) {
 	filter := b.Spec.Filter
-	if b.Spec.Action.Continues() { // a process that was cancelled on purpose goes on only if the filter says so
+	if b.Spec.Action.Continues() { // a canceled process is continued only if the filter asks for that
 		filter.Status = cmp.Or(filter.Status, registry.StatusFailed)
 	}
 	next.Listed = true
@@ -134,8 +135,8 @@ func (v View) Select(b *Bulk, most int) (items []BulkItem, next BulkCursor) {
 	return items, next
 }
 
-// isFor tells whether the action fits a process. A life that began or ended after the start of the
-// bulk never does.
+// isFor reports whether the action applies to a process. It never does to a generation that began
+// or finished after the bulk operation started.
 func (b *Bulk) isFor(p *process) bool {
 	switch {
 	case p.life > b.Revision:

@@ -8,40 +8,38 @@ import (
 
 // Command is one write, decided and ready for the log.
 type Command struct {
-	// Session makes the command apply once however often it is proposed.
+	// Session ensures that the command is applied at most once, however often it is proposed.
 	Session *SessionHeader
-	// Life is the life of the process that the command was decided against; 0
-	// means that it was decided while there was none. Nil means that the
-	// decision does not depend on it.
+	// Life is the generation of the process that the command was decided against, or 0 if the
+	// process did not exist. Nil means that the decision does not depend on it.
 	Life *uint64
 	// Fence, when present, must match the process's current lease.
 	Fence *registry.Fence
-	// Caller is nil in a cluster without certificates.
+	// Caller is nil in a cluster without TLS.
 	Caller *Caller
 	Body   Body
 }
 
-// SessionHeader stamps a command with its session, spec A9.
+// SessionHeader is a command's request ID within its client session. See spec A9.
 type SessionHeader struct {
 	ID       SessionID
 	Sequence uint64
 	Floor    uint64
 }
 
-// Body is the content of a command: one Go struct for each kind, which says
-// itself what it does to the state. Its fields are stored under the numbers in
-// their tags, see docs/internals/storage-formats.md.
+// Body is the payload of a command. Each [Kind] has a struct that implements its own state
+// transition. Fields are stored under the numbers in their tags; see
+// docs/internals/storage-formats.md.
 type Body interface {
 	Kind() Kind
 	apply(s *state, c Command) Result
 }
 
-// Kind is the number of a command. Numbers are part of the log format: they
-// are only ever added, never changed or reused, and zero is invalid. A test
-// repeats every one of them.
+// Kind identifies the type of a command. The numbers are part of the log format: they are only ever
+// added, never changed or reused, and zero is invalid. A test pins every one of them.
 type Kind uint16
 
-// The kinds.
+// Values of [Kind].
 const (
 	KindTakeover     Kind = 1
 	KindTick         Kind = 2
@@ -105,7 +103,7 @@ const (
 var kinds = map[Kind]struct {
 	// body makes an empty body to decode into.
 	body func() Body
-	// batchable tells that the kind may be an operation of a batch.
+	// batchable is true if the kind may be an operation in a batch.
 	batchable bool
 	// format is the first format that has the kind, 0 for format 1.
 	format uint32

@@ -1,18 +1,29 @@
-// Package fsm is the deterministic state machine of Holdfast: the commands and
-// their bytes, the state, the one function that applies a log entry, and the
-// snapshot.
+// Package fsm is Holdfast's deterministic replicated state machine. It defines the commands and
+// their encoding, the state, the function that applies a Raft log entry ([Machine.Apply]), and the
+// snapshot format.
 //
-// Apply sees nothing but the state, the entry and the command. There is no
-// clock, no randomness, no input or output, no iteration over Go maps, no
-// float and no goroutine in this package: whatever depends on those was
-// decided on the leader before the log (package decide) and is recorded in the
-// command. A refusal is an answer, not a failure; an entry that cannot be
-// understood is a failure that stops the node, because a replica that guesses
-// is worse than one that is down.
+// # Determinism
 //
-// A raft log entry is a batch of commands. Its header says in which term the
-// batch was decided; Apply refuses the whole entry unless raft committed it in
-// that very term and the term's takeover was applied before, so that nothing
-// that a deposed leader decided can take effect later. docs/internals/storage-formats.md draws
-// the bytes.
+// Applying an entry depends only on the state and the entry. The package uses no clock, randomness,
+// I/O, map iteration, floating point or goroutines. Whatever needs those is computed on the leader
+// before the command is proposed (see package decide) and recorded in the command.
+//
+// A rejected command is an ordinary [Result]. An entry that cannot be decoded is a fatal error that
+// stops the node, because a replica that diverges is worse than one that is down.
+//
+// # Log entries
+//
+// A log entry is a batch of commands, and its header records the term in which they were decided.
+// The whole entry is rejected unless Raft committed it in that same term and the term's [Takeover]
+// has been applied, so a deposed leader's decisions can never take effect later.
+// docs/internals/storage-formats.md describes the byte layout.
+//
+// # Terms in identifiers
+//
+//   - life: a generation of a process
+//   - refusal: the error with which a command is rejected
+//   - answer: a response, cached in a client session
+//   - word: a history ID (see [History]), or an enum value
+//   - line, turn: a sub-queue, and its round-robin position
+//   - parked, ended: suspended, finished
 package fsm

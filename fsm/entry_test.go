@@ -344,7 +344,7 @@ func badEntries() map[string]struct {
 		"the kind 0":                       {rawEntry(0, 0, "\x80"), "kind 0 is not known"},
 		"a kind of a later version":        {rawEntry(999, 0, "\x80"), "kind 999 is not known"},
 		"a field of a later version":       {releases("\x81\xa19\xa1t"), "kind 67: CompleteProcessLease has no field 9"},
-		"a word of a later version":        {rawEntry(KindReclaimProcessLease, 0, "\x83\xa12\x81\xa13\x80\xa15\x81\xa12\x81\xa13\x80\xa16\x09"), "kind 65: HolderVerdict has no word for the number 9"},
+		"a word of a later version":        {rawEntry(KindReclaimProcessLease, 0, "\x83\xa12\x81\xa13\x80\xa15\x81\xa12\x81\xa13\x80\xa16\x09"), "kind 65: HolderVerdict has no enum value 9"},
 		"a body that is cut off":           {releases(whole[:len(whole)-1]), "EOF"},
 		"bytes behind the body":            {releases(whole + "\xc0"), "canonical"},
 		"fields out of order":              {releases("\x82\xa12\xa1t\xa11\xa1p"), "canonical"},

@@ -12,44 +12,42 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// event is one stored event. Its process and its sequence are told by its place.
+// event is a stored event. Its process ID and sequence number follow from its position.
 type event struct {
 	registry.ProcessEvent `codec:"1"`
-	// PayloadHash tells a replay from another event with the same key. OutputHash tells a
-	// repeated CompleteProcess from another one: it leaves out the time in the evidence.
+	// PayloadHash distinguishes a replay from a different event with the same key. OutputHash does
+	// the same for CompleteProcess, and ignores the timestamp in the evidence.
 	PayloadHash [32]byte `codec:"2"`
 	OutputHash  []byte   `codec:"3,omitempty"`
 }
 
-// AppendEvent is AppendEvent of spec 5.12. The leader has checked the event by its type. It
-// sets Refusal, or Terminal and Wake if the type declares them, or none of the three.
+// AppendEvent is the command for spec 5.12. The leader has validated the event against its type,
+// and has set either Refusal, or whichever of Terminal and Wake the type declares.
 type AppendEvent struct {
 	ProcessID   string           `codec:"1,omitempty"`
 	EventType   string           `codec:"2,omitempty"`
 	Payload     registry.JSON    `codec:"3,omitempty"`
 	PayloadHash [32]byte         `codec:"4"`
 	Replay      *registry.Replay `codec:"5,omitempty"`
-	// TerminalType tells that the declared type ends the process, whether or
-	// not the leader refused the event.
+	// TerminalType is true if the declared type is terminal, even if the leader rejected the event.
 	TerminalType bool                    `codec:"6,omitempty"`
 	Terminal     *registry.EventTerminal `codec:"7,omitempty"`
 	OutputHash   []byte                  `codec:"8,omitempty"`
 	Wake         *rules.MaterialisedWake `codec:"9,omitempty"`
 	Refusal      *registry.Error         `codec:"10,omitempty"`
-	// End, in a request to cancel, ends the process if nobody runs it.
+	// End, in a cancellation request, finishes the process if no worker is running it.
 	End *Ending `codec:"11,omitempty"`
 	// Effect applies only if the event is stored: not for a repeated or rejected append.
 	Effect *StepEffect `codec:"12,omitempty,format=3"`
 }
 
-// CompleteProcess is CompleteProcess of spec 5.17: the terminal event of an
-// output.
+// CompleteProcess is the command for spec 5.17. It appends the terminal event for an output.
 type CompleteProcess struct {
 	ProcessID string `codec:"1,omitempty"`
 	Ending
 }
 
-// Ending is the terminal event of an output, as the leader prepared it.
+// Ending is the terminal event for an output, as prepared by the leader.
 type Ending struct {
 	EventType   string                 `codec:"2,omitempty"`
 	Payload     registry.JSON          `codec:"3,omitempty"`
@@ -59,7 +57,7 @@ type Ending struct {
 	OutputHash  []byte                 `codec:"8,omitempty"`
 }
 
-// AckWake is AckWake of spec 5.24.
+// AckWake is the command for spec 5.24.
 type AckWake struct {
 	ProcessID string `codec:"1,omitempty"`
 	Sequence  uint64 `codec:"2,omitempty"`
@@ -72,8 +70,8 @@ func (*AckWake) Kind() Kind         { return KindAckWake }
 func (c *CompleteProcess) processes() []string { return []string{c.ProcessID} }
 func (c *AckWake) processes() []string         { return []string{c.ProcessID} }
 
-// check refuses a Refusal that no leader makes: textOf needs the fields that belong to
-// these codes.
+// check rejects a Refusal that no leader produces, because textOf relies on the fields of these
+// codes.
 func (c *AppendEvent) check() error {
 	if c.Refusal == nil {
 		return nil
@@ -89,9 +87,9 @@ func (c *AppendEvent) check() error {
 	return fmt.Errorf("an event cannot be refused as %v before the log", c.Refusal.Code)
 }
 
-// apply follows the contract's order: NotFound, the life that the leader decided
-// against, Fenced, then spec 5.12 from its replay step. The leader's own refusal
-// stands where the steps stand that it looked at.
+// apply checks in the spec's order: NotFound, the generation that the leader decided against,
+// Fenced, then spec 5.12 from its replay step. The leader's own rejection takes the place of the
+// steps that the leader evaluated.
 func (c *AppendEvent) apply(s *state, command Command) Result {
 	begin := s.Revision
 	result := c.append(s, command)
@@ -101,7 +99,7 @@ func (c *AppendEvent) apply(s *state, command Command) Result {
 	return result
 }
 
-// outdated tells that the event's type was declared since the leader refused it.
+// outdated reports whether the event type has been declared since the leader rejected it.
 func (c *AppendEvent) outdated(p *process) bool {
 	return c.Refusal != nil && c.Refusal.Code == registry.CodeUndeclaredEvent && p != nil &&
 		slices.ContainsFunc(p.common.EventTypes, func(t registry.ProcessEventType) bool { return t.Name == c.EventType })
@@ -144,8 +142,8 @@ func (c *AppendEvent) append(s *state, command Command) Result {
 	return s.storeEvent(p, e, c.Wake, c.Effect)
 }
 
-// apply is an append of the output's terminal event, but that completing again
-// with an output that differs only in its evidence time is no conflict. A20.
+// apply appends the output's terminal event, except that a retry whose output differs only in the
+// evidence timestamp is not a conflict. See spec A20.
 func (c *CompleteProcess) apply(s *state, command Command) Result {
 	p, ok := s.processes.Get(c.ProcessID)
 	if !ok {
@@ -176,8 +174,8 @@ func (e *Ending) event() *event {
 	}
 }
 
-// endIdle ends a process that nobody runs, and returns it. begin is the
-// revision before the command, which makes no more than one.
+// endIdle finishes a process if no worker is running it, and returns it. begin is the revision
+// before the command, which creates at most one.
 func (s *state) endIdle(id string, end *Ending, begin uint64) *process {
 	p, _ := s.processes.Get(id)
 	if p.ended() || !p.idle() {
@@ -187,8 +185,8 @@ func (s *state) endIdle(id string, end *Ending, begin uint64) *process {
 	return s.endByStore(p, end).Process
 }
 
-// endByStore stores an ending that no owner wrote. It never fails: if an event has
-// its replay key, it goes without.
+// endByStore appends a terminal event on the registry's own behalf. It cannot fail: if the replay
+// key is taken, the event is stored without one.
 func (s *state) endByStore(p *process, end *Ending) Result {
 	e := end.event()
 	if p.withKey(e.ReplayKey) != nil {
@@ -197,8 +195,8 @@ func (s *state) endByStore(p *process, end *Ending) Result {
 	return s.storeEvent(p, e, nil, nil)
 }
 
-// endsProcess tells the four core event types that every process may reach
-// however many events it has: it must always be possible to end one.
+// endsProcess reports whether eventType is one of the four core terminal types. They are exempt
+// from the event limit, because it must always be possible to finish a process.
 func endsProcess(eventType string) bool {
 	switch eventType {
 	case registry.EventCompleted, registry.EventFailed, registry.EventCancelled, registry.EventAbandoned:
@@ -207,9 +205,9 @@ func endsProcess(eventType string) bool {
 	return false
 }
 
-// replayEvent answers an append whose replay key is taken. An event of the
-// same type and payload is the answer; it also repairs the status of a process
-// that it should have ended.
+// replayEvent handles an append whose replay key is taken. If the stored event has the same type
+// and payload, it returns that event, and repairs the status of a process that it should have
+// finished.
 func (s *state) replayEvent(old *process, key string, payloadHash [32]byte) (Result, bool) {
 	e := old.withKey(key)
 	if e == nil {
@@ -229,15 +227,14 @@ func (s *state) replayEvent(old *process, key string, payloadHash [32]byte) (Res
 	return Result{Process: old, Event: &e.ProcessEvent}, true
 }
 
-// storeEvent appends an event to a process and applies its semantics. Nothing
-// can refuse it any more.
+// storeEvent appends an event to a process and applies its effects. It cannot fail.
 func (s *state) storeEvent(old *process, e *event, wake *rules.MaterialisedWake, effect *StepEffect) Result {
 	e.ProcessID = old.id
 	e.Sequence = uint64(len(old.events)) + 1
 	e.OccurredAtMs = s.ClockMs
 	if wake != nil {
 		stored := wake.Wake(e.ProcessID, e.Sequence)
-		if wake.EventIdentity && old.past != nil { // an earlier life had the same sequence
+		if wake.EventIdentity && old.past != nil { // an earlier generation had the same sequence number
 			stored.DedupeKey += ":" + strconv.FormatUint(old.life, 10)
 		}
 		e.Semantics.Wake = &stored
@@ -263,7 +260,7 @@ func (s *state) storeEvent(old *process, e *event, wake *rules.MaterialisedWake,
 	return Result{Process: &p, Event: &e.ProcessEvent}
 }
 
-// append adds an event behind the log and to the index.
+// append adds an event to the log and the index.
 func (p *process) append(e *event) {
 	p.events = append(p.events, e)
 	p.bytes += e.memory()
@@ -274,7 +271,7 @@ func (p *process) append(e *event) {
 	}
 }
 
-// end ends a process by a terminal event.
+// end finishes a process with a terminal event.
 func (p *process) end(e *event) {
 	p.terminal, p.wait = e, nil
 	p.wake()
@@ -283,8 +280,8 @@ func (p *process) end(e *event) {
 	}
 }
 
-// The sequence need not exist: an ack that comes first suppresses the wake. One
-// that can never exist is not kept, since nobody could tell.
+// apply accepts a sequence number that does not exist yet, and then suppresses its wake. One that
+// can never exist is not stored, since that is unobservable.
 func (c *AckWake) apply(s *state, _ Command) Result {
 	old, ok := s.processes.Get(c.ProcessID)
 	if !ok {
@@ -304,10 +301,10 @@ func (c *AckWake) apply(s *state, _ Command) Result {
 	return Result{}
 }
 
-// acked tells whether the wake of a sequence was consumed.
+// acked reports whether the wake at a sequence number has been acknowledged.
 func (p *process) acked(sequence uint32) bool { return p.acks != nil && p.acks.Contains(sequence) }
 
-// ack marks a sequence as consumed, in a set of this version's own.
+// ack acknowledges a wake, copying the set so that older versions are unaffected.
 func (p *process) ack(sequence uint32) {
 	if p.acks == nil {
 		p.acks = new(btree.Set[uint32])

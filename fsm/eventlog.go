@@ -77,8 +77,8 @@ func (x *eventIndex) findType(eventType string) (place int, found bool) {
 	return slices.BinarySearchFunc(x.byType, eventType, func(t typeSequences, name string) int { return strings.Compare(t.eventType, name) })
 }
 
-// behind returns the sequences of a type behind another one, ascending. They
-// are shared and must not be changed.
+// behind returns the sequence numbers of a type that are greater than after, in order. They are
+// shared and must not be modified.
 func (x *eventIndex) behind(eventType string, after uint64) []uint32 {
 	place, found := x.findType(eventType)
 	if !found {
@@ -107,8 +107,7 @@ func (p *process) withKey(key string) *event {
 	return nil
 }
 
-// ofType returns the first event of a type behind a sequence, nil if there is
-// none, and how many there are.
+// ofType returns the first event of a type after a sequence number, or nil, and how many there are.
 func (p *process) ofType(eventType string, after uint64) (first *event, count uint64) {
 	if p.index != nil {
 		sequences := p.index.behind(eventType, after)
@@ -138,16 +137,14 @@ func (v View) CountEventsThrough(id, eventType string, through uint64) (uint64, 
 	return all - behind, nil
 }
 
-// EventsAfter reads one page of the events behind a sequence, ascending. Spec
-// 5.13, A15.
+// EventsAfter returns a page of the events after a sequence number. See spec 5.13 and A15.
 func (v View) EventsAfter(id string, after uint64, request registry.PageRequest) (registry.Page[registry.ProcessEvent], error) {
 	start := func(*process) eventPlace { return eventPlace{after: after, end: registry.MaxEventSequence} }
 	return v.eventPage(id, request, listEvents, start, (*process).eventBehind)
 }
 
-// RecentEvents reads one page of the last events, limit in all, ascending. The first page
-// fixes the end of the list: it does not grow by events that are appended while it is read.
-// Spec 5.15, A15.
+// RecentEvents returns a page of the last limit events, oldest first. The first page fixes the end
+// of the list, so later appends do not extend it. See spec 5.15 and A15.
 func (v View) RecentEvents(id string, limit uint64, request registry.PageRequest) (registry.Page[registry.ProcessEvent], error) {
 	start := func(p *process) eventPlace {
 		end := uint64(len(p.events))
@@ -156,16 +153,15 @@ func (v View) RecentEvents(id string, limit uint64, request registry.PageRequest
 	return v.eventPage(id, request, listRecentEvents, start, (*process).eventBehind)
 }
 
-// WakeEventsAfter reads one page of the events behind a sequence whose stored
-// semantics carry a wake and that are not acked, ascending. Spec 5.16, A15.
+// WakeEventsAfter returns a page of the events after a sequence number that have an unacknowledged
+// wake. See spec 5.16 and A15.
 func (v View) WakeEventsAfter(id string, after uint64, request registry.PageRequest) (registry.Page[registry.ProcessEvent], error) {
 	start := func(*process) eventPlace { return eventPlace{after: after, end: registry.MaxEventSequence} }
 	return v.eventPage(id, request, listWakeEvents, start, (*process).wakeBehind)
 }
 
-// eventPlace says where the next page of a list of events begins, and where the list
-// ends: after is the last sequence already listed, end the last sequence of the list. life is 0
-// for the present one.
+// eventPlace is a position in an event listing: after is the last sequence number already listed,
+// and end the last one to list. life is the generation, or 0 for the current one.
 type eventPlace struct{ life, after, end uint64 }
 
 // eventBehind returns the next event of the log, nil at the end.
@@ -198,8 +194,8 @@ func (p *process) wakeBehind(place eventPlace) *event {
 	return nil
 }
 
-// eventPage reads one page of a list of events. start is where the list begins,
-// next gives the first event behind a place.
+// eventPage returns a page of an event listing. start gives the initial position, and next the
+// first event after a position.
 func (v View) eventPage(id string, request registry.PageRequest, list byte, start func(*process) eventPlace, next func(*process, eventPlace) *event) (registry.Page[registry.ProcessEvent], error) {
 	p, ok := v.state.processes.Get(id)
 	if !ok {
@@ -232,10 +228,10 @@ func (v View) eventPage(id string, request registry.PageRequest, list byte, star
 	return pager.page, nil
 }
 
-// lifeEnded is the refusal of a page token of another life.
+// lifeEnded returns the error for a page token from another generation.
 func lifeEnded(id, what string) error {
 	return registry.Errorf(registry.CodeLifeEnded, registry.Fields{ProcessID: id},
-		"the page token is of another life of process `%s`, or of another process: list its %s from the start", id, what)
+		"the page token belongs to another generation of process `%s`, or to another process: list its %s from the start", id, what)
 }
 
 // size is about how many bytes an event takes on the wire.
@@ -250,10 +246,11 @@ func (e *event) size() int {
 	return size
 }
 
-// WatchEvents reads the next events of a watch from the state, without a wait
-// for any. Errors: NotFound (the cursor names no life and there is none),
-// LifeEnded (the cursor's life is gone, or the process went on and the cursor is at the end of
-// its earlier life). Spec 8.1.
+// WatchEvents returns the next stored events of a watch without blocking. See spec 8.1.
+//
+// Errors: NotFound (the cursor names no generation and the process does not exist), LifeEnded (the
+// cursor's generation is gone, or the cursor is at the end of a generation that has been
+// continued).
 func (v View) WatchEvents(watch registry.EventWatch) (registry.WatchedEvents, error) {
 	present, ok := v.state.processes.Get(watch.ProcessID)
 	p := present
@@ -264,9 +261,10 @@ func (v View) WatchEvents(watch registry.EventWatch) (registry.WatchedEvents, er
 	}
 	if p == nil || p != present && p.watched(watch) == nil {
 		return registry.WatchedEvents{}, registry.Errorf(registry.CodeLifeEnded, registry.Fields{ProcessID: watch.ProcessID},
-			"the watched life of process `%s` has ended: it was pruned, or the process went on in another life", watch.ProcessID)
+			"the watched generation of process `%s` is gone: the process was pruned, continued or restarted", watch.ProcessID)
 	}
-	// No change will wake the watch of an earlier life, so it has to read on until LifeEnded.
+	// No change will wake a watch on an earlier generation, so it must keep reading until
+	// LifeEnded.
 	page := registry.WatchedEvents{Life: p.life, More: p != present}
 	bytes := 0
 	for e := p.watched(watch); e != nil; e = p.watched(watch) {
@@ -281,8 +279,7 @@ func (v View) WatchEvents(watch registry.EventWatch) (registry.WatchedEvents, er
 	return page, nil
 }
 
-// watched returns the first event behind the cursor of a watch that the watch asks for, nil
-// if there is none yet.
+// watched returns the first matching event after the watch's cursor, or nil if there is none yet.
 func (p *process) watched(watch registry.EventWatch) *event {
 	after := watch.After.Sequence
 	switch {

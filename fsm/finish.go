@@ -6,12 +6,12 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// FinishProcesses is FinishProcesses of spec 5.48.
+// FinishProcesses is the command for spec 5.48.
 type FinishProcesses struct {
 	Ends []FencedEnd `codec:"1,omitempty"`
 }
 
-// FencedEnd is the end of one process, with the fence of its attempt.
+// FencedEnd is the completion of one process, with the fence of its attempt.
 type FencedEnd struct {
 	Complete     CompleteProcess `codec:"1"`
 	LeaseToken   string          `codec:"2,omitempty"`

@@ -6,28 +6,28 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// A format is a number. It says which commands, fields and words may stand in the log, and
-// which rules apply follows. The present one is in the state. Only the command RaiseFormat
-// raises it, which the leader proposes once every member reads the next format: so nobody
-// writes an entry that an older member cannot read. A changed rule is written as
+// The storage format is a version number in the state. It determines which commands, fields and
+// enum values the log may contain, and which rules the state machine follows. Only [RaiseFormat]
+// raises it, and the leader proposes that once every member supports the next format, so no entry
+// is written that an older member cannot read. A rule change is written as
 //
 //	if s.Format >= 2 { the new rule } else { the old rule }
 //
-// so that an entry does the same whichever program applies it, and whenever.
+// so that an entry has the same effect whichever version applies it, and whenever.
 const (
 	firstFormat uint32 = 1
-	// NewestFormat is the newest format that this program reads.
+	// NewestFormat is the newest storage format that this version supports.
 	NewestFormat uint32 = 3
 )
 
-// laterWords has the words of package registry that format 1 lacks, with the first format
-// that has them. Fields have their formats in their tags, and kinds in the table kinds.
+// laterWords maps the enum values that format 1 lacks to the first format that has them. Fields
+// declare their format in their tags, and command kinds in the kinds table.
 var laterWords = map[registry.Word]uint32{}
 
-// FormatError is returned for a snapshot or an entry that a later version has written.
+// FormatError is returned for a snapshot or entry written by a newer version.
 type FormatError struct {
 	Format uint32
-	// Version is the version of the program that raised the format.
+	// Version is the Holdfast version that raised the format.
 	Version string
 }
 
@@ -35,11 +35,11 @@ func (e *FormatError) Error() string {
 	return fmt.Sprintf("it has format %d, and this program reads up to %d: run version %s or a later one", e.Format, NewestFormat, e.Version)
 }
 
-// RaiseFormat lets everybody write a newer format from now on.
+// RaiseFormat upgrades the cluster to a newer storage format.
 type RaiseFormat struct {
 	Format uint32 `codec:"1,omitempty"`
-	// Version is the version of the program that proposes the format: no older program is
-	// known to read it.
+	// Version is the Holdfast version that proposes the format. No older one is known to support
+	// it.
 	Version string `codec:"2,omitempty"`
 }
 
@@ -69,8 +69,8 @@ type need struct {
 	what   string
 }
 
-// Encode returns the bytes of a command for the log. One that needs a newer
-// format than the state has is refused as Unsupported.
+// Encode encodes a command for the log. It returns Unsupported if the command needs a newer storage
+// format than the state has.
 func (m *Machine) Encode(c Command) ([]byte, error) {
 	data, needed, err := appendCommand(make([]byte, 0, 256), c) // most commands are shorter
 	if err != nil {

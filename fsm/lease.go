@@ -2,27 +2,27 @@ package fsm
 
 import "github.com/holdfast-registry/holdfast/registry"
 
-// lease is the lease of a process that has a holder. Its fencing token stands in the
-// process, where it stays after a release.
+// lease is a held lease. Its fencing token is stored in the process, so that it survives a release.
 type lease struct {
 	Owner       registry.LeaseOwnerIdentity `codec:"1"`
 	Token       string                      `codec:"2,omitempty"`
 	ClaimedAtMs uint64                      `codec:"3,omitempty"`
-	// EndMs is on lease time.
+	// EndMs is the expiry, in lease time.
 	EndMs uint64 `codec:"4,omitempty"`
-	// Caller is who claimed it, if the cluster has certificates. Only he may claim
-	// it back, take it over from a dead incarnation, or see its token.
+	// Caller is who claimed it, in a cluster with TLS. Only that caller may claim it again, take it
+	// over from a dead incarnation, or see its token.
 	Caller string `codec:"5,omitempty"`
-	// Over tells that the lease has run out, and that its attempt was counted.
+	// Over means that the lease has expired and its attempt has been counted.
 	Over bool `codec:"6,omitempty"`
 	// BeganMs is the lease time at which it was granted.
 	BeganMs uint64 `codec:"7,omitempty"`
-	// Keys are the limit keys that the process named then. The lease takes a slot of each.
+	// Keys are the process's limit keys at the time of the grant. The lease holds a slot under
+	// each.
 	Keys []string `codec:"8,omitempty,format=2"`
 }
 
-// ClaimProcessLease is ClaimProcessLease of spec 5.26. LeaseToken is the token
-// that the lease will have if it is granted.
+// ClaimProcessLease is the command for spec 5.26. LeaseToken is the token to use if a lease is
+// granted.
 type ClaimProcessLease struct {
 	ProcessID  string                      `codec:"1,omitempty"`
 	Owner      registry.LeaseOwnerIdentity `codec:"2"`
@@ -30,8 +30,8 @@ type ClaimProcessLease struct {
 	LeaseToken string                      `codec:"4,omitempty"`
 }
 
-// ReclaimProcessLease is ReclaimProcessLease of spec 5.27. Observed is the lease that the
-// claimant saw, and Verdict what it found out about the holder.
+// ReclaimProcessLease is the command for spec 5.27. Observed is the lease that the claimant saw,
+// and Verdict is what it found out about the holder.
 type ReclaimProcessLease struct {
 	ProcessID  string                      `codec:"1,omitempty"`
 	Owner      registry.LeaseOwnerIdentity `codec:"2"`
@@ -41,7 +41,7 @@ type ReclaimProcessLease struct {
 	Verdict    registry.HolderVerdict      `codec:"6,omitempty"`
 }
 
-// RenewProcessLease is RenewProcessLease of spec 5.28.
+// RenewProcessLease is the command for spec 5.28.
 type RenewProcessLease struct {
 	ProcessID     string `codec:"1,omitempty"`
 	OwnerID       string `codec:"2,omitempty"`
@@ -51,7 +51,7 @@ type RenewProcessLease struct {
 	TTLMs         uint64 `codec:"6,omitempty"`
 }
 
-// CompleteProcessLease is CompleteProcessLease of spec 5.30.
+// CompleteProcessLease is the command for spec 5.30.
 type CompleteProcessLease struct {
 	ProcessID  string `codec:"1,omitempty"`
 	LeaseToken string `codec:"2,omitempty"`
@@ -67,8 +67,8 @@ func (c *ReclaimProcessLease) processes() []string  { return []string{c.ProcessI
 func (c *RenewProcessLease) processes() []string    { return []string{c.ProcessID} }
 func (c *CompleteProcessLease) processes() []string { return []string{c.ProcessID} }
 
-// A free, released or expired lease is granted anew, the caller's own expired
-// one included. A6.
+// apply grants a new lease if the old one is free, released or expired, even if it was the caller's
+// own. See spec A6.
 func (c *ClaimProcessLease) apply(s *state, command Command) Result {
 	p, refusal := s.leasable(c.ProcessID)
 	switch {
@@ -83,7 +83,7 @@ func (c *ClaimProcessLease) apply(s *state, command Command) Result {
 	}
 }
 
-// A claimant that holds the live lease itself does not get it again, but Busy. A5, A6.
+// apply returns Busy to a claimant that already holds the live lease. See spec A5 and A6.
 func (c *ReclaimProcessLease) apply(s *state, command Command) Result {
 	p, refusal := s.leasable(c.ProcessID)
 	switch {
@@ -96,8 +96,7 @@ func (c *ReclaimProcessLease) apply(s *state, command Command) Result {
 	}
 }
 
-// takeLease gives a process a new lease. If it still has an earlier one, that has run out, or
-// its holder has died.
+// takeLease grants a new lease. Any existing one has expired, or its holder has died.
 func (s *state) takeLease(old *process, c Command, owner registry.LeaseOwnerIdentity, token string, ttlMs uint64) Result {
 	p := *old
 	switch {
@@ -110,14 +109,13 @@ func (s *state) takeLease(old *process, c Command, owner registry.LeaseOwnerIden
 	return s.putLease(old, &p)
 }
 
-// lastLease tells that the lease of a process cannot be renewed any more.
+// lastLease reports whether a timeout prevents the lease from being renewed.
 func (s *state) lastLease(p *process) bool { return !p.ended() && (p.outOfTime || s.tooLong(p)) }
 
-// mayTake tells whether the claimant saw the lease that the process has now,
-// was able to see its holder and found it dead. When the lease was claimed and
-// until when it runs is not compared: a renewal by a dead holder does not
-// prevent the takeover. The fencing token says which lease it was: the claimant may
-// not know the lease token.
+// mayTake reports whether the claimant observed the current lease, could check its holder, and
+// found it dead. Claim and expiry times are not compared, so a last renewal by the dead holder does
+// not block the takeover. The fencing token identifies the lease, since the claimant may not know
+// the lease token.
 func (c *ReclaimProcessLease) mayTake(p *process) bool {
 	seen, held := &c.Observed, p.lease
 	return c.Verdict == registry.VerdictDead &&
@@ -126,7 +124,7 @@ func (c *ReclaimProcessLease) mayTake(p *process) bool {
 		held.Owner.Liveness.SameHost(c.Owner.Liveness)
 }
 
-// leasable returns a process that can be leased: one that runs.
+// leasable returns the process if it is unfinished and can therefore be leased.
 func (s *state) leasable(id string) (*process, *registry.Error) {
 	p, ok := s.processes.Get(id)
 	if !ok {
@@ -138,7 +136,7 @@ func (s *state) leasable(id string) (*process, *registry.Error) {
 	return p, nil
 }
 
-// busy answers with the live lease that stands in the way.
+// busy returns the conflicting live lease.
 func (s *state) busy(c Command, p *process) Result {
 	shown := s.show(p)
 	if p.lease.Caller != c.Caller.name() {
@@ -147,7 +145,7 @@ func (s *state) busy(c Command, p *process) Result {
 	return Result{Lease: shown, Busy: true}
 }
 
-// extendLease moves the end of a lease to a ttl from now, which may be sooner.
+// extendLease sets the lease to expire ttlMs from now, which may shorten it.
 func (s *state) extendLease(p *process, ttlMs uint64) Result {
 	next, extended := *p, *p.lease
 	extended.EndMs = addClamped(s.LeaseTimeMs, ttlMs, 0)
@@ -156,8 +154,7 @@ func (s *state) extendLease(p *process, ttlMs uint64) Result {
 	return s.putLease(p, &next)
 }
 
-// putLease stores the next version of a process, which has another lease, and
-// answers with that.
+// putLease stores a new version of a process whose lease changed, and returns that lease.
 func (s *state) putLease(old, p *process) Result {
 	kind := registry.ChangeLease
 	if old.lease != nil && old.fencing == p.fencing {
@@ -168,9 +165,8 @@ func (s *state) putLease(old, p *process) Result {
 	return Result{Lease: s.show(p)}
 }
 
-// grantLease gives a process a lease with the next fencing token. The counter
-// belongs to the state and not to the process, so that no release, expiry, prune or
-// new life can take it back.
+// grantLease grants a lease with the next fencing token. The counter is global rather than per
+// process, so that no release, expiry, prune or new generation can reset it.
 func (s *state) grantLease(p *process, c Command, owner registry.LeaseOwnerIdentity, token string, ttlMs uint64) {
 	s.Fencing++
 	p.fencing = s.Fencing
@@ -201,7 +197,7 @@ func (c *CompleteProcessLease) apply(s *state, _ Command) Result {
 	return Result{}
 }
 
-// giveBack stores a process without its lease.
+// giveBack releases the lease and stores the process.
 func (s *state) giveBack(old *process) {
 	p := *old
 	s.release(&p)
@@ -217,11 +213,10 @@ func (s *state) heldUnder(id, token string) *process {
 	return nil
 }
 
-// live tells that a lease has a holder and has not ended.
+// live reports whether a lease is held and unexpired.
 func (s *state) live(l *lease) bool { return l != nil && l.EndMs > s.LeaseTimeMs }
 
-// show gives the lease of a process its public form: its end on the cluster's
-// clock.
+// show returns the public form of a lease, with its expiry on the cluster clock.
 func (s *state) show(p *process) *registry.ProcessLease {
 	l := p.lease
 	return &registry.ProcessLease{
@@ -245,8 +240,8 @@ func addClamped(base, plus, minus uint64) uint64 {
 	return base - (minus - plus)
 }
 
-// Lease returns the held lease of a process, expired or not; nil when there is
-// none. The lease token is for its holder and for operators. Spec 5.29, A23.
+// Lease returns the held lease of a process, even if it has expired, or nil. Only the holder and
+// operators see the lease token. See spec 5.29 and A23.
 func (v View) Lease(id string, caller *registry.Caller) *registry.ProcessLease {
 	p, ok := v.state.processes.Get(id)
 	if !ok || p.lease == nil {
@@ -259,7 +254,7 @@ func (v View) Lease(id string, caller *registry.Caller) *registry.ProcessLease {
 	return shown
 }
 
-// CheckFence tells whether a fencing token belongs to the present lease. Spec A24.
+// CheckFence reports whether a fencing token belongs to the current lease. See spec A24.
 func (v View) CheckFence(id string, fencingToken uint64) (registry.FenceStatus, error) {
 	p, ok := v.state.processes.Get(id)
 	if !ok {

@@ -9,8 +9,9 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// The limits and pauses that operators have set. limitkey.go counts the work under each key, and
-// line.go finds the next process that has room. Spec A31, ADR 0028.
+// This file holds the concurrency limits, rate limits and pauses that operators have set.
+// limitkey.go tracks the usage of each key, and subqueue.go finds the next process with capacity.
+// See spec A31 and ADR 0028.
 
 // limitRow has a limit, a pause, or both. A change makes no revision.
 type limitRow struct {
@@ -36,7 +37,7 @@ type limitTables struct {
 	turns   *btree.BTreeG[turnRow]
 	// prunedLeases are in the order of their ends.
 	prunedLeases *btree.BTreeG[prunedLease]
-	// cursor is the first line that has not seen the last change of a prefix, nil if all have.
+	// cursor is the first sub-queue not yet reviewed since a prefix last changed, or nil.
 	cursor *lineID
 }
 
@@ -55,8 +56,8 @@ func (t *limitTables) row(target registry.LimitTarget) limitRow {
 	return row
 }
 
-// inForce returns the limit and the pause that count for a key: its own, or else those of the
-// longest prefix. The key takes turns if any prefix has a limit.
+// inForce returns the effective limit and pause of a key: its own, or else those of the longest
+// prefix. takesTurns is true if any prefix has a limit, so the key is served round-robin.
 func (t *limitTables) inForce(key string) (row limitRow, takesTurns bool) {
 	row = t.row(registry.LimitTarget{Key: key})
 	// The last row up to rest is the longest prefix of rest, or else no prefix is longer than the
@@ -99,7 +100,7 @@ type SetLimit struct {
 	By     registry.Author      `codec:"3,omitempty"`
 }
 
-// PauseLimit replaces the pause of a target, whose time apply sets. A nil pause resumes.
+// PauseLimit replaces the pause of a target. The state machine sets its time. A nil Pause resumes.
 type PauseLimit struct {
 	Target registry.LimitTarget `codec:"1"`
 	Pause  *registry.Pause      `codec:"2,omitempty"`
@@ -116,7 +117,7 @@ func (c *SetLimit) apply(s *state, _ Command) Result {
 	return s.putLimit(row)
 }
 
-// A second pause replaces author and reason. The work has stood still since the first one.
+// apply keeps the start time of an existing pause, and replaces its author and reason.
 func (c *PauseLimit) apply(s *state, _ Command) Result {
 	row := s.lines.row(c.Target)
 	sinceMs := s.ClockMs
@@ -143,7 +144,7 @@ func (s *state) putLimit(row limitRow) Result {
 	switch {
 	case !row.Target.Each:
 		l.refreshNamed(row.Target.Key)
-	// A program that sets its limits again and again must not keep claims waiting.
+	// An application that keeps setting the same limits must not block claims.
 	case (old.Paused == nil) != (row.Paused == nil) || !reflect.DeepEqual(old.Limit, row.Limit):
 		l.cursor = new(lineID)
 		l.reviewSome()

@@ -7,9 +7,8 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// Machine is the state machine behind its lock: entries apply one at a time,
-// reads run beside each other and never see half an entry. It is safe for
-// concurrent use.
+// Machine is the state machine. Entries are applied one at a time, while reads run concurrently
+// with each other and never observe a partially applied entry. It is safe for concurrent use.
 type Machine struct {
 	mu    sync.RWMutex
 	state *state
@@ -18,63 +17,59 @@ type Machine struct {
 // NewMachine returns a machine with an empty state.
 func NewMachine() *Machine { return &Machine{state: newState()} }
 
-// Apply applies the log entry of an index that raft committed in a term. An
-// error means that this replica must stop: it cannot know what the others
-// made of the entry.
+// Apply applies the entry that Raft committed at the given index and term. On error this replica
+// must stop, because it cannot know how the others applied the entry.
 func (m *Machine) Apply(index, term uint64, data []byte) (EntryResult, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.state.applyEntry(index, term, data)
 }
 
-// Skip tells the machine that raft used an index for an entry of its own.
+// Skip advances the applied index past an entry that is internal to Raft.
 func (m *Machine) Skip(index uint64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.state.Index = index
 }
 
-// Read runs a function over the state as it is between two entries. The view
-// must not be kept; the values that it returned may be.
+// Read calls read with a consistent view of the state. The view must not be retained, but the
+// values that it returns may be.
 func (m *Machine) Read(read func(View)) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	read(View{m.state})
 }
 
-// Process returns a record as it is between two entries, nil when there is
-// none. The record may be kept.
+// Process returns a record, or nil if there is none. The record may be retained.
 func (m *Machine) Process(id string) (record *registry.ProcessRecord) {
 	m.Read(func(v View) { record = v.Process(id) })
 	return record
 }
 
-// Snapshot freezes the state in constant time. Writing it out does not hold up
-// anything.
+// Snapshot takes a copy-on-write snapshot in constant time. Writing it out blocks nothing.
 func (m *Machine) Snapshot() *Snapshot {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return &Snapshot{frozen: m.state.freeze()}
 }
 
-// Restore replaces the state by the one in a snapshot. On an error the state
-// stays as it was.
+// Restore replaces the state with a snapshot. On error the state is unchanged.
 func (m *Machine) Restore(r io.Reader) error { return m.RestoreWith(r, inTurn{}) }
 
-// Helper runs a task beside its caller, as a sync.WaitGroup does.
+// Helper runs a task concurrently with its caller, like [sync.WaitGroup].
 type Helper interface {
 	Go(task func())
 	Wait()
 }
 
-// inTurn is a Helper without a thread.
+// inTurn is a Helper that runs each task synchronously.
 type inTurn struct{}
 
 func (inTurn) Go(task func()) { task() }
 func (inTurn) Wait()          {}
 
-// RestoreWith is Restore with a helper, which indexes processes while the next ones are decoded. It gets
-// one task at a time, in the order of the snapshot, so the state is the same with every helper.
+// RestoreWith is like Restore, but helper indexes processes while the next ones are decoded. It
+// receives one task at a time, in snapshot order, so the result does not depend on the helper.
 func (m *Machine) RestoreWith(r io.Reader, helper Helper) error {
 	restored, err := readSnapshot(r, helper)
 	if err != nil {
@@ -86,14 +81,14 @@ func (m *Machine) RestoreWith(r io.Reader, helper Helper) error {
 	return nil
 }
 
-// View reads the state. It is only valid inside Machine.Read; the records,
-// events and leases that it returns are immutable and may be kept.
+// View is a read-only view of the state, valid only inside [Machine.Read]. The records, events and
+// leases that it returns are immutable and may be retained.
 type View struct{ state *state }
 
-// Position returns where the state stands.
+// Position returns the state's log position, revision and clocks.
 func (v View) Position() Position { return v.state.Position }
 
-// Counts are how many rows of a kind there are.
+// Counts holds the numbers of processes and leases.
 type Counts struct {
 	Processes  int
 	Running    int
@@ -101,7 +96,7 @@ type Counts struct {
 	LiveLeases int
 }
 
-// Counts returns how much the state holds.
+// Counts returns the current counts.
 func (v View) Counts() Counts {
 	s := v.state
 	return Counts{Processes: s.processes.Len(), Running: s.running.Len(), HeldLeases: s.queue.held, LiveLeases: s.queue.live}

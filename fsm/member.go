@@ -2,31 +2,29 @@ package fsm
 
 import "github.com/holdfast-registry/holdfast/registry"
 
-// Takeover is the first command of every term: it brings the new leader's wall
-// clock into the state and names the proposer. The first one that is applied
-// founds the cluster: it brings ClusterID and the instances of the first nodes,
-// and revisions and fencing tokens go on from Floor. In later takeovers Floor raises only
-// the fencing tokens.
+// Takeover is the first command of every term. It records the new leader's wall clock and identity.
+// The first takeover bootstraps the cluster: it sets ClusterID and the initial members, and starts
+// revisions and fencing tokens at Floor. In later takeovers Floor raises only the fencing tokens.
 type Takeover struct {
 	Proposer  string   `codec:"1,omitempty"`
 	ClusterID string   `codec:"2,omitempty"`
 	Members   []Member `codec:"3,omitempty"`
 	Floor     uint64   `codec:"4,omitempty"`
-	// Word is a random number. It tells two takeovers apart, even of one term. See History.
+	// Word is a random number that distinguishes takeovers, even within one term. See [History].
 	Word uint64 `codec:"5,omitempty,format=2"`
 }
 
-// Member ties a node id to the instance that holds its data.
+// Member binds a node ID to the instance that holds its data.
 type Member struct {
 	NodeID     string `codec:"1,omitempty"`
 	InstanceID string `codec:"2,omitempty"`
 }
 
-// Tick moves the clock and nothing else: the entry's stamp is its content.
+// Tick only advances the clock, by its entry's timestamp.
 type Tick struct{}
 
-// MendClock sets the clock back if it is ahead. No other command does that. It is alone in
-// its entry, as all commands of one entry have the same clock.
+// MendClock resets the clock if it is ahead; no other command moves it back. It is the only command
+// in its entry, because all commands of an entry share one clock value.
 type MendClock struct {
 	ClockMs uint64 `codec:"1,omitempty"`
 }
@@ -34,17 +32,17 @@ type MendClock struct {
 // Checkpoint asks every replica to hash its state at this entry.
 type Checkpoint struct{}
 
-// RecordMember records the instance of a node that is let in. The instance "",
-// which nobody is, marks the id of a node that was removed as used up.
+// RecordMember records the instance of a node that joins. An empty instance is a tombstone, which
+// prevents reuse of a removed node's ID.
 type RecordMember struct {
 	Member Member `codec:"1"`
 }
 
-// RecordLogs records the latest starts of members, and how far their logs reach.
+// RecordLogs records each member's latest start and log position.
 type RecordLogs struct {
 	Logs []MemberLog `codec:"1,omitempty"`
-	// Word and Revision are copied from the leader's state, so they are committed. A replica
-	// with another word does not apply the entry: it has another history.
+	// Word and Revision are copied from the leader's state, so they are committed. A replica with a
+	// different history ID has diverged and does not apply the entry.
 	Word     uint64 `codec:"2,omitempty"`
 	Revision uint64 `codec:"3,omitempty"`
 }
@@ -58,15 +56,14 @@ type MemberLog struct {
 	Start    Start  `codec:"4,omitempty"`
 }
 
-// Start stands for one start of a node: a count, and 20 random bits, which tell two
-// starts apart that were counted alike because one of them ran on a copy of the data. It
-// is below 2^53, and 0 for none.
+// Start identifies one run of a node: a counter, and 20 random bits that distinguish two runs with
+// the same count, one of which used a copy of the data. It is below 2^53, and 0 means none.
 type Start uint64
 
 // startRandomBits are the lower bits of a start.
 const startRandomBits = 20
 
-// NextStart returns the start behind another one.
+// NextStart returns the start that follows last.
 func NextStart(last Start, random uint64) Start {
 	return (last>>startRandomBits+1)<<startRandomBits | Start(random)&(1<<startRandomBits-1)
 }
@@ -74,14 +71,14 @@ func NextStart(last Start, random uint64) Start {
 // Count returns how many starts there were.
 func (s Start) Count() uint64 { return uint64(s >> startRandomBits) }
 
-// Conflicts tells whether a node whose latest start is s has forgotten the recorded one.
+// Conflicts reports whether a node whose latest start is s has forgotten the recorded one.
 func (s Start) Conflicts(recorded Start) bool {
 	return recorded != s && recorded.Count() >= s.Count()
 }
 
-// Learn returns the record of a member after news of it. An instance that once had an entry
-// has it for ever, so a lower index changes nothing. News of another instance, or of an old
-// copy of its data, which has forgotten a start, change nothing either.
+// Learn merges a report into a member's record. An instance never loses an entry, so a lower index
+// is ignored. So is a report from another instance, or from a rolled-back data directory that has
+// forgotten a start.
 func (l MemberLog) Learn(told MemberLog) MemberLog {
 	if l.Instance == "" || told.Instance != l.Instance || told.Start.Conflicts(l.Start) {
 		return l
@@ -111,7 +108,7 @@ func (c *MendClock) apply(s *state, _ Command) Result {
 
 func (*Tick) apply(*state, Command) Result { return Result{} }
 
-// The entry's result has the state to hash.
+// apply changes nothing. The entry's result carries the state to hash.
 func (*Checkpoint) apply(*state, Command) Result { return Result{} }
 
 func (c *Takeover) apply(s *state, _ Command) Result {
@@ -136,9 +133,9 @@ func (c *RecordMember) apply(s *state, _ Command) Result {
 	return Result{}
 }
 
-// recordMember records an instance unless its node has one, and returns the
-// recorded one. A record never gets another instance, only none: an id whose data
-// was lost must not vote again.
+// recordMember records an instance unless the node already has one, and returns the recorded one.
+// An instance can be replaced only by a tombstone, because a node that lost its data must never
+// vote again.
 func (s *state) recordMember(m Member) string {
 	if recorded, ok := s.members.Get(m.NodeID); ok && m.InstanceID != "" {
 		return recorded.InstanceID

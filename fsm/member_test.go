@@ -43,7 +43,7 @@ func TestAnInstanceIsRecordedOnce(t *testing.T) {
 	})
 	r.must(&RecordMember{Member{"n1", ""}})
 	refusal = r.refused(r.do(&RecordMember{Member{"n1", "i1"}}), registry.CodeAlreadyExists)
-	want(t, "text", refusal.Message, "node n1 was removed, and its id is used up: join it under a new one")
+	want(t, "text", refusal.Message, "node n1 was removed, and its id cannot be reused: join it under a new one")
 }
 
 // TestALogOfAMemberIsRecordedAndOnlyGrows: what is taken for lost must have been there.

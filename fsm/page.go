@@ -7,8 +7,7 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// The lists that page tokens belong to. The number is part of the token, so
-// that a token of one list is refused by another.
+// List identifiers. A page token contains one, so that other lists reject it.
 const (
 	listProcesses        byte = 1
 	listEvents           byte = 2
@@ -35,8 +34,7 @@ type pager[T any] struct {
 	size     int
 	bytes    int
 	examined int
-	// after is the cursor behind which the page begins: the cursor of the last item
-	// examined for the page before, "" at the start.
+	// after is the cursor of the last item examined for the previous page, or "" on the first.
 	after string
 	// last and beforeLast are the cursors of the last two items examined.
 	last       string
@@ -61,8 +59,7 @@ func newPager[T any](request registry.PageRequest, list byte) (*pager[T], error)
 	return p, nil
 }
 
-// more tells whether the row at a cursor still belongs to this page. If not,
-// the page is ended and says where the next one goes on.
+// more reports whether the row at cursor still belongs on this page. If not, it ends the page.
 func (p *pager[T]) more(cursor string) bool {
 	if len(p.page.Items) >= p.size || p.bytes >= registry.MaxPageBytes || p.examined >= registry.MaxPageExamined {
 		p.endBehind(p.last)
@@ -73,7 +70,7 @@ func (p *pager[T]) more(cursor string) bool {
 	return true
 }
 
-// endBehind ends the page, and says that the next one goes on behind a cursor.
+// endBehind ends the page with a token that resumes after cursor.
 func (p *pager[T]) endBehind(cursor string) {
 	token := append([]byte{pageTokenFormat, p.list}, cursor...)
 	p.page.NextToken = base64.RawURLEncoding.EncodeToString(token)
@@ -91,8 +88,8 @@ func (p *pager[T]) add(item T, bytes int) bool {
 	return true
 }
 
-// eventCursor is the place of an event in a life of its process, and the last
-// sequence that belongs to the list.
+// eventCursor encodes an event's generation and sequence number, and the listing's last sequence
+// number.
 func eventCursor(life, sequence, end uint64) string {
 	var cursor [24]byte
 	binary.BigEndian.PutUint64(cursor[:], life)
@@ -109,8 +106,8 @@ func parseEventCursor(cursor string) (life, sequence, end uint64, err error) {
 	return binary.BigEndian.Uint64(b), binary.BigEndian.Uint64(b[8:]), binary.BigEndian.Uint64(b[16:]), nil
 }
 
-// errForeignToken is the refusal of a token that its list did not make.
+// errForeignToken returns the error for a page token that this list did not issue.
 func errForeignToken() error {
 	return registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "page.token"},
-		"the page token is not one of this list: use the one of the page before, or none to start")
+		"the page token is not valid for this list: use the token from the previous page, or none for the first page")
 }

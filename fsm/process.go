@@ -9,8 +9,8 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// RegisterProcess is RegisterProcess of spec 5.2. Registration has only the declared event
-// types. Hash is the hash of the registration with all event types.
+// RegisterProcess is the command for spec 5.2. Registration has only the declared event types,
+// whereas Hash also covers the core types.
 type RegisterProcess struct {
 	Registration registry.ProcessRegistration `codec:"1"`
 	Hash         [32]byte                     `codec:"2"`
@@ -64,20 +64,20 @@ func (s *state) checkWakeTarget(target *registry.SessionScope) *registry.Error {
 	return nil
 }
 
-// notFound is the refusal of every call on an id that has no row.
+// notFound returns the error for an unknown process ID.
 func notFound(id string) *registry.Error {
 	return registry.Errorf(registry.CodeNotFound, registry.Fields{ProcessID: id}, "unknown process `%s`", id)
 }
 
 func unknownProcess(id string) Result { return Result{Refusal: notFound(id)} }
 
-// alreadyTerminal refuses a write that needs a running process.
+// alreadyTerminal returns the error for a write that needs an unfinished process.
 func alreadyTerminal(p *process) *registry.Error {
 	return &registry.Error{Code: registry.CodeTerminal, Fields: registry.Fields{ProcessID: p.id, State: p.status().State.String()}}
 }
 
-// checkLife tells whether the command was decided against the life that
-// stands. p is nil when there is none.
+// checkLife reports whether the command was decided against the current generation. p is nil if the
+// process does not exist.
 func checkLife(c Command, p *process) bool {
 	if c.Life == nil {
 		return true
@@ -88,9 +88,9 @@ func checkLife(c Command, p *process) bool {
 	return *c.Life == p.life
 }
 
-// checkFence refuses a write whose fence does not match the current lease, and
-// one without a fence where the process requires it. An expired lease that
-// nobody superseded passes: no other owner can have started. Spec A2.
+// checkFence rejects a write whose fence does not match the current lease, and an unfenced write if
+// the process requires a fence. An expired lease passes unless it was superseded, because no other
+// owner can have started. See spec A2.
 func checkFence(c Command, p *process, required bool) *registry.Error {
 	if c.Fence == nil && !(required && p.common.Fencing == registry.FencingRequired) {
 		return nil
@@ -117,8 +117,8 @@ func (v View) Process(id string) *registry.ProcessRecord {
 	return &record
 }
 
-// EventTypes returns the life of a process and its event types as they are between two
-// entries, or 0 and nil if there is no such process. They must not be changed.
+// EventTypes returns the generation and event types of a process, or 0 and nil if it does not
+// exist. The types must not be modified.
 func (m *Machine) EventTypes(id string) (life uint64, types []registry.ProcessEventType) {
 	m.Read(func(v View) {
 		if p, ok := v.state.processes.Get(id); ok {
@@ -149,7 +149,7 @@ func (v View) ListProcesses(filter registry.ProcessListFilter, request registry.
 		record.HeldBackBy = v.state.heldBackBy(p)
 		return pager.add(record, pageBytes(&record))
 	}
-	// What begins with the prefix stands together.
+	// IDs with a common prefix are adjacent.
 	first := max(pager.after, filter.IDPrefix)
 	// Running records have indexes of their own, so that a long history does not
 	// slow their list down.
@@ -215,7 +215,7 @@ func (p *process) failureCode() string {
 	return ""
 }
 
-// stuck tells that somebody should look at the process. Spec 3.20.
+// stuck reports whether the process needs attention. See spec 3.20.
 func (s *state) stuck(p *process) bool {
 	runs := p.runs()
 	return !p.ended() && (p.failing() || p.exhausted() || runs.NotBeforeMs == 0 && s.ClockMs > addClamped(p.updatedAtMs, registry.StuckAfterMs, 0))

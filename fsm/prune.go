@@ -23,7 +23,7 @@ type PruneStep struct {
 	Events    uint64 `codec:"2,omitempty"`
 	// CutoffMs is the cutoff of this step. The next step has to use the same.
 	CutoffMs uint64 `codec:"3,omitempty"`
-	// More tells that there are rows left.
+	// More is true if rows remain to be pruned.
 	More bool `codec:"4,omitempty"`
 }
 
@@ -44,7 +44,7 @@ func (c *PruneTerminalProcesses) apply(s *state, _ Command) Result {
 	return Result{Pruned: &step.PruneStep}
 }
 
-// pruneStep is a step under way.
+// pruneStep is a step in progress.
 type pruneStep struct {
 	PruneStep
 	// removed counts events and grants.
@@ -74,11 +74,11 @@ func (t *pruneStep) take(s *state, p *process) bool {
 // step, and may be applied again as long as there is more. Spec A29.
 type PruneProcesses struct {
 	Processes []Prunable `codec:"1,omitempty"`
-	// Outlived: a process stays if the present rules of retention keep it.
+	// Outlived skips any process that the current retention rules still retain.
 	Outlived bool `codec:"2,omitempty"`
 }
 
-// Prunable is a process as the leader saw it. One that has changed since stays.
+// Prunable is a process as the leader saw it. It is skipped if it has changed since.
 type Prunable struct {
 	ProcessID string `codec:"1,omitempty"`
 	Revision  uint64 `codec:"2,omitempty"`

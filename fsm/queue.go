@@ -9,12 +9,12 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// queue is an index of the processes that have not ended, and of the times at which something
-// is due for a process. It is derived from the processes alone. The order of claims is in lines.
+// queue indexes the unfinished processes and their timers. It is derived from the processes alone.
+// The dispatch order is in [lines].
 type queue struct {
 	// kinds has the processes that have not ended.
 	kinds *btree.Map[string, *ofKind]
-	// exhausted has the processes that the leader has to end.
+	// exhausted holds the processes that the leader must fail.
 	exhausted *btree.Set[string]
 	// awaited has, by the id of a process, the processes that are parked until it ends.
 	awaited map[string]*btree.Set[string]
@@ -65,7 +65,7 @@ func (p *process) placeInQueue() (x queuePlace) {
 	return x
 }
 
-// isDue tells that the process waits for nothing but a worker, and room under its keys.
+// isDue reports whether the process waits only for a worker and for capacity under its keys.
 func (p *process) isDue() bool {
 	return !p.ended() && !p.waits() && p.idle() && !p.exhausted() && p.abandonRequest == nil
 }
@@ -78,8 +78,8 @@ func (p *process) ended() bool { return p.terminal != nil }
 // leased tells that the process has a lease which has not run out.
 func (p *process) leased() bool { return p.lease != nil && !p.lease.Over }
 
-// idle tells that nobody runs the process: it has no lease, is not run outside of the
-// registry, and is not an owner_bound one that was started.
+// idle reports whether no worker is running the process: it has no lease, is not externally owned,
+// and is not an owner_bound process that has started.
 func (p *process) idle() bool {
 	disposition := p.common.Disposition
 	return !p.leased() && disposition != registry.ExternallyOwned && !(disposition == registry.OwnerBound && p.firstStarted != nil)
@@ -145,8 +145,7 @@ func one(yes bool) int {
 	return 0
 }
 
-// ClaimNextLease is ClaimNext of spec A25. It leases at most as many processes
-// as there are tokens.
+// ClaimNextLease is the command for ClaimNext in spec A25. It leases at most one process per token.
 type ClaimNextLease struct {
 	Owner       registry.LeaseOwnerIdentity `codec:"1"`
 	TTLMs       uint64                      `codec:"2,omitempty"`
@@ -157,19 +156,17 @@ type ClaimNextLease struct {
 
 func (*ClaimNextLease) Kind() Kind { return KindClaimNextLease }
 
-// Claim is one process that claim-next handed out.
+// Claim is one process leased by [ClaimNextLease].
 type Claim struct {
 	Lease *registry.ProcessLease `codec:"1,omitempty"`
-	// Process has the record; a kept answer has its life in its place.
+	// Process provides the record. A cached response has only its generation, Life.
 	Process *process `codec:"-"`
 	Life    uint64   `codec:"2,omitempty"`
-	// Attempt is how often claim-next handed it out in this life, this time
-	// included.
+	// Attempt is how many times this generation has been dispatched, including this time.
 	Attempt uint64 `codec:"3,omitempty"`
 }
 
-// maxClaimedBytes bounds the size of the records that one claim-next hands out. A single
-// record may be larger.
+// maxClaimedBytes limits the total size of the records in one claim. A single record may be larger.
 const maxClaimedBytes = 1 << 20
 
 // apply leases the first ready processes to one owner, each with a fencing token
@@ -210,23 +207,21 @@ func (c *ClaimNextLease) apply(s *state, command Command) Result {
 	return result
 }
 
-// startsWithItsClaim is false for an owner_bound process, since a claim whose answer is lost must
-// not use up its only start. It is false after a request to cancel, so a worker whose claim has
-// started the process need not look for one.
+// startsWithItsClaim is false for an owner_bound process, because a claim whose response is lost
+// must not use up its only start. It is also false after a cancellation request, so a worker whose
+// claim started the process need not check for one.
 func (p *process) startsWithItsClaim() bool {
 	_, requests := p.ofType(registry.EventCancelRequested, 0)
 	return p.firstStarted == nil && p.common.Disposition == registry.Rerunnable && requests == 0
 }
 
-// AnyReady tells whether claim-next would hand out a process of some kinds; no
-// kinds are all kinds.
+// AnyReady reports whether a process of the given kinds, or of any kind if none is given, is ready.
 func (v View) AnyReady(kinds []string) bool {
 	_, ok := v.state.lines.first(kinds)
 	return ok
 }
 
-// WorkCounts counts the processes that have not ended, for each of the wanted kinds, but for
-// no more than the given number of kinds.
+// WorkCounts counts the unfinished processes of up to most of the wanted kinds.
 func (v View) WorkCounts(most int, wanted func(kind string) bool) []registry.WorkCount {
 	s := v.state
 	counts := make([]registry.WorkCount, 0, min(s.queue.kinds.Len(), most))
@@ -244,16 +239,16 @@ func (v View) WorkCounts(most int, wanted func(kind string) bool) []registry.Wor
 	return counts
 }
 
-// NeedsClockOnly tells that nothing waits for lease time, as leases and sessions do. The
-// leader may then write less often: one entry can move the clock by any time, but lease time
-// by two seconds at most.
+// NeedsClockOnly reports whether nothing, such as a lease or session, depends on lease time. The
+// leader may then tick less often, because one entry can advance the clock by any amount but lease
+// time by at most two seconds.
 func (v View) NeedsClockOnly() bool {
 	return v.state.queue.timers.Len() == 0 && v.state.lines.dueMs() == never && v.state.sessions.rows.Len() == 0
 }
 
-// NeedsTime tells whether the leader has to write an entry even if no client writes: a
-// process, a limit or a session waits for time to pass, a process has to be ended, or lines have
-// to be reviewed. dueMs is in how many milliseconds.
+// NeedsTime reports whether the leader must write an entry even if no client does, and in how many
+// milliseconds. That is so if a process, limit or session has a timer, a process must be failed, or
+// sub-queues must be reviewed.
 func (v View) NeedsTime() (needed bool, dueMs uint64) {
 	s := v.state
 	if s.queue.exhausted.Len() > 0 || s.lines.cursor != nil {

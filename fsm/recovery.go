@@ -2,21 +2,21 @@ package fsm
 
 import "github.com/tidwall/btree"
 
-// Beginning has the values of a new cluster that begins with the state of an old one.
+// Beginning describes a new cluster that is seeded with an old cluster's state, for disaster
+// recovery.
 type Beginning struct {
 	ClusterID string
 	Member    Member
-	// First is the number at which revisions and fencing tokens go on.
+	// First is the value from which revisions and fencing tokens resume.
 	First uint64
-	// ClockMs is the present time. If the clock of the state is ahead, it is set back to this.
+	// ClockMs is the current time. The state's clock is reset to it if it is ahead.
 	ClockMs uint64
-	// FromBackup voids the tokens: some may have been revoked since.
+	// FromBackup deletes all tokens, because some may have been revoked since the backup.
 	FromBackup bool
 }
 
-// Begin makes the state the first one of a new cluster, as if entry 1 of term 1 had
-// left it so: without leases and sessions, since whoever held them did so in
-// another cluster.
+// Begin turns the state into the initial state of a new cluster, at index 1 of term 1. It drops all
+// leases and client sessions, because they belong to the old cluster.
 func (m *Machine) Begin(b Beginning) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

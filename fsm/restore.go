@@ -142,7 +142,7 @@ func readHeader(r io.Reader) (format uint32, err error) {
 		return 0, fmt.Errorf("header: %w", noEOF(err))
 	}
 	if string(header[:len(snapshotMagic)]) != snapshotMagic {
-		return 0, errors.New("this is not a snapshot of holdfast")
+		return 0, errors.New("not a holdfast snapshot")
 	}
 	format = binary.BigEndian.Uint32(header[len(snapshotMagic):])
 	version := make([]byte, header[len(header)-1])
@@ -198,7 +198,7 @@ func (f *frameReader) end(r io.Reader, payload []byte) error {
 		return fmt.Errorf("end frame of %d bytes", len(payload))
 	}
 	if count := binary.BigEndian.Uint64(payload); count != f.count {
-		return fmt.Errorf("the end frame tells of %d frames, read %d", count, f.count)
+		return fmt.Errorf("the end frame records %d frames, read %d", count, f.count)
 	}
 	if crc := binary.BigEndian.Uint32(payload[8:]); crc != f.crc {
 		return fmt.Errorf("checksum %08x, computed %08x", crc, f.crc)

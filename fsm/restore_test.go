@@ -99,7 +99,7 @@ func TestASpoiltSnapshotIsRefusedAndChangesNothing(t *testing.T) {
 		file   []byte
 		reason string
 	}{
-		"another file":               {[]byte("anything else"), "not a snapshot"},
+		"another file":               {[]byte("anything else"), "not a holdfast snapshot"},
 		"no whole header":            {good[:7], "header"},
 		"the format 0":               {patch(good, 9, 0), "there is no format 0"},
 		"cut off":                    {good[:len(good)-20], "EOF"},
@@ -107,7 +107,7 @@ func TestASpoiltSnapshotIsRefusedAndChangesNothing(t *testing.T) {
 		"cut off between frames":     {fileOf(t, frames[:len(frames)-frameHeaderBytes-endFrameBytes]), "EOF"},
 		"bytes after the end":        {fileOf(t, append(bytes.Clone(frames), 0)), "bytes after the end"},
 		"a flipped bit":              {fileOf(t, patch(frames, bytes.Index(frames, []byte("late")), 'L')), "checksum"},
-		"another count":              {fileOf(t, patch(frames, len(frames)-5, 99)), "the end frame tells"},
+		"another count":              {fileOf(t, patch(frames, len(frames)-5, 99)), "the end frame records"},
 		"nothing at all":             {sealed(t), "the position is missing"},
 		"no position":                {sealed(t, process("p")), "the position must come first"},
 		"a position twice":           {rows(position), "the position must come first"},
@@ -125,7 +125,7 @@ func TestASpoiltSnapshotIsRefusedAndChangesNothing(t *testing.T) {
 		}{})), "member has no field 9"},
 		"a word of a later version":     {rows(process("p", func(f *processFrame) { f.Record.Disposition = 77 })), "RecoveryDisposition has no word for the number 77"},
 		"members twice":                 {rows(frame(t, frameMember, &Member{"n", "i"}), frame(t, frameMember, &Member{"n", "i"})), "out of order"},
-		"a member behind a process":     {rows(process("p"), frame(t, frameMember, &Member{"n", "i"})), "type 2 behind one of type 3"},
+		"a member behind a process":     {rows(process("p"), frame(t, frameMember, &Member{"n", "i"})), "type 2 after one of type 3"},
 		"a process twice":               {rows(process("p"), process("p")), "twice or out of order"},
 		"processes out of order":        {rows(process("q"), process("p")), "twice or out of order"},
 		"an event too many":             {rows(process("p"), plain), "belongs to no process"},
@@ -135,13 +135,13 @@ func TestASpoiltSnapshotIsRefusedAndChangesNothing(t *testing.T) {
 		"too many events":               {rows(process("p", events(1<<40, 0))), "process with 1099511627776 events"},
 		"a terminal that is none":       {rows(process("p", events(1, 1)), plain), "was not ended by its event 1"},
 		"a terminal of the future":      {rows(process("p", events(1, 2)), plain), "was not ended by its event 2"},
-		"a holder without owner":        {rows(process("p", func(f *processFrame) { f.Lease = new(lease) })), "has an owner"},
-		"a hash that is none":           {rows(process("p", func(f *processFrame) { f.Record.RegistrationHash = strings.Repeat("F", 64) })), "hash is none"},
+		"a holder without owner":        {rows(process("p", func(f *processFrame) { f.Lease = new(lease) })), "has no owner"},
+		"a hash that is none":           {rows(process("p", func(f *processFrame) { f.Record.RegistrationHash = strings.Repeat("F", 64) })), "invalid registration hash"},
 		"an ack of nothing":             {rows(process("p", acks(0))), "the ack of sequence 0"},
 		"an ack twice":                  {rows(process("p", acks(3, 3))), "the ack of sequence 3"},
 		"acks out of order":             {rows(process("p", acks(3, 2))), "the ack of sequence 2"},
 		"an ack out of range":           {rows(process("p", acks(registry.MaxEventSequence+1))), "the ack of sequence 100005"},
-		"a grant of nobody":             {rows(process("p"), held("s", "", "q")), "which there is not"},
+		"a grant of nobody":             {rows(process("p"), held("s", "", "q")), "a grant for the unknown process"},
 		"a grant twice":                 {rows(process("p"), held("s", "", "p"), held("s", "", "p")), "twice or out of order"},
 		"grants out of order":           {rows(process("p"), held("s", "f", "p"), held("s", "", "p")), "twice or out of order"},
 		"a grant before the last event": {rows(process("p", events(1, 0)), held("s", "", "p"), plain), "lacks 1 events"},
@@ -153,9 +153,9 @@ func TestASpoiltSnapshotIsRefusedAndChangesNothing(t *testing.T) {
 		"answers out of order":          {rows(client(sessionA, 2), answered(3, kept), answered(2, kept)), "out of order"},
 		"an answer below the floor":     {rows(client(sessionA, 1), answered(1, kept)), "out of order"},
 		"an answer that is none":        {rows(client(sessionA, 1), answered(2, []byte{0x90})), "canonical"},
-		"a takeover without a word":     {rows(frame(t, frameTakeover, &TakeoverRow{Index: 1})), "without a word"},
+		"a takeover without a word":     {rows(frame(t, frameTakeover, &TakeoverRow{Index: 1})), "without a history ID"},
 		"a takeover twice":              {rows(frame(t, frameTakeover, &TakeoverRow{Index: 1, Word: 1}), frame(t, frameTakeover, &TakeoverRow{Index: 1, Word: 2})), "out of order"},
-		"a process behind sessions":     {rows(client(sessionA, 0), process("p")), "type 3 behind one of type 6"},
+		"a process behind sessions":     {rows(client(sessionA, 0), process("p")), "type 3 after one of type 6"},
 	}
 	hash := r.hash()
 	for name, c := range damaged {

@@ -8,7 +8,8 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// The rules of retention, and the search for processes that they let go. Spec A29.
+// This file holds the retention rules and finds the processes that they allow to be deleted. See
+// spec A29.
 
 // SetRetention stores a rule. It replaces the earlier rule for the same kind.
 type SetRetention struct {
@@ -50,8 +51,8 @@ func (s *state) findRetention(kind string) (int, bool) {
 	return slices.BinarySearchFunc(s.retention, kind, func(r registry.RetentionRule, kind string) int { return strings.Compare(r.Kind, kind) })
 }
 
-// outlived tells that a process that has ended may be deleted at a time: it has been kept
-// for long enough, and nobody needs it.
+// outlived reports whether a finished process may be deleted at nowMs: its retention period has
+// elapsed and no other process needs it.
 func (s *state) outlived(p *process, nowMs uint64) bool {
 	at, found := s.findRetention(p.common.Identity.Kind)
 	if !found {
@@ -70,9 +71,9 @@ func (p *process) succeeded() bool {
 	return p.ended() && p.terminal.Semantics.Terminal.State == registry.StateCompleted
 }
 
-// needed tells that another process may still look for one that has ended: the process that
-// its end has made ready, or its cause, which would submit it again if it were gone. A cause
-// that did not succeed may be retried by hand, and its retries say whether that was done.
+// needed reports whether another process may still read a finished one: a process that it resumed,
+// or its parent, which would submit it again if it were gone. An unsuccessful parent may be retried
+// manually, and its copies are the evidence of that.
 func (s *state) needed(p *process) bool {
 	if s.queue.wokenBy[p.id] > 0 {
 		return true
@@ -81,19 +82,19 @@ func (s *state) needed(p *process) bool {
 		return false
 	}
 	cause, ok := s.processes.Get(p.provenance.CausedBy.ProcessID)
-	// Of two that name each other as their cause, the older one can go.
+	// If two processes name each other as their cause, the older one can be deleted.
 	return ok && (!cause.ended() || !cause.succeeded() && cause.firstLife() < p.firstLife())
 }
 
 // Retention returns the rules, by kind ascending. They must not be changed.
 func (v View) Retention() []registry.RetentionRule { return v.state.retention }
 
-// RetentionPass goes through the processes that have ended, the oldest first, and finds
-// the ones whose retention time is over.
+// RetentionPass scans the finished processes, oldest first, for those whose retention period has
+// elapsed.
 type RetentionPass struct {
-	// NowMs is the present time. The state's clock stands still while nobody writes.
+	// NowMs is the current time. The state's clock does not advance without writes.
 	NowMs uint64
-	// Done tells that Next has looked at all processes.
+	// Done is true once Next has scanned all processes.
 	Done bool
 	last moment
 }
@@ -102,7 +103,7 @@ type RetentionPass struct {
 // the state for as long as a page of a list does, since a process costs more here.
 const maxLooked = registry.MaxPageExamined / 4
 
-// Next looks at the next processes, and returns the ones that can be deleted.
+// Next scans the next processes and returns those that can be deleted.
 func (r *RetentionPass) Next(v View) (found []Prunable) {
 	s := v.state
 	shortest := ^uint64(0)
@@ -136,8 +137,9 @@ func (r *RetentionPass) Next(v View) (found []Prunable) {
 	return found
 }
 
-// didWithoutAChild tells that a process has completed although a child that it waited for has not
-// succeeded. Only its log keeps a bulk from continuing this child. Each child counts as looked at.
+// didWithoutAChild reports whether a process completed although a child that it awaited did not
+// succeed. Only its event log stops a bulk operation from continuing that child. Each child is
+// added to looked.
 func (s *state) didWithoutAChild(p *process, looked *int) bool {
 	return p.succeeded() && slices.ContainsFunc(p.events, func(e *event) bool {
 		id, awaited := rules.AwaitedChild(e.ReplayKey)

@@ -11,30 +11,30 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// The table of schedules. It has facts only: which job is made when, and whose spec counts,
-// the leader decides, see package decide. Spec A30.
+// This file holds the table of cron schedules, which stores only facts. The leader decides which
+// job is created when, and whose spec applies; see package decide and spec A30.
 
-// Schedule is the row of a schedule. A stored row never changes.
+// Schedule is the stored row of a schedule. It is immutable once stored.
 type Schedule struct {
 	Key registry.ScheduleKey `codec:"1"`
-	// Declared is the spec of the workers, DeclaredBy the owner id of the worker that brought
-	// it, and TTLMs for how long it counts without a repeat.
+	// Declared is the workers' spec, DeclaredBy the owner ID of the worker that introduced it, and
+	// TTLMs how long it is valid without renewal.
 	Declared   *registry.ScheduleSpec `codec:"2,omitempty"`
 	DeclaredBy string                 `codec:"3,omitempty"`
 	TTLMs      uint64                 `codec:"4,omitempty"`
-	// Texts has the last specs that workers have declared, as TextOf gives them, in the order
-	// of their first appearance.
+	// Texts holds the fingerprints ([TextOf]) of recently declared specs, in order of first
+	// appearance.
 	Texts []uint64 `codec:"5,omitempty"`
-	// Dropped: living workers of this kind do not declare the schedule any more.
+	// Dropped means that the live workers of this kind have stopped declaring the schedule.
 	Dropped bool `codec:"6,omitempty"`
-	// Set is the spec of an operator, which goes before that of the workers.
+	// Set is an operator's spec, which overrides the workers'.
 	Set    *registry.ScheduleSpec `codec:"7,omitempty"`
 	SetBy  registry.Author        `codec:"8,omitempty"`
 	Paused *registry.Pause        `codec:"9,omitempty"`
-	// NextMs is the first time that is not settled: it will have a job, or none. It is 0 if
-	// the spec has no later time.
+	// NextMs is the first run that is not settled, that is, not yet given a job or skipped. It is 0
+	// if the spec has no further runs.
 	NextMs uint64 `codec:"10,omitempty"`
-	// Gaps have the times after NextMs that are settled already, in ascending order.
+	// Gaps lists the runs after NextMs that are already settled, in ascending order.
 	Gaps    []Gap                 `codec:"11,omitempty"`
 	Last    *registry.ScheduleRun `codec:"12,omitempty"`
 	Problem string                `codec:"13,omitempty"`
@@ -42,14 +42,14 @@ type Schedule struct {
 	Version uint64 `codec:"14,omitempty"`
 }
 
-// Gap has the times after FromMs, up to and including ToMs. They were in a pause, or they got
-// their jobs while earlier times had to wait.
+// Gap covers the runs in (FromMs, ToMs]. They fell in a pause, or got their jobs while earlier runs
+// had to wait.
 type Gap struct {
 	FromMs uint64 `codec:"1,omitempty"`
 	ToMs   uint64 `codec:"2,omitempty"`
 }
 
-// Spec returns the spec that counts, nil if there is none.
+// Spec returns the effective spec, or nil if there is none.
 func (r *Schedule) Spec() *registry.ScheduleSpec {
 	if r.Set != nil {
 		return r.Set
@@ -57,8 +57,8 @@ func (r *Schedule) Spec() *registry.ScheduleSpec {
 	return r.Declared
 }
 
-// TextOf returns a number for the stored form of a spec. It is the same in all versions that
-// know all fields of the spec.
+// TextOf returns a fingerprint of a spec's stored form. It is the same in all versions that know
+// all of the spec's fields.
 func TextOf(spec *registry.ScheduleSpec) uint64 {
 	sum := sha256.Sum256(appendMsgpack(nil, spec))
 	return binary.BigEndian.Uint64(sum[:])
@@ -99,14 +99,13 @@ func (r *Schedule) memory() int {
 	return bytes
 }
 
-// ChangeSchedule replaces the row of a schedule, and makes jobs at the same time.
+// ChangeSchedule atomically replaces the row of a schedule and creates jobs.
 type ChangeSchedule struct {
-	// Row is the new row, but for its version, which is that of the row that the leader has
-	// seen: 0 if there was none. If there is another one now, the leader decides again. A row
-	// without a spec is deleted.
+	// Row is the new row, with the version that the leader read, or 0 if there was no row. If the
+	// stored version differs, the leader decides again. A row without a spec is deleted.
 	Row Schedule `codec:"1"`
-	// Jobs have the kind of the schedule. If a process of this kind has the id of a job
-	// already, it is the job. If it is of another kind, the leader decides again.
+	// Jobs all have the schedule's kind. An existing process with a job's ID counts as that job if
+	// it has the same kind. Otherwise the leader decides again.
 	Jobs []RegisterProcess `codec:"2,omitempty"`
 	// ClockMs is the time at which the leader decided. No job is made before that.
 	ClockMs uint64 `codec:"3,omitempty"`
@@ -166,7 +165,7 @@ func (v View) Schedules(name string) (rows []*Schedule) {
 	return rows
 }
 
-// ScheduleRecord returns the record of a row.
+// ScheduleRecord returns the public record of a row.
 func (v View) ScheduleRecord(row *Schedule) registry.ScheduleRecord {
 	record := registry.ScheduleRecord{
 		Name: row.Key.Name, Kind: row.Key.Kind, Spec: *row.Spec(), SetBy: row.SetBy, NextMs: row.NextMs, Paused: row.Paused,
@@ -197,9 +196,9 @@ func (v View) ListSchedules(request registry.PageRequest) (registry.Page[registr
 	return pager.page, nil
 }
 
-// LastProcess returns the last id of a process of a kind that begins with a prefix and stands
-// before another id, "" if there is none. The kind "" stands for all kinds. Processes that were
-// created later than createdByMs do not count. It looks at a bounded number of processes.
+// LastProcess returns the greatest process ID that has the prefix and is less than before, or "".
+// It considers only processes of the kind, or of any kind if that is empty, created by createdByMs.
+// It scans a bounded number of processes.
 func (v View) LastProcess(kind, prefix, before string, createdByMs uint64) (last string) {
 	looked := 0
 	v.state.processes.Descend(before, func(id string, p *process) bool {

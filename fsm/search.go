@@ -9,8 +9,8 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// Search finds one page of processes in an order that no index has. It looks at all of them, a part
-// in each call of Next, so writes go on meanwhile. Spec 5.49.
+// Search finds one page of processes in an order that has no index. It scans all processes
+// incrementally, one chunk per call to Next, so that it does not block writes. See spec 5.49.
 type Search struct {
 	// Done is set when Result is.
 	Done   bool
@@ -19,12 +19,13 @@ type Search struct {
 	query   registry.ProcessQuery
 	visible func(kind string) bool
 	pager   *pager[registry.ProcessRecord]
-	// nowMs is the same for all pages, so that the duration of a running process stands still.
+	// nowMs is the same for all pages, so that the duration of a running process stays constant.
 	nowMs uint64
-	// below is the id before which the search goes on. It goes down, since ids that sort by time
-	// then bring the best ones first.
+	// below is the ID below which the scan resumes. It runs in descending order, because IDs that
+	// sort by time then yield the best matches first.
 	below string
-	// after is the last rank of the page before. A process behind worst cannot get on this page.
+	// after is the last rank on the previous page. A process ranked after worst cannot be on this
+	// page.
 	after, worst *rank
 	best         []ranked
 	// part is a buffer. sink keeps the compiler from dropping the reads of prefetch.
@@ -50,8 +51,8 @@ type ranked struct {
 	*process
 }
 
-// NewSearch begins a search among the processes of the visible kinds. nowMs is the present time, or 0:
-// the clock of the state stands still while nobody writes.
+// NewSearch starts a search among the processes of the visible kinds. nowMs is the current time, or
+// 0 to use the state's clock, which does not advance without writes.
 func NewSearch(query registry.ProcessQuery, request registry.PageRequest, nowMs uint64, visible func(kind string) bool) (*Search, error) {
 	if query.NeedsLook {
 		query.Filter.Status = cmp.Or(query.Filter.Status, registry.StatusAny)
@@ -76,7 +77,7 @@ func (q *Search) cursor(r rank) string {
 	return string(binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64([]byte{byte(q.query.Order)}, q.nowMs), r.value)) + r.id
 }
 
-// Next looks at the next processes.
+// Next scans the next chunk of processes.
 func (q *Search) Next(v View) {
 	s := v.state
 	q.nowMs, q.part = cmp.Or(q.nowMs, s.ClockMs), q.part[:0]

@@ -9,23 +9,23 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// maxSessionsEnded is how many sessions one entry removes at most, so that no
-// entry takes long because many sessions end at once. Spec A9.
+// maxSessionsEnded limits how many expired sessions one entry removes, so that no entry takes long
+// to apply. See spec A9.
 const maxSessionsEnded = 64
 
 // SessionID is the binary form of a session's id.
 type SessionID [16]byte
 
-// session is one client session: the answers to its writes. Sessions are immutable and
-// replaced whole, as processes are.
+// session is a client session, with the cached responses to its writes. Like a process, it is
+// immutable and replaced whole.
 type session struct {
 	ID SessionID `codec:"1"`
-	// Floor is the lowest sequence whose answer the client may still want. A write with a
-	// lower one is refused.
+	// Floor is the lowest sequence number whose response the client may still need. A write with a
+	// lower one is rejected.
 	Floor uint64 `codec:"2,omitempty"`
 	// EndMs is on lease time.
 	EndMs uint64 `codec:"3,omitempty"`
-	// Owner is the caller who opened it: nobody else is given its answers.
+	// Owner is the caller that opened the session. No other caller receives its responses.
 	Owner string `codec:"5,omitempty"`
 	// answers are by sequence ascending; bytes is the length of them all.
 	answers []keptAnswer
@@ -126,8 +126,7 @@ func (t *sessions) remove(id SessionID) {
 	}
 }
 
-// endSessions removes sessions that have ended, a bounded number of them. liveSession
-// ignores the others.
+// endSessions removes a bounded number of expired sessions. liveSession ignores the rest.
 func (s *state) endSessions() {
 	for range maxSessionsEnded {
 		end, ok := s.sessions.all.ends.Min()
@@ -138,7 +137,7 @@ func (s *state) endSessions() {
 	}
 }
 
-// Answered tells whether a write of a session has an answer already.
+// Answered reports whether a session's write already has a response.
 func (v View) Answered(id SessionID, sequence uint64) bool {
 	row, ok := v.state.liveSession(id)
 	if !ok {
@@ -153,19 +152,19 @@ func (s *state) liveSession(id SessionID) (*session, bool) {
 	return row, ok && row.EndMs > s.LeaseTimeMs
 }
 
-// OpenSession opens a client session under the id that the leader drew. Spec A9.
+// OpenSession opens a client session with an ID that the leader generated. See spec A9.
 type OpenSession struct {
 	ID SessionID `codec:"1"`
 }
 
-// CloseSession ends a client session. Spec A9.
+// CloseSession closes a client session. See spec A9.
 type CloseSession struct {
 	ID SessionID `codec:"1"`
 }
 
-// SettleWrite finds out whether a write was done. It has the session and sequence of that
-// write. If the write was done, it gets the write's answer. If not, it takes the write's
-// place, so that this will never be done. Spec A9.
+// SettleWrite resolves the outcome of the write whose request ID it carries. If that write was
+// applied, it returns the cached response. Otherwise it takes the write's place, so that the write
+// can never be applied. See spec A9.
 type SettleWrite struct{}
 
 func (*OpenSession) Kind() Kind  { return KindOpenSession }
@@ -183,8 +182,7 @@ func (c *OpenSession) apply(s *state, command Command) Result {
 	return Result{}
 }
 
-// makeRoomForSession removes a session if its caller has as many as one may have,
-// or if there are as many as there may be in all.
+// makeRoomForSession evicts a session if the caller or the cluster is at its session limit.
 func (s *state) makeRoomForSession(owner string) *registry.Error {
 	if owned := s.sessions.ofOwner[owner]; owner != "" && owned != nil {
 		if refusal := s.makeRoom(owned, registry.MaxSessionsOfCaller); refusal != nil {
@@ -194,10 +192,9 @@ func (s *state) makeRoomForSession(owner string) *registry.Error {
 	return s.makeRoom(s.sessions.all, registry.MaxSessions)
 }
 
-// makeRoom removes the oldest session that was never used, or else the one that
-// has been idle for longest. So whoever only opens sessions pushes out nobody but
-// himself. A session whose last write was a moment ago stays in any case, because
-// its client may be about to repeat that write.
+// makeRoom evicts the oldest unused session, or else the one idle for longest, so a caller that
+// only opens sessions evicts only its own. A session that wrote recently is never evicted, because
+// its client may be about to retry.
 func (s *state) makeRoom(group *sessionGroup, limit uint64) *registry.Error {
 	count := uint64(group.ends.Len()) + 1
 	if count <= limit {
@@ -221,24 +218,24 @@ func (c *CloseSession) apply(s *state, command Command) Result {
 	return Result{}
 }
 
-// apply takes the place of a write that was not done. It only gets here when
-// there is no answer to that write.
+// apply takes the place of a write that was not applied. It runs only if there is no cached
+// response.
 func (*SettleWrite) apply(*state, Command) Result {
 	result := refuse(registry.CodeSessionExpired, registry.Fields{})
 	result.Settled = true
 	return result
 }
 
-// applyInSession applies a write of a session once, however often it comes: a
-// repeat gets the answer of the first one. Spec A9.
+// applyInSession applies a session's write at most once. A retry receives the cached response. See
+// spec A9.
 func (s *state) applyInSession(c Command) Result {
 	row, ok := s.liveSession(c.Session.ID)
 	if !ok || row.Owner != c.Caller.name() {
-		return sessionExpired("the session is not known any more, nothing was applied: open a new one")
+		return sessionExpired("the client session is unknown or has expired, and nothing was applied: open a new one")
 	}
 	sequence := c.Session.Sequence
 	if sequence < row.Floor {
-		return sessionExpired("the answer to this write is no longer kept, since its client said that it wants none below a later one: nothing was applied now")
+		return sessionExpired("the response to this write was discarded because its sequence is below the session's floor: this attempt applied nothing")
 	}
 	if i, found := row.find(sequence); found {
 		return s.recall(row.answers[i], c.Body.Kind())
@@ -250,8 +247,8 @@ func (s *state) applyInSession(c Command) Result {
 	for _, forgotten := range row.answers[:wanted] {
 		next.bytes -= uint64(len(forgotten.Answer))
 	}
-	// Answers below the new floor are forgotten even if this write is refused. Otherwise a
-	// full session could never be emptied.
+	// Discard the responses below the new floor even if this write is rejected, or a full session
+	// could never be emptied.
 	if refusal := s.checkAnswers(row, &next); refusal != nil {
 		s.sessions.put(&next)
 		return Result{Refusal: refusal}
@@ -271,9 +268,8 @@ func (r *session) find(sequence uint64) (int, bool) {
 	return slices.BinarySearchFunc(r.answers, sequence, func(a keptAnswer, sequence uint64) int { return cmp.Compare(a.Sequence, sequence) })
 }
 
-// keep adds the answer to a write. Calls that are made beside each other arrive
-// in any order, so most answers have to be put in front of others. That happens in
-// place, unless a frozen copy shares the array.
+// keep caches a response. Concurrent calls arrive in any order, so most responses are inserted
+// before others. That happens in place, unless a frozen copy shares the array.
 func (r *session) keep(sequence uint64, answer []byte, freezes uint64) {
 	if r.freezes != freezes {
 		r.answers, r.freezes = slices.Clone(r.answers), freezes
@@ -283,9 +279,9 @@ func (r *session) keep(sequence uint64, answer []byte, freezes uint64) {
 	r.bytes += uint64(len(answer))
 }
 
-// checkAnswers refuses a write if there is no room for its answer. It runs before the write
-// is applied, so that every answer that was given is kept. The last one may be over the bound
-// of its session. before is the session in the table, next its new version.
+// checkAnswers rejects a write if there is no room to cache its response. It runs before the write
+// is applied, so that every response is cached; the last one may exceed the session's limit. before
+// is the stored session, and next its new version.
 func (s *state) checkAnswers(before, next *session) *registry.Error {
 	count := uint64(len(next.answers)) + 1
 	total := s.sessions.all.bytes - before.bytes + next.bytes
@@ -311,7 +307,7 @@ func overloaded(field string, limit, value uint64) *registry.Error {
 	return overLimit(registry.CodeOverloaded, limit, value, registry.Fields{Field: field, RetryAfterMs: new(uint64(overloadedRetryMs))})
 }
 
-// sessionExpired is for answers that are not kept.
+// sessionExpired returns a rejection that is not cached.
 func sessionExpired(text string) Result {
 	return Result{Refusal: registry.Errorf(registry.CodeSessionExpired, registry.Fields{}, "%s", text)}
 }

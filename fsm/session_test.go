@@ -70,7 +70,7 @@ func TestSettlingAWrite(t *testing.T) {
 	refused := r.refused(r.command(in(3, 1, batchOf(ref("x"), ref("y")))), registry.CodeBatchRefused)
 	again := r.refused(r.command(in(3, 1, &SettleWrite{})), registry.CodeBatchRefused)
 	want(t, "text", again.Message, refused.Message)
-	want(t, "text", again.Message, "operation 1 of the batch was refused (AlreadyExists), and nothing of it was done: "+
+	want(t, "text", again.Message, "operation 1 of the batch was rejected (AlreadyExists), so no operation was applied: "+
 		"process `p` external ref conflict: existing {\"backend\":\"\",\"id\":\"x\"}, new {\"backend\":\"\",\"id\":\"y\"}")
 }
 

@@ -9,17 +9,17 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// Position has the values of a state that belong to no row.
+// Position holds the scalar values of the state: log position, revision, clocks and counters.
 type Position struct {
-	// Index and Term belong to the last log entry seen, refused ones and
-	// configuration entries included.
+	// Index and Term identify the last log entry seen, including rejected and configuration
+	// entries.
 	Index uint64 `codec:"1,omitempty"`
 	Term  uint64 `codec:"2,omitempty"`
 	// Revision grows by one with every command that changed a row.
 	Revision uint64 `codec:"3,omitempty"`
-	// ClockMs is the state's clock: the highest stamp so far.
+	// ClockMs is the cluster clock: the highest entry timestamp so far.
 	ClockMs uint64 `codec:"4,omitempty"`
-	// LeaseTimeMs is the time that leases run on.
+	// LeaseTimeMs is the clock by which leases expire.
 	LeaseTimeMs uint64 `codec:"5,omitempty"`
 	// Fencing is the last fencing token that was granted.
 	Fencing uint64 `codec:"6,omitempty"`
@@ -28,16 +28,14 @@ type Position struct {
 	Proposer     string `codec:"8,omitempty"`
 	// ClusterID is minted by the first takeover.
 	ClusterID string `codec:"9,omitempty"`
-	// Format is the format in force; FormatVersion is the version of the program
-	// that raised it.
+	// Format is the storage format in use, and FormatVersion the Holdfast version that raised it.
 	Format        uint32 `codec:"11,omitempty"`
 	FormatVersion string `codec:"12,omitempty"`
-	// GivenUp is the revision up to which the loss of writes was accepted, see
-	// AcceptLoss.
+	// GivenUp is the revision up to which lost writes have been accepted; see [AcceptLoss].
 	GivenUp uint64 `codec:"13,omitempty,format=2"`
-	// LastBulk is the id of the last bulk that was started.
+	// LastBulk is the ID of the last bulk operation that was started.
 	LastBulk uint64 `codec:"14,omitempty,format=2"`
-	// Word is the word of the last takeover. It is stored in History.
+	// Word is the history ID of the last takeover. It is stored in [History].
 	Word uint64 `codec:"-"`
 }
 

@@ -11,35 +11,34 @@ import (
 
 // The commands that change single fields of a record, without an event.
 
-// RecordFirstStarted is RecordFirstStarted of spec 5.18.
+// RecordFirstStarted is the command for spec 5.18.
 type RecordFirstStarted struct {
 	ProcessID string                  `codec:"1,omitempty"`
 	Started   registry.ProcessStarted `codec:"2"`
 }
 
-// SetExternalRef is SetExternalRef of spec 5.3. Hash is the hash of the reference in
-// canonical JSON: equal references have the same.
+// SetExternalRef is the command for spec 5.3. Hash is the hash of the reference's canonical JSON.
 type SetExternalRef struct {
 	ProcessID string                      `codec:"1,omitempty"`
 	Ref       registry.ProcessExternalRef `codec:"2"`
 	Hash      [32]byte                    `codec:"3"`
 }
 
-// RequestProcessAbandon is RequestProcessAbandon of spec 5.19.
+// RequestProcessAbandon is the command for spec 5.19.
 type RequestProcessAbandon struct {
 	ProcessID string                  `codec:"1,omitempty"`
 	Request   registry.AbandonRequest `codec:"2"`
-	// End ends the process if nobody runs it.
+	// End finishes the process if no worker is running it.
 	End *Ending `codec:"3,omitempty"`
 }
 
-// SetProcessWait is SetProcessWait of spec 5.20.
+// SetProcessWait is the command for spec 5.20.
 type SetProcessWait struct {
 	ProcessID string             `codec:"1,omitempty"`
 	Wait      registry.WaitState `codec:"2"`
 }
 
-// ClearProcessWait is ClearProcessWait of spec 5.21.
+// ClearProcessWait is the command for spec 5.21.
 type ClearProcessWait struct {
 	ProcessID string `codec:"1,omitempty"`
 }
@@ -149,7 +148,7 @@ func sameRequest(a, b *registry.AbandonRequest) bool {
 		(a.Reason == nil) == (b.Reason == nil) && (a.Reason == nil || *a.Reason == *b.Reason)
 }
 
-// UpdateProcess is UpdateProcess of spec A25.
+// UpdateProcess is the command for UpdateProcess in spec A25.
 type UpdateProcess struct {
 	ProcessID string                  `codec:"1,omitempty"`
 	Policy    *registry.ProcessPolicy `codec:"2,omitempty"`
@@ -166,7 +165,7 @@ func (*UpdateProcess) Kind() Kind { return KindUpdateProcess }
 
 func (c *UpdateProcess) processes() []string { return []string{c.ProcessID} }
 
-// check refuses a Refusal that no leader makes.
+// check rejects a Refusal that no leader produces.
 func (c *UpdateProcess) check() error {
 	if c.Refusal == nil || c.Refusal.Code == registry.CodeAlreadyExists ||
 		c.Refusal.Code == registry.CodeTooLarge && c.Refusal.Fields.Limit != nil && c.Refusal.Fields.Value != nil {

@@ -82,13 +82,13 @@ type Diagnostics interface {
 
 // DiagnosticFiles lists the files that [Diagnostics.Diagnose] can return, each with a description.
 var DiagnosticFiles = []struct{ Name, Holds string }{
-	{"log.txt", "the last lines of the log"},
-	{"metrics.txt", "the metrics, as /metrics shows them"},
-	{"config.json", "the settings, and where each comes from"},
-	{"build.txt", "the versions of the program and its modules"},
-	{"goroutines.txt", "what the program does at the moment"},
-	{"heap.pprof", "a profile of the memory: go tool pprof"},
-	{"cpu.pprof", "a profile of the processor: go tool pprof"},
+	{"log.txt", "the most recent log lines"},
+	{"metrics.txt", "the metrics, as served at /metrics"},
+	{"config.json", "the configuration, with the source of each setting"},
+	{"build.txt", "the versions of the binary and its modules"},
+	{"goroutines.txt", "the stack traces of all goroutines"},
+	{"heap.pprof", "a heap profile for go tool pprof"},
+	{"cpu.pprof", "a CPU profile for go tool pprof"},
 }
 
 // BackupPart is one chunk of a backup. Data is valid only until the receive callback returns.

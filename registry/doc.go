@@ -34,8 +34,8 @@
 // # Time
 //
 // Fields whose names end in Ms are in milliseconds. Timestamps are Unix time on the cluster clock
-// unless stated otherwise. Leases and delays are measured in lease time, which stops while the
-// cluster is unavailable, so that an outage does not expire them.
+// unless stated otherwise. Leases and relative delays are measured in lease time, which stops while
+// the cluster is unavailable, so that an outage does not expire them.
 //
 // References such as "spec 5.12" are to the sections of docs/reference/spec.md.
 package registry

@@ -107,11 +107,10 @@ func (w WaitKind) String() string                   { return waitKinds.text(w) }
 func (w WaitKind) MarshalText() ([]byte, error)     { return []byte(w.String()), nil }
 func (w *WaitKind) UnmarshalText(text []byte) error { return waitKinds.read(w, text) }
 
-// Every type of spec 3 implements json.Marshaler and json.Unmarshaler. MarshalJSON fails
-// with InvalidArgument if a required part is missing or a kind is unknown. UnmarshalJSON
-// is stricter than encoding/json: names must match exactly, required members must be
-// there, and null does not stand for an object. Its error names the member, and then the
-// receiver is unchanged.
+// Every type in spec 3 implements json.Marshaler and json.Unmarshaler. MarshalJSON fails with
+// InvalidArgument if a required part is missing or a kind is unknown. UnmarshalJSON is stricter
+// than encoding/json: names must match exactly, required fields must be present, and null is not
+// accepted for an object. On error it names the field and leaves the receiver unchanged.
 
 func (x AbandonEvidence) MarshalJSON() ([]byte, error)    { return marshal(x) }
 func (x *AbandonEvidence) UnmarshalJSON(raw []byte) error { return x.read(source{text: raw}) }

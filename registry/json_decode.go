@@ -149,7 +149,7 @@ func (o *object) done() error {
 	if o.strict {
 		for _, m := range o.members {
 			if !m.known && !slices.Contains(withoutContent, string(m.value)) {
-				o.fail(m.name, badForm("unknown member: is it misspelt?"))
+				o.fail(m.name, badForm("unknown field: check the spelling"))
 			}
 		}
 	}
@@ -306,7 +306,7 @@ func oneOf(words ...string) reader[string] {
 	return func(in source) (string, error) {
 		text, err := readString(in)
 		if err == nil && !slices.Contains(words, text) {
-			err = badForm("unknown word " + strconv.Quote(text) + ", and not one of " + strings.Join(words, ", "))
+			err = badForm("unknown value " + strconv.Quote(text) + ", expected one of " + strings.Join(words, ", "))
 		}
 		return text, err
 	}

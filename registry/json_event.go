@@ -106,7 +106,7 @@ func readSystemTime(in source) (uint64, error) {
 	o := readObject(in)
 	for _, m := range o.members {
 		if m.name != "secs_since_epoch" && m.name != "nanos_since_epoch" {
-			o.fail(m.name, badForm("unknown member"))
+			o.fail(m.name, badForm("unknown field"))
 		}
 	}
 	secs, nanos := o.u64("secs_since_epoch"), o.u32("nanos_since_epoch")

@@ -196,7 +196,7 @@ func readVariant(in source) (name string, content source, err error) {
 	}
 	o := readObject(in)
 	if o.err == nil && len(o.members) != 1 {
-		o.err = badForm("expected a word or an object with exactly one member")
+		o.err = badForm("expected a string or an object with exactly one field")
 	}
 	if o.err != nil {
 		return "", source{}, o.err
@@ -263,7 +263,7 @@ func readTerminalSpec(in source) (TerminalSpec, error) {
 func readTerminalState(in source) (ProcessState, error) {
 	state, err := readWord[ProcessState](in)
 	if err == nil && !state.Terminal() {
-		err = badForm("no process ends as " + state.String())
+		err = badForm("expected a terminal state, got " + state.String())
 	}
 	return state, err
 }

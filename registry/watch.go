@@ -85,7 +85,7 @@ func ParseChangeCursor(text string) (ChangeCursor, error) {
 	if text == "" {
 		return ChangeCursor{}, nil
 	}
-	invalid := Errorf(CodeInvalidArgument, Fields{Field: "cursor"}, "%q is not a cursor of changes: take the one that came with a change", text)
+	invalid := Errorf(CodeInvalidArgument, Fields{Field: "cursor"}, "%q is not a valid change cursor: use the cursor returned with a change", text)
 	dot := strings.LastIndexByte(text, '.')
 	if dot > MaxIDBytes || strings.TrimSpace(text[:max(0, dot)]) == "" || !utf8.ValidString(text) || strings.ContainsFunc(text, unicode.IsControl) {
 		return ChangeCursor{}, invalid

@@ -193,7 +193,7 @@ func (l *log) AwaitReady(ctx context.Context, kinds []string, waitMs uint64, don
 		step := min(waitMs, uint64(tick.Milliseconds()), max(1, dueMs))
 		ready := false
 		if err := l.waiting.Await(ctx, kinds, step, nil, read, func(v fsm.View) bool { ready = done(v); return ready }); err != nil {
-			return registry.Errorf(registry.CodeNoLeader, registry.Fields{}, "the call ended while it waited for work: %v", err)
+			return registry.Errorf(registry.CodeNoLeader, registry.Fields{}, "the call was canceled while waiting for work: %v", err)
 		}
 		if waitMs -= step; ready || waitMs == 0 {
 			return nil
@@ -209,7 +209,7 @@ func (l *log) Propose(ctx context.Context, decide decide.Decision) (fsm.Result, 
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if err := ctx.Err(); err != nil {
-		return fsm.Result{}, registry.Errorf(registry.CodeNoLeader, registry.Fields{}, "the call had ended before it was begun: %v", err)
+		return fsm.Result{}, registry.Errorf(registry.CodeNoLeader, registry.Fields{}, "the call was canceled before it started: %v", err)
 	}
 	if err := errors.Join(l.prune(), l.runSchedules(), l.runBulks()); err != nil {
 		return fsm.Result{}, err

@@ -5,179 +5,179 @@ package operation
 import "context"
 import "github.com/holdfast-registry/holdfast/registry"
 
-// RegisterProcess is the call of this name in a batch.
+// RegisterProcess is [registry.Processes.RegisterProcess] as a batch operation.
 type RegisterProcess struct {
 	Registration registry.ProcessRegistration
 }
 
-// Do implements registry.Operation.
+// Do implements [registry.Operation].
 func (o RegisterProcess) Do(ctx context.Context, r registry.Batchable) (registry.OperationAnswer, error) {
 	answer, err := r.RegisterProcess(ctx, o.Registration)
 	return registry.OperationAnswer{Record: &answer}, err
 }
 
-// SetExternalRef is the call of this name in a batch.
+// SetExternalRef is [registry.Processes.SetExternalRef] as a batch operation.
 type SetExternalRef struct {
 	ProcessID string
 	Ref       registry.ProcessExternalRef
 	Fence     *registry.Fence
 }
 
-// Do implements registry.Operation.
+// Do implements [registry.Operation].
 func (o SetExternalRef) Do(ctx context.Context, r registry.Batchable) (registry.OperationAnswer, error) {
 	answer, err := r.SetExternalRef(ctx, o.ProcessID, o.Ref, o.Fence)
 	return registry.OperationAnswer{Record: &answer}, err
 }
 
-// CompleteProcess is the call of this name in a batch.
+// CompleteProcess is [registry.Processes.CompleteProcess] as a batch operation.
 type CompleteProcess struct {
 	ProcessID string
 	Output    registry.ProcessAwaitOutput
 	Fence     *registry.Fence
 }
 
-// Do implements registry.Operation.
+// Do implements [registry.Operation].
 func (o CompleteProcess) Do(ctx context.Context, r registry.Batchable) (registry.OperationAnswer, error) {
 	answer, err := r.CompleteProcess(ctx, o.ProcessID, o.Output, o.Fence)
 	return registry.OperationAnswer{Record: &answer}, err
 }
 
-// RecordFirstStarted is the call of this name in a batch.
+// RecordFirstStarted is [registry.Processes.RecordFirstStarted] as a batch operation.
 type RecordFirstStarted struct {
 	ProcessID string
 	Started   registry.ProcessStarted
 	Fence     *registry.Fence
 }
 
-// Do implements registry.Operation.
+// Do implements [registry.Operation].
 func (o RecordFirstStarted) Do(ctx context.Context, r registry.Batchable) (registry.OperationAnswer, error) {
 	answer, err := r.RecordFirstStarted(ctx, o.ProcessID, o.Started, o.Fence)
 	return registry.OperationAnswer{Record: &answer}, err
 }
 
-// RequestProcessAbandon is the call of this name in a batch.
+// RequestProcessAbandon is [registry.Processes.RequestProcessAbandon] as a batch operation.
 type RequestProcessAbandon struct {
 	ProcessID string
 	Request   registry.AbandonRequest
 	Fence     *registry.Fence
 }
 
-// Do implements registry.Operation.
+// Do implements [registry.Operation].
 func (o RequestProcessAbandon) Do(ctx context.Context, r registry.Batchable) (registry.OperationAnswer, error) {
 	answer, err := r.RequestProcessAbandon(ctx, o.ProcessID, o.Request, o.Fence)
 	return registry.OperationAnswer{Record: &answer}, err
 }
 
-// SetProcessWait is the call of this name in a batch.
+// SetProcessWait is [registry.Processes.SetProcessWait] as a batch operation.
 type SetProcessWait struct {
 	ProcessID string
 	Wait      registry.WaitState
 	Fence     *registry.Fence
 }
 
-// Do implements registry.Operation.
+// Do implements [registry.Operation].
 func (o SetProcessWait) Do(ctx context.Context, r registry.Batchable) (registry.OperationAnswer, error) {
 	answer, err := r.SetProcessWait(ctx, o.ProcessID, o.Wait, o.Fence)
 	return registry.OperationAnswer{Record: &answer}, err
 }
 
-// ClearProcessWait is the call of this name in a batch.
+// ClearProcessWait is [registry.Processes.ClearProcessWait] as a batch operation.
 type ClearProcessWait struct {
 	ProcessID string
 	Fence     *registry.Fence
 }
 
-// Do implements registry.Operation.
+// Do implements [registry.Operation].
 func (o ClearProcessWait) Do(ctx context.Context, r registry.Batchable) (registry.OperationAnswer, error) {
 	answer, err := r.ClearProcessWait(ctx, o.ProcessID, o.Fence)
 	return registry.OperationAnswer{Record: &answer}, err
 }
 
-// AppendEvent is the call of this name in a batch.
+// AppendEvent is [registry.Events.AppendEvent] as a batch operation.
 type AppendEvent struct {
 	ProcessID string
 	Request   registry.ProcessEventAppendRequest
 	Fence     *registry.Fence
 }
 
-// Do implements registry.Operation.
+// Do implements [registry.Operation].
 func (o AppendEvent) Do(ctx context.Context, r registry.Batchable) (registry.OperationAnswer, error) {
 	answer, err := r.AppendEvent(ctx, o.ProcessID, o.Request, o.Fence)
 	return registry.OperationAnswer{Append: &answer}, err
 }
 
-// AckWake is the call of this name in a batch.
+// AckWake is [registry.Events.AckWake] as a batch operation.
 type AckWake struct {
 	ProcessID string
 	Sequence  uint64
 }
 
-// Do implements registry.Operation.
+// Do implements [registry.Operation].
 func (o AckWake) Do(ctx context.Context, r registry.Batchable) (registry.OperationAnswer, error) {
 	return registry.OperationAnswer{}, r.AckWake(ctx, o.ProcessID, o.Sequence)
 }
 
-// GrantHandle is the call of this name in a batch.
+// GrantHandle is [registry.Handles.GrantHandle] as a batch operation.
 type GrantHandle struct {
 	Scope      registry.SessionScope
 	ProcessID  string
 	Descriptor registry.ProcessHandleDescriptor
 }
 
-// Do implements registry.Operation.
+// Do implements [registry.Operation].
 func (o GrantHandle) Do(ctx context.Context, r registry.Batchable) (registry.OperationAnswer, error) {
 	answer, err := r.GrantHandle(ctx, o.Scope, o.ProcessID, o.Descriptor)
 	return registry.OperationAnswer{Grant: &answer}, err
 }
 
-// RevokeHandle is the call of this name in a batch.
+// RevokeHandle is [registry.Handles.RevokeHandle] as a batch operation.
 type RevokeHandle struct {
 	Scope     registry.SessionScope
 	ProcessID string
 }
 
-// Do implements registry.Operation.
+// Do implements [registry.Operation].
 func (o RevokeHandle) Do(ctx context.Context, r registry.Batchable) (registry.OperationAnswer, error) {
 	return registry.OperationAnswer{}, r.RevokeHandle(ctx, o.Scope, o.ProcessID)
 }
 
-// TransferHandleGrants is the call of this name in a batch.
+// TransferHandleGrants is [registry.Handles.TransferHandleGrants] as a batch operation.
 type TransferHandleGrants struct {
 	From       registry.SessionScope
 	To         registry.SessionScope
 	ProcessIDs []string
 }
 
-// Do implements registry.Operation.
+// Do implements [registry.Operation].
 func (o TransferHandleGrants) Do(ctx context.Context, r registry.Batchable) (registry.OperationAnswer, error) {
 	return registry.OperationAnswer{}, r.TransferHandleGrants(ctx, o.From, o.To, o.ProcessIDs)
 }
 
-// DeleteSessionProcessState is the call of this name in a batch.
+// DeleteSessionProcessState is [registry.Handles.DeleteSessionProcessState] as a batch operation.
 type DeleteSessionProcessState struct {
 	SessionID string
 }
 
-// Do implements registry.Operation.
+// Do implements [registry.Operation].
 func (o DeleteSessionProcessState) Do(ctx context.Context, r registry.Batchable) (registry.OperationAnswer, error) {
 	answer, err := r.DeleteSessionProcessState(ctx, o.SessionID)
 	return registry.OperationAnswer{Deleted: &answer}, err
 }
 
-// ClaimProcessLease is the call of this name in a batch.
+// ClaimProcessLease is [registry.Leases.ClaimProcessLease] as a batch operation.
 type ClaimProcessLease struct {
 	ProcessID string
 	Owner     registry.LeaseOwnerIdentity
 	TTLMs     uint64
 }
 
-// Do implements registry.Operation.
+// Do implements [registry.Operation].
 func (o ClaimProcessLease) Do(ctx context.Context, r registry.Batchable) (registry.OperationAnswer, error) {
 	answer, err := r.ClaimProcessLease(ctx, o.ProcessID, o.Owner, o.TTLMs)
 	return registry.OperationAnswer{Claim: &answer}, err
 }
 
-// ReclaimProcessLease is the call of this name in a batch.
+// ReclaimProcessLease is [registry.Leases.ReclaimProcessLease] as a batch operation.
 type ReclaimProcessLease struct {
 	ProcessID string
 	Owner     registry.LeaseOwnerIdentity
@@ -186,63 +186,63 @@ type ReclaimProcessLease struct {
 	TTLMs     uint64
 }
 
-// Do implements registry.Operation.
+// Do implements [registry.Operation].
 func (o ReclaimProcessLease) Do(ctx context.Context, r registry.Batchable) (registry.OperationAnswer, error) {
 	answer, err := r.ReclaimProcessLease(ctx, o.ProcessID, o.Owner, o.Observed, o.Verdict, o.TTLMs)
 	return registry.OperationAnswer{Claim: &answer}, err
 }
 
-// RenewProcessLease is the call of this name in a batch.
+// RenewProcessLease is [registry.Leases.RenewProcessLease] as a batch operation.
 type RenewProcessLease struct {
 	Lease registry.ProcessLease
 	TTLMs uint64
 }
 
-// Do implements registry.Operation.
+// Do implements [registry.Operation].
 func (o RenewProcessLease) Do(ctx context.Context, r registry.Batchable) (registry.OperationAnswer, error) {
 	answer, err := r.RenewProcessLease(ctx, o.Lease, o.TTLMs)
 	return registry.OperationAnswer{Lease: &answer}, err
 }
 
-// CompleteProcessLease is the call of this name in a batch.
+// CompleteProcessLease is [registry.Leases.CompleteProcessLease] as a batch operation.
 type CompleteProcessLease struct {
 	Completion registry.ProcessLeaseCompletion
 }
 
-// Do implements registry.Operation.
+// Do implements [registry.Operation].
 func (o CompleteProcessLease) Do(ctx context.Context, r registry.Batchable) (registry.OperationAnswer, error) {
 	return registry.OperationAnswer{}, r.CompleteProcessLease(ctx, o.Completion)
 }
 
-// ReleaseForRetry is the call of this name in a batch.
+// ReleaseForRetry is [registry.Queue.ReleaseForRetry] as a batch operation.
 type ReleaseForRetry struct {
 	Completion registry.ProcessLeaseCompletion
 	Retry      registry.Retry
 }
 
-// Do implements registry.Operation.
+// Do implements [registry.Operation].
 func (o ReleaseForRetry) Do(ctx context.Context, r registry.Batchable) (registry.OperationAnswer, error) {
 	return registry.OperationAnswer{}, r.ReleaseForRetry(ctx, o.Completion, o.Retry)
 }
 
-// Park is the call of this name in a batch.
+// Park is [registry.Queue.Park] as a batch operation.
 type Park struct {
 	Completion registry.ProcessLeaseCompletion
 	Parking    registry.Parking
 }
 
-// Do implements registry.Operation.
+// Do implements [registry.Operation].
 func (o Park) Do(ctx context.Context, r registry.Batchable) (registry.OperationAnswer, error) {
 	return registry.OperationAnswer{}, r.Park(ctx, o.Completion, o.Parking)
 }
 
-// UpdateProcess is the call of this name in a batch.
+// UpdateProcess is [registry.Queue.UpdateProcess] as a batch operation.
 type UpdateProcess struct {
 	ProcessID string
 	Change    registry.ProcessUpdate
 }
 
-// Do implements registry.Operation.
+// Do implements [registry.Operation].
 func (o UpdateProcess) Do(ctx context.Context, r registry.Batchable) (registry.OperationAnswer, error) {
 	answer, err := r.UpdateProcess(ctx, o.ProcessID, o.Change)
 	return registry.OperationAnswer{Record: &answer}, err

@@ -74,9 +74,9 @@ func parseAuthority(p Pair) (*Authority, error) {
 	case err != nil:
 		return nil, err
 	case !pair.Leaf.IsCA:
-		return nil, fmt.Errorf("the certificate of %q is not that of a CA", pair.Leaf.Subject.CommonName)
+		return nil, fmt.Errorf("the certificate of %q is not a CA certificate", pair.Leaf.Subject.CommonName)
 	case time.Now().After(pair.Leaf.NotAfter):
-		return nil, fmt.Errorf("the CA has ended on %s: make a new one in another folder", pair.Leaf.NotAfter.UTC().Format(time.DateOnly))
+		return nil, fmt.Errorf("the CA expired on %s: create a new one in another directory", pair.Leaf.NotAfter.UTC().Format(time.DateOnly))
 	}
 	return &Authority{pair: pair, pem: p}, nil
 }

@@ -247,7 +247,7 @@ func TestANodeKeepsTheCertificateThatOthersAccept(t *testing.T) {
 	}{
 		`it is for "n2" with the role node`: {Subject{"n2", RoleNode}, DefaultLife, f.Authority, ca},
 		`it is for "n1" with the role app`:  {Subject{"n1", RoleApp}, DefaultLife, f.Authority, ca},
-		"is valid from":                     {Subject{"n1", RoleNode}, -time.Minute, f.Authority, ca},
+		"has expired or is not yet valid":   {Subject{"n1", RoleNode}, -time.Minute, f.Authority, ca},
 		"the given CA did not issue":        {Subject{"n1", RoleNode}, DefaultLife, other, ca},
 		"ca.pem has another CA than before": {Subject{"n1", RoleNode}, DefaultLife, other, other.Pair().Cert},
 	} {
@@ -259,7 +259,7 @@ func TestANodeKeepsTheCertificateThatOthersAccept(t *testing.T) {
 		if s.Certificate() != before || !strings.Contains(s.Refusal(), says) {
 			t.Errorf("%+v: %q, want %q", change.subject, s.Refusal(), says)
 		}
-		if _, err := OpenNode(files, "n1"); (err == nil) != strings.Contains(says, "another CA") {
+		if _, err := OpenNode(files, "n1"); (err == nil) != strings.Contains(says, "a different CA") {
 			t.Errorf("a start with what is refused later, %q: %v", says, err)
 		}
 	}
@@ -283,16 +283,16 @@ func TestOpenSaysWhatIsWrong(t *testing.T) {
 	large := filepath.Join(f.dir, "large.pem")
 	write(t, large, make([]byte, maxFileBytes+1))
 	for says, files := range map[string]Files{
-		"certificate of the CA is not given": {},
-		"without its key":                    {CA: good.CA, Cert: good.Cert},
-		"without its certificate":            {CA: good.CA, Key: good.Key},
-		"no-such.pem":                        {CA: "no-such.pem"},
-		"n1-key.pem: a private key is there": {CA: good.Key},
-		"certs_test.go holds no certificate": {CA: "certs_test.go"},
-		"large.pem has more than":            {CA: large},
-		"is not the key of":                  {good.CA, good.Cert, foreign.Key},
-		"n1.pem: the given CA did not issue": {good.CA, foreign.Cert, foreign.Key},
-		`"old" is valid from`:                ended,
+		"no CA certificate file is configured":  {},
+		"without its key":                       {CA: good.CA, Cert: good.Cert},
+		"without its certificate":               {CA: good.CA, Key: good.Key},
+		"no-such.pem":                           {CA: "no-such.pem"},
+		"n1-key.pem: found a private key":       {CA: good.Key},
+		"certs_test.go holds no certificate":    {CA: "certs_test.go"},
+		"large.pem is larger than":              {CA: large},
+		"is not the key of":                     {good.CA, good.Cert, foreign.Key},
+		"n1.pem: the given CA did not issue":    {good.CA, foreign.Cert, foreign.Key},
+		`"old" has expired or is not yet valid`: ended,
 	} {
 		if _, err := Open(files); err == nil || !strings.Contains(err.Error(), says) {
 			t.Errorf("%+v: %v, want %q", files, err, says)

@@ -30,9 +30,9 @@ func SubjectOf(c *x509.Certificate) (Subject, error) {
 	}
 	switch {
 	case s.Name == "":
-		return Subject{}, errors.New("the certificate has no common name, which says who it is for")
+		return Subject{}, errors.New("the certificate has no common name to identify its holder")
 	case s.Role != RoleNode && !slices.Contains(ClientRoles, s.Role):
-		return Subject{}, fmt.Errorf("the certificate of %q has the organizations %q: it needs exactly one, and that is the role: %s, or %s for a node",
+		return Subject{}, fmt.Errorf("the certificate of %q has the organizations %q: it needs exactly one, which names the role: %s, or %s for a node",
 			s.Name, c.Subject.Organization, strings.Join(ClientRoles, ", "), RoleNode)
 	}
 	return s, nil

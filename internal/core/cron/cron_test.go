@@ -67,19 +67,19 @@ func TestNightsInWhichClocksChange(t *testing.T) {
 
 func TestWhatIsWrongWithATextIsNamed(t *testing.T) {
 	for text, want := range map[string]string{
-		"":                        "there are 0 fields and not 5",
-		"0 3 * *":                 "there are 4 fields and not 5",
-		"0 25 * * *":              `the hour is "25": write a number from 0 to 23`,
-		"0 3 * * mox":             `the day of the week is "mox": write a number from 0 to 7 or sun to sat`,
-		"TZ=Europe/Bonn 0 3 * *":  `there is no time zone "Europe/Bonn"`,
-		"TZ=Europe 0 3 * * *":     `there is no time zone "Europe"`,
-		"TZ=../UTC 0 3 * * *":     `there is no time zone "../UTC"`,
-		"TZ=UTC TZ=UTC 0 3 * * *": "there are 6 fields and not 5",
-		"0 3 30 2 *":              "there is no such time",
-		"@manual":                 "there is no such time",
-		"@every 5":                `"@every 5" is unknown: write @hourly`,
-		"@every 5ms":              `"@every 5ms" is unknown`,
-		"@every_start 5m":         "each worker would mean other times",
+		"":                        "got 0 fields, expected 5",
+		"0 3 * *":                 "got 4 fields, expected 5",
+		"0 25 * * *":              `invalid hour "25": use a number from 0 to 23`,
+		"0 3 * * mox":             `invalid day of the week "mox": use a number from 0 to 7 or sun to sat`,
+		"TZ=Europe/Bonn 0 3 * *":  `unknown time zone "Europe/Bonn"`,
+		"TZ=Europe 0 3 * * *":     `unknown time zone "Europe"`,
+		"TZ=../UTC 0 3 * * *":     `unknown time zone "../UTC"`,
+		"TZ=UTC TZ=UTC 0 3 * * *": "got 6 fields, expected 5",
+		"0 3 30 2 *":              "the expression never matches",
+		"@manual":                 "the expression never matches",
+		"@every 5":                `unknown descriptor "@every 5": use @hourly`,
+		"@every 5ms":              `unknown descriptor "@every 5ms"`,
+		"@every_start 5m":         "would differ between workers",
 	} {
 		if _, err := cron.Parse(text); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v, want %s", text, err, want)

@@ -50,7 +50,7 @@ func loadZone(name string) (*time.Location, error) {
 	}
 	data, err := fs.ReadFile(archive, name)
 	if err != nil {
-		return nil, fmt.Errorf("there is no time zone %q: write a name as in TZ=Europe/Berlin or TZ=UTC", name)
+		return nil, fmt.Errorf("unknown time zone %q: use an IANA name, as in TZ=Europe/Berlin or TZ=UTC", name)
 	}
 	return time.LoadLocationFromTZData(name, data)
 }

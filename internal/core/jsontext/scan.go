@@ -1,5 +1,5 @@
-// Package jsontext reads JSON text and writes it in canonical form (spec 2.2,
-// 2.3). It knows nothing of what the text means.
+// Package jsontext scans JSON text and writes it in canonical form (spec 2.2 and 2.3). It attaches
+// no meaning to the values.
 package jsontext
 
 import (
@@ -64,9 +64,9 @@ func (s *Scanner) expected(what string) error {
 	next := s.Peek()
 	switch {
 	case (next == '}' || next == ']') && bytes.HasSuffix(bytes.TrimRight(s.src[:s.pos], " \t\r\n"), []byte{','}):
-		return s.fail("a comma too many, before '" + string(next) + "'")
+		return s.fail("trailing comma before '" + string(next) + "'")
 	case next == '\'' || 'a' <= next|0x20 && next|0x20 <= 'z':
-		what += " (text has double quotes)"
+		what += " (strings need double quotes)"
 	}
 	return s.fail("expected " + what)
 }
@@ -95,7 +95,7 @@ func (s *Scanner) space() {
 func (s *Scanner) end() error {
 	s.space()
 	if s.pos < len(s.src) {
-		return s.fail("more text after the value")
+		return s.fail("unexpected text after the value")
 	}
 	return nil
 }

@@ -20,15 +20,15 @@ func Address(text string) (string, error) {
 	why := ""
 	switch {
 	case strings.ContainsAny(addr, "; \t"):
-		why = "several addresses have commas between them"
+		why = "separate multiple addresses with commas"
 	case strings.Contains(addr, "="):
 		why = "leave out the id and the ="
 	case err == nil && port != "" && (noNumber != nil || number <= 65535):
 		return addr, nil // a port can have a name
 	case err == nil && port != "":
-		why = "the greatest port is 65535"
+		why = "the highest port is 65535"
 	case strings.Count(addr, ":") > 1 && !strings.Contains(addr, "["):
-		why = "an IPv6 address is in brackets, such as [::1]:7400"
+		why = "put an IPv6 address in brackets, such as [::1]:7400"
 	case strings.Trim(addr, "0123456789") == "":
 		why = "the host is missing, such as 127.0.0.1:" + addr
 	default:

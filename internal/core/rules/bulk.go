@@ -17,7 +17,7 @@ func ValidateReason(reason string) error {
 // ValidateContinuation checks how a process is to go on. Spec A32.
 func ValidateContinuation(how registry.Continuation) error {
 	if how.Restart && how.From != "" {
-		return invalid("from", "a restart begins at the top: leave from out, or continue instead")
+		return invalid("from", "a restart always begins at the first step: omit from, or use continue")
 	}
 	return cmp.Or(ValidateString("from", how.From), ValidateReason(how.Reason))
 }
@@ -39,11 +39,11 @@ func ValidateBulk(spec registry.BulkSpec) error {
 	case !spec.Action.Known():
 		return invalid("action", "the action is missing: give continue, restart, cancel or release")
 	case continues && (f.Status == registry.StatusRunning || f.Status == registry.StatusCompleted):
-		return invalid("filter.status", "%s is for processes that are failed, cancelled or abandoned, and the filter selects %s ones", spec.Action, f.Status)
+		return invalid("filter.status", "%s applies only to failed, cancelled or abandoned processes, but the filter selects %s ones", spec.Action, f.Status)
 	case !continues && (ofEnded || f.EndedSinceMs > 0 || f.EndedUntilMs > 0):
-		return invalid("filter.status", "%s is for processes that have not ended, and the filter selects ended ones", spec.Action)
+		return invalid("filter.status", "%s applies only to unfinished processes, but the filter selects finished ones", spec.Action)
 	case !continues && (spec.From != "" || spec.IncludeOnce):
-		return invalid("action", "from and include_once mean nothing for %s: leave them out", spec.Action)
+		return invalid("action", "from and include_once do not apply to %s: omit them", spec.Action)
 	case DescribeBulk(registry.BulkSpec{Filter: f}) == "":
 		return invalid("filter", "the filter is empty, and would %s all processes: name a kind, a label, a code or a time", spec.Action)
 	}

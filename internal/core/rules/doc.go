@@ -1,6 +1,5 @@
-// Package rules has what a registry decides by, besides the types: which
-// arguments are valid, what events cause, and by which hashes two values are
-// the same. Callers of a registry need none of it.
+// Package rules holds the registry's domain logic: argument validation, the effects of events, and
+// the hashes that define equality. Clients of a registry do not need it.
 //
-// Everything here is a pure function: the state machine uses some of them.
+// Its functions are pure, because the state machine calls some of them.
 package rules

@@ -19,7 +19,7 @@ func validateLimitKeys(keys []string) error {
 			return err
 		}
 		if strings.HasPrefix(key, registry.KindKeyPrefix) {
-			return invalid(field, "%s is `%s`: each process has the key of its own kind already, and no other key begins with `%s`", field, key, registry.KindKeyPrefix)
+			return invalid(field, "%s is `%s`: the prefix `%s` is reserved for the key that every process has for its kind", field, key, registry.KindKeyPrefix)
 		}
 		if slices.Contains(keys[:i], key) {
 			return invalid(field, "limit_keys has `%s` twice: name each key once", key)
@@ -35,7 +35,7 @@ func ValidateLimitTarget(t registry.LimitTarget) error {
 		return ValidateString(field, kind)
 	}
 	if t.Each && t.Key != "" && strings.HasPrefix(registry.KindKeyPrefix, t.Key) {
-		return invalid(field, "the prefix `%s` would include the keys of all kinds: take a longer one, or `%s` if that is meant", t.Key, registry.KindKeyPrefix)
+		return invalid(field, "the prefix `%s` would include the keys of all kinds: use a longer one, or `%s` if that is intended", t.Key, registry.KindKeyPrefix)
 	}
 	return validateName(field, t.Key, registry.MaxLimitKeyBytes)
 }
@@ -44,7 +44,7 @@ func ValidateLimitTarget(t registry.LimitTarget) error {
 func ValidateLimit(l registry.Limit) error {
 	switch {
 	case l.Starts > 0 && l.PerMs == 0:
-		return invalid("limit.per_ms", "limit.per_ms is missing: say within which time %d starts are allowed", l.Starts)
+		return invalid("limit.per_ms", "limit.per_ms is missing: specify the window in which %d starts are allowed", l.Starts)
 	case l.Starts == 0 && l.PerMs > 0:
 		return invalid("limit.starts", "limit.starts is 0: give at least 1, or pause the key to start nothing")
 	case l.PerMs > registry.MaxRateMs:

@@ -17,7 +17,7 @@ func ValidateRetention(rule registry.RetentionRule) error {
 	}{{"rule.completed_ms", rule.CompletedMs}, {"rule.failed_ms", rule.FailedMs}} {
 		if t.ms > 0 && (t.ms < registry.MinRetentionMs || t.ms > registry.MaxRetentionMs) {
 			const shortest, longest = registry.MinRetentionMs * time.Millisecond, registry.MaxRetentionMs * time.Millisecond
-			return invalid(t.field, "%s is %d, and must be from %d (%v) to %d (%v), or 0 to keep all", t.field, t.ms, registry.MinRetentionMs, shortest, uint64(registry.MaxRetentionMs), longest)
+			return invalid(t.field, "%s is %d, and must be from %d (%v) to %d (%v), or 0 to retain forever", t.field, t.ms, registry.MinRetentionMs, shortest, uint64(registry.MaxRetentionMs), longest)
 		}
 	}
 	return nil

@@ -14,7 +14,7 @@ const longestRun = "-by-hand-20060102T150405Z-"
 // It reads neither times nor payload schemas.
 func ValidateScheduleSpec(spec registry.ScheduleSpec) error {
 	if count := len(spec.Jobs); count == 0 {
-		return invalid("spec.jobs", "the schedule has no job: give one with its times")
+		return invalid("spec.jobs", "the schedule has no job: add one with a cron expression")
 	} else if count > registry.MaxScheduledJobs {
 		return tooLarge("spec.jobs", "jobs", registry.MaxScheduledJobs, count)
 	}
@@ -31,9 +31,9 @@ func ValidateScheduleSpec(spec registry.ScheduleSpec) error {
 		r := job.Registration
 		switch {
 		case r.ID != first.ID || r.Identity.Kind != first.Identity.Kind:
-			return invalid(field+".registration", "job %d of schedule `%s` has another id or kind than the first one: these are the name and the kind of the schedule", i, first.ID)
+			return invalid(field+".registration", "job %d of schedule `%s` has a different id or kind than the first job: all jobs must share the schedule's name and kind", i, first.ID)
 		case r.NotBefore != registry.Moment{}:
-			return invalid(field+".registration.not_before", "a job of a schedule has no not_before: its times say when it is ready")
+			return invalid(field+".registration.not_before", "a scheduled job must not set not_before: its cron expression determines when it runs")
 		}
 		if err := cmp.Or(ValidateID("name", r.ID), validateText(field+".times", job.Times, registry.MaxTimesBytes)); err != nil {
 			return err

@@ -51,7 +51,7 @@ func ValidateRetry(r registry.Retry) error {
 		return err
 	}
 	if r.Failure.Code == "" {
-		return invalid("failure.code", "failure.code is empty: name the reason in a word, such as `unavailable`")
+		return invalid("failure.code", "failure.code is empty: use a short identifier, such as `unavailable`")
 	}
 	return validateStrings(text{"failure.code", r.Failure.Code}, text{"failure.message", r.Failure.Message})
 }
@@ -86,7 +86,7 @@ func ValidatePolicy(p registry.ProcessPolicy) error {
 	}
 	for i := range p.Labels {
 		if i > 0 && p.Labels[i-1].Key >= p.Labels[i].Key {
-			return invalid("policy.labels", "policy.labels are not in ascending order: `%s` stands before `%s`", p.Labels[i-1].Key, p.Labels[i].Key)
+			return invalid("policy.labels", "policy.labels are not in ascending order: `%s` comes before `%s`", p.Labels[i-1].Key, p.Labels[i].Key)
 		}
 	}
 	return nil
@@ -134,7 +134,7 @@ func ValidateUpdate(processID string, c registry.ProcessUpdate) error {
 // ValidateParking checks what a process is to wait for.
 func ValidateParking(p registry.Parking) error {
 	if len(p.EventTypes) == 0 && p.Until == (registry.Moment{}) && p.ProcessID == "" {
-		return invalid("parking", "the parking waits for nothing: name event types, a time or a process")
+		return invalid("parking", "parking has no condition to wait for: specify event types, a time or a process")
 	}
 	if len(p.EventTypes) > registry.MaxParkedEventTypes {
 		return tooLarge("parking.event_types", "entries", registry.MaxParkedEventTypes, len(p.EventTypes))

@@ -11,11 +11,11 @@ import (
 func ValidateTokenRequest(r registry.TokenRequest) error {
 	switch {
 	case !r.Role.Known():
-		return invalid("role", "role %q is not known: take operator, observer, app or session", r.Role)
+		return invalid("role", "role %q is not known: use operator, observer, app or session", r.Role)
 	case (r.Role == registry.RoleSession) != (r.Scope != nil):
-		return invalid("scope", "a token of role session has a scope, and no other has")
+		return invalid("scope", "a scope is required for role session, and not allowed for other roles")
 	case len(r.Kinds) > 0 && r.Role != registry.RoleApp && r.Role != registry.RoleSession:
-		return invalid("kinds", "a token of role %s has no kinds: it is not limited to some", r.Role)
+		return invalid("kinds", "a token of role %s cannot be restricted to kinds", r.Role)
 	case len(r.Kinds) > registry.MaxClaimKinds:
 		return tooLarge("kinds", "kinds", registry.MaxClaimKinds, len(r.Kinds))
 	case len(r.Name) > registry.MaxTokenNameBytes:

@@ -1,13 +1,12 @@
-// Package model is a second, simple implementation of the registry, written
-// from the contract (docs/reference/spec.md), whose sections its comments name. Tests and
-// history checkers compare the real implementations with it, so it shares no
-// logic with them. From package registry it only uses types, and functions
-// whose output the contract defines byte for byte: canonical text, equality,
-// hashes and JSON forms.
+// Package model is an executable reference model of the registry: a second, simple implementation
+// written from docs/reference/spec.md, whose sections its comments cite. Property tests and history
+// checkers compare the real implementations with it, so it shares no logic with them. From package
+// registry it uses only types, and the functions whose output the spec defines byte for byte:
+// canonical JSON, equality, hashes and JSON encodings.
 //
-// The model is deterministic. What an implementation may choose, such as lease
-// tokens and clock stamps, is part of the operation. The model has no pages,
-// expects valid arguments, and has none of the limits of A16.
+// The model is deterministic. Whatever an implementation may choose, such as lease tokens and
+// timestamps, is part of the operation. The model has no pagination, assumes valid arguments, and
+// enforces none of the limits in spec A16.
 package model
 
 import (

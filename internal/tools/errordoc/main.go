@@ -1,5 +1,5 @@
-// Command errordoc generates docs/reference/errors.md from the catalog of errors. It runs
-// by go generate in the directory of package registry.
+// Command errordoc generates docs/reference/errors.md from the error catalog. go generate runs it
+// in the directory of package registry.
 package main
 
 import (

@@ -191,11 +191,11 @@ func (g *generator) writeBatch(wire func(string, ...any), calls []call) {
 	calls = slices.DeleteFunc(slices.Clone(calls), func(c call) bool { return g.messages.structs["BatchOperation_"+c.name] == nil })
 	write := g.begin("registry/operation", "operation", "context", module+"registry")
 	for _, c := range calls {
-		write("// %s is the call of this name in a batch.\ntype %s struct {\n", c.name, c.name)
+		write("// %[1]s is [registry.%[2]s.%[1]s] as a batch operation.\ntype %[1]s struct {\n", c.name, c.of)
 		for i, name := range c.method.arguments[1:] {
 			write("%s %s\n", exported(name), qualified(c.types[i+1]))
 		}
-		write("}\n\n// Do implements registry.Operation.\nfunc (o %s) Do(ctx context.Context, r registry.Batchable) (registry.OperationAnswer, error) {\n", c.name)
+		write("}\n\n// Do implements [registry.Operation].\nfunc (o %s) Do(ctx context.Context, r registry.Batchable) (registry.OperationAnswer, error) {\n", c.name)
 		method := fmt.Sprintf("r.%s(ctx, %s)", c.name, c.names("o.", exported))
 		if len(c.returns) == 1 {
 			write("return registry.OperationAnswer{}, %s\n}\n\n", method)
@@ -270,14 +270,18 @@ func (g *generator) offered(name string, in *sources) map[string]bool {
 	return all
 }
 
-// writeClient writes the methods of the client, with the comments of package registry.
+// docLink matches a doc link to a name in the same package. Such a link must be qualified when its
+// comment is copied to another package.
+var docLink = regexp.MustCompile(`\[([A-Z][\w.]*)\]`)
+
+// writeClient writes the client's methods, with the doc comments from package registry.
 func (g *generator) writeClient(calls []call) {
 	write := g.begin("client", "client", "context", module+"registry", module+"transport/pb", module+"transport/wire")
 	for _, c := range calls {
 		if g.packages["client"].declared["Client."+c.name] {
 			continue
 		}
-		write("// %s\n", strings.ReplaceAll(c.doc, "\n", "\n// "))
+		write("// %s\n", strings.ReplaceAll(docLink.ReplaceAllString(c.doc, "[registry.$1]"), "\n", "\n// "))
 		request := fmt.Sprintf("wire.%sRequest(%s)", c.name, c.names("", same))
 		if len(c.arguments) == 0 {
 			request = fmt.Sprintf("new(pb.%sRequest)", c.name)

@@ -26,11 +26,10 @@ func (w *%[1]s) UnmarshalText(text []byte) error { return %[2]s.read(w, text) }
 
 `, name, g.registry.words[name])
 	}
-	write(`// Every type of spec 3 implements json.Marshaler and json.Unmarshaler. MarshalJSON fails
-// with InvalidArgument if a required part is missing or a kind is unknown. UnmarshalJSON
-// is stricter than encoding/json: names must match exactly, required members must be
-// there, and null does not stand for an object. Its error names the member, and then the
-// receiver is unchanged.
+	write(`// Every type in spec 3 implements json.Marshaler and json.Unmarshaler. MarshalJSON fails with
+// InvalidArgument if a required part is missing or a kind is unknown. UnmarshalJSON is stricter
+// than encoding/json: names must match exactly, required fields must be present, and null is not
+// accepted for an object. On error it names the field and leaves the receiver unchanged.
 
 `)
 	for _, name := range sortedKeys(g.registry.structs) {

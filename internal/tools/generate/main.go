@@ -1,14 +1,13 @@
-// Command generate writes the code that follows from declarations:
+// Command generate derives boilerplate from declarations:
 //
-//   - the JSON forms of package registry, from the tags `form` of its structs
-//   - the conversions between these structs and the messages of the .proto files
-//   - for each call of the services Registry and Admin: the handler of the server, the
-//     method of the client, and its part in batches
+//   - the JSON encodings of package registry, from the `form` tags of its structs
+//   - the conversions between those structs and the protobuf messages
+//   - for each RPC of the Registry and Admin services: the server handler, the client method and
+//     the batch operation
 //
-// What somebody has written by hand is left out: a function of the same name is enough. So
-// values with kinds, and calls that do more than others, stay readable code. The generator
-// reads source code only, and runs also while that does not compile. `make generate` calls
-// it.
+// A handwritten function of the same name suppresses the generated one, so tagged unions and
+// unusual calls remain ordinary code. The generator only parses source files, so it also runs when
+// they do not compile. `make generate` invokes it.
 package main
 
 import (
@@ -23,7 +22,7 @@ import (
 	"strings"
 )
 
-// fileName is that of the generated file in each package.
+// fileName is the name of the generated file in each package.
 const fileName = "generated.go"
 
 func main() {
@@ -37,7 +36,7 @@ func main() {
 	}
 }
 
-// generate returns the generated files by path. root is the folder of the module.
+// generate returns the generated files by path. root is the module's directory.
 func generate(root string) (map[string][]byte, error) {
 	g := generator{packages: make(map[string]*sources), texts: make(map[string]*bytes.Buffer)}
 	for _, folder := range []string{"registry", "registry/operation", "transport", "transport/pb", "transport/wire", "client"} {

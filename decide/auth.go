@@ -1,0 +1,114 @@
+package decide
+
+import (
+	"context"
+	"encoding/base64"
+	"io"
+	"slices"
+
+	"github.com/holdfast-registry/holdfast/fsm"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// callerOf returns the authenticated caller in the form that the log stores.
+func callerOf(ctx context.Context) *fsm.Caller {
+	caller := registry.OptionsFrom(ctx).Caller
+	if caller == nil {
+		return nil
+	}
+	return &fsm.Caller{Name: caller.Name, TokenID: caller.TokenID}
+}
+
+// read calls read with the state if the caller may access the process. processID is empty for a
+// call that concerns no single process.
+func (r *Registry) read(ctx context.Context, processID string, read func(fsm.View)) error {
+	caller := registry.OptionsFrom(ctx).Caller
+	allowed := true
+	err := r.log.Read(ctx, func(v fsm.View) {
+		if allowed = processID == "" || v.MayUse(caller, processID); allowed {
+			read(v)
+		}
+	})
+	if err == nil && !allowed {
+		err = denied(caller, registry.Fields{ProcessID: processID}, "see process `%s`", processID)
+	}
+	return err
+}
+
+// checkScope rejects a caller that is restricted to one session scope and asks about another.
+func checkScope(ctx context.Context, scope registry.SessionScope) error {
+	if caller := registry.OptionsFrom(ctx).Caller; caller != nil && caller.Scope != nil && *caller.Scope != scope {
+		return denied(caller, registry.Fields{SessionID: scope.SessionID}, "see the grants of session `%s`", scope.SessionID)
+	}
+	return nil
+}
+
+func denied(caller *registry.Caller, fields registry.Fields, what string, args ...any) error {
+	return registry.Errorf(registry.CodePermissionDenied, fields, "%s (role %s) may not "+what, append([]any{caller.Name, caller.Role}, args...)...)
+}
+
+// visible removes the items that the caller may not see from a page.
+func visible[T any](ctx context.Context, page registry.Page[T], kind func(*T) string) registry.Page[T] {
+	if caller := registry.OptionsFrom(ctx).Caller; caller != nil && len(caller.Kinds) > 0 {
+		page.Items = slices.DeleteFunc(page.Items, func(item T) bool { return !caller.MayUse(kind(&item)) })
+	}
+	return page
+}
+
+// secretPrefix makes tokens recognizable to people and secret scanners.
+const secretPrefix = "holdfast_"
+
+// CreateToken implements registry.Tokens.
+func (r *Registry) CreateToken(ctx context.Context, request registry.TokenRequest) (string, registry.Token, error) {
+	if err := rules.ValidateTokenRequest(request); err != nil {
+		return "", registry.Token{}, err
+	}
+	t := registry.Token{Name: request.Name, Role: request.Role, Kinds: request.Kinds, Scope: request.Scope}
+	if caller := registry.OptionsFrom(ctx).Caller; caller != nil {
+		t.MadeBy = caller.Name
+		if request.Role == registry.RoleSession {
+			t.MadeWith = caller.TokenID
+		}
+		if caller.Role != registry.RoleOperator {
+			if request.Role != registry.RoleSession {
+				return "", t, denied(caller, registry.Fields{}, "create a token of role %s", request.Role)
+			}
+			if len(t.Kinds) == 0 {
+				t.Kinds = caller.Kinds
+			}
+			if i := slices.IndexFunc(t.Kinds, func(kind string) bool { return !caller.MayUse(kind) }); i >= 0 {
+				return "", t, denied(caller, registry.Fields{}, "create a token for the kind `%s`", t.Kinds[i])
+			}
+		}
+	}
+	var random [32]byte
+	if _, err := io.ReadFull(r.entropy, random[:]); err != nil {
+		return "", t, registry.Errorf(registry.CodeInternal, registry.Fields{}, "generate a token: %v", err)
+	}
+	secret := secretPrefix + base64.RawURLEncoding.EncodeToString(random[:])
+	if _, err := r.propose(ctx, command(fsm.NewCreateToken(secret, t, request.TTLMs), nil)); err != nil {
+		return "", t, err
+	}
+	err := r.log.Read(registry.WithReadLevel(ctx, registry.Stale), func(v fsm.View) {
+		if made := v.TokenOf(secret, 0); made != nil {
+			t = *made
+		}
+	})
+	return secret, t, err
+}
+
+// RevokeToken implements registry.Tokens.
+func (r *Registry) RevokeToken(ctx context.Context, id string) error {
+	if err := rules.ValidateID("id", id); err != nil {
+		return err
+	}
+	_, err := r.propose(ctx, command(&fsm.RevokeToken{ID: id}, nil))
+	return err
+}
+
+// ListTokens implements registry.Tokens.
+func (r *Registry) ListTokens(ctx context.Context) (list []registry.Token, err error) {
+	err = r.log.Read(ctx, func(v fsm.View) { list = v.Tokens() })
+	return list, err
+}

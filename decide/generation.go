@@ -1,0 +1,116 @@
+package decide
+
+import (
+	"cmp"
+	"context"
+
+	"github.com/holdfast-registry/holdfast/fsm"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+var _ registry.Lives = (*Registry)(nil)
+
+// ContinueProcess implements registry.Lives.
+func (r *Registry) ContinueProcess(ctx context.Context, processID string, how registry.Continuation) (registry.ProcessRecord, error) {
+	if err := cmp.Or(rules.ValidateID("process_id", processID), rules.ValidateContinuation(how)); err != nil {
+		return registry.ProcessRecord{}, err
+	}
+	// Children that do not fit into the parent's command are continued first, without the request
+	// ID.
+	wentAhead := make(map[string]bool)
+	for {
+		var ahead *fsm.ContinueProcesses
+		record, err := r.proposeForRecord(ctx, func(records Records) (fsm.Command, error) {
+			machine, err := machineOf(records)
+			if err != nil {
+				return fsm.Command{}, err
+			}
+			body := &fsm.ContinueProcesses{By: authorOf(ctx), Reason: how.Reason}
+			plan := r.newPlan(ctx, machine.Read, how)
+			plan.leavesOut = func(child *fsm.Life) bool { return wentAhead[child.ID] }
+			root := plan.look(processID)
+			if _, refusal := plan.add(root); refusal != nil {
+				body.Lives, body.Refusal = []fsm.NextLife{{ProcessID: processID}}, refusal.asError(processID)
+				if root != nil {
+					body.Lives[0].Revision = root.Revision
+				}
+				if child := plan.look(refusal.child); child != nil {
+					body.Lives = append(body.Lives, fsm.NextLife{ProcessID: child.ID, Revision: child.Revision})
+				}
+			} else if body.Lives = plan.firstStep(); len(body.Lives) < len(plan.lives) && !wasAnswered(ctx, machine) {
+				ahead = body
+				return fsm.Command{}, errUnchanged
+			}
+			return fsm.Command{Body: body}, nil
+		})
+		if ahead != nil {
+			_, err = r.propose(unstamped(ctx), command(ahead, nil))
+		}
+		switch {
+		case err != nil && len(wentAhead) > 0:
+			return record, registry.Errorf(registry.CodeOutcomeUnknown, registry.Fields{ProcessID: processID},
+				"%d children of `%s` were continued before the call was interrupted: call again for the rest: %v", len(wentAhead), processID, err)
+		case err != nil || ahead == nil:
+			return record, tooOld(err)
+		}
+		for _, child := range ahead.Lives {
+			wentAhead[child.ProcessID] = true
+		}
+	}
+}
+
+// machineOf returns the state machine that backs the records of a decision.
+func machineOf(records Records) (*fsm.Machine, error) {
+	if machine, ok := records.(*fsm.Machine); ok {
+		return machine, nil
+	}
+	return nil, registry.Errorf(registry.CodeUnsupported, registry.Fields{}, "this registry's log exposes only records, not their events")
+}
+
+// PreviewContinue implements registry.Lives.
+func (r *Registry) PreviewContinue(ctx context.Context, processID string, how registry.Continuation) (preview registry.ContinuePreview, err error) {
+	if err := cmp.Or(rules.ValidateID("process_id", processID), rules.ValidateContinuation(how)); err != nil {
+		return preview, err
+	}
+	var root *fsm.Life
+	if err := r.read(ctx, processID, func(v fsm.View) { root = v.Life(processID) }); err != nil {
+		return preview, err
+	}
+	plan := r.newPlan(ctx, r.readOn(ctx, &err), how)
+	steps, refusal := plan.add(root)
+	if refusal != nil {
+		return preview, cmp.Or[error](err, refusal.asError(processID))
+	}
+	preview = registry.ContinuePreview{Kept: steps.Kept(), Forgotten: steps.Discarded(), Children: uint64(len(plan.lives) - 1)}
+	preview.HandledBy = plan.handlerOf(root)
+	preview.Handled = steps.Handled[:min(len(steps.Handled), registry.MaxPreviewed)]
+	for _, child := range plan.lives[:min(preview.Children, registry.MaxPreviewed)] {
+		preview.ChildIDs = append(preview.ChildIDs, child.ProcessID)
+	}
+	return preview, err
+}
+
+// readOn returns a function for a call's follow-up reads, which need no read barrier of their own.
+// It stores the first error in failure and skips all later reads.
+func (r *Registry) readOn(ctx context.Context, failure *error) func(func(fsm.View)) {
+	ctx = registry.WithReadLevel(ctx, registry.Stale)
+	return func(read func(fsm.View)) {
+		if *failure == nil && ctx.Err() != nil {
+			*failure = registry.Errorf(registry.CodeNoLeader, registry.Fields{}, "the call was canceled before all processes were read: %v", ctx.Err())
+		}
+		if *failure == nil {
+			*failure = r.log.Read(ctx, read)
+		}
+	}
+}
+
+// EarlierEvents implements registry.Lives.
+func (r *Registry) EarlierEvents(ctx context.Context, processID string, page registry.PageRequest) (registry.Page[registry.ProcessEvent], error) {
+	if err := rules.ValidateID("process_id", processID); err != nil {
+		return registry.Page[registry.ProcessEvent]{}, err
+	}
+	return readPage(ctx, r, processID, page, func(v fsm.View) (registry.Page[registry.ProcessEvent], error) {
+		return v.EarlierEvents(processID, page)
+	})
+}

@@ -1,0 +1,299 @@
+package decide
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/holdfast-registry/holdfast/fsm"
+	"github.com/holdfast-registry/holdfast/internal/core/journal"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// plan collects the generations to start, each child before its parent. It holds the state lock for
+// only one process at a time.
+type plan struct {
+	read   func(func(fsm.View))
+	caller *registry.Caller
+	how    registry.Continuation
+	nowMs  uint64
+	// epochs is true if the storage format can record that idempotency keys have changed.
+	epochs bool
+	// leavesOut reports whether a child has already been continued.
+	leavesOut func(child *fsm.Life) bool
+	// careful is set for bulk operations, where no operator reviews each process; see rivalOf and
+	// handlerOf.
+	careful bool
+	// handled maps a parent to the children whose failures it has handled.
+	handled map[string][]string
+
+	lives   []plannedLife
+	planned map[string]bool
+}
+
+type plannedLife struct {
+	fsm.NextLife
+	// eventsSoFar counts the events of this process and of all earlier ones in the plan.
+	eventsSoFar uint64
+}
+
+func (r *Registry) newPlan(ctx context.Context, read func(func(fsm.View)), how registry.Continuation) *plan {
+	no := func(*fsm.Life) bool { return false }
+	p := &plan{
+		read: read, caller: registry.OptionsFrom(ctx).Caller, how: how, nowMs: r.nowMs(read), leavesOut: no,
+		handled: make(map[string][]string), planned: make(map[string]bool),
+	}
+	read(func(v fsm.View) { p.epochs = v.Position().Format >= 3 })
+	return p
+}
+
+func (r *Registry) nowMs(read func(func(fsm.View))) (ms uint64) {
+	if r.clock != nil {
+		return r.clock.NowMs()
+	}
+	read(func(v fsm.View) { ms = v.Position().ClockMs })
+	return ms
+}
+
+func (p *plan) look(id string) (life *fsm.Life) {
+	p.read(func(v fsm.View) { life = v.Life(id) })
+	return life
+}
+
+func (p *plan) journal(life *fsm.Life, how registry.Continuation) *journal.Plan {
+	return journal.Continue(life.Events(), life.Status.AwaitOutput, how, p.nowMs)
+}
+
+// add plans a process together with its failed descendants, all or nothing.
+func (p *plan) add(life *fsm.Life) (*journal.Plan, *lifeRefusal) {
+	if refusal := p.check(life); refusal != nil {
+		return nil, refusal
+	}
+	if parent := p.handlerOf(life); parent != "" && p.careful {
+		return nil, &lifeRefusal{reason: refusedHandled, other: parent}
+	}
+	j, before := p.journal(life, p.how), len(p.lives)
+	refusal := p.addFamily(life, j, p.how)
+	if refusal != nil {
+		for _, undone := range p.lives[before:] {
+			delete(p.planned, undone.ProcessID)
+		}
+		p.lives = p.lives[:before]
+	}
+	return j, refusal
+}
+
+func (p *plan) addFamily(life *fsm.Life, j *journal.Plan, how registry.Continuation) *lifeRefusal {
+	switch {
+	case j.NoSuchStep:
+		return &lifeRefusal{reason: refusedNoStep, steps: j.Kept()}
+	case j.Unsafe != nil:
+		return &lifeRefusal{reason: refusedUnsafe, unsafe: j.Unsafe}
+	case j.NewKeys && !p.epochs:
+		return &lifeRefusal{reason: refusedFormat}
+	}
+	p.planned[life.ID] = true // first, because a child may in turn await this process
+	for _, id := range j.FailedChildren {
+		if refusal := p.addChild(p.look(id)); refusal != nil {
+			delete(p.planned, life.ID)
+			refusal.child = cmp.Or(refusal.child, id)
+			return refusal
+		}
+	}
+	next := plannedLife{NextLife: fsm.NextLife{ProcessID: life.ID, Revision: life.Revision, Restart: how.Restart}}
+	next.Discards = p.epochs && how.From != "" && how.From != journal.FromEnd
+	for sequence, kept := range j.Events {
+		if next.eventsSoFar = sequence; kept {
+			next.Keep(sequence)
+		}
+	}
+	if n := len(p.lives); n > 0 {
+		next.eventsSoFar += p.lives[n-1].eventsSoFar
+	}
+	p.lives = append(p.lives, next)
+	return nil
+}
+
+func (p *plan) addChild(child *fsm.Life) *lifeRefusal {
+	if child != nil && (p.planned[child.ID] || !child.Status.State.Terminal() || child.Status.State == registry.StateCompleted || p.leavesOut(child)) {
+		return nil
+	}
+	if child == nil && p.how.Restart {
+		return nil // the parent will submit it again
+	}
+	if refusal := p.check(child); refusal != nil {
+		return refusal
+	}
+	return p.addFamily(child, p.journal(child, registry.Continuation{}), registry.Continuation{})
+}
+
+// Limits on a command that changes many processes. A single process may have more events.
+const (
+	maxStepProcesses = 500
+	maxStepEvents    = 20_000
+)
+
+// full reports whether a command has no room for another generation.
+func (p *plan) full() bool {
+	n := len(p.lives)
+	return n >= maxStepProcesses || n > 0 && p.lives[n-1].eventsSoFar >= maxStepEvents
+}
+
+// firstStep returns as many of the planned generations as fit into one command.
+func (p *plan) firstStep() (lives []fsm.NextLife) {
+	for i, next := range p.lives {
+		if i == maxStepProcesses || i > 0 && next.eventsSoFar > maxStepEvents {
+			break
+		}
+		lives = append(lives, next.NextLife)
+	}
+	return lives
+}
+
+// lifeRefusal explains why a process cannot be continued.
+type lifeRefusal struct {
+	reason string
+	// child is the descendant that the reason refers to, and other is the retry or the parent.
+	child, other string
+	steps        []string
+	unsafe       *journal.Unsafe
+}
+
+// Rejection reasons, in addition to those in package fsm. Bulk operations store them.
+const (
+	refusedRunning   = "running"
+	refusedCompleted = "completed"
+	refusedExternal  = "externally_owned"
+	refusedOnce      = "once"
+	refusedRetried   = "retried"
+	refusedHandled   = "handled"
+	refusedNoStep    = "no_such_step"
+	refusedUnsafe    = "needs_from"
+	refusedFormat    = "needs_format"
+	refusedDenied    = "denied"
+	refusedBusy      = "busy"
+)
+
+func (p *plan) check(life *fsm.Life) *lifeRefusal {
+	switch {
+	case life == nil:
+		return &lifeRefusal{reason: fsm.RefusedPruned}
+	case p.caller != nil && !p.caller.MayUse(life.Identity.Kind):
+		return &lifeRefusal{reason: refusedDenied}
+	case !life.Status.State.Terminal():
+		return &lifeRefusal{reason: refusedRunning}
+	case life.Status.State == registry.StateCompleted:
+		return &lifeRefusal{reason: refusedCompleted}
+	case life.Disposition == registry.ExternallyOwned:
+		return &lifeRefusal{reason: refusedExternal}
+	case life.Disposition == registry.OwnerBound && !p.how.IncludeOnce:
+		return &lifeRefusal{reason: refusedOnce}
+	case life.Leased:
+		return &lifeRefusal{reason: refusedBusy}
+	}
+	if retry := p.rivalOf(life); retry != "" {
+		return &lifeRefusal{reason: refusedRetried, other: retry}
+	}
+	return nil
+}
+
+// handlerOf returns the ancestor that handled a process's failure: it read the failure and did not
+// simply fail because of it. Continuing the process on its own could then duplicate work.
+func (p *plan) handlerOf(life *fsm.Life) string {
+	if life.Provenance.CausedBy == nil {
+		return ""
+	}
+	parent := p.look(life.Provenance.CausedBy.ProcessID)
+	if parent == nil || parent.First >= life.First {
+		return ""
+	}
+	failed := parent.Status.State == registry.StateFailed
+	children, known := p.handled[parent.ID]
+	if !known {
+		j := p.journal(parent, registry.Continuation{})
+		if children = j.Handled; !failed || p.rivalOf(parent) != "" {
+			children = append(children, j.FailedChildren...)
+		}
+		slices.Sort(children)
+		p.handled[parent.ID] = children
+	}
+	if _, found := slices.BinarySearch(children, life.ID); found {
+		return parent.ID
+	}
+	if failed {
+		return p.handlerOf(parent)
+	}
+	return ""
+}
+
+// rivalOf examines a process and the copies that `job retry` has made of it. It returns another of
+// them that is running or has completed, since the work would be duplicated. A careful plan returns
+// any other copy, because only an operator can tell which one had side effects.
+func (p *plan) rivalOf(life *fsm.Life) (id string) {
+	originalID := life.ID
+	if cause := life.Provenance.CausedBy; cause != nil && cause.ProcessID != "" && strings.HasPrefix(life.ID, cause.ProcessID+rules.RetryMark) {
+		originalID = cause.ProcessID
+	}
+	var family []registry.ProcessRecord
+	p.read(func(v fsm.View) {
+		// The listing cannot fail without a page token.
+		copies, _ := v.ListProcesses(registry.ProcessListFilter{Status: registry.StatusAny, IDPrefix: originalID + rules.RetryMark, CausedBy: originalID}, registry.PageRequest{})
+		family = copies.Items
+		if original := v.Life(originalID); original != nil {
+			// Older copies belong to a pruned process with the same ID.
+			family = append(slices.DeleteFunc(family, func(r registry.ProcessRecord) bool { return r.Life < original.First }), original.ProcessRecord)
+		}
+	})
+	for _, other := range family {
+		state := other.Status.State
+		if other.ID != life.ID && other.Identity.Kind == life.Identity.Kind && (!state.Terminal() || state == registry.StateCompleted || p.careful) {
+			return other.ID
+		}
+	}
+	return ""
+}
+
+func (r *lifeRefusal) asError(processID string) *registry.Error {
+	code, subject := registry.CodeInvalidArgument, "it"
+	switch {
+	case r.reason == fsm.RefusedPruned && r.child == "":
+		return registry.Errorf(registry.CodeNotFound, registry.Fields{ProcessID: processID}, "unknown process `%s`", processID)
+	case r.reason == refusedBusy:
+		code = registry.CodeBusy
+	}
+	if r.child != "" {
+		subject = "its child `" + r.child + "`"
+	}
+	why := map[string]string{
+		fsm.RefusedPruned: "was pruned, with the results of its steps. A restart submits it anew",
+		refusedDenied:     "is of a kind that the caller's token does not allow",
+		refusedRunning:    "has not ended. To end a wait, release it",
+		refusedCompleted:  "has completed. To do the work again, submit it under another id",
+		refusedExternal:   "is externally owned, so no worker would run it",
+		refusedOnce:       "was to start once at most. If a second start does no harm, say --include-once",
+		refusedBusy:       "has a live lease, so its handler may still run",
+		refusedRetried:    "has the same work as `" + r.other + "`, which runs or has completed",
+		refusedNoStep:     fmt.Sprintf("has recorded nothing of that name. A nested step needs its whole path, and a step without an outcome runs again anyway. Recorded are %q", r.steps),
+		refusedFormat:     "has steps whose idempotency keys can change only from format 3 on: finish the upgrade (see `cluster status`), or continue without --from",
+	}[r.reason]
+	if r.unsafe != nil {
+		why = unsafeText(r.unsafe)
+	}
+	text := rules.CutText(fmt.Sprintf("process `%s` cannot go on: %s %s", processID, subject, why), 2*maxDetailBytes)
+	return registry.Errorf(code, registry.Fields{ProcessID: processID, Field: "process_id", Detail: text}, "%s", text)
+}
+
+// unsafeText explains the --from values that an operator must choose between. The advice precedes
+// the list of steps, which may be truncated.
+func unsafeText(u *journal.Unsafe) string {
+	from := "--from " + rules.ShellWord(u.Failure)
+	if !u.CauseKnown {
+		return fmt.Sprintf("carried on after a step failed or was interrupted, and no step is known to have ended the job. If it undid earlier steps, use --from with the first of those. "+
+			"Otherwise use --from %s to keep that failure and every result, or %s to run these steps again: %q", journal.FromEnd, from, append([]string{u.Failure}, u.Later...))
+	}
+	return fmt.Sprintf("ran steps after the failure that ended it. If they undid earlier steps, use --from with the first step that was undone. "+
+		"Otherwise use %s to run the failed step and the later ones again, or --from %s to run only the failed step. The later steps are %q", from, journal.FromEnd, u.Later)
+}

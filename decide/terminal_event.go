@@ -1,0 +1,81 @@
+package decide
+
+import (
+	"cmp"
+	"fmt"
+
+	"github.com/holdfast-registry/holdfast/fsm"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// ending builds the terminal event for an output. It returns TooLarge or InvalidArgument if the
+// output does not fit into an event.
+func ending(processID string, output registry.ProcessAwaitOutput) (fsm.Ending, error) {
+	request, err := rules.CompletionRequest(processID, output)
+	if err != nil {
+		return fsm.Ending{}, err
+	}
+	payload, err := rules.CheckPayload("output", request.EventType, request.Payload)
+	if err != nil {
+		return fsm.Ending{}, err
+	}
+	// Read the output back from the event, so that it is stored exactly as an append of the same
+	// event would store it: with only the fields of its kind, and a normalized control.
+	core, _ := rules.CoreEventType(request.EventType)
+	materialised, err := rules.Materialise(core, payload, nil)
+	if err != nil {
+		return fsm.Ending{}, err
+	}
+	outputHash, err := materialised.Terminal.AwaitOutput.Hash()
+	return fsm.Ending{
+		EventType: request.EventType, Payload: request.Payload, PayloadHash: payload.Hash(), ReplayKey: request.Replay.Key,
+		Terminal: *materialised.Terminal, OutputHash: outputHash[:],
+	}, err
+}
+
+// maxEndsAtOnce limits how many processes the leader fails with one command.
+const maxEndsAtOnce = 64
+
+// Upkeep returns the command that an otherwise idle leader proposes. It fails the processes that
+// have run out of retries or time, or else just advances the clock.
+func Upkeep(machine *fsm.Machine) (fsm.Command, error) {
+	var exhausted []*registry.ProcessRecord
+	machine.Read(func(v fsm.View) { exhausted = v.Exhausted(maxEndsAtOnce) })
+	if len(exhausted) == 0 {
+		return fsm.Command{Body: &fsm.Tick{}}, nil
+	}
+	body := &fsm.EndExhausted{Ends: make([]fsm.ExhaustedEnd, len(exhausted))}
+	for i, record := range exhausted {
+		end, err := ending(record.ID, exhaustedOutput(record))
+		if err != nil {
+			return fsm.Command{}, fmt.Errorf("fail process %q, which is out of retries or time: %w", record.ID, err)
+		}
+		body.Ends[i] = fsm.ExhaustedEnd{ProcessID: record.ID, Ending: end, Revision: record.Revision, Failures: record.Runs.Failures}
+	}
+	return fsm.Command{Body: body}, nil
+}
+
+// exhaustedOutput returns the last failure, or a timeout. See spec A28.
+func exhaustedOutput(r *registry.ProcessRecord) registry.ProcessAwaitOutput {
+	output := registry.ProcessAwaitOutput{
+		Kind: registry.OutputFailure, Class: registry.ClassTimeout, Code: registry.FailureTimeout, Message: "the process took longer than it may",
+	}
+	if most := r.Policy.MaxFailures; most == 0 || r.Runs.Failures < most {
+		return output
+	}
+	last := r.Runs.LastFailure
+	output.Code, output.Message = last.Code, cmp.Or(last.Message, failureTexts[last.Code])
+	if last.Code != registry.FailureAttemptTimeout {
+		output.Class = registry.ClassExecution
+	}
+	return output
+}
+
+// failureTexts has the messages for the failures that the state machine records without one. They
+// are stored in terminal events.
+var failureTexts = map[string]string{
+	registry.FailureLeaseExpired:   "the lease ran out: its holder was gone, or did not renew it",
+	registry.FailureHolderDied:     "the program that ran the process died",
+	registry.FailureAttemptTimeout: "the attempt took longer than it may",
+}

@@ -1,0 +1,244 @@
+package fsm
+
+import (
+	"strings"
+
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// This file tracks the attempts of a process: delays, timeouts, failures, backoff and lease expiry.
+
+// maxDueSteps limits the timers that one entry fires, so that no entry takes long to apply. The
+// rest are left to later entries.
+const maxDueSteps = 4096
+
+// passTime fires the timers that are due: delays, timeouts and lease expiries.
+func (s *state) passTime() {
+	for range maxDueSteps {
+		next, ok := s.queue.timers.Min()
+		if !ok || next.ms > s.LeaseTimeMs {
+			if next, ok = s.queue.clockTimers.Min(); !ok || next.ms > s.ClockMs {
+				return
+			}
+		}
+		old, _ := s.processes.Get(next.id)
+		p := *old
+		if notBefore := p.runs().NotBeforeMs; p.dueMs > 0 && p.dueMs <= s.LeaseTimeMs || p.dueMs == 0 && notBefore > 0 && notBefore <= s.ClockMs {
+			p.wake()
+		}
+		s.checkTotal(&p)
+		if p.leased() && p.lease.EndMs <= s.LeaseTimeMs {
+			s.runOut(&p)
+		}
+		s.put(old, &p)
+	}
+}
+
+// due returns the process's next timer on lease time and on the cluster clock. Zero means none.
+func (p *process) due() (timer, clockTimer moment) {
+	if p == nil {
+		return timer, clockTimer
+	}
+	sooner := func(ms uint64) {
+		if ms > 0 && (timer.ms == 0 || ms < timer.ms) {
+			timer = moment{ms, p.id}
+		}
+	}
+	if p.leased() {
+		sooner(p.lease.EndMs)
+	}
+	sooner(p.dueMs)
+	sooner(p.totalEndMs())
+	if p.dueMs == 0 && p.runs().NotBeforeMs > 0 {
+		clockTimer = moment{p.runs().NotBeforeMs, p.id}
+	}
+	return timer, clockTimer
+}
+
+// totalEndMs returns the lease time at which the process's overall timeout elapses, or 0 if it has
+// none or it has already elapsed.
+func (p *process) totalEndMs() uint64 {
+	if p.outOfTime || p.common.Policy.TotalMs == 0 || p.ended() {
+		return 0
+	}
+	return addClamped(p.beganMs, p.common.Policy.TotalMs, 0)
+}
+
+// checkTotal sets outOfTime if the process's overall timeout has elapsed.
+func (s *state) checkTotal(p *process) {
+	if end := p.totalEndMs(); end > 0 && end <= s.LeaseTimeMs {
+		p.outOfTime = true
+	}
+}
+
+// exhausted reports whether the process has run out of retries or time.
+func (p *process) exhausted() bool {
+	most := p.common.Policy.MaxFailures
+	return p.outOfTime || most > 0 && p.runs().Failures >= most
+}
+
+// waitFor delays dispatch of the process until m.
+func (s *state) waitFor(p *process, m registry.Moment) {
+	p.wake()
+	switch {
+	case m.AfterMs > 0:
+		p.dueMs = addClamped(s.LeaseTimeMs, m.AfterMs, 0)
+		p.setNotBefore(addClamped(s.ClockMs, m.AfterMs, 0))
+	case m.AtMs > s.ClockMs:
+		p.setNotBefore(m.AtMs)
+	}
+}
+
+func (p *process) setNotBefore(ms uint64) {
+	runs := p.runs()
+	runs.NotBeforeMs = ms
+	p.setRuns(runs)
+}
+
+// wake clears the process's delay and suspension.
+func (p *process) wake() {
+	p.dueMs = 0
+	if runs := p.runs(); runs.NotBeforeMs > 0 || runs.Parked != nil {
+		runs.NotBeforeMs, runs.Parked = 0, nil
+		p.setRuns(runs)
+	}
+}
+
+// runOut expires the lease, which fails the attempt.
+func (s *state) runOut(p *process) {
+	code := registry.FailureLeaseExpired
+	if s.tooLong(p) {
+		code = registry.FailureAttemptTimeout
+	}
+	s.fail(p, registry.RunFailure{Code: code})
+	s.endLease(p, nil) // fail skips this for a finished process
+}
+
+// tooLong reports whether the attempt has exceeded its timeout.
+func (s *state) tooLong(p *process) bool {
+	most := p.common.Policy.AttemptMs
+	return most > 0 && !p.ended() && s.LeaseTimeMs >= addClamped(p.lease.BeganMs, most, 0)
+}
+
+// fail counts the attempt under the current lease as failed, at most once. The backoff applies
+// unless the process is already delayed or suspended.
+func (s *state) fail(p *process, failure registry.RunFailure) {
+	if p.ended() || p.lease.Over {
+		return
+	}
+	runs := p.runs()
+	runs.Failures++
+	owner := p.lease.Owner
+	failure.AtMs, failure.Owner = s.ClockMs, &owner
+	runs.LastFailure = &failure
+	p.setRuns(runs)
+	s.endLease(p, &failure)
+	if runs.NotBeforeMs == 0 && runs.Parked == nil {
+		s.waitFor(p, registry.Moment{AfterMs: rules.BackoffMs(p.common.Policy.Backoff, runs.Failures)})
+	}
+}
+
+// endLease marks the lease as over and adds it to the record's past leases. failure is nil if the
+// attempt did not fail.
+func (s *state) endLease(p *process, failure *registry.RunFailure) {
+	if !p.leased() {
+		return
+	}
+	over := *p.lease
+	over.Over = true
+	p.lease = &over
+	past := registry.PastLease{OwnerID: p.lease.Owner.OwnerID, FencingToken: p.fencing, ClaimedAtMs: p.lease.ClaimedAtMs, EndedAtMs: s.ClockMs}
+	if failure != nil {
+		past.Code, past.Message = failure.Code, strings.Clone(rules.CutText(failure.Message, registry.MaxPastLeaseMessageBytes))
+	}
+	// Records that were already returned share the old list.
+	runs := p.runs()
+	kept := runs.PastLeases[max(0, len(runs.PastLeases)+1-registry.MaxPastLeases):]
+	runs.PastLeases = append(kept[:len(kept):len(kept)], past)
+	p.setRuns(runs)
+}
+
+// release removes the lease. An attempt that exceeded its timeout counts as failed, whatever its
+// owner reports.
+func (s *state) release(p *process) {
+	if s.tooLong(p) {
+		s.fail(p, registry.RunFailure{Code: registry.FailureAttemptTimeout})
+	}
+	s.endLease(p, nil)
+	p.lease = nil
+}
+
+// ReleaseForRetry releases a lease and schedules the next attempt. See spec A25.
+type ReleaseForRetry struct {
+	ProcessID  string               `codec:"1,omitempty"`
+	LeaseToken string               `codec:"2,omitempty"`
+	NotBefore  registry.Moment      `codec:"3,omitempty"`
+	Failure    *registry.RunFailure `codec:"4,omitempty"`
+}
+
+func (*ReleaseForRetry) Kind() Kind { return KindReleaseForRetry }
+
+func (c *ReleaseForRetry) processes() []string { return []string{c.ProcessID} }
+
+func (c *ReleaseForRetry) apply(s *state, _ Command) Result {
+	old := s.heldUnder(c.ProcessID, c.LeaseToken)
+	if old == nil {
+		return Result{}
+	}
+	p := *old
+	if !p.ended() && !p.lease.Over {
+		p.wake()
+	}
+	if c.Failure != nil {
+		s.fail(&p, *c.Failure)
+	}
+	s.release(&p)
+	if c.NotBefore != (registry.Moment{}) && !p.ended() {
+		s.waitFor(&p, c.NotBefore)
+	}
+	s.changed(&p, registry.ChangeLease, 0)
+	s.put(old, &p)
+	return Result{}
+}
+
+// EndExhausted fails processes that have run out of retries or time. The leader proposes it on its
+// own.
+type EndExhausted struct {
+	Ends []ExhaustedEnd `codec:"1,omitempty"`
+}
+
+// ExhaustedEnd is the terminal event for one such process.
+type ExhaustedEnd struct {
+	ProcessID string `codec:"1,omitempty"`
+	Ending
+	// Revision and Failures are the record's values when the leader prepared the event.
+	Revision uint64 `codec:"9,omitempty"`
+	Failures uint64 `codec:"10,omitempty"`
+}
+
+func (*EndExhausted) Kind() Kind { return KindEndExhausted }
+
+// apply skips a process that has changed in the meantime. The leader will check it again.
+func (c *EndExhausted) apply(s *state, _ Command) Result {
+	for i := range c.Ends {
+		end := &c.Ends[i]
+		p, ok := s.processes.Get(end.ProcessID)
+		if ok && p.revision == end.Revision && p.runs().Failures == end.Failures && p.placeInQueue().exhausted {
+			s.endByStore(p, &end.Ending)
+		}
+	}
+	return Result{}
+}
+
+// Exhausted returns up to limit processes that the leader must fail.
+func (v View) Exhausted(limit int) []*registry.ProcessRecord {
+	var records []*registry.ProcessRecord
+	v.state.queue.exhausted.Scan(func(id string) bool {
+		p, _ := v.state.processes.Get(id)
+		record := p.Record()
+		records = append(records, &record)
+		return len(records) < limit
+	})
+	return records
+}

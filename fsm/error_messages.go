@@ -1,0 +1,143 @@
+package fsm
+
+import (
+	"fmt"
+
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// textOf builds the message for a rejected command. Only the code and fields are replicated state,
+// so versions with different wording do not diverge. The responding node builds the message each
+// time, even for a cached response.
+func (s *state) textOf(c Command, e *registry.Error) string {
+	f := &e.Fields
+	if f.Field == fieldBulk && f.Value != nil {
+		if e.Code == registry.CodeNotFound {
+			return unknownBulk(*f.Value).Message
+		}
+		return fmt.Sprintf("bulk operation %d is %s: it can be paused, resumed or stopped only until it finishes, and removed only afterwards", *f.Value, f.State)
+	}
+	switch e.Code {
+	case registry.CodeNotFound:
+		return fmt.Sprintf("unknown process `%s`", f.ProcessID)
+	case registry.CodeAlreadyExists:
+		return s.textOfConflict(c, f)
+	case registry.CodeTerminal:
+		switch c.Body.Kind() {
+		case KindRequestProcessAbandon:
+			return fmt.Sprintf("terminal process `%s` cannot accept an abandon request", f.ProcessID)
+		case KindSetProcessWait:
+			return fmt.Sprintf("terminal process `%s` cannot enter a wait state", f.ProcessID)
+		}
+		return fmt.Sprintf("process `%s` is already terminal", f.ProcessID)
+	case registry.CodeUndeclaredEvent:
+		return fmt.Sprintf("process `%s` emitted undeclared event type `%s`", f.ProcessID, f.EventType)
+	case registry.CodeMissingReplayKey:
+		return fmt.Sprintf("process `%s` event `%s` requires a deterministic replay key", f.ProcessID, f.EventType)
+	case registry.CodeReplayConflict:
+		return fmt.Sprintf("process `%s` event replay key `%s` conflicts with an existing event", f.ProcessID, f.ReplayKey)
+	case registry.CodePayloadRejected:
+		return fmt.Sprintf("invalid `%s` payload: %s", f.EventType, f.Detail)
+	case registry.CodeNotGranted:
+		return fmt.Sprintf("process handle `%s` is not granted to session `%s`", f.ProcessID, f.SessionID)
+	case registry.CodeLeaseExpired:
+		if f.Field != "" {
+			return fmt.Sprintf("the lease of process `%s` cannot be renewed: a timeout in its policy has elapsed; stop the work and release it", f.ProcessID)
+		}
+		return fmt.Sprintf("process lease for `%s` is missing or expired", f.ProcessID)
+	case registry.CodeFenced:
+		if f.Value == nil {
+			return fmt.Sprintf("process `%s` requires the fence of its current lease (fencing token %d) and none was given", f.ProcessID, *f.FencingToken)
+		}
+		return fmt.Sprintf("the fence %d is stale: the last lease of process `%s` has fencing token %d, or it was released; stop the work that holds it",
+			*f.Value, f.ProcessID, *f.FencingToken)
+	case registry.CodeTooLarge, registry.CodeOverloaded:
+		return textOfLimit(f)
+	case registry.CodeInvalidArgument:
+		if f.Field == "disposition" {
+			return fmt.Sprintf("process `%s` is owner_bound and was started: only its owner can resume it, so it cannot be parked", f.ProcessID)
+		}
+	case registry.CodeUnauthenticated:
+		return "the token has expired or was revoked"
+	case registry.CodePermissionDenied:
+		if f.ProcessID == "" {
+			return "the caller's token does not allow this: it is limited to some kinds of processes, or to a session"
+		}
+		return fmt.Sprintf("the caller's token does not allow this for process `%s`: it is limited to some kinds of processes, or to what a session may do", f.ProcessID)
+	case registry.CodeSessionExpired:
+		return "the write was settled before it arrived: it was not applied and never will be"
+	case registry.CodeBatchRefused:
+		return s.textOfBatch(c, f)
+	}
+	return f.Detail
+}
+
+func (s *state) textOfConflict(c Command, f *registry.Fields) string {
+	if body, ok := c.Body.(*RecordMember); ok {
+		recorded, _ := s.members.Get(body.Member.NodeID)
+		if recorded.InstanceID == "" {
+			return fmt.Sprintf("node %s was removed, and its id cannot be reused: join it under a new one", body.Member.NodeID)
+		}
+		return fmt.Sprintf("node %s is recorded with instance %s, not %s: if it lost its data, remove it and join it under a new id",
+			body.Member.NodeID, recorded.InstanceID, body.Member.InstanceID)
+	}
+	if f.EventType != "" {
+		return fmt.Sprintf("process `%s` already declares event type `%s` differently: a declared type cannot change, so use another name", f.ProcessID, f.EventType)
+	}
+	if f.ExistingHash == "" {
+		return fmt.Sprintf("process `%s` external ref conflict: existing %s, new %s", f.ProcessID, f.Existing, f.New)
+	}
+	return fmt.Sprintf("process `%s` registration hash conflict: existing %s, new %s", f.ProcessID, f.ExistingHash, f.NewHash)
+}
+
+// textOfLimit builds the message for an exceeded limit, with a remedy. The leader stores it as a
+// schedule's problem if the schedule's job is rejected.
+func textOfLimit(f *registry.Fields) string {
+	remedy := "make it smaller"
+	switch f.Field {
+	case "event_types":
+		remedy = "declare fewer or smaller ones"
+	case "events":
+		remedy = "complete the process and continue the work in a new one"
+	case "wake_target":
+		remedy = "delete the session's state, or let the wakes go to another session"
+	case "steps":
+		remedy = "send a smaller payload, or declare simpler schemas and fewer selectors"
+	case "parked":
+		remedy = "wait for an event on the waiting process instead, and have the other process send it"
+	case "grants":
+		remedy = "revoke some, or use another session"
+	case "sessions":
+		remedy = "close some, or try again in a minute"
+	case "session.answers", "session.answer_bytes":
+		remedy = "send a higher floor, or use another session"
+	case "tokens":
+		remedy = "revoke some, or wait until they expire"
+	case "schedules", "limits":
+		remedy = "remove some"
+	case "bulks":
+		remedy = "stop some"
+	case "answer_bytes":
+		remedy = "try again later"
+	}
+	subject := f.Field
+	if f.ProcessID != "" {
+		subject += fmt.Sprintf(" of process `%s`", f.ProcessID)
+	} else if f.SessionID != "" {
+		subject += fmt.Sprintf(" of session `%s`", f.SessionID)
+	}
+	return fmt.Sprintf("%s: %d would be over the limit of %d: %s", subject, *f.Value, *f.Limit, remedy)
+}
+
+// textOfBatch looks up the rejected operation in the batch, which c does not hold if it is a
+// [SettleWrite].
+func (s *state) textOfBatch(c Command, f *registry.Fields) string {
+	text := fmt.Sprintf("process `%s` is leased to another owner", f.ProcessID)
+	if f.OperationCode != busy {
+		if b, ok := c.Body.(*Batch); ok && *f.Operation < uint64(len(b.commands)) {
+			c = b.commands[*f.Operation]
+		}
+		text = s.textOf(c, &registry.Error{Code: registry.CodeByName(f.OperationCode), Fields: *f})
+	}
+	return fmt.Sprintf("operation %d of the batch was rejected (%s), so no operation was applied: %s", *f.Operation, f.OperationCode, text)
+}

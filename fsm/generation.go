@@ -1,0 +1,233 @@
+package fsm
+
+import (
+	"fmt"
+	"iter"
+	"slices"
+	"strings"
+
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// This file continues and restarts finished processes, each as a new generation ("life"). The
+// leader chooses the processes and the events that they keep; see package decide, spec A32 and
+// ADR 0029.
+
+// past holds what a process retains from its earlier generations.
+type past struct {
+	lives     []registry.PastLife
+	firstLife uint64
+	// last is the previous generation in its final state. Its own last is nil.
+	last *process
+}
+
+// firstLife returns the revision at which the process was first registered.
+func (p *process) firstLife() uint64 {
+	if p.past == nil {
+		return p.life
+	}
+	return p.past.firstLife
+}
+
+// epoch returns the generation from which the idempotency keys of the job's steps are derived.
+func (p *process) epoch() uint64 {
+	if p.past == nil {
+		return p.life
+	}
+	return rules.Epoch(p.life, p.past.lives)
+}
+
+// earlier returns the previous generation, or nil if none is retained.
+func (p *process) earlier() *process {
+	if p.past == nil {
+		return nil
+	}
+	return p.past.last
+}
+
+// inLife returns the given generation of a process, or nil if it is not retained.
+func (s *state) inLife(id string, life uint64) *process {
+	p, _ := s.processes.Get(id)
+	for p != nil && p.life != life {
+		p = p.earlier()
+	}
+	return p
+}
+
+// NextLife is the leader's plan for the next generation of one process.
+type NextLife struct {
+	ProcessID string `codec:"1,omitempty"`
+	// Revision is the revision of the record that the leader read.
+	Revision uint64 `codec:"2,omitempty"`
+	// Kept is a bitmap of the events to carry over. The lowest bit of the first byte is event 1.
+	Kept []byte `codec:"3,omitempty"`
+	// Restart also discards the external reference.
+	Restart bool `codec:"4,omitempty"`
+	// Discards means that the operator chose to drop recorded steps, so the next generation starts
+	// a new epoch. Restart implies it.
+	Discards bool `codec:"5,omitempty,format=3"`
+}
+
+// Keep marks the event with the given sequence number to be carried over.
+func (n *NextLife) Keep(sequence uint64) {
+	for uint64(len(n.Kept))*8 < sequence {
+		n.Kept = append(n.Kept, 0)
+	}
+	n.Kept[(sequence-1)/8] |= 1 << ((sequence - 1) % 8)
+}
+
+func (n *NextLife) keeps(sequence uint64) bool {
+	return sequence <= uint64(len(n.Kept))*8 && n.Kept[(sequence-1)/8]&(1<<((sequence-1)%8)) != 0
+}
+
+// ContinueProcesses starts the given generations in order. Its result is the last one.
+type ContinueProcesses struct {
+	Lives  []NextLife      `codec:"1,omitempty"`
+	By     registry.Author `codec:"2,omitempty"`
+	Reason string          `codec:"3,omitempty"`
+	// Refusal is set if the leader rejected the request. Lives then lists the records on which that
+	// decision was based, and no generation is started.
+	Refusal *registry.Error `codec:"4,omitempty"`
+}
+
+func (*ContinueProcesses) Kind() Kind { return KindContinueProcesses }
+
+func (c *ContinueProcesses) processes() (ids []string) {
+	for _, next := range c.Lives {
+		ids = append(ids, next.ProcessID)
+	}
+	return ids
+}
+
+// check rejects a Refusal with a code that no leader produces.
+func (c *ContinueProcesses) check() error {
+	if c.Refusal == nil || slices.Contains([]registry.Code{registry.CodeNotFound, registry.CodeInvalidArgument, registry.CodeBusy}, c.Refusal.Code) {
+		return nil
+	}
+	return fmt.Errorf("a next life cannot be refused as %v before the log", c.Refusal.Code)
+}
+
+func (c *ContinueProcesses) apply(s *state, _ Command) (result Result) {
+	leased := func(next NextLife) bool { p, ok := s.processes.Get(next.ProcessID); return ok && p.leased() }
+	switch {
+	case c.Refusal != nil && !slices.ContainsFunc(c.Lives, s.outdated) && (c.Refusal.Code != registry.CodeBusy || slices.ContainsFunc(c.Lives, leased)):
+		return Result{Refusal: new(*c.Refusal)}
+	case c.Refusal != nil || !s.mayBegin(c.Lives):
+		return Result{LifeMismatch: true}
+	}
+	for _, next := range c.Lives {
+		result.Process = s.beginLife(next, registry.PastLife{By: c.By, Reason: c.Reason})
+	}
+	return result
+}
+
+// outdated reports whether the record has changed since the leader read it.
+func (s *state) outdated(next NextLife) bool {
+	if p, ok := s.processes.Get(next.ProcessID); ok {
+		return p.revision != next.Revision
+	}
+	return next.Revision != 0
+}
+
+// mayBegin reports whether every process is listed once and is still as the leader saw it.
+func (s *state) mayBegin(lives []NextLife) bool {
+	named := make(map[string]bool, len(lives))
+	for _, next := range lives {
+		p, ok := s.processes.Get(next.ProcessID)
+		if !ok || s.outdated(next) || !p.ended() || p.succeeded() || p.leased() || named[p.id] {
+			return false
+		}
+		named[p.id] = true
+	}
+	return true
+}
+
+// beginLife replaces a process with its next generation. It keeps the fencing token and drops the
+// lease, so every old fence is stale. told records who requested it and why.
+func (s *state) beginLife(next NextLife, told registry.PastLife) *process {
+	old, _ := s.processes.Get(next.ProcessID)
+	p := &process{
+		registrationHash: old.registrationHash, createdAtMs: s.ClockMs, updatedAtMs: s.ClockMs, life: s.Revision + 1, beganMs: s.LeaseTimeMs,
+		fencing: old.fencing,
+	}
+	registration := old.Registration()
+	registration.EventTypes = rules.DeclaredEventTypes(registration.EventTypes)
+	if s.register(p, registration); !next.Restart {
+		p.externalRef = old.externalRef
+	}
+	for _, e := range old.events {
+		if next.keeps(e.Sequence) {
+			kept := *e
+			// Clear the semantics so that the event does not trigger its wake again.
+			kept.Sequence, kept.Semantics = uint64(len(p.events))+1, registry.EventSemantics{}
+			p.append(&kept)
+		}
+	}
+
+	end := old.terminal.Semantics.Terminal
+	told.Life, told.State, told.Code, told.EndedAtMs = old.life, end.State, end.AwaitOutput.Code, old.terminal.OccurredAtMs
+	told.Message = strings.Clone(rules.CutText(end.AwaitOutput.Message, registry.MaxPastLeaseMessageBytes))
+	told.ContinuedAtMs, told.KeptEvents = s.ClockMs, uint64(len(p.events))
+	if s.Format >= 3 {
+		if told.Epoch = old.epoch(); next.Discards || next.Restart {
+			told.Epoch = p.life
+		}
+	}
+	last := *old
+	var lives []registry.PastLife
+	if old.past != nil {
+		lives = old.past.lives[max(0, len(old.past.lives)+1-registry.MaxPastLives):]
+		last.past = &past{lives: old.past.lives, firstLife: old.past.firstLife}
+		last.bytes -= old.past.last.bytes
+	}
+	p.past = &past{lives: append(slices.Clip(lives), told), firstLife: old.firstLife(), last: &last}
+
+	p.bytes += p.memory()
+	p.revision = s.changed(p, registry.ChangeRegistered, 0)
+	s.put(old, p)
+	return p
+}
+
+// Life is the current generation of a process, as input to the leader's decisions. It remains valid
+// outside [Machine.Read].
+type Life struct {
+	registry.ProcessRecord
+	// First is the revision of the first registration. Leased is true if there is a live lease.
+	First  uint64
+	Leased bool
+	events []*event
+}
+
+// Life returns the current generation of a process, or nil if the process is unknown.
+func (v View) Life(id string) *Life {
+	p, ok := v.state.processes.Get(id)
+	if !ok {
+		return nil
+	}
+	life := &Life{First: p.firstLife(), Leased: p.leased(), events: p.events}
+	p.read(&life.ProcessRecord)
+	return life
+}
+
+// Events iterates over the whole event log, which must not be modified.
+func (l *Life) Events() iter.Seq[*registry.ProcessEvent] {
+	return func(yield func(*registry.ProcessEvent) bool) {
+		for _, e := range l.events {
+			if !yield(&e.ProcessEvent) {
+				return
+			}
+		}
+	}
+}
+
+// EarlierEvents returns a page of the previous generation's event log. See spec A15.
+func (v View) EarlierEvents(id string, request registry.PageRequest) (registry.Page[registry.ProcessEvent], error) {
+	start := func(p *process) eventPlace {
+		if p.earlier() == nil {
+			return eventPlace{}
+		}
+		return eventPlace{life: p.earlier().life, end: registry.MaxEventSequence}
+	}
+	return v.eventPage(id, request, listEvents, start, (*process).eventBehind)
+}

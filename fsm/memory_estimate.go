@@ -1,0 +1,115 @@
+package fsm
+
+import "github.com/holdfast-registry/holdfast/internal/core/rules"
+
+// Approximate memory overhead of each row, including indexes but not strings. The totals are
+// estimates for the leader's state quota. Apply never reads them, so they may change at any time.
+const (
+	processBytes = 576
+	eventBytes   = 64 // plus 128 in event.size
+	keyBytes     = 48
+	grantBytes   = 192
+	sessionBytes = 384
+	tokenBytes   = 1024
+	// scheduleBytes includes the row's strings.
+	scheduleBytes = 1536
+	// limitBytes applies to a limit, a key in use, a rate window, a turn or a pruned lease.
+	limitBytes    = 256
+	lineBytes     = 768
+	bulkBytes     = 4096
+	bulkItemBytes = 160
+)
+
+// memory estimates the memory used by a process, excluding its own events.
+func (p *process) memory() int {
+	declared := p.Registration()
+	declared.EventTypes = rules.DeclaredEventTypes(declared.EventTypes) // all processes share the core types
+	bytes := processBytes + rules.RegistrationMemory(&declared)
+	if ref := p.externalRef; ref != nil {
+		bytes += len(ref.Metadata)
+	}
+	if p.ran != nil {
+		bytes += stepFactsSize(p.ran)
+	}
+	for i := 0; p.past != nil && i < len(p.past.lives); i++ {
+		bytes += pastLifeSize(&p.past.lives[i])
+	}
+	if earlier := p.earlier(); earlier != nil {
+		bytes += earlier.bytes
+	}
+	for _, key := range declared.LimitKeys {
+		bytes += keyBytes + len(key)
+	}
+	return bytes
+}
+
+func (e *event) memory() int {
+	if e.ReplayKey != "" {
+		return eventBytes + keyBytes + e.size()
+	}
+	return eventBytes + e.size()
+}
+
+func (g *grant) memory() int {
+	bytes := grantBytes + len(g.Scope.SessionID) + len(g.Scope.AgentFrameID)
+	for _, text := range []*string{g.Descriptor.Kind, g.Descriptor.Label} {
+		if text != nil {
+			bytes += len(*text)
+		}
+	}
+	return bytes
+}
+
+func (l *lines) memory() int {
+	return (l.limits.Len()+l.keys.Len()+l.windows.Len()+l.turns.Len()+l.prunedLeases.Len())*limitBytes + l.all.Len()*lineBytes
+}
+
+func (t *bulks) memory() int { return len(t.rows)*bulkBytes + t.items*bulkItemBytes }
+
+// Bytes estimates the memory used by the state. The result is the same on all members, and after a
+// restore.
+func (v View) Bytes() uint64 {
+	s := v.state
+	return uint64(s.bytes+s.grants.bytes+s.schedules.bytes+s.lines.memory()+s.bulks.memory()+s.sessions.rows.Len()*sessionBytes+s.tokens.rows.Len()*tokenBytes) + s.sessions.all.bytes
+}
+
+// Grows reports whether a command would add data that only deletion can reclaim: a generation, a
+// non-terminal event, a handle grant or a schedule. A retry of an earlier write adds nothing.
+func (v View) Grows(c *Command) bool {
+	if c.Session != nil && v.Answered(c.Session.ID, c.Session.Sequence) {
+		return false
+	}
+	switch body := c.Body.(type) {
+	case *RegisterProcess:
+		_, ok := v.state.processes.Get(body.Registration.ID)
+		return !ok
+	case *AppendEvent:
+		p, ok := v.state.processes.Get(body.ProcessID)
+		if !ok || body.Terminal != nil || body.End != nil || body.Refusal != nil {
+			return false
+		}
+		return body.Replay == nil || p.withKey(body.Replay.Key) == nil
+	case *GrantHandle:
+		return v.state.grants.get(body.Grant.Scope, body.Grant.ProcessID) == nil
+	case *ChangeSchedule:
+		if body.Row.Version == 0 && body.Row.Spec() != nil {
+			return true
+		}
+		for i := range body.Jobs {
+			if _, ok := v.state.processes.Get(body.Jobs[i].Registration.ID); !ok {
+				return true
+			}
+		}
+	case *ContinueProcesses:
+		return body.Refusal == nil
+	case *StepBulk:
+		return len(body.Lives) > 0
+	case *Batch:
+		for i := range body.commands {
+			if v.Grows(&body.commands[i]) {
+				return true
+			}
+		}
+	}
+	return false
+}

@@ -1,0 +1,105 @@
+package fsm
+
+import (
+	"bytes"
+	"fmt"
+
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// keptAnswer is the cached response to one write in a client session. It stays encoded because
+// retries are rare.
+type keptAnswer struct {
+	Sequence uint64 `codec:"1,omitempty"`
+	// Answer is an encoded [answer].
+	Answer []byte `codec:"2,omitempty"`
+}
+
+// answer is the stored form of a [Result]. It omits records and events, which are looked up again
+// for a retry, so the retry may see a newer record.
+type answer struct {
+	Kind   Kind   `codec:"1,omitempty"`
+	Result Result `codec:"2"`
+}
+
+// subject identifies the record in a response and, if Sequence is set, the event. WakeTarget is the
+// record's wake target at the time of the response, because it may be cleared later.
+type subject struct {
+	ProcessID  string                 `codec:"1,omitempty"`
+	Life       uint64                 `codec:"2,omitempty"`
+	Sequence   uint64                 `codec:"3,omitempty"`
+	WakeTarget *registry.SessionScope `codec:"4,omitempty"`
+}
+
+// encodeAnswer encodes a result for the response cache.
+func (s *state) encodeAnswer(kind Kind, result *Result) []byte {
+	s.scratch = appendMsgpack(s.scratch[:0], &answer{Kind: kind, Result: result.kept()})
+	return bytes.Clone(s.scratch)
+}
+
+// kept returns the result in its stored form, with a subject in place of the record and event.
+func (r *Result) kept() Result {
+	k := *r
+	if p := r.Process; p != nil {
+		k.Subject = &subject{ProcessID: p.id, Life: p.life, WakeTarget: p.wakeTarget}
+		if r.Event != nil {
+			k.Subject.Sequence = r.Event.Sequence
+		}
+	}
+	k.Batch = make([]Result, len(r.Batch))
+	for i := range r.Batch {
+		k.Batch[i] = r.Batch[i].kept()
+	}
+	return k
+}
+
+// recall returns the cached response for a retry, which must be the same kind of command.
+func (s *state) recall(kept keptAnswer, kind Kind) Result {
+	var a answer
+	if err := decodeMsgpack(kept.Answer, &a); err != nil {
+		// The bytes were either encoded by this node or validated during restore.
+		panic(fmt.Sprintf("decode a cached response: %v", err))
+	}
+	if a.Kind != kind && kind != KindSettleWrite && !a.Result.Settled {
+		return Result{Refusal: registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "session.sequence", Value: &kept.Sequence},
+			"sequence %d of the client session was used for a different kind of write: use a new sequence number for every write", kept.Sequence)}
+	}
+	s.lookUp(&a.Result)
+	return a.Result
+}
+
+// lookUp fills a cached response with the current records and events.
+func (s *state) lookUp(r *Result) {
+	r.Again = true
+	claims := r.Claims
+	r.Claims = nil
+	for _, claim := range claims {
+		// Omit the leases of processes that have since been pruned.
+		if p := s.inLife(claim.Lease.ProcessID, claim.Life); p != nil {
+			claim.Process = p
+			r.Claims = append(r.Claims, claim)
+		}
+	}
+	for i := range r.Batch {
+		s.lookUp(&r.Batch[i])
+		// If several generations are gone, report the first.
+		if refusal := r.Batch[i].Refusal; refusal != nil && r.Refusal == nil {
+			r.Refusal = refusal
+		}
+	}
+	if r.Subject == nil {
+		return
+	}
+	p := s.inLife(r.Subject.ProcessID, r.Subject.Life)
+	if p == nil {
+		r.Refusal = &registry.Error{
+			Code: registry.CodeLifeEnded, Unknown: true, Fields: registry.Fields{ProcessID: r.Subject.ProcessID},
+			Message: fmt.Sprintf("the write was applied at revision %d, but process `%s` has since been pruned or continued twice: there is no record to return", r.Revision, r.Subject.ProcessID),
+		}
+		return
+	}
+	r.Process = p
+	if r.Subject.Sequence > 0 {
+		r.Event = &p.events[r.Subject.Sequence-1].ProcessEvent
+	}
+}

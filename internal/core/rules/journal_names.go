@@ -1,0 +1,29 @@
+package rules
+
+import "strings"
+
+// Event types and names with which package work records a job's journal. They are stored, so they
+// never change. Package journal has the rules for them.
+const (
+	EventStep     = "work.step"
+	EventProgress = "work.progress"
+	EventSignal   = "work.signal"
+
+	// AwaitStep plus a child's ID names the step that holds the child's output.
+	AwaitStep = "work.await "
+	// QuestionStep plus a question's name names the step that holds its number. AskedStep plus that
+	// number names the step that sent the question and holds its deadline.
+	QuestionStep = "work.question "
+	AskedStep    = "work.asked "
+	// AnswerKey plus the number is the replay key of the signal that closes a question.
+	AnswerKey = "work.answer:"
+)
+
+// AwaitedChild returns the child's ID if replayKey belongs to the first step that awaited a child.
+func AwaitedChild(replayKey string) (id string, ok bool) {
+	return strings.CutPrefix(replayKey, EventStep+":1:"+AwaitStep)
+}
+
+// RetryMark separates the ID of an unsuccessful process from the number of the copy that `job
+// retry` made of it. The console depends on it too.
+const RetryMark = "-retry-"

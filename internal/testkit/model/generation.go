@@ -1,0 +1,79 @@
+package model
+
+import (
+	"slices"
+
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// ContinueProcess models spec A32 for processes that have no steps and no retried copies.
+type ContinueProcess struct {
+	ProcessID string
+	How       registry.Continuation
+	By        registry.Author
+}
+
+func (op ContinueProcess) step(s *State) Answer {
+	return s.withProcess(op.ProcessID, func(old *Process) Answer {
+		switch disposition := old.Registration.Disposition; {
+		case old.State == registry.StateRunning, old.State == registry.StateCompleted,
+			disposition == registry.ExternallyOwned, disposition == registry.OwnerBound && !op.How.IncludeOnce:
+			return refuse(registry.CodeInvalidArgument, op.ProcessID)
+		case s.live(old.Lease):
+			return refuse(registry.CodeBusy, op.ProcessID)
+		}
+		p := &Process{
+			Registration: old.Registration, Hash: old.Hash, State: registry.StateRunning, CreatedAtMs: s.ClockMs, BeganMs: s.LeaseTimeMs,
+			Acked: map[uint64]bool{}, Lease: Lease{Fencing: old.Lease.Fencing}, FirstLife: old.FirstLife, Earlier: old.clone(),
+		}
+		p.Earlier.Earlier = nil
+		if !op.How.Restart {
+			p.ExternalRef, p.Events = old.ExternalRef, keptEvents(old)
+		}
+		lives := append(slices.Clone(old.PastLives), registry.PastLife{
+			Life: old.Life, State: old.State, Code: old.Output.Code, Message: old.Output.Message, EndedAtMs: old.recordAnswer().Record.EndedAtMs,
+			ContinuedAtMs: s.ClockMs, By: op.By, Reason: op.How.Reason, KeptEvents: uint64(len(p.Events)),
+		})
+		s.changed(p)
+		if newest := &lives[len(lives)-1]; s.ShowsSteps && op.How.Restart {
+			newest.Epoch = p.Revision
+		} else if s.ShowsSteps {
+			newest.Epoch = old.epoch()
+		}
+		p.Life, p.PastLives = p.Revision, lives[max(0, len(lives)-8):]
+		s.Processes[op.ProcessID] = p
+		return p.recordAnswer()
+	})
+}
+
+func keptEvents(old *Process) (kept []Event) {
+	for _, e := range old.Events {
+		core := slices.ContainsFunc(completeTypes(nil), func(t registry.ProcessEventType) bool { return t.Name == e.EventType })
+		if !core && e.Semantics.Terminal == nil {
+			e.Sequence, e.Semantics.Wake = uint64(len(kept))+1, nil
+			kept = append(kept, e)
+		}
+	}
+	return kept
+}
+
+// EarlierEvents models spec 5.46.
+type EarlierEvents struct{ ProcessID string }
+
+func (op EarlierEvents) step(s *State) Answer {
+	return s.withProcess(op.ProcessID, func(p *Process) (a Answer) {
+		for i := 0; p.Earlier != nil && i < len(p.Earlier.Events); i++ {
+			a.Events = append(a.Events, p.Earlier.Events[i].ProcessEvent)
+		}
+		return a
+	})
+}
+
+// lifeAt returns the generation that a process had at a revision, or nil if it is not retained.
+func (s *State) lifeAt(id string, revision uint64) *Process {
+	p := s.Processes[id]
+	for p != nil && p.Life > revision {
+		p = p.Earlier
+	}
+	return p
+}

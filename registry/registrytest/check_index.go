@@ -1,0 +1,42 @@
+package registrytest
+
+import "slices"
+
+// topics lists all checks, in the order of the spec.
+var topics = []topic{
+	{"Tier", tierChecks},
+	{"Registration", registrationChecks},
+	{"Hashes and JSON", jsonChecks},
+	{"Forms", formChecks},
+	{"Schemas", schemaChecks},
+	{"Selectors", selectorChecks},
+	{"Events", eventChecks},
+	{"Replay", replayChecks},
+	{"Terminal semantics", terminalChecks},
+	{"Wakes", wakeChecks},
+	{"Acks", ackChecks},
+	{"Handles", handleChecks},
+	{"Transfer", transferChecks},
+	{"Session deletion", sessionDeletionChecks},
+	{"Waits", waitChecks},
+	{"First started", firstStartedChecks},
+	{"Abandon", abandonChecks},
+	{"External ref", externalRefChecks},
+	{"Leases", leaseChecks},
+	{"Reclaim", reclaimChecks},
+	{"Fencing", fencingChecks},
+	{"Questions about fences", fenceChecks},
+	{"Sessions", sessionChecks},
+	{"Queue", queueChecks},
+	{"Runs", runChecks},
+	{"Starts and ends", finishChecks},
+	{"Search", searchChecks},
+	{"Batches", batchChecks},
+	{"Lists and pages", listChecks},
+	{"Limits", slices.Concat(limitChecks, countedLimitChecks)},
+	{"State", stateChecks},
+	{"Retention", retentionChecks},
+	{"Schedules", scheduleChecks},
+	{"Limit keys", limitKeyChecks},
+	{"Lives and bulks", lifeChecks},
+}
