@@ -123,7 +123,7 @@ func TestASpoiltSnapshotIsRefusedAndChangesNothing(t *testing.T) {
 		"a field of a later version": {rows(frame(t, frameMember, &struct {
 			X string `codec:"9"`
 		}{})), "member has no field 9"},
-		"a word of a later version":     {rows(process("p", func(f *processFrame) { f.Record.Disposition = 77 })), "RecoveryDisposition has no word for the number 77"},
+		"a word of a later version":     {rows(process("p", func(f *processFrame) { f.Record.Disposition = 77 })), "RecoveryDisposition has no enum value 77"},
 		"members twice":                 {rows(frame(t, frameMember, &Member{"n", "i"}), frame(t, frameMember, &Member{"n", "i"})), "out of order"},
 		"a member behind a process":     {rows(process("p"), frame(t, frameMember, &Member{"n", "i"})), "type 2 after one of type 3"},
 		"a process twice":               {rows(process("p"), process("p")), "twice or out of order"},

@@ -245,11 +245,11 @@ func TestANodeKeepsTheCertificateThatOthersAccept(t *testing.T) {
 		by      *Authority
 		ca      []byte
 	}{
-		`it is for "n2" with the role node`: {Subject{"n2", RoleNode}, DefaultLife, f.Authority, ca},
-		`it is for "n1" with the role app`:  {Subject{"n1", RoleApp}, DefaultLife, f.Authority, ca},
-		"has expired or is not yet valid":   {Subject{"n1", RoleNode}, -time.Minute, f.Authority, ca},
-		"the given CA did not issue":        {Subject{"n1", RoleNode}, DefaultLife, other, ca},
-		"ca.pem has another CA than before": {Subject{"n1", RoleNode}, DefaultLife, other, other.Pair().Cert},
+		`it is for "n2" with the role node`:     {Subject{"n2", RoleNode}, DefaultLife, f.Authority, ca},
+		`it is for "n1" with the role app`:      {Subject{"n1", RoleApp}, DefaultLife, f.Authority, ca},
+		"has expired or is not yet valid":       {Subject{"n1", RoleNode}, -time.Minute, f.Authority, ca},
+		"the given CA did not issue":            {Subject{"n1", RoleNode}, DefaultLife, other, ca},
+		"ca.pem has a different CA than before": {Subject{"n1", RoleNode}, DefaultLife, other, other.Pair().Cert},
 	} {
 		write(t, files.CA, change.ca)
 		pair := issue(t, change.by, change.subject, change.life)
