@@ -85,10 +85,10 @@ func unmarshal[T any](dst *T, in source, read reader[T]) error {
 	return err
 }
 
-// UnmarshalStrict is UnmarshalJSON for the types of this package with a JSON form of
-// their own, but refuses a member that the form does not have: who wrote it has
-// mistyped a name, or wants something of a later version. Only a member without
-// content passes (null, 0, "", [] or {}). Errors: InvalidArgument.
+// UnmarshalStrict is like UnmarshalJSON for the types in this package that have their own JSON
+// encoding, but returns InvalidArgument for an unknown field, which is either a typo or a feature
+// of a newer version. An unknown field is tolerated only if its value is empty: null, 0, "", [] or
+// {}.
 func UnmarshalStrict(text []byte, into json.Unmarshaler) error {
 	form, ok := into.(interface{ read(in source) error })
 	if !ok {
@@ -149,7 +149,7 @@ func (o *object) done() error {
 	if o.strict {
 		for _, m := range o.members {
 			if !m.known && !slices.Contains(withoutContent, string(m.value)) {
-				o.fail(m.name, badForm("unknown member: is it misspelt?"))
+				o.fail(m.name, badForm("unknown field: check the spelling"))
 			}
 		}
 	}
@@ -306,7 +306,7 @@ func oneOf(words ...string) reader[string] {
 	return func(in source) (string, error) {
 		text, err := readString(in)
 		if err == nil && !slices.Contains(words, text) {
-			err = badForm("unknown word " + strconv.Quote(text) + ", and not one of " + strings.Join(words, ", "))
+			err = badForm("unknown value " + strconv.Quote(text) + ", expected one of " + strings.Join(words, ", "))
 		}
 		return text, err
 	}

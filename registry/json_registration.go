@@ -163,9 +163,9 @@ func (s Selector) encode(e *encoder) {
 	e.close('}')
 }
 
-// SortedFields returns the fields of a template in bytewise order of their
-// names, and of equal names only the last. Callers should keep them so. If one
-// does not, the same template must still have the same hash.
+// SortedFields returns a template's fields sorted bytewise by name, keeping only the last of
+// duplicate names. Callers should supply them that way, but a template must hash the same if they
+// do not.
 func (s Selector) SortedFields() []TemplateField {
 	for i := 1; i < len(s.Fields); i++ {
 		if s.Fields[i-1].Name >= s.Fields[i].Name {
@@ -196,7 +196,7 @@ func readVariant(in source) (name string, content source, err error) {
 	}
 	o := readObject(in)
 	if o.err == nil && len(o.members) != 1 {
-		o.err = badForm("expected a word or an object with exactly one member")
+		o.err = badForm("expected a string or an object with exactly one field")
 	}
 	if o.err != nil {
 		return "", source{}, o.err
@@ -263,7 +263,7 @@ func readTerminalSpec(in source) (TerminalSpec, error) {
 func readTerminalState(in source) (ProcessState, error) {
 	state, err := readWord[ProcessState](in)
 	if err == nil && !state.Terminal() {
-		err = badForm("no process ends as " + state.String())
+		err = badForm("expected a terminal state, got " + state.String())
 	}
 	return state, err
 }

@@ -1,0 +1,88 @@
+package registry
+
+import "context"
+
+// Lives continues or restarts a process that finished unsuccessfully. The process keeps its ID and
+// starts a new generation (a "life" in identifiers), by default with the results of its completed
+// steps. Implementations are safe for concurrent use. See spec A32.
+//
+// Every method returns Unsupported if the cluster's version or storage format is too old.
+type Lives interface {
+	// ContinueProcess starts the next generation of a process, after doing the same for each child
+	// whose failure caused it to fail.
+	//
+	// Errors: NotFound, Busy (the process or such a child has a live lease), InvalidArgument (it
+	// cannot be continued; the message says why), QuotaExceeded.
+	ContinueProcess(ctx context.Context, processID string, how Continuation) (ProcessRecord, error)
+
+	// PreviewContinue is a dry run of ContinueProcess and returns the same rejections.
+	PreviewContinue(ctx context.Context, processID string, how Continuation) (ContinuePreview, error)
+
+	// EarlierEvents returns a page of the previous generation's event log. It is empty for a
+	// process that was never continued or restarted.
+	//
+	// Errors: NotFound, LifeEnded.
+	EarlierEvents(ctx context.Context, processID string, page PageRequest) (Page[ProcessEvent], error)
+}
+
+// Continuation holds the options of [Lives.ContinueProcess]. The zero value keeps all step results,
+// signals and answers.
+type Continuation struct {
+	// Restart discards all of them.
+	Restart bool `json:"restart,omitempty"`
+	// From names a step, question or signal. Its first event and all later events are discarded.
+	From string `json:"from,omitempty"`
+	// IncludeOnce also continues [OwnerBound] processes, overriding their at-most-once guarantee.
+	IncludeOnce bool `json:"include_once,omitempty"`
+	// Reason is a human-readable note of at most [MaxReasonBytes].
+	Reason string `json:"reason,omitempty"`
+}
+
+// Limits on generations and previews.
+const (
+	// MaxPastLives is how many earlier generations a record lists.
+	MaxPastLives   = 8
+	MaxReasonBytes = 1024
+	// MaxPreviewed is the maximum length of each list in a preview.
+	MaxPreviewed = 100
+)
+
+// ContinuePreview describes what the next generation of a process would start with.
+type ContinuePreview struct {
+	// Kept and Forgotten name the retained and the discarded steps, questions and signals, without
+	// duplicates.
+	Kept      []string `json:"kept,omitempty"`
+	Forgotten []string `json:"forgotten,omitempty"`
+	// Children counts the other processes that would be continued, and ChildIDs lists the first of
+	// them.
+	Children uint64   `json:"children"`
+	ChildIDs []string `json:"child_ids,omitempty"`
+	// Handled lists the children that stay failed because the process completed a step after their
+	// failure.
+	Handled []string `json:"handled,omitempty"`
+	// HandledBy is an ancestor that has already read this process's failure and proceeded without
+	// it.
+	HandledBy string `json:"handled_by,omitempty"`
+}
+
+// PastLife records how an earlier generation finished, and who continued or restarted it.
+type PastLife struct {
+	Life  uint64       `codec:"1,omitempty" form:"life"`
+	State ProcessState `codec:"2,omitempty" form:"state"`
+	// Code and Message come from its output. Message is truncated to [MaxPastLeaseMessageBytes].
+	Code      string `codec:"3,omitempty" form:"code,omitempty"`
+	Message   string `codec:"4,omitempty" form:"message,omitempty"`
+	EndedAtMs uint64 `codec:"5,omitempty" form:"ended_at_ms"`
+
+	ContinuedAtMs uint64 `codec:"6,omitempty" form:"continued_at_ms"`
+	By            Author `codec:"7" form:"by"`
+	Reason        string `codec:"8,omitempty" form:"reason,omitempty"`
+	// Bulk is the ID of the bulk operation that continued it, or 0.
+	Bulk uint64 `codec:"9,omitempty" form:"bulk,omitempty"`
+	// KeptEvents is how many events were carried over into the next generation.
+	KeptEvents uint64 `codec:"10,omitempty" form:"kept_events,omitempty"`
+	// Epoch is the next generation's epoch, from which the idempotency keys of its steps are
+	// derived: the job's first generation, or the latest one started with From or Restart. It is 0
+	// if the job was continued before the cluster used storage format 3.
+	Epoch uint64 `codec:"11,omitempty,format=3" form:"epoch,omitempty"`
+}
