@@ -7,8 +7,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/tidwall/btree"
-
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -22,11 +20,11 @@ type token struct {
 // tokens is the token table, indexed by expiry. Like sessions, tokens change without a new
 // revision.
 type tokens struct {
-	rows *btree.Map[string, *token]
-	ends *btree.BTreeG[moment]
+	rows orderedMap[string, *token]
+	ends tree[moment]
 }
 
-func newTokens() tokens { return tokens{rows: new(btree.Map[string, *token]), ends: newTimeline()} }
+func newTokens() tokens { return tokens{rows: newOrderedMap[string, *token](), ends: newTimeline()} }
 
 func (t *tokens) put(row *token) {
 	t.rows.Set(row.ID, row)

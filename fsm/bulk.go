@@ -3,8 +3,6 @@ package fsm
 import (
 	"slices"
 
-	"github.com/tidwall/btree"
-
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -56,14 +54,14 @@ type BulkItem struct {
 // bulk is a row with its lists. It is modified in place, so freezing the state copies it.
 type bulk struct {
 	Bulk
-	pending *btree.Map[string, BulkItem]
-	refused *btree.Map[string, BulkItem]
+	pending orderedMap[string, BulkItem]
+	refused orderedMap[string, BulkItem]
 	// pendingChildren counts the pending processes by the id of their parent.
 	pendingChildren map[string]int
 }
 
 func newBulk(row Bulk) *bulk {
-	return &bulk{Bulk: row, pending: new(btree.Map[string, BulkItem]), refused: new(btree.Map[string, BulkItem]), pendingChildren: make(map[string]int)}
+	return &bulk{Bulk: row, pending: newOrderedMap[string, BulkItem](), refused: newOrderedMap[string, BulkItem](), pendingChildren: make(map[string]int)}
 }
 
 func (b *bulk) add(item BulkItem) {
@@ -80,7 +78,7 @@ type bulks struct {
 
 func (t *bulks) freeze() (copies []*bulk) {
 	for _, b := range t.rows {
-		copies = append(copies, &bulk{Bulk: b.Bulk, pending: b.pending.Copy(), refused: b.refused.Copy()})
+		copies = append(copies, &bulk{Bulk: b.Bulk, pending: copyMap(b.pending), refused: copyMap(b.refused)})
 	}
 	return copies
 }
@@ -102,7 +100,7 @@ func (t *bulks) remove(b *bulk) {
 func (b *bulk) items() int { return b.pending.Len() + b.refused.Len() }
 
 func (b *bulk) end(nowMs uint64) {
-	b.EndedAtMs, b.pending, b.pendingChildren = nowMs, new(btree.Map[string, BulkItem]), nil
+	b.EndedAtMs, b.pending, b.pendingChildren = nowMs, newOrderedMap[string, BulkItem](), nil
 }
 
 // StartBulk creates a bulk operation and returns its ID.

@@ -5,8 +5,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/tidwall/btree"
-
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -20,10 +18,10 @@ type grant struct {
 // grantTable indexes the handle grants by scope and by process. Scopes are compared as pairs,
 // because distinct scopes can have the same scope ID. See spec A18.
 type grantTable struct {
-	byScope *btree.BTreeG[*grant]
+	byScope tree[*grant]
 	// byProcess and ofSession are derived from byScope and are not part of a snapshot. ofSession
 	// counts each session's grants, including those of its frames.
-	byProcess *btree.BTreeG[*grant]
+	byProcess tree[*grant]
 	ofSession map[string]int
 	// bytes estimates the memory used by the grants.
 	bytes int
@@ -33,18 +31,18 @@ type grantTable struct {
 func newGrantTable(undo *undoLog) grantTable {
 	return grantTable{
 		undo: undo,
-		byScope: btree.NewBTreeGOptions(func(a, b *grant) bool {
+		byScope: newTree(func(a, b *grant) bool {
 			if order := compareScopes(a.Scope, b.Scope); order != 0 {
 				return order < 0
 			}
 			return a.ProcessID < b.ProcessID
-		}, btree.Options{NoLocks: true}),
-		byProcess: btree.NewBTreeGOptions(func(a, b *grant) bool {
+		}),
+		byProcess: newTree(func(a, b *grant) bool {
 			if a.ProcessID != b.ProcessID {
 				return a.ProcessID < b.ProcessID
 			}
 			return compareScopes(a.Scope, b.Scope) < 0
-		}, btree.Options{NoLocks: true}),
+		}),
 		ofSession: make(map[string]int),
 	}
 }
@@ -103,7 +101,7 @@ func (t *grantTable) remove(g *grant) {
 // session returns the grants of a session and all its frames.
 func (t *grantTable) session(sessionID string) []*grant {
 	var grants []*grant
-	t.byScope.Ascend(&grant{Scope: registry.SessionScope{SessionID: sessionID}}, func(g *grant) bool {
+	concrete(t.byScope).Ascend(&grant{Scope: registry.SessionScope{SessionID: sessionID}}, func(g *grant) bool {
 		if g.Scope.SessionID != sessionID {
 			return false
 		}
@@ -116,7 +114,7 @@ func (t *grantTable) session(sessionID string) []*grant {
 // process returns up to most grants for a process, across all scopes.
 func (t *grantTable) process(processID string, most int) []*grant {
 	var grants []*grant
-	t.byProcess.Ascend(&grant{ProcessID: processID}, func(g *grant) bool {
+	concrete(t.byProcess).Ascend(&grant{ProcessID: processID}, func(g *grant) bool {
 		if g.ProcessID != processID || len(grants) == most {
 			return false
 		}

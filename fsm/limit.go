@@ -4,8 +4,6 @@ import (
 	"reflect"
 	"strings"
 
-	"github.com/tidwall/btree"
-
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -32,21 +30,21 @@ func (r limitRow) before(other limitRow) bool {
 
 // limitTables has all stored rows that decide a grant, beside the processes.
 type limitTables struct {
-	limits  *btree.BTreeG[limitRow]
-	windows *btree.Map[string, window]
-	turns   *btree.BTreeG[turnRow]
+	limits  tree[limitRow]
+	windows orderedMap[string, window]
+	turns   tree[turnRow]
 	// prunedLeases are in the order of their ends.
-	prunedLeases *btree.BTreeG[prunedLease]
+	prunedLeases tree[prunedLease]
 	// cursor is the first sub-queue not yet reviewed since a prefix last changed, or nil.
 	cursor *lineID
 }
 
 func newLimitTables() limitTables {
-	return limitTables{limits: newTree(limitRow.before), windows: new(btree.Map[string, window]), turns: newTree(turnRow.before), prunedLeases: newTree(prunedLease.before)}
+	return limitTables{limits: newTree(limitRow.before), windows: newOrderedMap[string, window](), turns: newTree(turnRow.before), prunedLeases: newTree(prunedLease.before)}
 }
 
 func (t *limitTables) freeze() limitTables {
-	return limitTables{limits: t.limits.Copy(), windows: t.windows.Copy(), turns: t.turns.Copy(), prunedLeases: t.prunedLeases.Copy(), cursor: t.cursor}
+	return limitTables{limits: copyTree(t.limits), windows: copyMap(t.windows), turns: copyTree(t.turns), prunedLeases: copyTree(t.prunedLeases), cursor: t.cursor}
 }
 
 // row returns an empty row for a target that has none.
@@ -64,7 +62,7 @@ func (t *limitTables) inForce(key string) (row limitRow, takesTurns bool) {
 	// beginning that the two have in common.
 	for rest := key; rest != ""; {
 		var last limitRow
-		t.limits.Descend(limitRow{Target: registry.LimitTarget{Key: rest, Each: true}}, func(r limitRow) bool { last = r; return false })
+		concrete(t.limits).Descend(limitRow{Target: registry.LimitTarget{Key: rest, Each: true}}, func(r limitRow) bool { last = r; return false })
 		prefix := last.Target.Key
 		if !last.Target.Each || prefix == "" {
 			break

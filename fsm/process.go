@@ -160,7 +160,7 @@ func (v View) ListProcesses(filter registry.ProcessListFilter, request registry.
 			if !ok {
 				return pager.page, nil
 			}
-			running = &of.ids
+			running = of.ids
 		}
 		running.Ascend(first, func(id string) bool {
 			if id == pager.after {

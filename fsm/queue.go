@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/tidwall/btree"
-
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -13,31 +11,31 @@ import (
 // The dispatch order is in [lines].
 type queue struct {
 	// kinds has the processes that have not ended.
-	kinds *btree.Map[string, *ofKind]
+	kinds orderedMap[string, *ofKind]
 	// exhausted holds the processes that the leader must fail.
-	exhausted *btree.Set[string]
+	exhausted stringSet
 	// awaited has, by the id of a process, the processes that are parked until it ends.
-	awaited map[string]*btree.Set[string]
+	awaited map[string]stringSet
 	// wokenBy counts, by the id of an ended process, the processes that its end has made
 	// ready. They may still read its output, so retention keeps it.
 	wokenBy map[string]int
 	// timers and clockTimers have the processes by the time at which something is due for
 	// them: on lease time, and on the clock.
-	timers, clockTimers *btree.BTreeG[moment]
+	timers, clockTimers tree[moment]
 	// held counts the leases with a holder, live the ones among them that have not run out.
 	held, live int
 }
 
 // ofKind are the processes of a kind that have not ended.
 type ofKind struct {
-	ids              btree.Set[string]
+	ids              stringSet
 	running, failing int
 }
 
 func newQueue() queue {
 	return queue{
-		kinds: new(btree.Map[string, *ofKind]), exhausted: new(btree.Set[string]),
-		awaited: make(map[string]*btree.Set[string]), wokenBy: make(map[string]int), timers: newTimeline(), clockTimers: newTimeline(),
+		kinds: newOrderedMap[string, *ofKind](), exhausted: newStringSet(),
+		awaited: make(map[string]stringSet), wokenBy: make(map[string]int), timers: newTimeline(), clockTimers: newTimeline(),
 	}
 }
 
@@ -123,7 +121,7 @@ func (q *queue) move(old, p *process) {
 	}
 	of, ok := q.kinds.Get(kind)
 	if !ok {
-		of = new(ofKind)
+		of = &ofKind{ids: newStringSet()}
 		q.kinds.Set(kind, of)
 	}
 	if before.id == "" {

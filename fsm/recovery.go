@@ -1,7 +1,5 @@
 package fsm
 
-import "github.com/tidwall/btree"
-
 // Beginning describes a new cluster that is seeded with an old cluster's state, for disaster
 // recovery.
 type Beginning struct {
@@ -25,7 +23,7 @@ func (m *Machine) Begin(b Beginning) {
 	s.ClusterID, s.ClockMs = b.ClusterID, min(s.ClockMs, b.ClockMs)
 	s.Revision, s.Fencing = b.First, b.First
 	s.takeovers, s.Word, s.GivenUp = nil, 0, 0
-	s.members = new(btree.Map[string, member])
+	s.members = newOrderedMap[string, member]()
 	s.recordMember(b.Member)
 	s.sessions = newSessions()
 	if b.FromBackup {

@@ -344,7 +344,7 @@ func (l *stateLoader) loadSchedule(payload []byte) error {
 }
 
 // loadInOrder decodes the next row of a table, checks its order and passes it to put.
-func loadInOrder[T any](payload []byte, table *btree.BTreeG[T], put func(T)) error {
+func loadInOrder[T any](payload []byte, table tree[T], put func(T)) error {
 	var row T
 	if err := decodeMsgpack(payload, &row); err != nil {
 		return err

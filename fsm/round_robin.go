@@ -52,7 +52,7 @@ func (l *lines) putTurn(row turnRow) {
 // would sort after those turns anyway.
 func (l *lines) forgetTurns(key string) {
 	var rows []turnRow
-	l.turns.Ascend(turnRow{Key: key}, func(row turnRow) bool {
+	concrete(l.turns).Ascend(turnRow{Key: key}, func(row turnRow) bool {
 		if row.Key == key {
 			rows = append(rows, row)
 		}

@@ -5,8 +5,6 @@ import (
 	"encoding/binary"
 	"strings"
 
-	"github.com/tidwall/btree"
-
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -67,11 +65,11 @@ func TextOf(spec *registry.ScheduleSpec) uint64 {
 // schedules is the table of schedules. A change of a row makes no revision, as with tokens;
 // its jobs do.
 type schedules struct {
-	rows  *btree.Map[string, *Schedule]
+	rows  orderedMap[string, *Schedule]
 	bytes int
 }
 
-func newSchedules() schedules { return schedules{rows: new(btree.Map[string, *Schedule])} }
+func newSchedules() schedules { return schedules{rows: newOrderedMap[string, *Schedule]()} }
 
 // scheduleID is the key of a row: names have no control characters.
 func scheduleID(k registry.ScheduleKey) string { return k.Name + "\x00" + k.Kind }

@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/tidwall/btree"
-
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -44,7 +42,7 @@ type sessionEnd struct {
 // sessions is the table of client sessions with its indexes. A change of a session makes no
 // revision, since it changes no process.
 type sessions struct {
-	rows *btree.Map[string, *session]
+	rows orderedMap[string, *session]
 	// all has all sessions, ofOwner the sessions of each caller.
 	all     *sessionGroup
 	ofOwner map[string]*sessionGroup
@@ -53,28 +51,28 @@ type sessions struct {
 // sessionGroup has sessions by when they end, which is also the order of their
 // last writes.
 type sessionGroup struct {
-	ends *btree.BTreeG[sessionEnd]
+	ends tree[sessionEnd]
 	// unused has the sessions without a write.
-	unused *btree.BTreeG[sessionEnd]
+	unused tree[sessionEnd]
 	// bytes is the length of all kept answers.
 	bytes uint64
 }
 
 func newSessions() sessions {
-	return sessions{rows: new(btree.Map[string, *session]), all: newSessionGroup(), ofOwner: make(map[string]*sessionGroup)}
+	return sessions{rows: newOrderedMap[string, *session](), all: newSessionGroup(), ofOwner: make(map[string]*sessionGroup)}
 }
 
 func newSessionGroup() *sessionGroup {
 	return &sessionGroup{ends: newSessionEnds(), unused: newSessionEnds()}
 }
 
-func newSessionEnds() *btree.BTreeG[sessionEnd] {
-	return btree.NewBTreeGOptions(func(a, b sessionEnd) bool {
+func newSessionEnds() tree[sessionEnd] {
+	return newTree(func(a, b sessionEnd) bool {
 		if a.endMs != b.endMs {
 			return a.endMs < b.endMs
 		}
 		return string(a.id[:]) < string(b.id[:])
-	}, btree.Options{NoLocks: true})
+	})
 }
 
 func (g *sessionGroup) add(row *session) {

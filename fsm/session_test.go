@@ -174,7 +174,7 @@ func TestAFloodOfSessionsReplacesItself(t *testing.T) {
 	r.done(r.command(in(2, 1, note("p", `{}`, ""))))
 
 	// All are in use: nobody is pushed out before he was idle for a while.
-	r.m.state.sessions.all.unused.Copy().Scan(func(end sessionEnd) bool {
+	copyTree(r.m.state.sessions.all.unused).Scan(func(end sessionEnd) bool {
 		row, _ := r.m.state.sessions.rows.Get(string(end.id[:]))
 		used := *row
 		used.Floor = 2

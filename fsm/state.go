@@ -4,8 +4,6 @@ import (
 	"crypto/sha256"
 	"strings"
 
-	"github.com/tidwall/btree"
-
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -42,8 +40,8 @@ type Position struct {
 // state is the whole state. Its tables can be copied in constant time.
 type state struct {
 	Position
-	processes *btree.Map[string, *process]
-	members   *btree.Map[string, member]
+	processes orderedMap[string, *process]
+	members   orderedMap[string, member]
 	takeovers []TakeoverRow
 	grants    grantTable
 	sessions  sessions
@@ -58,11 +56,11 @@ type state struct {
 	// bytes is about how much memory the processes take.
 	bytes int
 	// The indexes are derived from the tables and never part of a snapshot.
-	running *btree.Set[string]
+	running stringSet
 	// ended has the processes that have ended, by the time of their last update.
-	ended *btree.BTreeG[moment]
+	ended tree[moment]
 	// wakeTargets holds, by session id, the processes whose wakes go there.
-	wakeTargets map[string]*btree.Set[string]
+	wakeTargets map[string]stringSet
 	queue       queue
 
 	// scratch is a buffer for encoding.
@@ -87,8 +85,8 @@ func newState() *state {
 	undo := new(undoLog)
 	return &state{
 		Position:    Position{Format: firstFormat},
-		processes:   new(btree.Map[string, *process]),
-		members:     new(btree.Map[string, member]),
+		processes:   newOrderedMap[string, *process](),
+		members:     newOrderedMap[string, member](),
 		grants:      newGrantTable(undo),
 		undo:        undo,
 		shared:      make(map[[sha256.Size]byte]*registry.ProcessRegistration),
@@ -96,10 +94,10 @@ func newState() *state {
 		tokens:      newTokens(),
 		schedules:   newSchedules(),
 		lines:       newLines(undo),
-		running:     new(btree.Set[string]),
+		running:     newStringSet(),
 		ended:       newTimeline(),
 		queue:       newQueue(),
-		wakeTargets: make(map[string]*btree.Set[string]),
+		wakeTargets: make(map[string]stringSet),
 	}
 }
 
@@ -119,23 +117,19 @@ func (m moment) before(other moment) bool {
 // never is later than all times.
 const never = ^uint64(0)
 
-func newTimeline() *btree.BTreeG[moment] { return newTree(moment.before) }
-
-func newTree[T any](before func(a, b T) bool) *btree.BTreeG[T] {
-	return btree.NewBTreeGOptions(before, btree.Options{NoLocks: true})
-}
+func newTimeline() tree[moment] { return newTree(moment.before) }
 
 // frozen is a copy of the tables that later changes do not reach.
 type frozen struct {
 	Position
-	processes *btree.Map[string, *process]
-	members   *btree.Map[string, member]
+	processes orderedMap[string, *process]
+	members   orderedMap[string, member]
 	takeovers []TakeoverRow
-	grants    *btree.BTreeG[*grant]
-	sessions  *btree.Map[string, *session]
-	tokens    *btree.Map[string, *token]
+	grants    tree[*grant]
+	sessions  orderedMap[string, *session]
+	tokens    orderedMap[string, *token]
 	retention []registry.RetentionRule
-	schedules *btree.Map[string, *Schedule]
+	schedules orderedMap[string, *Schedule]
 	bulks     []*bulk
 	limitTables
 }
@@ -143,8 +137,8 @@ type frozen struct {
 func (s *state) freeze() *frozen {
 	s.freezes++
 	return &frozen{
-		Position: s.Position, processes: s.processes.Copy(), members: s.members.Copy(),
-		takeovers: s.takeovers, grants: s.grants.byScope.Copy(), sessions: s.sessions.rows.Copy(), tokens: s.tokens.rows.Copy(), retention: s.retention, schedules: s.schedules.rows.Copy(),
+		Position: s.Position, processes: copyMap(s.processes), members: copyMap(s.members),
+		takeovers: s.takeovers, grants: copyTree(s.grants.byScope), sessions: copyMap(s.sessions.rows), tokens: copyMap(s.tokens.rows), retention: s.retention, schedules: copyMap(s.schedules.rows),
 		limitTables: s.lines.freeze(), bulks: s.bulks.freeze(),
 	}
 }
@@ -240,7 +234,7 @@ func either(old, p *process) *process {
 }
 
 // move brings a process from one place of a timeline to another.
-func move(line *btree.BTreeG[moment], before, after moment) {
+func move(line tree[moment], before, after moment) {
 	if before == after {
 		return
 	}
@@ -253,7 +247,7 @@ func move(line *btree.BTreeG[moment], before, after moment) {
 }
 
 // moveInSets moves an id from one set to another; "" is none.
-func moveInSets(sets map[string]*btree.Set[string], before, after, id string) {
+func moveInSets(sets map[string]stringSet, before, after, id string) {
 	if before != "" {
 		set := sets[before]
 		set.Delete(id)
@@ -264,7 +258,7 @@ func moveInSets(sets map[string]*btree.Set[string], before, after, id string) {
 	if after != "" {
 		set := sets[after]
 		if set == nil {
-			set = new(btree.Set[string])
+			set = newStringSet()
 			sets[after] = set
 		}
 		set.Insert(id)

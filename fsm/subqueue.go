@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/tidwall/btree"
-
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -25,10 +23,10 @@ type lines struct {
 	limitTables
 	undo *undoLog
 
-	keys btree.Map[string, *limitKey]
+	keys orderedMap[string, *limitKey]
 	// timers orders the keys by the lease time at which their oldest starts leave the rate window.
-	timers   *btree.BTreeG[moment]
-	all      *btree.BTreeG[*line]
+	timers   tree[moment]
+	all      tree[*line]
 	root     branch
 	branches map[edge]*branch
 	// probe is a reusable search key for all, which saves an allocation per lookup.
@@ -43,7 +41,7 @@ type lines struct {
 
 func newLines(undo *undoLog) *lines {
 	return &lines{
-		limitTables: newLimitTables(), undo: undo, timers: newTimeline(), branches: make(map[edge]*branch),
+		limitTables: newLimitTables(), undo: undo, keys: newOrderedMap[string, *limitKey](), timers: newTimeline(), branches: make(map[edge]*branch),
 		all: newTree(func(a, b *line) bool { return a.id.compare(&b.id) < 0 }),
 	}
 }
@@ -65,7 +63,7 @@ func (p *process) lineID() lineID {
 type line struct {
 	id lineID
 	// byLife holds the processes, oldest first.
-	byLife  btree.Map[uint64, inLine]
+	byLife  orderedMap[uint64, inLine]
 	turnKey string
 	leaf    branch
 }
@@ -187,7 +185,7 @@ func (l *lines) find(id lineID) *line {
 func (l *lines) enter(id lineID, p *process) {
 	its := l.find(id)
 	if its == nil {
-		its = &line{id: id}
+		its = &line{id: id, byLife: newOrderedMap[uint64, inLine]()}
 		l.all.Set(its)
 		l.attach(its)
 	}
@@ -363,7 +361,7 @@ func (l *lines) reviewSome() {
 	}
 	l.probe.id, l.cursor = *l.cursor, nil
 	before := len(l.gained)
-	l.all.Ascend(&l.probe, func(next *line) bool {
+	concrete(l.all).Ascend(&l.probe, func(next *line) bool {
 		if l.reviewed == maxReviewed {
 			l.cursor = new(next.id)
 			return false
