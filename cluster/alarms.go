@@ -138,20 +138,3 @@ func (n *Node) lastAlarm() registry.Alarm {
 
 // foundElsewhere are the watchdogs whose causes other checks of the checkup find.
 var foundElsewhere = []string{watchdogClock, watchdogQuota, watchdogHistory, watchdogMissing, watchdogCertificate}
-
-// alarm makes a finding of the last alarm of a member. A cause that lasts raises the alarm
-// again within alarmAgain, so an older one is no warning any more.
-func (c *checkup) alarm(m *registry.MemberStatus) {
-	if m.Alarm.Count == 0 {
-		return
-	}
-	severity, at := registry.SeverityWarning, time.UnixMilli(int64(m.Alarm.LastMs)).UTC()
-	if c.now.Sub(at) > 2*alarmAgain {
-		severity = registry.SeverityNotice
-	}
-	times := "once"
-	if m.Alarm.Count > 1 {
-		times = fmt.Sprintf("%d times", m.Alarm.Count)
-	}
-	c.add(severity, "alarm", m.ID, fmt.Sprintf("it has raised the alarm %s %s, the last time at %s", m.Alarm.Watchdog, times, at.Format(time.DateTime+" UTC")), m.Alarm.Text)
-}

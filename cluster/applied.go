@@ -53,10 +53,10 @@ func writeApplied(dir string, a applied) error {
 		return err
 	}
 	path := filepath.Join(dir, appliedFile)
-	if err := os.WriteFile(path+unfinishedSuffix, text, 0o600); err != nil {
+	if err := os.WriteFile(path+".tmp", text, 0o600); err != nil {
 		return err
 	}
-	return os.Rename(path+unfinishedSuffix, path)
+	return os.Rename(path+".tmp", path)
 }
 
 // applied is the last entry that this node has ever applied, also before this start.

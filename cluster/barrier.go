@@ -79,7 +79,7 @@ func (n *Node) readBarrier(ctx context.Context) error {
 	index := n.raft.CommitIndex()
 	begin := time.Now()
 	defer func() { n.metrics.barrierSeconds.Observe(time.Since(begin).Seconds()) }()
-	if err := r.confirms.await(ctx); err != nil {
+	if err := r.confirms.Await(ctx); err != nil {
 		return n.notConfirmed(err)
 	}
 	if n.leadership.Load() != r || n.raft.CurrentTerm() != r.term || n.raft.State() != raft.Leader {

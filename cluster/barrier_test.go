@@ -31,19 +31,6 @@ func (h *heldVoter) answer(answer func() (uint64, error)) (uint64, error) {
 	return term, err
 }
 
-// waitingReads tells how many reads a leader has not confirmed yet.
-func waitingReads(r *leadership) (reads int) {
-	r.confirms.mu.Lock()
-	defer r.confirms.mu.Unlock()
-	for _, waiting := range r.confirms.waiting {
-		reads += waiting.readers
-	}
-	if r.confirms.open != nil {
-		reads += r.confirms.open.readers
-	}
-	return reads
-}
-
 func TestAnAnswerFromBeforeAReadNeverConfirmsIt(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3, nil)
@@ -66,7 +53,7 @@ func TestAnAnswerFromBeforeAReadNeverConfirmsIt(t *testing.T) {
 		t.Fatalf("the read ended before any voter was asked: %v", err)
 	}
 	go func() { second <- leader.readBarrier(t.Context()) }()
-	c.eventually("both reads wait", func() bool { return waitingReads(r) == 2 })
+	c.eventually("both reads wait", func() bool { return r.confirms.Pending() == 2 })
 
 	held.release <- struct{}{} // The answer to the first question arrives.
 	if err := <-first; err != nil {
@@ -74,7 +61,7 @@ func TestAnAnswerFromBeforeAReadNeverConfirmsIt(t *testing.T) {
 	}
 	// All reads that an answer confirms are let go together, so the second one
 	// would not be waiting any more.
-	if n := waitingReads(r); n != 1 {
+	if n := r.confirms.Pending(); n != 1 {
 		t.Fatalf("%d reads wait after the answer to a question from before the second one, want that one", n)
 	}
 	<-held.asked
@@ -245,24 +232,6 @@ func TestALeaderBlockedInItsLogStoreServesNoStaleRead(t *testing.T) {
 	unblock()
 	c.heal(old.config.ID)
 	c.eventually("the old leader follows", func() bool { return old.raft.State() == raft.Follower })
-}
-
-func TestQuorumOfVoters(t *testing.T) {
-	for _, test := range []struct {
-		confirmed []uint64
-		want      uint64
-	}{
-		{nil, 0},
-		{[]uint64{7}, 7},
-		{[]uint64{7, 5}, 5},
-		{[]uint64{9, 4, 0}, 4},
-		{[]uint64{9, 4, 3, 0}, 3},
-		{[]uint64{9, 8, 7, 0, 0}, 7},
-	} {
-		if got := quorumOf(append([]uint64(nil), test.confirmed...)); got != test.want {
-			t.Errorf("quorum of %v is %d, want %d", test.confirmed, got, test.want)
-		}
-	}
 }
 
 func TestLinearizableReadsOfASingleVoter(t *testing.T) {

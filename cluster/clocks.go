@@ -6,6 +6,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/holdfast-registry/holdfast/cluster/internal/health"
+	"github.com/holdfast-registry/holdfast/cluster/internal/readindex"
 	"github.com/holdfast-registry/holdfast/decide"
 	"github.com/holdfast-registry/holdfast/fsm"
 	"github.com/holdfast-registry/holdfast/registry"
@@ -18,8 +20,6 @@ const (
 	// answered, the rest has clocksGrace.
 	clocksWait  = 500 * time.Millisecond
 	clocksGrace = 50 * time.Millisecond
-	// maxClockGapMs is how far a clock may be off without an alarm.
-	maxClockGapMs = 60_000
 )
 
 // wallClocks asks all members for their wall clocks, in epoch milliseconds. clocks lacks
@@ -74,7 +74,7 @@ func majorityClock(servers []raft.Server, clocks map[string]uint64) uint64 {
 			voters = append(voters, clocks[string(server.ID)])
 		}
 	}
-	return quorumOf(voters)
+	return readindex.Quorum(voters)
 }
 
 // takeoverStamp is the clock that a takeover brings. Without an answer of a
@@ -113,17 +113,17 @@ func (n *Node) watchClocks() {
 		look := func(whose string, off bool, advice string, args ...any) {
 			if !off {
 				delete(told, whose)
-			} else if time.Since(told[whose]) > alarmAgain {
+			} else if time.Since(told[whose]) > health.AlarmRepeat {
 				told[whose] = time.Now()
 				n.alarm(watchdogClock, advice, args...)
 			}
 		}
 		for id, ms := range clocks {
-			look(id, gapMs(ms, majority) > maxClockGapMs, "the clock of this member is not that of the majority: set it right, for example by NTP",
+			look(id, gapMs(ms, majority) > health.MaxClockSkewMs, "the clock of this member is not that of the majority: set it right, for example by NTP",
 				"member", id, "its_time", time.UnixMilli(int64(ms)).UTC(), "majority", time.UnixMilli(int64(majority)).UTC())
 		}
 		state := n.replica.position().ClockMs
-		look("", state > majority+maxClockGapMs, "the cluster's clock is ahead of its members' clocks, and nothing is pruned: set it back by `holdfast cluster mend-clock`",
+		look("", state > majority+health.MaxClockSkewMs, "the cluster's clock is ahead of its members' clocks, and nothing is pruned: set it back by `holdfast cluster mend-clock`",
 			"cluster_time", time.UnixMilli(int64(state)).UTC(), "majority", time.UnixMilli(int64(majority)).UTC())
 	}
 }
@@ -165,7 +165,7 @@ func (n *Node) checkClock(ctx context.Context) (majority uint64, err error) {
 		return 0, registry.Errorf(registry.CodeOverloaded, registry.Fields{RetryAfterMs: new(uint64(1000))},
 			"a majority did not tell its time within %v: nothing was done, try again", clocksWait)
 	}
-	if state := n.replica.position().ClockMs; state > majority+maxClockGapMs {
+	if state := n.replica.position().ClockMs; state > majority+health.MaxClockSkewMs {
 		return majority, registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "clock", Limit: &majority, Value: &state},
 			"the cluster's clock is %v ahead of its members' clocks, so nothing was deleted by it: set it back by `holdfast cluster mend-clock`, then try again",
 			(time.Duration(state-majority) * time.Millisecond).Round(time.Second))

@@ -7,9 +7,11 @@ import (
 	"math"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 	"go.opentelemetry.io/otel/trace"
 
+	"github.com/holdfast-registry/holdfast/cluster/internal/raftfix"
 	"github.com/holdfast-registry/holdfast/fsm"
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -219,3 +221,7 @@ func (c *Config) certificateEndsMs() uint64 {
 	}
 	return uint64(c.CertificateEnds().UnixMilli())
 }
+
+// RaftLogger returns a logger for hashicorp/raft that writes to logger. It demotes routine and
+// repeated messages to debug level.
+func RaftLogger(logger *slog.Logger) hclog.Logger { return raftfix.NewLogger(logger) }

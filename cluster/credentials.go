@@ -2,52 +2,19 @@ package cluster
 
 import (
 	"cmp"
-	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/holdfast-registry/holdfast/cluster/internal/health"
 	"github.com/holdfast-registry/holdfast/fsm"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
 // maxCredentials bounds how many client certificates and tokens the status of a node lists.
 const maxCredentials = 100
-
-// renewal tells when credentials of one kind should be renewed, and how.
-type renewal struct {
-	// check is the name of the check in the finding.
-	check string
-	// before is how long before its end it should be renewed, but no more than a sixth of
-	// its life.
-	before time.Duration
-	// needed: when it ends, a node or the whole cluster is cut off.
-	needed bool
-	// text names a credential, advice says how to renew it. NAME and ROLE stand for the name
-	// and the role of the credential.
-	text, advice string
-}
-
-const day = 24 * time.Hour
-
-var renewals = map[string]renewal{
-	registry.CredentialNode: {"certificate", 30 * day, true, "its certificate",
-		"holdfast cert issue --dir FOLDER --node NAME --renew (FOLDER has ca-key.pem), and copy both files over those that it uses"},
-	registry.CredentialCA: {"certificate", 90 * day, true, "NAME, with each certificate that it has issued,",
-		"put another CA in its place, in the steps of docs/operations/security.md, \"Replace the CA\""},
-	registry.CredentialClient: {"certificate", 30 * day, false, "the certificate of the client NAME",
-		"holdfast cert issue --dir FOLDER --client NAME --role ROLE --renew (FOLDER has ca-key.pem), and copy both files over those that it uses"},
-	registry.CredentialToken: {"token", 14 * day, false, "the token NAME",
-		"holdfast token create --name NAME --role ROLE, with the --kinds that it has, and give the new one to its program"},
-}
-
-// renewMs is the time from which on a credential should be renewed.
-func (r *renewal) renewMs(c *registry.Credential) uint64 {
-	return c.EndsMs - min(uint64(r.before.Milliseconds()), (c.EndsMs-min(c.EndsMs, c.SinceMs))/6)
-}
 
 // credentials returns the certificates and tokens that this node knows, the first to end
 // first.
@@ -75,7 +42,7 @@ func (n *Node) credentials() *registry.Credentials {
 	slices.SortFunc(all.Known, func(a, b registry.Credential) int { return cmp.Compare(a.EndsMs, b.EndsMs) })
 	others := 0
 	all.Known = slices.DeleteFunc(all.Known, func(c registry.Credential) bool {
-		if renewals[c.Kind].needed {
+		if health.Essential(c.Kind) {
 			return false
 		}
 		others++
@@ -85,7 +52,7 @@ func (n *Node) credentials() *registry.Credentials {
 }
 
 // defaultTokenLife is for tokens that do not say when they were made.
-const defaultTokenLife = 90 * day
+const defaultTokenLife = 90 * 24 * time.Hour
 
 // watchCredentials raises an alarm while changed files are not used.
 func (n *Node) watchCredentials() {
@@ -101,7 +68,7 @@ func (n *Node) watchCredentials() {
 		}
 		refused := n.config.Credentials().Refused
 		// The files are replaced one after the other, so only the second refusal counts.
-		if refused != "" && refused == before && time.Since(told) > alarmAgain {
+		if refused != "" && refused == before && time.Since(told) > health.AlarmRepeat {
 			told = time.Now()
 			n.alarm(watchdogCertificate, "the changed files of this node's certificate are not used, and the earlier ones only until they end: put the right ones in their place", "error", refused)
 		}
@@ -109,47 +76,6 @@ func (n *Node) watchCredentials() {
 			told = time.Time{}
 		}
 		before = refused
-	}
-}
-
-// credentials finds certificates and tokens that end soon.
-func (c *checkup) credentials() {
-	for _, m := range c.status.Members {
-		if m.Credentials != nil && m.Credentials.Refused != "" {
-			c.add(registry.SeverityCritical, "certificate", m.ID, "the changed files of its certificate are not used: "+m.Credentials.Refused,
-				"put the right files in their place before the earlier certificate ends; they are used at once")
-		}
-	}
-	all := c.status.Credentials()
-	for _, m := range c.status.Members {
-		if m.Credentials == nil && m.CertificateEndsMs > 0 { // an older version
-			all = append(all, registry.Credential{Kind: registry.CredentialNode, Name: m.ID, EndsMs: m.CertificateEndsMs})
-		}
-	}
-	// A certificate that ends with its CA can only be renewed after the CA.
-	withCA := make(map[uint64]bool)
-	for _, known := range all {
-		withCA[known.EndsMs] = withCA[known.EndsMs] || known.Kind == registry.CredentialCA
-	}
-	nowMs := uint64(c.now.UnixMilli())
-	for _, known := range all {
-		r, ok := renewals[known.Kind]
-		if !ok || r.renewMs(&known) > nowMs || known.Kind != registry.CredentialCA && withCA[known.EndsMs] {
-			continue
-		}
-		severity, verb, node := registry.SeverityWarning, "ends", ""
-		// The last quarter of the time in which to renew it.
-		if left := known.EndsMs - min(known.EndsMs, nowMs); r.needed && left < (known.EndsMs-r.renewMs(&known))/4 {
-			severity = registry.SeverityCritical
-		}
-		if known.EndsMs <= nowMs {
-			verb = "ended"
-		}
-		if known.Kind == registry.CredentialNode {
-			node = known.Name
-		}
-		own := strings.NewReplacer("NAME", known.Name, "ROLE", known.Role)
-		c.add(severity, r.check, node, fmt.Sprintf("%s %s on %s", own.Replace(r.text), verb, atMs(known.EndsMs)), own.Replace(r.advice))
 	}
 }
 
@@ -163,9 +89,9 @@ func collectCredentials(out chan<- prometheus.Metric, all *registry.Credentials)
 		return
 	}
 	for _, c := range all.Known {
-		if r, ok := renewals[c.Kind]; ok {
+		if renewMs, ok := health.RenewAtMs(&c); ok {
 			out <- prometheus.MustNewConstMetric(credentialEndDesc, prometheus.GaugeValue, float64(c.EndsMs)/1000, c.Kind, c.Name)
-			out <- prometheus.MustNewConstMetric(credentialRenewDesc, prometheus.GaugeValue, float64(r.renewMs(&c))/1000, c.Kind, c.Name)
+			out <- prometheus.MustNewConstMetric(credentialRenewDesc, prometheus.GaugeValue, float64(renewMs)/1000, c.Kind, c.Name)
 		}
 	}
 }

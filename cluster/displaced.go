@@ -10,6 +10,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/holdfast-registry/holdfast/cluster/internal/health"
+	"github.com/holdfast-registry/holdfast/cluster/internal/raftfix"
 	"github.com/holdfast-registry/holdfast/cluster/wal"
 	"github.com/holdfast-registry/holdfast/fsm"
 	"github.com/holdfast-registry/holdfast/registry"
@@ -69,8 +71,8 @@ func (n *Node) checkRemoval(first, last uint64) error {
 
 // checkSnapshot returns ErrDisplaced if a snapshot from the leader would take the place of
 // applied entries that are not in its history.
-func (n *Node) checkSnapshot(end logEnd, history fsm.History) error {
-	done := n.applied()
+func (n *Node) checkSnapshot(term, index uint64, history fsm.History) error {
+	end, done := logEnd{term, index}, n.applied()
 	if n.inHistoryOf(end, history, done) {
 		return nil
 	}
@@ -131,7 +133,7 @@ func (n *Node) setAside(done applied, first uint64, agreed logEnd) error {
 	if err := errors.Join(os.Rename(filepath.Join(s.dir, preparedFolder), filepath.Join(s.dir, decidedFolder)), wal.SyncFolder(s.dir)); err != nil {
 		return err
 	}
-	return fmt.Errorf("%w: %s. It keeps its files, and begins with an empty log when it is started again", ErrDisplaced, bothHistories(&lost))
+	return fmt.Errorf("%w: %s. It keeps its files, and begins with an empty log when it is started again", ErrDisplaced, health.DescribeDivergence(&lost))
 }
 
 // appendedMs is when a leader appended an entry, 0 if unknown.
@@ -165,8 +167,8 @@ func (s *Storage) prepareEmpty(nodeID string, lost registry.LostEntries, agreed 
 	}
 	// The term of the last vote is written as for a new vote, so that nobody gets another one
 	// in that term.
-	if voted, getErr := s.store.GetUint64(keyVoteTerm); err == nil && getErr == nil && voted > 0 {
-		err = empty.store.SetUint64(keyVoteTerm, voted)
+	if voted, getErr := s.store.GetUint64(raftfix.KeyVoteTerm); err == nil && getErr == nil && voted > 0 {
+		err = empty.store.SetUint64(raftfix.KeyVoteTerm, voted)
 	} else {
 		err = errors.Join(err, getErr)
 	}
@@ -243,26 +245,17 @@ func readLost(dir string) *registry.LostEntries {
 	return &lost
 }
 
-// bothHistories describes the entries of this node, and those of the leader, for errors.
-func bothHistories(lost *registry.LostEntries) string {
-	entries := fmt.Sprintf("up to %d", lost.LastIndex)
-	if lost.FirstIndex > 0 {
-		entries = fmt.Sprintf("%d to %d", lost.FirstIndex, lost.LastIndex)
-	}
-	return fmt.Sprintf("it has log entries %s of term %d, and leader %s of term %d has others in their place", entries, lost.Term, lost.Leader, lost.LeaderTerm)
-}
-
 // watchLost raises the alarm as long as there are folders with lost entries.
 func (n *Node) watchLost() {
 	for {
 		for _, lost := range n.config.Storage.lostEntries() {
 			n.alarm(watchdogHistory, "acknowledged writes are lost, and this node has kept them: `holdfast inspect` shows them. Write again what is missing, then delete the folder",
-				"histories", bothHistories(&lost), "folder", lost.Folder)
+				"histories", health.DescribeDivergence(&lost), "folder", lost.Folder)
 		}
 		select {
 		case <-n.closing:
 			return
-		case <-time.After(alarmAgain):
+		case <-time.After(health.AlarmRepeat):
 		}
 	}
 }

@@ -13,6 +13,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/holdfast-registry/holdfast/cluster/internal/raftfix"
+	"github.com/holdfast-registry/holdfast/cluster/internal/snapshot"
 	"github.com/holdfast-registry/holdfast/fsm"
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -96,8 +98,8 @@ func (c *testCluster) catchesUp(n *Node) registry.LostEntries {
 		c.t.Errorf("the states differ: %+v, %v", report, err)
 	}
 	store := n.config.Storage.store
-	voted, err := store.GetUint64(keyVoteTerm)
-	if candidate, getErr := store.Get(keyVoteCandidate); err != nil || getErr != nil || voted > 0 && candidate == nil {
+	voted, err := store.GetUint64(raftfix.KeyVoteTerm)
+	if candidate, getErr := store.Get(raftfix.KeyVoteCandidate); err != nil || getErr != nil || voted > 0 && candidate == nil {
 		c.t.Errorf("n2 would vote again in term %d (%v, %v)", voted, err, getErr)
 	}
 	status, err := n.NodeStatus(c.t.Context())
@@ -165,7 +167,7 @@ func TestANodeKeepsWhatItsClusterHasLost(t *testing.T) {
 		if lost.FirstIndex != 0 || lost.LastIndex == 0 {
 			t.Errorf("what is known of them: %+v", lost)
 		}
-		if kept, _ := filepath.Glob(filepath.Join(lost.Folder, snapshotFolder, "*")); len(kept) > 0 {
+		if kept, _ := filepath.Glob(filepath.Join(lost.Folder, snapshot.Dir, "*")); len(kept) > 0 {
 			t.Errorf("the leader's snapshot is among the files that were set aside: %v", kept)
 		}
 	})

@@ -114,7 +114,7 @@ func checkMajority(t *testing.T, c *testCluster, stores map[string]*unevenStore,
 			t.Error(err)
 		}
 		// Behind a snapshot that was just received there is no log.
-		if snapshot, err := c.node(id).config.Storage.snapshots.marked(); err == nil {
+		if snapshot, err := c.node(id).config.Storage.snapshots.HighWaterMark(); err == nil {
 			last = max(last, snapshot)
 		}
 		if last >= committed {

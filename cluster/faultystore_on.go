@@ -10,6 +10,8 @@ import (
 	"syscall"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/holdfast-registry/holdfast/cluster/internal/raftfix"
 )
 
 // testStore makes a store that syncs badly when it is told to.
@@ -45,7 +47,7 @@ func (s *faultyStore) DeleteRange(first, last uint64) error {
 }
 
 func (s *faultyStore) Set(key, value []byte) error {
-	if bytes.Equal(key, keyVoteCandidate) {
+	if bytes.Equal(key, raftfix.KeyVoteCandidate) {
 		failpoint("vote.half")
 		defer failpoint("vote.after")
 	}
@@ -53,7 +55,7 @@ func (s *faultyStore) Set(key, value []byte) error {
 }
 
 func (s *faultyStore) SetUint64(key []byte, value uint64) error {
-	if bytes.Equal(key, keyVoteTerm) {
+	if bytes.Equal(key, raftfix.KeyVoteTerm) {
 		failpoint("vote.before")
 	}
 	return s.write(func() error { return s.store.SetUint64(key, value) })

@@ -15,6 +15,7 @@ import (
 	"github.com/hashicorp/raft"
 	bbolterrors "go.etcd.io/bbolt/errors"
 
+	"github.com/holdfast-registry/holdfast/cluster/internal/snapshot"
 	"github.com/holdfast-registry/holdfast/cluster/wal"
 	"github.com/holdfast-registry/holdfast/fsm"
 	"github.com/holdfast-registry/holdfast/registry"
@@ -134,7 +135,7 @@ func (f *Folder) read(dir string) (err error) {
 	if f.Term, err = f.store.GetUint64([]byte("CurrentTerm")); err != nil {
 		return fmt.Errorf("read the term: %w", err)
 	}
-	if err := f.readSnapshots(filepath.Join(dir, snapshotFolder)); err != nil {
+	if err := f.readSnapshots(filepath.Join(dir, snapshot.Dir)); err != nil {
 		return err
 	}
 	if f.FirstLogIndex, err = f.store.FirstIndex(); err != nil {
@@ -163,7 +164,7 @@ func (f *Folder) readSnapshots(dir string) error {
 		return err
 	}
 	for _, name := range names {
-		term, index, ok := numbersInName(name.Name())
+		term, index, ok := snapshot.ParseName(name.Name())
 		if !ok {
 			continue
 		}
@@ -177,7 +178,7 @@ func (f *Folder) readSnapshots(dir string) error {
 		f.Snapshots = append(f.Snapshots, found)
 	}
 	slices.SortFunc(f.Snapshots, func(a, b FolderSnapshot) int {
-		return newerFirst(keptSnapshot{id: b.Name, term: b.Term, index: b.Index}, keptSnapshot{id: a.Name, term: a.Term, index: a.Index})
+		return snapshot.NewerFirst(snapshot.Info{ID: b.Name, Term: b.Term, Index: b.Index}, snapshot.Info{ID: a.Name, Term: a.Term, Index: a.Index})
 	})
 	return nil
 }

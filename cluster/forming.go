@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/holdfast-registry/holdfast/cluster/internal/health"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -296,7 +297,7 @@ func (n *Node) Standstill() string {
 	}
 	if ends := n.config.certificateEndsMs(); ends > 0 && ends < n.config.Clock.WallMs() {
 		return fmt.Sprintf("the certificate of %s, or its CA, has ended on %s, so the other nodes refuse it. No data is lost: %s; it takes them up at once",
-			n.config.ID, atMs(ends), strings.ReplaceAll(renewals[registry.CredentialNode].advice, "NAME", n.config.ID))
+			n.config.ID, atMs(ends), health.NodeRenewalAdvice(n.config.ID))
 	}
 	clusterID, _ := n.identity.founding()
 	var away, empty, refused []string

@@ -4,12 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/holdfast-registry/holdfast/cluster/internal/readindex"
 	"github.com/holdfast-registry/holdfast/decide"
 	"github.com/holdfast-registry/holdfast/fsm"
 	"github.com/holdfast-registry/holdfast/registry"
@@ -36,7 +38,7 @@ type leadership struct {
 	clock *leaderClock
 	// ended is closed when leadership is over.
 	ended    chan struct{}
-	confirms *confirmations
+	confirms *readindex.Confirmer
 	// formatTried is closed when this leader has tried once to raise the format.
 	formatTried chan struct{}
 
@@ -288,7 +290,9 @@ func (p *proposer) propose() bool {
 	if err == nil {
 		times = p.node.timesOf(result.Index, begin)
 		if len(result.Changes) > 0 && p.held == nil && len(p.leadership.queue) == 0 {
-			p.node.notices.committed(result.Changes)
+			// A caller is usually waiting for a process to finish, so followers learn of that at once.
+			finished := slices.ContainsFunc(result.Changes, func(c registry.ProcessChange) bool { return c.Kind == registry.ChangeEnded })
+			p.node.notices.Committed(finished)
 		}
 	}
 	for i, proposed := range p.batch {

@@ -1,12 +1,9 @@
 package cluster
 
 import (
-	"cmp"
 	"context"
-	"fmt"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -59,33 +56,5 @@ func collectLimits(out chan<- prometheus.Metric, records []registry.LimitRecord)
 		if r.Limit != nil && r.Limit.Running != nil {
 			gauge(limitSlotsDesc, *r.Limit.Running)
 		}
-	}
-}
-
-// maxPausesTold bounds the findings about pauses.
-const maxPausesTold = 10
-
-// pauses are notices: somebody wanted them, and may have forgotten them since.
-func (c *checkup) pauses() {
-	count := 0
-	for _, r := range c.limits {
-		if r.Paused == nil {
-			continue
-		}
-		if count++; count > maxPausesTold {
-			continue
-		}
-		by, resume := cmp.Or(r.Paused.By.Name, "somebody"), "to go on: holdfast limit resume "+r.Key
-		if r.Paused.By.Unverified {
-			by += " (not verified)"
-		}
-		if r.Each {
-			resume += " --each"
-		}
-		since := time.UnixMilli(int64(r.Paused.AtMs)).UTC().Format("2006-01-02 15:04 UTC")
-		c.add(registry.SeverityNotice, "pause", "", fmt.Sprintf("work under %s is paused since %s, by %s: %s", r.Key, since, by, cmp.Or(r.Paused.Reason, "no reason was given")), resume)
-	}
-	if count > maxPausesTold {
-		c.add(registry.SeverityNotice, "pause", "", fmt.Sprintf("%d keys are paused in all", count), "see them: holdfast limit list")
 	}
 }

@@ -2,9 +2,7 @@ package cluster
 
 import (
 	"context"
-	"fmt"
 	"sync"
-	"time"
 
 	"github.com/holdfast-registry/holdfast/decide"
 	"github.com/holdfast-registry/holdfast/fsm"
@@ -122,16 +120,6 @@ func (n *Node) forgetAccepted() {
 			*known = registry.MissingWrites{}
 		}
 	})
-}
-
-// missing finds writes that clients have seen, and the cluster has lost.
-func (c *checkup) missing() {
-	if lost := c.status.Missing(); lost.Revision > 0 {
-		c.add(registry.SeverityCritical, "history", "",
-			fmt.Sprintf("acknowledged writes are lost, which clients know of since %s: `%s` has seen revision %d, and the state does not have it. Such clients get no work",
-				time.UnixMilli(int64(lost.SinceMs)).UTC().Format(time.DateTime+" UTC"), lost.OwnerID, lost.Revision),
-			"a data folder came back from an old copy: find it, and what is missing. Then go on without that: holdfast cluster accept-loss")
-	}
 }
 
 // AcceptLoss implements registry.Losses.

@@ -90,7 +90,7 @@ func TestWorkIsRefusedToWhoSawLostWrites(t *testing.T) {
 	}
 
 	before := leader.replica.position()
-	if _, _, kept := leader.replica.hub.behind(before.Revision); !kept {
+	if _, _, kept := leader.replica.hub.After(before.Revision); !kept {
 		t.Fatal("the last revision is not kept")
 	}
 	if err := leader.AcceptLoss(ctx); err != nil {
@@ -101,7 +101,7 @@ func TestWorkIsRefusedToWhoSawLostWrites(t *testing.T) {
 		t.Errorf("numbers go on from %d and %d, which the lost history can have given", after.Revision, after.Fencing)
 	}
 	// Whoever follows changes from a lost revision would miss some.
-	if _, _, kept := leader.replica.hub.behind(before.Revision); kept {
+	if _, _, kept := leader.replica.hub.After(before.Revision); kept {
 		t.Error("a feed of changes goes on behind an earlier revision")
 	}
 	for _, p := range []registry.Position{lost, {Revision: 2000, Word: 8}} {

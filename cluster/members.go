@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/holdfast-registry/holdfast/cluster/internal/health"
 	"github.com/holdfast-registry/holdfast/decide"
 	"github.com/holdfast-registry/holdfast/fsm"
 	"github.com/holdfast-registry/holdfast/registry"
@@ -61,7 +62,7 @@ func (n *Node) ownStatus() registry.NodeStatus {
 		ReadsFormat:       n.config.ReadsFormat,
 		StateBytes:        n.stateBytes(),
 		StateQuota:        n.config.Limits.StateBytes,
-		StateFullMs:       n.growth.fullMs(n.config.Limits.StateBytes),
+		StateFullMs:       n.growth.FullAtMs(n.config.Limits.StateBytes),
 		CertificateEndsMs: n.config.certificateEndsMs(),
 		LogAppendUs:       uint64(n.log.recent.median().Microseconds()),
 		BackedUpMs:        n.backedUpMs.Load(),
@@ -107,14 +108,14 @@ func (n *Node) ClusterStatus(ctx context.Context) (status registry.ClusterStatus
 			ID: string(server.ID), Addr: addrOf(server), Voter: server.Suffrage == raft.Voter,
 		})
 	}
-	look := checkup{
-		status: &status, now: time.UnixMilli(int64(n.config.Clock.WallMs())), offsets: make([]time.Duration, len(status.Members)),
-		heartbeat: n.config.Timing.Heartbeat, lagEntries: n.config.Limits.LagEntries,
+	checker := health.Checker{
+		Status: &status, Now: time.UnixMilli(int64(n.config.Clock.WallMs())), Offsets: make([]time.Duration, len(status.Members)),
+		Heartbeat: n.config.Timing.Heartbeat, LagEntries: n.config.Limits.LagEntries,
 	}
 	if caller := registry.OptionsFrom(ctx).Caller; caller == nil || len(caller.Kinds) == 0 {
-		look.limits = n.limitRecords() // keys are shared by all kinds
+		checker.Limits = n.limitRecords() // keys are shared by all kinds
 	}
-	defer look.run()
+	defer checker.Run()
 	if clusterID == "" {
 		status.Members = n.metPeers()
 		return status, nil
@@ -133,16 +134,10 @@ func (n *Node) ClusterStatus(ctx context.Context) (status registry.ClusterStatus
 			m.Error = err.Error()
 			return
 		}
-		look.offsets[i] = clockOffset(m.WallMs, asked, n.config.Clock.WallMs())
+		checker.Offsets[i] = health.ClockOffset(m.WallMs, asked, n.config.Clock.WallMs())
 	})
 	n.answer(ctx, nil)
 	return status, nil
-}
-
-// clockOffset is how far another clock is ahead of this node's at least, negative if it is
-// behind. It was read between asked and answered, which are times of this node's clock.
-func clockOffset(read, asked, answered uint64) time.Duration {
-	return time.Duration(int64(read)-int64(min(max(read, asked), answered))) * time.Millisecond
 }
 
 // metPeers tells about the first nodes of a cluster that is not formed yet.

@@ -7,8 +7,6 @@ import (
 	"log/slog"
 	"strings"
 	"testing"
-
-	"github.com/hashicorp/raft"
 )
 
 func TestLongWorkSaysHowFarItIs(t *testing.T) {
@@ -39,22 +37,5 @@ func TestLongWorkEndsWithTheNode(t *testing.T) {
 	}
 	if _, err := (meteredReader{Reader: strings.NewReader("x"), meter: m}).Read(make([]byte, 1)); !errors.Is(err, errClosed) {
 		t.Errorf("it goes on reading: %v", err)
-	}
-}
-
-// wrapped is how raft hands a snapshot to the state machine.
-type wrapped struct{ io.ReadCloser }
-
-func (w wrapped) WrappedReadCloser() io.ReadCloser { return w.ReadCloser }
-
-var _ raft.ReadCloserWrapper = wrapped{}
-
-func TestTheSizeOfASnapshotIsKnownToItsReader(t *testing.T) {
-	file := sizedFile{io.NopCloser(strings.NewReader("abc")), 3}
-	if size := sizeOf(wrapped{file}); size != 3 {
-		t.Errorf("size %d, want 3", size)
-	}
-	if size := sizeOf(strings.NewReader("abc")); size != 0 {
-		t.Errorf("size %d of something else, want 0", size)
 	}
 }

@@ -16,6 +16,9 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/holdfast-registry/holdfast/cluster/internal/health"
+	"github.com/holdfast-registry/holdfast/cluster/internal/raftfix"
+	"github.com/holdfast-registry/holdfast/cluster/internal/watchhub"
 	"github.com/holdfast-registry/holdfast/decide"
 	"github.com/holdfast-registry/holdfast/fsm"
 	"github.com/holdfast-registry/holdfast/registry"
@@ -28,7 +31,7 @@ type Node struct {
 	*decide.Registry
 
 	config   Config
-	notices  *commitNotices
+	notices  *raftfix.CommitNotifier
 	logger   *slog.Logger
 	raft     *raft.Raft
 	replica  *replica
@@ -58,7 +61,7 @@ type Node struct {
 	catchUp atomic.Pointer[logEnd]
 	// missing are writes that clients have seen, and the state lacks.
 	missing missing
-	growth  growth
+	growth  health.Growth
 	// start is the number of this start; logged are the records of members that the log had
 	// then.
 	start  fsm.Start
@@ -126,7 +129,7 @@ func Open(config Config) (*Node, error) {
 	n.log = &watchedLog{LogStore: config.Storage.LogStore, disk: writes, metrics: n.metrics, sizes: logSizes{most: config.TrailingLogs}, ahead: n.sendsAhead,
 		appended: n.logReaches, checkRemoval: n.checkRemoval}
 	n.replica = &replica{
-		machine: fsm.NewMachine(), identity: n.identity, logger: n.logger, metrics: n.metrics, hub: newHub(windowChanges), fatal: n.fatal, closing: n.closing,
+		machine: fsm.NewMachine(), identity: n.identity, logger: n.logger, metrics: n.metrics, hub: watchhub.New(), fatal: n.fatal, closing: n.closing,
 		snapshotBegins: n.log.snapshotBegins, replaced: n.stateReplaced, otherHistory: n.otherHistory, traced: config.Tracer != nil,
 	}
 	n.Registry = decide.NewRegistry(n, registry.TierDurable, rand.Reader)
@@ -160,10 +163,10 @@ func Open(config Config) (*Node, error) {
 	if err != nil {
 		return nil, fmt.Errorf("log cache: %w", err)
 	}
-	config.Storage.snapshots.failed, config.Storage.snapshots.check = n.snapshotFailed, n.checkSnapshot
+	config.Storage.snapshots.OnFailure, config.Storage.snapshots.Accept = n.snapshotFailed, n.checkSnapshot
 	stable := &watchedStable{StableStore: config.Storage.store, disk: writes}
 	transport := newWatchedTransport(n)
-	n.notices = newCommitNotices(n.config.Transport, func() (commit, term, last uint64) {
+	n.notices = raftfix.NewCommitNotifier(n.config.Transport, func() (commit, term, last uint64) {
 		return n.raft.CommitIndex(), n.raft.CurrentTerm(), n.raft.LastIndex()
 	})
 	if n.raft, err = writes.start(func() (*raft.Raft, error) {
@@ -176,9 +179,9 @@ func Open(config Config) (*Node, error) {
 	}
 	n.identity.opened(n)
 	n.replica.started.Store(true)
-	config.Storage.snapshots.anyFrom()
+	config.Storage.snapshots.Unpin()
 	n.background.Go(func() { n.watchSnapshots(bad) })
-	n.background.Go(func() { n.replica.hub.run(n.closing) })
+	n.background.Go(func() { n.replica.hub.Run(n.closing) })
 	n.background.Go(transport.receive)
 	n.background.Go(n.watchClocks)
 	n.background.Go(n.watchQuota)

@@ -3,12 +3,10 @@ package cluster
 import (
 	"time"
 
+	"github.com/holdfast-registry/holdfast/cluster/internal/health"
 	"github.com/holdfast-registry/holdfast/fsm"
 	"github.com/holdfast-registry/holdfast/registry"
 )
-
-// quotaAlarmAt is the part of the quota, in percent, at which the alarm is raised.
-const quotaAlarmAt = 80
 
 // smallCommand is the size in bytes of the largest command that is accepted when the state
 // has one and a half times its quota. The calls that keep or end a process are smaller,
@@ -52,12 +50,12 @@ func (n *Node) watchQuota() {
 		case <-ticker.C:
 		}
 		size, quota := n.stateBytes(), n.config.Limits.StateBytes
-		n.growth.note(time.Now(), size)
-		if n.leadership.Load() == nil || size/quotaAlarmAt < quota/100 {
+		n.growth.Record(time.Now(), size)
+		if n.leadership.Load() == nil || size/health.QuotaAlarmPercent < quota/100 {
 			told = time.Time{}
 			continue
 		}
-		if time.Since(told) > alarmAgain {
+		if time.Since(told) > health.AlarmRepeat {
 			told = time.Now()
 			n.alarm(watchdogQuota, "the state is close to its quota, beyond which nothing new is registered: prune ended processes, or give the nodes more memory and a larger --state-quota",
 				"state_bytes", size, "quota_bytes", quota)

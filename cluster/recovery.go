@@ -11,6 +11,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/holdfast-registry/holdfast/cluster/internal/health"
+	"github.com/holdfast-registry/holdfast/cluster/internal/snapshot"
 	"github.com/holdfast-registry/holdfast/cluster/wal"
 	"github.com/holdfast-registry/holdfast/fsm"
 	"github.com/holdfast-registry/holdfast/registry"
@@ -53,7 +55,7 @@ func (o *OldState) Tokens() (list []registry.Token) {
 // ReadBackup reads the state of a backup. The data folder that it is meant for must
 // hold no node's data.
 func ReadBackup(dir, path string) (*OldState, error) {
-	if _, err := os.Stat(filepath.Join(dir, stableFile)); !errors.Is(err, fs.ErrNotExist) || holds(dir, snapshotFolder) || holds(dir, logFolder) {
+	if _, err := os.Stat(filepath.Join(dir, stableFile)); !errors.Is(err, fs.ErrNotExist) || holds(dir, snapshot.Dir) || holds(dir, logFolder) {
 		return nil, fmt.Errorf("data folder %s has data, so nothing was read from the backup: name an empty folder, or leave the backup out to go on with that data", dir)
 	}
 	file, err := os.Open(path)
@@ -104,7 +106,7 @@ func (o *OldState) replay(storage *Storage, logger *slog.Logger) error {
 	if _, err := c.run(); err != nil {
 		return err
 	}
-	if base := storage.snapshots.newest(); base != "" {
+	if base := storage.snapshots.Newest(); base != "" {
 		_, file, err := storage.snapshots.Open(base)
 		if err != nil {
 			return err
@@ -158,7 +160,7 @@ type NewCluster struct {
 // now, "" if there were none.
 func (o *OldState) Begin(next NewCluster, clock Clock) (clusterID, kept string, err error) {
 	nowMs := clock.WallMs()
-	if o.ClockMs > nowMs+maxClockGapMs && !next.ResetClock {
+	if o.ClockMs > nowMs+health.MaxClockSkewMs && !next.ResetClock {
 		return "", "", fmt.Errorf("the clock of this machine shows %s, and the cluster was at %s already: set it right. If it was the cluster's clock that was wrong: --reset-clock",
 			atMs(nowMs), atMs(o.ClockMs))
 	}
@@ -211,7 +213,7 @@ func (o *OldState) write(dir, clusterSecret string, node Peer, first, nowMs uint
 	if err != nil {
 		return err
 	}
-	sink.(*snapshotSink).own = true
+	snapshot.MarkLocal(sink)
 	if err := o.machine.Snapshot().Write(sink); err != nil {
 		return errors.Join(err, sink.Cancel())
 	}
@@ -236,7 +238,7 @@ func FinishBeginning(dir string) (kept string, unfinished bool, err error) {
 	_, err = os.Stat(filepath.Join(decided, restartFile))
 	unfinished = err != nil // with restartFile a node has set its log aside, see displaced.go
 	// The stable store is the lock of the data folder, so it comes last.
-	for _, name := range []string{appliedFile, logFolder, snapshotFolder, stableFile} {
+	for _, name := range []string{appliedFile, logFolder, snapshot.Dir, stableFile} {
 		if _, err := os.Stat(filepath.Join(decided, name)); errors.Is(err, fs.ErrNotExist) {
 			continue // it is in its place
 		}

@@ -12,6 +12,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/holdfast-registry/holdfast/cluster/internal/snapshot"
+	"github.com/holdfast-registry/holdfast/cluster/internal/watchhub"
 	"github.com/holdfast-registry/holdfast/decide"
 	"github.com/holdfast-registry/holdfast/fsm"
 	"github.com/holdfast-registry/holdfast/registry"
@@ -36,7 +38,7 @@ type replica struct {
 	metrics        *metrics
 	// waiting are the calls to wake when processes become ready.
 	waiting  decide.Waiting
-	hub      *hub
+	hub      *watchhub.Hub
 	activity activity
 
 	// last has the times of the last entry if it is traced.
@@ -97,9 +99,9 @@ func (r *replica) Apply(entry *raft.Log) any {
 	r.advance(entry.Index)
 	r.waiting.Wake(result.Ready)
 	if result.GaveUp {
-		r.hub.reset(result.Revision) // the changes behind earlier revisions are not known any more
+		r.hub.Reset(result.Revision) // the changes behind earlier revisions are not known any more
 	}
-	r.hub.publish(result.Changes)
+	r.hub.Publish(result.Changes)
 	return &result
 }
 
@@ -146,7 +148,7 @@ func (r *replica) Restore(source io.ReadCloser) error {
 
 func (r *replica) restore(source io.Reader) error {
 	begin := time.Now()
-	file := meteredReader{Reader: source, meter: newMeter(r.logger, r.closing, "restoring a snapshot", sizeOf(source))}
+	file := meteredReader{Reader: source, meter: newMeter(r.logger, r.closing, "restoring a snapshot", snapshot.SizeOf(source))}
 	if failpoints && r.started.Load() {
 		file.atEnd = func() { failpoint("snapshot.install.before_swap") }
 	}
@@ -159,7 +161,7 @@ func (r *replica) restore(source io.Reader) error {
 		return err
 	}
 	r.advance(p.Index)
-	r.hub.reset(p.Revision)
+	r.hub.Reset(p.Revision)
 	r.logger.Info("restored a snapshot", "index", r.applied.Load(), "bytes", file.bytes, "took", time.Since(begin).Round(time.Millisecond))
 	return nil
 }
@@ -200,9 +202,7 @@ type persister struct {
 
 // Persist implements raft.FSMSnapshot.
 func (p persister) Persist(sink raft.SnapshotSink) error {
-	if sink, ok := sink.(*snapshotSink); ok {
-		sink.own = true
-	}
+	snapshot.MarkLocal(sink)
 	failpoint("snapshot.write.begin")
 	begin := time.Now()
 	file := meteredWriter{sink, newMeter(p.replica.logger, p.replica.closing, "writing a snapshot", 0)}

@@ -48,7 +48,7 @@ func (w *watchedTransport) AppendEntries(id raft.ServerID, target raft.ServerAdd
 		if w.node.log.awaitStored(args.Entries[sent-1].Index) != nil {
 			resp.Term = args.Term + 1
 		} else {
-			w.node.notices.acknowledged(id, target, args)
+			w.node.notices.Acknowledged(id, target, args)
 		}
 		return nil
 	}

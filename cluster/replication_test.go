@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/holdfast-registry/holdfast/cluster/internal/raftfix"
 )
 
 // TestAFollowerThatIsBackCountsForAMajorityAtOnce loses the second follower
@@ -109,7 +111,7 @@ func TestAFollowerCommitsNothingBehindWhatItWasAskedAbout(t *testing.T) {
 		for i := range test.entries {
 			sent.Entries = append(sent.Entries, &raft.Log{Index: 11 + i})
 		}
-		w := watchedTransport{Transport: acceptingTransport{}, node: &Node{log: &watchedLog{}, notices: newCommitNotices(nil, nil)}}
+		w := watchedTransport{Transport: acceptingTransport{}, node: &Node{log: &watchedLog{}, notices: raftfix.NewCommitNotifier(nil, nil)}}
 		if err := w.AppendEntries("f", "f", sent, &raft.AppendEntriesResponse{}); err != nil || sent.LeaderCommitIndex != test.told {
 			t.Errorf("entry 10 and %d more: told that %d are committed, want %d; %v", test.entries, sent.LeaderCommitIndex, test.told, err)
 		}
@@ -122,4 +124,17 @@ type acceptingTransport struct{ raft.Transport }
 func (acceptingTransport) AppendEntries(_ raft.ServerID, _ raft.ServerAddress, _ *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	resp.Success = true
 	return nil
+}
+
+func TestFollowersHearOfACommitWithoutRaftsTimeout(t *testing.T) {
+	t.Parallel()
+	c := newTestCluster(t, 3, func(config *Config) {
+		noRecords(config) // their entries would tell of the commit too
+		config.Timing = Timing{Commit: time.Hour}
+	})
+	leader := c.leader()
+	mustRegister(t, leader, "p")
+	for _, follower := range c.others(leader) {
+		c.eventually("a follower has applied the last entry", func() bool { return follower.replica.machine.Process("p") != nil })
+	}
 }

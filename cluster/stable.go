@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"os"
@@ -13,6 +12,7 @@ import (
 	"go.etcd.io/bbolt"
 	bbolterrors "go.etcd.io/bbolt/errors"
 
+	"github.com/holdfast-registry/holdfast/cluster/internal/raftfix"
 	"github.com/holdfast-registry/holdfast/cluster/wal"
 )
 
@@ -26,27 +26,9 @@ var bucketLogs = []byte("logs")
 // keyLog is the key of the list of the log's files.
 var keyLog = []byte("holdfast/log")
 
-// The keys of raft's vote: in which term, and for whom.
-var keyVoteTerm, keyVoteCandidate = []byte("LastVoteTerm"), []byte("LastVoteCand")
-
-// nobody is the candidate of every vote on the disk. No node has this name.
-var nobody = []byte{0}
-
-// stableStore keeps the few values that a node must never forget, each changed in
-// one step: raft's term and vote, the identity, and which files the log has.
-//
-// Raft writes a vote in two steps, first the term. A node that ended in between would
-// come back with the candidate of an earlier vote under the new term, and grant that
-// candidate its vote without a look at the log (hashicorp/raft issue 661). So only the
-// term is written, and the candidate is known to this process alone. Whoever asks in that
-// term after a restart gets no vote. It costs no election, since a candidate asks once
-// in each term.
-type stableStore struct {
-	*raftboltdb.BoltStore
-	// candidate is the node for which this process has voted last. Only raft's main loop uses
-	// it.
-	candidate []byte
-}
+// stableStore holds the few values that a node must never lose, each updated atomically: Raft's term
+// and vote, the identity, and the list of log segments.
+type stableStore struct{ raftfix.StableStore }
 
 var (
 	_ raft.StableStore = (*stableStore)(nil)
@@ -86,7 +68,7 @@ func openStable(path string, readOnly bool) (*stableStore, error) {
 			return nil, errors.Join(err, store.Close())
 		}
 	}
-	return &stableStore{BoltStore: store}, nil
+	return &stableStore{raftfix.StableStore{BoltStore: store}}, nil
 }
 
 var errOldForm = errors.New("it has raft's log inside, as a version before the first release wrote it: begin with an empty folder")
@@ -118,57 +100,6 @@ func writeAgain(path string) error {
 	}
 	_, err = f.Write(data)
 	return errors.Join(err, f.Sync(), f.Close())
-}
-
-// Get implements raft.StableStore: nothing is returned for a key that is not there.
-func (s *stableStore) Get(key []byte) ([]byte, error) {
-	value, err := s.BoltStore.Get(key)
-	if bytes.Equal(key, keyVoteCandidate) && value != nil {
-		// A version before this one stored a candidate, perhaps of an earlier vote.
-		if value = s.candidate; value == nil {
-			value = nobody
-		}
-	}
-	return value, unlessMissing(err)
-}
-
-// Set implements raft.StableStore.
-func (s *stableStore) Set(key, value []byte) error {
-	if bytes.Equal(key, keyVoteCandidate) {
-		s.candidate = value
-		return nil
-	}
-	return s.BoltStore.Set(key, value)
-}
-
-// GetUint64 implements raft.StableStore: 0 is returned for a key that is not there.
-func (s *stableStore) GetUint64(key []byte) (uint64, error) {
-	value, err := s.BoltStore.GetUint64(key)
-	return value, unlessMissing(err)
-}
-
-// SetUint64 implements raft.StableStore.
-func (s *stableStore) SetUint64(key []byte, value uint64) error {
-	if bytes.Equal(key, keyVoteTerm) {
-		stored, err := s.BoltStore.Get(keyVoteCandidate)
-		if unlessMissing(err) != nil {
-			return err
-		}
-		if !bytes.Equal(stored, nobody) {
-			if err := s.BoltStore.Set(keyVoteCandidate, nobody); err != nil {
-				return err
-			}
-		}
-		s.candidate = nil
-	}
-	return s.BoltStore.SetUint64(key, value)
-}
-
-func unlessMissing(err error) error {
-	if errors.Is(err, raftboltdb.ErrKeyNotFound) {
-		return nil
-	}
-	return err
 }
 
 // LoadLog implements wal.List.

@@ -7,6 +7,8 @@ import (
 
 	"github.com/hashicorp/raft"
 	"go.etcd.io/bbolt"
+
+	"github.com/holdfast-registry/holdfast/cluster/internal/raftfix"
 )
 
 // election asks one node of a cluster, which has lost its leader, for votes.
@@ -75,7 +77,7 @@ func TestHalfAVoteIsNone(t *testing.T) {
 			t.Errorf("%+v: %v", question, granted)
 		}
 	}
-	if err := voter.config.Storage.store.SetUint64(keyVoteTerm, term+1); err != nil {
+	if err := voter.config.Storage.store.SetUint64(raftfix.KeyVoteTerm, term+1); err != nil {
 		t.Fatal(err)
 	}
 	e.c.stop(e.voter)
@@ -93,7 +95,7 @@ func TestHalfAVoteOfAnEarlierVersionIsNone(t *testing.T) {
 	term := e.c.node(e.voter).raft.CurrentTerm() + 5
 	e.whileStopped(func(values *bbolt.Bucket) error {
 		for key, value := range map[string][]byte{
-			string(keyVoteCandidate): []byte("n1"), string(keyVoteTerm): binary.BigEndian.AppendUint64(nil, term), "CurrentTerm": binary.BigEndian.AppendUint64(nil, term),
+			string(raftfix.KeyVoteCandidate): []byte("n1"), string(raftfix.KeyVoteTerm): binary.BigEndian.AppendUint64(nil, term), "CurrentTerm": binary.BigEndian.AppendUint64(nil, term),
 		} {
 			if err := values.Put([]byte(key), value); err != nil {
 				return err

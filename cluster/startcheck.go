@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/holdfast-registry/holdfast/cluster/internal/snapshot"
 )
 
 // startCheck checks the data folder of a node before raft starts: whether the
@@ -23,7 +25,7 @@ import (
 type startCheck struct {
 	dir       string
 	nodeID    string
-	snapshots *snapshotStore
+	snapshots *snapshot.Store
 	log       raft.LogStore
 	logger    *slog.Logger
 	// read, when set, gets every entry of the log behind the snapshot to start from.
@@ -32,61 +34,61 @@ type startCheck struct {
 
 // badSnapshot is a snapshot that cannot be read.
 type badSnapshot struct {
-	keptSnapshot
+	snapshot.Info
 	err error
 }
 
 // run looks at the data folder. It returns the snapshots that cannot be read
 // and whether raft may start; it lets raft see the one snapshot to start from.
 func (c *startCheck) run() ([]badSnapshot, error) {
-	removed, err := c.snapshots.removeUnfinished()
+	removed, err := c.snapshots.RemoveUnfinished()
 	if err != nil {
 		return nil, fmt.Errorf("remove snapshots that were never finished: %w", err)
 	}
 	if len(removed) > 0 {
 		c.logger.Warn("removed snapshots that were never finished: the node was stopped while it wrote them", "folders", removed)
 	}
-	kept, err := c.snapshots.kept()
+	kept, err := c.snapshots.All()
 	if err != nil {
 		return nil, fmt.Errorf("look at the snapshots: %w", err)
 	}
 	base, bad := c.newestReadable(kept)
 	for _, b := range bad {
-		c.snapshots.hide(b.id)
-		c.logger.Error("a snapshot cannot be read", "file", c.snapshots.path(b.id), "index", b.index, "error", b.err)
+		c.snapshots.Hide(b.ID)
+		c.logger.Error("a snapshot cannot be read", "file", c.snapshots.Path(b.ID), "index", b.Index, "error", b.err)
 	}
 	if err := c.checkReach(base, bad); err != nil {
 		return nil, err
 	}
 	if len(bad) > 0 {
-		c.logger.Warn("starting from what can be read: nothing is missing, as the log holds what the unreadable snapshots held", "from_snapshot", base.id, "from_index", base.index)
+		c.logger.Warn("starting from what can be read: nothing is missing, as the log holds what the unreadable snapshots held", "from_snapshot", base.ID, "from_index", base.Index)
 	}
-	c.snapshots.startOnlyFrom(base.id)
+	c.snapshots.Pin(base.ID)
 	// A crash may have come between a snapshot and its mark.
-	return bad, c.snapshots.mark(base.index)
+	return bad, c.snapshots.RaiseHighWaterMark(base.Index)
 }
 
 // newestReadable verifies snapshots, the newest first, until one can be read.
 // Without any it returns the empty state before the first entry.
-func (c *startCheck) newestReadable(kept []keptSnapshot) (base keptSnapshot, bad []badSnapshot) {
-	for _, snapshot := range kept {
-		err := snapshot.damage
+func (c *startCheck) newestReadable(kept []snapshot.Info) (base snapshot.Info, bad []badSnapshot) {
+	for _, info := range kept {
+		err := info.Damage
 		if err == nil {
-			err = c.snapshots.verify(snapshot.id, func(file io.Reader, size int64) io.Reader {
+			err = c.snapshots.Verify(info.ID, func(file io.Reader, size int64) io.Reader {
 				return meteredReader{Reader: file, meter: newMeter(c.logger, nil, "verifying a snapshot", size)}
 			})
 		}
 		if err == nil {
-			return snapshot, bad
+			return info, bad
 		}
-		bad = append(bad, badSnapshot{snapshot, err})
+		bad = append(bad, badSnapshot{info, err})
 	}
-	return keptSnapshot{}, bad
+	return snapshot.Info{}, bad
 }
 
 // checkReach checks that the log goes on where the base ends, without a gap, at
 // least as far as any snapshot did.
-func (c *startCheck) checkReach(base keptSnapshot, bad []badSnapshot) error {
+func (c *startCheck) checkReach(base snapshot.Info, bad []badSnapshot) error {
 	first, err := c.log.FirstIndex()
 	if err != nil {
 		return fmt.Errorf("read the log: %w", err)
@@ -95,16 +97,16 @@ func (c *startCheck) checkReach(base keptSnapshot, bad []badSnapshot) error {
 	if err != nil {
 		return fmt.Errorf("read the log: %w", err)
 	}
-	marked, err := c.snapshots.marked()
+	marked, err := c.snapshots.HighWaterMark()
 	if err != nil {
 		return err
 	}
-	if marked > base.index && (len(bad) == 0 || marked > bad[0].index) {
-		bad = append(bad, badSnapshot{keptSnapshot{index: marked}, errors.New("it is gone")})
+	if marked > base.Index && (len(bad) == 0 || marked > bad[0].Index) {
+		bad = append(bad, badSnapshot{snapshot.Info{Index: marked}, errors.New("it is gone")})
 	}
-	reach, missing := base.index, uint64(0)
-	if last > base.index {
-		if reach, err = c.readLog(base.index+1, last); err != nil {
+	reach, missing := base.Index, uint64(0)
+	if last > base.Index {
+		if reach, err = c.readLog(base.Index+1, last); err != nil {
 			return err
 		}
 		if reach < last {
@@ -113,7 +115,7 @@ func (c *startCheck) checkReach(base keptSnapshot, bad []badSnapshot) error {
 	}
 	if missing == 0 {
 		for _, b := range bad {
-			if b.index > reach {
+			if b.Index > reach {
 				missing = reach + 1
 			}
 		}
@@ -121,7 +123,7 @@ func (c *startCheck) checkReach(base keptSnapshot, bad []badSnapshot) error {
 	if missing > 0 {
 		return c.refusal(base, bad, first, last, missing)
 	}
-	if last < base.index {
+	if last < base.Index {
 		// A crash came before raft removed the log that a snapshot from another node replaced.
 		return c.log.DeleteRange(first, last)
 	}
@@ -151,14 +153,14 @@ func (c *startCheck) readLog(from, to uint64) (reached uint64, err error) {
 }
 
 // refusal says what is missing and what to do about it.
-func (c *startCheck) refusal(base keptSnapshot, bad []badSnapshot, first, last, missing uint64) error {
+func (c *startCheck) refusal(base snapshot.Info, bad []badSnapshot, first, last, missing uint64) error {
 	var text strings.Builder
 	fmt.Fprintf(&text, "data folder %s: this node cannot start, as entry %d of its log is nowhere to be found. ", c.dir, missing)
 	for _, b := range bad {
-		fmt.Fprintf(&text, "Snapshot %s, up to entry %d, cannot be read: %v. ", c.snapshots.path(b.id), b.index, b.err)
+		fmt.Fprintf(&text, "Snapshot %s, up to entry %d, cannot be read: %v. ", c.snapshots.Path(b.ID), b.Index, b.err)
 	}
-	if base.id != "" {
-		fmt.Fprintf(&text, "The newest snapshot that can be read, %s, ends at entry %d. ", c.snapshots.path(base.id), base.index)
+	if base.ID != "" {
+		fmt.Fprintf(&text, "The newest snapshot that can be read, %s, ends at entry %d. ", c.snapshots.Path(base.ID), base.Index)
 	}
 	if last == 0 {
 		text.WriteString("The log holds no entries. ")

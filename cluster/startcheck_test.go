@@ -16,6 +16,8 @@ import (
 
 	"github.com/hashicorp/raft"
 	"github.com/klauspost/compress/zstd"
+
+	"github.com/holdfast-registry/holdfast/cluster/internal/snapshot"
 )
 
 // folder is the data folder of one node that wrote a snapshot, another one three
@@ -23,7 +25,7 @@ import (
 type folder struct {
 	*testCluster
 	// snapshots are the two, the newest first.
-	snapshots []keptSnapshot
+	snapshots []snapshot.Info
 }
 
 // registered are the processes of a folder. Snapshots are taken at c and f.
@@ -46,7 +48,7 @@ func newFolder(t *testing.T, trailing uint64) *folder {
 			t.Fatal(err)
 		}
 	}
-	kept, err := n.config.Storage.snapshots.kept()
+	kept, err := n.config.Storage.snapshots.All()
 	if err != nil || len(kept) != 2 {
 		t.Fatalf("%d snapshots (%v), want 2", len(kept), err)
 	}
@@ -56,7 +58,7 @@ func newFolder(t *testing.T, trailing uint64) *folder {
 }
 
 func (f *folder) path(i int, file string) string {
-	return filepath.Join(f.dir, "n1", snapshotFolder, f.snapshots[i].id, file)
+	return filepath.Join(f.dir, "n1", snapshot.Dir, f.snapshots[i].ID, file)
 }
 
 // spoil flips a bit in the middle of a file.
@@ -135,7 +137,7 @@ func (f *folder) refuses(texts ...string) {
 // listing shows the snapshots of the folder, sizes included.
 func (f *folder) listing() string {
 	var out strings.Builder
-	err := filepath.WalkDir(filepath.Join(f.dir, "n1", snapshotFolder), func(path string, entry os.DirEntry, err error) error {
+	err := filepath.WalkDir(filepath.Join(f.dir, "n1", snapshot.Dir), func(path string, entry os.DirEntry, err error) error {
 		if errors.Is(err, fs.ErrNotExist) {
 			return nil
 		}
@@ -167,7 +169,7 @@ func TestANodeStartsAsLongAsEverythingCanBeRead(t *testing.T) {
 			spoil(t, f.path(0, "state.bin"))
 			spoil(t, f.path(1, "state.bin"))
 		}, 2},
-		"both snapshots are gone": {func(t *testing.T, f *folder) { os.RemoveAll(filepath.Join(f.dir, "n1", snapshotFolder)) }, 0},
+		"both snapshots are gone": {func(t *testing.T, f *folder) { os.RemoveAll(filepath.Join(f.dir, "n1", snapshot.Dir)) }, 0},
 		"the older snapshot rots": {func(t *testing.T, f *folder) { spoil(t, f.path(1, "state.bin")) }, 1},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -180,7 +182,7 @@ func TestANodeStartsAsLongAsEverythingCanBeRead(t *testing.T) {
 			}
 			f.eventually("a new snapshot was taken", func() bool {
 				metas, err := n.config.Storage.snapshots.List()
-				return err == nil && len(metas) > 0 && metas[0].ID != f.snapshots[0].id && metas[0].ID != f.snapshots[1].id
+				return err == nil && len(metas) > 0 && metas[0].ID != f.snapshots[0].ID && metas[0].ID != f.snapshots[1].ID
 			})
 			f.stop("n1")
 			f.starts()
@@ -193,18 +195,18 @@ func TestANodeWithAGapRefusesToStart(t *testing.T) {
 	t.Run("the log begins behind the snapshot that can be read", func(t *testing.T) {
 		f := newFolder(t, 1)
 		spoil(t, f.path(0, "state.bin"))
-		f.refuses(f.snapshots[0].id, "CRC mismatch", f.snapshots[1].id, fmt.Sprintf("entry %d of its log", f.snapshots[1].index+1))
+		f.refuses(f.snapshots[0].ID, "CRC mismatch", f.snapshots[1].ID, fmt.Sprintf("entry %d of its log", f.snapshots[1].Index+1))
 	})
 	t.Run("the description of the newest snapshot cannot be read", func(t *testing.T) {
 		f := newFolder(t, 1)
 		truncate(t, f.path(0, "meta.json"))
-		f.refuses(f.snapshots[0].id, "meta.json cannot be read")
+		f.refuses(f.snapshots[0].ID, "meta.json cannot be read")
 	})
 	t.Run("no snapshot can be read and the log is compacted", func(t *testing.T) {
 		f := newFolder(t, 1)
 		spoil(t, f.path(0, "state.bin"))
 		spoil(t, f.path(1, "state.bin"))
-		f.refuses(f.snapshots[0].id, f.snapshots[1].id, "entry 1 of its log")
+		f.refuses(f.snapshots[0].ID, f.snapshots[1].ID, "entry 1 of its log")
 	})
 	t.Run("no description can be read and the log is empty", func(t *testing.T) {
 		// Raft would start with nothing at all.
@@ -218,13 +220,13 @@ func TestANodeWithAGapRefusesToStart(t *testing.T) {
 		// Raft would start from the older one without what was in between.
 		f := newFolder(t, 1000)
 		spoil(t, f.path(0, "state.bin"))
-		f.cutLog(f.snapshots[1].index+1, 0)
-		f.refuses(f.snapshots[0].id, fmt.Sprintf("entry %d of its log", f.snapshots[1].index+1))
+		f.cutLog(f.snapshots[1].Index+1, 0)
+		f.refuses(f.snapshots[0].ID, fmt.Sprintf("entry %d of its log", f.snapshots[1].Index+1))
 	})
 	t.Run("the log begins behind the snapshot", func(t *testing.T) {
 		f := newFolder(t, 1000)
-		f.cutLog(1, f.snapshots[0].index+1)
-		f.refuses(fmt.Sprintf("entry %d of its log", f.snapshots[0].index+1))
+		f.cutLog(1, f.snapshots[0].Index+1)
+		f.refuses(fmt.Sprintf("entry %d of its log", f.snapshots[0].Index+1))
 	})
 	for name, log := range map[string]struct{ trailing, cutFrom uint64 }{
 		"compacted": {trailing: 1},
@@ -237,7 +239,7 @@ func TestANodeWithAGapRefusesToStart(t *testing.T) {
 			if log.cutFrom > 0 {
 				f.cutLog(log.cutFrom, 0)
 			}
-			if err := os.RemoveAll(filepath.Join(f.dir, "n1", snapshotFolder)); err != nil {
+			if err := os.RemoveAll(filepath.Join(f.dir, "n1", snapshot.Dir)); err != nil {
 				t.Fatal(err)
 			}
 			f.refuses("it is gone", "of its log is nowhere to be found")
@@ -249,7 +251,7 @@ func TestANodeWithAGapRefusesToStart(t *testing.T) {
 			t.Fatal(err)
 		}
 		f.cutLog(1, 0)
-		f.refuses("it is gone", f.snapshots[1].id)
+		f.refuses("it is gone", f.snapshots[1].ID)
 	})
 	t.Run("the file with the vote is empty", func(t *testing.T) {
 		f := newFolder(t, 1000)
@@ -326,11 +328,12 @@ func rewrite(t *testing.T, f *folder, i int, change func(state []byte) []byte) {
 		t.Fatal(err)
 	}
 	state = change(state)
-	store, err := openSnapshots(t.TempDir(), nil)
+	dir := t.TempDir()
+	store, err := raft.NewFileSnapshotStore(dir, 1, io.Discard)
 	if err != nil {
 		t.Fatal(err)
 	}
-	sink, err := store.files.Create(1, f.snapshots[i].index, f.snapshots[i].term, raft.Configuration{}, 1, nil)
+	sink, err := store.Create(1, f.snapshots[i].Index, f.snapshots[i].Term, raft.Configuration{}, 1, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -341,11 +344,11 @@ func rewrite(t *testing.T, f *folder, i int, change func(state []byte) []byte) {
 		t.Fatal(err)
 	}
 	for _, file := range []string{"state.bin", "meta.json"} {
-		data, err := os.ReadFile(filepath.Join(store.dir, sink.ID(), file))
+		data, err := os.ReadFile(filepath.Join(dir, snapshot.Dir, sink.ID(), file))
 		if err != nil {
 			t.Fatal(err)
 		}
-		data = []byte(strings.ReplaceAll(string(data), sink.ID(), f.snapshots[i].id))
+		data = []byte(strings.ReplaceAll(string(data), sink.ID(), f.snapshots[i].ID))
 		if err := os.WriteFile(f.path(i, file), data, 0o600); err != nil {
 			t.Fatal(err)
 		}
@@ -355,7 +358,7 @@ func rewrite(t *testing.T, f *folder, i int, change func(state []byte) []byte) {
 func TestUnfinishedSnapshotsAreRemovedAtTheStart(t *testing.T) {
 	t.Parallel()
 	f := newFolder(t, 1)
-	leftover := filepath.Join(f.dir, "n1", snapshotFolder, "7-99-1700000000000"+unfinishedSuffix)
+	leftover := filepath.Join(f.dir, "n1", snapshot.Dir, "7-99-1700000000000"+snapshot.TempSuffix)
 	if err := os.MkdirAll(leftover, 0o750); err != nil {
 		t.Fatal(err)
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 	bbolterrors "go.etcd.io/bbolt/errors"
 
+	"github.com/holdfast-registry/holdfast/cluster/internal/snapshot"
 	"github.com/holdfast-registry/holdfast/cluster/wal"
 )
 
@@ -52,7 +53,7 @@ type Storage struct {
 
 	dir       string
 	store     store
-	snapshots *snapshotStore
+	snapshots *snapshot.Store
 	identity  *Identity
 }
 
@@ -91,7 +92,7 @@ func OpenStorage(dir, nodeID string) (*Storage, error) {
 	info, statErr := os.Stat(path)
 	// An empty file would be taken for a new one.
 	lost := errors.Is(statErr, os.ErrNotExist) || statErr == nil && info.Size() == 0
-	if lost && (holds(dir, snapshotFolder) || holds(dir, logFolder)) {
+	if lost && (holds(dir, snapshot.Dir) || holds(dir, logFolder)) {
 		return nil, fmt.Errorf("data folder %s has a log or snapshots but no %s with anything in it: this node lost its term and its vote. %s", dir, stableFile, bringBack)
 	}
 	stable, err := openStable(path, false)
@@ -111,10 +112,13 @@ func OpenStorage(dir, nodeID string) (*Storage, error) {
 		return nil, errors.Join(err, stable.Close())
 	}
 	store := testStore(files{log, stable})
-	snapshots, err := openSnapshots(dir, store)
+	snapshots, err := snapshot.NewStore(dir, store)
 	if err != nil {
 		store.Close()
 		return nil, fmt.Errorf("snapshot folder: %w", err)
+	}
+	if failpoints {
+		snapshots.Failpoint = failpoint
 	}
 	// The names of new files and folders are synced only here.
 	if err := wal.SyncFolder(dir); err != nil {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/holdfast-registry/holdfast/cluster/internal/readindex"
 	"github.com/holdfast-registry/holdfast/fsm"
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -65,7 +66,10 @@ func (n *Node) takeOver(ctx context.Context, begun func()) {
 		return
 	}
 	r := newLeadership(term, newLeaderClock(n.config.Clock, result.ClockMs), n.config.queue, n.metrics.overloaded)
-	r.confirms = newConfirmations(n, term, r.ended)
+	r.confirms = readindex.New(readindex.Config{
+		Self: raft.ServerID(n.config.ID), Term: term, Ended: r.ended, Servers: n.servers,
+		CurrentTerm: n.config.Peers.CurrentTerm, NotLeader: func() error { return n.notLeader() },
+	})
 	r.formatTried = make(chan struct{})
 	tried := sync.OnceFunc(func() { close(r.formatTried) })
 	defer tried()

@@ -102,13 +102,13 @@ func TestAFollowerThatGotASnapshotWritesNoneWhileNothingHappens(t *testing.T) {
 	follower := c.start(id, c.peers)
 	c.eventually("it has caught up", func() bool { return follower.replica.applied.Load() >= leader.replica.applied.Load() })
 	snapshots := follower.config.Storage.snapshots
-	got := snapshots.newest()
+	got := snapshots.Newest()
 	time.Sleep(200 * time.Millisecond) // ten looks or more
-	if now := snapshots.newest(); now != got {
+	if now := snapshots.Newest(); now != got {
 		t.Errorf("it got the snapshot %s, and wrote %s while nothing happened", got, now)
 	}
 	for i := range 10 {
 		mustRegister(t, leader, fmt.Sprint("q", i))
 	}
-	c.eventually("a snapshot of new entries is written", func() bool { return snapshots.newest() != got })
+	c.eventually("a snapshot of new entries is written", func() bool { return snapshots.Newest() != got })
 }

@@ -17,7 +17,7 @@ func (n *Node) watchSnapshots(bad []badSnapshot) {
 	ctx, cancel := n.untilClosed()
 	defer cancel()
 	n.alarmSnapshots(bad)
-	verified := n.config.Storage.snapshots.startFrom
+	verified := n.config.Storage.snapshots.Pinned()
 	ticker := time.NewTicker(n.config.SnapshotVerifyInterval)
 	defer ticker.Stop()
 	for {
@@ -37,19 +37,19 @@ func (n *Node) watchSnapshots(bad []badSnapshot) {
 // needed tells whether a new snapshot is needed, and index up to which entry it must reach.
 func (n *Node) verifySnapshots(verified string) (index uint64, needed bool) {
 	store := n.config.Storage.snapshots
-	kept, err := store.kept()
+	kept, err := store.All()
 	if err != nil {
 		n.logger.Warn("the snapshots could not be verified", "error", err)
 		return 0, false
 	}
 	var bad, found []badSnapshot
-	for i, snapshot := range kept {
-		if snapshot.id == verified {
+	for i, info := range kept {
+		if info.ID == verified {
 			continue
 		}
-		err := snapshot.damage
+		err := info.Damage
 		if err == nil {
-			err = store.verify(snapshot.id, func(file io.Reader, _ int64) io.Reader {
+			err = store.Verify(info.ID, func(file io.Reader, _ int64) io.Reader {
 				return &pacedReader{Reader: file, stop: n.closing}
 			})
 		}
@@ -57,17 +57,17 @@ func (n *Node) verifySnapshots(verified string) (index uint64, needed bool) {
 		case errors.Is(err, errClosed):
 			return 0, false
 		case err == nil:
-			store.show(snapshot.id)
+			store.Unhide(info.ID)
 			continue
-		case store.outdated(snapshot):
+		case store.Outdated(info):
 			// Newer ones took its place meanwhile, and it is being removed.
 			continue
 		}
-		bad = append(bad, badSnapshot{snapshot, err})
-		if store.hide(snapshot.id) {
-			found = append(found, badSnapshot{snapshot, err})
+		bad = append(bad, badSnapshot{info, err})
+		if store.Hide(info.ID) {
+			found = append(found, badSnapshot{info, err})
 		}
-		index = max(index, snapshot.index)
+		index = max(index, info.Index)
 		needed = needed || i == 0 || len(found) > 0
 	}
 	n.alarmSnapshots(found)
@@ -79,14 +79,14 @@ func (n *Node) alarmSnapshots(found []badSnapshot) {
 	for _, b := range found {
 		n.metrics.corruptSnapshots.Inc()
 		n.alarm(watchdogSnapshot, "a snapshot on this disk cannot be read: check the disk. A new snapshot is taken now; until the log says so, do not stop this node",
-			"file", n.config.Storage.snapshots.path(b.id), "index", b.index, "error", b.err)
+			"file", n.config.Storage.snapshots.Path(b.ID), "index", b.Index, "error", b.err)
 	}
 }
 
 // replaceSnapshot takes a new snapshot as soon as the state has all entries of the bad ones.
 func (n *Node) replaceSnapshot(ctx context.Context, index uint64) {
 	store := n.config.Storage.snapshots
-	before := store.newest()
+	before := store.Newest()
 	for ctx.Err() == nil {
 		if n.replica.awaitApplied(ctx, index) != nil {
 			return
@@ -95,8 +95,8 @@ func (n *Node) replaceSnapshot(ctx context.Context, index uint64) {
 			n.logger.Error("no new snapshot was taken in place of one that cannot be read; it is tried again later", "error", err)
 			return
 		}
-		if taken := store.newest(); taken != before {
-			n.logger.Info("a new snapshot was taken in place of one that cannot be read", "file", store.path(taken))
+		if taken := store.Newest(); taken != before {
+			n.logger.Info("a new snapshot was taken in place of one that cannot be read", "file", store.Path(taken))
 			return
 		}
 		// Raft writes none before it has applied an entry since its start.

@@ -12,6 +12,8 @@ import (
 
 	"github.com/hashicorp/raft"
 	"github.com/prometheus/client_golang/prometheus/testutil"
+
+	"github.com/holdfast-registry/holdfast/cluster/internal/snapshot"
 )
 
 func TestASnapshotThatRotsWhileTheNodeRunsIsReplaced(t *testing.T) {
@@ -22,10 +24,10 @@ func TestASnapshotThatRotsWhileTheNodeRunsIsReplaced(t *testing.T) {
 	f.eventually("an alarm is raised", func() bool { return alarms(n, watchdogSnapshot) == 1 })
 	f.eventually("raft has a new snapshot to start from", func() bool {
 		metas, err := n.config.Storage.snapshots.List()
-		return err == nil && len(metas) > 0 && metas[0].ID != f.snapshots[0].id && metas[0].Index > f.snapshots[0].index
+		return err == nil && len(metas) > 0 && metas[0].ID != f.snapshots[0].ID && metas[0].Index > f.snapshots[0].Index
 	})
 	metas, err := n.config.Storage.snapshots.List()
-	if err != nil || slices.ContainsFunc(metas, func(meta *raft.SnapshotMeta) bool { return meta.ID == f.snapshots[0].id }) {
+	if err != nil || slices.ContainsFunc(metas, func(meta *raft.SnapshotMeta) bool { return meta.ID == f.snapshots[0].ID }) {
 		t.Errorf("raft may still send or start from the bad one: %v, %v", metas, err)
 	}
 	gauge := func() float64 { return testutil.ToFloat64(n.metrics.corruptSnapshots) }
@@ -60,16 +62,16 @@ func TestASnapshotThatIsBeingRemovedRaisesNoAlarm(t *testing.T) {
 			if left == file {
 				continue
 			}
-			if err := os.MkdirAll(store.path(reaped.id), 0o750); err != nil {
+			if err := os.MkdirAll(store.Path(reaped.ID), 0o750); err != nil {
 				t.Fatal(err)
 			}
-			data, err := os.ReadFile(filepath.Join(store.path(f.snapshots[0].id), left))
+			data, err := os.ReadFile(filepath.Join(store.Path(f.snapshots[0].ID), left))
 			if err != nil {
 				t.Fatal(err)
 			}
-			data = bytes.ReplaceAll(data, []byte(f.snapshots[0].id), []byte(reaped.id))
-			data = bytes.ReplaceAll(data, fmt.Appendf(nil, `"Index":%d`, f.snapshots[0].index), fmt.Appendf(nil, `"Index":%d`, reaped.index))
-			if err := os.WriteFile(filepath.Join(store.path(reaped.id), left), data, 0o600); err != nil {
+			data = bytes.ReplaceAll(data, []byte(f.snapshots[0].ID), []byte(reaped.ID))
+			data = bytes.ReplaceAll(data, fmt.Appendf(nil, `"Index":%d`, f.snapshots[0].Index), fmt.Appendf(nil, `"Index":%d`, reaped.Index))
+			if err := os.WriteFile(filepath.Join(store.Path(reaped.ID), left), data, 0o600); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -135,7 +137,7 @@ func TestASpoiltTransferTakesTheReadableSnapshotsOfNobody(t *testing.T) {
 	if err := follower.TakeSnapshot(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	kept, err := follower.config.Storage.snapshots.kept()
+	kept, err := follower.config.Storage.snapshots.All()
 	if err != nil || len(kept) != 1 {
 		t.Fatalf("%d snapshots (%v), want 1", len(kept), err)
 	}
@@ -148,14 +150,14 @@ func TestASpoiltTransferTakesTheReadableSnapshotsOfNobody(t *testing.T) {
 		t.Fatal(err)
 	}
 	follower = c.start(id, c.peers)
-	for range snapshotsKept + 1 {
+	for range snapshot.Retained + 1 {
 		if err := <-refused; err == nil || !strings.Contains(err.Error(), "cannot be read") {
 			t.Fatalf("a spoilt snapshot was answered with %v", err)
 		}
 	}
-	now, err := follower.config.Storage.snapshots.kept()
-	if err != nil || len(now) == 0 || now[len(now)-1].id != kept[0].id {
-		t.Fatalf("the follower keeps %v (%v), want its own snapshot %s", now, err, kept[0].id)
+	now, err := follower.config.Storage.snapshots.All()
+	if err != nil || len(now) == 0 || now[len(now)-1].ID != kept[0].ID {
+		t.Fatalf("the follower keeps %v (%v), want its own snapshot %s", now, err, kept[0].ID)
 	}
 	close(mended)
 	c.eventually("the follower has caught up", func() bool {

@@ -37,7 +37,7 @@ func (n *Node) WatchEvents(caller *registry.Caller, watch registry.EventWatch) (
 // the process, until unfollow is called. There may be no call for entries that were applied
 // before FollowProcess returned. wake must return at once, and must not follow or unfollow.
 func (n *Node) FollowProcess(processID string, wake func()) (unfollow func()) {
-	return n.replica.hub.followers.follow(processID, wake)
+	return n.replica.hub.Follow(processID, wake)
 }
 
 // WatchChanges reads the next changes behind a cursor. When there are none yet
@@ -56,7 +56,7 @@ func (n *Node) WatchChanges(after registry.ChangeCursor) (registry.WatchedChange
 	if after.ClusterID != present.ClusterID || after.Revision > present.Revision {
 		return registry.WatchedChanges{}, nil, compacted("the cursor %v is of another history than this cluster's, which is at %v", after, present)
 	}
-	changes, more, kept := n.replica.hub.behind(after.Revision)
+	changes, more, kept := n.replica.hub.After(after.Revision)
 	if !kept {
 		return registry.WatchedChanges{}, nil, compacted("the changes behind the cursor %v are no longer kept", after)
 	}

@@ -42,9 +42,6 @@ const (
 	watchdogCertificate = "certificate"
 )
 
-// alarmAgain is how often an alarm is repeated while its cause lasts.
-const alarmAgain = time.Hour
-
 var watchdogNames = []string{watchdogAppend, watchdogTakeover, watchdogTransfer, watchdogInstall, watchdogLag, watchdogSnapshot, watchdogWrite, watchdogClock, watchdogQuota, watchdogHistory, watchdogMissing, watchdogCertificate}
 
 // Limits tell when the watchdogs raise alarms. Zero values become the defaults.
@@ -176,7 +173,7 @@ func (n *Node) watchLogSize() {
 
 // entriesSinceSnapshot is how many entries the state has that no snapshot has.
 func (n *Node) entriesSinceSnapshot() uint64 {
-	covered, err := n.config.Storage.snapshots.marked()
+	covered, err := n.config.Storage.snapshots.HighWaterMark()
 	if err != nil {
 		n.logger.Warn("nobody knows how many entries have gathered since the last snapshot", "error", err)
 	}

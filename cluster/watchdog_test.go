@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -13,6 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
+	"github.com/holdfast-registry/holdfast/cluster/internal/snapshot"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -232,7 +234,7 @@ func TestASnapshotThatTheDiskDoesNotTakeRaisesAnAlarm(t *testing.T) {
 	leader := c.leader()
 	mustRegister(t, leader, "p")
 	// A file in its place lets nobody make folders there.
-	folder := leader.config.Storage.snapshots.dir
+	folder := filepath.Join(leader.config.Storage.dir, snapshot.Dir)
 	if err := errors.Join(os.Rename(folder, folder+".aside"), os.WriteFile(folder, nil, 0o600)); err != nil {
 		t.Fatal(err)
 	}

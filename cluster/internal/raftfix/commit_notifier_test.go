@@ -1,28 +1,12 @@
-package cluster
+package raftfix
 
 import (
 	"fmt"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"github.com/hashicorp/raft"
-
-	"github.com/holdfast-registry/holdfast/registry"
 )
-
-func TestFollowersHearOfACommitWithoutRaftsTimeout(t *testing.T) {
-	t.Parallel()
-	c := newTestCluster(t, 3, func(config *Config) {
-		noRecords(config) // their entries would tell of the commit too
-		config.Timing = Timing{Commit: time.Hour}
-	})
-	leader := c.leader()
-	mustRegister(t, leader, "p")
-	for _, follower := range c.others(leader) {
-		c.eventually("a follower has applied the last entry", func() bool { return follower.replica.machine.Process("p") != nil })
-	}
-}
 
 // noticeSink takes notices in place of followers.
 type noticeSink struct {
@@ -49,14 +33,13 @@ func TestANoticeNamesOnlyACommittedEntryThatTheFollowerHas(t *testing.T) {
 		for _, slowFollower := range []bool{false, true} {
 			synctest.Test(t, func(t *testing.T) {
 				sink := noticeSink{sent: make(chan string, 9)}
-				notices := newCommitNotices(sink, func() (uint64, uint64, uint64) { return c.commit, c.term, c.last })
-				ended := []registry.ProcessChange{{Kind: registry.ChangeEnded}}
+				notices := NewCommitNotifier(sink, func() (uint64, uint64, uint64) { return c.commit, c.term, c.last })
 				if slowFollower {
-					notices.committed(ended)
+					notices.Committed(true)
 				}
-				notices.acknowledged("n2", "", &raft.AppendEntriesRequest{Term: 3, PrevLogEntry: 6, PrevLogTerm: 2, Entries: []*raft.Log{{Index: 7, Term: 3}}})
+				notices.Acknowledged("n2", "", &raft.AppendEntriesRequest{Term: 3, PrevLogEntry: 6, PrevLogTerm: 2, Entries: []*raft.Log{{Index: 7, Term: 3}}})
 				if !slowFollower {
-					notices.committed(ended)
+					notices.Committed(true)
 				}
 				synctest.Wait()
 				close(sink.sent)

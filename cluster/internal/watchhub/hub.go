@@ -1,4 +1,4 @@
-package cluster
+package watchhub
 
 import (
 	"sync"
@@ -7,37 +7,39 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// hub wakes the watches after an entry was applied. A wake says only that something may
-// have changed: whoever is woken reads the state. For the state machine this costs a copy of
-// the entry's changes, however many watches there are.
-type hub struct {
+// Hub distributes the changes of applied entries to watchers. It is safe for concurrent use.
+type Hub struct {
 	mu     sync.Mutex
 	window window
-	// more is closed when there are further changes; nil while nobody waits.
+	// more is closed on the next change. It is nil while no feed is waiting.
 	more chan struct{}
 
-	// news tells the goroutine run that the window has new changes.
+	// news signals Run that the window has new changes.
 	news      chan struct{}
 	followers followers
 }
 
-func newHub(limit int) *hub {
-	return &hub{window: newWindow(limit), news: make(chan struct{}, 1), followers: followers{byProcess: make(map[string]*follower)}}
+// New returns an empty hub. Followers are woken only while [Hub.Run] is running.
+func New() *Hub { return newHub(windowChanges) }
+
+func newHub(limit int) *Hub {
+	return &Hub{window: newWindow(limit), news: make(chan struct{}, 1), followers: followers{byProcess: make(map[string]*follower)}}
 }
 
-// publish adds the changes of an entry that was applied. It never waits for a watch.
-func (h *hub) publish(changes []registry.ProcessChange) {
+// Publish adds the changes of an applied entry. It never blocks on a watcher.
+func (h *Hub) Publish(changes []registry.ProcessChange) {
 	if len(changes) > 0 {
 		h.update(func() { h.window.add(changes) })
 	}
 }
 
-// reset is called when the state was replaced: anything may have changed.
-func (h *hub) reset(revision uint64) {
+// Reset discards all buffered changes and wakes every watcher. It is called when the state has been
+// replaced by one at the given revision.
+func (h *Hub) Reset(revision uint64) {
 	h.update(func() { h.window.reset(revision) })
 }
 
-func (h *hub) update(change func()) {
+func (h *Hub) update(change func()) {
 	h.mu.Lock()
 	change()
 	if h.more != nil {
@@ -51,16 +53,16 @@ func (h *hub) update(change func()) {
 	}
 }
 
-// behind returns the first changes after a revision, or else a channel that is
-// closed when there are any. kept is false when the window does not reach back
-// that far.
-func (h *hub) behind(revision uint64) (changes []registry.ProcessChange, more <-chan struct{}, kept bool) {
+// After returns the next page of changes after a revision. If there are none, it returns a channel
+// that is closed when there may be some. kept is false if the buffer does not reach back to that
+// revision.
+func (h *Hub) After(revision uint64) (changes []registry.ProcessChange, more <-chan struct{}, kept bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if revision < h.window.floor {
 		return nil, nil, false
 	}
-	if changes = h.window.behind(revision, registry.WatchPageRows); len(changes) > 0 {
+	if changes = h.window.after(revision, registry.WatchPageRows); len(changes) > 0 {
 		return changes, nil, true
 	}
 	if h.more == nil {
@@ -69,14 +71,20 @@ func (h *hub) behind(revision uint64) (changes []registry.ProcessChange, more <-
 	return nil, h.more, true
 }
 
-// wokenAtOnce is how many changes are looked at under the lock at a time.
-const wokenAtOnce = 1024
+// Follow calls wake whenever the process may have changed, until unfollow is called. One more call
+// may overlap with unfollow. wake must not block or call back into the hub.
+func (h *Hub) Follow(processID string, wake func()) (unfollow func()) {
+	return h.followers.follow(processID, wake)
+}
 
-// run wakes followers until the node is closed. The state machine does not wait for it: when
-// it falls behind by more than the window holds, it wakes everybody.
-func (h *hub) run(closing <-chan struct{}) {
-	var place uint64
-	ids := make([]string, 0, wokenAtOnce)
+// wakeBatch is the number of changes that Run reads each time it takes the lock.
+const wakeBatch = 1024
+
+// Run wakes followers until closing is closed. Publishers do not wait for it: if it falls behind by
+// more than the buffer holds, it wakes all followers.
+func (h *Hub) Run(closing <-chan struct{}) {
+	var pos uint64
+	ids := make([]string, 0, wakeBatch)
 	for {
 		select {
 		case <-closing:
@@ -86,7 +94,7 @@ func (h *hub) run(closing <-chan struct{}) {
 		for {
 			var complete bool
 			h.mu.Lock()
-			ids, place, complete = h.window.from(ids[:0], place, wokenAtOnce)
+			ids, pos, complete = h.window.from(ids[:0], pos, wakeBatch)
 			h.mu.Unlock()
 			if !complete {
 				h.followers.wakeAll()
@@ -100,23 +108,21 @@ func (h *hub) run(closing <-chan struct{}) {
 	}
 }
 
-// followers are the watches of single processes.
+// followers are the watchers of individual processes.
 type followers struct {
 	count     atomic.Int64
 	mu        sync.Mutex
 	byProcess map[string]*follower
 }
 
-// follower is one of the followers of a process, which are linked in a ring.
+// follower is an element of the circular list of a process's watchers.
 type follower struct {
 	processID  string
 	wake       func()
 	prev, next *follower
 }
 
-// follow has wake called whenever the process may have changed from now on,
-// until the returned function was called, and perhaps once more while it is. wake
-// must return at once and call nothing of the hub.
+// follow implements [Hub.Follow].
 func (f *followers) follow(processID string, wake func()) (unfollow func()) {
 	added := &follower{processID: processID, wake: wake}
 	f.mu.Lock()

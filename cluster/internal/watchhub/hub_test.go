@@ -1,4 +1,4 @@
-package cluster
+package watchhub
 
 import (
 	"fmt"
@@ -28,17 +28,17 @@ func TestTheWindowAnswersOrSaysThatItCannot(t *testing.T) {
 						changes = append(changes, registry.ProcessChange{Revision: revision, ProcessID: fmt.Sprint(len(all) + len(changes))})
 					}
 				}
-				h.publish(changes)
+				h.Publish(changes)
 				all = append(all, changes...)
 			},
 			"a snapshot is restored": func(t *rapid.T) {
 				revision += rapid.Uint64Range(0, 3).Draw(t, "jump")
 				lost = revision
-				h.reset(revision)
+				h.Reset(revision)
 			},
 			"": func(t *rapid.T) {
 				after := rapid.Uint64Range(0, revision).Draw(t, "after")
-				got, more, kept := h.behind(after)
+				got, more, kept := h.After(after)
 				if !kept {
 					if len(h.window.ring) < h.window.limit && after >= lost {
 						t.Fatalf("what is behind revision %d was given up with room for it", after)
@@ -67,10 +67,10 @@ func TestAPageOfChangesNeverSplitsARevision(t *testing.T) {
 		// Revisions of one change, then a large one, then of one again.
 		changes[i] = registry.ProcessChange{ProcessID: "p", Revision: uint64(min(i, 100) + max(0, i-2*registry.WatchPageRows) + 1)}
 	}
-	h.publish(changes)
+	h.Publish(changes)
 	var got []registry.ProcessChange
 	for after := uint64(0); ; after = got[len(got)-1].Revision {
-		page, _, kept := h.behind(after)
+		page, _, kept := h.After(after)
 		if !kept {
 			t.Fatal("not kept")
 		}
@@ -86,19 +86,19 @@ func TestAPageOfChangesNeverSplitsARevision(t *testing.T) {
 
 func TestAFeedThatWaitsIsWoken(t *testing.T) {
 	h := newHub(8)
-	_, more, _ := h.behind(0)
-	h.publish(nil)
+	_, more, _ := h.After(0)
+	h.Publish(nil)
 	select {
 	case <-more:
 		t.Fatal("an entry without changes woke the feed")
 	default:
 	}
-	h.publish([]registry.ProcessChange{{Revision: 1, ProcessID: "p"}})
+	h.Publish([]registry.ProcessChange{{Revision: 1, ProcessID: "p"}})
 	<-more
-	_, more, _ = h.behind(1)
-	h.reset(9)
+	_, more, _ = h.After(1)
+	h.Reset(9)
 	<-more
-	if _, _, kept := h.behind(1); kept {
+	if _, _, kept := h.After(1); kept {
 		t.Error("a restore left the feed in the belief that it missed nothing")
 	}
 }
@@ -109,9 +109,9 @@ type listener struct {
 	signal chan struct{}
 }
 
-func (h *hub) listen(processID string) (*listener, func()) {
+func (h *Hub) listen(processID string) (*listener, func()) {
 	l := &listener{signal: make(chan struct{}, 1)}
-	return l, h.followers.follow(processID, func() {
+	return l, h.Follow(processID, func() {
 		l.woken.Add(1)
 		select {
 		case l.signal <- struct{}{}:
@@ -120,11 +120,11 @@ func (h *hub) listen(processID string) (*listener, func()) {
 	})
 }
 
-func runningHub(t *testing.T, limit int) *hub {
+func runningHub(t *testing.T, limit int) *Hub {
 	h, closing, done := newHub(limit), make(chan struct{}), make(chan struct{})
 	go func() {
 		defer close(done)
-		h.run(closing)
+		h.Run(closing)
 	}()
 	t.Cleanup(func() {
 		close(closing)
@@ -138,18 +138,18 @@ func TestFollowersHearOfTheirProcessOnly(t *testing.T) {
 	p1, _ := h.listen("p")
 	p2, unfollow := h.listen("p")
 	q, _ := h.listen("q")
-	h.publish([]registry.ProcessChange{{Revision: 1, ProcessID: "p"}})
+	h.Publish([]registry.ProcessChange{{Revision: 1, ProcessID: "p"}})
 	<-p1.signal
 	<-p2.signal
 	unfollow()
 	unfollow()
-	h.publish([]registry.ProcessChange{{Revision: 2, ProcessID: "r"}, {Revision: 3, ProcessID: "p"}, {Revision: 4, ProcessID: "q"}})
+	h.Publish([]registry.ProcessChange{{Revision: 2, ProcessID: "r"}, {Revision: 3, ProcessID: "p"}, {Revision: 4, ProcessID: "q"}})
 	<-p1.signal
 	<-q.signal
 	if got := [...]int64{p1.woken.Load(), p2.woken.Load(), q.woken.Load(), h.followers.count.Load()}; got != [...]int64{2, 1, 1, 2} {
 		t.Errorf("woken %v", got)
 	}
-	h.reset(100)
+	h.Reset(100)
 	<-p1.signal
 	<-q.signal
 }
@@ -158,11 +158,11 @@ func TestFollowersOfAFullWindowAreAllWoken(t *testing.T) {
 	h := newHub(4)
 	p, _ := h.listen("p")
 	for revision := range uint64(9) {
-		h.publish([]registry.ProcessChange{{Revision: revision + 1, ProcessID: "q"}})
+		h.Publish([]registry.ProcessChange{{Revision: revision + 1, ProcessID: "q"}})
 	}
 	closing := make(chan struct{})
 	defer close(closing)
-	go h.run(closing)
+	go h.Run(closing)
 	<-p.signal
 }
 
@@ -178,7 +178,7 @@ func TestFollowersComeAndGo(t *testing.T) {
 			case <-stop:
 				return
 			default:
-				h.publish([]registry.ProcessChange{{Revision: revision, ProcessID: fmt.Sprint(revision % 5)}})
+				h.Publish([]registry.ProcessChange{{Revision: revision, ProcessID: fmt.Sprint(revision % 5)}})
 			}
 		}
 	})
@@ -209,9 +209,9 @@ func BenchmarkPublish(b *testing.B) {
 			h := newHub(windowChanges)
 			closing := make(chan struct{})
 			defer close(closing)
-			go h.run(closing)
+			go h.Run(closing)
 			for i := range followers {
-				h.followers.follow(fmt.Sprint("f", i), func() {})
+				h.Follow(fmt.Sprint("f", i), func() {})
 			}
 			changes := make([]registry.ProcessChange, 64)
 			b.ReportAllocs()
@@ -219,7 +219,7 @@ func BenchmarkPublish(b *testing.B) {
 				for i := range changes {
 					changes[i] = registry.ProcessChange{Revision: changes[i].Revision + 64, ProcessID: "p"}
 				}
-				h.publish(changes)
+				h.Publish(changes)
 			}
 		})
 	}

@@ -1,4 +1,4 @@
-package cluster
+package raftfix
 
 import (
 	"bytes"
@@ -14,7 +14,7 @@ import (
 func TestRaftSaysOnceThatAPeerIsDown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var lines bytes.Buffer
-		raft := RaftLogger(slog.New(slog.NewTextHandler(&lines, nil)))
+		raft := NewLogger(slog.New(slog.NewTextHandler(&lines, nil)))
 		down := func(peer string, times int) {
 			t.Helper()
 			lines.Reset()
@@ -29,14 +29,14 @@ func TestRaftSaysOnceThatAPeerIsDown(t *testing.T) {
 		down("n2", 1)
 		down("n3", 1)
 		down("n2", 0)
-		time.Sleep(waitingLogged)
+		time.Sleep(repeatInterval)
 		down("n2", 1)
 	})
 }
 
 func TestTheFirstElectionIsNoWarning(t *testing.T) {
 	var lines bytes.Buffer
-	logger := RaftLogger(slog.New(slog.NewTextHandler(&lines, nil)))
+	logger := NewLogger(slog.New(slog.NewTextHandler(&lines, nil)))
 	for leader, level := range map[raft.ServerID]string{"": "INFO", "n1": "WARN"} {
 		lines.Reset()
 		logger.Warn(electionBegins, "last-leader-addr", raft.ServerAddress(""), "last-leader-id", leader)
@@ -49,7 +49,7 @@ func TestTheFirstElectionIsNoWarning(t *testing.T) {
 // TestARaftLineHasEachKeyOnce, since Elasticsearch refuses a line with a key twice.
 func TestARaftLineHasEachKeyOnce(t *testing.T) {
 	var lines bytes.Buffer
-	logger := RaftLogger(slog.New(slog.NewJSONHandler(&lines, nil)).With("node", "n1"))
+	logger := NewLogger(slog.New(slog.NewJSONHandler(&lines, nil)).With("node", "n1"))
 	logger.Info("entering candidate state", "node", new(raft.Raft), "term", 3)
 	if got := lines.String(); strings.Count(got, `"node"`) != 1 || !strings.Contains(got, `"node":"n1"`) || !strings.Contains(got, `"term":3`) {
 		t.Error(got)

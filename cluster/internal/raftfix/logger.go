@@ -1,4 +1,4 @@
-package cluster
+package raftfix
 
 import (
 	"context"
@@ -13,34 +13,34 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// RaftLogger hands raft's log lines to slog.
-func RaftLogger(logger *slog.Logger) hclog.Logger {
+// NewLogger returns a logger for hashicorp/raft that writes to logger.
+func NewLogger(logger *slog.Logger) hclog.Logger {
 	out := hclog.NewInterceptLogger(&hclog.LoggerOptions{Name: "raft", Level: hclog.Off, Output: io.Discard})
 	out.RegisterSink(&slogSink{logger: logger.With("component", "raft")})
 	return out
 }
 
-// quiet are lines of raft that nobody has to see.
+// quiet lists the Raft messages that are demoted to debug level.
 var quiet = map[string]bool{
-	// A peer, or this node, closes a connection in an orderly way.
+	// A peer or this node closed a connection normally.
 	"failed to decode incoming command": true,
-	// This node belongs to no cluster yet; awaitCluster says what it waits for.
+	// The node has not joined a cluster yet, and logs what it is waiting for by itself.
 	"no known peers, aborting election": true,
-	// Another node does not hear the leader, and this one does. The leader logs that it does
-	// not reach the other node.
+	// A peer has lost contact with the leader and this node has not. The leader already logs that
+	// it cannot reach the peer.
 	"rejecting pre-vote request since we have a leader": true,
 }
 
-// electionBegins is the line of raft that has the former leader as an argument.
+// electionBegins is the Raft message whose arguments include the previous leader.
 const electionBegins = "heartbeat timeout reached, starting election"
 
 type slogSink struct {
 	logger *slog.Logger
-	// logged has the time at which each line of repeated was last logged.
+	// logged records when each message in repeated was last logged.
 	logged sync.Map
 }
 
-// Accept implements hclog.SinkAdapter.
+// Accept implements [hclog.SinkAdapter].
 func (s *slogSink) Accept(_ string, level hclog.Level, msg string, args ...any) {
 	at := slog.LevelInfo
 	switch level {
@@ -49,17 +49,17 @@ func (s *slogSink) Accept(_ string, level hclog.Level, msg string, args ...any) 
 	case hclog.Warn:
 		at = slog.LevelWarn
 	case hclog.Error:
-		// Raft calls it an error if a peer is down, which is usual. The watchdogs log the
-		// errors for which somebody has to act.
+		// Raft logs an error whenever a peer is down, which is routine. The watchdogs log the
+		// errors that need an operator.
 		at = slog.LevelWarn
 	}
 	if quiet[msg] || s.repeats(msg, args) {
 		at = slog.LevelDebug
 	} else if msg == electionBegins && slices.Contains(args, any(raft.ServerID(""))) {
-		at = slog.LevelInfo // nobody has led yet: each cluster begins so
+		at = slog.LevelInfo // a new cluster has no previous leader
 	}
 	for i := 1; i < len(args); i += 2 {
-		// hclog formats such a value only when it prints it.
+		// hclog formats these values lazily, so slog would print them raw.
 		if f, ok := args[i].(hclog.Format); ok && len(f) > 0 {
 			if text, ok := f[0].(string); ok {
 				args[i] = fmt.Sprintf(text, f[1:]...)
@@ -68,15 +68,14 @@ func (s *slogSink) Accept(_ string, level hclog.Level, msg string, args ...any) 
 	}
 	if len(args) > 1 {
 		if _, self := args[1].(*raft.Raft); self {
-			args = args[2:] // each line names the node already
+			args = args[2:] // the logger already has a node attribute
 		}
 	}
 	s.logger.Log(context.Background(), at, msg, args...)
 }
 
-// repeated are lines that raft writes at each attempt, twice a second, as long as
-// a peer is down or nobody can be elected. The value is the argument that tells two such
-// lines apart.
+// repeated lists the messages that Raft logs on every attempt, twice a second, while a peer is down
+// or no leader can be elected. The value names the argument that distinguishes occurrences.
 var repeated = map[string]string{
 	"failed to heartbeat to":                        "peer",
 	"failed to appendEntries to":                    "peer",
@@ -86,7 +85,10 @@ var repeated = map[string]string{
 	"Election timeout reached, restarting election": "",
 }
 
-// repeats tells whether the same line was logged within waitingLogged.
+// repeatInterval is how long repetitions of a message are demoted to debug level.
+const repeatInterval = 30 * time.Second
+
+// repeats reports whether the same message was logged within repeatInterval.
 func (s *slogSink) repeats(msg string, args []any) bool {
 	about, ok := repeated[msg]
 	if !ok {
@@ -98,7 +100,7 @@ func (s *slogSink) repeats(msg string, args []any) bool {
 			line = fmt.Sprint(msg, args[i+1])
 		}
 	}
-	if before, ok := s.logged.Load(line); ok && time.Since(before.(time.Time)) < waitingLogged {
+	if before, ok := s.logged.Load(line); ok && time.Since(before.(time.Time)) < repeatInterval {
 		return true
 	}
 	s.logged.Store(line, time.Now())

@@ -1,4 +1,4 @@
-package cluster
+package health
 
 import (
 	"sync"
@@ -6,18 +6,18 @@ import (
 )
 
 const (
-	// growthStep is how often the size of the state is kept, growthSpan for how long.
+	// growthStep is the sampling interval, and growthSpan how long samples are retained.
 	growthStep = 10 * time.Minute
 	growthSpan = 24 * time.Hour
-	// growthLeast is how much must have been seen before it says anything.
+	// growthLeast is the shortest observation period that yields a forecast.
 	growthLeast = time.Hour
 )
 
-// growth remembers how large the state of this node was over the last day. The zero
-// value is ready.
-type growth struct {
+// Growth tracks the size of the state over the last day. The zero value is ready to use, and it is
+// safe for concurrent use.
+type Growth struct {
 	mu sync.Mutex
-	// sizes are the oldest first.
+	// sizes holds the samples, oldest first.
 	sizes []sizeAt
 }
 
@@ -26,7 +26,8 @@ type sizeAt struct {
 	bytes uint64
 }
 
-func (g *growth) note(at time.Time, bytes uint64) {
+// Record adds a sample, unless the previous one is more recent than the sampling interval.
+func (g *Growth) Record(at time.Time, bytes uint64) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if n := len(g.sizes); n > 0 && at.Sub(g.sizes[n-1].at) < growthStep {
@@ -38,9 +39,9 @@ func (g *growth) note(at time.Time, bytes uint64) {
 	g.sizes = append(g.sizes, sizeAt{at, bytes})
 }
 
-// fullMs is when the state will reach the quota at the pace of the last day, by the wall
-// clock. It is 0 if the state does not grow, is full, or was not seen for an hour.
-func (g *growth) fullMs(quota uint64) uint64 {
+// FullAtMs extrapolates when the state will reach the quota, in epoch milliseconds. It returns 0 if
+// the state is not growing, is already full, or has been observed for less than an hour.
+func (g *Growth) FullAtMs(quota uint64) uint64 {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if len(g.sizes) == 0 {

@@ -1,4 +1,4 @@
-package cluster
+package health
 
 import (
 	"testing"
@@ -24,12 +24,12 @@ func TestGrowthTellsWhenTheStateWillBeFull(t *testing.T) {
 		"nobody has looked yet": {0, func(float64) float64 { return 1 }, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
-			var g growth
+			var g Growth
 			for past := time.Duration(0); past <= c.seen; past += time.Minute {
-				g.note(begin.Add(past), uint64(c.size(past.Hours())))
+				g.Record(begin.Add(past), uint64(c.size(past.Hours())))
 			}
 			var got float64
-			if ms := g.fullMs(10_000); ms > 0 {
+			if ms := g.FullAtMs(10_000); ms > 0 {
 				got = time.UnixMilli(int64(ms)).Sub(begin.Add(c.seen)).Hours()
 			}
 			if got < 0.99*c.want || got > 1.01*c.want || len(g.sizes) > 146 {

@@ -1,0 +1,98 @@
+package health
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// renewal describes when and how credentials of one kind should be renewed.
+type renewal struct {
+	// check is the name of the check in the finding.
+	check string
+	// before is how long before expiry renewal is due, capped at a sixth of the credential's
+	// lifetime.
+	before time.Duration
+	// essential is set if expiry disconnects a node or the whole cluster.
+	essential bool
+	// text names the credential and advice explains how to renew it. NAME and ROLE are placeholders
+	// for its name and role.
+	text, advice string
+}
+
+const day = 24 * time.Hour
+
+var renewals = map[string]renewal{
+	registry.CredentialNode: {"certificate", 30 * day, true, "its certificate",
+		"holdfast cert issue --dir FOLDER --node NAME --renew (FOLDER has ca-key.pem), and copy both files over those that it uses"},
+	registry.CredentialCA: {"certificate", 90 * day, true, "NAME, with each certificate that it has issued,",
+		"put another CA in its place, in the steps of docs/operations/security.md, \"Replace the CA\""},
+	registry.CredentialClient: {"certificate", 30 * day, false, "the certificate of the client NAME",
+		"holdfast cert issue --dir FOLDER --client NAME --role ROLE --renew (FOLDER has ca-key.pem), and copy both files over those that it uses"},
+	registry.CredentialToken: {"token", 14 * day, false, "the token NAME",
+		"holdfast token create --name NAME --role ROLE, with the --kinds that it has, and give the new one to its program"},
+}
+
+// renewMs returns when a credential becomes due for renewal.
+func (r *renewal) renewMs(c *registry.Credential) uint64 {
+	return c.EndsMs - min(uint64(r.before.Milliseconds()), (c.EndsMs-min(c.EndsMs, c.SinceMs))/6)
+}
+
+// RenewAtMs returns when a credential becomes due for renewal, in epoch milliseconds. It returns
+// false for an unknown kind of credential.
+func RenewAtMs(c *registry.Credential) (atMs uint64, ok bool) {
+	r, ok := renewals[c.Kind]
+	return r.renewMs(c), ok
+}
+
+// Essential reports whether the expiry of a credential of this kind disconnects a node or the
+// whole cluster.
+func Essential(kind string) bool { return renewals[kind].essential }
+
+// NodeRenewalAdvice explains how to renew the certificate of a node.
+func NodeRenewalAdvice(nodeID string) string {
+	return strings.ReplaceAll(renewals[registry.CredentialNode].advice, "NAME", nodeID)
+}
+
+// credentials reports failed certificate reloads, and certificates and tokens that expire soon.
+func (c *Checker) credentials() {
+	for _, m := range c.Status.Members {
+		if m.Credentials != nil && m.Credentials.Refused != "" {
+			c.add(registry.SeverityCritical, "certificate", m.ID, "the changed files of its certificate are not used: "+m.Credentials.Refused,
+				"put the right files in their place before the earlier certificate ends; they are used at once")
+		}
+	}
+	all := c.Status.Credentials()
+	for _, m := range c.Status.Members {
+		if m.Credentials == nil && m.CertificateEndsMs > 0 { // an older version
+			all = append(all, registry.Credential{Kind: registry.CredentialNode, Name: m.ID, EndsMs: m.CertificateEndsMs})
+		}
+	}
+	// A certificate that expires with its CA can be renewed only after the CA.
+	withCA := make(map[uint64]bool)
+	for _, known := range all {
+		withCA[known.EndsMs] = withCA[known.EndsMs] || known.Kind == registry.CredentialCA
+	}
+	nowMs := uint64(c.Now.UnixMilli())
+	for _, known := range all {
+		r, ok := renewals[known.Kind]
+		if !ok || r.renewMs(&known) > nowMs || known.Kind != registry.CredentialCA && withCA[known.EndsMs] {
+			continue
+		}
+		severity, verb, node := registry.SeverityWarning, "ends", ""
+		// The finding becomes critical in the last quarter of the renewal period.
+		if left := known.EndsMs - min(known.EndsMs, nowMs); r.essential && left < (known.EndsMs-r.renewMs(&known))/4 {
+			severity = registry.SeverityCritical
+		}
+		if known.EndsMs <= nowMs {
+			verb = "ended"
+		}
+		if known.Kind == registry.CredentialNode {
+			node = known.Name
+		}
+		own := strings.NewReplacer("NAME", known.Name, "ROLE", known.Role)
+		c.add(severity, r.check, node, fmt.Sprintf("%s %s on %s", own.Replace(r.text), verb, atMs(known.EndsMs)), own.Replace(r.advice))
+	}
+}

@@ -1,0 +1,299 @@
+package health
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// Thresholds that the findings share with the node's watchdogs.
+const (
+	// MaxClockSkewMs is how far a clock may differ from the majority's before an alarm is raised.
+	MaxClockSkewMs = 60_000
+	// QuotaAlarmPercent is the usage of the state quota at which an alarm is raised.
+	QuotaAlarmPercent = 80
+	// AlarmRepeat is how often an alarm is repeated while its cause persists.
+	AlarmRepeat = time.Hour
+)
+
+// Thresholds above which a finding is reported.
+const (
+	// maxClockOffset is well above the error that NTP leaves, and far below [MaxClockSkewMs].
+	maxClockOffset = time.Second
+	// slowAppend applies to the median latency of recent log appends.
+	slowAppend = 100 * time.Millisecond
+	// fullSoon and fullUrgent apply to the forecast time until the state reaches its quota.
+	fullSoon   = 14 * 24 * time.Hour
+	fullUrgent = 2 * 24 * time.Hour
+	// oldBackup allows for a daily backup and the time to take it.
+	oldBackup = 26 * time.Hour
+	// missedHeartbeats is how many heartbeat timeouts a member may go without leader contact.
+	missedHeartbeats = 3
+)
+
+// Checker holds the inputs of one health check.
+type Checker struct {
+	// Status is the status to examine. Run adds the findings to it.
+	Status *registry.ClusterStatus
+	// Now is this node's wall clock.
+	Now time.Time
+	// Offsets has the [ClockOffset] of each member, in the order of Status.Members.
+	Offsets []time.Duration
+	// Heartbeat is Raft's heartbeat timeout.
+	Heartbeat time.Duration
+	// LagEntries is how many entries a member may lag behind the leader.
+	LagEntries uint64
+	// Limits are the concurrency limits, rate limits and pauses that the caller may see.
+	Limits []registry.LimitRecord
+
+	found []registry.Finding
+}
+
+// Run fills in the findings of c.Status, most severe first, and its failure tolerance.
+func (c *Checker) Run() {
+	if c.Status.Leader == "" {
+		c.add(registry.SeverityCritical, "leader", "", "no leader is known, so nothing is written", c.Status.Waiting)
+	}
+	if c.Status.ClusterID != "" {
+		c.quorum()
+		c.members()
+		c.clocks()
+		c.versions()
+		c.credentials()
+		c.backup()
+		c.missing()
+		c.pauses()
+	}
+	order := []string{registry.SeverityCritical, registry.SeverityWarning, registry.SeverityNotice}
+	slices.SortStableFunc(c.found, func(a, b registry.Finding) int {
+		return cmp.Compare(slices.Index(order, a.Severity), slices.Index(order, b.Severity))
+	})
+	c.Status.Findings = c.found
+}
+
+func (c *Checker) add(severity, check, node, text, advice string) {
+	c.found = append(c.found, registry.Finding{Severity: severity, Check: check, Node: node, Text: text, Advice: advice})
+}
+
+// leader returns the leader's status, or nil if it is unknown.
+func (c *Checker) leader() *registry.MemberStatus {
+	for i := range c.Status.Members {
+		if m := &c.Status.Members[i]; m.ID == c.Status.Leader && m.Error == "" {
+			return m
+		}
+	}
+	return nil
+}
+
+// disconnected reports whether a responding member has lost contact with the leader.
+func (c *Checker) disconnected(m *registry.MemberStatus) bool {
+	return c.Status.Leader != "" && m.ID != c.Status.Leader && time.Duration(m.LastContactMs)*time.Millisecond > missedHeartbeats*c.Heartbeat
+}
+
+func (c *Checker) quorum() {
+	var down []string
+	voters := 0
+	for i := range c.Status.Members {
+		if m := &c.Status.Members[i]; m.Voter {
+			voters++
+			if m.Error != "" || c.disconnected(m) {
+				down = append(down, m.ID)
+			}
+		}
+	}
+	quorum, working := voters/2+1, voters-len(down)
+	c.Status.FailureTolerance = uint32(max(0, working-quorum))
+	missing := strings.Join(down, ", ")
+	switch {
+	case working < quorum:
+		c.add(registry.SeverityCritical, "quorum", "", fmt.Sprintf("%d of %d voters work, and %d are needed to write anything", working, voters, quorum),
+			cmp.Or(c.Status.Waiting, "start "+missing+" with their data folders; if these are lost for good, see: holdfast recover --help"))
+	case voters == 1:
+		c.add(registry.SeverityNotice, "quorum", "", "there is one voter only: everything is lost with its disk", "let two more nodes in: holdfast cluster add --help")
+	case voters == 2:
+		c.add(registry.SeverityWarning, "quorum", "", "there are two voters: when either fails, nothing is written", "let a third node in: holdfast cluster add --help")
+	case working == quorum:
+		c.add(registry.SeverityWarning, "quorum", "", fmt.Sprintf("%d of %d voters work: when one more fails, nothing is written", working, voters),
+			"bring "+missing+" back, or replace it: holdfast cluster replace --help")
+	case voters%2 == 0:
+		c.add(registry.SeverityNotice, "quorum", "", fmt.Sprintf("%d voters survive no more failures than %d", voters, voters-1), "let another node in, or take one out")
+	}
+}
+
+func (c *Checker) members() {
+	leader := c.leader()
+	for i := range c.Status.Members {
+		m := &c.Status.Members[i]
+		if m.Error != "" {
+			c.add(registry.SeverityWarning, "member", m.ID, "it does not answer: "+m.Error,
+				"see in its log why it ended, mend that, and start it with its data folder; if its data is lost, take it out (holdfast cluster remove "+m.ID+") and let a new node in")
+			continue
+		}
+		if c.disconnected(m) {
+			c.add(registry.SeverityWarning, "member", m.ID, fmt.Sprintf("it has not heard the leader for %v", time.Duration(m.LastContactMs)*time.Millisecond),
+				"look at the network between it and "+c.Status.Leader)
+		}
+		if !m.Voter {
+			c.add(registry.SeverityNotice, "member", m.ID, "it has no vote yet", "when it has caught up: holdfast cluster add --id "+m.ID+" --addr "+m.Addr)
+		}
+		if leader != nil && m.AppliedIndex+c.LagEntries < leader.AppliedIndex {
+			c.add(registry.SeverityWarning, "lag", m.ID, fmt.Sprintf("it has yet to apply %d log entries", leader.AppliedIndex-m.AppliedIndex),
+				"look at its disk and its log; if both are well and the number does not go down, restart it")
+		}
+		if took := time.Duration(m.LogAppendUs) * time.Microsecond; took > slowAppend {
+			c.add(registry.SeverityWarning, "disk", m.ID, fmt.Sprintf("half of its last writes to the disk took more than %v", took.Round(time.Millisecond)),
+				"look at its disk; while it leads, hand over: holdfast cluster transfer-leadership")
+		}
+		c.alarm(m)
+		c.lost(m)
+		c.memory(m)
+	}
+}
+
+func (c *Checker) memory(m *registry.MemberStatus) {
+	const advice = "let ended processes be deleted (holdfast retention set --help), or give the nodes more memory and a larger --state-quota"
+	switch percent := m.StateBytes / max(1, m.StateQuota/100); {
+	case m.StateQuota == 0:
+	case percent < QuotaAlarmPercent:
+		full := time.UnixMilli(int64(m.StateFullMs)).UTC()
+		if left := full.Sub(c.Now); m.ID == c.Status.Leader && m.StateFullMs > 0 && left < fullSoon {
+			severity := registry.SeverityNotice
+			if left < fullUrgent {
+				severity = registry.SeverityWarning
+			}
+			c.add(severity, "memory", m.ID, "at the pace of the last day the state reaches its quota of memory on "+full.Format(time.DateTime+" UTC"), advice)
+		}
+	case percent >= 100 && m.ID == c.Status.Leader:
+		c.add(registry.SeverityCritical, "memory", m.ID, "the state has reached its quota: new processes, events and grants are refused", advice)
+	default:
+		c.add(registry.SeverityWarning, "memory", m.ID, fmt.Sprintf("the state takes %d %% of its quota of memory", percent), advice)
+	}
+}
+
+func (c *Checker) clocks() {
+	var offsets []time.Duration
+	for i, m := range c.Status.Members {
+		if m.Error == "" {
+			offsets = append(offsets, c.Offsets[i])
+		}
+	}
+	if len(offsets) == 0 {
+		return
+	}
+	slices.Sort(offsets)
+	median := offsets[(len(offsets)-1)/2]
+	for i, m := range c.Status.Members {
+		if off := c.Offsets[i] - median; m.Error == "" && off.Abs() > maxClockOffset {
+			word := "ahead of"
+			if off < 0 {
+				word = "behind"
+			}
+			c.add(registry.SeverityWarning, "clock", m.ID, fmt.Sprintf("its clock is %v %s that of most nodes", off.Abs().Round(100*time.Millisecond), word), "set it right, for example by NTP")
+		}
+	}
+	if leader := c.leader(); leader != nil {
+		if ahead := time.UnixMilli(int64(leader.ClockMs)).Sub(c.Now.Add(median)); ahead > MaxClockSkewMs*time.Millisecond {
+			c.add(registry.SeverityWarning, "clock", "", fmt.Sprintf("the cluster's clock is %v ahead of its nodes', and nothing is pruned", ahead.Round(time.Second)), "holdfast cluster mend-clock")
+		}
+	}
+}
+
+func (c *Checker) versions() {
+	running := make(map[string][]string)
+	var format, newest uint32
+	for _, m := range c.Status.Members {
+		if m.Error == "" {
+			running[m.Version] = append(running[m.Version], m.ID)
+			format, newest = max(format, m.Format), max(newest, m.ReadsFormat)
+		}
+	}
+	if len(running) > 1 {
+		var versions []string
+		for _, version := range slices.Sorted(maps.Keys(running)) {
+			versions = append(versions, version+" on "+strings.Join(running[version], ", "))
+		}
+		c.add(registry.SeverityNotice, "version", "", "the nodes run different versions: "+strings.Join(versions, "; "), "finish the upgrade, one node after the other")
+	}
+	var holders []string
+	for _, m := range c.Status.Members {
+		if m.Error == "" && m.ReadsFormat < newest {
+			holders = append(holders, m.ID)
+		}
+	}
+	if len(holders) > 0 && newest > format {
+		c.add(registry.SeverityNotice, "format", "", fmt.Sprintf("the format is %d, and not %d because of %s", format, newest, strings.Join(holders, ", ")),
+			"upgrade them, or start them without --hold-format")
+	}
+}
+
+// backup reports a missing or stale backup. Each member records only the backups taken from it, so
+// backups taken from a removed node do not count.
+func (c *Checker) backup() {
+	const advice = "save one, and do it regularly: holdfast backup save FILE"
+	var last uint64
+	for _, m := range c.Status.Members {
+		last = max(last, m.BackedUpMs)
+	}
+	if last == 0 {
+		c.add(registry.SeverityNotice, "backup", "", "no node remembers a backup", advice)
+	} else if at := time.UnixMilli(int64(last)).UTC(); c.Now.Sub(at) > oldBackup {
+		c.add(registry.SeverityWarning, "backup", "", "the last backup is of "+at.Format(time.DateTime+" UTC"), advice)
+	}
+}
+
+// ClockOffset returns a lower bound on how far a peer's clock is ahead of the local one, negative
+// if it is behind. The peer's clock showed read at some point between the local times asked and
+// answered. All three are epoch milliseconds.
+func ClockOffset(read, asked, answered uint64) time.Duration {
+	return time.Duration(int64(read)-int64(min(max(read, asked), answered))) * time.Millisecond
+}
+
+// alarm reports a member's last alarm. A persistent cause raises its alarm again within
+// [AlarmRepeat], so an older alarm is only a notice.
+func (c *Checker) alarm(m *registry.MemberStatus) {
+	if m.Alarm.Count == 0 {
+		return
+	}
+	severity, at := registry.SeverityWarning, time.UnixMilli(int64(m.Alarm.LastMs)).UTC()
+	if c.Now.Sub(at) > 2*AlarmRepeat {
+		severity = registry.SeverityNotice
+	}
+	times := "once"
+	if m.Alarm.Count > 1 {
+		times = fmt.Sprintf("%d times", m.Alarm.Count)
+	}
+	c.add(severity, "alarm", m.ID, fmt.Sprintf("it has raised the alarm %s %s, the last time at %s", m.Alarm.Watchdog, times, at.Format(time.DateTime+" UTC")), m.Alarm.Text)
+}
+
+// maxPauseFindings limits the number of paused keys that are reported individually.
+const maxPauseFindings = 10
+
+// pauses reports paused keys as notices: a pause is deliberate, but may have been forgotten.
+func (c *Checker) pauses() {
+	count := 0
+	for _, r := range c.Limits {
+		if r.Paused == nil {
+			continue
+		}
+		if count++; count > maxPauseFindings {
+			continue
+		}
+		by, resume := cmp.Or(r.Paused.By.Name, "somebody"), "to go on: holdfast limit resume "+r.Key
+		if r.Paused.By.Unverified {
+			by += " (not verified)"
+		}
+		if r.Each {
+			resume += " --each"
+		}
+		since := time.UnixMilli(int64(r.Paused.AtMs)).UTC().Format("2006-01-02 15:04 UTC")
+		c.add(registry.SeverityNotice, "pause", "", fmt.Sprintf("work under %s is paused since %s, by %s: %s", r.Key, since, by, cmp.Or(r.Paused.Reason, "no reason was given")), resume)
+	}
+	if count > maxPauseFindings {
+		c.add(registry.SeverityNotice, "pause", "", fmt.Sprintf("%d keys are paused in all", count), "see them: holdfast limit list")
+	}
+}

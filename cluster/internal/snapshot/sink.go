@@ -1,0 +1,135 @@
+package snapshot
+
+import (
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/holdfast-registry/holdfast/cluster/wal"
+	"github.com/holdfast-registry/holdfast/fsm"
+)
+
+// sink is a snapshot being written, either by the local state machine or by the leader. One from
+// the leader is verified as it arrives, because Raft closes the sink, which deletes an older
+// snapshot, before it finds out whether the new one can be restored.
+type sink struct {
+	raft.SnapshotSink
+	store *Store
+	// term and index identify the last entry in the snapshot.
+	term, index uint64
+	// local is set if this node is writing its own state.
+	local bool
+	// pipe feeds the verifier, which sets history and then sends its result to verified.
+	pipe     *io.PipeWriter
+	verified chan error
+	history  fsm.History
+	closed   bool
+	// ended is set once the underlying sink has been closed or canceled.
+	ended bool
+}
+
+// MarkLocal declares that a sink from [Store.Create] receives this node's own state, which needs no
+// verification. It must be called before the first write, and ignores sinks of other stores.
+func MarkLocal(to raft.SnapshotSink) {
+	if s, ok := to.(*sink); ok {
+		s.local = true
+	}
+}
+
+// Write implements [io.Writer].
+func (s *sink) Write(p []byte) (n int, err error) {
+	if s.local {
+		return s.write(p)
+	}
+	if s.pipe == nil {
+		s.store.failpoint("snapshot.install.begin")
+		s.beginVerification()
+		if s.store.Failpoint != nil {
+			if n, err = s.write(p[:len(p)/2]); err != nil {
+				return n, err
+			}
+			s.store.failpoint("snapshot.install.middle")
+		}
+	}
+	rest, err := s.write(p[n:])
+	if n += rest; err != nil {
+		return n, err
+	}
+	if _, err := s.pipe.Write(p); err != nil {
+		return n, fmt.Errorf("the snapshot that was sent to this node cannot be read: %w", err)
+	}
+	return n, nil
+}
+
+func (s *sink) write(p []byte) (int, error) {
+	n, err := s.SnapshotSink.Write(p)
+	if err != nil {
+		s.store.OnFailure(err)
+	}
+	return n, err
+}
+
+func (s *sink) beginVerification() {
+	read, write := io.Pipe()
+	s.pipe, s.verified = write, make(chan error, 1)
+	go func() {
+		summary, err := fsm.SummarizeSnapshot(read)
+		s.history = summary.History()
+		read.CloseWithError(err)
+		s.verified <- err
+	}()
+}
+
+// Close implements [io.Closer]. It makes the snapshot permanent, unless verification fails.
+func (s *sink) Close() error {
+	if s.local || s.closed {
+		return s.commit()
+	}
+	s.closed = true
+	if s.pipe == nil {
+		s.beginVerification()
+	}
+	s.pipe.Close()
+	if err := <-s.verified; err != nil {
+		return errors.Join(fmt.Errorf("the snapshot that was sent to this node cannot be read: %w", err), s.SnapshotSink.Cancel())
+	}
+	if err := s.store.Accept(s.term, s.index, s.history); err != nil {
+		s.ended = true
+		return errors.Join(err, s.SnapshotSink.Cancel())
+	}
+	return s.commit()
+}
+
+// commit closes the underlying sink. Raft syncs the files and the parent directory, but not the
+// snapshot's own directory. Without that sync, a power loss could drop the files after the log that
+// they replace has been compacted.
+func (s *sink) commit() error {
+	if s.ended {
+		return s.SnapshotSink.Close()
+	}
+	s.ended = true
+	err := wal.SyncFolder(s.store.Path(s.ID()) + TempSuffix)
+	if err != nil {
+		err = errors.Join(err, s.SnapshotSink.Cancel())
+	} else if err = s.SnapshotSink.Close(); err == nil {
+		s.store.failpoint("snapshot.mark.before")
+		err = s.store.RaiseHighWaterMark(s.index)
+	}
+	if err != nil {
+		s.store.OnFailure(err)
+	}
+	return err
+}
+
+// Cancel implements [raft.SnapshotSink].
+func (s *sink) Cancel() error {
+	s.ended = true
+	if s.pipe != nil && !s.closed {
+		s.closed = true
+		s.pipe.CloseWithError(errors.New("cancelled"))
+		<-s.verified
+	}
+	return s.SnapshotSink.Cancel()
+}
