@@ -15,25 +15,26 @@ import (
 const (
 	minuteMs        = 60 * 1000
 	activityMinutes = registry.MaxActivityMs / minuteMs
-	// sampleDelay is how long after an entry the waiting processes are counted.
+	// sampleDelay is the delay between an entry and the next count of waiting processes.
 	sampleDelay = time.Second
 )
 
-// activity has the figures of the last hours by kind and minute, in 2 MB at most. Each node counts
-// the entries that it applies, so a new leader has them too. Spec 5.50.
+// activity holds the job statistics of the last few hours by kind and minute, in at most 2 MB.
+// Every node counts the entries that it applies, so a new leader has them too. Spec 5.50.
 type activity struct {
 	mu      sync.Mutex
 	sinceMs uint64
 	kinds   map[string]*kindActivity
 	others  kindActivity
-	// sampling is set while a count of the waiting processes is due. clockMs is that of the last entry.
+	// sampling is set while a count of waiting processes is pending. clockMs is the time of the
+	// last entry.
 	sampling bool
 	clockMs  uint64
-	// sweptIn is the last minute in which idle kinds were looked for.
+	// sweptIn is the last minute in which idle kinds were evicted.
 	sweptIn uint64
 }
 
-// kindActivity is a ring of minutes.
+// kindActivity is a ring buffer with one tally per minute.
 type kindActivity struct {
 	minutes [activityMinutes]tally
 	// last is the newest minute that has a tally, and waiting the last count.
@@ -42,7 +43,7 @@ type kindActivity struct {
 
 type tally struct {
 	submitted, ended, failed, waiting uint64
-	// started counts the ends whose times are summed up.
+	// started is the number of finished processes whose wait and run times are summed.
 	started, waitedMs, ranMs    uint64
 	longestWaitMs, longestRunMs uint64
 }
@@ -59,7 +60,8 @@ func (k *kindActivity) at(minute uint64) *tally {
 	return &k.minutes[minute%activityMinutes]
 }
 
-// of makes room for a new kind, if another one had no work in all the hours.
+// of returns the statistics of a kind. If the table is full, it evicts kinds that were idle for the
+// whole period, and otherwise returns the shared bucket for other kinds.
 func (a *activity) of(kind string, minute uint64) *kindActivity {
 	if k := a.kinds[kind]; k != nil {
 		return k
@@ -78,7 +80,7 @@ func (a *activity) of(kind string, minute uint64) *kindActivity {
 	return a.kinds[kind]
 }
 
-// forget is for a snapshot, whose entries nobody has counted.
+// forget discards the statistics after a snapshot is installed, since its entries were not counted.
 func (a *activity) forget() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -96,7 +98,7 @@ func (a *activity) count(machine *fsm.Machine, entry *fsm.EntryResult) {
 	}
 }
 
-// overdue tells that a minute has ended whose waiting processes were not counted.
+// overdue reports whether a minute has passed without a count of its waiting processes.
 func (a *activity) overdue(clockMs uint64) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -129,7 +131,7 @@ func tallyOf(m fsm.Milestone) tally {
 	return t
 }
 
-// add leaves waiting alone, which is no sum.
+// add sums everything except waiting, which is a gauge.
 func (t *tally) add(more tally) {
 	t.submitted, t.ended, t.failed = t.submitted+more.submitted, t.ended+more.ended, t.failed+more.failed
 	t.started, t.waitedMs, t.ranMs = t.started+more.started, t.waitedMs+more.waitedMs, t.ranMs+more.ranMs
@@ -208,7 +210,7 @@ func (k *kindActivity) points(first, now, step uint64) (points []registry.Activi
 
 var _ registry.Activities = (*Node)(nil)
 
-// Activity implements registry.Activities.
+// Activity implements [registry.Activities].
 func (n *Node) Activity(ctx context.Context, spanMs uint64) (registry.Activity, error) {
 	if spanMs > registry.MaxActivityMs {
 		return registry.Activity{}, registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "span_ms"},
@@ -218,6 +220,6 @@ func (n *Node) Activity(ctx context.Context, spanMs uint64) (registry.Activity, 
 	if err := n.Read(ctx, func(v fsm.View) { clockMs = v.Position().ClockMs; n.replica.activity.sample(v) }); err != nil {
 		return registry.Activity{}, err
 	}
-	// The clock of the state stands still while nobody writes.
+	// The state's clock does not advance while there are no writes.
 	return n.replica.activity.read(max(clockMs, n.NowMs()), cmp.Or(spanMs, registry.MaxActivityMs), registry.OptionsFrom(ctx).Caller), nil
 }

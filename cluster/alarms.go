@@ -14,21 +14,21 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// alarmsFile, in the data folder, has the alarms of this node. They outlive its process: a
-// node whose disk is full ends, is started again, and ends again.
+// alarmsFile persists this node's alarms in the data directory, so that they survive a crash loop
+// such as the one that a full disk causes.
 const alarmsFile = "alarms.json"
 
 const (
-	// alarmsRoom is the size of the file in bytes. The file has it from the start, so that it
-	// can still be written when the disk is full. (Not on file systems that copy on write.)
+	// alarmsRoom is the size of the file in bytes. It is preallocated so that it can still be
+	// written when the disk is full, except on copy-on-write file systems.
 	alarmsRoom = 8192
-	// alarmText is how many bytes of its text an alarm keeps.
+	// alarmText is the maximum length of an alarm's text in bytes.
 	alarmText = 400
-	// alarmsShown is for how long an alarm is shown.
+	// alarmsShown is how long an alarm appears in the node's status.
 	alarmsShown = 24 * time.Hour
 )
 
-// keptAlarms are the alarms of this node, by watchdog.
+// keptAlarms holds this node's alarms by watchdog.
 type keptAlarms struct {
 	path string
 	// raised wakes the goroutine that writes the file.
@@ -38,7 +38,7 @@ type keptAlarms struct {
 	all map[string]registry.Alarm
 }
 
-// openAlarms reads the file, or makes one. A damaged file counts as empty.
+// openAlarms reads or creates the file. A corrupt file is treated as empty.
 func openAlarms(dir string) (*keptAlarms, error) {
 	a := &keptAlarms{path: filepath.Join(dir, alarmsFile), raised: make(chan struct{}, 1)}
 	text, err := os.ReadFile(a.path)
@@ -49,12 +49,12 @@ func openAlarms(dir string) (*keptAlarms, error) {
 	return a, os.WriteFile(a.path, fullLength([]byte("{}")), 0o600)
 }
 
-// fullLength fills a JSON text up with spaces.
+// fullLength pads JSON text with spaces to the size of the file.
 func fullLength(text []byte) []byte {
 	return append(text, bytes.Repeat([]byte{' '}, alarmsRoom-len(text))...)
 }
 
-// raise counts an alarm. It does not wait for the disk, which may hang.
+// raise records an alarm. It does not wait for the disk, which may be stalled.
 func (a *keptAlarms) raise(watchdog, text string, atMs uint64) {
 	text = rules.CutText(text, alarmText)
 	a.mu.Lock()
@@ -66,7 +66,7 @@ func (a *keptAlarms) raise(watchdog, text string, atMs uint64) {
 	}
 }
 
-// last returns the latest alarm since a time. It leaves out the kinds in foundElsewhere.
+// last returns the latest alarm since a given time, ignoring the watchdogs in foundElsewhere.
 func (a *keptAlarms) last(sinceMs uint64) (last registry.Alarm) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -78,8 +78,8 @@ func (a *keptAlarms) last(sinceMs uint64) (last registry.Alarm) {
 	return last
 }
 
-// save writes the file, without a sync: the process may end, while a loss of power is rare
-// and costs only this.
+// save writes the file without syncing it. That survives a process exit; a power loss is rare and
+// costs only the alarms.
 func (a *keptAlarms) save() error {
 	a.mu.Lock()
 	text, err := json.Marshal(a.all)
@@ -124,7 +124,7 @@ func (n *Node) keepAlarms() {
 	}
 }
 
-// raise counts an alarm. text says what is wrong and what to do.
+// raise records an alarm whose text says what is wrong and what to do.
 func (n *Node) raise(watchdog, text string) {
 	n.metrics.alarms.WithLabelValues(watchdog).Inc()
 	n.alarms.raise(watchdog, text, n.config.Clock.WallMs())
@@ -136,5 +136,5 @@ func (n *Node) lastAlarm() registry.Alarm {
 	return n.alarms.last(now - min(now, uint64(alarmsShown.Milliseconds())))
 }
 
-// foundElsewhere are the watchdogs whose causes other checks of the checkup find.
+// foundElsewhere lists the watchdogs whose causes have a health finding of their own.
 var foundElsewhere = []string{watchdogClock, watchdogQuota, watchdogHistory, watchdogMissing, watchdogCertificate}

@@ -16,17 +16,16 @@ import (
 )
 
 const (
-	// maxBackups is how many backups a node hands out at a time: each keeps the
-	// rows of its moment in memory until it is read.
+	// maxBackups limits concurrent backups, because each one pins a version of the state in memory
+	// until it has been read.
 	maxBackups      = 2
 	backupPartBytes = 256 << 10
 )
 
-// keyBackup is where the stable store keeps when a backup was last read from
-// this node, in epoch milliseconds.
+// keyBackup is the stable store key for the time of this node's last backup, in epoch milliseconds.
 var keyBackup = []byte("holdfast/backup")
 
-// SaveBackup implements registry.Admin.
+// SaveBackup implements [registry.Admin].
 func (n *Node) SaveBackup(ctx context.Context, receive func(registry.BackupPart) error) error {
 	defer n.backups.Add(-1)
 	if n.backups.Add(1) > maxBackups {
@@ -63,7 +62,7 @@ type writerFunc func([]byte) (int, error)
 
 func (f writerFunc) Write(p []byte) (int, error) { return f(p) }
 
-// readBackupTime returns when a backup was last read from a node, 0 for never.
+// readBackupTime returns the time of this node's last backup, or 0 if there was none.
 func readBackupTime(store raft.StableStore) (uint64, error) {
 	ms, err := store.GetUint64(keyBackup)
 	if err != nil {
@@ -72,11 +71,11 @@ func readBackupTime(store raft.StableStore) (uint64, error) {
 	return ms, nil
 }
 
-// WriteFile makes a file, or replaces it, when all of it was written and is on the
-// disk. Until then it is called path.*.partial, and an older file stays as it was.
+// WriteFile atomically creates or replaces a file. The data is written to path.*.partial and
+// renamed once it has been synced, so an existing file stays intact until then.
 func WriteFile(path string, write func(io.Writer) error) error {
 	dir := filepath.Dir(path)
-	// Two programs may write to one name: each has a file of its own.
+	// A unique name keeps concurrent writers to the same path apart.
 	partial, err := os.CreateTemp(dir, filepath.Base(path)+".*.partial")
 	if err != nil {
 		return err

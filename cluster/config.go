@@ -16,128 +16,126 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// Peer is one of the first nodes of a cluster.
+// Peer is one of the initial members of a cluster.
 type Peer struct {
 	ID string
-	// Addr is where other nodes and clients reach it.
+	// Addr is the address at which other nodes and clients reach the peer.
 	Addr string
 }
 
-// Peers asks other nodes directly.
+// Peers makes the calls to other nodes that are not part of Raft.
 type Peers interface {
-	// CurrentTerm asks a member for its raft term. The read barrier rests on it:
-	// the answer must have been given after the call was made.
+	// CurrentTerm returns a member's Raft term. Linearizable reads require that the member reads
+	// its term after the call begins.
 	CurrentTerm(ctx context.Context, id string) (uint64, error)
-	// NodeStatus asks a member about itself.
+	// NodeStatus returns a member's status.
 	NodeStatus(ctx context.Context, id string) (registry.NodeStatus, error)
-	// StateHash asks a member for the hash of its state at a checkpoint.
+	// StateHash returns the hash of a member's state at a checkpoint.
 	StateHash(ctx context.Context, id string, index uint64) (string, error)
-	// ReadIndex asks the leader for an index that is not below any write that
-	// was acked before the call.
+	// ReadIndex asks the leader for a log index that covers every write acknowledged before the
+	// call.
 	ReadIndex(ctx context.Context, id string) (uint64, error)
-	// Meet exchanges greetings with the node at an address, whatever cluster it
-	// belongs to: see Identity.
+	// Meet performs the peer handshake with the node at addr, whichever cluster it belongs to. See
+	// [Identity].
 	Meet(ctx context.Context, id, addr string) error
 }
 
-// Timing are the time-outs of raft. Zero values become the defaults.
+// Timing holds the Raft timeouts. Zero values select the defaults.
 type Timing struct {
-	// Heartbeat is how long a follower waits for the leader before it stands
-	// for election; Election how long an election may take.
+	// Heartbeat is how long a follower waits for the leader before it campaigns. Election is how
+	// long an election may take.
 	Heartbeat time.Duration
 	Election  time.Duration
-	// LeaderLease is how long a leader goes on without hearing from a quorum.
+	// LeaderLease is how long a leader keeps leading without contact with a quorum.
 	LeaderLease time.Duration
-	// Commit is how soon followers learn that the last entry was committed, if no
-	// further one tells them: the leader says it every one or two of these.
+	// Commit determines how soon followers learn of a commit when no further entry follows. The
+	// leader sends its commit index every one to two Commit intervals.
 	Commit time.Duration
 }
 
-// The defaults of Timing: a dead leader is replaced after a little more than a second,
-// and a node that is busy for half a second is not taken for dead.
+// With these defaults a failed leader is detected after about a second, while a node that stalls
+// for half a second is not considered failed.
 const (
 	defaultHeartbeat   = time.Second
 	defaultElection    = time.Second
 	defaultLeaderLease = 500 * time.Millisecond
-	// Events reach the clients of a follower later by this time. An idle cluster takes
-	// 4 % of a processor with it, and 2 % with raft's own 50 ms.
+	// This delays events for the clients of a follower. An idle cluster uses 4% of a CPU with this
+	// value, and 2% with Raft's default of 50 ms.
 	defaultCommit = 10 * time.Millisecond
 )
 
-// The defaults of the snapshot settings.
+// Defaults of the snapshot settings.
 const (
 	defaultSnapshotEntries  = 65_536
 	defaultSnapshotInterval = 30 * time.Second
-	// defaultTrailingLogs outlasts the transfer of a snapshot to a slow
-	// follower, which would otherwise need another snapshot at its end: two
-	// minutes of 1,000 entries a second. See Limits.TrailingBytes too.
+	// defaultTrailingLogs covers two minutes at 1,000 entries per second. That outlasts a snapshot
+	// transfer to a slow follower, which would otherwise need another snapshot right away. See also
+	// [Limits.TrailingBytes].
 	defaultTrailingLogs = 131_072
-	// defaultSnapshotVerify is how often the kept snapshots are read through.
+	// defaultSnapshotVerify is how often the retained snapshots are verified.
 	defaultSnapshotVerify = time.Hour
 )
 
-// maxAppendEntries is how many entries a leader sends at a time.
+// maxAppendEntries is the maximum number of entries in one AppendEntries request.
 const maxAppendEntries = 16
 
-// never is the longest timeout that raft can take: it adds a random part of up to the same
-// length.
+// never is the longest timeout that Raft accepts, since it adds jitter of up to the same length.
 const never = math.MaxInt64 / 2
 
-// Config has the parts and settings of a node.
+// Config holds the dependencies and settings of a [Node].
 type Config struct {
-	// ID is the node's id in the cluster; Addr is where others reach it, as it
-	// stands in the raft configuration.
+	// ID is the node's ID in the cluster. Addr is its advertised address, as recorded in the Raft
+	// configuration.
 	ID   string
 	Addr string
-	// Founders are the first nodes of the cluster, this one included, the same on
-	// all of them. Once there is a cluster they are only a hint where others are
-	// found. A node that waits to be let in has none.
+	// Founders are the initial members for bootstrap, including this node, and must be the same on
+	// all of them. After bootstrap they serve only as address hints. A node that joins an existing
+	// cluster has none.
 	Founders []Peer
-	// FencingFloor is a number above which the fencing tokens go on: outside stores
-	// may have seen greater ones than this cluster gave.
+	// FencingFloor is a lower bound for new fencing tokens. Set it if external systems may have
+	// seen higher tokens than this cluster has issued.
 	FencingFloor uint64
-	// CountFromOne makes revisions and fencing tokens of a new cluster begin at 1
-	// and not above the numbers of earlier clusters. That is safe only if nobody has
-	// stored numbers of an earlier one, as in tests.
+	// CountFromOne starts the revisions and fencing tokens of a new cluster at 1, rather than above
+	// those of any earlier cluster. It is safe only if no numbers from an earlier cluster are
+	// stored anywhere, as in tests.
 	CountFromOne bool
 	Storage      *Storage
 	Transport    raft.Transport
 	Peers        Peers
 	Timing       Timing
-	// SnapshotEntries is how many log entries may gather before a snapshot is written;
-	// SnapshotInterval is how often the node counts them; TrailingLogs is how many
-	// entries stay in the log although the snapshot has them.
+	// SnapshotEntries is the number of new log entries that triggers a snapshot, and
+	// SnapshotInterval is how often that is checked. TrailingLogs is the number of entries that
+	// compaction retains although a snapshot covers them.
 	SnapshotEntries  uint64
 	SnapshotInterval time.Duration
 	TrailingLogs     uint64
-	// SnapshotVerifyInterval is how often every kept snapshot is read through,
-	// to find out about a rotten disk before the snapshot is needed.
+	// SnapshotVerifyInterval is how often the retained snapshots are verified, to detect disk
+	// corruption before a snapshot is needed.
 	SnapshotVerifyInterval time.Duration
-	// Limits tell when the watchdogs raise alarms.
+	// Limits holds the thresholds of the watchdogs and the state quota.
 	Limits Limits
 	Clock  Clock
 	Logger *slog.Logger
-	// Fatal is called once, from any goroutine, when the node cannot go on:
-	// its state may differ from the others' or its disk is gone. The program
-	// should end, since nothing but a restart helps.
+	// Fatal is called once, from any goroutine, when the node cannot continue, for example because
+	// its state may have diverged or its disk has failed. The application should exit, since only a
+	// restart helps.
 	Fatal func(error)
-	// CertificateEnds, when set, tells when the node's certificate ends.
+	// CertificateEnds, if set, returns when the node's certificate expires.
 	CertificateEnds func() time.Time
-	// Credentials, when set, returns the certificates of the node, and those that clients have
-	// shown.
+	// Credentials, if set, returns the node's certificates and those that clients have presented.
 	Credentials func() registry.Credentials
-	// Tracer, when set, gets the spans of writes.
+	// Tracer, if set, records spans for writes.
 	Tracer trace.Tracer
-	// Version is the version of this program.
+	// Version is the version of the binary.
 	Version string
-	// ReadsFormat is the newest format that the node says it reads, by default
-	// fsm.NewestFormat. A lower one keeps the cluster from raising its format, and
-	// with it the way back to an older version open.
+	// ReadsFormat is the newest storage format that the node advertises support for, by default
+	// [fsm.NewestFormat]. A lower value keeps the cluster from upgrading its format, so that a
+	// downgrade remains possible.
 	ReadsFormat uint32
 
-	// tick is the silence after which a tick is written, record how often the logs of
-	// the members are recorded, retention how often the rules of retention are applied, queue
-	// how many writes may wait to be proposed. Only tests set them.
+	// tick is the idle time after which a tick is written, record is the interval for recording the
+	// members' logs, retention is the interval for applying retention rules, and queue is the
+	// capacity of the proposal queue. Only tests set them.
 	tick      time.Duration
 	record    time.Duration
 	retention time.Duration
@@ -172,7 +170,7 @@ func (c *Config) fill() error {
 	return nil
 }
 
-// Defaults are the settings that zero values become.
+// Defaults returns the values that zero settings select.
 func Defaults() (c Config) {
 	c.fillTunables()
 	return c
@@ -203,14 +201,13 @@ func (c *Config) raftConfig() *raft.Config {
 	rc.ElectionTimeout = c.Timing.Election
 	rc.LeaderLeaseTimeout = c.Timing.LeaderLease
 	rc.CommitTimeout = c.Timing.Commit
-	// Raft writes snapshots when it is told to, see watchLogSize. By itself a follower that
-	// got a snapshot from the leader would write the same one again and again: raft subtracts
-	// the snapshot's index from the log's last index, which is 0 in an empty log.
+	// watchLogSize triggers snapshots instead. On its own schedule, a follower that has installed a
+	// snapshot would rewrite it endlessly, because Raft subtracts the snapshot's index from the
+	// last log index, which is 0 in an empty log.
 	rc.SnapshotInterval = never
 	rc.TrailingLogs = c.TrailingLogs
 	rc.Logger = RaftLogger(c.Logger.With("node", c.ID))
-	// A batch is one raft entry already; more of them in one append would only
-	// delay heartbeats.
+	// Each entry is already a batch, so larger requests would only delay heartbeats.
 	rc.MaxAppendEntries = maxAppendEntries
 	return rc
 }

@@ -7,16 +7,14 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// votesApart keeps followers from standing for election in the same moment, where
-// each would get its own vote and nobody a majority.
-const votesApart = 25 * time.Millisecond
+// electionJitter keeps followers from campaigning at the same moment and splitting the vote.
+const electionJitter = 25 * time.Millisecond
 
-// watchLeader announces every change of the leader, and has raft stand for election soon
-// after the leader fell silent. Raft 1.7.3 checks for that only every one or two heartbeat
-// timeouts, so it may notice after three.
+// watchLeader announces leader changes, and makes Raft campaign promptly once the leader is silent.
+// Raft 1.7.3 checks only every one to two heartbeat timeouts, so it may take three to notice.
 func (n *Node) watchLeader() {
 	defer n.background.Done()
-	// One place is enough: whoever hears of a change asks for the present leader.
+	// A buffer of one is enough, because listeners look up the current leader themselves.
 	changes := make(chan raft.Observation, 1)
 	observer := raft.NewObserver(changes, false, func(o *raft.Observation) bool {
 		switch o.Data.(type) {
@@ -28,7 +26,7 @@ func (n *Node) watchLeader() {
 	n.raft.RegisterObserver(observer)
 	defer n.raft.DeregisterObserver(observer)
 	timeout := n.config.Timing.Heartbeat
-	// Nodes that were started together must not check at the same moment.
+	// Add jitter, so that nodes that started together do not check at the same moment.
 	apart := func() time.Duration { return rand.N(timeout / 2) }
 	look := time.NewTimer(timeout + apart())
 	defer look.Stop()
@@ -39,9 +37,9 @@ func (n *Node) watchLeader() {
 		case change := <-changes:
 			n.announceLeader()
 			if _, asked := change.Data.(raft.RequestPreVoteRequest); asked {
-				// Another node stands for election. If its log is behind this one's, it cannot
-				// win, and this node has to stand soon.
-				look.Reset(max(timeout-n.silence(), votesApart) + rand.N(votesApart*time.Duration(1+len(n.servers()))))
+				// A peer is campaigning. It cannot win if its log is behind this node's, so this
+				// node must campaign soon too.
+				look.Reset(max(timeout-n.silence(), electionJitter) + rand.N(electionJitter*time.Duration(1+len(n.servers()))))
 			}
 		case <-look.C:
 			if silence := n.silence(); silence < timeout {
@@ -54,16 +52,16 @@ func (n *Node) watchLeader() {
 	}
 }
 
-// withoutSilentLeader changes a request for a vote so that raft ignores a leader that has
-// been silent for its lease. Raft itself gives no vote as long as it knows a leader, however
-// silent: nobody would be elected before a majority of the nodes stood themselves, all for
-// the same term. A leader gives up when it has heard no majority for its lease. So a node
-// that has not heard from it for as long votes for another one.
+// withoutSilentLeader rewrites a vote request so that Raft ignores a leader that has been silent
+// for longer than its lease. Raft denies votes as long as it knows of a leader, however silent, so
+// no election could succeed until a majority had become candidates, all in the same term. A leader
+// steps down after a lease without quorum contact, so a follower that has not heard from it for as
+// long may vote for another node.
 func (n *Node) withoutSilentLeader(request any) any {
 	switch asked := request.(type) {
 	case *raft.RequestPreVoteRequest:
 		if n.silence() >= n.config.Timing.LeaderLease {
-			// Raft agrees if the candidate is the leader that it knows.
+			// Raft grants a pre-vote to the node that it considers the leader.
 			leader, _ := n.raft.LeaderWithID()
 			free := *asked
 			free.Addr = []byte(leader)
@@ -71,7 +69,7 @@ func (n *Node) withoutSilentLeader(request any) any {
 		}
 	case *raft.RequestVoteRequest:
 		if n.silence() >= n.config.Timing.LeaderLease {
-			// Raft agrees if the leader hands over.
+			// Raft grants a vote during a leadership transfer.
 			free := *asked
 			free.LeadershipTransfer = true
 			return &free
@@ -80,7 +78,7 @@ func (n *Node) withoutSilentLeader(request any) any {
 	return request
 }
 
-// silence is for how long this node has not heard from a leader, 0 if it does not follow.
+// silence returns the time since the last leader contact, or 0 if this node is not a follower.
 func (n *Node) silence() time.Duration {
 	if n.raft.State() != raft.Follower {
 		return 0
@@ -91,8 +89,8 @@ func (n *Node) silence() time.Duration {
 	return time.Since(n.opened)
 }
 
-// standForElection has raft check at once whether its leader is silent. Raft does that
-// whenever its heartbeat timeout becomes shorter.
+// standForElection makes Raft check for a silent leader immediately, which it does whenever its
+// heartbeat timeout is shortened.
 func (n *Node) standForElection() {
 	if n.catchUp.Load() != nil {
 		return

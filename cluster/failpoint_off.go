@@ -2,14 +2,14 @@
 
 package cluster
 
-// failpoints tells whether this program can be made to crash at named points.
+// failpoints reports whether this build supports fault injection.
 const failpoints = false
 
-// failpoint does nothing in a program that is not built for tests.
+// failpoint is a no-op without the failpoints build tag.
 func failpoint(string) {}
 
-// testConfig changes nothing in a program that is not built for tests.
+// testConfig is a no-op without the failpoints build tag.
 func testConfig(*Config) {}
 
-// testStore changes nothing in a program that is not built for tests.
+// testStore returns s unchanged without the failpoints build tag.
 func testStore(s store) store { return s }

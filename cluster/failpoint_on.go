@@ -11,50 +11,49 @@ import (
 	"time"
 )
 
-// failpoints tells whether this program can be made to crash at named points.
+// failpoints reports whether this build supports fault injection.
 const failpoints = true
 
-// failpoint kills this process, as a crash does, when the point is armed:
-// HOLDFAST_FAILPOINT arms one from the start; the file that
-// HOLDFAST_FAILPOINT_FILE names arms the points that it holds, one a line, so that
-// a running node can be armed. With "hang" and a space before its name a point
-// does not kill: whoever comes there stays as long as it is armed. The points of
-// the store can also fail, and not only crash: see faultyStore. Those of messages
-// between nodes are with lateTransport.
+// failpoint simulates a crash by killing the process if the named point is armed.
+// HOLDFAST_FAILPOINT arms one point at startup. The file named by HOLDFAST_FAILPOINT_FILE arms one
+// point per line, and can be changed while the node runs. A name prefixed with "hang " blocks the
+// caller for as long as it is armed instead. See faultyStore for points that return errors, and
+// lateTransport for points that delay messages.
 //
-//	snapshot.write.begin         nothing is written of this node's own snapshot
-//	snapshot.write.middle        some of it is written
-//	snapshot.write.before_close  all is written, and not yet in place
-//	snapshot.write.after_close   it is in place, and the log not yet compacted
-//	snapshot.send.end            the end of a snapshot for another node is read, and not sent
-//	snapshot.install.begin       nothing is written of a snapshot from the leader
-//	snapshot.install.middle      some of it is written
-//	snapshot.install.before_swap it is in place and read again, the state is the old one
-//	snapshot.install.after       the state is the new one, raft does not know yet
-//	start.drawn                  this start has its number, and nobody knows it
-//	start.asked                  the members have told what they know of this node
-//	form.before                  this node is about to form a new cluster
-//	form.stored                  it has stored that it belongs to the cluster
+//	snapshot.write.begin         a local snapshot is about to be written
+//	snapshot.write.middle        it is partially written
+//	snapshot.write.before_close  it is written, but not yet renamed into place
+//	snapshot.write.after_close   it is in place, but the log is not yet compacted
+//	snapshot.mark.before         any snapshot is in place, but the high-water mark is not raised
+//	snapshot.send.end            the end of an outgoing snapshot is read, but not sent
+//	snapshot.install.begin       a snapshot from the leader is about to be written
+//	snapshot.install.middle      it is partially written
+//	snapshot.install.before_swap it is in place and decoded, but the state is not yet replaced
+//	snapshot.install.after       the state is replaced, but Raft does not know yet
+//	start.drawn                  this start has a number, which no peer knows yet
+//	start.asked                  the members have reported their records of this node
+//	form.before                  this node is about to bootstrap a cluster
+//	form.stored                  it has persisted its cluster ID
 //	form.begun                   it has written the first log entry
-//	form.told                    the other first nodes know
-//	propose.before               decided commands are about to be proposed
-//	raft.append.before           raft has entries for the log, and waits
+//	form.told                    it has notified the other initial members
+//	propose.before               a batch is about to be proposed
+//	raft.append.before           Raft is waiting to append entries
 //	log.append.before            entries are about to be written to the log
-//	log.append.after             they are written, and a follower has told nobody
-//	store.sync.before            anything is about to be written to log or stable store
-//	store.sync.after             it is written, nobody was told
-//	vote.before                  nothing is written of a vote
-//	vote.half                    raft has written the term of the vote, and not yet for whom
-//	vote.after                   it has written both, nobody was told
-//	recover.prepared             the new files are whole, and nothing is decided
-//	recover.decided              it is decided, and no file in its place
-//	displaced.prepared           as recover.prepared, for a node whose cluster lost entries that it has applied
-//	recover.moved.raft.db        the old file is away; the same with applied.json, log and snapshots
-//	recover.placed.raft.db       the new one is in its place; the same with the others
-//	recover.kept                 the old files are where they stay
+//	log.append.after             they are written, but a follower has not acknowledged them
+//	store.sync.before            the log or the stable store is about to be written
+//	store.sync.after             it is written, but not acknowledged
+//	vote.before                  a vote is about to be written
+//	vote.half                    Raft has written its term, but not its candidate
+//	vote.after                   Raft has written both, but not responded
+//	recover.prepared             the new files are complete, but not committed to
+//	recover.decided              they are committed to, but none is in place
+//	displaced.prepared           like recover.prepared, for a node whose log has diverged
+//	recover.moved.raft.db        the old file is moved away; also applied.json, log, snapshots
+//	recover.placed.raft.db       the new file is in place; likewise for the others
+//	recover.kept                 the old files are in their final directory
 func failpoint(name string) {
 	for slices.Contains(armedFailpoints(), "hang "+name) {
-		time.Sleep(10 * time.Millisecond) // nothing tells that the file has changed
+		time.Sleep(10 * time.Millisecond) // poll the file for changes
 	}
 	if !slices.Contains(armedFailpoints(), name) {
 		return
@@ -67,16 +66,16 @@ func failpoint(name string) {
 func armedFailpoints() []string {
 	text := os.Getenv("HOLDFAST_FAILPOINT")
 	if path := os.Getenv("HOLDFAST_FAILPOINT_FILE"); path != "" {
-		// No file, or none that can be read, arms nothing.
+		// A missing or unreadable file arms nothing.
 		lines, _ := os.ReadFile(path)
 		text = string(lines)
 	}
 	return strings.Split(strings.TrimSpace(text), "\n")
 }
 
-// testConfig applies the settings of tests with real processes. The duration in
-// HOLDFAST_TEST_WALL_OFFSET is added to the wall clock, and so is the one in the file that
-// HOLDFAST_TEST_WALL_OFFSET_FILE names, which is read each time.
+// testConfig applies the settings of multi-process tests. It offsets the wall clock by the duration
+// in HOLDFAST_TEST_WALL_OFFSET, and by the duration in the file named by
+// HOLDFAST_TEST_WALL_OFFSET_FILE, which is reread on every call.
 func testConfig(c *Config) {
 	c.Transport = newLateTransport(c.Transport)
 	if text := os.Getenv("HOLDFAST_TEST_WALL_OFFSET"); text != "" {
@@ -88,7 +87,7 @@ func testConfig(c *Config) {
 	}
 	if path := os.Getenv("HOLDFAST_TEST_WALL_OFFSET_FILE"); path != "" {
 		c.Clock = offsetClock{c.Clock, func() time.Duration {
-			// No file, or half of one, means no offset.
+			// A missing or partially written file means no offset.
 			text, _ := os.ReadFile(path)
 			offset, _ := time.ParseDuration(strings.TrimSpace(string(text)))
 			return offset
@@ -96,7 +95,7 @@ func testConfig(c *Config) {
 	}
 }
 
-// offsetClock is a clock whose wall is wrong.
+// offsetClock is a clock with a skewed wall time.
 type offsetClock struct {
 	Clock
 	offset func() time.Duration

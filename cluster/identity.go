@@ -15,61 +15,56 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// Identity has the ids and the key of a node, and its knowledge of other nodes that is not
-// from the log.
+// Identity holds a node's IDs and key, and what it has learned about other nodes from peer
+// handshakes. It is safe for concurrent use.
 //
-// An instance is one data folder: a node that lost its folder has another
-// instance id, has forgotten what it voted and acked, and must not come back
-// under its old id. So the folder gets the id of a cluster once, from a member
-// that knows this very instance, and nodes talk raft only with those that have
-// the same one.
-//
-// Safe for concurrent use.
+// An instance is one data directory. A node that has lost its directory has a new instance ID and
+// no record of its votes and acknowledgments, so it must not rejoin under its old node ID. A data
+// directory therefore receives its cluster ID once, from a member that knows this exact instance,
+// and nodes speak Raft only with peers that have the same cluster ID.
 type Identity struct {
 	store raft.StableStore
-	// process is drawn at each start: it tells two processes apart that run on
-	// copies of one folder.
+	// process is generated at each start, to distinguish processes that run on copies of one data
+	// directory.
 	process string
 
 	mu     sync.Mutex
 	record identityRecord
-	// node is set once raft has started. Until then the node shows no cluster id, so that
-	// nobody expects answers of it.
+	// node is set once Raft has started. Until then the node advertises no cluster ID, so that
+	// peers send it no requests.
 	node *Node
-	// starting is set while the node meets the members before it shows its cluster id.
+	// starting is set during the startup handshakes, before the node advertises its cluster ID.
 	starting *Node
-	// positions has the last position that each node named, by node id and instance id.
+	// positions holds the last position that each peer reported, by node ID and instance ID.
 	positions map[[2]string]heardPosition
-	// heard has the last greeting of each node, reached the address at which each member has
-	// answered, both by node id.
+	// heard holds the last greeting of each node, and reached the address at which each member last
+	// responded.
 	heard   map[string]heard
 	reached map[string]string
 	// news wakes awaitCluster after a greeting.
 	news chan struct{}
-	// greeted wakes meetOthers after a greeting that was not stored: the node that it names
-	// is met at its own address.
+	// greeted wakes handshakeLoop after an untrusted greeting, so that its sender is contacted at
+	// its own address.
 	greeted chan struct{}
 }
 
-// Founding is the beginning of a cluster, on which its first nodes agree. All of them store
-// it.
+// Founding is the bootstrap record of a cluster. All initial members agree on it and store it.
 type Founding struct {
-	// First is the number at which revisions and fencing tokens begin.
+	// First is the initial revision and fencing token.
 	First   uint64        `json:"first"`
 	Members []FirstMember `json:"members"`
 }
 
-// FirstMember is one of the first nodes. One that had not met the others has no
-// instance.
+// FirstMember is an initial member of a cluster. InstanceID is empty if the node had not completed
+// a handshake at bootstrap.
 type FirstMember struct {
 	ID         string `json:"id"`
 	Addr       string `json:"addr"`
 	InstanceID string `json:"instance_id,omitempty"`
 }
 
-// configuration is raft's first one. All first nodes are voters, also those
-// that had not met the others: so two foundings out of the same --peers never
-// both have a majority.
+// configuration returns the initial Raft configuration. Every initial member is a voter, reachable
+// or not, so that two clusters bootstrapped from the same --peers cannot both have a quorum.
 func (f *Founding) configuration() (c raft.Configuration) {
 	for _, m := range f.Members {
 		c.Servers = append(c.Servers, raft.Server{Suffrage: raft.Voter, ID: raft.ServerID(m.ID), Address: raftAddress(m.ID, m.Addr)})
@@ -77,7 +72,7 @@ func (f *Founding) configuration() (c raft.Configuration) {
 	return c
 }
 
-// member returns a first node by its id, nil for none.
+// member returns the initial member with this ID, or nil.
 func (f *Founding) member(nodeID string) *FirstMember {
 	if f != nil {
 		for i := range f.Members {
@@ -89,24 +84,24 @@ func (f *Founding) member(nodeID string) *FirstMember {
 	return nil
 }
 
-// clusterIDOf returns the id that belongs to the secret of a cluster.
+// clusterIDOf derives the cluster ID from the cluster secret.
 func clusterIDOf(secret string) string {
 	hash := sha256.Sum256([]byte(secret))
 	return hex.EncodeToString(hash[:16])
 }
 
-// InstanceOf returns the instance id that belongs to a key.
+// InstanceOf derives an instance ID from a public key.
 func (i *Identity) InstanceOf(key ed25519.PublicKey) string { return hex.EncodeToString(key[:16]) }
 
-// Key returns the key of this instance.
+// Key returns the private key of this instance.
 func (i *Identity) Key() ed25519.PrivateKey {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	return i.record.InstanceKey
 }
 
-// Proof returns a code for these bytes that only nodes of this cluster can make, and ""
-// as long as Self shows no cluster.
+// Proof returns an HMAC of binding that only members of this cluster can compute. It returns "" as
+// long as [Identity.Self] returns no cluster ID.
 func (i *Identity) Proof(binding []byte) string {
 	i.mu.Lock()
 	defer i.mu.Unlock()
@@ -118,8 +113,8 @@ func (i *Identity) Proof(binding []byte) string {
 	return hex.EncodeToString(mac.Sum(nil))
 }
 
-// Refuses returns the reason to refuse a node although it knows the secret of this cluster,
-// nil for none. A node that is unknown here is not refused: this one may only be behind.
+// Refuses returns an error if a node must be rejected although it knows the cluster secret. An
+// unknown node is not rejected, because this node may simply be lagging.
 func (i *Identity) Refuses(nodeID, instanceID string) error {
 	i.mu.Lock()
 	node, founding := i.node, i.record.Founding
@@ -130,15 +125,15 @@ func (i *Identity) Refuses(nodeID, instanceID string) error {
 	switch node.standing(nodeID, instanceID, founding) {
 	case standingRemoved:
 		return fmt.Errorf("node %q was removed from this cluster", nodeID)
-	case standingOtherFolder:
+	case standingOtherInstance:
 		return fmt.Errorf("this cluster knows node %q with another data folder", nodeID)
 	default:
 		return nil
 	}
 }
 
-// Self returns the ids that the node shows to others. The cluster id is empty
-// as long as it belongs to no cluster, and until raft has started.
+// Self returns the IDs that the node advertises. clusterID is empty until the node belongs to a
+// cluster and Raft has started.
 func (i *Identity) Self() (clusterID, nodeID, instanceID string) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
@@ -148,17 +143,16 @@ func (i *Identity) Self() (clusterID, nodeID, instanceID string) {
 	return clusterID, i.record.NodeID, i.record.InstanceID
 }
 
-// founding returns the cluster that this folder belongs to, and its founding, which only the
-// first nodes have.
+// founding returns the cluster that this data directory belongs to, and the bootstrap record, which
+// only initial members have.
 func (i *Identity) founding() (clusterID string, founding *Founding) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	return i.record.ClusterID, i.record.Founding
 }
 
-// belong makes the folder part of a cluster. begin runs when that is stored, and before
-// other nodes hear of it. If this process dies in between, the next start does the work of
-// begin.
+// belong binds the data directory to a cluster. It calls begin after persisting that, and before
+// advertising it. If the node crashes in between, the next start does the work of begin.
 func (i *Identity) belong(clusterSecret string, founding *Founding, begin func() error) error {
 	i.mu.Lock()
 	record := i.record
@@ -180,7 +174,7 @@ func (i *Identity) belong(clusterSecret string, founding *Founding, begin func()
 	return nil
 }
 
-// checkState refuses the state of another cluster than the folder's.
+// checkState rejects a state that belongs to a different cluster than the data directory.
 func (i *Identity) checkState(clusterID string) error {
 	if own, _ := i.founding(); clusterID != "" && clusterID != own {
 		return fmt.Errorf("the state is of cluster %s, this node's data of cluster %s: start the node with its own data folder", clusterID, own)
@@ -188,34 +182,33 @@ func (i *Identity) checkState(clusterID string) error {
 	return nil
 }
 
-// starts is called when the node begins to meet the members before raft may talk to them,
-// and with nil when it stops.
+// starts is called when the startup handshakes begin, and with nil when they end.
 func (i *Identity) starts(n *Node) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	i.starting = n
 }
 
-// opened is called when raft has started, and with nil when it ends.
+// opened is called when Raft has started, and with nil when it stops.
 func (i *Identity) opened(n *Node) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	i.node, i.starting = n, nil
 }
 
-// heardPosition is the position that a node named, and when it did.
+// heardPosition is a position that a peer reported, and when it did.
 type heardPosition struct {
 	registry.Position
 	at time.Time
 }
 
-// positionOf returns the position that a node named when it was last met. It must not be
-// older than positionCounts: the node may have another history by now.
+// positionOf returns the position that a peer reported in its last handshake. It expires after
+// positionTTL, since the peer's history may have changed.
 func (i *Identity) positionOf(nodeID, instanceID string) (registry.Position, bool) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	told, ok := i.positions[[2]string{nodeID, instanceID}]
-	return told.Position, ok && time.Since(told.at) < positionCounts
+	return told.Position, ok && time.Since(told.at) < positionTTL
 }
 
 func (i *Identity) save(record identityRecord) error {

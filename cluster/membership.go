@@ -16,34 +16,35 @@ import (
 )
 
 const (
-	// membershipTimeout bounds one change of raft's configuration.
+	// membershipTimeout is the timeout of one Raft configuration change.
 	membershipTimeout = 10 * time.Second
-	// catchUpPoll is how often a new member is asked how far it is; catchUpGap is
-	// how many entries a voter may be behind and count as one that keeps up.
+	// catchUpPoll is how often a new member's progress is polled. catchUpGap is how many entries a
+	// member may lag and still count as caught up.
 	catchUpPoll = 100 * time.Millisecond
 	catchUpGap  = 64
-	// keepsUpTimeout is how long voters may take to show that they keep up.
-	keepsUpTimeout = 500 * time.Millisecond
-	// addressInterval is how often the leader looks for members that have moved.
+	// voterHealthTimeout is how long voters have to show that they are healthy.
+	voterHealthTimeout = 500 * time.Millisecond
+	// addressInterval is how often the leader checks for members whose address has changed.
 	addressInterval = 5 * time.Second
 )
 
-func refuseChange(field, format string, args ...any) *registry.Error {
+func rejectChange(field, format string, args ...any) *registry.Error {
 	return registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: field}, "%s: nothing was changed", fmt.Sprintf(format, args...))
 }
 
-// AddMember implements registry.Admin.
+// AddMember implements [registry.Admin]. It adds the node as a non-voter, waits for it to catch up,
+// and promotes it.
 func (n *Node) AddMember(ctx context.Context, id, addr string, force bool) error {
 	if err := errors.Join(rules.ValidateID("id", id), rules.ValidateString("addr", addr)); err != nil {
 		return err
 	}
 	for {
-		configuration, err := n.letIn(ctx, id, addr)
+		configuration, err := n.addNonvoter(ctx, id, addr)
 		if err != nil || configuration == 0 {
 			return err
 		}
 		if err := n.awaitCaughtUp(ctx, id); errors.Is(err, registry.ErrNotLeader) || errors.Is(err, registry.ErrNoLeader) {
-			return err // whoever leads next goes on
+			return err // the client retries on the next leader
 		} else if err != nil {
 			return registry.Errorf(registry.CodeOutcomeUnknown, registry.Fields{},
 				"%s was added without a vote and has not caught up: %v. The same command goes on from here, and `holdfast cluster remove %s` undoes it", id, err, id)
@@ -55,9 +56,9 @@ func (n *Node) AddMember(ctx context.Context, id, addr string, force bool) error
 	}
 }
 
-// letIn makes a node a member without a vote. It returns the log index of the new
-// configuration, or 0 for a node that has a vote already.
-func (n *Node) letIn(ctx context.Context, id, addr string) (configuration uint64, err error) {
+// addNonvoter adds a node as a non-voter. It returns the log index of the new configuration, or 0
+// if the node is already a voter.
+func (n *Node) addNonvoter(ctx context.Context, id, addr string) (configuration uint64, err error) {
 	if n.leadership.Load() == nil {
 		return 0, n.notLeader()
 	}
@@ -70,9 +71,9 @@ func (n *Node) letIn(ctx context.Context, id, addr string) (configuration uint64
 	if err := n.recordMember(ctx, fsm.Member{NodeID: id, InstanceID: instanceID}); err != nil {
 		return 0, err
 	}
-	// This meeting tells the node that it belongs to the cluster. Before that raft cannot
-	// talk to it.
-	if err := n.meet(ctx, id, addr); err != nil {
+	// This handshake tells the node that it belongs to the cluster. Raft cannot reach it before
+	// that.
+	if err := n.handshake(ctx, id, addr); err != nil {
 		return 0, registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "addr"},
 			"%s does not answer at %s any more, and is no member yet: %v", id, addr, err)
 	}
@@ -85,7 +86,7 @@ func (n *Node) letIn(ctx context.Context, id, addr string) (configuration uint64
 			}
 		}
 	}
-	// A voter keeps its vote: for it, AddNonvoter changes only the address.
+	// For an existing voter, AddNonvoter changes only the address.
 	change := n.raft.AddNonvoter(raft.ServerID(id), raftAddress(id, addr), 0, membershipTimeout)
 	if err := n.changed(ctx, change); err != nil || voter {
 		return 0, err
@@ -93,32 +94,32 @@ func (n *Node) letIn(ctx context.Context, id, addr string) (configuration uint64
 	return change.Index(), nil
 }
 
-// checkJoining meets a node that is to be let in, and returns its instance.
+// checkJoining performs a handshake with a joining node, validates it, and returns its instance ID.
 func (n *Node) checkJoining(ctx context.Context, id, addr string) (instanceID string, err error) {
-	// The node may have been started a moment ago. Until its folder is open, it answers
-	// without a status.
+	// The node may have just started. It responds without a status until its data directory is
+	// open.
 	begun := time.Now()
 	for {
-		err = n.meet(ctx, id, addr)
+		err = n.handshake(ctx, id, addr)
 		h, _ := n.identity.lastGreeting(id)
 		if err == nil && h.Status.ReadsFormat > 0 || time.Since(begun) > statusTimeout || ctx.Err() != nil {
 			break
 		}
-		time.Sleep(meetFast)
+		time.Sleep(handshakeFast)
 	}
 	if err != nil {
-		return "", refuseChange("addr", "no node %s answers at %s; start it with --join first (%v)", id, addr, err)
+		return "", rejectChange("addr", "no node %s answers at %s; start it with --join first (%v)", id, addr, err)
 	}
 	h, _ := n.identity.lastGreeting(id)
 	own, _ := n.identity.founding()
 	if h.ClusterID != "" && h.ClusterID != own {
-		return "", refuseChange("addr", "%s belongs to cluster %s, and this is cluster %s", id, h.ClusterID, own)
+		return "", rejectChange("addr", "%s belongs to cluster %s, and this is cluster %s", id, h.ClusterID, own)
 	}
 	switch n.standing(id, h.instanceID, nil) {
 	case standingRemoved:
-		return "", refuseChange("id", "%s was removed from this cluster, which uses an id up: start the node under a new one, with an empty folder", id)
-	case standingOtherFolder:
-		return "", refuseChange("id", "this cluster knows %s with another data folder: start the new node under an id of its own", id)
+		return "", rejectChange("id", "%s was removed from this cluster, which uses an id up: start the node under a new one, with an empty folder", id)
+	case standingOtherInstance:
+		return "", rejectChange("id", "this cluster knows %s with another data folder: start the new node under an id of its own", id)
 	}
 	return h.instanceID, n.checkFormat(id, h.Status)
 }
@@ -165,31 +166,31 @@ func (n *Node) awaitCaughtUp(ctx context.Context, id string) error {
 	}
 }
 
-// promote gives a member its vote, if the configuration is still the one that letIn made:
-// otherwise raft could add a node again that was removed meanwhile. again tells whether to
-// repeat letIn.
+// promote makes a member a voter, provided that the configuration is still the one from
+// addNonvoter. Otherwise Raft could add back a node that was removed in the meantime. again reports
+// whether to start over.
 func (n *Node) promote(ctx context.Context, id, addr string, configuration uint64, force bool) (again bool, err error) {
 	n.changingMembers.Lock()
 	defer n.changingMembers.Unlock()
 	if _, err := n.checkJoining(ctx, id, addr); err != nil {
 		return false, err
 	}
-	// A further voter makes the quorum larger. If some voters are away already, the others
-	// must be a quorum without the new node too: it could die at once.
-	if voters, away := n.votersAway(ctx, ""); !force && len(away) > 0 && voters-len(away) < (voters+1)/2+1 {
+	// Another voter can enlarge the quorum. If some voters are already down, the rest must form a
+	// quorum without the new node, which could fail immediately.
+	if voters, unhealthy := n.unhealthyVoters(ctx, ""); !force && len(unhealthy) > 0 && voters-len(unhealthy) < (voters+1)/2+1 {
 		return false, registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "id"},
 			"%s was added without a vote, and gets none while %s: its death could end the cluster then. Remove the missing node first; the same command goes on from here",
-			id, strings.Join(away, " and "))
+			id, strings.Join(unhealthy, " and "))
 	}
 	change := n.raft.AddVoter(raft.ServerID(id), raftAddress(id, addr), configuration, membershipTimeout)
 	err = n.changed(ctx, change)
 	return err != nil && ctx.Err() == nil && n.leadership.Load() != nil, err
 }
 
-// votersAway asks all voters but one whether they keep up. It returns how many
-// these are, this node included, and a reason for each that does not keep up.
-func (n *Node) votersAway(ctx context.Context, without string) (voters int, away []string) {
-	ctx, cancel := context.WithTimeout(ctx, keepsUpTimeout)
+// unhealthyVoters checks all voters except without. It returns their number, including this node,
+// and a reason for each one that is unhealthy.
+func (n *Node) unhealthyVoters(ctx context.Context, without string) (voters int, unhealthy []string) {
+	ctx, cancel := context.WithTimeout(ctx, voterHealthTimeout)
 	defer cancel()
 	var ids []string
 	for _, server := range n.servers() {
@@ -204,7 +205,7 @@ func (n *Node) votersAway(ctx context.Context, without string) (voters int, away
 		}
 		// If this node was elected a moment ago, some may not have heard from it yet.
 		for {
-			if wrong[i] = n.whyAway(ctx, ids[i]); wrong[i] == "" {
+			if wrong[i] = n.whyUnhealthy(ctx, ids[i]); wrong[i] == "" {
 				return
 			}
 			select {
@@ -216,14 +217,14 @@ func (n *Node) votersAway(ctx context.Context, without string) (voters int, away
 	})
 	for _, text := range wrong {
 		if text != "" {
-			away = append(away, text)
+			unhealthy = append(unhealthy, text)
 		}
 	}
-	return len(ids), away
+	return len(ids), unhealthy
 }
 
-// whyAway is empty for a voter that keeps up.
-func (n *Node) whyAway(ctx context.Context, id string) string {
+// whyUnhealthy returns "" for a voter that is reachable and caught up.
+func (n *Node) whyUnhealthy(ctx context.Context, id string) string {
 	commit, term := n.raft.CommitIndex(), n.raft.CurrentTerm()
 	status, err := n.config.Peers.NodeStatus(ctx, id)
 	switch {
@@ -237,7 +238,7 @@ func (n *Node) whyAway(ctx context.Context, id string) string {
 	return ""
 }
 
-// RemoveMember implements registry.Admin.
+// RemoveMember implements [registry.Admin].
 func (n *Node) RemoveMember(ctx context.Context, id string, force bool) error {
 	if err := rules.ValidateID("id", id); err != nil {
 		return err
@@ -251,37 +252,37 @@ func (n *Node) RemoveMember(ctx context.Context, id string, force bool) error {
 	n.replica.machine.Read(func(v fsm.View) { _, known = v.Member(id) })
 	addr, member := n.configuredAddress(id)
 	if !member && !known {
-		return refuseChange("id", "%s is not a member of this cluster, see `holdfast cluster status`", id)
+		return rejectChange("id", "%s is not a member of this cluster, see `holdfast cluster status`", id)
 	}
 	if member {
-		if voters, away := n.votersAway(ctx, id); !force && (voters == 0 || voters-len(away) < voters/2+1) {
-			return refuseChange("id", "without %s the cluster has no majority that works: %s", id, strings.Join(append(away, fmt.Sprintf("%d voters would be left", voters)), ", "))
+		if voters, unhealthy := n.unhealthyVoters(ctx, id); !force && (voters == 0 || voters-len(unhealthy) < voters/2+1) {
+			return rejectChange("id", "without %s the cluster has no majority that works: %s", id, strings.Join(append(unhealthy, fmt.Sprintf("%d voters would be left", voters)), ", "))
 		}
 		if id == n.config.ID {
 			if _, err := n.transfer(ctx, n.successors(ctx)); err != nil {
-				return refuseChange("id", "%s leads, and could not hand over (%v)", id, err)
+				return rejectChange("id", "%s leads, and could not hand over (%v)", id, err)
 			}
-			// Whoever leads now goes on.
+			// The client retries on the new leader.
 			return n.notLeader()
 		}
 		if err := n.changed(ctx, n.raft.RemoveServer(raft.ServerID(id), 0, membershipTimeout)); err != nil {
 			return err
 		}
 	}
-	// Only after it has left the configuration: the node ends when it hears that it was
-	// removed, and must not be a voter then.
+	// Record the removal only after the configuration change. The node exits when it learns of it,
+	// and must not be a voter by then.
 	if err := n.recordMember(ctx, fsm.Member{NodeID: id}); err != nil {
 		return err
 	}
 	if addr != "" {
-		if err := n.meet(ctx, id, addr); err != nil {
+		if err := n.handshake(ctx, id, addr); err != nil {
 			n.logger.Info("a removed node does not answer; it is told when it comes back", "removed", id, "error", err)
 		}
 	}
 	return nil
 }
 
-// changed waits for a change of raft's configuration.
+// changed waits for a Raft configuration change.
 func (n *Node) changed(ctx context.Context, change raft.IndexFuture) error {
 	err := await(ctx, change, membershipTimeout)
 	n.answer(ctx, nil)
@@ -296,8 +297,8 @@ func (n *Node) changed(ctx context.Context, change raft.IndexFuture) error {
 	}
 }
 
-// recordAddresses writes new addresses of members into raft's configuration, as
-// long as this node leads.
+// recordAddresses updates changed member addresses in the Raft configuration while this node is the
+// leader.
 func (n *Node) recordAddresses(ctx context.Context) {
 	look := time.NewTicker(addressInterval)
 	defer look.Stop()
@@ -315,17 +316,16 @@ func (n *Node) recordAddresses(ctx context.Context) {
 	}
 }
 
-// recordAddress replaces the address of a member that is found at another one,
-// and not at that.
+// recordAddress updates a member's address if it responds at the new one and not at the old one.
 func (n *Node) recordAddress(ctx context.Context, id, before, now string) {
 	if !n.changingMembers.TryLock() {
-		return // the next round looks again
+		return // retried in the next round
 	}
 	defer n.changingMembers.Unlock()
-	if !n.inConfiguration(id) || n.meet(ctx, id, before) == nil || n.meet(ctx, id, now) != nil {
+	if !n.inConfiguration(id) || n.handshake(ctx, id, before) == nil || n.handshake(ctx, id, now) != nil {
 		return
 	}
-	// AddVoter would give a vote to a node that was removed meanwhile.
+	// AddVoter would give a vote to a node that was removed in the meantime.
 	if err := n.changed(ctx, n.raft.AddNonvoter(raft.ServerID(id), raftAddress(id, now), 0, membershipTimeout)); err != nil {
 		n.logger.Warn("could not record the new address of a member", "member", id, "addr", now, "error", err)
 		return

@@ -12,8 +12,8 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// metrics are what a node measures about itself. They exist whether or not
-// anybody collects them.
+// metrics holds the node's Prometheus instruments. They are updated whether or not they are
+// scraped.
 type metrics struct {
 	batchCommands  prometheus.Histogram
 	batchBytes     prometheus.Histogram
@@ -32,7 +32,7 @@ type metrics struct {
 	corruptSnapshots prometheus.Gauge
 }
 
-// secondsBuckets reach from a fast memory to a disk that is about to die.
+// secondsBuckets cover latencies from an in-memory operation to a failing disk.
 var secondsBuckets = prometheus.ExponentialBuckets(0.00005, 2, 20)
 
 func newMetrics() *metrics {
@@ -84,7 +84,7 @@ func (m *metrics) all() []prometheus.Collector {
 	}
 }
 
-// recentTimes are the last times that something took. One goroutine adds them.
+// recentTimes holds the most recent latencies of an operation. Only one goroutine may add to it.
 type recentTimes struct {
 	took  [100]atomic.Int64
 	count int
@@ -110,13 +110,13 @@ func (r *recentTimes) median() time.Duration {
 	return time.Duration(times[len(times)/2])
 }
 
-// gauge is one figure that is read when it is collected.
+// gauge is a metric that is computed at scrape time.
 type gauge struct {
 	desc *prometheus.Desc
 	read func(*reading) float64
 }
 
-// reading is one look at a node, shared by all gauges.
+// reading is one sample of the node's state, shared by all gauges of a scrape.
 type reading struct {
 	node     *Node
 	position fsm.Position
@@ -173,7 +173,7 @@ var (
 	workOldestDesc   = prometheus.NewDesc("holdfast_work_oldest_ready_seconds", "Age of the oldest process that is ready, by kind; 0 without one.", []string{"kind"}, nil)
 )
 
-// maxKindsMeasured bounds the labels: further kinds are left out.
+// maxKindsMeasured limits label cardinality. Further kinds are omitted.
 const maxKindsMeasured = 200
 
 func collectWork(out chan<- prometheus.Metric, counts []registry.WorkCount, clockMs uint64) {
@@ -194,7 +194,7 @@ func collectWork(out chan<- prometheus.Metric, counts []registry.WorkCount, cloc
 	}
 }
 
-// Describe implements prometheus.Collector.
+// Describe implements [prometheus.Collector].
 func (n *Node) Describe(descs chan<- *prometheus.Desc) {
 	for _, c := range n.metrics.all() {
 		c.Describe(descs)
@@ -210,7 +210,7 @@ func (n *Node) Describe(descs chan<- *prometheus.Desc) {
 	}
 }
 
-// Collect implements prometheus.Collector.
+// Collect implements [prometheus.Collector].
 func (n *Node) Collect(out chan<- prometheus.Metric) {
 	for _, c := range n.metrics.all() {
 		c.Collect(out)

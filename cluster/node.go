@@ -24,9 +24,9 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// Node is one node of a cluster. It is a registry.Registry and a
-// registry.Admin, safe for concurrent use. Calls that only the leader can
-// answer get NotLeader or NoLeader elsewhere.
+// Node is one member of a cluster. It implements [registry.Registry] and [registry.Admin], and is
+// safe for concurrent use. On a follower, calls that require the leader fail with NotLeader or
+// NoLeader.
 type Node struct {
 	*decide.Registry
 
@@ -43,41 +43,39 @@ type Node struct {
 	// leadership is set while this node serves as leader.
 	leadership  atomic.Pointer[leadership]
 	handingOver atomic.Bool
-	// changingMembers keeps a change of members and a raise of the format from
-	// happening at the same time.
+	// changingMembers serializes membership changes and format upgrades.
 	changingMembers sync.Mutex
-	// unheard has the error of the last meeting that failed, by node id.
+	// unheard holds the error of the last failed handshake, by node ID.
 	unheard sync.Map
-	// initLeavesOut are the peers that a `cluster init` leaves out.
+	// initLeavesOut lists the peers that a `cluster init` in progress excludes.
 	initLeavesOut atomic.Pointer[[]string]
-	// backups is how many backups are being read; backedUpMs is when one was last
-	// read to its end, 0 for never.
+	// backups is the number of backups in progress. backedUpMs is when the last one completed, or
+	// 0.
 	backups    atomic.Int64
 	backedUpMs atomic.Uint64
-	// appliedBefore is the last entry that was applied before this start, as far as known.
+	// appliedBefore is the last entry known to have been applied before this start.
 	appliedBefore applied
-	// catchUp is how far the log has to reach before this node votes like the others, nil
-	// once it does.
+	// catchUp is the entry that the log must reach before this node votes normally, or nil.
 	catchUp atomic.Pointer[logEnd]
-	// missing are writes that clients have seen, and the state lacks.
+	// missing holds the writes that clients have seen and the state lacks.
 	missing missing
 	growth  health.Growth
-	// start is the number of this start; logged are the records of members that the log had
-	// then.
+	// start is the number of this start. logged holds the member records that were in the log at
+	// startup.
 	start  fsm.Start
 	logged loggedRecords
 	// toRecord wakes the leader's recorder.
 	toRecord chan struct{}
 
 	opened time.Time
-	// heardWhileBusy is when a heartbeat last came while raft's main loop was busy.
+	// heardWhileBusy is when a heartbeat last arrived while Raft's main loop was busy.
 	heardWhileBusy atomic.Pointer[time.Time]
-	// reloading is held while raft's configuration is read and changed.
+	// reloading serializes updates of Raft's reloadable configuration.
 	reloading sync.Mutex
 	closing   chan struct{}
-	// raftEnded is closed when nothing of raft runs any more.
+	// raftEnded is closed when Raft has shut down completely.
 	raftEnded chan struct{}
-	// living ends when closing is closed, by end.
+	// living is canceled by end when closing is closed.
 	living     context.Context
 	end        context.CancelFunc
 	closeOnce  sync.Once
@@ -85,7 +83,7 @@ type Node struct {
 	fatalOnce  sync.Once
 
 	leaderMu sync.Mutex
-	// leaderChanged is closed and made anew by announceLeader.
+	// leaderChanged is closed and replaced by announceLeader.
 	leaderChanged chan struct{}
 }
 
@@ -101,12 +99,12 @@ var (
 	_ prometheus.Collector = (*Node)(nil)
 )
 
-// logsCached is how many log entries are kept in memory besides the log store.
-// An entry is a batch, of 512 KiB at most but for a single large command.
+// logsCached is the number of log entries cached in memory. An entry is a batch of at most 512 KiB,
+// unless it holds a single large command.
 const logsCached = 128
 
-// Open starts a node on its storage. With an empty folder it waits until it
-// belongs to a cluster: raft has no configuration then, and nobody to talk to.
+// Open starts a node on its storage. A node with an empty data directory has no Raft configuration,
+// and stays idle after Open returns until it bootstraps or joins a cluster.
 func Open(config Config) (*Node, error) {
 	if err := config.fill(); err != nil {
 		return nil, err
@@ -142,7 +140,7 @@ func Open(config Config) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	missing, err := config.Storage.stillMissing()
+	missing, err := config.Storage.pendingCatchUp()
 	if err != nil {
 		return nil, err
 	}
@@ -158,7 +156,7 @@ func Open(config Config) (*Node, error) {
 	if missing != nil {
 		rc.HeartbeatTimeout, rc.ElectionTimeout = never, never
 	}
-	// Raft reads new entries again at once, to send them to the others and to apply them.
+	// Raft reads new entries back immediately, to replicate and apply them.
 	recent, err := raft.NewLogCache(logsCached, n.log)
 	if err != nil {
 		return nil, fmt.Errorf("log cache: %w", err)
@@ -174,7 +172,7 @@ func Open(config Config) (*Node, error) {
 	}); err != nil {
 		return nil, errors.Join(fmt.Errorf("start raft: %w", err), n.replica.restoreFailed)
 	}
-	if err := n.checkFolder(); err != nil {
+	if err := n.checkDataDir(); err != nil {
 		return nil, errors.Join(err, n.raft.Shutdown().Error())
 	}
 	n.identity.opened(n)
@@ -190,11 +188,11 @@ func Open(config Config) (*Node, error) {
 	n.background.Go(func() { n.whileLeading(n.RunBulks, "a step of a bulk failed, and is tried again") })
 	n.background.Go(n.watchCredentials)
 	n.background.Go(n.watchLost)
-	n.background.Go(n.noteApplied)
+	n.background.Go(n.persistApplied)
 	n.background.Go(n.keepAlarms)
-	n.background.Go(n.meetOthers)
+	n.background.Go(n.handshakeLoop)
 	n.background.Go(n.awaitCluster)
-	n.background.Go(n.tellStart)
+	n.background.Go(n.announceStart)
 	n.background.Add(5)
 	go n.followLeadership(notify)
 	go n.watchLeader()
@@ -204,8 +202,8 @@ func Open(config Config) (*Node, error) {
 	return n, nil
 }
 
-// Close stops the node. Calls under way are answered, as unknown where their
-// write may have been sent. The storage stays open.
+// Close stops the node. Calls in flight return, with an unknown outcome if their write may have
+// been replicated. The storage stays open.
 func (n *Node) Close() error {
 	var err error
 	n.closeOnce.Do(func() {
@@ -214,7 +212,7 @@ func (n *Node) Close() error {
 		n.identity.opened(nil)
 		n.endLeadership()
 		stopped := n.raft.Shutdown()
-		// Otherwise raft would read a snapshot to its end first, if one arrives.
+		// Close the transport first, or Raft would finish receiving a snapshot before it stops.
 		if transport, ok := n.config.Transport.(raft.WithClose); ok {
 			err = transport.Close()
 		}
@@ -228,11 +226,11 @@ func (n *Node) Close() error {
 	return err
 }
 
-// Writes tells whether a write to the log, or of the term or the vote, is under
-// way. When it stays so, the disk hangs.
+// Writes reports whether a write to the log or the stable store is in flight. If that stays true,
+// the disk is stalled.
 func (n *Node) Writes() bool { return n.log.disk.writing.Load() != 0 }
 
-// fatal reports, once, that this node cannot go on.
+// fatal reports, once, that this node cannot continue.
 func (n *Node) fatal(err error) {
 	n.fatalOnce.Do(func() {
 		n.logger.Error("this node cannot go on", "error", err)
@@ -240,8 +238,7 @@ func (n *Node) fatal(err error) {
 	})
 }
 
-// Leader tells who leads as far as this node knows, and whether it serves as
-// leader itself.
+// Leader returns the leader as known to this node, and whether this node is serving as leader.
 func (n *Node) Leader() (id, addr string, self bool) {
 	_, leaderID := n.raft.LeaderWithID()
 	if leaderID != "" {
@@ -250,12 +247,12 @@ func (n *Node) Leader() (id, addr string, self bool) {
 	return string(leaderID), addr, n.leadership.Load() != nil
 }
 
-// takeoverWait is how long calls wait at a node that was just elected and does not serve
-// yet. It does in a moment, unless it has much to replay.
+// takeoverWait is how long calls wait for a newly elected leader to start serving. That is almost
+// immediate, unless it has a long log to replay.
 const takeoverWait = time.Second
 
-// serving returns the leadership of this node, or nil if it does not lead. Other nodes
-// forward calls to a new leader before it serves: such calls wait here until it does.
+// serving returns this node's leadership, or nil if it is not the leader. Followers forward calls
+// to a new leader before it serves, so such calls wait here.
 func (n *Node) serving(ctx context.Context) *leadership {
 	if r := n.leadership.Load(); r != nil || n.raft.State() != raft.Leader {
 		return r
@@ -277,8 +274,8 @@ func (n *Node) serving(ctx context.Context) *leadership {
 	}
 }
 
-// LeaderChanged returns a channel that is closed when this node learns of another leader
-// or of none, and when it begins or ceases to serve as leader itself.
+// LeaderChanged returns a channel that is closed when the known leader changes or is lost, and when
+// this node starts or stops serving as leader.
 func (n *Node) LeaderChanged() <-chan struct{} {
 	n.leaderMu.Lock()
 	defer n.leaderMu.Unlock()
@@ -292,16 +289,15 @@ func (n *Node) announceLeader() {
 	n.leaderChanged = make(chan struct{})
 }
 
-// answer fills in the caller's answer info: where the state stood when the call
-// was answered, or where it stands when at is nil.
+// answer fills in the caller's response metadata with the given position, or with the current one
+// if at is nil.
 func (n *Node) answer(ctx context.Context, at *fsm.Position) {
 	info := registry.OptionsFrom(ctx).Answer
 	if info == nil {
 		return
 	}
 	*info = registry.AnswerInfo{LastContactMs: n.lastContactMs()}
-	// Leader and term must belong together. If a new term has begun meanwhile, both are
-	// read again.
+	// The leader and the term must be consistent, so read both again if the term has changed.
 	for again := true; again; again = n.raft.CurrentTerm() != info.Term {
 		info.Term = n.raft.CurrentTerm()
 		info.LeaderID, info.LeaderAddr, _ = n.Leader()
@@ -316,7 +312,7 @@ func (n *Node) answer(ctx context.Context, at *fsm.Position) {
 // started is when this process began.
 var started = time.Now()
 
-// lastContactMs is the time since this node heard from the leader.
+// lastContactMs returns the time since this node last heard from the leader.
 func (n *Node) lastContactMs() uint64 {
 	if n.raft.State() == raft.Leader {
 		return 0
@@ -337,11 +333,11 @@ func (n *Node) servers() []raft.Server {
 	return future.Configuration().Servers
 }
 
-// sendsAhead tells whether entries that raft appends go to the other voters while this
-// node writes them: it serves as leader, and is not the only voter. Changes of
-// members are written first, since they change who counts.
+// sendsAhead reports whether entries may be replicated in parallel with the local write, which
+// requires a serving leader and at least one other voter. Configuration changes are written first,
+// because they change the quorum.
 func (n *Node) sendsAhead(logs []*raft.Log) bool {
-	// Node.raft is not set before this node has led for the first time.
+	// Node.raft may be nil until this node has first served as leader.
 	if n.leadership.Load() == nil || n.raft.State() != raft.Leader || slices.ContainsFunc(logs, func(l *raft.Log) bool { return l.Type != raft.LogCommand }) {
 		return false
 	}
@@ -353,17 +349,53 @@ func (n *Node) inConfiguration(id string) bool {
 	return ok
 }
 
-// randomNumber draws 53 random bits. They come from the system: a generator in this
-// process would give the same ones again after a virtual machine was reverted.
+// randomNumber returns 53 random bits from the operating system. An in-process generator would
+// repeat its output after a virtual machine is reverted to a snapshot.
 func randomNumber() uint64 {
 	var random [8]byte
 	rand.Read(random[:])
 	return binary.BigEndian.Uint64(random[:]) >> 11
 }
 
-// newID draws 128 random bits in hex.
+// newID returns 128 random bits in hex.
 func newID() string {
 	var random [16]byte
 	rand.Read(random[:])
 	return hex.EncodeToString(random[:])
+}
+
+// inParallel calls ask concurrently for each index below n, and waits for all calls.
+func inParallel(n int, ask func(i int)) {
+	var asked sync.WaitGroup
+	for i := range n {
+		asked.Go(func() { ask(i) })
+	}
+	asked.Wait()
+}
+
+// await waits for a Raft future, until ctx is done or limit has elapsed.
+func await(ctx context.Context, future raft.Future, limit time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	done := make(chan error, 1)
+	go func() { done <- future.Error() }()
+	select {
+	case err := <-done:
+		return err
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// untilClosed returns a context that is canceled when the node is closed.
+func (n *Node) untilClosed() (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(context.Background())
+	go func() {
+		select {
+		case <-n.closing:
+			cancel()
+		case <-ctx.Done():
+		}
+	}()
+	return ctx, cancel
 }

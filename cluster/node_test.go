@@ -167,16 +167,16 @@ func TestAStorageRefusesWhatItShouldNotStartFrom(t *testing.T) {
 		mustRegister(t, c.leader(), "p")
 		c.stop("n1")
 		dir := filepath.Join(c.dir, "n1")
-		logs, err := filepath.Glob(filepath.Join(dir, logFolder, "*"))
+		logs, err := filepath.Glob(filepath.Join(dir, logDir, "*"))
 		if err != nil || len(logs) != 1 {
 			t.Fatalf("the log has files %v, want one (%v)", logs, err)
 		}
 		refused := func(what, want string) {
 			t.Helper()
-			if _, err := OpenStorage(dir, "n1"); err == nil || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), bringBack) {
+			if _, err := OpenStorage(dir, "n1"); err == nil || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), lostFileAdvice) {
 				t.Errorf("%s: %v", what, err)
 			}
-			if _, err := OpenFolder(dir); err == nil || !strings.Contains(err.Error(), bringBack) {
+			if _, err := OpenFolder(dir); err == nil || !strings.Contains(err.Error(), lostFileAdvice) {
 				t.Errorf("%s, looked into: %v", what, err)
 			}
 		}
@@ -186,7 +186,7 @@ func TestAStorageRefusesWhatItShouldNotStartFrom(t *testing.T) {
 			}
 			refused(fmt.Sprint("the log has ", size, " bytes"), "damaged")
 		}
-		if err := os.RemoveAll(filepath.Join(dir, logFolder)); err != nil {
+		if err := os.RemoveAll(filepath.Join(dir, logDir)); err != nil {
 			t.Fatal(err)
 		}
 		refused("the log is gone", "lost entries")

@@ -9,16 +9,17 @@ import (
 
 const (
 	retentionInterval = time.Minute
-	// retentionGrace is how many intervals a leader deletes nothing for. The cluster's
-	// clock can only jump when leadership changes, and wrong clocks are often set right
-	// within minutes. Whoever begins with an old backup has the time to remove the rules.
+	// retentionGrace is the number of intervals for which a new leader deletes nothing. The
+	// cluster's clock can jump only on a leader change, and wrong clocks are often corrected within
+	// minutes. It also gives an operator who restores an old backup time to remove the rules.
 	retentionGrace = 10
-	// retentionShare is how many times as long as a page took the pass pauses after it.
+	// retentionShare throttles cleanup: after each page it pauses this many times as long as the
+	// page took.
 	retentionShare = 50
 )
 
-// keepRetention deletes, while this node leads, the ended processes that the rules of
-// retention let go. It writes nothing as long as there is nothing to delete.
+// keepRetention runs on the leader and deletes the finished processes whose retention period has
+// expired. It writes nothing while there is nothing to delete.
 func (n *Node) keepRetention() {
 	ctx, cancel := n.untilClosed()
 	defer cancel()

@@ -17,38 +17,37 @@ import (
 	"github.com/holdfast-registry/holdfast/cluster/wal"
 )
 
-// The files of a data folder.
+// Names inside a data directory.
 const (
 	stableFile = "raft.db"
-	logFolder  = "log"
+	logDir     = "log"
 )
 
-// keyIdentity is the key of the node's identity in the stable store, beside raft's own keys.
+// keyIdentity is the stable store key for the node's identity.
 var keyIdentity = []byte("holdfast/identity")
 
-// store holds raft's log, and the values of the stable store.
+// store combines Raft's log store and stable store.
 type store interface {
 	raft.LogStore
 	raft.StableStore
 	io.Closer
-	// MarkEnd notes where the log ends.
+	// MarkEnd durably records where the log ends.
 	MarkEnd() error
 }
 
-// files are the store of a data folder.
+// files is the on-disk implementation of store.
 type files struct {
 	*wal.Log
 	*stableStore
 }
 
-// Close implements io.Closer.
+// Close implements [io.Closer].
 func (f files) Close() error { return errors.Join(f.Log.Close(), f.stableStore.Close()) }
 
-// Storage is the data folder of a node: raft's log, its stable store and the
-// snapshots.
+// Storage is a node's data directory, which holds the Raft log, the stable store and the snapshots.
 type Storage struct {
-	// LogStore is what raft appends to. Fault injection may put a store of its
-	// own around it before the node is opened.
+	// LogStore is the store that Raft appends to. Fault injection may wrap it before the node is
+	// opened.
 	LogStore raft.LogStore
 
 	dir       string
@@ -57,49 +56,49 @@ type Storage struct {
 	identity  *Identity
 }
 
-// identityFormat is the number of the identity record's layout.
+// identityFormat is the format version of identityRecord.
 const identityFormat = 3
 
-// identityRecord is the stored part of an Identity. It is JSON, since a person may have to
-// read it.
+// identityRecord is the persistent part of an [Identity]. It is JSON so that an operator can read
+// it.
 //
-// Everybody may know the ids of instance and cluster: nodes prove that they have the
-// key and the secret to which these belong.
+// The instance ID and cluster ID are public. Nodes prove that they hold the key and the secret from
+// which those are derived.
 type identityRecord struct {
 	Format      int                `json:"format"`
 	NodeID      string             `json:"node_id"`
 	InstanceID  string             `json:"instance_id"`
 	InstanceKey ed25519.PrivateKey `json:"instance_key"`
-	// The cluster is there once the folder belongs to one, Founding in its first
-	// nodes.
+	// The cluster fields are set once the node has joined one. Founding is set only on initial
+	// members.
 	ClusterID     string    `json:"cluster_id,omitempty"`
 	ClusterSecret string    `json:"cluster_secret,omitempty"`
 	Founding      *Founding `json:"founding,omitempty"`
 }
 
-// OpenStorage opens the data folder of a node, and makes it when there is none.
-// A folder that holds a part of a node's data only, or another node's, is
-// refused: a node that starts empty under its old id would vote twice.
+// OpenStorage opens a node's data directory, creating it if necessary. It rejects a directory that
+// is incomplete or belongs to another node, because a node that restarted empty under its old ID
+// could vote twice in a term.
 func OpenStorage(dir, nodeID string) (*Storage, error) {
-	if err := makeFolder(dir); err != nil {
+	if err := makeDataDir(dir); err != nil {
 		return nil, fmt.Errorf("data folder: %w", err)
 	}
-	// Before any file is made there: `holdfast recover` may just be replacing the files.
+	// Check before creating any file, since `holdfast recover` may be replacing them.
 	if err := errors.Join(finishSettingAside(dir), checkBeginning(dir)); err != nil {
 		return nil, err
 	}
 	path := filepath.Join(dir, stableFile)
 	info, statErr := os.Stat(path)
-	// An empty file would be taken for a new one.
+	// bbolt would initialize an empty file as a new database.
 	lost := errors.Is(statErr, os.ErrNotExist) || statErr == nil && info.Size() == 0
-	if lost && (holds(dir, snapshot.Dir) || holds(dir, logFolder)) {
-		return nil, fmt.Errorf("data folder %s has a log or snapshots but no %s with anything in it: this node lost its term and its vote. %s", dir, stableFile, bringBack)
+	if lost && (holds(dir, snapshot.Dir) || holds(dir, logDir)) {
+		return nil, fmt.Errorf("data folder %s has a log or snapshots but no %s with anything in it: this node lost its term and its vote. %s", dir, stableFile, lostFileAdvice)
 	}
 	stable, err := openStable(path, false)
 	if err != nil {
 		return nil, notOpened(dir, path, err)
 	}
-	// Looked at under the lock: until then somebody else may have replaced the files.
+	// Check again under the lock, since another process may have replaced the files until now.
 	now, err := os.Stat(path)
 	if err == nil && statErr == nil && !os.SameFile(info, now) {
 		err = errors.New("it was replaced just now: start again")
@@ -120,7 +119,7 @@ func OpenStorage(dir, nodeID string) (*Storage, error) {
 	if failpoints {
 		snapshots.Failpoint = failpoint
 	}
-	// The names of new files and folders are synced only here.
+	// This is the only sync of the new directory entries.
 	if err := wal.SyncFolder(dir); err != nil {
 		store.Close()
 		return nil, fmt.Errorf("data folder: %w", err)
@@ -133,7 +132,7 @@ func OpenStorage(dir, nodeID string) (*Storage, error) {
 	return &Storage{LogStore: store, dir: dir, store: store, snapshots: snapshots, identity: identity}, nil
 }
 
-// notOpened says why the stable store of a folder was not opened.
+// notOpened explains why the stable store could not be opened.
 func notOpened(dir, path string, err error) error {
 	if errors.Is(err, bbolterrors.ErrTimeout) {
 		return fmt.Errorf("data folder %s is in use by another process: stop that one first", dir)
@@ -144,26 +143,26 @@ func notOpened(dir, path string, err error) error {
 	return fmt.Errorf("open %s: %w", path, err)
 }
 
-// bringBack is what to do about a file that is lost or damaged.
-const bringBack = "Put the file back if it was only moved away, but never one of an older copy, which lacks what this node acknowledged since. " +
+// lostFileAdvice tells the operator what to do about a missing or corrupt file.
+const lostFileAdvice = "Put the file back if it was only moved away, but never one of an older copy, which lacks what this node acknowledged since. " +
 	"Otherwise remove the node from the cluster and join it under a new id with an empty folder"
 
-// openLog opens the log of a data folder. A log that is lost or damaged is never taken
-// for a shorter one: this node would vote without entries that it has acknowledged.
+// openLog opens the log of a data directory. A missing or corrupt log is never treated as a shorter
+// one, or the node would vote without entries that it has acknowledged.
 func openLog(dir string, stable *stableStore, open func(dir string, list wal.List) (*wal.Log, error)) (*wal.Log, error) {
-	log, err := open(filepath.Join(dir, logFolder), stable)
+	log, err := open(filepath.Join(dir, logDir), stable)
 	if err == nil {
 		return log, nil
 	}
 	var system syscall.Errno
 	if errors.Is(err, os.ErrNotExist) || !errors.As(err, &system) {
-		return nil, fmt.Errorf("data folder %s has lost entries of its log: %w. %s", dir, err, bringBack)
+		return nil, fmt.Errorf("data folder %s has lost entries of its log: %w. %s", dir, err, lostFileAdvice)
 	}
 	return nil, fmt.Errorf("data folder %s: open the log: %w. Make room on the disk of this node or mend it, then start the node again", dir, err)
 }
 
-// makeFolder makes a data folder whose name outlives loss of power.
-func makeFolder(dir string) error {
+// makeDataDir durably creates a data directory.
+func makeDataDir(dir string) error {
 	if _, err := os.Stat(dir); err == nil {
 		return nil
 	}
@@ -173,19 +172,19 @@ func makeFolder(dir string) error {
 	return wal.SyncFolder(filepath.Dir(dir))
 }
 
-// holds tells whether there is anything in a folder of a data folder.
+// holds reports whether a subdirectory of dir has any entries.
 func holds(dir, name string) bool {
 	entries, err := os.ReadDir(filepath.Join(dir, name))
 	return err == nil && len(entries) > 0
 }
 
-// Identity returns who this node is and whom it has met.
+// Identity returns the node's identity.
 func (s *Storage) Identity() *Identity { return s.identity }
 
-// Close closes the files. The node must be closed before.
+// Close closes the files. The [Node] must be closed first.
 func (s *Storage) Close() error { return s.store.Close() }
 
-// openIdentity reads the identity record, or makes one for a new folder.
+// openIdentity reads the identity record, or creates one in a new data directory.
 func openIdentity(store raft.StableStore, nodeID string) (*Identity, error) {
 	data, err := store.Get(keyIdentity)
 	if err != nil {

@@ -8,14 +8,14 @@ import (
 	"go.opentelemetry.io/otel/trace"
 )
 
-// entryTimes are when a log entry was proposed, committed and applied.
+// entryTimes records when a log entry was proposed, committed and applied.
 type entryTimes struct {
 	index                        uint64
 	proposed, committed, applied time.Time
 }
 
-// traceProposal begins the span of a write, from its decision to its answer. It costs
-// nothing unless traces are configured.
+// traceProposal starts the span of a write, which lasts from its decision to its response. It is a
+// no-op unless tracing is enabled.
 func (n *Node) traceProposal(ctx context.Context) (context.Context, func()) {
 	if n.config.Tracer == nil {
 		return ctx, func() {}
@@ -24,7 +24,8 @@ func (n *Node) traceProposal(ctx context.Context) (context.Context, func()) {
 	return ctx, func() { span.End() }
 }
 
-// traceEntry adds the spans of the log entry that has the write. Other writes may share it.
+// traceEntry adds the spans of the log entry that contains the write. Other writes may share the
+// entry.
 func (n *Node) traceEntry(ctx context.Context, t *entryTimes) {
 	if t == nil {
 		return
@@ -36,8 +37,8 @@ func (n *Node) traceEntry(ctx context.Context, t *entryTimes) {
 	apply.End(trace.WithTimestamp(t.applied))
 }
 
-// timesOf returns the times of the entry that was applied last, which the proposer
-// has just waited for; nil without traces.
+// timesOf returns the timings of the entry that the proposer has just waited for, or nil if tracing
+// is disabled.
 func (n *Node) timesOf(index uint64, proposed time.Time) *entryTimes {
 	last := n.replica.last.Load()
 	if last == nil || last.index != index {

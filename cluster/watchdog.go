@@ -3,69 +3,66 @@ package cluster
 import (
 	"context"
 	"fmt"
-	"math/rand/v2"
 	"time"
 
 	"github.com/hashicorp/raft"
 )
 
-// The watchdogs, as they stand in the metric of their alarms.
+// The names of the watchdogs, as they appear in the alarm metric.
 const (
-	// watchdogAppend: one write of raft to the disk takes too long, or fails: to
-	// the log, or of the term and the vote. Raft's heartbeats go on without the
-	// disk, so nobody would take over, or this node again. Fatal.
+	// watchdogAppend fires when a write to the log or the stable store stalls or fails. Raft's
+	// heartbeats do not touch the disk, so this node would remain the leader or be reelected.
+	// Fatal.
 	watchdogAppend = "log_append"
-	// watchdogTakeover: the takeover of a term is not applied. Fatal.
+	// watchdogTakeover fires when a new leader's takeover entry is not applied. Fatal.
 	watchdogTakeover = "takeover"
-	// watchdogTransfer: raft refuses writes because of a leadership transfer
-	// that is over (hashicorp/raft issue 696). Fatal.
+	// watchdogTransfer fires when Raft rejects writes because of a leadership transfer that has
+	// finished (hashicorp/raft issue 696). Fatal.
 	watchdogTransfer = "leadership_transfer"
-	// watchdogInstall: snapshots are sent to one peer again and again
-	// (hashicorp/raft issue 697).
+	// watchdogInstall fires when snapshots are sent to one peer repeatedly (hashicorp/raft issue
+	// 697).
 	watchdogInstall = "snapshot_install"
-	// watchdogLag: a peer falls behind although it hears the heartbeats
-	// (hashicorp/raft issue 612).
+	// watchdogLag fires when a peer falls behind although it receives heartbeats (hashicorp/raft
+	// issue 612).
 	watchdogLag = "follower_lag"
-	// watchdogSnapshot: a snapshot on this disk cannot be read.
+	// watchdogSnapshot fires when a local snapshot is unreadable.
 	watchdogSnapshot = "snapshot_corrupt"
-	// watchdogWrite: the disk does not take a snapshot.
+	// watchdogWrite fires when a snapshot cannot be written.
 	watchdogWrite = "snapshot_write"
-	// watchdogClock: the clock of a member, or of the state, is off.
+	// watchdogClock fires when a member's clock or the cluster's clock is skewed.
 	watchdogClock = "clock"
-	// watchdogQuota: the state is close to its quota.
+	// watchdogQuota fires when the state is close to its quota.
 	watchdogQuota = "state_quota"
-	// watchdogHistory: the cluster has lost entries that this node had applied.
+	// watchdogHistory fires when the cluster has lost entries that this node had applied.
 	watchdogHistory = "lost_entries"
-	// watchdogMissing: a client has seen writes that the cluster has lost.
+	// watchdogMissing fires when a client has seen writes that the cluster has lost.
 	watchdogMissing = "missing_writes"
-	// watchdogCertificate: changed files of the node's certificate are not used.
+	// watchdogCertificate fires when changed certificate files cannot be reloaded.
 	watchdogCertificate = "certificate"
 )
 
 var watchdogNames = []string{watchdogAppend, watchdogTakeover, watchdogTransfer, watchdogInstall, watchdogLag, watchdogSnapshot, watchdogWrite, watchdogClock, watchdogQuota, watchdogHistory, watchdogMissing, watchdogCertificate}
 
-// Limits tell when the watchdogs raise alarms. Zero values become the defaults.
+// Limits holds the thresholds of the watchdogs, of log compaction and of the state quota. Zero
+// values select the defaults.
 type Limits struct {
-	// Append is how long one append to the log store may take, or one write of
-	// the term or the vote.
+	// Append is the maximum duration of one write to the log or the stable store.
 	Append time.Duration
-	// LagInterval is how often peers are asked how far they are; LagGrowths is
-	// for how many times in a row the lag must have grown, to more than
-	// LagEntries.
+	// LagInterval is how often the leader polls its followers' progress. It raises an alarm when
+	// the lag has grown LagGrowths times in a row and exceeds LagEntries.
 	LagInterval time.Duration
 	LagGrowths  int
 	LagEntries  uint64
-	// Installs is how many snapshots may be sent to one peer within
-	// InstallWindow.
+	// Installs is the number of snapshots that may be sent to one peer within InstallWindow.
 	Installs      int
 	InstallWindow time.Duration
-	// LogBytes is how much may be appended to the log before a snapshot.
+	// LogBytes is the amount of log growth that triggers a snapshot.
 	LogBytes uint64
-	// TrailingBytes is how much of the log may stay behind a snapshot; the
-	// number of entries is bounded as well.
+	// TrailingBytes limits the size of the log retained after a snapshot, in addition to
+	// [Config.TrailingLogs].
 	TrailingBytes uint64
-	// StateBytes is the quota: about how much memory the state may take before
-	// new processes, events and grants are refused.
+	// StateBytes is the state quota: the approximate memory that the state may use before new
+	// processes, events and grants are rejected.
 	StateBytes uint64
 }
 
@@ -89,11 +86,11 @@ func (l *Limits) fill() {
 	setDefault(&l.InstallWindow, defaultInstallWindow)
 	setDefault(&l.LogBytes, defaultLogBytes)
 	setDefault(&l.TrailingBytes, defaultTrailingBytes)
-	// The state exists twice while a snapshot is restored, and garbage comes on top.
+	// The state is in memory twice while a snapshot is restored, plus garbage.
 	setDefault(&l.StateBytes, AvailableMemory()/4)
 }
 
-// alarm counts an alarm and says what to do.
+// alarm records and logs an alarm. advice says what is wrong and what to do.
 func (n *Node) alarm(watchdog, advice string, args ...any) {
 	text := advice
 	for i := 0; i+1 < len(args); i += 2 {
@@ -103,14 +100,14 @@ func (n *Node) alarm(watchdog, advice string, args ...any) {
 	n.logger.Error(advice, append([]any{"watchdog", watchdog}, args...)...)
 }
 
-// fatalAlarm is an alarm after which the node cannot go on.
+// fatalAlarm records an alarm and stops the node.
 func (n *Node) fatalAlarm(watchdog string, err error) {
 	n.raise(watchdog, err.Error())
 	n.fatal(err)
 }
 
-// watchDisk looks at the writes of raft to the disk: one that hangs is fatal. It
-// waits for nothing else, as all of raft waits for that write.
+// watchDisk stops the node if a Raft write stalls. It must not depend on Raft, all of which is
+// blocked on that write.
 func (n *Node) watchDisk() {
 	defer n.background.Done()
 	limit := n.config.Limits.Append
@@ -125,7 +122,7 @@ func (n *Node) watchDisk() {
 			return
 		case <-ticker.C:
 		}
-		// The same write as at the last look has gone on since then.
+		// An unchanged number means that the same write has been in flight since the last check.
 		if number := n.log.disk.writing.Load(); number == 0 || number != write {
 			hanging.reset()
 			write = number
@@ -138,61 +135,19 @@ func (n *Node) watchDisk() {
 	}
 }
 
-// watchLogSize bounds the log. It takes a snapshot when the log has grown much since the last
-// one, and limits the size of the part that stays behind a snapshot.
-func (n *Node) watchLogSize() {
-	defer n.background.Done()
-	interval := n.config.SnapshotInterval
-	ticker := time.NewTicker(min(time.Second, interval))
-	defer ticker.Stop()
-	// Nodes that were started together must not write their snapshots together.
-	pause := func() time.Duration { return interval + rand.N(interval) }
-	var failed time.Time
-	look := time.Now().Add(pause())
-	for {
-		select {
-		case <-n.closing:
-			return
-		case <-ticker.C:
-		}
-		n.adjustTrailing()
-		bytes, entries := n.log.bytes.Load(), uint64(0)
-		if time.Now().After(look) {
-			look = time.Now().Add(pause())
-			entries = n.entriesSinceSnapshot()
-		}
-		if entries >= n.config.SnapshotEntries || bytes >= n.config.Limits.LogBytes && time.Since(failed) > interval {
-			n.logger.Info("taking a snapshot", "log_entries", entries, "log_bytes", bytes)
-			if err := n.TakeSnapshot(context.Background()); err != nil {
-				n.logger.Warn("no snapshot was taken", "error", err)
-				failed = time.Now()
-			}
-		}
-	}
-}
-
-// entriesSinceSnapshot is how many entries the state has that no snapshot has.
-func (n *Node) entriesSinceSnapshot() uint64 {
-	covered, err := n.config.Storage.snapshots.HighWaterMark()
-	if err != nil {
-		n.logger.Warn("nobody knows how many entries have gathered since the last snapshot", "error", err)
-	}
-	return max(n.replica.applied.Load(), covered) - covered
-}
-
-// snapshotFailed raises the alarm: the node serves on, with a log that grows.
+// snapshotFailed raises an alarm. The node keeps serving, but its log is not compacted.
 func (n *Node) snapshotFailed(err error) {
 	n.alarm(watchdogWrite, "the disk does not take a snapshot: make room on it, or mend it. Until one is written the log grows, and so does the time that a restart takes",
 		"error", err, "log_bytes", n.log.bytes.Load())
 }
 
-// peerLag is what the lag watchdog remembers of a peer.
+// peerLag is the lag watchdog's state for one peer.
 type peerLag struct {
 	lag     uint64
 	growths int
 }
 
-// watchLag asks, while this node leads, how far its peers are.
+// watchLag polls the followers' progress while this node is the leader.
 func (n *Node) watchLag() {
 	defer n.background.Done()
 	ticker := time.NewTicker(n.config.Limits.LagInterval)
@@ -217,8 +172,8 @@ func (n *Node) watchLag() {
 	}
 }
 
-// measureLag asks one peer. A peer that does not answer, or has lost contact
-// itself, is simply away, which others notice.
+// measureLag polls one peer. It ignores a peer that is unreachable or has no leader contact, which
+// other checks report.
 func (n *Node) measureLag(server raft.Server, lags map[raft.ServerID]*peerLag) {
 	ctx, cancel := context.WithTimeout(context.Background(), statusTimeout)
 	defer cancel()
@@ -241,3 +196,25 @@ func (n *Node) measureLag(server raft.Server, lags map[raft.ServerID]*peerLag) {
 		before.growths = 0
 	}
 }
+
+// stopwatch measures how long a condition has lasted while this process was running. It is polled
+// regularly, and an unusually long gap between polls means that the process itself was paused or
+// the machine suspended. Such a gap counts as a single step, so that it does not trip a watchdog.
+type stopwatch struct {
+	// step is the most that one poll can add.
+	step time.Duration
+
+	last    time.Time
+	elapsed time.Duration
+}
+
+// look returns the running time since the first poll after the last reset.
+func (s *stopwatch) look(now time.Time) time.Duration {
+	if !s.last.IsZero() {
+		s.elapsed += min(now.Sub(s.last), s.step)
+	}
+	s.last = now
+	return s.elapsed
+}
+
+func (s *stopwatch) reset() { s.last, s.elapsed = time.Time{}, 0 }

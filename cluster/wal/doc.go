@@ -1,44 +1,40 @@
-// Package wal is the log that raft appends to. An append is one write and one
-// sync, however many entries it has.
+// Package wal implements the write-ahead log that stores Raft's entries. An append costs one write
+// and one sync, however many entries it contains.
 //
-// The log is a folder of files. Each holds consecutive entries, and the next
-// file goes on behind them. Which files belong to the log stands in a List: a few
-// bytes that somebody else keeps, and changes in one step. It is the only truth
-// about the files, so a file that is gone, or is of another log, is noticed.
+// The log is a directory of segment files, each holding consecutive entries. The set of segments is
+// recorded in a manifest, the [List], which the caller stores and updates atomically. The manifest
+// is authoritative, so a missing segment or one from another log is detected.
 //
-//	list    first 90, files 1, 120, 180
-//	file 1     1 … 119       entries below 90 are compacted, and still there
-//	file 120   120 … 179 180 181    180 and 181 were taken back
-//	file 180   180 …         what is appended now
+//	manifest     first 90, segments 1, 120, 180
+//	segment 1      1 … 119           entries below 90 are compacted, but still on disk
+//	segment 120  120 … 179 180 181   180 and 181 were truncated
+//	segment 180  180 …               receives appends
 //
-// # One step for every change
+// # Atomic changes
 //
-// A file is made and synced before it is listed, and removed after it was taken
-// off the list; what is in the folder and not listed is removed when the log is
-// opened. From the first index of a file on, all earlier files mean nothing. So
-// taking entries back is making a file that begins there: old entries are never
-// written over, and never stand behind new ones.
+// A segment is created and synced before it is listed, and deleted only after it is unlisted.
+// Unlisted segments are deleted when the log is opened. A segment overrides all earlier ones from
+// its first index on, so truncating the log means starting a new segment at that index. Old entries
+// are never overwritten, and never follow newer ones.
 //
-// # What a write may leave
+// # Torn writes and corruption
 //
-// A file grows by zeros, so that a sync has no lengths and places to write. Behind
-// the last entry there are only zeros, until a write was interrupted: then any part
-// of that one write may be there. A new write begins when the one before it is
-// synced, and each entry says where its own write began. That tells the two kinds
-// of damage apart when the log is opened. Where an entry cannot be read, but one
-// of a later write can, or where the list knows of more entries, acknowledged
-// entries were lost, and the log is not opened. Otherwise the log ends there.
+// Segments are preallocated with zeros, so that a sync has no file metadata to write. Only zeros
+// follow the last entry, except after an interrupted write, any part of which may be present. A
+// write begins only after the previous one is synced, and each entry records the offset at which
+// its write began. This distinguishes a torn write from corruption when the log is opened. If an
+// unreadable entry is followed by a readable one from a later write, or the manifest records more
+// entries, then acknowledged entries were lost and [Open] fails. Otherwise the log ends there.
 //
-// What was read may still be only in the memory of the machine: a killed process
-// has not synced it, or its sync has failed, after which no later sync writes the
-// same bytes. So the last write is written again and synced, and all behind it
-// made zeros, before the log counts as open.
+// Data read at startup may exist only in the page cache, because a killed process never synced it
+// or because its sync failed, after which no later sync flushes it. Open therefore rewrites and
+// syncs the last write, and zeroes everything after it.
 //
-// Not noticed is damage to the very last write before a crash: it looks as if the
-// write had been interrupted.
+// Corruption of the very last write before a crash is not detected, since it looks like a torn
+// write.
 //
 // # Errors
 //
-// After a write has failed nobody knows what is on the disk. The log takes no
-// more writes then, and has to be opened again.
+// After a failed write the content of the disk is unknown. The log then rejects all writes until it
+// is reopened.
 package wal

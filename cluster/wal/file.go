@@ -14,15 +14,15 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// fileSuffix is what the names of the log's files end in.
+// fileSuffix is the extension of segment files.
 const fileSuffix = ".log"
 
-// listing is what a log consists of. It is JSON, since a person may have to read it.
+// listing is the manifest. It is JSON so that an operator can read it.
 type listing struct {
 	Format int `json:"format"`
-	// First is the first entry that counts, 0 for an empty log.
+	// First is the first live entry, or 0 for an empty log.
 	First uint64 `json:"first"`
-	// Last is an entry up to which all were synced when this was saved.
+	// Last is an entry up to which the log was synced when the manifest was saved.
 	Last  uint64       `json:"last"`
 	Files []listedFile `json:"files"`
 }
@@ -61,26 +61,24 @@ func saveListing(list List, first, last uint64, files []*file) error {
 	return list.SaveLog(data)
 }
 
-// file is one file of a log.
+// file is one segment.
 type file struct {
 	listedFile
 	f *os.File
-	// size is the length with the zeros behind the entries. It belongs to whoever
-	// writes.
+	// size is the length including the preallocated zeros. Only the writer accesses it.
 	size int64
-	// doubtful is the last write as it was read when the file was opened, until
-	// settle has written it again.
+	// doubtful is the last write as read at open, until settle has rewritten it.
 	doubtful []byte
 
-	// mu guards offsets: where entries begin, and at last where they end. They may have
-	// more entries than still count, and are read when they are asked for first, if the file
-	// was complete when the log was opened. Whoever writes reads them without it.
+	// mu guards offsets: the start of each entry, followed by the end of the last. They may include
+	// truncated entries, and are loaded lazily for a segment that was already sealed at open. The
+	// writer reads them without the lock.
 	mu      sync.Mutex
 	offsets []uint32
 }
 
-// createFile makes a file without a name that lasts, and returns its header, which is
-// to be written.
+// createFile creates a segment whose directory entry is not synced yet, and returns the header to
+// write to it.
 func createFile(dir string, first uint64) (*file, []byte, error) {
 	var seed [4]byte
 	rand.Read(seed[:])
@@ -105,7 +103,7 @@ func openFile(dir string, listed listedFile, flag int) (*file, error) {
 	return &file{listedFile: listed, f: opened}, nil
 }
 
-// readEnd reads the last file of a log, and returns the last entry.
+// readEnd reads the last segment and returns the index of its last entry.
 func (f *file) readEnd() (last uint64, err error) {
 	data, err := os.ReadFile(f.f.Name())
 	if err != nil {
@@ -123,8 +121,8 @@ func (f *file) damaged(c contents, why string) error {
 	return fmt.Errorf("%s is damaged: entry %d at byte %d cannot be read, and %s", f.f.Name(), f.First+uint64(len(c.offsets))-1, c.end(), why)
 }
 
-// settle writes the last write again, and zeros behind it, whatever is there: what was
-// read may be another thing than what is on the disk.
+// settle rewrites the last write and zeroes everything after it, since what was read may differ
+// from what is on disk.
 func (f *file) settle() error {
 	for at := int64(f.end()); at < f.size; {
 		n, err := f.f.WriteAt(zeros[:min(f.size-at, growBytes)], at)
@@ -138,11 +136,11 @@ func (f *file) settle() error {
 	return err
 }
 
-// zeros is by what a file grows.
+// zeros is the unit of preallocation.
 var zeros [growBytes]byte
 
-// write writes at an offset, and syncs. It makes the file longer by more than that, so
-// that the next syncs need not write where the file is on the disk.
+// write writes at an offset and syncs. It preallocates beyond the write, so that later syncs have
+// no file metadata to flush.
 func (f *file) write(b []byte, at uint32) error {
 	if _, err := f.f.WriteAt(b, int64(at)); err != nil {
 		return err
@@ -157,17 +155,17 @@ func (f *file) write(b []byte, at uint32) error {
 	return syncData(f.f)
 }
 
-// add notes where entries end that were written.
+// add records the end offsets of newly written entries.
 func (f *file) add(offsets []uint32) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.offsets = append(f.offsets, offsets...)
 }
 
-// end is where the entries end, in a file that is written to.
+// end returns the end of the entries in the active segment.
 func (f *file) end() uint32 { return f.offsets[len(f.offsets)-1] }
 
-// get reads an entry. last is the last one in this file that counts.
+// get reads an entry. last is the last live entry of this segment.
 func (f *file) get(index, last uint64, log *raft.Log) error {
 	offsets, err := f.entries(last)
 	if err != nil {
@@ -184,8 +182,8 @@ func (f *file) get(index, last uint64, log *raft.Log) error {
 	return nil
 }
 
-// entries returns where the entries are. All up to the last one were synced before the
-// next file began.
+// entries returns the entry offsets. All entries up to last were synced before the next segment was
+// created.
 func (f *file) entries(last uint64) ([]uint32, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -204,8 +202,8 @@ func (f *file) entries(last uint64) ([]uint32, error) {
 	return f.offsets, nil
 }
 
-// SyncFolder makes the names in a folder last: to sync a file does not, unless the
-// file system does more than it has to.
+// SyncFolder syncs a directory. Syncing a file does not guarantee that its directory entry is
+// durable.
 func SyncFolder(dir string) error {
 	if runtime.GOOS == "windows" {
 		return nil // folders are not synced there

@@ -13,43 +13,42 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// List keeps which files belong to a log.
+// List stores the manifest, which records the segments that make up a log.
 type List interface {
-	// LoadLog returns what was saved last, or nothing.
+	// LoadLog returns the last saved manifest, or nil if there is none.
 	LoadLog() ([]byte, error)
-	// SaveLog replaces it. When it returns without an error that outlives loss of
-	// power; after an error either may be there.
+	// SaveLog atomically replaces the manifest, and is durable when it returns nil. After an error,
+	// either the old or the new manifest may be stored.
 	SaveLog([]byte) error
 }
 
 const (
-	// fullBytes is from where on an append begins the next file. An append is never
-	// split, so a file may become longer by one.
+	// fullBytes is the size at which the next append starts a new segment. Appends are never split,
+	// so a segment may exceed it by one append.
 	fullBytes = 16 << 20
-	// growBytes is by how much a file grows, with zeros.
+	// growBytes is the unit in which a segment is preallocated.
 	growBytes = 256 << 10
-	// keptBuffer is the longest append whose memory is used again.
+	// keptBuffer is the size of the largest append buffer that is reused.
 	keptBuffer = 1 << 20
 )
 
-// Log is raft's log in a folder. It is safe for concurrent use; readers and writers do
-// not wait for each other's disk.
+// Log is a [raft.LogStore] in a directory. It is safe for concurrent use, and readers and writers
+// do not wait for each other's I/O.
 type Log struct {
 	dir  string
 	list List
 	full uint32
 
-	// writing is held by whoever writes. What follows belongs to it: marked is the last
-	// entry that the list knows of.
+	// writing serializes writers and guards the following fields. marked is the last entry recorded
+	// in the manifest.
 	writing sync.Mutex
 	buffer  []byte
 	failed  error
 	marked  uint64
 
-	// mu guards what follows. Only whoever writes changes it.
+	// mu guards the following fields. Only the writer changes them.
 	mu sync.RWMutex
-	// first and last are what the log holds, 0 and 0 for nothing. Then there is no
-	// file.
+	// first and last are the bounds of the log. Both are 0 for an empty log, which has no segments.
 	first, last uint64
 	files       []*file
 }
@@ -59,8 +58,7 @@ var (
 	_ raft.MonotonicLogStore = (*Log)(nil)
 )
 
-// Open opens the log in a folder, which it makes where there is none. Whoever calls
-// sees to it that nobody else has it open.
+// Open opens the log in dir, creating it if necessary. The caller must ensure exclusive access.
 func Open(dir string, list List) (*Log, error) {
 	l, err := open(dir, list, os.O_RDWR)
 	if err != nil {
@@ -72,8 +70,8 @@ func Open(dir string, list List) (*Log, error) {
 	return l, nil
 }
 
-// OpenReadOnly opens a log to look at it, and writes nothing. What it shows behind the
-// last entry that was acknowledged may be gone after a loss of power.
+// OpenReadOnly opens a log for inspection, and writes nothing. Entries after the last acknowledged
+// one may not survive a power loss.
 func OpenReadOnly(dir string, list List) (*Log, error) {
 	l, err := open(dir, list, os.O_RDONLY)
 	if err != nil {
@@ -112,8 +110,7 @@ func open(dir string, list List, flag int) (_ *Log, err error) {
 	return l, err
 }
 
-// settle makes sure that all that was read is on the disk, and that nothing else is
-// in the way of what comes.
+// settle makes everything that was read durable, and clears the way for new appends.
 func (l *Log) settle() error {
 	if err := os.MkdirAll(l.dir, 0o750); err != nil {
 		return err
@@ -129,8 +126,7 @@ func (l *Log) settle() error {
 	return SyncFolder(l.dir)
 }
 
-// removeOthers removes files that are not listed: a crash came before they were, or
-// before they were removed.
+// removeOthers deletes unlisted segments, which a crash left before they were listed or deleted.
 func (l *Log) removeOthers() error {
 	entries, err := os.ReadDir(l.dir)
 	if err != nil {
@@ -147,26 +143,26 @@ func (l *Log) removeOthers() error {
 	return nil
 }
 
-// IsMonotonic implements raft.MonotonicLogStore: there are no gaps in this log, so
-// raft has to empty it when a snapshot takes its place.
+// IsMonotonic implements [raft.MonotonicLogStore]. The log cannot have gaps, so Raft must empty it
+// when it installs a snapshot.
 func (l *Log) IsMonotonic() bool { return true }
 
-// FirstIndex implements raft.LogStore.
+// FirstIndex implements [raft.LogStore].
 func (l *Log) FirstIndex() (uint64, error) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 	return l.first, nil
 }
 
-// LastIndex implements raft.LogStore.
+// LastIndex implements [raft.LogStore].
 func (l *Log) LastIndex() (uint64, error) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 	return l.last, nil
 }
 
-// GetLog implements raft.LogStore. It returns raft.ErrLogNotFound for what the log
-// does not hold, and another error for what it cannot read.
+// GetLog implements [raft.LogStore]. It returns [raft.ErrLogNotFound] for an index outside the log,
+// and a different error for an unreadable entry.
 func (l *Log) GetLog(index uint64, log *raft.Log) error {
 	for {
 		f, last := l.find(index)
@@ -184,8 +180,8 @@ func (l *Log) GetLog(index uint64, log *raft.Log) error {
 	}
 }
 
-// find returns the file that an entry is in, and the last one in it that counts; nil
-// when the log does not hold the entry.
+// find returns the segment that holds an entry, and that segment's last live entry. It returns nil
+// if the index is outside the log.
 func (l *Log) find(index uint64) (f *file, last uint64) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
@@ -199,11 +195,11 @@ func (l *Log) find(index uint64) (f *file, last uint64) {
 	return l.files[next-1], l.files[next].First - 1
 }
 
-// StoreLog implements raft.LogStore.
+// StoreLog implements [raft.LogStore].
 func (l *Log) StoreLog(log *raft.Log) error { return l.StoreLogs([]*raft.Log{log}) }
 
-// StoreLogs implements raft.LogStore. When it returns without an error, all entries
-// outlive loss of power. They follow the last one; only an empty log begins anywhere.
+// StoreLogs implements [raft.LogStore]. The entries are durable when it returns nil. They must
+// directly follow the last entry, unless the log is empty.
 func (l *Log) StoreLogs(logs []*raft.Log) error {
 	if len(logs) == 0 {
 		return nil
@@ -230,8 +226,8 @@ func (l *Log) StoreLogs(logs []*raft.Log) error {
 	})
 }
 
-// DeleteRange implements raft.LogStore. It removes entries at the beginning or at
-// the end of the log, and refuses to leave a gap.
+// DeleteRange implements [raft.LogStore]. It removes a prefix or a suffix of the log, and rejects a
+// range that would leave a gap.
 func (l *Log) DeleteRange(first, last uint64) error {
 	return l.write(func() error {
 		switch {
@@ -249,8 +245,8 @@ func (l *Log) DeleteRange(first, last uint64) error {
 	})
 }
 
-// MarkEnd notes where the log ends, so that one which became shorter while nobody had it
-// open is noticed: a copy that was not finished, for example.
+// MarkEnd records the end of the log in the manifest, so that truncation while the log is closed,
+// for example by an incomplete copy, is detected.
 func (l *Log) MarkEnd() error {
 	return l.write(func() error {
 		if l.marked == l.last {
@@ -260,7 +256,7 @@ func (l *Log) MarkEnd() error {
 	})
 }
 
-// write makes a change. After one that failed there are no more.
+// write performs a change. After one failure, all later changes fail.
 func (l *Log) write(do func() error) error {
 	l.writing.Lock()
 	defer l.writing.Unlock()
@@ -274,7 +270,7 @@ func (l *Log) write(do func() error) error {
 	return l.failed
 }
 
-// append adds entries to the last file.
+// append adds entries to the last segment.
 func (l *Log) append(logs []*raft.Log) error {
 	f := l.files[len(l.files)-1]
 	offsets := l.encode(l.buffer[:0], logs, f.end(), f.Seed)
@@ -288,8 +284,7 @@ func (l *Log) append(logs []*raft.Log) error {
 	return nil
 }
 
-// encode puts entries into the buffer, which stands for a place in a file. It returns
-// where they end.
+// encode appends entries to b, which will be written at offset at, and returns their end offsets.
 func (l *Log) encode(b []byte, logs []*raft.Log, at, seed uint32) (offsets []uint32) {
 	begin := at - uint32(len(b))
 	for _, log := range logs {
@@ -300,8 +295,7 @@ func (l *Log) encode(b []byte, logs []*raft.Log, at, seed uint32) (offsets []uin
 	return offsets
 }
 
-// begin makes a file with entries that takes the place of all that the log holds
-// from an index on.
+// begin starts a new segment that replaces everything from index first on.
 func (l *Log) begin(first uint64, logs []*raft.Log) error {
 	f, header, err := createFile(l.dir, first)
 	if err != nil {
@@ -320,7 +314,7 @@ func (l *Log) begin(first uint64, logs []*raft.Log) error {
 	return l.change(max(l.first, files[0].First), first+uint64(len(logs))-1, files)
 }
 
-// change saves what the log consists of, and removes what is no more part of it.
+// change saves the manifest, and deletes the segments that it does not list.
 func (l *Log) change(first, last uint64, files []*file) error {
 	if err := saveListing(l.list, first, last, files); err != nil {
 		_, added := difference(l.files, files)
@@ -338,7 +332,7 @@ func (l *Log) change(first, last uint64, files []*file) error {
 	return err
 }
 
-// difference returns the files that are only in one of two lists.
+// difference returns the segments that are in only one of two lists.
 func difference(old, next []*file) (removed, added []*file) {
 	without := func(files, others []*file) []*file {
 		return slices.DeleteFunc(slices.Clone(files), func(f *file) bool { return slices.Contains(others, f) })

@@ -10,7 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// A file begins with a header:
+// A segment begins with a header:
 //
 //	offset size
 //	0      4    magic "HFWL"
@@ -21,10 +21,10 @@ import (
 //
 // Entries follow, one after the other, and then zeros:
 //
-//	0      4    CRC32C of all bytes behind it, begun with the seed of the file
+//	0      4    CRC32C of the rest of the entry, initialized with the segment's seed
 //	4      4    n, the length of the data
 //	8      4    m, the length of the extensions
-//	12     4    where in the file the write began that brought this entry
+//	12     4    offset of the write that contained this entry
 //	16     8    index, never 0
 //	24     8    term
 //	32     8    when the leader appended it, Unix time in nanoseconds, 0 for unknown
@@ -49,7 +49,7 @@ func appendHeader(b []byte, first uint64, seed uint32) []byte {
 	return binary.BigEndian.AppendUint32(b, crc32.Checksum(b[begin:], castagnoli))
 }
 
-// checkHeader tells whether a file is the one that is listed.
+// checkHeader checks that a segment is the one in the manifest.
 func checkHeader(b []byte, first uint64, seed uint32) error {
 	switch {
 	case len(b) < headerBytes || string(b[:4]) != magic || binary.BigEndian.Uint32(b[20:]) != crc32.Checksum(b[:20], castagnoli):
@@ -83,11 +83,11 @@ func appendEntry(b []byte, log *raft.Log, writeBegan, seed uint32) []byte {
 	return b
 }
 
-// entryLength returns how long an entry is in a file, for the checks of its limit.
+// entryLength returns the encoded size of an entry.
 func entryLength(log *raft.Log) int { return entryBytes + len(log.Data) + len(log.Extensions) }
 
-// decode reads the entry that b begins with. It returns its length, or 0 where
-// there is no whole entry of this index. log keeps a part of b.
+// decode decodes the entry at the start of b and returns its length, or 0 if there is no complete
+// entry with this index. log aliases b.
 func decode(b []byte, index uint64, seed uint32, log *raft.Log) (length int, writeBegan uint32) {
 	if len(b) < entryBytes || index == 0 || binary.BigEndian.Uint64(b[16:]) != index {
 		return 0, 0
@@ -113,16 +113,15 @@ func decode(b []byte, index uint64, seed uint32, log *raft.Log) (length int, wri
 	return end, binary.BigEndian.Uint32(b[12:])
 }
 
-// contents is what was read of a file.
+// contents is the result of scanning a segment.
 type contents struct {
-	// offsets are where its entries begin, and at last where they end.
+	// offsets holds the start of each entry, followed by the end of the last.
 	offsets []uint32
-	// lastWrite is where the write began that brought the last entry.
+	// lastWrite is the offset of the write that contained the last entry.
 	lastWrite uint32
 }
 
-// read reads entries up to the first one that is not whole, or to as many as
-// there may be at most.
+// read scans up to most entries, stopping at the first incomplete one.
 func read(file []byte, first uint64, seed uint32, most uint64) contents {
 	c := contents{offsets: []uint32{headerBytes}, lastWrite: headerBytes}
 	var log raft.Log
@@ -140,14 +139,13 @@ func read(file []byte, first uint64, seed uint32, most uint64) contents {
 // end is where the entries end.
 func (c *contents) end() uint32 { return c.offsets[len(c.offsets)-1] }
 
-// laterWrite looks behind the end of what was read for an entry of a write that
-// began still further behind. If there is one, the entry at the end was synced, and
-// is damaged now.
+// laterWrite searches past the scanned entries for an entry of a later write. If there is one, the
+// unreadable entry had been synced, and so is corrupt rather than torn.
 func laterWrite(file []byte, c contents, first uint64, seed uint32) (index uint64, found bool) {
 	var log raft.Log
 	next := first + uint64(len(c.offsets)) - 1
 	for at := int(c.end()) + 1; at+entryBytes <= len(file); at++ {
-		// Compared first, since there are many places to look at.
+		// Check the index first, since it is cheap and there are many offsets to try.
 		index := binary.BigEndian.Uint64(file[at+16:])
 		if index <= next || index > next+uint64(len(file)/entryBytes) {
 			continue
@@ -159,5 +157,5 @@ func laterWrite(file []byte, c contents, first uint64, seed uint32) (index uint6
 	return 0, false
 }
 
-// maxFile is what an offset can hold.
+// maxFile is the largest representable offset.
 const maxFile = math.MaxUint32

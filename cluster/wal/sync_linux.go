@@ -6,8 +6,7 @@ import (
 	"syscall"
 )
 
-// syncData syncs what was written to a file. Unlike File.Sync it does not wait for
-// the time of the last change to be written.
+// syncData syncs a file's data. Unlike [os.File.Sync], it does not flush the modification time.
 func syncData(f *os.File) error {
 	raw, err := f.SyscallConn()
 	if err != nil {

@@ -8,7 +8,7 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// soundCheckup is that of three nodes with which nothing is wrong.
+// healthyChecker returns a checker for three healthy nodes.
 func healthyChecker() *Checker {
 	now := time.Date(2030, 1, 2, 3, 4, 5, 0, time.UTC)
 	nowMs := uint64(now.UnixMilli())

@@ -5,13 +5,13 @@ import (
 	"time"
 )
 
-// TestGrowthTellsWhenTheStateWillBeFull: from the sizes of the last day alone.
+// TestGrowthTellsWhenTheStateWillBeFull checks that the forecast uses only the last day's samples.
 func TestGrowthTellsWhenTheStateWillBeFull(t *testing.T) {
 	begin := time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
 	for name, c := range map[string]struct {
 		seen time.Duration
 		size func(hours float64) float64
-		// want is in how many hours from the last size on; 0 is unknown.
+		// want is the number of hours after the last sample; 0 means no forecast.
 		want float64
 	}{
 		"too short a time":      {50 * time.Minute, func(h float64) float64 { return 100 * h }, 0},

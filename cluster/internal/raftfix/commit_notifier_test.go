@@ -8,7 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// noticeSink takes notices in place of followers.
+// noticeSink records the notices sent to followers.
 type noticeSink struct {
 	raft.Transport
 	sent chan string

@@ -46,7 +46,7 @@ func TestTheFirstElectionIsNoWarning(t *testing.T) {
 	}
 }
 
-// TestARaftLineHasEachKeyOnce, since Elasticsearch refuses a line with a key twice.
+// TestARaftLineHasEachKeyOnce matters because Elasticsearch rejects a line with a duplicate key.
 func TestARaftLineHasEachKeyOnce(t *testing.T) {
 	var lines bytes.Buffer
 	logger := NewLogger(slog.New(slog.NewJSONHandler(&lines, nil)).With("node", "n1"))

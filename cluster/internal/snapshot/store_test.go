@@ -8,7 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// wrapped is how raft hands a snapshot to the state machine.
+// wrapped mimics the reader that Raft passes to the state machine.
 type wrapped struct{ io.ReadCloser }
 
 func (w wrapped) WrappedReadCloser() io.ReadCloser { return w.ReadCloser }

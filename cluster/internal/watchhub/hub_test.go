@@ -12,8 +12,7 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// TestTheWindowAnswersOrSaysThatItCannot holds a small window against all
-// changes that there ever were.
+// TestTheWindowAnswersOrSaysThatItCannot compares a small window with the complete list of changes.
 func TestTheWindowAnswersOrSaysThatItCannot(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		h := newHub(rapid.IntRange(1, 12).Draw(t, "limit"))
@@ -166,8 +165,8 @@ func TestFollowersOfAFullWindowAreAllWoken(t *testing.T) {
 	<-p.signal
 }
 
-// TestFollowersComeAndGo has many of them do so while changes are published,
-// and ends with nobody left behind.
+// TestFollowersComeAndGo follows and unfollows concurrently with publishing, and checks that no
+// follower leaks.
 func TestFollowersComeAndGo(t *testing.T) {
 	h := runningHub(t, 64)
 	stop := make(chan struct{})
@@ -201,8 +200,8 @@ func TestFollowersComeAndGo(t *testing.T) {
 	}
 }
 
-// BenchmarkPublish is what an entry of 64 commands costs the state machine, with
-// ten thousand followers of other processes.
+// BenchmarkPublish measures what an entry of 64 commands costs the state machine, with up to ten
+// thousand followers of other processes.
 func BenchmarkPublish(b *testing.B) {
 	for _, followers := range []int{0, 10_000} {
 		b.Run(fmt.Sprintf("%d followers", followers), func(b *testing.B) {

@@ -1,0 +1,61 @@
+package cluster
+
+import (
+	"math"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+)
+
+// unknownMemory is assumed when the amount of memory cannot be determined.
+const unknownMemory = 4 << 30
+
+// AvailableMemory returns the number of bytes of memory available to this process: the machine's
+// total, or the cgroup limit if that is lower.
+func AvailableMemory() uint64 { return availableMemory("/") }
+
+func availableMemory(root string) uint64 {
+	least := uint64(math.MaxUint64)
+	// A limit is in bytes, or "max".
+	limit := func(path string) {
+		text, _ := os.ReadFile(filepath.Join(root, path))
+		if bytes, err := strconv.ParseUint(strings.TrimSpace(string(text)), 10, 64); err == nil && bytes > 0 {
+			least = min(least, bytes)
+		}
+	}
+	groups, _ := os.ReadFile(filepath.Join(root, "proc/self/cgroup"))
+	for line := range strings.Lines(string(groups)) {
+		// The format is hierarchy:controllers:path, with no controllers in cgroup v2.
+		parts := strings.SplitN(strings.TrimSpace(line), ":", 3)
+		if len(parts) < 3 {
+			continue
+		}
+		folder, file := "sys/fs/cgroup", "memory.max"
+		if parts[1] == "memory" {
+			folder, file = "sys/fs/cgroup/memory", "memory.limit_in_bytes"
+		} else if parts[1] != "" {
+			continue
+		}
+		// The limits of all ancestor groups apply too. In a container the path may not exist, and
+		// the group is mounted at the root.
+		for path := parts[2]; ; path = filepath.Dir(path) {
+			limit(filepath.Join(folder, path, file))
+			if path == "/" || path == "." {
+				break
+			}
+		}
+	}
+	info, _ := os.ReadFile(filepath.Join(root, "proc/meminfo"))
+	for line := range strings.Lines(string(info)) {
+		if fields := strings.Fields(line); len(fields) == 3 && fields[0] == "MemTotal:" {
+			if kilobytes, err := strconv.ParseUint(fields[1], 10, 64); err == nil {
+				least = min(least, kilobytes<<10)
+			}
+		}
+	}
+	if least == math.MaxUint64 {
+		return unknownMemory
+	}
+	return least
+}

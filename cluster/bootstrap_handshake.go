@@ -1,0 +1,395 @@
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/holdfast-registry/holdfast/fsm"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// greeting is the message that each side sends in a peer handshake, whether or not both belong to
+// the same cluster. It is JSON so that different versions understand the fields they share.
+type greeting struct {
+	Process string `json:"process"`
+	// Addr is the node's advertised address.
+	Addr    string `json:"addr,omitempty"`
+	ClockMs uint64 `json:"clock_ms,omitempty"`
+	// Status is the node's status without credentials and alarm.
+	Status registry.NodeStatus `json:"status"`
+
+	// A bootstrapping node sends the IDs in its --peers, its --fencing-floor, and the IDs that a
+	// `cluster init` on it excludes.
+	Peers        []string `json:"peers,omitempty"`
+	FencingFloor uint64   `json:"fencing_floor,omitempty"`
+	LeavesOut    []string `json:"leaves_out,omitempty"`
+
+	// A member sends its cluster ID, the leader, and the recipient's membership status. A recipient
+	// that belongs to the cluster also gets the secret and, if it is an initial member, the
+	// bootstrap record.
+	ClusterID     string    `json:"cluster_id,omitempty"`
+	Leader        string    `json:"leader,omitempty"`
+	Standing      standing  `json:"standing,omitempty"`
+	ClusterSecret string    `json:"cluster_secret,omitempty"`
+	Founding      *Founding `json:"founding,omitempty"`
+
+	// Position is the position of a member's state, or of its log during startup. Recorded is the
+	// member's record of the recipient, sent only if the recipient's position is in its history.
+	Position *registry.Position `json:"position,omitempty"`
+	Recorded *recordedLog       `json:"recorded,omitempty"`
+}
+
+// standing is the membership status of a node in another node's cluster.
+type standing string
+
+const (
+	standingUnknown standing = "unknown"
+	standingBelongs standing = "belongs"
+	// standingOtherInstance means that the cluster knows a different instance under this ID.
+	standingOtherInstance standing = "other folder"
+	standingRemoved       standing = "removed"
+)
+
+// heard is a greeting received from another node.
+type heard struct {
+	greeting
+	instanceID string
+	at         time.Time
+}
+
+// Timing and limits of peer handshakes.
+const (
+	// greetingTTL is how long a greeting remains valid.
+	greetingTTL = 3 * time.Second
+	// positionTTL is how long the position in a greeting remains valid. The reply is sent in the
+	// same handshake, or in one that follows immediately.
+	positionTTL = 500 * time.Millisecond
+	// maxGreetings limits the number of stored greetings, since any caller can send them.
+	maxGreetings = 256
+	// handshakeTimeout is the timeout of one handshake.
+	handshakeTimeout = time.Second
+	// handshakeFast is the interval between rounds of handshakes during the first handshakeFastFor
+	// of a bootstrap, and handshakeSlow the interval otherwise.
+	handshakeFast    = 100 * time.Millisecond
+	handshakeSlow    = time.Second
+	handshakeFastFor = 10 * time.Second
+	// handshakeRetry is the delay before a round that an untrusted greeting triggers.
+	handshakeRetry = 10 * time.Millisecond
+)
+
+// Greeting returns the handshake message to send to a peer.
+func (i *Identity) Greeting(nodeID, instanceID string) []byte {
+	i.mu.Lock()
+	g, node, starting := greeting{Process: i.process}, i.node, i.starting
+	record := i.record
+	i.mu.Unlock()
+	if node != nil {
+		g.ClusterID = record.ClusterID
+		node.greet(&g, nodeID, instanceID, &record)
+	} else if starting != nil {
+		g.Status = starting.ownStatus()
+		starting.addRecords(&g, nodeID, instanceID)
+	}
+	text, err := json.Marshal(g)
+	if err != nil {
+		panic(err) // a greeting has only strings and numbers
+	}
+	return text
+}
+
+func (n *Node) greet(g *greeting, nodeID, instanceID string, record *identityRecord) {
+	g.Addr, g.ClockMs = n.config.Addr, n.config.Clock.WallMs()
+	g.Status = n.ownStatus()
+	if g.ClusterID == "" {
+		for _, peer := range n.config.Founders {
+			g.Peers = append(g.Peers, peer.ID)
+		}
+		g.FencingFloor, g.LeavesOut = n.config.FencingFloor, n.leavesOut()
+		return
+	}
+	n.addRecords(g, nodeID, instanceID)
+	g.Leader, _, _ = n.Leader()
+	if g.Standing = n.standing(nodeID, instanceID, record.Founding); g.Standing != standingBelongs {
+		return
+	}
+	g.ClusterSecret = record.ClusterSecret
+	if record.Founding.member(nodeID) != nil {
+		g.Founding = record.Founding
+	}
+}
+
+// standing returns a node's membership status according to the state, or according to the bootstrap
+// record while an initial member has no state yet.
+func (n *Node) standing(nodeID, instanceID string, founding *Founding) standing {
+	known, recorded, loaded := "", false, false
+	n.replica.machine.Read(func(v fsm.View) {
+		loaded = v.Position().ClusterID != ""
+		known, recorded = v.Member(nodeID)
+	})
+	if first := founding.member(nodeID); !loaded && first != nil {
+		known, recorded = first.InstanceID, first.InstanceID != ""
+	}
+	switch {
+	case !recorded:
+		return standingUnknown
+	case known == "":
+		return standingRemoved
+	case known != instanceID:
+		return standingOtherInstance
+	default:
+		return standingBelongs
+	}
+}
+
+// Greeted processes a peer's handshake message. verified means that the transport has authenticated
+// the peer; see transport.Identity. Since any caller can connect, an unverified greeting is
+// accepted only from a known member. Other nodes are contacted at their own addresses instead.
+func (i *Identity) Greeted(nodeID, instanceID string, verified bool, text []byte) {
+	h := heard{instanceID: instanceID, at: time.Now()}
+	if json.Unmarshal(text, &h.greeting) != nil {
+		return
+	}
+	i.notePosition(nodeID, &h)
+	if !verified && !i.trusts(nodeID, instanceID) {
+		select {
+		case i.greeted <- struct{}{}:
+		default:
+		}
+		return
+	}
+	i.mu.Lock()
+	if i.heard == nil || len(i.heard) >= maxGreetings {
+		i.heard = make(map[string]heard)
+	}
+	i.heard[nodeID] = h
+	node, own := i.node, i.record.ClusterID
+	i.mu.Unlock()
+	select {
+	case i.news <- struct{}{}:
+	default:
+	}
+	// Trust only a member here: a node that was itself removed still has a certificate.
+	if node != nil && own != "" && h.ClusterID == own && h.Standing == standingRemoved && i.trusts(nodeID, instanceID) {
+		node.fatal(fmt.Errorf("%w: %s says that %s is no member of cluster %s any more, and its id is used up there. "+
+			"To use this machine again, start it under a new id with an empty folder and --join, then: holdfast cluster add", ErrRemoved, nodeID, node.config.ID, own))
+	}
+	if node != nil && own != "" && h.ClusterID == own {
+		if err := node.checkGreeting(nodeID, &h); err != nil {
+			node.fatal(err)
+		}
+		if node.leadership.Load() != nil && fsm.Start(h.Status.Start) != node.recorded(nodeID, instanceID).Start {
+			node.recordSoon()
+		}
+	}
+}
+
+// notePosition stores the position in a greeting for use in the reply.
+func (i *Identity) notePosition(nodeID string, h *heard) {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	if h.Position == nil {
+		delete(i.positions, [2]string{nodeID, h.instanceID})
+		return
+	}
+	if i.positions == nil || len(i.positions) >= maxGreetings {
+		i.positions = make(map[[2]string]heardPosition)
+	}
+	i.positions[[2]string{nodeID, h.instanceID}] = heardPosition{*h.Position, time.Now()}
+}
+
+// trusts reports whether to accept the greeting on an inbound connection. A member trusts other
+// members. A node without a cluster trusts the instances that it has reached at their --peers
+// addresses, or every node if it has no --peers.
+func (i *Identity) trusts(nodeID, instanceID string) bool {
+	i.mu.Lock()
+	node, waits := cmp.Or(i.node, i.starting), i.record.ClusterID == ""
+	met := i.heard[nodeID].instanceID == instanceID
+	i.mu.Unlock()
+	switch {
+	case node == nil:
+		return false
+	case waits:
+		return met || len(node.config.Founders) == 0
+	default:
+		return node.isMember(nodeID, instanceID)
+	}
+}
+
+// ErrRemoved is reported to [Config.Fatal] when the node learns that it was removed from its
+// cluster.
+var ErrRemoved = errors.New("this node was removed")
+
+// lastGreeting returns a node's last greeting, unless it has expired.
+func (i *Identity) lastGreeting(nodeID string) (heard, bool) {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	h, ok := i.heard[nodeID]
+	return h, ok && time.Since(h.at) < greetingTTL
+}
+
+// Reached records the address at which a member of this cluster responded.
+func (i *Identity) Reached(nodeID, addr string) {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	if i.reached == nil {
+		i.reached = make(map[string]string)
+	}
+	i.reached[nodeID] = addr
+}
+
+// Addresses returns the candidate addresses of a node: the one in the Raft configuration, and the
+// one from its last greeting or, failing that, from --peers.
+func (i *Identity) Addresses(nodeID string) []string {
+	i.mu.Lock()
+	node := i.node
+	i.mu.Unlock()
+	if node == nil {
+		return nil
+	}
+	return node.addressesOf(nodeID)
+}
+
+// addressesOf implements [Identity.Addresses], and also works during startup.
+func (n *Node) addressesOf(nodeID string) (addrs []string) {
+	n.identity.mu.Lock()
+	greeted := n.identity.heard[nodeID].Addr
+	n.identity.mu.Unlock()
+	if addr, ok := n.configuredAddress(nodeID); ok {
+		addrs = append(addrs, addr)
+	}
+	if greeted == "" {
+		for _, peer := range n.config.Founders {
+			if peer.ID == nodeID {
+				greeted = peer.Addr
+			}
+		}
+	}
+	if greeted != "" && !slices.Contains(addrs, greeted) {
+		addrs = append(addrs, greeted)
+	}
+	return addrs
+}
+
+// addressOf returns the address at which a member last responded, or else its configured address.
+func (n *Node) addressOf(nodeID string) string {
+	n.identity.mu.Lock()
+	addr := n.identity.reached[nodeID]
+	n.identity.mu.Unlock()
+	if nodeID == n.config.ID {
+		addr = n.config.Addr
+	}
+	if addr == "" {
+		addr, _ = n.configuredAddress(nodeID)
+	}
+	return addr
+}
+
+// raftAddress returns a node's address for the Raft configuration. It is prefixed with the node ID
+// because Raft rejects two members with the same address. Raft never dials it.
+func raftAddress(id, addr string) raft.ServerAddress { return raft.ServerAddress(id + "@" + addr) }
+
+func addrOf(server raft.Server) string {
+	return strings.TrimPrefix(string(server.Address), string(server.ID)+"@")
+}
+
+// configuredAddress returns a member's address in the Raft configuration.
+func (n *Node) configuredAddress(nodeID string) (addr string, ok bool) {
+	for _, server := range n.servers() {
+		if string(server.ID) == nodeID {
+			return addrOf(server), true
+		}
+	}
+	return "", false
+}
+
+// handshakeLoop contacts peers for as long as this node has no leader. A new node finds its cluster
+// this way, and a member learns that it was removed or that peers have moved.
+func (n *Node) handshakeLoop() {
+	began := time.Now()
+	var told time.Time
+	for {
+		n.handshakeAll()
+		if n.leaderless() && time.Since(told) > waitLogInterval {
+			told = time.Now()
+			n.logger.Warn("nobody leads this cluster", "because", n.Standstill())
+		}
+		pause := handshakeSlow
+		if n.unjoined() && time.Since(began) < handshakeFastFor {
+			pause = handshakeFast
+		}
+		select {
+		case <-n.closing:
+			return
+		case <-time.After(pause):
+		case <-n.identity.greeted:
+			// The delay rate-limits the handshakes that unknown callers can trigger.
+			time.Sleep(handshakeRetry)
+		}
+	}
+}
+
+// unjoined reports whether this node does not belong to a cluster yet.
+func (n *Node) unjoined() bool {
+	clusterID, _ := n.identity.founding()
+	return clusterID == ""
+}
+
+// handshakeAll contacts peers at all of their addresses: the nodes in --peers until this node
+// belongs to a cluster, and afterwards the members whenever it has no leader contact.
+func (n *Node) handshakeAll() {
+	type place struct{ id, addr string }
+	var places []place
+	add := func(id string) {
+		if id != n.config.ID {
+			for _, addr := range n.identity.Addresses(id) {
+				places = append(places, place{id, addr})
+			}
+		}
+	}
+	switch {
+	case n.unjoined():
+		for _, peer := range n.config.Founders {
+			add(peer.ID)
+		}
+	case n.raft.State() != raft.Leader && time.Duration(n.lastContactMs())*time.Millisecond > 2*n.config.Timing.Heartbeat:
+		for _, server := range n.servers() {
+			add(string(server.ID))
+		}
+	}
+	inParallel(len(places), func(i int) {
+		if err := n.handshake(context.Background(), places[i].id, places[i].addr); err != nil {
+			n.unheard.Store(places[i].id, err)
+		}
+	})
+}
+
+// handshake performs one peer handshake.
+func (n *Node) handshake(ctx context.Context, id, addr string) error {
+	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
+	defer cancel()
+	defer context.AfterFunc(n.living, cancel)()
+	return n.config.Peers.Meet(ctx, id, addr)
+}
+
+// rejectDuplicate fails if another process is running on a copy of this data directory, since the
+// two would be one voter that votes twice. The other process can be detected only if it has a
+// different address.
+func (n *Node) rejectDuplicate() error {
+	before, ok := n.configuredAddress(n.config.ID)
+	if !ok || before == n.config.Addr || n.handshake(context.Background(), n.config.ID, before) != nil {
+		return nil
+	}
+	_, _, instanceID := n.identity.Self()
+	if other, ok := n.identity.lastGreeting(n.config.ID); ok && other.instanceID == instanceID && other.Process != n.identity.process {
+		return fmt.Errorf("%s runs at %s already, with this data or a copy of it: stop it there first, and never start both", n.config.ID, before)
+	}
+	return nil
+}

@@ -1,0 +1,66 @@
+package cluster
+
+import (
+	"testing"
+
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+const yearMs = 365 * 24 * hourMs
+
+// TestOneWrongClockMovesNothing elects a node whose clock is years ahead. The cluster's clock
+// follows the other two.
+func TestOneWrongClockMovesNothing(t *testing.T) {
+	c := newTimeCluster(t, 3)
+	leader := c.leader()
+	wrong := "n2"
+	if leader.config.ID == wrong {
+		wrong = "n3"
+	}
+	before := leader.replica.position().ClockMs
+	c.clocks[wrong].add(10*yearMs, 0)
+	next := c.move(leader, wrong, false, 0)
+	if after := next.replica.position().ClockMs; after > before+2*hourMs {
+		t.Errorf("%s led, and the clock went from %d to %d", wrong, before, after)
+	}
+	if _, err := next.PruneTerminalProcesses(t.Context(), 1); err != nil {
+		t.Errorf("a prune by a right clock: %v", err)
+	}
+}
+
+// TestAClockThatWentAheadIsMended checks that a cluster clock that is ahead blocks pruning, and can
+// be reset without a leader change.
+func TestAClockThatWentAheadIsMended(t *testing.T) {
+	c := newTimeCluster(t, 1)
+	c.leader()
+	c.clocks["n1"].add(10*yearMs, 0)
+	c.stop("n1")
+	c.start("n1", c.peers)
+	n := c.leader()
+	ahead := n.replica.position()
+	c.clocks["n1"].add(-10*yearMs, 0)
+	mustRegister(t, n, "p")
+	if _, err := n.CompleteProcess(t.Context(), "p", registry.ProcessAwaitOutput{Kind: registry.OutputSuccess, Value: registry.JSON("1")}, nil); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := n.PruneTerminalProcesses(t.Context(), ahead.ClockMs+1); registry.CodeOf(err) != registry.CodeInvalidArgument {
+		t.Fatalf("a prune by a clock that is ahead: %v", err)
+	}
+	if err := n.MendClock(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	c.pass(1000)
+	if _, err := n.Propose(t.Context(), anyCommand); err != nil {
+		t.Fatal(err)
+	}
+	mended := n.replica.position()
+	if want := c.clocks["n1"].WallMs(); mended.ClockMs != want {
+		t.Errorf("the clock was %d, is %d, and should be %d", ahead.ClockMs, mended.ClockMs, want)
+	}
+	if mended.LeaseTimeMs < ahead.LeaseTimeMs || mended.Revision < ahead.Revision || mended.Fencing < ahead.Fencing {
+		t.Errorf("something went back from %+v to %+v", ahead, mended)
+	}
+	if report, err := n.PruneTerminalProcesses(t.Context(), mended.ClockMs+1); err != nil || report.PrunedProcesses != 0 {
+		t.Errorf("what was dated ahead is kept: %+v (%v)", report, err)
+	}
+}

@@ -1,0 +1,53 @@
+package cluster
+
+import (
+	"testing"
+
+	"github.com/holdfast-registry/holdfast/decide"
+	"github.com/holdfast-registry/holdfast/fsm"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// TestWhatTheNewestFormatBroughtWaitsForTheLastMember simulates a rolling upgrade from a version
+// that supports only the previous format.
+func TestWhatTheNewestFormatBroughtWaitsForTheLastMember(t *testing.T) {
+	t.Parallel()
+	reads := map[string]uint32{"n1": fsm.NewestFormat - 1, "n2": fsm.NewestFormat - 1, "n3": fsm.NewestFormat - 1}
+	c := newTestCluster(t, 3, func(config *Config) { config.ReadsFormat = reads[config.ID] })
+	mustRegister(t, c.leader(), "p")
+	warn := func() error {
+		body := &fsm.AppendEvent{ProcessID: "p", EventType: "note", Payload: registry.JSON("1"), Effect: &fsm.StepEffect{Warning: "unused steps"}}
+		_, err := c.leader().Propose(t.Context(), func(decide.Records) (fsm.Command, error) { return fsm.Command{Body: body}, nil })
+		return err
+	}
+	agree := func() bool {
+		report, err := c.leader().VerifyState(t.Context())
+		return err == nil && report.Agree
+	}
+	for id := range reads {
+		if err := warn(); registry.CodeOf(err) != registry.CodeUnsupported {
+			t.Errorf("before %s reads the newest format: %v", id, err)
+		}
+		c.eventually("all have the same state", agree)
+		c.stop(id)
+		reads[id] = fsm.NewestFormat
+		c.start(id, c.peers)
+	}
+	c.eventually("the format is raised everywhere", func() bool {
+		for id := range reads {
+			if c.node(id).replica.position().Format != fsm.NewestFormat {
+				return false
+			}
+		}
+		return true
+	})
+	if err := warn(); err != nil {
+		t.Fatal(err)
+	}
+	c.eventually("all have the same state", agree)
+	for id := range reads {
+		if runs := c.node(id).replica.machine.Process("p").Runs; len(runs.Warnings) != 1 {
+			t.Errorf("%s has %+v", id, runs)
+		}
+	}
+}

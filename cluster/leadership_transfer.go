@@ -1,0 +1,183 @@
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/holdfast-registry/holdfast/internal/core/retry"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// transferTimeout is the timeout of a leadership transfer.
+const transferTimeout = 10 * time.Second
+
+// successorTimeout is the timeout for polling the other voters' progress. A voter that takes longer
+// would also be slow to take over.
+const successorTimeout = 500 * time.Millisecond
+
+// errNoSuccessor is returned when no other voter is reachable.
+var errNoSuccessor = errors.New("no voter to hand over to could be reached")
+
+// HandOver transfers leadership to the most up-to-date voter, and returns that voter's ID once this
+// node has stepped down. On a follower it does nothing and returns "". If no other voter is
+// reachable or ctx is done first, it fails and this node remains the leader.
+//
+// Writes in flight are drained first, so the transfer leaves none with an unknown outcome.
+func (n *Node) HandOver(ctx context.Context) (toID string, err error) {
+	if n.raft.State() != raft.Leader {
+		return "", nil
+	}
+	return n.transfer(ctx, n.successors(ctx))
+}
+
+// successors returns the reachable other voters, the most up-to-date first. Raft would choose
+// without contacting them, and might pick one that is down.
+func (n *Node) successors(ctx context.Context) []raft.Server {
+	var voters []raft.Server
+	for _, server := range n.servers() {
+		if server.Suffrage == raft.Voter && string(server.ID) != n.config.ID {
+			voters = append(voters, server)
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, successorTimeout)
+	defer cancel()
+	type candidate struct {
+		server raft.Server
+		status registry.NodeStatus
+		err    error
+	}
+	asked := make([]candidate, len(voters))
+	inParallel(len(voters), func(i int) {
+		c := &asked[i]
+		c.server = voters[i]
+		c.status, c.err = n.config.Peers.NodeStatus(ctx, string(c.server.ID))
+	})
+	asked = slices.DeleteFunc(asked, func(c candidate) bool { return c.err != nil })
+	slices.SortStableFunc(asked, func(a, b candidate) int {
+		return cmp.Or(cmp.Compare(b.status.LastLogIndex, a.status.LastLogIndex), cmp.Compare(b.status.AppliedIndex, a.status.AppliedIndex))
+	})
+	successors := make([]raft.Server, len(asked))
+	for i, c := range asked {
+		successors[i] = c.server
+	}
+	return successors
+}
+
+// transfer transfers leadership to the first target that accepts it.
+//
+// Raft fails entries that are in flight at the end of a term with "leadership lost", even if the
+// new leader has all of them. So this node first stops accepting writes and drains the pending
+// ones. If no target takes over, it resumes serving.
+func (n *Node) transfer(ctx context.Context, targets []raft.Server) (toID string, err error) {
+	if len(targets) == 0 {
+		return "", errNoSuccessor
+	}
+	if !n.handingOver.CompareAndSwap(false, true) {
+		return "", errors.New("leadership is being handed over already")
+	}
+	defer n.handingOver.Store(false)
+	ctx, cancel := context.WithTimeout(ctx, transferTimeout)
+	defer cancel()
+	if r := n.leadership.Load(); r != nil {
+		r.pause(true)
+		defer r.pause(false)
+		if err := n.drain(ctx, r); err != nil {
+			return "", err
+		}
+	}
+	asked := targets[0].ID
+	for len(targets) > 0 {
+		err = await(ctx, n.raft.LeadershipTransferToServer(targets[0].ID, targets[0].Address), transferTimeout)
+		busy := errors.Is(err, raft.ErrLeadershipTransferInProgress)
+		if !busy {
+			asked, targets = targets[0].ID, targets[1:]
+		}
+		if n.raft.State() != raft.Leader {
+			return string(asked), nil
+		}
+		switch {
+		case busy:
+			// Raft has given up on the previous target, but is still waiting for its response.
+			retry.Sleep(ctx, 10*time.Millisecond)
+		case err == nil:
+			// Leadership was lost and immediately regained, which Raft does not report.
+			err = errors.New("this node was elected again")
+		}
+		if ctx.Err() != nil {
+			break
+		}
+	}
+	return "", err
+}
+
+// pause makes the leader reject proposals, or accept them again.
+func (r *leadership) pause(paused bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.paused = paused
+}
+
+// drain waits until every proposal of a paused leader has completed. Batches complete in order, so
+// it queues a tick after them and waits for that.
+func (n *Node) drain(ctx context.Context, r *leadership) error {
+	last := n.newUpkeep()
+	if last == nil {
+		return errors.New("this node cannot go on")
+	}
+	select {
+	case r.queue <- last:
+	case <-r.ended:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	select {
+	case <-last.done:
+		return nil
+	case <-r.ended:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// TransferLeadership implements [registry.Admin].
+func (n *Node) TransferLeadership(ctx context.Context, toID string) error {
+	if n.leadership.Load() == nil {
+		return n.notLeader()
+	}
+	targets := n.successors(ctx)
+	if toID != "" {
+		if err := n.checkTransferTarget(toID); err != nil {
+			return err
+		}
+		// Raft accepts no writes during a transfer, and a transfer to an unreachable node can last
+		// until that node returns.
+		targets = slices.DeleteFunc(targets, func(s raft.Server) bool { return string(s.ID) != toID })
+	}
+	_, err := n.transfer(ctx, targets)
+	n.answer(ctx, nil)
+	if err != nil {
+		return registry.Errorf(registry.CodeOverloaded, registry.Fields{RetryAfterMs: new(uint64(1000))},
+			"leadership was not handed over: %v. See `cluster status` for a voter that keeps up, and try again", err)
+	}
+	return nil
+}
+
+func (n *Node) checkTransferTarget(toID string) error {
+	if toID == n.config.ID {
+		return registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "to"}, "node %s leads already", toID)
+	}
+	for _, server := range n.servers() {
+		if string(server.ID) == toID && server.Suffrage == raft.Voter {
+			return nil
+		}
+	}
+	return registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "to"},
+		"%s is not a voter of this cluster: see `cluster status`", toID)
+}

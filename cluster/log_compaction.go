@@ -1,0 +1,151 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"math/rand/v2"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// markDistance is the number of entries that share one sizeMark.
+const markDistance = 64
+
+// logSizes tracks the sizes of the entries appended since startup, so that the log retained after a
+// snapshot can be limited in bytes. An entry count alone is a poor limit, since entries range from
+// a hundred bytes to over 512 KiB.
+type logSizes struct {
+	mu sync.Mutex
+	// total is the size of all entries so far.
+	total uint64
+	last  uint64
+	marks []sizeMark
+	// most is the maximum number of trailing entries. Marks for older entries are dropped.
+	most uint64
+}
+
+// sizeMark records the running total before the entry at index.
+type sizeMark struct {
+	index, before uint64
+}
+
+// add records an entry. A repeated index means that Raft has truncated the log from there, so the
+// marks of the removed entries are dropped. That includes a mark which also covers earlier entries,
+// since their individual sizes are unknown.
+func (s *logSizes) add(index, bytes uint64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for index <= s.last && len(s.marks) > 0 && s.marks[len(s.marks)-1].index+markDistance > index {
+		s.total = s.marks[len(s.marks)-1].before
+		s.marks = s.marks[:len(s.marks)-1]
+	}
+	if len(s.marks) == 0 || index >= s.marks[len(s.marks)-1].index+markDistance {
+		s.marks = append(s.marks, sizeMark{index, s.total})
+	}
+	s.total += bytes
+	s.last = index
+	// Drop half of the marks at a time, to amortize the copy.
+	if old := len(s.marks) / 2; old > 0 && s.marks[old].index+s.most < index {
+		s.marks = append(s.marks[:0], s.marks[old:]...)
+	}
+}
+
+// within returns how many of the last entries fit into the given number of bytes. known is false if
+// all entries since startup fit, since earlier ones might fit too.
+func (s *logSizes) within(bytes uint64) (entries uint64, known bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for i, mark := range s.marks {
+		if s.total-mark.before <= bytes {
+			return s.last - mark.index + 1, i > 0
+		}
+	}
+	return 0, len(s.marks) > 0
+}
+
+// trailing returns the number of entries to retain after a snapshot.
+func (n *Node) trailing() uint64 {
+	most := n.config.TrailingLogs
+	entries, known := n.log.sizes.within(n.config.Limits.TrailingBytes)
+	if !known {
+		return most
+	}
+	// Sizes are known only for groups of markDistance entries, so retain at least one group.
+	return min(most, max(entries, markDistance))
+}
+
+// adjustTrailing converts the byte limit into the entry count that Raft expects.
+func (n *Node) adjustTrailing() {
+	n.reloading.Lock()
+	defer n.reloading.Unlock()
+	config := n.raft.ReloadableConfig()
+	trailing := n.trailing()
+	if config.TrailingLogs == trailing {
+		return
+	}
+	config.TrailingLogs = trailing
+	if err := n.raft.ReloadConfig(config); err != nil {
+		n.logger.Warn("the log that stays behind a snapshot could not be bounded", "error", err)
+	}
+}
+
+// TakeSnapshot implements [registry.Admin].
+func (n *Node) TakeSnapshot(ctx context.Context) error {
+	defer n.answer(ctx, nil)
+	// Raft would write the same state again, and fail if it did so within the same millisecond,
+	// because a snapshot is named after its last entry and the time.
+	if kept, err := n.config.Storage.snapshots.List(); err == nil && len(kept) > 0 && kept[0].Index == n.replica.applied.Load() {
+		return nil
+	}
+	err := await(ctx, n.raft.Snapshot(), time.Hour)
+	if err == nil || errors.Is(err, raft.ErrNothingNewToSnapshot) {
+		return nil
+	}
+	return registry.Errorf(registry.CodeInternal, registry.Fields{}, "node %s wrote no snapshot: %v", n.config.ID, err)
+}
+
+// watchLogSize drives log compaction. It takes a snapshot when the log has grown enough since the
+// last one, and limits the size of the trailing log.
+func (n *Node) watchLogSize() {
+	defer n.background.Done()
+	interval := n.config.SnapshotInterval
+	ticker := time.NewTicker(min(time.Second, interval))
+	defer ticker.Stop()
+	// Add jitter, so that nodes that started together do not take snapshots at the same time.
+	pause := func() time.Duration { return interval + rand.N(interval) }
+	var failed time.Time
+	look := time.Now().Add(pause())
+	for {
+		select {
+		case <-n.closing:
+			return
+		case <-ticker.C:
+		}
+		n.adjustTrailing()
+		bytes, entries := n.log.bytes.Load(), uint64(0)
+		if time.Now().After(look) {
+			look = time.Now().Add(pause())
+			entries = n.entriesSinceSnapshot()
+		}
+		if entries >= n.config.SnapshotEntries || bytes >= n.config.Limits.LogBytes && time.Since(failed) > interval {
+			n.logger.Info("taking a snapshot", "log_entries", entries, "log_bytes", bytes)
+			if err := n.TakeSnapshot(context.Background()); err != nil {
+				n.logger.Warn("no snapshot was taken", "error", err)
+				failed = time.Now()
+			}
+		}
+	}
+}
+
+// entriesSinceSnapshot returns the number of applied entries that no snapshot covers.
+func (n *Node) entriesSinceSnapshot() uint64 {
+	covered, err := n.config.Storage.snapshots.HighWaterMark()
+	if err != nil {
+		n.logger.Warn("nobody knows how many entries have gathered since the last snapshot", "error", err)
+	}
+	return max(n.replica.applied.Load(), covered) - covered
+}

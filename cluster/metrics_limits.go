@@ -1,0 +1,60 @@
+package cluster
+
+import (
+	"context"
+	"strconv"
+	"strings"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/holdfast-registry/holdfast/fsm"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// Metrics for concurrency limits and paused keys.
+
+// limitRecords reads the local applied state, and so works without a leader.
+func (n *Node) limitRecords() []registry.LimitRecord {
+	// Listing fails only for an invalid page token.
+	records, _ := registry.Collect(context.Background(), func(_ context.Context, request registry.PageRequest) (page registry.Page[registry.LimitRecord], err error) {
+		n.replica.machine.Read(func(v fsm.View) { page, err = v.ListLimits(request) })
+		return page, err
+	})
+	return records
+}
+
+var (
+	limitSlotsDesc    = prometheus.NewDesc("holdfast_limit_slots", "How many leases the limit of an exact key allows.", []string{"key"}, nil)
+	limitRunningDesc  = prometheus.NewDesc("holdfast_limit_running", "Live leases under an exact key with a limit or a pause.", []string{"key"}, nil)
+	limitHeldBackDesc = prometheus.NewDesc("holdfast_limit_held_back", "Processes that are due while this exact key is full or paused.", []string{"key"}, nil)
+	limitPausedDesc   = prometheus.NewDesc("holdfast_limit_paused_timestamp_seconds", "Since when a key or a prefix is paused, in seconds since the epoch.", []string{"key", "each", "by", "reason"}, nil)
+)
+
+// Limits on label cardinality and length: the number of keys and of pauses that are exported, and
+// the length of a pause reason.
+const (
+	maxKeysMeasured = 200
+	maxReasonBytes  = 128
+)
+
+func collectLimits(out chan<- prometheus.Metric, records []registry.LimitRecord) {
+	pauses := 0
+	for i, r := range records {
+		gauge := func(desc *prometheus.Desc, value uint64, labels ...string) {
+			out <- prometheus.MustNewConstMetric(desc, prometheus.GaugeValue, float64(value), append([]string{r.Key}, labels...)...)
+		}
+		if pause := r.Paused; pause != nil && pauses < maxKeysMeasured {
+			pauses++
+			gauge(limitPausedDesc, pause.AtMs/1000, strconv.FormatBool(r.Each), strings.ToValidUTF8(pause.By.Name, "?"), rules.CutText(pause.Reason, maxReasonBytes))
+		}
+		if r.Each || i >= maxKeysMeasured {
+			continue
+		}
+		gauge(limitRunningDesc, r.Running)
+		gauge(limitHeldBackDesc, r.HeldBack)
+		if r.Limit != nil && r.Limit.Running != nil {
+			gauge(limitSlotsDesc, *r.Limit.Running)
+		}
+	}
+}

@@ -1,0 +1,400 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/raft"
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/holdfast-registry/holdfast/cluster/internal/readindex"
+	"github.com/holdfast-registry/holdfast/decide"
+	"github.com/holdfast-registry/holdfast/fsm"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// Limits and timing of proposals. A full queue rejects writes immediately as backpressure, since
+// queuing them for longer than a caller would wait helps no one.
+const (
+	maxQueued     = 4096
+	retryHintMs   = 50
+	enqueueWait   = 5 * time.Second
+	tickInterval  = time.Second
+	maxFatalTerms = 3
+)
+
+// maxCommandBytes limits the size of an encoded command. A command may contain its request twice:
+// as the payload, and as the output derived from it.
+const maxCommandBytes = 2*registry.MaxRequestBytes + 256<<10
+
+// leadership is the period in which this node serves as leader of one term, from applying its
+// takeover to stepping down.
+type leadership struct {
+	term  uint64
+	clock *leaderClock
+	// ended is closed when the leadership ends.
+	ended    chan struct{}
+	confirms *readindex.Confirmer
+	// formatTried is closed after this leader's first attempt to upgrade the format.
+	formatTried chan struct{}
+
+	mu sync.Mutex
+	// paused rejects proposals during a leadership transfer.
+	closed, paused bool
+	queue          chan *proposal
+	// overloaded counts the proposals rejected because the queue was full.
+	overloaded prometheus.Counter
+}
+
+// proposal is a command in flight.
+type proposal struct {
+	// command is the encoded command.
+	command []byte
+	// alone gives the command a log entry of its own.
+	alone bool
+	// done receives exactly one outcome.
+	done chan outcome
+
+	mu sync.Mutex
+	// taken is set by the proposer and givenUp by the caller. Whichever is set first decides
+	// whether the command is proposed.
+	taken, givenUp bool
+}
+
+type outcome struct {
+	result fsm.Result
+	entry  *fsm.EntryResult
+	err    *registry.Error
+	// times is nil unless tracing is enabled.
+	times *entryTimes
+}
+
+// position returns the position of the state after the command, or nil if it was not applied.
+func (o outcome) position() *fsm.Position {
+	if o.entry == nil {
+		return nil
+	}
+	return &fsm.Position{Revision: o.result.Revision, ClockMs: o.result.ClockMs, LeaseTimeMs: o.result.LeaseTimeMs, Word: o.entry.Word}
+}
+
+func newLeadership(term uint64, clock *leaderClock, queue int, overloaded prometheus.Counter) *leadership {
+	return &leadership{term: term, clock: clock, ended: make(chan struct{}), queue: make(chan *proposal, queue), overloaded: overloaded}
+}
+
+// take claims a proposal for the log. It returns false if the caller has given up.
+func (p *proposal) take() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.taken = !p.givenUp
+	return p.taken
+}
+
+// giveUp withdraws a proposal. It returns false if the proposal may already be in the log.
+func (p *proposal) giveUp() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.givenUp = !p.taken
+	return p.givenUp
+}
+
+// enqueue queues a proposal, or returns why it cannot.
+func (r *leadership) enqueue(p *proposal, notLeader func() *registry.Error) *registry.Error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.closed {
+		return notLeader()
+	}
+	if r.paused {
+		return registry.Errorf(registry.CodeNotLeader, registry.Fields{}, "the leader is handing its leadership over: nothing was done, try again")
+	}
+	select {
+	case r.queue <- p:
+		return nil
+	default:
+		r.overloaded.Inc()
+		return registry.Errorf(registry.CodeOverloaded, registry.Fields{RetryAfterMs: new(uint64(retryHintMs))},
+			"the leader has %d writes waiting: nothing was done, try again after %d ms", cap(r.queue), retryHintMs)
+	}
+}
+
+// end closes the queue and fails the queued proposals with NotLeader.
+func (r *leadership) end(notLeader func() *registry.Error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.closed {
+		return
+	}
+	r.closed = true
+	close(r.ended)
+	for {
+		select {
+		case p := <-r.queue:
+			if p.take() {
+				p.done <- outcome{err: notLeader()}
+			}
+		default:
+			return
+		}
+	}
+}
+
+// proposer batches queued proposals into log entries. The next batch accumulates while the previous
+// entry commits.
+type proposer struct {
+	node       *Node
+	leadership *leadership
+	// refusing measures how long Raft has been rejecting proposals because of a leadership
+	// transfer.
+	refusing stopwatch
+	commands []byte
+	batch    []*proposal
+	// held is a proposal that did not fit into the previous batch.
+	held *proposal
+}
+
+func newProposer(n *Node, r *leadership) *proposer {
+	return &proposer{node: n, leadership: r, refusing: stopwatch{step: 2 * tickInterval}}
+}
+
+// run proposes until the leadership ends.
+func (p *proposer) run() {
+	silence := time.NewTimer(p.node.config.tick)
+	defer silence.Stop()
+	for {
+		next, before, proposed, moved := p.held, p.node.replica.position().LeaseTimeMs, true, true
+		p.held = nil
+		if next == nil {
+			select {
+			case <-p.leadership.ended:
+				return
+			case next = <-p.leadership.queue:
+			case <-silence.C:
+				next = p.upkeep()
+				moved = false
+			}
+		}
+		if next != nil {
+			p.gather(next)
+			proposed = p.propose()
+			moved = moved || p.node.replica.position().LeaseTimeMs > before
+		}
+		silence.Reset(p.untilUpkeep(proposed, moved))
+	}
+}
+
+// minSilence is the minimum idle time before an upkeep entry, so that deadlines within milliseconds
+// of each other share one entry.
+const minSilence = 10 * time.Millisecond
+
+// farTicks is the maximum idle time in ticks when the state is waiting only for a time on its
+// clock, and not for a lease to expire.
+const farTicks = 60
+
+// untilUpkeep returns how long the leader may stay idle before it must write an upkeep entry to
+// advance the state's clock. It is a full tick after a failure, or if the last upkeep did not
+// advance the time.
+func (p *proposer) untilUpkeep(proposed, moved bool) time.Duration {
+	tick := p.node.config.tick
+	var dueMs uint64
+	var clockOnly bool
+	p.node.replica.machine.Read(func(v fsm.View) { _, dueMs = v.NeedsTime(); clockOnly = v.NeedsClockOnly() })
+	switch {
+	case proposed && clockOnly && dueMs >= uint64(tick.Milliseconds()):
+		return time.Duration(min(dueMs, uint64((farTicks*tick).Milliseconds()))) * time.Millisecond
+	case !proposed || dueMs >= uint64(tick.Milliseconds()):
+		return tick
+	case dueMs == 0:
+		return 0
+	case !moved:
+		return tick
+	default:
+		return max(minSilence, time.Duration(dueMs)*time.Millisecond)
+	}
+}
+
+// upkeep returns the proposal that an idle leader writes, or nil if the state needs none. See
+// [decide.Upkeep].
+func (p *proposer) upkeep() *proposal {
+	var needed bool
+	p.node.replica.machine.Read(func(v fsm.View) { needed, _ = v.NeedsTime() })
+	if !needed {
+		return nil
+	}
+	return p.node.newUpkeep()
+}
+
+// newUpkeep returns nil after a fatal error.
+func (n *Node) newUpkeep() *proposal {
+	command, err := decide.Upkeep(n.replica.machine)
+	var encoded []byte
+	if err == nil {
+		encoded, err = n.replica.machine.Encode(command)
+	}
+	if err != nil {
+		n.fatal(fmt.Errorf("propose what is due: %w", err))
+		return nil
+	}
+	return &proposal{command: encoded, done: make(chan outcome, 1)}
+}
+
+// gather fills a batch with queued proposals, up to the limits of an entry. A command that exceeds
+// the size limit gets an entry of its own.
+func (p *proposer) gather(next *proposal) {
+	p.batch, p.commands = p.batch[:0], p.commands[:0]
+	for {
+		if next.take() {
+			if len(p.batch) > 0 && (next.alone || len(p.commands)+len(next.command) > fsm.MaxEntryBytes) {
+				p.held = next
+				return
+			}
+			p.batch = append(p.batch, next)
+			p.commands = append(p.commands, next.command...)
+			if next.alone || len(p.batch) >= fsm.MaxEntryCommands {
+				return
+			}
+		}
+		select {
+		case next = <-p.leadership.queue:
+		default:
+			return
+		}
+	}
+}
+
+// propose commits one batch and completes its proposals. It returns false on failure.
+func (p *proposer) propose() bool {
+	if len(p.batch) == 0 {
+		return true
+	}
+	failpoint("propose.before")
+	stamp := p.leadership.clock.stampMs()
+	entry := fsm.AppendEntry(nil, p.leadership.term, stamp, len(p.batch), p.commands)
+	begin := time.Now()
+	future := p.node.raft.Apply(entry, enqueueWait)
+	result, err := p.node.entryResult(future)
+	p.node.metrics.batchCommands.Observe(float64(len(p.batch)))
+	p.node.metrics.batchBytes.Observe(float64(len(entry)))
+	p.node.metrics.commitSeconds.Observe(time.Since(begin).Seconds())
+	p.watchTransfer(future.Error())
+	if err == nil && result.ClockMs < stamp {
+		// The cluster's clock was reset, so later timestamps must not continue from the old time.
+		p.leadership.clock.set(result.ClockMs)
+	}
+	var times *entryTimes
+	if err == nil {
+		times = p.node.timesOf(result.Index, begin)
+		if len(result.Changes) > 0 && p.held == nil && len(p.leadership.queue) == 0 {
+			// A caller is usually waiting for a process to finish, so followers learn of that at once.
+			finished := slices.ContainsFunc(result.Changes, func(c registry.ProcessChange) bool { return c.Kind == registry.ChangeEnded })
+			p.node.notices.Committed(finished)
+		}
+	}
+	for i, proposed := range p.batch {
+		if err != nil {
+			proposed.done <- outcome{err: err}
+			continue
+		}
+		proposed.done <- outcome{result: result.Results[i], entry: result, times: times}
+	}
+	clear(p.batch)
+	return err == nil
+}
+
+// watchTransfer stops the node if Raft keeps rejecting proposals because of a leadership transfer
+// that has finished. Only a restart fixes that (hashicorp/raft issue 696).
+func (p *proposer) watchTransfer(err error) {
+	if !errors.Is(err, raft.ErrLeadershipTransferInProgress) {
+		p.refusing.reset()
+		return
+	}
+	if stuck := p.refusing.look(time.Now()); stuck > maxFatalTerms*p.node.config.Timing.Election {
+		p.node.fatalAlarm(watchdogTransfer, fmt.Errorf("raft has refused every write for %v because of a leadership transfer that does not end: restart this node", stuck.Round(time.Millisecond)))
+	}
+}
+
+// entryResult waits for an entry to be applied. An error that Raft returns before appending is
+// definite. Once the entry may have been replicated, the outcome is unknown.
+func (n *Node) entryResult(future raft.ApplyFuture) (*fsm.EntryResult, *registry.Error) {
+	err := future.Error()
+	switch {
+	case err == nil:
+	case errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrLeadershipTransferInProgress):
+		return nil, n.notLeader()
+	case errors.Is(err, raft.ErrEnqueueTimeout):
+		return nil, registry.Errorf(registry.CodeOverloaded, registry.Fields{RetryAfterMs: new(uint64(retryHintMs))},
+			"raft took no entry for %v, its disk may be slow: nothing was done, try again", enqueueWait)
+	default:
+		return nil, registry.Errorf(registry.CodeOutcomeUnknown, registry.Fields{}, "the write may or may not have happened: %v", err)
+	}
+	switch response := future.Response().(type) {
+	case *fsm.EntryResult:
+		if response.Refused {
+			return nil, n.notLeader()
+		}
+		return response, nil
+	default:
+		return nil, registry.Errorf(registry.CodeOutcomeUnknown, registry.Fields{}, "the write was committed, and this node could not apply it: %v", response)
+	}
+}
+
+// Propose implements [decide.Log].
+func (n *Node) Propose(ctx context.Context, decide decide.Decision) (fsm.Result, error) {
+	out, err := n.proposeEntry(ctx, decide)
+	n.answer(ctx, out.position())
+	if err != nil {
+		return fsm.Result{}, err
+	}
+	return out.result, nil
+}
+
+func (n *Node) proposeEntry(ctx context.Context, decide decide.Decision) (outcome, error) {
+	ctx, end := n.traceProposal(ctx)
+	defer end()
+	// Take the queue before deciding. Its proposals are written only in this term, so a decision is
+	// never applied in a later one.
+	r := n.serving(ctx)
+	if r == nil {
+		return outcome{}, n.notLeader()
+	}
+	c, err := decide(n.replica.machine)
+	if err != nil {
+		return outcome{}, err
+	}
+	kind := c.Body.Kind()
+	p := &proposal{alone: kind == fsm.KindMendClock || kind == fsm.KindAcceptLoss, done: make(chan outcome, 1)}
+	if p.command, err = n.encode(ctx, r, c); err != nil {
+		return outcome{}, err
+	}
+	if size, limit := uint64(len(p.command)), uint64(maxCommandBytes); size > limit {
+		return outcome{}, registry.Errorf(registry.CodeTooLarge, registry.Fields{Field: "request", Limit: &limit, Value: &size},
+			"the request makes a command of %d bytes, the limit is %d", size, limit)
+	}
+	if err := n.checkQuota(&c, len(p.command)); err != nil {
+		return outcome{}, err
+	}
+	if err := n.checkSeen(ctx, &c); err != nil {
+		return outcome{}, err
+	}
+	if refusal := r.enqueue(p, n.notLeader); refusal != nil {
+		return outcome{}, refusal
+	}
+	select {
+	case out := <-p.done:
+		n.traceEntry(ctx, out.times)
+		if out.err != nil {
+			return out, out.err
+		}
+		return out, nil
+	case <-ctx.Done():
+	}
+	if p.giveUp() {
+		return outcome{}, registry.Errorf(registry.CodeOverloaded, registry.Fields{RetryAfterMs: new(uint64(retryHintMs))},
+			"the call ended while the write was still waiting to be proposed: nothing was done")
+	}
+	return outcome{}, registry.Errorf(registry.CodeOutcomeUnknown, registry.Fields{},
+		"the call ended before the write was committed: it may or may not happen")
+}

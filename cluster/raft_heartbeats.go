@@ -1,0 +1,77 @@
+package cluster
+
+import (
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// SetHeartbeatHandler implements [raft.Transport], but never calls Raft's handler. That handler
+// changes the term concurrently with Raft's main loop, which does not check it again. A candidate
+// could then count a vote from the earlier term and become a second leader of the later one
+// (hashicorp/raft issue 695).
+func (w *watchedTransport) SetHeartbeatHandler(func(raft.RPC)) {
+	w.Transport.SetHeartbeatHandler(w.heartbeatArrived)
+}
+
+// Consumer implements [raft.Transport]. Raft's main loop receives its requests from it.
+func (w *watchedTransport) Consumer() <-chan raft.RPC { return w.requests }
+
+// receive forwards requests to Raft's main loop until the node is closed.
+func (w *watchedTransport) receive() {
+	for {
+		select {
+		case request := <-w.Transport.Consumer():
+			if answer, refused := w.node.rejectVote(request.Command); refused {
+				request.Respond(answer, nil)
+				continue
+			}
+			request.Command = w.node.withoutSilentLeader(request.Command)
+			select {
+			case w.requests <- request:
+			case <-w.node.closing:
+				request.Respond(nil, raft.ErrRaftShutdown)
+			}
+		case <-w.node.closing:
+			return
+		}
+	}
+}
+
+// heartbeatArrived forwards a heartbeat to Raft's main loop. It responds to the leader of the
+// current term without waiting for the loop, which a slow disk may block for longer than the
+// leader's lease. The response asserts only that this node is alive and in that term. The leader
+// counts it as contact; no read or write depends on it.
+//
+// Heartbeats of other terms are left to Raft, because a later term must be persisted first.
+func (w *watchedTransport) heartbeatArrived(heartbeat raft.RPC) {
+	n := w.node
+	// Node.raft is nil until Raft has started.
+	if !n.replica.started.Load() {
+		heartbeat.Respond(nil, raft.ErrRaftShutdown)
+		return
+	}
+	if term := n.raft.CurrentTerm(); heartbeat.Command.(*raft.AppendEntriesRequest).Term == term {
+		select {
+		case w.requests <- raft.RPC{Command: heartbeat.Command, RespChan: make(chan raft.RPCResponse, 1)}:
+		default:
+			n.heardWhileBusy.Store(new(time.Now()))
+		}
+		heartbeat.Respond(&raft.AppendEntriesResponse{Term: term, Success: true}, nil)
+		return
+	}
+	select {
+	case w.requests <- heartbeat:
+	case <-n.closing:
+		heartbeat.Respond(nil, raft.ErrRaftShutdown)
+	}
+}
+
+// lastContact returns when this node last heard from a leader, or the zero time.
+func (n *Node) lastContact() time.Time {
+	last := n.raft.LastContact()
+	if heard := n.heardWhileBusy.Load(); heard != nil && heard.After(last) {
+		return *heard
+	}
+	return last
+}

@@ -1,0 +1,140 @@
+package cluster
+
+import (
+	"io"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// watchedTransport wraps the Raft transport with the workarounds for hashicorp/raft that need the
+// running node (ADR 0002). It also counts the snapshots sent to each peer.
+type watchedTransport struct {
+	raft.Transport
+	node *Node
+	// requests carries the peers' requests to Raft's main loop.
+	requests chan raft.RPC
+
+	mu       sync.Mutex
+	installs map[raft.ServerID][]time.Time
+	// answered counts the successful heartbeats to each peer. heartbeat is closed and replaced
+	// whenever a heartbeat completes, successfully or not.
+	answered  map[raft.ServerID]uint64
+	heartbeat chan struct{}
+}
+
+func newWatchedTransport(n *Node) *watchedTransport {
+	return &watchedTransport{
+		Transport: n.config.Transport, node: n, requests: make(chan raft.RPC),
+		installs: make(map[raft.ServerID][]time.Time), answered: make(map[raft.ServerID]uint64), heartbeat: make(chan struct{}),
+	}
+}
+
+// AppendEntries implements [raft.Transport].
+func (w *watchedTransport) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	// A follower treats all of its entries up to the leader's commit index as committed, including
+	// stale ones from an earlier leader that follow the entries of this request.
+	args.LeaderCommitIndex = min(args.LeaderCommitIndex, args.PrevLogEntry+uint64(len(args.Entries)))
+	err := w.Transport.AppendEntries(id, target, args, resp)
+	// This is the only way to recognize a heartbeat.
+	if args.PrevLogEntry == 0 && args.PrevLogTerm == 0 && len(args.Entries) == 0 && args.LeaderCommitIndex == 0 {
+		w.heartbeatEnded(id, err == nil)
+		return err
+	}
+	if sent := len(args.Entries); err == nil && resp.Success && sent > 0 {
+		// Raft counted this node toward the quorum when it sent the entries. If the local write
+		// failed, the leader must step down, which a later term in the response makes it do.
+		if w.node.log.awaitStored(args.Entries[sent-1].Index) != nil {
+			resp.Term = args.Term + 1
+		} else {
+			w.node.notices.Acknowledged(id, target, args)
+		}
+		return nil
+	}
+	return w.untilHeard(id, args.Term, err)
+}
+
+// AppendEntriesPipeline implements [raft.Transport] by disabling pipelining. A pipeline can stall
+// forever while heartbeats succeed (hashicorp/raft issue 612). Batching makes up for it.
+func (w *watchedTransport) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (raft.AppendPipeline, error) {
+	return nil, raft.ErrPipelineReplicationNotSupported
+}
+
+func (w *watchedTransport) heartbeatEnded(id raft.ServerID, answered bool) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if answered {
+		w.answered[id]++
+	}
+	close(w.heartbeat)
+	w.heartbeat = make(chan struct{})
+}
+
+// untilHeard holds back a replication error until the peer responds to a heartbeat. Raft backs off
+// further with each error, up to 10 s, even while heartbeats succeed, so a peer that had recovered
+// would not count toward a quorum. This way Raft sees one error per outage.
+func (w *watchedTransport) untilHeard(id raft.ServerID, term uint64, err error) error {
+	if err == nil {
+		return nil
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for before := w.answered[id]; w.answered[id] == before && w.replicates(id, term); {
+		ended := w.heartbeat
+		w.mu.Unlock()
+		select {
+		case <-ended:
+		case <-w.node.closing:
+		}
+		w.mu.Lock()
+	}
+	return err
+}
+
+// replicates reports whether this node still leads in term and the peer is still a member.
+func (w *watchedTransport) replicates(id raft.ServerID, term uint64) bool {
+	n := w.node
+	select {
+	case <-n.closing:
+		return false
+	default:
+	}
+	// Node.raft is nil until Raft has started.
+	return n.replica.started.Load() && n.raft.State() == raft.Leader && n.raft.CurrentTerm() == term && n.inConfiguration(string(id))
+}
+
+// InstallSnapshot implements [raft.Transport].
+func (w *watchedTransport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
+	w.node.metrics.installs.WithLabelValues(string(id)).Inc()
+	limits := w.node.config.Limits
+	if recent := w.count(id, time.Now().Add(-limits.InstallWindow)); recent > limits.Installs {
+		w.node.alarm(watchdogInstall, "snapshots are sent to this peer again and again: stop it, empty its data folder after removing it from the cluster, and join it under a new id",
+			"peer", id, "installs", recent, "within", limits.InstallWindow)
+	}
+	sent := meteredReader{data, newMeter(w.node.logger, w.node.closing, "sending a snapshot", args.Size), func() { failpoint("snapshot.send.end") }}
+	return w.untilHeard(id, args.Term, w.Transport.InstallSnapshot(id, target, args, resp, sent))
+}
+
+// count records a snapshot transfer and returns the number of transfers to the peer since a given
+// time.
+func (w *watchedTransport) count(id raft.ServerID, since time.Time) int {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	recent := append(w.installs[id], time.Now())
+	for len(recent) > 0 && recent[0].Before(since) {
+		recent = recent[1:]
+	}
+	w.installs[id] = recent
+	return len(recent)
+}
+
+// RequestPreVote implements [raft.WithPreVote], which embedding [raft.Transport] would otherwise
+// hide.
+func (w *watchedTransport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
+	transport, ok := w.Transport.(raft.WithPreVote)
+	if !ok {
+		return raft.ErrUnsupportedProtocol
+	}
+	return transport.RequestPreVote(id, target, args, resp)
+}

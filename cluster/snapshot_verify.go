@@ -1,0 +1,106 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"io"
+	"time"
+)
+
+// errClosed aborts the background work of a closed node.
+var errClosed = errors.New("the node was closed")
+
+// watchSnapshots periodically verifies the retained snapshots. Silent disk corruption would
+// otherwise go unnoticed until the next restart, when the log that the snapshot covers is gone. bad
+// lists the unreadable snapshots found at startup.
+func (n *Node) watchSnapshots(bad []badSnapshot) {
+	ctx, cancel := n.untilClosed()
+	defer cancel()
+	n.alarmSnapshots(bad)
+	verified := n.config.Storage.snapshots.Pinned()
+	ticker := time.NewTicker(n.config.SnapshotVerifyInterval)
+	defer ticker.Stop()
+	for {
+		if index, needed := n.verifySnapshots(verified); needed {
+			n.replaceSnapshot(ctx, index)
+		}
+		verified = ""
+		select {
+		case <-n.closing:
+			return
+		case <-ticker.C:
+		}
+	}
+}
+
+// verifySnapshots reads every retained snapshot at a throttled rate, except the one just verified.
+// needed reports whether a new snapshot is required, and index is the entry that it must cover.
+func (n *Node) verifySnapshots(verified string) (index uint64, needed bool) {
+	store := n.config.Storage.snapshots
+	kept, err := store.All()
+	if err != nil {
+		n.logger.Warn("the snapshots could not be verified", "error", err)
+		return 0, false
+	}
+	var bad, found []badSnapshot
+	for i, info := range kept {
+		if info.ID == verified {
+			continue
+		}
+		err := info.Damage
+		if err == nil {
+			err = store.Verify(info.ID, func(file io.Reader, _ int64) io.Reader {
+				return &pacedReader{Reader: file, stop: n.closing}
+			})
+		}
+		switch {
+		case errors.Is(err, errClosed):
+			return 0, false
+		case err == nil:
+			store.Unhide(info.ID)
+			continue
+		case store.Outdated(info):
+			// Newer snapshots have superseded this one, and it is being deleted.
+			continue
+		}
+		bad = append(bad, badSnapshot{info, err})
+		if store.Hide(info.ID) {
+			found = append(found, badSnapshot{info, err})
+		}
+		index = max(index, info.Index)
+		needed = needed || i == 0 || len(found) > 0
+	}
+	n.alarmSnapshots(found)
+	n.metrics.corruptSnapshots.Set(float64(len(bad)))
+	return index, needed
+}
+
+func (n *Node) alarmSnapshots(found []badSnapshot) {
+	for _, b := range found {
+		n.metrics.corruptSnapshots.Inc()
+		n.alarm(watchdogSnapshot, "a snapshot on this disk cannot be read: check the disk. A new snapshot is taken now; until the log says so, do not stop this node",
+			"file", n.config.Storage.snapshots.Path(b.ID), "index", b.Index, "error", b.err)
+	}
+}
+
+// replaceSnapshot takes a new snapshot as soon as the state has applied all entries that the
+// corrupt ones covered.
+func (n *Node) replaceSnapshot(ctx context.Context, index uint64) {
+	store := n.config.Storage.snapshots
+	before := store.Newest()
+	for ctx.Err() == nil {
+		if n.replica.awaitApplied(ctx, index) != nil {
+			return
+		}
+		if err := n.TakeSnapshot(ctx); err != nil {
+			n.logger.Error("no new snapshot was taken in place of one that cannot be read; it is tried again later", "error", err)
+			return
+		}
+		if taken := store.Newest(); taken != before {
+			n.logger.Info("a new snapshot was taken in place of one that cannot be read", "file", store.Path(taken))
+			return
+		}
+		// Raft takes no snapshot until it has applied an entry since startup.
+		index = n.replica.applied.Load() + 1
+	}
+}

@@ -1,0 +1,176 @@
+package cluster
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"strings"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/holdfast-registry/holdfast/cluster/internal/snapshot"
+)
+
+// startCheck verifies, before Raft starts, that the snapshots and the log together hold every entry
+// that the node has acknowledged.
+//
+// On its own, Raft restores the newest snapshot that it can, skips those with unreadable metadata,
+// and replays the log from there. It panics on a missing entry, and if the log ends before an
+// unreadable snapshot, it silently starts without the entries in between. A node that has lost
+// acknowledged entries would vote for leaders that lack them.
+type startCheck struct {
+	dir       string
+	nodeID    string
+	snapshots *snapshot.Store
+	log       raft.LogStore
+	logger    *slog.Logger
+	// read, if set, is called for every log entry after the base snapshot.
+	read func(*raft.Log)
+}
+
+// badSnapshot is an unreadable snapshot.
+type badSnapshot struct {
+	snapshot.Info
+	err error
+}
+
+// run checks the data directory and pins the snapshot that Raft starts from. It returns the
+// unreadable snapshots, and an error if Raft must not start.
+func (c *startCheck) run() ([]badSnapshot, error) {
+	removed, err := c.snapshots.RemoveUnfinished()
+	if err != nil {
+		return nil, fmt.Errorf("remove snapshots that were never finished: %w", err)
+	}
+	if len(removed) > 0 {
+		c.logger.Warn("removed snapshots that were never finished: the node was stopped while it wrote them", "folders", removed)
+	}
+	kept, err := c.snapshots.All()
+	if err != nil {
+		return nil, fmt.Errorf("look at the snapshots: %w", err)
+	}
+	base, bad := c.newestReadable(kept)
+	for _, b := range bad {
+		c.snapshots.Hide(b.ID)
+		c.logger.Error("a snapshot cannot be read", "file", c.snapshots.Path(b.ID), "index", b.Index, "error", b.err)
+	}
+	if err := c.checkReach(base, bad); err != nil {
+		return nil, err
+	}
+	if len(bad) > 0 {
+		c.logger.Warn("starting from what can be read: nothing is missing, as the log holds what the unreadable snapshots held", "from_snapshot", base.ID, "from_index", base.Index)
+	}
+	c.snapshots.Pin(base.ID)
+	// The node may have crashed between writing a snapshot and raising the high-water mark.
+	return bad, c.snapshots.RaiseHighWaterMark(base.Index)
+}
+
+// newestReadable verifies snapshots, newest first, until it finds a readable one. If there is none,
+// base is the zero value, which stands for the empty state.
+func (c *startCheck) newestReadable(kept []snapshot.Info) (base snapshot.Info, bad []badSnapshot) {
+	for _, info := range kept {
+		err := info.Damage
+		if err == nil {
+			err = c.snapshots.Verify(info.ID, func(file io.Reader, size int64) io.Reader {
+				return meteredReader{Reader: file, meter: newMeter(c.logger, nil, "verifying a snapshot", size)}
+			})
+		}
+		if err == nil {
+			return info, bad
+		}
+		bad = append(bad, badSnapshot{info, err})
+	}
+	return snapshot.Info{}, bad
+}
+
+// checkReach checks that the log continues from base without a gap, at least as far as any snapshot
+// reached.
+func (c *startCheck) checkReach(base snapshot.Info, bad []badSnapshot) error {
+	first, err := c.log.FirstIndex()
+	if err != nil {
+		return fmt.Errorf("read the log: %w", err)
+	}
+	last, err := c.log.LastIndex()
+	if err != nil {
+		return fmt.Errorf("read the log: %w", err)
+	}
+	marked, err := c.snapshots.HighWaterMark()
+	if err != nil {
+		return err
+	}
+	if marked > base.Index && (len(bad) == 0 || marked > bad[0].Index) {
+		bad = append(bad, badSnapshot{snapshot.Info{Index: marked}, errors.New("it is gone")})
+	}
+	reach, missing := base.Index, uint64(0)
+	if last > base.Index {
+		if reach, err = c.readLog(base.Index+1, last); err != nil {
+			return err
+		}
+		if reach < last {
+			missing = reach + 1
+		}
+	}
+	if missing == 0 {
+		for _, b := range bad {
+			if b.Index > reach {
+				missing = reach + 1
+			}
+		}
+	}
+	if missing > 0 {
+		return c.refusal(base, bad, first, last, missing)
+	}
+	if last < base.Index {
+		// The node crashed after installing a snapshot, before Raft removed the log that it
+		// replaced.
+		return c.log.DeleteRange(first, last)
+	}
+	return nil
+}
+
+// readLog reads a range of entries and returns the last index before the first gap.
+func (c *startCheck) readLog(from, to uint64) (reached uint64, err error) {
+	begin := time.Now()
+	var entry raft.Log
+	for index := from; index <= to; index++ {
+		switch err := c.log.GetLog(index, &entry); {
+		case errors.Is(err, raft.ErrLogNotFound):
+			return index - 1, nil
+		case err != nil:
+			return 0, fmt.Errorf("data folder %s: entry %d of the log cannot be read: %w. %s", c.dir, index, err, c.advice())
+		}
+		if c.read != nil {
+			c.read(&entry)
+		}
+		if time.Since(begin) > progressInterval {
+			begin = time.Now()
+			c.logger.Info("reading the log", "entry", index, "first", from, "last", to, "percent", 100*(index-from)/(to-from+1))
+		}
+	}
+	return to, nil
+}
+
+// refusal returns an error that says what is missing and what to do about it.
+func (c *startCheck) refusal(base snapshot.Info, bad []badSnapshot, first, last, missing uint64) error {
+	var text strings.Builder
+	fmt.Fprintf(&text, "data folder %s: this node cannot start, as entry %d of its log is nowhere to be found. ", c.dir, missing)
+	for _, b := range bad {
+		fmt.Fprintf(&text, "Snapshot %s, up to entry %d, cannot be read: %v. ", c.snapshots.Path(b.ID), b.Index, b.err)
+	}
+	if base.ID != "" {
+		fmt.Fprintf(&text, "The newest snapshot that can be read, %s, ends at entry %d. ", c.snapshots.Path(base.ID), base.Index)
+	}
+	if last == 0 {
+		text.WriteString("The log holds no entries. ")
+	} else {
+		fmt.Fprintf(&text, "The log holds entries %d to %d. ", first, last)
+	}
+	text.WriteString(c.advice())
+	return errors.New(text.String())
+}
+
+func (c *startCheck) advice() string {
+	return fmt.Sprintf("Put back what was only moved away, or run a version of this program that reads it. Never put an older copy of the folder there: it lacks votes and writes that %s acknowledged. "+
+		"If a majority of the cluster runs without this node, do this instead: remove %s from the cluster, keep its folder aside, and join it under a new id with an empty folder", c.nodeID, c.nodeID)
+}

@@ -1,0 +1,103 @@
+package cluster
+
+import (
+	"context"
+	"sync"
+
+	"github.com/holdfast-registry/holdfast/decide"
+	"github.com/holdfast-registry/holdfast/fsm"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// VerifyState implements [registry.Admin]. It commits a checkpoint and compares the members' state
+// hashes at that entry.
+func (n *Node) VerifyState(ctx context.Context) (registry.StateReport, error) {
+	out, err := n.proposeEntry(ctx, func(decide.Records) (fsm.Command, error) {
+		return fsm.Command{Body: &fsm.Checkpoint{}}, nil
+	})
+	n.answer(ctx, out.position())
+	if err != nil {
+		return registry.StateReport{}, err
+	}
+	report := registry.StateReport{Index: out.entry.Index, Agree: true}
+	servers := n.servers()
+	report.Members = make([]registry.MemberState, len(servers))
+	inParallel(len(servers), func(i int) {
+		m, err := &report.Members[i], error(nil)
+		m.ID = string(servers[i].ID)
+		if m.ID == n.config.ID {
+			m.Hash, err = n.StateHash(ctx, report.Index)
+		} else {
+			m.Hash, err = n.config.Peers.StateHash(ctx, m.ID, report.Index)
+		}
+		if err != nil {
+			m.Error = err.Error()
+		}
+	})
+	for _, m := range report.Members {
+		report.Agree = report.Agree && m.Error == "" && m.Hash == report.Members[0].Hash
+	}
+	return report, nil
+}
+
+// StateHash returns the hash of this node's state at a checkpoint, waiting until the node has
+// applied it.
+func (n *Node) StateHash(ctx context.Context, index uint64) (string, error) {
+	if err := n.replica.awaitApplied(ctx, index); err != nil {
+		return "", registry.Errorf(registry.CodeNoLeader, registry.Fields{},
+			"node %s did not reach log index %d in time", n.config.ID, index)
+	}
+	return n.replica.hashes.get(ctx, index)
+}
+
+// hashesKept is the number of checkpoint hashes that a node retains.
+const hashesKept = 4
+
+// stateHashes hashes checkpoints in the background, without blocking the state machine.
+type stateHashes struct {
+	mu      sync.Mutex
+	indexes []uint64
+	byIndex map[uint64]*stateHash
+}
+
+type stateHash struct {
+	done chan struct{}
+	hash string
+	err  error
+}
+
+func (h *stateHashes) begin(index uint64, snapshot *fsm.Snapshot) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.byIndex == nil {
+		h.byIndex = make(map[uint64]*stateHash)
+	}
+	if len(h.indexes) >= hashesKept {
+		delete(h.byIndex, h.indexes[0])
+		h.indexes = h.indexes[1:]
+	}
+	entry := &stateHash{done: make(chan struct{})}
+	h.indexes = append(h.indexes, index)
+	h.byIndex[index] = entry
+	go func() {
+		entry.hash, entry.err = snapshot.Hash()
+		close(entry.done)
+	}()
+}
+
+// get waits for the hash of an applied checkpoint.
+func (h *stateHashes) get(ctx context.Context, index uint64) (string, error) {
+	h.mu.Lock()
+	entry := h.byIndex[index]
+	h.mu.Unlock()
+	if entry == nil {
+		return "", registry.Errorf(registry.CodeCompacted, registry.Fields{},
+			"the checkpoint at log index %d is not kept here: verify the state again", index)
+	}
+	select {
+	case <-entry.done:
+		return entry.hash, entry.err
+	case <-ctx.Done():
+		return "", ctx.Err()
+	}
+}

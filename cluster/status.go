@@ -1,0 +1,141 @@
+package cluster
+
+import (
+	"context"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/holdfast-registry/holdfast/cluster/internal/health"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// statusTimeout is the timeout for collecting the status of peers.
+const statusTimeout = 2 * time.Second
+
+// NodeStatus returns the status of this node.
+func (n *Node) NodeStatus(context.Context) (registry.NodeStatus, error) {
+	status := n.ownStatus()
+	status.Credentials, status.Alarm = n.credentials(), n.lastAlarm()
+	return status, nil
+}
+
+// ownStatus returns the part of the status that any peer may see, member or not.
+func (n *Node) ownStatus() registry.NodeStatus {
+	_, _, instanceID := n.identity.Self()
+	p := n.replica.position()
+	snapshotIndex := uint64(0)
+	if snapshots, err := n.config.Storage.snapshots.List(); err == nil && len(snapshots) > 0 {
+		snapshotIndex = snapshots[0].Index
+	}
+	var lost registry.LostEntries
+	if all := n.config.Storage.lostEntries(); len(all) > 0 {
+		lost = all[0]
+	}
+	return registry.NodeStatus{
+		Role:              roleOf(n.raft.State()),
+		Term:              n.raft.CurrentTerm(),
+		LastContactMs:     n.lastContactMs(),
+		CommitIndex:       n.raft.CommitIndex(),
+		AppliedIndex:      n.replica.applied.Load(),
+		LastLogIndex:      n.raft.LastIndex(),
+		SnapshotIndex:     snapshotIndex,
+		Revision:          p.Revision,
+		ClockMs:           p.ClockMs,
+		WallMs:            n.config.Clock.WallMs(),
+		LeaseTimeMs:       p.LeaseTimeMs,
+		InstanceID:        instanceID,
+		Version:           n.config.Version,
+		Format:            p.Format,
+		ReadsFormat:       n.config.ReadsFormat,
+		StateBytes:        n.stateBytes(),
+		StateQuota:        n.config.Limits.StateBytes,
+		StateFullMs:       n.growth.FullAtMs(n.config.Limits.StateBytes),
+		CertificateEndsMs: n.config.certificateEndsMs(),
+		LogAppendUs:       uint64(n.log.recent.median().Microseconds()),
+		BackedUpMs:        n.backedUpMs.Load(),
+		Lost:              lost,
+		Missing:           n.missingWrites(),
+		Word:              p.Word,
+		Start:             uint64(n.start),
+	}
+}
+
+func roleOf(state raft.RaftState) string {
+	switch state {
+	case raft.Leader:
+		return "leader"
+	case raft.Candidate:
+		return "candidate"
+	case raft.Shutdown:
+		return "stopped"
+	default:
+		return "follower"
+	}
+}
+
+// ClusterStatus implements [registry.Admin].
+func (n *Node) ClusterStatus(ctx context.Context) (status registry.ClusterStatus, _ error) {
+	clusterID, _, _ := n.identity.Self()
+	status = registry.ClusterStatus{ClusterID: clusterID, Term: n.raft.CurrentTerm()}
+	if status.Leader, _, _ = n.Leader(); status.Leader == "" {
+		status.Waiting = n.Standstill()
+	}
+	for _, server := range n.servers() {
+		status.Members = append(status.Members, registry.MemberStatus{
+			ID: string(server.ID), Addr: addrOf(server), Voter: server.Suffrage == raft.Voter,
+		})
+	}
+	checker := health.Checker{
+		Status: &status, Now: time.UnixMilli(int64(n.config.Clock.WallMs())), Offsets: make([]time.Duration, len(status.Members)),
+		Heartbeat: n.config.Timing.Heartbeat, LagEntries: n.config.Limits.LagEntries,
+	}
+	if caller := registry.OptionsFrom(ctx).Caller; caller == nil || len(caller.Kinds) == 0 {
+		checker.Limits = n.limitRecords() // keys are shared by all kinds
+	}
+	defer checker.Run()
+	if clusterID == "" {
+		status.Members = n.bootstrapPeers()
+		return status, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+	defer cancel()
+	inParallel(len(status.Members), func(i int) {
+		m, err := &status.Members[i], error(nil)
+		asked := n.config.Clock.WallMs()
+		if m.ID == n.config.ID {
+			m.NodeStatus, err = n.NodeStatus(ctx)
+		} else {
+			m.NodeStatus, err = n.config.Peers.NodeStatus(ctx, m.ID)
+		}
+		if err != nil {
+			m.Error = err.Error()
+			return
+		}
+		checker.Offsets[i] = health.ClockOffset(m.WallMs, asked, n.config.Clock.WallMs())
+	})
+	n.answer(ctx, nil)
+	return status, nil
+}
+
+// bootstrapPeers returns the status of the initial members of a cluster that is not bootstrapped
+// yet.
+func (n *Node) bootstrapPeers() []registry.MemberStatus {
+	w := n.bootstrapState()
+	members := make([]registry.MemberStatus, len(n.config.Founders))
+	for i, peer := range n.config.Founders {
+		m := &members[i]
+		m.ID, m.Addr = peer.ID, peer.Addr
+		if peer.ID == n.config.ID {
+			m.NodeStatus, _ = n.NodeStatus(context.Background())
+		} else if h, ok := w.heard[peer.ID]; ok {
+			m.NodeStatus = h.Status
+		} else {
+			m.Error = w.unheard[peer.ID]
+		}
+	}
+	return members
+}
+
+// LastContactMs returns the time since this node last heard from the leader, or 0 on the leader.
+func (n *Node) LastContactMs() uint64 { return n.lastContactMs() }

@@ -1,0 +1,106 @@
+package cluster
+
+import (
+	"encoding/json"
+	"fmt"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// A node that has set its log aside (see log_divergence.go) has lost entries that it acknowledged.
+// With an empty log, Raft would vote for any candidate and could help elect a leader that lacks
+// committed entries. Until the node has caught up, it therefore votes only for candidates whose log
+// reaches a recorded entry, and does not campaign itself.
+
+// keyCatchUp is the stable store key for the logEnd that the log must reach.
+var keyCatchUp = []byte("holdfast/catch-up")
+
+// readCatchUp returns the entry that the log must reach, or nil if the node is not catching up.
+func readCatchUp(store raft.StableStore) (*logEnd, error) {
+	text, err := store.Get(keyCatchUp)
+	if err != nil || len(text) == 0 {
+		return nil, err
+	}
+	var end logEnd
+	if err := json.Unmarshal(text, &end); err != nil {
+		return nil, fmt.Errorf("read how far the log has to reach: %w", err)
+	}
+	return &end, nil
+}
+
+// pendingCatchUp is readCatchUp for use at startup. It clears the key if the log already reaches
+// the entry, since the node may have exited before logReaches could do so.
+func (s *Storage) pendingCatchUp() (*logEnd, error) {
+	missing, err := readCatchUp(s.store)
+	if err != nil || missing == nil {
+		return nil, err
+	}
+	var end logEnd
+	var last raft.Log
+	if index, err := s.store.LastIndex(); err != nil {
+		return nil, err
+	} else if index > 0 {
+		if err := s.store.GetLog(index, &last); err != nil {
+			return nil, err
+		}
+		end = logEnd{last.Term, last.Index}
+	}
+	snapshots, err := s.snapshots.List()
+	if err != nil {
+		return nil, err
+	}
+	if len(snapshots) > 0 && !end.reaches(logEnd{snapshots[0].Term, snapshots[0].Index}) {
+		end = logEnd{snapshots[0].Term, snapshots[0].Index}
+	}
+	if !end.reaches(*missing) {
+		return missing, nil
+	}
+	return nil, s.store.Set(keyCatchUp, nil)
+}
+
+// rejectVote responds to the requests that Raft must not see while this node catches up. If refused
+// is false, the request is passed to Raft.
+func (n *Node) rejectVote(request any) (answer any, refused bool) {
+	missing := n.catchUp.Load()
+	if missing == nil {
+		return nil, false
+	}
+	switch asked := request.(type) {
+	case *raft.RequestPreVoteRequest:
+		return &raft.RequestPreVoteResponse{Term: n.raft.CurrentTerm()}, !logEnd{asked.LastLogTerm, asked.LastLogIndex}.reaches(*missing)
+	case *raft.RequestVoteRequest:
+		return &raft.RequestVoteResponse{Term: n.raft.CurrentTerm()}, !logEnd{asked.LastLogTerm, asked.LastLogIndex}.reaches(*missing)
+	case *raft.TimeoutNowRequest: // a leadership transfer to this node
+		return &raft.TimeoutNowResponse{}, true
+	}
+	return nil, false
+}
+
+// logReaches is called with the new end of the log whenever the log grows. It lifts the voting
+// restriction once the log has caught up.
+func (n *Node) logReaches(end logEnd) {
+	missing := n.catchUp.Load()
+	// Node.raft is nil until Raft has started.
+	if missing == nil || !end.reaches(*missing) || !n.replica.started.Load() {
+		return
+	}
+	if err := n.config.Storage.store.Set(keyCatchUp, nil); err != nil {
+		n.logger.Warn("this node has caught up, and could not note it", "error", err)
+		return
+	}
+	n.setElectionTimeouts(n.config.Timing.Heartbeat, n.config.Timing.Election)
+	n.catchUp.Store(nil)
+	n.logger.Info("this node has caught up, and votes like the others", "index", end.Index, "term", end.Term)
+}
+
+// setElectionTimeouts sets how long Raft waits for a silent leader before it campaigns.
+func (n *Node) setElectionTimeouts(heartbeat, election time.Duration) {
+	n.reloading.Lock()
+	defer n.reloading.Unlock()
+	config := n.raft.ReloadableConfig()
+	config.HeartbeatTimeout, config.ElectionTimeout = heartbeat, election
+	if err := n.raft.ReloadConfig(config); err != nil {
+		n.logger.Error("raft does not take the time-outs of elections", "error", err)
+	}
+}
