@@ -214,7 +214,7 @@ var _ registry.Activities = (*Node)(nil)
 func (n *Node) Activity(ctx context.Context, spanMs uint64) (registry.Activity, error) {
 	if spanMs > registry.MaxActivityMs {
 		return registry.Activity{}, registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "span_ms"},
-			"span_ms is %d, and a node keeps the figures of %d ms: older ones are in its metrics", spanMs, registry.MaxActivityMs)
+			"span_ms is %d, but a node retains only %d ms of activity: use its metrics for older data", spanMs, registry.MaxActivityMs)
 	}
 	var clockMs uint64
 	if err := n.Read(ctx, func(v fsm.View) { clockMs = v.Position().ClockMs; n.replica.activity.sample(v) }); err != nil {

@@ -103,7 +103,7 @@ func (a *keptAlarms) save() error {
 func (n *Node) openAlarms() {
 	var err error
 	if n.alarms, err = openAlarms(n.config.Storage.dir); err != nil {
-		n.logger.Warn("alarms will be forgotten when this node ends", "error", err)
+		n.logger.Warn("failed to open alarm file; alarms will not survive a restart", "error", err)
 	}
 	for _, watchdog := range watchdogNames {
 		n.metrics.alarms.WithLabelValues(watchdog).Add(float64(n.alarms.all[watchdog].Count))
@@ -119,7 +119,7 @@ func (n *Node) keepAlarms() {
 			open = false
 		}
 		if err := n.alarms.save(); err != nil {
-			n.logger.Warn("the last alarms will be forgotten when this node ends", "error", err)
+			n.logger.Warn("failed to save alarms; the latest will not survive a restart", "error", err)
 		}
 	}
 }

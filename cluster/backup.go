@@ -30,7 +30,7 @@ func (n *Node) SaveBackup(ctx context.Context, receive func(registry.BackupPart)
 	defer n.backups.Add(-1)
 	if n.backups.Add(1) > maxBackups {
 		return registry.Errorf(registry.CodeOverloaded, registry.Fields{RetryAfterMs: new(uint64(1000)), Limit: new(uint64(maxBackups))},
-			"node %s is sending %d backups already: wait until one is done, or ask another node", n.config.ID, maxBackups)
+			"node %s is already streaming %d backups: wait for one to finish, or use another node", n.config.ID, maxBackups)
 	}
 	if err := n.CatchUp(ctx); err != nil {
 		return err
@@ -53,7 +53,7 @@ func (n *Node) SaveBackup(ctx context.Context, receive func(registry.BackupPart)
 	now := n.config.Clock.WallMs()
 	n.backedUpMs.Store(now)
 	if err := n.config.Storage.store.SetUint64(keyBackup, now); err != nil {
-		n.logger.Warn("the time of this backup cannot be kept: after a restart the metric of the newest backup tells an older one", "error", err)
+		n.logger.Warn("failed to record backup time; the backup metric will be stale after a restart", "error", err)
 	}
 	return nil
 }

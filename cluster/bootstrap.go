@@ -57,7 +57,7 @@ func (w *bootstrapState) next() step {
 		}
 	}
 	if len(w.peers) == 0 {
-		return step{reason: fmt.Sprintf("%s waits to be let into a cluster: holdfast cluster add --id %s --addr ITS-ADDRESS", w.id, w.id)}
+		return step{reason: fmt.Sprintf("%s is waiting to be added to a cluster: holdfast cluster add --id %s --addr ITS-ADDRESS", w.id, w.id)}
 	}
 	leavesOut := slices.Clone(w.leavesOut)
 	first, met, missing := w.id, 1, ""
@@ -67,7 +67,7 @@ func (w *bootstrapState) next() step {
 			continue
 		}
 		if !sameIDs(h.Peers, w.peers) {
-			return step{reason: fmt.Sprintf("%s was started with other --peers (%s) than %s (%s): start all nodes with the same",
+			return step{reason: fmt.Sprintf("%s was started with different --peers (%s) than %s (%s): start all nodes with the same list",
 				id, cmp.Or(strings.Join(h.Peers, ", "), "none"), w.id, strings.Join(w.peers, ", "))}
 		}
 		met++
@@ -81,15 +81,15 @@ func (w *bootstrapState) next() step {
 		if missing != "" {
 			missing += "; "
 		}
-		missing += fmt.Sprintf("%s, which does not answer (%s)", id, w.unheard[id])
+		missing += fmt.Sprintf("%s, which is unreachable (%s)", id, w.unheard[id])
 	}
 	switch {
 	case missing != "":
-		return step{reason: fmt.Sprintf("waits for %s: start it; or, if it has no data that you need, form a new and empty cluster without it: holdfast cluster init", missing)}
+		return step{reason: fmt.Sprintf("waiting for %s: start it or, if it has no data that you need, bootstrap a new, empty cluster without it: holdfast cluster init", missing)}
 	case met <= len(w.peers)/2:
-		return step{reason: fmt.Sprintf("only %d of %d --peers have met: a cluster needs more than half", met, len(w.peers))}
+		return step{reason: fmt.Sprintf("only %d of %d --peers are reachable: bootstrap requires a majority", met, len(w.peers))}
 	case first != w.id:
-		return step{reason: fmt.Sprintf("waits for %s to form the cluster", first)}
+		return step{reason: fmt.Sprintf("waiting for %s to bootstrap the cluster", first)}
 	default:
 		return step{form: true}
 	}
@@ -106,16 +106,16 @@ func sameIDs(a, b []string) bool {
 func (w *bootstrapState) outside(member string, h *heard) string {
 	switch {
 	case h.Standing == standingOtherInstance && h.Leader == "":
-		return fmt.Sprintf("cluster %s knows %s with another data folder, and has no majority now. %s has data up to log entry %d there: "+
-			"start the missing nodes with their folders; if those are lost, see: holdfast recover --help", h.ClusterID, w.id, member, h.Status.LastLogIndex)
+		return fmt.Sprintf("cluster %s knows %s with a different data directory, and has no quorum; %s has its data up to log entry %d: "+
+			"start the missing nodes with their data directories or, if those are lost, see: holdfast recover --help", h.ClusterID, w.id, member, h.Status.LastLogIndex)
 	case h.Standing == standingOtherInstance:
-		return fmt.Sprintf("cluster %s knows %s with another data folder: this node lost its data. Start it under a new id, with an empty folder and --join, then: "+
+		return fmt.Sprintf("cluster %s knows %s with a different data directory: this node lost its data; start it with a new ID, an empty data directory and --join, then run: "+
 			"holdfast cluster replace %s --with NEW-ID=ADDRESS", h.ClusterID, w.id, w.id)
 	case h.Standing == standingRemoved:
-		return fmt.Sprintf("%s was removed from cluster %s, and its id is used up there: start this node under a new id, with an empty folder and --join, then: "+
+		return fmt.Sprintf("%s was removed from cluster %s, and its ID cannot be reused: start this node with a new ID, an empty data directory and --join, then run: "+
 			"holdfast cluster add --id NEW-ID --addr ADDRESS", w.id, h.ClusterID)
 	default:
-		return fmt.Sprintf("%s belongs to cluster %s, which does not have %s: holdfast cluster add --id %s --addr ITS-ADDRESS", member, h.ClusterID, w.id, w.id)
+		return fmt.Sprintf("%s belongs to cluster %s, of which %s is not a member: holdfast cluster add --id %s --addr ITS-ADDRESS", member, h.ClusterID, w.id, w.id)
 	}
 }
 
@@ -124,7 +124,7 @@ func (n *Node) bootstrapState() *bootstrapState {
 	w := &bootstrapState{id: n.config.ID, leavesOut: n.leavesOut(), heard: make(map[string]heard), unheard: make(map[string]string)}
 	for _, peer := range n.config.Founders {
 		w.peers = append(w.peers, peer.ID)
-		w.unheard[peer.ID] = "not met yet"
+		w.unheard[peer.ID] = "no handshake yet"
 		if reason, ok := n.unheard.Load(peer.ID); ok {
 			w.unheard[peer.ID] = reason.(error).Error()
 		}
@@ -160,12 +160,12 @@ func (n *Node) awaitCluster() {
 		case next.reason != told || time.Since(toldAt) > waitLogInterval:
 			// Stay quiet at first, since the reason keeps changing while the peers start.
 			if time.Since(started) > handshakeSlow {
-				n.logger.Info("this node belongs to no cluster yet", "because", next.reason)
+				n.logger.Info("waiting to bootstrap or join a cluster", "because", next.reason)
 				told, toldAt = next.reason, time.Now()
 			}
 		}
 		if err != nil {
-			n.fatal(fmt.Errorf("become part of a cluster: %w", err))
+			n.fatal(fmt.Errorf("bootstrap or join cluster: %w", err))
 			return
 		}
 		select {
@@ -192,7 +192,7 @@ func (n *Node) join(clusterSecret string, founding *Founding) error {
 		return nil
 	})
 	if err == nil {
-		n.logger.Info("this node belongs to a cluster now", "cluster", clusterIDOf(clusterSecret))
+		n.logger.Info("joined cluster", "cluster", clusterIDOf(clusterSecret))
 		n.handshakeAll()
 	}
 	return err
@@ -219,7 +219,7 @@ func (n *Node) form() error {
 		founding.First = max(founding.First, FirstNumber(clock))
 	}
 	secret := newID()
-	n.logger.Info("forming a new cluster", "cluster", clusterIDOf(secret), "members", founding.Members, "first_number", founding.First)
+	n.logger.Info("bootstrapping new cluster", "cluster", clusterIDOf(secret), "members", founding.Members, "first_number", founding.First)
 	failpoint("form.before")
 	if err := n.join(secret, founding); err != nil {
 		return err
@@ -229,7 +229,7 @@ func (n *Node) form() error {
 	inParallel(len(n.config.Founders), func(i int) {
 		if peer := n.config.Founders[i]; peer.ID != n.config.ID {
 			if err := n.handshake(context.Background(), peer.ID, peer.Addr); err != nil {
-				n.logger.Debug("a first node did not hear at once that the cluster is formed", "peer", peer.ID, "error", err)
+				n.logger.Debug("failed to notify initial member of bootstrap", "peer", peer.ID, "error", err)
 			}
 		}
 	})
@@ -270,7 +270,7 @@ func (n *Node) FormCluster(ctx context.Context, leaveOut []string) error {
 		known := slices.ContainsFunc(n.config.Founders, func(p Peer) bool { return p.ID == id })
 		if _, answers := n.identity.lastGreeting(id); n.unjoined() && (!known || answers || id == n.config.ID) {
 			return registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "leave_out"},
-				"%s cannot be left out: it is none of --peers, or it answers. See `holdfast cluster status`", id)
+				"%s cannot be left out: it is reachable or not in --peers; see `holdfast cluster status`", id)
 		}
 	}
 	n.initLeavesOut.Store(&leaveOut)
@@ -296,7 +296,7 @@ func (n *Node) Standstill() string {
 		return n.bootstrapState().next().reason
 	}
 	if ends := n.config.certificateEndsMs(); ends > 0 && ends < n.config.Clock.WallMs() {
-		return fmt.Sprintf("the certificate of %s, or its CA, has ended on %s, so the other nodes refuse it. No data is lost: %s; it takes them up at once",
+		return fmt.Sprintf("the TLS certificate of %s or its CA expired on %s, so the other nodes reject it. No data is lost: %s; the node reloads them without a restart",
 			n.config.ID, atMs(ends), health.NodeRenewalAdvice(n.config.ID))
 	}
 	clusterID, _ := n.identity.founding()
@@ -317,19 +317,19 @@ func (n *Node) Standstill() string {
 		}
 	}
 	if len(empty) == 0 && !n.leaderless() || len(away)+len(empty) < (len(n.servers())+1)/2 {
-		return fmt.Sprintf("%s knows no leader: try again", n.config.ID)
+		return fmt.Sprintf("%s has no leader: try again", n.config.ID)
 	}
 	if len(refused) > 0 {
-		return fmt.Sprintf("%s has no majority of its cluster, since it and nodes that run do not accept each other. No data is lost: mend what they say. %s", n.config.ID, strings.Join(refused, "; "))
+		return fmt.Sprintf("%s has no quorum because its handshakes with running nodes are rejected. No data is lost; fix these errors: %s", n.config.ID, strings.Join(refused, "; "))
 	}
 	var reasons []string
 	if len(empty) > 0 {
-		reasons = append(reasons, "without the data of this cluster: "+strings.Join(empty, ", "))
+		reasons = append(reasons, "missing this cluster's data: "+strings.Join(empty, ", "))
 	}
 	if len(away) > 0 {
-		reasons = append(reasons, "not answering: "+strings.Join(away, ", "))
+		reasons = append(reasons, "unreachable: "+strings.Join(away, ", "))
 	}
-	return fmt.Sprintf("%s has no majority of its cluster (%s): start the missing nodes with their folders; if those are lost, see: holdfast recover --help",
+	return fmt.Sprintf("%s has no quorum (%s): start the missing nodes with their data directories or, if those are lost, see: holdfast recover --help",
 		n.config.ID, strings.Join(reasons, "; "))
 }
 

@@ -178,8 +178,8 @@ func (i *Identity) Greeted(nodeID, instanceID string, verified bool, text []byte
 	}
 	// Trust only a member here: a node that was itself removed still has a certificate.
 	if node != nil && own != "" && h.ClusterID == own && h.Standing == standingRemoved && i.trusts(nodeID, instanceID) {
-		node.fatal(fmt.Errorf("%w: %s says that %s is no member of cluster %s any more, and its id is used up there. "+
-			"To use this machine again, start it under a new id with an empty folder and --join, then: holdfast cluster add", ErrRemoved, nodeID, node.config.ID, own))
+		node.fatal(fmt.Errorf("%w: %s reports that %s is no longer a member of cluster %s, and its ID cannot be reused; "+
+			"to reuse this machine, start it with a new ID, an empty data directory and --join, then run: holdfast cluster add", ErrRemoved, nodeID, node.config.ID, own))
 	}
 	if node != nil && own != "" && h.ClusterID == own {
 		if err := node.checkGreeting(nodeID, &h); err != nil {
@@ -319,7 +319,7 @@ func (n *Node) handshakeLoop() {
 		n.handshakeAll()
 		if n.leaderless() && time.Since(told) > waitLogInterval {
 			told = time.Now()
-			n.logger.Warn("nobody leads this cluster", "because", n.Standstill())
+			n.logger.Warn("cluster has no leader", "because", n.Standstill())
 		}
 		pause := handshakeSlow
 		if n.unjoined() && time.Since(began) < handshakeFastFor {
@@ -389,7 +389,7 @@ func (n *Node) rejectDuplicate() error {
 	}
 	_, _, instanceID := n.identity.Self()
 	if other, ok := n.identity.lastGreeting(n.config.ID); ok && other.instanceID == instanceID && other.Process != n.identity.process {
-		return fmt.Errorf("%s runs at %s already, with this data or a copy of it: stop it there first, and never start both", n.config.ID, before)
+		return fmt.Errorf("%s is already running at %s with this data directory or a copy of it: stop that process first, and never run both", n.config.ID, before)
 	}
 	return nil
 }

@@ -118,11 +118,11 @@ func (n *Node) watchClocks() {
 			}
 		}
 		for id, ms := range clocks {
-			look(id, gapMs(ms, majority) > health.MaxClockSkewMs, "the clock of this member is not that of the majority: set it right, for example by NTP",
+			look(id, gapMs(ms, majority) > health.MaxClockSkewMs, "member's clock is skewed from the majority: synchronize it, for example with NTP",
 				"member", id, "its_time", time.UnixMilli(int64(ms)).UTC(), "majority", time.UnixMilli(int64(majority)).UTC())
 		}
 		state := n.replica.position().ClockMs
-		look("", state > majority+health.MaxClockSkewMs, "the cluster's clock is ahead of its members' clocks, and nothing is pruned: set it back by `holdfast cluster mend-clock`",
+		look("", state > majority+health.MaxClockSkewMs, "cluster clock is ahead of the members' clocks, so pruning is suspended: run `holdfast cluster reset-clock`",
 			"cluster_time", time.UnixMilli(int64(state)).UTC(), "majority", time.UnixMilli(int64(majority)).UTC())
 	}
 }
@@ -163,11 +163,11 @@ func (n *Node) mayPrune(ctx context.Context) error {
 func (n *Node) checkClock(ctx context.Context) (majority uint64, err error) {
 	if _, majority = n.wallClocks(ctx); majority == 0 {
 		return 0, registry.Errorf(registry.CodeOverloaded, registry.Fields{RetryAfterMs: new(uint64(1000))},
-			"a majority did not tell its time within %v: nothing was done, try again", clocksWait)
+			"a majority of voters did not report their time within %v: nothing was changed, try again", clocksWait)
 	}
 	if state := n.replica.position().ClockMs; state > majority+health.MaxClockSkewMs {
 		return majority, registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "clock", Limit: &majority, Value: &state},
-			"the cluster's clock is %v ahead of its members' clocks, so nothing was deleted by it: set it back by `holdfast cluster mend-clock`, then try again",
+			"the cluster clock is %v ahead of the members' clocks, so nothing was deleted: run `holdfast cluster reset-clock`, then try again",
 			(time.Duration(state-majority) * time.Millisecond).Round(time.Second))
 	}
 	return majority, nil

@@ -145,11 +145,11 @@ type Config struct {
 func (c *Config) fill() error {
 	switch {
 	case c.ID == "":
-		return errors.New("a node needs an id")
+		return errors.New("node ID is required")
 	case c.Addr == "":
-		return errors.New("a node needs an address that others reach it at")
+		return errors.New("advertised address is required")
 	case c.Storage == nil || c.Transport == nil || c.Peers == nil:
-		return errors.New("a node needs storage, a transport and a way to ask its peers")
+		return errors.New("storage, transport and peers are required")
 	}
 	c.fillTunables()
 	setDefault(&c.SnapshotVerifyInterval, defaultSnapshotVerify)

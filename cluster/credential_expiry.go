@@ -69,7 +69,7 @@ func (n *Node) watchCredentials() {
 		// The files are replaced one at a time, so only a repeated failure counts.
 		if refused != "" && refused == before && time.Since(told) > health.AlarmRepeat {
 			told = time.Now()
-			n.alarm(watchdogCertificate, "the changed files of this node's certificate are not used, and the earlier ones only until they end: put the right ones in their place", "error", refused)
+			n.alarm(watchdogCertificate, "failed to reload TLS certificate; the previous one is used until it expires: install valid certificate files", "error", refused)
 		}
 		if refused == "" {
 			told = time.Time{}

@@ -92,7 +92,7 @@ func OpenFolder(dir string) (*Folder, error) {
 	}
 	f := &Folder{store: store, Lost: readLost(dir)}
 	if err := f.read(dir); err != nil {
-		return nil, errors.Join(fmt.Errorf("data folder %s: %w", dir, err), store.Close())
+		return nil, errors.Join(fmt.Errorf("data directory %s: %w", dir, err), store.Close())
 	}
 	return f, nil
 }
@@ -105,9 +105,9 @@ func openReadOnly(dir string) (files, error) {
 	stable, err := openStable(path, true)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return files{}, fmt.Errorf("%s is no data folder of a node: it has no %s", dir, stableFile)
+		return files{}, fmt.Errorf("%s is not a data directory: it has no %s", dir, stableFile)
 	case errors.Is(err, bbolterrors.ErrTimeout):
-		return files{}, fmt.Errorf("data folder %s is in use: stop the node first. Of a running one, `cluster status` tells more", dir)
+		return files{}, fmt.Errorf("data directory %s is in use: stop the node first, or use `holdfast cluster status` on a running node", dir)
 	case err != nil:
 		return files{}, fmt.Errorf("open %s: %w", path, err)
 	}
@@ -231,7 +231,7 @@ func (f *Folder) log(from uint64) iter.Seq2[*raft.Log, error] {
 		var entry raft.Log
 		for index := max(from, f.FirstLogIndex, 1); index <= f.LastLogIndex; index++ {
 			if err := f.store.GetLog(index, &entry); err != nil {
-				yield(nil, fmt.Errorf("entry %d cannot be read: %w", index, err))
+				yield(nil, fmt.Errorf("read log entry %d: %w", index, err))
 				return
 			}
 			if !yield(&entry, nil) {

@@ -56,7 +56,7 @@ func (o *OldState) Tokens() (list []registry.Token) {
 // node's data.
 func ReadBackup(dir, path string) (*OldState, error) {
 	if _, err := os.Stat(filepath.Join(dir, stableFile)); !errors.Is(err, fs.ErrNotExist) || holds(dir, snapshot.Dir) || holds(dir, logDir) {
-		return nil, fmt.Errorf("data folder %s has data, so nothing was read from the backup: name an empty folder, or leave the backup out to go on with that data", dir)
+		return nil, fmt.Errorf("data directory %s already has data, so the backup was not read: specify an empty directory, or omit the backup to recover from the existing data", dir)
 	}
 	file, err := os.Open(path)
 	if err != nil {
@@ -65,7 +65,7 @@ func ReadBackup(dir, path string) (*OldState, error) {
 	defer file.Close()
 	o := &OldState{dir: dir, machine: fsm.NewMachine()}
 	if err := o.machine.Restore(file); err != nil {
-		return nil, fmt.Errorf("%s is no whole backup, take another one: %w", path, err)
+		return nil, fmt.Errorf("%s is not a complete backup, use another one: %w", path, err)
 	}
 	o.look()
 	return o, nil
@@ -89,7 +89,7 @@ func ReadFolder(dir string, logger *slog.Logger) (_ *OldState, err error) {
 	o.store = storage.store
 	if missing, err := readCatchUp(o.store); err != nil || missing != nil {
 		if err == nil {
-			err = fmt.Errorf("data folder %s has not all entries of the log yet: its node began with an empty one, and its files from before are in %s*. Take that folder, or let the node catch up",
+			err = fmt.Errorf("data directory %s has an incomplete log, because its node restarted with an empty one and set its files aside in %s*: recover from that directory, or let the node catch up",
 				dir, filepath.Join(dir, keptDirPrefix))
 		}
 		return nil, errors.Join(err, o.Close())
@@ -120,7 +120,7 @@ func (o *OldState) replay(storage *Storage, logger *slog.Logger) error {
 	var entry raft.Log
 	for index := max(at+1, o.Source.FirstLogIndex); index <= o.Source.LastLogIndex; index++ {
 		if err := storage.store.GetLog(index, &entry); err != nil {
-			return fmt.Errorf("entry %d cannot be read: %w", index, err)
+			return fmt.Errorf("read log entry %d: %w", index, err)
 		}
 		if entry.Type != raft.LogCommand {
 			o.machine.Skip(index)
@@ -161,7 +161,7 @@ type NewCluster struct {
 func (o *OldState) Begin(next NewCluster, clock Clock) (clusterID, kept string, err error) {
 	nowMs := clock.WallMs()
 	if o.ClockMs > nowMs+health.MaxClockSkewMs && !next.ResetClock {
-		return "", "", fmt.Errorf("the clock of this machine shows %s, and the cluster was at %s already: set it right. If it was the cluster's clock that was wrong: --reset-clock",
+		return "", "", fmt.Errorf("this machine's clock shows %s, but the cluster clock had reached %s: correct this machine's clock or, if the cluster clock was wrong, pass --reset-clock",
 			atMs(nowMs), atMs(o.ClockMs))
 	}
 	first, err := firstNumber(nowMs, max(o.Revision, o.Fencing), next.FencingFloor)
@@ -283,12 +283,12 @@ func checkBeginning(dir string) error {
 	case errors.Is(err, fs.ErrNotExist):
 		return nil
 	case err != nil:
-		return fmt.Errorf("data folder %s: %w", dir, err)
+		return fmt.Errorf("data directory %s: %w", dir, err)
 	}
 	if _, err := os.Stat(filepath.Join(dir, decidedDir, restartFile)); err == nil {
-		return fmt.Errorf("data folder %s: its node ended while it set its files aside: start it again, it goes on where it was", dir)
+		return fmt.Errorf("data directory %s: the node exited while setting its files aside: restart the node to resume", dir)
 	}
-	return fmt.Errorf("data folder %s: `holdfast recover` was interrupted there: run it again, it goes on where it was", dir)
+	return fmt.Errorf("data directory %s: `holdfast recover` was interrupted: run it again to resume", dir)
 }
 
 // A new cluster's revisions and fencing tokens start at numbersPerMs for each millisecond since
@@ -307,14 +307,14 @@ const (
 // those too. It is derived from the clock, unless the old cluster had started ahead of its clock.
 func firstNumber(nowMs, held, floor uint64) (uint64, error) {
 	if nowMs < beginning2025Ms {
-		return 0, fmt.Errorf("the clock of this machine shows %s: set it right", atMs(nowMs))
+		return 0, fmt.Errorf("this machine's clock shows %s: correct it", atMs(nowMs))
 	}
 	first := max(FirstNumber(nowMs), floor)
 	if held+numbersPerMs*dayMs > numbersPerMs*nowMs {
 		first = max(first, held+numbersPerMs*(nowMs-beginning2025Ms))
 	}
 	if first > maxFirstNumber {
-		return 0, fmt.Errorf("revisions and fencing tokens would begin at %d, and the most is %d: is --fencing-floor right?", first, uint64(maxFirstNumber))
+		return 0, fmt.Errorf("revisions and fencing tokens would start at %d, but the maximum is %d: check --fencing-floor", first, uint64(maxFirstNumber))
 	}
 	return first, nil
 }

@@ -63,7 +63,7 @@ func (d *disk) make(what string, do func() error) error {
 		d.begun = true
 		return nil
 	}
-	d.broken = fmt.Errorf("%s failed: %w. Make room on the disk of this node or mend it, then start the node again", what, err)
+	d.broken = fmt.Errorf("%s failed: %w; free up space on this node's disk or repair it, then restart the node", what, err)
 	if errors.Is(err, ErrDisplaced) {
 		d.broken = err
 	}
@@ -172,7 +172,7 @@ func (w *watchedLog) StoreLog(log *raft.Log) error { return w.StoreLogs([]*raft.
 //   - A leader that steps down writes a later term before it responds as a follower or votes, and
 //     that write waits for this one.
 func (w *watchedLog) StoreLogs(logs []*raft.Log) error {
-	const what = "an append to the log store"
+	const what = "append to the log store"
 	failpoint("raft.append.before")
 	d := w.disk
 	d.lock()
@@ -246,7 +246,7 @@ func (w *watchedLog) snapshotBegins() (written func()) {
 
 // DeleteRange implements [raft.LogStore].
 func (w *watchedLog) DeleteRange(first, last uint64) error {
-	return w.disk.write("a removal from the log store", func() error {
+	return w.disk.write("truncation of the log store", func() error {
 		if err := w.checkRemoval(first, last); err != nil {
 			return err
 		}
@@ -271,7 +271,7 @@ func (w *watchedStable) SetUint64(key []byte, value uint64) error {
 }
 
 func (w *watchedStable) write(do func() error) error {
-	err := w.disk.write("a write of the term or the vote", do)
+	err := w.disk.write("write of the term or the vote", do)
 	if err != nil && w.disk.hasBegun() {
 		w.disk.halt() // Raft would panic on the error
 	}

@@ -91,11 +91,11 @@ func TestAfterAWriteThatFailedANodeWritesNothing(t *testing.T) {
 		name, kind, text string
 		leader           bool
 	}{
-		{"a leader's append", "append", "an append to the log store failed", true},
-		{"a follower's append", "append", "an append to the log store failed", false},
-		{"the term of a leader that hears of a later one", term, "a write of the term or the vote failed", true},
-		{"the term of a node that is asked for its vote", term, "a write of the term or the vote failed", false},
-		{"the vote", "vote", "a write of the term or the vote failed", false},
+		{"a leader's append", "append", "append to the log store failed", true},
+		{"a follower's append", "append", "append to the log store failed", false},
+		{"the term of a leader that hears of a later one", term, "write of the term or the vote failed", true},
+		{"the term of a node that is asked for its vote", term, "write of the term or the vote failed", false},
+		{"the vote", "vote", "write of the term or the vote failed", false},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			c, store := failing(t, 3)
@@ -163,7 +163,7 @@ func TestAfterARemovalThatFailedALeaderAcksNothing(t *testing.T) {
 	if err := leader.TakeSnapshot(t.Context()); err == nil {
 		t.Error("the log was cut on a disk that had failed")
 	}
-	mustBeFatal(c, "a removal from the log store failed")
+	mustBeFatal(c, "truncation of the log store failed")
 	if _, err := leader.RegisterProcess(short(t), registration("after")); err == nil || registry.IsDefinite(err) {
 		t.Errorf("written after the disk had failed: %v", err)
 	}
@@ -185,7 +185,7 @@ func TestANodeWhoseTermCannotBeWrittenDoesNotStart(t *testing.T) {
 		config.Storage.store, config.Storage.LogStore = broken, broken
 	}
 	n, err := c.open("n1", c.peers)
-	if n != nil || !errors.Is(err, syscall.EIO) || !strings.Contains(err.Error(), "mend it") {
+	if n != nil || !errors.Is(err, syscall.EIO) || !strings.Contains(err.Error(), "repair it") {
 		t.Fatalf("%v, %v", n, err)
 	}
 	c.change = nil

@@ -102,7 +102,7 @@ func (n *Node) standForElection() {
 		config.HeartbeatTimeout += step
 		config.ElectionTimeout += step
 		if err := n.raft.ReloadConfig(config); err != nil {
-			n.logger.Error("raft does not check whether its leader is silent", "error", err)
+			n.logger.Error("failed to trigger raft leader check", "error", err)
 		}
 	}
 }

@@ -22,12 +22,12 @@ func (n *Node) raiseFormat(ctx context.Context, tried func()) {
 	told := ""
 	for n.replica.position().Format < n.config.ReadsFormat {
 		readable, holders := n.readableFormat(ctx)
-		if holders = "held back by " + holders; holders != told && readable < n.config.ReadsFormat {
-			n.logger.Info("the format is not raised yet", "format", n.replica.position().Format, "newest", n.config.ReadsFormat, "because", holders)
+		if holders = "blocked by " + holders; holders != told && readable < n.config.ReadsFormat {
+			n.logger.Info("storage format upgrade is waiting for members", "format", n.replica.position().Format, "newest", n.config.ReadsFormat, "because", holders)
 			told = holders
 		}
 		if err := n.raiseFormatTo(ctx, readable); err != nil && ctx.Err() == nil {
-			n.logger.Warn("could not raise the format", "format", readable, "error", err)
+			n.logger.Warn("failed to upgrade storage format", "format", readable, "error", err)
 		}
 		tried()
 		select {
@@ -66,7 +66,7 @@ func (n *Node) raiseFormatTo(ctx context.Context, format uint32) error {
 		return fsm.Command{Body: &fsm.RaiseFormat{Format: format, Version: n.config.Version}}, nil
 	})
 	if err == nil {
-		n.logger.Info("raised the format", "format", format)
+		n.logger.Info("upgraded storage format", "format", format)
 		n.recordSoon()
 	}
 	return err
@@ -77,13 +77,13 @@ func (n *Node) raiseFormatTo(ctx context.Context, format uint32) error {
 func (n *Node) readableFormat(ctx context.Context) (format uint32, holders string) {
 	status, err := n.ClusterStatus(ctx)
 	if err != nil || len(status.Members) == 0 {
-		return 0, "an unknown membership"
+		return 0, "unknown membership"
 	}
 	var names []string
 	format = n.config.ReadsFormat
 	for _, m := range status.Members {
 		if m.ReadsFormat < n.config.ReadsFormat {
-			names = append(names, fmt.Sprintf("%s, which reads format %d", m.ID, m.ReadsFormat))
+			names = append(names, fmt.Sprintf("%s, which supports format %d", m.ID, m.ReadsFormat))
 		}
 		format = min(format, m.ReadsFormat)
 	}
@@ -94,7 +94,7 @@ func (n *Node) readableFormat(ctx context.Context) (format uint32, holders strin
 func (n *Node) checkFormat(id string, status registry.NodeStatus) error {
 	if p := n.replica.position(); status.ReadsFormat < p.Format {
 		return registry.Errorf(registry.CodeUnsupported, registry.Fields{Field: "id"},
-			"%s runs version %s, which reads format %d, and this cluster has format %d: nothing was changed. Start it with version %s or a later one",
+			"%s runs version %s, which supports storage format %d, but the cluster uses format %d: nothing was changed; upgrade the node to version %s or later",
 			id, status.Version, status.ReadsFormat, p.Format, p.FormatVersion)
 	}
 	return nil

@@ -126,7 +126,7 @@ func (i *Identity) Refuses(nodeID, instanceID string) error {
 	case standingRemoved:
 		return fmt.Errorf("node %q was removed from this cluster", nodeID)
 	case standingOtherInstance:
-		return fmt.Errorf("this cluster knows node %q with another data folder", nodeID)
+		return fmt.Errorf("this cluster knows node %q with a different data directory", nodeID)
 	default:
 		return nil
 	}
@@ -159,7 +159,7 @@ func (i *Identity) belong(clusterSecret string, founding *Founding, begin func()
 	i.mu.Unlock()
 	clusterID := clusterIDOf(clusterSecret)
 	if record.ClusterID != "" {
-		return fmt.Errorf("node %s belongs to cluster %s already, not to %s", record.NodeID, record.ClusterID, clusterID)
+		return fmt.Errorf("node %s already belongs to cluster %s, not to %s", record.NodeID, record.ClusterID, clusterID)
 	}
 	record.ClusterID, record.ClusterSecret, record.Founding = clusterID, clusterSecret, founding
 	if err := i.save(record); err != nil {
@@ -177,7 +177,7 @@ func (i *Identity) belong(clusterSecret string, founding *Founding, begin func()
 // checkState rejects a state that belongs to a different cluster than the data directory.
 func (i *Identity) checkState(clusterID string) error {
 	if own, _ := i.founding(); clusterID != "" && clusterID != own {
-		return fmt.Errorf("the state is of cluster %s, this node's data of cluster %s: start the node with its own data folder", clusterID, own)
+		return fmt.Errorf("the state belongs to cluster %s, but the data directory belongs to cluster %s: start the node with its own data directory", clusterID, own)
 	}
 	return nil
 }

@@ -46,7 +46,7 @@ func TestIdentity(t *testing.T) {
 		if err := i.belong("c", founding, func() error { return nil }); err != nil {
 			t.Fatal(err)
 		}
-		mustRefuse(t, i.belong("d", nil, func() error { return nil }), "belongs to cluster "+clusterIDOf("c")+" already")
+		mustRefuse(t, i.belong("d", nil, func() error { return nil }), "already belongs to cluster "+clusterIDOf("c"))
 		again, err := openIdentity(store, "n1")
 		if err != nil {
 			t.Fatal(err)
@@ -82,7 +82,7 @@ func TestIdentity(t *testing.T) {
 		if err := i.belong("c", nil, func() error { return nil }); err != nil {
 			t.Fatal(err)
 		}
-		mustRefuse(t, i.checkState("d"), "the state is of cluster d")
+		mustRefuse(t, i.checkState("d"), "the state belongs to cluster d")
 		if err := errors.Join(i.checkState(clusterIDOf("c")), i.checkState("")); err != nil {
 			t.Error(err)
 		}

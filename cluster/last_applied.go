@@ -85,7 +85,7 @@ func (n *Node) persistApplied() {
 			continue
 		}
 		if err := writeApplied(n.config.Storage.dir, now); err != nil {
-			n.logger.Debug("the last applied entry was not noted", "error", err)
+			n.logger.Debug("failed to record last applied entry", "error", err)
 			continue
 		}
 		written = now

@@ -114,7 +114,7 @@ func (n *Node) proposeTakeover(ctx context.Context) (*fsm.EntryResult, uint64, b
 				return nil, 0, false
 			case <-time.After(limit / looks):
 				if stuck := progress.stuckFor(); stuck > limit && n.raft.State() == raft.Leader {
-					n.fatalAlarm(watchdogTakeover, fmt.Errorf("the takeover of term %d was not applied and nothing moved for %v: restart this node", term, stuck.Round(time.Millisecond)))
+					n.fatalAlarm(watchdogTakeover, fmt.Errorf("the takeover of term %d was not applied and raft made no progress for %v: restart this node", term, stuck.Round(time.Millisecond)))
 					return nil, 0, false
 				}
 			}
@@ -123,9 +123,9 @@ func (n *Node) proposeTakeover(ctx context.Context) (*fsm.EntryResult, uint64, b
 		if refusal == nil {
 			return result, term, true
 		}
-		n.logger.Warn("takeover refused", "term", term, "error", refusal)
+		n.logger.Warn("takeover entry was rejected", "term", term, "error", refusal)
 		if stuck := progress.stuckFor(); stuck > limit && n.raft.State() == raft.Leader {
-			n.fatalAlarm(watchdogTakeover, fmt.Errorf("raft has refused the takeover for %v: restart this node", stuck.Round(time.Millisecond)))
+			n.fatalAlarm(watchdogTakeover, fmt.Errorf("raft has rejected the takeover entry for %v: restart this node", stuck.Round(time.Millisecond)))
 			return nil, 0, false
 		}
 		select {
@@ -185,10 +185,10 @@ func (n *Node) notLeader() *registry.Error {
 	fields := registry.Fields{LeaderID: id, LeaderAddr: addr}
 	switch {
 	case id == "":
-		return registry.Errorf(registry.CodeNoLeader, fields, "nothing was done: %s", n.Standstill())
+		return registry.Errorf(registry.CodeNoLeader, fields, "nothing was changed: %s", n.Standstill())
 	case id == n.config.ID:
-		return registry.Errorf(registry.CodeNotLeader, registry.Fields{}, "node %s leads but does not serve yet: nothing was done, try again", n.config.ID)
+		return registry.Errorf(registry.CodeNotLeader, registry.Fields{}, "node %s is the leader but is not serving yet: nothing was changed, try again", n.config.ID)
 	default:
-		return registry.Errorf(registry.CodeNotLeader, fields, "node %s does not lead, %s at %s does: nothing was done", n.config.ID, id, addr)
+		return registry.Errorf(registry.CodeNotLeader, fields, "node %s is not the leader (the leader is %s at %s): nothing was changed", n.config.ID, id, addr)
 	}
 }

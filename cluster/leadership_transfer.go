@@ -21,7 +21,7 @@ const transferTimeout = 10 * time.Second
 const successorTimeout = 500 * time.Millisecond
 
 // errNoSuccessor is returned when no other voter is reachable.
-var errNoSuccessor = errors.New("no voter to hand over to could be reached")
+var errNoSuccessor = errors.New("no other voter is reachable")
 
 // HandOver transfers leadership to the most up-to-date voter, and returns that voter's ID once this
 // node has stepped down. On a follower it does nothing and returns "". If no other voter is
@@ -78,7 +78,7 @@ func (n *Node) transfer(ctx context.Context, targets []raft.Server) (toID string
 		return "", errNoSuccessor
 	}
 	if !n.handingOver.CompareAndSwap(false, true) {
-		return "", errors.New("leadership is being handed over already")
+		return "", errors.New("a leadership transfer is already in progress")
 	}
 	defer n.handingOver.Store(false)
 	ctx, cancel := context.WithTimeout(ctx, transferTimeout)
@@ -106,7 +106,7 @@ func (n *Node) transfer(ctx context.Context, targets []raft.Server) (toID string
 			retry.Sleep(ctx, 10*time.Millisecond)
 		case err == nil:
 			// Leadership was lost and immediately regained, which Raft does not report.
-			err = errors.New("this node was elected again")
+			err = errors.New("this node was reelected")
 		}
 		if ctx.Err() != nil {
 			break
@@ -127,7 +127,7 @@ func (r *leadership) pause(paused bool) {
 func (n *Node) drain(ctx context.Context, r *leadership) error {
 	last := n.newUpkeep()
 	if last == nil {
-		return errors.New("this node cannot go on")
+		return errors.New("this node has failed")
 	}
 	select {
 	case r.queue <- last:
@@ -164,14 +164,14 @@ func (n *Node) TransferLeadership(ctx context.Context, toID string) error {
 	n.answer(ctx, nil)
 	if err != nil {
 		return registry.Errorf(registry.CodeOverloaded, registry.Fields{RetryAfterMs: new(uint64(1000))},
-			"leadership was not handed over: %v. See `cluster status` for a voter that keeps up, and try again", err)
+			"leadership transfer failed: %v; find an up-to-date voter with `holdfast cluster status` and try again", err)
 	}
 	return nil
 }
 
 func (n *Node) checkTransferTarget(toID string) error {
 	if toID == n.config.ID {
-		return registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "to"}, "node %s leads already", toID)
+		return registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "to"}, "node %s is already the leader", toID)
 	}
 	for _, server := range n.servers() {
 		if string(server.ID) == toID && server.Suffrage == raft.Voter {
@@ -179,5 +179,5 @@ func (n *Node) checkTransferTarget(toID string) error {
 		}
 	}
 	return registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "to"},
-		"%s is not a voter of this cluster: see `cluster status`", toID)
+		"%s is not a voter of this cluster: see `holdfast cluster status`", toID)
 }

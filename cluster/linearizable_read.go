@@ -48,7 +48,7 @@ func (n *Node) AwaitReady(ctx context.Context, kinds []string, waitMs uint64, do
 	}
 	if err := n.replica.waiting.Await(ctx, kinds, waitMs, r.ended, n.replica.machine.Read, done); err != nil {
 		return registry.Errorf(registry.CodeOverloaded, registry.Fields{RetryAfterMs: new(uint64(retryHintMs))},
-			"the call ended while it waited for work: nothing was done")
+			"request canceled or timed out while waiting for work: nothing was changed")
 	}
 	return nil
 }
@@ -100,7 +100,7 @@ func (n *Node) notConfirmed(err error) error {
 		return e
 	}
 	return registry.Errorf(registry.CodeNoLeader, registry.Fields{},
-		"node %s could not confirm in time that it still leads: nothing was read, try again", n.config.ID)
+		"node %s timed out confirming its leadership: nothing was read, try again", n.config.ID)
 }
 
 // CatchUp blocks until this node, leader or follower, has applied every write acknowledged before
@@ -127,7 +127,7 @@ func (n *Node) CatchUp(ctx context.Context) error {
 		return err
 	}
 	return registry.Errorf(registry.CodeNoLeader, registry.Fields{},
-		"node %s could not learn in time how far it is behind the leader, try again: %v", n.config.ID, err)
+		"node %s failed to catch up with the leader, try again: %v", n.config.ID, err)
 }
 
 // ReadIndex returns a log index that covers every write acknowledged before the call. A follower

@@ -89,7 +89,7 @@ func (n *Node) adjustTrailing() {
 	}
 	config.TrailingLogs = trailing
 	if err := n.raft.ReloadConfig(config); err != nil {
-		n.logger.Warn("the log that stays behind a snapshot could not be bounded", "error", err)
+		n.logger.Warn("failed to update trailing log limit", "error", err)
 	}
 }
 
@@ -105,7 +105,7 @@ func (n *Node) TakeSnapshot(ctx context.Context) error {
 	if err == nil || errors.Is(err, raft.ErrNothingNewToSnapshot) {
 		return nil
 	}
-	return registry.Errorf(registry.CodeInternal, registry.Fields{}, "node %s wrote no snapshot: %v", n.config.ID, err)
+	return registry.Errorf(registry.CodeInternal, registry.Fields{}, "node %s failed to take a snapshot: %v", n.config.ID, err)
 }
 
 // watchLogSize drives log compaction. It takes a snapshot when the log has grown enough since the
@@ -134,7 +134,7 @@ func (n *Node) watchLogSize() {
 		if entries >= n.config.SnapshotEntries || bytes >= n.config.Limits.LogBytes && time.Since(failed) > interval {
 			n.logger.Info("taking a snapshot", "log_entries", entries, "log_bytes", bytes)
 			if err := n.TakeSnapshot(context.Background()); err != nil {
-				n.logger.Warn("no snapshot was taken", "error", err)
+				n.logger.Warn("failed to take snapshot", "error", err)
 				failed = time.Now()
 			}
 		}
@@ -145,7 +145,7 @@ func (n *Node) watchLogSize() {
 func (n *Node) entriesSinceSnapshot() uint64 {
 	covered, err := n.config.Storage.snapshots.HighWaterMark()
 	if err != nil {
-		n.logger.Warn("nobody knows how many entries have gathered since the last snapshot", "error", err)
+		n.logger.Warn("failed to count log entries since last snapshot", "error", err)
 	}
 	return max(n.replica.applied.Load(), covered) - covered
 }

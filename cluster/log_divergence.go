@@ -28,7 +28,7 @@ import (
 // ErrDisplaced is reported to [Config.Fatal] when the leader's history has diverged from the
 // entries that this node has applied. Close and reopen the node and its storage: it then sets its
 // files aside and catches up from the leader.
-var ErrDisplaced = errors.New("this node has applied log entries that its cluster has lost")
+var ErrDisplaced = errors.New("this node has applied log entries that the cluster has lost")
 
 // lostFile, in a directory of files that were set aside, holds a [registry.LostEntries] that
 // describes the entries which the cluster has lost.
@@ -62,7 +62,7 @@ func (n *Node) checkRemoval(first, last uint64) error {
 	}
 	var common raft.Log
 	if err := n.log.GetLog(first-1, &common); err != nil {
-		return fmt.Errorf("read the last entry that the leader has too: %w", err)
+		return fmt.Errorf("read last entry shared with the leader: %w", err)
 	}
 	return n.setAside(done, first, logEnd{common.Term, common.Index})
 }
@@ -92,7 +92,7 @@ func (n *Node) inHistoryOf(end logEnd, history fsm.History, done applied) bool {
 // otherHistory sets the log aside although Raft sees no conflict in it, as happens when a term had
 // two leaders. committed is a committed entry of the leader's history.
 func (n *Node) otherHistory(committed logEnd) error {
-	return n.log.disk.write("setting the log aside", func() error {
+	return n.log.disk.write("setting the diverged log aside", func() error {
 		return n.setAside(n.applied(), 0, committed)
 	})
 }
@@ -123,13 +123,13 @@ func (n *Node) setAside(done applied, first uint64, agreed logEnd) error {
 		lost.Leader, _, _ = n.Leader()
 	}
 	if err := s.prepareEmpty(n.config.ID, lost, agreed); err != nil {
-		return fmt.Errorf("set the log aside, which has entries that the cluster has lost: %w", err)
+		return fmt.Errorf("set diverged log aside: %w", err)
 	}
 	failpoint("displaced.prepared")
 	if err := errors.Join(os.Rename(filepath.Join(s.dir, preparedDir), filepath.Join(s.dir, decidedDir)), wal.SyncFolder(s.dir)); err != nil {
 		return err
 	}
-	return fmt.Errorf("%w: %s. It keeps its files, and begins with an empty log when it is started again", ErrDisplaced, health.DescribeDivergence(&lost))
+	return fmt.Errorf("%w: %s; on restart it will set its files aside and start with an empty log", ErrDisplaced, health.DescribeDivergence(&lost))
 }
 
 // appendedMs returns when a leader appended an entry, or 0 if unknown.
@@ -243,7 +243,7 @@ func readLost(dir string) *registry.LostEntries {
 func (n *Node) watchLost() {
 	for {
 		for _, lost := range n.config.Storage.lostEntries() {
-			n.alarm(watchdogHistory, "acknowledged writes are lost, and this node has kept them: `holdfast inspect` shows them. Write again what is missing, then delete the folder",
+			n.alarm(watchdogHistory, "the cluster lost acknowledged writes that this node has preserved: review them with `holdfast inspect`, resubmit what is missing, then delete the directory",
 				"histories", health.DescribeDivergence(&lost), "folder", lost.Folder)
 		}
 		select {

@@ -42,8 +42,8 @@ func (n *Node) checkSeen(ctx context.Context, c *fsm.Command) error {
 	}
 	n.noteMissing(lost, claimant.OwnerID)
 	return registry.Errorf(registry.CodeHistoryLost, registry.Fields{},
-		"the cluster has lost writes that it acknowledged: this client has seen revision %d, and the state does not have it any more. "+
-			"So nothing was done, and the client gets no work until somebody has looked at `holdfast cluster status` and confirmed by `holdfast cluster accept-loss`", lost.Revision)
+		"the cluster has lost acknowledged writes: this client has seen revision %d, which is missing from the state; "+
+			"nothing was changed, and the client gets no work until an operator reviews `holdfast cluster status` and runs `holdfast cluster accept-loss`", lost.Revision)
 }
 
 // lacks returns the client's latest position that the state does not contain, along with the
@@ -90,7 +90,7 @@ func (n *Node) noteMissing(lost registry.MissingWrites, ownerID string) {
 	known := &n.missing.writes
 	if known.Revision == 0 {
 		known.SinceMs = n.config.Clock.WallMs()
-		n.alarm(watchdogMissing, "the cluster has lost writes that a client has seen, which gets no work any more: see `holdfast cluster status`, then confirm by `holdfast cluster accept-loss`",
+		n.alarm(watchdogMissing, "the cluster has lost writes that a client has seen, so that client gets no work: review `holdfast cluster status`, then run `holdfast cluster accept-loss`",
 			"revision", lost.Revision, "owner", ownerID)
 	}
 	if lost.Revision > known.Revision {
@@ -137,7 +137,7 @@ func (n *Node) AcceptLoss(ctx context.Context) error {
 	}
 	first, err := n.firstNumber(n.replica.position(), named)
 	if err != nil {
-		return registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "clock"}, "nothing was done: %v", err)
+		return registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "clock"}, "nothing was changed: %v", err)
 	}
 	_, err = n.Propose(ctx, func(decide.Records) (fsm.Command, error) {
 		return fsm.Command{Body: &fsm.AcceptLoss{First: first}}, nil

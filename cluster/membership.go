@@ -47,7 +47,7 @@ func (n *Node) AddMember(ctx context.Context, id, addr string, force bool) error
 			return err // the client retries on the next leader
 		} else if err != nil {
 			return registry.Errorf(registry.CodeOutcomeUnknown, registry.Fields{},
-				"%s was added without a vote and has not caught up: %v. The same command goes on from here, and `holdfast cluster remove %s` undoes it", id, err, id)
+				"%s was added as a non-voter but has not caught up: %v; repeat the command to resume, or run `holdfast cluster remove %s` to undo it", id, err, id)
 		}
 		again, err := n.promote(ctx, id, addr, configuration, force)
 		if !again {
@@ -75,7 +75,7 @@ func (n *Node) addNonvoter(ctx context.Context, id, addr string) (configuration 
 	// that.
 	if err := n.handshake(ctx, id, addr); err != nil {
 		return 0, registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "addr"},
-			"%s does not answer at %s any more, and is no member yet: %v", id, addr, err)
+			"%s became unreachable at %s and is not a member yet: %v", id, addr, err)
 	}
 	voter := false
 	for _, server := range n.servers() {
@@ -108,18 +108,18 @@ func (n *Node) checkJoining(ctx context.Context, id, addr string) (instanceID st
 		time.Sleep(handshakeFast)
 	}
 	if err != nil {
-		return "", rejectChange("addr", "no node %s answers at %s; start it with --join first (%v)", id, addr, err)
+		return "", rejectChange("addr", "node %s is unreachable at %s; start it with --join first (%v)", id, addr, err)
 	}
 	h, _ := n.identity.lastGreeting(id)
 	own, _ := n.identity.founding()
 	if h.ClusterID != "" && h.ClusterID != own {
-		return "", rejectChange("addr", "%s belongs to cluster %s, and this is cluster %s", id, h.ClusterID, own)
+		return "", rejectChange("addr", "%s belongs to cluster %s, but this is cluster %s", id, h.ClusterID, own)
 	}
 	switch n.standing(id, h.instanceID, nil) {
 	case standingRemoved:
-		return "", rejectChange("id", "%s was removed from this cluster, which uses an id up: start the node under a new one, with an empty folder", id)
+		return "", rejectChange("id", "%s was removed from this cluster and its ID cannot be reused: start the node with a new ID and an empty data directory", id)
 	case standingOtherInstance:
-		return "", rejectChange("id", "this cluster knows %s with another data folder: start the new node under an id of its own", id)
+		return "", rejectChange("id", "this cluster knows %s with a different data directory: start the new node with a new ID", id)
 	}
 	return h.instanceID, n.checkFormat(id, h.Status)
 }
@@ -179,7 +179,7 @@ func (n *Node) promote(ctx context.Context, id, addr string, configuration uint6
 	// quorum without the new node, which could fail immediately.
 	if voters, unhealthy := n.unhealthyVoters(ctx, ""); !force && len(unhealthy) > 0 && voters-len(unhealthy) < (voters+1)/2+1 {
 		return false, registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "id"},
-			"%s was added without a vote, and gets none while %s: its death could end the cluster then. Remove the missing node first; the same command goes on from here",
+			"%s was added as a non-voter but not promoted because %s: its failure could then cost the cluster its quorum; remove the unhealthy voter first, then repeat the command",
 			id, strings.Join(unhealthy, " and "))
 	}
 	change := n.raft.AddVoter(raft.ServerID(id), raftAddress(id, addr), configuration, membershipTimeout)
@@ -229,9 +229,9 @@ func (n *Node) whyUnhealthy(ctx context.Context, id string) string {
 	status, err := n.config.Peers.NodeStatus(ctx, id)
 	switch {
 	case err != nil:
-		return id + " does not answer"
+		return id + " is unreachable"
 	case status.Term != term || time.Duration(status.LastContactMs)*time.Millisecond > 2*n.config.Timing.Heartbeat:
-		return id + " does not hear the leader"
+		return id + " has no contact with the leader"
 	case status.LastLogIndex+catchUpGap < commit:
 		return fmt.Sprintf("%s is %d log entries behind", id, commit-status.LastLogIndex)
 	}
@@ -256,11 +256,11 @@ func (n *Node) RemoveMember(ctx context.Context, id string, force bool) error {
 	}
 	if member {
 		if voters, unhealthy := n.unhealthyVoters(ctx, id); !force && (voters == 0 || voters-len(unhealthy) < voters/2+1) {
-			return rejectChange("id", "without %s the cluster has no majority that works: %s", id, strings.Join(append(unhealthy, fmt.Sprintf("%d voters would be left", voters)), ", "))
+			return rejectChange("id", "without %s the cluster would have no healthy quorum: %s", id, strings.Join(append(unhealthy, fmt.Sprintf("%d voters would remain", voters)), ", "))
 		}
 		if id == n.config.ID {
 			if _, err := n.transfer(ctx, n.successors(ctx)); err != nil {
-				return rejectChange("id", "%s leads, and could not hand over (%v)", id, err)
+				return rejectChange("id", "%s is the leader and failed to transfer leadership (%v)", id, err)
 			}
 			// The client retries on the new leader.
 			return n.notLeader()
@@ -276,7 +276,7 @@ func (n *Node) RemoveMember(ctx context.Context, id string, force bool) error {
 	}
 	if addr != "" {
 		if err := n.handshake(ctx, id, addr); err != nil {
-			n.logger.Info("a removed node does not answer; it is told when it comes back", "removed", id, "error", err)
+			n.logger.Info("removed node is unreachable; it will be notified when it reconnects", "removed", id, "error", err)
 		}
 	}
 	return nil
@@ -293,7 +293,7 @@ func (n *Node) changed(ctx context.Context, change raft.IndexFuture) error {
 		return n.notLeader()
 	default:
 		return registry.Errorf(registry.CodeOutcomeUnknown, registry.Fields{},
-			"the membership may or may not have changed: %v. See `holdfast cluster status`", err)
+			"the membership may or may not have changed: %v; see `holdfast cluster status`", err)
 	}
 }
 
@@ -327,8 +327,8 @@ func (n *Node) recordAddress(ctx context.Context, id, before, now string) {
 	}
 	// AddVoter would give a vote to a node that was removed in the meantime.
 	if err := n.changed(ctx, n.raft.AddNonvoter(raft.ServerID(id), raftAddress(id, now), 0, membershipTimeout)); err != nil {
-		n.logger.Warn("could not record the new address of a member", "member", id, "addr", now, "error", err)
+		n.logger.Warn("failed to update member address", "member", id, "addr", now, "error", err)
 		return
 	}
-	n.logger.Info("recorded the new address of a member", "member", id, "addr", now, "before", before)
+	n.logger.Info("updated member address", "member", id, "addr", now, "before", before)
 }

@@ -184,8 +184,8 @@ func Open(config Config) (*Node, error) {
 	n.background.Go(n.watchClocks)
 	n.background.Go(n.watchQuota)
 	n.background.Go(n.keepRetention)
-	n.background.Go(func() { n.whileLeading(n.RunSchedules, "jobs of schedules could not be made, and are tried again") })
-	n.background.Go(func() { n.whileLeading(n.RunBulks, "a step of a bulk failed, and is tried again") })
+	n.background.Go(func() { n.whileLeading(n.RunSchedules, "failed to create scheduled jobs; will retry") })
+	n.background.Go(func() { n.whileLeading(n.RunBulks, "bulk operation step failed; will retry") })
 	n.background.Go(n.watchCredentials)
 	n.background.Go(n.watchLost)
 	n.background.Go(n.persistApplied)
@@ -233,7 +233,7 @@ func (n *Node) Writes() bool { return n.log.disk.writing.Load() != 0 }
 // fatal reports, once, that this node cannot continue.
 func (n *Node) fatal(err error) {
 	n.fatalOnce.Do(func() {
-		n.logger.Error("this node cannot go on", "error", err)
+		n.logger.Error("fatal error; node cannot continue", "error", err)
 		n.config.Fatal(err)
 	})
 }

@@ -184,7 +184,7 @@ func TestAStorageRefusesWhatItShouldNotStartFrom(t *testing.T) {
 			if err := os.Truncate(logs[0], size); err != nil {
 				t.Fatal(err)
 			}
-			refused(fmt.Sprint("the log has ", size, " bytes"), "damaged")
+			refused(fmt.Sprint("the log has ", size, " bytes"), "is corrupt")
 		}
 		if err := os.RemoveAll(filepath.Join(dir, logDir)); err != nil {
 			t.Fatal(err)
@@ -194,7 +194,7 @@ func TestAStorageRefusesWhatItShouldNotStartFrom(t *testing.T) {
 			if err := os.Truncate(filepath.Join(dir, stableFile), size); err != nil {
 				t.Fatal(err)
 			}
-			refused(fmt.Sprint(stableFile, " has ", size, " bytes"), "damaged")
+			refused(fmt.Sprint(stableFile, " has ", size, " bytes"), "is corrupt")
 		}
 	})
 	t.Run("a log of the old form", func(t *testing.T) {

@@ -109,7 +109,7 @@ func (r *leadership) enqueue(p *proposal, notLeader func() *registry.Error) *reg
 		return notLeader()
 	}
 	if r.paused {
-		return registry.Errorf(registry.CodeNotLeader, registry.Fields{}, "the leader is handing its leadership over: nothing was done, try again")
+		return registry.Errorf(registry.CodeNotLeader, registry.Fields{}, "leadership transfer in progress: nothing was changed, try again")
 	}
 	select {
 	case r.queue <- p:
@@ -117,7 +117,7 @@ func (r *leadership) enqueue(p *proposal, notLeader func() *registry.Error) *reg
 	default:
 		r.overloaded.Inc()
 		return registry.Errorf(registry.CodeOverloaded, registry.Fields{RetryAfterMs: new(uint64(retryHintMs))},
-			"the leader has %d writes waiting: nothing was done, try again after %d ms", cap(r.queue), retryHintMs)
+			"the leader's queue is full with %d writes: nothing was changed, try again in %d ms", cap(r.queue), retryHintMs)
 	}
 }
 
@@ -235,7 +235,7 @@ func (n *Node) newUpkeep() *proposal {
 		encoded, err = n.replica.machine.Encode(command)
 	}
 	if err != nil {
-		n.fatal(fmt.Errorf("propose what is due: %w", err))
+		n.fatal(fmt.Errorf("propose upkeep command: %w", err))
 		return nil
 	}
 	return &proposal{command: encoded, done: make(chan outcome, 1)}
@@ -312,7 +312,7 @@ func (p *proposer) watchTransfer(err error) {
 		return
 	}
 	if stuck := p.refusing.look(time.Now()); stuck > maxFatalTerms*p.node.config.Timing.Election {
-		p.node.fatalAlarm(watchdogTransfer, fmt.Errorf("raft has refused every write for %v because of a leadership transfer that does not end: restart this node", stuck.Round(time.Millisecond)))
+		p.node.fatalAlarm(watchdogTransfer, fmt.Errorf("raft has rejected all writes for %v because of a stuck leadership transfer: restart this node", stuck.Round(time.Millisecond)))
 	}
 }
 
@@ -326,9 +326,9 @@ func (n *Node) entryResult(future raft.ApplyFuture) (*fsm.EntryResult, *registry
 		return nil, n.notLeader()
 	case errors.Is(err, raft.ErrEnqueueTimeout):
 		return nil, registry.Errorf(registry.CodeOverloaded, registry.Fields{RetryAfterMs: new(uint64(retryHintMs))},
-			"raft took no entry for %v, its disk may be slow: nothing was done, try again", enqueueWait)
+			"raft accepted no entry for %v, the disk may be slow: nothing was changed, try again", enqueueWait)
 	default:
-		return nil, registry.Errorf(registry.CodeOutcomeUnknown, registry.Fields{}, "the write may or may not have happened: %v", err)
+		return nil, registry.Errorf(registry.CodeOutcomeUnknown, registry.Fields{}, "the write may or may not have been committed: %v", err)
 	}
 	switch response := future.Response().(type) {
 	case *fsm.EntryResult:
@@ -337,7 +337,7 @@ func (n *Node) entryResult(future raft.ApplyFuture) (*fsm.EntryResult, *registry
 		}
 		return response, nil
 	default:
-		return nil, registry.Errorf(registry.CodeOutcomeUnknown, registry.Fields{}, "the write was committed, and this node could not apply it: %v", response)
+		return nil, registry.Errorf(registry.CodeOutcomeUnknown, registry.Fields{}, "the write was committed, but this node failed to apply it: %v", response)
 	}
 }
 
@@ -371,7 +371,7 @@ func (n *Node) proposeEntry(ctx context.Context, decide decide.Decision) (outcom
 	}
 	if size, limit := uint64(len(p.command)), uint64(maxCommandBytes); size > limit {
 		return outcome{}, registry.Errorf(registry.CodeTooLarge, registry.Fields{Field: "request", Limit: &limit, Value: &size},
-			"the request makes a command of %d bytes, the limit is %d", size, limit)
+			"the request encodes to a command of %d bytes, but the limit is %d", size, limit)
 	}
 	if err := n.checkQuota(&c, len(p.command)); err != nil {
 		return outcome{}, err
@@ -393,8 +393,8 @@ func (n *Node) proposeEntry(ctx context.Context, decide decide.Decision) (outcom
 	}
 	if p.giveUp() {
 		return outcome{}, registry.Errorf(registry.CodeOverloaded, registry.Fields{RetryAfterMs: new(uint64(retryHintMs))},
-			"the call ended while the write was still waiting to be proposed: nothing was done")
+			"request canceled or timed out while the write was queued: nothing was changed")
 	}
 	return outcome{}, registry.Errorf(registry.CodeOutcomeUnknown, registry.Fields{},
-		"the call ended before the write was committed: it may or may not happen")
+		"request canceled or timed out before the write was committed: it may or may not take effect")
 }

@@ -61,7 +61,7 @@ var (
 )
 
 // errBroken is returned by a replica that has stopped.
-var errBroken = errors.New("this replica met a log entry that it cannot apply")
+var errBroken = errors.New("replica stopped at a log entry that it cannot apply")
 
 // Apply implements [raft.FSM]. It returns a *[fsm.EntryResult] or an error.
 func (r *replica) Apply(entry *raft.Log) any {
@@ -87,7 +87,7 @@ func (r *replica) Apply(entry *raft.Log) any {
 	}
 	if err != nil {
 		r.broken.Store(true)
-		r.fatal(fmt.Errorf("%w. Do not delete anything: run a version that knows this entry, or restore this node from the others", err))
+		r.fatal(fmt.Errorf("%w; do not delete anything: run a version that supports this entry, or restore this node from the other members", err))
 		return err
 	}
 	if result.Checkpoint != nil {

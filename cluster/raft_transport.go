@@ -109,7 +109,7 @@ func (w *watchedTransport) InstallSnapshot(id raft.ServerID, target raft.ServerA
 	w.node.metrics.installs.WithLabelValues(string(id)).Inc()
 	limits := w.node.config.Limits
 	if recent := w.count(id, time.Now().Add(-limits.InstallWindow)); recent > limits.Installs {
-		w.node.alarm(watchdogInstall, "snapshots are sent to this peer again and again: stop it, empty its data folder after removing it from the cluster, and join it under a new id",
+		w.node.alarm(watchdogInstall, "peer needs snapshots repeatedly: stop it, remove it from the cluster, and rejoin it with a new ID and an empty data directory",
 			"peer", id, "installs", recent, "within", limits.InstallWindow)
 	}
 	sent := meteredReader{data, newMeter(w.node.logger, w.node.closing, "sending a snapshot", args.Size), func() { failpoint("snapshot.send.end") }}

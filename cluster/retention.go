@@ -45,10 +45,10 @@ func (n *Node) keepRetention() {
 		}
 		report, err := n.PruneOutlived(ctx, nowMs, func(held time.Duration) bool { return retry.Sleep(ctx, retentionShare*held) })
 		if report.PrunedProcesses > 0 {
-			n.logger.Info("deleted what has outlived its time", "processes", report.PrunedProcesses, "events", report.PrunedEvents)
+			n.logger.Info("retention cleanup deleted expired processes", "processes", report.PrunedProcesses, "events", report.PrunedEvents)
 		}
 		if err != nil && n.leadership.Load() == led && ctx.Err() == nil {
-			n.logger.Warn("what has outlived its time could not be deleted, and is tried again", "error", err)
+			n.logger.Warn("retention cleanup failed; will retry", "error", err)
 		}
 	}
 }

@@ -27,7 +27,7 @@ type recordedLog struct {
 
 // ErrOldCopy is returned by [Open], or reported to [Config.Fatal], when the data directory has been
 // rolled back to an earlier copy.
-var ErrOldCopy = errors.New("the data folder is an old copy")
+var ErrOldCopy = errors.New("the data directory was rolled back")
 
 // checkRecord returns [ErrOldCopy] if a record of this node, its own or a member's, is ahead of its
 // data directory.
@@ -37,18 +37,18 @@ func (n *Node) checkRecord(by string, known recordedLog) error {
 	var more string
 	switch {
 	case n.start.Conflicts(known.Start):
-		more = fmt.Sprintf("%s has recorded start %d of this node, and this folder knows %d", by, known.Start.Count(), n.start.Count())
+		more = fmt.Sprintf("%s has recorded start %d of this node, but this directory is at start %d", by, known.Start.Count(), n.start.Count())
 		if known.Start.Count() == n.start.Count() {
-			more = fmt.Sprintf("%s has recorded start %d of this node, which was made with another copy of this folder", by, known.Start.Count())
+			more = fmt.Sprintf("%s has recorded start %d of this node, which used a different copy of this directory", by, known.Start.Count())
 		}
 	case known.Index > end && n.catchUp.Load() == nil: // a node that catches up has set its log aside
-		more = fmt.Sprintf("%s has recorded that this node had log entry %d, and this folder ends with entry %d", by, known.Index, end)
+		more = fmt.Sprintf("%s has recorded that this node had log entry %d, but this directory ends at entry %d", by, known.Index, end)
 	default:
 		return nil
 	}
-	return fmt.Errorf("%w: %s. So it lacks votes or writes that %s acknowledged, and with it the cluster could lose them. "+
-		"Start %s with the folder that it had last. If that is lost and the cluster runs, start this machine under a new id with an empty folder and --join, then: "+
-		"holdfast cluster replace %s --with NEW-ID=ADDRESS. If a majority is lost, see: holdfast recover --help, and take the folder with the most entries",
+	return fmt.Errorf("%w: %s. It lacks votes or writes that %s acknowledged, and using it could lose them. "+
+		"Start %s with its latest data directory. If that is lost and the cluster has a quorum, start this machine with a new ID, an empty data directory and --join, then run: "+
+		"holdfast cluster replace %s --with NEW-ID=ADDRESS. If a majority is lost, recover from the directory with the most entries; see: holdfast recover --help",
 		ErrOldCopy, more, n.config.ID, n.config.ID, n.config.ID)
 }
 

@@ -84,10 +84,10 @@ func TestAnOldCopyOfAFolderIsRefused(t *testing.T) {
 		restarts int
 		why      string
 	}{
-		{"of a follower", false, 1, "which was made with another copy"},
-		{"of the leader", true, 1, "which was made with another copy"},
-		{"of a node that started often since", false, 3, "has recorded start 4 of this node, and this folder knows 2"},
-		{"of a node that has not started since", false, 0, "this folder ends with entry"},
+		{"of a follower", false, 1, "which used a different copy"},
+		{"of the leader", true, 1, "which used a different copy"},
+		{"of a node that started often since", false, 3, "has recorded start 4 of this node, but this directory is at start 2"},
+		{"of a node that has not started since", false, 0, "this directory ends at entry"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			t.Parallel()
@@ -150,7 +150,7 @@ func TestACopyFromBeforeAChangeOfMembersIsRefused(t *testing.T) {
 	c.writeAndRecord()
 	c.stop(id)
 	c.putBack(id, copied)
-	c.mustRefuseCopy(id, "which was made with another copy")
+	c.mustRefuseCopy(id, "which used a different copy")
 }
 
 // TestMembersWithAnotherHistorySayNothing checks that a lagging or diverged member cannot stop a

@@ -100,7 +100,7 @@ func (n *Node) beginStart(counts bool) error {
 	store := n.config.Storage.store
 	last, err := store.GetUint64(keyStart)
 	if err != nil {
-		return fmt.Errorf("read the number of the last start: %w", err)
+		return fmt.Errorf("read start counter: %w", err)
 	}
 	_, nodeID, instanceID := n.identity.Self()
 	n.start = fsm.Start(last)
@@ -110,7 +110,7 @@ func (n *Node) beginStart(counts bool) error {
 	}
 	n.start = fsm.NextStart(n.start, randomNumber())
 	if err := store.SetUint64(keyStart, uint64(n.start)); err != nil {
-		return fmt.Errorf("store the number of this start: %w", err)
+		return fmt.Errorf("store start counter: %w", err)
 	}
 	return nil
 }

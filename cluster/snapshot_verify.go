@@ -39,7 +39,7 @@ func (n *Node) verifySnapshots(verified string) (index uint64, needed bool) {
 	store := n.config.Storage.snapshots
 	kept, err := store.All()
 	if err != nil {
-		n.logger.Warn("the snapshots could not be verified", "error", err)
+		n.logger.Warn("failed to verify snapshots", "error", err)
 		return 0, false
 	}
 	var bad, found []badSnapshot
@@ -78,7 +78,7 @@ func (n *Node) verifySnapshots(verified string) (index uint64, needed bool) {
 func (n *Node) alarmSnapshots(found []badSnapshot) {
 	for _, b := range found {
 		n.metrics.corruptSnapshots.Inc()
-		n.alarm(watchdogSnapshot, "a snapshot on this disk cannot be read: check the disk. A new snapshot is taken now; until the log says so, do not stop this node",
+		n.alarm(watchdogSnapshot, "snapshot is unreadable: check the disk, and do not stop this node until it logs that it has replaced the snapshot",
 			"file", n.config.Storage.snapshots.Path(b.ID), "index", b.Index, "error", b.err)
 	}
 }
@@ -93,11 +93,11 @@ func (n *Node) replaceSnapshot(ctx context.Context, index uint64) {
 			return
 		}
 		if err := n.TakeSnapshot(ctx); err != nil {
-			n.logger.Error("no new snapshot was taken in place of one that cannot be read; it is tried again later", "error", err)
+			n.logger.Error("failed to replace unreadable snapshot; will retry", "error", err)
 			return
 		}
 		if taken := store.Newest(); taken != before {
-			n.logger.Info("a new snapshot was taken in place of one that cannot be read", "file", store.Path(taken))
+			n.logger.Info("replaced unreadable snapshot", "file", store.Path(taken))
 			return
 		}
 		// Raft takes no snapshot until it has applied an entry since startup.

@@ -151,7 +151,7 @@ func TestASpoiltTransferTakesTheReadableSnapshotsOfNobody(t *testing.T) {
 	}
 	follower = c.start(id, c.peers)
 	for range snapshot.Retained + 1 {
-		if err := <-refused; err == nil || !strings.Contains(err.Error(), "cannot be read") {
+		if err := <-refused; err == nil || !strings.Contains(err.Error(), "is unreadable") {
 			t.Fatalf("a spoilt snapshot was answered with %v", err)
 		}
 	}

@@ -52,7 +52,7 @@ func openStable(path string, readOnly bool) (*stableStore, error) {
 		}
 		var system syscall.Errno
 		if err != nil && !errors.Is(err, bbolterrors.ErrTimeout) && !errors.Is(err, errOldForm) && !errors.As(err, &system) {
-			err = fmt.Errorf("the file is damaged: %w. %s", err, lostFileAdvice)
+			err = fmt.Errorf("the file is corrupt: %w. %s", err, lostFileAdvice)
 		}
 		if err != nil {
 			return nil, err
@@ -72,12 +72,12 @@ func openStable(path string, readOnly bool) (*stableStore, error) {
 	return &stableStore{raftfix.StableStore{BoltStore: store}}, nil
 }
 
-var errOldForm = errors.New("it has raft's log inside, as a version before the first release wrote it: begin with an empty folder")
+var errOldForm = errors.New("the file contains a raft log written by a pre-release version: start with an empty data directory")
 
 func checkFile(tx *bbolt.Tx) error {
 	info, err := os.Stat(tx.DB().Path())
 	if err == nil && info.Size() < tx.Size() {
-		return fmt.Errorf("it has %d of its %d bytes", info.Size(), tx.Size())
+		return fmt.Errorf("truncated to %d of %d bytes", info.Size(), tx.Size())
 	}
 	if logs := tx.Bucket(bucketLogs); err == nil && logs != nil {
 		if first, _ := logs.Cursor().First(); first != nil {

@@ -41,25 +41,25 @@ type badSnapshot struct {
 func (c *startCheck) run() ([]badSnapshot, error) {
 	removed, err := c.snapshots.RemoveUnfinished()
 	if err != nil {
-		return nil, fmt.Errorf("remove snapshots that were never finished: %w", err)
+		return nil, fmt.Errorf("remove partial snapshots: %w", err)
 	}
 	if len(removed) > 0 {
-		c.logger.Warn("removed snapshots that were never finished: the node was stopped while it wrote them", "folders", removed)
+		c.logger.Warn("removed partial snapshots left by an interrupted write", "folders", removed)
 	}
 	kept, err := c.snapshots.All()
 	if err != nil {
-		return nil, fmt.Errorf("look at the snapshots: %w", err)
+		return nil, fmt.Errorf("list snapshots: %w", err)
 	}
 	base, bad := c.newestReadable(kept)
 	for _, b := range bad {
 		c.snapshots.Hide(b.ID)
-		c.logger.Error("a snapshot cannot be read", "file", c.snapshots.Path(b.ID), "index", b.Index, "error", b.err)
+		c.logger.Error("snapshot is unreadable", "file", c.snapshots.Path(b.ID), "index", b.Index, "error", b.err)
 	}
 	if err := c.checkReach(base, bad); err != nil {
 		return nil, err
 	}
 	if len(bad) > 0 {
-		c.logger.Warn("starting from what can be read: nothing is missing, as the log holds what the unreadable snapshots held", "from_snapshot", base.ID, "from_index", base.Index)
+		c.logger.Warn("skipping unreadable snapshots; the log covers them, so no data is lost", "from_snapshot", base.ID, "from_index", base.Index)
 	}
 	c.snapshots.Pin(base.ID)
 	// The node may have crashed between writing a snapshot and raising the high-water mark.
@@ -100,7 +100,7 @@ func (c *startCheck) checkReach(base snapshot.Info, bad []badSnapshot) error {
 		return err
 	}
 	if marked > base.Index && (len(bad) == 0 || marked > bad[0].Index) {
-		bad = append(bad, badSnapshot{snapshot.Info{Index: marked}, errors.New("it is gone")})
+		bad = append(bad, badSnapshot{snapshot.Info{Index: marked}, errors.New("snapshot is missing")})
 	}
 	reach, missing := base.Index, uint64(0)
 	if last > base.Index {
@@ -138,7 +138,7 @@ func (c *startCheck) readLog(from, to uint64) (reached uint64, err error) {
 		case errors.Is(err, raft.ErrLogNotFound):
 			return index - 1, nil
 		case err != nil:
-			return 0, fmt.Errorf("data folder %s: entry %d of the log cannot be read: %w. %s", c.dir, index, err, c.advice())
+			return 0, fmt.Errorf("data directory %s: read log entry %d: %w. %s", c.dir, index, err, c.advice())
 		}
 		if c.read != nil {
 			c.read(&entry)
@@ -154,15 +154,15 @@ func (c *startCheck) readLog(from, to uint64) (reached uint64, err error) {
 // refusal returns an error that says what is missing and what to do about it.
 func (c *startCheck) refusal(base snapshot.Info, bad []badSnapshot, first, last, missing uint64) error {
 	var text strings.Builder
-	fmt.Fprintf(&text, "data folder %s: this node cannot start, as entry %d of its log is nowhere to be found. ", c.dir, missing)
+	fmt.Fprintf(&text, "data directory %s: cannot start because log entry %d is missing. ", c.dir, missing)
 	for _, b := range bad {
-		fmt.Fprintf(&text, "Snapshot %s, up to entry %d, cannot be read: %v. ", c.snapshots.Path(b.ID), b.Index, b.err)
+		fmt.Fprintf(&text, "Snapshot %s, up to entry %d, is unreadable: %v. ", c.snapshots.Path(b.ID), b.Index, b.err)
 	}
 	if base.ID != "" {
-		fmt.Fprintf(&text, "The newest snapshot that can be read, %s, ends at entry %d. ", c.snapshots.Path(base.ID), base.Index)
+		fmt.Fprintf(&text, "The newest readable snapshot, %s, ends at entry %d. ", c.snapshots.Path(base.ID), base.Index)
 	}
 	if last == 0 {
-		text.WriteString("The log holds no entries. ")
+		text.WriteString("The log is empty. ")
 	} else {
 		fmt.Fprintf(&text, "The log holds entries %d to %d. ", first, last)
 	}
@@ -171,6 +171,6 @@ func (c *startCheck) refusal(base snapshot.Info, bad []badSnapshot, first, last,
 }
 
 func (c *startCheck) advice() string {
-	return fmt.Sprintf("Put back what was only moved away, or run a version of this program that reads it. Never put an older copy of the folder there: it lacks votes and writes that %s acknowledged. "+
-		"If a majority of the cluster runs without this node, do this instead: remove %s from the cluster, keep its folder aside, and join it under a new id with an empty folder", c.nodeID, c.nodeID)
+	return fmt.Sprintf("Put back any files that were moved away, or run a version that can read them. Never restore an older copy of the directory: it lacks votes and writes that %s acknowledged. "+
+		"Alternatively, if the cluster has a quorum without this node, remove %s from the cluster, set its directory aside, and rejoin with a new ID and an empty data directory", c.nodeID, c.nodeID)
 }

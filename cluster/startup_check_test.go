@@ -195,18 +195,18 @@ func TestANodeWithAGapRefusesToStart(t *testing.T) {
 	t.Run("the log begins behind the snapshot that can be read", func(t *testing.T) {
 		f := newFolder(t, 1)
 		spoil(t, f.path(0, "state.bin"))
-		f.refuses(f.snapshots[0].ID, "CRC mismatch", f.snapshots[1].ID, fmt.Sprintf("entry %d of its log", f.snapshots[1].Index+1))
+		f.refuses(f.snapshots[0].ID, "CRC mismatch", f.snapshots[1].ID, fmt.Sprintf("log entry %d is missing", f.snapshots[1].Index+1))
 	})
 	t.Run("the description of the newest snapshot cannot be read", func(t *testing.T) {
 		f := newFolder(t, 1)
 		truncate(t, f.path(0, "meta.json"))
-		f.refuses(f.snapshots[0].ID, "meta.json cannot be read")
+		f.refuses(f.snapshots[0].ID, "meta.json is unreadable")
 	})
 	t.Run("no snapshot can be read and the log is compacted", func(t *testing.T) {
 		f := newFolder(t, 1)
 		spoil(t, f.path(0, "state.bin"))
 		spoil(t, f.path(1, "state.bin"))
-		f.refuses(f.snapshots[0].ID, f.snapshots[1].ID, "entry 1 of its log")
+		f.refuses(f.snapshots[0].ID, f.snapshots[1].ID, "log entry 1 is missing")
 	})
 	t.Run("no description can be read and the log is empty", func(t *testing.T) {
 		// On its own, Raft would start with an empty state.
@@ -214,19 +214,19 @@ func TestANodeWithAGapRefusesToStart(t *testing.T) {
 		truncate(t, f.path(0, "meta.json"))
 		truncate(t, f.path(1, "meta.json"))
 		f.cutLog(1, 0)
-		f.refuses("holds no entries")
+		f.refuses("The log is empty")
 	})
 	t.Run("the log ends before the snapshot that cannot be read", func(t *testing.T) {
 		// On its own, Raft would start from the older snapshot and skip the entries in between.
 		f := newFolder(t, 1000)
 		spoil(t, f.path(0, "state.bin"))
 		f.cutLog(f.snapshots[1].Index+1, 0)
-		f.refuses(f.snapshots[0].ID, fmt.Sprintf("entry %d of its log", f.snapshots[1].Index+1))
+		f.refuses(f.snapshots[0].ID, fmt.Sprintf("log entry %d is missing", f.snapshots[1].Index+1))
 	})
 	t.Run("the log begins behind the snapshot", func(t *testing.T) {
 		f := newFolder(t, 1000)
 		f.cutLog(1, f.snapshots[0].Index+1)
-		f.refuses(fmt.Sprintf("entry %d of its log", f.snapshots[0].Index+1))
+		f.refuses(fmt.Sprintf("log entry %d is missing", f.snapshots[0].Index+1))
 	})
 	for name, log := range map[string]struct{ trailing, cutFrom uint64 }{
 		"compacted": {trailing: 1},
@@ -242,7 +242,7 @@ func TestANodeWithAGapRefusesToStart(t *testing.T) {
 			if err := os.RemoveAll(filepath.Join(f.dir, "n1", snapshot.Dir)); err != nil {
 				t.Fatal(err)
 			}
-			f.refuses("it is gone", "of its log is nowhere to be found")
+			f.refuses("snapshot is missing", "cannot start because log entry")
 		})
 	}
 	t.Run("the newest snapshot is gone and the log is compacted", func(t *testing.T) {
@@ -251,7 +251,7 @@ func TestANodeWithAGapRefusesToStart(t *testing.T) {
 			t.Fatal(err)
 		}
 		f.cutLog(1, 0)
-		f.refuses("it is gone", f.snapshots[1].ID)
+		f.refuses("snapshot is missing", f.snapshots[1].ID)
 	})
 	t.Run("the file with the vote is empty", func(t *testing.T) {
 		f := newFolder(t, 1000)
@@ -268,7 +268,7 @@ func TestASnapshotOfALaterVersionIsNotTakenForARottenOne(t *testing.T) {
 	for i := range f.snapshots {
 		rewrite(t, f, i, func(state []byte) []byte { state[9] = 9; return state })
 	}
-	f.refuses("format 9, and this program reads up to", "run a version of this program that reads it")
+	f.refuses("format 9, and this program reads up to", "run a version that can read them")
 }
 
 // TestRaftDoesNotFallBackByItself gives a node a snapshot that passes verification but fails to

@@ -45,7 +45,7 @@ func (n *Node) VerifyState(ctx context.Context) (registry.StateReport, error) {
 func (n *Node) StateHash(ctx context.Context, index uint64) (string, error) {
 	if err := n.replica.awaitApplied(ctx, index); err != nil {
 		return "", registry.Errorf(registry.CodeNoLeader, registry.Fields{},
-			"node %s did not reach log index %d in time", n.config.ID, index)
+			"node %s timed out waiting to apply log index %d", n.config.ID, index)
 	}
 	return n.replica.hashes.get(ctx, index)
 }
@@ -92,7 +92,7 @@ func (h *stateHashes) get(ctx context.Context, index uint64) (string, error) {
 	h.mu.Unlock()
 	if entry == nil {
 		return "", registry.Errorf(registry.CodeCompacted, registry.Fields{},
-			"the checkpoint at log index %d is not kept here: verify the state again", index)
+			"this node no longer has the checkpoint at log index %d: verify the state again", index)
 	}
 	select {
 	case <-entry.done:

@@ -29,7 +29,7 @@ func (n *Node) checkQuota(c *fsm.Command, bytes int) error {
 		return nil
 	}
 	return registry.Errorf(registry.CodeQuotaExceeded, registry.Fields{Field: "state", Limit: &quota, Value: &size},
-		"the state takes about %d MiB of memory, and the quota is %d MiB: nothing was done. Prune ended processes, or give the nodes more memory and a larger --state-quota",
+		"the state uses about %d MiB of memory and its quota is %d MiB: nothing was changed; prune finished processes, or give the nodes more memory and a larger --state-quota",
 		size>>20, quota>>20)
 }
 
@@ -57,7 +57,7 @@ func (n *Node) watchQuota() {
 		}
 		if time.Since(told) > health.AlarmRepeat {
 			told = time.Now()
-			n.alarm(watchdogQuota, "the state is close to its quota, beyond which nothing new is registered: prune ended processes, or give the nodes more memory and a larger --state-quota",
+			n.alarm(watchdogQuota, "state is close to its quota, at which new processes are rejected: prune finished processes, or give the nodes more memory and a larger --state-quota",
 				"state_bytes", size, "quota_bytes", quota)
 		}
 	}

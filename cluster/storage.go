@@ -81,7 +81,7 @@ type identityRecord struct {
 // could vote twice in a term.
 func OpenStorage(dir, nodeID string) (*Storage, error) {
 	if err := makeDataDir(dir); err != nil {
-		return nil, fmt.Errorf("data folder: %w", err)
+		return nil, fmt.Errorf("data directory: %w", err)
 	}
 	// Check before creating any file, since `holdfast recover` may be replacing them.
 	if err := errors.Join(finishSettingAside(dir), checkBeginning(dir)); err != nil {
@@ -92,7 +92,7 @@ func OpenStorage(dir, nodeID string) (*Storage, error) {
 	// bbolt would initialize an empty file as a new database.
 	lost := errors.Is(statErr, os.ErrNotExist) || statErr == nil && info.Size() == 0
 	if lost && (holds(dir, snapshot.Dir) || holds(dir, logDir)) {
-		return nil, fmt.Errorf("data folder %s has a log or snapshots but no %s with anything in it: this node lost its term and its vote. %s", dir, stableFile, lostFileAdvice)
+		return nil, fmt.Errorf("data directory %s has a log or snapshots, but %s is missing or empty: this node lost its term and its vote. %s", dir, stableFile, lostFileAdvice)
 	}
 	stable, err := openStable(path, false)
 	if err != nil {
@@ -101,7 +101,7 @@ func OpenStorage(dir, nodeID string) (*Storage, error) {
 	// Check again under the lock, since another process may have replaced the files until now.
 	now, err := os.Stat(path)
 	if err == nil && statErr == nil && !os.SameFile(info, now) {
-		err = errors.New("it was replaced just now: start again")
+		err = errors.New("the file was replaced while being opened: try again")
 	}
 	if err = errors.Join(err, checkBeginning(dir)); err != nil {
 		return nil, errors.Join(fmt.Errorf("open %s: %w", path, err), stable.Close())
@@ -114,7 +114,7 @@ func OpenStorage(dir, nodeID string) (*Storage, error) {
 	snapshots, err := snapshot.NewStore(dir, store)
 	if err != nil {
 		store.Close()
-		return nil, fmt.Errorf("snapshot folder: %w", err)
+		return nil, fmt.Errorf("snapshot directory: %w", err)
 	}
 	if failpoints {
 		snapshots.Failpoint = failpoint
@@ -122,12 +122,12 @@ func OpenStorage(dir, nodeID string) (*Storage, error) {
 	// This is the only sync of the new directory entries.
 	if err := wal.SyncFolder(dir); err != nil {
 		store.Close()
-		return nil, fmt.Errorf("data folder: %w", err)
+		return nil, fmt.Errorf("data directory: %w", err)
 	}
 	identity, err := openIdentity(store, nodeID)
 	if err != nil {
 		store.Close()
-		return nil, fmt.Errorf("data folder %s: %w", dir, err)
+		return nil, fmt.Errorf("data directory %s: %w", dir, err)
 	}
 	return &Storage{LogStore: store, dir: dir, store: store, snapshots: snapshots, identity: identity}, nil
 }
@@ -135,17 +135,17 @@ func OpenStorage(dir, nodeID string) (*Storage, error) {
 // notOpened explains why the stable store could not be opened.
 func notOpened(dir, path string, err error) error {
 	if errors.Is(err, bbolterrors.ErrTimeout) {
-		return fmt.Errorf("data folder %s is in use by another process: stop that one first", dir)
+		return fmt.Errorf("data directory %s is in use by another process: stop that process first", dir)
 	}
 	if errors.Is(err, syscall.ENOSPC) {
-		return fmt.Errorf("open %s: %w. Make room on the disk of this node, then start the node again", path, err)
+		return fmt.Errorf("open %s: %w; free up space on this node's disk, then restart the node", path, err)
 	}
 	return fmt.Errorf("open %s: %w", path, err)
 }
 
 // lostFileAdvice tells the operator what to do about a missing or corrupt file.
-const lostFileAdvice = "Put the file back if it was only moved away, but never one of an older copy, which lacks what this node acknowledged since. " +
-	"Otherwise remove the node from the cluster and join it under a new id with an empty folder"
+const lostFileAdvice = "Put the file back if it was moved away, but never restore it from an older copy, which lacks what this node has acknowledged since. " +
+	"Otherwise remove the node from the cluster, and rejoin with a new ID and an empty data directory"
 
 // openLog opens the log of a data directory. A missing or corrupt log is never treated as a shorter
 // one, or the node would vote without entries that it has acknowledged.
@@ -156,9 +156,9 @@ func openLog(dir string, stable *stableStore, open func(dir string, list wal.Lis
 	}
 	var system syscall.Errno
 	if errors.Is(err, os.ErrNotExist) || !errors.As(err, &system) {
-		return nil, fmt.Errorf("data folder %s has lost entries of its log: %w. %s", dir, err, lostFileAdvice)
+		return nil, fmt.Errorf("data directory %s has lost entries of its log: %w. %s", dir, err, lostFileAdvice)
 	}
-	return nil, fmt.Errorf("data folder %s: open the log: %w. Make room on the disk of this node or mend it, then start the node again", dir, err)
+	return nil, fmt.Errorf("data directory %s: open the log: %w; free up space on this node's disk or repair it, then restart the node", dir, err)
 }
 
 // makeDataDir durably creates a data directory.
@@ -196,10 +196,10 @@ func openIdentity(store raft.StableStore, nodeID string) (*Identity, error) {
 			return nil, fmt.Errorf("read identity: %w", err)
 		}
 		if i.record.Format != identityFormat {
-			return nil, fmt.Errorf("identity of format %d, this program reads %d", i.record.Format, identityFormat)
+			return nil, fmt.Errorf("identity record has format %d, but this version supports format %d", i.record.Format, identityFormat)
 		}
 		if i.record.NodeID != nodeID {
-			return nil, fmt.Errorf("it belongs to node %s, not %s: give each node its own folder", i.record.NodeID, nodeID)
+			return nil, fmt.Errorf("it belongs to node %s, not %s: give each node its own data directory", i.record.NodeID, nodeID)
 		}
 		return i, nil
 	}

@@ -24,7 +24,7 @@ func readCatchUp(store raft.StableStore) (*logEnd, error) {
 	}
 	var end logEnd
 	if err := json.Unmarshal(text, &end); err != nil {
-		return nil, fmt.Errorf("read how far the log has to reach: %w", err)
+		return nil, fmt.Errorf("read catch-up target: %w", err)
 	}
 	return &end, nil
 }
@@ -86,12 +86,12 @@ func (n *Node) logReaches(end logEnd) {
 		return
 	}
 	if err := n.config.Storage.store.Set(keyCatchUp, nil); err != nil {
-		n.logger.Warn("this node has caught up, and could not note it", "error", err)
+		n.logger.Warn("failed to record that this node has caught up", "error", err)
 		return
 	}
 	n.setElectionTimeouts(n.config.Timing.Heartbeat, n.config.Timing.Election)
 	n.catchUp.Store(nil)
-	n.logger.Info("this node has caught up, and votes like the others", "index", end.Index, "term", end.Term)
+	n.logger.Info("caught up with the cluster; voting restriction lifted", "index", end.Index, "term", end.Term)
 }
 
 // setElectionTimeouts sets how long Raft waits for a silent leader before it campaigns.
@@ -101,6 +101,6 @@ func (n *Node) setElectionTimeouts(heartbeat, election time.Duration) {
 	config := n.raft.ReloadableConfig()
 	config.HeartbeatTimeout, config.ElectionTimeout = heartbeat, election
 	if err := n.raft.ReloadConfig(config); err != nil {
-		n.logger.Error("raft does not take the time-outs of elections", "error", err)
+		n.logger.Error("failed to update raft election timeouts", "error", err)
 	}
 }

@@ -22,7 +22,7 @@ func (n *Node) WatchEvents(caller *registry.Caller, watch registry.EventWatch) (
 	}
 	n.replica.machine.Read(func(v fsm.View) {
 		if !v.MayUse(caller, watch.ProcessID) {
-			err = registry.Errorf(registry.CodePermissionDenied, registry.Fields{ProcessID: watch.ProcessID}, "%s may not see process `%s`", caller.Name, watch.ProcessID)
+			err = registry.Errorf(registry.CodePermissionDenied, registry.Fields{ProcessID: watch.ProcessID}, "%s is not allowed to read process `%s`", caller.Name, watch.ProcessID)
 			return
 		}
 		events, err = v.WatchEvents(watch)
@@ -51,11 +51,11 @@ func (n *Node) WatchChanges(after registry.ChangeCursor) (registry.WatchedChange
 		return registry.WatchedChanges{Cursor: present}, nil, nil
 	}
 	if after.ClusterID != present.ClusterID || after.Revision > present.Revision {
-		return registry.WatchedChanges{}, nil, compacted("the cursor %v is of another history than this cluster's, which is at %v", after, present)
+		return registry.WatchedChanges{}, nil, compacted("cursor %v belongs to a different history; this cluster is at %v", after, present)
 	}
 	changes, more, kept := n.replica.hub.After(after.Revision)
 	if !kept {
-		return registry.WatchedChanges{}, nil, compacted("the changes behind the cursor %v are no longer kept", after)
+		return registry.WatchedChanges{}, nil, compacted("the changes after cursor %v have been compacted", after)
 	}
 	if len(changes) > 0 {
 		after.Revision = changes[len(changes)-1].Revision
@@ -65,7 +65,7 @@ func (n *Node) WatchChanges(after registry.ChangeCursor) (registry.WatchedChange
 
 func compacted(format string, args ...any) error {
 	return registry.Errorf(registry.CodeCompacted, registry.Fields{Field: "cursor"},
-		"%s: take the present cursor, list what you need, and go on from that cursor", fmt.Sprintf(format, args...))
+		"%s: get the current cursor, list what you need, and resume from that cursor", fmt.Sprintf(format, args...))
 }
 
 func (n *Node) notBroken() error {

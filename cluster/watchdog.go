@@ -128,8 +128,8 @@ func (n *Node) watchDisk() {
 			write = number
 		}
 		if hangs := hanging.look(time.Now()); write != 0 && hangs > limit {
-			n.fatalAlarm(watchdogAppend, fmt.Errorf("an append to the log store, or a write of the term or the vote, has taken more than %v, the limit is %v: "+
-				"look at the disk of this node, then start the node again", hangs.Round(time.Millisecond), limit))
+			n.fatalAlarm(watchdogAppend, fmt.Errorf("an append to the log store, or a write of the term or the vote, has been stalled for %v (limit %v): "+
+				"check this node's disk, then restart the node", hangs.Round(time.Millisecond), limit))
 			return
 		}
 	}
@@ -137,7 +137,7 @@ func (n *Node) watchDisk() {
 
 // snapshotFailed raises an alarm. The node keeps serving, but its log is not compacted.
 func (n *Node) snapshotFailed(err error) {
-	n.alarm(watchdogWrite, "the disk does not take a snapshot: make room on it, or mend it. Until one is written the log grows, and so does the time that a restart takes",
+	n.alarm(watchdogWrite, "failed to write snapshot: free up space on the disk or repair it; until then the log and the restart time keep growing",
 		"error", err, "log_bytes", n.log.bytes.Load())
 }
 
@@ -191,7 +191,7 @@ func (n *Node) measureLag(server raft.Server, lags map[raft.ServerID]*peerLag) {
 	}
 	before.lag, before.growths = lag, before.growths+1
 	if limits := n.config.Limits; before.growths >= limits.LagGrowths && lag > limits.LagEntries {
-		n.alarm(watchdogLag, "this peer falls further and further behind although it hears the heartbeats: look at its disk and its log; if both are well, restart it, and if that does not help, the leader",
+		n.alarm(watchdogLag, "follower keeps falling behind although it receives heartbeats: check its disk and logs; if both are fine, restart it, and then the leader if that does not help",
 			"peer", server.ID, "lag_entries", lag, "grown_times", before.growths)
 		before.growths = 0
 	}

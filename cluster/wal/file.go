@@ -41,10 +41,10 @@ func loadListing(list List) (listing, error) {
 		err = json.Unmarshal(data, &l)
 	}
 	if err == nil && l.Format != format {
-		err = fmt.Errorf("it has format %d, this program reads %d", l.Format, format)
+		err = fmt.Errorf("manifest has format %d, but this version supports format %d", l.Format, format)
 	}
 	if err != nil {
-		return l, fmt.Errorf("read the list of the log's files: %w", err)
+		return l, fmt.Errorf("read log manifest: %w", err)
 	}
 	return l, nil
 }
@@ -111,14 +111,14 @@ func (f *file) readEnd() (last uint64, err error) {
 	}
 	c := read(data, f.First, f.Seed, maxFile)
 	if later, found := laterWrite(data, c, f.First, f.Seed); found {
-		return 0, f.damaged(c, fmt.Sprintf("entry %d behind it can", later))
+		return 0, f.damaged(c, fmt.Sprintf("the later entry %d is readable", later))
 	}
 	f.offsets, f.size, f.doubtful = c.offsets, int64(len(data)), append([]byte(nil), data[c.lastWrite:c.end()]...)
 	return f.First + uint64(len(c.offsets)) - 2, nil
 }
 
 func (f *file) damaged(c contents, why string) error {
-	return fmt.Errorf("%s is damaged: entry %d at byte %d cannot be read, and %s", f.f.Name(), f.First+uint64(len(c.offsets))-1, c.end(), why)
+	return fmt.Errorf("%s is corrupt: entry %d at byte %d is unreadable, but %s", f.f.Name(), f.First+uint64(len(c.offsets))-1, c.end(), why)
 }
 
 // settle rewrites the last write and zeroes everything after it, since what was read may differ
@@ -177,7 +177,7 @@ func (f *file) get(index, last uint64, log *raft.Log) error {
 		return err
 	}
 	if length, _ := decode(b, index, f.Seed, log); length != len(b) {
-		return fmt.Errorf("%s is damaged: entry %d at byte %d cannot be read", f.f.Name(), index, begin)
+		return fmt.Errorf("%s is corrupt: entry %d at byte %d is unreadable", f.f.Name(), index, begin)
 	}
 	return nil
 }
@@ -196,7 +196,7 @@ func (f *file) entries(last uint64) ([]uint32, error) {
 	}
 	c := read(data, f.First, f.Seed, last-f.First+1)
 	if f.First+uint64(len(c.offsets))-2 < last {
-		return nil, f.damaged(c, "the next file goes on behind it")
+		return nil, f.damaged(c, "a later segment follows it")
 	}
 	f.offsets = c.offsets
 	return f.offsets, nil

@@ -77,7 +77,7 @@ func OpenReadOnly(dir string, list List) (*Log, error) {
 	if err != nil {
 		return nil, err
 	}
-	l.failed = errors.New("this log was opened to be read only")
+	l.failed = errors.New("log is open read-only")
 	return l, nil
 }
 
@@ -105,7 +105,7 @@ func open(dir string, list List, flag int) (_ *Log, err error) {
 	l.first, l.marked = listed.First, listed.Last
 	last := l.files[len(l.files)-1]
 	if l.last, err = last.readEnd(); err == nil && l.last < listed.Last {
-		err = fmt.Errorf("%s is damaged: it ends with entry %d, and entry %d was synced", last.f.Name(), l.last, listed.Last)
+		err = fmt.Errorf("%s is corrupt: it ends at entry %d, but entry %d was synced", last.f.Name(), l.last, listed.Last)
 	}
 	return l, err
 }
@@ -212,12 +212,12 @@ func (l *Log) StoreLogs(logs []*raft.Log) error {
 		length := uint64(headerBytes)
 		for i, log := range logs {
 			if log.Index != next+uint64(i) {
-				return fmt.Errorf("entry %d was to be stored where entry %d comes next", log.Index, next+uint64(i))
+				return fmt.Errorf("cannot append entry %d: the next index is %d", log.Index, next+uint64(i))
 			}
 			length += uint64(entryLength(log))
 		}
 		if length > maxFile-fullBytes {
-			return fmt.Errorf("an append of %d bytes is too long for a file of the log", length)
+			return fmt.Errorf("append of %d bytes exceeds the maximum segment size", length)
 		}
 		if len(l.files) == 0 || l.files[len(l.files)-1].end() >= l.full {
 			return l.begin(next, logs)
@@ -241,7 +241,7 @@ func (l *Log) DeleteRange(first, last uint64) error {
 		case last >= l.last:
 			return l.begin(first, nil)
 		}
-		return fmt.Errorf("entries %d to %d cannot be removed from the middle of the log, which has %d to %d", first, last, l.first, l.last)
+		return fmt.Errorf("cannot remove entries %d to %d from the middle of the log, which holds %d to %d", first, last, l.first, l.last)
 	})
 }
 
@@ -261,7 +261,7 @@ func (l *Log) write(do func() error) error {
 	l.writing.Lock()
 	defer l.writing.Unlock()
 	if l.failed != nil {
-		return fmt.Errorf("the log takes no more writes: %w", l.failed)
+		return fmt.Errorf("log is not writable: %w", l.failed)
 	}
 	l.failed = do()
 	if cap(l.buffer) > keptBuffer {

@@ -379,9 +379,9 @@ func TestALogThatLostEntriesIsNotOpened(t *testing.T) {
 	}{
 		"a file is gone":                      {4, 0, func([]byte, int) []byte { return nil }, "no such file"},
 		"the last file is gone":               {10, 0, func([]byte, int) []byte { return nil }, "no such file"},
-		"the last file is empty":              {10, 0, func([]byte, int) []byte { return []byte{} }, "damaged"},
+		"the last file is empty":              {10, 0, func([]byte, int) []byte { return []byte{} }, "corrupt"},
 		"the last file has only its head":     {10, 0, func(data []byte, at int) []byte { return data[:headerBytes] }, "entry 10 was synced"},
-		"the head of a file is damaged":       {4, 0, func(data []byte, at int) []byte { data[9] ^= 1; return data }, "damaged"},
+		"the head of a file is damaged":       {4, 0, func(data []byte, at int) []byte { data[9] ^= 1; return data }, "corrupt"},
 		"a file is of another log":            {4, 0, func([]byte, int) []byte { return appendHeader(nil, 4, 7) }, "another log"},
 		"a file is of a later format":         {4, 0, func(data []byte, at int) []byte { return laterFormat(data) }, "format 9"},
 		"an entry before the last has damage": {11, 0, flip, "entry 11 at byte"},

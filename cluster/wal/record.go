@@ -53,11 +53,11 @@ func appendHeader(b []byte, first uint64, seed uint32) []byte {
 func checkHeader(b []byte, first uint64, seed uint32) error {
 	switch {
 	case len(b) < headerBytes || string(b[:4]) != magic || binary.BigEndian.Uint32(b[20:]) != crc32.Checksum(b[:20], castagnoli):
-		return fmt.Errorf("its first %d bytes are damaged", headerBytes)
+		return fmt.Errorf("segment header (%d bytes) is corrupt", headerBytes)
 	case binary.BigEndian.Uint32(b[4:]) != format:
-		return fmt.Errorf("it has format %d, this program reads %d", binary.BigEndian.Uint32(b[4:]), format)
+		return fmt.Errorf("segment has format %d, but this version supports format %d", binary.BigEndian.Uint32(b[4:]), format)
 	case binary.BigEndian.Uint64(b[8:]) != first || binary.BigEndian.Uint32(b[16:]) != seed:
-		return fmt.Errorf("it belongs to another log")
+		return fmt.Errorf("segment belongs to another log")
 	}
 	return nil
 }

@@ -25,14 +25,14 @@ type renewal struct {
 const day = 24 * time.Hour
 
 var renewals = map[string]renewal{
-	registry.CredentialNode: {"certificate", 30 * day, true, "its certificate",
-		"holdfast cert issue --dir FOLDER --node NAME --renew (FOLDER has ca-key.pem), and copy both files over those that it uses"},
-	registry.CredentialCA: {"certificate", 90 * day, true, "NAME, with each certificate that it has issued,",
-		"put another CA in its place, in the steps of docs/operations/security.md, \"Replace the CA\""},
-	registry.CredentialClient: {"certificate", 30 * day, false, "the certificate of the client NAME",
-		"holdfast cert issue --dir FOLDER --client NAME --role ROLE --renew (FOLDER has ca-key.pem), and copy both files over those that it uses"},
+	registry.CredentialNode: {"certificate", 30 * day, true, "the node's certificate",
+		"run holdfast cert issue --dir DIR --node NAME --renew (DIR contains ca-key.pem), and install both new files on the node"},
+	registry.CredentialCA: {"certificate", 90 * day, true, "NAME, along with every certificate that it has issued,",
+		"rotate the CA as described in docs/operations/security.md, \"Certificate rotation\""},
+	registry.CredentialClient: {"certificate", 30 * day, false, "the certificate of client NAME",
+		"run holdfast cert issue --dir DIR --client NAME --role ROLE --renew (DIR contains ca-key.pem), and install both new files on the client"},
 	registry.CredentialToken: {"token", 14 * day, false, "the token NAME",
-		"holdfast token create --name NAME --role ROLE, with the --kinds that it has, and give the new one to its program"},
+		"run holdfast token create --name NAME --role ROLE with the same --kinds, and deploy the new token to its application"},
 }
 
 // renewMs returns when a credential becomes due for renewal.
@@ -60,8 +60,8 @@ func NodeRenewalAdvice(nodeID string) string {
 func (c *Checker) credentials() {
 	for _, m := range c.Status.Members {
 		if m.Credentials != nil && m.Credentials.Refused != "" {
-			c.add(registry.SeverityCritical, "certificate", m.ID, "the changed files of its certificate are not used: "+m.Credentials.Refused,
-				"put the right files in their place before the earlier certificate ends; they are used at once")
+			c.add(registry.SeverityCritical, "certificate", m.ID, "failed to reload the changed certificate files: "+m.Credentials.Refused,
+				"install valid files before the current certificate expires; they are reloaded without a restart")
 		}
 	}
 	all := c.Status.Credentials()
@@ -81,13 +81,13 @@ func (c *Checker) credentials() {
 		if !ok || r.renewMs(&known) > nowMs || known.Kind != registry.CredentialCA && withCA[known.EndsMs] {
 			continue
 		}
-		severity, verb, node := registry.SeverityWarning, "ends", ""
+		severity, verb, node := registry.SeverityWarning, "expires", ""
 		// The finding becomes critical in the last quarter of the renewal period.
 		if left := known.EndsMs - min(known.EndsMs, nowMs); r.essential && left < (known.EndsMs-r.renewMs(&known))/4 {
 			severity = registry.SeverityCritical
 		}
 		if known.EndsMs <= nowMs {
-			verb = "ended"
+			verb = "expired"
 		}
 		if known.Kind == registry.CredentialNode {
 			node = known.Name

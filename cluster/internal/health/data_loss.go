@@ -19,25 +19,25 @@ func (c *Checker) lost(m *registry.MemberStatus) {
 	if m.Lost.ToMs > 0 {
 		text += "to " + atMs(m.Lost.ToMs) + " "
 	}
-	text += "are lost, "
+	text += "were lost "
 	if m.Lost.LastIndex > 0 {
-		text += fmt.Sprintf("up to revision %d, ", m.Lost.Revision)
+		text += fmt.Sprintf("up to revision %d ", m.Lost.Revision)
 	}
-	text += "since other nodes forgot them"
+	text += "because other nodes no longer have them"
 	if m.Lost.LastIndex > 0 {
 		text += ": " + DescribeDivergence(&m.Lost)
 	}
 	c.add(registry.SeverityCritical, "history", m.ID, text,
-		"on the machine of "+m.ID+", see what is missing: holdfast inspect --data-dir "+m.Lost.Folder+" ; write it again, then delete that folder")
+		"on the host of "+m.ID+", review the lost writes: holdfast inspect --data-dir "+m.Lost.Folder+" ; resubmit them, then delete that directory")
 }
 
 // missing reports writes that clients have seen and the cluster has lost.
 func (c *Checker) missing() {
 	if lost := c.Status.Missing(); lost.Revision > 0 {
 		c.add(registry.SeverityCritical, "history", "",
-			fmt.Sprintf("acknowledged writes are lost, which clients know of since %s: `%s` has seen revision %d, and the state does not have it. Such clients get no work",
+			fmt.Sprintf("acknowledged writes were lost, first reported by a client at %s: `%s` has seen revision %d, which is missing from the state; affected clients get no work",
 				time.UnixMilli(int64(lost.SinceMs)).UTC().Format(time.DateTime+" UTC"), lost.OwnerID, lost.Revision),
-			"a data folder came back from an old copy: find it, and what is missing. Then go on without that: holdfast cluster accept-loss")
+			"a data directory was rolled back to an earlier copy: find out which one and what is missing, then proceed without those writes: holdfast cluster accept-loss")
 	}
 }
 
@@ -47,7 +47,7 @@ func DescribeDivergence(lost *registry.LostEntries) string {
 	if lost.FirstIndex > 0 {
 		entries = fmt.Sprintf("%d to %d", lost.FirstIndex, lost.LastIndex)
 	}
-	return fmt.Sprintf("it has log entries %s of term %d, and leader %s of term %d has others in their place", entries, lost.Term, lost.Leader, lost.LeaderTerm)
+	return fmt.Sprintf("this node has log entries %s of term %d, but leader %s of term %d has conflicting entries", entries, lost.Term, lost.Leader, lost.LeaderTerm)
 }
 
 func atMs(ms uint64) string { return time.UnixMilli(int64(ms)).UTC().Format(time.RFC3339) }

@@ -57,7 +57,7 @@ type Checker struct {
 // Run fills in the findings of c.Status, most severe first, and its failure tolerance.
 func (c *Checker) Run() {
 	if c.Status.Leader == "" {
-		c.add(registry.SeverityCritical, "leader", "", "no leader is known, so nothing is written", c.Status.Waiting)
+		c.add(registry.SeverityCritical, "leader", "", "the cluster has no leader and cannot accept writes", c.Status.Waiting)
 	}
 	if c.Status.ClusterID != "" {
 		c.quorum()
@@ -111,17 +111,17 @@ func (c *Checker) quorum() {
 	missing := strings.Join(down, ", ")
 	switch {
 	case working < quorum:
-		c.add(registry.SeverityCritical, "quorum", "", fmt.Sprintf("%d of %d voters work, and %d are needed to write anything", working, voters, quorum),
-			cmp.Or(c.Status.Waiting, "start "+missing+" with their data folders; if these are lost for good, see: holdfast recover --help"))
+		c.add(registry.SeverityCritical, "quorum", "", fmt.Sprintf("%d of %d voters are healthy, but a quorum requires %d", working, voters, quorum),
+			cmp.Or(c.Status.Waiting, "start "+missing+" with the existing data directories or, if those are lost, see: holdfast recover --help"))
 	case voters == 1:
-		c.add(registry.SeverityNotice, "quorum", "", "there is one voter only: everything is lost with its disk", "let two more nodes in: holdfast cluster add --help")
+		c.add(registry.SeverityNotice, "quorum", "", "the cluster has only one voter: losing its disk loses all data", "add two more nodes: holdfast cluster add --help")
 	case voters == 2:
-		c.add(registry.SeverityWarning, "quorum", "", "there are two voters: when either fails, nothing is written", "let a third node in: holdfast cluster add --help")
+		c.add(registry.SeverityWarning, "quorum", "", "the cluster has two voters: if either fails, writes stop", "add a third node: holdfast cluster add --help")
 	case working == quorum:
-		c.add(registry.SeverityWarning, "quorum", "", fmt.Sprintf("%d of %d voters work: when one more fails, nothing is written", working, voters),
+		c.add(registry.SeverityWarning, "quorum", "", fmt.Sprintf("%d of %d voters are healthy: one more failure loses the quorum", working, voters),
 			"bring "+missing+" back, or replace it: holdfast cluster replace --help")
 	case voters%2 == 0:
-		c.add(registry.SeverityNotice, "quorum", "", fmt.Sprintf("%d voters survive no more failures than %d", voters, voters-1), "let another node in, or take one out")
+		c.add(registry.SeverityNotice, "quorum", "", fmt.Sprintf("%d voters tolerate no more failures than %d", voters, voters-1), "add or remove a node to get an odd number of voters")
 	}
 }
 
@@ -130,24 +130,24 @@ func (c *Checker) members() {
 	for i := range c.Status.Members {
 		m := &c.Status.Members[i]
 		if m.Error != "" {
-			c.add(registry.SeverityWarning, "member", m.ID, "it does not answer: "+m.Error,
-				"see in its log why it ended, mend that, and start it with its data folder; if its data is lost, take it out (holdfast cluster remove "+m.ID+") and let a new node in")
+			c.add(registry.SeverityWarning, "member", m.ID, "unreachable: "+m.Error,
+				"check its logs for the cause, fix it, and restart the node with its data directory; if its data is lost, remove it (holdfast cluster remove "+m.ID+") and add a new node")
 			continue
 		}
 		if c.disconnected(m) {
-			c.add(registry.SeverityWarning, "member", m.ID, fmt.Sprintf("it has not heard the leader for %v", time.Duration(m.LastContactMs)*time.Millisecond),
-				"look at the network between it and "+c.Status.Leader)
+			c.add(registry.SeverityWarning, "member", m.ID, fmt.Sprintf("no contact with the leader for %v", time.Duration(m.LastContactMs)*time.Millisecond),
+				"check the network between this node and "+c.Status.Leader)
 		}
 		if !m.Voter {
-			c.add(registry.SeverityNotice, "member", m.ID, "it has no vote yet", "when it has caught up: holdfast cluster add --id "+m.ID+" --addr "+m.Addr)
+			c.add(registry.SeverityNotice, "member", m.ID, "not a voter yet", "promote it once it has caught up: holdfast cluster add --id "+m.ID+" --addr "+m.Addr)
 		}
 		if leader != nil && m.AppliedIndex+c.LagEntries < leader.AppliedIndex {
-			c.add(registry.SeverityWarning, "lag", m.ID, fmt.Sprintf("it has yet to apply %d log entries", leader.AppliedIndex-m.AppliedIndex),
-				"look at its disk and its log; if both are well and the number does not go down, restart it")
+			c.add(registry.SeverityWarning, "lag", m.ID, fmt.Sprintf("lagging %d log entries behind the leader", leader.AppliedIndex-m.AppliedIndex),
+				"check its disk and logs; if both are fine and the lag does not shrink, restart it")
 		}
 		if took := time.Duration(m.LogAppendUs) * time.Microsecond; took > slowAppend {
-			c.add(registry.SeverityWarning, "disk", m.ID, fmt.Sprintf("half of its last writes to the disk took more than %v", took.Round(time.Millisecond)),
-				"look at its disk; while it leads, hand over: holdfast cluster transfer-leadership")
+			c.add(registry.SeverityWarning, "disk", m.ID, fmt.Sprintf("median latency of recent disk writes is %v", took.Round(time.Millisecond)),
+				"check its disk; if it is the leader, run: holdfast cluster transfer-leadership")
 		}
 		c.alarm(m)
 		c.lost(m)
@@ -156,7 +156,7 @@ func (c *Checker) members() {
 }
 
 func (c *Checker) memory(m *registry.MemberStatus) {
-	const advice = "let ended processes be deleted (holdfast retention set --help), or give the nodes more memory and a larger --state-quota"
+	const advice = "delete finished processes with a retention rule (holdfast retention set --help), or give the nodes more memory and a larger --state-quota"
 	switch percent := m.StateBytes / max(1, m.StateQuota/100); {
 	case m.StateQuota == 0:
 	case percent < QuotaAlarmPercent:
@@ -166,12 +166,12 @@ func (c *Checker) memory(m *registry.MemberStatus) {
 			if left < fullUrgent {
 				severity = registry.SeverityWarning
 			}
-			c.add(severity, "memory", m.ID, "at the pace of the last day the state reaches its quota of memory on "+full.Format(time.DateTime+" UTC"), advice)
+			c.add(severity, "memory", m.ID, "at the last day's growth rate, the state will reach its memory quota on "+full.Format(time.DateTime+" UTC"), advice)
 		}
 	case percent >= 100 && m.ID == c.Status.Leader:
-		c.add(registry.SeverityCritical, "memory", m.ID, "the state has reached its quota: new processes, events and grants are refused", advice)
+		c.add(registry.SeverityCritical, "memory", m.ID, "the state has reached its quota: new processes, events and grants are rejected", advice)
 	default:
-		c.add(registry.SeverityWarning, "memory", m.ID, fmt.Sprintf("the state takes %d %% of its quota of memory", percent), advice)
+		c.add(registry.SeverityWarning, "memory", m.ID, fmt.Sprintf("the state uses %d%% of its memory quota", percent), advice)
 	}
 }
 
@@ -193,12 +193,12 @@ func (c *Checker) clocks() {
 			if off < 0 {
 				word = "behind"
 			}
-			c.add(registry.SeverityWarning, "clock", m.ID, fmt.Sprintf("its clock is %v %s that of most nodes", off.Abs().Round(100*time.Millisecond), word), "set it right, for example by NTP")
+			c.add(registry.SeverityWarning, "clock", m.ID, fmt.Sprintf("clock is %v %s the majority", off.Abs().Round(100*time.Millisecond), word), "synchronize its clock, for example with NTP")
 		}
 	}
 	if leader := c.leader(); leader != nil {
 		if ahead := time.UnixMilli(int64(leader.ClockMs)).Sub(c.Now.Add(median)); ahead > MaxClockSkewMs*time.Millisecond {
-			c.add(registry.SeverityWarning, "clock", "", fmt.Sprintf("the cluster's clock is %v ahead of its nodes', and nothing is pruned", ahead.Round(time.Second)), "holdfast cluster mend-clock")
+			c.add(registry.SeverityWarning, "clock", "", fmt.Sprintf("the cluster clock is %v ahead of the members' clocks, so pruning is suspended", ahead.Round(time.Second)), "holdfast cluster reset-clock")
 		}
 	}
 }
@@ -217,7 +217,7 @@ func (c *Checker) versions() {
 		for _, version := range slices.Sorted(maps.Keys(running)) {
 			versions = append(versions, version+" on "+strings.Join(running[version], ", "))
 		}
-		c.add(registry.SeverityNotice, "version", "", "the nodes run different versions: "+strings.Join(versions, "; "), "finish the upgrade, one node after the other")
+		c.add(registry.SeverityNotice, "version", "", "the nodes run different versions: "+strings.Join(versions, "; "), "finish the rolling upgrade, one node at a time")
 	}
 	var holders []string
 	for _, m := range c.Status.Members {
@@ -226,23 +226,23 @@ func (c *Checker) versions() {
 		}
 	}
 	if len(holders) > 0 && newest > format {
-		c.add(registry.SeverityNotice, "format", "", fmt.Sprintf("the format is %d, and not %d because of %s", format, newest, strings.Join(holders, ", ")),
-			"upgrade them, or start them without --hold-format")
+		c.add(registry.SeverityNotice, "format", "", fmt.Sprintf("the storage format is %d; the upgrade to %d is blocked by %s", format, newest, strings.Join(holders, ", ")),
+			"upgrade those nodes, or restart them without --hold-format")
 	}
 }
 
 // backup reports a missing or stale backup. Each member records only the backups taken from it, so
 // backups taken from a removed node do not count.
 func (c *Checker) backup() {
-	const advice = "save one, and do it regularly: holdfast backup save FILE"
+	const advice = "take backups regularly: holdfast backup save FILE"
 	var last uint64
 	for _, m := range c.Status.Members {
 		last = max(last, m.BackedUpMs)
 	}
 	if last == 0 {
-		c.add(registry.SeverityNotice, "backup", "", "no node remembers a backup", advice)
+		c.add(registry.SeverityNotice, "backup", "", "no node has a record of a backup", advice)
 	} else if at := time.UnixMilli(int64(last)).UTC(); c.Now.Sub(at) > oldBackup {
-		c.add(registry.SeverityWarning, "backup", "", "the last backup is of "+at.Format(time.DateTime+" UTC"), advice)
+		c.add(registry.SeverityWarning, "backup", "", "the last backup was taken at "+at.Format(time.DateTime+" UTC"), advice)
 	}
 }
 
@@ -267,7 +267,7 @@ func (c *Checker) alarm(m *registry.MemberStatus) {
 	if m.Alarm.Count > 1 {
 		times = fmt.Sprintf("%d times", m.Alarm.Count)
 	}
-	c.add(severity, "alarm", m.ID, fmt.Sprintf("it has raised the alarm %s %s, the last time at %s", m.Alarm.Watchdog, times, at.Format(time.DateTime+" UTC")), m.Alarm.Text)
+	c.add(severity, "alarm", m.ID, fmt.Sprintf("raised the %s alarm %s, most recently at %s", m.Alarm.Watchdog, times, at.Format(time.DateTime+" UTC")), m.Alarm.Text)
 }
 
 // maxPauseFindings limits the number of paused keys that are reported individually.
@@ -283,7 +283,7 @@ func (c *Checker) pauses() {
 		if count++; count > maxPauseFindings {
 			continue
 		}
-		by, resume := cmp.Or(r.Paused.By.Name, "somebody"), "to go on: holdfast limit resume "+r.Key
+		by, resume := cmp.Or(r.Paused.By.Name, "an unknown caller"), "to resume: holdfast limit resume "+r.Key
 		if r.Paused.By.Unverified {
 			by += " (not verified)"
 		}
@@ -291,9 +291,9 @@ func (c *Checker) pauses() {
 			resume += " --each"
 		}
 		since := time.UnixMilli(int64(r.Paused.AtMs)).UTC().Format("2006-01-02 15:04 UTC")
-		c.add(registry.SeverityNotice, "pause", "", fmt.Sprintf("work under %s is paused since %s, by %s: %s", r.Key, since, by, cmp.Or(r.Paused.Reason, "no reason was given")), resume)
+		c.add(registry.SeverityNotice, "pause", "", fmt.Sprintf("jobs under key %s have been paused since %s by %s: %s", r.Key, since, by, cmp.Or(r.Paused.Reason, "no reason given")), resume)
 	}
 	if count > maxPauseFindings {
-		c.add(registry.SeverityNotice, "pause", "", fmt.Sprintf("%d keys are paused in all", count), "see them: holdfast limit list")
+		c.add(registry.SeverityNotice, "pause", "", fmt.Sprintf("%d keys are paused in total", count), "list them: holdfast limit list")
 	}
 }

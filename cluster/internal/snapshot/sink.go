@@ -58,7 +58,7 @@ func (s *sink) Write(p []byte) (n int, err error) {
 		return n, err
 	}
 	if _, err := s.pipe.Write(p); err != nil {
-		return n, fmt.Errorf("the snapshot that was sent to this node cannot be read: %w", err)
+		return n, fmt.Errorf("received snapshot is unreadable: %w", err)
 	}
 	return n, nil
 }
@@ -93,7 +93,7 @@ func (s *sink) Close() error {
 	}
 	s.pipe.Close()
 	if err := <-s.verified; err != nil {
-		return errors.Join(fmt.Errorf("the snapshot that was sent to this node cannot be read: %w", err), s.SnapshotSink.Cancel())
+		return errors.Join(fmt.Errorf("received snapshot is unreadable: %w", err), s.SnapshotSink.Cancel())
 	}
 	if err := s.store.Accept(s.term, s.index, s.history); err != nil {
 		s.ended = true
@@ -128,7 +128,7 @@ func (s *sink) Cancel() error {
 	s.ended = true
 	if s.pipe != nil && !s.closed {
 		s.closed = true
-		s.pipe.CloseWithError(errors.New("cancelled"))
+		s.pipe.CloseWithError(errors.New("snapshot canceled"))
 		<-s.verified
 	}
 	return s.SnapshotSink.Cancel()

@@ -128,7 +128,7 @@ var keySnapshot = []byte("holdfast/snapshot")
 func (s *Store) HighWaterMark() (uint64, error) {
 	index, err := s.marks.GetUint64(keySnapshot)
 	if err != nil {
-		return 0, fmt.Errorf("read which snapshots there were: %w", err)
+		return 0, fmt.Errorf("read snapshot high-water mark: %w", err)
 	}
 	return index, nil
 }
@@ -153,7 +153,7 @@ func (s *Store) Verify(id string, slow func(io.Reader, int64) io.Reader) error {
 	}
 	defer file.Close()
 	if file, ok := file.(sizedFile); ok && file.size == 0 {
-		return errors.New("it is empty")
+		return errors.New("snapshot is empty")
 	}
 	return fsm.VerifySnapshot(slow(file, meta.Size))
 }
@@ -194,7 +194,7 @@ func (s *Store) All() ([]Info, error) {
 		if !ok {
 			continue
 		}
-		kept = append(kept, Info{ID: entry.Name(), Term: term, Index: index, Damage: errors.New("its meta.json cannot be read")})
+		kept = append(kept, Info{ID: entry.Name(), Term: term, Index: index, Damage: errors.New("meta.json is unreadable")})
 	}
 	slices.SortFunc(kept, NewerFirst)
 	return kept, nil
