@@ -206,7 +206,7 @@ func (f *file) entries(last uint64) ([]uint32, error) {
 // durable.
 func SyncFolder(dir string) error {
 	if runtime.GOOS == "windows" {
-		return nil // folders are not synced there
+		return nil // directories cannot be synced there
 	}
 	folder, err := os.Open(dir)
 	if err != nil {
