@@ -16,22 +16,21 @@ import (
 )
 
 const (
-	// maxBackups is how many backups a node hands out at a time: each keeps the
-	// rows of its moment in memory until it is read.
+	// maxBackups limits concurrent backups, because each one pins a version of the state in memory
+	// until it has been read.
 	maxBackups      = 2
 	backupPartBytes = 256 << 10
 )
 
-// keyBackup is where the stable store keeps when a backup was last read from
-// this node, in epoch milliseconds.
+// keyBackup is the stable store key for the time of this node's last backup, in epoch milliseconds.
 var keyBackup = []byte("holdfast/backup")
 
-// SaveBackup implements registry.Admin.
+// SaveBackup implements [registry.Admin].
 func (n *Node) SaveBackup(ctx context.Context, receive func(registry.BackupPart) error) error {
 	defer n.backups.Add(-1)
 	if n.backups.Add(1) > maxBackups {
 		return registry.Errorf(registry.CodeOverloaded, registry.Fields{RetryAfterMs: new(uint64(1000)), Limit: new(uint64(maxBackups))},
-			"node %s is sending %d backups already: wait until one is done, or ask another node", n.config.ID, maxBackups)
+			"node %s is already streaming %d backups: wait for one to finish, or use another node", n.config.ID, maxBackups)
 	}
 	if err := n.CatchUp(ctx); err != nil {
 		return err
@@ -54,7 +53,7 @@ func (n *Node) SaveBackup(ctx context.Context, receive func(registry.BackupPart)
 	now := n.config.Clock.WallMs()
 	n.backedUpMs.Store(now)
 	if err := n.config.Storage.store.SetUint64(keyBackup, now); err != nil {
-		n.logger.Warn("the time of this backup cannot be kept: after a restart the metric of the newest backup tells an older one", "error", err)
+		n.logger.Warn("failed to record backup time; the backup metric will be stale after a restart", "error", err)
 	}
 	return nil
 }
@@ -63,7 +62,7 @@ type writerFunc func([]byte) (int, error)
 
 func (f writerFunc) Write(p []byte) (int, error) { return f(p) }
 
-// readBackupTime returns when a backup was last read from a node, 0 for never.
+// readBackupTime returns the time of this node's last backup, or 0 if there was none.
 func readBackupTime(store raft.StableStore) (uint64, error) {
 	ms, err := store.GetUint64(keyBackup)
 	if err != nil {
@@ -72,11 +71,11 @@ func readBackupTime(store raft.StableStore) (uint64, error) {
 	return ms, nil
 }
 
-// WriteFile makes a file, or replaces it, when all of it was written and is on the
-// disk. Until then it is called path.*.partial, and an older file stays as it was.
+// WriteFile atomically creates or replaces a file. The data is written to path.*.partial and
+// renamed once it has been synced, so an existing file stays intact until then.
 func WriteFile(path string, write func(io.Writer) error) error {
 	dir := filepath.Dir(path)
-	// Two programs may write to one name: each has a file of its own.
+	// A unique name keeps concurrent writers to the same path apart.
 	partial, err := os.CreateTemp(dir, filepath.Base(path)+".*.partial")
 	if err != nil {
 		return err
