@@ -24,8 +24,8 @@ type verdictFlags struct {
 }
 
 func (f *verdictFlags) bind(cmd *cobra.Command) {
-	cmd.Flags().StringSliceVar(&f.required, "require", nil, "`names` of situations, with commas between them: a run that misses one has no verdict, and ends with 2")
-	cmd.Flags().StringVar(&f.junit, "junit", "", "`file` for the verdicts and situations as JUnit XML")
+	cmd.Flags().StringSliceVar(&f.required, "require", nil, "comma-separated `names` of situations that the run must cover, or it exits with 2")
+	cmd.Flags().StringVar(&f.junit, "junit", "", "write verdicts and situations to this `file` as JUnit XML")
 }
 
 // tell gets a result and tells it. Bad flags are refused first: a run takes long.
@@ -35,7 +35,7 @@ func (f *verdictFlags) tell(out io.Writer, get func() (*run.Result, error)) erro
 	}
 	began := time.Now()
 	// If the program is killed, no verdict of an earlier run is left in the file.
-	if err := f.writeJUnit(began, noRun(errors.New("the run did not come to its end"))); err != nil {
+	if err := f.writeJUnit(began, noRun(errors.New("the run did not finish"))); err != nil {
 		return err
 	}
 	result, err := get()
@@ -65,21 +65,21 @@ func (f *verdictFlags) conclude(out io.Writer, result *run.Result) error {
 		fmt.Fprintln(out, v.Error())
 	}
 	for _, text := range undecided {
-		fmt.Fprintln(out, "undecided:", text)
+		fmt.Fprintln(out, "inconclusive:", text)
 	}
 	writeSituations(out, result.Met)
 	report := filepath.Join(result.Config.Dir, run.ReportFile)
 	if _, err := os.Stat(report); err == nil {
-		fmt.Fprintln(out, "the report is", report)
+		fmt.Fprintln(out, "report:", report)
 	}
 	fmt.Fprintf(out, "%d ops, %d faults, %d violations\n", result.Ops, result.Faults, len(violations))
 	switch lacking := f.lacking(result); {
 	case len(violations) > 0:
 		return errViolated
 	case len(undecided) > 0:
-		return errors.New("not everything could be decided")
+		return errors.New("some checkers were inconclusive")
 	case len(lacking) > 0:
-		return fmt.Errorf("no verdict: the run did not meet %s, which --require names", strings.Join(lacking, ", "))
+		return fmt.Errorf("inconclusive: the run did not cover required situations: %s", strings.Join(lacking, ", "))
 	}
 	return nil
 }
@@ -94,10 +94,10 @@ func writeSituations(out io.Writer, counts met.Counts) {
 		}
 	}
 	if seen != "" {
-		fmt.Fprint(out, "met:\n", seen)
+		fmt.Fprint(out, "situations covered:\n", seen)
 	}
 	if missed != "" {
-		fmt.Fprint(out, "not met, and so not tested:\n", missed)
+		fmt.Fprint(out, "situations not covered:\n", missed)
 	}
 }
 
@@ -112,7 +112,7 @@ func (f *verdictFlags) writeJUnit(began time.Time, cases []junit.Case) error {
 }
 
 func noRun(why error) []junit.Case {
-	return []junit.Case{{Name: "run", Failure: &junit.Message{Summary: "the run could not be made or judged", Text: why.Error()}}}
+	return []junit.Case{{Name: "run", Failure: &junit.Message{Summary: "the run could not be completed or checked", Text: why.Error()}}}
 }
 
 // cases has a case for each checker and each situation.
@@ -126,7 +126,7 @@ func (f *verdictFlags) cases(result *run.Result) (cases []junit.Case) {
 				c.Failure.Text += violation.Error() + "\n"
 			}
 		case v.Undecided != "":
-			c.Skipped = &junit.Message{Summary: "undecided: " + v.Undecided}
+			c.Skipped = &junit.Message{Summary: "inconclusive: " + v.Undecided}
 		}
 		cases = append(cases, c)
 	}
@@ -135,9 +135,9 @@ func (f *verdictFlags) cases(result *run.Result) (cases []junit.Case) {
 		switch {
 		case count.Times > 0:
 		case slices.Contains(f.required, count.Name):
-			c.Failure = &junit.Message{Summary: "required, and not met"}
+			c.Failure = &junit.Message{Summary: "required but not covered"}
 		default:
-			c.Skipped = &junit.Message{Summary: "not met, and so not tested"}
+			c.Skipped = &junit.Message{Summary: "not covered"}
 		}
 		cases = append(cases, c)
 	}

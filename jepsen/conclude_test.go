@@ -32,7 +32,7 @@ func TestExitCodeLastLinesAndJUnitAgree(t *testing.T) {
 		last, junit          string
 	}{
 		{"a miss alone changes nothing", "", "full-log", 0, "0 ops, 0 faults, 0 violations\n", `failures="0" skipped="6"`},
-		{"a required miss is no verdict", "", "full-log,leader-fell", 2, "0 ops, 0 faults, 0 violations\n", "required, and not met"},
+		{"a required miss is no verdict", "", "full-log,leader-fell", 2, "0 ops, 0 faults, 0 violations\n", "required but not covered"},
 		{"a violation wins over a miss", nodeExit, "leader-fell", 1, "0 ops, 0 faults, 1 violations\n", "n1 &lt;ended&gt;"},
 		{"a history that cannot be read fails too", "{\n", "full-log", 2, "", "history.jsonl, line 2"},
 	} {
@@ -42,7 +42,7 @@ func TestExitCodeLastLinesAndJUnitAgree(t *testing.T) {
 			if code != test.code || !strings.HasSuffix(out, test.last) {
 				t.Errorf("ended with %d\n%s%s", code, out, stderr)
 			}
-			if said := regexp.MustCompile(`met:\n  full-log +1 .*\nnot met, and so not tested:\n  leader-fell `); out != "" && !said.MatchString(out) {
+			if said := regexp.MustCompile(`situations covered:\n  full-log +1 .*\nsituations not covered:\n  leader-fell `); out != "" && !said.MatchString(out) {
 				t.Errorf("the situations are not told:\n%s", out)
 			}
 			if text, err := os.ReadFile(file); err != nil || !strings.Contains(string(text), test.junit) {
@@ -61,10 +61,10 @@ func TestBadFlagsAreRefusedBeforeTheRun(t *testing.T) {
 		t.Fatal(err)
 	}
 	for want, args := range map[string][]string{
-		`no situation "luck"`:           {"--require", "luck"},
+		`unknown situation "luck"`:      {"--require", "luck"},
 		"--junit":                       {"--junit", filepath.Join(dir, "none", "junit.xml")},
-		"--only needs --faults":         {"--only", "1"},
-		"name the faults.jsonl":         {"--faults", dir},
+		"--only requires --faults":      {"--only", "1"},
+		"pass the faults.jsonl":         {"--faults", dir},
 		"no fault 1: choose one of [4]": {"--faults", faults, "--only", "1"},
 		"[faults nemesis]":              {"--faults", faults, "--nemesis", "kill"},
 		"it needs 3 nodes":              {"--faults", faults, "--nodes", "1"},

@@ -1,5 +1,6 @@
-// Command jepsen injects failures into clusters of real processes and judges
-// what their clients saw.
+// Command jepsen is a Jepsen-style harness. It injects faults into a cluster of real node processes
+// and checks the clients' history against Holdfast's guarantees. See
+// docs/internals/fault-injection.md.
 //
 //	go run ./jepsen run --time 30s --workload mixed --nemesis kill,pause,partition --seed 7
 package main
@@ -25,11 +26,11 @@ func main() {
 	os.Exit(execute(ctx, os.Args[1:], os.Stdout, os.Stderr))
 }
 
-// execute is the program without its process. It returns the exit code: 1 when a
-// promise did not hold, 2 when that could not be found out.
+// execute runs the command and returns its exit code: 1 if a guarantee was violated, and 2 if the
+// run was inconclusive.
 func execute(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	root := &cobra.Command{
-		Use: "jepsen", Short: "Inject failures into real clusters and judge what clients saw",
+		Use: "jepsen", Short: "Inject faults into real clusters and check the resulting histories",
 		SilenceErrors: true, SilenceUsage: true,
 		CompletionOptions: cobra.CompletionOptions{DisableDefaultCmd: true},
 	}
@@ -49,7 +50,7 @@ func execute(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 
 func workerCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: run.WorkerCommand, Short: "Be a worker of a run, which starts this itself", Hidden: true, Args: cobra.NoArgs,
+		Use: run.WorkerCommand, Short: "Run a worker process (started by the harness)", Hidden: true, Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return worker.Run(cmd.Context(), os.Stdin, cmd.OutOrStdout())
 		},

@@ -13,7 +13,7 @@ import (
 	"github.com/holdfast-registry/holdfast/jepsen/mutants"
 )
 
-// errMissed ends the program as a broken promise does.
+// errMissed has the same exit code as a violation.
 var errMissed = fmt.Errorf("%w: a mutant was not caught", errViolated)
 
 func mutantsCommand() *cobra.Command {
@@ -26,12 +26,14 @@ func mutantsCommand() *cobra.Command {
 	}
 	cmd := &cobra.Command{
 		Use:   "mutants",
-		Short: "Switch off one protection after the other, and see whether that is noticed",
-		Long: `Builds nodes or workers with one protection edited away, and makes runs until a promise
-is broken. The exit code is 1 when a mutant was not caught, and 2 when that could not
-be found out. With --control the protections stay on, and nothing must be found.
-With --fast no runs are made: tests run against each mutant, and those that fail
-are named. The mutants of the journal's rules are only tested that way: see --rules.
+		Short: "Test the harness against builds with one safeguard removed",
+		Long: `Builds nodes or workers with one safeguard removed, and runs the harness until it
+finds a violation. Exits with 1 if a mutant survives, and with 2 if the result is
+inconclusive.
+
+With --control, the same runs use unmodified builds and must find nothing. With
+--fast, no cluster is started: Go tests run against each mutant, and the failing
+ones are listed. Mutants of the journal's rules have only Go tests; see --rules.
 
 Mutants:
 ` + help.String(),
@@ -39,13 +41,13 @@ Mutants:
 		Args:    cobra.NoArgs,
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&only, "only", "", "`names` of the mutants, with commas between them (default all)")
-	flags.BoolVar(&quick, "quick", false, "only the three that are caught soonest")
-	flags.DurationVar(&options.Time, "time", 30*time.Second, "for how long clients work at most for each mutant")
-	flags.Uint64Var(&options.Seed, "seed", 1, "`number` of the first run's seed")
-	flags.BoolVar(&options.Control, "control", false, "leave the protections on: nothing must be found")
-	flags.BoolVar(&fast, "fast", false, "run the tests of the edited package, and of those close to it, instead of nodes")
-	flags.BoolVar(&rules, "rules", false, "test the mutants of the journal's rules instead, each with the test that has to catch it")
+	flags.StringVar(&only, "only", "", "comma-separated `names` of mutants (default all)")
+	flags.BoolVar(&quick, "quick", false, "run only the three mutants that are caught fastest")
+	flags.DurationVar(&options.Time, "time", 30*time.Second, "maximum duration of the load for each mutant")
+	flags.Uint64Var(&options.Seed, "seed", 1, "seed `number` of the first run")
+	flags.BoolVar(&options.Control, "control", false, "run without mutations; any violation is a failure")
+	flags.BoolVar(&fast, "fast", false, "run the Go tests in and near the edited package instead of a cluster")
+	flags.BoolVar(&rules, "rules", false, "run the mutants of the journal's rules, each with the test that must catch it")
 	cmd.MarkFlagsMutuallyExclusive("fast", "control", "rules")
 	cmd.MarkFlagsMutuallyExclusive("quick", "rules")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) (err error) {
@@ -57,7 +59,7 @@ Mutants:
 			chosen = mutants.Rules()
 		}
 		if i := slices.IndexFunc(chosen, func(m mutants.Mutant) bool { return m.CaughtBy != "" }); i >= 0 && !fast && !rules {
-			return fmt.Errorf("mutant %s has no run: add --rules", chosen[i].Name)
+			return fmt.Errorf("mutant %s has no cluster run: add --rules", chosen[i].Name)
 		}
 		if options.Dir, err = os.MkdirTemp("", "holdfast-mutants-"); err != nil {
 			return err
@@ -71,7 +73,7 @@ Mutants:
 	return cmd
 }
 
-// hunt hunts one mutant after the other.
+// hunt runs the harness against each mutant in turn.
 func hunt(cmd *cobra.Command, chosen []mutants.Mutant, options mutants.Options) error {
 	bad, began := 0, time.Now()
 	var failures error
@@ -97,7 +99,7 @@ func hunt(cmd *cobra.Command, chosen []mutants.Mutant, options mutants.Options) 
 	return failures
 }
 
-// test runs the fast tests against one mutant after the other.
+// test runs the Go tests against each mutant in turn.
 func test(cmd *cobra.Command, chosen []mutants.Mutant, dir string) (err error) {
 	for _, m := range chosen {
 		began := time.Now()

@@ -17,8 +17,8 @@ type repeatFlags struct {
 }
 
 func (f *repeatFlags) bind(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&f.file, "faults", "", "repeat the faults in this `file`, the "+run.FaultsFile+" of an earlier run, with its options unless flags name others")
-	cmd.Flags().IntVar(&f.only, "only", 0, "with --faults: repeat the fault with this `number` alone")
+	cmd.Flags().StringVar(&f.file, "faults", "", "replay the faults in this `file`, the "+run.FaultsFile+" of an earlier run; flags override that run's options")
+	cmd.Flags().IntVar(&f.only, "only", 0, "with --faults, replay only the fault with this `number`")
 	cmd.MarkFlagsMutuallyExclusive("faults", "nemesis")
 }
 
@@ -27,7 +27,7 @@ func (f *repeatFlags) apply(cmd *cobra.Command, o *run.Options) error {
 	given := cmd.Flags().Changed
 	if !given("faults") {
 		if given("only") {
-			return errors.New("--only needs --faults")
+			return errors.New("--only requires --faults")
 		}
 		return nil
 	}

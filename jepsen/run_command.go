@@ -22,11 +22,10 @@ import (
 	"github.com/holdfast-registry/holdfast/jepsen/workload"
 )
 
-// errViolated ends the program with the exit code of a broken promise. What was
-// found has been written by then.
-var errViolated = errors.New("a promise did not hold")
+// errViolated makes the command exit with 1. The violations have already been printed.
+var errViolated = errors.New("a guarantee was violated")
 
-// choices lists what a run can be made of, for help texts.
+// choices lists the workloads, nemeses and situations for the help text.
 func choices() string {
 	var b strings.Builder
 	b.WriteString("Workloads:\n")
@@ -37,7 +36,7 @@ func choices() string {
 	for _, n := range nemesis.All() {
 		fmt.Fprintf(&b, "  %-14s %s\n", n.Name, n.Help)
 	}
-	b.WriteString("\nSituations, which each run counts:\n")
+	b.WriteString("\nSituations (counted in every run):\n")
 	for _, s := range met.All() {
 		fmt.Fprintf(&b, "  %-15s %s (%s)\n", s.Name, s.Counted, s.Flags)
 	}
@@ -55,14 +54,14 @@ func (f *runFlags) bind(cmd *cobra.Command, length time.Duration) {
 	flags := cmd.Flags()
 	flags.IntVar(&f.Nodes, "nodes", 3, "`number` of nodes")
 	flags.IntVar(&f.Clients, "clients", 8, "`number` of clients")
-	flags.DurationVar(&f.Time, "time", length, "for how long clients work and nemeses strike")
-	flags.StringVar(&f.Workload, "workload", "mixed", "`name` of what the clients do")
-	flags.StringVar(&f.Nemeses, "nemesis", nemesis.Default, "`names` of the nemeses, with commas between them, or none")
-	flags.Uint64Var(&f.Seed, "seed", 0, "`number` that decides faults and calls (default random, and printed)")
-	flags.StringVar(&f.Net, "net", run.NetProxy, "`network` between nodes and clients: proxy, or netns (root on Linux; cuts only)")
-	flags.BoolVar(&f.TLS, "tls", false, "give nodes certificates, and clients tokens")
-	flags.StringVar(&f.Dir, "dir", "", "empty or new `folder` for all that a run leaves behind (default a temporary one)")
-	flags.BoolVar(&f.keep, "keep", false, "keep the folder of a run without violations, and the nodes' data")
+	flags.DurationVar(&f.Time, "time", length, "duration of the load and fault injection")
+	flags.StringVar(&f.Workload, "workload", "mixed", "`name` of the workload")
+	flags.StringVar(&f.Nemeses, "nemesis", nemesis.Default, "comma-separated `names` of nemeses, or none")
+	flags.Uint64Var(&f.Seed, "seed", 0, "seed `number` for faults and client calls (default random, and printed)")
+	flags.StringVar(&f.Net, "net", run.NetProxy, "`network` between nodes and clients: proxy, or netns (needs root on Linux; partitions only)")
+	flags.BoolVar(&f.TLS, "tls", false, "enable TLS, with certificates for nodes and tokens for clients")
+	flags.StringVar(&f.Dir, "dir", "", "empty or new `directory` for the run's output (default a temporary directory)")
+	flags.BoolVar(&f.keep, "keep", false, "keep the output directory and the nodes' data even if the run passes")
 }
 
 func runCommand() *cobra.Command {
@@ -70,21 +69,26 @@ func runCommand() *cobra.Command {
 	var repeat repeatFlags
 	cmd := &cobra.Command{
 		Use:   "run",
-		Short: "Let clients work on a cluster while nemeses harm it, and judge what they saw",
-		Long: `Starts real node processes behind a network that can be cut, lets clients work
-and nemeses strike for a while, makes everything well, reads everything back and
-judges the whole. The last lines say which situations the run met, and which it did
-not meet and so did not test. The exit code is 0 when every promise held, 1 when one
-did not, and 2 when the run could not be made or judged, or missed a situation that
---require names. The folder with the history, the faults, the verdicts, the nodes'
-logs and report.html is kept when it was named by --dir, with --keep, and when the
-exit code is not 0.
+		Short: "Run a workload under faults and check its history",
+		Long: `Starts real node processes behind a network that can be partitioned, and runs a
+workload while nemeses inject faults. It then heals all faults, reads everything
+back, compares the replicas and checks the history. The summary lists the
+situations that the run covered, and those that it did not cover.
+
+The output directory holds the history, faults, verdicts, node logs and
+report.html. It is kept with --dir or --keep, and whenever the exit code is not 0.
+
+Exit codes:
+  0  every guarantee held
+  1  a guarantee was violated
+  2  inconclusive: the run could not be completed or checked, or it missed a
+     situation named in --require
 
 ` + choices(),
 		Example: "  go run ./jepsen run --time 30s --workload mixed --nemesis kill,pause,partition --seed 7\n" +
 			"  go run ./jepsen run --nodes 5 --time 5m --nemesis slow,partition,membership --dir /tmp/run\n" +
-			"  go run ./jepsen run --faults /tmp/run/faults.jsonl            # the same faults again\n" +
-			"  go run ./jepsen run --faults /tmp/run/faults.jsonl --only 3   # the third alone\n" +
+			"  go run ./jepsen run --faults /tmp/run/faults.jsonl            # replay all faults\n" +
+			"  go run ./jepsen run --faults /tmp/run/faults.jsonl --only 3   # replay only the third\n" +
 			"  go run ./jepsen run --workload heavy --require full-log,large-snapshot --junit verdicts.xml",
 		Args: cobra.NoArgs,
 	}
@@ -106,8 +110,8 @@ exit code is not 0.
 	return cmd
 }
 
-// with does something with a binary, in a folder of this program alone: another
-// one that builds at the same time must not change it under running nodes.
+// with builds the binaries and calls do. They go into a private directory, so that a concurrent
+// harness cannot replace them under running nodes.
 func (f *runFlags) with(cmd *cobra.Command, do func(context.Context) error) (err error) {
 	if !cmd.Flags().Changed("seed") {
 		f.Seed = rand.Uint64N(1_000_000)
@@ -132,21 +136,21 @@ func (f *runFlags) with(cmd *cobra.Command, do func(context.Context) error) (err
 	return do(cmd.Context())
 }
 
-// buildVersions builds what nodes are upgraded through: a release, if the git history has it,
-// this version, and a next one.
+// buildVersions builds the versions to upgrade through: a release, if the git history has it, this
+// version, and a generated next version.
 func (f *runFlags) buildVersions(ctx context.Context, dir string) error {
 	from := f.Release()
 	if name := f.Mended(); name != "" {
-		fmt.Fprintf(f.Progress, "no upgrade from release %s, which fails under the nemesis %s\n", from.Version, name)
+		fmt.Fprintf(f.Progress, "skipping the upgrade from release %s, which is known to fail under nemesis %s\n", from.Version, name)
 	} else {
 		released, err := gobuild.Release(ctx, from, dir, f.BuildFlags()...)
 		switch {
 		case errors.Is(err, release.ErrNoHistory):
-			fmt.Fprintf(f.Progress, "no upgrade from release %s: %v\n", from.Version, err)
+			fmt.Fprintf(f.Progress, "skipping the upgrade from release %s: %v\n", from.Version, err)
 		case err != nil:
 			return err
 		default:
-			fmt.Fprintf(f.Progress, "upgrades begin with release %s (%s, format %d)\n", from.Version, from.Name(), from.Format)
+			fmt.Fprintf(f.Progress, "upgrading from release %s (%s, format %d)\n", from.Version, from.Name(), from.Format)
 			f.Programs = append(f.Programs, nemesis.Program{Name: nemesis.Released, Binary: released, Format: from.Format})
 		}
 	}
@@ -165,17 +169,17 @@ func (f *runFlags) buildVersions(ctx context.Context, dir string) error {
 	return nil
 }
 
-// make makes a run in its folder, and removes the folder if nobody wants it.
+// make performs one run. If it passes, the output that the flags do not ask for is removed.
 func (f *runFlags) make(ctx context.Context) (result *run.Result, err error) {
 	options, named := f.Options, f.Dir != ""
 	if options.Dir, err = folder(f.Dir); err != nil {
 		return nil, err
 	}
-	fmt.Fprintf(f.Progress, "seed %d, %d nodes, %d clients, workload %s, nemeses %s, network %s, folder %s\n",
+	fmt.Fprintf(f.Progress, "seed %d, %d nodes, %d clients, workload %s, nemeses %s, network %s, directory %s\n",
 		options.Seed, options.Nodes, options.Clients, options.Workload, options.Nemeses, options.Net, options.Dir)
 	options.Binary, options.Programs = f.Binary, f.Programs
 	if result, err = run.Run(ctx, options); err != nil {
-		return nil, fmt.Errorf("%w\n(the folder is %s)", err, options.Dir)
+		return nil, fmt.Errorf("%w\n(output directory: %s)", err, options.Dir)
 	}
 	for _, text := range result.Config.Skipped {
 		fmt.Fprintln(f.Progress, text)
@@ -189,7 +193,7 @@ func (f *runFlags) make(ctx context.Context) (result *run.Result, err error) {
 	return result, err
 }
 
-// folder makes the folder of a run, or makes sure that it is empty.
+// folder creates the output directory, or verifies that it is empty.
 func folder(dir string) (string, error) {
 	if dir == "" {
 		return os.MkdirTemp("", "holdfast-jepsen-")
@@ -211,9 +215,9 @@ func checkCommand() *cobra.Command {
 	var verdict verdictFlags
 	cmd := &cobra.Command{
 		Use:   "check DIR",
-		Short: "Judge the history of an earlier run again",
-		Long: `Reads the history that a run has left in its folder, judges it again, and writes
-verdicts and report anew. The exit codes are those of run.`,
+		Short: "Check the history of a saved run again",
+		Long: `Checks the history saved in DIR again, and rewrites the verdicts and the report.
+Exit codes are the same as for run.`,
 		Example: "  go run ./jepsen check /tmp/run\n  go run ./jepsen check /tmp/run --require leader-fell --junit verdicts.xml",
 		Args:    cobra.ExactArgs(1),
 	}
@@ -235,11 +239,11 @@ func soakCommand() *cobra.Command {
 	var each time.Duration
 	cmd := &cobra.Command{
 		Use:   "soak",
-		Short: "Make one run after the other for a long time",
-		Long: `Makes runs, each with the next seed, until the time is over or a promise does not
-hold. Each has a cluster of its own, so that memory, disk and the time of judging
-stay bounded. Folders of runs that were sound are removed. The exit codes are those
-of run.
+		Short: "Repeat runs with consecutive seeds until one fails",
+		Long: `Repeats runs with consecutive seeds until --time has elapsed or a run does not pass.
+Each run has its own cluster, which bounds memory, disk use and checking time. The
+directories of passing runs are removed unless --dir or --keep is given. Exit codes
+are the same as for run.
 
 ` + choices(),
 		Example: "  go run ./jepsen soak --time 8h\n" +
@@ -247,14 +251,14 @@ of run.
 		Args: cobra.NoArgs,
 	}
 	f.bind(cmd, 8*time.Hour)
-	cmd.Flags().DurationVar(&each, "each", 2*time.Minute, "for how long each run lasts")
+	cmd.Flags().DurationVar(&each, "each", 2*time.Minute, "duration of each run")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		return f.with(cmd, func(ctx context.Context) error { return f.soak(ctx, each) })
 	}
 	return cmd
 }
 
-// soak makes runs of one length until the whole time is over.
+// soak repeats runs of the given duration until the total time has elapsed.
 func (f *runFlags) soak(ctx context.Context, each time.Duration) error {
 	whole, began, parent := f.Time, time.Now(), f.Dir
 	f.Time = min(each, whole)

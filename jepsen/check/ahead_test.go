@@ -77,7 +77,7 @@ func TestWorldsThatCameToTheSameAreOne(t *testing.T) {
 		s.do(call)
 	}
 	violations, checked, undecided := checkModel(newView(s.history(), whole))
-	if len(violations) > 0 || undecided != "" || !strings.HasSuffix(checked, "at most 2 worlds") {
+	if len(violations) > 0 || undecided != "" || !strings.HasSuffix(checked, "at most 2 candidate states") {
 		t.Error(violations, undecided, checked)
 	}
 }

@@ -59,7 +59,7 @@ func checkBatches(v *view) (violations []Violation, checked, _ string) {
 	last := make(map[string]*history.Op)
 	for _, o := range v.judged {
 		if by := in[o.Info.Revision]; by != nil && o.Whole != by {
-			violations = append(violations, violated(BatchIsWhole, "%s was answered at revision %d, in the middle of %s", describe(o), o.Info.Revision, describe(by)).about(by, o))
+			violations = append(violations, violated(BatchIsWhole, "%s returned at revision %d, in the middle of %s", describe(o), o.Info.Revision, describe(by)).about(by, o))
 		}
 		if read, ok := o.Call.(model.EventsAfter); ok && read.After == 0 && o.Outcome == history.OK {
 			last[read.ProcessID] = o
@@ -94,6 +94,6 @@ func (v *view) halves(batch *history.Op, each []*history.Op, last map[string]*hi
 	if there == nil || missing == nil {
 		return nil
 	}
-	found := violated(BatchIsWhole, "of %s one event shows in %s, and another one does not in %s", describe(batch), describe(there), describe(missing)).about(batch, there, missing)
+	found := violated(BatchIsWhole, "%s was partially applied: one event appears in %s, but another is missing from %s", describe(batch), describe(there), describe(missing)).about(batch, there, missing)
 	return &found
 }

@@ -33,7 +33,7 @@ func (u *unlike) String() string {
 	if u.got == nil && u.want == nil {
 		return u.what
 	}
-	return fmt.Sprintf("%s %s\nthe model %s", u.what, jsonText(u.got), jsonText(u.want))
+	return fmt.Sprintf("%s %s\nthe model expects %s", u.what, jsonText(u.got), jsonText(u.want))
 }
 
 // differs is difference for an operation whose client may have sent it twice. The answer to a
@@ -43,7 +43,7 @@ func differs(o *history.Op, want model.Answer) *unlike {
 	got := o.Answer
 	if readAgain(o) && want.Record != nil {
 		if !sameLife(got.Record, want.Record) {
-			return &unlike{"answered again with the record", got.Record, want.Record}
+			return &unlike{"the retry returned the record", got.Record, want.Record}
 		}
 		got.Record = want.Record
 	}
@@ -74,7 +74,7 @@ var unseen = []string{"Code", "Fields", "Again", "Revision", "Life"}
 // it compares only the fields that the model fills in.
 func difference(got, want model.Answer) *unlike {
 	if got.Code != want.Code {
-		return &unlike{what: fmt.Sprintf("answered %s, the model %s", codeName(got), codeName(want))}
+		return &unlike{what: fmt.Sprintf("returned %s, but the model expects %s", codeName(got), codeName(want))}
 	}
 	if want.Code != 0 {
 		return fieldsDifference(got, want)
@@ -86,7 +86,7 @@ func difference(got, want model.Answer) *unlike {
 			continue
 		}
 		if gotValue, wantValue := g.Field(i).Interface(), w.Field(i).Interface(); !alike(gotValue, wantValue) {
-			return &unlike{"answered the " + strings.ToLower(name), gotValue, wantValue}
+			return &unlike{"returned the " + strings.ToLower(name), gotValue, wantValue}
 		}
 	}
 	return nil
@@ -167,7 +167,7 @@ func isEmpty(v reflect.Value) bool {
 
 func codeName(a model.Answer) string {
 	if a.Code == 0 {
-		return "without an error"
+		return "success"
 	}
 	return a.Code.String()
 }
@@ -179,7 +179,7 @@ func fieldsDifference(got, want model.Answer) *unlike {
 			continue
 		}
 		if gotValue, wantValue := g.Field(i).Interface(), w.Field(i).Interface(); !reflect.DeepEqual(gotValue, wantValue) {
-			return &unlike{fmt.Sprintf("refused with %s and %s", got.Code, w.Type().Field(i).Name), gotValue, wantValue}
+			return &unlike{fmt.Sprintf("rejected with %s and %s", got.Code, w.Type().Field(i).Name), gotValue, wantValue}
 		}
 	}
 	return nil

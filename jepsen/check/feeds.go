@@ -27,7 +27,7 @@ func checkFeeds(v *view) (violations []Violation, checked, _ string) {
 		f := &feed{Stream: s, proven: proven, writes: writes, told: told, lives: make(map[string]*fed)}
 		violations = append(violations, f.judge()...)
 	}
-	return violations, fmt.Sprintf("%d changes of %d feeds", changes, feeds), ""
+	return violations, fmt.Sprintf("%d changes in %d feeds", changes, feeds), ""
 }
 
 // feed is a stream of changes that is being judged.
@@ -84,7 +84,7 @@ func (f *feed) begins() *Violation {
 		before := f.proven.view.Streams[*f.Resumes]
 		after, err := registry.ParseChangeCursor(f.Cursor)
 		if last := before.Revision(); err != nil || after.Revision != last && !(after.Revision+1 == last && f.midway(before)) {
-			return f.fail(StreamResumes, f.BeganNs, "stream %d had come to revision %d", before.Index, last)
+			return f.fail(StreamResumes, f.BeganNs, "stream %d had reached revision %d", before.Index, last)
 		}
 	}
 	if len(f.Items) == 0 {
@@ -93,14 +93,14 @@ func (f *feed) begins() *Violation {
 	first := f.Items[0]
 	cursor, err := registry.ParseChangeCursor(first.Cursor)
 	if err != nil || first.Cursor == "" {
-		return f.fail(FeedIsDense, first.AtNs, "it brought changes before the cursor that it begins at")
+		return f.fail(FeedIsDense, first.AtNs, "it delivered changes before its start cursor")
 	}
 	f.revision = cursor.Revision
 	if f.Cursor != "" && f.Cursor != first.Cursor {
-		return f.fail(FeedIsDense, first.AtNs, "it begins at %s", first.Cursor)
+		return f.fail(FeedIsDense, first.AtNs, "it starts at %s", first.Cursor)
 	}
 	if o := f.writes.latestBefore(f.BeganNs); f.Cursor == "" && o != nil && o.Info.Revision > f.revision {
-		found := f.fail(WatchIsFresh, first.AtNs, "it begins at revision %d, after %s had been answered at revision %d", f.revision, describe(o), o.Info.Revision).about(o)
+		found := f.fail(WatchIsFresh, first.AtNs, "it starts at revision %d, although %s had returned at revision %d", f.revision, describe(o), o.Info.Revision).about(o)
 		return &found
 	}
 	return nil
@@ -142,7 +142,7 @@ func (f *feed) follows(item *history.Item) *Violation {
 		f.revision, f.at = c.Revision, []*history.Item{item}
 		return nil
 	case c.Revision != f.revision || len(f.at) == 0:
-		return f.fail(FeedIsDense, item.AtNs, "revision %d came from %s behind revision %d", c.Revision, item.Node, f.revision)
+		return f.fail(FeedIsDense, item.AtNs, "revision %d arrived from %s after revision %d", c.Revision, item.Node, f.revision)
 	}
 	if first := f.at[0].Change; len(f.at) == 1 && first.Kind == registry.ChangeAbandonRequested && c.Kind == registry.ChangeEnded && c.ProcessID == first.ProcessID {
 		f.at = append(f.at, item) // the request ended a process that nobody ran
@@ -151,7 +151,7 @@ func (f *feed) follows(item *history.Item) *Violation {
 	for _, other := range f.at {
 		// A process loses several grants at once when they have several frames.
 		if *other.Change == *c && c.Kind != registry.ChangeGrant || other.Change.Kind != c.Kind && !withSession(c.Kind, other.Change.Kind) || !several(c.Kind) {
-			return f.fail(FeedIsDense, item.AtNs, "%s %s came from %s after %s %s of the same revision %d",
+			return f.fail(FeedIsDense, item.AtNs, "%s %s arrived from %s after %s %s of the same revision %d",
 				c.ProcessID, c.Kind, item.Node, other.Change.ProcessID, other.Change.Kind, c.Revision)
 		}
 	}
@@ -182,14 +182,14 @@ func (f *feed) explained(item *history.Item) *Violation {
 	c := item.Change
 	if o := f.writes.changed[c.Revision]; o != nil && !several(c.Kind) {
 		if r := o.Answer.Record; r.ID != c.ProcessID || r.Life != c.Life {
-			found := f.fail(FeedIsTrue, item.AtNs, "%s sent %s, and %s shows that %s, life %d, changed then", item.Node, jsonText(c), describe(o), r.ID, r.Life).about(o)
+			found := f.fail(FeedIsTrue, item.AtNs, "%s sent %s, but %s shows that %s, generation %d, changed at that revision", item.Node, jsonText(c), describe(o), r.ID, r.Life).about(o)
 			return &found
 		}
 	}
 	acked := f.writes.acked[c.Revision]
 	for _, o := range acked {
 		if text := contradicts(o, c); text != "" {
-			found := f.fail(FeedIsTrue, item.AtNs, "%s sent %s, and %s was answered at that revision with %s", item.Node, jsonText(c), describe(o), text).about(o)
+			found := f.fail(FeedIsTrue, item.AtNs, "%s sent %s, but %s returned at that revision with %s", item.Node, jsonText(c), describe(o), text).about(o)
 			return &found
 		}
 	}
@@ -203,7 +203,7 @@ func (f *feed) explained(item *history.Item) *Violation {
 			return nil
 		}
 	}
-	return f.fail(FeedIsExplained, item.AtNs, "%s sent %s, which nobody can have made", item.Node, jsonText(c))
+	return f.fail(FeedIsExplained, item.AtNs, "%s sent %s, which no operation can have caused", item.Node, jsonText(c))
 }
 
 // fits judges that a change can follow the earlier ones of its process.
@@ -218,15 +218,15 @@ func (f *feed) fits(item *history.Item) *Violation {
 	wrong := ""
 	switch {
 	case begins && c.Life != c.Revision:
-		wrong = fmt.Sprintf("a life begins at its revision, not at %d", c.Life)
+		wrong = fmt.Sprintf("a generation must equal the revision of its registration, but is %d", c.Life)
 	case begins && !p.pruned:
-		wrong = fmt.Sprintf("life %d goes on", p.life)
+		wrong = fmt.Sprintf("generation %d was not pruned", p.life)
 	case !begins && p.pruned:
-		wrong = fmt.Sprintf("life %d was pruned", p.life)
+		wrong = fmt.Sprintf("generation %d was pruned", p.life)
 	case !begins && (c.Life != p.life || c.Life >= c.Revision):
-		wrong = fmt.Sprintf("the life is %d", p.life)
+		wrong = fmt.Sprintf("the current generation is %d", p.life)
 	case isEvent(c.Kind) && p.sequence != 0 && c.Sequence != p.sequence+1:
-		wrong = fmt.Sprintf("event %d came before", p.sequence)
+		wrong = fmt.Sprintf("the previous event was %d", p.sequence)
 	}
 	if wrong != "" {
 		return f.fail(FeedIsExplained, item.AtNs, "%s sent %s: %s", item.Node, jsonText(c), wrong)
@@ -279,7 +279,7 @@ func (f *feed) whole(atNs int64) *Violation {
 			want = 1
 		}
 		if want != 0 && want != len(f.at) {
-			found := f.fail(FeedIsTrue, atNs, "it has %d changes of revision %d, of which %s made %d", len(f.at), f.revision, describe(o), want).about(o)
+			found := f.fail(FeedIsTrue, atNs, "it has %d changes at revision %d, but %s made %d", len(f.at), f.revision, describe(o), want).about(o)
 			return &found
 		}
 	}

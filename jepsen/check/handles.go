@@ -33,14 +33,14 @@ func checkHandles(v *view) (violations []Violation, checked, _ string) {
 		for _, o := range ops[id] {
 			before := slices.Collect(maps.Keys(h.at))
 			if wrong := h.step(o); wrong != "" {
-				violations = append(violations, violated(MovedOnce, "%s %s: by all that its client was told it can only be in %v",
+				violations = append(violations, violated(MovedOnce, "%s %s: according to earlier responses, it can only be in %v",
 					describe(o), wrong, before).about(o))
 				break
 			}
 		}
 		moves += h.moves
 	}
-	return violations, fmt.Sprintf("%d transfers of %d handles that one client moves", moves, handles), ""
+	return violations, fmt.Sprintf("%d transfers of %d single-client handles", moves, handles), ""
 }
 
 // movedBy are the processes whose grants a call writes or looks for.
@@ -121,7 +121,7 @@ func (h *handle) step(o *history.Op) string {
 			h.late = append(h.late, call)
 			h.spread()
 		case o.Outcome == history.OK && !h.at[call.From]:
-			return "moved the handle from where it is not"
+			return "transferred the handle from the wrong scope"
 		case o.Outcome == history.OK:
 			h.moves++
 			h.is(call.To)
@@ -131,7 +131,7 @@ func (h *handle) step(o *history.Op) string {
 	case model.HasHandleGrant:
 		switch {
 		case o.Outcome == history.OK && o.Answer.Has && !h.at[call.Scope]:
-			return "found the handle where it is not"
+			return "found the handle in the wrong scope"
 		case o.Outcome == history.OK && o.Answer.Has:
 			h.is(call.Scope)
 		case o.Outcome == history.OK && h.onlyIn(call.Scope):

@@ -55,7 +55,7 @@ func oneHolder(v *view, ops []*history.Op) (violations []Violation, holders int)
 		}
 		if renew, ok := o.Call.(model.RenewProcessLease); ok && o.Answer.Code == registry.CodeLeaseExpired {
 			if now != nil && now.lease.LeaseToken == renew.Lease.LeaseToken && !v.prunedBetween(renew.Lease.ProcessID, now.op, o) && o.Info.LeaseTimeMs < now.earliestEnd(ops, o) {
-				violations = append(violations, violated(NoEarlyEnd, "%s was refused at lease time %d; by %s the lease ends at %d",
+				violations = append(violations, violated(NoEarlyEnd, "%s was rejected at lease time %d, but according to %s the lease expires at %d",
 					describe(o), o.Info.LeaseTimeMs, describe(now.op), now.endMs).about(now.op, o))
 			}
 			continue
@@ -74,7 +74,7 @@ func oneHolder(v *view, ops []*history.Op) (violations []Violation, holders int)
 		if now == nil || now.lease.LeaseToken != l.LeaseToken {
 			holders++
 			if now != nil && o.Info.LeaseTimeMs < now.earliestEnd(ops, o) {
-				violations = append(violations, violated(OneHolder, "%s holds the lease of %s at lease time %d (%s), while by %s it is held by %s until %d",
+				violations = append(violations, violated(OneHolder, "%s holds the lease of %s at lease time %d (%s), but according to %s it is held by %s until %d",
 					l.Owner.IncarnationID, l.ProcessID, o.Info.LeaseTimeMs, describe(o), describe(now.op), now.lease.Owner.IncarnationID, now.endMs).about(now.op, o))
 			}
 		}

@@ -34,7 +34,7 @@ func (w *workers) judge(j *history.Job) {
 	attempts := w.attempts[j.ID]
 	if j.Record != nil {
 		if err := json.Unmarshal(j.Record.Input.Metadata, &m.plan); err != nil {
-			w.violated(JobsEndOnce, 0, "the input of %s is %s", j.ID, j.Record.Input.Metadata)
+			w.violated(JobsEndOnce, 0, "%s has the invalid input %s", j.ID, j.Record.Input.Metadata)
 			return
 		}
 		m.readLog()
@@ -72,13 +72,13 @@ func (m *jobModel) readLog() {
 // follows judges when an attempt begins after the one before.
 func (m *jobModel) follows(before, a history.Attempt) {
 	if a.BeganNs <= before.HeldNs {
-		m.violated(OneAttempt, a.BeganNs, "%+v held the lease when %+v began", before, a)
+		m.violated(OneAttempt, a.BeganNs, "%+v still held the lease when %+v started", before, a)
 	}
 	if a.Life == before.Life && a.Number <= before.Number {
-		m.violated(AttemptsCount, a.BeganNs, "%+v came after %+v", a, before)
+		m.violated(AttemptsCount, a.BeganNs, "%+v started after %+v", a, before)
 	}
 	if passed := ms(a.BeganNs - before.ReturnNs); m.undisturbed(before.Worker) && passed < float64(before.AfterMs-roundingMs) {
-		m.violated(NoEarlyRetry, a.BeganNs, "%+v came %.0f ms after %+v", a, passed, before)
+		m.violated(NoEarlyRetry, a.BeganNs, "%+v started %.0f ms after %+v", a, passed, before)
 	}
 }
 
@@ -90,7 +90,7 @@ func (m *jobModel) acts(a history.Attempt) {
 	for _, e := range a.Effects {
 		// A handler that lost its lease may have got what this attempt stored.
 		if got, known := m.got[e.Act]; m.kept[e.Act] || known && m.plan.Does(e.Act, history.Step) && got != e.Value {
-			m.violated(StepsAreKept, a.ReturnNs, "act %d was done again by %+v", e.Act, a)
+			m.violated(StepsAreKept, a.ReturnNs, "action %d was rerun by %+v", e.Act, a)
 		}
 	}
 	for _, e := range a.Effects {
@@ -103,7 +103,7 @@ func (m *jobModel) acts(a history.Attempt) {
 			m.got[i] = got
 			m.isRight(i, got, a)
 		} else if first != got {
-			m.violated(StepsAreKept, a.ReturnNs, "%+v got another result of act %d than %q, which an earlier attempt had got", a, i, first)
+			m.violated(StepsAreKept, a.ReturnNs, "%+v got a different result for action %d than an earlier attempt, which got %q", a, i, first)
 		}
 	}
 }
@@ -113,11 +113,11 @@ func (m *jobModel) isRight(i int, got string, a history.Attempt) {
 	switch {
 	case m.plan.Does(i, history.Step):
 		if stored := count(m.steps, got); stored != 1 || !slices.Contains(m.effects(i), got) {
-			m.violated(StepsAreKept, a.ReturnNs, "act %d has the result %q, which is in the log %d times; its side effects: %q; %+v", i, got, stored, m.effects(i), a)
+			m.violated(StepsAreKept, a.ReturnNs, "action %d has the result %q, which is in the log %d times; its side effects: %q; %+v", i, got, stored, m.effects(i), a)
 		}
 	case m.plan.Does(i, history.WaitFor), m.plan.Does(i, history.NestedSignal):
 		if n := count(m.plan.Acts[:i], history.WaitFor) + count(m.plan.Acts[:i], history.NestedSignal); n >= len(m.signals) || got != m.signals[n] {
-			m.violated(SignalsArrive, a.ReturnNs, "act %d got %q; the signals were %q; %+v", i, got, m.signals, a)
+			m.violated(SignalsArrive, a.ReturnNs, "action %d got %q; the signals were %q; %+v", i, got, m.signals, a)
 		}
 	case m.plan.Asks(i):
 		m.isAnswer(i, got, a)
@@ -129,7 +129,7 @@ func (m *jobModel) isRight(i int, got string, a history.Attempt) {
 			}
 		}
 		if got != fmt.Sprint(values) {
-			m.violated(ChildrenAwaited, a.ReturnNs, "act %d got %s, and the jobs came to %s; %+v", i, got, values, a)
+			m.violated(ChildrenAwaited, a.ReturnNs, "action %d got %s, but the child jobs returned %s; %+v", i, got, values, a)
 		}
 	}
 }
@@ -146,7 +146,7 @@ func (m *jobModel) isAnswer(i int, got string, a history.Attempt) {
 	accepted := slices.ContainsFunc(clicks, func(c history.Click) bool { return c.Outcome == history.OK && c.Value != got })
 	given := got == "" || slices.ContainsFunc(clicks, func(c history.Click) bool { return c.Outcome != history.Refused && c.Value == got })
 	if len(numbers) != 1 || accepted || !given {
-		m.violated(AnswersArrive, a.ReturnNs, "act %d asked question %q and got %q; these answers were given to it: %+v; %+v", i, numbers, got, clicks, a)
+		m.violated(AnswersArrive, a.ReturnNs, "action %d asked question %q and got %q; these answers were given to it: %+v; %+v", i, numbers, got, clicks, a)
 	}
 }
 

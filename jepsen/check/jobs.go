@@ -64,7 +64,7 @@ func (q *queue) isParked(d delay, o *history.Op, id string) {
 			(s.Outcome == history.Unknown || s.Answer.Event.Sequence > d.parking.AfterSequence)
 	})
 	if !come {
-		q.violated(ParkedWaits, d.by, o, "which "+describe(d.by)+" had parked, and nothing had come", id)
+		q.violated(ParkedWaits, d.by, o, "which "+describe(d.by)+" had suspended, without a wakeup", id)
 	}
 }
 
@@ -74,7 +74,7 @@ func (q *queue) mayFailAgain(o *history.Op, c *registry.ClaimedProcess) {
 	failures := q.failures[id]
 	if most > 0 && uint64(len(failures)) >= most && failures[len(failures)-1].Info.Revision < o.Info.Revision {
 		last := failures[len(failures)-1]
-		q.violated(FailuresEnd, last, o, "which had failed for good by "+describe(last), id)
+		q.violated(FailuresEnd, last, o, "which was out of attempts after "+describe(last), id)
 	}
 }
 
@@ -94,7 +94,7 @@ func (q *queue) isFirst(o *history.Op, c *registry.ClaimedProcess) {
 		kinds := other.by.Call.(model.ClaimNext).Kinds
 		if at.Revision < o.Info.Revision && at.LeaseTimeMs >= ready.leaseTimeMs && other.policy.Priority < c.Record.Policy.Priority &&
 			(len(kinds) == 0 || slices.Contains(kinds, c.Record.Identity.Kind)) {
-			q.violated(PriorityHolds, other.by, o, "after "+describe(other.by)+" was handed something of a smaller priority", id)
+			q.violated(PriorityHolds, other.by, o, "after "+describe(other.by)+" had claimed a process of lower priority", id)
 			return
 		}
 	}
@@ -116,14 +116,14 @@ func (q *queue) failedForGood() (violations []Violation) {
 		wrong := ""
 		switch output, last := r.Status.AwaitOutput, r.Runs.LastFailure; {
 		case r.Runs.Failures < uint64(len(failures)):
-			wrong = "it has fewer failures than were acked"
+			wrong = "it has fewer failures than were acknowledged"
 		case len(failures) > 0 && last.AtMs < failures[len(failures)-1].Info.ClockMs:
-			wrong = "its last failure is older than one that was acked"
+			wrong = "its last failure is older than an acknowledged one"
 		case output == nil || output.Kind != registry.OutputFailure:
 		case r.Runs.Failures < r.Policy.MaxFailures:
-			wrong = "it has ended as failed, and might have failed again"
+			wrong = "it finished as failed with attempts left"
 		case output.Code != last.Code || last.Message != "" && output.Message != last.Message:
-			wrong = "it has not ended with its last failure"
+			wrong = "it did not finish with its last failure"
 		}
 		if wrong != "" {
 			violations = append(violations, violated(FailuresEnd, "%s: %s: %s", id, wrong, jsonText(r)).about(append(failures, end.Record)...))
@@ -146,7 +146,7 @@ func (j *job) isLost(end history.ProcessEnd, ops []*history.Op, healed int64, la
 		if !come {
 			return nil
 		}
-		return []Violation{violated(NothingIsLost, "%s is parked, and what it waits for has come: %s", j.ID, jsonText(runs)).about(end.Record, end.Read)}
+		return []Violation{violated(NothingIsLost, "%s is still suspended, although its event has arrived: %s", j.ID, jsonText(runs)).about(end.Record, end.Read)}
 	}
 	touchedNs := healed
 	for _, o := range ops {
@@ -157,5 +157,5 @@ func (j *job) isLost(end history.ProcessEnd, ops []*history.Op, healed int64, la
 	if last.InvokeNs-touchedNs < foundWithinNs {
 		return nil
 	}
-	return []Violation{violated(NothingIsLost, "nobody got %s for %.1f s: %s", j.ID, ms(last.InvokeNs-touchedNs)/1e3, jsonText(runs)).about(end.Record, last)}
+	return []Violation{violated(NothingIsLost, "%s was not dispatched for %.1f s: %s", j.ID, ms(last.InvokeNs-touchedNs)/1e3, jsonText(runs)).about(end.Record, last)}
 }

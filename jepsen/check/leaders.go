@@ -36,7 +36,7 @@ func checkLeaders(v *view) (violations []Violation, checked, _ string) {
 		}
 	}
 	for _, l := range v.Leaders {
-		add(l.Term, witness{leader: l.Node, text: "by its log " + l.Node + " serves as leader", atNs: l.AtNs})
+		add(l.Term, witness{leader: l.Node, text: "the log of " + l.Node + " shows it serving as leader", atNs: l.AtNs})
 	}
 	answers := v.judged
 	if v.options.Released {
@@ -47,5 +47,5 @@ func checkLeaders(v *view) (violations []Violation, checked, _ string) {
 			add(o.Info.Term, witness{leader: leader, text: describe(o) + " names " + leader, op: o})
 		}
 	}
-	return violations, fmt.Sprintf("%d terms, by the nodes' logs and %d answers", len(terms), len(answers)), ""
+	return violations, fmt.Sprintf("%d terms, from the nodes' logs and %d responses", len(terms), len(answers)), ""
 }

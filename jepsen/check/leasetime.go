@@ -39,7 +39,7 @@ func checkLeaseTime(v *view) (violations []Violation, checked, _ string) {
 		violations = append(violations, keepsUp(c.ops)...)
 		violations = append(violations, expiredIsFree(c, v)...)
 	}
-	return violations, fmt.Sprintf("%d writes, %.1f s of %d times without a fault", len(writes), ms(total)/1e3, len(calms)), ""
+	return violations, fmt.Sprintf("%d writes, %.1f s in %d fault-free periods", len(writes), ms(total)/1e3, len(calms)), ""
 }
 
 // notTooFast judges that between any two answers no more lease time passed than
@@ -50,7 +50,7 @@ func notTooFast(ops []*history.Op) (violations []Violation) {
 	for _, o := range ops {
 		l := float64(o.Info.LeaseTimeMs)
 		if of != nil && l-ms(o.ReturnNs) > least+roundingMs {
-			violations = append(violations, violated(NoEarlyEnd, "from %s to %s at most %.1f ms passed, and %d ms of lease time",
+			violations = append(violations, violated(NoEarlyEnd, "from %s to %s at most %.1f ms passed, but lease time advanced by %d ms",
 				describe(of), describe(o), ms(o.ReturnNs-of.InvokeNs), o.Info.LeaseTimeMs-of.Info.LeaseTimeMs).about(of, o))
 			of = nil // later answers are only compared with each other
 		}
@@ -94,7 +94,7 @@ func leasesOutlive(v *view, writes []*history.Op) (violations []Violation) {
 			allowed += maxDeposedMs + schedulingMs
 		}
 		if passed := float64(after.Info.LeaseTimeMs - before.Info.LeaseTimeMs); passed > allowed {
-			violations = append(violations, violated(LeasesOutlive, "fault %d (%s) let nobody write for %.0f ms; from %s to %s, while writing was possible for %.0f ms, %.0f ms of lease time passed",
+			violations = append(violations, violated(LeasesOutlive, "fault %d (%s) blocked all writes for %.0f ms; from %s to %s, writes were possible for %.0f ms, but lease time advanced by %.0f ms",
 				f.Number, f.Detail, ms(f.AtNs-begin.AtNs), describe(before), describe(after), wrote, passed).about(before, after))
 		}
 	}
@@ -172,7 +172,7 @@ func keepsUp(ops []*history.Op) (violations []Violation) {
 	for _, o := range ops {
 		l := float64(o.Info.LeaseTimeMs)
 		if of != nil && l-ms(o.InvokeNs) < ahead-maxSilenceMs-schedulingMs {
-			violations = append(violations, violated(LeaseTimePasses, "from %s to %s at least %.0f ms passed, and %d ms of lease time",
+			violations = append(violations, violated(LeaseTimePasses, "from %s to %s at least %.0f ms passed, but lease time advanced by %d ms",
 				describe(of), describe(o), ms(o.InvokeNs-of.ReturnNs), o.Info.LeaseTimeMs-of.Info.LeaseTimeMs).about(of, o))
 			of = nil
 		}
@@ -206,7 +206,7 @@ func expiredIsFree(c calm, v *view) (violations []Violation) {
 			continue
 		}
 		if passed, ttl := ms(o.InvokeNs-last.ReturnNs), float64(ttlOf(last.Call)); passed > ttl+maxSilenceMs+schedulingMs {
-			violations = append(violations, violated(ExpiredIsFree, "%s was Busy %.0f ms after %s had got the lease for %.0f ms",
+			violations = append(violations, violated(ExpiredIsFree, "%s was Busy %.0f ms after %s had acquired the lease for %.0f ms",
 				describe(o), passed, describe(last), ttl).about(last, o))
 		}
 	}
@@ -252,7 +252,7 @@ func checkRecovery(v *view) (violations []Violation, checked, _ string) {
 	for _, f := range phases {
 		if f.Phase == history.End {
 			violations = append(violations, Violation{Sentence: LeaderReturns, AtNs: f.AtNs,
-				Detail: fmt.Sprintf("after fault %d, %s (%s), the cluster did not serve again", f.Number, f.Name, f.Detail)})
+				Detail: fmt.Sprintf("the cluster did not recover after fault %d, %s (%s)", f.Number, f.Name, f.Detail)})
 		}
 	}
 	checked = fmt.Sprintf("%d faults", len(phases))

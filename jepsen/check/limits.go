@@ -48,9 +48,9 @@ func checkLimits(v *view) (violations []Violation, checked, undecided string) {
 			l.replay(w)
 		}
 	}
-	checked = fmt.Sprintf("%d of %d writes, %d grants; jobs were held back %d times by full keys, %d times by pauses", len(writes), len(v.LimitWrites), l.grants, l.metFull, l.metPause)
+	checked = fmt.Sprintf("%d of %d writes, %d dispatches; jobs were throttled %d times by full keys and %d times by pauses", len(writes), len(v.LimitWrites), l.grants, l.metFull, l.metPause)
 	if l.metFull == 0 || l.metPause == 0 {
-		checked, undecided = v.untested("full keys and pauses have not both held back a job")
+		checked, undecided = v.untested("the run lacks a job throttled by a full key, or one throttled by a pause")
 	}
 	return l.found, checked, undecided
 }
@@ -59,7 +59,7 @@ func checkLimits(v *view) (violations []Violation, checked, undecided string) {
 // has to use it, unless it began in an older format.
 func (v *view) untested(why string) (checked, undecided string) {
 	if len(v.Lives) > 0 && v.options.Complete && !v.options.Released {
-		undecided = why + ": make a longer run"
+		undecided = why + "; try a longer --time"
 	}
 	return "nothing: " + why, undecided
 }
@@ -104,7 +104,7 @@ func (l *limits) judgeWaits(v *view) {
 			waitedNs += max(0, min(c.toNs, l.now.ReturnNs)-max(c.fromNs, l.now.InvokeNs))
 		}
 		if l.now.Claim != nil && waitedNs > foundWithinNs {
-			l.violated(RoomIsUsed, "no answer came for %.1f s in which nothing was wrong", ms(waitedNs)/1e3)
+			l.violated(RoomIsUsed, "a claim got no response for %.1f fault-free seconds", ms(waitedNs)/1e3)
 		}
 	}
 }
@@ -136,7 +136,7 @@ func (l *limits) replay(w history.LimitWrite) {
 			return
 		}
 		if next := l.next(); next != nil {
-			l.violated(RoomIsUsed, "%v had room, and was left", next.KeyedJob)
+			l.violated(RoomIsUsed, "%v had capacity but was skipped", next.KeyedJob)
 		}
 	default:
 		for _, job := range w.Add {
@@ -155,7 +155,7 @@ func (l *limits) leased(j *keyedJob) bool { return j.endMs > l.now.LeaseTimeMs }
 func (l *limits) grant(grant history.Grant) {
 	i := l.index(grant.Job)
 	if i < 0 {
-		l.violated(OnlyWhatRuns, "%s has ended, or was never added", grant.Job)
+		l.violated(OnlyWhatRuns, "%s has finished or was never enqueued", grant.Job)
 		return
 	}
 	job := l.queue[i]
@@ -167,7 +167,7 @@ func (l *limits) grant(grant history.Grant) {
 	case slices.ContainsFunc(job.Keys, l.isFull):
 		l.violated(LimitsHold, "a key of %v is full", job.KeyedJob)
 	case next != job:
-		l.violated(TurnsAreTaken, "%v was next, and not %v", next.KeyedJob, job.KeyedJob)
+		l.violated(TurnsAreTaken, "expected %v next, but got %v", next.KeyedJob, job.KeyedJob)
 	}
 	l.grants++
 	job.token, job.endMs = grant.Token, l.now.LeaseTimeMs+l.now.Claim.TTLMs

@@ -93,7 +93,7 @@ func checkLives(v *view) (violations []Violation, checked, _ string) {
 			violations = append(violations, *found)
 		}
 	}
-	return violations, fmt.Sprintf("%d lives of %d processes", count, len(lives)), ""
+	return violations, fmt.Sprintf("%d generations of %d processes", count, len(lives)), ""
 }
 
 // lifeOf has the lives of processes, and the writes to them.
@@ -124,12 +124,12 @@ func (l *lifeOf) step(o *history.Op) *Violation {
 	}
 	life := l.at(id, o.Info.Revision)
 	old := func(text string, by *history.Op) *Violation {
-		found := violated(LivesAreApart, "%s at revision %d shows %s, which %s wrote at revision %d; a life began at revision %d",
+		found := violated(LivesAreApart, "%s at revision %d shows %s, which %s wrote at revision %d; a new generation began at revision %d",
 			describe(o), o.Info.Revision, text, describe(by), by.Info.Revision, life).about(by, o)
 		return &found
 	}
 	if r := o.Answer.Record; r != nil && r.Life < l.at(r.ID, o.Info.Revision) {
-		found := violated(LivesAreApart, "%s at revision %d shows the life of revision %d; a life began at revision %d",
+		found := violated(LivesAreApart, "%s at revision %d shows generation %d; a new generation began at revision %d",
 			describe(o), o.Info.Revision, r.Life, l.at(r.ID, o.Info.Revision)).about(o)
 		return &found
 	}

@@ -47,14 +47,14 @@ func checkLogs(v *view) (violations []Violation, checked, _ string) {
 		events += len(log.read.Answer.Events)
 		violations = append(violations, log.judge(v, id)...)
 	}
-	return violations, fmt.Sprintf("%d events of %d logs", events, read), ""
+	return violations, fmt.Sprintf("%d events in %d logs", events, read), ""
 }
 
 func (l *processLog) judge(v *view, id string) (violations []Violation) {
 	log := l.read.Answer.Events
 	for i := range log {
 		if log[i].Sequence != uint64(i+1) || log[i].ProcessID != id {
-			return []Violation{violated(LogIsDense, "process %s: event %d of the log says that it is event %d of %s",
+			return []Violation{violated(LogIsDense, "process %s: position %d of the log holds event %d of %s",
 				id, i+1, log[i].Sequence, log[i].ProcessID).about(l.read)}
 		}
 	}
@@ -75,18 +75,18 @@ func (l *processLog) acked(a *history.Op) []Violation {
 		key = op.Request.Replay.Key
 	}
 	if a.Answer.Event == nil {
-		return []Violation{violated(AckedStays, "%s was acked without an event", describe(a)).about(a)}
+		return []Violation{violated(AckedStays, "%s was acknowledged without an event", describe(a)).about(a)}
 	}
 	at := a.Answer.Event.Sequence
 	if at == 0 || at > uint64(len(log)) {
-		return []Violation{violated(AckedStays, "%s was acked at %d, but the log ends at %d", describe(a), at, len(log)).about(a, l.read)}
+		return []Violation{violated(AckedStays, "%s was acknowledged at sequence %d, but the log ends at %d", describe(a), at, len(log)).about(a, l.read)}
 	}
 	if e := &log[at-1]; string(e.Payload) != string(op.Request.Payload) || e.EventType != op.Request.EventType || e.ReplayKey != key {
-		return []Violation{violated(AckedStays, "%s, %s (%s, replay key %q), was acked at %d, where the log has %s (%s, replay key %q)",
+		return []Violation{violated(AckedStays, "%s, %s (%s, replay key %q), was acknowledged at sequence %d, where the log has %s (%s, replay key %q)",
 			describe(a), op.Request.Payload, op.Request.EventType, key, at, e.Payload, e.EventType, e.ReplayKey).about(a, l.read)}
 	}
 	if e := &log[at-1]; e.OccurredAtMs != a.Answer.Event.OccurredAtMs {
-		return []Violation{violated(FirstAnswer, "%s was answered with an event of %d, the log has it as of %d",
+		return []Violation{violated(FirstAnswer, "%s returned an event with timestamp %d, but the log has %d",
 			describe(a), a.Answer.Event.OccurredAtMs, e.OccurredAtMs).about(a, l.read)}
 	}
 	return nil
@@ -110,11 +110,11 @@ func (l *processLog) found(id string) (violations []Violation) {
 		first, again := found[string(e.Payload)]
 		switch {
 		case len(tries) == 0:
-			return append(violations, violated(NothingInvented, "process %s: nobody sent event %d, %s %s", id, e.Sequence, e.EventType, e.Payload).about(l.read))
+			return append(violations, violated(NothingInvented, "process %s: no client sent event %d, %s %s", id, e.Sequence, e.EventType, e.Payload).about(l.read))
 		case again:
 			return append(violations, violated(AtMostOnce, "process %s: %s is in the log at %d and at %d", id, e.Payload, first, e.Sequence).about(append(tries, l.read)...))
 		case !slices.ContainsFunc(tries, func(a *history.Op) bool { return a.Outcome != history.Refused }):
-			return append(violations, violated(RefusedIsAbsent, "process %s: %s was refused and is in the log at %d", id, e.Payload, e.Sequence).about(append(tries, l.read)...))
+			return append(violations, violated(RefusedIsAbsent, "process %s: %s was rejected but is in the log at %d", id, e.Payload, e.Sequence).about(append(tries, l.read)...))
 		}
 		found[string(e.Payload)] = e.Sequence
 		if fence := fenceOf(tries[0].Call); fence != nil {
@@ -162,7 +162,7 @@ func checkEnds(v *view) (violations []Violation, checked, _ string) {
 		if o.Outcome == history.OK && o.Answer.Record != nil {
 			e, known := ended[of(o)]
 			if status := jsonText(o.Answer.Record.Status); known && o.InvokeNs > e.op.ReturnNs && status != e.status {
-				violations = append(violations, violated(EndIsFinal, "%s shows %s after %s had been acked with %s",
+				violations = append(violations, violated(EndIsFinal, "%s shows %s after %s had been acknowledged with %s",
 					describe(o), status, describe(e.op), e.status).about(e.op, o))
 			}
 		}

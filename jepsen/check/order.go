@@ -12,11 +12,11 @@ import (
 // checkOrder judges what the metadata of answers says about their order.
 func checkOrder(v *view) (violations []Violation, checked, _ string) {
 	for _, o := range v.noInfo {
-		violations = append(violations, violated(AnswersCarryInfo, "%s was answered without metadata", describe(o)).about(o))
+		violations = append(violations, violated(AnswersCarryInfo, "%s returned without metadata", describe(o)).about(o))
 	}
 	violations = append(violations, realTimeOrder(v.judged)...)
 	violations = append(violations, clocksGrow(v.judged)...)
-	return violations, fmt.Sprintf("%d answers", len(v.judged)), ""
+	return violations, fmt.Sprintf("%d responses", len(v.judged)), ""
 }
 
 // realTimeOrder walks the operations in the order of their calls, with the greatest
@@ -44,7 +44,7 @@ func realTimeOrder(ops []*history.Op) (violations []Violation) {
 			of   func(registry.AnswerInfo) uint64
 		}{{"revision", latest.revision, revisionOf}, {"clock", latest.clock, clockOf}, {"lease time", latest.leaseTime, leaseTimeOf}} {
 			if m.mark != nil && m.of(m.mark.Info) > m.of(o.Info) {
-				violations = append(violations, violated(RealTimeOrder, "%s was answered at %s %d, after %s had returned with %d",
+				violations = append(violations, violated(RealTimeOrder, "%s returned at %s %d, after %s had returned with %d",
 					describe(o), m.what, m.of(o.Info), describe(m.mark), m.of(m.mark.Info)).about(m.mark, o))
 			}
 		}

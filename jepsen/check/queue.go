@@ -70,7 +70,7 @@ func checkQueue(v *view) (violations []Violation, checked, _ string) {
 	}
 	late, longest := workIsFound(v)
 	q.found = append(q.found, q.failedForGood()...)
-	return append(q.found, late...), fmt.Sprintf("%d processes handed out; after the faults none was known to lie ready for more than %.1f s", q.count, ms(longest)/1e3), ""
+	return append(q.found, late...), fmt.Sprintf("%d dispatches; longest known wait of a ready process after the faults: %.1f s", q.count, ms(longest)/1e3), ""
 }
 
 // expect notes the calls that make it uncertain whether a release did anything, and signals.
@@ -135,7 +135,7 @@ func (q *queue) handOut(o *history.Op, c *registry.ClaimedProcess) {
 		q.violated(OnlyWhatRuns, by, o, fmt.Sprintf("which %s had completed", describe(by)), id)
 	}
 	if h := q.handed[id]; h.by != nil && c.Attempt <= h.attempt && !q.view.mayBePruned(id) {
-		q.violated(AttemptsCount, h.by, o, fmt.Sprintf("for time %d; by %s it was handed out for time %d before", c.Attempt, describe(h.by), h.attempt), id)
+		q.violated(AttemptsCount, h.by, o, fmt.Sprintf("as attempt %d, but %s had already claimed it as attempt %d", c.Attempt, describe(h.by), h.attempt), id)
 	}
 	q.mayFailAgain(o, c)
 	q.isFirst(o, c)
@@ -148,5 +148,5 @@ func (q *queue) handOut(o *history.Op, c *registry.ClaimedProcess) {
 }
 
 func (q *queue) violated(sentence Sentence, before, o *history.Op, text, id string) {
-	q.found = append(q.found, violated(sentence, "%s was handed %s %s", describe(o), id, text).about(before, o))
+	q.found = append(q.found, violated(sentence, "%s claimed %s %s", describe(o), id, text).about(before, o))
 }

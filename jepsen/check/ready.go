@@ -55,7 +55,7 @@ func workIsFound(v *view) (violations []Violation, longest int64) {
 		for _, lay := range j.readyTimes(touched[j.ID], healed, last, deadlines) {
 			longest = max(longest, lay.ns)
 			if lay.ns > foundWithinNs {
-				violations = append(violations, violated(WorkIsFound, "%s was ready since %s for %.1f s, up to %s",
+				violations = append(violations, violated(WorkIsFound, "%s was ready after %s but was not dispatched for %.1f s, until %s",
 					j.ID, describe(lay.since), ms(lay.ns)/1e3, describe(lay.until)).about(lay.since, lay.until))
 			}
 		}

@@ -22,7 +22,7 @@ func checkRepair(v *view) (violations []Violation, checked, undecided string) {
 	}
 	for _, b := range v.Bulks {
 		if b.State != registry.BulkDone {
-			violations = append(violations, violated(BulksMissNone, "a bulk is not done in the end: %s", jsonText(b)))
+			violations = append(violations, violated(BulksMissNone, "a bulk operation did not finish: %s", jsonText(b)))
 		}
 	}
 	repaired := make(map[string]bool)
@@ -34,12 +34,12 @@ func checkRepair(v *view) (violations []Violation, checked, undecided string) {
 				repaired[a.Job] = true
 			}
 		case len(r.PastLives) < registry.MaxPastLives && !slices.ContainsFunc(r.PastLives, func(l registry.PastLife) bool { return l.Life == a.Life }):
-			violations = append(violations, violated(ContinuedOnce, "%+v was in none of the lives %+v", a, r.PastLives))
+			violations = append(violations, violated(ContinuedOnce, "%+v belongs to none of the generations %+v", a, r.PastLives))
 		}
 	}
-	checked = fmt.Sprintf("%d bulks, %d jobs that completed in a later life", len(v.Bulks), len(repaired))
+	checked = fmt.Sprintf("%d bulk operations, %d jobs completed in a later generation", len(v.Bulks), len(repaired))
 	if len(repaired) == 0 || len(v.Bulks) == 0 {
-		checked, undecided = v.untested("no bulk has repaired a job")
+		checked, undecided = v.untested("no bulk operation repaired a job")
 	}
 	return violations, checked, undecided
 }
@@ -56,11 +56,11 @@ func judgeBulk(b registry.BulkRecord, r *registry.ProcessRecord) (violations []V
 			continue
 		}
 		if continued++; continued > 1 || life.Code != history.ProviderDown || life.EndedAtMs > b.BeganAtMs {
-			violations = append(violations, violated(ContinuedOnce, "%s has had the lives %+v; the bulk: %s", r.ID, r.PastLives, jsonText(b)))
+			violations = append(violations, violated(ContinuedOnce, "%s had the generations %+v; bulk operation: %s", r.ID, r.PastLives, jsonText(b)))
 		}
 	}
 	if missed && b.State == registry.BulkDone {
-		violations = append(violations, violated(BulksMissNone, "%s is %s since %d, after the lives %+v; the bulk: %s", r.ID, r.Status.State, r.EndedAtMs, r.PastLives, jsonText(b)))
+		violations = append(violations, violated(BulksMissNone, "%s has been %s since %d, after the generations %+v; bulk operation: %s", r.ID, r.Status.State, r.EndedAtMs, r.PastLives, jsonText(b)))
 	}
 	return violations
 }

@@ -60,7 +60,7 @@ type replay struct {
 // checkers: the store ends processes there by itself, at revisions of no call.
 func checkModel(v *view) ([]Violation, string, string) {
 	if slices.ContainsFunc(workOf(v.Ops), func(j *job) bool { return j.Policy.MaxFailures > 0 }) {
-		return nil, "nothing: the store ends processes by itself in this history", ""
+		return nil, "nothing: attempt limits finish processes without a client call in this history", ""
 	}
 	r := &replay{view: v, evidence: collect(v), deadlines: deadlinesOf(v), streamed: collectStreams(v.Streams), groups: make(map[uint64][]*history.Op), worlds: []*world{{state: model.New()}}}
 	r.twins = twinsOf(v.unknown, r.evidence.never)
@@ -69,7 +69,7 @@ func checkModel(v *view) ([]Violation, string, string) {
 		r.last = max(r.last, o.Info.Revision)
 	}
 	if count := uint64(len(v.judged) + len(v.unknown)); r.last > count {
-		return []Violation{violated(AnswersAgree, "there are %d revisions, and only %d operations that can have made them", r.last, count)}, "", ""
+		return []Violation{violated(AnswersAgree, "there are %d revisions, but only %d operations that can have created them", r.last, count)}, "", ""
 	}
 	r.returned = make([]int64, r.last+2)
 	r.returned[r.last+1] = math.MaxInt64
@@ -92,7 +92,7 @@ func checkModel(v *view) ([]Violation, string, string) {
 	for ; revision <= r.last && len(r.mismatch) == 0 && undecided == ""; revision++ {
 		undecided = r.step(revision)
 	}
-	checked := fmt.Sprintf("%d answers over %d revisions, %d of them made by operations of unknown outcome, at most %d worlds",
+	checked := fmt.Sprintf("%d responses over %d revisions, %d of them created by operations with unknown outcome, at most %d candidate states",
 		len(v.judged), revision-1, r.filled, r.most)
 	return r.mismatch, checked, undecided
 }
@@ -113,7 +113,7 @@ func (r *replay) step(revision uint64) (undecided string) {
 	r.worlds = r.merge(next)
 	r.most = max(r.most, len(r.worlds))
 	if len(r.worlds) > maxWorlds {
-		return fmt.Sprintf("more than %d ways in which the first %d revisions may have come about", maxWorlds, revision)
+		return fmt.Sprintf("more than %d candidate states after %d revisions", maxWorlds, revision)
 	}
 	if len(group) > 0 {
 		last := group[len(group)-1].Info
@@ -281,7 +281,7 @@ func (w *world) looks(o *history.Op) *unlike {
 	answer := asks.state.Do(asked(o))
 	why := differs(o, answer)
 	if why == nil && asks.state.Revision != w.state.Revision {
-		why = &unlike{what: fmt.Sprintf("answered with revision %d, the model makes another one", o.Info.Revision)}
+		why = &unlike{what: fmt.Sprintf("returned revision %d, but the model creates a new one", o.Info.Revision)}
 	}
 	return why
 }
@@ -296,7 +296,7 @@ func (r *replay) explain(revision uint64, group []*history.Op, refuted []refutat
 		return []Violation{violated(AnswersAgree, "%s at revision %d, clock %d, lease time %d: %s",
 			describe(first.o), first.o.Info.Revision, first.o.Info.ClockMs, first.o.Info.LeaseTimeMs, first.why).about(first.o)}
 	}
-	text := fmt.Sprintf("nothing that was sent can have made revision %d", revision)
+	text := fmt.Sprintf("no operation can have created revision %d", revision)
 	violation := Violation{Sentence: AnswersAgree}
 	for _, o := range group {
 		w := r.worlds[0].forkAt(place(o.Info), o.Call)

@@ -34,19 +34,19 @@ func (w *workers) judgeSchedule(v *view) {
 		w.judgeTimesAfter(v.Pauses, j, jobs[i+1:], endMs)
 		switch early := int64(j.Record.CreatedAtMs) < j.TimeMs; {
 		case i > 0 && jobs[i-1].TimeMs == j.TimeMs:
-			w.violated(OneJobATime, 0, "there are %s and %s", jobs[i-1].ID, j.ID)
+			w.violated(OneJobATime, 0, "%s and %s are for the same occurrence", jobs[i-1].ID, j.ID)
 		case early && upgraded:
 		case early:
-			w.violated(OneJobATime, 0, "%s was made at %d, before its time", j.ID, j.Record.CreatedAtMs)
+			w.violated(OneJobATime, 0, "%s was created at %d, before its occurrence", j.ID, j.Record.CreatedAtMs)
 		case slices.ContainsFunc(v.Pauses, func(p history.Pause) bool { return p.FromMs < j.TimeMs && j.TimeMs <= p.SureToMs }):
-			w.violated(PausesHold, 0, "%s is for %d, and the pauses are %+v", j.ID, j.TimeMs, v.Pauses)
+			w.violated(PausesHold, 0, "%s is for occurrence %d, within the pauses %+v", j.ID, j.TimeMs, v.Pauses)
 		}
 	}
 	if slices.ContainsFunc(v.Pauses, func(p history.Pause) bool { return p.Lost }) {
-		w.violated(PausesHold, 0, "a schedule that nobody has resumed is not paused in the end")
+		w.violated(PausesHold, 0, "a schedule lost its pause without being resumed")
 	}
 	if len(jobs) == 0 && endMs > 0 {
-		w.violated(TimesHaveJobs, 0, "the schedule has made no job")
+		w.violated(TimesHaveJobs, 0, "the schedule created no job")
 	}
 	if !upgraded {
 		w.judgeReleases(v, jobs)
@@ -64,7 +64,7 @@ func (w *workers) judgeTimesAfter(pauses []history.Pause, j history.Job, later [
 		paused := slices.ContainsFunc(pauses, func(p history.Pause) bool { return p.FromMs < at && at <= p.MaybeToMs })
 		tooOld := len(later) >= registry.DefaultMissed && int64(later[0].Record.CreatedAtMs) > at+missedMs
 		if !paused && !tooOld {
-			w.violated(TimesHaveJobs, 0, "the time %d, after %s, has no job; the pauses are %+v", at, j.ID, pauses)
+			w.violated(TimesHaveJobs, 0, "occurrence %d, after %s, has no job; pauses: %+v", at, j.ID, pauses)
 			return
 		}
 	}
@@ -99,7 +99,7 @@ func (w *workers) judgeReleases(v *view, jobs []history.Job) {
 			if made := j.Record.CreatedAtMs; made < beganMs[life.Release] {
 				older[plan.Release] = true
 			} else if older[plan.Release] && fromMs < made && made < toMs {
-				w.violated(NewestCounts, life.StopNs, "%s is of release %d, though %+v lived", j.ID, plan.Release, life)
+				w.violated(NewestCounts, life.StopNs, "%s is from release %d, although %+v was running", j.ID, plan.Release, life)
 			}
 		}
 	}

@@ -66,14 +66,14 @@ func search[S comparable](v *view, what searched[S]) (violations []Violation, ch
 		count += len(all[id])
 		switch porcupine.CheckOperationsTimeout(m, operations, limit) {
 		case porcupine.Unknown:
-			undecided = fmt.Sprintf("no end of the search on process %s (%d operations) within %v", id, len(operations), limit)
+			undecided = fmt.Sprintf("the search on process %s (%d operations) timed out after %v", id, len(operations), limit)
 			// The verdict stays undecided, so the others only get the time that
 			// most need. What breaks one process often breaks them all.
 			limit = min(limit, time.Second)
 		case porcupine.Illegal:
 			detail := fmt.Sprintf("process %s: its %d operations have no linearization", id, len(all[id]))
 			if picture, err := draw(v, m, operations, unknown, what.name+"-"+id); err != nil {
-				detail += fmt.Sprintf("; no picture: %v", err)
+				detail += fmt.Sprintf("; no visualization: %v", err)
 			} else if picture != "" {
 				detail += "; see " + picture
 			}

@@ -108,7 +108,7 @@ func (m *stepModel) checkRun(got history.StepOutcome, atNs int64) *stepRun {
 	runs := m.runs[got.Step]
 	i := slices.IndexFunc(runs, func(run stepRun) bool { return run.ID == got.Run && run.Code == got.Code })
 	if i < 0 {
-		m.violated(StepsAreKept, atNs, "%s: no run of the step has produced %+v", m.job.ID, got)
+		m.violated(StepsAreKept, atNs, "%s: no execution of the step produced %+v", m.job.ID, got)
 		return nil
 	}
 	if i+1 < len(runs) {

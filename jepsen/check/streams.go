@@ -29,7 +29,7 @@ func checkWatches(v *view) (violations []Violation, checked, _ string) {
 		return nil, "no streams", ""
 	}
 	for _, c := range v.Complaints {
-		found := violated(NodesFollow, "%s says of %s: %s", c.Client, c.Node, c.Text)
+		found := violated(NodesFollow, "%s reported an error from %s: %s", c.Client, c.Node, c.Text)
 		found.AtNs = c.AtNs
 		violations = append(violations, found)
 	}
@@ -47,7 +47,7 @@ func checkWatches(v *view) (violations []Violation, checked, _ string) {
 		w := &watch{Stream: s, proven: proven, writes: writes, life: s.Life, last: s.Sequence}
 		violations = append(violations, w.judge()...)
 	}
-	return violations, fmt.Sprintf("%d events of %d watches through %d nodes", events, watches, len(nodes)), ""
+	return violations, fmt.Sprintf("%d events in %d watches through %d nodes", events, watches, len(nodes)), ""
 }
 
 // watch is a stream of events that is being judged.
@@ -94,7 +94,7 @@ func (w *watch) resumes() *Violation {
 	if w.Sequence == last && (w.Life == life || life == 0) {
 		return nil
 	}
-	found := streamed(StreamResumes, w.Stream, w.BeganNs, "stream %d had brought event %d of life %d", before.Index, last, life)
+	found := streamed(StreamResumes, w.Stream, w.BeganNs, "stream %d had delivered event %d of generation %d", before.Index, last, life)
 	return &found
 }
 
@@ -106,7 +106,7 @@ func (w *watch) begins(item *history.Item) *Violation {
 	}
 	for _, began := range w.proven.lives[w.Process] {
 		if s := w.proven.shown[life{w.Process, began}]; began > item.Life && s.first != nil && s.first.ReturnNs < w.BeganNs {
-			found := streamed(WatchIsFresh, w.Stream, item.AtNs, "it is of life %d, after life %d was shown by %s",
+			found := streamed(WatchIsFresh, w.Stream, item.AtNs, "it follows generation %d, although generation %d was already shown by %s",
 				item.Life, began, describe(s.first)).about(s.first)
 			return &found
 		}
@@ -120,15 +120,15 @@ func (w *watch) follows(item *history.Item) *Violation {
 	var text string
 	switch {
 	case e.ProcessID != w.Process:
-		text = fmt.Sprintf("an event of %s came", e.ProcessID)
+		text = fmt.Sprintf("an event of %s arrived", e.ProcessID)
 	case w.life != 0 && item.Life != w.life:
-		text = fmt.Sprintf("event %d of life %d came after life %d", e.Sequence, item.Life, w.life)
+		text = fmt.Sprintf("event %d of generation %d arrived after generation %d", e.Sequence, item.Life, w.life)
 	case e.Sequence <= w.last:
-		text = fmt.Sprintf("event %d came behind event %d", e.Sequence, w.last)
+		text = fmt.Sprintf("event %d arrived after event %d", e.Sequence, w.last)
 	case w.EndOnly && e.Semantics.Terminal == nil:
-		text = fmt.Sprintf("event %d came, which ended nothing", e.Sequence)
+		text = fmt.Sprintf("non-terminal event %d arrived", e.Sequence)
 	case !w.EndOnly && e.Sequence != w.last+1:
-		text = fmt.Sprintf("event %d came behind event %d", e.Sequence, w.last)
+		text = fmt.Sprintf("event %d arrived after event %d", e.Sequence, w.last)
 	default:
 		return nil
 	}
@@ -142,9 +142,9 @@ func (w *watch) written(item *history.Item) *Violation {
 	e, text := item.Event, ""
 	switch {
 	case len(w.proven.sent(e, item.AtNs)) == 0:
-		text = fmt.Sprintf("nobody had sent event %d, %s %s", e.Sequence, e.EventType, e.Payload)
+		text = fmt.Sprintf("no client had sent event %d, %s %s", e.Sequence, e.EventType, e.Payload)
 	case !w.proven.registered(life{w.Process, item.Life}, item.AtNs):
-		text = fmt.Sprintf("nobody began life %d", item.Life)
+		text = fmt.Sprintf("no client registered generation %d", item.Life)
 	default:
 		return nil
 	}
@@ -157,7 +157,7 @@ func (w *watch) written(item *history.Item) *Violation {
 func (w *watch) isLog(item *history.Item) *Violation {
 	e, at := item.Event, eventPlace{life{w.Process, item.Life}, item.Event.Sequence}
 	if end, known := w.proven.final(w.Process); known && end.Life == item.Life && e.Sequence > uint64(len(end.Log)) {
-		found := streamed(WatchIsCommitted, w.Stream, item.AtNs, "%s sent event %d, %s, and the log ends at %d",
+		found := streamed(WatchIsCommitted, w.Stream, item.AtNs, "%s sent event %d, %s, but the log ends at %d",
 			item.Node, e.Sequence, e.Payload, len(end.Log)).about(end.Read)
 		return &found
 	}
@@ -167,7 +167,7 @@ func (w *watch) isLog(item *history.Item) *Violation {
 	case !known:
 		w.proven.events[at] = provenEvent{text: text, by: fmt.Sprint("stream ", w.Index)}
 	case log.text != text:
-		found := streamed(WatchIsLog, w.Stream, item.AtNs, "%s sent event %d of life %d as %s\n%s shows %s", item.Node, e.Sequence, item.Life, text, log.by, log.text)
+		found := streamed(WatchIsLog, w.Stream, item.AtNs, "%s sent event %d of generation %d as %s\n%s shows %s", item.Node, e.Sequence, item.Life, text, log.by, log.text)
 		if log.op != nil {
 			found = found.about(log.op)
 		}
@@ -185,13 +185,13 @@ func (w *watch) isTold(item *history.Item) *Violation {
 		return nil
 	}
 	if (c.Kind == registry.ChangeEnded) != (e.Semantics.Terminal != nil) {
-		found := streamed(WatchIsLog, w.Stream, item.AtNs, "%s sent event %d of life %d as %s, a feed tells of it as %s", item.Node, e.Sequence, item.Life, e.EventType, c.Kind)
+		found := streamed(WatchIsLog, w.Stream, item.AtNs, "%s sent event %d of generation %d as %s, but a feed reports it as %s", item.Node, e.Sequence, item.Life, e.EventType, c.Kind)
 		return &found
 	}
 	sent := w.proven.sent(e, item.AtNs)
 	for _, o := range w.writes.acked[c.Revision] {
 		if o.Answer.Event != nil && o.Answer.Event.ReplayKey == "" && !slices.Contains(sent, o) {
-			found := streamed(WatchIsLog, w.Stream, item.AtNs, "%s sent event %d of life %d, %s, which a feed tells of at revision %d, where %s was acked",
+			found := streamed(WatchIsLog, w.Stream, item.AtNs, "%s sent event %d of generation %d, %s, which a feed reports at revision %d, where %s was acknowledged",
 				item.Node, e.Sequence, item.Life, e.Payload, c.Revision, describe(o)).about(o)
 			return &found
 		}
@@ -233,13 +233,13 @@ func (v *view) endedByOldBinary(s *history.Stream) bool {
 // lifeEnded judges that the life of a watch is over.
 func (w *watch) lifeEnded(fail func(Sentence, string, ...any) *Violation) *Violation {
 	if !w.proven.mayEnd(w.Process, w.LeftNs) {
-		return fail(StreamEnds, "nobody can have pruned %s before", w.Process)
+		return fail(StreamEnds, "no operation can have pruned %s by then", w.Process)
 	}
 	if w.life == 0 {
 		return nil // the client was told the life, and does not tell the harness
 	}
 	if s := w.proven.shown[life{w.Process, w.life}]; s != nil && s.last != nil && s.last.InvokeNs > w.LeftNs {
-		return fail(StreamEnds, "%s, which was called later, shows life %d", describe(s.last), w.life)
+		return fail(StreamEnds, "%s, which was invoked later, shows generation %d", describe(s.last), w.life)
 	}
 	return nil
 }
@@ -247,7 +247,7 @@ func (w *watch) lifeEnded(fail func(Sentence, string, ...any) *Violation) *Viola
 // notFound judges that there was no process at some moment of a watch.
 func (w *watch) notFound(fail func(Sentence, string, ...any) *Violation) *Violation {
 	if w.life != 0 {
-		return fail(StreamEnds, "life %d was known", w.life)
+		return fail(StreamEnds, "generation %d was known to exist", w.life)
 	}
 	for _, began := range w.proven.lives[w.Process] {
 		s := w.proven.shown[life{w.Process, began}]
@@ -255,10 +255,10 @@ func (w *watch) notFound(fail func(Sentence, string, ...any) *Violation) *Violat
 			continue
 		}
 		if s.last.InvokeNs > w.LeftNs {
-			return fail(WatchIsFresh, "%s shows life %d before, and %s later", describe(s.first), began, describe(s.last))
+			return fail(WatchIsFresh, "%s shows generation %d before the watch, and %s after it", describe(s.first), began, describe(s.last))
 		}
 		if !w.proven.view.prunedBetween(w.Process, s.first, &history.Op{ReturnNs: w.LeftNs}) {
-			return fail(WatchIsFresh, "%s shows life %d, and nobody can have pruned it", describe(s.first), began)
+			return fail(WatchIsFresh, "%s shows generation %d, and no operation can have pruned it", describe(s.first), began)
 		}
 	}
 	return nil
@@ -275,7 +275,7 @@ func (l *provenEvents) caughtUp(s *history.Stream) []Violation {
 		return []Violation{streamed(StreamsCatchUp, s, s.LeftNs, "%s", behind)}
 	}
 	if n := len(s.Items); n > 0 && s.Items[n-1].AtNs > bound {
-		return []Violation{streamed(StreamsCatchUp, s, s.Items[n-1].AtNs, "its last item came %v after the last write and the last fault",
+		return []Violation{streamed(StreamsCatchUp, s, s.Items[n-1].AtNs, "its last item arrived %v after the last write and the last fault",
 			time.Duration(s.Items[n-1].AtNs-l.quietNs).Round(time.Millisecond))}
 	}
 	return nil

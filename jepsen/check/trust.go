@@ -17,7 +17,7 @@ func checkTrust(v *view) (violations []Violation, checked, _ string) {
 	for _, h := range holds {
 		before, known := longest[h.Process]
 		if known && h.BeganNs <= before.HeldNs {
-			violation := violated(TrustEndsFirst, "%s trusted its lease of %s (fencing token %d) %.0f ms after %s had got the lease (fencing token %d)",
+			violation := violated(TrustEndsFirst, "%s trusted its lease of %s (fencing token %d) %.0f ms after %s had acquired the lease (fencing token %d)",
 				before.Worker, h.Process, before.Token, ms(before.HeldNs-h.BeganNs), h.Worker, h.Token)
 			violation.AtNs = h.BeganNs
 			violations = append(violations, violation)
@@ -26,5 +26,5 @@ func checkTrust(v *view) (violations []Violation, checked, _ string) {
 			longest[h.Process] = h
 		}
 	}
-	return violations, fmt.Sprintf("%d handles of leases", len(holds)), ""
+	return violations, fmt.Sprintf("%d lease handles", len(holds)), ""
 }

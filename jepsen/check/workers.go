@@ -53,7 +53,7 @@ func checkWorkers(v *view) (violations []Violation, checked, undecided string) {
 		case j.Record != nil:
 			w.jobs[j.ID] = &j
 		case j.TimeMs == 0:
-			w.violated(JobsEndOnce, 0, "there is no %s", j.ID)
+			w.violated(JobsEndOnce, 0, "job %s does not exist", j.ID)
 		}
 	}
 	w.judgeSchedule(v)
@@ -73,7 +73,7 @@ func checkWorkers(v *view) (violations []Violation, checked, undecided string) {
 	for _, a := range v.Attempts {
 		repeated += min(1, a.Pass)
 	}
-	return w.found, fmt.Sprintf("%d attempts and %d further passes at %d jobs with %d named steps, of %d workers, %d of them while nothing was wrong",
+	return w.found, fmt.Sprintf("%d attempts and %d further passes of %d jobs with %d named steps, on %d workers, %d of them fault-free",
 		len(v.Attempts)-repeated, repeated, len(v.Jobs), len(w.keyOwners), len(v.Lives), well), ""
 }
 
@@ -103,16 +103,16 @@ func (w *workers) judgeLeases(runs registry.ProcessRuns, attempts []history.Atte
 		switch lease.Code {
 		case registry.FailureLeaseExpired, registry.FailureHolderDied:
 			if well {
-				w.violated(LeasesGivenBack, life.EndNs, "%s: %+v, though nothing was wrong with %+v; its attempt: %+v", a.Job, lease, life, a)
+				w.violated(LeasesGivenBack, life.EndNs, "%s: %+v, although no fault affected %+v; attempt: %+v", a.Job, lease, life, a)
 			}
 		case "":
 			// The worker gives a job back that fails just when it stops.
 			if a.Return == history.Failed && well && life.StopNs-a.ReturnNs > schedulingMs*1e6 {
-				w.violated(FailuresCount, a.ReturnNs, "%+v has failed, and this does not count: %+v", a, lease)
+				w.violated(FailuresCount, a.ReturnNs, "%+v failed, but was not counted as a failure: %+v", a, lease)
 			}
 		default:
 			if a.Return != history.Failed || a.Code != lease.Code {
-				w.violated(FailuresCount, a.ReturnNs, "%+v counts as failed: %+v", a, lease)
+				w.violated(FailuresCount, a.ReturnNs, "%+v was wrongly counted as a failure: %+v", a, lease)
 			}
 		}
 	}
@@ -158,7 +158,7 @@ func (w *workers) judgeEnd(j *history.Job, plan history.Plan, attempts []history
 		rightly = plan.Unseen
 	}
 	if ends != 1 || !rightly {
-		w.violated(JobsEndOnce, last.ReturnNs, "%s is %s in the end, and has ended %d times, with %s; its last attempt: %+v; %s",
+		w.violated(JobsEndOnce, last.ReturnNs, "%s is %s at the end, with %d terminal events and output %s; last attempt: %+v; %s",
 			j.ID, state, ends, jsonText(output), last, jsonText(runs))
 	}
 }

@@ -107,7 +107,7 @@ func contradicts(o *history.Op, c *registry.ProcessChange) string {
 		}
 	case model.SetProcessWait, model.ClearProcessWait, model.GrantHandle:
 		if !explains(o, c) {
-			return "a success that it always makes"
+			return "success"
 		}
 	case model.ClaimNext:
 		if len(o.Answer.Claims) > 0 && !explains(o, c) {

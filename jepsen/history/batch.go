@@ -49,7 +49,7 @@ func batchFrom(args json.RawMessage) (model.Op, error) {
 	for _, op := range ops {
 		typ, ok := calls[op.Op]
 		if !ok {
-			return nil, fmt.Errorf("there is no operation %q", op.Op)
+			return nil, fmt.Errorf("unknown operation %q", op.Op)
 		}
 		call, err := callFrom(typ, op.Args)
 		if err != nil {

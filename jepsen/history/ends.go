@@ -59,7 +59,7 @@ func EndsOf(ops []*Op) Ends {
 func (e Ends) Behind(s *Stream) string {
 	if s.Process == "" {
 		if last := s.Revision(); last < e.Revision {
-			return fmt.Sprintf("it has come to revision %d of %d", last, e.Revision)
+			return fmt.Sprintf("it has reached revision %d of %d", last, e.Revision)
 		}
 		return ""
 	}
@@ -71,11 +71,11 @@ func (e Ends) Behind(s *Stream) string {
 		return ""
 	}
 	if end.Life == 0 || life != 0 && life != end.Life {
-		return fmt.Sprintf("it goes on in life %d, and the last is %d", life, end.Life)
+		return fmt.Sprintf("it is still in generation %d, but the latest is %d", life, end.Life)
 	}
 	for i := len(end.Log) - 1; i >= 0 && end.Log[i].Sequence > last; i-- {
 		if !s.EndOnly || end.Log[i].Semantics.Terminal != nil {
-			return fmt.Sprintf("it has come to event %d, the log has event %d", last, end.Log[i].Sequence)
+			return fmt.Sprintf("it has reached event %d, but the log has event %d", last, end.Log[i].Sequence)
 		}
 	}
 	return ""

@@ -117,11 +117,11 @@ func returnLine(o *Op) (line, error) {
 func opFrom(l *line) (*Op, error) {
 	typ, ok := calls[l.Op]
 	if !ok {
-		return nil, fmt.Errorf("there is no operation %q", l.Op)
+		return nil, fmt.Errorf("unknown operation %q", l.Op)
 	}
 	call, err := callFrom(typ, l.Args)
 	if err != nil {
-		return nil, fmt.Errorf("the arguments of %s: %w", l.Op, err)
+		return nil, fmt.Errorf("decode arguments of %s: %w", l.Op, err)
 	}
 	return &Op{Index: *l.Index, Client: l.Client, Call: call, InvokeNs: l.AtNs, ReturnNs: Pending, Outcome: Unknown}, nil
 }
@@ -143,7 +143,7 @@ func (o *Op) finish(l *line) error {
 		return nil
 	}
 	if err := json.Unmarshal(l.Answer, &o.Answer); err != nil {
-		return fmt.Errorf("the answer of operation %d: %w", o.Index, err)
+		return fmt.Errorf("decode response of operation %d: %w", o.Index, err)
 	}
 	return nil
 }

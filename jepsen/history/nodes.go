@@ -117,7 +117,7 @@ func (n *Nodes) add(l *line) error {
 	case l.Type == typeOldBinary && l.OldBinary != nil:
 		n.OldBinaries = append(n.OldBinaries, *l.OldBinary)
 	default:
-		return fmt.Errorf("a line of type %q without one", l.Type)
+		return fmt.Errorf("line of type %q has no payload", l.Type)
 	}
 	return nil
 }

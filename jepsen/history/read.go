@@ -44,7 +44,7 @@ func (h *History) add(text []byte) error {
 	switch l.Type {
 	case typeInvoke:
 		if l.Index == nil || *l.Index != len(h.Ops) {
-			return errors.New("operations are not numbered 0, 1, 2 and so on")
+			return errors.New("operation indexes are not consecutive from 0")
 		}
 		o, err := opFrom(&l)
 		if err != nil {
@@ -53,12 +53,12 @@ func (h *History) add(text []byte) error {
 		h.Ops = append(h.Ops, o)
 	case string(OK), string(Refused), string(Unknown):
 		if l.Index == nil || *l.Index < 0 || *l.Index >= len(h.Ops) {
-			return errors.New("what returns was never invoked")
+			return errors.New("completion without an invocation")
 		}
 		return h.Ops[*l.Index].finish(&l)
 	case typeFault:
 		if l.Fault == nil {
-			return errors.New("a fault without a fault")
+			return errors.New("line has no \"fault\" field")
 		}
 		h.Faults = append(h.Faults, *l.Fault)
 	case typeFollow, typeItem, typeLeave, typeComplaint:
@@ -73,7 +73,7 @@ func (h *History) add(text []byte) error {
 		h.State = new(registry.StateReport)
 		return json.Unmarshal(l.State, h.State)
 	default:
-		return fmt.Errorf("a line of the unknown type %q", l.Type)
+		return fmt.Errorf("unknown line type %q", l.Type)
 	}
 	return nil
 }

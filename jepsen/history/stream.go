@@ -110,28 +110,28 @@ func (r *Recorder) Leave(s *Stream, failure error) {
 func (h *History) addToStream(l *line) error {
 	if l.Type == typeFollow {
 		if l.Stream == nil || *l.Stream != len(h.Streams) || l.Follow == nil {
-			return errors.New("streams are not numbered 0, 1, 2 and so on")
+			return errors.New("stream indexes are not consecutive from 0")
 		}
 		h.Streams = append(h.Streams, &Stream{Index: *l.Stream, Client: l.Client, Follow: *l.Follow, BeganNs: l.AtNs, LeftNs: Pending})
 		return nil
 	}
 	if l.Type == typeComplaint {
 		if l.Complaint == nil {
-			return errors.New("a complaint without a complaint")
+			return errors.New("line has no \"complaint\" field")
 		}
 		l.Complaint.AtNs, l.Complaint.Client = l.AtNs, l.Client
 		h.Complaints = append(h.Complaints, *l.Complaint)
 		return nil
 	}
 	if l.Stream == nil || *l.Stream < 0 || *l.Stream >= len(h.Streams) {
-		return errors.New("a stream that was never begun")
+		return errors.New("line refers to a stream that was never opened")
 	}
 	s := h.Streams[*l.Stream]
 	switch {
 	case l.Type == typeLeave:
 		s.LeftNs, s.Code, s.Error = l.AtNs, l.Code, l.Error
 	case l.Item == nil:
-		return errors.New("an item without an item")
+		return errors.New("line has no \"item\" field")
 	default:
 		l.Item.AtNs = l.AtNs
 		s.Items = append(s.Items, *l.Item)
@@ -144,11 +144,11 @@ func (s *Stream) Describe() string {
 	text := fmt.Sprintf("stream %d of %s, ", s.Index, s.Client)
 	switch {
 	case s.Process == "" && s.Cursor == "":
-		text += "changes from the present on"
+		text += "changes from now on"
 	case s.Process == "":
-		text += "changes behind " + s.Cursor
+		text += "changes after " + s.Cursor
 	default:
-		text += fmt.Sprintf("events of %s behind %d of life %d", s.Process, s.Sequence, s.Life)
+		text += fmt.Sprintf("events of %s after sequence %d of generation %d", s.Process, s.Sequence, s.Life)
 	}
 	if text += fmt.Sprintf(": %d items", len(s.Items)); s.Code != 0 {
 		text += ", ended with " + s.Code.String()

@@ -286,7 +286,7 @@ func (w *Work) add(l *line) error {
 	case l.Type == typeLimit && l.Limit != nil:
 		w.LimitWrites = append(w.LimitWrites, *l.Limit)
 	default:
-		return fmt.Errorf("a line of type %q without one", l.Type)
+		return fmt.Errorf("line of type %q has no payload", l.Type)
 	}
 	return nil
 }

@@ -24,13 +24,13 @@ type Situation struct {
 // All are the situations.
 func All() []Situation {
 	return []Situation{
-		{"leader-fell", "writes in flight when a leader fell", "--nemesis deaf,kill", writesAtFalls},
-		{"leader-deposed", "writes that a deposed leader answered as unknown", "--nemesis deaf", writesOfDeposed},
-		{"lease-renewed", "lease handles that outlived a renewal", "--workload jobs", renewedHolds},
-		{"lease-paused", "lease handles whose holder was paused and went on", "--workload jobs", pausedHolds},
+		{"leader-fell", "writes in flight when a leader failed", "--nemesis deaf,kill", writesAtFalls},
+		{"leader-deposed", "writes that a deposed leader reported as unknown", "--nemesis deaf", writesOfDeposed},
+		{"lease-renewed", "lease handles still trusted after a renewal", "--workload jobs", renewedHolds},
+		{"lease-paused", "lease handles used again after their holder was paused", "--workload jobs", pausedHolds},
 		{"large-snapshot", "snapshots of 8 MiB or more written under load", "--workload heavy", largeSnapshots},
-		{"full-log", "log files filled (16 MiB) and followed by the next", "--workload heavy", func(h *history.History) int { return len(h.FullLogs) }},
-		{"calls-at-once", "writes that overtook an earlier write of their client", "--workload heavy", overtakingWrites},
+		{"full-log", "log segments filled (16 MiB) and rotated", "--workload heavy", func(h *history.History) int { return len(h.FullLogs) }},
+		{"calls-at-once", "writes that overtook an earlier write of the same client", "--workload heavy", overtakingWrites},
 	}
 }
 
@@ -42,7 +42,7 @@ func CheckNames(names []string) error {
 	}
 	for _, name := range names {
 		if !slices.Contains(known, name) {
-			return fmt.Errorf("there is no situation %q: choose some of %s", name, strings.Join(known, ","))
+			return fmt.Errorf("unknown situation %q: choose from %s", name, strings.Join(known, ","))
 		}
 	}
 	return nil

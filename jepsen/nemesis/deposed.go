@@ -45,7 +45,7 @@ func drawBlind(w *World, random *rand.Rand, leader *localcluster.Node) Fault {
 func drawDeaf(w *World, random *rand.Rand, leader *localcluster.Node) Fault {
 	others := slices.DeleteFunc(ids(w.Cluster.Nodes()), func(id string) bool { return id == leader.ID })
 	return Fault{
-		Detail: nameOf(leader, leader) + " is deaf to the others",
+		Detail: nameOf(leader, leader) + " receives nothing from its peers",
 		// A leader that hears nothing for half a second steps down.
 		Hold: between(random, 700*time.Millisecond, 1200*time.Millisecond),
 		Begin: func(ctx context.Context) error {
@@ -76,7 +76,7 @@ func drawEcho(w *World, random *rand.Rand, leader *localcluster.Node) Fault {
 	// A leader that hears nothing for half a second steps down.
 	rule := faultnet.Rule{Delay: between(random, 250*time.Millisecond, 350*time.Millisecond)}
 	return Fault{
-		Detail: nameOf(leader, leader) + " hears the others " + rule.Delay.String() + " late, and hands over to " + to,
+		Detail: nameOf(leader, leader) + " receives messages " + rule.Delay.String() + " late, and transfers leadership to " + to,
 		Hold:   between(random, 300*time.Millisecond, time.Second),
 		Begin: func(ctx context.Context) error {
 			for _, link := range oneWay(others, []string{leader.ID}) {
@@ -132,7 +132,7 @@ func drawLinger(w *World, random *rand.Rand, leader *localcluster.Node) Fault {
 	others := slices.DeleteFunc(w.Cluster.Nodes(), func(n *localcluster.Node) bool { return n == leader })
 	self := []*localcluster.Node{leader}
 	return Fault{
-		Detail: nameOf(leader, leader) + " lingers before it proposes, for longer than its term: the others are paused",
+		Detail: nameOf(leader, leader) + " stalls before proposing until its term is over; its peers are paused",
 		Stops:  w.isMajority(others),
 		Hold:   between(random, 2500*time.Millisecond, 4*time.Second),
 		Begin: func(ctx context.Context) error {

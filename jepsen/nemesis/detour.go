@@ -19,7 +19,7 @@ func drawDetour(w *World, random *rand.Rand, leader *localcluster.Node) Fault {
 	// Fewer than it takes for the others to give the leader up.
 	breaks := 10 + random.IntN(20)
 	return Fault{
-		Detail: "only others reach " + nameOf(leader, leader) + ", over connections that break every " + gap.String(),
+		Detail: "clients reach " + nameOf(leader, leader) + " only through followers, whose connections are reset every " + gap.String(),
 		Begin: func(ctx context.Context) error {
 			for _, link := range apart([]string{leader.ID}, []string{faultnet.Clients}) {
 				if err := w.Network.Set(link, faultnet.Rule{Cut: true}); err != nil {

@@ -13,7 +13,7 @@ import (
 func drawDisk(w *World, random *rand.Rand, leader *localcluster.Node) Fault {
 	struck := victims(w, random, leader)
 	return Fault{
-		Detail: "the disk is full: " + namesOf(struck, leader),
+		Detail: "disk full: " + namesOf(struck, leader),
 		Hold:   between(random, 500*time.Millisecond, 3*time.Second),
 		Begin: func(context.Context) error {
 			for _, n := range struck {

@@ -21,7 +21,7 @@ const appendLimit = "5s"
 
 // syncPoints are where a sync goes wrong: before it has an effect, and after. A
 // node cannot tell which.
-var syncPoints = map[string]string{"store.sync.before": "without effect", "store.sync.after": "after all is on the disk"}
+var syncPoints = map[string]string{"store.sync.before": "before data is persisted", "store.sync.after": "after data is persisted"}
 
 // drawSyncPoint draws one of them, with what it means: more often the one at
 // which there is something to lose.
@@ -115,10 +115,10 @@ func drawFsyncFail(w *World, random *rand.Rand, leader *localcluster.Node) Fault
 func drawFsyncHang(w *World, random *rand.Rand, leader *localcluster.Node) Fault {
 	struck := victims(w, random, leader)
 	point, detail := drawSyncPoint(random)
-	hold, length := between(random, 200*time.Millisecond, 3500*time.Millisecond), "for less than a node bears"
+	hold, length := between(random, 200*time.Millisecond, 3500*time.Millisecond), "for less than --append-limit"
 	tooLong := random.IntN(2) == 0
 	if tooLong {
-		hold, length = between(random, 7*time.Second, 9*time.Second), "for more than a node bears"
+		hold, length = between(random, 7*time.Second, 9*time.Second), "for more than --append-limit"
 	}
 	return Fault{
 		Detail: "fsync hangs, " + detail + ", " + length + ": " + namesOf(struck, leader),

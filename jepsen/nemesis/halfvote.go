@@ -27,7 +27,7 @@ func drawHalfVote(w *World, random *rand.Rand, leader *localcluster.Node) Fault 
 	turn := 1 + random.IntN(2)
 	behind, voter, next := leader, nodes[(place+turn)%len(nodes)], nodes[(place+3-turn)%len(nodes)]
 	return Fault{
-		Detail: voter.ID + " crashes while it writes a vote, and is asked for one in the same term by " + nameOf(behind, leader) + ", which is behind",
+		Detail: voter.ID + " crashes while persisting a vote, then gets a vote request in the same term from " + nameOf(behind, leader) + ", whose log is behind",
 		Begin: func(ctx context.Context) error {
 			if err := voter.Kill(); err != nil {
 				return err

@@ -68,7 +68,7 @@ func (i *intruder) posesAsNode(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	for whose, files := range map[string]client.TLSFiles{"a stranger": stranger, "an app": app, "another node": node} {
+	for whose, files := range map[string]client.TLSFiles{"a certificate of another CA": stranger, "an app certificate": app, "another node's certificate": node} {
 		source, err := certs.Open(certs.Files(files))
 		if err != nil {
 			return err
@@ -82,7 +82,7 @@ func (i *intruder) posesAsNode(ctx context.Context) error {
 		}})
 		conn, err := posing.RaftStream().Dial(raft.ServerAddress(i.at.ID), attemptTimeout)
 		if err == nil {
-			i.gotThrough("raft took %s for %s", whose, member.ID)
+			i.gotThrough("the Raft transport accepted %s as %s", whose, member.ID)
 			conn.Close()
 		}
 		if err := posing.Close(); err != nil {
@@ -144,9 +144,9 @@ func (i *intruder) triesOldCredentials(ctx context.Context) error {
 		return err
 	}
 	for what, options := range map[string][]client.Option{
-		"a revoked token":              {client.WithTLS(client.TLSFiles{CA: ended.CA}), client.WithToken(secret)},
-		"a certificate that had ended": {client.WithTLS(ended)},
-		"no credentials":               {client.WithTLS(client.TLSFiles{CA: ended.CA})},
+		"a revoked token":        {client.WithTLS(client.TLSFiles{CA: ended.CA}), client.WithToken(secret)},
+		"an expired certificate": {client.WithTLS(ended)},
+		"no credentials":         {client.WithTLS(client.TLSFiles{CA: ended.CA})},
 	} {
 		code, err := i.as(ctx, register, options...)
 		if err == nil && code == 0 {
@@ -177,13 +177,13 @@ func (i *intruder) reachesFurther(ctx context.Context) error {
 			_, err := c.GetProcess(registry.WithReadLevel(ctx, registry.Stale), "p")
 			return err
 		},
-		"made an operator": func(ctx context.Context, c *client.Client) error {
+		"created an operator token": func(ctx context.Context, c *client.Client) error {
 			_, _, err := c.CreateToken(ctx, registry.TokenRequest{Name: "x", Role: registry.RoleOperator, TTLMs: 1})
 			return err
 		},
 	} {
 		if code, err := i.as(ctx, call, own...); err == nil && code == 0 {
-			i.gotThrough("a session without a grant %s", what)
+			i.gotThrough("a session token without a handle grant %s", what)
 		}
 	}
 	return nil

@@ -29,7 +29,7 @@ func drawLate(w *World, random *rand.Rand, leader *localcluster.Node) Fault {
 func lateHeartbeats(w *World, random *rand.Rand, leader *localcluster.Node) Fault {
 	struck := victims(w, random, leader)
 	return Fault{
-		Detail: "heartbeats for " + namesOf(struck, leader) + " arrive late, and leadership moves",
+		Detail: "heartbeats for " + namesOf(struck, leader) + " are delayed during a leadership transfer",
 		Hold:   between(random, 100*time.Millisecond, 1500*time.Millisecond),
 		Begin: func(ctx context.Context) error {
 			if err := w.arm(struck, "hang message.heartbeat"); err != nil {

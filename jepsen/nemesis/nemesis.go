@@ -160,55 +160,55 @@ type Nemesis struct {
 // All are the nemeses.
 func All() []Nemesis {
 	return []Nemesis{
-		{Name: "kill", Help: "kill -9 of the leader, one node, a majority or all; started again", Draw: drawKill},
-		{Name: "pause", Help: "SIGSTOP of the leader, one node, a majority or all, for less or more than an election; continued", Draw: drawPause},
-		{Name: "partition", Help: "the leader or another node cut off, halves, one direction only, a ring, one after the other", Draw: drawPartition},
-		{Name: "slow", Help: "links that delay, lose and let little through", Draw: drawSlow, Cannot: needsDelays},
-		{Name: "transfer", Help: "leadership handed to another node", Draw: drawTransfer},
-		{Name: "restart", Help: "every node stopped gracefully and started again, one after the other", Draw: drawRestart, Alone: true},
-		{Name: "upgrade", Help: "all nodes upgraded one by one, back again, and up for good: from the newest release to this version, and to a next one", Draw: drawUpgrade, Upgrades: true, Alone: true},
-		{Name: "upgrade-oldest", Help: "the same as upgrade, but from the oldest release", Draw: drawUpgrade, Upgrades: true, FromOldest: true, Alone: true},
+		{Name: "kill", Help: "SIGKILL the leader, one node, a majority or all nodes, then restart them", Draw: drawKill},
+		{Name: "pause", Help: "SIGSTOP the leader, one node, a majority or all nodes, for less or more than an election timeout", Draw: drawPause},
+		{Name: "partition", Help: "partition the network: an isolated node or leader, halves, one-way, a ring, or link by link", Draw: drawPartition},
+		{Name: "slow", Help: "add latency, jitter, packet loss and bandwidth limits to links", Draw: drawSlow, Cannot: needsDelays},
+		{Name: "transfer", Help: "transfer leadership to another node", Draw: drawTransfer},
+		{Name: "restart", Help: "restart all nodes gracefully, one at a time", Draw: drawRestart, Alone: true},
+		{Name: "upgrade", Help: "rolling upgrade, downgrade and final upgrade: from the newest release to this version, then to a generated next one", Draw: drawUpgrade, Upgrades: true, Alone: true},
+		{Name: "upgrade-oldest", Help: "like upgrade, but starting from the oldest release", Draw: drawUpgrade, Upgrades: true, FromOldest: true, Alone: true},
 		{
-			Name: "snapshot", Help: "snapshots all the time, and little log behind them", Draw: drawSnapshots,
+			Name: "snapshot", Help: "take frequent snapshots and compact the log aggressively", Draw: drawSnapshots,
 			Flags: []string{"--snapshot-entries", "64", "--snapshot-interval", "200ms", "--trailing-logs", "16"},
 		},
-		{Name: "clock", Help: "wall clocks that jump by up to a day or strobe, while leadership moves", Draw: drawClock, Tags: []string{Failpoints}},
-		{Name: "stall", Help: "the disk of a node, or of all, hangs in an append to the log", Draw: drawStall, Tags: []string{Failpoints}},
-		{Name: "blind", Help: "the leader's disk hangs while it is cut off from the other nodes, so that it cannot notice that another one leads; clients still reach it", Draw: drawBlind, Tags: []string{Failpoints}},
-		{Name: "deaf", Help: "the others hear the leader, but it does not hear them: it steps down with writes that the next leader commits", Draw: drawDeaf, Nodes: 3, Cannot: needsDelays, Alone: true},
-		{Name: "echo", Help: "the leader hears the others late while it hands its leadership over, so that what they said before it still comes in", Draw: drawEcho, Cannot: needsDelays},
-		{Name: "linger", Help: "the leader stands still between deciding and proposing, loses its leadership meanwhile as the others are paused, and leads again", Draw: drawLinger, Tags: []string{Failpoints}, Alone: true},
+		{Name: "clock", Help: "jump or strobe wall clocks by up to a day, while transferring leadership", Draw: drawClock, Tags: []string{Failpoints}},
+		{Name: "stall", Help: "hang log appends on one node, a majority or all nodes", Draw: drawStall, Tags: []string{Failpoints}},
+		{Name: "blind", Help: "hang the leader's disk and partition it from its peers, so that it cannot notice being deposed; clients still reach it", Draw: drawBlind, Tags: []string{Failpoints}},
+		{Name: "deaf", Help: "one-way partition: the leader hears no follower, and steps down with writes that the next leader commits", Draw: drawDeaf, Nodes: 3, Cannot: needsDelays, Alone: true},
+		{Name: "echo", Help: "delay messages to the leader during a leadership transfer, so that it receives stale acknowledgments", Draw: drawEcho, Cannot: needsDelays},
+		{Name: "linger", Help: "stall the leader between deciding and proposing a write, until it has lost and regained leadership", Draw: drawLinger, Tags: []string{Failpoints}, Alone: true},
 		{
-			Name: "late", Help: "votes reach a candidate after the heartbeats of the next leader, or heartbeats come late, while leadership moves",
+			Name: "late", Help: "delay votes until after the next leader's heartbeats, or delay heartbeats, while transferring leadership",
 			Draw: drawLate, Tags: []string{Failpoints}, Alone: true, Mended: true, Flags: []string{"--election-timeout", slowElection.String()},
 		},
-		{Name: "crash", Help: "nodes crash at one step of a write, a snapshot or a vote; started again", Draw: drawCrash, Tags: []string{Failpoints}, Alone: true},
+		{Name: "crash", Help: "crash nodes at a failpoint in a write, a snapshot or a vote, then restart them", Draw: drawCrash, Tags: []string{Failpoints}, Alone: true},
 		{
-			Name: "half-vote", Help: "a node crashes while it writes a vote, and a candidate that lacks the last writes asks it for one in the same term",
+			Name: "half-vote", Help: "crash a node halfway through persisting a vote; a lagging candidate then requests its vote in the same term",
 			Draw: drawHalfVote, Tags: []string{Failpoints}, Alone: true, Mended: true, Flags: []string{"--election-timeout", slowElection.String()},
 		},
-		{Name: "detour", Help: "clients reach the leader only by other nodes, whose connections to it break all the time", Draw: drawDetour, Cannot: needsDelays},
-		{Name: "disk", Help: "the file system of a node, a majority or all is full; emptied, and the nodes started again", Draw: drawDisk, Volume: SmallVolume, Cannot: func(faultnet.Network) string { return volume.Cannot() }},
+		{Name: "detour", Help: "force clients through followers, and repeatedly reset the followers' connections to the leader", Draw: drawDetour, Cannot: needsDelays},
+		{Name: "disk", Help: "fill the disk of one node, a majority or all nodes, then free it and restart them", Draw: drawDisk, Volume: SmallVolume, Cannot: func(faultnet.Network) string { return volume.Cannot() }},
 		{
-			Name: "fsync-fail", Help: "syncing log, term and vote fails, once or always, on a node, a majority or all; what ends is started again, also while it fails",
+			Name: "fsync-fail", Help: "fail fsync, once or persistently, on one node, a majority or all nodes; restart them, even while it still fails",
 			Draw: drawFsyncFail, Tags: []string{Failpoints}, Alone: true,
 		},
 		{
-			Name: "fsync-hang", Help: "syncing log, term and vote hangs, for less or more than the " + appendLimit + " after which nodes then end themselves",
+			Name: "fsync-hang", Help: "hang fsync for less or more than the " + appendLimit + " after which a node exits",
 			Draw: drawFsyncHang, Tags: []string{Failpoints}, Alone: true, Flags: []string{"--append-limit", appendLimit},
 		},
 		{
-			Name: "powerloss", Help: "power lost by a node, a majority or all at once, and with it what was not synced; started again",
+			Name: "powerloss", Help: "cut power to one node, a majority or all nodes, discarding unsynced data, then restart them",
 			Draw: drawPowerLoss, Volume: UnsyncedVolume, Cannot: func(faultnet.Network) string { return powerloss.Cannot() },
 		},
-		{Name: "corrupt", Help: "bytes flipped or cut off in the log or a snapshot of one node that is down", Draw: drawCorrupt, Alone: true},
-		{Name: "wipe", Help: "a majority comes back with empty disks while the rest is away; once it was seen to wait, it gets its data back", Draw: drawWipe, Alone: true},
+		{Name: "corrupt", Help: "flip bits in, or truncate, the log or a snapshot of one stopped node", Draw: drawCorrupt, Alone: true},
+		{Name: "wipe", Help: "restart a majority with empty disks while the rest are down; they must wait, and then get their data back", Draw: drawWipe, Alone: true},
 		{
-			Name: "old-folder", Help: "a node comes back with an old copy of its data folder, which has to end it; then it is replaced",
+			Name: "old-folder", Help: "start a node from a rolled-back data directory; it must exit, and is then replaced",
 			Draw: drawOldFolder, Alone: true, Nodes: 3, OwnVersion: true,
 		},
-		{Name: "intruder", Help: "somebody poses as a node, and callers go beyond what their tokens and certificates allow; none may get through", Draw: drawIntruder, TLS: true},
-		{Name: "membership", Help: "a node removed for good, and another one joined under a new id", Draw: drawMembership, Alone: true, Nodes: 2},
+		{Name: "intruder", Help: "impersonate a node, and make calls that the credentials do not allow; all must be rejected", Draw: drawIntruder, TLS: true},
+		{Name: "membership", Help: "remove a node permanently, and add a new one under a new ID", Draw: drawMembership, Alone: true, Nodes: 2},
 	}
 }
 
@@ -229,7 +229,7 @@ func ByNames(list string) (chosen []Nemesis, err error) {
 	for _, name := range rules.Members(strings.Split(list, ",")) {
 		n, ok := table[name]
 		if !ok {
-			return nil, fmt.Errorf("there is no nemesis %q: choose some of %s, or none", name, strings.Join(names, ","))
+			return nil, fmt.Errorf("unknown nemesis %q: choose from %s, or none", name, strings.Join(names, ","))
 		}
 		chosen = append(chosen, n)
 	}
@@ -240,7 +240,7 @@ func needsDelays(n faultnet.Network) string {
 	if n.CanDelay() {
 		return ""
 	}
-	return fmt.Sprintf("links are slowed down by the proxy, and the network is %s", n.Name())
+	return fmt.Sprintf("it needs --net proxy, but the network is %s", n.Name())
 }
 
 // Heal makes the cluster well: links flow, paused nodes go on, dead ones run.
@@ -257,7 +257,7 @@ func (w *World) Heal() error {
 				return err
 			}
 			if !w.endWasExpected(n.ID) || code == exitGivenUp {
-				w.found(history.NodeExit, "%s ended by itself: %v; its log: %s", n.ID, how, n.LogPath())
+				w.found(history.NodeExit, "%s exited unexpectedly: %v; see %s", n.ID, how, n.LogPath())
 			}
 		}
 		heal := n.Start

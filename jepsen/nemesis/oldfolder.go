@@ -53,17 +53,17 @@ func drawOldFolder(w *World, random *rand.Rand, leader *localcluster.Node) Fault
 	if random.IntN(2) == 0 {
 		take, taken = o.copyRunning, "running"
 	}
-	comeBack, how := o.comeBackBehind, "while only nodes run that lack the last writes"
+	comeBack, how := o.comeBackBehind, "while only lagging nodes are running"
 	switch random.IntN(5) {
 	case 0:
-		comeBack, how = o.comeBack, "while all others run"
+		comeBack, how = o.comeBack, "while all other nodes are running"
 	case 1:
 		comeBack, how = o.comeBackAfterChange, "after "+nameOf(o.others[1], leader)+" was replaced"
 	case 2:
-		comeBack, how = o.comeBackBeside, "on another address, while the original runs"
+		comeBack, how = o.comeBackBeside, "on another address while the original is running"
 	}
 	return Fault{
-		Detail: fmt.Sprintf("the data folder of %s, copied while it was %s, comes back %s", nameOf(o.node, leader), taken, how),
+		Detail: fmt.Sprintf("the data directory of %s, copied while it was %s, is restored %s", nameOf(o.node, leader), taken, how),
 		Begin: func(ctx context.Context) error {
 			ctx, cancel := context.WithTimeout(ctx, 4*operatorTimeout)
 			defer cancel()
@@ -72,7 +72,7 @@ func drawOldFolder(w *World, random *rand.Rand, leader *localcluster.Node) Fault
 				return err
 			}
 			if err := take(ctx); err != nil {
-				return fmt.Errorf("copy the data folder of %s: %w", o.node.ID, err)
+				return fmt.Errorf("copy the data directory of %s: %w", o.node.ID, err)
 			}
 			pass(ctx, o.goesOn)
 			return comeBack(ctx)
@@ -181,11 +181,11 @@ func (o *oldFolder) mustEnd(ctx context.Context, n *localcluster.Node) error {
 		code, err := n.AwaitExit(limited)
 		cancel()
 		if err != nil {
-			o.found(history.OldCopy, "%s went on with the copy; its log: %s", n.ID, n.LogPath())
+			o.found(history.OldCopy, "%s kept running with a rolled-back data directory; see %s", n.ID, n.LogPath())
 			return n.Kill()
 		}
 		if code != exitGivenUp {
-			o.found(history.NodeExit, "%s, which had an old copy of its data, ended with exit code %d instead of %d; its log: %s", n.ID, code, exitGivenUp, n.LogPath())
+			o.found(history.NodeExit, "%s had a rolled-back data directory and exited with code %d instead of %d; see %s", n.ID, code, exitGivenUp, n.LogPath())
 		}
 	}
 	return nil

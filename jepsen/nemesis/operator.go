@@ -97,9 +97,9 @@ func drawMembership(w *World, random *rand.Rand, leader *localcluster.Node) Faul
 	_, nodes := w.mayLeave()
 	leaves := nodes[random.IntN(len(nodes))]
 	first := random.IntN(2) == 0
-	detail := "join a node, then remove "
+	detail := "add a node, then remove "
 	if first {
-		detail = "remove a node and join another: "
+		detail = "remove a node, then add another: "
 	}
 	return Fault{
 		Detail: detail + nameOf(leaves, leader),

@@ -27,7 +27,7 @@ func drawPartition(w *World, random *rand.Rand, leader *localcluster.Node) Fault
 	if breaks {
 		detail += ", then reset"
 	} else {
-		detail += ", then late delivery"
+		detail += ", then delayed delivery"
 	}
 	return Fault{
 		Detail: detail,
@@ -76,19 +76,19 @@ func newPartition(nodes []string, leader string, random *rand.Rand) partition {
 	one := nodes[0]
 	switch random.IntN(8) {
 	case 0:
-		return partition{name: "isolate " + leader + " (leader) from the others", links: apart([]string{leader}, others)}
+		return partition{name: "isolate " + leader + " (leader) from its peers", links: apart([]string{leader}, others)}
 	case 1:
-		return partition{name: "isolate " + leader + " (leader) from everybody", links: append(apart([]string{leader}, others), apart([]string{leader}, []string{faultnet.Clients})...)}
+		return partition{name: "isolate " + leader + " (leader) from peers and clients", links: append(apart([]string{leader}, others), apart([]string{leader}, []string{faultnet.Clients})...)}
 	case 2:
 		rest := slices.DeleteFunc(slices.Clone(nodes), func(id string) bool { return id == one })
-		return partition{name: "isolate " + one + " from everybody", links: append(apart([]string{one}, rest), apart([]string{one}, []string{faultnet.Clients})...)}
+		return partition{name: "isolate " + one + " from peers and clients", links: append(apart([]string{one}, rest), apart([]string{one}, []string{faultnet.Clients})...)}
 	case 3:
 		half := len(nodes)/2 + 1
 		return partition{name: "halves " + text(nodes[:half]) + " and " + text(nodes[half:]), links: apart(nodes[:half], nodes[half:])}
 	case 4:
-		return partition{name: leader + " (leader) is not heard by the others", links: oneWay([]string{leader}, others)}
+		return partition{name: leader + " (leader) is not heard by its peers", links: oneWay([]string{leader}, others)}
 	case 5:
-		return partition{name: leader + " (leader) does not hear the others", links: oneWay(others, []string{leader})}
+		return partition{name: leader + " (leader) does not hear its peers", links: oneWay(others, []string{leader})}
 	case 6:
 		return partition{name: "ring " + text(nodes), links: ring(nodes)}
 	default:

@@ -19,13 +19,13 @@ func drawPowerLoss(w *World, random *rand.Rand, leader *localcluster.Node) Fault
 	if random.IntN(2) == 0 {
 		struck = w.Cluster.Nodes()
 	}
-	some, detail := random.IntN(2) == 0, ", what was not synced is lost"
+	some, detail := random.IntN(2) == 0, ", all unsynced data is lost"
 	if some {
-		detail = ", what was not synced is lost in part"
+		detail = ", some unsynced data is lost"
 	}
 	seed := random.Uint64()
 	return Fault{
-		Detail: "loss of power: " + namesOf(struck, leader) + detail,
+		Detail: "power loss: " + namesOf(struck, leader) + detail,
 		Stops:  w.isMajority(struck),
 		Hold:   between(random, 200*time.Millisecond, 1500*time.Millisecond),
 		Begin: func(context.Context) error {

@@ -81,7 +81,7 @@ func (w *World) moveLeadership(ctx context.Context) error {
 func drawStall(w *World, random *rand.Rand, leader *localcluster.Node) Fault {
 	struck := victims(w, random, leader)
 	return Fault{
-		Detail: "the disk hangs: " + namesOf(struck, leader),
+		Detail: "log appends hang: " + namesOf(struck, leader),
 		// A node ends itself after ten seconds.
 		Hold:  between(random, 200*time.Millisecond, 4*time.Second),
 		Begin: func(context.Context) error { return w.arm(struck, "hang log.append.before") },
@@ -100,7 +100,7 @@ func drawCorrupt(w *World, random *rand.Rand, leader *localcluster.Node) Fault {
 	nodes := w.Cluster.Nodes()
 	struck := nodes[random.IntN(len(nodes))]
 	seed := random.Uint64()
-	fault := Fault{Detail: "spoil a file of " + nameOf(struck, leader)}
+	fault := Fault{Detail: "corrupt a file of " + nameOf(struck, leader)}
 	fault.Begin = func(ctx context.Context) (err error) {
 		if err := struck.Kill(); err != nil {
 			return err
@@ -123,7 +123,7 @@ func drawCorrupt(w *World, random *rand.Rand, leader *localcluster.Node) Fault {
 			return nil
 		}
 		if ended, _ := struck.Exited(); !ended {
-			return fmt.Errorf("node %s has a spoilt file and neither serves nor ends", struck.ID)
+			return fmt.Errorf("node %s has a corrupt file, but neither serves nor exits", struck.ID)
 		}
 		if err := struck.AwaitCrash(ctx); err != nil {
 			return err

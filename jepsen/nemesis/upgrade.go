@@ -41,15 +41,15 @@ func drawUpgrade(w *World, random *rand.Rand, leader *localcluster.Node) Fault {
 	names := namesOf(nodes, leader)
 	switch step % stepsOfUpgrade {
 	case 0:
-		return Fault{Detail: fmt.Sprintf("%s to %s, format held back: %s", from.Name, to.Name, names), Begin: func(ctx context.Context) error {
+		return Fault{Detail: fmt.Sprintf("upgrade %s to %s, format pinned: %s", from.Name, to.Name, names), Begin: func(ctx context.Context) error {
 			return roll(ctx, nodes, to.Binary, fmt.Sprint("--hold-format=", from.Format))
 		}}
 	case 1:
-		return Fault{Detail: fmt.Sprintf("back to %s: %s", from.Name, names), Begin: func(ctx context.Context) error {
+		return Fault{Detail: fmt.Sprintf("downgrade to %s: %s", from.Name, names), Begin: func(ctx context.Context) error {
 			return roll(ctx, nodes, from.Binary)
 		}}
 	default:
-		return Fault{Detail: fmt.Sprintf("%s to %s for good: %s", from.Name, to.Name, names), Begin: func(ctx context.Context) error {
+		return Fault{Detail: fmt.Sprintf("upgrade %s to %s permanently: %s", from.Name, to.Name, names), Begin: func(ctx context.Context) error {
 			if err := roll(ctx, nodes, to.Binary); err != nil || to.Format == from.Format {
 				return err
 			}
@@ -106,7 +106,7 @@ func (w *World) refuseOldProgram(ctx context.Context, n *localcluster.Node, from
 	old.ToNs = w.Recorder.NowNs()
 	w.Recorder.OldBinary(old)
 	if err != nil {
-		return fmt.Errorf("the old program did not refuse the new format: %w", err)
+		return fmt.Errorf("the old binary did not reject the new format: %w", err)
 	}
 	return startWith(ctx, n, to.Binary)
 }

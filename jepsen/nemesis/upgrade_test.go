@@ -17,8 +17,8 @@ func TestAnUpgradeGoesThroughAllProgramsInOrder(t *testing.T) {
 	w := &World{Cluster: cluster, Programs: []Program{{Name: "old"}, {Name: "new"}, {Name: "next"}}}
 	random := rand.New(rand.NewPCG(1, 0))
 	for i, want := range []string{
-		"old to new, format held back", "back to old", "old to new for good",
-		"new to next, format held back", "back to new", "new to next for good", "new to next for good",
+		"upgrade old to new, format pinned", "downgrade to old", "upgrade old to new permanently",
+		"upgrade new to next, format pinned", "downgrade to new", "upgrade new to next permanently", "upgrade new to next permanently",
 	} {
 		if got := drawUpgrade(w, random, cluster.Node(0)).Detail; !strings.HasPrefix(got, want+": n") {
 			t.Errorf("step %d is %q, not %q", i+1, got, want)

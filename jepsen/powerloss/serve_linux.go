@@ -51,7 +51,7 @@ func (n *folderNode) node(ctx context.Context, e entry, out *fuse.EntryOut) *fs.
 		n.disk.fileAttr(e, &out.Attr)
 		return n.NewInode(ctx, &fileNode{disk: n.disk, file: e}, fs.StableAttr{Mode: fuse.S_IFREG, Ino: e.number()})
 	}
-	panic("an entry is a file or a folder")
+	panic("entry is neither a file nor a directory")
 }
 
 func folderAttr(out *fuse.Attr) { out.Mode = fuse.S_IFDIR | 0o750 }

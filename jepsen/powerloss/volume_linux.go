@@ -27,7 +27,7 @@ func Cannot() string { return cannot() }
 
 var cannot = sync.OnceValue(func() string {
 	if os.Geteuid() != 0 {
-		return "file systems that lose power need root"
+		return "power-loss injection needs root"
 	}
 	dir, err := os.MkdirTemp("", "holdfast-powerloss-")
 	if err != nil {
@@ -40,7 +40,7 @@ var cannot = sync.OnceValue(func() string {
 		err = server.Unmount()
 	}
 	if err != nil {
-		return fmt.Sprintf("file systems that lose power need FUSE: %v", err)
+		return fmt.Sprintf("power-loss injection needs FUSE: %v", err)
 	}
 	return ""
 })

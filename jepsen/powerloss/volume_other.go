@@ -10,7 +10,7 @@ import (
 // Volume is a file system that can lose power. There are none on this system.
 type Volume struct{}
 
-const reason = "file systems that lose power are made on Linux only"
+const reason = "power-loss injection needs Linux"
 
 // Cannot says why there can be no such volumes here.
 func Cannot() string { return reason }

@@ -22,7 +22,7 @@ func FindBrowser() (string, error) {
 			return path, nil
 		}
 	}
-	return "", fmt.Errorf("no browser was found under the names %s: install Chromium, or name one with --browser", strings.Join(browsers, ", "))
+	return "", fmt.Errorf("no browser found (tried %s): install Chromium, or pass --browser", strings.Join(browsers, ", "))
 }
 
 // Look opens a page in a browser without a window, takes its picture and checks
@@ -59,7 +59,7 @@ func Look(ctx context.Context, browser, page, picture string) error {
 		return err
 	}
 	if _, err := os.Stat(picture); err != nil {
-		return fmt.Errorf("the browser took no picture: %w", err)
+		return fmt.Errorf("the browser saved no screenshot: %w", err)
 	}
 	drawn, err := see("--dump-dom")
 	if err != nil {
@@ -87,29 +87,29 @@ func judge(drawn string) error {
 		return fmt.Errorf("the page's script failed: %s", m[1])
 	}
 	if !strings.Contains(drawn, `data-drawn="yes"`) {
-		return errors.New("the page's script did not come to its end")
+		return errors.New("the page's script did not finish")
 	}
 	want := drawings
 	if strings.Contains(drawn, `"workers":[`) {
 		want++
 	}
 	if n := strings.Count(drawn, "<svg "); n != want {
-		return fmt.Errorf("the page has %d drawings instead of %d", n, want)
+		return fmt.Errorf("the page has %d charts instead of %d", n, want)
 	}
 	if m := nowhere.FindString(drawn); m != "" {
-		return fmt.Errorf("something is drawn nowhere: %s", m)
+		return fmt.Errorf("an element has an invalid coordinate: %s", m)
 	}
 	for _, m := range shape.FindAllStringSubmatch(drawn, -1) {
 		var at [4]float64
 		for i := range at {
 			n, err := strconv.ParseFloat(m[i+1], 64)
 			if err != nil || n < 0 {
-				return fmt.Errorf("a shape has no place: %s", m[0])
+				return fmt.Errorf("a shape has an invalid position or size: %s", m[0])
 			}
 			at[i] = n
 		}
 		if at[0]+at[2] > widest {
-			return fmt.Errorf("a shape reaches out of its drawing: %s", m[0])
+			return fmt.Errorf("a shape overflows its chart: %s", m[0])
 		}
 	}
 	return nil

@@ -48,9 +48,9 @@ func TestAReportIsDrawn(t *testing.T) {
 	}
 	for what, change := range map[string][2]string{
 		"script failed: Uncaught ReferenceError": {"const charts = ", "nothing(); const charts = "},
-		"7 drawings instead of 6":                {"document.body.dataset.drawn", `chart("one more", 10); document.body.dataset.drawn`},
-		"is drawn nowhere":                       {"picture.end, 1", "picture.begin, 1"},
-		"reaches out of its drawing":             {"plot = width - left - right", "plot = width"},
+		"7 charts instead of 6":                  {"document.body.dataset.drawn", `chart("one more", 10); document.body.dataset.drawn`},
+		"has an invalid coordinate":              {"picture.end, 1", "picture.begin, 1"},
+		"overflows its chart":                    {"plot = width - left - right", "plot = width"},
 	} {
 		broken := strings.Replace(sound.String(), change[0], change[1], 1)
 		if broken == sound.String() {

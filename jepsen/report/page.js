@@ -38,7 +38,7 @@ function seconds(t) { return (t / 1000).toFixed(2) + " s"; }
 function hue(text) {
   let h = 0;
   for (const c of text) h = (h * 31 + c.charCodeAt(0)) % 65536;
-  return (h * 137.5) % 360; // names that follow each other get colours far apart
+  return (h * 137.5) % 360; // consecutive names get very different colors
 }
 
 // rows draws spans, one row for each name.
@@ -58,16 +58,16 @@ rows("faults", [...violations, ...(picture.faults || [])], (svg, s, y, h) => {
     return;
   }
   const to = s.to || end;
-  const text = `${s.row}: ${s.label}\n${seconds(s.from)} to ${seconds(to)}` + (s.back ? `, served again at ${seconds(s.back)}` : ", never served again");
+  const text = `${s.row}: ${s.label}\n${seconds(s.from)} to ${seconds(to)}` + (s.back ? `, recovered at ${seconds(s.back)}` : ", never recovered");
   add(svg, "rect", { x: x(s.from), y: y, width: Math.max(2, x(to) - x(s.from)), height: h, class: "fault" }, text);
   if (s.back) add(svg, "rect", { x: x(to), y: y, width: Math.max(1, x(s.back) - x(to)), height: h, class: "back" }, text);
 });
-rows("leader, as answers named it", picture.leaders || [], (svg, s, y, h) => {
+rows("leader, as reported in responses", picture.leaders || [], (svg, s, y, h) => {
   add(svg, "rect", { x: x(s.from), y: y, width: Math.max(2, x(s.to) - x(s.from)), height: h, fill: `hsl(${hue(s.row)} 45% 50%)` }, `${s.label}\n${seconds(s.from)} to ${seconds(s.to)}`);
 });
 
 {
-  const height = 120, buckets = picture.buckets || [], svg = chart("operations per quarter of a second: ok, refused, unknown", height);
+  const height = 120, buckets = picture.buckets || [], svg = chart("operations per 250 ms: ok, refused, unknown", height);
   const most = Math.max(1, ...buckets.map((b) => b.ok + b.refused + b.unknown));
   write(svg, left - 6, 10, most, "end");
   for (const b of buckets) {
@@ -80,7 +80,7 @@ rows("leader, as answers named it", picture.leaders || [], (svg, s, y, h) => {
   }
 }
 {
-  const height = 180, svg = chart("latency in ms, logarithmic: every operation, median and 99th percentile of those that were answered", height);
+  const height = 180, svg = chart("latency in ms (log scale): individual operations, with p50 and p99 of the successful ones", height);
   const top = Math.max(10, ...(picture.points || []).map((p) => p.d));
   const y = (d) => height - (Math.log10(Math.max(d, 0.1)) + 1) / (Math.log10(top) + 1) * height;
   for (let d = 0.1; d <= top; d *= 10) {
@@ -89,7 +89,7 @@ rows("leader, as answers named it", picture.leaders || [], (svg, s, y, h) => {
   }
   for (const p of picture.points || []) add(svg, "circle", { cx: x(p.t), cy: y(p.d), r: 1.6, class: p.o }, `${seconds(p.t)}, ${p.d.toFixed(1)} ms\n${p.l}`);
   for (const key of ["p50", "p99"]) {
-    // A line ends where nothing was answered.
+    // A line ends where no operation succeeded.
     let line = [];
     for (const b of [...(picture.buckets || []), { ok: 0 }]) {
       if (b.ok > 0) line.push(`${x(b.at + 125).toFixed(1)},${y(b[key]).toFixed(1)}`);
@@ -101,12 +101,12 @@ rows("leader, as answers named it", picture.leaders || [], (svg, s, y, h) => {
   }
 }
 if (picture.workers) {
-  const title = "workers: grey runs, blue is paused, a red end is a kill; attempts at jobs: green completed, yellow put off or stopped, red failed or lost";
+  const title = "workers: gray running, blue paused, red killed; job attempts: green completed, yellow suspended, snoozed or stopped, red failed or lost";
   rows(title, [...picture.workers, ...(picture.attempts || [])], (svg, s, y, h) => {
     add(svg, "rect", { x: x(s.from), y: y, width: Math.max(1.5, x(s.to) - x(s.from)), height: h, class: s.class }, `${s.label}\n${seconds(s.from)} to ${seconds(s.to)}`);
   });
 }
-rows("holders of leases, by process; of work that was handed out, by client", picture.leases || [], (svg, s, y, h) => {
+rows("lease holders by process, and dispatched jobs by client", picture.leases || [], (svg, s, y, h) => {
   add(svg, "rect", { x: x(s.from), y: y, width: Math.max(1.5, x(s.to) - x(s.from)), height: h, fill: `hsl(${hue(s.label)} 50% 50%)` }, `${s.row}\n${s.label}\nseen from ${seconds(s.from)} to ${seconds(s.to)}`);
 });
 

@@ -82,7 +82,7 @@ func TestThePageNeedsNothingElse(t *testing.T) {
 		t.Errorf("%d ends of the one script", n)
 	}
 	out.Reset()
-	if err := Write(&out, nil, sample(), check.Verdicts{{Checker: "model"}}, nil); err != nil || !strings.Contains(out.String(), "Every promise held") {
+	if err := Write(&out, nil, sample(), check.Verdicts{{Checker: "model"}}, nil); err != nil || !strings.Contains(out.String(), "Every guarantee held") {
 		t.Errorf("a sound run: %v", err)
 	}
 }
@@ -107,7 +107,7 @@ func TestWorkersAndViolationsAreOnTheTimeAxis(t *testing.T) {
 	for _, want := range []string{
 		`"label":"timed","from":700,`, `"label":"untimed","from":2000,`, "0.70 s: timed",
 		`{"row":"worker1","label":"worker1.0 is paused","from":100,"to":200,`, `{"row":"worker1","label":"worker1.1 is killed","from":1999,`,
-		`"row":"worker1 jobs"`, `{"row":"held-1","label":"worker1.0, fencing token 4","from":50,"to":99}`, "not met, and so not tested",
+		`"row":"worker1 jobs"`, `{"row":"held-1","label":"worker1.0, fencing token 4","from":50,"to":99}`, "not covered",
 	} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("the page has no %s", want)

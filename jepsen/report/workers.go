@@ -32,7 +32,7 @@ func workerSpans(h *history.History) (spans []span) {
 		add("life", fmt.Sprint(", release ", l.Release), l.BeganNs, l.EndNs)
 		switch {
 		case l.Error != "":
-			add("fault", " ended by itself", l.EndNs, l.EndNs)
+			add("fault", " exited unexpectedly", l.EndNs, l.EndNs)
 		case l.PausedNs > 0:
 			add("paused", " is paused", l.PausedNs, l.ResumedNs)
 		case l.Lost:

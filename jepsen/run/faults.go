@@ -41,7 +41,7 @@ func (r Round) at() time.Duration { return time.Duration(r.AtMs) * time.Millisec
 func (r Round) restore(source *rand.PCG) error {
 	state, err := hex.DecodeString(r.Random)
 	if err != nil || source.UnmarshalBinary(state) != nil {
-		return errors.New(`"random" is not as a run wrote it`)
+		return errors.New(`"random" is not a valid generator state`)
 	}
 	return nil
 }
@@ -66,7 +66,7 @@ func addToFaults(dir string, line any) error {
 func ReadFaults(path string) (Options, error) {
 	text, err := os.ReadFile(path)
 	if err != nil {
-		return Options{}, fmt.Errorf("%w: name the %s in the folder of an earlier run", err, FaultsFile)
+		return Options{}, fmt.Errorf("%w: pass the %s from the directory of an earlier run", err, FaultsFile)
 	}
 	o, err := parseFaults(text)
 	if err != nil {
@@ -78,7 +78,7 @@ func ReadFaults(path string) (Options, error) {
 func parseFaults(text []byte) (o Options, err error) {
 	lines := bytes.Split(bytes.TrimRight(text, " \r\n"), []byte("\n"))
 	if err := o.parseHead(lines[0]); err != nil {
-		return o, fmt.Errorf("line 1: not the options of a run, with which a %s begins: %w", FaultsFile, err)
+		return o, fmt.Errorf("line 1: not the options of a run, which a %s must start with: %w", FaultsFile, err)
 	}
 	for i, line := range lines[1:] {
 		if len(bytes.TrimSpace(line)) == 0 {
@@ -113,13 +113,13 @@ func (o *Options) parseRound(line []byte) error {
 	}
 	switch last := len(o.Repeat) - 1; {
 	case round.Number < 1 || last >= 0 && round.Number <= o.Repeat[last].Number:
-		return errors.New(`"fault" must be at least 1, and grow from line to line`)
+		return errors.New(`"fault" must be at least 1 and increase from line to line`)
 	case len(round.Nemeses) == 0:
 		return errors.New(`"nemeses" is empty`)
 	}
 	for _, name := range round.Nemeses {
 		if name == "none" || !slices.Contains(strings.Split(o.Nemeses, ","), name) {
-			return fmt.Errorf("the nemesis %q is not one of line 1: %s", name, o.Nemeses)
+			return fmt.Errorf("nemesis %q is not among those in line 1: %s", name, o.Nemeses)
 		}
 	}
 	o.Repeat = append(o.Repeat, round)

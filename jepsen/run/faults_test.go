@@ -37,7 +37,7 @@ func TestABadFileOfFaultsIsRefusedByNameAndLine(t *testing.T) {
 		{`"heavy"`, `"light"`, "line 1"},
 		{`"at_ms":1936`, `"at_ms":-1`, "line 2"},
 		{`"at_ms":1936`, `"at":1936`, `line 2: json: unknown field "at"`},
-		{`["kill"],"leader":"n1"`, `["pause"],"leader":"n1"`, `line 2: the nemesis "pause"`},
+		{`["kill"],"leader":"n1"`, `["pause"],"leader":"n1"`, `line 2: nemesis "pause"`},
 		{`["kill"],"leader":"n1"`, `[],"leader":"n1"`, `line 2: "nemeses"`},
 		{`"fault":2`, `"fault":1`, `line 3: "fault"`},
 		{`d077"}`, `"}`, `line 3: "random"`},

@@ -135,7 +135,7 @@ func (o Options) checkNumbers() error {
 	case o.Nodes < 1 || o.Clients < 1:
 		return errors.New("a run needs at least one node and one client")
 	case o.Time <= 0:
-		return errors.New("a run needs some time, for example 30s")
+		return errors.New("--time must be positive, for example 30s")
 	}
 	return nil
 }
@@ -169,14 +169,14 @@ func prepare(o Options) (s *setup, err error) {
 			return nil, err
 		}
 	default:
-		return nil, fmt.Errorf("there is no network %q: choose %s or %s", o.Net, NetProxy, NetNS)
+		return nil, fmt.Errorf("unknown network %q: choose %s or %s", o.Net, NetProxy, NetNS)
 	}
 	if s.workload.LosesAnswers && o.Net != NetProxy {
-		s.skipped = append(s.skipped, fmt.Sprintf("workload %s loses no answers: the network %s can only be cut", o.Workload, o.Net))
+		s.skipped = append(s.skipped, fmt.Sprintf("workload %s will not drop responses: network %s supports only partitions", o.Workload, o.Net))
 	}
 	for _, n := range chosen {
 		if reason := s.cannot(n); reason != "" {
-			s.skipped = append(s.skipped, fmt.Sprintf("nemesis %s is not run: %s", n.Name, reason))
+			s.skipped = append(s.skipped, fmt.Sprintf("skipping nemesis %s: %s", n.Name, reason))
 			continue
 		}
 		s.nemeses = append(s.nemeses, n)
@@ -200,7 +200,7 @@ func (s *setup) cannot(n nemesis.Nemesis) string {
 	case s.Nodes < n.Nodes:
 		return fmt.Sprintf("it needs %d nodes", n.Nodes)
 	case n.OwnVersion && s.Upgrades():
-		return "it cannot read the state of the next version, which another nemesis upgrades to"
+		return "it cannot read the state of the next version, which the upgrade nemesis installs"
 	case n.Cannot != nil:
 		return n.Cannot(s.network)
 	}

@@ -32,7 +32,7 @@ func (r *run) repeat(ctx context.Context) error {
 			return err
 		}
 		if now.Detail != earlier.Detail {
-			fmt.Fprintf(r.Progress, "         in the earlier run this fault was: %s\n", earlier.Detail)
+			fmt.Fprintf(r.Progress, "         originally: %s\n", earlier.Detail)
 		}
 	}
 	r.calm(ctx, r.Time)
@@ -55,7 +55,7 @@ func (s *setup) nemesesOf(round Round) (chosen []nemesis.Nemesis, err error) {
 	for _, name := range round.Nemeses {
 		i := slices.IndexFunc(s.nemeses, func(n nemesis.Nemesis) bool { return n.Name == name })
 		if i < 0 {
-			return nil, fmt.Errorf("fault %d cannot be repeated without the nemesis %s: %s", round.Number, name, strings.Join(s.skipped, "; "))
+			return nil, fmt.Errorf("fault %d cannot be replayed without nemesis %s: %s", round.Number, name, strings.Join(s.skipped, "; "))
 		}
 		chosen = append(chosen, s.nemeses[i])
 	}

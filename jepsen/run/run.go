@@ -171,13 +171,13 @@ func (r *run) make(ctx context.Context) (*Config, error) {
 		return config, err
 	}
 	if err := r.cluster.AwaitReady(ctx); err != nil {
-		return config, fmt.Errorf("the cluster did not come up: %w", err)
+		return config, fmt.Errorf("the cluster did not become ready: %w", err)
 	}
 	if err := r.underLoad(ctx); err != nil {
 		return config, err
 	}
 	if ctx.Err() != nil {
-		fmt.Fprintln(r.Progress, "stopped early; what was done so far is judged")
+		fmt.Fprintln(r.Progress, "interrupted; checking the history so far")
 	}
 	if !r.stuck {
 		if err := r.drain(context.WithoutCancel(ctx)); err != nil {

@@ -81,7 +81,7 @@ func (r *run) round(ctx context.Context, chosen []nemesis.Nemesis) (round Round,
 	r.world.Recovered()
 	mark(history.Recovered)
 	ok, refused, unknown := r.recorder.Counts()
-	fmt.Fprintf(r.Progress, "%6.1fs  fault %d: %s; %v, back after %v; ops: %d ok, %d refused, %d unknown\n", began.Seconds(), number, detail,
+	fmt.Fprintf(r.Progress, "%6.1fs  fault %d: %s; lasted %v, recovered in %v; ops: %d ok, %d refused, %d unknown\n", began.Seconds(), number, detail,
 		ended.Sub(r.began.Add(began)).Round(time.Millisecond), time.Since(ended).Round(time.Millisecond), ok, refused, unknown)
 	return round, r.recorder.Flush()
 }

@@ -28,7 +28,7 @@ type Volume struct{ dir string }
 // Cannot says why there can be no volumes here, or nothing.
 func Cannot() string {
 	if os.Geteuid() != 0 {
-		return "small file systems need root"
+		return "mounting a size-limited file system needs root"
 	}
 	return ""
 }

@@ -7,7 +7,7 @@ import "errors"
 // Volume is a small file system. There are none on this system.
 type Volume struct{}
 
-const reason = "small file systems are made on Linux only"
+const reason = "size-limited file systems need Linux"
 
 // Cannot says why there can be no volumes here.
 func Cannot() string { return reason }

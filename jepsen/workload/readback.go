@@ -39,5 +39,5 @@ func (c *Client) read(ctx context.Context, call model.Op) error {
 			return ctx.Err()
 		}
 	}
-	return fmt.Errorf("%s was not answered in %d tries, last with: %s", model.Name(call), readTries, o.Error)
+	return fmt.Errorf("%s failed %d times; last error: %s", model.Name(call), readTries, o.Error)
 }

@@ -37,20 +37,20 @@ type Workload struct {
 // All are the workloads.
 func All() []Workload {
 	return []Workload{
-		{Name: "register", Help: "registrations that repeat and conflict, first starts, completions that repeat and conflict", turn: (*actor).registerTurn},
-		{Name: "lease", Help: "owners that claim, renew, release, walk away and come back too late, with short and long ttl", turn: (*actor).leaseTurn},
-		{Name: "log", Help: "owners that append under a fence that they may have lost, and complete once", turn: (*actor).logTurn},
-		{Name: "once", Help: "writes in sessions whose answers are lost: unkeyed appends, moving handles, claims", turn: (*actor).onceTurn, LosesAnswers: true},
-		{Name: "queue", Help: "work that is added all the time, handed out, done, given back, delayed or left until the lease ends", turn: (*actor).queueTurn},
-		{Name: "jobs", Help: "work with priorities, delays and limited failures, which is parked, signalled, failed, done, or left until the lease ends; workers of package work with steps, a schedule, and bulks after outages; holders of leases whose answers come late; callers under limits that change", turn: (*actor).jobTurn, Workers: true},
-		{Name: "grants", Help: "handles that are granted, revoked and moved, one or two at once; sessions that end; lists", turn: (*actor).grantTurn},
-		{Name: "waits", Help: "waits that are set and cleared, first starts, references and requests to abandon, with and without a lease", turn: (*actor).waitTurn},
-		{Name: "prune", Help: "processes that are pruned and registered anew while others append to them and lease them", turn: (*actor).lifeTurn},
-		{Name: "batches", Help: "several writes made one: on shared logs, refused in the middle, and whole lives of processes", turn: (*actor).batchTurn},
-		{Name: "watch", Help: "streams of events and changes, followed, let go of and resumed while processes are written to, pruned and registered anew", turn: (*actor).streamTurn, Watchers: 2},
-		{Name: "mixed", Help: "all of the above but jobs, and what else there is to call; a few streams", turn: (*actor).mixedTurn, prunesEarly: true, Watchers: 1},
+		{Name: "register", Help: "duplicate and conflicting registrations, first starts and completions", turn: (*actor).registerTurn},
+		{Name: "lease", Help: "claim, renew, release and abandon leases with short and long TTLs, and use them after expiry", turn: (*actor).leaseTurn},
+		{Name: "log", Help: "append events under fences that may be stale, then complete the process once", turn: (*actor).logTurn},
+		{Name: "once", Help: "exactly-once writes in client sessions while responses are dropped: unkeyed appends, handle transfers, claims", turn: (*actor).onceTurn, LosesAnswers: true},
+		{Name: "queue", Help: "jobs that are enqueued, dispatched, completed, released, delayed or left to expire", turn: (*actor).queueTurn},
+		{Name: "jobs", Help: "priorities, delays, attempt limits and suspension; worker processes with steps, schedules and bulk repair; lease handles with delayed responses; changing limits", turn: (*actor).jobTurn, Workers: true},
+		{Name: "grants", Help: "grant, revoke, transfer and list handles, one or two at a time, and delete session scopes", turn: (*actor).grantTurn},
+		{Name: "waits", Help: "set and clear waits, and record first starts, external references and abandon requests, with and without a lease", turn: (*actor).waitTurn},
+		{Name: "prune", Help: "prune and re-register processes while other clients lease them and append to them", turn: (*actor).lifeTurn},
+		{Name: "batches", Help: "atomic batches: on shared logs, rejected midway, and from registration to completion", turn: (*actor).batchTurn},
+		{Name: "watch", Help: "open, drop and resume event and change streams while processes are written, pruned and re-registered", turn: (*actor).streamTurn, Watchers: 2},
+		{Name: "mixed", Help: "all of the above except jobs, plus the remaining calls and a few streams", turn: (*actor).mixedTurn, prunesEarly: true, Watchers: 1},
 		{
-			Name: "heavy", Help: "24 MiB of large events that fill log files, a snapshot every second or two, and clients with several writes at once",
+			Name: "heavy", Help: "24 MiB of large events that fill log segments, a snapshot every second or two, and concurrent writes per client",
 			turn: (*actor).heavyTurn, Lanes: 4, Flags: []string{"--snapshot-entries", "64", "--snapshot-interval", "1s"},
 		},
 	}
@@ -65,7 +65,7 @@ func ByName(name string) (Workload, error) {
 		}
 		names = append(names, w.Name)
 	}
-	return Workload{}, fmt.Errorf("there is no workload %q: choose one of %s", name, strings.Join(names, ", "))
+	return Workload{}, fmt.Errorf("unknown workload %q: choose one of %s", name, strings.Join(names, ", "))
 }
 
 // Run lets the clients work until the context ends, which takes about length.
