@@ -15,7 +15,7 @@ import (
 	"github.com/holdfast-registry/holdfast/fsm"
 	"github.com/holdfast-registry/holdfast/internal/testkit/gobuild"
 	"github.com/holdfast-registry/holdfast/internal/testkit/release"
-	"github.com/holdfast-registry/holdfast/jepsen/met"
+	"github.com/holdfast-registry/holdfast/jepsen/coverage"
 	"github.com/holdfast-registry/holdfast/jepsen/nemesis"
 	"github.com/holdfast-registry/holdfast/jepsen/run"
 	"github.com/holdfast-registry/holdfast/jepsen/variant"
@@ -37,7 +37,7 @@ func choices() string {
 		fmt.Fprintf(&b, "  %-14s %s\n", n.Name, n.Help)
 	}
 	b.WriteString("\nSituations (counted in every run):\n")
-	for _, s := range met.All() {
+	for _, s := range coverage.All() {
 		fmt.Fprintf(&b, "  %-15s %s (%s)\n", s.Name, s.Counted, s.Flags)
 	}
 	return b.String()

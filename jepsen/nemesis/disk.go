@@ -34,3 +34,16 @@ func drawDisk(w *World, random *rand.Rand, leader *localcluster.Node) Fault {
 		},
 	}
 }
+
+// drawStall has appends to the log hang. A leader keeps its leadership
+// meanwhile, since heartbeats need no disk.
+func drawStall(w *World, random *rand.Rand, leader *localcluster.Node) Fault {
+	struck := victims(w, random, leader)
+	return Fault{
+		Detail: "log appends hang: " + namesOf(struck, leader),
+		// A node ends itself after ten seconds.
+		Hold:  between(random, 200*time.Millisecond, 4*time.Second),
+		Begin: func(context.Context) error { return w.arm(struck, "hang log.append.before") },
+		End:   func(context.Context) error { return w.disarm(struck) },
+	}
+}

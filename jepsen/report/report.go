@@ -7,8 +7,8 @@ import (
 	"io"
 
 	"github.com/holdfast-registry/holdfast/jepsen/check"
+	"github.com/holdfast-registry/holdfast/jepsen/coverage"
 	"github.com/holdfast-registry/holdfast/jepsen/history"
-	"github.com/holdfast-registry/holdfast/jepsen/met"
 )
 
 //go:embed page.html
@@ -25,7 +25,7 @@ var page = template.Must(template.New("page").Funcs(template.FuncMap{
 }).Parse(pageText))
 
 // Write writes the page of a run. config is shown as it is.
-func Write(w io.Writer, config json.RawMessage, h *history.History, verdicts check.Verdicts, counts met.Counts) error {
+func Write(w io.Writer, config json.RawMessage, h *history.History, verdicts check.Verdicts, counts coverage.Counts) error {
 	drawn := newPicture(h)
 	found := violations(h, verdicts, drawn.EndMs)
 	for _, v := range found {
@@ -43,7 +43,7 @@ func Write(w io.Writer, config json.RawMessage, h *history.History, verdicts che
 		Verdicts   check.Verdicts
 		Violations []violation
 		Undecided  []string
-		Met        met.Counts
+		Met        coverage.Counts
 		Errors     []errorCount
 		Faults     []span
 		Notes      []history.Note

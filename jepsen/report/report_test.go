@@ -9,8 +9,8 @@ import (
 
 	"github.com/holdfast-registry/holdfast/internal/testkit/model"
 	"github.com/holdfast-registry/holdfast/jepsen/check"
+	"github.com/holdfast-registry/holdfast/jepsen/coverage"
 	"github.com/holdfast-registry/holdfast/jepsen/history"
-	"github.com/holdfast-registry/holdfast/jepsen/met"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -101,7 +101,7 @@ func withWorkers(h *history.History) *history.History {
 func TestWorkersAndViolationsAreOnTheTimeAxis(t *testing.T) {
 	verdicts := check.Verdicts{{Violations: []check.Violation{{Sentence: "timed", AtNs: 700e6}, {Sentence: "untimed"}}}}
 	var out bytes.Buffer
-	if err := Write(&out, nil, withWorkers(sample()), verdicts, met.In(sample())); err != nil {
+	if err := Write(&out, nil, withWorkers(sample()), verdicts, coverage.In(sample())); err != nil {
 		t.Fatal(err)
 	}
 	for _, want := range []string{

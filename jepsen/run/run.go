@@ -16,8 +16,8 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/app/localcluster"
 	"github.com/holdfast-registry/holdfast/internal/core/certs"
 	"github.com/holdfast-registry/holdfast/jepsen/check"
+	"github.com/holdfast-registry/holdfast/jepsen/coverage"
 	"github.com/holdfast-registry/holdfast/jepsen/history"
-	"github.com/holdfast-registry/holdfast/jepsen/met"
 	"github.com/holdfast-registry/holdfast/jepsen/nemesis"
 	"github.com/holdfast-registry/holdfast/jepsen/volume"
 	"github.com/holdfast-registry/holdfast/jepsen/worker"
@@ -52,7 +52,7 @@ type Result struct {
 	Config   Config
 	History  *history.History
 	Verdicts check.Verdicts
-	Met      met.Counts
+	Met      coverage.Counts
 	// Ops are the operations that were called, Faults the faults that were done.
 	Ops, Faults int
 }

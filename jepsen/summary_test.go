@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/holdfast-registry/holdfast/jepsen/met"
+	"github.com/holdfast-registry/holdfast/jepsen/coverage"
 	"github.com/holdfast-registry/holdfast/jepsen/run"
 )
 
@@ -88,7 +88,7 @@ func TestEachSituationIsRequiredByCIAndInTheDocs(t *testing.T) {
 	for _, found := range regexp.MustCompile(`(?m)^\s*inject .*--require (\S+)`).FindAllSubmatch(script, -1) {
 		required = append(required, strings.Split(string(found[1]), ",")...)
 	}
-	for _, s := range met.All() {
+	for _, s := range coverage.All() {
 		if !slices.Contains(required, s.Name) {
 			t.Errorf("no run of .ci/run requires %s", s.Name)
 		}

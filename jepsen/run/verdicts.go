@@ -8,8 +8,8 @@ import (
 	"path/filepath"
 
 	"github.com/holdfast-registry/holdfast/jepsen/check"
+	"github.com/holdfast-registry/holdfast/jepsen/coverage"
 	"github.com/holdfast-registry/holdfast/jepsen/history"
-	"github.com/holdfast-registry/holdfast/jepsen/met"
 	"github.com/holdfast-registry/holdfast/jepsen/report"
 )
 
@@ -23,7 +23,7 @@ const (
 // Judge judges a history and writes what it came to.
 func Judge(dir string, config *Config, h *history.History) (*Result, error) {
 	options := check.Options{Nodes: config.Members, Complete: config.Complete, Dir: dir, Released: config.hasFirstRelease(), Upgraded: len(config.Programs) > 0}
-	result := &Result{Config: *config, History: h, Verdicts: check.Judge(h, options), Met: met.In(h), Ops: len(h.Ops)}
+	result := &Result{Config: *config, History: h, Verdicts: check.Judge(h, options), Met: coverage.In(h), Ops: len(h.Ops)}
 	for _, f := range h.Faults {
 		if _, found := check.BrokenBy(f.Name); !found && f.Phase == history.Begin {
 			result.Faults++

@@ -1,4 +1,4 @@
-package met
+package coverage
 
 import (
 	"cmp"

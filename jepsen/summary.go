@@ -13,7 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-registry/holdfast/internal/app/junit"
-	"github.com/holdfast-registry/holdfast/jepsen/met"
+	"github.com/holdfast-registry/holdfast/jepsen/coverage"
 	"github.com/holdfast-registry/holdfast/jepsen/run"
 )
 
@@ -30,7 +30,7 @@ func (f *verdictFlags) bind(cmd *cobra.Command) {
 
 // tell gets a result and tells it. Bad flags are refused first: a run takes long.
 func (f *verdictFlags) tell(out io.Writer, get func() (*run.Result, error)) error {
-	if err := met.CheckNames(f.required); err != nil {
+	if err := coverage.CheckNames(f.required); err != nil {
 		return err
 	}
 	began := time.Now()
@@ -84,7 +84,7 @@ func (f *verdictFlags) conclude(out io.Writer, result *run.Result) error {
 	return nil
 }
 
-func writeSituations(out io.Writer, counts met.Counts) {
+func writeSituations(out io.Writer, counts coverage.Counts) {
 	var seen, missed string
 	for _, c := range counts {
 		if c.Times > 0 {

@@ -1,7 +1,7 @@
 // Package met counts the situations of a run in which a promise could have broken. A run
 // without violations says nothing about a situation that it did not meet. All counts come
 // from the history, never from the options of the run.
-package met
+package coverage
 
 import (
 	"fmt"

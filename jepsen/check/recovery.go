@@ -1,0 +1,54 @@
+package check
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/holdfast-registry/holdfast/jepsen/history"
+)
+
+// BrokenBy returns the promise that a fault of the product breaks. Faults of nemeses
+// break none.
+func BrokenBy(fault string) (broken Sentence, found bool) {
+	broken, found = map[string]Sentence{
+		history.NodeExit:  NodesStay,
+		history.Intrusion: IntrudersStayOut,
+		history.OldCopy:   OldCopiesEnd,
+	}[fault]
+	return broken, found
+}
+
+// checkRecovery judges what the harness itself saw: that the cluster came back
+// after every fault, that nodes did not end, and that all replicas are the same
+// in the end.
+func checkRecovery(v *view) (violations []Violation, checked, _ string) {
+	phases := make(map[int]history.Fault)
+	for _, f := range v.Faults {
+		phases[f.Number] = f
+		if sentence, found := BrokenBy(f.Name); found && f.Phase == history.Begin {
+			violations = append(violations, Violation{Sentence: sentence, Detail: f.Detail, AtNs: f.AtNs})
+		}
+	}
+	for _, f := range phases {
+		if f.Phase == history.End {
+			violations = append(violations, Violation{Sentence: LeaderReturns, AtNs: f.AtNs,
+				Detail: fmt.Sprintf("the cluster did not recover after fault %d, %s (%s)", f.Number, f.Name, f.Detail)})
+		}
+	}
+	checked = fmt.Sprintf("%d faults", len(phases))
+	if !v.options.Complete {
+		return violations, checked, ""
+	}
+	if v.State == nil {
+		return append(violations, violated(ReplicasAgree, "the replicas could not be compared")), checked, ""
+	}
+	hashes, texts := make(map[string]bool), []string{}
+	for _, member := range v.State.Members {
+		hashes[member.Hash] = true
+		texts = append(texts, fmt.Sprintf("%s: %s%s", member.ID, member.Hash, member.Error))
+	}
+	if !v.State.Agree || len(hashes) != 1 || hashes[""] || (v.options.Nodes > 0 && len(v.State.Members) != v.options.Nodes) {
+		violations = append(violations, violated(ReplicasAgree, "at log index %d: %s", v.State.Index, strings.Join(texts, ", ")))
+	}
+	return violations, checked + fmt.Sprintf(", %d replicas", len(v.State.Members)), ""
+}

@@ -1,0 +1,106 @@
+package workload
+
+import (
+	"context"
+	"time"
+
+	"github.com/holdfast-registry/holdfast/internal/testkit/model"
+	"github.com/holdfast-registry/holdfast/jepsen/history"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// leaseUses is how often a process is used before it is replaced. See [registerUses].
+const leaseUses = 12
+
+// ttlMs draws for how long a lease is wanted: short, so that it ends under its
+// owner; middling; or longer than any fault lasts.
+func (a *actor) ttlMs() uint64 {
+	switch weighted(a.random, 4, 5, 1) {
+	case 0:
+		return 200 + a.random.Uint64N(800)
+	case 1:
+		return 1500 + a.random.Uint64N(2500)
+	default:
+		return 20_000
+	}
+}
+
+// leaseTurn claims a lease, uses it, and lets go of it in one way or another.
+func (a *actor) leaseTurn(ctx context.Context) {
+	at := a.place("lease")
+	id := a.places.use(at, leaseUses)
+	if !a.register(ctx, id, registry.FencingOptional) {
+		return
+	}
+	ttlMs := a.ttlMs()
+	lease, claim := a.claim(ctx, id, ttlMs)
+	if lease == nil {
+		if claim.Answer.Busy {
+			a.tryLost(ctx, claim.Answer.Lease)
+		}
+		return
+	}
+	for range 1 + a.random.IntN(6) {
+		if ctx.Err() != nil || !a.useLease(ctx, lease, ttlMs) {
+			break
+		}
+		a.rest(ctx, 4*time.Millisecond, 60*time.Millisecond)
+	}
+	switch weighted(a.random, 6, 3, 1) {
+	case 0:
+		a.release(ctx, lease)
+		if a.random.IntN(3) == 0 {
+			a.tryStale(ctx, lease)
+		}
+	case 1:
+		a.lost = lease
+	case 2:
+		// Stay away until the lease has run out, and come back.
+		if ttlMs < 5000 {
+			a.rest(ctx, time.Duration(ttlMs)*time.Millisecond, time.Duration(ttlMs+300)*time.Millisecond)
+			a.tryStale(ctx, lease)
+		}
+	}
+}
+
+// useLease does something with a lease. It answers false when it is over.
+func (a *actor) useLease(ctx context.Context, lease *registry.ProcessLease, ttlMs uint64) bool {
+	var o *history.Op
+	switch weighted(a.random, 4, 2, 2, 4) {
+	case 0:
+		o = a.client.Do(ctx, model.RenewProcessLease{Lease: *lease, TTLMs: ttlMs})
+	case 1:
+		o = a.client.Do(ctx, model.GetProcessLease{ProcessID: lease.ProcessID})
+	case 2:
+		o = a.client.Do(ctx, model.ClaimProcessLease{ProcessID: lease.ProcessID, Owner: lease.Owner, TTLMs: ttlMs})
+		if o.Outcome == history.OK && !o.Answer.Busy {
+			*lease = *o.Answer.Lease
+		}
+	case 3:
+		o = a.append(ctx, lease)
+	}
+	return o.Outcome != history.Refused || !o.Judged()
+}
+
+// tryStale uses a lease that was released or has run out.
+func (a *actor) tryStale(ctx context.Context, lease *registry.ProcessLease) {
+	switch weighted(a.random, 2, 2, 1) {
+	case 0:
+		a.append(ctx, lease)
+	case 1:
+		a.client.Do(ctx, model.RenewProcessLease{Lease: *lease, TTLMs: 1000})
+	case 2:
+		a.release(ctx, lease)
+	}
+}
+
+// tryLost uses a lease that was left to expire, once somebody else is known to
+// hold a later one.
+func (a *actor) tryLost(ctx context.Context, holder *registry.ProcessLease) {
+	old := a.lost
+	if old == nil || old.ProcessID != holder.ProcessID || holder.FencingToken <= old.FencingToken {
+		return
+	}
+	a.lost = nil
+	a.tryStale(ctx, old)
+}
