@@ -10,20 +10,20 @@ import (
 	"github.com/holdfast-registry/holdfast/jepsen/run"
 )
 
-// repeatFlags name faults of an earlier run.
-type repeatFlags struct {
+// replayFlags select the faults of an earlier run to replay.
+type replayFlags struct {
 	file string
 	only int
 }
 
-func (f *repeatFlags) bind(cmd *cobra.Command) {
+func (f *replayFlags) bind(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&f.file, "faults", "", "replay the faults in this `file`, the "+run.FaultsFile+" of an earlier run; flags override that run's options")
 	cmd.Flags().IntVar(&f.only, "only", 0, "with --faults, replay only the fault with this `number`")
 	cmd.MarkFlagsMutuallyExclusive("faults", "nemesis")
 }
 
-// apply gives a run the faults of the earlier run, and each of its options that no flag names.
-func (f *repeatFlags) apply(cmd *cobra.Command, o *run.Options) error {
+// apply loads the earlier run's faults into o, and those of its options that no flag overrides.
+func (f *replayFlags) apply(cmd *cobra.Command, o *run.Options) error {
 	given := cmd.Flags().Changed
 	if !given("faults") {
 		if given("only") {

@@ -66,7 +66,7 @@ func (f *runFlags) bind(cmd *cobra.Command, length time.Duration) {
 
 func runCommand() *cobra.Command {
 	var f runFlags
-	var repeat repeatFlags
+	var replay replayFlags
 	cmd := &cobra.Command{
 		Use:   "run",
 		Short: "Run a workload under faults and check its history",
@@ -94,10 +94,10 @@ Exit codes:
 	}
 	f.bind(cmd, 30*time.Second)
 	f.verdict.bind(cmd)
-	repeat.bind(cmd)
+	replay.bind(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		return f.verdict.tell(cmd.OutOrStdout(), func() (result *run.Result, err error) {
-			if err := repeat.apply(cmd, &f.Options); err != nil {
+			if err := replay.apply(cmd, &f.Options); err != nil {
 				return nil, err
 			}
 			err = f.with(cmd, func(ctx context.Context) (err error) {

@@ -17,7 +17,7 @@ import (
 	"github.com/holdfast-registry/holdfast/jepsen/run"
 )
 
-// verdictFlags say how the result of a run is judged and told.
+// verdictFlags control how the result of a run is evaluated and reported.
 type verdictFlags struct {
 	required []string
 	junit    string
@@ -28,13 +28,13 @@ func (f *verdictFlags) bind(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&f.junit, "junit", "", "write verdicts and situations to this `file` as JUnit XML")
 }
 
-// tell gets a result and tells it. Bad flags are refused first: a run takes long.
+// tell calls get and reports its result. It validates the flags first, because a run takes long.
 func (f *verdictFlags) tell(out io.Writer, get func() (*run.Result, error)) error {
 	if err := coverage.CheckNames(f.required); err != nil {
 		return err
 	}
 	began := time.Now()
-	// If the program is killed, no verdict of an earlier run is left in the file.
+	// Overwrite the file now, so that a killed harness does not leave an earlier run's verdict.
 	if err := f.writeJUnit(began, noRun(errors.New("the run did not finish"))); err != nil {
 		return err
 	}
@@ -45,17 +45,17 @@ func (f *verdictFlags) tell(out io.Writer, get func() (*run.Result, error)) erro
 	return errors.Join(f.conclude(out, result), f.writeJUnit(began, f.cases(result)))
 }
 
-// lacking returns the required situations that the run did not meet.
+// lacking returns the required situations that the run did not cover.
 func (f *verdictFlags) lacking(result *run.Result) []string {
 	return slices.DeleteFunc(result.Met.Missed(), func(name string) bool { return !slices.Contains(f.required, name) })
 }
 
-// sound tells whether the run ends with exit code 0.
+// sound reports whether the run passed, with exit code 0.
 func (f *verdictFlags) sound(result *run.Result) bool {
 	return len(result.Verdicts.Violations())+len(result.Verdicts.Undecided())+len(f.lacking(result)) == 0
 }
 
-// conclude writes the result of a run, with the summary in the last line.
+// conclude prints the result of a run, with the totals in the last line.
 func (f *verdictFlags) conclude(out io.Writer, result *run.Result) error {
 	violations, undecided := result.Verdicts.Violations(), result.Verdicts.Undecided()
 	for _, v := range result.Verdicts {
@@ -115,7 +115,7 @@ func noRun(why error) []junit.Case {
 	return []junit.Case{{Name: "run", Failure: &junit.Message{Summary: "the run could not be completed or checked", Text: why.Error()}}}
 }
 
-// cases has a case for each checker and each situation.
+// cases returns one JUnit test case for each checker and each situation.
 func (f *verdictFlags) cases(result *run.Result) (cases []junit.Case) {
 	for _, v := range result.Verdicts {
 		c := junit.Case{Class: "jepsen.checkers", Name: v.Checker, Output: v.Checked}

@@ -1,11 +1,14 @@
-// Package check judges a history.
+// Package check verifies a history against Holdfast's guarantees.
 //
-// The main checker (replay.go) puts every answer in the order of its revision,
-// replays that order in package internal/testkit/model and compares every answer with
-// the model's. porcupine checks registers and leases once more without trusting
-// revisions, and invariants that need no model are checked by themselves: what
-// one of them misses is likely to be seen by another.
+// The model checker (model_*.go) sorts all responses by revision, replays them against the
+// reference model in internal/testkit/model, and compares each with the model's. Porcupine
+// (porcupine*.go) checks registers and leases for linearizability without trusting revisions. The
+// other checkers verify invariants directly, without the model, so that each can catch what another
+// misses.
 //
-// Judging is apart from running, so that it can be tested on histories made by
-// hand, and so that a saved history can be judged again.
+// An operation is known if the state machine responded to it, and unknown if its outcome is
+// indeterminate, like Jepsen's :info: it may or may not have taken effect.
+//
+// Checking is separate from running, so that checkers can be tested on synthetic histories and a
+// saved history can be checked again.
 package check

@@ -10,14 +10,14 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// processLog is a log as it was last read, and the appends to it.
+// processLog is the final read of an event log, and the appends to it.
 type processLog struct {
 	read    *history.Op
 	appends []*history.Op
 }
 
-// checkLogs judges each event log, as it was read last, by the appends that
-// were sent: without revisions, and without the model.
+// checkLogs checks the final read of each event log against the appends that clients sent. It uses
+// neither revisions nor the model.
 func checkLogs(v *view) (violations []Violation, checked, _ string) {
 	logs := make(map[string]*processLog)
 	of := func(id string) *processLog {
@@ -59,7 +59,7 @@ func (l *processLog) judge(v *view, id string) (violations []Violation) {
 		}
 	}
 	for _, a := range l.appends {
-		// An event that was acked after the call of the read may be missing in it.
+		// An event acknowledged after the read was invoked may be missing from it.
 		if a.Outcome == history.OK && a.ReturnNs < l.read.InvokeNs && !v.prunedBetween(id, a, l.read) {
 			violations = append(violations, l.acked(a)...)
 		}
@@ -67,7 +67,7 @@ func (l *processLog) judge(v *view, id string) (violations []Violation) {
 	return append(violations, l.found(id)...)
 }
 
-// acked judges that the log has an acked event at the sequence that its writer was told.
+// acked checks that an acknowledged event is in the log at the sequence that was returned.
 func (l *processLog) acked(a *history.Op) []Violation {
 	log, op := l.read.Answer.Events, a.Call.(model.AppendEvent)
 	key := ""
@@ -92,7 +92,7 @@ func (l *processLog) acked(a *history.Op) []Violation {
 	return nil
 }
 
-// found judges that each event of the log was sent, and is there once.
+// found checks that each event in the log was sent by a client and appears only once.
 func (l *processLog) found(id string) (violations []Violation) {
 	sent := make(map[string][]*history.Op)
 	for _, a := range l.appends {
@@ -136,8 +136,8 @@ func isCoreTerminal(eventType string) bool {
 	return false
 }
 
-// checkEnds judges that completed processes stay as they are: later answers show the status
-// that the first acked completion showed.
+// checkEnds checks that completion is final: later responses show the same status as the first
+// acknowledged completion.
 func checkEnds(v *view) (violations []Violation, checked, _ string) {
 	type end struct {
 		op     *history.Op

@@ -17,8 +17,8 @@ func incarnationOf(l *registry.ProcessLease) incarnation {
 	return incarnation{l.ProcessID, l.Owner.OwnerID, l.Owner.IncarnationID}
 }
 
-// checkTokens judges the fencing tokens of all leases that anybody saw, over
-// all processes: they come from one counter.
+// checkTokens checks that fencing tokens are unique and increasing across all processes, because
+// they come from one counter.
 func checkTokens(v *view) (violations []Violation, checked, _ string) {
 	seen := make(map[uint64]*history.Op)
 	for _, o := range v.judged {
@@ -39,9 +39,9 @@ func checkTokens(v *view) (violations []Violation, checked, _ string) {
 	return append(violations, tokensGrow(v)...), fmt.Sprintf("%d fencing tokens", len(seen)), ""
 }
 
-// tokensGrow walks the claims in the order of their calls, with the greatest token that had
-// been returned before each call. A claim may return a lease that an earlier call of the
-// same incarnation was granted, so it counts as called at the time of that call.
+// tokensGrow checks, in invocation order, that each claim got a greater token than any returned
+// before it was invoked. A claim may return the lease of an earlier call by the same incarnation,
+// so it counts as invoked at the time of that call.
 func tokensGrow(v *view) (violations []Violation) {
 	firstCall := make(map[incarnation]int64)
 	for _, o := range v.Ops {

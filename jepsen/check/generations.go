@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast-registry/holdfast/jepsen/history"
 )
 
-// ends tells whether a call may end its process.
+// ends reports whether an operation may have finished its process.
 func ends(o *history.Op) bool {
 	switch o.Call.(type) {
 	case model.CompleteProcess, model.RequestProcessAbandon:
@@ -20,17 +20,17 @@ func ends(o *history.Op) bool {
 	return false
 }
 
-// prunes tells whether an operation may have removed processes.
+// prunes reports whether an operation may have pruned processes.
 func prunes(o *history.Op) bool {
 	_, is := o.Call.(model.PruneTerminalProcesses)
 	return is && o.Outcome != history.Refused
 }
 
-// prunable finds the processes that a prune may have removed, with the call that
-// may have ended them first, and the prunes.
+// prunable returns the processes that may have been pruned, each with the first call that may have
+// finished it, and the prune operations.
 func prunable(ops []*history.Op) (ended map[string]*history.Op, pruned []*history.Op) {
 	ended = make(map[string]*history.Op)
-	var reachNs int64 // processes that were ended by later calls stay
+	var reachNs int64 // processes finished by later calls are not pruned
 	for _, o := range ops {
 		if prunes(o) {
 			pruned = append(pruned, o)
@@ -45,8 +45,8 @@ func prunable(ops []*history.Op) (ended map[string]*history.Op, pruned []*histor
 	return ended, pruned
 }
 
-// reach returns a time. A process that is ended by a later call is not removed by this prune:
-// the prune had returned by then, or the clock had reached its cutoff.
+// reach returns the time after which a call that finishes a process is too late for this prune,
+// because the prune had returned or the clock had reached its cutoff.
 func reach(o *history.Op, ops []*history.Op) int64 {
 	at := int64(math.MaxInt64)
 	if o.Outcome == history.OK {
@@ -61,20 +61,20 @@ func reach(o *history.Op, ops []*history.Op) int64 {
 	return at
 }
 
-// mayBePruned tells whether a process may have been removed at all.
+// mayBePruned reports whether a process may have been pruned at any time.
 func (v *view) mayBePruned(id string) bool { return v.ended[id] != nil }
 
-// prunedBetween tells whether a process may have been removed after one
-// operation had been called and before another one had returned.
+// prunedBetween reports whether a process may have been pruned after from was invoked and before to
+// returned.
 func (v *view) prunedBetween(id string, from, to *history.Op) bool {
 	return v.mayBePruned(id) && slices.ContainsFunc(v.pruned, func(p *history.Op) bool {
 		return p.InvokeNs < to.ReturnNs && (p.Outcome == history.Unknown || p.ReturnNs > from.InvokeNs)
 	})
 }
 
-// checkLives judges that no answer about a life shows events or leases of an earlier one. The
-// lives are known from records. A write with a smaller revision than the first of a life was
-// to an earlier life.
+// checkLives checks that no response about a generation contains events or leases of an earlier
+// one. Generations are known from records. A write with a smaller revision than a generation's
+// first belongs to an earlier generation.
 func checkLives(v *view) (violations []Violation, checked, _ string) {
 	lives := make(map[string][]uint64)
 	for _, o := range v.judged {
@@ -88,7 +88,7 @@ func checkLives(v *view) (violations []Violation, checked, _ string) {
 		count += len(lives[id])
 	}
 	l := &lifeOf{lives: lives, appended: make(map[string]*history.Op), granted: make(map[string]*history.Op)}
-	for _, o := range v.judged { // in the order of revisions
+	for _, o := range v.judged { // in revision order
 		if found := l.step(o); found != nil {
 			violations = append(violations, *found)
 		}
@@ -96,15 +96,15 @@ func checkLives(v *view) (violations []Violation, checked, _ string) {
 	return violations, fmt.Sprintf("%d generations of %d processes", count, len(lives)), ""
 }
 
-// lifeOf has the lives of processes, and the writes to them.
+// lifeOf tracks the generations of processes, and the writes to them.
 type lifeOf struct {
-	// lives has, for each process, the revisions at which its lives began, ascending.
+	// lives has the sorted first revisions of each process's generations.
 	lives map[string][]uint64
-	// appended are acked appends by payload, granted acked claims by lease token.
+	// appended has acknowledged appends by payload, and granted has claims by lease token.
 	appended, granted map[string]*history.Op
 }
 
-// at is the latest life that had begun by a revision, as far as is known.
+// at returns the latest generation that is known to have begun by a revision.
 func (l *lifeOf) at(id string, revision uint64) uint64 {
 	i, found := slices.BinarySearchFunc(l.lives[id], revision, cmp.Compare[uint64])
 	if found {
@@ -116,7 +116,7 @@ func (l *lifeOf) at(id string, revision uint64) uint64 {
 	return l.lives[id][i-1]
 }
 
-// step judges one answer, and notes the event or the lease that its call wrote.
+// step checks one response, and records the event or lease that its call wrote.
 func (l *lifeOf) step(o *history.Op) *Violation {
 	id, _ := processOf(o.Call)
 	if o.Outcome != history.OK {

@@ -10,17 +10,17 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// holder is what is known of the lease of a process at a revision.
+// holder is what is known about a process's lease at a revision.
 type holder struct {
 	lease *registry.ProcessLease
-	// endMs is the lease time at which it ends at the earliest.
+	// endMs is its earliest expiry, in lease time.
 	endMs uint64
-	// op is the operation that this is known from.
+	// op is the operation that showed the lease.
 	op *history.Op
 }
 
-// checkHolders judges that leases have one holder at a time, in the order of revisions, and
-// that no write was accepted under an old lease, in the order of real time.
+// checkHolders checks mutual exclusion of leases in revision order, and checks in real-time order
+// that no write was accepted under a stale lease.
 func checkHolders(v *view) (violations []Violation, checked, _ string) {
 	byProcess := make(map[string][]*history.Op)
 	for _, o := range v.judged {
@@ -42,11 +42,10 @@ func checkHolders(v *view) (violations []Violation, checked, _ string) {
 	return violations, fmt.Sprintf("%d holders of %d processes", holders, len(byProcess)), ""
 }
 
-// oneHolder walks the operations of a process by revision. ops has the unknown
-// ones at its end.
+// oneHolder checks one process's operations in revision order. The unknown ones come last in ops.
 func oneHolder(v *view, ops []*history.Op) (violations []Violation, holders int) {
 	if slices.ContainsFunc(ops, takesOver) {
-		return nil, 0 // the model judges whether it was allowed to
+		return nil, 0 // the model checks whether the reclaim was allowed
 	}
 	var now *holder
 	for _, o := range ops {
@@ -68,7 +67,7 @@ func oneHolder(v *view, ops []*history.Op) (violations []Violation, holders int)
 			continue
 		}
 		if now != nil && v.prunedBetween(l.ProcessID, now.op, o) {
-			now = nil // it may have been of an earlier life
+			now = nil // it may belong to an earlier generation
 		}
 		end := l.ExpiresAtMs - o.Info.ClockMs + o.Info.LeaseTimeMs
 		if now == nil || now.lease.LeaseToken != l.LeaseToken {
@@ -83,14 +82,14 @@ func oneHolder(v *view, ops []*history.Op) (violations []Violation, holders int)
 	return violations, holders
 }
 
-// takesOver tells whether an operation may have taken a lease from a live holder.
+// takesOver reports whether an operation may have reclaimed a lease from a live holder.
 func takesOver(o *history.Op) bool {
 	reclaim, is := o.Call.(model.ReclaimProcessLease)
 	return is && reclaim.Verdict == registry.VerdictDead && o.Outcome != history.Refused
 }
 
-// earliestEnd is the earliest lease time at which a lease may have ended before an operation:
-// operations of unknown outcome may have released it, or renewed it for a shorter time.
+// earliestEnd returns the earliest lease time at which the lease may have expired before an
+// operation. Unknown operations may have released it, or renewed it with a shorter TTL.
 func (h *holder) earliestEnd(ops []*history.Op, before *history.Op) uint64 {
 	end := h.endMs
 	for _, o := range slices.Backward(ops) {
@@ -118,11 +117,11 @@ func (h *holder) earliestEnd(ops []*history.Op, before *history.Op) uint64 {
 	return end
 }
 
-// staleAccepted looks, in real time, for writes that were accepted under a
-// lease after it was known to be over: released, or followed by another.
+// staleAccepted finds writes that were accepted under a lease that, in real time, was already known
+// to be released or superseded.
 func staleAccepted(ops []*history.Op) (violations []Violation) {
-	// over has the release of each lease that returned first. shown has the operations whose
-	// answers show a lease, by the time of their return.
+	// over has the first release of each lease to return. shown has the operations whose responses
+	// contain a lease, ordered by return time.
 	over := make(map[string]*history.Op)
 	var shown []*history.Op
 	for _, o := range ops {
@@ -140,7 +139,7 @@ func staleAccepted(ops []*history.Op) (violations []Violation) {
 		}
 	}
 	slices.SortFunc(shown, func(a, b *history.Op) int { return int(a.ReturnNs - b.ReturnNs) })
-	// greatest is the greatest fencing token among the first i that were shown.
+	// greatest[i] is the operation with the greatest fencing token in shown[:i+1].
 	greatest := make([]*history.Op, len(shown))
 	for i, o := range shown {
 		greatest[i] = o
@@ -166,8 +165,8 @@ func staleAccepted(ops []*history.Op) (violations []Violation) {
 	return violations
 }
 
-// usedFence is the lease that a write was made under. A repeat of a keyed
-// append, or of a completion, is under it as well: the fence is checked first.
+// usedFence returns the lease that a write was made under. That includes a retried keyed append or
+// completion, because the fence is checked first.
 func usedFence(o *history.Op) *registry.Fence {
 	if renew, ok := o.Call.(model.RenewProcessLease); ok {
 		return renew.Lease.Fence()

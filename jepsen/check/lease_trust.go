@@ -8,8 +8,8 @@ import (
 	"github.com/holdfast-registry/holdfast/jepsen/history"
 )
 
-// checkTrust judges the handles of leases in real time: the trust of a holder has to end
-// before the next holder begins. checkHolders judges the cluster's side, in lease time.
+// checkTrust checks client-side lease handles in real time: a holder must stop trusting its lease
+// before the next holder starts. [checkHolders] checks the cluster's side, in lease time.
 func checkTrust(v *view) (violations []Violation, checked, _ string) {
 	holds := slices.SortedFunc(slices.Values(v.Holds), func(a, b history.Hold) int { return cmp.Compare(a.Token, b.Token) })
 	// longest has, for each process, the earlier lease that was trusted until the latest time.

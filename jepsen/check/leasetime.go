@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// The bounds of spec A4, in milliseconds, and the delay that a machine with two busy cores may
+// The bounds of spec A4 in milliseconds, and the scheduling delay that a busy two-core machine may
 // add to them.
 const (
 	maxSilenceMs = 1000
@@ -20,10 +20,10 @@ const (
 
 func ms(ns int64) float64 { return float64(ns) / 1e6 }
 
-// checkLeaseTime compares lease time with the clock of the harness.
+// checkLeaseTime compares lease time with the harness's clock.
 func checkLeaseTime(v *view) (violations []Violation, checked, _ string) {
-	// A read is answered with the time of the last entry, which may be from long
-	// before; an entry that was written for a call is as old as the call at most.
+	// Only writes are usable. A read returns the time of the last log entry, which may be old, but
+	// the entry of a write is no older than its call.
 	var writes []*history.Op
 	for _, o := range v.judged {
 		if !history.IsRead(o.Call) {
@@ -41,9 +41,9 @@ func checkLeaseTime(v *view) (violations []Violation, checked, _ string) {
 	return violations, fmt.Sprintf("%d writes, %.1f s in %d fault-free periods", len(writes), ms(total)/1e3, len(calms)), ""
 }
 
-// notTooFast judges that between any two answers no more lease time passed than
-// real time: lease time less the time of an answer's return never exceeds lease
-// time less the time of an earlier answer's call.
+// notTooFast checks that lease time never advances faster than real time between two responses:
+// lease time minus return time never exceeds an earlier operation's lease time minus its invocation
+// time.
 func notTooFast(ops []*history.Op) (violations []Violation) {
 	least, of := 0.0, (*history.Op)(nil)
 	for _, o := range ops {
@@ -51,7 +51,7 @@ func notTooFast(ops []*history.Op) (violations []Violation) {
 		if of != nil && l-ms(o.ReturnNs) > least+roundingMs {
 			violations = append(violations, violated(NoEarlyEnd, "from %s to %s at most %.1f ms passed, but lease time advanced by %d ms",
 				describe(of), describe(o), ms(o.ReturnNs-of.InvokeNs), o.Info.LeaseTimeMs-of.Info.LeaseTimeMs).about(of, o))
-			of = nil // later answers are only compared with each other
+			of = nil // later responses are only compared with each other
 		}
 		if at := l - ms(o.InvokeNs); of == nil || at < least {
 			least, of = at, o
@@ -60,17 +60,17 @@ func notTooFast(ops []*history.Op) (violations []Violation) {
 	return violations
 }
 
-// maxCountedMs is how much lease time an interruption may add if the term stays the same. If a
-// new term begins, the old leader may have written for maxDeposedMs without a majority before
-// it stepped down, and the next leader may commit these entries.
+// maxCountedMs is how much lease time an outage may add if the term does not change. If it does,
+// the old leader may have appended for maxDeposedMs without a quorum before it stepped down, and
+// the next leader may commit those entries.
 const (
 	maxCountedMs = 2000
 	maxDeposedMs = 500
 )
 
-// leasesOutlive judges that an interruption does not count as lease time. From an answer before
-// it to one after it, lease time may pass for as long as the cluster could write, and by the
-// part of the interruption that counts by A4.
+// leasesOutlive checks that an outage does not count as lease time. Between a response before it
+// and one after it, lease time may advance only by the time in which writes were possible, plus the
+// allowance of spec A4.
 func leasesOutlive(v *view, writes []*history.Op) (violations []Violation) {
 	held := make(map[int]history.Fault)
 	for _, f := range v.Faults {
@@ -100,8 +100,8 @@ func leasesOutlive(v *view, writes []*history.Op) (violations []Violation) {
 	return violations
 }
 
-// around finds the last write that had returned at fromNs, and, among the writes called
-// after toNs, the first to return.
+// around returns the last write that had returned by fromNs, and the first to return among those
+// invoked after toNs.
 func around(writes []*history.Op, fromNs, toNs int64) (before, after *history.Op) {
 	for _, o := range writes {
 		if o.ReturnNs <= fromNs && (before == nil || o.ReturnNs > before.ReturnNs) {
@@ -114,15 +114,15 @@ func around(writes []*history.Op, fromNs, toNs int64) (before, after *history.Op
 	return before, after
 }
 
-// calm is a time in which nothing was wrong, as far as is known: no fault was
-// on, one term lasted, and writes were answered all the time.
+// calm is a fault-free period, as far as the history shows: no fault was active, the term did not
+// change, and writes kept returning.
 type calm struct {
 	fromNs, toNs int64
 	ops          []*history.Op
 }
 
-// maxPauseNs is how long a calm time may be without a write: a longer one is
-// an interruption, whatever its reason.
+// maxPauseNs is the longest gap between writes in a fault-free period. A longer one is an outage,
+// whatever its cause.
 const maxPauseNs = 500e6
 
 func calmTimes(v *view, writes []*history.Op) (calms []calm) {
@@ -154,8 +154,8 @@ func calmTimes(v *view, writes []*history.Op) (calms []calm) {
 		if now == nil {
 			now = &calm{fromNs: o.ReturnNs}
 		}
-		// An operation that was called before the calm time began may have met a fault. It is
-		// not compared, unless it is the first one: its answer begins the calm time.
+		// An operation invoked before the period may have been affected by a fault. It is skipped
+		// unless it is the first, whose response starts the period.
 		if o.InvokeNs >= now.fromNs || len(now.ops) == 0 {
 			now.ops = append(now.ops, o)
 		}
@@ -165,7 +165,7 @@ func calmTimes(v *view, writes []*history.Op) (calms []calm) {
 	return calms
 }
 
-// keepsUp judges that lease time stays within a second of real time.
+// keepsUp checks that lease time stays within a second of real time.
 func keepsUp(ops []*history.Op) (violations []Violation) {
 	ahead, of := 0.0, (*history.Op)(nil)
 	for _, o := range ops {
@@ -182,8 +182,7 @@ func keepsUp(ops []*history.Op) (violations []Violation) {
 	return violations
 }
 
-// expiredIsFree judges that nobody is answered Busy because of a lease that should have
-// ended.
+// expiredIsFree checks that no claim returns Busy because of a lease that should have expired.
 func expiredIsFree(c calm, v *view) (violations []Violation) {
 	granted := make(map[string][]*history.Op)
 	for _, o := range v.judged {
@@ -212,8 +211,8 @@ func expiredIsFree(c calm, v *view) (violations []Violation) {
 	return violations
 }
 
-// mayBeExtended tells whether a call of unknown outcome may have made a lease
-// last longer than its holder knows.
+// mayBeExtended reports whether an unknown operation may have extended a lease without its holder's
+// knowledge.
 func mayBeExtended(l *registry.ProcessLease, unknown []*history.Op) bool {
 	return slices.ContainsFunc(unknown, func(o *history.Op) bool {
 		switch call := o.Call.(type) {

@@ -10,48 +10,46 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// world is one way in which everything up to a revision may have happened.
+// world is a candidate state: one possible outcome of the history up to a revision.
 type world struct {
 	state *model.State
-	// used are the indexes of the unknown operations that happened, ascending.
+	// used has the sorted indexes of the unknown operations that took effect.
 	used []int
-	// vague has, by process, the values that are not known exactly: unknown operations wrote
-	// them.
+	// vague has, by process, the values that are uncertain because unknown operations wrote them.
 	vague map[string]vague
-	// lastUnknown is the operation that made the last revision, if that was an
-	// unknown one and nothing known has happened since.
+	// lastUnknown is the unknown operation that created the last revision, if no known operation
+	// has followed it.
 	lastUnknown *history.Op
 }
 
-// vague has the bounds of the values that an unknown operation may have written to a row. The
-// row of the model has one of the possible values. An answer that shows another one corrects
-// it.
+// vague bounds the values that an unknown operation may have written to a row. The model's row
+// holds one possible value, which is corrected when a response shows another.
 type vague struct {
-	// changed bounds the revision and updated_at of the record, created its life
-	// and created_at.
+	// changed bounds the record's revision and updated_at, and created bounds its generation and
+	// created_at.
 	changed, created span
-	// endLo and endHi bound the end of the lease on lease time, as long as
-	// leaseVague.
+	// endLo and endHi bound the lease's expiry in lease time, if leaseVague is set.
 	leaseVague   bool
 	endLo, endHi uint64
-	// delayLo and delayHi bound the end of the delay, as long as delayVague.
+	// delayLo and delayHi bound the end of the retry delay, if delayVague is set.
 	delayVague       bool
 	delayLo, delayHi uint64
-	// fencingVague tells that the lease was granted among other unknown grants.
+	// fencingVague means that the fencing token is uncertain, because other unknown operations may
+	// have acquired leases too.
 	fencingVague bool
 }
 
-// when is a place in the history.
+// when is a position in the history.
 type when struct{ revision, clockMs, leaseTimeMs uint64 }
 
-// span lies between two places, both included. The zero value holds nothing.
+// span is a closed interval of positions. The zero value is empty.
 type span struct{ from, to when }
 
 func (s span) holds(revision, clockMs uint64) bool {
 	return revision != 0 && revision >= s.from.revision && revision <= s.to.revision && clockMs >= s.from.clockMs && clockMs <= s.to.clockMs
 }
 
-// unlessExact returns the span, or the zero value if it has only one place.
+// unlessExact returns the span, or the zero value if it has only one position.
 func (s span) unlessExact() span {
 	if s.from.revision == s.to.revision && s.from.clockMs == s.to.clockMs {
 		return span{}
@@ -59,18 +57,18 @@ func (s span) unlessExact() span {
 	return s
 }
 
-// at moves the clocks of a world. Revisions move by operations alone.
+// at sets the world's clocks. Only operations advance its revision.
 func (w *world) at(info when) {
 	w.state.ClockMs, w.state.LeaseTimeMs = info.clockMs, info.leaseTimeMs
 }
 
-// fork returns a copy of a world in which these rows may be changed. All others are shared
-// with the original.
+// fork returns a copy of the world in which the given rows may be modified. All other rows are
+// shared with the original.
 func (w *world) fork(ids ...string) *world {
 	return &world{used: w.used, vague: w.vague, state: w.state.Fork(ids...)}
 }
 
-// forkAt returns a copy with these clocks, in which a call may be made.
+// forkAt returns a copy with the given clocks, to which call may be applied.
 func (w *world) forkAt(at when, call model.Op) *world {
 	state := *w.state
 	moved := &world{used: w.used, vague: w.vague, state: &state}
@@ -78,7 +76,7 @@ func (w *world) forkAt(at when, call model.Op) *world {
 	return moved.fork(touches(moved.state, call)...)
 }
 
-// touches are the processes whose rows a call may change.
+// touches returns the processes whose rows a call may change.
 func touches(s *model.State, call model.Op) (ids []string) {
 	if id, one := processOf(call); one {
 		return []string{id}
@@ -96,10 +94,10 @@ func touches(s *model.State, call model.Op) (ids []string) {
 			ids = append(ids, p.Registration.ID)
 		}
 	}
-	return ids // transfers change grants alone, and a prune removes rows whole
+	return ids // a transfer changes only grants, and a prune removes whole rows
 }
 
-// setVague replaces the vague values of a row, in a copy of the map: worlds share it.
+// setVague replaces a row's uncertain values. It copies the map, which worlds share.
 func (w *world) setVague(id string, v vague) {
 	w.vague = maps.Clone(w.vague)
 	if w.vague == nil {
@@ -112,7 +110,7 @@ func (w *world) setVague(id string, v vague) {
 	}
 }
 
-// correct replaces vague values by those that an answer shows.
+// correct replaces uncertain values with those in a response.
 func (w *world) correct(o *history.Op) {
 	if len(w.vague) == 0 {
 		return
@@ -146,7 +144,7 @@ func (w *world) correct(o *history.Op) {
 	}
 }
 
-// forgetPruned leaves nothing vague of rows that a call has removed.
+// forgetPruned drops the uncertain values of rows that a call has pruned.
 func (w *world) forgetPruned(call model.Op) {
 	if _, prunes := call.(model.PruneTerminalProcesses); !prunes {
 		return
@@ -158,7 +156,7 @@ func (w *world) forgetPruned(call model.Op) {
 	}
 }
 
-// leaseKnown leaves nothing vague of the lease of a process.
+// leaseKnown marks a process's lease as certain.
 func (w *world) leaseKnown(id string) {
 	if v, ok := w.vague[id]; ok {
 		v.leaseVague, v.delayVague, v.fencingVague = false, false, false
@@ -166,13 +164,13 @@ func (w *world) leaseKnown(id string) {
 	}
 }
 
-// row is a row that may be changed.
+// row returns a row that may be modified.
 func (w *world) row(id string) *model.Process {
 	w.state = w.state.Fork(id)
 	return w.state.Processes[id]
 }
 
-// correctRecord takes the revisions and times of a record from an answer.
+// correctRecord adopts a record's revisions and timestamps from a response.
 func (w *world) correctRecord(r *registry.ProcessRecord) {
 	v, known := w.vague[r.ID]
 	p := w.state.Processes[r.ID]
@@ -193,8 +191,7 @@ func (w *world) correctRecord(r *registry.ProcessRecord) {
 	}
 }
 
-// correctLease takes the end of a lease from an answer that shows the lease as
-// it was, and not as the operation made it.
+// correctLease adopts a lease's expiry from a response that observed the lease without changing it.
 func (w *world) correctLease(l *registry.ProcessLease, info registry.AnswerInfo) {
 	v, ok := w.vague[l.ProcessID]
 	p := w.state.Processes[l.ProcessID]
@@ -214,7 +211,7 @@ func (w *world) correctLease(l *registry.ProcessLease, info registry.AnswerInfo)
 	w.setVague(l.ProcessID, v)
 }
 
-// correctFence takes what an answer about a fencing token shows of the lease.
+// correctFence adopts what a CheckFence response reveals about the lease.
 func (w *world) correctFence(id string, status *registry.FenceStatus, info registry.AnswerInfo) {
 	v, ok := w.vague[id]
 	if p := w.state.Processes[id]; !ok || p == nil || !p.Lease.Held {
@@ -231,8 +228,8 @@ func (w *world) correctFence(id string, status *registry.FenceStatus, info regis
 	w.setVague(id, v)
 }
 
-// split makes sure that it is certain whether a lease is live at a lease time. If both are
-// possible, one world becomes two.
+// split returns worlds in which a lease is certainly live or certainly expired at a lease time. If
+// both are possible, one world becomes two.
 func (w *world) split(id string, leaseTimeMs uint64) []*world {
 	v := w.vague[id]
 	if !v.leaseVague || leaseTimeMs < v.endLo || leaseTimeMs >= v.endHi {
@@ -248,8 +245,7 @@ func (w *world) split(id string, leaseTimeMs uint64) []*world {
 	return []*world{live, ended}
 }
 
-// fingerprint is equal for worlds that nothing but their unknown operations can
-// tell apart.
+// fingerprint is equal for worlds that differ only in which unknown operations they applied.
 func (w *world) fingerprint(seed maphash.Seed, rows map[*model.Process]uint64) uint64 {
 	sum := maphash.Comparable(seed, w.state.Fencing)
 	for id, p := range w.state.Processes {
@@ -272,8 +268,8 @@ func (w *world) fingerprint(seed maphash.Seed, rows map[*model.Process]uint64) u
 	return sum
 }
 
-// rowPrint is the fingerprint of a row. Of each event it takes only the hash of type and
-// payload, the replay key and the time, since there may be many.
+// rowPrint returns the fingerprint of a row. Because there may be many events, it uses only each
+// event's payload hash, replay key and timestamp.
 func rowPrint(seed maphash.Seed, id string, p *model.Process) uint64 {
 	row := *p
 	row.Events, row.Runs = nil, registry.ProcessRuns{Attempts: p.Runs.Attempts}
@@ -290,14 +286,14 @@ func rowPrint(seed maphash.Seed, id string, p *model.Process) uint64 {
 	return sum
 }
 
-// shownGrant is a grant by value.
+// shownGrant is a comparable form of a handle grant.
 type shownGrant struct {
 	grant       model.Grant
 	kind, label string
 }
 
-// deref is a text that may be absent. That an absent and an empty one look alike
-// does no harm: no workload writes empty ones.
+// deref returns *text, or "" for nil. That is unambiguous, because no workload writes empty
+// strings.
 func deref(text *string) string {
 	if text == nil {
 		return ""
@@ -305,7 +301,7 @@ func deref(text *string) string {
 	return *text
 }
 
-// use notes that an unknown operation happened.
+// use records that an unknown operation took effect.
 func (w *world) use(index int) {
 	at, _ := slices.BinarySearch(w.used, index)
 	w.used = slices.Insert(slices.Clone(w.used), at, index)

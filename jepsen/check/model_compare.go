@@ -12,7 +12,7 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// jsonText is the JSON of a value, in which equal values look alike.
+// jsonText returns the JSON encoding of v, which is identical for equal values.
 func jsonText(v any) string {
 	text, err := json.Marshal(v)
 	if err != nil {
@@ -21,14 +21,14 @@ func jsonText(v any) string {
 	return string(text)
 }
 
-// unlike is the first difference between an answer and the model's. Most differences are found
-// in worlds that did not happen, so the text is made only when it is shown.
+// unlike is the first difference between a response and the model's. It is formatted lazily,
+// because most differences are found in worlds that are then discarded.
 type unlike struct {
 	what      string
 	got, want any
 }
 
-// String shows the cluster's answer and the model's.
+// String shows the cluster's response and the model's.
 func (u *unlike) String() string {
 	if u.got == nil && u.want == nil {
 		return u.what
@@ -36,9 +36,9 @@ func (u *unlike) String() string {
 	return fmt.Sprintf("%s %s\nthe model expects %s", u.what, jsonText(u.got), jsonText(u.want))
 }
 
-// differs is difference for an operation whose client may have sent it twice. The answer to a
-// repeat has the revision at which the write was done, the first and only time. Its records
-// were read again, and may be newer. Spec A9.
+// differs is like [difference], but allows for a write that its client retried. The response to a
+// retry has the revision at which the write was first applied, but its records are read again and
+// may be newer (spec A9).
 func differs(o *history.Op, want model.Answer) *unlike {
 	got := o.Answer
 	if readAgain(o) && want.Record != nil {
@@ -60,18 +60,17 @@ func sameLife(a, b *registry.ProcessRecord) bool {
 	return a.ID == b.ID && a.Life == b.Life && a.RegistrationHash == b.RegistrationHash
 }
 
-// readAgain tells whether a write was answered as a repeat, with a record that is
-// newer than the write.
+// readAgain reports whether a write returned a record newer than the write, as a retry may.
 func readAgain(o *history.Op) bool {
 	r := o.Answer.Record
 	return r != nil && !history.IsRead(o.Call) && r.Revision > o.Info.Revision
 }
 
-// unseen are the fields of the model's answers that no caller gets.
+// unseen lists the fields of the model's responses that a successful call does not return.
 var unseen = []string{"Code", "Fields", "Again", "Revision", "Life"}
 
-// difference returns the first difference of two answers, nil if there is none. Of a refusal
-// it compares only the fields that the model fills in.
+// difference returns the first difference between two responses, or nil. For an error, it compares
+// only the fields that the model sets.
 func difference(got, want model.Answer) *unlike {
 	if got.Code != want.Code {
 		return &unlike{what: fmt.Sprintf("returned %s, but the model expects %s", codeName(got), codeName(want))}
@@ -92,8 +91,8 @@ func difference(got, want model.Answer) *unlike {
 	return nil
 }
 
-// alike compares two values. Values that differ in memory may have the same JSON, which leaves
-// out empty members. To make JSON takes long, so plain differences are looked for first.
+// alike reports whether two values are equivalent. Values that differ in memory may have the same
+// JSON, which omits empty fields. Encoding is slow, so cheap comparisons come first.
 func alike(got, want any) bool {
 	switch w := want.(type) {
 	case *registry.ProcessLease:
@@ -123,8 +122,8 @@ func alike(got, want any) bool {
 	return reflect.DeepEqual(got, want) || jsonText(got) == jsonText(want)
 }
 
-// withoutRuns removes the runs from records, which change without a revision, and the time of
-// the end, which is judged by its event.
+// withoutRuns clears two fields of records: Runs, which changes without a revision, and EndedAtMs,
+// which is checked through the terminal event.
 func withoutRuns(value any) any {
 	without := func(r registry.ProcessRecord) registry.ProcessRecord {
 		r.Runs, r.EndedAtMs = registry.ProcessRuns{}, 0
@@ -160,7 +159,7 @@ func plainlyDiffer(a, b *registry.ProcessRecord) bool {
 	return a.ID != b.ID || a.Revision != b.Revision || a.Life != b.Life || a.UpdatedAtMs != b.UpdatedAtMs || a.Status.State != b.Status.State
 }
 
-// isEmpty treats no list and an empty one alike.
+// isEmpty reports whether v is a zero value or an empty slice.
 func isEmpty(v reflect.Value) bool {
 	return v.IsZero() || (v.Kind() == reflect.Slice && v.Len() == 0)
 }
@@ -185,13 +184,13 @@ func fieldsDifference(got, want model.Answer) *unlike {
 	return nil
 }
 
-// asked returns the call of a known operation for the model, with the lease tokens that the
-// cluster drew for it.
+// asked returns a known operation's call for the model, with the lease tokens that the cluster
+// generated for it.
 func asked(o *history.Op) model.Op {
 	l := o.Answer.Lease
 	switch call := o.Call.(type) {
 	case model.ClaimNext:
-		// The model may grant more than was granted: then the answers differ.
+		// If the model grants more leases than the cluster did, the responses will differ.
 		call.Tokens = slices.Repeat([]string{unknownToken}, call.Limit)
 		for i := range o.Answer.Claims[:min(call.Limit, len(o.Answer.Claims))] {
 			call.Tokens[i] = o.Answer.Claims[i].Lease.LeaseToken

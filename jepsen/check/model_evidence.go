@@ -8,17 +8,17 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// evidence has the events, lives and leases that answers show. They tell what operations of
-// unknown outcome have done, as far as any later answer depends on it.
+// evidence collects the events, generations and leases that appear in responses. They reveal what
+// unknown operations did, to the extent that any later response depends on it.
 type evidence struct {
-	// events are by process and sequence: one for each life.
+	// events is indexed by process and sequence, with one entry per generation.
 	events map[string]map[uint64][]*registry.ProcessEvent
-	// lives are the revisions at which processes were registered.
+	// lives has each process's generations: the revisions at which it was registered.
 	lives map[string][]uint64
 	// leases has the leases of each incarnation.
 	leases map[incarnation][]*registry.ProcessLease
-	// never are the unknown operations that cannot have happened: appends whose
-	// event is not in a log that was read when all was over.
+	// never marks the unknown operations that cannot have taken effect: appends whose event is
+	// missing from the final read of the log.
 	never map[*history.Op]bool
 }
 
@@ -46,7 +46,7 @@ func collect(v *view) *evidence {
 			e.life(&o.Answer.Claims[i].Record)
 		}
 		if read, ok := o.Call.(model.EventsAfter); ok && read.After == 0 && o.Outcome == history.OK {
-			last[read.ProcessID] = o // judged is in the order of revisions
+			last[read.ProcessID] = o // judged is ordered by revision
 		}
 	}
 	if v.options.Complete {
@@ -89,9 +89,8 @@ func (e *evidence) lease(l *registry.ProcessLease) {
 	e.leases[who] = append(e.leases[who], l)
 }
 
-// absent finds the appends that left no event in a log that was read after
-// they can have happened: at the end of a complete run, when no node holds a
-// call any more.
+// absent marks the appends whose event is missing from the final read of the log. It requires a
+// complete run, at whose end no node has a call in flight.
 func (e *evidence) absent(v *view, last map[string]*history.Op) {
 	for _, o := range v.unknown {
 		appended, ok := o.Call.(model.AppendEvent)
@@ -103,7 +102,7 @@ func (e *evidence) absent(v *view, last map[string]*history.Op) {
 	}
 }
 
-// sameAs tells which event an append has written.
+// sameAs returns a predicate that matches the event written by an append.
 func sameAs(appended model.AppendEvent) func(registry.ProcessEvent) bool {
 	return func(event registry.ProcessEvent) bool {
 		return string(event.Payload) == string(appended.Request.Payload)

@@ -9,23 +9,21 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// ahead is an index of the history for the replay. It tells which revisions unknown
-// operations can have made at all, and which answers about a process come next. So a world is
-// dropped as soon as an unknown operation contradicts the next answer about its process, and
-// not only when the replay reaches that answer.
+// ahead indexes the history for lookahead. It knows which revisions unknown operations can have
+// created, and the next responses about each process. The replay can thus drop a world as soon as
+// an unknown operation contradicts such a response, instead of carrying it until then.
 type ahead struct {
-	// about has the known operations on the row of each process, by revision; unknown has
-	// the operations of unknown outcome on it.
+	// about has the known operations on each process's row, ordered by revision, and unknown the
+	// unknown ones.
 	about, unknown map[string][]*history.Op
-	// several has the known operations that may change several rows, by revision;
-	// severalUnknown has such operations of unknown outcome.
+	// several has the known operations that may change several rows, ordered by revision, and
+	// severalUnknown the unknown ones.
 	several, severalUnknown []*history.Op
-	// handed lists how often each process was handed out, by revision.
+	// handed has the dispatches of each process, ordered by revision.
 	handed map[string][]handedAt
-	// gaps has, for each revision, how many up to it unknown operations may have made.
+	// gaps counts, up to each revision, the revisions that unknown operations may have created.
 	gaps []int
-	// ids has the process of each operation, by the index of the operation. It is empty for
-	// an operation on several processes or none.
+	// ids maps an operation's index to its process, or to "" if it has several or none.
 	ids map[int]string
 }
 
@@ -67,19 +65,19 @@ func lookAhead(v *view, never map[*history.Op]bool, groups map[uint64][]*history
 	return a
 }
 
-// handedAt is one claim-next that handed out a process, with the number of the attempt.
+// handedAt is one dispatch of a process by ClaimNext, with its attempt number.
 type handedAt struct{ revision, life, attempt uint64 }
 
-// tooOften tells whether a world has handed out a process too often by a revision: the next
-// claim-next that hands it out in the same life shows a smaller number of attempts.
+// tooOften reports whether a world has dispatched p too often by a revision: the next known
+// dispatch in the same generation does not have a greater attempt number.
 func (a *ahead) tooOften(p *model.Process, revision uint64) bool {
 	handed := a.handed[p.Registration.ID]
 	i := slices.IndexFunc(handed, func(h handedAt) bool { return h.revision > revision })
 	return i >= 0 && handed[i].life == p.Life && handed[i].attempt <= p.Runs.Attempts
 }
 
-// makerOf returns the operation of a group that certainly made its revision: it was accepted,
-// and changes something whenever it is. It returns nil if there is none.
+// makerOf returns the operation of a group that certainly created its revision, because it
+// succeeded and its call always changes the state. It returns nil if there is none.
 func makerOf(group []*history.Op) *history.Op {
 	for _, o := range group {
 		if o.Outcome != history.OK {
@@ -105,7 +103,7 @@ func makerOf(group []*history.Op) *history.Op {
 	return nil
 }
 
-// onGrants tells whether a call neither changes nor shows a row.
+// onGrants reports whether a call concerns only handle grants, and neither changes nor reads a row.
 func onGrants(call model.Op) bool {
 	switch call.(type) {
 	case model.GrantHandle, model.RevokeHandle, model.TransferHandleGrants, model.HasHandleGrant, model.HandleGrantsForProcess:
@@ -114,16 +112,16 @@ func onGrants(call model.Op) bool {
 	return false
 }
 
-// maxAhead bounds how many combinations of unknown operations are tried to explain the next
-// answer about a process.
+// maxAhead bounds the combinations of unknown operations that are tried to explain the next
+// response about a process.
 const maxAhead = 200
 
-// maxLooks is how many answers about a process are compared in advance.
+// maxLooks bounds how many responses about a process are compared in advance.
 const maxLooks = 20
 
-// survives tells whether a world in which an unknown operation has just made a revision agrees
-// with the next answers about its process, or about each process that it has leased. It is
-// true if nobody can tell yet. The world takes over the values that these answers show.
+// survives reports whether a world in which the unknown operation o has just created a revision is
+// consistent with the next responses about o's process, or about each process that o leased. It
+// returns true if that cannot be decided yet. The world adopts the values in those responses.
 func (r *replay) survives(w *world, o *history.Op) bool {
 	if call, hands := o.Call.(model.ClaimNext); hands {
 		for id, p := range w.state.Processes {
@@ -138,7 +136,7 @@ func (r *replay) survives(w *world, o *history.Op) bool {
 	return id == "" || onGrants(o.Call) || r.survivesRow(w, id)
 }
 
-// survivesRow is survives for the row of one process.
+// survivesRow implements survives for one process's row.
 func (r *replay) survivesRow(w *world, id string) bool {
 	at := w.state.Revision
 	row := w.only(id)
@@ -152,7 +150,7 @@ func (r *replay) survivesRow(w *world, id string) bool {
 		}
 		makes := len(makers) == 1
 		if makes {
-			next = makers[0] // the others only show its result
+			next = makers[0] // the others only observe its result
 		}
 		open := r.mayInterfere(row, id, at, next.Info.Revision)
 		budget := maxAhead
@@ -177,7 +175,7 @@ func (a *ahead) nextAbout(id string, revision uint64) []*history.Op {
 	return about[first:]
 }
 
-// makersAbout returns the known operations on a process that may have made a revision.
+// makersAbout returns the known operations on a process that may have created a revision.
 func (a *ahead) makersAbout(id string, revision uint64) (makers []*history.Op) {
 	for _, o := range a.nextAbout(id, revision-1) {
 		if o.Info.Revision != revision {
@@ -190,7 +188,7 @@ func (a *ahead) makersAbout(id string, revision uint64) (makers []*history.Op) {
 	return makers
 }
 
-// only returns a copy of a world that has one process, and no other.
+// only returns a copy of the world that contains just one process.
 func (w *world) only(id string) *world {
 	state := *w.state
 	state.Processes, state.Grants = make(map[string]*model.Process, 1), nil
@@ -204,11 +202,11 @@ func (w *world) only(id string) *world {
 	return row
 }
 
-// onlyLooks tells whether an operation cannot have made its revision.
+// onlyLooks reports whether an operation cannot have created its revision.
 func onlyLooks(o *history.Op) bool { return o.Outcome != history.OK || history.IsRead(o.Call) }
 
-// crosses tells whether an operation on several processes may have changed the row of this
-// one between two revisions.
+// crosses reports whether a multi-process operation may have changed a process's row between two
+// revisions.
 func (r *replay) crosses(w *world, id string, from, to uint64) bool {
 	a := r.ahead
 	i, _ := slices.BinarySearchFunc(a.several, from+1, func(o *history.Op, revision uint64) int { return cmp.Compare(o.Info.Revision, revision) })
@@ -222,20 +220,20 @@ func (r *replay) crosses(w *world, id string, from, to uint64) bool {
 	})
 }
 
-// isOpen tells whether an unknown operation has not happened in a world yet, and may have by a
-// revision.
+// isOpen reports whether an unknown operation has not yet taken effect in a world, but may do so by
+// revision to.
 func (r *replay) isOpen(w *world, u *history.Op, to uint64) bool {
 	return !w.has(u.Index) && u.InvokeNs <= r.returned[to] && !r.over(w, u)
 }
 
-// deletesSession tells whether an operation deletes a session. It is on several processes, and
-// changes the row of each independently of the others.
+// deletesSession reports whether an operation deletes a session scope. That affects several
+// processes, but changes each row independently.
 func deletesSession(o *history.Op) bool {
 	_, deletes := o.Call.(model.DeleteSessionProcessState)
 	return deletes
 }
 
-// reaches tells whether an operation on several processes may change a row.
+// reaches reports whether a multi-process operation may change a process's row.
 func (w *world) reaches(o *history.Op, id string) bool {
 	p := w.state.Processes[id]
 	if o.Outcome == history.Refused {
@@ -276,8 +274,7 @@ func (r *replay) mayInterfere(w *world, id string, from, to uint64) (open []*his
 	return open
 }
 
-// leads tells whether the answer to an operation is possible if some of the unknown ones in
-// open have happened before it.
+// leads reports whether o's response is possible after some of the unknown operations in open.
 func (r *replay) leads(row *world, o *history.Op, id string, open []*history.Op, budget *int) bool {
 	if *budget--; *budget < 0 || row.agrees(o, id) || !onlyLooks(o) && row.makes(o, id) {
 		return true
@@ -295,16 +292,16 @@ func (r *replay) leads(row *world, o *history.Op, id string, open []*history.Op,
 	return false
 }
 
-// alone tells whether only this known operation can have made its revision in a world: no
-// unknown operation can have changed the row before.
+// alone reports whether only the known operation o can have created its revision in a world,
+// because no unknown operation can have changed the row first.
 func (r *replay) alone(w *world, o *history.Op) bool {
 	id, revision := r.ahead.ids[o.Index], o.Info.Revision
 	return id != "" && !onGrants(o.Call) && !w.vague[id].leaseVague &&
 		!r.crosses(w, id, revision-1, revision) && len(r.mayInterfere(w, id, revision-1, revision)) == 0
 }
 
-// agrees tells whether the answer to an operation that changes nothing is possible, judged by
-// the row of its process alone.
+// agrees reports whether the response to an operation without effect is possible, considering only
+// the row of its process.
 func (w *world) agrees(o *history.Op, id string) bool {
 	return slices.ContainsFunc(w.split(id, o.Info.LeaseTimeMs), func(each *world) bool {
 		look := each.only(id)
@@ -313,9 +310,9 @@ func (w *world) agrees(o *history.Op, id string) bool {
 	})
 }
 
-// makes tells whether an operation may have made its revision and got its answer, judged by
-// the row of its process alone. The last fencing token before it is taken from the answer,
-// since the leases of other processes are not known here.
+// makes reports whether an operation can have created its revision and returned its response,
+// considering only the row of its process. The preceding fencing token is derived from the
+// response, because the leases of other processes are not known here.
 func (w *world) makes(o *history.Op, id string) bool {
 	return slices.ContainsFunc(w.split(id, o.Info.LeaseTimeMs), func(each *world) bool {
 		made := each.fork(id)

@@ -8,9 +8,8 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// settled tells whether an unknown operation can never again change anything,
-// whether it has happened already or not. Worlds that differ in nothing else
-// are the same.
+// settled reports whether an unknown operation is obsolete: it can never change the state again,
+// whether or not it has taken effect. Worlds that differ only in such operations are equivalent.
 func (w *world) settled(v *view, o *history.Op) bool {
 	if w.lostItsLease(o.Call) {
 		return true
@@ -18,7 +17,7 @@ func (w *world) settled(v *view, o *history.Op) bool {
 	id, ok := processOf(o.Call)
 	p := w.state.Processes[id]
 	if !ok || p == nil || v.mayBePruned(id) {
-		// In another life it may still have a place.
+		// It may still take effect in another generation.
 		return false
 	}
 	if _, registers := o.Call.(model.RegisterProcess); registers {
@@ -41,16 +40,15 @@ func (w *world) settled(v *view, o *history.Op) bool {
 	return false
 }
 
-// lostItsLease tells whether a call can only happen under a lease that is over: it
-// was granted before the call, and does not come back.
+// lostItsLease reports whether a call requires a lease that is gone. The lease was granted before
+// the call, so it cannot come back.
 func (w *world) lostItsLease(call model.Op) bool {
 	id, _ := processOf(call)
 	p, token := w.state.Processes[id], leaseTokenOf(call)
 	return token != "" && (p == nil || !p.Lease.Held || p.Lease.Token != token)
 }
 
-// leaseTokenOf is the token of the lease that a call can only happen under, empty
-// if there is none.
+// leaseTokenOf returns the token of the lease that a call requires, or "".
 func leaseTokenOf(call model.Op) string {
 	switch call := call.(type) {
 	case model.RenewProcessLease:

@@ -12,52 +12,52 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// maxWorlds bounds the search. If there are more worlds, the checker comes to no end.
+// maxWorlds bounds the search. With more worlds, the checker is inconclusive.
 const maxWorlds = 20_000
 
-// maxRows bounds the cache of fingerprints. Most are of rows of earlier revisions.
+// maxRows bounds the fingerprint cache, most of whose rows belong to earlier revisions.
 const maxRows = 10_000
 
-// replay is the main checker under way.
+// replay holds the state of the model checker.
 //
-// Revisions are dense: every operation that changes something makes the next one. So each
-// revision was made by one of the known operations that were answered with it, or by an
-// unknown one. The other known operations of the revision changed nothing, and the model must
-// answer them in the same way. If an unknown operation may have made the revision, all
-// possibilities are followed at once, each in a world of its own, until an answer refutes it.
-// If no world is left, that is a violation.
+// Revisions have no gaps: every operation that changes the state creates the next one. Each
+// revision was therefore created either by a known operation that returned it, or by an unknown
+// operation. The revision's other known operations had no effect, and the model must return the
+// same responses for them. Where an unknown operation may have created the revision, the replay
+// follows every possibility as a separate [world] until a response refutes it. If no world remains,
+// the history has a violation.
 type replay struct {
 	view     *view
 	evidence *evidence
 	streamed *streamedEvidence
 	ahead    *ahead
 	worlds   []*world
-	// groups are the known operations by revision; last is the last of those.
+	// groups has the known operations by revision, and last is the greatest such revision.
 	groups map[uint64][]*history.Op
 	last   uint64
 	// twins is the result of twinsOf.
 	twins map[*history.Op]*history.Op
-	// returned has, for each revision, the earliest return of an answer with this revision or a
-	// later one. The operation that made the revision was called before that.
+	// returned has, for each revision, the earliest return time of a response with this or a later
+	// revision. The operation that created the revision was invoked before then.
 	returned []int64
-	// called has, for each revision, the latest call that was answered with this revision or an
-	// earlier one. The next revision was made after that.
+	// called has, for each revision, the latest invocation time of an operation that returned this
+	// or an earlier revision. The next revision was created after then.
 	called []int64
 	// deadlines is the result of deadlinesOf.
 	deadlines map[int]int64
-	// position is the place of the last known operation.
+	// position is that of the last known operation.
 	position when
 	// mismatch is set when no world is left.
 	mismatch []Violation
 	filled   int
 	most     int
-	// rows are the fingerprints of rows of several worlds, made with seed.
+	// rows caches the fingerprints, computed with seed, of rows that worlds share.
 	rows map[*model.Process]uint64
 	seed maphash.Seed
 }
 
-// checkModel replays a history. One with limited failures it leaves to the other
-// checkers: the store ends processes there by itself, at revisions of no call.
+// checkModel replays a history against the model. It skips histories with attempt limits, in which
+// the cluster finishes processes on its own, at revisions that belong to no call.
 func checkModel(v *view) ([]Violation, string, string) {
 	if slices.ContainsFunc(workOf(v.Ops), func(j *job) bool { return j.Policy.MaxFailures > 0 }) {
 		return nil, "nothing: attempt limits finish processes without a client call in this history", ""
@@ -97,13 +97,13 @@ func checkModel(v *view) ([]Violation, string, string) {
 	return r.mismatch, checked, undecided
 }
 
-// step goes on to a revision.
+// step advances all worlds to a revision.
 func (r *replay) step(revision uint64) (undecided string) {
 	group := r.groups[revision]
 	maker := makerOf(group)
 	next, refuted := r.reach(revision, group, maker)
 	if len(next) == 0 && maker != nil {
-		// Without the maker too, to find out what refutes the other worlds.
+		// Retry without assuming the creator, to learn what refutes the other worlds.
 		next, refuted = r.reach(revision, group, nil)
 	}
 	if len(next) == 0 {
@@ -127,8 +127,7 @@ func (r *replay) step(revision uint64) (undecided string) {
 	return ""
 }
 
-// reach follows all worlds to a revision. If the maker is known, no other operation can have
-// made it.
+// reach returns the worlds at a revision. If maker is set, no other operation can have created it.
 func (r *replay) reach(revision uint64, group []*history.Op, maker *history.Op) (next []*world, refuted []refutation) {
 	for _, w := range r.worlds {
 		if revision == 0 {
@@ -138,7 +137,7 @@ func (r *replay) reach(revision uint64, group []*history.Op, maker *history.Op) 
 		}
 		alone := maker != nil
 		for i, o := range group {
-			// The operation that made the revision comes before those that only saw it.
+			// The operation that created the revision sorts before those that only observed it.
 			if i > 0 && (o.Info.LeaseTimeMs > group[0].Info.LeaseTimeMs || o.Info.ClockMs > group[0].Info.ClockMs) {
 				break
 			}
@@ -162,7 +161,7 @@ func (r *replay) reach(revision uint64, group []*history.Op, maker *history.Op) 
 	return next, refuted
 }
 
-// refutation is an operation that refutes a world by its answer.
+// refutation is an operation whose response rules out a world.
 type refutation struct {
 	o   *history.Op
 	why *unlike
@@ -179,8 +178,8 @@ func place(info registry.AnswerInfo) when {
 	return when{info.Revision, info.ClockMs, info.LeaseTimeMs}
 }
 
-// splits splits a world until it is certain of every lease that an operation depends on
-// whether it is live.
+// splits splits a world until each lease that a call depends on is certainly live or certainly
+// expired.
 func (w *world) splits(call model.Op, leaseTimeMs uint64) []*world {
 	if id, one := processOf(call); one {
 		return w.split(id, leaseTimeMs)
@@ -205,13 +204,13 @@ func (w *world) splits(call model.Op, leaseTimeMs uint64) []*world {
 	return worlds
 }
 
-// known returns the worlds in which a known operation made its revision.
+// known returns the worlds in which a known operation created its revision.
 func (r *replay) known(w *world, o *history.Op) (made []*world) {
 	id, _ := processOf(o.Call)
 	for _, each := range w.splits(o.Call, o.Info.LeaseTimeMs) {
 		next := each.forkAt(place(o.Info), o.Call)
 		if grants(o) == nil {
-			// A lease that it grants tells nothing about the one before.
+			// A newly granted lease reveals nothing about the previous one.
 			next.correct(o)
 		}
 		answer := next.state.Do(asked(o))
@@ -230,7 +229,7 @@ func (r *replay) known(w *world, o *history.Op) (made []*world) {
 	return made
 }
 
-// after returns the values of a row that stay vague after a known operation has changed it.
+// after returns the values of a row that remain uncertain after a known operation changed it.
 func (v vague) after(o *history.Op, p *model.Process) vague {
 	switch o.Call.(type) {
 	case model.ClaimProcessLease, model.ReclaimProcessLease, model.RenewProcessLease, model.CompleteProcessLease:
@@ -245,8 +244,8 @@ func (v vague) after(o *history.Op, p *model.Process) vague {
 	return v
 }
 
-// ask compares the answers of the known operations of a revision, but for the one that made
-// it. They change nothing.
+// ask checks the responses of a revision's known operations, except the one that created it. None
+// of them may change the state.
 func (r *replay) ask(w *world, group []*history.Op, maker *history.Op) (worlds []*world, refuted *refutation) {
 	worlds = []*world{w}
 	for _, o := range group {
@@ -270,7 +269,7 @@ func (r *replay) ask(w *world, group []*history.Op, maker *history.Op) (worlds [
 	return worlds, nil
 }
 
-// looks compares the answer of one operation that changes nothing with the model's.
+// looks compares the response of an operation without effect to the model's.
 func (w *world) looks(o *history.Op) *unlike {
 	w.correct(o)
 	w.at(place(o.Info))
@@ -286,10 +285,10 @@ func (w *world) looks(o *history.Op) *unlike {
 	return why
 }
 
-// explain says why no world is left.
+// explain returns the violation that describes why no world remains.
 func (r *replay) explain(revision uint64, group []*history.Op, refuted []refutation) []Violation {
 	if len(refuted) > 0 {
-		// One of them is the reason, and which one nobody can know.
+		// Any of them may be the real cause, so report the earliest.
 		first := slices.MinFunc(refuted, func(a, b refutation) int {
 			return cmp.Compare(max(a.o.InvokeNs, a.o.ReturnNs), max(b.o.InvokeNs, b.o.ReturnNs))
 		})
@@ -308,7 +307,7 @@ func (r *replay) explain(revision uint64, group []*history.Op, refuted []refutat
 		violation = violation.about(o)
 	}
 	for next := revision; len(violation.Ops) == 0; next++ {
-		// The next answer shows that there was such a revision.
+		// The next response proves that this revision existed.
 		if group := r.groups[next]; len(group) > 0 {
 			violation = violation.about(group[0])
 		}
@@ -317,10 +316,10 @@ func (r *replay) explain(revision uint64, group []*history.Op, refuted []refutat
 	return []Violation{violation}
 }
 
-// merge drops worlds that can bring nothing new. Of worlds that are equal but for the unknown
-// operations that have happened, it keeps those in which the fewest have: everything that can
-// follow in another one can follow there too. Rows do not change once a step is over, so their
-// fingerprints are kept while there is more than one world.
+// merge drops redundant worlds. Among worlds that differ only in which unknown operations they
+// applied, it keeps those that applied the fewest, because they allow every future that the others
+// do. Rows are immutable after a step, so their fingerprints are cached while there are several
+// worlds.
 func (r *replay) merge(worlds []*world) []*world {
 	if len(worlds) < 2 {
 		r.rows = nil
@@ -345,7 +344,7 @@ func (r *replay) merge(worlds []*world) []*world {
 	})
 }
 
-// within tells whether everything in one ascending list is in another.
+// within reports whether less is a subset of more. Both are sorted.
 func within(less, more []int) bool {
 	for _, i := range less {
 		if _, found := slices.BinarySearch(more, i); !found {

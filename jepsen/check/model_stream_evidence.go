@@ -6,9 +6,9 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// streamedEvidence has the changes of revisions, and the events of lives, that streams
-// brought. With it the replay follows fewer worlds. Whether streams contradict each other, or
-// answers, is for checkWatches and checkFeeds to find.
+// streamedEvidence collects the changes and events that streams delivered, which lets the replay
+// follow fewer worlds. [checkWatches] and [checkFeeds] verify that streams agree with each other
+// and with responses.
 type streamedEvidence struct {
 	changes map[uint64][]*registry.ProcessChange
 	events  map[eventPlace]*registry.ProcessEvent
@@ -23,7 +23,7 @@ func collectStreams(streams []*history.Stream) *streamedEvidence {
 			case item.Event != nil:
 				e.events[eventPlace{life{item.Event.ProcessID, item.Life}, item.Event.Sequence}] = item.Event
 			case item.Change != nil:
-				// Several feeds bring the same changes of a revision: one feed is enough.
+				// All feeds deliver the same changes for a revision, so one feed is enough.
 				at := item.Change.Revision
 				if by, known := from[at]; !known || by == s.Index {
 					from[at] = s.Index
@@ -35,7 +35,7 @@ func collectStreams(streams []*history.Stream) *streamedEvidence {
 	return e
 }
 
-// mayMake tells whether an operation can have made a revision.
+// mayMake reports whether an operation can have created a revision.
 func (e *streamedEvidence) mayMake(o *history.Op, revision uint64) bool {
 	for _, c := range e.changes[revision] {
 		if !explains(o, c) {
@@ -45,11 +45,11 @@ func (e *streamedEvidence) mayMake(o *history.Op, revision uint64) bool {
 	return true
 }
 
-// knows tells whether a feed brought the changes of a revision.
+// knows reports whether a feed delivered the changes of a revision.
 func (e *streamedEvidence) knows(revision uint64) bool { return len(e.changes[revision]) > 0 }
 
-// mayWrite tells whether an operation may have written an event: no stream brought another
-// one with the same sequence in the same life.
+// mayWrite reports whether an event can have been written: no stream delivered a different one with
+// the same generation and sequence.
 func (e *streamedEvidence) mayWrite(s *model.State, event *registry.ProcessEvent) bool {
 	p := s.Processes[event.ProcessID]
 	if p == nil {

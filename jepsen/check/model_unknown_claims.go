@@ -7,11 +7,10 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// handedOut returns the choices for a claim-next of unknown outcome. Which processes are ready
-// changes with every lease and delay that ends within the span, so there is one choice for
-// each of these ends.
+// handedOut returns the choices for an unknown ClaimNext. The set of ready processes changes
+// whenever a lease or delay expires within the span, so each expiry adds a choice.
 func (w *world) handedOut(call model.ClaimNext, within span) (choices []choice) {
-	// blurHandedOut fills in the tokens that answers show.
+	// blurHandedOut fills in the tokens that responses show.
 	call.Tokens = slices.Repeat([]string{unknownToken}, call.Limit)
 	from, to := within.from, within.to
 	times := []uint64{from.leaseTimeMs}
@@ -46,8 +45,8 @@ func (w *world) handedOut(call model.ClaimNext, within span) (choices []choice) 
 	return choices
 }
 
-// beforeHandedOut splits a world until it is certain of every lease that a claim-next looks at
-// whether it is live.
+// beforeHandedOut splits a world until each lease that a ClaimNext examines is certainly live or
+// certainly expired.
 func (w *world) beforeHandedOut(c choice) []*world {
 	if _, hands := c.call.(model.ClaimNext); !hands {
 		return []*world{w}
@@ -55,7 +54,7 @@ func (w *world) beforeHandedOut(c choice) []*world {
 	return w.splits(c.call, c.at.leaseTimeMs)
 }
 
-// splitDelay is split for the delay of a process.
+// splitDelay is like [world.split], but for a process's retry delay.
 func (w *world) splitDelay(id string, leaseTimeMs uint64) []*world {
 	v := w.vague[id]
 	if !v.delayVague || leaseTimeMs < v.delayLo || leaseTimeMs >= v.delayHi {
@@ -71,16 +70,16 @@ func (w *world) splitDelay(id string, leaseTimeMs uint64) []*world {
 	return []*world{ahead, over}
 }
 
-// seen returns the lease of an incarnation that answers show, nil if none does.
+// seen returns the incarnation's lease if any response shows it, or nil.
 func (r *replay) seen(id string, owner registry.LeaseOwnerIdentity) *registry.ProcessLease {
 	rows := r.evidence.leases[incarnation{id, owner.OwnerID, owner.IncarnationID}]
 	if len(rows) == 0 {
 		return nil
 	}
-	return rows[0] // it claims once
+	return rows[0] // an incarnation claims only once
 }
 
-// blurHandedOut is blur for the leases that a claim-next has granted.
+// blurHandedOut is like [replay.blur], but for the leases that a ClaimNext granted.
 func (r *replay) blurHandedOut(w *world, c choice, claims []registry.ClaimedProcess) {
 	ttl := c.call.(model.ClaimNext).TTLMs
 	for i := range claims {

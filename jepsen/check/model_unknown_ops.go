@@ -9,7 +9,7 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// unknown returns the worlds in which an unknown operation made the revision.
+// unknown returns the worlds in which an unknown operation created the revision.
 func (r *replay) unknown(w *world, revision uint64, group []*history.Op) (made []*world) {
 	for _, o := range r.view.unknown {
 		if w.has(o.Index) || r.evidence.never[o] || o.InvokeNs > r.returned[revision] || !r.inOrder(w, o, revision) || !r.streamed.mayMake(o, revision) {
@@ -32,8 +32,8 @@ func (r *replay) unknown(w *world, revision uint64, group []*history.Op) (made [
 	return made
 }
 
-// take returns the world after an unknown operation. It returns nil if the operation would
-// change nothing there, or something else than evidence shows.
+// take returns the world after an unknown operation, or nil if the operation would have no effect
+// or would contradict the evidence.
 func (r *replay) take(w *world, c choice, o *history.Op) *world {
 	next := w.forkAt(c.at, c.call)
 	if c.endMs != 0 {
@@ -49,13 +49,13 @@ func (r *replay) take(w *world, c choice, o *history.Op) *world {
 	return next
 }
 
-// twinsOf finds, for each unknown operation, the one before it with the same call. If only one
-// of them has happened, nothing tells which one. So it is taken for the first: that one can
-// have happened whenever the second can.
+// twinsOf maps each unknown operation to the previous one with an identical call. If only one of
+// the two took effect, nothing reveals which. The replay assumes the first, which is possible
+// whenever the second is.
 func twinsOf(unknown []*history.Op, never map[*history.Op]bool) map[*history.Op]*history.Op {
 	twins := make(map[*history.Op]*history.Op)
 	last := make(map[string]*history.Op)
-	for _, o := range unknown { // in the order of their calls
+	for _, o := range unknown { // in invocation order
 		if never[o] {
 			continue
 		}
@@ -68,9 +68,8 @@ func twinsOf(unknown []*history.Op, never map[*history.Op]bool) map[*history.Op]
 	return twins
 }
 
-// inOrder tells whether an unknown operation may follow the last one in a world. If the two
-// are on different processes, their order makes no difference, and only one order is followed:
-// unless a stream tells which one is right.
+// inOrder reports whether an unknown operation may follow the world's last one. Operations on
+// different processes commute, so only one order is explored, unless a stream reveals the real one.
 func (r *replay) inOrder(w *world, o *history.Op, revision uint64) bool {
 	before := w.lastUnknown
 	if before == nil || before.Index < o.Index || r.streamed.knows(revision-1) || r.streamed.knows(revision) {
@@ -81,24 +80,24 @@ func (r *replay) inOrder(w *world, o *history.Op, revision uint64) bool {
 	return !single || !alsoSingle || one == other
 }
 
-// choice is one way in which an unknown operation may have happened.
+// choice is one way in which an unknown operation may have taken effect.
 type choice struct {
 	call model.Op
-	// id is its process, empty if there are several.
+	// id is the operation's process, or empty if it has several.
 	id string
-	// at is the place in the history at which the model makes the call.
+	// at is the position in the history at which the model applies the call.
 	at when
-	// span bounds the places at which it may have happened.
+	// span bounds the positions at which it may have taken effect.
 	span
-	// endMs is the end of the process's lease in this choice, 0 if it makes no difference.
+	// endMs is the expiry of the process's lease in this choice, or 0 if it does not matter.
 	endMs uint64
-	// lease is the lease that the call made, as an answer shows it; nil if none does.
+	// lease is the lease that the call acquired, if any response shows it.
 	lease *registry.ProcessLease
 }
 
-// choices returns the ways in which an operation may have made the next revision, within the
-// span between two known operations. Its exact time matters only if a lease ends in that span:
-// then there is a choice before that end, and one after it.
+// choices returns the ways in which an operation may have created the next revision, within the
+// span between two known operations. Its exact time matters only if a lease expires in that span,
+// in which case there is one choice before the expiry and one after it.
 func (r *replay) choices(w *world, o *history.Op, within span) []choice {
 	if call, hands := o.Call.(model.ClaimNext); hands {
 		return w.handedOut(call, within)
@@ -130,8 +129,8 @@ func (r *replay) choices(w *world, o *history.Op, within span) []choice {
 	return choices
 }
 
-// upTo returns the place of the next known operation. There is one, since a known operation
-// has the last revision.
+// upTo returns the position of the next known operation. One exists, because the last revision
+// belongs to a known operation.
 func (r *replay) upTo(group []*history.Op) when {
 	for revision := r.position.revision + 1; len(group) == 0; revision++ {
 		group = r.groups[revision]
@@ -139,8 +138,8 @@ func (r *replay) upTo(group []*history.Op) when {
 	return place(group[0].Info)
 }
 
-// drawn adds to a choice the lease token that the cluster drew, or the time of the event, if
-// answers show them.
+// drawn completes a choice with the lease token that the cluster generated, or with the event's
+// timestamp, if responses show them.
 func (r *replay) drawn(c choice, o *history.Op) (all []choice) {
 	var owner registry.LeaseOwnerIdentity
 	var with func(token string) model.Op
@@ -164,7 +163,7 @@ func (r *replay) drawn(c choice, o *history.Op) (all []choice) {
 	return all
 }
 
-// dated sets the clock of a choice to the time of the event that the call wrote, if an answer
+// dated sets a choice's clock to the timestamp of the event that the call wrote, if a response
 // shows it.
 func (r *replay) dated(c choice, o *history.Op) choice {
 	payload := ""
@@ -191,12 +190,12 @@ func (r *replay) dated(c choice, o *history.Op) choice {
 	return c
 }
 
-// fits tells whether the event or the life that an operation made in a world is the one that
-// answers show.
+// fits reports whether the event or generation that an operation created in a world matches the
+// responses.
 func (r *replay) fits(w *world, c choice) bool {
 	p := w.state.Processes[c.id]
 	if p == nil || r.view.mayBePruned(c.id) {
-		return true // answers may show another life
+		return true // responses may show another generation
 	}
 	if _, abandons := c.call.(model.RequestProcessAbandon); abandons && p.State == registry.StateRunning {
 		return true // it wrote no event
@@ -215,9 +214,9 @@ func (r *replay) fits(w *world, c choice) bool {
 	return true
 }
 
-// blur notes the values of a row that are not known exactly after an unknown operation.
+// blur records which values of a row are uncertain after an unknown operation.
 func (r *replay) blur(w *world, c choice, o *history.Op, answer model.Answer) {
-	// Other unknown operations may have come in between, in another order.
+	// Other unknown operations may have been interleaved in a different order.
 	within := c.span
 	within.from.revision, within.to.revision = r.position.revision+1, max(c.to.revision, w.state.Revision)
 	p := w.state.Processes[c.id]
@@ -254,8 +253,7 @@ func (r *replay) blur(w *world, c choice, o *history.Op, answer model.Answer) {
 	w.setVague(c.id, v)
 }
 
-// changes sets the bounds of the revisions and times of a record, if this revision has
-// changed it.
+// changes sets the bounds of a record's revisions and timestamps, if this revision changed it.
 func (v *vague) changes(p *model.Process, revision uint64, within span) {
 	if p.Life == revision {
 		v.created = within
@@ -265,7 +263,7 @@ func (v *vague) changes(p *model.Process, revision uint64, within span) {
 	}
 }
 
-// blurAll does that for all records that an operation on several processes has changed.
+// blurAll sets those bounds for every record that a multi-process operation changed.
 func (w *world) blurAll(within span) {
 	for id, p := range w.state.Processes {
 		if p.Revision == w.state.Revision {

@@ -8,9 +8,8 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// single replaces operations by simpler ones on one process each. ops has no batches. A
-// claim-next becomes a claim of each process that it got, and ReleaseForRetry and Park become
-// releases.
+// single rewrites operations as simpler ones on one process each: a ClaimNext becomes one claim per
+// process that it got, and ReleaseForRetry and Park become releases. ops must contain no batches.
 func single(ops []*history.Op) (all []*history.Op) {
 	for _, o := range spread(ops) {
 		switch call := o.Call.(type) {
@@ -24,8 +23,8 @@ func single(ops []*history.Op) (all []*history.Op) {
 	return all
 }
 
-// spread replaces each claim-next by the claims that it stands for. One of unknown outcome may
-// have got any process of its kinds.
+// spread replaces each ClaimNext with the equivalent claims. An unknown one may have claimed any
+// process of its kinds.
 func spread(ops []*history.Op) (all []*history.Op) {
 	work := workOf(ops)
 	for _, o := range ops {
@@ -38,14 +37,14 @@ func spread(ops []*history.Op) (all []*history.Op) {
 	return all
 }
 
-// as returns a copy of an operation with another call and answer.
+// as returns a copy of an operation with another call and response.
 func as(o *history.Op, call model.Op, answer model.Answer) *history.Op {
 	other := *o
 	other.Call, other.Answer = call, answer
 	return &other
 }
 
-// claimsOf are the claims that a claim-next stands for.
+// claimsOf returns the claims that are equivalent to a ClaimNext.
 func claimsOf(o *history.Op, call model.ClaimNext, work []*job) (claims []*history.Op) {
 	claim := func(id string) model.Op {
 		return model.ClaimProcessLease{ProcessID: id, Owner: call.Owner, TTLMs: call.TTLMs}
@@ -62,15 +61,15 @@ func claimsOf(o *history.Op, call model.ClaimNext, work []*job) (claims []*histo
 	return claims
 }
 
-// job is a process that claim-next may hand out.
+// job is a process that ClaimNext may dispatch.
 type job struct {
 	registry.ProcessRegistration
-	// added is the first registration that was acked, nil without one. ended is a completion,
-	// nil without one or if the process may have had another life after it.
+	// added is the first acknowledged registration, or nil. ended is a completion, or nil if there
+	// is none or a later generation may exist.
 	added, ended *history.Op
 }
 
-// workOf are the processes that somebody registered, in that order.
+// workOf returns the processes that clients registered, in order.
 func workOf(ops []*history.Op) (work []*job) {
 	known := make(map[string]*job)
 	livesOnce := !slices.ContainsFunc(ops, prunes)
@@ -94,7 +93,7 @@ func workOf(ops []*history.Op) (work []*job) {
 	return work
 }
 
-// isFor tells whether a job is of a kind that a claim-next asks for.
+// isFor reports whether a ClaimNext asks for the job's kind.
 func (j *job) isFor(call model.ClaimNext) bool {
 	return len(call.Kinds) == 0 || slices.Contains(call.Kinds, j.Identity.Kind)
 }

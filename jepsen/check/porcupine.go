@@ -18,8 +18,8 @@ import (
 // defaultSearch bounds the search for a linearization of one process.
 const defaultSearch = 20 * time.Second
 
-// byProcess are the operations that may have taken effect, by the process that
-// they are about. Refusals that say nothing about the state are left out.
+// byProcess groups by process the operations that may have taken effect. It omits errors that
+// reveal nothing about the state.
 func byProcess(v *view) map[string][]*history.Op {
 	all := make(map[string][]*history.Op)
 	for _, o := range v.Ops {
@@ -36,16 +36,16 @@ func byProcess(v *view) map[string][]*history.Op {
 // searched describes a search for linearizations.
 type searched[S comparable] struct {
 	name string
-	// fits tells whether the model knows all calls on a process.
+	// fits reports whether the model supports all calls on a process.
 	fits func([]*history.Op) bool
 	step stepper[S]
-	// says tells whether an operation matters. One that shows and changes nothing fits at any
-	// place, and is left out. nil keeps all.
+	// says reports whether an operation matters. One that neither observes nor changes anything
+	// linearizes anywhere, and is omitted. If says is nil, all operations are kept.
 	says func(*history.Op) bool
 }
 
-// search looks for a linearization of each process, if the model knows all calls on it. It
-// uses nothing but calls, answers and their times.
+// search uses Porcupine to find a linearization of each process whose calls the model supports. It
+// relies only on calls, responses and their real-time intervals.
 func search[S comparable](v *view, what searched[S]) (violations []Violation, checked, undecided string) {
 	limit := v.options.Porcupine
 	if limit == 0 {
@@ -54,7 +54,7 @@ func search[S comparable](v *view, what searched[S]) (violations []Violation, ch
 	all, deadlines := byProcess(v), deadlinesOf(v)
 	processes, count := 0, 0
 	for _, id := range slices.Sorted(maps.Keys(all)) {
-		// The models of the search know one life.
+		// These models cover only one generation.
 		if v.mayBePruned(id) || !what.fits(all[id]) {
 			continue
 		}
@@ -67,8 +67,8 @@ func search[S comparable](v *view, what searched[S]) (violations []Violation, ch
 		switch porcupine.CheckOperationsTimeout(m, operations, limit) {
 		case porcupine.Unknown:
 			undecided = fmt.Sprintf("the search on process %s (%d operations) timed out after %v", id, len(operations), limit)
-			// The verdict stays undecided, so the others only get the time that
-			// most need. What breaks one process often breaks them all.
+			// The verdict is inconclusive anyway, so give the remaining processes only the time
+			// that most need. What slows down one process often slows down all of them.
 			limit = min(limit, time.Second)
 		case porcupine.Illegal:
 			detail := fmt.Sprintf("process %s: its %d operations have no linearization", id, len(all[id]))
@@ -83,7 +83,7 @@ func search[S comparable](v *view, what searched[S]) (violations []Violation, ch
 	return violations, fmt.Sprintf("%d operations on %d processes", count, processes), undecided
 }
 
-// split parts the operations with an answer from those of unknown outcome.
+// split separates known from unknown operations.
 func (what searched[S]) split(ops []*history.Op) (known, unknown []*history.Op) {
 	for _, o := range ops {
 		switch {
@@ -97,8 +97,8 @@ func (what searched[S]) split(ops []*history.Op) (known, unknown []*history.Op) 
 	return known, unknown
 }
 
-// since leaves out unknown operations whose deadline was before the first registration of the
-// process. There are some, since a claim-next of unknown outcome counts for every process.
+// since drops unknown operations whose deadline precedes the process's first registration. They
+// exist because an unknown ClaimNext is attributed to every process.
 func since(known, unknown []*history.Op, deadlines map[int]int64) []*history.Op {
 	registered := int64(math.MaxInt64)
 	for _, ops := range [][]*history.Op{known, unknown} {
@@ -111,7 +111,7 @@ func since(known, unknown []*history.Op, deadlines map[int]int64) []*history.Op 
 	return slices.DeleteFunc(unknown, func(u *history.Op) bool { return deadlines[u.Index] < registered })
 }
 
-// operationsOf converts operations.
+// operationsOf converts operations to Porcupine's type.
 func operationsOf(ops []*history.Op) (operations []porcupine.Operation) {
 	clients := make(map[string]int)
 	for _, o := range ops {
@@ -123,9 +123,8 @@ func operationsOf(ops []*history.Op) (operations []porcupine.Operation) {
 	return operations
 }
 
-// draw writes porcupine's picture of a refuted history, with the operations of
-// unknown outcome beside it. What the picture needs is found by another search,
-// which takes far longer than the one that refutes.
+// draw writes Porcupine's visualization of a non-linearizable history, annotated with the unknown
+// operations. That needs a second, verbose search, which is far slower than the first.
 func draw(v *view, m porcupine.Model, operations []porcupine.Operation, unknown []*history.Op, name string) (path string, err error) {
 	if v.options.Dir == "" {
 		return "", nil
@@ -145,7 +144,7 @@ func draw(v *view, m porcupine.Model, operations []porcupine.Operation, unknown 
 	return path, porcupine.Visualize(m, info, file)
 }
 
-// describeOperation is what a picture shows of an operation.
+// describeOperation returns an operation's label in the visualization.
 func describeOperation(input, _ any) string {
 	o := input.(*history.Op)
 	text := fmt.Sprintf("%d %s", o.Index, model.Name(o.Call))

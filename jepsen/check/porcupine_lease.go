@@ -6,23 +6,23 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// leased is what can be seen of the lease of one process without a clock: a
-// lease that is held may have ended at any time, but it ends once.
+// leased models one process's lease without a clock: a held lease may expire at any time, but stays
+// expired.
 type leased struct {
 	known, ended bool
-	// holder is the incarnation that holds the lease; its token is unknownToken
-	// while only an operation of unknown outcome can have got it.
+	// holder is the incarnation that holds the lease. token is unknownToken while only an unknown
+	// operation can have acquired it.
 	holder, token string
 	// fencing is the greatest known fencing token so far. A lease whose token is unknown has
 	// a greater one.
 	fencing uint64
-	// expired is set once somebody was told so.
+	// expired is set once a response has reported the expiry.
 	expired bool
 }
 
 const unknownToken = "?"
 
-// checkLeases looks for linearizations of the processes that are leased.
+// checkLeases checks the linearizability of processes that are leased.
 func checkLeases(v *view) ([]Violation, string, string) {
 	return search(v, searched[leased]{name: "lease", step: leased.step, says: saysOfLease, fits: func(ops []*history.Op) bool {
 		leases := false
@@ -38,8 +38,8 @@ func checkLeases(v *view) ([]Violation, string, string) {
 	}})
 }
 
-// saysOfLease leaves out the operations that step ignores: above all writes without a fence,
-// and fenced writes of unknown outcome.
+// saysOfLease filters out the operations that step ignores, mainly unfenced writes and fenced
+// writes with unknown outcome.
 func saysOfLease(o *history.Op) bool {
 	switch o.Call.(type) {
 	case model.RegisterProcess, model.CompleteProcess, model.RequestProcessAbandon, model.ClaimProcessLease, model.CompleteProcessLease, model.GetProcessLease:
@@ -70,7 +70,7 @@ func (s leased) step(o *history.Op) []leased {
 		return s.renew(o, call)
 	case model.CompleteProcessLease:
 		if s.token != call.Completion.LeaseToken {
-			// It may be the one whose token nobody knew yet.
+			// It may be the lease whose token is not known yet.
 			return []leased{s}
 		}
 		free := s
@@ -98,7 +98,7 @@ func (s leased) only(possible bool) []leased {
 
 func name(owner registry.LeaseOwnerIdentity) string { return owner.OwnerID + "/" + owner.IncarnationID }
 
-// shows learns from a lease that an answer shows: it is the current one.
+// shows applies a response that contains the current lease.
 func (s leased) shows(l *registry.ProcessLease) []leased {
 	if s.holder != name(l.Owner) {
 		return nil
@@ -136,7 +136,7 @@ func (s leased) claim(o *history.Op, call model.ClaimProcessLease) []leased {
 	return s.only(grew && s.holder == name(call.Owner))
 }
 
-// mayClaim is a claim whose answer nobody saw: it got the lease or did not.
+// mayClaim applies a claim with unknown outcome, which may or may not have acquired the lease.
 func (s leased) mayClaim(call model.ClaimProcessLease) []leased {
 	if s.ended || !s.known {
 		return []leased{s}
@@ -161,7 +161,7 @@ func (s leased) renew(o *history.Op, call model.RenewProcessLease) []leased {
 	return []leased{s}
 }
 
-// fenced is a write that is checked by its fence and says nothing else here.
+// fenced applies a write of which only the fence check matters to this model.
 func (s leased) fenced(o *history.Op) []leased {
 	fence := fenceOf(o.Call)
 	if fence == nil {
@@ -184,7 +184,7 @@ func (s leased) fenced(o *history.Op) []leased {
 	return []leased{s}
 }
 
-// abandon ends a process that nobody runs.
+// abandon applies an abandon request, which finishes a process that no worker is running.
 func (s leased) abandon(o *history.Op) []leased {
 	done := s
 	done.ended = true

@@ -6,13 +6,13 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// register is what can be seen of a process that is only registered, started
-// and completed: three places that are written once. Empty is not yet.
+// register models a process that is only registered, started and completed, as three write-once
+// registers. An empty string means not yet written.
 type register struct{ hash, started, status string }
 
 var running = jsonText(registry.ProcessStatus{State: registry.StateRunning})
 
-// checkRegisters looks for linearizations of the processes that nobody leases.
+// checkRegisters checks the linearizability of processes that are never leased.
 func checkRegisters(v *view) ([]Violation, string, string) {
 	texts := make(registers)
 	return search(v, searched[register]{name: "register", step: texts.step, fits: func(ops []*history.Op) bool {
@@ -28,11 +28,10 @@ func checkRegisters(v *view) ([]Violation, string, string) {
 	}})
 }
 
-// registers caches the texts of operations, since a search needs each text many times.
+// registers caches the encoded values of operations, which a search needs many times.
 type registers map[*history.Op]*registerTexts
 
-// registerTexts are what one operation writes, and the register that its answer
-// shows, if it shows one.
+// registerTexts has the value that an operation writes, and the register in its response, if any.
 type registerTexts struct {
 	writes string
 	shows  *register
@@ -105,7 +104,7 @@ func (r register) only(possible bool) []register {
 	return nil
 }
 
-// hashOf is the hash of a registration as it is stored: with the core types.
+// hashOf returns the hash of a registration as it is stored, including the core event types.
 func hashOf(r registry.ProcessRegistration) string {
 	s := model.New()
 	return s.Do(model.RegisterProcess{Registration: r}).Record.RegistrationHash

@@ -10,27 +10,26 @@ import (
 	"github.com/holdfast-registry/holdfast/jepsen/history"
 )
 
-// stepper returns the possible states after an operation: none if its answer is impossible,
+// stepper returns the possible states after an operation: none if its response is impossible, and
 // several if they depend on its unknown outcome.
 type stepper[S comparable] func(state S, o *history.Op) []S
 
-// branch is a state that a process may be in, and the unknown operations that
-// have brought it there.
+// branch is a possible state of a process, with the unknown operations that led to it.
 type branch[S comparable] struct {
 	state S
-	// used has the indexes of these operations, ascending; called is the time at which
-	// the last of them was called.
+	// used has the sorted indexes of those operations, and called is the latest of their invocation
+	// times.
 	used   []int
 	called int64
 }
 
-// branches are all states in which a process may be after a sequence of operations with known
-// answers. Porcupine puts only these into a sequence: each unknown operation in it would double
-// the number of possibilities. An unknown one happens just before the first known one that may
-// have seen it, or never.
+// branches is the set of possible states of a process after a sequence of known operations.
+// Porcupine orders only the known operations, because each unknown one would double its search
+// space. An unknown operation takes effect just before the first known one that may have observed
+// it, or never.
 type branches[S comparable] []branch[S]
 
-// modelOf makes a model for porcupine of the steps of one process.
+// modelOf builds a Porcupine model from the step function of one process.
 func modelOf[S comparable](step stepper[S], unknown []*history.Op) porcupine.Model {
 	seed := maphash.MakeSeed()
 	return porcupine.Model{
@@ -46,7 +45,7 @@ func modelOf[S comparable](step stepper[S], unknown []*history.Op) porcupine.Mod
 	}
 }
 
-// step goes on to an operation whose answer is known.
+// step applies a known operation.
 func (all branches[S]) step(step stepper[S], o *history.Op, unknown []*history.Op) branches[S] {
 	next := make(branchSet[S])
 	for _, before := range all.before(step, o, unknown) {
@@ -57,8 +56,8 @@ func (all branches[S]) step(step stepper[S], o *history.Op, unknown []*history.O
 	return next.all()
 }
 
-// before returns the branches in which any unknown operations have happened before a known
-// one. The known one cannot have returned before they were called.
+// before returns the branches in which any unknown operations took effect before o. Only those
+// invoked before o returned qualify.
 func (all branches[S]) before(step stepper[S], o *history.Op, unknown []*history.Op) branches[S] {
 	possible := make(branchSet[S])
 	var tried branches[S]
@@ -72,7 +71,7 @@ func (all branches[S]) before(step stepper[S], o *history.Op, unknown []*history
 		for _, b := range tried {
 			for _, u := range unknown {
 				if u.InvokeNs > o.ReturnNs {
-					break // they are in the order of their calls
+					break // they are in invocation order
 				}
 				if _, used := slices.BinarySearch(b.used, u.Index); used {
 					continue
@@ -92,21 +91,19 @@ func (all branches[S]) before(step stepper[S], o *history.Op, unknown []*history
 	return possible.all()
 }
 
-// after is the branch in which an unknown operation happened besides.
+// after returns the branch in which u has also taken effect.
 func (b branch[S]) after(state S, u *history.Op) branch[S] {
 	at, _ := slices.BinarySearch(b.used, u.Index)
 	return branch[S]{state, slices.Insert(slices.Clone(b.used), at, u.Index), max(b.called, u.InvokeNs)}
 }
 
-// covers tells whether everything that can follow in another branch of the same state can
-// follow in this one.
+// covers reports whether b allows every future of another branch with the same state.
 func (b branch[S]) covers(other branch[S]) bool { return within(b.used, other.used) }
 
-// branchSet has branches by their state, except branches that another one covers.
+// branchSet indexes branches by state, omitting those that another branch covers.
 type branchSet[S comparable] map[S][]branch[S]
 
-// add adds a branch, which may take the place of others, unless it brings nothing
-// new.
+// add adds b, replacing the branches that it covers. It returns false if b is itself covered.
 func (set branchSet[S]) add(b branch[S]) bool {
 	have := set[b.state]
 	if slices.ContainsFunc(have, func(other branch[S]) bool { return other.covers(b) }) {
@@ -123,7 +120,7 @@ func (set branchSet[S]) all() (all branches[S]) {
 	return all
 }
 
-// equal tells that there are the same branches, in whatever order.
+// equal reports whether both have the same branches, in any order.
 func (all branches[S]) equal(others branches[S]) bool {
 	if len(all) != len(others) {
 		return false
@@ -137,7 +134,7 @@ func (all branches[S]) equal(others branches[S]) bool {
 	})
 }
 
-// hash is the same in whatever order the branches are.
+// hash does not depend on the order of the branches.
 func (all branches[S]) hash(seed maphash.Seed) (sum uint64) {
 	for _, b := range all {
 		h := maphash.Comparable(seed, b.state)

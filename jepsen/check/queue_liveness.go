@@ -9,16 +9,16 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// foundWithinNs is how long work may lie ready, once all faults are over, while
-// somebody asks for it. Workers get through what has gathered in far less.
+// foundWithinNs is how long a process may stay ready after the last fault while a client is polling
+// for it. Workers drain any backlog in far less time.
 const foundWithinNs = 10e9
 
-// endedSinceNs is how much longer a lease or delay may take in real time than in lease time,
-// which is never further behind.
+// endedSinceNs is how much longer a lease or delay may last in real time than in lease time, which
+// never lags by more.
 const endedSinceNs = (maxSilenceMs + schedulingMs) * 1e6
 
-// workIsFound judges that after the faults every ready process is handed out in time. It also
-// returns the longest time that one took.
+// workIsFound checks that every ready process is dispatched in time after the faults. It also
+// returns the longest wait.
 func workIsFound(v *view) (violations []Violation, longest int64) {
 	asked := make(map[string]*history.Op)
 	for _, o := range v.Ops {
@@ -48,7 +48,7 @@ func workIsFound(v *view) (violations []Violation, longest int64) {
 			continue
 		}
 		if j.Policy.MaxFailures > 0 {
-			// Answers do not tell when it was ready: it may have failed, or be parked.
+			// Responses do not show when it was ready, because it may have failed or be suspended.
 			violations = append(violations, j.isLost(ends.Processes[j.ID], touched[j.ID], healed, last)...)
 			continue
 		}
@@ -63,8 +63,8 @@ func workIsFound(v *view) (violations []Violation, longest int64) {
 	return violations, longest
 }
 
-// healedNs returns when the last fault was over. well is false if one was not over, or the run
-// did not come to its end.
+// healedNs returns when the cluster recovered from the last fault. well is false if it did not
+// recover from one, or if the run is incomplete.
 func healedNs(v *view) (at int64, well bool) {
 	open := make(map[int]bool)
 	for _, f := range v.Faults {
@@ -79,15 +79,15 @@ func healedNs(v *view) (at int64, well bool) {
 	return at, v.options.Complete
 }
 
-// readyTime is a time in which a process was certainly ready, and was not handed out.
+// readyTime is an interval in which a process was certainly ready but was not dispatched.
 type readyTime struct {
 	since, until *history.Op
 	ns           int64
 }
 
-// readyTimes are the times for which a job was ready, from when all was well to the
-// last time that somebody asked for its kind. The operations on it are in the order
-// of their calls. Those of unknown outcome may all have happened, up to their deadlines.
+// readyTimes returns the intervals in which a job was ready, between the last recovery and the last
+// claim for its kind. ops is in invocation order. Any unknown operation may have taken effect up to
+// its deadline.
 func (j *job) readyTimes(ops []*history.Op, healed int64, last *history.Op, deadlines map[int]int64) (all []readyTime) {
 	b := blocker{since: j.added, heldNs: max(healed, j.added.ReturnNs)}
 	for _, o := range ops {
@@ -108,16 +108,16 @@ func (j *job) readyTimes(ops []*history.Op, healed int64, last *history.Op, dead
 	return all
 }
 
-// blocker tracks until when a job may have a lease or a delay, so that it is not ready.
+// blocker tracks until when a lease or delay may keep a job from being ready.
 type blocker struct {
-	// since is the operation that changed this last.
+	// since is the operation that last changed that time.
 	since *history.Op
-	// heldNs is the end of the known lease, which has the token, or of the delay that came
-	// with its release.
+	// heldNs is the expiry of the known lease, identified by token, or the end of the delay set by
+	// its release.
 	heldNs int64
 	token  string
-	// perhaps has the ends of leases and delays that may exist, with the deadlines of the
-	// unknown operations that would have made them.
+	// perhaps has the ends of leases and delays that may exist, with the deadlines of the unknown
+	// operations that would have created them.
 	perhaps []mayBlock
 }
 
@@ -131,14 +131,15 @@ func (b *blocker) readyNs() int64 {
 	return at
 }
 
-// take goes on to an operation that keeps the job busy up to a time.
+// take applies an operation that blocks the job until untilNs.
 func (b *blocker) take(o *history.Op, untilNs int64, deadlines map[int]int64) {
 	lease := grants(o)
 	switch {
 	case untilNs == 0:
 	case lease != nil:
 		b.heldNs, b.token = untilNs, lease.LeaseToken
-		// An unknown operation whose deadline was before this one had its lease before it.
+		// An unknown operation whose deadline preceded this call can only have had an earlier
+		// lease.
 		b.perhaps = slices.DeleteFunc(b.perhaps, func(p mayBlock) bool { return p.deadlineNs < o.InvokeNs })
 	case o.Outcome == history.OK && b.token != "" && releases(o.Call) == b.token:
 		b.heldNs = untilNs
@@ -149,7 +150,7 @@ func (b *blocker) take(o *history.Op, untilNs int64, deadlines map[int]int64) {
 	}
 }
 
-// releases is the token of the lease that a call releases, empty if it is none.
+// releases returns the token of the lease that a call releases, or "".
 func releases(call model.Op) string {
 	switch call := call.(type) {
 	case model.CompleteProcessLease:
@@ -160,8 +161,8 @@ func releases(call model.Op) string {
 	return ""
 }
 
-// busyUntil is when a process is ready again after an operation that returned by a
-// moment, at the latest; 0 where that changes nothing.
+// busyUntil returns the latest time at which a process is ready again after an operation that
+// returned by at. It returns 0 if the operation does not affect readiness.
 func busyUntil(o *history.Op, at int64) int64 {
 	after := func(milliseconds uint64) int64 {
 		if milliseconds > registry.MaxDelayMs {

@@ -11,11 +11,11 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// readiness is the time from which on a process is certainly ready. It counts only if the
-// process is next handed out for attempt attempts+1: then nobody had it in between.
+// readiness is the point from which a process is certainly ready. It is valid only if the next
+// dispatch is attempt number attempts+1, which proves that no worker claimed it in between.
 type readiness struct{ revision, leaseTimeMs, attempts uint64 }
 
-// register notes the time from which on a new process is ready.
+// register records when a new process becomes ready.
 func (q *queue) register(o *history.Op, call model.RegisterProcess) {
 	id := call.Registration.ID
 	if _, known := q.ready[id]; !known && q.handed[id].by == nil {
@@ -23,7 +23,7 @@ func (q *queue) register(o *history.Op, call model.RegisterProcess) {
 	}
 }
 
-// retry notes the delay of a release, and its failure.
+// retry records the delay and the failure of a release.
 func (q *queue) retry(o *history.Op, call model.ReleaseForRetry) {
 	id := call.Completion.ProcessID
 	if !q.released(o, call.Completion) {
@@ -41,7 +41,7 @@ func (q *queue) retry(o *history.Op, call model.ReleaseForRetry) {
 	q.ready[id] = readiness{o.Info.Revision, o.Info.LeaseTimeMs + most, q.handed[id].attempt}
 }
 
-// park notes that a process is parked. Workloads park for events and durations.
+// park records that a process is suspended. Workloads suspend only for events and durations.
 func (q *queue) park(o *history.Op, call model.Park) {
 	if !q.released(o, call.Completion) {
 		return
@@ -53,8 +53,8 @@ func (q *queue) park(o *history.Op, call model.Park) {
 	q.delays[call.Completion.ProcessID] = delay{o, untilMs, &call.Parking}
 }
 
-// isParked judges that an event or the time for which a process was parked had come when it
-// was handed out.
+// isParked checks that a suspended process was dispatched only after an event or time that it was
+// waiting for.
 func (q *queue) isParked(d delay, o *history.Op, id string) {
 	if d.by.Info.Revision >= o.Info.Revision || o.Info.LeaseTimeMs >= d.untilMs {
 		return
@@ -68,7 +68,7 @@ func (q *queue) isParked(d delay, o *history.Op, id string) {
 	}
 }
 
-// mayFailAgain judges that a process that is handed out has a failure left.
+// mayFailAgain checks that a dispatched process has an attempt left.
 func (q *queue) mayFailAgain(o *history.Op, c *registry.ClaimedProcess) {
 	id, most := c.Lease.ProcessID, c.Record.Policy.MaxFailures
 	failures := q.failures[id]
@@ -78,8 +78,7 @@ func (q *queue) mayFailAgain(o *history.Op, c *registry.ClaimedProcess) {
 	}
 }
 
-// isFirst judges, when a process is handed out, that no process of a smaller priority was
-// handed out while this one was ready.
+// isFirst checks that no process of lower priority was dispatched while this one was ready.
 func (q *queue) isFirst(o *history.Op, c *registry.ClaimedProcess) {
 	id := c.Lease.ProcessID
 	ready, known := q.ready[id]
@@ -100,8 +99,8 @@ func (q *queue) isFirst(o *history.Op, c *registry.ClaimedProcess) {
 	}
 }
 
-// failedForGood judges the ends of processes with limited failures: the record has no fewer
-// failures than were acked, and names none that is earlier than the last acked one.
+// failedForGood checks the final records of processes with an attempt limit. A record must count
+// every acknowledged failure, and its last failure must not predate the last acknowledged one.
 func (q *queue) failedForGood() (violations []Violation) {
 	if !q.view.options.Complete {
 		return nil
@@ -132,8 +131,8 @@ func (q *queue) failedForGood() (violations []Violation) {
 	return violations
 }
 
-// isLost judges what became of a job that may fail, or be parked: whether it was
-// left behind while somebody asked for work.
+// isLost checks that a job that may fail or be suspended was not left behind while a client was
+// polling for work.
 func (j *job) isLost(end history.ProcessEnd, ops []*history.Op, healed int64, last *history.Op) []Violation {
 	if end.Life == 0 || end.Read == nil || end.Record.Answer.Record.Status.State.Terminal() {
 		return nil

@@ -9,7 +9,7 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// checkOrder judges what the metadata of answers says about their order.
+// checkOrder checks the ordering metadata of responses: revision, clock and lease time.
 func checkOrder(v *view) (violations []Violation, checked, _ string) {
 	for _, o := range v.noInfo {
 		violations = append(violations, violated(AnswersCarryInfo, "%s returned without metadata", describe(o)).about(o))
@@ -19,8 +19,8 @@ func checkOrder(v *view) (violations []Violation, checked, _ string) {
 	return violations, fmt.Sprintf("%d responses", len(v.judged)), ""
 }
 
-// realTimeOrder walks the operations in the order of their calls, with the greatest
-// position among the operations that had returned before each call.
+// realTimeOrder checks, in invocation order, that no operation has a smaller position than one that
+// returned before it was invoked.
 func realTimeOrder(ops []*history.Op) (violations []Violation) {
 	called, returned := slices.Clone(ops), slices.Clone(ops)
 	slices.SortFunc(called, func(a, b *history.Op) int { return cmp.Compare(a.InvokeNs, b.InvokeNs) })
@@ -56,8 +56,8 @@ func revisionOf(info registry.AnswerInfo) uint64  { return info.Revision }
 func clockOf(info registry.AnswerInfo) uint64     { return info.ClockMs }
 func leaseTimeOf(info registry.AnswerInfo) uint64 { return info.LeaseTimeMs }
 
-// clocksGrow walks the operations by revision. Those of one revision are in the
-// order of their lease time, which leaves the clock to be looked at.
+// clocksGrow checks that clock and lease time never decrease in revision order. Operations of the
+// same revision are sorted by lease time, so among them only the clock is checked.
 func clocksGrow(ops []*history.Op) (violations []Violation) {
 	for i := 1; i < len(ops); i++ {
 		before, o := ops[i-1], ops[i]

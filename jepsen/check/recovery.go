@@ -7,8 +7,8 @@ import (
 	"github.com/holdfast-registry/holdfast/jepsen/history"
 )
 
-// BrokenBy returns the promise that a fault of the product breaks. Faults of nemeses
-// break none.
+// BrokenBy returns the guarantee that is violated by a fault that Holdfast itself caused, such as
+// an unexpected node exit. found is false for injected faults.
 func BrokenBy(fault string) (broken Sentence, found bool) {
 	broken, found = map[string]Sentence{
 		history.NodeExit:  NodesStay,
@@ -18,9 +18,8 @@ func BrokenBy(fault string) (broken Sentence, found bool) {
 	return broken, found
 }
 
-// checkRecovery judges what the harness itself saw: that the cluster came back
-// after every fault, that nodes did not end, and that all replicas are the same
-// in the end.
+// checkRecovery checks the harness's own observations: the cluster recovered from every fault, no
+// node exited unexpectedly, and all replicas are identical at the end.
 func checkRecovery(v *view) (violations []Violation, checked, _ string) {
 	phases := make(map[int]history.Fault)
 	for _, f := range v.Faults {

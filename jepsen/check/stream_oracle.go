@@ -9,47 +9,47 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// provenEvents are events that answers prove; streams are checked against them. An event is
-// taken only if it is certain to which life of its process it belongs.
+// provenEvents is the oracle for streams: the events that responses prove to exist. It includes an
+// event only if its generation is certain.
 type provenEvents struct {
 	view *view
-	// lives has the first revisions of all lives that answers and streams show, ascending, and
-	// shown the answers that show each life.
+	// lives has the sorted generations that responses and streams show for each process, and shown
+	// has the evidence for each.
 	lives map[string][]uint64
 	shown map[life]*shown
-	// events has the events in answers. checkWatches adds the events that only streams bring,
-	// as the first stream brought them.
+	// events has the events in responses. checkWatches adds those that only streams delivered, as
+	// the first such stream delivered them.
 	events map[eventPlace]provenEvent
-	// told has the changes that feeds brought about events.
+	// told has the changes that feeds delivered about events.
 	told map[eventPlace]*registry.ProcessChange
 	// appends are the calls that may have written an event, by process and payload.
 	appends map[string][]*history.Op
-	// registers are the registrations of unknown outcome.
+	// registers has the registrations with unknown outcome.
 	registers map[string][]*history.Op
-	// ends are the last reads of the run; quietNs is the time of the last write or fault.
+	// ends has the final reads of the run, and quietNs is the time of the last write or fault.
 	ends    history.Ends
 	quietNs int64
 }
 
-// life is one life of a process.
+// life is one generation of a process.
 type life struct {
 	id    string
 	began uint64
 }
 
-// eventPlace is the life and the sequence of an event.
+// eventPlace identifies an event by generation and sequence.
 type eventPlace struct {
 	life
 	sequence uint64
 }
 
-// shown tells when a life existed.
+// shown records when a generation is known to have existed.
 type shown struct {
-	// byAnswer is set if an answer shows the life, and not only a stream.
+	// byAnswer is set if a response shows the generation, and not only a stream.
 	byAnswer bool
-	// lastRevision is the greatest revision at which it is shown.
+	// lastRevision is the greatest revision at which it was observed.
 	lastRevision uint64
-	// first is the answer that returned first, last the one that was called last.
+	// first is the observation that returned first, and last the one that was invoked last.
 	first, last *history.Op
 }
 
@@ -101,7 +101,7 @@ func newProven(v *view) *provenEvents {
 	return l
 }
 
-// send notes the event or the life that a call may have written.
+// send records the event or generation that a call may have written.
 func (l *provenEvents) send(o *history.Op) {
 	if !history.IsRead(o.Call) {
 		l.quietNs = max(l.quietNs, o.ReturnNs)
@@ -113,7 +113,7 @@ func (l *provenEvents) send(o *history.Op) {
 	case model.CompleteProcess:
 		key := call.ProcessID + " " + endPayload(call)
 		l.appends[key] = append(l.appends[key], o)
-	case model.RequestProcessAbandon: // it ends a process that nobody runs
+	case model.RequestProcessAbandon: // finishes a process that no worker is running
 		key := call.ProcessID + " " + endPayload(model.CompleteProcess{Output: model.Abandoned(call.Request)})
 		l.appends[key] = append(l.appends[key], o)
 	case model.RegisterProcess:
@@ -123,12 +123,12 @@ func (l *provenEvents) send(o *history.Op) {
 	}
 }
 
-// endPayload is the payload of the event that a completion writes.
+// endPayload returns the payload of the event that a completion writes.
 func endPayload(call model.CompleteProcess) string {
 	return `{"await_output":` + jsonText(call.Output) + `}`
 }
 
-// seeRecords notes the lives that an answer shows.
+// seeRecords records the generations in a response.
 func (l *provenEvents) seeRecords(o *history.Op) {
 	if o.Outcome != history.OK {
 		return
@@ -167,8 +167,8 @@ func (l *provenEvents) see(at life, revision uint64, by *history.Op) {
 	}
 }
 
-// at returns the life of a process at a revision. It is certain if the same life is shown
-// later too, or nobody can have pruned it.
+// at returns a process's generation at a revision, and whether that is certain: the same generation
+// was also observed later, or it cannot have been pruned.
 func (l *provenEvents) at(id string, revision uint64) (life, bool) {
 	i, found := slices.BinarySearchFunc(l.lives[id], revision, cmp.Compare[uint64])
 	if !found {
@@ -181,7 +181,7 @@ func (l *provenEvents) at(id string, revision uint64) (life, bool) {
 	return began, l.shown[began].lastRevision >= revision || !l.view.mayBePruned(id)
 }
 
-// seeEvents notes the events that an answer shows.
+// seeEvents records the events in a response.
 func (l *provenEvents) seeEvents(o *history.Op) {
 	if o.Outcome != history.OK {
 		return
@@ -218,21 +218,21 @@ func (l *provenEvents) sent(e *registry.ProcessEvent, seenNs int64) (by []*histo
 	return by
 }
 
-// final returns a process as it was read after the last write of the run.
+// final returns a process's final state, and whether it was read after the last write of the run.
 func (l *provenEvents) final(id string) (history.ProcessEnd, bool) {
 	end := l.ends.Processes[id]
 	return end, l.view.options.Complete && end.Record != nil && end.Read != nil &&
 		end.Record.InvokeNs > l.quietNs && end.Read.InvokeNs > l.quietNs
 }
 
-// registered tells whether a life is known from answers, or may have begun with a
-// registration whose answer was lost.
+// registered reports whether a generation appears in a response, or may come from a registration
+// whose response was lost.
 func (l *provenEvents) registered(at life, seenNs int64) bool {
 	s := l.shown[at]
 	return s != nil && s.byAnswer || slices.ContainsFunc(l.registers[at.id], func(o *history.Op) bool { return o.InvokeNs < seenNs })
 }
 
-// mayEnd tells whether a life can have been pruned by a time.
+// mayEnd reports whether a process can have been pruned by byNs.
 func (l *provenEvents) mayEnd(id string, byNs int64) bool {
 	end := l.view.ended[id]
 	return end != nil && end.InvokeNs < byNs && slices.ContainsFunc(l.view.pruned, func(p *history.Op) bool { return p.InvokeNs < byNs })

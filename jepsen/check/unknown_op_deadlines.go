@@ -7,16 +7,16 @@ import (
 )
 
 const (
-	// lingersNs is how long an unknown operation may still happen after its call returned and
-	// the faults of that time were over. After that a node begins no call for which nobody
-	// waits, and a log entry that the present leader lacks is never committed.
+	// lingersNs is how long an unknown operation may still take effect after its call has returned
+	// and the faults of that time have been healed. By then no node starts a call that its client
+	// has abandoned, and a log entry that the current leader lacks is never committed.
 	lingersNs = 5e9
-	// chainedNs is the longest pause between two faults that count as one.
+	// chainedNs is the longest gap between two faults that are treated as one.
 	chainedNs = 500e6
 )
 
-// deadlinesOf returns, by the index of each unknown operation, the time after which it has
-// happened or never will.
+// deadlinesOf maps the index of each unknown operation to the time by which it has taken effect, if
+// it ever does.
 func deadlinesOf(v *view) map[int]int64 {
 	deadlines := make(map[int]int64)
 	faults := faultTimes(v.Faults)
@@ -35,10 +35,10 @@ func deadlinesOf(v *view) map[int]int64 {
 	return deadlines
 }
 
-// faultTime is the time of one fault, its recovery included.
+// faultTime is the interval of one fault, including recovery.
 type faultTime struct{ beginNs, endNs int64 }
 
-// faultTimes are the faults in the order in which they began.
+// faultTimes returns the intervals of the faults, ordered by start.
 func faultTimes(faults []history.Fault) (times []faultTime) {
 	at := make(map[int]int)
 	for _, f := range faults {
@@ -55,15 +55,15 @@ func faultTimes(faults []history.Fault) (times []faultTime) {
 	return times
 }
 
-// over tells whether an unknown operation can no longer change anything in a world. Either it
-// would do nothing in this state. Or its deadline is over: an operation that was called after
-// it has been answered at the revision of the world, or at an earlier one.
+// over reports whether an unknown operation can have no further effect in a world. Either it would
+// be a no-op in this state, or its deadline has passed: an operation invoked after the deadline
+// returned at or before the world's revision.
 func (r *replay) over(w *world, o *history.Op) bool {
 	return r.called[min(w.state.Revision, r.last)] > r.deadlines[o.Index] || w.settled(r.view, o)
 }
 
-// open returns the unknown operations that have happened in a world, and could change it if
-// they had not.
+// open returns the unknown operations that a world has applied and that could otherwise still
+// change it.
 func (r *replay) open(w *world) (open []int) {
 	for _, i := range w.used {
 		if !r.over(w, r.view.byIndex[i]) {

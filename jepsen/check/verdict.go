@@ -7,10 +7,10 @@ import (
 	"github.com/holdfast-registry/holdfast/jepsen/history"
 )
 
-// Sentence is one promise that is checked.
+// Sentence states one guarantee that is checked.
 type Sentence string
 
-// The sentences.
+// The checked guarantees.
 const (
 	AnswersAgree     Sentence = "every response matches the model at the response's revision"
 	AnswersCarryInfo Sentence = "every response from the state machine carries its revision, clocks and term"
@@ -86,10 +86,10 @@ const (
 	LeaderReturns    Sentence = "after every fault, the cluster recovers and serves through every node"
 )
 
-// Violation is a promise that did not hold.
+// Violation is evidence that a guarantee did not hold.
 type Violation struct {
 	Sentence Sentence `json:"sentence"`
-	// Detail says where it did not hold; Ops are the operations it is about.
+	// Detail describes the evidence, and Ops has the indexes of the operations involved.
 	Detail string `json:"detail"`
 	Ops    []int  `json:"ops,omitempty"`
 	AtNs   int64  `json:"at_ns,omitempty"`
@@ -102,7 +102,7 @@ func violated(sentence Sentence, format string, args ...any) Violation {
 	return Violation{Sentence: sentence, Detail: fmt.Sprintf(format, args...)}
 }
 
-// about adds the operations that a violation is about.
+// about adds the operations involved in a violation.
 func (v Violation) about(ops ...*history.Op) Violation {
 	for _, o := range ops {
 		index := o.Index
@@ -120,7 +120,7 @@ type Verdict struct {
 	Checker    string      `json:"checker"`
 	Checked    string      `json:"checked"`
 	Violations []Violation `json:"violations,omitempty"`
-	// Undecided says why the checker could not come to an end.
+	// Undecided says why the checker was inconclusive, if it was.
 	Undecided string  `json:"undecided,omitempty"`
 	Seconds   float64 `json:"seconds"`
 }
@@ -136,7 +136,7 @@ func (v Verdicts) Violations() (all []Violation) {
 	return all
 }
 
-// Undecided are the checkers that came to no end.
+// Undecided describes each inconclusive checker.
 func (v Verdicts) Undecided() (texts []string) {
 	for _, verdict := range v {
 		if verdict.Undecided != "" {
@@ -148,24 +148,23 @@ func (v Verdicts) Undecided() (texts []string) {
 
 // Options describe the run of a history, and bound the time of its checkers.
 type Options struct {
-	// Nodes is how many nodes have to agree in the end; 0 leaves that out.
+	// Nodes is how many replicas must agree at the end. Zero skips that check.
 	Nodes int
-	// Complete says that the run came to its end: all faults were healed and
-	// everything was read back.
+	// Complete means that the run finished: all faults were healed and everything was read back.
 	Complete bool
-	// Released says that nodes of 0.1.0 took part; later releases do not set it. Their answers may
-	// name a new term with the leader of the one before.
+	// Released means that nodes of 0.1.0 took part; later releases do not set it. Their responses
+	// may pair a new term with the previous term's leader.
 	Released bool
 	// Upgraded says that the run began with the nodes of any release. When those continue a job,
 	// they keep the recorded failures of its steps.
 	Upgraded bool
-	// Porcupine bounds the time of each of its searches.
+	// Porcupine bounds the duration of each linearizability search.
 	Porcupine time.Duration
-	// Dir takes porcupine's pictures of what it refuted, if it is set.
+	// Dir, if set, receives Porcupine's visualizations of non-linearizable histories.
 	Dir string
 }
 
-// maxViolations is how many violations one checker reports: more say no more.
+// maxViolations bounds the violations that one checker reports.
 const maxViolations = 20
 
 // Judge runs all checkers over a history.

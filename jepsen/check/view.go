@@ -11,16 +11,16 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// view is a history in the orders that checkers need.
+// view indexes a history for the checkers.
 type view struct {
 	*history.History
 	options Options
-	// judged are the operations that the state answered, by revision and then
-	// by lease time; unknown are the operations that may have happened.
+	// judged has the known operations, ordered by revision and then lease time. unknown has the
+	// writes that may or may not have taken effect.
 	judged, unknown []*history.Op
-	// byIndex are all operations.
+	// byIndex has all operations.
 	byIndex map[int]*history.Op
-	// noInfo are judged ones without the metadata that orders them.
+	// noInfo has the known operations that lack ordering metadata.
 	noInfo []*history.Op
 	// ended and pruned are the results of prunable.
 	ended  map[string]*history.Op
@@ -48,12 +48,12 @@ func newView(h *history.History, options Options) *view {
 	return v
 }
 
-// calms returns the times in which nothing was wrong.
+// calms returns the fault-free periods.
 func (v *view) calms() []calm {
 	return calmTimes(v, slices.DeleteFunc(slices.Clone(v.judged), func(o *history.Op) bool { return history.IsRead(o.Call) }))
 }
 
-// rank puts operations that may have made a revision before those that were refused at it.
+// rank sorts operations that may have created a revision before those rejected at it.
 func rank(o *history.Op) int {
 	if o.Outcome == history.OK {
 		return 0
@@ -61,8 +61,7 @@ func rank(o *history.Op) int {
 	return 1
 }
 
-// processOf is the process that a call is about; false when it is about several
-// or none.
+// processOf returns the process that a call concerns. ok is false for several or none.
 func processOf(call model.Op) (id string, ok bool) {
 	switch op := call.(type) {
 	case model.RegisterProcess:
@@ -87,8 +86,7 @@ func processOf(call model.Op) (id string, ok bool) {
 	return "", false
 }
 
-// grants tells whether an operation was answered with a lease of its caller, and
-// which: by a claim, a reclaim or a renewal.
+// grants returns the lease that a claim, reclaim or renewal gave to its caller, or nil.
 func grants(o *history.Op) *registry.ProcessLease {
 	if o.Outcome != history.OK || o.Answer.Busy {
 		return nil
@@ -100,7 +98,7 @@ func grants(o *history.Op) *registry.ProcessLease {
 	return nil
 }
 
-// ttlOf is the ttl that a granting call asked for.
+// ttlOf returns the TTL that a claim, reclaim or renewal requested.
 func ttlOf(call model.Op) uint64 {
 	switch op := call.(type) {
 	case model.ClaimProcessLease:
@@ -113,7 +111,7 @@ func ttlOf(call model.Op) uint64 {
 	return 0
 }
 
-// fenceOf is the fence that a call brought, nil if it brought none.
+// fenceOf returns a call's fence, or nil.
 func fenceOf(call model.Op) *registry.Fence {
 	field := reflect.ValueOf(call).FieldByName("Fence")
 	if !field.IsValid() {
@@ -123,7 +121,7 @@ func fenceOf(call model.Op) *registry.Fence {
 	return fence
 }
 
-// String of an operation for the details of violations.
+// describe identifies an operation in the details of a violation.
 func describe(o *history.Op) string {
 	id, _ := processOf(o.Call)
 	if o.Whole != nil {

@@ -10,20 +10,19 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// catchUpBound is how long a stream may take to bring what there is once nothing
-// is wrong any more. Its client takes up to 15 s to give up a connection on which
-// nothing comes.
+// catchUpBound is how long a stream may take to catch up after the last fault. A client needs up to
+// 15 s to abandon a silent connection.
 const catchUpBound = 20 * time.Second
 
-// streamed makes a violation about a stream.
+// streamed returns a violation about a stream.
 func streamed(sentence Sentence, s *history.Stream, atNs int64, format string, args ...any) Violation {
 	v := violated(sentence, "%s: %s", s.Describe(), fmt.Sprintf(format, args...))
 	v.AtNs = atNs
 	return v
 }
 
-// checkWatches judges every stream of events by the events that answers prove, and without the
-// model, which is checked against the same answers.
+// checkWatches checks every event stream against the events that responses prove. It does not use
+// the model, which is checked against the same responses.
 func checkWatches(v *view) (violations []Violation, checked, _ string) {
 	if len(v.Streams) == 0 {
 		return nil, "no streams", ""
@@ -50,17 +49,17 @@ func checkWatches(v *view) (violations []Violation, checked, _ string) {
 	return violations, fmt.Sprintf("%d events in %d watches through %d nodes", events, watches, len(nodes)), ""
 }
 
-// watch is a stream of events that is being judged.
+// watch holds the state of checking one event stream.
 type watch struct {
 	*history.Stream
 	proven *provenEvents
 	writes *writes
-	// life and last are the life and the sequence of the last event that came.
+	// life and last are the generation and sequence of the last event received.
 	life, last uint64
 }
 
-// judge goes through the events in the order in which they came. It stops at the first
-// violation, since others mostly follow from it.
+// judge checks the events in arrival order. It stops at the first violation, because later ones
+// usually follow from it.
 func (w *watch) judge() []Violation {
 	if found := w.resumes(); found != nil {
 		return []Violation{*found}
@@ -80,7 +79,7 @@ func (w *watch) judge() []Violation {
 	return w.proven.caughtUp(w.Stream)
 }
 
-// resumes judges that the stream goes on at the last event of the one before.
+// resumes checks that a resumed stream starts at the last event of its predecessor.
 func (w *watch) resumes() *Violation {
 	if w.Resumes == nil {
 		return nil
@@ -90,7 +89,7 @@ func (w *watch) resumes() *Violation {
 	if n := len(before.Items); n > 0 {
 		life, last = before.Items[n-1].Life, before.Items[n-1].Event.Sequence
 	}
-	// The life is told before the first event.
+	// A node announces the generation before the first event.
 	if w.Sequence == last && (w.Life == life || life == 0) {
 		return nil
 	}
@@ -98,8 +97,8 @@ func (w *watch) resumes() *Violation {
 	return &found
 }
 
-// begins judges the first life of a watch that has named none: it is not an earlier one than
-// answers had shown before.
+// begins checks that a watch without an explicit generation does not start in an older one than
+// responses had already shown.
 func (w *watch) begins(item *history.Item) *Violation {
 	if w.life != 0 {
 		return nil
@@ -114,7 +113,7 @@ func (w *watch) begins(item *history.Item) *Violation {
 	return nil
 }
 
-// follows judges that an event is the next one.
+// follows checks that an event is the next in sequence.
 func (w *watch) follows(item *history.Item) *Violation {
 	e := item.Event
 	var text string
@@ -136,8 +135,8 @@ func (w *watch) follows(item *history.Item) *Violation {
 	return &found
 }
 
-// written judges that somebody wrote an event before it came, in a life that
-// somebody began.
+// written checks that a client had sent the event before it arrived, and had registered its
+// generation.
 func (w *watch) written(item *history.Item) *Violation {
 	e, text := item.Event, ""
 	switch {
@@ -152,8 +151,8 @@ func (w *watch) written(item *history.Item) *Violation {
 	return &found
 }
 
-// isLog judges that an event is the one in the log. If no answer shows that event, streams are
-// compared with the first one that brought it.
+// isLog checks that an event matches the log. If no response shows the event, it is compared with
+// the first stream that delivered it.
 func (w *watch) isLog(item *history.Item) *Violation {
 	e, at := item.Event, eventPlace{life{w.Process, item.Life}, item.Event.Sequence}
 	if end, known := w.proven.final(w.Process); known && end.Life == item.Life && e.Sequence > uint64(len(end.Log)) {
@@ -176,8 +175,8 @@ func (w *watch) isLog(item *history.Item) *Violation {
 	return nil
 }
 
-// isTold judges that an event agrees with the change that a feed brought about it: both say
-// whether it ended the process, and the write that was acked at that revision has written it.
+// isTold checks an event against the change that a feed delivered about it. Both must agree on
+// whether it is terminal, and it must come from the write acknowledged at that revision.
 func (w *watch) isTold(item *history.Item) *Violation {
 	e := item.Event
 	c := w.proven.told[eventPlace{life{w.Process, item.Life}, e.Sequence}]
@@ -199,7 +198,7 @@ func (w *watch) isTold(item *history.Item) *Violation {
 	return nil
 }
 
-// ended judges why the cluster ended a watch.
+// ended checks the error with which the cluster closed a watch.
 func (w *watch) ended() *Violation {
 	fail := func(sentence Sentence, format string, args ...any) *Violation {
 		found := streamed(sentence, w.Stream, w.LeftNs, format, args...)
@@ -222,21 +221,23 @@ func (w *watch) ended() *Violation {
 // readerLag is how long a slow watcher may take to reach an error that it has received.
 const readerLag = 5 * time.Second
 
-// endedByOldBinary reports whether a stream was ended by a node that the upgrade nemesis had started
-// with a binary that is too old. Such a node ends its streams with Corrupt before it exits.
+// endedByOldBinary reports whether a stream was closed by a node that the upgrade nemesis had
+// started with a binary that is too old. Such a node closes its streams with Corrupt before it
+// exits. Only the "node ID:" prefix of the message identifies the node, and every release must keep
+// it.
 func (v *view) endedByOldBinary(s *history.Stream) bool {
 	return s.Code == registry.CodeCorrupt && slices.ContainsFunc(v.OldBinaries, func(b history.OldBinary) bool {
 		return strings.Contains(s.Error, "node "+b.Node+":") && s.BeganNs <= b.ToNs && b.FromNs <= s.LeftNs && s.LeftNs <= b.ToNs+readerLag.Nanoseconds()
 	})
 }
 
-// lifeEnded judges that the life of a watch is over.
+// lifeEnded checks that the watched generation can have been pruned.
 func (w *watch) lifeEnded(fail func(Sentence, string, ...any) *Violation) *Violation {
 	if !w.proven.mayEnd(w.Process, w.LeftNs) {
 		return fail(StreamEnds, "no operation can have pruned %s by then", w.Process)
 	}
 	if w.life == 0 {
-		return nil // the client was told the life, and does not tell the harness
+		return nil // the client knew the generation, but does not expose it
 	}
 	if s := w.proven.shown[life{w.Process, w.life}]; s != nil && s.last != nil && s.last.InvokeNs > w.LeftNs {
 		return fail(StreamEnds, "%s, which was invoked later, shows generation %d", describe(s.last), w.life)
@@ -244,7 +245,7 @@ func (w *watch) lifeEnded(fail func(Sentence, string, ...any) *Violation) *Viola
 	return nil
 }
 
-// notFound judges that there was no process at some moment of a watch.
+// notFound checks that the process can have been absent at some point during the watch.
 func (w *watch) notFound(fail func(Sentence, string, ...any) *Violation) *Violation {
 	if w.life != 0 {
 		return fail(StreamEnds, "generation %d was known to exist", w.life)
@@ -264,8 +265,8 @@ func (w *watch) notFound(fail func(Sentence, string, ...any) *Violation) *Violat
 	return nil
 }
 
-// caughtUp judges that a stream has brought everything within catchUpBound after the last write
-// and the last fault, if it was open for as long.
+// caughtUp checks that a stream delivered everything within catchUpBound after the last write and
+// the last fault, provided that it stayed open for that long.
 func (l *provenEvents) caughtUp(s *history.Stream) []Violation {
 	bound := max(l.quietNs, s.BeganNs) + catchUpBound.Nanoseconds()
 	if _, known := l.final(s.Process); s.Code != 0 || !known && s.Process != "" || !l.view.options.Complete {

@@ -39,7 +39,7 @@ func TestStreamsTellWhatBecameOfUnknownOperations(t *testing.T) {
 	most := func(h *history.History) (worlds int) {
 		violations, checked, undecided := checkModel(newView(h, whole))
 		expectNothing(t, Verdicts{{Checker: "model", Violations: violations, Undecided: undecided}})
-		if _, err := fmt.Sscanf(checked[strings.LastIndex(checked, "at most"):], "at most %d worlds", &worlds); err != nil {
+		if _, err := fmt.Sscanf(checked[strings.LastIndex(checked, "at most"):], "at most %d candidate states", &worlds); err != nil {
 			t.Fatal(err)
 		}
 		return worlds
@@ -56,7 +56,7 @@ func TestStreamsTellWhatBecameOfUnknownOperations(t *testing.T) {
 			t.Fatalf("seed %d", seed)
 		}
 	}
-	t.Logf("%d worlds with streams, %d without", with, without)
+	t.Logf("%d candidate states with streams, %d without", with, without)
 	if with >= without {
 		t.Error("streams are no evidence")
 	}

@@ -11,14 +11,14 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// writes are indexes of the answers.
+// writes indexes responses for the stream checkers.
 type writes struct {
-	// acked has the acked writes by the revision of their answers, which they made or not.
+	// acked has the acknowledged writes by the revision that they returned, whether or not they
+	// created it.
 	acked map[uint64][]*history.Op
-	// changed are answers that show a record, by the revision at which that changed.
+	// changed has the responses that contain a record, by the record's revision.
 	changed map[uint64]*history.Op
-	// latest are answers by the time of their return, each of a greater revision
-	// than all before.
+	// latest has the responses that raised the greatest revision so far, ordered by return time.
 	latest []*history.Op
 }
 
@@ -39,8 +39,8 @@ func newWrites(v *view) *writes {
 	return w
 }
 
-// latestBefore returns the operation with the greatest revision among the ones that had
-// returned by a time, nil if none had.
+// latestBefore returns the operation with the greatest revision among those that returned before
+// ns, or nil.
 func (w *writes) latestBefore(ns int64) *history.Op {
 	n := sort.Search(len(w.latest), func(i int) bool { return w.latest[i].ReturnNs >= ns })
 	if n == 0 {
@@ -49,7 +49,7 @@ func (w *writes) latestBefore(ns int64) *history.Op {
 	return w.latest[n-1]
 }
 
-// explains tells whether a write may have made a change.
+// explains reports whether a write can have caused a change.
 func explains(o *history.Op, c *registry.ProcessChange) bool {
 	id, _ := processOf(o.Call)
 	same := id == c.ProcessID
@@ -75,7 +75,7 @@ func explains(o *history.Op, c *registry.ProcessChange) bool {
 	case model.RenewProcessLease:
 		return same && c.Kind == registry.ChangeLeaseExtended
 	case model.ClaimNext:
-		return c.Kind == registry.ChangeLease // a repeat leaves out what was pruned since
+		return c.Kind == registry.ChangeLease // the response to a retry omits processes pruned since
 	case model.ReleaseForRetry:
 		return call.Completion.ProcessID == c.ProcessID && c.Kind == registry.ChangeLease
 	case model.AckWake:
@@ -89,15 +89,15 @@ func explains(o *history.Op, c *registry.ProcessChange) bool {
 	case model.PruneTerminalProcesses:
 		return c.Kind == registry.ChangePruned
 	}
-	return true // a call that is not listed here may make any change
+	return true // a call that is not listed here may cause any change
 }
 
-// contradicts returns what an acked write did at the revision of a change, if the change is
-// another one, and "" if the two agree.
+// contradicts describes what an acknowledged write did at the revision of a change, if the two
+// disagree. It returns "" if they agree.
 func contradicts(o *history.Op, c *registry.ProcessChange) string {
 	switch o.Call.(type) {
 	case model.AppendEvent:
-		// Under a replay key it may have been there before.
+		// With a replay key, the event may have existed already.
 		if e := o.Answer.Event; e != nil && e.ReplayKey == "" && (c.ProcessID != e.ProcessID || c.Kind != registry.ChangeAppended || c.Sequence != e.Sequence) {
 			return fmt.Sprintf("event %d", e.Sequence)
 		}

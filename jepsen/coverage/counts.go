@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast-registry/holdfast/jepsen/history"
 )
 
-// largeBytes is a snapshot that takes long enough for many writes to come in between.
+// largeBytes is the size at which writing a snapshot overlaps with many client writes.
 const largeBytes = 8 << 20
 
 func count[T any](all []T, counts func(T) bool) (n int) {
@@ -26,9 +26,9 @@ func writes(h *history.History) []*history.Op {
 	return slices.DeleteFunc(slices.Clone(h.Ops), func(o *history.Op) bool { return history.IsRead(o.Call) || !o.Returned() })
 }
 
-// writesAtFalls counts the writes that were called before the last answer of a leader, and
-// that this leader did not answer. A write that was called later may have reached nobody, so
-// it counts only if its outcome is unknown: then it was sent.
+// writesAtFalls counts the writes that were invoked before a leader's last response and got no
+// response from that leader. A write invoked later may have reached no node, so it counts only if
+// its outcome is unknown, which proves that it was sent.
 func writesAtFalls(h *history.History) int {
 	all := writes(h)
 	leaders := slices.SortedFunc(slices.Values(h.Leaders), func(a, b history.Leader) int { return cmp.Compare(a.Term, b.Term) })
@@ -37,7 +37,8 @@ func writesAtFalls(h *history.History) int {
 		fallen, next := leaders[i-1], leaders[i]
 		var lastNs int64
 		for _, o := range all {
-			// Later, the next leader may repeat an answer of that term to a session.
+			// After that, the next leader may return a client session's stored response from this
+			// term.
 			if o.Judged() && o.Info.Term == fallen.Term && o.ReturnNs < next.AtNs {
 				lastNs = max(lastNs, o.ReturnNs)
 			}
@@ -54,8 +55,8 @@ func writesAtFalls(h *history.History) int {
 	return len(inFlight)
 }
 
-// writesOfDeposed counts the writes that a leader had in its log when it stepped down, alive.
-// Only the text of the error tells them from writes whose connection broke.
+// writesOfDeposed counts the writes that were in a leader's log when it stepped down. Only the
+// error text distinguishes them from writes whose connection broke.
 func writesOfDeposed(h *history.History) int {
 	return count(h.Ops, func(o *history.Op) bool { return strings.Contains(o.Error, raft.ErrLeadershipLost.Error()) })
 }
@@ -72,7 +73,7 @@ func pausedHolds(h *history.History) int {
 	})
 }
 
-// largeSnapshots counts the large snapshots during which a write was called and acked.
+// largeSnapshots counts the large snapshots during which a write was invoked and acknowledged.
 func largeSnapshots(h *history.History) int {
 	all := writes(h)
 	return count(h.Snapshots, func(s history.Snapshot) bool {
@@ -82,8 +83,8 @@ func largeSnapshots(h *history.History) int {
 	})
 }
 
-// overtakingWrites counts the acked writes that have a smaller revision than a write that
-// the same client had called before. Calls that only overlap still arrive in order.
+// overtakingWrites counts the acknowledged writes with a smaller revision than a write that the
+// same client invoked earlier. Overlap alone is not enough, because such calls may arrive in order.
 func overtakingWrites(h *history.History) (n int) {
 	greatest := make(map[string]uint64)
 	for _, o := range writes(h) {

@@ -1,6 +1,6 @@
-// Package met counts the situations of a run in which a promise could have broken. A run
-// without violations says nothing about a situation that it did not meet. All counts come
-// from the history, never from the options of the run.
+// Package coverage counts the rare situations that a run exercised. A run without violations says
+// nothing about a situation that did not occur. All counts come from the history, never from the
+// run's options.
 package coverage
 
 import (
@@ -11,17 +11,17 @@ import (
 	"github.com/holdfast-registry/holdfast/jepsen/history"
 )
 
-// Situation is a circumstance that some mistakes need in order to show.
+// Situation is a condition without which certain bugs cannot appear.
 type Situation struct {
-	// Name is how the command line calls it. Counted is a plural that follows a number.
+	// Name identifies it on the command line. Counted is a plural phrase that follows the count.
 	Name    string `json:"name"`
 	Counted string `json:"counted"`
-	// Flags are flags of a run that meets it.
+	// Flags are command-line flags that produce it.
 	Flags string `json:"-"`
 	count func(*history.History) int
 }
 
-// All are the situations.
+// All returns all situations.
 func All() []Situation {
 	return []Situation{
 		{"leader-fell", "writes in flight when a leader failed", "--nemesis deaf,kill", writesAtFalls},
@@ -34,7 +34,7 @@ func All() []Situation {
 	}
 }
 
-// CheckNames returns an error if a name is not the name of a situation.
+// CheckNames returns an error if any name is not that of a situation.
 func CheckNames(names []string) error {
 	var known []string
 	for _, s := range All() {
@@ -48,7 +48,7 @@ func CheckNames(names []string) error {
 	return nil
 }
 
-// Count is how often a run met a situation.
+// Count is how often a situation occurred in a run.
 type Count struct {
 	Situation
 	Times int `json:"times"`
@@ -65,7 +65,7 @@ func In(h *history.History) (counts Counts) {
 	return counts
 }
 
-// Missed returns the names of the situations that were not met.
+// Missed returns the names of the situations that did not occur.
 func (counts Counts) Missed() (names []string) {
 	for _, c := range counts {
 		if c.Times == 0 {

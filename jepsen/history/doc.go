@@ -1,9 +1,8 @@
-// Package history is what a run of the harness leaves behind: every operation
-// of every client with its times, answer and metadata, every item of every stream
-// that somebody followed, and every fault that was injected meanwhile. It is written while the run goes on, so that a harness
-// that is killed leaves it too, and read again to be judged.
+// Package history records and reads the history of a run: every client operation with its
+// timestamps, response and metadata, every item received on a stream, and every injected fault. It
+// is written during the run, so that it survives a killed harness, and can be read back for
+// checking.
 //
-// An operation is an op of package internal/testkit/model, which is what checkers
-// replay. Times are nanoseconds since the beginning of the run on the monotonic
-// clock of the harness.
+// Operations are those of internal/testkit/model, which the checkers replay. Timestamps are
+// nanoseconds since the start of the run, on the harness's monotonic clock.
 package history

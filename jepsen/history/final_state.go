@@ -7,25 +7,25 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// Ends are how everything was when it was read last: what streams have to come
-// to when nothing is written any more.
+// Ends is the final state of a run according to its last reads. Streams must catch up with it once
+// writes have stopped.
 type Ends struct {
 	Processes map[string]ProcessEnd
-	// Revision is the greatest that any answer told.
+	// Revision is the greatest revision in any response.
 	Revision uint64
 }
 
-// ProcessEnd is how one process was read last.
+// ProcessEnd is the final state of one process.
 type ProcessEnd struct {
-	// Life is 0 for a process that there is not.
+	// Life is the generation, or 0 if the process does not exist.
 	Life uint64
-	// Log is the whole of the log.
+	// Log is the complete event log.
 	Log []registry.ProcessEvent
-	// Record and Read are the operations that read the two.
+	// Record and Read are the operations that read the record and the log.
 	Record, Read *Op
 }
 
-// EndsOf takes the ends from the operations of a run.
+// EndsOf extracts the final state from a run's operations.
 func EndsOf(ops []*Op) Ends {
 	e := Ends{Processes: make(map[string]ProcessEnd)}
 	for _, o := range ops {
@@ -54,8 +54,8 @@ func EndsOf(ops []*Op) Ends {
 	return e
 }
 
-// Behind says what a stream that the cluster has not ended has yet to bring,
-// nothing when that is nothing.
+// Behind describes how far an open stream lags the final state. It returns "" if the stream has
+// caught up.
 func (e Ends) Behind(s *Stream) string {
 	if s.Process == "" {
 		if last := s.Revision(); last < e.Revision {
@@ -81,7 +81,7 @@ func (e Ends) Behind(s *Stream) string {
 	return ""
 }
 
-// Revision is how far a feed has come, 0 where that is not known before it began.
+// Revision returns the revision that a feed has reached, or 0 if that is not known yet.
 func (s *Stream) Revision() uint64 {
 	text := s.Cursor
 	if n := len(s.Items); n > 0 {
@@ -97,14 +97,14 @@ func (s *Stream) Revision() uint64 {
 	return cursor.Revision
 }
 
-// Ends are the ends by what was read so far.
+// Ends returns the final state according to the reads so far.
 func (r *Recorder) Ends() Ends {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return EndsOf(r.history.Ops)
 }
 
-// AllCaughtUp tells whether no stream that goes on has anything yet to bring.
+// AllCaughtUp reports whether every open stream has caught up with e.
 func (r *Recorder) AllCaughtUp(e Ends) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()

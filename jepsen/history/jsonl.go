@@ -9,8 +9,8 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// The types of lines beside the outcomes, which are the types of the lines of
-// operations that have returned.
+// The line types of a history file. In addition, the line that completes an operation has its
+// [Outcome] as its type.
 const (
 	typeInvoke    = "invoke"
 	typeFault     = "fault"
@@ -34,7 +34,7 @@ const (
 	typeOldBinary = "old_binary"
 )
 
-// line is one line of a history file. Which fields are there depends on Type.
+// line is one line of a history file. Type determines which fields are set.
 type line struct {
 	Type   string              `json:"type"`
 	AtNs   int64               `json:"at_ns"`
@@ -48,20 +48,20 @@ type line struct {
 	Fault  *Fault              `json:"fault,omitempty"`
 	Text   string              `json:"text,omitempty"`
 	State  json.RawMessage     `json:"state,omitempty"`
-	// Stream numbers the streams; the others are about one of them.
+	// Stream is the index of the stream that a follow, item or leave line belongs to.
 	Stream    *int          `json:"stream,omitempty"`
 	Follow    *Follow       `json:"follow,omitempty"`
 	Item      *Item         `json:"item,omitempty"`
 	Complaint *Complaint    `json:"complaint,omitempty"`
 	Code      registry.Code `json:"code,omitempty"`
-	// What workers of package work did.
+	// Reported by worker processes.
 	Attempt *Attempt `json:"attempt,omitempty"`
 	Click   *Click   `json:"click,omitempty"`
 	Pause   *Pause   `json:"pause,omitempty"`
 	Life    *Life    `json:"life,omitempty"`
 	Job     *Job     `json:"job,omitempty"`
 	Hold    *Hold    `json:"hold,omitempty"`
-	// From the logs and folders of the nodes.
+	// Taken from the nodes' logs and data directories.
 	Leader   *Leader   `json:"leader,omitempty"`
 	Snapshot *Snapshot `json:"snapshot,omitempty"`
 	FullLog  *FullLog  `json:"full_log,omitempty"`
@@ -72,7 +72,7 @@ type line struct {
 	Bulk  *registry.BulkRecord `json:"bulk,omitempty"`
 }
 
-// calls are the operations that a history can hold, by name.
+// calls maps the name of each operation that a history can hold to its type.
 var calls = table(
 	model.RegisterProcess{}, model.GetProcess{}, model.ListProcesses{}, model.ListNonTerminal{}, model.CompleteProcess{},
 	model.RecordFirstStarted{}, model.SetExternalRef{}, model.RequestProcessAbandon{}, model.SetProcessWait{}, model.ClearProcessWait{},
@@ -113,7 +113,7 @@ func returnLine(o *Op) (line, error) {
 	return l, err
 }
 
-// opFrom reads an operation that was invoked.
+// opFrom decodes an invocation line.
 func opFrom(l *line) (*Op, error) {
 	typ, ok := calls[l.Op]
 	if !ok {
@@ -126,7 +126,7 @@ func opFrom(l *line) (*Op, error) {
 	return &Op{Index: *l.Index, Client: l.Client, Call: call, InvokeNs: l.AtNs, ReturnNs: Pending, Outcome: Unknown}, nil
 }
 
-// callFrom reads a call of a type.
+// callFrom decodes a call of the given type.
 func callFrom(typ reflect.Type, args json.RawMessage) (model.Op, error) {
 	if typ == reflect.TypeFor[model.Batch]() {
 		return batchFrom(args)
@@ -136,7 +136,7 @@ func callFrom(typ reflect.Type, args json.RawMessage) (model.Op, error) {
 	return call.Elem().Interface(), err
 }
 
-// finish adds to an operation what it came to.
+// finish sets an operation's result from its completion line.
 func (o *Op) finish(l *line) error {
 	o.ReturnNs, o.Outcome, o.Error, o.Info = l.AtNs, Outcome(l.Type), l.Error, l.Info
 	if l.Answer == nil {
@@ -148,8 +148,8 @@ func (o *Op) finish(l *line) error {
 	return nil
 }
 
-// compact is the JSON of a struct without its zero fields, which are most. That
-// also keeps a JSON value that is absent apart from null.
+// compact encodes a struct as JSON without its zero fields, which are the majority. That also
+// preserves the difference between an absent JSON value and null.
 func compact(v any) (json.RawMessage, error) {
 	switch v := v.(type) {
 	case model.Batch:
@@ -177,8 +177,7 @@ func compact(v any) (json.RawMessage, error) {
 	return json.Marshal(fields)
 }
 
-// hasForm tells whether a struct has a JSON form of its own, by a method or by
-// tags.
+// hasForm reports whether a struct defines its own JSON encoding, through a method or tags.
 func hasForm(v any) bool {
 	if _, marshals := v.(json.Marshaler); marshals {
 		return true

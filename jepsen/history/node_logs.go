@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// Leader is a leadership of which a node's log tells.
+// Leader records that a node became leader, according to its log.
 type Leader struct {
 	Node string `json:"node"`
 	Term uint64 `json:"term"`
@@ -18,7 +18,8 @@ type Leader struct {
 	AtNs int64 `json:"at_ns"`
 }
 
-// Snapshot is a snapshot that a node has written, by its log. Bytes is the compressed size.
+// Snapshot records that a node wrote a snapshot, according to its log. Bytes is the compressed
+// size.
 type Snapshot struct {
 	Node   string `json:"node"`
 	Bytes  uint64 `json:"bytes"`
@@ -26,21 +27,21 @@ type Snapshot struct {
 	ToNs   int64  `json:"to_ns"`
 }
 
-// FullLog is a file of raft's log that a node has filled, and followed by a new file.
+// FullLog is a Raft log segment that a node filled and rotated.
 type FullLog struct {
 	Node string `json:"node"`
 	File string `json:"file"`
 }
 
-// OldBinary is a time in which the upgrade nemesis ran a node with a binary that cannot read the
-// cluster's format, to check that the node exits.
+// OldBinary is an interval in which the upgrade nemesis ran a node with a binary that cannot read
+// the cluster's format, to check that the node exits.
 type OldBinary struct {
 	Node   string `json:"node"`
 	FromNs int64  `json:"from_ns"`
 	ToNs   int64  `json:"to_ns"`
 }
 
-// Nodes has the facts from the logs and the folders of the nodes.
+// Nodes has the facts taken from the nodes' logs and data directories.
 type Nodes struct {
 	Leaders   []Leader
 	Snapshots []Snapshot
@@ -49,12 +50,14 @@ type Nodes struct {
 	OldBinaries []OldBinary
 }
 
+// The log lines that the harness reads. The upgrade nemeses also run released binaries, so these
+// patterns must match the wording of every release.
 var (
 	serves        = regexp.MustCompile(`^time=(\S+) .*msg="serving as leader" node=(\S+) term=(\d+)`)
 	wroteSnapshot = regexp.MustCompile(`^time=(\S+) .*msg="wrote a snapshot" node=(\S+) .*bytes=(\d+) took=(\S+)`)
 )
 
-// NodeLog notes every leadership and every snapshot of which the log of a node tells.
+// NodeLog records every leadership and snapshot in a node's log file.
 func (r *Recorder) NodeLog(path string) error {
 	file, err := os.Open(path)
 	if err != nil {
@@ -93,10 +96,10 @@ func (r *Recorder) sinceBeginning(stamp string) (ns int64, err error) {
 	return at.Sub(r.began).Nanoseconds(), err
 }
 
-// FullLog notes a log file that was filled.
+// FullLog records a filled log segment.
 func (r *Recorder) FullLog(f FullLog) { r.nodes(line{Type: typeFullLog, FullLog: &f}) }
 
-// OldBinary notes that a node has run with a binary that is too old.
+// OldBinary records that a node ran with a binary that is too old.
 func (r *Recorder) OldBinary(b OldBinary) { r.nodes(line{Type: typeOldBinary, OldBinary: &b}) }
 
 func (r *Recorder) nodes(l line) {

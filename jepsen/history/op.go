@@ -7,26 +7,25 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// Outcome is how an operation ended as its caller saw it.
+// Outcome is the result of an operation as its client saw it.
 type Outcome string
 
 // The outcomes.
 const (
-	// OK operations were answered.
+	// OK operations succeeded (Jepsen's :ok).
 	OK Outcome = "ok"
-	// Refused operations were answered with an error that is definite: they
-	// changed nothing.
+	// Refused operations failed with a definite error and had no effect (:fail).
 	Refused Outcome = "refused"
-	// Unknown operations may have happened at any time after they were sent, or
-	// not at all. One that is under way is unknown.
+	// Unknown operations may take effect at any time after they were sent, or never (:info). An
+	// operation in flight is unknown.
 	Unknown Outcome = "unknown"
 )
 
 // Pending is the return time of an operation that has not returned.
 const Pending int64 = -1
 
-// LaneMark stands between the name of a client and the number of a lane, as in "c1/2". The
-// lanes of a client call at the same time; each lane makes one call at a time.
+// LaneMark separates a client's name from a lane number, as in "c1/2". The lanes of a client make
+// calls concurrently, each one call at a time.
 const LaneMark = "/"
 
 // Op is one operation.
@@ -34,24 +33,23 @@ type Op struct {
 	Index  int
 	Client string
 	Call   model.Op
-	// InvokeNs and ReturnNs are when it was called and when it returned.
+	// InvokeNs and ReturnNs are the invocation and completion times.
 	InvokeNs, ReturnNs int64
 	Outcome            Outcome
 	Answer             model.Answer
 	// Error is the text of the error, if there was one.
 	Error string
-	// Info is the metadata of the answer, zero where there was no answer.
+	// Info is the response metadata, or zero if there was no response.
 	Info registry.AnswerInfo
-	// Whole is the batch that this is an operation of, where somebody took it apart.
+	// Whole is the batch that this operation was extracted from, if any.
 	Whole *Op
 }
 
-// Returned tells whether the operation has come back, whatever it came to.
+// Returned reports whether the operation has completed, with any outcome.
 func (o *Op) Returned() bool { return o.ReturnNs != Pending }
 
-// Judged tells whether the state answered the operation: with a result or with
-// a refusal of its own, and with the revision at which it did. A refusal that
-// nobody looked at the state for, as by a node that does not lead, is not.
+// Judged reports whether the state machine responded to the operation, with a result or an error,
+// at a known revision. It is false for errors that do not depend on the state, such as NotLeader.
 func (o *Op) Judged() bool {
 	switch o.Outcome {
 	case OK:
@@ -62,7 +60,7 @@ func (o *Op) Judged() bool {
 	return false
 }
 
-// IsRead tells whether a call changes nothing.
+// IsRead reports whether a call is read-only.
 func IsRead(call model.Op) bool {
 	switch call.(type) {
 	case model.GetProcess, model.ListProcesses, model.ListNonTerminal, model.EventsAfter, model.RecentEvents,
@@ -73,8 +71,7 @@ func IsRead(call model.Op) bool {
 	return false
 }
 
-// ofState tells whether a refusal depends on the state: then it comes from
-// apply, or from a read, and what it says can be checked.
+// ofState reports whether an error code depends on the state, and can therefore be checked.
 func ofState(code registry.Code) bool {
 	switch code {
 	case registry.CodeNotFound, registry.CodeAlreadyExists, registry.CodeTerminal, registry.CodeUndeclaredEvent,
@@ -86,45 +83,45 @@ func ofState(code registry.Code) bool {
 	return false
 }
 
-// Phase is a moment of a fault.
+// Phase is a stage of a fault.
 type Phase string
 
 // The phases.
 const (
 	Begin Phase = "begin"
-	// Held is when all of it has been done.
+	// Held is when the fault is fully injected.
 	Held Phase = "held"
-	// End is when the harness has taken the fault back.
+	// End is when the harness starts to heal the fault.
 	End Phase = "end"
 	// Recovered is when a leader served through every node again.
 	Recovered Phase = "recovered"
 )
 
-// The names of faults that no nemesis makes, but the product. Package check knows
-// the promise that each of them breaks.
+// The names of faults that Holdfast itself causes, rather than a nemesis. Package check maps each
+// to the guarantee that it violates.
 const (
-	// NodeExit is a node that ended by itself.
+	// NodeExit is an unexpected exit of a node.
 	NodeExit = "node exit"
-	// Intrusion is an intruder who got through.
+	// Intrusion is an unauthorized call that succeeded.
 	Intrusion = "intrusion"
-	// OldCopy is a node that went on with an old copy of its data folder.
+	// OldCopy is a node that kept running with a rolled-back data directory.
 	OldCopy = "old copy"
 )
 
-// Fault is a moment of a fault.
+// Fault records that a fault reached a phase.
 type Fault struct {
-	// Name is that of the nemesis; Number tells its faults of a run apart.
+	// Name is the nemesis, and Number identifies the fault within the run.
 	Name   string `json:"name"`
 	Number int    `json:"number"`
 	Phase  Phase  `json:"phase"`
-	// Detail says what was done, and to whom.
+	// Detail describes the fault and its targets.
 	Detail string `json:"detail,omitempty"`
-	// Stops says that from Held to End no majority can have written anything.
+	// Stops means that no quorum can have written between Held and End.
 	Stops bool  `json:"stops,omitempty"`
 	AtNs  int64 `json:"at_ns"`
 }
 
-// History is everything that happened.
+// History is the complete record of a run.
 type History struct {
 	Ops        []*Op
 	Streams    []*Stream
@@ -133,12 +130,11 @@ type History struct {
 	Notes      []Note
 	Work
 	Nodes
-	// State is the comparison of all replicas at the end, nil when the run did
-	// not get there.
+	// State is the final comparison of the replicas, or nil if the run did not get that far.
 	State *registry.StateReport
 }
 
-// With is the history with other operations.
+// With returns a copy of the history with other operations.
 func (h *History) With(ops []*Op) *History {
 	other := *h
 	other.Ops = ops
@@ -151,7 +147,7 @@ type Note struct {
 	AtNs int64  `json:"at_ns"`
 }
 
-// Describe is an operation in one line: what was asked, and what came of it.
+// Describe formats an operation and its result as one line.
 func Describe(o *Op) string {
 	args, err := compact(o.Call)
 	if err != nil {

@@ -11,13 +11,13 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// operatorTimeout bounds what an operator asks for.
+// operatorTimeout bounds an admin call.
 const operatorTimeout = 30 * time.Second
 
-// moveTimeout bounds handing leadership over, which need not come about.
+// moveTimeout bounds a leadership transfer, which is allowed to fail.
 const moveTimeout = 5 * time.Second
 
-// mayFail are the errors that an operator expects while nodes fail.
+// mayFail returns nil for the errors that are expected during faults, and err otherwise.
 func mayFail(err error) error {
 	switch registry.CodeOf(err) {
 	case 0, registry.CodeNotLeader, registry.CodeNoLeader, registry.CodeOverloaded, registry.CodeOutcomeUnknown:
@@ -42,7 +42,7 @@ func drawTransfer(w *World, random *rand.Rand, leader *localcluster.Node) Fault 
 			for _, id := range to {
 				err := w.Admin.TransferLeadership(ctx, id)
 				if registry.CodeOf(err) == registry.CodeInvalidArgument {
-					continue // it leads already
+					continue // already the leader
 				}
 				if err := mayFail(err); err != nil {
 					return fmt.Errorf("transfer leadership to %s: %w", id, err)
@@ -71,7 +71,7 @@ func drawSnapshots(w *World, random *rand.Rand, leader *localcluster.Node) Fault
 	}
 }
 
-// takeSnapshot asks one node.
+// takeSnapshot asks one node to take a snapshot.
 func (w *World) takeSnapshot(ctx context.Context, n *localcluster.Node) (err error) {
 	admin, err := w.Dial(n.Bind)
 	if err != nil {
@@ -84,15 +84,15 @@ func (w *World) takeSnapshot(ctx context.Context, n *localcluster.Node) (err err
 	return nil
 }
 
-// mayLeave returns the nodes that may be replaced, and the one that may not. Clients know
-// the nodes that the run began with, and learn of others by the leader alone: if all that
-// they know had left, they would find nobody.
+// mayLeave returns the one node that must stay, and those that may be replaced. Clients know only
+// the initial nodes and discover others through the leader, so they could not reach the cluster if
+// all initial nodes were gone.
 func (w *World) mayLeave() (stays *localcluster.Node, others []*localcluster.Node) {
 	nodes := w.Cluster.Nodes()
 	return nodes[0], nodes[1:]
 }
 
-// drawMembership replaces a node by a new one.
+// drawMembership replaces a node with a new one.
 func drawMembership(w *World, random *rand.Rand, leader *localcluster.Node) Fault {
 	_, nodes := w.mayLeave()
 	leaves := nodes[random.IntN(len(nodes))]
@@ -120,8 +120,8 @@ func drawMembership(w *World, random *rand.Rand, leader *localcluster.Node) Faul
 	}
 }
 
-// joinOne joins a new node. It asks again until the answer is that the node is
-// a member, which it may have become by a request whose answer was lost.
+// joinOne adds a new node. It retries until it succeeds, because a request whose response was lost
+// may already have added the node.
 func (w *World) joinOne(ctx context.Context) error {
 	n, err := w.Cluster.Join()
 	if err != nil {
@@ -137,7 +137,7 @@ func (w *World) remove(ctx context.Context, n *localcluster.Node) error {
 	return w.Cluster.Leave(n)
 }
 
-// insist makes a change of the members until it is done.
+// insist retries a membership change until it succeeds.
 func (w *World) insist(ctx context.Context, change func() error, what string) error {
 	for {
 		err := change()

@@ -11,8 +11,8 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/app/localcluster"
 )
 
-// drawClock sets wall clocks wrong. Only a takeover looks at the wall clock, so
-// leadership moves meanwhile.
+// drawClock skews wall clocks. Only a new leader reads the wall clock, so the fault also transfers
+// leadership.
 func drawClock(w *World, random *rand.Rand, leader *localcluster.Node) Fault {
 	nodes := w.Cluster.Nodes()
 	offsets := []time.Duration{-24 * time.Hour, -time.Hour, -3 * time.Second, -200 * time.Millisecond, 200 * time.Millisecond, 3 * time.Second, time.Hour, 24 * time.Hour}
@@ -67,7 +67,7 @@ func forget(path string) error {
 	return err
 }
 
-// moveLeadership hands leadership to whoever is fit for it.
+// moveLeadership transfers leadership to any suitable node.
 func (w *World) moveLeadership(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, moveTimeout)
 	defer cancel()

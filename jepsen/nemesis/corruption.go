@@ -13,13 +13,12 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/app/localcluster"
 )
 
-// corruptTimeout is how long a node with a spoilt file has to start or refuse.
+// corruptTimeout is how long a node with a corrupt file may take to become ready or exit.
 const corruptTimeout = 10 * time.Second
 
-// drawCorrupt spoils a file of one node that is down. The node has to refuse to
-// start, or to come up with the right state: what it holds is compared with the
-// others at the end. A node that refused gets its files back, as from a copy of
-// the disk. Only one node is struck at a time: a majority has all there is.
+// drawCorrupt corrupts a file of one stopped node. The node must either exit or start with the
+// correct state, which the final comparison of the replicas verifies. A node that exits gets its
+// intact files back. Only one node is corrupted at a time, so a majority has all data.
 func drawCorrupt(w *World, random *rand.Rand, leader *localcluster.Node) Fault {
 	nodes := w.Cluster.Nodes()
 	struck := nodes[random.IntN(len(nodes))]
@@ -60,7 +59,7 @@ func drawCorrupt(w *World, random *rand.Rand, leader *localcluster.Node) Fault {
 	return fault
 }
 
-// empty removes what is in a folder, which may be a file system of its own.
+// empty removes the contents of a directory, which may be a mount point.
 func empty(dir string) error {
 	entries, err := os.ReadDir(dir)
 	for _, entry := range entries {
@@ -69,7 +68,7 @@ func empty(dir string) error {
 	return err
 }
 
-// spoil flips a few bytes of one file below a folder, or cuts its end off.
+// spoil flips a few bits in one file under dir, or truncates it.
 func spoil(dir string, random *rand.Rand) error {
 	var files []string
 	err := filepath.WalkDir(dir, func(path string, entry fs.DirEntry, err error) error {

@@ -16,36 +16,36 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// exitGivenUp is the exit code of a node that must not run again with its data folder.
+// exitGivenUp is the exit code of a node whose data directory must not be used again.
 const exitGivenUp = 5
 
-// refusalTimeout bounds how long a node with an old copy may run. It has to end before it
-// takes part, but others need time to start too.
+// refusalTimeout bounds how long a node may run with a rolled-back data directory. It must exit
+// before it participates, but its peers need time to start too.
 const refusalTimeout = 15 * time.Second
 
-// startsOfCopy is how often a node is started with an old copy, as by a supervisor.
+// startsOfCopy is how often the node is started from the copy, as a supervisor would retry.
 const startsOfCopy = 2
 
-// oldFolder is an old copy of the data folder of a node.
-type oldFolder struct {
+// rollback is the state of a fault that rolls back a node's data directory.
+type rollback struct {
 	*World
 	node   *localcluster.Node
 	others []*localcluster.Node
-	// dir is where the copy is.
+	// dir holds the copy.
 	dir string
-	// goesOn is for how long clients write before the next step.
+	// goesOn is how long clients write before the next step.
 	goesOn time.Duration
 }
 
-// drawOldFolder copies the data folder of a node, and brings the copy back when a member
-// has recorded that the node has more. Nobody can know that of a fresher copy.
-func drawOldFolder(w *World, random *rand.Rand, leader *localcluster.Node) Fault {
+// drawRollback copies a node's data directory, and restores the copy once a member has recorded
+// that the node's log is longer. A fresher copy cannot be detected.
+func drawRollback(w *World, random *rand.Rand, leader *localcluster.Node) Fault {
 	stays, nodes := w.mayLeave()
 	random.Shuffle(len(nodes), func(i, j int) { nodes[i], nodes[j] = nodes[j], nodes[i] })
 	if at := slices.Index(nodes, leader); at > 0 && random.IntN(2) == 0 {
 		nodes[0], nodes[at] = nodes[at], nodes[0]
 	}
-	o := &oldFolder{
+	o := &rollback{
 		World: w, node: nodes[0], others: append([]*localcluster.Node{stays}, nodes[1:]...),
 		goesOn: between(random, 500*time.Millisecond, 1500*time.Millisecond),
 	}
@@ -80,22 +80,22 @@ func drawOldFolder(w *World, random *rand.Rand, leader *localcluster.Node) Fault
 	}
 }
 
-func (o *oldFolder) copy() error { return os.CopyFS(o.dir, os.DirFS(o.node.DataDir)) }
+func (o *rollback) copy() error { return os.CopyFS(o.dir, os.DirFS(o.node.DataDir)) }
 
-func (o *oldFolder) copyStopped(ctx context.Context) error {
+func (o *rollback) copyStopped(ctx context.Context) error {
 	if err := o.node.Stop(); err != nil {
 		return err
 	}
 	return errors.Join(o.copy(), o.node.Start(), o.node.AwaitReady(ctx))
 }
 
-// copyRunning copies all files as they are at one moment, as an image of a machine does.
-func (o *oldFolder) copyRunning(context.Context) error {
+// copyRunning takes a point-in-time copy of all files, like a virtual machine snapshot.
+func (o *rollback) copyRunning(context.Context) error {
 	return errors.Join(o.node.Pause(), o.copy(), o.node.Resume())
 }
 
-// comeBack starts the node with the copy, and replaces it.
-func (o *oldFolder) comeBack(ctx context.Context) error {
+// comeBack starts the node from the copy, and then replaces the node.
+func (o *rollback) comeBack(ctx context.Context) error {
 	if err := o.awaitRecord(ctx, o.others[0]); err != nil {
 		return err
 	}
@@ -108,16 +108,17 @@ func (o *oldFolder) comeBack(ctx context.Context) error {
 	return o.replace(ctx, o.node)
 }
 
-// comeBackAfterChange does so when the copy knows a node that is no member any more.
-func (o *oldFolder) comeBackAfterChange(ctx context.Context) error {
+// comeBackAfterChange is like comeBack, but the copy lists a member that has been removed.
+func (o *rollback) comeBackAfterChange(ctx context.Context) error {
 	if err := o.replace(ctx, o.others[1]); err != nil {
 		return err
 	}
 	return o.comeBack(ctx)
 }
 
-// comeBackBehind does so where the copy would make a majority without the last writes.
-func (o *oldFolder) comeBackBehind(ctx context.Context) error {
+// comeBackBehind is like comeBack, but the copy would complete a quorum that lacks the latest
+// writes.
+func (o *rollback) comeBackBehind(ctx context.Context) error {
 	half := (len(o.others) + 1) / 2
 	behind, ahead := o.others[:half], o.others[half:]
 	if err := o.awaitRecord(ctx, behind[0]); err != nil {
@@ -151,8 +152,8 @@ func (o *oldFolder) comeBackBehind(ctx context.Context) error {
 	return o.replace(ctx, o.node)
 }
 
-// comeBackBeside starts the copy while the node itself goes on.
-func (o *oldFolder) comeBackBeside(ctx context.Context) error {
+// comeBackBeside starts the copy while the original node keeps running.
+func (o *rollback) comeBackBeside(ctx context.Context) error {
 	if err := o.awaitRecord(ctx, o.others[0]); err != nil {
 		return err
 	}
@@ -170,8 +171,9 @@ func (w *World) replace(ctx context.Context, n *localcluster.Node) error {
 	return w.joinOne(ctx)
 }
 
-// mustEnd starts a node that is down with the copy. It has to end by itself.
-func (o *oldFolder) mustEnd(ctx context.Context, n *localcluster.Node) error {
+// mustEnd starts a stopped node from the copy, and records a finding unless the node exits with
+// exitGivenUp.
+func (o *rollback) mustEnd(ctx context.Context, n *localcluster.Node) error {
 	n.DataDir = o.dir
 	for range startsOfCopy {
 		if err := n.Start(); err != nil {
@@ -191,9 +193,9 @@ func (o *oldFolder) mustEnd(ctx context.Context, n *localcluster.Node) error {
 	return nil
 }
 
-// awaitRecord waits until a witness has the record of a log entry of the node that the copy
-// lacks. VerifyState writes one, also if no client writes any more.
-func (o *oldFolder) awaitRecord(ctx context.Context, witness *localcluster.Node) error {
+// awaitRecord waits until witness has recorded that the node stored a log entry that the copy
+// lacks. VerifyState appends such an entry even if clients have stopped writing.
+func (o *rollback) awaitRecord(ctx context.Context, witness *localcluster.Node) error {
 	var written, recorded uint64
 	for recorded < max(1, written) {
 		var err error
@@ -212,8 +214,8 @@ func (o *oldFolder) awaitRecord(ctx context.Context, witness *localcluster.Node)
 	return nil
 }
 
-// recorded returns up to which entry the node has the log, as a backup of the witness says.
-func (o *oldFolder) recorded(ctx context.Context, witness *localcluster.Node) (index uint64, err error) {
+// recorded returns the node's last log index, according to a backup taken from witness.
+func (o *rollback) recorded(ctx context.Context, witness *localcluster.Node) (index uint64, err error) {
 	admin, err := o.Dial(witness.Bind)
 	if err != nil {
 		return 0, err

@@ -9,14 +9,14 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// slowElection is for how long a candidate waits for its votes at least, where these
-// are to be late: much happens meanwhile.
+// slowElection is the election timeout in runs that delay votes. It leaves time for another
+// election while a candidate is still waiting.
 const slowElection = 3 * time.Second
 
-// successorTimeout bounds the wait for another leader than the candidate.
+// successorTimeout bounds the wait for a leader other than the candidate.
 const successorTimeout = 4 * time.Second
 
-// drawLate has single messages arrive late while leadership moves.
+// drawLate delays individual Raft messages during a leadership transfer.
 func drawLate(w *World, random *rand.Rand, leader *localcluster.Node) Fault {
 	if random.IntN(4) == 0 {
 		return lateHeartbeats(w, random, leader)
@@ -24,8 +24,8 @@ func drawLate(w *World, random *rand.Rand, leader *localcluster.Node) Fault {
 	return lateVotes(w, random, leader)
 }
 
-// lateHeartbeats has nodes get heartbeats late: of a leader that leads no more, or after
-// what the leader sent behind them.
+// lateHeartbeats delays heartbeats, so that they arrive from a deposed leader or after messages
+// that were sent later.
 func lateHeartbeats(w *World, random *rand.Rand, leader *localcluster.Node) Fault {
 	struck := victims(w, random, leader)
 	return Fault{
@@ -41,8 +41,8 @@ func lateHeartbeats(w *World, random *rand.Rand, leader *localcluster.Node) Faul
 	}
 }
 
-// lateVotes has a candidate get its votes late: when it knows the leader of a later
-// term, from whom it has heard nothing but heartbeats. The votes must not count then.
+// lateVotes delays a candidate's votes until it has learned of a later term's leader, through
+// heartbeats alone. The votes must not count by then.
 func lateVotes(w *World, random *rand.Rand, leader *localcluster.Node) Fault {
 	nodes := w.Cluster.Nodes()
 	random.Shuffle(len(nodes), func(i, j int) { nodes[i], nodes[j] = nodes[j], nodes[i] })
@@ -50,7 +50,7 @@ func lateVotes(w *World, random *rand.Rand, leader *localcluster.Node) Fault {
 		nodes[0], nodes[len(nodes)-1] = nodes[len(nodes)-1], nodes[0]
 	}
 	candidate := nodes[:1]
-	// Of the others one stands for election, so that it wins at once.
+	// Only one other node may campaign, so that it wins immediately.
 	silent := nodes[min(2, len(nodes)):]
 	return Fault{
 		Detail: "votes for " + nameOf(candidate[0], leader) + " arrive after the next leader's heartbeats",
@@ -73,7 +73,7 @@ func lateVotes(w *World, random *rand.Rand, leader *localcluster.Node) Fault {
 			if err := w.arm(candidate, "hang message.vote", "hang message.request"); err != nil {
 				return err
 			}
-			// The candidate stands in the term after the one before.
+			// The candidate campaigns in term before.Term+1.
 			return w.awaitStatus(ctx, candidate[0], successorTimeout,
 				func(s registry.ClusterStatus) bool { return s.Term > before.Term+1 && s.Leader != "" },
 				func(ctx context.Context) error { pass(ctx, 20*time.Millisecond); return nil })

@@ -8,8 +8,8 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/app/localcluster"
 )
 
-// drawDisk fills file systems. A node that cannot write to its log ends itself,
-// and may be started again when there is room.
+// drawDisk fills file systems. A node that cannot write its log exits, and can be restarted once
+// there is space.
 func drawDisk(w *World, random *rand.Rand, leader *localcluster.Node) Fault {
 	struck := victims(w, random, leader)
 	return Fault{
@@ -35,13 +35,12 @@ func drawDisk(w *World, random *rand.Rand, leader *localcluster.Node) Fault {
 	}
 }
 
-// drawStall has appends to the log hang. A leader keeps its leadership
-// meanwhile, since heartbeats need no disk.
+// drawStall hangs log appends. A leader keeps its leadership, because heartbeats need no disk.
 func drawStall(w *World, random *rand.Rand, leader *localcluster.Node) Fault {
 	struck := victims(w, random, leader)
 	return Fault{
 		Detail: "log appends hang: " + namesOf(struck, leader),
-		// A node ends itself after ten seconds.
+		// Stay below the ten seconds after which a node exits.
 		Hold:  between(random, 200*time.Millisecond, 4*time.Second),
 		Begin: func(context.Context) error { return w.arm(struck, "hang log.append.before") },
 		End:   func(context.Context) error { return w.disarm(struck) },

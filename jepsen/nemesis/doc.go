@@ -1,7 +1,7 @@
-// Package nemesis does harm to a cluster: it kills and pauses processes, cuts
-// the network, moves leadership, and so on. Each nemesis draws faults from the
-// seed of the run; a fault says what it does in words, begins, and ends.
+// Package nemesis injects faults into a cluster: process kills and pauses, network partitions,
+// clock skew, disk failures, upgrades and more. Each [Nemesis] generates faults from the run's
+// seed, and each [Fault] has a description, a begin and an end.
 //
-// After every fault the whole cluster is made well again, whatever the fault
-// was, so that two faults at once need not know of each other.
+// [World.Heal] heals the whole cluster after every fault, whatever the fault was, so concurrent
+// faults need not know about each other.
 package nemesis

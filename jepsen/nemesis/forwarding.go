@@ -10,13 +10,13 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/app/localcluster"
 )
 
-// drawDetour keeps clients from the leader, so that other nodes hand their calls
-// on, and breaks the connections between those and the leader: again and again
-// a write has happened whose answer is lost on the way back.
+// drawDetour partitions clients from the leader, so that followers forward their calls, and
+// repeatedly resets the followers' connections to the leader. That produces many writes that commit
+// but lose their response.
 func drawDetour(w *World, random *rand.Rand, leader *localcluster.Node) Fault {
 	others := slices.DeleteFunc(ids(w.Cluster.Nodes()), func(id string) bool { return id == leader.ID })
 	gap := between(random, 20*time.Millisecond, 120*time.Millisecond)
-	// Fewer than it takes for the others to give the leader up.
+	// Too few resets to trigger an election.
 	breaks := 10 + random.IntN(20)
 	return Fault{
 		Detail: "clients reach " + nameOf(leader, leader) + " only through followers, whose connections are reset every " + gap.String(),
@@ -27,7 +27,7 @@ func drawDetour(w *World, random *rand.Rand, leader *localcluster.Node) Fault {
 				}
 				w.Network.Reset(link)
 			}
-			// Clients find out within the timeout of one try.
+			// Clients notice within one attempt timeout.
 			pass(ctx, time.Second)
 			for i := range breaks {
 				w.Network.Reset(faultnet.Link{From: others[i%len(others)], To: leader.ID})

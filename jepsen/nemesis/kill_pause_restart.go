@@ -24,7 +24,7 @@ func drawKill(w *World, random *rand.Rand, leader *localcluster.Node) Fault {
 
 func drawPause(w *World, random *rand.Rand, leader *localcluster.Node) Fault {
 	struck := victims(w, random, leader)
-	// An election begins after a second or two without the leader.
+	// An election starts after one or two seconds without a leader.
 	hold, length := between(random, 200*time.Millisecond, 800*time.Millisecond), "shorter than an election"
 	if random.IntN(2) == 0 {
 		hold, length = between(random, 2500*time.Millisecond, 5*time.Second), "longer than an election"
@@ -37,8 +37,7 @@ func drawPause(w *World, random *rand.Rand, leader *localcluster.Node) Fault {
 	}
 }
 
-// each strikes one node after the other. Those that do not run any more, by
-// another fault, are left alone.
+// each applies strike to one node after another. It skips nodes that another fault has stopped.
 func each(ctx context.Context, nodes []*localcluster.Node, gap time.Duration, strike func(*localcluster.Node) error) error {
 	for i, n := range nodes {
 		if i > 0 && gap > 0 {
@@ -54,7 +53,7 @@ func each(ctx context.Context, nodes []*localcluster.Node, gap time.Duration, st
 	return nil
 }
 
-// restartTimeout bounds the wait for a node that was restarted.
+// restartTimeout bounds the wait for a restarted node to become ready.
 const restartTimeout = 30 * time.Second
 
 func drawRestart(w *World, random *rand.Rand, leader *localcluster.Node) Fault {
@@ -70,7 +69,7 @@ func drawRestart(w *World, random *rand.Rand, leader *localcluster.Node) Fault {
 				if err := n.Start(); err != nil {
 					return err
 				}
-				// Two nodes down at once would be another fault.
+				// Wait, because two nodes down at once would be a different fault.
 				ctx, cancel := context.WithTimeout(ctx, restartTimeout)
 				defer cancel()
 				return n.AwaitReady(ctx)

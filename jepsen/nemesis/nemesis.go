@@ -18,52 +18,50 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// World is what harm can be done to.
+// World is the environment in which faults are injected.
 type World struct {
 	Cluster *localcluster.Cluster
 	Network faultnet.Network
-	// Admin asks the cluster for what operators ask.
+	// Admin makes admin calls to the cluster.
 	Admin interface {
 		registry.Admin
 		registry.Tokens
 	}
-	// Dial returns an Admin that asks one node.
+	// Dial returns an Admin that is connected to one node.
 	Dial func(addr string) (Admin, error)
-	// Dir is the folder of the run: see ClockFile and FailpointFile.
+	// Dir is the run's directory. See [ClockFile] and [FailpointFile].
 	Dir string
-	// Programs are the versions that the nodes are upgraded through, the one that they
-	// begin with first. upgrades counts the steps.
+	// Programs lists the versions to upgrade through, starting with the initial one. upgrades
+	// counts the steps taken.
 	Programs []Program
 	upgrades int
-	// Recorder is told when a node runs a binary that is too old.
+	// Recorder records when a node runs a binary that is too old.
 	Recorder *history.Recorder
 
 	mu sync.Mutex
-	// volumes are the file systems of nodes that have their own, by id.
+	// volumes has the dedicated file systems of nodes, by node ID.
 	volumes map[string]fileSystem
 	// findings are those that Findings has not returned yet.
 	findings []Finding
-	// mayEnd are the nodes that a fault may make end by itself.
+	// mayEnd has the nodes that the current fault may cause to exit.
 	mayEnd map[string]bool
 }
 
-// Failpoints is the build tag of nodes whose clock and disk can be tampered
-// with.
+// Failpoints is the build tag that enables failpoints and wall clock offsets in nodes.
 const Failpoints = "failpoints"
 
-// ClockFile is the file that holds how wrong the wall clock of a node is, in
-// nodes that were built with Failpoints.
+// ClockFile returns the file that holds a node's wall clock offset. It requires [Failpoints].
 func ClockFile(dir, id string) string { return filepath.Join(dir, id+".clock") }
 
-// FailpointFile is the file that arms failpoints of a node.
+// FailpointFile returns the file that arms a node's failpoints.
 func FailpointFile(dir, id string) string { return filepath.Join(dir, id+".failpoint") }
 
-// Env is what nodes that were built with Failpoints find in their environment.
+// Env returns the environment variables for a node built with [Failpoints].
 func Env(dir, id string) []string {
 	return []string{"HOLDFAST_TEST_WALL_OFFSET_FILE=" + ClockFile(dir, id), "HOLDFAST_FAILPOINT_FILE=" + FailpointFile(dir, id)}
 }
 
-// expectEnd says that a node may end by itself until the next recovery.
+// expectEnd allows a node to exit until the next recovery.
 func (w *World) expectEnd(id string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -73,7 +71,7 @@ func (w *World) expectEnd(id string) {
 	w.mayEnd[id] = true
 }
 
-// Recovered says that the cluster serves again: no node may end from now on.
+// Recovered records that the cluster has recovered, after which no node may exit.
 func (w *World) Recovered() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -86,9 +84,9 @@ func (w *World) endWasExpected(id string) bool {
 	return w.mayEnd[id]
 }
 
-// Finding is a fault of the product that no client sees.
+// Finding is misbehavior of Holdfast that the clients' history does not show.
 type Finding struct {
-	// Name is one of those in package history, Detail what happened.
+	// Name is a fault name from package history, and Detail describes what happened.
 	Name, Detail string
 }
 
@@ -107,57 +105,57 @@ func (w *World) Findings() []Finding {
 	return found
 }
 
-// Admin is an Admin that is closed after use.
+// Admin is a [registry.Admin] that must be closed after use.
 type Admin interface {
 	registry.Admin
 	Close() error
 }
 
-// Fault is one harm, as it was drawn.
+// Fault is one generated fault, ready to be injected.
 type Fault struct {
-	// Detail says what is done, and to whom.
+	// Detail describes the fault and its targets.
 	Detail string
-	// Hold is for how long it lasts.
+	// Hold is how long the fault stays in place after Begin returns.
 	Hold time.Duration
-	// Stops says that no majority can write while it lasts.
+	// Stops means that no quorum can write while the fault is in place.
 	Stops bool
-	// Begin does it. It may take as long as the fault is worth.
+	// Begin injects the fault. It may block for part of the fault's duration.
 	Begin func(ctx context.Context) error
-	// End takes back what World.Heal does not; it may be nil.
+	// End undoes what [World.Heal] does not. It may be nil.
 	End func(ctx context.Context) error
 }
 
-// Nemesis draws faults of one kind.
+// Nemesis generates faults of one kind.
 type Nemesis struct {
-	// Name is how the command line calls it; Help is one line about it.
+	// Name identifies it on the command line, and Help describes it in one line.
 	Name, Help string
-	// Flags are flags of the nodes that it needs.
+	// Flags are the node flags that it needs.
 	Flags []string
-	// Volume says which file system of its own every node needs.
+	// Volume is the kind of dedicated file system that every node needs.
 	Volume VolumeKind
-	// Tags are build tags of the nodes that it needs.
+	// Tags are the build tags that the nodes need.
 	Tags []string
 	// TLS says that it needs a cluster with certificates.
 	TLS bool
 	// Upgrades says that it needs World.Programs.
 	Upgrades bool
-	// FromOldest says that the upgrades begin with the oldest release instead of the newest.
+	// FromOldest starts the upgrades from the oldest release instead of the newest.
 	FromOldest bool
-	// Mended says that release 0.1.0 fails under it, so no node of that release takes part.
+	// Mended means that release 0.1.0 lacks a fix for this fault, so its nodes do not take part.
 	Mended bool
-	// Nodes is how many nodes it needs, if not one.
+	// Nodes is the minimum cluster size, if greater than one.
 	Nodes int
-	// OwnVersion says that it reads the state of nodes: none may have a newer format.
+	// OwnVersion means that it decodes node state, so no node may use a newer format.
 	OwnVersion bool
-	// Alone says that its faults wait for nodes, and do not go with others.
+	// Alone means that its faults wait for nodes, and cannot be combined with others.
 	Alone bool
-	// Cannot says why it cannot be used here, on a network; it may be nil.
+	// Cannot returns why it is unsupported on this machine and network, or "". It may be nil.
 	Cannot func(faultnet.Network) string
-	// Draw draws a fault. leader is the node that leads.
+	// Draw generates a fault, given the current leader.
 	Draw func(w *World, random *rand.Rand, leader *localcluster.Node) Fault
 }
 
-// All are the nemeses.
+// All returns all nemeses.
 func All() []Nemesis {
 	return []Nemesis{
 		{Name: "kill", Help: "SIGKILL the leader, one node, a majority or all nodes, then restart them", Draw: drawKill},
@@ -205,17 +203,17 @@ func All() []Nemesis {
 		{Name: "wipe", Help: "restart a majority with empty disks while the rest are down; they must wait, and then get their data back", Draw: drawWipe, Alone: true},
 		{
 			Name: "old-folder", Help: "start a node from a rolled-back data directory; it must exit, and is then replaced",
-			Draw: drawOldFolder, Alone: true, Nodes: 3, OwnVersion: true,
+			Draw: drawRollback, Alone: true, Nodes: 3, OwnVersion: true,
 		},
 		{Name: "intruder", Help: "impersonate a node, and make calls that the credentials do not allow; all must be rejected", Draw: drawIntruder, TLS: true},
 		{Name: "membership", Help: "remove a node permanently, and add a new one under a new ID", Draw: drawMembership, Alone: true, Nodes: 2},
 	}
 }
 
-// Default are the nemeses that a run has unless it is told otherwise.
+// Default lists the nemeses that a run uses by default.
 const Default = "kill,pause,partition"
 
-// ByNames returns the nemeses of a list with commas.
+// ByNames returns the nemeses in a comma-separated list.
 func ByNames(list string) (chosen []Nemesis, err error) {
 	if list == "none" {
 		return nil, nil
@@ -243,9 +241,9 @@ func needsDelays(n faultnet.Network) string {
 	return fmt.Sprintf("it needs --net proxy, but the network is %s", n.Name())
 }
 
-// Heal makes the cluster well: links flow, paused nodes go on, dead ones run.
-// Nodes that had ended without being told to are findings, and so is each that gave up
-// its data folder: no fault that Heal ends is a reason for that.
+// Heal restores the network, resumes paused nodes and restarts stopped ones. It records a finding
+// for each node that exited unexpectedly, and for each that rejected its data directory, which no
+// fault healed here justifies.
 func (w *World) Heal() error {
 	if err := w.Network.Heal(); err != nil {
 		return fmt.Errorf("heal the network: %w", err)
@@ -271,12 +269,12 @@ func (w *World) Heal() error {
 	return nil
 }
 
-// between draws a time.
+// between returns a random duration.
 func between(random *rand.Rand, least, most time.Duration) time.Duration {
 	return (least + time.Duration(random.Int64N(int64(most-least)))).Truncate(time.Millisecond)
 }
 
-// pass lets time go by: how long something lasts is part of the fault.
+// pass sleeps for d, or until ctx is canceled. Such delays are part of a fault.
 func pass(ctx context.Context, d time.Duration) {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
@@ -286,7 +284,7 @@ func pass(ctx context.Context, d time.Duration) {
 	}
 }
 
-// nameOf is a node's id, and that it leads.
+// nameOf returns a node's ID, marked if it is the leader.
 func nameOf(n, leader *localcluster.Node) string {
 	if n == leader {
 		return n.ID + " (leader)"
@@ -302,13 +300,13 @@ func namesOf(nodes []*localcluster.Node, leader *localcluster.Node) string {
 	return strings.Join(names, ", ")
 }
 
-// isMajority tells whether these nodes are so many that the others cannot go on.
+// isMajority reports whether the cluster has no quorum without these nodes.
 func (w *World) isMajority(nodes []*localcluster.Node) bool {
 	all := w.Cluster.Len()
 	return all-len(nodes) <= all/2
 }
 
-// victims draws whom to strike: the leader, one node, a majority or all.
+// victims chooses a fault's targets: the leader, one node, a majority or all nodes.
 func victims(w *World, random *rand.Rand, leader *localcluster.Node) []*localcluster.Node {
 	nodes := w.Cluster.Nodes()
 	random.Shuffle(len(nodes), func(i, j int) { nodes[i], nodes[j] = nodes[j], nodes[i] })

@@ -11,16 +11,16 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// drawHalfVote has a node crash between the two writes of a vote: the term, and for
-// whom. Its last whole vote was for a node that is behind by now, and whose question for
-// a vote in the same term comes late. The two halves together must not count as a vote
-// for that one. It takes three nodes:
+// drawHalfVote crashes a node between the two writes of a vote: the term and the candidate. Its
+// last complete vote was for a node that has since fallen behind, and whose vote request for the
+// new term arrives late. The new term and the old candidate must not add up to a vote for that
+// node. The scenario needs three nodes:
 //
-//	behind  leads, and hands over to next, while voter is away
-//	behind  is handed the leadership back: it stands for election, and nobody hears of it
-//	next    leads on and acknowledges writes, which voter stores
-//	voter   is handed the leadership, votes for itself, crashes, and starts again
-//	voter   gets the question of behind, which lacks the writes
+//	behind  leads, and transfers leadership to next while voter is down
+//	behind  gets leadership back and starts an election, but its requests are delayed
+//	next    remains leader and acknowledges writes, which voter stores
+//	voter   gets leadership, votes for itself, crashes and restarts
+//	voter   receives the vote request of behind, which lacks those writes
 func drawHalfVote(w *World, random *rand.Rand, leader *localcluster.Node) Fault {
 	nodes := w.Cluster.Nodes()
 	place := slices.Index(nodes, leader)
@@ -41,7 +41,7 @@ func drawHalfVote(w *World, random *rand.Rand, leader *localcluster.Node) Fault 
 			if err := w.handOver(ctx, behind.ID, handOverTry); err != nil {
 				return err
 			}
-			// For so long next takes no writes, as it waits for its successor.
+			// next accepts no writes for this long, while it waits for the transfer.
 			pass(ctx, slowElection)
 			w.expectEnd(voter.ID)
 			if err := w.arm([]*localcluster.Node{voter}, "vote.half"); err != nil {

@@ -13,9 +13,9 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// drawBlind keeps the leader from noticing that it was deposed: its raft hangs
-// in the log, and no message of the others comes through. What keeps it from
-// serving old state is the read barrier alone.
+// drawBlind keeps the leader from noticing that it was deposed: its Raft loop hangs in a log
+// append, and it is partitioned from its peers. Only the read barrier prevents it from serving
+// stale reads.
 func drawBlind(w *World, random *rand.Rand, leader *localcluster.Node) Fault {
 	others := slices.DeleteFunc(ids(w.Cluster.Nodes()), func(id string) bool { return id == leader.ID })
 	links := apart([]string{leader.ID}, others)
@@ -27,7 +27,7 @@ func drawBlind(w *World, random *rand.Rand, leader *localcluster.Node) Fault {
 			if err := w.arm(self, "hang raft.append.before"); err != nil {
 				return err
 			}
-			// The next write has to come to the log before the leader steps down.
+			// The next write must reach the log before the leader steps down.
 			pass(ctx, 100*time.Millisecond)
 			for _, link := range links {
 				if err := w.Network.Set(link, faultnet.Rule{Cut: true}); err != nil {
@@ -40,8 +40,8 @@ func drawBlind(w *World, random *rand.Rand, leader *localcluster.Node) Fault {
 	}
 }
 
-// drawDeaf has the leader step down while it lives, with an entry that the others have stored.
-// It cannot know the outcome of these writes, and must not call them refused.
+// drawDeaf makes a running leader step down with an entry that its followers have stored. It cannot
+// know the outcome of those writes, so it must not report a definite error.
 func drawDeaf(w *World, random *rand.Rand, leader *localcluster.Node) Fault {
 	others := slices.DeleteFunc(ids(w.Cluster.Nodes()), func(id string) bool { return id == leader.ID })
 	return Fault{
@@ -49,7 +49,8 @@ func drawDeaf(w *World, random *rand.Rand, leader *localcluster.Node) Fault {
 		// A leader that hears nothing for half a second steps down.
 		Hold: between(random, 700*time.Millisecond, 1200*time.Millisecond),
 		Begin: func(ctx context.Context) error {
-			// A leader has one entry in flight. While commits are slow, it has the writes of many clients.
+			// A leader has one entry in flight. Slow commits make that entry batch many clients'
+			// writes.
 			for _, rule := range []faultnet.Rule{{Delay: 100 * time.Millisecond}, {Cut: true}} {
 				for _, link := range oneWay(others, []string{leader.ID}) {
 					if err := w.Network.Set(link, rule); err != nil {
@@ -63,10 +64,9 @@ func drawDeaf(w *World, random *rand.Rand, leader *localcluster.Node) Fault {
 	}
 }
 
-// drawEcho has what others say reach the leader late, while it hands its
-// leadership over: for as long, what they said before they chose another leader
-// goes on coming in, and the old one has no reason to doubt that it leads. A
-// read that took such an answer for one to itself would be served old state.
+// drawEcho delays messages to the leader during a leadership transfer. Acknowledgments sent before
+// the election keep arriving after it, so the old leader has no reason to doubt its leadership. A
+// read that accepted one of them as confirmation would be stale.
 func drawEcho(w *World, random *rand.Rand, leader *localcluster.Node) Fault {
 	others := slices.DeleteFunc(ids(w.Cluster.Nodes()), func(id string) bool { return id == leader.ID })
 	to := leader.ID
@@ -84,14 +84,14 @@ func drawEcho(w *World, random *rand.Rand, leader *localcluster.Node) Fault {
 					return err
 				}
 			}
-			// All that is under way when leadership moves is to be late.
+			// Every message in flight during the transfer must be a delayed one.
 			pass(ctx, time.Second)
 			return w.handOver(ctx, to, moveTimeout)
 		},
 	}
 }
 
-// Lead has leadership handed to a node, if it is a member. That need not come about.
+// Lead tries to transfer leadership to a node, if it is a member. It does not guarantee success.
 func (w *World) Lead(ctx context.Context, id string) error {
 	nodes := w.Cluster.Nodes()
 	i := slices.Index(ids(nodes), id)
@@ -101,33 +101,31 @@ func (w *World) Lead(ctx context.Context, id string) error {
 	return w.leadAgain(ctx, nodes[i])
 }
 
-// handOver asks once for leadership to be handed to a node.
+// handOver requests one leadership transfer to a node.
 func (w *World) handOver(ctx context.Context, to string, limit time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	err := w.Admin.TransferLeadership(ctx, to)
 	if registry.CodeOf(err) == registry.CodeInvalidArgument {
-		return nil // it leads already
+		return nil // already the leader
 	}
 	return mayFail(err)
 }
 
-// behind is by how much the wall clocks of those are wrong who lead while a
-// leader lingers. They then go on from the last stamp of its own, so that the
-// time in which nobody led is still ahead of them by its clock.
+// behind is the wall clock offset of the other nodes during the linger fault. If one of them
+// becomes leader, it continues from the stalled leader's last timestamp, so that the stalled
+// leader's clock stays ahead by the time without a leader.
 const behind = -time.Hour
 
-// The bounds of the wait for a leader that lingers to lead again, and of one try
-// to hand leadership over that may come to nothing.
+// The timeouts for a stalled leader to regain leadership, and for one transfer attempt.
 const (
 	leadAgainTimeout = 10 * time.Second
 	handOverTry      = 300 * time.Millisecond
 )
 
-// drawLinger has a leader stand still between deciding and proposing, while the
-// others are paused, so that its term ends, until it leads again. What it then
-// proposes was decided in its earlier term and is stamped by the clock of that
-// one, which has counted the time in which nobody led.
+// drawLinger stalls the leader between deciding and proposing a write, and pauses its peers so that
+// its term ends. The stall lasts until it is leader again. It then proposes an entry that was
+// decided in the earlier term, with a timestamp that includes the time without a leader.
 func drawLinger(w *World, random *rand.Rand, leader *localcluster.Node) Fault {
 	others := slices.DeleteFunc(w.Cluster.Nodes(), func(n *localcluster.Node) bool { return n == leader })
 	self := []*localcluster.Node{leader}
@@ -144,7 +142,7 @@ func drawLinger(w *World, random *rand.Rand, leader *localcluster.Node) Fault {
 			if err := w.arm(self, "hang propose.before"); err != nil {
 				return err
 			}
-			// The next write has to come to the proposer before the term ends.
+			// The next write must reach the proposer before the term ends.
 			pass(ctx, 100*time.Millisecond)
 			return each(ctx, others, 0, (*localcluster.Node).Pause)
 		},
@@ -159,15 +157,15 @@ func drawLinger(w *World, random *rand.Rand, leader *localcluster.Node) Fault {
 	}
 }
 
-// leadAgain waits until a node leads by its own account, which has its raft lead
-// and may be all of it that does, and has leadership handed to it meanwhile.
+// leadAgain transfers leadership to a node until the node reports itself as leader. That means that
+// it leads in Raft, but not necessarily that it serves.
 func (w *World) leadAgain(ctx context.Context, n *localcluster.Node) error {
 	return w.awaitStatus(ctx, n, leadAgainTimeout, func(s registry.ClusterStatus) bool { return s.Leader == n.ID },
 		func(ctx context.Context) error { return w.handOver(ctx, n.ID, handOverTry) })
 }
 
-// awaitStatus asks a node for the status of the cluster until it is as wanted, and does
-// something else in between. It gives up when that does not come about in time.
+// awaitStatus polls a node's cluster status until wanted returns true, and calls between after each
+// poll. It returns nil on timeout too.
 func (w *World) awaitStatus(ctx context.Context, n *localcluster.Node, limit time.Duration, wanted func(registry.ClusterStatus) bool, between func(context.Context) error) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()

@@ -12,10 +12,10 @@ import (
 	"strings"
 )
 
-// browsers are the names under which Chromium and its kin are installed.
+// browsers lists the executable names of Chromium and Chrome.
 var browsers = []string{"chromium", "chromium-browser", "google-chrome", "google-chrome-stable"}
 
-// FindBrowser returns the path of a browser that can look at a page.
+// FindBrowser returns the path of a browser that [Look] can use.
 func FindBrowser() (string, error) {
 	for _, name := range browsers {
 		if path, err := exec.LookPath(name); err == nil {
@@ -25,8 +25,8 @@ func FindBrowser() (string, error) {
 	return "", fmt.Errorf("no browser found (tried %s): install Chromium, or pass --browser", strings.Join(browsers, ", "))
 }
 
-// Look opens a page in a browser without a window, takes its picture and checks
-// that it was drawn: whole, without an error, and with nothing out of place.
+// Look opens a report in a headless browser, saves a screenshot to picture, and verifies that the
+// page rendered completely, without script errors or misplaced shapes.
 func Look(ctx context.Context, browser, page, picture string) error {
 	page, err := filepath.Abs(page)
 	if err != nil {
@@ -44,7 +44,7 @@ func Look(ctx context.Context, browser, page, picture string) error {
 		args := []string{"--headless", "--disable-gpu", "--no-first-run", "--disable-background-networking", "--disable-component-update",
 			"--disable-sync", "--hide-scrollbars", "--window-size=1280,2400", "--user-data-dir=" + profile}
 		if os.Geteuid() == 0 {
-			args = append(args, "--no-sandbox") // a browser of root's has none
+			args = append(args, "--no-sandbox") // the sandbox does not work as root
 		}
 		cmd := exec.CommandContext(ctx, browser, append(append(args, what...), "file://"+page)...)
 		var stderr strings.Builder
@@ -68,8 +68,8 @@ func Look(ctx context.Context, browser, page, picture string) error {
 	return judge(drawn)
 }
 
-// drawings is how many each page has: faults, leaders, throughput, latency, leases. A run with
-// workers has one more.
+// drawings is the number of charts on a page: faults, leaders, throughput, latency and leases. A
+// run with workers has one more.
 const drawings = 5
 
 var (
@@ -78,10 +78,10 @@ var (
 	nowhere = regexp.MustCompile(`="[^"]*(?:NaN|Infinity|undefined)[^"]*"`)
 )
 
-// widest is the width of the drawings, which page.js names too.
+// widest is the width of a chart. It must match page.js.
 const widest = 1160
 
-// judge finds what is wrong with a page that a browser has drawn.
+// judge validates the DOM of a rendered page.
 func judge(drawn string) error {
 	if m := failed.FindStringSubmatch(drawn); m != nil {
 		return fmt.Errorf("the page's script failed: %s", m[1])

@@ -1,4 +1,3 @@
-// Package report shows a run on one page of HTML that needs nothing else: what
-// was found, and, over time, faults, leaders, latency, throughput, the holders
-// of leases and errors.
+// Package report renders a run as one self-contained HTML page: the verdicts, and a timeline of
+// faults, leaders, latency, throughput and lease holders, followed by error counts.
 package report

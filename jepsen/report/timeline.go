@@ -11,7 +11,8 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// Times of a picture are milliseconds since the beginning of the run.
+// picture is the timeline data that page.js draws. Times are milliseconds since the start of the
+// run.
 type picture struct {
 	EndMs      float64  `json:"end"`
 	Faults     []span   `json:"faults"`
@@ -24,25 +25,25 @@ type picture struct {
 	Points     []point  `json:"points"`
 }
 
-// span is something that lasted; Row is where it is drawn.
+// span is an interval on the timeline, drawn in Row.
 type span struct {
 	Row    string  `json:"row"`
 	Label  string  `json:"label"`
 	FromMs float64 `json:"from"`
 	ToMs   float64 `json:"to"`
-	// BackMs is when the cluster served again after a fault, 0 if it did not.
+	// BackMs is when the cluster recovered from a fault, or 0 if it did not.
 	BackMs float64 `json:"back,omitempty"`
-	// Class is the style of a worker or an attempt in page.css.
+	// Class is the CSS class of a worker or an attempt.
 	Class string `json:"class,omitempty"`
 }
 
-// bucket counts what returned in a quarter of a second.
+// bucket counts the operations that returned within 250 ms.
 type bucket struct {
 	AtMs    float64 `json:"at"`
 	OK      int     `json:"ok"`
 	Refused int     `json:"refused"`
 	Unknown int     `json:"unknown"`
-	// P50Ms and P99Ms are of the operations that were answered.
+	// P50Ms and P99Ms are latency percentiles of the successful operations.
 	P50Ms float64 `json:"p50"`
 	P99Ms float64 `json:"p99"`
 }
@@ -57,7 +58,7 @@ type point struct {
 
 const (
 	bucketMs = 250
-	// maxPoints and maxLeases bound the page of a long run.
+	// maxPoints and maxLeases bound the page size for a long run.
 	maxPoints = 5000
 	maxLeases = 4000
 )
@@ -98,14 +99,14 @@ func faultSpans(h *history.History) (spans []span) {
 	return spans
 }
 
-// returned are the operations that have returned, by when.
+// returned returns the completed operations, ordered by return time.
 func returned(h *history.History) []*history.Op {
 	ops := slices.DeleteFunc(slices.Clone(h.Ops), func(o *history.Op) bool { return !o.Returned() })
 	slices.SortFunc(ops, func(a, b *history.Op) int { return cmp.Compare(a.ReturnNs, b.ReturnNs) })
 	return ops
 }
 
-// leaderSpans shows who led by what answers named.
+// leaderSpans shows the leader as reported in responses.
 func leaderSpans(h *history.History) (spans []span) {
 	for _, o := range returned(h) {
 		if !o.Judged() || o.Info.LeaderID == "" {
@@ -121,8 +122,8 @@ func leaderSpans(h *history.History) (spans []span) {
 	return spans
 }
 
-// leaseSpans shows each lease from the call that got it to the last claim or
-// renewal that was answered with it. A read shows leases that have long ended.
+// leaseSpans shows each lease from the call that acquired it to the last claim or renewal that
+// returned it. Reads are ignored, because they also return leases that expired long ago.
 func leaseSpans(h *history.History) (spans []span) {
 	byToken := make(map[string]int)
 	for _, o := range returned(h) {
@@ -171,8 +172,8 @@ func buckets(h *history.History, endMs float64) []bucket {
 	return all
 }
 
-// points are the operations, thinned out evenly if there are too many; what
-// was not ok stays.
+// points returns the operations, sampled evenly if there are too many. Those with unknown outcome
+// are always kept.
 func points(h *history.History) (all []point) {
 	ops := returned(h)
 	every := len(ops)/maxPoints + 1
@@ -184,7 +185,7 @@ func points(h *history.History) (all []point) {
 	return all
 }
 
-// errorCount is how often a call was answered with an error.
+// errorCount is how often a call returned an error code.
 type errorCount struct {
 	Call, Code string
 	Count      int

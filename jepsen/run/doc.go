@@ -1,4 +1,3 @@
-// Package run puts a run together: a cluster of real processes behind a network
-// that can be cut, clients that work on it, nemeses that harm it meanwhile, and
-// the judging of what the clients saw.
+// Package run orchestrates one run: it starts real node processes behind a network that can be
+// partitioned, runs a workload while nemeses inject faults, and checks the resulting history.
 package run

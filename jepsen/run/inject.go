@@ -13,12 +13,11 @@ import (
 	"github.com/holdfast-registry/holdfast/jepsen/nemesis"
 )
 
-// The time between the recovery from one fault and the next fault. Leases are
-// to end in it, and lease time is judged by it.
+// The bounds of the fault-free period between a recovery and the next fault. It lets leases expire,
+// and lease time is checked in it.
 const leastCalm, mostCalm = 700 * time.Millisecond, 2500 * time.Millisecond
 
-// strike does one fault after the other, until time is up or the cluster does
-// not come back.
+// strike injects one fault after another, until time is up or the cluster fails to recover.
 func (r *run) strike(ctx context.Context) error {
 	bag := &bag{nemeses: r.nemeses, random: r.random}
 	for {
@@ -37,8 +36,8 @@ func (r *run) strike(ctx context.Context) error {
 	}
 }
 
-// round is one fault, or two at once, and the recovery from it. The end of the
-// run cuts it short but never leaves it out.
+// round injects one fault, or two concurrent ones, and waits for recovery. The end of the run
+// shortens a fault, but never skips the recovery.
 func (r *run) round(ctx context.Context, chosen []nemesis.Nemesis) (round Round, err error) {
 	number := r.faults + 1
 	r.faults++
@@ -86,8 +85,8 @@ func (r *run) round(ctx context.Context, chosen []nemesis.Nemesis) (round Round,
 	return round, r.recorder.Flush()
 }
 
-// harm begins faults, lets them last, and ends them. Only the lasting is cut
-// short by the end of the run. It returns when the ending began.
+// harm starts faults, holds them and heals them. The end of the run shortens only the hold. It
+// returns the time at which healing began.
 func (r *run) harm(ctx context.Context, faults []nemesis.Fault, mark func(history.Phase)) (ended time.Time, err error) {
 	whole := context.WithoutCancel(ctx)
 	var hold time.Duration
@@ -116,7 +115,7 @@ func (r *run) harm(ctx context.Context, faults []nemesis.Fault, mark func(histor
 	return ended, r.heal()
 }
 
-// heal makes everything well, and records the faults that the product made.
+// heal heals the cluster, and records the faults that Holdfast itself caused.
 func (r *run) heal() error {
 	err := r.world.Heal()
 	for _, f := range r.world.Findings() {
@@ -127,8 +126,8 @@ func (r *run) heal() error {
 	return err
 }
 
-// recover waits until the cluster serves through every node. A node that ends
-// meanwhile is started again, once.
+// recover waits until the cluster serves through every node. A node that exits meanwhile is
+// restarted once.
 func (r *run) recover(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, recoverTimeout)
 	defer cancel()
@@ -147,14 +146,14 @@ func (r *run) recover(ctx context.Context) error {
 	return err
 }
 
-// bag deals nemeses: each one comes before any comes again.
+// bag draws nemeses without replacement, so that each is used before any is repeated.
 type bag struct {
 	nemeses []nemesis.Nemesis
 	random  *rand.Rand
 	rest    []nemesis.Nemesis
 }
 
-// draw is what is done at once: mostly one nemesis, at times two.
+// draw returns the nemeses of the next round: usually one, sometimes two.
 func (b *bag) draw() []nemesis.Nemesis {
 	first := b.next()
 	if first.Alone || b.random.IntN(4) > 0 {

@@ -9,20 +9,20 @@ import (
 	"github.com/holdfast-registry/holdfast/jepsen/history"
 )
 
-// fullLogBytes is the size at which a node begins the next file of its log.
+// fullLogBytes is the size at which a node starts a new log segment.
 const fullLogBytes = 16 << 20
 
-// logFiles finds the log files that nodes fill.
+// logFiles detects the log segments that nodes fill.
 type logFiles struct {
 	recorder *history.Recorder
-	// noted has the paths of full files: true when the next file was seen too.
+	// noted has the paths of full segments. The value is true once a later segment was seen.
 	noted map[string]bool
 }
 
-// look notes each full file of a node that has a later file.
+// look records each full segment of a node that has a later segment.
 func (l *logFiles) look(node, dataDir string) {
 	dir := filepath.Join(dataDir, "log")
-	entries, _ := os.ReadDir(dir) // a fault may have taken the folder away
+	entries, _ := os.ReadDir(dir) // a fault may have removed the directory
 	for _, entry := range entries {
 		path := filepath.Join(dir, entry.Name())
 		if info, err := entry.Info(); err == nil && info.Size() >= fullLogBytes && !l.noted[path] {
@@ -38,8 +38,8 @@ func (l *logFiles) look(node, dataDir string) {
 	}
 }
 
-// watchLogFiles looks at the log files until stop is called, since a snapshot may remove a
-// full file soon. On volumes it looks in the end only: an open folder would keep a nemesis
+// watchLogFiles polls the log segments until stop is called, because a snapshot may soon delete a
+// full one. On volumes it looks only at the end, because an open directory would keep a nemesis
 // from unmounting them.
 func (r *run) watchLogFiles() (stop func()) {
 	files := &logFiles{recorder: r.recorder, noted: make(map[string]bool)}

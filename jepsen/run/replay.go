@@ -11,11 +11,11 @@ import (
 	"github.com/holdfast-registry/holdfast/jepsen/nemesis"
 )
 
-// repeat does the faults of an earlier run, each at its time, or later if the cluster is
-// slower now. It returns when the faults are done and the time of the run is over.
+// repeat replays the faults of an earlier run, each at its original time, or later if the cluster
+// is slower. It returns when all faults are done and the run's duration has elapsed.
 func (r *run) repeat(ctx context.Context) error {
 	for _, earlier := range r.Repeat {
-		// Nemeses choose their victims by the leader.
+		// Nemeses choose their targets relative to the leader.
 		if err := r.world.Lead(ctx, earlier.Leader); err != nil && ctx.Err() == nil {
 			return fmt.Errorf("before fault %d: %w", earlier.Number, err)
 		}
@@ -39,8 +39,8 @@ func (r *run) repeat(ctx context.Context) error {
 	return nil
 }
 
-// calm waits until the load has lasted for a time, and leastCalm at least. It returns false
-// if the run was stopped.
+// calm waits until the load has run for the given time, and for at least leastCalm. It returns
+// false if the run was canceled.
 func (r *run) calm(ctx context.Context, until time.Duration) bool {
 	select {
 	case <-time.After(max(leastCalm, until-time.Since(r.loadBegan))):
@@ -50,7 +50,7 @@ func (r *run) calm(ctx context.Context, until time.Duration) bool {
 	}
 }
 
-// nemesesOf returns the nemeses of a round, or why this run lacks one.
+// nemesesOf returns the nemeses of a round, or an error if this run lacks one.
 func (s *setup) nemesesOf(round Round) (chosen []nemesis.Nemesis, err error) {
 	for _, name := range round.Nemeses {
 		i := slices.IndexFunc(s.nemeses, func(n nemesis.Nemesis) bool { return n.Name == name })

@@ -25,62 +25,59 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// The bounds of waiting.
+// Timeouts.
 const (
-	// recoverTimeout bounds how long the cluster may take to serve again.
+	// recoverTimeout bounds the cluster's recovery from a fault.
 	recoverTimeout = 30 * time.Second
-	// verifyTimeout bounds the comparison of the replicas, readTimeout reading
-	// everything back.
+	// verifyTimeout bounds the comparison of the replicas, and readTimeout the final reads.
 	verifyTimeout = 30 * time.Second
 	readTimeout   = 2 * time.Minute
-	// drainTimeout bounds the work that is done when the load is over. It is longer
-	// than work may lie ready.
+	// drainTimeout bounds draining the queue after the load. It exceeds the time for which the
+	// checker allows a process to stay ready.
 	drainTimeout = 15 * time.Second
-	// finishTimeout bounds how long jobs of package work may take then.
+	// finishTimeout bounds finishing the workers' jobs after the load.
 	finishTimeout = time.Minute
 )
 
-// readersPerNode is how many clients only read, and know one node at first.
+// readersPerNode is the number of read-only clients that initially know only one node.
 const readersPerNode = 4
 
-// lostAnswers is how many of a thousand answers are lost where a workload asks
-// for that.
+// lostAnswers is how many responses per thousand are dropped, if the workload asks for it.
 const lostAnswers = 50
 
-// Result is what a run came to.
+// Result is the outcome of a run.
 type Result struct {
 	Config   Config
 	History  *history.History
 	Verdicts check.Verdicts
 	Met      coverage.Counts
-	// Ops are the operations that were called, Faults the faults that were done.
+	// Ops counts the invoked operations, and Faults the injected faults.
 	Ops, Faults int
 }
 
-// run is a run under way.
+// run holds the state of a run in progress.
 type run struct {
 	*setup
 	cluster  *localcluster.Cluster
 	recorder *history.Recorder
 	admin    *client.Client
 	world    *nemesis.World
-	// watchers follow streams from when there is load until everything was read
-	// back.
+	// watchers follow streams from the start of the load until after the final reads.
 	watchers *workload.Watchers
 	// workers is nil if the workload has none.
 	workers *workload.Workers
-	// random draws the faults from source, whose state is noted before each fault.
+	// random generates the faults from source, whose state is saved before each fault.
 	source           *rand.PCG
 	random           *rand.Rand
 	began, loadBegan time.Time
-	// onVolumes tells that nodes have file systems of their own.
+	// onVolumes means that nodes have dedicated file systems.
 	onVolumes bool
-	// faults counts them; stuck is set when the cluster did not come back.
+	// faults counts the faults so far, and stuck is set if the cluster failed to recover.
 	faults int
 	stuck  bool
 }
 
-// Run makes a run and judges it. The error says why it could not be made;
+// Run performs a run and checks its history. An error means that the run could not be completed;
 // violations are in the result.
 func Run(ctx context.Context, options Options) (result *Result, err error) {
 	s, err := prepare(options)
@@ -112,7 +109,7 @@ func Run(ctx context.Context, options Options) (result *Result, err error) {
 	return Judge(options.Dir, config, h)
 }
 
-// takeDown ends what build has made, as far as it came.
+// takeDown closes whatever build has created, even if it failed partway.
 func (r *run) takeDown() (err error) {
 	if r.cluster != nil {
 		err = r.cluster.Close()
@@ -126,7 +123,7 @@ func (r *run) takeDown() (err error) {
 	return err
 }
 
-// build makes the cluster and what asks it.
+// build creates the cluster and its admin clients.
 func (r *run) build() (err error) {
 	options := localcluster.Options{Binary: r.Binary, Dir: r.Dir, Nodes: r.Nodes, TLS: r.TLS}
 	volumes := nemesis.NoVolume
@@ -160,8 +157,7 @@ func (r *run) build() (err error) {
 	return nil
 }
 
-// make starts the cluster, lets clients and nemeses loose, and reads everything
-// back. What it returns as an error kept the run from being made.
+// make starts the cluster, runs the workload and the nemeses, and reads everything back.
 func (r *run) make(ctx context.Context) (*Config, error) {
 	config := &Config{Options: r.Options, Skipped: r.skipped, Began: r.began, Members: r.Nodes}
 	if err := errors.Join(config.write(r.Dir), beginFaults(r.Options)); err != nil {
@@ -183,7 +179,7 @@ func (r *run) make(ctx context.Context) (*Config, error) {
 		if err := r.drain(context.WithoutCancel(ctx)); err != nil {
 			return config, err
 		}
-		// An early end does not keep anybody from reading back.
+		// Read back even if the run was interrupted.
 		if err := r.readBack(context.WithoutCancel(ctx)); err != nil {
 			return config, err
 		}
@@ -202,7 +198,7 @@ func (r *run) make(ctx context.Context) (*Config, error) {
 	return config, config.write(r.Dir)
 }
 
-// underLoad lets the clients work while nemeses strike.
+// underLoad runs the workload while the nemeses inject faults.
 func (r *run) underLoad(ctx context.Context) error {
 	r.loadBegan = time.Now()
 	strike, limit := r.strike, r.Time
@@ -267,8 +263,8 @@ func (r *run) underLoad(ctx context.Context) error {
 	return errors.Join(err, failed)
 }
 
-// token makes the credentials of the clients that write: one token, since leases
-// and sessions belong to who claimed them, and any client may go on with them.
+// token creates the credentials of the writing clients. They share one token, because leases and
+// sessions belong to the identity that created them, and any client may use them.
 func (r *run) token(ctx context.Context) (ca, secret string, err error) {
 	if !r.TLS {
 		return "", "", nil
@@ -281,7 +277,7 @@ func (r *run) token(ctx context.Context) (ca, secret string, err error) {
 	return files.CA, secret, err
 }
 
-// drain does the work that is left.
+// drain completes the remaining work.
 func (r *run) drain(ctx context.Context) error {
 	working, cancel := context.WithTimeout(ctx, drainTimeout)
 	defer cancel()
@@ -306,8 +302,8 @@ func (r *run) readBack(ctx context.Context) error {
 	return r.compare(ctx)
 }
 
-// compare has all members hash their state, until all of them answer: just
-// after a restart their connections need not stand again.
+// compare asks all members to hash their state. It retries until all respond, because their
+// connections may not be reestablished just after a restart.
 func (r *run) compare(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, verifyTimeout)
 	defer cancel()
@@ -335,8 +331,7 @@ func (r *run) compare(ctx context.Context) error {
 	}
 }
 
-// Clean removes the nodes' data from the folder of a run: logs, history and
-// verdicts stay.
+// Clean removes the nodes' data from a run's directory, and keeps logs, history and verdicts.
 func Clean(dir string) error {
 	nodes, err := filepath.Glob(filepath.Join(dir, "n*"))
 	for _, path := range nodes {

@@ -13,14 +13,14 @@ import (
 	"github.com/holdfast-registry/holdfast/jepsen/report"
 )
 
-// The files that judging leaves in the folder of a run.
+// The files that checking writes to the run's directory.
 const (
 	VerdictsFile   = "verdicts.json"
 	SituationsFile = "situations.json"
 	ReportFile     = "report.html"
 )
 
-// Judge judges a history and writes what it came to.
+// Judge checks a history, and writes the verdicts and the report to dir.
 func Judge(dir string, config *Config, h *history.History) (*Result, error) {
 	options := check.Options{Nodes: config.Members, Complete: config.Complete, Dir: dir, Released: config.hasFirstRelease(), Upgraded: len(config.Programs) > 0}
 	result := &Result{Config: *config, History: h, Verdicts: check.Judge(h, options), Met: coverage.In(h), Ops: len(h.Ops)}
@@ -32,7 +32,7 @@ func Judge(dir string, config *Config, h *history.History) (*Result, error) {
 	return result, result.write(dir)
 }
 
-// JudgeAgain judges the history that a run has left behind.
+// JudgeAgain checks the history of a saved run.
 func JudgeAgain(dir string) (*Result, error) {
 	config, err := ReadConfig(dir)
 	if err != nil {
@@ -66,7 +66,7 @@ func (r *Result) write(dir string) error {
 	)
 }
 
-// writeFile writes what may be too long to be held in memory.
+// writeFile streams output that may be too large for memory to a file.
 func writeFile(path string, write func(io.Writer) error) error {
 	file, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY|os.O_TRUNC, 0o640)
 	if err != nil {

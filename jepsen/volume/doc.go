@@ -1,4 +1,3 @@
-// Package volume makes small file systems that can be filled up. They live in
-// memory, need root on Linux, and are taken away again, also those of an
-// earlier program that could not do so itself.
+// Package volume mounts small in-memory file systems that the disk nemesis can fill. It needs root
+// on Linux. [CleanUp] unmounts those that an earlier, killed harness left behind.
 package volume

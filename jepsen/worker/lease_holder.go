@@ -12,17 +12,18 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// Handlers return long before their first renewal. So each worker also has holders, which
-// compete with the holders of other workers for a few processes, and keep each lease for long.
+// Handlers return long before their first lease renewal. To cover renewals, each worker also runs
+// holders, which contend with other workers for a few processes and keep each lease until it
+// expires.
 const (
 	heldProcesses = 4
-	// holdTTL lets a lease be renewed and lost within the short life of a worker.
+	// holdTTL is short enough for a lease to be renewed and lost before its worker is stopped.
 	holdTTL = 600 * time.Millisecond
 	// lookEvery is how often a holder asks its handle whether the lease is still trusted.
 	lookEvery = 10 * time.Millisecond
 )
 
-// compete holds the lease of a process as often as it gets it, until the context ends.
+// compete repeatedly claims and holds a process's lease until ctx is canceled.
 func (w *worker) compete(ctx context.Context, process string) {
 	registration := registry.ProcessRegistration{
 		ID: process, Disposition: registry.Rerunnable, Identity: registry.ProcessIdentity{Kind: "held"},
@@ -37,19 +38,19 @@ func (w *worker) compete(ctx context.Context, process string) {
 			w.hold(ctx, lease, link)
 			w.rest(ctx, holdTTL/2) // so that another worker gets the lease
 		case errors.Is(err, registry.ErrNotFound):
-			_, _ = w.client.RegisterProcess(ctx, registration) // after an error the next claim leads here again
+			_, _ = w.client.RegisterProcess(ctx, registration) // retried after the next claim if it fails
 		}
 		w.rest(ctx, 150*time.Millisecond)
 	}
 }
 
-// hold tells for how long the handle trusts a lease. It never releases the lease: only a
-// lease that runs out shows whether trust ends in time.
+// hold reports how long the handle trusts a lease. It never releases the lease, because only an
+// expiry shows whether the trust ends in time.
 func (w *worker) hold(ctx context.Context, lease *client.Lease, link *badLink) {
 	defer lease.Close()
 	seen := history.Hold{Process: lease.Lease().ProcessID, Worker: w.Name, Token: lease.Fence().FencingToken, BeganNs: w.nowNs()}
 	for trusted := true; trusted && ctx.Err() == nil; time.Sleep(lookEvery) {
-		// The clock is read first: the lease was trusted then, too.
+		// Read the clock first: if the lease is still trusted afterward, it was trusted then too.
 		renewals := link.answered.Load()
 		seen.LookedNs = w.nowNs()
 		if trusted = lease.Err() == nil; trusted {
@@ -59,12 +60,12 @@ func (w *worker) hold(ctx context.Context, lease *client.Lease, link *badLink) {
 	}
 }
 
-// badLink brings the answers to a claim and to a few renewals late, and then lets no renewal
-// through. The proxy cannot do so: it does not tell one call from another.
+// badLink delays the responses to a claim and a few renewals, and then fails all renewals. The
+// proxy cannot do this, because it cannot tell calls apart.
 type badLink struct {
 	registry.Registry
 	worker *worker
-	// renewals is how many renewals get through, answered how many did.
+	// renewals is how many renewals may succeed, and answered how many have.
 	renewals int64
 	answered atomic.Int64
 }

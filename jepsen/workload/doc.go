@@ -1,7 +1,7 @@
-// Package workload is what the clients of a run do: small programs that call
-// the registry as its users would, compete with each other, and try what must
-// be refused. A client records every call that it makes.
+// Package workload generates the client operations of a run. Clients call the registry as an
+// application would, contend with each other, and attempt calls that must be rejected. Every call
+// is recorded in the history.
 //
-// What a client does is drawn from the seed of the run; how the calls of
-// different clients fall together is up to the machine.
+// The run's seed determines each client's calls, but not how the calls of different clients
+// interleave.
 package workload

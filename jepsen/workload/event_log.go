@@ -10,7 +10,8 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// waking is a process whose events wake a session, which may ack each of them.
+// waking returns the registration of a process whose events wake a session scope, which may
+// acknowledge each of them.
 func waking(id string, at place) registry.ProcessRegistration {
 	r := registration(id, "", registry.FencingRequired)
 	r.EventTypes[0].Semantics.Wake = &registry.WakeSpec{
@@ -21,8 +22,8 @@ func waking(id string, at place) registry.ProcessRegistration {
 	return r
 }
 
-// logTurn is the life of an owner: claim, start, append under the fence, and
-// complete once the log is long enough.
+// logTurn acts as one owner: it claims a process, starts it, appends under the fence, and sometimes
+// completes it.
 func (a *actor) logTurn(ctx context.Context) {
 	at := a.place("log")
 	id := a.places.use(at, 1<<30)

@@ -9,15 +9,15 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// How long the processes of the workload once are used, and around how many
-// scopes a handle goes.
+// How often the once workload uses a process before replacing it, and how many scopes a handle
+// cycles through.
 const (
 	onceUses   = 60
 	onceScopes = 4
 )
 
-// handle is a grant that one client alone moves, so that it can only be where
-// that client's transfers have brought it.
+// handle is a handle grant that only one client moves, so its scope follows from that client's
+// transfers.
 type handle struct {
 	process string
 	scope   int
@@ -27,9 +27,8 @@ func (a *actor) onceScope(number int) registry.SessionScope {
 	return registry.SessionScope{SessionID: fmt.Sprintf("%s-%d", a.client.name, number%onceScopes)}
 }
 
-// onceTurn makes writes that would do something else if they were done twice:
-// appends without a replay key to a log that others write to, transfers of a
-// handle that nobody else moves, and claims.
+// onceTurn makes writes that are not idempotent: appends without a replay key to a shared log,
+// transfers of the client's own handle, and claims.
 func (a *actor) onceTurn(ctx context.Context) {
 	switch weighted(a.random, 6, 6, 2) {
 	case 0:
@@ -44,16 +43,15 @@ func (a *actor) onceTurn(ctx context.Context) {
 	}
 }
 
-// entry is an append without a replay key, of an event that differs from all
-// others.
+// entry returns an append of a unique event, without a replay key.
 func (a *actor) entry(id string, fence *registry.Fence) model.AppendEvent {
 	return model.AppendEvent{ProcessID: id, Fence: fence, Request: registry.ProcessEventAppendRequest{
 		EventType: eventType, Payload: registry.JSON(fmt.Sprintf(`{"by":%q,"count":%d}`, a.client.name, a.next())),
 	}}
 }
 
-// moveHandle moves the own handle one scope on. Where nobody knows whether it
-// moved, the client looks for it.
+// moveHandle transfers the client's handle to the next scope. If that does not succeed, the client
+// reads where the handle is.
 func (a *actor) moveHandle(ctx context.Context) {
 	if a.handle == nil {
 		id := "handle-" + a.client.name
@@ -79,8 +77,7 @@ func (a *actor) moveHandle(ctx context.Context) {
 	}
 }
 
-// claimOnce claims under an incarnation that nobody has used, appends under the
-// fence, and releases.
+// claimOnce claims a lease under a new incarnation, appends under its fence, and releases it.
 func (a *actor) claimOnce(ctx context.Context) {
 	id := a.places.use(a.place("once"), onceUses)
 	if !a.register(ctx, id, registry.FencingOptional) {

@@ -14,7 +14,7 @@ import (
 	"github.com/holdfast-registry/holdfast/work"
 )
 
-// submit submits jobs.
+// submit submits jobs until the load stops.
 func (ws *Workers) submit(load context.Context) error {
 	for i := 0; load.Err() == nil; i++ {
 		id, plan, options := fmt.Sprint("plan-", i), ws.makePlan(), worker.Policy(0)
@@ -31,7 +31,7 @@ func (ws *Workers) submit(load context.Context) error {
 				break
 			}
 			if load.Err() != nil {
-				return nil // nobody knows whether the last one is there
+				return nil // the outcome of the last submission is unknown
 			}
 			if registry.CodeOf(err) == registry.CodeAlreadyExists {
 				return err
@@ -44,7 +44,7 @@ func (ws *Workers) submit(load context.Context) error {
 	return nil
 }
 
-// The acts that plans are drawn from.
+// The actions from which plans are generated.
 var (
 	deprecatedActs = []history.Act{
 		history.Step, history.Step, history.Step, history.Step,
@@ -55,8 +55,8 @@ var (
 	}
 )
 
-// makePlan draws what a job does. Half of the plans use only the deprecated calls, as released
-// applications do. In the others, most acts use named calls.
+// makePlan generates a job's plan. Half of the plans use only the deprecated calls, as released
+// applications do. In the others, most actions use named calls.
 func (ws *Workers) makePlan() (plan history.Plan) {
 	acts, step, call := deprecatedActs, history.Step, history.Call
 	if ws.draw(2) == 0 {
@@ -89,7 +89,7 @@ func (ws *Workers) plan(job string) history.Plan {
 	return ws.plans[job]
 }
 
-// signal sends as many signals as a job waits for, often before it does.
+// signal sends as many signals as a job waits for, often before it starts waiting.
 func (ws *Workers) signal(ctx context.Context, job string) {
 	for _, act := range ws.plan(job).Acts {
 		if act.TakesSignal() {
@@ -103,8 +103,7 @@ func (ws *Workers) signal(ctx context.Context, job string) {
 	}
 }
 
-// untilAnswered repeats a call until it is answered, or the job has ended or was never
-// there.
+// untilAnswered retries a call until it succeeds, or the job has finished or does not exist.
 func untilAnswered(ctx context.Context, call func() error) {
 	for ctx.Err() == nil {
 		if err := call(); err == nil || errors.Is(err, registry.ErrTerminal) || errors.Is(err, registry.ErrNotFound) {
@@ -113,15 +112,14 @@ func untilAnswered(ctx context.Context, call func() error) {
 	}
 }
 
-// answerTimeout bounds an answer, and all that somebody gives to one question.
+// answerTimeout bounds all answers to one question.
 const answerTimeout = 3 * time.Second
 
-// answer answers a question, and often does so again, when the job has perhaps
-// asked the next one.
+// answer answers a question, often more than once, when the job may already have asked the next.
 func (ws *Workers) answer(job, number string) {
 	ctx, cancel := context.WithTimeout(context.Background(), answerTimeout)
 	defer cancel()
-	question, _ := strconv.ParseUint(number, 10, 64) // 0 is no question
+	question, _ := strconv.ParseUint(number, 10, 64) // 0 matches no question
 	for click := range 1 + ws.draw(3) {
 		ws.rest(ctx, 0, 200*time.Millisecond)
 		c := history.Click{Job: job, Value: fmt.Sprintf("%s/%d", number, click), Outcome: history.OK}

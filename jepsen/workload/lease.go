@@ -12,8 +12,7 @@ import (
 // leaseUses is how often a process is used before it is replaced. See [registerUses].
 const leaseUses = 12
 
-// ttlMs draws for how long a lease is wanted: short, so that it ends under its
-// owner; middling; or longer than any fault lasts.
+// ttlMs draws a lease TTL: short enough to expire while in use, medium, or longer than any fault.
 func (a *actor) ttlMs() uint64 {
 	switch weighted(a.random, 4, 5, 1) {
 	case 0:
@@ -25,7 +24,7 @@ func (a *actor) ttlMs() uint64 {
 	}
 }
 
-// leaseTurn claims a lease, uses it, and lets go of it in one way or another.
+// leaseTurn claims a lease, uses it, and then releases it, abandons it or lets it expire.
 func (a *actor) leaseTurn(ctx context.Context) {
 	at := a.place("lease")
 	id := a.places.use(at, leaseUses)
@@ -55,7 +54,7 @@ func (a *actor) leaseTurn(ctx context.Context) {
 	case 1:
 		a.lost = lease
 	case 2:
-		// Stay away until the lease has run out, and come back.
+		// Wait until the lease has expired, then use it.
 		if ttlMs < 5000 {
 			a.rest(ctx, time.Duration(ttlMs)*time.Millisecond, time.Duration(ttlMs+300)*time.Millisecond)
 			a.tryStale(ctx, lease)
@@ -63,7 +62,7 @@ func (a *actor) leaseTurn(ctx context.Context) {
 	}
 }
 
-// useLease does something with a lease. It answers false when it is over.
+// useLease makes one call with a lease. It returns false if the lease is lost.
 func (a *actor) useLease(ctx context.Context, lease *registry.ProcessLease, ttlMs uint64) bool {
 	var o *history.Op
 	switch weighted(a.random, 4, 2, 2, 4) {
@@ -82,7 +81,7 @@ func (a *actor) useLease(ctx context.Context, lease *registry.ProcessLease, ttlM
 	return o.Outcome != history.Refused || !o.Judged()
 }
 
-// tryStale uses a lease that was released or has run out.
+// tryStale uses a lease that was released or has expired.
 func (a *actor) tryStale(ctx context.Context, lease *registry.ProcessLease) {
 	switch weighted(a.random, 2, 2, 1) {
 	case 0:
@@ -94,8 +93,7 @@ func (a *actor) tryStale(ctx context.Context, lease *registry.ProcessLease) {
 	}
 }
 
-// tryLost uses a lease that was left to expire, once somebody else is known to
-// hold a later one.
+// tryLost uses an abandoned lease once another owner is known to hold a later one.
 func (a *actor) tryLost(ctx context.Context, holder *registry.ProcessLease) {
 	old := a.lost
 	if old == nil || old.ProcessID != holder.ProcessID || holder.FencingToken <= old.FencingToken {

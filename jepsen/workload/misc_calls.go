@@ -9,10 +9,10 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// recentEvents is how many events are asked for where only the latest are.
+// recentEvents is the limit of RecentEvents calls.
 const recentEvents = 5
 
-// otherTurn makes a call that no other kind of turn makes.
+// otherTurn makes one of the calls that no other workload covers.
 func (a *actor) otherTurn(ctx context.Context) {
 	log := a.places.use(a.place("log"), 1<<30)
 	switch weighted(a.random, 2, 2, 3, 3, 3, 3, 8, 4) {
@@ -35,8 +35,8 @@ func (a *actor) otherTurn(ctx context.Context) {
 	}
 }
 
-// checkFence asks, as a resource would, about the token of a lease that somebody
-// holds, and about the one before.
+// checkFence validates the current holder's fencing token and the previous one, as an external
+// resource would.
 func (a *actor) checkFence(ctx context.Context) {
 	id := a.places.use(a.place("lease"), leaseUses)
 	o := a.client.Do(ctx, model.GetProcessLease{ProcessID: id})
@@ -48,8 +48,8 @@ func (a *actor) checkFence(ctx context.Context) {
 	a.client.Do(ctx, model.CheckFence{ProcessID: id, FencingToken: o.Answer.Lease.FencingToken - 1})
 }
 
-// takeOver takes the lease of a process from whoever holds it, as somebody on the
-// same host who saw the holder die, and keeps it or gives it back.
+// takeOver reclaims a process's lease, like an owner on the same host that saw the holder die, and
+// then keeps or releases it.
 func (a *actor) takeOver(ctx context.Context) {
 	id := a.places.use(a.place("take"), leaseUses)
 	if !a.register(ctx, id, registry.FencingOptional) {

@@ -10,16 +10,14 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// lifeUses is how often a process that lives several lives is used before the
-// next one comes: often enough for some lives.
+// lifeUses is how often a process is used before it is replaced. It allows for several generations.
 const lifeUses = 60
 
-// otherType is the type of the events that a life takes in which actors append
-// in vain.
+// otherType is the only event type of a generation that rejects the actors' appends.
 const otherType = "note"
 
-// lifeTurn works on processes that others complete, prune and register anew all
-// the time: whoever works does not know in which life.
+// lifeTurn works on a process that other clients keep completing, pruning and re-registering, so
+// the actor does not know which generation it hits.
 func (a *actor) lifeTurn(ctx context.Context) {
 	at := a.place("life")
 	id := a.places.use(at, lifeUses)
@@ -37,9 +35,9 @@ func (a *actor) lifeTurn(ctx context.Context) {
 	}
 }
 
-// life is a registration. Lives of one process differ in what they take: two of
-// three declare the events that actors append. So an append that was decided for
-// one life, or for none, and comes to another must be decided anew.
+// life returns a registration. Only two generations in three declare the event type that actors
+// append, so an append that was decided for one generation, or for none, must be decided again if
+// it reaches another.
 func (a *actor) life(id string) registry.ProcessRegistration {
 	r := registration(id, "", registry.FencingOptional)
 	if a.random.IntN(3) == 0 {
@@ -48,9 +46,8 @@ func (a *actor) life(id string) registry.ProcessRegistration {
 	return r
 }
 
-// liveOn registers a process, which has no effect on one that lives, leases it
-// and writes under the lease. A lease that it walks away from may be of a life
-// that is over when it comes back.
+// liveOn registers a process unless it exists, leases it and writes under the lease. It may abandon
+// the lease and use it again after its generation has been pruned.
 func (a *actor) liveOn(ctx context.Context, id string) {
 	o := a.until(ctx, model.RegisterProcess{Registration: a.life(id)})
 	if o.Outcome != history.OK && o.Answer.Code != registry.CodeAlreadyExists {
@@ -77,13 +74,12 @@ func (a *actor) liveOn(ctx context.Context, id string) {
 	a.tryStale(ctx, lease)
 }
 
-// prunedAgeMs is how long ago something has to have ended where prunes are kept to
-// the beginning. No call is tried again for as long.
+// prunedAgeMs is how long a process must have been finished to be pruned, in workloads that prune
+// only early in the run. It exceeds the retry timeout of writes.
 const prunedAgeMs = 5000
 
-// prune removes everything that has ended, or, where that is kept to the beginning,
-// what ended some time ago. Where nobody knows what came of it, somebody looks at
-// what should be gone.
+// prune removes all finished processes or, if pruning is limited to the start of the run, those
+// older than prunedAgeMs. After an unknown outcome, it lists the processes to resolve it.
 func (a *actor) prune(ctx context.Context, id string) {
 	cutoffMs := uint64(math.MaxInt64)
 	if until := a.places.prunesUntil; !until.IsZero() {
@@ -109,12 +105,12 @@ func (a *actor) lifeRead(ctx context.Context, id string) {
 	}
 }
 
-// longUses is how often a process that is only written to is used before the
-// next one comes: often enough for more events than a stream brings at once.
+// longUses is how often an append-only process is used before it is replaced. It allows for more
+// events than a stream delivers at once.
 const longUses = 120
 
-// streamTurn makes what others follow: processes that live several lives, and
-// some that live on, with many events that come one close upon the other.
+// streamTurn generates the writes that watchers follow: processes with several generations, and
+// long-lived ones with bursts of events.
 func (a *actor) streamTurn(ctx context.Context) {
 	if a.random.IntN(6) > 0 {
 		a.lifeTurn(ctx)

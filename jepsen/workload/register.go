@@ -12,7 +12,7 @@ import (
 // Porcupine searches through all calls on one process.
 const registerUses = 60
 
-// registerTurn is one call on a process that others register and complete too.
+// registerTurn makes one call on a process that other clients also register and complete.
 func (a *actor) registerTurn(ctx context.Context) {
 	at := a.place("reg")
 	id := a.places.use(at, registerUses)

@@ -8,7 +8,7 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// perform makes the call that an op of the model stands for.
+// perform makes the registry call that corresponds to a model operation.
 func perform(ctx context.Context, r Registry, call model.Op) (a model.Answer, err error) {
 	if operation := model.Operation(call); operation != nil {
 		answer, err := operation.Do(ctx, r)
@@ -80,9 +80,8 @@ func perform(ctx context.Context, r Registry, call model.Op) (a model.Answer, er
 	return a, err
 }
 
-// whole reads a list that must fit into one page: a list of several pages is
-// not one moment, and could not be judged as one. Workloads keep their lists
-// short.
+// whole reads a list that must fit into one page. Several pages are not an atomic read and could
+// not be checked as one, so workloads keep their lists short.
 func whole[T any](list func(registry.PageRequest) (registry.Page[T], error)) ([]T, error) {
 	page, err := list(registry.PageRequest{Size: registry.MaxPageSize})
 	if err == nil && page.NextToken != "" {

@@ -8,9 +8,9 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// complaints is where a watcher's client logs. A client that gets what does not
-// follow opens the stream again, and its user sees nothing of it: that a node sent
-// such a thing shows here alone.
+// complaints is the log handler of a watcher's client. A client that receives an out-of-order item
+// reopens the stream without telling its caller, so its log is the only evidence that a node sent
+// one.
 type complaints struct {
 	client   string
 	recorder *history.Recorder
@@ -20,8 +20,8 @@ type complaints struct {
 // Enabled implements slog.Handler: clients log at debug level.
 func (c complaints) Enabled(context.Context, slog.Level) bool { return true }
 
-// Handle implements slog.Handler. Internal is what a client ends a stream with
-// whose node broke its promises, and what a node ends one with that failed.
+// Handle implements slog.Handler. It records Internal errors, with which a client closes a stream
+// that violated a guarantee, and a node closes a stream that failed.
 func (c complaints) Handle(_ context.Context, r slog.Record) error {
 	var why *registry.Error
 	addr := ""
@@ -46,7 +46,7 @@ func (c complaints) WithAttrs([]slog.Attr) slog.Handler { return c }
 // WithGroup implements slog.Handler.
 func (c complaints) WithGroup(string) slog.Handler { return c }
 
-// nodeAt is the name of the node at an address, or the address.
+// nodeAt returns the name of the node at addr, or addr if it is unknown.
 func nodeAt(addr string, nodes map[string]string) string {
 	if node, known := nodes[addr]; known {
 		return node

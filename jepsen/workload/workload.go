@@ -11,30 +11,30 @@ import (
 	"time"
 )
 
-// Workload is a kind of work that a run can be made of.
+// Workload is a mix of client operations.
 type Workload struct {
-	// Name is how the command line calls it; Help is one line about it.
+	// Name identifies it on the command line, and Help describes it in one line.
 	Name, Help string
-	// turn is one piece of work of an actor, of a few calls.
+	// turn is one iteration of an actor, which makes a few calls.
 	turn func(*actor, context.Context)
-	// LosesAnswers says that every so many answers of nodes to clients are to be
-	// lost with their connection, and that each client has a session.
+	// LosesAnswers means that some responses are dropped along with their connection, and that
+	// every client uses a session.
 	LosesAnswers bool
-	// prunesEarly keeps prunes to the first third of a run, and to what ended some
-	// time ago: what was pruned, fewer checkers judge.
+	// prunesEarly limits pruning to the first third of a run, and to processes that finished some
+	// time ago, because fewer checkers cover pruned processes.
 	prunesEarly bool
-	// Watchers is how many clients follow streams beside: so many that know one
-	// node alone, for each node, and so many that know all.
+	// Watchers is the number of stream clients per node that know only that node, and also the
+	// number that know all nodes.
 	Watchers int
-	// Workers says that workers of package work have jobs of their own beside.
+	// Workers adds worker processes that run jobs through package work.
 	Workers bool
-	// Lanes is how many calls each client with a session makes at once, if more than one.
+	// Lanes is the number of concurrent calls per client session, if more than one.
 	Lanes int
-	// Flags are flags of the nodes. They win over the flags of nemeses.
+	// Flags are node flags. They override those of the nemeses.
 	Flags []string
 }
 
-// All are the workloads.
+// All returns all workloads.
 func All() []Workload {
 	return []Workload{
 		{Name: "register", Help: "duplicate and conflicting registrations, first starts and completions", turn: (*actor).registerTurn},
@@ -68,7 +68,7 @@ func ByName(name string) (Workload, error) {
 	return Workload{}, fmt.Errorf("unknown workload %q: choose one of %s", name, strings.Join(names, ", "))
 }
 
-// Run lets the clients work until the context ends, which takes about length.
+// Run runs the clients until ctx is canceled, which is expected after length.
 func (w Workload) Run(ctx context.Context, clients []*Client, seed uint64, length time.Duration) {
 	shared := &places{count: max(2, (len(clients)+1)/2)}
 	if w.prunesEarly {
@@ -87,7 +87,7 @@ func (w Workload) Run(ctx context.Context, clients []*Client, seed uint64, lengt
 	all.Wait()
 }
 
-// mixedTurn takes a turn of any kind.
+// mixedTurn runs one iteration of a random workload.
 func (a *actor) mixedTurn(ctx context.Context) {
 	turns := []func(context.Context){
 		a.registerTurn, a.registerTurn, a.registerTurn, a.leaseTurn, a.logTurn, a.onceTurn, a.grantTurn, a.waitTurn, a.lifeTurn,
@@ -96,13 +96,13 @@ func (a *actor) mixedTurn(ctx context.Context) {
 	turns[a.random.IntN(len(turns))](ctx)
 }
 
-// places are where the actors of a run meet: each holds one process after
-// another, so that no process grows without end.
+// places are the slots on which actors contend. Each holds one process after another, so that no
+// process grows without bound.
 type places struct {
 	count int
-	// prunesUntil is when prunes end, zero for never.
+	// prunesUntil is when pruning stops, or zero for never.
 	prunesUntil time.Time
-	// padded counts the large events that were acked.
+	// padded counts the acknowledged large events.
 	padded atomic.Int64
 
 	mu   sync.Mutex
@@ -114,16 +114,15 @@ type place struct {
 	number int
 }
 
-// usage is which process is at a place, and how often it was used.
+// usage identifies a place's current process, and counts its uses.
 type usage struct{ generation, uses int }
 
-// process is the id of the process at a place.
+// process returns the ID of a place's process.
 func (p place) process(generation int) string {
 	return fmt.Sprintf("%s-%d-%d", p.kind, p.number, generation)
 }
 
-// use returns the process that is at a place, which makes way for the next one
-// after so many uses.
+// use returns a place's current process, which is replaced after limit uses.
 func (p *places) use(at place, limit int) string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -135,7 +134,7 @@ func (p *places) use(at place, limit int) string {
 	return at.process(u.generation)
 }
 
-// leave makes way for the next process, unless that has happened already.
+// leave replaces a place's process, unless another actor already has.
 func (p *places) leave(at place, process string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -156,7 +155,7 @@ func (p *places) at(at place) *usage {
 	return u
 }
 
-// weighted draws one of several choices; weights give how likely each is.
+// weighted returns a random index, with probabilities proportional to weights.
 func weighted(random *rand.Rand, weights ...int) int {
 	total := 0
 	for _, w := range weights {
