@@ -4,14 +4,13 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/holdfast-registry/holdfast/internal/testkit/model"
 	"github.com/holdfast-registry/holdfast/jepsen/history"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// The bounds of spec A4, in milliseconds, and the delay that a machine with two busy cores may
+// The bounds of spec A4 in milliseconds, and the scheduling delay that a busy two-core machine may
 // add to them.
 const (
 	maxSilenceMs = 1000
@@ -21,10 +20,10 @@ const (
 
 func ms(ns int64) float64 { return float64(ns) / 1e6 }
 
-// checkLeaseTime compares lease time with the clock of the harness.
+// checkLeaseTime compares lease time with the harness's clock.
 func checkLeaseTime(v *view) (violations []Violation, checked, _ string) {
-	// A read is answered with the time of the last entry, which may be from long
-	// before; an entry that was written for a call is as old as the call at most.
+	// Only writes are usable. A read returns the time of the last log entry, which may be old, but
+	// the entry of a write is no older than its call.
 	var writes []*history.Op
 	for _, o := range v.judged {
 		if !history.IsRead(o.Call) {
@@ -39,20 +38,20 @@ func checkLeaseTime(v *view) (violations []Violation, checked, _ string) {
 		violations = append(violations, keepsUp(c.ops)...)
 		violations = append(violations, expiredIsFree(c, v)...)
 	}
-	return violations, fmt.Sprintf("%d writes, %.1f s of %d times without a fault", len(writes), ms(total)/1e3, len(calms)), ""
+	return violations, fmt.Sprintf("%d writes, %.1f s in %d fault-free periods", len(writes), ms(total)/1e3, len(calms)), ""
 }
 
-// notTooFast judges that between any two answers no more lease time passed than
-// real time: lease time less the time of an answer's return never exceeds lease
-// time less the time of an earlier answer's call.
+// notTooFast checks that lease time never advances faster than real time between two responses:
+// lease time minus return time never exceeds an earlier operation's lease time minus its invocation
+// time.
 func notTooFast(ops []*history.Op) (violations []Violation) {
 	least, of := 0.0, (*history.Op)(nil)
 	for _, o := range ops {
 		l := float64(o.Info.LeaseTimeMs)
 		if of != nil && l-ms(o.ReturnNs) > least+roundingMs {
-			violations = append(violations, violated(NoEarlyEnd, "from %s to %s at most %.1f ms passed, and %d ms of lease time",
+			violations = append(violations, violated(NoEarlyEnd, "from %s to %s at most %.1f ms passed, but lease time advanced by %d ms",
 				describe(of), describe(o), ms(o.ReturnNs-of.InvokeNs), o.Info.LeaseTimeMs-of.Info.LeaseTimeMs).about(of, o))
-			of = nil // later answers are only compared with each other
+			of = nil // later responses are only compared with each other
 		}
 		if at := l - ms(o.InvokeNs); of == nil || at < least {
 			least, of = at, o
@@ -61,17 +60,17 @@ func notTooFast(ops []*history.Op) (violations []Violation) {
 	return violations
 }
 
-// maxCountedMs is how much lease time an interruption may add if the term stays the same. If a
-// new term begins, the old leader may have written for maxDeposedMs without a majority before
-// it stepped down, and the next leader may commit these entries.
+// maxCountedMs is how much lease time an outage may add if the term does not change. If it does,
+// the old leader may have appended for maxDeposedMs without a quorum before it stepped down, and
+// the next leader may commit those entries.
 const (
 	maxCountedMs = 2000
 	maxDeposedMs = 500
 )
 
-// leasesOutlive judges that an interruption does not count as lease time. From an answer before
-// it to one after it, lease time may pass for as long as the cluster could write, and by the
-// part of the interruption that counts by A4.
+// leasesOutlive checks that an outage does not count as lease time. Between a response before it
+// and one after it, lease time may advance only by the time in which writes were possible, plus the
+// allowance of spec A4.
 func leasesOutlive(v *view, writes []*history.Op) (violations []Violation) {
 	held := make(map[int]history.Fault)
 	for _, f := range v.Faults {
@@ -94,15 +93,15 @@ func leasesOutlive(v *view, writes []*history.Op) (violations []Violation) {
 			allowed += maxDeposedMs + schedulingMs
 		}
 		if passed := float64(after.Info.LeaseTimeMs - before.Info.LeaseTimeMs); passed > allowed {
-			violations = append(violations, violated(LeasesOutlive, "fault %d (%s) let nobody write for %.0f ms; from %s to %s, while writing was possible for %.0f ms, %.0f ms of lease time passed",
+			violations = append(violations, violated(LeasesOutlive, "fault %d (%s) blocked all writes for %.0f ms; from %s to %s, writes were possible for %.0f ms, but lease time advanced by %.0f ms",
 				f.Number, f.Detail, ms(f.AtNs-begin.AtNs), describe(before), describe(after), wrote, passed).about(before, after))
 		}
 	}
 	return violations
 }
 
-// around finds the last write that had returned at fromNs, and, among the writes called
-// after toNs, the first to return.
+// around returns the last write that had returned by fromNs, and the first to return among those
+// invoked after toNs.
 func around(writes []*history.Op, fromNs, toNs int64) (before, after *history.Op) {
 	for _, o := range writes {
 		if o.ReturnNs <= fromNs && (before == nil || o.ReturnNs > before.ReturnNs) {
@@ -115,15 +114,15 @@ func around(writes []*history.Op, fromNs, toNs int64) (before, after *history.Op
 	return before, after
 }
 
-// calm is a time in which nothing was wrong, as far as is known: no fault was
-// on, one term lasted, and writes were answered all the time.
+// calm is a fault-free period, as far as the history shows: no fault was active, the term did not
+// change, and writes kept returning.
 type calm struct {
 	fromNs, toNs int64
 	ops          []*history.Op
 }
 
-// maxPauseNs is how long a calm time may be without a write: a longer one is
-// an interruption, whatever its reason.
+// maxPauseNs is the longest gap between writes in a fault-free period. A longer one is an outage,
+// whatever its cause.
 const maxPauseNs = 500e6
 
 func calmTimes(v *view, writes []*history.Op) (calms []calm) {
@@ -155,8 +154,8 @@ func calmTimes(v *view, writes []*history.Op) (calms []calm) {
 		if now == nil {
 			now = &calm{fromNs: o.ReturnNs}
 		}
-		// An operation that was called before the calm time began may have met a fault. It is
-		// not compared, unless it is the first one: its answer begins the calm time.
+		// An operation invoked before the period may have been affected by a fault. It is skipped
+		// unless it is the first, whose response starts the period.
 		if o.InvokeNs >= now.fromNs || len(now.ops) == 0 {
 			now.ops = append(now.ops, o)
 		}
@@ -166,13 +165,13 @@ func calmTimes(v *view, writes []*history.Op) (calms []calm) {
 	return calms
 }
 
-// keepsUp judges that lease time stays within a second of real time.
+// keepsUp checks that lease time stays within a second of real time.
 func keepsUp(ops []*history.Op) (violations []Violation) {
 	ahead, of := 0.0, (*history.Op)(nil)
 	for _, o := range ops {
 		l := float64(o.Info.LeaseTimeMs)
 		if of != nil && l-ms(o.InvokeNs) < ahead-maxSilenceMs-schedulingMs {
-			violations = append(violations, violated(LeaseTimePasses, "from %s to %s at least %.0f ms passed, and %d ms of lease time",
+			violations = append(violations, violated(LeaseTimePasses, "from %s to %s at least %.0f ms passed, but lease time advanced by %d ms",
 				describe(of), describe(o), ms(o.InvokeNs-of.ReturnNs), o.Info.LeaseTimeMs-of.Info.LeaseTimeMs).about(of, o))
 			of = nil
 		}
@@ -183,8 +182,7 @@ func keepsUp(ops []*history.Op) (violations []Violation) {
 	return violations
 }
 
-// expiredIsFree judges that nobody is answered Busy because of a lease that should have
-// ended.
+// expiredIsFree checks that no claim returns Busy because of a lease that should have expired.
 func expiredIsFree(c calm, v *view) (violations []Violation) {
 	granted := make(map[string][]*history.Op)
 	for _, o := range v.judged {
@@ -206,15 +204,15 @@ func expiredIsFree(c calm, v *view) (violations []Violation) {
 			continue
 		}
 		if passed, ttl := ms(o.InvokeNs-last.ReturnNs), float64(ttlOf(last.Call)); passed > ttl+maxSilenceMs+schedulingMs {
-			violations = append(violations, violated(ExpiredIsFree, "%s was Busy %.0f ms after %s had got the lease for %.0f ms",
+			violations = append(violations, violated(ExpiredIsFree, "%s was Busy %.0f ms after %s had acquired the lease for %.0f ms",
 				describe(o), passed, describe(last), ttl).about(last, o))
 		}
 	}
 	return violations
 }
 
-// mayBeExtended tells whether a call of unknown outcome may have made a lease
-// last longer than its holder knows.
+// mayBeExtended reports whether an unknown operation may have extended a lease without its holder's
+// knowledge.
 func mayBeExtended(l *registry.ProcessLease, unknown []*history.Op) bool {
 	return slices.ContainsFunc(unknown, func(o *history.Op) bool {
 		switch call := o.Call.(type) {
@@ -225,50 +223,4 @@ func mayBeExtended(l *registry.ProcessLease, unknown []*history.Op) bool {
 		}
 		return false
 	})
-}
-
-// BrokenBy returns the promise that a fault of the product breaks. Faults of nemeses
-// break none.
-func BrokenBy(fault string) (broken Sentence, found bool) {
-	broken, found = map[string]Sentence{
-		history.NodeExit:  NodesStay,
-		history.Intrusion: IntrudersStayOut,
-		history.OldCopy:   OldCopiesEnd,
-	}[fault]
-	return broken, found
-}
-
-// checkRecovery judges what the harness itself saw: that the cluster came back
-// after every fault, that nodes did not end, and that all replicas are the same
-// in the end.
-func checkRecovery(v *view) (violations []Violation, checked, _ string) {
-	phases := make(map[int]history.Fault)
-	for _, f := range v.Faults {
-		phases[f.Number] = f
-		if sentence, found := BrokenBy(f.Name); found && f.Phase == history.Begin {
-			violations = append(violations, Violation{Sentence: sentence, Detail: f.Detail, AtNs: f.AtNs})
-		}
-	}
-	for _, f := range phases {
-		if f.Phase == history.End {
-			violations = append(violations, Violation{Sentence: LeaderReturns, AtNs: f.AtNs,
-				Detail: fmt.Sprintf("after fault %d, %s (%s), the cluster did not serve again", f.Number, f.Name, f.Detail)})
-		}
-	}
-	checked = fmt.Sprintf("%d faults", len(phases))
-	if !v.options.Complete {
-		return violations, checked, ""
-	}
-	if v.State == nil {
-		return append(violations, violated(ReplicasAgree, "the replicas could not be compared")), checked, ""
-	}
-	hashes, texts := make(map[string]bool), []string{}
-	for _, member := range v.State.Members {
-		hashes[member.Hash] = true
-		texts = append(texts, fmt.Sprintf("%s: %s%s", member.ID, member.Hash, member.Error))
-	}
-	if !v.State.Agree || len(hashes) != 1 || hashes[""] || (v.options.Nodes > 0 && len(v.State.Members) != v.options.Nodes) {
-		violations = append(violations, violated(ReplicasAgree, "at log index %d: %s", v.State.Index, strings.Join(texts, ", ")))
-	}
-	return violations, checked + fmt.Sprintf(", %d replicas", len(v.State.Members)), ""
 }

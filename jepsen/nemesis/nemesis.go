@@ -18,52 +18,50 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// World is what harm can be done to.
+// World is the environment in which faults are injected.
 type World struct {
 	Cluster *localcluster.Cluster
 	Network faultnet.Network
-	// Admin asks the cluster for what operators ask.
+	// Admin makes admin calls to the cluster.
 	Admin interface {
 		registry.Admin
 		registry.Tokens
 	}
-	// Dial returns an Admin that asks one node.
+	// Dial returns an Admin that is connected to one node.
 	Dial func(addr string) (Admin, error)
-	// Dir is the folder of the run: see ClockFile and FailpointFile.
+	// Dir is the run's directory. See [ClockFile] and [FailpointFile].
 	Dir string
-	// Programs are the versions that the nodes are upgraded through, the one that they
-	// begin with first. upgrades counts the steps.
+	// Programs lists the versions to upgrade through, starting with the initial one. upgrades
+	// counts the steps taken.
 	Programs []Program
 	upgrades int
-	// Recorder is told when a node runs a binary that is too old.
+	// Recorder records when a node runs a binary that is too old.
 	Recorder *history.Recorder
 
 	mu sync.Mutex
-	// volumes are the file systems of nodes that have their own, by id.
+	// volumes has the dedicated file systems of nodes, by node ID.
 	volumes map[string]fileSystem
 	// findings are those that Findings has not returned yet.
 	findings []Finding
-	// mayEnd are the nodes that a fault may make end by itself.
+	// mayEnd has the nodes that the current fault may cause to exit.
 	mayEnd map[string]bool
 }
 
-// Failpoints is the build tag of nodes whose clock and disk can be tampered
-// with.
+// Failpoints is the build tag that enables failpoints and wall clock offsets in nodes.
 const Failpoints = "failpoints"
 
-// ClockFile is the file that holds how wrong the wall clock of a node is, in
-// nodes that were built with Failpoints.
+// ClockFile returns the file that holds a node's wall clock offset. It requires [Failpoints].
 func ClockFile(dir, id string) string { return filepath.Join(dir, id+".clock") }
 
-// FailpointFile is the file that arms failpoints of a node.
+// FailpointFile returns the file that arms a node's failpoints.
 func FailpointFile(dir, id string) string { return filepath.Join(dir, id+".failpoint") }
 
-// Env is what nodes that were built with Failpoints find in their environment.
+// Env returns the environment variables for a node built with [Failpoints].
 func Env(dir, id string) []string {
 	return []string{"HOLDFAST_TEST_WALL_OFFSET_FILE=" + ClockFile(dir, id), "HOLDFAST_FAILPOINT_FILE=" + FailpointFile(dir, id)}
 }
 
-// expectEnd says that a node may end by itself until the next recovery.
+// expectEnd allows a node to exit until the next recovery.
 func (w *World) expectEnd(id string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -73,7 +71,7 @@ func (w *World) expectEnd(id string) {
 	w.mayEnd[id] = true
 }
 
-// Recovered says that the cluster serves again: no node may end from now on.
+// Recovered records that the cluster has recovered, after which no node may exit.
 func (w *World) Recovered() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -86,9 +84,9 @@ func (w *World) endWasExpected(id string) bool {
 	return w.mayEnd[id]
 }
 
-// Finding is a fault of the product that no client sees.
+// Finding is misbehavior of Holdfast that the clients' history does not show.
 type Finding struct {
-	// Name is one of those in package history, Detail what happened.
+	// Name is a fault name from package history, and Detail describes what happened.
 	Name, Detail string
 }
 
@@ -107,115 +105,115 @@ func (w *World) Findings() []Finding {
 	return found
 }
 
-// Admin is an Admin that is closed after use.
+// Admin is a [registry.Admin] that must be closed after use.
 type Admin interface {
 	registry.Admin
 	Close() error
 }
 
-// Fault is one harm, as it was drawn.
+// Fault is one generated fault, ready to be injected.
 type Fault struct {
-	// Detail says what is done, and to whom.
+	// Detail describes the fault and its targets.
 	Detail string
-	// Hold is for how long it lasts.
+	// Hold is how long the fault stays in place after Begin returns.
 	Hold time.Duration
-	// Stops says that no majority can write while it lasts.
+	// Stops means that no quorum can write while the fault is in place.
 	Stops bool
-	// Begin does it. It may take as long as the fault is worth.
+	// Begin injects the fault. It may block for part of the fault's duration.
 	Begin func(ctx context.Context) error
-	// End takes back what World.Heal does not; it may be nil.
+	// End undoes what [World.Heal] does not. It may be nil.
 	End func(ctx context.Context) error
 }
 
-// Nemesis draws faults of one kind.
+// Nemesis generates faults of one kind.
 type Nemesis struct {
-	// Name is how the command line calls it; Help is one line about it.
+	// Name identifies it on the command line, and Help describes it in one line.
 	Name, Help string
-	// Flags are flags of the nodes that it needs.
+	// Flags are the node flags that it needs.
 	Flags []string
-	// Volume says which file system of its own every node needs.
+	// Volume is the kind of dedicated file system that every node needs.
 	Volume VolumeKind
-	// Tags are build tags of the nodes that it needs.
+	// Tags are the build tags that the nodes need.
 	Tags []string
 	// TLS says that it needs a cluster with certificates.
 	TLS bool
 	// Upgrades says that it needs World.Programs.
 	Upgrades bool
-	// FromOldest says that the upgrades begin with the oldest release instead of the newest.
+	// FromOldest starts the upgrades from the oldest release instead of the newest.
 	FromOldest bool
-	// Mended says that release 0.1.0 fails under it, so no node of that release takes part.
+	// Mended means that release 0.1.0 lacks a fix for this fault, so its nodes do not take part.
 	Mended bool
-	// Nodes is how many nodes it needs, if not one.
+	// Nodes is the minimum cluster size, if greater than one.
 	Nodes int
-	// OwnVersion says that it reads the state of nodes: none may have a newer format.
+	// OwnVersion means that it decodes node state, so no node may use a newer format.
 	OwnVersion bool
-	// Alone says that its faults wait for nodes, and do not go with others.
+	// Alone means that its faults wait for nodes, and cannot be combined with others.
 	Alone bool
-	// Cannot says why it cannot be used here, on a network; it may be nil.
+	// Cannot returns why it is unsupported on this machine and network, or "". It may be nil.
 	Cannot func(faultnet.Network) string
-	// Draw draws a fault. leader is the node that leads.
+	// Draw generates a fault, given the current leader.
 	Draw func(w *World, random *rand.Rand, leader *localcluster.Node) Fault
 }
 
-// All are the nemeses.
+// All returns all nemeses.
 func All() []Nemesis {
 	return []Nemesis{
-		{Name: "kill", Help: "kill -9 of the leader, one node, a majority or all; started again", Draw: drawKill},
-		{Name: "pause", Help: "SIGSTOP of the leader, one node, a majority or all, for less or more than an election; continued", Draw: drawPause},
-		{Name: "partition", Help: "the leader or another node cut off, halves, one direction only, a ring, one after the other", Draw: drawPartition},
-		{Name: "slow", Help: "links that delay, lose and let little through", Draw: drawSlow, Cannot: needsDelays},
-		{Name: "transfer", Help: "leadership handed to another node", Draw: drawTransfer},
-		{Name: "restart", Help: "every node stopped gracefully and started again, one after the other", Draw: drawRestart, Alone: true},
-		{Name: "upgrade", Help: "all nodes upgraded one by one, back again, and up for good: from the newest release to this version, and to a next one", Draw: drawUpgrade, Upgrades: true, Alone: true},
-		{Name: "upgrade-oldest", Help: "the same as upgrade, but from the oldest release", Draw: drawUpgrade, Upgrades: true, FromOldest: true, Alone: true},
+		{Name: "kill", Help: "SIGKILL the leader, one node, a majority or all nodes, then restart them", Draw: drawKill},
+		{Name: "pause", Help: "SIGSTOP the leader, one node, a majority or all nodes, for less or more than an election timeout", Draw: drawPause},
+		{Name: "partition", Help: "partition the network: an isolated node or leader, halves, one-way, a ring, or link by link", Draw: drawPartition},
+		{Name: "slow", Help: "add latency, jitter, packet loss and bandwidth limits to links", Draw: drawSlow, Cannot: needsDelays},
+		{Name: "transfer", Help: "transfer leadership to another node", Draw: drawTransfer},
+		{Name: "restart", Help: "restart all nodes gracefully, one at a time", Draw: drawRestart, Alone: true},
+		{Name: "upgrade", Help: "rolling upgrade, downgrade and final upgrade: from the newest release to this version, then to a generated next one", Draw: drawUpgrade, Upgrades: true, Alone: true},
+		{Name: "upgrade-oldest", Help: "like upgrade, but starting from the oldest release", Draw: drawUpgrade, Upgrades: true, FromOldest: true, Alone: true},
 		{
-			Name: "snapshot", Help: "snapshots all the time, and little log behind them", Draw: drawSnapshots,
+			Name: "snapshot", Help: "take frequent snapshots and compact the log aggressively", Draw: drawSnapshots,
 			Flags: []string{"--snapshot-entries", "64", "--snapshot-interval", "200ms", "--trailing-logs", "16"},
 		},
-		{Name: "clock", Help: "wall clocks that jump by up to a day or strobe, while leadership moves", Draw: drawClock, Tags: []string{Failpoints}},
-		{Name: "stall", Help: "the disk of a node, or of all, hangs in an append to the log", Draw: drawStall, Tags: []string{Failpoints}},
-		{Name: "blind", Help: "the leader's disk hangs while it is cut off from the other nodes, so that it cannot notice that another one leads; clients still reach it", Draw: drawBlind, Tags: []string{Failpoints}},
-		{Name: "deaf", Help: "the others hear the leader, but it does not hear them: it steps down with writes that the next leader commits", Draw: drawDeaf, Nodes: 3, Cannot: needsDelays, Alone: true},
-		{Name: "echo", Help: "the leader hears the others late while it hands its leadership over, so that what they said before it still comes in", Draw: drawEcho, Cannot: needsDelays},
-		{Name: "linger", Help: "the leader stands still between deciding and proposing, loses its leadership meanwhile as the others are paused, and leads again", Draw: drawLinger, Tags: []string{Failpoints}, Alone: true},
+		{Name: "clock", Help: "jump or strobe wall clocks by up to a day, while transferring leadership", Draw: drawClock, Tags: []string{Failpoints}},
+		{Name: "stall", Help: "hang log appends on one node, a majority or all nodes", Draw: drawStall, Tags: []string{Failpoints}},
+		{Name: "blind", Help: "hang the leader's disk and partition it from its peers, so that it cannot notice being deposed; clients still reach it", Draw: drawBlind, Tags: []string{Failpoints}},
+		{Name: "deaf", Help: "one-way partition: the leader hears no follower, and steps down with writes that the next leader commits", Draw: drawDeaf, Nodes: 3, Cannot: needsDelays, Alone: true},
+		{Name: "echo", Help: "delay messages to the leader during a leadership transfer, so that it receives stale acknowledgments", Draw: drawEcho, Cannot: needsDelays},
+		{Name: "linger", Help: "stall the leader between deciding and proposing a write, until it has lost and regained leadership", Draw: drawLinger, Tags: []string{Failpoints}, Alone: true},
 		{
-			Name: "late", Help: "votes reach a candidate after the heartbeats of the next leader, or heartbeats come late, while leadership moves",
+			Name: "late", Help: "delay votes until after the next leader's heartbeats, or delay heartbeats, while transferring leadership",
 			Draw: drawLate, Tags: []string{Failpoints}, Alone: true, Mended: true, Flags: []string{"--election-timeout", slowElection.String()},
 		},
-		{Name: "crash", Help: "nodes crash at one step of a write, a snapshot or a vote; started again", Draw: drawCrash, Tags: []string{Failpoints}, Alone: true},
+		{Name: "crash", Help: "crash nodes at a failpoint in a write, a snapshot or a vote, then restart them", Draw: drawCrash, Tags: []string{Failpoints}, Alone: true},
 		{
-			Name: "half-vote", Help: "a node crashes while it writes a vote, and a candidate that lacks the last writes asks it for one in the same term",
+			Name: "half-vote", Help: "crash a node halfway through persisting a vote; a lagging candidate then requests its vote in the same term",
 			Draw: drawHalfVote, Tags: []string{Failpoints}, Alone: true, Mended: true, Flags: []string{"--election-timeout", slowElection.String()},
 		},
-		{Name: "detour", Help: "clients reach the leader only by other nodes, whose connections to it break all the time", Draw: drawDetour, Cannot: needsDelays},
-		{Name: "disk", Help: "the file system of a node, a majority or all is full; emptied, and the nodes started again", Draw: drawDisk, Volume: SmallVolume, Cannot: func(faultnet.Network) string { return volume.Cannot() }},
+		{Name: "detour", Help: "force clients through followers, and repeatedly reset the followers' connections to the leader", Draw: drawDetour, Cannot: needsDelays},
+		{Name: "disk", Help: "fill the disk of one node, a majority or all nodes, then free it and restart them", Draw: drawDisk, Volume: SmallVolume, Cannot: func(faultnet.Network) string { return volume.Cannot() }},
 		{
-			Name: "fsync-fail", Help: "syncing log, term and vote fails, once or always, on a node, a majority or all; what ends is started again, also while it fails",
+			Name: "fsync-fail", Help: "fail fsync, once or persistently, on one node, a majority or all nodes; restart them, even while it still fails",
 			Draw: drawFsyncFail, Tags: []string{Failpoints}, Alone: true,
 		},
 		{
-			Name: "fsync-hang", Help: "syncing log, term and vote hangs, for less or more than the " + appendLimit + " after which nodes then end themselves",
+			Name: "fsync-hang", Help: "hang fsync for less or more than the " + appendLimit + " after which a node exits",
 			Draw: drawFsyncHang, Tags: []string{Failpoints}, Alone: true, Flags: []string{"--append-limit", appendLimit},
 		},
 		{
-			Name: "powerloss", Help: "power lost by a node, a majority or all at once, and with it what was not synced; started again",
+			Name: "powerloss", Help: "cut power to one node, a majority or all nodes, discarding unsynced data, then restart them",
 			Draw: drawPowerLoss, Volume: UnsyncedVolume, Cannot: func(faultnet.Network) string { return powerloss.Cannot() },
 		},
-		{Name: "corrupt", Help: "bytes flipped or cut off in the log or a snapshot of one node that is down", Draw: drawCorrupt, Alone: true},
-		{Name: "wipe", Help: "a majority comes back with empty disks while the rest is away; once it was seen to wait, it gets its data back", Draw: drawWipe, Alone: true},
+		{Name: "corrupt", Help: "flip bits in, or truncate, the log or a snapshot of one stopped node", Draw: drawCorrupt, Alone: true},
+		{Name: "wipe", Help: "restart a majority with empty disks while the rest are down; they must wait, and then get their data back", Draw: drawWipe, Alone: true},
 		{
-			Name: "old-folder", Help: "a node comes back with an old copy of its data folder, which has to end it; then it is replaced",
-			Draw: drawOldFolder, Alone: true, Nodes: 3, OwnVersion: true,
+			Name: "old-folder", Help: "start a node from a rolled-back data directory; it must exit, and is then replaced",
+			Draw: drawRollback, Alone: true, Nodes: 3, OwnVersion: true,
 		},
-		{Name: "intruder", Help: "somebody poses as a node, and callers go beyond what their tokens and certificates allow; none may get through", Draw: drawIntruder, TLS: true},
-		{Name: "membership", Help: "a node removed for good, and another one joined under a new id", Draw: drawMembership, Alone: true, Nodes: 2},
+		{Name: "intruder", Help: "impersonate a node, and make calls that the credentials do not allow; all must be rejected", Draw: drawIntruder, TLS: true},
+		{Name: "membership", Help: "remove a node permanently, and add a new one under a new ID", Draw: drawMembership, Alone: true, Nodes: 2},
 	}
 }
 
-// Default are the nemeses that a run has unless it is told otherwise.
+// Default lists the nemeses that a run uses by default.
 const Default = "kill,pause,partition"
 
-// ByNames returns the nemeses of a list with commas.
+// ByNames returns the nemeses in a comma-separated list.
 func ByNames(list string) (chosen []Nemesis, err error) {
 	if list == "none" {
 		return nil, nil
@@ -229,7 +227,7 @@ func ByNames(list string) (chosen []Nemesis, err error) {
 	for _, name := range rules.Members(strings.Split(list, ",")) {
 		n, ok := table[name]
 		if !ok {
-			return nil, fmt.Errorf("there is no nemesis %q: choose some of %s, or none", name, strings.Join(names, ","))
+			return nil, fmt.Errorf("unknown nemesis %q: choose from %s, or none", name, strings.Join(names, ","))
 		}
 		chosen = append(chosen, n)
 	}
@@ -240,12 +238,12 @@ func needsDelays(n faultnet.Network) string {
 	if n.CanDelay() {
 		return ""
 	}
-	return fmt.Sprintf("links are slowed down by the proxy, and the network is %s", n.Name())
+	return fmt.Sprintf("it needs --net proxy, but the network is %s", n.Name())
 }
 
-// Heal makes the cluster well: links flow, paused nodes go on, dead ones run.
-// Nodes that had ended without being told to are findings, and so is each that gave up
-// its data folder: no fault that Heal ends is a reason for that.
+// Heal restores the network, resumes paused nodes and restarts stopped ones. It records a finding
+// for each node that exited unexpectedly, and for each that rejected its data directory, which no
+// fault healed here justifies.
 func (w *World) Heal() error {
 	if err := w.Network.Heal(); err != nil {
 		return fmt.Errorf("heal the network: %w", err)
@@ -257,7 +255,7 @@ func (w *World) Heal() error {
 				return err
 			}
 			if !w.endWasExpected(n.ID) || code == exitGivenUp {
-				w.found(history.NodeExit, "%s ended by itself: %v; its log: %s", n.ID, how, n.LogPath())
+				w.found(history.NodeExit, "%s exited unexpectedly: %v; see %s", n.ID, how, n.LogPath())
 			}
 		}
 		heal := n.Start
@@ -271,12 +269,12 @@ func (w *World) Heal() error {
 	return nil
 }
 
-// between draws a time.
+// between returns a random duration.
 func between(random *rand.Rand, least, most time.Duration) time.Duration {
 	return (least + time.Duration(random.Int64N(int64(most-least)))).Truncate(time.Millisecond)
 }
 
-// pass lets time go by: how long something lasts is part of the fault.
+// pass sleeps for d, or until ctx is canceled. Such delays are part of a fault.
 func pass(ctx context.Context, d time.Duration) {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
@@ -286,7 +284,7 @@ func pass(ctx context.Context, d time.Duration) {
 	}
 }
 
-// nameOf is a node's id, and that it leads.
+// nameOf returns a node's ID, marked if it is the leader.
 func nameOf(n, leader *localcluster.Node) string {
 	if n == leader {
 		return n.ID + " (leader)"
@@ -302,13 +300,13 @@ func namesOf(nodes []*localcluster.Node, leader *localcluster.Node) string {
 	return strings.Join(names, ", ")
 }
 
-// isMajority tells whether these nodes are so many that the others cannot go on.
+// isMajority reports whether the cluster has no quorum without these nodes.
 func (w *World) isMajority(nodes []*localcluster.Node) bool {
 	all := w.Cluster.Len()
 	return all-len(nodes) <= all/2
 }
 
-// victims draws whom to strike: the leader, one node, a majority or all.
+// victims chooses a fault's targets: the leader, one node, a majority or all nodes.
 func victims(w *World, random *rand.Rand, leader *localcluster.Node) []*localcluster.Node {
 	nodes := w.Cluster.Nodes()
 	random.Shuffle(len(nodes), func(i, j int) { nodes[i], nodes[j] = nodes[j], nodes[i] })

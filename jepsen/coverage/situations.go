@@ -1,0 +1,76 @@
+// Package coverage counts the rare situations that a run exercised. A run without violations says
+// nothing about a situation that did not occur. All counts come from the history, never from the
+// run's options.
+package coverage
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/holdfast-registry/holdfast/jepsen/history"
+)
+
+// Situation is a condition without which certain bugs cannot appear.
+type Situation struct {
+	// Name identifies it on the command line. Counted is a plural phrase that follows the count.
+	Name    string `json:"name"`
+	Counted string `json:"counted"`
+	// Flags are command-line flags that produce it.
+	Flags string `json:"-"`
+	count func(*history.History) int
+}
+
+// All returns all situations.
+func All() []Situation {
+	return []Situation{
+		{"leader-fell", "writes in flight when a leader failed", "--nemesis deaf,kill", writesAtFalls},
+		{"leader-deposed", "writes that a deposed leader reported as unknown", "--nemesis deaf", writesOfDeposed},
+		{"lease-renewed", "lease handles still trusted after a renewal", "--workload jobs", renewedHolds},
+		{"lease-paused", "lease handles used again after their holder was paused", "--workload jobs", pausedHolds},
+		{"large-snapshot", "snapshots of 8 MiB or more written under load", "--workload heavy", largeSnapshots},
+		{"full-log", "log segments filled (16 MiB) and rotated", "--workload heavy", func(h *history.History) int { return len(h.FullLogs) }},
+		{"calls-at-once", "writes that overtook an earlier write of the same client", "--workload heavy", overtakingWrites},
+	}
+}
+
+// CheckNames returns an error if any name is not that of a situation.
+func CheckNames(names []string) error {
+	var known []string
+	for _, s := range All() {
+		known = append(known, s.Name)
+	}
+	for _, name := range names {
+		if !slices.Contains(known, name) {
+			return fmt.Errorf("unknown situation %q: choose from %s", name, strings.Join(known, ","))
+		}
+	}
+	return nil
+}
+
+// Count is how often a situation occurred in a run.
+type Count struct {
+	Situation
+	Times int `json:"times"`
+}
+
+// Counts has a count for each situation.
+type Counts []Count
+
+// In counts the situations in a history.
+func In(h *history.History) (counts Counts) {
+	for _, s := range All() {
+		counts = append(counts, Count{s, s.count(h)})
+	}
+	return counts
+}
+
+// Missed returns the names of the situations that did not occur.
+func (counts Counts) Missed() (names []string) {
+	for _, c := range counts {
+		if c.Times == 0 {
+			names = append(names, c.Name)
+		}
+	}
+	return names
+}
