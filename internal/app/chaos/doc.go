@@ -1,12 +1,13 @@
-// Package chaos is `holdfast break`: it runs a user's worker beside real nodes, injects faults, and
-// judges the result. docs/guides/chaos-testing.md is the manual, and ADR 0030 has the reasons.
+// Package chaos implements `holdfast break`: it runs a user's worker against real nodes, injects
+// faults, and checks the recorded history. See docs/guides/chaos-testing.md for usage and ADR 0030
+// for the design.
 //
-// A run is rounds with the same jobs, and the first has no faults:
+// A run consists of rounds with the same jobs. The first round is the fault-free baseline.
 //
 //	submit ─┐             ┌─► n1 ─┐ reports of calls
 //	worker ─┼─► proxy ────┼─► n2 ─┼────────────────┐
 //	worker ─┤             └─► n3 ─┘                ▼
-//	        └─ payments, reports of handlers ─► history ─► judge ─► Verdict
+//	        └─ payments, reports of handlers ─► history ─► checker ─► Verdict
 //
-// Faults need the signals of a Unix. The other files build everywhere.
+// Fault injection requires Unix signals. The rest of the package builds on every platform.
 package chaos

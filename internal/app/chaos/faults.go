@@ -35,7 +35,7 @@ func (d *round) injectFaults(ctx context.Context, p *progress) {
 	var healing sync.WaitGroup
 	defer healing.Wait()
 	d.plan.newRound()
-	// Else a long job could be struck again and again, and the round would never be judged.
+	// Else a long job could be struck again and again, and the round would never be checked.
 	until := min(d.until, d.now()+2*d.allowance())
 	for first, struck := true, 0; !isClosed(p.idle) && ctx.Err() == nil && (first || d.now() < until); {
 		next, ok := d.plan.next()
@@ -90,7 +90,7 @@ func (d *round) strikeWorker(ctx context.Context, s strike, t *trap) (heal func(
 	} else {
 		defer close(t.release)
 	}
-	verb := map[string]string{killWorker: "is killed", pauseWorker: "is paused", cutWorker: "is cut off from the cluster", deploy: "is stopped for a deploy"}[s.fault]
+	verb := map[string]string{killWorker: "is killed", pauseWorker: "is paused", cutWorker: "is partitioned from the cluster", deploy: "is stopped for a deploy"}[s.fault]
 	f := &fault{name: s.fault, worker: w.worker, text: fmt.Sprintf("%s %s %s", w.name, verb, s.moment.describe(t.job))}
 	end := d.begin(f)
 	// Until another worker has the job, and a handler has had the time to notice.
@@ -150,7 +150,7 @@ func (d *round) deployOthers(ctx context.Context) {
 			}
 		})
 		if old != nil {
-			end := d.begin(&fault{name: deploy, worker: old.worker, text: old.name + " is stopped for the next version"})
+			end := d.begin(&fault{name: deploy, worker: old.worker, text: old.name + " is stopped to deploy the next version"})
 			d.stop(old, syscall.SIGTERM)
 			d.awaitStop(old)
 			end()
@@ -177,11 +177,11 @@ func (d *round) strikeCluster(ctx context.Context, name string) error {
 	case killLeader, killNode:
 		f.text = who + " is killed"
 	case cutLeader, cutNode:
-		f.text, killed, rule = who+" is cut off from the other nodes", nil, faultnet.Rule{Cut: true}
+		f.text, killed, rule = who+" is partitioned from the other nodes", nil, faultnet.Rule{Cut: true}
 	case slowNode:
-		f.text, killed, rule = who+" is slow", nil, faultnet.Rule{Delay: slowDelay, Jitter: slowDelay}
+		f.text, killed, rule = who+" gets added network latency", nil, faultnet.Rule{Delay: slowDelay, Jitter: slowDelay}
 	case outage:
-		f.text, f.nodes, killed, length = "the whole cluster is away for "+seconds(d.Outage), nil, nodes, d.Outage
+		f.text, f.nodes, killed, length = "the whole cluster is down for "+seconds(d.Outage), nil, nodes, d.Outage
 		for _, n := range nodes {
 			f.nodes = append(f.nodes, n.ID)
 		}

@@ -43,7 +43,7 @@ type history struct {
 	byJob map[string][]*attempt
 }
 
-var errSubmitHangs = errors.New("it had not ended when the round was over")
+var errSubmitHangs = errors.New("it was still running at the end of the round")
 
 type span struct{ from, to time.Duration }
 

@@ -110,14 +110,14 @@ func (w *worker) colour() string { return fmt.Sprintf("w%d", w.index%5) }
 
 func (p *picture) drawProcesses(h *history, rows map[string]float64) {
 	for _, leader := range h.leaders {
-		p.draw(rows[leader.label], rowHeight, leader.span, "leader", "%s leads", leader.label)
+		p.draw(rows[leader.label], rowHeight, leader.span, "leader", "%s is the leader", leader.label)
 	}
 	for _, w := range h.workers {
 		version := ""
 		if w.next {
 			version = ", in the next version"
 		}
-		p.draw(rows[w.name], rowHeight, span{w.from, min(w.to, h.to)}, w.colour(), "%s runs%s", w.name, version)
+		p.draw(rows[w.name], rowHeight, span{w.from, min(w.to, h.to)}, w.colour(), "%s is running%s", w.name, version)
 	}
 	for _, f := range h.faults {
 		struck := f.nodes
@@ -155,7 +155,7 @@ func (p *picture) drawJobs(h *history, top float64) {
 
 func (p *picture) drawPayments(h *history, top float64) {
 	for _, pay := range h.payments {
-		class, outcome := "payment", "a repeat"
+		class, outcome := "payment", "deduplicated"
 		if pay.done {
 			outcome = "paid"
 		}

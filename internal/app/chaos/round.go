@@ -95,7 +95,7 @@ func (r *run) playRound(ctx context.Context, number int) (_ *history, err error)
 		return nil, firstCause(ctx, err)
 	}
 	err = d.readJobs(ctx)
-	// Late reports must not change a history that is being judged.
+	// Late reports must not change a history that is being checked.
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	clear(d.byID)
@@ -181,7 +181,7 @@ func (d *round) submit(ctx context.Context) error {
 	if d.Submit == nil {
 		for i, job := range d.Jobs {
 			if err := job.submit(ctx, d.observer); err != nil {
-				return fmt.Errorf("job %d of the file: %w", i+1, err)
+				return fmt.Errorf("submit job %d of the --jobs file: %w", i+1, err)
 			}
 		}
 		return nil
@@ -195,7 +195,7 @@ func (d *round) submit(ctx context.Context) error {
 		return err
 	}
 	if err := child.wait(ctx); err != nil {
-		return fmt.Errorf("--submit has ended with %w%s", err, lastLine(logPath(d.Dir, submitter)))
+		return fmt.Errorf("--submit failed with %w%s", err, lastLine(logPath(d.Dir, submitter)))
 	}
 	return nil
 }
@@ -239,7 +239,7 @@ func (d *round) readJobs(ctx context.Context) error {
 		case err != nil:
 			return fmt.Errorf("read the jobs: %w", err)
 		case len(jobs) == MaxJobs:
-			return fmt.Errorf("there are more than %d jobs: submit fewer, since each round has all of them again", MaxJobs)
+			return fmt.Errorf("more than %d jobs: submit fewer, because every round repeats all of them", MaxJobs)
 		case !scheduled[record.Identity.Kind]:
 			jobs = append(jobs, job{ProcessRecord: record})
 		}

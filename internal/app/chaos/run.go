@@ -38,18 +38,18 @@ func Run(ctx context.Context, options Options) (verdict *Verdict, err error) {
 	}
 	baseline, err := r.playRound(ctx, 0)
 	if err != nil {
-		return nil, fmt.Errorf("without faults: %w", err)
+		return nil, fmt.Errorf("baseline round: %w", err)
 	}
 	r.baseline, r.until = baseline, r.now()+r.Time
 	if baseline.ttl > r.Time {
-		r.say("leases last %s, and a round with a fault of a worker at least as long", seconds(baseline.ttl))
+		r.say("the lease TTL is %s, so a round with a worker fault takes at least that long", seconds(baseline.ttl))
 	}
 	r.plan = newPlan(&r.Options, baseline, r.random)
 	rounds := []*history{baseline}
 	for len(rounds) == 1 || r.now() < r.until {
 		round, err := r.playRound(ctx, len(rounds))
 		if err != nil && len(rounds) > 1 && ctx.Err() != nil {
-			r.say("stopped: the rounds before this one are judged")
+			r.say("interrupted: checking the completed rounds")
 			break
 		}
 		if err != nil {
@@ -57,7 +57,7 @@ func Run(ctx context.Context, options Options) (verdict *Verdict, err error) {
 		}
 		rounds = append(rounds, round)
 	}
-	verdict = judge(&r.Options, rounds)
+	verdict = checkRounds(&r.Options, rounds)
 	verdict.Seconds, verdict.Stopped, verdict.Report = r.now().Seconds(), ctx.Err() != nil, r.reportPath()
 	return verdict, writeReport(verdict, rounds)
 }

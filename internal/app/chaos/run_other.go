@@ -7,7 +7,7 @@ import (
 	"errors"
 )
 
-// Run needs a Unix.
+// Run always fails on this platform.
 func Run(context.Context, Options) (*Verdict, error) {
-	return nil, errors.New("workers are paused and stopped with the signals of a Unix: run it on Linux or macOS, or in WSL")
+	return nil, errors.New("fault injection requires Unix signals: run it on Linux, macOS or WSL")
 }

@@ -18,7 +18,7 @@ const (
 	LevelNote     Level = "note"
 )
 
-// Check names a question that the kit asks. Files of users have these names.
+// Check is the name of a check. Users list these names in their --accept files.
 type Check string
 
 // The checks that can fail.
@@ -82,18 +82,18 @@ type Verdict struct {
 	Report string `json:"report"`
 }
 
-// Failed tells whether a fault was found that nobody has accepted.
+// Failed reports whether any check found a violation that is not listed as accepted.
 func (v *Verdict) Failed() bool {
 	return slices.ContainsFunc(v.Findings, func(f Finding) bool { return f.Level == LevelFault })
 }
 
 // Headline is the first line of the result.
 func (v *Verdict) Headline() string {
-	baseline := "all well"
+	baseline := "passed"
 	if slices.ContainsFunc(v.Findings, func(f Finding) bool { return f.WithoutFaults }) {
-		baseline = "not well either"
+		baseline = "also failed"
 	}
-	return fmt.Sprintf("%s, %s; the same jobs without faults: %s", counted(v.Jobs, "job"), counted(v.Faults, "fault"), baseline)
+	return fmt.Sprintf("%s, %s injected; fault-free baseline: %s", counted(v.Jobs, "job"), counted(v.Faults, "fault"), baseline)
 }
 
 // Line is a finding for people.
@@ -117,7 +117,7 @@ func (v *Verdict) Lines() (lines []Line) {
 				continue
 			}
 			if sizes[g] = 0; size > 1 {
-				line.Text += fmt.Sprintf(" (%d more like it)", size-1)
+				line.Text += fmt.Sprintf(" (%d similar)", size-1)
 			}
 		}
 		lines = append(lines, line)
@@ -128,7 +128,7 @@ func (v *Verdict) Lines() (lines []Line) {
 func (f Finding) line() Line {
 	line := Line{string(f.Level), f.Subject, f.Text}
 	if f.WithoutFaults {
-		line.Text += "; also without faults"
+		line.Text += "; also in the baseline"
 	}
 	if f.Level != LevelNote {
 		line.Text += " [" + string(f.Check) + "]"

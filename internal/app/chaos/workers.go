@@ -85,7 +85,7 @@ func (d *round) supervise(ctx context.Context, index int) {
 		})
 		// A worker may end because its jobs are not there yet, but not with an error again and again.
 		if early && d.baseline == nil {
-			d.fail(fmt.Errorf("the worker ends before it takes a job (%s)%s. It gets only the variables that --env names", exit, lastLine(logPath(d.Dir, w.name))))
+			d.fail(fmt.Errorf("the worker keeps exiting before it claims a job (%s)%s; note that it inherits only the variables named by --env", exit, lastLine(logPath(d.Dir, w.name))))
 		}
 		if !retry.Sleep(ctx, restartDelay) {
 			return

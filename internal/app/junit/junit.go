@@ -1,4 +1,4 @@
-// Package junit writes verdicts in the XML that servers for continuous integration show as tests.
+// Package junit writes check results as JUnit XML, which CI servers display as test cases.
 package junit
 
 import (
@@ -16,7 +16,7 @@ type Case struct {
 	Output  string   `xml:"system-out,omitempty"`
 }
 
-// Message is one line, and the whole text behind it.
+// Message is a one-line summary with its full text.
 type Message struct {
 	Summary string `xml:"message,attr"`
 	Text    string `xml:",chardata"`

@@ -10,10 +10,10 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/core/probe"
 )
 
-// paid is the moment at which the payment service has done its work, and not answered yet.
+// paid is the moment after a payment has taken effect and before the service responds.
 const paid probe.Event = "paid"
 
-// moment is the point in a job at which a fault strikes. Without a kind any job will do.
+// moment is the point in a job at which a fault is injected. An empty kind matches any job.
 type moment struct {
 	event probe.Event
 	kind  string
@@ -30,41 +30,42 @@ func (m moment) matches(came moment) bool {
 	return m.event == came.event && (m.kind == "" || m.kind == came.kind)
 }
 
-// describe says where a worker is at the moment.
+// describe returns the moment as a phrase for progress lines.
 func (m moment) describe(job string) string {
 	switch m.event {
 	case paid:
 		return "after the payment of " + job
 	case probe.Submitted:
-		return "after the submit of " + job
+		return "after submitting " + job
 	case probe.StepBegan:
 		return "before a step of " + job
 	case probe.StepReturned:
 		return "after a step of " + job
 	}
-	return "in " + job
+	return "while running " + job
 }
 
-// strike is a fault that is planned.
+// strike is a planned fault.
 type strike struct {
 	fault  string
 	moment moment
 }
 
-// plan deals the faults. Each comes once before any comes again, and each time at its next moment.
+// plan orders the faults like a deck of cards: each is dealt once before the deck is reshuffled,
+// and each repetition uses that fault's next moment.
 type plan struct {
 	options *Options
 	random  *rand.Rand
 	moments map[string][]moment
-	// anyJob is the moment for faults of the cluster.
+	// anyJob is the moment at which cluster faults are injected.
 	anyJob moment
 	dealt  map[string]int
 	deck   []strike
-	// missed are the strikes whose moment did not come. The next round begins with them.
+	// missed are the strikes whose moment never occurred. The next round starts with them.
 	missed []strike
 }
 
-// newPlan takes only moments that the round without faults has had.
+// newPlan uses only moments that occurred in the baseline round.
 func newPlan(o *Options, baseline *history, random *rand.Rand) *plan {
 	p := &plan{options: o, random: random, anyJob: moment{event: probe.Granted}, dealt: make(map[string]int)}
 	var effects, steps []moment
@@ -84,7 +85,7 @@ func newPlan(o *Options, baseline *history, random *rand.Rand) *plan {
 			steps = []moment{{event: probe.StepReturned}, {event: probe.StepBegan}}
 		}
 	}
-	// Only a long handler can go on after its lease, so the longest comes first.
+	// Only a slow handler can outlive its lease, so the slowest kind comes first.
 	var begins []moment
 	for _, kind := range slices.SortedStableFunc(slices.Values(slices.Sorted(maps.Keys(took))), func(a, b string) int { return cmp.Compare(took[b], took[a]) }) {
 		begins = append(begins, moment{p.anyJob.event, kind})
@@ -93,7 +94,7 @@ func newPlan(o *Options, baseline *history, random *rand.Rand) *plan {
 		killWorker: slices.Concat(effects, steps, begins), cutWorker: slices.Concat(begins, effects),
 		pauseWorker: slices.Concat(begins, steps, effects), deploy: begins,
 	}
-	// The faults that find most come first, so that a short run has them.
+	// The faults that find the most bugs come first, so that a short run includes them.
 	p.deal(cutWorker)
 	for range max(1, len(effects)) {
 		p.deal(killWorker)
@@ -120,7 +121,7 @@ func (p *plan) shuffle(wanted func(fault string) bool) {
 	faults := FaultNames()
 	p.random.Shuffle(len(faults), func(i, j int) { faults[i], faults[j] = faults[j], faults[i] })
 	for _, fault := range faults {
-		// An outage takes as long as many other faults together, so it comes a third as often.
+		// An outage takes as long as many other faults together, so it is dealt a third as often.
 		if wanted(fault) && (fault != outage || p.dealt[outage] == 0 || p.onlyOutage() || p.random.IntN(3) == 0) {
 			p.deal(fault)
 		}

@@ -14,7 +14,7 @@ import (
 	"github.com/holdfast-registry/holdfast/work"
 )
 
-// story makes the history of a round with two workers, by the calls that the kit itself makes.
+// story builds the history of a round with two workers, using the same calls as a real run.
 type story struct {
 	*history
 	service *paymentService
@@ -52,7 +52,7 @@ func (s *story) addJob(id, input string, state registry.ProcessState) *job {
 	return &s.jobs[len(s.jobs)-1]
 }
 
-// plain is job j, which worker a has taken and paid, and its child.
+// plain returns a round with job j, which worker a has claimed and paid, and its child.
 func plain(number int) *story {
 	s := newStory(number)
 	s.addJob("j", "1", registry.StateCompleted)
@@ -79,7 +79,7 @@ func (s *story) fail() *job {
 
 func verdictOf(o Options, baseline, round *story) *Verdict {
 	baseline.to, round.to = baseline.now+time.Second, round.now+time.Second
-	return judge(&o, []*history{baseline.history, round.history})
+	return checkRounds(&o, []*history{baseline.history, round.history})
 }
 
 // retryStep leaves the first job in the backoff of a step.
@@ -92,7 +92,7 @@ func (s *story) retryStep(attempts uint64) {
 func TestTheJudge(t *testing.T) {
 	for _, c := range []struct {
 		name string
-		// both happens in both rounds, and happens only under faults.
+		// both is applied to both rounds, and happens only to the round with faults.
 		both, happens func(s *story)
 		want          Check
 	}{
@@ -176,7 +176,7 @@ func TestTheJudge(t *testing.T) {
 			if c.want != "" {
 				want = []Check{c.want}
 			}
-			if !slices.Equal(got, want) || v.Failed() != (c.want != "") || !strings.HasSuffix(v.Headline(), "all well") {
+			if !slices.Equal(got, want) || v.Failed() != (c.want != "") || !strings.HasSuffix(v.Headline(), "baseline: passed") {
 				t.Errorf("faults are %v, want %v: %s %+v", got, want, v.Headline(), v.Lines())
 			}
 		})
@@ -195,21 +195,21 @@ func TestAFindingWithoutFaultsIsNotBlamedOnThem(t *testing.T) {
 	baseline.pay(baseline.a, "mail", "")
 	round.pay(round.a, "mail", "")
 	v := verdictOf(Options{}, baseline, round)
-	wantLine(t, v, "FAULT j was paid without a key: send the header Idempotency-Key; also without faults [no-key] (1 more like it)")
-	if !strings.HasSuffix(v.Headline(), "not well either") {
+	wantLine(t, v, "FAULT j was paid without an idempotency key: send the Idempotency-Key header; also in the baseline [no-key] (1 similar)")
+	if !strings.HasSuffix(v.Headline(), "baseline: also failed") {
 		t.Error(v.Headline())
 	}
 }
 
 func TestStepsThatBeginAgainAreNoted(t *testing.T) {
-	for key, want := range map[string]string{"k": "and sent the same key each time", "k2": "and in 1 of them with another key or none"} {
+	for key, want := range map[string]string{"k": "and sent the same key each time", "k2": "and in 1 of them with a different key or none"} {
 		round := plain(1)
 		round.tell(round.a, probe.StepBegan, 1, "charge")
 		round.pay(round.a, "charge", "k")
 		round.takeOver()
 		round.tell(round.b, probe.StepBegan, 2, "charge")
 		round.pay(round.b, "charge", key)
-		wantLine(t, verdictOf(Options{}, plain(0), round), `note step "charge" began again in 1 of 2 jobs, `+want)
+		wantLine(t, verdictOf(Options{}, plain(0), round), `note step "charge" reran in 1 of 2 jobs, `+want)
 	}
 }
 
@@ -218,7 +218,7 @@ func TestWorkStandsStillUntilTheNextGrant(t *testing.T) {
 	round.faults = []*fault{{name: killWorker, worker: round.a, span: span{round.now, round.now + time.Second}}}
 	round.now += 7 * time.Second
 	round.takeOver()
-	wantLine(t, verdictOf(Options{}, plain(0), round), "stood still for at most 7 s after kill-worker")
+	wantLine(t, verdictOf(Options{}, plain(0), round), "stalled for at most 7 s after kill-worker")
 }
 
 func TestMissingEvidenceIsNeverFine(t *testing.T) {
@@ -249,7 +249,7 @@ func TestAcceptedFindingsDoNotFail(t *testing.T) {
 			t.Errorf("%q: %+v", file, v.Lines())
 		}
 		if fails {
-			wantLine(t, v, "--accept line 1 fits no finding")
+			wantLine(t, v, "--accept line 1 matches no finding")
 		}
 	}
 }

@@ -15,14 +15,14 @@ import (
 	"github.com/holdfast-registry/holdfast/work"
 )
 
-// Job is an entry of a file with jobs: a job of package work, or a whole registration.
+// Job is an entry of the --jobs file: a job for [work.Submit], or a full process registration.
 type Job struct {
 	id, kind     string
 	input        json.RawMessage
 	registration *registry.ProcessRegistration
 }
 
-// ParseJobs reads JSON objects, one after the other or in one array. Errors name the line.
+// ParseJobs parses a stream or an array of JSON objects. Errors include the line number.
 func ParseJobs(file []byte) ([]Job, error) {
 	text, err := plainText(file)
 	if err != nil {
@@ -43,7 +43,7 @@ func ParseJobs(file []byte) ([]Job, error) {
 		at := line()
 		job, err := decodeJob(decoder)
 		if err == nil && len(jobs) == MaxJobs {
-			err = fmt.Errorf("a round has at most %d jobs", MaxJobs)
+			err = fmt.Errorf("too many jobs: a round has at most %d", MaxJobs)
 		}
 		if err != nil {
 			return nil, fmt.Errorf("line %d: %w", at, err)
@@ -57,10 +57,10 @@ func ParseJobs(file []byte) ([]Job, error) {
 	}
 	at := line()
 	if _, err := decoder.Token(); err != io.EOF {
-		return nil, fmt.Errorf("line %d: text follows the last job", at)
+		return nil, fmt.Errorf("line %d: unexpected text after the last job", at)
 	}
 	if len(jobs) == 0 {
-		return nil, errors.New("line 1: the file has no job; one looks like " + exampleJob)
+		return nil, errors.New("line 1: the file contains no jobs; expected a line like " + exampleJob)
 	}
 	return jobs, nil
 }
@@ -73,12 +73,12 @@ func decodeJob(decoder *json.Decoder) (Job, error) {
 		Input, Registration json.RawMessage
 	}
 	if err := decoder.Decode(&form); err != nil {
-		return Job{}, fmt.Errorf(`a job looks like %s, and may have an "id": %w`, exampleJob, err)
+		return Job{}, fmt.Errorf(`expected a job like %s, with an optional "id": %w`, exampleJob, err)
 	}
 	job := Job{id: form.ID, kind: form.Kind, input: form.Input}
 	switch {
 	case form.Registration != nil && (form.ID != "" || form.Kind != "" || form.Input != nil):
-		return Job{}, errors.New(`"registration" stands alone: id, kind and input belong into it`)
+		return Job{}, errors.New(`"registration" cannot be combined with id, kind or input: set them inside it`)
 	case form.Registration != nil:
 		job.registration = new(registry.ProcessRegistration)
 		return job, registry.UnmarshalStrict(form.Registration, job.registration)
@@ -102,7 +102,8 @@ func (j Job) submit(ctx context.Context, r registry.Registry) (err error) {
 	return err
 }
 
-// plainText returns UTF-8 without a byte order mark. PowerShell writes UTF-16.
+// plainText returns file as UTF-8 without a byte order mark. It accepts UTF-16 because PowerShell
+// writes that.
 func plainText(file []byte) ([]byte, error) {
 	if rest, ok := bytes.CutPrefix(file, []byte{0xff, 0xfe}); ok {
 		units := make([]uint16, len(rest)/2)

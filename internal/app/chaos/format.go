@@ -11,7 +11,7 @@ func workerName(index int) string { return fmt.Sprintf("worker %d", index+1) }
 
 func roundName(number int) string {
 	if number == 0 {
-		return "without faults"
+		return "baseline"
 	}
 	return fmt.Sprintf("round %d", number)
 }
@@ -31,7 +31,7 @@ func counted(n int, noun string) string {
 	return fmt.Sprintf("%d %ss", n, noun)
 }
 
-// some joins the first few texts of a list.
+// some joins the first few items of a list and counts the rest.
 func some(texts []string) string {
 	const shown = 3
 	if len(texts) > shown {

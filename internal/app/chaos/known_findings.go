@@ -7,18 +7,18 @@ import (
 	"strings"
 )
 
-// Acceptance is a line of the file with known findings.
+// Acceptance is one line of the --accept file, which lists known findings.
 type Acceptance struct {
 	line  int
 	check Check
-	// subject matches the id or the kind of a job, or the name of a worker.
+	// subject matches the ID or kind of a job, or the name of a worker.
 	subject *regexp.Regexp
 }
 
 var comment = regexp.MustCompile(`(^|\s)#.*`)
 
-// ParseAcceptances reads lines of the form "CHECK [SUBJECT] [# reason]". In a subject * stands for
-// any text. Errors name the line.
+// ParseAcceptances parses lines of the form "CHECK [SUBJECT] [# reason]". In a subject, * is a
+// wildcard. Errors include the line number.
 func ParseAcceptances(file []byte) ([]Acceptance, error) {
 	text, err := plainText(file)
 	if err != nil {
@@ -30,10 +30,10 @@ func ParseAcceptances(file []byte) ([]Acceptance, error) {
 		if len(words) == 0 {
 			continue
 		}
-		// People copy the check from a line of the output, where it stands in brackets.
+		// Users copy the check name from the output, where it is in brackets.
 		check, subject := Check(strings.ToLower(strings.Trim(words[0], "[]"))), "*"
 		if !slices.Contains(faultChecks, check) {
-			return nil, fmt.Errorf("line %d: %q is no check that can fail; these are: %v", i+1, words[0], faultChecks)
+			return nil, fmt.Errorf("line %d: %q is not a check that can fail; use one of %v", i+1, words[0], faultChecks)
 		}
 		if len(words) > 1 {
 			subject = strings.Trim(strings.TrimPrefix(strings.Join(words[1:], " "), `handler "`), `"`)
@@ -47,7 +47,7 @@ func ParseAcceptances(file []byte) ([]Acceptance, error) {
 	return all, nil
 }
 
-// accept turns the known faults into accepted ones, and adds a note for each line that fits none.
+// accept downgrades known findings to [LevelAccepted], and adds a note for each unused line.
 func accept(findings []Finding, known []Acceptance) []Finding {
 	for _, k := range known {
 		used := false
@@ -58,7 +58,7 @@ func accept(findings []Finding, known []Acceptance) []Finding {
 			}
 		}
 		if !used {
-			findings = append(findings, Finding{Level: LevelNote, Check: k.check, Subject: "--accept", Text: fmt.Sprintf("line %d fits no finding of this run", k.line)})
+			findings = append(findings, Finding{Level: LevelNote, Check: k.check, Subject: "--accept", Text: fmt.Sprintf("line %d matches no finding of this run", k.line)})
 		}
 	}
 	return findings

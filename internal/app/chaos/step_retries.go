@@ -8,7 +8,7 @@ import (
 
 // adoptStepAttempts makes a job that failed because a step ran out of attempts look like a job that
 // ran out of its own. Retries of work.Do do not count in the job's record, but the same rule applies
-// to both: faults can explain a few failed attempts, and no more. failures has the job's recorded step
+// to both: faults can explain a few failed attempts, and no more. failures holds the job's recorded step
 // failures by path.
 func (j *job) adoptStepAttempts(failures map[journal.Path]*journal.Entry) {
 	var raw struct{ Causes []journal.Path }

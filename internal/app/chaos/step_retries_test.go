@@ -28,25 +28,25 @@ func TestStepsThatAreRetriedInPlace(t *testing.T) {
 		fails   bool
 		want    string
 	}{
-		{name: "with the same key", want: `note step "charge" began again in 1 of 2 jobs, and sent the same key each time`, happens: func(s *story) {
+		{name: "with the same key", want: `note step "charge" reran in 1 of 2 jobs, and sent the same key each time`, happens: func(s *story) {
 			step(s, "charge", pay(s, "charge", "k"))
 			step(s, "charge", pay(s, "charge", "k"))
 		}},
-		{name: "with a new key", fails: true, want: `note step "charge" began again in 1 of 2 jobs, and in 1 of them with another key`, happens: func(s *story) {
+		{name: "with a new key", fails: true, want: `note step "charge" reran in 1 of 2 jobs, and in 1 of them with a different key`, happens: func(s *story) {
 			step(s, "charge", pay(s, "charge", "k"))
 			step(s, "charge", pay(s, "charge", "k2"))
 		}},
-		{name: "inside another step", want: `note step "order/charge" began again in 1 of 2 jobs, and sent the same key each time`, happens: func(s *story) {
+		{name: "inside another step", want: `note step "order/charge" reran in 1 of 2 jobs, and sent the same key each time`, happens: func(s *story) {
 			step(s, "order", func() {
 				step(s, "order/charge", pay(s, "charge", "k"))
 				step(s, "order/charge", pay(s, "charge", "k"))
 			})
 		}},
-		{name: "around steps that run once", want: `note step "order" began again in 1 of 2 jobs; no payment`, happens: func(s *story) {
+		{name: "around steps that run once", want: `note step "order" reran in 1 of 2 jobs; no payment`, happens: func(s *story) {
 			step(s, "order", func() { step(s, "order/charge", pay(s, "charge", "k")) })
 			step(s, "order", func() { step(s, "order/fee", pay(s, "fee", "k2")) })
 		}},
-		{name: "beside concurrent steps", want: `note step "charge" began again in 1 of 2 jobs, and sent the same key each time`, happens: func(s *story) {
+		{name: "beside concurrent steps", want: `note step "charge" reran in 1 of 2 jobs, and sent the same key each time`, happens: func(s *story) {
 			for _, other := range []string{"fee", "tip"} {
 				step(s, "charge", func() {
 					s.pay(s.a, "charge", "k")

@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// notes are the findings about all rounds with faults together.
+// notes returns the informational findings, aggregated over all rounds with faults.
 func notes(o *Options, rounds []*history, jobs int) []Finding {
 	faulty := rounds[1:]
 	return slices.Concat(repeatedSteps(faulty, jobs), repeatedHandlers(faulty, jobs), standstills(faulty), notKnown(o, rounds))
@@ -21,7 +21,7 @@ func note(check Check, subject, format string, args ...any) Finding {
 	return Finding{Level: LevelNote, Check: check, Subject: subject, Text: fmt.Sprintf(format, args...)}
 }
 
-// repeatedSteps tells which steps began again, and whether the payment service could tell a repeat.
+// repeatedSteps reports which steps reran, and whether their payments could be deduplicated.
 func repeatedSteps(rounds []*history, jobs int) (found []Finding) {
 	type tally struct{ jobs, paying, otherKeys int }
 	tallies := make(map[string]tally)
@@ -46,16 +46,16 @@ func repeatedSteps(rounds []*history, jobs int) (found []Finding) {
 	for _, name := range slices.Sorted(maps.Keys(tallies)) {
 		t, keys := tallies[name], ", and sent the same key each time"
 		if t.paying == 0 {
-			keys = "; no payment can be attributed to it, so whether a repeat does harm is not known"
+			keys = "; no payment can be attributed to it, so it is not known whether a rerun is safe"
 		} else if t.otherKeys > 0 {
-			keys = fmt.Sprintf(", and in %d of them with another key or none", t.otherKeys)
+			keys = fmt.Sprintf(", and in %d of them with a different key or none", t.otherKeys)
 		}
-		found = append(found, note(checkBeganAgain, fmt.Sprintf("step %q", name), "began again in %d of %s%s", t.jobs, counted(jobs, "job"), keys))
+		found = append(found, note(checkBeganAgain, fmt.Sprintf("step %q", name), "reran in %d of %s%s", t.jobs, counted(jobs, "job"), keys))
 	}
 	return found
 }
 
-// repeatKeys is how the runs of a step have used keys, the worst last.
+// repeatKeys classifies how the runs of a step used idempotency keys, from best to worst.
 type repeatKeys int
 
 const (
@@ -64,7 +64,7 @@ const (
 	otherKeys
 )
 
-// keysOfRepeats has the steps of one job that ran more than once.
+// keysOfRepeats classifies each step of one job that ran more than once.
 func keysOfRepeats(attempts []*attempt, requests []*payment) map[string]repeatKeys {
 	type place struct {
 		name  string
@@ -87,7 +87,7 @@ func keysOfRepeats(attempts []*attempt, requests []*payment) map[string]repeatKe
 		if len(keys) < 2 {
 			continue
 		}
-		// A run that was broken off has sent only the first keys of a whole one.
+		// An interrupted run sends only a prefix of the keys of a complete one.
 		longest, use := slices.MaxFunc(keys, func(a, b []string) int { return len(a) - len(b) }), noRequests
 		if len(longest) > 0 {
 			use = sameKeys
@@ -111,7 +111,7 @@ func (a *attempt) onlyStepAt(s *step, at time.Duration) bool {
 	})
 }
 
-// repeatedHandlers tells how many jobs of a kind needed another attempt, and why.
+// repeatedHandlers reports how many jobs of a kind needed another attempt, and why.
 func repeatedHandlers(rounds []*history, jobs int) (found []Finding) {
 	again, reasons := make(map[string]int), make(map[string]map[string]int)
 	for _, h := range rounds {
@@ -136,12 +136,12 @@ func repeatedHandlers(rounds []*history, jobs int) (found []Finding) {
 		for _, reason := range slices.Sorted(maps.Keys(reasons[kind])) {
 			why = append(why, fmt.Sprintf("%d after %s", reasons[kind][reason], reason))
 		}
-		found = append(found, note(checkBeganAgain, fmt.Sprintf("handler %q", kind), "began again in %d of %s: %s", again[kind], counted(jobs, "job"), strings.Join(why, ", ")))
+		found = append(found, note(checkBeganAgain, fmt.Sprintf("handler %q", kind), "reran in %d of %s: %s", again[kind], counted(jobs, "job"), strings.Join(why, ", ")))
 	}
 	return found
 }
 
-// whyEnded names the fault or the failure that has ended a lease. It is empty for a job that only waited.
+// whyEnded names the fault or failure that ended a lease, or returns "" if the job only suspended.
 func (h *history) whyEnded(job string, lease registry.PastLease) string {
 	i := slices.IndexFunc(h.byJob[job], func(a *attempt) bool { return a.fencingToken == lease.FencingToken })
 	silent := lease.Code == registry.FailureLeaseExpired || lease.Code == registry.FailureHolderDied
@@ -150,7 +150,7 @@ func (h *history) whyEnded(job string, lease registry.PastLease) string {
 	}
 	cause := ""
 	if silent {
-		cause = "a lease that ran out"
+		cause = "lease expiry"
 	}
 	for _, f := range h.faults {
 		if i < 0 || h.held(h.byJob[job][i]).overlap(f.span) == 0 {
@@ -166,7 +166,7 @@ func (h *history) whyEnded(job string, lease registry.PastLease) string {
 	return cause
 }
 
-// standstills names the faults after which work stood still for longest. The report has all.
+// standstills names the faults that caused the longest stalls. The HTML report lists all of them.
 func standstills(rounds []*history) []Finding {
 	longest := make(map[string]time.Duration)
 	for _, h := range rounds {
@@ -181,10 +181,10 @@ func standstills(rounds []*history) []Finding {
 	if times == nil {
 		return nil
 	}
-	return []Finding{note(checkStandstill, "work", "stood still for at most %s", some(times))}
+	return []Finding{note(checkStandstill, "work", "stalled for at most %s", some(times))}
 }
 
-// evidence is what a run has met.
+// evidence records which situations a run exercised.
 type evidence struct {
 	payments, handlers, lostInHandler, takeovers, schedules, sharedHost bool
 	refused, unfenced                                                   int
@@ -213,7 +213,7 @@ func evidenceOf(rounds []*history) evidence {
 	return e
 }
 
-// notKnown says which questions the run could not answer. Silence would read as "fine".
+// notKnown lists the checks for which the run has no evidence. Omitting them would read as a pass.
 func notKnown(o *Options, rounds []*history) (found []Finding) {
 	e := evidenceOf(rounds)
 	unknown := func(unless bool, check Check, subject, why string) {
@@ -224,26 +224,26 @@ func notKnown(o *Options, rounds []*history) (found []Finding) {
 		}
 	}
 	if e.refused > 0 {
-		found = append(found, note(checkLateWrite, "late writes", "were refused by their fences: %d", e.refused))
+		found = append(found, note(checkLateWrite, "late writes", "rejected by fencing: %d", e.refused))
 	}
 	if e.unfenced > 0 {
-		found = append(found, note(checkLateWrite, "writes", "without a fence: %d. The store cannot stop a late one of these", e.unfenced))
+		found = append(found, note(checkLateWrite, "writes", "without a fencing token: %d. The cluster cannot reject these if they arrive late", e.unfenced))
 	}
-	unknown(e.payments, checkPaidTwice, "payments", "no worker has called $HOLDFAST_EFFECTS")
-	unknown(e.handlers, checkBeganAgain, "steps", "the worker does not tell when a handler or a step begins")
+	unknown(e.payments, checkPaidTwice, "payments", "no worker called $HOLDFAST_EFFECTS")
+	unknown(e.handlers, checkBeganAgain, "steps", "the worker does not report when a handler or a step starts")
 	if e.handlers {
-		unknown(e.lostInHandler, checkWentOn, "lost leases", "no handler ran when its lease was lost; a shorter ttl makes that happen")
+		unknown(e.lostInHandler, checkWentOn, "lost leases", "no handler was running when its lease was lost; use a shorter lease TTL")
 	} else {
-		unknown(false, checkWentOn, "lost leases", "the worker does not tell when a handler returns, so only late payments were looked for")
+		unknown(false, checkWentOn, "lost leases", "the worker does not report when a handler returns, so only late payments were checked")
 	}
-	unknown(e.takeovers, checkLateWrite, "late writes", "no job was taken from a worker that still ran")
-	unknown(!e.schedules, checkLost, "lost or doubled jobs", "schedules make more jobs in a longer round")
-	unknown(rounds[0].asksForWork(), checkHangs, "hanging workers", "the worker does not ask for work with ClaimNext")
+	unknown(e.takeovers, checkLateWrite, "late writes", "no job was taken over from a worker that was still running")
+	unknown(!e.schedules, checkLost, "lost or doubled jobs", "schedules create more jobs in a longer round")
+	unknown(rounds[0].asksForWork(), checkHangs, "hanging workers", "the worker does not poll for jobs with ClaimNext")
 	if e.sharedHost && !o.SameHost {
-		found = append(found, note(checkCoverage, "workers", "counted as being on one machine: their client does not know $HOLDFAST_MACHINE"))
+		found = append(found, note(checkCoverage, "workers", "were treated as sharing one host: their client ignores $HOLDFAST_MACHINE"))
 	}
 	if missing := slices.DeleteFunc(slices.Clone(o.Faults), func(name string) bool { return e.injected[name] || name == badAnswers && !e.payments }); len(missing) > 0 {
-		found = append(found, note(checkCoverage, "not tried", "%s: give more --time", strings.Join(missing, ", ")))
+		found = append(found, note(checkCoverage, "not tried", "%s: increase --time", strings.Join(missing, ", ")))
 	}
 	return found
 }

@@ -15,17 +15,17 @@ import (
 
 const (
 	pollInterval = 100 * time.Millisecond
-	// restTime is how long nothing has to run until jobs that still wait count as left over.
+	// restTime is how long the cluster must be idle before waiting jobs count as left over.
 	restTime = 3 * time.Second
-	// nearDelay is the longest delay of a job that the round without faults waits for.
+	// nearDelay is the longest job delay that the baseline round waits for.
 	nearDelay = time.Minute
-	// maxAllowances ends a round whose jobs make new ones for ever.
+	// maxAllowances bounds a round whose jobs keep creating new jobs.
 	maxAllowances = 10
 )
 
-// progress has the stages of a round. Each channel is closed once.
+// progress signals the stages of a round. Each channel is closed once.
 type progress struct {
-	// idle: the jobs have ended, so no further fault is of use. healed: all faults are over.
+	// idle: the jobs have finished, so further faults are pointless. healed: all faults are over.
 	submitted, idle, healed chan struct{}
 }
 
@@ -38,17 +38,17 @@ func isClosed(stage <-chan struct{}) bool {
 	}
 }
 
-// backlog counts the jobs that have not ended, without those of schedules.
+// backlog counts unfinished jobs, excluding scheduled ones.
 type backlog struct{ ready, running, waiting int }
 
 func (b backlog) open() int { return b.ready + b.running + b.waiting }
 
-// awaitJobs waits until all faults are over, and the jobs have ended or stand still.
+// awaitJobs waits until all faults are over, and the jobs have finished or stalled.
 func (d *round) awaitJobs(ctx context.Context, p *progress) error {
 	var last backlog
 	changed, openChanged := d.now(), d.now()
 	for retry.Sleep(ctx, pollInterval) {
-		submitted := isClosed(p.submitted) // before the count, which then has all its jobs
+		submitted := isClosed(p.submitted) // read first, so that the count includes all its jobs
 		now, clockMs, err := d.countJobs(ctx)
 		if err != nil && !isClosed(p.healed) {
 			continue
@@ -81,8 +81,8 @@ func (d *round) awaitJobs(ctx context.Context, p *progress) error {
 	return context.Cause(ctx)
 }
 
-// atRest tells whether all jobs have ended that can end. Some cannot: they wait for a person, for
-// next week, or for a worker of another kind.
+// atRest reports whether every job that can finish has finished. Some cannot: they wait for a
+// person, a distant time, or a worker of another kind.
 func (d *round) atRest(ctx context.Context, now backlog, unchanged time.Duration, clockMs uint64) bool {
 	switch {
 	case now.open() == 0:
@@ -102,26 +102,26 @@ func (d *round) atRest(ctx context.Context, now backlog, unchanged time.Duration
 	return true
 }
 
-// baselineOver tells whether the round without faults is over, and why it is no measure.
+// baselineOver reports whether the baseline round is over, with an error if it is unusable.
 func (d *round) baselineOver(done, submitted bool, last backlog) (bool, error) {
 	var attempts int
 	d.locked(func(h *history) { attempts = len(h.attempts) })
 	switch limit := max(d.Time, time.Minute); {
 	case done && attempts == 0 && last.open() == 0:
-		return true, errors.New("no job was submitted: --submit has to use the addresses in $HOLDFAST_ADDRS or $HOLDFAST_HTTP" + lastLine(logPath(d.Dir, submitter)))
+		return true, errors.New("no job was submitted: --submit must use the addresses in $HOLDFAST_ADDRS or $HOLDFAST_HTTP" + lastLine(logPath(d.Dir, submitter)))
 	case done && attempts == 0:
-		return true, fmt.Errorf("no worker has taken any of the %s: it has to use the addresses in $HOLDFAST_ADDRS or $HOLDFAST_HTTP, and to ask for their kinds%s",
+		return true, fmt.Errorf("no worker claimed any of the %s: the worker must use the addresses in $HOLDFAST_ADDRS or $HOLDFAST_HTTP and handle these job kinds%s",
 			counted(last.open(), "job"), lastLine(logPath(d.Dir, workerName(0))))
 	case done || d.now() < limit:
 		return done, nil
 	case !submitted:
-		return true, fmt.Errorf("--submit has not ended after %v: it has to submit its jobs once, and end", limit)
+		return true, fmt.Errorf("--submit did not exit within %v: it must submit its jobs once and then exit", limit)
 	default:
-		return true, fmt.Errorf("%s had not ended after %v: submit fewer or shorter jobs, or give more --time", counted(last.open(), "job"), limit)
+		return true, fmt.Errorf("%s did not finish within %v: submit fewer or shorter jobs, or increase --time", counted(last.open(), "job"), limit)
 	}
 }
 
-// countJobs also notes who leads.
+// countJobs also records the current leader.
 func (d *round) countJobs(ctx context.Context) (b backlog, clockMs uint64, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
@@ -148,8 +148,8 @@ func (d *round) countJobs(ctx context.Context) (b backlog, clockMs uint64, err e
 	return b, answer.ClockMs, nil
 }
 
-// awaitWorkers finds workers that hang although the others have done the jobs, and lets handlers
-// that have lost their lease show for how long they go on.
+// awaitWorkers detects workers that hang even though others finished the jobs, and waits for
+// handlers that lost their lease, to measure how long they keep running.
 func (d *round) awaitWorkers(ctx context.Context) {
 	if d.baseline == nil {
 		return
@@ -157,7 +157,8 @@ func (d *round) awaitWorkers(ctx context.Context) {
 	d.mu.Lock()
 	copies := slices.DeleteFunc(slices.Clone(d.copies), func(w *workerProcess) bool { return w == nil })
 	d.mu.Unlock()
-	// A request for work may wait for a minute. Without its connection a sound worker asks again at once.
+	// A long poll may block for a minute. After a connection reset, a healthy worker polls again
+	// immediately.
 	reset := d.now()
 	for _, w := range copies {
 		d.resetLinks(w.id)

@@ -13,31 +13,31 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// spoiling is the way in which the payment service fails a request.
+// spoiling is a fault that the mock payment service injects into a response.
 type spoiling string
 
 const (
-	answerLost spoiling = "the answer was lost"
-	answerLate spoiling = "the answer came late"
-	answer500  spoiling = "the answer was 500"
+	answerLost spoiling = "response lost"
+	answerLate spoiling = "response delayed"
+	answer500  spoiling = "HTTP 500"
 )
 
 var spoilings = []spoiling{answerLost, answerLate, answer500}
 
 const (
-	// One in spoilEvery first requests of a job is spoiled. Later ones never are, so that a
-	// program with few attempts still gets through.
+	// One in spoilEvery jobs gets a faulty response to its first request. Later requests are never
+	// affected, so that a job with few attempts can still complete.
 	spoilEvery = 8
 	lateBy     = 5 * time.Second
-	// maxRequestBytes bounds a request to the payment service, and a message with reports.
+	// maxRequestBytes bounds a request to the payment service, and a batch of reports.
 	maxRequestBytes = 1 << 20
 )
 
-// paymentService remembers the keys of one round.
+// paymentService is the mock payment service of one round. It deduplicates by idempotency key.
 type paymentService struct {
-	// random is nil if no answer is spoiled.
+	// random is nil if no faults are injected.
 	random *rand.Rand
-	// ids has the number of the payment under each name and key. asked has the jobs.
+	// ids maps name and key to the payment number. asked holds the jobs that have sent a request.
 	ids   map[[2]string]int
 	asked map[string]bool
 	count int
@@ -47,7 +47,7 @@ func newPaymentService(random *rand.Rand) *paymentService {
 	return &paymentService{random: random, ids: make(map[[2]string]int), asked: make(map[string]bool)}
 }
 
-// pay decides a request, and returns the number of its payment.
+// pay processes a request and returns its payment number.
 func (s *paymentService) pay(p *payment) (id int) {
 	if !s.asked[p.job] && s.random != nil && s.random.IntN(spoilEvery) == 0 {
 		p.spoiled = spoilings[s.random.IntN(len(spoilings))]
@@ -62,23 +62,23 @@ func (s *paymentService) pay(p *payment) (id int) {
 	return s.count
 }
 
-// readPayment takes the job from the address or from a JSON body, so that a client for a real
-// service needs little change.
+// readPayment reads the job ID from the query or a JSON body, so that the client of a real service
+// needs few changes.
 func readPayment(r *http.Request) (*payment, error) {
 	text, err := io.ReadAll(io.LimitReader(r.Body, maxRequestBytes+1))
 	if err != nil || len(text) > maxRequestBytes {
-		return nil, fmt.Errorf("the body is broken off, or has more than %d bytes", maxRequestBytes)
+		return nil, fmt.Errorf("request body is truncated or larger than %d bytes", maxRequestBytes)
 	}
 	var body struct{ Job string }
-	_ = json.Unmarshal(text, &body) // any other body is as good as none
+	_ = json.Unmarshal(text, &body) // a body that is not JSON is ignored
 	p := &payment{job: cmp.Or(r.URL.Query().Get("job"), body.Job), name: r.PathValue("name"), key: r.Header.Get("Idempotency-Key")}
 	switch {
 	case r.Method == http.MethodGet || r.Method == http.MethodHead:
-		return nil, fmt.Errorf("%s pays nothing: use POST", r.Method)
+		return nil, fmt.Errorf("%s does not make a payment: use POST", r.Method)
 	case p.job == "":
-		return nil, errors.New(`name the job: add ?job=ID to the address, or send JSON with the member "job"`)
+		return nil, errors.New(`missing job ID: add ?job=ID to the URL, or send JSON with a "job" field`)
 	case max(len(p.job), len(p.name), len(p.key)) > registry.MaxStringBytes:
-		return nil, fmt.Errorf("job, path and key have at most %d bytes each", registry.MaxStringBytes)
+		return nil, fmt.Errorf("job, path and key must be at most %d bytes each", registry.MaxStringBytes)
 	}
 	return p, nil
 }
@@ -86,7 +86,7 @@ func readPayment(r *http.Request) (*payment, error) {
 func answerPayment(w http.ResponseWriter, r *http.Request, spoiled spoiling, id int) {
 	switch spoiled {
 	case answer500:
-		http.Error(w, "nothing was paid: try again", http.StatusInternalServerError)
+		http.Error(w, "injected failure: no payment was made; retry the request", http.StatusInternalServerError)
 		return
 	case answerLost:
 		panic(http.ErrAbortHandler) // closes the connection

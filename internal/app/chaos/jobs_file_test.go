@@ -16,15 +16,15 @@ var jobFiles = map[string]struct {
 	"\xff\xfe{\x00\"\x00k\x00i\x00n\x00d\x00\"\x00:\x00\"\x00a\x00\"\x00}\x00":           {jobs: 1},
 	`{"registration":{"id":"1","disposition":"rerunnable","input":{"type":"external"}}}`: {jobs: 1},
 
-	"":                                      {refusal: "line 1: the file has no job"},
-	"{\"kind\":\"a\"}\n\n{\"knid\":\"a\"}":  {refusal: `line 3: a job looks like`},
+	"":                                      {refusal: "line 1: the file contains no jobs"},
+	"{\"kind\":\"a\"}\n\n{\"knid\":\"a\"}":  {refusal: `line 3: expected a job like`},
 	"{\"kind\":\"a\"}\n{\"input\":1}":       {refusal: `line 2: the job has no "kind"`},
 	"{\"kind\":\"a\"}\n{\"kind\":\"\xe4\"}": {refusal: "line 2: the text is not UTF-8"},
 	"[{\"kind\":\"a\"},\n{\"kind\":1}]":     {refusal: "line 2"},
 	"[{\"kind\":\"a\"}\n":                   {refusal: "line 2"},
-	"{\"kind\":\"a\"}\n]":                   {refusal: "line 2: text follows"},
+	"{\"kind\":\"a\"}\n]":                   {refusal: "line 2: unexpected text"},
 	`{"registration":{"idd":"1"}}`:          {refusal: "line 1"},
-	`{"kind":"a","registration":{}}`:        {refusal: "stands alone"},
+	`{"kind":"a","registration":{}}`:        {refusal: "cannot be combined"},
 }
 
 func TestFilesWithJobs(t *testing.T) {
@@ -34,7 +34,7 @@ func TestFilesWithJobs(t *testing.T) {
 			t.Errorf("%q: %d jobs, %v", file, len(jobs), err)
 		}
 	}
-	if _, err := ParseJobs([]byte(strings.Repeat("{\"kind\":\"a\"}\n", MaxJobs+1))); err == nil || !strings.Contains(err.Error(), "line 20001: a round has at most") {
+	if _, err := ParseJobs([]byte(strings.Repeat("{\"kind\":\"a\"}\n", MaxJobs+1))); err == nil || !strings.Contains(err.Error(), "line 20001: too many jobs: a round has at most") {
 		t.Errorf("too many jobs: %v", err)
 	}
 }
