@@ -65,9 +65,9 @@ func testFocus(t *testing.T, s *site, b *browser) {
 	}
 	b.open("processes?kind=key")
 	b.press(kb.Tab)
-	b.focused("a", "Skip to the page")
+	b.focused("a", "Skip to content")
 	b.press(kb.Enter)
-	b.focused("h1", "Processes of key")
+	b.focused("h1", "Processes: key")
 
 	// A filter applies at once, is told, and keeps the focus.
 	b.focus("[name=status]")
@@ -100,7 +100,7 @@ func testFocus(t *testing.T, s *site, b *browser) {
 	b.see("Cancelled")
 	b.focused("h1", "key-2")
 	b.do("go back", chromedp.Evaluate[chromedp.Void]("void history.back()"))
-	b.focused("h1", "Processes of key")
+	b.focused("h1", "Processes: key")
 }
 
 // contrast is true if all colours of text stand out from both backgrounds as WCAG AA asks.
@@ -133,7 +133,7 @@ func testEveryPage(t *testing.T, s *site, b *browser) {
 			b.open(address)
 			b.picture()
 			b.await("the page is as wide as the screen", `document.documentElement.scrollWidth <= 320`)
-			b.await("it has one heading, and that is no error", `document.querySelectorAll('h1').length === 1 && !document.body.innerText.includes('did not work')`)
+			b.await("it has one heading, and that is no error", `document.querySelectorAll('h1').length === 1 && !document.body.innerText.includes('request failed')`)
 			tree := b.tree()
 			for i, node := range tree {
 				if node.name == "" && slices.Contains([]string{"link", "button", "textbox", "searchbox", "combobox", "checkbox", "image", "heading", "navigation", "table"}, node.role) {

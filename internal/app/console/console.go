@@ -1,7 +1,6 @@
-// Package console is the page for people at /ui/: what needs a look, the work by
-// kind, and each process as a timeline. It is files for a browser, which asks the
-// JSON API of the same node for everything else, and reads events through
-// [JournalHandler].
+// Package console serves the web console at /ui/: processes that need attention, queues by kind,
+// and the timeline of each process. It consists of embedded static files. The browser reads events
+// through [JournalHandler], and everything else from the JSON API of the same node.
 package console
 
 import (
@@ -11,19 +10,19 @@ import (
 	"strings"
 )
 
-// Prefix is where the page is.
+// Prefix is the URL path of the console.
 const Prefix = "/ui/"
 
 //go:embed ui
 var files embed.FS
 
-// policy lets the page load nothing but its own files, and call nothing but its
-// node. Text cannot become HTML or a script, whatever a process is called.
+// policy is the Content Security Policy. The console may load only its own files and call only its
+// own node, and user-supplied text can never be interpreted as HTML or script.
 const policy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; " +
 	"form-action 'self'; base-uri 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'"
 
-// Handler serves the page under Prefix. Every address without a file is one of its
-// views.
+// Handler serves the console under [Prefix]. Paths without a file extension are client-side routes
+// and get index.html.
 func Handler() http.Handler {
 	ui, err := fs.Sub(files, "ui")
 	if err != nil {
@@ -35,7 +34,7 @@ func Handler() http.Handler {
 		header.Set("Content-Security-Policy", policy)
 		header.Set("X-Content-Type-Options", "nosniff")
 		header.Set("Referrer-Policy", "no-referrer")
-		// After an upgrade of the node the next look shows the new page.
+		// Always revalidate, so that browsers load the new console after an upgrade.
 		header.Set("Cache-Control", "no-cache")
 		if !strings.Contains(r.URL.Path, ".") {
 			http.ServeFileFS(w, r, ui, "index.html")

@@ -100,7 +100,7 @@ func TestConsole(t *testing.T) {
 		run  func(*testing.T, *site, *browser)
 	}{
 		{"an empty cluster needs nobody", testEmpty},
-		{"a busy cluster shows what needs a look, work and nodes", testBusy},
+		{"a busy cluster shows what needs attention, work and nodes", testBusy},
 		{"processes are found by filter, page by page", testFilter},
 		{"a process is a timeline that goes on by itself", testTimeline},
 		{"an operator acts, and says why", testActions},
@@ -122,7 +122,7 @@ func TestConsole(t *testing.T) {
 
 func testEmpty(t *testing.T, _ *site, b *browser) {
 	b.open("")
-	b.see("Nothing needs you.", "All 3 nodes run", "There is no work.")
+	b.see("Nothing needs attention.", "All 3 nodes are up", "All queues are empty.")
 	b.picture()
 }
 
@@ -186,16 +186,16 @@ func testBusy(t *testing.T, s *site, b *browser) {
 	}); err != nil {
 		t.Fatal(err)
 	}
-	b.see("Nothing needs you.", "thumbnail", "159") // one failed attempt is no reason
+	b.see("Nothing needs attention.", "thumbnail", "159") // one failed attempt is no reason
 	s.fail(t, "report-000", work.FailureHandler, "the printer is out of paper")
-	b.see("1 process needs a look.", "report-000", "out of paper")
+	b.see("1 process needs attention.", "report-000", "out of paper")
 	b.picture()
 }
 
 func testFilter(t *testing.T, s *site, b *browser) {
 	b.open("processes?kind=email")
 	b.see("160 processes match", "email-159", "email-060")
-	b.click("The next 100")
+	b.click("Next 100")
 	b.see("email-000")
 	b.await("only the rest is shown", `document.querySelectorAll('.processes li').length === 60`)
 	b.open("processes?id=thumbnail-15")
@@ -219,20 +219,20 @@ func testTimeline(t *testing.T, s *site, b *browser) {
 		t.Fatal(err)
 	}
 	b.open("process?id=" + job.ID)
-	b.see("Ready for the next free worker", "Registered", "Lisbon")
+	b.see("Ready for the next available worker", "Registered", "Lisbon")
 	claimed := s.next(t, "trip")
-	b.see("With worker-7", fmt.Sprint("token ", claimed.Lease.FencingToken))
+	b.see("Running on worker-7", fmt.Sprint("token ", claimed.Lease.FencingToken))
 	if _, err := s.AppendEvent(ctx, job.ID, registry.ProcessEventAppendRequest{EventType: work.EventStep, Payload: registry.JSON(`{"name":"book","value":214}`)}, nil); err != nil {
 		t.Fatal(err)
 	}
-	b.see("Step book is done", "214")
+	b.see("Step book completed", "214")
 	if err := s.Park(ctx, completion(claimed), registry.Parking{EventTypes: []string{work.EventSignal}, AfterSequence: 1}); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := work.Submit(ctx, s, "email", 1, work.ID("trip-1-mail"), work.CausedBy(job.ID)); err != nil {
 		t.Fatal(err)
 	}
-	b.see("Waits for a signal", "worker-7 gives it back", "Starts trip-1-mail")
+	b.see("Waiting for a signal", "worker-7 released the lease", "Started child trip-1-mail")
 	b.picture()
 }
 
@@ -245,29 +245,29 @@ func testActions(t *testing.T, s *site, b *browser) {
 	b.fill("reason", "the budget allows it")
 	b.picture()
 	b.click("Send")
-	b.see("Signal approve", "Ready for the next free worker")
+	b.see("Signal approve", "Ready for the next available worker")
 	claimed := s.next(t, "trip")
-	b.see("With worker-7")
-	b.click("Take away")
+	b.see("Running on worker-7")
+	b.click("Release lease")
 	b.fill("reason", "its host hangs")
-	b.click("Take it away")
-	b.see("worker-7 fails after", "its host hangs")
+	b.click("Force release")
+	b.see("worker-7 failed after", "its host hangs")
 	if lease, err := s.GetProcessLease(ctx, claimed.Record.ID); err != nil || lease != nil {
 		t.Errorf("the lease is %+v, %v", lease, err)
 	}
 	b.click("Cancel")
 	b.fill("reason", "the trip is off")
-	b.click("Cancel it")
+	b.click("Cancel process")
 	b.see("Cancelled", "the trip is off")
-	b.click("Run again")
+	b.click("Retry")
 	b.fill("reason", "the trip is on")
-	b.click("Run it again")
-	b.see("because of trip-1", "the trip is on", "Ready for the next free worker")
+	b.click("Retry process")
+	b.see("caused by trip-1", "the trip is on", "Ready for the next available worker")
 	b.open("process?id=trip-1")
-	b.click("Run again")
+	b.click("Retry")
 	b.fill("reason", "a second click")
-	b.click("Run it again")
-	b.see("because of trip-1", "the trip is on")
+	b.click("Retry process")
+	b.see("caused by trip-1", "the trip is on")
 	retries := registry.ProcessListFilter{CausedBy: "trip-1", IDPrefix: "trip-1-retry-"}
 	page, err := s.ListProcesses(ctx, retries, registry.PageRequest{})
 	if err != nil || len(page.Items) != 1 {
@@ -281,16 +281,16 @@ func testActions(t *testing.T, s *site, b *browser) {
 		t.Errorf("it was registered as\n%s, and run again as\n%s", was, is)
 	}
 	b.open("process?id=invoice-000")
-	b.see("Tries again in")
-	b.click("Run now")
+	b.see("Retrying in")
+	b.click("Release")
 	b.fill("reason", "there is a new card")
-	b.click("Run it now")
-	b.see("Sent on its way again", "there is a new card", "Ready for the next free worker")
+	b.click("Release process")
+	b.see("Resumed", "there is a new card", "Ready for the next available worker")
 }
 
 func testSchedules(t *testing.T, s *site, b *browser) {
 	b.open("schedules")
-	b.see("There are none.")
+	b.see("No schedules.")
 	for _, spec := range []work.ScheduleSpec{
 		{Name: "nightly", Times: "0 3 * * *", Kind: "report", Input: "yesterday"},
 		{Name: "mondays", Times: "TZ=Europe/Berlin 30 7 * * 1", Kind: "email"},
@@ -299,23 +299,23 @@ func testSchedules(t *testing.T, s *site, b *browser) {
 			t.Fatal(err)
 		}
 	}
-	b.see("nightly", "0 3 * * *", "mondays", "ann@laptop (not verified)")
+	b.see("nightly", "0 3 * * *", "mondays", "ann@laptop (unverified)")
 	b.click("Pause")
 	b.fill("reason", "month end")
-	b.click("Pause it")
-	b.see("1 schedule is paused.", "paused by console (not verified): month end")
+	b.click("Pause schedule")
+	b.see("1 schedule is paused.", "paused by console (unverified): month end")
 	b.picture()
 	b.click("Resume")
-	b.click("Resume it")
+	b.click("Resume schedule")
 	b.await("nothing is paused", `!document.querySelector('main').textContent.includes('paused')`)
-	b.click("Run now")
-	b.click("Run it now")
-	b.see("-by-hand-", "Ready for the next free worker")
+	b.click("Run")
+	b.click("Run schedule")
+	b.see("-by-hand-", "Ready for the next available worker")
 }
 
 func testLimits(t *testing.T, s *site, b *browser) {
 	b.open("limits")
-	b.see("There are none.")
+	b.see("Nothing to show.")
 	if err := s.SetLimit(t.Context(), registry.LimitTarget{Key: "customer/", Each: true}, registry.Limit{Running: new(uint64(1)), Starts: 600, PerMs: 90_000}); err != nil {
 		t.Fatal(err)
 	}
@@ -325,22 +325,22 @@ func testLimits(t *testing.T, s *site, b *browser) {
 		}
 	}
 	s.next(t, "summary")
-	b.see("for each key", "at most 600 in 90 s")
+	b.see("per key", "at most 600 per 90 s")
 	b.open("process?id=summary-2")
-	b.see("held back by customer/ann")
+	b.see("throttled by customer/ann")
 	b.open("limits?prefix=customer/")
 	b.see("1 of 1", "1, the oldest for")
 	b.click("Pause")
-	b.see("1 running job goes on.")
+	b.see("1 running job is not affected.")
 	b.fill("reason", "unpaid")
-	b.click("Pause it")
-	b.see("Paused by console (not verified)", "unpaid")
+	b.click("Pause dispatch")
+	b.see("Paused by console (unverified)", "unpaid")
 	b.picture()
 	b.open("")
-	b.see("customer/ann is paused by", "1 held back")
+	b.see("customer/ann is paused by", "1 throttled")
 	b.open("limits")
 	b.click("Resume")
-	b.click("Resume it")
+	b.click("Resume dispatch")
 	b.await("the pause is gone", `!document.body.innerText.includes('unpaid')`)
 }
 
@@ -354,17 +354,17 @@ func testRepairs(t *testing.T, s *site, b *browser) {
 		}
 	}
 	b.open("process?id=fax-1")
-	b.click("Go on")
-	b.see("It keeps its id")
+	b.click("Continue")
+	b.see("It keeps its ID")
 	b.fill("reason", "it is needed")
-	b.click("Let it go on")
-	b.see("Ended as cancelled", "lets it go on", "it is needed", "Ready for the next free worker")
+	b.click("Continue process")
+	b.see("Generation finished as cancelled", "continued the process", "it is needed", "Ready for the next available worker")
 	b.open("processes?status=cancelled&kind=fax")
-	b.click("Go on")
-	b.see("2 of 3 go on, 1 refused (once)", "3 × fax: cancelled")
+	b.click("Continue")
+	b.see("2 of 3 continued, 1 rejected (once)", "3 × fax: cancelled")
 	b.fill("reason", "all are needed")
-	b.click("Begin")
-	b.see("Bulk 1", "done", "2 of 3 go on", "all are needed")
+	b.click("Start")
+	b.see("Bulk operation 1", "done", "2 of 3 continued", "all are needed")
 	b.open("bulks?id=1")
 	b.see("fax-4: once")
 	b.picture()
@@ -406,14 +406,14 @@ func testText(t *testing.T, s *site, b *browser) {
 
 func testBroken(t *testing.T, s *site, b *browser) {
 	b.open("")
-	b.see("All 3 nodes run")
+	b.see("All 3 nodes are up")
 	s.Stop(1)
-	b.see("n2 does not answer.")
+	b.see("n2 is unreachable.")
 	s.Stop(2)
-	b.see("Nobody leads.")
+	b.see("No leader.")
 	b.picture()
 	b.open("process?id=invoice-000")
-	b.see("the bank refused the card", "may be old")
+	b.see("the bank refused the card", "may be stale")
 }
 
 // TestLogIn runs a node with certificates, which answers only those whom it knows.
@@ -453,7 +453,7 @@ func TestLogIn(t *testing.T) {
 
 	b := openBrowser(t, "https://"+cluster.Nodes[0].HTTPAddr())
 	b.open("")
-	b.see("Who are you?", "holdfast token create")
+	b.see("Authentication required", "holdfast token create")
 	b.do("read a journal without a token", chromedp.Evaluate[chromedp.Void](`void fetch('journal/EventsAfter', {
 		method: 'POST', headers: { 'Content-Type': 'application/json' }, body: '{"process_id":"p"}' }).then((response) => { window.journalStatus = response.status })`))
 	b.await("the journal needs a token too", "window.journalStatus === 401")
@@ -461,9 +461,9 @@ func TestLogIn(t *testing.T) {
 	b.see("The token is not valid")
 	b.picture()
 	b.press(secret + kb.Enter)
-	b.see("Nothing needs you.")
+	b.see("Nothing needs attention.")
 	b.open("nodes")
-	b.see("n1 leads.") // the token is still known
+	b.see("n1 is the leader.") // the token is still known
 	_, err = work.Submit(t.Context(), operator, "trip", 1, work.ID("trip-1"))
 	check(t, err)
 	b.open("process?id=trip-1")
@@ -471,6 +471,6 @@ func TestLogIn(t *testing.T) {
 	if err := operator.RevokeToken(t.Context(), token.ID); err != nil {
 		t.Fatal(err)
 	}
-	b.see("Who are you?")
+	b.see("Authentication required")
 	b.fine()
 }

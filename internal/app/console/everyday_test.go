@@ -30,7 +30,7 @@ func TestEveryDay(t *testing.T) {
 		name string
 		run  func(*testing.T, *site, *browser)
 	}{
-		{"only what a person has to act on needs a look", testNeedsALook}, // first: it sees all kinds
+		{"only what a person has to act on needs attention", testNeedsALook}, // first: it sees all kinds
 		{"lists have orders and times in their address", testOrders},
 		{"hidden characters are shown, and long ids shortened", testStrangeIDs},
 		{"rates and times are drawn and told", testActivity},
@@ -77,9 +77,9 @@ func startFront(t *testing.T, addr string) *front {
 	return f
 }
 
-// madeUpHour answers Activity with a full hour, for which no test can wait. Each kind has
-// an outage of ten minutes.
-func (f *front) madeUpHour(kinds ...string) {
+// stubActivity responds to Activity with a synthetic full hour, to test how charts are drawn. Each
+// kind has a ten-minute outage.
+func (f *front) stubActivity(kinds ...string) {
 	const minuteMs = 60_000
 	first := uint64(time.Now().UnixMilli()/minuteMs-59) * minuteMs
 	activity := registry.Activity{StepMs: minuteMs, KnownSinceMs: first}
@@ -142,17 +142,17 @@ func testNeedsALook(t *testing.T, s *site, b *browser) {
 	s.submit(t, "loan", "loan-crashed")
 	s.fail(t, "loan-crashed", work.FailurePanic, "index out of range")
 	b.open("")
-	b.see("1 process needs a look.")
+	b.see("1 process needs attention.")
 	b.listed("loan-crashed")
 	b.open("process?id=loan-crashed")
-	b.click("Run again")
-	b.see("One new process")
+	b.click("Retry")
+	b.see("Creates a copy")
 	b.fill("reason", "the bug is fixed")
-	b.click("Run it again")
+	b.click("Retry process")
 	b.focused("h1", "loan-crashed-retry-1")
 	b.open("")
-	b.see("Nothing needs you.")
-	b.await("there is no such list", `!document.body.innerText.includes('Needs a look')`)
+	b.see("Nothing needs attention.")
+	b.await("there is no such list", `!document.body.innerText.includes('Needs attention')`)
 
 	for i := range 11 {
 		s.submit(t, "loan", fmt.Sprint("loan-", i))
@@ -163,8 +163,8 @@ func testNeedsALook(t *testing.T, s *site, b *browser) {
 	b.open("processes?look=1&status=failed&kind=loan")
 	b.see("11 processes match")
 	b.await("no action takes other processes than these", `!document.querySelector('.matching button')`)
-	b.click("all that failed")
-	b.see("13 processes match", "All that match")
+	b.click("all failed processes")
+	b.see("13 processes match", "All matching")
 }
 
 func testOrders(t *testing.T, s *site, b *browser) {
@@ -196,7 +196,7 @@ func testOrders(t *testing.T, s *site, b *browser) {
 	b.await("the address has all filters", fmt.Sprintf(`decodeURIComponent(location.search) === '?status=any&kind=sort&code=no&since=%s&until=%s'`, before, after))
 	b.picture()
 	b.open("processes?status=failed&since=yesterday")
-	b.see("The address has since=yesterday.")
+	b.see("Invalid URL parameter since=yesterday.")
 }
 
 // longID has 480 bytes.
@@ -240,13 +240,13 @@ func testActivity(t *testing.T, s *site, b *browser) {
 	}
 	s.fail(t, "scan-1", "jam", "")
 	b.open("processes?kind=scan")
-	b.click("Rates and times")
+	b.click("Throughput and latency")
 	b.click("6 hours")
-	b.hear("image", "submitted 3, ended 1, failed 1")
-	b.hear("image", "now 2,")
-	b.see("Each point stands for 6 min", "has counted since", "time ran, longest")
+	b.hear("image", "submitted 3, finished 1, failed 1")
+	b.hear("image", "waiting 2 now,")
+	b.see("Each point covers 6 min", "has data since", "run time, max")
 	b.await("the table has no rows from before the node counted", `[1, 2, 3].includes(document.querySelectorAll('.numbers tbody tr').length)`)
-	s.front.madeUpHour("scan", "print")
+	s.front.stubActivity("scan", "print")
 	b.open("activity")
 	b.hear("image", "failed 90")
 	b.await("each chart is drawn to its top", `[...document.querySelectorAll('.chart > svg')].filter((svg) => svg.getBBox().y === 0 && svg.getBBox().width === 59).length === 8`)
@@ -263,20 +263,20 @@ func testAround(t *testing.T, s *site, b *browser) {
 	s.next(t, "tax")
 	b.open("limits")
 	b.click("Pause office/")
-	b.see("2 such keys are in use. 1 running job goes on.")
+	b.see("2 matching keys are in use. 1 running job is not affected.")
 	b.open("processes?kind=tax")
-	b.see("The schedule yearly makes its next job")
+	b.see("Schedule yearly runs next")
 	b.click("Pause kind/tax")
-	b.see("2 jobs wait now. 1 running job goes on.")
+	b.see("2 jobs are waiting. 1 running job is not affected.")
 	b.fill("reason", "audit")
-	b.click("Pause it")
-	b.see("The key kind/tax is paused", "It holds back 2 jobs.")
+	b.click("Pause dispatch")
+	b.see("Key kind/tax is paused", "2 jobs are throttled.")
 	b.click("Pause yearly")
 	b.fill("reason", "new law")
-	b.click("Pause it")
-	b.see("The schedule yearly is paused")
-	b.click("Run now all that match")
-	b.see("are released")
+	b.click("Pause schedule")
+	b.see("Schedule yearly is paused")
+	b.click("Release all matching")
+	b.see("released. Each becomes ready")
 	b.press(kb.Escape)
 
 	for i := range 3 {
@@ -284,25 +284,25 @@ func testAround(t *testing.T, s *site, b *browser) {
 		s.fail(t, fmt.Sprint("old-tax-", i), "closed", "")
 	}
 	b.open("processes?kind=tax&status=failed")
-	b.click("Go on all that match")
-	b.see("3 of 3 go on")
+	b.click("Continue all matching")
+	b.see("3 of 3 continued")
 	b.fill("over", "3600000")
 	b.fill("reason", "open again")
-	b.click("Begin")
-	b.focused("h1", "Repairs")
+	b.click("Start")
+	b.focused("h1", "Bulk operations")
 	for _, address := range []string{"processes?kind=tax", ""} {
 		b.open(address)
-		b.see("The key kind/tax is paused", "The schedule yearly is paused", "Bulk 1 runs")
+		b.see("Key kind/tax is paused", "Schedule yearly is paused", "Bulk operation 1 is running")
 	}
 	b.picture()
-	b.click("Pause bulk 1")
-	b.await("it tells how many are left", `/It leaves [23] processes unchanged/.test(document.body.innerText)`)
+	b.click("Pause bulk operation 1")
+	b.await("it tells how many are left", `/Leaves [23] processes unchanged/.test(document.body.innerText)`)
 	b.open("process?id=tax-2")
-	b.see("The key office/0 has a limit: 1 of 5 running.", "The key kind/tax is paused")
+	b.see("Key office/0 has a limit: 1 of 5 running.", "Key kind/tax is paused")
 	b.open("schedules")
-	b.click("Run now yearly")
-	b.click("Run it now")
-	b.see("Its limits and schedule", "The schedule yearly is paused")
+	b.click("Run yearly")
+	b.click("Run schedule")
+	b.see("Limits and schedule", "Schedule yearly is paused")
 }
 
 func testSomeKinds(t *testing.T, s *site, b *browser) {
@@ -312,7 +312,7 @@ func testSomeKinds(t *testing.T, s *site, b *browser) {
 			return http.StatusForbidden, map[string]string{"code": "PermissionDenied", "message": "the token is for some kinds"}
 		}))
 	}
-	for address, text := range map[string]string{"": "own\t", "processes?kind=own": "1 process matches", "process?id=own-1": "Ready for the next free worker"} {
+	for address, text := range map[string]string{"": "own\t", "processes?kind=own": "1 process matches", "process?id=own-1": "Ready for the next available worker"} {
 		b.open(address)
 		b.see(text)
 	}
@@ -334,15 +334,15 @@ func testOlderLeader(t *testing.T, s *site, b *browser) {
 	b.open("processes?kind=old")
 	b.listed("old-1")
 	b.open("")
-	b.see("The last hour")
+	b.see("Last hour")
 
 	refuse(func(string) bool { return true })
 	for address, text := range map[string]string{
-		"": "cannot tell which processes need a look", "processes": "when all nodes have the new version",
-		"activity": "until all nodes have the new version", "process?id=old-1": "Ready for the next free worker",
+		"": "need attention cannot be listed", "processes": "page is unavailable until all nodes are upgraded",
+		"activity": "Activity is unavailable until all nodes are upgraded", "process?id=old-1": "Ready for the next available worker",
 	} {
 		b.open(address)
 		b.see(text)
-		b.await("it does not say that all is well", `!document.body.innerText.includes('Nothing needs you')`)
+		b.await("it does not say that all is well", `!document.body.innerText.includes('Nothing needs attention')`)
 	}
 }

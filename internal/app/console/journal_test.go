@@ -103,23 +103,23 @@ func TestTheTimelineTellsEntriesApart(t *testing.T) {
 	check(t, s.Park(t.Context(), completion(claimed), registry.Parking{Until: registry.Moment{AfterMs: hour}}))
 
 	b.open("process?id=" + id)
-	b.see("Version fraud check is 0", "Step reserve is done", "18446744073709551615", "Step pay/card failed for good", "declined: the card has expired",
-		"quote was interrupted", "Timer cool off starts", "Timer cool off fires", "payment starts to wait for a signal", "<i>twelve</i>", "Signal paid was skipped",
-		"payment takes signal 2", "Question approve is opened", "number 9007199254740993", "Question legacy is opened", "Question 5 is sent", "Entry of kind future",
-		"Step poll is snoozed", "Step pay/wallet failed in attempt 3, next attempt at", "Retries step pay/wallet in")
+	b.see("Version fraud check is 0", "Step reserve completed", "18446744073709551615", "Step pay/card failed permanently", "declined: the card has expired",
+		"quote was interrupted", "Timer cool off started", "Timer cool off fired", "payment started waiting for a signal", "<i>twelve</i>", "Signal paid was skipped",
+		"payment consumed signal 2", "Question approve opened", "number 9007199254740993", "Question legacy opened", "Question 5 sent", "Entry of kind future",
+		"Step poll snoozed", "Step pay/wallet failed on attempt 3, next attempt at", "Retrying step pay/wallet in")
 	b.await("the facts have the failing step and both warnings", `['step pay/wallet failed 3 times: bank_down: no route', 'signal paid is not a number', 'audit is no longer called']
 		.every((text) => document.querySelector('.facts').innerText.includes(text))`)
-	if text := b.text(); strings.Contains(text, "has ended") || strings.Contains(text, "undefined") {
+	if text := b.text(); strings.Contains(text, " finished") || strings.Contains(text, "undefined") {
 		t.Errorf("the page says:\n%s", text)
 	}
 	b.picture()
 	record(t, s, id, *journal.Closing(9007199254740993, registry.JSON("true"), 1), *journal.Closing(5, nil, 1),
 		journal.Entry{Kind: journal.KindAnswered, Path: "approve", Question: 9007199254740993},
 		journal.Entry{Kind: journal.KindExpired, Path: "review", Error: &journal.Error{Message: "no answer in time"}})
-	b.see("Question 9007199254740993 is answered", "Question 5 is closed without an answer", "Question approve takes its answer", "Question review has expired")
+	b.see("Question 9007199254740993 answered", "Question 5 closed without an answer", "Question approve consumed its answer", "Question review expired")
 
 	b.open("processes?look=1")
-	b.see("step pay/wallet failed 3 times: bank_down: no route; retries step pay/wallet in")
+	b.see("step pay/wallet failed 3 times: bank_down: no route; retrying step pay/wallet in")
 	b.await("the job is marked as failing", `document.querySelector('.processes .mark.failing') !== null`)
 	b.fine()
 }

@@ -14,36 +14,36 @@ const names = (all) => list(all.map((name) => short(name)))
 export function actionsOf(record, lease) {
   const id = record.id
   if (record.status.state !== 'running') {
-    return [record.status.state !== 'completed' && { name: 'Go on', act: () => goOn(id) }, { name: 'Run again', act: () => again(record) }].filter(Boolean)
+    return [record.status.state !== 'completed' && { name: 'Continue', act: () => goOn(id) }, { name: 'Retry', act: () => again(record) }].filter(Boolean)
   }
   const held = lease && lease.expires_at_epoch_ms > now()
   return [
-    !held && (record.runs?.not_before_ms || record.runs?.parked) && { name: 'Run now', act: () => runNow(id) },
+    !held && (record.runs?.not_before_ms || record.runs?.parked) && { name: 'Release', act: () => runNow(id) },
     signals(record).length > 0 && { name: 'Signal', act: () => signal(record) },
-    lease && { name: 'Take away', act: () => release(id, lease) },
+    lease && { name: 'Release lease', act: () => release(id, lease) },
     { name: 'Cancel', act: () => cancel(id) },
   ].filter(Boolean)
 }
 
 const goOn = (id) => ask({
-  title: `Let ${short(id)} go on?`,
+  title: `Continue ${short(id)}?`,
   async text() {
     const { kept, children, handled, handled_by: ancestor } = await call('PreviewContinue', { process_id: id })
     return [
-      `One process goes on. It keeps its id${kept.length > 0 ? `, and ${list(kept)}` : ''}. Its attempts begin anew.`,
-      children > 0 && `${count(children, 'child goes', 'children go')} on with it.`,
-      handled.length > 0 && `The failure of ${names(handled)} stays, since it took a step behind that.`,
-      ancestor && `Take care: ${short(ancestor)} has read its failure, and may have done the work in another way.`,
+      `Starts a new generation of this process. It keeps its ID${kept.length > 0 ? `, and ${list(kept)}` : ''}. Its attempt count is reset.`,
+      children > 0 && `${count(children, 'child is', 'children are')} continued with it.`,
+      handled.length > 0 && `The failure of ${names(handled)} is kept, because this process ran a later step.`,
+      ancestor && `Warning: ${short(ancestor)} has handled its failure and may have done the work another way.`,
     ].filter(Boolean).join(' ')
   },
-  button: 'Let it go on',
+  button: 'Continue process',
   act: ({ reason }) => call('ContinueProcess', { process_id: id, how: { reason } }),
 })
 
 const cancel = (id) => ask({
   title: `Cancel ${short(id)}?`,
-  text: 'This one process is asked to stop. If nobody works on it, it ends at once.',
-  button: 'Cancel it', keep: 'Leave it',
+  text: 'Requests cancellation of this process. If no worker is running it, it is canceled immediately.',
+  button: 'Cancel process', keep: 'Keep process',
   act: ({ reason }, key) => call('AppendEvent', {
     process_id: id, request: { event_type: 'process.cancel_requested', payload: { reason }, replay: { key: `cancel:${key}` } },
   }),
@@ -52,16 +52,16 @@ const cancel = (id) => ask({
 const resumed = (id, reason, key) => ({ append_event: { process_id: id, request: { event_type: 'process.resumed', payload: { reason }, replay: { key: `resumed:${key}` } } } })
 
 const runNow = (id) => ask({
-  title: `Run ${short(id)} now?`,
-  text: 'This one process no longer waits. The next free worker takes it, as far as limits and pauses allow.',
-  button: 'Run it now',
+  title: `Release ${short(id)}?`,
+  text: 'Cuts short the delay, backoff or suspension of this process, so that the next available worker runs it. Limits and pauses still apply.',
+  button: 'Release process',
   act: ({ reason }, key) => call('Batch', { operations: [{ update_process: { process_id: id, not_before: {} } }, resumed(id, reason, key)] }),
 })
 
 const release = (id, lease) => ask({
-  title: `Take ${short(id)} away from ${short(lease.owner.owner_id)}?`,
-  text: 'One attempt counts as failed, and what that worker still writes for this process is refused. If attempts are left, another worker takes over.',
-  button: 'Take it away',
+  title: `Release the lease of ${short(lease.owner.owner_id)} on ${short(id)}?`,
+  text: 'The current attempt counts as failed, and the worker is fenced off: its later writes to this process are rejected. If attempts remain, another worker takes over.',
+  button: 'Force release',
   act: ({ reason }) => call('ReleaseForRetry', {
     completion: { process_id: id, lease_token: lease.lease_token }, failure: { code: 'released', message: reason },
   }),
@@ -71,13 +71,13 @@ function again(record) {
   const succeeded = record.status.state === 'completed'
   const unique = random(3)
   return ask({
-    title: `Run ${short(record.id)} again?`,
-    text: 'What has ended stays as it is. One new process gets the same input, and does every step again.' + (succeeded ? '' : ' If there is one already that runs or has succeeded, you see that.'),
-    button: 'Run it again',
-    fields: succeeded ? [] : [h('label', { class: 'check' }, h('input', { type: 'checkbox', name: 'another', value: '1' }), h('span', {}, 'Start another one in any case'))],
+    title: `Retry ${short(record.id)}?`,
+    text: 'Creates a copy with the same input and a new ID, which runs every step again. The original is unchanged.' + (succeeded ? '' : ' If an earlier retry is running or has succeeded, it is shown instead.'),
+    button: 'Retry process',
+    fields: succeeded ? [] : [h('label', { class: 'check' }, h('input', { type: 'checkbox', name: 'another', value: '1' }), h('span', {}, 'Start another copy, regardless of earlier retries'))],
     async act({ reason, another }, key) {
       const registration = registrationOf(record)
-      if (losesDigits(registration)) throw new Error(`This browser would change long numbers in the input. Use: holdfast process retry ${record.id}`)
+      if (losesDigits(registration)) throw new Error(`This browser cannot preserve large numbers in the input. Run: holdfast job retry ${record.id}`)
       const { id, caused_by, earlier } = succeeded ? { id: `${record.id}-${unique}`, caused_by: causeOf(record.id) } : await nextRetry(record, another && unique)
       if (earlier) return processAddress(earlier.id)
       Object.assign(registration, { id, provenance: { ...record.provenance, caused_by } })
@@ -126,19 +126,19 @@ function signal(record) {
   const named = types.includes('work.signal')
   return ask({
     title: `Send a signal to ${short(record.id)}`,
-    text: 'This one process gets one signal. It is kept until the process waits for it.',
+    text: 'Sends one signal to this process. The signal is buffered until the process waits for it.',
     button: 'Send',
     fields: [
       named ? field('Name', h('input', { name: 'name', required: true, autocomplete: 'off', placeholder: 'approve' }))
         : field('Type', h('select', { name: 'type' }, types.map((type) => h('option', { value: toField(type) }, type)))),
-      field('Value, as JSON', h('textarea', { name: 'value', rows: 2, spellcheck: 'false' }, 'true')),
+      field('Value (JSON)', h('textarea', { name: 'value', rows: 2, spellcheck: 'false' }, 'true')),
     ],
     act({ name, type, value, reason }, key) {
       let payload
       try {
         payload = JSON.parse(value)
       } catch {
-        throw new Error('The value is no JSON. A text needs quotation marks.')
+        throw new Error('The value is not valid JSON. Strings need double quotes.')
       }
       if (named) payload = { name, value: payload, reason }
       return call('AppendEvent', { process_id: record.id, request: { event_type: named ? 'work.signal' : fromField(type), payload, replay: { key: `signal:${key}` } } })

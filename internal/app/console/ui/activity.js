@@ -7,7 +7,7 @@ import { kindAddress } from './rows.js'
 import { short } from './text.js'
 import { clock, duration, number, span } from './words.js'
 
-export const title = (params) => params.has('kind') ? `Activity of ${short(params.get('kind'))}` : 'Activity'
+export const title = (params) => params.has('kind') ? `Activity: ${short(params.get('kind'))}` : 'Activity'
 export const every = 5000
 
 const spans = new Map([['15m', ['15 minutes', 900_000]], ['1h', ['1 hour', 3_600_000]], ['6h', ['6 hours', 21_600_000]]])
@@ -21,26 +21,26 @@ export const load = (params) => loadActivity(lastOf(params))
 
 export function show(activity, params) {
   const heading = h('h1', {}, title(params))
-  if (!activity) return h('section', { class: 'lead short' }, heading, h('p', {}, 'There are no figures until all nodes have the new version.'))
+  if (!activity) return h('section', { class: 'lead short' }, heading, h('p', {}, 'Activity is unavailable until all nodes are upgraded.'))
   const one = params.has('kind')
   const kinds = activity.kinds.filter(({ kind, others }) => !one || !others && kind === params.get('kind'))
   return [
     h('section', { class: 'lead short' }, heading,
-      h('nav', { 'aria-label': 'Time shown' }, [...spans].map(([last, [name]]) => h('a', { href: changed(params, { last }), 'aria-current': last === lastOf(params) && 'true' }, name)))),
-    kinds.length === 0 && h('p', { class: 'empty' }, 'There was no work in this time.'),
+      h('nav', { 'aria-label': 'Time range' }, [...spans].map(([last, [name]]) => h('a', { href: changed(params, { last }), 'aria-current': last === lastOf(params) && 'true' }, name)))),
+    kinds.length === 0 && h('p', { class: 'empty' }, 'No activity in this time range.'),
     kinds.map(({ kind, others, points }) => h('section', { 'data-key': `${others} ${kind}`, 'data-row': true },
       h('h2', { class: 'linked' }, others ? 'All other kinds' : [
         h('a', { href: kindAddress(kind) }, short(kind)),
-        !one && h('a', { href: changed(params, { kind }), 'aria-label': `Numbers of ${short(kind)}` }, 'Numbers'),
+        !one && h('a', { href: changed(params, { kind }), 'aria-label': `Table for ${short(kind)}` }, 'Table'),
       ]),
       charts(activity, points, figures),
       one && table(activity, points))),
-    h('p', { class: 'empty' }, `Each point stands for ${span(activity.step_ms)}, and the last one is not over yet. `, since(activity)),
+    h('p', { class: 'empty' }, `Each point covers ${span(activity.step_ms)}; the last one is incomplete. `, since(activity)),
   ]
 }
 
 function since({ known_since_ms: known, kinds }) {
-  return known > kinds[0]?.points[0].at_ms && `The node that answers has counted since ${clock(known)}.`
+  return known > kinds[0]?.points[0].at_ms && `The responding node has data since ${clock(known)}.`
 }
 
 // allCharts is the last hour of all kinds together. Their times would not add up.
@@ -48,20 +48,20 @@ export function allCharts(activity) {
   const sum = (i, member) => [member, activity.kinds.reduce((all, { points }) => all + points[i][member], 0)]
   const points = activity.kinds[0]?.points.map(({ at_ms }, i) => ({ at_ms, ...Object.fromEntries(['submitted', 'ended', 'failed', 'waiting'].map((member) => sum(i, member))) }))
   return points && h('section', { 'data-key': 'activity' },
-    h('h2', { class: 'linked' }, 'The last hour', h('a', { href: 'activity' }, 'By kind')),
+    h('h2', { class: 'linked' }, 'Last hour', h('a', { href: 'activity' }, 'By kind')),
     charts(activity, points, figures.filter(({ unit }) => unit === number)))
 }
 
 const total = (values) => number(values.reduce((all, value) => all + value, 0))
-const latest = (values) => `${number(values.at(-1) ?? 0)}, at most ${number(Math.max(0, ...values))}`
-const upTo = (values) => values.length ? `up to ${duration(Math.max(...values))}` : 'none ended'
+const latest = (values) => `${number(values.at(-1) ?? 0)} now, peak ${number(Math.max(0, ...values))}`
+const upTo = (values) => values.length ? `up to ${duration(Math.max(...values))}` : 'none finished'
 
 // figures are the charts of a kind. A line has its name, its member of a point, and its style.
 const figures = [
-  { title: 'Processes', rate: true, unit: number, told: total, lines: [['submitted', 'submitted', 'second'], ['ended', 'ended', 'first'], ['failed', 'failed', 'bad']] },
-  { title: 'Waiting', unit: number, told: latest, lines: [['now', 'waiting', 'first']] },
-  { title: 'Time waited', unit: duration, told: upTo, lines: [['mean', 'mean_wait_ms', 'first'], ['longest', 'longest_wait_ms', 'second']] },
-  { title: 'Time ran', unit: duration, told: upTo, lines: [['mean', 'mean_run_ms', 'first'], ['longest', 'longest_run_ms', 'second']] },
+  { title: 'Throughput', rate: true, unit: number, told: total, lines: [['submitted', 'submitted', 'second'], ['finished', 'ended', 'first'], ['failed', 'failed', 'bad']] },
+  { title: 'Backlog', unit: number, told: latest, lines: [['waiting', 'waiting', 'first']] },
+  { title: 'Queue time', unit: duration, told: upTo, lines: [['mean', 'mean_wait_ms', 'first'], ['max', 'longest_wait_ms', 'second']] },
+  { title: 'Run time', unit: duration, told: upTo, lines: [['mean', 'mean_run_ms', 'first'], ['max', 'longest_run_ms', 'second']] },
 ]
 
 // For the steps before the node counted, and for times while nothing ended, a 0 would be a lie.
@@ -72,7 +72,7 @@ function charts(activity, all, chosen) {
   const points = counted(activity, all)
   return h('div', { class: 'charts' }, chosen.map(({ title, rate, unit, told, lines }) => chart({
     title, step: activity.step_ms, times: points.map((point) => point.at_ms),
-    unit: (value) => unit(value) + (rate ? ` in ${span(activity.step_ms)}` : ''),
+    unit: (value) => unit(value) + (rate ? ` per ${span(activity.step_ms)}` : ''),
     lines: lines.map(([name, member, style]) => {
       const values = points.map((point) => valueOf(point, member, unit))
       return { name, style, values, told: told(values.filter((value) => value !== null)) }
@@ -81,8 +81,8 @@ function charts(activity, all, chosen) {
 }
 
 function table(activity, points) {
-  const columns = figures.flatMap(({ title, unit, lines }) => lines.map(([name, member]) => ({ name: unit === number ? member : `${title.toLowerCase()}, ${name}`, member, unit })))
-  return h('div', { class: 'numbers', role: 'region', 'aria-label': 'Numbers', tabindex: 0 }, h('table', { 'aria-label': 'The points of the charts, the newest first' },
+  const columns = figures.flatMap(({ title, unit, lines }) => lines.map(([name, member]) => ({ name: unit === number ? name : `${title.toLowerCase()}, ${name}`, member, unit })))
+  return h('div', { class: 'numbers', role: 'region', 'aria-label': 'Table', tabindex: 0 }, h('table', { 'aria-label': 'Chart data, newest first' },
     h('thead', {}, h('tr', {}, ['from', ...columns.map(({ name }) => name)].map((name) => h('th', { scope: 'col' }, name)))),
     h('tbody', {}, counted(activity, points).reverse().map((point) => h('tr', { 'data-key': point.at_ms },
       h('th', { scope: 'row' }, clock(point.at_ms).slice(0, 5)),

@@ -46,13 +46,13 @@ export async function call(method, request = {}) {
     response = await fetch(address(method), { method: 'POST', headers, body: JSON.stringify(request), signal: AbortSignal.timeout(15_000) })
     text = await response.text()
   } catch {
-    throw new CallError('Unreachable', 'This node does not answer.')
+    throw new CallError('Unreachable', 'This node is unreachable.')
   }
   let answer
   try {
     answer = text ? parse(text) : null
   } catch {
-    throw new CallError('Internal', `The answer to ${method} cannot be read.`)
+    throw new CallError('Internal', `Cannot parse the response to ${method}.`)
   }
   if (!response.ok) throw new CallError(answer?.code ?? 'Internal', sentence(answer?.message ?? text))
   const { clock_ms: clock, leader_id: leader } = JSON.parse(response.headers.get('Holdfast-Answer') ?? '{}')

@@ -80,7 +80,7 @@ export async function refresh() {
     if (asked !== loads) return
     update(main, page.show(data, params))
     known = true
-    say(isStale() ? 'Nobody leads the cluster now. This is what the node knew last, and may be old.' : '')
+    say(isStale() ? 'The cluster has no leader. Showing this node’s local state, which may be stale.' : '')
   } catch (error) {
     if (asked !== loads) return
     failed(error)
@@ -101,10 +101,10 @@ const say = (text) => update(notice, text)
 function failed(error) {
   if (error.code === 'Unauthenticated') return login(error)
   // What was known is worth more than an empty page.
-  if (known) return say(`${error.message} This is what was known before.`)
+  if (known) return say(`${error.message} Showing the last data received.`)
   say('')
-  update(main, h('section', { class: 'lead' }, h('h1', {}, h('em', {}, error.code === 'NotFound' ? `There is no such ${here().name === 'bulks' ? 'repair' : 'process'}.` : 'That did not work.')),
-    h('p', {}, error.code === 'Unsupported' ? 'This page works again when all nodes have the new version.' : error.message)))
+  update(main, h('section', { class: 'lead' }, h('h1', {}, h('em', {}, error.code === 'NotFound' ? `${here().name === 'bulks' ? 'Bulk operation' : 'Process'} not found.` : 'The request failed.')),
+    h('p', {}, error.code === 'Unsupported' ? 'This page is unavailable until all nodes are upgraded.' : error.message)))
 }
 
 function login(error) {
@@ -120,8 +120,8 @@ function login(error) {
   },
   field('Token', h('input', { name: 'token', type: 'password', required: true, autocomplete: 'off' })),
   h('button', { class: 'strong' }, 'Log in'))
-  update(main, h('section', { class: 'lead' }, h('h1', {}, 'Who are you?'),
-    h('p', {}, token.get() ? error.message : 'This cluster answers those whom it knows. An operator makes a token with: '),
+  update(main, h('section', { class: 'lead' }, h('h1', {}, 'Authentication required'),
+    h('p', {}, token.get() ? error.message : 'Enter an access token. An operator can create one with: '),
     !token.get() && h('p', {}, h('code', {}, 'holdfast token create --name me --role operator'))), form)
   token.clear()
   main.querySelector('input').focus()
@@ -157,11 +157,11 @@ const keys = {
   a: ['activity', () => go('activity')],
   s: ['schedules', () => go('schedules')],
   l: ['limits', () => go('limits')],
-  b: ['repairs', () => go('bulks')],
+  b: ['bulk operations', () => go('bulks')],
   n: ['nodes', () => go('nodes')],
   j: ['next row', () => step(1)],
-  k: ['row before', () => step(-1)],
-  '?': ['these keys', () => help()],
+  k: ['previous row', () => step(-1)],
+  '?': ['show shortcuts', () => help()],
 }
 
 function step(by) {
@@ -179,8 +179,8 @@ document.addEventListener('keydown', (event) => {
 })
 
 function help() {
-  showDialog({ 'aria-label': 'Keys' },
-    h('h2', {}, 'Keys'),
+  showDialog({ 'aria-label': 'Keyboard shortcuts' },
+    h('h2', {}, 'Keyboard shortcuts'),
     h('dl', { class: 'keys' }, Object.entries(keys).map(([key, [does]]) => h('div', {}, h('dt', {}, h('kbd', {}, key)), h('dd', {}, does)))),
     h('form', { method: 'dialog', class: 'buttons' }, h('button', {}, 'Close')))
 }

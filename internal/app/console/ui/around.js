@@ -20,7 +20,7 @@ const loadAll = async () => {
 // aroundAll has only what holds work up, or changes it now.
 export async function aroundAll() {
   const { limits = [], schedules, bulks } = await loadAll()
-  return section('Held up, or under repair',
+  return section('Throttling, pauses and bulk operations',
     limits.filter((record) => record.paused || record.held_back > 0), schedules.filter((schedule) => schedule.paused || schedule.problem), bulks)
 }
 
@@ -30,14 +30,14 @@ export async function aroundKind(kind, records) {
   const keys = [...new Set([`kind/${kind}`, ...records.flatMap((record) => record.held_back_by ?? [])])].slice(0, mostLines)
   // Only the description tells the kind of a bulk. One without a kind may change any.
   const mayChange = ({ description }) => !/(^|, )kind /.test(description) || `, ${description}, `.includes(`, kind ${kind}, `)
-  return section('Limits, schedules and repairs', await limitsOf(keys, limits), schedules.filter((schedule) => schedule.kind === kind), bulks.filter(mayChange))
+  return section('Limits, schedules and bulk operations', await limitsOf(keys, limits), schedules.filter((schedule) => schedule.kind === kind), bulks.filter(mayChange))
 }
 
 export async function aroundProcess({ id, identity, limit_keys: keys = [], status }) {
   const { limits, schedules } = await loadAll()
   const records = status.state === 'running' ? await limitsOf([...keys, `kind/${identity.kind}`], limits) : []
   const madeIt = ({ name, kind }) => kind === identity.kind && id.startsWith(name) && /^(-by-hand)?-\d{8}T\d{6}Z/.test(id.slice(name.length))
-  return section('Its limits and schedule', records.filter((record) => record.limit || record.paused), schedules.filter(madeIt), [])
+  return section('Limits and schedule', records.filter((record) => record.limit || record.paused), schedules.filter(madeIt), [])
 }
 
 // limitsOf returns the records of keys, and of the paused prefixes above them. Each has its
@@ -54,9 +54,9 @@ async function limitsOf(keys, limits) {
 const mostLines = 5
 
 function section(title, limits, schedules, bulks) {
-  const lines = [[limits, limitLine, 'limits', 'limits'], [schedules, scheduleLine, 'schedules', 'schedules'], [bulks, bulkLine, 'bulks', 'repairs']].flatMap(([records, line, href, name]) => [
+  const lines = [[limits, limitLine, 'limits', 'limits'], [schedules, scheduleLine, 'schedules', 'schedules'], [bulks, bulkLine, 'bulks', 'bulk operations']].flatMap(([records, line, href, name]) => [
     ...records.slice(0, mostLines).map(line).map(({ key, text, button }) => h('li', { 'data-key': `${href} ${key}`, 'data-row': true }, h('p', {}, text), button)),
-    records.length > mostLines && h('li', { 'data-key': href }, h('a', { href }, `and ${number(records.length - mostLines)} more under ${name}`)),
+    records.length > mostLines && h('li', { 'data-key': href }, h('a', { href }, `and ${number(records.length - mostLines)} more ${name}`)),
   ]).filter(Boolean)
   return lines.length > 0 && h('section', { 'data-key': 'around' }, h('h2', {}, title), h('ul', { class: 'around' }, lines))
 }

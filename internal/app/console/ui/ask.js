@@ -15,7 +15,7 @@ export function ask({ title, text, button, keep = 'Not now', fields = [], reason
   const problem = h('p', { class: 'problem', role: 'alert' })
   const leave = h('button', { type: 'button', onclick: () => dialog.close() }, keep)
   const send = h('button', { class: 'strong' }, button)
-  const told = h('p', { id: 'told', 'aria-live': 'polite' }, typeof text === 'string' ? text : 'Looking at what would happen …')
+  const told = h('p', { id: 'told', 'aria-live': 'polite' }, typeof text === 'string' ? text : 'Loading preview…')
   if (typeof text !== 'string') {
     send.disabled = true
     text().then((answer) => {

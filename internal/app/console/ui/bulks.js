@@ -6,26 +6,26 @@ import { fact, field, h, pager } from './dom.js'
 import { processLink } from './rows.js'
 import { ago, author, count, number } from './words.js'
 
-export const title = () => 'Repairs'
+export const title = () => 'Bulk operations'
 export const every = 1000
 
 const pageSize = 50
 
 const actions = {
-  continue: { name: 'Go on', done: 'go on', effect: 'Each keeps its id and the results of its steps.' },
-  restart: { name: 'Restart', done: 'restart', effect: 'Each keeps its id, and does all its steps again.' },
-  release: { name: 'Run now', done: 'are released', effect: 'They no longer wait: the next free workers take them.' },
-  cancel: { name: 'Cancel', done: 'are asked to stop', effect: 'Each that nobody works on ends at once.' },
+  continue: { name: 'Continue', done: 'continued', effect: 'Each keeps its ID and its step results.' },
+  restart: { name: 'Restart', done: 'restarted', effect: 'Each keeps its ID and runs all of its steps again.' },
+  release: { name: 'Release', done: 'released', effect: 'Each becomes ready for the next available worker.' },
+  cancel: { name: 'Cancel', done: 'asked to cancel', effect: 'Those that no worker is running are canceled immediately.' },
 }
 
 const sum = (counts) => counts.reduce((all, { count }) => all + count, 0)
 
 function progress({ action, done, selecting, selected, children, refused }) {
-  if (selecting) return `Selects processes, ${number(selected)} so far`
+  if (selecting) return `Selecting processes, ${number(selected)} so far`
   return [
     `${number(done)} of ${number(selected)} ${actions[action]?.done ?? action}`,
     children > 0 && `with ${count(children, 'child', 'children')}`,
-    ...refused.map((reason) => `${number(reason.count)} refused (${reason.name})`),
+    ...refused.map((reason) => `${number(reason.count)} rejected (${reason.name})`),
   ].filter(Boolean).join(', ')
 }
 
@@ -33,22 +33,22 @@ function progress({ action, done, selecting, selected, children, refused }) {
 export function allThatMatch(filter) {
   const running = filter.status === 'running'
   if (['any', 'completed'].includes(filter.status) || running && Object.keys(filter).length === 1) return false
-  return h('div', { class: 'actions' }, h('span', { 'aria-hidden': 'true' }, 'All that match:'), (running ? ['release', 'cancel'] : ['continue', 'restart']).map((name) =>
-    action(actions[name].name, 'all that match', () => begin({ action: name, filter }))))
+  return h('div', { class: 'actions' }, h('span', { 'aria-hidden': 'true' }, 'All matching:'), (running ? ['release', 'cancel'] : ['continue', 'restart']).map((name) =>
+    action(actions[name].name, 'all matching', () => begin({ action: name, filter }))))
 }
 
-const spreads = { 0: 'At once', 60_000: 'Over a minute', 600_000: 'Over ten minutes', 3_600_000: 'Over an hour' }
+const spreads = { 0: 'None (all at once)', 60_000: 'Over 1 minute', 600_000: 'Over 10 minutes', 3_600_000: 'Over 1 hour' }
 
 const begin = (spec) => ask({
-  title: `${actions[spec.action].name}: all that match?`,
+  title: `${actions[spec.action].name} all matching processes?`,
   async text() {
     const preview = await read('PreviewBulk', { spec })
     const done = preview.selected - sum(preview.refused)
     const causes = preview.causes.slice(0, 5).map((cause) => `${number(cause.count)} × ${cause.name}`).join('; ')
-    return `${progress({ ...spec, ...preview, done })}. ${actions[spec.action].effect} ${causes}`
+    return `Expected result: ${progress({ ...spec, ...preview, done })}. ${actions[spec.action].effect} ${causes}`
   },
-  fields: [field('How fast', h('select', { name: 'over' }, Object.entries(spreads).map(([value, name]) => h('option', { value }, name))))],
-  button: 'Begin',
+  fields: [field('Spread', h('select', { name: 'over' }, Object.entries(spreads).map(([value, name]) => h('option', { value }, name))))],
+  button: 'Start',
   async act({ reason, over }) {
     await call('StartBulk', { spec: { ...spec, reason, over_ms: Number(over) } })
     return 'bulks'
@@ -63,10 +63,10 @@ export async function load(params) {
 
 export function show({ bulks, refusals, next_page_token: next }, params) {
   return [
-    h('section', { class: 'lead short' }, h('h1', {}, 'Repairs')),
+    h('section', { class: 'lead short' }, h('h1', {}, 'Bulk operations')),
     bulks.length > 0 ? h('section', { class: 'cards' }, bulks.map(card))
-      : h('p', { class: 'empty' }, 'There are none. To begin one, ', h('a', { href: 'processes?status=failed' }, 'filter processes'), ' and act on all that match.'),
-    refusals && h('section', {}, h('h2', {}, 'Refused'), refusals.map(({ process_id: id, reason, other_id: other }) =>
+      : h('p', { class: 'empty' }, 'No bulk operations. To start one, ', h('a', { href: 'processes?status=failed' }, 'filter processes'), ' and choose an action under “All matching”.'),
+    refusals && h('section', {}, h('h2', {}, 'Rejected'), refusals.map(({ process_id: id, reason, other_id: other }) =>
       h('p', { 'data-key': id }, processLink(id), `: ${reason} `, other && processLink(other)))),
     pager(params, next, pageSize),
   ]
@@ -75,33 +75,33 @@ export function show({ bulks, refusals, next_page_token: next }, params) {
 function card(bulk) {
   const { id, state, halted } = bulk
   return h('article', { 'data-key': id, 'data-row': true },
-    h('h2', {}, `Bulk ${id}`, h('span', {}, state)),
+    h('h2', {}, `Bulk operation ${id}`, h('span', {}, state)),
     h('p', {}, progress(bulk)),
     halted && h('p', { class: 'alarm' }, `${state === 'paused' ? 'Paused' : 'Stopped'} by ${halted.by?.name || halted.by?.unverified ? author(halted.by) : 'the cluster'}: ${halted.reason}`),
     h('dl', {},
-      fact('Selects', bulk.description),
-      fact('Begun by', `${author(bulk.by)}, ${ago(bulk.began_at_ms, now())}`),
+      fact('Filter', bulk.description),
+      fact('Started by', `${author(bulk.by)}, ${ago(bulk.began_at_ms, now())}`),
       fact('Reason', bulk.reason),
-      bulk.refused.length > 0 && fact('Refused', h('a', { href: `bulks?id=${id}` }, 'See which'))),
-    !bulk.ended_at_ms && h('div', { class: 'actions' }, pauseButton(bulk), steer(bulk, 'Stop', 'stopped', (left) => `Its changes stay. It leaves ${left} unchanged, for good.`)))
+      bulk.refused.length > 0 && fact('Rejected', h('a', { href: `bulks?id=${id}` }, 'Show processes'))),
+    !bulk.ended_at_ms && h('div', { class: 'actions' }, pauseButton(bulk), steer(bulk, 'Stop', 'stopped', (left) => `Stops the operation permanently and leaves ${left} unchanged. Changes already made are not rolled back.`)))
 }
 
 export const bulkLine = (bulk) => ({
   key: bulk.id,
-  text: [h('a', { href: `bulks?id=${bulk.id}` }, `Bulk ${bulk.id}`), bulk.state === 'paused' ? [' ', h('em', {}, 'is paused')] : ' runs', `: ${progress(bulk)}. It selects: ${bulk.description}`],
+  text: [h('a', { href: `bulks?id=${bulk.id}` }, `Bulk operation ${bulk.id}`), bulk.state === 'paused' ? [' ', h('em', {}, 'is paused')] : ' is running', `: ${progress(bulk)}. Filter: ${bulk.description}`],
   button: pauseButton(bulk),
 })
 
 const pauseButton = (bulk) => bulk.state === 'paused'
-  ? steer(bulk, 'Resume', 'running', (left) => `It goes on with ${left}, at its old pace.`)
-  : steer(bulk, 'Pause', 'paused', (left) => `It leaves ${left} unchanged until it is resumed.`)
+  ? steer(bulk, 'Resume', 'running', (left) => `Resumes at the original pace, with ${left} remaining.`)
+  : steer(bulk, 'Pause', 'paused', (left) => `Leaves ${left} unchanged until the operation is resumed.`)
 
-const steer = ({ id }, name, state, tell) => action(name, `bulk ${id}`, () => ask({
-  title: `${name} bulk ${id}?`,
+const steer = ({ id }, name, state, tell) => action(name, `bulk operation ${id}`, () => ask({
+  title: `${name} bulk operation ${id}?`,
   async text() {
     const { selecting, selected, done, refused } = await read('GetBulk', { id })
     return tell((selecting ? 'at least ' : '') + count(selected - done - sum(refused), 'process', 'processes'))
   },
-  button: `${name} it`, reason: state !== 'running',
+  button: `${name} operation`, reason: state !== 'running',
   act: ({ reason }) => call('SetBulkState', { id, state, reason }),
 }))

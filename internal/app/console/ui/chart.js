@@ -12,7 +12,7 @@ export function chart({ title, lines, times, step, unit }) {
   const [from, until] = [minute(times[0]), minute(times.at(-1) + step)]
   const told = lines.map((line) => `${line.name} ${line.told}`).join(', ')
   return h('figure', { class: 'chart' },
-    h('figcaption', {}, title, h('small', { 'aria-hidden': 'true' }, most > 0 && `top: ${unit(most)}`)),
+    h('figcaption', {}, title, h('small', { 'aria-hidden': 'true' }, most > 0 && `peak: ${unit(most)}`)),
     h('svg', { viewBox: `0 0 ${times.length} 100`, preserveAspectRatio: 'none', role: 'img', 'aria-label': `${title}, from ${from} to ${until}: ${told}` },
       // The colour of alarm is only seen if there is a reason.
       lines.filter((line) => line.style !== 'bad' || line.values.some(Boolean)).map((line) => h('path', { class: line.style, d: path(line.values, most) }))),

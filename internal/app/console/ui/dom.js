@@ -110,8 +110,8 @@ export function changed(params, change) {
 
 // pager has the links to the first and the next page of a list.
 export const pager = (params, next, size) => h('p', { class: 'more', 'data-key': 'pager' },
-  Boolean(params.get('page')) && h('a', { href: changed(params, { page: null }) }, 'From the beginning'),
-  next && h('a', { href: changed(params, { page: next }), rel: 'next' }, `The next ${size}`))
+  Boolean(params.get('page')) && h('a', { href: changed(params, { page: null }) }, 'First page'),
+  next && h('a', { href: changed(params, { page: next }), rel: 'next' }, `Next ${size}`))
 
 // showDialog opens a dialog. When it closes, the browser gives the focus back to the button
 // that opened it, unless that button is gone.

@@ -22,9 +22,9 @@ export function show({ records, next }, params) {
   const prefix = params.get('prefix')
   return [
     h('section', { class: 'lead short' }, h('h1', {}, prefix === null ? 'Limits' : `Keys in use${prefix && `: ${short(prefix)}…`}`),
-      h('p', {}, 'A job is handed out while all its keys have room. See ', h('a', { href: keysAddress('kind/') }, 'the kinds'), ' or ', h('a', { href: keysAddress('') }, 'all keys in use'), ' to pause one.')),
+      h('p', {}, 'A job is dispatched only when all of its limit keys have capacity. To pause a key, see ', h('a', { href: keysAddress('kind/') }, 'the keys of kinds'), ' or ', h('a', { href: keysAddress('') }, 'all keys in use'), '.')),
     records.length > 0 ? h('section', { class: 'cards' }, records.map(card))
-      : h('p', { class: 'empty' }, 'There are none. ', prefix === null && [h('code', {}, 'holdfast limit set'), ' makes one.']),
+      : h('p', { class: 'empty' }, 'Nothing to show. ', prefix === null && [h('code', {}, 'holdfast limit set'), ' creates a limit.']),
     pager(params, next, pageSize),
   ]
 }
@@ -42,7 +42,7 @@ export async function keyInUse(key) {
 
 const of = ({ each }, present, most) => each ? `at most ${number(most)}` : `${number(present)} of ${number(most)}`
 const running = (record) => record.limit?.running === undefined ? !record.each && number(record.running) : of(record, record.running, record.limit.running)
-const starts = (record) => record.limit?.starts > 0 && `${of(record, record.starts, record.limit.starts)} in ${exactly(record.limit.per_ms)}`
+const starts = (record) => record.limit?.starts > 0 && `${of(record, record.starts, record.limit.starts)} per ${exactly(record.limit.per_ms)}`
 const pausedBy = ({ by, at_ms: at, reason }) => `by ${author(by)}, ${ago(at, now())}${reason ? `: ${reason}` : ''}`
 const kindOf = ({ key, each }) => !each && key.startsWith('kind/') && key.slice('kind/'.length)
 
@@ -50,12 +50,12 @@ function card(record) {
   const { key, each, limit, paused } = record
   const kind = kindOf(record)
   return h('article', { 'data-key': `${key} ${each}`, 'data-row': true },
-    h('h2', {}, each || kind ? h('a', { href: each ? keysAddress(key) : kindAddress(kind) }, short(key)) : short(key), each && h('span', {}, 'for each key')),
+    h('h2', {}, each || kind ? h('a', { href: each ? keysAddress(key) : kindAddress(kind) }, short(key)) : short(key), each && h('span', {}, 'per key')),
     paused && h('p', { class: 'alarm' }, `Paused ${pausedBy(paused)}`),
     h('dl', {},
       fact('Running', running(record)),
       fact('Starts', starts(record)),
-      record.held_back > 0 && fact('Held back', `${number(record.held_back)}, the oldest for ${span(now() - record.oldest_held_back_ms)}`),
+      record.held_back > 0 && fact('Throttled', `${number(record.held_back)}, the oldest for ${span(now() - record.oldest_held_back_ms)}`),
       limit && fact('Set by', `${author(record.set_by ?? {})}, ${ago(record.set_at_ms, now())}`)),
     h('div', { class: 'actions' }, pauseButton(record)))
 }
@@ -66,9 +66,9 @@ export function limitLine(record) {
   return {
     key: `${key} ${each}`,
     text: [
-      each ? 'Each key under ' : 'The key ', h('a', { href: keysAddress(key) }, short(key)), ' ',
+      each ? 'Each key under ' : 'Key ', h('a', { href: keysAddress(key) }, short(key)), ' ',
       paused ? [h('em', {}, 'is paused'), ` ${pausedBy(paused)}.`] : `has ${limit ? 'a' : 'no'} limit: ${fill}.`,
-      held > 0 && ` It holds back ${count(held, 'job')}.`,
+      held > 0 && ` ${count(held, 'job is', 'jobs are')} throttled.`,
     ],
     button: pauseButton(record),
   }
@@ -82,7 +82,7 @@ async function jobsUnder({ key, each }) {
   const keys = page.keys.filter((record) => each || record.key === key)
   const more = each && page.next_page_token ? 'At least ' : ''
   const jobs = (member, one, many) => more + count(keys.reduce((all, record) => all + record[member], 0), one, many)
-  return { keys: each ? `${more}${count(keys.length, 'such key is', 'such keys are')} in use. ` : '', jobs }
+  return { keys: each ? `${more}${count(keys.length, 'matching key is', 'matching keys are')} in use. ` : '', jobs }
 }
 
 const pause = ({ key, each }) => ask({
@@ -91,10 +91,10 @@ const pause = ({ key, each }) => ask({
     const kind = kindOf({ key, each })
     const [{ keys, jobs }, work] = await Promise.all([jobsUnder({ key, each }), kind && read('WorkCounts')])
     const { ready = 0, waiting = 0 } = work && work.counts.find((counts) => counts.kind === kind) || {}
-    return `No job with ${each ? 'such a' : 'this'} key is handed out until it is resumed. ${keys}` +
-      `${kind ? `${count(ready + waiting, 'job waits', 'jobs wait')} now. ` : ''}${jobs('running', 'running job goes', 'running jobs go')} on.`
+    return `Stops dispatching jobs with ${each ? 'a matching' : 'this'} key until it is resumed. ${keys}` +
+      `${kind ? `${count(ready + waiting, 'job is', 'jobs are')} waiting. ` : ''}${jobs('running', 'running job is', 'running jobs are')} not affected.`
   },
-  button: 'Pause it', keep: 'Leave it',
+  button: 'Pause dispatch', keep: 'Keep dispatching',
   act: ({ reason }) => call('PauseLimit', { target: { key, each }, reason }),
 })
 
@@ -102,8 +102,8 @@ const resume = ({ key, each }) => ask({
   title: `Resume ${short(key)}?`,
   async text() {
     const { keys, jobs } = await jobsUnder({ key, each })
-    return `${keys}${jobs('held_back', 'waiting job is', 'waiting jobs are')} handed out, as far as limits allow. The pause of a shorter prefix stays.`
+    return `${keys}${jobs('held_back', 'throttled job', 'throttled jobs')} will be dispatched as limits allow. A pause on a shorter prefix still applies.`
   },
-  button: 'Resume it', reason: false,
+  button: 'Resume dispatch', reason: false,
   act: () => call('ResumeLimit', { target: { key, each } }),
 })

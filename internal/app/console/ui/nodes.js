@@ -19,12 +19,12 @@ function behind(member, cluster) {
 const inStep = 64
 
 function stateOf(member, cluster) {
-  if (member.error) return ['lost', 'does not answer']
-  if (member.id === cluster.leader) return ['leads', 'leads']
+  if (member.error) return ['lost', 'unreachable']
+  if (member.id === cluster.leader) return ['leads', 'leader']
   const entries = behind(member, cluster)
-  if (!cluster.leader) return ['lost', 'waits for a majority']
+  if (!cluster.leader) return ['lost', 'waiting for quorum']
   if (entries > inStep) return ['lags', `${count(entries, 'entry', 'entries')} behind`]
-  return ['follows', member.voter ? 'in step' : 'in step, without a vote']
+  return ['follows', member.voter ? 'follower, up to date' : 'non-voter, up to date']
 }
 
 export function nodeLine(member, cluster) {
@@ -39,12 +39,12 @@ const mark = (state) => h('svg', { class: `mark ${state}`, viewBox: '0 0 16 16',
 export function nodesTold(cluster) {
   const silent = cluster.members.filter((m) => m.error).map((m) => m.id)
   const answering = cluster.members.length - silent.length
-  const trouble = silent.length ? `${list(silent)} ${silent.length === 1 ? 'does' : 'do'} not answer.` : ''
+  const trouble = silent.length ? `${list(silent)} ${silent.length === 1 ? 'is' : 'are'} unreachable.` : ''
   if (!cluster.leader) {
-    return { trouble, text: sentence(cluster.waiting) || `${answering} of ${count(cluster.members.length, 'node')} can be reached.` }
+    return { trouble, text: sentence(cluster.waiting) || `${answering} of ${count(cluster.members.length, 'node')} reachable.` }
   }
-  if (silent.length) return { trouble, text: `${cluster.leader} leads. ${trouble}` }
-  return { trouble, text: cluster.members.length === 1 ? 'The one node runs.' : `All ${cluster.members.length} nodes run, and ${cluster.leader} leads.` }
+  if (silent.length) return { trouble, text: `${cluster.leader} is the leader. ${trouble}` }
+  return { trouble, text: cluster.members.length === 1 ? 'The only node is up.' : `All ${cluster.members.length} nodes are up, and ${cluster.leader} is the leader.` }
 }
 
 // findings lists what is wrong with the cluster, and what to do about it.
@@ -58,12 +58,12 @@ export function show(cluster) {
   const told = nodesTold(cluster)
   return [
     h('section', { class: 'lead' },
-      h('h1', {}, cluster.leader ? [cluster.leader, ' leads.'] : h('em', {}, 'Nobody leads.'), ' ', told.trouble && cluster.leader && h('em', {}, told.trouble)),
+      h('h1', {}, cluster.leader ? [cluster.leader, ' is the leader.'] : h('em', {}, 'No leader.'), ' ', told.trouble && cluster.leader && h('em', {}, told.trouble)),
       !cluster.leader && h('p', {}, told.text)),
     cluster.findings?.length > 0 && h('section', {}, findings(cluster.findings)),
     h('section', { class: 'cards' }, cluster.members.map((member) => card(member, cluster))),
     h('dl', { class: 'facts wide' },
-      fact('Cluster', cluster.cluster_id || 'not formed yet'),
+      fact('Cluster ID', cluster.cluster_id || 'not bootstrapped yet'),
       fact('Term', number(cluster.term)),
       fact('Format', formatOf(cluster.members))),
   ]
@@ -78,10 +78,10 @@ function card(member, cluster) {
     h('dl', {},
       fact('Address', member.addr),
       !member.error && [
-        fact('Heard from the leader', member.id === cluster.leader || !cluster.leader ? '' : member.last_contact_ms < 1000 ? 'just now' : `${span(member.last_contact_ms)} ago`),
-        fact('Memory', member.state_quota ? `${megabytes(member.state_bytes)} of ${megabytes(member.state_quota)}` : ''),
+        fact('Last leader contact', member.id === cluster.leader || !cluster.leader ? '' : member.last_contact_ms < 1000 ? 'just now' : `${span(member.last_contact_ms)} ago`),
+        fact('State size', member.state_quota ? `${megabytes(member.state_bytes)} of ${megabytes(member.state_quota)}` : ''),
         fact('Version', member.version),
-        ends && ends < 30 * 86_400_000 && fact('Certificate', h('em', {}, ends > 0 ? `ends in ${span(ends)}` : 'has ended')),
+        ends && ends < 30 * 86_400_000 && fact('Certificate', h('em', {}, ends > 0 ? `expires in ${span(ends)}` : 'expired')),
       ]))
 }
 

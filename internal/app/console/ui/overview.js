@@ -40,14 +40,14 @@ export function show({ cluster, work, look, around, activity, failed }, params) 
       headline(cluster, look, told, found, work?.filter(overdue) ?? []),
       h('p', {}, told.text)),
     failed && cluster.leader && h('p', { class: 'empty' }, failed.message),
-    work && !look && h('p', { class: 'empty' }, 'Until all nodes have the new version, this page cannot tell which processes need a look.'),
-    found.length > 0 && h('section', { 'data-key': 'found' }, h('h2', {}, 'The cluster'), findings(found)),
+    work && !look && h('p', { class: 'empty' }, 'Processes that need attention cannot be listed until all nodes are upgraded.'),
+    found.length > 0 && h('section', { 'data-key': 'found' }, h('h2', {}, 'Cluster health'), findings(found)),
     look?.total > 0 && h('section', { 'data-key': 'look' },
-      h('h2', {}, 'Needs a look'),
+      h('h2', {}, 'Needs attention'),
       rows(look.records),
       look.total > look.records.length && h('p', { class: 'more' }, h('a', { href: 'processes?look=1' }, `and ${number(look.total - look.records.length)} more`))),
     around,
-    work && h('section', { 'data-key': 'work' }, h('h2', {}, 'Work'), workTable(work, params)),
+    work && h('section', { 'data-key': 'work' }, h('h2', {}, 'Queues'), workTable(work, params)),
     activity && allCharts(activity),
     h('section', { 'data-key': 'nodes' },
       h('h2', {}, 'Nodes'),
@@ -56,14 +56,14 @@ export function show({ cluster, work, look, around, activity, failed }, params) 
 }
 
 function headline(cluster, look, told, found, late) {
-  if (!cluster.leader) return h('h1', {}, h('em', {}, 'Nobody leads.'), ' Nothing can change until a majority of the nodes runs.')
+  if (!cluster.leader) return h('h1', {}, h('em', {}, 'No leader.'), ' Writes are unavailable until a quorum of nodes is up.')
   if (look?.total > 0) {
-    return h('h1', {}, h('em', {}, count(look.total, 'process', 'processes')), look.total === 1 ? ' needs a look.' : ' need a look.')
+    return h('h1', {}, h('em', {}, count(look.total, 'process', 'processes')), look.total === 1 ? ' needs attention.' : ' need attention.')
   }
   if (told.trouble) return h('h1', {}, h('em', {}, told.trouble))
-  if (late.length > 0) return h('h1', {}, h('em', {}, late.length > 3 ? count(late.length, 'kind') : list(late.map((kind) => short(kind.kind)))), late.length > 1 ? ' wait for workers.' : ' waits for workers.')
-  if (found.length > 0) return h('h1', {}, h('em', {}, 'The cluster'), ' needs a look.')
-  return h('h1', {}, look ? 'Nothing needs you.' : 'The cluster runs.')
+  if (late.length > 0) return h('h1', {}, h('em', {}, late.length > 3 ? count(late.length, 'kind') : list(late.map((kind) => short(kind.kind)))), late.length > 1 ? ' are waiting for workers.' : ' is waiting for workers.')
+  if (found.length > 0) return h('h1', {}, h('em', {}, 'The cluster'), ' needs attention.')
+  return h('h1', {}, look ? 'Nothing needs attention.' : 'The cluster is up.')
 }
 
 const shownKinds = 20
@@ -71,10 +71,10 @@ const shownKinds = 20
 function workTable(all, params) {
   const work = params.get('kinds') ? all : largest(all)
   if (work.length === 0) {
-    return h('p', { class: 'empty' }, 'There is no work. ', h('a', { href: 'processes?status=any' }, 'What has ended'), ' stays here until it is pruned.')
+    return h('p', { class: 'empty' }, 'All queues are empty. ', h('a', { href: 'processes?status=any' }, 'Finished processes'), ' are retained until they are pruned.')
   }
   const most = Math.max(...work.map(total))
-  return [h('table', { class: 'work', 'aria-label': 'Work by kind' },
+  return [h('table', { class: 'work', 'aria-label': 'Queues by kind' },
     h('thead', {}, h('tr', {},
       h('th', { scope: 'col' }, 'Kind'),
       h('td', {}),
@@ -87,7 +87,7 @@ function workTable(all, params) {
       h('td', { class: 'bar' }, bar(kind, most)),
       h('td', { 'data-name': 'running' }, number(kind.running)),
       h('td', { 'data-name': 'ready' }, number(kind.ready), overdue(kind) && h('small', { class: 'alarm' }, `for ${span(now() - kind.oldest_ready_ms)}`)),
-      h('td', { 'data-name': 'waiting' }, number(kind.waiting), kind.held_back > 0 && h('small', {}, h('a', { href: `processes?kind=${encodeURIComponent(kind.kind)}` }, `${number(kind.held_back)} held back`))),
+      h('td', { 'data-name': 'waiting' }, number(kind.waiting), kind.held_back > 0 && h('small', {}, h('a', { href: `processes?kind=${encodeURIComponent(kind.kind)}` }, `${number(kind.held_back)} throttled`))),
       h('td', { 'data-name': 'failing', class: kind.failing ? 'alarm' : undefined }, number(kind.failing)))))),
   work.length < all.length && h('p', { class: 'more' }, h('a', { href: './?kinds=all' }, `All ${number(all.length)} kinds`))]
 }

@@ -64,7 +64,7 @@ export function show(data, params) {
       h('div', { class: 'actions' }, actionsOf(record, lease).map(({ name, act }) => action(name, null, act)))),
     data.around,
     h('div', { class: 'columns', 'data-key': 'columns' },
-      h('section', {}, h('h2', { class: 'unseen' }, 'What happened, the newest first'),
+      h('section', {}, h('h2', { class: 'unseen' }, 'Timeline, newest first'),
         h('ol', { class: 'timeline' }, timeline(data)),
         events[0]?.sequence > 1 && h('p', { class: 'more' },
           h('a', { href: `${processAddress(record.id)}&events=${4 * (Number(params.get('events')) || firstEvents)}` }, `${count(events[0].sequence - 1, 'earlier event')}`))),
@@ -77,8 +77,8 @@ const live = (lease) => lease && lease.expires_at_epoch_ms > now()
 function summary(record, lease) {
   const kind = short(record.identity.kind)
   if (record.status.state !== 'running') return `${kind}, ${short(told(record, now()), 150)}`
-  if (live(lease)) return `${kind}, with ${short(lease.owner.owner_id)} for ${span(now() - lease.claimed_at_epoch_ms)}`
-  return `${kind}, ${awaited(record, now()) || (record.disposition === 'externally_owned' ? 'runs elsewhere' : 'ready for the next free worker')}`
+  if (live(lease)) return `${kind}, running on ${short(lease.owner.owner_id)} for ${span(now() - lease.claimed_at_epoch_ms)}`
+  return `${kind}, ${awaited(record, now()) || (record.disposition === 'externally_owned' ? 'externally owned' : 'ready for the next available worker')}`
 }
 
 // timeline returns what happened, the newest first.
@@ -88,13 +88,13 @@ function timeline({ record, lease, events, wakes, children }) {
     ...record.past_lives?.flatMap(pastLife) ?? [{ at: record.created_at_ms, key: 'registered', mark: 'begin', text: 'Registered', detail: cause(record) }],
     ...holds(record, lease),
     ...children.map((child) => ({
-      at: child.created_at_ms, key: `child ${child.id}`, text: ['Starts ', processLink(child.id)], detail: told(child, now()) || 'has not ended',
+      at: child.created_at_ms, key: `child ${child.id}`, text: ['Started child ', processLink(child.id)], detail: told(child, now()) || 'unfinished',
     })),
     ...events.map((event) => eventMoment(event, waking.has(event.sequence))),
   ]
   if (record.abandon_request) {
     const { requested_at_ms: at, requested_by: by, reason } = record.abandon_request
-    moments.push({ at, key: 'abandon', text: ['Asked to stop by ', h('b', {}, by)], detail: reason })
+    moments.push({ at, key: 'abandon', text: ['Abandon requested by ', h('b', {}, by)], detail: reason })
   }
   // What happened in the same millisecond stays in the order above, but for the end
   // of a lease.
@@ -118,22 +118,22 @@ function timeline({ record, lease, events, wakes, children }) {
 
 // pastLife returns how an earlier life ended, and who let the process go on.
 const pastLife = (life) => [
-  { at: life.ended_at_ms, key: `life ${life.life}`, mark: 'alarm', text: `Ended as ${life.state}`, detail: failure(life) },
-  { at: life.continued_at_ms, key: `after ${life.life}`, mark: 'begin', text: [h('b', {}, author(life.by)), ' lets it go on', life.bulk > 0 && [', in ', h('a', { href: `bulks?id=${life.bulk}` }, `bulk ${life.bulk}`)]], detail: life.reason },
+  { at: life.ended_at_ms, key: `life ${life.life}`, mark: 'alarm', text: `Generation finished as ${life.state}`, detail: failure(life) },
+  { at: life.continued_at_ms, key: `after ${life.life}`, mark: 'begin', text: [h('b', {}, author(life.by)), ' continued the process', life.bulk > 0 && [', in ', h('a', { href: `bulks?id=${life.bulk}` }, `bulk operation ${life.bulk}`)]], detail: life.reason },
 ]
 
 // holds returns who took the process, and how he came to lose it.
 function holds(record, lease) {
   const { past_leases: past = [], last_failure: last } = record.runs ?? {}
   const moments = []
-  const take = (owner, token, at) => moments.push({ at, key: `token ${token}`, mark: 'hold', takes: true, text: [h('b', {}, short(owner)), ' takes it'], detail: `under token ${token}` })
+  const take = (owner, token, at) => moments.push({ at, key: `token ${token}`, mark: 'hold', takes: true, text: [h('b', {}, short(owner)), ' acquired the lease'], detail: `fencing token ${token}` })
   for (const { owner_id: owner, fencing_token: token, claimed_at_ms: from, ended_at_ms: at, code, message } of past) {
     take(owner, token, from)
     // Of the last failure all is known, of those before the beginning.
     const cause = code && failure(last?.at_ms === at ? last : { code, message })
     moments.push({
       at, key: `end of ${token}`, ends: true, mark: code && 'alarm',
-      text: [h('b', {}, short(owner)), code ? ` fails after ${span(at - from)}` : ' gives it back'], detail: cause,
+      text: [h('b', {}, short(owner)), code ? ` failed after ${span(at - from)}` : ' released the lease'], detail: cause,
     })
   }
   // A lease that ran out is among those that ended, until another worker comes.
@@ -156,17 +156,17 @@ function present(record, lease, held) {
   const says = (text, detail) => h('li', { 'data-key': 'now', class: `now${held ? ' held' : ''}` },
     h('time', {}, 'now'), h('div', {}, h('p', {}, text), detail && h('p', { class: 'detail' }, detail)))
   if (live(lease)) {
-    return says(['With ', h('b', {}, short(lease.owner.owner_id))], `It has to say within ${span(lease.expires_at_epoch_ms - now())} that it still works.`)
+    return says(['Running on ', h('b', {}, short(lease.owner.owner_id))], `The lease expires in ${span(lease.expires_at_epoch_ms - now())} unless it is renewed.`)
   }
   const waits = awaited(record, now())
   if (waits) return says(waits[0].toUpperCase() + waits.slice(1), record.runs?.not_before_ms > now() && `until ${clock(record.runs.not_before_ms)}`)
-  if (record.disposition === 'externally_owned') return says('Runs elsewhere')
-  return says('Ready for the next free worker')
+  if (record.disposition === 'externally_owned') return says('Externally owned')
+  return says('Ready for the next available worker')
 }
 
 function cause(record) {
   const { originator, caused_by: by } = record.provenance
-  if (by?.process_id) return h('p', { class: 'detail' }, 'because of ', processLink(by.process_id))
+  if (by?.process_id) return h('p', { class: 'detail' }, 'caused by ', processLink(by.process_id))
   return originator.type === 'session' ? `for session ${originator.scope.session_id}` : ''
 }
 
@@ -176,7 +176,7 @@ function eventMoment(event, waking) {
   const at = event.occurred_at.secs_since_epoch * 1000 + event.occurred_at.nanos_since_epoch / 1e6
   const moment = { at, key: `event ${event.sequence}`, ...eventTold(event) }
   const { wake } = event.semantics
-  if (wake) moment.detail = [moment.detail, h('p', { class: 'detail' }, waking ? 'Woke its session, which has not handled it yet: ' : 'Woke its session: ', wake.input)]
+  if (wake) moment.detail = [moment.detail, h('p', { class: 'detail' }, waking ? 'Woke its session (not yet acknowledged): ' : 'Woke its session: ', wake.input)]
   return moment
 }
 
@@ -188,8 +188,8 @@ function eventTold({ event_type: type, payload, semantics, line }) {
   }
   if (line) return lineTold(line)
   switch (type) {
-    case 'process.cancel_requested': return { text: 'Asked to stop', detail: payload?.reason ?? '' }
-    case 'process.resumed': return { text: 'Sent on its way again', detail: payload?.reason ?? value(payload) }
+    case 'process.cancel_requested': return { text: 'Cancellation requested', detail: payload?.reason ?? '' }
+    case 'process.resumed': return { text: 'Resumed', detail: payload?.reason ?? value(payload) }
     case 'work.progress': return { text: 'Progress', detail: value(payload) }
     default: return { text: h('b', {}, type), detail: value(payload) }
   }
@@ -205,24 +205,24 @@ function lineTold({ kind, name, value: kept, error, attempts, due_ms: due, quest
   // Question numbers have 64 bits, which only json keeps whole.
   const asked = name ? ['Question ', named] : `Question ${json(question)}`
   switch (kind) {
-    case 'result': return { text: ['Step ', named, ' is done'], detail: value(kept) }
+    case 'result': return { text: ['Step ', named, ' completed'], detail: value(kept) }
     case 'retry': return error
-      ? { mark: 'alarm', text: ['Step ', named, ` failed in attempt ${attempts ?? 1}, next attempt at ${dayAndClock(due)}`], detail: why }
-      : { text: ['Step ', named, ' is snoozed'], detail: `until ${dayAndClock(due)}` }
-    case 'failure': return { mark: 'alarm', text: ['Step ', named, ' failed for good'], detail: why }
+      ? { mark: 'alarm', text: ['Step ', named, ` failed on attempt ${attempts ?? 1}, next attempt at ${dayAndClock(due)}`], detail: why }
+      : { text: ['Step ', named, ' snoozed'], detail: `until ${dayAndClock(due)}` }
+    case 'failure': return { mark: 'alarm', text: ['Step ', named, ' failed permanently'], detail: why }
     case 'interrupted': return { text: [named, ' was interrupted'], detail: why }
-    case 'timer': return { text: name ? ['Timer ', named, ' starts'] : 'Sleeps', detail: `until ${dayAndClock(due)}` }
-    case 'fired': return { text: ['Timer ', named, ' fires'] }
-    case 'listen': return { text: [named, ' starts to wait for a signal'] }
+    case 'timer': return { text: name ? ['Timer ', named, ' started'] : 'Sleep started', detail: `until ${dayAndClock(due)}` }
+    case 'fired': return { text: ['Timer ', named, ' fired'] }
+    case 'listen': return { text: [named, ' started waiting for a signal'] }
     case 'signal': return { text: ['Signal ', named], detail: value(kept) }
-    case 'received': return { text: [named, ` takes signal ${ordinal}`] }
-    case 'question': return { text: [asked, ' is opened'], detail: `number ${json(question)}` }
-    case 'sent': return { text: [asked, ' is sent'], detail: due && `open until ${dayAndClock(due)}` }
-    case 'answer': return { text: [asked, ' is answered'], detail: value(kept) }
-    case 'answered': return { text: [asked, ' takes its answer'] }
-    case 'closed': return { text: [asked, ' is closed without an answer'] }
-    case 'expired': return { mark: 'alarm', text: [asked, ' has expired'], detail: why }
-    case 'child': return { text: [processLink(name), ' has ended'], detail: why || value(kept) }
+    case 'received': return { text: [named, ` consumed signal ${ordinal}`] }
+    case 'question': return { text: [asked, ' opened'], detail: `number ${json(question)}` }
+    case 'sent': return { text: [asked, ' sent'], detail: due && `open until ${dayAndClock(due)}` }
+    case 'answer': return { text: [asked, ' answered'], detail: value(kept) }
+    case 'answered': return { text: [asked, ' consumed its answer'] }
+    case 'closed': return { text: [asked, ' closed without an answer'] }
+    case 'expired': return { mark: 'alarm', text: [asked, ' expired'], detail: why }
+    case 'child': return { text: [processLink(name), ' finished'], detail: why || value(kept) }
     case 'version': return { text: ['Version ', named, ` is ${json(kept)}`] }
     case 'skipped': return { mark: 'alarm', text: question ? `The answer to question ${json(question)} was skipped` : ['Signal ', named, ' was skipped'], detail: why }
     case 'warning': return { mark: 'alarm', text: 'Warning', detail: why }
@@ -239,7 +239,7 @@ function value(free) {
 }
 
 const dispositions = {
-  rerunnable: 'by another worker, if one is lost', owner_bound: 'never: it is started once', externally_owned: 'not from here: it runs elsewhere',
+  rerunnable: 'rerunnable by any worker', owner_bound: 'owner-bound: starts at most once', externally_owned: 'externally owned',
 }
 
 // copy has the text itself, where a selection would have its signs. A page without TLS has
@@ -252,28 +252,28 @@ async function copy(text, button) {
   document.addEventListener('copy', put)
   const copied = document.execCommand('copy') || await navigator.clipboard?.writeText(text).then(() => true, () => false)
   document.removeEventListener('copy', put)
-  button.textContent = copied ? 'Copied' : 'The browser does not allow it'
+  button.textContent = copied ? 'Copied' : 'Copy blocked by the browser'
   announce(button.textContent)
 }
 
 function facts({ record, grants, childCount }) {
   const { runs = {}, policy = {}, input } = record
   const { type, ...given } = input
-  return h('aside', { 'aria-label': 'Facts' }, h('dl', { class: 'facts' },
-    fact('Id', [h('code', { id: 'id' }, spaced(record.id)), h('button', { type: 'button', class: 'quiet', onclick: (event) => copy(record.id, event.currentTarget) }, 'Copy the id')]),
+  return h('aside', { 'aria-label': 'Details' }, h('dl', { class: 'facts' },
+    fact('ID', [h('code', { id: 'id' }, spaced(record.id)), h('button', { type: 'button', class: 'quiet', onclick: (event) => copy(record.id, event.currentTarget) }, 'Copy ID')]),
     fact('Kind', h('a', { href: kindAddress(record.identity.kind) }, record.identity.kind)),
     fact('Name', record.identity.label),
     fact('Attempts', runs.attempts ? number(runs.attempts) : 'none yet'),
     fact('Failed attempts', runs.failures && `${number(runs.failures)}${policy.max_failures ? ` of ${number(policy.max_failures)} allowed` : ''}`),
     fact('Failing steps', runs.failing_steps?.map((step) => h('p', { class: 'alarm' }, stepFailure(step)))),
     fact('Warnings', runs.warnings?.map((warning) => h('p', {}, warning))),
-    childCount > 0 && fact('Has started', h('a', { href: `processes?cause=${encodeURIComponent(record.id)}` }, count(childCount, 'process', 'processes'))),
+    childCount > 0 && fact('Children', h('a', { href: `processes?cause=${encodeURIComponent(record.id)}` }, count(childCount, 'process', 'processes'))),
     fact('Priority', policy.priority),
-    fact('May take', [policy.attempt_ms && `${span(policy.attempt_ms)} each time`, policy.total_ms && `${span(policy.total_ms)} in all`].filter(Boolean).join(', ')),
-    fact('Is run again', dispositions[record.disposition]),
+    fact('Timeout', [policy.attempt_ms && `${span(policy.attempt_ms)} per attempt`, policy.total_ms && `${span(policy.total_ms)} in total`].filter(Boolean).join(', ')),
+    fact('Disposition', dispositions[record.disposition]),
     fact('Labels', policy.labels && Object.entries(policy.labels).map(([name, text]) => h('a', { class: 'label', href: `processes?status=any&label=${encodeURIComponent(`${name}=${text}`)}` }, `${name} ${text}`))),
-    fact('Elsewhere', record.external_ref && `${record.external_ref.id} in ${record.external_ref.backend}`),
+    fact('External reference', record.external_ref && `${record.external_ref.id} in ${record.external_ref.backend}`),
     fact('Sessions', grants.length ? grants.map((grant) => grant.session_id).join(', ') : ''),
-    fact('Last change', ago(record.updated_at_ms, now())),
+    fact('Updated', ago(record.updated_at_ms, now())),
     fact('Input', h('pre', { tabindex: 0 }, json(Object.keys(given).length === 1 ? Object.values(given)[0] : given, 2)))))
 }

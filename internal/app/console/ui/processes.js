@@ -9,7 +9,7 @@ import { rows } from './rows.js'
 import { short } from './text.js'
 import { count } from './words.js'
 
-export const title = (params) => params.get('kind') ? `Processes of ${short(params.get('kind'))}` : 'Processes'
+export const title = (params) => params.get('kind') ? `Processes: ${short(params.get('kind'))}` : 'Processes'
 export const every = 5000
 
 const pageSize = 100
@@ -34,14 +34,14 @@ async function search(query, token) {
 export function show({ records, total, next_page_token: next, restarted, query, kinds, around }, params) {
   return [
     h('section', { class: 'lead short' }, h('h1', {}, title(params)),
-      query.filter.kind && h('p', {}, h('a', { href: `activity?kind=${encodeURIComponent(query.filter.kind)}` }, 'Rates and times'))),
+      query.filter.kind && h('p', {}, h('a', { href: `activity?kind=${encodeURIComponent(query.filter.kind)}` }, 'Throughput and latency'))),
     queryForm(query, params, kinds),
     around,
     h('div', { class: 'actions matching', 'data-key': 'matching' },
       h('h2', {}, totalTold(total)),
       total > 0 && (query.needs_look ? repairHint(params) : allThatMatch(query.filter))),
-    restarted && h('p', { class: 'empty' }, 'The page in the address is not known. This is the first page.'),
-    records.length > 0 ? rows(records, query.order) : total > 0 && h('p', { class: 'empty' }, 'That was the last of them.'),
+    restarted && h('p', { class: 'empty' }, 'The page token in the URL is invalid. Showing the first page.'),
+    records.length > 0 ? rows(records, query.order) : total > 0 && h('p', { class: 'empty' }, 'No more results.'),
     pager(params, next, pageSize),
   ]
 }
@@ -52,4 +52,4 @@ const totalTold = (total) => total ? count(total, 'process matches', 'processes 
 export const spoken = ({ total }) => totalTold(total)
 
 // A bulk cannot select what needs a look, so it would change other processes than those shown.
-const repairHint = (params) => h('span', {}, 'To repair many at once, list ', h('a', { href: changed(params, { look: null, page: null, status: 'failed' }) }, 'all that failed'), '.')
+const repairHint = (params) => h('span', {}, 'To start a bulk operation, list ', h('a', { href: changed(params, { look: null, page: null, status: 'failed' }) }, 'all failed processes'), '.')

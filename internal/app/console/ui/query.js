@@ -5,10 +5,10 @@ import { go } from './app.js'
 import { field, h } from './dom.js'
 import { fromField, toField } from './text.js'
 
-const statuses = { any: 'All', running: 'Not ended', failed: 'Failed', completed: 'Completed', cancelled: 'Cancelled', abandoned: 'Abandoned' }
-const orders = { newest: 'Newest first', ended: 'Last ended first', duration: 'Longest first', attempts: 'Most attempts first' }
+const statuses = { any: 'All', running: 'Unfinished', failed: 'Failed', completed: 'Completed', cancelled: 'Cancelled', abandoned: 'Abandoned' }
+const orders = { newest: 'Newest first', ended: 'Last finished first', duration: 'Longest first', attempts: 'Most attempts first' }
 const lasts = { '': 'Any time', '15m': 'Last 15 minutes', '1h': 'Last hour', '6h': 'Last 6 hours', '24h': 'Last 24 hours', '7d': 'Last 7 days' }
-const moments = { registered: 'Registration', ended: 'End' }
+const moments = { registered: 'Registration time', ended: 'Finish time' }
 
 // texts are the names in the address of the texts of a filter.
 const texts = { kind: 'kind', id: 'id_prefix', owner: 'owner', cause: 'caused_by', code: 'code' }
@@ -30,7 +30,7 @@ export function queryOf(params) {
 }
 
 function unreadable(params, name, wanted) {
-  throw new Error(`The address has ${name}=${params.get(name)}. Use ${wanted}.`)
+  throw new Error(`Invalid URL parameter ${name}=${params.get(name)}. Use ${wanted}.`)
 }
 
 function oneOf(params, name, choices, usual) {
@@ -46,7 +46,7 @@ function instant(params, name) {
 
 function lastBegins(params) {
   if (!params.get('last')) return 0
-  const [, n, unit] = /^(\d+)([mhd])$/.exec(params.get('last')) ?? unreadable(params, 'last', 'a time such as 15m, 6h or 7d')
+  const [, n, unit] = /^(\d+)([mhd])$/.exec(params.get('last')) ?? unreadable(params, 'last', 'a duration such as 15m, 6h or 7d')
   return Math.max(1, Math.floor(now()) - n * { m: 60_000, h: 3_600_000, d: 86_400_000 }[unit])
 }
 
@@ -64,18 +64,18 @@ export function queryForm(query, params, kinds) {
   const used = rare.filter((name) => params.get(name)).length
   return h('form', { class: 'filter', 'data-key': 'filter', 'aria-label': 'Filter', onsubmit: apply, onchange: apply },
     h('div', {},
-      field('State', choice('status', statuses, query.filter.status)),
+      field('Status', choice('status', statuses, query.filter.status)),
       field('Kind', text('kind', 'any', { list: 'kinds' })),
-      field('Failed with', text('code', 'any code')),
+      field('Error code', text('code', 'any code')),
       field('Label', text('label', 'name=value')),
       field('Time', choice('last', { ...lasts, [last]: lasts[last] ?? `Last ${last}` }, last)),
-      field('Order', choice('order', orders, query.order))),
-    h('label', { class: 'check' }, h('input', { type: 'checkbox', name: 'look', value: '1', checked: query.needs_look }), h('span', {}, 'Needs a look')),
+      field('Sort', choice('order', orders, query.order))),
+    h('label', { class: 'check' }, h('input', { type: 'checkbox', name: 'look', value: '1', checked: query.needs_look }), h('span', {}, 'Needs attention')),
     h('details', { open: used > 0 }, h('summary', {}, 'More filters', used > 0 && ` (${used} in use)`), h('div', {},
-      field('Id begins with', text('id', 'anything')),
+      field('ID prefix', text('id', 'any')),
       field('Worker', text('owner', 'any')),
-      field('Started by', text('cause', 'id of a process')),
-      field('Times are those of the', choice('time', moments, params.get('time') || 'registered')),
+      field('Caused by', text('cause', 'process ID')),
+      field('Time range applies to', choice('time', moments, params.get('time') || 'registered')),
       field('From', time('since')),
       field('Until', time('until')))),
     h('datalist', { id: 'kinds' }, kinds.map((kind) => h('option', { value: toField(kind) }))),

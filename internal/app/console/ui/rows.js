@@ -14,7 +14,7 @@ export const kindAddress = (kind) => `processes?status=any&kind=${encodeURICompo
 // figures tell for each order the value by which a row has its place.
 const figures = {
   newest: (record) => ago(record.past_lives?.at(-1).continued_at_ms ?? record.created_at_ms, now()),
-  ended: (record) => record.ended_at_ms ? `ended ${ago(record.ended_at_ms, now())}` : 'not ended',
+  ended: (record) => record.ended_at_ms ? `finished ${ago(record.ended_at_ms, now())}` : 'unfinished',
   duration(record) {
     const started = record.first_started?.started_at_ms ?? record.runs?.past_leases?.[0]?.claimed_at_ms
     if (!started) return record.runs?.attempts ? '' : 'not started'
@@ -41,7 +41,7 @@ const shapes = {
   abandoned: [['path', { d: 'M3.5 8h9' }]],
 }
 
-const names = { running: 'not ended', completed: 'completed', failed: 'failed', cancelled: 'cancelled', abandoned: 'abandoned' }
+const names = { running: 'unfinished', completed: 'completed', failed: 'failed', cancelled: 'cancelled', abandoned: 'abandoned' }
 
 export function stateMark(record) {
   const state = record.status.state

@@ -23,7 +23,7 @@ export function show({ schedules, next }, params) {
     h('section', { class: 'lead short' }, h('h1', {}, 'Schedules'),
       paused > 0 && h('p', {}, `${count(paused, 'schedule is', 'schedules are')} paused.`)),
     schedules.length > 0 ? h('section', { class: 'cards' }, schedules.map(card))
-      : h('p', { class: 'empty' }, 'There are none. Workers bring theirs, and ', h('code', {}, 'holdfast schedule set'), ' makes one.'),
+      : h('p', { class: 'empty' }, 'No schedules. Declare one in a worker, or run ', h('code', {}, 'holdfast schedule set'), '.'),
     pager(params, next, pageSize),
   ]
 }
@@ -34,14 +34,14 @@ function card(schedule) {
     h('h2', {}, short(name), h('span', {}, h('a', { href: kindAddress(kind) }, short(kind)))),
     schedule.problem && h('p', { class: 'alarm' }, sentence(schedule.problem)),
     h('dl', {},
-      fact(spec.jobs.length > 1 ? 'Times' : 'Time', spec.jobs.map(({ times }) => h('div', {}, h('code', {}, times)))),
-      fact('Next', nextOf(schedule)),
-      last && fact('Last', [
+      fact(spec.jobs.length > 1 ? 'Cron expressions' : 'Cron', spec.jobs.map(({ times }) => h('div', {}, h('code', {}, times)))),
+      fact('Next run', nextOf(schedule)),
+      last && fact('Last run', [
         last.state && stateMark({ status: { state: last.state } }), ' ',
-        last.state ? h('a', { href: processAddress(last.process_id) }, ago(last.at_ms, now())) : `${ago(last.at_ms, now())}, deleted since`,
+        last.state ? h('a', { href: processAddress(last.process_id) }, ago(last.at_ms, now())) : `${ago(last.at_ms, now())}, since deleted`,
       ]),
       fact('Set by', (schedule.by_worker ? 'worker ' : '') + author(schedule.set_by))),
-    h('div', { class: 'actions' }, action('Run now', short(name), () => run(schedule)), pauseButton(schedule)))
+    h('div', { class: 'actions' }, action('Run', short(name), () => run(schedule)), pauseButton(schedule)))
 }
 
 export function scheduleLine(schedule) {
@@ -49,8 +49,8 @@ export function scheduleLine(schedule) {
   return {
     key: `${name} ${kind}`,
     text: [
-      'The schedule ', h('a', { href: 'schedules' }, short(name)), ' ',
-      paused ? [h('em', {}, 'is paused'), ` ${pausedBy(paused)}.`] : schedule.resting ? `${nextOf(schedule)}.` : `makes its next job: ${nextOf(schedule)}.`,
+      'Schedule ', h('a', { href: 'schedules' }, short(name)), ' ',
+      paused ? [h('em', {}, 'is paused'), ` ${pausedBy(paused)}.`] : schedule.resting ? `is ${nextOf(schedule)}.` : `runs next: ${nextOf(schedule)}.`,
       problem && [' ', h('em', {}, sentence(problem))],
     ],
     button: pauseButton(schedule),
@@ -63,7 +63,7 @@ const pausedBy = ({ by, reason }) => `by ${author(by)}${reason ? `: ${reason}` :
 
 function nextOf({ paused, resting, next_ms: next }) {
   if (paused) return `paused ${pausedBy(paused)}`
-  if (resting) return 'rests: no worker has it any more'
+  if (resting) return 'inactive: no worker declares it anymore'
   if (!next) return 'never'
   const day = date(next) === date(now()) ? '' : `${date(next)}, `
   return `${day}${clock(next)}, ${within(next, now())}`
@@ -73,22 +73,22 @@ const keyOf = ({ name, kind }) => ({ name, kind })
 
 const pause = (schedule) => ask({
   title: `Pause ${short(schedule.name)}?`,
-  text: 'This one schedule makes no jobs until it is resumed. Times in the pause are not made up. Jobs that it has made go on.',
-  button: 'Pause it', keep: 'Leave it',
+  text: 'This schedule creates no jobs until it is resumed, and runs missed during the pause are not backfilled. Existing jobs are not affected.',
+  button: 'Pause schedule', keep: 'Keep active',
   act: ({ reason }) => call('PauseSchedule', { key: keyOf(schedule), reason }),
 })
 
 const resume = (schedule) => ask({
   title: `Resume ${short(schedule.name)}?`,
-  text: 'This one schedule makes jobs again, from its next time on. No job is made for the times in the pause.',
-  button: 'Resume it', reason: false,
+  text: 'Resumes this schedule from its next scheduled time. Runs missed during the pause are not backfilled.',
+  button: 'Resume schedule', reason: false,
   act: () => call('ResumeSchedule', { key: keyOf(schedule) }),
 })
 
 const run = (schedule) => ask({
   title: `Run ${short(schedule.name)} now?`,
-  text: 'One more job is made, like the one of the next time.',
-  button: 'Run it now', reason: false,
+  text: 'Creates one extra job, like that of the next scheduled run.',
+  button: 'Run schedule', reason: false,
   async act() {
     const record = await call('RunSchedule', { key: keyOf(schedule) })
     return processAddress(record.id)

@@ -10,7 +10,7 @@ export function span(ms) {
     const n = Math.floor(ms / size)
     if (n >= 1) return name === 'day' && n > 1 ? `${n} days` : `${n} ${name}`
   }
-  return 'a moment'
+  return 'under 1 s'
 }
 
 // duration is span for times that are compared: "40 ms", "1.5 s", "2.3 h".
@@ -51,20 +51,20 @@ export function clock(ms) {
 
 export const date = (ms) => new Date(ms).toLocaleDateString('en', { day: 'numeric', month: 'long', year: 'numeric' })
 
-export const author = ({ name, unverified }) => short(name || 'somebody') + (unverified ? ' (not verified)' : '')
+export const author = ({ name, unverified }) => short(name || 'unknown') + (unverified ? ' (unverified)' : '')
 
 const causes = {
-  lease_expired: 'its worker was gone, or did not say that it still works',
-  holder_died: 'the program that ran it died',
-  attempt_timeout: 'the attempt took longer than it may',
-  timeout: 'it took longer than it may',
-  handler_failed: '', failed: '', released: '', panic: 'it crashed',
+  lease_expired: 'lease expired without a heartbeat',
+  holder_died: 'the worker died',
+  attempt_timeout: 'attempt timed out',
+  timeout: 'timed out',
+  handler_failed: '', failed: '', released: '', panic: 'panic',
 }
 
 // failure says why an attempt or a process failed.
 export function failure({ code, message }) {
   const known = Object.hasOwn(causes, code) ? causes[code] : undefined
-  return [known ?? code, message && message !== known ? message.trim().replace(/\r?\n\s*/g, ' ↵ ') : ''].filter(Boolean).join(': ') || 'without a reason'
+  return [known ?? code, message && message !== known ? message.trim().replace(/\r?\n\s*/g, ' ↵ ') : ''].filter(Boolean).join(': ') || 'no reason given'
 }
 
 // stepFailure says which step is being retried, and why.
@@ -75,16 +75,16 @@ export function awaited(record, now) {
   const { parked, not_before_ms: notBefore, failures, failing_steps: steps } = record.runs ?? {}
   const things = []
   if (parked?.event_types) things.push(parked.event_types.includes('work.signal') ? 'a signal' : parked.event_types.join(' or '))
-  if (parked?.process_id) things.push(`the end of ${short(parked.process_id)}`)
+  if (parked?.process_id) things.push(`${short(parked.process_id)} to finish`)
   if (parked && notBefore && steps) {
-    const retry = `retries step ${short(steps.at(-1).step)} ${within(notBefore, now)}`
-    return things.length ? `${retry}, and waits for ${things.join(' or ')}` : retry
+    const retry = `retrying step ${short(steps.at(-1).step)} ${within(notBefore, now)}`
+    return things.length ? `${retry}, and waiting for ${things.join(' or ')}` : retry
   }
   if (parked && notBefore) things.push(clock(notBefore))
-  if (things.length) return `waits for ${things.join(' or ')}`
-  if (notBefore > now) return `${failures ? 'tries again' : 'starts'} ${within(notBefore, now)}`
-  if (record.held_back_by) return `is held back by ${list(record.held_back_by.map((key) => short(key)))}`
-  if (record.wait) return `waits for the signal ${record.wait.kind.name}`
+  if (things.length) return `waiting for ${things.join(' or ')}`
+  if (notBefore > now) return `${failures ? 'retrying' : 'starting'} ${within(notBefore, now)}`
+  if (record.held_back_by) return `throttled by ${list(record.held_back_by.map((key) => short(key)))}`
+  if (record.wait) return `waiting for signal ${record.wait.kind.name}`
   return ''
 }
 
@@ -106,6 +106,6 @@ export function told(record, now) {
     const last = `failed ${runs.failures === 1 ? 'once' : `${runs.failures} times`}: ${failure(runs.last_failure)}`
     return waits ? `${last}; ${waits}` : last
   }
-  if (record.abandon_request) return 'was asked to stop'
+  if (record.abandon_request) return 'abandon requested'
   return waits
 }

@@ -1,0 +1,158 @@
+package console_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/holdfast-registry/holdfast/client"
+	"github.com/holdfast-registry/holdfast/cluster"
+	"github.com/holdfast-registry/holdfast/internal/app/node"
+	"github.com/holdfast-registry/holdfast/internal/core/retry"
+	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
+	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/work"
+)
+
+// The script of the workload, in seconds. Nodes count activity by the minute, so the charts need
+// several minutes of real time.
+const (
+	mailDownFrom, mailDownUntil = 50, 120
+	bankDownFrom, bankDownUntil = 145, 200
+	orderAt, workloadLength     = 180, 230
+)
+
+// TestPicturesOfTheManual takes the screenshots of docs/operations/console.md, one file per subtest.
+// Real workers run a sample workload on three nodes for about four minutes, and the browser talks to
+// a node directly, so every figure shown is one that the cluster counted.
+func TestPicturesOfTheManual(t *testing.T) {
+	if os.Getenv("HOLDFAST_PICTURES") == "" {
+		t.Skip("set HOLDFAST_PICTURES to the directory for the screenshots")
+	}
+	findBrowser(t)
+	nodes := nodetest.Start(t, 3, func(c *node.Config) { c.HTTPAddr, c.Timing = "127.0.0.1:0", cluster.Timing{} })
+	c, err := client.Dial(nodes.Addrs(), client.WithRetryTimeout(nodetest.Patience))
+	check(t, err)
+	defer c.Close()
+	app := &shop{site: &site{Cluster: nodes, Client: c}}
+	b := openBrowser(t, "http://"+nodes.Nodes[0].HTTPAddr())
+
+	ctx, stop := context.WithCancel(registry.WithAuthor(t.Context(), "ann"))
+	var workers sync.WaitGroup
+	defer workers.Wait()
+	defer stop()
+	for _, id := range []string{"worker-1", "worker-2"} {
+		workers.Go(func() {
+			if err := app.worker(t, id).Run(ctx); err != nil && ctx.Err() == nil {
+				t.Error(err)
+			}
+		})
+	}
+	app.runWorkload(ctx, t)
+
+	for _, picture := range []struct {
+		name, address, text string
+		dark                bool
+	}{
+		{"console", "", "need attention.", false},
+		{"timeline", "process?id=order-1042", "Step ship completed", false},
+		{"console-list", "processes?status=any&kind=invoice", "processes match", false},
+		{"console-activity", "activity?last=15m", "Queue time", true},
+	} {
+		t.Run(picture.name, func(t *testing.T) {
+			b := b.in(t)
+			b.size(1280, 600)
+			b.dark(picture.dark)
+			b.open(picture.address)
+			b.see(picture.text)
+			b.picture()
+			b.fine()
+		})
+	}
+}
+
+// shop is the sample application. Its handlers simulate calls to external services.
+type shop struct {
+	*site
+	// mailDown and bankDown make the calls to these services fail.
+	mailDown, bankDown atomic.Bool
+}
+
+// callService takes about as long as typical, and then returns failure if the service is down.
+func callService(ctx context.Context, typical time.Duration, down bool, failure string) error {
+	if !retry.Sleep(ctx, typical/2+rand.N(typical)) {
+		return ctx.Err()
+	}
+	if down {
+		return errors.New(failure)
+	}
+	return nil
+}
+
+func (s *shop) worker(t *testing.T, id string) *work.Worker {
+	w := work.NewWorker(s.Client, work.WithWorkerID(id), work.WithConcurrency(6), work.WithLogger(nodetest.Logger(t)))
+	work.Handle(w, "email", func(ctx context.Context, _ *work.Run, _ any) (string, error) {
+		return "sent", callService(ctx, 2*time.Second, s.mailDown.Load(), "mail server: connection refused")
+	})
+	work.Handle(w, "invoice", func(ctx context.Context, _ *work.Run, _ any) (string, error) {
+		return "paid", callService(ctx, 3*time.Second, s.bankDown.Load(), "bank API: 503 Service Unavailable")
+	})
+	work.Handle(w, "order", func(ctx context.Context, run *work.Run, _ any) (string, error) {
+		step := func(name, result string, down bool) error {
+			_, err := work.Do(ctx, run, name, func(ctx context.Context) (string, error) {
+				return result, callService(ctx, 2*time.Second, down, "bank API: 503 Service Unavailable")
+			}, work.StepBackoff(10*time.Second, 10*time.Second))
+			return err
+		}
+		if err := step("reserve", "shelf B-12", false); err != nil {
+			return "", err
+		}
+		if err := step("charge", "payment-4471", s.bankDown.Load()); err != nil {
+			return "", err
+		}
+		if err := step("ship", "parcel-88213", false); err != nil {
+			return "", err
+		}
+		return work.OnSignal[string](ctx, run, "delivered").Await(ctx)
+	})
+	return w
+}
+
+// runWorkload submits jobs once a second. The mail server has an outage, the bank has a short one
+// later, and a burst of emails at the end exceeds their concurrency limit.
+func (s *shop) runWorkload(ctx context.Context, t *testing.T) {
+	check(t, s.SetLimit(ctx, registry.LimitTarget{Key: "kind/email"}, registry.Limit{Running: new(uint64(8))}))
+	check(t, s.SetLimit(ctx, registry.LimitTarget{Key: "kind/invoice"}, registry.Limit{Running: new(uint64(2))}))
+	check(t, work.SetSchedule(ctx, s, work.ScheduleSpec{Name: "monthly", Times: "0 3 1 * *", Kind: "invoice"}))
+	emails := 0
+	submitEmails := func(n int) {
+		for range n {
+			emails++
+			s.submit(t, "email", fmt.Sprint("email-", emails), work.Attempts(30), work.Backoff(10*time.Second, 20*time.Second))
+		}
+	}
+	start := time.Now()
+	for second := range workloadLength {
+		if !retry.Sleep(ctx, time.Until(start.Add(time.Duration(second)*time.Second))) {
+			return
+		}
+		s.mailDown.Store(second >= mailDownFrom && second < mailDownUntil)
+		s.bankDown.Store(second >= bankDownFrom && second < bankDownUntil)
+		submitEmails(rand.N(4))
+		if second%20 == 0 {
+			s.submit(t, "invoice", fmt.Sprint("invoice-", 2100+second/20), work.Attempts(3), work.Backoff(2*time.Second, 5*time.Second))
+		}
+		switch second {
+		case orderAt:
+			s.submit(t, "order", "order-1042", work.Label("customer", "ann"))
+		case workloadLength - 1:
+			submitEmails(60)
+		}
+	}
+}
