@@ -11,26 +11,25 @@ import (
 	"github.com/holdfast-registry/holdfast/transport/pb"
 )
 
-// auditLog says who changed what, without payloads and secrets. It has the writes that a
-// person will ask about: writes of operators, and writes that the caller had no right to.
-// Workers write a thousand times a second, and the registry itself keeps what they did.
+// auditLog records who changed what, without payloads or secrets. By default it logs only writes by
+// operators and writes that were denied. Workers write thousands of times a second, and the
+// registry already records what they did.
 type auditLog struct {
 	logger *slog.Logger
-	// all gives each write a line.
+	// all logs every write.
 	all bool
 
 	mu sync.Mutex
-	// began is when the writes in counts began to be counted.
+	// began is the start of the window that counts covers.
 	began  time.Time
 	counts map[auditedWrites]int
 }
 
-// auditedWrites are the writes of one caller by one method.
+// auditedWrites identifies the writes of one caller through one method.
 type auditedWrites struct{ caller, method string }
 
-// The writes of one caller by one method get auditLines lines in each auditSpan. Further
-// ones are only counted: a program that runs with the rights of an operator must not fill the
-// log.
+// Each caller and method may log auditLines lines per auditSpan. Further writes are only counted,
+// so that an application with operator credentials cannot flood the log.
 const (
 	auditLines = 60
 	auditSpan  = time.Minute
@@ -70,7 +69,7 @@ func (l *auditLog) record(caller *registry.Caller, request any, fullMethod strin
 	case *pb.SetLimitRequest:
 		fields = append(fields, "limit", m.GetLimit().String())
 	}
-	// A refused request may have texts of any length.
+	// A rejected request may contain strings of any length.
 	for i, field := range fields {
 		if text, ok := field.(string); ok {
 			fields[i] = text[:min(len(text), registry.MaxStringBytes)]
@@ -82,8 +81,8 @@ func (l *auditLog) record(caller *registry.Caller, request any, fullMethod strin
 	l.logger.Log(context.Background(), level, "write", fields...)
 }
 
-// count tells whether a write gets a line. The first write after a span also logs how many
-// writes of that span got none.
+// count reports whether a write should be logged. The first write after a window also logs how many
+// lines that window suppressed.
 func (l *auditLog) count(write auditedWrites, matters bool) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -20,31 +20,31 @@ import (
 	"github.com/holdfast-registry/holdfast/transport/wire"
 )
 
-// Callers tells who calls a node whose clients need TLS.
+// Callers resolves the bearer tokens of clients in a cluster that uses TLS.
 type Callers interface {
-	// TokenOf returns the token of a secret as this node knows it, nil for none.
+	// TokenOf looks up a token by its secret in this node's state. It returns nil if there is none.
 	TokenOf(secret string) *registry.Token
-	// CatchUp returns once this node knows every token that was made before the
-	// call. Errors: NotLeader, NoLeader.
+	// CatchUp blocks until this node knows every token created before the call. Errors: NotLeader,
+	// NoLeader.
 	CatchUp(ctx context.Context) error
 }
 
-// lastCallers are Callers that answer questions about the node itself without a leader
-// too. The token may have been revoked since the node heard one.
+// lastCallers is implemented by [Callers] that can authenticate requests about the node itself
+// while there is no leader. The token may have been revoked since the last leader contact.
 type lastCallers interface {
 	LastTokenOf(secret string) *registry.Token
 }
 
-// The metadata of a caller. A client sends a token; a node that hands a call on
-// sends it too, or else the name and role of the client's certificate.
+// Metadata that carries credentials. A client sends a token. A forwarding node passes on the token,
+// or else the name and role from the client's certificate.
 const (
 	tokenKey       = "authorization"
 	tokenPrefix    = "Bearer "
 	certificateKey = "holdfast-certificate-bin"
 )
 
-// mayCall tells whether a caller may call a method at all. Those without a row, such as
-// reflection, are for operators.
+// mayCall reports whether the caller's role allows the method. Methods that are not in
+// [wire.Calls], such as reflection, require the operator role.
 func mayCall(caller *registry.Caller, method string) bool {
 	if call := wire.Calls[method]; call != nil {
 		return call.Allows(caller)
@@ -52,29 +52,29 @@ func mayCall(caller *registry.Caller, method string) bool {
 	return caller.Role == registry.RoleOperator
 }
 
-// isAboutNode tells whether a method asks a node about itself. A backup has the data of
-// the cluster too.
+// isAboutNode reports whether a method only reads the node's own status. Backups do not qualify,
+// because they contain the cluster's data.
 func isAboutNode(method string) bool {
 	call := wire.Calls[method]
 	return call != nil && call.Local && !call.Write && !call.Stream
 }
 
-// callerGate finds out who calls, and refuses who may not.
-type callerGate struct {
+// authGate authenticates and authorizes calls.
+type authGate struct {
 	callers Callers
-	// fromNodes: the callers were identified by the node that hands their calls on.
+	// fromNodes is set on the internal server, where the forwarding node vouches for the
+	// certificate.
 	fromNodes bool
-	denials   refusalLog
-	// certificates has the CAs that count now.
+	denials   rejectionLog
+	// certificates holds the currently trusted CAs.
 	certificates *certs.Source
 }
 
-// open methods tell nobody anything.
+// isOpen reports whether a method needs no authentication. Only health checks do not.
 func isOpen(method string) bool { return strings.HasPrefix(method, "/grpc.health.v1.") }
 
-// identify returns who makes a call, or asks a node about itself. Errors: Unauthenticated,
-// NoLeader, after which he may try again.
-func (g *callerGate) identify(ctx context.Context, aboutNode bool) (*registry.Caller, error) {
+// identify authenticates the caller. Errors: Unauthenticated, or NoLeader, which is retryable.
+func (g *authGate) identify(ctx context.Context, aboutNode bool) (*registry.Caller, error) {
 	if secret := tokenIn(ctx); secret != "" {
 		tokenOf := g.callers.TokenOf
 		if last, ok := g.callers.(lastCallers); ok && aboutNode {
@@ -82,18 +82,18 @@ func (g *callerGate) identify(ctx context.Context, aboutNode bool) (*registry.Ca
 		}
 		token := tokenOf(secret)
 		if token == nil {
-			// It may have been made a moment ago.
+			// The token may be newer than this node's state.
 			if err := g.callers.CatchUp(ctx); err != nil {
-				return nil, registry.Errorf(registry.CodeNoLeader, registry.Fields{}, "the token cannot be checked now: %v", err)
+				return nil, registry.Errorf(registry.CodeNoLeader, registry.Fields{}, "cannot verify the token right now: %v", err)
 			}
 			token = tokenOf(secret)
 		}
 		if token == nil {
-			return nil, registry.Errorf(registry.CodeUnauthenticated, registry.Fields{}, "the token is not valid: it has ended, was revoked, or is of another cluster")
+			return nil, registry.Errorf(registry.CodeUnauthenticated, registry.Fields{}, "invalid token: it has expired, was revoked, or belongs to another cluster")
 		}
 		name := "token/" + token.Name
 		if token.Role == registry.RoleSession {
-			// Whoever made it chose its name.
+			// The creator chooses the name, so qualify it to prevent impersonation.
 			name = "session/" + token.MadeBy + "/" + token.Name
 		}
 		return &registry.Caller{Name: name, Role: token.Role, TokenID: token.ID, Kinds: token.Kinds, Scope: token.Scope}, nil
@@ -103,18 +103,18 @@ func (g *callerGate) identify(ctx context.Context, aboutNode bool) (*registry.Ca
 	if err := caller.Role.UnmarshalText([]byte(role)); name == "" || err != nil || caller.Role == registry.RoleSession {
 		return nil, errAnonymous()
 	}
-	if conn := connOfCall(ctx); conn.shouldLeave(g.certificates) && !conn.shown.Load().counts(g.certificates) {
+	if conn := connOfCall(ctx); conn.shouldReconnect(g.certificates) && !conn.shown.Load().counts(g.certificates) {
 		conn.leave()
-		return nil, errConnectAgain()
+		return nil, errReconnect()
 	}
 	return caller, nil
 }
 
-// errConnectAgain is for a caller whose certificate has ended since his connection
-// began. He may have a new one, so it is no final answer.
-func errConnectAgain() *registry.Error {
+// errReconnect is returned when the caller's certificate is expiring or became invalid after the
+// connection was opened. It is retryable, because the caller may have a new certificate.
+func errReconnect() *registry.Error {
 	return registry.Errorf(registry.CodeNoLeader, registry.Fields{},
-		"the certificate with which this connection began ends, or its CA does not count any more: connect again, with a valid one")
+		"the certificate of this connection is expiring or its CA is no longer trusted: reconnect with a valid certificate")
 }
 
 func tokenIn(ctx context.Context) string {
@@ -126,8 +126,8 @@ func tokenIn(ctx context.Context) string {
 	return ""
 }
 
-// certificateIn returns name and role of the caller's certificate, which TLS has
-// checked, here or at the node that handed the call on.
+// certificateIn returns the name and role in the caller's certificate, which TLS verified either
+// here or on the forwarding node.
 func certificateIn(ctx context.Context, fromNodes bool) (name, role string) {
 	if fromNodes {
 		if values := metadata.ValueFromIncomingContext(ctx, certificateKey); len(values) == 1 {
@@ -150,13 +150,13 @@ func certificateIn(ctx context.Context, fromNodes bool) (name, role string) {
 	return subject.Name, subject.Role
 }
 
-// CallerOfHTTP identifies who asks a node about itself by HTTP.
+// CallerOfHTTP authenticates an HTTP request about the node itself, such as a metrics scrape.
 func CallerOfHTTP(callers Callers, source *certs.Source, r *http.Request) (*registry.Caller, error) {
-	return (&callerGate{callers: callers, certificates: source}).identify(HTTPContext(r), true)
+	return (&authGate{callers: callers, certificates: source}).identify(HTTPContext(r), true)
 }
 
-// tap refuses calls without any credential before their request is read.
-func (g *callerGate) tap(ctx context.Context, info *tap.Info) (context.Context, error) {
+// tap rejects calls without credentials before their request is read.
+func (g *authGate) tap(ctx context.Context, info *tap.Info) (context.Context, error) {
 	if name, _ := certificateIn(ctx, g.fromNodes); name == "" && len(info.Header[tokenKey]) == 0 && !isOpen(info.FullMethodName) {
 		return nil, wire.ErrorToStatus(errAnonymous())
 	}
@@ -165,11 +165,11 @@ func (g *callerGate) tap(ctx context.Context, info *tap.Info) (context.Context, 
 
 func errAnonymous() *registry.Error {
 	return registry.Errorf(registry.CodeUnauthenticated, registry.Fields{},
-		"this cluster wants to know who calls: send a token, or a certificate for an operator, observer or app")
+		"authentication required: send a token, or a certificate with the role operator, observer or app")
 }
 
-// handOn adds who calls to a call that goes to the leader, which checks it again.
-func handOn(ctx context.Context) context.Context {
+// withForwardedCaller attaches the caller's identity to a forwarded call. The leader checks it again.
+func withForwardedCaller(ctx context.Context) context.Context {
 	ctx = wire.AppendAuthor(ctx, wire.AuthorFrom(ctx))
 	if secret := tokenIn(ctx); secret != "" {
 		return metadata.AppendToOutgoingContext(ctx, tokenKey, tokenPrefix+secret)
@@ -180,8 +180,8 @@ func handOn(ctx context.Context) context.Context {
 	return ctx
 }
 
-// check identifies the caller and looks whether he may call the method.
-func (g *callerGate) check(ctx context.Context, method string) (*registry.Caller, error) {
+// check authenticates the caller and authorizes the method.
+func (g *authGate) check(ctx context.Context, method string) (*registry.Caller, error) {
 	caller, err := g.identify(ctx, isAboutNode(method))
 	who := "unknown"
 	if err == nil {
@@ -199,7 +199,7 @@ func (g *callerGate) check(ctx context.Context, method string) (*registry.Caller
 		if p, ok := peer.FromContext(ctx); ok {
 			remote = p.Addr
 		}
-		g.denials.log("a call was denied", who, remote, err)
+		g.denials.log("call denied", who, remote, err)
 	}
 	return caller, err
 }
@@ -213,8 +213,8 @@ func limitedTo(caller *registry.Caller) string {
 
 type callerKey struct{}
 
-// unary is the interceptor of calls.
-func (g *callerGate) unary(ctx context.Context, request any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
+// unary is the interceptor for unary calls.
+func (g *authGate) unary(ctx context.Context, request any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
 	if isOpen(info.FullMethod) || strings.HasPrefix(info.FullMethod, "/"+pb.Node_ServiceDesc.ServiceName+"/") {
 		return handle(ctx, request)
 	}
@@ -225,12 +225,12 @@ func (g *callerGate) unary(ctx context.Context, request any, info *grpc.UnarySer
 	return handle(context.WithValue(ctx, callerKey{}, caller), request)
 }
 
-// recheckCallers is how often the caller of a stream is checked again.
+// recheckCallers is how often the caller of an open stream is reauthenticated.
 const recheckCallers = time.Second
 
-// stream is the interceptor of streams. They end soon after their caller lost the
-// right to them.
-func (g *callerGate) stream(service any, stream grpc.ServerStream, info *grpc.StreamServerInfo, handle grpc.StreamHandler) error {
+// stream is the interceptor for streams. It closes a stream soon after its credentials become
+// invalid.
+func (g *authGate) stream(service any, stream grpc.ServerStream, info *grpc.StreamServerInfo, handle grpc.StreamHandler) error {
 	if isOpen(info.FullMethod) {
 		return handle(service, stream)
 	}
@@ -249,9 +249,9 @@ func (g *callerGate) stream(service any, stream grpc.ServerStream, info *grpc.St
 				return
 			case <-ticker.C:
 			}
-			// A backup cannot go on where it stopped.
-			if info.FullMethod != pb.Admin_SaveBackup_FullMethodName && connOfCall(ctx).shouldLeave(g.certificates) {
-				cancel(errConnectAgain())
+			// A backup cannot be resumed, so it is not interrupted for certificate rotation.
+			if info.FullMethod != pb.Admin_SaveBackup_FullMethodName && connOfCall(ctx).shouldReconnect(g.certificates) {
+				cancel(errReconnect())
 				return
 			}
 			if _, err := g.check(ctx, info.FullMethod); registry.CodeOf(err) == registry.CodeUnauthenticated {

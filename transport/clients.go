@@ -16,20 +16,20 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// clients are the connections of clients. Their number is bounded, and so are their
-// calls and the bytes of requests that have not come whole.
+// clients tracks client connections. It limits their number, their in-flight calls, and the bytes
+// of partially received requests.
 //
-// gRPC takes a request on each stream, allocates the memory that its first bytes ask for,
-// and calls no interceptor before the last byte has come. So the frames of HTTP/2 are
-// followed here.
+// gRPC accepts a request on every stream, allocates the size that its length prefix declares, and
+// runs no interceptor until the last byte has arrived. Enforcing the limits therefore requires
+// parsing HTTP/2 frames here.
 type clients struct {
 	number        *quota
 	maxUnfinished int64
 	metrics       *Metrics
 	logger        *slog.Logger
-	// identified tells that callers have to say who they are. If none has done so
-	// identifyTimeout after the first call on a connection, it is closed: a stranger could
-	// occupy it for ever.
+	// identified is set if callers must authenticate. A connection on which no caller has done so
+	// within identifyTimeout of its first call is closed, so that an anonymous client cannot hold
+	// it forever.
 	identified      bool
 	identifyTimeout time.Duration
 
@@ -37,10 +37,10 @@ type clients struct {
 	unfinished atomic.Int64
 	mu         sync.Mutex
 	conns      map[*clientConn]struct{}
-	// certificates are the last ones that clients have shown, by their names.
+	// certificates holds the latest certificate of each client, by name.
 	certificates map[string]clientCertificate
-	// paidOff is the time, since started, from which on the calls that a caller broke off do
-	// not count any more: see brokenOff.
+	// paidOff is the time, relative to started, at which a caller's canceled calls stop counting
+	// against it. See canceledCalls.
 	paidOff map[string]time.Duration
 }
 
@@ -51,9 +51,8 @@ func newClients(limits Limits, metrics *Metrics, logger *slog.Logger) *clients {
 	}
 }
 
-// admit takes over a connection that begins with the preface of HTTP/2. If there
-// are too many, one without a call makes room: its client dials again when it
-// needs to.
+// admit takes ownership of a client connection. At the connection limit it evicts an idle
+// connection, whose client redials on demand.
 func (c *clients) admit(conn net.Conn) (*clientConn, *registry.Error) {
 	caller := hostOf(conn.RemoteAddr())
 	refused := c.number.take(caller)
@@ -81,11 +80,10 @@ func (c *clients) admit(conn net.Conn) (*clientConn, *registry.Error) {
 	return admitted, nil
 }
 
-// minIdle is how long a connection has no call before it counts as idle.
+// minIdle is how long a connection must have had no calls to count as idle.
 const minIdle = time.Second
 
-// closeIdle closes the connection that has been idle for longest, of this caller
-// or, with "", of all.
+// closeIdle closes the caller's longest-idle connection, or that of any caller if caller is "".
 func (c *clients) closeIdle(caller string) bool {
 	var idle *clientConn
 	since := int64(time.Since(started) - minIdle)
@@ -99,17 +97,17 @@ func (c *clients) closeIdle(caller string) bool {
 	return idle != nil && idle.cut()
 }
 
-// A call that is broken off at once costs its caller next to nothing, and a node as
-// much as another one. So a caller may break off a thousand, and then a thousand a
-// second: a connection that goes beyond that is not read for a while.
+// Rate limit for canceled calls (HTTP/2 rapid reset). A call that is canceled immediately costs the
+// client almost nothing and the node as much as any other. Each caller gets a burst of 1,000 and
+// then 1,000 a second; beyond that, reads from its connection are paused.
 const (
-	brokenOffCost  = time.Millisecond
-	brokenOffBurst = time.Second
+	cancelCost     = time.Millisecond
+	cancelBurst    = time.Second
 	maxPauseOfRead = 10 * time.Second
 )
 
-// brokenOff counts calls that a caller broke off, and returns how long to pause.
-func (c *clients) brokenOff(caller string, calls int) time.Duration {
+// canceledCalls records canceled calls and returns how long to pause reading.
+func (c *clients) canceledCalls(caller string, calls int) time.Duration {
 	now := time.Since(started)
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -118,12 +116,12 @@ func (c *clients) brokenOff(caller string, calls int) time.Duration {
 			delete(c.paidOff, other)
 		}
 	}
-	at := max(c.paidOff[caller], now) + time.Duration(calls)*brokenOffCost
+	at := max(c.paidOff[caller], now) + time.Duration(calls)*cancelCost
 	c.paidOff[caller] = at
-	return min(at-now-brokenOffBurst, maxPauseOfRead)
+	return min(at-now-cancelBurst, maxPauseOfRead)
 }
 
-// tooManyCalls refuses a call if there are too many, this one included.
+// tooManyCalls rejects a call if the in-flight calls, including this one, exceed the limit.
 func tooManyCalls(ctx context.Context) *registry.Error {
 	if conn := connOfCall(ctx); conn != nil {
 		return conn.owner.calls.judge(conn.caller)
@@ -131,8 +129,8 @@ func tooManyCalls(ctx context.Context) *registry.Error {
 	return nil
 }
 
-// closeLargest closes the connection with the most unfinished bytes while there
-// are too many.
+// closeLargest closes the connection with the most partially received bytes if the total exceeds
+// the limit.
 func (c *clients) closeLargest() {
 	c.mu.Lock()
 	var largest *clientConn
@@ -147,60 +145,58 @@ func (c *clients) closeLargest() {
 	}
 	if bytes := largest.unfinished.Load(); largest.cut() {
 		c.metrics.connectionsCut.WithLabelValues(cutUnfinished).Inc()
-		c.logger.Warn("closed the connection with the most bytes of unfinished requests", "remote", largest.RemoteAddr(), "bytes", bytes, "limit", c.maxUnfinished)
+		c.logger.Warn("partially received requests exceed the memory limit; closed the largest connection", "remote", largest.RemoteAddr(), "bytes", bytes, "limit", c.maxUnfinished)
 	}
 }
 
-// clientConn is a connection of a client.
+// clientConn is a client connection.
 type clientConn struct {
 	net.Conn
 	owner  *clients
 	caller string
-	// unfinished are the bytes of requests that have not come whole.
+	// unfinished counts the bytes of partially received requests.
 	unfinished atomic.Int64
-	// idleSince is when the last call ended, as time since started.
+	// idleSince is when the last call finished, relative to started.
 	idleSince atomic.Int64
-	// known is set once a caller on it was identified.
+	// known is set once a caller has authenticated on this connection.
 	known atomic.Bool
-	// http1 tells that it is no connection of gRPC.
+	// http1 is set for HTTP/1 connections, as opposed to gRPC.
 	http1 bool
 	// shown is the client's certificate, nil without one.
-	shown  atomic.Pointer[shownCertificate]
+	shown  atomic.Pointer[peerCertificate]
 	goAway *goAway
-	// over is set when the certificate was first found not to count any more. Only
-	// leaveOutdated uses it.
+	// over is set when the certificate is first found to be invalid. Only recycleOutdated uses it.
 	over bool
 
-	// mu guards the next fields: gRPC reads and writes at the same time.
+	// mu guards the fields below, because gRPC reads and writes concurrently.
 	mu      sync.Mutex
 	closed  bool
 	in, out frames
-	// open are the calls under way, by stream.
+	// open holds the in-flight calls by stream ID.
 	open map[uint32]*upload
-	// at is the call to which the payload of the present frame belongs, nil if it does not
-	// count.
+	// at is the call that the current frame's payload belongs to, or nil if it is not counted.
 	at *upload
-	// brokenOff are calls that the client ended, since they were last counted.
-	brokenOff int
-	// atClose are called when the connection is closed; done is closed then.
+	// canceledCalls counts the calls that the client canceled since the last Read.
+	canceledCalls int
+	// When the connection closes, the functions in atClose run and done is closed.
 	atClose map[*func()]struct{}
 	done    chan struct{}
 }
 
-// clientAddr is the remote address of a clientConn. gRPC gives it to each call as its peer,
-// so that connOfCall finds the connection.
+// clientAddr is the remote address of a clientConn. gRPC passes it to every call as the peer
+// address, which lets connOfCall find the connection.
 type clientAddr struct {
 	net.Addr
 	conn *clientConn
 }
 
-// MarshalText is for logs in JSON.
+// MarshalText formats the address for JSON logs.
 func (a clientAddr) MarshalText() ([]byte, error) { return []byte(a.String()), nil }
 
 // RemoteAddr implements net.Conn.
 func (c *clientConn) RemoteAddr() net.Addr { return clientAddr{c.Conn.RemoteAddr(), c} }
 
-// connOfCall is nil for calls that came over another listener.
+// connOfCall returns the connection of a call, or nil if it arrived through another listener.
 func connOfCall(ctx context.Context) *clientConn {
 	if p, ok := peer.FromContext(ctx); ok {
 		if addr, ok := p.Addr.(clientAddr); ok {
@@ -210,8 +206,8 @@ func connOfCall(ctx context.Context) *clientConn {
 	return nil
 }
 
-// untilClosed has done called when the connection is closed, and returns a function that
-// calls it before that. done must be one of sync.OnceFunc.
+// untilClosed arranges for done to run when the connection closes, and returns a function that runs
+// it earlier. done must come from [sync.OnceFunc].
 func (c *clientConn) untilClosed(done func()) func() {
 	if c == nil {
 		return done
@@ -231,11 +227,11 @@ func (c *clientConn) untilClosed(done func()) func() {
 	}
 }
 
-// busy is the idleSince of a connection with calls.
+// busy is the value of idleSince while calls are in flight.
 const busy = math.MaxInt64
 
-// upload is the message that a call receives: five bytes, the last four of which
-// are the length of the rest.
+// upload tracks an incoming gRPC message. Its prefix has five bytes, of which the last four are the
+// length of the body.
 type upload struct {
 	prefix [5]byte
 	have   int64
@@ -253,11 +249,11 @@ func (c *clientConn) Read(p []byte) (int, error) {
 			c.in.follow(p[:n])
 		}
 	}
-	brokenOff := c.brokenOff
-	c.brokenOff = 0
+	canceledCalls := c.canceledCalls
+	c.canceledCalls = 0
 	c.mu.Unlock()
-	if brokenOff > 0 {
-		c.pause(c.owner.brokenOff(c.caller, brokenOff))
+	if canceledCalls > 0 {
+		c.pause(c.owner.canceledCalls(c.caller, canceledCalls))
 	}
 	if c.owner.unfinished.Load() > c.owner.maxUnfinished {
 		c.owner.closeLargest()
@@ -265,7 +261,7 @@ func (c *clientConn) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// pause waits for this time, or until the connection is closed.
+// pause sleeps for d or until the connection closes.
 func (c *clientConn) pause(d time.Duration) {
 	if d <= 0 {
 		return
@@ -297,15 +293,15 @@ func (c *clientConn) Close() error {
 	return c.Conn.Close()
 }
 
-// cut closes the connection without the last message of TLS, which would wait for a peer that
-// does not read. It returns false if the connection was closed before.
+// cut closes the connection without a TLS close_notify, which would block on a peer that is not
+// reading. It returns false if the connection was already closed.
 func (c *clientConn) cut() bool {
 	first := c.release()
 	tcpOf(c.Conn).Close()
 	return first
 }
 
-// release gives back all that the connection has, once.
+// release returns the connection's quotas. Only the first call has an effect.
 func (c *clientConn) release() (first bool) {
 	c.mu.Lock()
 	first = !c.closed
@@ -336,7 +332,7 @@ func (c *clientConn) count(bytes int64) {
 	c.owner.unfinished.Add(bytes)
 }
 
-// begin opens a call.
+// begin records the start of a call.
 func (c *clientConn) begin(stream uint32) {
 	if c.open[stream] == nil {
 		c.open[stream] = &upload{}
@@ -352,7 +348,7 @@ func (c *clientConn) begin(stream uint32) {
 	}
 }
 
-// sent is called when a client has sent all of a call.
+// sent records that the client has sent the whole request.
 func (c *clientConn) sent(stream uint32) {
 	if u := c.open[stream]; u != nil {
 		c.count(-u.have)
@@ -363,7 +359,7 @@ func (c *clientConn) sent(stream uint32) {
 	}
 }
 
-// end forgets a call.
+// end records the end of a call.
 func (c *clientConn) end(stream uint32) {
 	if c.open[stream] == nil {
 		return
@@ -384,7 +380,7 @@ func (c *clientConn) inHeader(h http2.FrameHeader) {
 	case http2.FrameData:
 		c.at = c.open[h.StreamID]
 	case http2.FrameRSTStream:
-		c.brokenOff++
+		c.canceledCalls++
 		c.end(h.StreamID)
 		return
 	default:
@@ -395,8 +391,8 @@ func (c *clientConn) inHeader(h http2.FrameHeader) {
 	}
 }
 
-// inPayload takes padding for a part of the message: no client of gRPC pads, and
-// one that does can only count too much.
+// inPayload counts padding as part of the message. No gRPC client pads, and padding can only cause
+// overcounting.
 func (c *clientConn) inPayload(p []byte) {
 	u := c.at
 	for u != nil && len(p) > 0 {
@@ -419,16 +415,16 @@ func (c *clientConn) inPayload(p []byte) {
 	}
 }
 
-// outHeader ends a call when its answer ends: gRPC drops the rest of the request then.
+// outHeader ends a call when its response ends, because gRPC then discards the rest of the request.
 func (c *clientConn) outHeader(h http2.FrameHeader) {
 	if h.Type == http2.FrameRSTStream || h.Type == http2.FrameHeaders && h.Flags.Has(http2.FlagHeadersEndStream) {
 		c.end(h.StreamID)
 	}
 }
 
-// frames follows one direction of HTTP/2, in whatever pieces it comes.
+// frames incrementally parses one direction of an HTTP/2 connection.
 type frames struct {
-	// skip is how many bytes to pass over before the next frame.
+	// skip is the number of bytes before the next frame header.
 	skip    int
 	inFrame bool
 	head    [9]byte
@@ -438,7 +434,7 @@ type frames struct {
 	payload func([]byte)
 }
 
-// complete tells that the last frame has ended.
+// complete reports whether the parser is at a frame boundary.
 func (f *frames) complete() bool { return f.skip == 0 && f.got == 0 }
 
 func (f *frames) follow(p []byte) {

@@ -9,14 +9,14 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// cutoffLimit is how long calls whose contexts have ended may take to answer.
+// cutoffLimit is how long canceled calls have to respond.
 const cutoffLimit = time.Second
 
-// ending ends the calls of a server that stops, so that each is answered with an
-// error of the registry. If the connection is closed instead, the caller's gRPC
-// makes an Unavailable without one, which does not say whether the call happened.
+// ending cancels calls during shutdown, so that each one gets a registry error. If the connection
+// were simply closed, the client would see a bare gRPC Unavailable, which does not say whether the
+// call took effect.
 type ending struct {
-	// waits is for streams and calls that wait for work, calls for the others.
+	// waits covers streams and long polls; calls covers everything else.
 	waits, calls       context.Context
 	endWaits, endCalls context.CancelCauseFunc
 }
@@ -29,12 +29,12 @@ func newEnding() *ending {
 }
 
 func errStopping() *registry.Error {
-	return registry.Errorf(registry.CodeNoLeader, registry.Fields{}, "this node is stopping: go on at another one")
+	return registry.Errorf(registry.CodeNoLeader, registry.Fields{}, "this node is shutting down: retry on another node")
 }
 
-// Drain stops the server. Streams and calls that wait for work end at once, the
-// others when ctx does, and new ones are not taken. A call that does not end with
-// its context is cut off.
+// Drain shuts the server down gracefully. New calls are rejected, streams and long polls are
+// canceled immediately, and other calls are canceled when ctx is done. Calls that ignore
+// cancellation have their connections closed.
 func (s *Server) Drain(ctx context.Context) {
 	cause := errStopping()
 	s.ending.endWaits(cause)
@@ -55,8 +55,8 @@ func (s *Server) Drain(ctx context.Context) {
 		return
 	case <-time.After(cutoffLimit):
 	}
-	// Stop waits for handlers too, and one that waits for a log store that hangs
-	// ends only when raft stops.
+	// Stop also waits for handlers, and a handler blocked on a hung log store returns only when
+	// Raft stops.
 	go s.Stop()
 	select {
 	case <-stopped:
@@ -64,7 +64,7 @@ func (s *Server) Drain(ctx context.Context) {
 	}
 }
 
-// until makes a context that ends with either of two.
+// until returns a context that is canceled when either ctx or end is.
 func until(ctx, end context.Context) (context.Context, func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	unhook := context.AfterFunc(end, func() { cancel(context.Cause(end)) })
@@ -74,7 +74,7 @@ func until(ctx, end context.Context) (context.Context, func()) {
 	}
 }
 
-// forCalls makes a context that many calls can share: it ends when they have to.
+// forCalls returns a context that many calls can share and that Drain cancels.
 func (e *ending) forCalls(ctx context.Context) (context.Context, func()) {
 	ctx, done := until(ctx, e.calls)
 	return context.WithValue(ctx, endingKey{}, e), done
@@ -100,7 +100,7 @@ func (e *ending) stream(service any, stream grpc.ServerStream, _ *grpc.StreamSer
 	return handle(service, endingStream{stream, ctx})
 }
 
-// endingStream is a stream with a context of its own.
+// endingStream overrides the context of a stream.
 type endingStream struct {
 	grpc.ServerStream
 	ctx context.Context

@@ -8,8 +8,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// maxFiles is how many files this process may open, sockets included. Go has
-// raised the limit as far as it can when the program started.
+// maxFiles returns the process's file descriptor limit. The Go runtime has already raised it as far
+// as possible.
 func maxFiles() int {
 	var limit unix.Rlimit
 	if unix.Getrlimit(unix.RLIMIT_NOFILE, &limit) != nil {

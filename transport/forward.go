@@ -13,42 +13,41 @@ import (
 	"github.com/holdfast-registry/holdfast/transport/wire"
 )
 
-// LeaderConns finds the connection to the leader's node-to-node server.
+// LeaderConns provides connections to the leader's internal (node-to-node) server.
 type LeaderConns interface {
-	// LeaderConn returns a connection to the leader, which need not stand yet,
-	// and who that is. It is an error when no leader is known or when it is
-	// this node itself. The connection must honour call options, as gRPC's own
-	// does, and must have no retry policy.
+	// LeaderConn returns the leader's identity and a connection to it, which may not be established
+	// yet. It fails if no leader is known or this node is the leader. The connection must honor
+	// call options, as gRPC's does, and must have no retry policy.
 	LeaderConn(ctx context.Context) (conn grpc.ClientConnInterface, leaderID, leaderAddr string, err error)
-	// LeaderChanged returns a channel that is closed when there may be another leader.
+	// LeaderChanged returns a channel that is closed when the leader may have changed.
 	LeaderChanged() <-chan struct{}
-	// LeaderSilence is for how long nothing was heard from a leader.
+	// LeaderSilence returns the time since the last contact with a leader.
 	LeaderSilence() time.Duration
 }
 
 const (
-	// leaderWait is how long calls wait for a leader after the last one was heard:
-	// longer than an election, and shorter than an attempt of the Go client.
+	// leaderWait is how long calls wait for a leader, counted from the last leader contact. It is
+	// longer than an election and shorter than the Go client's attempt timeout.
 	leaderWait = 3 * time.Second
-	// leaderRetry is for a connection that breaks while the leader stays.
+	// leaderRetry is the retry interval when the connection fails but the leader is unchanged.
 	leaderRetry = 250 * time.Millisecond
-	// answerTime is how much time a call leaves for its answer.
+	// answerTime is the part of a call's deadline reserved for the response.
 	answerTime = time.Second
 )
 
-// forwarder hands the calls that only the leader can answer on to it, once.
+// forwarder forwards leader-only calls to the leader.
 //
-// A call that may have reached it is never tried again here: whoever made it knows
-// whether it may be repeated, and the answer's trailer tells it where to go next time.
+// A write that may have reached the leader is never retried here. Only the client knows whether a
+// retry is safe, and the response trailer tells it where to send the next attempt.
 type forwarder struct {
 	leader func() (id, addr string, self bool)
 	conns  LeaderConns
-	// stopping ends when this server does: nobody waits here any more.
+	// stopping is canceled on shutdown, which stops calls from waiting for a leader.
 	stopping context.Context
 }
 
-// forward is the interceptor. Calls that reach no leader wait for the next one: asking
-// again and again costs more, and most ask too late.
+// forward is the interceptor. Calls that reach no leader wait for the next one, which is cheaper
+// and faster than having clients poll.
 func (f *forwarder) forward(ctx context.Context, request any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
 	call := wire.Calls[info.FullMethod]
 	if call == nil || call.Local || isStale(request) {
@@ -82,8 +81,8 @@ func (f *forwarder) forward(ctx context.Context, request any, info *grpc.UnarySe
 	}
 }
 
-// patience is how long a call may wait for a leader, so that its caller still listens
-// when it is answered. Lists do not wait, since they would keep others from theirs.
+// patience returns how long a call may wait for a leader and still respond within its deadline.
+// List calls do not wait, because they hold page slots that other calls need.
 func (f *forwarder) patience(ctx context.Context, request any) time.Duration {
 	if wantsPage(request) {
 		return 0
@@ -99,17 +98,17 @@ func (f *forwarder) patience(ctx context.Context, request any) time.Duration {
 	return wait
 }
 
-// send sends a call to the leader. The order of its steps is what makes the answer
-// true: a failure before the headers went out is definite, one after is not.
+// send sends a call to the leader. A failure before the headers were sent is definite; after that,
+// the outcome of a write is unknown.
 func (f *forwarder) send(ctx context.Context, request proto.Message, call *wire.Call) (proto.Message, metadata.MD, error) {
 	conn, leaderID, leaderAddr, err := f.conns.LeaderConn(ctx)
 	if err != nil {
-		return nil, answerTrailer(nil, leaderID, leaderAddr), registry.Errorf(registry.CodeNoLeader, registry.Fields{}, "no leader to hand the call to: %v", err)
+		return nil, answerTrailer(nil, leaderID, leaderAddr), registry.Errorf(registry.CodeNoLeader, registry.Fields{}, "no leader to forward the call to: %v", err)
 	}
 	answer := call.Answer.New().Interface()
 	sent := wire.NewSentTracker()
 	var trailer metadata.MD
-	err = conn.Invoke(handOnSeen(handOn(ctx), request), call.Method, request, answer, sent.Option(), grpc.Trailer(&trailer))
+	err = conn.Invoke(withForwardedPositions(withForwardedCaller(ctx), request), call.Method, request, answer, sent.Option(), grpc.Trailer(&trailer))
 	trailer = answerTrailer(trailer, leaderID, leaderAddr)
 	if err == nil {
 		return answer, trailer, nil
@@ -122,8 +121,8 @@ func (f *forwarder) send(ctx context.Context, request proto.Message, call *wire.
 	return nil, trailer, failed
 }
 
-// answerTrailer hands the leader's answer info back or, when none came, names the
-// leader that was asked.
+// answerTrailer relays the leader's response metadata or, if there is none, names the leader that
+// was tried.
 func answerTrailer(trailer metadata.MD, leaderID, leaderAddr string) metadata.MD {
 	if values := trailer[wire.AnswerKey]; len(values) > 0 {
 		return metadata.MD{wire.AnswerKey: values}
@@ -131,8 +130,8 @@ func answerTrailer(trailer metadata.MD, leaderID, leaderAddr string) metadata.MD
 	return wire.AnswerTrailer(registry.AnswerInfo{LeaderID: leaderID, LeaderAddr: leaderAddr})
 }
 
-// isStale tells that a call wants no more than this node can answer. A level
-// that is not known is not: the leader refuses it.
+// isStale reports whether a call is a stale read, which this node can serve. Unknown read levels
+// are forwarded, and the leader rejects them.
 func isStale(request any) bool {
 	m, ok := request.(leveled)
 	return ok && m.GetReadLevel() == pb.ReadLevel_READ_LEVEL_STALE

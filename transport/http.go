@@ -13,8 +13,8 @@ import (
 	"github.com/holdfast-registry/holdfast/transport/wire"
 )
 
-// HTTP returns a listener for an HTTP/1 server. Its connections and requests count to the
-// limits of a client, as with gRPC. It sets hooks of the server.
+// HTTP wraps inner for an HTTP/1 server, so that its connections and requests count toward the same
+// client limits as gRPC. It sets the server's ConnState and ConnContext and wraps its Handler.
 func (l *Listener) HTTP(server *http.Server, inner net.Listener) net.Listener {
 	server.ConnState = func(conn net.Conn, state http.ConnState) {
 		secure, ok := conn.(*tls.Conn)
@@ -23,11 +23,11 @@ func (l *Listener) HTTP(server *http.Server, inner net.Listener) net.Listener {
 		}
 		client := conn.(*clientConn)
 		if ok && state == http.StateActive && client.shown.Load() == nil {
-			client.remember(newShown(secure.ConnectionState().PeerCertificates))
+			client.remember(newPeerCertificate(secure.ConnectionState().PeerCertificates))
 		}
 		client.inHTTP(state)
 	}
-	server.Handler = closeBehindAnswer(l.certificates, server.Handler)
+	server.Handler = closeAfterResponse(l.certificates, server.Handler)
 	server.ConnContext = func(ctx context.Context, conn net.Conn) context.Context {
 		return context.WithValue(ctx, httpPeerKey{}, conn.RemoteAddr())
 	}
@@ -51,15 +51,15 @@ func (l *httpListener) Accept() (net.Conn, error) {
 			admitted.http1 = true
 			return admitted, nil
 		}
-		l.owner.refusals.log("refused a connection of a client", "", conn.RemoteAddr(), refused)
+		l.owner.refusals.log("rejected client connection", "", conn.RemoteAddr(), refused)
 		conn.Close()
 	}
 }
 
-// httpStream is the one stream that a connection of HTTP/1 has.
+// httpStream is the stream ID used for the single request in flight on an HTTP/1 connection.
 const httpStream = 1
 
-// inHTTP follows the requests of a connection.
+// inHTTP tracks the start and end of requests.
 func (c *clientConn) inHTTP(state http.ConnState) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -72,7 +72,7 @@ func (c *clientConn) inHTTP(state http.ConnState) {
 	}
 }
 
-// inRequest counts the bytes of a request until it is answered.
+// inRequest counts the bytes of a request until its response is sent.
 func (c *clientConn) inRequest(p []byte) {
 	if u := c.open[httpStream]; u != nil {
 		u.have += int64(len(p))
@@ -82,9 +82,9 @@ func (c *clientConn) inRequest(p []byte) {
 
 type httpPeerKey struct{}
 
-// HTTPContext returns the context for a call that came as a request to a server with a
-// listener of HTTP. It tells who calls, which cluster he expects, and the last positions that
-// he has seen.
+// HTTPContext returns the call context for a request that arrived through [Listener.HTTP]. It
+// carries the caller's credentials, the expected cluster ID, and the positions that the caller has
+// observed.
 func HTTPContext(r *http.Request) context.Context {
 	caller := &peer.Peer{}
 	caller.Addr, _ = r.Context().Value(httpPeerKey{}).(net.Addr)

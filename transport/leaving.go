@@ -13,37 +13,37 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/core/certs"
 )
 
-// TLS checks certificates once, when a connection begins, and connections last. So a node
-// asks the other side to leave a connection long before its certificate ends. The other side
-// then makes its next calls on a new connection, with the certificate that it has by then, and
-// finishes its calls on the old one.
+// TLS verifies a certificate only during the handshake, but connections are long-lived. To support
+// certificate rotation, a node asks its peer to reconnect well before the certificate expires. The
+// peer finishes in-flight calls on the old connection and opens a new one with its current
+// certificate.
 
-// A connection lasts for 1/leaveShare of the time for which its certificate was still valid:
-// a week of a year, a minute of an hour.
-const leaveShare = 50
+// A connection lives for 1/connLifetimeDivisor of its certificate's remaining validity: about a week of a
+// year, or a minute of an hour.
+const connLifetimeDivisor = 50
 
-// shownCertificate is the certificate that the other side of a connection has shown.
-type shownCertificate struct {
+// peerCertificate is the certificate chain that the peer presented.
+type peerCertificate struct {
 	chain []*x509.Certificate
 	began time.Time
 
 	mu sync.Mutex
-	// generation is that of the source when the certificate was last verified, ends is
-	// the result: zero if it does not count.
+	// ends caches the expiry as verified at this generation of the certificate source. It is zero
+	// if the chain is not trusted.
 	generation uint64
 	ends       time.Time
 }
 
-// newShown returns nil if the other side has shown no certificate.
-func newShown(chain []*x509.Certificate) *shownCertificate {
+// newPeerCertificate returns nil if the peer presented no certificate.
+func newPeerCertificate(chain []*x509.Certificate) *peerCertificate {
 	if len(chain) == 0 {
 		return nil
 	}
-	return &shownCertificate{chain: chain, began: time.Now()}
+	return &peerCertificate{chain: chain, began: time.Now()}
 }
 
-// verified returns until when the certificate is valid, by the CAs that count now.
-func (c *shownCertificate) verified(source *certs.Source) time.Time {
+// verified returns when the chain expires, according to the currently trusted CAs.
+func (c *peerCertificate) verified(source *certs.Source) time.Time {
 	generation := source.Generation()
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -54,30 +54,29 @@ func (c *shownCertificate) verified(source *certs.Source) time.Time {
 	return c.ends
 }
 
-// counts tells whether the certificate would be accepted now.
-func (c *shownCertificate) counts(source *certs.Source) bool {
+// counts reports whether the certificate would be accepted now.
+func (c *peerCertificate) counts(source *certs.Source) bool {
 	return c == nil || source == nil || time.Now().Before(c.verified(source))
 }
 
-// shouldLeave tells that the other side should leave the connection.
-func (c *shownCertificate) shouldLeave(source *certs.Source) bool {
+// shouldReconnect reports whether the peer should reconnect.
+func (c *peerCertificate) shouldReconnect(source *certs.Source) bool {
 	if c == nil || source == nil {
 		return false
 	}
-	return time.Since(c.began) > c.verified(source).Sub(c.began)/leaveShare
+	return time.Since(c.began) > c.verified(source).Sub(c.began)/connLifetimeDivisor
 }
 
-// goAway sends a GOAWAY frame on a connection of HTTP/2: the other side then makes no more
-// calls on it. gRPC's server can only send it on all its connections at once.
+// goAway injects an HTTP/2 GOAWAY frame, after which the peer starts no more calls on the
+// connection. gRPC's server can only send GOAWAY on all its connections at once.
 type goAway struct {
 	wanted atomic.Bool
-	// writing guards the connection and the next fields.
+	// writing guards writes to the connection and the fields below.
 	writing sync.Mutex
 	out     frames
-	// begun tells that a first frame was written: GOAWAY must not be the first one.
+	// begun is set once a frame has been written. GOAWAY must not be the first frame.
 	begun bool
-	// inBlock tells that the last frame has a part of a list of headers, which no other frame
-	// may interrupt.
+	// inBlock is set inside a header block, which no other frame may interrupt.
 	inBlock bool
 	sent    bool
 }
@@ -93,7 +92,7 @@ func newGoAway() *goAway {
 	return g
 }
 
-// write writes bytes of gRPC, and the GOAWAY frame behind them if it is wanted.
+// write writes gRPC's bytes, followed by the GOAWAY frame if one is pending.
 func (g *goAway) write(conn net.Conn, p []byte) (int, error) {
 	g.writing.Lock()
 	defer g.writing.Unlock()
@@ -105,7 +104,7 @@ func (g *goAway) write(conn net.Conn, p []byte) (int, error) {
 	return n, err
 }
 
-// send sends the frame as soon as no other write is under way.
+// send sends the frame as soon as no other write is in progress.
 func (g *goAway) send(conn net.Conn) {
 	if g.wanted.Swap(true) {
 		return
@@ -117,11 +116,10 @@ func (g *goAway) send(conn net.Conn) {
 	}()
 }
 
-// goAwayFrame refuses no call that is under way: the last stream that counts is the
-// greatest there can be.
+// goAwayFrame names the largest possible stream ID, so it rejects no call that is in flight.
 var goAwayFrame = []byte{0, 0, 8, byte(http2.FrameGoAway), 0, 0, 0, 0, 0, 0x7f, 0xff, 0xff, 0xff, 0, 0, 0, byte(http2.ErrCodeNo)}
 
-// sendNow sends the frame, unless it would interrupt others. Then the next write sends it.
+// sendNow sends the frame unless it would interrupt another, in which case a later write sends it.
 func (g *goAway) sendNow(conn net.Conn) error {
 	if g.sent || !g.begun || g.inBlock || !g.out.complete() {
 		return nil
@@ -131,21 +129,21 @@ func (g *goAway) sendNow(conn net.Conn) error {
 	return err
 }
 
-// clientCertificate is the last certificate of a client, and when it was shown.
+// clientCertificate is a client's latest certificate and the time it was presented.
 type clientCertificate struct {
 	*x509.Certificate
 	at time.Time
 }
 
 const (
-	// rememberClient is how long a certificate is remembered: some clients come once a day.
+	// rememberClient is how long a certificate is remembered. Some clients connect only once a day.
 	rememberClient = 50 * time.Hour
 	// maxClientCertificates bounds how many are remembered.
 	maxClientCertificates = 1000
 )
 
-// remember notes the certificate that the client of a connection has shown.
-func (c *clientConn) remember(shown *shownCertificate) {
+// remember records the certificate that the client presented.
+func (c *clientConn) remember(shown *peerCertificate) {
 	if shown == nil {
 		return
 	}
@@ -160,9 +158,9 @@ func (c *clientConn) remember(shown *shownCertificate) {
 	o.certificates[leaf.Subject.CommonName] = clientCertificate{leaf, shown.began}
 }
 
-// ClientCertificates returns the last certificate of each client that came within
-// rememberClient. Certificates that are valid for less than that are left out: such a client
-// gets a new one for each task.
+// ClientCertificates returns the latest certificate of each client that connected in the last 50
+// hours. Certificates with a shorter lifetime are omitted, because such clients get a new one for
+// every task.
 func (l *Listener) ClientCertificates() (lately []*x509.Certificate) {
 	l.clients.mu.Lock()
 	defer l.clients.mu.Unlock()
@@ -178,25 +176,25 @@ func (l *Listener) ClientCertificates() (lately []*x509.Certificate) {
 	return lately
 }
 
-// shouldLeave tells that the client should leave the connection.
-func (c *clientConn) shouldLeave(source *certs.Source) bool {
-	return c != nil && c.shown.Load().shouldLeave(source)
+// shouldReconnect reports whether the client should reconnect.
+func (c *clientConn) shouldReconnect(source *certs.Source) bool {
+	return c != nil && c.shown.Load().shouldReconnect(source)
 }
 
-// leave has the client make its next calls on a new connection.
+// leave makes the client use a new connection for its next calls.
 func (c *clientConn) leave() {
 	if !c.http1 {
 		c.goAway.send(c.Conn)
 		return
 	}
-	// One with a request is closed behind the answer: see closeBehindAnswer.
+	// A busy connection is closed after its response; see closeAfterResponse.
 	if c.idleSince.Load() < int64(time.Since(started)-minIdle) {
 		c.cut()
 	}
 }
 
-// leaveOutdated ends the connections whose certificate ends, or does not count any more.
-func (c *clients) leaveOutdated(source *certs.Source) {
+// recycleOutdated recycles connections that are due, and closes those whose certificate is invalid.
+func (c *clients) recycleOutdated(source *certs.Source) {
 	c.mu.Lock()
 	conns := make([]*clientConn, 0, len(c.conns))
 	for conn := range c.conns {
@@ -204,14 +202,14 @@ func (c *clients) leaveOutdated(source *certs.Source) {
 	}
 	c.mu.Unlock()
 	for _, conn := range conns {
-		if !conn.shouldLeave(source) {
+		if !conn.shouldReconnect(source) {
 			continue
 		}
 		conn.leave()
 		if conn.shown.Load().counts(source) {
 			continue
 		}
-		// Calls under way have had one more round to end.
+		// In-flight calls get one more check interval to finish.
 		if conn.over {
 			conn.cut()
 		}
@@ -219,10 +217,10 @@ func (c *clients) leaveOutdated(source *certs.Source) {
 	}
 }
 
-// closeBehindAnswer has a server of HTTP/1 close connections that the client should leave.
-func closeBehindAnswer(source *certs.Source, handler http.Handler) http.Handler {
+// closeAfterResponse closes an HTTP/1 connection after the response if the client should reconnect.
+func closeAfterResponse(source *certs.Source, handler http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if addr, ok := r.Context().Value(httpPeerKey{}).(clientAddr); ok && addr.conn.shouldLeave(source) {
+		if addr, ok := r.Context().Value(httpPeerKey{}).(clientAddr); ok && addr.conn.shouldReconnect(source) {
 			w.Header().Set("Connection", "close")
 		}
 		handler.ServeHTTP(w, r)

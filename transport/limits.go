@@ -11,28 +11,27 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// Limits bound the connections, the calls and the memory that clients may have on a node. Zero
-// values are the defaults.
+// Limits bounds the connections, calls and memory that clients may use on a node. Zero values
+// select the defaults.
 type Limits struct {
-	// Connections is how many clients may have. Half of the files that the process
-	// may open are kept for nodes and the log, so there may be fewer.
+	// Connections is the maximum number of client connections. It is capped at half of the file
+	// descriptor limit; the rest is reserved for peers and the Raft log.
 	Connections int
-	// RequestBytes is the memory for requests under way. Requests that have not arrived
-	// completely may take four times as much, since the only way to refuse one is to close its
-	// connection.
+	// RequestBytes is the memory budget for in-flight requests. Partially received requests may use
+	// four times as much, because the only way to reject one is to close its connection.
 	RequestBytes uint64
-	// Calls is how many calls may be under way, including calls that wait for work.
+	// Calls is the maximum number of in-flight calls, including long polls.
 	Calls int
 }
 
-// The defaults of Limits. An idle connection takes 21 KB, and a call that waits 40 KB.
+// Defaults for [Limits]. An idle connection uses 21 KB, and a waiting call 40 KB.
 const (
 	DefaultConnections  = 10_000
 	DefaultRequestBytes = 64 << 20
 	DefaultCalls        = 20_000
 )
 
-// Filled returns the limits with their defaults.
+// Filled returns the effective limits, with defaults and the file descriptor cap applied.
 func (l Limits) Filled() Limits {
 	if l.Connections == 0 {
 		l.Connections = DefaultConnections
@@ -47,8 +46,8 @@ func (l Limits) Filled() Limits {
 	return l
 }
 
-// hostOf returns the host of a remote address. Limits for one caller count by it as long as
-// the caller's name is not known.
+// hostOf returns the host of a remote address. Per-caller limits are keyed by host until the caller
+// has authenticated.
 func hostOf(remote net.Addr) string {
 	host, _, err := net.SplitHostPort(remote.String())
 	if err != nil {
@@ -57,7 +56,7 @@ func hostOf(remote net.Addr) string {
 	return host
 }
 
-// callerOfCall returns the name of a caller, or his host if the name is not known.
+// callerOfCall returns the caller's name, or its host if it has not authenticated.
 func callerOfCall(ctx context.Context) string {
 	if caller := callerOf(ctx); caller != nil {
 		return caller.Name
@@ -68,8 +67,7 @@ func callerOfCall(ctx context.Context) string {
 	return ""
 }
 
-// quota bounds how many connections, calls or the like there are at a time. One caller can
-// have half of them.
+// quota limits concurrent connections, calls or streams. A single caller may use half of it.
 type quota struct {
 	field string
 	limit int
@@ -83,7 +81,7 @@ func newQuota(field string, limit int) *quota {
 	return &quota{field: field, limit: limit, byCaller: make(map[string]int)}
 }
 
-// take counts one more, or refuses it.
+// take acquires one unit, or returns Overloaded.
 func (q *quota) take(caller string) *registry.Error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -95,18 +93,18 @@ func (q *quota) take(caller string) *registry.Error {
 	return nil
 }
 
-// exceeded tells whether n more are too many. The lock must be held.
+// exceeded returns an error if n more units would exceed the quota. The lock must be held.
 func (q *quota) exceeded(caller string, n int) *registry.Error {
 	if all := q.all + n; all > q.limit {
-		return overLimit(q.field, uint64(q.limit), uint64(all), "this node has %d %s, which is the limit: ask another one", q.limit, q.field)
+		return overLimit(q.field, uint64(q.limit), uint64(all), "this node has reached its limit of %d %s: try another node", q.limit, q.field)
 	}
 	if share, has := (q.limit+1)/2, q.byCaller[caller]+n; has > share {
-		return overLimit(q.field, uint64(share), uint64(has), "%s has %d %s on this node, which is the limit for one caller: end some, or ask another node", caller, share, q.field)
+		return overLimit(q.field, uint64(share), uint64(has), "%s has reached the per-caller limit of %d %s on this node: close some, or try another node", caller, share, q.field)
 	}
 	return nil
 }
 
-// count counts one more, whatever the limit is, and judge refuses it afterwards.
+// count acquires one unit regardless of the limit. judge checks the limit afterwards.
 func (q *quota) count(caller string) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -126,7 +124,7 @@ func (q *quota) full() bool {
 	return q.all >= q.limit
 }
 
-// give counts n fewer.
+// give releases n units.
 func (q *quota) give(caller string, n int) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -136,14 +134,14 @@ func (q *quota) give(caller string, n int) {
 	}
 }
 
-// newest keeps connections up to a limit. If there are more, the oldest is closed.
+// newest is a bounded set of connections that closes the oldest when it is full.
 type newest struct {
 	limit int
 	mu    sync.Mutex
 	order list.List
 }
 
-// add returns a function that removes the connection, and whether another one was closed.
+// add returns a function that removes the connection, and whether another one was evicted.
 func (n *newest) add(conn net.Conn) (remove func(), closed bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()

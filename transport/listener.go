@@ -15,59 +15,57 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/core/certs"
 )
 
-// The defaults of a Config.
+// Defaults for [Config].
 const (
-	// DefaultHandshakeTimeout bounds everything before a connection is handed
-	// to whoever serves it.
+	// DefaultHandshakeTimeout bounds the time from accepting a connection to handing it to its
+	// server.
 	DefaultHandshakeTimeout = 5 * time.Second
-	// DefaultMaxHandshakes bounds how many accepted connections may be in that
-	// phase at once; an eighth of the files that may be open does so too.
+	// DefaultMaxHandshakes limits concurrent handshakes. It is capped at an eighth of the file
+	// descriptor limit.
 	DefaultMaxHandshakes = 512
 )
 
-// lingerTimeout is how long a refused peer has to read the reason.
+// lingerTimeout is how long a rejected peer has to read the reason.
 const lingerTimeout = time.Second
 
-// Config has the settings of a Listener. Identity is required; zero values of the
-// others mean the defaults.
+// Config configures a [Listener]. Identity is required; other zero values select the defaults.
 type Config struct {
 	Identity Identity
-	// Certificates, when set, are the operator's, and clients need TLS too.
-	// Between nodes there is always TLS: see nodeTLS.
+	// Certificates, if set, are the operator's certificates, and clients must use TLS. Nodes always
+	// use TLS with each other, with self-signed certificates if this is nil.
 	Certificates *certs.Source
 	Logger       *slog.Logger
-	// HandshakeTimeout bounds the first byte, the preface, its answer and the
-	// wait to be accepted, all together. Dialing is bounded by it too.
+	// HandshakeTimeout bounds the whole handshake: the first byte, the preface, its response and
+	// the wait for Accept. It also bounds dialing.
 	HandshakeTimeout time.Duration
-	// MaxHandshakes bounds the accepted connections in their handshake; if there
-	// is one more, the oldest is closed.
+	// MaxHandshakes limits concurrent incoming handshakes. Beyond it, the oldest is closed.
 	MaxHandshakes int
-	// Limits are for the connections of clients.
+	// Limits applies to client connections.
 	Limits Limits
-	// Metrics, when set, counts the connections.
+	// Metrics, if set, counts connections.
 	Metrics *Metrics
-	// Silence is how long another node may send nothing before it counts as lost: a connection
-	// on which it acknowledges nothing is closed, and a request that it has begun is given up.
+	// Silence is how long a peer may be unresponsive. After that, a connection with unacknowledged
+	// data is closed and a partially received Raft request is abandoned.
 	Silence time.Duration
 }
 
-// Listener lets one TCP address serve three things. The first bytes of a connection tell
-// which:
+// Listener multiplexes client gRPC, Raft and node-to-node gRPC on one TCP address. It routes each
+// connection by its first bytes:
 //
 //	the HTTP/2 preface "PRI * …"   a client, if the node has no certificates  -> Public
 //	TLS, and ALPN says h2          a client, if it has some                   -> Public
 //	TLS, and ALPN says holdfast    another node, by the purpose in its preface -> RaftStream, Node or Identity
 //
-// It also is where connections to other nodes are dialed, so that it knows
-// every open connection between nodes. All methods are safe for concurrent use.
+// Connections to other nodes are also dialed through the Listener, so it tracks every open peer
+// connection. All methods are safe for concurrent use.
 type Listener struct {
 	inner        net.Listener
 	identity     Identity
 	certificates *certs.Source
-	// ownCertificate is used between nodes if the operator has given no certificates.
+	// ownCertificate is the self-signed certificate used between nodes if none is configured.
 	ownCertificate *tls.Certificate
 	logger         *slog.Logger
-	refusals       refusalLog
+	refusals       rejectionLog
 	timeout        time.Duration
 	silence        time.Duration
 	metrics        *Metrics
@@ -79,7 +77,7 @@ type Listener struct {
 	node   *subListener
 	raft   *subListener
 
-	// ctx ends when the listener is closed; dials end with it.
+	// ctx is canceled by Close, which aborts dials.
 	ctx    context.Context
 	cancel context.CancelFunc
 	tasks  sync.WaitGroup
@@ -89,8 +87,8 @@ type Listener struct {
 	admitted map[*nodeStream]struct{}
 }
 
-// NewListener takes over inner and starts accepting. Connections that nobody
-// accepts from their part within the handshake timeout are closed.
+// NewListener takes ownership of inner and starts accepting. A connection that its server does not
+// accept within the handshake timeout is closed.
 func NewListener(inner net.Listener, config Config) *Listener {
 	l := &Listener{
 		inner:        inner,
@@ -127,7 +125,7 @@ func NewListener(inner net.Listener, config Config) *Listener {
 	}
 	limits := config.Limits.Filled()
 	if wanted := cmp.Or(config.Limits.Connections, DefaultConnections); limits.Connections < wanted {
-		l.logger.Warn("clients get fewer connections than configured, because this process may open few files: raise the limit (ulimit -n)",
+		l.logger.Warn("client connection limit reduced because the file descriptor limit is low; raise it with ulimit -n",
 			"connections", limits.Connections, "configured", wanted, "files", maxFiles())
 	}
 	l.clients = newClients(limits, l.metrics, l.logger)
@@ -139,21 +137,20 @@ func NewListener(inner net.Listener, config Config) *Listener {
 	return l
 }
 
-// Addr is the address that the listener is bound to.
+// Addr returns the address that the listener is bound to.
 func (l *Listener) Addr() net.Addr { return l.inner.Addr() }
 
-// Public is where gRPC connections of clients arrive. Closing it closes this
-// part only.
+// Public returns the listener for gRPC connections from clients. Closing it does not affect the
+// others.
 func (l *Listener) Public() net.Listener { return l.public }
 
-// Node is where gRPC connections of other nodes arrive, after their preface
-// was admitted. Closing it closes this part only.
+// Node returns the listener for gRPC connections from authenticated peers. Closing it does not
+// affect the others.
 func (l *Listener) Node() net.Listener { return l.node }
 
-// Close stops listening and closes every connection that is in its handshake,
-// waits to be accepted, or leads from or to another node. Connections that
-// Public handed out belong to their server. It returns when nothing of the
-// listener runs any more; calling it again does nothing.
+// Close stops listening and closes all peer connections and all connections not yet accepted.
+// Connections accepted from [Listener.Public] belong to their server. Close waits for the
+// listener's goroutines to exit and is idempotent.
 func (l *Listener) Close() error {
 	l.mu.Lock()
 	if l.closed {
@@ -175,8 +172,7 @@ func (l *Listener) Close() error {
 	return err
 }
 
-// acceptLoop only accepts and counts; everything that waits for the peer runs
-// in a goroutine of the connection.
+// acceptLoop never waits for a peer: each handshake runs in its own goroutine.
 func (l *Listener) acceptLoop() {
 	defer l.tasks.Done()
 	const minDelay, maxDelay = 5 * time.Millisecond, time.Second
@@ -191,8 +187,8 @@ func (l *Listener) acceptLoop() {
 		if l.ctx.Err() != nil || errors.Is(err, net.ErrClosed) {
 			return
 		}
-		// Out of file descriptors or the like: it passes, so wait and go on.
-		l.logger.Error("cannot accept a connection, trying again", "error", err, "delay", delay)
+		// Errors such as running out of file descriptors are transient, so back off and retry.
+		l.logger.Error("failed to accept connection; will retry", "error", err, "delay", delay)
 		select {
 		case <-time.After(delay):
 		case <-l.ctx.Done():
@@ -211,10 +207,10 @@ func (l *Listener) admitHandshake(conn net.Conn) {
 	}
 	remove, tooMany := l.handshaking.add(conn)
 	if tooMany {
-		// An honest peer ends its handshake in a moment, so the oldest connection is the one that
-		// is missed least.
+		// A well-behaved peer finishes its handshake quickly, so the oldest is the best one to
+		// evict.
 		l.metrics.connectionsCut.WithLabelValues(cutHandshake).Inc()
-		l.logger.Debug("the oldest connection was closed: too many are in their handshake", "limit", l.handshaking.limit)
+		l.logger.Debug("too many concurrent handshakes; closed the oldest connection", "limit", l.handshaking.limit)
 	}
 	// Under the lock that Close takes first, so that its Wait sees the task.
 	l.tasks.Add(1)
@@ -225,11 +221,11 @@ func (l *Listener) admitHandshake(conn net.Conn) {
 	}()
 }
 
-// offerClient hands a connection to the public server, within the limits.
-func (l *Listener) offerClient(conn net.Conn, shown *shownCertificate, deadline time.Time) {
+// offerClient hands a connection to the public server, subject to the client limits.
+func (l *Listener) offerClient(conn net.Conn, shown *peerCertificate, deadline time.Time) {
 	admitted, refused := l.clients.admit(conn)
 	if refused != nil {
-		l.refusals.log("refused a connection of a client", "", conn.RemoteAddr(), refused)
+		l.refusals.log("rejected client connection", "", conn.RemoteAddr(), refused)
 		conn.Close()
 		return
 	}
@@ -237,13 +233,13 @@ func (l *Listener) offerClient(conn net.Conn, shown *shownCertificate, deadline 
 	l.public.offer(admitted, deadline)
 }
 
-// How connections begin.
+// The first bytes of each protocol.
 const (
 	http2Begin = "PR" // and not POST or PUT
 	tlsByte    = 0x16 // a handshake record
 )
 
-// split reads the first bytes of a connection, and hands it to the part that serves it.
+// split reads the first bytes of a connection and routes it.
 func (l *Listener) split(conn net.Conn) {
 	deadline := time.Now().Add(l.timeout)
 	conn.SetDeadline(deadline)
@@ -254,7 +250,7 @@ func (l *Listener) split(conn net.Conn) {
 		_, err = io.ReadFull(conn, first[1:])
 	}
 	if err != nil {
-		l.logger.Debug("connection closed: it sent nothing", "remote", conn.RemoteAddr(), "error", err)
+		l.logger.Debug("connection closed: no data received", "remote", conn.RemoteAddr(), "error", err)
 		conn.Close()
 		return
 	}
@@ -266,19 +262,18 @@ func (l *Listener) split(conn net.Conn) {
 		conn.SetDeadline(time.Time{})
 		l.offerClient(unread, nil, deadline)
 	default:
-		l.logger.Debug("connection closed: neither gRPC nor a node, or gRPC without TLS, which this node asks for", "remote", conn.RemoteAddr(), "first_byte", fmt.Sprintf("%#02x", first[0]))
+		l.logger.Debug("connection closed: unknown protocol, or plaintext gRPC on a node that requires TLS", "remote", conn.RemoteAddr(), "first_byte", fmt.Sprintf("%#02x", first[0]))
 		l.explainPort(unread)
 	}
 }
 
-// splitTLS does the handshake of TLS, and hands the connection to the part that serves the
-// negotiated protocol.
+// splitTLS performs the TLS handshake and routes the connection by its ALPN protocol.
 func (l *Listener) splitTLS(conn *tls.Conn, deadline time.Time) {
 	if err := conn.Handshake(); err != nil {
 		if isNetError(err) {
-			l.logger.Debug("connection closed in the TLS handshake", "remote", conn.RemoteAddr(), "error", err)
+			l.logger.Debug("connection closed during TLS handshake", "remote", conn.RemoteAddr(), "error", err)
 		} else {
-			l.refusals.log("refused a connection in the TLS handshake", "", conn.RemoteAddr(), err)
+			l.refusals.log("rejected connection: TLS handshake failed", "", conn.RemoteAddr(), err)
 		}
 		conn.NetConn().Close()
 		return
@@ -288,20 +283,20 @@ func (l *Listener) splitTLS(conn *tls.Conn, deadline time.Time) {
 		return
 	}
 	conn.SetDeadline(time.Time{})
-	l.offerClient(conn, newShown(conn.ConnectionState().PeerCertificates), deadline)
+	l.offerClient(conn, newPeerCertificate(conn.ConnectionState().PeerCertificates), deadline)
 }
 
-// acceptNode is the acceptor's half of the handshake between nodes.
+// acceptNode is the acceptor's side of the preface exchange.
 func (l *Listener) acceptNode(conn *tls.Conn, deadline time.Time) {
 	self := l.identity.Self()
 	preface, err := readFrame(conn, prefaceMagic)
 	if errors.Is(err, errMagic) || isNetError(err) {
-		l.logger.Debug("connection closed: no preface of a node", "remote", conn.RemoteAddr(), "error", err)
+		l.logger.Debug("connection closed: no peer preface received", "remote", conn.RemoteAddr(), "error", err)
 		conn.Close()
 		return
 	}
 	if stranger := l.checkNode(conn.ConnectionState().PeerCertificates); stranger != nil {
-		err, self = stranger, Hello{NodeID: self.NodeID} // the rest is not for strangers
+		err, self = stranger, Hello{NodeID: self.NodeID} // reveal nothing else to an unauthenticated peer
 	}
 	if err == nil {
 		err = checkPreface(self, preface)
@@ -310,7 +305,7 @@ func (l *Listener) acceptNode(conn *tls.Conn, deadline time.Time) {
 		err = l.checkProofs(conn, preface, prefaceMagic, Purpose(preface.kind))
 	}
 	if err != nil {
-		l.refusals.log("refused a connection of a node", preface.hello.NodeID, conn.RemoteAddr(), err)
+		l.refusals.log("rejected peer connection", preface.hello.NodeID, conn.RemoteAddr(), err)
 		l.refuse(conn, refusal(self, err))
 		return
 	}
@@ -323,12 +318,12 @@ func (l *Listener) acceptNode(conn *tls.Conn, deadline time.Time) {
 		_, err = conn.Write(answer)
 	}
 	if err != nil {
-		l.logger.Debug("connection closed: the node did not take the answer", "remote", conn.RemoteAddr(), "error", err)
+		l.logger.Debug("connection closed: failed to send preface response", "remote", conn.RemoteAddr(), "error", err)
 		conn.Close()
 		return
 	}
 	if Purpose(preface.kind) == PurposeMeet {
-		l.acceptMeeting(conn, preface.hello)
+		l.acceptPeerHandshake(conn, preface.hello)
 		return
 	}
 	purpose := Purpose(preface.kind)
@@ -338,7 +333,7 @@ func (l *Listener) acceptNode(conn *tls.Conn, deadline time.Time) {
 		return
 	}
 	conn.SetDeadline(time.Time{})
-	limitUnacked(tcpOf(conn), l.silence)
+	setTCPUserTimeout(tcpOf(conn), l.silence)
 	part := l.raft
 	if stream.purpose == PurposeNode {
 		part = l.node
@@ -346,17 +341,17 @@ func (l *Listener) acceptNode(conn *tls.Conn, deadline time.Time) {
 	part.offer(stream, deadline)
 }
 
-// refuse tells a node why it is refused.
+// refuse tells a peer why it was rejected.
 func (l *Listener) refuse(conn *tls.Conn, f frame) {
 	answer, err := f.encode(answerMagic)
 	if err != nil {
-		l.logger.Error("cannot form the answer to a node", "error", err)
+		l.logger.Error("failed to encode preface response", "error", err)
 	}
 	sendLast(conn, conn, answer)
 }
 
-// sendLast sends an answer and then reads for a moment, because closing a socket that
-// has unread bytes resets it, and the peer would lose the answer.
+// sendLast sends a final response and then briefly drains the connection. Closing a socket with
+// unread data resets it, and the peer would lose the response.
 func sendLast(conn net.Conn, writing interface{ CloseWrite() error }, answer []byte) {
 	defer conn.Close()
 	conn.SetDeadline(time.Now().Add(lingerTimeout))
@@ -368,14 +363,13 @@ func sendLast(conn net.Conn, writing interface{ CloseWrite() error }, answer []b
 	}
 }
 
-// isNetError tells that reading stopped because of the connection and not
-// because of what it carried.
+// isNetError reports whether err is a connection failure rather than a protocol error.
 func isNetError(err error) bool {
 	var netErr net.Error
 	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, net.ErrClosed) || errors.As(err, &netErr)
 }
 
-// subListener is one part of a Listener: a net.Listener fed by a channel.
+// subListener is a net.Listener that receives its connections from a Listener.
 type subListener struct {
 	addr  net.Addr
 	conns chan net.Conn
@@ -387,8 +381,7 @@ func newSubListener(addr net.Addr) *subListener {
 	return &subListener{addr: addr, conns: make(chan net.Conn), done: make(chan struct{})}
 }
 
-// Accept waits for the next connection of this part; after Close it returns
-// net.ErrClosed.
+// Accept waits for the next connection. After Close it returns [net.ErrClosed].
 func (s *subListener) Accept() (net.Conn, error) {
 	select {
 	case conn := <-s.conns:
@@ -404,10 +397,10 @@ func (s *subListener) Close() error {
 	return nil
 }
 
-// Addr is the address that all parts share.
+// Addr returns the shared address.
 func (s *subListener) Addr() net.Addr { return s.addr }
 
-// offer hands a connection to Accept; one that is not taken is closed.
+// offer hands a connection to Accept, or closes it at the deadline.
 func (s *subListener) offer(conn net.Conn, deadline time.Time) {
 	timer := time.NewTimer(time.Until(deadline))
 	defer timer.Stop()
@@ -420,13 +413,13 @@ func (s *subListener) offer(conn net.Conn, deadline time.Time) {
 	conn.Close()
 }
 
-// unreadConn is a connection of which split has read the first bytes. Read returns them again.
+// unreadConn replays the bytes that split has already read.
 type unreadConn struct {
 	net.Conn
 	unread []byte
 }
 
-// NetConn returns the connection below, as the method of tls.Conn does.
+// NetConn returns the underlying connection, like [tls.Conn.NetConn].
 func (c *unreadConn) NetConn() net.Conn { return c.Conn }
 
 // Read implements net.Conn.
@@ -439,21 +432,21 @@ func (c *unreadConn) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// refusalLog logs a new refusal at Warn, or at Info if it is no fault. Repeats are logged at
-// Debug: nodes redial many times a second, and the reason stays the same.
-type refusalLog struct {
+// rejectionLog deduplicates log messages about rejections. A new one is logged at Warn, or at Info if
+// it is expected. Repeats are logged at Debug, because nodes redial many times a second.
+type rejectionLog struct {
 	logger *slog.Logger
 	mu     sync.Mutex
 	seen   map[string]time.Time
 }
 
-// The quiet time of one refusal, and how many are remembered.
+// How long repeats of a rejection are suppressed, and how many are remembered.
 const (
 	refusalQuiet   = 30 * time.Second
 	maxRefusalSeen = 64
 )
 
-func (r *refusalLog) log(text, who string, remote net.Addr, reason error) {
+func (r *rejectionLog) log(text, who string, remote net.Addr, reason error) {
 	key := text + who + reason.Error()
 	now := time.Now()
 	r.mu.Lock()

@@ -16,42 +16,42 @@ import (
 	"github.com/holdfast-registry/holdfast/transport/wire"
 )
 
-// localServices serve calls that another server of this process took, such as the
-// HTTP server. They go through the interceptors of calls from the network, so
-// identities, limits, audit and forwarding are written once.
+// localServices dispatches calls received by another server in this process, such as the HTTP API.
+// They pass through the same interceptors as gRPC calls, so authentication, limits, auditing and
+// forwarding are implemented once.
 type localServices struct {
 	admit   tap.ServerInHandle
 	unary   []grpc.UnaryServerInterceptor
 	streams []grpc.StreamServerInterceptor
 	byName  map[string]localService
-	methods map[string]localMethod // unary ones, by their full names
+	methods map[string]localMethod // unary methods by full name
 
-	// mu guards drained: once that is set, no call is added to underWay.
+	// mu guards drained. Once it is set, no call is added to inFlight.
 	mu       sync.Mutex
 	drained  bool
-	underWay sync.WaitGroup
+	inFlight sync.WaitGroup
 }
 
-// begin counts a call, or refuses it because the server stops.
+// begin registers a call, or rejects it if the server is shutting down.
 func (s *localServices) begin() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.drained {
 		return wire.ErrorToStatus(errStopping())
 	}
-	s.underWay.Add(1)
+	s.inFlight.Add(1)
 	return nil
 }
 
-// drain takes no more calls and waits for those under way.
+// drain rejects new calls and waits for those in flight.
 func (s *localServices) drain() {
 	s.mu.Lock()
 	s.drained = true
 	s.mu.Unlock()
-	s.underWay.Wait()
+	s.inFlight.Wait()
 }
 
-// localMethod carries out a call through the interceptors. decode fills in the request.
+// localMethod runs a call through the interceptors. decode fills in the request.
 type localMethod func(ctx context.Context, decode func(request any) error) (any, error)
 
 type localService struct {
@@ -68,21 +68,21 @@ func (s *Server) RegisterService(desc *grpc.ServiceDesc, implementation any) {
 	s.Server.RegisterService(desc, implementation)
 }
 
-// Admit refuses a call whose request need not be read. ctx is an HTTPContext, here
-// and below.
+// Admit applies the checks that need no request body: the call limit and the presence of
+// credentials. ctx must come from [HTTPContext].
 func (s *Server) Admit(ctx context.Context, service, method string) error {
 	sent, _ := metadata.FromIncomingContext(ctx)
 	_, err := s.local.admit(ctx, &tap.Info{FullMethodName: "/" + service + "/" + method, Header: sent})
 	return err
 }
 
-// Call carries out a call as if it had come over the network. The answer info
-// comes with errors too.
+// Call invokes a unary method in process, through the same interceptors as a gRPC call. ctx must
+// come from [HTTPContext]. The [registry.AnswerInfo] is also returned with errors.
 func (s *Server) Call(ctx context.Context, service, method string, request proto.Message) (proto.Message, registry.AnswerInfo, error) {
 	if err := s.local.begin(); err != nil {
 		return nil, registry.AnswerInfo{}, err
 	}
-	defer s.local.underWay.Done()
+	defer s.local.inFlight.Done()
 	answer, trailer, err := s.local.call(ctx, "/"+service+"/"+method, func(to any) error {
 		proto.Merge(to.(proto.Message), request)
 		return nil
@@ -91,11 +91,11 @@ func (s *Server) Call(ctx context.Context, service, method string, request proto
 	return answer, info, err
 }
 
-// call carries out a call, whose request decode fills in.
+// call invokes a method. decode fills in the request.
 func (s *localServices) call(ctx context.Context, method string, decode func(any) error) (proto.Message, metadata.MD, error) {
 	carryOut, ok := s.methods[method]
 	if !ok {
-		return nil, nil, registry.Errorf(registry.CodeUnsupported, registry.Fields{}, "this node has no method %s", method)
+		return nil, nil, registry.Errorf(registry.CodeUnsupported, registry.Fields{}, "unknown method %s", method)
 	}
 	local := &localCall{method: method, request: ctx}
 	answer, err := carryOut(grpc.NewContextWithServerTransportStream(ctx, local), decode)
@@ -105,11 +105,11 @@ func (s *localServices) call(ctx context.Context, method string, decode func(any
 	return answer.(proto.Message), local.trailer, nil
 }
 
-// chain joins the interceptors for a method once: in each call that takes as long as
-// some of them.
+// chain builds a method's interceptor chain once. Building it per call would cost as much as
+// running some of the interceptors.
 func (s *localServices) chain(method grpc.MethodHandler, implementation any) localMethod {
 	var chained grpc.UnaryHandler
-	// gRPC passes the final handler only to an interceptor, so this one keeps it.
+	// gRPC exposes the final handler only to an interceptor, so capture it with one.
 	_, _ = method(implementation, context.Background(), func(any) error { return nil }, func(_ context.Context, _ any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
 		for _, intercept := range slices.Backward(s.unary) {
 			next := handle
@@ -126,21 +126,21 @@ func (s *localServices) chain(method grpc.MethodHandler, implementation any) loc
 	}
 }
 
-// localCall takes the place of gRPC's own stream in the context of a call, for interceptors.
+// localCall stands in for gRPC's transport stream in the context of an in-process call.
 type localCall struct {
 	method  string
 	trailer metadata.MD
-	// request ends when the HTTP request was answered.
+	// request is canceled once the HTTP response has been sent.
 	request context.Context
 }
 
-// localCallOf is nil for calls from the network.
+// localCallOf returns nil for calls that gRPC dispatched.
 func localCallOf(ctx context.Context) *localCall {
 	local, _ := grpc.ServerTransportStreamFromContext(ctx).(*localCall)
 	return local
 }
 
-// Method implements grpc.ServerTransportStream, like the others.
+// Method implements grpc.ServerTransportStream.
 func (c *localCall) Method() string               { return c.method }
 func (c *localCall) SetHeader(metadata.MD) error  { return nil }
 func (c *localCall) SendHeader(metadata.MD) error { return nil }
@@ -152,14 +152,14 @@ func (c *localCall) SetTrailer(sent metadata.MD) error {
 	return nil
 }
 
-// Stream serves a stream as if it had come over the network, until it ends. received has the
-// messages of the caller. send is called with each message for him: never two at a time, and
-// never after Stream has returned.
+// Stream invokes a streaming method in process and blocks until it finishes. ctx must come from
+// [HTTPContext]. received supplies the caller's messages. send is called for each response, never
+// concurrently and never after Stream returns.
 func (s *Server) Stream(ctx context.Context, service, method string, received <-chan proto.Message, send func(proto.Message) error) error {
 	if err := s.local.begin(); err != nil {
 		return err
 	}
-	defer s.local.underWay.Done()
+	defer s.local.inFlight.Done()
 	called := s.local.byName[service]
 	for _, desc := range called.desc.Streams {
 		if desc.StreamName != method {
@@ -195,8 +195,8 @@ func (s *Server) Stream(ctx context.Context, service, method string, received <-
 	return fmt.Errorf("service %s has no stream %s", service, method)
 }
 
-// localStream hands messages to the goroutine that called Stream, since no other
-// may write an HTTP response.
+// localStream passes messages to the goroutine that called Stream, because no other goroutine may
+// write the HTTP response.
 type localStream struct {
 	ctx      context.Context
 	received <-chan proto.Message
@@ -204,7 +204,7 @@ type localStream struct {
 	taken    chan error
 }
 
-// Context implements grpc.ServerStream, like the others.
+// Context implements grpc.ServerStream.
 func (s *localStream) Context() context.Context     { return s.ctx }
 func (s *localStream) SetHeader(metadata.MD) error  { return nil }
 func (s *localStream) SendHeader(metadata.MD) error { return nil }

@@ -9,13 +9,12 @@ import (
 	"net"
 )
 
-// maxGreetingBytes bounds the greeting of a node.
+// maxGreetingBytes limits the size of a greeting.
 const maxGreetingBytes = 64 << 10
 
-// Meet connects to the node of this id at this address, tells it this node's
-// greeting and hears its own, which go through Identity. The two need not belong
-// to one cluster. Each greeting is a length of 4 bytes, big endian, and so many
-// bytes; the dialer's goes first.
+// Meet performs the peer handshake with node id at addr: the two nodes exchange the greetings that
+// [Identity] produces and consumes. They need not belong to the same cluster, so this works during
+// bootstrap. Each greeting has a 4-byte big-endian length prefix, and the dialer sends first.
 func (l *Listener) Meet(ctx context.Context, id, addr string) error {
 	conn, err := l.dial(ctx, addr, id, PurposeMeet)
 	if err != nil {
@@ -24,7 +23,7 @@ func (l *Listener) Meet(ctx context.Context, id, addr string) error {
 	return conn.Close()
 }
 
-// meet is the dialer's half, behind the preface.
+// meet is the dialer's side of the handshake, after the preface.
 func (l *Listener) meet(conn net.Conn, peer Hello) error {
 	if err := writeGreeting(conn, l.identity.Greeting(peer)); err != nil {
 		return err
@@ -36,8 +35,8 @@ func (l *Listener) meet(conn net.Conn, peer Hello) error {
 	return err
 }
 
-// acceptMeeting is the acceptor's half. Its greeting may depend on the one that it got.
-func (l *Listener) acceptMeeting(conn *tls.Conn, peer Hello) {
+// acceptPeerHandshake is the acceptor's side. Its greeting may depend on the one it received.
+func (l *Listener) acceptPeerHandshake(conn *tls.Conn, peer Hello) {
 	defer conn.Close()
 	greeting, err := readGreeting(conn)
 	if err == nil {
@@ -45,13 +44,13 @@ func (l *Listener) acceptMeeting(conn *tls.Conn, peer Hello) {
 		err = writeGreeting(conn, l.identity.Greeting(peer))
 	}
 	if err != nil {
-		l.logger.Debug("a meeting was cut short", "node", peer.NodeID, "remote", conn.RemoteAddr(), "error", err)
+		l.logger.Debug("peer handshake interrupted", "node", peer.NodeID, "remote", conn.RemoteAddr(), "error", err)
 	}
 }
 
 func writeGreeting(w io.Writer, greeting []byte) error {
 	if len(greeting) > maxGreetingBytes {
-		return fmt.Errorf("a greeting of %d bytes, the limit is %d", len(greeting), maxGreetingBytes)
+		return fmt.Errorf("peer greeting has %d bytes, the limit is %d", len(greeting), maxGreetingBytes)
 	}
 	_, err := w.Write(append(binary.BigEndian.AppendUint32(nil, uint32(len(greeting))), greeting...))
 	return err
@@ -64,7 +63,7 @@ func readGreeting(r io.Reader) ([]byte, error) {
 	}
 	n := binary.BigEndian.Uint32(length[:])
 	if n > maxGreetingBytes {
-		return nil, fmt.Errorf("a greeting of %d bytes, the limit is %d", n, maxGreetingBytes)
+		return nil, fmt.Errorf("peer greeting has %d bytes, the limit is %d", n, maxGreetingBytes)
 	}
 	greeting := make([]byte, n)
 	_, err := io.ReadFull(r, greeting)

@@ -12,21 +12,21 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// The servers of a node, as they stand in the label "server".
+// Values of the label "server".
 const (
 	publicServer = "public"
 	nodeServer   = "node"
 )
 
-// The limits of connections, as they stand in the label "limit".
+// Values of the label "limit".
 const (
 	cutHandshake   = "handshakes"
 	cutConnections = "connections"
 	cutUnfinished  = "request_bytes"
 )
 
-// Metrics counts the calls of a node's servers by method and code. It is a
-// prometheus.Collector; all methods are safe for concurrent use.
+// Metrics holds the call, connection and watch metrics of a node's servers. It implements
+// [prometheus.Collector] and is safe for concurrent use.
 type Metrics struct {
 	calls    *prometheus.CounterVec
 	seconds  *prometheus.HistogramVec
@@ -42,33 +42,33 @@ type Metrics struct {
 
 var _ prometheus.Collector = (*Metrics)(nil)
 
-// NewMetrics makes the metrics that the servers of one node share.
+// NewMetrics returns metrics to be shared by the servers of one node.
 func NewMetrics() *Metrics {
 	m := &Metrics{
 		calls: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "holdfast_grpc_calls_total", Help: "gRPC calls that ended, by server, method and status code.",
+			Name: "holdfast_grpc_calls_total", Help: "Total number of completed gRPC calls, by server, method and status code.",
 		}, []string{"server", "method", "code"}),
 		seconds: prometheus.NewHistogramVec(prometheus.HistogramOpts{
-			Name: "holdfast_grpc_call_seconds", Help: "Time of unary gRPC calls, by server and method.",
+			Name: "holdfast_grpc_call_seconds", Help: "Latency of unary gRPC calls in seconds, by server and method.",
 			Buckets: prometheus.ExponentialBuckets(0.0005, 2, 15),
 		}, []string{"server", "method"}),
 		inFlight: prometheus.NewGaugeVec(prometheus.GaugeOpts{
-			Name: "holdfast_grpc_calls_in_flight", Help: "gRPC calls under way, by server and method.",
+			Name: "holdfast_grpc_calls_in_flight", Help: "Number of gRPC calls in flight, by server and method.",
 		}, []string{"server", "method"}),
 		connections: prometheus.NewGauge(prometheus.GaugeOpts{
-			Name: "holdfast_client_connections", Help: "Connections of clients.",
+			Name: "holdfast_client_connections", Help: "Number of open client connections.",
 		}),
 		connectionsCut: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "holdfast_connections_cut_total", Help: "Connections that were closed because of a limit, by the limit.",
+			Name: "holdfast_connections_cut_total", Help: "Total number of connections closed because a limit was reached, by limit.",
 		}, []string{"limit"}),
 		watchStreams: prometheus.NewGaugeVec(prometheus.GaugeOpts{
-			Name: "holdfast_watch_streams", Help: "Streams of events and of changes that are open, by what they are of.",
+			Name: "holdfast_watch_streams", Help: "Number of open watch streams, by type (events or changes).",
 		}, []string{"of"}),
 		watches: prometheus.NewGauge(prometheus.GaugeOpts{
-			Name: "holdfast_watches", Help: "Processes that are watched, once for every watch.",
+			Name: "holdfast_watches", Help: "Number of active event watches. A process counts once for each watch on it.",
 		}),
 		watchCutoffs: prometheus.NewCounter(prometheus.CounterOpts{
-			Name: "holdfast_watch_cutoffs_total", Help: "Streams that were cut off because their client did not read.",
+			Name: "holdfast_watch_cutoffs_total", Help: "Total number of watch streams closed because the client stopped reading.",
 		}),
 	}
 	for _, of := range []string{"events", "changes"} {
@@ -98,12 +98,12 @@ func (m *Metrics) Collect(out chan<- prometheus.Metric) {
 	}
 }
 
-// methodMetrics has the metrics of one method at one server. To find them by their labels
-// takes longer than to count a call.
+// methodMetrics caches the metrics of one method on one server, because the label lookup costs more
+// than the update.
 type methodMetrics struct {
 	inFlight prometheus.Gauge
 	calls    *prometheus.CounterVec
-	// ok is the most frequent one of calls.
+	// ok is the counter in calls for the most frequent code.
 	ok prometheus.Counter
 }
 
@@ -113,7 +113,7 @@ func (m *Metrics) of(server, fullMethod string) methodMetrics {
 	return methodMetrics{inFlight: m.inFlight.With(labels), calls: calls, ok: calls.WithLabelValues(codes.OK.String())}
 }
 
-// begin counts a call in, and end out.
+// begin and end bracket a call.
 func (m methodMetrics) begin() { m.inFlight.Inc() }
 
 func (m methodMetrics) end(err error) {
@@ -125,8 +125,8 @@ func (m methodMetrics) end(err error) {
 	m.calls.WithLabelValues(status.Code(err).String()).Inc()
 }
 
-// unary must be the outermost interceptor, so that it sees what callers get. Methods
-// that the server does not have never get here, so that callers cannot make up labels.
+// unary must be the outermost interceptor, so that it sees the status that callers get. Unknown
+// methods never reach it, so callers cannot create label values.
 func (m *Metrics) unary(server string) grpc.UnaryServerInterceptor {
 	type timed struct {
 		methodMetrics
@@ -148,7 +148,7 @@ func (m *Metrics) unary(server string) grpc.UnaryServerInterceptor {
 	}
 }
 
-// stream measures no time: a stream lasts as long as its caller likes.
+// stream records no latency, because the caller decides how long a stream lasts.
 func (m *Metrics) stream(server string) grpc.StreamServerInterceptor {
 	return func(service any, stream grpc.ServerStream, info *grpc.StreamServerInfo, handle grpc.StreamHandler) error {
 		method := m.of(server, info.FullMethod)

@@ -19,21 +19,18 @@ import (
 	"github.com/holdfast-registry/holdfast/transport/wire"
 )
 
-// A connection to another node on which nothing comes back for
-// nodeKeepalive + nodeKeepaliveTimeout is given up, so that calls after a
-// partition do not wait for TCP's own retransmissions. gRPC allows no less
-// than 10 s.
+// A peer connection that is silent for nodeKeepalive + nodeKeepaliveTimeout is closed, so that
+// calls after a partition do not wait for TCP retransmissions. gRPC's minimum is 10 s.
 const (
 	nodeKeepalive        = 10 * time.Second
 	nodeKeepaliveTimeout = 3 * time.Second
 )
 
-// nodePings lets NodeConns of other nodes send their pings, which gRPC otherwise takes
-// for an attack.
+// nodePings permits the keepalive pings of other nodes, which gRPC would otherwise treat as abuse.
 var nodePings = grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: nodeKeepalive / 2, PermitWithoutStream: true})
 
-// NodeConns holds one gRPC connection to each other node, made when it is
-// first asked for. All methods are safe for concurrent use.
+// NodeConns is a pool with one lazily created gRPC connection per peer. All methods are safe for
+// concurrent use.
 type NodeConns struct {
 	listener *Listener
 	extra    []grpc.DialOption
@@ -43,16 +40,16 @@ type NodeConns struct {
 	conns  map[string]*grpc.ClientConn // by node id
 }
 
-// NewNodeConns makes an empty set of connections, dialed through the listener
-// so that they carry its preface. The options come after its own. If there are any, calls
-// do not share a stream, so that an interceptor among them sees each call.
+// NewNodeConns returns an empty pool that dials through listener. The options are applied after the
+// built-in ones. Passing any disables pipelining, so that an interceptor among them sees every
+// call.
 func NewNodeConns(listener *Listener, options ...grpc.DialOption) *NodeConns {
 	return &NodeConns{listener: listener, extra: options, conns: make(map[string]*grpc.ClientConn)}
 }
 
-// Conn returns the connection to the node of this id. It does not wait until the node has
-// answered: a call on the connection fails with Unavailable when the node cannot be reached,
-// or is not the one that it should be. After Close it returns net.ErrClosed.
+// Conn returns the connection to node id without waiting for it to be established. Calls on it fail
+// with Unavailable if the node is unreachable or has the wrong identity. After Close, Conn returns
+// [net.ErrClosed].
 func (n *NodeConns) Conn(id string) (*grpc.ClientConn, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -75,17 +72,17 @@ func (n *NodeConns) dial(id string) (*grpc.ClientConn, error) {
 		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
 			return n.listener.dialNode(ctx, id, PurposeNode)
 		}),
-		// The listener has done the handshake of TLS when gRPC gets the connection.
+		// The listener has already performed the TLS handshake.
 		grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: nodeKeepalive, Timeout: nodeKeepaliveTimeout}),
 		grpc.WithConnectParams(grpc.ConnectParams{
-			// A node that comes back should be found at once: elections and
-			// read barriers wait for it.
+			// Reconnect quickly to a restarted node, because elections and read barriers wait for
+			// it.
 			Backoff:           backoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2, MaxDelay: 500 * time.Millisecond},
 			MinConnectTimeout: n.listener.timeout,
 		}),
 		grpc.WithDisableServiceConfig(),
-		// Only the caller knows whether a call may be repeated.
+		// Only the caller knows whether a retry is safe.
 		grpc.WithDisableRetry(),
 		grpc.WithInitialWindowSize(wire.StreamWindow),
 		grpc.WithInitialConnWindowSize(wire.ConnWindow),
@@ -98,12 +95,12 @@ func (n *NodeConns) dial(id string) (*grpc.ClientConn, error) {
 	if len(n.extra) == 0 {
 		options = append(options, pipeline.Option())
 	}
-	// passthrough, because our own dialer looks up the id on each attempt.
+	// Use passthrough, because the dialer resolves the node ID on every attempt.
 	return grpc.NewClient("passthrough:///"+id, append(options, n.extra...)...)
 }
 
-// redial drops a connection that could not be made, since the node was just
-// heard. Otherwise gRPC would refuse calls to it until a later dial succeeds.
+// redial drops a failed connection to a node that has just responded. Otherwise gRPC would fail
+// calls to it until its backoff elapsed.
 func (n *NodeConns) redial(id string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -113,7 +110,7 @@ func (n *NodeConns) redial(id string) {
 	}
 }
 
-// Close closes all connections; calls on them are cancelled.
+// Close closes all connections and cancels their calls.
 func (n *NodeConns) Close() error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -125,24 +122,22 @@ func (n *NodeConns) Close() error {
 	return nil
 }
 
-// Peers makes the calls that only nodes may make. A call ends with its context, or at once
-// when the node cannot be reached or refuses the connection. It is never repeated. Peers is
-// safe for concurrent use.
+// Peers is the client for node-to-node RPCs. A call fails immediately if the node is unreachable or
+// rejects the connection, and is never retried. Peers is safe for concurrent use.
 type Peers struct {
 	conns *NodeConns
 }
 
-// NewPeers asks over these connections.
+// NewPeers returns a client that uses conns.
 func NewPeers(conns *NodeConns) *Peers { return &Peers{conns: conns} }
 
-// CurrentTerm asks a node for its raft term. The answer counts every vote that
-// the node gave before it.
+// CurrentTerm returns a node's Raft term, which reflects every vote that it has already granted.
 func (p *Peers) CurrentTerm(ctx context.Context, id string) (uint64, error) {
 	answer, err := ask(ctx, p, id, pb.NodeClient.CurrentTerm, &pb.CurrentTermRequest{})
 	return answer.GetTerm(), err
 }
 
-// NodeStatus asks a node for its status.
+// NodeStatus returns a node's status.
 func (p *Peers) NodeStatus(ctx context.Context, id string) (registry.NodeStatus, error) {
 	answer, err := ask(ctx, p, id, pb.NodeClient.NodeStatus, &pb.NodeStatusRequest{})
 	if err != nil {
@@ -151,22 +146,21 @@ func (p *Peers) NodeStatus(ctx context.Context, id string) (registry.NodeStatus,
 	return wire.NodeStatusFromPB(answer.GetStatus())
 }
 
-// StateHash asks a node for the hash that its state had at a checkpoint entry;
-// the node waits until it has applied that. Errors: Compacted.
+// StateHash returns the hash of a node's state at a checkpoint entry, waiting until the node has
+// applied it. Errors: Compacted.
 func (p *Peers) StateHash(ctx context.Context, id string, index uint64) (string, error) {
 	answer, err := ask(ctx, p, id, pb.NodeClient.StateHash, &pb.StateHashRequest{Index: index})
 	return answer.GetHash(), err
 }
 
-// ReadIndex asks the leader for a log index that is not below any write which
-// was acked before the call. Errors: NotLeader, NoLeader.
+// ReadIndex asks the leader for a read index: a log index that covers every write acknowledged
+// before the call. Errors: NotLeader, NoLeader.
 func (p *Peers) ReadIndex(ctx context.Context, id string) (uint64, error) {
 	answer, err := ask(ctx, p, id, pb.NodeClient.ReadIndex, &pb.ReadIndexRequest{})
 	return answer.GetIndex(), err
 }
 
-// Meet exchanges greetings with the node at an address, whether or not the two belong to one
-// cluster. See Listener.Meet.
+// Meet performs the peer handshake with the node at addr. See [Listener.Meet].
 func (p *Peers) Meet(ctx context.Context, id, addr string) error {
 	err := p.conns.listener.Meet(ctx, id, addr)
 	if err == nil {
@@ -175,8 +169,8 @@ func (p *Peers) Meet(ctx context.Context, id, addr string) error {
 	return err
 }
 
-// ask makes one call to one node. An error that the node answered comes back
-// as it is; any other one names the node.
+// ask makes one call to one node. An error that the node returned is passed through; any other is
+// wrapped with the node ID.
 func ask[Req, Resp any](ctx context.Context, p *Peers, id string, call func(pb.NodeClient, context.Context, Req, ...grpc.CallOption) (*Resp, error), request Req) (*Resp, error) {
 	conn, err := p.conns.Conn(id)
 	if err != nil {
@@ -189,5 +183,5 @@ func ask[Req, Resp any](ctx context.Context, p *Peers, id string, call func(pb.N
 	if answered, ok := wire.ErrorFromStatus(err); ok {
 		return nil, answered
 	}
-	return nil, fmt.Errorf("ask node %q: %w", id, err)
+	return nil, fmt.Errorf("call node %q: %w", id, err)
 }

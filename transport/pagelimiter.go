@@ -18,12 +18,12 @@ import (
 	"github.com/holdfast-registry/holdfast/transport/pipeline"
 )
 
-// pagesPerCaller is how many pages a caller may have under way, from the request
-// until the answer has left this node. Further calls wait.
+// pagesPerCaller limits a caller's concurrent list pages, each counted from the request until the
+// response has been sent. Further calls wait.
 const pagesPerCaller = 4
 
-// pageLimiter bounds the pages of lists that one caller gets at a time: each takes up
-// to 1 MiB, and milliseconds of processor time that heartbeats and short calls need.
+// pageLimiter limits concurrent list pages per caller. Each page takes up to 1 MiB, and
+// milliseconds of CPU time that heartbeats and short calls need.
 type pageLimiter struct {
 	cpu cpuSlots
 
@@ -32,8 +32,8 @@ type pageLimiter struct {
 }
 
 type callerPages struct {
-	underWay chan struct{}
-	// calls have a page under way or wait for one.
+	inFlight chan struct{}
+	// calls counts the calls that hold or wait for a slot.
 	calls int
 }
 
@@ -41,18 +41,17 @@ func newPageLimiter(cpu cpuSlots) *pageLimiter {
 	return &pageLimiter{cpu: cpu, callers: make(map[string]*callerPages)}
 }
 
-// cpuSlots bounds how many goroutines convert or encode pages at a time: one fewer than
-// there are processors. If all processors are busy, Go polls the network only every ten
-// milliseconds, and heartbeats are late.
+// cpuSlots limits the goroutines that convert or encode pages to GOMAXPROCS - 1. When all
+// processors are busy, Go polls the network only every 10 ms, which delays heartbeats.
 type cpuSlots chan struct{}
 
-// longWork is how long a slot may be used without a pause.
+// longWork is how long a slot may be held without a cooldown.
 const longWork = time.Millisecond
 
 func newCPUSlots() cpuSlots { return make(cpuSlots, max(1, runtime.GOMAXPROCS(0)-1)) }
 
-// take waits for a slot. After long work the slot stays taken for the same time again,
-// which is for the garbage collector: it has to clear the memory of the page.
+// take waits for a slot. After long work the slot stays taken for the same time again, to leave the
+// garbage collector time to free the page.
 func (s cpuSlots) take() (leave func()) {
 	s <- struct{}{}
 	began := time.Now()
@@ -65,14 +64,14 @@ func (s cpuSlots) take() (leave func()) {
 	}
 }
 
-// wantsPage tells that a call asks for a page of a list.
+// wantsPage reports whether a call requests a list page.
 func wantsPage(request any) bool {
 	_, ok := request.(interface{ GetPage() *pb.PageRequest })
 	return ok
 }
 
-// wait is an interceptor: a call for a page waits while its caller has pagesPerCaller
-// pages under way.
+// wait is an interceptor that blocks a list call while its caller has pagesPerCaller pages in
+// flight.
 func (l *pageLimiter) wait(ctx context.Context, request any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
 	if !wantsPage(request) {
 		return handle(ctx, request)
@@ -101,12 +100,12 @@ func (l *pageLimiter) wait(ctx context.Context, request any, _ *grpc.UnaryServer
 	return page, nil
 }
 
-// take waits until the caller may have one more page under way. done ends that page.
+// take waits for one of the caller's page slots. done releases it.
 func (l *pageLimiter) take(ctx context.Context, caller string) (done func(), err error) {
 	l.mu.Lock()
 	pages := l.callers[caller]
 	if pages == nil {
-		pages = &callerPages{underWay: make(chan struct{}, pagesPerCaller)}
+		pages = &callerPages{inFlight: make(chan struct{}, pagesPerCaller)}
 		l.callers[caller] = pages
 	}
 	pages.calls++
@@ -119,9 +118,9 @@ func (l *pageLimiter) take(ctx context.Context, caller string) (done func(), err
 		}
 	}
 	select {
-	case pages.underWay <- struct{}{}:
+	case pages.inFlight <- struct{}{}:
 		return sync.OnceFunc(func() {
-			<-pages.underWay
+			<-pages.inFlight
 			leave()
 		}), nil
 	case <-ctx.Done():
@@ -132,10 +131,10 @@ func (l *pageLimiter) take(ctx context.Context, caller string) (done func(), err
 
 func tooManyPages() *registry.Error {
 	return registry.Errorf(registry.CodeOverloaded, registry.Fields{Field: "pages", Limit: new(uint64(pagesPerCaller)), RetryAfterMs: new(uint64(retryHintMs))},
-		"the call ended while it waited for its turn: a caller gets %d pages of lists at a time", pagesPerCaller)
+		"the call was canceled or timed out while queued: a caller may fetch %d list pages at a time", pagesPerCaller)
 }
 
-// page is an encoded answer. gRPC returns its memory, by Put, when the last byte was sent.
+// page is an encoded response. gRPC calls Put once the last byte has been sent.
 type page struct {
 	mem.BufferPool
 	bytes *[]byte
@@ -164,9 +163,8 @@ func (p *page) Put(bytes *[]byte) {
 	}
 }
 
-// pageCodec is gRPC's own codec, with two additions. It sends a page as it is. And it
-// refuses too long messages of a pipeline before they are decoded, since small calls take
-// much more memory then.
+// pageCodec extends gRPC's protobuf codec. It sends an encoded page as is, and it rejects oversized
+// pipeline messages before decoding, which would multiply their memory use.
 type pageCodec struct{ encoding.CodecV2 }
 
 func newPageCodec() pageCodec { return pageCodec{encoding.GetCodecV2(proto.Name)} }

@@ -13,8 +13,8 @@ import (
 	"github.com/holdfast-registry/holdfast/transport/wire"
 )
 
-// pipelineService takes calls out of streams. Each goes through the interceptors of
-// calls, and counts to the limits as if it had come by itself.
+// pipelineService serves pipelined calls. Each passes through the unary interceptors and counts
+// toward the limits as if it had been sent on its own.
 type pipelineService struct {
 	pb.UnimplementedPipelineServer
 	local  *localServices
@@ -70,16 +70,16 @@ func (s *pipelineService) carryOut(ctx context.Context, call *pb.CarriedCall) (p
 	}
 	return s.local.call(ctx, call.GetMethod(), func(request any) error {
 		if err := proto.Unmarshal(call.GetRequest(), request.(proto.Message)); err != nil {
-			return registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "request"}, "the request cannot be read: %v", err)
+			return registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "request"}, "cannot decode the request: %v", err)
 		}
 		if wantsPage(request) {
-			return registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "method"}, "pages of lists are not carried: call %s by itself", call.GetMethod())
+			return registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "method"}, "list calls cannot be pipelined: call %s directly", call.GetMethod())
 		}
 		return nil
 	})
 }
 
-// beginCarried counts a call in a stream, until end is called.
+// beginCarried counts a pipelined call as in flight until end is called.
 func (c *clientConn) beginCarried() (end func()) {
 	if c == nil {
 		return func() {}
@@ -88,17 +88,17 @@ func (c *clientConn) beginCarried() (end func()) {
 	return func() { c.owner.calls.give(c.caller, 1) }
 }
 
-// gaveUp counts calls in a stream that the client broke off.
+// gaveUp records pipelined calls that the client canceled.
 func (c *clientConn) gaveUp(calls int) {
 	if c != nil {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		c.brokenOff += calls
+		c.canceledCalls += calls
 	}
 }
 
-// exceptPipeline leaves out the streams of pipelineService: an interceptor of calls
-// does the same for each call in them.
+// exceptPipeline skips a stream interceptor for pipeline streams, because its unary counterpart
+// runs for each call in them.
 func exceptPipeline(intercept grpc.StreamServerInterceptor) grpc.StreamServerInterceptor {
 	return func(service any, stream grpc.ServerStream, info *grpc.StreamServerInfo, handle grpc.StreamHandler) error {
 		if info.FullMethod == pb.Pipeline_Carry_FullMethodName {

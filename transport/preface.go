@@ -11,10 +11,9 @@ import (
 	"unicode/utf8"
 )
 
-// A node that dials another one says first, inside of TLS, who it is, what the
-// connection is for and whom it wants; the acceptor answers before any other byte
-// flows.
-// Both messages are one frame:
+// The preface is the first message on a peer connection, sent inside TLS. The dialer states its
+// identity, the connection's purpose and the node it expects. The acceptor responds before any
+// other data flows. Both messages use this frame:
 //
 //	offset  size  field
 //	0       4     magic: "HFND" from the dialer, "HFNA" from the acceptor
@@ -30,10 +29,9 @@ import (
 //	                dialer: the node id it wants; acceptor: why it refuses
 //	8+n     4     CRC-32C of everything before, big endian
 //
-// The first five bytes keep their place in every version, so that nodes of two
-// versions can tell each other which ones they are. An acceptor that does not
-// know the dialer's version answers in its own. Zero is never a valid version,
-// purpose or status.
+// The first five bytes are the same in every version, so that nodes can report a version mismatch.
+// An acceptor that does not know the dialer's version responds in its own. Zero is never a valid
+// version, purpose or status.
 const (
 	prefaceVersion byte = 1
 
@@ -49,18 +47,18 @@ const (
 	maxFieldsBytes     = 4*(2+maxHelloFieldBytes) + 2 + maxLastFieldBytes
 )
 
-// Purpose says what a connection between two nodes is for. The numbers are
-// sent; zero is invalid.
+// Purpose identifies the protocol of a peer connection. The values are sent on the wire; zero is
+// invalid.
 type Purpose byte
 
-// The purposes.
+// The purposes of a peer connection.
 const (
 	// PurposeRaft connections carry hashicorp/raft's own RPCs.
 	PurposeRaft Purpose = 1
 	// PurposeNode connections carry gRPC calls between nodes.
 	PurposeNode Purpose = 2
-	// PurposeMeet connections carry one message each way, also between nodes
-	// that do not belong to one cluster: see Listener.Meet.
+	// PurposeMeet connections carry the peer handshake, one message each way. The nodes need not
+	// belong to the same cluster; see [Listener.Meet].
 	PurposeMeet Purpose = 3
 )
 
@@ -78,75 +76,75 @@ func (p Purpose) String() string {
 	}
 }
 
-// The statuses of an answer.
+// The acceptor's status codes.
 const (
 	statusOK      byte = 1
 	statusRefused byte = 2
 )
 
-// Hello is who a node says that it is. Everybody may know it: to be let in, a node
-// also has to prove it.
+// Hello is a node's claimed identity. It is not secret: a node must also prove it to be admitted.
 type Hello struct {
-	// ClusterID is empty as long as the node belongs to no cluster.
+	// ClusterID is empty until the node has joined a cluster.
 	ClusterID string
-	// NodeID is the id that the members know the node by.
+	// NodeID is the node's ID in the cluster membership.
 	NodeID string
-	// InstanceID is random and lives in the data folder: a node that lost its
-	// data has another one.
+	// InstanceID is random and stored in the data directory, so it changes if the node loses its
+	// data.
 	InstanceID string
 }
 
-// Identity tells who this node is, and knows the others. Its methods are called
-// concurrently and must not block: a connection waits for them.
+// Identity provides this node's identity and what it knows of its peers. Methods are called
+// concurrently during handshakes and must not block.
 type Identity interface {
-	// Self is who this node is now; the cluster id may become known later.
+	// Self returns this node's current identity. The cluster ID may be set later.
 	Self() Hello
-	// Key is the key of this node's instance, and InstanceOf the instance id that
-	// belongs to a key.
+	// Key returns this instance's private key. InstanceOf derives an instance ID from a public key.
 	Key() ed25519.PrivateKey
 	InstanceOf(key ed25519.PublicKey) string
-	// Proof returns a code that only members of this node's cluster can make for these bytes,
-	// which belong to one side of one connection. It is empty without a cluster.
+	// Proof returns an authentication code for binding, which is unique to one side of one
+	// connection. Only members of this node's cluster can compute it. It is empty if the node has
+	// no cluster.
 	Proof(binding []byte) string
-	// Refuses says why a node is not let in although it was a member: it was
-	// removed, or lost its data.
+	// Refuses returns an error if peer is a former member that must be rejected, because it was
+	// removed or lost its data.
 	Refuses(peer Hello) error
-	// Addresses are where a node may be found, the likeliest first.
+	// Addresses returns the known addresses of a node, most likely first.
 	Addresses(nodeID string) []string
-	// Reached tells at which address a node of this cluster has answered.
+	// Reached records the address at which a member responded.
 	Reached(nodeID, addr string)
-	// Greeting makes the greeting for a node that is met, and Greeted stores the one that it
-	// sent. Both sides of a meeting call both. verified means that the peer is the node that
-	// it says: it answered at this node's address, or has a certificate. Without that,
-	// anybody could have dialed in.
+	// Greeting returns the handshake message for peer, and Greeted records the one that peer sent.
+	// Both sides call both. verified is set if the peer's identity is confirmed, because this node
+	// dialed its address or it has a certificate.
 	Greeting(peer Hello) []byte
 	Greeted(peer Hello, verified bool, greeting []byte)
 }
 
-// ErrRefused is returned when one of two nodes refused the other at the start
-// of a connection; the text around it says which and why.
-var ErrRefused error = refusedError("connection between nodes refused")
+// ErrRefused is returned when either node rejects a peer connection during the preface exchange.
+// The wrapping error says which node and why.
+var ErrRefused error = refusedError("peer connection rejected")
 
-// refusedError can be told from a node that is away without this package.
+// refusedError lets callers tell a rejection from an unreachable node without importing this
+// package.
 type refusedError string
 
 func (e refusedError) Error() string { return string(e) }
 
-// Refused tells that the other node runs, and that one of the two does not accept the other.
+// Refused marks the error as a rejection: the peer is running, but one side does not accept the
+// other.
 func (refusedError) Refused() {}
 
-// errMagic is returned when the bytes are not one of our frames at all, so
-// that there is nobody to whom a refusal would mean anything.
+// errMagic is returned when the bytes are not a preface at all, so a rejection would not be
+// understood.
 var errMagic = errors.New("not a holdfast node")
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// frame is either of the two messages.
+// frame is a preface or its response.
 type frame struct {
 	kind  byte // purpose or status
 	hello Hello
 	proof string
-	last  string // wanted node id or reason of the refusal
+	last  string // expected node ID, or reason for the rejection
 }
 
 func (f frame) fields() [5]string {
@@ -191,11 +189,11 @@ func readFrame(r io.Reader, magic string) (frame, error) {
 		return frame{}, errMagic
 	}
 	if header[4] != prefaceVersion {
-		return frame{}, fmt.Errorf("this node speaks preface format %d, the other one format %d: run versions of holdfast that are next to each other", prefaceVersion, header[4])
+		return frame{}, fmt.Errorf("this node uses preface version %d, the peer uses version %d: run adjacent releases of holdfast", prefaceVersion, header[4])
 	}
 	n := int(binary.BigEndian.Uint16(header[6:]))
 	if n > maxFieldsBytes {
-		return frame{}, fmt.Errorf("preface fields of %d bytes, the limit is %d", n, maxFieldsBytes)
+		return frame{}, fmt.Errorf("preface fields have %d bytes, the limit is %d", n, maxFieldsBytes)
 	}
 	rest := make([]byte, n+frameCRCBytes)
 	if _, err := io.ReadFull(r, rest); err != nil {
@@ -206,7 +204,7 @@ func readFrame(r io.Reader, magic string) (frame, error) {
 	}
 	sum := crc32.Update(crc32.Checksum(header, castagnoli), castagnoli, rest[:n])
 	if sum != binary.BigEndian.Uint32(rest[n:]) {
-		return frame{}, errors.New("preface damaged on the way: wrong checksum")
+		return frame{}, errors.New("corrupt preface: checksum mismatch")
 	}
 	fields, err := splitFields(rest[:n])
 	if err != nil {
@@ -224,7 +222,7 @@ func splitFields(body []byte) ([5]string, error) {
 	var fields [5]string
 	for i := range fields {
 		if len(body) < 2 {
-			return fields, fmt.Errorf("preface ends in the length of field %d", i+1)
+			return fields, fmt.Errorf("preface truncated in the length of field %d", i+1)
 		}
 		n := int(binary.BigEndian.Uint16(body))
 		body = body[2:]
@@ -232,7 +230,7 @@ func splitFields(body []byte) ([5]string, error) {
 			return fields, fmt.Errorf("field %d of the preface has %d bytes, the limit is %d", i+1, n, fieldLimit(i))
 		}
 		if n > len(body) {
-			return fields, fmt.Errorf("preface ends in field %d", i+1)
+			return fields, fmt.Errorf("preface truncated in field %d", i+1)
 		}
 		fields[i] = string(body[:n])
 		if !utf8.ValidString(fields[i]) {
@@ -246,42 +244,42 @@ func splitFields(body []byte) ([5]string, error) {
 	return fields, nil
 }
 
-// checkPreface is the acceptor's judgement of a preface.
+// checkPreface validates a preface on the acceptor's side.
 func checkPreface(self Hello, f frame) error {
 	if p := Purpose(f.kind); p < PurposeRaft || p > PurposeMeet {
-		return fmt.Errorf("node %q offers raft, node rpc and meet connections but no %s", self.NodeID, p)
+		return fmt.Errorf("node %q supports raft, node rpc and meet connections, but not %s", self.NodeID, p)
 	}
 	if f.last != self.NodeID {
-		return fmt.Errorf("this is node %q and not %q: the address of %q in --peers, or in the membership, leads to %q",
+		return fmt.Errorf("this is node %q, not %q: the address of %q in --peers or in the membership points to %q",
 			self.NodeID, f.last, f.last, self.NodeID)
 	}
 	return checkHello(self, f.hello, Purpose(f.kind))
 }
 
-// checkAnswer is the dialer's judgement of an answer.
+// checkAnswer validates the response on the dialer's side.
 func checkAnswer(self Hello, f frame, wanted string, purpose Purpose) error {
 	switch f.kind {
 	case statusOK:
 	case statusRefused:
-		return fmt.Errorf("node %q says: %s", f.hello.NodeID, f.last)
+		return fmt.Errorf("node %q reported: %s", f.hello.NodeID, f.last)
 	default:
-		return fmt.Errorf("node %q answered with the unknown status %d", f.hello.NodeID, f.kind)
+		return fmt.Errorf("node %q responded with unknown status %d", f.hello.NodeID, f.kind)
 	}
 	if f.hello.NodeID != wanted {
-		return fmt.Errorf("wanted node %q but %q answered: correct --peers or the membership", wanted, f.hello.NodeID)
+		return fmt.Errorf("expected node %q but reached %q: fix --peers or the membership", wanted, f.hello.NodeID)
 	}
 	return checkHello(self, f.hello, purpose)
 }
 
-// errNoCluster is no fault: each node begins so.
-var errNoCluster = errors.New("is starting and has not read its folder yet, or waits to be let into a cluster")
+// errNoCluster is expected during startup and bootstrap.
+var errNoCluster = errors.New("has not loaded its data directory yet, or is waiting to join a cluster")
 
-// checkHello checks that the peer says who it is, and that both belong to one
-// cluster, unless they only meet.
+// checkHello checks that the peer identified itself and, except for a peer handshake, that both
+// nodes belong to the same cluster.
 func checkHello(self, peer Hello, purpose Purpose) error {
 	switch {
 	case peer.NodeID == "" || peer.InstanceID == "":
-		return errors.New("a node without node id or instance id")
+		return errors.New("peer sent no node ID or instance ID")
 	case purpose == PurposeMeet:
 		return nil
 	case self.ClusterID == "":
@@ -289,13 +287,13 @@ func checkHello(self, peer Hello, purpose Purpose) error {
 	case peer.ClusterID == "":
 		return fmt.Errorf("node %q %w", peer.NodeID, errNoCluster)
 	case self.ClusterID != peer.ClusterID:
-		return fmt.Errorf("node %q belongs to cluster %q and node %q to cluster %q: two clusters share an address in their --peers; correct it, or give the node that moved an empty data folder and add it under a new id",
+		return fmt.Errorf("cluster ID mismatch: node %q belongs to cluster %q and node %q to cluster %q; two clusters share an address in --peers: fix it, or add the node that moved under a new ID with an empty data directory",
 			self.NodeID, self.ClusterID, peer.NodeID, peer.ClusterID)
 	}
 	return nil
 }
 
-// refusal makes the answer that refuses for a reason, cut to what fits.
+// refusal builds a rejection frame, truncating the reason to fit.
 func refusal(self Hello, reason error) frame {
 	text := strings.ToValidUTF8(reason.Error(), "?")
 	if len(text) > maxLastFieldBytes {

@@ -8,33 +8,32 @@ import (
 )
 
 const (
-	// DefaultSilence is how long a node may be silent within a raft request before the request
-	// is given up.
+	// DefaultSilence is how long a peer may stall in the middle of a Raft request before the
+	// request is abandoned.
 	DefaultSilence = time.Second
-	// maxPause bounds a pause within a request if the node still sends others: the connection
-	// of this one may be broken.
+	// maxPause bounds a stall even while the peer sends other requests, because this one connection
+	// may be broken.
 	maxPause = 10 * time.Second
 )
 
-// requestStream is a connection on which raft of another node sends requests
-// and waits for each answer. Between requests it may be silent for ever, within
-// one it may not: raft reads a snapshot in its main loop and without a deadline,
-// and neither votes nor follows another leader until it has read all of it.
-type requestStream struct {
+// inboundRaftConn is an inbound Raft connection. It may be idle indefinitely between requests, but
+// not within one: hashicorp/raft reads a snapshot in its main loop without a deadline, and neither
+// votes nor follows a new leader until it has finished.
+type inboundRaftConn struct {
 	*nodeStream
-	// begun is set from the first byte of a request until it is answered.
+	// begun is set from the first byte of a request until its response.
 	begun bool
 }
 
-// started is the time from which nodeStream.heard and others count.
+// started is the origin for monotonic timestamps such as nodeStream.heard.
 var started = time.Now()
 
 // Read implements net.Conn.
-func (s *requestStream) Read(p []byte) (n int, err error) {
+func (s *inboundRaftConn) Read(p []byte) (n int, err error) {
 	if !s.begun {
 		n, err = s.nodeStream.Read(p)
 	} else {
-		n, err = s.readOn(p)
+		n, err = s.readMore(p)
 	}
 	if n > 0 {
 		s.begun = true
@@ -43,9 +42,9 @@ func (s *requestStream) Read(p []byte) (n int, err error) {
 	return n, err
 }
 
-// readOn reads more of a request. A sender whose heartbeats still come is only
-// slow, and to give up would make it send everything again.
-func (s *requestStream) readOn(p []byte) (n int, err error) {
+// readMore continues reading a request. A sender whose heartbeats still arrive is merely slow, and
+// giving up would make it resend everything.
+func (s *inboundRaftConn) readMore(p []byte) (n int, err error) {
 	began, silence := time.Now(), s.owner.silence
 	for deadline := began.Add(silence); ; {
 		if err := s.SetReadDeadline(deadline); err != nil {
@@ -57,13 +56,13 @@ func (s *requestStream) readOn(p []byte) (n int, err error) {
 		deadline = s.owner.heardFrom(s.peer.NodeID).Add(silence)
 		if now := time.Now(); now.After(deadline) || now.Sub(began) > maxPause {
 			s.Close() // so that further reads fail at once
-			return 0, fmt.Errorf("node %s fell silent within a request, for %v: %w", s.peer.NodeID, now.Sub(began).Round(time.Millisecond), err)
+			return 0, fmt.Errorf("node %s stalled for %v in the middle of a request: %w", s.peer.NodeID, now.Sub(began).Round(time.Millisecond), err)
 		}
 	}
 }
 
-// Write implements net.Conn: the answer ends a request.
-func (s *requestStream) Write(p []byte) (int, error) {
+// Write implements net.Conn. The response ends the request.
+func (s *inboundRaftConn) Write(p []byte) (int, error) {
 	if s.begun {
 		s.begun = false
 		if err := s.SetReadDeadline(time.Time{}); err != nil {
@@ -73,38 +72,37 @@ func (s *requestStream) Write(p []byte) (int, error) {
 	return s.nodeStream.Write(p)
 }
 
-// longRequest is a size in bytes. A peer may pause within longer requests: raft writes a
-// snapshot to its disk while it reads.
+// longRequest is the size in bytes above which a peer may stall while receiving, because Raft
+// writes a snapshot to disk as it reads it.
 const longRequest = 1 << 20
 
-// askingStream is a connection on which this node's raft sends requests, each
-// after the answer to the one before.
-type askingStream struct {
+// outboundRaftConn is an outbound Raft connection, with one request in flight at a time.
+type outboundRaftConn struct {
 	*nodeStream
-	// sent are the bytes of the request so far.
+	// sent counts the bytes of the current request.
 	sent int
 }
 
 // Write implements net.Conn.
-func (s *askingStream) Write(p []byte) (int, error) {
+func (s *outboundRaftConn) Write(p []byte) (int, error) {
 	before := s.sent
 	if s.sent += len(p); before <= longRequest && s.sent > longRequest {
-		limitUnacked(tcpOf(s.Conn), maxPause)
+		setTCPUserTimeout(tcpOf(s.Conn), maxPause)
 	}
 	return s.nodeStream.Write(p)
 }
 
-// Read implements net.Conn. The peer answers when it has read the whole request.
-func (s *askingStream) Read(p []byte) (int, error) {
+// Read implements net.Conn. The peer responds only after reading the whole request.
+func (s *outboundRaftConn) Read(p []byte) (int, error) {
 	n, err := s.nodeStream.Read(p)
 	if s.sent > longRequest {
-		limitUnacked(tcpOf(s.Conn), s.owner.silence)
+		setTCPUserTimeout(tcpOf(s.Conn), s.owner.silence)
 	}
 	s.sent = 0
 	return n, err
 }
 
-// heardFrom is when a node last sent something on any connection of requests.
+// heardFrom returns when a node last sent data on any inbound Raft connection.
 func (l *Listener) heardFrom(nodeID string) time.Time {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -9,11 +9,12 @@ import (
 	"github.com/holdfast-registry/holdfast/transport/wire"
 )
 
-// seenKeys are the metadata with what a caller has seen, and of which cluster.
+// seenKeys are the metadata keys for the positions and fencing token that a caller has observed,
+// and the cluster that they belong to.
 var seenKeys = []string{wire.ClusterKey, wire.PositionKey, wire.FencingKey}
 
-// asksForWork tells whether a request may be answered with a lease. What its caller has
-// seen matters then, and only then.
+// asksForWork reports whether a request may be granted a lease. Only then do the caller's observed
+// positions matter.
 func asksForWork(request any) bool {
 	switch request.(type) {
 	case *pb.ClaimNextRequest, *pb.ClaimProcessLeaseRequest, *pb.ReclaimProcessLeaseRequest, *pb.BatchRequest:
@@ -22,8 +23,8 @@ func asksForWork(request any) bool {
 	return false
 }
 
-// handOnSeen adds what the caller has seen to a call that goes to the leader.
-func handOnSeen(ctx context.Context, request any) context.Context {
+// withForwardedPositions copies the caller's observed positions to a forwarded call.
+func withForwardedPositions(ctx context.Context, request any) context.Context {
 	if !asksForWork(request) {
 		return ctx
 	}

@@ -28,10 +28,9 @@ import (
 	"github.com/holdfast-registry/holdfast/transport/wire"
 )
 
-// Backend is the registry that a server serves. Its methods return *Error
-// values of the registry's catalogue and fill in the call's AnswerInfo. One
-// that is asked to write, or to read linearizably, while it does not lead
-// answers NotLeader and names the leader.
+// Backend is the registry that a [Server] exposes. Its methods return [*registry.Error] values and
+// fill in the call's [registry.AnswerInfo]. On a follower, writes and linearizable reads return
+// NotLeader and name the leader.
 type Backend interface {
 	registry.Registry
 	registry.Admin
@@ -41,88 +40,86 @@ type Backend interface {
 	registry.Sessions
 	registry.Tokens
 	registry.Diagnostics
-	// Leader names the leader, or returns empty texts when none is known. self
-	// tells that it is this node. It does not wait.
+	// Leader returns the current leader, or empty strings if none is known, and whether it is this
+	// node. It does not block.
 	Leader() (id, addr string, self bool)
 }
 
-// NodeBackend answers the calls of other nodes of the cluster.
+// NodeBackend serves node-to-node RPCs.
 type NodeBackend interface {
-	// CurrentTerm is raft's current term, with every vote that was given
-	// already counted. It does not wait.
+	// CurrentTerm returns the Raft term, which reflects every vote already granted. It does not
+	// block.
 	CurrentTerm() uint64
 	// NodeStatus returns the status of this node.
 	NodeStatus(ctx context.Context) (registry.NodeStatus, error)
-	// StateHash is the hash that the state had right after the checkpoint entry
-	// of this index; it waits until that is applied. Errors: Compacted.
+	// StateHash returns the hash of the state right after the checkpoint entry at index, waiting
+	// until that is applied. Errors: Compacted.
 	StateHash(ctx context.Context, index uint64) (string, error)
-	// ReadIndex returns a log index. A node that has applied it has applied every write that
-	// was acked before the call. Errors: NotLeader, NoLeader.
+	// ReadIndex returns a log index that covers every write acknowledged before the call. Errors:
+	// NotLeader, NoLeader.
 	ReadIndex(ctx context.Context) (uint64, error)
 }
 
-// ServerConfig says what a server serves, and to whom.
+// ServerConfig configures a [Server].
 type ServerConfig struct {
-	// Backend answers the Registry and Admin services.
+	// Backend implements the Registry and Admin services.
 	Backend Backend
-	// Node answers the Node service. It makes this the server that only other
-	// nodes can reach; without it this is the public server, which offers
-	// health and reflection.
+	// Node, if set, implements the Node service and makes this the internal server, which only
+	// peers can reach. Otherwise this is the public server, which also offers health checks and
+	// reflection.
 	Node NodeBackend
-	// Watches, when set, offers the Watches service within WatchLimits.
+	// Watches, if set, enables the Watches service, subject to WatchLimits.
 	Watches     WatchBackend
 	WatchLimits WatchLimits
-	// Limits bound the calls of clients.
+	// Limits applies to client calls.
 	Limits Limits
-	// Leader, when set, makes a node that does not lead hand calls on to the
-	// leader. It must be nil on the server that handed on calls arrive at, so
-	// that no call is handed on twice.
+	// Leader, if set, makes a follower forward calls to the leader. It must be nil on the internal
+	// server, so that no call is forwarded twice.
 	Leader LeaderConns
-	// Cluster tells which cluster the node belongs to, "" for none; nil is none.
-	// Callers that expect another one are refused.
+	// Cluster returns the node's cluster ID, or "" if it has none. It may be nil. Callers that
+	// expect a different cluster are rejected.
 	Cluster func() string
-	// Callers, when set, tells who calls: this is a cluster with certificates.
+	// Callers, if set, enables authentication and role-based access control. It is set in clusters
+	// that have certificates.
 	Callers Callers
-	// Certificates are checked again when they change, on the public server.
+	// Certificates lets the public server reverify client certificates when the CAs change.
 	Certificates *certs.Source
-	// Log gets a line for every panic in a handler; nil is slog.Default.
+	// Log receives the audit log, denied calls and handler panics. Nil means [slog.Default].
 	Log *slog.Logger
-	// AuditAll writes a line about each write, also about the writes of workers.
+	// AuditAll logs every write, including those of workers.
 	AuditAll bool
-	// Metrics counts the calls; nil is a new one.
+	// Metrics counts the calls. If nil, a new one is created.
 	Metrics *Metrics
-	// Trace, when set, gets the calls of gRPC. Then there is no pipeline, so that it sees each
-	// call.
+	// Trace, if set, is installed as the gRPC stats handler. It disables pipelining, so that it
+	// sees every call.
 	Trace stats.Handler
-	// Observe, when set, runs around each call that is let in, also one that is handed on.
+	// Observe, if set, intercepts every admitted unary call, including those that are forwarded.
 	Observe grpc.UnaryServerInterceptor
 }
 
-// Server is a gRPC server with the services of a node. Drain stops it.
+// Server is a gRPC server with a node's services. Stop it with [Server.Drain].
 type Server struct {
 	*grpc.Server
-	// Health is the public server's health service, serving from the start;
-	// nil on the node-to-node server.
+	// Health is the gRPC health service, initially SERVING. It is nil on the internal server.
 	Health *health.Server
 
 	ending *ending
 	local  localServices
 }
 
-// streamWorkers is how many goroutines of a server are kept for calls. A fresh
-// goroutine grows its stack anew in every call, which took a seventh of a
-// leader's time under reads; calls beyond these get a fresh one.
+// streamWorkers is the size of the server's goroutine pool. Growing a new goroutine's stack for
+// every call costs a seventh of a leader's CPU time under read load. Calls beyond the pool get a
+// new goroutine.
 const streamWorkers = 512
 
-// clientKeepalive + clientKeepaliveTimeout is how long a client may stand still or
-// be gone until its calls end. Else a call that waits for work would be handed
-// some, and nobody would do it.
+// The calls of a client that is unresponsive for clientKeepalive + clientKeepaliveTimeout are
+// canceled. Otherwise a dead worker's long poll would be handed jobs that never run.
 const (
 	clientKeepalive        = 5 * time.Second
 	clientKeepaliveTimeout = 5 * time.Second
 )
 
-// NewServer makes a server. The caller serves it on a listener and drains it.
+// NewServer returns a server. The caller must serve it on a listener and eventually drain it.
 func NewServer(config ServerConfig) *Server {
 	log := config.Log
 	if log == nil {
@@ -141,7 +138,7 @@ func NewServer(config ServerConfig) *Server {
 	inner := []grpc.UnaryServerInterceptor{calls.expected, calls.limit, calls.room}
 	calls.audit = &auditLog{logger: log.With("log", "audit"), all: config.AuditAll}
 	if config.Callers != nil {
-		calls.gate = &callerGate{callers: config.Callers, certificates: config.Certificates, fromNodes: config.Node != nil, denials: refusalLog{logger: log}}
+		calls.gate = &authGate{callers: config.Callers, certificates: config.Certificates, fromNodes: config.Node != nil, denials: rejectionLog{logger: log}}
 		inner = append([]grpc.UnaryServerInterceptor{calls.gate.unary}, inner...)
 	}
 	cpu, ending := newCPUSlots(), newEnding()
@@ -165,8 +162,8 @@ func NewServer(config ServerConfig) *Server {
 		grpc.ForceServerCodecV2(newPageCodec()),
 		grpc.MaxHeaderListSize(64 << 10),
 		grpc.InTapHandle(calls.tap),
-		// Stopping waits for connections that have not finished HTTP/2's
-		// handshake, and gRPC gives them two minutes.
+		// Shutdown waits for unfinished HTTP/2 handshakes, which gRPC allows two minutes by
+		// default.
 		grpc.ConnectionTimeout(DefaultHandshakeTimeout),
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: clientKeepalive, Timeout: clientKeepaliveTimeout}),
 	}
@@ -213,7 +210,7 @@ func NewServer(config ServerConfig) *Server {
 	return server
 }
 
-// knownOnly refuses messages of a stream that have fields which this node does not know.
+// knownOnly rejects stream messages with unknown fields.
 func knownOnly(service any, stream grpc.ServerStream, _ *grpc.StreamServerInfo, handle grpc.StreamHandler) error {
 	return handle(service, knownStream{stream})
 }
@@ -231,22 +228,21 @@ func (s knownStream) RecvMsg(m any) error {
 	return nil
 }
 
-// calls holds what every call of a server needs, whatever its method. Its
-// interceptors run in the order status, recover, expected, limit, room, wait, forward, answer.
+// calls holds the state of the interceptors that all methods share. They run in the order status,
+// recover, expected, limit, room, wait, forward, answer.
 type calls struct {
 	audit   *auditLog
 	backend Backend
 	cluster func() string
 	log     *slog.Logger
 	// gate is nil without certificates.
-	gate *callerGate
-	// bytesUnderWay is how many bytes all requests under way have, except small ones.
-	bytesUnderWay atomic.Int64
+	gate *authGate
+	// bytesInFlight is the total size of in-flight requests, not counting small ones.
+	bytesInFlight atomic.Int64
 	maxBytes      int64
 }
 
-// tap refuses calls before their request is read: calls over the limit, and calls
-// without any credential.
+// tap rejects calls that exceed the call limit or lack credentials, before their request is read.
 func (c *calls) tap(ctx context.Context, info *tap.Info) (context.Context, error) {
 	if refused := tooManyCalls(ctx); refused != nil {
 		return ctx, wire.ErrorToStatus(refused)
@@ -257,7 +253,7 @@ func (c *calls) tap(ctx context.Context, info *tap.Info) (context.Context, error
 	return ctx, nil
 }
 
-// status turns whatever error comes out of a call into its wire form.
+// status converts errors to gRPC statuses.
 func (c *calls) status(ctx context.Context, request any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
 	answer, err := handle(ctx, request)
 	if err != nil {
@@ -266,17 +262,17 @@ func (c *calls) status(ctx context.Context, request any, _ *grpc.UnaryServerInfo
 	return answer, nil
 }
 
-// checkCluster refuses callers that expect another cluster.
+// checkCluster rejects callers that expect a different cluster.
 func (c *calls) checkCluster(ctx context.Context) *registry.Error {
 	expected, own := metadata.ValueFromIncomingContext(ctx, wire.ClusterKey), c.cluster()
 	if len(expected) == 0 || own == "" || expected[0] == own {
 		return nil
 	}
-	return registry.Errorf(registry.CodeOtherCluster, registry.Fields{}, "this node belongs to cluster %s, and the caller expects cluster %s: nothing was done",
+	return registry.Errorf(registry.CodeOtherCluster, registry.Fields{}, "cluster ID mismatch: this node belongs to cluster %s, but the caller expects cluster %s; nothing was changed",
 		own, rules.CutText(expected[0], 64))
 }
 
-// expected lets calls through that are meant for this cluster.
+// expected applies checkCluster to unary calls.
 func (c *calls) expected(ctx context.Context, request any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
 	if refused := c.checkCluster(ctx); refused != nil {
 		c.setTrailer(ctx, registry.AnswerInfo{})
@@ -285,7 +281,7 @@ func (c *calls) expected(ctx context.Context, request any, _ *grpc.UnaryServerIn
 	return handle(ctx, request)
 }
 
-// expectedStream is expected for streams.
+// expectedStream applies checkCluster to streams.
 func (c *calls) expectedStream(service any, stream grpc.ServerStream, _ *grpc.StreamServerInfo, handle grpc.StreamHandler) error {
 	if refused := c.checkCluster(stream.Context()); refused != nil {
 		return wire.ErrorToStatus(refused)
@@ -293,19 +289,18 @@ func (c *calls) expectedStream(service any, stream grpc.ServerStream, _ *grpc.St
 	return handle(service, stream)
 }
 
-// recover keeps a panic from taking the node and all its other calls down.
+// recover keeps a panic in one call from crashing the node.
 func (c *calls) recover(ctx context.Context, request any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (answer any, err error) {
 	defer func() {
 		if cause := recover(); cause != nil {
-			c.log.Error("panic in a call", "method", info.FullMethod, "cause", fmt.Sprint(cause), "stack", string(debug.Stack()))
-			answer, err = nil, registry.Errorf(registry.CodeInternal, registry.Fields{}, "%s panicked; the node's log says more", info.FullMethod)
+			c.log.Error("panic in RPC handler", "method", info.FullMethod, "cause", fmt.Sprint(cause), "stack", string(debug.Stack()))
+			answer, err = nil, registry.Errorf(registry.CodeInternal, registry.Fields{}, "%s panicked; see the node's log", info.FullMethod)
 		}
 	}()
 	return handle(ctx, request)
 }
 
-// limit refuses requests over the registry's size, spec A16, and requests with fields that
-// this node does not know.
+// limit rejects oversized requests (spec A16) and requests with unknown fields.
 func (c *calls) limit(ctx context.Context, request any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
 	if m, ok := request.(proto.Message); ok {
 		refused := wire.CheckSize(m)
@@ -320,15 +315,15 @@ func (c *calls) limit(ctx context.Context, request any, _ *grpc.UnaryServerInfo,
 	return handle(ctx, request)
 }
 
-// A small request, such as a renewal, is not counted and never refused: the leader
-// bounds how many writes wait.
+// Small requests, such as lease renewals, are exempt from the memory budget. The leader bounds the
+// number of pending writes.
 const (
 	smallRequest = 16 << 10
 	retryHintMs  = 50
 )
 
-// room refuses large requests while the requests under way hold all the memory that
-// they may have. That happens when the leader's disk stands still.
+// room applies backpressure: it rejects large requests while in-flight requests exhaust the memory
+// budget, as happens when the leader's disk stalls.
 func (c *calls) room(ctx context.Context, request any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
 	m, ok := request.(proto.Message)
 	if !ok {
@@ -338,23 +333,23 @@ func (c *calls) room(ctx context.Context, request any, _ *grpc.UnaryServerInfo, 
 	if size <= smallRequest {
 		return handle(ctx, request)
 	}
-	defer c.bytesUnderWay.Add(-size)
-	if all := c.bytesUnderWay.Add(size); all > c.maxBytes {
+	defer c.bytesInFlight.Add(-size)
+	if all := c.bytesInFlight.Add(size); all > c.maxBytes {
 		c.setTrailer(ctx, registry.AnswerInfo{})
 		return nil, registry.Errorf(registry.CodeOverloaded, registry.Fields{RetryAfterMs: new(uint64(retryHintMs))},
-			"the requests under way on this node have %d bytes, the limit is %d: nothing was done, try again after %d ms", all, c.maxBytes, retryHintMs)
+			"in-flight requests on this node total %d bytes, the limit is %d: nothing was changed, retry after %d ms", all, c.maxBytes, retryHintMs)
 	}
 	return handle(ctx, request)
 }
 
-// waits tells that a call may wait for work.
+// waits reports whether a request is a long poll.
 func waits(request any) bool {
 	m, ok := request.(interface{ GetWaitMs() uint64 })
 	return ok && m.GetWaitMs() > 0
 }
 
-// answer puts the call's options into the context, and the answer info that the
-// backend fills in into the trailer: of a success, an error and a panic alike.
+// answer puts the call options into the context, and sends the backend's response metadata in the
+// trailer, whether the call succeeds, fails or panics.
 func (c *calls) answer(ctx context.Context, request any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
 	call := wire.Calls[info.FullMethod]
 	if call == nil {
@@ -387,7 +382,7 @@ func (c *calls) answer(ctx context.Context, request any, info *grpc.UnaryServerI
 	case !call.Write:
 	case options.Caller != nil:
 		c.audit.record(options.Caller, request, info.FullMethod, err)
-	case c.gate == nil && call.Roles == 0: // without certificates, whoever makes such a call acts as an operator
+	case c.gate == nil && call.Roles == 0: // without certificates, any caller of an operator method acts as an operator
 		c.audit.record(&registry.Caller{Name: options.Author + " (not verified)", Role: registry.RoleOperator}, request, info.FullMethod, err)
 	}
 	return response, err
@@ -403,8 +398,7 @@ func statusOfStream(service any, stream grpc.ServerStream, _ *grpc.StreamServerI
 	return err
 }
 
-// setTrailer sends the answer info. If the backend was not called, it fills in the leader
-// and the cluster.
+// setTrailer sends the response metadata, filling in the leader and cluster if the backend did not.
 func (c *calls) setTrailer(ctx context.Context, info registry.AnswerInfo) {
 	if info.LeaderID == "" {
 		info.LeaderID, info.LeaderAddr, _ = c.backend.Leader()
@@ -412,9 +406,9 @@ func (c *calls) setTrailer(ctx context.Context, info registry.AnswerInfo) {
 	if info.ClusterID == "" {
 		info.ClusterID = c.cluster()
 	}
-	// It fails only if the call has ended: its caller sees no trailer then.
+	// This fails only if the call is already over, in which case the trailer has no reader.
 	_ = grpc.SetTrailer(ctx, wire.AnswerTrailer(info))
 }
 
-// leveled is every request of a read.
+// leveled is implemented by every read request.
 type leveled interface{ GetReadLevel() pb.ReadLevel }

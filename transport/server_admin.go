@@ -13,19 +13,19 @@ import (
 	"github.com/holdfast-registry/holdfast/transport/wire"
 )
 
-// adminService serves the Admin service of a backend.
+// adminService implements the Admin service.
 type adminService struct {
 	pb.UnimplementedAdminServer
 	backend Backend
-	// sendWait is how long a client may leave a part of a backup unread: until the
-	// end the node keeps the rows of that moment in memory.
+	// sendWait is how long a client may leave a backup chunk unread. The node holds the
+	// point-in-time state in memory until the backup finishes.
 	sendWait time.Duration
 }
 
 func (s *adminService) ClusterStatus(ctx context.Context, _ *pb.ClusterStatusRequest) (*pb.ClusterStatusResponse, error) {
 	status, err := s.backend.ClusterStatus(ctx)
 	if caller := callerOf(ctx); caller != nil && caller.Role == registry.RoleApp {
-		// Names of other callers are not for programs.
+		// Applications must not learn the names of other callers.
 		for i := range status.Members {
 			status.Members[i].Credentials = nil
 		}
@@ -42,7 +42,7 @@ func (s *adminService) SaveBackup(_ *pb.SaveBackupRequest, stream grpc.ServerStr
 	ctx, cancel := context.WithCancelCause(registry.WithOptions(stream.Context(), options))
 	defer cancel(nil)
 	saved := make(chan error, 1)
-	// A part that nobody reads holds up whoever sends it, until this returns.
+	// Send blocks on a client that is not reading until this handler returns.
 	go func() {
 		defer func() {
 			if cause := recover(); cause != nil {
@@ -52,7 +52,7 @@ func (s *adminService) SaveBackup(_ *pb.SaveBackupRequest, stream grpc.ServerStr
 		saved <- s.backend.SaveBackup(ctx, func(part registry.BackupPart) error {
 			unread := time.AfterFunc(s.sendWait, func() {
 				cancel(registry.Errorf(registry.CodeOverloaded, registry.Fields{Field: "stream"},
-					"nothing of the backup was read for %v: it is cut off, begin anew", s.sendWait))
+					"backup aborted because the client read nothing for %v: start it again", s.sendWait))
 			})
 			defer unread.Stop()
 			return stream.Send(&pb.SaveBackupResponse{Data: part.Data, Processes: part.Processes, AllProcesses: part.AllProcesses})
@@ -66,7 +66,7 @@ func (s *adminService) SaveBackup(_ *pb.SaveBackupRequest, stream grpc.ServerStr
 	}
 	var refusal *registry.Error
 	if err != nil && !errors.As(err, &refusal) {
-		err = registry.Errorf(registry.CodeNoLeader, registry.Fields{}, "the backup broke off, begin anew at any node: %v", err)
+		err = registry.Errorf(registry.CodeNoLeader, registry.Fields{}, "backup interrupted, start it again on any node: %v", err)
 	}
 	if err != nil {
 		return wire.ErrorToStatus(err)
@@ -74,7 +74,7 @@ func (s *adminService) SaveBackup(_ *pb.SaveBackupRequest, stream grpc.ServerStr
 	return nil
 }
 
-// nodeService serves the Node service of a node.
+// nodeService implements the Node service.
 type nodeService struct {
 	pb.UnimplementedNodeServer
 	backend NodeBackend

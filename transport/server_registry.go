@@ -9,14 +9,13 @@ import (
 	"github.com/holdfast-registry/holdfast/transport/wire"
 )
 
-// registryService serves the Registry service of a backend. Most methods are generated:
-// they read the arguments, call the backend's method of the same name and return what
-// came out, error and answer together. The status interceptor drops the answer of a call
-// that failed.
+// registryService implements the Registry service. Most methods are generated: they decode the
+// arguments, call the backend method of the same name, and return both response and error. The
+// status interceptor drops the response of a failed call.
 type registryService struct {
 	pb.UnimplementedRegistryServer
 	backend Backend
-	// cpu is taken to convert a page.
+	// cpu is held while converting a page.
 	cpu cpuSlots
 }
 
@@ -34,12 +33,12 @@ func (s *registryService) ListRetention(ctx context.Context, _ *pb.ListRetention
 	return wire.ListRetentionResponse(list), err
 }
 
-// offered returns an interface that a backend need not have: Backend gets no new
-// methods.
+// offered returns the backend as an optional interface. Backend itself cannot gain methods without
+// breaking its implementations.
 func offered[T any](backend Backend) (T, error) {
 	calls, ok := backend.(T)
 	if !ok {
-		return calls, registry.Errorf(registry.CodeUnsupported, registry.Fields{}, "this registry does not have the calls of %T", (*T)(nil))
+		return calls, registry.Errorf(registry.CodeUnsupported, registry.Fields{}, "this registry does not implement %T", (*T)(nil))
 	}
 	return calls, nil
 }

@@ -12,22 +12,21 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// nodeStream is an admitted connection from or to another node. The listener
-// knows it until it is closed, by whomever.
+// nodeStream is an authenticated peer connection in either direction. The listener tracks it until
+// it is closed.
 type nodeStream struct {
 	*tls.Conn
 	owner   *Listener
 	peer    Hello
 	purpose Purpose
-	shown   *shownCertificate
-	// goAway is for calls that the other node makes, nil for all else. generation is the
-	// generation of this node's certificates when the stream began.
+	shown   *peerCertificate
+	// goAway is set only on inbound gRPC connections. generation is that of this node's
+	// certificates when the connection was opened.
 	goAway     *goAway
 	generation uint64
-	// over is set when the other node's certificate was first found not to count any
-	// more. Only recheck uses it.
+	// over is set when the peer's certificate is first found to be invalid. Only recheck uses it.
 	over bool
-	// heard is when the last bytes of a request came, as time since started.
+	// heard is when request data last arrived, relative to started.
 	heard atomic.Int64
 }
 
@@ -39,8 +38,8 @@ func (s *nodeStream) Write(p []byte) (int, error) {
 	return s.Conn.Write(p)
 }
 
-// Close closes the connection and forgets it. TLS would say goodbye first, and wait
-// for a node that takes nothing.
+// Close untracks and closes the connection. It skips the TLS close_notify, which would block on a
+// peer that is not reading.
 func (s *nodeStream) Close() error {
 	s.owner.mu.Lock()
 	delete(s.owner.admitted, s)
@@ -48,10 +47,10 @@ func (s *nodeStream) Close() error {
 	return s.NetConn().Close()
 }
 
-// admit makes a stream of a connection, unless the listener was closed. calls tells that
-// the other node will make calls on it.
+// admit starts tracking a connection, unless the listener is closed. calls is set if the peer will
+// make gRPC calls on it.
 func (l *Listener) admit(conn *tls.Conn, peer Hello, purpose Purpose, calls bool) (*nodeStream, error) {
-	stream := &nodeStream{Conn: conn, owner: l, peer: peer, purpose: purpose, shown: newShown(conn.ConnectionState().PeerCertificates), generation: l.generation()}
+	stream := &nodeStream{Conn: conn, owner: l, peer: peer, purpose: purpose, shown: newPeerCertificate(conn.ConnectionState().PeerCertificates), generation: l.generation()}
 	if calls {
 		stream.goAway = newGoAway()
 	}
@@ -64,7 +63,7 @@ func (l *Listener) admit(conn *tls.Conn, peer Hello, purpose Purpose, calls bool
 	return stream, nil
 }
 
-// closeAdmitted closes the streams that the caller picks.
+// closeAdmitted closes the streams for which pick returns true.
 func (l *Listener) closeAdmitted(pick func(*nodeStream) bool) {
 	l.mu.Lock()
 	streams := make([]*nodeStream, 0, len(l.admitted))
@@ -79,15 +78,14 @@ func (l *Listener) closeAdmitted(pick func(*nodeStream) bool) {
 	}
 }
 
-// otherAddressDelay is how long the first address of a node may take to answer
-// before the next one is tried beside it.
+// otherAddressDelay is how long to wait for one address before dialing the next in parallel.
 const otherAddressDelay = 250 * time.Millisecond
 
-// dialNode connects to a node at whichever of its addresses it answers first.
+// dialNode races a node's addresses and returns the first connection that succeeds.
 func (l *Listener) dialNode(ctx context.Context, id string, purpose Purpose) (net.Conn, error) {
 	addrs := l.identity.Addresses(id)
 	if len(addrs) == 0 {
-		return nil, fmt.Errorf("no address of node %q is known", id)
+		return nil, fmt.Errorf("no known address for node %q", id)
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -122,7 +120,7 @@ func (l *Listener) dialNode(ctx context.Context, id string, purpose Purpose) (ne
 		case a := <-attempts:
 			running--
 			if a.err == nil {
-				// The attempts still under way end with ctx, or too late.
+				// The remaining attempts are canceled. Close any that succeed regardless.
 				go func() {
 					for range running {
 						if late := <-attempts; late.err == nil {
@@ -142,9 +140,8 @@ func (l *Listener) dialNode(ctx context.Context, id string, purpose Purpose) (ne
 	}
 }
 
-// dial is the dialer's half of the handshake between nodes: it connects, says
-// who this node is and returns once both sides have admitted each other. All
-// of it is bounded by the handshake timeout and by ctx.
+// dial connects to a peer and returns once both sides have authenticated each other. It is bounded
+// by the handshake timeout and by ctx.
 func (l *Listener) dial(ctx context.Context, addr, wanted string, purpose Purpose) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, l.timeout)
 	defer cancel()
@@ -154,7 +151,7 @@ func (l *Listener) dial(ctx context.Context, addr, wanted string, purpose Purpos
 	if err != nil {
 		return nil, err
 	}
-	limitUnacked(socket, l.silence)
+	setTCPUserTimeout(socket, l.silence)
 	config := l.nodeTLS()
 	config.VerifyConnection = func(state tls.ConnectionState) error {
 		if err := l.checkNode(state.PeerCertificates); err != nil {
@@ -163,7 +160,7 @@ func (l *Listener) dial(ctx context.Context, addr, wanted string, purpose Purpos
 		return nil
 	}
 	conn := tls.Client(socket, config)
-	// Whatever ends ctx ends the reads and writes below too.
+	// Interrupt the reads and writes below when ctx is canceled.
 	unhook := context.AfterFunc(ctx, func() { socket.SetDeadline(time.Unix(1, 0)) })
 	peer, err := l.greet(conn, wanted, purpose)
 	if err == nil && purpose == PurposeMeet {
@@ -179,14 +176,14 @@ func (l *Listener) dial(ctx context.Context, addr, wanted string, purpose Purpos
 	if err != nil {
 		socket.Close()
 		if errors.Is(err, ErrRefused) {
-			l.refusals.log("connection to a node refused", wanted, conn.RemoteAddr(), err)
+			l.refusals.log("outgoing peer connection rejected", wanted, conn.RemoteAddr(), err)
 		}
 		return nil, fmt.Errorf("dial node %q at %s: %w", wanted, addr, err)
 	}
 	return stream, nil
 }
 
-// greet sends the preface and judges the answer.
+// greet sends the preface and validates the response.
 func (l *Listener) greet(conn *tls.Conn, wanted string, purpose Purpose) (Hello, error) {
 	self := l.identity.Self()
 	if err := conn.Handshake(); err != nil {
@@ -219,12 +216,11 @@ func (l *Listener) greet(conn *tls.Conn, wanted string, purpose Purpose) (Hello,
 	return answer.hello, nil
 }
 
-// RaftStream is hashicorp/raft's stream layer over a Listener: streams to
-// other nodes begin with our preface, in both directions. To raft, the address
-// of a node is its id; where it is found is looked up with each dial.
+// RaftStream implements [raft.StreamLayer] on top of a [Listener]. Raft uses node IDs as addresses;
+// the network address is resolved on every dial.
 type RaftStream struct {
 	listener *Listener
-	// ctx ends when it is closed, and dials with it.
+	// ctx is canceled by Close, which aborts dials.
 	ctx    context.Context
 	cancel context.CancelFunc
 }
@@ -234,8 +230,8 @@ var (
 	_ raft.ServerAddressProvider = (*RaftStream)(nil)
 )
 
-// RaftStream returns the stream layer of this listener, which must be raft's
-// ServerAddressProvider too.
+// RaftStream returns the listener's stream layer. It must also be used as Raft's
+// [raft.ServerAddressProvider].
 func (l *Listener) RaftStream() *RaftStream {
 	s := &RaftStream{listener: l}
 	s.ctx, s.cancel = context.WithCancel(l.ctx)
@@ -247,8 +243,8 @@ func (s *RaftStream) ServerAddr(id raft.ServerID) (raft.ServerAddress, error) {
 	return raft.ServerAddress(id), nil
 }
 
-// Dial connects to the node of an id. It fails with ErrRefused when either side
-// refuses the other. A timeout of 0 means the listener's handshake timeout.
+// Dial connects to node id. It returns [ErrRefused] if either side rejects the other. A timeout of
+// 0 means the listener's handshake timeout.
 func (s *RaftStream) Dial(id raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
 	ctx := s.ctx
 	if timeout > 0 {
@@ -260,20 +256,20 @@ func (s *RaftStream) Dial(id raft.ServerAddress, timeout time.Duration) (net.Con
 	if err != nil {
 		return nil, err
 	}
-	return &askingStream{nodeStream: conn.(*nodeStream)}, nil
+	return &outboundRaftConn{nodeStream: conn.(*nodeStream)}, nil
 }
 
-// Accept waits for the next raft stream of an admitted node.
+// Accept waits for the next Raft connection from an authenticated peer.
 func (s *RaftStream) Accept() (net.Conn, error) {
 	conn, err := s.listener.raft.Accept()
 	if err != nil {
 		return nil, err
 	}
-	return &requestStream{nodeStream: conn.(*nodeStream)}, nil
+	return &inboundRaftConn{nodeStream: conn.(*nodeStream)}, nil
 }
 
-// Close stops accepting and dialing raft streams and closes the open ones in both
-// directions, which raft's own transport leaves open when it is closed.
+// Close stops accepting and dialing, and closes the open Raft connections in both directions, which
+// hashicorp/raft's transport would leave open.
 func (s *RaftStream) Close() error {
 	s.cancel()
 	s.listener.raft.Close()
@@ -281,10 +277,10 @@ func (s *RaftStream) Close() error {
 	return nil
 }
 
-// Addr is this node's id.
+// Addr returns this node's ID.
 func (s *RaftStream) Addr() net.Addr { return idAddr(s.listener.identity.Self().NodeID) }
 
-// idAddr is a node's id where an address is asked for.
+// idAddr is a node ID used as a net.Addr.
 type idAddr string
 
 func (idAddr) Network() string  { return "tcp" }

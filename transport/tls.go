@@ -18,12 +18,11 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/core/certs"
 )
 
-// nodeProtocol is what nodes ask each other for in the TLS handshake (ALPN).
-// Clients ask for HTTP/2.
+// nodeProtocol is the ALPN protocol between nodes. Clients negotiate HTTP/2.
 const nodeProtocol = "holdfast"
 
-// ownCertificate makes a certificate of an instance's key. It says nothing but
-// that the node has the key.
+// ownCertificate returns a self-signed certificate, which proves only possession of the instance
+// key.
 func ownCertificate(key ed25519.PrivateKey) (*tls.Certificate, error) {
 	template := &x509.Certificate{SerialNumber: big.NewInt(1), NotAfter: time.Date(9999, 12, 31, 0, 0, 0, 0, time.UTC)}
 	der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
@@ -33,9 +32,9 @@ func ownCertificate(key ed25519.PrivateKey) (*tls.Certificate, error) {
 	return &tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key}, nil
 }
 
-// nodeTLS is the configuration of TLS between nodes, for both sides. The dialer checks the
-// other certificate in the handshake. The acceptor does so after the preface, since it could
-// not tell the reason of a refusal before.
+// nodeTLS returns the mTLS configuration for both sides of a peer connection. The dialer verifies
+// the peer's certificate during the TLS handshake. The acceptor does so after the preface, so that
+// it can report why it rejects the peer.
 func (l *Listener) nodeTLS() *tls.Config {
 	certificate := l.ownCertificate
 	if l.certificates != nil {
@@ -46,20 +45,20 @@ func (l *Listener) nodeTLS() *tls.Config {
 		NextProtos:   []string{nodeProtocol},
 		Certificates: []tls.Certificate{*certificate},
 		ClientAuth:   tls.RequireAnyClientCert,
-		// checkNode looks at the certificate: nodes may move, so host names mean nothing.
+		// checkNode verifies the certificate. Nodes may move, so host names are not checked.
 		InsecureSkipVerify:     true,
 		SessionTicketsDisabled: true,
-		// The id of the dialing node can be read on the network. Fault injection needs it.
+		// SNI exposes the dialer's node ID on the network, which fault injection relies on.
 		ServerName: l.identity.Self().NodeID,
 	}
 }
 
-// checkNode checks that a certificate belongs to a node of this cluster. If the operator has
-// given no certificates, each is accepted here: checkName compares its key with the instance.
+// checkNode verifies that a certificate belongs to a node of this cluster. Without configured
+// certificates any Ed25519 key passes, and checkName matches it against the instance ID.
 func (l *Listener) checkNode(chain []*x509.Certificate) error {
 	if l.certificates == nil {
 		if _, ok := chain[0].PublicKey.(ed25519.PublicKey); !ok {
-			return errors.New("the other node has certificates (--tls-cert) and this one has none: start all nodes with them")
+			return errors.New("the peer uses certificates (--tls-cert) but this node does not: start all nodes with certificates")
 		}
 		return nil
 	}
@@ -68,16 +67,16 @@ func (l *Listener) checkNode(chain []*x509.Certificate) error {
 	}
 	subject, err := certs.SubjectOf(chain[0])
 	if err == nil && subject.Role != certs.RoleNode {
-		err = fmt.Errorf("the certificate of %q is for the role %s, and not for a node", subject.Name, subject.Role)
+		err = fmt.Errorf("the certificate of %q has the role %s, not node", subject.Name, subject.Role)
 	}
 	return err
 }
 
-// checkName checks that a certificate belongs to the node that the peer says it is.
+// checkName verifies that a certificate matches the peer's claimed identity.
 func (l *Listener) checkName(certificate *x509.Certificate, peer Hello) error {
 	if l.certificates != nil {
 		if name := certificate.Subject.CommonName; name != peer.NodeID {
-			return fmt.Errorf("node %q has the certificate of %q", peer.NodeID, name)
+			return fmt.Errorf("node %q presented the certificate of %q", peer.NodeID, name)
 		}
 		return nil
 	}
@@ -87,9 +86,8 @@ func (l *Listener) checkName(certificate *x509.Certificate, peer Hello) error {
 	return nil
 }
 
-// proof makes the proof that one side of a connection belongs to this node's cluster. This
-// node sends its own proof, and compares the proof that it gets with the one that it makes
-// for the other side. magic names the side.
+// proof computes the proof of cluster membership for one side of a connection, bound to the TLS
+// session. Each node sends its own and recomputes the peer's. magic selects the side.
 func (l *Listener) proof(conn *tls.Conn, magic string) (string, error) {
 	state := conn.ConnectionState()
 	binding, err := state.ExportKeyingMaterial("EXPORTER-holdfast", []byte(magic), 32)
@@ -111,8 +109,8 @@ func tcpOf(conn net.Conn) net.Conn {
 	}
 }
 
-// checkProofs checks that a node is who its frame says, and, unless the two only
-// meet, that it belongs to this node's cluster.
+// checkProofs verifies the peer's identity and, except for a peer handshake, its membership in this
+// cluster.
 func (l *Listener) checkProofs(conn *tls.Conn, f frame, magic string, purpose Purpose) error {
 	if err := l.checkName(conn.ConnectionState().PeerCertificates[0], f.hello); err != nil || purpose == PurposeMeet {
 		return err
@@ -127,11 +125,11 @@ func (l *Listener) checkProofs(conn *tls.Conn, f frame, magic string, purpose Pu
 	return l.identity.Refuses(f.hello)
 }
 
-// recheckEvery is how often open connections are checked again.
+// recheckEvery is how often open connections are reverified.
 const recheckEvery = time.Second
 
-// recheck ends connections that would be refused by now: their node was removed, or their
-// certificate or its CA does not count any more.
+// recheck closes connections that would be rejected if opened again, because the node was removed
+// or its certificate or CA is invalid.
 func (l *Listener) recheck() {
 	defer l.tasks.Done()
 	ticker := time.NewTicker(recheckEvery)
@@ -145,27 +143,27 @@ func (l *Listener) recheck() {
 		l.closeAdmitted(func(s *nodeStream) bool {
 			err := l.recheckNode(s)
 			if err != nil {
-				l.refusals.log("closed the connection of a node", s.peer.NodeID, s.RemoteAddr(), err)
+				l.refusals.log("closed peer connection", s.peer.NodeID, s.RemoteAddr(), err)
 			}
 			return err != nil
 		})
 		if l.certificates != nil {
-			l.clients.leaveOutdated(l.certificates)
+			l.clients.recycleOutdated(l.certificates)
 		}
 	}
 }
 
-// recheckNode returns the reason why a stream has to be closed now, nil for none.
+// recheckNode returns an error if the stream must be closed.
 func (l *Listener) recheckNode(s *nodeStream) error {
 	if err := l.identity.Refuses(s.peer); err != nil {
 		return err
 	}
 	err := l.checkNode(s.shown.chain)
-	if s.goAway != nil && (err != nil || s.shown.shouldLeave(l.certificates) || s.generation != l.generation()) {
+	if s.goAway != nil && (err != nil || s.shown.shouldReconnect(l.certificates) || s.generation != l.generation()) {
 		s.goAway.send(s.Conn)
 	}
 	if err != nil && !s.over {
-		s.over = true // calls under way have until the next look
+		s.over = true // in-flight calls have until the next check
 		return nil
 	}
 	return err
@@ -179,20 +177,20 @@ func (l *Listener) generation() uint64 {
 	return l.certificates.Generation()
 }
 
-// tlsFor chooses the configuration by the protocol that the other side asks for.
+// tlsFor selects the TLS configuration by the requested ALPN protocol.
 func (l *Listener) tlsFor(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 	switch {
 	case slices.Contains(hello.SupportedProtos, nodeProtocol):
 		return l.nodeTLS(), nil
 	case l.certificates == nil:
-		return nil, errors.New("a client uses TLS, and this node has no certificates: start it with --tls-cert, or the client without")
+		return nil, errors.New("client uses TLS but this node has no certificates: start the node with --tls-cert, or connect without TLS")
 	default:
 		return ClientTLS(l.certificates, "h2"), nil
 	}
 }
 
-// ClientTLS is the configuration of TLS for clients. A client without a certificate needs a
-// token.
+// ClientTLS returns the server-side TLS configuration for client connections. A client certificate
+// is optional; clients without one authenticate with a token.
 func ClientTLS(source *certs.Source, protocol string) *tls.Config {
 	return &tls.Config{
 		MinVersion: tls.VersionTLS13, NextProtos: []string{protocol}, Certificates: []tls.Certificate{*source.Certificate()},
@@ -200,8 +198,8 @@ func ClientTLS(source *certs.Source, protocol string) *tls.Config {
 	}
 }
 
-// clientCredentials gives gRPC the certificate of a client. The listener has done the
-// handshake already.
+// clientCredentials exposes the client's certificate to gRPC. The listener has already performed
+// the handshake.
 type clientCredentials struct {
 	credentials.TransportCredentials
 }
@@ -210,7 +208,7 @@ type clientCredentials struct {
 func (clientCredentials) ServerHandshake(conn net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	secure, ok := conn.(*clientConn).Conn.(*tls.Conn)
 	if !ok {
-		return nil, nil, errors.New("a client without TLS")
+		return nil, nil, errors.New("client did not use TLS")
 	}
 	return conn, credentials.TLSInfo{State: secure.ConnectionState(), CommonAuthInfo: credentials.CommonAuthInfo{SecurityLevel: credentials.PrivacyAndIntegrity}}, nil
 }

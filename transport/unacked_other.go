@@ -7,6 +7,6 @@ import (
 	"time"
 )
 
-// limitUnacked does nothing where the kernel cannot be told: calls after a cut
-// wait for TCP's own retransmissions.
-func limitUnacked(net.Conn, time.Duration) {}
+// setTCPUserTimeout does nothing without TCP_USER_TIMEOUT. After a partition, calls wait for TCP's
+// retransmissions.
+func setTCPUserTimeout(net.Conn, time.Duration) {}

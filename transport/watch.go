@@ -17,46 +17,45 @@ import (
 	"github.com/holdfast-registry/holdfast/transport/wire"
 )
 
-// WatchBackend reads the state that this node has applied, for the streams of the Watches
-// service. No method but CatchUp waits or needs the leader.
+// WatchBackend serves the Watches service from this node's applied state. Only CatchUp blocks or
+// needs the leader.
 type WatchBackend interface {
-	// WatchEvents reads the next events of a watch. A node that is behind may
-	// answer NotFound or LifeEnded, or with an earlier life, until it has caught
-	// up. The caller is nil in a cluster without certificates. Errors: InvalidArgument,
-	// TooLarge, NotFound, LifeEnded, PermissionDenied, Corrupt.
+	// WatchEvents reads the next events of a watch. A lagging node may return NotFound, LifeEnded
+	// or an earlier generation until it catches up. caller is nil in a cluster without
+	// certificates. Errors: InvalidArgument, TooLarge, NotFound, LifeEnded, PermissionDenied,
+	// Corrupt.
 	WatchEvents(caller *registry.Caller, watch registry.EventWatch) (registry.WatchedEvents, error)
-	// FollowProcess has wake called after anything was applied that may have
-	// changed the process. wake neither waits nor calls the backend.
+	// FollowProcess calls wake after every applied entry that may have changed the process. wake
+	// must not block or call the backend.
 	FollowProcess(processID string, wake func()) (unfollow func())
-	// WatchChanges reads the next changes behind a cursor, or returns a channel
-	// that is closed when there may be some. For the zero cursor it returns the
-	// present one and no channel. Errors: Compacted, Corrupt.
+	// WatchChanges reads the changes after a cursor, or returns a channel that is closed when there
+	// may be some. For the zero cursor it returns the current cursor and no channel. Errors:
+	// Compacted, Corrupt.
 	WatchChanges(after registry.ChangeCursor) (registry.WatchedChanges, <-chan struct{}, error)
-	// CatchUp returns once this node has applied every write that was acked
-	// before the call. Errors: NotLeader, NoLeader.
+	// CatchUp blocks until this node has applied every write acknowledged before the call. Errors:
+	// NotLeader, NoLeader.
 	CatchUp(ctx context.Context) error
-	// LastContactMs is how long ago this node heard from the leader.
+	// LastContactMs returns the time since the last contact with the leader.
 	LastContactMs() uint64
 }
 
-// WatchLimits bound the streams of a node, half of Streams and PerNode for one
-// caller. Zero values are the defaults.
+// WatchLimits bounds the watch streams of a node. A single caller may use half of Streams and of
+// PerNode. Zero values select the defaults.
 type WatchLimits struct {
-	// Streams is how many there may be at a time.
+	// Streams is the maximum number of concurrent streams.
 	Streams int
-	// PerStream and PerNode are how many processes may be watched.
+	// PerStream and PerNode limit the number of watches.
 	PerStream, PerNode int
 	// SendWait is how long a client may leave a message unread.
 	SendWait time.Duration
-	// Silence is how long a stream says nothing before it sends an empty message.
+	// Silence is how long a stream may be idle before it sends an empty keepalive message.
 	Silence time.Duration
-	// Contact is how long this node may hear nothing from a leader before it ends its
-	// streams: it cannot know which writes it lacks, so its clients must go to another node.
+	// Contact is how long the node may be without leader contact before it closes its streams. It
+	// may be missing writes, so its clients must move to another node.
 	Contact time.Duration
 }
 
-// The defaults of WatchLimits. A watch takes 1.3 KB of heap, on the node and in its
-// client together.
+// Defaults for WatchLimits. A watch uses 1.3 KB of heap, node and client combined.
 const (
 	defaultWatchStreams   = 2_000
 	defaultWatchPerStream = 20_000
@@ -88,7 +87,7 @@ func orDefault(d, byDefault time.Duration) time.Duration {
 	return d
 }
 
-// watchService serves the Watches service.
+// watchService implements the Watches service.
 type watchService struct {
 	pb.UnimplementedWatchesServer
 	backend WatchBackend
@@ -118,8 +117,8 @@ func (s *watchService) WatchChanges(request *pb.WatchChangesRequest, stream grpc
 	})
 }
 
-// serve runs a stream until it ends. Sending and receiving have goroutines of their own:
-// gRPC may block one of them, and ends its call only when serve returns.
+// serve runs a stream to completion. Sending and receiving run in their own goroutines, because
+// gRPC may block either until serve returns.
 func (s *watchService) serve(ctx context.Context, kind string, run func(*pushing)) error {
 	caller := callerOfCall(ctx)
 	if refused := s.streams.take(caller); refused != nil {
@@ -151,10 +150,10 @@ func overLimit(field string, limit, value uint64, format string, args ...any) *r
 }
 
 // errStreamEnded is the cause when the client has closed its side of the stream.
-var errStreamEnded = errors.New("the client ended the stream")
+var errStreamEnded = errors.New("the client closed the stream")
 
-// pushing is a stream that is being served. Its context ends with the stream, and the
-// client gets the first cause given to cancel as the error.
+// pushing is an open watch stream. The first cause passed to cancel closes it and is returned to
+// the client.
 type pushing struct {
 	service *watchService
 	caller  string
@@ -165,21 +164,22 @@ type pushing struct {
 	last time.Time // when the last message was sent
 }
 
-// spawn starts a goroutine of the stream. A panic in it ends the stream, and not the node.
+// spawn starts a goroutine for the stream. A panic in it closes the stream instead of crashing the
+// node.
 func (p *pushing) spawn(run func()) {
 	go func() {
 		defer func() {
 			if cause := recover(); cause != nil {
-				p.service.log.Error("panic in a stream", "cause", fmt.Sprint(cause), "stack", string(debug.Stack()))
-				p.cancel(registry.Errorf(registry.CodeInternal, registry.Fields{}, "the stream panicked; the node's log says more"))
+				p.service.log.Error("panic in stream handler", "cause", fmt.Sprint(cause), "stack", string(debug.Stack()))
+				p.cancel(registry.Errorf(registry.CodeInternal, registry.Fields{}, "the stream panicked; see the node's log"))
 			}
 		}()
 		run()
 	}()
 }
 
-// push sends a message. If the client reads nothing for SendWait, push ends the stream, so
-// that unread messages take no memory here. The client can go on from its last cursor.
+// push sends a message. If the client reads nothing for SendWait, push closes the stream to free
+// its buffers. The client can resume from its last cursor.
 func (p *pushing) push(send func() error) bool {
 	limit := p.service.limits.SendWait
 	overdue := time.AfterFunc(limit, func() {
@@ -187,7 +187,7 @@ func (p *pushing) push(send func() error) bool {
 			p.service.metrics.watchCutoffs.Inc()
 		}
 		p.cancel(registry.Errorf(registry.CodeOverloaded, registry.Fields{Field: "stream"},
-			"nothing was read for %v: the stream is cut off, go on from the last cursor", limit))
+			"stream closed because the client read nothing for %v: resume from the last cursor", limit))
 	})
 	defer overdue.Stop()
 	if err := send(); err != nil {
@@ -200,14 +200,14 @@ func (p *pushing) push(send func() error) bool {
 	return p.ctx.Err() == nil
 }
 
-// silence is the time until an empty message is due.
+// silence returns the time until the next keepalive message is due.
 func (p *pushing) silence() time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return time.Until(p.last.Add(p.service.limits.Silence))
 }
 
-// watchLeader ends the stream when this node has not heard from a leader for too long.
+// watchLeader closes the stream when this node has had no leader contact for too long.
 func (p *pushing) watchLeader() {
 	limit := p.service.limits.Contact
 	look := time.NewTicker(limit / 5)
@@ -215,7 +215,7 @@ func (p *pushing) watchLeader() {
 	for p.ctx.Err() == nil {
 		if silent := time.Duration(p.service.backend.LastContactMs()) * time.Millisecond; silent > limit {
 			p.cancel(registry.Errorf(registry.CodeNoLeader, registry.Fields{},
-				"this node has not heard from a leader for %v: go on at another one, from the last cursor", silent.Round(time.Millisecond)))
+				"this node has not heard from a leader for %v: resume from the last cursor on another node", silent.Round(time.Millisecond)))
 			return
 		}
 		select {

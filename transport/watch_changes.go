@@ -21,8 +21,8 @@ type changeStream struct {
 func (s *changeStream) run() {
 	page, more, err := s.service.backend.WatchChanges(s.after)
 	if err != nil || s.after == (registry.ChangeCursor{}) {
-		// A node that is behind does not know the cursor yet. And its newest change, from
-		// which a zero cursor starts, is not the newest one of the cluster.
+		// A lagging node may not know the cursor yet, and its latest change, where a zero cursor
+		// starts, may not be the cluster's latest.
 		if err = s.service.backend.CatchUp(s.ctx); err == nil {
 			page, more, err = s.service.backend.WatchChanges(s.after)
 		}
@@ -45,8 +45,8 @@ func (s *changeStream) run() {
 	}
 }
 
-// await waits for further changes, and sends an empty message when one is due. It returns
-// false if the stream ended.
+// await waits for more changes, sending keepalives meanwhile. It returns false if the stream is
+// closed.
 func (s *changeStream) await(more <-chan struct{}) bool {
 	silent := time.NewTimer(s.silence())
 	defer silent.Stop()

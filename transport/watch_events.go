@@ -14,13 +14,12 @@ import (
 	"github.com/holdfast-registry/holdfast/transport/wire"
 )
 
-// eventStream is one stream of WatchEvents. A change of a process queues its watches; the
-// sender takes one watch after the other and reads the events behind its cursor from the
-// state. So no event waits here for a client that does not read.
+// eventStream is one stream of WatchEvents. A change to a process queues its watches. The sender
+// takes them round-robin and reads the events after each cursor from the state, so no events are
+// buffered for a slow client.
 //
-// Three goroutines work on it: one receives, one sends, and one catches up with
-// the leader while there are watches that need it. The backend is never called under the
-// lock, since it calls wake under a lock of its own.
+// One goroutine receives, one sends, and a third catches up with the leader when a watch needs
+// that. The backend is never called under mu, because it calls wake under its own lock.
 type eventStream struct {
 	*pushing
 	service *watchService
@@ -29,12 +28,11 @@ type eventStream struct {
 	mu      sync.Mutex
 	closed  bool
 	watches map[uint64]*eventWatch
-	// ready are the watches to look at next, in turn.
+	// ready is the queue of watches to read next.
 	ready []*eventWatch
-	// answers tell the client of watches that were refused or ended. They are sent before
-	// events.
+	// answers holds notices of rejected or terminated watches. They are sent before events.
 	answers []*pb.WatchedEvents
-	// behind are the watches that begin once this node has caught up with the leader.
+	// behind holds the watches that start once this node has caught up with the leader.
 	behind   []*eventWatch
 	catching bool
 	// signal tells the sender that ready or answers has something to send.
@@ -50,16 +48,16 @@ type eventWatch struct {
 
 	// credit is how many pages of events the client still accepts.
 	credit uint32
-	// begun is set once this node is known to have the life that the client wants.
+	// begun is set once this node is recent enough to serve the requested generation.
 	begun bool
-	// queued tells that the watch is in ready.
+	// queued is set while the watch is in ready.
 	queued bool
 	gone   bool
 
 	// Only the sender uses watch and told once the watch has begun.
 
 	watch registry.EventWatch
-	// told is set once the client was told which life it watches.
+	// told is set once the client has been told which generation it is watching.
 	told bool
 }
 
@@ -96,7 +94,7 @@ func (s *eventStream) send(response *pb.WatchEventsResponse) bool {
 	return s.push(func() error { return s.stream.Send(response) })
 }
 
-// close lets go of all watches, also of watches that are being added.
+// close releases all watches, including those being added.
 func (s *eventStream) close() {
 	s.mu.Lock()
 	s.closed = true
@@ -106,11 +104,11 @@ func (s *eventStream) close() {
 	for _, w := range watches {
 		w.unfollow()
 	}
-	s.letGo(len(watches))
+	s.releaseWatches(len(watches))
 }
 
-// letGo counts n fewer watches.
-func (s *eventStream) letGo(n int) {
+// releaseWatches returns n watches to the quota.
+func (s *eventStream) releaseWatches(n int) {
 	s.service.watches.give(s.caller, n)
 	s.service.metrics.watches.Sub(float64(n))
 }
@@ -141,8 +139,8 @@ func (s *eventStream) receive() {
 	}
 }
 
-// add begins a watch. It follows the process before it reads the state, so that no change
-// is missed between the two. An error ends the whole stream.
+// add starts a watch. It subscribes to the process before reading the state, so that no change is
+// missed. An error closes the whole stream.
 func (s *eventStream) add(m *pb.EventWatch) *registry.Error {
 	w := &eventWatch{id: m.GetId(), credit: m.GetCredit(), watch: wire.EventWatchFromPB(m)}
 	if err := rules.ValidateEventWatch(w.watch); err != nil {
@@ -153,13 +151,13 @@ func (s *eventStream) add(m *pb.EventWatch) *registry.Error {
 	switch {
 	case duplicate:
 		w.unfollow()
-		return registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "add.id", Value: &w.id}, "the stream has a watch %d already", w.id)
+		return registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "add.id", Value: &w.id}, "watch %d already exists on this stream", w.id)
 	case refusal != nil:
 		w.unfollow()
 		return s.answer(w.ended(refusal))
 	}
-	// If this node has the life that the client wants, its events can be sent at once. If it
-	// has no process or another life, it may only be behind: the watch begins after catchUp.
+	// If this node has the requested generation, events can be sent immediately. Otherwise it may
+	// just be lagging, so the watch starts after catchUp.
 	hasLife := false
 	if w.watch.After.Life != 0 {
 		_, err := s.service.backend.WatchEvents(callerOf(s.ctx), w.watch)
@@ -180,13 +178,13 @@ func (s *eventStream) enter(w *eventWatch) (duplicate bool, refusal *registry.Er
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closed {
-		return false, registry.Errorf(registry.CodeNoLeader, registry.Fields{}, "the stream has ended")
+		return false, registry.Errorf(registry.CodeNoLeader, registry.Fields{}, "the stream is closed")
 	}
 	if s.watches[w.id] != nil {
 		return true, nil
 	}
 	if limit, inStream := uint64(s.service.limits.PerStream), uint64(len(s.watches))+1; inStream > limit {
-		return false, overLimit("watches", limit, inStream, "the stream has %d watches, which is the limit: end some, or open another stream", limit)
+		return false, overLimit("watches", limit, inStream, "the stream has reached its limit of %d watches: remove some, or open another stream", limit)
 	}
 	if refused := s.service.watches.take(s.caller); refused != nil {
 		return false, refused
@@ -196,26 +194,26 @@ func (s *eventStream) enter(w *eventWatch) (duplicate bool, refusal *registry.Er
 	return false, nil
 }
 
-// ended makes the answer that a watch was refused or has ended.
+// ended returns the notice that a watch was rejected or terminated.
 func (w *eventWatch) ended(err error) *pb.WatchedEvents {
 	return &pb.WatchedEvents{Id: w.id, Ended: wire.ErrorToPB(err)}
 }
 
-// answer queues an answer for the sender. It refuses more than PerStream unread ones: a
-// refused watch does not count as a watch, so no other limit holds for them.
+// answer queues a notice for the sender. It allows at most PerStream unread notices, because
+// rejected watches count toward no other limit.
 func (s *eventStream) answer(answer *pb.WatchedEvents) *registry.Error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if limit := uint64(s.service.limits.PerStream); uint64(len(s.answers)) >= limit {
-		return overLimit("watches", limit, limit+1, "%d refused watches are unread, which is the limit: the stream is cut off", limit)
+		return overLimit("watches", limit, limit+1, "stream closed because the limit of %d unread watch rejections was reached", limit)
 	}
 	s.answers = append(s.answers, answer)
-	s.rouse()
+	s.notifySender()
 	return nil
 }
 
-// rouse wakes the sender.
-func (s *eventStream) rouse() {
+// notifySender wakes the sender.
+func (s *eventStream) notifySender() {
 	select {
 	case s.signal <- struct{}{}:
 	default:
@@ -235,7 +233,7 @@ func (s *eventStream) enqueue(w *eventWatch) {
 	}
 	w.queued = true
 	s.ready = append(s.ready, w)
-	s.rouse()
+	s.notifySender()
 }
 
 // wake is called when the process of a watch may have changed.
@@ -277,13 +275,12 @@ func (s *eventStream) forget(w *eventWatch) bool {
 	s.mu.Unlock()
 	if known {
 		w.unfollow()
-		s.letGo(1)
+		s.releaseWatches(1)
 	}
 	return known
 }
 
-// catchUp waits until this node has caught up with the leader, and begins all watches that
-// need it together.
+// catchUp catches up with the leader in the background, then starts all waiting watches together.
 func (s *eventStream) catchUp() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -320,8 +317,8 @@ func (s *eventStream) catchUp() {
 	})
 }
 
-// collect makes the next message, nil if there is nothing to send. It takes one
-// page of each watch in turn, until the message is large enough.
+// collect builds the next message, or returns nil if there is nothing to send. It takes one page
+// from each watch round-robin until the message is full.
 func (s *eventStream) collect() *pb.WatchEventsResponse {
 	response := &pb.WatchEventsResponse{}
 	s.mu.Lock()
@@ -344,8 +341,7 @@ func (s *eventStream) collect() *pb.WatchEventsResponse {
 	return response
 }
 
-// next takes the first watch that is ready, and tells whether a page of its
-// events may be sent.
+// next dequeues a ready watch and reports whether it has credit for a page of events.
 func (s *eventStream) next() (*eventWatch, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -361,8 +357,7 @@ func (s *eventStream) next() (*eventWatch, bool) {
 	return nil, false
 }
 
-// read returns the next page of events of a watch, or that the watch has ended. It returns
-// nil if there is no news.
+// read returns a watch's next page of events or its termination notice, or nil if nothing is new.
 func (s *eventStream) read(w *eventWatch, mayHaveEvents bool) *pb.WatchedEvents {
 	if w.told && !mayHaveEvents {
 		return nil

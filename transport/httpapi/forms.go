@@ -11,8 +11,8 @@ import (
 	"github.com/holdfast-registry/holdfast/transport/wire"
 )
 
-// requestForms read the messages that have a JSON form in package registry. All
-// others have the members of their protobuf fields.
+// requestForms decodes the messages whose JSON encoding is defined by package registry. All others
+// use their protobuf field names.
 var requestForms = byMessage(
 	read(wire.ProcessRegistrationToPB), read(wire.ProcessEventTypeToPB), read(wire.ProcessPolicyToPB), read(wire.ProcessExternalRefToPB),
 	read(wire.ProcessAwaitOutputToPB), read(wire.ProcessStartedToPB), read(wire.AbandonRequestToPB), read(wire.WaitStateToPB),
@@ -24,7 +24,7 @@ var requestForms = byMessage(
 	}),
 )
 
-// answerForms write the messages that have one.
+// answerForms encodes the messages whose JSON encoding is defined by package registry.
 var answerForms = byMessage(
 	write(wire.ProcessRegistrationFromPB), write(wire.ProcessRecordFromPB), write(wire.ProcessEventFromPB), write(wire.ProcessEventAppendResultFromPB),
 	write(wire.ProcessHandleGrantFromPB), write(wire.ProcessHandleGrantEntryFromPB), write(wire.ProcessSessionDeleteReportFromPB),
@@ -77,12 +77,12 @@ func read[T any, M proto.Message, P interface {
 	})
 }
 
-// readText is for a value that people and answers write as one text.
+// readText decodes a message that is represented as a JSON string.
 func readText[M proto.Message](parse func(string) (M, error)) form[reader] {
 	return formOf[M, reader](func(raw json.RawMessage) (proto.Message, error) {
 		var text string
 		if err := json.Unmarshal(raw, &text); err != nil {
-			return nil, invalid("", "expected a text")
+			return nil, invalid("", "expected a string")
 		}
 		return parse(text)
 	})

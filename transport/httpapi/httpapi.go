@@ -1,7 +1,11 @@
-// Package httpapi serves the calls of a node as HTTP and JSON, for programs
-// without a client of their own: POST /api/v1/GetProcess with
-// {"process_id":"job-7"}. Values have the JSON form of package registry, and
-// calls go the way of gRPC's, through package transport.
+// Package httpapi serves a node's API as JSON over HTTP, for languages without a Holdfast client.
+// Each RPC is a POST to its method name:
+//
+//	POST /api/v1/GetProcess
+//	{"process_id":"job-7"}
+//
+// Values use the JSON encoding of package registry, and watches are served as server-sent events.
+// Calls pass through the same interceptors as gRPC calls; see [transport.Server.Call].
 package httpapi
 
 import (
@@ -29,28 +33,28 @@ import (
 	"github.com/holdfast-registry/holdfast/transport/wire"
 )
 
-// Prefix is where the methods are.
+// Prefix is the URL path prefix of all methods.
 const Prefix = "/api/v1/"
 
-// AnswerHeader has the answer info, as JSON.
+// AnswerHeader is the response header that carries the [registry.AnswerInfo] as JSON.
 const AnswerHeader = "Holdfast-Answer"
 
 const (
-	// maxBody is for the greatest request, whose texts may need escapes.
+	// maxBody fits the largest request, with room for JSON escapes.
 	maxBody = 2 * registry.MaxRequestBytes
-	// readLimit and writeLimit are for a request and for an answer, callLimit for
-	// what is between them. Waiting for work comes on top.
+	// readLimit bounds reading the request, writeLimit writing the response, and callLimit the call
+	// itself. A long poll's wait is added to callLimit.
 	readLimit  = 10 * time.Second
 	writeLimit = 10 * time.Second
 	callLimit  = time.Minute
 )
 
-// New returns the handler of everything under Prefix.
+// New returns the handler for all paths under [Prefix].
 func New(server *transport.Server) http.Handler { return &handler{server: server} }
 
 type handler struct {
 	server *transport.Server
-	// sameOrigin tells which requests other sites had a browser send.
+	// sameOrigin detects cross-origin browser requests.
 	sameOrigin http.CrossOriginProtection
 }
 
@@ -60,7 +64,7 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("X-Content-Type-Options", "nosniff")
 	call := wire.CallNamed[strings.TrimPrefix(r.URL.Path, Prefix)]
 	if call == nil || call.Stream && streams[call.Name] == nil {
-		writeError(w, http.StatusNotFound, registry.Errorf(registry.CodeUnsupported, registry.Fields{}, "there is no method %q: the path is %s and the name of a method", r.URL.Path, Prefix))
+		writeError(w, http.StatusNotFound, registry.Errorf(registry.CodeUnsupported, registry.Fields{}, "unknown method %q: the path must be %s followed by a method name", r.URL.Path, Prefix))
 		return
 	}
 	if refused := h.fromElsewhere(r); refused != nil {
@@ -69,7 +73,7 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	if r.Method != http.MethodPost && (r.Method != http.MethodGet || !call.Stream) {
 		w.Header().Set("Allow", http.MethodPost)
-		writeError(w, http.StatusMethodNotAllowed, invalid("", "%s is called by POST", call.Name))
+		writeError(w, http.StatusMethodNotAllowed, invalid("", "%s requires POST", call.Name))
 		return
 	}
 	ctx := transport.HTTPContext(r)
@@ -108,20 +112,19 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	writeJSON(w, http.StatusOK, text)
 }
 
-// fromElsewhere refuses what a page of another site has a browser send. Such a page
-// must not write with the user's certificate, nor reach a node that listens on his
-// machine only and asks nobody who he is.
+// fromElsewhere protects against cross-site request forgery and DNS rebinding. Another site must
+// not use the browser's client certificate, or reach an unauthenticated node on localhost.
 func (h *handler) fromElsewhere(r *http.Request) *registry.Error {
 	post := *r // reads are protected too
 	post.Method = http.MethodPost
 	if err := h.sameOrigin.Check(&post); err != nil {
-		return registry.Errorf(registry.CodePermissionDenied, registry.Fields{}, "pages of other sites may not call this node: %v", err)
+		return registry.Errorf(registry.CodePermissionDenied, registry.Fields{}, "cross-origin requests are not allowed: %v", err)
 	}
-	// A name of another site can be made to lead to this machine.
+	// DNS rebinding can point another site's host name at the loopback address.
 	host := hostOf(r.Host)
 	local, _ := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr)
 	if r.TLS == nil && local != nil && local.IP.IsLoopback() && host != "localhost" && net.ParseIP(host) == nil {
-		return registry.Errorf(registry.CodePermissionDenied, registry.Fields{}, "this node listens on this machine only: call it localhost, not %q", rules.CutText(host, 64))
+		return registry.Errorf(registry.CodePermissionDenied, registry.Fields{}, "this node listens on loopback only: use the host name localhost, not %q", rules.CutText(host, 64))
 	}
 	return nil
 }
@@ -133,10 +136,10 @@ func hostOf(hostPort string) string {
 	return strings.Trim(hostPort, "[]")
 }
 
-// readRequest reads the body. A form of a browser cannot have this content type.
+// readRequest decodes the body. Requiring JSON also rules out HTML form posts.
 func readRequest(w http.ResponseWriter, r *http.Request, into protoreflect.Message) error {
 	if kind, _, _ := mime.ParseMediaType(r.Header.Get("Content-Type")); kind != "application/json" {
-		return invalid("Content-Type", "the request has to be JSON: send the header Content-Type: application/json")
+		return invalid("Content-Type", "the request must be JSON: send the header Content-Type: application/json")
 	}
 	control := http.NewResponseController(w)
 	if err := control.SetReadDeadline(time.Now().Add(readLimit)); err != nil {
@@ -149,7 +152,7 @@ func readRequest(w http.ResponseWriter, r *http.Request, into protoreflect.Messa
 		limit := uint64(maxBody)
 		return registry.Errorf(registry.CodeTooLarge, registry.Fields{Field: "request", Limit: &limit}, "the request has more than the %d bytes allowed", limit)
 	case err != nil:
-		return invalid("request", "the request did not come whole: %v", err)
+		return invalid("request", "incomplete request body: %v", err)
 	case !utf8.Valid(body):
 		return notUTF8(badMember(body, ""))
 	}
@@ -164,11 +167,11 @@ func notUTF8(at string) error {
 	return invalid(at, "%s is not valid UTF-8", at)
 }
 
-// badMember returns the path of the first member that is not valid UTF-8. Go would read
-// another character instead.
+// badMember returns the path of the first field that is not valid UTF-8, which encoding/json would
+// silently replace.
 func badMember(raw json.RawMessage, path string) string {
 	var members map[string]json.RawMessage
-	_ = json.Unmarshal(raw, &members) // what is no object has no members
+	_ = json.Unmarshal(raw, &members) // anything but an object has no fields
 	for _, name := range slices.Sorted(maps.Keys(members)) {
 		if !utf8.Valid(members[name]) {
 			return badMember(members[name], strings.TrimPrefix(path+"."+name, "."))
@@ -177,8 +180,8 @@ func badMember(raw json.RawMessage, path string) string {
 	return path
 }
 
-// httpStatus has the status for each code that an error of the registry has in
-// gRPC. No proxy sends a call again for the one of an unknown outcome.
+// httpStatus maps gRPC codes to HTTP status codes. OutcomeUnknown falls through to 500, which
+// proxies do not retry.
 var httpStatus = map[codes.Code]int{
 	codes.InvalidArgument:    http.StatusBadRequest,
 	codes.NotFound:           http.StatusNotFound,
@@ -196,7 +199,7 @@ var httpStatus = map[codes.Code]int{
 func (h *handler) refuse(w http.ResponseWriter, err error) {
 	refusal, ours := wire.ErrorFromStatus(err)
 	if !ours {
-		refusal = registry.Errorf(registry.CodeOutcomeUnknown, registry.Fields{}, "the call ended without an answer: %v", status.Convert(err).Message())
+		refusal = registry.Errorf(registry.CodeOutcomeUnknown, registry.Fields{}, "the call finished without a response: %v", status.Convert(err).Message())
 	}
 	code, ok := httpStatus[wire.GRPCCode(refusal.Code)]
 	if !ok {
@@ -218,7 +221,7 @@ func writeError(w http.ResponseWriter, code int, err error) {
 
 func writeJSON(w http.ResponseWriter, code int, text []byte) {
 	w.Header().Set("Content-Type", "application/json")
-	// It fails where there is no connection; then nobody reads the answer.
+	// This fails only without a connection, in which case the response has no reader.
 	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(writeLimit))
 	w.WriteHeader(code)
 	_, _ = w.Write(append(text, '\n'))

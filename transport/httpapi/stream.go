@@ -19,14 +19,14 @@ import (
 	"github.com/holdfast-registry/holdfast/transport/wire"
 )
 
-// streams are served as server-sent events. Each has an id, from which the stream
-// goes on at any node: browsers send it again by themselves as Last-Event-ID.
+// streams lists the methods served as server-sent events (SSE). Each event's ID resumes the stream
+// on any node; browsers resend it automatically as Last-Event-ID.
 var streams = map[string]func(*stream) error{
 	"WatchEvents":  (*stream).watchEvents,
 	"WatchChanges": (*stream).watchChanges,
 }
 
-// stream is one that is being served.
+// stream is an open SSE response.
 type stream struct {
 	ctx   context.Context
 	w     http.ResponseWriter
@@ -51,8 +51,8 @@ func (h *handler) serveStream(ctx context.Context, w http.ResponseWriter, r *htt
 	}
 }
 
-// read reads the arguments: JSON, or the query of a GET, since browsers cannot send
-// a body for events.
+// read decodes the arguments from a JSON body or, because EventSource cannot send a body, from the
+// query of a GET.
 func (s *stream) read(into protoreflect.Message) error {
 	if s.r.Method == http.MethodPost {
 		return readRequest(s.w, s.r, into)
@@ -69,12 +69,12 @@ func (s *stream) read(into protoreflect.Message) error {
 	}
 	text, err := json.Marshal(members)
 	if err != nil {
-		return invalid("query", "the query cannot be read: %v", err)
+		return invalid("query", "cannot parse the query: %v", err)
 	}
 	return readObject(into, text, "")
 }
 
-// send writes one event. data may be nil: then only the place is told.
+// send writes one event. If data is nil, it only advances the event ID.
 func (s *stream) send(id string, data []byte) error {
 	text := "id: " + id + "\n"
 	if data != nil {
@@ -83,7 +83,7 @@ func (s *stream) send(id string, data []byte) error {
 	return s.write(text + "\n")
 }
 
-// sendError tells why the stream ends, in an event of a type of its own.
+// sendError reports why the stream is closing, in an event of type "ended".
 func (s *stream) sendError(err error) {
 	if text, failed := json.Marshal(registry.ErrorToJSON(err)); failed == nil {
 		_ = s.write("event: ended\ndata: " + string(text) + "\n\n")
@@ -105,14 +105,13 @@ func (s *stream) write(text string) error {
 	return control.Flush()
 }
 
-// silence keeps the connection alive.
+// silence is an SSE comment, sent as a keepalive.
 const silence = ":\n\n"
 
-// pagesAhead is how many pages of events a node may send before more are asked for.
+// pagesAhead is the flow control window, in pages of events.
 const pagesAhead = 2
 
-// watchEvents streams the events of one process. Their ids are its life and their
-// sequence.
+// watchEvents streams the events of one process. Event IDs have the form GENERATION.SEQUENCE.
 func (s *stream) watchEvents() error {
 	watch := &pb.EventWatch{}
 	if err := s.read(watch.ProtoReflect()); err != nil {
@@ -124,7 +123,7 @@ func (s *stream) watchEvents() error {
 		watch.Life, err1 = strconv.ParseUint(life, 10, 64)
 		watch.AfterSequence, err2 = strconv.ParseUint(sequence, 10, 64)
 		if !ok || err1 != nil || err2 != nil {
-			return invalid("Last-Event-ID", "%q is not the id of an event of this stream", last)
+			return invalid("Last-Event-ID", "%q is not an event ID of this stream", last)
 		}
 	}
 	watch.Id, watch.Credit = 1, pagesAhead
@@ -166,7 +165,7 @@ func (s *stream) sendEvents(page *pb.WatchedEvents, after uint64) error {
 	return nil
 }
 
-// watchChanges streams pages of changes. Their ids are the cursors behind them.
+// watchChanges streams pages of changes. Each event ID is the cursor after its page.
 func (s *stream) watchChanges() error {
 	request := &pb.WatchChangesRequest{}
 	if err := s.read(request.ProtoReflect()); err != nil {

@@ -15,9 +15,8 @@ func invalid(field, format string, args ...any) *registry.Error {
 	return registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: field}, format, args...)
 }
 
-// readObject reads the members of an object into the fields of a message. Path is
-// where the object is in the request, "" for the request itself. Errors:
-// InvalidArgument.
+// readObject decodes a JSON object into a message. path locates the object in the request, and is
+// "" for the request itself. Errors: InvalidArgument.
 func readObject(m protoreflect.Message, raw json.RawMessage, path string) error {
 	var members map[string]json.RawMessage
 	if err := json.Unmarshal(raw, &members); err != nil || members == nil {
@@ -33,13 +32,13 @@ func readObject(m protoreflect.Message, raw json.RawMessage, path string) error 
 		}
 		field := m.Descriptor().Fields().ByName(protoreflect.Name(name))
 		if field == nil {
-			return invalid(at, "%s: unknown member", at)
+			return invalid(at, "%s: unknown field", at)
 		}
-		if string(value) == "null" && field.Kind() != protoreflect.BytesKind { // free JSON may be null
+		if string(value) == "null" && field.Kind() != protoreflect.BytesKind { // raw JSON may be null
 			continue
 		}
 		if of := field.ContainingOneof(); of != nil && m.WhichOneof(of) != nil {
-			return invalid(at, "%s: %s is there already, and only one of them may be", at, m.WhichOneof(of).Name())
+			return invalid(at, "%s: cannot be combined with %s", at, m.WhichOneof(of).Name())
 		}
 		if err := readField(m, field, value, at); err != nil {
 			return err
@@ -74,7 +73,7 @@ func readField(m protoreflect.Message, field protoreflect.FieldDescriptor, raw j
 	return nil
 }
 
-// readValue reads one value. into is a new one of the field.
+// readValue decodes one value. into is a new, empty value of the field's type.
 func readValue(into protoreflect.Value, field protoreflect.FieldDescriptor, raw json.RawMessage, at string) (protoreflect.Value, error) {
 	switch field.Kind() {
 	case protoreflect.MessageKind:
@@ -93,7 +92,7 @@ func readValue(into protoreflect.Value, field protoreflect.FieldDescriptor, raw 
 			return into, refusal
 		}
 		return protoreflect.ValueOfMessage(message.ProtoReflect()), nil
-	case protoreflect.BytesKind: // free JSON
+	case protoreflect.BytesKind: // raw JSON
 		return protoreflect.ValueOfBytes(raw), nil
 	case protoreflect.EnumKind:
 		var word string
@@ -151,7 +150,7 @@ func readLabels(m protoreflect.Message, field protoreflect.FieldDescriptor, raw 
 	return nil
 }
 
-// enumWord is the word for a number: READ_LEVEL_STALE is stale.
+// enumWord returns the JSON name of an enum value: READ_LEVEL_STALE is "stale".
 func enumWord(value protoreflect.EnumValueDescriptor) string {
 	none := value.Parent().(protoreflect.EnumDescriptor).Values().ByNumber(0).Name()
 	return strings.ToLower(strings.TrimPrefix(string(value.Name()), strings.TrimSuffix(string(none), "UNSPECIFIED")))
@@ -174,8 +173,8 @@ func enumNumber(enum protoreflect.EnumDescriptor, word string) (protoreflect.Enu
 	return 0, false
 }
 
-// appendAnswer writes the answer of a method. One that is a single object, such as
-// a record, is written as that object.
+// appendAnswer encodes a response. If its only field is a message, such as a record, that message
+// is encoded without a wrapper.
 func appendAnswer(dst []byte, m protoreflect.Message) ([]byte, error) {
 	if fields := m.Descriptor().Fields(); fields.Len() == 1 {
 		if field := fields.Get(0); field.Kind() == protoreflect.MessageKind && !field.IsList() {
@@ -236,7 +235,7 @@ func appendValue(dst []byte, field protoreflect.FieldDescriptor, value protorefl
 	switch field.Kind() {
 	case protoreflect.MessageKind:
 		return appendMessage(dst, value.Message())
-	case protoreflect.BytesKind: // free JSON
+	case protoreflect.BytesKind: // raw JSON
 		return append(dst, value.Bytes()...), nil
 	case protoreflect.EnumKind:
 		number := value.Enum()

@@ -21,7 +21,7 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Role says what a caller may do.
+// Role determines which calls a caller may make (RBAC).
 type Role int32
 
 const (
@@ -77,12 +77,12 @@ func (Role) EnumDescriptor() ([]byte, []int) {
 	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{0}
 }
 
-// CreateTokenRequest says what the token is for.
+// CreateTokenRequest describes the token to create.
 type CreateTokenRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`                        // required
 	Role  Role                   `protobuf:"varint,2,opt,name=role,proto3,enum=holdfast.v1.Role" json:"role,omitempty"` // required
-	// Only processes of these kinds; none means all.
+	// Restricts the token to processes of these kinds. Empty means all kinds.
 	Kinds []string `protobuf:"bytes,3,rep,name=kinds,proto3" json:"kinds,omitempty"`
 	// For ROLE_SESSION.
 	Scope         *SessionScope `protobuf:"bytes,4,opt,name=scope,proto3" json:"scope,omitempty"`
@@ -156,7 +156,7 @@ func (x *CreateTokenRequest) GetTtlMs() uint64 {
 	return 0
 }
 
-// CreateTokenResponse has the secret, which cannot be shown again.
+// CreateTokenResponse contains the secret, which cannot be retrieved again.
 type CreateTokenResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Secret        string                 `protobuf:"bytes,1,opt,name=secret,proto3" json:"secret,omitempty"`
@@ -209,7 +209,7 @@ func (x *CreateTokenResponse) GetToken() *Token {
 	return nil
 }
 
-// Token is a token without its secret.
+// Token describes a token, without its secret.
 type Token struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Id       string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -220,7 +220,7 @@ type Token struct {
 	EndsAtMs uint64                 `protobuf:"varint,6,opt,name=ends_at_ms,json=endsAtMs,proto3" json:"ends_at_ms,omitempty"`
 	MadeBy   string                 `protobuf:"bytes,7,opt,name=made_by,json=madeBy,proto3" json:"made_by,omitempty"`
 	MadeWith string                 `protobuf:"bytes,8,opt,name=made_with,json=madeWith,proto3" json:"made_with,omitempty"`
-	// 0 for a token that was made in format 1.
+	// 0 for a token created in format 1.
 	MadeAtMs      uint64 `protobuf:"varint,9,opt,name=made_at_ms,json=madeAtMs,proto3" json:"made_at_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -364,7 +364,7 @@ func (x *RevokeTokenRequest) GetId() string {
 	return ""
 }
 
-// RevokeTokenResponse says nothing but that it was done.
+// RevokeTokenResponse is empty.
 type RevokeTokenResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -438,7 +438,7 @@ func (*ListTokensRequest) Descriptor() ([]byte, []int) {
 	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{5}
 }
 
-// ListTokensResponse has all tokens.
+// ListTokensResponse lists the tokens.
 type ListTokensResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Tokens        []*Token               `protobuf:"bytes,1,rep,name=tokens,proto3" json:"tokens,omitempty"`
@@ -527,11 +527,11 @@ type ClusterStatusResponse struct {
 	Leader    string                 `protobuf:"bytes,2,opt,name=leader,proto3" json:"leader,omitempty"`
 	Term      uint64                 `protobuf:"varint,3,opt,name=term,proto3" json:"term,omitempty"`
 	Members   []*MemberStatus        `protobuf:"bytes,4,rep,name=members,proto3" json:"members,omitempty"`
-	// Why there is no leader, and what to do.
+	// Why there is no leader, and what to do about it.
 	Waiting string `protobuf:"bytes,5,opt,name=waiting,proto3" json:"waiting,omitempty"`
-	// How many voters may fail now before nothing is written any more.
+	// How many more voters can fail before the cluster loses quorum.
 	FailureTolerance uint32 `protobuf:"varint,6,opt,name=failure_tolerance,json=failureTolerance,proto3" json:"failure_tolerance,omitempty"`
-	// What somebody should look at, the most urgent first.
+	// Problems that need attention, most urgent first.
 	Findings      []*Finding `protobuf:"bytes,7,rep,name=findings,proto3" json:"findings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -616,19 +616,18 @@ func (x *ClusterStatusResponse) GetFindings() []*Finding {
 	return nil
 }
 
-// Finding is something that somebody should look at.
+// Finding is a health problem that needs an operator's attention.
 type Finding struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// critical, warning or notice
 	Severity string `protobuf:"bytes,1,opt,name=severity,proto3" json:"severity,omitempty"`
-	// What was looked at: leader, quorum, member, clock, disk, lag, certificate,
-	// version, format, memory, backup or history. It stays the same when the texts
-	// change.
+	// The check that produced it: leader, quorum, member, clock, disk, lag, certificate, version,
+	// format, memory, backup or history. Unlike the text, this is stable.
 	Check string `protobuf:"bytes,2,opt,name=check,proto3" json:"check,omitempty"`
-	// The node that it is about, empty for the cluster.
+	// The affected node, or empty for the whole cluster.
 	Node string `protobuf:"bytes,3,opt,name=node,proto3" json:"node,omitempty"`
 	Text string `protobuf:"bytes,4,opt,name=text,proto3" json:"text,omitempty"`
-	// What to do.
+	// The recommended action.
 	Advice        string `protobuf:"bytes,5,opt,name=advice,proto3" json:"advice,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -706,7 +705,7 @@ type MemberStatus struct {
 	Addr   string                 `protobuf:"bytes,2,opt,name=addr,proto3" json:"addr,omitempty"`
 	Voter  bool                   `protobuf:"varint,3,opt,name=voter,proto3" json:"voter,omitempty"`
 	Status *NodeStatus            `protobuf:"bytes,4,opt,name=status,proto3" json:"status,omitempty"`
-	// Says why the status is missing.
+	// Why the status is missing.
 	Error         string `protobuf:"bytes,5,opt,name=error,proto3" json:"error,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -777,7 +776,7 @@ func (x *MemberStatus) GetError() string {
 	return ""
 }
 
-// NodeStatus is what a node says of itself.
+// NodeStatus is a node's self-reported status.
 type NodeStatus struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// leader, follower or candidate
@@ -787,7 +786,7 @@ type NodeStatus struct {
 	LastContactMs uint64 `protobuf:"varint,3,opt,name=last_contact_ms,json=lastContactMs,proto3" json:"last_contact_ms,omitempty"`
 	// Raft's commit index.
 	CommitIndex uint64 `protobuf:"varint,4,opt,name=commit_index,json=commitIndex,proto3" json:"commit_index,omitempty"`
-	// The state machine's own index.
+	// The last index applied to the state machine.
 	AppliedIndex uint64 `protobuf:"varint,5,opt,name=applied_index,json=appliedIndex,proto3" json:"applied_index,omitempty"`
 	LastLogIndex uint64 `protobuf:"varint,6,opt,name=last_log_index,json=lastLogIndex,proto3" json:"last_log_index,omitempty"`
 	// The index of the last snapshot, 0 for none.
@@ -797,36 +796,36 @@ type NodeStatus struct {
 	LeaseTimeMs   uint64 `protobuf:"varint,10,opt,name=lease_time_ms,json=leaseTimeMs,proto3" json:"lease_time_ms,omitempty"`
 	InstanceId    string `protobuf:"bytes,11,opt,name=instance_id,json=instanceId,proto3" json:"instance_id,omitempty"`
 	Version       string `protobuf:"bytes,12,opt,name=version,proto3" json:"version,omitempty"`
-	// The format of the node's state, and the newest one that it reads.
+	// The format version of the node's state, and the newest version that it can read.
 	Format      uint32 `protobuf:"varint,13,opt,name=format,proto3" json:"format,omitempty"`
 	ReadsFormat uint32 `protobuf:"varint,14,opt,name=reads_format,json=readsFormat,proto3" json:"reads_format,omitempty"`
 	// The node's own wall clock.
 	WallMs uint64 `protobuf:"varint,15,opt,name=wall_ms,json=wallMs,proto3" json:"wall_ms,omitempty"`
-	// When the node's certificate or its CA ends; 0 without one.
+	// When the node's certificate or its CA expires; 0 without a certificate.
 	CertificateEndsMs uint64 `protobuf:"varint,16,opt,name=certificate_ends_ms,json=certificateEndsMs,proto3" json:"certificate_ends_ms,omitempty"`
-	// About how much memory the state takes, and how much it may take while this
-	// node leads.
+	// The approximate memory used by the state, and the quota that applies while this node is the
+	// leader.
 	StateBytes uint64 `protobuf:"varint,17,opt,name=state_bytes,json=stateBytes,proto3" json:"state_bytes,omitempty"`
 	StateQuota uint64 `protobuf:"varint,18,opt,name=state_quota,json=stateQuota,proto3" json:"state_quota,omitempty"`
-	// Half of the last 100 writes to the log took longer than this.
+	// The median latency of the last 100 Raft log appends.
 	LogAppendUs uint64 `protobuf:"varint,19,opt,name=log_append_us,json=logAppendUs,proto3" json:"log_append_us,omitempty"`
 	// When a backup was last read from this node, 0 for never.
 	BackedUpMs uint64 `protobuf:"varint,20,opt,name=backed_up_ms,json=backedUpMs,proto3" json:"backed_up_ms,omitempty"`
-	// Log entries that this node has kept, and the cluster has not. Of several
-	// folders with such entries it is the first.
+	// Log entries that this node has set aside because the cluster lost them. If there are several
+	// such directories, this is the first.
 	Lost *LostEntries `protobuf:"bytes,21,opt,name=lost,proto3" json:"lost,omitempty"`
-	// Stands for the history of the node's state; 0 in format 1.
+	// The history ID of the node's state; 0 in format 1.
 	Word uint64 `protobuf:"varint,22,opt,name=word,proto3" json:"word,omitempty"`
-	// Tells the starts of a node apart: a count times 2^20, and a random number.
+	// Identifies this start of the node: a counter times 2^20, plus a random number.
 	Start uint64 `protobuf:"varint,23,opt,name=start,proto3" json:"start,omitempty"`
-	// Writes that clients have seen, and the cluster has lost.
+	// Writes that clients have observed but the cluster has lost.
 	Missing *MissingWrites `protobuf:"bytes,24,opt,name=missing,proto3" json:"missing,omitempty"`
-	// Missing in a cluster without certificates.
+	// Absent in a cluster without certificates.
 	Credentials *Credentials `protobuf:"bytes,25,opt,name=credentials,proto3" json:"credentials,omitempty"`
-	// When the state will reach its quota at the pace of the last day, 0 for unknown.
+	// When the state will reach its quota at the last day's growth rate; 0 if unknown.
 	StateFullMs uint64 `protobuf:"varint,26,opt,name=state_full_ms,json=stateFullMs,proto3" json:"state_full_ms,omitempty"`
-	// The last one within a day, also before the last start of the node. Missing if
-	// there was none, or only such as have a finding of their own.
+	// The latest alarm of the past day, even if the node has restarted since. Absent if there was
+	// none, not counting alarms that have their own finding.
 	Alarm         *Alarm `protobuf:"bytes,27,opt,name=alarm,proto3" json:"alarm,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1051,12 +1050,12 @@ func (x *NodeStatus) GetAlarm() *Alarm {
 	return nil
 }
 
-// Credentials are what a node knows of certificates and tokens.
+// Credentials lists the certificates and tokens that a node knows.
 type Credentials struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Why changed files of the node's certificate are not in use, and what to do.
+	// Why the node rejected its updated certificate files, and what to do about it.
 	Refused string `protobuf:"bytes,1,opt,name=refused,proto3" json:"refused,omitempty"`
-	// Those that end first.
+	// The credentials that expire soonest.
 	Known         []*Credential `protobuf:"bytes,2,rep,name=known,proto3" json:"known,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1106,13 +1105,13 @@ func (x *Credentials) GetKnown() []*Credential {
 	return nil
 }
 
-// Credential is a certificate or token, which ends.
+// Credential is a certificate or token, with its validity period.
 type Credential struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// node, ca, client or token
 	Kind string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
 	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	// What its holder may do; empty for those of nodes and CAs.
+	// The holder's role; empty for nodes and CAs.
 	Role          string `protobuf:"bytes,3,opt,name=role,proto3" json:"role,omitempty"`
 	SinceMs       uint64 `protobuf:"varint,4,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"`
 	EndsMs        uint64 `protobuf:"varint,5,opt,name=ends_ms,json=endsMs,proto3" json:"ends_ms,omitempty"`
@@ -1185,15 +1184,15 @@ func (x *Credential) GetEndsMs() uint64 {
 	return 0
 }
 
-// Alarm is what a watchdog of a node has found.
+// Alarm is a problem detected by one of a node's watchdogs.
 type Alarm struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// As in the metric holdfast_watchdog_alarms_total.
 	Watchdog string `protobuf:"bytes,1,opt,name=watchdog,proto3" json:"watchdog,omitempty"`
-	// How often it was raised since the data folder was made, and when last.
+	// How often it was raised since the data directory was created, and when it was last raised.
 	Count  uint64 `protobuf:"varint,2,opt,name=count,proto3" json:"count,omitempty"`
 	LastMs uint64 `protobuf:"varint,3,opt,name=last_ms,json=lastMs,proto3" json:"last_ms,omitempty"`
-	// What was wrong then, and what to do.
+	// What was wrong, and what to do about it.
 	Text          string `protobuf:"bytes,4,opt,name=text,proto3" json:"text,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1257,21 +1256,21 @@ func (x *Alarm) GetText() string {
 	return ""
 }
 
-// LostEntries are log entries that a node had applied, and that are not in the
-// history of its cluster any more. Zero values are unknown.
+// LostEntries describes log entries that a node had applied but that are missing from its cluster's
+// history. Zero values mean unknown.
 type LostEntries struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The folder on the machine of the node that has them.
+	// The directory on the node's machine that holds the entries.
 	Folder     string `protobuf:"bytes,1,opt,name=folder,proto3" json:"folder,omitempty"`
 	FirstIndex uint64 `protobuf:"varint,2,opt,name=first_index,json=firstIndex,proto3" json:"first_index,omitempty"`
 	LastIndex  uint64 `protobuf:"varint,3,opt,name=last_index,json=lastIndex,proto3" json:"last_index,omitempty"`
-	// Term and revision of the last one.
+	// The term and revision of the last entry.
 	Term     uint64 `protobuf:"varint,4,opt,name=term,proto3" json:"term,omitempty"`
 	Revision uint64 `protobuf:"varint,5,opt,name=revision,proto3" json:"revision,omitempty"`
-	// When the first and the last were written.
+	// When the first and the last entry were written.
 	FromMs uint64 `protobuf:"varint,6,opt,name=from_ms,json=fromMs,proto3" json:"from_ms,omitempty"`
 	ToMs   uint64 `protobuf:"varint,7,opt,name=to_ms,json=toMs,proto3" json:"to_ms,omitempty"`
-	// Who had other entries in their place, and when the node learned it.
+	// The leader whose entries replaced them, and when the node found out.
 	Leader        string `protobuf:"bytes,8,opt,name=leader,proto3" json:"leader,omitempty"`
 	LeaderTerm    uint64 `protobuf:"varint,9,opt,name=leader_term,json=leaderTerm,proto3" json:"leader_term,omitempty"`
 	AtMs          uint64 `protobuf:"varint,10,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`
@@ -1379,17 +1378,17 @@ func (x *LostEntries) GetAtMs() uint64 {
 	return 0
 }
 
-// MissingWrites are acknowledged writes that are not in the cluster's state.
+// MissingWrites describes acknowledged writes that are missing from the cluster's state.
 type MissingWrites struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The latest position that a client has seen.
+	// The latest position (revision and history ID) that a client has observed.
 	Revision uint64 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
 	Word     uint64 `protobuf:"varint,2,opt,name=word,proto3" json:"word,omitempty"`
-	// The greatest fencing token that such a client was granted.
+	// The highest fencing token granted to such a client.
 	FencingToken uint64 `protobuf:"varint,3,opt,name=fencing_token,json=fencingToken,proto3" json:"fencing_token,omitempty"`
-	// The owner for whom that client wanted work.
+	// The lease owner for which that client requested work.
 	OwnerId string `protobuf:"bytes,4,opt,name=owner_id,json=ownerId,proto3" json:"owner_id,omitempty"`
-	// When the first client said so, by the clock of the node.
+	// When a client first reported the loss, by the node's clock.
 	SinceMs       uint64 `protobuf:"varint,5,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1463,7 +1462,7 @@ func (x *MissingWrites) GetSinceMs() uint64 {
 // TransferLeadershipRequest names the next leader.
 type TransferLeadershipRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Empty: the most advanced voter.
+	// Empty selects the most up-to-date voter.
 	ToId          string `protobuf:"bytes,1,opt,name=to_id,json=toId,proto3" json:"to_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1506,7 +1505,7 @@ func (x *TransferLeadershipRequest) GetToId() string {
 	return ""
 }
 
-// TransferLeadershipResponse says nothing but that it was done.
+// TransferLeadershipResponse is empty.
 type TransferLeadershipResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -1543,7 +1542,7 @@ func (*TransferLeadershipResponse) Descriptor() ([]byte, []int) {
 	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{18}
 }
 
-// FormClusterRequest names those that are left out.
+// FormClusterRequest names the nodes to leave out.
 type FormClusterRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	LeaveOut      []string               `protobuf:"bytes,1,rep,name=leave_out,json=leaveOut,proto3" json:"leave_out,omitempty"`
@@ -1588,7 +1587,7 @@ func (x *FormClusterRequest) GetLeaveOut() []string {
 	return nil
 }
 
-// FormClusterResponse says nothing but that it was done.
+// FormClusterResponse is empty.
 type FormClusterResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -1629,9 +1628,9 @@ func (*FormClusterResponse) Descriptor() ([]byte, []int) {
 type AddMemberRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"` // required
-	// Where the other nodes reach it.
+	// The address at which the other nodes reach it.
 	Addr string `protobuf:"bytes,2,opt,name=addr,proto3" json:"addr,omitempty"` // required
-	// Also if the cluster could end with the new node.
+	// Add the node even if its failure would cost the cluster its quorum.
 	Force         bool `protobuf:"varint,3,opt,name=force,proto3" json:"force,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1688,7 +1687,7 @@ func (x *AddMemberRequest) GetForce() bool {
 	return false
 }
 
-// AddMemberResponse says nothing but that it was done.
+// AddMemberResponse is empty.
 type AddMemberResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -1725,11 +1724,11 @@ func (*AddMemberResponse) Descriptor() ([]byte, []int) {
 	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{22}
 }
 
-// RemoveMemberRequest names the node to take out.
+// RemoveMemberRequest names the node to remove.
 type RemoveMemberRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"` // required
-	// Also if those that stay have no majority that works.
+	// Remove the node even if the remaining members have no healthy quorum.
 	Force         bool `protobuf:"varint,2,opt,name=force,proto3" json:"force,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1779,7 +1778,7 @@ func (x *RemoveMemberRequest) GetForce() bool {
 	return false
 }
 
-// RemoveMemberResponse says nothing but that it was done.
+// RemoveMemberResponse is empty.
 type RemoveMemberResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -1853,7 +1852,7 @@ func (*TakeSnapshotRequest) Descriptor() ([]byte, []int) {
 	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{25}
 }
 
-// TakeSnapshotResponse says nothing but that it was done.
+// TakeSnapshotResponse is empty.
 type TakeSnapshotResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -1931,7 +1930,7 @@ func (*VerifyStateRequest) Descriptor() ([]byte, []int) {
 type VerifyStateResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Index uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
-	// True when every member answered with the same hash.
+	// True if every member reported the same hash.
 	Agree         bool           `protobuf:"varint,2,opt,name=agree,proto3" json:"agree,omitempty"`
 	Members       []*MemberState `protobuf:"bytes,3,rep,name=members,proto3" json:"members,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -2087,7 +2086,7 @@ func (*MendClockRequest) Descriptor() ([]byte, []int) {
 	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{30}
 }
 
-// MendClockResponse says nothing but that it was done.
+// MendClockResponse is empty.
 type MendClockResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -2161,7 +2160,7 @@ func (*AcceptLossRequest) Descriptor() ([]byte, []int) {
 	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{32}
 }
 
-// AcceptLossResponse says nothing but that it was done.
+// AcceptLossResponse is empty.
 type AcceptLossResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -2198,12 +2197,12 @@ func (*AcceptLossResponse) Descriptor() ([]byte, []int) {
 	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{33}
 }
 
-// SetLogLevelRequest names the least level of the lines that are written.
+// SetLogLevelRequest sets the minimum log level.
 type SetLogLevelRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// debug, info, warn or error; empty for the configured one
+	// debug, info, warn or error; empty for the configured level
 	Level string `protobuf:"bytes,1,opt,name=level,proto3" json:"level,omitempty"`
-	// After this time the configured level is back; 0 is never.
+	// The configured level is restored after this time; 0 means never.
 	ForMs         uint64 `protobuf:"varint,2,opt,name=for_ms,json=forMs,proto3" json:"for_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2253,7 +2252,7 @@ func (x *SetLogLevelRequest) GetForMs() uint64 {
 	return 0
 }
 
-// SetLogLevelResponse says nothing but that it was done.
+// SetLogLevelResponse is empty.
 type SetLogLevelResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -2296,7 +2295,7 @@ type DiagnoseRequest struct {
 	// log.txt, metrics.txt, config.json, build.txt, goroutines.txt, heap.pprof or
 	// cpu.pprof
 	File string `protobuf:"bytes,1,opt,name=file,proto3" json:"file,omitempty"`
-	// For how long cpu.pprof measures, a minute at most.
+	// The duration of cpu.pprof, at most one minute.
 	CpuMs         uint64 `protobuf:"varint,2,opt,name=cpu_ms,json=cpuMs,proto3" json:"cpu_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2428,12 +2427,12 @@ func (*SaveBackupRequest) Descriptor() ([]byte, []int) {
 	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{38}
 }
 
-// SaveBackupResponse is a part of a backup. Only a stream that ends without an
-// error has sent all of it.
+// SaveBackupResponse is one chunk of a backup. The backup is complete only if the stream finishes
+// without an error.
 type SaveBackupResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Data  []byte                 `protobuf:"bytes,1,opt,name=data,proto3" json:"data,omitempty"`
-	// How many of all processes are in the parts so far.
+	// Progress: the processes sent so far, and the total.
 	Processes     uint64 `protobuf:"varint,2,opt,name=processes,proto3" json:"processes,omitempty"`
 	AllProcesses  uint64 `protobuf:"varint,3,opt,name=all_processes,json=allProcesses,proto3" json:"all_processes,omitempty"`
 	unknownFields protoimpl.UnknownFields

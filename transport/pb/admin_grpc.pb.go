@@ -40,56 +40,51 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Admin is what an operator asks of a cluster, beside the registry that it
-// serves.
+// Admin has the operator's calls: cluster status, membership, maintenance, backups and tokens.
 type AdminClient interface {
-	// ClusterStatus tells about every member, as far as it can be reached. It is
-	// answered by the node that is asked.
+	// ClusterStatus reports the status of every reachable member. It is served by the node that
+	// receives it.
 	ClusterStatus(ctx context.Context, in *ClusterStatusRequest, opts ...grpc.CallOption) (*ClusterStatusResponse, error)
-	// TransferLeadership hands leadership to a voter, or to the most advanced
-	// one. Errors: InvalidArgument, NotLeader, Overloaded.
+	// TransferLeadership transfers leadership to the given voter, or to the most up-to-date one.
+	// Errors: InvalidArgument, NotLeader, Overloaded.
 	TransferLeadership(ctx context.Context, in *TransferLeadershipRequest, opts ...grpc.CallOption) (*TransferLeadershipResponse, error)
-	// FormCluster lets nodes that wait for each other form a cluster without some
-	// of them. It is answered by the node that is asked. Errors: InvalidArgument,
-	// NoLeader.
+	// FormCluster bootstraps a cluster without some of the nodes that it is waiting for. It is served
+	// by the node that receives it. Errors: InvalidArgument, NoLeader.
 	FormCluster(ctx context.Context, in *FormClusterRequest, opts ...grpc.CallOption) (*FormClusterResponse, error)
-	// AddMember lets a new node in, and gives it a vote once it has caught up.
-	// Errors: InvalidArgument, Unsupported, NotLeader, OutcomeUnknown.
+	// AddMember adds a node and promotes it to voter once it has caught up. Errors: InvalidArgument,
+	// Unsupported, NotLeader, OutcomeUnknown.
 	AddMember(ctx context.Context, in *AddMemberRequest, opts ...grpc.CallOption) (*AddMemberResponse, error)
-	// RemoveMember takes a node out for good, and its id is used up. Errors:
-	// InvalidArgument, NotLeader, OutcomeUnknown.
+	// RemoveMember removes a node permanently. Its ID cannot be reused. Errors: InvalidArgument,
+	// NotLeader, OutcomeUnknown.
 	RemoveMember(ctx context.Context, in *RemoveMemberRequest, opts ...grpc.CallOption) (*RemoveMemberResponse, error)
-	// TakeSnapshot makes the asked node write a snapshot now; one with nothing
-	// new to write is a success.
+	// TakeSnapshot makes the receiving node write a snapshot. It also succeeds if there is nothing
+	// new to write.
 	TakeSnapshot(ctx context.Context, in *TakeSnapshotRequest, opts ...grpc.CallOption) (*TakeSnapshotResponse, error)
-	// VerifyState makes every member hash its state at one and the same log
-	// entry. Errors: NotLeader, OutcomeUnknown.
+	// VerifyState makes every member hash its state at the same log index. Errors: NotLeader,
+	// OutcomeUnknown.
 	VerifyState(ctx context.Context, in *VerifyStateRequest, opts ...grpc.CallOption) (*VerifyStateResponse, error)
-	// MendClock sets the cluster's clock back to that of its members, if it is
-	// ahead. Errors: NotLeader, Overloaded, OutcomeUnknown.
+	// MendClock resets the cluster clock to the members' time if it is ahead (`holdfast cluster
+	// reset-clock`). Errors: NotLeader, Overloaded, OutcomeUnknown.
 	MendClock(ctx context.Context, in *MendClockRequest, opts ...grpc.CallOption) (*MendClockResponse, error)
-	// AcceptLoss has clients served again that have seen writes which are lost.
-	// Revisions and fencing tokens go on above all that can have been given. It does
-	// nothing if no client has said so. Errors: InvalidArgument, Unsupported,
-	// NotLeader, Overloaded, OutcomeUnknown.
+	// AcceptLoss resumes serving clients that have observed writes which the cluster lost. Revisions
+	// and fencing tokens continue above any that could have been issued. It does nothing if no client
+	// has reported a loss. Errors: InvalidArgument, Unsupported, NotLeader, Overloaded,
+	// OutcomeUnknown.
 	AcceptLoss(ctx context.Context, in *AcceptLossRequest, opts ...grpc.CallOption) (*AcceptLossResponse, error)
-	// SetLogLevel changes what the asked node writes into its log. Errors:
-	// InvalidArgument, Unsupported.
+	// SetLogLevel changes the log level of the receiving node. Errors: InvalidArgument, Unsupported.
 	SetLogLevel(ctx context.Context, in *SetLogLevelRequest, opts ...grpc.CallOption) (*SetLogLevelResponse, error)
-	// Diagnose returns one of the files that show what the asked node does. None
-	// has payloads or secrets. Errors: InvalidArgument, Overloaded.
+	// Diagnose returns one diagnostic file of the receiving node. The files contain no payloads or
+	// secrets. Errors: InvalidArgument, Overloaded.
 	Diagnose(ctx context.Context, in *DiagnoseRequest, opts ...grpc.CallOption) (*DiagnoseResponse, error)
-	// SaveBackup sends the state of the asked node as it is now, in parts that make
-	// a backup file when they are put together. Errors: NotLeader, NoLeader,
-	// Overloaded.
+	// SaveBackup streams a point-in-time copy of the receiving node's state. The concatenated chunks
+	// form a backup file. Errors: NotLeader, NoLeader, Overloaded.
 	SaveBackup(ctx context.Context, in *SaveBackupRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[SaveBackupResponse], error)
-	// CreateToken makes a token for callers without a certificate. Errors:
-	// InvalidArgument, PermissionDenied, Overloaded, OutcomeUnknown.
+	// CreateToken creates a bearer token for callers without a certificate. Errors: InvalidArgument,
+	// PermissionDenied, Overloaded, OutcomeUnknown.
 	CreateToken(ctx context.Context, in *CreateTokenRequest, opts ...grpc.CallOption) (*CreateTokenResponse, error)
-	// RevokeToken ends a token and those that were made with it. It is no error if
-	// there is none.
+	// RevokeToken revokes a token and all tokens created with it. An unknown ID is not an error.
 	RevokeToken(ctx context.Context, in *RevokeTokenRequest, opts ...grpc.CallOption) (*RevokeTokenResponse, error)
-	// ListTokens returns the valid tokens, by id.
+	// ListTokens returns the valid tokens, ordered by ID.
 	ListTokens(ctx context.Context, in *ListTokensRequest, opts ...grpc.CallOption) (*ListTokensResponse, error)
 }
 
@@ -264,56 +259,51 @@ func (c *adminClient) ListTokens(ctx context.Context, in *ListTokensRequest, opt
 // All implementations must embed UnimplementedAdminServer
 // for forward compatibility.
 //
-// Admin is what an operator asks of a cluster, beside the registry that it
-// serves.
+// Admin has the operator's calls: cluster status, membership, maintenance, backups and tokens.
 type AdminServer interface {
-	// ClusterStatus tells about every member, as far as it can be reached. It is
-	// answered by the node that is asked.
+	// ClusterStatus reports the status of every reachable member. It is served by the node that
+	// receives it.
 	ClusterStatus(context.Context, *ClusterStatusRequest) (*ClusterStatusResponse, error)
-	// TransferLeadership hands leadership to a voter, or to the most advanced
-	// one. Errors: InvalidArgument, NotLeader, Overloaded.
+	// TransferLeadership transfers leadership to the given voter, or to the most up-to-date one.
+	// Errors: InvalidArgument, NotLeader, Overloaded.
 	TransferLeadership(context.Context, *TransferLeadershipRequest) (*TransferLeadershipResponse, error)
-	// FormCluster lets nodes that wait for each other form a cluster without some
-	// of them. It is answered by the node that is asked. Errors: InvalidArgument,
-	// NoLeader.
+	// FormCluster bootstraps a cluster without some of the nodes that it is waiting for. It is served
+	// by the node that receives it. Errors: InvalidArgument, NoLeader.
 	FormCluster(context.Context, *FormClusterRequest) (*FormClusterResponse, error)
-	// AddMember lets a new node in, and gives it a vote once it has caught up.
-	// Errors: InvalidArgument, Unsupported, NotLeader, OutcomeUnknown.
+	// AddMember adds a node and promotes it to voter once it has caught up. Errors: InvalidArgument,
+	// Unsupported, NotLeader, OutcomeUnknown.
 	AddMember(context.Context, *AddMemberRequest) (*AddMemberResponse, error)
-	// RemoveMember takes a node out for good, and its id is used up. Errors:
-	// InvalidArgument, NotLeader, OutcomeUnknown.
+	// RemoveMember removes a node permanently. Its ID cannot be reused. Errors: InvalidArgument,
+	// NotLeader, OutcomeUnknown.
 	RemoveMember(context.Context, *RemoveMemberRequest) (*RemoveMemberResponse, error)
-	// TakeSnapshot makes the asked node write a snapshot now; one with nothing
-	// new to write is a success.
+	// TakeSnapshot makes the receiving node write a snapshot. It also succeeds if there is nothing
+	// new to write.
 	TakeSnapshot(context.Context, *TakeSnapshotRequest) (*TakeSnapshotResponse, error)
-	// VerifyState makes every member hash its state at one and the same log
-	// entry. Errors: NotLeader, OutcomeUnknown.
+	// VerifyState makes every member hash its state at the same log index. Errors: NotLeader,
+	// OutcomeUnknown.
 	VerifyState(context.Context, *VerifyStateRequest) (*VerifyStateResponse, error)
-	// MendClock sets the cluster's clock back to that of its members, if it is
-	// ahead. Errors: NotLeader, Overloaded, OutcomeUnknown.
+	// MendClock resets the cluster clock to the members' time if it is ahead (`holdfast cluster
+	// reset-clock`). Errors: NotLeader, Overloaded, OutcomeUnknown.
 	MendClock(context.Context, *MendClockRequest) (*MendClockResponse, error)
-	// AcceptLoss has clients served again that have seen writes which are lost.
-	// Revisions and fencing tokens go on above all that can have been given. It does
-	// nothing if no client has said so. Errors: InvalidArgument, Unsupported,
-	// NotLeader, Overloaded, OutcomeUnknown.
+	// AcceptLoss resumes serving clients that have observed writes which the cluster lost. Revisions
+	// and fencing tokens continue above any that could have been issued. It does nothing if no client
+	// has reported a loss. Errors: InvalidArgument, Unsupported, NotLeader, Overloaded,
+	// OutcomeUnknown.
 	AcceptLoss(context.Context, *AcceptLossRequest) (*AcceptLossResponse, error)
-	// SetLogLevel changes what the asked node writes into its log. Errors:
-	// InvalidArgument, Unsupported.
+	// SetLogLevel changes the log level of the receiving node. Errors: InvalidArgument, Unsupported.
 	SetLogLevel(context.Context, *SetLogLevelRequest) (*SetLogLevelResponse, error)
-	// Diagnose returns one of the files that show what the asked node does. None
-	// has payloads or secrets. Errors: InvalidArgument, Overloaded.
+	// Diagnose returns one diagnostic file of the receiving node. The files contain no payloads or
+	// secrets. Errors: InvalidArgument, Overloaded.
 	Diagnose(context.Context, *DiagnoseRequest) (*DiagnoseResponse, error)
-	// SaveBackup sends the state of the asked node as it is now, in parts that make
-	// a backup file when they are put together. Errors: NotLeader, NoLeader,
-	// Overloaded.
+	// SaveBackup streams a point-in-time copy of the receiving node's state. The concatenated chunks
+	// form a backup file. Errors: NotLeader, NoLeader, Overloaded.
 	SaveBackup(*SaveBackupRequest, grpc.ServerStreamingServer[SaveBackupResponse]) error
-	// CreateToken makes a token for callers without a certificate. Errors:
-	// InvalidArgument, PermissionDenied, Overloaded, OutcomeUnknown.
+	// CreateToken creates a bearer token for callers without a certificate. Errors: InvalidArgument,
+	// PermissionDenied, Overloaded, OutcomeUnknown.
 	CreateToken(context.Context, *CreateTokenRequest) (*CreateTokenResponse, error)
-	// RevokeToken ends a token and those that were made with it. It is no error if
-	// there is none.
+	// RevokeToken revokes a token and all tokens created with it. An unknown ID is not an error.
 	RevokeToken(context.Context, *RevokeTokenRequest) (*RevokeTokenResponse, error)
-	// ListTokens returns the valid tokens, by id.
+	// ListTokens returns the valid tokens, ordered by ID.
 	ListTokens(context.Context, *ListTokensRequest) (*ListTokensResponse, error)
 	mustEmbedUnimplementedAdminServer()
 }

@@ -21,16 +21,15 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// ReadLevel says how fresh a read must be.
+// ReadLevel is the consistency level of a read.
 type ReadLevel int32
 
 const (
-	// Not given: linearizable.
+	// Defaults to linearizable.
 	ReadLevel_READ_LEVEL_UNSPECIFIED ReadLevel = 0
 	// Sees every write that was acknowledged before the read began.
 	ReadLevel_READ_LEVEL_LINEARIZABLE ReadLevel = 1
-	// Answered by whatever node is asked from what it has applied; the answer
-	// info tells how old that may be.
+	// Served by any node from its applied state. AnswerInfo shows how stale that may be.
 	ReadLevel_READ_LEVEL_STALE ReadLevel = 2
 )
 
@@ -75,68 +74,68 @@ func (ReadLevel) EnumDescriptor() ([]byte, []int) {
 	return file_holdfast_v1_call_proto_rawDescGZIP(), []int{0}
 }
 
-// ErrorCode is the error catalogue. Numbers and fields are API, texts are not.
+// ErrorCode identifies an error. Codes and fields are stable API; message texts are not.
 type ErrorCode int32
 
 const (
 	// Never sent.
 	ErrorCode_ERROR_CODE_UNSPECIFIED ErrorCode = 0
-	// An argument breaks a rule or a limit.
+	// An argument violates a rule or a limit.
 	ErrorCode_ERROR_CODE_INVALID_ARGUMENT ErrorCode = 1
-	// The process is not known.
+	// The process does not exist.
 	ErrorCode_ERROR_CODE_NOT_FOUND ErrorCode = 2
-	// Another registration or external ref is stored under this id.
+	// A different registration or external ref is stored under this ID.
 	ErrorCode_ERROR_CODE_ALREADY_EXISTS ErrorCode = 3
-	// The process has already ended.
+	// The process has already finished.
 	ErrorCode_ERROR_CODE_TERMINAL ErrorCode = 4
 	// The registration does not declare the event type.
 	ErrorCode_ERROR_CODE_UNDECLARED_EVENT ErrorCode = 5
-	// An event of this type needs a replay key and has none.
+	// The event type requires a replay key, but none was given.
 	ErrorCode_ERROR_CODE_MISSING_REPLAY_KEY ErrorCode = 6
-	// The replay key belongs to an event with another type or payload.
+	// The replay key belongs to an event with a different type or payload.
 	ErrorCode_ERROR_CODE_REPLAY_CONFLICT ErrorCode = 7
-	// A payload does not fit the schema, selectors or state of its type.
+	// The payload does not match the schema, selectors or state of its event type.
 	ErrorCode_ERROR_CODE_PAYLOAD_REJECTED ErrorCode = 8
-	// The scope holds no grant of the process.
+	// The session scope holds no handle grant for the process.
 	ErrorCode_ERROR_CODE_NOT_GRANTED ErrorCode = 9
 	// The lease to renew is missing, superseded, released or expired.
 	ErrorCode_ERROR_CODE_LEASE_EXPIRED ErrorCode = 10
-	// The fence is not that of the current lease; nothing was changed.
+	// The fence does not match the current lease; nothing was changed.
 	ErrorCode_ERROR_CODE_FENCED ErrorCode = 11
-	// A value or request is over its size limit.
+	// A value or request exceeds its size limit.
 	ErrorCode_ERROR_CODE_TOO_LARGE ErrorCode = 12
-	// A queue is full; nothing was done, retry after the hint.
+	// A queue is full and nothing was changed. Retry after retry_after_ms.
 	ErrorCode_ERROR_CODE_OVERLOADED ErrorCode = 13
-	// The session is not known any more; this attempt applied nothing.
+	// The client session has expired; this attempt changed nothing.
 	ErrorCode_ERROR_CODE_SESSION_EXPIRED ErrorCode = 14
-	// The life of the process that the call speaks of was pruned.
+	// The generation of the process that the call refers to was pruned.
 	ErrorCode_ERROR_CODE_LIFE_ENDED ErrorCode = 15
-	// The asked for history is no longer kept.
+	// The requested history has been compacted.
 	ErrorCode_ERROR_CODE_COMPACTED ErrorCode = 16
-	// One operation of a batch was refused; none was applied.
+	// One operation of a batch was rejected, so none was applied.
 	ErrorCode_ERROR_CODE_BATCH_REFUSED ErrorCode = 17
-	// The node does not lead; the leader is named if known.
+	// The node is not the leader. The leader is named if known.
 	ErrorCode_ERROR_CODE_NOT_LEADER ErrorCode = 18
-	// No leader could be reached; nothing was sent to one.
+	// No leader was reachable, so the request was not sent to one.
 	ErrorCode_ERROR_CODE_NO_LEADER ErrorCode = 19
-	// The write may or may not have happened.
+	// The write may or may not have been applied.
 	ErrorCode_ERROR_CODE_OUTCOME_UNKNOWN ErrorCode = 20
-	// The caller did not prove who it is.
+	// The caller's credentials are missing or invalid.
 	ErrorCode_ERROR_CODE_UNAUTHENTICATED ErrorCode = 21
-	// The caller may not do this.
+	// The caller is not authorized for this call.
 	ErrorCode_ERROR_CODE_PERMISSION_DENIED ErrorCode = 22
-	// This version or format does not offer the call.
+	// This version or format does not support the call.
 	ErrorCode_ERROR_CODE_UNSUPPORTED ErrorCode = 23
 	// Stored data cannot be read.
 	ErrorCode_ERROR_CODE_CORRUPT ErrorCode = 24
-	// Something went wrong that should not.
+	// An unexpected internal error.
 	ErrorCode_ERROR_CODE_INTERNAL ErrorCode = 25
-	// The node belongs to another cluster than the caller expects.
+	// The node belongs to a different cluster than the caller expects.
 	ErrorCode_ERROR_CODE_OTHER_CLUSTER  ErrorCode = 26
 	ErrorCode_ERROR_CODE_QUOTA_EXCEEDED ErrorCode = 27
-	// The cluster has lost writes that the caller has seen; no work was given.
+	// The cluster has lost writes that the caller has observed; no work was dispatched.
 	ErrorCode_ERROR_CODE_HISTORY_LOST ErrorCode = 28
-	// A process cannot go on while its ended life has a live lease.
+	// The process cannot be continued while its finished generation has a live lease.
 	ErrorCode_ERROR_CODE_BUSY ErrorCode = 29
 )
 
@@ -235,16 +234,16 @@ func (ErrorCode) EnumDescriptor() ([]byte, []int) {
 	return file_holdfast_v1_call_proto_rawDescGZIP(), []int{1}
 }
 
-// SessionStamp makes a write happen once however often it is sent. Take the id
-// from OpenSession, number the writes of the session from 1, and send a repeat
-// of a write under the number of its first sending.
+// SessionStamp is a request ID that makes a write apply exactly once, however often it is sent. Get
+// the ID from OpenSession, number the session's writes from 1, and reuse a write's number when you
+// retry it.
 type SessionStamp struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The session's id as OpenSession answered it.
+	// The client session ID returned by OpenSession.
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"` // required
-	// The number of this write in the session, from 1.
+	// The number of this write in the session, starting at 1.
 	Sequence uint64 `protobuf:"varint,2,opt,name=sequence,proto3" json:"sequence,omitempty"` // required
-	// The lowest sequence whose answer is still wanted; lower ones are forgotten.
+	// The lowest sequence whose response is still needed. Earlier responses are discarded.
 	Floor         uint64 `protobuf:"varint,3,opt,name=floor,proto3" json:"floor,omitempty"` // required
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -301,13 +300,13 @@ func (x *SessionStamp) GetFloor() uint64 {
 	return 0
 }
 
-// PageRequest asks for one page of a list. Leave it out for the first page.
+// PageRequest selects one page of a list. Omit it for the first page.
 type PageRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The most rows wanted, at most 5000; 0 is the default of 500.
+	// The maximum number of rows, up to 5000. 0 selects the default of 500.
 	Size int64 `protobuf:"varint,1,opt,name=size,proto3" json:"size,omitempty"`
-	// The next_page_token of the page before; opaque. A page may be short or
-	// empty: only an empty next_page_token ends a list.
+	// The opaque next_page_token of the previous page. A page may be short or empty: only an empty
+	// next_page_token marks the end of the list.
 	Token         string `protobuf:"bytes,2,opt,name=token,proto3" json:"token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -357,32 +356,31 @@ func (x *PageRequest) GetToken() string {
 	return ""
 }
 
-// AnswerInfo tells about an answer rather than about its subject. It travels as
-// the binary trailer `holdfast-answer-bin` of every call, failed ones included.
+// AnswerInfo is the response metadata. It is sent in the binary trailer `holdfast-answer-bin` of
+// every call, including failed ones.
 type AnswerInfo struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The state's revision when the call was answered.
+	// The revision of the state at the time of the response.
 	Revision uint64 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
-	// The cluster's clock when the call was answered, in epoch milliseconds.
+	// The cluster clock at the time of the response, in epoch milliseconds.
 	ClockMs uint64 `protobuf:"varint,2,opt,name=clock_ms,json=clockMs,proto3" json:"clock_ms,omitempty"`
-	// The cluster's lease time when the call was answered, in milliseconds.
+	// The cluster's lease time at the time of the response, in milliseconds.
 	LeaseTimeMs uint64 `protobuf:"varint,3,opt,name=lease_time_ms,json=leaseTimeMs,proto3" json:"lease_time_ms,omitempty"`
-	// The raft term known to the answering node.
+	// The Raft term known to the responding node.
 	Term uint64 `protobuf:"varint,4,opt,name=term,proto3" json:"term,omitempty"`
-	// The leader as far as known; go there directly next time.
+	// The leader, if known. Send later calls there to avoid forwarding.
 	LeaderId string `protobuf:"bytes,5,opt,name=leader_id,json=leaderId,proto3" json:"leader_id,omitempty"`
-	// Where the leader says that it can be reached.
+	// The leader's advertised address.
 	LeaderAddr string `protobuf:"bytes,6,opt,name=leader_addr,json=leaderAddr,proto3" json:"leader_addr,omitempty"`
-	// The time since the answering node last heard from the leader; 0 on the
-	// leader itself.
+	// The time since the responding node last heard from the leader; 0 on the leader.
 	LastContactMs uint64 `protobuf:"varint,7,opt,name=last_contact_ms,json=lastContactMs,proto3" json:"last_contact_ms,omitempty"`
-	// The cluster that answered. A caller that names one in the metadata
-	// `holdfast-cluster` is refused by the nodes of others.
+	// The cluster that responded. If a caller sends a cluster ID in the metadata `holdfast-cluster`,
+	// nodes of other clusters reject the call.
 	ClusterId string `protobuf:"bytes,8,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
-	// Stands for the history of the state, and makes the revision a position:
-	// another state with this revision may have other writes. 0 in format 1. Who
-	// names its last positions in the metadata `holdfast-position` gets no work
-	// from a cluster that has lost them: see docs/reference/writing-a-client.md.
+	// The history ID; 0 in format 1. Together with the revision it forms a position, because states
+	// with different histories can reach the same revision through different writes. A caller that
+	// sends its latest positions in the metadata `holdfast-position` gets no work from a cluster that
+	// has lost them. See docs/reference/writing-a-client.md.
 	Word          uint64 `protobuf:"varint,9,opt,name=word,proto3" json:"word,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -481,32 +479,31 @@ func (x *AnswerInfo) GetWord() uint64 {
 	return 0
 }
 
-// ErrorDetail is the one detail of the gRPC status of every failed call. A
-// failed call without it did not come from a Holdfast node: if its request was
-// sent, the outcome of a write is unknown.
+// ErrorDetail is the single detail in the gRPC status of a failed call. A status without it did not
+// come from a Holdfast node: if the request was sent, the outcome of a write is unknown.
 type ErrorDetail struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Which error it is.
+	// The error code.
 	Code ErrorCode `protobuf:"varint,1,opt,name=code,proto3,enum=holdfast.v1.ErrorCode" json:"code,omitempty"`
-	// A text for people.
+	// A human-readable message. Do not match on it.
 	Message string `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
-	// True when a write that got this error did not happen.
+	// True if the write is known not to have been applied.
 	Definite bool `protobuf:"varint,3,opt,name=definite,proto3" json:"definite,omitempty"`
-	// The argument that broke a rule.
+	// The invalid argument.
 	Field *string `protobuf:"bytes,4,opt,name=field,proto3,oneof" json:"field,omitempty"`
-	// The bound that was broken.
+	// The limit that was exceeded.
 	Limit *uint64 `protobuf:"varint,5,opt,name=limit,proto3,oneof" json:"limit,omitempty"`
-	// The value that broke the bound.
+	// The value that exceeded the limit.
 	Value *uint64 `protobuf:"varint,6,opt,name=value,proto3,oneof" json:"value,omitempty"`
-	// The process that the error is about.
+	// The affected process.
 	ProcessId *string `protobuf:"bytes,7,opt,name=process_id,json=processId,proto3,oneof" json:"process_id,omitempty"`
-	// The session that the error is about.
+	// The affected session.
 	SessionId *string `protobuf:"bytes,8,opt,name=session_id,json=sessionId,proto3,oneof" json:"session_id,omitempty"`
-	// The event type that the error is about.
+	// The affected event type.
 	EventType *string `protobuf:"bytes,9,opt,name=event_type,json=eventType,proto3,oneof" json:"event_type,omitempty"`
-	// The replay key that the error is about.
+	// The affected replay key.
 	ReplayKey *string `protobuf:"bytes,10,opt,name=replay_key,json=replayKey,proto3,oneof" json:"replay_key,omitempty"`
-	// The state that a terminal process is in.
+	// The state of the finished process.
 	State *string `protobuf:"bytes,11,opt,name=state,proto3,oneof" json:"state,omitempty"`
 	// The current fencing token of the process; 0 when it was never leased.
 	FencingToken *uint64 `protobuf:"varint,12,opt,name=fencing_token,json=fencingToken,proto3,oneof" json:"fencing_token,omitempty"`
@@ -518,15 +515,15 @@ type ErrorDetail struct {
 	Existing *string `protobuf:"bytes,15,opt,name=existing,proto3,oneof" json:"existing,omitempty"`
 	// The external ref that was sent, in its JSON form.
 	New *string `protobuf:"bytes,16,opt,name=new,proto3,oneof" json:"new,omitempty"`
-	// The leader, where it is known.
+	// The leader, if known.
 	LeaderId *string `protobuf:"bytes,17,opt,name=leader_id,json=leaderId,proto3,oneof" json:"leader_id,omitempty"`
-	// The leader's address, where it is known.
+	// The leader's address, if known.
 	LeaderAddr *string `protobuf:"bytes,18,opt,name=leader_addr,json=leaderAddr,proto3,oneof" json:"leader_addr,omitempty"`
-	// How long to wait before trying again.
+	// How long to wait before retrying.
 	RetryAfterMs *uint64 `protobuf:"varint,19,opt,name=retry_after_ms,json=retryAfterMs,proto3,oneof" json:"retry_after_ms,omitempty"`
-	// Which operation of a batch was refused, from 0.
+	// The zero-based index of the rejected operation in a batch.
 	Operation *uint64 `protobuf:"varint,20,opt,name=operation,proto3,oneof" json:"operation,omitempty"`
-	// The name of the code that operation was refused with.
+	// The name of that operation's error code.
 	OperationCode *string `protobuf:"bytes,21,opt,name=operation_code,json=operationCode,proto3,oneof" json:"operation_code,omitempty"`
 	// What is wrong with a payload, and where.
 	Detail        *string `protobuf:"bytes,22,opt,name=detail,proto3,oneof" json:"detail,omitempty"`

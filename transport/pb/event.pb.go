@@ -21,7 +21,7 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// EventSemantics is what one stored event meant when it was appended.
+// EventSemantics records the effects that an event had when it was appended.
 type EventSemantics struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Terminal      *EventTerminal         `protobuf:"bytes,1,opt,name=terminal,proto3" json:"terminal,omitempty"`
@@ -74,7 +74,7 @@ func (x *EventSemantics) GetWake() *EventWake {
 	return nil
 }
 
-// EventTerminal is the terminal status that an event brought about.
+// EventTerminal is the terminal status that an event caused.
 type EventTerminal struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	State         ProcessState           `protobuf:"varint,1,opt,name=state,proto3,enum=holdfast.v1.ProcessState" json:"state,omitempty"`
@@ -127,7 +127,7 @@ func (x *EventTerminal) GetAwaitOutput() *ProcessAwaitOutput {
 	return nil
 }
 
-// EventWake is the wake that an event brought about.
+// EventWake is the wake that an event caused.
 type EventWake struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Input         string                 `protobuf:"bytes,1,opt,name=input,proto3" json:"input,omitempty"`
@@ -180,8 +180,7 @@ func (x *EventWake) GetDedupeKey() string {
 	return ""
 }
 
-// ProcessEvent is one stored event. Sequences of a process are 1, 2, 3 and so
-// on without gaps.
+// ProcessEvent is a stored event. The sequence numbers of a process start at 1 and have no gaps.
 type ProcessEvent struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	ProcessId string                 `protobuf:"bytes,1,opt,name=process_id,json=processId,proto3" json:"process_id,omitempty"`
@@ -189,9 +188,9 @@ type ProcessEvent struct {
 	EventType string                 `protobuf:"bytes,3,opt,name=event_type,json=eventType,proto3" json:"event_type,omitempty"`
 	// JSON
 	Payload []byte `protobuf:"bytes,4,opt,name=payload,proto3,oneof" json:"payload,omitempty"`
-	// Empty when the append carried none.
+	// Empty if the append had none.
 	ReplayKey string `protobuf:"bytes,5,opt,name=replay_key,json=replayKey,proto3" json:"replay_key,omitempty"`
-	// Left out for a plain event.
+	// Absent for a plain event.
 	Semantics     *EventSemantics `protobuf:"bytes,6,opt,name=semantics,proto3" json:"semantics,omitempty"`
 	OccurredAtMs  uint64          `protobuf:"varint,7,opt,name=occurred_at_ms,json=occurredAtMs,proto3" json:"occurred_at_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -277,8 +276,8 @@ func (x *ProcessEvent) GetOccurredAtMs() uint64 {
 	return 0
 }
 
-// Replay makes an append repeatable: an event stored under the same key, with
-// the same type and payload, is returned instead of a second one.
+// Replay makes an append idempotent. If an event with the same key, type and payload is already
+// stored, it is returned and nothing is appended.
 type Replay struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Key           string                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"` // required
@@ -323,7 +322,7 @@ func (x *Replay) GetKey() string {
 	return ""
 }
 
-// ProcessEventAppendRequest asks for one event.
+// ProcessEventAppendRequest describes an event to append.
 type ProcessEventAppendRequest struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	EventType string                 `protobuf:"bytes,1,opt,name=event_type,json=eventType,proto3" json:"event_type,omitempty"` // required
@@ -448,8 +447,8 @@ func (x *ProcessEventAppendResult) GetWakeDelivery() *ProcessWakeDelivery {
 	return nil
 }
 
-// ProcessWakeDelivery is one wake for a session. Deliveries with an equal
-// wake_id are the same wake; leaving out repeats is the consumer's task.
+// ProcessWakeDelivery is a wake for a session. Deliveries with the same wake_id are duplicates,
+// which the consumer must drop.
 type ProcessWakeDelivery struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
 	WakeId          string                 `protobuf:"bytes,1,opt,name=wake_id,json=wakeId,proto3" json:"wake_id,omitempty"`

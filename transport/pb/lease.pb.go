@@ -21,15 +21,15 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// LivenessKind says how an owner's life can be judged.
+// LivenessKind says how to check whether a lease owner is alive.
 type LivenessKind int32
 
 const (
-	// Not given: opaque.
+	// Defaults to opaque.
 	LivenessKind_LIVENESS_KIND_UNSPECIFIED LivenessKind = 0
 	// Can never be proven dead.
 	LivenessKind_LIVENESS_KIND_OPAQUE LivenessKind = 1
-	// Can be judged by a process on the same host and boot.
+	// Can be checked by an OS process on the same host and boot.
 	LivenessKind_LIVENESS_KIND_LOCAL_PROCESS LivenessKind = 2
 )
 
@@ -74,16 +74,15 @@ func (LivenessKind) EnumDescriptor() ([]byte, []int) {
 	return file_holdfast_v1_lease_proto_rawDescGZIP(), []int{0}
 }
 
-// HolderVerdict is what a claimant found out about the holder of a lease on its
-// own host.
+// HolderVerdict is the result of a claimant's liveness check of a lease holder on the same host.
 type HolderVerdict int32
 
 const (
-	// Not given: unknown.
+	// Defaults to unknown.
 	HolderVerdict_HOLDER_VERDICT_UNSPECIFIED HolderVerdict = 0
-	// Every answer but a proof of death.
+	// The holder was not proven dead.
 	HolderVerdict_HOLDER_VERDICT_UNKNOWN HolderVerdict = 1
-	// The holder's process is provably gone.
+	// The holder's OS process has provably exited.
 	HolderVerdict_HOLDER_VERDICT_DEAD HolderVerdict = 2
 )
 
@@ -128,8 +127,7 @@ func (HolderVerdict) EnumDescriptor() ([]byte, []int) {
 	return file_holdfast_v1_lease_proto_rawDescGZIP(), []int{1}
 }
 
-// LeaseOwnerLiveness tells a claimant on the same host how to find out whether
-// an owner still lives.
+// LeaseOwnerLiveness lets a claimant on the same host check whether an owner is still alive.
 type LeaseOwnerLiveness struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Kind          LivenessKind           `protobuf:"varint,1,opt,name=kind,proto3,enum=holdfast.v1.LivenessKind" json:"kind,omitempty"`
@@ -206,13 +204,13 @@ func (x *LeaseOwnerLiveness) GetProcessStart() string {
 	return ""
 }
 
-// LeaseOwnerIdentity is who holds, or wants, a lease. Two identities are the
-// same incarnation when owner_id and incarnation_id are equal.
+// LeaseOwnerIdentity identifies the holder or claimant of a lease. Two identities are the same
+// incarnation if both owner_id and incarnation_id are equal.
 type LeaseOwnerIdentity struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	OwnerId       string                 `protobuf:"bytes,1,opt,name=owner_id,json=ownerId,proto3" json:"owner_id,omitempty"`                   // required
 	IncarnationId string                 `protobuf:"bytes,2,opt,name=incarnation_id,json=incarnationId,proto3" json:"incarnation_id,omitempty"` // required
-	// Left out: opaque.
+	// Defaults to opaque.
 	Liveness      *LeaseOwnerLiveness `protobuf:"bytes,3,opt,name=liveness,proto3" json:"liveness,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -269,7 +267,7 @@ func (x *LeaseOwnerIdentity) GetLiveness() *LeaseOwnerLiveness {
 	return nil
 }
 
-// ProcessLease is the right to execute one process.
+// ProcessLease is the exclusive right to execute a process.
 type ProcessLease struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	ProcessId  string                 `protobuf:"bytes,1,opt,name=process_id,json=processId,proto3" json:"process_id,omitempty"`
@@ -278,7 +276,7 @@ type ProcessLease struct {
 	// Greater than that of every earlier lease in the cluster.
 	FencingToken uint64 `protobuf:"varint,4,opt,name=fencing_token,json=fencingToken,proto3" json:"fencing_token,omitempty"`
 	ClaimedAtMs  uint64 `protobuf:"varint,5,opt,name=claimed_at_ms,json=claimedAtMs,proto3" json:"claimed_at_ms,omitempty"`
-	// On the cluster's clock; moves on when the cluster was interrupted.
+	// On the cluster clock. It is pushed back by cluster outages.
 	ExpiresAtMs   uint64 `protobuf:"varint,6,opt,name=expires_at_ms,json=expiresAtMs,proto3" json:"expires_at_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -356,8 +354,8 @@ func (x *ProcessLease) GetExpiresAtMs() uint64 {
 	return 0
 }
 
-// Fence makes a write conditional on a lease being the current one of its
-// process: not superseded and not released.
+// Fence makes a write conditional: it applies only if this lease is still the current lease of the
+// process, neither superseded nor released.
 type Fence struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	LeaseToken    string                 `protobuf:"bytes,1,opt,name=lease_token,json=leaseToken,proto3" json:"lease_token,omitempty"`
@@ -410,17 +408,16 @@ func (x *Fence) GetFencingToken() uint64 {
 	return 0
 }
 
-// FenceStatus is what a fencing token was worth when it was checked.
+// FenceStatus is the status of a fencing token at the time of the check.
 type FenceStatus struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The token is that of the lease which the process has: neither superseded
-	// nor released.
+	// The token belongs to the current lease, which is neither superseded nor released.
 	Current bool `protobuf:"varint,1,opt,name=current,proto3" json:"current,omitempty"`
 	// The token is current and its lease has not expired.
 	Live bool `protobuf:"varint,2,opt,name=live,proto3" json:"live,omitempty"`
 	// The last fencing token that was granted for the process; 0 for none.
 	FencingToken uint64 `protobuf:"varint,3,opt,name=fencing_token,json=fencingToken,proto3" json:"fencing_token,omitempty"`
-	// How much lease time a live lease has, as of the last log entry; else 0.
+	// The remaining lease time as of the last log entry; 0 unless the lease is live.
 	LeaseTimeLeftMs uint64 `protobuf:"varint,4,opt,name=lease_time_left_ms,json=leaseTimeLeftMs,proto3" json:"lease_time_left_ms,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
@@ -484,7 +481,7 @@ func (x *FenceStatus) GetLeaseTimeLeftMs() uint64 {
 	return 0
 }
 
-// ProcessLeaseClaimOutcome is the answer to a claim.
+// ProcessLeaseClaimOutcome is the result of a claim.
 type ProcessLeaseClaimOutcome struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Types that are valid to be assigned to Outcome:
@@ -561,7 +558,7 @@ type ProcessLeaseClaimOutcome_Acquired struct {
 }
 
 type ProcessLeaseClaimOutcome_Busy struct {
-	// The lease of the live holder that stands in the way.
+	// The live lease of another owner.
 	Busy *ProcessLease `protobuf:"bytes,2,opt,name=busy,proto3,oneof"`
 }
 

@@ -58,7 +58,7 @@ func (*CurrentTermRequest) Descriptor() ([]byte, []int) {
 	return file_holdfast_v1_node_proto_rawDescGZIP(), []int{0}
 }
 
-// CurrentTermResponse is the asked node's raft term.
+// CurrentTermResponse is the node's Raft term.
 type CurrentTermResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Term          uint64                 `protobuf:"varint,1,opt,name=term,proto3" json:"term,omitempty"`
@@ -140,7 +140,7 @@ func (*NodeStatusRequest) Descriptor() ([]byte, []int) {
 	return file_holdfast_v1_node_proto_rawDescGZIP(), []int{2}
 }
 
-// NodeStatusResponse is the asked node's status.
+// NodeStatusResponse is the node's status.
 type NodeStatusResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Status        *NodeStatus            `protobuf:"bytes,1,opt,name=status,proto3" json:"status,omitempty"`
@@ -312,7 +312,7 @@ func (*ReadIndexRequest) Descriptor() ([]byte, []int) {
 	return file_holdfast_v1_node_proto_rawDescGZIP(), []int{6}
 }
 
-// ReadIndexResponse is the index that the leader vouches for.
+// ReadIndexResponse is the read index.
 type ReadIndexResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`

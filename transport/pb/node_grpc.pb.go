@@ -29,20 +29,18 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Node is what the nodes of one cluster ask of each other. It is served to
-// nodes only and is no API.
+// Node has the RPCs between the nodes of a cluster. It is served only to peers and is not a public
+// API.
 type NodeClient interface {
-	// CurrentTerm tells the raft term of the asked node, after everything that it
-	// voted for. Leaders confirm linearizable reads with it.
+	// CurrentTerm returns the node's Raft term, which reflects every vote that it has granted.
+	// Leaders use it to confirm linearizable reads.
 	CurrentTerm(ctx context.Context, in *CurrentTermRequest, opts ...grpc.CallOption) (*CurrentTermResponse, error)
-	// NodeStatus tells what the asked node says of itself.
+	// NodeStatus returns the node's status.
 	NodeStatus(ctx context.Context, in *NodeStatusRequest, opts ...grpc.CallOption) (*NodeStatusResponse, error)
-	// StateHash tells the hash that the asked node's state had at a checkpoint
-	// entry; it waits until the node has applied that entry.
+	// StateHash returns the hash of the node's state at a checkpoint entry, waiting until the node
+	// has applied it.
 	StateHash(ctx context.Context, in *StateHashRequest, opts ...grpc.CallOption) (*StateHashResponse, error)
-	// ReadIndex tells a log index for which the asked node, the leader, vouches: who
-	// has applied it has applied every write that was acknowledged before the
-	// call.
+	// ReadIndex asks the leader for a log index that covers every write acknowledged before the call.
 	ReadIndex(ctx context.Context, in *ReadIndexRequest, opts ...grpc.CallOption) (*ReadIndexResponse, error)
 }
 
@@ -98,20 +96,18 @@ func (c *nodeClient) ReadIndex(ctx context.Context, in *ReadIndexRequest, opts .
 // All implementations must embed UnimplementedNodeServer
 // for forward compatibility.
 //
-// Node is what the nodes of one cluster ask of each other. It is served to
-// nodes only and is no API.
+// Node has the RPCs between the nodes of a cluster. It is served only to peers and is not a public
+// API.
 type NodeServer interface {
-	// CurrentTerm tells the raft term of the asked node, after everything that it
-	// voted for. Leaders confirm linearizable reads with it.
+	// CurrentTerm returns the node's Raft term, which reflects every vote that it has granted.
+	// Leaders use it to confirm linearizable reads.
 	CurrentTerm(context.Context, *CurrentTermRequest) (*CurrentTermResponse, error)
-	// NodeStatus tells what the asked node says of itself.
+	// NodeStatus returns the node's status.
 	NodeStatus(context.Context, *NodeStatusRequest) (*NodeStatusResponse, error)
-	// StateHash tells the hash that the asked node's state had at a checkpoint
-	// entry; it waits until the node has applied that entry.
+	// StateHash returns the hash of the node's state at a checkpoint entry, waiting until the node
+	// has applied it.
 	StateHash(context.Context, *StateHashRequest) (*StateHashResponse, error)
-	// ReadIndex tells a log index for which the asked node, the leader, vouches: who
-	// has applied it has applied every write that was acknowledged before the
-	// call.
+	// ReadIndex asks the leader for a log index that covers every write acknowledged before the call.
 	ReadIndex(context.Context, *ReadIndexRequest) (*ReadIndexResponse, error)
 	mustEmbedUnimplementedNodeServer()
 }

@@ -21,11 +21,11 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// CarryRequest has all that gathered since the last message. It may take 256 KiB.
+// CarryRequest is a batch of calls and cancellations, at most 256 KiB in size.
 type CarryRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Calls []*CarriedCall         `protobuf:"bytes,1,rep,name=calls,proto3" json:"calls,omitempty"`
-	// given_up are the ids of calls whose callers no longer wait.
+	// given_up lists the IDs of canceled calls.
 	GivenUp       []uint64 `protobuf:"varint,2,rep,packed,name=given_up,json=givenUp,proto3" json:"given_up,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -78,13 +78,13 @@ func (x *CarryRequest) GetGivenUp() []uint64 {
 // CarriedCall is a unary call.
 type CarriedCall struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// id is higher than those of all calls before it in the stream.
+	// id must be greater than that of every earlier call on the stream.
 	Id uint64 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
 	// method is the full name, such as "/holdfast.v1.Registry/GetProcess".
 	Method string `protobuf:"bytes,2,opt,name=method,proto3" json:"method,omitempty"`
-	// timeout_ms is how long the caller waits. It has ten seconds at most.
+	// timeout_ms is the caller's timeout, capped at ten seconds.
 	TimeoutMs uint64 `protobuf:"varint,3,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`
-	// metadata has keys and values in turn.
+	// metadata holds alternating keys and values.
 	Metadata [][]byte `protobuf:"bytes,4,rep,name=metadata,proto3" json:"metadata,omitempty"`
 	// request is the encoded request.
 	Request       []byte `protobuf:"bytes,5,opt,name=request,proto3" json:"request,omitempty"`
@@ -157,12 +157,11 @@ func (x *CarriedCall) GetRequest() []byte {
 	return nil
 }
 
-// CarryResponse has all that gathered since the last message.
+// CarryResponse is a batch of responses.
 type CarryResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Answers []*CarriedAnswer       `protobuf:"bytes,1,rep,name=answers,proto3" json:"answers,omitempty"`
-	// last_taken comes when the node takes no more calls. It does nothing of what has
-	// higher ids.
+	// last_taken is set once the node accepts no more calls. Calls with higher IDs are not executed.
 	LastTaken     *uint64 `protobuf:"varint,2,opt,name=last_taken,json=lastTaken,proto3,oneof" json:"last_taken,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -212,17 +211,17 @@ func (x *CarryResponse) GetLastTaken() uint64 {
 	return 0
 }
 
-// CarriedAnswer is the answer to a call, or a part of it.
+// CarriedAnswer is the response to a call, or one chunk of it.
 type CarriedAnswer struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Id    uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
-	// answer is the encoded answer of a call that succeeded.
+	// answer is the encoded response of a successful call.
 	Answer []byte `protobuf:"bytes,2,opt,name=answer,proto3" json:"answer,omitempty"`
-	// more tells that the rest of the answer follows.
+	// more is set if further chunks follow.
 	More bool `protobuf:"varint,3,opt,name=more,proto3" json:"more,omitempty"`
 	// info is the trailer "holdfast-answer-bin".
 	Info []byte `protobuf:"bytes,4,opt,name=info,proto3" json:"info,omitempty"`
-	// error is why a call failed.
+	// error is set if the call failed.
 	Error         *ErrorDetail `protobuf:"bytes,5,opt,name=error,proto3" json:"error,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -26,11 +26,11 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Pipeline carries calls of the other services, many in one stream, which costs
-// less than a gRPC call for each. Every call can be made without it.
+// Pipeline multiplexes calls of the other services onto one stream, which is cheaper than one RPC
+// each. It is optional: every call also works without it.
 type PipelineClient interface {
-	// Carry carries out calls, each as if it had come by itself. The node begins with
-	// an empty message. The identity of the caller is that of the stream.
+	// Carry runs each call as if it had been sent on its own, with the credentials of the stream. The
+	// node first sends an empty message.
 	Carry(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[CarryRequest, CarryResponse], error)
 }
 
@@ -59,11 +59,11 @@ type Pipeline_CarryClient = grpc.BidiStreamingClient[CarryRequest, CarryResponse
 // All implementations must embed UnimplementedPipelineServer
 // for forward compatibility.
 //
-// Pipeline carries calls of the other services, many in one stream, which costs
-// less than a gRPC call for each. Every call can be made without it.
+// Pipeline multiplexes calls of the other services onto one stream, which is cheaper than one RPC
+// each. It is optional: every call also works without it.
 type PipelineServer interface {
-	// Carry carries out calls, each as if it had come by itself. The node begins with
-	// an empty message. The identity of the caller is that of the stream.
+	// Carry runs each call as if it had been sent on its own, with the credentials of the stream. The
+	// node first sends an empty message.
 	Carry(grpc.BidiStreamingServer[CarryRequest, CarryResponse]) error
 	mustEmbedUnimplementedPipelineServer()
 }

@@ -21,17 +21,17 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// RecoveryDisposition says what may be done with a process whose owner is gone.
-// It has no default.
+// RecoveryDisposition says how a process may be recovered after its owner is lost. It has no
+// default.
 type RecoveryDisposition int32
 
 const (
 	RecoveryDisposition_RECOVERY_DISPOSITION_UNSPECIFIED RecoveryDisposition = 0
-	// May be run again by anybody.
+	// Any worker may run it again (at-least-once).
 	RecoveryDisposition_RECOVERY_DISPOSITION_RERUNNABLE RecoveryDisposition = 1
-	// May be started once; afterwards only its owner can go on.
+	// It may be started at most once; afterwards only its owner may resume it.
 	RecoveryDisposition_RECOVERY_DISPOSITION_OWNER_BOUND RecoveryDisposition = 2
-	// Is run by somebody else; the registry only records it.
+	// An external system runs it; the registry only records it.
 	RecoveryDisposition_RECOVERY_DISPOSITION_EXTERNALLY_OWNED RecoveryDisposition = 3
 )
 
@@ -78,8 +78,8 @@ func (RecoveryDisposition) EnumDescriptor() ([]byte, []int) {
 	return file_holdfast_v1_process_proto_rawDescGZIP(), []int{0}
 }
 
-// ProcessState is the label of a process status. All but running are terminal:
-// written once and never changed afterwards.
+// ProcessState is the state of a process. All states except running are terminal, and are final for
+// that generation.
 type ProcessState int32
 
 const (
@@ -142,11 +142,11 @@ func (ProcessState) EnumDescriptor() ([]byte, []int) {
 type FencingMode int32
 
 const (
-	// Not given: optional.
+	// Defaults to optional.
 	FencingMode_FENCING_MODE_UNSPECIFIED FencingMode = 0
-	// A fence is checked only where one is given.
+	// A fence is checked only if one is given.
 	FencingMode_FENCING_MODE_OPTIONAL FencingMode = 1
-	// Terminal writes, first_started and waits without the current fence fail.
+	// Terminal writes, first_started and waits fail without the current fence.
 	FencingMode_FENCING_MODE_REQUIRED FencingMode = 2
 )
 
@@ -363,7 +363,7 @@ func (WaitKind) EnumDescriptor() ([]byte, []int) {
 type StatusFilter int32
 
 const (
-	// Not given: running.
+	// Defaults to running.
 	StatusFilter_STATUS_FILTER_UNSPECIFIED StatusFilter = 0
 	StatusFilter_STATUS_FILTER_RUNNING     StatusFilter = 1
 	StatusFilter_STATUS_FILTER_COMPLETED   StatusFilter = 2
@@ -422,7 +422,7 @@ func (StatusFilter) EnumDescriptor() ([]byte, []int) {
 	return file_holdfast_v1_process_proto_rawDescGZIP(), []int{6}
 }
 
-// DurabilityTier says whether a registry survives the end of its process.
+// DurabilityTier says whether a registry's data survives a restart.
 type DurabilityTier int32
 
 const (
@@ -472,12 +472,12 @@ func (DurabilityTier) EnumDescriptor() ([]byte, []int) {
 	return file_holdfast_v1_process_proto_rawDescGZIP(), []int{7}
 }
 
-// SessionScope names a session, or one agent frame inside it. A scope without a
-// frame is its own scope and no wildcard over the frames of its session.
+// SessionScope names a session, or one agent frame inside it. A scope without a frame is a scope in
+// its own right, not a wildcard for the session's frames.
 type SessionScope struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	SessionId string                 `protobuf:"bytes,1,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"` // required
-	// Empty is the same as none.
+	// Empty means no frame.
 	AgentFrameId  string `protobuf:"bytes,2,opt,name=agent_frame_id,json=agentFrameId,proto3" json:"agent_frame_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -527,7 +527,7 @@ func (x *SessionScope) GetAgentFrameId() string {
 	return ""
 }
 
-// CausalRef points at what caused something.
+// CausalRef identifies a cause.
 type CausalRef struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// required
@@ -663,7 +663,7 @@ type CausalRef_ToolCall_ struct {
 }
 
 type CausalRef_Process struct {
-	// The id of a process.
+	// A process ID.
 	Process string `protobuf:"bytes,4,opt,name=process,proto3,oneof"`
 }
 
@@ -672,7 +672,7 @@ type CausalRef_ProcessEvent struct {
 }
 
 type CausalRef_TriggerOccurrence struct {
-	// The id of an occurrence.
+	// A trigger occurrence ID.
 	TriggerOccurrence string `protobuf:"bytes,6,opt,name=trigger_occurrence,json=triggerOccurrence,proto3,oneof"`
 }
 
@@ -694,8 +694,7 @@ func (*CausalRef_TriggerOccurrence) isCausalRef_Kind() {}
 
 func (*CausalRef_SessionNode_) isCausalRef_Kind() {}
 
-// Originator says who asked for a process: a session scope or, without one, the
-// host itself.
+// Originator identifies who requested a process: a session scope or, if that is absent, the host.
 type Originator struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Scope         *SessionScope          `protobuf:"bytes,1,opt,name=scope,proto3" json:"scope,omitempty"`
@@ -743,7 +742,7 @@ func (x *Originator) GetScope() *SessionScope {
 // Provenance is where a process came from.
 type Provenance struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Left out: the host itself.
+	// Absent means the host itself.
 	Originator    *Originator `protobuf:"bytes,1,opt,name=originator,proto3" json:"originator,omitempty"`
 	CausedBy      *CausalRef  `protobuf:"bytes,2,opt,name=caused_by,json=causedBy,proto3" json:"caused_by,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -794,8 +793,8 @@ func (x *Provenance) GetCausedBy() *CausalRef {
 	return nil
 }
 
-// ProcessInput is what a process is to do. The registry stores it and looks
-// only at its kind. All bytes are JSON texts.
+// ProcessInput describes the work of a process. The registry stores it and interprets only its
+// kind. All bytes fields hold JSON.
 type ProcessInput struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// required
@@ -912,7 +911,7 @@ func (*ProcessInput_SessionTurn_) isProcessInput_Kind() {}
 
 func (*ProcessInput_External_) isProcessInput_Kind() {}
 
-// ProcessIdentity is how a process is shown and filtered.
+// ProcessIdentity has the attributes by which a process is displayed and filtered.
 type ProcessIdentity struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Kind  string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
@@ -974,7 +973,7 @@ func (x *ProcessIdentity) GetDefinition() []byte {
 	return nil
 }
 
-// Selector picks a value out of an event payload.
+// Selector extracts a value from an event payload.
 type Selector struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// required
@@ -1082,7 +1081,7 @@ type Selector_Payload_ struct {
 }
 
 type Selector_Pointer struct {
-	// What this JSON pointer finds; finding nothing refuses the event.
+	// The value at this JSON pointer. If there is none, the event is rejected.
 	Pointer string `protobuf:"bytes,2,opt,name=pointer,proto3,oneof"`
 }
 
@@ -1095,7 +1094,7 @@ type Selector_Template_ struct {
 }
 
 type Selector_Present struct {
-	// Whether this JSON pointer finds something.
+	// Whether there is a value at this JSON pointer.
 	Present string `protobuf:"bytes,5,opt,name=present,proto3,oneof"`
 }
 
@@ -1109,7 +1108,7 @@ func (*Selector_Template_) isSelector_Kind() {}
 
 func (*Selector_Present) isSelector_Kind() {}
 
-// TemplateField is one named hole of a template selector.
+// TemplateField is a named placeholder of a template selector.
 type TemplateField struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -1162,11 +1161,11 @@ func (x *TemplateField) GetSelector() *Selector {
 	return nil
 }
 
-// TerminalSpec declares that events of a type end the process.
+// TerminalSpec declares that events of a type finish the process.
 type TerminalSpec struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	State ProcessState           `protobuf:"varint,1,opt,name=state,proto3,enum=holdfast.v1.ProcessState" json:"state,omitempty"` // required
-	// May be absent for completed only.
+	// May be absent only if the state is completed.
 	AwaitOutput   *Selector `protobuf:"bytes,2,opt,name=await_output,json=awaitOutput,proto3" json:"await_output,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1216,10 +1215,10 @@ func (x *TerminalSpec) GetAwaitOutput() *Selector {
 	return nil
 }
 
-// DedupeKey says how the dedupe key of a wake is formed.
+// DedupeKey says how the deduplication key of a wake is derived.
 type DedupeKey struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Left out: event_identity.
+	// Defaults to event_identity.
 	//
 	// Types that are valid to be assigned to Kind:
 	//
@@ -1320,10 +1319,10 @@ func (*DedupeKey_Constant) isDedupeKey_Kind() {}
 // WakeSpec declares that events of a type wake the process's target session.
 type WakeSpec struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Absent: always.
+	// If absent, every event wakes the session.
 	When  *Selector `protobuf:"bytes,1,opt,name=when,proto3" json:"when,omitempty"`
 	Input *Selector `protobuf:"bytes,2,opt,name=input,proto3" json:"input,omitempty"` // required
-	// Left out: event_identity.
+	// Defaults to event_identity.
 	DedupeKey     *DedupeKey `protobuf:"bytes,3,opt,name=dedupe_key,json=dedupeKey,proto3" json:"dedupe_key,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1380,8 +1379,7 @@ func (x *WakeSpec) GetDedupeKey() *DedupeKey {
 	return nil
 }
 
-// EventSemanticsSpec is what events of a type mean to the registry beyond being
-// stored.
+// EventSemanticsSpec declares the effects that events of a type have besides being stored.
 type EventSemanticsSpec struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Terminal      *TerminalSpec          `protobuf:"bytes,1,opt,name=terminal,proto3" json:"terminal,omitempty"`
@@ -1440,7 +1438,7 @@ type ProcessEventType struct {
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"` // required
 	// A JSON Schema; {} accepts everything.
 	PayloadSchema []byte `protobuf:"bytes,2,opt,name=payload_schema,json=payloadSchema,proto3,oneof" json:"payload_schema,omitempty"` // required
-	// Left out: a plain event.
+	// Absent for a plain event.
 	Semantics     *EventSemanticsSpec `protobuf:"bytes,3,opt,name=semantics,proto3" json:"semantics,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1497,24 +1495,24 @@ func (x *ProcessEventType) GetSemantics() *EventSemanticsSpec {
 	return nil
 }
 
-// ProcessRegistration asks for a process.
+// ProcessRegistration describes a process to create.
 type ProcessRegistration struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	Id          string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`                                                         // required
 	Input       *ProcessInput          `protobuf:"bytes,2,opt,name=input,proto3" json:"input,omitempty"`                                                   // required
 	Disposition RecoveryDisposition    `protobuf:"varint,3,opt,name=disposition,proto3,enum=holdfast.v1.RecoveryDisposition" json:"disposition,omitempty"` // required
 	Identity    *ProcessIdentity       `protobuf:"bytes,4,opt,name=identity,proto3" json:"identity,omitempty"`
-	// The seven core types are added where they are not declared.
+	// The seven core event types are added unless they are declared.
 	EventTypes []*ProcessEventType `protobuf:"bytes,5,rep,name=event_types,json=eventTypes,proto3" json:"event_types,omitempty"`
 	Provenance *Provenance         `protobuf:"bytes,6,opt,name=provenance,proto3" json:"provenance,omitempty"`
 	EnvRef     *string             `protobuf:"bytes,7,opt,name=env_ref,json=envRef,proto3,oneof" json:"env_ref,omitempty"`
 	WakeTarget *SessionScope       `protobuf:"bytes,8,opt,name=wake_target,json=wakeTarget,proto3" json:"wake_target,omitempty"`
 	Fencing    FencingMode         `protobuf:"varint,9,opt,name=fencing,proto3,enum=holdfast.v1.FencingMode" json:"fencing,omitempty"`
-	// The last three are no part of the registration's hash.
+	// The last three fields are not part of the registration hash.
 	Policy *ProcessPolicy `protobuf:"bytes,10,opt,name=policy,proto3" json:"policy,omitempty"`
-	// When ClaimNext may hand the process out; never set in a record.
+	// The earliest time at which ClaimNext may dispatch the process. Never set in a record.
 	NotBefore *Moment `protobuf:"bytes,11,opt,name=not_before,json=notBefore,proto3" json:"not_before,omitempty"`
-	// The keys under whose limits ClaimNext hands the process out, at most 4 of 128 bytes.
+	// The keys whose concurrency and rate limits apply: at most 4, of up to 128 bytes each.
 	LimitKeys     []string `protobuf:"bytes,12,rep,name=limit_keys,json=limitKeys,proto3" json:"limit_keys,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1634,8 +1632,7 @@ func (x *ProcessRegistration) GetLimitKeys() []string {
 	return nil
 }
 
-// ProcessAwaitOutput is what somebody who waits for a process gets. All bytes
-// are JSON texts.
+// ProcessAwaitOutput is the outcome of a finished process. All bytes fields hold JSON.
 type ProcessAwaitOutput struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// required
@@ -1647,7 +1644,7 @@ type ProcessAwaitOutput struct {
 	//	*ProcessAwaitOutput_Cancelled_
 	//	*ProcessAwaitOutput_Abandoned_
 	Kind isProcessAwaitOutput_Kind `protobuf_oneof:"kind"`
-	// A tool control.
+	// A tool control value.
 	Control       []byte `protobuf:"bytes,5,opt,name=control,proto3,oneof" json:"control,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1761,7 +1758,7 @@ func (*ProcessAwaitOutput_Cancelled_) isProcessAwaitOutput_Kind() {}
 
 func (*ProcessAwaitOutput_Abandoned_) isProcessAwaitOutput_Kind() {}
 
-// AbandonEvidence says who abandoned a process, and whose run it was.
+// AbandonEvidence records who abandoned a process and which owner was running it.
 type AbandonEvidence struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Writer        AbandonWriter          `protobuf:"varint,1,opt,name=writer,proto3,enum=holdfast.v1.AbandonWriter" json:"writer,omitempty"` // required
@@ -1875,7 +1872,7 @@ func (x *ProcessStatus) GetAwaitOutput() *ProcessAwaitOutput {
 	return nil
 }
 
-// ProcessStarted is the fact that execution began, written at most once.
+// ProcessStarted records that execution began. It is written at most once.
 type ProcessStarted struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Owner         *LeaseOwnerIdentity    `protobuf:"bytes,1,opt,name=owner,proto3" json:"owner,omitempty"` // required
@@ -1928,7 +1925,7 @@ func (x *ProcessStarted) GetStartedAtMs() uint64 {
 	return 0
 }
 
-// AbandonRequest asks that a process be given up.
+// AbandonRequest asks for a process to be abandoned.
 type AbandonRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	RequestedBy   string                 `protobuf:"bytes,1,opt,name=requested_by,json=requestedBy,proto3" json:"requested_by,omitempty"`
@@ -1989,7 +1986,7 @@ func (x *AbandonRequest) GetReason() string {
 	return ""
 }
 
-// ProcessExternalRef points at the process's counterpart in another backend.
+// ProcessExternalRef refers to the process's counterpart in another backend.
 type ProcessExternalRef struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Backend string                 `protobuf:"bytes,1,opt,name=backend,proto3" json:"backend,omitempty"`
@@ -2136,12 +2133,11 @@ func (x *WaitState) GetSinceMs() uint64 {
 	return 0
 }
 
-// ProcessRecord is one process as it stands.
+// ProcessRecord is the current state of a process.
 type ProcessRecord struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// What the process was registered with. The wake target is the present one. Every
-	// process has the seven core event types too; they are not listed where their
-	// declaration is the usual one.
+	// The registration, with the current wake target. Every process also has the seven core event
+	// types, which are omitted if they have their default declaration.
 	Registration     *ProcessRegistration `protobuf:"bytes,1,opt,name=registration,proto3" json:"registration,omitempty"` // always there
 	RegistrationHash string               `protobuf:"bytes,2,opt,name=registration_hash,json=registrationHash,proto3" json:"registration_hash,omitempty"`
 	CreatedAtMs      uint64               `protobuf:"varint,3,opt,name=created_at_ms,json=createdAtMs,proto3" json:"created_at_ms,omitempty"`
@@ -2151,17 +2147,17 @@ type ProcessRecord struct {
 	AbandonRequest   *AbandonRequest      `protobuf:"bytes,7,opt,name=abandon_request,json=abandonRequest,proto3" json:"abandon_request,omitempty"`
 	Wait             *WaitState           `protobuf:"bytes,8,opt,name=wait,proto3" json:"wait,omitempty"`
 	Status           *ProcessStatus       `protobuf:"bytes,9,opt,name=status,proto3" json:"status,omitempty"` // always there
-	// The revision at which this life of the id began; a pruned and registered
-	// again process has another one.
+	// The generation: the revision at which it began. It changes if the process is continued, or
+	// pruned and registered again.
 	Life uint64 `protobuf:"varint,10,opt,name=life,proto3" json:"life,omitempty"`
-	// The state's revision when this record last changed. Runs change without it.
+	// The revision at which this record last changed, not counting changes to runs.
 	Revision uint64       `protobuf:"varint,11,opt,name=revision,proto3" json:"revision,omitempty"`
 	Runs     *ProcessRuns `protobuf:"bytes,12,opt,name=runs,proto3" json:"runs,omitempty"`
-	// The time of the event that ended it, 0 while it runs.
+	// The time of the terminal event; 0 while the process is running.
 	EndedAtMs uint64 `protobuf:"varint,13,opt,name=ended_at_ms,json=endedAtMs,proto3" json:"ended_at_ms,omitempty"`
-	// The full or paused keys that keep it from being ready. Only GetProcess and lists tell them.
+	// The full or paused limit keys that throttle the process. Set only by GetProcess and lists.
 	HeldBackBy []string `protobuf:"bytes,14,rep,name=held_back_by,json=heldBackBy,proto3" json:"held_back_by,omitempty"`
-	// The last eight lives from which it went on, the newest last.
+	// Up to eight previous generations, newest last.
 	PastLives     []*PastLife `protobuf:"bytes,15,rep,name=past_lives,json=pastLives,proto3" json:"past_lives,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2302,24 +2298,24 @@ func (x *ProcessRecord) GetPastLives() []*PastLife {
 	return nil
 }
 
-// PastLife tells how an earlier life ended, and who let the process go on.
+// PastLife records how a previous generation finished and who continued the process.
 type PastLife struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Life  uint64                 `protobuf:"varint,1,opt,name=life,proto3" json:"life,omitempty"`
 	State ProcessState           `protobuf:"varint,2,opt,name=state,proto3,enum=holdfast.v1.ProcessState" json:"state,omitempty"`
-	// From its output. The message is cut to 256 bytes.
+	// From its output. The message is truncated to 256 bytes.
 	Code          string  `protobuf:"bytes,3,opt,name=code,proto3" json:"code,omitempty"`
 	Message       string  `protobuf:"bytes,4,opt,name=message,proto3" json:"message,omitempty"`
 	EndedAtMs     uint64  `protobuf:"varint,5,opt,name=ended_at_ms,json=endedAtMs,proto3" json:"ended_at_ms,omitempty"`
 	ContinuedAtMs uint64  `protobuf:"varint,6,opt,name=continued_at_ms,json=continuedAtMs,proto3" json:"continued_at_ms,omitempty"`
 	By            *Author `protobuf:"bytes,7,opt,name=by,proto3" json:"by,omitempty"`
 	Reason        string  `protobuf:"bytes,8,opt,name=reason,proto3" json:"reason,omitempty"`
-	// The id of the bulk that did it, or 0.
+	// The ID of the bulk operation that continued it, or 0.
 	Bulk uint64 `protobuf:"varint,9,opt,name=bulk,proto3" json:"bulk,omitempty"`
-	// How many events the next life began with.
+	// The number of events carried over to the next generation.
 	KeptEvents uint64 `protobuf:"varint,10,opt,name=kept_events,json=keptEvents,proto3" json:"kept_events,omitempty"`
-	// The epoch of the next life, from which the idempotency keys of its steps
-	// are derived. 0 if the job was continued before the cluster had format 3.
+	// The epoch of the next generation, from which the idempotency keys of its steps are derived. 0
+	// if the job was continued before the cluster had format 3.
 	Epoch         uint64 `protobuf:"varint,11,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2435,33 +2431,32 @@ func (x *PastLife) GetEpoch() uint64 {
 // ProcessListFilter selects records. An empty one selects running records.
 type ProcessListFilter struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// JSON; when present, must equal the record's identity.definition.
+	// JSON. If set, it must equal the record's identity.definition.
 	Definition []byte       `protobuf:"bytes,1,opt,name=definition,proto3,oneof" json:"definition,omitempty"`
 	Status     StatusFilter `protobuf:"varint,2,opt,name=status,proto3,enum=holdfast.v1.StatusFilter" json:"status,omitempty"`
-	// When present, must equal whether the record has a wait.
+	// If set, selects records with (true) or without (false) a wait.
 	Waiting *bool `protobuf:"varint,3,opt,name=waiting,proto3,oneof" json:"waiting,omitempty"`
-	// When not empty, must equal the record's identity.kind.
+	// If not empty, it must equal the record's identity.kind.
 	Kind string `protobuf:"bytes,4,opt,name=kind,proto3" json:"kind,omitempty"`
-	// The record must have all of them.
+	// The record must have all of these labels.
 	Labels []*Label `protobuf:"bytes,5,rep,name=labels,proto3" json:"labels,omitempty"`
-	// What the id begins with.
+	// A prefix of the process ID.
 	IdPrefix string `protobuf:"bytes,6,opt,name=id_prefix,json=idPrefix,proto3" json:"id_prefix,omitempty"`
-	// When not empty, the owner id of the live lease.
+	// If not empty, the owner ID of the live lease.
 	Owner string `protobuf:"bytes,7,opt,name=owner,proto3" json:"owner,omitempty"`
-	// When not empty, the id of the process that caused it.
+	// If not empty, the ID of the process that caused the record.
 	CausedBy string `protobuf:"bytes,8,opt,name=caused_by,json=causedBy,proto3" json:"caused_by,omitempty"`
-	// On the cluster's clock: since is included, until is not, and 0 is no bound.
+	// Time ranges on the cluster clock. since is inclusive, until is exclusive, and 0 is unbounded.
 	RegisteredSinceMs uint64 `protobuf:"varint,9,opt,name=registered_since_ms,json=registeredSinceMs,proto3" json:"registered_since_ms,omitempty"`
 	RegisteredUntilMs uint64 `protobuf:"varint,10,opt,name=registered_until_ms,json=registeredUntilMs,proto3" json:"registered_until_ms,omitempty"`
 	EndedSinceMs      uint64 `protobuf:"varint,11,opt,name=ended_since_ms,json=endedSinceMs,proto3" json:"ended_since_ms,omitempty"`
 	EndedUntilMs      uint64 `protobuf:"varint,12,opt,name=ended_until_ms,json=endedUntilMs,proto3" json:"ended_until_ms,omitempty"`
-	// Only what needs a look: it runs, and an attempt failed, a step is failing,
-	// it may not be tried again, or nothing has changed for an hour and it waits
-	// for no time.
+	// Selects running processes that need attention: an attempt has failed, a step is failing, the
+	// process may not be retried, or nothing has changed for an hour and it is not waiting for a
+	// timer.
 	Stuck bool `protobuf:"varint,13,opt,name=stuck,proto3" json:"stuck,omitempty"`
-	// When not empty, the code of the failure with which it ended, or, while it
-	// runs, of its last failed attempt or its newest failing step, whichever
-	// failed later.
+	// If not empty, the failure code of a finished process. For a running process, the code of its
+	// last failed attempt or its newest failing step, whichever failed later.
 	Code          string `protobuf:"bytes,14,opt,name=code,proto3" json:"code,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2595,8 +2590,8 @@ func (x *ProcessListFilter) GetCode() string {
 	return ""
 }
 
-// ProcessSessionDeleteReport says what deleting a session's state did. Both
-// lists are ascending and name non-terminal processes only.
+// ProcessSessionDeleteReport is the result of deleting a session's state. Both lists are sorted and
+// contain only non-terminal processes.
 type ProcessSessionDeleteReport struct {
 	state               protoimpl.MessageState `protogen:"open.v1"`
 	SessionId           string                 `protobuf:"bytes,1,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
@@ -2726,7 +2721,7 @@ func (x *ProcessPruneReport) GetPrunedEvents() uint64 {
 	return 0
 }
 
-// ProcessHandleDescriptor is how a grant shows its process.
+// ProcessHandleDescriptor describes how a handle grant displays its process.
 type ProcessHandleDescriptor struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Kind          *string                `protobuf:"bytes,1,opt,name=kind,proto3,oneof" json:"kind,omitempty"`
@@ -3007,7 +3002,7 @@ func (x *CausalRef_Effect) GetEffectId() string {
 	return ""
 }
 
-// A call of a tool.
+// A tool call.
 type CausalRef_ToolCall struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	SessionId     string                 `protobuf:"bytes,1,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"` // required
@@ -3166,7 +3161,7 @@ func (x *CausalRef_SessionNode) GetNodeId() string {
 	return ""
 }
 
-// A call of a tool.
+// A tool call.
 type ProcessInput_ToolCall struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Call          []byte                 `protobuf:"bytes,1,opt,name=call,proto3,oneof" json:"call,omitempty"` // required
@@ -3215,7 +3210,7 @@ func (x *ProcessInput_ToolCall) GetCall() []byte {
 type ProcessInput_Engine struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Engine string                 `protobuf:"bytes,1,opt,name=engine,proto3" json:"engine,omitempty"` // required
-	// Left out: null.
+	// Defaults to null.
 	Payload       []byte `protobuf:"bytes,2,opt,name=payload,proto3,oneof" json:"payload,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3326,10 +3321,10 @@ func (x *ProcessInput_SessionTurn) GetOutputContract() []byte {
 	return nil
 }
 
-// What somebody else knows about.
+// Work that is defined outside the registry.
 type ProcessInput_External struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Left out: null.
+	// Defaults to null.
 	Metadata      []byte `protobuf:"bytes,1,opt,name=metadata,proto3,oneof" json:"metadata,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3409,7 +3404,7 @@ func (*Selector_Payload) Descriptor() ([]byte, []int) {
 	return file_holdfast_v1_process_proto_rawDescGZIP(), []int{6, 0}
 }
 
-// Always this value.
+// A constant value.
 type Selector_Constant struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Value         []byte                 `protobuf:"bytes,1,opt,name=value,proto3,oneof" json:"value,omitempty"` // required, JSON
@@ -3454,11 +3449,11 @@ func (x *Selector_Constant) GetValue() []byte {
 	return nil
 }
 
-// The text with every {name} replaced by the field of that name.
+// The text, with each {name} replaced by the field of that name.
 type Selector_Template struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Text  string                 `protobuf:"bytes,1,opt,name=text,proto3" json:"text,omitempty"` // required
-	// In bytewise order of their names.
+	// Sorted bytewise by name.
 	Fields        []*TemplateField `protobuf:"bytes,2,rep,name=fields,proto3" json:"fields,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3508,7 +3503,7 @@ func (x *Selector_Template) GetFields() []*TemplateField {
 	return nil
 }
 
-// By the identity of the event.
+// Derived from the identity of the event.
 type DedupeKey_EventIdentity struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -3545,7 +3540,7 @@ func (*DedupeKey_EventIdentity) Descriptor() ([]byte, []int) {
 	return file_holdfast_v1_process_proto_rawDescGZIP(), []int{9, 0}
 }
 
-// It did what it was to do.
+// The process succeeded.
 type ProcessAwaitOutput_Success struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Value         []byte                 `protobuf:"bytes,1,opt,name=value,proto3,oneof" json:"value,omitempty"` // required
@@ -3590,7 +3585,7 @@ func (x *ProcessAwaitOutput_Success) GetValue() []byte {
 	return nil
 }
 
-// It failed.
+// The process failed.
 type ProcessAwaitOutput_Failure struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Class         FailureClass           `protobuf:"varint,1,opt,name=class,proto3,enum=holdfast.v1.FailureClass" json:"class,omitempty"` // required
@@ -3659,7 +3654,7 @@ func (x *ProcessAwaitOutput_Failure) GetRaw() []byte {
 	return nil
 }
 
-// Somebody cancelled it.
+// The process was canceled.
 type ProcessAwaitOutput_Cancelled struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Message       string                 `protobuf:"bytes,1,opt,name=message,proto3" json:"message,omitempty"` // required
@@ -3712,7 +3707,7 @@ func (x *ProcessAwaitOutput_Cancelled) GetRaw() []byte {
 	return nil
 }
 
-// It was given up without a result.
+// The process was abandoned without a result.
 type ProcessAwaitOutput_Abandoned struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Evidence      *AbandonEvidence       `protobuf:"bytes,1,opt,name=evidence,proto3" json:"evidence,omitempty"` // required

@@ -21,11 +21,11 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// BatchRequest holds the operations of a batch, at most 100, in their order.
+// BatchRequest holds up to 100 operations, which are applied in order.
 type BatchRequest struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Operations []*BatchOperation      `protobuf:"bytes,1,rep,name=operations,proto3" json:"operations,omitempty"` // required
-	// Makes the batch happen once.
+	// Makes the batch apply exactly once.
 	Session       *SessionStamp `protobuf:"bytes,2,opt,name=session,proto3" json:"session,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -75,8 +75,8 @@ func (x *BatchRequest) GetSession() *SessionStamp {
 	return nil
 }
 
-// BatchOperation is the arguments of one write. A stamp in them is not looked
-// at: the batch has one.
+// BatchOperation holds the arguments of one write. Its session stamp is ignored in favor of the
+// batch's.
 type BatchOperation struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Types that are valid to be assigned to Operation:
@@ -447,8 +447,7 @@ func (*BatchOperation_Park) isBatchOperation_Operation() {}
 
 func (*BatchOperation_UpdateProcess) isBatchOperation_Operation() {}
 
-// BatchAnswer is what one operation's method returned; what it does not return
-// is absent.
+// BatchAnswer is the result of one operation. Fields that its method does not return are absent.
 type BatchAnswer struct {
 	state         protoimpl.MessageState      `protogen:"open.v1"`
 	Record        *ProcessRecord              `protobuf:"bytes,1,opt,name=record,proto3" json:"record,omitempty"`
@@ -533,7 +532,7 @@ func (x *BatchAnswer) GetDeleted() *ProcessSessionDeleteReport {
 	return nil
 }
 
-// BatchResponse is the answer of Batch: one answer for each operation.
+// BatchResponse has one result for each operation.
 type BatchResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Answers       []*BatchAnswer         `protobuf:"bytes,1,rep,name=answers,proto3" json:"answers,omitempty"`

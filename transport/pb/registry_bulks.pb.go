@@ -21,7 +21,7 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// BulkAction is the change that a bulk makes to each process.
+// BulkAction is the action that a bulk operation applies to each process.
 type BulkAction int32
 
 const (
@@ -77,7 +77,7 @@ func (BulkAction) EnumDescriptor() ([]byte, []int) {
 	return file_holdfast_v1_registry_bulks_proto_rawDescGZIP(), []int{0}
 }
 
-// BulkState tells whether the cluster works on a bulk.
+// BulkState is the state of a bulk operation.
 type BulkState int32
 
 const (
@@ -133,13 +133,13 @@ func (BulkState) EnumDescriptor() ([]byte, []int) {
 	return file_holdfast_v1_registry_bulks_proto_rawDescGZIP(), []int{1}
 }
 
-// BulkSpec says what a bulk does, and to which processes.
+// BulkSpec describes a bulk operation: its action and the processes that it applies to.
 type BulkSpec struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Action BulkAction             `protobuf:"varint,1,opt,name=action,proto3,enum=holdfast.v1.BulkAction" json:"action,omitempty"` // required
-	// Not empty. Without a status it selects failed processes to continue or restart.
+	// Must not be empty. For continue and restart, the status defaults to failed.
 	Filter *ProcessListFilter `protobuf:"bytes,2,opt,name=filter,proto3" json:"filter,omitempty"` // required
-	// These three are as in a Continuation.
+	// These three fields are as in Continuation.
 	From        string `protobuf:"bytes,3,opt,name=from,proto3" json:"from,omitempty"`
 	IncludeOnce bool   `protobuf:"varint,4,opt,name=include_once,json=includeOnce,proto3" json:"include_once,omitempty"`
 	Reason      string `protobuf:"bytes,5,opt,name=reason,proto3" json:"reason,omitempty"`
@@ -221,7 +221,7 @@ func (x *BulkSpec) GetOverMs() uint64 {
 	return 0
 }
 
-// BulkCount counts the processes that have a reason or a cause in common.
+// BulkCount counts the processes that share a reason or cause.
 type BulkCount struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -274,26 +274,26 @@ func (x *BulkCount) GetCount() uint64 {
 	return 0
 }
 
-// BulkRecord is the present state of a bulk.
+// BulkRecord is the current state of a bulk operation.
 type BulkRecord struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Id     uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
 	Action BulkAction             `protobuf:"varint,2,opt,name=action,proto3,enum=holdfast.v1.BulkAction" json:"action,omitempty"`
-	// The filter and the options, for people.
+	// A human-readable summary of the filter and options.
 	Description string    `protobuf:"bytes,3,opt,name=description,proto3" json:"description,omitempty"`
 	By          *Author   `protobuf:"bytes,4,opt,name=by,proto3" json:"by,omitempty"`
 	Reason      string    `protobuf:"bytes,5,opt,name=reason,proto3" json:"reason,omitempty"`
 	BeganAtMs   uint64    `protobuf:"varint,6,opt,name=began_at_ms,json=beganAtMs,proto3" json:"began_at_ms,omitempty"`
 	State       BulkState `protobuf:"varint,7,opt,name=state,proto3,enum=holdfast.v1.BulkState" json:"state,omitempty"`
-	// Who paused or stopped it. The name is empty if the cluster did so itself.
+	// Who paused or stopped it. The name is empty if the cluster did.
 	Halted    *Pause `protobuf:"bytes,8,opt,name=halted,proto3" json:"halted,omitempty"`
 	EndedAtMs uint64 `protobuf:"varint,9,opt,name=ended_at_ms,json=endedAtMs,proto3" json:"ended_at_ms,omitempty"`
-	// selected still grows, and no process was changed yet.
+	// Set while processes are still being selected. None has been changed yet.
 	Selecting bool         `protobuf:"varint,10,opt,name=selecting,proto3" json:"selecting,omitempty"`
 	Selected  uint64       `protobuf:"varint,11,opt,name=selected,proto3" json:"selected,omitempty"`
 	Done      uint64       `protobuf:"varint,12,opt,name=done,proto3" json:"done,omitempty"`
 	Refused   []*BulkCount `protobuf:"bytes,13,rep,name=refused,proto3" json:"refused,omitempty"`
-	// Further processes that went on with their parents.
+	// Child processes that were continued along with their parents.
 	Children      uint64 `protobuf:"varint,14,opt,name=children,proto3" json:"children,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -427,15 +427,15 @@ func (x *BulkRecord) GetChildren() uint64 {
 	return 0
 }
 
-// BulkPreview tells what a bulk would do.
+// BulkPreview is the expected result of a bulk operation.
 type BulkPreview struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Selected uint64                 `protobuf:"varint,1,opt,name=selected,proto3" json:"selected,omitempty"`
 	Refused  []*BulkCount           `protobuf:"bytes,2,rep,name=refused,proto3" json:"refused,omitempty"`
-	// The selected processes that would have to wait for the end of a lease.
+	// The selected processes that must first wait for a lease to be released or to expire.
 	Busy     uint64 `protobuf:"varint,3,opt,name=busy,proto3" json:"busy,omitempty"`
 	Children uint64 `protobuf:"varint,4,opt,name=children,proto3" json:"children,omitempty"`
-	// The selected processes by "KIND: CODE", the 100 most frequent ones.
+	// The selected processes grouped by "KIND: CODE", for the 100 most frequent groups.
 	Causes        []*BulkCount `protobuf:"bytes,5,rep,name=causes,proto3" json:"causes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -506,12 +506,12 @@ func (x *BulkPreview) GetCauses() []*BulkCount {
 	return nil
 }
 
-// BulkRefusal tells why a bulk left a selected process as it was.
+// BulkRefusal says why a bulk operation left a selected process unchanged.
 type BulkRefusal struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	ProcessId string                 `protobuf:"bytes,1,opt,name=process_id,json=processId,proto3" json:"process_id,omitempty"`
 	Reason    string                 `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
-	// The child, parent or retry that the reason is about.
+	// The child, parent or retry that the reason refers to.
 	OtherId       string `protobuf:"bytes,3,opt,name=other_id,json=otherId,proto3" json:"other_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -568,7 +568,7 @@ func (x *BulkRefusal) GetOtherId() string {
 	return ""
 }
 
-// StartBulkRequest has the arguments of StartBulk.
+// StartBulkRequest holds the arguments of StartBulk.
 type StartBulkRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Spec          *BulkSpec              `protobuf:"bytes,1,opt,name=spec,proto3" json:"spec,omitempty"` // required
@@ -621,7 +621,7 @@ func (x *StartBulkRequest) GetSession() *SessionStamp {
 	return nil
 }
 
-// StartBulkResponse is the answer of StartBulk.
+// StartBulkResponse is the result of StartBulk.
 type StartBulkResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Bulk          *BulkRecord            `protobuf:"bytes,1,opt,name=bulk,proto3" json:"bulk,omitempty"`
@@ -666,7 +666,7 @@ func (x *StartBulkResponse) GetBulk() *BulkRecord {
 	return nil
 }
 
-// PreviewBulkRequest has the arguments of PreviewBulk.
+// PreviewBulkRequest holds the arguments of PreviewBulk.
 type PreviewBulkRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Spec          *BulkSpec              `protobuf:"bytes,1,opt,name=spec,proto3" json:"spec,omitempty"` // required
@@ -719,7 +719,7 @@ func (x *PreviewBulkRequest) GetReadLevel() ReadLevel {
 	return ReadLevel_READ_LEVEL_UNSPECIFIED
 }
 
-// PreviewBulkResponse is the answer of PreviewBulk.
+// PreviewBulkResponse is the result of PreviewBulk.
 type PreviewBulkResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Preview       *BulkPreview           `protobuf:"bytes,1,opt,name=preview,proto3" json:"preview,omitempty"`
@@ -764,7 +764,7 @@ func (x *PreviewBulkResponse) GetPreview() *BulkPreview {
 	return nil
 }
 
-// SetBulkStateRequest has the arguments of SetBulkState.
+// SetBulkStateRequest holds the arguments of SetBulkState.
 type SetBulkStateRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`                                  // required
@@ -833,7 +833,7 @@ func (x *SetBulkStateRequest) GetSession() *SessionStamp {
 	return nil
 }
 
-// SetBulkStateResponse is the answer of SetBulkState.
+// SetBulkStateResponse is the result of SetBulkState.
 type SetBulkStateResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Bulk          *BulkRecord            `protobuf:"bytes,1,opt,name=bulk,proto3" json:"bulk,omitempty"`
@@ -878,7 +878,7 @@ func (x *SetBulkStateResponse) GetBulk() *BulkRecord {
 	return nil
 }
 
-// RemoveBulkRequest has the arguments of RemoveBulk.
+// RemoveBulkRequest holds the arguments of RemoveBulk.
 type RemoveBulkRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"` // required
@@ -931,7 +931,7 @@ func (x *RemoveBulkRequest) GetSession() *SessionStamp {
 	return nil
 }
 
-// RemoveBulkResponse is the answer of RemoveBulk.
+// RemoveBulkResponse is the result of RemoveBulk.
 type RemoveBulkResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -968,7 +968,7 @@ func (*RemoveBulkResponse) Descriptor() ([]byte, []int) {
 	return file_holdfast_v1_registry_bulks_proto_rawDescGZIP(), []int{12}
 }
 
-// GetBulkRequest has the arguments of GetBulk.
+// GetBulkRequest holds the arguments of GetBulk.
 type GetBulkRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"` // required
@@ -1021,7 +1021,7 @@ func (x *GetBulkRequest) GetReadLevel() ReadLevel {
 	return ReadLevel_READ_LEVEL_UNSPECIFIED
 }
 
-// GetBulkResponse is the answer of GetBulk.
+// GetBulkResponse is the result of GetBulk.
 type GetBulkResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Bulk          *BulkRecord            `protobuf:"bytes,1,opt,name=bulk,proto3" json:"bulk,omitempty"`
@@ -1066,7 +1066,7 @@ func (x *GetBulkResponse) GetBulk() *BulkRecord {
 	return nil
 }
 
-// ListBulksRequest has the arguments of ListBulks.
+// ListBulksRequest holds the arguments of ListBulks.
 type ListBulksRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Page          *PageRequest           `protobuf:"bytes,1,opt,name=page,proto3" json:"page,omitempty"`
@@ -1119,7 +1119,7 @@ func (x *ListBulksRequest) GetReadLevel() ReadLevel {
 	return ReadLevel_READ_LEVEL_UNSPECIFIED
 }
 
-// ListBulksResponse is the answer of ListBulks.
+// ListBulksResponse is the result of ListBulks.
 type ListBulksResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Bulks         []*BulkRecord          `protobuf:"bytes,1,rep,name=bulks,proto3" json:"bulks,omitempty"`
@@ -1172,7 +1172,7 @@ func (x *ListBulksResponse) GetNextPageToken() string {
 	return ""
 }
 
-// ListBulkRefusalsRequest has the arguments of ListBulkRefusals.
+// ListBulkRefusalsRequest holds the arguments of ListBulkRefusals.
 type ListBulkRefusalsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"` // required
@@ -1233,7 +1233,7 @@ func (x *ListBulkRefusalsRequest) GetReadLevel() ReadLevel {
 	return ReadLevel_READ_LEVEL_UNSPECIFIED
 }
 
-// ListBulkRefusalsResponse is the answer of ListBulkRefusals.
+// ListBulkRefusalsResponse is the result of ListBulkRefusals.
 type ListBulkRefusalsResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Refusals      []*BulkRefusal         `protobuf:"bytes,1,rep,name=refusals,proto3" json:"refusals,omitempty"`

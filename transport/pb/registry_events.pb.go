@@ -90,7 +90,7 @@ func (x *AppendEventRequest) GetSession() *SessionStamp {
 	return nil
 }
 
-// AppendEventResponse is the answer of AppendEvent.
+// AppendEventResponse is the result of AppendEvent.
 type AppendEventResponse struct {
 	state         protoimpl.MessageState    `protogen:"open.v1"`
 	Result        *ProcessEventAppendResult `protobuf:"bytes,1,opt,name=result,proto3" json:"result,omitempty"`
@@ -204,7 +204,7 @@ func (x *EventsAfterRequest) GetReadLevel() ReadLevel {
 	return ReadLevel_READ_LEVEL_UNSPECIFIED
 }
 
-// EventsAfterResponse is the answer of EventsAfter.
+// EventsAfterResponse is the result of EventsAfter.
 type EventsAfterResponse struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Events []*ProcessEvent        `protobuf:"bytes,1,rep,name=events,proto3" json:"events,omitempty"`
@@ -327,7 +327,7 @@ func (x *CountEventsThroughRequest) GetReadLevel() ReadLevel {
 	return ReadLevel_READ_LEVEL_UNSPECIFIED
 }
 
-// CountEventsThroughResponse is the answer of CountEventsThrough.
+// CountEventsThroughResponse is the result of CountEventsThrough.
 type CountEventsThroughResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Count         uint64                 `protobuf:"varint,1,opt,name=count,proto3" json:"count,omitempty"`
@@ -441,7 +441,7 @@ func (x *RecentEventsRequest) GetReadLevel() ReadLevel {
 	return ReadLevel_READ_LEVEL_UNSPECIFIED
 }
 
-// RecentEventsResponse is the answer of RecentEvents.
+// RecentEventsResponse is the result of RecentEvents.
 type RecentEventsResponse struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Events []*ProcessEvent        `protobuf:"bytes,1,rep,name=events,proto3" json:"events,omitempty"`
@@ -564,7 +564,7 @@ func (x *WakeEventsAfterRequest) GetReadLevel() ReadLevel {
 	return ReadLevel_READ_LEVEL_UNSPECIFIED
 }
 
-// WakeEventsAfterResponse is the answer of WakeEventsAfter.
+// WakeEventsAfterResponse is the result of WakeEventsAfter.
 type WakeEventsAfterResponse struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Events []*ProcessEvent        `protobuf:"bytes,1,rep,name=events,proto3" json:"events,omitempty"`
@@ -679,7 +679,7 @@ func (x *AckWakeRequest) GetSession() *SessionStamp {
 	return nil
 }
 
-// AckWakeResponse says nothing but that it was done.
+// AckWakeResponse is empty.
 type AckWakeResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields

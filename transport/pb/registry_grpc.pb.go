@@ -96,212 +96,202 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Registry has the calls about processes. Each but a prune is one atomic read or
-// write. Any node takes any call: a follower hands it on to the leader.
+// Registry has the calls that read and write processes. Each call except pruning is one atomic read
+// or write. Any node accepts any call; followers forward it to the leader.
 //
-// Failed calls carry one ErrorDetail in their status. Every answer, failed ones
-// included, carries an AnswerInfo in the binary trailer `holdfast-answer-bin`.
-// Writes may carry a fence, and apply only while the lease it names is the
-// current one of the process.
+// A failed call carries one ErrorDetail in its status. Every response, including errors, carries an
+// AnswerInfo in the binary trailer `holdfast-answer-bin`. A write that carries a fence applies only
+// if that lease is the current lease of the process.
 type RegistryClient interface {
-	// OpenSession opens a session for exactly-once writes. It may always be repeated: an
-	// unused session ends by itself. Errors: Overloaded.
+	// OpenSession opens a client session for exactly-once writes. It is always safe to retry, because
+	// unused sessions expire. Errors: Overloaded.
 	OpenSession(ctx context.Context, in *OpenSessionRequest, opts ...grpc.CallOption) (*OpenSessionResponse, error)
-	// CloseSession ends a session; one that is not known is no error.
+	// CloseSession closes a client session. An unknown session is not an error.
 	CloseSession(ctx context.Context, in *CloseSessionRequest, opts ...grpc.CallOption) (*CloseSessionResponse, error)
-	// SettleWrite tells what became of a write of a session, and makes sure that one
-	// which was not done never will be. Errors: SessionExpired, Overloaded.
+	// SettleWrite resolves a write whose outcome is unknown: it reports the result, or guarantees
+	// that the write will never be applied. Errors: SessionExpired, Overloaded.
 	SettleWrite(ctx context.Context, in *SettleWriteRequest, opts ...grpc.CallOption) (*SettleWriteResponse, error)
-	// DurabilityTier tells whether acknowledged writes survive the end of the node's
-	// process. It is answered by the node that is asked.
+	// DurabilityTier reports whether acknowledged writes survive a node restart. It is served by the
+	// node that receives it.
 	DurabilityTier(ctx context.Context, in *DurabilityTierRequest, opts ...grpc.CallOption) (*DurabilityTierResponse, error)
-	// RegisterProcess inserts a process. Repeating an equal registration returns the
-	// existing record unchanged. Errors: InvalidArgument, TooLarge, AlreadyExists.
+	// RegisterProcess creates a process. It is idempotent: an identical registration returns the
+	// existing record. Errors: InvalidArgument, TooLarge, AlreadyExists.
 	RegisterProcess(ctx context.Context, in *RegisterProcessRequest, opts ...grpc.CallOption) (*RegisterProcessResponse, error)
-	// SetExternalRef attaches a reference to a process; repeating an equal one changes
+	// SetExternalRef attaches an external reference to a process. Setting the same one again changes
 	// nothing. Errors: NotFound, AlreadyExists, Fenced.
 	SetExternalRef(ctx context.Context, in *SetExternalRefRequest, opts ...grpc.CallOption) (*SetExternalRefResponse, error)
 	// GetProcess reads one record. Errors: NotFound.
 	GetProcess(ctx context.Context, in *GetProcessRequest, opts ...grpc.CallOption) (*GetProcessResponse, error)
-	// ListProcesses reads one page of the records that match the filter, by id
-	// ascending. An empty filter hides terminal records.
+	// ListProcesses returns a page of the records that match the filter, ordered by ID. An empty
+	// filter excludes terminal records.
 	ListProcesses(ctx context.Context, in *ListProcessesRequest, opts ...grpc.CallOption) (*ListProcessesResponse, error)
-	// ListNonTerminal reads one page of all running records, by id ascending.
+	// ListNonTerminal returns a page of the running records, ordered by ID.
 	ListNonTerminal(ctx context.Context, in *ListNonTerminalRequest, opts ...grpc.CallOption) (*ListNonTerminalResponse, error)
-	// CompleteProcess appends the terminal event of the output's kind. The lease is not
-	// released. Repeating it with an equal output returns the record as it is.
-	// Errors: InvalidArgument, NotFound, Fenced, ReplayConflict, Terminal.
+	// CompleteProcess appends the terminal event for the output's kind. It does not release the
+	// lease. Repeating it with the same output returns the record unchanged. Errors: InvalidArgument,
+	// NotFound, Fenced, ReplayConflict, Terminal.
 	CompleteProcess(ctx context.Context, in *CompleteProcessRequest, opts ...grpc.CallOption) (*CompleteProcessResponse, error)
-	// RecordFirstStarted stores that execution began. The first call wins; a later one
-	// returns the record unchanged, whoever asks. Errors: NotFound, Fenced.
+	// RecordFirstStarted records that execution began. The first call wins; later calls by any owner
+	// return the record unchanged. Errors: NotFound, Fenced.
 	RecordFirstStarted(ctx context.Context, in *RecordFirstStartedRequest, opts ...grpc.CallOption) (*RecordFirstStartedResponse, error)
-	// RequestProcessAbandon stores that somebody wants the process given up. The first
-	// call wins. Errors: NotFound, Fenced, Terminal.
+	// RequestProcessAbandon records a request to abandon the process. The first call wins. Errors:
+	// NotFound, Fenced, Terminal.
 	RequestProcessAbandon(ctx context.Context, in *RequestProcessAbandonRequest, opts ...grpc.CallOption) (*RequestProcessAbandonResponse, error)
-	// SetProcessWait stores what the process waits for, over any earlier wait. Errors:
+	// SetProcessWait records what the process is waiting for, replacing any earlier wait. Errors:
 	// NotFound, Fenced, Terminal.
 	SetProcessWait(ctx context.Context, in *SetProcessWaitRequest, opts ...grpc.CallOption) (*SetProcessWaitResponse, error)
 	// ClearProcessWait removes the wait, if any. Errors: NotFound, Fenced.
 	ClearProcessWait(ctx context.Context, in *ClearProcessWaitRequest, opts ...grpc.CallOption) (*ClearProcessWaitResponse, error)
-	// AppendEvent stores one event and applies its semantics. An event that is stored
-	// under the same replay key with the same type and payload is returned
-	// instead. Errors: InvalidArgument, TooLarge, NotFound, Fenced,
-	// ReplayConflict, UndeclaredEvent, MissingReplayKey, PayloadRejected, Terminal.
+	// AppendEvent stores an event and applies its semantics. If an event with the same replay key,
+	// type and payload is already stored, it is returned instead. Errors: InvalidArgument, TooLarge,
+	// NotFound, Fenced, ReplayConflict, UndeclaredEvent, MissingReplayKey, PayloadRejected, Terminal.
 	AppendEvent(ctx context.Context, in *AppendEventRequest, opts ...grpc.CallOption) (*AppendEventResponse, error)
-	// EventsAfter reads one page of the events with a greater sequence, ascending.
-	// Errors: NotFound.
+	// EventsAfter returns a page of the events after a sequence number, oldest first. Errors:
+	// NotFound.
 	EventsAfter(ctx context.Context, in *EventsAfterRequest, opts ...grpc.CallOption) (*EventsAfterResponse, error)
 	// CountEventsThrough counts the events of a type up to and including a sequence.
 	// Errors: NotFound.
 	CountEventsThrough(ctx context.Context, in *CountEventsThroughRequest, opts ...grpc.CallOption) (*CountEventsThroughResponse, error)
-	// RecentEvents reads one page of the last limit events, ascending. Errors:
-	// NotFound.
+	// RecentEvents returns a page of the last `limit` events, oldest first. Errors: NotFound.
 	RecentEvents(ctx context.Context, in *RecentEventsRequest, opts ...grpc.CallOption) (*RecentEventsResponse, error)
-	// WakeEventsAfter reads one page of the events with a greater sequence that carry a
-	// wake and are not acknowledged, ascending. Errors: NotFound.
+	// WakeEventsAfter returns a page of the events after a sequence number that have an
+	// unacknowledged wake, oldest first. Errors: NotFound.
 	WakeEventsAfter(ctx context.Context, in *WakeEventsAfterRequest, opts ...grpc.CallOption) (*WakeEventsAfterResponse, error)
-	// AckWake marks a sequence as consumed; it need not exist. Idempotent. Errors:
-	// NotFound.
+	// AckWake acknowledges the wake at a sequence number, which need not exist. It is idempotent.
+	// Errors: NotFound.
 	AckWake(ctx context.Context, in *AckWakeRequest, opts ...grpc.CallOption) (*AckWakeResponse, error)
 	// GrantHandle grants a process to a scope, replacing the descriptor of an earlier
 	// grant. Errors: NotFound.
 	GrantHandle(ctx context.Context, in *GrantHandleRequest, opts ...grpc.CallOption) (*GrantHandleResponse, error)
-	// RevokeHandle removes a grant; there need not be one.
+	// RevokeHandle removes a handle grant, if it exists.
 	RevokeHandle(ctx context.Context, in *RevokeHandleRequest, opts ...grpc.CallOption) (*RevokeHandleResponse, error)
-	// TransferHandleGrants moves grants between scopes, all or nothing. Errors:
-	// NotGranted.
+	// TransferHandleGrants atomically moves handle grants between scopes. Errors: NotGranted.
 	TransferHandleGrants(ctx context.Context, in *TransferHandleGrantsRequest, opts ...grpc.CallOption) (*TransferHandleGrantsResponse, error)
-	// ListHandleGrants reads one page of the grants of exactly this scope with the
-	// current records, by process id ascending.
+	// ListHandleGrants returns a page of the grants of exactly this scope, with their current
+	// records, ordered by process ID.
 	ListHandleGrants(ctx context.Context, in *ListHandleGrantsRequest, opts ...grpc.CallOption) (*ListHandleGrantsResponse, error)
-	// ListLiveHandleGrants is ListHandleGrants over non-terminal records.
+	// ListLiveHandleGrants is like ListHandleGrants, but only for non-terminal records.
 	ListLiveHandleGrants(ctx context.Context, in *ListLiveHandleGrantsRequest, opts ...grpc.CallOption) (*ListLiveHandleGrantsResponse, error)
-	// HasHandleGrant tells whether exactly this scope holds the process. An unknown
-	// process or scope answers false.
+	// HasHandleGrant reports whether exactly this scope has a grant for the process. It returns false
+	// for an unknown process or scope.
 	HasHandleGrant(ctx context.Context, in *HasHandleGrantRequest, opts ...grpc.CallOption) (*HasHandleGrantResponse, error)
-	// HandleGrantsForProcess reads one page of the grants of all scopes, by session id
-	// and then scope id ascending. Errors: NotFound.
+	// HandleGrantsForProcess returns a page of a process's grants, ordered by session ID and scope
+	// ID. Errors: NotFound.
 	HandleGrantsForProcess(ctx context.Context, in *HandleGrantsForProcessRequest, opts ...grpc.CallOption) (*HandleGrantsForProcessResponse, error)
 	// DeleteSessionProcessState removes all grants of a session, in every frame, and
 	// clears it as wake target.
 	DeleteSessionProcessState(ctx context.Context, in *DeleteSessionProcessStateRequest, opts ...grpc.CallOption) (*DeleteSessionProcessStateResponse, error)
-	// ClaimProcessLease takes the lease of a process: a free, released or expired one
-	// is acquired with a new fencing token, the own live one is extended without
-	// a new token, a live one of somebody else is busy. Errors: InvalidArgument,
-	// NotFound, Terminal.
+	// ClaimProcessLease claims the lease of a process. A free, released or expired lease is acquired
+	// with a new fencing token. The caller's own live lease is extended and keeps its token. Another
+	// owner's live lease is returned as busy. Errors: InvalidArgument, NotFound, Terminal.
 	ClaimProcessLease(ctx context.Context, in *ClaimProcessLeaseRequest, opts ...grpc.CallOption) (*ClaimProcessLeaseResponse, error)
-	// ReclaimProcessLease takes a live lease away from a holder that the claimant found
-	// dead. Observed is the lease it saw. Errors: InvalidArgument, NotFound,
-	// Terminal.
+	// ReclaimProcessLease takes over a live lease from a holder that the claimant has found dead.
+	// `observed` is the lease that the claimant saw. Errors: InvalidArgument, NotFound, Terminal.
 	ReclaimProcessLease(ctx context.Context, in *ReclaimProcessLeaseRequest, opts ...grpc.CallOption) (*ReclaimProcessLeaseResponse, error)
 	// RenewProcessLease extends a live lease that the caller still holds. Errors:
 	// InvalidArgument, LeaseExpired.
 	RenewProcessLease(ctx context.Context, in *RenewProcessLeaseRequest, opts ...grpc.CallOption) (*RenewProcessLeaseResponse, error)
-	// GetProcessLease reads the held lease, expired or not; absent when the process is
-	// unleased, released or unknown.
+	// GetProcessLease returns the current lease, even if it has expired. The lease is absent if it
+	// was never claimed or was released, or if the process is unknown.
 	GetProcessLease(ctx context.Context, in *GetProcessLeaseRequest, opts ...grpc.CallOption) (*GetProcessLeaseResponse, error)
-	// CompleteProcessLease releases a lease by its token. A token that is not the current
-	// one changes nothing and is no error.
+	// CompleteProcessLease releases a lease by its token. A stale token changes nothing and is not an
+	// error.
 	CompleteProcessLease(ctx context.Context, in *CompleteProcessLeaseRequest, opts ...grpc.CallOption) (*CompleteProcessLeaseResponse, error)
-	// CheckFence tells a resource outside the registry whether a fencing token is that of
-	// the current lease of the process. Always linearizable. Errors:
-	// InvalidArgument, NotFound.
+	// CheckFence lets an external resource check whether a fencing token belongs to the current lease
+	// of a process. It is always linearizable. Errors: InvalidArgument, NotFound.
 	CheckFence(ctx context.Context, in *CheckFenceRequest, opts ...grpc.CallOption) (*CheckFenceResponse, error)
-	// ClaimNext leases processes that are ready, by priority and age, each with a fencing
-	// token of its own, in one atomic step, and may wait for some. Errors:
-	// InvalidArgument, TooLarge.
+	// ClaimNext atomically leases ready processes, by priority and then age, each with its own
+	// fencing token. It can long-poll until some are ready. Errors: InvalidArgument, TooLarge.
 	ClaimNext(ctx context.Context, in *ClaimNextRequest, opts ...grpc.CallOption) (*ClaimNextResponse, error)
-	// ReleaseForRetry releases a lease, says when ClaimNext may hand the process out again,
-	// and whether the attempt failed. Errors: InvalidArgument, TooLarge.
+	// ReleaseForRetry releases a lease, and records whether the attempt failed and when ClaimNext may
+	// dispatch the process again. Errors: InvalidArgument, TooLarge.
 	ReleaseForRetry(ctx context.Context, in *ReleaseForRetryRequest, opts ...grpc.CallOption) (*ReleaseForRetryResponse, error)
-	// Park releases a lease and keeps ClaimNext from handing the process out until
-	// something has come that it waits for. Errors: InvalidArgument,
-	// TooLarge, NotFound.
+	// Park releases a lease and suspends the process: ClaimNext does not dispatch it until one of the
+	// awaited conditions occurs. Errors: InvalidArgument, TooLarge, NotFound.
 	Park(ctx context.Context, in *ParkRequest, opts ...grpc.CallOption) (*ParkResponse, error)
-	// UpdateProcess changes how a running process is handed out, or adds types of
-	// events. Errors: InvalidArgument, TooLarge, NotFound, Terminal,
-	// AlreadyExists.
+	// UpdateProcess changes how a running process is dispatched, or adds event types. Errors:
+	// InvalidArgument, TooLarge, NotFound, Terminal, AlreadyExists.
 	UpdateProcess(ctx context.Context, in *UpdateProcessRequest, opts ...grpc.CallOption) (*UpdateProcessResponse, error)
-	// WorkCounts counts the processes that have not ended, by kind.
+	// WorkCounts counts the unfinished processes by kind.
 	WorkCounts(ctx context.Context, in *WorkCountsRequest, opts ...grpc.CallOption) (*WorkCountsResponse, error)
-	// Batch does several writes as one, all or none. Errors:
-	// InvalidArgument, TooLarge, BatchRefused.
+	// Batch applies several writes atomically. Errors: InvalidArgument, TooLarge, BatchRefused.
 	Batch(ctx context.Context, in *BatchRequest, opts ...grpc.CallOption) (*BatchResponse, error)
-	// PruneTerminalProcesses deletes every terminal process last updated before the
-	// cutoff, with its events, acknowledgements, grants and lease. Atomic per
-	// process: a repeat goes on where it stopped.
+	// PruneTerminalProcesses deletes every terminal process last updated before the cutoff, with its
+	// events, acknowledgments, grants and lease. It is atomic per process, so a retry resumes where
+	// it stopped.
 	PruneTerminalProcesses(ctx context.Context, in *PruneTerminalProcessesRequest, opts ...grpc.CallOption) (*PruneTerminalProcessesResponse, error)
-	// PruneProcesses does so for the processes that a filter selects.
+	// PruneProcesses is like PruneTerminalProcesses, but only for processes that match a filter.
 	// Errors: InvalidArgument, Unsupported.
 	PruneProcesses(ctx context.Context, in *PruneProcessesRequest, opts ...grpc.CallOption) (*PruneProcessesResponse, error)
-	// SetRetention makes the cluster delete what has ended, after a time. The rule
-	// replaces that of the same kind. Errors: InvalidArgument,
-	// TooLarge, Unsupported.
+	// SetRetention sets how long finished processes are retained, replacing any rule for the same
+	// kind. Errors: InvalidArgument, TooLarge, Unsupported.
 	SetRetention(ctx context.Context, in *SetRetentionRequest, opts ...grpc.CallOption) (*SetRetentionResponse, error)
 	// RemoveRetention removes the rule of a kind, if there is one.
 	// Errors: Unsupported.
 	RemoveRetention(ctx context.Context, in *RemoveRetentionRequest, opts ...grpc.CallOption) (*RemoveRetentionResponse, error)
-	// ListRetention returns the rules, by kind. Without any, all is kept.
+	// ListRetention returns the rules, ordered by kind. Without rules, processes are retained
+	// forever.
 	ListRetention(ctx context.Context, in *ListRetentionRequest, opts ...grpc.CallOption) (*ListRetentionResponse, error)
-	// DeclareSchedule tells that a worker has a schedule, and returns the schedule as it is.
-	// The worker repeats the call before ttl_ms is over. Errors: InvalidArgument, TooLarge.
+	// DeclareSchedule declares a worker's cron schedule and returns the schedule in effect. The
+	// worker must repeat the call within ttl_ms. Errors: InvalidArgument, TooLarge.
 	DeclareSchedule(ctx context.Context, in *DeclareScheduleRequest, opts ...grpc.CallOption) (*DeclareScheduleResponse, error)
-	// SetSchedule gives a schedule the spec of an operator, which workers do not change.
-	// Errors: InvalidArgument, TooLarge.
+	// SetSchedule sets an operator's spec for a schedule, which overrides those of workers. Errors:
+	// InvalidArgument, TooLarge.
 	SetSchedule(ctx context.Context, in *SetScheduleRequest, opts ...grpc.CallOption) (*SetScheduleResponse, error)
-	// RemoveSchedule takes the operator's spec away, and deletes a schedule that no worker
-	// declares. Errors: InvalidArgument.
+	// RemoveSchedule removes the operator's spec, and deletes the schedule if no worker declares it.
+	// Errors: InvalidArgument.
 	RemoveSchedule(ctx context.Context, in *RemoveScheduleRequest, opts ...grpc.CallOption) (*RemoveScheduleResponse, error)
-	// PauseSchedule makes no jobs until ResumeSchedule. Errors: NotFound.
+	// PauseSchedule stops a schedule from creating jobs until ResumeSchedule. Errors: NotFound.
 	PauseSchedule(ctx context.Context, in *PauseScheduleRequest, opts ...grpc.CallOption) (*PauseScheduleResponse, error)
-	// ResumeSchedule ends a pause. Errors: NotFound.
+	// ResumeSchedule resumes a paused schedule. Errors: NotFound.
 	ResumeSchedule(ctx context.Context, in *ResumeScheduleRequest, opts ...grpc.CallOption) (*ResumeScheduleResponse, error)
-	// RunSchedule makes a job now. Errors: NotFound, InvalidArgument.
+	// RunSchedule creates a job from a schedule immediately. Errors: NotFound, InvalidArgument.
 	RunSchedule(ctx context.Context, in *RunScheduleRequest, opts ...grpc.CallOption) (*RunScheduleResponse, error)
-	// ListSchedules reads one page of the schedules, by name and kind ascending.
+	// ListSchedules returns a page of the schedules, ordered by name and kind.
 	ListSchedules(ctx context.Context, in *ListSchedulesRequest, opts ...grpc.CallOption) (*ListSchedulesResponse, error)
-	// SetLimit replaces the limit of a key or a prefix. Errors: InvalidArgument, TooLarge.
+	// SetLimit replaces the concurrency and rate limit of a key or prefix. Errors: InvalidArgument,
+	// TooLarge.
 	SetLimit(ctx context.Context, in *SetLimitRequest, opts ...grpc.CallOption) (*SetLimitResponse, error)
-	// RemoveLimit removes the limit, if there is one. A pause stays.
+	// RemoveLimit removes a limit, if it exists. A pause stays in effect.
 	RemoveLimit(ctx context.Context, in *RemoveLimitRequest, opts ...grpc.CallOption) (*RemoveLimitResponse, error)
-	// PauseLimit hands out nothing under a key or a prefix until ResumeLimit. The key of a kind is
+	// PauseLimit stops dispatch under a key or prefix until ResumeLimit. The key of a kind is
 	// "kind/KIND". Errors: InvalidArgument, TooLarge.
 	PauseLimit(ctx context.Context, in *PauseLimitRequest, opts ...grpc.CallOption) (*PauseLimitResponse, error)
-	// ResumeLimit ends the pause, if there is one.
+	// ResumeLimit lifts the pause, if there is one.
 	ResumeLimit(ctx context.Context, in *ResumeLimitRequest, opts ...grpc.CallOption) (*ResumeLimitResponse, error)
-	// ListLimits reads one page of the limits and pauses that were set: exact keys, then prefixes.
+	// ListLimits returns a page of the configured limits and pauses: exact keys, then prefixes.
 	ListLimits(ctx context.Context, in *ListLimitsRequest, opts ...grpc.CallOption) (*ListLimitsResponse, error)
-	// ListLimitKeys reads one page of the keys in use, with the limits and pauses that count for them.
+	// ListLimitKeys returns a page of the keys in use, with their effective limits and pauses.
 	ListLimitKeys(ctx context.Context, in *ListLimitKeysRequest, opts ...grpc.CallOption) (*ListLimitKeysResponse, error)
-	// ContinueProcess begins the next life of a process that did not succeed, with the results that
-	// it had. Errors: NotFound, Busy, InvalidArgument, QuotaExceeded.
+	// ContinueProcess resumes an unsuccessful process as a new generation that keeps its recorded
+	// results. Errors: NotFound, Busy, InvalidArgument, QuotaExceeded.
 	ContinueProcess(ctx context.Context, in *ContinueProcessRequest, opts ...grpc.CallOption) (*ContinueProcessResponse, error)
-	// PreviewContinue tells what ContinueProcess would do, or returns its refusal.
+	// PreviewContinue is a dry run of ContinueProcess, and returns the same errors.
 	PreviewContinue(ctx context.Context, in *PreviewContinueRequest, opts ...grpc.CallOption) (*PreviewContinueResponse, error)
-	// EarlierEvents reads one page of the log of the life before the present one.
+	// EarlierEvents returns a page of the events of the previous generation.
 	EarlierEvents(ctx context.Context, in *EarlierEventsRequest, opts ...grpc.CallOption) (*EarlierEventsResponse, error)
-	// StartBulk has the cluster change all processes that match a filter, each once. Errors:
-	// InvalidArgument, TooLarge.
+	// StartBulk starts a bulk operation, which applies an action once to each process that matches a
+	// filter. Errors: InvalidArgument, TooLarge.
 	StartBulk(ctx context.Context, in *StartBulkRequest, opts ...grpc.CallOption) (*StartBulkResponse, error)
-	// PreviewBulk tells what a bulk would do.
+	// PreviewBulk is a dry run of StartBulk.
 	PreviewBulk(ctx context.Context, in *PreviewBulkRequest, opts ...grpc.CallOption) (*PreviewBulkResponse, error)
-	// SetBulkState pauses a bulk, lets it run again, or stops it. Errors: NotFound, InvalidArgument.
+	// SetBulkState pauses, resumes or stops a bulk operation. Errors: NotFound, InvalidArgument.
 	SetBulkState(ctx context.Context, in *SetBulkStateRequest, opts ...grpc.CallOption) (*SetBulkStateResponse, error)
-	// RemoveBulk deletes a bulk that has ended. Errors: NotFound, InvalidArgument.
+	// RemoveBulk deletes a finished bulk operation. Errors: NotFound, InvalidArgument.
 	RemoveBulk(ctx context.Context, in *RemoveBulkRequest, opts ...grpc.CallOption) (*RemoveBulkResponse, error)
-	// GetBulk reads a bulk. Errors: NotFound.
+	// GetBulk returns a bulk operation. Errors: NotFound.
 	GetBulk(ctx context.Context, in *GetBulkRequest, opts ...grpc.CallOption) (*GetBulkResponse, error)
-	// ListBulks reads one page of the bulks, the newest first.
+	// ListBulks returns a page of the bulk operations, newest first.
 	ListBulks(ctx context.Context, in *ListBulksRequest, opts ...grpc.CallOption) (*ListBulksResponse, error)
-	// ListBulkRefusals reads one page of the processes that a bulk left as they were.
+	// ListBulkRefusals returns a page of the processes that a bulk operation left unchanged.
 	ListBulkRefusals(ctx context.Context, in *ListBulkRefusalsRequest, opts ...grpc.CallOption) (*ListBulkRefusalsResponse, error)
-	// FinishProcesses completes processes and releases their leases, each under its own fence. An end
-	// that is refused leaves the others done. Errors: InvalidArgument, TooLarge.
+	// FinishProcesses completes processes and releases their leases, each under its own fence. A
+	// rejected entry does not affect the others. Errors: InvalidArgument, TooLarge.
 	FinishProcesses(ctx context.Context, in *FinishProcessesRequest, opts ...grpc.CallOption) (*FinishProcessesResponse, error)
-	// SearchProcesses reads one page of the records that match, in an order, and counts them all. Each
-	// call looks at all processes.
+	// SearchProcesses returns a sorted page of the matching records, and their total count. Every
+	// call scans all processes.
 	SearchProcesses(ctx context.Context, in *SearchProcessesRequest, opts ...grpc.CallOption) (*SearchProcessesResponse, error)
-	// Activity reads how much work came and went in the last hours, by kind.
+	// Activity returns throughput and latency over the last hours, by kind.
 	Activity(ctx context.Context, in *ActivityRequest, opts ...grpc.CallOption) (*ActivityResponse, error)
 }
 
@@ -1027,212 +1017,202 @@ func (c *registryClient) Activity(ctx context.Context, in *ActivityRequest, opts
 // All implementations must embed UnimplementedRegistryServer
 // for forward compatibility.
 //
-// Registry has the calls about processes. Each but a prune is one atomic read or
-// write. Any node takes any call: a follower hands it on to the leader.
+// Registry has the calls that read and write processes. Each call except pruning is one atomic read
+// or write. Any node accepts any call; followers forward it to the leader.
 //
-// Failed calls carry one ErrorDetail in their status. Every answer, failed ones
-// included, carries an AnswerInfo in the binary trailer `holdfast-answer-bin`.
-// Writes may carry a fence, and apply only while the lease it names is the
-// current one of the process.
+// A failed call carries one ErrorDetail in its status. Every response, including errors, carries an
+// AnswerInfo in the binary trailer `holdfast-answer-bin`. A write that carries a fence applies only
+// if that lease is the current lease of the process.
 type RegistryServer interface {
-	// OpenSession opens a session for exactly-once writes. It may always be repeated: an
-	// unused session ends by itself. Errors: Overloaded.
+	// OpenSession opens a client session for exactly-once writes. It is always safe to retry, because
+	// unused sessions expire. Errors: Overloaded.
 	OpenSession(context.Context, *OpenSessionRequest) (*OpenSessionResponse, error)
-	// CloseSession ends a session; one that is not known is no error.
+	// CloseSession closes a client session. An unknown session is not an error.
 	CloseSession(context.Context, *CloseSessionRequest) (*CloseSessionResponse, error)
-	// SettleWrite tells what became of a write of a session, and makes sure that one
-	// which was not done never will be. Errors: SessionExpired, Overloaded.
+	// SettleWrite resolves a write whose outcome is unknown: it reports the result, or guarantees
+	// that the write will never be applied. Errors: SessionExpired, Overloaded.
 	SettleWrite(context.Context, *SettleWriteRequest) (*SettleWriteResponse, error)
-	// DurabilityTier tells whether acknowledged writes survive the end of the node's
-	// process. It is answered by the node that is asked.
+	// DurabilityTier reports whether acknowledged writes survive a node restart. It is served by the
+	// node that receives it.
 	DurabilityTier(context.Context, *DurabilityTierRequest) (*DurabilityTierResponse, error)
-	// RegisterProcess inserts a process. Repeating an equal registration returns the
-	// existing record unchanged. Errors: InvalidArgument, TooLarge, AlreadyExists.
+	// RegisterProcess creates a process. It is idempotent: an identical registration returns the
+	// existing record. Errors: InvalidArgument, TooLarge, AlreadyExists.
 	RegisterProcess(context.Context, *RegisterProcessRequest) (*RegisterProcessResponse, error)
-	// SetExternalRef attaches a reference to a process; repeating an equal one changes
+	// SetExternalRef attaches an external reference to a process. Setting the same one again changes
 	// nothing. Errors: NotFound, AlreadyExists, Fenced.
 	SetExternalRef(context.Context, *SetExternalRefRequest) (*SetExternalRefResponse, error)
 	// GetProcess reads one record. Errors: NotFound.
 	GetProcess(context.Context, *GetProcessRequest) (*GetProcessResponse, error)
-	// ListProcesses reads one page of the records that match the filter, by id
-	// ascending. An empty filter hides terminal records.
+	// ListProcesses returns a page of the records that match the filter, ordered by ID. An empty
+	// filter excludes terminal records.
 	ListProcesses(context.Context, *ListProcessesRequest) (*ListProcessesResponse, error)
-	// ListNonTerminal reads one page of all running records, by id ascending.
+	// ListNonTerminal returns a page of the running records, ordered by ID.
 	ListNonTerminal(context.Context, *ListNonTerminalRequest) (*ListNonTerminalResponse, error)
-	// CompleteProcess appends the terminal event of the output's kind. The lease is not
-	// released. Repeating it with an equal output returns the record as it is.
-	// Errors: InvalidArgument, NotFound, Fenced, ReplayConflict, Terminal.
+	// CompleteProcess appends the terminal event for the output's kind. It does not release the
+	// lease. Repeating it with the same output returns the record unchanged. Errors: InvalidArgument,
+	// NotFound, Fenced, ReplayConflict, Terminal.
 	CompleteProcess(context.Context, *CompleteProcessRequest) (*CompleteProcessResponse, error)
-	// RecordFirstStarted stores that execution began. The first call wins; a later one
-	// returns the record unchanged, whoever asks. Errors: NotFound, Fenced.
+	// RecordFirstStarted records that execution began. The first call wins; later calls by any owner
+	// return the record unchanged. Errors: NotFound, Fenced.
 	RecordFirstStarted(context.Context, *RecordFirstStartedRequest) (*RecordFirstStartedResponse, error)
-	// RequestProcessAbandon stores that somebody wants the process given up. The first
-	// call wins. Errors: NotFound, Fenced, Terminal.
+	// RequestProcessAbandon records a request to abandon the process. The first call wins. Errors:
+	// NotFound, Fenced, Terminal.
 	RequestProcessAbandon(context.Context, *RequestProcessAbandonRequest) (*RequestProcessAbandonResponse, error)
-	// SetProcessWait stores what the process waits for, over any earlier wait. Errors:
+	// SetProcessWait records what the process is waiting for, replacing any earlier wait. Errors:
 	// NotFound, Fenced, Terminal.
 	SetProcessWait(context.Context, *SetProcessWaitRequest) (*SetProcessWaitResponse, error)
 	// ClearProcessWait removes the wait, if any. Errors: NotFound, Fenced.
 	ClearProcessWait(context.Context, *ClearProcessWaitRequest) (*ClearProcessWaitResponse, error)
-	// AppendEvent stores one event and applies its semantics. An event that is stored
-	// under the same replay key with the same type and payload is returned
-	// instead. Errors: InvalidArgument, TooLarge, NotFound, Fenced,
-	// ReplayConflict, UndeclaredEvent, MissingReplayKey, PayloadRejected, Terminal.
+	// AppendEvent stores an event and applies its semantics. If an event with the same replay key,
+	// type and payload is already stored, it is returned instead. Errors: InvalidArgument, TooLarge,
+	// NotFound, Fenced, ReplayConflict, UndeclaredEvent, MissingReplayKey, PayloadRejected, Terminal.
 	AppendEvent(context.Context, *AppendEventRequest) (*AppendEventResponse, error)
-	// EventsAfter reads one page of the events with a greater sequence, ascending.
-	// Errors: NotFound.
+	// EventsAfter returns a page of the events after a sequence number, oldest first. Errors:
+	// NotFound.
 	EventsAfter(context.Context, *EventsAfterRequest) (*EventsAfterResponse, error)
 	// CountEventsThrough counts the events of a type up to and including a sequence.
 	// Errors: NotFound.
 	CountEventsThrough(context.Context, *CountEventsThroughRequest) (*CountEventsThroughResponse, error)
-	// RecentEvents reads one page of the last limit events, ascending. Errors:
-	// NotFound.
+	// RecentEvents returns a page of the last `limit` events, oldest first. Errors: NotFound.
 	RecentEvents(context.Context, *RecentEventsRequest) (*RecentEventsResponse, error)
-	// WakeEventsAfter reads one page of the events with a greater sequence that carry a
-	// wake and are not acknowledged, ascending. Errors: NotFound.
+	// WakeEventsAfter returns a page of the events after a sequence number that have an
+	// unacknowledged wake, oldest first. Errors: NotFound.
 	WakeEventsAfter(context.Context, *WakeEventsAfterRequest) (*WakeEventsAfterResponse, error)
-	// AckWake marks a sequence as consumed; it need not exist. Idempotent. Errors:
-	// NotFound.
+	// AckWake acknowledges the wake at a sequence number, which need not exist. It is idempotent.
+	// Errors: NotFound.
 	AckWake(context.Context, *AckWakeRequest) (*AckWakeResponse, error)
 	// GrantHandle grants a process to a scope, replacing the descriptor of an earlier
 	// grant. Errors: NotFound.
 	GrantHandle(context.Context, *GrantHandleRequest) (*GrantHandleResponse, error)
-	// RevokeHandle removes a grant; there need not be one.
+	// RevokeHandle removes a handle grant, if it exists.
 	RevokeHandle(context.Context, *RevokeHandleRequest) (*RevokeHandleResponse, error)
-	// TransferHandleGrants moves grants between scopes, all or nothing. Errors:
-	// NotGranted.
+	// TransferHandleGrants atomically moves handle grants between scopes. Errors: NotGranted.
 	TransferHandleGrants(context.Context, *TransferHandleGrantsRequest) (*TransferHandleGrantsResponse, error)
-	// ListHandleGrants reads one page of the grants of exactly this scope with the
-	// current records, by process id ascending.
+	// ListHandleGrants returns a page of the grants of exactly this scope, with their current
+	// records, ordered by process ID.
 	ListHandleGrants(context.Context, *ListHandleGrantsRequest) (*ListHandleGrantsResponse, error)
-	// ListLiveHandleGrants is ListHandleGrants over non-terminal records.
+	// ListLiveHandleGrants is like ListHandleGrants, but only for non-terminal records.
 	ListLiveHandleGrants(context.Context, *ListLiveHandleGrantsRequest) (*ListLiveHandleGrantsResponse, error)
-	// HasHandleGrant tells whether exactly this scope holds the process. An unknown
-	// process or scope answers false.
+	// HasHandleGrant reports whether exactly this scope has a grant for the process. It returns false
+	// for an unknown process or scope.
 	HasHandleGrant(context.Context, *HasHandleGrantRequest) (*HasHandleGrantResponse, error)
-	// HandleGrantsForProcess reads one page of the grants of all scopes, by session id
-	// and then scope id ascending. Errors: NotFound.
+	// HandleGrantsForProcess returns a page of a process's grants, ordered by session ID and scope
+	// ID. Errors: NotFound.
 	HandleGrantsForProcess(context.Context, *HandleGrantsForProcessRequest) (*HandleGrantsForProcessResponse, error)
 	// DeleteSessionProcessState removes all grants of a session, in every frame, and
 	// clears it as wake target.
 	DeleteSessionProcessState(context.Context, *DeleteSessionProcessStateRequest) (*DeleteSessionProcessStateResponse, error)
-	// ClaimProcessLease takes the lease of a process: a free, released or expired one
-	// is acquired with a new fencing token, the own live one is extended without
-	// a new token, a live one of somebody else is busy. Errors: InvalidArgument,
-	// NotFound, Terminal.
+	// ClaimProcessLease claims the lease of a process. A free, released or expired lease is acquired
+	// with a new fencing token. The caller's own live lease is extended and keeps its token. Another
+	// owner's live lease is returned as busy. Errors: InvalidArgument, NotFound, Terminal.
 	ClaimProcessLease(context.Context, *ClaimProcessLeaseRequest) (*ClaimProcessLeaseResponse, error)
-	// ReclaimProcessLease takes a live lease away from a holder that the claimant found
-	// dead. Observed is the lease it saw. Errors: InvalidArgument, NotFound,
-	// Terminal.
+	// ReclaimProcessLease takes over a live lease from a holder that the claimant has found dead.
+	// `observed` is the lease that the claimant saw. Errors: InvalidArgument, NotFound, Terminal.
 	ReclaimProcessLease(context.Context, *ReclaimProcessLeaseRequest) (*ReclaimProcessLeaseResponse, error)
 	// RenewProcessLease extends a live lease that the caller still holds. Errors:
 	// InvalidArgument, LeaseExpired.
 	RenewProcessLease(context.Context, *RenewProcessLeaseRequest) (*RenewProcessLeaseResponse, error)
-	// GetProcessLease reads the held lease, expired or not; absent when the process is
-	// unleased, released or unknown.
+	// GetProcessLease returns the current lease, even if it has expired. The lease is absent if it
+	// was never claimed or was released, or if the process is unknown.
 	GetProcessLease(context.Context, *GetProcessLeaseRequest) (*GetProcessLeaseResponse, error)
-	// CompleteProcessLease releases a lease by its token. A token that is not the current
-	// one changes nothing and is no error.
+	// CompleteProcessLease releases a lease by its token. A stale token changes nothing and is not an
+	// error.
 	CompleteProcessLease(context.Context, *CompleteProcessLeaseRequest) (*CompleteProcessLeaseResponse, error)
-	// CheckFence tells a resource outside the registry whether a fencing token is that of
-	// the current lease of the process. Always linearizable. Errors:
-	// InvalidArgument, NotFound.
+	// CheckFence lets an external resource check whether a fencing token belongs to the current lease
+	// of a process. It is always linearizable. Errors: InvalidArgument, NotFound.
 	CheckFence(context.Context, *CheckFenceRequest) (*CheckFenceResponse, error)
-	// ClaimNext leases processes that are ready, by priority and age, each with a fencing
-	// token of its own, in one atomic step, and may wait for some. Errors:
-	// InvalidArgument, TooLarge.
+	// ClaimNext atomically leases ready processes, by priority and then age, each with its own
+	// fencing token. It can long-poll until some are ready. Errors: InvalidArgument, TooLarge.
 	ClaimNext(context.Context, *ClaimNextRequest) (*ClaimNextResponse, error)
-	// ReleaseForRetry releases a lease, says when ClaimNext may hand the process out again,
-	// and whether the attempt failed. Errors: InvalidArgument, TooLarge.
+	// ReleaseForRetry releases a lease, and records whether the attempt failed and when ClaimNext may
+	// dispatch the process again. Errors: InvalidArgument, TooLarge.
 	ReleaseForRetry(context.Context, *ReleaseForRetryRequest) (*ReleaseForRetryResponse, error)
-	// Park releases a lease and keeps ClaimNext from handing the process out until
-	// something has come that it waits for. Errors: InvalidArgument,
-	// TooLarge, NotFound.
+	// Park releases a lease and suspends the process: ClaimNext does not dispatch it until one of the
+	// awaited conditions occurs. Errors: InvalidArgument, TooLarge, NotFound.
 	Park(context.Context, *ParkRequest) (*ParkResponse, error)
-	// UpdateProcess changes how a running process is handed out, or adds types of
-	// events. Errors: InvalidArgument, TooLarge, NotFound, Terminal,
-	// AlreadyExists.
+	// UpdateProcess changes how a running process is dispatched, or adds event types. Errors:
+	// InvalidArgument, TooLarge, NotFound, Terminal, AlreadyExists.
 	UpdateProcess(context.Context, *UpdateProcessRequest) (*UpdateProcessResponse, error)
-	// WorkCounts counts the processes that have not ended, by kind.
+	// WorkCounts counts the unfinished processes by kind.
 	WorkCounts(context.Context, *WorkCountsRequest) (*WorkCountsResponse, error)
-	// Batch does several writes as one, all or none. Errors:
-	// InvalidArgument, TooLarge, BatchRefused.
+	// Batch applies several writes atomically. Errors: InvalidArgument, TooLarge, BatchRefused.
 	Batch(context.Context, *BatchRequest) (*BatchResponse, error)
-	// PruneTerminalProcesses deletes every terminal process last updated before the
-	// cutoff, with its events, acknowledgements, grants and lease. Atomic per
-	// process: a repeat goes on where it stopped.
+	// PruneTerminalProcesses deletes every terminal process last updated before the cutoff, with its
+	// events, acknowledgments, grants and lease. It is atomic per process, so a retry resumes where
+	// it stopped.
 	PruneTerminalProcesses(context.Context, *PruneTerminalProcessesRequest) (*PruneTerminalProcessesResponse, error)
-	// PruneProcesses does so for the processes that a filter selects.
+	// PruneProcesses is like PruneTerminalProcesses, but only for processes that match a filter.
 	// Errors: InvalidArgument, Unsupported.
 	PruneProcesses(context.Context, *PruneProcessesRequest) (*PruneProcessesResponse, error)
-	// SetRetention makes the cluster delete what has ended, after a time. The rule
-	// replaces that of the same kind. Errors: InvalidArgument,
-	// TooLarge, Unsupported.
+	// SetRetention sets how long finished processes are retained, replacing any rule for the same
+	// kind. Errors: InvalidArgument, TooLarge, Unsupported.
 	SetRetention(context.Context, *SetRetentionRequest) (*SetRetentionResponse, error)
 	// RemoveRetention removes the rule of a kind, if there is one.
 	// Errors: Unsupported.
 	RemoveRetention(context.Context, *RemoveRetentionRequest) (*RemoveRetentionResponse, error)
-	// ListRetention returns the rules, by kind. Without any, all is kept.
+	// ListRetention returns the rules, ordered by kind. Without rules, processes are retained
+	// forever.
 	ListRetention(context.Context, *ListRetentionRequest) (*ListRetentionResponse, error)
-	// DeclareSchedule tells that a worker has a schedule, and returns the schedule as it is.
-	// The worker repeats the call before ttl_ms is over. Errors: InvalidArgument, TooLarge.
+	// DeclareSchedule declares a worker's cron schedule and returns the schedule in effect. The
+	// worker must repeat the call within ttl_ms. Errors: InvalidArgument, TooLarge.
 	DeclareSchedule(context.Context, *DeclareScheduleRequest) (*DeclareScheduleResponse, error)
-	// SetSchedule gives a schedule the spec of an operator, which workers do not change.
-	// Errors: InvalidArgument, TooLarge.
+	// SetSchedule sets an operator's spec for a schedule, which overrides those of workers. Errors:
+	// InvalidArgument, TooLarge.
 	SetSchedule(context.Context, *SetScheduleRequest) (*SetScheduleResponse, error)
-	// RemoveSchedule takes the operator's spec away, and deletes a schedule that no worker
-	// declares. Errors: InvalidArgument.
+	// RemoveSchedule removes the operator's spec, and deletes the schedule if no worker declares it.
+	// Errors: InvalidArgument.
 	RemoveSchedule(context.Context, *RemoveScheduleRequest) (*RemoveScheduleResponse, error)
-	// PauseSchedule makes no jobs until ResumeSchedule. Errors: NotFound.
+	// PauseSchedule stops a schedule from creating jobs until ResumeSchedule. Errors: NotFound.
 	PauseSchedule(context.Context, *PauseScheduleRequest) (*PauseScheduleResponse, error)
-	// ResumeSchedule ends a pause. Errors: NotFound.
+	// ResumeSchedule resumes a paused schedule. Errors: NotFound.
 	ResumeSchedule(context.Context, *ResumeScheduleRequest) (*ResumeScheduleResponse, error)
-	// RunSchedule makes a job now. Errors: NotFound, InvalidArgument.
+	// RunSchedule creates a job from a schedule immediately. Errors: NotFound, InvalidArgument.
 	RunSchedule(context.Context, *RunScheduleRequest) (*RunScheduleResponse, error)
-	// ListSchedules reads one page of the schedules, by name and kind ascending.
+	// ListSchedules returns a page of the schedules, ordered by name and kind.
 	ListSchedules(context.Context, *ListSchedulesRequest) (*ListSchedulesResponse, error)
-	// SetLimit replaces the limit of a key or a prefix. Errors: InvalidArgument, TooLarge.
+	// SetLimit replaces the concurrency and rate limit of a key or prefix. Errors: InvalidArgument,
+	// TooLarge.
 	SetLimit(context.Context, *SetLimitRequest) (*SetLimitResponse, error)
-	// RemoveLimit removes the limit, if there is one. A pause stays.
+	// RemoveLimit removes a limit, if it exists. A pause stays in effect.
 	RemoveLimit(context.Context, *RemoveLimitRequest) (*RemoveLimitResponse, error)
-	// PauseLimit hands out nothing under a key or a prefix until ResumeLimit. The key of a kind is
+	// PauseLimit stops dispatch under a key or prefix until ResumeLimit. The key of a kind is
 	// "kind/KIND". Errors: InvalidArgument, TooLarge.
 	PauseLimit(context.Context, *PauseLimitRequest) (*PauseLimitResponse, error)
-	// ResumeLimit ends the pause, if there is one.
+	// ResumeLimit lifts the pause, if there is one.
 	ResumeLimit(context.Context, *ResumeLimitRequest) (*ResumeLimitResponse, error)
-	// ListLimits reads one page of the limits and pauses that were set: exact keys, then prefixes.
+	// ListLimits returns a page of the configured limits and pauses: exact keys, then prefixes.
 	ListLimits(context.Context, *ListLimitsRequest) (*ListLimitsResponse, error)
-	// ListLimitKeys reads one page of the keys in use, with the limits and pauses that count for them.
+	// ListLimitKeys returns a page of the keys in use, with their effective limits and pauses.
 	ListLimitKeys(context.Context, *ListLimitKeysRequest) (*ListLimitKeysResponse, error)
-	// ContinueProcess begins the next life of a process that did not succeed, with the results that
-	// it had. Errors: NotFound, Busy, InvalidArgument, QuotaExceeded.
+	// ContinueProcess resumes an unsuccessful process as a new generation that keeps its recorded
+	// results. Errors: NotFound, Busy, InvalidArgument, QuotaExceeded.
 	ContinueProcess(context.Context, *ContinueProcessRequest) (*ContinueProcessResponse, error)
-	// PreviewContinue tells what ContinueProcess would do, or returns its refusal.
+	// PreviewContinue is a dry run of ContinueProcess, and returns the same errors.
 	PreviewContinue(context.Context, *PreviewContinueRequest) (*PreviewContinueResponse, error)
-	// EarlierEvents reads one page of the log of the life before the present one.
+	// EarlierEvents returns a page of the events of the previous generation.
 	EarlierEvents(context.Context, *EarlierEventsRequest) (*EarlierEventsResponse, error)
-	// StartBulk has the cluster change all processes that match a filter, each once. Errors:
-	// InvalidArgument, TooLarge.
+	// StartBulk starts a bulk operation, which applies an action once to each process that matches a
+	// filter. Errors: InvalidArgument, TooLarge.
 	StartBulk(context.Context, *StartBulkRequest) (*StartBulkResponse, error)
-	// PreviewBulk tells what a bulk would do.
+	// PreviewBulk is a dry run of StartBulk.
 	PreviewBulk(context.Context, *PreviewBulkRequest) (*PreviewBulkResponse, error)
-	// SetBulkState pauses a bulk, lets it run again, or stops it. Errors: NotFound, InvalidArgument.
+	// SetBulkState pauses, resumes or stops a bulk operation. Errors: NotFound, InvalidArgument.
 	SetBulkState(context.Context, *SetBulkStateRequest) (*SetBulkStateResponse, error)
-	// RemoveBulk deletes a bulk that has ended. Errors: NotFound, InvalidArgument.
+	// RemoveBulk deletes a finished bulk operation. Errors: NotFound, InvalidArgument.
 	RemoveBulk(context.Context, *RemoveBulkRequest) (*RemoveBulkResponse, error)
-	// GetBulk reads a bulk. Errors: NotFound.
+	// GetBulk returns a bulk operation. Errors: NotFound.
 	GetBulk(context.Context, *GetBulkRequest) (*GetBulkResponse, error)
-	// ListBulks reads one page of the bulks, the newest first.
+	// ListBulks returns a page of the bulk operations, newest first.
 	ListBulks(context.Context, *ListBulksRequest) (*ListBulksResponse, error)
-	// ListBulkRefusals reads one page of the processes that a bulk left as they were.
+	// ListBulkRefusals returns a page of the processes that a bulk operation left unchanged.
 	ListBulkRefusals(context.Context, *ListBulkRefusalsRequest) (*ListBulkRefusalsResponse, error)
-	// FinishProcesses completes processes and releases their leases, each under its own fence. An end
-	// that is refused leaves the others done. Errors: InvalidArgument, TooLarge.
+	// FinishProcesses completes processes and releases their leases, each under its own fence. A
+	// rejected entry does not affect the others. Errors: InvalidArgument, TooLarge.
 	FinishProcesses(context.Context, *FinishProcessesRequest) (*FinishProcessesResponse, error)
-	// SearchProcesses reads one page of the records that match, in an order, and counts them all. Each
-	// call looks at all processes.
+	// SearchProcesses returns a sorted page of the matching records, and their total count. Every
+	// call scans all processes.
 	SearchProcesses(context.Context, *SearchProcessesRequest) (*SearchProcessesResponse, error)
-	// Activity reads how much work came and went in the last hours, by kind.
+	// Activity returns throughput and latency over the last hours, by kind.
 	Activity(context.Context, *ActivityRequest) (*ActivityResponse, error)
 	mustEmbedUnimplementedRegistryServer()
 }

@@ -90,7 +90,7 @@ func (x *GrantHandleRequest) GetSession() *SessionStamp {
 	return nil
 }
 
-// GrantHandleResponse is the answer of GrantHandle.
+// GrantHandleResponse is the result of GrantHandle.
 type GrantHandleResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Grant         *ProcessHandleGrant    `protobuf:"bytes,1,opt,name=grant,proto3" json:"grant,omitempty"`
@@ -196,7 +196,7 @@ func (x *RevokeHandleRequest) GetSession() *SessionStamp {
 	return nil
 }
 
-// RevokeHandleResponse says nothing but that it was done.
+// RevokeHandleResponse is empty.
 type RevokeHandleResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -302,7 +302,7 @@ func (x *TransferHandleGrantsRequest) GetSession() *SessionStamp {
 	return nil
 }
 
-// TransferHandleGrantsResponse says nothing but that it was done.
+// TransferHandleGrantsResponse is empty.
 type TransferHandleGrantsResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -400,7 +400,7 @@ func (x *ListHandleGrantsRequest) GetReadLevel() ReadLevel {
 	return ReadLevel_READ_LEVEL_UNSPECIFIED
 }
 
-// ListHandleGrantsResponse is the answer of ListHandleGrants.
+// ListHandleGrantsResponse is the result of ListHandleGrants.
 type ListHandleGrantsResponse struct {
 	state   protoimpl.MessageState     `protogen:"open.v1"`
 	Entries []*ProcessHandleGrantEntry `protobuf:"bytes,1,rep,name=entries,proto3" json:"entries,omitempty"`
@@ -515,7 +515,7 @@ func (x *ListLiveHandleGrantsRequest) GetReadLevel() ReadLevel {
 	return ReadLevel_READ_LEVEL_UNSPECIFIED
 }
 
-// ListLiveHandleGrantsResponse is the answer of ListLiveHandleGrants.
+// ListLiveHandleGrantsResponse is the result of ListLiveHandleGrants.
 type ListLiveHandleGrantsResponse struct {
 	state   protoimpl.MessageState     `protogen:"open.v1"`
 	Entries []*ProcessHandleGrantEntry `protobuf:"bytes,1,rep,name=entries,proto3" json:"entries,omitempty"`
@@ -630,7 +630,7 @@ func (x *HasHandleGrantRequest) GetReadLevel() ReadLevel {
 	return ReadLevel_READ_LEVEL_UNSPECIFIED
 }
 
-// HasHandleGrantResponse is the answer of HasHandleGrant.
+// HasHandleGrantResponse is the result of HasHandleGrant.
 type HasHandleGrantResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Granted       bool                   `protobuf:"varint,1,opt,name=granted,proto3" json:"granted,omitempty"`
@@ -736,7 +736,7 @@ func (x *HandleGrantsForProcessRequest) GetReadLevel() ReadLevel {
 	return ReadLevel_READ_LEVEL_UNSPECIFIED
 }
 
-// HandleGrantsForProcessResponse is the answer of HandleGrantsForProcess.
+// HandleGrantsForProcessResponse is the result of HandleGrantsForProcess.
 type HandleGrantsForProcessResponse struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Grants []*ProcessHandleGrant  `protobuf:"bytes,1,rep,name=grants,proto3" json:"grants,omitempty"`
@@ -843,7 +843,7 @@ func (x *DeleteSessionProcessStateRequest) GetSession() *SessionStamp {
 	return nil
 }
 
-// DeleteSessionProcessStateResponse is the answer of DeleteSessionProcessState.
+// DeleteSessionProcessStateResponse is the result of DeleteSessionProcessState.
 type DeleteSessionProcessStateResponse struct {
 	state         protoimpl.MessageState      `protogen:"open.v1"`
 	Report        *ProcessSessionDeleteReport `protobuf:"bytes,1,opt,name=report,proto3" json:"report,omitempty"`

@@ -90,7 +90,7 @@ func (x *ClaimProcessLeaseRequest) GetSession() *SessionStamp {
 	return nil
 }
 
-// ClaimProcessLeaseResponse is the answer of ClaimProcessLease.
+// ClaimProcessLeaseResponse is the result of ClaimProcessLease.
 type ClaimProcessLeaseResponse struct {
 	state         protoimpl.MessageState    `protogen:"open.v1"`
 	Outcome       *ProcessLeaseClaimOutcome `protobuf:"bytes,1,opt,name=outcome,proto3" json:"outcome,omitempty"`
@@ -220,7 +220,7 @@ func (x *ReclaimProcessLeaseRequest) GetSession() *SessionStamp {
 	return nil
 }
 
-// ReclaimProcessLeaseResponse is the answer of ReclaimProcessLease.
+// ReclaimProcessLeaseResponse is the result of ReclaimProcessLease.
 type ReclaimProcessLeaseResponse struct {
 	state         protoimpl.MessageState    `protogen:"open.v1"`
 	Outcome       *ProcessLeaseClaimOutcome `protobuf:"bytes,1,opt,name=outcome,proto3" json:"outcome,omitempty"`
@@ -326,7 +326,7 @@ func (x *RenewProcessLeaseRequest) GetSession() *SessionStamp {
 	return nil
 }
 
-// RenewProcessLeaseResponse is the answer of RenewProcessLease.
+// RenewProcessLeaseResponse is the result of RenewProcessLease.
 type RenewProcessLeaseResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Lease         *ProcessLease          `protobuf:"bytes,1,opt,name=lease,proto3" json:"lease,omitempty"`
@@ -424,7 +424,7 @@ func (x *GetProcessLeaseRequest) GetReadLevel() ReadLevel {
 	return ReadLevel_READ_LEVEL_UNSPECIFIED
 }
 
-// GetProcessLeaseResponse is the answer of GetProcessLease.
+// GetProcessLeaseResponse is the result of GetProcessLease.
 type GetProcessLeaseResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Lease         *ProcessLease          `protobuf:"bytes,1,opt,name=lease,proto3" json:"lease,omitempty"`
@@ -522,7 +522,7 @@ func (x *CompleteProcessLeaseRequest) GetSession() *SessionStamp {
 	return nil
 }
 
-// CompleteProcessLeaseResponse says nothing but that it was done.
+// CompleteProcessLeaseResponse is empty.
 type CompleteProcessLeaseResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -612,7 +612,7 @@ func (x *CheckFenceRequest) GetFencingToken() uint64 {
 	return 0
 }
 
-// CheckFenceResponse is the answer of CheckFence.
+// CheckFenceResponse is the result of CheckFence.
 type CheckFenceResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Status        *FenceStatus           `protobuf:"bytes,1,opt,name=status,proto3" json:"status,omitempty"`

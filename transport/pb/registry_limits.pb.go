@@ -21,12 +21,12 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// LimitTarget names the keys that a limit or a pause is for.
+// LimitTarget names the keys that a limit or pause applies to.
 type LimitTarget struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Key   string                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"` // required
-	// The key is a prefix. Each key that begins with it has the limit for itself, and these keys
-	// take turns.
+	// The key is a prefix. The limit applies separately to each key with that prefix, and those keys
+	// are served round-robin.
 	Each          bool `protobuf:"varint,2,opt,name=each,proto3" json:"each,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -76,12 +76,13 @@ func (x *LimitTarget) GetEach() bool {
 	return false
 }
 
-// Limit bounds the work under one key.
+// Limit is the concurrency limit and rate limit of a key.
 type Limit struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The number of live leases at which ClaimNext stops; no bound if it is absent.
+	// The concurrency limit: ClaimNext stops at this many live leases. Unlimited if absent.
 	Running *uint64 `protobuf:"varint,1,opt,name=running,proto3,oneof" json:"running,omitempty"`
-	// How many grants ClaimNext makes within any per_ms of lease time. Both are 0 without a rate.
+	// The rate limit: ClaimNext grants at most `starts` leases in any per_ms of lease time. Both are
+	// 0 if there is no rate limit.
 	Starts        uint64 `protobuf:"varint,2,opt,name=starts,proto3" json:"starts,omitempty"`
 	PerMs         uint64 `protobuf:"varint,3,opt,name=per_ms,json=perMs,proto3" json:"per_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -139,7 +140,7 @@ func (x *Limit) GetPerMs() uint64 {
 	return 0
 }
 
-// LimitRecord is the present state of a key or a prefix. A prefix has no counts.
+// LimitRecord is the current state of a key or prefix. A prefix has no counts.
 type LimitRecord struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Key     string                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
@@ -148,11 +149,11 @@ type LimitRecord struct {
 	SetBy   *Author                `protobuf:"bytes,4,opt,name=set_by,json=setBy,proto3" json:"set_by,omitempty"`
 	SetAtMs uint64                 `protobuf:"varint,5,opt,name=set_at_ms,json=setAtMs,proto3" json:"set_at_ms,omitempty"`
 	Paused  *Pause                 `protobuf:"bytes,6,opt,name=paused,proto3" json:"paused,omitempty"`
-	// The live leases, and the starts in the present window.
+	// The live leases, and the starts in the current window.
 	Running uint64 `protobuf:"varint,7,opt,name=running,proto3" json:"running,omitempty"`
 	Starts  uint64 `protobuf:"varint,8,opt,name=starts,proto3" json:"starts,omitempty"`
-	// The processes that are due while this key is full or paused, and when the oldest one was
-	// registered.
+	// The throttled processes, which are due while this key is full or paused, and when the oldest
+	// was registered.
 	HeldBack         uint64 `protobuf:"varint,9,opt,name=held_back,json=heldBack,proto3" json:"held_back,omitempty"`
 	OldestHeldBackMs uint64 `protobuf:"varint,10,opt,name=oldest_held_back_ms,json=oldestHeldBackMs,proto3" json:"oldest_held_back_ms,omitempty"`
 	unknownFields    protoimpl.UnknownFields
@@ -259,7 +260,7 @@ func (x *LimitRecord) GetOldestHeldBackMs() uint64 {
 	return 0
 }
 
-// SetLimitRequest has the arguments of SetLimit.
+// SetLimitRequest holds the arguments of SetLimit.
 type SetLimitRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Target        *LimitTarget           `protobuf:"bytes,1,opt,name=target,proto3" json:"target,omitempty"` // required
@@ -320,7 +321,7 @@ func (x *SetLimitRequest) GetSession() *SessionStamp {
 	return nil
 }
 
-// SetLimitResponse is the answer of SetLimit.
+// SetLimitResponse is the result of SetLimit.
 type SetLimitResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -357,7 +358,7 @@ func (*SetLimitResponse) Descriptor() ([]byte, []int) {
 	return file_holdfast_v1_registry_limits_proto_rawDescGZIP(), []int{4}
 }
 
-// RemoveLimitRequest has the arguments of RemoveLimit.
+// RemoveLimitRequest holds the arguments of RemoveLimit.
 type RemoveLimitRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Target        *LimitTarget           `protobuf:"bytes,1,opt,name=target,proto3" json:"target,omitempty"` // required
@@ -410,7 +411,7 @@ func (x *RemoveLimitRequest) GetSession() *SessionStamp {
 	return nil
 }
 
-// RemoveLimitResponse is the answer of RemoveLimit.
+// RemoveLimitResponse is the result of RemoveLimit.
 type RemoveLimitResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -447,7 +448,7 @@ func (*RemoveLimitResponse) Descriptor() ([]byte, []int) {
 	return file_holdfast_v1_registry_limits_proto_rawDescGZIP(), []int{6}
 }
 
-// PauseLimitRequest has the arguments of PauseLimit.
+// PauseLimitRequest holds the arguments of PauseLimit.
 type PauseLimitRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Target        *LimitTarget           `protobuf:"bytes,1,opt,name=target,proto3" json:"target,omitempty"` // required
@@ -508,7 +509,7 @@ func (x *PauseLimitRequest) GetSession() *SessionStamp {
 	return nil
 }
 
-// PauseLimitResponse is the answer of PauseLimit.
+// PauseLimitResponse is the result of PauseLimit.
 type PauseLimitResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -545,7 +546,7 @@ func (*PauseLimitResponse) Descriptor() ([]byte, []int) {
 	return file_holdfast_v1_registry_limits_proto_rawDescGZIP(), []int{8}
 }
 
-// ResumeLimitRequest has the arguments of ResumeLimit.
+// ResumeLimitRequest holds the arguments of ResumeLimit.
 type ResumeLimitRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Target        *LimitTarget           `protobuf:"bytes,1,opt,name=target,proto3" json:"target,omitempty"` // required
@@ -598,7 +599,7 @@ func (x *ResumeLimitRequest) GetSession() *SessionStamp {
 	return nil
 }
 
-// ResumeLimitResponse is the answer of ResumeLimit.
+// ResumeLimitResponse is the result of ResumeLimit.
 type ResumeLimitResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -635,7 +636,7 @@ func (*ResumeLimitResponse) Descriptor() ([]byte, []int) {
 	return file_holdfast_v1_registry_limits_proto_rawDescGZIP(), []int{10}
 }
 
-// ListLimitsRequest has the arguments of ListLimits.
+// ListLimitsRequest holds the arguments of ListLimits.
 type ListLimitsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Page          *PageRequest           `protobuf:"bytes,1,opt,name=page,proto3" json:"page,omitempty"`
@@ -688,7 +689,7 @@ func (x *ListLimitsRequest) GetReadLevel() ReadLevel {
 	return ReadLevel_READ_LEVEL_UNSPECIFIED
 }
 
-// ListLimitsResponse is the answer of ListLimits.
+// ListLimitsResponse is the result of ListLimits.
 type ListLimitsResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Limits        []*LimitRecord         `protobuf:"bytes,1,rep,name=limits,proto3" json:"limits,omitempty"`
@@ -741,7 +742,7 @@ func (x *ListLimitsResponse) GetNextPageToken() string {
 	return ""
 }
 
-// ListLimitKeysRequest has the arguments of ListLimitKeys.
+// ListLimitKeysRequest holds the arguments of ListLimitKeys.
 type ListLimitKeysRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Prefix        string                 `protobuf:"bytes,1,opt,name=prefix,proto3" json:"prefix,omitempty"`
@@ -802,7 +803,7 @@ func (x *ListLimitKeysRequest) GetReadLevel() ReadLevel {
 	return ReadLevel_READ_LEVEL_UNSPECIFIED
 }
 
-// ListLimitKeysResponse is the answer of ListLimitKeys.
+// ListLimitKeysResponse is the result of ListLimitKeys.
 type ListLimitKeysResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Keys          []*LimitRecord         `protobuf:"bytes,1,rep,name=keys,proto3" json:"keys,omitempty"`

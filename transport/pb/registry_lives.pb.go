@@ -21,14 +21,15 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Continuation says how a process goes on. An empty one keeps all results, signals and answers.
+// Continuation says how to continue a process. By default all step results, signals and answers are
+// kept.
 type Continuation struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Keep none of them.
+	// Discard all of them.
 	Restart bool `protobuf:"varint,1,opt,name=restart,proto3" json:"restart,omitempty"`
-	// A step, question or signal. Its first event and all later ones are forgotten.
+	// A step, question or signal. Its first event and all later events are discarded.
 	From string `protobuf:"bytes,2,opt,name=from,proto3" json:"from,omitempty"`
-	// Let owner_bound processes go on too.
+	// Also continue owner_bound processes.
 	IncludeOnce   bool   `protobuf:"varint,3,opt,name=include_once,json=includeOnce,proto3" json:"include_once,omitempty"`
 	Reason        string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -93,18 +94,18 @@ func (x *Continuation) GetReason() string {
 	return ""
 }
 
-// ContinuePreview tells what the next life of a process would begin with. Each list has at most
-// 100 names.
+// ContinuePreview describes what the next generation would start with. Each list has at most 100
+// names.
 type ContinuePreview struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Kept      []string               `protobuf:"bytes,1,rep,name=kept,proto3" json:"kept,omitempty"`
 	Forgotten []string               `protobuf:"bytes,2,rep,name=forgotten,proto3" json:"forgotten,omitempty"`
-	// The other processes that would go on.
+	// The other processes that would be continued too.
 	Children uint64   `protobuf:"varint,3,opt,name=children,proto3" json:"children,omitempty"`
 	ChildIds []string `protobuf:"bytes,4,rep,name=child_ids,json=childIds,proto3" json:"child_ids,omitempty"`
-	// The children whose failures stay, because the process took a step behind them.
+	// The children that stay failed, because the process ran a later step.
 	Handled []string `protobuf:"bytes,5,rep,name=handled,proto3" json:"handled,omitempty"`
-	// An ancestor that has read the failure of the process, and does without it.
+	// An ancestor that has already handled the failure of the process.
 	HandledBy     string `protobuf:"bytes,6,opt,name=handled_by,json=handledBy,proto3" json:"handled_by,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -182,7 +183,7 @@ func (x *ContinuePreview) GetHandledBy() string {
 	return ""
 }
 
-// ContinueProcessRequest has the arguments of ContinueProcess.
+// ContinueProcessRequest holds the arguments of ContinueProcess.
 type ContinueProcessRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	ProcessId     string                 `protobuf:"bytes,1,opt,name=process_id,json=processId,proto3" json:"process_id,omitempty"` // required
@@ -243,7 +244,7 @@ func (x *ContinueProcessRequest) GetSession() *SessionStamp {
 	return nil
 }
 
-// ContinueProcessResponse is the answer of ContinueProcess.
+// ContinueProcessResponse is the result of ContinueProcess.
 type ContinueProcessResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Record        *ProcessRecord         `protobuf:"bytes,1,opt,name=record,proto3" json:"record,omitempty"`
@@ -288,7 +289,7 @@ func (x *ContinueProcessResponse) GetRecord() *ProcessRecord {
 	return nil
 }
 
-// PreviewContinueRequest has the arguments of PreviewContinue.
+// PreviewContinueRequest holds the arguments of PreviewContinue.
 type PreviewContinueRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	ProcessId     string                 `protobuf:"bytes,1,opt,name=process_id,json=processId,proto3" json:"process_id,omitempty"` // required
@@ -349,7 +350,7 @@ func (x *PreviewContinueRequest) GetReadLevel() ReadLevel {
 	return ReadLevel_READ_LEVEL_UNSPECIFIED
 }
 
-// PreviewContinueResponse is the answer of PreviewContinue.
+// PreviewContinueResponse is the result of PreviewContinue.
 type PreviewContinueResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Preview       *ContinuePreview       `protobuf:"bytes,1,opt,name=preview,proto3" json:"preview,omitempty"`
@@ -394,7 +395,7 @@ func (x *PreviewContinueResponse) GetPreview() *ContinuePreview {
 	return nil
 }
 
-// EarlierEventsRequest has the arguments of EarlierEvents.
+// EarlierEventsRequest holds the arguments of EarlierEvents.
 type EarlierEventsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	ProcessId     string                 `protobuf:"bytes,1,opt,name=process_id,json=processId,proto3" json:"process_id,omitempty"` // required
@@ -455,7 +456,7 @@ func (x *EarlierEventsRequest) GetReadLevel() ReadLevel {
 	return ReadLevel_READ_LEVEL_UNSPECIFIED
 }
 
-// EarlierEventsResponse is the answer of EarlierEvents.
+// EarlierEventsResponse is the result of EarlierEvents.
 type EarlierEventsResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Events        []*ProcessEvent        `protobuf:"bytes,1,rep,name=events,proto3" json:"events,omitempty"`

@@ -58,7 +58,7 @@ func (*DurabilityTierRequest) Descriptor() ([]byte, []int) {
 	return file_holdfast_v1_registry_processes_proto_rawDescGZIP(), []int{0}
 }
 
-// DurabilityTierResponse is the answer of DurabilityTier.
+// DurabilityTierResponse is the result of DurabilityTier.
 type DurabilityTierResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Tier          DurabilityTier         `protobuf:"varint,1,opt,name=tier,proto3,enum=holdfast.v1.DurabilityTier" json:"tier,omitempty"`
@@ -156,7 +156,7 @@ func (x *RegisterProcessRequest) GetSession() *SessionStamp {
 	return nil
 }
 
-// RegisterProcessResponse is the answer of RegisterProcess.
+// RegisterProcessResponse is the result of RegisterProcess.
 type RegisterProcessResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Record        *ProcessRecord         `protobuf:"bytes,1,opt,name=record,proto3" json:"record,omitempty"`
@@ -270,7 +270,7 @@ func (x *SetExternalRefRequest) GetSession() *SessionStamp {
 	return nil
 }
 
-// SetExternalRefResponse is the answer of SetExternalRef.
+// SetExternalRefResponse is the result of SetExternalRef.
 type SetExternalRefResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Record        *ProcessRecord         `protobuf:"bytes,1,opt,name=record,proto3" json:"record,omitempty"`
@@ -368,7 +368,7 @@ func (x *GetProcessRequest) GetReadLevel() ReadLevel {
 	return ReadLevel_READ_LEVEL_UNSPECIFIED
 }
 
-// GetProcessResponse is the answer of GetProcess.
+// GetProcessResponse is the result of GetProcess.
 type GetProcessResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Record        *ProcessRecord         `protobuf:"bytes,1,opt,name=record,proto3" json:"record,omitempty"`
@@ -474,7 +474,7 @@ func (x *ListProcessesRequest) GetReadLevel() ReadLevel {
 	return ReadLevel_READ_LEVEL_UNSPECIFIED
 }
 
-// ListProcessesResponse is the answer of ListProcesses.
+// ListProcessesResponse is the result of ListProcesses.
 type ListProcessesResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Records []*ProcessRecord       `protobuf:"bytes,1,rep,name=records,proto3" json:"records,omitempty"`
@@ -581,7 +581,7 @@ func (x *ListNonTerminalRequest) GetReadLevel() ReadLevel {
 	return ReadLevel_READ_LEVEL_UNSPECIFIED
 }
 
-// ListNonTerminalResponse is the answer of ListNonTerminal.
+// ListNonTerminalResponse is the result of ListNonTerminal.
 type ListNonTerminalResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Records []*ProcessRecord       `protobuf:"bytes,1,rep,name=records,proto3" json:"records,omitempty"`
@@ -704,7 +704,7 @@ func (x *CompleteProcessRequest) GetSession() *SessionStamp {
 	return nil
 }
 
-// CompleteProcessResponse is the answer of CompleteProcess.
+// CompleteProcessResponse is the result of CompleteProcess.
 type CompleteProcessResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Record        *ProcessRecord         `protobuf:"bytes,1,opt,name=record,proto3" json:"record,omitempty"`
@@ -818,7 +818,7 @@ func (x *RecordFirstStartedRequest) GetSession() *SessionStamp {
 	return nil
 }
 
-// RecordFirstStartedResponse is the answer of RecordFirstStarted.
+// RecordFirstStartedResponse is the result of RecordFirstStarted.
 type RecordFirstStartedResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Record        *ProcessRecord         `protobuf:"bytes,1,opt,name=record,proto3" json:"record,omitempty"`
@@ -932,7 +932,7 @@ func (x *RequestProcessAbandonRequest) GetSession() *SessionStamp {
 	return nil
 }
 
-// RequestProcessAbandonResponse is the answer of RequestProcessAbandon.
+// RequestProcessAbandonResponse is the result of RequestProcessAbandon.
 type RequestProcessAbandonResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Record        *ProcessRecord         `protobuf:"bytes,1,opt,name=record,proto3" json:"record,omitempty"`
@@ -1046,7 +1046,7 @@ func (x *SetProcessWaitRequest) GetSession() *SessionStamp {
 	return nil
 }
 
-// SetProcessWaitResponse is the answer of SetProcessWait.
+// SetProcessWaitResponse is the result of SetProcessWait.
 type SetProcessWaitResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Record        *ProcessRecord         `protobuf:"bytes,1,opt,name=record,proto3" json:"record,omitempty"`
@@ -1152,7 +1152,7 @@ func (x *ClearProcessWaitRequest) GetSession() *SessionStamp {
 	return nil
 }
 
-// ClearProcessWaitResponse is the answer of ClearProcessWait.
+// ClearProcessWaitResponse is the result of ClearProcessWait.
 type ClearProcessWaitResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Record        *ProcessRecord         `protobuf:"bytes,1,opt,name=record,proto3" json:"record,omitempty"`
@@ -1250,7 +1250,7 @@ func (x *PruneTerminalProcessesRequest) GetSession() *SessionStamp {
 	return nil
 }
 
-// PruneTerminalProcessesResponse is the answer of PruneTerminalProcesses.
+// PruneTerminalProcessesResponse is the result of PruneTerminalProcesses.
 type PruneTerminalProcessesResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Report        *ProcessPruneReport    `protobuf:"bytes,1,opt,name=report,proto3" json:"report,omitempty"`
@@ -1299,7 +1299,7 @@ func (x *PruneTerminalProcessesResponse) GetReport() *ProcessPruneReport {
 type PruneProcessesRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	CutoffEpochMs uint64                 `protobuf:"varint,1,opt,name=cutoff_epoch_ms,json=cutoffEpochMs,proto3" json:"cutoff_epoch_ms,omitempty"`
-	// Without a status it selects all that have ended.
+	// Without a status, the filter selects all finished processes.
 	Filter        *ProcessListFilter `protobuf:"bytes,2,opt,name=filter,proto3" json:"filter,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1349,7 +1349,7 @@ func (x *PruneProcessesRequest) GetFilter() *ProcessListFilter {
 	return nil
 }
 
-// PruneProcessesResponse is the answer of PruneProcesses.
+// PruneProcessesResponse is the result of PruneProcesses.
 type PruneProcessesResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Report        *ProcessPruneReport    `protobuf:"bytes,1,opt,name=report,proto3" json:"report,omitempty"`
@@ -1394,15 +1394,15 @@ func (x *PruneProcessesResponse) GetReport() *ProcessPruneReport {
 	return nil
 }
 
-// RetentionRule says how long processes stay after their last update, once they have
-// ended: 0 keeps them for ever.
+// RetentionRule says how long finished processes are retained after their last update. 0 retains
+// them forever.
 type RetentionRule struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Empty for all kinds without a rule of their own.
+	// Empty for the default rule, which covers kinds without their own.
 	Kind string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
-	// For those that have succeeded.
+	// For processes that succeeded.
 	CompletedMs uint64 `protobuf:"varint,2,opt,name=completed_ms,json=completedMs,proto3" json:"completed_ms,omitempty"`
-	// For all others.
+	// For all other finished processes.
 	FailedMs      uint64 `protobuf:"varint,3,opt,name=failed_ms,json=failedMs,proto3" json:"failed_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1512,7 +1512,7 @@ func (x *SetRetentionRequest) GetSession() *SessionStamp {
 	return nil
 }
 
-// SetRetentionResponse says nothing but that it was done.
+// SetRetentionResponse is empty.
 type SetRetentionResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -1552,7 +1552,7 @@ func (*SetRetentionResponse) Descriptor() ([]byte, []int) {
 // RemoveRetentionRequest names the rule.
 type RemoveRetentionRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Empty for the rule of all kinds without one of their own.
+	// Empty for the default rule.
 	Kind          string        `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
 	Session       *SessionStamp `protobuf:"bytes,100,opt,name=session,proto3" json:"session,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1603,7 +1603,7 @@ func (x *RemoveRetentionRequest) GetSession() *SessionStamp {
 	return nil
 }
 
-// RemoveRetentionResponse says nothing but that it was done.
+// RemoveRetentionResponse is empty.
 type RemoveRetentionResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -1640,7 +1640,7 @@ func (*RemoveRetentionResponse) Descriptor() ([]byte, []int) {
 	return file_holdfast_v1_registry_processes_proto_rawDescGZIP(), []int{30}
 }
 
-// ListRetentionRequest has no arguments but the read level.
+// ListRetentionRequest has only a read level.
 type ListRetentionRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	ReadLevel     ReadLevel              `protobuf:"varint,100,opt,name=read_level,json=readLevel,proto3,enum=holdfast.v1.ReadLevel" json:"read_level,omitempty"`
@@ -1685,7 +1685,7 @@ func (x *ListRetentionRequest) GetReadLevel() ReadLevel {
 	return ReadLevel_READ_LEVEL_UNSPECIFIED
 }
 
-// ListRetentionResponse has all rules.
+// ListRetentionResponse lists the rules.
 type ListRetentionResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Rules         []*RetentionRule       `protobuf:"bytes,1,rep,name=rules,proto3" json:"rules,omitempty"`

@@ -25,19 +25,17 @@ const (
 type ClaimNextRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Owner *LeaseOwnerIdentity    `protobuf:"bytes,1,opt,name=owner,proto3" json:"owner,omitempty"` // required
-	// How long the leases last, in milliseconds of lease time, at least 1.
+	// The lease duration in milliseconds of lease time, at least 1.
 	TtlMs uint64 `protobuf:"varint,2,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"` // required
-	// How many processes are wanted, from 1 to 100.
+	// The maximum number of processes to claim, from 1 to 100.
 	Limit int64 `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"` // required
-	// The kinds of process identities that are wanted, at most 64; none are all.
+	// The process kinds to claim, at most 64. Empty means all kinds.
 	Kinds []string `protobuf:"bytes,4,rep,name=kinds,proto3" json:"kinds,omitempty"`
-	// How long to wait for something ready, at most 60000 milliseconds; 0 answers
-	// at once.
+	// How long to wait for a ready process, at most 60000 milliseconds. 0 returns immediately.
 	WaitMs uint64 `protobuf:"varint,5,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
-	// Makes the call happen once.
+	// Makes the call apply exactly once.
 	Session *SessionStamp `protobuf:"bytes,6,opt,name=session,proto3" json:"session,omitempty"`
-	// Records the first start of rerunnable processes with the claim, unless somebody has asked to
-	// cancel them.
+	// Also record the first start of rerunnable processes, unless their cancellation was requested.
 	Start         bool `protobuf:"varint,7,opt,name=start,proto3" json:"start,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -127,7 +125,7 @@ type ClaimedProcess struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Lease  *ProcessLease          `protobuf:"bytes,1,opt,name=lease,proto3" json:"lease,omitempty"`   // always there
 	Record *ProcessRecord         `protobuf:"bytes,2,opt,name=record,proto3" json:"record,omitempty"` // always there
-	// How often ClaimNext handed the process out, this time included.
+	// How often ClaimNext has dispatched the process, including this time.
 	Attempt       uint64 `protobuf:"varint,3,opt,name=attempt,proto3" json:"attempt,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -184,7 +182,7 @@ func (x *ClaimedProcess) GetAttempt() uint64 {
 	return 0
 }
 
-// ClaimNextResponse is the answer of ClaimNext, in the order in which they were due.
+// ClaimNextResponse lists the claims in the order in which they were due.
 type ClaimNextResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Claims        []*ClaimedProcess      `protobuf:"bytes,1,rep,name=claims,proto3" json:"claims,omitempty"`
@@ -233,10 +231,10 @@ func (x *ClaimNextResponse) GetClaims() []*ClaimedProcess {
 type ReleaseForRetryRequest struct {
 	state      protoimpl.MessageState  `protogen:"open.v1"`
 	Completion *ProcessLeaseCompletion `protobuf:"bytes,1,opt,name=completion,proto3" json:"completion,omitempty"` // required
-	// When ClaimNext may hand the process out again; without it after the backoff
-	// of the policy if there is a failure, and else at once.
+	// When ClaimNext may dispatch the process again. The default is after the policy's backoff if
+	// there is a failure, and immediately otherwise.
 	NotBefore *Moment `protobuf:"bytes,2,opt,name=not_before,json=notBefore,proto3" json:"not_before,omitempty"`
-	// Makes the call happen once.
+	// Makes the call apply exactly once.
 	Session *SessionStamp `protobuf:"bytes,3,opt,name=session,proto3" json:"session,omitempty"`
 	// Why the attempt failed, if it did.
 	Failure       *RunFailure `protobuf:"bytes,4,opt,name=failure,proto3" json:"failure,omitempty"`
@@ -302,7 +300,7 @@ func (x *ReleaseForRetryRequest) GetFailure() *RunFailure {
 	return nil
 }
 
-// ReleaseForRetryResponse says nothing but that it was done.
+// ReleaseForRetryResponse is empty.
 type ReleaseForRetryResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -344,7 +342,7 @@ type ParkRequest struct {
 	state      protoimpl.MessageState  `protogen:"open.v1"`
 	Completion *ProcessLeaseCompletion `protobuf:"bytes,1,opt,name=completion,proto3" json:"completion,omitempty"` // required
 	Parking    *Parking                `protobuf:"bytes,2,opt,name=parking,proto3" json:"parking,omitempty"`       // required
-	// Makes the call happen once.
+	// Makes the call apply exactly once.
 	Session       *SessionStamp `protobuf:"bytes,3,opt,name=session,proto3" json:"session,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -401,7 +399,7 @@ func (x *ParkRequest) GetSession() *SessionStamp {
 	return nil
 }
 
-// ParkResponse says nothing but that it was done.
+// ParkResponse is empty.
 type ParkResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -438,19 +436,18 @@ func (*ParkResponse) Descriptor() ([]byte, []int) {
 	return file_holdfast_v1_registry_queue_proto_rawDescGZIP(), []int{6}
 }
 
-// UpdateProcessRequest holds the arguments of UpdateProcess. What is absent
-// stays as it is.
+// UpdateProcessRequest holds the arguments of UpdateProcess. Absent fields are left unchanged.
 type UpdateProcessRequest struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	ProcessId string                 `protobuf:"bytes,1,opt,name=process_id,json=processId,proto3" json:"process_id,omitempty"` // required
 	Policy    *ProcessPolicy         `protobuf:"bytes,2,opt,name=policy,proto3" json:"policy,omitempty"`
-	// An empty one makes the process ready.
+	// An empty Moment makes the process ready.
 	NotBefore *Moment `protobuf:"bytes,3,opt,name=not_before,json=notBefore,proto3" json:"not_before,omitempty"`
-	// Makes the call happen once.
+	// Makes the call apply exactly once.
 	Session *SessionStamp `protobuf:"bytes,4,opt,name=session,proto3" json:"session,omitempty"`
-	// Added to those that the process declares. One of the same name must be equal.
+	// Added to the declared event types. Redeclaring a name requires an identical declaration.
 	EventTypes []*ProcessEventType `protobuf:"bytes,5,rep,name=event_types,json=eventTypes,proto3" json:"event_types,omitempty"`
-	// Replace the keys of the process. A live lease keeps the keys that it has.
+	// Replaces the limit keys of the process. A live lease keeps its current keys.
 	LimitKeys     *LimitKeys `protobuf:"bytes,6,opt,name=limit_keys,json=limitKeys,proto3" json:"limit_keys,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -528,7 +525,7 @@ func (x *UpdateProcessRequest) GetLimitKeys() *LimitKeys {
 	return nil
 }
 
-// LimitKeys are the keys of a process in an update, where an empty list differs from none.
+// LimitKeys wraps the keys of an update, so that an empty list differs from an absent one.
 type LimitKeys struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Keys          []string               `protobuf:"bytes,1,rep,name=keys,proto3" json:"keys,omitempty"`
@@ -573,7 +570,7 @@ func (x *LimitKeys) GetKeys() []string {
 	return nil
 }
 
-// UpdateProcessResponse is the answer of UpdateProcess.
+// UpdateProcessResponse is the result of UpdateProcess.
 type UpdateProcessResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Record        *ProcessRecord         `protobuf:"bytes,1,opt,name=record,proto3" json:"record,omitempty"`
@@ -618,7 +615,7 @@ func (x *UpdateProcessResponse) GetRecord() *ProcessRecord {
 	return nil
 }
 
-// WorkCountsRequest has no arguments but the read level.
+// WorkCountsRequest has only a read level.
 type WorkCountsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	ReadLevel     ReadLevel              `protobuf:"varint,100,opt,name=read_level,json=readLevel,proto3,enum=holdfast.v1.ReadLevel" json:"read_level,omitempty"`
@@ -663,7 +660,7 @@ func (x *WorkCountsRequest) GetReadLevel() ReadLevel {
 	return ReadLevel_READ_LEVEL_UNSPECIFIED
 }
 
-// WorkCountsResponse is the answer of WorkCounts, by kind.
+// WorkCountsResponse has one count for each kind.
 type WorkCountsResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Counts        []*WorkCount           `protobuf:"bytes,1,rep,name=counts,proto3" json:"counts,omitempty"`
@@ -708,7 +705,7 @@ func (x *WorkCountsResponse) GetCounts() []*WorkCount {
 	return nil
 }
 
-// ProcessEnd is the output of a process, with the fence of the attempt that came to it.
+// ProcessEnd is the output of a process, with the fence of the attempt that produced it.
 type ProcessEnd struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	ProcessId     string                 `protobuf:"bytes,1,opt,name=process_id,json=processId,proto3" json:"process_id,omitempty"` // required
@@ -769,10 +766,10 @@ func (x *ProcessEnd) GetFence() *Fence {
 	return nil
 }
 
-// RefusedEnd is an end that changed nothing.
+// RefusedEnd is an entry that was rejected and changed nothing.
 type RefusedEnd struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Its place in the request, from 0.
+	// Its zero-based index in the request.
 	Index         uint64       `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
 	Refusal       *ErrorDetail `protobuf:"bytes,2,opt,name=refusal,proto3" json:"refusal,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -823,7 +820,7 @@ func (x *RefusedEnd) GetRefusal() *ErrorDetail {
 	return nil
 }
 
-// FinishProcessesRequest has from 1 to 256 ends.
+// FinishProcessesRequest has 1 to 256 entries.
 type FinishProcessesRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Ends          []*ProcessEnd          `protobuf:"bytes,1,rep,name=ends,proto3" json:"ends,omitempty"` // required
@@ -876,7 +873,7 @@ func (x *FinishProcessesRequest) GetSession() *SessionStamp {
 	return nil
 }
 
-// FinishProcessesResponse has the ends that were refused. All others are done.
+// FinishProcessesResponse lists the rejected entries. All others were applied.
 type FinishProcessesResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Refused       []*RefusedEnd          `protobuf:"bytes,1,rep,name=refused,proto3" json:"refused,omitempty"`

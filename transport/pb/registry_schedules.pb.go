@@ -21,11 +21,11 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// ScheduleOverlap says what happens at a time when the last job has not ended.
+// ScheduleOverlap says what happens when a run is due while the previous job is unfinished.
 type ScheduleOverlap int32
 
 const (
-	ScheduleOverlap_SCHEDULE_OVERLAP_UNSPECIFIED ScheduleOverlap = 0 // as start
+	ScheduleOverlap_SCHEDULE_OVERLAP_UNSPECIFIED ScheduleOverlap = 0 // defaults to start
 	ScheduleOverlap_SCHEDULE_OVERLAP_START       ScheduleOverlap = 1
 	ScheduleOverlap_SCHEDULE_OVERLAP_SKIP        ScheduleOverlap = 2
 	ScheduleOverlap_SCHEDULE_OVERLAP_WAIT        ScheduleOverlap = 3
@@ -74,8 +74,7 @@ func (ScheduleOverlap) EnumDescriptor() ([]byte, []int) {
 	return file_holdfast_v1_registry_schedules_proto_rawDescGZIP(), []int{0}
 }
 
-// ScheduleKey names a schedule. The kind may be left out if no other kind has a schedule
-// of this name.
+// ScheduleKey names a schedule. The kind may be omitted if the name is unique.
 type ScheduleKey struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"` // required
@@ -128,12 +127,12 @@ func (x *ScheduleKey) GetKind() string {
 	return ""
 }
 
-// ScheduledJob is a job that is made again and again.
+// ScheduledJob is a recurring job.
 type ScheduledJob struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Times as in a crontab, in UTC.
+	// A cron expression. The default time zone is UTC.
 	Times string `protobuf:"bytes,1,opt,name=times,proto3" json:"times,omitempty"` // required
-	// The registration of each job. The job of a time has that time behind its id.
+	// The registration for each run. The scheduled time is appended to its ID.
 	Registration  *ProcessRegistration `protobuf:"bytes,2,opt,name=registration,proto3" json:"registration,omitempty"` // required
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -183,12 +182,12 @@ func (x *ScheduledJob) GetRegistration() *ProcessRegistration {
 	return nil
 }
 
-// ScheduleSpec says when which jobs are made. All jobs have the same id, which is the name
-// of the schedule, and the same kind.
+// ScheduleSpec says which jobs are created and when. All its jobs have the same kind and the same
+// ID, which is the name of the schedule.
 type ScheduleSpec struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Jobs  []*ScheduledJob        `protobuf:"bytes,1,rep,name=jobs,proto3" json:"jobs,omitempty"` // required
-	// How many of the missed times are made up, the latest ones; 100 if it is absent.
+	// How many of the latest missed runs are backfilled; 100 if absent.
 	Missed        *uint64         `protobuf:"varint,2,opt,name=missed,proto3,oneof" json:"missed,omitempty"`
 	Overlap       ScheduleOverlap `protobuf:"varint,3,opt,name=overlap,proto3,enum=holdfast.v1.ScheduleOverlap" json:"overlap,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -246,10 +245,10 @@ func (x *ScheduleSpec) GetOverlap() ScheduleOverlap {
 	return ScheduleOverlap_SCHEDULE_OVERLAP_UNSPECIFIED
 }
 
-// ScheduleRun is a job that a schedule made.
+// ScheduleRun is a job that a schedule created.
 type ScheduleRun struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The time that the job is for.
+	// The scheduled time of the run.
 	AtMs      uint64 `protobuf:"varint,1,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`
 	ProcessId string `protobuf:"bytes,2,opt,name=process_id,json=processId,proto3" json:"process_id,omitempty"`
 	// The state of the process, absent if it was deleted.
@@ -309,7 +308,7 @@ func (x *ScheduleRun) GetState() ProcessState {
 	return ProcessState_PROCESS_STATE_UNSPECIFIED
 }
 
-// ScheduleRecord is the present state of a schedule.
+// ScheduleRecord is the current state of a schedule.
 type ScheduleRecord struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -426,7 +425,7 @@ func (x *ScheduleRecord) GetProblem() string {
 	return ""
 }
 
-// DeclareScheduleRequest has the arguments of DeclareSchedule.
+// DeclareScheduleRequest holds the arguments of DeclareSchedule.
 type DeclareScheduleRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Spec          *ScheduleSpec          `protobuf:"bytes,1,opt,name=spec,proto3" json:"spec,omitempty"`                 // required
@@ -487,7 +486,7 @@ func (x *DeclareScheduleRequest) GetTtlMs() uint64 {
 	return 0
 }
 
-// DeclareScheduleResponse is the answer of DeclareSchedule.
+// DeclareScheduleResponse is the result of DeclareSchedule.
 type DeclareScheduleResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Schedule      *ScheduleRecord        `protobuf:"bytes,1,opt,name=schedule,proto3" json:"schedule,omitempty"`
@@ -532,7 +531,7 @@ func (x *DeclareScheduleResponse) GetSchedule() *ScheduleRecord {
 	return nil
 }
 
-// SetScheduleRequest has the arguments of SetSchedule.
+// SetScheduleRequest holds the arguments of SetSchedule.
 type SetScheduleRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Spec          *ScheduleSpec          `protobuf:"bytes,1,opt,name=spec,proto3" json:"spec,omitempty"` // required
@@ -585,7 +584,7 @@ func (x *SetScheduleRequest) GetSession() *SessionStamp {
 	return nil
 }
 
-// SetScheduleResponse is the answer of SetSchedule.
+// SetScheduleResponse is the result of SetSchedule.
 type SetScheduleResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Schedule      *ScheduleRecord        `protobuf:"bytes,1,opt,name=schedule,proto3" json:"schedule,omitempty"`
@@ -630,7 +629,7 @@ func (x *SetScheduleResponse) GetSchedule() *ScheduleRecord {
 	return nil
 }
 
-// RemoveScheduleRequest has the arguments of RemoveSchedule.
+// RemoveScheduleRequest holds the arguments of RemoveSchedule.
 type RemoveScheduleRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Key           *ScheduleKey           `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"` // required
@@ -683,7 +682,7 @@ func (x *RemoveScheduleRequest) GetSession() *SessionStamp {
 	return nil
 }
 
-// RemoveScheduleResponse is the answer of RemoveSchedule.
+// RemoveScheduleResponse is the result of RemoveSchedule.
 type RemoveScheduleResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -720,7 +719,7 @@ func (*RemoveScheduleResponse) Descriptor() ([]byte, []int) {
 	return file_holdfast_v1_registry_schedules_proto_rawDescGZIP(), []int{10}
 }
 
-// PauseScheduleRequest has the arguments of PauseSchedule.
+// PauseScheduleRequest holds the arguments of PauseSchedule.
 type PauseScheduleRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Key           *ScheduleKey           `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"` // required
@@ -781,7 +780,7 @@ func (x *PauseScheduleRequest) GetSession() *SessionStamp {
 	return nil
 }
 
-// PauseScheduleResponse is the answer of PauseSchedule.
+// PauseScheduleResponse is the result of PauseSchedule.
 type PauseScheduleResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Schedule      *ScheduleRecord        `protobuf:"bytes,1,opt,name=schedule,proto3" json:"schedule,omitempty"`
@@ -826,7 +825,7 @@ func (x *PauseScheduleResponse) GetSchedule() *ScheduleRecord {
 	return nil
 }
 
-// ResumeScheduleRequest has the arguments of ResumeSchedule.
+// ResumeScheduleRequest holds the arguments of ResumeSchedule.
 type ResumeScheduleRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Key           *ScheduleKey           `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"` // required
@@ -879,7 +878,7 @@ func (x *ResumeScheduleRequest) GetSession() *SessionStamp {
 	return nil
 }
 
-// ResumeScheduleResponse is the answer of ResumeSchedule.
+// ResumeScheduleResponse is the result of ResumeSchedule.
 type ResumeScheduleResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Schedule      *ScheduleRecord        `protobuf:"bytes,1,opt,name=schedule,proto3" json:"schedule,omitempty"`
@@ -924,7 +923,7 @@ func (x *ResumeScheduleResponse) GetSchedule() *ScheduleRecord {
 	return nil
 }
 
-// RunScheduleRequest has the arguments of RunSchedule.
+// RunScheduleRequest holds the arguments of RunSchedule.
 type RunScheduleRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Key           *ScheduleKey           `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"` // required
@@ -977,7 +976,7 @@ func (x *RunScheduleRequest) GetSession() *SessionStamp {
 	return nil
 }
 
-// RunScheduleResponse is the answer of RunSchedule.
+// RunScheduleResponse is the result of RunSchedule.
 type RunScheduleResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Record        *ProcessRecord         `protobuf:"bytes,1,opt,name=record,proto3" json:"record,omitempty"`
@@ -1022,7 +1021,7 @@ func (x *RunScheduleResponse) GetRecord() *ProcessRecord {
 	return nil
 }
 
-// ListSchedulesRequest has the arguments of ListSchedules.
+// ListSchedulesRequest holds the arguments of ListSchedules.
 type ListSchedulesRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Page          *PageRequest           `protobuf:"bytes,1,opt,name=page,proto3" json:"page,omitempty"`
@@ -1075,7 +1074,7 @@ func (x *ListSchedulesRequest) GetReadLevel() ReadLevel {
 	return ReadLevel_READ_LEVEL_UNSPECIFIED
 }
 
-// ListSchedulesResponse is the answer of ListSchedules.
+// ListSchedulesResponse is the result of ListSchedules.
 type ListSchedulesResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Schedules     []*ScheduleRecord      `protobuf:"bytes,1,rep,name=schedules,proto3" json:"schedules,omitempty"`

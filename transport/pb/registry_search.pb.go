@@ -21,7 +21,7 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// ProcessOrder is the order of a search. The greatest value comes first.
+// ProcessOrder is the sort key of a search. The order is descending.
 type ProcessOrder int32
 
 const (
@@ -81,9 +81,9 @@ func (ProcessOrder) EnumDescriptor() ([]byte, []int) {
 type ProcessQuery struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Filter *ProcessListFilter     `protobuf:"bytes,1,opt,name=filter,proto3" json:"filter,omitempty"`
-	// Newest first if it is left out.
+	// Defaults to newest first.
 	Order ProcessOrder `protobuf:"varint,2,opt,name=order,proto3,enum=holdfast.v1.ProcessOrder" json:"order,omitempty"`
-	// Only the processes that a person has to act on.
+	// Selects only processes that need an operator's attention.
 	NeedsLook     bool `protobuf:"varint,3,opt,name=needs_look,json=needsLook,proto3" json:"needs_look,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -140,7 +140,7 @@ func (x *ProcessQuery) GetNeedsLook() bool {
 	return false
 }
 
-// SearchProcessesRequest has the arguments of SearchProcesses.
+// SearchProcessesRequest holds the arguments of SearchProcesses.
 type SearchProcessesRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Query         *ProcessQuery          `protobuf:"bytes,1,opt,name=query,proto3" json:"query,omitempty"`
@@ -201,13 +201,13 @@ func (x *SearchProcessesRequest) GetReadLevel() ReadLevel {
 	return ReadLevel_READ_LEVEL_UNSPECIFIED
 }
 
-// SearchProcessesResponse is the answer of SearchProcesses.
+// SearchProcessesResponse is the result of SearchProcesses.
 type SearchProcessesResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Records []*ProcessRecord       `protobuf:"bytes,1,rep,name=records,proto3" json:"records,omitempty"`
 	// Empty on the last page.
 	NextPageToken string `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
-	// The processes that match, on all pages.
+	// The number of matching processes across all pages.
 	Total         uint64 `protobuf:"varint,3,opt,name=total,proto3" json:"total,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -264,20 +264,20 @@ func (x *SearchProcessesResponse) GetTotal() uint64 {
 	return 0
 }
 
-// ActivityPoint counts the processes of one step that begins at at_ms.
+// ActivityPoint has the statistics of the interval that starts at at_ms.
 type ActivityPoint struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	AtMs      uint64                 `protobuf:"varint,1,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`
 	Submitted uint64                 `protobuf:"varint,2,opt,name=submitted,proto3" json:"submitted,omitempty"`
 	Ended     uint64                 `protobuf:"varint,3,opt,name=ended,proto3" json:"ended,omitempty"`
-	// The ends as failed or abandoned.
+	// Processes that finished as failed or abandoned.
 	Failed uint64 `protobuf:"varint,4,opt,name=failed,proto3" json:"failed,omitempty"`
-	// Neither ended nor with a worker at the end of the step.
+	// Processes that were neither finished nor leased at the end of the interval.
 	Waiting uint64 `protobuf:"varint,5,opt,name=waiting,proto3" json:"waiting,omitempty"`
-	// Of the processes that ended in the step: from the registration to the first start.
+	// For processes that finished in the interval: the time from registration to first start.
 	MeanWaitMs    uint64 `protobuf:"varint,6,opt,name=mean_wait_ms,json=meanWaitMs,proto3" json:"mean_wait_ms,omitempty"`
 	LongestWaitMs uint64 `protobuf:"varint,7,opt,name=longest_wait_ms,json=longestWaitMs,proto3" json:"longest_wait_ms,omitempty"`
-	// From the first start to the end.
+	// The time from first start to finish.
 	MeanRunMs     uint64 `protobuf:"varint,8,opt,name=mean_run_ms,json=meanRunMs,proto3" json:"mean_run_ms,omitempty"`
 	LongestRunMs  uint64 `protobuf:"varint,9,opt,name=longest_run_ms,json=longestRunMs,proto3" json:"longest_run_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -377,11 +377,11 @@ func (x *ActivityPoint) GetLongestRunMs() uint64 {
 	return 0
 }
 
-// KindActivity has the points of a kind, the oldest first.
+// KindActivity has the points of one kind, oldest first.
 type KindActivity struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Kind  string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
-	// Set for the sum of the kinds that the node has no room for.
+	// Set for the aggregate of the kinds beyond those that the node tracks individually.
 	Others        bool             `protobuf:"varint,2,opt,name=others,proto3" json:"others,omitempty"`
 	Points        []*ActivityPoint `protobuf:"bytes,3,rep,name=points,proto3" json:"points,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -439,10 +439,10 @@ func (x *KindActivity) GetPoints() []*ActivityPoint {
 	return nil
 }
 
-// ActivityRequest has the arguments of Activity.
+// ActivityRequest holds the arguments of Activity.
 type ActivityRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// At most six hours, which 0 stands for too.
+	// At most six hours. 0 selects the maximum.
 	SpanMs        uint64    `protobuf:"varint,1,opt,name=span_ms,json=spanMs,proto3" json:"span_ms,omitempty"`
 	ReadLevel     ReadLevel `protobuf:"varint,100,opt,name=read_level,json=readLevel,proto3,enum=holdfast.v1.ReadLevel" json:"read_level,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -493,11 +493,11 @@ func (x *ActivityRequest) GetReadLevel() ReadLevel {
 	return ReadLevel_READ_LEVEL_UNSPECIFIED
 }
 
-// ActivityResponse is the answer of Activity.
+// ActivityResponse is the result of Activity.
 type ActivityResponse struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	StepMs uint64                 `protobuf:"varint,1,opt,name=step_ms,json=stepMs,proto3" json:"step_ms,omitempty"`
-	// The time of the first entry that the node has applied since its start.
+	// The time of the first entry that the node applied since it started.
 	KnownSinceMs  uint64          `protobuf:"varint,2,opt,name=known_since_ms,json=knownSinceMs,proto3" json:"known_since_ms,omitempty"`
 	Kinds         []*KindActivity `protobuf:"bytes,3,rep,name=kinds,proto3" json:"kinds,omitempty"`
 	unknownFields protoimpl.UnknownFields

@@ -58,7 +58,7 @@ func (*OpenSessionRequest) Descriptor() ([]byte, []int) {
 	return file_holdfast_v1_registry_sessions_proto_rawDescGZIP(), []int{0}
 }
 
-// OpenSessionResponse is the answer of OpenSession.
+// OpenSessionResponse is the result of OpenSession.
 type OpenSessionResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	SessionId     string                 `protobuf:"bytes,1,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
@@ -148,7 +148,7 @@ func (x *CloseSessionRequest) GetSessionId() string {
 	return ""
 }
 
-// CloseSessionResponse says nothing but that it was done.
+// CloseSessionResponse is empty.
 type CloseSessionResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -188,7 +188,7 @@ func (*CloseSessionResponse) Descriptor() ([]byte, []int) {
 // SettleWriteRequest holds the arguments of SettleWrite.
 type SettleWriteRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The stamp that the write was sent with; required.
+	// The stamp that the write was sent with.
 	Stamp         *SessionStamp `protobuf:"bytes,1,opt,name=stamp,proto3" json:"stamp,omitempty"` // required
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -231,13 +231,13 @@ func (x *SettleWriteRequest) GetStamp() *SessionStamp {
 	return nil
 }
 
-// SettleWriteResponse is the answer of SettleWrite.
+// SettleWriteResponse is the result of SettleWrite.
 type SettleWriteResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// True when the write was applied or refused, once and for all. False: it was
-	// not done and never will be.
+	// True if the write was definitively applied or rejected. False if it was not applied and never
+	// will be.
 	Done bool `protobuf:"varint,1,opt,name=done,proto3" json:"done,omitempty"`
-	// What the write was refused with; absent when it took effect.
+	// The error that the write was rejected with; absent if it was applied.
 	Refusal *ErrorDetail `protobuf:"bytes,2,opt,name=refusal,proto3" json:"refusal,omitempty"`
 	// The state's revision after the write.
 	Revision      uint64 `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"`

@@ -21,18 +21,17 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// ChangeKind says what a change did to a process. Take a number that you do not
-// know for any change.
+// ChangeKind says how a process changed. Treat an unknown value as a generic change.
 type ChangeKind int32
 
 const (
 	// Never sent.
 	ChangeKind_CHANGE_KIND_UNSPECIFIED ChangeKind = 0
-	// A life of the process began.
+	// A new generation of the process began.
 	ChangeKind_CHANGE_KIND_REGISTERED ChangeKind = 1
-	// An event was appended that ended nothing.
+	// A non-terminal event was appended.
 	ChangeKind_CHANGE_KIND_APPENDED ChangeKind = 2
-	// An event ended the process.
+	// A terminal event finished the process.
 	ChangeKind_CHANGE_KIND_ENDED ChangeKind = 3
 	// The first start was recorded.
 	ChangeKind_CHANGE_KIND_STARTED ChangeKind = 4
@@ -44,17 +43,17 @@ const (
 	ChangeKind_CHANGE_KIND_WAIT ChangeKind = 7
 	// A lease was granted or released.
 	ChangeKind_CHANGE_KIND_LEASE ChangeKind = 8
-	// A lease ends at another time.
+	// The expiry of a lease changed.
 	ChangeKind_CHANGE_KIND_LEASE_EXTENDED ChangeKind = 9
-	// A grant of the process was made, moved or revoked.
+	// A handle grant for the process was created, transferred or revoked.
 	ChangeKind_CHANGE_KIND_GRANT ChangeKind = 10
 	// A wake was acknowledged.
 	ChangeKind_CHANGE_KIND_ACK ChangeKind = 11
-	// The wake target was taken away with its session.
+	// The wake target was cleared because its session was deleted.
 	ChangeKind_CHANGE_KIND_WAKE_TARGET ChangeKind = 12
-	// The process was pruned: this life of it has ended.
+	// This generation of the process was pruned.
 	ChangeKind_CHANGE_KIND_PRUNED ChangeKind = 13
-	// The policy was replaced, or what the process waits for, or event types were added.
+	// The policy or the awaited condition changed, or event types were added.
 	ChangeKind_CHANGE_KIND_UPDATED ChangeKind = 14
 )
 
@@ -123,15 +122,14 @@ func (ChangeKind) EnumDescriptor() ([]byte, []int) {
 	return file_holdfast_v1_watch_proto_rawDescGZIP(), []int{0}
 }
 
-// WatchEventsRequest changes what is watched. Parts take effect in the order of
-// the fields.
+// WatchEventsRequest changes the set of watches. Its fields are applied in order.
 type WatchEventsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Watches that begin.
+	// Watches to start.
 	Add []*EventWatch `protobuf:"bytes,1,rep,name=add,proto3" json:"add,omitempty"`
-	// Watches for which further pages of events may be sent.
+	// Flow control credit for existing watches.
 	Credit []*WatchCredit `protobuf:"bytes,2,rep,name=credit,proto3" json:"credit,omitempty"`
-	// The ids of watches that end. What was sent before may still arrive.
+	// The IDs of watches to stop. Events that were already sent may still arrive.
 	Remove        []uint64 `protobuf:"varint,3,rep,packed,name=remove,proto3" json:"remove,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -188,21 +186,21 @@ func (x *WatchEventsRequest) GetRemove() []uint64 {
 	return nil
 }
 
-// EventWatch asks for the events of one process.
+// EventWatch subscribes to the events of one process.
 type EventWatch struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Names the watch in this stream; its client chooses it, once in a stream.
+	// Chosen by the client, and unique within the stream.
 	Id        uint64 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`                               // required
 	ProcessId string `protobuf:"bytes,2,opt,name=process_id,json=processId,proto3" json:"process_id,omitempty"` // required
-	// The life that the cursor is of; 0 is the life that the process has now.
+	// The generation that the cursor belongs to; 0 selects the current one.
 	Life uint64 `protobuf:"varint,3,opt,name=life,proto3" json:"life,omitempty"`
-	// Events up to this sequence are left out.
+	// Events up to and including this sequence number are skipped.
 	AfterSequence uint64 `protobuf:"varint,4,opt,name=after_sequence,json=afterSequence,proto3" json:"after_sequence,omitempty"`
-	// If not empty, events of other types are left out.
+	// If not empty, only events of this type are sent.
 	EventType string `protobuf:"bytes,5,opt,name=event_type,json=eventType,proto3" json:"event_type,omitempty"`
-	// Leaves out all events but the one that ended the process.
+	// Send only the terminal event.
 	EndOnly bool `protobuf:"varint,6,opt,name=end_only,json=endOnly,proto3" json:"end_only,omitempty"`
-	// How many pages of events may be sent before more are asked for.
+	// The initial flow control credit, in pages of events.
 	Credit        uint32 `protobuf:"varint,7,opt,name=credit,proto3" json:"credit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -287,11 +285,11 @@ func (x *EventWatch) GetCredit() uint32 {
 	return 0
 }
 
-// WatchCredit lets further pages of a watch be sent.
+// WatchCredit allows a watch to send more pages.
 type WatchCredit struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Id    uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
-	// How many more.
+	// The number of additional pages.
 	Pages         uint32 `protobuf:"varint,2,opt,name=pages,proto3" json:"pages,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -341,7 +339,7 @@ func (x *WatchCredit) GetPages() uint32 {
 	return 0
 }
 
-// WatchEventsResponse tells of any number of watches.
+// WatchEventsResponse has updates for any number of watches.
 type WatchEventsResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Watched       []*WatchedEvents       `protobuf:"bytes,1,rep,name=watched,proto3" json:"watched,omitempty"`
@@ -386,17 +384,16 @@ func (x *WatchEventsResponse) GetWatched() []*WatchedEvents {
 	return nil
 }
 
-// WatchedEvents is one page of events of a watch, or its beginning or end.
+// WatchedEvents is a page of events of one watch, or the notice that it started or terminated.
 type WatchedEvents struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The watch.
+	// The ID of the watch.
 	Id uint64 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
-	// The life that is watched. The first message of a watch tells it, before there
-	// is any event.
+	// The watched generation. The first message of a watch reports it even if there are no events.
 	Life uint64 `protobuf:"varint,2,opt,name=life,proto3" json:"life,omitempty"`
-	// The next events; a page that has any uses one credit.
+	// The next events. A non-empty page uses one credit.
 	Events []*ProcessEvent `protobuf:"bytes,3,rep,name=events,proto3" json:"events,omitempty"`
-	// When there, the watch has ended for this reason.
+	// If set, the watch was terminated with this error.
 	Ended         *ErrorDetail `protobuf:"bytes,4,opt,name=ended,proto3" json:"ended,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -460,10 +457,10 @@ func (x *WatchedEvents) GetEnded() *ErrorDetail {
 	return nil
 }
 
-// WatchChangesRequest says where to begin.
+// WatchChangesRequest says where the stream starts.
 type WatchChangesRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Behind this cursor; absent is the present.
+	// Start after this cursor. If absent, start from now.
 	After         *ChangeCursor `protobuf:"bytes,1,opt,name=after,proto3" json:"after,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -506,11 +503,11 @@ func (x *WatchChangesRequest) GetAfter() *ChangeCursor {
 	return nil
 }
 
-// ChangeCursor is a place in the history of a cluster.
+// ChangeCursor is a position in the history of a cluster.
 type ChangeCursor struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
-	// The changes up to this revision lie before the cursor.
+	// The cursor points after the changes of this revision.
 	Revision      uint64 `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -560,13 +557,12 @@ func (x *ChangeCursor) GetRevision() uint64 {
 	return 0
 }
 
-// WatchChangesResponse is a page of changes. The first one comes at once and
-// tells the cursor that the stream begins at; all changes of a revision come in
-// one page.
+// WatchChangesResponse is a page of changes. The first page is sent immediately, so that the client
+// has a cursor. The changes of one revision are never split across pages.
 type WatchChangesResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Changes []*ProcessChange       `protobuf:"bytes,1,rep,name=changes,proto3" json:"changes,omitempty"`
-	// The place behind these changes; absent in a message that says nothing.
+	// The cursor after these changes; absent in a keepalive message.
 	Cursor        *ChangeCursor `protobuf:"bytes,2,opt,name=cursor,proto3" json:"cursor,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -616,16 +612,16 @@ func (x *WatchChangesResponse) GetCursor() *ChangeCursor {
 	return nil
 }
 
-// ProcessChange tells that something about a process changed, not to what.
+// ProcessChange reports that a process changed. It does not contain the new value.
 type ProcessChange struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The state's revision just after the change.
 	Revision  uint64 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
 	ProcessId string `protobuf:"bytes,2,opt,name=process_id,json=processId,proto3" json:"process_id,omitempty"`
-	// The life of the process that changed.
+	// The generation of the process that changed.
 	Life uint64     `protobuf:"varint,3,opt,name=life,proto3" json:"life,omitempty"`
 	Kind ChangeKind `protobuf:"varint,4,opt,name=kind,proto3,enum=holdfast.v1.ChangeKind" json:"kind,omitempty"`
-	// The sequence of the new event, 0 where there is none.
+	// The sequence number of the new event, or 0 if there is none.
 	Sequence      uint64 `protobuf:"varint,5,opt,name=sequence,proto3" json:"sequence,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -27,22 +27,19 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Watches are streams of what happens. Any node serves them, from what it has
-// applied; a cursor is good on every node, so a stream that ends goes on
-// anywhere. They are never handed on to the leader.
+// Watches streams events and changes. Any node serves them from its applied state, without
+// forwarding to the leader. Cursors are valid on every node, so a stream can be resumed anywhere.
 //
-// A node sends an empty message when it has had nothing to say for some seconds: a
-// stream on which nothing comes for a quarter of a minute is dead. It ends a
-// stream with Overloaded when its client does not read, and with NoLeader when
-// the node stops or has lost sight of the leader.
+// A node sends an empty keepalive message after a few idle seconds; consider a stream dead after 15
+// seconds of silence. The node closes a stream with Overloaded if the client stops reading, and
+// with NoLeader if it shuts down or loses contact with the leader.
 type WatchesClient interface {
-	// WatchEvents streams the events of many processes: those that are stored
-	// behind a cursor, then those to come, in order, without gap or repeat.
-	// Errors of one watch end that watch alone: InvalidArgument, TooLarge,
-	// NotFound, LifeEnded, Overloaded, NotLeader, NoLeader.
+	// WatchEvents streams the events of many processes: first the stored events after a cursor, then
+	// new ones, in order and without gaps or duplicates. These errors terminate only the affected
+	// watch: InvalidArgument, TooLarge, NotFound, LifeEnded, Overloaded, NotLeader, NoLeader.
 	WatchEvents(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[WatchEventsRequest, WatchEventsResponse], error)
-	// WatchChanges streams the changes of all processes behind a cursor. Errors:
-	// InvalidArgument, Compacted, Overloaded, NotLeader, NoLeader.
+	// WatchChanges streams the changes to all processes after a cursor. Errors: InvalidArgument,
+	// Compacted, Overloaded, NotLeader, NoLeader.
 	WatchChanges(ctx context.Context, in *WatchChangesRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[WatchChangesResponse], error)
 }
 
@@ -90,22 +87,19 @@ type Watches_WatchChangesClient = grpc.ServerStreamingClient[WatchChangesRespons
 // All implementations must embed UnimplementedWatchesServer
 // for forward compatibility.
 //
-// Watches are streams of what happens. Any node serves them, from what it has
-// applied; a cursor is good on every node, so a stream that ends goes on
-// anywhere. They are never handed on to the leader.
+// Watches streams events and changes. Any node serves them from its applied state, without
+// forwarding to the leader. Cursors are valid on every node, so a stream can be resumed anywhere.
 //
-// A node sends an empty message when it has had nothing to say for some seconds: a
-// stream on which nothing comes for a quarter of a minute is dead. It ends a
-// stream with Overloaded when its client does not read, and with NoLeader when
-// the node stops or has lost sight of the leader.
+// A node sends an empty keepalive message after a few idle seconds; consider a stream dead after 15
+// seconds of silence. The node closes a stream with Overloaded if the client stops reading, and
+// with NoLeader if it shuts down or loses contact with the leader.
 type WatchesServer interface {
-	// WatchEvents streams the events of many processes: those that are stored
-	// behind a cursor, then those to come, in order, without gap or repeat.
-	// Errors of one watch end that watch alone: InvalidArgument, TooLarge,
-	// NotFound, LifeEnded, Overloaded, NotLeader, NoLeader.
+	// WatchEvents streams the events of many processes: first the stored events after a cursor, then
+	// new ones, in order and without gaps or duplicates. These errors terminate only the affected
+	// watch: InvalidArgument, TooLarge, NotFound, LifeEnded, Overloaded, NotLeader, NoLeader.
 	WatchEvents(grpc.BidiStreamingServer[WatchEventsRequest, WatchEventsResponse]) error
-	// WatchChanges streams the changes of all processes behind a cursor. Errors:
-	// InvalidArgument, Compacted, Overloaded, NotLeader, NoLeader.
+	// WatchChanges streams the changes to all processes after a cursor. Errors: InvalidArgument,
+	// Compacted, Overloaded, NotLeader, NoLeader.
 	WatchChanges(*WatchChangesRequest, grpc.ServerStreamingServer[WatchChangesResponse]) error
 	mustEmbedUnimplementedWatchesServer()
 }

@@ -21,20 +21,20 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// ProcessPolicy is how a process is handed out. All durations are in
-// milliseconds of lease time; 0 is no limit.
+// ProcessPolicy has the priority, retry policy and timeouts of a process. All durations are in
+// milliseconds of lease time; 0 means no limit.
 type ProcessPolicy struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// 0 to 9; a greater one comes first.
+	// 0 to 9; higher priorities are dispatched first.
 	Priority uint32 `protobuf:"varint,1,opt,name=priority,proto3" json:"priority,omitempty"`
-	// The process ends as failed with this failure.
+	// The process fails permanently after this many failed attempts.
 	MaxFailures uint64   `protobuf:"varint,2,opt,name=max_failures,json=maxFailures,proto3" json:"max_failures,omitempty"`
 	Backoff     *Backoff `protobuf:"bytes,3,opt,name=backoff,proto3" json:"backoff,omitempty"`
-	// How long an attempt may take.
+	// The timeout of one attempt.
 	AttemptMs uint64 `protobuf:"varint,4,opt,name=attempt_ms,json=attemptMs,proto3" json:"attempt_ms,omitempty"`
-	// How long the process may take, from its registration.
+	// The timeout of the whole process, counted from its registration.
 	TotalMs uint64 `protobuf:"varint,5,opt,name=total_ms,json=totalMs,proto3" json:"total_ms,omitempty"`
-	// In ascending order of their keys.
+	// Sorted by key.
 	Labels        []*Label `protobuf:"bytes,6,rep,name=labels,proto3" json:"labels,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -112,13 +112,13 @@ func (x *ProcessPolicy) GetLabels() []*Label {
 	return nil
 }
 
-// Backoff is the wait after a failure.
+// Backoff is the exponential backoff between failed attempts.
 type Backoff struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	FirstMs uint64                 `protobuf:"varint,1,opt,name=first_ms,json=firstMs,proto3" json:"first_ms,omitempty"`
-	// Each wait in percent of the one before, at least 100; 0 is 200.
+	// Each delay as a percentage of the previous one, at least 100. 0 selects 200.
 	FactorPercent uint64 `protobuf:"varint,2,opt,name=factor_percent,json=factorPercent,proto3" json:"factor_percent,omitempty"`
-	// 0 is no limit.
+	// The maximum delay; 0 means no limit.
 	LongestMs     uint64 `protobuf:"varint,3,opt,name=longest_ms,json=longestMs,proto3" json:"longest_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -175,7 +175,7 @@ func (x *Backoff) GetLongestMs() uint64 {
 	return 0
 }
 
-// Label is for people and filters.
+// Label is a key-value pair for display and filtering.
 type Label struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Key           string                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
@@ -228,12 +228,12 @@ func (x *Label) GetValue() string {
 	return ""
 }
 
-// Moment is a time to come; at most one field is set.
+// Moment is a future time. At most one field is set.
 type Moment struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Milliseconds of lease time from now.
 	AfterMs uint64 `protobuf:"varint,1,opt,name=after_ms,json=afterMs,proto3" json:"after_ms,omitempty"`
-	// A time on the cluster's clock, in epoch milliseconds.
+	// A time on the cluster clock, in epoch milliseconds.
 	AtMs          uint64 `protobuf:"varint,2,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -288,7 +288,7 @@ type RunFailure struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Code    string                 `protobuf:"bytes,1,opt,name=code,proto3" json:"code,omitempty"`
 	Message string                 `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
-	// Set by the registry, and ignored in requests, like owner.
+	// at_ms and owner are set by the registry and ignored in requests.
 	AtMs          uint64              `protobuf:"varint,3,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`
 	Owner         *LeaseOwnerIdentity `protobuf:"bytes,4,opt,name=owner,proto3" json:"owner,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -353,15 +353,15 @@ func (x *RunFailure) GetOwner() *LeaseOwnerIdentity {
 	return nil
 }
 
-// Parking is what a process waits for without a worker; the first thing that
-// comes makes it ready.
+// Parking lists the conditions that a suspended process waits for. The first one to occur makes it
+// ready.
 type Parking struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	EventTypes []string               `protobuf:"bytes,1,rep,name=event_types,json=eventTypes,proto3" json:"event_types,omitempty"`
-	// Only events behind this sequence count.
+	// Only events after this sequence number count.
 	AfterSequence uint64  `protobuf:"varint,2,opt,name=after_sequence,json=afterSequence,proto3" json:"after_sequence,omitempty"`
 	Until         *Moment `protobuf:"bytes,3,opt,name=until,proto3" json:"until,omitempty"`
-	// A process whose end it waits for.
+	// Wait for this process to finish.
 	ProcessId     string `protobuf:"bytes,4,opt,name=process_id,json=processId,proto3" json:"process_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -425,17 +425,17 @@ func (x *Parking) GetProcessId() string {
 	return ""
 }
 
-// ProcessRuns tells how it goes with a process.
+// ProcessRuns is the execution history of a process.
 type ProcessRuns struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// How often ClaimNext handed it out.
+	// How often ClaimNext has dispatched it.
 	Attempts    uint64      `protobuf:"varint,1,opt,name=attempts,proto3" json:"attempts,omitempty"`
 	Failures    uint64      `protobuf:"varint,2,opt,name=failures,proto3" json:"failures,omitempty"`
 	LastFailure *RunFailure `protobuf:"bytes,3,opt,name=last_failure,json=lastFailure,proto3" json:"last_failure,omitempty"`
-	// Before this time on the cluster's clock ClaimNext does not hand it out.
+	// ClaimNext does not dispatch it before this time on the cluster clock.
 	NotBeforeMs uint64   `protobuf:"varint,4,opt,name=not_before_ms,json=notBeforeMs,proto3" json:"not_before_ms,omitempty"`
 	Parked      *Parking `protobuf:"bytes,5,opt,name=parked,proto3" json:"parked,omitempty"`
-	// The last leases that ended, the newest last.
+	// The most recent past leases, newest last.
 	PastLeases []*PastLease `protobuf:"bytes,6,rep,name=past_leases,json=pastLeases,proto3" json:"past_leases,omitempty"`
 	// The steps of a running job that have a failed attempt and no outcome yet:
 	// at most 8, the newest last. Needs format 3.
@@ -538,7 +538,7 @@ type StepFailure struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The path of the step, such as "order/charge".
 	Step string `protobuf:"bytes,1,opt,name=step,proto3" json:"step,omitempty"`
-	// Those of the error, each cut to 256 bytes.
+	// The code and message of the error, each truncated to 256 bytes.
 	Code    string `protobuf:"bytes,2,opt,name=code,proto3" json:"code,omitempty"`
 	Message string `protobuf:"bytes,3,opt,name=message,proto3" json:"message,omitempty"`
 	// The failed attempts of the step so far.
@@ -613,13 +613,13 @@ func (x *StepFailure) GetAtMs() uint64 {
 	return 0
 }
 
-// PastLease tells who had a process, and how that ended.
+// PastLease records who held a lease and the outcome of the attempt.
 type PastLease struct {
 	state        protoimpl.MessageState `protogen:"open.v1"`
 	OwnerId      string                 `protobuf:"bytes,1,opt,name=owner_id,json=ownerId,proto3" json:"owner_id,omitempty"`
 	FencingToken uint64                 `protobuf:"varint,2,opt,name=fencing_token,json=fencingToken,proto3" json:"fencing_token,omitempty"`
 	ClaimedAtMs  uint64                 `protobuf:"varint,3,opt,name=claimed_at_ms,json=claimedAtMs,proto3" json:"claimed_at_ms,omitempty"`
-	// When it was released, taken over, or ran out.
+	// When the lease was released, taken over, or expired.
 	EndedAtMs uint64 `protobuf:"varint,4,opt,name=ended_at_ms,json=endedAtMs,proto3" json:"ended_at_ms,omitempty"`
 	// The failure of the attempt, empty if it did not fail.
 	Code          string `protobuf:"bytes,5,opt,name=code,proto3" json:"code,omitempty"`
@@ -700,18 +700,18 @@ func (x *PastLease) GetMessage() string {
 	return ""
 }
 
-// WorkCount counts the processes of a kind that have not ended.
+// WorkCount counts the unfinished processes of a kind.
 type WorkCount struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Kind    string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
 	Ready   uint64                 `protobuf:"varint,2,opt,name=ready,proto3" json:"ready,omitempty"`
 	Running uint64                 `protobuf:"varint,3,opt,name=running,proto3" json:"running,omitempty"`
 	Waiting uint64                 `protobuf:"varint,4,opt,name=waiting,proto3" json:"waiting,omitempty"`
-	// Those of them with a failed attempt or a failing step.
+	// The processes with a failed attempt or a failing step.
 	Failing uint64 `protobuf:"varint,5,opt,name=failing,proto3" json:"failing,omitempty"`
-	// When the oldest ready one was registered, 0 without one.
+	// When the oldest ready process was registered; 0 if there is none.
 	OldestReadyMs uint64 `protobuf:"varint,6,opt,name=oldest_ready_ms,json=oldestReadyMs,proto3" json:"oldest_ready_ms,omitempty"`
-	// The waiting ones that only a limit or a pause keeps from being ready.
+	// The waiting processes that are only throttled by a limit or a pause.
 	HeldBack      uint64 `protobuf:"varint,7,opt,name=held_back,json=heldBack,proto3" json:"held_back,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -796,7 +796,7 @@ func (x *WorkCount) GetHeldBack() uint64 {
 	return 0
 }
 
-// Author is who did something. Nobody has checked an unverified name.
+// Author identifies who made a change. An unverified name is self-reported by the client.
 type Author struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -849,7 +849,7 @@ func (x *Author) GetUnverified() bool {
 	return false
 }
 
-// Pause tells who paused something, when and why.
+// Pause records who paused something, when and why.
 type Pause struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	By            *Author                `protobuf:"bytes,1,opt,name=by,proto3" json:"by,omitempty"`

@@ -21,40 +21,39 @@ import (
 )
 
 const (
-	// often is the longest time between two calls for which a stream is opened.
+	// A stream is opened only if two calls are less than often apart.
 	often = 100 * time.Millisecond
-	// greetingTimeout is how long a node may take to send its first message. If none comes, the
-	// node does not know such streams, or a proxy in between does not pass them on.
+	// greetingTimeout is how long to wait for the node's first message. If none arrives, the node
+	// or a proxy in between does not support pipelining.
 	greetingTimeout = time.Second
-	// pause is the time until a stream is tried again after that.
+	// pause is the delay before retrying after a stream failed to open.
 	pause = 10 * time.Second
-	// timeoutGrace is added to the time-out that a node gets for a call, so that the caller
-	// gives up first. Otherwise a node that hangs would answer in the end that the time is over,
-	// and look alive.
+	// timeoutGrace is added to the timeout sent to the node, so that the caller times out first.
+	// Otherwise a hung node would respond with a timeout error and appear healthy.
 	timeoutGrace = 100 * time.Millisecond
 )
 
-// carrier lets the calls of a connection share a stream.
+// carrier multiplexes the calls of one connection onto a stream.
 type carrier struct {
 	mu sync.Mutex
-	// stream is nil while there is none. Each call is then one of gRPC.
+	// While stream is nil, calls are ordinary unary RPCs.
 	stream   *stream
 	opening  bool
 	lastCall time.Time
 }
 
-// Option makes one connection carry its calls. It must come after all other
-// interceptors. Stats handlers see the stream, and not the calls in it.
+// Option returns a dial option that enables pipelining for one connection. It must come after all
+// other interceptors. Stats handlers see the stream rather than the calls in it.
 func Option() grpc.DialOption { return grpc.WithChainUnaryInterceptor(new(carrier).intercept) }
 
-// errNotDone tells that the node did nothing: the call is then made without the stream.
-var errNotDone = errors.New("the call was not carried out")
+// errNotDone means that the node did not run the call, so it falls back to a unary RPC.
+var errNotDone = errors.New("the call was not executed")
 
 func (c *carrier) intercept(ctx context.Context, method string, request, answer any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, options ...grpc.CallOption) error {
 	if fits(ctx, request) {
 		if stream := c.streamOf(conn); stream != nil {
 			err := stream.call(ctx, method, request.(proto.Message), answer.(proto.Message), options)
-			// A token may have been replaced since the stream began.
+			// The token may have been rotated since the stream was opened.
 			if err != errNotDone && status.Code(err) != codes.Unauthenticated {
 				return err
 			}
@@ -63,15 +62,15 @@ func (c *carrier) intercept(ctx context.Context, method string, request, answer 
 	return invoke(ctx, method, request, answer, conn, options...)
 }
 
-// fits tells whether a call is short. Pages of lists are not: nodes send them in turn.
+// fits reports whether a call is short enough to pipeline. List calls are not, because nodes queue
+// them.
 func fits(ctx context.Context, request any) bool {
 	deadline, ok := ctx.Deadline()
 	_, isList := request.(interface{ GetPage() *pb.PageRequest })
 	return ok && ctx.Err() == nil && !isList && time.Until(deadline) <= maxTimeout
 }
 
-// streamOf returns the stream for a call. If there is none it opens one for the next
-// calls, if they come often.
+// streamOf returns the current stream, or nil. If calls are frequent, it opens one for later calls.
 func (c *carrier) streamOf(conn *grpc.ClientConn) *stream {
 	now := time.Now()
 	c.mu.Lock()
@@ -118,7 +117,7 @@ func (c *carrier) opened(s *stream) {
 	c.stream, c.opening = s, false
 }
 
-// leave has later calls use another stream.
+// leave stops routing new calls to s.
 func (c *carrier) leave(s *stream) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -133,25 +132,25 @@ type stream struct {
 
 	mu      sync.Mutex
 	changed sync.Cond
-	// waiting are calls that were not sent.
+	// waiting holds the calls not yet sent.
 	waiting []*call
-	// calls were sent, and not answered.
+	// calls holds the calls that await a response.
 	calls   map[uint64]*call
 	lastID  uint64
 	givenUp []uint64
-	// retired: no more calls are taken.
+	// retired is set once the stream accepts no new calls.
 	retired bool
 }
 
 type call struct {
-	// CarriedCall has an id from when the call is sent.
+	// The ID is assigned when the call is sent.
 	pb.CarriedCall
 	bytes int
-	// ended is closed when one of the next two is set.
+	// ended is closed once answer or err is set.
 	ended  chan struct{}
 	answer *pb.CarriedAnswer
 	err    error
-	// parts has the first parts of a long answer.
+	// parts accumulates the chunks of a large response.
 	parts []byte
 }
 
@@ -164,7 +163,7 @@ func (c *call) fail(err error) {
 func (s *stream) call(ctx context.Context, method string, request, answer proto.Message, options []grpc.CallOption) error {
 	encoded, err := proto.Marshal(request)
 	if err != nil {
-		return errNotDone // gRPC makes the error
+		return errNotDone // let gRPC report the error
 	}
 	c := &call{ended: make(chan struct{})}
 	c.Method, c.Request = method, encoded
@@ -207,7 +206,7 @@ func (s *stream) call(ctx context.Context, method string, request, answer proto.
 		return wire.ErrorToStatus(wire.ErrorFromPB(c.answer.Error))
 	}
 	if err := proto.Unmarshal(c.answer.GetAnswer(), answer); err != nil {
-		return status.Errorf(codes.Internal, "an answer cannot be read: %v", err)
+		return status.Errorf(codes.Internal, "cannot decode the response: %v", err)
 	}
 	return nil
 }
@@ -223,7 +222,7 @@ func (s *stream) add(c *call) bool {
 	return true
 }
 
-// giveUp ends a call without an answer, unless that has just come.
+// giveUp cancels a call, unless its response has just arrived.
 func (s *stream) giveUp(c *call, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -249,14 +248,14 @@ func (s *stream) retire() {
 	s.changed.Signal()
 }
 
-// send sends what gathers, until the stream is retired and all its calls have ended.
+// send sends calls in batches until the stream is retired and all its calls have finished.
 func (s *stream) send(carry pb.Pipeline_CarryClient) {
 	var message pb.CarryRequest
 	for s.next(&message) {
 		if carry.Send(&message) != nil {
 			return // receive gets the error
 		}
-		// Callers that are ready add to the next message.
+		// Yield, so that runnable callers can join the next batch.
 		runtime.Gosched()
 	}
 	_ = carry.CloseSend()
@@ -305,7 +304,7 @@ func (s *stream) answered(message *pb.CarryResponse) {
 	for _, answer := range message.GetAnswers() {
 		c := s.calls[answer.GetId()]
 		switch {
-		case c == nil: // it was given up
+		case c == nil: // the call was canceled
 		case answer.GetMore():
 			c.parts = append(c.parts, answer.GetAnswer()...)
 		default:
@@ -332,15 +331,15 @@ func (s *stream) answered(message *pb.CarryResponse) {
 	}
 }
 
-// end ends all calls. The status of a stream is not the answer to any of them, so
-// its details do not count.
+// end fails all calls. The stream's status is not a response to any of them, so its details are
+// dropped.
 func (s *stream) end(cause error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.retired = true
 	s.failWaiting()
 	for _, c := range s.calls {
-		c.fail(status.Errorf(codes.Unavailable, "the connection ended: %s", status.Convert(cause).Message()))
+		c.fail(status.Errorf(codes.Unavailable, "connection closed: %s", status.Convert(cause).Message()))
 	}
 	s.calls = nil
 	s.changed.Signal()

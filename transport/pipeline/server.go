@@ -17,27 +17,26 @@ import (
 )
 
 const (
-	// maxUnsent is how many bytes of answers may wait to be sent. If there are more, no further
-	// call is taken.
+	// maxUnsent is the backpressure threshold: while more bytes of responses are unsent, no calls
+	// are accepted.
 	maxUnsent = 1 << 20
-	// partBytes is how many bytes of one answer a message has at most, so that short answers
-	// need not wait for a long one.
+	// partBytes is the chunk size for large responses, so that they do not block small ones.
 	partBytes = 16 << 10
 )
 
-// Handler carries out the calls of a stream.
+// Handler handles the calls of a stream.
 type Handler struct {
-	// Call carries out one call. Its context ends when the caller gives up.
+	// Call runs one call. Its context is canceled when the client cancels or the call times out.
 	Call func(ctx context.Context, call *pb.CarriedCall) *pb.CarriedAnswer
-	// GaveUp is called with the number of calls that the client has given up.
+	// GaveUp is called with the number of calls that the client has canceled.
 	GaveUp func(calls int)
 }
 
-// Server serves the streams of a node.
+// Server serves the pipeline streams of a node.
 type Server struct {
 	stopping context.Context
-	// work is for goroutines that have done a call. A fresh one has to grow its stack,
-	// which takes half as long as a read.
+	// work feeds idle goroutines. A new goroutine must grow its stack, which takes half as long as
+	// a read.
 	work chan func()
 	idle atomic.Int64
 }
@@ -45,7 +44,7 @@ type Server struct {
 // maxIdle is how many goroutines wait for work.
 const maxIdle = 512
 
-// NewServer returns a server that takes no more calls when stopping has ended.
+// NewServer returns a server that stops accepting calls once stopping is canceled.
 func NewServer(stopping context.Context) *Server {
 	return &Server{stopping: stopping, work: make(chan func())}
 }
@@ -75,8 +74,8 @@ func (s *Server) run(do func()) {
 	}
 }
 
-// Serve carries out the calls of a stream until the client has no more or the node
-// stops, and answers those under way. ctx is the context of the calls.
+// Serve runs the calls of a stream until the client closes it or the server stops, then responds to
+// those in flight. ctx is the parent context of the calls.
 func (s *Server) Serve(ctx context.Context, stream pb.Pipeline_CarryServer, handler Handler) error {
 	if err := stream.Send(&pb.CarryResponse{}); err != nil {
 		return err
@@ -91,11 +90,11 @@ func (s *Server) Serve(ctx context.Context, stream pb.Pipeline_CarryServer, hand
 	var message pb.CarryResponse
 	for on.next(&message) {
 		if err := stream.Send(&message); err != nil {
-			// Nobody gets the answers any more, so the calls under way are cancelled.
+			// Responses cannot be delivered, so cancel the calls in flight.
 			cancel()
 			on.end(err)
 		}
-		// Calls that are ready add to the next message.
+		// Yield, so that finished calls can join the next batch.
 		runtime.Gosched()
 	}
 	return on.err
@@ -108,16 +107,16 @@ type served struct {
 
 	mu      sync.Mutex
 	changed sync.Cond
-	// calls are under way.
+	// calls holds the calls in flight.
 	calls     map[uint64]context.CancelFunc
 	lastTaken uint64
-	// answers wait to be sent, with so many bytes.
+	// answers holds the unsent responses, and unsent their size.
 	answers []*pb.CarriedAnswer
 	unsent  int
-	// ended: no more calls are taken, because of err if the stream is broken.
+	// ended is set once no more calls are accepted. err is set if the stream broke.
 	ended bool
 	err   error
-	// told: the client knows lastTaken.
+	// told is set once lastTaken has been sent to the client.
 	told bool
 }
 
@@ -152,7 +151,7 @@ func (s *served) take(ctx context.Context, call *pb.CarriedCall) (context.Contex
 		s.changed.Wait()
 	}
 	if call.GetId() <= s.lastTaken && !s.ended {
-		s.ended, s.err = true, status.Errorf(codes.InvalidArgument, "the call %d came after the call %d", call.GetId(), s.lastTaken)
+		s.ended, s.err = true, status.Errorf(codes.InvalidArgument, "call IDs must increase: got %d after %d", call.GetId(), s.lastTaken)
 		s.changed.Broadcast()
 	}
 	if s.ended {
@@ -191,7 +190,7 @@ func (s *served) giveUp(ids []uint64) {
 	}
 }
 
-// end takes no more calls. It returns how many are under way.
+// end stops accepting calls and returns how many are in flight.
 func (s *served) end(err error) int {
 	s.mu.Lock()
 	defer s.mu.Unlock()

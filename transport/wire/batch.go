@@ -7,19 +7,20 @@ import (
 	"github.com/holdfast-registry/holdfast/transport/pb"
 )
 
-// BatchRequest fails for an operation that this version does not know.
+// BatchRequest encodes a batch. It returns InvalidArgument for an unknown operation type.
 func BatchRequest(operations []registry.Operation) (*pb.BatchRequest, error) {
 	out := &pb.BatchRequest{Operations: make([]*pb.BatchOperation, len(operations))}
 	for i, operation := range operations {
 		out.Operations[i] = new(pb.BatchOperation)
 		if !setOperation(out.Operations[i], operation) {
 			return nil, registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "operations", Operation: new(uint64(i))},
-				"operation %d of the batch is a %T: use one of the operations of package registry/operation", i, operation)
+				"operation %d of the batch has unsupported type %T: use an operation from package registry/operation", i, operation)
 		}
 	}
 	return out, nil
 }
 
+// BatchArguments decodes the operations of a batch.
 func BatchArguments(m *pb.BatchRequest) ([]registry.Operation, error) {
 	operations := make([]registry.Operation, len(m.GetOperations()))
 	for i, m := range m.GetOperations() {
@@ -32,7 +33,7 @@ func BatchArguments(m *pb.BatchRequest) ([]registry.Operation, error) {
 	return operations, nil
 }
 
-// atOperation adds the operation to an error.
+// atOperation annotates an error with the index of the failed operation.
 func atOperation(operation int, err error) error {
 	if refusal, ok := err.(*registry.Error); ok {
 		named := *refusal
@@ -44,5 +45,5 @@ func atOperation(operation int, err error) error {
 }
 
 func errUnknownOperation() error {
-	return registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "operation"}, "the operation is missing, or not known to this version")
+	return registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "operation"}, "the operation is missing or unknown to this version")
 }

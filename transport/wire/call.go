@@ -14,30 +14,29 @@ import (
 	"github.com/holdfast-registry/holdfast/transport/pb"
 )
 
-// MaxMessageBytes bounds each gRPC message in both directions. Spec A16.
+// MaxMessageBytes limits the size of gRPC messages in both directions (spec A16).
 const MaxMessageBytes = 16 << 20
 
-// StreamWindow and ConnWindow are how much may be on its way in a call and in a
-// connection until the receiver has read it. With windows of its own gRPC goes on
-// measuring the connection, which costs a small call a twelfth of its time.
+// StreamWindow and ConnWindow are the HTTP/2 flow control windows. Fixing them disables gRPC's
+// bandwidth estimation, which costs a twelfth of a small call's time.
 const (
 	StreamWindow = 1 << 20
 	ConnWindow   = 4 << 20
 )
 
-// AnswerKey is the trailer with the answer info. All calls have it, also failed
-// ones. The suffix -bin allows binary values.
+// AnswerKey is the trailer that carries the [registry.AnswerInfo], on successful and failed calls
+// alike. The suffix -bin allows binary values.
 const AnswerKey = "holdfast-answer-bin"
 
-// ClusterKey is the metadata with the id of the cluster that the caller
-// expects.
+// ClusterKey is the metadata key for the cluster ID that the caller expects.
 const ClusterKey = "holdfast-cluster"
 
-// backupFormatKey is the metadata with CallOptions.BackupFormat. It is no field of the request,
+// backupFormatKey is the metadata key for CallOptions.BackupFormat. It is not a request field,
 // because older nodes reject unknown fields.
 const backupFormatKey = "holdfast-backup-format"
 
-// AppendBackupFormat adds the newest format that the caller reads to the metadata of a call.
+// AppendBackupFormat adds the newest backup format that the caller can read to the outgoing
+// metadata.
 func AppendBackupFormat(ctx context.Context, format uint32) context.Context {
 	if format == 0 {
 		return ctx
@@ -45,7 +44,7 @@ func AppendBackupFormat(ctx context.Context, format uint32) context.Context {
 	return metadata.AppendToOutgoingContext(ctx, backupFormatKey, strconv.FormatUint(uint64(format), 10))
 }
 
-// BackupFormatFrom returns the newest format that the caller reads, or 0 if it does not say.
+// BackupFormatFrom returns the newest backup format that the caller can read, or 0 if unspecified.
 func BackupFormatFrom(ctx context.Context) uint32 {
 	for _, value := range metadata.ValueFromIncomingContext(ctx, backupFormatKey) {
 		if format, err := strconv.ParseUint(value, 10, 32); err == nil {
@@ -55,10 +54,10 @@ func BackupFormatFrom(ctx context.Context) uint32 {
 	return 0
 }
 
-// AuthorKey is the metadata with CallOptions.Author, escaped as in a URL.
+// AuthorKey is the metadata key for [registry.CallOptions.Author], URL-escaped.
 const AuthorKey = "holdfast-author"
 
-// AppendAuthor adds an author to the metadata of a call.
+// AppendAuthor adds an author to the outgoing metadata.
 func AppendAuthor(ctx context.Context, author string) context.Context {
 	if author == "" {
 		return ctx
@@ -66,7 +65,7 @@ func AppendAuthor(ctx context.Context, author string) context.Context {
 	return metadata.AppendToOutgoingContext(ctx, AuthorKey, url.PathEscape(rules.CutText(author, registry.MaxAuthorBytes)))
 }
 
-// AuthorFrom returns who makes a call as he says himself, "" if he does not say it.
+// AuthorFrom returns the caller's self-reported, unverified name, or "".
 func AuthorFrom(ctx context.Context) string {
 	for _, value := range metadata.ValueFromIncomingContext(ctx, AuthorKey) {
 		if author, err := url.PathUnescape(value); err == nil && utf8.ValidString(author) {
@@ -76,6 +75,7 @@ func AuthorFrom(ctx context.Context) string {
 	return ""
 }
 
+// ReadLevelToPB encodes a read level. An unknown level becomes a value that the server rejects.
 func ReadLevelToPB(level registry.ReadLevel) pb.ReadLevel {
 	switch level {
 	case registry.Linearizable:
@@ -84,10 +84,11 @@ func ReadLevelToPB(level registry.ReadLevel) pb.ReadLevel {
 	case registry.Stale:
 		return pb.ReadLevel_READ_LEVEL_STALE
 	default:
-		return -1 // the server refuses it
+		return -1 // the server rejects it
 	}
 }
 
+// ReadLevelFromPB decodes a read level. It returns InvalidArgument for an unknown one.
 func ReadLevelFromPB(level pb.ReadLevel) (registry.ReadLevel, error) {
 	switch level {
 	case pb.ReadLevel_READ_LEVEL_UNSPECIFIED, pb.ReadLevel_READ_LEVEL_LINEARIZABLE:
@@ -101,15 +102,15 @@ func ReadLevelFromPB(level pb.ReadLevel) (registry.ReadLevel, error) {
 	}
 }
 
-// AnswerTrailer returns the trailer with the answer info, for grpc.SetTrailer.
+// AnswerTrailer encodes info as a trailer for [grpc.SetTrailer].
 func AnswerTrailer(info registry.AnswerInfo) metadata.MD {
-	// Only a text that is not UTF-8 could fail, and no node has such a name.
+	// Marshal fails only on invalid UTF-8, which node IDs never contain.
 	text, _ := proto.Marshal(answerInfoToPB(&info))
 	return metadata.MD{AnswerKey: []string{string(text)}}
 }
 
-// AnswerFromTrailer returns false if there is no answer info, because no node
-// answered.
+// AnswerFromTrailer decodes the response metadata in a trailer. It returns false if there is none,
+// which means that no node responded.
 func AnswerFromTrailer(trailer metadata.MD) (registry.AnswerInfo, bool) {
 	values := trailer[AnswerKey]
 	if len(values) == 0 {

@@ -9,38 +9,38 @@ import (
 	"github.com/holdfast-registry/holdfast/transport/pb"
 )
 
-// Call is a call that clients can make, with all that client and node have to know about
-// it beside its arguments.
+// Call describes a public RPC: everything that clients and nodes need to know about it apart from
+// its arguments.
 type Call struct {
-	// Method is its full name, as gRPC has it: "/holdfast.v1.Registry/GetProcess".
+	// Method is the full gRPC method name, such as "/holdfast.v1.Registry/GetProcess".
 	Method        string
 	Service, Name string
 	Request       protoreflect.MessageType
 	Answer        protoreflect.MessageType
-	// Stream: the answer is a stream.
+	// Stream is set if the response is a stream.
 	Stream bool
-	// Write: a lost answer leaves the outcome unknown. Streams and methods that say
-	// NO_SIDE_EFFECTS in the .proto file only read.
+	// Write is set if a lost response leaves the outcome unknown. Streams and methods marked
+	// NO_SIDE_EFFECTS in the .proto file are reads.
 	Write bool
 	row
 }
 
 // row has the properties of a call that are not in the .proto files.
 type row struct {
-	// Roles may make the call. Operators may make each.
+	// Roles lists the roles that may make the call. Operators may make every call.
 	Roles roles
-	// Local calls are about the node that is asked, whichever node leads. A local read is
-	// answered without a leader, also to a token that was revoked meanwhile: it may show
-	// nothing but the state of the node.
+	// Local calls concern the node that receives them and are never forwarded. A local read is
+	// served without a leader, even to a token that has since been revoked, so it must reveal only
+	// the node's own status.
 	Local bool
 	// Long calls have no attempt timeout in the client.
 	Long bool
-	// Repeatable writes do no harm when they happen twice, so they need no session.
+	// Repeatable writes are idempotent, so they need no client session.
 	Repeatable bool
-	// Grants: the answer has leases, which somebody must give back.
+	// Grants is set if the response may contain leases, which must be released.
 	Grants bool
-	// AllKinds: the call is about processes of all kinds. With a token for some kinds it
-	// is refused.
+	// AllKinds calls span processes of all kinds, so they are denied to tokens restricted to some
+	// kinds.
 	AllKinds bool
 }
 
@@ -55,9 +55,9 @@ const (
 	everybody       = readers | sessions
 )
 
-// rowsOfCalls has each call by its name.
+// rowsOfCalls lists every call by name.
 var rowsOfCalls = map[string]row{
-	// Observers may open a session too: then it is their write that is refused, by its name.
+	// Observers may open a session too, so that the error names the write that is denied.
 	"OpenSession":    {Roles: everybody, Repeatable: true},
 	"CloseSession":   {Roles: everybody, Repeatable: true},
 	"SettleWrite":    {Roles: apps | sessions, Repeatable: true},
@@ -143,7 +143,7 @@ var rowsOfCalls = map[string]row{
 	"ClusterStatus":      {Roles: readers, Local: true},
 	"TransferLeadership": {Long: true},
 	"FormCluster":        {Local: true, Long: true},
-	"AddMember":          {Long: true}, // it catches up
+	"AddMember":          {Long: true}, // waits for the node to catch up
 	"RemoveMember":       {Long: true},
 	"TakeSnapshot":       {Local: true, Long: true},
 	"VerifyState":        {Long: true},
@@ -157,7 +157,7 @@ var rowsOfCalls = map[string]row{
 	"ListTokens":         {},
 }
 
-// Calls has the calls by their full names, CallNamed by the short ones.
+// Calls indexes the calls by full method name, and CallNamed by short name.
 var Calls, CallNamed = joinCalls()
 
 func joinCalls() (byMethod, byName map[string]*Call) {
@@ -180,7 +180,7 @@ func joinCalls() (byMethod, byName map[string]*Call) {
 		}
 	}
 	if len(byName) != len(rowsOfCalls) {
-		panic("calls.go has a row that is of no call")
+		panic("calls.go has a row that matches no call")
 	}
 	return byMethod, byName
 }
@@ -193,8 +193,8 @@ func messageOf(described protoreflect.MessageDescriptor) protoreflect.MessageTyp
 	return message
 }
 
-// Allows tells whether a caller may make the call at all. What he may do with which
-// process is checked in the state.
+// Allows reports whether the caller's role permits the call. Access to individual processes is
+// checked against the state.
 func (c *Call) Allows(caller *registry.Caller) bool {
 	if c.AllKinds && len(caller.Kinds) > 0 {
 		return false

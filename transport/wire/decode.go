@@ -6,8 +6,8 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// decoder converts messages to registry values. It keeps the first problem and
-// continues, so that each conversion can be one expression.
+// decoder converts messages to registry values. It records the first error and continues, so that
+// each conversion can be a single expression.
 type decoder struct {
 	// field is the path from the argument to the problem.
 	field, problem string
@@ -34,11 +34,11 @@ func decode[M, T any](m *M, name string, read func(*decoder, *M) T) (T, error) {
 	return value, d.failure()
 }
 
-// unnamed are the arguments whose members errors name alone, as validation does: "id", and
-// not "registration.id".
+// unnamed lists the arguments whose fields are unqualified in errors, as in validation: "id", not
+// "registration.id".
 var unnamed = map[string]bool{"registration": true, "request": true, "started": true, "lease": true, "completion": true}
 
-// argument decodes a message that must be there.
+// argument decodes a required message.
 func argument[M, T any](d *decoder, m *M, name string, read func(*decoder, *M) T) T {
 	if m != nil && unnamed[name] {
 		return read(d, m)
@@ -104,8 +104,7 @@ func rows[T, M any](values []T, fill func(*M, *T)) []*M {
 	return out
 }
 
-// word decodes a value of an enumeration. Its numbers are the same in the
-// .proto files and in package registry.
+// word decodes an enum value. The .proto files and package registry use the same numbers.
 func word[T interface {
 	~uint8
 	registry.Word
@@ -117,6 +116,5 @@ func word[T interface {
 	return T(number)
 }
 
-// clampInt cuts a number to what an int can hold. The registry refuses such
-// numbers.
+// clampInt clamps n to the range of int. The registry rejects values that large.
 func clampInt(n int64) int { return int(min(max(n, math.MinInt), math.MaxInt)) }

@@ -13,9 +13,9 @@ import (
 	"github.com/holdfast-registry/holdfast/transport/pb"
 )
 
-// grpcCodes has the gRPC codes for generic tools; our own code is in the
-// detail. OutcomeUnknown must not become Unavailable, because proxies and retry
-// policies would send the write again.
+// grpcCodes maps error codes to gRPC codes for generic tools; the exact code is in the status
+// detail. OutcomeUnknown must not map to Unavailable, because proxies and retry policies would
+// resend the write.
 var grpcCodes = map[registry.Code]codes.Code{
 	registry.CodeInvalidArgument:  codes.InvalidArgument,
 	registry.CodeNotFound:         codes.NotFound,
@@ -48,7 +48,7 @@ var grpcCodes = map[registry.Code]codes.Code{
 	registry.CodeBusy:             codes.FailedPrecondition,
 }
 
-// GRPCCode returns the gRPC code for a code of the catalogue.
+// GRPCCode returns the gRPC code for a registry error code.
 func GRPCCode(code registry.Code) codes.Code {
 	if c, ok := grpcCodes[code]; ok {
 		return c
@@ -56,16 +56,15 @@ func GRPCCode(code registry.Code) codes.Code {
 	return codes.Unknown
 }
 
-// Errors are sent in trailers, which many HTTP/2 implementations limit to 8 KiB
-// in all. A longer text is cut, and a longer conflicting ref left out.
+// Errors are sent in trailers, which many HTTP/2 implementations limit to 8 KiB in total. A longer
+// message is truncated, and a longer conflicting ref is omitted.
 const (
 	maxErrorText  = 1 << 10
 	maxErrorValue = 1 << 10
 )
 
-// ErrorToStatus returns the gRPC status error for err, with one detail. A
-// status error is returned unchanged, and nil for nil. Errors of other types
-// become Internal.
+// ErrorToStatus converts err to a gRPC status error with one [pb.ErrorDetail]. Nil and status
+// errors are returned unchanged. Errors that are not a [registry.Error] become Internal.
 func ErrorToStatus(err error) error {
 	if err == nil {
 		return nil
@@ -84,9 +83,8 @@ func ErrorToStatus(err error) error {
 	return s.Err()
 }
 
-// ErrorFromStatus returns the error of a failed call. It returns false if the
-// status has no detail of ours, because no Holdfast node answered: see
-// CallError.
+// ErrorFromStatus extracts the registry error from a failed call. It returns false if the status
+// has no [pb.ErrorDetail], which means that no Holdfast node responded; see [CallError].
 func ErrorFromStatus(err error) (*registry.Error, bool) {
 	var e *registry.Error
 	if errors.As(err, &e) {
@@ -167,7 +165,7 @@ func errorFromPB(m *pb.ErrorDetail) (*registry.Error, bool) {
 	}, true
 }
 
-// present returns nil for an empty text.
+// present returns nil for an empty string.
 func present(text string) *string {
 	if text == "" {
 		return nil
@@ -176,7 +174,7 @@ func present(text string) *string {
 	return &text
 }
 
-// short also returns nil for a long text.
+// short is like present, but also returns nil for a long string.
 func short(text string) *string {
 	if len(text) > maxErrorValue {
 		return nil
@@ -184,10 +182,10 @@ func short(text string) *string {
 	return present(text)
 }
 
-// valid returns valid UTF-8, because protobuf refuses anything else.
+// valid replaces invalid UTF-8, which protobuf rejects.
 func valid(text string) string { return strings.ToValidUTF8(text, "\uFFFD") }
 
-// cut shortens a text to maxErrorText bytes.
+// cut truncates text to maxErrorText bytes.
 func cut(text string) string {
 	if len(text) <= maxErrorText {
 		return text
@@ -195,14 +193,15 @@ func cut(text string) string {
 	return rules.CutText(text, maxErrorText-len("…")) + "…"
 }
 
-// ErrorToPB is for errors that do not end a call.
+// ErrorToPB encodes an error that is embedded in a response rather than returned as its status.
 func ErrorToPB(err error) *pb.ErrorDetail { return errorToPB(registry.AsError(err)) }
 
+// ErrorFromPB decodes an embedded error. An invalid code yields an Internal error.
 func ErrorFromPB(m *pb.ErrorDetail) *registry.Error {
 	if e, ok := errorFromPB(m); ok {
 		return e
 	}
-	return AnswerError(registry.Errorf(registry.CodeInternal, registry.Fields{}, "an error has no code of number %d", int32(m.GetCode())))
+	return AnswerError(registry.Errorf(registry.CodeInternal, registry.Fields{}, "invalid error code %d", int32(m.GetCode())))
 }
 
 func (d *decoder) error(m *pb.ErrorDetail) registry.Error {

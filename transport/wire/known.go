@@ -10,18 +10,18 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// CheckKnown refuses a request with a field that this version does not know.
-// Protobuf would ignore it, and the caller would think that it had an effect.
+// CheckKnown returns Unsupported if a request has a field that this version does not know. Protobuf
+// would ignore the field, and the caller would assume that it took effect.
 func CheckKnown(request proto.Message) *registry.Error {
 	message, number := unknownField(request.ProtoReflect())
 	if number == 0 {
 		return nil
 	}
 	return registry.Errorf(registry.CodeUnsupported, registry.Fields{Field: string(message)},
-		"this node does not know the field %d of %s: it runs an older version than its caller. Nothing was done; upgrade all nodes first", number, message)
+		"this node does not know field %d of %s because it runs an older version than the client: nothing was changed; upgrade all nodes first", number, message)
 }
 
-// messageFields caches the fields with messages, by type of message.
+// messageFields caches the message-typed fields of each message type.
 var messageFields sync.Map
 
 func nestedFields(d protoreflect.MessageDescriptor) []protoreflect.FieldDescriptor {

@@ -10,19 +10,20 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// The metadata with what a caller has seen of the cluster that it names under
-// ClusterKey. Without that it does not count.
+// Metadata keys for what the caller has observed of the cluster named by [ClusterKey]. They are
+// ignored without that key.
 const (
-	// PositionKey has positions as "REVISION.WORD", separated by commas.
+	// PositionKey carries comma-separated positions of the form "REVISION.WORD", where WORD is the
+	// history ID.
 	PositionKey = "holdfast-position"
-	// FencingKey has a fencing token.
+	// FencingKey carries the highest observed fencing token.
 	FencingKey = "holdfast-fencing-token"
 )
 
-// maxPositions is how many positions count. The Go client sends eight.
+// maxPositions limits the positions in a request. The Go client sends eight.
 const maxPositions = 32
 
-// AppendSeen adds what a client has seen to its metadata.
+// AppendSeen adds a client's observed positions and fencing token to its metadata.
 func AppendSeen(to map[string]string, seen registry.Seen) {
 	if len(seen.Positions) == 0 {
 		return
@@ -41,7 +42,7 @@ func AppendSeen(to map[string]string, seen registry.Seen) {
 	}
 }
 
-// SeenFrom returns what the caller has seen, nil if he does not say so. Errors:
+// SeenFrom returns what the caller has observed, or nil if it sent nothing. Errors:
 // InvalidArgument.
 func SeenFrom(ctx context.Context) (*registry.Seen, error) {
 	positions := metadata.ValueFromIncomingContext(ctx, PositionKey)
@@ -55,14 +56,14 @@ func SeenFrom(ctx context.Context) (*registry.Seen, error) {
 			p := registry.Position{Revision: number(revision, &err), Word: number(word, &err)}
 			if err != nil || len(seen.Positions) == maxPositions {
 				return nil, registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: PositionKey},
-					"%s has to be up to %d positions, separated by commas, each a revision, a dot and a word, as an answer has them", PositionKey, maxPositions)
+					"%s must be at most %d comma-separated positions of the form REVISION.WORD, as returned in responses", PositionKey, maxPositions)
 			}
 			seen.Positions = append(seen.Positions, p)
 		}
 	}
 	for _, value := range metadata.ValueFromIncomingContext(ctx, FencingKey) {
 		if seen.FencingToken = max(seen.FencingToken, number(value, &err)); err != nil {
-			return nil, registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: FencingKey}, "%s has to be a number", FencingKey)
+			return nil, registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: FencingKey}, "%s must be a number", FencingKey)
 		}
 	}
 	return seen, nil

@@ -15,8 +15,8 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// SentTracker tells whether the headers of a call were sent, so that a node may
-// have acted on it. Give its Option to the call:
+// SentTracker records whether a call's headers were sent, in which case a node may have acted on
+// it. Pass its Option to the call:
 //
 //	sent := wire.NewSentTracker()
 //	answer, err := client.AckWake(ctx, request, sent.Option())
@@ -24,10 +24,8 @@ import (
 //		return wire.CallError(err, sent, request, true)
 //	}
 //
-// gRPC reports the peer of each call that has a stream, at the moment when the
-// headers are queued. A stats.Handler sees the same moment, but has to be set
-// when the connection is dialed: if that was forgotten, every call would look
-// unsent.
+// gRPC sets the peer of a call when its headers are queued. A stats.Handler could observe the same
+// event, but must be installed at dial time, and forgetting it would make every call look unsent.
 type SentTracker struct {
 	peer peer.Peer
 }
@@ -40,17 +38,18 @@ func NewSentTracker() *SentTracker {
 	return &SentTracker{peer: peer.Peer{Addr: nobody{}}}
 }
 
+// Option returns the call option that attaches the tracker to a call.
 func (t *SentTracker) Option() grpc.CallOption { return grpc.Peer(&t.peer) }
 
-// Sent tells whether the headers were sent. Ask it after the call has returned.
+// Sent reports whether the headers were sent. Call it after the RPC has returned.
 func (t *SentTracker) Sent() bool {
 	_, unsent := t.peer.Addr.(nobody)
 	return !unsent
 }
 
-// CallError returns the error of a failed call. If no node answered, it is a
-// definite NoLeader for a request that was not sent, OutcomeUnknown for a write
-// that was sent, and NoLeader for a read.
+// CallError classifies a failed call. If a node responded, it returns that error. Otherwise it
+// returns a definite NoLeader for a read or an unsent request, and OutcomeUnknown for a write that
+// was sent.
 func CallError(err error, sent *SentTracker, request proto.Message, write bool) *registry.Error {
 	if answered, ok := ErrorFromStatus(err); ok {
 		return answered
@@ -61,20 +60,20 @@ func CallError(err error, sent *SentTracker, request proto.Message, write bool) 
 	text := cause(status.Convert(err).Message())
 	switch {
 	case status.Code(err) == codes.Unimplemented:
-		return registry.Errorf(registry.CodeUnsupported, registry.Fields{}, "the server does not offer this call: %s", text)
+		return registry.Errorf(registry.CodeUnsupported, registry.Fields{}, "the server does not support this call: %s", text)
 	case !sent.Sent():
 		return registry.Errorf(registry.CodeNoLeader, registry.Fields{}, "nothing was sent: %s", text)
 	case write:
-		return registry.Errorf(registry.CodeOutcomeUnknown, registry.Fields{}, "the request was sent, but not answered: %s", text)
+		return registry.Errorf(registry.CodeOutcomeUnknown, registry.Fields{}, "the request was sent, but no response arrived: %s", text)
 	default:
-		return registry.Errorf(registry.CodeNoLeader, registry.Fields{}, "the read was sent, but not answered: %s", text)
+		return registry.Errorf(registry.CodeNoLeader, registry.Fields{}, "the read was sent, but no response arrived: %s", text)
 	}
 }
 
-// failedConnection is how gRPC words that no connection came about. The reason is in quotes.
+// failedConnection matches gRPC's message for a failed connection, which quotes the reason.
 var failedConnection = regexp.MustCompile(`connection error: desc = ("(?:[^"\\]|\\.)*")`)
 
-// cause takes off what gRPC writes around the reason of a failure.
+// cause strips gRPC's boilerplate from an error message.
 func cause(text string) string {
 	if found := failedConnection.FindStringSubmatch(text); found != nil {
 		if reason, err := strconv.Unquote(found[1]); err == nil {
@@ -87,9 +86,8 @@ func cause(text string) string {
 	return text
 }
 
-// Sendable returns why a request cannot be sent, or nil. gRPC opens the stream
-// before it encodes the request, and its error does not tell the reason. So
-// failed calls are checked again here.
+// Sendable returns the reason why a request cannot be sent, or nil. gRPC opens the stream before it
+// encodes the request and does not report the reason, so failed calls are rechecked here.
 func Sendable(request proto.Message) *registry.Error {
 	if refused := CheckSize(request); refused != nil {
 		return refused
@@ -98,12 +96,12 @@ func Sendable(request proto.Message) *registry.Error {
 		if refused := badText(request); refused != nil {
 			return refused
 		}
-		return registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "request"}, "the request cannot be encoded: %v", err)
+		return registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "request"}, "cannot encode the request: %v", err)
 	}
 	return nil
 }
 
-// CheckSize refuses a request over MaxRequestBytes.
+// CheckSize returns TooLarge if a request exceeds [registry.MaxRequestBytes].
 func CheckSize(request proto.Message) *registry.Error {
 	size, limit := uint64(proto.Size(request)), uint64(registry.MaxRequestBytes)
 	if size <= limit {
@@ -113,7 +111,7 @@ func CheckSize(request proto.Message) *registry.Error {
 		"the request has %d bytes, more than the %d allowed", size, limit)
 }
 
-// AnswerError is the error for an answer that cannot be read.
+// AnswerError returns the error for a response that cannot be decoded.
 func AnswerError(err error) *registry.Error {
-	return registry.Errorf(registry.CodeInternal, registry.Fields{}, "the answer cannot be read: %v", err)
+	return registry.Errorf(registry.CodeInternal, registry.Fields{}, "cannot decode the response: %v", err)
 }

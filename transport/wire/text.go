@@ -12,8 +12,8 @@ import (
 	"github.com/holdfast-registry/holdfast/transport/pb"
 )
 
-// badText names the first text of a request that is not UTF-8, as a node names what is
-// wrong with an argument. Protobuf encodes no such text, and does not say where it is.
+// badText reports the first string in a request that is not valid UTF-8, naming the field as a
+// node's validation would. Protobuf rejects such strings without saying where they are.
 func badText(request proto.Message) *registry.Error {
 	if batch, ok := request.(*pb.BatchRequest); ok {
 		for i, operation := range batch.GetOperations() {
@@ -31,8 +31,7 @@ func badText(request proto.Message) *registry.Error {
 	return registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: field}, "%s is not valid UTF-8", field)
 }
 
-// fieldNames are the names that refusals have for fields with another name in the
-// .proto files.
+// fieldNames lists the fields whose name in errors differs from that in the .proto files.
 var fieldNames = map[protoreflect.FullName]string{
 	"holdfast.v1.SetExternalRefRequest.ref":      "external_ref",
 	"holdfast.v1.SettleWriteRequest.stamp":       "session",
@@ -42,7 +41,7 @@ var fieldNames = map[protoreflect.FullName]string{
 	"holdfast.v1.CausalRef.trigger_occurrence":   "occurrence_id",
 }
 
-// findBadText returns the path of the text, and nothing if there is none.
+// findBadText returns the path of the first invalid string, or "".
 func findBadText(m protoreflect.Message, at string) (found string) {
 	fields := m.Descriptor().Fields()
 	for i := 0; i < fields.Len() && found == ""; i++ {

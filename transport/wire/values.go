@@ -10,15 +10,15 @@ import (
 	"github.com/holdfast-registry/holdfast/transport/pb"
 )
 
-// The conversions that are not field by field. Those of values with a kind leave out the
-// fields that the kind does not have.
+// This file has the conversions that cannot be generated field by field. Those for tagged unions
+// omit the fields that do not belong to the value's kind.
 
 func unknownNumber[E ~int32](number E) string {
-	return fmt.Sprintf("has no value of number %d", number)
+	return fmt.Sprintf("has unknown enum value %d", number)
 }
 
-// fillProcessRecord leaves out the core event types, which are the same everywhere: they
-// would be half of a small record.
+// fillProcessRecord omits the core event types, which all records share and which would make up
+// half of a small record.
 func fillProcessRecord(out *pb.ProcessRecord, in *registry.ProcessRecord) {
 	record := *in
 	record.EventTypes = rules.DeclaredEventTypes(record.EventTypes)
@@ -65,7 +65,7 @@ func (d *decoder) processInput(m *pb.ProcessInput) registry.ProcessInput {
 	case *pb.ProcessInput_External_:
 		return registry.ProcessInput{Kind: registry.InputExternal, Metadata: kind.External.GetMetadata()}
 	}
-	return registry.ProcessInput{} // validation says which kinds there are
+	return registry.ProcessInput{} // validation reports the valid kinds
 }
 
 func causalRefToPB(in *registry.CausalRef) *pb.CausalRef {
@@ -222,8 +222,7 @@ func (d *decoder) processLeaseClaimOutcome(m *pb.ProcessLeaseClaimOutcome) regis
 	}
 }
 
-// These three keep numbers of later versions: a reader can show or pass on a number that it
-// does not know.
+// These three accept enum values from later versions, which a reader can display or pass on.
 
 func (d *decoder) role(number pb.Role, field string) registry.Role {
 	return anyWord[registry.Role](d, number, field)
@@ -244,7 +243,7 @@ func anyWord[T ~uint8, E ~int32](d *decoder, number E, field string) T {
 	return T(number)
 }
 
-// changeCursorToPB leaves out the zero value, which means now.
+// changeCursorToPB omits the zero cursor, which means "from now".
 func changeCursorToPB(in *registry.ChangeCursor) *pb.ChangeCursor {
 	if *in == (registry.ChangeCursor{}) {
 		return nil

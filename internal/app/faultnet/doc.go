@@ -1,13 +1,10 @@
-// Package faultnet is the network between the nodes of a cluster under test,
-// and between them and their clients, with faults that can be turned on and
-// off while it is in use.
+// Package faultnet injects network faults between the nodes of a cluster under test, and between
+// the nodes and their clients. Faults can be switched on and off at run time.
 //
-// There are two of them. Proxy is a program-level one that needs no rights: it
-// stands in front of every node's address, learns from the TLS hello who dials,
-// and can cut, hold back, delay, slow down and reset what flows. Namespaces
-// gives every node a network stack of its own on a bridge; it needs root on
-// Linux, and can only cut.
+// There are two implementations of [Network]. [Proxy] is an unprivileged TCP proxy in front of each
+// node. It identifies the dialer from the TLS ClientHello, and can partition, delay, throttle and
+// reset connections. [Namespaces] puts each node in its own network namespace on a bridge. It needs
+// root on Linux and supports only partitions.
 //
-// A fault belongs to a Link, which has a direction: cutting one of the two
-// directions between two nodes is a fault of its own.
+// A fault applies to a [Link], which has a direction, so partitions can be asymmetric.
 package faultnet

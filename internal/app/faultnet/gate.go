@@ -6,11 +6,11 @@ import (
 	"time"
 )
 
-// retransmission is how long a lost segment keeps what follows it waiting: the
-// least time-out of TCP on Linux.
+// retransmission is how long a lost segment delays the data after it: TCP's minimum retransmission
+// timeout on Linux.
 const retransmission = 200 * time.Millisecond
 
-// gate holds the rule of a link, and the connections that cross it.
+// gate holds the current rule of a link and the connections that use it.
 type gate struct {
 	mu   sync.Mutex
 	rule Rule
@@ -49,7 +49,7 @@ func (g *gate) leave(s *session) {
 	delete(g.sessions, s)
 }
 
-// reset breaks every connection that crosses the gate.
+// reset resets every connection on the link.
 func (g *gate) reset() {
 	g.mu.Lock()
 	var all []*session
@@ -62,16 +62,16 @@ func (g *gate) reset() {
 	}
 }
 
-// pacer times the bytes of one direction of one connection.
+// pacer schedules the segments of one direction of one connection.
 type pacer struct {
 	gate   *gate
 	random *rand.Rand
-	// due is when the last segment was let through; no later one passes it.
+	// due is the earliest time for the next segment, which preserves their order.
 	due time.Time
 }
 
-// pass waits until a segment that arrived at a time may go on. It follows
-// changes of the rule while it waits, and gives up when done is closed.
+// pass blocks until a segment may be delivered, following rule changes while it waits. It returns
+// false if done is closed first.
 func (p *pacer) pass(arrived time.Time, size int, done <-chan struct{}) bool {
 	lost := p.random.IntN(100)
 	part := p.random.Float64()
@@ -86,7 +86,7 @@ func (p *pacer) pass(arrived time.Time, size int, done <-chan struct{}) bool {
 			}
 		}
 		if rule == (Rule{}) {
-			// What waited for its turn under an earlier rule does so no more.
+			// Drop the backlog of the previous rule.
 			p.due = time.Time{}
 			return true
 		}
@@ -111,7 +111,7 @@ func (p *pacer) pass(arrived time.Time, size int, done <-chan struct{}) bool {
 		}
 		p.due = due
 		if rule.BytesPerSecond > 0 {
-			// What was sent keeps the line busy for as long.
+			// The segment occupies the link for its transmission time.
 			now := time.Now()
 			p.due = now.Add(time.Duration(size) * time.Second / time.Duration(rule.BytesPerSecond))
 		}

@@ -11,8 +11,8 @@ import (
 	"time"
 )
 
-// Nodes talk TLS to each other, and its first message is readable: it asks for
-// nodeProtocol and names who dials.
+// Nodes use TLS with each other. The ClientHello is plaintext: it requests nodeProtocol through
+// ALPN and names the dialer through SNI.
 const (
 	tlsRecord       = 0x16
 	recordHeader    = 5
@@ -23,8 +23,8 @@ const (
 // identifyTimeout bounds the wait for the first bytes of a connection.
 const identifyTimeout = 10 * time.Second
 
-// identify reads who dials from the first bytes of a connection, and returns
-// them too. Whoever is no node is a client.
+// identify determines the dialer from the first bytes of a connection, and returns the bytes that
+// it consumed. Anything that is not a node is a client.
 func identify(conn net.Conn) (from string, first []byte, err error) {
 	conn.SetReadDeadline(time.Now().Add(identifyTimeout))
 	defer conn.SetReadDeadline(time.Time{})
@@ -40,14 +40,14 @@ func identify(conn net.Conn) (from string, first []byte, err error) {
 	}
 	n := int(binary.BigEndian.Uint16(first[3:]))
 	if n > maxRecordLength {
-		return "", nil, errors.New("a TLS record over the limit")
+		return "", nil, errors.New("TLS record too large")
 	}
 	if first, err = readMore(conn, first, recordHeader+n); err != nil {
 		return "", nil, err
 	}
 	from = Clients
 	seen := errors.New("seen")
-	// Go's own server reads the message, and is stopped before it answers.
+	// Let crypto/tls parse the ClientHello, and abort before it responds.
 	err = tls.Server(oneWay{bytes.NewReader(first)}, &tls.Config{GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 		if slices.Contains(hello.SupportedProtos, nodeProtocol) {
 			from = hello.ServerName
@@ -60,7 +60,7 @@ func identify(conn net.Conn) (from string, first []byte, err error) {
 	return from, first, nil
 }
 
-// readMore reads on until there are so many bytes.
+// readMore extends have to want bytes.
 func readMore(conn net.Conn, have []byte, want int) ([]byte, error) {
 	all := make([]byte, want)
 	copy(all, have)
@@ -68,7 +68,7 @@ func readMore(conn net.Conn, have []byte, want int) ([]byte, error) {
 	return all, err
 }
 
-// oneWay is a connection that gives bytes and takes none.
+// oneWay is a read-only connection that discards writes.
 type oneWay struct{ *bytes.Reader }
 
 func (oneWay) Write(p []byte) (int, error)      { return len(p), nil }

@@ -5,30 +5,28 @@ import (
 	"time"
 )
 
-// Clients is the end of a link where everybody is who is no node.
+// Clients is the link endpoint that represents all clients.
 const Clients = "clients"
 
-// Link is one direction between two nodes, or between Clients and a node.
+// Link is one direction between two nodes, or between [Clients] and a node.
 type Link struct{ From, To string }
 
-// String is "n1>n2".
+// String formats the link as "n1>n2".
 func (l Link) String() string { return l.From + ">" + l.To }
 
-// Back is the other direction.
+// Back returns the opposite direction.
 func (l Link) Back() Link { return Link{l.To, l.From} }
 
-// Rule is what happens to the bytes of a link. The zero value lets them flow.
+// Rule describes the faults on a link. The zero value is a healthy link.
 type Rule struct {
-	// Cut lets nothing through. Bytes under way wait, as TCP would keep sending
-	// them, and arrive after the link is mended unless it is reset before.
+	// Cut partitions the link. As with TCP retransmission, in-flight data arrives once the link
+	// heals, unless the connection is reset first.
 	Cut bool
-	// Delay is added to the way of every byte, and a random part of Jitter. The
-	// order of bytes stays.
+	// Data is delayed by Delay plus a random fraction of Jitter, and is never reordered.
 	Delay, Jitter time.Duration
-	// LossPercent is how many of a hundred segments are lost on the way, which
-	// TCP's users see as a wait for the retransmission.
+	// LossPercent is the packet loss rate, simulated as a retransmission delay.
 	LossPercent int
-	// BytesPerSecond bounds how much flows, if it is not 0.
+	// BytesPerSecond, if not 0, limits the bandwidth.
 	BytesPerSecond int
 }
 
@@ -53,19 +51,18 @@ func (r Rule) String() string {
 	return text[1:]
 }
 
-// Network is what faults are injected into. All methods are safe for
-// concurrent use.
+// Network is a network that faults can be injected into. All methods are safe for concurrent use.
 type Network interface {
-	// Name is how the command line calls it.
+	// Name returns the network's name on the command line.
 	Name() string
-	// Set gives a link a rule. It fails for one that this network does not have:
-	// see CanDelay.
+	// Set applies a rule to a link. It fails if the network does not support the rule; see
+	// CanDelay.
 	Set(link Link, rule Rule) error
-	// Reset breaks the connections between the two ends, where that is possible.
+	// Reset resets the connections between the two endpoints, if the network supports that.
 	Reset(link Link)
-	// Heal lets everything flow again.
+	// Heal clears the rules of all links.
 	Heal() error
-	// CanDelay tells whether rules other than Cut are possible.
+	// CanDelay reports whether rules other than Cut are supported.
 	CanDelay() bool
 	// Close takes the network down.
 	Close() error

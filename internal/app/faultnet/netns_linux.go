@@ -11,42 +11,40 @@ import (
 	"syscall"
 )
 
-// The names of what is made in the kernel: the id of this process follows, so
-// that what a program has left behind can be told from what another one uses.
+// Name prefixes for namespaces and interfaces. The process ID follows, to tell leftovers from those
+// that another run is using.
 const (
 	namespacePrefix = "holdfast-"
 	linkPrefix      = "hf"
 )
 
-// nowhere is the link address of nobody on the bridge.
+// nowhere is a MAC address that no host on the bridge has.
 const nowhere = "02:48:46:00:00:00"
 
-// Namespaces give every node a network stack of its own, joined to this
-// program's by a bridge. A direction is cut by telling the sender a wrong link
-// address of the receiver: frames leave, and arrive nowhere, as on a broken
-// switch. That needs nothing of the kernel beside the namespaces themselves,
-// neither netfilter nor netem.
+// Namespaces puts each node in its own network namespace, connected to this process by a bridge. It
+// cuts a link by giving the sender a wrong MAC address for the receiver, so frames are silently
+// dropped. This needs neither netfilter nor netem.
 type Namespaces struct {
 	bridge string
-	subnet string // the first three numbers of its addresses
+	subnet string // the first three octets
 
 	mu    sync.Mutex
 	hosts map[string]*host
 	cuts  map[Link]bool
 }
 
-// host is one end of links.
+// host is an endpoint of links.
 type host struct {
 	ip string
-	// namespace is empty for this program's own; device is its way out there, and
-	// outside the other end of that, on the bridge.
+	// namespace is empty for this process's own. device is the interface inside the namespace, and
+	// outside is its veth peer on the bridge.
 	namespace, device, outside string
 }
 
 var _ Network = (*Namespaces)(nil)
 
-// NewNamespaces makes the bridge, and takes away what earlier programs have
-// left. Errors say what is missing: root, or the ip command.
+// NewNamespaces creates the bridge and removes leftovers of earlier runs. It requires root and the
+// ip command.
 func NewNamespaces() (*Namespaces, error) {
 	if os.Geteuid() != 0 {
 		return nil, errors.New("network namespaces need root; use the proxy")
@@ -64,12 +62,12 @@ func NewNamespaces() (*Namespaces, error) {
 	}
 	n.subnet = subnet
 	n.hosts[Clients] = &host{ip: subnet + ".1", device: n.bridge}
-	for _, words := range [][]string{
+	for _, args := range [][]string{
 		{"link", "add", n.bridge, "type", "bridge"},
 		{"addr", "add", subnet + ".1/24", "dev", n.bridge},
 		{"link", "set", n.bridge, "up"},
 	} {
-		if err := ip(words...); err != nil {
+		if err := ip(args...); err != nil {
 			return nil, errors.Join(fmt.Errorf("network namespaces: %w", err), n.Close())
 		}
 	}
@@ -77,15 +75,15 @@ func NewNamespaces() (*Namespaces, error) {
 }
 
 // ip runs the ip command.
-func ip(words ...string) error {
-	out, err := exec.Command("ip", words...).CombinedOutput()
+func ip(args ...string) error {
+	out, err := exec.Command("ip", args...).CombinedOutput()
 	if err != nil {
-		return fmt.Errorf("ip %s: %w: %s", strings.Join(words, " "), err, strings.TrimSpace(string(out)))
+		return fmt.Errorf("ip %s: %w: %s", strings.Join(args, " "), err, strings.TrimSpace(string(out)))
 	}
 	return nil
 }
 
-// freeSubnet finds addresses that nothing is routed to.
+// freeSubnet finds a subnet that has no route.
 func freeSubnet() (string, error) {
 	routes, err := exec.Command("ip", "-4", "route", "show", "table", "all").Output()
 	if err != nil {
@@ -100,8 +98,8 @@ func freeSubnet() (string, error) {
 	return "", errors.New("no free addresses in 10.217.0.0/16")
 }
 
-// Place makes the namespace of a node. It returns the address of the node in
-// it, and the words that bring a command there.
+// Place creates a node's namespace. It returns the node's IP address and the command prefix that
+// runs a command in the namespace.
 func (n *Namespaces) Place(id string) (address string, enter []string, err error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -113,7 +111,7 @@ func (n *Namespaces) Place(id string) (address string, enter []string, err error
 	h := &host{ip: fmt.Sprintf("%s.%d", n.subnet, number+10), namespace: namespacePrefix + pid + "-" + id, device: "eth0"}
 	h.outside = fmt.Sprintf("%s%s.%d", linkPrefix, pid, number)
 	n.hosts[id] = h
-	for _, words := range [][]string{
+	for _, args := range [][]string{
 		{"netns", "add", h.namespace},
 		{"link", "add", h.outside, "type", "veth", "peer", "name", h.device, "netns", h.namespace},
 		{"link", "set", h.outside, "master", n.bridge, "up"},
@@ -121,7 +119,7 @@ func (n *Namespaces) Place(id string) (address string, enter []string, err error
 		{"-n", h.namespace, "link", "set", h.device, "up"},
 		{"-n", h.namespace, "link", "set", "lo", "up"},
 	} {
-		if err := ip(words...); err != nil {
+		if err := ip(args...); err != nil {
 			return "", nil, err
 		}
 	}
@@ -134,14 +132,14 @@ func (n *Namespaces) Name() string { return "netns" }
 // CanDelay implements Network.
 func (n *Namespaces) CanDelay() bool { return false }
 
-// Reset implements Network: it does nothing, since what is under way is in the
-// kernel's hands. Connections that were cut off go on or time out by themselves.
+// Reset implements Network. It does nothing, because the kernel owns the connections; they recover
+// or time out on their own.
 func (n *Namespaces) Reset(Link) {}
 
 // Set implements Network.
 func (n *Namespaces) Set(link Link, rule Rule) error {
 	if rule != (Rule{Cut: rule.Cut}) {
-		return errors.New("network namespaces can only cut: use the proxy")
+		return errors.New("network namespaces support only partitions: use the proxy")
 	}
 	return n.set(link, rule.Cut)
 }
@@ -151,19 +149,19 @@ func (n *Namespaces) set(link Link, cut bool) error {
 	defer n.mu.Unlock()
 	from, to := n.hosts[link.From], n.hosts[link.To]
 	if from == nil || to == nil {
-		return fmt.Errorf("there is no link %s", link)
+		return fmt.Errorf("unknown link %s", link)
 	}
 	if n.cuts[link] == cut {
 		return nil
 	}
-	words := []string{"neigh", "del", to.ip, "dev", from.device}
+	args := []string{"neigh", "del", to.ip, "dev", from.device}
 	if cut {
-		words = []string{"neigh", "replace", to.ip, "lladdr", nowhere, "dev", from.device, "nud", "permanent"}
+		args = []string{"neigh", "replace", to.ip, "lladdr", nowhere, "dev", from.device, "nud", "permanent"}
 	}
 	if from.namespace != "" {
-		words = append([]string{"-n", from.namespace}, words...)
+		args = append([]string{"-n", from.namespace}, args...)
 	}
-	if err := ip(words...); err != nil {
+	if err := ip(args...); err != nil {
 		return err
 	}
 	n.cuts[link] = cut
@@ -186,13 +184,13 @@ func (n *Namespaces) Heal() (err error) {
 	return err
 }
 
-// Close implements Network. Processes in the namespaces must have ended.
+// Close implements Network. All processes in the namespaces must have exited.
 func (n *Namespaces) Close() (err error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for id, h := range n.hosts {
 		if h.namespace != "" {
-			// The link goes at once, the namespace when nobody is in it any more.
+			// The interface is removed immediately, the namespace once it has no processes.
 			err = errors.Join(err, ip("link", "del", h.outside), ip("netns", "del", h.namespace))
 			delete(n.hosts, id)
 		}
@@ -204,7 +202,7 @@ func (n *Namespaces) Close() (err error) {
 	return err
 }
 
-// cleanUp takes away what programs have left that are no more.
+// cleanUp removes the namespaces and interfaces of processes that have exited.
 func cleanUp() (err error) {
 	namespaces, err := exec.Command("ip", "netns", "list").Output()
 	if err != nil {
@@ -236,7 +234,7 @@ func cleanUp() (err error) {
 	return err
 }
 
-// isGone tells whether a text is the id of a process that has ended.
+// isGone reports whether pid is the ID of a process that has exited.
 func isGone(pid string) bool {
 	number, err := strconv.Atoi(pid)
 	return err == nil && number > 0 && errors.Is(syscall.Kill(number, 0), syscall.ESRCH)

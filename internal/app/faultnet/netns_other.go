@@ -4,12 +4,12 @@ package faultnet
 
 import "errors"
 
-// Namespaces are there on Linux only.
+// Namespaces is available only on Linux.
 type Namespaces struct{ Proxy }
 
-// NewNamespaces fails.
+// NewNamespaces always returns an error.
 func NewNamespaces() (*Namespaces, error) {
-	return nil, errors.New("network namespaces are there on Linux only: use the proxy")
+	return nil, errors.New("network namespaces are available only on Linux: use the proxy")
 }
 
 // Place is never called.

@@ -9,26 +9,26 @@ import (
 	"time"
 )
 
-// dialTimeout bounds the way from the proxy to its node, on the same machine.
+// dialTimeout bounds dialing a node, which is on the same machine.
 const dialTimeout = 5 * time.Second
 
-// Proxy stands in front of the nodes of one machine. Nodes and clients go to
-// the address of a front, and the proxy goes on to the node behind it.
+// Proxy is a fault-injecting TCP proxy for the nodes on one machine. Nodes and clients dial a front
+// address, and the proxy forwards the connection to that front's node.
 type Proxy struct {
 	tasks sync.WaitGroup
-	// done is closed with the proxy.
+	// done is closed by Close.
 	done chan struct{}
-	// lost is how many of a thousand answers to clients are lost.
+	// lost is the per-mille rate at which responses to clients are dropped.
 	lost atomic.Int32
-	// dialers are by the local address of the connection to the node. An entry outlives its
-	// connection, since the node may still work on a call.
+	// dialers maps the local address of each backend connection to its dialer. An entry outlives
+	// its connection, because the node may still be handling a call.
 	dialers sync.Map
 
 	mu     sync.Mutex
 	closed bool
 	fronts []net.Listener
 	gates  map[Link]*gate
-	// open are the connections whose dialer is not known yet too.
+	// open holds all connections, including those whose dialer is not identified yet.
 	open map[net.Conn]struct{}
 }
 
@@ -39,14 +39,14 @@ func NewProxy() *Proxy {
 	return &Proxy{done: make(chan struct{}), gates: make(map[Link]*gate), open: make(map[net.Conn]struct{})}
 }
 
-// Front opens an address that leads to the node that listens on backend. It
-// stays open while the node is down; connections end at once then.
+// Front opens an address that forwards to the node listening on backend. It stays open while the
+// node is down, and then closes connections immediately.
 func (p *Proxy) Front(node, backend string) (addr string, err error) {
 	return p.FrontFor("", node, backend)
 }
 
-// FrontFor is Front for one dialer: all connections to the address belong to its links,
-// whatever they carry. Without a dialer the first bytes of a connection tell.
+// FrontFor is like [Proxy.Front], but attributes all connections to dialer. If dialer is empty, it
+// is identified from the first bytes of each connection.
 func (p *Proxy) FrontFor(dialer, node, backend string) (addr string, err error) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -70,7 +70,7 @@ func (p *Proxy) accept(l net.Listener, there Link, backend string) {
 			return
 		}
 		if err != nil {
-			// Out of file descriptors or the like: it passes.
+			// Errors such as running out of file descriptors are transient.
 			select {
 			case <-time.After(10 * time.Millisecond):
 			case <-p.done:
@@ -105,7 +105,7 @@ func (p *Proxy) exit(conn net.Conn) {
 	delete(p.open, conn)
 }
 
-// serve is one connection.
+// serve proxies one connection.
 func (p *Proxy) serve(conn net.Conn, there Link, backend string) {
 	var first []byte
 	if there.From == "" {
@@ -114,8 +114,8 @@ func (p *Proxy) serve(conn net.Conn, there Link, backend string) {
 			return
 		}
 	}
-	// The node must not see a connection on which nothing can come, nor one
-	// whose dialer has given up: its first packet would never have come through.
+	// The node must not see a connection across a cut link, or one whose dialer gave up meanwhile,
+	// because on a real network its SYN would never have arrived.
 	waited, open := p.awaitOpen(there)
 	if !open {
 		return
@@ -143,15 +143,14 @@ func (p *Proxy) serve(conn net.Conn, there Link, backend string) {
 	s.run(first, p.gate(there), p.gate(there.Back()))
 }
 
-// Dialer tells who is behind the address from which a node got a connection, "" if that is not known.
+// Dialer returns the dialer of the connection that a node sees as coming from addr, or "".
 func (p *Proxy) Dialer(addr string) string {
 	dialer, _ := p.dialers.Load(addr)
 	name, _ := dialer.(string)
 	return name
 }
 
-// awaitOpen waits until a link lets something through, which is when the first
-// packet of a connection would have come through.
+// awaitOpen blocks while a link is cut.
 func (p *Proxy) awaitOpen(link Link) (waited, open bool) {
 	g := p.gate(link)
 	for {
@@ -168,8 +167,7 @@ func (p *Proxy) awaitOpen(link Link) (waited, open bool) {
 	}
 }
 
-// peek tells whether the dialer of a connection is still there, and returns a
-// byte if it has sent more.
+// peek reports whether the dialer is still connected, and returns the byte that it read, if any.
 func peek(conn net.Conn) (more []byte, here bool) {
 	conn.SetReadDeadline(time.Now().Add(time.Millisecond))
 	defer conn.SetReadDeadline(time.Time{})
@@ -201,12 +199,12 @@ func (p *Proxy) Set(link Link, rule Rule) error {
 	return nil
 }
 
-// Reset implements Network. What was held back of the connections is gone.
+// Reset implements Network. Buffered data is discarded.
 func (p *Proxy) Reset(link Link) { p.gate(link).reset() }
 
-// LoseAnswers breaks, for so many of a thousand segments that a node sends to a
-// client, the connection in place of passing them on: what the client had asked
-// for is done, and it is not told. Heal does not end it; 0 does.
+// LoseAnswers resets the connection instead of delivering perMille of every 1,000 segments from
+// nodes to clients, so a request takes effect but its response is lost. Pass 0 to stop; Heal does
+// not.
 func (p *Proxy) LoseAnswers(perMille int) { p.lost.Store(int32(perMille)) }
 
 // Heal implements Network.
@@ -225,7 +223,7 @@ func (p *Proxy) Heal() error {
 	return nil
 }
 
-// Close implements Network. It returns when every connection has ended.
+// Close implements Network. It waits for all connections to close.
 func (p *Proxy) Close() error {
 	p.mu.Lock()
 	if p.closed {

@@ -11,32 +11,32 @@ import (
 )
 
 const (
-	// segmentBytes is how much is read, timed and written at once.
+	// segmentBytes is the unit in which data is read, delayed and written.
 	segmentBytes = 16 << 10
-	// segmentsUnderWay bounds what a direction holds back; then its sender has
-	// to wait, as when a TCP window is full.
-	segmentsUnderWay = 16
+	// segmentsInFlight limits the buffer of each direction. When it is full the sender blocks, as
+	// with a full TCP window.
+	segmentsInFlight = 16
 )
 
-// segment is some bytes on their way, or the end of them.
+// segment is a chunk of data in transit, or the end of the stream.
 type segment struct {
 	data    []byte
 	arrived time.Time
 	end     bool
 }
 
-// session is one connection through the proxy.
+// session is one proxied connection.
 type session struct {
 	dialer, node net.Conn
 	// done is closed when the session is over.
 	done chan struct{}
 	over sync.Once
-	// lost is how many of a thousand segments to the dialer are lost, with the
-	// session; nil for none.
+	// lost is the per-mille chance that a segment to the dialer resets the session instead. It may
+	// be nil.
 	lost *atomic.Int32
 }
 
-// close ends both connections.
+// close closes both connections.
 func (s *session) close() {
 	s.over.Do(func() {
 		close(s.done)
@@ -45,8 +45,7 @@ func (s *session) close() {
 	})
 }
 
-// reset ends both connections as a middlebox or a crashed host would: both
-// sides get an error.
+// reset sends a TCP RST to both sides, as a middlebox or a crashed host would.
 func (s *session) reset() {
 	for _, conn := range []net.Conn{s.dialer, s.node} {
 		if tcp, ok := conn.(*net.TCPConn); ok {
@@ -56,8 +55,8 @@ func (s *session) reset() {
 	s.close()
 }
 
-// run moves bytes both ways until the session is over. first was read from the
-// dialer already.
+// run copies data in both directions until the session is over. first holds the bytes already read
+// from the dialer.
 func (s *session) run(first []byte, there, back *gate) {
 	for _, g := range []*gate{there, back} {
 		g.join(s)
@@ -70,9 +69,9 @@ func (s *session) run(first []byte, there, back *gate) {
 	s.close()
 }
 
-// pump moves the bytes of one direction.
+// pump copies one direction.
 func (s *session) pump(from, to net.Conn, first []byte, g *gate) {
-	segments := make(chan segment, segmentsUnderWay)
+	segments := make(chan segment, segmentsInFlight)
 	go s.read(from, first, segments)
 	p := &pacer{gate: g, random: rand.New(rand.NewPCG(rand.Uint64(), 0))}
 	for next := range segments {
@@ -80,7 +79,7 @@ func (s *session) pump(from, to net.Conn, first []byte, g *gate) {
 			return
 		}
 		if next.end {
-			// The other direction may go on.
+			// Half-close: the other direction stays open.
 			if tcp, ok := to.(*net.TCPConn); ok {
 				tcp.CloseWrite()
 			}
@@ -97,7 +96,7 @@ func (s *session) pump(from, to net.Conn, first []byte, g *gate) {
 	}
 }
 
-// read cuts what arrives into segments.
+// read splits incoming data into segments.
 func (s *session) read(from net.Conn, first []byte, out chan<- segment) {
 	defer close(out)
 	send := func(next segment) bool {

@@ -1,5 +1,5 @@
-// Package loadgen puts load on a registry and measures its answers. It works with
-// any registry.Registry, and measures a cluster through the Go client.
+// Package loadgen generates load on a registry and measures throughput and latency. It backs
+// `holdfast bench`, and works with any [registry.Registry], including the Go client.
 package loadgen
 
 import (
@@ -13,27 +13,28 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
+// Config configures a [Run].
 type Config struct {
-	// Workload is one of Workloads.
+	// Workload is one of [Workloads].
 	Workload string
-	// Callers is how many calls are made at a time.
+	// Callers is the number of concurrent callers.
 	Callers int
-	// Time is how long is measured, after WarmUp.
+	// Time is the duration of the measurement, which starts after WarmUp.
 	Time   time.Duration
 	WarmUp time.Duration
-	// Rate is how many iterations start per second, whether or not earlier ones
-	// were answered (an open loop). Latency counts from when an iteration was due.
-	// With 0, each caller starts the next iteration when the last is answered (a
-	// closed loop).
+	// Rate is the number of iterations due per second (an open loop). Latency counts from when an
+	// iteration was due, which avoids coordinated omission. With 0, each caller starts an iteration
+	// as soon as its previous one finishes (a closed loop).
 	Rate float64
 	// PayloadBytes is the size of an event's payload.
 	PayloadBytes int
-	// Prefix is the beginning of all process ids.
+	// Prefix is the prefix of all process IDs.
 	Prefix string
 	// Progress, if not nil, is called about once a second.
 	Progress func(Progress)
 }
 
+// Progress is an interim report of a run.
 type Progress struct {
 	WarmingUp  bool
 	Elapsed    time.Duration
@@ -41,15 +42,15 @@ type Progress struct {
 	Errors     uint64
 }
 
-// Result is the result of a run. Latencies are those of an iteration: a whole
-// life cycle in the lifecycle workload, and one call in the others.
+// Result is the result of a run. Latencies are per iteration: a whole lifecycle in the lifecycle
+// workload, and one call in the others.
 type Result struct {
 	Workload string  `json:"workload"`
 	Callers  int     `json:"callers"`
 	Loop     string  `json:"loop"`
 	Rate     float64 `json:"rate,omitempty"`
 	Seconds  float64 `json:"seconds"`
-	// Ops counts answered calls. A life cycle has six.
+	// Ops counts successful calls. A lifecycle has six.
 	Ops              uint64            `json:"ops"`
 	OpsPerSecond     float64           `json:"ops_per_s"`
 	Lifecycles       uint64            `json:"lifecycles"`
@@ -76,7 +77,7 @@ const (
 	latencyDigits = 3
 )
 
-// caller is one of the callers with its measurements.
+// caller is one load-generating goroutine and its measurements.
 type caller struct {
 	run      *run
 	number   int
@@ -99,12 +100,12 @@ type run struct {
 	measureFrom, end time.Time
 }
 
-// Run puts load on a registry. It returns an error if the setup fails. Calls
-// that fail are counted in the result.
+// Run generates load on r. It returns an error only if setup fails; failed calls are counted in the
+// result.
 func Run(ctx context.Context, r registry.Registry, config Config) (Result, error) {
 	setUp, ok := workloads[config.Workload]
 	if !ok {
-		return Result{}, fmt.Errorf("no workload is called %q", config.Workload)
+		return Result{}, fmt.Errorf("unknown workload %q", config.Workload)
 	}
 	shared := &run{config: config, registry: r}
 	callers := newCallers(shared)
@@ -126,7 +127,7 @@ func Run(ctx context.Context, r registry.Registry, config Config) (Result, error
 	return shared.result(callers), nil
 }
 
-// drainTime is how long calls may still take after the end.
+// drainTime is how long in-flight calls have to finish after the run.
 const drainTime = 10 * time.Second
 
 func newCallers(shared *run) []*caller {
@@ -169,7 +170,7 @@ func (c *caller) repeat(ctx context.Context) {
 	due := c.run.begin
 	if rate := c.run.config.Rate; rate > 0 {
 		interval = time.Duration(float64(c.run.config.Callers) / rate * float64(time.Second))
-		// The callers start one after the other within an interval.
+		// Stagger the callers across one interval.
 		due = due.Add(interval * time.Duration(c.number) / time.Duration(c.run.config.Callers))
 	}
 	for ctx.Err() == nil {
@@ -187,8 +188,8 @@ func (c *caller) repeat(ctx context.Context) {
 	}
 }
 
-// record counts an iteration, unless it was due before the measured time, or
-// was answered after it in a closed loop.
+// record counts an iteration, unless it was due during the warm-up or, in a closed loop, finished
+// after the run.
 func (c *caller) record(due, done time.Time, ops uint64, err error) {
 	if due.Before(c.run.measureFrom) || (c.run.config.Rate <= 0 && done.After(c.run.end)) {
 		return

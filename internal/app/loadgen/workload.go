@@ -19,7 +19,7 @@ const (
 	workloadLeaseRenew = "lease-renew"
 )
 
-// iterate makes one iteration and returns the number of answered calls.
+// iterate runs one iteration and returns the number of successful calls.
 type iterate func(ctx context.Context) (ops uint64, err error)
 
 // setUpWorkload registers what a caller needs.
@@ -40,8 +40,7 @@ func Workloads() []string {
 
 const benchEvent = "bench.note"
 
-// leaseMs is the ttl of leases. It is long, so that none expires while a run
-// stalls.
+// leaseMs is the lease TTL. It is long enough that no lease expires while a run stalls.
 const leaseMs = 10 * 60 * 1000
 
 func registration(id string) registry.ProcessRegistration {
@@ -72,7 +71,7 @@ func (c *caller) claim(ctx context.Context, id string) (*registry.ProcessLease, 
 		return nil, err
 	}
 	if outcome.Acquired == nil {
-		return nil, registry.Errorf(registry.CodeInternal, registry.Fields{}, "the lease of %s is held by somebody else", id)
+		return nil, registry.Errorf(registry.CodeInternal, registry.Fields{}, "the lease of %s is held by another owner", id)
 	}
 	return outcome.Acquired, nil
 }
@@ -109,7 +108,7 @@ func lifecycle(_ context.Context, c *caller) (iterate, error) {
 	}, nil
 }
 
-// eventsPerProcess is below the limit of a process.
+// eventsPerProcess stays below the per-process event limit.
 const eventsPerProcess = 10_000
 
 // write appends events without a fence.

@@ -17,35 +17,32 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// Options say what a cluster is made of.
+// Options configures a [Cluster].
 type Options struct {
-	// Binary is the path that Build returned.
+	// Binary is the path of the holdfast binary.
 	Binary string
-	// Dir holds the data folders and, without Stderr, a log file of each node.
+	// Dir holds the data directories and, unless Stderr is set, each node's log file.
 	Dir string
-	// Nodes is how many there are at first; 0 means three.
+	// Nodes is the initial cluster size; 0 means three.
 	Nodes int
-	// Stderr gets the log lines of all nodes, if it is set.
+	// Stderr, if set, receives the logs of all nodes.
 	Stderr io.Writer
-	// Env, when set, returns what a node finds in its environment beside what
-	// this program has there, as "key=value".
+	// Env, if set, returns additional environment variables for a node, as "key=value".
 	Env func(id string) []string
-	// Args are further flags of all nodes.
+	// Args are additional flags for all nodes.
 	Args []string
-	// Front, when set, returns the address that other nodes and clients reach a
-	// node at, which listens on bind.
+	// Front, if set, returns the advertised address of a node that listens on bind.
 	Front func(id, bind string) (addr string, err error)
-	// Place, when set, returns the IP address that a node binds, which is
-	// otherwise that of loopback, and the words in front of its command that
-	// bring it to where it has this address.
+	// Place, if set, returns the IP address that a node binds instead of loopback, and the command
+	// prefix that runs it in the namespace with that address.
 	Place func(id string) (ip string, enter []string, err error)
 	// TLS gives all nodes certificates, so that callers need credentials.
 	TLS bool
-	// Volume, when set, prepares the data folder of a node, which is empty.
+	// Volume, if set, prepares a node's empty data directory.
 	Volume func(id, dir string) error
 }
 
-// Cluster is a set of nodes that know each other. Nodes are counted from 0.
+// Cluster is a cluster of local node processes, indexed from 0.
 type Cluster struct {
 	options Options
 	dir     string
@@ -55,11 +52,11 @@ type Cluster struct {
 	mu    sync.Mutex
 	nodes []*Node
 	made  int
-	// asked is the client that Leader asks with; it knows every node.
+	// asked is the client that Leader uses. It knows every node.
 	asked *client.Client
 }
 
-// NewCluster chooses the ports and makes the folders. No process is started.
+// NewCluster allocates ports and creates the directories. It starts no processes.
 func NewCluster(options Options) (*Cluster, error) {
 	if options.Nodes == 0 {
 		options.Nodes = 3
@@ -93,7 +90,7 @@ func NewCluster(options Options) (*Cluster, error) {
 	return c, c.dial()
 }
 
-// newNode makes the next node, on ports that are free on loopback.
+// newNode creates the next node on the given free loopback addresses.
 func (c *Cluster) newNode(addr, httpAddr string) (n *Node, err error) {
 	c.made++
 	o, id := &c.options, fmt.Sprintf("n%d", c.made)
@@ -127,7 +124,7 @@ func (c *Cluster) newNode(addr, httpAddr string) (n *Node, err error) {
 	return n, errors.Join(c.secure(n), os.MkdirAll(n.DataDir, 0o750))
 }
 
-// moved is an address with another host.
+// moved returns addr with its host replaced by ip.
 func moved(addr, ip string) string {
 	_, port, err := net.SplitHostPort(addr)
 	if err != nil {
@@ -136,7 +133,7 @@ func moved(addr, ip string) string {
 	return net.JoinHostPort(ip, port)
 }
 
-// dial makes the client that asks the nodes of now.
+// dial replaces the status client with one for the current nodes.
 func (c *Cluster) dial() error {
 	var addrs []string
 	for _, n := range c.nodes {
@@ -153,8 +150,7 @@ func (c *Cluster) dial() error {
 	return err
 }
 
-// Join makes a node that waits to be let into the cluster, and starts it. It
-// counts as one of the nodes from now on.
+// Join starts a new node, which waits to be added as a member, and appends it to the nodes.
 func (c *Cluster) Join() (*Node, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -167,7 +163,7 @@ func (c *Cluster) Join() (*Node, error) {
 		return nil, err
 	}
 	n.args = append(n.args, "--join", "--advertise-addr", n.Addr)
-	// After an upgrade the first program may not read what the others write.
+	// After an upgrade, the original binary may be unable to read the cluster's format.
 	c.nodes[0].mu.Lock()
 	n.binary, n.extra = c.nodes[0].binary, c.nodes[0].extra
 	c.nodes[0].mu.Unlock()
@@ -178,7 +174,7 @@ func (c *Cluster) Join() (*Node, error) {
 	return n, c.dial()
 }
 
-// Leave ends a node that is no member any more; it does not count afterwards.
+// Leave kills a node that was removed from the membership, and drops it from the nodes.
 func (c *Cluster) Leave(n *Node) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -190,7 +186,7 @@ func (c *Cluster) Leave(n *Node) error {
 	return err
 }
 
-// Nodes are the nodes of now.
+// Nodes returns the current nodes.
 func (c *Cluster) Nodes() []*Node {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -203,7 +199,7 @@ func (c *Cluster) Node(i int) *Node { return c.Nodes()[i] }
 // Len is the number of nodes.
 func (c *Cluster) Len() int { return len(c.Nodes()) }
 
-// Addrs are the addresses of all nodes.
+// Addrs returns the advertised addresses of all nodes.
 func (c *Cluster) Addrs() []string {
 	var addrs []string
 	for _, n := range c.Nodes() {
@@ -225,7 +221,7 @@ func (c *Cluster) Start() error {
 	return nil
 }
 
-// AwaitReady waits until every node says that a leader serves through it.
+// AwaitReady waits until every node reports ready.
 func (c *Cluster) AwaitReady(ctx context.Context) error {
 	for _, n := range c.Nodes() {
 		if err := n.AwaitReady(ctx); err != nil {
@@ -238,8 +234,8 @@ func (c *Cluster) AwaitReady(ctx context.Context) error {
 // leaderTimeout bounds the wait for a leader.
 const leaderTimeout = 30 * time.Second
 
-// Leader returns the node that leads. It waits for one, as there is none during
-// an election. A paused leader counts until the others have chosen another.
+// Leader returns the index of the leader, waiting for an election if necessary. A paused leader
+// counts until the others have elected a new one.
 func (c *Cluster) Leader(ctx context.Context) (int, error) {
 	ctx, cancel := context.WithTimeout(ctx, leaderTimeout)
 	defer cancel()
@@ -263,7 +259,7 @@ func (c *Cluster) Leader(ctx context.Context) (int, error) {
 	}
 }
 
-// statusTimeout bounds one question: a paused node may be the one that is asked.
+// statusTimeout bounds one status request, which may reach a paused node.
 const statusTimeout = 3 * time.Second
 
 func (c *Cluster) askStatus(ctx context.Context) (registry.ClusterStatus, error) {
@@ -275,7 +271,7 @@ func (c *Cluster) askStatus(ctx context.Context) (registry.ClusterStatus, error)
 	return asked.ClusterStatus(ctx)
 }
 
-// Close kills every node that runs.
+// Close kills every running node.
 func (c *Cluster) Close() error {
 	err := c.asked.Close()
 	for _, n := range c.Nodes() {

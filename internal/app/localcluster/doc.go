@@ -1,9 +1,7 @@
-// Package localcluster runs real nodes: it starts, kills, pauses, continues and
-// restarts processes of `holdfast serve` on free loopback ports, each in a
-// folder of its own. Failure injection, the end-to-end tests and the demo are
-// built on it, so it knows nothing of package testing.
+// Package localcluster runs a cluster of `holdfast serve` processes on free loopback ports, each
+// with its own data directory, and can start, kill, pause, resume and restart them. Chaos testing,
+// the end-to-end tests and the demo all use it, so it does not import package testing.
 //
-// It ends only processes that it started, by their process id. On Linux the
-// nodes are killed by the kernel when the program that started them ends,
-// however that happens; elsewhere Close must be called.
+// It signals only processes that it started, by process ID. On Linux the kernel kills the nodes
+// when the parent exits for any reason; elsewhere [Cluster.Close] must be called.
 package localcluster

@@ -17,50 +17,47 @@ import (
 	"time"
 )
 
-// The bounds of waiting.
+// Timeouts and intervals.
 const (
-	// readyTimeout bounds the wait of a restarted node for a serving leader.
+	// readyTimeout bounds the wait for a node to become ready.
 	readyTimeout = 30 * time.Second
-	// stopTimeout bounds a graceful end.
+	// stopTimeout bounds a graceful shutdown.
 	stopTimeout = 20 * time.Second
-	// pollInterval is the time between two looks at something that gives no
-	// event: an HTTP endpoint of another process.
+	// pollInterval is the interval for polling another process.
 	pollInterval = 25 * time.Millisecond
 )
 
-// Node is one node of a cluster. Its methods are safe for concurrent use; those
-// that signal fail when the process is not running.
+// Node is one node process. Its methods are safe for concurrent use. Those that send a signal fail
+// if the process is not running.
 type Node struct {
 	ID, DataDir string
-	// Addr is where others reach the node, Bind where it listens: the two differ
-	// when something stands in front of it.
+	// Addr is the advertised address and Bind the listen address. They differ behind a proxy.
 	Addr, Bind, HTTPAddr string
 
 	binary  string
 	logPath string
 	stderr  io.Writer
 	env     []string
-	// enter are the words before the command, args further flags.
+	// enter is the command prefix, and args are additional flags.
 	enter, args []string
-	// tls is for those who ask over HTTP, nil without certificates.
+	// tls configures HTTP requests to the node. It is nil without certificates.
 	tls *tls.Config
-	// extra are flags that Use gave.
+	// extra holds the flags passed to Use.
 	extra []string
 
 	mu      sync.Mutex
 	current *running
 }
 
-// Use makes the node run another program from its next start on, with further
-// flags of its own.
+// Use sets the binary and additional flags for the node's next start.
 func (n *Node) Use(binary string, flags ...string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.binary, n.extra = binary, flags
 }
 
-// Twin returns a node with the id, program and flags of this one that listens on other
-// ports. It is not started, and belongs to no Cluster: set its DataDir, and end it.
+// Twin returns a copy of the node, with the same ID, binary and flags, on different ports. It is
+// not started and belongs to no [Cluster], so the caller must set its DataDir and stop it.
 func (n *Node) Twin() (*Node, error) {
 	addrs, err := FreeAddrs(2)
 	if err != nil {
@@ -79,17 +76,17 @@ func (n *Node) Twin() (*Node, error) {
 	}, nil
 }
 
-// running is one life of a node's process.
+// running is one run of a node's process.
 type running struct {
 	command *exec.Cmd
 	log     *os.File
-	// ended is closed when the process was waited for; err is how it ended.
+	// ended is closed once the process has been reaped; err is its exit error.
 	ended chan struct{}
 	err   error
 }
 
-// Start starts the process, which must not be running. It returns at once;
-// AwaitReady waits until the node is of use.
+// Start starts the process, which must not be running. It returns immediately; see
+// [Node.AwaitReady].
 func (n *Node) Start() error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -97,12 +94,12 @@ func (n *Node) Start() error {
 		return fmt.Errorf("node %s is already running", n.ID)
 	}
 	r := &running{ended: make(chan struct{})}
-	words := append(slices.Clone(n.enter), n.binary, "serve", "--id", n.ID, "--data-dir", n.DataDir,
+	argv := append(slices.Clone(n.enter), n.binary, "serve", "--id", n.ID, "--data-dir", n.DataDir,
 		"--addr", n.Bind, "--http-addr", n.HTTPAddr)
-	words = append(append(words, n.args...), n.extra...)
-	r.command = exec.Command(words[0], words[1:]...)
+	argv = append(append(argv, n.args...), n.extra...)
+	r.command = exec.Command(argv[0], argv[1:]...)
 	r.command.Env = append(cleanEnv(), n.env...)
-	// Not in the folder of whoever calls: a node must not depend on it.
+	// A node must not depend on the caller's working directory.
 	r.command.Dir = filepath.Dir(n.logPath)
 	if n.stderr != nil {
 		r.command.Stderr = n.stderr
@@ -132,7 +129,7 @@ func (r *running) closeLog() error {
 	return r.log.Close()
 }
 
-// cleanEnv is the environment without what would configure a node.
+// cleanEnv returns the environment without the HOLDFAST_ variables.
 func cleanEnv() []string {
 	var env []string
 	for _, entry := range os.Environ() {
@@ -143,13 +140,13 @@ func cleanEnv() []string {
 	return env
 }
 
-// Running tells whether the process was started and not yet ended by a method
-// of this type. A process that ended by itself still counts: see Exited.
-func (n *Node) Running() bool { return n.life() != nil }
+// Running reports whether the process was started and has not been stopped, killed or awaited. A
+// process that exited on its own still counts; see [Node.Exited].
+func (n *Node) Running() bool { return n.currentRun() != nil }
 
-// Exited tells whether the process has ended without being asked to, and how.
+// Exited reports whether the process exited on its own, and with what error.
 func (n *Node) Exited() (bool, error) {
-	r := n.life()
+	r := n.currentRun()
 	if r == nil {
 		return false, nil
 	}
@@ -161,16 +158,15 @@ func (n *Node) Exited() (bool, error) {
 	}
 }
 
-// AwaitCrash waits until the process has ended by itself. It can be started
-// again afterwards.
+// AwaitCrash waits for the process to exit on its own. It can then be started again.
 func (n *Node) AwaitCrash(ctx context.Context) error {
 	_, err := n.AwaitExit(ctx)
 	return err
 }
 
-// AwaitExit is AwaitCrash, and returns the exit code, -1 after a signal.
+// AwaitExit is like [Node.AwaitCrash], but also returns the exit code, or -1 after a signal.
 func (n *Node) AwaitExit(ctx context.Context) (code int, err error) {
-	r := n.life()
+	r := n.currentRun()
 	if r == nil {
 		return 0, fmt.Errorf("node %s is not running", n.ID)
 	}
@@ -179,14 +175,14 @@ func (n *Node) AwaitExit(ctx context.Context) (code int, err error) {
 		n.forget(r)
 		return r.command.ProcessState.ExitCode(), nil
 	case <-ctx.Done():
-		return 0, fmt.Errorf("node %s did not end: %w", n.ID, ctx.Err())
+		return 0, fmt.Errorf("node %s did not exit: %w", n.ID, ctx.Err())
 	}
 }
 
-// LogPath is the file that holds the node's log lines, without Options.Stderr.
+// LogPath returns the node's log file, which is used unless [Options.Stderr] is set.
 func (n *Node) LogPath() string { return n.logPath }
 
-func (n *Node) life() *running {
+func (n *Node) currentRun() *running {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.current
@@ -194,7 +190,7 @@ func (n *Node) life() *running {
 
 // signal sends a signal to the process while it runs.
 func (n *Node) signal(s os.Signal) (*running, error) {
-	r := n.life()
+	r := n.currentRun()
 	if r == nil {
 		return nil, fmt.Errorf("node %s is not running", n.ID)
 	}
@@ -204,20 +200,19 @@ func (n *Node) signal(s os.Signal) (*running, error) {
 	return r, nil
 }
 
-// Pause stops the process where it is: nothing in it goes on, but its
-// connections stay open.
+// Pause freezes the process with SIGSTOP. Its connections stay open.
 func (n *Node) Pause() error {
 	_, err := n.signal(syscall.SIGSTOP)
 	return err
 }
 
-// Resume lets a paused process go on.
+// Resume resumes a paused process with SIGCONT.
 func (n *Node) Resume() error {
 	_, err := n.signal(syscall.SIGCONT)
 	return err
 }
 
-// Kill ends the process as a crash does, paused or not, and waits for its end.
+// Kill simulates a crash with SIGKILL, even if the process is paused, and waits for it to exit.
 func (n *Node) Kill() error {
 	r, err := n.signal(os.Kill)
 	if err != nil && !errors.Is(err, os.ErrProcessDone) {
@@ -228,8 +223,8 @@ func (n *Node) Kill() error {
 	return nil
 }
 
-// Stop asks the process to end gracefully and waits for that. It fails when the
-// exit code is not 0, or the process has to be killed in the end.
+// Stop requests a graceful shutdown and waits for it. It fails if the exit code is not 0 or the
+// process has to be killed.
 func (n *Node) Stop() error {
 	r, err := n.signal(syscall.SIGTERM)
 	if err != nil && !errors.Is(err, os.ErrProcessDone) {
@@ -241,7 +236,7 @@ func (n *Node) Stop() error {
 	case <-r.ended:
 		n.forget(r)
 		if r.err != nil {
-			return fmt.Errorf("node %s ended with: %w", n.ID, r.err)
+			return fmt.Errorf("node %s exited: %w", n.ID, r.err)
 		}
 		return nil
 	case <-limit.C:
@@ -257,10 +252,9 @@ func (n *Node) forget(r *running) {
 	}
 }
 
-// AwaitReady waits until the node says that a leader serves through it. It
-// fails at once when the process ends instead.
+// AwaitReady waits until the node's /readyz succeeds. It fails immediately if the process exits.
 func (n *Node) AwaitReady(ctx context.Context) error {
-	r := n.life()
+	r := n.currentRun()
 	if r == nil {
 		return fmt.Errorf("node %s is not running", n.ID)
 	}
@@ -276,7 +270,7 @@ func (n *Node) AwaitReady(ctx context.Context) error {
 		select {
 		case <-again.C:
 		case <-r.ended:
-			return fmt.Errorf("node %s ended with: %v; its log: %s", n.ID, r.err, n.logPath)
+			return fmt.Errorf("node %s exited: %v; see its log: %s", n.ID, r.err, n.logPath)
 		case <-ctx.Done():
 			return fmt.Errorf("node %s is not ready: %w", n.ID, err)
 		}

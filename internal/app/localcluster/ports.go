@@ -8,26 +8,25 @@ import (
 	"sync"
 )
 
-// The ports of nodes lie below the ranges that systems give to outgoing
-// connections. A port from there could be taken while its node is down.
+// Node ports lie below the ephemeral port range, where an outgoing connection could take a node's
+// port while the node is down.
 const (
 	lowestPort  = 12_000
 	highestPort = 30_000
 )
 
-// given are the ports that were chosen before. Nothing may listen on them now, but
-// something will: a node that is to be started, or started again.
+// given holds the ports already allocated. They may be free now, but a node will listen on them
+// when it starts or restarts.
 var given = struct {
 	sync.Mutex
 	ports map[int]bool
 }{ports: make(map[int]bool)}
 
-// maxGiven bounds what is remembered, so that there are always others to choose.
+// maxGiven bounds given, so that there are always ports left to choose.
 const maxGiven = (highestPort - lowestPort) / 2
 
-// FreePorts finds a port that is free together with the ones that are at these
-// distances from it. This process is given none of them again for a long time.
-// Another program may take one of them afterwards.
+// FreePorts returns a free port such that the ports at the given offsets from it are free too. This
+// process will not be given them again for a long time, but another process may take them.
 func FreePorts(distances ...int) (int, error) {
 	for range 1000 {
 		first := lowestPort + rand.IntN(highestPort-lowestPort)
@@ -42,7 +41,7 @@ func FreePorts(distances ...int) (int, error) {
 	return 0, errNoPorts
 }
 
-// take remembers the ports as given, if all of them are free.
+// take reserves the ports if all of them are free.
 func take(ports []int) bool {
 	given.Lock()
 	defer given.Unlock()
@@ -69,7 +68,7 @@ func loopback(port int) string { return net.JoinHostPort("127.0.0.1", strconv.It
 
 var errNoPorts = errors.New("too few free ports on the loopback address")
 
-// FreeAddrs finds loopback addresses that nothing listens on: see FreePorts.
+// FreeAddrs returns unused loopback addresses; see [FreePorts].
 func FreeAddrs(count int) ([]string, error) {
 	var addrs []string
 	for range count {

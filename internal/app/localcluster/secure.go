@@ -14,7 +14,7 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/core/certs"
 )
 
-// authority makes the certificates of a cluster.
+// authority is the cluster's certificate authority.
 type authority struct {
 	*certs.Authority
 	dir string
@@ -31,7 +31,7 @@ func newAuthority(dir string) (*authority, error) {
 
 func (a *authority) path(name string) string { return filepath.Join(a.dir, name+".pem") }
 
-// issue makes the certificate of a name, once.
+// issue creates a certificate for name, unless one exists.
 func (a *authority) issue(name, role string, life time.Duration, hosts ...string) (certs.Files, error) {
 	files := certs.Files{CA: a.path("ca"), Cert: a.path(name), Key: a.path(name + "-key")}
 	if _, err := os.Stat(files.Cert); err == nil {
@@ -44,7 +44,7 @@ func (a *authority) issue(name, role string, life time.Duration, hosts ...string
 	return files, pair.Create(files.Cert, files.Key)
 }
 
-// secure gives a node its certificate.
+// secure issues a node's certificate and adds its TLS flags.
 func (c *Cluster) secure(n *Node) error {
 	if c.authority == nil {
 		return nil
@@ -67,14 +67,13 @@ func (c *Cluster) secure(n *Node) error {
 	return err
 }
 
-// Certificate makes the certificate of a caller. It must not be called without
-// Options.TLS.
+// Certificate issues a client certificate. It requires [Options.TLS].
 func (c *Cluster) Certificate(name, role string, life time.Duration) (client.TLSFiles, error) {
 	files, err := c.authority.issue(name, role, life)
 	return client.TLSFiles(files), err
 }
 
-// Forge makes the certificate of a caller by a CA that the cluster does not know.
+// Forge issues a client certificate from a CA that the cluster does not trust.
 func (c *Cluster) Forge(name, role string) (client.TLSFiles, error) {
 	foreign, err := certs.NewAuthority()
 	if err != nil {
@@ -89,19 +88,20 @@ func (c *Cluster) Forge(name, role string) (client.TLSFiles, error) {
 	if err != nil {
 		return client.TLSFiles{}, err
 	}
-	// The caller trusts both, so that it is the cluster that says no.
+	// The client trusts both CAs, so that it is the cluster that rejects the connection.
 	both := append(slices.Clone(c.authority.Pair().Cert), foreign.Pair().Cert...)
 	return client.TLSFiles(files), os.WriteFile(files.CA, both, 0o600)
 }
 
-// Credentials are those of an operator, and nothing without Options.TLS.
+// Credentials returns the client option for an operator's certificate, or a no-op without
+// [Options.TLS].
 func (c *Cluster) Credentials() client.Option {
 	if c.authority == nil {
 		return client.WithDialOptions()
 	}
 	files, err := c.Certificate("operator", certs.RoleOperator, certs.DefaultLife)
 	if err != nil {
-		panic(fmt.Sprintf("the certificate of an operator: %v", err))
+		panic(fmt.Sprintf("issue operator certificate: %v", err))
 	}
 	return client.WithTLS(files)
 }

@@ -6,10 +6,9 @@ import (
 	"sync"
 )
 
-// Spawn starts a command that is to end with this program: see the package
-// comment. It starts it on one thread that lives as long as the program, since
-// the kernel sends the parent-death signal when the thread that started a child
-// ends, and the runtime ends threads as it likes. It sets SysProcAttr.
+// Spawn starts a child process that, on Linux, dies with this one. It overwrites SysProcAttr. All
+// children are started from one locked thread, because the kernel sends the parent-death signal
+// when the spawning thread exits, and the Go runtime may terminate threads.
 func Spawn(command *exec.Cmd) error {
 	command.SysProcAttr = childAttributes()
 	spawner.start.Do(func() {

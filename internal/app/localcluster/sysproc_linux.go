@@ -2,9 +2,8 @@ package localcluster
 
 import "syscall"
 
-// childAttributes let a node end with the program that started it, and keep it
-// out of its terminal's process group: Ctrl-C is for the program alone, which
-// then ends its nodes in order.
+// childAttributes makes a node die with its parent and puts it in its own process group. Ctrl-C
+// then reaches only the parent, which stops its nodes in order.
 func childAttributes() *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 }

@@ -4,8 +4,8 @@ package localcluster
 
 import "syscall"
 
-// childAttributes keep a node out of its starter's process group: Ctrl-C is for
-// the program alone, which then ends its nodes in order.
+// childAttributes puts a node in its own process group. Ctrl-C then reaches only the parent, which
+// stops its nodes in order.
 func childAttributes() *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{Setpgid: true}
 }

@@ -17,26 +17,26 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// maxCPUProfile bounds the profile of the processor.
+// maxCPUProfile limits the duration of a CPU profile.
 const maxCPUProfile = time.Minute
 
-// maxLogLevelTime keeps a time in milliseconds a valid duration.
+// maxLogLevelTime keeps the conversion to time.Duration from overflowing.
 const maxLogLevelTime = 365 * 24 * time.Hour
 
 // SetLogLevel implements registry.Diagnostics.
 func (n *Node) SetLogLevel(_ context.Context, level string, forMs uint64) error {
 	if n.config.Log == nil {
-		return registry.Errorf(registry.CodeUnsupported, registry.Fields{}, "node %s is part of another program, which keeps its log", n.config.ID)
+		return registry.Errorf(registry.CodeUnsupported, registry.Fields{}, "node %s is embedded in an application that manages its own logging", n.config.ID)
 	}
 	during := time.Duration(min(forMs, uint64(maxLogLevelTime.Milliseconds()))) * time.Millisecond
 	if err := n.config.Log.SetLevel(level, during); err != nil {
 		return err
 	}
-	n.logger.Debug("debug lines are logged from here on", "for", during)
+	n.logger.Debug("debug logging enabled", "for", during)
 	return nil
 }
 
-// diagnostics write the files of registry.DiagnosticFiles.
+// diagnostics maps each of registry.DiagnosticFiles to its writer.
 var diagnostics = map[string]func(ctx context.Context, n *Node, cpu time.Duration, w io.Writer) error{
 	"log.txt": func(_ context.Context, n *Node, _ time.Duration, w io.Writer) error {
 		if n.config.Log == nil {
@@ -61,12 +61,12 @@ var diagnostics = map[string]func(ctx context.Context, n *Node, cpu time.Duratio
 	"build.txt": func(_ context.Context, _ *Node, _ time.Duration, w io.Writer) error {
 		info, ok := debug.ReadBuildInfo()
 		if !ok {
-			return errors.New("the program was built without this")
+			return errors.New("the binary has no build information")
 		}
 		_, err := io.WriteString(w, info.String())
 		return err
 	},
-	// The long form has more, and stops the program until all of it is written.
+	// debug=2 has more detail, but stops the world until it is written.
 	"goroutines.txt": func(_ context.Context, _ *Node, _ time.Duration, w io.Writer) error {
 		return pprof.Lookup("goroutine").WriteTo(w, 1)
 	},
@@ -91,18 +91,18 @@ var diagnostics = map[string]func(ctx context.Context, n *Node, cpu time.Duratio
 	},
 }
 
-// cpuProfiles: a program makes one at a time, and may have several nodes.
+// cpuProfiles serializes CPU profiles: Go allows one per process, which may run several nodes.
 var cpuProfiles sync.Mutex
 
 // Diagnose implements registry.Diagnostics.
 func (n *Node) Diagnose(ctx context.Context, file string, cpuMs uint64) ([]byte, error) {
 	write, ok := diagnostics[file]
 	if !ok {
-		return nil, registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "file"}, "this version of node %s has no file %q", n.config.ID, rules.CutText(file, 64))
+		return nil, registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "file"}, "node %s does not support the diagnostic file %q", n.config.ID, rules.CutText(file, 64))
 	}
 	var data bytes.Buffer
 	if err := write(ctx, n, time.Duration(min(cpuMs, uint64(maxCPUProfile.Milliseconds())))*time.Millisecond, &data); err != nil {
-		return nil, registry.Errorf(registry.CodeOverloaded, registry.Fields{}, "node %s cannot write %s now: %v", n.config.ID, file, err)
+		return nil, registry.Errorf(registry.CodeOverloaded, registry.Fields{}, "node %s failed to collect %s: %v", n.config.ID, file, err)
 	}
 	return data.Bytes(), nil
 }

@@ -13,21 +13,19 @@ import (
 )
 
 const (
-	// readyTimeout bounds one check of readiness. AwaitLeader checks again after
-	// readyPoll.
+	// readyTimeout bounds one readiness check. AwaitLeader retries every readyPoll.
 	readyTimeout = 2 * time.Second
 	readyPoll    = 20 * time.Millisecond
-	// healthPoll is the time between two checks of the health service. A node that
-	// is not ready checks more often, which usually costs no call.
+	// healthPoll is the interval between health checks. A node that is not ready checks more often,
+	// which usually needs no RPC.
 	healthPoll         = time.Second
 	healthPollNotReady = 200 * time.Millisecond
 )
 
-var errStopping = errors.New("the node is stopping")
+var errStopping = errors.New("the node is shutting down")
 
-// checkReady makes one linearizable read, here or at the leader. A node is
-// ready if that is answered, and if it has caught up since its start: before
-// that it does not help a majority.
+// checkReady performs one linearizable read, locally or through the leader. A node is ready if that
+// succeeds and it has caught up since it started; until then it cannot contribute to a quorum.
 func (n *Node) checkReady(ctx context.Context) error {
 	select {
 	case <-n.stopping:
@@ -52,7 +50,7 @@ func (n *Node) checkReady(ctx context.Context) error {
 	return err
 }
 
-// AwaitLeader waits until linearizable reads through this node are answered.
+// AwaitLeader blocks until linearizable reads through this node succeed.
 func (n *Node) AwaitLeader(ctx context.Context) error {
 	poll := time.NewTicker(readyPoll)
 	defer poll.Stop()
@@ -65,7 +63,7 @@ func (n *Node) AwaitLeader(ctx context.Context) error {
 		}
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("no leader answers: %w", err)
+			return fmt.Errorf("no leader available: %w", err)
 		case <-poll.C:
 		}
 	}

@@ -23,11 +23,10 @@ import (
 	"github.com/holdfast-registry/holdfast/transport/httpapi"
 )
 
-// newMetrics does not use Prometheus's global registry, which would mix the
-// nodes of one process.
+// newMetrics avoids Prometheus's global registry, because one process may run several nodes.
 func (n *Node) newMetrics() *prometheus.Registry {
 	ready := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-		Name: "holdfast_ready", Help: "Whether linearizable reads are answered through this node, as the health service says.",
+		Name: "holdfast_ready", Help: "1 if linearizable reads through this node succeed, as reported by the health service; otherwise 0.",
 	}, func() float64 {
 		select {
 		case <-n.stopping:
@@ -40,11 +39,11 @@ func (n *Node) newMetrics() *prometheus.Registry {
 		return 0
 	})
 	info := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-		Name: "holdfast_node_info", Help: "Always 1; the labels are the node's id and the version it runs.",
+		Name: "holdfast_node_info", Help: "Always 1, labeled with the node's ID and version.",
 		ConstLabels: prometheus.Labels{"node": n.config.ID, "version": n.config.Version},
 	}, func() float64 { return 1 })
 	certificate := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-		Name: "holdfast_certificate_end_timestamp_seconds", Help: "When the node's certificate or its CA ends, 0 without one.",
+		Name: "holdfast_certificate_end_timestamp_seconds", Help: "Unix time at which the node's certificate or its CA expires, or 0 without a certificate.",
 	}, func() float64 {
 		if n.certificates == nil {
 			return 0
@@ -57,8 +56,8 @@ func (n *Node) newMetrics() *prometheus.Registry {
 	return metrics
 }
 
-// Metrics returns the metrics of /metrics. It can be registered with another
-// Prometheus registry.
+// Metrics returns the registry behind /metrics. It can be registered with another Prometheus
+// registry.
 func (n *Node) Metrics() *prometheus.Registry { return n.metrics }
 
 func (n *Node) serveHTTP(ctx context.Context) error {
@@ -71,7 +70,7 @@ func (n *Node) serveHTTP(ctx context.Context) error {
 		return fmt.Errorf("node %s: HTTP: %w", n.config.ID, err)
 	}
 	n.httpAddr = socket.Addr().String()
-	// Go's profiles extend the time to write by that which they take.
+	// The pprof handlers extend the write timeout by their own duration.
 	n.http = &http.Server{Handler: n.handler(), ErrorLog: log.New(httpLog{n.logger}, "", 0), ReadHeaderTimeout: 5 * time.Second, WriteTimeout: 10 * time.Second, IdleTimeout: time.Minute}
 	socket = n.listener.HTTP(n.http, socket)
 	if n.certificates != nil {
@@ -81,21 +80,21 @@ func (n *Node) serveHTTP(ctx context.Context) error {
 	}
 	n.serving.Go(func() {
 		if err := n.http.Serve(socket); err != nil && !errors.Is(err, http.ErrServerClosed) {
-			n.logger.Error("HTTP server ended", "error", err)
+			n.logger.Error("HTTP server failed", "error", err)
 		}
 	})
 	return nil
 }
 
-// httpLog takes the lines of net/http into the node's log.
+// httpLog routes net/http's error log to the node's logger.
 type httpLog struct{ logger *slog.Logger }
 
 func (l httpLog) Write(line []byte) (int, error) {
 	level := slog.LevelWarn
 	if bytes.HasPrefix(line, []byte("http: TLS handshake error")) {
-		level = slog.LevelDebug // who has the wrong port tries again many times a second
+		level = slog.LevelDebug // misconfigured clients retry many times a second
 	}
-	l.logger.Log(context.Background(), level, "HTTP server", "line", string(bytes.TrimSpace(line)))
+	l.logger.Log(context.Background(), level, "HTTP server error", "line", string(bytes.TrimSpace(line)))
 	return len(line), nil
 }
 
@@ -133,8 +132,8 @@ func (n *Node) handler() http.Handler {
 	return mux
 }
 
-// only serves callers of a role, and operators. Without certificates that is
-// everybody.
+// only restricts a handler to operators and the given role. Without certificates it allows every
+// caller.
 func (n *Node) only(role registry.Role, handler http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		err := n.mayRead(r, role)
@@ -152,14 +151,14 @@ func (n *Node) only(role registry.Role, handler http.Handler) http.Handler {
 	})
 }
 
-// mayRead checks the caller of an HTTP request.
+// mayRead authenticates and authorizes an HTTP request.
 func (n *Node) mayRead(r *http.Request, role registry.Role) error {
 	if n.certificates == nil {
 		return nil
 	}
 	caller, err := transport.CallerOfHTTP(n.Node, n.certificates, r)
 	if err == nil && caller.Role != registry.RoleOperator && caller.Role != role {
-		err = registry.Errorf(registry.CodePermissionDenied, registry.Fields{}, "%s has the role %s, and this needs %s", caller.Name, caller.Role, role)
+		err = registry.Errorf(registry.CodePermissionDenied, registry.Fields{}, "%s has the role %s, but this endpoint requires %s", caller.Name, caller.Role, role)
 	}
 	return err
 }

@@ -11,14 +11,14 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// LogLevels are the levels of a log, by name.
+// LogLevels maps level names to levels.
 var LogLevels = map[string]slog.Level{"debug": slog.LevelDebug, "info": slog.LevelInfo, "warn": slog.LevelWarn, "error": slog.LevelError}
 
 // recentLogBytes is how much of the log is kept in memory, for Diagnose.
 const recentLogBytes = 1 << 20
 
-// Log is where a node writes its log. Its level can be changed meanwhile, and the
-// last lines are kept. It is safe for concurrent use.
+// Log is a node's log. Its level can be changed at run time, and it keeps recent lines in memory.
+// It is safe for concurrent use.
 type Log struct {
 	handler    slog.Handler
 	out        io.Writer
@@ -26,9 +26,9 @@ type Log struct {
 	level      slog.LevelVar
 
 	mu sync.Mutex
-	// reset sets the level back.
+	// reset restores the configured level.
 	reset *time.Timer
-	// recent holds the last bytes; next is where the next one goes once it is full.
+	// recent is a ring buffer; next is the write position once it is full.
 	recent []byte
 	next   int
 }
@@ -79,20 +79,20 @@ func (l *Log) Recent() []byte {
 	defer l.mu.Unlock()
 	lines := append(bytes.Clone(l.recent[l.next:]), l.recent[:l.next]...)
 	if len(l.recent) == recentLogBytes {
-		// The first line has lost its beginning.
+		// The first line is partly overwritten.
 		lines = lines[bytes.IndexByte(lines, '\n')+1:]
 	}
 	return lines
 }
 
-// SetLevel changes the level until the time is over, or for good with 0. An empty
-// one is the configured one.
+// SetLevel changes the level for the given duration, or indefinitely if that is 0. An empty name
+// selects the configured level.
 func (l *Log) SetLevel(name string, during time.Duration) error {
 	level, ok := LogLevels[name]
 	if name == "" {
 		level = l.configured
 	} else if !ok {
-		return registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "level"}, "%q is none of debug, info, warn and error", rules.CutText(name, 32))
+		return registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "level"}, "invalid log level %q: must be debug, info, warn or error", rules.CutText(name, 32))
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()

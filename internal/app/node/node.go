@@ -1,6 +1,6 @@
-// Package node assembles a node from package cluster, which knows no gRPC, and
-// package transport, which knows no raft state. One address serves gRPC, raft
-// and the calls between nodes.
+// Package node assembles a Holdfast node from package cluster, which knows nothing of gRPC, and
+// package transport, which knows nothing of the Raft state. It adds health checks, the HTTP
+// endpoints and graceful shutdown. One address serves clients, Raft and node-to-node RPCs.
 package node
 
 import (
@@ -28,73 +28,69 @@ import (
 	"github.com/holdfast-registry/holdfast/transport"
 )
 
-// Peer is one of the first nodes of a cluster.
+// Peer is an initial member of a cluster.
 type Peer = cluster.Peer
 
+// Config configures a [Node].
 type Config struct {
 	// ID is the node's id. DataDir is created if it is missing.
 	ID      string
 	DataDir string
 	// Addr is where the node listens.
 	Addr string
-	// HTTPAddr serves /healthz, /readyz, /metrics and /api/v1/; with "" nobody does. Pprof
-	// adds Go's profiles under /debug/pprof/.
+	// HTTPAddr serves /healthz, /readyz, /metrics and /api/v1/; "" disables HTTP. Pprof adds Go's
+	// profiles under /debug/pprof/.
 	HTTPAddr string
 	Pprof    bool
-	// TLS are the node's certificate and the CA of the cluster. Without them
-	// clients are not asked who they are, and nothing that they send is encrypted.
+	// TLS names the node's certificate and the cluster's CA. Without them, client traffic is
+	// neither authenticated nor encrypted.
 	TLS certs.Files
-	// Peers are the first nodes of the cluster, the same list on each of them. The
-	// node's own entry is its address for the others. Once there is a cluster, the
-	// list only helps to find others.
+	// Peers lists the initial members and must be the same on each of them. The node's own entry is
+	// its advertised address. After bootstrap the list is used only for discovery.
 	Peers []Peer
-	// FencingFloor and CountFromOne are those of cluster.Config.
+	// FencingFloor and CountFromOne are passed to [cluster.Config].
 	FencingFloor uint64
 	CountFromOne bool
-	// Advertise is the node's address for the others if it is not in Peers,
-	// because it is to be added to a running cluster.
+	// Advertise is the advertised address of a node that joins a running cluster and so has no
+	// Peers.
 	Advertise string
-	// Logger may be nil. Log, when set, takes its place: operators can read it and
-	// change its level.
+	// Logger may be nil. Log, if set, replaces it and lets operators fetch recent lines and change
+	// the level.
 	Logger *slog.Logger
 	Log    *Log
-	// AuditAll writes a line about each write, also about those of workers.
+	// AuditAll logs every write, including those of workers.
 	AuditAll bool
-	// Tracing, when set, gets the spans of calls and writes.
+	// Tracing, if set, receives spans for calls and writes.
 	Tracing trace.TracerProvider
-	// Settings are what operators are shown as the node's configuration, as JSON.
-	// They must hold no secrets.
+	// Settings is the configuration shown to operators, as JSON. It must contain no secrets.
 	Settings any
-	// Fatal is called once at most, if the node cannot go on. Then end the
-	// program.
+	// Fatal is called at most once, on an unrecoverable error. The process should then exit.
 	Fatal   func(error)
 	Version string
-	// HoldFormat, if not 0, is the newest format that the cluster may have while
-	// this node is in it.
+	// HoldFormat, if not 0, caps the cluster's format version while this node is a member.
 	HoldFormat uint32
-	// Timing has raft's timeouts, Limits those of the watchdogs. Here and below,
-	// zero values mean the defaults.
+	// Timing has the Raft timeouts and Limits the watchdog thresholds. Here and below, zero values
+	// select the defaults.
 	Timing cluster.Timing
 	Limits cluster.Limits
-	// A snapshot is taken when SnapshotEntries have gathered, which is checked
-	// each SnapshotInterval. TrailingLogs entries stay in the log behind it.
+	// A snapshot is taken after SnapshotEntries new entries, checked every SnapshotInterval. Log
+	// compaction keeps TrailingLogs entries.
 	SnapshotEntries  uint64
 	SnapshotInterval time.Duration
 	TrailingLogs     uint64
-	// NoHandover is for nodes that stop together: a leader does not look for a
-	// successor.
+	// NoHandover disables leadership transfer on shutdown, for nodes that stop together.
 	NoHandover  bool
 	WatchLimits transport.WatchLimits
-	// ClientLimits bound what clients may take.
+	// ClientLimits bounds the resources that clients may use.
 	ClientLimits transport.Limits
 	// WrapLogStore may wrap raft's log store, to inject faults.
 	WrapLogStore func(raft.LogStore) raft.LogStore
-	// BreakKit is the URL of a `holdfast break`, which gets reports of calls and sets the clock.
+	// BreakKit is the URL of a `holdfast break` run, which receives call reports and controls the
+	// clock.
 	BreakKit string
 }
 
-// raftTimeout bounds an RPC of raft. The transfer of a snapshot gets more time
-// if it is large.
+// raftTimeout bounds a Raft RPC. Large snapshot transfers get more time.
 const raftTimeout = 10 * time.Second
 
 // Node is a running node. All methods are safe for concurrent use.
@@ -124,15 +120,15 @@ type Node struct {
 	caughtUp atomic.Bool
 	// stopping is closed when the node begins to stop.
 	stopping chan struct{}
-	// failed is set when the node cannot go on.
+	// failed is set after an unrecoverable error.
 	failed atomic.Bool
 
 	closeOnce sync.Once
 	closeErr  error
 }
 
-// Start starts a node and returns as soon as it takes calls. AwaitLeader waits
-// until a leader answers them. If ctx ends before, the node is stopped again.
+// Start starts a node and returns as soon as it accepts calls. Use [Node.AwaitLeader] to wait until
+// they can succeed. If startup fails, everything already started is stopped.
 func Start(ctx context.Context, config Config) (_ *Node, err error) {
 	if config.Log != nil {
 		config.Logger = config.Log.Logger()
@@ -207,14 +203,14 @@ func Start(ctx context.Context, config Config) (_ *Node, err error) {
 	return n, nil
 }
 
-// credentials tells of the certificates that this node knows.
+// credentials reports the certificates that this node knows.
 func (n *Node) credentials() registry.Credentials {
 	all := registry.Credentials{Refused: n.certificates.Refusal()}
 	add := func(kind, name, role string, c *x509.Certificate) {
 		all.Known = append(all.Known, registry.Credential{Kind: kind, Name: name, Role: role, SinceMs: uint64(c.NotBefore.UnixMilli()), EndsMs: uint64(c.NotAfter.UnixMilli())})
 	}
 	add(registry.CredentialNode, n.config.ID, "", n.certificates.Certificate().Leaf)
-	all.Known[0].EndsMs = uint64(n.certificates.Expires().UnixMilli()) // that of an intermediate CA may come first
+	all.Known[0].EndsMs = uint64(n.certificates.Expires().UnixMilli()) // an intermediate CA may expire first
 	ca := n.certificates.Authority()
 	add(registry.CredentialCA, ca.Subject.CommonName, "", ca)
 	for _, c := range n.listener.ClientCertificates() {
@@ -225,7 +221,7 @@ func (n *Node) credentials() registry.Credentials {
 	return all
 }
 
-// advertisedAddr is the node's address for the others.
+// advertisedAddr returns the address at which peers reach this node.
 func advertisedAddr(config Config) (string, error) {
 	for _, peer := range config.Peers {
 		if peer.ID == config.ID {
@@ -233,15 +229,15 @@ func advertisedAddr(config Config) (string, error) {
 		}
 	}
 	if len(config.Peers) > 0 {
-		return "", fmt.Errorf("node %s is not among the peers: every node needs the same list, its own entry included", config.ID)
+		return "", fmt.Errorf("node %s is not in the peer list: every node needs the same list, including its own entry", config.ID)
 	}
 	if config.Advertise == "" {
-		return "", fmt.Errorf("node %s has no peers and no address that others reach it at", config.ID)
+		return "", fmt.Errorf("node %s has neither peers nor an advertised address", config.ID)
 	}
 	return config.Advertise, nil
 }
 
-// identity implements the interface of package transport.
+// identity implements [transport.Identity].
 type identity struct{ *cluster.Identity }
 
 func (i identity) Self() transport.Hello {
@@ -261,9 +257,8 @@ func (i identity) Greeted(peer transport.Hello, verified bool, greeting []byte) 
 	i.Identity.Greeted(peer.NodeID, peer.InstanceID, verified, greeting)
 }
 
-// serveRPC starts the two gRPC servers: a public one, and one for other nodes.
-// Calls that were forwarded arrive at the second one, which does not forward
-// them again.
+// serveRPC starts the public and the internal gRPC server. Forwarded calls arrive at the internal
+// one, which does not forward them again.
 func (n *Node) serveRPC() {
 	var callers transport.Callers
 	if n.certificates != nil {
@@ -283,7 +278,7 @@ func (n *Node) serveRPC() {
 	for server, listener := range map[*transport.Server]net.Listener{n.public: n.listener.Public(), n.internal: n.listener.Node()} {
 		n.serving.Go(func() {
 			if err := server.Serve(listener); err != nil && !errors.Is(err, grpc.ErrServerStopped) && !errors.Is(err, net.ErrClosed) {
-				n.logger.Error("gRPC server ended", "error", err)
+				n.logger.Error("gRPC server failed", "error", err)
 			}
 		})
 	}
@@ -303,7 +298,7 @@ func (l leaderConns) LeaderConn(context.Context) (grpc.ClientConnInterface, stri
 	case "":
 		return nil, "", "", errors.New(l.n.Standstill())
 	case l.n.config.ID:
-		return nil, "", "", fmt.Errorf("node %s leads but does not serve yet", id)
+		return nil, "", "", fmt.Errorf("node %s is the leader but is not serving yet", id)
 	}
 	conn, err := l.n.conns.Conn(id)
 	if err != nil {
@@ -349,7 +344,7 @@ func (n *Node) undoStart() {
 	}
 }
 
-// ParsePeers reads a list like "n1=host:port,n2=host:port".
+// ParsePeers parses a list such as "n1=host:port,n2=host:port".
 func ParsePeers(text string) ([]Peer, error) {
 	var peers []Peer
 	ids, addrs := make(map[string]bool), make(map[string]bool)
@@ -367,16 +362,16 @@ func ParsePeers(text string) ([]Peer, error) {
 			return nil, fmt.Errorf("peer %s: %w", id, err)
 		}
 		if strings.HasSuffix(addr, ":0") {
-			return nil, fmt.Errorf("peer %s: %s has no port that others could know: write that of the node's --addr", id, addr)
+			return nil, fmt.Errorf("peer %s: %s needs a fixed port: use the port of that node's --addr", id, addr)
 		}
 		if ids[id] || addrs[addr] {
-			return nil, fmt.Errorf("peer %s at %s: every peer needs an id and an address of its own", id, addr)
+			return nil, fmt.Errorf("peer %s at %s: peer IDs and addresses must be unique", id, addr)
 		}
 		ids[id], addrs[addr] = true, true
 		peers = append(peers, Peer{ID: id, Addr: addr})
 	}
 	if len(peers) == 0 {
-		return nil, errors.New("the list names no node, for example n1=10.0.0.1:7400")
+		return nil, errors.New("the peer list is empty; expected entries such as n1=10.0.0.1:7400")
 	}
 	return peers, nil
 }

@@ -15,10 +15,10 @@ import (
 	"github.com/holdfast-registry/holdfast/transport/wire"
 )
 
-// breakKit is the URL of the `holdfast break` that has started this node, or empty.
+// breakKit is the URL of the `holdfast break` chaos run that started this node, or empty.
 type breakKit string
 
-// clock returns nil, which is the clock of the system, without a kit.
+// clock returns the clock that the run controls. Outside a run it returns nil, the system clock.
 func (k breakKit) clock() cluster.Clock {
 	if k == "" {
 		return nil
@@ -35,7 +35,7 @@ func (c kitClock) WallMs() uint64 {
 	return c.Clock.WallMs() + uint64(probe.ClockOffset(c.url).Milliseconds())
 }
 
-// observer returns the interceptor that reports the calls of clients, nil without a kit.
+// observer returns an interceptor that reports client calls to the run, or nil outside a run.
 func (k breakKit) observer() grpc.UnaryServerInterceptor {
 	if k == "" {
 		return nil
@@ -59,7 +59,7 @@ func (k breakKit) observer() grpc.UnaryServerInterceptor {
 	}
 }
 
-// reportsOf tells what a call did to jobs and their leases.
+// reportsOf describes the effects of a call on jobs and leases.
 func reportsOf(request, answer any, err error) (reports []probe.Report) {
 	if err != nil {
 		if refusal, ok := wire.ErrorFromStatus(err); ok && refusal.Code == registry.CodeFenced {
@@ -97,7 +97,7 @@ func reportsOf(request, answer any, err error) (reports []probe.Report) {
 		}
 	case *pb.AppendEventRequest:
 		reports = append(reports, wrote(m, m.GetRequest().GetEventType()))
-	case *pb.RequestProcessAbandonRequest: // anybody may ask for that
+	case *pb.RequestProcessAbandonRequest: // needs no lease
 	case interface {
 		GetCompletion() *pb.ProcessLeaseCompletion
 	}:
@@ -124,7 +124,7 @@ func granted(lease *pb.ProcessLease, kind string, ttlMs uint64) probe.Report {
 	}
 }
 
-// acquired returns the lease in the answer to a claim, alone or in a batch.
+// acquired returns the lease in a claim response, standalone or in a batch.
 func acquired(answer any) *pb.ProcessLease {
 	if inBatch, ok := answer.(*pb.BatchAnswer); ok {
 		return inBatch.GetClaim().GetAcquired()

@@ -8,34 +8,31 @@ import (
 	"time"
 )
 
-// The time limits of the steps of Close. A node that cannot go on stops faster,
-// because its heartbeats keep others from taking over.
+// Time limits for the steps of Close. A failed node stops faster, because its heartbeats keep the
+// others from electing a new leader.
 const (
 	handoverLimit = 3 * time.Second
-	// stopGrace is for calls under way.
+	// stopGrace is the grace period for in-flight calls.
 	stopGrace = 5 * time.Second
-	// raftStopLimit matters if the log store hangs or a snapshot is being synced:
-	// then raft does not stop soon.
+	// raftStopLimit applies when a hung log store or a snapshot sync keeps Raft from stopping.
 	raftStopLimit   = 3 * time.Second
 	failedStopLimit = time.Second
 )
 
-// Close stops the node in this order, so that callers learn the outcome of
-// their writes:
+// Close shuts the node down gracefully, in an order that lets callers learn the outcome of their
+// writes:
 //
-//  1. Health and /readyz report that the node is stopping.
-//  2. If the node leads and another voter can be reached, it hands over its
-//     leadership. Writes under way are answered before. New calls are refused
-//     as NotLeader, and forwarded as soon as there is another leader.
-//  3. The gRPC servers stop. Calls that wait for work and streams end at once.
-//     Each connection closes when its last call is answered. New connections are closed before they carry a call, so their
+//  1. The health service and /readyz report that the node is shutting down.
+//  2. A leader transfers leadership if another voter is reachable, after finishing in-flight
+//     writes. New calls are rejected with NotLeader, and forwarded once there is a new leader.
+//  3. The gRPC servers drain. Long polls and streams are canceled immediately, and each connection
+//     closes after its last response. New connections are closed before they carry a call, so their
 //     callers know that nothing happened.
 //  4. Raft stops.
-//  5. HTTP, the connections to other nodes, the listener and the files are
-//     closed.
+//  5. The HTTP server, peer connections, listener and storage are closed.
 //
-// The leadership is handed over first, because followers forward their writes
-// to this node until then. Calls that take longer than the limits are cut off.
+// Leadership is transferred first because followers forward writes to this node until then. Calls
+// that exceed the time limits are aborted.
 func (n *Node) Close(ctx context.Context) error {
 	n.closeOnce.Do(func() { n.closeErr = n.close(ctx) })
 	return n.closeErr
@@ -61,13 +58,13 @@ func (n *Node) close(ctx context.Context) error {
 	err := errors.Join(stopped, n.conns.Close(), n.rpc.Close(), n.listener.Close())
 	n.serving.Wait()
 	if stopped != nil {
-		// The append that hangs would also hold up the closing of the files.
+		// The hung append would also block closing the storage.
 		return err
 	}
 	return errors.Join(err, n.storage.Close())
 }
 
-// handOver does not stop Close if it fails: the others then elect a leader.
+// handOver transfers leadership. If that fails, Close proceeds and the others hold an election.
 func (n *Node) handOver(ctx context.Context) {
 	if n.config.NoHandover || n.failed.Load() {
 		return
@@ -78,14 +75,14 @@ func (n *Node) handOver(ctx context.Context) {
 	to, err := n.HandOver(ctx)
 	switch {
 	case err != nil:
-		n.logger.Warn("the leadership was not handed over", "error", err)
+		n.logger.Warn("leadership transfer failed", "error", err)
 	case to != "":
-		n.logger.Info("handed the leadership over", "to", to, "took", time.Since(began).Round(time.Millisecond))
+		n.logger.Info("transferred leadership", "to", to, "took", time.Since(began).Round(time.Millisecond))
 	}
 }
 
-// drain stops both gRPC servers at the same time, because a call of one may
-// wait for the other server of another node.
+// drain stops both gRPC servers concurrently, because a call on one may be waiting for the other
+// server of another node.
 func (n *Node) drain(ctx context.Context, grace time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, grace)
 	defer cancel()
@@ -107,10 +104,10 @@ func (n *Node) stopRaft(limit time.Duration) error {
 	case <-timer.C:
 	}
 	if n.Writes() {
-		return fmt.Errorf("node %s: raft did not stop within %v; its log store hangs", n.config.ID, limit)
+		return fmt.Errorf("node %s: raft did not stop within %v; its log store is hung", n.config.ID, limit)
 	}
-	// It syncs a large snapshot, or reads one through.
-	n.logger.Warn("raft did not stop in time: what is unfinished of a snapshot is removed at the next start", "limit", limit)
+	// Raft is syncing or reading a large snapshot.
+	n.logger.Warn("raft did not stop in time; any partial snapshot will be removed at the next start", "limit", limit)
 	return nil
 }
 

@@ -13,7 +13,7 @@ import (
 	"github.com/holdfast-registry/holdfast/transport/pb"
 )
 
-// tracing makes the spans of calls. Without a provider nothing is in their way.
+// tracing creates OpenTelemetry spans for calls. Without a provider it adds no overhead.
 type tracing struct{ provider trace.TracerProvider }
 
 func (t tracing) options() []otelgrpc.Option {
@@ -24,7 +24,7 @@ func (t tracing) options() []otelgrpc.Option {
 	}
 }
 
-// isTraced leaves out what nodes ask each other all the time, and checks of health.
+// isTraced excludes health checks and routine node-to-node RPCs.
 func isTraced(info *stats.RPCTagInfo) bool {
 	return strings.HasPrefix(info.FullMethodName, "/holdfast.") && !strings.HasPrefix(info.FullMethodName, "/"+pb.Node_ServiceDesc.ServiceName+"/")
 }
@@ -36,7 +36,7 @@ func (t tracing) server() stats.Handler {
 	return otelgrpc.NewServerHandler(t.options()...)
 }
 
-// client is for the calls that are handed on to the leader.
+// client traces calls forwarded to the leader.
 func (t tracing) client() []grpc.DialOption {
 	if t.provider == nil {
 		return nil
@@ -52,7 +52,7 @@ func (t tracing) cluster() trace.Tracer {
 	return t.provider.Tracer("github.com/holdfast-registry/holdfast/cluster")
 }
 
-// http makes a span of each request, which is named as that of the same call by gRPC.
+// http creates a span for each request, named after its method.
 func (t tracing) http(prefix string, handler http.Handler) http.Handler {
 	if t.provider == nil {
 		return handler

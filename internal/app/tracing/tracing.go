@@ -1,5 +1,5 @@
-// Package tracing sends traces to a collector of OpenTelemetry, as the standard
-// variables OTEL_* say.
+// Package tracing exports traces to an OpenTelemetry collector, configured by the standard OTEL_*
+// environment variables.
 package tracing
 
 import (
@@ -17,9 +17,9 @@ import (
 	"go.opentelemetry.io/otel/sdk/trace"
 )
 
-// Open returns what a node traces with, nil if no variable asks for traces. The SDK
-// reads the other variables itself: endpoint, headers, certificates, sampler,
-// further attributes. Shutdown sends what is left.
+// Open returns a node's tracer provider, or nil if the environment does not enable tracing. The SDK
+// reads the remaining variables itself: endpoint, headers, certificates, sampler and resource
+// attributes. Call Shutdown on the provider to flush it.
 func Open(ctx context.Context, nodeID, version string, logger *slog.Logger) (*trace.TracerProvider, error) {
 	if !asked() {
 		return nil, nil
@@ -29,7 +29,7 @@ func Open(ctx context.Context, nodeID, version string, logger *slog.Logger) (*tr
 		return nil, fmt.Errorf("traces: %w", err)
 	}
 	otel.SetErrorHandler(otel.ErrorHandlerFunc(func(err error) {
-		logger.Warn("traces are not sent", "error", err)
+		logger.Warn("failed to export traces", "error", err)
 	}))
 	about, err := resource.New(ctx,
 		resource.WithAttributes(
@@ -38,7 +38,7 @@ func Open(ctx context.Context, nodeID, version string, logger *slog.Logger) (*tr
 			attribute.String("service.instance.id", nodeID),
 		),
 		resource.WithHost(),
-		// What the operator says wins.
+		// Attributes from the environment take precedence.
 		resource.WithFromEnv(),
 	)
 	if err != nil {
@@ -47,8 +47,8 @@ func Open(ctx context.Context, nodeID, version string, logger *slog.Logger) (*tr
 	return trace.NewTracerProvider(trace.WithBatcher(exporter), trace.WithResource(about)), nil
 }
 
-// asked tells whether to send traces. Unlike in the SDK's own default, nothing is
-// sent unless somebody says where to, or names the exporter.
+// asked reports whether tracing is enabled. Unlike the SDK's default, it requires an explicit
+// endpoint or exporter.
 func asked() bool {
 	switch {
 	case os.Getenv("OTEL_SDK_DISABLED") == "true", os.Getenv("OTEL_TRACES_EXPORTER") == "none":
@@ -60,7 +60,7 @@ func asked() bool {
 
 func newExporter(ctx context.Context) (*otlptrace.Exporter, error) {
 	if name := os.Getenv("OTEL_TRACES_EXPORTER"); name != "" && name != "otlp" {
-		return nil, fmt.Errorf("OTEL_TRACES_EXPORTER is %q: it can be otlp or none", name)
+		return nil, fmt.Errorf("OTEL_TRACES_EXPORTER is %q: must be otlp or none", name)
 	}
 	switch protocol := firstOf("OTEL_EXPORTER_OTLP_TRACES_PROTOCOL", "OTEL_EXPORTER_OTLP_PROTOCOL"); protocol {
 	case "grpc":
@@ -68,7 +68,7 @@ func newExporter(ctx context.Context) (*otlptrace.Exporter, error) {
 	case "", "http/protobuf":
 		return otlptracehttp.New(ctx)
 	default:
-		return nil, fmt.Errorf("OTEL_EXPORTER_OTLP_PROTOCOL is %q: it can be grpc or http/protobuf", protocol)
+		return nil, fmt.Errorf("OTEL_EXPORTER_OTLP_PROTOCOL is %q: must be grpc or http/protobuf", protocol)
 	}
 }
 

@@ -1,5 +1,5 @@
-// Package nodetest starts real nodes inside a test: real sockets on loopback,
-// real raft, real files in the test's folder.
+// Package nodetest runs a cluster inside the test process, with real loopback sockets, real Raft
+// and real files in the test's temporary directory.
 package nodetest
 
 import (
@@ -17,17 +17,16 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/testkit/paralleltest"
 )
 
-// Patience bounds every wait of a test: far more than anything takes, so that
-// a slow machine is not taken for a broken program.
+// Patience is the timeout for every wait in a test. It is generous, so that a slow machine is not
+// mistaken for a bug.
 const Patience = 60 * time.Second
 
-// FastTiming makes elections quick, and followers know at once what was committed.
-// Two busy cores still hold it.
+// FastTiming makes elections and commit propagation fast, yet stays stable on two busy cores.
 var FastTiming = cluster.Timing{
 	Heartbeat: 300 * time.Millisecond, Election: 300 * time.Millisecond, LeaderLease: 200 * time.Millisecond, Commit: 5 * time.Millisecond,
 }
 
-// FastFlags is FastTiming for nodes that are processes of their own.
+// FastFlags is [FastTiming] as flags, for nodes that run as separate processes.
 var FastFlags = []string{
 	"--heartbeat-timeout", FastTiming.Heartbeat.String(), "--election-timeout", FastTiming.Election.String(),
 	"--leader-lease-timeout", FastTiming.LeaderLease.String(),
@@ -38,14 +37,14 @@ type Cluster struct {
 	T     testing.TB
 	Peers []node.Peer
 	Nodes []*node.Node
-	// Fatals gets what nodes report as fatal.
+	// Fatals receives the nodes' fatal errors.
 	Fatals chan error
 	change func(*node.Config)
 	dir    string
 }
 
-// Eventually repeats an attempt until it succeeds: during an election a call may
-// be refused, or end with an unknown outcome.
+// Eventually retries attempt until it succeeds, and fails the test after [Patience]. During an
+// election a call may be rejected or have an unknown outcome.
 func Eventually(t testing.TB, what string, attempt func() error) {
 	t.Helper()
 	deadline := time.NewTimer(Patience)
@@ -65,7 +64,7 @@ func Eventually(t testing.TB, what string, attempt func() error) {
 	}
 }
 
-// FreeAddrs finds loopback addresses that nobody listens on.
+// FreeAddrs returns n unused loopback addresses.
 func FreeAddrs(t testing.TB, n int) []string {
 	t.Helper()
 	addrs, err := localcluster.FreeAddrs(n)
@@ -75,8 +74,8 @@ func FreeAddrs(t testing.TB, n int) []string {
 	return addrs
 }
 
-// Start starts a cluster of n nodes and waits until a leader serves. change,
-// when given, alters each node's configuration.
+// Start starts a cluster of n nodes and waits for a leader. change, if not nil, modifies each
+// node's configuration.
 func Start(t testing.TB, n int, change func(*node.Config)) *Cluster {
 	t.Helper()
 	c := New(t, n, change)
@@ -87,7 +86,7 @@ func Start(t testing.TB, n int, change func(*node.Config)) *Cluster {
 	return c
 }
 
-// New is Start without starting any node.
+// New is like [Start], but starts no nodes.
 func New(t testing.TB, n int, change func(*node.Config)) *Cluster {
 	t.Helper()
 	paralleltest.Await(t)
@@ -99,10 +98,10 @@ func New(t testing.TB, n int, change func(*node.Config)) *Cluster {
 	return c
 }
 
-// Dir is the data folder of the i-th node.
+// Dir returns the data directory of node i.
 func (c *Cluster) Dir(i int) string { return filepath.Join(c.dir, c.Peers[i].ID) }
 
-// Join starts one more node, which waits to be let in, and returns its place.
+// Join starts a new node, which waits to be added as a member, and returns its index.
 func (c *Cluster) Join() int {
 	c.T.Helper()
 	i := len(c.Nodes)
@@ -112,7 +111,7 @@ func (c *Cluster) Join() int {
 	return i
 }
 
-// StartNode starts the i-th node on a data folder.
+// StartNode starts node i on a data directory.
 func (c *Cluster) StartNode(i int, dir string) {
 	c.T.Helper()
 	c.startNode(i, dir, func(*node.Config) {})
@@ -153,7 +152,7 @@ func (c *Cluster) Close() {
 	}
 }
 
-// AwaitLeader waits until a node serves as leader, and returns its place.
+// AwaitLeader waits until a node serves as leader, and returns its index.
 func (c *Cluster) AwaitLeader() int {
 	c.T.Helper()
 	deadline := time.Now().Add(Patience)
@@ -168,11 +167,11 @@ func (c *Cluster) AwaitLeader() int {
 		}
 		time.Sleep(5 * time.Millisecond)
 	}
-	c.T.Fatal("no node came to serve as leader")
+	c.T.Fatal("no node became leader")
 	return -1
 }
 
-// Addrs are the addresses of all nodes.
+// Addrs returns the addresses of all nodes.
 func (c *Cluster) Addrs() []string {
 	addrs := make([]string, len(c.Peers))
 	for i, peer := range c.Peers {
@@ -181,7 +180,8 @@ func (c *Cluster) Addrs() []string {
 	return addrs
 }
 
-// Logger logs warnings into the test's output while the test runs.
+// Logger returns a logger that writes warnings to the test's output, or everything if
+// HOLDFAST_TEST_LOG is set.
 func Logger(t testing.TB) *slog.Logger {
 	level := slog.LevelWarn
 	if os.Getenv("HOLDFAST_TEST_LOG") != "" {

@@ -1,4 +1,5 @@
-// Package paralleltest lets tests with clusters run beside each other, but not too many.
+// Package paralleltest limits how many cluster tests run concurrently on a machine, across all test
+// binaries.
 package paralleltest
 
 import (
@@ -14,22 +15,21 @@ import (
 	"time"
 )
 
-// turns is how many tests with clusters run on this machine at a time. They wait
-// more than they compute, but more of them would starve each other's elections.
-var turns = 2 * runtime.NumCPU()
+// slots is the number of cluster tests that may run concurrently. They mostly wait, but more of
+// them would starve each other's elections.
+var slots = 2 * runtime.NumCPU()
 
-// lockFolder is the same for all packages, unlike the temporary folder that Main sets.
-var lockFolder = os.TempDir()
+// lockDir is shared by all packages, unlike the temporary directory that Main sets.
+var lockDir = os.TempDir()
 
-// Main is for a package most of whose tests have clusters: as many of the parallel
-// ones run at a time as there are turns, unless -parallel says how many. Their
-// temporary folders are in memory: see useMemory.
+// Main runs the tests of a package in which most tests start clusters. It defaults -parallel to the
+// number of slots, and keeps temporary directories in memory where possible.
 func Main(m *testing.M) int {
 	flag.Parse()
 	chosen := false
 	flag.Visit(func(f *flag.Flag) { chosen = chosen || f.Name == "test.parallel" })
 	if !chosen {
-		if err := flag.Set("test.parallel", strconv.Itoa(turns)); err != nil {
+		if err := flag.Set("test.parallel", strconv.Itoa(slots)); err != nil {
 			panic(err)
 		}
 	}
@@ -41,15 +41,15 @@ func Main(m *testing.M) int {
 	return m.Run()
 }
 
-// Await waits until fewer tests with clusters run on this machine than there
-// are turns, in whatever package. The turn ends with the test, or with its process.
+// Await blocks until one of the machine-wide slots is free. The slot is released when the test
+// finishes or its process exits.
 func Await(t testing.TB) {
 	t.Helper()
 	again := time.NewTicker(25 * time.Millisecond)
 	defer again.Stop()
 	for {
-		for turn := range turns {
-			if lock := tryTurn(t, turn); lock != nil {
+		for slot := range slots {
+			if lock := trySlot(t, slot); lock != nil {
 				t.Cleanup(func() { lock.Close() })
 				return
 			}
@@ -58,11 +58,10 @@ func Await(t testing.TB) {
 	}
 }
 
-// tryTurn returns the file whose lock stands for a turn, or nil if another test
-// has it.
-func tryTurn(t testing.TB, turn int) *os.File {
+// trySlot locks a slot's file and returns it, or returns nil if another test holds the lock.
+func trySlot(t testing.TB, slot int) *os.File {
 	t.Helper()
-	path := filepath.Join(lockFolder, fmt.Sprintf("holdfast-test-%d-%d.lock", os.Getuid(), turn))
+	path := filepath.Join(lockDir, fmt.Sprintf("holdfast-test-%d-%d.lock", os.Getuid(), slot))
 	file, err := os.OpenFile(path, os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {
 		t.Fatal(err)

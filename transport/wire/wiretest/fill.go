@@ -1,5 +1,4 @@
-// Package wiretest makes values of the registry's types with all fields set,
-// for tests of conversions.
+// Package wiretest generates fully populated registry values for testing conversions.
 package wiretest
 
 import (
@@ -13,18 +12,18 @@ import (
 // maxDepth ends recursive types, such as selectors.
 const maxDepth = 12
 
-// Filler makes values. Absent decides whether a pointer, slice, text or number
-// stays empty. Next returns the numbers for everything else.
+// Filler generates values. Absent decides whether a pointer, slice, string or number stays empty.
+// Next supplies the numbers from which all other values are derived.
 type Filler struct {
 	Absent func() bool
 	Next   func() uint64
-	// Stored values have all fields, whatever their kind. Others have what the wire
-	// carries.
+	// Stored populates every field regardless of kind. Otherwise values have only the fields that
+	// the wire carries.
 	Stored bool
 }
 
-// Full returns a value with all fields set that its kind has, each to another value
-// if its type allows. The same seed gives the same value.
+// Full returns a value with every field of its kind set, to distinct values where the type allows.
+// It is deterministic for a given seed.
 func Full[T any](seed uint64) T {
 	filler := Filler{
 		Absent: func() bool { return false },
