@@ -1,0 +1,269 @@
+package transport
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"net/http"
+	"strings"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/peer"
+	"google.golang.org/grpc/tap"
+
+	"github.com/holdfast-registry/holdfast/internal/core/certs"
+	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/transport/pb"
+	"github.com/holdfast-registry/holdfast/transport/wire"
+)
+
+// Callers resolves the bearer tokens of clients in a cluster that uses TLS.
+type Callers interface {
+	// TokenOf looks up a token by its secret in this node's state. It returns nil if there is none.
+	TokenOf(secret string) *registry.Token
+	// CatchUp blocks until this node knows every token created before the call. Errors: NotLeader,
+	// NoLeader.
+	CatchUp(ctx context.Context) error
+}
+
+// lastCallers is implemented by [Callers] that can authenticate requests about the node itself
+// while there is no leader. The token may have been revoked since the last leader contact.
+type lastCallers interface {
+	LastTokenOf(secret string) *registry.Token
+}
+
+// Metadata that carries credentials. A client sends a token. A forwarding node passes on the token,
+// or else the name and role from the client's certificate.
+const (
+	tokenKey       = "authorization"
+	tokenPrefix    = "Bearer "
+	certificateKey = "holdfast-certificate-bin"
+)
+
+// mayCall reports whether the caller's role allows the method. Methods that are not in
+// [wire.Calls], such as reflection, require the operator role.
+func mayCall(caller *registry.Caller, method string) bool {
+	if call := wire.Calls[method]; call != nil {
+		return call.Allows(caller)
+	}
+	return caller.Role == registry.RoleOperator
+}
+
+// isAboutNode reports whether a method only reads the node's own status. Backups do not qualify,
+// because they contain the cluster's data.
+func isAboutNode(method string) bool {
+	call := wire.Calls[method]
+	return call != nil && call.Local && !call.Write && !call.Stream
+}
+
+// authGate authenticates and authorizes calls.
+type authGate struct {
+	callers Callers
+	// fromNodes is set on the internal server, where the forwarding node vouches for the
+	// certificate.
+	fromNodes bool
+	denials   rejectionLog
+	// certificates holds the currently trusted CAs.
+	certificates *certs.Source
+}
+
+// isOpen reports whether a method needs no authentication. Only health checks do not.
+func isOpen(method string) bool { return strings.HasPrefix(method, "/grpc.health.v1.") }
+
+// identify authenticates the caller. Errors: Unauthenticated, or NoLeader, which is retryable.
+func (g *authGate) identify(ctx context.Context, aboutNode bool) (*registry.Caller, error) {
+	if secret := tokenIn(ctx); secret != "" {
+		tokenOf := g.callers.TokenOf
+		if last, ok := g.callers.(lastCallers); ok && aboutNode {
+			tokenOf = last.LastTokenOf
+		}
+		token := tokenOf(secret)
+		if token == nil {
+			// The token may be newer than this node's state.
+			if err := g.callers.CatchUp(ctx); err != nil {
+				return nil, registry.Errorf(registry.CodeNoLeader, registry.Fields{}, "cannot verify the token right now: %v", err)
+			}
+			token = tokenOf(secret)
+		}
+		if token == nil {
+			return nil, registry.Errorf(registry.CodeUnauthenticated, registry.Fields{}, "invalid token: it has expired, was revoked, or belongs to another cluster")
+		}
+		name := "token/" + token.Name
+		if token.Role == registry.RoleSession {
+			// The creator chooses the name, so qualify it to prevent impersonation.
+			name = "session/" + token.MadeBy + "/" + token.Name
+		}
+		return &registry.Caller{Name: name, Role: token.Role, TokenID: token.ID, Kinds: token.Kinds, Scope: token.Scope}, nil
+	}
+	name, role := certificateIn(ctx, g.fromNodes)
+	caller := &registry.Caller{Name: "certificate/" + name}
+	if err := caller.Role.UnmarshalText([]byte(role)); name == "" || err != nil || caller.Role == registry.RoleSession {
+		return nil, errAnonymous()
+	}
+	if conn := connOfCall(ctx); conn.shouldReconnect(g.certificates) && !conn.shown.Load().counts(g.certificates) {
+		conn.leave()
+		return nil, errReconnect()
+	}
+	return caller, nil
+}
+
+// errReconnect is returned when the caller's certificate is expiring or became invalid after the
+// connection was opened. It is retryable, because the caller may have a new certificate.
+func errReconnect() *registry.Error {
+	return registry.Errorf(registry.CodeNoLeader, registry.Fields{},
+		"the certificate of this connection is expiring or its CA is no longer trusted: reconnect with a valid certificate")
+}
+
+func tokenIn(ctx context.Context) string {
+	for _, value := range metadata.ValueFromIncomingContext(ctx, tokenKey) {
+		if secret, ok := strings.CutPrefix(value, tokenPrefix); ok {
+			return secret
+		}
+	}
+	return ""
+}
+
+// certificateIn returns the name and role in the caller's certificate, which TLS verified either
+// here or on the forwarding node.
+func certificateIn(ctx context.Context, fromNodes bool) (name, role string) {
+	if fromNodes {
+		if values := metadata.ValueFromIncomingContext(ctx, certificateKey); len(values) == 1 {
+			role, name, _ = strings.Cut(values[0], " ")
+		}
+		return name, role
+	}
+	p, _ := peer.FromContext(ctx)
+	if p == nil {
+		return "", ""
+	}
+	info, ok := p.AuthInfo.(credentials.TLSInfo)
+	if !ok || len(info.State.VerifiedChains) == 0 {
+		return "", ""
+	}
+	subject, err := certs.SubjectOf(info.State.VerifiedChains[0][0])
+	if err != nil {
+		return "", ""
+	}
+	return subject.Name, subject.Role
+}
+
+// CallerOfHTTP authenticates an HTTP request about the node itself, such as a metrics scrape.
+func CallerOfHTTP(callers Callers, source *certs.Source, r *http.Request) (*registry.Caller, error) {
+	return (&authGate{callers: callers, certificates: source}).identify(HTTPContext(r), true)
+}
+
+// tap rejects calls without credentials before their request is read.
+func (g *authGate) tap(ctx context.Context, info *tap.Info) (context.Context, error) {
+	if name, _ := certificateIn(ctx, g.fromNodes); name == "" && len(info.Header[tokenKey]) == 0 && !isOpen(info.FullMethodName) {
+		return nil, wire.ErrorToStatus(errAnonymous())
+	}
+	return ctx, nil
+}
+
+func errAnonymous() *registry.Error {
+	return registry.Errorf(registry.CodeUnauthenticated, registry.Fields{},
+		"authentication required: send a token, or a certificate with the role operator, observer or app")
+}
+
+// withForwardedCaller attaches the caller's identity to a forwarded call. The leader checks it again.
+func withForwardedCaller(ctx context.Context) context.Context {
+	ctx = wire.AppendAuthor(ctx, wire.AuthorFrom(ctx))
+	if secret := tokenIn(ctx); secret != "" {
+		return metadata.AppendToOutgoingContext(ctx, tokenKey, tokenPrefix+secret)
+	}
+	if name, role := certificateIn(ctx, false); name != "" {
+		return metadata.AppendToOutgoingContext(ctx, certificateKey, role+" "+name)
+	}
+	return ctx
+}
+
+// check authenticates the caller and authorizes the method.
+func (g *authGate) check(ctx context.Context, method string) (*registry.Caller, error) {
+	caller, err := g.identify(ctx, isAboutNode(method))
+	who := "unknown"
+	if err == nil {
+		if conn := connOfCall(ctx); conn != nil {
+			conn.known.Store(true)
+		}
+		who = caller.Name
+		if !mayCall(caller, method) {
+			name := method[strings.LastIndexByte(method, '/')+1:]
+			err = registry.Errorf(registry.CodePermissionDenied, registry.Fields{}, "%s has the role %s, which may not call %s%s", who, caller.Role, name, limitedTo(caller))
+		}
+	}
+	if err != nil {
+		var remote net.Addr
+		if p, ok := peer.FromContext(ctx); ok {
+			remote = p.Addr
+		}
+		g.denials.log("call denied", who, remote, err)
+	}
+	return caller, err
+}
+
+func limitedTo(caller *registry.Caller) string {
+	if len(caller.Kinds) == 0 {
+		return ""
+	}
+	return fmt.Sprintf(" with a token for the kinds %s", strings.Join(caller.Kinds, ", "))
+}
+
+type callerKey struct{}
+
+// unary is the interceptor for unary calls.
+func (g *authGate) unary(ctx context.Context, request any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
+	if isOpen(info.FullMethod) || strings.HasPrefix(info.FullMethod, "/"+pb.Node_ServiceDesc.ServiceName+"/") {
+		return handle(ctx, request)
+	}
+	caller, err := g.check(ctx, info.FullMethod)
+	if err != nil {
+		return nil, err
+	}
+	return handle(context.WithValue(ctx, callerKey{}, caller), request)
+}
+
+// recheckCallers is how often the caller of an open stream is reauthenticated.
+const recheckCallers = time.Second
+
+// stream is the interceptor for streams. It closes a stream soon after its credentials become
+// invalid.
+func (g *authGate) stream(service any, stream grpc.ServerStream, info *grpc.StreamServerInfo, handle grpc.StreamHandler) error {
+	if isOpen(info.FullMethod) {
+		return handle(service, stream)
+	}
+	caller, err := g.check(stream.Context(), info.FullMethod)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithCancelCause(context.WithValue(stream.Context(), callerKey{}, caller))
+	defer cancel(nil)
+	go func() {
+		ticker := time.NewTicker(recheckCallers)
+		defer ticker.Stop()
+		for {
+			select {
+			case <-ctx.Done():
+				return
+			case <-ticker.C:
+			}
+			// A backup cannot be resumed, so it is not interrupted for certificate rotation.
+			if info.FullMethod != pb.Admin_SaveBackup_FullMethodName && connOfCall(ctx).shouldReconnect(g.certificates) {
+				cancel(errReconnect())
+				return
+			}
+			if _, err := g.check(ctx, info.FullMethod); registry.CodeOf(err) == registry.CodeUnauthenticated {
+				cancel(err)
+				return
+			}
+		}
+	}()
+	return handle(service, endingStream{stream, ctx})
+}
+
+func callerOf(ctx context.Context) *registry.Caller {
+	caller, _ := ctx.Value(callerKey{}).(*registry.Caller)
+	return caller
+}
