@@ -11,7 +11,7 @@ JEPSEN_TIME ?= 30s
 # What bench and bench-compare run: which benchmarks of which packages, how often
 # and for how long each.
 BENCH          ?= .
-BENCH_PACKAGES ?= ./registry ./fsm ./cluster
+BENCH_PACKAGES ?= ./registry ./fsm ./cluster ./cluster/internal/watchhub
 BENCH_COUNT    ?= 6
 BENCH_TIME     ?= 0.5s
 DOCKER    ?= docker

@@ -116,7 +116,7 @@ func TestCertificatesOfClients(t *testing.T) {
 		}
 	})
 	t.Run("FilesThatCannotBeUsedAreNamed", func(t *testing.T) {
-		for says, files := range map[string]TLSFiles{"no-such.pem": {CA: "no-such.pem"}, "CA is not given": {}} {
+		for says, files := range map[string]TLSFiles{"no-such.pem": {CA: "no-such.pem"}, "no CA certificate file is configured": {}} {
 			_, err := Dial([]string{node.addr}, WithTLS(files))
 			if failed := mustBe(t, err, registry.CodeInvalidArgument); !strings.Contains(failed.Message, says) {
 				t.Error(failed)

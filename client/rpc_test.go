@@ -90,7 +90,7 @@ func TestUnreadableAnswerIsInternal(t *testing.T) {
 	})
 	err := readCall(t.Context(), mustDial(t, []string{node.addr}))
 	mustBe(t, err, registry.CodeInternal)
-	if !strings.Contains(err.Error(), "cannot be read") {
+	if !strings.Contains(err.Error(), "cannot decode the response") {
 		t.Error(err)
 	}
 }

@@ -79,8 +79,8 @@ func (n *Node) watchCredentials() {
 }
 
 var (
-	credentialEndDesc   = prometheus.NewDesc("holdfast_credential_end_timestamp_seconds", "When a certificate or token ends that this node knows, by kind (node, ca, client or token) and name.", []string{"kind", "name"}, nil)
-	credentialRenewDesc = prometheus.NewDesc("holdfast_credential_renew_timestamp_seconds", "From when on a certificate or token should be renewed, by kind and name.", []string{"kind", "name"}, nil)
+	credentialEndDesc   = prometheus.NewDesc("holdfast_credential_end_timestamp_seconds", "Expiry time of each certificate or token known to this node, by kind (node, ca, client or token) and name.", []string{"kind", "name"}, nil)
+	credentialRenewDesc = prometheus.NewDesc("holdfast_credential_renew_timestamp_seconds", "Time at which a certificate or token becomes due for renewal, by kind and name.", []string{"kind", "name"}, nil)
 )
 
 func collectCredentials(out chan<- prometheus.Metric, all *registry.Credentials) {

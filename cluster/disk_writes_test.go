@@ -171,7 +171,7 @@ func TestAfterARemovalThatFailedALeaderAcksNothing(t *testing.T) {
 		t.Errorf("%s wrote after its disk had failed: %v", id, after)
 	}
 	c.stop(id)
-	mustRegister(t, c.leader(), "again")
+	c.register("again")
 }
 
 func TestANodeWhoseTermCannotBeWrittenDoesNotStart(t *testing.T) {

@@ -14,7 +14,7 @@ func TestWhatTheNewestFormatBroughtWaitsForTheLastMember(t *testing.T) {
 	t.Parallel()
 	reads := map[string]uint32{"n1": fsm.NewestFormat - 1, "n2": fsm.NewestFormat - 1, "n3": fsm.NewestFormat - 1}
 	c := newTestCluster(t, 3, func(config *Config) { config.ReadsFormat = reads[config.ID] })
-	mustRegister(t, c.leader(), "p")
+	c.register("p")
 	warn := func() error {
 		body := &fsm.AppendEvent{ProcessID: "p", EventType: "note", Payload: registry.JSON("1"), Effect: &fsm.StepEffect{Warning: "unused steps"}}
 		_, err := c.leader().Propose(t.Context(), func(decide.Records) (fsm.Command, error) { return fsm.Command{Body: body}, nil })

@@ -268,6 +268,20 @@ func registration(id string) registry.ProcessRegistration {
 	}
 }
 
+// register registers a process through whichever node leads, and retries as a client does. A leader
+// can step down at any time: for example, when one follower stops while the heartbeats to the other
+// one, which has just restarted, are still backing off.
+func (c *testCluster) register(id string) {
+	c.t.Helper()
+	c.eventually("a leader registers "+id, func() bool {
+		_, err := c.leader().RegisterProcess(c.t.Context(), registration(id))
+		if err != nil && !errors.Is(err, registry.ErrNotLeader) && !errors.Is(err, registry.ErrNoLeader) && !errors.Is(err, registry.ErrOutcomeUnknown) {
+			c.t.Fatalf("register %s: %v", id, err)
+		}
+		return err == nil
+	})
+}
+
 func mustRegister(t testing.TB, n *Node, id string) {
 	t.Helper()
 	if _, err := n.RegisterProcess(t.Context(), registration(id)); err != nil {

@@ -347,6 +347,7 @@ func TestTicksAreWrittenWhileALeaseLives(t *testing.T) {
 	const ttlMs, stepMs = 100_000, 1000
 	clock := &fakeClock{wall: 1_700_000_000_000}
 	c := newTestCluster(t, 1, func(config *Config) {
+		noRecords(config) // a record of the members' logs, written once a second, would count as a tick
 		config.Clock = clock
 		config.tick = 2 * time.Millisecond
 	})

@@ -28,7 +28,7 @@ const lostWrites = 12
 func (c *testCluster) forget(cutOff bool) (lost int) {
 	c.t.Helper()
 	c.stop("n1")
-	mustRegister(c.t, c.leader(), "old")
+	c.register("old")
 	begun := c.leader()
 	term, all := begun.CurrentTerm(), begun.replica.applied.Load()
 	c.eventually("n3 has applied all of it", func() bool { return c.node("n3").replica.applied.Load() >= all })
@@ -38,7 +38,7 @@ func (c *testCluster) forget(cutOff bool) (lost int) {
 		return os.RemoveAll(copied) == nil && os.CopyFS(copied, os.DirFS(filepath.Join(c.dir, "n3"))) == nil
 	})
 	for i := range lostWrites {
-		mustRegister(c.t, c.leader(), "lost-"+strconv.Itoa(i))
+		c.register("lost-"+strconv.Itoa(i))
 		if c.leader().CurrentTerm() == term {
 			lost++
 		}
@@ -216,7 +216,7 @@ func TestANodeThatForgotItsLogVotesWhereThatIsSafe(t *testing.T) {
 	if leader := c.leader(); leader == n {
 		t.Error("n2 leads, which had an empty log")
 	}
-	mustRegister(t, c.leader(), "later")
+	c.register("later")
 	c.eventually("n2 has caught up", func() bool { return n.catchUp.Load() == nil })
 	// From here on it can lead.
 	if err := c.leader().TransferLeadership(t.Context(), "n2"); err != nil {
@@ -251,7 +251,7 @@ func TestANodeThatCatchesUpNeitherStandsNorVotesForALogThatIsBehind(t *testing.T
 	c := newTestCluster(t, 3, func(config *Config) {
 		config.Transport = preVotes{config.Transport.(*raft.NetworkTransport), refused[config.ID]}
 	})
-	mustRegister(t, c.leader(), "a")
+	c.register("a")
 	c.stop("n2")
 	storage, err := OpenStorage(filepath.Join(c.dir, "n2"), "n2")
 	if err != nil {
@@ -284,7 +284,7 @@ func TestANodeThatCatchesUpNeitherStandsNorVotesForALogThatIsBehind(t *testing.T
 		}
 	}
 	n.logReaches(logEnd{99, 7})
-	mustRegister(t, c.leader(), "b")
+	c.register("b")
 }
 
 // sentEntries records a leader's requests so that they can be replayed.

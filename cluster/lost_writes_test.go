@@ -121,7 +121,7 @@ func TestADeposedLeaderAccusesNobody(t *testing.T) {
 	c := newTestCluster(t, 3, func(config *Config) {
 		config.Timing = Timing{Heartbeat: time.Second, Election: time.Second, LeaderLease: time.Second}
 	})
-	mustRegister(t, c.leader(), "p")
+	c.register("p")
 	awaitHistory(c)
 	old := c.leader()
 	c.partition(old.config.ID)

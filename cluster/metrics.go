@@ -43,29 +43,29 @@ func newMetrics() *metrics {
 		return prometheus.NewCounter(prometheus.CounterOpts{Name: "holdfast_" + name, Help: help})
 	}
 	m := &metrics{
-		batchCommands:  histogram("proposer_batch_commands", "Commands in one proposed log entry.", prometheus.ExponentialBuckets(1, 2, 11)),
-		batchBytes:     histogram("proposer_batch_bytes", "Bytes of one proposed log entry.", prometheus.ExponentialBuckets(64, 4, 10)),
-		commitSeconds:  histogram("proposer_commit_seconds", "Time from proposing a log entry to having applied it.", secondsBuckets),
+		batchCommands:  histogram("proposer_batch_commands", "Commands per proposed log entry.", prometheus.ExponentialBuckets(1, 2, 11)),
+		batchBytes:     histogram("proposer_batch_bytes", "Bytes per proposed log entry.", prometheus.ExponentialBuckets(64, 4, 10)),
+		commitSeconds:  histogram("proposer_commit_seconds", "Time from proposing a log entry until it is applied.", secondsBuckets),
 		applySeconds:   histogram("fsm_apply_seconds", "Time to apply one log entry to the state machine.", secondsBuckets),
-		appendSeconds:  histogram("log_append_seconds", "Time of one append to the log store, its sync included.", secondsBuckets),
+		appendSeconds:  histogram("log_append_seconds", "Latency of one append to the log store, including the sync.", secondsBuckets),
 		barrierSeconds: histogram("read_barrier_seconds", "Time that linearizable reads waited for their barrier.", secondsBuckets),
 		snapshots: prometheus.NewHistogramVec(prometheus.HistogramOpts{
 			Name: "holdfast_snapshot_seconds", Help: "Time to write or restore a snapshot, by operation.", Buckets: prometheus.ExponentialBuckets(0.001, 4, 10),
 		}, []string{"operation"}),
-		overloaded:     counter("proposer_overloaded_total", "Writes refused because the proposal queue was full."),
-		refusedEntries: counter("fsm_refused_entries_total", "Log entries refused because they were decided in another term."),
-		takeovers:      counter("takeovers_total", "Terms in which this node came to serve as leader."),
+		overloaded:     counter("proposer_overloaded_total", "Writes rejected because the proposal queue was full."),
+		refusedEntries: counter("fsm_refused_entries_total", "Log entries rejected because they were decided in a different term."),
+		takeovers:      counter("takeovers_total", "Terms in which this node started serving as leader."),
 		installs: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "holdfast_snapshot_installs_total", Help: "Snapshots that this node began to send, by peer.",
+			Name: "holdfast_snapshot_installs_total", Help: "Snapshot transfers started by this node, by peer.",
 		}, []string{"peer"}),
 		alarms: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "holdfast_watchdog_alarms_total", Help: "Alarms of the watchdogs, by watchdog; see the operating manual for what to do.",
+			Name: "holdfast_watchdog_alarms_total", Help: "Alarms raised, by watchdog.",
 		}, []string{"watchdog"}),
 		lag: prometheus.NewGaugeVec(prometheus.GaugeOpts{
-			Name: "holdfast_follower_lag_entries", Help: "Log entries that a peer has yet to apply, as the leader sees it.",
+			Name: "holdfast_follower_lag_entries", Help: "Log entries that a peer has yet to apply, as seen by the leader.",
 		}, []string{"peer"}),
 		corruptSnapshots: prometheus.NewGauge(prometheus.GaugeOpts{
-			Name: "holdfast_snapshot_corrupt", Help: "Kept snapshots that could not be read when they were last verified.",
+			Name: "holdfast_snapshot_corrupt", Help: "Stored snapshots that failed their last verification.",
 		}),
 	}
 	for _, watchdog := range watchdogNames {
@@ -137,40 +137,40 @@ func boolGauge(yes bool) float64 {
 }
 
 var gauges = []gauge{
-	newGauge("raft_term", "Raft's current term.", func(r *reading) float64 { return float64(r.node.raft.CurrentTerm()) }),
-	newGauge("raft_leader", "Whether raft takes this node for the leader.", func(r *reading) float64 { return boolGauge(r.node.raft.State() == raft.Leader) }),
-	newGauge("serving", "Whether this node serves as leader: its takeover is applied.", func(r *reading) float64 { return boolGauge(r.node.leadership.Load() != nil) }),
+	newGauge("raft_term", "Current Raft term.", func(r *reading) float64 { return float64(r.node.raft.CurrentTerm()) }),
+	newGauge("raft_leader", "Whether this node is the Raft leader.", func(r *reading) float64 { return boolGauge(r.node.raft.State() == raft.Leader) }),
+	newGauge("serving", "Whether this node is serving as leader, having applied its takeover entry.", func(r *reading) float64 { return boolGauge(r.node.leadership.Load() != nil) }),
 	newGauge("raft_commit_index", "Last log index known to be committed.", func(r *reading) float64 { return float64(r.node.raft.CommitIndex()) }),
 	newGauge("raft_last_log_index", "Last log index in the log store.", func(r *reading) float64 { return float64(r.node.raft.LastIndex()) }),
-	newGauge("raft_last_contact_seconds", "Time since this node heard from the leader, 0 on the leader.", func(r *reading) float64 { return float64(r.node.lastContactMs()) / 1000 }),
+	newGauge("raft_last_contact_seconds", "Time since the last contact with the leader; 0 on the leader.", func(r *reading) float64 { return float64(r.node.lastContactMs()) / 1000 }),
 	newGauge("raft_voters", "Voters in the latest configuration.", func(r *reading) float64 { return float64(r.voters) }),
 	newGauge("fsm_applied_index", "Last log index that the state machine has seen.", func(r *reading) float64 { return float64(r.node.replica.applied.Load()) }),
-	newGauge("log_bytes_since_snapshot", "Bytes appended to the log since the last snapshot that was written began, or since the start.", func(r *reading) float64 { return float64(r.node.log.bytes.Load()) }),
-	newGauge("backup_timestamp_seconds", "When a backup was last read from this node to its end, in seconds since the epoch; 0 for never.", func(r *reading) float64 { return float64(r.node.backedUpMs.Load()) / 1000 }),
-	newGauge("proposer_queue_length", "Writes that wait to be proposed.", func(r *reading) float64 {
+	newGauge("log_bytes_since_snapshot", "Bytes appended to the log since the last successful snapshot began, or since the node started.", func(r *reading) float64 { return float64(r.node.log.bytes.Load()) }),
+	newGauge("backup_timestamp_seconds", "Unix time of the last complete backup served by this node; 0 if none.", func(r *reading) float64 { return float64(r.node.backedUpMs.Load()) / 1000 }),
+	newGauge("proposer_queue_length", "Writes waiting to be proposed.", func(r *reading) float64 {
 		if leadership := r.node.leadership.Load(); leadership != nil {
 			return float64(len(leadership.queue))
 		}
 		return 0
 	}),
-	newGauge("state_revision", "The state's revision.", func(r *reading) float64 { return float64(r.position.Revision) }),
-	newGauge("state_clock_seconds", "The state's clock, in seconds since the epoch.", func(r *reading) float64 { return float64(r.position.ClockMs) / 1000 }),
-	newGauge("state_lease_time_seconds", "The time that leases run on.", func(r *reading) float64 { return float64(r.position.LeaseTimeMs) / 1000 }),
-	newGauge("state_fencing_token", "The last fencing token that was granted.", func(r *reading) float64 { return float64(r.position.Fencing) }),
-	newGauge("state_bytes", "About how much memory the state takes.", func(r *reading) float64 { return float64(r.bytes) }),
-	newGauge("state_quota_bytes", "How much memory the state may take before new processes, events and grants are refused while this node leads.", func(r *reading) float64 { return float64(r.node.config.Limits.StateBytes) }),
+	newGauge("state_revision", "Current revision of the state.", func(r *reading) float64 { return float64(r.position.Revision) }),
+	newGauge("state_clock_seconds", "The cluster clock, as Unix time.", func(r *reading) float64 { return float64(r.position.ClockMs) / 1000 }),
+	newGauge("state_lease_time_seconds", "The lease clock, against which leases expire.", func(r *reading) float64 { return float64(r.position.LeaseTimeMs) / 1000 }),
+	newGauge("state_fencing_token", "Last fencing token issued.", func(r *reading) float64 { return float64(r.position.Fencing) }),
+	newGauge("state_bytes", "Approximate memory used by the state.", func(r *reading) float64 { return float64(r.bytes) }),
+	newGauge("state_quota_bytes", "State size at which this node, as leader, rejects new processes, events and handle grants.", func(r *reading) float64 { return float64(r.node.config.Limits.StateBytes) }),
 	newGauge("processes", "Processes in the state.", func(r *reading) float64 { return float64(r.counts.Processes) }),
-	newGauge("processes_running", "Processes that have not ended.", func(r *reading) float64 { return float64(r.counts.Running) }),
-	newGauge("leases_live", "Leases with a holder whose time is not over.", func(r *reading) float64 { return float64(r.counts.LiveLeases) }),
-	newGauge("leases_expired", "Leases with a holder whose time is over.", func(r *reading) float64 { return float64(r.counts.HeldLeases - r.counts.LiveLeases) }),
+	newGauge("processes_running", "Unfinished processes.", func(r *reading) float64 { return float64(r.counts.Running) }),
+	newGauge("leases_live", "Held leases that have not expired.", func(r *reading) float64 { return float64(r.counts.LiveLeases) }),
+	newGauge("leases_expired", "Expired leases that still name a holder.", func(r *reading) float64 { return float64(r.counts.HeldLeases - r.counts.LiveLeases) }),
 }
 
 // The gauges of work have the kind as a label.
 var (
-	workDesc         = prometheus.NewDesc("holdfast_work", "Processes that have not ended, by kind and by whether they are ready, running or waiting.", []string{"kind", "state"}, nil)
+	workDesc         = prometheus.NewDesc("holdfast_work", "Unfinished processes, by kind and state (ready, running or waiting).", []string{"kind", "state"}, nil)
 	workFailingDesc  = prometheus.NewDesc("holdfast_work_failing", "Unfinished processes with a failed attempt or a step that is being retried, by kind.", []string{"kind"}, nil)
-	workHeldBackDesc = prometheus.NewDesc("holdfast_work_held_back", "Waiting processes that only a limit or a pause keeps from being ready, by kind.", []string{"kind"}, nil)
-	workOldestDesc   = prometheus.NewDesc("holdfast_work_oldest_ready_seconds", "Age of the oldest process that is ready, by kind; 0 without one.", []string{"kind"}, nil)
+	workHeldBackDesc = prometheus.NewDesc("holdfast_work_held_back", "Processes that are throttled by a limit or a pause and otherwise ready, by kind.", []string{"kind"}, nil)
+	workOldestDesc   = prometheus.NewDesc("holdfast_work_oldest_ready_seconds", "Age of the oldest ready process, by kind; 0 if none.", []string{"kind"}, nil)
 )
 
 // maxKindsMeasured limits label cardinality. Further kinds are omitted.

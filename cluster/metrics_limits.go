@@ -25,10 +25,10 @@ func (n *Node) limitRecords() []registry.LimitRecord {
 }
 
 var (
-	limitSlotsDesc    = prometheus.NewDesc("holdfast_limit_slots", "How many leases the limit of an exact key allows.", []string{"key"}, nil)
+	limitSlotsDesc    = prometheus.NewDesc("holdfast_limit_slots", "Concurrency limit of an exact key, in leases.", []string{"key"}, nil)
 	limitRunningDesc  = prometheus.NewDesc("holdfast_limit_running", "Live leases under an exact key with a limit or a pause.", []string{"key"}, nil)
-	limitHeldBackDesc = prometheus.NewDesc("holdfast_limit_held_back", "Processes that are due while this exact key is full or paused.", []string{"key"}, nil)
-	limitPausedDesc   = prometheus.NewDesc("holdfast_limit_paused_timestamp_seconds", "Since when a key or a prefix is paused, in seconds since the epoch.", []string{"key", "each", "by", "reason"}, nil)
+	limitHeldBackDesc = prometheus.NewDesc("holdfast_limit_held_back", "Due processes that are throttled because this exact key is full or paused.", []string{"key"}, nil)
+	limitPausedDesc   = prometheus.NewDesc("holdfast_limit_paused_timestamp_seconds", "Unix time at which a key or prefix was paused.", []string{"key", "each", "by", "reason"}, nil)
 )
 
 // Limits on label cardinality and length: the number of keys and of pauses that are exported, and

@@ -164,7 +164,7 @@ func TestAStorageRefusesWhatItShouldNotStartFrom(t *testing.T) {
 	})
 	t.Run("files without their end", func(t *testing.T) {
 		c := newTestCluster(t, 1, nil)
-		mustRegister(t, c.leader(), "p")
+		c.register("p")
 		c.stop("n1")
 		dir := filepath.Join(c.dir, "n1")
 		logs, err := filepath.Glob(filepath.Join(dir, logDir, "*"))

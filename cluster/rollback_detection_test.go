@@ -19,7 +19,7 @@ func quickRecords(c *Config) { c.record = 10 * time.Millisecond }
 func (c *testCluster) writeAndRecord() {
 	c.t.Helper()
 	before := c.leader().replica.applied.Load()
-	mustRegister(c.t, c.leader(), newID())
+	c.register(newID())
 	c.awaitRecords(before + 1) // behind the write there may be a record, which gets none
 }
 
@@ -120,7 +120,7 @@ func TestAnOldCopyOfAFolderIsRefused(t *testing.T) {
 			for range 3 {
 				c.mustRefuseCopy(id, test.why)
 			}
-			mustRegister(t, c.leader(), "without it")
+			c.register("without it")
 		})
 	}
 }
@@ -192,7 +192,7 @@ func TestHealthyFoldersAreNeverRefused(t *testing.T) {
 	})
 	ids := []string{"n1", "n2", "n3"}
 	for round := range 4 {
-		mustRegister(t, c.leader(), newID())
+		c.register(newID())
 		if round%2 == 0 {
 			c.writeAndRecord()
 		}
@@ -210,9 +210,9 @@ func TestHealthyFoldersAreNeverRefused(t *testing.T) {
 			c.start(id, c.peers)
 		}
 		for _, id := range ids {
-			mustRegister(t, c.leader(), newID())
+			c.register(newID())
 			c.stop(id)
-			mustRegister(t, c.leader(), newID())
+			c.register(newID())
 			c.start(id, c.peers)
 		}
 	}

@@ -164,7 +164,7 @@ func TestAfterARestoreOlderCursorsAreCompacted(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	mustRegister(t, c.leader(), "later")
+	c.register("later")
 	_, more, err = behind.WatchChanges(present.Cursor)
 	if err != nil {
 		t.Fatal(err)

@@ -100,7 +100,7 @@ func othersBelong(t *testing.T, cluster *localcluster.Cluster, dead int) bool {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if i != dead && bytes.Contains(log, []byte("this node belongs to a cluster now")) {
+		if i != dead && bytes.Contains(log, []byte("joined cluster")) {
 			return true
 		}
 	}

@@ -122,7 +122,7 @@ func TestAFolderThatWentBackwardsIsRefused(t *testing.T) {
 			t.Fatalf("the node with an old copy ended with %v, want exit code 5", err)
 		}
 	}
-	if log, err := os.ReadFile(reverted.LogPath()); err != nil || !strings.Contains(string(log), "the data folder is an old copy: "+behind.ID+" has recorded") {
+	if log, err := os.ReadFile(reverted.LogPath()); err != nil || !strings.Contains(string(log), "the data directory was rolled back: "+behind.ID+" has recorded") {
 		t.Errorf("its log does not say why (%v):\n%s", err, log)
 	}
 	if err := errors.Join(knows.Start(), knows.AwaitReady(ctx)); err != nil {

@@ -28,6 +28,8 @@ var fastTests = map[string][]string{
 	"client":    {"client", "work"},
 	"work":      {"work"},
 
+	"cluster/internal/raftfix": {"cluster", "cluster/internal/raftfix"},
+
 	"internal/core/journal": {"internal/core/journal", "work"},
 }
 

@@ -35,7 +35,7 @@ func Rules() []Mutant {
 		rule("own_result_lost", "a second pass repeats the steps of the first", "internal/core/journal/entry.go", "e.N, key = 1, Counted", "key = Counted", "TestSecondPassFindsOwnResults"),
 		rule("refund_unseen", "continue overlooks steps after the cause", plan, "len(later) > 0", "false", "TestContinueAfterARefundNeedsFrom"),
 		rule("cause_guessed", "continue accepts a job without a cause", plan, "case check && first == nil", "case false && first == nil", "TestContinueWithoutAKnownCauseNeedsFrom"),
-		rule("key_kept", "--from keeps the idempotency keys", "decide/life_plan.go", "next.Discards = p.epochs", "next.Discards = false", "TestAnIdempotencyKeyChangesOnlyWhenItsStepIsDiscarded"),
+		rule("key_kept", "--from keeps the idempotency keys", "decide/generation_plan.go", "next.Discards = p.epochs", "next.Discards = false", "TestAnIdempotencyKeyChangesOnlyWhenItsStepIsDiscarded"),
 		rule("no_stand_in", "a failed Step gets the next result", counted, "call.StandIn != nil && r.standIns", "false", "TestAStepInALoopGetsItsOwnResult"),
 		rule("inner_counts", "a replay does not skip nested counts", counted, "r.skip(f, e.Used)", "", "TestAReplaySkipsWhatWasUsedInsideAStep"),
 		rule("overlap_replays", "overlapping Steps are replayed", counted, "if e.Overlapped {", "if false {", "TestAReplayOfOverlappingStepsFailsTheJob"),

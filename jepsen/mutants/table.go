@@ -52,7 +52,7 @@ func All() []Mutant {
 		},
 		{
 			Name: "transfer_atomic", Breaks: "a refused transfer of grants has moved those before the one that is missing",
-			Edits: []variant.Edit{{File: "fsm/grant.go", Old: `if g == nil || seen[id] && from != to {`, New: `if g == nil || seen[id] && from != to { s.moveGrants(moving, to)`}},
+			Edits: []variant.Edit{{File: "fsm/handle_grant.go", Old: `if g == nil || seen[id] && from != to {`, New: `if g == nil || seen[id] && from != to { s.moveGrants(moving, to)`}},
 			Run:   Run{"grants", "none", 5 * time.Second, []check.Sentence{check.AnswersAgree}},
 		},
 		{
@@ -82,36 +82,36 @@ func All() []Mutant {
 		},
 		{
 			Name: "read_barrier", Breaks: "a node that was the leader when it last looked answers reads at once",
-			Edits: []variant.Edit{{File: "cluster/barrier.go", Old: `index := n.raft.CommitIndex()`, New: `if true { return nil }; index := n.raft.CommitIndex()`}},
+			Edits: []variant.Edit{{File: "cluster/linearizable_read.go", Old: `index := n.raft.CommitIndex()`, New: `if true { return nil }; index := n.raft.CommitIndex()`}},
 			Run:   Run{"mixed", "blind", 12 * time.Second, []check.Sentence{check.RealTimeOrder, check.AnswersAgree, check.Linearizable}},
 		},
 		{
 			Name: "verify_leader", Breaks: "reads trust raft's VerifyLeader, which counts non-voters and answers from before the read",
-			Edits: []variant.Edit{{File: "cluster/barrier.go", Old: `r.confirms.await(ctx)`, New: `n.raft.VerifyLeader().Error()`}},
+			Edits: []variant.Edit{{File: "cluster/linearizable_read.go", Old: `r.confirms.Await(ctx)`, New: `n.raft.VerifyLeader().Error()`}},
 			Run:   Run{"register", "echo", 15 * time.Second, []check.Sentence{check.RealTimeOrder, check.AnswersAgree, check.Linearizable}},
 		},
 		{
 			Name: "disk_errors", Breaks: "an append, a term or a vote that the disk refused counts as written",
-			Edits: []variant.Edit{{File: "cluster/disk.go", Old: `err := do()`, New: `var err error; do()`}},
+			Edits: []variant.Edit{{File: "cluster/disk_writes.go", Old: `err := do()`, New: `var err error; do()`}},
 			Run:   Run{"log", "fsync-fail", 15 * time.Second, []check.Sentence{check.AckedStays, check.AnswersAgree, check.ReplicasAgree, check.NodesStay, check.LeaderReturns}},
 		},
 		{
 			Name: "fsync", Breaks: "log, term and vote are written without fsync",
 			Edits: []variant.Edit{
 				{File: "cluster/wal/sync_linux.go", Old: `synced = syscall.Fdatasync(int(fd))`, New: `synced = nil`},
-				{File: "cluster/stable.go", Old: `raftboltdb.Options{`, New: `raftboltdb.Options{NoSync: true, `},
+				{File: "cluster/stable_store.go", Old: `raftboltdb.Options{`, New: `raftboltdb.Options{NoSync: true, `},
 			},
 			Run: Run{"log", "powerloss", 15 * time.Second, []check.Sentence{check.AckedStays, check.AnswersAgree, check.ReplicasAgree, check.LeaderReturns}},
 		},
 		{
 			Name: "forming", Breaks: "a node waits for three seconds, and then forms a cluster without having met all its peers",
-			Edits: []variant.Edit{{File: "cluster/forming.go", Old: `case missing != "":`, New: `case missing != "" && time.Since(started) < 3*time.Second:`}},
+			Edits: []variant.Edit{{File: "cluster/bootstrap.go", Old: `case missing != "":`, New: `case missing != "" && time.Since(started) < 3*time.Second:`}},
 			Run:   Run{"log", "wipe", 15 * time.Second, []check.Sentence{check.LeaderReturns}},
 		},
 		{
 			Name: "two_leaders", Breaks: "a heartbeat changes the term beside raft's main loop, which then takes votes of the earlier one",
 			Edits: []variant.Edit{{
-				File: "cluster/heartbeats.go",
+				File: "cluster/raft_heartbeats.go",
 				Old:  "SetHeartbeatHandler(func(raft.RPC)) {\n\tw.Transport.SetHeartbeatHandler(w.heartbeatArrived)",
 				New:  "SetHeartbeatHandler(handle func(raft.RPC)) {\n\tw.Transport.SetHeartbeatHandler(handle)",
 			}},
@@ -120,15 +120,15 @@ func All() []Mutant {
 		{
 			Name: "half_vote", Breaks: "a vote is written in two steps, and half of one counts after a crash",
 			Edits: []variant.Edit{
-				{File: "cluster/stable.go", Old: `if bytes.Equal(key, keyVoteCandidate) && value != nil {`, New: `if false {`},
-				{File: "cluster/stable.go", Old: `if bytes.Equal(key, keyVoteCandidate) {`, New: `if false {`},
-				{File: "cluster/stable.go", Old: `if bytes.Equal(key, keyVoteTerm) {`, New: `if false {`},
+				{File: "cluster/internal/raftfix/stable_store.go", Old: `if bytes.Equal(key, KeyVoteCandidate) && value != nil {`, New: `if false {`},
+				{File: "cluster/internal/raftfix/stable_store.go", Old: `if bytes.Equal(key, KeyVoteCandidate) {`, New: `if false {`},
+				{File: "cluster/internal/raftfix/stable_store.go", Old: `if bytes.Equal(key, KeyVoteTerm) {`, New: `if false {`},
 			},
 			Run: Run{"log", "half-vote", 15 * time.Second, []check.Sentence{check.AckedStays, check.AnswersAgree, check.ReplicasAgree}},
 		},
 		{
 			Name: "old_copy", Breaks: "a node goes on with an old copy of its data folder",
-			Edits: []variant.Edit{{File: "cluster/oldcopy.go", Old: `case n.start.Conflicts(known.Start):`, New: `case true: return nil; case n.start.Conflicts(known.Start):`}},
+			Edits: []variant.Edit{{File: "cluster/rollback_detection.go", Old: `case n.start.Conflicts(known.Start):`, New: `case true: return nil; case n.start.Conflicts(known.Start):`}},
 			Run:   Run{"log", "old-folder", 10 * time.Second, []check.Sentence{check.OldCopiesEnd, check.AckedStays, check.AnswersAgree}},
 		},
 		{
@@ -207,20 +207,20 @@ func All() []Mutant {
 		},
 		{
 			Name: "schedule_gap", Breaks: "a schedule goes on behind a time that has no job yet",
-			Edits: []variant.Edit{{File: "decide/settle.go", Old: `s.moveOn(table, s.nowMs)`, New: `s.moveOn(table, s.nowMs+1000)`}},
+			Edits: []variant.Edit{{File: "decide/schedule_backfill.go", Old: `s.moveOn(table, s.nowMs)`, New: `s.moveOn(table, s.nowMs+1000)`}},
 			Run:   Run{"jobs", "none", 10 * time.Second, []check.Sentence{check.TimesHaveJobs}},
 		},
 		{
 			Name: "schedule_twice", Breaks: "after a deploy, the last time of a schedule gets a second job",
 			Edits: []variant.Edit{
-				{File: "decide/due.go", Old: `from := s.nowMs`, New: `from := s.nowMs - 1000`},
+				{File: "decide/schedule_rules.go", Old: `from := s.nowMs`, New: `from := s.nowMs - 1000`},
 				{File: "decide/schedule.go", Old: `p != nil && p.Identity.Kind != s.Key.Kind`, New: `p != nil`},
 			},
 			Run: Run{"jobs", "none", 10 * time.Second, []check.Sentence{check.OneJobATime}},
 		},
 		{
 			Name: "schedule_stale", Breaks: "a schedule keeps the spec of the first release",
-			Edits: []variant.Edit{{File: "decide/due.go", Old: `s.Declared == nil || text != s.declared`, New: `s.Declared == nil`}},
+			Edits: []variant.Edit{{File: "decide/schedule_rules.go", Old: `s.Declared == nil || text != s.declared`, New: `s.Declared == nil`}},
 			Run:   Run{"jobs", "none", 15 * time.Second, []check.Sentence{check.NewestCounts}},
 		},
 		{
@@ -245,7 +245,7 @@ func All() []Mutant {
 		},
 		{
 			Name: "no_turns", Breaks: "a key keeps its place in the queue after its turn",
-			Edits: []variant.Edit{{File: "fsm/turn.go", Old: `return row.Last`, New: `row.Last = turn{}; return row.Last`}},
+			Edits: []variant.Edit{{File: "fsm/round_robin.go", Old: `return row.Last`, New: `row.Last = turn{}; return row.Last`}},
 			Run:   Run{"jobs", "none", 5 * time.Second, []check.Sentence{check.TurnsAreTaken}},
 		},
 		{
@@ -265,7 +265,7 @@ func All() []Mutant {
 		},
 		{
 			Name: "deposed_refuses", Breaks: "a leader that is deposed with a write in flight answers that nothing was done",
-			Edits: []variant.Edit{{File: "cluster/leadership.go", Old: `case errors.Is(err, raft.ErrNotLeader),`, New: `case errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrLeadershipLost),`}},
+			Edits: []variant.Edit{{File: "cluster/proposer.go", Old: `case errors.Is(err, raft.ErrNotLeader),`, New: `case errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrLeadershipLost),`}},
 			Run:   Run{"heavy", "deaf", 15 * time.Second, []check.Sentence{check.AtMostOnce, check.RefusedIsAbsent, check.AnswersAgree}},
 		},
 		{

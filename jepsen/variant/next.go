@@ -37,16 +37,16 @@ func (*Touch) apply(s *state, _ Command) Result {
 `},
 		{File: "fsm/state.go", Old: "type Position struct {\n", New: "type Position struct {\n\tTouches uint64 `codec:\"99,omitempty,format=NEXT\"`\n"},
 		// A row has a new field, which a new rule fills.
-		{File: "fsm/row.go", Old: "type row struct {\n", New: "type row struct {\n\tLeases uint64 `codec:\"99,omitempty,format=NEXT\"`\n"},
-		{File: "fsm/row.go", Old: "type process struct {\n", New: "type process struct {\n\tleases uint64\n"},
-		{File: "fsm/row.go", Old: "\tif r.WokenBy != \"\" {\n", New: "\tp.leases = r.Leases\n\tif r.WokenBy != \"\" {\n"},
-		{File: "fsm/row.go", Old: "\tif p.externalRef != nil {\n\t\tr.RefHash", New: "\tr.Leases = p.leases\n\tif p.externalRef != nil {\n\t\tr.RefHash"},
+		{File: "fsm/process_row.go", Old: "type row struct {\n", New: "type row struct {\n\tLeases uint64 `codec:\"99,omitempty,format=NEXT\"`\n"},
+		{File: "fsm/process_row.go", Old: "type process struct {\n", New: "type process struct {\n\tleases uint64\n"},
+		{File: "fsm/process_row.go", Old: "\tif r.WokenBy != \"\" {\n", New: "\tp.leases = r.Leases\n\tif r.WokenBy != \"\" {\n"},
+		{File: "fsm/process_row.go", Old: "\tif p.externalRef != nil {\n\t\tr.RefHash", New: "\tr.Leases = p.leases\n\tif p.externalRef != nil {\n\t\tr.RefHash"},
 		{File: "fsm/lease.go", Old: "func (s *state) putLease(old, p *process) Result {\n", New: "func (s *state) putLease(old, p *process) Result {\n\tif s.Format >= NEXT {\n\t\tp.leases++\n\t}\n"},
-		{File: "fsm/refusal.go", Old: "is missing or expired", New: "is not there any more"},
+		{File: "fsm/error_messages.go", Old: "is missing or expired", New: "is not there any more"},
 		{File: "registry/list.go", Old: "MaxPageBytes    = 1 << 20", New: "MaxPageBytes    = 1 << 16"},
 		// The leader writes the new kind in place of a tick as soon as it may.
 		{
-			File: "cluster/leadership.go", Old: "encoded, err = n.replica.machine.Encode(command)",
+			File: "cluster/proposer.go", Old: "encoded, err = n.replica.machine.Encode(command)",
 			New: "encoded, err = n.replica.machine.Encode(fsm.Command{Body: &fsm.Touch{}})\n\t\tif err != nil || command.Body.Kind() != fsm.KindTick {\n\t\t\tencoded, err = n.replica.machine.Encode(command)\n\t\t}",
 		},
 	}

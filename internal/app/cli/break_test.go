@@ -80,14 +80,14 @@ func TestBreakFindsPlantedFaultsAndAccusesNoRightWorker(t *testing.T) {
 	t.Run("an outage waits for the jobs of the file", func(t *testing.T) {
 		t.Parallel()
 		page := wantFaults(t, nil, "--time", "1s", "--faults", "outage", "--outage", "12s", "--jobs", shopJobs, "--", shop, "--shop")
-		if !strings.Contains(page, "41 jobs, 1 fault;") {
+		if !strings.Contains(page, "41 jobs, 1 fault injected;") {
 			t.Error("jobs are missing")
 		}
 	})
 	t.Run("right", func(t *testing.T) {
 		t.Parallel()
 		page := wantFaults(t, nil, "--time", "15s", "--outage", "2s", "--next", shop, "--jobs", shopJobs, "--", shop, "--shop")
-		if !strings.Contains(page, "and sent the same key each time") || strings.Contains(page, "counted as being on one machine") {
+		if !strings.Contains(page, "and sent the same key each time") || strings.Contains(page, "were treated as sharing one host") {
 			t.Error("no step began again, or the workers were on one machine")
 		}
 	})
@@ -102,7 +102,7 @@ func TestBreakJudgesAWorkerInAnotherLanguage(t *testing.T) {
 	const submit = `holdfast process register --id a --disposition rerunnable --input '{"type":"external"}' --event-type paid`
 	page := wantFaults(t, []string{"hangs", "late-write", "paid-twice"},
 		"--time", "1s", "--patience", "3s", "--faults", "pause-worker", "--submit", submit, "--", string(python), "testdata/careless.py")
-	if !strings.Contains(page, "not known: the worker does not tell when a handler or a step begins") {
+	if !strings.Contains(page, "not known: the worker does not report when a handler or a step starts") {
 		t.Error("the report is silent about steps")
 	}
 }

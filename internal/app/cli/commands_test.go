@@ -296,8 +296,8 @@ func TestClusterCommands(t *testing.T) {
 func TestMistypedJSONIsRefused(t *testing.T) {
 	d := newDesk(t)
 	for args, says := range map[string]string{
-		`--input {"type":"external","metdata":{"to":"ann"}}`:                                         `--input: metdata: unknown member`,
-		`--input {"type":"external"} --event-type {"name":"note","payload_shema":{"type":"string"}}`: `--event-type: payload_shema: unknown member`,
+		`--input {"type":"external","metdata":{"to":"ann"}}`:                                         `--input: metdata: unknown field`,
+		`--input {"type":"external"} --event-type {"name":"note","payload_shema":{"type":"string"}}`: `--event-type: payload_shema: unknown field`,
 	} {
 		got := d.run(append([]string{"process", "register", "--id", "p", "--disposition", "rerunnable"}, strings.Fields(args)...)...)
 		if got.code != exitUsage || !strings.Contains(got.stderr, says) {

@@ -27,7 +27,7 @@ func TestRepairCommands(t *testing.T) {
 		{"process continue --code down --dry-run", `3 of 4 continued, 1 rejected \(retried\) .* 4 external: down`},
 		{"process continue --code down --spread 1h --reason back", `started bulk operation 1;`},
 		{"bulk pause 1 --reason again", `^1 of 4 continued by .*: back state paused by .*: again filter code down, over 1h`},
-		{"bulk remove 1", `bulk 1 is paused`},
+		{"bulk remove 1", `bulk operation 1 is paused`},
 		{"bulk resume 1", `state running`},
 		{"bulk stop 1", `state stopped`},
 		{"process restart --status failed", `bulk operation 2`},
@@ -37,7 +37,7 @@ func TestRepairCommands(t *testing.T) {
 		{"process release --kind external", `bulk operation 3`},
 		{"process cancel --kind external", `bulk operation 4`},
 		{"bulk remove 1", `deleted`},
-		{"bulk show 1", `there is no bulk 1 .* bulk list`},
+		{"bulk show 1", `unknown bulk operation 1 .* bulk list`},
 		{"bulk list", `4 done 5 of 5 asked to cancel .* 3 done 1 of 1 released .* 2 done`},
 		{"process list", `no processes match`},
 	} {

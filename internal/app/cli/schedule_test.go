@@ -65,5 +65,5 @@ func TestScheduleCommands(t *testing.T) {
 	}
 	refused(1, "schedule list", "schedule", "show", "reports")
 	refused(2, "--cron and --kind", "schedule", "set", "reports", "--cron", "0 6 * * *")
-	refused(1, `the minute is "61"`, "schedule", "set", "reports", "--cron", "61 * * * *", "--kind", "report")
+	refused(1, `invalid minute "61"`, "schedule", "set", "reports", "--cron", "61 * * * *", "--kind", "report")
 }

@@ -62,12 +62,12 @@ func TestNodesThatLostTheirDisksFormNoCluster(t *testing.T) {
 		c.StartNode(i, c.Dir(i))
 	}
 	for _, i := range []int{1, 2} {
-		awaitStandstill(t, c.Nodes[i], "cluster "+before+" knows "+c.Peers[i].ID+" with another data folder, and has no majority now")
+		awaitStandstill(t, c.Nodes[i], "cluster "+before+" knows "+c.Peers[i].ID+" with a different data directory, and has no quorum")
 		if id := clusterID(t, c.Nodes[i]); id != "" {
 			t.Errorf("%s is in cluster %s", c.Peers[i].ID, id)
 		}
 	}
-	awaitStandstill(t, c.Nodes[0], "without the data of this cluster: n2, n3")
+	awaitStandstill(t, c.Nodes[0], "missing this cluster's data: n2, n3")
 	_, err := c.Nodes[1].RegisterProcess(t.Context(), registration("p"))
 	if !errors.Is(err, registry.ErrNoLeader) || !strings.Contains(err.Error(), "holdfast recover") {
 		t.Errorf("%v", err)
@@ -82,7 +82,7 @@ func TestAClusterFormsWithoutANodeOnlyWhenToldTo(t *testing.T) {
 	c.StartNode(0, c.Dir(0))
 	c.StartNode(1, c.Dir(1))
 	for _, n := range c.Nodes[:2] {
-		awaitStandstill(t, n, "waits for n3, which does not answer")
+		awaitStandstill(t, n, "waiting for n3, which is unreachable")
 	}
 	ctx := bounded(t)
 	if err := c.Nodes[1].FormCluster(ctx, []string{"n1"}); !errors.Is(err, registry.ErrInvalidArgument) {
@@ -117,8 +117,8 @@ func TestOtherPeersAreReported(t *testing.T) {
 	})
 	c.StartNode(0, c.Dir(0))
 	c.StartNode(1, c.Dir(1))
-	awaitStandstill(t, c.Nodes[0], "n2 was started with other --peers (n9, n1, n2) than n1 (n1, n2)")
-	awaitStandstill(t, c.Nodes[1], "n1 was started with other --peers")
+	awaitStandstill(t, c.Nodes[0], "n2 was started with different --peers (n9, n1, n2) than n1 (n1, n2)")
+	awaitStandstill(t, c.Nodes[1], "n1 was started with different --peers")
 }
 
 // TestNumbersGoOnAboveThoseOfEarlierClusters looks at a cluster as users have it.
@@ -197,7 +197,7 @@ func TestACopyOfARunningNodeDoesNotStart(t *testing.T) {
 	if err == nil {
 		copy.Close(context.Background())
 	}
-	if err == nil || !strings.Contains(err.Error(), "n1 runs at "+c.Peers[0].Addr+" already") {
+	if err == nil || !strings.Contains(err.Error(), "n1 is already running at "+c.Peers[0].Addr) {
 		t.Errorf("%v", err)
 	}
 }

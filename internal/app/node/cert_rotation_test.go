@@ -247,7 +247,7 @@ func TestWhatHasToBeRenewedIsFound(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	wanted := []string{`n1.pem: it is for "n2"`, "the certificate of the client worker ends"}
+	wanted := []string{`n1.pem: it is for "n2"`, "the certificate of client worker expires"}
 	for began := time.Now(); ; time.Sleep(50 * time.Millisecond) {
 		status, err := operator.ClusterStatus(ctx)
 		if err != nil {

@@ -32,12 +32,12 @@ func TestMembersChangeOnlyWhereAMajorityStays(t *testing.T) {
 	dead, live := (lead+1)%3, (lead+2)%3
 	leader := c.Nodes[lead]
 	c.Stop(dead)
-	mustRefuse(t, leader.RemoveMember(ctx, c.Peers[live].ID, false), c.Peers[dead].ID+" does not answer")
+	mustRefuse(t, leader.RemoveMember(ctx, c.Peers[live].ID, false), c.Peers[dead].ID+" is unreachable")
 	mustRefuse(t, leader.RemoveMember(ctx, "n9", false), "n9 is not a member")
-	mustRefuse(t, leader.AddMember(ctx, c.Peers[live].ID, nodetest.FreeAddrs(t, 1)[0], false), "no node "+c.Peers[live].ID+" answers")
-	mustRefuse(t, leader.AddMember(ctx, "n9", c.Peers[live].Addr, false), "no node n9 answers")
+	mustRefuse(t, leader.AddMember(ctx, c.Peers[live].ID, nodetest.FreeAddrs(t, 1)[0], false), "node "+c.Peers[live].ID+" is unreachable at")
+	mustRefuse(t, leader.AddMember(ctx, "n9", c.Peers[live].Addr, false), "node n9 is unreachable at")
 	fresh := c.Join()
-	mustRefuse(t, leader.AddMember(ctx, "n4", c.Peers[fresh].Addr, false), c.Peers[dead].ID+" does not answer")
+	mustRefuse(t, leader.AddMember(ctx, "n4", c.Peers[fresh].Addr, false), c.Peers[dead].ID+" is unreachable")
 	if err := leader.RemoveMember(ctx, c.Peers[dead].ID, false); err != nil {
 		t.Fatal(err)
 	}
@@ -60,7 +60,7 @@ func TestMembersChangeOnlyWhereAMajorityStays(t *testing.T) {
 	c.Peers = c.Peers[:3] // as it was started before
 	c.StartNode(dead, c.Dir(dead))
 	awaitStandstill(t, c.Nodes[dead], c.Peers[dead].ID+" was removed from cluster")
-	mustRefuse(t, leader.AddMember(ctx, c.Peers[dead].ID, c.Peers[dead].Addr, false), "uses an id up")
+	mustRefuse(t, leader.AddMember(ctx, c.Peers[dead].ID, c.Peers[dead].Addr, false), "its ID cannot be reused")
 }
 
 // TestRemovingTheLeaderLeavesNoWriteInDoubt removes it under writes.

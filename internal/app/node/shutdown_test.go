@@ -426,7 +426,7 @@ func TestANodeWhoseDiskHangsCanBeStopped(t *testing.T) {
 	go func() { _, _ = c.Nodes[0].RegisterProcess(ctx, registration("p")) }()
 	select {
 	case err := <-c.Fatals:
-		if !strings.Contains(err.Error(), "look at the disk") {
+		if !strings.Contains(err.Error(), "check this node's disk") {
 			t.Errorf("the node reported %v", err)
 		}
 	case <-ctx.Done():
@@ -460,7 +460,7 @@ func TestANodeWhoseDiskIsFullEnds(t *testing.T) {
 	}
 	select {
 	case err := <-c.Fatals:
-		if !errors.Is(err, syscall.ENOSPC) || !strings.Contains(err.Error(), "Make room on the disk") {
+		if !errors.Is(err, syscall.ENOSPC) || !strings.Contains(err.Error(), "free up space on this node's disk") {
 			t.Errorf("the node reported %v", err)
 		}
 	case <-ctx.Done():
@@ -478,7 +478,7 @@ func TestANodeWhoseDiskIsFullEnds(t *testing.T) {
 		t.Fatal(err)
 	}
 	if !slices.ContainsFunc(status.Findings, func(f registry.Finding) bool {
-		return f.Check == "alarm" && f.Node == c.Peers[leader].ID && strings.Contains(f.Advice, "Make room on the disk")
+		return f.Check == "alarm" && f.Node == c.Peers[leader].ID && strings.Contains(f.Advice, "free up space on this node's disk")
 	}) {
 		t.Errorf("the status does not tell why the node ended: %+v", status.Findings)
 	}

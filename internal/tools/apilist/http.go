@@ -77,7 +77,7 @@ func httpLines() ([]string, error) {
 	return slices.Collect(maps.Keys(lines)), nil
 }
 
-// formsOf reads one of the tables in transport/httpapi/forms.go: which messages have
+// formsOf reads one of the tables in transport/httpapi/json_codecs.go: which messages have
 // a form of package registry, and which one.
 func (s *source) formsOf(table string, lines map[string]bool) map[protoreflect.FullName]string {
 	forms := make(map[protoreflect.FullName]string)

@@ -152,7 +152,7 @@ var rules = []rule{
 	{
 		name:        "cluster knows neither transport nor grpc",
 		reason:      "it asks other nodes through an interface of its own, so that raft's side is tested without a network and the wire can change",
-		from:        exactly("/cluster"),
+		from:        within("/cluster"),
 		banned:      within("/transport", "google.golang.org/grpc"),
 		linked:      true,
 		exampleFrom: "/cluster", example: "/transport/wire",
