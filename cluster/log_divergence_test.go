@@ -38,7 +38,7 @@ func (c *testCluster) forget(cutOff bool) (lost int) {
 		return os.RemoveAll(copied) == nil && os.CopyFS(copied, os.DirFS(filepath.Join(c.dir, "n3"))) == nil
 	})
 	for i := range lostWrites {
-		c.register("lost-"+strconv.Itoa(i))
+		c.register("lost-" + strconv.Itoa(i))
 		if c.leader().CurrentTerm() == term {
 			lost++
 		}
