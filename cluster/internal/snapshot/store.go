@@ -30,7 +30,7 @@ const (
 // Store is a [raft.SnapshotStore] with the safeguards described in the package comment. It is safe
 // for concurrent use. Its exported fields must be set before Raft starts.
 type Store struct {
-	// OnFailure is called when a snapshot cannot be written to disk.
+	// OnFailure is called when a snapshot cannot be written to disk. It does nothing by default.
 	OnFailure func(error)
 	// Accept may reject a snapshot from the leader, given its last entry and its history.
 	Accept func(term, index uint64, history fsm.History) error
@@ -64,7 +64,10 @@ func NewStore(dir string, marks raft.StableStore) (*Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Store{files: files, all: all, dir: filepath.Join(dir, Dir), marks: marks, unreadable: make(map[string]bool)}, nil
+	return &Store{
+		OnFailure: func(error) {},
+		files:     files, all: all, dir: filepath.Join(dir, Dir), marks: marks, unreadable: make(map[string]bool),
+	}, nil
 }
 
 // List implements [raft.SnapshotStore]. It returns the snapshots that Raft may use, newest first.

@@ -2,6 +2,8 @@ package snapshot
 
 import (
 	"io"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -22,5 +24,23 @@ func TestTheSizeOfASnapshotIsKnownToItsReader(t *testing.T) {
 	}
 	if size := SizeOf(strings.NewReader("abc")); size != 0 {
 		t.Errorf("size %d of something else, want 0", size)
+	}
+}
+
+// Disaster recovery writes a snapshot without a node, and so without a failure callback.
+func TestADiskErrorIsReturnedWithoutAFailureCallback(t *testing.T) {
+	dir := t.TempDir()
+	store, err := NewStore(dir, raft.NewInmemStore())
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := os.Remove(filepath.Join(dir, Dir)); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.WriteFile(filepath.Join(dir, Dir), nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := store.Create(raft.SnapshotVersionMax, 1, 1, raft.Configuration{}, 1, nil); err == nil {
+		t.Error("a snapshot was created below a regular file")
 	}
 }
