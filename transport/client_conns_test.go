@@ -75,7 +75,7 @@ func TestTheConnectionWithTheMostUnfinishedRequestsIsClosed(t *testing.T) {
 	if _, err := io.Copy(io.Discard, large); isTimeout(err) {
 		t.Fatal("the connection stays open")
 	}
-	node.log.await(t, "most bytes of unfinished requests")
+	node.log.await(t, "closed the largest connection")
 	ask()
 	if held := node.clients.unfinished.Load(); held > 20_005 {
 		t.Errorf("%d bytes are still counted", held)

@@ -38,7 +38,7 @@ func TestListener(t *testing.T) {
 		client := dialTCP(t, node.address())
 		mustWrite(t, client, "help\r\n")
 		mustBeCut(t, client)
-		node.log.await(t, "neither gRPC nor a node", "first_byte=0x68")
+		node.log.await(t, "unknown protocol, or plaintext gRPC", "first_byte=0x68")
 	})
 	t.Run("HTTPIsToldOfItsPort", func(t *testing.T) {
 		node := newTestNode(t, "n1", nil)
@@ -109,7 +109,7 @@ func TestListener(t *testing.T) {
 		refused := dialTCP(t, n1.address())
 		mustWrite(t, refused, "PR")
 		mustBeCut(t, refused)
-		n1.log.await(t, "refused a connection of a client", "limit for one caller")
+		n1.log.await(t, "rejected client connection", "per-caller limit")
 		mustConnect(t, newTestNode(t, "n2", nil), n1, PurposeRaft)
 		second.Close()
 		client()

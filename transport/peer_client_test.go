@@ -84,7 +84,7 @@ func TestNodeConns(t *testing.T) {
 		n1, n2 := newTestNode(t, "n1", nil), newTestNode(t, "n2", nil)
 		serveNode(t, n2, nil)
 		err := checkHealth(t, mustConn(t, newTestConns(t, n1), "n3", n2.address()))
-		mustFailWith(t, err, `this is node \"n2\" and not \"n3\"`)
+		mustFailWith(t, err, `this is node \"n2\", not \"n3\"`)
 	})
 	t.Run("ClosedPortFailsAtOnceAndIsFoundWhenItComesBack", func(t *testing.T) {
 		n1 := newTestNode(t, "n1", nil)
@@ -176,7 +176,7 @@ func TestPeers(t *testing.T) {
 	t.Run("NodeThatRefusesIsNamed", func(t *testing.T) {
 		n1.identity.find("n3", n2.address())
 		_, err := peers.CurrentTerm(ctx, "n3")
-		mustFailWith(t, err, `ask node "n3"`, n2.address())
+		mustFailWith(t, err, `call node "n3"`, n2.address())
 	})
 	t.Run("ContextEndsACall", func(t *testing.T) {
 		ended, cancel := context.WithCancel(ctx)

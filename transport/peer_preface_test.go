@@ -45,13 +45,13 @@ func TestPrefaceDecoderRefuses(t *testing.T) {
 		want  string
 	}{
 		{"AnotherMagic", edit(func(b []byte) []byte { b[3] = 'X'; return b }), errMagic.Error()},
-		{"AFutureVersion", edit(func(b []byte) []byte { b[4] = 9; return b }), "format 1, the other one format 9"},
+		{"AFutureVersion", edit(func(b []byte) []byte { b[4] = 9; return b }), "version 1, the peer uses version 9"},
 		{"AChangedByte", edit(func(b []byte) []byte { b[10] ^= 1; return b }), "checksum"},
 		{"AChangedPurpose", edit(func(b []byte) []byte { b[5] = 2; return b }), "checksum"},
 		{"FieldsOverTheLimit", edit(func(b []byte) []byte { b[6], b[7] = 0xff, 0xff; return b }), "the limit is 2058"},
 		{"AFieldOverItsLimit", resum(edit(func(b []byte) []byte { b[8] = 0xff; return b })), "field 1 of the preface has 65282 bytes, the limit is 256"},
-		{"AFieldThatRunsOut", resum(edit(func(b []byte) []byte { b[8+15+1] = 3; return b })), "ends in field 5"},
-		{"FieldsThatEndInALength", resum(edit(func(b []byte) []byte { b[8+8+1] = 5; return b })), "ends in the length of field 5"},
+		{"AFieldThatRunsOut", resum(edit(func(b []byte) []byte { b[8+15+1] = 3; return b })), "truncated in field 5"},
+		{"FieldsThatEndInALength", resum(edit(func(b []byte) []byte { b[8+8+1] = 5; return b })), "truncated in the length of field 5"},
 		{"BytesAfterTheFields", resum(edit(func(b []byte) []byte { b[8+15+1] = 1; return b })), "1 bytes after the last field"},
 		{"TextThatIsNotUTF8", resum(edit(func(b []byte) []byte { b[10] = 0xff; return b })), "field 1 of the preface is not UTF-8"},
 	}
@@ -167,12 +167,12 @@ func TestHandshakeRefusals(t *testing.T) {
 		n1, n2 := newTestNode(t, "n1", nil), newTestNode(t, "n2", nil)
 		n1.identity.setCluster("")
 		_, err := n1.dial(context.Background(), n2.address(), "n2", PurposeRaft)
-		mustFailWith(t, err, `node "n2" says: node "n1" is starting`, "dial node")
+		mustFailWith(t, err, `node "n2" reported: node "n1" has not loaded its data directory`, "dial node")
 		if !errors.Is(err, ErrRefused) {
 			t.Errorf("%v is not ErrRefused", err)
 		}
-		n2.log.await(t, "level=INFO", "caller=n1", "is starting")
-		n1.log.await(t, "level=WARN", "caller=n2", "is starting")
+		n2.log.await(t, "level=INFO", "caller=n1", "waiting to join a cluster")
+		n1.log.await(t, "level=WARN", "caller=n2", "waiting to join a cluster")
 	})
 	t.Run("RepeatedRefusalIsLoggedQuietly", func(t *testing.T) {
 		n1, n2 := newTestNode(t, "n1", nil), newTestNode(t, "n2", nil)
@@ -180,25 +180,25 @@ func TestHandshakeRefusals(t *testing.T) {
 		for range 2 {
 			n1.dial(context.Background(), n2.address(), "n2", PurposeRaft)
 		}
-		n2.log.await(t, "level=INFO", "is starting")
-		n2.log.await(t, "level=DEBUG", "is starting")
+		n2.log.await(t, "level=INFO", "waiting to join a cluster")
+		n2.log.await(t, "level=DEBUG", "waiting to join a cluster")
 	})
 	t.Run("AcceptorIsNotTheWantedNode", func(t *testing.T) {
 		n1, n2 := newTestNode(t, "n1", nil), newTestNode(t, "n2", nil)
 		_, err := n1.dial(context.Background(), n2.address(), "n3", PurposeRaft)
-		mustFailWith(t, err, `this is node "n2" and not "n3"`, "--peers")
+		mustFailWith(t, err, `this is node "n2", not "n3"`, "--peers")
 	})
 	t.Run("ClustersDiffer", func(t *testing.T) {
 		n1, n2 := newTestNode(t, "n1", nil), newTestNode(t, "n2", nil)
 		n2.identity.setCluster("cluster-2")
 		_, err := n1.dial(context.Background(), n2.address(), "n2", PurposeRaft)
-		mustFailWith(t, err, `"cluster-1"`, `"cluster-2"`, "add it under a new id")
+		mustFailWith(t, err, `"cluster-1"`, `"cluster-2"`, "under a new ID with an empty data directory")
 	})
 	t.Run("PeerWithoutInstance", func(t *testing.T) {
 		n1, n2 := newTestNode(t, "n1", nil), newTestNode(t, "n2", nil)
 		n1.identity.self.InstanceID = ""
 		_, err := n1.dial(context.Background(), n2.address(), "n2", PurposeRaft)
-		mustFailWith(t, err, "without node id or instance id")
+		mustFailWith(t, err, "no node ID or instance ID")
 	})
 }
 
@@ -259,8 +259,8 @@ func TestAcceptorRefusesByHand(t *testing.T) {
 		bytes []byte
 		want  string
 	}{
-		{"AFutureVersion", append(append([]byte("HFND\x07"), good(1)[5:]...), make([]byte, 20_000)...), "format 1, the other one format 7"},
-		{"AnUnknownPurpose", good(9), "no purpose 9"},
+		{"AFutureVersion", append(append([]byte("HFND\x07"), good(1)[5:]...), make([]byte, 20_000)...), "version 1, the peer uses version 7"},
+		{"AnUnknownPurpose", good(9), "not purpose 9"},
 		{"AWrongChecksum", append(good(1)[:len(good(1))-1], 0), "checksum"},
 		{"OversizedLengths", []byte("HFND\x01\x01\xff\xff"), "the limit is 2058"},
 	}
@@ -300,12 +300,12 @@ func TestDialerJudgesAnswers(t *testing.T) {
 		refused bool
 		want    string
 	}{
-		{"SomebodyElse", encode(frame{kind: statusOK, hello: Hello{NodeID: "n3", InstanceID: "i3"}}), true, `wanted node "n2" but "n3" answered`},
+		{"SomebodyElse", encode(frame{kind: statusOK, hello: Hello{NodeID: "n3", InstanceID: "i3"}}), true, `expected node "n2" but reached "n3"`},
 		{"AnotherCluster", encode(frame{kind: statusOK, hello: Hello{ClusterID: "c9", NodeID: "n2", InstanceID: "i2"}}), true, `cluster "c9"`},
 		{"OneWithoutItsKey", encode(ok), true, "does not have the key"},
 		{"OneWithoutTheSecret", encode(frame{kind: statusOK, hello: Hello{ClusterID: "cluster-1", NodeID: "n2", InstanceID: "instance-of-n2"}}), true, "does not know the secret"},
 		{"AnUnknownStatus", encode(frame{kind: 7, hello: ok.hello}), true, "unknown status 7"},
-		{"AnOlderVersion", append([]byte("HFNA\x00"), encode(ok)[5:]...), true, "format 1, the other one format 0"},
+		{"AnOlderVersion", append([]byte("HFNA\x00"), encode(ok)[5:]...), true, "version 1, the peer uses version 0"},
 		{"NoNodeAtAll", []byte("HTTP/1.1 400 Bad Request\r\n\r\n"), true, "not a holdfast node"},
 		{"AnAnswerCutShort", encode(ok)[:12], false, "EOF"},
 	}

@@ -84,7 +84,7 @@ func TestRaftTransportOverRaftStream(t *testing.T) {
 	})
 	t.Run("NodeWithoutAddressIsRefused", func(t *testing.T) {
 		err := t1.AppendEntries("n9", "somewhere", &raft.AppendEntriesRequest{}, &raft.AppendEntriesResponse{})
-		mustFailWith(t, err, `no address of node "n9"`)
+		mustFailWith(t, err, `no known address for node "n9"`)
 	})
 }
 
@@ -223,7 +223,7 @@ func TestANodeIsFoundAtItsOtherAddress(t *testing.T) {
 	t.Run("NeitherAnswers", func(t *testing.T) {
 		n1.identity.find("n2", closed.Addr().String(), n1.address())
 		_, err := n1.RaftStream().Dial("n2", patience)
-		mustFailWith(t, err, closed.Addr().String(), `this is node "n1" and not "n2"`)
+		mustFailWith(t, err, closed.Addr().String(), `this is node "n1", not "n2"`)
 	})
 }
 

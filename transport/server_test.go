@@ -180,7 +180,7 @@ func TestPanicIsInternalAndLeavesTheServerUp(t *testing.T) {
 	if info := to.answered(t); info != backend.info {
 		t.Errorf("answer info %+v", info)
 	}
-	log.await(t, "panic in a call", pb.Registry_GetProcess_FullMethodName, "the bug", "fakeBackend")
+	log.await(t, "panic in RPC handler", pb.Registry_GetProcess_FullMethodName, "the bug", "fakeBackend")
 
 	backend.set(nil, nil)
 	if _, err := to.registry().GetProcess(within(t), &pb.GetProcessRequest{}); err != nil {

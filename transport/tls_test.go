@@ -36,7 +36,7 @@ func TestANodeHearsWhyItsCertificateIsRefused(t *testing.T) {
 	}
 	sound, wrong := node("n1", certs.RoleNode), node("n2", certs.RoleApp)
 	err = wrong.Meet(t.Context(), "n1", sound.address())
-	mustFailWith(t, err, `node "n1" says`, `the certificate of "n2" is for the role app, and not for a node`)
+	mustFailWith(t, err, `node "n1" reported`, `the certificate of "n2" has the role app, not node`)
 	err = sound.Meet(t.Context(), "n2", wrong.address())
-	mustFailWith(t, err, "refused by this node", "for the role app")
+	mustFailWith(t, err, "rejected by this node", "has the role app")
 }

@@ -348,7 +348,7 @@ func TestAStopEndsStreams(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.server.Drain(r.ctx)
-	if e := w.ends(); e.Code != registry.CodeNoLeader || !strings.Contains(e.Message, "stopping") {
+	if e := w.ends(); e.Code != registry.CodeNoLeader || !strings.Contains(e.Message, "shutting down") {
 		t.Errorf("the stream of events ended with %v", e)
 	}
 	_, err = changes.Recv()

@@ -428,7 +428,7 @@ func TestIdsMustGrow(t *testing.T) {
 	send(t, stream, &pb.CarriedCall{Id: 2}, &pb.CarriedCall{Id: 2})
 	for {
 		if _, err := stream.Recv(); err != nil {
-			if !strings.Contains(err.Error(), "call 2 came after the call 2") {
+			if !strings.Contains(err.Error(), "call IDs must increase: got 2 after 2") {
 				t.Error(err)
 			}
 			return

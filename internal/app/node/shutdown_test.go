@@ -38,7 +38,7 @@ func TestALeaderHandsOverBeforeItStops(t *testing.T) {
 	leader := c.AwaitLeader()
 	before := c.Nodes[leader].CurrentTerm()
 	c.Stop(leader)
-	logs.await(t, "handed the leadership over", "node="+c.Peers[leader].ID)
+	logs.await(t, "transferred leadership", "node="+c.Peers[leader].ID)
 	newest := uint64(0)
 	for _, n := range c.Nodes {
 		if n != nil {
@@ -434,7 +434,7 @@ func TestANodeWhoseDiskHangsCanBeStopped(t *testing.T) {
 	}
 	began := time.Now()
 	err := c.Nodes[0].Close(ctx)
-	if err == nil || !strings.Contains(err.Error(), "its log store hangs") {
+	if err == nil || !strings.Contains(err.Error(), "its log store is hung") {
 		t.Errorf("it stopped with %v", err)
 	}
 	if took := time.Since(began); took > 8*time.Second {
