@@ -201,8 +201,8 @@ func (s *served) end(err error) int {
 	return len(s.calls)
 }
 
-// next waits for the next message. It returns false when all calls are answered and
-// no more are taken.
+// next waits for the next message. It returns false once all responses are sent and
+// no more calls are accepted.
 func (s *served) next(message *pb.CarryResponse) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
