@@ -1,4 +1,4 @@
-//go:build unix
+//go:build unix && slow
 
 // Package api_test checks the API lists against the source of the releases.
 package api_test

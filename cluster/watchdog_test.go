@@ -276,10 +276,10 @@ func TestMetricsOfANode(t *testing.T) {
 		t.Errorf("%v, %v", problems, err)
 	}
 	want := `
-# HELP holdfast_leases_expired Leases with a holder whose time is over.
+# HELP holdfast_leases_expired Expired leases that still name a holder.
 # TYPE holdfast_leases_expired gauge
 holdfast_leases_expired 1
-# HELP holdfast_leases_live Leases with a holder whose time is not over.
+# HELP holdfast_leases_live Held leases that have not expired.
 # TYPE holdfast_leases_live gauge
 holdfast_leases_live 1
 # HELP holdfast_processes Processes in the state.
@@ -288,10 +288,10 @@ holdfast_processes 2
 # HELP holdfast_raft_voters Voters in the latest configuration.
 # TYPE holdfast_raft_voters gauge
 holdfast_raft_voters 3
-# HELP holdfast_serving Whether this node serves as leader: its takeover is applied.
+# HELP holdfast_serving Whether this node is serving as leader, having applied its takeover entry.
 # TYPE holdfast_serving gauge
 holdfast_serving 1
-# HELP holdfast_state_fencing_token The last fencing token that was granted.
+# HELP holdfast_state_fencing_token Last fencing token issued.
 # TYPE holdfast_state_fencing_token gauge
 holdfast_state_fencing_token 2
 `

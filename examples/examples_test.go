@@ -1,3 +1,5 @@
+//go:build slow
+
 // Package examples_test builds the examples and runs each as a process of its
 // own against a real cluster.
 package examples_test

@@ -1,3 +1,5 @@
+//go:build slow
+
 package console_test
 
 import (
@@ -98,13 +100,6 @@ func (f *front) stubActivity(kinds ...string) {
 		activity.Kinds = append(activity.Kinds, of)
 	}
 	f.answers.Store("Activity", answer(func(string) (int, any) { return http.StatusOK, activity }))
-}
-
-func check(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }
 
 func (s *site) submit(t *testing.T, kind, id string, options ...work.Option) {
