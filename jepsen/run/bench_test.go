@@ -25,7 +25,7 @@ const watched = 6 * time.Second
 
 // BenchmarkWritesAfterAFault measures what docs/benchmarks.md has under "After a fault":
 //
-//	go test ./jepsen/run -run none -bench AfterAFault -benchtime 1x -count 6
+//	go test -tags slow ./jepsen/run -run none -bench AfterAFault -benchtime 1x -count 6
 func BenchmarkWritesAfterAFault(t *testing.B) {
 	paralleltest.Await(t)
 	binary, err := gobuild.Holdfast(t.Context(), t.TempDir())

@@ -81,14 +81,14 @@ func (a *app) jobList(n subject) *cobra.Command {
 ones (status running). A long list is not a snapshot, but a {job} that matched throughout
 appears exactly once.
 
---stuck lists only {jobs} that need attention: an attempt failed, a step is being retried,
+--stuck lists only unfinished {jobs} that look stuck: an attempt failed, a step is being retried,
 they cannot be retried, or they have not changed for an hour and are not waiting on a timer.`,
 		Example: "  holdfast {job} list\n  holdfast {job} list --stuck\n  holdfast {job} list --status any --limit 20\n  holdfast {job} list --status failed --output json\n  holdfast {job} list --kind email --label team=mail\n  holdfast {job} list --owner worker-1\n  holdfast {job} list --status failed --ended-within 1h\n  holdfast {job} list --status failed --code no_such_customer",
 		Args:    cobra.NoArgs,
 	}
 	f.bind(cmd.Flags(), n)
 	cmd.Flags().IntVar(&limit, "limit", 0, n.expand("maximum `number` of {jobs} to list; 0 lists all"))
-	cmd.Flags().BoolVar(&f.filter.Stuck, "stuck", false, n.expand("only {jobs} that need attention"))
+	cmd.Flags().BoolVar(&f.filter.Stuck, "stuck", false, n.expand("only unfinished {jobs} that are failing or have not changed for an hour"))
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		filter := f.read()
 		if limit < 0 {

@@ -134,7 +134,7 @@ func (a *app) repairs(n subject, cmd *cobra.Command, spec *registry.BulkSpec, si
 		flags.BoolVar(&dryRun, "dry-run", false, "show what would happen without changing anything")
 	} else {
 		bulkFlags.BoolVar(&dryRun, "dry-run", false, "with filters: show what would happen without changing anything")
-		bulkFlags.BoolVar(&f.filter.Stuck, "stuck", false, n.expand("only {jobs} that need attention"))
+		bulkFlags.BoolVar(&f.filter.Stuck, "stuck", false, n.expand("only unfinished {jobs} that are failing or have not changed for an hour"))
 	}
 	flags.AddFlagSet(bulkFlags)
 	flags.StringVar(&spec.Reason, "reason", "", "`reason` to record with the change")
