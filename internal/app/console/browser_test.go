@@ -17,6 +17,7 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
+	"github.com/holdfast-registry/holdfast/internal/testkit/paralleltest"
 )
 
 // browserNames are those under which systems install Chromium.
@@ -35,6 +36,7 @@ type browser struct {
 // Where there is none, it skips the test.
 func openBrowser(t *testing.T, base string) *browser {
 	t.Helper()
+	paralleltest.NeedsStableNetwork(t)
 	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(findBrowser(t)), chromedp.IgnoreCertErrors, chromedp.StartTimeout(nodetest.Patience))
 	if os.Geteuid() == 0 {
 		options = append(options, chromedp.NoSandbox) // as root it does not start otherwise

@@ -407,7 +407,7 @@ func TestLogIn(t *testing.T) {
 		method: 'POST', headers: { 'Content-Type': 'application/json' }, body: '{"process_id":"p"}' }).then((response) => { window.journalStatus = response.status })`))
 	b.await("the journal needs a token too", "window.journalStatus === 401")
 	b.press("guessed" + kb.Enter)
-	b.see("The token is not valid")
+	b.see("Invalid token")
 	b.picture()
 	b.press(secret + kb.Enter)
 	b.see("Nothing needs attention.")

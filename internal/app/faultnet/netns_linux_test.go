@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/holdfast-registry/holdfast/internal/testkit/paralleltest"
 )
 
 // inside runs a function in the namespace of a node. What it opens stays there.
@@ -45,6 +47,7 @@ func inside(t *testing.T, n *Namespaces, id string, do func() error) {
 // newNamespaces makes the network, or shows that it is refused with a reason
 // where it cannot be had.
 func newNamespaces(t *testing.T) *Namespaces {
+	paralleltest.ChangesNetwork(t)
 	n, err := NewNamespaces()
 	_, missing := exec.LookPath("ip")
 	if os.Geteuid() != 0 || missing != nil {

@@ -28,6 +28,7 @@ func TestCallsThroughAFollowerGoOnSoonAfterACut(t *testing.T) {
 		t.Skip("network namespaces need root and the ip command")
 	}
 	paralleltest.Await(t)
+	paralleltest.ChangesNetwork(t)
 	net, err := faultnet.NewNamespaces()
 	if err != nil {
 		t.Fatal(err)

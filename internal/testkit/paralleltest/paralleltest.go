@@ -61,12 +61,8 @@ func Await(t testing.TB) {
 // trySlot locks a slot's file and returns it, or returns nil if another test holds the lock.
 func trySlot(t testing.TB, slot int) *os.File {
 	t.Helper()
-	path := filepath.Join(lockDir, fmt.Sprintf("holdfast-test-%d-%d.lock", os.Getuid(), slot))
-	file, err := os.OpenFile(path, os.O_CREATE|os.O_RDWR, 0o600)
-	if err != nil {
-		t.Fatal(err)
-	}
-	err = syscall.Flock(int(file.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
+	file := openLock(t, strconv.Itoa(slot))
+	err := syscall.Flock(int(file.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
 	if err == nil {
 		return file
 	}
@@ -75,4 +71,14 @@ func trySlot(t testing.TB, slot int) *os.File {
 		t.Fatal(err)
 	}
 	return nil
+}
+
+func openLock(t testing.TB, name string) *os.File {
+	t.Helper()
+	path := filepath.Join(lockDir, fmt.Sprintf("holdfast-test-%d-%s.lock", os.Getuid(), name))
+	file, err := os.OpenFile(path, os.O_CREATE|os.O_RDWR, 0o600)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return file
 }
