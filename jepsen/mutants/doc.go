@@ -1,4 +1,4 @@
-// Package mutants shows that the harness notices what it is there to notice. A
-// mutant is the product built with one protection edited away. For each one the
-// table says which run has to come out red.
+// Package mutants implements mutation testing for the fault-injection harness. A mutant is Holdfast
+// built with one safeguard removed. [All] and [Rules] list the mutants, each with the run or test
+// that must catch it.
 package mutants

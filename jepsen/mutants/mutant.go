@@ -11,16 +11,16 @@ import (
 	"github.com/holdfast-registry/holdfast/jepsen/variant"
 )
 
-// Mutant is the product without one protection.
+// Mutant is Holdfast with one safeguard removed.
 type Mutant struct {
-	// Name is how the command line calls it, Breaks what it does.
+	// Name identifies the mutant on the command line, and Breaks describes the injected bug.
 	Name, Breaks string
-	// Edits switch the protection off. They are all in one package.
+	// Edits remove the safeguard. They are all in one package.
 	Edits []variant.Edit
-	// Run is what finds it, unless CaughtBy names a test of package work.
+	// Run must catch the mutant, unless CaughtBy names a test in package work.
 	Run      Run
 	CaughtBy string
-	// Quick mutants are those that are caught soonest.
+	// Quick marks the mutants that are caught fastest.
 	Quick bool
 }
 
@@ -36,16 +36,17 @@ func (m Mutant) isOfNodes() bool {
 	return !m.isOfWorkers() || path.Dir(m.Edits[0].File) == "internal/core/journal"
 }
 
-// Run is a run that is to find a mutant.
+// Run describes the fault-injection run that must catch a mutant.
 type Run struct {
 	Workload, Nemeses string
-	// Each is for how long one run lasts before the next seed is tried.
+	// Each is the duration of one run, after which the next seed is tried.
 	Each time.Duration
-	// Broken are the promises that it breaks.
+	// Broken lists the properties that the mutant violates.
 	Broken []check.Sentence
 }
 
-// Choose returns the mutants of a list with commas; an empty list means all.
+// Choose returns the mutants named in a comma-separated list. An empty list selects [All], or only
+// its quick mutants if quick is set.
 func Choose(list string, quick bool) (chosen []Mutant, err error) {
 	table := make(map[string]Mutant)
 	var names []string
@@ -62,7 +63,7 @@ func Choose(list string, quick bool) (chosen []Mutant, err error) {
 	for _, name := range rules.Members(strings.Split(list, ",")) {
 		m, ok := table[name]
 		if !ok {
-			return nil, fmt.Errorf("there is no mutant %q: choose some of %s", name, strings.Join(names, ","))
+			return nil, fmt.Errorf("unknown mutant %q: choose from %s", name, strings.Join(names, ","))
 		}
 		chosen = append(chosen, m)
 	}

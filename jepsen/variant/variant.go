@@ -1,6 +1,5 @@
-// Package variant builds the program with a few edits to its source: with a
-// protection switched off, for example, or as the next version of itself. Only
-// the build sees the edits. The source stays as it is and knows nothing of them.
+// Package variant builds Holdfast with a few source edits, for example to remove a safeguard or to
+// simulate the next release. The edits go into a build overlay, so the source tree is not modified.
 package variant
 
 import (
@@ -14,18 +13,16 @@ import (
 	"strings"
 )
 
-// Edit replaces a text that occurs exactly once in a file. An empty Old makes a
-// new file.
+// Edit replaces text that occurs exactly once in a file. An empty Old creates the file.
 type Edit struct {
-	// File is a path from the root of the module, with slashes.
+	// File is a slash-separated path relative to the module root.
 	File     string
 	Old, New string
 }
 
-// Overlay makes the edits in their order, several in one file too. It writes the
-// edited files into a folder that is empty, and returns the flag that makes go
-// build, go test and go vet use them in place of the source. The calling program
-// must run inside of the module.
+// Overlay applies the edits in order; several may target the same file. It writes the edited files
+// into the empty directory dir, and returns the flag that makes go build, go test and go vet use
+// them instead of the originals. The working directory must be inside the module.
 func Overlay(dir string, edits []Edit) (flag string, err error) {
 	module, err := exec.Command("go", "env", "GOMOD").Output()
 	if err != nil {
@@ -61,13 +58,13 @@ func (e Edit) apply(from, to string) error {
 	text, err := os.ReadFile(from)
 	switch {
 	case e.Old == "" && err == nil:
-		return fmt.Errorf("%s exists: say which text of it is to be replaced", e.File)
+		return fmt.Errorf("%s exists: set Old to the text to replace", e.File)
 	case e.Old == "" && errors.Is(err, fs.ErrNotExist):
 	case err != nil:
 		return err
 	default:
 		if n := strings.Count(string(text), e.Old); n != 1 {
-			return fmt.Errorf("%s has this text %d times, not once:\n%s", e.File, n, e.Old)
+			return fmt.Errorf("%s has this text %d times, want exactly once:\n%s", e.File, n, e.Old)
 		}
 	}
 	if err := os.MkdirAll(filepath.Dir(to), 0o700); err != nil {

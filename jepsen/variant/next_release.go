@@ -7,10 +7,9 @@ import (
 	"github.com/holdfast-registry/holdfast/fsm"
 )
 
-// Next is the next version of the program, for tests of upgrades: it has another
-// format, with a new kind of command and new fields, another wording of a refusal,
-// and another limit of the network. Where it can, it adds to the source beside what
-// grows there, so that it still fits when that has grown.
+// Next returns the edits that simulate the next release, for upgrade tests: a new storage format
+// with a new command kind and new fields, a reworded error message, and a different page size
+// limit. Where possible, the edits are anchored to text that stays the same as the source grows.
 func Next() []Edit {
 	newest, next := strconv.Itoa(int(fsm.NewestFormat)), strconv.Itoa(int(fsm.NewestFormat)+1)
 	edits := []Edit{
@@ -36,7 +35,7 @@ func (*Touch) apply(s *state, _ Command) Result {
 }
 `},
 		{File: "fsm/state.go", Old: "type Position struct {\n", New: "type Position struct {\n\tTouches uint64 `codec:\"99,omitempty,format=NEXT\"`\n"},
-		// A row has a new field, which a new rule fills.
+		// A new row field, maintained by a new rule.
 		{File: "fsm/process_row.go", Old: "type row struct {\n", New: "type row struct {\n\tLeases uint64 `codec:\"99,omitempty,format=NEXT\"`\n"},
 		{File: "fsm/process_row.go", Old: "type process struct {\n", New: "type process struct {\n\tleases uint64\n"},
 		{File: "fsm/process_row.go", Old: "\tif r.WokenBy != \"\" {\n", New: "\tp.leases = r.Leases\n\tif r.WokenBy != \"\" {\n"},
@@ -44,7 +43,7 @@ func (*Touch) apply(s *state, _ Command) Result {
 		{File: "fsm/lease.go", Old: "func (s *state) putLease(old, p *process) Result {\n", New: "func (s *state) putLease(old, p *process) Result {\n\tif s.Format >= NEXT {\n\t\tp.leases++\n\t}\n"},
 		{File: "fsm/error_messages.go", Old: "is missing or expired", New: "is not there any more"},
 		{File: "registry/list.go", Old: "MaxPageBytes    = 1 << 20", New: "MaxPageBytes    = 1 << 16"},
-		// The leader writes the new kind in place of a tick as soon as it may.
+		// The leader proposes the new kind instead of a tick as soon as the format allows it.
 		{
 			File: "cluster/proposer.go", Old: "encoded, err = n.replica.machine.Encode(command)",
 			New: "encoded, err = n.replica.machine.Encode(fsm.Command{Body: &fsm.Touch{}})\n\t\tif err != nil || command.Body.Kind() != fsm.KindTick {\n\t\t\tencoded, err = n.replica.machine.Encode(command)\n\t\t}",

@@ -7,91 +7,91 @@ import (
 	"github.com/holdfast-registry/holdfast/jepsen/variant"
 )
 
-// All are the mutants, by the package whose protection they switch off.
+// All returns the mutants that a fault-injection run must catch. See [Rules] for the others.
 func All() []Mutant {
 	return []Mutant{
 		{
-			Name: "fence_append", Breaks: "an append is accepted whatever its fence", Quick: true,
+			Name: "fence_append", Breaks: "an append ignores its fence", Quick: true,
 			Edits: []variant.Edit{{File: "fsm/event.go", Old: `checkFence(command, p, c.TerminalType)`, New: `(*registry.Error)(nil)`}},
 			Run:   Run{"log", "none", 5 * time.Second, []check.Sentence{check.StaleIsRefused, check.FenceHolds, check.AnswersAgree}},
 		},
 		{
-			Name: "fence_complete", Breaks: "a completion is accepted whatever its fence", Quick: true,
+			Name: "fence_complete", Breaks: "a completion ignores its fence", Quick: true,
 			Edits: []variant.Edit{{File: "fsm/event.go", Old: `checkFence(command, p, true)`, New: `(*registry.Error)(nil)`}},
 			Run:   Run{"log", "none", 5 * time.Second, []check.Sentence{check.StaleIsRefused, check.AnswersAgree}},
 		},
 		{
-			Name: "fencing_snapshot", Breaks: "the counter of fencing tokens is not in the snapshot",
+			Name: "fencing_snapshot", Breaks: "snapshots omit the fencing token counter",
 			Edits: []variant.Edit{{File: "fsm/snapshot.go", Old: `f.write(framePosition, &s.Position)`, New: `position := s.Position; position.Fencing = 0; f.write(framePosition, &position)`}},
 			Run:   Run{"lease", "snapshot,kill", 10 * time.Second, []check.Sentence{check.TokensGrow, check.TokensAreUnique, check.ReplicasAgree, check.AnswersAgree}},
 		},
 		{
-			Name: "leaderless_time", Breaks: "a takeover adds what its clock went forward to lease time", Quick: true,
+			Name: "leaderless_time", Breaks: "a takeover adds its clock advance to lease time", Quick: true,
 			Edits: []variant.Edit{{File: "fsm/apply.go", Old: `if !takeover {`, New: `if true {`}},
 			Run:   Run{"lease", "clock", 6 * time.Second, []check.Sentence{check.NoEarlyEnd, check.LeasesOutlive}},
 		},
 		{
-			Name: "clock_back", Breaks: "an entry with an earlier stamp takes the clock back",
+			Name: "clock_back", Breaks: "an entry with an earlier timestamp moves the clock back",
 			Edits: []variant.Edit{{File: "fsm/apply.go", Old: `if stampMs <= s.ClockMs {`, New: `if stampMs <= s.ClockMs { s.ClockMs = stampMs`}},
 			Run:   Run{"mixed", "clock", 10 * time.Second, []check.Sentence{check.ClocksGrow, check.RealTimeOrder}},
 		},
 		{
-			Name: "term_check", Breaks: "an entry is applied that was decided in an earlier term",
+			Name: "term_check", Breaks: "an entry decided in an earlier term is applied",
 			Edits: []variant.Edit{{File: "fsm/apply.go", Old: `refused := e.Term != term || (!takeover && s.TakeoverTerm != term)`, New: `refused := false`}},
 			Run:   Run{"lease", "linger", 15 * time.Second, []check.Sentence{check.NoEarlyEnd, check.LeasesOutlive}},
 		},
 		{
-			Name: "sessions_off", Breaks: "a write of a session is done again when it is sent again",
+			Name: "sessions_off", Breaks: "a retried write in a client session is applied again",
 			Edits: []variant.Edit{{File: "fsm/session.go", Old: `sequence := c.Session.Sequence`, New: `if true { return c.Body.apply(s, c) }; sequence := c.Session.Sequence`}},
 			Run:   Run{"log", "detour", 10 * time.Second, []check.Sentence{check.AtMostOnce, check.AnswersAgree}},
 		},
 		{
-			Name: "sessions_snapshot", Breaks: "client sessions are not in the snapshot",
+			Name: "sessions_snapshot", Breaks: "snapshots omit client sessions",
 			Edits: []variant.Edit{{File: "fsm/snapshot.go", Old: `s.sessions.Scan(`, New: `if true { return }; s.sessions.Scan(`}},
 			Run:   Run{"mixed", "snapshot,kill", 10 * time.Second, []check.Sentence{check.ReplicasAgree, check.AnswersAgree, check.AckedStays}},
 		},
 		{
-			Name: "transfer_atomic", Breaks: "a refused transfer of grants has moved those before the one that is missing",
+			Name: "transfer_atomic", Breaks: "a rejected transfer moves the grants before the missing one",
 			Edits: []variant.Edit{{File: "fsm/handle_grant.go", Old: `if g == nil || seen[id] && from != to {`, New: `if g == nil || seen[id] && from != to { s.moveGrants(moving, to)`}},
 			Run:   Run{"grants", "none", 5 * time.Second, []check.Sentence{check.AnswersAgree}},
 		},
 		{
-			Name: "life_check", Breaks: "an append lands in a later life of its process than the one it was decided for",
+			Name: "life_check", Breaks: "an append lands in a later generation than it was decided for",
 			Edits: []variant.Edit{{File: "fsm/process.go", Old: `if c.Life == nil {`, New: `if true {`}},
 			Run:   Run{"prune", "none", 10 * time.Second, []check.Sentence{check.AnswersAgree}},
 		},
 		{
-			Name: "retry_delay", Breaks: "claim-next hands out a process before its delay is over",
+			Name: "retry_delay", Breaks: "ClaimNext dispatches a process before its delay is over",
 			Edits: []variant.Edit{{File: "fsm/queue.go", Old: `p.ran.NotBeforeMs > 0 || `, New: ``}},
 			Run:   Run{"queue", "none", 5 * time.Second, []check.Sentence{check.NoEarlyRetry, check.AnswersAgree}},
 		},
 		{
-			Name: "claim_live", Breaks: "claim-next hands out a process that somebody holds",
+			Name: "claim_live", Breaks: "ClaimNext dispatches a leased process",
 			Edits: []variant.Edit{{File: "fsm/queue.go", Old: `return !p.leased() && disposition`, New: `return disposition`}},
 			Run:   Run{"queue", "none", 5 * time.Second, []check.Sentence{check.OneHolder, check.StaleIsRefused, check.AnswersAgree}},
 		},
 		{
-			Name: "parked", Breaks: "claim-next hands out a process that is parked",
+			Name: "parked", Breaks: "ClaimNext dispatches a suspended process",
 			Edits: []variant.Edit{{File: "fsm/queue.go", Old: ` || p.ran.Parked != nil)`, New: `)`}},
 			Run:   Run{"jobs", "none", 5 * time.Second, []check.Sentence{check.ParkedWaits}},
 		},
 		{
-			Name: "batch_atomic", Breaks: "a refused batch has done what comes before the operation that is refused",
+			Name: "batch_atomic", Breaks: "a rejected batch applies the operations before the rejected one",
 			Edits: []variant.Edit{{File: "fsm/batch.go", Old: "case one.Refusal != nil:\n\t\t\ts.rollBack(begin)", New: "case one.Refusal != nil:\n\t\t\ts.endBatch()"}},
 			Run:   Run{"batches", "none", 5 * time.Second, []check.Sentence{check.RefusedIsAbsent, check.AnswersAgree}},
 		},
 		{
-			Name: "read_barrier", Breaks: "a node that was the leader when it last looked answers reads at once",
+			Name: "read_barrier", Breaks: "a node that last knew itself to be leader serves reads unconfirmed",
 			Edits: []variant.Edit{{File: "cluster/linearizable_read.go", Old: `index := n.raft.CommitIndex()`, New: `if true { return nil }; index := n.raft.CommitIndex()`}},
 			Run:   Run{"mixed", "blind", 12 * time.Second, []check.Sentence{check.RealTimeOrder, check.AnswersAgree, check.Linearizable}},
 		},
 		{
-			Name: "verify_leader", Breaks: "reads trust raft's VerifyLeader, which counts non-voters and answers from before the read",
+			Name: "verify_leader", Breaks: "reads rely on raft.VerifyLeader, which counts non-voters and earlier responses",
 			Edits: []variant.Edit{{File: "cluster/linearizable_read.go", Old: `r.confirms.Await(ctx)`, New: `n.raft.VerifyLeader().Error()`}},
 			Run:   Run{"register", "echo", 15 * time.Second, []check.Sentence{check.RealTimeOrder, check.AnswersAgree, check.Linearizable}},
 		},
 		{
-			Name: "disk_errors", Breaks: "an append, a term or a vote that the disk refused counts as written",
+			Name: "disk_errors", Breaks: "a failed write of an entry, term or vote counts as stored",
 			Edits: []variant.Edit{{File: "cluster/disk_writes.go", Old: `err := do()`, New: `var err error; do()`}},
 			Run:   Run{"log", "fsync-fail", 15 * time.Second, []check.Sentence{check.AckedStays, check.AnswersAgree, check.ReplicasAgree, check.NodesStay, check.LeaderReturns}},
 		},
@@ -104,12 +104,12 @@ func All() []Mutant {
 			Run: Run{"log", "powerloss", 15 * time.Second, []check.Sentence{check.AckedStays, check.AnswersAgree, check.ReplicasAgree, check.LeaderReturns}},
 		},
 		{
-			Name: "forming", Breaks: "a node waits for three seconds, and then forms a cluster without having met all its peers",
+			Name: "forming", Breaks: "after three seconds, a node bootstraps without having reached all its peers",
 			Edits: []variant.Edit{{File: "cluster/bootstrap.go", Old: `case missing != "":`, New: `case missing != "" && time.Since(started) < 3*time.Second:`}},
 			Run:   Run{"log", "wipe", 15 * time.Second, []check.Sentence{check.LeaderReturns}},
 		},
 		{
-			Name: "two_leaders", Breaks: "a heartbeat changes the term beside raft's main loop, which then takes votes of the earlier one",
+			Name: "two_leaders", Breaks: "a heartbeat changes the term outside Raft's main loop, which then counts votes of the earlier term",
 			Edits: []variant.Edit{{
 				File: "cluster/raft_heartbeats.go",
 				Old:  "SetHeartbeatHandler(func(raft.RPC)) {\n\tw.Transport.SetHeartbeatHandler(w.heartbeatArrived)",
@@ -118,7 +118,7 @@ func All() []Mutant {
 			Run: Run{"log", "late", 10 * time.Second, []check.Sentence{check.OneLeader, check.AckedStays, check.AnswersAgree, check.ReplicasAgree}},
 		},
 		{
-			Name: "half_vote", Breaks: "a vote is written in two steps, and half of one counts after a crash",
+			Name: "half_vote", Breaks: "a vote is written in two steps, and a partial one counts after a crash",
 			Edits: []variant.Edit{
 				{File: "cluster/internal/raftfix/stable_store.go", Old: `if bytes.Equal(key, KeyVoteCandidate) && value != nil {`, New: `if false {`},
 				{File: "cluster/internal/raftfix/stable_store.go", Old: `if bytes.Equal(key, KeyVoteCandidate) {`, New: `if false {`},
@@ -127,22 +127,22 @@ func All() []Mutant {
 			Run: Run{"log", "half-vote", 15 * time.Second, []check.Sentence{check.AckedStays, check.AnswersAgree, check.ReplicasAgree}},
 		},
 		{
-			Name: "old_copy", Breaks: "a node goes on with an old copy of its data folder",
+			Name: "old_copy", Breaks: "a node starts from a rolled-back data directory",
 			Edits: []variant.Edit{{File: "cluster/rollback_detection.go", Old: `case n.start.Conflicts(known.Start):`, New: `case true: return nil; case n.start.Conflicts(known.Start):`}},
 			Run:   Run{"log", "old-folder", 10 * time.Second, []check.Sentence{check.OldCopiesEnd, check.AckedStays, check.AnswersAgree}},
 		},
 		{
-			Name: "forward_retry", Breaks: "a node that forwards a write sends it again when no answer came",
+			Name: "forward_retry", Breaks: "a forwarding node resends a write that got no response",
 			Edits: []variant.Edit{{File: "transport/forward.go", Old: `sent, request, call.Write)`, New: `sent, request, call.Write); if failed.Code == registry.CodeOutcomeUnknown && ctx.Err() == nil { return f.send(ctx, request, call) }`}},
 			Run:   Run{"log", "detour", 10 * time.Second, []check.Sentence{check.AtMostOnce, check.AnswersAgree}},
 		},
 		{
-			Name: "claim_left", Breaks: "a worker that stops leaves a job behind that it was just given",
+			Name: "claim_left", Breaks: "a stopping worker does not release a job that it has just claimed",
 			Edits: []variant.Edit{{File: "client/rpc.go", Old: `if !state.call.Grants ||`, New: `if true || !state.call.Grants ||`}},
 			Run:   Run{"jobs", "none", 15 * time.Second, []check.Sentence{check.LeasesGivenBack}},
 		},
 		{
-			Name: "stop_fails", Breaks: "an attempt that was stopped with its worker counts as failed",
+			Name: "stop_fails", Breaks: "an attempt interrupted by shutdown counts as failed",
 			Edits: []variant.Edit{{File: "work/run.go", Old: `outcome: OutcomeReleased, retry: retryOf(err, nil)`, New: `outcome: OutcomeReleased, retry: retryOf(err, &registry.RunFailure{Code: "stopped"})`}},
 			Run:   Run{"jobs", "none", 10 * time.Second, []check.Sentence{check.FailuresCount}},
 		},
@@ -152,17 +152,17 @@ func All() []Mutant {
 			Run:   Run{"jobs", "none", 10 * time.Second, []check.Sentence{check.FailuresCount}},
 		},
 		{
-			Name: "panic_ends", Breaks: "a handler that panics takes its worker down",
+			Name: "panic_ends", Breaks: "a handler's panic crashes its worker",
 			Edits: []variant.Edit{{File: "work/run.go", Old: `if panicked := recover(); panicked != nil {`, New: `if panicked := any(nil); panicked != nil {`}},
 			Run:   Run{"jobs", "none", 10 * time.Second, []check.Sentence{check.WorkersStay}},
 		},
 		{
-			Name: "step_lost", Breaks: "the result of a step is not stored",
+			Name: "step_lost", Breaks: "a step's result is not recorded",
 			Edits: []variant.Edit{{File: "work/step_deprecated.go", Old: `if err = c.record(ctx, entry); err != nil {`, New: `if err != nil {`}},
 			Run:   Run{"jobs", "none", 10 * time.Second, []check.Sentence{check.StepsAreKept}},
 		},
 		{
-			Name: "unkept_again", Breaks: "a job is tried again after a step whose result can never be stored",
+			Name: "unkept_again", Breaks: "a job is retried after a step whose result can never be stored",
 			Edits: []variant.Edit{
 				{File: "work/run.go", Old: `err := Fail(FailureOutput, fmt.Errorf("the result of step`, New: `err := Code(FailureOutput, fmt.Errorf("the result of step`},
 				{File: "work/run.go", Old: `case r.unkept != nil:`, New: `case false:`},
@@ -170,7 +170,7 @@ func All() []Mutant {
 			Run: Run{"jobs", "none", 10 * time.Second, []check.Sentence{check.FailuresCount}},
 		},
 		{
-			Name: "answer_next", Breaks: "an answer also answers the next question of its job",
+			Name: "answer_next", Breaks: "an answer also answers the job's next question",
 			Edits: []variant.Edit{
 				{File: "work/question.go", Old: `closing, skipped := c.replay.Closing(r.number)`, New: `closing, skipped := c.replay.Closing(1)`},
 				{File: "work/question.go", Old: `closing, _ := c.replay.Closing(r.number)`, New: `closing, _ := c.replay.Closing(1)`},
@@ -181,37 +181,37 @@ func All() []Mutant {
 			Run: Run{"jobs", "none", 10 * time.Second, []check.Sentence{check.AnswersArrive}},
 		},
 		{
-			Name: "failure_lost", Breaks: "the final failure of a step is not recorded",
+			Name: "failure_lost", Breaks: "a step's final failure is not recorded",
 			Edits: []variant.Edit{{File: "work/step_call.go", Old: `return j.exclusively(j.failing, func() error { return c.write(ctx, entry) })`, New: `return j.exclusively(j.failing, func() error { return nil })`}},
 			Run:   Run{"jobs", "none", 10 * time.Second, []check.Sentence{check.StepsAreKept}},
 		},
 		{
-			Name: "scope_ignored", Breaks: "a replay ignores the scope of a loop's body",
+			Name: "scope_ignored", Breaks: "a replay ignores the scope of a loop body",
 			Edits: []variant.Edit{{File: "work/step_call.go", Old: `c.place()`, New: `if c.place(); r.attempt > 1 { c.scope = c.step.path }`}},
 			Run:   Run{"jobs", "none", 10 * time.Second, []check.Sentence{check.StepsAreKept}},
 		},
 		{
-			Name: "key_per_attempt", Breaks: "the idempotency key of a step depends on the attempt",
+			Name: "key_per_attempt", Breaks: "a step's idempotency key depends on the attempt",
 			Edits: []variant.Edit{{File: "work/scope.go", Old: `rules.Epoch(job.Life, job.PastLives)`, New: `rules.Epoch(job.Life, job.PastLives)+s.step.pass.run.attempt`}},
 			Run:   Run{"jobs", "none", 10 * time.Second, []check.Sentence{check.KeysAreStable}},
 		},
 		{
-			Name: "delay_overflow", Breaks: "a job that is put off for thousands of years begins at once",
+			Name: "delay_overflow", Breaks: "a job delayed by thousands of years starts immediately",
 			Edits: []variant.Edit{{File: "work/failure.go", Old: "if d > longestDelay {\n", New: "if d += time.Millisecond - 1; d > longestDelay {\n"}},
 			Run:   Run{"jobs", "none", 10 * time.Second, []check.Sentence{check.UnseenStays}},
 		},
 		{
-			Name: "no_time_left", Breaks: "a job whose time was over when it was submitted has no limit",
+			Name: "no_time_left", Breaks: "a job submitted after its deadline has no timeout",
 			Edits: []variant.Edit{{File: "work/failure.go", Old: `return noTimeLeft`, New: `return 0`}},
 			Run:   Run{"jobs", "none", 10 * time.Second, []check.Sentence{check.UnseenStays}},
 		},
 		{
-			Name: "schedule_gap", Breaks: "a schedule goes on behind a time that has no job yet",
+			Name: "schedule_gap", Breaks: "a schedule advances past an occurrence that has no job",
 			Edits: []variant.Edit{{File: "decide/schedule_backfill.go", Old: `s.moveOn(table, s.nowMs)`, New: `s.moveOn(table, s.nowMs+1000)`}},
 			Run:   Run{"jobs", "none", 10 * time.Second, []check.Sentence{check.TimesHaveJobs}},
 		},
 		{
-			Name: "schedule_twice", Breaks: "after a deploy, the last time of a schedule gets a second job",
+			Name: "schedule_twice", Breaks: "after a deploy, the last occurrence gets a second job",
 			Edits: []variant.Edit{
 				{File: "decide/schedule_rules.go", Old: `from := s.nowMs`, New: `from := s.nowMs - 1000`},
 				{File: "decide/schedule.go", Old: `p != nil && p.Identity.Kind != s.Key.Kind`, New: `p != nil`},
@@ -219,57 +219,57 @@ func All() []Mutant {
 			Run: Run{"jobs", "none", 10 * time.Second, []check.Sentence{check.OneJobATime}},
 		},
 		{
-			Name: "schedule_stale", Breaks: "a schedule keeps the spec of the first release",
+			Name: "schedule_stale", Breaks: "a schedule keeps the first release's spec",
 			Edits: []variant.Edit{{File: "decide/schedule_rules.go", Old: `s.Declared == nil || text != s.declared`, New: `s.Declared == nil`}},
 			Run:   Run{"jobs", "none", 15 * time.Second, []check.Sentence{check.NewestCounts}},
 		},
 		{
-			Name: "pause_snapshot", Breaks: "the pause of a schedule is not in the snapshot",
+			Name: "pause_snapshot", Breaks: "snapshots omit a schedule's pause",
 			Edits: []variant.Edit{{File: "fsm/snapshot.go", Old: `return f.write(frameSchedule, row)`, New: `kept := *row; kept.Paused = nil; return f.write(frameSchedule, &kept)`}},
 			Run:   Run{"jobs", "snapshot,restart", 15 * time.Second, []check.Sentence{check.PausesHold}},
 		},
 		{
-			Name: "slot_off", Breaks: "one live lease of each key takes no slot",
+			Name: "slot_off", Breaks: "one live lease per key occupies no slot",
 			Edits: []variant.Edit{{File: "fsm/limitkey.go", Old: `>= *limit.Running`, New: `> *limit.Running`}},
 			Run:   Run{"jobs", "none", 5 * time.Second, []check.Sentence{check.LimitsHold}},
 		},
 		{
-			Name: "limit_snapshot", Breaks: "limits are not in the snapshot",
+			Name: "limit_snapshot", Breaks: "snapshots omit limits",
 			Edits: []variant.Edit{{File: "fsm/snapshot.go", Old: `f.write(frameLimit, &row)`, New: `true`}},
 			Run:   Run{"jobs", "snapshot,restart", 15 * time.Second, []check.Sentence{check.LimitsHold}},
 		},
 		{
-			Name: "held_forgotten", Breaks: "held-back work is forgotten when a slot comes back",
+			Name: "held_forgotten", Breaks: "throttled work is forgotten when a slot is freed",
 			Edits: []variant.Edit{{File: "fsm/limitkey.go", Old: `leases != 0 &&`, New: `leases > 0 &&`}},
 			Run:   Run{"jobs", "none", 5 * time.Second, []check.Sentence{check.RoomIsUsed}},
 		},
 		{
-			Name: "no_turns", Breaks: "a key keeps its place in the queue after its turn",
+			Name: "no_turns", Breaks: "a key keeps its queue position after its turn",
 			Edits: []variant.Edit{{File: "fsm/round_robin.go", Old: `return row.Last`, New: `row.Last = turn{}; return row.Last`}},
 			Run:   Run{"jobs", "none", 5 * time.Second, []check.Sentence{check.TurnsAreTaken}},
 		},
 		{
-			Name: "continued_twice", Breaks: "a job stays in the list of the bulk that has continued it",
+			Name: "continued_twice", Breaks: "a job stays on the list of the bulk operation that continued it",
 			Edits: []variant.Edit{{File: "fsm/bulk.go", Old: `!b.settle(BulkItem{ProcessID: next.ProcessID})`, New: `b.pending.Set(next.ProcessID, BulkItem{ProcessID: next.ProcessID, Life: s.Revision}); false`}},
 			Run:   Run{"jobs", "none", 10 * time.Second, []check.Sentence{check.ContinuedOnce}},
 		},
 		{
-			Name: "result_lost", Breaks: "the next life lacks the result of the last step",
+			Name: "result_lost", Breaks: "the next generation lacks the last step's result",
 			Edits: []variant.Edit{{File: "internal/core/journal/continue.go", Old: `if stepFollows = true;`, New: `if stepFollows, event.discarded = true, true;`}},
 			Run:   Run{"jobs", "none", 10 * time.Second, []check.Sentence{check.StepsAreKept}},
 		},
 		{
-			Name: "cursor_ahead", Breaks: "each step of a bulk takes a further job off the list without its change",
+			Name: "cursor_ahead", Breaks: "each step of a bulk operation drops an extra job from its list",
 			Edits: []variant.Edit{{File: "fsm/bulk.go", Old: `b.Cursor = c.Cursor`, New: `b.Cursor = c.Cursor; if _, item, ok := b.pending.Min(); ok && len(c.Lives) > 0 { b.settle(item) }`}},
 			Run:   Run{"jobs", "none", 10 * time.Second, []check.Sentence{check.BulksMissNone}},
 		},
 		{
-			Name: "deposed_refuses", Breaks: "a leader that is deposed with a write in flight answers that nothing was done",
+			Name: "deposed_refuses", Breaks: "a leader deposed with a write in flight reports a definite error",
 			Edits: []variant.Edit{{File: "cluster/proposer.go", Old: `case errors.Is(err, raft.ErrNotLeader),`, New: `case errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrLeadershipLost),`}},
 			Run:   Run{"heavy", "deaf", 15 * time.Second, []check.Sentence{check.AtMostOnce, check.RefusedIsAbsent, check.AnswersAgree}},
 		},
 		{
-			Name: "trust_late", Breaks: "a lease is trusted from when the answer came, not from when the request was sent",
+			Name: "trust_late", Breaks: "a lease is trusted from the response, not from the request",
 			Edits: []variant.Edit{
 				{File: "client/lease.go", Old: `l.lease = *outcome.Acquired`, New: `l.lease, l.sent = *outcome.Acquired, l.clock()`},
 				{File: "client/lease_renew.go", Old: `return renewal{sent, lease, err}`, New: `sent = l.clock(); return renewal{sent, lease, err}`},
@@ -277,7 +277,7 @@ func All() []Mutant {
 			Run: Run{"jobs", "none", 10 * time.Second, []check.Sentence{check.TrustEndsFirst}},
 		},
 		{
-			Name: "snapshot_shares", Breaks: "a snapshot shares the answers of a session with later writes",
+			Name: "snapshot_shares", Breaks: "a snapshot shares a session's stored responses with later writes",
 			Edits: []variant.Edit{{File: "fsm/session.go", Old: `if r.freezes != freezes {`, New: `if r.freezes == 0 && r.answers == nil {`}},
 			Run:   Run{"heavy", "kill", 15 * time.Second, []check.Sentence{check.ReplicasAgree, check.AnswersAgree, check.AckedStays, check.NodesStay, check.LeaderReturns}},
 		},

@@ -17,47 +17,46 @@ import (
 	"github.com/holdfast-registry/holdfast/jepsen/variant"
 )
 
-// Options say how mutants are hunted.
+// Options configures [Mutant.Hunt].
 type Options struct {
-	// Dir takes the binaries.
+	// Dir is the directory for the binaries.
 	Dir string
-	// Time is for how long, over all runs, clients work before a mutant counts
-	// as not caught.
+	// Time is the total time under load, across all runs, after which a mutant has survived.
 	Time time.Duration
-	// Seed is that of the first run; the next ones count up.
+	// Seed is the seed of the first run. Each later run increments it.
 	Seed uint64
-	// Control leaves the protections on: nothing must be found then.
+	// Control runs without the mutation, so no violation may be found.
 	Control bool
 }
 
-// Finding is what became of a mutant.
+// Finding is the result of testing one mutant.
 type Finding struct {
 	Mutant Mutant
-	// Caught is the promise by which it was noticed, "" when it was not.
+	// Caught is the property whose violation exposed the mutant, or "" if there was none.
 	Caught string
-	// Detail says what was seen.
+	// Detail describes the violation.
 	Detail string
-	// Seed is that of the last run; Runs is how many there were.
+	// Seed is the seed of the last run, and Runs is the number of runs.
 	Seed uint64
 	Runs int
-	// Ops are the operations, and Took the time under load, until the promise
-	// was broken, or all there were.
+	// Ops and Took are the number of operations and the time under load until the violation, or the
+	// totals if there was none.
 	Ops  int
 	Took time.Duration
-	// Control tells that all protections were on.
+	// Control is true if the runs were made without the mutation.
 	Control bool
-	// Cannot says why there can be no run here, or nothing.
+	// Cannot explains why this machine does not support the run, or is "" if it does.
 	Cannot string
-	// Failed is why the hunt came to nothing, which says nothing of the mutant.
+	// Failed is the harness error that left the result inconclusive.
 	Failed error
 }
 
-// Missed tells that a mutant was not caught that has to be.
+// Missed reports whether the mutant survived runs that should have caught it.
 func (f Finding) Missed() bool {
 	return f.Caught == "" && !f.Control && f.Cannot == "" && f.Failed == nil
 }
 
-// String is the finding in one line.
+// String formats the finding as one line.
 func (f Finding) String() string {
 	m, took := f.Mutant, f.Took.Round(100*time.Millisecond)
 	switch {
@@ -78,9 +77,9 @@ func (f Finding) String() string {
 	return fmt.Sprintf("caught      %-18s %s: %s", m.Name, how, f.Caught)
 }
 
-// Hunt makes one run after the other until a promise is broken that the mutant
-// breaks, or time is up. An error is of runs that could not be made or judged;
-// the others may have caught it all the same.
+// Hunt repeats the mutant's run with consecutive seeds until a property that it targets is violated
+// or time runs out. Runs that could not be started or checked are reported as an error, unless
+// another run catches the mutant.
 func (m Mutant) Hunt(ctx context.Context, options Options) (f Finding, err error) {
 	f = Finding{Mutant: m, Seed: options.Seed, Control: options.Control, Cannot: m.Run.cannot()}
 	if f.Cannot != "" {
@@ -133,9 +132,9 @@ func (m Mutant) Hunt(ctx context.Context, options Options) (f Finding, err error
 	return f, failures
 }
 
-// cannot says why a nemesis of a run cannot be used here, or nothing.
+// cannot explains why this machine does not support one of the run's nemeses, or returns "".
 func (r Run) cannot() string {
-	chosen, _ := nemesis.ByNames(r.Nemeses) // a test reads every name of the table
+	chosen, _ := nemesis.ByNames(r.Nemeses) // a test checks every name in the catalog
 	for _, n := range chosen {
 		if n.Cannot == nil {
 			continue
@@ -147,7 +146,7 @@ func (r Run) cannot() string {
 	return ""
 }
 
-// once makes a run whose folder nobody wants.
+// once performs a run in a temporary directory, which it then removes.
 func once(ctx context.Context, o run.Options) (result *run.Result, err error) {
 	if o.Dir, err = os.MkdirTemp("", "holdfast-mutant-"); err != nil {
 		return nil, err
@@ -156,8 +155,8 @@ func once(ctx context.Context, o run.Options) (result *run.Result, err error) {
 	return run.Run(ctx, o)
 }
 
-// judge looks for the first broken promise of a run, among those that the mutant
-// breaks; with all protections on, among all.
+// judge records the earliest violation of a property that the mutant targets. In a control run,
+// every property counts.
 func (m Mutant) judge(f *Finding, result *run.Result, control bool) (found bool) {
 	var began, ended int64
 	for i, o := range result.History.Ops {
@@ -169,7 +168,7 @@ func (m Mutant) judge(f *Finding, result *run.Result, control bool) (found bool)
 	var first *check.Violation
 	for _, v := range result.Verdicts.Violations() {
 		if v.AtNs == 0 {
-			v.AtNs = ended // it was noticed at the end
+			v.AtNs = ended // detected only when the run was over
 		}
 		if (control || slices.Contains(m.Run.Broken, v.Sentence)) && (first == nil || v.AtNs < first.AtNs) {
 			first = &v

@@ -19,7 +19,7 @@ import (
 
 const module = "github.com/holdfast-registry/holdfast/"
 
-// fastTests are the packages whose tests are run against the mutants of a package.
+// fastTests maps an edited package to the packages whose tests run against its mutants.
 var fastTests = map[string][]string{
 	"fsm":       {"fsm", "decide", "internal/testkit/model", "registry/memory"},
 	"decide":    {"decide", "registry/memory", "work"},
@@ -33,8 +33,9 @@ var fastTests = map[string][]string{
 	"internal/core/journal": {"internal/core/journal", "work"},
 }
 
-// Test runs the fast tests against the mutant. It returns those that failed or
-// never ended, as folder.Test. When one panics, the rest of its package is not run.
+// Test runs the Go tests in and near the edited package against the mutant. It returns those that
+// failed or did not finish, as directory.TestName. A panic aborts the remaining tests of its
+// package.
 func (m Mutant) Test(ctx context.Context, dir string) (red []string, err error) {
 	overlay, err := variant.Overlay(filepath.Join(dir, m.Name), m.Edits)
 	if err != nil {
@@ -61,8 +62,8 @@ func (m Mutant) Test(ctx context.Context, dir string) (red []string, err error) 
 	return red, ctx.Err()
 }
 
-// unfinished reads what go test -json says, and returns the tests that did not
-// pass. What does not compile is an error.
+// unfinished parses the output of go test -json and returns the tests that did not pass. A build
+// failure is an error.
 func unfinished(output io.Reader) ([]string, error) {
 	red := make(map[string]bool)
 	var compiler strings.Builder
