@@ -10,14 +10,13 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// Batch implements registry.Batches. Each operation runs twice as the method
-// that it stands for: the first time until it proposes, and the second time,
-// after all were applied as one command, to make its answer. So a batch needs
-// no code of its own for each operation, and the requests are checked and
-// hashed twice.
+// Batch implements registry.Batches. Each operation's method runs twice: first up to the point
+// where it proposes, and again to build its response once the whole batch has been applied as one
+// command. Batches therefore need no per-operation code, at the cost of validating and hashing each
+// request twice.
 func (r *Registry) Batch(ctx context.Context, operations []registry.Operation) ([]registry.OperationAnswer, error) {
 	if len(operations) == 0 {
-		return nil, registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "operations"}, "the batch has no operation: give at least one")
+		return nil, registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "operations"}, "the batch is empty: add at least one operation")
 	}
 	if count, limit := uint64(len(operations)), uint64(registry.MaxBatchOperations); count > limit {
 		return nil, registry.Errorf(registry.CodeTooLarge, registry.Fields{Field: "operations", Limit: &limit, Value: &count},
@@ -58,8 +57,7 @@ func (r *Registry) Batch(ctx context.Context, operations []registry.Operation) (
 	return answers, nil
 }
 
-// operationLog is the log for one operation of a batch. It only keeps the
-// decision.
+// operationLog is a fake log that captures the decision of one operation in a batch.
 type operationLog struct {
 	Log
 	decision Decision
@@ -67,7 +65,7 @@ type operationLog struct {
 	result *fsm.Result
 }
 
-// errDecided ends the first run of an operation.
+// errDecided aborts the first run of an operation.
 var errDecided = errors.New("decided and not applied yet")
 
 func (l *operationLog) Propose(_ context.Context, decide Decision) (fsm.Result, error) {
@@ -98,8 +96,8 @@ func decideBatch(records Records, logs []operationLog) (fsm.Command, error) {
 	return fsm.Command{Body: body}, nil
 }
 
-// refusedAt is the error of a batch with an invalid operation. It keeps the
-// operation's code, because the batch was never proposed.
+// refusedAt returns the error for a batch with an invalid operation. It keeps the operation's code,
+// because the batch was never proposed.
 func refusedAt(operation int, err error) error {
 	var refusal *registry.Error
 	if !errors.As(err, &refusal) {
@@ -110,12 +108,11 @@ func refusedAt(operation int, err error) error {
 	return &named
 }
 
-// batchRecords are the records of the state, with the processes and event types that the
-// batch adds.
+// batchRecords overlays the state's records with the processes and event types that the batch adds.
 type batchRecords struct {
 	Records
 	changed map[string]*registry.ProcessRecord
-	// retried has, by process, the step failures that the batch appends.
+	// retried holds, by process, the step failures that the batch appends.
 	retried map[string][]registry.StepFailure
 }
 
@@ -126,9 +123,8 @@ func (b *batchRecords) Process(id string) *registry.ProcessRecord {
 	return b.Records.Process(id)
 }
 
-// add records a new process, and event types that are added to one. What is
-// decided on a process that the batch registers names no life, as there is none
-// yet.
+// add records a new process, or event types added to an existing one. A command for a process that
+// the same batch registers names no generation, because none exists yet.
 func (b *batchRecords) add(c *fsm.Command) {
 	switch body := c.Body.(type) {
 	case *fsm.RegisterProcess:

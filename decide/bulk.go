@@ -23,7 +23,7 @@ func (r *Registry) StartBulk(ctx context.Context, spec registry.BulkSpec) (regis
 // SetBulkState implements registry.Bulks.
 func (r *Registry) SetBulkState(ctx context.Context, id uint64, state registry.BulkState, reason string) (registry.BulkRecord, error) {
 	if !state.Known() || state == registry.BulkDone {
-		return registry.BulkRecord{}, registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "state"}, "the state is %q: give running, paused or stopped", state)
+		return registry.BulkRecord{}, registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "state"}, "invalid state %q: use running, paused or stopped", state)
 	}
 	if err := rules.ValidateReason(reason); err != nil {
 		return registry.BulkRecord{}, err
@@ -37,7 +37,7 @@ func (r *Registry) proposeForBulk(ctx context.Context, body fsm.Body) (registry.
 		return registry.BulkRecord{}, tooOld(err)
 	}
 	record, err := r.GetBulk(registry.WithReadLevel(ctx, registry.Stale), result.Bulk)
-	if err != nil { // which must not pass for a refusal of the write
+	if err != nil { // must not be mistaken for a rejection of the write
 		err = registry.Errorf(registry.CodeOutcomeUnknown, registry.Fields{}, "bulk operation %d was written but cannot be read back: %v", result.Bulk, err)
 	}
 	return record, err

@@ -28,7 +28,7 @@ func (r *Registry) RunBulks(ctx context.Context) (next time.Duration, failure er
 		_, err := r.propose(ctx, func(records Records) (fsm.Command, error) { return r.decideStep(ctx, records, id) })
 		if registry.CodeOf(err) == registry.CodeQuotaExceeded {
 			_, err = r.propose(ctx, command(&fsm.SetBulkState{
-				ID: id, State: registry.BulkPaused, Reason: "the state has reached its quota: prune ended processes or raise --state-quota, and then resume",
+				ID: id, State: registry.BulkPaused, Reason: "the state has reached its quota: prune finished processes or raise --state-quota, then resume",
 			}, nil))
 		}
 		if err == nil {

@@ -20,7 +20,7 @@ func (r *Registry) AppendEvent(ctx context.Context, processID string, request re
 	}
 	result, err := r.propose(ctx, func(records Records) (fsm.Command, error) {
 		body := &fsm.AppendEvent{ProcessID: processID, EventType: request.EventType, Payload: payload.Text(), PayloadHash: payload.Hash(), Replay: request.Replay}
-		// Without a process the life is 0: apply answers NotFound, or the request is
+		// For an unknown process the generation is 0: apply returns NotFound, or the request is
 		// decided again.
 		life, types := eventTypesOf(records, processID)
 		var err error
@@ -35,7 +35,7 @@ func (r *Registry) AppendEvent(ctx context.Context, processID string, request re
 	}
 	target := request.WakeTargetScope
 	if target == nil && result.Subject != nil {
-		target = result.Subject.WakeTarget // a retry: as in the first answer
+		target = result.Subject.WakeTarget // a retry gets the target of the first response
 	}
 	registration := result.Process.Registration()
 	return registry.ProcessEventAppendResult{
@@ -44,8 +44,8 @@ func (r *Registry) AppendEvent(ctx context.Context, processID string, request re
 	}, nil
 }
 
-// eventTypesOf returns the life of a process and its event types, which are nil if
-// there is no such process. The state machine has them without a record.
+// eventTypesOf returns a process's generation and event types, which are nil for an unknown
+// process. The state machine provides them without building a record.
 func eventTypesOf(records Records, processID string) (life uint64, types []registry.ProcessEventType) {
 	if machine, ok := records.(*fsm.Machine); ok {
 		return machine.EventTypes(processID)
@@ -56,7 +56,7 @@ func eventTypesOf(records Records, processID string) (life uint64, types []regis
 	return 0, nil
 }
 
-// decideAppend does steps 4 to 7 of spec 5.12. Their refusals go into the body.
+// decideAppend performs steps 4 to 7 of spec 5.12. A rejection is stored in the body.
 func (r *Registry) decideAppend(work *rules.Work, body *fsm.AppendEvent, types []registry.ProcessEventType, payload rules.Payload) error {
 	err := r.materialise(work, body, types, payload)
 	if err != nil {
@@ -74,8 +74,8 @@ func (r *Registry) decideAppend(work *rules.Work, body *fsm.AppendEvent, types [
 	return err
 }
 
-// asRefusal returns the refusal for the log. It returns nil if the error does
-// not concern the request but is a failure of this node.
+// asRefusal converts err to a rejection for the log. It returns nil if err is a failure of this
+// node rather than a problem with the request.
 func asRefusal(err error) *registry.Error {
 	switch registry.CodeOf(err) {
 	case registry.CodeUndeclaredEvent, registry.CodeMissingReplayKey, registry.CodePayloadRejected, registry.CodeTooLarge, registry.CodeInvalidArgument:
@@ -88,12 +88,11 @@ func asRefusal(err error) *registry.Error {
 	return nil
 }
 
-// maxDetailBytes bounds the detail, which is stored with the answer.
+// maxDetailBytes bounds the error detail, which is stored with the cached response.
 const maxDetailBytes = 1 << 10
 
-// materialise checks that the event type is declared, has a replay key if it
-// needs one, and that the payload fits the schema. Then it fills in what the
-// event causes.
+// materialise checks that the event type is declared, that there is a replay key if the type
+// requires one, and that the payload matches the schema. It then fills in the event's effects.
 func (r *Registry) materialise(work *rules.Work, body *fsm.AppendEvent, types []registry.ProcessEventType, payload rules.Payload) error {
 	fields := registry.Fields{EventType: body.EventType}
 	i := slices.IndexFunc(types, func(t registry.ProcessEventType) bool { return t.Name == body.EventType })
@@ -109,7 +108,7 @@ func (r *Registry) materialise(work *rules.Work, body *fsm.AppendEvent, types []
 	case key != nil && key.Key == "":
 		fields.Field = "replay.key"
 		return registry.Errorf(registry.CodeInvalidArgument, fields,
-			"replay.key is empty: leave the replay out, or give it a key of 1 to %d bytes", registry.MaxReplayKeyBytes)
+			"replay.key is empty: omit replay, or set a key of 1 to %d bytes", registry.MaxReplayKeyBytes)
 	}
 	if err := r.schemas.check(declared.PayloadSchema, body.Payload, work); err != nil {
 		if refusal, ok := errors.AsType[*registry.Error](err); ok {

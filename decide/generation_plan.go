@@ -268,21 +268,21 @@ func (r *lifeRefusal) asError(processID string) *registry.Error {
 		subject = "its child `" + r.child + "`"
 	}
 	why := map[string]string{
-		fsm.RefusedPruned: "was pruned, with the results of its steps. A restart submits it anew",
+		fsm.RefusedPruned: "was pruned, along with its step results. Use restart to submit it again",
 		refusedDenied:     "is of a kind that the caller's token does not allow",
-		refusedRunning:    "has not ended. To end a wait, release it",
-		refusedCompleted:  "has completed. To do the work again, submit it under another id",
+		refusedRunning:    "has not finished. If it is waiting, use release to run it now",
+		refusedCompleted:  "has completed. To repeat the work, submit it under a new ID",
 		refusedExternal:   "is externally owned, so no worker would run it",
-		refusedOnce:       "was to start once at most. If a second start does no harm, say --include-once",
-		refusedBusy:       "has a live lease, so its handler may still run",
-		refusedRetried:    "has the same work as `" + r.other + "`, which runs or has completed",
-		refusedNoStep:     fmt.Sprintf("has recorded nothing of that name. A nested step needs its whole path, and a step without an outcome runs again anyway. Recorded are %q", r.steps),
-		refusedFormat:     "has steps whose idempotency keys can change only from format 3 on: finish the upgrade (see `cluster status`), or continue without --from",
+		refusedOnce:       "must start at most once. If a second start is safe, use --include-once",
+		refusedBusy:       "has a live lease, so its handler may still be running",
+		refusedRetried:    "would duplicate the work of `" + r.other + "`, which is running or has completed",
+		refusedNoStep:     fmt.Sprintf("has no recorded step with that name. A nested step needs its full path, and a step without an outcome runs again anyway. Recorded steps: %q", r.steps),
+		refusedFormat:     "has steps whose idempotency keys can change only in storage format 3 or later: finish the upgrade (see `cluster status`), or continue without --from",
 	}[r.reason]
 	if r.unsafe != nil {
 		why = unsafeText(r.unsafe)
 	}
-	text := rules.CutText(fmt.Sprintf("process `%s` cannot go on: %s %s", processID, subject, why), 2*maxDetailBytes)
+	text := rules.CutText(fmt.Sprintf("process `%s` cannot be continued: %s %s", processID, subject, why), 2*maxDetailBytes)
 	return registry.Errorf(code, registry.Fields{ProcessID: processID, Field: "process_id", Detail: text}, "%s", text)
 }
 
@@ -291,9 +291,9 @@ func (r *lifeRefusal) asError(processID string) *registry.Error {
 func unsafeText(u *journal.Unsafe) string {
 	from := "--from " + rules.ShellWord(u.Failure)
 	if !u.CauseKnown {
-		return fmt.Sprintf("carried on after a step failed or was interrupted, and no step is known to have ended the job. If it undid earlier steps, use --from with the first of those. "+
+		return fmt.Sprintf("kept running after a step failed or was interrupted, and no step is known to have failed the job. If it undid earlier steps, use --from with the first of those. "+
 			"Otherwise use --from %s to keep that failure and every result, or %s to run these steps again: %q", journal.FromEnd, from, append([]string{u.Failure}, u.Later...))
 	}
-	return fmt.Sprintf("ran steps after the failure that ended it. If they undid earlier steps, use --from with the first step that was undone. "+
+	return fmt.Sprintf("ran more steps after the step that caused it to fail. If they undid earlier steps, use --from with the first step that was undone. "+
 		"Otherwise use %s to run the failed step and the later ones again, or --from %s to run only the failed step. The later steps are %q", from, journal.FromEnd, u.Later)
 }

@@ -59,8 +59,8 @@ func (r *Registry) ReclaimProcessLease(ctx context.Context, processID string, ow
 	})
 }
 
-// RenewProcessLease implements registry.Leases. It returns the caller's lease
-// with the new end: spec 5.28.
+// RenewProcessLease implements registry.Leases. It returns the caller's lease with the new expiry
+// (spec 5.28).
 func (r *Registry) RenewProcessLease(ctx context.Context, lease registry.ProcessLease, ttlMs uint64) (registry.ProcessLease, error) {
 	err := cmp.Or(rules.ValidateID("process_id", lease.ProcessID), rules.ValidateOwner("owner", lease.Owner),
 		rules.ValidateString("lease_token", lease.LeaseToken), rules.ValidateTTL(ttlMs))
@@ -99,8 +99,8 @@ func (r *Registry) CompleteProcessLease(ctx context.Context, completion registry
 	return err
 }
 
-// CheckFence implements registry.Fences. It ignores the context's read level,
-// because a stale answer could accept a superseded owner.
+// CheckFence implements registry.Fences. It ignores the context's read level, because a stale read
+// could accept a superseded owner.
 func (r *Registry) CheckFence(ctx context.Context, processID string, fencingToken uint64) (registry.FenceStatus, error) {
 	if err := rules.ValidateID("process_id", processID); err != nil {
 		return registry.FenceStatus{}, err

@@ -27,14 +27,14 @@ func (r *Registry) RegisterProcess(ctx context.Context, registration registry.Pr
 	return r.proposeForRecord(ctx, command(body, nil))
 }
 
-// registerProcess makes the command of a registration with complete event types.
+// registerProcess builds the command for a registration with complete event types.
 func registerProcess(registration registry.ProcessRegistration) (*fsm.RegisterProcess, error) {
 	hash, err := registration.Hash()
 	registration.EventTypes = rules.DeclaredEventTypes(registration.EventTypes)
 	return &fsm.RegisterProcess{Registration: registration, Hash: hash}, err
 }
 
-// compileSchemas refuses event types with a schema that does not compile.
+// compileSchemas rejects event types whose schema does not compile.
 func (r *Registry) compileSchemas(ctx context.Context, processID string, types []registry.ProcessEventType) error {
 	work := r.newWork(ctx)
 	for i, t := range types {

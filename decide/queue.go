@@ -46,8 +46,8 @@ func (r *Registry) ClaimNext(ctx context.Context, request registry.ClaimNextRequ
 	return claimed, nil
 }
 
-// awaitReady waits until a process is ready or the time is over. It returns at
-// once if the stamped write was answered before.
+// awaitReady waits until a process is ready or the wait times out. It returns immediately for a
+// retried request that already has a cached response.
 func (r *Registry) awaitReady(ctx context.Context, request registry.ClaimNextRequest) error {
 	var header *fsm.SessionHeader
 	if stamp := registry.OptionsFrom(ctx).Session; stamp != nil {
@@ -131,7 +131,7 @@ func furtherTypes(record *registry.ProcessRecord, types []registry.ProcessEventT
 	return further, nil
 }
 
-// WorkCounts implements registry.Queue. A caller for some kinds sees those only.
+// WorkCounts implements registry.Queue. A caller that is restricted to some kinds sees only those.
 func (r *Registry) WorkCounts(ctx context.Context) ([]registry.WorkCount, error) {
 	var counts []registry.WorkCount
 	caller := registry.OptionsFrom(ctx).Caller

@@ -127,7 +127,7 @@ func (r *Registry) ListSchedules(ctx context.Context, page registry.PageRequest)
 	return visible(ctx, list, func(record *registry.ScheduleRecord) string { return record.Kind }), err
 }
 
-// checkSpec checks a spec, and returns it as it is stored.
+// checkSpec validates a spec and returns its stored form.
 func (r *Registry) checkSpec(ctx context.Context, spec registry.ScheduleSpec) (registry.ScheduleSpec, error) {
 	jobs := make([]registry.ScheduledJob, len(spec.Jobs))
 	for i, job := range spec.Jobs {
@@ -163,7 +163,8 @@ func noSchedule(key registry.ScheduleKey) error {
 	return registry.Errorf(registry.CodeNotFound, registry.Fields{Field: "key"}, "there is no schedule `%s` for the kind `%s`", key.Name, key.Kind)
 }
 
-// authorOf returns who makes a call: its caller, or without certificates the name that was sent.
+// authorOf returns the author of a call: the authenticated caller or, without TLS, the name that
+// the client sent.
 func authorOf(ctx context.Context) registry.Author {
 	options := registry.OptionsFrom(ctx)
 	if options.Caller != nil {
@@ -188,7 +189,7 @@ func (r *Registry) findSchedule(ctx context.Context, key registry.ScheduleKey) (
 		if len(kinds) > 0 {
 			return
 		}
-		// A schedule that only workers of an older version have is known by its job.
+		// A schedule that only older workers run is identified by its job.
 		if job := lastSubmitted(v, key); job.waiting && (caller == nil || caller.MayUse(job.kind)) {
 			kinds = []string{job.kind}
 		}
@@ -204,8 +205,8 @@ func (r *Registry) findSchedule(ctx context.Context, key registry.ScheduleKey) (
 	return registry.ScheduleKey{Name: key.Name, Kind: kinds[0]}, nil
 }
 
-// schedule reads a record. If this node does not lead any more, it may not answer for what the
-// call has left as it was.
+// schedule reads a record. It is a linearizable read, because a deposed leader must not report
+// state that the call left unchanged.
 func (r *Registry) schedule(ctx context.Context, key registry.ScheduleKey) (record registry.ScheduleRecord, err error) {
 	found := false
 	err = r.log.Read(registry.WithReadLevel(ctx, registry.Linearizable), func(v fsm.View) {
@@ -220,7 +221,7 @@ func (r *Registry) schedule(ctx context.Context, key registry.ScheduleKey) (reco
 	return record, err
 }
 
-// errUnchanged ends a decision that has nothing to write.
+// errUnchanged aborts a decision that has nothing to write.
 var errUnchanged = errors.New("the schedule stays as it is")
 
 // changeSchedule applies the rules to a schedule. change may run several times.
@@ -237,7 +238,7 @@ func (r *Registry) changeSchedule(ctx context.Context, key registry.ScheduleKey,
 		s := r.lookAt(machine, key)
 		s.full = full
 		if err := change(s, records); err != nil {
-			if wasAnswered(ctx, machine) { // the state has the answer
+			if wasAnswered(ctx, machine) { // apply returns the cached response
 				return fsm.Command{Body: &fsm.ChangeSchedule{Row: s.before}}, nil
 			}
 			return fsm.Command{}, err
@@ -249,7 +250,7 @@ func (r *Registry) changeSchedule(ctx context.Context, key registry.ScheduleKey,
 	}
 	result, err := r.propose(ctx, decide)
 	if quota := err; registry.CodeOf(err) == registry.CodeQuotaExceeded {
-		// A pause must be possible all the same, although jobs are due.
+		// Pausing must work at the quota, even while jobs are due.
 		full = true
 		if result, err = r.propose(ctx, decide); err == errUnchanged {
 			err = quota
@@ -261,7 +262,7 @@ func (r *Registry) changeSchedule(ctx context.Context, key registry.ScheduleKey,
 	return result, tooOld(err)
 }
 
-// wasAnswered tells whether a stamped write was answered before.
+// wasAnswered reports whether the request is a retry that already has a cached response.
 func wasAnswered(ctx context.Context, machine *fsm.Machine) (answered bool) {
 	if stamp := registry.OptionsFrom(ctx).Session; stamp != nil {
 		if header, err := sessionHeader(*stamp); err == nil {
@@ -271,7 +272,7 @@ func wasAnswered(ctx context.Context, machine *fsm.Machine) (answered bool) {
 	return answered
 }
 
-// lookAt returns a schedule with all that the rules ask for.
+// lookAt loads a schedule with everything that the scheduling rules need.
 func (r *Registry) lookAt(machine *fsm.Machine, key registry.ScheduleKey) *schedule {
 	s := &schedule{nowMs: r.clock.NowMs(), lastEnded: true, lastTaken: true}
 	machine.Read(func(v fsm.View) {
@@ -296,7 +297,7 @@ func (r *Registry) lookAt(machine *fsm.Machine, key registry.ScheduleKey) *sched
 	return s
 }
 
-// command makes the command that stores the row and makes its jobs.
+// command builds the command that stores the row and creates its jobs.
 func (s *schedule) command(records Records) (fsm.Command, error) {
 	body := &fsm.ChangeSchedule{Row: s.Schedule, ClockMs: s.nowMs}
 	for _, job := range s.jobs {
@@ -315,8 +316,8 @@ func (s *schedule) command(records Records) (fsm.Command, error) {
 	return fsm.Command{Body: body}, nil
 }
 
-// jobID returns the id of the job for a time. It has the kind behind it if another kind has the
-// id.
+// jobID returns the ID of the job for a scheduled time. If a job of another kind has that ID, the
+// kind is appended.
 func (s *schedule) jobID(records Records, atMs uint64) string {
 	id := cron.JobID(s.Key.Name, time.UnixMilli(int64(atMs)))
 	for p := records.Process(id); p != nil && p.Identity.Kind != s.Key.Kind; p = records.Process(id) {
@@ -375,7 +376,7 @@ func (r *Registry) RunSchedules(ctx context.Context) (next time.Duration, err er
 	return next, nil
 }
 
-// runsAtOnce is how many schedules a leader changes at the same time.
+// runsAtOnce limits how many schedules the leader updates concurrently.
 const runsAtOnce = 64
 
 // runSchedule processes a schedule once, and reports whether more is due. If a job is rejected

@@ -34,7 +34,7 @@ func (s *schedule) settleInOrder() {
 	}
 	due := s.wantedTimes(table)
 	if len(due) == 0 {
-		s.Problem = "it was missed"
+		s.Problem = "a run was missed and not backfilled"
 	}
 	if settled := s.makeJobs(table, due); settled < len(due) {
 		s.moveOn(table, due[settled]-1)
@@ -138,7 +138,7 @@ func (s *schedule) makeJobs(table timetable, due []uint64) (settled int) {
 		if latest := due[len(due)-1]; s.lastEnded {
 			s.makeJob(latest, table.jobAt(latest))
 		} else {
-			s.Problem = "the job before it had not ended"
+			s.Problem = "a run was skipped because the previous job had not finished"
 		}
 		return len(due)
 	}

@@ -38,7 +38,7 @@ func lastSubmitted(v fsm.View, key registry.ScheduleKey) submittedJob {
 }
 
 func (j submittedJob) warning() string {
-	return "a worker of an older version has submitted `" + j.id + "` in advance, and pause, set and remove cannot stop such a worker: upgrade it, then cancel that job"
+	return "an older worker has submitted `" + j.id + "` in advance, and pause, set and remove have no effect on such workers: upgrade it, then cancel that job"
 }
 
 func (j submittedJob) refusal() error {

@@ -14,25 +14,25 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// The time that the library needs to compile a schema grows with the square of its parts:
-// its objects, lists, true and false. Within these limits it is far below 100 ms.
+// The library's compile time is quadratic in the number of a schema's parts: its objects, arrays
+// and booleans. These limits keep it far below 100 ms.
 const (
 	maxSchemaBytes = 64 << 10
 	maxSchemaParts = 1_000
 )
 
-// The limits of the cache. Usual programs have a few schemas. A program with a
-// new schema for each process has them compiled each time.
+// Cache limits. A typical application has a few schemas. One that uses a new schema for every
+// process pays for compilation each time.
 const (
 	maxCachedSchemas     = 1024
 	maxCachedSchemaBytes = 64 << 20
 )
 
-// schemaCache compiles payload schemas and keeps them by their text.
+// schemaCache compiles payload schemas and caches them by their text.
 type schemaCache struct {
 	mu       sync.RWMutex
 	compiled map[string]compiledSchema
-	// bytes is about how much memory they need.
+	// bytes estimates their memory use.
 	bytes int
 }
 
@@ -47,8 +47,8 @@ func newSchemaCache() *schemaCache {
 
 func acceptsAll(schema registry.JSON) bool { return len(schema) == 0 || string(schema) == "{}" }
 
-// noReferences refuses references to other documents, which could change after
-// the schema was registered.
+// noReferences rejects references to other documents, which could change after the schema was
+// registered.
 type noReferences struct{}
 
 func (noReferences) Load(url string) (any, error) {
@@ -146,8 +146,8 @@ func measure(value any, depth int) (parts, steps int) {
 // dialect is the only one that is accepted. Spec A11.
 const dialect = "https://json-schema.org/draft/2020-12/schema"
 
-// compileObject is called for each schema object. It refuses keywords that validation
-// does not know, and prepares the comparison with const and enum.
+// compileObject is called for each schema object. It rejects keywords that the validator does not
+// support, and prepares the const and enum comparisons.
 func compileObject(_ *jsonschema.CompilerContext, object map[string]any) (jsonschema.SchemaExt, error) {
 	if named, ok := object["$schema"]; ok && named != dialect && named != dialect+"#" {
 		return nil, fmt.Errorf("$schema is %v, not %s", named, dialect)
@@ -169,7 +169,7 @@ func compileObject(_ *jsonschema.CompilerContext, object map[string]any) (jsonsc
 	return allowed, nil
 }
 
-// check returns a fault if a payload does not fit a schema.
+// check returns an error if a payload does not match a schema.
 func (c *schemaCache) check(schema, payload registry.JSON, work *rules.Work) error {
 	compiled, err := c.get(schema, work)
 	if err != nil || compiled == nil {

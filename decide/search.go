@@ -24,7 +24,7 @@ func (r *Registry) SearchProcesses(ctx context.Context, query registry.ProcessQu
 	if err != nil {
 		return registry.SearchResult{}, err
 	}
-	// Only the first part needs a read barrier: the state of this node never goes back behind it.
+	// Only the first part needs a read barrier, because this node's state never moves backward.
 	for part, later := ctx, registry.WithReadLevel(ctx, registry.Stale); !search.Done; part = later {
 		if ctx.Err() != nil {
 			return registry.SearchResult{}, registry.Errorf(registry.CodeOverloaded, registry.Fields{}, "the call was canceled before all processes were scanned")

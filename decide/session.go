@@ -9,7 +9,7 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// sessionHeader checks a stamp and returns it in the form of the log.
+// sessionHeader validates a request ID and returns it in its log form.
 func sessionHeader(stamp registry.SessionStamp) (*fsm.SessionHeader, error) {
 	id, err := sessionID(stamp.ID)
 	if err != nil {
@@ -79,14 +79,14 @@ func (r *Registry) SettleWrite(ctx context.Context, stamp registry.SessionStamp)
 		return registry.WriteOutcome{}, err
 	}
 	outcome := registry.WriteOutcome{Done: true, Revision: result.Revision}
-	// An indefinite one only says that the process was pruned since the write.
+	// An indefinite error here only means that the process was pruned after the write.
 	if refusal := result.Refusal; refusal != nil && refusal.Definite() {
 		outcome.Refusal = refusal
 	}
 	return outcome, nil
 }
 
-// unstamped removes the session stamp from a context.
+// unstamped removes the session's request ID from a context.
 func unstamped(ctx context.Context) context.Context {
 	options := registry.OptionsFrom(ctx)
 	options.Session = nil
