@@ -3,8 +3,8 @@
 version: v2
 clean: false
 plugins:
-  # protoc-gen-go comes out of the product's own module graph: generator and
-  # runtime can never be of different versions.
+  # protoc-gen-go comes from the main module graph, so the generator and the
+  # runtime always have the same version.
   - local: ["go", "run", "google.golang.org/protobuf/cmd/protoc-gen-go"]
     out: transport/pb
     opt: module=github.com/holdfast-registry/holdfast/transport/pb

@@ -10,8 +10,8 @@ lint:
     - COMMENT_RPC
     - COMMENT_SERVICE
   except:
-    # The services are named after the Go interfaces that they carry
-    # (registry.Registry, registry.Admin), so that one name finds both.
+    # The services are named after the Go interfaces that they expose
+    # (registry.Registry, registry.Admin), so that one search finds both.
     - SERVICE_SUFFIX
 breaking:
   use:

@@ -3,8 +3,8 @@ module github.com/holdfast-registry/holdfast
 go 1.26.0
 
 require (
-	// raft v1.8.0 cannot be built with raft-boltdb/v2 v2.3.1 (go-metrics/compat
-	// is gone), so these three move together: see docs/adr/0002.
+	// raft v1.8.0 cannot be built with raft-boltdb/v2 v2.3.1 (it dropped go-metrics/compat),
+	// so upgrade these three together. See docs/internals/adr/0002-pin-hashicorp-raft.md.
 	github.com/hashicorp/go-metrics v0.5.4 // indirect
 	github.com/hashicorp/raft v1.7.3
 	github.com/hashicorp/raft-boltdb/v2 v2.3.1
