@@ -21,9 +21,8 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// etcd keeps processes as a careful user would: each step is one transaction,
-// and writes compare the revision that the owner's key was made at, which is
-// its fencing token.
+// etcd stores processes as a careful user would: each step is one transaction, and writes compare
+// the create revision of the owner's key, which serves as the fencing token.
 type etcd struct {
 	registry.Registry // the methods that no workload calls are nil
 	client            *clientv3.Client
@@ -63,7 +62,7 @@ func startEtcd(ctx context.Context, work string, d disks, nodes int) (system, er
 	}
 	e := &etcd{}
 	for i := range nodes {
-		dir, err := d.folder(i, fmt.Sprintf("etcd-e%d", i))
+		dir, err := d.dataDir(i, fmt.Sprintf("etcd-e%d", i))
 		if err != nil {
 			return e, err
 		}
@@ -73,7 +72,7 @@ func startEtcd(ctx context.Context, work string, d disks, nodes int) (system, er
 			"--listen-client-urls", url(i, 0), "--advertise-client-urls", url(i, 0),
 			"--listen-peer-urls", url(i, 1), "--initial-advertise-peer-urls", url(i, 1),
 			"--listen-metrics-urls", url(i, 2), "--initial-cluster", strings.Join(peers, ","),
-			// The default of 2 GiB would end a long run.
+			// A long run would exceed the default of 2 GiB.
 			"--quota-backend-bytes", strconv.Itoa(16 << 30),
 		}
 		e.members = append(e.members, m)
@@ -93,7 +92,7 @@ func (m *member) start() error {
 	if err != nil {
 		return err
 	}
-	defer log.Close() // the process has its own
+	defer log.Close() // the child process has its own descriptor
 	m.running = exec.Command(m.command[0], m.command[1:]...)
 	m.running.Stdout, m.running.Stderr = log, log
 	return localcluster.Spawn(m.running)
@@ -101,7 +100,7 @@ func (m *member) start() error {
 
 func (m *member) kill() {
 	if m.running != nil && m.running.Process != nil {
-		_ = m.running.Process.Kill() // it may have ended
+		_ = m.running.Process.Kill() // it may have exited already
 		_ = m.running.Wait()         // it was killed
 	}
 	m.running = nil
@@ -176,7 +175,7 @@ func (e *etcd) Revive(ctx context.Context) error {
 
 func (e *etcd) Close() error {
 	if e.client != nil {
-		_ = e.client.Close() // the nodes end next
+		_ = e.client.Close() // the nodes are stopped next
 	}
 	for _, m := range e.members {
 		m.kill()
@@ -192,7 +191,7 @@ type row struct {
 	Result json.RawMessage `json:"result,omitempty"`
 }
 
-var errRefused = errors.New("the condition of a transaction did not hold")
+var errRefused = errors.New("transaction condition failed")
 
 // transact commits one transaction, whose conditions must hold.
 func (e *etcd) transact(ctx context.Context, condition clientv3.Cmp, then clientv3.Op) (int64, error) {
@@ -231,7 +230,7 @@ func held(id string, fence *registry.Fence) clientv3.Cmp {
 }
 
 func (e *etcd) AppendEvent(ctx context.Context, id string, event registry.ProcessEventAppendRequest, fence *registry.Fence) (result registry.ProcessEventAppendResult, err error) {
-	// One owner writes at a time, so the time orders its events.
+	// There is one writer at a time, so timestamps order the events.
 	key := fmt.Sprintf("event/%s/%d", id, time.Now().UnixNano())
 	_, err = e.transact(ctx, held(id, fence), clientv3.OpPut(key, string(event.Payload)))
 	return result, err
@@ -254,7 +253,7 @@ func (e *etcd) CompleteProcessLease(ctx context.Context, lease registry.ProcessL
 func (e *etcd) GetProcess(ctx context.Context, id string) (record registry.ProcessRecord, err error) {
 	answer, err := e.client.Get(ctx, "process/"+id)
 	if err == nil && len(answer.Kvs) != 1 {
-		err = fmt.Errorf("%s is not there", id)
+		err = fmt.Errorf("%s not found", id)
 	}
 	return record, err
 }

@@ -17,14 +17,14 @@ type holdfast struct {
 }
 
 func startHoldfast(ctx context.Context, work string, d disks, nodes int) (system, error) {
-	// In its own module, with the versions that it is released with.
+	// Build in the main module, to get the dependency versions of a release.
 	binary := filepath.Join(work, "holdfast")
 	if err := build(ctx, binary, "./cmd/holdfast", "-C", ".."); err != nil {
 		return nil, err
 	}
 	node := 0
 	cluster, err := localcluster.NewCluster(localcluster.Options{Binary: binary, Dir: work, Nodes: nodes, Volume: func(id, dir string) error {
-		target, err := d.folder(node, "holdfast-"+id)
+		target, err := d.dataDir(node, "holdfast-"+id)
 		node++
 		if err != nil {
 			return err
@@ -41,7 +41,7 @@ func startHoldfast(ctx context.Context, work string, d disks, nodes int) (system
 	if err := cluster.AwaitReady(ctx); err != nil {
 		return h, err
 	}
-	// As the others: a write whose response was lost is not sent again.
+	// As in the other systems, a write whose response was lost is not retried.
 	h.Client, err = client.Dial(cluster.Addrs(), client.WithoutSessions())
 	return h, err
 }
@@ -77,7 +77,7 @@ func (h *holdfast) Revive(ctx context.Context) error {
 
 func (h *holdfast) Close() error {
 	if h.Client != nil {
-		_ = h.Client.Close() // the nodes end next
+		_ = h.Client.Close() // the nodes are stopped next
 	}
 	return h.cluster.Close()
 }

@@ -79,7 +79,7 @@ func compareJobs(ctx context.Context, o *jobOptions, out io.Writer) (err error) 
 		if jobStarters[name] == nil {
 			return fmt.Errorf("--only takes holdfast, river, river-tuned or asynq, not %q", name)
 		}
-		work, d, remove, failure := makeFolders(o.disks)
+		work, d, remove, failure := makeDirs(o.disks)
 		defer remove()
 		if failure != nil {
 			return failure
@@ -150,7 +150,7 @@ func (r *jobRun) note(value float64, format string, args ...any) {
 }
 
 func (r *jobRun) round(ctx context.Context, o *jobOptions) error {
-	ctx, cancel := context.WithTimeout(ctx, 10*time.Minute) // a lost job must not make it wait for ever
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Minute) // do not hang on a lost job
 	defer cancel()
 	var submitted, done float64
 	for _, handlers := range o.handlers {
@@ -170,7 +170,7 @@ func (r *jobRun) round(ctx context.Context, o *jobOptions) error {
 		return nil
 	}
 	greatest := 1 / (1/submitted + 1/done)
-	r.note(greatest, "greatest load, jobs/s")
+	r.note(greatest, "maximum load, jobs/s")
 	for _, percent := range []float64{0, 10, 50, 90} {
 		if err := r.latency(ctx, o, r.jobSystem, greatest*percent/100, fmt.Sprintf("%.0f %% load", percent)); err != nil {
 			return err
@@ -184,7 +184,7 @@ func (r *jobRun) round(ctx context.Context, o *jobOptions) error {
 
 const submitters = 64
 
-// submit submits jobs evenly over a time, or as fast as it can.
+// submit submits jobs evenly over a duration, or as fast as possible.
 func (r *jobRun) submit(ctx context.Context, jobs int, over time.Duration) error {
 	var next atomic.Int64
 	var callers errgroup.Group
@@ -236,7 +236,7 @@ func (r *jobRun) work(ctx context.Context, handlers, jobs int, meanwhile func() 
 	return took, err
 }
 
-// latency submits one probe after the other and waits for its result, beside a steady load.
+// latency submits one probe at a time and waits for its result, under a steady background load.
 func (r *jobRun) latency(ctx context.Context, o *jobOptions, prober jobSystem, perSecond float64, name string) error {
 	var ms, submitMs []float64
 	jobs := int(perSecond * o.time.Seconds())
@@ -262,14 +262,14 @@ func (r *jobRun) latency(ctx context.Context, o *jobOptions, prober jobSystem, p
 	})
 	slices.Sort(submitMs)
 	if slices.Sort(ms); err == nil {
-		r.note(submitMs[len(ms)/2], "ms for the submit, %s, median", name)
-		r.note(ms[len(ms)/2], "ms to the result, %s, median", name)
-		r.note(ms[len(ms)*99/100], "ms to the result, %s, p99", name)
+		r.note(submitMs[len(ms)/2], "submit latency (ms), %s, median", name)
+		r.note(ms[len(ms)/2], "result latency (ms), %s, median", name)
+		r.note(ms[len(ms)*99/100], "result latency (ms), %s, p99", name)
 	}
 	return err
 }
 
-// pollInterval is how often a system is asked that has no call which waits.
+// pollInterval is how often a system without a blocking call is polled.
 const pollInterval = 5 * time.Millisecond
 
 func poll(ctx context.Context, done func() (bool, error)) error {

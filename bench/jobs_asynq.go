@@ -29,8 +29,8 @@ func startAsynq(ctx context.Context, _ string, d disks) (jobSystem, error) {
 		return nil, errAbsent
 	}
 	port, noPort := localcluster.FreePorts()
-	dir, noFolder := d.folder(0, "redis")
-	if err := errors.Join(noPort, noFolder); err != nil {
+	dir, noDir := d.dataDir(0, "redis")
+	if err := errors.Join(noPort, noDir); err != nil {
 		return nil, err
 	}
 	a := &asynqJobs{
@@ -48,7 +48,7 @@ func startAsynq(ctx context.Context, _ string, d disks) (jobSystem, error) {
 
 func (a *asynqJobs) Label() string { return "Asynq, Redis, one node" }
 
-// Submit asks for a retention: without one no end would be stored.
+// Submit sets a retention period, without which Asynq would not store completed tasks.
 func (a *asynqJobs) Submit(ctx context.Context, number int) (func() error, error) {
 	task, err := a.client.EnqueueContext(ctx, asynq.NewTask(jobKind, []byte(strconv.Itoa(number))), asynq.Retention(time.Hour))
 	return func() error {

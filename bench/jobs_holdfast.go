@@ -15,7 +15,7 @@ const jobKind = "job"
 
 type holdfastJobs struct {
 	nodes *holdfast
-	// client has the default options, and so sessions.
+	// client uses the default options, which include client sessions.
 	client *client.Client
 	label  string
 }
@@ -104,7 +104,7 @@ func (h *holdfastJobs) fill(ctx context.Context, size int) error {
 
 func (h *holdfastJobs) Close() error {
 	if h.client != nil {
-		_ = h.client.Close() // the nodes end next
+		_ = h.client.Close() // the nodes are stopped next
 	}
 	return h.nodes.Close()
 }

@@ -1,6 +1,5 @@
-// Command bench compares Holdfast with etcd and PostgreSQL on this machine. All
-// of them run side by side and are loaded in turn, so that whatever else happens
-// here hits each of them.
+// Command bench compares Holdfast with etcd and PostgreSQL on one machine. The systems run side by
+// side and take the load in turn, so that background noise affects all of them.
 package main
 
 import (
@@ -16,7 +15,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// maxPayload leaves room for the rest of a request, in all that are compared.
+// maxPayload leaves room for the rest of a request in every system.
 const maxPayload = 1 << 20
 
 type options struct {
@@ -51,11 +50,11 @@ PostgreSQL where that is installed. Each is loaded in turn, round after round:
   lifecycles   register, claim, two events and a result under the fence, release
   reads        of one process, linearizable
 
-Then it finds out what a process costs in memory and on disk, and kills the leaders
+It then measures memory and disk use per process, and kills the leaders
 while one caller writes. It prints medians with the lowest and the highest round,
 and writes a page with charts.
 
-All nodes and the load share this machine. Keep it quiet meanwhile.`,
+All nodes and the load share this machine. Keep it otherwise idle.`,
 		Example: `  go run .
   go run . --disks /mnt/a,/mnt/b,/mnt/c --rounds 5
   go run . --rounds 1 --time 1s --callers 1,64 --rows 0 --failures 0`,
@@ -69,8 +68,8 @@ All nodes and the load share this machine. Keep it quiet meanwhile.`,
 	flags.IntSliceVar(&o.callers, "callers", []int{1, 8, 64, 256}, "`numbers` of concurrent callers")
 	flags.IntVar(&o.rounds, "rounds", 3, "`number` of rounds")
 	flags.DurationVar(&o.time, "time", 4*time.Second, "how long each load lasts, after a quarter of that as warm-up")
-	flags.IntVar(&o.rows, "rows", 50_000, "`number` of processes that are registered to find out what one costs")
-	flags.IntVar(&o.failures, "failures", 3, "how `often` each leader is killed")
+	flags.IntVar(&o.rows, "rows", 50_000, "`number` of processes to register when measuring memory and disk use")
+	flags.IntVar(&o.failures, "failures", 3, "`number` of times each leader is killed")
 	flags.StringSliceVar(&o.only, "only", nil, "`systems` to start: holdfast, etcd, postgres (default all)")
 	flags.StringVar(&o.page, "page", "bench.html", "`file` for the charts")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -86,35 +85,35 @@ All nodes and the load share this machine. Keep it quiet meanwhile.`,
 func (o *options) check() error {
 	for _, callers := range o.callers {
 		if callers < 1 || callers > 10_000 {
-			return fmt.Errorf("--callers are numbers from 1 to 10000, not %d", callers)
+			return fmt.Errorf("--callers must be between 1 and 10000, not %d", callers)
 		}
 	}
 	if o.nodes < 1 || o.nodes > 9 || o.payload < 1 || o.payload > maxPayload {
-		return fmt.Errorf("--nodes is from 1 to 9, and --payload-bytes from 1 to %d", maxPayload)
+		return fmt.Errorf("--nodes must be between 1 and 9, and --payload-bytes between 1 and %d", maxPayload)
 	}
 	if o.rounds < 1 || o.time < 100*time.Millisecond || o.failures < 0 || o.rows < 0 || len(o.disks) == 0 || len(o.callers) == 0 {
 		return errors.New("at least one round of 100ms, one disk and one number of callers are needed")
 	}
 	for _, name := range o.only {
 		if !known(name) {
-			return fmt.Errorf("--only names holdfast, etcd or postgres, not %q", name)
+			return fmt.Errorf("--only takes holdfast, etcd or postgres, not %q", name)
 		}
 	}
 	return nil
 }
 
-// makeFolders makes a folder for programs and logs, and one on each disk.
-func makeFolders(folders []string) (work string, d disks, remove func(), err error) {
+// makeDirs creates a directory for binaries and logs, and one on each disk.
+func makeDirs(dirs []string) (work string, d disks, remove func(), err error) {
 	remove = func() {
-		for _, folder := range append(d, work) {
-			_ = os.RemoveAll(folder) // what is left is temporary
+		for _, dir := range append(d, work) {
+			_ = os.RemoveAll(dir) // leftovers are temporary files
 		}
 	}
 	if work, err = os.MkdirTemp("", "holdfast-bench"); err != nil {
 		return work, nil, remove, err
 	}
-	for _, folder := range folders {
-		own, err := os.MkdirTemp(folder, "holdfast-bench")
+	for _, dir := range dirs {
+		own, err := os.MkdirTemp(dir, "holdfast-bench")
 		if err != nil {
 			return work, d, remove, err
 		}
@@ -123,9 +122,9 @@ func makeFolders(folders []string) (work string, d disks, remove func(), err err
 	return work, d, remove, nil
 }
 
-// compare starts the systems, measures them and writes what came of it.
+// compare starts the systems, measures them and writes the report.
 func compare(ctx context.Context, o *options) (err error) {
-	work, d, remove, err := makeFolders(o.disks)
+	work, d, remove, err := makeDirs(o.disks)
 	defer remove()
 	if err != nil {
 		return err
@@ -147,7 +146,7 @@ func compare(ctx context.Context, o *options) (err error) {
 		}
 		started, err := s.start(ctx, dir, d, o.nodes)
 		if errors.Is(err, errAbsent) {
-			progress("%s is not installed and is left out", s.name)
+			progress("skipping %s: it is not installed", s.name)
 			continue
 		}
 		if started != nil {

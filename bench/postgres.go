@@ -26,7 +26,7 @@ type postgres struct {
 	pool              *pgxpool.Pool
 }
 
-// errAbsent says that a system is not installed, which is no failure.
+// errAbsent means that a system is not installed, which is not a failure.
 var errAbsent = errors.New("not installed")
 
 const schema = `
@@ -34,11 +34,11 @@ create table process (id text primary key, kind text, input jsonb, status text, 
 create table event (process text, seq bigserial, payload jsonb, primary key (process, seq));
 create sequence token;`
 
-// maxConnections is what a pool of a busy program has; more made it slower.
+// maxConnections is the pool size of a busy application. Larger pools were slower.
 const maxConnections = 64
 
 func startPostgres(ctx context.Context, work string, d disks, _ int) (system, error) {
-	bin, err := postgresFolder()
+	bin, err := postgresBinDir()
 	if err != nil {
 		return nil, err
 	}
@@ -46,7 +46,7 @@ func startPostgres(ctx context.Context, work string, d disks, _ int) (system, er
 	if err != nil {
 		return nil, err
 	}
-	base, err := d.folder(0, "postgres")
+	base, err := d.dataDir(0, "postgres")
 	if err != nil {
 		return nil, err
 	}
@@ -74,12 +74,12 @@ func startPostgres(ctx context.Context, work string, d disks, _ int) (system, er
 	return p, p.pool.QueryRow(ctx, "show server_version").Scan(&p.version)
 }
 
-// postgresFolder finds the programs of the newest server.
-func postgresFolder() (string, error) {
+// postgresBinDir finds the directory with the newest server's binaries.
+func postgresBinDir() (string, error) {
 	if path, err := exec.LookPath("initdb"); err == nil {
 		return filepath.Dir(path), nil
 	}
-	// Debian and its kin keep each version in a folder that is not in PATH.
+	// Debian and its derivatives install each version in a directory that is not in PATH.
 	found, err := filepath.Glob("/usr/lib/postgresql/*/bin/initdb")
 	if err != nil || len(found) == 0 {
 		return "", errAbsent
@@ -92,7 +92,7 @@ func (p *postgres) start(ctx context.Context) error {
 	return p.run(ctx, "pg_ctl", "-D", p.dir, "-l", p.log, "-w", "-o", settings, "start")
 }
 
-// run runs one of the server's programs, which refuse to be root.
+// run runs one of the server's binaries, which do not run as root.
 func (p *postgres) run(ctx context.Context, program string, arguments ...string) error {
 	command := exec.CommandContext(ctx, filepath.Join(p.bin, program), arguments...)
 	command.Dir = filepath.Dir(p.dir)
@@ -116,8 +116,8 @@ func (p *postgres) run(ctx context.Context, program string, arguments ...string)
 
 func (p *postgres) Label() string { return "PostgreSQL " + strings.Fields(p.version)[0] + ", one node" }
 
-// Memory adds up the proportional shares of the server's processes, since these
-// share most of their memory.
+// Memory sums the proportional set size (PSS) of the server's processes, because they share most of
+// their memory.
 func (p *postgres) Memory(context.Context) (sum uint64, err error) {
 	pid, err := os.ReadFile(filepath.Join(p.dir, "postmaster.pid"))
 	if err != nil {
@@ -131,7 +131,7 @@ func (p *postgres) Memory(context.Context) (sum uint64, err error) {
 	for _, id := range append(strings.Fields(string(children)), parent) {
 		rollup, err := os.ReadFile(filepath.Join("/proc", id, "smaps_rollup"))
 		if err != nil {
-			continue // it has ended
+			continue // it has exited
 		}
 		for line := range strings.Lines(string(rollup)) {
 			if words := strings.Fields(line); len(words) > 1 && words[0] == "Pss:" {

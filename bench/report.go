@@ -31,7 +31,7 @@ func (s spread) String() string {
 	return fmt.Sprintf("%s (%s to %s)", short(s.Median), short(s.Low), short(s.High))
 }
 
-// short writes a number with three digits.
+// short formats a number with three significant digits.
 func short(v float64) string {
 	if v >= 100 {
 		return fmt.Sprintf("%.0f", v)
@@ -47,7 +47,7 @@ func (m *measured) over(load int, value func(loadgen.Result) float64) spread {
 	return spreadOf(values)
 }
 
-// ratio is how many times as much the first system did in the same round.
+// ratio is the first system's throughput divided by that of m in the same round.
 func (r *report) ratio(m *measured, load int) spread {
 	var values []float64
 	for i, result := range m.results[load] {
@@ -93,10 +93,10 @@ func (r *report) print(w io.Writer) {
 		})
 	}
 	if r.options.rows > 0 {
-		row("memory for a process, KB", func(m *measured) string { return short(m.memory / 1000) })
-		row("disk for a process, KB", func(m *measured) string { return short(m.disk / 1000) })
+		row("memory per process, KB", func(m *measured) string { return short(m.memory / 1000) })
+		row("disk per process, KB", func(m *measured) string { return short(m.disk / 1000) })
 	}
-	row("no writes after a kill, s", func(m *measured) string { return m.outage() })
+	row("failover time, s", func(m *measured) string { return m.outage() })
 }
 
 func p50(r loadgen.Result) float64 { return r.LatencyMs.P50 }
@@ -107,7 +107,7 @@ func (m *measured) outage() string {
 		return "not measured"
 	}
 	if _, alone := m.system.(*postgres); alone {
-		return "until it is started again"
+		return "until restarted"
 	}
 	return spreadOf(m.seconds()).String()
 }
@@ -124,7 +124,7 @@ var pageText string
 
 var page = template.Must(template.New("page").Parse(pageText))
 
-// chart is a drawing with lines, on logarithmic axes.
+// chart is a line chart with logarithmic axes.
 type chart struct {
 	Title, X, Y string
 	Lines       []line
@@ -137,12 +137,12 @@ type line struct {
 	Number int
 	Points []point
 	Path   string
-	// EndX and EndY are where its name stands.
+	// EndX and EndY are the position of the label.
 	EndX, EndY float64
 }
 
 type point struct {
-	// X and Y are values at first, then places in the drawing.
+	// X and Y are data values until draw converts them to coordinates.
 	X, Y float64
 	Text string
 }
@@ -152,14 +152,14 @@ type tick struct {
 	Text string
 }
 
-// The drawing's size, and the room for its axes and for the names of the lines.
+// The chart's size, and the margins for its axes and labels.
 const (
 	chartWidth, chartHeight = 640.0, 300.0
 	chartLeft, chartRight   = 52.0, 110.0
 	chartTop, chartBottom   = 12.0, 34.0
 )
 
-// axis brings values to places between two others, by their logarithms.
+// axis maps values to coordinates on a logarithmic scale.
 func axis(values []float64, from, to float64) (place func(float64) float64, ticks []tick) {
 	low, high := slices.Min(values), slices.Max(values)
 	low, high = math.Log10(low)-0.05, math.Log10(high)+0.05
@@ -179,7 +179,7 @@ func axis(values []float64, from, to float64) (place func(float64) float64, tick
 	return place, ticks
 }
 
-// draw turns the values of a chart into places.
+// draw converts the values of a chart to coordinates.
 func (c *chart) draw() {
 	var xs, ys []float64
 	for _, l := range c.Lines {
@@ -207,7 +207,7 @@ func (c *chart) draw() {
 	c.separateNames()
 }
 
-// separateNames moves names apart that would stand on each other.
+// separateNames moves overlapping labels apart.
 func (c *chart) separateNames() {
 	const height = 16
 	order := make([]*line, len(c.Lines))
@@ -271,13 +271,13 @@ func (r *report) writePage(path string) error {
 		"Rounds": r.options.rounds, "Seconds": r.options.time.Seconds(), "Disks": len(r.options.disks),
 		"Charts": []chart{throughput, latency},
 		"Bars": []bars{
-			r.bars("Linearizable reads a second, 64 callers", func(m *measured) float64 { return m.over(last, speed).Median },
+			r.bars("Linearizable reads per second, 64 callers", func(m *measured) float64 { return m.over(last, speed).Median },
 				func(m *measured) string { return m.over(last, speed).String() }),
-			r.bars("Memory for a process with 300 bytes of input, all nodes", func(m *measured) float64 { return m.memory },
+			r.bars("Memory per process with 300 bytes of input, all nodes", func(m *measured) float64 { return m.memory },
 				func(m *measured) string { return short(m.memory/1000) + " KB" }),
-			r.bars("Disk for it, all nodes", func(m *measured) float64 { return m.disk },
+			r.bars("Disk per process, all nodes", func(m *measured) float64 { return m.disk },
 				func(m *measured) string { return short(m.disk/1000) + " KB" }),
-			r.bars("Seconds without a write after the leader was killed", func(m *measured) float64 { return spreadOf(m.seconds()).Median },
+			r.bars("Write unavailability after a leader crash, in seconds", func(m *measured) float64 { return spreadOf(m.seconds()).Median },
 				func(m *measured) string { return m.outage() }),
 		},
 		"Table": table.String(),

@@ -52,7 +52,7 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	// Without a retention the result is deleted when the task ends.
+	// Without a retention period, the result is deleted when the task finishes.
 	job, err := c.Enqueue(asynq.NewTask("email", input),
 		asynq.ProcessIn(2*time.Second), asynq.MaxRetry(4), asynq.Retention(time.Hour))
 	if err != nil {
@@ -65,7 +65,7 @@ func main() {
 	fmt.Println(receipt.ID)
 }
 
-// await asks again and again: Asynq has no call that waits.
+// await polls, because Asynq has no blocking call for a result.
 func await(inspector *asynq.Inspector, job *asynq.TaskInfo) (receipt Receipt, err error) {
 	defer inspector.Close()
 	for {

@@ -1,5 +1,5 @@
-// Command river is the email service of docs/comparison.md on River. The tables
-// have to be there: `river migrate-up` makes them.
+// Command river is the email service of docs/comparison.md on River. Create its tables first with
+// `river migrate-up`.
 package main
 
 import (
@@ -64,8 +64,7 @@ func main() {
 	fmt.Println(receipt.ID)
 }
 
-// await asks again and again: Client.Subscribe only tells of jobs that its own
-// client has worked.
+// await polls, because Client.Subscribe only reports jobs that the same client has worked.
 func await[Tx any](ctx context.Context, c *river.Client[Tx], id int64) (receipt Receipt, err error) {
 	for {
 		job, err := c.JobGet(ctx, id)

@@ -14,7 +14,7 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// starters start the systems. The first one is what the others are compared with.
+// starters start the systems. The first one is the baseline for the ratios.
 var starters = []starter{
 	{"holdfast", startHoldfast},
 	{"etcd", startEtcd},
@@ -32,16 +32,16 @@ func known(name string) bool {
 
 func (s starter) wanted(only []string) bool { return len(only) == 0 || slices.Contains(only, s.name) }
 
-// measured is a system with what was found of it.
+// measured is a system with its results.
 type measured struct {
 	name   string
 	system system
 	disks  disks
 	// results are by load, in the order of loads, one for each round.
 	results [][]loadgen.Result
-	// memory and disk are bytes of all nodes for each process that it keeps.
+	// memory and disk are bytes per stored process, summed over all nodes.
 	memory, disk float64
-	// outages are the times without a write after a leader was killed.
+	// outages holds the write unavailability after each leader kill.
 	outages []time.Duration
 }
 
@@ -54,7 +54,7 @@ type load struct {
 const (
 	lifecycles = "lifecycle"
 	reads      = "read"
-	// readers is how many callers read: their number matters less than that of writers.
+	// readers is the number of concurrent readers, which matters less than the number of writers.
 	readers = 64
 )
 
@@ -77,7 +77,7 @@ func measure(ctx context.Context, o *options, systems []*measured) (*report, err
 	for round := range o.rounds {
 		for i, l := range r.loads {
 			for turn := range systems {
-				// Each round begins with another one.
+				// Rotate which system goes first.
 				m := systems[(turn+round)%len(systems)]
 				if err := m.run(ctx, o, round, i, l); err != nil {
 					return nil, err
@@ -122,7 +122,7 @@ func (m *measured) run(ctx context.Context, o *options, round, index int, l load
 	return nil
 }
 
-// fill registers processes, and finds out what each of them costs.
+// fill registers processes and measures the memory and disk use of each.
 func (m *measured) fill(ctx context.Context, rows int) error {
 	if rows == 0 {
 		return nil
@@ -154,8 +154,8 @@ func (m *measured) fill(ctx context.Context, rows int) error {
 }
 
 func (m *measured) diskUse() (size uint64) {
-	for _, folder := range m.disks {
-		found, _ := filepath.Glob(filepath.Join(folder, m.name+"*")) // the pattern is well formed
+	for _, dir := range m.disks {
+		found, _ := filepath.Glob(filepath.Join(dir, m.name+"*")) // the pattern is well formed
 		for _, dir := range found {
 			size += sizeOf(dir)
 		}
@@ -163,7 +163,7 @@ func (m *measured) diskUse() (size uint64) {
 	return size
 }
 
-// speed is what a workload is compared by.
+// speed is the throughput by which a workload is compared.
 func speed(r loadgen.Result) float64 {
 	if r.Workload == lifecycles {
 		return r.LifecyclesPerSec
@@ -171,11 +171,11 @@ func speed(r loadgen.Result) float64 {
 	return r.OpsPerSecond
 }
 
-// patience is how long one write may take while the leader is killed.
+// patience is the timeout of one write during a failover.
 const patience = 250 * time.Millisecond
 
-// outage kills the leader while one caller writes again and again, and returns
-// the longest time without a response.
+// outage kills the leader while one caller writes continuously, and returns the longest time
+// without a response.
 func outage(ctx context.Context, s system) (longest time.Duration, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
 	defer cancel()
@@ -190,12 +190,12 @@ func outage(ctx context.Context, s system) (longest time.Duration, err error) {
 		_, err := s.RegisterProcess(try, registration(fmt.Sprintf("outage-%d-%d", begin.UnixNano(), n)))
 		end()
 		if ctx.Err() != nil {
-			return 0, fmt.Errorf("no write succeeds after its leader was killed: %w", err)
+			return 0, fmt.Errorf("no write succeeded after the leader was killed: %w", err)
 		}
 		now := time.Now()
 		if err != nil {
 			if _, alone := s.(*postgres); alone && now.Sub(last) > time.Second {
-				// Nobody takes over from a single node: it comes back when it is started.
+				// A single node has no failover: it is unavailable until it is restarted.
 				return 0, cmp.Or(<-killed, s.Revive(ctx))
 			}
 			time.Sleep(time.Millisecond)
@@ -209,7 +209,7 @@ func outage(ctx context.Context, s system) (longest time.Duration, err error) {
 	}
 }
 
-// registration has an input of 300 bytes. No two are equal, since a node could share them.
+// registration has a 300-byte input. Each input is unique, so that a node cannot deduplicate them.
 func registration(id string) registry.ProcessRegistration {
 	return registry.ProcessRegistration{
 		ID: id, Disposition: registry.Rerunnable, Identity: registry.ProcessIdentity{Kind: "bench"},

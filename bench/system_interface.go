@@ -15,40 +15,39 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// system is one of those that are compared. Of the registry's methods it has
-// the ones that the workloads call: a lifecycle, and a read.
+// system is a system under test. It implements only the registry methods that the workloads call: a
+// process lifecycle and a read.
 type system interface {
 	registry.Registry
 	// Label is its name, version and number of nodes.
 	Label() string
-	// Memory is what its processes occupy together, in bytes.
+	// Memory returns the total memory use of its OS processes, in bytes.
 	Memory(ctx context.Context) (uint64, error)
-	// KillLeader ends the leading node as a crash does. Revive starts it again and
-	// waits until it is of use.
+	// KillLeader crashes the leader. Revive restarts it and waits until it is ready.
 	KillLeader(ctx context.Context) error
 	Revive(ctx context.Context) error
 	Close() error
 }
 
-// build compiles a program. The flags come first.
+// build compiles a binary with the given build flags.
 func build(ctx context.Context, binary, pkg string, flags ...string) error {
 	arguments := append(append([]string{"build"}, flags...), "-o", binary, pkg)
 	if output, err := exec.CommandContext(ctx, "go", arguments...).CombinedOutput(); err != nil {
-		return fmt.Errorf("go build %s (this program runs in its own directory): %w\n%s", pkg, err, output)
+		return fmt.Errorf("go build %s (run bench from its own directory): %w\n%s", pkg, err, output)
 	}
 	return nil
 }
 
-// disks are the folders that hold the nodes' data, one after the other.
+// disks are the directories for the nodes' data, assigned round-robin.
 type disks []string
 
-// folder makes the data folder of a node.
-func (d disks) folder(node int, name string) (string, error) {
+// dataDir creates the data directory of a node.
+func (d disks) dataDir(node int, name string) (string, error) {
 	dir := filepath.Join(d[node%len(d)], name)
 	return dir, os.MkdirAll(dir, 0o700)
 }
 
-// residentMemory is what a program in Go says that it occupies.
+// residentMemory returns the resident memory that a Go server reports in its metrics.
 func residentMemory(ctx context.Context, url string) (uint64, error) {
 	value, err := gauge(ctx, url, "process_resident_memory_bytes")
 	return uint64(value), err
@@ -74,13 +73,13 @@ func gauge(ctx context.Context, url, name string) (float64, error) {
 	if family == nil {
 		return 0, fmt.Errorf("%s does not have %s", url, name)
 	}
-	// One of the two is nil, and answers 0.
+	// One of the two is nil and returns 0.
 	return family.Metric[0].GetGauge().GetValue() + family.Metric[0].GetCounter().GetValue(), nil
 }
 
-// sizeOf is how many bytes the files below a folder take.
+// sizeOf returns the total size of the files under a directory, in bytes.
 func sizeOf(dir string) (size uint64) {
-	// A file may go while this looks: what cannot be read does not count.
+	// Files may be deleted during the walk, so unreadable ones are skipped.
 	_ = filepath.WalkDir(dir, func(_ string, entry fs.DirEntry, err error) error {
 		if err != nil {
 			return nil

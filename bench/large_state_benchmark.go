@@ -21,27 +21,26 @@ import (
 )
 
 func largeCommand() *cobra.Command {
-	var folders []string
+	var dirs []string
 	processes, leases := 0, 0
 	cmd := &cobra.Command{
 		Use:   "large",
 		Short: "Measure Holdfast with a million processes",
 		Long: `Registers many processes with inputs of 300 bytes in a cluster of three nodes, and
-measures: the memory of a node, a search, the speed before and after, writes while the
-leader writes a snapshot, the start of a node from one, and what it costs to keep many
-leases.`,
+measures node memory, search latency, throughput before and after, throughput during a
+snapshot, node startup from a snapshot, and the cost of renewing many leases.`,
 		Example: "  go run . large\n  go run . large --processes 100000 --leases 10000",
 		Args:    cobra.NoArgs,
 	}
 	flags := cmd.Flags()
-	flags.StringSliceVar(&folders, "disks", []string{os.TempDir()}, "`directories` for the nodes' data")
+	flags.StringSliceVar(&dirs, "disks", []string{os.TempDir()}, "`directories` for the nodes' data")
 	flags.IntVar(&processes, "processes", 1_000_000, "`number` of processes")
 	flags.IntVar(&leases, "leases", 100_000, "`number` of leases, each renewed every ten seconds")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) (err error) {
 		if processes < leases || leases < 0 || processes < 1 {
-			return errors.New("--processes is at least 1 and at least --leases")
+			return errors.New("--processes must be at least 1 and at least --leases")
 		}
-		work, d, remove, err := makeFolders(folders)
+		work, d, remove, err := makeDirs(dirs)
 		defer remove()
 		if err != nil {
 			return err
@@ -70,11 +69,11 @@ func (l *large) measure(ctx context.Context) error {
 	}{
 		{"lifecycles in an empty cluster, 64 callers", l.load},
 		{"registering", l.fill},
-		{"memory of a node", l.memory},
-		{"a page of the console", l.search},
+		{"node memory", l.memory},
+		{"console search", l.search},
 		{"lifecycles, 64 callers", l.load},
 		{"lifecycles while the leader writes a snapshot", l.loadDuringSnapshot},
-		{"start of a node from its snapshot", l.restart},
+		{"node startup from a snapshot", l.restart},
 		{"keeping leases", l.keep},
 	}
 	for _, step := range steps {
@@ -98,7 +97,7 @@ func (l *large) load(ctx context.Context) (string, error) {
 
 func rowID(n int) string { return fmt.Sprintf("row-%07d", n) }
 
-// each makes one operation for each of so many processes, in batches.
+// each performs one operation on each of a number of processes, in batches.
 func (h *holdfast) each(ctx context.Context, count int, make func(n int) registry.Operation, answered func(n int, a registry.OperationAnswer)) error {
 	var next atomic.Int64
 	var working errgroup.Group
@@ -147,7 +146,7 @@ func (l *large) memory(ctx context.Context) (string, error) {
 	return fmt.Sprintf("%v GB", sizes), nil
 }
 
-// search makes the call of the console's list, five times in each order.
+// search runs the query behind the console's job list, five times in each sort order.
 func (l *large) search(ctx context.Context) (string, error) {
 	var ms []int64
 	for range 5 {
@@ -206,7 +205,7 @@ func (l *large) restart(ctx context.Context) (string, error) {
 	if err := node.Start(); err != nil {
 		return "", err
 	}
-	for node.AwaitReady(ctx) != nil { // it gives up after some time
+	for node.AwaitReady(ctx) != nil { // each call times out on its own
 		if ended, err := node.Exited(); ended || ctx.Err() != nil {
 			return "", errors.Join(err, ctx.Err())
 		}
@@ -214,7 +213,7 @@ func (l *large) restart(ctx context.Context) (string, error) {
 	return fmt.Sprintf("%.1f s", time.Since(begin).Seconds()), nil
 }
 
-// keep renews leases in batches, as somebody who holds many of them does.
+// keep renews leases in batches, as a client that holds many of them would.
 func (l *large) keep(ctx context.Context) (string, error) {
 	const ttlMs, interval, rounds = 30_000, 10 * time.Second, 2
 	owner := registry.LeaseOwnerIdentity{OwnerID: "bench", IncarnationID: "1"}

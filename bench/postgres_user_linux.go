@@ -11,8 +11,8 @@ import (
 	"syscall"
 )
 
-// PostgreSQL refuses to run as root. Where this program is root, the server runs
-// as the user that its package made.
+// PostgreSQL does not run as root. If bench runs as root, the server runs as the user that its
+// package created.
 
 func postgresUser() (uid, gid int, err error) {
 	u, err := user.Lookup("postgres")
@@ -33,7 +33,8 @@ func asPostgres(command *exec.Cmd) error {
 	return err
 }
 
-// giveToPostgres makes a folder the server's own, and lets it through those above.
+// giveToPostgres makes the server's user the owner of a directory, and lets it traverse the
+// parents.
 func giveToPostgres(dir string, above ...string) error {
 	if os.Geteuid() != 0 {
 		return nil
@@ -42,8 +43,8 @@ func giveToPostgres(dir string, above ...string) error {
 	if err != nil {
 		return err
 	}
-	for _, folder := range above {
-		if err := os.Chmod(filepath.Clean(folder), 0o711); err != nil {
+	for _, dir := range above {
+		if err := os.Chmod(filepath.Clean(dir), 0o711); err != nil {
 			return err
 		}
 	}
