@@ -61,12 +61,12 @@ var (
 	helpFlag    = regexp.MustCompile(`(?m)^ +--([a-z-]+)(?: ([a-z]+))? {2,}.*?(?: \(default ("[^"]*"|\d\w*)\))?$`)
 )
 
-// testCommands lists those of jepsen, which is a program of its own, by its help.
+// testCommands lists the commands of the separate jepsen binary by parsing its help.
 func testCommands() ([]string, error) {
 	help := func(args ...string) (string, error) {
 		text, err := exec.Command("go", append([]string{"run", "./jepsen"}, append(args, "--help")...)...).CombinedOutput()
 		if err != nil {
-			return "", fmt.Errorf("the help of jepsen: %w\n%s", err, text)
+			return "", fmt.Errorf("read jepsen's help: %w\n%s", err, text)
 		}
 		return string(text), nil
 	}
@@ -98,7 +98,7 @@ func testCommands() ([]string, error) {
 
 var variable = regexp.MustCompile(`\b(?:HOLDFAST|OTEL)_[A-Z_]*[A-Z]\b`)
 
-// settingLines lists the variables that programs read and set, and the keys of the
+// settingLines lists the environment variables that the binaries read and set, and the keys of the
 // configuration file.
 func settingLines() ([]string, error) {
 	var lines []string

@@ -20,15 +20,15 @@ import (
 	"github.com/holdfast-registry/holdfast/transport/pb"
 )
 
-// streamed are the messages that a stream takes and sends over HTTP, where it has one
-// subject and no acknowledgements.
+// streamed holds the request and response messages of each stream over HTTP, where a stream has one
+// subject and no acknowledgments.
 var streamed = map[string][2]protoreflect.MessageDescriptor{
 	"WatchEvents":  {(&pb.EventWatch{}).ProtoReflect().Descriptor(), (&pb.ProcessEvent{}).ProtoReflect().Descriptor()},
 	"WatchChanges": {(&pb.WatchChangesRequest{}).ProtoReflect().Descriptor(), (&pb.WatchChangesResponse{}).ProtoReflect().Descriptor()},
 }
 
-// httpLines lists the paths of a node, and the members of each request and answer.
-// Names with a form of their own are in json.txt.
+// httpLines lists a node's HTTP paths and the fields of each request and response. Types with their
+// own JSON encoding are listed in json.txt.
 func httpLines() ([]string, error) {
 	lines := make(map[string]bool)
 	node, err := load("internal/app/node")
@@ -77,8 +77,8 @@ func httpLines() ([]string, error) {
 	return slices.Collect(maps.Keys(lines)), nil
 }
 
-// formsOf reads one of the tables in transport/httpapi/json_codecs.go: which messages have
-// a form of package registry, and which one.
+// formsOf parses one of the tables in transport/httpapi/json_codecs.go, which map messages to the
+// JSON encodings of package registry.
 func (s *source) formsOf(table string, lines map[string]bool) map[protoreflect.FullName]string {
 	forms := make(map[protoreflect.FullName]string)
 	for _, file := range s.files {
@@ -91,7 +91,7 @@ func (s *source) formsOf(table string, lines map[string]bool) map[protoreflect.F
 			switch all := spec.Values[0].(type) {
 			case *ast.CallExpr:
 				elements = all.Args
-			case *ast.CompositeLit: // in f026875, by the name of the message
+			case *ast.CompositeLit: // f026875 keys the table by message name
 				for _, element := range all.Elts {
 					pair := element.(*ast.KeyValueExpr)
 					forms[protoreflect.FullName(constant.StringVal(s.info.Types[pair.Key].Value))] = "text"
@@ -121,7 +121,7 @@ func (s *source) formsOf(table string, lines map[string]bool) map[protoreflect.F
 	return forms
 }
 
-// messages lists messages of one direction by their fields.
+// messages lists the fields of either request or response messages.
 type messages struct {
 	title string
 	forms map[protoreflect.FullName]string
@@ -130,7 +130,8 @@ type messages struct {
 
 func (m *messages) add(name, what string) { m.lines[name+" "+m.title+" "+what] = true }
 
-// addAnswer lists an answer. One that is a single object is written as that object.
+// addAnswer lists a response. A response that consists of a single object is encoded as that
+// object.
 func (m *messages) addAnswer(name string, message protoreflect.MessageDescriptor) {
 	if fields := message.Fields(); fields.Len() == 1 && fields.Get(0).Message() != nil && !fields.Get(0).IsList() {
 		m.add(name, m.kind(fields.Get(0)))
@@ -177,7 +178,7 @@ func (m *messages) kind(field protoreflect.FieldDescriptor) string {
 	return kind
 }
 
-// writeProtos writes what the .proto files say, for "buf breaking".
+// writeProtos writes the protobuf descriptors for "buf breaking".
 func writeProtos(to string) error {
 	set := &descriptorpb.FileDescriptorSet{}
 	protoregistry.GlobalFiles.RangeFilesByPackage("holdfast.v1", func(file protoreflect.FileDescriptor) bool {

@@ -13,7 +13,7 @@ import (
 	"github.com/holdfast-registry/holdfast/transport/wire/wiretest"
 )
 
-// jsonLines lists the forms of package registry, and of what commands print.
+// jsonLines lists the JSON encodings of package registry and the JSON output of the CLI.
 func jsonLines() ([]string, error) {
 	forms := make(map[string]bool)
 	for _, t := range registryTypes() {
@@ -27,14 +27,13 @@ func jsonLines() ([]string, error) {
 	program.addPrinted(&printed)
 	for _, name := range printed.own {
 		if !forms[name] {
-			return nil, fmt.Errorf("%s has a form of its own, and none of the interfaces in json.go leads to it", name)
+			return nil, fmt.Errorf("%s has its own JSON encoding, but is not reachable from the interfaces in json.go", name)
 		}
 	}
 	return slices.Collect(maps.Keys(forms)), nil
 }
 
-// registryTypes returns the structs and words that calls take and return, with all
-// that is in them.
+// registryTypes returns the structs and enums that calls take and return, including nested ones.
 func registryTypes() []reflect.Type {
 	seen := make(map[reflect.Type]bool)
 	var found []reflect.Type
@@ -56,7 +55,7 @@ func registryTypes() []reflect.Type {
 			found = append(found, t)
 		}
 	}
-	// Later calls go by name: a test runs this program in the released version too.
+	// Newer calls are looked up by name, because a test also builds this tool in the last release.
 	for _, name := range []string{"PauseSchedule", "GetBulk"} {
 		if method, ok := reflect.TypeFor[*client.Client]().MethodByName(name); ok {
 			add(method.Type.Out(0))
@@ -84,15 +83,14 @@ func registryTypes() []reflect.Type {
 	return found
 }
 
-// samples are as many values of a type as show all its kinds.
+// samples holds enough values of a type to cover all its variants.
 const samples = 64
 
-// freeJSON stands for JSON of users in the samples. It may stand everywhere, also as a
-// control.
+// freeJSON is the placeholder for user JSON in samples. It is valid everywhere, even as a control.
 const freeJSON = `{"type":"finish","value":"free"}`
 
-// addForm lists a type that writes its JSON itself: its members, those that must be
-// there to read it, or its words.
+// addForm lists a type with a custom JSON encoding: its fields and which of them are required, or
+// its enum values.
 func addForm(lines map[string]bool, t reflect.Type) {
 	name := t.Name()
 	value := reflect.New(t).Elem()
@@ -112,7 +110,7 @@ func addForm(lines map[string]bool, t reflect.Type) {
 		value := sample(t, seed)
 		text, err := json.Marshal(value.Interface())
 		if err != nil {
-			continue // a state that this type cannot have
+			continue // not a valid state for this type
 		}
 		parts := make(map[string]string)
 		addParts(parts, value)
@@ -137,7 +135,7 @@ func addForm(lines map[string]bool, t reflect.Type) {
 	}
 }
 
-// sample makes a value with everything set that its kind has.
+// sample builds a value with every field of its variant set.
 func sample(t reflect.Type, seed uint64) reflect.Value {
 	value := reflect.New(t).Elem()
 	wiretest.Filler{
@@ -167,7 +165,7 @@ func sample(t reflect.Type, seed uint64) reflect.Value {
 	return value
 }
 
-// addParts finds the JSON of the fields that have a form of their own.
+// addParts finds the JSON of the fields that have their own encoding.
 func addParts(parts map[string]string, value reflect.Value) {
 	for described, field := range value.Fields() {
 		if described.Anonymous && field.Kind() == reflect.Struct {
@@ -189,7 +187,7 @@ func addParts(parts map[string]string, value reflect.Value) {
 	}
 }
 
-// addMembers lists the members of an object, and of those in it that have no name.
+// addMembers lists the fields of an object and of the unnamed objects nested in it.
 func addMembers(lines map[string]bool, path string, text []byte, parts map[string]string) {
 	var members map[string]json.RawMessage
 	var elements []json.RawMessage
@@ -204,7 +202,7 @@ func addMembers(lines map[string]bool, path string, text []byte, parts map[strin
 	}
 	for name, value := range members {
 		if strings.HasPrefix(name, "é ") {
-			name = "KEY" // of users
+			name = "KEY" // a user-defined key
 		}
 		at, list := path+"."+name, ""
 		for value[0] == '[' {
@@ -233,7 +231,7 @@ func addMembers(lines map[string]bool, path string, text []byte, parts map[strin
 	}
 }
 
-// neededMembers tells of each member whether a value cannot be read without it.
+// neededMembers reports for each field whether decoding requires it.
 func neededMembers(title string, t reflect.Type, text []byte) map[string]bool {
 	reads := func(text []byte) bool { return json.Unmarshal(text, reflect.New(t).Interface()) == nil }
 	var members map[string]json.RawMessage

@@ -1,6 +1,6 @@
-// Command apilist lists what programs of users can rely on, a line each, and adds
-// new lines to api/next. Its test holds the lists of all released versions against
-// today's: see docs/reference/compatibility.md.
+// Command apilist lists the public API, one feature per line, and adds new lines to api/next. Its
+// test checks the current API against the lists of all released versions. See
+// docs/reference/compatibility.md.
 package main
 
 import (
@@ -16,14 +16,14 @@ import (
 // directory in api has the lists of the newest release, and is named after its commit.
 const next = "next"
 
-// list is one text file of api.
+// list is one text file under api.
 type list struct {
 	name string
 	make func() ([]string, error)
 }
 
-// lists are made in the folder of the module. They use only what released versions
-// have as well: the test also makes the lists of these.
+// lists are generated from the module root. They use only code that released versions also have,
+// because a test generates the lists of those versions too.
 var lists = []list{
 	{"go.txt", func() ([]string, error) { return exportedNames("./client/...", "./registry/...", "./work/...") }},
 	{"go-inside.txt", func() ([]string, error) { return exportedNames("./cluster", "./decide", "./fsm", "./transport") }},
@@ -36,7 +36,7 @@ var lists = []list{
 }
 
 func main() {
-	whole := flag.String("whole", "", "write the whole lists into this `folder`, instead of new lines into api/next")
+	whole := flag.String("whole", "", "write the complete lists to this `directory` instead of adding new lines to api/next")
 	flag.Parse()
 	write := addNew
 	if *whole != "" {
@@ -48,7 +48,7 @@ func main() {
 	}
 }
 
-// addNew adds the new lines to api/next, and shows them. It takes no line away.
+// addNew adds the new lines to api/next and prints them. It never removes a line.
 func addNew() error {
 	for _, l := range lists {
 		known, err := readLists("api", l.name)
@@ -76,7 +76,7 @@ func addNew() error {
 	return nil
 }
 
-// writeWhole writes all lists of today, and the .proto files.
+// writeWhole writes the complete current lists and the protobuf descriptors.
 func writeWhole(folder string) error {
 	for _, l := range lists {
 		today, err := l.today()
@@ -98,14 +98,14 @@ func writeLines(file string, lines []string) error {
 	return os.WriteFile(file, []byte(strings.Join(lines, "\n")+"\n"), 0o644)
 }
 
-// today returns the lines in order, each once.
+// today returns the current lines, sorted and deduplicated.
 func (l *list) today() ([]string, error) {
 	lines, err := l.make()
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", l.name, err)
 	}
 	if len(lines) == 0 {
-		return nil, fmt.Errorf("%s: nothing was found to list", l.name)
+		return nil, fmt.Errorf("%s: the list is empty", l.name)
 	}
 	slices.Sort(lines)
 	return slices.Compact(lines), nil

@@ -9,7 +9,8 @@ import (
 	"path/filepath"
 )
 
-// source is a package of ours with its syntax, for lists of what only its code tells.
+// source is a package of this module with its syntax trees, for lists that only the code can
+// provide.
 type source struct {
 	files []*ast.File
 	types *types.Package

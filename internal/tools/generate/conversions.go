@@ -14,9 +14,9 @@ const module = "github.com/holdfast-registry/holdfast/"
 //	func fillFence(out *pb.Fence, in *registry.Fence)     // for lists: one allocation for all
 //	func (d *decoder) fence(m *pb.Fence) registry.Fence
 //
-// and FenceToPB and FenceFromPB for other packages. A field belongs to the one of the same
-// name. Where a function by hand only adds something, it calls fillFenceFields or
-// d.fenceFields, and the generator makes that.
+// It also writes FenceToPB and FenceFromPB for other packages. Fields are matched by name. A
+// handwritten conversion that only adds something can call fillFenceFields or d.fenceFields, which
+// are then generated.
 func (g *generator) conversions() map[string]string {
 	write := g.begin("transport/wire", "wire", "math", "google.golang.org/protobuf/proto", module+"registry", module+"registry/operation", module+"transport/pb")
 	write("var _ = math.MaxUint8\n\n")
@@ -40,7 +40,8 @@ func (g *generator) conversions() map[string]string {
 	return pairs
 }
 
-// partsOfStreams have messages with more in them, see wire/watch.go.
+// partsOfStreams lists the types whose messages have additional fields; see
+// transport/wire/watch.go.
 var partsOfStreams = map[string]bool{"EventWatch": true, "WatchedEvents": true}
 
 func (g *generator) convert(write func(string, ...any), name, message string) {
@@ -85,7 +86,7 @@ type part struct {
 	carrier field
 }
 
-// ofCalls are fields of requests that go with every call.
+// ofCalls lists the request fields that are common to all calls.
 var ofCalls = map[string]bool{"Session": true, "ReadLevel": true}
 
 // carriers are the fields of a message that carry values.
@@ -98,8 +99,8 @@ func (g *generator) carriers(message string) (fields []field) {
 	return fields
 }
 
-// partsOf finds the carriers of fields. An embedded struct is carried by a field with the
-// end of its name. inside is the path to the fields.
+// partsOf finds the message field that carries each struct field. An embedded struct is carried by
+// a field whose name is a suffix of the type's name. inside is the path to the fields.
 func (g *generator) partsOf(inside string, fields []field, message string) (parts []part) {
 	for _, f := range fields {
 		for _, carrier := range g.carriers(message) {
@@ -123,8 +124,7 @@ func (g *generator) complete(name, message string, parts []part) {
 	}
 }
 
-// toPB assigns a value to its carrier. prefix stands before the name of the value, as in
-// "in.".
+// toPB assigns a value to its message field. prefix, such as "in.", precedes the value's name.
 func (g *generator) toPB(p part, prefix string) string {
 	value, typ := prefix+p.name, p.typ
 	assign := func(format string, args ...any) string {
@@ -149,21 +149,21 @@ func (g *generator) toPB(p part, prefix string) string {
 	text := assign("%sToPB(&%s)", lower(element), value)
 	if g.leftOut(p.field) {
 		if p.carrier.required {
-			g.problem("%s is left out if it is zero, and the .proto file says that it is required", p.name)
+			g.problem("%s is omitted when zero, but the .proto file marks it as required", p.name)
 		}
 		return fmt.Sprintf("if %s {\n%s\n}", g.notZero(typ, value), text)
 	}
 	return text
 }
 
-// isOurs tells whether package registry has a type, so that a message of the same name is
-// another one.
+// isOurs reports whether package registry declares a type, which is then distinct from the message
+// of the same name.
 func (g *generator) isOurs(typ string) bool {
 	return g.registry.structs[typ] != nil || g.registry.isWord(typ)
 }
 
-// leftOut tells whether a message is sent only if the struct in it is not zero: its tags
-// say so, or it has nothing but optional parts. A function by hand decides for itself.
+// leftOut reports whether a message is omitted when its struct is zero, either because of its tags
+// or because all its fields are optional. A handwritten conversion decides for itself.
 func (g *generator) leftOut(f field) bool {
 	if g.wire.declared[lower(f.typ)+"ToPB"] {
 		return false
@@ -202,7 +202,7 @@ func (g *generator) notZero(typ, value string) string {
 	return strings.Join(all, " || ")
 }
 
-// fromPB reads a value out of its carrier.
+// fromPB reads a value from its message field.
 func (g *generator) fromPB(p part) string {
 	value, name := "m."+p.carrier.name, protoName(p.carrier)
 	element, isList := strings.CutPrefix(p.typ, "[]")

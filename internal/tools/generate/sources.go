@@ -11,7 +11,7 @@ import (
 	"strings"
 )
 
-// sources is what a package declares by hand.
+// sources holds the handwritten declarations of a package.
 type sources struct {
 	structs    map[string][]field
 	interfaces map[string][]method
@@ -19,7 +19,7 @@ type sources struct {
 	others map[string]string
 	// declared has functions and variables by name, and methods as "Type.Name".
 	declared map[string]bool
-	// words has the variable with the words of each enumeration.
+	// words maps each enum to the variable that holds its values' names.
 	words map[string]string
 	// used has all names that functions mention.
 	used map[string]bool
@@ -29,8 +29,8 @@ type field struct {
 	name, typ string
 	tag       reflect.StructTag
 	embedded  bool
-	// required: the comment in the .proto file begins with "required", or with "always" for
-	// an answer.
+	// required is true if the comment in the .proto file begins with "required", or with "always"
+	// in a response.
 	required bool
 }
 
@@ -152,10 +152,10 @@ func parameters(list *ast.FieldList) (names, typed []string) {
 	return names, typed
 }
 
-// isWord tells whether a type is an enumeration.
+// isWord reports whether a type is an enum.
 func (s *sources) isWord(typ string) bool { return s.others[typ] == "uint8" }
 
-// comparable tells whether values of a struct can be compared with ==.
+// comparable reports whether values of a struct can be compared with ==.
 func (s *sources) comparable(typ string) bool {
 	for _, f := range s.structs[typ] {
 		if f.typ == "JSON" || strings.HasPrefix(f.typ, "[]") || s.structs[f.typ] != nil && !s.comparable(f.typ) {

@@ -19,15 +19,15 @@ import (
 
 const module = "github.com/holdfast-registry/holdfast"
 
-// goPackage is what go list says of a package.
+// goPackage is a package in the output of go list.
 type goPackage struct {
 	ImportPath, Dir, Export string
 	GoFiles                 []string
-	// DepOnly packages are imported by those that were asked for.
+	// DepOnly is true for a package that is listed only as a dependency.
 	DepOnly bool
 }
 
-// compiled returns packages and all that they import, with their compiled forms.
+// compiled returns packages and their dependencies, with their export data.
 func compiled(patterns ...string) (map[string]goPackage, types.Importer, error) {
 	command := exec.Command("go", append([]string{"list", "-export", "-deps", "-json=ImportPath,Dir,Export,GoFiles,DepOnly"}, patterns...)...)
 	command.Stderr = os.Stderr
@@ -124,7 +124,7 @@ func (n *namer) addType(object *types.TypeName) {
 	default:
 		n.add("type %s %s", title, n.text(under))
 	}
-	// Methods of embedded types are among them.
+	// This includes methods promoted from embedded types.
 	values, pointers := types.NewMethodSet(named), types.NewMethodSet(types.NewPointer(named))
 	for method := range pointers.Methods() {
 		if !method.Obj().Exported() {
@@ -149,8 +149,8 @@ func (n *namer) addFields(name string, of *types.Struct) {
 	}
 }
 
-// addInterface lists what callers can call, and what whoever implements it needs. An
-// interface with unexported methods is implemented by nobody else.
+// addInterface lists an interface's methods both as features for callers and as requirements on
+// implementers. An interface with unexported methods has no outside implementers.
 func (n *namer) addInterface(title string, of *types.Interface) {
 	if !of.IsMethodSet() {
 		n.add("type %s %s", title, n.text(of))
@@ -188,7 +188,7 @@ func typeParameters(n *namer, list *types.TypeParamList) string {
 	return "[" + strings.Join(names, ", ") + "]"
 }
 
-// text writes a type without the names of parameters, which may change.
+// text formats a type without parameter names, which may change.
 func (n *namer) text(t types.Type) string {
 	text := types.TypeString(t, func(p *types.Package) string {
 		if p == n.in {

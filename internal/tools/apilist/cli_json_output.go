@@ -8,8 +8,9 @@ import (
 	"strings"
 )
 
-// addPrinted lists what each command writes with --output json. Commands are made by
-// functions that call those of their own commands, and write by emit or emitLine.
+// addPrinted lists what each command prints with --output json. It relies on two conventions: a
+// command's constructor calls those of its subcommands, and all output goes through emit or
+// emitLine.
 func (s *source) addPrinted(shapes *shapes) {
 	functions := make(map[types.Object]*ast.FuncDecl)
 	for _, file := range s.files {
@@ -49,7 +50,7 @@ func (s *source) addPrinted(shapes *shapes) {
 	}
 }
 
-// commandOf returns the name of the command that a function makes, "" for none.
+// commandOf returns the name of the command that a function constructs, or "".
 func (s *source) commandOf(function *ast.FuncDecl) (name string) {
 	read := func(text ast.Expr) {
 		if value := s.info.Types[text].Value; value != nil && value.Kind() == constant.String && name == "" {
@@ -72,15 +73,15 @@ func (s *source) commandOf(function *ast.FuncDecl) (name string) {
 	return name
 }
 
-// shapes lists values that encoding/json writes by the tags of their types.
+// shapes lists values that encoding/json encodes from their struct tags.
 type shapes struct {
 	lines map[string]bool
-	// own are the types with a form of their own that were met.
+	// own collects the types found that have their own JSON encoding.
 	own []string
 }
 
-// add lists the value at a path. Types of package registry have a name there, all
-// others are members of what they are in.
+// add lists the value at a path. Types from package registry are listed by name; all others are
+// expanded into fields of the enclosing value.
 func (s *shapes) add(path string, t types.Type) {
 	kind := s.kind(path, t)
 	if kind != "any JSON" || strings.Contains(path, ".") {

@@ -8,14 +8,14 @@ import (
 	"unicode/utf8"
 )
 
-// withoutMethods are parts of other forms, without a MarshalJSON of their own.
+// withoutMethods lists the types that are only encoded inside others, and so get no MarshalJSON.
 var withoutMethods = map[string]bool{"Backoff": true, "PastLease": true, "Author": true}
 
-// forms writes the JSON forms of package registry. The tag `form:"name"` gives the name of
-// a member that is always there, unless the field is a pointer that is nil. With omitempty
-// it is left out if it is zero, and with default it is always written and may be missing
-// when it is read. Fields with "-" are written by hand. Members have the order of the
-// fields: it belongs to the hash of a registration, and never changes.
+// forms writes the JSON encodings of package registry. The tag `form:"name"` names a field that is
+// always present, unless it is a nil pointer. With omitempty it is omitted when zero; with default
+// it is always written but optional when decoding. Fields tagged "-" are encoded by hand. JSON
+// fields follow the order of the struct, which is part of the registration hash and must never
+// change.
 func (g *generator) forms() {
 	write := g.begin("registry", "registry")
 	for _, name := range sortedKeys(g.registry.words) {
@@ -70,8 +70,8 @@ func (w *%[1]s) UnmarshalText(text []byte) error { return %[2]s.read(w, text) }
 	}
 }
 
-// membersOf returns the fields that the JSON form of a struct has. A field that was
-// forgotten would be missing in the hash of a registration too.
+// membersOf returns the fields of a struct's JSON encoding. A forgotten field would also be missing
+// from the registration hash.
 func (g *generator) membersOf(name string) (members []field) {
 	all := g.registry.structs[name]
 	if !slices.ContainsFunc(all, func(f field) bool { return f.tag.Get("form") != "" }) {
@@ -128,7 +128,7 @@ func (g *generator) writeMember(f field) string {
 		}
 		return text
 	case g.registry.structs[f.typ] == nil:
-		g.problem("the member %s has the type %s, which no JSON form has yet: add it to internal/tools/generate/forms.go, or write the form by hand", name, f.typ)
+		g.problem("field %s has unsupported type %s: add it to internal/tools/generate/json_encoding.go, or write the encoding by hand", name, f.typ)
 	case omit:
 		return call("unlessEmpty", value)
 	}
@@ -174,8 +174,7 @@ func (g *generator) readMember(f field) string {
 	return read("orDefault", otherwise+", "+reader)
 }
 
-// listForm returns the named type that a list is converted to, if it has a form of its
-// own.
+// listForm returns the named type that a list is converted to, if that has its own encoding.
 func (g *generator) listForm(typ string) string {
 	for name, underlying := range g.registry.others {
 		if underlying == typ && g.registry.declared[name+".encode"] {

@@ -8,21 +8,21 @@ import (
 	"strings"
 )
 
-// call is a method of a service, with the method of package registry that has its name.
+// call pairs an RPC with the method of the same name in package registry.
 type call struct {
 	method
 	service string
-	// arguments and answers are those of the method, without context and error.
+	// arguments and answers are the method's parameters and results, without context and error.
 	arguments, answers []part
 }
 
-// calls writes what follows from the methods of the services:
+// calls writes the code for each RPC:
 //
-//   - wire: XRequest makes a request of the arguments, XArguments reads them. XResponse and
-//     XResult do that for the answer.
+//   - wire: XRequest builds a request from the arguments, and XArguments extracts them.
+//     XResponse and XResult do the same for the response.
 //   - transport: the handler, which calls the method of the backend
 //   - client: the method
-//   - registry/operation: the value for a batch, if the .proto file has it there
+//   - registry/operation: the batch operation, if the .proto file allows the call in a batch
 func (g *generator) calls() (calls []call) {
 	for _, service := range []string{"Registry", "Admin"} {
 		for _, rpc := range g.messages.interfaces[service+"Client"] {
@@ -77,8 +77,8 @@ func (g *generator) callOf(service, name string) call {
 	return c
 }
 
-// carried finds the carriers of arguments or answers. A struct without one has its fields
-// in the message itself.
+// carried finds the message fields that carry arguments or results. A struct that has no such field
+// is flattened into the message.
 func (g *generator) carried(values []field, message string) (parts []part) {
 	carriers := g.carriers(message)
 	for _, v := range values {
@@ -101,12 +101,12 @@ func (g *generator) carried(values []field, message string) (parts []part) {
 		parts = append(parts, found...)
 	}
 	if len(parts) != len(carriers) && !g.wire.declared[strings.TrimSuffix(message, "Request")+"Arguments"] {
-		g.problem("the message %s has %d fields, and %d of them carry something: name arguments and fields alike", message, len(carriers), len(parts))
+		g.problem("the message %s has %d fields, but only %d match an argument or result: give them the same names", message, len(carriers), len(parts))
 	}
 	return parts
 }
 
-// signature lists values with their types as other packages write them.
+// signature formats values with their package-qualified types.
 func signature(names, types []string, without string) string {
 	var all []string
 	for i, typ := range types {
@@ -121,7 +121,7 @@ var exportedName = regexp.MustCompile(`(^|[^.\w])([A-Z]\w*)`)
 
 func qualified(typ string) string { return exportedName.ReplaceAllString(typ, "${1}registry.$2") }
 
-// names lists the arguments of a call, each behind a prefix.
+// names lists the arguments of a call, each with a prefix.
 func (c *call) names(prefix string, rename func(string) string) string {
 	var all []string
 	for i, name := range c.method.arguments {
@@ -134,7 +134,7 @@ func (c *call) names(prefix string, rename func(string) string) string {
 
 func same(name string) string { return name }
 
-// exported is an argument as the field of an operation.
+// exported returns an argument's name as a field of an operation.
 func exported(name string) string {
 	if rest, ok := strings.CutPrefix(name, "ttl"); ok {
 		return "TTL" + rest
@@ -175,7 +175,7 @@ func (g *generator) writeReader(write func(string, ...any), name, message, value
 	write("return %s, d.failure()\n}\n\n", names)
 }
 
-// writeSetter writes a function that sets a field which many requests have.
+// writeSetter writes a function that sets a field common to many requests.
 func (g *generator) writeSetter(write func(string, ...any), name, fieldName, typ string) {
 	write("// %s returns false if the request has no such field.\nfunc %s(request proto.Message, value %s) bool {\nswitch m := request.(type) {\n", name, name, typ)
 	for _, message := range sortedKeys(g.messages.structs) {
@@ -186,7 +186,7 @@ func (g *generator) writeSetter(write func(string, ...any), name, fieldName, typ
 	write("default:\nreturn false\n}\nreturn true\n}\n\n")
 }
 
-// writeBatch writes the operations, and how they are sent.
+// writeBatch writes the batch operations and their wire conversions.
 func (g *generator) writeBatch(wire func(string, ...any), calls []call) {
 	calls = slices.DeleteFunc(slices.Clone(calls), func(c call) bool { return g.messages.structs["BatchOperation_"+c.name] == nil })
 	write := g.begin("registry/operation", "operation", "context", module+"registry")
@@ -204,7 +204,7 @@ func (g *generator) writeBatch(wire func(string, ...any), calls []call) {
 		fields := g.registry.structs["OperationAnswer"]
 		answer := slices.IndexFunc(fields, func(f field) bool { return f.typ == "*"+c.returns[0] })
 		if answer < 0 {
-			g.problem("registry.OperationAnswer has no field for %s, the answer of %s", c.returns[0], c.name)
+			g.problem("registry.OperationAnswer has no field for %s, the result of %s", c.returns[0], c.name)
 			continue
 		}
 		write("answer, err := %s\nreturn registry.OperationAnswer{%s: &answer}, err\n}\n\n", method, fields[answer].name)

@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast-registry/holdfast/transport/wire"
 )
 
-// errorLines lists the catalogue of errors.
+// errorLines lists the error catalog.
 func errorLines() ([]string, error) {
 	var lines []string
 	for _, info := range registry.Codes() {
@@ -30,8 +30,8 @@ func errorLines() ([]string, error) {
 
 var metricRow = regexp.MustCompile("(?m)^\\| `(holdfast_[a-z_]+)` \\| (\\w+) \\| ([a-z, ]*?) ?\\|")
 
-// metricLines lists the metrics as their page has them, which a test compares with
-// running nodes.
+// metricLines lists the metrics from their reference page, which a test checks against running
+// nodes.
 func metricLines() ([]string, error) {
 	text, err := os.ReadFile("docs/reference/metrics.md")
 	var lines []string

@@ -10,12 +10,12 @@ import (
 	"strings"
 )
 
-// known has the lines of one list, with the version that each came with.
+// known maps each line of a list to the version that introduced it.
 type known map[string]string
 
-// readLists reads a list of all versions.
-func readLists(folder, name string) (known, error) {
-	files, err := filepath.Glob(filepath.Join(folder, "*", name))
+// readLists reads the named list from every version's directory.
+func readLists(dir, name string) (known, error) {
+	files, err := filepath.Glob(filepath.Join(dir, "*", name))
 	if err != nil {
 		return nil, err
 	}
@@ -35,12 +35,11 @@ func readLists(folder, name string) (known, error) {
 	return lines, nil
 }
 
-// needs stands in lines that ask something of users: a method of an interface that
-// they implement, a flag or a member that must be there. There may be fewer of these
-// for what is released, and never more.
+// needs marks a line that states a requirement on users: a method of an interface that they
+// implement, or a required flag or field. A released API may drop requirements, but never gain any.
 const needs = " needs "
 
-// asksMore tells whether a new line asks more of users of something that is released.
+// asksMore reports whether a new line adds a requirement to a released API.
 func (k known) asksMore(line string) bool {
 	subject, _, asks := strings.Cut(line, needs)
 	version := k[subject]
@@ -57,33 +56,33 @@ func (k known) added(today []string) (lines []string) {
 	return lines
 }
 
-// judge says what is wrong with the lines of today. excepted are lines that may go, or
-// ask more, all the same.
+// judge returns the compatibility problems in the current lines. Lines in excepted may be removed
+// or add a requirement.
 func (k known) judge(name string, today []string, excepted map[string]bool) (wrong []string) {
 	for _, line := range today {
 		if k[line] == "" && k.asksMore(line) && !excepted[line] {
-			wrong = append(wrong, fmt.Sprintf("%s: %q is new for something that is released, so programs that work today would fail. "+
-				"Let it be left out, or offer it beside the old: docs/reference/compatibility.md says how", name, line))
+			wrong = append(wrong, fmt.Sprintf("%s: %q adds a requirement to a released API, which would break existing clients. "+
+				"Make it optional, or add a new API alongside the old one: see docs/reference/compatibility.md", name, line))
 		}
 	}
 	for _, line := range slices.Sorted(maps.Keys(k)) {
 		switch {
 		case slices.Contains(today, line) || excepted[line] || k[line] != next && strings.Contains(line, needs):
 		case k[line] == next:
-			wrong = append(wrong, fmt.Sprintf("api/next/%s has %q, which is gone and was never released: take the line out", name, line))
+			wrong = append(wrong, fmt.Sprintf("api/next/%s has %q, which was removed before it was released: delete the line", name, line))
 		default:
-			wrong = append(wrong, fmt.Sprintf("%s: %q is gone or changed, and programs of users rely on it. "+
-				"Keep it as it was, and offer the better one beside it: docs/reference/compatibility.md says how", name, line))
+			wrong = append(wrong, fmt.Sprintf("%s: %q was removed or changed, but existing clients rely on it. "+
+				"Restore it, and add the replacement alongside it: see docs/reference/compatibility.md", name, line))
 		}
 	}
 	if added := k.added(today); len(added) > 0 {
-		wrong = append(wrong, fmt.Sprintf("%s has new lines. If users are to rely on them from the next release on, run \"go run ./internal/tools/apilist\" and commit api/next:\n\t%s",
+		wrong = append(wrong, fmt.Sprintf("%s has new lines. To make them part of the next release's API, run \"go run ./internal/tools/apilist\" and commit api/next:\n\t%s",
 			name, strings.Join(added, "\n\t")))
 	}
 	return wrong
 }
 
-// exception is a line that docs/reference/compatibility.md lets go, with a reason.
+// exception matches a line that docs/reference/compatibility.md exempts, with a reason.
 var exception = regexp.MustCompile("(?m)^\\* `([^`\n]+)`: \\S")
 
 func exceptions(page string) map[string]bool {

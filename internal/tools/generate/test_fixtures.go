@@ -5,9 +5,9 @@ import (
 	"strings"
 )
 
-// tests writes the parts of tests that are alike for each type and each call: what must
-// survive the wire, a backend that records its calls, and the calls with arguments of which
-// each field is set.
+// tests writes the test code that is the same for every type and call: the values that must survive
+// a round trip over the wire, a backend that records its calls, and the calls with fully populated
+// arguments.
 func (g *generator) tests(calls []call, pairs map[string]string) {
 	write := g.begin("transport/wire/_test", "wire")
 	write("var trips = []trip{\n")
@@ -23,7 +23,7 @@ func (g *generator) tests(calls []call, pairs map[string]string) {
 	var rows, cases strings.Builder
 	for _, c := range calls {
 		if c.name == "Batch" || c.name == "CreateToken" || c.name == "DurabilityTier" {
-			continue // by hand: they are unlike all others
+			continue // special cases with handwritten tests
 		}
 		var full, recorded []string
 		for i, typ := range c.types[1:] {
