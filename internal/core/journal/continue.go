@@ -134,7 +134,7 @@ func finished(outcomes map[Path]*plannedEvent, path Path) bool {
 	return false
 }
 
-// discardCauses discards the failures that ended the job, and the interruptions and expiries after
+// discardCauses discards the failures that failed the job, and the interruptions and expiries after
 // which no step started. With check it also looks for what makes that unsafe.
 func (p *Plan) discardCauses(output *registry.ProcessAwaitOutput, check bool) {
 	outcomes := p.outcomes()

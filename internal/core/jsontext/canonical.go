@@ -27,13 +27,12 @@ func AppendString(dst []byte, s string) []byte {
 	return append(dst, '"')
 }
 
-// canonicalizer writes canonical text while it scans. It writes the members of
-// an object in the order in which they come and sorts them afterwards, only if
-// that is needed.
+// canonicalizer writes canonical text while it scans. It writes the fields of an object in input
+// order, and sorts them afterwards only if necessary.
 type canonicalizer struct {
 	Scanner
 	dst []byte
-	// members is a stack with the members of all open objects.
+	// members is a stack of the fields of all open objects.
 	members []member
 	// scratch is the buffer for sorting, hashBuffer that for text which is only
 	// hashed.
@@ -43,8 +42,8 @@ type canonicalizer struct {
 	foldZero bool
 }
 
-// member is a member of an open object: its decoded key, and the place of its
-// canonical text in dst.
+// member is a field of an open object: its decoded key, and the position of its canonical text in
+// dst.
 type member struct {
 	key        []byte
 	start, end int
@@ -54,12 +53,11 @@ type member struct {
 // payload.
 var canonicalizers = sync.Pool{New: func() any { return new(canonicalizer) }}
 
-// A canonicalizer with larger buffers than these does not keep them.
+// Buffers larger than these are not pooled.
 const maxPooledBytes, maxPooledMembers = 64 << 10, 1 << 10
 
-// Append appends the canonical text of raw, in which at most maxDepth brackets
-// may be open. With foldZero -0.0 becomes 0.0, for comparisons. After an error
-// dst is as before.
+// Append appends the canonical text of raw, which may be nested at most maxDepth deep. With
+// foldZero, -0.0 becomes 0.0, for comparisons. On error, dst is unchanged.
 func Append(dst []byte, raw []byte, maxDepth int, foldZero bool) ([]byte, error) {
 	c := canonicalizers.Get().(*canonicalizer)
 	c.dst, c.foldZero = dst, foldZero
@@ -220,8 +218,7 @@ func (c *canonicalizer) dropMembers(base int) {
 	c.members = c.members[:base]
 }
 
-// sortMembers sorts the members in dst from body on. Of equal keys it keeps the
-// last.
+// sortMembers sorts the fields in dst, starting at body. The last of duplicate keys wins.
 func (c *canonicalizer) sortMembers(body int, members []member) {
 	c.scratch = append(c.scratch[:0], c.dst[body:]...)
 	slices.SortStableFunc(members, func(a, b member) int { return bytes.Compare(a.key, b.key) })
@@ -237,8 +234,7 @@ func (c *canonicalizer) sortMembers(body int, members []member) {
 	}
 }
 
-// appendCanonicalBody appends a string. Without other escapes than those of canonical
-// text it is copied.
+// appendCanonicalBody appends a string. If it has only canonical escapes, it is copied as is.
 func appendCanonicalBody(dst, body []byte, otherEscapes bool) []byte {
 	dst = append(dst, '"')
 	if !otherEscapes {

@@ -5,10 +5,9 @@ import (
 	"unicode/utf8"
 )
 
-// Decode returns the value of a JSON text, in which at most maxDepth brackets may be
-// open, in the types of encoding/json. Numbers are of type json.Number and in canonical
-// form. So their exponents are small, and exact fractions of them need little memory. Of
-// equal keys the last counts.
+// Decode parses JSON text, nested at most maxDepth deep, into the types of encoding/json. Numbers
+// become json.Number in canonical form, so their exponents are small and converting them to exact
+// fractions takes little memory. The last of duplicate keys wins.
 func Decode(raw []byte, maxDepth int) (any, error) {
 	if !utf8.Valid(raw) {
 		return nil, invalidUTF8(raw)

@@ -6,21 +6,19 @@ import (
 	"strconv"
 )
 
-// Absent tells whether there is no value, or null.
+// Absent reports whether a value is missing or null.
 func Absent(value []byte) bool {
 	return len(value) == 0 || string(bytes.Trim(value, " \t\r\n")) == "null"
 }
 
-// First returns the first byte after white space, which tells the kind of a
-// value, or 0.
+// First returns the first byte after white space, which identifies the type of a value, or 0.
 func First(value []byte) byte {
 	s := Scanner{src: value}
 	s.space()
 	return s.Peek()
 }
 
-// Unquote returns what a JSON string stands for; ok is false for other values.
-// The value must have passed Check.
+// Unquote decodes a JSON string; ok is false for other values. The value must have passed [Check].
 func Unquote(value []byte) (text string, ok bool) {
 	s := Scanner{src: value}
 	s.space()
@@ -55,8 +53,8 @@ func Truthy(value []byte) bool {
 	}
 }
 
-// Child returns the member with this name or the element with this index, or
-// nil. The value must have passed Check.
+// Child returns the field with the given name or the element with the given index, or nil. The
+// value must have passed [Check].
 func Child(value []byte, token string) []byte {
 	s := Scanner{src: value, maxDepth: math.MaxInt, checked: true}
 	s.space()
@@ -74,7 +72,7 @@ func Child(value []byte, token string) []byte {
 	}
 }
 
-// findMember returns the last member with this name.
+// findMember returns the last field with the given name.
 func (s *Scanner) findMember(name string) []byte {
 	var found []byte
 	if s.Enter(0) != nil {

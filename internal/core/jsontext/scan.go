@@ -16,16 +16,16 @@ import (
 // large integers into floats, ignores the case of names, and replaces lone
 // surrogates and invalid UTF-8 by U+FFFD.
 
-// SyntaxError says what is wrong with a JSON text, and where.
+// SyntaxError describes an error in JSON text and its position.
 type SyntaxError struct {
-	// before is the text before the fault.
+	// before is the text before the error.
 	before []byte
 	what   string
 	// TooDeep texts are valid JSON, but not accepted.
 	TooDeep bool
 }
 
-// Error gives the place as editors do: columns count characters, from 1.
+// Error reports the position as editors do: columns count characters, starting at 1.
 func (e *SyntaxError) Error() string {
 	line := e.before[bytes.LastIndexByte(e.before, '\n')+1:]
 	return fmt.Sprintf("%s at line %d, column %d", e.what, 1+bytes.Count(e.before, []byte{'\n'}), 1+utf8.RuneCount(line))
@@ -53,13 +53,12 @@ type Scanner struct {
 	otherEscapes bool
 }
 
-// NewScanner returns a scanner at the beginning of a text, in which at most
-// maxDepth brackets may be open.
+// NewScanner returns a scanner at the start of a text that may be nested at most maxDepth deep.
 func NewScanner(src []byte, maxDepth int) *Scanner { return &Scanner{src: src, maxDepth: maxDepth} }
 
 func (s *Scanner) fail(what string) error { return &SyntaxError{before: s.src[:s.pos], what: what} }
 
-// expected also says what people have mistyped most probably.
+// expected returns a syntax error, with a hint for common typos.
 func (s *Scanner) expected(what string) error {
 	next := s.Peek()
 	switch {
@@ -276,8 +275,8 @@ func AppendUnescaped(dst, body []byte) []byte {
 	return dst
 }
 
-// number is a scanned number. Numbers that are no 64-bit integers are floats
-// (spec 2.2); only they have a value.
+// number is a scanned number. Numbers that are not 64-bit integers are floats (spec 2.2), and only
+// those have a value.
 type number struct {
 	text  []byte
 	float bool
@@ -331,8 +330,8 @@ func (s *Scanner) number() (number, error) {
 	return number{text: text, float: true, value: value}, nil
 }
 
-// fitsInteger tells whether the digits fit a u64, or an i64 if they are
-// negative. -0 does not: it is a float.
+// fitsInteger reports whether the digits fit a uint64, or an int64 if negative. -0 does not: it is
+// a float.
 func fitsInteger(magnitude []byte, negative bool) bool {
 	limit := "18446744073709551615"
 	if negative {

@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// Address reads the host:port that a person wrote. An address of the web, such as
-// http://127.0.0.1:7400/ui/, is taken for its host and port.
+// Address parses a user-supplied host:port. It also accepts a URL such as
+// http://127.0.0.1:7400/ui/, and takes its host and port.
 func Address(text string) (string, error) {
 	addr := strings.TrimSpace(text)
 	if scheme, rest, ok := strings.Cut(addr, "://"); ok && (scheme == "http" || scheme == "https") {

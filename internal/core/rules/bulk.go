@@ -9,12 +9,12 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// ValidateReason checks the text with which somebody explains a repair.
+// ValidateReason checks the reason that an operator gives for a repair.
 func ValidateReason(reason string) error {
 	return validateText("reason", reason, registry.MaxReasonBytes)
 }
 
-// ValidateContinuation checks how a process is to go on. Spec A32.
+// ValidateContinuation checks the options of a continue or restart. Spec A32.
 func ValidateContinuation(how registry.Continuation) error {
 	if how.Restart && how.From != "" {
 		return invalid("from", "a restart always begins at the first step: omit from, or use continue")
@@ -22,12 +22,12 @@ func ValidateContinuation(how registry.Continuation) error {
 	return cmp.Or(ValidateString("from", how.From), ValidateReason(how.Reason))
 }
 
-// ContinuationOf returns how the processes of a bulk go on.
+// ContinuationOf returns the options with which a bulk operation continues each process.
 func ContinuationOf(spec registry.BulkSpec) registry.Continuation {
 	return registry.Continuation{Restart: spec.Action == registry.BulkRestart, From: spec.From, IncludeOnce: spec.IncludeOnce, Reason: spec.Reason}
 }
 
-// ValidateBulk checks a bulk. Spec A33.
+// ValidateBulk checks the spec of a bulk operation. Spec A33.
 func ValidateBulk(spec registry.BulkSpec) error {
 	f, continues := spec.Filter, spec.Action.Continues()
 	err := cmp.Or(ValidateFilter(f), ValidateString("filter.definition", string(f.Definition)), ValidateContinuation(ContinuationOf(spec)), validateDelay("over_ms", spec.OverMs))
@@ -50,7 +50,7 @@ func ValidateBulk(spec registry.BulkSpec) error {
 	return nil
 }
 
-// DescribeBulk says the options of a bulk, and the parts of its filter that leave something out.
+// DescribeBulk summarizes the options of a bulk operation and the restrictions in its filter.
 func DescribeBulk(spec registry.BulkSpec) string {
 	var parts []string
 	add := func(given bool, format string, args ...any) {

@@ -6,11 +6,11 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// Epoch returns the life from which the idempotency keys of a job's steps are derived, given the
-// Life and PastLives of its record. Spec 9.3.
+// Epoch returns the generation from which the idempotency keys of a job's steps are derived, given
+// the Life and PastLives of its record. Spec 9.3.
 //
-// A continue before format 3 stores no epoch, so the oldest life on the record stands in for it.
-// The state machine calls Epoch, so its result must never change.
+// A continue before format 3 stores no epoch, so the oldest generation on the record is used. The
+// state machine calls Epoch, so its result must never change.
 func Epoch(life uint64, past []registry.PastLife) uint64 {
 	if len(past) == 0 {
 		return life

@@ -28,7 +28,7 @@ func ValidateQuery(q registry.ProcessQuery) error {
 	return ValidateFilter(q.Filter)
 }
 
-// The codes with which package work ends a job whose handler has not chosen one.
+// The failure codes that package work uses when the handler has not chosen one.
 const (
 	FailureHandler     = "handler_failed"
 	FailurePanic       = "panic"
@@ -39,8 +39,8 @@ const (
 	FailureInterrupted = "interrupted"
 )
 
-// Unforeseen tells a failure that happened to a program from one that it has chosen, such as a
-// refused approval. Spec 5.49.
+// Unforeseen distinguishes an unexpected failure from one that the application chose, such as a
+// denied approval. Spec 5.49.
 func Unforeseen(failure *registry.ProcessAwaitOutput) bool {
 	switch failure.Class {
 	case registry.ClassInternal, registry.ClassUnavailable, registry.ClassResourceLimit, registry.ClassTimeout:
@@ -49,8 +49,8 @@ func Unforeseen(failure *registry.ProcessAwaitOutput) bool {
 	return slices.Contains([]string{FailureHandler, FailurePanic, FailureOutput, FailureCannotWait, FailureStepChanged, FailureInvalidStep, FailureInterrupted}, failure.Code)
 }
 
-// FailureCode is the code of the failure with which a process has ended, or its
-// [LatestFailureCode] while it runs. It is empty without such a failure.
+// FailureCode returns the failure code of a finished process, or the [LatestFailureCode] of a
+// running one. It is empty if there is no such failure.
 func FailureCode(r *registry.ProcessRecord) string {
 	if output := r.Status.AwaitOutput; output != nil {
 		return output.Code

@@ -5,15 +5,15 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// Payload is the payload of an event. Only CheckPayload makes one, so nobody has to
-// check it again.
+// Payload is a validated event payload. Only [CheckPayload] creates one, so it never needs to be
+// checked again.
 type Payload struct {
 	text registry.JSON
 	hash [32]byte
 }
 
-// CheckPayload reads a payload once, to check and to hash it. It fails as
-// registry.CheckJSON does, with this field.
+// CheckPayload validates and hashes a payload in one pass. It returns the errors of
+// [registry.CheckJSON] for the given field.
 func CheckPayload(field, eventType string, text registry.JSON) (Payload, error) {
 	if len(text) <= registry.MaxJSONBytes {
 		if hash, err := jsontext.Hash(eventType, text, registry.MaxJSONDepth); err == nil {

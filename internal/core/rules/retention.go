@@ -6,7 +6,7 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// ValidateRetention checks a rule of retention. Spec A29.
+// ValidateRetention checks a retention rule. Spec A29.
 func ValidateRetention(rule registry.RetentionRule) error {
 	if err := ValidateString("rule.kind", rule.Kind); err != nil {
 		return err

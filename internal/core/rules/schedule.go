@@ -7,11 +7,11 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// longestRun is what the id of a job has behind the name of its schedule, but for its kind.
+// longestRun is the longest suffix that a job ID adds to its schedule's name, excluding the kind.
 const longestRun = "-by-hand-20060102T150405Z-"
 
-// ValidateScheduleSpec checks a spec whose registrations are complete (CompleteRegistration).
-// It reads neither times nor payload schemas.
+// ValidateScheduleSpec checks a spec whose registrations are complete ([CompleteRegistration]). It
+// parses neither cron expressions nor payload schemas.
 func ValidateScheduleSpec(spec registry.ScheduleSpec) error {
 	if count := len(spec.Jobs); count == 0 {
 		return invalid("spec.jobs", "the schedule has no job: add one with a cron expression")
@@ -50,7 +50,7 @@ func ValidateScheduleSpec(spec registry.ScheduleSpec) error {
 	return nil
 }
 
-// ValidateDeclaration checks a declaration, but for its spec.
+// ValidateDeclaration checks a declaration, except for its spec.
 func ValidateDeclaration(d registry.ScheduleDeclaration) error {
 	if d.TTLMs < registry.MinScheduleTTLMs || d.TTLMs > registry.MaxScheduleTTLMs {
 		return invalid("ttl_ms", "ttl_ms is %d: give %d to %d", d.TTLMs, registry.MinScheduleTTLMs, registry.MaxScheduleTTLMs)

@@ -113,8 +113,8 @@ func (e evaluation) textOf(value registry.JSON) (string, error) {
 	return string(text), err
 }
 
-// lookup returns the value at a JSON pointer, or nil. It is also nil if the work
-// is too much.
+// lookup returns the value at a JSON pointer. It returns nil if there is none or the CPU budget is
+// exhausted.
 func (e evaluation) lookup(pointer string) registry.JSON {
 	value := e.payload
 	if pointer == "" {

@@ -25,17 +25,17 @@ func (w MaterialisedWake) Wake(processID string, sequence uint64) registry.Event
 	return registry.EventWake{Input: w.Input, DedupeKey: key}
 }
 
-// Materialised is what an event will cause.
+// Materialised holds the effects of an event.
 type Materialised struct {
 	Terminal *registry.EventTerminal
 	Wake     *MaterialisedWake
 }
 
-// Materialise evaluates what the event's type declares, first the terminal,
-// then the wake. The result shares memory with the payload. Errors: PayloadRejected
-// if a pointer does not match, if the selected output has another kind than the
-// declared state, or if a terminal other than completed has no selector; TooLarge if
-// a text is over MaxMaterialisedBytes, or the work is too much. Spec 4.3 to 4.5, A17.
+// Materialise evaluates the semantics that the event's type declares: first the terminal, then the
+// wake. The result shares memory with the payload. It returns PayloadRejected if a pointer does not
+// match, if the kind of the selected output differs from the declared state, or if a terminal other
+// than completed has no selector; and TooLarge if a text exceeds MaxMaterialisedBytes or the CPU
+// budget is exhausted. Spec 4.3 to 4.5, A17.
 func Materialise(t registry.ProcessEventType, payload Payload, work *Work) (Materialised, error) {
 	if t.Semantics.Terminal == nil && t.Semantics.Wake == nil {
 		return Materialised{}, nil

@@ -133,9 +133,9 @@ func ValidateDescriptor(d registry.ProcessHandleDescriptor) error {
 	return validateOptional("descriptor.label", d.Label)
 }
 
-// ValidateOwner checks the identity of an owner. A local process must name its
-// host and boot. Otherwise two owners without them would seem to be on the same
-// host, and one could judge the other dead. Spec 3.17, A5.
+// ValidateOwner checks the identity of an owner. A local process must name its host and boot.
+// Otherwise two owners without them would appear to be on the same host, and one could declare the
+// other dead. Spec 3.17, A5.
 func ValidateOwner(field string, o registry.LeaseOwnerIdentity) error {
 	if err := ValidateID(field+".owner_id", o.OwnerID); err != nil {
 		return err
@@ -309,7 +309,7 @@ func ValidateEventWatch(w registry.EventWatch) error {
 	return ValidateString("event_type", w.EventType)
 }
 
-// CutText shortens a text to at most limit bytes, at the end of a character.
+// CutText truncates a text to at most limit bytes, at a character boundary.
 func CutText(text string, limit int) string {
 	if len(text) <= limit {
 		return text

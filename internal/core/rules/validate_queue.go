@@ -34,7 +34,7 @@ func ValidateClaimNext(r registry.ClaimNextRequest) error {
 	return nil
 }
 
-// ValidateEndCount checks how many ends travel together.
+// ValidateEndCount checks the number of completions in one request.
 func ValidateEndCount(count int) error {
 	if count > registry.MaxEnds {
 		return tooLarge("ends", "ends", registry.MaxEnds, count)
@@ -45,7 +45,7 @@ func ValidateEndCount(count int) error {
 	return nil
 }
 
-// ValidateRetry checks how a process is given back.
+// ValidateRetry checks the options for releasing a process for a retry.
 func ValidateRetry(r registry.Retry) error {
 	if err := ValidateMoment("not_before", r.NotBefore); err != nil || r.Failure == nil {
 		return err
@@ -56,7 +56,7 @@ func ValidateRetry(r registry.Retry) error {
 	return validateStrings(text{"failure.code", r.Failure.Code}, text{"failure.message", r.Failure.Message})
 }
 
-// ValidateMoment checks a time to come; the zero value is none.
+// ValidateMoment checks a future time; the zero value means none.
 func ValidateMoment(field string, m registry.Moment) error {
 	if m.AfterMs > 0 && m.AtMs > 0 {
 		return invalid(field, "%s has after_ms and at_ms: give one of them", field)
@@ -131,7 +131,7 @@ func ValidateUpdate(processID string, c registry.ProcessUpdate) error {
 	return validateEventTypes(processID, c.EventTypes)
 }
 
-// ValidateParking checks what a process is to wait for.
+// ValidateParking checks the wait condition of a suspended process.
 func ValidateParking(p registry.Parking) error {
 	if len(p.EventTypes) == 0 && p.Until == (registry.Moment{}) && p.ProcessID == "" {
 		return invalid("parking", "parking has no condition to wait for: specify event types, a time or a process")

@@ -332,17 +332,15 @@ func (c *selectorCheck) selector(at string, s *registry.Selector, depth int) err
 	return nil
 }
 
-// RegistrationMemory is about how many bytes a registration takes in memory.
+// RegistrationMemory estimates the size of a registration in memory, in bytes.
 func RegistrationMemory(r *registry.ProcessRegistration) int { return registrationSize(r, 128) }
 
-// RegistrationBytes is about how much a registration takes on the wire, with the core
-// types.
+// RegistrationBytes estimates the size of a registration on the wire, including the core types.
 func RegistrationBytes(r *registry.ProcessRegistration) int { return registrationSize(r, 32) }
 
-// registrationSize is the length of the texts that can be long, and so many bytes more for
-// each event type and selector. Without these it is the approximate size on the
-// wire. Only a registration can have so many large values that they exceed
-// MaxRequestBytes.
+// registrationSize sums the lengths of the potentially long fields, plus a given overhead for each
+// event type and selector. Without the overhead it approximates the wire size. Only a registration
+// can have enough large values to exceed MaxRequestBytes.
 func registrationSize(r *registry.ProcessRegistration, each int) int {
 	p := &r.Input
 	size := len(r.ID) + len(p.Call) + len(p.Engine) + len(p.Payload) + len(p.CreateRequest) + len(p.TurnInput) +

@@ -9,8 +9,7 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// appendEvent is 5.12, with the order of A2. The numbers are those of its
-// steps.
+// appendEvent models spec 5.12, in the order of spec A2. The numbers are the spec's steps.
 func (s *State) appendEvent(op AppendEvent) Answer {
 	p := s.Processes[op.ProcessID]
 	declared := p.declared(op.Request.EventType)
@@ -88,7 +87,7 @@ func (s *State) append(op AppendEvent, p *Process, declared *registry.ProcessEve
 	return p.appendAnswer(e, request.WakeTargetScope) // 10
 }
 
-// store appends an event and does what it causes.
+// store appends an event and applies its effects.
 func (s *State) store(p *Process, e Event) {
 	p.Events = append(p.Events, e)
 	if parked := p.Runs.Parked; parked != nil && signalledBy(*parked, e.ProcessEvent) {
@@ -106,14 +105,14 @@ func (s *State) store(p *Process, e Event) {
 	}
 }
 
-// cancelled is what a request to cancel stands for. A28.
+// cancelled returns the output that a cancellation request produces. See spec A28.
 func cancelled(payload registry.JSON) registry.ProcessAwaitOutput {
 	var reason string
 	_ = json.Unmarshal(members(payload)["reason"], &reason)
 	return registry.ProcessAwaitOutput{Kind: registry.OutputCancelled, Message: reason}
 }
 
-// endIdle ends a process if nobody runs it, all in one revision. A28.
+// endIdle finishes a process that no worker is running, within one revision. See spec A28.
 func (s *State) endIdle(p *Process, before uint64, output registry.ProcessAwaitOutput) {
 	if p.State == registry.StateRunning && s.isIdle(p) {
 		s.Revision = before
@@ -121,7 +120,7 @@ func (s *State) endIdle(p *Process, before uint64, output registry.ProcessAwaitO
 	}
 }
 
-// endByStore writes the end of a process that no owner writes. A28.
+// endByStore writes a terminal event on behalf of the registry instead of an owner. See spec A28.
 func (s *State) endByStore(p *Process, output registry.ProcessAwaitOutput) {
 	id, state := p.Registration.ID, output.Kind.State()
 	e := registry.ProcessEvent{
@@ -151,7 +150,7 @@ func (p *Process) declared(name string) *registry.ProcessEventType {
 	return nil
 }
 
-// appendAnswer is an event with its delivery. 4.6.
+// appendAnswer returns an event with its wake delivery. See spec 4.6.
 func (p *Process) appendAnswer(e registry.ProcessEvent, target *registry.SessionScope) Answer {
 	a := Answer{Event: &e}
 	if target == nil {
@@ -186,7 +185,7 @@ func (s *State) selectEvents(id string, wanted func(p *Process, e Event) bool) A
 	})
 }
 
-// EventsAfter is 5.13.
+// EventsAfter models spec 5.13.
 type EventsAfter struct {
 	ProcessID string
 	After     uint64
@@ -196,7 +195,7 @@ func (op EventsAfter) step(s *State) Answer {
 	return s.selectEvents(op.ProcessID, func(_ *Process, e Event) bool { return e.Sequence > op.After })
 }
 
-// RecentEvents is 5.15.
+// RecentEvents models spec 5.15.
 type RecentEvents struct {
 	ProcessID string
 	Limit     uint64
@@ -209,7 +208,7 @@ func (op RecentEvents) step(s *State) Answer {
 	})
 }
 
-// CountEventsThrough is 5.14.
+// CountEventsThrough models spec 5.14.
 type CountEventsThrough struct {
 	ProcessID string
 	EventType string
@@ -224,7 +223,7 @@ func (op CountEventsThrough) step(s *State) Answer {
 	return a
 }
 
-// WakeEventsAfter is 5.16. It does not matter whether the wake had a target.
+// WakeEventsAfter models spec 5.16. It does not matter whether the wake had a target.
 type WakeEventsAfter struct {
 	ProcessID string
 	After     uint64
@@ -236,11 +235,11 @@ func (op WakeEventsAfter) step(s *State) Answer {
 	})
 }
 
-// lastSequence is the highest possible one: 100,000 events and the four that
-// can end a process. A16.
+// lastSequence is the highest possible sequence: 100,000 events plus the four that can finish a
+// process. See spec A16.
 const lastSequence = 100_004
 
-// ackWake is 5.24. The event need not exist yet.
+// ackWake models spec 5.24. The event need not exist yet.
 func (s *State) ackWake(op AckWake) Answer {
 	return s.withProcess(op.ProcessID, func(p *Process) Answer {
 		if op.Sequence > 0 && op.Sequence <= lastSequence && !p.Acked[op.Sequence] {

@@ -8,7 +8,7 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// grantHandle is 5.4. A repeat is a change, even with an equal descriptor.
+// grantHandle models spec 5.4. A repeat is a change, even with an equal descriptor.
 func (s *State) grantHandle(op GrantHandle) Answer {
 	return s.withProcess(op.ProcessID, func(*Process) Answer {
 		key := Grant{op.Scope, op.ProcessID}
@@ -18,7 +18,7 @@ func (s *State) grantHandle(op GrantHandle) Answer {
 	})
 }
 
-// revokeHandle is 5.5.
+// revokeHandle models spec 5.5.
 func (s *State) revokeHandle(op RevokeHandle) Answer {
 	key := Grant(op)
 	if _, ok := s.Grants[key]; ok {
@@ -28,7 +28,7 @@ func (s *State) revokeHandle(op RevokeHandle) Answer {
 	return Answer{}
 }
 
-// transferHandleGrants is 5.6.
+// transferHandleGrants models spec 5.6.
 func (s *State) transferHandleGrants(op TransferHandleGrants) Answer {
 	moved := maps.Clone(s.Grants)
 	for _, id := range op.ProcessIDs {
@@ -48,7 +48,7 @@ func (s *State) transferHandleGrants(op TransferHandleGrants) Answer {
 	return Answer{}
 }
 
-// ListHandleGrants is 5.7, and 5.8 with Live.
+// ListHandleGrants models spec 5.7, and 5.8 with Live.
 type ListHandleGrants struct {
 	Scope registry.SessionScope
 	Live  bool
@@ -64,7 +64,7 @@ func (op ListHandleGrants) step(s *State) Answer {
 	return a
 }
 
-// HasHandleGrant is 5.9.
+// HasHandleGrant models spec 5.9.
 type HasHandleGrant struct {
 	Scope     registry.SessionScope
 	ProcessID string
@@ -75,8 +75,8 @@ func (op HasHandleGrant) step(s *State) Answer {
 	return Answer{Has: ok}
 }
 
-// HandleGrantsForProcess is 5.10. Within a session, scope ids and frames have
-// the same order.
+// HandleGrantsForProcess models spec 5.10. Within a session, scope ids and frames have the same
+// order.
 type HandleGrantsForProcess struct{ ProcessID string }
 
 func (op HandleGrantsForProcess) step(s *State) Answer {
@@ -106,7 +106,7 @@ func (s *State) grants(wanted func(Grant) bool) []registry.ProcessHandleGrant {
 	return grants
 }
 
-// deleteSessionProcessState is 5.11.
+// deleteSessionProcessState models spec 5.11.
 func (s *State) deleteSessionProcessState(op DeleteSessionProcessState) Answer {
 	report := registry.ProcessSessionDeleteReport{SessionID: op.SessionID}
 	lost := map[string]bool{}

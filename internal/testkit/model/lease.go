@@ -2,10 +2,10 @@ package model
 
 import "github.com/holdfast-registry/holdfast/registry"
 
-// live is A4.
+// live models spec A4.
 func (s *State) live(l Lease) bool { return l.Held && l.EndMs > s.LeaseTimeMs }
 
-// leaseOf is the lease as callers see it. A4.
+// leaseOf is the lease as callers see it. See spec A4.
 func (s *State) leaseOf(p *Process) *registry.ProcessLease {
 	l := p.Lease
 	return &registry.ProcessLease{
@@ -18,8 +18,8 @@ func sameIncarnation(a, b registry.LeaseOwnerIdentity) bool {
 	return a.OwnerID == b.OwnerID && a.IncarnationID == b.IncarnationID
 }
 
-// ClaimProcessLease is 5.26 with A6. Token is the one that the implementation
-// chose, if it granted a lease.
+// ClaimProcessLease models spec 5.26 with A6. Token is the one that the implementation chose, if it
+// granted a lease.
 type ClaimProcessLease struct {
 	ProcessID string
 	Owner     registry.LeaseOwnerIdentity
@@ -39,7 +39,7 @@ func (op ClaimProcessLease) step(s *State) Answer {
 	})
 }
 
-// ReclaimProcessLease is 5.27 with A5 and A6.
+// ReclaimProcessLease models spec 5.27 with A5 and A6.
 type ReclaimProcessLease struct {
 	ProcessID string
 	Owner     registry.LeaseOwnerIdentity
@@ -62,8 +62,7 @@ func (op ReclaimProcessLease) step(s *State) Answer {
 	})
 }
 
-// mayTake does not compare when the observed lease was claimed and when it
-// ends.
+// mayTake ignores the claim and expiry times of the observed lease.
 func (op ReclaimProcessLease) mayTake(l Lease) bool {
 	holder, claimant := l.Owner.Liveness, op.Owner.Liveness
 	return op.Observed.ProcessID == op.ProcessID && sameIncarnation(op.Observed.Owner, l.Owner) &&
@@ -73,7 +72,7 @@ func (op ReclaimProcessLease) mayTake(l Lease) bool {
 		holder.HostID == claimant.HostID && holder.BootID == claimant.BootID
 }
 
-// withRunning calls do for a process that has not ended. A6.
+// withRunning calls do for an unfinished process. See spec A6.
 func (s *State) withRunning(id string, do func(p *Process) Answer) Answer {
 	return s.withProcess(id, func(p *Process) Answer {
 		if p.State != registry.StateRunning {
@@ -98,7 +97,7 @@ func (s *State) setLeaseEnd(p *Process, ttlMs uint64) Answer {
 
 func (s *State) busy(p *Process) Answer { return Answer{Lease: s.leaseOf(p), Busy: true} }
 
-// renewProcessLease is 5.28.
+// renewProcessLease models spec 5.28.
 func (s *State) renewProcessLease(op RenewProcessLease) Answer {
 	id := op.Lease.ProcessID
 	p := s.Processes[id]
@@ -110,13 +109,13 @@ func (s *State) renewProcessLease(op RenewProcessLease) Answer {
 		return refuse(registry.CodeLeaseExpired, id)
 	}
 	s.setLeaseEnd(p, op.TTLMs)
-	// The answer is the lease that the caller sent, with the new end.
+	// The response is the lease that the caller sent, with the new expiry.
 	lease := op.Lease
 	lease.ExpiresAtMs = s.ClockMs + op.TTLMs
 	return Answer{Lease: &lease}
 }
 
-// GetProcessLease is 5.29 with A7.
+// GetProcessLease models spec 5.29 with A7.
 type GetProcessLease struct{ ProcessID string }
 
 func (op GetProcessLease) step(s *State) Answer {
@@ -127,7 +126,7 @@ func (op GetProcessLease) step(s *State) Answer {
 	return Answer{Lease: s.leaseOf(p)}
 }
 
-// completeProcessLease is 5.30.
+// completeProcessLease models spec 5.30.
 func (s *State) completeProcessLease(op CompleteProcessLease) Answer {
 	p := s.Processes[op.Completion.ProcessID]
 	if p != nil && p.isHeldUnder(op.Completion) {
@@ -140,7 +139,7 @@ func (p *Process) isHeldUnder(c registry.ProcessLeaseCompletion) bool {
 	return p.Lease.Held && p.Lease.Token == c.LeaseToken
 }
 
-// release frees the lease. An attempt that took too long has failed. A28.
+// release frees the lease. An attempt that took too long has failed. See spec A28.
 func (s *State) release(p *Process) {
 	if s.tookTooLong(p) {
 		s.fail(p, registry.RunFailure{Code: "attempt_timeout"})
@@ -150,7 +149,7 @@ func (s *State) release(p *Process) {
 	s.Revision++
 }
 
-// CheckFence is A24.
+// CheckFence models spec A24.
 type CheckFence struct {
 	ProcessID    string
 	FencingToken uint64

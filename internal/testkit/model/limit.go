@@ -9,7 +9,8 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// Limits are the limits and pauses of A31, with the past grants that count for them.
+// Limits holds the limits and pauses of spec A31, and the past lease grants that count against
+// them.
 type Limits struct {
 	Set     map[registry.LimitTarget]registry.LimitRecord
 	Windows map[string]Window
@@ -24,13 +25,13 @@ type Window struct {
 	StartMs []uint64
 }
 
-// Party is a key that takes turns, with a kind and a priority.
+// Party is a participant in round-robin scheduling: a key, a kind and a priority.
 type Party struct {
 	Key, Kind string
 	Priority  uint8
 }
 
-// Turn is the revision and the fencing token of a grant.
+// Turn is the revision and fencing token of a lease grant.
 type Turn [2]uint64
 
 func (l Limits) clone() Limits {
@@ -81,7 +82,7 @@ func (p *Process) keys() []string {
 	return append(slices.Clone(p.Registration.LimitKeys), "kind/"+p.Registration.Identity.Kind)
 }
 
-// inForce returns the limit and the pause that count for a key, and whether it takes turns.
+// inForce returns the limit and pause that apply to a key, and whether it is scheduled round-robin.
 func (s *State) inForce(key string) (r registry.LimitRecord, takesTurns bool) {
 	r = s.Limits.Set[registry.LimitTarget{Key: key}]
 	for n := len(key); n > 0; n-- {
@@ -132,7 +133,7 @@ func (s *State) heldBackBy(p *Process) (keys []string) {
 	return append(keys, slices.DeleteFunc(p.keys(), s.hasRoom)...)
 }
 
-// partyOf returns the zero value for a process without a key that takes turns.
+// partyOf returns the zero value for a process without a round-robin key.
 func (s *State) partyOf(p *Process) Party {
 	for _, key := range p.keys() {
 		if _, takesTurns := s.inForce(key); takesTurns {
@@ -172,7 +173,7 @@ func (s *State) countStart(p *Process) {
 	}
 }
 
-// namedKeys are the keys of the processes that have not ended.
+// namedKeys returns the keys of all unfinished processes.
 func (s *State) namedKeys() (keys []string) {
 	for _, p := range s.Processes {
 		if p.State == registry.StateRunning {
@@ -202,7 +203,7 @@ func (s *State) passWindows() {
 
 func (s *State) limitsNeedTime() bool { return len(s.Limits.Windows) > 0 || len(s.slots()) > 0 }
 
-// ListLimits and ListLimitKeys are 5.45.
+// ListLimits and ListLimitKeys model spec 5.45.
 type (
 	ListLimits    struct{}
 	ListLimitKeys struct{ Prefix string }

@@ -18,31 +18,32 @@ import (
 
 // State is the whole state.
 type State struct {
-	// Revision counts the operations that wrote something, even if it was equal.
+	// Revision counts the operations that wrote something, even an unchanged value.
 	Revision uint64
-	// ClockMs and LeaseTimeMs are the clocks of A3 and A4.
+	// ClockMs and LeaseTimeMs are the clocks of spec A3 and A4.
 	ClockMs     uint64
 	LeaseTimeMs uint64
-	// Fencing is the last fencing token. A1.
+	// Fencing is the last fencing token. See spec A1.
 	Fencing      uint64
 	TakeoverTerm uint64
 	Processes    map[string]*Process
 	Grants       map[Grant]registry.ProcessHandleDescriptor
 	Sessions     map[string]*Session
-	// Retention has the rules by kind. A29.
+	// Retention has the rules by kind. See spec A29.
 	Retention map[string]registry.RetentionRule
 	Schedules map[registry.ScheduleKey]Schedule
-	// ScheduleChanges counts the changes of schedules. These make no revision.
+	// ScheduleChanges counts the changes to schedules, which do not advance the revision.
 	ScheduleChanges uint64
 	Limits          Limits
-	// Remembers: processes remember whose end has woken them, and pruned leases keep their slots,
-	// as from format 2 on.
+	// Remembers enables the behavior of format 2 and later: a process records whose completion woke
+	// it, and pruned leases keep their slots.
 	Remembers bool
-	// ShowsSteps: records have failing steps, warnings and the epoch, as from format 3 on. 9.8.
+	// ShowsSteps enables the behavior of format 3 and later: records have failing steps, warnings
+	// and the epoch. See spec 9.8.
 	ShowsSteps bool
 }
 
-// Grant is a scope and a process. A18.
+// Grant is a scope and a process. See spec A18.
 type Grant struct {
 	Scope     registry.SessionScope
 	ProcessID string
@@ -50,11 +51,11 @@ type Grant struct {
 
 // Process is a process with its events and its lease.
 type Process struct {
-	// Registration has complete event types. 4.1.
+	// Registration has complete event types. See spec 4.1.
 	Registration registry.ProcessRegistration
 	Hash         string
-	// Life is the revision at which the process was registered, Revision that of
-	// its last change. Leases do not count.
+	// Life is the generation: the revision at which the process was registered. Revision is the
+	// revision of its last change, not counting lease changes.
 	Life           uint64
 	Revision       uint64
 	CreatedAtMs    uint64
@@ -69,15 +70,17 @@ type Process struct {
 	// Acked has the sequences whose wakes were consumed.
 	Acked map[uint64]bool
 	Lease Lease
-	// Runs is what the record shows. A25. If the time in it was given as a
-	// duration, NotBeforeMs is its end on lease time. A4.
+	// Runs is what the record shows. See spec A25. If the time in it was given as a duration,
+	// NotBeforeMs is its end on lease time. See spec A4.
 	Runs        registry.ProcessRuns
 	NotBeforeMs uint64
 	// BeganMs is the lease time of the registration.
 	BeganMs uint64
-	// WokenBy is the process whose end has woken this one, until it parks again.
+	// WokenBy is the process whose completion woke this one. It is set until this one suspends
+	// again.
 	WokenBy string
-	// FirstLife is the revision of the registration, and Earlier the life before this one. A32.
+	// FirstLife is the revision of the registration, and Earlier is the previous generation. See
+	// spec A32.
 	FirstLife uint64
 	Earlier   *Process
 	PastLives []registry.PastLife
@@ -99,14 +102,14 @@ type Lease struct {
 	ClaimedAtMs uint64
 	BeganMs     uint64
 	EndMs       uint64
-	// Over tells that the attempt was counted when the lease ran out.
+	// Over is true if the attempt was already counted when the lease expired.
 	Over bool
-	// Keys are all limit keys of the process at the grant. A31.
+	// Keys are all limit keys of the process at the grant. See spec A31.
 	Keys []string
 }
 
-// Answer is what a call returns. If Code is 0, the field for the method's
-// result is set. Fields are those that the contract promises for a refusal.
+// Answer is the response to a call. If Code is 0, the field for the method's result is set.
+// Otherwise Fields holds the error fields that the contract guarantees.
 type Answer struct {
 	Code     registry.Code
 	Fields   registry.Fields
@@ -130,14 +133,13 @@ type Answer struct {
 	Outcome *Outcome
 	Batch   []Answer
 	Work    []registry.WorkCount
-	// Schedules is the answer of ListSchedules.
+	// Schedules is the result of ListSchedules.
 	Schedules []registry.ScheduleRecord
 	Limits    []registry.LimitRecord
-	// Ends has the code of each end of FinishProcesses, 0 if it was done.
+	// Ends has the error code of each item of FinishProcesses, or 0 for success.
 	Ends []registry.Code
-	// Again: a write of a session is answered a second time. Revision is set for
-	// writes of a session and operations of a batch, to that of the state after
-	// them.
+	// Again is true for the cached response to a retried write. For writes in a client session and
+	// operations in a batch, Revision is the revision of the resulting state.
 	Again    bool
 	Revision uint64
 }
@@ -167,8 +169,7 @@ func (s *State) Clone() *State {
 	return s.Fork(slices.Collect(maps.Keys(s.Processes))...)
 }
 
-// Step returns the answer to an operation and the state after it. It does not
-// change s.
+// Step returns the response to an operation and the resulting state. It does not modify s.
 func Step(s *State, op Op) (*State, Answer) {
 	next := s.Clone()
 	return next, next.Do(op)
@@ -203,7 +204,7 @@ func (s *State) Apply(e Entry) ([]Answer, bool) {
 	return answers, true
 }
 
-// Life returns the life of a process, or 0 if there is none. A12.
+// Life returns the generation of a process, or 0 if it does not exist. See spec A12.
 func (s *State) Life(id string) uint64 {
 	if p := s.Processes[id]; p != nil {
 		return p.Life
@@ -219,8 +220,8 @@ func (s *State) withProcess(id string, do func(p *Process) Answer) Answer {
 	return do(p)
 }
 
-// withFence checks the fence in the order of A2. required means that "fencing:
-// required" applies to the write.
+// withFence checks the fence in the order of spec A2. required means that "fencing: required"
+// applies to the write.
 func (s *State) withFence(id string, f *registry.Fence, required bool, do func(p *Process) Answer) Answer {
 	return s.withProcess(id, func(p *Process) Answer {
 		if !p.passesFence(f, required) {
@@ -237,7 +238,7 @@ func (p *Process) passesFence(f *registry.Fence, required bool) bool {
 	if f == nil {
 		return !required || p.Registration.Fencing != registry.FencingRequired
 	}
-	// Whether the lease has expired does not matter: nobody superseded it.
+	// An expired lease is accepted, because no other lease has superseded it.
 	return p.Lease.Held && p.Lease.Token == f.LeaseToken && p.Lease.Fencing == f.FencingToken
 }
 
@@ -258,7 +259,7 @@ func (p *Process) refuseTerminal() Answer {
 	return a
 }
 
-// recordAnswer is the present record. 3.13, A12.
+// recordAnswer returns the current record. See spec 3.13 and A12.
 func (p *Process) recordAnswer() Answer {
 	var endedAtMs uint64
 	if end := slices.IndexFunc(p.Events, func(e Event) bool { return e.Semantics.Terminal != nil }); end >= 0 {

@@ -99,7 +99,7 @@ func Operation(op Op) registry.Operation {
 	return nil
 }
 
-// AnswerOf converts the answer to an operation of a batch.
+// AnswerOf converts the response to a batch operation.
 func AnswerOf(answer registry.OperationAnswer) Answer {
 	a := Answer{Record: answer.Record, Lease: answer.Lease, Deleted: answer.Deleted}
 	if answer.Append != nil {
@@ -116,8 +116,7 @@ func AnswerOf(answer registry.OperationAnswer) Answer {
 	return a
 }
 
-// Batch is A26. It works on a copy, which is dropped if an operation is
-// refused.
+// Batch models spec A26. It works on a copy, which is dropped if an operation is rejected.
 type Batch struct{ Ops []Op }
 
 func (op Batch) step(s *State) Answer {

@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// registerProcess is 5.2.
+// registerProcess models spec 5.2.
 func (s *State) registerProcess(op RegisterProcess) Answer {
 	r := op.Registration
 	r.EventTypes = completeTypes(r.EventTypes)
@@ -36,7 +36,7 @@ func (s *State) registerProcess(op RegisterProcess) Answer {
 	return p.recordAnswer()
 }
 
-// completeTypes adds the core types that are not declared. 4.1.
+// completeTypes adds the core types that are not declared. See spec 4.1.
 func completeTypes(declared []registry.ProcessEventType) []registry.ProcessEventType {
 	types := slices.Clone(declared)
 	ends := map[string]registry.ProcessState{
@@ -65,21 +65,21 @@ func (s *State) EventTypes(id string) []registry.ProcessEventType {
 	return nil
 }
 
-// GetProcess is 5.22 with A7.
+// GetProcess models spec 5.22 with A7.
 type GetProcess struct{ ProcessID string }
 
 func (op GetProcess) step(s *State) Answer {
 	return s.withProcess(op.ProcessID, func(p *Process) Answer { return Answer{Record: s.read(p)} })
 }
 
-// read returns a record as reads show it. A31.
+// read returns a record as reads show it. See spec A31.
 func (s *State) read(p *Process) *registry.ProcessRecord {
 	record := p.recordAnswer().Record
 	record.HeldBackBy = s.heldBackBy(p)
 	return record
 }
 
-// ListProcesses is 5.23.
+// ListProcesses models spec 5.23.
 type ListProcesses struct{ Filter registry.ProcessListFilter }
 
 func (op ListProcesses) step(s *State) Answer {
@@ -95,7 +95,7 @@ func (op ListProcesses) step(s *State) Answer {
 // ids are the ids of all processes, ascending.
 func (s *State) ids() []string { return slices.Sorted(maps.Keys(s.Processes)) }
 
-// matches is the rule of 3.20.
+// matches is the rule of spec 3.20.
 func (s *State) matches(f registry.ProcessListFilter, p *Process) bool {
 	if f.Stuck && !(p.State == registry.StateRunning && (p.isFailing() || s.isExhausted(p) || p.Runs.NotBeforeMs == 0 && s.ClockMs-p.UpdatedAtMs > 3_600_000)) {
 		return false
@@ -123,12 +123,12 @@ func (s *State) matches(f registry.ProcessListFilter, p *Process) bool {
 		!slices.ContainsFunc(f.Labels, func(l registry.Label) bool { return !slices.Contains(p.Registration.Policy.Labels, l) })
 }
 
-// ListNonTerminal is 5.25.
+// ListNonTerminal models spec 5.25.
 type ListNonTerminal struct{}
 
 func (ListNonTerminal) step(s *State) Answer { return s.Do(ListProcesses{}) }
 
-// completeProcess is 5.17 with A20.
+// completeProcess models spec 5.17 with A20.
 func (s *State) completeProcess(op CompleteProcess) Answer {
 	return s.withFence(op.ProcessID, op.Fence, true, func(p *Process) Answer {
 		if p.Output != nil && equal(withoutTime(*p.Output), withoutTime(op.Output)) {
@@ -149,7 +149,7 @@ func (s *State) completeProcess(op CompleteProcess) Answer {
 	})
 }
 
-// withoutTime removes the time of the evidence. A20.
+// withoutTime removes the time of the evidence. See spec A20.
 func withoutTime(o registry.ProcessAwaitOutput) registry.ProcessAwaitOutput {
 	if o.Evidence != nil {
 		evidence := *o.Evidence
@@ -159,14 +159,14 @@ func withoutTime(o registry.ProcessAwaitOutput) registry.ProcessAwaitOutput {
 	return o
 }
 
-// setExternalRef is 5.3, also for ended processes.
+// setExternalRef models spec 5.3, which also applies to finished processes.
 func (s *State) setExternalRef(op SetExternalRef) Answer {
 	return s.withFence(op.ProcessID, op.Fence, false, func(p *Process) Answer {
 		switch {
 		case p.ExternalRef == nil:
 			p.ExternalRef = &op.Ref
 			s.changed(p)
-		// Metadata that is null counts as absent: 2.1.
+		// Metadata that is null counts as absent (spec 2.1).
 		case !equal(*p.ExternalRef, op.Ref):
 			a := refuse(registry.CodeAlreadyExists, op.ProcessID)
 			a.Fields.Existing, a.Fields.New = jsonText(*p.ExternalRef), jsonText(op.Ref)
@@ -176,7 +176,7 @@ func (s *State) setExternalRef(op SetExternalRef) Answer {
 	})
 }
 
-// recordFirstStarted is 5.18, also for ended processes.
+// recordFirstStarted models spec 5.18, which also applies to finished processes.
 func (s *State) recordFirstStarted(op RecordFirstStarted) Answer {
 	return s.withFence(op.ProcessID, op.Fence, true, func(p *Process) Answer {
 		if p.FirstStarted == nil {
@@ -187,7 +187,7 @@ func (s *State) recordFirstStarted(op RecordFirstStarted) Answer {
 	})
 }
 
-// requestProcessAbandon is 5.19. "fencing: required" does not apply to it: A2.
+// requestProcessAbandon models spec 5.19. "fencing: required" does not apply to it (spec A2).
 func (s *State) requestProcessAbandon(op RequestProcessAbandon) Answer {
 	return s.withFence(op.ProcessID, op.Fence, false, func(p *Process) Answer {
 		if p.State != registry.StateRunning && (p.AbandonRequest == nil || !equal(*p.AbandonRequest, op.Request)) {
@@ -203,14 +203,14 @@ func (s *State) requestProcessAbandon(op RequestProcessAbandon) Answer {
 	})
 }
 
-// Abandoned is what a request to abandon stands for. A28.
+// Abandoned returns the output that an abandon request produces. See spec A28.
 func Abandoned(request registry.AbandonRequest) registry.ProcessAwaitOutput {
 	return registry.ProcessAwaitOutput{Kind: registry.OutputAbandoned, Evidence: &registry.AbandonEvidence{
 		Writer: registry.WriterReconciledRequest, EpochMs: request.RequestedAtMs,
 	}}
 }
 
-// setProcessWait is 5.20. An equal wait is a change too.
+// setProcessWait models spec 5.20. An equal wait is a change too.
 func (s *State) setProcessWait(op SetProcessWait) Answer {
 	return s.withFence(op.ProcessID, op.Fence, true, func(p *Process) Answer {
 		if p.State != registry.StateRunning {
@@ -222,7 +222,7 @@ func (s *State) setProcessWait(op SetProcessWait) Answer {
 	})
 }
 
-// clearProcessWait is 5.21. It is a change even if nothing was set.
+// clearProcessWait models spec 5.21. It is a change even if nothing was set.
 func (s *State) clearProcessWait(op ClearProcessWait) Answer {
 	return s.withFence(op.ProcessID, op.Fence, true, func(p *Process) Answer {
 		p.Wait = nil

@@ -7,9 +7,8 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// ClaimNext is A25 without waiting. Tokens are those that the implementation
-// chose for the leases that it granted. The model does not return fewer
-// processes when records are large.
+// ClaimNext models spec A25 without waiting. Tokens are those that the implementation chose for the
+// leases that it granted. The model does not return fewer processes when records are large.
 type ClaimNext struct {
 	Owner  registry.LeaseOwnerIdentity
 	TTLMs  uint64
@@ -42,7 +41,7 @@ func (op ClaimNext) step(s *State) Answer {
 	return a
 }
 
-// FinishProcesses is 5.48.
+// FinishProcesses models spec 5.48.
 type FinishProcesses struct{ Ends []registry.ProcessEnd }
 
 func (op FinishProcesses) step(s *State) (a Answer) {
@@ -55,8 +54,8 @@ func (op FinishProcesses) step(s *State) (a Answer) {
 	return a
 }
 
-// Ready returns the processes that claim-next may hand out, ordered by priority,
-// turn and registration. No kinds means all.
+// Ready returns the processes that ClaimNext may dispatch, ordered by priority, round-robin
+// position and registration. An empty list of kinds matches all.
 func (s *State) Ready(kinds []string) []*Process {
 	var ready []*Process
 	for _, p := range s.Processes {
@@ -70,7 +69,7 @@ func (s *State) Ready(kinds []string) []*Process {
 	return ready
 }
 
-// IsOf tells whether a process has one of the kinds. No kinds means all.
+// IsOf reports whether a process has one of the kinds. An empty list matches all.
 func (p *Process) IsOf(kinds []string) bool {
 	return len(kinds) == 0 || slices.Contains(kinds, p.Registration.Identity.Kind)
 }
@@ -81,15 +80,15 @@ func (s *State) isDue(p *Process) bool {
 	return p.State == registry.StateRunning && p.AbandonRequest == nil && s.isIdle(p) && !s.waits(p) && !s.isExhausted(p)
 }
 
-// isIdle tells that nobody runs a process. A28.
+// isIdle reports whether no worker is running a process. See spec A28.
 func (s *State) isIdle(p *Process) bool {
 	mayRun := p.Registration.Disposition == registry.Rerunnable ||
 		p.Registration.Disposition == registry.OwnerBound && p.FirstStarted == nil
 	return mayRun && !s.live(p.Lease)
 }
 
-// NeedsTime tells whether time must go on, because a lease or session is live, or
-// something is due later. A4, A9, A25.
+// NeedsTime reports whether the clock must keep advancing, because a lease or session is live or
+// something is due later. See spec A4, A9 and A25.
 func (s *State) NeedsTime() bool {
 	for _, p := range s.Processes {
 		if s.live(p.Lease) || p.Runs.NotBeforeMs > 0 && s.waits(p) || p.State == registry.StateRunning && p.Registration.Policy.TotalMs > 0 && !s.isOutOfTime(p) {

@@ -2,17 +2,17 @@ package model
 
 import "github.com/holdfast-registry/holdfast/registry"
 
-// PruneTerminalProcesses is 5.31.
+// PruneTerminalProcesses models spec 5.31.
 type PruneTerminalProcesses struct{ CutoffMs uint64 }
 
 func (op PruneTerminalProcesses) step(s *State) Answer {
 	return s.prune(s.ids(), func(p *Process) bool { return p.UpdatedAtMs < op.CutoffMs })
 }
 
-// PruneProcesses is A29. The implementation chooses the processes by their records.
+// PruneProcesses models spec A29. The implementation chooses the processes by their records.
 type PruneProcesses struct {
 	Chosen []Chosen
-	// Outlived: only those that the rules let go.
+	// Outlived restricts pruning to processes whose retention period has expired.
 	Outlived bool
 }
 
@@ -33,7 +33,7 @@ func (op PruneProcesses) step(s *State) Answer {
 	})
 }
 
-// SetRetention and RemoveRetention are A29.
+// SetRetention and RemoveRetention model spec A29.
 type (
 	SetRetention    struct{ Rule registry.RetentionRule }
 	RemoveRetention struct{ Kind string }
@@ -49,7 +49,7 @@ func (op RemoveRetention) step(s *State) Answer {
 	return Answer{}
 }
 
-// Outlived tells that the rules of retention let a process go.
+// Outlived reports whether the retention rules allow a process to be deleted.
 func (s *State) Outlived(p *Process) bool {
 	rule, own := s.Retention[p.Registration.Identity.Kind]
 	if !own {
@@ -62,7 +62,7 @@ func (s *State) Outlived(p *Process) bool {
 	return p.State != registry.StateRunning && keepMs > 0 && s.ClockMs >= p.UpdatedAtMs+keepMs && !s.Needed(p)
 }
 
-// Needed tells that an ended process stays for another one.
+// Needed reports whether a finished process is retained for the sake of another.
 func (s *State) Needed(p *Process) bool {
 	for _, other := range s.Processes {
 		if other.State == registry.StateRunning && other.WokenBy == p.Registration.ID {
@@ -76,7 +76,7 @@ func (s *State) Needed(p *Process) bool {
 	return cause != nil && (cause.State == registry.StateRunning || cause.State != registry.StateCompleted && cause.FirstLife < p.FirstLife)
 }
 
-// wakeBy makes a process ready because the one that it waited for has ended.
+// wakeBy makes a process ready because the one that it waited for has finished.
 func (s *State) wakeBy(p *Process, ended string) {
 	p.wake()
 	if s.Remembers {
@@ -84,7 +84,7 @@ func (s *State) wakeBy(p *Process, ended string) {
 	}
 }
 
-// prune deletes those of the processes that have ended and may go.
+// prune deletes the given processes that have finished and need not be retained.
 func (s *State) prune(ids []string, may func(*Process) bool) Answer {
 	var report registry.ProcessPruneReport
 	for _, id := range ids {

@@ -8,15 +8,15 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// Schedule is A30.
+// Schedule models spec A30.
 type Schedule struct {
 	registry.ScheduleRecord
-	// Changed is which change of a schedule made this record.
+	// Changed identifies the schedule change that wrote this record.
 	Changed uint64
 }
 
-// ChangeSchedule stores a record, and registers jobs at the same time. When that happens, and
-// with which record, the implementation decides.
+// ChangeSchedule atomically stores a record and registers jobs. The implementation chooses the time
+// and the record.
 type ChangeSchedule struct {
 	// Record is the new record. Without a spec it is deleted.
 	Record registry.ScheduleRecord
@@ -27,7 +27,7 @@ type ChangeSchedule struct {
 	AtMs uint64
 }
 
-// Outdated tells that the implementation has to decide again.
+// Outdated reports whether the implementation must decide again.
 func (s *State) Outdated(op ChangeSchedule) bool {
 	return s.Schedules[keyOf(op.Record)].Changed != op.Seen || len(op.Jobs) > 0 && op.AtMs > s.ClockMs ||
 		slices.ContainsFunc(op.Jobs, func(job registry.ProcessRegistration) bool {
@@ -57,7 +57,7 @@ func keyOf(r registry.ScheduleRecord) registry.ScheduleKey {
 	return registry.ScheduleKey{Name: r.Name, Kind: r.Kind}
 }
 
-// ListSchedules is A30.
+// ListSchedules models spec A30.
 type ListSchedules struct{}
 
 func (ListSchedules) step(s *State) (a Answer) {

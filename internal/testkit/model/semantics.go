@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// canonical is the text of 2.3.
+// canonical is the text of spec 2.3.
 func canonical(raw registry.JSON) string {
 	out, err := registry.CanonicalJSON(raw)
 	if err != nil {
@@ -28,12 +28,12 @@ func jsonText(v json.Marshaler) string {
 	return string(out)
 }
 
-// equal is 2.2.
+// equal models spec 2.2.
 func equal(a, b json.Marshaler) bool {
 	return registry.EqualJSON(registry.JSON(jsonText(a)), registry.JSON(jsonText(b)))
 }
 
-// members returns nil if raw is no object.
+// members returns the fields of an object, or nil if raw is not one.
 func members(raw registry.JSON) map[string]registry.JSON {
 	var object map[string]registry.JSON
 	if json.Unmarshal(raw, &object) != nil {
@@ -42,9 +42,8 @@ func members(raw registry.JSON) map[string]registry.JSON {
 	return object
 }
 
-// accepts knows the schema keywords "type": "object" and "required", and
-// "properties" with the types "integer" and "string". That is enough to have
-// payloads refused.
+// accepts supports the schema keywords "type": "object" and "required", and "properties" with the
+// types "integer" and "string". That is enough to exercise payload rejection.
 func accepts(schema, payload registry.JSON) bool {
 	keywords, object := members(schema), members(payload)
 	if typ, ok := keywords["type"]; ok && canonical(typ) == `"object"` && object == nil {
@@ -79,8 +78,8 @@ func accepts(schema, payload registry.JSON) bool {
 	return true
 }
 
-// materialise returns what an event causes, or false if it must be refused.
-// identity is the dedupe key of event_identity. 4.4, 4.5, A17.
+// materialise returns an event's effects, or false if it must be rejected. identity is the dedupe
+// key of event_identity. See spec 4.4, 4.5 and A17.
 func materialise(spec registry.EventSemanticsSpec, payload registry.JSON, identity string) (registry.EventSemantics, bool) {
 	var out registry.EventSemantics
 	if t := spec.Terminal; t != nil {
@@ -122,7 +121,7 @@ func materialise(spec registry.EventSemanticsSpec, payload registry.JSON, identi
 	return out, true
 }
 
-// terminalOutput is the await output of a terminal event. 4.4, A17.
+// terminalOutput is the await output of a terminal event. See spec 4.4, A17.
 func terminalOutput(t *registry.TerminalSpec, payload registry.JSON) (registry.ProcessAwaitOutput, bool) {
 	if t.AwaitOutput == nil {
 		return registry.ProcessAwaitOutput{Kind: registry.OutputSuccess, Value: payload}, t.State == registry.StateCompleted
@@ -153,7 +152,7 @@ func terminalOutput(t *registry.TerminalSpec, payload registry.JSON) (registry.P
 	return registry.ProcessAwaitOutput{Kind: registry.OutputAbandoned, Evidence: &registry.AbandonEvidence{Writer: registry.WriterOwnerDrain}}, true
 }
 
-// evaluate returns the value that a selector selects. 4.3.
+// evaluate returns the value that a selector selects. See spec 4.3.
 func evaluate(s registry.Selector, payload registry.JSON) (registry.JSON, bool) {
 	switch s.Kind {
 	case registry.SelectPayload:
@@ -181,7 +180,7 @@ func evaluate(s registry.Selector, payload registry.JSON) (registry.JSON, bool) 
 	return jsontext.AppendString(nil, out), true
 }
 
-// lookup returns the value at a JSON pointer. 4.3.
+// lookup returns the value at a JSON pointer. See spec 4.3.
 func lookup(value registry.JSON, pointer string) (registry.JSON, bool) {
 	if pointer == "" {
 		return value, true
@@ -208,8 +207,7 @@ func lookup(value registry.JSON, pointer string) (registry.JSON, bool) {
 	return value, true
 }
 
-// textOf returns a string as it is, and the canonical text of other values.
-// 4.3.
+// textOf returns a string as it is, and the canonical text of other values. See spec 4.3.
 func textOf(value registry.JSON) string {
 	var s *string
 	if json.Unmarshal(value, &s) == nil && s != nil {

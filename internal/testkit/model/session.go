@@ -7,7 +7,7 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// Session is a client session with the answers to its writes. A9.
+// Session is a client session with the cached responses to its writes. See spec A9.
 type Session struct {
 	Floor uint64
 	// EndMs is in lease time.
@@ -23,7 +23,7 @@ type storedAnswer struct {
 // sessionMs is how long a session lasts after its last write.
 const sessionMs = 15 * 60 * 1000
 
-// session returns nil if the session has ended.
+// session returns nil if the session is closed or has expired.
 func (s *State) session(id string) *Session {
 	if session := s.Sessions[id]; session != nil && session.EndMs > s.LeaseTimeMs {
 		return session
@@ -37,7 +37,7 @@ func (session *Session) clone() *Session {
 	return &row
 }
 
-// OpenSession is A9. ID is the one that the implementation chose.
+// OpenSession models spec A9. ID is the one that the implementation chose.
 type OpenSession struct{ ID string }
 
 func (op OpenSession) step(s *State) Answer {
@@ -45,7 +45,7 @@ func (op OpenSession) step(s *State) Answer {
 	return Answer{Session: op.ID}
 }
 
-// CloseSession is A9.
+// CloseSession models spec A9.
 type CloseSession struct{ ID string }
 
 func (op CloseSession) step(s *State) Answer {
@@ -53,8 +53,7 @@ func (op CloseSession) step(s *State) Answer {
 	return Answer{}
 }
 
-// Stamped is a write of a session. A9. The number of stored answers is not
-// limited.
+// Stamped is a write in a client session (spec A9). The number of cached responses is unlimited.
 type Stamped struct {
 	Session         string
 	Sequence, Floor uint64
@@ -76,8 +75,8 @@ func (op Stamped) step(s *State) Answer {
 	return answer
 }
 
-// Admit checks the stamp of a write. It returns true if the write is new, and
-// otherwise the answer.
+// Admit checks the request ID of a write. It returns true if the write is new, and the response
+// otherwise.
 func (s *State) Admit(op Stamped) (Answer, bool) {
 	session := s.session(op.Session)
 	if session == nil || op.Sequence < session.Floor {
@@ -91,7 +90,7 @@ func (s *State) Admit(op Stamped) (Answer, bool) {
 	return Answer{}, true
 }
 
-// Answered tells whether the write is not new.
+// Answered reports whether the write is a repeat.
 func (s *State) Answered(id string, sequence uint64) bool {
 	session := s.session(id)
 	if session == nil {
@@ -101,7 +100,7 @@ func (s *State) Answered(id string, sequence uint64) bool {
 	return ok || sequence < session.Floor
 }
 
-// repeatAnswer is the answer to a repeated write, or to the SettleWrite for it.
+// repeatAnswer returns the response to a retried write, or to the SettleWrite for it.
 func (s *State) repeatAnswer(known storedAnswer, op Op) Answer {
 	_, settled := known.op.(SettleWrite)
 	_, settles := op.(SettleWrite)
@@ -121,7 +120,7 @@ func (s *State) repeatAnswer(known storedAnswer, op Op) Answer {
 	return a
 }
 
-// refresh replaces the records in an answer by the present ones.
+// refresh replaces the records in a response with the current ones.
 func (s *State) refresh(op Op, a Answer) Answer {
 	if batch, ok := op.(Batch); ok {
 		answers := a.Batch
@@ -143,7 +142,7 @@ func (s *State) refresh(op Op, a Answer) Answer {
 		}
 		a.Record = p.recordAnswer().Record
 	case a.Event != nil:
-		// The process was registered again after the first answer.
+		// The process was registered again after the first response.
 		if s.lifeAt(a.Event.ProcessID, a.Revision) == nil {
 			return refuse(registry.CodeLifeEnded, a.Event.ProcessID)
 		}
@@ -160,13 +159,13 @@ func (s *State) refresh(op Op, a Answer) Answer {
 	return a
 }
 
-// SettleWrite is the Op of a Stamped that asks for the outcome of a write. If
-// there is none, it takes the place of the write. A9.
+// SettleWrite is the Op of a Stamped that asks for the outcome of a write. If there is none, it
+// takes the place of the write. See spec A9.
 type SettleWrite struct{}
 
 func (SettleWrite) step(*State) Answer { return Answer{} }
 
-// Outcome is registry.WriteOutcome with the code of the refusal.
+// Outcome is [registry.WriteOutcome] with the error code of the rejection.
 type Outcome struct {
 	Done     bool
 	Refusal  registry.Code

@@ -10,14 +10,14 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// The replay keys of 9.2 that change a record.
+// The replay keys of spec 9.2 that change a record.
 var (
 	countedKey = regexp.MustCompile(`(?s)^work\.step:0*[1-9]\d*:(.+)$`)
 	outcomeKey = regexp.MustCompile(`(?s)^work\.outcome:(.+)$`)
 	retryKey   = regexp.MustCompile(`(?s)^work\.retry:0*[1-9]\d*:(.+)$`)
 )
 
-// showEntry is 9.8: what a new event changes in the failing steps and the warnings.
+// showEntry models spec 9.8: what a new event changes in the failing steps and the warnings.
 func (s *State) showEntry(p *Process, e registry.ProcessEvent) {
 	if !s.ShowsSteps || e.EventType != "work.step" {
 		return
@@ -55,12 +55,12 @@ func (p *Process) settle(path string) {
 	}
 }
 
-// displayed is the display form of a stored path. 9.1.
+// displayed is the display form of a stored path. See spec 9.1.
 func displayed(path string) string {
 	return strings.ReplaceAll(strings.ReplaceAll(path, "%2F", "/"), "%25", "%")
 }
 
-// firstBytes cuts a text between two characters.
+// firstBytes truncates a text at a character boundary.
 func firstBytes(text string, limit int) string {
 	for len(text) > limit {
 		_, size := utf8.DecodeLastRuneInString(text)
@@ -69,10 +69,10 @@ func firstBytes(text string, limit int) string {
 	return text
 }
 
-// isFailing is the rule of 5.37 for a running process.
+// isFailing is the rule of spec 5.37 for a running process.
 func (p *Process) isFailing() bool { return p.Runs.Failures > 0 || len(p.Runs.FailingSteps) > 0 }
 
-// epoch is that of 9.3, for the present life.
+// epoch returns the epoch (spec 9.3) of the current generation.
 func (p *Process) epoch() uint64 {
 	switch n := len(p.PastLives); {
 	case n == 0:
