@@ -43,8 +43,8 @@ func giveToPostgres(dir string, above ...string) error {
 	if err != nil {
 		return err
 	}
-	for _, dir := range above {
-		if err := os.Chmod(filepath.Clean(dir), 0o711); err != nil {
+	for _, parent := range above {
+		if err := os.Chmod(filepath.Clean(parent), 0o711); err != nil {
 			return err
 		}
 	}
