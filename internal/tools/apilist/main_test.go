@@ -55,12 +55,12 @@ func TestWhatProgramsRelyOnCannotChangeInSilence(t *testing.T) {
 		want  string
 	}{
 		{"nothing changes", kept, ""},
-		{"a line goes", without("type R interface, Get()"), "is gone or changed"},
-		{"a value changes", without("const A = 1", "const A = 2"), "is gone or changed"},
-		{"an old interface gets a method", without("", "type R interface needs Put"), "offer it beside the old"},
+		{"a line goes", without("type R interface, Get()"), "was removed or changed"},
+		{"a value changes", without("const A = 1", "const A = 2"), "was removed or changed"},
+		{"an old interface gets a method", without("", "type R interface needs Put"), "add a new API alongside the old one"},
 		{"less is asked", without("type R interface needs Get"), ""},
 		{"a new interface has methods", without("", "type S interface", "type S interface needs Put"), "has new lines"},
-		{"a line that was never released goes", without("func New()"), "take the line out"},
+		{"a line that was never released goes", without("func New()"), "delete the line"},
 		{"a line goes that may", without("const A = 1"), ""},
 	} {
 		excepted := exceptions("")
