@@ -3,7 +3,7 @@
 GO    ?= go
 TOOLS := $(GO) tool -modfile=tools/go.mod
 # The concurrent packages, which the race target tests.
-RACE  := $(foreach d,fsm decide cluster transport client,$(if $(wildcard $(d)),./$(d)/...))
+RACE  := $(foreach d,fsm decide cluster transport client work,./$(d)/...)
 # How long fuzz-short spends on each fuzz test.
 FUZZTIME ?= 10s
 # How long jepsen-short injects faults.
@@ -27,17 +27,17 @@ build: ## build all packages, and the binaries in cmd/ into bin/
 	$(GO) build ./...
 	$(if $(wildcard cmd),$(GO) build -o bin/ ./cmd/...)
 
-test: ## run all tests
-	$(GO) test ./...
+test: ## run all tests, including the slow ones
+	$(GO) test -tags slow ./...
 
 race: ## test the concurrent packages with the race detector
-	$(if $(RACE),$(GO) test -race -timeout 10m $(RACE),@echo nothing to test)
+	$(GO) test -race -tags slow -timeout 10m $(RACE)
 
 vet: ## check for suspicious Go code
-	$(GO) vet ./...
+	$(GO) vet -tags slow ./...
 
 staticcheck: ## run staticcheck
-	$(TOOLS) staticcheck ./...
+	$(TOOLS) staticcheck -tags slow ./...
 
 lint: vet staticcheck ## run gofmt, go vet, staticcheck and buf lint
 	@unformatted=$$(gofmt -l $$(git ls-files '*.go')); test -z "$$unformatted" || { echo "not gofmt-ed:"; echo "$$unformatted"; exit 1; }
