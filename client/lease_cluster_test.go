@@ -20,6 +20,7 @@ import (
 	"github.com/holdfast-registry/holdfast/client"
 	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
 	"github.com/holdfast-registry/holdfast/internal/testkit/paralleltest"
+	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/transport/pb"
 )
@@ -192,6 +193,7 @@ func TestAClaimIsNotLostWithItsCaller(t *testing.T) {
 }
 
 func TestALeaseIsKeptOverAChangeOfLeader(t *testing.T) {
+	slowtest.Mark(t)
 	t.Parallel()
 	nodes, c := clusterOf(t)
 	lease, err := c.Claim(t.Context(), "p", client.LocalOwner("me"), 9*time.Second)

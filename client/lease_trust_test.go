@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/transport/pb"
 )
@@ -25,6 +26,7 @@ func mustBeLost(t *testing.T, err error, code registry.Code) *registry.Error {
 // TestTrustCountsFromBeforeTheFirstSending is A21: the ttl counts from before
 // the first sending of the request that was answered.
 func TestTrustCountsFromBeforeTheFirstSending(t *testing.T) {
+	slowtest.Mark(t)
 	const slow = 4 * time.Second
 	for name, c := range map[string]struct {
 		dial  func(t *testing.T, n *leaseNode) *Client
@@ -174,6 +176,7 @@ func TestAPauseIsNoticedAtTheFirstStep(t *testing.T) {
 }
 
 func TestAFailedRenewalIsNoLostLease(t *testing.T) {
+	slowtest.Mark(t)
 	for _, code := range []registry.Code{
 		registry.CodeNoLeader, registry.CodeOverloaded, registry.CodeOutcomeUnknown, registry.CodeInternal,
 		registry.CodePermissionDenied, registry.CodeUnsupported,

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/transport/pb"
 	"github.com/holdfast-registry/holdfast/transport/wire/wiretest"
@@ -206,6 +207,7 @@ func TestNothingWasSent(t *testing.T) {
 }
 
 func TestSentAndNotAnswered(t *testing.T) {
+	slowtest.Mark(t)
 	t.Run("WriteOnACutConnectionIsUnknownAndNotRepeated", func(t *testing.T) {
 		addr, headers := cutAfterHeaders(t)
 		node := newFakeNode(t, ok(registry.AnswerInfo{}))

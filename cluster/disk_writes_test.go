@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -86,6 +87,7 @@ func failing(t *testing.T, n int) (*testCluster, func(id string) *failingStore) 
 // TestAfterAWriteThatFailedANodeWritesNothing gives each node one transient write failure. The
 // others keep running, and the failed node must not participate until it is restarted.
 func TestAfterAWriteThatFailedANodeWritesNothing(t *testing.T) {
+	slowtest.Mark(t)
 	t.Parallel()
 	for _, test := range []struct {
 		name, kind, text string

@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -31,6 +32,7 @@ func (s *unevenStore) StoreLogs(logs []*raft.Log) error {
 // TestWhatIsCommittedIsOnTheDisksOfAMajority looks at the disks all the time, while
 // nodes are cut off, hand over, and cut their logs behind snapshots.
 func TestWhatIsCommittedIsOnTheDisksOfAMajority(t *testing.T) {
+	slowtest.Mark(t)
 	const length = 5 * time.Second
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)

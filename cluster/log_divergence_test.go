@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-registry/holdfast/cluster/internal/raftfix"
 	"github.com/holdfast-registry/holdfast/cluster/internal/snapshot"
 	"github.com/holdfast-registry/holdfast/fsm"
+	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -137,6 +138,7 @@ func has(t *testing.T, lost registry.LostEntries, writes int) {
 }
 
 func TestANodeKeepsWhatItsClusterHasLost(t *testing.T) {
+	slowtest.Mark(t)
 	t.Parallel()
 	t.Run("it was down, and knows from its file what it had applied", func(t *testing.T) {
 		c := newTestCluster(t, 3, nil)
@@ -243,6 +245,7 @@ func (p preVotes) RequestPreVote(id raft.ServerID, target raft.ServerAddress, ar
 // TestANodeThatCatchesUpNeitherStandsNorVotesForALogThatIsBehind makes n2 wait for entries that no
 // log has, while the leader is down.
 func TestANodeThatCatchesUpNeitherStandsNorVotesForALogThatIsBehind(t *testing.T) {
+	slowtest.Mark(t)
 	t.Parallel()
 	refused := make(map[string]*atomic.Int64)
 	for _, id := range []string{"n1", "n2", "n3"} {

@@ -9,11 +9,13 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-registry/holdfast/cluster/internal/raftfix"
+	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 )
 
 // TestAFollowerThatIsBackCountsForAMajorityAtOnce loses the second follower right after the first
 // has recovered. On its own, Raft would back off for about as long as that follower was down.
 func TestAFollowerThatIsBackCountsForAMajorityAtOnce(t *testing.T) {
+	slowtest.Mark(t)
 	t.Parallel()
 	// The default timeouts keep a busy machine from causing an election.
 	c := newTestCluster(t, 3, func(config *Config) { config.Timing = Timing{} })

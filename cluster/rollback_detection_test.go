@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/holdfast-registry/holdfast/fsm"
+	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -185,6 +186,7 @@ func TestMembersWithAnotherHistorySayNothing(t *testing.T) {
 // TestHealthyFoldersAreNeverRefused starts nodes again and again, also all at once, before
 // and after a snapshot took the place of the log, and with records that were lost.
 func TestHealthyFoldersAreNeverRefused(t *testing.T) {
+	slowtest.Mark(t)
 	t.Parallel()
 	c := newTestCluster(t, 3, func(config *Config) {
 		quickRecords(config)

@@ -5,11 +5,13 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
 // TestEachTimeHasOneJobUnderEveryLeader: the leadership changes just when a time has come.
 func TestEachTimeHasOneJobUnderEveryLeader(t *testing.T) {
+	slowtest.Mark(t)
 	t.Parallel()
 	c := newTimeCluster(t, 3)
 	n := c.leader()

@@ -18,6 +18,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 
 	"github.com/holdfast-registry/holdfast/cluster/internal/snapshot"
+	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 )
 
 // folder is the data directory of a node that took a snapshot, took another three processes later,
@@ -155,6 +156,7 @@ func (f *folder) listing() string {
 }
 
 func TestANodeStartsAsLongAsEverythingCanBeRead(t *testing.T) {
+	slowtest.Mark(t)
 	t.Parallel()
 	for name, c := range map[string]struct {
 		spoil func(t *testing.T, f *folder)
@@ -191,6 +193,7 @@ func TestANodeStartsAsLongAsEverythingCanBeRead(t *testing.T) {
 }
 
 func TestANodeWithAGapRefusesToStart(t *testing.T) {
+	slowtest.Mark(t)
 	t.Parallel()
 	t.Run("the log begins behind the snapshot that can be read", func(t *testing.T) {
 		f := newFolder(t, 1)

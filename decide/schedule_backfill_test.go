@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-registry/holdfast/fsm"
 	"github.com/holdfast-registry/holdfast/internal/core/cron"
+	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -307,6 +308,7 @@ func (s *scheduleStory) compare(minutes int) {
 // TestSchedulesFollowAPlainReckoning tells random stories of deploys, operators, slow jobs, prunes
 // and outages. Times are at full quarters of an hour, and all else happens between them.
 func TestSchedulesFollowAPlainReckoning(t *testing.T) {
+	slowtest.Mark(t)
 	seeds := []uint64{*scheduleSeed}
 	if *scheduleSeed == 0 {
 		for seeds = nil; len(seeds) < 8; {

@@ -15,6 +15,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/registry/operation"
 )
@@ -106,6 +107,7 @@ func threadTime(t *testing.T) time.Duration {
 }
 
 func TestNoPayloadCostsMuch(t *testing.T) {
+	slowtest.Mark(t)
 	for name, c := range expensive() {
 		t.Run(name, func(t *testing.T) {
 			r, _ := newTestRegistry(t)
@@ -123,6 +125,7 @@ func TestNoPayloadCostsMuch(t *testing.T) {
 // TestNoRandomSchemaCostsMuch puts many small schemas together and lets them meet
 // a large payload.
 func TestNoRandomSchemaCostsMuch(t *testing.T) {
+	slowtest.Mark(t)
 	for seed := range 10 {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			draw := func(generator *rapid.Generator[any], count int) string {
@@ -209,6 +212,7 @@ func TestNoSelectorsCostMuch(t *testing.T) {
 }
 
 func TestTheOperationsOfABatchCostNoMoreThanOneCall(t *testing.T) {
+	slowtest.Mark(t)
 	r, _ := newTestRegistry(t)
 	mustRegister(t, r, job("p", `{"items":{"type":"integer"}}`, registry.EventSemanticsSpec{}))
 	note := operation.AppendEvent{ProcessID: "p", Request: appendNote("["+repeated(500_000, "1")+"]", "")}

@@ -5,11 +5,13 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
 // TestTheSizeOfTheStateIsAboutItsMemory compares the estimate with the heap.
 func TestTheSizeOfTheStateIsAboutItsMemory(t *testing.T) {
+	slowtest.Mark(t)
 	const rows = 5000
 	for name, bodies := range map[string]func(i int) []Body{
 		"processes": func(i int) []Body { return []Body{registration(rowID(i), registry.FencingOptional)} },

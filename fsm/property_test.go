@@ -1,6 +1,7 @@
 package fsm_test
 
 import (
+	"flag"
 	"fmt"
 	"sync/atomic"
 	"testing"
@@ -10,8 +11,16 @@ import (
 	"github.com/holdfast-registry/holdfast/decide"
 	"github.com/holdfast-registry/holdfast/fsm"
 	"github.com/holdfast-registry/holdfast/internal/testkit/model"
+	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/registry"
 )
+
+// The command line is parsed later, so -rapid.checks still overrides this.
+func init() {
+	if err := flag.Set("rapid.checks", slowtest.Choose("10", "100")); err != nil {
+		panic(err)
+	}
+}
 
 // harness runs the real registry, over a log of the test's own, and the model
 // beside each other.

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -69,6 +70,7 @@ func TestWorkIsCountedForSoManyKinds(t *testing.T) {
 }
 
 func TestManyLeasesThatEndAtOnceAreReadyInSteps(t *testing.T) {
+	slowtest.Mark(t)
 	const leases = 20_000
 	r := newRig(t)
 	r.fill(leases, func(i int, p *process) {

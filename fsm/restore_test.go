@@ -15,6 +15,7 @@ import (
 
 	"github.com/klauspost/compress/zstd"
 
+	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -205,6 +206,7 @@ func TestVerifyFindsEveryCut(t *testing.T) {
 
 // TestVerifyHoldsOneFrameAtATime verifies far more than it may allocate.
 func TestVerifyHoldsOneFrameAtATime(t *testing.T) {
+	slowtest.Mark(t)
 	const frameBytes, frameCount = 1 << 20, 256
 	large := frame(t, frameEvent, &event{ProcessEvent: registry.ProcessEvent{Payload: make([]byte, frameBytes)}})
 	file := sealed(t, append([][]byte{frame(t, framePosition, &Position{Format: firstFormat})}, slices.Repeat([][]byte{large}, frameCount)...)...)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -147,6 +148,7 @@ func TestTheBoundsOfSessions(t *testing.T) {
 // TestAFloodOfSessionsReplacesItself: a session that is in use outlives any number
 // of new ones.
 func TestAFloodOfSessionsReplacesItself(t *testing.T) {
+	slowtest.Mark(t)
 	r := newSessionRig(t)
 	r.done(r.command(in(1, 1, note("p", `{}`, ""))))
 	number := 0

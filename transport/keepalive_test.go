@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
+	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/transport/pb"
 )
 
@@ -32,6 +33,7 @@ func (c stillConn) Read(p []byte) (int, error) {
 // TestAClientThatStandsStillIsHandedNothing: its call for work ends soon, and not
 // only with the time that it wanted to wait.
 func TestAClientThatStandsStillIsHandedNothing(t *testing.T) {
+	slowtest.Mark(t)
 	t.Parallel()
 	fake, begun, ended := newFake("n1", true), make(chan struct{}), make(chan struct{})
 	fake.set(nil, func(ctx context.Context) {

@@ -21,6 +21,7 @@ import (
 	"github.com/holdfast-registry/holdfast/client"
 	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
 	"github.com/holdfast-registry/holdfast/internal/testkit/paralleltest"
+	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/transport/pb"
 	"github.com/holdfast-registry/holdfast/work"
@@ -449,6 +450,7 @@ func startHelper(t *testing.T, nodes *nodetest.Cluster, ttl time.Duration, runs 
 // its leases end. What may be run again is run again, and what only the dead one
 // could go on with is abandoned in its name.
 func TestTheWorkOfAKilledWorkerMovesOn(t *testing.T) {
+	slowtest.Mark(t)
 	t.Parallel()
 	nodes := nodetest.Start(t, 3, nil)
 	c := dial(t, nodes)
@@ -481,6 +483,7 @@ func TestTheWorkOfAKilledWorkerMovesOn(t *testing.T) {
 // its work moves on when its leases end. Going on, it writes nothing; what only
 // it could go on with it abandons itself.
 func TestTheWorkOfAStoppedWorkerMovesOn(t *testing.T) {
+	slowtest.Mark(t)
 	t.Parallel()
 	nodes := nodetest.Start(t, 3, nil)
 	c := dial(t, nodes)

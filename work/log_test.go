@@ -12,12 +12,14 @@ import (
 	"time"
 
 	"github.com/holdfast-registry/holdfast/client"
+	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
 // TestWhatIsSeenByDefault: a failed attempt with its cause, and a cluster that
 // does not answer.
 func TestWhatIsSeenByDefault(t *testing.T) {
+	slowtest.Mark(t)
 	var log lockedBuffer
 	before := slog.Default()
 	slog.SetDefault(slog.New(slog.NewTextHandler(&log, nil)))

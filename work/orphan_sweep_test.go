@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast-registry/holdfast/client"
+	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -249,6 +250,7 @@ func TestASweepIsBoundedAndGoesOn(t *testing.T) {
 // TestALostLeaseStopsTheWork: nothing is written, and what becomes of the
 // process depends on whether it may be run again. A22.
 func TestALostLeaseStopsTheWork(t *testing.T) {
+	slowtest.Mark(t)
 	for _, test := range []struct {
 		name   string
 		lose   func(b *workbench, run *Run)
@@ -313,6 +315,7 @@ func TestALostLeaseStopsTheWork(t *testing.T) {
 // TestLostWorkIsAbandonedAsSoonAsThatIsPossible: while another holds the lease
 // it is not, and this worker's life must not keep it running for ever.
 func TestLostWorkIsAbandonedAsSoonAsThatIsPossible(t *testing.T) {
+	slowtest.Mark(t)
 	for _, test := range []struct {
 		name     string
 		interval time.Duration

@@ -19,6 +19,7 @@ import (
 	"github.com/holdfast-registry/holdfast/decide"
 	"github.com/holdfast-registry/holdfast/fsm"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
+	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/registry/memory"
 	"github.com/holdfast-registry/holdfast/work"
@@ -26,7 +27,7 @@ import (
 
 var (
 	programSeed  = flag.Uint64("program-seed", 1, "the seed of the first generated handler; 0 picks one at random")
-	programCount = flag.Uint64("programs", 8, "how many handlers each property test generates")
+	programCount = flag.Uint64("programs", slowtest.Choose[uint64](2, 8), "how many handlers each property test generates")
 )
 
 // A handler that uses Do, named waits and Version returns what a plain interpreter computes, wherever

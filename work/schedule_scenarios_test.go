@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/registry/memory"
 	"github.com/holdfast-registry/holdfast/work"
@@ -67,6 +68,7 @@ func (s *story) key() registry.ScheduleKey { return registry.ScheduleKey{Name: "
 
 // TestStoriesOfASchedule begin at midnight of the first of January.
 func TestStoriesOfASchedule(t *testing.T) {
+	slowtest.Mark(t)
 	const hour, day = time.Hour, 24 * time.Hour
 	for _, test := range []struct {
 		name string

@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/registry/memory"
 	"github.com/holdfast-registry/holdfast/work"
@@ -183,6 +184,7 @@ func TestALongSweepDoesNotDelaySchedules(t *testing.T) {
 }
 
 func TestTheTimeLimitOfAScheduledJobCountsFromItsTime(t *testing.T) {
+	slowtest.Mark(t)
 	inBubble(t, "a limit of ten minutes", func(t *testing.T, s *scheduled) {
 		w := work.NewWorker(s.seen(), work.WithSweepInterval(time.Minute), work.WithConcurrency(1), work.WithLogger(slog.New(slog.DiscardHandler)))
 		work.Handle(w, "report", func(_ context.Context, run *work.Run, _ any) (any, error) {
@@ -204,6 +206,7 @@ func TestTheTimeLimitOfAScheduledJobCountsFromItsTime(t *testing.T) {
 }
 
 func TestSchedulesOfOneName(t *testing.T) {
+	slowtest.Mark(t)
 	inBubble(t, "they have two kinds, and both make all jobs", func(t *testing.T, s *scheduled) {
 		var ran []string
 		for range 2 {

@@ -18,6 +18,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 )
 
 // memoryList is a list that outlives the log.
@@ -55,6 +57,7 @@ var seeds = flag.Uint64("seeds", 10, "how many random histories of a log are tri
 // TestTheLogAgreesWithAModel makes random operations on a log of small files. Some are
 // interrupted by a loss of power, with any part of what they wrote.
 func TestTheLogAgreesWithAModel(t *testing.T) {
+	slowtest.Mark(t)
 	crashes := make(map[string]int)
 	for seed := range *seeds {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {

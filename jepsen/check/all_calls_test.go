@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-registry/holdfast/internal/testkit/model"
+	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/jepsen/history"
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -78,5 +79,6 @@ func (s *sim) batch(lease registry.ProcessLease) model.Batch {
 }
 
 func TestHistoriesOfEveryKindOfCallAreFoundRight(t *testing.T) {
+	slowtest.Mark(t)
 	areFoundRight(t, simulateAlphabet, 30, 200, 0, 4, 10)
 }

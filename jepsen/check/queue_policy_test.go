@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-registry/holdfast/internal/testkit/model"
+	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/jepsen/history"
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -66,6 +67,7 @@ func simulateJobs(seed uint64, calls, lost int) *history.History {
 }
 
 func TestHistoriesOfJobsAreFoundRight(t *testing.T) {
+	slowtest.Mark(t)
 	areFoundRight(t, simulateJobs, 30, 200, 0, 4, 20)
 }
 

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-registry/holdfast/internal/testkit/model"
+	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/jepsen/history"
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -340,5 +341,6 @@ func TestHistoriesOfSeveralLivesAreFoundRight(t *testing.T) {
 }
 
 func TestHistoriesThatKeepEveryPromiseAreFoundRight(t *testing.T) {
+	slowtest.Mark(t)
 	areFoundRight(t, simulate, 20, 250, 0, 5, 20)
 }

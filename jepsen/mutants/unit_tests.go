@@ -41,7 +41,7 @@ func (m Mutant) Test(ctx context.Context, dir string) (red []string, err error) 
 	if err != nil {
 		return nil, err
 	}
-	arguments := []string{"test", "-json", "-vet=off", "-timeout=5m", overlay}
+	arguments := []string{"test", "-json", "-vet=off", "-tags=slow", "-timeout=5m", overlay}
 	packages := fastTests[path.Dir(m.Edits[0].File)]
 	if m.CaughtBy != "" {
 		arguments, packages = append(arguments, "-timeout=30s", "-run=^"+m.CaughtBy+"$"), []string{"work"}

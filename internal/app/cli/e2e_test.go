@@ -20,6 +20,7 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/testkit/gobuild"
 	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
 	"github.com/holdfast-registry/holdfast/internal/testkit/paralleltest"
+	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -177,6 +178,7 @@ func (s *site) refusedAsFenced(current uint64, args ...string) {
 
 // TestLeasesOutliveTheirLeader kills the leader under a held lease.
 func TestLeasesOutliveTheirLeader(t *testing.T) {
+	slowtest.Mark(t)
 	t.Parallel()
 	paralleltest.Await(t)
 	s := newSite(t, 3)
@@ -245,6 +247,7 @@ func TestLeasesOutliveTheirLeader(t *testing.T) {
 // After the pause three nodes may or may not choose a leader again, and only
 // without a takeover does any of the pause count; one node never has to.
 func TestPausedClusterKeepsItsLeases(t *testing.T) {
+	slowtest.Mark(t)
 	t.Parallel()
 	const pause = 10 * time.Second
 	paralleltest.Await(t)

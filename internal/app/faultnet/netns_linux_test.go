@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/holdfast-registry/holdfast/internal/testkit/paralleltest"
+	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 )
 
 // inside runs a function in the namespace of a node. What it opens stays there.
@@ -74,6 +75,7 @@ func newNamespaces(t *testing.T) *Namespaces {
 }
 
 func TestNamespacesCutOneDirectionOfOnePair(t *testing.T) {
+	slowtest.Mark(t)
 	n := newNamespaces(t)
 	if n == nil {
 		return

@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-registry/holdfast/cluster"
 	"github.com/holdfast-registry/holdfast/internal/app/node"
 	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
+	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/work"
 )
@@ -145,6 +146,7 @@ func TestNumbersGoOnAboveThoseOfEarlierClusters(t *testing.T) {
 
 // TestAClusterSurvivesNewAddresses starts all nodes again at other addresses.
 func TestAClusterSurvivesNewAddresses(t *testing.T) {
+	slowtest.Mark(t)
 	t.Parallel()
 	c := nodetest.Start(t, 3, nil)
 	before := clusterID(t, c.Nodes[0])

@@ -20,12 +20,14 @@ import (
 	"github.com/holdfast-registry/holdfast/client"
 	"github.com/holdfast-registry/holdfast/internal/core/certs"
 	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
+	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
 // TestAnotherCATakesOver: both count for a while, and connections that rest on the
 // old one end when it is taken out.
 func TestAnotherCATakesOver(t *testing.T) {
+	slowtest.Mark(t)
 	t.Parallel()
 	s := startSecured(t, 3)
 	ctx := t.Context()
@@ -84,6 +86,7 @@ func TestAnotherCATakesOver(t *testing.T) {
 
 // TestRunningNodesTakeUpRenewedCertificates after all had ended.
 func TestRunningNodesTakeUpRenewedCertificates(t *testing.T) {
+	slowtest.Mark(t)
 	t.Parallel()
 	s := startSecuredFor(t, 3, 10*time.Second)
 	c := s.dial(t, 0, s.with(t, "mail", certs.RoleApp), client.WithRetryTimeout(0))
@@ -117,6 +120,7 @@ func TestRunningNodesTakeUpRenewedCertificates(t *testing.T) {
 // TestACallerOutlivesHisCertificate: it is renewed while he works, and no call of his
 // fails when the earlier one ends, though nothing is tried again.
 func TestACallerOutlivesHisCertificate(t *testing.T) {
+	slowtest.Mark(t)
 	t.Parallel()
 	s := startSecured(t, 1)
 	s.AwaitLeader()

@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-registry/holdfast/client"
 	"github.com/holdfast-registry/holdfast/internal/app/node"
 	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
+	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -175,6 +176,7 @@ type seen struct {
 // random places and read at their own pace. What each saw must be the log of one
 // life, from its cursor to the end.
 func TestRandomHistoriesAreSeenAsTheyWere(t *testing.T) {
+	slowtest.Mark(t)
 	t.Parallel()
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("seed %d", seed)

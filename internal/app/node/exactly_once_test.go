@@ -15,6 +15,7 @@ import (
 
 	"github.com/holdfast-registry/holdfast/client"
 	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
+	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -80,6 +81,7 @@ func (p *lossyProxy) serve(from net.Conn) {
 // connections that lose answers all the time. Each is acked, has happened
 // once, and was answered with what happened the first time.
 func TestEveryWriteHappensOnceThoughAnswersAreLost(t *testing.T) {
+	slowtest.Mark(t)
 	t.Parallel()
 	c := nodetest.Start(t, 3, nil)
 	proxies := map[string]*lossyProxy{}

@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-registry/holdfast/client"
 	"github.com/holdfast-registry/holdfast/internal/app/node"
 	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
+	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/work"
 )
@@ -54,6 +55,7 @@ func TestLeasesThatEndTogetherGetTheirOwnAnswers(t *testing.T) {
 }
 
 func TestAJobTakesTwoCallsUnlessTheClusterIsOlder(t *testing.T) {
+	slowtest.Mark(t)
 	t.Parallel()
 	for _, format := range []uint32{1, 2} {
 		nodes := nodetest.Start(t, 1, func(config *node.Config) { withHTTP(config); config.HoldFormat = format })

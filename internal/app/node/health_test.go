@@ -14,6 +14,7 @@ import (
 
 	"github.com/holdfast-registry/holdfast/internal/app/node"
 	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
+	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/transport/pb"
 )
 
@@ -103,6 +104,7 @@ func TestHealthFollowsWhetherReadsAreAnswered(t *testing.T) {
 // TestAStartedNodeIsReadyOnceItHasCaughtUp starts a follower that missed a
 // write, and whose disk takes no entries at first.
 func TestAStartedNodeIsReadyOnceItHasCaughtUp(t *testing.T) {
+	slowtest.Mark(t)
 	t.Parallel()
 	dirs := make(map[string]string)
 	held := false

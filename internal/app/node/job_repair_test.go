@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-registry/holdfast/client"
 	"github.com/holdfast-registry/holdfast/internal/app/node"
 	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
+	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/work"
 )
@@ -48,6 +49,7 @@ func awaitBulk(t *testing.T, c *client.Client, what string, holds func(registry.
 }
 
 func TestABulkOutlivesItsLeader(t *testing.T) {
+	slowtest.Mark(t)
 	t.Parallel()
 	const jobs = 30
 	nodes := nodetest.Start(t, 3, nil)

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-registry/holdfast/cluster"
+	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 
 	"github.com/holdfast-registry/holdfast/internal/app/node"
 	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
@@ -25,6 +26,7 @@ func mustRefuse(t *testing.T, err error, text string) {
 // TestMembersChangeOnlyWhereAMajorityStays is about mistakes of operators while
 // one of three nodes is dead.
 func TestMembersChangeOnlyWhereAMajorityStays(t *testing.T) {
+	slowtest.Mark(t)
 	t.Parallel()
 	c := nodetest.Start(t, 3, nil)
 	ctx := bounded(t)

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
+	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/registry/operation"
 )
@@ -15,6 +16,7 @@ import (
 // other writes get in between them. Counted are the writes that were begun and
 // acked while it ran: one entry for all rows would let one or two of each writer through.
 func TestAPruneDoesNotHoldUpWrites(t *testing.T) {
+	slowtest.Mark(t)
 	t.Parallel()
 	const rows, perEntry, atOnce = 20_000, 1_000, 50
 	cluster := nodetest.Start(t, 3, nil)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/holdfast-registry/holdfast/client"
 	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
+	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -33,6 +34,7 @@ func registerWork(ctx context.Context, c *client.Client, id, kind string) error 
 // TestFiftyWorkersClaimTenThousandProcessesOnceEach: no process is handed out
 // twice, none is left over, and no fencing token is given twice.
 func TestFiftyWorkersClaimTenThousandProcessesOnceEach(t *testing.T) {
+	slowtest.Mark(t)
 	t.Parallel()
 	const workers, processes, atATime = 50, 10_000, 7
 	cluster := nodetest.Start(t, 3, nil)

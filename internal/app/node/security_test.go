@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/app/node"
 	"github.com/holdfast-registry/holdfast/internal/core/certs"
 	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
+	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -280,6 +281,7 @@ func TestHTTPAsksWhoCalls(t *testing.T) {
 // TestANodeTellsAboutItselfWithoutALeader: who watches a cluster has a token, and needs to
 // see what is left of it.
 func TestANodeTellsAboutItselfWithoutALeader(t *testing.T) {
+	slowtest.Mark(t)
 	t.Parallel()
 	s := startSecured(t, 3)
 	operator := s.dial(t, 0, s.with(t, "ann", certs.RoleOperator))

@@ -23,6 +23,7 @@ import (
 	"github.com/holdfast-registry/holdfast/cluster"
 	"github.com/holdfast-registry/holdfast/internal/app/node"
 	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
+	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/transport/pb"
 	"github.com/holdfast-registry/holdfast/transport/wire"
@@ -57,6 +58,7 @@ func TestALeaderHandsOverBeforeItStops(t *testing.T) {
 // TestAHandoverLeavesNoWriteInDoubt hands the leadership around under writers
 // that go straight to whoever leads.
 func TestAHandoverLeavesNoWriteInDoubt(t *testing.T) {
+	slowtest.Mark(t)
 	t.Parallel()
 	// A leader that a busy machine deposes leaves writes in doubt, and may.
 	c := nodetest.Start(t, 3, func(config *node.Config) {
@@ -189,6 +191,7 @@ func TestAHandoverWaitsForWritesUnderWay(t *testing.T) {
 // TestANodeAloneStopsAtOnce stops all nodes of a cluster, one after the other:
 // the last one leads, or tries to, and nobody is there to take over.
 func TestANodeAloneStopsAtOnce(t *testing.T) {
+	slowtest.Mark(t)
 	t.Parallel()
 	c := nodetest.Start(t, 2, nil)
 	leader := c.AwaitLeader()
@@ -244,6 +247,7 @@ func TestAFollowerOfHealthHoldsUpNoStop(t *testing.T) {
 // TestASilentCallerHoldsUpNoStopForLong has a caller that never ends HTTP/2's
 // handshake. gRPC would wait two minutes for it.
 func TestASilentCallerHoldsUpNoStopForLong(t *testing.T) {
+	slowtest.Mark(t)
 	t.Parallel()
 	c := nodetest.Start(t, 1, nil)
 	slow, err := net.Dial("tcp", c.Peers[0].Addr)

@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-registry/holdfast/client"
 	"github.com/holdfast-registry/holdfast/internal/app/node"
 	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
+	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -53,6 +54,7 @@ func note(ctx context.Context, c registry.Events, id string, n int) (uint64, err
 // TestTenThousandWaitsOnOneClient has as many goroutines wait for the end of a
 // process each. Besides those there must be few, and little memory.
 func TestTenThousandWaitsOnOneClient(t *testing.T) {
+	slowtest.Mark(t)
 	const waits = 10_000
 	c := nodetest.Start(t, 3, nil)
 	ctx, cancel := context.WithTimeout(t.Context(), 5*nodetest.Patience)
