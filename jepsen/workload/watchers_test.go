@@ -1,3 +1,5 @@
+//go:build slow
+
 package workload
 
 import (
@@ -10,7 +12,6 @@ import (
 	"github.com/holdfast-registry/holdfast/client"
 	"github.com/holdfast-registry/holdfast/internal/app/faultnet"
 	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
-	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/jepsen/check"
 	"github.com/holdfast-registry/holdfast/jepsen/history"
 	"github.com/holdfast-registry/holdfast/registry"
@@ -20,7 +21,6 @@ import (
 // others work on it and connections break: whatever is found there is a fault of
 // the watchers or of a checker.
 func TestStreamsAreJudgedRightOverASoundNode(t *testing.T) {
-	slowtest.Mark(t)
 	t.Parallel()
 	cluster := nodetest.Start(t, 1, nil)
 	c, err := client.Dial(cluster.Addrs())

@@ -17,6 +17,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/work"
 	"github.com/holdfast-registry/holdfast/work/worktest"
@@ -132,6 +133,7 @@ var failedMoment = regexp.MustCompile(`--- FAIL: TestFaultsAreFound/(\S+)`)
 // TestFaultsAreFound runs a test of each fault, which has to fail, in a process of its
 // own: this test again.
 func TestFaultsAreFound(t *testing.T) {
+	slowtest.Mark(t)
 	const variable = "WORKTEST_FAULT"
 	for _, f := range faults {
 		if f.name == os.Getenv(variable) {

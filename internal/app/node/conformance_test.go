@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-registry/holdfast/cluster"
 	"github.com/holdfast-registry/holdfast/internal/app/node"
 	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
+	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/registry/registrytest"
 )
@@ -52,6 +53,7 @@ func TestConformance(t *testing.T) {
 		})
 	})
 	t.Run("through a follower", func(t *testing.T) {
+		slowtest.Mark(t)
 		c := start(t)
 		follower := c.Peers[(c.AwaitLeader()+1)%len(c.Peers)]
 		r := dialOnly(t, follower.Addr)
@@ -67,6 +69,7 @@ func TestConformance(t *testing.T) {
 		}
 	})
 	t.Run("over HTTP", func(t *testing.T) {
+		slowtest.Mark(t)
 		c := start(t)
 		follower := c.Nodes[(c.AwaitLeader()+1)%len(c.Peers)]
 		registrytest.Run(t, func(*testing.T) registrytest.Harness {

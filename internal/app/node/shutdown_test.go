@@ -140,7 +140,7 @@ func TestAHandoverLeavesNoWriteInDoubt(t *testing.T) {
 // leave the caller in doubt.
 func TestAHandoverWaitsForWritesUnderWay(t *testing.T) {
 	t.Parallel()
-	c, gates := gatedCluster(t, 5, nil)
+	c, gates := gatedCluster(t, 5, noBackgroundWrites)
 	place := c.AwaitLeader()
 	leader, ahead := c.Nodes[place], c.Nodes[(place+1)%5]
 	ctx, cancel := context.WithTimeout(t.Context(), nodetest.Patience)
@@ -310,6 +310,10 @@ func (g *gate) StoreLogs(logs []*raft.Log) error {
 	return g.LogStore.StoreLogs(logs)
 }
 
+// noBackgroundWrites keeps the cluster in format 1, in which the leader does not record its members'
+// logs. The first append that reaches a gate is then the test's own write.
+func noBackgroundWrites(config *node.Config) { config.HoldFormat = 1 }
+
 // gatedCluster starts nodes whose disks the test can hold up.
 func gatedCluster(t *testing.T, count int, change func(*node.Config)) (*nodetest.Cluster, map[string]*gate) {
 	t.Helper()
@@ -334,7 +338,7 @@ func TestAStopAnswersWritesUnderWay(t *testing.T) {
 	t.Parallel()
 	for _, nodes := range []int{1, 3} {
 		t.Run(fmt.Sprintf("of a cluster of %d", nodes), func(t *testing.T) {
-			c, gates := gatedCluster(t, nodes, nil)
+			c, gates := gatedCluster(t, nodes, noBackgroundWrites)
 			leader := c.AwaitLeader()
 			ctx, cancel := context.WithTimeout(t.Context(), nodetest.Patience)
 			defer cancel()
