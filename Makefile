@@ -56,10 +56,10 @@ check-generated: ## fail if the generated protobuf code is out of date
 
 # Without -fuzzminimizetime, minimizing takes a minute per input.
 fuzz-short: ## run every fuzz test for FUZZTIME (10s)
-	@for package in $$($(GO) list ./...); do \
-		for fuzz in $$($(GO) test -list '^Fuzz' $$package | grep '^Fuzz'); do \
+	@for package in $$($(GO) list -tags slow ./...); do \
+		for fuzz in $$($(GO) test -tags slow -list '^Fuzz' $$package | grep '^Fuzz'); do \
 			echo "== $$package $$fuzz"; \
-			$(GO) test -run '^$$' -fuzz "^$$fuzz$$" -fuzztime $(FUZZTIME) -fuzzminimizetime 10x $$package || exit 1; \
+			$(GO) test -tags slow -run '^$$' -fuzz "^$$fuzz$$" -fuzztime $(FUZZTIME) -fuzzminimizetime 10x $$package || exit 1; \
 		done; \
 	done
 

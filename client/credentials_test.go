@@ -17,6 +17,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/holdfast-registry/holdfast/internal/core/certs"
+	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -90,6 +91,7 @@ func onlyFor(name string) answerFunc {
 }
 
 func TestCertificatesOfClients(t *testing.T) {
+	slowtest.Mark(t)
 	a := newAuthority(t)
 	node := serveTLS(t, a, onlyFor("mail"))
 	files := a.issue(t, "mail", certs.RoleApp)

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -27,6 +28,7 @@ func mustCall(t *testing.T, c *Client, makeCall func(context.Context, *Client) e
 }
 
 func TestFollowingTheLeader(t *testing.T) {
+	slowtest.Mark(t)
 	t.Run("NextCallsGoToTheNamedLeader", func(t *testing.T) {
 		leader := newFakeNode(t, nil)
 		leader.setAnswer(ok(named(leader.addr, 1)))

@@ -255,6 +255,7 @@ func pausedWorker(addrs []string, in io.Reader, out io.Writer) error {
 // TestAPausedWorkerWritesNothing stops a real process for longer than its lease.
 // It goes on only when another owner has the process.
 func TestAPausedWorkerWritesNothing(t *testing.T) {
+	slowtest.Mark(t)
 	t.Parallel()
 	nodes, c := clusterOf(t)
 	worker := exec.Command(os.Args[0])

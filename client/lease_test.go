@@ -14,6 +14,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/registry/memory"
 	"github.com/holdfast-registry/holdfast/transport/pb"
@@ -305,6 +306,7 @@ func awaitNoKeeper(t *testing.T) {
 // TestManyHandles: a handle costs one goroutine, and leaves none behind however
 // it ends.
 func TestManyHandles(t *testing.T) {
+	slowtest.Mark(t)
 	const handles = 2000
 	n := newLeaseNode(t)
 	c := n.client(t)

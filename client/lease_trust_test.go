@@ -212,6 +212,7 @@ func TestAFailedRenewalIsNoLostLease(t *testing.T) {
 }
 
 func TestTheClusterEndsALeaseAtOnce(t *testing.T) {
+	slowtest.Mark(t)
 	fenced := registry.Errorf(registry.CodeFenced, registry.Fields{ProcessID: "p", FencingToken: new(uint64)}, "made up")
 	t.Run("by its answer to a renewal", func(t *testing.T) {
 		n := newLeaseNode(t)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/holdfast-registry/holdfast/fsm"
+	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -221,6 +222,7 @@ func testSeed(t *testing.T) *rand.Rand {
 // TestTimeUnderWrongClocksAndMovingLeadership holds, renews and contends for leases while
 // leadership rotates among nodes whose wall clocks are an hour apart.
 func TestTimeUnderWrongClocksAndMovingLeadership(t *testing.T) {
+	slowtest.Mark(t)
 	const ttlMs, rounds, stepsPerRound = 20_000, 9, 12
 	random := testSeed(t)
 	c := newTimeCluster(t, 3)

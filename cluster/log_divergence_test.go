@@ -325,6 +325,7 @@ func (r removals) DeleteRange(first, last uint64) error {
 // TestElectionsAndLateEntriesDisplaceNobody repeatedly deposes a leader that has unreplicated
 // writes, and then replays its requests.
 func TestElectionsAndLateEntriesDisplaceNobody(t *testing.T) {
+	slowtest.Mark(t)
 	t.Parallel()
 	var removed atomic.Int64
 	sent := make(map[string]*sentEntries)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/holdfast-registry/holdfast/fsm"
+	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/registry/operation"
 )
@@ -117,6 +118,7 @@ func TestWorkIsRefusedToWhoSawLostWrites(t *testing.T) {
 // TestADeposedLeaderAccusesNobody has a client that has seen the new leader return to the old one,
 // which does not know yet that it was deposed.
 func TestADeposedLeaderAccusesNobody(t *testing.T) {
+	slowtest.Mark(t)
 	t.Parallel()
 	c := newTestCluster(t, 3, func(config *Config) {
 		config.Timing = Timing{Heartbeat: time.Second, Election: time.Second, LeaderLease: time.Second}

@@ -13,6 +13,7 @@ import (
 	"go.etcd.io/bbolt"
 
 	"github.com/holdfast-registry/holdfast/fsm"
+	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -124,6 +125,7 @@ func TestAFollowerThatFellBehindCatchesUpFromASnapshot(t *testing.T) {
 }
 
 func TestAStorageRefusesWhatItShouldNotStartFrom(t *testing.T) {
+	slowtest.Mark(t)
 	t.Parallel()
 	t.Run("another node's folder", func(t *testing.T) {
 		dir := t.TempDir()

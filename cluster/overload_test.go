@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -33,6 +34,7 @@ func (s *slowStore) StoreLog(log *raft.Log) error { return s.StoreLogs([]*raft.L
 // admits write at once to a leader with a slow disk. Everything is judged by
 // count and by ratio: nothing depends on how fast this machine is.
 func TestMoreWritersThanTheQueueHolds(t *testing.T) {
+	slowtest.Mark(t)
 	const queue, writers, writesEach = 200, 10 * 200, 5
 	stores := make(map[string]*slowStore)
 	c := newTestCluster(t, 3, func(config *Config) {
@@ -140,6 +142,7 @@ func countEvents(t *testing.T, n *Node, process string) (count int64) {
 // TestTheSurplusIsRefusedWhileTheDiskStandsStill counts the refusals before the
 // disk takes anything: none of them can have waited for it.
 func TestTheSurplusIsRefusedWhileTheDiskStandsStill(t *testing.T) {
+	slowtest.Mark(t)
 	const queue, writers = 100, 10 * 100
 	stores := make(map[string]*blockingStore)
 	c := newTestCluster(t, 3, func(config *Config) {

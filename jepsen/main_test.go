@@ -1,3 +1,5 @@
+//go:build slow
+
 package main
 
 import (
@@ -7,7 +9,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/jepsen/nemesis"
 	"github.com/holdfast-registry/holdfast/jepsen/run"
 	"github.com/holdfast-registry/holdfast/jepsen/workload"
@@ -35,7 +36,6 @@ func TestHelpListsWorkloadsAndNemeses(t *testing.T) {
 }
 
 func TestWhatCannotBeRunEndsWith2(t *testing.T) {
-	slowtest.Mark(t)
 	full := t.TempDir()
 	if err := os.WriteFile(filepath.Join(full, "file"), nil, 0o600); err != nil {
 		t.Fatal(err)

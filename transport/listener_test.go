@@ -10,9 +10,12 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 )
 
 func TestListener(t *testing.T) {
+	slowtest.Mark(t)
 	t.Run("HTTP2PrefaceGoesToPublicWithEveryByte", func(t *testing.T) {
 		node := newTestNode(t, "n1", nil)
 		waiting := acceptOne(t, node.Public())

@@ -113,6 +113,7 @@ func awaitState(t *testing.T, c *client.Client, id string, state registry.Proces
 // its own, share 300 processes; in the second round the leader is stopped in the
 // middle of it.
 func TestThreeWorkersRunEveryProcessOnce(t *testing.T) {
+	slowtest.Mark(t)
 	t.Parallel()
 	const workers, processes, concurrency = 3, 300, 5
 	for _, test := range []struct {

@@ -1,3 +1,5 @@
+//go:build slow
+
 package check
 
 import (
@@ -6,7 +8,6 @@ import (
 	"testing"
 
 	"github.com/holdfast-registry/holdfast/internal/testkit/model"
-	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/jepsen/history"
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -79,6 +80,5 @@ func (s *sim) batch(lease registry.ProcessLease) model.Batch {
 }
 
 func TestHistoriesOfEveryKindOfCallAreFoundRight(t *testing.T) {
-	slowtest.Mark(t)
 	areFoundRight(t, simulateAlphabet, 30, 200, 0, 4, 10)
 }

@@ -1,3 +1,5 @@
+//go:build slow
+
 package check
 
 import (
@@ -6,7 +8,6 @@ import (
 	"testing"
 
 	"github.com/holdfast-registry/holdfast/internal/testkit/model"
-	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/jepsen/history"
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -35,7 +36,6 @@ func lostClaims(seed uint64, processes int) *history.History {
 // revisions is known from what is read of their processes at the end, and need
 // not be followed up to there in every combination.
 func TestWhatIsReadLaterSettlesWhatWasLost(t *testing.T) {
-	slowtest.Mark(t)
 	for seed := range uint64(10) {
 		h := lostClaims(seed, 32)
 		expectNothing(t, Judge(h, whole))

@@ -1,3 +1,5 @@
+//go:build slow
+
 package check
 
 import (
@@ -6,7 +8,6 @@ import (
 	"testing"
 
 	"github.com/holdfast-registry/holdfast/internal/testkit/model"
-	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/jepsen/history"
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -67,7 +68,6 @@ func simulateJobs(seed uint64, calls, lost int) *history.History {
 }
 
 func TestHistoriesOfJobsAreFoundRight(t *testing.T) {
-	slowtest.Mark(t)
 	areFoundRight(t, simulateJobs, 30, 200, 0, 4, 20)
 }
 

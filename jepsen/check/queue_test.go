@@ -1,3 +1,5 @@
+//go:build slow
+
 package check
 
 import (
@@ -6,7 +8,6 @@ import (
 	"testing"
 
 	"github.com/holdfast-registry/holdfast/internal/testkit/model"
-	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/jepsen/history"
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -45,7 +46,6 @@ func simulateQueue(seed uint64, calls, lost int) *history.History {
 }
 
 func TestHistoriesOfAQueueAreFoundRight(t *testing.T) {
-	slowtest.Mark(t)
 	areFoundRight(t, simulateQueue, 20, 150, 0, 4, 10)
 }
 

@@ -1,3 +1,5 @@
+//go:build slow
+
 package check
 
 import (
@@ -9,7 +11,6 @@ import (
 	"testing"
 
 	"github.com/holdfast-registry/holdfast/internal/testkit/model"
-	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/jepsen/history"
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -341,6 +342,5 @@ func TestHistoriesOfSeveralLivesAreFoundRight(t *testing.T) {
 }
 
 func TestHistoriesThatKeepEveryPromiseAreFoundRight(t *testing.T) {
-	slowtest.Mark(t)
 	areFoundRight(t, simulate, 20, 250, 0, 5, 20)
 }

@@ -1,3 +1,5 @@
+//go:build slow
+
 package check
 
 import (
@@ -8,7 +10,6 @@ import (
 	"testing"
 
 	"github.com/holdfast-registry/holdfast/internal/testkit/model"
-	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/jepsen/history"
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -20,7 +21,6 @@ func judgeStreams(v *view) []Violation {
 }
 
 func TestStreamsThatKeepEveryPromiseAreFoundRight(t *testing.T) {
-	slowtest.Mark(t)
 	for _, lost := range []int{0, 5, 20} {
 		t.Run(fmt.Sprintf("with %d percent of the answers lost", lost), func(t *testing.T) {
 			for seed := range uint64(60) {
@@ -38,7 +38,6 @@ func TestStreamsThatKeepEveryPromiseAreFoundRight(t *testing.T) {
 // TestStreamsTellWhatBecameOfUnknownOperations has the model replay histories
 // with streams and without: both are sound, and streams leave fewer ways.
 func TestStreamsTellWhatBecameOfUnknownOperations(t *testing.T) {
-	slowtest.Mark(t)
 	most := func(h *history.History) (worlds int) {
 		violations, checked, undecided := checkModel(newView(h, whole))
 		expectNothing(t, Verdicts{{Checker: "model", Violations: violations, Undecided: undecided}})

@@ -1,3 +1,5 @@
+//go:build slow
+
 package variant
 
 import (
@@ -61,5 +63,15 @@ func TestAnEditThatDoesNotFitTheSourceIsRefused(t *testing.T) {
 				t.Errorf("the error is %v", err)
 			}
 		})
+	}
+}
+
+func TestTheNextVersionBuilds(t *testing.T) {
+	flag, err := Overlay(t.TempDir(), Next())
+	if err != nil {
+		t.Fatal(err)
+	}
+	if output, err := exec.Command("go", "build", flag, "../../cluster").CombinedOutput(); err != nil {
+		t.Errorf("%v\n%s", err, output)
 	}
 }

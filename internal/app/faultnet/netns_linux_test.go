@@ -1,3 +1,5 @@
+//go:build slow
+
 package faultnet
 
 import (
@@ -14,7 +16,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/holdfast-registry/holdfast/internal/testkit/paralleltest"
-	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 )
 
 // inside runs a function in the namespace of a node. What it opens stays there.
@@ -75,7 +76,6 @@ func newNamespaces(t *testing.T) *Namespaces {
 }
 
 func TestNamespacesCutOneDirectionOfOnePair(t *testing.T) {
-	slowtest.Mark(t)
 	n := newNamespaces(t)
 	if n == nil {
 		return
