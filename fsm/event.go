@@ -84,7 +84,7 @@ func (c *AppendEvent) check() error {
 			return nil
 		}
 	}
-	return fmt.Errorf("an event cannot be refused as %v before the log", c.Refusal.Code)
+	return fmt.Errorf("an event cannot be rejected as %v before the log", c.Refusal.Code)
 }
 
 // apply checks in the spec's order: NotFound, the generation that the leader decided against,

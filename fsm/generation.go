@@ -105,7 +105,7 @@ func (c *ContinueProcesses) check() error {
 	if c.Refusal == nil || slices.Contains([]registry.Code{registry.CodeNotFound, registry.CodeInvalidArgument, registry.CodeBusy}, c.Refusal.Code) {
 		return nil
 	}
-	return fmt.Errorf("a next life cannot be refused as %v before the log", c.Refusal.Code)
+	return fmt.Errorf("a new generation cannot be rejected as %v before the log", c.Refusal.Code)
 }
 
 func (c *ContinueProcesses) apply(s *state, _ Command) (result Result) {

@@ -226,7 +226,7 @@ func (l *stateLoader) finishProcess() error {
 	}
 	if l.terminal > 0 {
 		if l.terminal > uint64(len(p.events)) || p.events[l.terminal-1].Semantics.Terminal == nil {
-			return fmt.Errorf("process %q was not ended by its event %d", p.id, l.terminal)
+			return fmt.Errorf("process %q was not finished by its event %d", p.id, l.terminal)
 		}
 		p.end(p.events[l.terminal-1])
 	}
@@ -275,17 +275,17 @@ func (l *stateLoader) loadSession(payload []byte) error {
 func (l *stateLoader) loadAnswer(payload []byte) error {
 	row := l.session
 	if row == nil || l.missingAnswers == 0 {
-		return errors.New("an answer that belongs to no session")
+		return errors.New("a response that belongs to no session")
 	}
 	var kept keptAnswer
 	if err := decodeMsgpack(payload, &kept); err != nil {
 		return err
 	}
 	if n := len(row.answers); kept.Sequence < row.Floor || n > 0 && kept.Sequence <= row.answers[n-1].Sequence {
-		return fmt.Errorf("the answer to sequence %d of session %x is out of order", kept.Sequence, row.ID)
+		return fmt.Errorf("the response to sequence %d of session %x is out of order", kept.Sequence, row.ID)
 	}
 	if err := decodeMsgpack(kept.Answer, new(answer)); err != nil {
-		return fmt.Errorf("the answer to sequence %d of session %x: %w", kept.Sequence, row.ID, err)
+		return fmt.Errorf("the response to sequence %d of session %x: %w", kept.Sequence, row.ID, err)
 	}
 	row.answers = append(row.answers, kept)
 	row.bytes += uint64(len(kept.Answer))
@@ -432,7 +432,7 @@ func (l *stateLoader) finishSession() error {
 		return nil
 	}
 	if l.missingAnswers > 0 {
-		return fmt.Errorf("session %x lacks %d answers", row.ID, l.missingAnswers)
+		return fmt.Errorf("session %x lacks %d responses", row.ID, l.missingAnswers)
 	}
 	l.state.sessions.put(row)
 	l.session = nil

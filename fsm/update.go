@@ -171,7 +171,7 @@ func (c *UpdateProcess) check() error {
 		c.Refusal.Code == registry.CodeTooLarge && c.Refusal.Fields.Limit != nil && c.Refusal.Fields.Value != nil {
 		return nil
 	}
-	return fmt.Errorf("an update cannot be refused as %v before the log", c.Refusal.Code)
+	return fmt.Errorf("an update cannot be rejected as %v before the log", c.Refusal.Code)
 }
 
 func (c *UpdateProcess) apply(s *state, command Command) Result {

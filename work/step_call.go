@@ -194,7 +194,7 @@ func (c *call) stopError() error {
 }
 
 // errCut reports that the caller's context has interrupted a named call.
-var errCut = errors.New("the caller's context has ended")
+var errCut = errors.New("the caller's context is done")
 
 // prepare is called before a step's function runs, or before a wait starts or blocks. step is the
 // step's name, or empty for a wait. Errors: errCut, and those that end the attempt.
