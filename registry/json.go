@@ -62,7 +62,7 @@ func refuseJSON(field string, err error) error {
 	if subject == "" {
 		subject = "JSON value"
 	}
-	refusal := Errorf(CodeInvalidArgument, Fields{Field: field}, "%s is not acceptable JSON: %v", subject, err)
+	refusal := Errorf(CodeInvalidArgument, Fields{Field: field}, "%s is not valid JSON: %v", subject, err)
 	if syntax, ok := err.(*jsontext.SyntaxError); ok && syntax.TooDeep {
 		limit, value := uint64(MaxJSONDepth), uint64(MaxJSONDepth+1)
 		refusal.Fields.Limit, refusal.Fields.Value = &limit, &value

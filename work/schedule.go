@@ -46,8 +46,10 @@ const (
 // reports invalid arguments. Every worker may declare the same schedule: each run creates one job,
 // whose ID is the name and the scheduled time, as in "report-20260131T030000Z".
 //
-// Workers declare their schedules to the cluster, and the cluster creates the jobs, even while no
-// worker is running. A changed expression or input takes effect as soon as one worker declares it.
+// Workers declare their schedules to the cluster, and the cluster creates the jobs. While no
+// worker is running, one job waits and later runs are missed. A changed expression or input takes
+// effect as soon as one worker declares it.
+//
 // A schedule that no worker declares any longer becomes inactive. Operators can list, pause and
 // trigger schedules with `holdfast schedule`.
 //

@@ -181,10 +181,24 @@ func statusRows(t *table, report *clusterReport) {
 	}
 	if report.State != nil {
 		t.line("")
-		t.row("same state everywhere", yesNo(report.State.Agree))
+		t.row("same state everywhere", agreementText(report.State))
 		t.row("at log index", number(report.State.Index))
 	}
 	findingRows(t, report.Findings)
+}
+
+// agreementText tells diverged replicas apart from replicas that could not be compared.
+func agreementText(state *registry.StateReport) string {
+	hashes := make(map[string]bool)
+	for _, member := range state.Members {
+		if member.Hash != "" {
+			hashes[member.Hash] = true
+		}
+	}
+	if !state.Agree && len(hashes) <= 1 {
+		return "unknown: not every member responded"
+	}
+	return yesNo(state.Agree)
 }
 
 // findingRows prints each finding with its advice below it.

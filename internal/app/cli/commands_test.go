@@ -313,3 +313,15 @@ func TestMistypedJSONIsRefused(t *testing.T) {
 		t.Errorf("exit code %d, %s", got.code, got.stderr)
 	}
 }
+
+func TestAnUnreachableMemberIsNotReportedAsDivergence(t *testing.T) {
+	for want, other := range map[string]registry.MemberState{
+		"no":                                  {ID: "n2", Hash: "bb"},
+		"unknown: not every member responded": {ID: "n2", Error: "connection refused"},
+	} {
+		state := registry.StateReport{Members: []registry.MemberState{{ID: "n1", Hash: "aa"}, other}}
+		if got := agreementText(&state); got != want {
+			t.Errorf("with %+v: got %q, want %q", other, got, want)
+		}
+	}
+}

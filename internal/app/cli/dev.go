@@ -226,7 +226,7 @@ func (a *app) printReady(f *devFlags) error {
 	} {
 		fmt.Fprintf(&text, "  %s %s%s\n", program, command, flag)
 	}
-	text.WriteString("\nCtrl-C stops the cluster")
+	text.WriteString("\nTo run a first job, follow docs/quickstart.md.\nCtrl-C stops the cluster")
 	if f.dataDir == "" {
 		text.WriteString(" and removes its data")
 	}

@@ -84,6 +84,10 @@ func bindWord[T ~uint8, P interface {
 		f.words = append(f.words, P(&word).String())
 	}
 	f.set = func(text string) error {
+		// The help and the manual use the US spelling, and the released enum values do not.
+		if text == "canceled" && slices.Contains(f.words, "cancelled") {
+			text = "cancelled"
+		}
 		if !slices.Contains(f.words, text) {
 			return fmt.Errorf("%q is not one of %s", text, strings.Join(f.words, ", "))
 		}

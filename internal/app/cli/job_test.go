@@ -10,7 +10,7 @@ import (
 // registries. The in-memory registry cannot stream, so await is compared by its error.
 func TestJobAndProcessGiveTheSameResults(t *testing.T) {
 	for args, code := range map[string]int{
-		"get failed": exitOK, "get missing": exitError, "list --status any": exitOK, "await failed": exitError,
+		"get failed": exitOK, "get missing": exitError, "list --status any": exitOK, "list --status canceled": exitOK, "await failed": exitError,
 		"history failed": exitOK, "cancel ready --reason late": exitOK, "continue failed": exitOK,
 		"continue --kind email --dry-run": exitOK, "restart failed": exitOK, "retry failed": exitOK, "release ready": exitOK,
 	} {

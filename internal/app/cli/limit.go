@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"strconv"
 	"strings"
 	"time"
@@ -234,7 +233,11 @@ func (a *app) showLimit(ctx context.Context, s server, target registry.LimitTarg
 	}
 	return a.emit(record, func(t *table) {
 		if limitRows(t, []registry.LimitRecord{record}, answer.ClockMs); !used {
-			t.line(oneLine(fmt.Sprintf("no job currently has the key %s", keyText(&record))))
+			unused := "no job currently has the key "
+			if record.Each {
+				unused = "no job currently has a key that starts with "
+			}
+			t.line(oneLine(unused + record.Key))
 		} else if record.Paused != nil && !ownPause {
 			t.line("the pause is inherited from a prefix: see limit list")
 		}

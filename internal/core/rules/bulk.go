@@ -78,6 +78,6 @@ func DescribeBulk(spec registry.BulkSpec) string {
 	addTime("ended before", f.EndedUntilMs)
 	add(spec.From != "", "from step %s", spec.From)
 	add(spec.IncludeOnce, "with jobs that start once")
-	add(spec.OverMs > 0, "over %v", time.Duration(spec.OverMs)*time.Millisecond)
+	add(spec.OverMs > 0, "spread over %v", time.Duration(spec.OverMs)*time.Millisecond)
 	return strings.Join(parts, ", ")
 }
