@@ -5,7 +5,7 @@
 // Start a cluster with `holdfast dev`, then run `go run ./examples/worker`. It exits with 0 if the
 // outcome is as expected.
 //
-// With --shop it runs the worker in shop.go instead, which docs/guides/chaos-testing.md tests.
+// With --shop it runs the worker in chaos_target_worker.go instead, which docs/guides/chaos-testing.md tests.
 package main
 
 import (

@@ -12,12 +12,12 @@ func All() []Mutant {
 	return []Mutant{
 		{
 			Name: "fence_append", Breaks: "an append ignores its fence", Quick: true,
-			Edits: []variant.Edit{{File: "fsm/event.go", Old: `checkFence(command, p, c.TerminalType)`, New: `(*registry.Error)(nil)`}},
+			Edits: []variant.Edit{{File: "fsm/process_event.go", Old: `checkFence(command, p, c.TerminalType)`, New: `(*registry.Error)(nil)`}},
 			Run:   Run{"log", "none", 5 * time.Second, []check.Sentence{check.StaleIsRefused, check.FenceHolds, check.AnswersAgree}},
 		},
 		{
 			Name: "fence_complete", Breaks: "a completion ignores its fence", Quick: true,
-			Edits: []variant.Edit{{File: "fsm/event.go", Old: `checkFence(command, p, true)`, New: `(*registry.Error)(nil)`}},
+			Edits: []variant.Edit{{File: "fsm/process_event.go", Old: `checkFence(command, p, true)`, New: `(*registry.Error)(nil)`}},
 			Run:   Run{"log", "none", 5 * time.Second, []check.Sentence{check.StaleIsRefused, check.AnswersAgree}},
 		},
 		{
@@ -42,7 +42,7 @@ func All() []Mutant {
 		},
 		{
 			Name: "sessions_off", Breaks: "a retried write in a client session is applied again",
-			Edits: []variant.Edit{{File: "fsm/session.go", Old: `sequence := c.Session.Sequence`, New: `if true { return c.Body.apply(s, c) }; sequence := c.Session.Sequence`}},
+			Edits: []variant.Edit{{File: "fsm/client_session.go", Old: `sequence := c.Session.Sequence`, New: `if true { return c.Body.apply(s, c) }; sequence := c.Session.Sequence`}},
 			Run:   Run{"log", "detour", 10 * time.Second, []check.Sentence{check.AtMostOnce, check.AnswersAgree}},
 		},
 		{
@@ -77,7 +77,7 @@ func All() []Mutant {
 		},
 		{
 			Name: "batch_atomic", Breaks: "a rejected batch applies the operations before the rejected one",
-			Edits: []variant.Edit{{File: "fsm/batch.go", Old: "case one.Refusal != nil:\n\t\t\ts.rollBack(begin)", New: "case one.Refusal != nil:\n\t\t\ts.endBatch()"}},
+			Edits: []variant.Edit{{File: "fsm/atomic_batch.go", Old: "case one.Refusal != nil:\n\t\t\ts.rollBack(begin)", New: "case one.Refusal != nil:\n\t\t\ts.endBatch()"}},
 			Run:   Run{"batches", "none", 5 * time.Second, []check.Sentence{check.RefusedIsAbsent, check.AnswersAgree}},
 		},
 		{
@@ -92,7 +92,7 @@ func All() []Mutant {
 		},
 		{
 			Name: "disk_errors", Breaks: "a failed write of an entry, term or vote counts as stored",
-			Edits: []variant.Edit{{File: "cluster/disk_writes.go", Old: `err := do()`, New: `var err error; do()`}},
+			Edits: []variant.Edit{{File: "cluster/disk_fail_stop.go", Old: `err := do()`, New: `var err error; do()`}},
 			Run:   Run{"log", "fsync-fail", 15 * time.Second, []check.Sentence{check.AckedStays, check.AnswersAgree, check.ReplicasAgree, check.NodesStay, check.LeaderReturns}},
 		},
 		{
@@ -128,7 +128,7 @@ func All() []Mutant {
 		},
 		{
 			Name: "old_copy", Breaks: "a node starts from a rolled-back data directory",
-			Edits: []variant.Edit{{File: "cluster/rollback_detection.go", Old: `case n.start.Conflicts(known.Start):`, New: `case true: return nil; case n.start.Conflicts(known.Start):`}},
+			Edits: []variant.Edit{{File: "cluster/datadir_rollback_detection.go", Old: `case n.start.Conflicts(known.Start):`, New: `case true: return nil; case n.start.Conflicts(known.Start):`}},
 			Run:   Run{"log", "old-folder", 10 * time.Second, []check.Sentence{check.OldCopiesEnd, check.AckedStays, check.AnswersAgree}},
 		},
 		{
@@ -143,17 +143,17 @@ func All() []Mutant {
 		},
 		{
 			Name: "stop_fails", Breaks: "an attempt interrupted by shutdown counts as failed",
-			Edits: []variant.Edit{{File: "work/run.go", Old: `outcome: OutcomeReleased, retry: retryOf(err, nil)`, New: `outcome: OutcomeReleased, retry: retryOf(err, &registry.RunFailure{Code: "stopped"})`}},
+			Edits: []variant.Edit{{File: "work/job_attempt.go", Old: `outcome: OutcomeReleased, retry: retryOf(err, nil)`, New: `outcome: OutcomeReleased, retry: retryOf(err, &registry.RunFailure{Code: "stopped"})`}},
 			Run:   Run{"jobs", "none", 10 * time.Second, []check.Sentence{check.FailuresCount}},
 		},
 		{
 			Name: "snooze_fails", Breaks: "a snooze counts as failed",
-			Edits: []variant.Edit{{File: "work/run.go", Old: `case snoozed(err):`, New: `case false:`}},
+			Edits: []variant.Edit{{File: "work/job_attempt.go", Old: `case snoozed(err):`, New: `case false:`}},
 			Run:   Run{"jobs", "none", 10 * time.Second, []check.Sentence{check.FailuresCount}},
 		},
 		{
 			Name: "panic_ends", Breaks: "a handler's panic crashes its worker",
-			Edits: []variant.Edit{{File: "work/run.go", Old: `if panicked := recover(); panicked != nil {`, New: `if panicked := any(nil); panicked != nil {`}},
+			Edits: []variant.Edit{{File: "work/job_attempt.go", Old: `if panicked := recover(); panicked != nil {`, New: `if panicked := any(nil); panicked != nil {`}},
 			Run:   Run{"jobs", "none", 10 * time.Second, []check.Sentence{check.WorkersStay}},
 		},
 		{
@@ -164,19 +164,19 @@ func All() []Mutant {
 		{
 			Name: "unkept_again", Breaks: "a job is retried after a step whose result can never be stored",
 			Edits: []variant.Edit{
-				{File: "work/run.go", Old: `err := Fail(FailureOutput, fmt.Errorf("the result of step`, New: `err := Code(FailureOutput, fmt.Errorf("the result of step`},
-				{File: "work/run.go", Old: `case r.unkept != nil:`, New: `case false:`},
+				{File: "work/job_attempt.go", Old: `err := Fail(FailureOutput, fmt.Errorf("the result of step`, New: `err := Code(FailureOutput, fmt.Errorf("the result of step`},
+				{File: "work/job_attempt.go", Old: `case r.unkept != nil:`, New: `case false:`},
 			},
 			Run: Run{"jobs", "none", 10 * time.Second, []check.Sentence{check.FailuresCount}},
 		},
 		{
 			Name: "answer_next", Breaks: "an answer also answers the job's next question",
 			Edits: []variant.Edit{
-				{File: "work/question.go", Old: `closing, skipped := c.replay.Closing(r.number)`, New: `closing, skipped := c.replay.Closing(1)`},
-				{File: "work/question.go", Old: `closing, _ := c.replay.Closing(r.number)`, New: `closing, _ := c.replay.Closing(1)`},
-				{File: "work/question.go", Old: `c.replay.Closing(outcome.Question)`, New: `c.replay.Closing(1)`},
-				{File: "work/question.go", Old: `journal.Closing(r.number, nil,`, New: `journal.Closing(1, nil,`},
-				{File: "work/question.go", Old: `journal.Closing(number, text,`, New: `journal.Closing(1, text,`},
+				{File: "work/human_question.go", Old: `closing, skipped := c.replay.Closing(r.number)`, New: `closing, skipped := c.replay.Closing(1)`},
+				{File: "work/human_question.go", Old: `closing, _ := c.replay.Closing(r.number)`, New: `closing, _ := c.replay.Closing(1)`},
+				{File: "work/human_question.go", Old: `c.replay.Closing(outcome.Question)`, New: `c.replay.Closing(1)`},
+				{File: "work/human_question.go", Old: `journal.Closing(r.number, nil,`, New: `journal.Closing(1, nil,`},
+				{File: "work/human_question.go", Old: `journal.Closing(number, text,`, New: `journal.Closing(1, text,`},
 			},
 			Run: Run{"jobs", "none", 10 * time.Second, []check.Sentence{check.AnswersArrive}},
 		},
@@ -192,7 +192,7 @@ func All() []Mutant {
 		},
 		{
 			Name: "key_per_attempt", Breaks: "a step's idempotency key depends on the attempt",
-			Edits: []variant.Edit{{File: "work/scope.go", Old: `rules.Epoch(job.Life, job.PastLives)`, New: `rules.Epoch(job.Life, job.PastLives)+s.step.pass.run.attempt`}},
+			Edits: []variant.Edit{{File: "work/step_scope.go", Old: `rules.Epoch(job.Life, job.PastLives)`, New: `rules.Epoch(job.Life, job.PastLives)+s.step.pass.run.attempt`}},
 			Run:   Run{"jobs", "none", 10 * time.Second, []check.Sentence{check.KeysAreStable}},
 		},
 		{
@@ -213,14 +213,14 @@ func All() []Mutant {
 		{
 			Name: "schedule_twice", Breaks: "after a deploy, the last occurrence gets a second job",
 			Edits: []variant.Edit{
-				{File: "decide/schedule_rules.go", Old: `from := s.nowMs`, New: `from := s.nowMs - 1000`},
+				{File: "decide/schedule_transitions.go", Old: `from := s.nowMs`, New: `from := s.nowMs - 1000`},
 				{File: "decide/schedule.go", Old: `p != nil && p.Identity.Kind != s.Key.Kind`, New: `p != nil`},
 			},
 			Run: Run{"jobs", "none", 10 * time.Second, []check.Sentence{check.OneJobATime}},
 		},
 		{
 			Name: "schedule_stale", Breaks: "a schedule keeps the first release's spec",
-			Edits: []variant.Edit{{File: "decide/schedule_rules.go", Old: `s.Declared == nil || text != s.declared`, New: `s.Declared == nil`}},
+			Edits: []variant.Edit{{File: "decide/schedule_transitions.go", Old: `s.Declared == nil || text != s.declared`, New: `s.Declared == nil`}},
 			Run:   Run{"jobs", "none", 15 * time.Second, []check.Sentence{check.NewestCounts}},
 		},
 		{
@@ -230,7 +230,7 @@ func All() []Mutant {
 		},
 		{
 			Name: "slot_off", Breaks: "one live lease per key occupies no slot",
-			Edits: []variant.Edit{{File: "fsm/limitkey.go", Old: `>= *limit.Running`, New: `> *limit.Running`}},
+			Edits: []variant.Edit{{File: "fsm/concurrency_limit_usage.go", Old: `>= *limit.Running`, New: `> *limit.Running`}},
 			Run:   Run{"jobs", "none", 5 * time.Second, []check.Sentence{check.LimitsHold}},
 		},
 		{
@@ -240,7 +240,7 @@ func All() []Mutant {
 		},
 		{
 			Name: "held_forgotten", Breaks: "throttled work is forgotten when a slot is freed",
-			Edits: []variant.Edit{{File: "fsm/limitkey.go", Old: `leases != 0 &&`, New: `leases > 0 &&`}},
+			Edits: []variant.Edit{{File: "fsm/concurrency_limit_usage.go", Old: `leases != 0 &&`, New: `leases > 0 &&`}},
 			Run:   Run{"jobs", "none", 5 * time.Second, []check.Sentence{check.RoomIsUsed}},
 		},
 		{
@@ -250,17 +250,17 @@ func All() []Mutant {
 		},
 		{
 			Name: "continued_twice", Breaks: "a job stays on the list of the bulk operation that continued it",
-			Edits: []variant.Edit{{File: "fsm/bulk.go", Old: `!b.settle(BulkItem{ProcessID: next.ProcessID})`, New: `b.pending.Set(next.ProcessID, BulkItem{ProcessID: next.ProcessID, Life: s.Revision}); false`}},
+			Edits: []variant.Edit{{File: "fsm/bulk_operation.go", Old: `!b.settle(BulkItem{ProcessID: next.ProcessID})`, New: `b.pending.Set(next.ProcessID, BulkItem{ProcessID: next.ProcessID, Life: s.Revision}); false`}},
 			Run:   Run{"jobs", "none", 10 * time.Second, []check.Sentence{check.ContinuedOnce}},
 		},
 		{
 			Name: "result_lost", Breaks: "the next generation lacks the last step's result",
-			Edits: []variant.Edit{{File: "internal/core/journal/continue.go", Old: `if stepFollows = true;`, New: `if stepFollows, event.discarded = true, true;`}},
+			Edits: []variant.Edit{{File: "internal/core/journal/continue_failed_job.go", Old: `if stepFollows = true;`, New: `if stepFollows, event.discarded = true, true;`}},
 			Run:   Run{"jobs", "none", 10 * time.Second, []check.Sentence{check.StepsAreKept}},
 		},
 		{
 			Name: "cursor_ahead", Breaks: "each step of a bulk operation drops an extra job from its list",
-			Edits: []variant.Edit{{File: "fsm/bulk.go", Old: `b.Cursor = c.Cursor`, New: `b.Cursor = c.Cursor; if _, item, ok := b.pending.Min(); ok && len(c.Lives) > 0 { b.settle(item) }`}},
+			Edits: []variant.Edit{{File: "fsm/bulk_operation.go", Old: `b.Cursor = c.Cursor`, New: `b.Cursor = c.Cursor; if _, item, ok := b.pending.Min(); ok && len(c.Lives) > 0 { b.settle(item) }`}},
 			Run:   Run{"jobs", "none", 10 * time.Second, []check.Sentence{check.BulksMissNone}},
 		},
 		{
@@ -278,7 +278,7 @@ func All() []Mutant {
 		},
 		{
 			Name: "snapshot_shares", Breaks: "a snapshot shares a session's stored responses with later writes",
-			Edits: []variant.Edit{{File: "fsm/session.go", Old: `if r.freezes != freezes {`, New: `if r.freezes == 0 && r.answers == nil {`}},
+			Edits: []variant.Edit{{File: "fsm/client_session.go", Old: `if r.freezes != freezes {`, New: `if r.freezes == 0 && r.answers == nil {`}},
 			Run:   Run{"heavy", "kill", 15 * time.Second, []check.Sentence{check.ReplicasAgree, check.AnswersAgree, check.AckedStays, check.NodesStay, check.LeaderReturns}},
 		},
 	}

@@ -8,15 +8,15 @@ func Rules() []Mutant {
 	rule := func(name, breaks, file, old, replacement, test string) Mutant {
 		return Mutant{Name: name, Breaks: breaks, Edits: []variant.Edit{{File: file, Old: old, New: replacement}}, CaughtBy: test}
 	}
-	const replay, counted, plan = "internal/core/journal/replay.go", "internal/core/journal/deprecated_steps.go", "internal/core/journal/continue.go"
+	const replay, counted, plan = "internal/core/journal/step_replay.go", "internal/core/journal/deprecated_steps.go", "internal/core/journal/continue_failed_job.go"
 	return []Mutant{
 		rule("name_reused", "a step name can be used twice", replay, "if r.names[path] != 0 {", "if false {", "TestAMisusedNameFailsTheJob"),
 		rule("outer_context", "use of a captured outer context is not detected", "work/step_call.go", "inspectStack().steps > c.step.depth", "false", "TestAMisusedNameFailsTheJob"),
-		rule("no_rewind", "a retried step does not free its names", "work/do.go", "c.replay.Rewind(s.frame)", "c.replay.Leave(s.frame)", "TestAnOuterStepRunsAgainAndItsInnerStepsStand"),
-		rule("wait_swallowed", "a step that ignores ErrWaiting is recorded", "work/do.go", "case s.stopped || err", "case err", "TestAnOuterStepRunsAgainAndItsInnerStepsStand"),
-		rule("float_numbers", "large integers are rounded", "work/do.go", "decoder.UseNumber()", "", "TestValuesGoThroughTheirStoredForm"),
-		rule("retry_extra", "a step gets one attempt too many", "internal/core/journal/journal.go", "e.Attempts >= policy.Attempts", "e.Attempts > policy.Attempts", "TestAStepUsesUpItsOwnAttempts"),
-		rule("retry_unlimited", "a retry bypasses limit keys", "work/do.go", "own && len(job.LimitKeys) > 0", "false", "TestAStepUsesUpItsOwnAttempts"),
+		rule("no_rewind", "a retried step does not free its names", "work/durable_step.go", "c.replay.Rewind(s.frame)", "c.replay.Leave(s.frame)", "TestAnOuterStepRunsAgainAndItsInnerStepsStand"),
+		rule("wait_swallowed", "a step that ignores ErrWaiting is recorded", "work/durable_step.go", "case s.stopped || err", "case err", "TestAnOuterStepRunsAgainAndItsInnerStepsStand"),
+		rule("float_numbers", "large integers are rounded", "work/durable_step.go", "decoder.UseNumber()", "", "TestValuesGoThroughTheirStoredForm"),
+		rule("retry_extra", "a step gets one attempt too many", "internal/core/journal/step_index.go", "e.Attempts >= policy.Attempts", "e.Attempts > policy.Attempts", "TestAStepUsesUpItsOwnAttempts"),
+		rule("retry_unlimited", "a retry bypasses limit keys", "work/durable_step.go", "own && len(job.LimitKeys) > 0", "false", "TestAStepUsesUpItsOwnAttempts"),
 		rule("backoff_woken", "any signal cuts a backoff short", "work/suspend.go", "&& !j.progressed && !signaled", "&& (!j.progressed || signaled)", "TestASignalDoesNotShortenABackoff"),
 		rule("cut_unrecorded", "an interruption is not recorded", "work/step_call.go", "if len(s.interrupted) == 0 {", "if true {", "TestAnInterruptionIsRecordedIfTheHandlerCarriesOn"),
 		rule("failures_race", "concurrent failures replay in any order", "work/step_call.go", "delay > 0 && done != nil", "false && done != nil", "TestAGroupReportsTheSameErrorInEveryReplay"),
@@ -26,16 +26,16 @@ func Rules() []Mutant {
 		rule("wait_cancels", "a wait cancels steps in flight", "work/suspend.go", "if p.named && p.inFlight > 0 {", "if false {", "TestAWaitLetsStepsInOtherGoroutinesFinish"),
 		rule("late_lost", "a slow goroutine's step waits for the wake-up", "work/suspend.go", "len(p.late) == 0 ||", "true ||", "TestAWaitLetsStepsInOtherGoroutinesFinish"),
 		rule("signal_twice", "a recorded signal is consumed again", replay, "!r.taken[id] && !r.consumed[id]", "!r.consumed[id]", "TestEachSignalIsTakenOnce"),
-		rule("deadline_renewed", "resending a question extends its deadline", "work/question.go", "if r.n == 1 ||", "if true ||", "TestAnAnswerThatDoesNotDecodeIsAskedAgain"),
+		rule("deadline_renewed", "resending a question extends its deadline", "work/human_question.go", "if r.n == 1 ||", "if true ||", "TestAnAnswerThatDoesNotDecodeIsAskedAgain"),
 		rule("version_doubt", "a job whose version is ambiguous gets the latest one", replay, "if !beyond || len(", "if len(", "TestVersion"),
 		rule("version_passed", "a job with later entries gets the latest version", replay, " || len(r.Unreached()) > 0 {", " {", "TestVersion"),
 		rule("inner_cause", "continue keeps the inner cause", plan, "true, append(causes, cause.Entry.Causes...)", "true, causes", "TestContinueRerunsTheInnermostCause"),
 		rule("cut_stays", "continue keeps every interruption", plan, "event.Sequence > actedOn", "false", "TestContinueRerunsTheInnermostCause"),
 		rule("cut_rerun", "continue ignores a step that crashed after an interruption", plan, " && !e.Followed", "", "TestContinueAfterAnUnrecordedRefundNeedsFrom"),
-		rule("own_result_lost", "a second pass repeats the steps of the first", "internal/core/journal/entry.go", "e.N, key = 1, Counted", "key = Counted", "TestSecondPassFindsOwnResults"),
+		rule("own_result_lost", "a second pass repeats the steps of the first", "internal/core/journal/step_entry.go", "e.N, key = 1, Counted", "key = Counted", "TestSecondPassFindsOwnResults"),
 		rule("refund_unseen", "continue ignores steps after the cause", plan, "len(later) > 0", "false", "TestContinueAfterARefundNeedsFrom"),
 		rule("cause_guessed", "continue accepts a job without a cause", plan, "case check && first == nil", "case false && first == nil", "TestContinueWithoutAKnownCauseNeedsFrom"),
-		rule("key_kept", "--from keeps the idempotency keys", "decide/generation_plan.go", "next.Discards = p.epochs", "next.Discards = false", "TestAnIdempotencyKeyChangesOnlyWhenItsStepIsDiscarded"),
+		rule("key_kept", "--from keeps the idempotency keys", "decide/continue_plan.go", "next.Discards = p.epochs", "next.Discards = false", "TestAnIdempotencyKeyChangesOnlyWhenItsStepIsDiscarded"),
 		rule("no_stand_in", "a failed Step gets the next result", counted, "call.StandIn != nil && r.standIns", "false", "TestAStepInALoopGetsItsOwnResult"),
 		rule("inner_counts", "a replay does not skip nested counts", counted, "r.skip(f, e.Used)", "", "TestAReplaySkipsWhatWasUsedInsideAStep"),
 		rule("overlap_replays", "overlapping Steps are replayed", counted, "if e.Overlapped {", "if false {", "TestAReplayOfOverlappingStepsFailsTheJob"),

@@ -8,7 +8,7 @@ import (
 )
 
 // This file holds the concurrency limits, rate limits and pauses that operators have set.
-// limitkey.go tracks the usage of each key, and subqueue.go finds the next process with capacity.
+// concurrency_limit_usage.go tracks the usage of each key, and subqueue.go finds the next process with capacity.
 // See spec A31 and ADR 0028.
 
 // limitRow has a limit, a pause, or both. A change makes no revision.

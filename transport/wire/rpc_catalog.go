@@ -169,7 +169,7 @@ func joinCalls() (byMethod, byName map[string]*Call) {
 			options, _ := m.Options().(*descriptorpb.MethodOptions)
 			row, found := rowsOfCalls[string(m.Name())]
 			if !found || byName[string(m.Name())] != nil {
-				panic("calls.go needs one row for " + m.FullName())
+				panic("rpc_catalog.go needs one row for " + m.FullName())
 			}
 			call := &Call{
 				Method: "/" + string(service.FullName()) + "/" + string(m.Name()), Service: string(service.FullName()), Name: string(m.Name()),
@@ -180,7 +180,7 @@ func joinCalls() (byMethod, byName map[string]*Call) {
 		}
 	}
 	if len(byName) != len(rowsOfCalls) {
-		panic("calls.go has a row that matches no call")
+		panic("rpc_catalog.go has a row that matches no call")
 	}
 	return byMethod, byName
 }

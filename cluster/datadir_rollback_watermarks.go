@@ -14,7 +14,7 @@ import (
 )
 
 // The log records two numbers for each member: its latest start, and the last entry that it has.
-// Other members use them to detect a rolled-back data directory; see rollback_detection.go.
+// Other members use them to detect a rolled-back data directory; see datadir_rollback_detection.go.
 
 // keyStart is the stable store key for the node's latest start, as 8 bytes.
 var keyStart = []byte("holdfast/start")

@@ -12,7 +12,7 @@ import (
 
 // A node whose data directory is rolled back to an earlier copy has lost votes and entries that it
 // acknowledged. Together with one lagging member, it could form a majority that lacks them. Members
-// therefore tell a node what they have recorded about it (see rollback_records.go), and the node
+// therefore tell a node what they have recorded about it (see datadir_rollback_watermarks.go), and the node
 // stops itself if its directory has less. Only the node knows where its log ends at that moment.
 //
 // A member shares its record only if the node's position is in the member's own history. Otherwise

@@ -132,8 +132,8 @@ func TestBreakRefusesWrongUsageByName(t *testing.T) {
 	for args, says := range map[string]string{
 		"--jobs " + shopJobs:                        "needs at least one WORKER",
 		"-- sh":                                     "either --submit COMMAND or --jobs FILE",
-		"--jobs break.go -- sh":                     "--jobs break.go: line 1",
-		"--submit x --accept break.go -- sh":        "--accept break.go: line 1",
+		"--jobs chaos_command.go -- sh":                     "--jobs chaos_command.go: line 1",
+		"--submit x --accept chaos_command.go -- sh":        "--accept chaos_command.go: line 1",
 		"--submit x -- no-such-worker":              `"no-such-worker" cannot be started`,
 		"--submit x --next ./none -- sh":            "--next",
 		"--submit x --copies 0 -- sh":               "--copies is 0",
