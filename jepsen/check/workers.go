@@ -127,7 +127,8 @@ func (w *workers) checkFailureCount(j *history.Job) {
 			failed++
 		}
 	}
-	if runs.Attempts > 0 && runs.Attempts <= uint64(len(runs.PastLeases)) && runs.Failures > failed {
+	complete := runs.Attempts <= uint64(len(runs.PastLeases)) && len(runs.PastLeases) < registry.MaxPastLeases
+	if runs.Attempts > 0 && complete && runs.Failures > failed {
 		w.violated(FailuresCount, 0, "%s has %d failures, but %d failed attempts: %s", j.ID, runs.Failures, failed, jsonText(runs))
 	}
 }

@@ -178,3 +178,16 @@ func TestWhatWorkersDidWrongIsFound(t *testing.T) {
 		})
 	}
 }
+
+// A lease that ends without a start is no attempt, so a record can have dropped a failed lease
+// although it lists more leases than it counts attempts.
+func TestAFailureMayHaveLeftAFullListOfLeases(t *testing.T) {
+	for listed, violations := range map[int]int{registry.MaxPastLeases - 1: 1, registry.MaxPastLeases: 0} {
+		job := history.Job{Record: new(registry.ProcessRecord)}
+		job.Record.Runs = registry.ProcessRuns{Attempts: 2, Failures: 1, PastLeases: make([]registry.PastLease, listed)}
+		var w workers
+		if w.checkFailureCount(&job); len(w.found) != violations {
+			t.Errorf("with %d listed leases: found %v, want %d violations", listed, w.found, violations)
+		}
+	}
+}
