@@ -228,8 +228,11 @@ func TestTransferOfLeadership(t *testing.T) {
 	}
 	c.eventually("the target serves", func() bool { return target.leadership.Load() != nil })
 	mustRegister(t, target, "p")
-	// Raft tells it a moment after the vote.
-	c.eventually("the old leader knows", func() bool { return old.leadership.Load() == nil })
+	// The old leader steps down when it votes, and learns of its successor only later.
+	c.eventually("the old leader knows the new one", func() bool {
+		leader, _, _ := old.Leader()
+		return leader == target.config.ID && old.leadership.Load() == nil
+	})
 	if err := old.TransferLeadership(t.Context(), ""); !errors.Is(err, registry.ErrNotLeader) {
 		t.Errorf("transfer at a follower: %v", err)
 	}

@@ -26,7 +26,7 @@ func TestRepairCommands(t *testing.T) {
 		{"process cancel a --dry-run", `either an ID or filters`},
 		{"process continue --code down --dry-run", `3 of 4 continued, 1 rejected \(retried\) .* 4 external: down`},
 		{"process continue --code down --spread 1h --reason back", `started bulk operation 1;`},
-		{"bulk pause 1 --reason again", `^1 of 4 continued by .*: back state paused by .*: again filter code down, over 1h`},
+		{"bulk pause 1 --reason again", `^1 of 4 continued by .*: back state paused by .*: again filter code down, spread over 1h`},
 		{"bulk remove 1", `bulk operation 1 is paused`},
 		{"bulk resume 1", `state running`},
 		{"bulk stop 1", `state stopped`},
