@@ -161,8 +161,8 @@ func shareASchedule(t *testing.T, r release.Release) {
 
 	stopReleased := startWorker(t, released, "released", addr)
 	if submitsAhead {
-		schedule("cannot stop", "pause", "tick")
-		schedule("cannot stop", "remove", "tick")
+		schedule("no effect on such workers", "pause", "tick")
+		schedule("no effect on such workers", "remove", "tick")
 	} else {
 		awaitJobs("the released worker runs the leader's jobs", madeByLeader)
 		schedule("workers declare", "remove", "tick")
@@ -180,8 +180,8 @@ func shareASchedule(t *testing.T, r release.Release) {
 
 	stopReleased = startWorker(t, released, "released", addr)
 	if submitsAhead {
-		schedule("cannot stop", "remove", "tick")
-		schedule("cannot stop", "pause", "tick")
+		schedule("no effect on such workers", "remove", "tick")
+		schedule("no effect on such workers", "pause", "tick")
 		schedule("tick", "resume", "tick")
 	} else {
 		started := time.Now()
