@@ -83,22 +83,23 @@ func TestAQuestionHasATimeOfItsOwn(t *testing.T) {
 // TestAQuestionThatCouldNotBeSent keeps its number, and is sent again.
 func TestAQuestionThatCouldNotBeSent(t *testing.T) {
 	var sent []uint64
+	var asked chan uint64
 	var answered chan struct{}
 	worktest.Run(t, func(w *work.Worker) {
-		answered = make(chan struct{})
+		asked, answered = make(chan uint64), make(chan struct{})
 		work.Handle(w, "order", func(ctx context.Context, run *work.Run, _ any) (*bool, error) {
 			return work.Ask[*bool](ctx, run, "approve", time.Hour, func(_ context.Context, number uint64) error {
 				if sent = append(sent, number); len(sent) == 1 {
 					return errors.New("the mail server is busy")
 				}
+				asked <- number
 				<-answered // sooner than the mail server
 				return nil
 			})
 		})
 	}, func(t *testing.T, r work.Registry) {
 		submit(t, r, "order", nil)
-		time.Sleep(time.Minute)
-		check(t, work.Answer(t.Context(), r, "order", sent[0], nil))
+		check(t, work.Answer(t.Context(), r, "order", <-asked, nil))
 		answered <- struct{}{}
 		mustResult[*bool](t, r, "order", nil)
 	})
