@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"math"
 	"os"
 	"path/filepath"
@@ -13,8 +14,9 @@ const unknownMemory = 4 << 30
 
 // AvailableMemory returns the number of bytes of memory available to this process: the machine's
 // total, or the cgroup limit if that is lower.
-func AvailableMemory() uint64 { return availableMemory("/") }
+func AvailableMemory() uint64 { return cmp.Or(availableMemory("/"), unknownMemory) }
 
+// availableMemory returns 0 if the files below root do not tell.
 func availableMemory(root string) uint64 {
 	least := uint64(math.MaxUint64)
 	// A limit is in bytes, or "max".
@@ -55,7 +57,7 @@ func availableMemory(root string) uint64 {
 		}
 	}
 	if least == math.MaxUint64 {
-		return unknownMemory
+		return 0
 	}
 	return least
 }

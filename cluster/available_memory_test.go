@@ -13,7 +13,7 @@ func TestTheMemoryOfAMachineAndItsGroups(t *testing.T) {
 		want  uint64
 	}{
 		"a machine":   {map[string]string{"proc/meminfo": machine}, 8 << 30},
-		"no /proc":    {nil, unknownMemory},
+		"no /proc":    {nil, 0},
 		"a container": {map[string]string{"proc/meminfo": machine, "proc/self/cgroup": "0::/\n", "sys/fs/cgroup/memory.max": "2147483648\n"}, 2 << 30},
 		"a service in a slice with a limit": {map[string]string{"proc/meminfo": machine, "proc/self/cgroup": "0::/a.slice/b.service\n",
 			"sys/fs/cgroup/a.slice/memory.max": "1073741824\n", "sys/fs/cgroup/a.slice/b.service/memory.max": "max\n"}, 1 << 30},

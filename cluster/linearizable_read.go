@@ -46,7 +46,13 @@ func (n *Node) AwaitReady(ctx context.Context, kinds []string, waitMs uint64, do
 	if _, lacks := n.lacks(registry.OptionsFrom(ctx).Seen); lacks {
 		return nil // the claim itself is rejected, unless this node is merely lagging
 	}
-	if err := n.replica.waiting.Await(ctx, kinds, waitMs, r.ended, n.replica.machine.Read, done); err != nil {
+	claimable := func(v fsm.View) bool {
+		if n.holdsBackFreshJobs(v) {
+			v = v.StartedFirst()
+		}
+		return done(v)
+	}
+	if err := n.replica.waiting.Await(ctx, kinds, waitMs, r.ended, n.replica.machine.Read, claimable); err != nil {
 		return registry.Errorf(registry.CodeOverloaded, registry.Fields{RetryAfterMs: new(uint64(retryHintMs))},
 			"request canceled or timed out while waiting for work: nothing was changed")
 	}

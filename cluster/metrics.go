@@ -158,7 +158,7 @@ var gauges = []gauge{
 	newGauge("state_lease_time_seconds", "The lease clock, against which leases expire.", func(r *reading) float64 { return float64(r.position.LeaseTimeMs) / 1000 }),
 	newGauge("state_fencing_token", "Last fencing token issued.", func(r *reading) float64 { return float64(r.position.Fencing) }),
 	newGauge("state_bytes", "Approximate memory used by the state.", func(r *reading) float64 { return float64(r.bytes) }),
-	newGauge("state_quota_bytes", "State size at which this node, as leader, rejects new processes, events and handle grants.", func(r *reading) float64 { return float64(r.node.config.Limits.StateBytes) }),
+	newGauge("state_quota_bytes", "State size at which this node, as leader, rejects new jobs.", func(r *reading) float64 { return float64(r.node.config.Limits.StateBytes) }),
 	newGauge("processes", "Processes in the state.", func(r *reading) float64 { return float64(r.counts.Processes) }),
 	newGauge("processes_running", "Unfinished processes.", func(r *reading) float64 { return float64(r.counts.Running) }),
 	newGauge("leases_live", "Held leases that have not expired.", func(r *reading) float64 { return float64(r.counts.LiveLeases) }),

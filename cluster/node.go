@@ -58,8 +58,11 @@ type Node struct {
 	// catchUp is the entry that the log must reach before this node votes normally, or nil.
 	catchUp atomic.Pointer[logEnd]
 	// missing holds the writes that clients have seen and the state lacks.
-	missing missing
-	growth  health.Growth
+	missing  missing
+	growth   health.Growth
+	headroom headroom
+	// memory is the number of bytes available to the node, or 0 if that is unknown.
+	memory uint64
 	// start is the number of this start. logged holds the member records that were in the log at
 	// startup.
 	start  fsm.Start
@@ -116,6 +119,7 @@ func Open(config Config) (*Node, error) {
 		identity:      config.Storage.Identity(),
 		metrics:       newMetrics(),
 		opened:        time.Now(),
+		memory:        availableMemory("/"),
 		closing:       make(chan struct{}),
 		raftEnded:     make(chan struct{}),
 		leaderChanged: make(chan struct{}),

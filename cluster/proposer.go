@@ -36,6 +36,7 @@ const maxCommandBytes = 2*registry.MaxRequestBytes + 256<<10
 type leadership struct {
 	term  uint64
 	clock *leaderClock
+	began time.Time
 	// ended is closed when the leadership ends.
 	ended    chan struct{}
 	confirms *readindex.Confirmer
@@ -82,7 +83,7 @@ func (o outcome) position() *fsm.Position {
 }
 
 func newLeadership(term uint64, clock *leaderClock, queue int, overloaded prometheus.Counter) *leadership {
-	return &leadership{term: term, clock: clock, ended: make(chan struct{}), queue: make(chan *proposal, queue), overloaded: overloaded}
+	return &leadership{term: term, clock: clock, began: time.Now(), ended: make(chan struct{}), queue: make(chan *proposal, queue), overloaded: overloaded}
 }
 
 // take claims a proposal for the log. It returns false if the caller has given up.
@@ -364,6 +365,7 @@ func (n *Node) proposeEntry(ctx context.Context, decide decide.Decision) (outcom
 	if err != nil {
 		return outcome{}, err
 	}
+	n.restrictClaim(&c)
 	kind := c.Body.Kind()
 	p := &proposal{alone: kind == fsm.KindMendClock || kind == fsm.KindAcceptLoss, done: make(chan outcome, 1)}
 	if p.command, err = n.encode(ctx, r, c); err != nil {
@@ -373,7 +375,10 @@ func (n *Node) proposeEntry(ctx context.Context, decide decide.Decision) (outcom
 		return outcome{}, registry.Errorf(registry.CodeTooLarge, registry.Fields{Field: "request", Limit: &limit, Value: &size},
 			"the request encodes to a command of %d bytes, but the limit is %d", size, limit)
 	}
-	if err := n.checkQuota(&c, len(p.command)); err != nil {
+	bytes := int64(len(p.command))
+	inFlight := n.headroom.proposed.Add(bytes) - bytes
+	defer n.headroom.proposed.Add(-bytes)
+	if err := n.checkQuota(&c, len(p.command), uint64(inFlight)); err != nil {
 		return outcome{}, err
 	}
 	if err := n.checkSeen(ctx, &c); err != nil {

@@ -25,18 +25,22 @@ func (n *Node) keepRetention() {
 	defer cancel()
 	ticker := time.NewTicker(n.config.retention)
 	defer ticker.Stop()
-	var led *leadership
-	ticks := 0
+	var announced *leadership
 	for {
 		select {
 		case <-n.closing:
 			return
 		case <-ticker.C:
 		}
-		if leadership := n.leadership.Load(); leadership != led {
-			led, ticks = leadership, 0
+		led := n.leadership.Load()
+		if led == nil || !n.hasRetention() {
+			continue
 		}
-		if ticks++; led == nil || ticks <= retentionGrace || !n.hasRetention() {
+		if wait := n.retentionWait(); wait > 0 {
+			if announced != led {
+				announced = led
+				n.logger.Info("retention cleanup is delayed after a leader change", "begins_in", wait.Round(time.Second))
+			}
 			continue
 		}
 		nowMs, err := n.checkClock(ctx)
@@ -51,6 +55,15 @@ func (n *Node) keepRetention() {
 			n.logger.Warn("retention cleanup failed; will retry", "error", err)
 		}
 	}
+}
+
+// retentionWait returns how much of the grace period is left. It is 0 on a follower.
+func (n *Node) retentionWait() time.Duration {
+	led := n.leadership.Load()
+	if led == nil {
+		return 0
+	}
+	return max(0, retentionGrace*n.config.retention-time.Since(led.began))
 }
 
 func (n *Node) hasRetention() (has bool) {

@@ -1,36 +1,183 @@
 package cluster
 
 import (
+	"slices"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/holdfast-registry/holdfast/cluster/internal/health"
 	"github.com/holdfast-registry/holdfast/fsm"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// smallCommand is the size in bytes of the largest command accepted once the state is at 1.5 times
-// its quota. Calls that keep a process running or finish it are smaller unless they carry a large
-// output, and many large outputs could exhaust memory.
+// The leader enforces the state quota before it proposes a command, because nodes may have
+// different quotas. The headroom above the quota lets started jobs finish, so that they can be
+// deleted. Each class of write is accepted below its own level, in percent of the quota. ADR 0033.
+const (
+	// newWorkLevel applies to new jobs, schedules, handle grants and generations.
+	newWorkLevel = 100
+	// sharedLevel applies to the events of all started jobs. Above it, only one job at a time
+	// appends, so that it can finish even if all of them together would not fit.
+	sharedLevel = 140
+	// firstAttemptLevel applies to new children and to a job's first attempt. It keeps a backlog of
+	// jobs that start and then wait from taking the memory that they need to resume.
+	firstAttemptLevel = 145
+	// lastLevel applies to large results, to signals that resume a job, and to resumed jobs and
+	// children.
+	lastLevel = health.QuotaCeilingPercent
+)
+
+// smallCommand is the size in bytes of the largest command accepted above lastLevel. Calls that
+// keep a process running or finish it are smaller unless they carry a large output.
 const smallCommand = 1 << 10
 
-// checkQuota rejects a command that would grow a state which has reached its quota. Commands that
-// finish or delete processes, or keep them running, are allowed. The check runs on the leader
-// before the command is proposed, because nodes may have different quotas.
-func (n *Node) checkQuota(c *fsm.Command, bytes int) error {
-	if c.Body.Kind() == fsm.KindPruneProcesses { // it can be large, and only deletes
-		return nil
-	}
-	quota, size, grows := n.config.Limits.StateBytes, uint64(0), false
+// startedFirstFormat is the first storage format with [fsm.ClaimNextLease.StartedFirst].
+const startedFirstFormat = 3
+
+// headroom is the leader's record of who uses the memory above the quota.
+type headroom struct {
+	// proposed is the size of the commands in flight. Concurrent writes would otherwise all see the
+	// same free memory.
+	proposed atomic.Int64
+
+	mu sync.Mutex
+	// holder is the attempt that may append above sharedLevel.
+	holder attempt
+}
+
+// attempt identifies a lease, and has the level below which its holder may append.
+type attempt struct {
+	processID    string
+	fencingToken uint64
+	level        uint64
+}
+
+// quotaCheck decides on one command.
+type quotaCheck struct {
+	fsm.View
+	*headroom
+	quota uint64
+	// expected is the size of the state once the other commands in flight are applied.
+	expected uint64
+}
+
+func (q *quotaCheck) below(level uint64) bool { return q.expected < health.Share(q.quota, level) }
+
+// checkQuota rejects a command for which the state has no room. inFlight is the size of the other
+// commands that are being proposed.
+func (n *Node) checkQuota(c *fsm.Command, bytes int, inFlight uint64) (err error) {
+	quota := n.config.Limits.StateBytes
 	n.replica.machine.Read(func(v fsm.View) {
-		size = v.Bytes()
-		grows = size >= quota && (v.Grows(c) || bytes > smallCommand && size >= quota/2*3)
+		size := v.Bytes()
+		q := quotaCheck{v, &n.headroom, quota, size + inFlight}
+		if q.below(newWorkLevel) || q.admits(c, bytes) {
+			return
+		}
+		fields := registry.Fields{Field: "state", Limit: new(quota), Value: new(size)}
+		code := registry.CodeQuotaExceeded
+		if q.isJobResult(c) {
+			// Released workers repeat the step after QuotaExceeded, but retry the write after this.
+			code, fields.RetryAfterMs = registry.CodeOverloaded, new(uint64(retryHintMs))
+		} else if size < quota {
+			return
+		}
+		err = registry.Errorf(code, fields,
+			"the state uses about %d MiB of memory and its quota is %d MiB: nothing was changed; prune finished processes, or give the nodes more memory and a larger --state-quota",
+			size>>20, quota>>20)
 	})
-	if !grows {
-		return nil
+	return err
+}
+
+// admits reports whether a command fits into the headroom.
+func (q *quotaCheck) admits(c *fsm.Command, bytes int) bool {
+	if !q.Grows(c) {
+		return bytes <= smallCommand || q.Bytes() < health.Share(q.quota, lastLevel) && (q.below(lastLevel) || !q.isJobResult(c)) || helpsToDrain(c.Body)
 	}
-	return registry.Errorf(registry.CodeQuotaExceeded, registry.Fields{Field: "state", Limit: &quota, Value: &size},
-		"the state uses about %d MiB of memory and its quota is %d MiB: nothing was changed; prune finished processes, or give the nodes more memory and a larger --state-quota",
-		size>>20, quota>>20)
+	switch body := c.Body.(type) {
+	case *fsm.RegisterProcess:
+		cause := body.Registration.Provenance.CausedBy
+		return cause != nil && cause.Kind == registry.CausalProcess && inProgress(q.Process(cause.ProcessID)) && q.below(firstAttemptLevel)
+	case *fsm.AppendEvent:
+		return q.admitsEvent(body, c.Fence)
+	case *fsm.Batch:
+		return !slices.ContainsFunc(body.Commands(), func(op fsm.Command) bool { return !q.admits(&op, bytes) })
+	}
+	return false
+}
+
+// helpsToDrain reports whether a command that adds no generation or event is accepted whatever its
+// size. These are large only because they name many processes.
+func helpsToDrain(body fsm.Body) bool {
+	switch body.(type) {
+	case *fsm.PruneProcesses, *fsm.ClaimNextLease, *fsm.EndExhausted, *fsm.StepBulk:
+		return true
+	}
+	return false
+}
+
+func inProgress(record *registry.ProcessRecord) bool {
+	return record != nil && !record.Status.State.Terminal() && (record.FirstStarted != nil || record.Runs.Attempts > 0)
+}
+
+func (q *quotaCheck) admitsEvent(event *fsm.AppendEvent, fence *registry.Fence) bool {
+	record := q.Process(event.ProcessID)
+	if fence == nil {
+		if parked := record.Runs.Parked; parked != nil && slices.Contains(parked.EventTypes, event.EventType) {
+			return q.below(lastLevel)
+		}
+		return inProgress(record) && q.below(sharedLevel)
+	}
+	if lease, _ := q.CheckFence(event.ProcessID, fence.FencingToken); !lease.Current {
+		return true // apply rejects it as fenced, which tells the owner to stop
+	}
+	if q.below(sharedLevel) {
+		return true
+	}
+	writer := attempt{event.ProcessID, fence.FencingToken, firstAttemptLevel}
+	if cause := record.Provenance.CausedBy; record.Runs.Attempts > 1 || cause != nil && cause.Kind == registry.CausalProcess {
+		writer.level = lastLevel
+	}
+	return q.below(writer.level) && q.hold(writer)
+}
+
+// hold gives the memory above sharedLevel to an attempt, unless another one can still use it.
+func (q *quotaCheck) hold(writer attempt) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if lease, _ := q.CheckFence(q.holder.processID, q.holder.fencingToken); !lease.Live || !q.below(q.holder.level) {
+		q.holder = writer
+	}
+	return q.holder == writer
+}
+
+// isJobResult reports whether a worker of package work sent the command to record a step or to
+// finish its job.
+func (q *quotaCheck) isJobResult(c *fsm.Command) bool {
+	switch body := c.Body.(type) {
+	case *fsm.AppendEvent:
+		return c.Fence != nil && body.EventType == rules.EventStep
+	case *fsm.CompleteProcess:
+		record := q.Process(body.ProcessID)
+		return c.Fence != nil && record != nil &&
+			slices.ContainsFunc(record.EventTypes, func(t registry.ProcessEventType) bool { return t.Name == rules.EventStep })
+	case *fsm.Batch:
+		return q.isJobResult(&body.Commands()[0])
+	}
+	return false
+}
+
+// holdsBackFreshJobs reports whether the headroom is too low to start more jobs.
+func (n *Node) holdsBackFreshJobs(v fsm.View) bool {
+	return v.Bytes() >= health.Share(n.config.Limits.StateBytes, health.LowHeadroomPercent) && v.Position().Format >= startedFirstFormat
+}
+
+// restrictClaim makes a claim prefer started jobs if the headroom is low.
+func (n *Node) restrictClaim(c *fsm.Command) {
+	if claim, ok := c.Body.(*fsm.ClaimNextLease); ok {
+		n.replica.machine.Read(func(v fsm.View) { claim.StartedFirst = n.holdsBackFreshJobs(v) })
+	}
 }
 
 func (n *Node) stateBytes() (bytes uint64) {
@@ -40,6 +187,10 @@ func (n *Node) stateBytes() (bytes uint64) {
 
 // watchQuota raises an alarm on the leader when the state approaches its quota.
 func (n *Node) watchQuota() {
+	if quota := n.config.Limits.StateBytes; !health.QuotaFits(quota, n.memory) {
+		n.logger.Warn("state quota is too large for this machine, which may run out of memory first: lower --state-quota to a quarter of the memory, or add memory",
+			"quota_bytes", quota, "memory_bytes", n.memory)
+	}
 	ticker := time.NewTicker(n.config.Limits.LagInterval)
 	defer ticker.Stop()
 	var told time.Time

@@ -51,6 +51,8 @@ func (n *Node) ownStatus() registry.NodeStatus {
 		StateBytes:        n.stateBytes(),
 		StateQuota:        n.config.Limits.StateBytes,
 		StateFullMs:       n.growth.FullAtMs(n.config.Limits.StateBytes),
+		MemoryBytes:       n.memory,
+		RetentionWaitMs:   uint64(n.retentionWait().Milliseconds()),
 		CertificateEndsMs: n.config.certificateEndsMs(),
 		LogAppendUs:       uint64(n.log.recent.median().Microseconds()),
 		BackedUpMs:        n.backedUpMs.Load(),

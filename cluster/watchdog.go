@@ -62,7 +62,7 @@ type Limits struct {
 	// [Config.TrailingLogs].
 	TrailingBytes uint64
 	// StateBytes is the state quota: the approximate memory that the state may use before new
-	// processes, events and grants are rejected.
+	// processes are rejected. Started ones may use half as much again: see spec A16.
 	StateBytes uint64
 }
 

@@ -132,7 +132,7 @@ func TestAWindowKeepsLeaseTimeMoving(t *testing.T) {
 	r.must(limitOf("api", registry.Limit{Starts: 1, PerMs: 60_000}))
 	r.submit("k", "a", "api")
 	r.must(release(r.granted(1), "t"))
-	v := View{r.m.state}
+	v := View{state: r.m.state}
 	want(t, "needs time", fmt.Sprint(v.NeedsTime()), "true 60000")
 	want(t, "needs the clock only", v.NeedsClockOnly(), false)
 }
@@ -158,7 +158,7 @@ func TestAPrefixOverManyLinesTakesSeveralEntries(t *testing.T) {
 	want(t, "branches of the key that all lines share", len(api.branches), 1)
 	r.must(limitOf("customer/999", running(1)))
 	r.must(limitOf("customer/", running(0)))
-	want(t, "needs time", fmt.Sprint(View{r.m.state}.NeedsTime()), "true 0")
+	want(t, "needs time", fmt.Sprint(View{state: r.m.state}.NeedsTime()), "true 0")
 	for _, r := range []*rig{r.replica(), r} {
 		want(t, "during the review", r.granted(9), "")
 		want(t, "woken at its end", fmt.Sprint(r.tick(0).Ready), "[external]")

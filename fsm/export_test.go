@@ -134,7 +134,7 @@ func (c *consistency) processes() {
 		bytes += memory
 		return true
 	})
-	c.want((View{s}).Counts() == counts, "counts %+v, there are %+v", (View{s}).Counts(), counts)
+	c.want((View{state: s}).Counts() == counts, "counts %+v, there are %+v", (View{state: s}).Counts(), counts)
 	c.want(bytes == s.bytes, "the processes take %d bytes, counted %d", bytes, s.bytes)
 	c.want(s.ended.Len() == counts.Processes-counts.Running, "%d ended rows of %d", s.ended.Len(), counts.Processes)
 	for _, set := range s.wakeTargets {
@@ -186,7 +186,8 @@ func (l *lines) dump() string {
 	})
 	l.all.Scan(func(its *line) bool { fmt.Fprintln(&out, its.id, its.turnKey, its.byLife.Keys()); return true })
 	next, _ := l.first(nil)
-	fmt.Fprintln(&out, next, l.timers.Items(), strayBranches)
+	started, _ := l.next(nil, true)
+	fmt.Fprintln(&out, next, started, l.timers.Items(), strayBranches)
 	return out.String()
 }
 

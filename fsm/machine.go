@@ -37,7 +37,7 @@ func (m *Machine) Skip(index uint64) {
 func (m *Machine) Read(read func(View)) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
-	read(View{m.state})
+	read(View{state: m.state})
 }
 
 // Process returns a record, or nil if there is none. The record may be retained.
@@ -83,7 +83,10 @@ func (m *Machine) RestoreWith(r io.Reader, helper Helper) error {
 
 // View is a read-only view of the state, valid only inside [Machine.Read]. The records, events and
 // leases that it returns are immutable and may be retained.
-type View struct{ state *state }
+type View struct {
+	state        *state
+	startedFirst bool
+}
 
 // Position returns the state's log position, revision and clocks.
 func (v View) Position() Position { return v.state.Position }

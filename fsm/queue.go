@@ -150,6 +150,10 @@ type ClaimNextLease struct {
 	Kinds       []string                    `codec:"3,omitempty"`
 	LeaseTokens []string                    `codec:"4,omitempty"`
 	Start       bool                        `codec:"5,omitempty,format=2"`
+	// StartedFirst is set by a leader whose state is short of memory. It gives precedence to the
+	// processes that have run before and to children. Any other process is leased only if none of
+	// its kind has a live lease.
+	StartedFirst bool `codec:"6,omitempty,format=3"`
 }
 
 func (*ClaimNextLease) Kind() Kind { return KindClaimNextLease }
@@ -174,7 +178,7 @@ func (c *ClaimNextLease) apply(s *state, command Command) Result {
 	s.changes = slices.Grow(s.changes, 2*min(len(c.LeaseTokens), s.lines.ofKinds(c.Kinds...).ready))
 	started := &registry.ProcessStarted{Owner: c.Owner, StartedAtMs: s.ClockMs}
 	for bytes := 0; len(result.Claims) < len(c.LeaseTokens); {
-		id, ok := s.lines.first(c.Kinds)
+		id, ok := s.lines.next(c.Kinds, c.StartedFirst)
 		if !ok {
 			break
 		}
@@ -215,7 +219,7 @@ func (p *process) startsWithItsClaim() bool {
 
 // AnyReady reports whether a process of the given kinds, or of any kind if none is given, is ready.
 func (v View) AnyReady(kinds []string) bool {
-	_, ok := v.state.lines.first(kinds)
+	_, ok := v.state.lines.next(kinds, v.startedFirst)
 	return ok
 }
 

@@ -93,7 +93,7 @@ func TestManyLeasesThatEndAtOnceAreReadyInSteps(t *testing.T) {
 			want(t, "hash of the restored replica", other.hash(), r.hash())
 		}
 		handedOut += len(result.Results[1].Claims)
-		return len(result.Ready) - one(View{r.m.state}.AnyReady(nil)) // the claim wakes the next one
+		return len(result.Ready) - one(View{state: r.m.state}.AnyReady(nil)) // the claim wakes the next one
 	}
 	want(t, "ready before the end", step(999), 0)
 	total := 0

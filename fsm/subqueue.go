@@ -63,7 +63,9 @@ func (p *process) lineID() lineID {
 type line struct {
 	id lineID
 	// byLife holds the processes, oldest first.
-	byLife  orderedMap[uint64, inLine]
+	byLife orderedMap[uint64, inLine]
+	// started has the generations of the started ones among them. It is nil until there is one.
+	started orderedMap[uint64, struct{}]
 	turnKey string
 	leaf    branch
 }
@@ -100,6 +102,8 @@ type summary struct {
 	oldestDueMs, oldestReadyMs uint64
 	// next is the first ready process, if there is one.
 	next place
+	// nextStarted is the first ready process that has started, if there is one.
+	nextStarted startedPlace
 }
 
 // place is the position of a sub-queue's first process in the overall dispatch order.
@@ -125,6 +129,9 @@ func (s *summary) add(other *summary) {
 	if other.ready > 0 && (s.ready == 0 || other.next.before(&s.next)) {
 		s.next = other.next
 	}
+	if other.nextStarted.before(s.nextStarted) {
+		s.nextStarted = other.nextStarted
+	}
 	s.due += other.due
 	s.ready += other.ready
 }
@@ -134,6 +141,7 @@ type standing struct {
 	line               lineID
 	life               uint64
 	running, due, slot bool
+	started            bool
 	slotKeys           []string
 }
 
@@ -141,7 +149,7 @@ func (p *process) standing() (x standing) {
 	if p == nil {
 		return x
 	}
-	x = standing{line: p.lineID(), life: p.life, running: !p.ended(), due: p.isDue(), slot: p.leased()}
+	x = standing{line: p.lineID(), life: p.life, running: !p.ended(), due: p.isDue(), slot: p.leased(), started: p.started()}
 	if x.slot {
 		x.slotKeys = p.lease.Keys
 	}
@@ -155,7 +163,7 @@ func (l *lines) move(old, p *process) {
 	before, after := old.standing(), p.standing()
 	otherKeys := before.running != after.running || !slices.Equal(before.line.Keys, after.line.Keys)
 	otherSlot := before.slot != after.slot || !slices.Equal(before.slotKeys, after.slotKeys)
-	otherLine := before.due != after.due || otherKeys || before.line.Priority != after.line.Priority
+	otherLine := before.due != after.due || before.started != after.started || otherKeys || before.line.Priority != after.line.Priority
 	if otherLine && before.due {
 		l.leave(before.line, before.life)
 	}
@@ -173,6 +181,8 @@ func (l *lines) move(old, p *process) {
 	}
 	if otherLine && after.due {
 		l.enter(after.line, p)
+	} else if before.slot && !after.slot {
+		l.wakeIfIdle(before.line.OfKind)
 	}
 }
 
@@ -190,6 +200,12 @@ func (l *lines) enter(id lineID, p *process) {
 		l.attach(its)
 	}
 	its.byLife.Load(p.life, inLine{p.id, p.createdAtMs}) // like Set, but fast for the newest process
+	if p.started() {
+		if its.started == nil {
+			its.started = newOrderedMap[uint64, struct{}]()
+		}
+		its.started.Set(p.life, struct{}{})
+	}
 	if !l.restoring {
 		l.updateLine(its)
 	}
@@ -197,6 +213,9 @@ func (l *lines) enter(id lineID, p *process) {
 
 func (l *lines) leave(id lineID, life uint64) {
 	its := l.find(id)
+	if its.started != nil {
+		its.started.Delete(life)
+	}
 	if its.byLife.Delete(life); its.byLife.Len() > 0 {
 		l.updateLine(its)
 		return
@@ -263,6 +282,11 @@ func (l *lines) updateLine(its *line) {
 	life, first, _ := its.byLife.Min()
 	count, leaf := its.byLife.Len(), &its.leaf
 	leaf.own = summary{due: count, ready: count, oldestDueMs: first.createdAtMs, oldestReadyMs: first.createdAtMs, next: place{its, turn{Revision: life}, life}}
+	if its.started != nil {
+		if life, _, ok := its.started.Min(); ok {
+			leaf.own.nextStarted = startedPlace{its, life}
+		}
+	}
 	leaf.parent.sumUp(leaf.inParent)
 	l.update(leaf.parent)
 }

@@ -217,6 +217,11 @@ type NodeStatus struct {
 	// StateFullMs is when the state will reach its quota at the last day's growth rate, or 0 if
 	// that is unknown or never.
 	StateFullMs uint64 `json:"state_full_ms,omitempty"`
+	// MemoryBytes is the memory of the node's machine or cgroup, or 0 if that is unknown.
+	MemoryBytes uint64 `json:"memory_bytes,omitempty"`
+	// RetentionWaitMs is how much longer a new leader waits before it applies retention rules. It
+	// is 0 afterwards, and on followers.
+	RetentionWaitMs uint64 `json:"retention_wait_ms,omitempty"`
 	// LogAppendUs is the median latency of the last 100 log appends, in microseconds.
 	LogAppendUs uint64 `json:"log_append_us"`
 	// BackedUpMs is when a backup was last taken from this node, or 0 if never.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-registry/holdfast/client"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
+	"github.com/holdfast-registry/holdfast/internal/core/retry"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -71,13 +72,19 @@ func (r *Run) Lease() *client.Lease { return r.lease }
 // Progress stores value, as JSON, as the job's progress, for [Status] and [Watch] to read. Each
 // call is a replicated write and counts against [registry.MaxEventsPerProcess]. If the value can
 // never be stored, the error is non-retryable, and a handler that returns it fails the job with
-// [FailureOutput].
+// [FailureOutput]. If the cluster's state is full, Progress waits until there is room.
 func (r *Run) Progress(value any) error {
 	payload, err := journal.Marshal(value)
 	if err != nil {
 		return Fail(FailureOutput, fmt.Errorf("cannot encode progress as JSON: %w", err))
 	}
-	stored, err := r.lease.AppendEvent(r.lease.Context(), registry.ProcessEventAppendRequest{EventType: EventProgress, Payload: payload})
+	ctx, request := r.lease.Context(), registry.ProcessEventAppendRequest{EventType: EventProgress, Payload: payload}
+	stored, err := r.lease.AppendEvent(ctx, request)
+	// An error would fail the step that reports its progress, and so repeat it.
+	for tries := 1; errors.Is(err, registry.ErrQuotaExceeded) && retry.Sleep(ctx, retry.Delay(registry.AsError(err), tries)); tries++ {
+		r.worker.warnIfFull(r, err)
+		stored, err = r.lease.AppendEvent(ctx, request)
+	}
 	r.journal.noteOwnEvent(stored.Event.Sequence)
 	if neverStored(err) {
 		return Fail(FailureOutput, fmt.Errorf("cannot store progress: %w", err))

@@ -50,10 +50,10 @@ func (w *Worker) complete(writeCtx context.Context, run *Run, end result) (Outco
 		unknown = unknown || err != nil && !registry.IsDefinite(err)
 		return err
 	}
-	err, outcome := retryWhileTrusted(writeCtx, run.lease, write), end.outcome
+	err, outcome := run.store(writeCtx, write), end.outcome
 	if neverStored(err) {
 		output, outcome = failed(FailureOutput, err.Error()), OutcomeFailed
-		err = retryWhileTrusted(writeCtx, run.lease, write)
+		err = run.store(writeCtx, write)
 	}
 	if unknown && errors.Is(err, registry.ErrFenced) && w.hasEnded(writeCtx, run, output.Kind) {
 		// An earlier try, whose response was lost, completed the job and released the lease.
@@ -77,17 +77,21 @@ func (w *Worker) hasEnded(writeCtx context.Context, run *Run, kind registry.Outp
 	return err == nil && record.Life == run.process.Life && record.Status.State == kind.State()
 }
 
-// retryWhileTrusted retries an idempotent write after transient errors, for as long as the lease is
-// trusted.
+// retryWhileTrusted retries an idempotent write after transient errors, and while the state is
+// full, for as long as the lease is trusted.
 func retryWhileTrusted(writeCtx context.Context, lease *client.Lease, write func(context.Context) error) error {
 	for tries := 1; ; tries++ {
 		ctx, cancel := context.WithTimeout(writeCtx, lease.TrustLeft())
 		err := write(ctx)
 		cancel()
-		if err == nil || !retry.Transient(err) {
+		full := stateFull(err)
+		if !full && !retry.Transient(err) {
 			return err
 		}
 		wait := retry.Delay(registry.AsError(err), tries)
+		if full { // renewals still succeed, so a short TTL is no reason to give up
+			wait = min(wait, lease.TrustLeft()/2)
+		}
 		if lease.TrustLeft() <= wait || !retry.Sleep(writeCtx, wait) {
 			return err
 		}

@@ -167,7 +167,7 @@ func (r *Run) record(ctx context.Context, entry *journal.Entry) error {
 		}
 		ctx, cancel := r.whileLeased(ctx)
 		defer cancel()
-		err = retryWhileTrusted(ctx, r.lease, func(ctx context.Context) (err error) {
+		err = r.store(ctx, func(ctx context.Context) (err error) {
 			stored, err = r.lease.AppendEvent(ctx, request)
 			return err
 		})

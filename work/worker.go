@@ -9,6 +9,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/holdfast-registry/holdfast/client"
@@ -42,6 +43,8 @@ type Worker struct {
 	slots chan struct{}
 	// warned has the warnings about handlers that have been logged.
 	warned sync.Map
+	// warnedFull is when the worker last logged that the cluster's state is full.
+	warnedFull atomic.Pointer[time.Time]
 
 	mu      sync.Mutex
 	running bool

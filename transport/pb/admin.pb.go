@@ -826,9 +826,14 @@ type NodeStatus struct {
 	StateFullMs uint64 `protobuf:"varint,26,opt,name=state_full_ms,json=stateFullMs,proto3" json:"state_full_ms,omitempty"`
 	// The latest alarm of the past day, even if the node has restarted since. Absent if there was
 	// none, not counting alarms that have their own finding.
-	Alarm         *Alarm `protobuf:"bytes,27,opt,name=alarm,proto3" json:"alarm,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Alarm *Alarm `protobuf:"bytes,27,opt,name=alarm,proto3" json:"alarm,omitempty"`
+	// The memory of the node's machine or cgroup; 0 if unknown.
+	MemoryBytes uint64 `protobuf:"varint,29,opt,name=memory_bytes,json=memoryBytes,proto3" json:"memory_bytes,omitempty"`
+	// How much longer a new leader waits before it applies retention rules; 0 afterwards, and on
+	// followers.
+	RetentionWaitMs uint64 `protobuf:"varint,30,opt,name=retention_wait_ms,json=retentionWaitMs,proto3" json:"retention_wait_ms,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *NodeStatus) Reset() {
@@ -1048,6 +1053,20 @@ func (x *NodeStatus) GetAlarm() *Alarm {
 		return x.Alarm
 	}
 	return nil
+}
+
+func (x *NodeStatus) GetMemoryBytes() uint64 {
+	if x != nil {
+		return x.MemoryBytes
+	}
+	return 0
+}
+
+func (x *NodeStatus) GetRetentionWaitMs() uint64 {
+	if x != nil {
+		return x.RetentionWaitMs
+	}
+	return 0
 }
 
 // Credentials lists the certificates and tokens that a node knows.
@@ -2543,7 +2562,7 @@ const file_holdfast_v1_admin_proto_rawDesc = "" +
 	"\x04addr\x18\x02 \x01(\tR\x04addr\x12\x14\n" +
 	"\x05voter\x18\x03 \x01(\bR\x05voter\x12/\n" +
 	"\x06status\x18\x04 \x01(\v2\x17.holdfast.v1.NodeStatusR\x06status\x12\x14\n" +
-	"\x05error\x18\x05 \x01(\tR\x05error\"\xab\a\n" +
+	"\x05error\x18\x05 \x01(\tR\x05error\"\xfa\a\n" +
 	"\n" +
 	"NodeStatus\x12\x12\n" +
 	"\x04role\x18\x01 \x01(\tR\x04role\x12\x12\n" +
@@ -2577,7 +2596,9 @@ const file_holdfast_v1_admin_proto_rawDesc = "" +
 	"\amissing\x18\x18 \x01(\v2\x1a.holdfast.v1.MissingWritesR\amissing\x12:\n" +
 	"\vcredentials\x18\x19 \x01(\v2\x18.holdfast.v1.CredentialsR\vcredentials\x12\"\n" +
 	"\rstate_full_ms\x18\x1a \x01(\x04R\vstateFullMs\x12(\n" +
-	"\x05alarm\x18\x1b \x01(\v2\x12.holdfast.v1.AlarmR\x05alarm\"V\n" +
+	"\x05alarm\x18\x1b \x01(\v2\x12.holdfast.v1.AlarmR\x05alarm\x12!\n" +
+	"\fmemory_bytes\x18\x1d \x01(\x04R\vmemoryBytes\x12*\n" +
+	"\x11retention_wait_ms\x18\x1e \x01(\x04R\x0fretentionWaitMs\"V\n" +
 	"\vCredentials\x12\x18\n" +
 	"\arefused\x18\x01 \x01(\tR\arefused\x12-\n" +
 	"\x05known\x18\x02 \x03(\v2\x17.holdfast.v1.CredentialR\x05known\"|\n" +

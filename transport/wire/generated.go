@@ -1276,6 +1276,8 @@ func fillNodeStatus(out *pb.NodeStatus, in *registry.NodeStatus) {
 	out.StateBytes = in.StateBytes
 	out.StateQuota = in.StateQuota
 	out.StateFullMs = in.StateFullMs
+	out.MemoryBytes = in.MemoryBytes
+	out.RetentionWaitMs = in.RetentionWaitMs
 	out.LogAppendUs = in.LogAppendUs
 	out.BackedUpMs = in.BackedUpMs
 	if in.Lost != (registry.LostEntries{}) {
@@ -1316,6 +1318,8 @@ func (d *decoder) nodeStatus(m *pb.NodeStatus) registry.NodeStatus {
 		StateBytes:        m.StateBytes,
 		StateQuota:        m.StateQuota,
 		StateFullMs:       m.StateFullMs,
+		MemoryBytes:       m.MemoryBytes,
+		RetentionWaitMs:   m.RetentionWaitMs,
 		LogAppendUs:       m.LogAppendUs,
 		BackedUpMs:        m.BackedUpMs,
 		Lost:              nested(d, m.Lost, "lost", (*decoder).lostEntries),

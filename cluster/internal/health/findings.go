@@ -15,8 +15,6 @@ import (
 const (
 	// MaxClockSkewMs is how far a clock may differ from the majority's before an alarm is raised.
 	MaxClockSkewMs = 60_000
-	// QuotaAlarmPercent is the usage of the state quota at which an alarm is raised.
-	QuotaAlarmPercent = 80
 	// AlarmRepeat is how often an alarm is repeated while its cause persists.
 	AlarmRepeat = time.Hour
 )
@@ -27,9 +25,6 @@ const (
 	maxClockOffset = time.Second
 	// slowAppend applies to the median latency of recent log appends.
 	slowAppend = 100 * time.Millisecond
-	// fullSoon and fullUrgent apply to the forecast time until the state reaches its quota.
-	fullSoon   = 14 * 24 * time.Hour
-	fullUrgent = 2 * 24 * time.Hour
 	// oldBackup allows for a daily backup and the time to take it.
 	oldBackup = 26 * time.Hour
 	// missedHeartbeats is how many heartbeat timeouts a member may go without leader contact.
@@ -152,26 +147,6 @@ func (c *Checker) members() {
 		c.alarm(m)
 		c.lost(m)
 		c.memory(m)
-	}
-}
-
-func (c *Checker) memory(m *registry.MemberStatus) {
-	const advice = "delete finished processes with a retention rule (holdfast retention set --help), or give the nodes more memory and a larger --state-quota"
-	switch percent := m.StateBytes / max(1, m.StateQuota/100); {
-	case m.StateQuota == 0:
-	case percent < QuotaAlarmPercent:
-		full := time.UnixMilli(int64(m.StateFullMs)).UTC()
-		if left := full.Sub(c.Now); m.ID == c.Status.Leader && m.StateFullMs > 0 && left < fullSoon {
-			severity := registry.SeverityNotice
-			if left < fullUrgent {
-				severity = registry.SeverityWarning
-			}
-			c.add(severity, "memory", m.ID, "at the last day's growth rate, the state will reach its memory quota on "+full.Format(time.DateTime+" UTC"), advice)
-		}
-	case percent >= 100 && m.ID == c.Status.Leader:
-		c.add(registry.SeverityCritical, "memory", m.ID, "the state has reached its quota: new processes, events and grants are rejected", advice)
-	default:
-		c.add(registry.SeverityWarning, "memory", m.ID, fmt.Sprintf("the state uses %d%% of its memory quota", percent), advice)
 	}
 }
 

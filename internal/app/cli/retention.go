@@ -62,10 +62,12 @@ deleted for ten minutes after a leader change.`,
 			if err != nil {
 				return fmt.Errorf("the rule was set, but counting the processes due for deletion failed: %w", err)
 			}
+			wait := retentionWait(ctx, s)
 			return a.emit(struct {
 				registry.RetentionRule
-				Older int `json:"older"`
-			}{rule, older}, func(t *table) {
+				Older  int   `json:"older"`
+				WaitMs int64 `json:"wait_ms,omitempty"`
+			}{rule, older, wait.Milliseconds()}, func(t *table) {
 				t.row("kind", ofKind(rule.Kind))
 				t.row("completed", keptFor(rule.CompletedMs))
 				t.row("failed", keptFor(rule.FailedMs))
@@ -73,12 +75,30 @@ deleted for ten minutes after a leader change.`,
 				if more {
 					text = "at least " + text
 				}
-				t.row("to delete", text+", within minutes; those that another process may need are retained longer")
+				t.row("to delete", text+"; those that another process may need are retained longer")
+				t.row("cleanup", cleanupBegins(wait))
 				t.line("Deleting a job frees its ID: a job submitted under that ID runs again.")
 			})
 		})(cmd, args)
 	}
 	return cmd
+}
+
+// retentionWait returns how much longer the leader waits before it applies retention rules, or 0 if
+// the status is unavailable.
+func retentionWait(ctx context.Context, s server) (wait time.Duration) {
+	status, _ := s.ClusterStatus(ctx)
+	for _, m := range status.Members {
+		wait = max(wait, time.Duration(m.RetentionWaitMs)*time.Millisecond)
+	}
+	return wait
+}
+
+func cleanupBegins(wait time.Duration) string {
+	if wait == 0 {
+		return "runs every minute"
+	}
+	return fmt.Sprintf("begins in %v, because the leader has changed; to free memory now, see: holdfast process prune --help", wait.Round(time.Second))
 }
 
 // roundedUp converts d to milliseconds, rounding up because zero means "retain forever".
@@ -143,6 +163,9 @@ func (a *app) retentionList() *cobra.Command {
 				t.row("KIND", "COMPLETED", "FAILED")
 				for _, rule := range rules {
 					t.row(ofKind(rule.Kind), keptFor(rule.CompletedMs), keptFor(rule.FailedMs))
+				}
+				if wait := retentionWait(ctx, s); wait > 0 {
+					t.line("Cleanup " + cleanupBegins(wait))
 				}
 			})
 		}),

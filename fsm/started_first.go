@@ -1,0 +1,75 @@
+package fsm
+
+import (
+	"cmp"
+
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// This file implements the dispatch order of a state that is short of memory. A fresh job would
+// take memory that started jobs need to finish, so those go first, and fresh jobs run one at a time
+// for each kind. See spec A16.
+
+// started reports whether a process belongs to work in progress: it has run, or it is a child that
+// its parent may be waiting for.
+func (p *process) started() bool {
+	cause := p.provenance.CausedBy
+	return p.firstStarted != nil || p.ran != nil && p.ran.Attempts > 0 || cause != nil && cause.Kind == registry.CausalProcess
+}
+
+// startedPlace is the position of a sub-queue's first started process. It is zero if there is none.
+// The order ignores round-robin turns, which only matter while there is memory for every job.
+type startedPlace struct {
+	line *line
+	life uint64
+}
+
+func (a startedPlace) before(b startedPlace) bool {
+	return a.line != nil && (b.line == nil || cmp.Or(cmp.Compare(b.line.id.Priority, a.line.id.Priority), cmp.Compare(a.life, b.life)) < 0)
+}
+
+// next returns the process that a claim for these kinds gets next.
+func (l *lines) next(kinds []string, startedFirst bool) (processID string, ok bool) {
+	if !startedFirst || l.cursor != nil {
+		return l.first(kinds)
+	}
+	if at := l.ofKinds(kinds...).nextStarted; at.line != nil {
+		first, _ := at.line.byLife.Get(at.life)
+		return first.id, true
+	}
+	var idle summary
+	include := func(branches []*branch) {
+		for _, b := range branches {
+			if b.key.leases == 0 {
+				idle.add(&b.own)
+			}
+		}
+	}
+	if len(kinds) == 0 {
+		include(l.root.children)
+	}
+	for _, kind := range kinds {
+		if key, ok := l.keys.Get(registry.KindKeyPrefix + kind); ok {
+			include(key.branches)
+		}
+	}
+	if idle.ready == 0 {
+		return "", false
+	}
+	_, first, _ := idle.next.line.byLife.Min()
+	return first.id, true
+}
+
+// wakeIfIdle wakes a long-polling claim when the last lease of a kind ends, because a claim with
+// StartedFirst may have been waiting for that.
+func (l *lines) wakeIfIdle(kind string) {
+	if key, ok := l.keys.Get(registry.KindKeyPrefix + kind); ok && key.leases == 0 && key.summary().ready > 0 {
+		l.gained = append(l.gained, kind)
+	}
+}
+
+// StartedFirst returns a view whose [View.AnyReady] applies to a [ClaimNextLease] with StartedFirst.
+func (v View) StartedFirst() View {
+	v.startedFirst = true
+	return v
+}
