@@ -78,7 +78,7 @@ func (o *retryState) mayRetry(failed *registry.Error) bool {
 	switch failed.Code {
 	case registry.CodeNotLeader, registry.CodeNoLeader, registry.CodeOverloaded, registry.CodeHistoryLost:
 		if failed.Definite() {
-			return true
+			return !retry.StateFull(failed) // that may last for hours, so the caller decides
 		}
 	case registry.CodeOutcomeUnknown:
 		if !o.call.Write {

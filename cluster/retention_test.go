@@ -3,6 +3,7 @@ package cluster
 import (
 	"errors"
 	"testing"
+	"time"
 
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -31,5 +32,14 @@ func TestTheLeaderDeletesWhatHasOutlivedItsTime(t *testing.T) {
 			next = "n2"
 		}
 		n = c.move(n, next, false, 0)
+	}
+}
+
+func TestANewLeaderSaysWhenRetentionBegins(t *testing.T) {
+	t.Parallel()
+	c := newTestCluster(t, 1, func(config *Config) { config.retention = time.Hour })
+	status := c.leader().ownStatus()
+	if wait := time.Duration(status.RetentionWaitMs) * time.Millisecond; wait <= 9*time.Hour || wait > retentionGrace*time.Hour {
+		t.Errorf("retention begins in %v, want nearly %d intervals", wait, retentionGrace)
 	}
 }

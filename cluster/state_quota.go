@@ -44,8 +44,13 @@ type headroom struct {
 
 	mu sync.Mutex
 	// holder is the attempt that may append above sharedLevel.
-	holder attempt
+	holder   attempt
+	heldLast time.Time
 }
+
+// holdTimeout is how long the holder may go without an append before another attempt replaces it.
+// It may be in a long step, or waiting for a job that needs the memory.
+const holdTimeout = time.Minute
 
 // attempt identifies a lease, and has the level below which its holder may append.
 type attempt struct {
@@ -93,12 +98,11 @@ func (n *Node) checkQuota(c *fsm.Command, bytes int, inFlight uint64) (err error
 // admits reports whether a command fits into the headroom.
 func (q *quotaCheck) admits(c *fsm.Command, bytes int) bool {
 	if !q.Grows(c) {
-		return bytes <= smallCommand || q.Bytes() < health.Share(q.quota, lastLevel) && (q.below(lastLevel) || !q.isJobResult(c)) || helpsToDrain(c.Body)
+		return bytes <= smallCommand || q.exempt(c) || q.below(lastLevel) || q.Bytes() < health.Share(q.quota, lastLevel) && !q.isJobResult(c)
 	}
 	switch body := c.Body.(type) {
 	case *fsm.RegisterProcess:
-		cause := body.Registration.Provenance.CausedBy
-		return cause != nil && cause.Kind == registry.CausalProcess && inProgress(q.Process(cause.ProcessID)) && q.below(firstAttemptLevel)
+		return q.hasParentInProgress(&body.Registration) && q.below(firstAttemptLevel)
 	case *fsm.AppendEvent:
 		return q.admitsEvent(body, c.Fence)
 	case *fsm.Batch:
@@ -107,14 +111,24 @@ func (q *quotaCheck) admits(c *fsm.Command, bytes int) bool {
 	return false
 }
 
-// helpsToDrain reports whether a command that adds no generation or event is accepted whatever its
-// size. These are large only because they name many processes.
-func helpsToDrain(body fsm.Body) bool {
-	switch body.(type) {
+// exempt reports whether a command that does not grow the state is accepted whatever its size.
+func (q *quotaCheck) exempt(c *fsm.Command) bool {
+	switch body := c.Body.(type) {
 	case *fsm.PruneProcesses, *fsm.ClaimNextLease, *fsm.EndExhausted, *fsm.StepBulk:
-		return true
+		return true // large only because it names many processes
+	case *fsm.RegisterProcess:
+		return true // a repeat
+	case *fsm.AppendEvent:
+		if body.Terminal == nil && body.End == nil {
+			return true // a repeat, or one that apply rejects
+		}
 	}
-	return false
+	return c.Session != nil && q.Answered(c.Session.ID, c.Session.Sequence)
+}
+
+func (q *quotaCheck) hasParentInProgress(r *registry.ProcessRegistration) bool {
+	cause := r.Provenance.CausedBy
+	return cause != nil && cause.Kind == registry.CausalProcess && inProgress(q.Process(cause.ProcessID))
 }
 
 func inProgress(record *registry.ProcessRecord) bool {
@@ -127,7 +141,7 @@ func (q *quotaCheck) admitsEvent(event *fsm.AppendEvent, fence *registry.Fence) 
 		if parked := record.Runs.Parked; parked != nil && slices.Contains(parked.EventTypes, event.EventType) {
 			return q.below(lastLevel)
 		}
-		return inProgress(record) && q.below(sharedLevel)
+		return (inProgress(record) || q.hasParentInProgress(&record.ProcessRegistration)) && q.below(sharedLevel)
 	}
 	if lease, _ := q.CheckFence(event.ProcessID, fence.FencingToken); !lease.Current {
 		return true // apply rejects it as fenced, which tells the owner to stop
@@ -136,7 +150,7 @@ func (q *quotaCheck) admitsEvent(event *fsm.AppendEvent, fence *registry.Fence) 
 		return true
 	}
 	writer := attempt{event.ProcessID, fence.FencingToken, firstAttemptLevel}
-	if cause := record.Provenance.CausedBy; record.Runs.Attempts > 1 || cause != nil && cause.Kind == registry.CausalProcess {
+	if record.Runs.Attempts > 1 || q.hasParentInProgress(&record.ProcessRegistration) {
 		writer.level = lastLevel
 	}
 	return q.below(writer.level) && q.hold(writer)
@@ -146,18 +160,20 @@ func (q *quotaCheck) admitsEvent(event *fsm.AppendEvent, fence *registry.Fence) 
 func (q *quotaCheck) hold(writer attempt) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if lease, _ := q.CheckFence(q.holder.processID, q.holder.fencingToken); !lease.Live || !q.below(q.holder.level) {
-		q.holder = writer
+	if lease, _ := q.CheckFence(q.holder.processID, q.holder.fencingToken); q.holder != writer &&
+		lease.Live && q.below(q.holder.level) && time.Since(q.heldLast) < holdTimeout {
+		return false
 	}
-	return q.holder == writer
+	q.holder, q.heldLast = writer, time.Now()
+	return true
 }
 
-// isJobResult reports whether a worker of package work sent the command to record a step or to
-// finish its job.
+// isJobResult reports whether a worker of package work sent the command to write its journal or
+// to finish its job.
 func (q *quotaCheck) isJobResult(c *fsm.Command) bool {
 	switch body := c.Body.(type) {
 	case *fsm.AppendEvent:
-		return c.Fence != nil && body.EventType == rules.EventStep
+		return c.Fence != nil && (body.EventType == rules.EventStep || body.EventType == rules.EventSignal)
 	case *fsm.CompleteProcess:
 		record := q.Process(body.ProcessID)
 		return c.Fence != nil && record != nil &&

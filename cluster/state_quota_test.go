@@ -3,10 +3,13 @@ package cluster
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/holdfast-registry/holdfast/fsm"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/registry/operation"
 )
@@ -97,4 +100,107 @@ func TestAFullStateCanBeEmptied(t *testing.T) {
 	mustRegister(t, leader, "q")
 	_, err = leader.AppendEvent(ctx, "q", note, nil)
 	must("append", err)
+}
+
+// TestEachWriteHasItsLevelOfHeadroom checks the table of spec A16 on one state, under quotas that
+// put it at each level.
+func TestEachWriteHasItsLevelOfHeadroom(t *testing.T) {
+	t.Parallel()
+	c := newTestCluster(t, 1, func(config *Config) { config.Timing = Timing{} })
+	leader, ctx := c.leader(), t.Context()
+	must := func(_ any, err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	job := func(id, parent string) registry.ProcessRegistration {
+		r := registration(id)
+		r.Identity.Kind = id
+		r.EventTypes = append(r.EventTypes, registry.ProcessEventType{Name: rules.EventStep, PayloadSchema: registry.JSON("{}")})
+		if parent != "" {
+			r.Provenance.CausedBy = &registry.CausalRef{Kind: registry.CausalProcess, ProcessID: parent}
+		}
+		return r
+	}
+	leases := map[string]registry.ProcessLease{}
+	claim := func(id string) registry.ProcessLeaseCompletion {
+		owner := registry.LeaseOwnerIdentity{OwnerID: "o", IncarnationID: id}
+		claims, err := leader.ClaimNext(ctx, registry.ClaimNextRequest{Owner: owner, TTLMs: 3_600_000, Limit: 1, Kinds: []string{id}})
+		must(nil, err)
+		leases[id] = claims[0].Lease
+		return registry.ProcessLeaseCompletion{ProcessID: id, LeaseToken: claims[0].Lease.LeaseToken}
+	}
+	for id, parent := range map[string]string{"queued": "", "first": "", "resumed": "", "suspended": "", "child": "suspended", "queued child": "first"} {
+		must(leader.RegisterProcess(ctx, job(id, parent)))
+	}
+	claim("first")
+	claim("child")
+	must(nil, leader.ReleaseForRetry(ctx, claim("resumed"), registry.Retry{}))
+	claim("resumed")
+	must(nil, leader.Park(ctx, claim("suspended"), registry.Parking{EventTypes: []string{"note"}}))
+
+	event := func(id, eventType string, fence *registry.Fence) fsm.Command {
+		return fsm.Command{Body: &fsm.AppendEvent{ProcessID: id, EventType: eventType}, Fence: fence}
+	}
+	fenceOf := func(id string) *registry.Fence { return new(leases[id]).Fence() }
+	step := func(id string) fsm.Command { return event(id, rules.EventStep, fenceOf(id)) }
+	withQuota := func(percent uint64) *Node {
+		return &Node{replica: leader.replica, config: Config{Limits: Limits{StateBytes: leader.stateBytes() * 100 / percent}}}
+	}
+	// check returns the code for commands that arrive in turn at a state of this size.
+	check := func(percent, inFlightPercent uint64, commands ...fsm.Command) (codes []registry.Code) {
+		n := withQuota(percent)
+		for _, command := range commands {
+			codes = append(codes, registry.CodeOf(n.checkQuota(&command, 2*smallCommand, n.config.Limits.StateBytes*inFlightPercent/100)))
+		}
+		return codes
+	}
+	const rejected, waits = registry.CodeQuotaExceeded, registry.CodeOverloaded
+	for name, test := range map[string]struct {
+		command fsm.Command
+		level   uint64
+		code    registry.Code
+	}{
+		"a new job":                   {fsm.Command{Body: &fsm.RegisterProcess{Registration: job("new", "")}}, 100, rejected},
+		"a child of a queued job":     {fsm.Command{Body: &fsm.RegisterProcess{Registration: job("new", "queued")}}, 100, rejected},
+		"a child of no job":           {fsm.Command{Body: &fsm.RegisterProcess{Registration: job("new", "unknown")}}, 100, rejected},
+		"a signal to a queued job":    {event("queued", "note", nil), 100, rejected},
+		"a signal to a queued child":  {event("queued child", "note", nil), 140, rejected},
+		"a repeated registration":     {fsm.Command{Body: &fsm.RegisterProcess{Registration: job("queued", "")}}, 300, 0},
+		"a signal to a running job":   {event("first", "note", nil), 140, rejected},
+		"an event that wakes nothing": {event("suspended", rules.EventStep, nil), 140, rejected},
+		"a child of a running job":    {fsm.Command{Body: &fsm.RegisterProcess{Registration: job("new", "first")}}, 145, rejected},
+		"a fenced event":              {event("first", "note", fenceOf("first")), 145, rejected},
+		"a step of a first attempt":   {step("first"), 145, waits},
+		"a step of a resumed job":     {step("resumed"), 150, waits},
+		"a step of a child":           {step("child"), 150, waits},
+		"a signal that resumes a job": {event("suspended", "note", nil), 150, rejected},
+		"the result of a job":         {fsm.Command{Body: &fsm.CompleteProcess{ProcessID: "first"}, Fence: fenceOf("first")}, 150, waits},
+		"an unfenced completion":      {fsm.Command{Body: &fsm.CompleteProcess{ProcessID: "first"}}, 150, rejected},
+		"a claim":                     {fsm.Command{Body: &fsm.ClaimNextLease{}}, 300, 0},
+		"a bulk cancellation":         {fsm.Command{Body: &fsm.StepBulk{}}, 300, 0},
+		"a step of a stale owner":     {event("first", rules.EventStep, fenceOf("child")), 300, 0},
+	} {
+		if below, above := check(test.level-1, 0, test.command)[0], check(test.level+1, 0, test.command)[0]; below != 0 || above != test.code {
+			t.Errorf("%s: %v below %d%% and %v above, want success and %v", name, below, test.level, above, test.code)
+		}
+	}
+	for name, test := range map[string]struct{ got, want []registry.Code }{
+		"all jobs share the headroom":  {check(139, 0, step("first"), step("resumed"), step("child")), []registry.Code{0, 0, 0}},
+		"one job gets the rest":        {check(141, 0, step("first"), step("resumed"), step("first")), []registry.Code{0, waits, 0}},
+		"a job that cannot use it":     {check(146, 0, step("first"), step("resumed"), step("child")), []registry.Code{waits, 0, waits}},
+		"writes in flight hold a step": {check(90, 70, step("first")), []registry.Code{waits}},
+		"but nothing else below 100%":  {check(90, 70, event("first", "note", nil)), []registry.Code{0}},
+	} {
+		if !slices.Equal(test.got, test.want) {
+			t.Errorf("%s: %v, want %v", name, test.got, test.want)
+		}
+	}
+
+	n := withQuota(141)
+	n.headroom.holder, n.headroom.heldLast = attempt{"first", leases["first"].FencingToken, firstAttemptLevel}, time.Now().Add(-holdTimeout)
+	if err := n.checkQuota(new(step("child")), 0, 0); err != nil {
+		t.Errorf("a job that does not write keeps the headroom: %v", err)
+	}
 }

@@ -11,7 +11,6 @@ import (
 
 	"github.com/holdfast-registry/holdfast/client"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
-	"github.com/holdfast-registry/holdfast/internal/core/retry"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -78,13 +77,12 @@ func (r *Run) Progress(value any) error {
 	if err != nil {
 		return Fail(FailureOutput, fmt.Errorf("cannot encode progress as JSON: %w", err))
 	}
-	ctx, request := r.lease.Context(), registry.ProcessEventAppendRequest{EventType: EventProgress, Payload: payload}
-	stored, err := r.lease.AppendEvent(ctx, request)
+	var stored registry.ProcessEventAppendResult
 	// An error would fail the step that reports its progress, and so repeat it.
-	for tries := 1; errors.Is(err, registry.ErrQuotaExceeded) && retry.Sleep(ctx, retry.Delay(registry.AsError(err), tries)); tries++ {
-		r.worker.warnIfFull(r, err)
-		stored, err = r.lease.AppendEvent(ctx, request)
-	}
+	err = r.awaitRoom(r.lease.Context(), func() (err error) {
+		stored, err = r.lease.AppendEvent(r.lease.Context(), registry.ProcessEventAppendRequest{EventType: EventProgress, Payload: payload})
+		return err
+	})
 	r.journal.noteOwnEvent(stored.Event.Sequence)
 	if neverStored(err) {
 		return Fail(FailureOutput, fmt.Errorf("cannot store progress: %w", err))

@@ -77,21 +77,17 @@ func (w *Worker) hasEnded(writeCtx context.Context, run *Run, kind registry.Outp
 	return err == nil && record.Life == run.process.Life && record.Status.State == kind.State()
 }
 
-// retryWhileTrusted retries an idempotent write after transient errors, and while the state is
-// full, for as long as the lease is trusted.
+// retryWhileTrusted retries an idempotent write after transient errors, for as long as the lease is
+// trusted.
 func retryWhileTrusted(writeCtx context.Context, lease *client.Lease, write func(context.Context) error) error {
 	for tries := 1; ; tries++ {
 		ctx, cancel := context.WithTimeout(writeCtx, lease.TrustLeft())
 		err := write(ctx)
 		cancel()
-		full := stateFull(err)
-		if !full && !retry.Transient(err) {
+		if !retry.Transient(err) || retry.StateFull(err) {
 			return err
 		}
 		wait := retry.Delay(registry.AsError(err), tries)
-		if full { // renewals still succeed, so a short TTL is no reason to give up
-			wait = min(wait, lease.TrustLeft()/2)
-		}
 		if lease.TrustLeft() <= wait || !retry.Sleep(writeCtx, wait) {
 			return err
 		}

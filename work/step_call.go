@@ -146,7 +146,7 @@ func (c *call) read(ctx context.Context, number uint64) error {
 	defer cancel()
 	var err error
 	j.unlocked(func() {
-		err = retryWhileTrusted(ctx, c.run.lease, func(ctx context.Context) error {
+		err = c.run.store(ctx, func(ctx context.Context) error {
 			j.mu.Lock()
 			defer j.mu.Unlock()
 			return c.run.readJournal(ctx, number)

@@ -134,7 +134,7 @@ func TestRetentionCommands(t *testing.T) {
 		t.Errorf("without rules: %s", got)
 	}
 	got := d.must("retention", "set", "--completed", "9h30m", "--failed", "720h")
-	for _, want := range []string{"completed  deleted after 9h30m0s", "failed     deleted after 720h0m0s", "to delete  1, within minutes", "runs again"} {
+	for _, want := range []string{"completed  deleted after 9h30m0s", "failed     deleted after 720h0m0s", "to delete  1;", "cleanup    runs every minute", "runs again"} {
 		if !strings.Contains(got, want) {
 			t.Errorf("no %q in\n%s", want, got)
 		}
@@ -142,6 +142,12 @@ func TestRetentionCommands(t *testing.T) {
 	d.must("retention", "set", "--kind", "email", "--failed", "1h")
 	if got := d.must("retention", "list", "--output", "json"); got != `[{"completed_ms":34200000,"failed_ms":2592000000},{"kind":"email","failed_ms":3600000}]`+"\n" {
 		t.Errorf("the rules are %s", got)
+	}
+	d.status.Members = []registry.MemberStatus{{}, {NodeStatus: registry.NodeStatus{RetentionWaitMs: 540_000}}}
+	for _, args := range [][]string{{"retention", "list"}, {"retention", "set", "--kind", "email", "--failed", "1h"}} {
+		if got := d.must(args...); !strings.Contains(got, "begins in 9m0s") {
+			t.Errorf("under a new leader, %q prints\n%s", args, got)
+		}
 	}
 	d.nowMs += 60_000
 	d.remain("ended-1 ended-2 runs")

@@ -1,0 +1,40 @@
+package health
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+func TestMemoryFindingsSayWhatToDo(t *testing.T) {
+	for name, test := range map[string]struct {
+		status registry.NodeStatus
+		want   []string
+	}{
+		"a full state": {registry.NodeStatus{StateBytes: 101 << 20, StateQuota: 100 << 20},
+			[]string{"critical the state has reached its quota (101%): new jobs are rejected | free memory now: holdfast process prune"}},
+		"low headroom under a new leader": {registry.NodeStatus{StateBytes: 125 << 20, StateQuota: 100 << 20, RetentionWaitMs: 90_000},
+			[]string{"queued jobs start one at a time", "retention rules delete nothing for another 1m30s"}},
+		"a quota above a third of the memory": {registry.NodeStatus{StateQuota: 400 << 20, MemoryBytes: 1 << 30},
+			[]string{"warning the state quota of 400 MiB needs 1200 MiB of memory, but the node has 1024 MiB | set --state-quota to 256MiB"}},
+		"the largest quota":         {registry.NodeStatus{StateQuota: 1<<64 - 1, MemoryBytes: 1 << 30}, []string{"set --state-quota to 256MiB"}},
+		"the default quota":         {registry.NodeStatus{StateQuota: 256 << 20, MemoryBytes: 1 << 30}, nil},
+		"a node that does not tell": {registry.NodeStatus{StateQuota: 1 << 40}, nil},
+	} {
+		c := healthyChecker()
+		c.memory(&registry.MemberStatus{ID: c.Status.Leader, NodeStatus: test.status})
+		var got string
+		for _, f := range c.found {
+			got += f.Severity + " " + f.Text + " | " + f.Advice
+		}
+		if test.want == nil && got != "" {
+			t.Errorf("%s: unexpected finding %q", name, got)
+		}
+		for _, part := range test.want {
+			if !strings.Contains(got, part) {
+				t.Errorf("%s: %q lacks %q", name, got, part)
+			}
+		}
+	}
+}

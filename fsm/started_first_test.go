@@ -1,0 +1,49 @@
+package fsm
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+func (r *rig) grantedStartedFirst(kinds ...string) string {
+	var ready bool
+	r.m.Read(func(v View) { ready = v.StartedFirst().AnyReady(kinds) })
+	claim := claimFor(9, kinds...)
+	claim.StartedFirst = true
+	var ids []string
+	for _, claim := range r.must(claim).Claims {
+		ids = append(ids, claim.Process.id)
+	}
+	want(r, "ready", ready, len(ids) > 0)
+	return strings.Join(ids, " ")
+}
+
+func TestStartedJobsGoFirstWhenMemoryIsLow(t *testing.T) {
+	r := newLimitRig(t)
+	r.submit("report", "report-1 report-2")
+	r.submit("email", "email-1 email-2")
+	r.submit("video", "resumed", "api")
+	want(t, "first attempt", r.granted(1, "video"), "resumed")
+	r.must(&ReleaseForRetry{ProcessID: "resumed", LeaseToken: "t"})
+	for _, id := range []string{"child", "urgent-child"} {
+		child := work(id, "email", registry.Rerunnable)
+		child.Registration.Provenance.CausedBy = &registry.CausalRef{Kind: registry.CausalProcess, ProcessID: "resumed"}
+		child.Registration.Policy.Priority = uint8(one(id == "urgent-child"))
+		r.must(child)
+	}
+
+	want(t, "in the usual order", r.replica().granted(4), "urgent-child report-1 report-2 email-1")
+	want(t, "of all kinds", r.replica().grantedStartedFirst(), "urgent-child resumed child report-1")
+	r.must(limitOf("api", running(0)))
+	want(t, "under a limit", r.grantedStartedFirst("email", "video"), "urgent-child child")
+	want(t, "one fresh job of an idle kind", r.grantedStartedFirst(), "report-1")
+	want(t, "while it runs", r.grantedStartedFirst(), "")
+
+	r.must(completion("report-1", success("1")))
+	released := r.entry(1, 1, Command{Body: &CompleteProcessLease{ProcessID: "report-1", LeaseToken: "t"}})
+	want(t, "woken when the kind is idle", fmt.Sprint(released.Ready), "[report]")
+	want(t, "the next one", r.grantedStartedFirst("report"), "report-2")
+}
