@@ -77,11 +77,7 @@ func (a *app) serve(ctx context.Context, config node.Config) error {
 	}
 	log := nodeLog.Logger()
 	config.Log = nodeLog
-	traces, err := tracing.Open(ctx, config.ID, config.Version, log)
-	if err != nil {
-		return err
-	}
-	if traces != nil {
+	if traces := tracing.Open(ctx, config.ID, config.Version, log); traces != nil {
 		config.Tracing = traces
 		defer func() {
 			last, cancel := context.WithTimeout(context.WithoutCancel(ctx), traceFlushTimeout)

@@ -94,9 +94,9 @@ func TestOneTraceShowsTheWayOfAWrite(t *testing.T) {
 	t.Setenv("OTEL_BSP_SCHEDULE_DELAY", "50")
 
 	open := func(id string) *trace.TracerProvider {
-		provider, err := tracing.Open(t.Context(), id, "test", slog.New(slog.DiscardHandler))
-		if err != nil || provider == nil {
-			t.Fatalf("traces are configured: %v, %v", provider, err)
+		provider := tracing.Open(t.Context(), id, "test", slog.New(slog.DiscardHandler))
+		if provider == nil {
+			t.Fatal("tracing is disabled")
 		}
 		t.Cleanup(func() { provider.Shutdown(context.Background()) })
 		return provider
@@ -150,31 +150,4 @@ func TestOneTraceShowsTheWayOfAWrite(t *testing.T) {
 			t.Errorf("received is %s", all)
 		}
 	})
-}
-
-func TestTracesAreOffUnlessConfigured(t *testing.T) {
-	for _, test := range []struct {
-		exporter, endpoint, protocol, disabled, refused string
-		on                                              bool
-	}{
-		{},
-		{endpoint: "http://127.0.0.1:1", on: true},
-		{exporter: "otlp", protocol: "http/protobuf", on: true},
-		{exporter: "none", endpoint: "http://127.0.0.1:1"},
-		{endpoint: "http://127.0.0.1:1", disabled: "true"},
-		{exporter: "zipkin", refused: "OTEL_TRACES_EXPORTER"},
-		{exporter: "otlp", protocol: "http/json", refused: "OTEL_EXPORTER_OTLP_PROTOCOL"},
-	} {
-		t.Setenv("OTEL_TRACES_EXPORTER", test.exporter)
-		t.Setenv("OTEL_EXPORTER_OTLP_ENDPOINT", test.endpoint)
-		t.Setenv("OTEL_EXPORTER_OTLP_PROTOCOL", test.protocol)
-		t.Setenv("OTEL_SDK_DISABLED", test.disabled)
-		provider, err := tracing.Open(t.Context(), "n1", "test", slog.New(slog.DiscardHandler))
-		if (provider != nil) != test.on || (err != nil) != (test.refused != "") || err != nil && !strings.Contains(err.Error(), test.refused) {
-			t.Errorf("%+v: %v, %v", test, provider, err)
-		}
-		if provider != nil {
-			provider.Shutdown(t.Context())
-		}
-	}
 }

@@ -4,10 +4,12 @@ package tracing
 
 import (
 	"context"
-	"fmt"
 	"log/slog"
 	"os"
+	"slices"
+	"strings"
 
+	"github.com/go-logr/logr/funcr"
 	"go.opentelemetry.io/otel"
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/exporters/otlp/otlptrace"
@@ -20,17 +22,25 @@ import (
 // Open returns a node's tracer provider, or nil if the environment does not enable tracing. The SDK
 // reads the remaining variables itself: endpoint, headers, certificates, sampler and resource
 // attributes. Call Shutdown on the provider to flush it.
-func Open(ctx context.Context, nodeID, version string, logger *slog.Logger) (*trace.TracerProvider, error) {
-	if !asked() {
-		return nil, nil
+//
+// A bad setting is a warning, because telemetry must not keep a node from starting.
+func Open(ctx context.Context, nodeID, version string, logger *slog.Logger) *trace.TracerProvider {
+	normalizeEnvironment(logger)
+	if !enabled() {
+		return nil
 	}
+	// The SDK reports the settings that it ignores through both of these. Its warnings have
+	// verbosity 1.
+	otel.SetLogger(funcr.New(func(_, line string) {
+		logger.Warn("OpenTelemetry SDK warning", "line", line)
+	}, funcr.Options{Verbosity: 1}))
+	logErrorsAs(logger, ignoredSetting)
+
 	exporter, err := newExporter(ctx)
 	if err != nil {
-		return nil, fmt.Errorf("traces: %w", err)
+		logger.Warn("tracing is disabled; correct the OTEL_EXPORTER_OTLP_* variables and restart the node", "error", err)
+		return nil
 	}
-	otel.SetErrorHandler(otel.ErrorHandlerFunc(func(err error) {
-		logger.Warn("failed to export traces", "error", err)
-	}))
 	about, err := resource.New(ctx,
 		resource.WithAttributes(
 			attribute.String("service.name", "holdfast"),
@@ -42,39 +52,37 @@ func Open(ctx context.Context, nodeID, version string, logger *slog.Logger) (*tr
 		resource.WithFromEnv(),
 	)
 	if err != nil {
-		return nil, fmt.Errorf("traces: %w", err)
+		logger.Warn("traces lack some resource attributes", "error", err)
 	}
-	return trace.NewTracerProvider(trace.WithBatcher(exporter), trace.WithResource(about)), nil
+	provider := trace.NewTracerProvider(trace.WithBatcher(exporter), trace.WithResource(about))
+	logErrorsAs(logger, "failed to export traces")
+	return provider
 }
 
-// asked reports whether tracing is enabled. Unlike the SDK's default, it requires an explicit
+func logErrorsAs(logger *slog.Logger, message string) {
+	otel.SetErrorHandler(otel.ErrorHandlerFunc(func(err error) { logger.Warn(message, "error", err) }))
+}
+
+// enabled reports whether to export traces. Unlike the SDK's default, it requires an explicit
 // endpoint or exporter.
-func asked() bool {
-	switch {
-	case os.Getenv("OTEL_SDK_DISABLED") == "true", os.Getenv("OTEL_TRACES_EXPORTER") == "none":
+func enabled() bool {
+	if os.Getenv("OTEL_SDK_DISABLED") == "true" || slices.Contains(strings.Split(os.Getenv("OTEL_TRACES_EXPORTER"), ","), "none") {
 		return false
-	default:
-		return firstOf("OTEL_TRACES_EXPORTER", "OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", "OTEL_EXPORTER_OTLP_ENDPOINT") != ""
 	}
+	return firstOf("OTEL_TRACES_EXPORTER", "OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", "OTEL_EXPORTER_OTLP_ENDPOINT") != ""
 }
 
 func newExporter(ctx context.Context) (*otlptrace.Exporter, error) {
-	if name := os.Getenv("OTEL_TRACES_EXPORTER"); name != "" && name != "otlp" {
-		return nil, fmt.Errorf("OTEL_TRACES_EXPORTER is %q: must be otlp or none", name)
-	}
-	switch protocol := firstOf("OTEL_EXPORTER_OTLP_TRACES_PROTOCOL", "OTEL_EXPORTER_OTLP_PROTOCOL"); protocol {
-	case "grpc":
+	if firstOf("OTEL_EXPORTER_OTLP_TRACES_PROTOCOL", "OTEL_EXPORTER_OTLP_PROTOCOL") == "grpc" {
 		return otlptracegrpc.New(ctx)
-	case "", "http/protobuf":
-		return otlptracehttp.New(ctx)
-	default:
-		return nil, fmt.Errorf("OTEL_EXPORTER_OTLP_PROTOCOL is %q: must be grpc or http/protobuf", protocol)
 	}
+	// It chooses between protobuf and JSON by the same variables.
+	return otlptracehttp.New(ctx)
 }
 
 func firstOf(variables ...string) string {
 	for _, name := range variables {
-		if value := os.Getenv(name); value != "" {
+		if value := strings.TrimSpace(os.Getenv(name)); value != "" {
 			return value
 		}
 	}
