@@ -39,7 +39,7 @@ type lastCallers interface {
 // or else the name and role from the client's certificate.
 const (
 	tokenKey       = "authorization"
-	tokenPrefix    = "Bearer "
+	tokenScheme    = "Bearer"
 	certificateKey = "holdfast-certificate-bin"
 )
 
@@ -119,8 +119,9 @@ func errReconnect() *registry.Error {
 
 func tokenIn(ctx context.Context) string {
 	for _, value := range metadata.ValueFromIncomingContext(ctx, tokenKey) {
-		if secret, ok := strings.CutPrefix(value, tokenPrefix); ok {
-			return secret
+		// The scheme is case-insensitive, and several spaces may follow it (RFC 9110, section 11).
+		if scheme, secret, ok := strings.Cut(value, " "); ok && strings.EqualFold(scheme, tokenScheme) {
+			return strings.TrimLeft(secret, " ")
 		}
 	}
 	return ""
@@ -172,7 +173,7 @@ func errAnonymous() *registry.Error {
 func withForwardedCaller(ctx context.Context) context.Context {
 	ctx = wire.AppendAuthor(ctx, wire.AuthorFrom(ctx))
 	if secret := tokenIn(ctx); secret != "" {
-		return metadata.AppendToOutgoingContext(ctx, tokenKey, tokenPrefix+secret)
+		return metadata.AppendToOutgoingContext(ctx, tokenKey, tokenScheme+" "+secret)
 	}
 	if name, role := certificateIn(ctx, false); name != "" {
 		return metadata.AppendToOutgoingContext(ctx, certificateKey, role+" "+name)

@@ -9,23 +9,18 @@
 package httpapi
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
-	"io"
-	"maps"
-	"mime"
 	"net"
 	"net/http"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
-	"unicode/utf8"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
@@ -71,9 +66,18 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		writeError(w, http.StatusForbidden, refused)
 		return
 	}
-	if r.Method != http.MethodPost && (r.Method != http.MethodGet || !call.Stream) {
-		w.Header().Set("Allow", http.MethodPost)
-		writeError(w, http.StatusMethodNotAllowed, invalid("", "%s requires POST", call.Name))
+	allowed := []string{http.MethodOptions, http.MethodPost}
+	if call.Stream {
+		allowed = []string{http.MethodGet, http.MethodHead, http.MethodOptions, http.MethodPost}
+	}
+	if r.Method == http.MethodOptions {
+		w.Header().Set("Allow", strings.Join(allowed, ", "))
+		w.WriteHeader(http.StatusNoContent)
+		return
+	}
+	if !slices.Contains(allowed, r.Method) {
+		w.Header().Set("Allow", strings.Join(allowed, ", "))
+		writeError(w, http.StatusMethodNotAllowed, invalid("", "call %s with POST", call.Name))
 		return
 	}
 	ctx := transport.HTTPContext(r)
@@ -136,50 +140,6 @@ func hostOf(hostPort string) string {
 	return strings.Trim(hostPort, "[]")
 }
 
-// readRequest decodes the body. Requiring JSON also rules out HTML form posts.
-func readRequest(w http.ResponseWriter, r *http.Request, into protoreflect.Message) error {
-	if kind, _, _ := mime.ParseMediaType(r.Header.Get("Content-Type")); kind != "application/json" {
-		return invalid("Content-Type", "the request must be JSON: send the header Content-Type: application/json")
-	}
-	control := http.NewResponseController(w)
-	if err := control.SetReadDeadline(time.Now().Add(readLimit)); err != nil {
-		return err
-	}
-	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxBody))
-	var tooLong *http.MaxBytesError
-	switch {
-	case errors.As(err, &tooLong):
-		limit := uint64(maxBody)
-		return registry.Errorf(registry.CodeTooLarge, registry.Fields{Field: "request", Limit: &limit}, "the request has more than the %d bytes allowed", limit)
-	case err != nil:
-		return invalid("request", "incomplete request body: %v", err)
-	case !utf8.Valid(body):
-		return notUTF8(badMember(body, ""))
-	}
-	if err := control.SetReadDeadline(time.Time{}); err != nil {
-		return err
-	}
-	return readObject(into, json.RawMessage(body), "")
-}
-
-func notUTF8(at string) error {
-	at = cmp.Or(at, "request")
-	return invalid(at, "%s is not valid UTF-8", at)
-}
-
-// badMember returns the path of the first field that is not valid UTF-8, which encoding/json would
-// silently replace.
-func badMember(raw json.RawMessage, path string) string {
-	var members map[string]json.RawMessage
-	_ = json.Unmarshal(raw, &members) // anything but an object has no fields
-	for _, name := range slices.Sorted(maps.Keys(members)) {
-		if !utf8.Valid(members[name]) {
-			return badMember(members[name], strings.TrimPrefix(path+"."+name, "."))
-		}
-	}
-	return path
-}
-
 // httpStatus maps gRPC codes to HTTP status codes. OutcomeUnknown falls through to 500, which
 // proxies do not retry.
 var httpStatus = map[codes.Code]int{
@@ -197,6 +157,10 @@ var httpStatus = map[codes.Code]int{
 
 // refuse writes the error of a call.
 func (h *handler) refuse(w http.ResponseWriter, err error) {
+	if body, ok := errors.AsType[*bodyError](err); ok {
+		writeError(w, body.status, body.error)
+		return
+	}
 	refusal, ours := wire.ErrorFromStatus(err)
 	if !ours {
 		refusal = registry.Errorf(registry.CodeOutcomeUnknown, registry.Fields{}, "the call finished without a response: %v", status.Convert(err).Message())
@@ -206,7 +170,13 @@ func (h *handler) refuse(w http.ResponseWriter, err error) {
 		code = http.StatusInternalServerError
 	}
 	if refusal.Code == registry.CodeUnauthenticated {
-		w.Header().Set("WWW-Authenticate", "Bearer")
+		w.Header().Set("WWW-Authenticate", `Bearer realm="holdfast"`)
+	}
+	// The header counts whole seconds. Rounding down would invite a retry that comes too early.
+	if ms := refusal.Fields.RetryAfterMs; ms != nil {
+		w.Header().Set("Retry-After", strconv.FormatUint((*ms+999)/1000, 10))
+	} else if code == http.StatusServiceUnavailable {
+		w.Header().Set("Retry-After", "1")
 	}
 	writeError(w, code, refusal)
 }

@@ -3,6 +3,7 @@ package httpapi
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 	"strconv"
@@ -36,11 +37,14 @@ type stream struct {
 	begun bool
 }
 
+// errHeadersOnly ends the stream of a HEAD request once it is known that a GET would succeed.
+var errHeadersOnly = errors.New("a response to HEAD has no content")
+
 func (h *handler) serveStream(ctx context.Context, w http.ResponseWriter, r *http.Request, call *wire.Call) {
 	s := &stream{ctx: ctx, w: w, r: r, h: h, call: call}
 	err := streams[call.Name](s)
 	switch {
-	case err == nil:
+	case err == nil, errors.Is(err, errHeadersOnly):
 	case !s.begun:
 		h.refuse(w, err)
 	default:
@@ -95,6 +99,9 @@ func (s *stream) write(text string) error {
 	if !s.begun {
 		s.begun = true
 		s.w.Header().Set("Content-Type", "text/event-stream")
+	}
+	if s.r.Method == http.MethodHead {
+		return errHeadersOnly
 	}
 	if err := control.SetWriteDeadline(time.Now().Add(writeLimit)); err != nil {
 		return err

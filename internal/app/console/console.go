@@ -4,10 +4,13 @@
 package console
 
 import (
+	"crypto/sha256"
 	"embed"
+	"fmt"
 	"io/fs"
 	"net/http"
 	"strings"
+	"sync"
 )
 
 // Prefix is the URL path of the console.
@@ -20,6 +23,18 @@ var files embed.FS
 // own node, and user-supplied text can never be interpreted as HTML or script.
 const policy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; " +
 	"form-action 'self'; base-uri 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'"
+
+// entityTag identifies this build's files, which have no modification time to revalidate by.
+var entityTag = sync.OnceValue(func() string {
+	hash := sha256.New()
+	// Embedded files are always readable.
+	_ = fs.WalkDir(files, ".", func(path string, _ fs.DirEntry, _ error) error {
+		content, _ := files.ReadFile(path)
+		fmt.Fprintf(hash, "%s %d\n%s", path, len(content), content)
+		return nil
+	})
+	return fmt.Sprintf(`"%x"`, hash.Sum(nil)[:16])
+})
 
 // Handler serves the console under [Prefix]. Paths without a file extension are client-side routes
 // and get index.html.
@@ -36,6 +51,7 @@ func Handler() http.Handler {
 		header.Set("Referrer-Policy", "no-referrer")
 		// Always revalidate, so that browsers load the new console after an upgrade.
 		header.Set("Cache-Control", "no-cache")
+		header.Set("ETag", entityTag())
 		if !strings.Contains(r.URL.Path, ".") {
 			http.ServeFileFS(w, r, ui, "index.html")
 			return

@@ -11,6 +11,8 @@ import (
 	"net"
 	"net/http"
 	"net/http/pprof"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -100,26 +102,18 @@ func (l httpLog) Write(line []byte) (int, error) {
 
 func (n *Node) handler() http.Handler {
 	mux := http.NewServeMux()
-	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "ok") })
-	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, r *http.Request) {
-		ctx, cancel := context.WithTimeout(r.Context(), readyTimeout)
-		defer cancel()
-		if err := n.checkReady(ctx); err != nil {
-			reason := "not ready"
-			if n.mayRead(r, registry.RoleObserver) == nil {
-				reason += ": " + err.Error()
-			}
-			http.Error(w, reason, http.StatusServiceUnavailable)
-			return
-		}
-		fmt.Fprintln(w, "ready")
-	})
+	mux.Handle("/healthz", readOnly(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "ok") })))
+	mux.Handle("/readyz", readOnly(http.HandlerFunc(n.serveReady)))
 	api := tracing{n.config.Tracing}.http(httpapi.Prefix, httpapi.New(n.public))
 	mux.Handle(httpapi.Prefix, api)
-	mux.Handle("POST "+console.JournalPrefix, console.JournalHandler(api))
-	mux.Handle("GET "+console.Prefix, console.Handler())
-	mux.Handle("GET /{$}", http.RedirectHandler(console.Prefix, http.StatusFound))
-	mux.Handle("GET /metrics", n.only(registry.RoleObserver, promhttp.HandlerFor(n.metrics, promhttp.HandlerOpts{})))
+	mux.Handle(console.JournalPrefix, console.JournalHandler(api))
+	mux.Handle(console.Prefix, readOnly(console.Handler()))
+	mux.Handle("/{$}", readOnly(http.RedirectHandler(console.Prefix, http.StatusFound)))
+	metrics := promhttp.HandlerFor(n.metrics, promhttp.HandlerOpts{})
+	mux.Handle("/metrics", readOnly(n.only(registry.RoleObserver, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Vary", "Accept, Accept-Encoding")
+		metrics.ServeHTTP(w, r)
+	}))))
 	if n.config.Pprof {
 		profiles := http.NewServeMux()
 		profiles.HandleFunc("/debug/pprof/", pprof.Index)
@@ -127,9 +121,49 @@ func (n *Node) handler() http.Handler {
 		profiles.HandleFunc("/debug/pprof/profile", pprof.Profile)
 		profiles.HandleFunc("/debug/pprof/symbol", pprof.Symbol)
 		profiles.HandleFunc("/debug/pprof/trace", pprof.Trace)
-		mux.Handle("/debug/pprof/", n.only(registry.RoleOperator, profiles))
+		// "go tool pprof" looks up symbols with POST.
+		mux.Handle("/debug/pprof/", readOnly(n.only(registry.RoleOperator, profiles), http.MethodPost))
 	}
 	return mux
+}
+
+func (n *Node) serveReady(w http.ResponseWriter, r *http.Request) {
+	ctx, cancel := context.WithTimeout(r.Context(), readyTimeout)
+	defer cancel()
+	if err := n.checkReady(ctx); err != nil {
+		reason := "not ready"
+		if n.mayRead(r, registry.RoleObserver) == nil {
+			reason += ": " + err.Error()
+		}
+		unavailable(w, reason)
+		return
+	}
+	fmt.Fprintln(w, "ready")
+}
+
+func unavailable(w http.ResponseWriter, reason string) {
+	w.Header().Set("Retry-After", "1")
+	http.Error(w, reason, http.StatusServiceUnavailable)
+}
+
+// readOnly passes GET, HEAD and any further methods to handler, and responds to OPTIONS itself,
+// which the method patterns of http.ServeMux would reject. Responses are not cacheable unless
+// handler says so.
+func readOnly(handler http.Handler, further ...string) http.Handler {
+	allowed := append([]string{http.MethodGet, http.MethodHead, http.MethodOptions}, further...)
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Cache-Control", "no-store")
+		switch {
+		case r.Method == http.MethodOptions:
+			w.Header().Set("Allow", strings.Join(allowed, ", "))
+			w.WriteHeader(http.StatusNoContent)
+		case !slices.Contains(allowed, r.Method):
+			w.Header().Set("Allow", strings.Join(allowed, ", "))
+			http.Error(w, "method not allowed: use GET", http.StatusMethodNotAllowed)
+		default:
+			handler.ServeHTTP(w, r)
+		}
+	})
 }
 
 // only restricts a handler to operators and the given role. Without certificates it allows every
@@ -143,10 +177,10 @@ func (n *Node) only(role registry.Role, handler http.Handler) http.Handler {
 		case registry.CodePermissionDenied:
 			http.Error(w, err.Error(), http.StatusForbidden)
 		case registry.CodeUnauthenticated:
-			w.Header().Set("WWW-Authenticate", "Bearer")
+			w.Header().Set("WWW-Authenticate", `Bearer realm="holdfast"`)
 			http.Error(w, err.Error(), http.StatusUnauthorized)
 		default:
-			http.Error(w, err.Error(), http.StatusServiceUnavailable)
+			unavailable(w, err.Error())
 		}
 	})
 }
