@@ -14,6 +14,16 @@ groups:
           summary: '{{ $labels.instance }} is down or only intermittently reachable.'
           description: 'Its last log lines say why it exited. Fix the cause and restart it with its data directory. If the directory is lost, replace the node.'
           runbook_url: https://github.com/holdfast-registry/holdfast/blob/main/docs/operations/troubleshooting.md#a-node-is-down
+      - alert: HoldfastNodeMissing
+        # Service discovery drops the target of a deleted pod, so its "up" is absent instead of 0.
+        expr: max by (job) (holdfast_raft_voters) - count by (job) (up{job="holdfast"}) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'Prometheus has no target for {{ $value }} of the voters.'
+          description: '"holdfast cluster status" shows whether they are running. Start them, or add them to the scrape configuration.'
+          runbook_url: https://github.com/holdfast-registry/holdfast/blob/main/docs/operations/troubleshooting.md#a-node-is-down
       - alert: HoldfastRestarts
         expr: changes(process_start_time_seconds{job="holdfast"}[30m]) > 3
         labels:

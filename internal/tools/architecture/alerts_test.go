@@ -57,6 +57,7 @@ var outages = []outage{
 	{name: "nothing"},
 	{"a node is restarted", map[string]string{"n3 up": "0 0" + strings.Repeat(" 1", 400)}, 2, nil},
 	{"a node is down", map[string]string{"n3 up": "0", "n3 *": "_"}, 0, []string{"HoldfastNodeDown warning"}},
+	{"a node is gone from the targets of Prometheus", map[string]string{"n3 up": "_", "n3 *": "_"}, 10, []string{"HoldfastNodeMissing warning"}},
 	{"all nodes are down", map[string]string{"up": "0", "*": "_"}, 5, []string{"HoldfastNodeDown warning", "HoldfastNoLeader critical"}},
 	{"all nodes are gone, also from the list of Prometheus", map[string]string{"up": "_", "*": "_"}, 10, []string{"HoldfastNoLeader critical"}},
 	{"one node is left of three", map[string]string{"n1 up": "0", "n1 *": "_", "n2 up": "0", "n2 *": "_", "n3 holdfast_ready": "0", "n3 holdfast_raft_last_contact_seconds": "0+15"}, 5,
@@ -162,12 +163,18 @@ func TestTheAlertsOfEachOutage(t *testing.T) {
 			t.Errorf("%s fires in no outage of this test", alert[1])
 		}
 	}
+	runPromtool(t, tests, rules)
+}
+
+// runPromtool runs unit tests in the format of "promtool test rules".
+func runPromtool(t *testing.T, tests []any, ruleFiles ...string) {
+	t.Helper()
 	promtool, err := exec.LookPath("promtool")
 	if err != nil {
 		t.Skip("promtool, which comes with Prometheus, is not installed")
 	}
 	file := filepath.Join(t.TempDir(), "outages.yaml")
-	text, err = yaml.Marshal(map[string]any{"rule_files": []string{rules}, "evaluation_interval": "1m", "tests": tests})
+	text, err := yaml.Marshal(map[string]any{"rule_files": ruleFiles, "evaluation_interval": "1m", "tests": tests})
 	if err == nil {
 		err = os.WriteFile(file, text, 0o600)
 	}
