@@ -105,6 +105,7 @@ programs: ## build only the release binaries
 
 image: PLATFORMS = linux/$(shell $(GO) env GOARCH)
 image: programs ## build the holdfast container image with DOCKER (docker)
+	$(GO) run ./internal/tools/pack dist $(PLATFORMS)
 	mkdir dist/data
 	$(DOCKER) build --build-arg TARGETARCH=$(shell $(GO) env GOARCH) --tag holdfast --file deploy/Dockerfile dist
 

@@ -1,7 +1,8 @@
-# An image with only the binary. "make image" builds it from the dist directory.
+# An image with only the binary and its licenses. "make image" builds it from the dist directory.
 FROM scratch
 ARG TARGETARCH
 COPY holdfast-linux-${TARGETARCH} /usr/local/bin/holdfast
+COPY holdfast_linux_${TARGETARCH}.licenses.txt /usr/share/doc/holdfast/licenses.txt
 # A volume mounted here inherits this ownership.
 COPY --chown=65532:65532 data /data
 USER 65532:65532

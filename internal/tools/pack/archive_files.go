@@ -37,7 +37,7 @@ const (
 
 // files returns the contents of a build's archive.
 func (b *build) files(source fs.FS) ([]file, error) {
-	files := []file{{"bin/holdfast" + b.exe(), b.binary}}
+	files := []file{{"bin/holdfast" + b.exe(), b.binary}, {docDir + "/THIRD_PARTY_LICENSES", b.licenses}}
 	copied := [][2]string{{"LICENSE", docDir}, {"deploy/holdfast.yaml", docDir}}
 	if b.os == "linux" {
 		for _, unit := range []string{"holdfast.service", "holdfast-backup.service", "holdfast-backup.timer"} {
@@ -73,8 +73,9 @@ func (b *build) files(source fs.FS) ([]file, error) {
 
 func gzipped(content []byte) []byte {
 	var out bytes.Buffer
-	w := gzip.NewWriter(&out)
-	_, _ = w.Write(content) // writing to a buffer cannot fail
+	// Debian requires the best compression. Neither the level nor a write to a buffer can fail.
+	w, _ := gzip.NewWriterLevel(&out, gzip.BestCompression)
+	_, _ = w.Write(content)
 	_ = w.Close()
 	return out.Bytes()
 }
@@ -129,7 +130,7 @@ func packageOf(b *build, files []file, source fs.FS, nfpm, format string) ([]byt
 	if err := os.CopyFS(dir, recipe); err != nil {
 		return nil, err
 	}
-	for _, f := range files {
+	for _, f := range append(files, debianChangelog(b)) {
 		if path.Dir(f.path) == unitDir {
 			f.content = bytes.ReplaceAll(f.content, []byte("/usr/local/bin/"), []byte("/usr/bin/"))
 		}
@@ -140,7 +141,7 @@ func packageOf(b *build, files []file, source fs.FS, nfpm, format string) ([]byt
 	}
 	command := exec.Command(nfpm, "package", "--target", "made."+format)
 	command.Dir, command.Stderr = dir, os.Stderr
-	command.Env = append(os.Environ(), "ARCH="+b.arch, "VERSION="+b.version, fmt.Sprint("SOURCE_DATE_EPOCH=", b.time.Unix()))
+	command.Env = append(os.Environ(), "ARCH="+b.arch, "VERSION="+b.version, "MAINTAINER="+maintainer, fmt.Sprint("SOURCE_DATE_EPOCH=", b.time.Unix()))
 	if err := command.Run(); err != nil {
 		return nil, fmt.Errorf("build %s package: %w", format, err)
 	}

@@ -51,7 +51,12 @@ func pack(source fs.FS, nfpm, dist string, platforms []string) error {
 		if b.os == "windows" {
 			suffix, archive = ".zip", zipOf
 		}
-		made := map[string][]byte{}
+		license, err := fs.ReadFile(source, "LICENSE")
+		if err != nil {
+			return err
+		}
+		// This file accompanies the bare binary, and goes into the container image.
+		made := map[string][]byte{".licenses.txt": slices.Concat(license, []byte("\n"), b.licenses)}
 		if made[suffix], err = archive(b, files); err != nil {
 			return err
 		}
@@ -78,6 +83,8 @@ func pack(source fs.FS, nfpm, dist string, platforms []string) error {
 type build struct {
 	os, arch string
 	binary   []byte
+	// licenses are those of the third-party code in the binary.
+	licenses []byte
 	// version is what "holdfast version" prints, and time is the commit time.
 	version string
 	time    time.Time
@@ -112,6 +119,9 @@ func readBuild(dist, platform string) (*build, error) {
 				return nil, err
 			}
 		}
+	}
+	if b.licenses, err = thirdPartyLicenses(info); err != nil {
+		return nil, err
 	}
 	b.binary, err = os.ReadFile(path)
 	return b, err

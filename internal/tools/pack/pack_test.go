@@ -15,6 +15,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/fstest"
 
 	"github.com/spf13/cobra"
 )
@@ -63,6 +64,25 @@ func TestAManPageSaysWhatTheHelpSays(t *testing.T) {
 	}
 }
 
+func TestManPagesAreCompressedAsDebianRequires(t *testing.T) {
+	const extraFlags, bestCompression = 8, 2 // RFC 1952, section 2.3.1
+	if header := gzipped(nil); header[extraFlags] != bestCompression {
+		t.Errorf("the gzip header is %x", header)
+	}
+}
+
+func TestAModuleWithoutALicenseIsNotReleased(t *testing.T) {
+	module := fstest.MapFS{"license.go": {}, "internal/copied/LICENSE-MIT": {Data: []byte("inner")}, "testdata/LICENSE": {}}
+	if err := appendLegalFiles(new(bytes.Buffer), module); err == nil {
+		t.Error("the license of a subdirectory was taken for the module's")
+	}
+	module["COPYING.txt"] = &fstest.MapFile{Data: []byte("outer\n")}
+	var out bytes.Buffer
+	if err := appendLegalFiles(&out, module); err != nil || out.String() != "\n--- COPYING.txt ---\n\nouter\n\n--- internal/copied/LICENSE-MIT ---\n\ninner\n" {
+		t.Errorf("%v:\n%s", err, &out)
+	}
+}
+
 // TestTheArchivesOfAllSystems uses the test binary in place of each release binary.
 func TestTheArchivesOfAllSystems(t *testing.T) {
 	t.Parallel()
@@ -84,12 +104,19 @@ func TestTheArchivesOfAllSystems(t *testing.T) {
 				t.Fatal(err)
 			}
 			archive := must(os.ReadFile(filepath.Join(dist, c.archive)))
-			if sums := must(os.ReadFile(filepath.Join(dist, "SHA256SUMS.packages"))); string(sums) != fmt.Sprintf("%x  %s\n", sha256.Sum256(archive), c.archive) {
+			folder, _, _ := strings.Cut(c.archive, ".")
+			licenses := must(os.ReadFile(filepath.Join(dist, folder+".licenses.txt")))
+			if sums := must(os.ReadFile(filepath.Join(dist, "SHA256SUMS.packages"))); string(sums) !=
+				fmt.Sprintf("%x  %s.licenses.txt\n%x  %s\n", sha256.Sum256(licenses), folder, sha256.Sum256(archive), c.archive) {
 				t.Errorf("the checksums are %s", sums)
 			}
-			folder, _, _ := strings.Cut(c.archive, ".")
+			for _, want := range []string{"Mozilla Public License", "go mod download github.com/hashicorp/raft@v", "The Go Authors", "--- NOTICE ---", "The Prometheus Authors"} {
+				if !bytes.Contains(licenses, []byte(want)) {
+					t.Errorf("the licenses lack %q", want)
+				}
+			}
 			names := entries(t, archive)
-			for _, name := range append(c.has, "share/doc/holdfast/LICENSE", "share/doc/holdfast/holdfast.yaml") {
+			for _, name := range append(c.has, "share/doc/holdfast/LICENSE", "share/doc/holdfast/THIRD_PARTY_LICENSES", "share/doc/holdfast/holdfast.yaml") {
 				if !slices.Contains(names, folder+"/"+name) {
 					t.Errorf("%s is missing", name)
 				}
