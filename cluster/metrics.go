@@ -168,7 +168,7 @@ var gauges = []gauge{
 // The gauges of work have the kind as a label.
 var (
 	workDesc         = prometheus.NewDesc("holdfast_work", "Unfinished processes, by kind and state (ready, running or waiting).", []string{"kind", "state"}, nil)
-	workFailingDesc  = prometheus.NewDesc("holdfast_work_failing", "Unfinished processes with a failed attempt or a step that is being retried, by kind.", []string{"kind"}, nil)
+	workFailingDesc  = prometheus.NewDesc("holdfast_work_failing", "Unfinished processes whose last attempt failed or that are retrying a step, by kind.", []string{"kind"}, nil)
 	workHeldBackDesc = prometheus.NewDesc("holdfast_work_held_back", "Processes that are throttled by a limit or a pause and otherwise ready, by kind.", []string{"kind"}, nil)
 	workOldestDesc   = prometheus.NewDesc("holdfast_work_oldest_ready_seconds", "Age of the oldest ready process, by kind; 0 if none.", []string{"kind"}, nil)
 )

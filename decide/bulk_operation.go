@@ -78,6 +78,7 @@ func (r *Registry) PreviewBulk(ctx context.Context, spec registry.BulkSpec) (pre
 	err = r.log.Read(ctx, func(v fsm.View) { row.Revision, row.BeganAtMs = v.Position().Revision, v.Position().ClockMs })
 	plan := r.newPlan(ctx, r.readOn(ctx, &err), rules.ContinuationOf(spec))
 	plan.careful = true
+	row.BeganAtMs = max(row.BeganAtMs, plan.nowMs) // StartBulk would advance the clock
 	causes, refused, goOn := make(map[string]uint64), make(map[string]uint64), uint64(0)
 	for err == nil && !row.Cursor.Listed {
 		var items []fsm.BulkItem
@@ -102,6 +103,11 @@ func (r *Registry) PreviewBulk(ctx context.Context, spec registry.BulkSpec) (pre
 				preview.Busy++
 			default:
 				refused[refusal.reason]++
+				continue
+			}
+			if dueMs := life.Runs.NotBeforeMs; dueMs > 0 && life.Runs.Parked == nil {
+				preview.Delayed++
+				preview.FirstDueMs, preview.LastDueMs = min(cmp.Or(preview.FirstDueMs, dueMs), dueMs), max(preview.LastDueMs, dueMs)
 			}
 		}
 	}

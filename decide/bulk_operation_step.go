@@ -136,10 +136,19 @@ func (r *Registry) planLives(ctx context.Context, machine *fsm.Machine, row *fsm
 	return changed
 }
 
-// planRunning fills a step with releases or requests to cancel, and returns their number.
+// planRunning fills a step with releases or requests to cancel, and returns their number. It skips
+// the processes that have recovered since they were selected, which may be hours ago.
 func (r *Registry) planRunning(ctx context.Context, machine *fsm.Machine, row *fsm.Bulk, step *fsm.StepBulk, most int) (changed int, err error) {
 	bytes := 0
 	for item := range pendingOf(machine, row) {
+		step.Cursor.After = item.ProcessID
+		var recovered bool
+		if machine.Read(func(v fsm.View) { recovered = v.Recovered(row, item) }); recovered {
+			if step.Refuse = append(step.Refuse, fsm.BulkItem{ProcessID: item.ProcessID, Refusal: refusedRecovered}); len(step.Refuse) == maxStepProcesses {
+				break
+			}
+			continue
+		}
 		if row.Spec.Action == registry.BulkRelease {
 			step.Release = append(step.Release, item.ProcessID)
 		} else {
@@ -150,7 +159,6 @@ func (r *Registry) planRunning(ctx context.Context, machine *fsm.Machine, row *f
 			step.Cancel = append(step.Cancel, cancel)
 			bytes += 512 + 3*(len(cancel.ProcessID)+len(cancel.Payload))
 		}
-		step.Cursor.After = item.ProcessID
 		if changed++; changed == most || bytes >= maxStepBytes {
 			break
 		}

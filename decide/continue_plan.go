@@ -175,6 +175,7 @@ const (
 	refusedFormat    = "needs_format"
 	refusedDenied    = "denied"
 	refusedBusy      = "busy"
+	refusedRecovered = "recovered"
 )
 
 func (p *plan) check(life *fsm.Life) *lifeRefusal {
@@ -237,21 +238,28 @@ func (p *plan) rivalOf(life *fsm.Life) (id string) {
 	if cause := life.Provenance.CausedBy; cause != nil && cause.ProcessID != "" && strings.HasPrefix(life.ID, cause.ProcessID+rules.RetryMark) {
 		originalID = cause.ProcessID
 	}
-	var family []registry.ProcessRecord
-	p.read(func(v fsm.View) {
-		// The listing cannot fail without a page token.
-		copies, _ := v.ListProcesses(registry.ProcessListFilter{Status: registry.StatusAny, IDPrefix: originalID + rules.RetryMark, CausedBy: originalID}, registry.PageRequest{})
-		family = copies.Items
-		if original := v.Life(originalID); original != nil {
-			// Older copies belong to a pruned process with the same ID.
-			family = append(slices.DeleteFunc(family, func(r registry.ProcessRecord) bool { return r.Life < original.First }), original.ProcessRecord)
-		}
-	})
-	for _, other := range family {
+	rival := func(other *registry.ProcessRecord) bool {
 		state := other.Status.State
-		if other.ID != life.ID && other.Identity.Kind == life.Identity.Kind && (!state.Terminal() || state == registry.StateCompleted || p.careful) {
-			return other.ID
+		return other.ID != life.ID && other.Identity.Kind == life.Identity.Kind && (!state.Terminal() || state == registry.StateCompleted || p.careful)
+	}
+	original := p.look(originalID)
+	filter := registry.ProcessListFilter{Status: registry.StatusAny, IDPrefix: originalID + rules.RetryMark, CausedBy: originalID}
+	// The pages are small, because a careful plan asks for every copy and stops at the first other.
+	for page := (registry.PageRequest{Size: 8}); ; {
+		var copies registry.Page[registry.ProcessRecord]
+		p.read(func(v fsm.View) { copies, _ = v.ListProcesses(filter, page) }) // only a foreign token fails
+		for i := range copies.Items {
+			// Older copies belong to a pruned process with the same ID.
+			if other := &copies.Items[i]; (original == nil || other.Life >= original.First) && rival(other) {
+				return other.ID
+			}
 		}
+		if page.Token = copies.NextToken; page.Token == "" {
+			break
+		}
+	}
+	if original != nil && rival(&original.ProcessRecord) {
+		return originalID
 	}
 	return ""
 }

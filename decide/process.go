@@ -81,7 +81,13 @@ func (r *Registry) ListProcesses(ctx context.Context, filter registry.ProcessLis
 	if err := rules.ValidateFilter(filter); err != nil {
 		return registry.Page[registry.ProcessRecord]{}, err
 	}
-	list, err := readPage(ctx, r, "", page, func(v fsm.View) (registry.Page[registry.ProcessRecord], error) { return v.ListProcesses(filter, page) })
+	var nowMs uint64
+	if filter.Stuck && r.clock != nil {
+		nowMs = r.clock.NowMs()
+	}
+	list, err := readPage(ctx, r, "", page, func(v fsm.View) (registry.Page[registry.ProcessRecord], error) {
+		return v.ListProcessesAt(filter, page, nowMs)
+	})
 	return visible(ctx, list, kindOf), err
 }
 

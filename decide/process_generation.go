@@ -83,7 +83,7 @@ func (r *Registry) PreviewContinue(ctx context.Context, processID string, how re
 		return preview, cmp.Or[error](err, refusal.asError(processID))
 	}
 	preview = registry.ContinuePreview{Kept: steps.Kept(), Forgotten: steps.Discarded(), Children: uint64(len(plan.lives) - 1)}
-	preview.HandledBy = plan.handlerOf(root)
+	preview.HandledBy, preview.NotBeforeMs = plan.handlerOf(root), root.Runs.NotBeforeMs
 	preview.Handled = steps.Handled[:min(len(steps.Handled), registry.MaxPreviewed)]
 	for _, child := range plan.lives[:min(preview.Children, registry.MaxPreviewed)] {
 		preview.ChildIDs = append(preview.ChildIDs, child.ProcessID)

@@ -119,12 +119,12 @@ func (v View) Select(b *Bulk, most int) (items []BulkItem, next BulkCursor) {
 		filter.Status = cmp.Or(filter.Status, registry.StatusFailed)
 	}
 	next.Listed = true
-	examined := 0
+	m, examined := newMatcher(filter, b.BeganAtMs), 0
 	v.state.processes.Ascend(max(b.Cursor.After+"\x00", filter.IDPrefix), func(id string, p *process) bool {
 		if !strings.HasPrefix(id, filter.IDPrefix) {
 			return false
 		}
-		if b.isFor(p) && v.state.matches(&filter, p) {
+		if b.isFor(p) && m.matches(v.state, p) {
 			items = append(items, BulkItem{ProcessID: id, Life: p.life, OtherID: v.state.parentOf(p)})
 		}
 		if examined++; examined == registry.MaxPageExamined || len(items) == most {
@@ -133,6 +133,14 @@ func (v View) Select(b *Bulk, most int) (items []BulkItem, next BulkCursor) {
 		return next.Listed
 	})
 	return items, next
+}
+
+// Recovered reports whether a pending process was selected for being stuck or for its failure code,
+// and is still running without that problem.
+func (v View) Recovered(b *Bulk, item BulkItem) bool {
+	p, ok := v.state.processes.Get(item.ProcessID)
+	problem := registry.ProcessListFilter{Stuck: b.Spec.Filter.Stuck, Code: b.Spec.Filter.Code}
+	return ok && p.life == item.Life && !p.ended() && !newMatcher(problem, 0).matches(v.state, p)
 }
 
 // isFor reports whether the action applies to a process. It never does to a generation that began
@@ -144,7 +152,7 @@ func (b *Bulk) isFor(p *process) bool {
 	case b.Spec.Action.Continues():
 		return p.ended() && !p.succeeded() && (p.revision <= b.Revision || p.terminal.OccurredAtMs < b.BeganAtMs)
 	case b.Spec.Action == registry.BulkRelease:
-		return p.waits()
+		return !p.ended() && p.waits()
 	}
 	return !p.ended()
 }

@@ -1,7 +1,6 @@
 package fsm
 
 import (
-	"slices"
 	"strings"
 
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
@@ -15,35 +14,14 @@ const (
 	repeatedFailures = 3
 )
 
-// needsLook reports whether a process needs an operator's attention. See spec 5.49.
+// needsLook reports whether a process needs an operator's attention, unless it has been retried as
+// a copy. See spec 5.49.
 func (s *state) needsLook(p *process, nowMs uint64) bool {
 	if p.ended() {
-		return addClamped(p.terminal.OccurredAtMs, lookBackMs, 0) > nowMs && p.failedUnforeseen() && !s.dealtWith(p)
+		return addClamped(p.terminal.OccurredAtMs, lookBackMs, 0) > nowMs && p.failedUnforeseen() && !s.parentCompleted(p)
 	}
-	runs := p.runs()
-	switch {
-	case p.exhausted():
-		return true
-	case p.common.Disposition == registry.ExternallyOwned:
-		return false
-	case slices.ContainsFunc(runs.FailingSteps, failsRepeatedly) && (runs.Parked == nil || runs.NotBeforeMs > 0):
-		// A step's backoff suspends the job until a time. A job suspended without one is not
-		// retrying.
-		return true
-	case runs.Parked != nil || p.wait != nil:
-		return false
-	case runs.Failures >= repeatedFailures:
-		return true
-	case p.leased() || runs.NotBeforeMs > 0 || nowMs <= addClamped(p.updatedAtMs, registry.StuckAfterMs, 0):
-		return false
-	}
-	// As long as workers are running its kind, a due process is merely queued. It may have been
-	// delayed until a moment ago, which no timestamp in its record shows.
-	of, _ := s.queue.kinds.Get(p.common.Identity.Kind)
-	return !p.isDue() || (of == nil || of.running == 0) && s.heldBackBy(p) == nil
+	return s.stuck(p, repeatedFailures, nowMs) && (p.common.Disposition != registry.ExternallyOwned || p.exhausted())
 }
-
-func failsRepeatedly(step registry.StepFailure) bool { return step.Attempts >= repeatedFailures }
 
 // failedUnforeseen reports whether the process failed unexpectedly, rather than by the choice of an
 // application or an operator.
@@ -58,27 +36,61 @@ func (p *process) failedUnforeseen() bool {
 	return false
 }
 
-// dealtWith reports whether a failed process has been retried as a copy, or its parent has
-// completed without it.
-func (s *state) dealtWith(p *process) (yes bool) {
+// parentCompleted reports whether the parent of a failed process has completed without it.
+func (s *state) parentCompleted(p *process) bool {
+	cause := p.provenance.CausedBy
+	if cause == nil {
+		return false
+	}
+	parent, known := s.processes.Get(cause.ProcessID)
+	return known && parent.succeeded() && parent.endedAtMs() >= p.endedAtMs()
+}
+
+// copyFinder finds the copies that `job retry` has made. A process can have any number of them, and
+// each of those asks about the same ones, so they are scanned once per search and in bounded parts.
+type copyFinder struct {
+	// scans holds the scans that have found anything, by the ID of the original.
+	scans map[string]copyScan
+	// budget is how many more processes may be scanned before the lock must be released.
+	budget int
+}
+
+type copyScan struct {
+	// newest is the newest generation among the copies so far, and last the last ID scanned.
+	newest uint64
+	last   string
+	done   bool
+}
+
+// retried reports whether a later copy of p, or of its original, exists. known is false if the
+// budget ran out first. The next call then resumes the scan.
+func (f *copyFinder) retried(s *state, p *process) (yes, known bool) {
 	original := p.id
-	if cause := p.provenance.CausedBy; cause != nil {
-		parent, known := s.processes.Get(cause.ProcessID)
-		if known && parent.succeeded() && parent.endedAtMs() >= p.endedAtMs() {
+	if cause := p.provenance.CausedBy; cause != nil && strings.HasPrefix(p.id, cause.ProcessID+rules.RetryMark) {
+		original = cause.ProcessID
+	}
+	scan := f.scans[original]
+	if !scan.done {
+		prefix := original + rules.RetryMark
+		scan.done = true
+		s.processes.Ascend(max(prefix, scan.last+"\x00"), func(id string, retry *process) bool {
+			if !strings.HasPrefix(id, prefix) {
+				return false
+			}
+			if f.budget == 0 {
+				scan.done = false
+				return false
+			}
+			f.budget--
+			if cause := retry.provenance.CausedBy; cause != nil && cause.ProcessID == original {
+				scan.newest = max(scan.newest, retry.life)
+			}
+			scan.last = id
 			return true
-		}
-		if strings.HasPrefix(p.id, cause.ProcessID+rules.RetryMark) {
-			original = cause.ProcessID
+		})
+		if scan.last != "" {
+			f.scans[original] = scan
 		}
 	}
-	prefix := original + rules.RetryMark
-	s.processes.Ascend(prefix, func(id string, retry *process) bool {
-		if !strings.HasPrefix(id, prefix) {
-			return false
-		}
-		cause := retry.provenance.CausedBy
-		yes = retry.life > p.life && cause != nil && cause.ProcessID == original
-		return !yes
-	})
-	return yes
+	return scan.newest > p.life, scan.done
 }

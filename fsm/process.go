@@ -1,8 +1,6 @@
 package fsm
 
 import (
-	"cmp"
-	"slices"
 	"strings"
 
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
@@ -131,9 +129,13 @@ func (m *Machine) EventTypes(id string) (life uint64, types []registry.ProcessEv
 // ListProcesses reads one page of the records that match, by id ascending.
 // Spec 5.23, A15.
 func (v View) ListProcesses(filter registry.ProcessListFilter, request registry.PageRequest) (registry.Page[registry.ProcessRecord], error) {
-	if filter.Status == 0 {
-		filter.Status = registry.StatusRunning
-	}
+	return v.ListProcessesAt(filter, request, 0)
+}
+
+// ListProcessesAt is [View.ListProcesses] with the current time, which decides whether a process is
+// stuck. The state's own clock does not advance without writes.
+func (v View) ListProcessesAt(filter registry.ProcessListFilter, request registry.PageRequest, nowMs uint64) (registry.Page[registry.ProcessRecord], error) {
+	m := newMatcher(filter, nowMs)
 	pager, err := newPager[registry.ProcessRecord](request, listProcesses)
 	if err != nil {
 		return pager.page, err
@@ -142,7 +144,7 @@ func (v View) ListProcesses(filter registry.ProcessListFilter, request registry.
 		if !strings.HasPrefix(p.id, filter.IDPrefix) || !pager.more(p.id) {
 			return false
 		}
-		if !v.state.matches(&filter, p) {
+		if !m.matches(v.state, p) {
 			return true
 		}
 		record := p.Record()
@@ -153,7 +155,7 @@ func (v View) ListProcesses(filter registry.ProcessListFilter, request registry.
 	first := max(pager.after, filter.IDPrefix)
 	// Running records have indexes of their own, so that a long history does not
 	// slow their list down.
-	if filter.Status == registry.StatusRunning {
+	if m.Status == registry.StatusRunning {
 		running := v.state.running
 		if filter.Kind != "" {
 			of, ok := v.state.queue.kinds.Get(filter.Kind)
@@ -173,52 +175,6 @@ func (v View) ListProcesses(filter registry.ProcessListFilter, request registry.
 		v.state.processes.Ascend(first, func(id string, p *process) bool { return id == pager.after || examine(p) })
 	}
 	return pager.page, nil
-}
-
-// matches tells whether a list has the process. It makes no record, which would take most of the time
-// of a search. Spec 3.20.
-func (s *state) matches(f *registry.ProcessListFilter, p *process) bool {
-	status := cmp.Or(f.Status, registry.StatusRunning)
-	switch {
-	case f.Kind != "" && f.Kind != p.common.Identity.Kind,
-		!within(p.createdAtMs, f.RegisteredSinceMs, f.RegisteredUntilMs),
-		status == registry.StatusRunning && p.ended(),
-		status != registry.StatusAny && registry.ProcessState(status) != p.status().State,
-		(f.EndedSinceMs > 0 || f.EndedUntilMs > 0) && (!p.ended() || !within(p.endedAtMs(), f.EndedSinceMs, f.EndedUntilMs)),
-		f.Waiting != nil && *f.Waiting != (p.wait != nil),
-		!strings.HasPrefix(p.id, f.IDPrefix),
-		f.Owner != "" && (!s.live(p.lease) || f.Owner != p.lease.Owner.OwnerID),
-		f.CausedBy != "" && (p.provenance.CausedBy == nil || p.provenance.CausedBy.ProcessID != f.CausedBy),
-		f.Code != "" && f.Code != p.failureCode(),
-		f.Stuck && !s.stuck(p):
-		return false
-	}
-	for _, label := range f.Labels {
-		if !slices.Contains(p.labels, label) {
-			return false
-		}
-	}
-	return len(f.Definition) == 0 || rules.HasDefinition(&p.common.Identity, f.Definition)
-}
-
-// within tells whether a time is between two bounds, of which 0 is none.
-func within(ms, since, until uint64) bool { return ms >= since && (until == 0 || ms < until) }
-
-// failureCode is rules.FailureCode without a record.
-func (p *process) failureCode() string {
-	switch {
-	case p.ended():
-		return p.terminal.Semantics.Terminal.AwaitOutput.Code
-	case p.ran != nil:
-		return rules.LatestFailureCode(p.ran)
-	}
-	return ""
-}
-
-// stuck reports whether the process needs attention. See spec 3.20.
-func (s *state) stuck(p *process) bool {
-	runs := p.runs()
-	return !p.ended() && (p.failing() || p.exhausted() || runs.NotBeforeMs == 0 && s.ClockMs > addClamped(p.updatedAtMs, registry.StuckAfterMs, 0))
 }
 
 // ListNonTerminal reads one page of the running records, by id ascending. Spec

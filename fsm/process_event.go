@@ -218,7 +218,7 @@ func (s *state) replayEvent(old *process, key string, payloadHash [32]byte) (Res
 	}
 	if e.Semantics.Terminal != nil && !old.ended() {
 		p := *old
-		p.end(e)
+		s.finish(&p, e)
 		p.updatedAtMs = e.OccurredAtMs
 		p.revision = s.changed(&p, registry.ChangeEnded, e.Sequence)
 		s.put(old, &p)
@@ -251,7 +251,7 @@ func (s *state) storeEvent(old *process, e *event, wake *rules.MaterialisedWake,
 		p.wake()
 	}
 	if e.Semantics.Terminal != nil {
-		p.end(e)
+		s.finish(&p, e)
 		kind = registry.ChangeEnded
 	}
 	p.updatedAtMs = s.ClockMs
@@ -271,10 +271,22 @@ func (p *process) append(e *event) {
 	}
 }
 
-// end finishes a process with a terminal event.
+// finish applies a terminal event. Before format 3, no finished process has a delay.
+func (s *state) finish(p *process, e *event) {
+	if s.Format < 3 {
+		p.wake()
+	}
+	p.end(e)
+}
+
+// end finishes a process with a terminal event. An unsuccessful one retains its delay, which keeps
+// elapsing, so that a repair does not run it early. A backoff or a suspension is cleared, because
+// it belongs to the attempts of this generation. See spec A32.
 func (p *process) end(e *event) {
 	p.terminal, p.wait = e, nil
-	p.wake()
+	if runs := p.runs(); p.succeeded() || runs.Failures > 0 || runs.Parked != nil {
+		p.wake()
+	}
 	if p.ran != nil && len(p.ran.FailingSteps) > 0 {
 		p.setStepFacts(nil, p.ran.Warnings)
 	}

@@ -144,12 +144,16 @@ func (s *state) mayBegin(lives []NextLife) bool {
 }
 
 // beginLife replaces a process with its next generation. It keeps the fencing token and drops the
-// lease, so every old fence is stale. told records who requested it and why.
+// lease, so every old fence is stale. What is left of a delay carries over. told records who
+// requested it and why.
 func (s *state) beginLife(next NextLife, told registry.PastLife) *process {
 	old, _ := s.processes.Get(next.ProcessID)
 	p := &process{
 		registrationHash: old.registrationHash, createdAtMs: s.ClockMs, updatedAtMs: s.ClockMs, life: s.Revision + 1, beganMs: s.LeaseTimeMs,
-		fencing: old.fencing,
+		fencing: old.fencing, dueMs: old.dueMs,
+	}
+	if ms := old.runs().NotBeforeMs; ms > 0 {
+		p.setNotBefore(ms)
 	}
 	registration := old.Registration()
 	registration.EventTypes = rules.DeclaredEventTypes(registration.EventTypes)

@@ -47,7 +47,7 @@ var (
 		{Status: registry.StatusAny, Waiting: &no}, {Status: registry.StatusAny, Waiting: &yes, Definition: registry.JSON(`{"d":1}`)},
 		{Status: registry.StatusFailed}, {Status: registry.StatusCancelled}, {Status: registry.StatusAbandoned}, {Definition: registry.JSON(`1`)}, {Status: registry.StatusAny, Definition: registry.JSON(`null`)},
 		{IDPrefix: "a"}, {Owner: "w1"}, {Status: registry.StatusAny, CausedBy: "z"}, {Stuck: true},
-		{Code: "a"}, {Status: registry.StatusAny, Code: "c"},
+		{Code: "a"}, {EndedSinceMs: 1}, {Status: registry.StatusAny, Code: "c"},
 		{Kind: "mail"}, {Status: registry.StatusAny, Labels: []registry.Label{{Key: "team", Value: "a"}}},
 	}
 	yes, no = true, false

@@ -103,6 +103,9 @@ type RetentionPass struct {
 // the state for as long as a page of a list does, since a process costs more here.
 const maxLooked = registry.MaxPageExamined / 4
 
+// eventsPerLook is how many events take about as long to scan as one process.
+const eventsPerLook = 32
+
 // Next scans the next processes and returns those that can be deleted.
 func (r *RetentionPass) Next(v View) (found []Prunable) {
 	s := v.state
@@ -139,9 +142,13 @@ func (r *RetentionPass) Next(v View) (found []Prunable) {
 
 // didWithoutAChild reports whether a process completed although a child that it awaited did not
 // succeed. Only its event log stops a bulk operation from continuing that child. Each child is
-// added to looked.
+// added to looked, and so is a long log.
 func (s *state) didWithoutAChild(p *process, looked *int) bool {
-	return p.succeeded() && slices.ContainsFunc(p.events, func(e *event) bool {
+	if !p.succeeded() {
+		return false
+	}
+	*looked += len(p.events) / eventsPerLook
+	return slices.ContainsFunc(p.events, func(e *event) bool {
 		id, awaited := rules.AwaitedChild(e.ReplayKey)
 		if !awaited {
 			return false

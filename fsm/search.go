@@ -17,6 +17,8 @@ type Search struct {
 	Result registry.SearchResult
 
 	query   registry.ProcessQuery
+	filter  *matcher
+	copies  copyFinder
 	visible func(kind string) bool
 	pager   *pager[registry.ProcessRecord]
 	// nowMs is the same for all pages, so that the duration of a running process stays constant.
@@ -70,6 +72,7 @@ func NewSearch(query registry.ProcessQuery, request registry.PageRequest, nowMs 
 		}
 		q.nowMs, q.after = binary.BigEndian.Uint64(cursor[1:]), &rank{binary.BigEndian.Uint64(cursor[9:]), string(cursor[17:])}
 	}
+	q.filter, q.copies.scans = newMatcher(query.Filter, q.nowMs), make(map[string]copyScan)
 	return q, nil
 }
 
@@ -90,12 +93,13 @@ func (q *Search) Next(v View) {
 		}
 		return len(q.part) < registry.MaxPageExamined
 	})
+	q.copies.budget = registry.MaxPageExamined
 	for some := range slices.Chunk(q.part, prefetched) {
 		q.sink += prefetch(some)
 		for _, p := range some {
-			if s.matches(&q.query.Filter, p) && q.visible(p.common.Identity.Kind) && (!q.query.NeedsLook || s.needsLook(p, q.nowMs)) {
-				q.Result.Total++
-				q.consider(ranked{rank{q.valueOf(p), p.id}, p})
+			if !q.examine(s, p) {
+				q.below = p.id + "\x00" // the next chunk begins with p
+				return
 			}
 		}
 	}
@@ -104,6 +108,21 @@ func (q *Search) Next(v View) {
 		return
 	}
 	q.below = q.part[len(q.part)-1].id
+}
+
+// examine adds a process to the result if it matches. It returns false if that is not known yet.
+func (q *Search) examine(s *state, p *process) (known bool) {
+	if !q.filter.matches(s, p) || !q.visible(p.common.Identity.Kind) || q.query.NeedsLook && !s.needsLook(p, q.nowMs) {
+		return true
+	}
+	if q.query.NeedsLook && p.ended() {
+		if retried, known := q.copies.retried(s, p); retried || !known {
+			return known
+		}
+	}
+	q.Result.Total++
+	q.consider(ranked{rank{q.valueOf(p), p.id}, p})
+	return true
 }
 
 // prefetched processes fit into the processor's cache.

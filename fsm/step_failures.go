@@ -73,11 +73,6 @@ func stepFactsSize(runs *registry.ProcessRuns) (size int) {
 	return size
 }
 
-// failing reports whether a running process has a failed attempt or a failing step.
-func (p *process) failing() bool {
-	return p.ran != nil && (p.ran.Failures > 0 || len(p.ran.FailingSteps) > 0)
-}
-
 // FailingSteps returns the failing steps of a process, which must not be changed, and whether the
 // cluster's format allows a [StepEffect].
 func (m *Machine) FailingSteps(id string) (failing []registry.StepFailure, supported bool) {

@@ -134,6 +134,12 @@ type BulkPreview struct {
 	// Causes counts the selected processes by "KIND: CODE". It lists the [MaxPreviewed] most
 	// frequent causes.
 	Causes []BulkCount `json:"causes,omitempty"`
+	// Delayed counts the processes to be changed that have a delay or backoff. A continue or restart
+	// keeps the delay, and a release cuts it short. The earliest and the latest are due at
+	// FirstDueMs and LastDueMs on the cluster clock.
+	Delayed    uint64 `json:"delayed,omitempty"`
+	FirstDueMs uint64 `json:"first_due_ms,omitempty"`
+	LastDueMs  uint64 `json:"last_due_ms,omitempty"`
 }
 
 // BulkRefusal explains why a bulk operation skipped a selected process.

@@ -71,7 +71,8 @@ func Collect[T any](ctx context.Context, list func(context.Context, PageRequest)
 	return items, nil
 }
 
-// StatusFilter selects records by state. The zero value means [StatusRunning].
+// StatusFilter selects records by state. The zero value means [StatusRunning], or [StatusAny] in a
+// filter by finish time.
 type StatusFilter uint8
 
 // Values of [StatusFilter]. The filter for a [ProcessState] has that state's number.
@@ -108,12 +109,13 @@ type ProcessListFilter struct {
 	RegisteredUntilMs uint64 `codec:"10,omitempty"`
 	EndedSinceMs      uint64 `codec:"11,omitempty"`
 	EndedUntilMs      uint64 `codec:"12,omitempty"`
-	// Stuck matches running processes that need attention: an attempt failed, a step is failing, no
-	// retry is left, or the record has not changed for [StuckAfterMs] although the process is not
-	// waiting for a timer.
+	// Stuck matches running processes that are failing, have no retry left, or are neglected. A
+	// process is failing while a step is being retried, and from a failed attempt until a later one
+	// ends without a failure. It is neglected if its record has not changed for [StuckAfterMs],
+	// although it is not leased, waiting, throttled, or queued behind others of its kind.
 	Stuck bool `codec:"13,omitempty"`
-	// Code matches the failure code with which the process finished. For a running process it
-	// matches that of the last failed attempt or the newest failing step, whichever is later.
+	// Code matches the failure code with which the process finished. A running process matches only
+	// while it is failing, by the code of its newest failed attempt or failing step.
 	Code string `codec:"14,omitempty"`
 }
 

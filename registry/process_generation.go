@@ -63,6 +63,9 @@ type ContinuePreview struct {
 	// HandledBy is an ancestor that has already read this process's failure and proceeded without
 	// it.
 	HandledBy string `json:"handled_by,omitempty"`
+	// NotBeforeMs is when the process would become ready, on the cluster clock, if it finished
+	// before its delay had elapsed. 0 means immediately.
+	NotBeforeMs uint64 `json:"not_before_ms,omitempty"`
 }
 
 // PastLife records how an earlier generation finished, and who continued or restarted it.

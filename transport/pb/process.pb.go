@@ -2451,12 +2451,11 @@ type ProcessListFilter struct {
 	RegisteredUntilMs uint64 `protobuf:"varint,10,opt,name=registered_until_ms,json=registeredUntilMs,proto3" json:"registered_until_ms,omitempty"`
 	EndedSinceMs      uint64 `protobuf:"varint,11,opt,name=ended_since_ms,json=endedSinceMs,proto3" json:"ended_since_ms,omitempty"`
 	EndedUntilMs      uint64 `protobuf:"varint,12,opt,name=ended_until_ms,json=endedUntilMs,proto3" json:"ended_until_ms,omitempty"`
-	// Selects running processes that need attention: an attempt has failed, a step is failing, the
-	// process may not be retried, or nothing has changed for an hour and it is not waiting for a
-	// timer.
+	// Selects running processes that are failing, may not be retried, or have not changed for an hour
+	// although they are not leased, waiting, throttled or queued behind others of their kind.
 	Stuck bool `protobuf:"varint,13,opt,name=stuck,proto3" json:"stuck,omitempty"`
-	// If not empty, the failure code of a finished process. For a running process, the code of its
-	// last failed attempt or its newest failing step, whichever failed later.
+	// If not empty, the failure code of a finished process. A running process matches only while it
+	// is failing, by the code of its newest failed attempt or failing step.
 	Code          string `protobuf:"bytes,14,opt,name=code,proto3" json:"code,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -436,7 +436,12 @@ type BulkPreview struct {
 	Busy     uint64 `protobuf:"varint,3,opt,name=busy,proto3" json:"busy,omitempty"`
 	Children uint64 `protobuf:"varint,4,opt,name=children,proto3" json:"children,omitempty"`
 	// The selected processes grouped by "KIND: CODE", for the 100 most frequent groups.
-	Causes        []*BulkCount `protobuf:"bytes,5,rep,name=causes,proto3" json:"causes,omitempty"`
+	Causes []*BulkCount `protobuf:"bytes,5,rep,name=causes,proto3" json:"causes,omitempty"`
+	// The processes to be changed that have a delay or backoff, and when the earliest and the latest
+	// are due. A continue or restart keeps the delay, and a release cuts it short.
+	Delayed       uint64 `protobuf:"varint,6,opt,name=delayed,proto3" json:"delayed,omitempty"`
+	FirstDueMs    uint64 `protobuf:"varint,7,opt,name=first_due_ms,json=firstDueMs,proto3" json:"first_due_ms,omitempty"`
+	LastDueMs     uint64 `protobuf:"varint,8,opt,name=last_due_ms,json=lastDueMs,proto3" json:"last_due_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -504,6 +509,27 @@ func (x *BulkPreview) GetCauses() []*BulkCount {
 		return x.Causes
 	}
 	return nil
+}
+
+func (x *BulkPreview) GetDelayed() uint64 {
+	if x != nil {
+		return x.Delayed
+	}
+	return 0
+}
+
+func (x *BulkPreview) GetFirstDueMs() uint64 {
+	if x != nil {
+		return x.FirstDueMs
+	}
+	return 0
+}
+
+func (x *BulkPreview) GetLastDueMs() uint64 {
+	if x != nil {
+		return x.LastDueMs
+	}
+	return 0
 }
 
 // BulkRefusal says why a bulk operation left a selected process unchanged.
@@ -1317,13 +1343,17 @@ const file_holdfast_v1_registry_bulks_proto_rawDesc = "" +
 	"\bselected\x18\v \x01(\x04R\bselected\x12\x12\n" +
 	"\x04done\x18\f \x01(\x04R\x04done\x120\n" +
 	"\arefused\x18\r \x03(\v2\x16.holdfast.v1.BulkCountR\arefused\x12\x1a\n" +
-	"\bchildren\x18\x0e \x01(\x04R\bchildren\"\xbb\x01\n" +
+	"\bchildren\x18\x0e \x01(\x04R\bchildren\"\x97\x02\n" +
 	"\vBulkPreview\x12\x1a\n" +
 	"\bselected\x18\x01 \x01(\x04R\bselected\x120\n" +
 	"\arefused\x18\x02 \x03(\v2\x16.holdfast.v1.BulkCountR\arefused\x12\x12\n" +
 	"\x04busy\x18\x03 \x01(\x04R\x04busy\x12\x1a\n" +
 	"\bchildren\x18\x04 \x01(\x04R\bchildren\x12.\n" +
-	"\x06causes\x18\x05 \x03(\v2\x16.holdfast.v1.BulkCountR\x06causes\"_\n" +
+	"\x06causes\x18\x05 \x03(\v2\x16.holdfast.v1.BulkCountR\x06causes\x12\x18\n" +
+	"\adelayed\x18\x06 \x01(\x04R\adelayed\x12 \n" +
+	"\ffirst_due_ms\x18\a \x01(\x04R\n" +
+	"firstDueMs\x12\x1e\n" +
+	"\vlast_due_ms\x18\b \x01(\x04R\tlastDueMs\"_\n" +
 	"\vBulkRefusal\x12\x1d\n" +
 	"\n" +
 	"process_id\x18\x01 \x01(\tR\tprocessId\x12\x16\n" +

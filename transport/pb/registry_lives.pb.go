@@ -106,7 +106,9 @@ type ContinuePreview struct {
 	// The children that stay failed, because the process ran a later step.
 	Handled []string `protobuf:"bytes,5,rep,name=handled,proto3" json:"handled,omitempty"`
 	// An ancestor that has already handled the failure of the process.
-	HandledBy     string `protobuf:"bytes,6,opt,name=handled_by,json=handledBy,proto3" json:"handled_by,omitempty"`
+	HandledBy string `protobuf:"bytes,6,opt,name=handled_by,json=handledBy,proto3" json:"handled_by,omitempty"`
+	// When the process would become ready, if it keeps a delay. 0 means immediately.
+	NotBeforeMs   uint64 `protobuf:"varint,7,opt,name=not_before_ms,json=notBeforeMs,proto3" json:"not_before_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -181,6 +183,13 @@ func (x *ContinuePreview) GetHandledBy() string {
 		return x.HandledBy
 	}
 	return ""
+}
+
+func (x *ContinuePreview) GetNotBeforeMs() uint64 {
+	if x != nil {
+		return x.NotBeforeMs
+	}
+	return 0
 }
 
 // ContinueProcessRequest holds the arguments of ContinueProcess.
@@ -518,7 +527,7 @@ const file_holdfast_v1_registry_lives_proto_rawDesc = "" +
 	"\arestart\x18\x01 \x01(\bR\arestart\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\tR\x04from\x12!\n" +
 	"\finclude_once\x18\x03 \x01(\bR\vincludeOnce\x12\x16\n" +
-	"\x06reason\x18\x04 \x01(\tR\x06reason\"\xb5\x01\n" +
+	"\x06reason\x18\x04 \x01(\tR\x06reason\"\xd9\x01\n" +
 	"\x0fContinuePreview\x12\x12\n" +
 	"\x04kept\x18\x01 \x03(\tR\x04kept\x12\x1c\n" +
 	"\tforgotten\x18\x02 \x03(\tR\tforgotten\x12\x1a\n" +
@@ -526,7 +535,8 @@ const file_holdfast_v1_registry_lives_proto_rawDesc = "" +
 	"\tchild_ids\x18\x04 \x03(\tR\bchildIds\x12\x18\n" +
 	"\ahandled\x18\x05 \x03(\tR\ahandled\x12\x1d\n" +
 	"\n" +
-	"handled_by\x18\x06 \x01(\tR\thandledBy\"\x99\x01\n" +
+	"handled_by\x18\x06 \x01(\tR\thandledBy\x12\"\n" +
+	"\rnot_before_ms\x18\a \x01(\x04R\vnotBeforeMs\"\x99\x01\n" +
 	"\x16ContinueProcessRequest\x12\x1d\n" +
 	"\n" +
 	"process_id\x18\x01 \x01(\tR\tprocessId\x12+\n" +

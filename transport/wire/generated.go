@@ -284,6 +284,9 @@ func fillBulkPreview(out *pb.BulkPreview, in *registry.BulkPreview) {
 	out.Busy = in.Busy
 	out.Children = in.Children
 	out.Causes = rows(in.Causes, fillBulkCount)
+	out.Delayed = in.Delayed
+	out.FirstDueMs = in.FirstDueMs
+	out.LastDueMs = in.LastDueMs
 }
 
 func (d *decoder) bulkPreview(m *pb.BulkPreview) registry.BulkPreview {
@@ -291,11 +294,14 @@ func (d *decoder) bulkPreview(m *pb.BulkPreview) registry.BulkPreview {
 		return registry.BulkPreview{}
 	}
 	return registry.BulkPreview{
-		Selected: m.Selected,
-		Refused:  list(d, m.Refused, "refused", (*decoder).bulkCount),
-		Busy:     m.Busy,
-		Children: m.Children,
-		Causes:   list(d, m.Causes, "causes", (*decoder).bulkCount),
+		Selected:   m.Selected,
+		Refused:    list(d, m.Refused, "refused", (*decoder).bulkCount),
+		Busy:       m.Busy,
+		Children:   m.Children,
+		Causes:     list(d, m.Causes, "causes", (*decoder).bulkCount),
+		Delayed:    m.Delayed,
+		FirstDueMs: m.FirstDueMs,
+		LastDueMs:  m.LastDueMs,
 	}
 }
 
@@ -552,6 +558,7 @@ func fillContinuePreview(out *pb.ContinuePreview, in *registry.ContinuePreview) 
 	out.ChildIds = in.ChildIDs
 	out.Handled = in.Handled
 	out.HandledBy = in.HandledBy
+	out.NotBeforeMs = in.NotBeforeMs
 }
 
 func (d *decoder) continuePreview(m *pb.ContinuePreview) registry.ContinuePreview {
@@ -559,12 +566,13 @@ func (d *decoder) continuePreview(m *pb.ContinuePreview) registry.ContinuePrevie
 		return registry.ContinuePreview{}
 	}
 	return registry.ContinuePreview{
-		Kept:      m.Kept,
-		Forgotten: m.Forgotten,
-		Children:  m.Children,
-		ChildIDs:  m.ChildIds,
-		Handled:   m.Handled,
-		HandledBy: m.HandledBy,
+		Kept:        m.Kept,
+		Forgotten:   m.Forgotten,
+		Children:    m.Children,
+		ChildIDs:    m.ChildIds,
+		Handled:     m.Handled,
+		HandledBy:   m.HandledBy,
+		NotBeforeMs: m.NotBeforeMs,
 	}
 }
 

@@ -1,6 +1,7 @@
 package rules
 
 import (
+	"bytes"
 	"cmp"
 	"slices"
 
@@ -49,16 +50,26 @@ func Unforeseen(failure *registry.ProcessAwaitOutput) bool {
 	return slices.Contains([]string{FailureHandler, FailurePanic, FailureOutput, FailureCannotWait, FailureStepChanged, FailureInvalidStep, FailureInterrupted}, failure.Code)
 }
 
-// FailureCode returns the failure code of a finished process, or the [LatestFailureCode] of a
+// FailureCode returns the failure code of a finished process, or that of the [CurrentFailure] of a
 // running one. It is empty if there is no such failure.
 func FailureCode(r *registry.ProcessRecord) string {
 	if output := r.Status.AwaitOutput; output != nil {
 		return output.Code
 	}
-	return LatestFailureCode(&r.Runs)
+	code, _ := CurrentFailure(&r.Runs, r.Wait != nil)
+	return code
 }
 
-// HasDefinition compares as JSON values. An identity without a definition has none, not even null.
-func HasDefinition(identity *registry.ProcessIdentity, definition registry.JSON) bool {
-	return !jsontext.Absent(identity.Definition) && registry.EqualJSON(definition, identity.Definition)
+// DefinitionMatcher returns a test for identities whose definition equals the given one as a JSON
+// value. It parses that value once, however many identities it tests. An identity without a
+// definition has none, not even null.
+func DefinitionMatcher(definition registry.JSON) func(*registry.ProcessIdentity) bool {
+	wanted, invalid := jsontext.Append(nil, definition, registry.MaxJSONDepth, true)
+	return func(identity *registry.ProcessIdentity) bool {
+		if invalid != nil || jsontext.Absent(identity.Definition) {
+			return false
+		}
+		got, err := jsontext.Append(nil, identity.Definition, registry.MaxJSONDepth, true)
+		return err == nil && bytes.Equal(got, wanted)
+	}
 }

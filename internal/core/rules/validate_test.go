@@ -203,7 +203,7 @@ func TestFilter(t *testing.T) {
 		{"a null definition matches nothing", `null`, `null`, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			if got := rules.HasDefinition(&registry.ProcessIdentity{Definition: registry.JSON(c.definition)}, registry.JSON(c.wanted)); got != c.want {
+			if got := rules.DefinitionMatcher(registry.JSON(c.wanted))(&registry.ProcessIdentity{Definition: registry.JSON(c.definition)}); got != c.want {
 				t.Errorf("got %v", got)
 			}
 			refusal{}.check(t, rules.ValidateFilter(filter{Status: registry.StatusAny, Definition: registry.JSON(c.wanted)}))

@@ -96,7 +96,9 @@ func (s *State) store(p *Process, e Event) {
 	s.changed(p)
 	if end := e.Semantics.Terminal; end != nil {
 		p.State, p.Output, p.Wait, p.Runs.FailingSteps = end.State, &end.AwaitOutput, nil, nil
-		p.wake()
+		if !s.KeepsDelays || end.State == registry.StateCompleted || p.Runs.Failures > 0 || p.Runs.Parked != nil {
+			p.wake()
+		}
 		for _, other := range s.Processes {
 			if parked := other.Runs.Parked; parked != nil && parked.ProcessID == e.ProcessID {
 				s.wakeBy(other, e.ProcessID)

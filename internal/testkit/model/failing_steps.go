@@ -69,9 +69,6 @@ func firstBytes(text string, limit int) string {
 	return text
 }
 
-// isFailing is the rule of spec 5.37 for a running process.
-func (p *Process) isFailing() bool { return p.Runs.Failures > 0 || len(p.Runs.FailingSteps) > 0 }
-
 // epoch returns the epoch (spec 9.3) of the current generation.
 func (p *Process) epoch() uint64 {
 	switch n := len(p.PastLives); {

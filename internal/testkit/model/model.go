@@ -41,6 +41,9 @@ type State struct {
 	// ShowsSteps enables the behavior of format 3 and later: records have failing steps, warnings
 	// and the epoch. See spec 9.8.
 	ShowsSteps bool
+	// KeepsDelays enables the behavior of format 3 and later: a process that finishes unsuccessfully
+	// retains its delay. See spec A32.
+	KeepsDelays bool
 }
 
 // Grant is a scope and a process. See spec A18.

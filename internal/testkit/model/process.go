@@ -97,15 +97,15 @@ func (s *State) ids() []string { return slices.Sorted(maps.Keys(s.Processes)) }
 
 // matches is the rule of spec 3.20.
 func (s *State) matches(f registry.ProcessListFilter, p *Process) bool {
-	if f.Stuck && !(p.State == registry.StateRunning && (p.isFailing() || s.isExhausted(p) || p.Runs.NotBeforeMs == 0 && s.ClockMs-p.UpdatedAtMs > 3_600_000)) {
+	if f.Stuck && !(p.State == registry.StateRunning && (p.isFailing() || s.isExhausted(p) || s.isNeglected(p))) {
 		return false
 	}
 	var code string
 	if p.Output != nil {
 		code = p.Output.Code
-	} else if steps := p.Runs.FailingSteps; steps != nil && (p.Runs.LastFailure == nil || p.Runs.LastFailure.AtMs < steps[len(steps)-1].AtMs) {
+	} else if steps := p.Runs.FailingSteps; p.retriesAStep() && (!p.retriesAnAttempt() || p.Runs.LastFailure.AtMs < steps[len(steps)-1].AtMs) {
 		code = steps[len(steps)-1].Code
-	} else if p.Runs.LastFailure != nil {
+	} else if p.retriesAnAttempt() {
 		code = p.Runs.LastFailure.Code
 	}
 	if f.Code != "" && f.Code != code {
@@ -117,10 +117,44 @@ func (s *State) matches(f registry.ProcessListFilter, p *Process) bool {
 		return false
 	}
 	status, definition := cmp.Or(f.Status.String(), "running"), p.Registration.Identity.Definition
+	if f.EndedSinceMs > 0 || f.EndedUntilMs > 0 {
+		status = cmp.Or(f.Status.String(), "any")
+		if ms := p.recordAnswer().Record.EndedAtMs; p.State == registry.StateRunning || ms < f.EndedSinceMs || f.EndedUntilMs > 0 && ms >= f.EndedUntilMs {
+			return false
+		}
+	}
 	return (status == "any" || status == p.State.String()) &&
 		(f.Definition == nil || definition != nil && registry.EqualJSON(f.Definition, definition)) &&
 		(f.Waiting == nil || *f.Waiting == (p.Wait != nil)) && (f.Kind == "" || f.Kind == p.Registration.Identity.Kind) &&
 		!slices.ContainsFunc(f.Labels, func(l registry.Label) bool { return !slices.Contains(p.Registration.Policy.Labels, l) })
+}
+
+// isFailing is the rule of spec 3.20 for a running process.
+func (p *Process) isFailing() bool { return p.retriesAnAttempt() || p.retriesAStep() }
+
+func (p *Process) retriesAnAttempt() bool {
+	if p.Runs.LastFailure == nil || p.Runs.Parked != nil || p.Wait != nil {
+		return false
+	}
+	last := p.Runs.PastLeases[len(p.Runs.PastLeases)-1]
+	return last.Code == p.Runs.LastFailure.Code && last.EndedAtMs == p.Runs.LastFailure.AtMs
+}
+
+func (p *Process) retriesAStep() bool {
+	return len(p.Runs.FailingSteps) > 0 && (p.Runs.Parked == nil || p.Runs.NotBeforeMs > 0)
+}
+
+// isNeglected is the rule of spec 3.20 for a running process.
+func (s *State) isNeglected(p *Process) bool {
+	if s.ClockMs-p.UpdatedAtMs <= 3_600_000 || s.live(p.Lease) || s.waits(p) || p.Wait != nil || p.Registration.Disposition == registry.ExternallyOwned {
+		return false
+	}
+	for _, other := range s.Processes {
+		if s.isDue(p) && other.State == registry.StateRunning && !s.isIdle(other) && other.Registration.Identity.Kind == p.Registration.Identity.Kind {
+			return false
+		}
+	}
+	return len(s.heldBackBy(p)) == 0
 }
 
 // ListNonTerminal models spec 5.25.

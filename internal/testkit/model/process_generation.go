@@ -27,6 +27,7 @@ func (op ContinueProcess) step(s *State) Answer {
 			Acked: map[uint64]bool{}, Lease: Lease{Fencing: old.Lease.Fencing}, FirstLife: old.FirstLife, Earlier: old.clone(),
 		}
 		p.Earlier.Earlier = nil
+		p.NotBeforeMs, p.Runs.NotBeforeMs = old.NotBeforeMs, old.Runs.NotBeforeMs
 		if !op.How.Restart {
 			p.ExternalRef, p.Events = old.ExternalRef, keptEvents(old)
 		}

@@ -49,10 +49,10 @@ var reached = map[string]string{
 	"spec 3.21 fixes how many failing steps and warnings are kept, and A32 the epoch": `
 		MaxFailingSteps=8 MaxWarnings=4 Epoch`,
 	"only reads and texts go by these": `
-		LatestFailureCode StuckAfterMs=3600000 StatusFailed=3 AwaitedChild BulkRelease=4 BulkAction.Continues DescribeBulk
+		CurrentFailure StuckAfterMs=3600000 StatusFailed=3 AwaitedChild BulkRelease=4 BulkAction.Continues DescribeBulk
 		DefaultPageSize=500 MaxPageBytes=1048576 MaxPageExamined=10000 MaxPageSize=5000 WatchPageBytes=262144 WatchPageRows=500
 		StatusAny=6 StateFailed=3 StateAbandoned=5 OrderNewest=1 OrderEnded=2 OrderDuration=3 OrderAttempts=4 RetryMark="-retry-" Unforeseen
-		HasDefinition SessionScope.ScopeID Errorf RegistrationBytes`,
+		DefinitionMatcher SessionScope.ScopeID Errorf RegistrationBytes`,
 	"an estimate that no result depends on": `RegistrationMemory MaxLimitKeys=4`,
 	"spec A31 fixes the key of a kind":      `KindKeyPrefix="kind/"`,
 }

@@ -1,0 +1,31 @@
+package rules
+
+import "github.com/holdfast-registry/holdfast/registry"
+
+// CurrentFailure describes what an unfinished process has not recovered from: the code of the newest
+// such failure, and the most times that it or one of its steps has failed. count is 0 for a healthy
+// process, whatever its history. hasWait is true if the record has a wait. Spec 3.20.
+func CurrentFailure(runs *registry.ProcessRuns, hasWait bool) (code string, count uint64) {
+	attemptFailed := !hasWait && runs.Parked == nil && lastAttemptFailed(runs)
+	if attemptFailed {
+		code, count = runs.LastFailure.Code, runs.Failures
+	}
+	// A step's backoff suspends the job until a time. A job suspended without one is not retrying.
+	if len(runs.FailingSteps) == 0 || runs.Parked != nil && runs.NotBeforeMs == 0 {
+		return code, count
+	}
+	for i := range runs.FailingSteps {
+		count = max(count, runs.FailingSteps[i].Attempts, 1)
+	}
+	if newest := &runs.FailingSteps[len(runs.FailingSteps)-1]; !attemptFailed || newest.AtMs > runs.LastFailure.AtMs {
+		code = newest.Code
+	}
+	return code, count
+}
+
+// lastAttemptFailed reports whether the newest finished attempt is the one in LastFailure. An attempt
+// in progress proves nothing yet. The times are compared too, because a failure need not have a code.
+func lastAttemptFailed(runs *registry.ProcessRuns) bool {
+	failure, n := runs.LastFailure, len(runs.PastLeases)
+	return failure != nil && n > 0 && runs.PastLeases[n-1].EndedAtMs == failure.AtMs && runs.PastLeases[n-1].Code == failure.Code
+}
