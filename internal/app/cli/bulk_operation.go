@@ -148,6 +148,7 @@ or retry that the reason refers to. The reasons are:
   pruned            it was deleted before the operation reached it
   other_life        another caller continued it or registered it again
   ended             it finished before it could be canceled or released
+  recovered         it stopped matching --stuck or --code before the operation reached it
   event_refused     its event log rejected the cancellation request
   once              it must start at most once: see --include-once
   externally_owned  no worker would run it

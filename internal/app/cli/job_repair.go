@@ -24,8 +24,9 @@ func (a *app) jobContinue(n subject) *cobra.Command {
 		Use:   "continue ID | FILTERS",
 		Short: "Resume a failed {job} after its last completed step",
 		Long: `Starts a new generation of a failed, canceled or abandoned {job} under the same ID. Step
-results, signals and answers are kept; the attempt count and the timeout are reset. Children
-whose failure stopped the {job} are continued with it. Filters default to --status failed.
+results, signals and answers are kept, and so is a delay that has not elapsed; the attempt count
+and the timeout are reset. Children whose failure stopped the {job} are continued with it.
+Filters default to --status failed.
 
 --from takes a step path such as order/charge, as shown by "{job} history". That step and
 everything after it run again, with new idempotency keys. --from work.end keeps every
@@ -47,7 +48,8 @@ func (a *app) jobRestart(n subject) *cobra.Command {
 		Use:   "restart ID | FILTERS",
 		Short: "Rerun a failed {job} from the beginning, under the same ID",
 		Long: `Starts a new generation of a failed, canceled or abandoned {job} under the same ID, and
-discards all of its step results, signals and answers. Its children keep theirs.` + withFilters,
+discards all of its step results, signals and answers. Its children keep theirs. A delay that
+has not elapsed still applies.` + withFilters,
 		Example: "  holdfast {job} restart report-3\n  holdfast {job} restart --status failed --kind report --dry-run",
 	}, &registry.BulkSpec{Action: registry.BulkRestart})
 }
@@ -62,7 +64,14 @@ func (a *app) continues(n subject, cmd *cobra.Command, spec *registry.BulkSpec) 
 		if err != nil {
 			return err
 		}
-		return a.emit(preview, func(t *table) { t.line(oneLine("dry run: " + id + " would " + previewText(preview))) })
+		return a.emit(preview, func(t *table) {
+			t.line(oneLine("dry run: " + id + " would " + previewText(preview)))
+			if preview.NotBeforeMs > 0 {
+				t.line("it would keep its delay, and be ready at " + atTime(preview.NotBeforeMs))
+			} else {
+				t.line("it would be ready immediately")
+			}
+		})
 	})
 }
 
@@ -134,7 +143,7 @@ func (a *app) repairs(n subject, cmd *cobra.Command, spec *registry.BulkSpec, si
 		flags.BoolVar(&dryRun, "dry-run", false, "show what would happen without changing anything")
 	} else {
 		bulkFlags.BoolVar(&dryRun, "dry-run", false, "with filters: show what would happen without changing anything")
-		bulkFlags.BoolVar(&f.filter.Stuck, "stuck", false, n.expand("only unfinished {jobs} that are failing or have not changed for an hour"))
+		bulkFlags.BoolVar(&f.filter.Stuck, "stuck", false, n.expand(stuckUsage))
 	}
 	flags.AddFlagSet(bulkFlags)
 	flags.StringVar(&spec.Reason, "reason", "", "`reason` to record with the change")
@@ -182,6 +191,9 @@ func (a *app) previewBulk(ctx context.Context, s server, spec registry.BulkSpec)
 		t.line("dry run, nothing was changed. Expected result: " + progressText(&registry.BulkRecord{
 			Action: spec.Action, Selected: p.Selected, Done: p.Selected - sumOf(p.Refused), Refused: p.Refused, Children: p.Children,
 		}))
+		if text := readinessText(spec, p); text != "" {
+			t.line(text)
+		}
 		if p.Busy > 0 {
 			t.line(fmt.Sprintf("%d of them must first wait for a lease to be released or to expire", p.Busy))
 		}
@@ -192,4 +204,29 @@ func (a *app) previewBulk(ctx context.Context, s server, spec registry.BulkSpec)
 			t.row(number(cause.Count), cause.Name)
 		}
 	})
+}
+
+// readinessText says when the processes of a bulk operation could run, or "" if none would.
+func readinessText(spec registry.BulkSpec, p registry.BulkPreview) string {
+	changed := p.Selected - sumOf(p.Refused)
+	if spec.Action == registry.BulkCancel || changed == 0 {
+		return ""
+	}
+	ready := "would be ready immediately"
+	if spec.OverMs > 0 {
+		ready = fmt.Sprintf("would become ready over %v", time.Duration(spec.OverMs)*time.Millisecond)
+	}
+	due := "at " + atTime(p.FirstDueMs)
+	if p.LastDueMs != p.FirstDueMs {
+		due = "between " + atTime(p.FirstDueMs) + " and " + atTime(p.LastDueMs)
+	}
+	switch {
+	case p.Delayed == 0:
+		return "all " + ready
+	case spec.Action == registry.BulkRelease:
+		return fmt.Sprintf("all %s, including %d that would otherwise be due %s", ready, p.Delayed, due)
+	case p.Delayed == changed:
+		return "all would keep their delay, and be ready " + due
+	}
+	return fmt.Sprintf("%d would keep their delay, and be ready %s; the other %d %s", p.Delayed, due, changed-p.Delayed, ready)
 }

@@ -11,8 +11,8 @@ func TestRepairCommands(t *testing.T) {
 	}
 	for _, step := range [][2]string{
 		{"bulk list --output json", `^\[\]$`},
-		{"process continue a --dry-run", `a would keep pay$`},
-		{"process restart a --dry-run", `start from the beginning; discard pay$`},
+		{"process continue a --dry-run", `a would keep pay it would be ready immediately$`},
+		{"process restart a --dry-run", `start from the beginning; discard pay it `},
 		{"process continue a --from pya", `Recorded steps: \["pay"\]`},
 		{"process continue a --reason back", `status running .* past generation failed down at .*continued by .*: back`},
 		{"process continue a", `it has not finished`},

@@ -167,27 +167,35 @@ func (a *app) bindPolicy(flags *pflag.FlagSet, policy *registry.ProcessPolicy, n
 
 func (a *app) processUpdate() *cobra.Command {
 	var change registry.ProcessUpdate
-	var policy registry.ProcessPolicy
+	var policy policyFlags
 	var notBefore registry.Moment
 	cmd := &cobra.Command{
 		Use:   "update ID",
 		Short: "Change the policy, delay, limit keys or event types of a process",
-		Long: `Replaces the policy, delay or limit keys of an unfinished process, or adds event types, and
+		Long: `Changes the policy, delay or limit keys of an unfinished process, or adds event types, and
 prints its record. --after 0s makes it ready immediately, whatever it was waiting for. An
-event type that is already declared must have the same definition.`,
-		Example: `  holdfast process update hello --policy '{"priority":5,"max_failures":3,"labels":{"team":"mail"}}'
+event type that is already declared must have the same definition.
+
+` + policyHelp,
+		Example: `  holdfast process update hello --priority 5 --label team=mail
+  holdfast process update hello --policy '{"priority":5,"max_failures":3,"backoff":{"first_ms":1000}}'
   holdfast process update hello --after 0s
   holdfast process update hello --event-type reviewed`,
 		Args: one("process id"),
 	}
-	a.bindPolicy(cmd.Flags(), &policy, &notBefore, "delay before the process can be dispatched; 0s makes it ready now")
+	a.bindPolicy(cmd.Flags(), &policy.whole, &notBefore, "delay before the process can be dispatched; 0s makes it ready now")
+	policy.bindFields(cmd.Flags())
 	a.bindEventTypes(cmd.Flags(), &change.EventTypes)
 	var keys registry.LimitKeys
 	bindList(cmd.Flags(), &keys.Keys, "limit-keys", nil, "replace the limit `keys` (comma-separated); an empty value removes them all")
-	cmd.MarkFlagsOneRequired("policy", "after", "event-type", "limit-keys")
+	cmd.MarkFlagsOneRequired(append([]string{"after", "event-type", "limit-keys"}, policy.names()...)...)
 	cmd.RunE = a.calls(func(ctx context.Context, s server, args []string) error {
-		if cmd.Flags().Changed("policy") {
-			change.Policy = &policy
+		if policy.given() {
+			record, err := s.GetProcess(registry.WithReadLevel(ctx, registry.Linearizable), args[0])
+			if err != nil {
+				return err
+			}
+			change.Policy = new(policy.edit(record.Policy))
 		}
 		if cmd.Flags().Changed("after") {
 			change.NotBefore = &notBefore
@@ -195,7 +203,11 @@ event type that is already declared must have the same definition.`,
 		if cmd.Flags().Changed("limit-keys") {
 			change.LimitKeys = &keys
 		}
-		return a.showRecord(s.UpdateProcess(ctx, args[0], change))
+		record, err := s.UpdateProcess(ctx, args[0], change)
+		if err == nil {
+			a.warnOfRemoved(&policy)
+		}
+		return a.showRecord(record, err)
 	})
 	return cmd
 }

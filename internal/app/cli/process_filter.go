@@ -16,18 +16,23 @@ type filterFlags struct {
 	filter            registry.ProcessListFilter
 	labels            map[string]string
 	registered, ended time.Duration
+	flags             *pflag.FlagSet
 }
 
+// stuckUsage describes --stuck, which prune and the commands for finished processes do not have.
+const stuckUsage = "only unfinished {jobs} that are failing, or that no worker has picked up for an hour"
+
 func (f *filterFlags) bind(flags *pflag.FlagSet, n subject) {
+	f.flags = flags
 	bindWord(flags, &f.filter.Status, "status", "filter by `status`: any, running, completed, failed, cancelled or abandoned")
 	flags.StringVar(&f.filter.Kind, "kind", "", "filter by `kind`")
 	flags.StringToStringVar(&f.labels, "label", nil, "filter by label, as `KEY=VALUE`; may be repeated")
 	flags.StringVar(&f.filter.IDPrefix, "id-prefix", "", "filter by ID `prefix`")
 	flags.StringVar(&f.filter.Owner, "owner", "", "filter by the `id` of the current lease owner")
 	flags.StringVar(&f.filter.CausedBy, "caused-by", "", n.expand("filter by the `id` of the parent {job}"))
-	flags.StringVar(&f.filter.Code, "code", "", "filter by error `code`: of the final failure or, if unfinished, of the last failed attempt or step")
+	flags.StringVar(&f.filter.Code, "code", "", "filter by error `code`: of the final failure or, if unfinished, of the attempt or step that is being retried")
 	flags.DurationVar(&f.registered, "registered-within", 0, "filter by registration within the last `duration`, for example 24h")
-	flags.DurationVar(&f.ended, "ended-within", 0, "filter by finish time within the last `duration`; needs a --status other than running")
+	flags.DurationVar(&f.ended, "ended-within", 0, "filter by finish time within the last `duration`; selects only finished ones")
 }
 
 // checkGiven rejects a filter with an empty value, as left by an unset shell variable, because it
@@ -60,6 +65,9 @@ func (f *filterFlags) read() registry.ProcessListFilter {
 		return uint64(max(1, time.Now().Add(-d).UnixMilli()))
 	}
 	filter.RegisteredSinceMs, filter.EndedSinceMs = ago(f.registered), ago(f.ended)
+	if f.ended > 0 && filter.Status == registry.StatusRunning && !f.flags.Changed("status") {
+		filter.Status = registry.StatusAny // the default would match nothing
+	}
 	for key, value := range f.labels {
 		// pflag keeps whitespace after a comma.
 		filter.Labels = append(filter.Labels, registry.Label{Key: strings.TrimSpace(key), Value: strings.TrimSpace(value)})

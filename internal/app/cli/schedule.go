@@ -217,11 +217,13 @@ It is evaluated in UTC unless it starts with TZ=ZONE. @hourly, @daily, @weekly, 
 @yearly are accepted, and so are intervals such as "@every 15m", aligned to the Unix epoch.
 
 The jobs are meant for workers built with package work. The input can also be read from a
-file with @file, or from stdin with -.`,
+file with @file, or from stdin with -.
+
+` + policyHelp,
 		Example: `  holdfast schedule set reports --cron "TZ=Europe/Berlin 30 7 * * 1-5" --kind report --input '"yesterday"'
   holdfast schedule set reports --cron "0 6 * * *"
   holdfast schedule set reports --missed 1 --overlap skip
-  holdfast schedule set reports --policy '{"max_failures":3,"total_ms":3600000}'`,
+  holdfast schedule set reports --max-failures 3 --total-timeout 1h`,
 		Args: one("name"),
 	}
 	flags := cmd.Flags()
@@ -229,12 +231,13 @@ file with @file, or from stdin with -.`,
 	flags.StringVar(&change.times, "cron", "", "cron `expression`, optionally prefixed with TZ=ZONE")
 	addAlias(flags, "times", "cron")
 	a.bindForm(flags, &change.input, "input", "input of each job, as `JSON`")
-	a.bindForm(flags, &change.policy, "policy", "priority, retry and timeout policy of each job, as `JSON`: see process register")
+	a.bindForm(flags, &change.policy.whole, "policy", "priority, retry and timeout policy of each job, as `JSON`: see process register")
+	change.policy.bindFields(flags)
 	flags.Uint64Var(&change.missed, "missed", change.missed, "maximum `number` of missed runs to backfill, keeping the latest: 0 to 10000")
 	bindWord(flags, &change.overlap, "overlap", "`action` if the previous job is still unfinished: start another, skip the run, or wait")
 	flags.Lookup("kind").Usage = "job `kind`; required for a new schedule, or if several have this name"
 	cmd.RunE = a.calls(func(ctx context.Context, s server, args []string) error {
-		change.missedGiven, change.policyGiven = flags.Changed("missed"), flags.Changed("policy")
+		change.missedGiven = flags.Changed("missed")
 		change.cronField = "--times"
 		if flags.Changed("cron") && !flags.Changed("times") {
 			change.cronField = "--cron"
@@ -245,6 +248,7 @@ file with @file, or from stdin with -.`,
 			if err := change.create(ctx, s, key); err != nil {
 				return err
 			}
+			a.warnOfRemoved(&change.policy)
 			return a.showSchedule(a.findSchedule(ctx, s, key))
 		}
 		if err == nil {
@@ -253,19 +257,23 @@ file with @file, or from stdin with -.`,
 		if err != nil {
 			return err
 		}
-		return a.showSchedule(s.SetSchedule(ctx, present.Spec))
+		record, err := s.SetSchedule(ctx, present.Spec)
+		if err == nil {
+			a.warnOfRemoved(&change.policy)
+		}
+		return a.showSchedule(record, err)
 	})
 	return cmd
 }
 
 // scheduleChange holds the flags of "schedule set".
 type scheduleChange struct {
-	times                    string
-	input                    registry.JSON
-	policy                   registry.ProcessPolicy
-	missed                   uint64
-	overlap                  registry.ScheduleOverlap
-	missedGiven, policyGiven bool
+	times       string
+	input       registry.JSON
+	policy      policyFlags
+	missed      uint64
+	overlap     registry.ScheduleOverlap
+	missedGiven bool
 	// cronField is the field of usage errors about the expression. Scripts can match on it, so it
 	// is the released flag name unless the caller used the new one.
 	cronField string
@@ -280,9 +288,7 @@ func (c *scheduleChange) create(ctx context.Context, s server, key registry.Sche
 	if c.missed == 0 {
 		spec.Missed = work.MissedNone
 	}
-	if c.policyGiven {
-		spec.Options = []work.Option{func(r *registry.ProcessRegistration) { r.Policy = c.policy }}
-	}
+	spec.Options = []work.Option{func(r *registry.ProcessRegistration) { r.Policy = c.policy.edit(r.Policy) }}
 	return work.SetSchedule(ctx, s, spec)
 }
 
@@ -293,9 +299,7 @@ func (c *scheduleChange) apply(spec *registry.ScheduleSpec) error {
 		if c.input != nil {
 			registration.Input = registry.ProcessInput{Kind: registry.InputExternal, Metadata: c.input}
 		}
-		if c.policyGiven {
-			registration.Policy = c.policy
-		}
+		registration.Policy = c.policy.edit(registration.Policy)
 	}
 	if c.times != "" {
 		first := spec.Jobs[0]

@@ -1,0 +1,53 @@
+package cli
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+func TestAPolicyFlagChangesOneField(t *testing.T) {
+	const policy = `{"priority":1,"max_failures":5,"backoff":{"first_ms":1000,"factor_percent":300,"longest_ms":60000},` +
+		`"attempt_ms":7000,"total_ms":90000,"labels":{"customer":"a","team":"b"}}`
+	for flags, change := range map[string][2]string{
+		"--priority 9":                   {`"priority":1`, `"priority":9`},
+		"--max-failures 0":               {`"max_failures":5,`, ``},
+		"--backoff-first 2s":             {`"first_ms":1000`, `"first_ms":2000`},
+		"--backoff-factor-percent 150":   {`300`, `150`},
+		"--backoff-longest 2m":           {`60000`, `120000`},
+		"--attempt-timeout 8s":           {`7000`, `8000`},
+		"--total-timeout 1h":             {`90000`, `3600000`},
+		"--label team=c --label shard=2": {`"team":"b"`, `"shard":"2","team":"c"`},
+		"--remove-label customer":        {`"customer":"a",`, ``},
+	} {
+		t.Run(flags, func(t *testing.T) {
+			d, want := newDesk(t), strings.Replace(policy, change[0], change[1], 1)
+			d.must("process", "register", "--id", "p", "--disposition", "rerunnable", "--input", `{"type":"external"}`, "--policy", policy)
+			d.must("schedule", "set", "s", "--cron", "@daily", "--kind", "k", "--policy", policy)
+			if got := d.run(strings.Fields("process update p " + flags)...); got.code != 0 || got.stderr != "" {
+				t.Errorf("the update: %+v", got)
+			}
+			schedule := decode[registry.ScheduleRecord](t, d.must(strings.Fields("schedule set s --output json "+flags)...))
+			for _, got := range []registry.ProcessPolicy{d.shown("process", "get", "p").Policy, schedule.Spec.Jobs[0].Registration.Policy} {
+				if jsonText(got) != want {
+					t.Errorf("the policy is\n%s, want\n%s", jsonText(got), want)
+				}
+			}
+		})
+	}
+}
+
+func TestReplacingAPolicySaysWhatItRemoves(t *testing.T) {
+	d := newDesk(t)
+	for _, step := range [][2]string{
+		{`process register --id p --disposition rerunnable --input {"type":"external"} --policy {"max_failures":5,"backoff":{"first_ms":1000},"labels":{"customer":"a"}}`, `policy`},
+		{`process update p --policy {"priority":9}`, `policy \{"priority":9\} .* removed max_failures=5, backoff.first_ms=1000, label customer=a\. .* --priority`},
+		{`process update p --priority 300`, `"300" is not a whole number, or is out of range`},
+		{`process update none --priority 1`, "unknown process `none`"},
+		{`schedule set s --cron @daily --kind k --policy {"priority":9}`, `removed max_failures=25, backoff.first_ms=`},
+		{`schedule set s --policy {"max_failures":3}`, `removed priority=9\.`},
+	} {
+		d.shows(t, step[0], step[1])
+	}
+}
