@@ -37,6 +37,8 @@ func TestEveryDay(t *testing.T) {
 		{"hidden characters are shown, and long ids shortened", testStrangeIDs},
 		{"rates and times are drawn and told", testActivity},
 		{"pauses, schedules and repairs are where people look", testAround},
+		{"repairs keep a delay, and say so", testRepairsKeepDelays},
+		{"a job that has recovered is not shown as failing", testARecoveredJobIsNotFailing},
 		{"the focus is never lost", testFocus},
 		{"every page has names for a screen reader, and fits a dark phone", testEveryPage},
 		{"a token for some kinds sees its pages without limits and repairs", testSomeKinds},

@@ -4,7 +4,7 @@ import { call, now, read } from './api.js'
 import { action, ask } from './ask.js'
 import { fact, field, h, pager } from './dom.js'
 import { processLink } from './rows.js'
-import { ago, author, count, number } from './words.js'
+import { ago, author, count, number, within } from './words.js'
 
 export const title = () => 'Bulk operations'
 export const every = 1000
@@ -39,13 +39,23 @@ export function allThatMatch(filter) {
 
 const spreads = { 0: 'None (all at once)', 60_000: 'Over 1 minute', 600_000: 'Over 10 minutes', 3_600_000: 'Over 1 hour' }
 
+// readiness says when the processes could run, in sentences that end with a space.
+function readiness(action, { delayed, first_due_ms: first, last_due_ms: last }, done) {
+  if (action === 'cancel' || done === 0) return ''
+  if (!delayed) return action === 'release' ? '' : 'Each is ready to run as soon as it is changed. '
+  const [soonest, latest] = [first, last].map((ms) => within(ms, now()))
+  const due = soonest === latest ? soonest : `${soonest} at the earliest and ${latest} at the latest`
+  if (action === 'release') return `This cuts short ${count(delayed, 'delay')}, due ${due}. `
+  return `${count(delayed, 'keeps its delay', 'keep their delays')}, due ${due}. ${delayed < done ? 'The others are ready to run as soon as they are changed. ' : ''}`
+}
+
 const begin = (spec) => ask({
   title: `${actions[spec.action].name} all matching processes?`,
   async text() {
     const preview = await read('PreviewBulk', { spec })
     const done = preview.selected - sum(preview.refused)
     const causes = preview.causes.slice(0, 5).map((cause) => `${number(cause.count)} × ${cause.name}`).join('; ')
-    return `Expected result: ${progress({ ...spec, ...preview, done })}. ${actions[spec.action].effect} ${causes}`
+    return `Expected result: ${progress({ ...spec, ...preview, done })}. ${actions[spec.action].effect} ${readiness(spec.action, preview, done)}${causes}`
   },
   fields: [field('Spread', h('select', { name: 'over' }, Object.entries(spreads).map(([value, name]) => h('option', { value }, name))))],
   button: 'Start',

@@ -16,13 +16,13 @@ const texts = { kind: 'kind', id: 'id_prefix', owner: 'owner', cause: 'caused_by
 // queryOf throws for what it cannot read. To leave that out would select more than was meant.
 export function queryOf(params) {
   const look = Boolean(params.get('look'))
-  const filter = { status: oneOf(params, 'status', statuses, look || params.get('id') || params.get('cause') ? 'any' : 'running') }
+  const moment = oneOf(params, 'time', moments, 'registered')
+  const filter = { status: oneOf(params, 'status', statuses, look || moment === 'ended' || params.get('id') || params.get('cause') ? 'any' : 'running') }
   for (const [name, member] of Object.entries(texts)) if (params.get(name)) filter[member] = params.get(name)
   if (params.get('label')) {
     const [key, ...value] = params.get('label').split('=')
     filter.labels = { [key.trim()]: value.join('=').trim() }
   }
-  const moment = oneOf(params, 'time', moments, 'registered')
   const since = Math.max(instant(params, 'since'), lastBegins(params))
   if (since) filter[`${moment}_since_ms`] = since
   if (params.get('until')) filter[`${moment}_until_ms`] = instant(params, 'until')
@@ -92,6 +92,8 @@ function apply(event) {
     const value = entered && ['since', 'until'].includes(name) ? new Date(entered).toISOString().replace('.000', '') : fromField(entered)
     if (value && value !== usual[name]) chosen.set(name, value)
   }
+  // An unfinished process has no finish time.
+  if (chosen.get('time') === 'ended' && chosen.get('status') === 'running') chosen.delete('status')
   // Enter in a field is a change and a submit.
   if (`?${chosen}` !== location.search) go(`processes?${chosen}`, { stay: true })
 }

@@ -3,7 +3,7 @@
 import { now } from './api.js'
 import { h } from './dom.js'
 import { short } from './text.js'
-import { ago, count, duration, told } from './words.js'
+import { ago, count, duration, failing, told } from './words.js'
 
 export const processAddress = (id) => `process?id=${encodeURIComponent(id)}`
 
@@ -45,7 +45,7 @@ const names = { running: 'unfinished', completed: 'completed', failed: 'failed',
 
 export function stateMark(record) {
   const state = record.status.state
-  const failing = state === 'running' && (record.runs?.failures > 0 || record.runs?.failing_steps?.length > 0)
-  return h('svg', { class: `mark ${state}${failing ? ' failing' : ''}`, viewBox: '0 0 16 16', role: 'img', 'aria-label': names[state] ?? state },
+  const { attempt, step } = state === 'running' ? failing(record) : {}
+  return h('svg', { class: `mark ${state}${attempt || step ? ' failing' : ''}`, viewBox: '0 0 16 16', role: 'img', 'aria-label': names[state] ?? state },
     (shapes[state] ?? []).map(([tag, props]) => h(tag, props)))
 }

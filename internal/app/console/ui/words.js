@@ -70,6 +70,15 @@ export function failure({ code, message }) {
 // stepFailure says which step is being retried, and why.
 export const stepFailure = ({ step, attempts = 1, ...error }) => `step ${short(step)} failed ${attempts === 1 ? 'once' : `${attempts} times`}: ${failure(error)}`
 
+// failing returns the attempt and the step that an unfinished process has not recovered from, by
+// the rule that the cluster uses for filters and counts (spec 3.20).
+export function failing({ wait, runs = {} }) {
+  const { parked, not_before_ms: notBefore, last_failure: last, past_leases: leases, failing_steps: steps } = runs
+  const lease = leases?.at(-1)
+  const failedLast = last && lease && lease.ended_at_ms === last.at_ms && (lease.code ?? '') === last.code
+  return { attempt: failedLast && !parked && !wait ? last : undefined, step: parked && !notBefore ? undefined : steps?.at(-1) }
+}
+
 // awaited says what a process waits for, '' if for nothing but a worker.
 export function awaited(record, now) {
   const { parked, not_before_ms: notBefore, failures, failing_steps: steps } = record.runs ?? {}
@@ -100,10 +109,10 @@ export function told(record, now) {
     default: return 'abandoned'
   }
   const waits = awaited(record, now)
-  const step = runs.failing_steps?.at(-1)
-  if (step && !(runs.last_failure?.at_ms >= step.at_ms)) return waits ? `${stepFailure(step)}; ${waits}` : stepFailure(step)
-  if (runs.failures) {
-    const last = `failed ${runs.failures === 1 ? 'once' : `${runs.failures} times`}: ${failure(runs.last_failure)}`
+  const { attempt, step } = failing(record)
+  if (step && !(attempt?.at_ms >= step.at_ms)) return waits ? `${stepFailure(step)}; ${waits}` : stepFailure(step)
+  if (attempt) {
+    const last = `failed ${runs.failures === 1 ? 'once' : `${runs.failures} times`}: ${failure(attempt)}`
     return waits ? `${last}; ${waits}` : last
   }
   if (record.abandon_request) return 'abandon requested'
