@@ -198,7 +198,8 @@ type ProcessRuns struct {
 	Failures    uint64      `codec:"2,omitempty" form:"failures,omitempty"`
 	LastFailure *RunFailure `codec:"3,omitempty" form:"last_failure"`
 	// NotBeforeMs is when the process may next be dispatched, on the cluster clock, or 0 if it is
-	// not delayed. A cluster outage can postpone it.
+	// not delayed. A cluster outage can postpone it. A process that finishes unsuccessfully retains
+	// its delay, though not a backoff, for [Lives.ContinueProcess].
 	NotBeforeMs uint64 `codec:"4,omitempty" form:"not_before_ms,omitempty"`
 	// Parked is what the process waits for, or nil if it is not suspended.
 	Parked *Parking `codec:"5,omitempty" form:"parked"`
@@ -257,7 +258,7 @@ type WorkCount struct {
 	Ready   uint64 `json:"ready"`
 	Running uint64 `json:"running"`
 	Waiting uint64 `json:"waiting"`
-	// Failing counts those with a failed attempt or a failing step.
+	// Failing counts those whose last attempt failed or that are retrying a step.
 	Failing uint64 `json:"failing"`
 	// OldestReadyMs is when the oldest ready process was registered, or 0 if there is none.
 	OldestReadyMs uint64 `json:"oldest_ready_ms,omitempty"`

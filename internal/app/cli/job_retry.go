@@ -21,7 +21,7 @@ func (a *app) jobRetry(n subject) *cobra.Command {
 		Short: "Retry a waiting {job} now, or rerun a finished one under a new ID",
 		Long: `If the {job} is waiting, for its next attempt or anything else, makes it ready now. If it has
 finished, registers a copy with the same input and a new ID, caused by the original, and
-prints the copy.
+prints the copy. It has the policy and limit keys of the original, and what is left of its delay.
 
 Retrying an unsuccessful {job} is idempotent: while the copy is running, and after it has
 succeeded, repeating the command prints that copy. --again starts another one. A successful
@@ -63,6 +63,7 @@ which keeps the ID and the step results.`,
 // makes a new one unnecessary. Concurrent callers derive the same ID and so create only one copy.
 func nextRetry(ctx context.Context, s server, ended registry.ProcessRecord, another bool) (next registry.ProcessRegistration, earlier *registry.ProcessRecord, err error) {
 	next = ended.ProcessRegistration
+	next.NotBefore = registry.Moment{AtMs: ended.Runs.NotBeforeMs}
 	next.EventTypes = rules.DeclaredEventTypes(next.EventTypes)
 	next.Provenance.CausedBy = &registry.CausalRef{Kind: registry.CausalProcess, ProcessID: ended.ID}
 	random := strings.ToLower(rand.Text()[:6])

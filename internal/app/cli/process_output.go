@@ -176,7 +176,7 @@ func waitsFor(r *registry.ProcessRecord) string {
 	}
 	if step, ok := stepInBackoff(runs); ok {
 		things = append(things, "retry of "+shorten(step, maxNameBytes)+" at "+atTime(runs.NotBeforeMs))
-	} else if runs.NotBeforeMs > 0 {
+	} else if runs.NotBeforeMs > 0 && !r.Status.State.Terminal() {
 		things = append(things, atTime(runs.NotBeforeMs))
 	}
 	if len(things) == 0 {

@@ -17,7 +17,7 @@ func (a *app) queueCommand() *cobra.Command {
   READY      can be dispatched now
   RUNNING    leased to a worker
   WAITING    waiting for a timer, an event or another process, or throttled
-  FAILING    have a failed attempt or a step that is being retried
+  FAILING    their last attempt failed, or a step is being retried
   THROTTLED  waiting only because of a limit or a pause
 
 "job list --stuck" lists the failing ones, and "job get" shows the step and the error.`,

@@ -6,7 +6,7 @@ import { ask, random } from './ask.js'
 import { field, h } from './dom.js'
 import { processAddress } from './rows.js'
 import { fromField, short, toField } from './text.js'
-import { count, list } from './words.js'
+import { count, list, within } from './words.js'
 
 const names = (all) => list(all.map((name) => short(name)))
 
@@ -28,9 +28,10 @@ export function actionsOf(record, lease) {
 const goOn = (id) => ask({
   title: `Continue ${short(id)}?`,
   async text() {
-    const { kept, children, handled, handled_by: ancestor } = await call('PreviewContinue', { process_id: id })
+    const { kept, children, handled, handled_by: ancestor, not_before_ms: due } = await call('PreviewContinue', { process_id: id })
     return [
       `Starts a new generation of this process. It keeps its ID${kept.length > 0 ? `, and ${list(kept)}` : ''}. Its attempt count is reset.`,
+      due ? `It keeps its delay, and is ready ${within(due, now())}.` : 'It is ready immediately.',
       children > 0 && `${count(children, 'child is', 'children are')} continued with it.`,
       handled.length > 0 && `The failure of ${names(handled)} is kept, because this process ran a later step.`,
       ancestor && `Warning: ${short(ancestor)} has handled its failure and may have done the work another way.`,
@@ -70,9 +71,11 @@ const release = (id, lease) => ask({
 function again(record) {
   const succeeded = record.status.state === 'completed'
   const unique = random(3)
+  const due = record.runs?.not_before_ms
   return ask({
     title: `Retry ${short(record.id)}?`,
-    text: 'Creates a copy with the same input and a new ID, which runs every step again. The original is unchanged.' + (succeeded ? '' : ' If an earlier retry is running or has succeeded, it is shown instead.'),
+    text: 'Creates a copy with the same input and a new ID, which runs every step again. The original is unchanged.' +
+      (due ? ` The copy keeps the delay, and is ready ${within(due, now())}.` : '') + (succeeded ? '' : ' If an earlier retry is running or has succeeded, it is shown instead.'),
     button: 'Retry process',
     fields: succeeded ? [] : [h('label', { class: 'check' }, h('input', { type: 'checkbox', name: 'another', value: '1' }), h('span', {}, 'Start another copy, regardless of earlier retries'))],
     async act({ reason, another }, key) {
@@ -80,7 +83,7 @@ function again(record) {
       if (losesDigits(registration)) throw new Error(`This browser cannot preserve large numbers in the input. Run: holdfast job retry ${record.id}`)
       const { id, caused_by, earlier } = succeeded ? { id: `${record.id}-${unique}`, caused_by: causeOf(record.id) } : await nextRetry(record, another && unique)
       if (earlier) return processAddress(earlier.id)
-      Object.assign(registration, { id, provenance: { ...record.provenance, caused_by } })
+      Object.assign(registration, { id, provenance: { ...record.provenance, caused_by } }, due && { not_before: { at_ms: due } })
       await call('Batch', { operations: [{ register_process: { registration } }, resumed(id, reason, key)] })
       return processAddress(id)
     },
