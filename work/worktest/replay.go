@@ -1,7 +1,6 @@
 package worktest
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -15,6 +14,7 @@ import (
 
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/internal/core/userinput"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/registry/memory"
 	"github.com/holdfast-registry/holdfast/work"
@@ -62,7 +62,10 @@ func (r Report) Err() error {
 func Replay(t *testing.T, history []byte, setup func(w *work.Worker), opts ...work.WorkerOption) Report {
 	t.Helper()
 	var h journal.History
-	err := json.Unmarshal(bytes.TrimPrefix(history, []byte("\ufeff")), &h)
+	history, err := userinput.Decode(history)
+	if err == nil {
+		err = json.Unmarshal(history, &h)
+	}
 	if err == nil && h.Record.ID == "" {
 		err = errors.New("it has no record")
 	}

@@ -7,10 +7,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"unicode/utf16"
-	"unicode/utf8"
 
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/internal/core/userinput"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/work"
 )
@@ -102,20 +101,11 @@ func (j Job) submit(ctx context.Context, r registry.Registry) (err error) {
 	return err
 }
 
-// plainText returns file as UTF-8 without a byte order mark. It accepts UTF-16 because PowerShell
-// writes that.
+// plainText returns file as valid UTF-8 without a byte order mark.
 func plainText(file []byte) ([]byte, error) {
-	if rest, ok := bytes.CutPrefix(file, []byte{0xff, 0xfe}); ok {
-		units := make([]uint16, len(rest)/2)
-		for i := range units {
-			units[i] = uint16(rest[2*i]) | uint16(rest[2*i+1])<<8
-		}
-		return []byte(string(utf16.Decode(units))), nil
+	text, err := userinput.Decode(file)
+	if err != nil {
+		return nil, err
 	}
-	for i, line := range bytes.Split(file, []byte("\n")) {
-		if !utf8.Valid(line) {
-			return nil, fmt.Errorf("line %d: the text is not UTF-8: save the file as UTF-8", i+1)
-		}
-	}
-	return bytes.TrimPrefix(file, []byte("\ufeff")), nil
+	return text, userinput.CheckUTF8(text)
 }

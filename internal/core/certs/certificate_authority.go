@@ -61,6 +61,9 @@ func OpenAuthority(certFile, keyFile string) (*Authority, error) {
 	if p.Key, err = readFile(keyFile); err != nil {
 		return nil, err
 	}
+	if err := checkKey(keyFile, p.Key); err != nil {
+		return nil, err
+	}
 	a, err := parseAuthority(p)
 	if err != nil {
 		return nil, fmt.Errorf("%s and %s: %w", certFile, keyFile, err)

@@ -289,7 +289,7 @@ func TestOpenSaysWhatIsWrong(t *testing.T) {
 		"no-such.pem":                           {CA: "no-such.pem"},
 		"n1-key.pem: found a private key":       {CA: good.Key},
 		"certs_test.go holds no certificate":    {CA: "certs_test.go"},
-		"large.pem is larger than":              {CA: large},
+		"large.pem is 1048577 bytes":            {CA: large},
 		"is not the key of":                     {good.CA, good.Cert, foreign.Key},
 		"n1.pem: the given CA did not issue":    {good.CA, foreign.Cert, foreign.Key},
 		`"old" has expired or is not yet valid`: ended,

@@ -6,28 +6,20 @@ package certs
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/tls"
 	"crypto/x509"
-	"encoding/pem"
 	"errors"
 	"fmt"
-	"io"
-	"io/fs"
 	"log/slog"
-	"os"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 )
 
-const (
-	// maxFileBytes limits the size of a PEM file, which is normally a few kilobytes.
-	maxFileBytes = 1 << 20
-	// lookInterval is the minimum time between reloads.
-	lookInterval = time.Second
-)
+// lookInterval is the minimum time between reloads.
+const lookInterval = time.Second
 
 // Files holds the paths of PEM files.
 type Files struct {
@@ -57,6 +49,8 @@ type Source struct {
 	// slow disk blocks only one caller.
 	reading sync.Mutex
 	looked  time.Time
+	// checked is the last generation whose skipped PEM blocks were logged.
+	checked uint64
 }
 
 // content is one loaded version of the files.
@@ -163,6 +157,12 @@ func (s *Source) now() *content {
 	}
 	defer s.reading.Unlock()
 	now := s.current.Load()
+	if s.checked != now.generation && s.Logger != nil {
+		s.checked = now.generation
+		if err := cmp.Or(checkBlocks(s.files.CA, now.ca), checkBlocks(s.files.Cert, now.cert)); err != nil {
+			s.Logger.Warn("ignoring part of a TLS certificate file", "error", err)
+		}
+	}
 	if time.Since(s.looked) < lookInterval {
 		return now
 	}
@@ -231,24 +231,6 @@ func (f Files) read() (*content, error) {
 	return c, nil
 }
 
-func readFile(path string) ([]byte, error) {
-	f, err := os.Open(path)
-	if errors.Is(err, fs.ErrNotExist) && strings.HasPrefix(path, "~") {
-		return nil, fmt.Errorf("%w: only a shell expands ~, so write the whole path", err)
-	}
-	if err != nil {
-		return nil, err
-	}
-	raw, err := io.ReadAll(io.LimitReader(f, maxFileBytes+1))
-	if err = errors.Join(err, f.Close()); err != nil {
-		return nil, err
-	}
-	if len(raw) > maxFileBytes {
-		return nil, fmt.Errorf("%s is larger than %d bytes: it is not a certificate file", path, maxFileBytes)
-	}
-	return raw, nil
-}
-
 func (c *content) equal(other *content) bool {
 	return bytes.Equal(c.ca, other.ca) && bytes.Equal(c.cert, other.cert) && bytes.Equal(c.key, other.key)
 }
@@ -288,6 +270,9 @@ func (c *content) parse(files Files, node string) (err error) {
 	}
 	own, err := parseCertificates(files.Cert, c.cert)
 	if err != nil {
+		return err
+	}
+	if err := checkKey(files.Key, c.key); err != nil {
 		return err
 	}
 	pair, err := tls.X509KeyPair(c.cert, c.key)
@@ -331,43 +316,4 @@ func verify(chain []*x509.Certificate, roots *x509.CertPool, usage x509.ExtKeyUs
 		}
 	}
 	return ends, authority, nil
-}
-
-// ErrOnlyKey is returned for a file that holds a private key and no certificate.
-var ErrOnlyKey = errors.New("found a private key but no certificate")
-
-// ReadCertificates returns the certificates in a file, or [ErrOnlyKey] if it holds only a key.
-func ReadCertificates(path string) ([]*x509.Certificate, error) {
-	raw, err := readFile(path)
-	if err != nil {
-		return nil, err
-	}
-	return parseCertificates(path, raw)
-}
-
-func parseCertificates(path string, raw []byte) ([]*x509.Certificate, error) {
-	var found []*x509.Certificate
-	key := false
-	for {
-		var block *pem.Block
-		if block, raw = pem.Decode(raw); block == nil {
-			break
-		}
-		if block.Type != "CERTIFICATE" {
-			key = key || strings.HasSuffix(block.Type, "PRIVATE KEY")
-			continue
-		}
-		c, err := x509.ParseCertificate(block.Bytes)
-		if err != nil {
-			return nil, fmt.Errorf("%s: %w", path, err)
-		}
-		found = append(found, c)
-	}
-	if len(found) == 0 && key {
-		return nil, fmt.Errorf("%s: %w", path, ErrOnlyKey)
-	}
-	if len(found) == 0 {
-		return nil, fmt.Errorf("%s holds no certificate: it must be a PEM file with \"BEGIN CERTIFICATE\"", path)
-	}
-	return found, nil
 }

@@ -1,0 +1,56 @@
+package certs
+
+import (
+	"log/slog"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+func TestBundlesKeepEveryCertificate(t *testing.T) {
+	a, b := string(newAuthority(t).Pair().Cert), string(newAuthority(t).Pair().Cert)
+	wide := "\xff\xfe" + strings.Join(strings.Split(a+b, ""), "\x00") + "\x00"
+	for name, content := range map[string]string{
+		"byte order marks":    "\ufeff" + a + "\ufeff" + b,
+		"no final line break": strings.TrimSpace(a) + b,
+		"carriage returns":    strings.ReplaceAll(a+b, "\n", "\r"),
+		"Latin-1 comments":    "# M\xfcller\n" + a + b,
+		"UTF-16":              wide,
+	} {
+		path := filepath.Join(t.TempDir(), "ca.pem")
+		write(t, path, []byte(content))
+		if found, err := ReadCertificates(path); len(found) != 2 {
+			t.Errorf("%s: %d certificates, %v", name, len(found), err)
+		}
+	}
+}
+
+func TestASkippedCertificateIsLoggedOnce(t *testing.T) {
+	good := string(newAuthority(t).Pair().Cert)
+	path := filepath.Join(t.TempDir(), "ca.pem")
+	write(t, path, []byte("# -----BEGIN CERTIFICATE-----\n"+good[:100]+"\n"+good))
+	source := open(t, Files{CA: path})
+	var log strings.Builder
+	source.Logger = slog.New(slog.NewTextHandler(&log, nil))
+	source.Roots()
+	source.Roots()
+	if strings.Count(log.String(), "ca.pem: line 2:") != 1 {
+		t.Errorf("the log is %q", log.String())
+	}
+}
+
+func TestAnUnusableKeyIsNotCalledAMismatch(t *testing.T) {
+	files := newFolder(t).files(Subject{"n1", RoleNode})
+	pair := newAuthority(t).Pair()
+	for content, want := range map[string]string{
+		string(pair.Cert): "holds no private key",
+		strings.ReplaceAll(string(pair.Key), "PRIVATE", "ENCRYPTED PRIVATE"): "passphrase",
+		strings.ReplaceAll(string(pair.Key), "\n", `\n`):                     "line 1: the PEM block",
+		"\n  " + string(pair.Key):                                            "line 2: the PEM block",
+	} {
+		write(t, files.Key, []byte(content))
+		if _, err := Open(files); err == nil || !strings.HasPrefix(err.Error(), files.Key) || !strings.Contains(err.Error(), want) {
+			t.Errorf("got %v, want %q", err, want)
+		}
+	}
+}
