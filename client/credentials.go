@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"io"
 	"log/slog"
 	"net"
 	"os"
@@ -17,6 +16,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/holdfast-registry/holdfast/internal/core/certs"
+	"github.com/holdfast-registry/holdfast/internal/core/userinput"
 )
 
 // TLSFiles holds the paths of the PEM files for [WithTLS].
@@ -64,7 +64,7 @@ func WithEnvironment() Option {
 		} else if token := os.Getenv("HOLDFAST_TOKEN"); token != "" {
 			o.token = &tokenSource{token: token}
 		}
-		o.cluster = cmp.Or(os.Getenv("HOLDFAST_CLUSTER"), o.cluster)
+		o.cluster = cmp.Or(strings.TrimSpace(os.Getenv("HOLDFAST_CLUSTER")), o.cluster)
 	}
 }
 
@@ -142,26 +142,40 @@ func (t *tokenSource) GetRequestMetadata(context.Context, ...string) (map[string
 
 // read reads the file, if there is one, and checks the token.
 func (t *tokenSource) read() error {
-	next := t.token
+	text, source := t.token, "the token"
 	if t.path != "" {
 		t.looked = time.Now()
-		f, err := os.Open(t.path)
+		raw, err := userinput.ReadFile(t.path, maxTokenBytes)
 		if err != nil {
 			return invalid("token", "cannot read token file: %v", err)
 		}
-		defer f.Close()
-		raw, err := io.ReadAll(io.LimitReader(f, maxTokenBytes+1))
-		if err != nil {
-			return invalid("token", "cannot read token file: %v", err)
-		}
-		next = strings.TrimSpace(string(raw))
+		text, source = string(raw), "token file "+t.path
 	}
-	if next == "" || len(next) > maxTokenBytes || strings.ContainsFunc(next, func(r rune) bool { return r <= ' ' || r > '~' }) {
-		if t.path != "" {
-			return invalid("token", "%s does not contain a valid token: expected printable ASCII without spaces", t.path)
-		}
-		return invalid("token", "invalid token: expected printable ASCII without spaces")
+	text = strings.TrimSpace(text)
+	if fault := tokenFault(text); fault != "" {
+		return invalid("token", "%s %s", source, fault)
 	}
-	t.token = next
+	t.token = text
 	return nil
+}
+
+// tokenFault says why text cannot be a token, or returns "". A node would only report such a token
+// as expired or revoked. The result never quotes the text, which is a secret.
+func tokenFault(text string) string {
+	const advice = ": give only the secret that `holdfast token create` printed"
+	switch {
+	case text == "":
+		return "is empty" + advice
+	case len(text) > maxTokenBytes:
+		return fmt.Sprintf("is %d bytes, over the limit of %d", len(text), maxTokenBytes)
+	case strings.Contains(text, "\n"):
+		return fmt.Sprintf("has %d lines", 1+strings.Count(text, "\n")) + advice
+	case strings.ContainsAny(text, `"'“”„‘’`):
+		return "contains quotation marks" + advice
+	case strings.HasPrefix(text, "$"):
+		return "starts with $, but variables are not expanded here" + advice
+	case strings.ContainsFunc(text, func(r rune) bool { return r <= ' ' || r > '~' }):
+		return "contains a space, or a character that is not printable ASCII" + advice
+	}
+	return ""
 }

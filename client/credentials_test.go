@@ -170,7 +170,7 @@ func TestTokens(t *testing.T) {
 		}
 	})
 	t.Run("AreOneWord", func(t *testing.T) {
-		for _, token := range []string{"", "a b", "a\n", "é", strings.Repeat("a", maxTokenBytes+1)} {
+		for _, token := range []string{"", "a b", "a\nb", "é", strings.Repeat("a", maxTokenBytes+1)} {
 			_, err := Dial([]string{node.addr}, WithTLS(ca), WithToken(token))
 			mustBe(t, err, registry.CodeInvalidArgument)
 		}

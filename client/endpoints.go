@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"strings"
 	"sync"
 	"time"
 
@@ -47,7 +48,7 @@ type targets struct {
 
 	mu      sync.Mutex
 	closed  bool
-	byAddr  map[string]*target
+	byAddr  map[string]*target // keys are lowercase, because host names are case-insensitive
 	given   []*target
 	current int // index in given
 	leader  *target
@@ -72,7 +73,7 @@ func newTargets(connect func(addr string) (*grpc.ClientConn, error)) *targets {
 func (t *targets) addGiven(addr string) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.byAddr[addr] != nil {
+	if t.byAddr[strings.ToLower(addr)] != nil {
 		return nil
 	}
 	added, err := t.add(addr)
@@ -90,7 +91,7 @@ func (t *targets) add(addr string) (*target, error) {
 		return nil, err
 	}
 	added := &target{addr: addr, conn: conn}
-	t.byAddr[addr] = added
+	t.byAddr[strings.ToLower(addr)] = added
 	return added, nil
 }
 
@@ -132,10 +133,10 @@ func (t *targets) learnLeader(from *target, answer registry.AnswerInfo) {
 	if t.closed || answer.LeaderAddr == "" || answer.ClusterID != "" && answer.ClusterID != t.cluster {
 		return
 	}
-	if t.leader != nil && (answer.Term < t.term || t.leader.addr == answer.LeaderAddr) {
+	if t.leader != nil && (answer.Term < t.term || strings.EqualFold(t.leader.addr, answer.LeaderAddr)) {
 		return
 	}
-	next := t.byAddr[answer.LeaderAddr]
+	next := t.byAddr[strings.ToLower(answer.LeaderAddr)]
 	if next == nil {
 		if !t.makeRoom() {
 			return

@@ -11,7 +11,9 @@ import (
 // http://127.0.0.1:7400/ui/, and takes its host and port.
 func Address(text string) (string, error) {
 	addr := strings.TrimSpace(text)
-	if scheme, rest, ok := strings.Cut(addr, "://"); ok && (scheme == "http" || scheme == "https") {
+	scheme, rest, isURL := strings.Cut(addr, "://")
+	isHTTP := isURL && (strings.EqualFold(scheme, "http") || strings.EqualFold(scheme, "https"))
+	if isHTTP {
 		addr = rest
 	}
 	addr, _, _ = strings.Cut(addr, "/")
@@ -27,6 +29,14 @@ func Address(text string) (string, error) {
 		return addr, nil // a port can have a name
 	case err == nil && port != "":
 		why = "the highest port is 65535"
+	case isURL && !isHTTP:
+		why = "leave out " + scheme + "://"
+	case strings.Contains(addr, "$"):
+		why = "variables are not expanded here"
+	case strings.ContainsAny(addr, "\r\n"):
+		why = "separate multiple addresses with commas"
+	case strings.Contains(addr, ","):
+		why = "expected a single address; where a list is allowed, leave out the quotation marks around it"
 	case strings.Count(addr, ":") > 1 && !strings.Contains(addr, "["):
 		why = "put an IPv6 address in brackets, such as [::1]:7400"
 	case strings.Trim(addr, "0123456789") == "":
@@ -36,3 +46,7 @@ func Address(text string) (string, error) {
 	}
 	return "", fmt.Errorf("%q is not host:port: %s", text, why)
 }
+
+// IsLocalhost reports whether host is the name localhost, in any case. [strings.EqualFold] would
+// also match names with non-ASCII letters, which can resolve to anything.
+func IsLocalhost(host string) bool { return strings.ToLower(host) == "localhost" }
