@@ -15,7 +15,9 @@ import (
 	"syscall"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
+	"github.com/holdfast-registry/holdfast/internal/app/config"
 	"github.com/holdfast-registry/holdfast/jepsen/run"
 	"github.com/holdfast-registry/holdfast/jepsen/worker"
 )
@@ -35,6 +37,9 @@ func execute(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 		CompletionOptions: cobra.CompletionOptions{DisableDefaultCmd: true},
 	}
 	root.AddCommand(runCommand(), checkCommand(), soakCommand(), mutantsCommand(), lookCommand(), workerCommand())
+	for _, cmd := range root.Commands() {
+		cmd.Flags().VisitAll(func(flag *pflag.Flag) { flag.Value = config.Decimal(flag.Value) })
+	}
 	root.SetArgs(args)
 	root.SetOut(stdout)
 	root.SetErr(stderr)

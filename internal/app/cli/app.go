@@ -227,6 +227,7 @@ Command-specific exit codes:
 	addGroup(root, "Testing and diagnostics", a.breakCommand(), a.benchCommand(), a.debugCommand(), a.inspectCommand())
 	a.bindVersion(root)
 	a.addCompletions(root, nil)
+	useDecimal(root)
 	return root
 }
 
@@ -251,15 +252,15 @@ func (a *app) prepare(cmd *cobra.Command, _ []string) error {
 	if err := a.loadSettings(cmd.Flags()); err != nil {
 		return err
 	}
-	if err := a.checkFolders(cmd.Flags()); err != nil {
-		return err
+	if err := a.checkGlobalFlags(); err != nil {
+		return a.blame(err)
 	}
 	a.fallsBack = !cmd.Flags().Changed("addrs")
 	dial, always := a.dial, a.clientOptions()
 	a.dial = func(addrs []string, timeout time.Duration, options ...client.Option) (server, error) {
 		return dial(addrs, timeout, append(options, always...)...)
 	}
-	return a.blame(a.checkGlobalFlags())
+	return a.checkDirectories(cmd)
 }
 
 // noun returns a command that only groups subcommands. It needs a RunE, or cobra would print the
@@ -296,6 +297,9 @@ func (a *app) calls(body func(ctx context.Context, s server, args []string) erro
 func (a *app) callsWithin(limit time.Duration, body func(ctx context.Context, s server, args []string) error) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
 		a.begun = true
+		if err := rejectNegativeDurations(cmd.Flags()); err != nil {
+			return err
+		}
 		if err := readLate(cmd.Flags()); err != nil {
 			return err
 		}

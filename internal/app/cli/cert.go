@@ -14,6 +14,7 @@ import (
 
 	"github.com/holdfast-registry/holdfast/internal/core/certs"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/internal/core/userinput"
 )
 
 func (a *app) certCommand() *cobra.Command {
@@ -208,7 +209,7 @@ func (f *certDirectory) add(ca *certs.Authority, subject certs.Subject, hosts []
 		return err
 	}
 	for _, host := range hosts {
-		if !slices.Contains(old, host) {
+		if !containsHost(old, host) {
 			return fmt.Errorf("%s exists but is not valid for %s: replace it with `cert issue --renew`", path, host)
 		}
 	}
@@ -261,7 +262,7 @@ has full access.`,
 		subject, hosts := certs.Subject{Name: client, Role: role}, []string(nil)
 		if len(node) > 0 {
 			id, _, given := strings.Cut(node[0], "=")
-			subject = certs.Subject{Name: id, Role: certs.RoleNode}
+			subject = certs.Subject{Name: strings.TrimSpace(id), Role: certs.RoleNode}
 			if given || !renew {
 				wanted, err := parseCertNodes("--node", node)
 				if err != nil {
@@ -384,13 +385,17 @@ type certNode struct {
 func parseCertNodes(flag string, entries []string) ([]certNode, error) {
 	var nodes []certNode
 	for _, entry := range entries {
-		id, host, _ := strings.Cut(strings.TrimSpace(entry), "=")
+		id, host, _ := strings.Cut(entry, "=")
+		id, host = strings.TrimSpace(id), strings.TrimSpace(host)
 		if name, _, err := net.SplitHostPort(host); err == nil {
 			host = name
 		}
 		host = strings.Trim(host, "[]")
 		if host == "" || strings.ContainsAny(host, " /=") {
 			return nil, wrongUsage(flag, "%s %q is not of the form id=host, for example n1=10.0.0.1", flag, entry)
+		}
+		if typo, _ := userinput.Typo(host); typo != "" {
+			return nil, wrongUsage(flag, "%s %q: %s", flag, entry, typo)
 		}
 		if err := checkCertName(id); err != nil {
 			return nil, err
@@ -400,16 +405,24 @@ func parseCertNodes(flag string, entries []string) ([]certNode, error) {
 			at, nodes = len(nodes), append(nodes, certNode{id: id})
 		}
 		names := []string{host}
-		if ip := net.ParseIP(host); host == "localhost" || ip != nil && ip.IsLoopback() {
+		if ip := net.ParseIP(host); rules.IsLocalhost(host) || ip != nil && ip.IsLoopback() {
 			names = []string{"localhost", "127.0.0.1", "::1", host} // all are the same machine
 		}
 		for _, name := range names {
-			if !slices.Contains(nodes[at].hosts, name) {
+			if !containsHost(nodes[at].hosts, name) {
 				nodes[at].hosts = append(nodes[at].hosts, name)
 			}
 		}
 	}
 	return nodes, nil
+}
+
+// containsHost ignores the case of host names, and the spelling of IP addresses.
+func containsHost(hosts []string, host string) bool {
+	ip := net.ParseIP(host)
+	return slices.ContainsFunc(hosts, func(other string) bool {
+		return strings.EqualFold(other, host) || ip != nil && ip.Equal(net.ParseIP(other))
+	})
 }
 
 // checkCertName rejects names that are not valid file names, or that would collide with the files

@@ -158,7 +158,7 @@ never drops; otherwise it is removed first. If the command exits early, run it a
 	require(cmd, "with")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		id, addr, ok := strings.Cut(with, "=")
-		if !ok || id == "" || addr == "" || id == args[0] {
+		if id = strings.TrimSpace(id); !ok || id == "" || addr == "" || id == args[0] {
 			return wrongUsage("--with", "--with %q must name a different node as id=host:port, for example n4=10.0.0.4:7400", with)
 		}
 		addr, err := rules.Address(addr)

@@ -3,6 +3,7 @@ package cli
 import (
 	"errors"
 	"fmt"
+	"log/slog"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/holdfast-registry/holdfast/internal/app/config"
 	"github.com/holdfast-registry/holdfast/internal/app/node"
+	"github.com/holdfast-registry/holdfast/registry"
 )
 
 func (a *app) configCommand() *cobra.Command {
@@ -52,6 +54,11 @@ configuration file.`,
 func (a *app) bindSettings(cmd *cobra.Command) *config.Settings {
 	settings := config.Bind(cmd.Flags(), &a.tls)
 	require(cmd, "id", "data-dir", "addr")
+	cmd.PreRun = func(cmd *cobra.Command, _ []string) {
+		for _, warning := range settings.Warnings() {
+			a.warnOfSetting(cmd, warning.Err)
+		}
+	}
 	return settings
 }
 
@@ -63,6 +70,14 @@ func (a *app) nodeConfig(settings *config.Settings) (node.Config, error) {
 	}
 	resolved.Version = currentVersion().Version
 	return resolved, nil
+}
+
+// warnOfSetting logs a setting that looks mistyped, but that a node with data depends on.
+func (a *app) warnOfSetting(cmd *cobra.Command, problem *registry.Error) {
+	// With --output json, callers of other commands parse stderr as a single object.
+	if log, err := a.nodeLog(slog.LevelWarn); err == nil && (a.output == outputText || cmd.Name() == "serve") {
+		log.Logger().Warn("setting looks mistyped; using it as written", "problem", a.sources.Locate(problem).Message)
+	}
 }
 
 // loadSettings sets the flags that are still unset from the environment and the configuration file.

@@ -180,7 +180,7 @@ func TestConfigurationFilesAreRefused(t *testing.T) {
 		{"for bytes without their unit", complete + "state-quota: 4\n", []string{":7", "state-quota", "4GiB"}},
 		{"for a text as a number", complete + "snapshot-entries: many\n", []string{"snapshot-entries", "not a whole number"}},
 		{"for a fraction as a number", complete + "snapshot-entries: 1.5\n", []string{"snapshot-entries", "not a whole number"}},
-		{"for a negative number", complete + "trailing-logs: -1\n", []string{"trailing-logs", "not a whole number"}},
+		{"for a negative number", complete + "trailing-logs: -1\n", []string{"trailing-logs", "must not be negative"}},
 		{"for an unknown unit", complete + "snapshot-bytes: 1 parsec\n", []string{"snapshot-bytes", "256MiB"}},
 		{"for too many bytes", complete + "snapshot-bytes: 18446744073709551615GiB\n", []string{"snapshot-bytes"}},
 		{"for a text as a boolean", complete + "pprof: yes\n", []string{"pprof", "neither true nor false"}},

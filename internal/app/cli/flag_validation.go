@@ -2,12 +2,14 @@ package cli
 
 import (
 	"errors"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
 
+	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"github.com/holdfast-registry/holdfast/internal/app/config"
 )
 
 // Flag types, as named by [pflag.Value.Type].
@@ -31,7 +33,7 @@ func refuseValue(flag *pflag.Flag, text string, refusal error) error {
 	case kindBool:
 		return errors.New(strconv.Quote(text) + " is neither true nor false")
 	case kindNumber, kindSmall, kindCount, kindNatural:
-		return errors.New(strconv.Quote(text) + " is not a whole number, or is out of range")
+		return errors.New(strconv.Quote(text) + " " + integerFault(text, refusal))
 	case kindRate:
 		return errors.New(strconv.Quote(text) + " is not a number")
 	case kindDuration:
@@ -41,6 +43,45 @@ func refuseValue(flag *pflag.Flag, text string, refusal error) error {
 		return errors.New(strconv.Quote(text) + " is not a duration: write " + suggestDuration(text))
 	}
 	return refusal
+}
+
+// integerFault says why an integer flag rejected text.
+func integerFault(text string, err error) string {
+	n, notInteger := strconv.ParseInt(text, 10, 64)
+	switch {
+	case errors.Is(err, strconv.ErrRange):
+		return "is out of range"
+	case notInteger == nil && n < 0:
+		return "must not be negative"
+	}
+	return "is not a whole number: use digits only, such as 10000"
+}
+
+// useDecimal applies [config.Decimal] to the flags of cmd and its subcommands.
+func useDecimal(cmd *cobra.Command) {
+	cmd.LocalFlags().VisitAll(func(flag *pflag.Flag) {
+		switch value := flag.Value.(type) {
+		case *field: // has its own parser
+		case *recordingValue:
+			value.Value = config.Decimal(value.Value)
+		default:
+			flag.Value = config.Decimal(value)
+		}
+	})
+	for _, child := range cmd.Commands() {
+		useDecimal(child)
+	}
+}
+
+// rejectNegativeDurations covers the client commands that have no check of their own, and would
+// treat a negative duration as zero.
+func rejectNegativeDurations(flags *pflag.FlagSet) (failure error) {
+	flags.Visit(func(flag *pflag.Flag) {
+		if d, err := flags.GetDuration(flag.Name); err == nil && d < 0 {
+			failure = wrongUsage("--"+flag.Name, "--%s must not be negative", flag.Name)
+		}
+	})
+	return failure
 }
 
 // timeWords lists common unit names that [time.ParseDuration] does not accept.
@@ -70,17 +111,5 @@ func suggestDuration(text string) string {
 			}
 		}
 	}
-	return "500ms, 30s, 15m or 24h"
-}
-
-// checkFolders rejects a leading ~ in directory flags, which it recognizes by the placeholder in
-// their usage. Only a shell expands ~, and not in --flag=~/x, so the command would create a
-// directory named "~".
-func (a *app) checkFolders(flags *pflag.FlagSet) (refusal error) {
-	flags.VisitAll(func(flag *pflag.Flag) {
-		if kind, _ := pflag.UnquoteUsage(flag); slices.Contains([]string{"directory", "dir", "folder"}, kind) && strings.HasPrefix(flag.Value.String(), "~") {
-			refusal = a.blame(wrongUsage("--"+flag.Name, "--%s %s: ~ is not expanded here; use the full path", flag.Name, flag.Value))
-		}
-	})
-	return refusal
+	return "500ms, 30s, 15m or 24h; the largest unit is h, and the maximum 2562047h"
 }

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"os"
 	"strings"
@@ -16,6 +15,7 @@ import (
 	"github.com/holdfast-registry/holdfast/client"
 	"github.com/holdfast-registry/holdfast/internal/app/config"
 	"github.com/holdfast-registry/holdfast/internal/app/node"
+	"github.com/holdfast-registry/holdfast/internal/core/userinput"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -69,8 +69,9 @@ func (a *app) bindGlobalFlags(flags *pflag.FlagSet) {
 
 func (a *app) checkGlobalFlags() error {
 	for _, word := range []*string{&a.output, &a.logFormat, &a.logLevel} {
-		*word = strings.ToLower(*word)
+		*word = strings.ToLower(strings.TrimSpace(*word))
 	}
+	a.cluster = strings.TrimSpace(a.cluster)
 	switch {
 	case a.output != outputText && a.output != outputJSON:
 		return wrongUsage("--output", "--output must be text or json, not %q", a.output)
@@ -124,11 +125,13 @@ func (a *app) readJSON(flag, text string) (registry.JSON, error) {
 	var err error
 	switch {
 	case text == "-":
-		raw, err = readBounded(a.stdin)
+		raw, err = userinput.Read(a.stdin, "stdin", registry.MaxRequestBytes)
 	case strings.HasPrefix(text, "@"):
-		raw, err = readFile(text[1:])
+		raw, err = userinput.ReadFile(text[1:], registry.MaxRequestBytes)
 	}
-	if err != nil {
+	if large := new(userinput.TooLargeError); errors.As(err, &large) {
+		return nil, jsonTooLarge(flag, large)
+	} else if err != nil {
 		return nil, wrongUsage(flag, "%s: %v", flag, err)
 	}
 	// A file usually ends with a newline.
@@ -140,24 +143,23 @@ func (a *app) readJSON(flag, text string) (registry.JSON, error) {
 		if _, missing := os.Stat(text); missing == nil {
 			return nil, wrongUsage(flag, "%s: %q is a file: use @%s to read it", flag, text, text)
 		}
+		if registry.CodeOf(err) == registry.CodeInvalidArgument && bytes.ContainsAny(value, "“”") && !bytes.Contains(value, []byte(`"`)) {
+			return nil, wrongUsage(flag, `%s: use straight quotes (") instead of curly ones`, registry.AsError(err).Message)
+		}
 		return nil, badFlag(flag, err)
 	}
 	return value, nil
 }
 
-func readFile(path string) ([]byte, error) {
-	f, err := os.Open(path)
-	if err != nil {
-		return nil, err
+// jsonTooLarge reports input that was not read to its end, with the limit of a JSON value. The limit
+// for reading is higher, to allow for UTF-16 and surrounding whitespace.
+func jsonTooLarge(flag string, large *userinput.TooLargeError) *usageError {
+	large.Limit = registry.MaxJSONBytes
+	fields := registry.Fields{Field: flag, Limit: new(uint64(large.Limit))}
+	if large.Size > 0 {
+		fields.Value = new(uint64(large.Size))
 	}
-	raw, err := readBounded(f)
-	return raw, errors.Join(err, f.Close())
-}
-
-// readBounded reads at most one byte more than the size limit, so that the later size check rejects
-// an oversized value.
-func readBounded(r io.Reader) ([]byte, error) {
-	return io.ReadAll(io.LimitReader(r, registry.MaxRequestBytes+1))
+	return &usageError{err: registry.Errorf(registry.CodeTooLarge, fields, "%s: %v", flag, large)}
 }
 
 // fenceFlags holds --lease-token and --fencing-token for commands whose write can be fenced.

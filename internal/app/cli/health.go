@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-registry/holdfast/internal/app/config"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
 )
 
 type healthReport struct {
@@ -40,10 +41,11 @@ but do not restart it.`,
 	cmd.Flags().BoolVar(&ready, "ready", false, "check readiness (the node can serve reads) instead of liveness")
 	config.FromEnv(cmd.Flags(), "http-addr")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		host, port, err := net.SplitHostPort(httpAddr)
+		addr, err := rules.Address(httpAddr)
 		if err != nil {
-			return a.blame(wrongUsage("--http-addr", "--http-addr %q is not host:port, for example 127.0.0.1:8400", httpAddr))
+			return a.blame(wrongUsage("--http-addr", "--http-addr %v", err))
 		}
+		host, port, _ := net.SplitHostPort(addr)
 		if ip := net.ParseIP(host); host == "" || ip != nil && ip.IsUnspecified() {
 			host = "127.0.0.1"
 		}

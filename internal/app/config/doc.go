@@ -13,5 +13,7 @@
 // and [Settings.Resolve] to obtain a validated [node.Config]. [Sources.Effective] lists the result
 // for "holdfast config show".
 //
+// Values are taken literally: nothing expands variables or ~.
+//
 // An invalid setting is reported as an [*Error].
 package config

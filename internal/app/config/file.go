@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
+	"io/fs"
 	"regexp"
 	"slices"
 	"strconv"
@@ -13,6 +13,8 @@ import (
 
 	"github.com/spf13/pflag"
 	"go.yaml.in/yaml/v3"
+
+	"github.com/holdfast-registry/holdfast/internal/core/userinput"
 )
 
 // maxConfigBytes limits the size of a configuration file.
@@ -43,27 +45,29 @@ func (c *configFile) errorf(line int, key, format string, args ...any) error {
 }
 
 func (c *configFile) read() error {
-	f, err := os.Open(c.name)
-	if err != nil {
+	content, err := userinput.ReadFile(c.name, maxConfigBytes)
+	if system := new(fs.PathError); errors.As(err, &system) {
 		return transient("--config", "--config: %v", err)
+	} else if err != nil {
+		return invalid("", "%v", err)
 	}
-	content, err := io.ReadAll(io.LimitReader(f, maxConfigBytes+1))
-	if err = errors.Join(err, f.Close()); err != nil {
-		return transient("--config", "--config: %v", err)
-	}
-	if len(content) > maxConfigBytes {
-		return c.errorf(0, "", "file is larger than %d bytes", maxConfigBytes)
+	if err := userinput.CheckUTF8(content); err != nil {
+		return c.errorf(0, "", "%v", err)
 	}
 	decoder := yaml.NewDecoder(bytes.NewReader(content))
 	var document yaml.Node
 	switch err := decoder.Decode(&document); {
 	case errors.Is(err, io.EOF):
-		return c.errorf(0, "", "file is empty; %s", c.allowedKeys())
+		return c.errorf(0, "", "file is empty, or has only comments; %s", c.allowedKeys())
 	case err != nil:
 		return c.syntaxError(content, err)
 	}
-	if err := decoder.Decode(new(yaml.Node)); !errors.Is(err, io.EOF) {
-		return c.errorf(0, "", "file contains more than one YAML document")
+	var second yaml.Node
+	switch err := decoder.Decode(&second); {
+	case err == nil:
+		return c.errorf(second.Line, "", "file contains more than one YAML document")
+	case !errors.Is(err, io.EOF):
+		return c.syntaxError(content, err)
 	}
 	root := document.Content[0]
 	if root.Kind != yaml.MappingNode {
@@ -80,11 +84,34 @@ func (c *configFile) read() error {
 // yamlLine extracts the line number from an error of the parser.
 var yamlLine = regexp.MustCompile(`^yaml: line (\d+): `)
 
-func (c *configFile) syntaxError(content []byte, err error) error {
+// yamlMistakes lists common mistakes that the parser reports on another line, or on none, and in
+// terms of its grammar.
+var yamlMistakes = []struct {
+	line   *regexp.Regexp
+	advice string
+}{
+	{regexp.MustCompile(`^ *\t\s*[^\s#]`), "line is indented with a tab: use spaces"},
+	{regexp.MustCompile(`^[ \w-]*:?\x{a0}`), "line contains a no-break space: use ordinary spaces"},
+	{regexp.MustCompile(`^[\w-]+(:[^\s]| *=)`), "expected a colon and a space after the key, as in `id: n1`"},
+	{regexp.MustCompile(`^ *(- |[\w.-]+:) *\[[^\]]*\]:`), `put an IPv6 address in quotes, such as "[::1]:7400"`},
+	{regexp.MustCompile("^```"), "remove the Markdown code fence"},
+}
+
+// findMistake returns the first of yamlMistakes in a file that could not be parsed, or nil.
+func (c *configFile) findMistake(content []byte) error {
 	for i, line := range bytes.Split(content, []byte{'\n'}) {
-		if text := bytes.TrimLeft(line, " \t"); len(text) > 0 && bytes.ContainsRune(line[:len(line)-len(text)], '\t') {
-			return c.errorf(i+1, "", "line is indented with a tab: use spaces")
+		for _, mistake := range yamlMistakes {
+			if mistake.line.Match(line) {
+				return c.errorf(i+1, "", "%s", mistake.advice)
+			}
 		}
+	}
+	return nil
+}
+
+func (c *configFile) syntaxError(content []byte, err error) error {
+	if mistake := c.findMistake(content); mistake != nil {
+		return mistake
 	}
 	line, text := 0, err.Error()
 	if at := yamlLine.FindStringSubmatch(text); at != nil {
@@ -104,9 +131,7 @@ func (c *configFile) readEntry(key, value *yaml.Node) error {
 			return c.errorf(key.Line, key.Value, "duplicate key, already set on line %d", earlier.line)
 		}
 	}
-	if value.Kind == yaml.AliasNode {
-		value = value.Alias
-	}
+	value = resolveAlias(value)
 	text := value.Value
 	switch {
 	case key.Value == "peers" && value.Kind != yaml.ScalarNode:
@@ -123,18 +148,38 @@ func (c *configFile) readEntry(key, value *yaml.Node) error {
 	return nil
 }
 
-// peers converts a mapping of IDs to addresses, or a list of id=address, to the syntax of --peers.
+func resolveAlias(node *yaml.Node) *yaml.Node {
+	if node.Kind == yaml.AliasNode {
+		return node.Alias
+	}
+	return node
+}
+
+// peers converts a mapping of IDs to addresses, or a list of `id=address` or `id: address`, to the
+// syntax of --peers.
 func (c *configFile) peers(value *yaml.Node) (string, error) {
+	entries := slices.Collect(slices.Chunk(value.Content, 2))
+	if value.Kind == yaml.SequenceNode {
+		entries = nil
+		for _, item := range value.Content {
+			entry := []*yaml.Node{item}
+			if item.Kind == yaml.MappingNode && len(item.Content) == 2 {
+				entry = item.Content
+			}
+			entries = append(entries, entry)
+		}
+	}
 	var peers []string
-	for i, entry := range value.Content {
-		if entry.Kind != yaml.ScalarNode || entry.Tag == "!!null" {
-			return "", c.errorf(entry.Line, "peers", "each entry needs an ID and an address, such as `n1: 10.0.0.1:7400`")
+	for _, entry := range entries {
+		var parts []string
+		for _, part := range entry {
+			scalar := resolveAlias(part)
+			if scalar.Kind != yaml.ScalarNode || scalar.Tag == "!!null" {
+				return "", c.errorf(part.Line, "peers", "each entry needs an ID and an address, such as `n1: 10.0.0.1:7400`")
+			}
+			parts = append(parts, scalar.Value)
 		}
-		if value.Kind == yaml.MappingNode && i%2 == 1 {
-			peers[i/2] += "=" + entry.Value
-		} else {
-			peers = append(peers, entry.Value)
-		}
+		peers = append(peers, strings.Join(parts, "="))
 	}
 	return strings.Join(peers, ","), nil
 }

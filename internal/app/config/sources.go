@@ -91,7 +91,7 @@ func (s Sources) loadEnv(flags *pflag.FlagSet, lookupEnv func(string) (string, b
 		if !ok || value == "" {
 			return
 		}
-		if err := flags.Set(flag.Name, value); err != nil {
+		if err := set(flags, flag, value); err != nil {
 			failure = invalid(variable, "environment variable %s: %v", variable, explain(flag, value, errors.Unwrap(err)))
 			return
 		}
@@ -114,12 +114,21 @@ func (s Sources) loadFile(flags *pflag.FlagSet, explain ExplainFunc) error {
 		if flag.Changed {
 			continue
 		}
-		if err := flags.Set(value.key, value.text); err != nil {
+		if err := set(flags, flag, value.text); err != nil {
 			return file.errorf(value.line, value.key, "%v", explain(flag, value.text, errors.Unwrap(err)))
 		}
 		s[value.key] = Source{SourceFile, file.name + ":" + strconv.Itoa(value.line)}
 	}
 	return nil
+}
+
+// set ignores whitespace around numbers, durations and booleans, such as the carriage return from an
+// environment file. A string is left alone, because it may name an existing node or directory.
+func set(flags *pflag.FlagSet, flag *pflag.Flag, text string) error {
+	if flag.Value.Type() != "string" {
+		text = strings.TrimSpace(text)
+	}
+	return flags.Set(flag.Name, text)
 }
 
 // Locate prefixes an error about a flag with the variable, or the file and line, that set the flag.

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"errors"
 	"io/fs"
 	"net"
@@ -19,6 +20,14 @@ import (
 // Resolve validates the settings and converts them to the configuration of a node. It reads the TLS
 // files, if there are any. The caller adds what is not a setting, such as the logger and the version.
 func (s *Settings) Resolve() (node.Config, error) {
+	switch typos := s.typos(); {
+	case s.id == "":
+		return node.Config{}, invalid("--id", "--id is empty: name this node, for example n1")
+	case s.dataDir == "":
+		return node.Config{}, invalid("--data-dir", "--data-dir is empty: name a directory, for example /var/lib/holdfast")
+	case len(typos) > 0 && !s.hasData():
+		return node.Config{}, typos[0]
+	}
 	if err := s.checkTLS(); err != nil {
 		return node.Config{}, err
 	}
@@ -62,9 +71,12 @@ func checkBind(flag string, given *string, safe bool) error {
 		return invalid(flag, "%s %v", flag, err)
 	}
 	*given = addr
-	host, _, _ := net.SplitHostPort(addr)
+	host, port, _ := net.SplitHostPort(addr)
+	if _, err := net.LookupPort("tcp", port); err != nil {
+		return invalid(flag, "%s %q: %s", flag, addr, addressTypo(addr))
+	}
 	ip := net.ParseIP(host)
-	if safe || host == "localhost" || ip != nil && ip.IsLoopback() {
+	if safe || rules.IsLocalhost(host) || ip != nil && ip.IsLoopback() {
 		return nil
 	}
 	return invalid(flag, "%s %s is reachable from other machines, and without TLS callers are not authenticated: "+
@@ -132,10 +144,10 @@ func (s *Settings) membership() (peers []node.Peer, advertise string, err error)
 }
 
 func (s *Settings) advertised() string {
-	if s.advertise != "" {
-		return s.advertise
+	if addr, err := rules.Address(s.advertise); err == nil {
+		return addr
 	}
-	return s.addr
+	return cmp.Or(s.advertise, s.addr)
 }
 
 // checkReachable rejects addresses that can be bound but not dialed.
