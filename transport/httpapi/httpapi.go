@@ -127,7 +127,7 @@ func (h *handler) fromElsewhere(r *http.Request) *registry.Error {
 	// DNS rebinding can point another site's host name at the loopback address.
 	host := hostOf(r.Host)
 	local, _ := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr)
-	if r.TLS == nil && local != nil && local.IP.IsLoopback() && host != "localhost" && net.ParseIP(host) == nil {
+	if r.TLS == nil && local != nil && local.IP.IsLoopback() && !rules.IsLocalhost(host) && net.ParseIP(host) == nil {
 		return registry.Errorf(registry.CodePermissionDenied, registry.Fields{}, "this node listens on loopback only: use the host name localhost, not %q", rules.CutText(host, 64))
 	}
 	return nil
