@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-registry/holdfast/cluster/internal/health"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -57,7 +58,7 @@ func (w *bootstrapState) next() step {
 		}
 	}
 	if len(w.peers) == 0 {
-		return step{reason: fmt.Sprintf("%s is waiting to be added to a cluster: holdfast cluster add --id %s --addr ITS-ADDRESS", w.id, w.id)}
+		return step{reason: fmt.Sprintf("%s is waiting to be added to a cluster: holdfast cluster add --id %s --addr ITS-ADDRESS", w.id, rules.ShellWord(w.id))}
 	}
 	leavesOut := slices.Clone(w.leavesOut)
 	first, met, missing := w.id, 1, ""
@@ -110,12 +111,12 @@ func (w *bootstrapState) outside(member string, h *heard) string {
 			"start the missing nodes with their data directories or, if those are lost, see: holdfast recover --help", h.ClusterID, w.id, member, h.Status.LastLogIndex)
 	case h.Standing == standingOtherInstance:
 		return fmt.Sprintf("cluster %s knows %s with a different data directory: this node lost its data; start it with a new ID, an empty data directory and --join, then run: "+
-			"holdfast cluster replace %s --with NEW-ID=ADDRESS", h.ClusterID, w.id, w.id)
+			"holdfast cluster replace --with NEW-ID=ADDRESS %s", h.ClusterID, w.id, rules.ShellOperand(w.id))
 	case h.Standing == standingRemoved:
 		return fmt.Sprintf("%s was removed from cluster %s, and its ID cannot be reused: start this node with a new ID, an empty data directory and --join, then run: "+
 			"holdfast cluster add --id NEW-ID --addr ADDRESS", w.id, h.ClusterID)
 	default:
-		return fmt.Sprintf("%s belongs to cluster %s, of which %s is not a member: holdfast cluster add --id %s --addr ITS-ADDRESS", member, h.ClusterID, w.id, w.id)
+		return fmt.Sprintf("%s belongs to cluster %s, of which %s is not a member: holdfast cluster add --id %s --addr ITS-ADDRESS", member, h.ClusterID, w.id, rules.ShellWord(w.id))
 	}
 }
 

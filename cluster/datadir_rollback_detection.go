@@ -7,6 +7,7 @@ import (
 	"fmt"
 
 	"github.com/holdfast-registry/holdfast/fsm"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -48,8 +49,8 @@ func (n *Node) checkRecord(by string, known recordedLog) error {
 	}
 	return fmt.Errorf("%w: %s. It lacks votes or writes that %s acknowledged, and using it could lose them. "+
 		"Start %s with its latest data directory. If that is lost and the cluster has a quorum, start this machine with a new ID, an empty data directory and --join, then run: "+
-		"holdfast cluster replace %s --with NEW-ID=ADDRESS. If a majority is lost, recover from the directory with the most entries; see: holdfast recover --help",
-		ErrOldCopy, more, n.config.ID, n.config.ID, n.config.ID)
+		"`holdfast cluster replace --with NEW-ID=ADDRESS %s`. If a majority is lost, recover from the directory with the most entries; see: holdfast recover --help",
+		ErrOldCopy, more, n.config.ID, n.config.ID, rules.ShellOperand(n.config.ID))
 }
 
 // checkDataDir rejects a duplicated or rolled-back data directory before Raft may contact peers.

@@ -47,7 +47,7 @@ func (n *Node) AddMember(ctx context.Context, id, addr string, force bool) error
 			return err // the client retries on the next leader
 		} else if err != nil {
 			return registry.Errorf(registry.CodeOutcomeUnknown, registry.Fields{},
-				"%s was added as a non-voter but has not caught up: %v; repeat the command to resume, or run `holdfast cluster remove %s` to undo it", id, err, id)
+				"%s was added as a non-voter but has not caught up: %v; repeat the command to resume, or run `holdfast cluster remove %s` to undo it", id, err, rules.ShellOperand(id))
 		}
 		again, err := n.promote(ctx, id, addr, configuration, force)
 		if !again {

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -53,7 +54,7 @@ func Essential(kind string) bool { return renewals[kind].essential }
 
 // NodeRenewalAdvice explains how to renew the certificate of a node.
 func NodeRenewalAdvice(nodeID string) string {
-	return strings.ReplaceAll(renewals[registry.CredentialNode].advice, "NAME", nodeID)
+	return strings.ReplaceAll(renewals[registry.CredentialNode].advice, "NAME", rules.ShellWord(nodeID))
 }
 
 // credentials reports failed certificate reloads, and certificates and tokens that expire soon.
@@ -92,7 +93,7 @@ func (c *Checker) credentials() {
 		if known.Kind == registry.CredentialNode {
 			node = known.Name
 		}
-		own := strings.NewReplacer("NAME", known.Name, "ROLE", known.Role)
-		c.add(severity, r.check, node, fmt.Sprintf("%s %s on %s", own.Replace(r.text), verb, atMs(known.EndsMs)), own.Replace(r.advice))
+		advice := strings.NewReplacer("NAME", rules.ShellWord(known.Name), "ROLE", rules.ShellWord(known.Role)).Replace(r.advice)
+		c.add(severity, r.check, node, fmt.Sprintf("%s %s on %s", strings.ReplaceAll(r.text, "NAME", known.Name), verb, atMs(known.EndsMs)), advice)
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -28,7 +29,7 @@ func (c *Checker) lost(m *registry.MemberStatus) {
 		text += ": " + DescribeDivergence(&m.Lost)
 	}
 	c.add(registry.SeverityCritical, "history", m.ID, text,
-		"on the host of "+m.ID+", review the lost writes: holdfast inspect --data-dir "+m.Lost.Folder+" ; resubmit them, then delete that directory")
+		"on the host of "+m.ID+", review the lost writes, resubmit them, then delete their directory. To list them: holdfast inspect --data-dir "+rules.ShellWord(m.Lost.Folder))
 }
 
 // missing reports writes that clients have seen and the cluster has lost.

@@ -165,9 +165,9 @@ func (a *app) emitRecovered(r recovered, nodeID string, err error) error {
 		t.line("")
 		t.line("The old cluster's tokens are invalid. Once " + nodeID + " is running, recreate these with an operator certificate and redistribute them:")
 		for _, token := range r.VoidTokens {
-			command := fmt.Sprintf("  holdfast token create --name %s --role %s", rules.ShellWord(oneLine(token.Name)), token.Role)
+			command := fmt.Sprintf("  holdfast token create --name %s --role %s", rules.ShellWord(token.Name), token.Role)
 			if len(token.Kinds) > 0 {
-				command += " --kinds " + rules.ShellWord(oneLine(strings.Join(token.Kinds, ",")))
+				command += " --kinds " + rules.ShellWord(strings.Join(token.Kinds, ","))
 			}
 			t.line(command)
 		}

@@ -9,6 +9,8 @@ import (
 	"os"
 	"path/filepath"
 	"syscall"
+
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
 )
 
 // asOwner calls write, which writes into dir. When running as root it does so as the directory's
@@ -34,7 +36,7 @@ func (id identity) asOwner(dir string, write func() error) error {
 	}
 	err := write()
 	if errors.Is(err, fs.ErrPermission) {
-		err = fmt.Errorf("%w; user %d owns the directory, and must also own its files (chown -R %d:%d %s) and be able to enter its parent directories", err, user, user, group, dir)
+		err = fmt.Errorf("%w; user %d owns the directory, and must also own its files (chown -R %d:%d %s) and be able to enter its parent directories", err, user, user, group, rules.ShellOperand(dir))
 	}
 	return errors.Join(err, id.become(0, os.Getgid()))
 }

@@ -52,7 +52,7 @@ which keeps the ID and the step results.`,
 			return a.showRecord(*earlier, nil)
 		}
 		if preview, err := s.PreviewContinue(ctx, record.ID, registry.Continuation{}); err == nil && a.output == outputText {
-			fmt.Fprintln(a.stderr, oneLine(fmt.Sprintf("this copy reruns every step under a new ID; %s %s continue %s would keep the ID and %s", a.program, n.name, record.ID, previewText(preview))))
+			fmt.Fprintln(a.stderr, oneLine(fmt.Sprintf("this copy reruns every step under a new ID; %s %s continue %s would keep the ID and %s", a.program, n.name, rules.ShellOperand(record.ID), previewText(preview))))
 		}
 		return a.showRecord(s.RegisterProcess(ctx, next))
 	})

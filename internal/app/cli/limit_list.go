@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -75,7 +76,7 @@ func (a *app) limitsWithKeys(ctx context.Context, s server) (records []registry.
 			return nil, nil, err
 		}
 		if len(keys) > busiestKeys {
-			notes = append(notes, "to list all "+counted(len(keys), "key")+" of this prefix: "+a.program+" limit list "+limit.Key)
+			notes = append(notes, "to list all "+counted(len(keys), "key")+" of this prefix: "+a.program+" limit list "+rules.ShellOperand(limit.Key))
 			slices.SortStableFunc(keys, func(a, b registry.LimitRecord) int { return cmp.Compare(b.HeldBack+b.Running, a.HeldBack+a.Running) })
 			keys = keys[:busiestKeys]
 		}

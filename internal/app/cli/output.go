@@ -14,6 +14,7 @@ import (
 	"time"
 	"unicode"
 
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -163,13 +164,7 @@ func (a *app) report(err error, asJSON bool) {
 func (a *app) nextStep(e *registry.Error) string {
 	call := func(command string) string { return a.program + " " + command }
 	n := cmp.Or(a.subject, processSubject)
-	process, session := e.Fields.ProcessID, e.Fields.SessionID
-	if process == "" {
-		process = "ID"
-	}
-	if session == "" {
-		session = "SESSION"
-	}
+	process, session := rules.ShellOperand(cmp.Or(e.Fields.ProcessID, "ID")), rules.ShellWord(cmp.Or(e.Fields.SessionID, "SESSION"))
 	switch e.Code {
 	case registry.CodeNotFound:
 		if e.Fields.Field == "bulk" {
@@ -184,7 +179,7 @@ func (a *app) nextStep(e *registry.Error) string {
 	case registry.CodeTerminal:
 		return "to see its outcome: " + call(n.name+" get "+process)
 	case registry.CodeUndeclaredEvent, registry.CodePayloadRejected:
-		return "to see the declared event types: " + call(n.name+" get "+process+" --output json")
+		return "to see the declared event types: " + call(n.name+" get --output json "+process)
 	case registry.CodeMissingReplayKey:
 		return "add an idempotency key, and reuse it on retries: --replay-key KEY"
 	case registry.CodeReplayConflict:
@@ -192,7 +187,7 @@ func (a *app) nextStep(e *registry.Error) string {
 	case registry.CodeFenced:
 		return "nothing was changed; to see the current lease holder: " + call("lease get "+process)
 	case registry.CodeLeaseExpired:
-		return "to claim it again if it is free: " + call("lease claim "+process+" --owner OWNER --ttl 30s")
+		return "to claim it again if it is free: " + call("lease claim --owner OWNER --ttl 30s "+process)
 	case registry.CodeNoLeader:
 		next := "nothing was changed. Tried: " + strings.Join(a.addrs, ", ") + "."
 		if slices.ContainsFunc(a.addrs, func(addr string) bool { return strings.Contains(e.Message, ": "+addr+" ") }) {

@@ -167,7 +167,7 @@ func TestAWipedNodeUnderItsOldIDIsRefused(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.StartNode(wiped, dirs[id])
-	logs.await(t, "this node lost its data", "cluster replace "+id)
+	logs.await(t, "this node lost its data", "cluster replace --with NEW-ID=ADDRESS "+id)
 	status, err := c.Nodes[wiped].NodeStatus(t.Context())
 	if err != nil || status.AppliedIndex > 1 || status.Revision != 0 {
 		t.Fatalf("the wiped node got entries: %+v, %v", status, err)

@@ -5,7 +5,7 @@ import { call, losesDigits, now } from './api.js'
 import { ask, random } from './ask.js'
 import { field, h } from './dom.js'
 import { processAddress } from './rows.js'
-import { fromField, short, toField } from './text.js'
+import { fromField, shellOperand, short, toField } from './text.js'
 import { count, list } from './words.js'
 
 const names = (all) => list(all.map((name) => short(name)))
@@ -77,7 +77,7 @@ function again(record) {
     fields: succeeded ? [] : [h('label', { class: 'check' }, h('input', { type: 'checkbox', name: 'another', value: '1' }), h('span', {}, 'Start another copy, regardless of earlier retries'))],
     async act({ reason, another }, key) {
       const registration = registrationOf(record)
-      if (losesDigits(registration)) throw new Error(`This browser cannot preserve large numbers in the input. Run: holdfast job retry ${record.id}`)
+      if (losesDigits(registration)) throw new Error(`This browser cannot preserve large numbers in the input. Run: holdfast job retry ${shellOperand(record.id)}`)
       const { id, caused_by, earlier } = succeeded ? { id: `${record.id}-${unique}`, caused_by: causeOf(record.id) } : await nextRetry(record, another && unique)
       if (earlier) return processAddress(earlier.id)
       Object.assign(registration, { id, provenance: { ...record.provenance, caused_by } })

@@ -47,11 +47,17 @@ export function nodesTold(cluster) {
   return { trouble, text: cluster.members.length === 1 ? 'The only node is up.' : `All ${cluster.members.length} nodes are up, and ${cluster.leader} is the leader.` }
 }
 
+// adviceText sets a final command apart, without the period that would be copied along with it.
+function adviceText(advice) {
+  const [, lead, command] = /^(|.*?: )(holdfast .*)$/.exec(advice) ?? []
+  return command ? [lead && sentence(lead).slice(0, -1), h('code', {}, command)] : sentence(advice)
+}
+
 // findings lists what is wrong with the cluster, and what to do about it.
 export function findings(found) {
   return h('ul', { class: 'findings' }, found.map(({ severity, check, node, text, advice }) => h('li', { 'data-key': `${check} ${node}`, class: severity },
     h('svg', { class: `mark ${severity === 'notice' ? '' : 'failed'}`, viewBox: '0 0 16 16', 'aria-hidden': 'true' }, h('path', { d: 'M8 3v6.5M8 13v.01' })),
-    h('div', {}, h('p', {}, node ? [h('b', {}, node), ' ', reason(text).replace(/^it /, '')] : sentence(text)), h('p', { class: 'detail' }, /^holdfast /.test(advice) ? h('code', {}, advice) : sentence(advice))))))
+    h('div', {}, h('p', {}, node ? [h('b', {}, node), ' ', reason(text).replace(/^it /, '')] : sentence(text)), h('p', { class: 'detail' }, adviceText(advice))))))
 }
 
 export function show(cluster) {

@@ -36,3 +36,12 @@ function fitting(characters, width) {
 // json writes hidden characters as escapes, so a copy of the text has the same value.
 export const json = (value, indent) => JSON.stringify(value, null, indent)?.replace(hidden,
   (character) => character === '\n' ? character : character.split('').map((unit) => `\\u${hex(unit.charCodeAt(0))}`).join(''))
+
+// shellOperand quotes the last argument of a suggested command, so that it is safe to paste. It
+// follows ShellOperand in internal/core/rules, which explains the escapes.
+export function shellOperand(text) {
+  const octal = (character) => [...new TextEncoder().encode(character)].map((byte) => `\\${byte.toString(8).padStart(3, '0')}`).join('')
+  const escaped = text.replace(/['\\]| (?= )/g, octal).replace(hidden, octal)
+  const word = escaped !== text ? `$'${escaped}'` : /^[-_./:,@\p{L}\p{Nd}]+$/u.test(text) ? text : `'${text}'`
+  return text.startsWith('-') ? `-- ${word}` : word
+}
