@@ -4,12 +4,14 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -62,7 +64,7 @@ and those keys are served round-robin. An exact key takes precedence, then the l
 	cmd.RunE = a.calls(func(ctx context.Context, s server, args []string) error {
 		target := registry.LimitTarget{Key: args[0], Each: *each}
 		if strings.HasSuffix(target.Key, "*") || strings.HasSuffix(target.Key, "/") && !flags.Changed("each") {
-			return wrongUsage("--each", "%s looks like a prefix: use %s --each to limit each matching key separately, or give the jobs a common key to limit them together", target.Key, strings.TrimSuffix(target.Key, "*"))
+			return wrongUsage("--each", "%s looks like a prefix: use --each %s to limit each matching key separately, or give the jobs a common key to limit them together", target.Key, rules.ShellOperand(strings.TrimSuffix(target.Key, "*")))
 		}
 		limit, err := limitInForce(ctx, s, target)
 		if err != nil {
@@ -136,7 +138,7 @@ func (a *app) pauses(cmd *cobra.Command, targetOf func(string) registry.LimitTar
 	reason := cmd.Flags().String("reason", "", "`reason` to show to other operators")
 	return a.changesLimit(cmd, targetOf, func(s server, ctx context.Context, target registry.LimitTarget) error {
 		if prefix, starred := strings.CutSuffix(target.Key, "*"); starred {
-			return wrongUsage("--each", "keys do not support wildcards: to pause every key with this prefix, use limit pause %s --each", prefix)
+			return wrongUsage("--each", "keys do not support wildcards: to pause every key with this prefix, use limit pause --each %s", rules.ShellOperand(prefix))
 		}
 		return s.PauseLimit(ctx, target, *reason)
 	})
@@ -150,7 +152,7 @@ func (a *app) limitResume() *cobra.Command {
 		Example: "  holdfast limit resume openai",
 		Args:    one("key"),
 	}
-	return a.changesLimit(cmd, bindTarget(cmd), server.ResumeLimit)
+	return a.changesLimit(cmd, bindTarget(cmd), a.resumeLimit)
 }
 
 func (a *app) queueResume() *cobra.Command {
@@ -160,7 +162,7 @@ func (a *app) queueResume() *cobra.Command {
 		Long:    "Resumes dispatching jobs of this kind, subject to their limits.",
 		Example: "  holdfast queue resume email",
 		Args:    one("kind"),
-	}, targetOfKind, server.ResumeLimit)
+	}, targetOfKind, a.resumeLimit)
 }
 
 func (a *app) limitRemove() *cobra.Command {
@@ -171,7 +173,37 @@ func (a *app) limitRemove() *cobra.Command {
 		Example: "  holdfast limit remove openai\n  holdfast limit remove customer/",
 		Args:    one("key"),
 	}
-	return a.changesLimit(cmd, bindTarget(cmd), server.RemoveLimit)
+	return a.changesLimit(cmd, bindTarget(cmd), a.removeLimit)
+}
+
+// removeLimit and resumeLimit succeed if there is nothing to do, so that scripts can repeat them.
+// They say so, because the key may be a typo.
+func (a *app) removeLimit(s server, ctx context.Context, target registry.LimitTarget) error {
+	before, err := findLimit(ctx, s, target)
+	if err == nil {
+		err = s.RemoveLimit(ctx, target)
+	}
+	if err == nil && before.Limit == nil {
+		a.sayUnchanged(&before, "has no limit of its own")
+	}
+	return err
+}
+
+func (a *app) resumeLimit(s server, ctx context.Context, target registry.LimitTarget) error {
+	before, err := findLimit(ctx, s, target)
+	if err == nil {
+		err = s.ResumeLimit(ctx, target)
+	}
+	if err == nil && before.Paused == nil {
+		a.sayUnchanged(&before, "has no pause of its own")
+	}
+	return err
+}
+
+func (a *app) sayUnchanged(r *registry.LimitRecord, why string) {
+	if a.output == outputText {
+		fmt.Fprintf(a.stderr, "holdfast: nothing was changed: %s %s; to list all: %s limit list\n", oneLine(keyText(r)), why, a.program)
+	}
 }
 
 func (a *app) changesLimit(cmd *cobra.Command, targetOf func(string) registry.LimitTarget, change func(server, context.Context, registry.LimitTarget) error) *cobra.Command {
