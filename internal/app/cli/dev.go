@@ -20,7 +20,7 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/app/node"
 )
 
-// httpPortOffset is the distance from a node's port to its HTTP port.
+// httpPortOffset is the default distance from a node's port to its HTTP port.
 const httpPortOffset = 1000
 
 const maxDevNodes = 9
@@ -29,8 +29,8 @@ const maxDevNodes = 9
 const readyTimeout = time.Minute
 
 type devFlags struct {
-	nodes, basePort int
-	dataDir         string
+	nodes, basePort, httpPort int
+	dataDir                   string
 }
 
 func (a *app) devCommand() *cobra.Command {
@@ -41,16 +41,17 @@ func (a *app) devCommand() *cobra.Command {
 		Long: `Runs real nodes (Raft, disk, gRPC) on loopback in a single process, until Ctrl-C.
 Once a leader is serving, it prints the line "ready: ADDRESSES" and some commands to
 try. Node i listens on --base-port + i, and serves HTTP (the console at /ui/, /metrics
-and more) on that port + 1000. Without --data-dir, data is stored in a temporary
+and more) on --http-port + i. Without --data-dir, data is stored in a temporary
 directory that is removed on exit.`,
-		Example: "  holdfast dev\n  holdfast dev --nodes 1 --base-port 9400\n  holdfast dev --data-dir ./dev-data --log-level info",
+		Example: "  holdfast dev\n  holdfast dev --nodes 1 --base-port 9400 --http-port 8080\n  holdfast dev --data-dir ./dev-data --log-level info",
 		Args:    cobra.NoArgs,
 	}
 	cmd.Flags().IntVar(&f.nodes, "nodes", 3, "`number` of nodes")
 	cmd.Flags().IntVar(&f.basePort, "base-port", 7400, "`port` of the first node")
+	cmd.Flags().IntVar(&f.httpPort, "http-port", 0, "HTTP `port` of the first node (default --base-port + 1000)")
 	cmd.Flags().StringVar(&f.dataDir, "data-dir", "", "`directory` to store the data in (default a temporary one)")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		if err := f.check(); err != nil {
+		if err := f.check(cmd.Flags().Changed("http-port")); err != nil {
 			return err
 		}
 		a.begun = true
@@ -59,18 +60,29 @@ directory that is removed on exit.`,
 	return cmd
 }
 
-func (f *devFlags) check() error {
+// check validates the flags, and fills in the default HTTP port.
+func (f *devFlags) check(hasHTTPPort bool) error {
 	if f.nodes < 1 || f.nodes > maxDevNodes {
 		return wrongUsage("--nodes", "--nodes must be between 1 and %d, got %d", maxDevNodes, f.nodes)
 	}
-	if last := 65535 - httpPortOffset - f.nodes + 1; f.basePort < 1 || f.basePort > last {
-		return wrongUsage("--base-port", "--base-port must be between 1 and %d, got %d", last, f.basePort)
+	last := 65535 - f.nodes + 1
+	lastBase := last
+	if !hasHTTPPort {
+		f.httpPort, lastBase = f.basePort+httpPortOffset, last-httpPortOffset
+	}
+	switch {
+	case f.basePort < 1 || f.basePort > lastBase:
+		return wrongUsage("--base-port", "--base-port must be between 1 and %d, got %d", lastBase, f.basePort)
+	case f.httpPort < 1 || f.httpPort > last:
+		return wrongUsage("--http-port", "--http-port must be between 1 and %d, got %d", last, f.httpPort)
+	case f.httpPort < f.basePort+f.nodes && f.basePort < f.httpPort+f.nodes:
+		return wrongUsage("--http-port", "--http-port %d overlaps --base-port %d: each needs one port per node, so they must be at least %d apart", f.httpPort, f.basePort, f.nodes)
 	}
 	return nil
 }
 
 func (f *devFlags) addr(i int) string     { return loopback(f.basePort + i) }
-func (f *devFlags) httpAddr(i int) string { return loopback(f.basePort + i + httpPortOffset) }
+func (f *devFlags) httpAddr(i int) string { return loopback(f.httpPort + i) }
 
 func loopback(port int) string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(port)) }
 
@@ -86,14 +98,15 @@ func (f *devFlags) addrs() []string {
 // error can name the port.
 func (f *devFlags) checkPorts() error {
 	for i := range f.nodes {
-		for _, addr := range []string{f.addr(i), f.httpAddr(i)} {
+		for _, use := range [][2]string{{f.addr(i), "--base-port"}, {f.httpAddr(i), "--http-port or --base-port"}} {
+			addr, flag := use[0], use[1]
 			l, err := net.Listen("tcp", addr)
 			switch {
 			case errors.Is(err, syscall.EADDRINUSE):
 				_, port, _ := net.SplitHostPort(addr)
-				return fmt.Errorf("port %s is in use, perhaps by another development cluster: stop it, or choose other ports with --base-port (nodes use consecutive ports from there, and each port + %d for HTTP)", port, httpPortOffset)
+				return fmt.Errorf("port %s is in use, perhaps by another development cluster: stop it, or choose other ports with %s (nodes use consecutive ports from there)", port, flag)
 			case err != nil:
-				return fmt.Errorf("listen on %s: %w; choose other ports with --base-port", addr, err)
+				return fmt.Errorf("listen on %s: %w; choose other ports with %s", addr, err, flag)
 			}
 			if err := l.Close(); err != nil {
 				return err
