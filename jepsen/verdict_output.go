@@ -35,12 +35,12 @@ func (f *verdictFlags) tell(out io.Writer, get func() (*run.Result, error)) erro
 	}
 	began := time.Now()
 	// Overwrite the file now, so that a killed harness does not leave an earlier run's verdict.
-	if err := f.writeJUnit(began, noRun(errors.New("the run did not finish"))); err != nil {
+	if err := f.writeJUnit(began, []junit.Case{junit.Incomplete(errors.New("the run did not finish"))}); err != nil {
 		return err
 	}
 	result, err := get()
 	if err != nil {
-		return errors.Join(err, f.writeJUnit(began, noRun(err)))
+		return errors.Join(err, f.writeJUnit(began, []junit.Case{junit.Incomplete(err)}))
 	}
 	return errors.Join(f.conclude(out, result), f.writeJUnit(began, f.cases(result)))
 }
@@ -109,10 +109,6 @@ func (f *verdictFlags) writeJUnit(began time.Time, cases []junit.Case) error {
 		return fmt.Errorf("--junit: %w", err)
 	}
 	return nil
-}
-
-func noRun(why error) []junit.Case {
-	return []junit.Case{{Name: "run", Failure: &junit.Message{Summary: "the run could not be completed or checked", Text: why.Error()}}}
 }
 
 // cases returns one JUnit test case for each checker and each situation.

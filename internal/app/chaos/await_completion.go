@@ -125,7 +125,7 @@ func (d *round) baselineOver(done, submitted bool, last backlog) (bool, error) {
 func (d *round) countJobs(ctx context.Context) (b backlog, clockMs uint64, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
-	scheduled, err := d.scheduledKinds(ctx)
+	schedules, err := d.readSchedules(ctx)
 	if err != nil {
 		return b, 0, err
 	}
@@ -135,9 +135,13 @@ func (d *round) countJobs(ctx context.Context) (b backlog, clockMs uint64, err e
 		return b, 0, err
 	}
 	for _, c := range counts {
-		if !scheduled[c.Kind] {
-			b = backlog{b.ready + int(c.Ready), b.running + int(c.Running), b.waiting + int(c.Waiting)}
+		own := backlog{int(c.Ready), int(c.Running), int(c.Waiting)}
+		if schedules[c.Kind] != nil {
+			if own, err = d.countUnscheduled(ctx, schedules, c.Kind, own.running, answer.ClockMs); err != nil {
+				return b, 0, err
+			}
 		}
+		b = backlog{b.ready + own.ready, b.running + own.running, b.waiting + own.waiting}
 	}
 	d.locked(func(h *history) {
 		if n := len(h.leaders); n == 0 || h.leaders[n-1].label != answer.LeaderID || d.now()-h.leaders[n-1].to > time.Second {
@@ -146,6 +150,25 @@ func (d *round) countJobs(ctx context.Context) (b backlog, clockMs uint64, err e
 		h.leaders[len(h.leaders)-1].to = d.now()
 	})
 	return b, answer.ClockMs, nil
+}
+
+// countUnscheduled counts the unfinished jobs of a kind that its schedules did not create. A record
+// does not show its lease, so up to leased of them count as running.
+func (d *round) countUnscheduled(ctx context.Context, s schedules, kind string, leased int, clockMs uint64) (b backlog, err error) {
+	for record, err := range d.observer.AllProcesses(ctx, registry.ProcessListFilter{Status: registry.StatusRunning, Kind: kind}) {
+		switch {
+		case err != nil:
+			return b, err
+		case s.created(&record):
+		case record.Runs.Parked != nil || record.Runs.NotBeforeMs > clockMs:
+			b.waiting++
+		case b.running < leased:
+			b.running++
+		default:
+			b.ready++
+		}
+	}
+	return b, nil
 }
 
 // awaitWorkers detects workers that hang even though others finished the jobs, and waits for

@@ -13,19 +13,20 @@ import (
 // others are compared with.
 func checkRounds(o *Options, rounds []*history) *Verdict {
 	v := &Verdict{Rounds: len(rounds) - 1, Seed: o.Seed, Findings: []Finding{}}
-	expectations := newExpectations(rounds[0])
+	expectations, results := newExpectations(rounds[0]), newResultChecker(rounds)
 	type cause struct {
 		check Check
 		kind  string
 	}
 	withoutFaults := make(map[cause]bool)
 	for _, h := range rounds {
-		j := &roundChecker{history: h, expectations: expectations, paid: h.paymentsByJob(), kinds: make(map[string]string)}
+		j := &roundChecker{history: h, expectations: expectations, paid: h.paymentsByJob(), offspring: h.scheduleOffspring(), kinds: make(map[string]string)}
 		for _, job := range h.jobs {
 			j.kinds[job.ID] = job.Identity.Kind
 		}
 		j.checkPayments()
 		j.checkOutcomes()
+		j.checkResults(results, o.StrictResults)
 		j.checkCounts()
 		j.checkLateWork()
 		j.checkWorkers()
@@ -40,7 +41,7 @@ func checkRounds(o *Options, rounds []*history) *Verdict {
 			v.Jobs, v.Faults = v.Jobs+len(h.jobs), v.Faults+len(h.faults)+h.spoiled()
 		}
 	}
-	v.Findings = accept(append(v.Findings, notes(o, rounds, v.Jobs)...), o.Accept)
+	v.Findings = accept(slices.Concat(v.Findings, results.notes(), notes(o, rounds, v.Jobs)), o.Accept)
 	order := []Level{LevelFault, LevelAccepted, LevelNote}
 	slices.SortStableFunc(v.Findings, func(a, b Finding) int {
 		return cmp.Compare(slices.Index(order, a.Level), slices.Index(order, b.Level))
@@ -50,8 +51,9 @@ func checkRounds(o *Options, rounds []*history) *Verdict {
 
 // expected describes how the jobs of one class behaved in the baseline.
 type expected struct {
-	count  int
-	states map[registry.ProcessState]bool
+	// count includes the jobs that may descend from scheduled jobs, and certain does not.
+	count, certain int
+	states         map[registry.ProcessState]bool
 	// most is the maximum number of payments per job, by payment name. fewest is the minimum for a
 	// completed job, across all names.
 	most   map[string]int
@@ -76,6 +78,7 @@ type expectations struct {
 
 func newExpectations(h *history) expectations {
 	m, paid := expectations{classes: make(map[jobClass]*expected), submitted: h.submittedFromOutside()}, h.paymentsByJob()
+	offspring := h.scheduleOffspring()
 	for _, j := range h.jobs {
 		for _, s := range []jobClass{j.class(), {kind: j.Identity.Kind}} {
 			u := m.classes[s]
@@ -87,6 +90,9 @@ func newExpectations(h *history) expectations {
 				u.fewest = len(paid[j.ID])
 			}
 			u.count, u.states[j.Status.State] = u.count+1, true
+			if !offspring[j.ID] {
+				u.certain++
+			}
 			for name, payments := range byName(paid[j.ID]) {
 				u.most[name] = max(u.most[name], len(payments))
 			}
@@ -105,15 +111,23 @@ type roundChecker struct {
 	*history
 	expectations expectations
 	// paid holds the payments that took effect, and kinds the job kinds, both by job ID.
-	paid     map[string][]*payment
-	kinds    map[string]string
-	findings []Finding
+	paid  map[string][]*payment
+	kinds map[string]string
+	// offspring holds the IDs of the jobs that may descend from scheduled jobs.
+	offspring map[string]bool
+	findings  []Finding
 }
 
 func (j *roundChecker) add(level Level, check Check, subject, kind string, at time.Duration, format string, args ...any) {
 	j.findings = append(j.findings, Finding{
 		Level: level, Check: check, Subject: subject, Kind: kind, Text: fmt.Sprintf(format, args...), Round: j.number, AtMs: at.Milliseconds(),
 	})
+}
+
+// addUnknown adds a note that a check was off for a subject in this round.
+func (j *roundChecker) addUnknown(check Check, subject, kind, format string, args ...any) {
+	j.add(LevelNote, check, subject, kind, j.to, format, args...)
+	j.findings[len(j.findings)-1].NotKnown = true
 }
 
 // addForJob adds a finding, timestamped with the end of the job's last attempt.

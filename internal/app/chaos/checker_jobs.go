@@ -52,6 +52,8 @@ func (j *roundChecker) excuses() map[string]string {
 			excuses[job.ID] = "it starts at most once, so an operator must abandon it if its worker's host is lost"
 		case job.Disposition == registry.OwnerBound && job.FirstStarted != nil:
 			excuses[job.ID] = "it starts at most once"
+		case j.offspring[job.ID] && job.Runs.Failures == 0 && !job.Status.State.Terminal():
+			excuses[job.ID] = "it may come from a scheduled job that ran as the round ended"
 		case job.Policy.TotalMs > 0 && rules.FailureCode(&job.ProcessRecord) == registry.FailureTimeout:
 			excuses[job.ID] = "its timeout is shorter than the faults last"
 		case failures > harm, slices.ContainsFunc(job.Runs.FailingSteps, func(step registry.StepFailure) bool { return step.Attempts > harm }):
@@ -97,46 +99,55 @@ func (j *roundChecker) describe(job job) string {
 
 func (h *history) submittedFromOutside() (count int) {
 	for _, j := range h.jobs {
-		if !h.byWorker[j.ID] {
+		if _, ok := h.byWorker[j.ID]; !ok {
 			count++
 		}
 	}
 	return count
 }
 
-// checkCounts finds jobs that were duplicated or lost under faults.
+// checkCounts finds jobs that were duplicated or lost under faults. A job that may descend from a
+// scheduled job never counts against the worker, in this round or in the baseline.
 func (j *roundChecker) checkCounts() {
-	if j.number == 0 || j.schedules {
+	if j.number == 0 {
 		return
 	}
-	ids := make(map[jobClass][]string)
+	ids, all := make(map[jobClass][]string), make(map[string]int)
 	// A job counts as lost only if all were submitted and none was kept from submitting children.
 	complete := j.submitFailure == nil && j.submittedFromOutside() == j.expectations.submitted
 	if j.submittedFromOutside() != j.expectations.submitted {
-		j.add(LevelNote, checkLost, "--submit", noKind, j.to, "submitted %s under faults but %d in the baseline, so lost jobs cannot be detected", counted(j.submittedFromOutside(), "job"), j.expectations.submitted)
+		j.addUnknown(checkLost, "--submit", noKind, "submitted %s under faults but %d in the baseline, so lost jobs cannot be detected", counted(j.submittedFromOutside(), "job"), j.expectations.submitted)
 	}
 	for _, job := range j.jobs {
-		kind := jobClass{kind: job.Identity.Kind}
-		ids[job.class()], ids[kind] = append(ids[job.class()], job.ID), append(ids[kind], job.ID)
-		complete = complete && j.expectations.of(job).states[job.Status.State]
+		all[job.Identity.Kind]++
+		if kind := (jobClass{kind: job.Identity.Kind}); !j.offspring[job.ID] {
+			ids[job.class()], ids[kind] = append(ids[job.class()], job.ID), append(ids[kind], job.ID)
+			complete = complete && j.expectations.of(job).states[job.Status.State]
+		}
 	}
 	doubled := make(map[string]bool)
 	for _, job := range j.jobs {
-		same, kind := ids[job.class()], j.expectations.classes[jobClass{kind: job.Identity.Kind}]
+		same, ofKind, kind := ids[job.class()], ids[jobClass{kind: job.Identity.Kind}], j.expectations.classes[jobClass{kind: job.Identity.Kind}]
 		// An input that differs in each round has no baseline, but must not appear twice.
 		wanted := cmp.Or(j.expectations.classes[job.class()], &expected{count: 1}).count
-		if kind != nil && len(ids[jobClass{kind: job.Identity.Kind}]) > kind.count && len(same) > wanted && same[0] == job.ID {
+		switch {
+		case j.offspring[job.ID]:
+		case kind == nil && ofKind[0] == job.ID:
+			j.addUnknown(checkSubmittedTwice, fmt.Sprintf("kind %q", job.Identity.Kind), cmp.Or(job.Identity.Kind, noKind), "has %s, but none in the baseline, so duplicates cannot be detected", counted(len(ofKind), "job"))
+		case kind != nil && len(ofKind) > kind.count && len(same) > wanted && same[0] == job.ID:
 			doubled[job.Identity.Kind] = true
 			j.addForJob(LevelFault, checkSubmittedTwice, job, "was submitted again as %s: give it a deterministic ID, so that submission is idempotent", some(same[wanted:]))
 		}
 	}
 	for _, s := range slices.SortedFunc(maps.Keys(j.expectations.classes), func(a, b jobClass) int { return cmp.Compare(a.kind, b.kind) }) {
-		switch count, wanted := len(ids[s]), j.expectations.classes[s].count; {
+		switch count, wanted, subject := all[s.kind], j.expectations.classes[s], fmt.Sprintf("kind %q", s.kind); {
 		case s.input != "":
-		case count < wanted && complete:
-			j.add(LevelFault, checkLost, fmt.Sprintf("kind %q", s.kind), s.kind, j.to, "has %s, but %d in the baseline", counted(count, "job"), wanted)
-		case count > wanted && !doubled[s.kind]:
-			j.add(LevelNote, checkSubmittedTwice, fmt.Sprintf("kind %q", s.kind), s.kind, j.to, "has %s, but %d in the baseline; their inputs differ, so duplicates cannot be detected", counted(count, "job"), wanted)
+		case count < wanted.certain && complete:
+			j.add(LevelFault, checkLost, subject, s.kind, j.to, "has %s, but %d in the baseline", counted(count, "job"), wanted.certain)
+		case count < wanted.certain:
+			j.addUnknown(checkLost, subject, s.kind, "has %s, but %d in the baseline; a submit or another job did not complete, so lost jobs cannot be detected", counted(count, "job"), wanted.certain)
+		case len(ids[s]) > wanted.count && !doubled[s.kind]:
+			j.addUnknown(checkSubmittedTwice, subject, s.kind, "has %s, but %d in the baseline; their inputs differ, so duplicates cannot be detected", counted(len(ids[s]), "job"), wanted.count)
 		}
 	}
 }

@@ -44,6 +44,9 @@ func (j *roundChecker) checkPayments() {
 	}
 	for _, id := range slices.Sorted(maps.Keys(j.paid)) {
 		j.checkKeys(id, wants[id])
+		if wants[id] == nil && !j.scheduled[id] {
+			j.addUnknown(checkNotPaid, id, noKind, "was paid but is not the ID of a job, so missing payments cannot be detected")
+		}
 	}
 	// A job that reused another job's key counts as paid, because the service reported success.
 	answered, payer := make(map[string]map[[2]string]bool), make(map[[2]string]string)

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast-registry/holdfast/internal/app/junit"
 	"github.com/holdfast-registry/holdfast/internal/core/probe"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/work"
@@ -57,7 +58,7 @@ func plain(number int) *story {
 	s := newStory(number)
 	s.addJob("j", "1", registry.StateCompleted)
 	s.addJob("child", "2", registry.StateCompleted)
-	s.byWorker["child"] = true
+	s.byWorker["child"] = write{}
 	s.tell(s.a, probe.Granted, 1, "invoice")
 	s.pay(s.a, "charge", "k")
 	return s
@@ -105,12 +106,11 @@ func TestTheJudge(t *testing.T) {
 		{name: "no key is a fault", want: checkNoKey, happens: func(s *story) { s.pay(s.a, "mail", "") }},
 		{name: "a job that completes without its payment", want: checkNotPaid, happens: func(s *story) { s.payments[0].done, s.payments[0].spoiled = false, answer500 }},
 
-		{name: "a child twice", want: checkSubmittedTwice, happens: func(s *story) { s.addJob("twin", "2", registry.StateCompleted); s.byWorker["twin"] = true }},
+		{name: "a child twice", want: checkSubmittedTwice, happens: func(s *story) { s.addJob("twin", "2", registry.StateCompleted); s.byWorker["twin"] = write{} }},
 		{name: "equal inputs without faults may be equal", both: func(s *story) { s.addJob("twin", "2", registry.StateCompleted) }},
 		{name: "inputs that are new in each round", happens: func(s *story) { s.jobs[1].Input.Metadata = registry.JSON("3") }},
 		{name: "a child is missing", want: checkLost, happens: func(s *story) { s.jobs = s.jobs[:1] }},
 		{name: "a job that was not submitted is not lost", both: func(s *story) { s.addJob("k", "3", registry.StateCompleted) }, happens: func(s *story) { s.jobs = s.jobs[:2] }},
-		{name: "schedules change the counts", happens: func(s *story) { s.jobs, s.schedules = s.jobs[:1], true }},
 
 		{name: "a job that gives up", want: checkFailed, happens: func(s *story) { s.fail() }},
 		{name: "a job that fails without faults too", both: func(s *story) { s.fail() }},
@@ -228,10 +228,10 @@ func TestMissingEvidenceIsNeverFine(t *testing.T) {
 	}
 	wantLine(t, v, "not tried outage")
 	path := filepath.Join(t.TempDir(), "junit.xml")
-	if err := v.WriteJUnit(path); err != nil {
+	if err := junit.WriteFile(path, "break", 1, v.Cases()); err != nil {
 		t.Fatal(err)
 	}
-	if text, _ := os.ReadFile(path); !strings.Contains(string(text), `failures="0" skipped="6"`) {
+	if text, _ := os.ReadFile(path); !strings.Contains(string(text), `failures="0" skipped="7"`) {
 		t.Errorf("%s", text)
 	}
 }

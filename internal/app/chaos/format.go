@@ -32,8 +32,9 @@ func counted(n int, noun string) string {
 }
 
 // some joins the first few items of a list and counts the rest.
-func some(texts []string) string {
-	const shown = 3
+func some(texts []string) string { return first(3, texts) }
+
+func first(shown int, texts []string) string {
 	if len(texts) > shown {
 		return fmt.Sprintf("%s and %d more", strings.Join(texts[:shown], ", "), len(texts)-shown)
 	}

@@ -26,8 +26,8 @@ type history struct {
 	refused  int
 	// writes are the times at which the cluster took any write of a worker.
 	writes []time.Duration
-	// byWorker has the ids of the jobs that workers have submitted.
-	byWorker map[string]bool
+	// byWorker holds the first submission of each job that a worker submitted, by job ID.
+	byWorker map[string]write
 	// ttl is the longest one of a lease.
 	ttl time.Duration
 	// submitFailure is errSubmitHangs if the submit had to be killed.
@@ -36,9 +36,10 @@ type history struct {
 	silent []*worker
 
 	// jobs are read at the end, without those of schedules. clockMs is the cluster's clock then.
-	jobs      []job
-	clockMs   uint64
-	schedules bool
+	jobs    []job
+	clockMs uint64
+	// scheduled holds the IDs of the jobs that schedules created.
+	scheduled map[string]bool
 
 	byJob map[string][]*attempt
 }
@@ -130,7 +131,7 @@ type job struct {
 }
 
 func newHistory(number int, now time.Duration) *history {
-	return &history{number: number, span: span{from: now}, byWorker: make(map[string]bool), byJob: make(map[string][]*attempt)}
+	return &history{number: number, span: span{from: now}, byWorker: make(map[string]write), byJob: make(map[string][]*attempt)}
 }
 
 // record notes a report about a worker, and returns the attempt that it belongs to, if any.
@@ -143,7 +144,9 @@ func (h *history) record(now time.Duration, w *worker, report probe.Report) *att
 	case probe.Refused:
 		h.refused++
 	case probe.Submitted:
-		h.byWorker[report.Job] = true
+		if _, again := h.byWorker[report.Job]; !again {
+			h.byWorker[report.Job] = write{at: now, worker: w, job: report.Job}
+		}
 	case probe.Granted:
 		if a == nil { // else the answer was sent again
 			a = &attempt{job: report.Job, kind: report.Name, leaseToken: report.LeaseToken, fencingToken: report.FencingToken, worker: w, granted: now}

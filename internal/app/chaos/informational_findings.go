@@ -14,11 +14,18 @@ import (
 // notes returns the informational findings, aggregated over all rounds with faults.
 func notes(o *Options, rounds []*history, jobs int) []Finding {
 	faulty := rounds[1:]
-	return slices.Concat(repeatedSteps(faulty, jobs), repeatedHandlers(faulty, jobs), standstills(faulty), notKnown(o, rounds))
+	return slices.Concat(repeatedSteps(faulty, jobs), repeatedHandlers(faulty, jobs), standstills(faulty), uninterruptedSteps(rounds), scheduleNotes(rounds), notKnown(o, rounds))
 }
 
 func note(check Check, subject, format string, args ...any) Finding {
 	return Finding{Level: LevelNote, Check: check, Subject: subject, Text: fmt.Sprintf(format, args...)}
+}
+
+// unknownNote returns a note that a check has no evidence.
+func unknownNote(check Check, subject, format string, args ...any) Finding {
+	f := note(check, subject, "not known: "+format, args...)
+	f.NotKnown = true
+	return f
 }
 
 // repeatedSteps reports which steps reran, and whether their payments could be deduplicated.
@@ -186,15 +193,15 @@ func standstills(rounds []*history) []Finding {
 
 // evidence records which situations a run exercised.
 type evidence struct {
-	payments, handlers, lostInHandler, takeovers, schedules, sharedHost bool
-	refused, unfenced                                                   int
-	injected                                                            map[string]bool
+	payments, handlers, lostInHandler, takeovers, sharedHost bool
+	refused, unfenced                                        int
+	injected                                                 map[string]bool
 }
 
 func evidenceOf(rounds []*history) evidence {
 	e := evidence{injected: make(map[string]bool)}
 	for _, h := range rounds {
-		e.payments, e.schedules = e.payments || len(h.payments) > 0, e.schedules || h.schedules
+		e.payments = e.payments || len(h.payments) > 0
 		e.refused, e.unfenced = e.refused+h.refused, e.unfenced+len(h.unfenced)
 		e.injected[badAnswers] = e.injected[badAnswers] || h.spoiled() > 0
 		for _, f := range h.faults {
@@ -218,9 +225,7 @@ func notKnown(o *Options, rounds []*history) (found []Finding) {
 	e := evidenceOf(rounds)
 	unknown := func(unless bool, check Check, subject, why string) {
 		if !unless {
-			f := note(check, subject, "not known: %s", why)
-			f.NotKnown = true
-			found = append(found, f)
+			found = append(found, unknownNote(check, subject, "%s", why))
 		}
 	}
 	if e.refused > 0 {
@@ -237,13 +242,14 @@ func notKnown(o *Options, rounds []*history) (found []Finding) {
 		unknown(false, checkWentOn, "lost leases", "the worker does not report when a handler returns, so only late payments were checked")
 	}
 	unknown(e.takeovers, checkLateWrite, "late writes", "no job was taken over from a worker that was still running")
-	unknown(!e.schedules, checkLost, "lost or doubled jobs", "schedules create more jobs in a longer round")
 	unknown(rounds[0].asksForWork(), checkHangs, "hanging workers", "the worker does not poll for jobs with ClaimNext")
 	if e.sharedHost && !o.SameHost {
 		found = append(found, note(checkCoverage, "workers", "were treated as sharing one host: their client ignores $HOLDFAST_MACHINE"))
 	}
 	if missing := slices.DeleteFunc(slices.Clone(o.Faults), func(name string) bool { return e.injected[name] || name == badAnswers && !e.payments }); len(missing) > 0 {
-		found = append(found, note(checkCoverage, "not tried", "%s: increase --time", strings.Join(missing, ", ")))
+		f := note(checkCoverage, "not tried", "%s: increase --time", strings.Join(missing, ", "))
+		f.NotKnown = true
+		found = append(found, f)
 	}
 	return found
 }

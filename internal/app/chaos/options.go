@@ -26,6 +26,8 @@ type Options struct {
 	Patience time.Duration
 	Seed     uint64
 	Accept   []Acceptance
+	// StrictResults makes a result that differs from the baseline a fault instead of a note.
+	StrictResults bool
 	// Dir gets the report and the logs.
 	Dir string
 	// Progress gets a line for each round and each fault.

@@ -228,11 +228,12 @@ func (d *round) environment(id string) ([]string, error) {
 
 // readJobs adds the jobs to the history.
 func (d *round) readJobs(ctx context.Context) error {
-	scheduled, err := d.scheduledKinds(ctx)
+	schedules, err := d.readSchedules(ctx)
 	if err != nil {
 		return err
 	}
 	var jobs []job
+	scheduled := make(map[string]bool)
 	var answer registry.AnswerInfo
 	for record, err := range d.observer.AllProcesses(registry.WithAnswerInfo(ctx, &answer), registry.ProcessListFilter{Status: registry.StatusAny}) {
 		switch {
@@ -240,7 +241,9 @@ func (d *round) readJobs(ctx context.Context) error {
 			return fmt.Errorf("read the jobs: %w", err)
 		case len(jobs) == MaxJobs:
 			return fmt.Errorf("more than %d jobs: submit fewer, because every round repeats all of them", MaxJobs)
-		case !scheduled[record.Identity.Kind]:
+		case schedules.created(&record):
+			scheduled[record.ID] = true
+		default:
 			jobs = append(jobs, job{ProcessRecord: record})
 		}
 	}
@@ -259,18 +262,17 @@ func (d *round) readJobs(ctx context.Context) error {
 		}
 		jobs[i].adoptStepAttempts(failures)
 	}
-	d.locked(func(h *history) { h.jobs, h.clockMs, h.schedules = jobs, answer.ClockMs, len(scheduled) > 0 })
+	d.locked(func(h *history) { h.jobs, h.clockMs, h.scheduled = jobs, answer.ClockMs, scheduled })
 	return nil
 }
 
-// scheduledKinds are left out of all counts: a longer round has more of their jobs.
-func (d *round) scheduledKinds(ctx context.Context) (map[string]bool, error) {
-	kinds := make(map[string]bool)
+func (d *round) readSchedules(ctx context.Context) (schedules, error) {
+	all := make(schedules)
 	for schedule, err := range registry.Each(ctx, d.observer.ListSchedules) {
 		if err != nil {
 			return nil, fmt.Errorf("read the schedules: %w", err)
 		}
-		kinds[schedule.Kind] = true
+		all[schedule.Kind] = append(all[schedule.Kind], schedule.Name)
 	}
-	return kinds, nil
+	return all, nil
 }

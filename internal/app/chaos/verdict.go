@@ -31,6 +31,7 @@ const (
 	checkNotEnded       Check = "not-ended"
 	checkEndedTwice     Check = "ended-twice"
 	checkFailed         Check = "failed"
+	checkResultDiffers  Check = "result-differs"
 	checkLateWrite      Check = "late-write"
 	checkWentOn         Check = "went-on"
 	checkHangs          Check = "hangs"
@@ -38,7 +39,7 @@ const (
 
 var faultChecks = []Check{
 	checkPaidTwice, checkNoKey, checkNotPaid, checkSubmittedTwice, checkLost, checkNotEnded, checkEndedTwice, checkFailed,
-	checkLateWrite, checkWentOn, checkHangs,
+	checkResultDiffers, checkLateWrite, checkWentOn, checkHangs,
 }
 
 // The subjects of notes that never fail.
@@ -102,16 +103,17 @@ type Line struct{ Level, Subject, Text string }
 // Lines has one line for the findings of a check about one kind: the first, and how many follow.
 func (v *Verdict) Lines() (lines []Line) {
 	type group struct {
-		level Level
-		check Check
-		kind  string
+		level    Level
+		check    Check
+		kind     string
+		notKnown bool
 	}
 	sizes := make(map[group]int)
 	for _, f := range v.Findings {
-		sizes[group{f.Level, f.Check, f.Kind}]++
+		sizes[group{f.Level, f.Check, f.Kind, f.NotKnown}]++
 	}
 	for _, f := range v.Findings {
-		g, line := group{f.Level, f.Check, f.Kind}, f.line()
+		g, line := group{f.Level, f.Check, f.Kind, f.NotKnown}, f.line()
 		if size := sizes[g]; f.Kind != "" {
 			if size == 0 {
 				continue
@@ -139,10 +141,10 @@ func (f Finding) line() Line {
 	return line
 }
 
-// WriteJUnit writes a case for each check that can fail. One without evidence is skipped, not passed.
-func (v *Verdict) WriteJUnit(path string) error {
-	var cases []junit.Case
-	for _, check := range faultChecks {
+// Cases returns a JUnit case for each check that can fail, and one for the run's coverage. A check
+// without evidence is skipped, not passed.
+func (v *Verdict) Cases() (cases []junit.Case) {
+	for _, check := range append(slices.Clone(faultChecks), checkCoverage) {
 		c := junit.Case{Name: string(check)}
 		var all strings.Builder
 		for _, f := range v.Findings {
@@ -164,5 +166,5 @@ func (v *Verdict) WriteJUnit(path string) error {
 		}
 		cases = append(cases, c)
 	}
-	return junit.WriteFile(path, "holdfast break", v.Seconds, cases)
+	return cases
 }

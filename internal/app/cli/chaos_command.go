@@ -19,6 +19,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-registry/holdfast/internal/app/chaos"
+	"github.com/holdfast-registry/holdfast/internal/app/junit"
 )
 
 // breakNoVerdict is the exit code of a run that could not be completed. It lets CI tell that apart
@@ -42,8 +43,8 @@ func (a *app) breakCommand() *cobra.Command {
 		Long: `Starts three nodes and several copies of your worker on this machine, and runs your
 jobs: once without faults, then repeatedly while workers and nodes are killed, paused,
 partitioned and redeployed. It reports duplicate side effects, jobs that were lost or
-never finished, and handlers that kept running without their lease. It does not need
-root, and contacts no cluster but its own.
+never finished, results that changed, and handlers that kept running without their
+lease. It does not need root, and contacts no cluster but its own.
 
 The worker can be written in any language. It finds the nodes in $HOLDFAST_ADDRS (gRPC)
 or $HOLDFAST_HTTP. $HOLDFAST_EFFECTS is a mock payment service: POST to it with ?job=ID
@@ -68,6 +69,7 @@ or was interrupted.`,
 	flags.DurationVar(&f.Outage, "outage", time.Minute, "how long a full cluster outage lasts")
 	flags.DurationVar(&f.Patience, "patience", 30*time.Second, "how much longer a job may take than without faults, in addition to its lease TTL")
 	flags.StringVar(&f.accept, "accept", "", "`file` of known findings that do not fail the run, one per line: CHECK [JOB or KIND]")
+	flags.BoolVar(&f.StrictResults, "strict-results", false, "fail the run if a fault changes the result of a job; by default that is only a note")
 	flags.StringVar(&f.junit, "junit", "", "write the result to this `file` as JUnit XML")
 	flags.StringVar(&f.Dir, "dir", "holdfast-break", "output `directory` for report.html and the logs")
 	flags.Uint64Var(&f.Seed, "seed", 0, "seed `number` that reproduces the order of the faults (default random)")
@@ -216,12 +218,14 @@ func (a *app) breakWorker(ctx context.Context, f *breakFlags) error {
 		}
 	}
 	f.Progress(0, fmt.Sprintf("seed %d, logs in %s", f.Seed, f.Dir))
+	began := time.Now()
 	verdict, err := chaos.Run(ctx, f.Options)
-	if err == nil && f.junit != "" {
-		err = verdict.WriteJUnit(f.junit)
-	}
-	if err == nil {
-		err = a.emit(verdict, func(t *table) {
+	var cases []junit.Case
+	switch {
+	case errors.Is(err, context.Canceled) || err != nil && ctx.Err() != nil:
+		err = errors.New("the run was interrupted before a round with faults had finished")
+	case err == nil:
+		cases, err = verdict.Cases(), a.emit(verdict, func(t *table) {
 			t.line(verdict.Headline())
 			for _, line := range verdict.Lines() {
 				t.row(" "+line.Level, line.Subject, line.Text)
@@ -229,15 +233,23 @@ func (a *app) breakWorker(ctx context.Context, f *breakFlags) error {
 			t.line(fmt.Sprintf("%s shows jobs, workers, nodes and faults on one timeline", verdict.Report))
 		})
 	}
+	if err == nil && !verdict.Failed() && verdict.Faults == 0 {
+		err = errors.New("no fault was injected, so nothing was tested: add more jobs, --time or --faults")
+	}
+	// Without this case, CI would show the run as passed, or show the file of an earlier run.
+	if err != nil || verdict.Stopped {
+		cases = append(cases, junit.Incomplete(cmp.Or(err, errors.New("the run was interrupted"))))
+	}
+	if f.junit != "" {
+		if failure := junit.WriteFile(f.junit, "holdfast break", time.Since(began).Seconds(), cases); failure != nil {
+			err = errors.Join(err, failure)
+		}
+	}
 	switch {
-	case errors.Is(err, context.Canceled) || err != nil && ctx.Err() != nil:
-		a.report(errors.New("the run was interrupted before a round with faults had finished"), a.output == outputJSON)
 	case err != nil:
 		a.report(err, a.output == outputJSON)
 	case verdict.Failed():
 		return commandEnded{exitError}
-	case verdict.Faults == 0:
-		a.report(errors.New("no fault was injected, so nothing was tested: add more jobs, --time or --faults"), a.output == outputJSON)
 	case !verdict.Stopped:
 		return nil
 	}

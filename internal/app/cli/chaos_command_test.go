@@ -5,6 +5,7 @@ package cli
 import (
 	"bytes"
 	"encoding/json"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -93,6 +94,28 @@ func TestBreakFindsPlantedFaultsAndAccusesNoRightWorker(t *testing.T) {
 	})
 }
 
+// The worker's schedule fires every second, and has the same kind as the submitted jobs.
+func TestBreakChecksAWorkerWithASchedule(t *testing.T) {
+	t.Parallel()
+	worker, jobs := filepath.Join(t.TempDir(), "worker"), filepath.Join(t.TempDir(), "jobs.jsonl")
+	if output, err := exec.Command("go", "build", "-o", worker, "./testdata/scheduled").CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, output)
+	}
+	var lines []byte
+	for n := range 12 {
+		lines = fmt.Appendf(lines, `{"kind":"order","input":%d}`+"\n", n+1)
+	}
+	if err := os.WriteFile(jobs, lines, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	page := wantFaults(t, []string{"result-differs", "submitted-twice"}, "--time", "1s", "--faults", "kill-worker", "--strict-results", "--jobs", jobs, "--", worker)
+	for _, want := range []string{"checked only for payments and leases", "result.Attempt is "} {
+		if !strings.Contains(page, want) {
+			t.Errorf("the report does not say %q", want)
+		}
+	}
+}
+
 func TestBreakJudgesAWorkerInAnotherLanguage(t *testing.T) {
 	t.Parallel()
 	python, err := exec.Command("python3", "-c", "import sys; print(sys.executable, end='')").Output()
@@ -110,9 +133,12 @@ func TestBreakJudgesAWorkerInAnotherLanguage(t *testing.T) {
 func TestBreakHandsOnOnlyNamedVariablesAndExplainsAWorkerThatEnds(t *testing.T) {
 	t.Parallel()
 	paralleltest.Await(t)
-	out, _ := runBreak(t, "--env", "NAMED", "--env", "GIVEN=a,b", "--jobs", shopJobs, "--", "sh", "-c", `echo "<$SECRET><$NAMED><$GIVEN>"; exit 3`)
+	out, dir := runBreak(t, "--env", "NAMED", "--env", "GIVEN=a,b", "--jobs", shopJobs, "--", "sh", "-c", `echo "<$SECRET><$NAMED><$GIVEN>"; exit 3`)
 	if out.code != breakNoVerdict || !strings.Contains(out.stderr, "(exit status 3)") || !strings.Contains(out.stderr, "<><n><a,b>") {
 		t.Errorf("%+v", out)
+	}
+	if junit, _ := os.ReadFile(filepath.Join(dir, "junit.xml")); !bytes.Contains(junit, []byte(`errors="1"`)) || !bytes.Contains(junit, []byte("exit status 3")) {
+		t.Errorf("JUnit does not say that the run failed:\n%s", junit)
 	}
 }
 
