@@ -185,6 +185,7 @@ func Dial(addrs []string, opts ...Option) (*Client, error) {
 	if fallsBack {
 		devWarning.Do(o.warnOfDev)
 	}
+	o.logEnvironment()
 	targets.cluster = o.cluster
 	c := &Client{options: o, targets: targets}
 	if !o.noSessions {

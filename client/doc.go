@@ -114,6 +114,28 @@
 // goroutines. Watches apply backpressure: each buffers at most two pages, and the cluster sends
 // more as they are read.
 //
+// # Environment variables
+//
+// [Dial] reads HOLDFAST_ADDRS and the variables of [WithEnvironment] only if it gets no addresses.
+// Two others always apply, and Dial names them in the log of [WithLogger] if they are set:
+//   - HTTPS_PROXY: gRPC connects through this proxy, except to loopback addresses and the hosts in
+//     NO_PROXY. To ignore it, pass [grpc.WithNoProxy] to [WithDialOptions].
+//   - HOLDFAST_MACHINE: part of the host ID of [LocalOwner], so that tests can simulate machines.
+//
+// gRPC also reads its own GRPC_* variables.
+//
+// # Side effects of importing this package
+//
+// gRPC imports golang.org/x/net/trace, which registers /debug/requests and /debug/events on
+// [net/http.DefaultServeMux]. These pages are open to requests from loopback addresses, which
+// includes a reverse proxy on the same host. Registering a pattern that conflicts with them, such
+// as "POST /", panics. To avoid both, use your own [net/http.ServeMux], or build with -tags
+// grpcnotrace.
+//
+// The protobuf package holdfast.v1 is added to protobuf's global registry. Linking a second copy
+// of the generated code panics at startup, so import
+// [github.com/holdfast-registry/holdfast/transport/pb] instead of generating your own.
+//
 // # Errors
 //
 // Every error except [*BusyError] is a [*registry.Error]. Match it with [errors.Is] and the

@@ -3,10 +3,22 @@ package work
 import (
 	"context"
 	"errors"
+	"os"
 
 	"github.com/holdfast-registry/holdfast/client"
 	"github.com/holdfast-registry/holdfast/internal/core/probe"
 )
+
+// logEnvironment warns about the variables that `holdfast break` sets. In production they are a
+// mistake that nothing else would reveal.
+func (o *workerOptions) logEnvironment() {
+	if o.kit != "" {
+		o.logger.Warn("HOLDFAST_BREAK is set: every handler and step waits for a report to `holdfast break`; unset it outside chaos tests", "worker", o.id, "url", o.kit)
+	}
+	if machine := os.Getenv("HOLDFAST_MACHINE"); machine != "" {
+		o.logger.Warn("HOLDFAST_MACHINE is set: only workers with the same value can detect that this one has died; unset it outside chaos tests", "worker", o.id, "machine", machine)
+	}
+}
 
 // tell reports an event of the attempt to `holdfast break`, if that started this worker.
 func (r *Run) tell(event probe.Event, step string, index int) {

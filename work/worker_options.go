@@ -121,6 +121,7 @@ func newWorkerOptions(r Registry, opts []WorkerOption) workerOptions {
 	for _, opt := range opts {
 		opt(&o)
 	}
+	o.logEnvironment()
 	return o
 }
 
