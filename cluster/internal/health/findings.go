@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -126,7 +127,7 @@ func (c *Checker) members() {
 		m := &c.Status.Members[i]
 		if m.Error != "" {
 			c.add(registry.SeverityWarning, "member", m.ID, "unreachable: "+m.Error,
-				"check its logs for the cause, fix it, and restart the node with its data directory; if its data is lost, remove it (holdfast cluster remove "+m.ID+") and add a new node")
+				"check its logs for the cause, fix it, and restart the node with its data directory; if its data is lost, remove it (holdfast cluster remove "+rules.ShellOperand(m.ID)+") and add a new node")
 			continue
 		}
 		if c.disconnected(m) {
@@ -134,7 +135,7 @@ func (c *Checker) members() {
 				"check the network between this node and "+c.Status.Leader)
 		}
 		if !m.Voter {
-			c.add(registry.SeverityNotice, "member", m.ID, "not a voter yet", "promote it once it has caught up: holdfast cluster add --id "+m.ID+" --addr "+m.Addr)
+			c.add(registry.SeverityNotice, "member", m.ID, "not a voter yet", "promote it once it has caught up: holdfast cluster add --id "+rules.ShellWord(m.ID)+" --addr "+rules.ShellWord(m.Addr))
 		}
 		if leader != nil && m.AppliedIndex+c.LagEntries < leader.AppliedIndex {
 			c.add(registry.SeverityWarning, "lag", m.ID, fmt.Sprintf("lagging %d log entries behind the leader", leader.AppliedIndex-m.AppliedIndex),
@@ -258,13 +259,16 @@ func (c *Checker) pauses() {
 		if count++; count > maxPauseFindings {
 			continue
 		}
-		by, resume := cmp.Or(r.Paused.By.Name, "an unknown caller"), "to resume: holdfast limit resume "+r.Key
+		by, resume := cmp.Or(r.Paused.By.Name, "an unknown caller"), "to resume: holdfast limit resume "
 		if r.Paused.By.Unverified {
 			by += " (not verified)"
 		}
 		if r.Each {
-			resume += " --each"
+			resume += "--each "
+		} else if strings.HasSuffix(r.Key, "/") {
+			resume += "--each=false " // a trailing slash implies --each
 		}
+		resume += rules.ShellOperand(r.Key)
 		since := time.UnixMilli(int64(r.Paused.AtMs)).UTC().Format("2006-01-02 15:04 UTC")
 		c.add(registry.SeverityNotice, "pause", "", fmt.Sprintf("jobs under key %s have been paused since %s by %s: %s", r.Key, since, by, cmp.Or(r.Paused.Reason, "no reason given")), resume)
 	}

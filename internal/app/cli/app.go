@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/app/config"
 	"github.com/holdfast-registry/holdfast/internal/app/node"
 	"github.com/holdfast-registry/holdfast/internal/core/certs"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -420,5 +421,8 @@ func programName() string {
 		// `go run` deletes the binary when it exits.
 		return "go run ./cmd/node"
 	}
-	return os.Args[0]
+	if filepath.Separator != '/' {
+		return os.Args[0] // not a POSIX shell
+	}
+	return rules.ShellWord(os.Args[0])
 }

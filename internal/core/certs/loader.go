@@ -208,8 +208,8 @@ func checkOwner(c *x509.Certificate, node string) error {
 		return &ForeignError{err.Error()}
 	}
 	if subject != (Subject{node, RoleNode}) {
-		return &ForeignError{fmt.Sprintf("it is for %q with the role %s, and node %s needs one with its own id and the role %s: holdfast cert issue --dir DIR --node %s --renew",
-			subject.Name, subject.Role, node, RoleNode, node)}
+		return &ForeignError{fmt.Sprintf("it is for %q with the role %s, and node %s needs one with its own id and the role %s: holdfast cert issue --dir DIR --node ID --renew",
+			subject.Name, subject.Role, node, RoleNode)}
 	}
 	return nil
 }
