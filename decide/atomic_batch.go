@@ -40,12 +40,17 @@ func (r *Registry) Batch(ctx context.Context, operations []registry.Operation) (
 			return nil, refusedAt(i, err)
 		}
 	}
-	result, err := r.propose(ctx, func(records Records) (fsm.Command, error) {
+	var decided fsm.Command
+	result, err := r.propose(ctx, func(records Records) (_ fsm.Command, err error) {
 		*work = *rules.NewWork(ctx)
-		return decideBatch(records, logs)
+		decided, err = decideBatch(records, logs)
+		return decided, err
 	})
 	if err != nil {
 		return nil, err
+	}
+	if result.Again && !slices.EqualFunc(decided.Body.(*fsm.Batch).Commands(), result.Batch, isResultOf) {
+		return nil, reusedRequestID(ctx)
 	}
 	answers := make([]registry.OperationAnswer, len(operations))
 	for i := range operations {
@@ -55,6 +60,23 @@ func (r *Registry) Batch(ctx context.Context, operations []registry.Operation) (
 		}
 	}
 	return answers, nil
+}
+
+// isResultOf reports whether a cached result has the parts from which an operation builds its
+// response.
+func isResultOf(c fsm.Command, result fsm.Result) bool {
+	switch c.Body.Kind() {
+	case fsm.KindRegisterProcess, fsm.KindSetExternalRef, fsm.KindCompleteProcess, fsm.KindRecordFirstStarted,
+		fsm.KindRequestProcessAbandon, fsm.KindSetProcessWait, fsm.KindClearProcessWait, fsm.KindUpdateProcess:
+		return result.Process != nil
+	case fsm.KindAppendEvent:
+		return result.Event != nil
+	case fsm.KindClaimProcessLease, fsm.KindReclaimProcessLease, fsm.KindRenewProcessLease:
+		return result.Lease != nil
+	case fsm.KindDeleteSessionProcessState:
+		return result.DeletedSession != nil
+	}
+	return true
 }
 
 // operationLog is a fake log that captures the decision of one operation in a batch.

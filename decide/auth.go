@@ -87,7 +87,8 @@ func (r *Registry) CreateToken(ctx context.Context, request registry.TokenReques
 		return "", t, registry.Errorf(registry.CodeInternal, registry.Fields{}, "generate a token: %v", err)
 	}
 	secret := secretPrefix + base64.RawURLEncoding.EncodeToString(random[:])
-	if _, err := r.propose(ctx, command(fsm.NewCreateToken(secret, t, request.TTLMs), nil)); err != nil {
+	// A cached response would not be for this secret.
+	if _, err := r.propose(unstamped(ctx), command(fsm.NewCreateToken(secret, t, request.TTLMs), nil)); err != nil {
 		return "", t, err
 	}
 	err := r.log.Read(registry.WithReadLevel(ctx, registry.Stale), func(v fsm.View) {

@@ -28,6 +28,14 @@ func sessionHeader(stamp registry.SessionStamp) (*fsm.SessionHeader, error) {
 	return &fsm.SessionHeader{ID: id, Sequence: stamp.Sequence, Floor: floor}, nil
 }
 
+// reusedRequestID is the error for a call whose cached response belongs to another call. The state
+// machine detects that itself, except for writes that were proposed before format 3.
+func reusedRequestID(ctx context.Context) error {
+	sequence := registry.OptionsFrom(ctx).Session.Sequence
+	return registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "session.sequence", Value: &sequence},
+		"sequence %d of the client session was used for a different write: use a new sequence number for every write", sequence)
+}
+
 // sessionID decodes an id from OpenSession: 128 bits in hex.
 func sessionID(text string) (id fsm.SessionID, err error) {
 	if n, err := hex.Decode(id[:], []byte(text[:min(len(text), 2*len(id))])); err != nil || n < len(id) || len(text) > 2*len(id) {

@@ -236,7 +236,7 @@ func (s *state) applyInSession(c Command) Result {
 		return sessionExpired("the response to this write was discarded because its sequence is below the session's floor: this attempt applied nothing")
 	}
 	if i, found := row.find(sequence); found {
-		return s.recall(row.answers[i], c.Body.Kind())
+		return s.recall(row.answers[i], c)
 	}
 	next := *row
 	next.Floor = max(row.Floor, c.Session.Floor)
@@ -254,7 +254,7 @@ func (s *state) applyInSession(c Command) Result {
 	result := c.Body.apply(s, c)
 	if !result.LifeMismatch {
 		result.Answered = s.answered()
-		next.keep(sequence, s.encodeAnswer(c.Body.Kind(), &result), s.freezes)
+		next.keep(sequence, s.encodeAnswer(c, &result), s.freezes)
 		next.EndMs = addClamped(s.LeaseTimeMs, registry.SessionTTLMs, 0)
 	}
 	s.sessions.put(&next)

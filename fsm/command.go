@@ -18,6 +18,9 @@ type Command struct {
 	// Caller is nil in a cluster without TLS.
 	Caller *Caller
 	Body   Body
+	// Call describes the call and its arguments if the body does not, because it depends on the
+	// state. It must be the same for every retry. The log stores only its checksum.
+	Call string
 }
 
 // SessionHeader is a command's request ID within its client session. See spec A9.
@@ -25,6 +28,9 @@ type SessionHeader struct {
 	ID       SessionID
 	Sequence uint64
 	Floor    uint64
+	// fingerprint identifies the call's arguments, or is 0 if they are unknown. [Machine.Encode]
+	// sets it.
+	fingerprint uint32
 }
 
 // Body is the payload of a command. Each [Kind] has a struct that implements its own state

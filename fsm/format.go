@@ -72,12 +72,17 @@ type need struct {
 // Encode encodes a command for the log. It returns Unsupported if the command needs a newer storage
 // format than the state has.
 func (m *Machine) Encode(c Command) ([]byte, error) {
+	var format uint32
+	m.Read(func(v View) { format = v.state.Format })
+	if c.Session != nil && format >= firstFingerprintFormat {
+		header := *c.Session
+		header.fingerprint = fingerprintOf(c)
+		c.Session = &header
+	}
 	data, needed, err := appendCommand(make([]byte, 0, 256), c) // most commands are shorter
 	if err != nil {
 		return nil, registry.Errorf(registry.CodeInternal, registry.Fields{}, "encode the command: %v", err)
 	}
-	var format uint32
-	m.Read(func(v View) { format = v.state.Format })
 	if needed.format > format {
 		return nil, registry.Errorf(registry.CodeUnsupported, registry.Fields{Field: needed.what},
 			"%s needs format %d, and this cluster still has format %d: it is raised once every member reads it, see `cluster status`", needed.what, needed.format, format)

@@ -24,8 +24,9 @@ import (
 //	command  size
 //	         4      length of what follows
 //	         2      kind
-//	         1      flags: 1 session, 2 life, 4 fence, 8 caller; others are invalid
+//	         1      flags: 1 session, 2 life, 4 fence, 8 caller, 16 fingerprint; others are invalid
 //	        [32     session id 16, sequence 8, floor 8]
+//	        [4      fingerprint of the arguments, not 0; only with a session, from format 3]
 //	        [8      life]
 //	        [10+n   fencing token 8, length of lease token 2, lease token]
 //	         …      body: one msgpack map, field numbers to values
@@ -42,11 +43,12 @@ const (
 )
 
 const (
-	flagSession = 1 << 0
-	flagLife    = 1 << 1
-	flagFence   = 1 << 2
-	flagCaller  = 1 << 3
-	knownFlags  = flagSession | flagLife | flagFence | flagCaller
+	flagSession     = 1 << 0
+	flagLife        = 1 << 1
+	flagFence       = 1 << 2
+	flagCaller      = 1 << 3
+	flagFingerprint = 1 << 4
+	knownFlags      = flagSession | flagLife | flagFence | flagCaller | flagFingerprint
 )
 
 // The bounds of a batch. One command over MaxEntryBytes goes alone.
@@ -86,6 +88,10 @@ func appendCommand(dst []byte, c Command) ([]byte, need, error) {
 		dst = append(dst, c.Session.ID[:]...)
 		dst = binary.BigEndian.AppendUint64(dst, c.Session.Sequence)
 		dst = binary.BigEndian.AppendUint64(dst, c.Session.Floor)
+		if c.Session.fingerprint != 0 {
+			dst[flags] |= flagFingerprint
+			dst = binary.BigEndian.AppendUint32(dst, c.Session.fingerprint)
+		}
 	}
 	if c.Life != nil {
 		dst[flags] |= flagLife
@@ -248,6 +254,13 @@ func decodeCommand(data []byte) (Command, error) {
 	var c Command
 	if flags&flagSession != 0 {
 		c.Session = &SessionHeader{ID: SessionID(f.take(16)), Sequence: binary.BigEndian.Uint64(f.take(8)), Floor: binary.BigEndian.Uint64(f.take(8))}
+	}
+	if flags&flagFingerprint != 0 {
+		fingerprint := binary.BigEndian.Uint32(f.take(4))
+		if c.Session == nil || fingerprint == 0 {
+			return Command{}, fmt.Errorf("%v: fingerprint is 0 or has no session", kind)
+		}
+		c.Session.fingerprint = fingerprint
 	}
 	if flags&flagLife != 0 {
 		life := binary.BigEndian.Uint64(f.take(8))

@@ -20,6 +20,9 @@ type keptAnswer struct {
 type answer struct {
 	Kind   Kind   `codec:"1,omitempty"`
 	Result Result `codec:"2"`
+	// Fingerprint identifies the arguments of the write; see fingerprintOf. It is 0 if the write
+	// was proposed in an older format.
+	Fingerprint uint32 `codec:"3,omitempty,format=3"`
 }
 
 // subject identifies the record in a response and, if Sequence is set, the event. WakeTarget is the
@@ -32,8 +35,8 @@ type subject struct {
 }
 
 // encodeAnswer encodes a result for the response cache.
-func (s *state) encodeAnswer(kind Kind, result *Result) []byte {
-	s.scratch = appendMsgpack(s.scratch[:0], &answer{Kind: kind, Result: result.kept()})
+func (s *state) encodeAnswer(c Command, result *Result) []byte {
+	s.scratch = appendMsgpack(s.scratch[:0], &answer{Kind: c.Body.Kind(), Result: result.kept(), Fingerprint: c.Session.fingerprint})
 	return bytes.Clone(s.scratch)
 }
 
@@ -53,16 +56,19 @@ func (r *Result) kept() Result {
 	return k
 }
 
-// recall returns the cached response for a retry, which must be the same kind of command.
-func (s *state) recall(kept keptAnswer, kind Kind) Result {
+// recall returns the cached response for a retry, which must be the same kind of command with the
+// same arguments.
+func (s *state) recall(kept keptAnswer, c Command) Result {
 	var a answer
 	if err := decodeMsgpack(kept.Answer, &a); err != nil {
 		// The bytes were either encoded by this node or validated during restore.
 		panic(fmt.Sprintf("decode a cached response: %v", err))
 	}
-	if a.Kind != kind && kind != KindSettleWrite && !a.Result.Settled {
+	kind, fingerprint := c.Body.Kind(), c.Session.fingerprint
+	differs := a.Kind != kind || a.Fingerprint != fingerprint && a.Fingerprint != 0 && fingerprint != 0
+	if differs && kind != KindSettleWrite && !a.Result.Settled {
 		return Result{Refusal: registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "session.sequence", Value: &kept.Sequence},
-			"sequence %d of the client session was used for a different kind of write: use a new sequence number for every write", kept.Sequence)}
+			"sequence %d of the client session was used for a different write: use a new sequence number for every write", kept.Sequence)}
 	}
 	s.lookUp(&a.Result)
 	return a.Result
