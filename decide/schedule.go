@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -23,14 +24,25 @@ func (r *Registry) DeclareSchedule(ctx context.Context, d registry.ScheduleDecla
 		return record, err
 	}
 	key, text, known := keyOf(&d.Spec), fsm.TextOf(&d.Spec), true
-	if _, err := r.changeSchedule(ctx, key, func(s *schedule, _ Records) error {
+	made, stored := declaration{text: text, ttlMs: d.TTLMs}, false
+	if caller := registry.OptionsFrom(ctx).Caller; caller != nil {
+		made.token = caller.TokenID
+	}
+	if _, err := r.changeSchedule(ctx, key, fmt.Sprint("declare ", text), func(s *schedule, _ Records) error {
 		known = known && len(s.texts) > 0 && s.before.Version > 0 // before this call, which may be decided several times
+		stored = slices.Contains(s.before.Texts, text)
 		err := s.declare(d, text, known)
 		if err == nil {
-			r.heard.declares(key, text, s.nowMs, d.TTLMs, s.Texts)
+			// Record it before it is stored, or an older worker could replace the spec in between.
+			made.untilMs = s.nowMs + d.TTLMs
+			r.heard.declares(key, made, s.nowMs, s.Texts)
+			s.attribute(made)
 		}
 		return err
 	}); err != nil {
+		if made.untilMs > 0 && !stored {
+			r.heard.withdraw(key, text)
+		}
 		return record, err
 	}
 	return r.schedule(ctx, key)
@@ -41,9 +53,9 @@ func (r *Registry) SetSchedule(ctx context.Context, spec registry.ScheduleSpec) 
 	if spec, err = r.checkSpec(ctx, spec); err != nil {
 		return record, err
 	}
-	key := keyOf(&spec)
-	if _, err := r.changeSchedule(ctx, key, func(s *schedule, _ Records) error {
-		if s.Set == nil || fsm.TextOf(s.Set) != fsm.TextOf(&spec) {
+	key, text := keyOf(&spec), fsm.TextOf(&spec)
+	if _, err := r.changeSchedule(ctx, key, fmt.Sprint("set ", text), func(s *schedule, _ Records) error {
+		if s.Set == nil || fsm.TextOf(s.Set) != text {
 			s.change(func() { s.Set, s.SetBy = &spec, authorOf(ctx) })
 		}
 		return nil
@@ -60,7 +72,7 @@ func (r *Registry) RemoveSchedule(ctx context.Context, key registry.ScheduleKey)
 		return nil
 	}
 	if err == nil {
-		_, err = r.changeSchedule(ctx, key, func(s *schedule, _ Records) error { return s.remove() })
+		_, err = r.changeSchedule(ctx, key, "remove", func(s *schedule, _ Records) error { return s.remove() })
 	}
 	return err
 }
@@ -70,7 +82,7 @@ func (r *Registry) PauseSchedule(ctx context.Context, key registry.ScheduleKey, 
 	if err := rules.ValidateString("reason", reason); err != nil {
 		return record, err
 	}
-	return r.changeExisting(ctx, key, func(s *schedule) {
+	return r.changeExisting(ctx, key, "pause", func(s *schedule) {
 		pause := registry.Pause{By: authorOf(ctx), AtMs: s.nowMs, Reason: reason}
 		if s.Paused != nil {
 			pause.AtMs = s.Paused.AtMs
@@ -81,14 +93,14 @@ func (r *Registry) PauseSchedule(ctx context.Context, key registry.ScheduleKey, 
 
 // ResumeSchedule implements registry.Schedules.
 func (r *Registry) ResumeSchedule(ctx context.Context, key registry.ScheduleKey) (record registry.ScheduleRecord, err error) {
-	return r.changeExisting(ctx, key, (*schedule).resume)
+	return r.changeExisting(ctx, key, "resume", (*schedule).resume)
 }
 
-func (r *Registry) changeExisting(ctx context.Context, key registry.ScheduleKey, change func(*schedule)) (record registry.ScheduleRecord, err error) {
+func (r *Registry) changeExisting(ctx context.Context, key registry.ScheduleKey, call string, change func(*schedule)) (record registry.ScheduleRecord, err error) {
 	if key, err = r.findSchedule(ctx, key); err != nil {
 		return record, err
 	}
-	if _, err := r.changeSchedule(ctx, key, func(s *schedule, _ Records) error {
+	if _, err := r.changeSchedule(ctx, key, call, func(s *schedule, _ Records) error {
 		if s.Spec() == nil && s.submitted.waiting {
 			return s.submitted.refusal()
 		} else if s.Spec() == nil {
@@ -108,7 +120,10 @@ func (r *Registry) RunSchedule(ctx context.Context, key registry.ScheduleKey) (r
 	if err != nil {
 		return registry.ProcessRecord{}, err
 	}
-	result, err := r.changeSchedule(ctx, key, (*schedule).runByHand)
+	result, err := r.changeSchedule(ctx, key, "run", (*schedule).runByHand)
+	if err == nil && result.Process == nil {
+		err = reusedRequestID(ctx)
+	}
 	if err != nil {
 		return registry.ProcessRecord{}, err
 	}
@@ -224,29 +239,35 @@ func (r *Registry) schedule(ctx context.Context, key registry.ScheduleKey) (reco
 // errUnchanged aborts a decision that has nothing to write.
 var errUnchanged = errors.New("the schedule stays as it is")
 
-// changeSchedule applies the rules to a schedule. change may run several times.
-func (r *Registry) changeSchedule(ctx context.Context, key registry.ScheduleKey, change func(*schedule, Records) error) (fsm.Result, error) {
+// changeSchedule applies the rules to a schedule. change may run several times. call names the call
+// in the fingerprint of its request ID; see [fsm.Command.Call].
+func (r *Registry) changeSchedule(ctx context.Context, key registry.ScheduleKey, call string, change func(*schedule, Records) error) (fsm.Result, error) {
 	if caller := registry.OptionsFrom(ctx).Caller; caller != nil && !caller.MayUse(key.Kind) {
 		return fsm.Result{}, denied(caller, registry.Fields{}, "change schedules of kind `%s`", key.Kind)
 	}
 	full := false
-	decide := func(records Records) (fsm.Command, error) {
+	decide := func(records Records) (c fsm.Command, err error) {
 		machine, ok := records.(*fsm.Machine)
 		if !ok || r.clock == nil {
 			return fsm.Command{}, registry.Errorf(registry.CodeUnsupported, registry.Fields{}, "this registry does not support schedules")
 		}
 		s := r.lookAt(machine, key)
 		s.full = full
-		if err := change(s, records); err != nil {
-			if wasAnswered(ctx, machine) { // apply returns the cached response
-				return fsm.Command{Body: &fsm.ChangeSchedule{Row: s.before}}, nil
-			}
-			return fsm.Command{}, err
+		err = change(s, records)
+		var format uint32
+		if machine.Read(func(v fsm.View) { format = v.Position().Format }); format < firstTokenFormat {
+			s.DeclaredWith = ""
 		}
-		if !s.isChanged() {
-			return fsm.Command{}, errUnchanged
+		if err == nil && !s.isChanged() {
+			err = errUnchanged
 		}
-		return s.command(records)
+		if err == nil {
+			c, err = s.command(records)
+		} else if format > 1 && wasAnswered(ctx, machine) { // apply returns the cached response
+			c, err = fsm.Command{Body: &fsm.ChangeSchedule{Row: s.before}}, nil
+		}
+		c.Call = call + "\x00" + key.Name + "\x00" + key.Kind
+		return c, err
 	}
 	result, err := r.propose(ctx, decide)
 	if quota := err; registry.CodeOf(err) == registry.CodeQuotaExceeded {
@@ -293,7 +314,9 @@ func (r *Registry) lookAt(machine *fsm.Machine, key registry.ScheduleKey) *sched
 	if s.before = s.Schedule; s.Declared != nil {
 		s.declared = fsm.TextOf(s.Declared)
 	}
-	s.workers = r.heard.of(key, s.term, s.nowMs)
+	var declarations []declaration
+	s.workers, declarations = r.heard.of(key, s.term, s.nowMs)
+	machine.Read(func(v fsm.View) { s.countValid(v, declarations) })
 	return s
 }
 
@@ -333,11 +356,18 @@ func (r *Registry) RunSchedules(ctx context.Context) (next time.Duration, err er
 	ctx = registry.WithReadLevel(ctx, registry.Stale)
 	var rows []*fsm.Schedule
 	var term uint64
-	read := func(v fsm.View) { rows, term = v.Schedules(""), v.Position().TakeoverTerm }
-	if err := r.log.Read(ctx, read); err != nil {
+	nowMs, revoked := r.clock.NowMs(), make(map[*fsm.Schedule]bool)
+	if err := r.log.Read(ctx, func(v fsm.View) {
+		rows, term = v.Schedules(""), v.Position().TakeoverTerm
+		for _, row := range rows {
+			if isRevoked(v, row.DeclaredWith, nowMs) {
+				revoked[row] = true
+			}
+		}
+	}); err != nil {
 		return most, err
 	}
-	r.heard.forget(rows, r.clock.NowMs())
+	r.heard.forget(rows, nowMs)
 	var group sync.WaitGroup
 	var failed error
 	var anyMore bool
@@ -345,7 +375,7 @@ func (r *Registry) RunSchedules(ctx context.Context) (next time.Duration, err er
 	slots := make(chan struct{}, runsAtOnce) // so that many share an entry
 	for nowMs := r.clock.NowMs(); len(rows) > 0; rows = rows[1:] {
 		row := rows[0]
-		if !r.heard.due(row, term, nowMs) {
+		if !r.heard.due(row, term, nowMs) && !revoked[row] {
 			continue
 		}
 		slots <- struct{}{}
@@ -364,7 +394,7 @@ func (r *Registry) RunSchedules(ctx context.Context) (next time.Duration, err er
 	case anyMore:
 		return time.Millisecond, nil
 	}
-	if err := r.log.Read(ctx, read); err != nil {
+	if err := r.log.Read(ctx, func(v fsm.View) { rows = v.Schedules("") }); err != nil {
 		return most, err
 	}
 	next = most
@@ -383,7 +413,7 @@ const runsAtOnce = 64
 // permanently, its run is settled without it.
 func (r *Registry) runSchedule(ctx context.Context, key registry.ScheduleKey) (more bool, err error) {
 	for problem := ""; ; problem = err.Error() {
-		_, err = r.changeSchedule(ctx, key, func(s *schedule, _ Records) error {
+		_, err = r.changeSchedule(ctx, key, "", func(s *schedule, _ Records) error {
 			if more = false; s.Spec() == nil {
 				return errUnchanged
 			}

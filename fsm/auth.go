@@ -132,6 +132,11 @@ func (v View) TokenOf(secret string, nowMs uint64) *registry.Token {
 	return &row.Token
 }
 
+// TokenValid reports whether the token with the given ID is valid at nowMs.
+func (v View) TokenValid(id string, nowMs uint64) bool {
+	return v.state.liveToken(id, max(nowMs, v.state.ClockMs)) != nil
+}
+
 // EachToken visits the valid tokens in ID order.
 func (v View) EachToken(visit func(*registry.Token)) {
 	v.state.tokens.rows.Scan(func(id string, row *token) bool {

@@ -38,6 +38,8 @@ type Schedule struct {
 	Problem string                `codec:"13,omitempty"`
 	// Version grows with each change. No two rows of a key have the same one.
 	Version uint64 `codec:"14,omitempty"`
+	// DeclaredWith is the ID of the token with which Declared was declared, if there was one.
+	DeclaredWith string `codec:"15,omitempty,format=3"`
 }
 
 // Gap covers the runs in (FromMs, ToMs]. They fell in a pause, or got their jobs while earlier runs
