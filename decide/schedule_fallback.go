@@ -1,6 +1,8 @@
 package decide
 
 import (
+	"context"
+	"slices"
 	"strings"
 	"time"
 
@@ -53,4 +55,41 @@ func warnOfSubmitted(v fsm.View, record *registry.ScheduleRecord) {
 	if job := lastSubmitted(v, registry.ScheduleKey{Name: record.Name, Kind: record.Kind}); job.waiting {
 		record.Problem = job.warning()
 	}
+}
+
+// unlessSettled decides a registration, and rejects it if it is a worker's job for a past run that
+// the leader has settled. Workers of the first release take every run after the latest job that
+// they find for a missed one, including runs whose jobs were deleted. They move on after
+// AlreadyExists.
+func (r *Registry) unlessSettled(ctx context.Context, body *fsm.RegisterProcess) Decision {
+	job, atMs := &body.Registration, body.Registration.NotBefore.AtMs
+	if atMs == 0 || r.clock == nil {
+		return command(body, nil)
+	}
+	name, isRun := strings.CutSuffix(job.ID, cron.JobID("", time.UnixMilli(int64(atMs))))
+	caller := registry.OptionsFrom(ctx).Caller
+	if !isRun || atMs > r.clock.NowMs() || caller != nil && !caller.MayUse(job.Identity.Kind) {
+		return command(body, nil)
+	}
+	return func(records Records) (fsm.Command, error) {
+		settled := false
+		machine, ok := records.(*fsm.Machine) // those workers use no batch for it
+		if ok {
+			machine.Read(func(v fsm.View) {
+				row := v.Schedule(registry.ScheduleKey{Name: name, Kind: job.Identity.Kind})
+				settled = row != nil && isSettled(row, atMs) && v.Process(job.ID) == nil
+			})
+		}
+		if settled && !wasAnswered(ctx, machine) {
+			return fsm.Command{}, registry.Errorf(registry.CodeAlreadyExists, registry.Fields{ProcessID: job.ID},
+				"`%s` is a run of schedule `%s` that has already had its job, or was skipped: use another ID to run it again", job.ID, name)
+		}
+		return fsm.Command{Body: body}, nil
+	}
+}
+
+// isSettled reports whether a past run has had its job, or will never get one.
+func isSettled(row *fsm.Schedule, atMs uint64) bool {
+	return row.NextMs == 0 || atMs < row.NextMs ||
+		slices.ContainsFunc(row.Gaps, func(gap fsm.Gap) bool { return gap.FromMs < atMs && atMs <= gap.ToMs })
 }
