@@ -54,8 +54,9 @@ type Lease struct {
 // lease, it returns a [*BusyError].
 //
 // ctx bounds the claim, and is the parent of [Lease.Context]. Canceling it does not release the
-// lease; call [Lease.Release]. If ctx is canceled just as the lease is granted, Claim still returns
-// the handle.
+// lease; call [Lease.Release]. If ctx is done while the request is in flight, Claim finds out whether
+// the lease was granted, and if so still returns the handle. That takes up to five seconds after a
+// cancellation and one second after a deadline, and requires the client's own sessions.
 //
 // Claim is idempotent: the same owner and incarnation get a live lease back, with the same tokens
 // and a full TTL. After an unknown outcome, or a restart that preserved the identity, simply claim
@@ -64,7 +65,7 @@ type Lease struct {
 //
 // Errors: [*BusyError], [registry.ErrInvalidArgument] for ttl or an option, [registry.ErrNotFound],
 // [registry.ErrTerminal], [registry.ErrOutcomeUnknown], and [ErrLeaseLost] if the response arrived
-// too late to trust the lease.
+// too late to trust the lease, which Claim then releases unless owner held it before.
 func (c *Client) Claim(ctx context.Context, processID string, owner registry.LeaseOwnerIdentity, ttl time.Duration, opts ...LeaseOption) (*Lease, error) {
 	return Claim(ctx, c, processID, owner, ttl, opts...)
 }
@@ -94,7 +95,23 @@ func Claim(ctx context.Context, r registry.Registry, processID string, owner reg
 		return nil, err
 	}
 	l.lease = *outcome.Acquired
-	return l.startKeeper(lifetime)
+	if _, err := l.startKeeper(lifetime); err != nil {
+		l.releaseUnused(ctx)
+		return nil, err
+	}
+	return l, nil
+}
+
+// releaseUnused tries to release a lease for which the caller gets no handle. A lease that the claim
+// only extended may be in use under another handle, and is left alone.
+func (l *Lease) releaseUnused(ctx context.Context) {
+	if l.lease.ExpiresAtMs != l.lease.ClaimedAtMs+l.ttlMs() {
+		return
+	}
+	ctx, cancel := withGrace(registry.WithOptions(ctx, registry.CallOptions{}))
+	defer cancel()
+	// If this fails, the lease expires.
+	_ = l.registry.CompleteProcessLease(ctx, registry.ProcessLeaseCompletion{ProcessID: l.lease.ProcessID, LeaseToken: l.lease.LeaseToken})
 }
 
 // Keep returns a handle that renews a lease granted by [Client.ClaimNext]. sent is the reading of

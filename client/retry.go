@@ -3,12 +3,14 @@ package client
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/holdfast-registry/holdfast/internal/core/retry"
 	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/transport/pb"
 	"github.com/holdfast-registry/holdfast/transport/wire"
 )
 
@@ -54,6 +56,14 @@ func (o *retryState) stampRequest(ctx context.Context) error {
 	o.ticket, o.stamped = t, true
 	wire.SetSession(o.request, t.stamp())
 	return nil
+}
+
+// mayGrant reports whether the response may contain leases.
+func (o *retryState) mayGrant() bool {
+	batch, _ := o.request.(*pb.BatchRequest)
+	return o.call.Grants || slices.ContainsFunc(batch.GetOperations(), func(operation *pb.BatchOperation) bool {
+		return operation.GetClaimProcessLease() != nil || operation.GetReclaimProcessLease() != nil
+	})
 }
 
 // unsent is the error of a write for which no session could be opened.

@@ -106,17 +106,30 @@ func (c *Client) try(ctx context.Context, call *wire.Call, request proto.Message
 	}
 }
 
-// giveUp returns the final error of a call. If the caller canceled a call that may have granted
+// deadlineGrace is how long a call may outlast its deadline to recover the leases that it acquired.
+const deadlineGrace = time.Second
+
+// withGrace returns a context for cleaning up after a call whose own context may be done.
+func withGrace(ctx context.Context) (context.Context, context.CancelFunc) {
+	grace := releaseTimeout
+	if ctx.Err() == context.DeadlineExceeded {
+		grace = deadlineGrace
+	}
+	return context.WithTimeout(context.WithoutCancel(ctx), grace)
+}
+
+// giveUp returns the final error of a call. If the context ended a call that may have granted
 // leases, it first recovers that response. Otherwise the jobs would be stuck until their leases
-// expired, and the attempts would count as failed.
+// expired, and the attempts would count as failed. Releasing them in the background would be unsafe,
+// because the caller may claim again and get the same lease.
 func (c *Client) giveUp(ctx context.Context, state *retryState, final error, invoke invoke) error {
 	if context.Cause(ctx) == errCallerLeft && state.ticket != nil && !registry.IsDefinite(final) {
 		return c.settleGroup(state, final, invoke)
 	}
-	if !state.call.Grants || ctx.Err() != context.Canceled || state.ticket == nil || registry.IsDefinite(final) {
+	if !state.mayGrant() || ctx.Err() == nil || state.ticket == nil || registry.IsDefinite(final) {
 		return final
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), releaseTimeout)
+	ctx, cancel := withGrace(ctx)
 	defer cancel()
 	outcome, err := c.settle(ctx, state)
 	if err != nil || !outcome.Done {

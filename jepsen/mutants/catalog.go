@@ -138,7 +138,7 @@ func All() []Mutant {
 		},
 		{
 			Name: "claim_left", Breaks: "a stopping worker does not release a job that it has just claimed",
-			Edits: []variant.Edit{{File: "client/rpc.go", Old: `if !state.call.Grants ||`, New: `if true || !state.call.Grants ||`}},
+			Edits: []variant.Edit{{File: "client/rpc.go", Old: `if !state.mayGrant() ||`, New: `if true || !state.mayGrant() ||`}},
 			Run:   Run{"jobs", "none", 15 * time.Second, []check.Sentence{check.LeasesGivenBack}},
 		},
 		{
