@@ -24,7 +24,7 @@ func (r *Registry) RegisterProcess(ctx context.Context, registration registry.Pr
 	if err != nil {
 		return registry.ProcessRecord{}, err
 	}
-	return r.proposeForRecord(ctx, command(body, nil))
+	return r.proposeForRecord(ctx, r.unlessSettled(ctx, body))
 }
 
 // registerProcess builds the command for a registration with complete event types.

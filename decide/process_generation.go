@@ -3,6 +3,7 @@ package decide
 import (
 	"cmp"
 	"context"
+	"fmt"
 
 	"github.com/holdfast-registry/holdfast/fsm"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
@@ -42,7 +43,7 @@ func (r *Registry) ContinueProcess(ctx context.Context, processID string, how re
 				ahead = body
 				return fsm.Command{}, errUnchanged
 			}
-			return fsm.Command{Body: body}, nil
+			return fsm.Command{Body: body, Call: fmt.Sprintf("%q %t %q", processID, how.Restart, how.From)}, nil
 		})
 		if ahead != nil {
 			_, err = r.propose(unstamped(ctx), command(ahead, nil))

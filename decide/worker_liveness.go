@@ -2,7 +2,6 @@ package decide
 
 import (
 	"maps"
-	"slices"
 	"sync"
 
 	"github.com/holdfast-registry/holdfast/fsm"
@@ -20,10 +19,8 @@ type heard struct {
 }
 
 type heardSchedule struct {
-	// texts maps the fingerprint of a spec to the expiry of its declaration.
-	texts map[uint64]uint64
-	// endMs is when the last declaration expires.
-	endMs uint64
+	// declarations are in order of arrival. The slice is replaced, never modified.
+	declarations []declaration
 	// reckoned is true once the leader has checked the schedule's next run.
 	reckoned bool
 }
@@ -41,34 +38,6 @@ func (h *heard) at(term, nowMs uint64) {
 		h.schedules, h.asked = make(map[registry.ScheduleKey]heardSchedule), make(map[string]span)
 	}
 	h.lastMs = nowMs
-}
-
-// declares records a worker's declaration. remembered lists the specs in the schedule's row.
-func (h *heard) declares(key registry.ScheduleKey, text, nowMs, ttlMs uint64, remembered []uint64) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	known := h.schedules[key]
-	if known.texts == nil {
-		known.texts = make(map[uint64]uint64)
-	}
-	maps.DeleteFunc(known.texts, func(other, untilMs uint64) bool { return untilMs <= nowMs && !slices.Contains(remembered, other) })
-	known.texts[text] = max(known.texts[text], nowMs+ttlMs)
-	known.endMs = max(known.endMs, nowMs+ttlMs)
-	h.schedules[key] = known
-}
-
-// forget drops deleted schedules, unless workers still declare them.
-func (h *heard) forget(rows []*fsm.Schedule, nowMs uint64) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if len(h.schedules) < 2*len(rows)+64 {
-		return // too few to be worth a scan
-	}
-	there := make(map[registry.ScheduleKey]bool, len(rows))
-	for _, row := range rows {
-		there[row.Key] = true
-	}
-	maps.DeleteFunc(h.schedules, func(key registry.ScheduleKey, known heardSchedule) bool { return !there[key] && known.endMs <= nowMs })
 }
 
 // asks records a poll for jobs of the given kinds, or of all kinds if none is given.
@@ -96,15 +65,13 @@ func (h *heard) asks(kinds []string, nowMs, waitMs uint64) {
 	}
 }
 
-// of returns what is known about the workers of a schedule.
-func (h *heard) of(key registry.ScheduleKey, term, nowMs uint64) workers {
+// of returns what is known about the workers of a schedule, and their declarations, which the
+// caller still has to count.
+func (h *heard) of(key registry.ScheduleKey, term, nowMs uint64) (workers, []declaration) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.at(term, nowMs)
-	w := workers{beganMs: h.beganMs, recent: maps.Clone(h.schedules[key].texts), endMs: h.schedules[key].endMs}
-	maps.DeleteFunc(w.recent, func(_, untilMs uint64) bool { return untilMs+rememberedMs <= nowMs })
-	w.texts = maps.Clone(w.recent)
-	maps.DeleteFunc(w.texts, func(_, untilMs uint64) bool { return untilMs <= nowMs })
+	w := workers{beganMs: h.beganMs}
 	for _, kind := range []string{key.Kind, ""} {
 		if asked := h.asked[kind]; asked.untilMs > nowMs {
 			if !w.asking || asked.sinceMs < w.askingMs {
@@ -113,7 +80,7 @@ func (h *heard) of(key registry.ScheduleKey, term, nowMs uint64) workers {
 			w.asking, w.askedMs = true, max(w.askedMs, asked.lastMs)
 		}
 	}
-	return w
+	return w, h.schedules[key].declarations
 }
 
 // reckoned records that the schedule's next run has been checked in this term.
@@ -127,7 +94,10 @@ func (h *heard) reckoned(key registry.ScheduleKey) {
 
 // due reports whether a schedule may need processing.
 func (h *heard) due(row *fsm.Schedule, term, nowMs uint64) bool {
-	w := h.of(row.Key, term, nowMs)
+	w, declarations := h.of(row.Key, term, nowMs)
+	for _, d := range declarations {
+		w.count(d, nowMs)
+	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	rests := row.Paused != nil || row.Dropped && row.Set == nil
