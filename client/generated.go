@@ -538,6 +538,23 @@ func (c *Client) Activity(ctx context.Context, spanMs uint64) (registry.Activity
 	return ask(ctx, c, "Activity", wire.ActivityRequest(spanMs), new(pb.ActivityResponse), wire.ActivityResult)
 }
 
+// ListWorkers returns the workers that are polling with [registry.Queue.ClaimNext], are running a
+// process, or have called within the last 90 seconds. A caller that is restricted to some kinds
+// sees only those kinds and their workers.
+//
+// Errors: InvalidArgument, TooLarge, Unsupported.
+func (c *Client) ListWorkers(ctx context.Context, query registry.WorkerQuery) (registry.WorkerList, error) {
+	return ask(ctx, c, "ListWorkers", wire.ListWorkersRequest(query), new(pb.ListWorkersResponse), wire.ListWorkersResult)
+}
+
+// ReportWorker is a heartbeat that adds details to a worker's entry in the list. It is optional,
+// writes nothing to the log, and has no effect on dispatch. Repeat it every 15 seconds.
+//
+// Errors: InvalidArgument, TooLarge, NotLeader, NoLeader, Unsupported.
+func (c *Client) ReportWorker(ctx context.Context, report registry.WorkerReport) error {
+	return c.call(ctx, "ReportWorker", wire.ReportWorkerRequest(report), new(pb.ReportWorkerResponse))
+}
+
 // ClusterStatus returns the status of the cluster and of every reachable member.
 func (c *Client) ClusterStatus(ctx context.Context) (registry.ClusterStatus, error) {
 	return ask(ctx, c, "ClusterStatus", new(pb.ClusterStatusRequest), new(pb.ClusterStatusResponse), wire.ClusterStatusResult)

@@ -273,6 +273,14 @@ var plainMethods = []methodCase{
 		wire.SearchProcessesRequest(wiretest.Full[registry.ProcessQuery](1), wiretest.Full[registry.PageRequest](2)), wire.SearchProcessesResponse(wiretest.Full[registry.SearchResult](9)), wiretest.Full[registry.SearchResult](9)},
 	{"Activity", func(ctx context.Context, c *Client) (any, error) { return c.Activity(ctx, wiretest.Full[uint64](1)) },
 		wire.ActivityRequest(wiretest.Full[uint64](1)), wire.ActivityResponse(wiretest.Full[registry.Activity](9)), wiretest.Full[registry.Activity](9)},
+	{"ListWorkers", func(ctx context.Context, c *Client) (any, error) {
+		return c.ListWorkers(ctx, wiretest.Full[registry.WorkerQuery](1))
+	},
+		wire.ListWorkersRequest(wiretest.Full[registry.WorkerQuery](1)), wire.ListWorkersResponse(wiretest.Full[registry.WorkerList](9)), wiretest.Full[registry.WorkerList](9)},
+	{"ReportWorker", func(ctx context.Context, c *Client) (any, error) {
+		return nil, c.ReportWorker(ctx, wiretest.Full[registry.WorkerReport](1))
+	},
+		wire.ReportWorkerRequest(wiretest.Full[registry.WorkerReport](1)), new(pb.ReportWorkerResponse), nil},
 	{"ClusterStatus", func(ctx context.Context, c *Client) (any, error) { return c.ClusterStatus(ctx) },
 		new(pb.ClusterStatusRequest), wire.ClusterStatusResponse(wiretest.Full[registry.ClusterStatus](9)), wiretest.Full[registry.ClusterStatus](9)},
 	{"TransferLeadership", func(ctx context.Context, c *Client) (any, error) {

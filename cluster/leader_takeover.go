@@ -66,6 +66,7 @@ func (n *Node) takeOver(ctx context.Context, begun func()) {
 		return
 	}
 	r := newLeadership(term, newLeaderClock(n.config.Clock, result.ClockMs), n.config.queue, n.metrics.overloaded)
+	n.workers.reset(n.config.Clock.BootMs())
 	r.confirms = readindex.New(readindex.Config{
 		Self: raft.ServerID(n.config.ID), Term: term, Ended: r.ended, Servers: n.servers,
 		CurrentTerm: n.config.Peers.CurrentTerm, NotLeader: func() error { return n.notLeader() },

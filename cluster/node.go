@@ -60,6 +60,7 @@ type Node struct {
 	// missing holds the writes that clients have seen and the state lacks.
 	missing missing
 	growth  health.Growth
+	workers workerTable
 	// start is the number of this start. logged holds the member records that were in the log at
 	// startup.
 	start  fsm.Start

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -100,6 +101,8 @@ func (n *Node) ClusterStatus(ctx context.Context) (status registry.ClusterStatus
 	}
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
+	var asking sync.WaitGroup
+	asking.Go(func() { checker.Unserved(n.unservedKinds(ctx, status.Leader)) })
 	inParallel(len(status.Members), func(i int) {
 		m, err := &status.Members[i], error(nil)
 		asked := n.config.Clock.WallMs()
@@ -114,6 +117,7 @@ func (n *Node) ClusterStatus(ctx context.Context) (status registry.ClusterStatus
 		}
 		checker.Offsets[i] = health.ClockOffset(m.WallMs, asked, n.config.Clock.WallMs())
 	})
+	asking.Wait()
 	n.answer(ctx, nil)
 	return status, nil
 }

@@ -151,6 +151,9 @@ func (q *queue) dump() string {
 		out += fmt.Sprintln("kind", kind, of.ids.Keys(), of.running, of.failing)
 		return true
 	})
+	for _, h := range q.holders.Items() {
+		out += fmt.Sprintln("holder", h.holder, *h.leases)
+	}
 	for _, id := range slices.Sorted(maps.Keys(q.awaited)) {
 		out += fmt.Sprintln("awaited", id, q.awaited[id].Keys())
 	}

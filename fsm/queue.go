@@ -24,6 +24,8 @@ type queue struct {
 	timers, clockTimers tree[moment]
 	// held counts the leases with a holder, live the ones among them that have not run out.
 	held, live int
+	// holders counts the live leases of each worker, by kind.
+	holders tree[holding]
 }
 
 // ofKind are the processes of a kind that have not ended.
@@ -34,7 +36,7 @@ type ofKind struct {
 
 func newQueue() queue {
 	return queue{
-		kinds: newOrderedMap[string, *ofKind](), exhausted: newStringSet(),
+		kinds: newOrderedMap[string, *ofKind](), exhausted: newStringSet(), holders: newHolders(),
 		awaited: make(map[string]stringSet), wokenBy: make(map[string]int), timers: newTimeline(), clockTimers: newTimeline(),
 	}
 }
@@ -92,6 +94,7 @@ func (q *queue) move(old, p *process) {
 	move(q.clockTimers, beforeClockTimer, afterClockTimer)
 	q.held += one(p != nil && p.lease != nil) - one(old != nil && old.lease != nil)
 	q.live += one(p != nil && p.leased()) - one(old != nil && old.leased())
+	q.moveHolder(old, p)
 	before, after := old.placeInQueue(), p.placeInQueue()
 	if before == after {
 		return

@@ -735,6 +735,31 @@ func (s *registryService) Activity(ctx context.Context, in *pb.ActivityRequest) 
 	return wire.ActivityResponse(answer), err
 }
 
+func (s *registryService) ListWorkers(ctx context.Context, in *pb.ListWorkersRequest) (*pb.ListWorkersResponse, error) {
+	backend, err := offered[registry.Workers](s.backend)
+	if err != nil {
+		return nil, err
+	}
+	query, err := wire.ListWorkersArguments(in)
+	if err != nil {
+		return nil, err
+	}
+	answer, err := backend.ListWorkers(ctx, query)
+	return wire.ListWorkersResponse(answer), err
+}
+
+func (s *registryService) ReportWorker(ctx context.Context, in *pb.ReportWorkerRequest) (*pb.ReportWorkerResponse, error) {
+	backend, err := offered[registry.Workers](s.backend)
+	if err != nil {
+		return nil, err
+	}
+	report, err := wire.ReportWorkerArguments(in)
+	if err != nil {
+		return nil, err
+	}
+	return new(pb.ReportWorkerResponse), backend.ReportWorker(ctx, report)
+}
+
 func (s *adminService) TransferLeadership(ctx context.Context, in *pb.TransferLeadershipRequest) (*pb.TransferLeadershipResponse, error) {
 	toID, err := wire.TransferLeadershipArguments(in)
 	if err != nil {

@@ -285,6 +285,14 @@ func (f *fakeBackend) Activity(ctx context.Context, spanMs uint64) (registry.Act
 	return reply[registry.Activity](f, ctx, "Activity", spanMs)
 }
 
+func (f *fakeBackend) ListWorkers(ctx context.Context, query registry.WorkerQuery) (registry.WorkerList, error) {
+	return reply[registry.WorkerList](f, ctx, "ListWorkers", query)
+}
+
+func (f *fakeBackend) ReportWorker(ctx context.Context, report registry.WorkerReport) error {
+	return done(f, ctx, "ReportWorker", report)
+}
+
 func (f *fakeBackend) ClusterStatus(ctx context.Context) (registry.ClusterStatus, error) {
 	return reply[registry.ClusterStatus](f, ctx, "ClusterStatus")
 }
@@ -479,6 +487,8 @@ var plainCalls = []callRow{
 		return wire.SearchProcessesRequest(args[0].(registry.ProcessQuery), args[1].(registry.PageRequest))
 	}, result(wire.SearchProcessesResult)},
 	{"Activity", []any{wiretest.Full[uint64](1)}, answerOf[registry.Activity](), func(args []any) proto.Message { return wire.ActivityRequest(args[0].(uint64)) }, result(wire.ActivityResult)},
+	{"ListWorkers", []any{wiretest.Full[registry.WorkerQuery](1)}, answerOf[registry.WorkerList](), func(args []any) proto.Message { return wire.ListWorkersRequest(args[0].(registry.WorkerQuery)) }, result(wire.ListWorkersResult)},
+	{"ReportWorker", []any{wiretest.Full[registry.WorkerReport](1)}, nil, func(args []any) proto.Message { return wire.ReportWorkerRequest(args[0].(registry.WorkerReport)) }, nil},
 	{"ClusterStatus", nil, answerOf[registry.ClusterStatus](), func(args []any) proto.Message { return new(pb.ClusterStatusRequest) }, result(wire.ClusterStatusResult)},
 	{"TransferLeadership", []any{wiretest.Full[string](1)}, nil, func(args []any) proto.Message { return wire.TransferLeadershipRequest(args[0].(string)) }, nil},
 	{"FormCluster", []any{wiretest.Full[[]string](1)}, nil, func(args []any) proto.Message { return wire.FormClusterRequest(args[0].([]string)) }, nil},

@@ -160,6 +160,22 @@ func (p *Peers) ReadIndex(ctx context.Context, id string) (uint64, error) {
 	return answer.GetIndex(), err
 }
 
+// ListWorkers asks the leader for its workers on behalf of the caller in ctx. The read is stale, so
+// it does not wait for a quorum.
+func (p *Peers) ListWorkers(ctx context.Context, id string, query registry.WorkerQuery) (registry.WorkerList, error) {
+	conn, err := p.conns.Conn(id)
+	if err != nil {
+		return registry.WorkerList{}, err
+	}
+	request := wire.ListWorkersRequest(query)
+	request.ReadLevel = pb.ReadLevel_READ_LEVEL_STALE
+	answer, err := pb.NewRegistryClient(conn).ListWorkers(withForwardedCaller(ctx), request)
+	if err != nil {
+		return registry.WorkerList{}, fmt.Errorf("call node %q: %w", id, err)
+	}
+	return wire.ListWorkersResult(answer)
+}
+
 // Meet performs the peer handshake with the node at addr. See [Listener.Meet].
 func (p *Peers) Meet(ctx context.Context, id, addr string) error {
 	err := p.conns.listener.Meet(ctx, id, addr)

@@ -146,6 +146,7 @@ func (w *Worker) run(ctx context.Context) error {
 	var sweeping, working sync.WaitGroup
 	sweeping.Go(func() { w.sweeper.run(ctx) })
 	sweeping.Go(func() { w.runSchedules(ctx) })
+	sweeping.Go(func() { w.reportSelf(ctx) })
 	// A large worker keeps several claims in flight, so that one response travels while it starts
 	// the jobs of another.
 	claimers := min(3, max(1, w.concurrency/registry.MaxClaims))

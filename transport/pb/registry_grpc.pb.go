@@ -90,6 +90,8 @@ const (
 	Registry_FinishProcesses_FullMethodName           = "/holdfast.v1.Registry/FinishProcesses"
 	Registry_SearchProcesses_FullMethodName           = "/holdfast.v1.Registry/SearchProcesses"
 	Registry_Activity_FullMethodName                  = "/holdfast.v1.Registry/Activity"
+	Registry_ListWorkers_FullMethodName               = "/holdfast.v1.Registry/ListWorkers"
+	Registry_ReportWorker_FullMethodName              = "/holdfast.v1.Registry/ReportWorker"
 )
 
 // RegistryClient is the client API for Registry service.
@@ -293,6 +295,11 @@ type RegistryClient interface {
 	SearchProcesses(ctx context.Context, in *SearchProcessesRequest, opts ...grpc.CallOption) (*SearchProcessesResponse, error)
 	// Activity returns throughput and latency over the last hours, by kind.
 	Activity(ctx context.Context, in *ActivityRequest, opts ...grpc.CallOption) (*ActivityResponse, error)
+	// ListWorkers returns the connected workers, and the kinds that none of them has asked for.
+	ListWorkers(ctx context.Context, in *ListWorkersRequest, opts ...grpc.CallOption) (*ListWorkersResponse, error)
+	// ReportWorker is an optional heartbeat that adds details to a worker's entry in that list.
+	// Errors: InvalidArgument, TooLarge.
+	ReportWorker(ctx context.Context, in *ReportWorkerRequest, opts ...grpc.CallOption) (*ReportWorkerResponse, error)
 }
 
 type registryClient struct {
@@ -1013,6 +1020,26 @@ func (c *registryClient) Activity(ctx context.Context, in *ActivityRequest, opts
 	return out, nil
 }
 
+func (c *registryClient) ListWorkers(ctx context.Context, in *ListWorkersRequest, opts ...grpc.CallOption) (*ListWorkersResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListWorkersResponse)
+	err := c.cc.Invoke(ctx, Registry_ListWorkers_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *registryClient) ReportWorker(ctx context.Context, in *ReportWorkerRequest, opts ...grpc.CallOption) (*ReportWorkerResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ReportWorkerResponse)
+	err := c.cc.Invoke(ctx, Registry_ReportWorker_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // RegistryServer is the server API for Registry service.
 // All implementations must embed UnimplementedRegistryServer
 // for forward compatibility.
@@ -1214,6 +1241,11 @@ type RegistryServer interface {
 	SearchProcesses(context.Context, *SearchProcessesRequest) (*SearchProcessesResponse, error)
 	// Activity returns throughput and latency over the last hours, by kind.
 	Activity(context.Context, *ActivityRequest) (*ActivityResponse, error)
+	// ListWorkers returns the connected workers, and the kinds that none of them has asked for.
+	ListWorkers(context.Context, *ListWorkersRequest) (*ListWorkersResponse, error)
+	// ReportWorker is an optional heartbeat that adds details to a worker's entry in that list.
+	// Errors: InvalidArgument, TooLarge.
+	ReportWorker(context.Context, *ReportWorkerRequest) (*ReportWorkerResponse, error)
 	mustEmbedUnimplementedRegistryServer()
 }
 
@@ -1436,6 +1468,12 @@ func (UnimplementedRegistryServer) SearchProcesses(context.Context, *SearchProce
 }
 func (UnimplementedRegistryServer) Activity(context.Context, *ActivityRequest) (*ActivityResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Activity not implemented")
+}
+func (UnimplementedRegistryServer) ListWorkers(context.Context, *ListWorkersRequest) (*ListWorkersResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListWorkers not implemented")
+}
+func (UnimplementedRegistryServer) ReportWorker(context.Context, *ReportWorkerRequest) (*ReportWorkerResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ReportWorker not implemented")
 }
 func (UnimplementedRegistryServer) mustEmbedUnimplementedRegistryServer() {}
 func (UnimplementedRegistryServer) testEmbeddedByValue()                  {}
@@ -2736,6 +2774,42 @@ func _Registry_Activity_Handler(srv interface{}, ctx context.Context, dec func(i
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Registry_ListWorkers_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListWorkersRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(RegistryServer).ListWorkers(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Registry_ListWorkers_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(RegistryServer).ListWorkers(ctx, req.(*ListWorkersRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Registry_ReportWorker_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ReportWorkerRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(RegistryServer).ReportWorker(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Registry_ReportWorker_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(RegistryServer).ReportWorker(ctx, req.(*ReportWorkerRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Registry_ServiceDesc is the grpc.ServiceDesc for Registry service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -3026,6 +3100,14 @@ var Registry_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Activity",
 			Handler:    _Registry_Activity_Handler,
+		},
+		{
+			MethodName: "ListWorkers",
+			Handler:    _Registry_ListWorkers_Handler,
+		},
+		{
+			MethodName: "ReportWorker",
+			Handler:    _Registry_ReportWorker_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

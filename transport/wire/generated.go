@@ -3011,6 +3011,47 @@ func (d *decoder) workCount(m *pb.WorkCount) registry.WorkCount {
 	}
 }
 
+func WorkerToPB(in registry.Worker) *pb.Worker { return workerToPB(&in) }
+
+func WorkerFromPB(m *pb.Worker) (registry.Worker, error) {
+	return decode(m, "worker", (*decoder).worker)
+}
+
+func workerToPB(in *registry.Worker) *pb.Worker {
+	out := new(pb.Worker)
+	fillWorker(out, in)
+	return out
+}
+
+func fillWorker(out *pb.Worker, in *registry.Worker) {
+	out.Name = in.Name
+	out.Host = in.Host
+	out.Version = in.Version
+	out.Slots = in.Slots
+	out.Pid = in.PID
+	out.Kinds = in.Kinds
+	out.AllKinds = in.AllKinds
+	out.Running = in.Running
+	out.LastContactMs = in.LastContactMs
+}
+
+func (d *decoder) worker(m *pb.Worker) registry.Worker {
+	if m == nil {
+		return registry.Worker{}
+	}
+	return registry.Worker{
+		Name:          m.Name,
+		Host:          m.Host,
+		Version:       m.Version,
+		Slots:         m.Slots,
+		PID:           m.Pid,
+		Kinds:         m.Kinds,
+		AllKinds:      m.AllKinds,
+		Running:       m.Running,
+		LastContactMs: m.LastContactMs,
+	}
+}
+
 func OpenSessionResponse(answer string) *pb.OpenSessionResponse {
 	out := new(pb.OpenSessionResponse)
 	out.SessionId = answer
@@ -4649,6 +4690,58 @@ func ActivityResult(m *pb.ActivityResponse) (answer registry.Activity, err error
 	return answer, d.failure()
 }
 
+func ListWorkersRequest(query registry.WorkerQuery) *pb.ListWorkersRequest {
+	out := new(pb.ListWorkersRequest)
+	out.Kind = query.Kind
+	out.Limit = query.Limit
+	return out
+}
+
+func ListWorkersArguments(m *pb.ListWorkersRequest) (query registry.WorkerQuery, err error) {
+	d := new(decoder)
+	query.Kind = m.Kind
+	query.Limit = m.Limit
+	return query, d.failure()
+}
+
+func ListWorkersResponse(answer registry.WorkerList) *pb.ListWorkersResponse {
+	out := new(pb.ListWorkersResponse)
+	out.Workers = rows(answer.Workers, fillWorker)
+	out.Total = answer.Total
+	out.Complete = answer.Complete
+	out.Unserved = rows(answer.Unserved, fillWorkCount)
+	return out
+}
+
+func ListWorkersResult(m *pb.ListWorkersResponse) (answer registry.WorkerList, err error) {
+	d := new(decoder)
+	answer.Workers = list(d, m.Workers, "workers", (*decoder).worker)
+	answer.Total = m.Total
+	answer.Complete = m.Complete
+	answer.Unserved = list(d, m.Unserved, "unserved", (*decoder).workCount)
+	return answer, d.failure()
+}
+
+func ReportWorkerRequest(report registry.WorkerReport) *pb.ReportWorkerRequest {
+	out := new(pb.ReportWorkerRequest)
+	out.Owner = leaseOwnerIdentityToPB(&report.Owner)
+	out.Kinds = report.Kinds
+	out.Host = report.Host
+	out.Version = report.Version
+	out.Slots = report.Slots
+	return out
+}
+
+func ReportWorkerArguments(m *pb.ReportWorkerRequest) (report registry.WorkerReport, err error) {
+	d := new(decoder)
+	report.Owner = argument(d, m.Owner, "owner", (*decoder).leaseOwnerIdentity)
+	report.Kinds = m.Kinds
+	report.Host = m.Host
+	report.Version = m.Version
+	report.Slots = m.Slots
+	return report, d.failure()
+}
+
 func ClusterStatusResponse(answer registry.ClusterStatus) *pb.ClusterStatusResponse {
 	out := new(pb.ClusterStatusResponse)
 	out.ClusterId = answer.ClusterID
@@ -4968,6 +5061,8 @@ func SetReadLevel(request proto.Message, value pb.ReadLevel) bool {
 	case *pb.ListRetentionRequest:
 		m.ReadLevel = value
 	case *pb.ListSchedulesRequest:
+		m.ReadLevel = value
+	case *pb.ListWorkersRequest:
 		m.ReadLevel = value
 	case *pb.PreviewBulkRequest:
 		m.ReadLevel = value

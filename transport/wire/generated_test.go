@@ -98,4 +98,5 @@ var trips = []trip{
 	newTrip(WaitStateToPB, WaitStateFromPB),
 	newTrip(WakeSpecToPB, WakeSpecFromPB),
 	newTrip(WorkCountToPB, WorkCountFromPB),
+	newTrip(WorkerToPB, WorkerFromPB),
 }

@@ -111,6 +111,9 @@ var rowsOfCalls = map[string]row{
 	"FinishProcesses":      {Roles: apps},
 	"Batch":                {Roles: apps},
 
+	"ListWorkers":  {Roles: readers},
+	"ReportWorker": {Roles: apps, Repeatable: true},
+
 	"DeclareSchedule": {Roles: apps, Repeatable: true},
 	"SetSchedule":     {},
 	"RemoveSchedule":  {},

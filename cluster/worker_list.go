@@ -1,0 +1,174 @@
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/holdfast-registry/holdfast/fsm"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+var _ registry.Workers = (*Node)(nil)
+
+// ClaimNext implements [registry.Queue], and lists the caller as a worker.
+func (n *Node) ClaimNext(ctx context.Context, request registry.ClaimNextRequest) ([]registry.ClaimedProcess, error) {
+	id, kinds, err := identifyWorker(ctx, request.Owner, request.Kinds)
+	if err == nil && rules.ValidateClaimNext(request) == nil && n.serving(ctx) != nil {
+		p := n.workers.contact(id, kinds, n.config.Clock.BootMs(), func(p *poller) { p.polls++ })
+		defer func() { n.workers.endPoll(p, n.config.Clock.BootMs()) }()
+	}
+	return n.Registry.ClaimNext(ctx, request)
+}
+
+// RenewProcessLease implements [registry.Leases], and counts as contact with the holder.
+func (n *Node) RenewProcessLease(ctx context.Context, lease registry.ProcessLease, ttlMs uint64) (registry.ProcessLease, error) {
+	renewed, err := n.Registry.RenewProcessLease(ctx, lease, ttlMs)
+	if err != nil {
+		return renewed, err
+	}
+	if record := n.replica.machine.Process(lease.ProcessID); record != nil {
+		id, _, _ := identifyWorker(ctx, lease.Owner, nil)
+		n.workers.renewed(id, record.Identity.Kind, n.config.Clock.BootMs())
+	}
+	return renewed, nil
+}
+
+// ReportWorker implements [registry.Workers].
+func (n *Node) ReportWorker(ctx context.Context, report registry.WorkerReport) error {
+	id, kinds, err := identifyWorker(ctx, report.Owner, report.Kinds)
+	if err := cmp.Or(rules.ValidateWorkerReport(report), err); err != nil {
+		return err
+	}
+	defer n.answer(ctx, nil)
+	if n.serving(ctx) == nil {
+		return n.notLeader()
+	}
+	n.workers.contact(id, kinds, n.config.Clock.BootMs(), func(p *poller) { p.host, p.version, p.slots = report.Host, report.Version, report.Slots })
+	return nil
+}
+
+// identifyWorker returns the caller's identity and the kinds that a claim for kinds would get.
+func identifyWorker(ctx context.Context, owner registry.LeaseOwnerIdentity, kinds []string) (workerID, []string, error) {
+	caller := cmp.Or(registry.OptionsFrom(ctx).Caller, new(registry.Caller))
+	if i := slices.IndexFunc(kinds, func(kind string) bool { return !caller.MayUse(kind) }); i >= 0 {
+		return workerID{}, nil, registry.Errorf(registry.CodePermissionDenied, registry.Fields{Field: "kinds"},
+			"the token is restricted to other kinds than %q: remove that kind, or use another token", kinds[i])
+	}
+	if len(kinds) == 0 {
+		kinds = caller.Kinds
+	}
+	return workerID{owner.OwnerID, owner.Liveness.HostID, caller.Name, owner.Liveness.PID}, kinds, nil
+}
+
+// ListWorkers implements [registry.Workers]. It joins the leader's table with the leases in the
+// state, so a busy worker stays listed even across an election.
+func (n *Node) ListWorkers(ctx context.Context, query registry.WorkerQuery) (registry.WorkerList, error) {
+	if err := rules.ValidateString("kind", query.Kind); err != nil {
+		return registry.WorkerList{}, err
+	}
+	running := make(map[workerID]map[string]int)
+	err := n.Read(ctx, func(v fsm.View) {
+		v.LeaseHolders(func(owner registry.LeaseOwnerIdentity, caller, kind string, leases int) {
+			id := workerID{owner.OwnerID, owner.Liveness.HostID, caller, owner.Liveness.PID}
+			if running[id] == nil {
+				running[id] = make(map[string]int)
+			}
+			running[id][kind] = leases
+		})
+	})
+	if err != nil {
+		return registry.WorkerList{}, err
+	}
+	var list registry.WorkerList
+	nowMs, live := n.config.Clock.BootMs(), map[workerID][]poller{}
+	if n.leadership.Load() != nil {
+		live, list.Complete = n.workers.read(nowMs, running)
+	}
+	for id, kinds := range running {
+		for kind := range kinds {
+			if !slices.ContainsFunc(live[id], func(p poller) bool { return p.accepts(kind) }) {
+				// The worker has been busy since before the election, and may accept further kinds.
+				live[id], list.Complete = append(live[id], poller{kinds: []string{kind}, unheard: true}), false
+			}
+		}
+	}
+
+	caller := registry.OptionsFrom(ctx).Caller
+	wanted := func(kind string) bool { return caller.MayUse(kind) && (query.Kind == "" || kind == query.Kind) }
+	served, servesAll, bytes := make(map[string]bool), false, 0
+	limit := min(maxWorkers, cmp.Or(query.Limit, maxWorkers))
+	for _, id := range slices.SortedFunc(maps.Keys(live), compareWorkers) {
+		w := describeWorker(id, live[id], running[id], caller, nowMs)
+		if !slices.ContainsFunc(w.Kinds, wanted) && !(w.AllKinds && (query.Kind == "" || wanted(query.Kind))) {
+			continue
+		}
+		servesAll = servesAll || w.AllKinds
+		for _, kind := range w.Kinds {
+			served[kind] = true
+		}
+		bytes += len(w.Name) + len(w.Host) + len(w.Version) + textBytes(w.Kinds)
+		if list.Total++; list.Total <= uint64(limit) && bytes <= maxWorkerBytes {
+			list.Workers = append(list.Workers, w)
+		}
+	}
+	if list.Complete && !servesAll {
+		n.replica.machine.Read(func(v fsm.View) {
+			list.Unserved = v.WorkCounts(registry.MaxWorkCounts, func(kind string) bool { return wanted(kind) && !served[kind] })
+		})
+		// Locks and externally owned processes need no worker.
+		list.Unserved = slices.DeleteFunc(list.Unserved, func(c registry.WorkCount) bool { return c.Ready+c.Waiting == 0 })
+	}
+	return list, nil
+}
+
+func compareWorkers(a, b workerID) int {
+	return cmp.Or(strings.Compare(a.name, b.name), strings.Compare(a.hostID, b.hostID), cmp.Compare(a.pid, b.pid), strings.Compare(a.caller, b.caller))
+}
+
+// describeWorker merges what is known of a worker, leaving out the kinds that caller may not use.
+func describeWorker(id workerID, pollers []poller, running map[string]int, caller *registry.Caller, nowMs uint64) registry.Worker {
+	w := registry.Worker{Name: id.name, PID: id.pid}
+	// The default ID is "hostname:pid", which is all that tells the host of an older worker.
+	if host, ok := strings.CutSuffix(id.name, ":"+strconv.FormatUint(uint64(id.pid), 10)); ok && id.pid > 0 {
+		w.Host = host
+	}
+	for _, p := range pollers {
+		w.Host, w.Version, w.Slots = cmp.Or(p.host, w.Host), cmp.Or(p.version, w.Version), w.Slots+uint64(p.slots)
+		w.Kinds, w.AllKinds = append(w.Kinds, p.kinds...), w.AllKinds || len(p.kinds) == 0
+		if silentMs := nowMs - min(nowMs, p.lastMs); !p.unheard && (w.LastContactMs == nil || silentMs < *w.LastContactMs) {
+			w.LastContactMs = &silentMs
+		}
+	}
+	slices.Sort(w.Kinds)
+	w.Kinds = slices.DeleteFunc(slices.Compact(w.Kinds), func(kind string) bool { return !caller.MayUse(kind) })
+	for kind, leases := range running {
+		if caller.MayUse(kind) {
+			w.Running += uint64(leases)
+		}
+	}
+	return w
+}
+
+// workerLister is the optional method of [Peers] with which a follower asks the leader.
+type workerLister interface {
+	ListWorkers(ctx context.Context, id string, query registry.WorkerQuery) (registry.WorkerList, error)
+}
+
+// unservedKinds returns the kinds that no worker has asked the leader for. It returns nothing if
+// the leader is unreachable or too old, which other findings report.
+func (n *Node) unservedKinds(ctx context.Context, leader string) []registry.WorkCount {
+	var list registry.WorkerList
+	query := registry.WorkerQuery{Limit: 1}
+	if leader == n.config.ID {
+		// A status must not wait for a quorum.
+		list, _ = n.ListWorkers(registry.WithReadLevel(ctx, registry.Stale), query)
+	} else if peers, ok := n.config.Peers.(workerLister); ok && leader != "" {
+		list, _ = peers.ListWorkers(ctx, leader, query)
+	}
+	return list.Unserved
+}

@@ -1,0 +1,161 @@
+package cluster
+
+import (
+	"slices"
+	"sync"
+
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+const (
+	// workerWindowMs is how long a silent worker stays listed, and how long a new leader listens
+	// before it trusts its list. It exceeds the longest poll, for which a worker may be stuck on a
+	// former leader that it cannot reach.
+	workerWindowMs = registry.MaxClaimWaitMs + 30_000
+	// maxWorkers and maxWorkerBytes limit the table, and also one response.
+	maxWorkers     = 10_000
+	maxWorkerBytes = 8 << 20
+	// workerSweepMs is the shortest interval between scans of a full table.
+	workerSweepMs = 1000
+)
+
+// workerID identifies a worker. Owner IDs alone do not, because workers may share one.
+type workerID struct {
+	name, hostID, caller string
+	pid                  uint32
+}
+
+// poller is what is known of a worker's requests for one set of kinds. A worker has several if an
+// application runs several work.Worker values under the default ID.
+type poller struct {
+	// kinds is sorted and immutable. Empty means all kinds.
+	kinds         []string
+	host, version string
+	slots         uint32
+	// polls counts the claims in flight.
+	polls  int
+	lastMs uint64
+	// unheard marks an entry that ListWorkers inferred from a lease.
+	unheard bool
+}
+
+func (p *poller) accepts(kind string) bool {
+	_, found := slices.BinarySearch(p.kinds, kind)
+	return found || len(p.kinds) == 0
+}
+
+func (p *poller) recent(nowMs uint64) bool { return p.polls > 0 || nowMs < p.lastMs+workerWindowMs }
+
+// pollerBytes is the size of the texts that identify an entry. Those of a report are short.
+func pollerBytes(id workerID, kinds []string) int {
+	return len(id.name) + len(id.hostID) + len(id.caller) + textBytes(kinds)
+}
+
+func textBytes(texts []string) (bytes int) {
+	for _, text := range texts {
+		bytes += 16 + len(text)
+	}
+	return bytes
+}
+
+// workerTable records the workers that have called this node since it last became the leader. Its
+// times are monotonic, so a reset of the cluster clock does not affect it.
+type workerTable struct {
+	mu      sync.Mutex
+	pollers map[workerID][]*poller
+	count   int
+	bytes   int
+	// completeAtMs is when every live worker will have had time to call and been recorded.
+	completeAtMs uint64
+	nextSweepMs  uint64
+}
+
+// reset empties the table at a takeover.
+func (t *workerTable) reset(nowMs uint64) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.pollers, t.count, t.bytes = make(map[workerID][]*poller), 0, 0
+	t.completeAtMs, t.nextSweepMs = nowMs+workerWindowMs, 0
+}
+
+// contact records a call, and returns the caller's entry after passing it to update. If the table
+// is full it returns nil.
+func (t *workerTable) contact(id workerID, kinds []string, nowMs uint64, update func(*poller)) *poller {
+	kinds = slices.Compact(slices.Sorted(slices.Values(kinds)))
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	var p *poller
+	if i := slices.IndexFunc(t.pollers[id], func(p *poller) bool { return slices.Equal(p.kinds, kinds) }); i >= 0 {
+		p = t.pollers[id][i]
+	} else if bytes := pollerBytes(id, kinds); t.makeRoom(bytes, nowMs) {
+		p = &poller{kinds: kinds}
+		t.pollers[id], t.count, t.bytes = append(t.pollers[id], p), t.count+1, t.bytes+bytes
+	} else {
+		t.completeAtMs = nowMs + workerWindowMs
+		return nil
+	}
+	p.lastMs = nowMs
+	update(p)
+	return p
+}
+
+// makeRoom deletes silent workers if the table is full, and reports whether a new entry fits.
+func (t *workerTable) makeRoom(bytes int, nowMs uint64) bool {
+	fits := func() bool { return t.count < maxWorkers && t.bytes+bytes <= maxWorkerBytes }
+	if fits() || nowMs < t.nextSweepMs {
+		return fits()
+	}
+	t.nextSweepMs = nowMs + workerSweepMs
+	for id, pollers := range t.pollers {
+		t.pollers[id] = slices.DeleteFunc(pollers, func(p *poller) bool {
+			if !p.recent(nowMs) {
+				t.count, t.bytes = t.count-1, t.bytes-pollerBytes(id, p.kinds)
+			}
+			return !p.recent(nowMs)
+		})
+		if len(t.pollers[id]) == 0 {
+			delete(t.pollers, id)
+		}
+	}
+	return fits()
+}
+
+// endPoll records that a claim has returned. p may be nil.
+func (t *workerTable) endPoll(p *poller, nowMs uint64) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if p != nil {
+		p.polls, p.lastMs = p.polls-1, nowMs
+	}
+}
+
+// renewed records a lease renewal, which is all that a busy worker sends unless it reports itself.
+func (t *workerTable) renewed(id workerID, kind string, nowMs uint64) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, p := range t.pollers[id] {
+		if p.accepts(kind) {
+			p.lastMs = nowMs
+		}
+	}
+}
+
+// read returns copies of the entries that are recent or belong to a worker that is running one of
+// their kinds, and whether every live worker has had the chance to be among them.
+func (t *workerTable) read(nowMs uint64, running map[workerID]map[string]int) (live map[workerID][]poller, complete bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	live = make(map[workerID][]poller)
+	for id, pollers := range t.pollers {
+		for _, p := range pollers {
+			busy := false
+			for kind := range running[id] {
+				busy = busy || p.accepts(kind)
+			}
+			if busy || p.recent(nowMs) {
+				live[id] = append(live[id], *p)
+			}
+		}
+	}
+	return live, nowMs >= t.completeAtMs
+}

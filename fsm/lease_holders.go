@@ -1,0 +1,71 @@
+package fsm
+
+import (
+	"cmp"
+	"strings"
+
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// holder identifies the leases that one worker holds on processes of one kind. It leaves out the
+// incarnation, because a worker uses a new one for every claim.
+type holder struct {
+	ownerID, hostID, caller, kind string
+	pid                           uint32
+}
+
+// holding is an entry of the index of holders.
+type holding struct {
+	holder
+	leases *int
+}
+
+func newHolders() tree[holding] {
+	return newTree(func(a, b holding) bool {
+		if a.ownerID != b.ownerID {
+			return a.ownerID < b.ownerID
+		}
+		return cmp.Or(strings.Compare(a.kind, b.kind), cmp.Compare(a.pid, b.pid), strings.Compare(a.hostID, b.hostID), strings.Compare(a.caller, b.caller)) < 0
+	})
+}
+
+// holder returns false unless a worker is running the process. A process that ClaimNext has never
+// dispatched, such as a lock, has no worker.
+func (p *process) holder() (holder, bool) {
+	if p == nil || p.ended() || !p.leased() || p.ran == nil || p.ran.Attempts == 0 {
+		return holder{}, false
+	}
+	owner := &p.lease.Owner
+	return holder{owner.OwnerID, owner.Liveness.HostID, p.lease.Caller, p.common.Identity.Kind, owner.Liveness.PID}, true
+}
+
+func (q *queue) moveHolder(old, p *process) {
+	before, was := old.holder()
+	after, is := p.holder()
+	if was == is && before == after {
+		return
+	}
+	if was {
+		entry, _ := q.holders.Get(holding{holder: before})
+		if *entry.leases--; *entry.leases == 0 {
+			q.holders.Delete(entry)
+		}
+	}
+	if is {
+		entry, ok := q.holders.Get(holding{holder: after})
+		if !ok {
+			entry = holding{after, new(int)}
+			q.holders.Set(entry)
+		}
+		*entry.leases++
+	}
+}
+
+// LeaseHolders calls visit with the number of processes that each worker is running, once per
+// kind. Of the owner, only the ID, the host ID and the PID are set. caller is empty without TLS.
+func (v View) LeaseHolders(visit func(owner registry.LeaseOwnerIdentity, caller, kind string, leases int)) {
+	v.state.queue.holders.Scan(func(h holding) bool {
+		visit(registry.LeaseOwnerIdentity{OwnerID: h.ownerID, Liveness: registry.LeaseOwnerLiveness{HostID: h.hostID, PID: h.pid}}, h.caller, h.kind, *h.leases)
+		return true
+	})
+}

@@ -1,0 +1,77 @@
+package registry
+
+import "context"
+
+// Workers tells which workers are connected. The leader keeps the list in memory and does not
+// replicate it, so a new leader learns of the workers as they call. Implementations are safe for
+// concurrent use. See spec 5.51.
+type Workers interface {
+	// ListWorkers returns the workers that are polling with [Queue.ClaimNext], are running a
+	// process, or have called within the last 90 seconds. A caller that is restricted to some kinds
+	// sees only those kinds and their workers.
+	//
+	// Errors: InvalidArgument, TooLarge, Unsupported.
+	ListWorkers(ctx context.Context, query WorkerQuery) (WorkerList, error)
+
+	// ReportWorker is a heartbeat that adds details to a worker's entry in the list. It is optional,
+	// writes nothing to the log, and has no effect on dispatch. Repeat it every 15 seconds.
+	//
+	// Errors: InvalidArgument, TooLarge, NotLeader, NoLeader, Unsupported.
+	ReportWorker(ctx context.Context, report WorkerReport) error
+}
+
+// WorkerReport is what a worker says about itself.
+type WorkerReport struct {
+	// Owner and Kinds are those of the worker's claims. The incarnation may differ.
+	Owner LeaseOwnerIdentity `json:"owner"`
+	Kinds []string           `json:"kinds,omitempty"`
+	// Host is the hostname, and Version the version of the client library. Each has at most
+	// [MaxIDBytes] bytes.
+	Host    string `json:"host,omitempty"`
+	Version string `json:"version,omitempty"`
+	// Slots is how many processes the worker can run at once.
+	Slots uint32 `json:"slots,omitempty"`
+}
+
+// WorkerQuery holds the arguments of [Workers.ListWorkers].
+type WorkerQuery struct {
+	// Kind, if set, restricts the result to that kind and the workers that accept it.
+	Kind string `json:"kind,omitempty"`
+	// Limit is the maximum number of workers to return. 0 means as many as fit in a response.
+	Limit uint32 `json:"limit,omitempty"`
+}
+
+// WorkerList is the result of [Workers.ListWorkers].
+type WorkerList struct {
+	// Workers is sorted by name. Total also counts those that did not fit.
+	Workers []Worker `json:"workers"`
+	Total   uint64   `json:"total"`
+	// Complete is false while workers, or some of their kinds, may be missing: for 90 seconds after
+	// an election or an overflow of the list, while a busy worker is known only from its leases, and
+	// on a follower.
+	Complete bool `json:"complete"`
+	// Unserved counts the processes of the kinds that have ready or waiting processes and that no
+	// worker has asked for, for the first [MaxWorkCounts] such kinds. It is empty unless Complete.
+	Unserved []WorkCount `json:"unserved,omitempty"`
+}
+
+// Worker describes a worker. Workers in one OS process that share an owner ID count as one.
+type Worker struct {
+	// Name is the owner ID of its leases.
+	Name string `json:"name"`
+	// Host, Version and Slots come from [Workers.ReportWorker], and are zero if unknown.
+	Host    string `json:"host,omitempty"`
+	Version string `json:"version,omitempty"`
+	Slots   uint64 `json:"slots,omitempty"`
+	// PID is 0 if the owner's liveness is opaque.
+	PID uint32 `json:"pid,omitempty"`
+	// Kinds lists the kinds that it asks for or is running, sorted. AllKinds means that it asks for
+	// any kind.
+	Kinds    []string `json:"kinds,omitempty"`
+	AllKinds bool     `json:"all_kinds,omitempty"`
+	// Running is the number of slots in use: the unfinished processes that it has leased.
+	Running uint64 `json:"running"`
+	// LastContactMs is the time since its last claim, renewal or report. It is nil if the worker is
+	// known only from its leases.
+	LastContactMs *uint64 `json:"last_contact_ms,omitempty"`
+}
