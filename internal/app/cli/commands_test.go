@@ -125,7 +125,7 @@ func TestProcessCommands(t *testing.T) {
 		d := newDesk(t)
 		d.must("process", "register", "--id", "p", "--disposition", "rerunnable", "--input", `{"type":"external","metadata":{"label":"a\u001b[2J\u202eb"}}`)
 		text := d.must("process", "get", "p")
-		for _, want := range []string{"id           p\n", "status       running\n", "label        a [2J b\n", "created      1970-01-01 00:16:40.000 UTC\n"} {
+		for _, want := range []string{"id           p\n", "status       queued\n", "label        a [2J b\n", "created      1970-01-01 00:16:40.000 UTC\n"} {
 			if !strings.Contains(text, want) {
 				t.Errorf("%q is not in\n%s", want, text)
 			}

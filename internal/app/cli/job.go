@@ -58,15 +58,25 @@ func (a *app) sharedCommands(n subject) []*cobra.Command {
 	return commands
 }
 
+const statusHelp = `An unfinished {job} is queued (ready for a worker), running, waiting (for a time, a signal, a
+child or a limit) or backing off (before a retry). In JSON and for --status, all four are running.`
+
 func (a *app) jobGet(n subject) *cobra.Command {
 	return &cobra.Command{
-		Use:     "get ID",
-		Short:   "Show the status of a {job}",
-		Long:    "Prints the current record of a {job}: its input, status and attempts, and its output once it has finished.",
+		Use:   "get ID",
+		Short: "Show the status of a {job}",
+		Long: `Prints the current record of a {job}: its input, status and attempts, its recent progress, and
+its output once it has finished.
+
+` + statusHelp,
 		Example: "  holdfast {job} get hello\n  holdfast {job} get hello --output json",
 		Args:    n.oneID(),
 		RunE: a.calls(func(ctx context.Context, s server, args []string) error {
-			return a.showRecord(s.GetProcess(ctx, args[0]))
+			r, err := s.GetProcess(ctx, args[0])
+			if err != nil {
+				return err
+			}
+			return a.showRecordWith(r, func(t *table) { liveRows(ctx, t, s, &r) })
 		}),
 	}
 }
@@ -80,6 +90,8 @@ func (a *app) jobList(n subject) *cobra.Command {
 		Long: `Lists {jobs} ordered by ID, fetching all pages. Without --status it lists only unfinished
 ones (status running). A long list is not a snapshot, but a {job} that matched throughout
 appears exactly once.
+
+` + statusHelp + `
 
 --stuck lists only unfinished {jobs} that look stuck: an attempt failed, a step is being retried,
 they cannot be retried, or they have not changed for an hour and are not waiting on a timer.`,
@@ -114,7 +126,7 @@ they cannot be retried, or they have not changed for an hour and are not waiting
 					break
 				}
 			}
-			return a.showRecords(n, records, answer.ClockMs)
+			return a.showRecords(ctx, s, n, records, answer.ClockMs)
 		})(cmd, args)
 	}
 	return cmd

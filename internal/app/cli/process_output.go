@@ -1,6 +1,8 @@
 package cli
 
 import (
+	"cmp"
+	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -14,9 +16,14 @@ func (a *app) showRecord(r registry.ProcessRecord, err error) error {
 	if err != nil {
 		return err
 	}
+	return a.showRecordWith(r, func(t *table) { t.row("status", recordStatus(&r)) })
+}
+
+// showRecordWith prints a record. status writes the rows that follow the ID.
+func (a *app) showRecordWith(r registry.ProcessRecord, status func(*table)) error {
 	return a.emit(r, func(t *table) {
 		t.row("id", r.ID)
-		t.row("status", r.Status.State.String())
+		status(t)
 		t.row("kind", r.Identity.Kind)
 		if r.Identity.Label != nil {
 			t.row("label", *r.Identity.Label)
@@ -115,22 +122,37 @@ func declaredTypes(types []registry.ProcessEventType) string {
 	return strings.Join(names, ", ")
 }
 
-func (a *app) showRecords(n subject, records []registry.ProcessRecord, nowMs uint64) error {
+func (a *app) showRecords(ctx context.Context, s server, n subject, records []registry.ProcessRecord, nowMs uint64) error {
 	return a.emit(records, func(t *table) {
 		if len(records) == 0 {
 			t.line(n.expand("no {jobs} match"))
 			return
 		}
-		// The last column is wide, so omit it when it would be empty.
-		header := []string{"ID", "KIND", "STATUS", "ATTEMPTS", "FAILED", "WAITS FOR", "AGE", "UPDATED", "FAILING STEP"}
-		if !slices.ContainsFunc(records, func(r registry.ProcessRecord) bool { return len(r.Runs.FailingSteps) > 0 }) {
-			header = header[:len(header)-1]
+		// The last two columns are omitted when they would be empty.
+		errors := slices.ContainsFunc(records, func(r registry.ProcessRecord) bool { return rules.FailureCode(&r) != "" })
+		steps := slices.ContainsFunc(records, func(r registry.ProcessRecord) bool { return len(r.Runs.FailingSteps) > 0 })
+		row := func(code, step string, cells ...string) {
+			if errors {
+				cells = append(cells, code)
+			}
+			if steps {
+				cells = append(cells, step)
+			}
+			t.row(cells...)
 		}
-		t.row(header...)
-		for _, r := range records {
-			cells := []string{r.ID, r.Identity.Kind, r.Status.State.String(), number(r.Runs.Attempts), number(r.Runs.Failures), waitsFor(&r),
-				since(r.CreatedAtMs, nowMs), since(r.UpdatedAtMs, nowMs) + " ago", failingStepCell(r.Runs.FailingSteps)}
-			t.row(cells[:len(header)]...)
+		row("ERROR", "FAILING STEP", "ID", "KIND", "STATUS", "ATTEMPTS", "FAILED", "WAITS FOR", "AGE", "UPDATED")
+		unfinished := make(map[string]bool)
+		for i, status := range readStatuses(ctx, s, records) {
+			r := &records[i]
+			row(cmp.Or(shorten(rules.FailureCode(r), maxNameBytes), "-"), failingStepCell(r.Runs.FailingSteps),
+				r.ID, r.Identity.Kind, status, number(r.Runs.Attempts), number(r.Runs.Failures), waitsFor(r),
+				since(r.CreatedAtMs, nowMs), since(r.UpdatedAtMs, nowMs)+" ago")
+			if !r.Status.State.Terminal() {
+				unfinished[r.Identity.Kind] = true
+			}
+		}
+		if len(unfinished) > 0 {
+			unservedLines(t, slices.DeleteFunc(unservedKinds(ctx, s), func(c registry.WorkCount) bool { return !unfinished[c.Kind] }))
 		}
 	})
 }

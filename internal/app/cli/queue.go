@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"fmt"
 
 	"github.com/spf13/cobra"
 
@@ -20,7 +21,8 @@ func (a *app) queueCommand() *cobra.Command {
   FAILING    have a failed attempt or a step that is being retried
   THROTTLED  waiting only because of a limit or a pause
 
-"job list --stuck" lists the failing ones, and "job get" shows the step and the error.`,
+"job list --stuck" lists the failing ones, and "job get" shows the step and the error.
+Kinds that no worker has asked for are named below the table. The table ends after 1,000 kinds.`,
 		Example: "  holdfast queue\n  holdfast queue --output json\n  holdfast queue pause email",
 		Args:    cobra.NoArgs,
 		RunE: a.calls(func(ctx context.Context, s server, _ []string) error {
@@ -31,6 +33,10 @@ func (a *app) queueCommand() *cobra.Command {
 			}
 			if counts == nil {
 				counts = []registry.WorkCount{}
+			}
+			if len(counts) == registry.MaxWorkCounts {
+				// On stderr, so that readers of the JSON see it too.
+				defer fmt.Fprintf(a.stderr, "holdfast: only the first %d kinds are shown; for any other, run: %s job list --kind KIND\n", len(counts), a.program)
 			}
 			return a.emit(counts, func(t *table) {
 				defer pauseLines(ctx, t, s, answer.ClockMs)
@@ -46,6 +52,7 @@ func (a *app) queueCommand() *cobra.Command {
 					}
 					t.row(c.Kind, number(c.Ready), number(c.Running), number(c.Waiting), number(c.Failing), oldest, number(c.HeldBack))
 				}
+				unservedLines(t, unservedKinds(ctx, s))
 			})
 		}),
 	}

@@ -1,0 +1,115 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/holdfast-registry/holdfast/internal/core/journal"
+	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/work"
+)
+
+type workerListKey struct{}
+
+// ListWorkers returns the list in the desk's context. Without one it acts like a released node.
+func (d *desk) ListWorkers(ctx context.Context, _ registry.WorkerQuery) (registry.WorkerList, error) {
+	if list, ok := ctx.Value(workerListKey{}).(registry.WorkerList); ok {
+		return list, nil
+	}
+	return registry.WorkerList{}, registry.Errorf(registry.CodeUnsupported, registry.Fields{}, "unknown method")
+}
+
+func (d *desk) ReportWorker(context.Context, registry.WorkerReport) error { return nil }
+
+func TestWorkersAndUnservedKindsAreShown(t *testing.T) {
+	d := newDesk(t)
+	d.work("a", "emial")
+	d.shows(t, "job get a", "status queued kind emial")
+	d.ctx = context.WithValue(t.Context(), workerListKey{}, registry.WorkerList{})
+	d.shows(t, "job get a", "worker none is known for this kind yet")
+	d.shows(t, "worker list", "^no workers are known the list may be incomplete")
+	d.shows(t, "worker list --output json", `"workers": ?\[\]`)
+
+	d.ctx = context.WithValue(t.Context(), workerListKey{}, registry.WorkerList{
+		Workers: []registry.Worker{
+			{Name: "new", Host: "h", Version: "v1", Slots: 10, Running: 2, Kinds: []string{"email", "sms"}, LastContactMs: new(uint64(3000))},
+			{Name: "old", Running: 1, Kinds: []string{"fax"}},
+		},
+		Total: 3, Complete: true, Unserved: []registry.WorkCount{{Kind: "emial", Ready: 1}},
+	})
+	d.shows(t, "worker list", `new h v1 2/10 3s ago email, sms old - - 1/\? - fax showing 2 of 3 workers`)
+	d.shows(t, "process get a", "status queued worker "+noWorkerText)
+	for _, args := range []string{"worker list", "queue", "job list"} {
+		d.shows(t, args, "emial: "+noWorkerText+"$")
+	}
+}
+
+func TestTextTellsUnfinishedJobsApart(t *testing.T) {
+	d := newDesk(t)
+	expect := func(status string) {
+		t.Helper()
+		d.shows(t, "job get p", "^id p status "+status+" ")
+		d.shows(t, "job list", " p external "+status+` \d`)
+		d.shows(t, "job get p --output json", `"state": ?"running"`)
+	}
+	d.must("process", "register", "--id", "p", "--disposition", "rerunnable", "--input", `{"type":"external"}`, "--after", "1h", "--policy", `{"backoff":{"first_ms":60000}}`)
+	expect("waiting")
+	d.must("job", "release", "p")
+	expect("queued")
+	lease := d.claim("p", "by-id")
+	expect("running")
+	d.shows(t, "job get p", "worker by-id")
+	d.must("lease", "release", "p", "--lease-token", lease.LeaseToken, "--failure", "no route")
+	expect("backing off")
+	d.shows(t, "job list", "ERROR .* failed$")
+	d.must("job", "release", "p")
+	expect("queued")
+	lease = d.next()[0].Lease
+	expect("running")
+	d.must("lease", "park", "p", "--lease-token", lease.LeaseToken, "--after", "1h")
+	expect("waiting")
+	d.must("job", "release", "p")
+	d.next()
+	d.shows(t, "job cancel p", "^requested cancellation of p")
+	d.work("q", "email")
+	d.shows(t, "job cancel q", "^q is canceled$")
+}
+
+func TestGetShowsProgressAndOpenWaits(t *testing.T) {
+	d := newDesk(t)
+	if _, err := work.Submit(t.Context(), d, "order", 1, work.ID("p")); err != nil {
+		t.Fatal(err)
+	}
+	for _, entry := range []journal.Entry{
+		{Kind: journal.KindListen, Path: "paid", Signal: "paid"},
+		{Kind: journal.KindReceived, Path: "paid", Signal: "paid", Ordinal: 1},
+		{Kind: journal.KindListen, Path: "shipped", Signal: "shipped"},
+	} {
+		request, err := entry.Request()
+		if err == nil {
+			_, err = d.AppendEvent(t.Context(), "p", request, nil)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	d.must("event", "append", "p", "--type", work.EventProgress, "--payload", "1")
+	d.must("event", "append", "p", "--type", work.EventProgress, "--payload", "2")
+	d.shows(t, "job get p", "status queued progress 2 waiting for signal shipped kind order")
+}
+
+func TestQueueSaysThatItIsCut(t *testing.T) {
+	d := newDesk(t)
+	for i := range registry.MaxWorkCounts + 1 {
+		if _, err := work.Submit(t.Context(), d, fmt.Sprint("k", i), 1); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for _, output := range []string{outputText, outputJSON} {
+		if got := d.run("queue", "--output", output); got.code != exitOK || !strings.Contains(got.stderr, "only the first 1000 kinds") {
+			t.Errorf("%s: exit code %d, stderr %q", output, got.code, got.stderr)
+		}
+	}
+}
