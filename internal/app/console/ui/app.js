@@ -12,8 +12,9 @@ import * as overview from './overview.js'
 import * as process from './process.js'
 import * as processes from './processes.js'
 import * as schedules from './schedules.js'
+import * as workers from './workers.js'
 
-const pages = { '': overview, processes, process, activity, schedules, limits, bulks, nodes }
+const pages = { '': overview, processes, process, activity, workers, schedules, limits, bulks, nodes }
 const main = document.getElementById('main')
 const notice = document.getElementById('notice')
 
@@ -155,6 +156,7 @@ const keys = {
   o: ['overview', () => go('./')],
   p: ['processes', () => go('processes?status=any')],
   a: ['activity', () => go('activity')],
+  w: ['workers', () => go('workers')],
   s: ['schedules', () => go('schedules')],
   l: ['limits', () => go('limits')],
   b: ['bulk operations', () => go('bulks')],

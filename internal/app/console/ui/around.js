@@ -9,7 +9,15 @@ import { number } from './words.js'
 
 // A token for some kinds may read none of these, and sees its pages without them.
 async function all(method, member) {
-  return (await optional(readKept(method, { page: { size: 1000 } })))?.[member]
+  let records
+  let token = ''
+  do {
+    const page = await optional(readKept(method, { page: { size: 1000, token } }))
+    if (!page) return undefined
+    records = [...records ?? [], ...page[member]]
+    token = page.next_page_token
+  } while (token)
+  return records
 }
 
 const loadAll = async () => {
@@ -27,10 +35,11 @@ export async function aroundAll() {
 // aroundKind also has the keys that hold back the processes of the list.
 export async function aroundKind(kind, records) {
   const { limits, schedules, bulks } = await loadAll()
-  const keys = [...new Set([`kind/${kind}`, ...records.flatMap((record) => record.held_back_by ?? [])])].slice(0, mostLines)
+  const keys = [...new Set([`kind/${kind}`, ...records.flatMap((record) => record.held_back_by ?? [])])]
   // Only the description tells the kind of a bulk. One without a kind may change any.
   const mayChange = ({ description }) => !/(^|, )kind /.test(description) || `, ${description}, `.includes(`, kind ${kind}, `)
-  return section('Limits, schedules and bulk operations', await limitsOf(keys, limits), schedules.filter((schedule) => schedule.kind === kind), bulks.filter(mayChange))
+  return section('Limits, schedules and bulk operations', await limitsOf(keys.slice(0, mostLines), limits), schedules.filter((schedule) => schedule.kind === kind), bulks.filter(mayChange),
+    limits ? Math.max(0, keys.length - mostLines) : 0)
 }
 
 export async function aroundProcess({ id, identity, limit_keys: keys = [], status }) {
@@ -53,10 +62,11 @@ async function limitsOf(keys, limits) {
 
 const mostLines = 5
 
-function section(title, limits, schedules, bulks) {
-  const lines = [[limits, limitLine, 'limits', 'limits'], [schedules, scheduleLine, 'schedules', 'schedules'], [bulks, bulkLine, 'bulks', 'bulk operations']].flatMap(([records, line, href, name]) => [
+// unread counts the limits that were left out to save calls.
+function section(title, limits, schedules, bulks, unread = 0) {
+  const lines = [[limits, limitLine, 'limits', 'limits', unread], [schedules, scheduleLine, 'schedules', 'schedules'], [bulks, bulkLine, 'bulks', 'bulk operations']].flatMap(([records, line, href, name, more = 0]) => [
     ...records.slice(0, mostLines).map(line).map(({ key, text, button }) => h('li', { 'data-key': `${href} ${key}`, 'data-row': true }, h('p', {}, text), button)),
-    records.length > mostLines && h('li', { 'data-key': href }, h('a', { href }, `and ${number(records.length - mostLines)} more ${name}`)),
+    records.length + more > mostLines && h('li', { 'data-key': href }, h('a', { href }, `and ${number(records.length + more - mostLines)} more ${name}`)),
   ]).filter(Boolean)
   return lines.length > 0 && h('section', { 'data-key': 'around' }, h('h2', {}, title), h('ul', { class: 'around' }, lines))
 }

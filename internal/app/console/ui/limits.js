@@ -6,6 +6,7 @@ import { fact, h, pager } from './dom.js'
 import { kindAddress } from './rows.js'
 import { short } from './text.js'
 import { ago, author, count, number, span } from './words.js'
+import { mostKinds } from './workers.js'
 
 export const title = () => 'Limits'
 export const every = 3000
@@ -90,9 +91,11 @@ const pause = ({ key, each }) => ask({
   async text() {
     const kind = kindOf({ key, each })
     const [{ keys, jobs }, work] = await Promise.all([jobsUnder({ key, each }), kind && read('WorkCounts')])
-    const { ready = 0, waiting = 0 } = work && work.counts.find((counts) => counts.kind === kind) || {}
+    const counts = work && work.counts.find((counts) => counts.kind === kind)
+    const { ready = 0, waiting = 0 } = counts || {}
+    const counted = counts || kind && work.counts.length < mostKinds
     return `Stops dispatching jobs with ${each ? 'a matching' : 'this'} key until it is resumed. ${keys}` +
-      `${kind ? `${count(ready + waiting, 'job is', 'jobs are')} waiting. ` : ''}${jobs('running', 'running job is', 'running jobs are')} not affected.`
+      `${counted ? `${count(ready + waiting, 'job is', 'jobs are')} waiting. ` : ''}${jobs('running', 'running job is', 'running jobs are')} not affected.`
   },
   button: 'Pause dispatch', keep: 'Keep dispatching',
   act: ({ reason }) => call('PauseLimit', { target: { key, each }, reason }),

@@ -8,6 +8,7 @@ import { findings, nodeLine, nodesTold } from './nodes.js'
 import { kindAddress, rows } from './rows.js'
 import { short } from './text.js'
 import { count, list, number, span } from './words.js'
+import { mostKinds, noWorker, unserved } from './workers.js'
 
 export const title = () => 'Overview'
 export const every = 3000
@@ -20,11 +21,12 @@ export async function load() {
     optional(read('SearchProcesses', { query: { filter: { status: 'any' }, needs_look: true }, page: { size: shown } })),
     aroundAll(),
     loadActivity(),
+    unserved(),
   ])])
   if (cluster.status === 'rejected') throw cluster.reason
   if (!rest.value) return { cluster: cluster.value, failed: rest.reason }
-  const [work, look, around, activity] = rest.value
-  return { cluster: cluster.value, work: work.counts, look, around, activity }
+  const [work, look, around, activity, alone] = rest.value
+  return { cluster: cluster.value, work: work.counts.map((kind) => ({ ...kind, unserved: alone.has(kind.kind) })), look, around, activity }
 }
 
 // Work that is ready for so long is overdue.
@@ -37,7 +39,7 @@ export function show({ cluster, work, look, around, activity, failed }, params) 
   const found = (cluster.findings ?? []).filter(({ severity, check }) => severity !== 'notice' && check !== 'leader') // the first sentence tells of the leader
   return [
     h('section', { class: 'lead' },
-      headline(cluster, look, told, found, work?.filter(overdue) ?? []),
+      headline(cluster, look, told, found, work?.filter((kind) => overdue(kind) || kind.unserved && kind.ready > 0) ?? []),
       h('p', {}, told.text)),
     failed && cluster.leader && h('p', { class: 'empty' }, failed.message),
     work && !look && h('p', { class: 'empty' }, 'Processes that need attention cannot be listed until all nodes are upgraded.'),
@@ -73,6 +75,7 @@ function workTable(all, params) {
   if (work.length === 0) {
     return h('p', { class: 'empty' }, 'All queues are empty. ', h('a', { href: 'processes?status=any' }, 'Finished processes'), ' are retained until they are pruned.')
   }
+  const cut = all.length === mostKinds
   const most = Math.max(...work.map(total))
   return [h('table', { class: 'work', 'aria-label': 'Queues by kind' },
     h('thead', {}, h('tr', {},
@@ -84,19 +87,20 @@ function workTable(all, params) {
       h('th', { scope: 'col' }, 'Failing'))),
     h('tbody', {}, work.map((kind) => h('tr', { 'data-key': kind.kind, 'data-row': true },
       h('th', { scope: 'row' }, h('a', { href: kindAddress(kind.kind) }, short(kind.kind, 30))),
-      h('td', { class: 'bar' }, bar(kind, most)),
+      h('td', { class: 'bar' }, bar(kind, most), kind.unserved && h('small', {}, h('a', { href: 'workers', class: 'alarm' }, noWorker))),
       h('td', { 'data-name': 'running' }, number(kind.running)),
       h('td', { 'data-name': 'ready' }, number(kind.ready), overdue(kind) && h('small', { class: 'alarm' }, `for ${span(now() - kind.oldest_ready_ms)}`)),
       h('td', { 'data-name': 'waiting' }, number(kind.waiting), kind.held_back > 0 && h('small', {}, h('a', { href: `processes?kind=${encodeURIComponent(kind.kind)}` }, `${number(kind.held_back)} throttled`))),
       h('td', { 'data-name': 'failing', class: kind.failing ? 'alarm' : undefined }, number(kind.failing)))))),
-  work.length < all.length && h('p', { class: 'more' }, h('a', { href: './?kinds=all' }, `All ${number(all.length)} kinds`))]
+  work.length < all.length && h('p', { class: 'more' }, h('a', { href: './?kinds=all' }, `${cut ? 'The first' : 'All'} ${number(all.length)} kinds`)),
+  cut && h('p', { class: 'more' }, `Only the first ${number(mostKinds)} kinds by name are counted. To see another, `, h('a', { href: 'processes' }, 'filter processes'), ' by its kind.')]
 }
 
 const total = (kind) => kind.ready + kind.running + kind.waiting
 
-// largest returns the kinds with most to do, and those that fail, in their order.
+// largest returns the kinds with most to do, and those that fail or have no worker, in their order.
 function largest(all) {
-  const chosen = new Set([...all].sort((a, b) => (b.failing > 0) - (a.failing > 0) || total(b) - total(a)).slice(0, shownKinds))
+  const chosen = new Set([...all].sort((a, b) => (b.failing > 0 || b.unserved) - (a.failing > 0 || a.unserved) || total(b) - total(a)).slice(0, shownKinds))
   return all.filter((kind) => chosen.has(kind))
 }
 

@@ -9,12 +9,15 @@ import { action } from './ask.js'
 import { fact, h } from './dom.js'
 import { kindAddress, processAddress, processLink, stateMark } from './rows.js'
 import { json, short, spaced } from './text.js'
-import { ago, author, awaited, clock, count, date, failure, number, span, stepFailure, told } from './words.js'
+import { ago, author, awaited, clock, count, date, failure, number, sentence, span, stepFailure, told } from './words.js'
+import { noWorker, unserved } from './workers.js'
 
 export const title = (params) => short(params.get('id') ?? 'Process')
 export const every = 1000
 
 const firstEvents = 200
+// mostLeases is how many past leases a record lists.
+const mostLeases = 8
 
 // tail has the newest events of the process on the page, so that only those behind
 // them are asked for.
@@ -52,7 +55,13 @@ export async function load(params) {
     return load(params)
   }
   tail.life = record.life
-  return { record, lease, events, wakes: wakes.events, grants: grants.grants, children: children.records, childCount: children.total, around: await aroundProcess(record) }
+  const { kind } = record.identity
+  const needsWorker = record.status.state === 'running' && record.disposition !== 'externally_owned' && !live(lease)
+  const [around, alone] = await Promise.all([aroundProcess(record), needsWorker && unserved(kind).then((kinds) => kinds.has(kind))])
+  return {
+    record, lease, events, wakes: wakes.events, grants: grants.grants, moreGrants: Boolean(grants.next_page_token),
+    children: children.records, childCount: children.total, around, alone,
+  }
 }
 
 export function show(data, params) {
@@ -61,15 +70,25 @@ export function show(data, params) {
     h('section', { class: 'lead process' },
       h('h1', {}, short(record.id)),
       h('p', {}, stateMark(record), h('span', {}, summary(record, lease))),
+      data.alone && h('p', {}, h('a', { href: 'workers', class: 'alarm' }, sentence(noWorker))),
       h('div', { class: 'actions' }, actionsOf(record, lease).map(({ name, act }) => action(name, null, act)))),
     data.around,
     h('div', { class: 'columns', 'data-key': 'columns' },
       h('section', {}, h('h2', { class: 'unseen' }, 'Timeline, newest first'),
         h('ol', { class: 'timeline' }, timeline(data)),
         events[0]?.sequence > 1 && h('p', { class: 'more' },
-          h('a', { href: `${processAddress(record.id)}&events=${4 * (Number(params.get('events')) || firstEvents)}` }, `${count(events[0].sequence - 1, 'earlier event')}`))),
+          h('a', { href: `${processAddress(record.id)}&events=${4 * (Number(params.get('events')) || firstEvents)}` }, `${count(events[0].sequence - 1, 'earlier event')}`)),
+        omitted(data)),
       facts(data)),
   ]
+}
+
+// omitted says what the timeline lacks, apart from earlier events.
+function omitted({ record: { runs = {} }, lease, children, childCount }) {
+  const past = runs.past_leases ?? []
+  const attempts = (runs.attempts ?? 0) - past.length - (lease && !past.some((ended) => ended.fencing_token === lease.fencing_token) ? 1 : 0)
+  const parts = [childCount > children.length && count(childCount - children.length, 'earlier child', 'earlier children'), past.length === mostLeases && attempts > 0 && count(attempts, 'earlier attempt')].filter(Boolean)
+  return parts.length > 0 && h('p', { class: 'more' }, `Not shown: ${parts.join(' and ')}.`)
 }
 
 const live = (lease) => lease && lease.expires_at_epoch_ms > now()
@@ -256,7 +275,7 @@ async function copy(text, button) {
   announce(button.textContent)
 }
 
-function facts({ record, grants, childCount }) {
+function facts({ record, grants, moreGrants, childCount }) {
   const { runs = {}, policy = {}, input } = record
   const { type, ...given } = input
   return h('aside', { 'aria-label': 'Details' }, h('dl', { class: 'facts' },
@@ -273,7 +292,7 @@ function facts({ record, grants, childCount }) {
     fact('Disposition', dispositions[record.disposition]),
     fact('Labels', policy.labels && Object.entries(policy.labels).map(([name, text]) => h('a', { class: 'label', href: `processes?status=any&label=${encodeURIComponent(`${name}=${text}`)}` }, `${name} ${text}`))),
     fact('External reference', record.external_ref && `${record.external_ref.id} in ${record.external_ref.backend}`),
-    fact('Sessions', grants.length ? grants.map((grant) => grant.session_id).join(', ') : ''),
+    fact('Sessions', grants.length ? grants.map((grant) => grant.session_id).join(', ') + (moreGrants ? ' and more' : '') : ''),
     fact('Updated', ago(record.updated_at_ms, now())),
     fact('Input', h('pre', { tabindex: 0 }, json(Object.keys(given).length === 1 ? Object.values(given)[0] : given, 2)))))
 }
