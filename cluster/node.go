@@ -61,6 +61,7 @@ type Node struct {
 	missing  missing
 	growth   health.Growth
 	headroom headroom
+	workers  workerTable
 	// memory is the number of bytes available to the node, or 0 if that is unknown.
 	memory uint64
 	// start is the number of this start. logged holds the member records that were in the log at

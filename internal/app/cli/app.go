@@ -219,7 +219,7 @@ Command-specific exit codes:
 	root.SetErr(a.stderr)
 	a.bindGlobalFlags(root.PersistentFlags())
 	addGroup(root, "Getting started", a.demoCommand(), a.devCommand(), a.completionCommand(), a.versionCommand())
-	addGroup(root, "Jobs", a.jobCommand(), a.queueCommand(), a.scheduleCommand(), a.limitCommand(), a.bulkCommand())
+	addGroup(root, "Jobs", a.jobCommand(), a.queueCommand(), a.workerCommand(), a.scheduleCommand(), a.limitCommand(), a.bulkCommand())
 	addGroup(root, "Registry", a.processCommand(), a.eventCommand(), a.leaseCommand(), a.grantCommand(), a.wakeCommand(),
 		a.sessionCommand(), a.changesCommand())
 	addGroup(root, "Cluster operations", a.serveCommand(), a.configCommand(), a.clusterCommand(), a.healthCommand(),

@@ -110,7 +110,7 @@ the command with the same reason is a no-op; a different reason appends another 
 		if cmd.Flags().Changed("reason") {
 			reason = &spec.Reason
 		}
-		return a.showAppended(s.AppendEvent(ctx, id, registry.CancelRequest(id, reason), nil))
+		return a.showCancelRequest(ctx, s, id, reason)
 	})
 }
 
@@ -202,6 +202,9 @@ func (a *app) previewBulk(ctx context.Context, s server, spec registry.BulkSpec)
 		}
 		for _, cause := range p.Causes {
 			t.row(number(cause.Count), cause.Name)
+		}
+		if other := p.Selected - min(p.Selected, sumOf(p.Causes)); other > 0 && len(p.Causes) == registry.MaxPreviewed {
+			t.row(number(other), "(other causes)")
 		}
 	})
 }

@@ -14,7 +14,7 @@ func TestRepairCommands(t *testing.T) {
 		{"process continue a --dry-run", `a would keep pay it would be ready immediately$`},
 		{"process restart a --dry-run", `start from the beginning; discard pay it `},
 		{"process continue a --from pya", `Recorded steps: \["pay"\]`},
-		{"process continue a --reason back", `status running .* past generation failed down at .*continued by .*: back`},
+		{"process continue a --reason back", `status unfinished .* past generation failed down at .*continued by .*: back`},
 		{"process continue a", `it has not finished`},
 		{"event list a --earlier", `process.failed`},
 		{"process retry e", `e-retry-1 .* process continue e.* keep pay`},

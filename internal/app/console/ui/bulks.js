@@ -54,7 +54,7 @@ const begin = (spec) => ask({
   async text() {
     const preview = await read('PreviewBulk', { spec })
     const done = preview.selected - sum(preview.refused)
-    const causes = preview.causes.slice(0, 5).map((cause) => `${number(cause.count)} × ${cause.name}`).join('; ')
+    const causes = preview.causes.slice(0, 5).map((cause) => `${number(cause.count)} × ${cause.name}`).join('; ') + (preview.causes.length > 5 ? '; and other causes' : '')
     return `Expected result: ${progress({ ...spec, ...preview, done })}. ${actions[spec.action].effect} ${readiness(spec.action, preview, done)}${causes}`
   },
   fields: [field('Spread', h('select', { name: 'over' }, Object.entries(spreads).map(([value, name]) => h('option', { value }, name))))],
