@@ -14,6 +14,7 @@ import (
 // limits replays the writes of the callers in the order of the log, and counts their live leases
 // itself. Revisions and lease time decide, so slow machines and wrong clocks change nothing. Spec A31.
 type limits struct {
+	view    *view
 	running map[registry.LimitTarget]*uint64
 	paused  map[registry.LimitTarget]bool
 	// queue has the jobs that have not ended, in the order in which they are to be handed out.
@@ -22,17 +23,21 @@ type limits struct {
 	now history.LimitWrite
 	// metFull and metPause count how often a claim had to pass over a job.
 	grants, metFull, metPause int
-	found                     []Violation
+	// added counts the jobs, and metLow the claims that a low headroom left short.
+	added, metLow int
+	found         []Violation
 }
 
 // keyedJob is a job with its last lease.
 type keyedJob struct {
 	history.KeyedJob
 	token, endMs uint64
+	// age orders the jobs by their registration.
+	age int
 }
 
 func checkLimits(v *view) (violations []Violation, checked, undecided string) {
-	l := &limits{running: make(map[registry.LimitTarget]*uint64), paused: make(map[registry.LimitTarget]bool)}
+	l := &limits{view: v, running: make(map[registry.LimitTarget]*uint64), paused: make(map[registry.LimitTarget]bool)}
 	l.judgeWaits(v)
 	// Neither a change nor a claim without grants makes a revision, so two in one entry have no
 	// known order.
@@ -49,6 +54,9 @@ func checkLimits(v *view) (violations []Violation, checked, undecided string) {
 		}
 	}
 	checked = fmt.Sprintf("%d of %d writes, %d dispatches; jobs were throttled %d times by full keys and %d times by pauses", len(writes), len(v.LimitWrites), l.grants, l.metFull, l.metPause)
+	if len(v.Fills) > 0 {
+		checked += fmt.Sprintf(", and %d times by a low headroom", l.metLow)
+	}
 	if l.metFull == 0 || l.metPause == 0 {
 		checked, undecided = v.untested("the run lacks a job throttled by a full key, or one throttled by a pause")
 	}
@@ -135,12 +143,16 @@ func (l *limits) replay(w history.LimitWrite) {
 		if len(w.Claim.Grants) == w.Claim.Wanted {
 			return
 		}
-		if next := l.next(); next != nil {
-			l.violated(RoomIsUsed, "%v had capacity but was skipped", next.KeyedJob)
+		switch next := l.allowed(); {
+		case !slices.Contains(next, nil):
+			l.violated(RoomIsUsed, "%v had capacity but was skipped", next[0].KeyedJob)
+		case l.isLow() && slices.ContainsFunc(l.queue, l.hasRoom):
+			l.metLow++
 		}
 	default:
 		for _, job := range w.Add {
-			l.queue = append(l.queue, &keyedJob{KeyedJob: job})
+			l.added++
+			l.queue = append(l.queue, &keyedJob{KeyedJob: job, age: l.added})
 		}
 	}
 }
@@ -159,15 +171,18 @@ func (l *limits) grant(grant history.Grant) {
 		return
 	}
 	job := l.queue[i]
-	switch next := l.next(); {
+	switch next := l.allowed(); {
 	case l.leased(job):
 		l.violated(OneHolder, "%s has a lease until %d", job.ID, job.endMs)
 	case slices.ContainsFunc(job.Keys, l.isPaused):
 		l.violated(LimitsHold, "a key of %v is paused", job.KeyedJob)
 	case slices.ContainsFunc(job.Keys, l.isFull):
 		l.violated(LimitsHold, "a key of %v is full", job.KeyedJob)
-	case next != job:
-		l.violated(TurnsAreTaken, "expected %v next, but got %v", next.KeyedJob, job.KeyedJob)
+	case slices.Contains(next, job):
+	case l.isLow() && job.token == 0 && (next[0] == nil || next[0].token > 0):
+		l.violated(StartedGoFirst, "%v had not started, and had to wait", job.KeyedJob)
+	default:
+		l.violated(TurnsAreTaken, "expected %v next, but got %v", next[0].KeyedJob, job.KeyedJob)
 	}
 	l.grants++
 	job.token, job.endMs = grant.Token, l.now.LeaseTimeMs+l.now.Claim.TTLMs
@@ -180,6 +195,39 @@ func (l *limits) grant(grant history.Grant) {
 		}
 	}
 	l.queue = append(others, own...)
+}
+
+func (l *limits) isLow() bool { return l.view.isLow(l.now.InvokeNs, l.now.ReturnNs) }
+
+// allowed returns what the claim may get next, where nil stands for no job. There are two choices
+// if it is unknown whether the headroom was low.
+func (l *limits) allowed() []*keyedJob {
+	switch next := l.next(); {
+	case l.isLow():
+		return []*keyedJob{l.nextWhenLow(next)}
+	case l.view.mayBeLow(l.now.InvokeNs, l.now.ReturnNs):
+		return []*keyedJob{next, l.nextWhenLow(next)}
+	default:
+		return []*keyedJob{next}
+	}
+}
+
+// nextWhenLow returns the oldest started job that has room. Without one it returns the job that is
+// otherwise next, unless any job has a live lease. Spec A16.
+func (l *limits) nextWhenLow(otherwise *keyedJob) (next *keyedJob) {
+	for _, j := range l.queue {
+		if j.token > 0 && l.hasRoom(j) && (next == nil || j.age < next.age) {
+			next = j
+		}
+	}
+	if next == nil && !slices.ContainsFunc(l.queue, l.leased) {
+		return otherwise
+	}
+	return next
+}
+
+func (l *limits) hasRoom(j *keyedJob) bool {
+	return !l.leased(j) && !slices.ContainsFunc(j.Keys, l.isPaused) && !slices.ContainsFunc(j.Keys, l.isFull)
 }
 
 // next returns the first job that has room, nil if none has.

@@ -81,7 +81,8 @@ func (w *workers) judgeReleases(v *view, jobs []history.Job) {
 		}
 	}
 	for _, life := range v.Lives {
-		if !w.undisturbed(life.Worker) {
+		// A full state may reject the worker's declaration.
+		if !w.undisturbed(life.Worker) || v.mayBeFull(life.BeganNs, life.StopNs) {
 			continue
 		}
 		workedNs := life.StopNs

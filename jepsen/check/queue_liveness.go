@@ -63,13 +63,16 @@ func workIsFound(v *view) (violations []Violation, longest int64) {
 	return violations, longest
 }
 
-// healedNs returns when the cluster recovered from the last fault. well is false if it did not
-// recover from one, or if the run is incomplete.
+// healedNs returns when the cluster recovered from the last fault or fill. well is false if it did
+// not recover from one, or if the run is incomplete.
 func healedNs(v *view) (at int64, well bool) {
 	open := make(map[int]bool)
 	for _, f := range v.Faults {
 		open[f.Number] = f.Phase != history.Recovered
 		at = max(at, f.AtNs)
+	}
+	for _, f := range v.Fills {
+		at = max(at, f.EndNs)
 	}
 	for _, is := range open {
 		if is {

@@ -90,6 +90,9 @@ func (q *queue) isFirst(o *history.Op, c *registry.ClaimedProcess) {
 		if at.Revision <= ready.revision {
 			return
 		}
+		if ready.attempts == 0 && q.view.mayBeLow(other.by.InvokeNs, other.by.ReturnNs) {
+			continue // a fresh process waits for started ones of any priority
+		}
 		kinds := other.by.Call.(model.ClaimNext).Kinds
 		if at.Revision < o.Info.Revision && at.LeaseTimeMs >= ready.leaseTimeMs && other.policy.Priority < c.Record.Policy.Priority &&
 			(len(kinds) == 0 || slices.Contains(kinds, c.Record.Identity.Kind)) {

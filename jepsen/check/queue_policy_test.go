@@ -115,6 +115,10 @@ func TestWhatIsWrongWithJobsIsFound(t *testing.T) {
 		want  Sentence
 	}{
 		{"handed out behind something of a smaller priority", func(j *jobs) { j.second.Answer.Claims[0].Record.Policy.Priority = 3 }, PriorityHolds},
+		{"passed over just before a fill", func(j *jobs) {
+			j.second.Answer.Claims[0].Record.Policy.Priority = 3
+			j.Fills = []history.Fill{{RisingNs: j.second.InvokeNs, EndNs: j.second.ReturnNs}}
+		}, PriorityHolds},
 		{"handed out while nothing had come", func(j *jobs) {
 			j.Ops = slices.DeleteFunc(j.Ops, func(o *history.Op) bool { return o == j.signal })
 		}, ParkedWaits},

@@ -62,6 +62,9 @@ const (
 	TurnsAreTaken    Sentence = "jobs with capacity are dispatched in queue order, and each dispatch moves the jobs of a round-robin key to the back"
 	ContinuedOnce    Sentence = "a bulk operation continues a job at most once, and only if the job matched its filter when the operation started"
 	BulksMissNone    Sentence = "every bulk operation finishes, and by then every job that matched its filter at the start has been continued"
+	HeadroomIsUsed   Sentence = "no step or child of a started job is rejected for lack of memory before the headroom is low"
+	ResultsWait      Sentence = "a full state makes a running job wait: it repeats no step and fails no attempt"
+	StartedGoFirst   Sentence = "while the headroom is low, ClaimNext dispatches started jobs first, and a fresh job only if none of its kind has a live lease"
 	NoEarlyEnd       Sentence = "no lease expires before its TTL has elapsed in lease time, and lease time advances no faster than real time"
 	LeasesOutlive    Sentence = "an outage without a quorum advances lease time by at most two seconds, or by one if the leader changes, so it expires no lease with more time left"
 	LeaseTimePasses  Sentence = "without faults, lease time keeps within a second of real time, so an outage extends leases by at most its duration plus a second"
@@ -195,6 +198,7 @@ func Judge(h *history.History, options Options) Verdicts {
 		{"workers", v, checkWorkers},
 		{"limits", v, checkLimits},
 		{"repair", v, checkRepair},
+		{"quota", v, checkQuota},
 		{"lease time", each, checkLeaseTime},
 		{"porcupine register", each, checkRegisters},
 		{"porcupine lease", each, checkLeases},

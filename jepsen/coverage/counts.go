@@ -73,6 +73,19 @@ func pausedHolds(h *history.History) int {
 	})
 }
 
+// attemptsInHeadroom counts the attempts that ran steps and then completed or suspended their jobs,
+// all while the state was over its quota.
+func attemptsInHeadroom(h *history.History) int {
+	return count(h.Attempts, func(a history.Attempt) bool {
+		return len(a.Effects)+len(a.Runs) > 0 && (a.Return == history.Completed || a.Return == history.Waiting) &&
+			slices.ContainsFunc(h.Fills, func(f history.Fill) bool { return f.FullNs <= a.BeganNs && a.ReturnNs <= f.FreeingNs })
+	})
+}
+
+func attemptsThatWaited(h *history.History) int {
+	return count(h.Attempts, func(a history.Attempt) bool { return a.Rejected != nil && a.Rejected.Stored })
+}
+
 // largeSnapshots counts the large snapshots during which a write was invoked and acknowledged.
 func largeSnapshots(h *history.History) int {
 	all := writes(h)

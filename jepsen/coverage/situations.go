@@ -28,6 +28,8 @@ func All() []Situation {
 		{"leader-deposed", "writes that a deposed leader reported as unknown", "--nemesis deaf", writesOfDeposed},
 		{"lease-renewed", "lease handles still trusted after a renewal", "--workload jobs", renewedHolds},
 		{"lease-paused", "lease handles used again after their holder was paused", "--workload jobs", pausedHolds},
+		{"headroom-used", "attempts that stored steps while the state was over its quota", "--workload jobs --nemesis fill", attemptsInHeadroom},
+		{"result-waited", "attempts that stored a result after waiting for memory", "--workload jobs --nemesis fill", attemptsThatWaited},
 		{"large-snapshot", "snapshots of 8 MiB or more written under load", "--workload heavy", largeSnapshots},
 		{"full-log", "log segments filled (16 MiB) and rotated", "--workload heavy", func(h *history.History) int { return len(h.FullLogs) }},
 		{"calls-at-once", "writes that overtook an earlier write of the same client", "--workload heavy", overtakingWrites},

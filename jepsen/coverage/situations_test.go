@@ -34,6 +34,11 @@ func everything() *history.History {
 	h.FullLogs = []history.FullLog{{Node: "n1"}}
 	h.Holds = []history.Hold{{Worker: "w", BeganNs: 10, HeldNs: 20, LookedNs: 50, Renewals: 1}}
 	h.Lives = []history.Life{{Worker: "w", PausedNs: 21, ResumedNs: 49}}
+	h.Fills = []history.Fill{{FullNs: 10, FreeingNs: 50}}
+	h.Attempts = []history.Attempt{
+		{BeganNs: 20, ReturnNs: 30, Runs: make([]history.StepRun, 1), Return: history.Completed},
+		{BeganNs: 40, ReturnNs: 60, Runs: make([]history.StepRun, 1), Return: history.Completed, Rejected: &history.Rejection{Stored: true}},
+	}
 	return h
 }
 
@@ -62,6 +67,9 @@ func TestANearMissDoesNotCount(t *testing.T) {
 		{"the hold ended before the pause", func(h *history.History) { h.Holds[0].LookedNs = 20 }, "lease-paused"},
 		{"the worker was never paused", func(h *history.History) { h.Lives[0] = history.Life{Worker: "w"} }, "lease-paused"},
 		{"another worker was paused", func(h *history.History) { h.Lives[0].Worker = "x" }, "lease-paused"},
+		{"the attempt began below the quota", func(h *history.History) { h.Fills[0].FullNs = 25 }, "headroom-used"},
+		{"the attempt had no step", func(h *history.History) { h.Attempts[0].Runs = nil }, "headroom-used"},
+		{"the result was never stored", func(h *history.History) { h.Attempts[1].Rejected.Stored = false }, "result-waited"},
 		{"the snapshot is small", func(h *history.History) { h.Snapshots[0].Bytes-- }, "large-snapshot"},
 		{"nobody wrote during the snapshot", func(h *history.History) { h.Snapshots[0].ToNs = 15 }, "large-snapshot"},
 		{"another client overtook", func(h *history.History) { h.Ops[1].Client = "c11" }, "calls-at-once"},

@@ -28,6 +28,7 @@ const (
 	typeLimit     = "limit"
 	typeBulk      = "bulk"
 	typeHold      = "hold"
+	typeFill      = "fill"
 	typeLeader    = "leader"
 	typeSnapshot  = "snapshot"
 	typeFullLog   = "full_log"
@@ -70,6 +71,7 @@ type line struct {
 
 	Limit *LimitWrite          `json:"limit,omitempty"`
 	Bulk  *registry.BulkRecord `json:"bulk,omitempty"`
+	Fill  *Fill                `json:"fill,omitempty"`
 }
 
 // calls maps the name of each operation that a history can hold to its type.

@@ -37,6 +37,8 @@ const (
 	Sleep    Act = "sleep"
 	Children Act = "children"
 	PutOff   Act = "put off"
+	// LongSleep is a Sleep of seconds, so that a job which starts before a fill resumes during it.
+	LongSleep Act = "long sleep"
 	// Call fails with the code ProviderDown during an outage of the provider.
 	Call Act = "call"
 )
@@ -108,6 +110,10 @@ type Attempt struct {
 	Return  Return `json:"return,omitempty"`
 	Code    string `json:"code,omitempty"`
 	AfterMs int64  `json:"after_ms,omitempty"`
+	// Rejected is set if the state had no room for one of its writes, and NoRoom if the handler got
+	// that error.
+	Rejected *Rejection `json:"rejected,omitempty"`
+	NoRoom   bool       `json:"no_room,omitempty"`
 }
 
 // Hold is a lease that a worker kept with a handle of package client, beside its jobs.
@@ -130,6 +136,8 @@ type Effect struct {
 	Act int `json:"act"`
 	// Value is the number of the question, or else one that no other effect has.
 	Value string `json:"value"`
+	// Succeeded is set for a [Step], whose function cannot fail after its effect.
+	Succeeded bool `json:"succeeded,omitempty"`
 }
 
 // StepRun is one run of the function of a named step, counted outside of the cluster.
@@ -141,6 +149,8 @@ type StepRun struct {
 	ID string `json:"id"`
 	// Code is that of the error which the function will return, or empty.
 	Code string `json:"code,omitempty"`
+	// Succeeded means that the function has returned a result.
+	Succeeded bool `json:"succeeded,omitempty"`
 }
 
 // StepOutcome is the result or final failure that a handler got from a named step or wait.
@@ -234,6 +244,7 @@ type Work struct {
 	Lives    []Life
 	Jobs     []Job
 	Bulks    []registry.BulkRecord
+	Fills    []Fill
 	// LimitWrites are from the callers beside the workers.
 	LimitWrites []LimitWrite
 }
@@ -283,6 +294,8 @@ func (w *Work) add(l *line) error {
 		w.Jobs = append(w.Jobs, *l.Job)
 	case l.Type == typeBulk && l.Bulk != nil:
 		w.Bulks = append(w.Bulks, *l.Bulk)
+	case l.Type == typeFill && l.Fill != nil:
+		w.Fills = append(w.Fills, *l.Fill)
 	case l.Type == typeLimit && l.Limit != nil:
 		w.LimitWrites = append(w.LimitWrites, *l.Limit)
 	default:

@@ -108,7 +108,7 @@ func TestListsOfNamesAreUnderstood(t *testing.T) {
 		t.Errorf("an unknown nemesis: %v", err)
 	}
 	for _, n := range All() {
-		if n.Help == "" || n.Draw == nil {
+		if n.Help == "" || (n.Draw == nil) != n.Fills {
 			t.Errorf("%s has no help, or does nothing", n.Name)
 		}
 	}

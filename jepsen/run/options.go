@@ -68,6 +68,8 @@ type setup struct {
 	workload workload.Workload
 	nemeses  []nemesis.Nemesis
 	network  faultnet.Network
+	// quota is the nodes' state quota if the state is to be filled, and otherwise 0.
+	quota uint64
 	// skipped says which nemeses cannot be used here, and why.
 	skipped []string
 }
@@ -177,11 +179,13 @@ func prepare(o Options) (s *setup, err error) {
 	for _, n := range chosen {
 		if reason := s.cannot(n); reason != "" {
 			s.skipped = append(s.skipped, fmt.Sprintf("skipping nemesis %s: %s", n.Name, reason))
-			continue
+		} else if n.Fills {
+			s.quota = workload.Quota(o.Time)
+		} else {
+			s.nemeses = append(s.nemeses, n)
 		}
-		s.nemeses = append(s.nemeses, n)
 	}
-	if len(chosen) > 0 && len(s.nemeses) == 0 {
+	if len(chosen) > 0 && len(s.nemeses) == 0 && s.quota == 0 {
 		return nil, errors.Join(errors.New(strings.Join(s.skipped, "; ")), s.network.Close())
 	}
 	for _, round := range o.Repeat {
@@ -201,6 +205,10 @@ func (s *setup) cannot(n nemesis.Nemesis) string {
 		return fmt.Sprintf("it needs %d nodes", n.Nodes)
 	case n.OwnVersion && s.Upgrades():
 		return "it cannot read the state of the next version, which the upgrade nemesis installs"
+	case n.Fills && !s.workload.Workers:
+		return "it needs --workload jobs"
+	case n.Fills && s.Upgrades():
+		return "released nodes, with which the upgrade nemesis starts, have no headroom"
 	case n.Cannot != nil:
 		return n.Cannot(s.network)
 	}

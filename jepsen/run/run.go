@@ -132,6 +132,9 @@ func (r *run) build() (err error) {
 		volumes = max(volumes, n.Volume)
 	}
 	options.Args = append(options.Args, r.workload.Flags...)
+	if r.quota > 0 {
+		options.Args = append(options.Args, "--state-quota", fmt.Sprint(r.quota))
+	}
 	r.world = &nemesis.World{Network: r.network, Dir: r.Dir, Programs: r.Programs}
 	if r.onVolumes = volumes != nemesis.NoVolume; r.onVolumes {
 		options.Volume = func(id, dir string) error { return r.world.AddVolume(volumes, id, dir) }
@@ -253,6 +256,7 @@ func (r *run) underLoad(ctx context.Context) error {
 		r.workers = workload.NewWorkers(r.recorder, r.admin, patient, []string{r.Worker, WorkerCommand}, worker.Options{
 			Addrs: r.cluster.Addrs(), Seed: r.Seed, CA: ca, Token: token,
 		})
+		r.workers.Quota = r.quota
 		working.Go(func() { failed = r.workers.Run(ctx) })
 	}
 	working.Go(func() { r.workload.Run(ctx, clients, r.Seed, r.Time) })

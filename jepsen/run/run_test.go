@@ -77,6 +77,7 @@ func TestNemesesThatLackSomethingAreLeftOut(t *testing.T) {
 		{2, "kill,old-folder", "needs 3 nodes"},
 		{3, "upgrade,old-folder", "next version"},
 		{3, "kill,intruder", "needs --tls"},
+		{3, "kill,fill", "needs --workload jobs"},
 	} {
 		s, err := prepare(Options{Nodes: test.nodes, Clients: 1, Time: time.Second, Workload: "log", Nemeses: test.nemeses, Net: NetProxy})
 		if err != nil {

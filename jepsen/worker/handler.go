@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/holdfast-registry/holdfast/internal/core/retry"
 	"github.com/holdfast-registry/holdfast/jepsen/history"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/work"
@@ -29,6 +30,8 @@ type attempt struct {
 	// seenMu guards seen while an act has several goroutines.
 	seenMu sync.Mutex
 	seen   history.Attempt
+	// rejectedCalls has the methods whose last call was rejected for lack of memory.
+	rejectedCalls sync.Map
 }
 
 // handle makes an attempt at a plan. The result of the job is the token of the
@@ -53,7 +56,10 @@ func (w *worker) handle(ctx context.Context, run *work.Run, plan history.Plan) (
 		ctx, cancel = context.WithTimeout(context.WithoutCancel(ctx), deafFor)
 		defer cancel()
 	}
-	err = a.do(ctx, plan)
+	err = a.do(context.WithValue(ctx, attemptKey{}, a), plan)
+	if _, full := StateSize(err); full && ctx.Err() == nil {
+		a.note(func() { a.seen.NoRoom = true })
+	}
 	var chosen *ending
 	switch {
 	case err == nil:
@@ -152,7 +158,9 @@ func (a *attempt) act(ctx context.Context, i int, act history.Act) (got string, 
 	switch act {
 	case history.Step:
 		return work.Step(ctx, a.run, name, func(context.Context) (string, error) {
-			a.effect(i, effect)
+			a.note(func() {
+				a.seen.Effects = append(a.seen.Effects, history.Effect{Act: i, Value: effect, Succeeded: true})
+			})
 			return effect, nil
 		})
 	case history.Unkept:
@@ -181,6 +189,11 @@ func (a *attempt) act(ctx context.Context, i int, act history.Act) (got string, 
 		return got, err
 	case history.Sleep:
 		return "", work.Sleep(ctx, a.run, a.drawTime(50*time.Millisecond, 400*time.Millisecond))
+	case history.LongSleep:
+		if !a.Outages { // the end of the run waits for the last worker
+			return "", work.Sleep(ctx, a.run, time.Millisecond)
+		}
+		return "", work.Sleep(ctx, a.run, a.drawTime(2*time.Second, 8*time.Second))
 	case history.Children:
 		ids := history.ChildrenOf(a.run.ID(), i)
 		if err := a.submit(ctx, i, name, effect, history.Plan{}, work.ID(ids[0]), work.ID(ids[1])); err != nil {
@@ -226,10 +239,15 @@ func (a *attempt) submit(ctx context.Context, i int, name, effect string, plan h
 		a.effect(i, effect)
 		var submissions []work.Submission
 		for _, option := range options {
-			submissions = append(submissions, work.Submission{Kind: Kind, Input: plan, Options: append(Policy(0), option)})
+			submissions = append(submissions, work.Submission{Kind: Kind, Input: plan, Options: append(Policy(0), option, work.CausedBy(a.run.ID()))})
 		}
-		_, err := work.SubmitAll(ctx, a.client, submissions)
-		return effect, err
+		for {
+			// Package work waits for room for results only, so a handler does that for its children.
+			_, err := work.SubmitAll(ctx, a.client, submissions)
+			if _, full := StateSize(err); !full || !retry.Sleep(ctx, 100*time.Millisecond) {
+				return effect, err
+			}
+		}
 	})
 	return err
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -162,6 +163,9 @@ func (a *attempt) step(ctx context.Context, s step) (string, error) {
 		if err == nil && code != "" {
 			err = a.stepFailure(s, code, errors.New(result.Run))
 		}
+		if err == nil {
+			a.succeeded(result.Run)
+		}
 		return result, err
 	}, work.StepAttempts(s.attempts), work.StepBackoff(10*time.Millisecond, 50*time.Millisecond))
 	// An interruption is no outcome, because the handler returns it and so leaves it unrecorded.
@@ -205,6 +209,12 @@ func (a *attempt) started(ctx context.Context, path, code string) (id string) {
 		a.seen.Runs = append(a.seen.Runs, history.StepRun{Step: path, Key: key, ID: id, Code: code})
 	})
 	return id
+}
+
+func (a *attempt) succeeded(runID string) {
+	a.note(func() {
+		a.seen.Runs[slices.IndexFunc(a.seen.Runs, func(run history.StepRun) bool { return run.ID == runID })].Succeeded = true
+	})
 }
 
 func (a *attempt) got(outcome history.StepOutcome) {

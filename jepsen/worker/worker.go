@@ -14,6 +14,8 @@ import (
 	"sync"
 	"time"
 
+	"google.golang.org/grpc"
+
 	"github.com/holdfast-registry/holdfast/client"
 	"github.com/holdfast-registry/holdfast/jepsen/history"
 	"github.com/holdfast-registry/holdfast/work"
@@ -75,7 +77,7 @@ func Run(ctx context.Context, in io.Reader, out io.Writer) error {
 		return err
 	}
 	w.random = rand.New(rand.NewPCG(w.Seed, 0))
-	options := []client.Option{client.WithAttemptTimeout(time.Second)}
+	options := []client.Option{client.WithAttemptTimeout(time.Second), client.WithDialOptions(grpc.WithChainUnaryInterceptor(noteRejections))}
 	if w.CA != "" {
 		options = append(options, client.WithTLS(client.TLSFiles{CA: w.CA}), client.WithToken(w.Token))
 	}

@@ -128,9 +128,15 @@ func (c *callers) steer(load context.Context) {
 
 // add adds several jobs of one customer, which only turns keep from being handed out in a row.
 func (c *callers) add(n int) {
-	if c.open.Load() >= backlog {
+	wanted := int64(backlog)
+	if c.Quota > 0 {
+		wanted *= 3 // to last through a fill
+	}
+	// A full state rejects the retry of a lost write, whose outcome would then stay unknown.
+	if c.open.Load() >= wanted || !c.belowQuota.TryLock() {
 		return
 	}
+	defer c.belowQuota.Unlock()
 	var w history.LimitWrite
 	var ops []model.Op
 	customer := fmt.Sprint(history.Customers, c.draw(3))

@@ -22,6 +22,13 @@ func (ws *Workers) submit(load context.Context) error {
 			options = worker.Policy(3)
 		}
 		options = append(options, work.ID(id), work.Priority(uint8(ws.draw(3))))
+		// Nothing can be submitted during a fill, so further jobs are queued that start or resume in it.
+		backlog := ws.Quota > 0 && i%3 > 0
+		if backlog && i%3 == 1 {
+			options = append(options, work.After(time.Duration(ws.draw(6000))*time.Millisecond))
+		} else if backlog {
+			plan.Acts = append([]history.Act{history.LongSleep, history.Step}, plan.Acts...)
+		}
 		ws.mu.Lock()
 		ws.plans[id] = plan
 		ws.mu.Unlock()
@@ -36,10 +43,13 @@ func (ws *Workers) submit(load context.Context) error {
 			if registry.CodeOf(err) == registry.CodeAlreadyExists {
 				return err
 			}
+			pauseIfFull(load, err)
 		}
 		ws.submitted = append(ws.submitted, id)
 		ws.people.Go(func() { ws.signal(load, id) })
-		ws.rest(load, 20*time.Millisecond, 200*time.Millisecond)
+		if !backlog {
+			ws.rest(load, 20*time.Millisecond, 200*time.Millisecond)
+		}
 	}
 	return nil
 }
@@ -106,9 +116,11 @@ func (ws *Workers) signal(ctx context.Context, job string) {
 // untilAnswered retries a call until it succeeds, or the job has finished or does not exist.
 func untilAnswered(ctx context.Context, call func() error) {
 	for ctx.Err() == nil {
-		if err := call(); err == nil || errors.Is(err, registry.ErrTerminal) || errors.Is(err, registry.ErrNotFound) {
+		err := call()
+		if err == nil || errors.Is(err, registry.ErrTerminal) || errors.Is(err, registry.ErrNotFound) {
 			return
 		}
+		pauseIfFull(ctx, err)
 	}
 }
 

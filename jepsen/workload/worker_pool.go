@@ -24,6 +24,11 @@ const workerCount = 3
 // a handler can, and there is a schedule. Calls of the workers are not in the
 // history, but what came of them: see history.Work.
 type Workers struct {
+	// Quota is the nodes' state quota. If it is set before Run, the state is filled repeatedly.
+	Quota uint64
+	// belowQuota is locked during each fill.
+	belowQuota sync.Mutex
+
 	recorder *history.Recorder
 	// program is how to start a worker, with options for all of them.
 	program []string
@@ -77,7 +82,7 @@ func (ws *Workers) rest(ctx context.Context, least, most time.Duration) {
 // that could not go on.
 func (ws *Workers) Run(load context.Context) error {
 	var working sync.WaitGroup
-	failures := make([]error, workerCount+1)
+	failures := make([]error, workerCount+2)
 	for i := range workerCount {
 		working.Go(func() {
 			for n := 0; load.Err() == nil && failures[i] == nil; n++ {
@@ -87,6 +92,9 @@ func (ws *Workers) Run(load context.Context) error {
 		})
 	}
 	working.Go(func() { failures[workerCount] = ws.submit(load) })
+	if ws.Quota > 0 {
+		working.Go(func() { failures[workerCount+1] = ws.fill(load) })
+	}
 	working.Go(func() { ws.operate(load) })
 	working.Go(func() { ws.runCallers(load) })
 	working.Go(func() { ws.repair(load) })
@@ -108,6 +116,8 @@ func (ws *Workers) live(load context.Context, name string, paused bool) error {
 		case <-p.told:
 		case <-load.Done():
 		}
+	} else if ws.Quota > 0 {
+		ws.rest(load, time.Second, 9*time.Second) // long enough to see a result wait and be stored
 	} else {
 		ws.rest(load, 300*time.Millisecond, 3*time.Second)
 	}
