@@ -33,7 +33,7 @@ func TestExitCodeLastLinesAndJUnitAgree(t *testing.T) {
 		code                 int
 		last, junit          string
 	}{
-		{"a miss alone changes nothing", "", "full-log", 0, "0 ops, 0 faults, 0 violations\n", `failures="0" skipped="6"`},
+		{"a miss alone changes nothing", "", "full-log", 0, "0 ops, 0 faults, 0 violations\n", `failures="0" skipped="8"`},
 		{"a required miss is no verdict", "", "full-log,leader-fell", 2, "0 ops, 0 faults, 0 violations\n", "required but not covered"},
 		{"a violation wins over a miss", nodeExit, "leader-fell", 1, "0 ops, 0 faults, 1 violations\n", "n1 &lt;ended&gt;"},
 		{"a history that cannot be read fails too", "{\n", "full-log", 2, "", "history.jsonl, line 2"},

@@ -264,6 +264,21 @@ func All() []Mutant {
 			Run:   Run{"jobs", "none", 10 * time.Second, []check.Sentence{check.BulksMissNone}},
 		},
 		{
+			Name: "no_headroom", Breaks: "steps are rejected at the quota",
+			Edits: []variant.Edit{{File: "cluster/state_quota.go", Old: `return q.admitsEvent(body, c.Fence)`, New: `return c.Fence == nil && q.admitsEvent(body, c.Fence)`}},
+			Run:   Run{"jobs", "fill", 10 * time.Second, []check.Sentence{check.HeadroomIsUsed}},
+		},
+		{
+			Name: "fresh_jobs", Breaks: "fresh jobs start freely while the headroom is low",
+			Edits: []variant.Edit{{File: "cluster/state_quota.go", Old: `claim.StartedFirst = n.holdsBackFreshJobs(v)`, New: `claim.StartedFirst = false`}},
+			Run:   Run{"jobs", "fill", 10 * time.Second, []check.Sentence{check.StartedGoFirst}},
+		},
+		{
+			Name: "result_dropped", Breaks: "a worker gives up a result that does not fit",
+			Edits: []variant.Edit{{File: "work/state_quota.go", Old: `if !retry.StateFull(err) ||`, New: `if true ||`}},
+			Run:   Run{"jobs", "fill", 15 * time.Second, []check.Sentence{check.ResultsWait}},
+		},
+		{
 			Name: "deposed_refuses", Breaks: "a leader deposed with a write in flight reports a definite error",
 			Edits: []variant.Edit{{File: "cluster/proposer.go", Old: `case errors.Is(err, raft.ErrNotLeader),`, New: `case errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrLeadershipLost),`}},
 			Run:   Run{"heavy", "deaf", 15 * time.Second, []check.Sentence{check.AtMostOnce, check.RefusedIsAbsent, check.AnswersAgree}},
