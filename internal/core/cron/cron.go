@@ -1,6 +1,6 @@
 // Package cron evaluates cron expressions such as "TZ=Europe/Berlin 30 7 * * 1-5" and derives the
-// IDs of scheduled jobs. The time zone database is embedded, so all binaries of one version compute
-// the same times.
+// IDs of scheduled jobs. The time zone database is embedded, so the times do not depend on the
+// host.
 //
 // When daylight saving time ends, a repeated time fires only on its first occurrence, unless the
 // expression matches every hour, in which case it fires both times. When it starts, the first of
@@ -27,8 +27,10 @@ type Times struct {
 	once *time.Location
 }
 
+const parserOptions = cron.Minute | cron.Hour | cron.Dom | cron.Month | cron.Dow | cron.DowOrDom | cron.Descriptor | cron.AlignEvery
+
 // The parser searches eight years ahead, the distance from 2096-02-29 to the next leap day.
-var parser = cron.MustNewParser(cron.Minute | cron.Hour | cron.Dom | cron.Month | cron.Dow | cron.DowOrDom | cron.Descriptor | cron.AlignEvery).WithMaxSearchYears(8)
+var parser = cron.MustNewParser(parserOptions).WithMaxSearchYears(8)
 
 // fields lists the crontab fields and their valid values.
 var fields = [5]struct{ name, values string }{
@@ -37,9 +39,18 @@ var fields = [5]struct{ name, values string }{
 
 const allHours = 1<<24 - 1
 
-// Parse parses a cron expression. The error says what is wrong with it.
+// Parse parses a cron expression with the embedded time zones. The error says what is wrong with it.
 func Parse(text string) (Times, error) {
-	zone, text, err := cutZone(strings.TrimSpace(text))
+	return ParseIn(text, func(name string) (*time.Location, error) { return Embedded().Load(name) })
+}
+
+// ParseIn is like [Parse], but calls load for a time zone other than UTC.
+func ParseIn(text string, load func(name string) (*time.Location, error)) (_ Times, err error) {
+	name, text := cutZone(text)
+	zone := time.UTC
+	if name != "UTC" {
+		zone, err = load(name)
+	}
 	if err == nil && !strings.HasPrefix(text, "@") {
 		err = checkFields(strings.Fields(text))
 	}
@@ -76,9 +87,15 @@ func checkFields(given []string) error {
 	for i, f := range fields {
 		one := []string{"*", "*", "*", "*", "*"}
 		one[i] = given[i]
-		if _, err := parser.Parse(strings.Join(one, " ")); err != nil {
-			return fmt.Errorf("invalid %s %q: use a number from %s, a range as in 1-5, a list as in 1,3, a step as in */2, or *", f.name, given[i], f.values)
+		text := strings.Join(one, " ")
+		if _, err := parser.Parse(text); err == nil {
+			continue
 		}
+		// A crontab accepts "*/90", and runs it every 60 minutes.
+		if _, err := cron.MustNewParser(parserOptions | cron.LenientSteps).Parse(text); err == nil {
+			return fmt.Errorf(`invalid %s %q: the step is so large that only the first value of its range matches: write that value, or use an interval such as "@every 90m"`, f.name, given[i])
+		}
+		return fmt.Errorf("invalid %s %q: use a number from %s, a range as in 1-5, a list as in 1,3, a step as in */2, or *", f.name, given[i], f.values)
 	}
 	return nil
 }

@@ -47,7 +47,7 @@ func TestNightsInWhichClocksChange(t *testing.T) {
 		// Samoa had no 30 December in 2011.
 		{"Pacific/Apia", "2011-12-29T02:00:00-10:00", "2011-12-31T04:00:00+14:00", map[string]string{"0 3 * * *": "03:00-10 03:00+14", "0 3 30 * *": "03:00+14"}},
 	} {
-		zone, err := time.LoadLocation(night.zone)
+		zone, err := cron.Embedded().Load(night.zone)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -76,6 +76,11 @@ func TestWhatIsWrongWithATextIsNamed(t *testing.T) {
 		"TZ=../UTC 0 3 * * *":     `unknown time zone "../UTC"`,
 		"TZ=UTC TZ=UTC 0 3 * * *": "got 6 fields, expected 5",
 		"0 3 30 2 *":              "the expression never matches",
+		"*/60 * * * *":            `invalid minute "*/60": the step is so large`,
+		"0 0 1 */12 *":            `invalid month "*/12": the step is so large`,
+		"TZ=+VERSION 0 3 * * *":   `unknown time zone "+VERSION"`,
+		"TZ= 0 3 * * *":           `unknown time zone ""`,
+		"@reboot":                 `unknown descriptor "@reboot"`,
 		"@manual":                 "the expression never matches",
 		"@every 5":                `unknown descriptor "@every 5": use @hourly`,
 		"@every 5ms":              `unknown descriptor "@every 5ms"`,

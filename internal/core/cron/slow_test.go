@@ -3,21 +3,14 @@ package cron_test
 import (
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
 	"testing"
 	"time"
-)
 
-// TestMain lets this package's time zones be those of package time too, and not the machine's.
-func TestMain(m *testing.M) {
-	if err := os.Setenv("ZONEINFO", "zoneinfo.zip"); err != nil {
-		panic(err)
-	}
-	m.Run()
-}
+	"github.com/holdfast-registry/holdfast/internal/core/cron"
+)
 
 // field is one of a crontab, and the values that it names. nil are all values.
 type field struct {
@@ -121,7 +114,7 @@ func TestTimesAreThoseThatClocksShow(t *testing.T) {
 		Asia/Gaza Asia/Tehran Asia/Amman Asia/Kolkata Atlantic/Azores Australia/Lord_Howe Pacific/Chatham Pacific/Apia Pacific/Kwajalein Antarctica/Troll UTC`)
 	for range 100 {
 		name := names[r.IntN(len(names))]
-		zone, err := time.LoadLocation(name)
+		zone, err := cron.Embedded().Load(name)
 		if err != nil {
 			t.Fatal(err)
 		}
