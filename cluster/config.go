@@ -13,6 +13,7 @@ import (
 
 	"github.com/holdfast-registry/holdfast/cluster/internal/raftfix"
 	"github.com/holdfast-registry/holdfast/fsm"
+	"github.com/holdfast-registry/holdfast/internal/core/cron"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -132,6 +133,11 @@ type Config struct {
 	// [fsm.NewestFormat]. A lower value keeps the cluster from upgrading its format, so that a
 	// downgrade remains possible.
 	ReadsFormat uint32
+	// TZData, if set, is a zoneinfo directory such as /usr/share/zoneinfo. It is read at startup,
+	// and replaces the embedded time zone database unless it is older.
+	TZData string
+	// zones is the database in use, which Open selects.
+	zones *cron.Zones
 
 	// tick is the idle time after which a tick is written, record is the interval for recording the
 	// members' logs, retention is the interval for applying retention rules, and queue is the

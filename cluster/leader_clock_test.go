@@ -58,7 +58,7 @@ type timeCluster struct {
 
 // newTimeCluster skews the wall clocks of n2 and n3 by an hour, and gives the nodes unrelated
 // monotonic clocks. The test writes the ticks.
-func newTimeCluster(t *testing.T, nodes int) *timeCluster {
+func newTimeCluster(t *testing.T, nodes int, changes ...func(*Config)) *timeCluster {
 	t.Helper()
 	c := &timeCluster{clocks: make(map[string]*fakeClock)}
 	const wall = 1_700_000_000_000
@@ -71,6 +71,9 @@ func newTimeCluster(t *testing.T, nodes int) *timeCluster {
 		config.retention = 20 * time.Millisecond
 		// An election that the test did not ask for would only confuse it.
 		config.Timing = Timing{Heartbeat: 400 * time.Millisecond, Election: 400 * time.Millisecond, LeaderLease: 200 * time.Millisecond}
+		for _, change := range changes {
+			change(config)
+		}
 	})
 	c.last = c.leader().replica.position()
 	return c

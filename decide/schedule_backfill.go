@@ -72,7 +72,7 @@ func (s *schedule) dueTable() timetable {
 	case s.waits() && !s.lastEnded:
 	case s.nobodyLives() && !s.lastTaken:
 	default:
-		return timesOf(s.Spec())
+		return s.times()
 	}
 	return nil
 }

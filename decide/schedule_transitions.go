@@ -42,6 +42,9 @@ type schedule struct {
 	before fsm.Schedule
 	nowMs  uint64
 	term   uint64
+	// format is the storage format of the state, and zones the leader's time zone database.
+	format uint32
+	zones  *timeZones
 	workers
 	// declared is the fingerprint of the declared spec; see [fsm.TextOf].
 	declared uint64
@@ -97,10 +100,10 @@ func (s *schedule) run() {
 		s.Dropped = true
 	}
 	s.settle()
+	s.adoptZones()
 }
 
-// followClock corrects times that were stored while the clock was ahead, or before the rules of a
-// time zone changed.
+// followClock corrects times that were stored while the clock was ahead.
 func (s *schedule) followClock() {
 	if s.Paused != nil && s.Paused.AtMs > s.nowMs {
 		pause := *s.Paused
@@ -111,7 +114,7 @@ func (s *schedule) followClock() {
 	for i := range s.Gaps {
 		s.Gaps[i].ToMs = min(s.Gaps[i].ToMs, s.nowMs)
 	}
-	if next := timesOf(s.Spec()).next(s.nowMs); next > 0 && (s.NextMs == 0 || next < s.NextMs) {
+	if next := s.times().next(s.nowMs); next > 0 && (s.NextMs == 0 || next < s.NextMs) {
 		s.NextMs = next
 	}
 }
@@ -166,7 +169,7 @@ func (s *schedule) passSubmitted() {
 	if s.submitted.atMs == 0 {
 		return
 	}
-	table, at := timesOf(s.Spec()), min(s.submitted.atMs, s.nowMs)
+	table, at := s.times(), min(s.submitted.atMs, s.nowMs)
 	if s.before.Version == 0 {
 		// Like those workers, treat a schedule as new if none of its recent runs has a job.
 		if recent := table.latest(0, s.nowMs, registry.DefaultMissed+1); len(recent) > 0 && at >= recent[0] {
@@ -185,9 +188,10 @@ func (s *schedule) change(apply func()) {
 	if s.NextMs > 0 {
 		from = min(from, s.NextMs-1)
 	}
+	zones := zoneNames(s.Spec())
 	apply()
-	if spec := s.Spec(); spec != nil {
-		s.moveOn(timesOf(spec), from)
+	if s.storeZones(zones); s.Spec() != nil {
+		s.moveOn(s.times(), from)
 	}
 }
 
@@ -196,7 +200,7 @@ func (s *schedule) resume() {
 	if s.Paused == nil {
 		return
 	}
-	table := timesOf(s.Spec())
+	table := s.times()
 	if began := min(s.Paused.AtMs, s.nowMs); s.NextMs > 0 && s.NextMs <= began {
 		s.addGap(table, fsm.Gap{FromMs: began, ToMs: s.nowMs})
 	} else {
@@ -235,7 +239,7 @@ func (s *schedule) runByHand(records Records) error {
 			"the last job of schedule `%s` has not finished, and the overlap policy forbids concurrent runs: wait for it to finish, or cancel it", s.Key.Name)
 	}
 	registration := &spec.Jobs[0].Registration
-	if table := timesOf(spec); len(table) > 0 {
+	if table := s.times(); len(table) > 0 {
 		registration = table.jobAt(table.next(s.nowMs))
 	}
 	at := time.UnixMilli(int64(s.nowMs))
@@ -259,12 +263,16 @@ type timetable []struct {
 	registration *registry.ProcessRegistration
 }
 
-// timesOf parses the cron expressions of a validated spec. A job whose time zone only newer
-// versions know is omitted, so it waits until such a version leads.
-func timesOf(spec *registry.ScheduleSpec) timetable {
+// times returns the timetable of the spec in effect.
+func (s *schedule) times() timetable { return s.timesBy(s.Zones) }
+
+// timesBy parses the spec's cron expressions with the given time zone rules. A job whose zone is
+// neither among them nor known to this node is omitted, so it waits for a leader that knows it.
+func (s *schedule) timesBy(rules []fsm.ZoneRules) timetable {
+	spec := s.Spec()
 	table := make(timetable, 0, len(spec.Jobs))
 	for i := range spec.Jobs {
-		if read, err := cron.Parse(spec.Jobs[i].Times); err == nil {
+		if read, err := cron.ParseIn(spec.Jobs[i].Times, s.zones.loader(rules)); err == nil {
 			table = append(table, timetable{{read, &spec.Jobs[i].Registration}}...)
 		}
 	}

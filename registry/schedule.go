@@ -147,4 +147,10 @@ type ScheduleRecord struct {
 	// Problem explains why the latest run created no job, and is empty if it did. It also reports
 	// older workers that submit jobs although the schedule is paused, overridden or inactive.
 	Problem string `json:"problem,omitempty"`
+	// TZData is the version of the time zone database by which the times are computed, such as
+	// "2026f". It is empty for a schedule in UTC.
+	TZData string `json:"tzdata,omitempty"`
+	// Warnings explain why the schedule may not run when its author expects: an expression means
+	// other days in a crontab, or the rules of its time zone are outdated.
+	Warnings []string `json:"warnings,omitempty"`
 }

@@ -826,7 +826,9 @@ type NodeStatus struct {
 	StateFullMs uint64 `protobuf:"varint,26,opt,name=state_full_ms,json=stateFullMs,proto3" json:"state_full_ms,omitempty"`
 	// The latest alarm of the past day, even if the node has restarted since. Absent if there was
 	// none, not counting alarms that have their own finding.
-	Alarm         *Alarm `protobuf:"bytes,27,opt,name=alarm,proto3" json:"alarm,omitempty"`
+	Alarm *Alarm `protobuf:"bytes,27,opt,name=alarm,proto3" json:"alarm,omitempty"`
+	// The version of the node's time zone database, such as "2026f".
+	Tzdata        string `protobuf:"bytes,28,opt,name=tzdata,proto3" json:"tzdata,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1048,6 +1050,13 @@ func (x *NodeStatus) GetAlarm() *Alarm {
 		return x.Alarm
 	}
 	return nil
+}
+
+func (x *NodeStatus) GetTzdata() string {
+	if x != nil {
+		return x.Tzdata
+	}
+	return ""
 }
 
 // Credentials lists the certificates and tokens that a node knows.
@@ -2543,7 +2552,7 @@ const file_holdfast_v1_admin_proto_rawDesc = "" +
 	"\x04addr\x18\x02 \x01(\tR\x04addr\x12\x14\n" +
 	"\x05voter\x18\x03 \x01(\bR\x05voter\x12/\n" +
 	"\x06status\x18\x04 \x01(\v2\x17.holdfast.v1.NodeStatusR\x06status\x12\x14\n" +
-	"\x05error\x18\x05 \x01(\tR\x05error\"\xab\a\n" +
+	"\x05error\x18\x05 \x01(\tR\x05error\"\xc3\a\n" +
 	"\n" +
 	"NodeStatus\x12\x12\n" +
 	"\x04role\x18\x01 \x01(\tR\x04role\x12\x12\n" +
@@ -2577,7 +2586,8 @@ const file_holdfast_v1_admin_proto_rawDesc = "" +
 	"\amissing\x18\x18 \x01(\v2\x1a.holdfast.v1.MissingWritesR\amissing\x12:\n" +
 	"\vcredentials\x18\x19 \x01(\v2\x18.holdfast.v1.CredentialsR\vcredentials\x12\"\n" +
 	"\rstate_full_ms\x18\x1a \x01(\x04R\vstateFullMs\x12(\n" +
-	"\x05alarm\x18\x1b \x01(\v2\x12.holdfast.v1.AlarmR\x05alarm\"V\n" +
+	"\x05alarm\x18\x1b \x01(\v2\x12.holdfast.v1.AlarmR\x05alarm\x12\x16\n" +
+	"\x06tzdata\x18\x1c \x01(\tR\x06tzdata\"V\n" +
 	"\vCredentials\x12\x18\n" +
 	"\arefused\x18\x01 \x01(\tR\arefused\x12-\n" +
 	"\x05known\x18\x02 \x03(\v2\x17.holdfast.v1.CredentialR\x05known\"|\n" +

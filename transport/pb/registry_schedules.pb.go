@@ -310,17 +310,21 @@ func (x *ScheduleRun) GetState() ProcessState {
 
 // ScheduleRecord is the current state of a schedule.
 type ScheduleRecord struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Kind          string                 `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`
-	Spec          *ScheduleSpec          `protobuf:"bytes,3,opt,name=spec,proto3" json:"spec,omitempty"` // always there
-	SetBy         *Author                `protobuf:"bytes,4,opt,name=set_by,json=setBy,proto3" json:"set_by,omitempty"`
-	ByWorker      bool                   `protobuf:"varint,5,opt,name=by_worker,json=byWorker,proto3" json:"by_worker,omitempty"`
-	NextMs        uint64                 `protobuf:"varint,6,opt,name=next_ms,json=nextMs,proto3" json:"next_ms,omitempty"`
-	Paused        *Pause                 `protobuf:"bytes,7,opt,name=paused,proto3" json:"paused,omitempty"`
-	Resting       bool                   `protobuf:"varint,8,opt,name=resting,proto3" json:"resting,omitempty"`
-	Last          *ScheduleRun           `protobuf:"bytes,9,opt,name=last,proto3" json:"last,omitempty"`
-	Problem       string                 `protobuf:"bytes,10,opt,name=problem,proto3" json:"problem,omitempty"`
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Name     string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Kind     string                 `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`
+	Spec     *ScheduleSpec          `protobuf:"bytes,3,opt,name=spec,proto3" json:"spec,omitempty"` // always there
+	SetBy    *Author                `protobuf:"bytes,4,opt,name=set_by,json=setBy,proto3" json:"set_by,omitempty"`
+	ByWorker bool                   `protobuf:"varint,5,opt,name=by_worker,json=byWorker,proto3" json:"by_worker,omitempty"`
+	NextMs   uint64                 `protobuf:"varint,6,opt,name=next_ms,json=nextMs,proto3" json:"next_ms,omitempty"`
+	Paused   *Pause                 `protobuf:"bytes,7,opt,name=paused,proto3" json:"paused,omitempty"`
+	Resting  bool                   `protobuf:"varint,8,opt,name=resting,proto3" json:"resting,omitempty"`
+	Last     *ScheduleRun           `protobuf:"bytes,9,opt,name=last,proto3" json:"last,omitempty"`
+	Problem  string                 `protobuf:"bytes,10,opt,name=problem,proto3" json:"problem,omitempty"`
+	// The version of the time zone database by which the times are computed; empty for UTC.
+	Tzdata string `protobuf:"bytes,11,opt,name=tzdata,proto3" json:"tzdata,omitempty"`
+	// Why the schedule may not run when its author expects.
+	Warnings      []string `protobuf:"bytes,12,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -423,6 +427,20 @@ func (x *ScheduleRecord) GetProblem() string {
 		return x.Problem
 	}
 	return ""
+}
+
+func (x *ScheduleRecord) GetTzdata() string {
+	if x != nil {
+		return x.Tzdata
+	}
+	return ""
+}
+
+func (x *ScheduleRecord) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
 }
 
 // DeclareScheduleRequest holds the arguments of DeclareSchedule.
@@ -1147,7 +1165,7 @@ const file_holdfast_v1_registry_schedules_proto_rawDesc = "" +
 	"\x05at_ms\x18\x01 \x01(\x04R\x04atMs\x12\x1d\n" +
 	"\n" +
 	"process_id\x18\x02 \x01(\tR\tprocessId\x12/\n" +
-	"\x05state\x18\x03 \x01(\x0e2\x19.holdfast.v1.ProcessStateR\x05state\"\xd7\x02\n" +
+	"\x05state\x18\x03 \x01(\x0e2\x19.holdfast.v1.ProcessStateR\x05state\"\x8b\x03\n" +
 	"\x0eScheduleRecord\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12-\n" +
@@ -1159,7 +1177,9 @@ const file_holdfast_v1_registry_schedules_proto_rawDesc = "" +
 	"\aresting\x18\b \x01(\bR\aresting\x12,\n" +
 	"\x04last\x18\t \x01(\v2\x18.holdfast.v1.ScheduleRunR\x04last\x12\x18\n" +
 	"\aproblem\x18\n" +
-	" \x01(\tR\aproblem\"v\n" +
+	" \x01(\tR\aproblem\x12\x16\n" +
+	"\x06tzdata\x18\v \x01(\tR\x06tzdata\x12\x1a\n" +
+	"\bwarnings\x18\f \x03(\tR\bwarnings\"v\n" +
 	"\x16DeclareScheduleRequest\x12-\n" +
 	"\x04spec\x18\x01 \x01(\v2\x19.holdfast.v1.ScheduleSpecR\x04spec\x12\x16\n" +
 	"\x06worker\x18\x02 \x01(\tR\x06worker\x12\x15\n" +

@@ -1290,6 +1290,7 @@ func fillNodeStatus(out *pb.NodeStatus, in *registry.NodeStatus) {
 	if in.Alarm != (registry.Alarm{}) {
 		out.Alarm = alarmToPB(&in.Alarm)
 	}
+	out.Tzdata = in.TZData
 }
 
 func (d *decoder) nodeStatus(m *pb.NodeStatus) registry.NodeStatus {
@@ -1324,6 +1325,7 @@ func (d *decoder) nodeStatus(m *pb.NodeStatus) registry.NodeStatus {
 		Start:             m.Start,
 		Credentials:       optional(d, m.Credentials, "credentials", (*decoder).credentials),
 		Alarm:             nested(d, m.Alarm, "alarm", (*decoder).alarm),
+		TZData:            m.Tzdata,
 	}
 }
 
@@ -2617,6 +2619,8 @@ func fillScheduleRecord(out *pb.ScheduleRecord, in *registry.ScheduleRecord) {
 	out.Resting = in.Resting
 	out.Last = pointer(in.Last, scheduleRunToPB)
 	out.Problem = in.Problem
+	out.Tzdata = in.TZData
+	out.Warnings = in.Warnings
 }
 
 func (d *decoder) scheduleRecord(m *pb.ScheduleRecord) registry.ScheduleRecord {
@@ -2634,6 +2638,8 @@ func (d *decoder) scheduleRecord(m *pb.ScheduleRecord) registry.ScheduleRecord {
 		Resting:  m.Resting,
 		Last:     optional(d, m.Last, "last", (*decoder).scheduleRun),
 		Problem:  m.Problem,
+		TZData:   m.Tzdata,
+		Warnings: m.Warnings,
 	}
 }
 

@@ -1,0 +1,18 @@
+package config
+
+import (
+	"os"
+
+	"github.com/holdfast-registry/holdfast/internal/core/cron"
+)
+
+// checkTZData reads the time zones, so that a problem with them is reported before the node starts.
+func (s *Settings) checkTZData() error {
+	if s.tzdata == "" {
+		return nil
+	}
+	if _, err := cron.ReadZones(os.DirFS(s.tzdata)); err != nil {
+		return invalid("--tzdata", "cannot use --tzdata %s: %v; name a zoneinfo directory such as /usr/share/zoneinfo, or remove the setting", s.tzdata, err)
+	}
+	return nil
+}
