@@ -61,6 +61,9 @@ const (
 // the gap, and the others are dropped. When it ends, a repeated time runs once, but expressions
 // that match every hour, such as "0 * * * *", run in each elapsed hour.
 //
+// If both day fields are restricted, a day that matches either one has a run. Unlike in a crontab,
+// a step such as "*/2" counts as a restriction, and the worker logs a warning where that matters.
+//
 // Several calls may share a name and kind. If two of them match the same time, only the first
 // creates a job, and the worker logs an error. A [Timeout] counts from the scheduled time.
 func Schedule(w *Worker, name, spec, kind string, input any, opts ...Option) {
@@ -175,6 +178,13 @@ func (w *Worker) declareInterval() time.Duration { return min(w.sweepInterval, t
 
 // runSchedules declares the schedules periodically until ctx is canceled.
 func (w *Worker) runSchedules(ctx context.Context) {
+	for _, s := range w.schedules {
+		for _, job := range s.jobs {
+			if warning := cron.Warning(job.Times); warning != "" {
+				w.logger.Warn("cron expression means other days in a crontab", "schedule", s.key.Name, "kind", s.key.Kind, "warning", warning)
+			}
+		}
+	}
 	for failures := 0; len(w.schedules) > 0; {
 		err := w.declareSchedules(ctx)
 		wait := w.declareInterval()/2 + rand.N(w.declareInterval())

@@ -51,7 +51,7 @@ func (s *schedule) submit(ctx context.Context, r Registry, job *scheduledJob, no
 		// The last submitted run may be older than the backfill window.
 		latest := job.times.Latest(now, max(s.missed, registry.DefaultMissed)+1)
 		if job.last.IsZero() {
-			if job.last, err = s.lastSubmitted(ctx, r, now, append([]time.Time{job.times.Next(now)}, latest[:min(len(latest), registry.DefaultMissed+1)]...)); err != nil {
+			if job.last, err = s.lastSubmitted(ctx, r, job, now, append([]time.Time{job.times.Next(now)}, latest[:min(len(latest), registry.DefaultMissed+1)]...)); err != nil {
 				return err
 			}
 		}
@@ -65,7 +65,12 @@ func (s *schedule) submit(ctx context.Context, r Registry, job *scheduledJob, no
 			return nil // the expression has no further run
 		}
 		if s.jobAt(next) == job {
-			if err := s.submitJob(ctx, r, job.Registration, now, next); err != nil {
+			// A worker with older time zone data may have submitted the run for another time.
+			has, err := s.hasJobAt(ctx, r, job.times.Superseded(next))
+			if !has && err == nil {
+				err = s.submitJob(ctx, r, job.Registration, now, next)
+			}
+			if err != nil {
 				return err
 			}
 		}
@@ -95,17 +100,27 @@ func (s *schedule) submitJob(ctx context.Context, r Registry, registration regis
 
 // lastSubmitted returns the newest run that has a job, or now if none has. Workers submit runs in
 // order, so no earlier run was missed.
-func (s *schedule) lastSubmitted(ctx context.Context, r Registry, now time.Time, newestFirst []time.Time) (time.Time, error) {
+func (s *schedule) lastSubmitted(ctx context.Context, r Registry, job *scheduledJob, now time.Time, newestFirst []time.Time) (time.Time, error) {
 	for _, t := range newestFirst {
-		for _, id := range s.jobIDs(t) {
-			if has, err := s.hasJob(ctx, r, id); err != nil {
-				return time.Time{}, err
-			} else if has {
-				return s.notBeforeRetention(ctx, r, now, t)
-			}
+		if has, err := s.hasJobAt(ctx, r, append(job.times.Superseded(t), t)); err != nil {
+			return time.Time{}, err
+		} else if has {
+			return s.notBeforeRetention(ctx, r, now, t)
 		}
 	}
 	return now, nil
+}
+
+// hasJobAt reports whether the schedule has a job for any of the times.
+func (s *schedule) hasJobAt(ctx context.Context, r Registry, times []time.Time) (bool, error) {
+	for _, t := range times {
+		for _, id := range s.jobIDs(t) {
+			if has, err := s.hasJob(ctx, r, id); has || err != nil {
+				return has, err
+			}
+		}
+	}
+	return false, nil
 }
 
 // jobIDs returns the possible IDs of the job for the run at t. The second is used if a schedule

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -158,7 +159,7 @@ func statusRows(t *table, report *clusterReport) {
 	}
 	t.line("")
 	hashes := map[string]registry.MemberState{}
-	header := []string{"ID", "ADDRESS", "VOTER", "ROLE", "APPLIED", "REVISION", "LAST CONTACT", "VERSION"}
+	header := []string{"ID", "ADDRESS", "VOTER", "ROLE", "APPLIED", "REVISION", "LAST CONTACT", "VERSION", "TZDATA"}
 	if report.State != nil {
 		header = append(header, "STATE")
 		for _, member := range report.State.Members {
@@ -169,10 +170,10 @@ func statusRows(t *table, report *clusterReport) {
 	for _, m := range report.Members {
 		cells := []string{m.ID, m.Addr, yesNo(m.Voter)}
 		if m.Error != "" {
-			cells = append(cells, "unknown", "-", "-", "-", "-")
+			cells = append(cells, "unknown", "-", "-", "-", "-", "-")
 		} else {
 			contact := time.Duration(m.LastContactMs) * time.Millisecond
-			cells = append(cells, m.Role, number(m.AppliedIndex), number(m.Revision), contact.String(), m.Version)
+			cells = append(cells, m.Role, number(m.AppliedIndex), number(m.Revision), contact.String(), m.Version, cmp.Or(m.TZData, "-"))
 		}
 		if report.State != nil {
 			cells = append(cells, shortHash(hashes[m.ID]))

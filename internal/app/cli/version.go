@@ -6,6 +6,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"github.com/holdfast-registry/holdfast/internal/core/cron"
 )
 
 type buildVersion struct {
@@ -13,6 +15,7 @@ type buildVersion struct {
 	Revision string `json:"revision,omitempty"`
 	Modified bool   `json:"modified,omitempty"`
 	Go       string `json:"go"`
+	TZData   string `json:"tzdata"`
 }
 
 func currentVersion() buildVersion {
@@ -39,7 +42,7 @@ func (a *app) versionCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:     "version",
 		Short:   "Show the version of this binary",
-		Long:    "Shows the version of this binary, and the source revision and Go version it was built with.",
+		Long:    "Shows the version of this binary, and the source revision, Go version and time zone data\nit was built with.",
 		Example: "  holdfast version\n  holdfast version --output json",
 		Args:    cobra.NoArgs,
 		RunE:    func(*cobra.Command, []string) error { return a.showVersion() },
@@ -62,9 +65,11 @@ func (a *app) bindVersion(root *cobra.Command) {
 func (a *app) showVersion() error {
 	a.begun = true
 	v := currentVersion()
+	v.TZData = cron.Embedded().Version
 	return a.emit(v, func(t *table) {
 		t.row("version", v.Version)
 		t.fact("revision", v.Revision)
 		t.row("go", v.Go)
+		t.row("tzdata", v.TZData)
 	})
 }

@@ -33,6 +33,7 @@ function card(schedule) {
   return h('article', { 'data-key': `${name} ${kind}`, 'data-row': true },
     h('h2', {}, short(name), h('span', {}, h('a', { href: kindAddress(kind) }, short(kind)))),
     schedule.problem && h('p', { class: 'alarm' }, sentence(schedule.problem)),
+    schedule.warnings?.map((warning) => h('p', { class: 'alarm' }, sentence(warning))),
     h('dl', {},
       fact(spec.jobs.length > 1 ? 'Cron expressions' : 'Cron', spec.jobs.map(({ times }) => h('div', {}, h('code', {}, times)))),
       fact('Next run', nextOf(schedule)),
@@ -40,6 +41,7 @@ function card(schedule) {
         last.state && stateMark({ status: { state: last.state } }), ' ',
         last.state ? h('a', { href: processAddress(last.process_id) }, ago(last.at_ms, now())) : `${ago(last.at_ms, now())}, since deleted`,
       ]),
+      schedule.tzdata && fact('Time zone data', schedule.tzdata),
       fact('Set by', (schedule.by_worker ? 'worker ' : '') + author(schedule.set_by))),
     h('div', { class: 'actions' }, action('Run', short(name), () => run(schedule)), pauseButton(schedule)))
 }
@@ -52,6 +54,7 @@ export function scheduleLine(schedule) {
       'Schedule ', h('a', { href: 'schedules' }, short(name)), ' ',
       paused ? [h('em', {}, 'is paused'), ` ${pausedBy(paused)}.`] : schedule.resting ? `is ${nextOf(schedule)}.` : `runs next: ${nextOf(schedule)}.`,
       problem && [' ', h('em', {}, sentence(problem))],
+      schedule.warnings?.map((warning) => [' ', h('em', {}, sentence(warning))]),
     ],
     button: pauseButton(schedule),
   }
