@@ -126,6 +126,9 @@ func Open(config Config) (*Node, error) {
 		leaderChanged: make(chan struct{}),
 		toRecord:      make(chan struct{}, 1),
 	}
+	if err := n.openTimeZones(); err != nil {
+		return nil, err
+	}
 	n.living, n.end = context.WithCancel(context.Background())
 	n.openAlarms()
 	writes := &disk{closing: n.closing, failed: n.diskFailed}
@@ -135,7 +138,7 @@ func Open(config Config) (*Node, error) {
 		machine: fsm.NewMachine(), identity: n.identity, logger: n.logger, metrics: n.metrics, hub: watchhub.New(), fatal: n.fatal, closing: n.closing,
 		snapshotBegins: n.log.snapshotBegins, replaced: n.stateReplaced, otherHistory: n.otherHistory, traced: config.Tracer != nil,
 	}
-	n.Registry = decide.NewRegistry(n, registry.TierDurable, rand.Reader)
+	n.Registry = decide.NewRegistry(zonedLog{n}, registry.TierDurable, rand.Reader)
 	backedUp, err := readBackupTime(config.Storage.store)
 	if err != nil {
 		return nil, err

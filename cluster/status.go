@@ -61,6 +61,7 @@ func (n *Node) ownStatus() registry.NodeStatus {
 		Missing:           n.missingWrites(),
 		Word:              p.Word,
 		Start:             uint64(n.start),
+		TZData:            n.config.zones.Version,
 	}
 }
 

@@ -50,6 +50,7 @@ type Registry struct {
 	heard   *heard
 	// clock is nil if the log does not run schedules.
 	clock Clock
+	zones *timeZones
 	// work is shared by the operations of a batch, and nil outside of one.
 	work *rules.Work
 }
@@ -69,7 +70,7 @@ var (
 // be safe for concurrent use and never fail.
 func NewRegistry(log Log, tier registry.DurabilityTier, entropy io.Reader) *Registry {
 	clock, _ := log.(Clock)
-	return &Registry{log: log, clock: clock, tier: tier, entropy: entropy, schemas: newSchemaCache(), heard: new(heard)}
+	return &Registry{log: log, clock: clock, zones: zonesOf(log), tier: tier, entropy: entropy, schemas: newSchemaCache(), heard: new(heard)}
 }
 
 // Through returns a copy of r that uses the log returned by wrap.

@@ -136,6 +136,7 @@ func (r *Registry) ListSchedules(ctx context.Context, page registry.PageRequest)
 		list, err := v.ListSchedules(page)
 		for i := range list.Items {
 			warnOfSubmitted(v, &list.Items[i])
+			r.zones.describe(v, &list.Items[i])
 		}
 		return list, err
 	})
@@ -154,7 +155,7 @@ func (r *Registry) checkSpec(ctx context.Context, spec registry.ScheduleSpec) (r
 		return spec, err
 	}
 	for i := range jobs {
-		if _, err := cron.Parse(jobs[i].Times); err != nil {
+		if _, err := cron.ParseIn(jobs[i].Times, r.zones.load); err != nil {
 			field := fmt.Sprintf("spec.jobs[%d].times", i)
 			return spec, registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: field}, "invalid cron expression `%s` in schedule `%s`: %v", jobs[i].Times, jobs[i].Registration.ID, err)
 		}
@@ -228,6 +229,7 @@ func (r *Registry) schedule(ctx context.Context, key registry.ScheduleKey) (reco
 		if row := v.Schedule(key); row != nil {
 			record, found = v.ScheduleRecord(row), true
 			warnOfSubmitted(v, &record)
+			r.zones.describe(v, &record)
 		}
 	})
 	if err == nil && !found {
@@ -298,6 +300,7 @@ func (r *Registry) lookAt(machine *fsm.Machine, key registry.ScheduleKey) *sched
 	s := &schedule{nowMs: r.clock.NowMs(), lastEnded: true, lastTaken: true}
 	machine.Read(func(v fsm.View) {
 		s.Key, s.term = key, v.Position().TakeoverTerm
+		s.format, s.zones = v.Position().Format, r.zones
 		if row := v.Schedule(key); row != nil {
 			s.Schedule = *row
 		}
@@ -372,10 +375,11 @@ func (r *Registry) RunSchedules(ctx context.Context) (next time.Duration, err er
 	var failed error
 	var anyMore bool
 	var mu sync.Mutex
+	outdated := r.outdatedZones(ctx)
 	slots := make(chan struct{}, runsAtOnce) // so that many share an entry
 	for nowMs := r.clock.NowMs(); len(rows) > 0; rows = rows[1:] {
 		row := rows[0]
-		if !r.heard.due(row, term, nowMs) && !revoked[row] {
+		if !r.heard.due(row, term, nowMs) && !revoked[row] && !outdated(row) {
 			continue
 		}
 		slots <- struct{}{}

@@ -40,6 +40,8 @@ type Schedule struct {
 	Version uint64 `codec:"14,omitempty"`
 	// DeclaredWith is the ID of the token with which Declared was declared, if there was one.
 	DeclaredWith string `codec:"15,omitempty,format=3"`
+	// Zones has the rules by which NextMs and Gaps were computed, for the time zones of the spec.
+	Zones []ZoneRules `codec:"16,omitempty,format=3"`
 }
 
 // Gap covers the runs in (FromMs, ToMs]. They fell in a pause, or got their jobs while earlier runs
@@ -91,6 +93,9 @@ func (r *Schedule) memory() int {
 		return 0
 	}
 	bytes := scheduleBytes + len(r.Problem)
+	for _, zone := range r.Zones {
+		bytes += len(zone.Name) + len(zone.TZif)
+	}
 	for _, spec := range []*registry.ScheduleSpec{r.Declared, r.Set} {
 		for i := 0; spec != nil && i < len(spec.Jobs); i++ {
 			bytes += rules.RegistrationMemory(&spec.Jobs[i].Registration)

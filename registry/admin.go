@@ -241,6 +241,9 @@ type NodeStatus struct {
 	// Alarm is the latest alarm that the node raised in the past day, even before a restart. It is
 	// zero if there was none. Alarms that have a [Finding] of their own are omitted.
 	Alarm Alarm `json:"alarm,omitzero"`
+	// TZData is the version of the node's time zone database, such as "2026f". Releases up to 0.2.0
+	// do not report it.
+	TZData string `json:"tzdata,omitempty"`
 }
 
 // Credentials describes the certificates and tokens that a node knows about.

@@ -827,6 +827,8 @@ type NodeStatus struct {
 	// The latest alarm of the past day, even if the node has restarted since. Absent if there was
 	// none, not counting alarms that have their own finding.
 	Alarm *Alarm `protobuf:"bytes,27,opt,name=alarm,proto3" json:"alarm,omitempty"`
+	// The version of the node's time zone database, such as "2026f".
+	Tzdata string `protobuf:"bytes,28,opt,name=tzdata,proto3" json:"tzdata,omitempty"`
 	// The memory of the node's machine or cgroup; 0 if unknown.
 	MemoryBytes uint64 `protobuf:"varint,29,opt,name=memory_bytes,json=memoryBytes,proto3" json:"memory_bytes,omitempty"`
 	// How much longer a new leader waits before it applies retention rules; 0 afterwards, and on
@@ -1053,6 +1055,13 @@ func (x *NodeStatus) GetAlarm() *Alarm {
 		return x.Alarm
 	}
 	return nil
+}
+
+func (x *NodeStatus) GetTzdata() string {
+	if x != nil {
+		return x.Tzdata
+	}
+	return ""
 }
 
 func (x *NodeStatus) GetMemoryBytes() uint64 {
@@ -2562,7 +2571,7 @@ const file_holdfast_v1_admin_proto_rawDesc = "" +
 	"\x04addr\x18\x02 \x01(\tR\x04addr\x12\x14\n" +
 	"\x05voter\x18\x03 \x01(\bR\x05voter\x12/\n" +
 	"\x06status\x18\x04 \x01(\v2\x17.holdfast.v1.NodeStatusR\x06status\x12\x14\n" +
-	"\x05error\x18\x05 \x01(\tR\x05error\"\xfa\a\n" +
+	"\x05error\x18\x05 \x01(\tR\x05error\"\x92\b\n" +
 	"\n" +
 	"NodeStatus\x12\x12\n" +
 	"\x04role\x18\x01 \x01(\tR\x04role\x12\x12\n" +
@@ -2596,7 +2605,8 @@ const file_holdfast_v1_admin_proto_rawDesc = "" +
 	"\amissing\x18\x18 \x01(\v2\x1a.holdfast.v1.MissingWritesR\amissing\x12:\n" +
 	"\vcredentials\x18\x19 \x01(\v2\x18.holdfast.v1.CredentialsR\vcredentials\x12\"\n" +
 	"\rstate_full_ms\x18\x1a \x01(\x04R\vstateFullMs\x12(\n" +
-	"\x05alarm\x18\x1b \x01(\v2\x12.holdfast.v1.AlarmR\x05alarm\x12!\n" +
+	"\x05alarm\x18\x1b \x01(\v2\x12.holdfast.v1.AlarmR\x05alarm\x12\x16\n" +
+	"\x06tzdata\x18\x1c \x01(\tR\x06tzdata\x12!\n" +
 	"\fmemory_bytes\x18\x1d \x01(\x04R\vmemoryBytes\x12*\n" +
 	"\x11retention_wait_ms\x18\x1e \x01(\x04R\x0fretentionWaitMs\"V\n" +
 	"\vCredentials\x12\x18\n" +

@@ -60,6 +60,7 @@ func (c *Checker) Run() {
 		c.members()
 		c.clocks()
 		c.versions()
+		c.timeZones()
 		c.credentials()
 		c.backup()
 		c.missing()

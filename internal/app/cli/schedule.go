@@ -8,7 +8,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/holdfast-registry/holdfast/internal/core/cron"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/work"
 )
@@ -56,6 +55,11 @@ no jobs until a worker declares it again.`,
 						last, ended = atTimeOf(r, r.Last.AtMs), stateOfRun(r.Last)
 					}
 					t.row(r.Name, r.Kind, timesOf(r), nextOf(r), last, ended, setBy(r))
+				}
+				for i := range schedules {
+					for _, warning := range scheduleWarnings(&schedules[i]) {
+						t.line(oneLine("warning: " + schedules[i].Name + ": " + warning))
+					}
 				}
 			})
 		}),
@@ -111,10 +115,7 @@ func authorText(author registry.Author) string {
 
 // atTimeOf formats a time in the schedule's time zone, as in "Mon 07:30 (CET)".
 func atTimeOf(r *registry.ScheduleRecord, epochMs uint64) string {
-	zone := time.UTC
-	if len(r.Spec.Jobs) > 0 {
-		zone = cron.Zone(r.Spec.Jobs[0].Times)
-	}
+	zone := zoneOf(r)
 	at, now := time.UnixMilli(int64(epochMs)).In(zone), time.Now().In(zone)
 	day, clock, name := at.Format(time.DateOnly), at.Format("15:04"), " UTC"
 	if at.Second() != 0 {
@@ -166,7 +167,11 @@ func (a *app) showSchedule(r registry.ScheduleRecord, err error) error {
 			t.row("overlap", r.Spec.Overlap.String())
 		}
 		t.row("set by", setBy(&r))
+		t.fact("tzdata", r.TZData)
 		t.fact("problem", r.Problem)
+		for _, warning := range scheduleWarnings(&r) {
+			t.row("warning", warning)
+		}
 	})
 }
 

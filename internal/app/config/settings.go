@@ -29,6 +29,7 @@ type Settings struct {
 	fencingFloor                     uint64
 	maxConnections, maxCalls         uint32
 	requestBytes                     byteSize
+	tzdata                           string
 }
 
 // Names returns the names of all settings of a node, in display order. The TLS and logging settings
@@ -39,7 +40,7 @@ var names = []string{
 	"id", "data-dir", "addr", "peers", "join", "advertise-addr", "http-addr", "tls-ca", "tls-cert", "tls-key", "insecure", "pprof", "log-level", "log-format", "audit-all",
 	"heartbeat-timeout", "election-timeout", "leader-lease-timeout",
 	"snapshot-entries", "snapshot-bytes", "snapshot-interval", "trailing-logs", "trailing-bytes", "state-quota", "append-limit",
-	"max-connections", "max-calls", "request-bytes", "hold-format", "fencing-floor",
+	"max-connections", "max-calls", "request-bytes", "hold-format", "fencing-floor", "tzdata",
 }
 
 // Bind defines the flags of a node in flags. tls holds the values of --tls-ca, --tls-cert and
@@ -68,7 +69,7 @@ func Bind(flags *pflag.FlagSet, tls *certs.Files) *Settings {
 	flags.DurationVar(&s.snapshotInterval, "snapshot-interval", defaults.SnapshotInterval, "how often to check whether --snapshot-entries has been reached")
 	flags.Uint64Var(&s.trailingLogs, "trailing-logs", defaults.TrailingLogs, "log `entries` to retain after a snapshot, so that lagging followers can catch up")
 	flags.Var(&s.trailingBytes, "trailing-bytes", "maximum `bytes` of log to retain after a snapshot, for example 1GiB")
-	flags.Var(&s.stateQuota, "state-quota", "memory quota for the state in `bytes`, above which new processes, events and grants are rejected, for example 4GiB (default: a quarter of the memory)")
+	flags.Var(&s.stateQuota, "state-quota", "memory quota for the state in `bytes`, above which new jobs are rejected, for example 4GiB (default: a quarter of the memory)")
 	flags.DurationVar(&s.appendLimit, "append-limit", defaults.Limits.Append, "exit if a single log append stalls on disk for longer than this")
 	s.requestBytes = transport.DefaultRequestBytes
 	flags.Uint32Var(&s.maxConnections, "max-connections", transport.DefaultConnections, "maximum number of client `connections`; one caller may use half")
@@ -76,10 +77,11 @@ func Bind(flags *pflag.FlagSet, tls *certs.Files) *Settings {
 	flags.Var(&s.requestBytes, "request-bytes", "maximum total `bytes` of in-flight requests, for example 64MiB")
 	flags.Uint32Var(&s.holdFormat, "hold-format", 0, "do not upgrade the cluster beyond this storage `format`, so that a downgrade stays possible (default: no limit)")
 	flags.Uint64Var(&s.fencingFloor, "fencing-floor", 0, "issue fencing tokens above this `number`, if an external store has seen higher ones than this cluster's")
+	flags.StringVar(&s.tzdata, "tzdata", "", "zoneinfo `directory` with newer time zones than the embedded ones, for example /usr/share/zoneinfo")
 
 	own := []string{"id", "data-dir", "addr", "peers", "join", "advertise-addr", "http-addr", "insecure", "pprof", "audit-all", "heartbeat-timeout", "election-timeout",
 		"leader-lease-timeout", "snapshot-entries", "snapshot-bytes", "snapshot-interval", "trailing-logs", "trailing-bytes", "state-quota", "append-limit",
-		"max-connections", "max-calls", "request-bytes", "hold-format", "fencing-floor"}
+		"max-connections", "max-calls", "request-bytes", "hold-format", "fencing-floor", "tzdata"}
 	FromEnv(flags, append([]string{"config"}, own...)...)
 	FromFile(flags, own...)
 	return s

@@ -50,6 +50,9 @@ func (s *Settings) Resolve() (node.Config, error) {
 	if s.holdFormat > fsm.NewestFormat {
 		return node.Config{}, invalid("--hold-format", "--hold-format is %d, but this version supports formats only up to %d: remove the flag", s.holdFormat, fsm.NewestFormat)
 	}
+	if err := s.checkTZData(); err != nil {
+		return node.Config{}, err
+	}
 	if err := s.checkTunables(); err != nil {
 		return node.Config{}, err
 	}
@@ -60,6 +63,7 @@ func (s *Settings) Resolve() (node.Config, error) {
 		Limits:       cluster.Limits{Append: s.appendLimit, LogBytes: uint64(s.snapshotBytes), TrailingBytes: uint64(s.trailingBytes), StateBytes: uint64(s.stateQuota)},
 		ClientLimits: transport.Limits{Connections: int(s.maxConnections), Calls: int(s.maxCalls), RequestBytes: uint64(s.requestBytes)},
 		HoldFormat:   s.holdFormat,
+		TZData:       s.tzdata,
 	}, nil
 }
 

@@ -69,6 +69,8 @@ type Config struct {
 	Version string
 	// HoldFormat, if not 0, caps the cluster's format version while this node is a member.
 	HoldFormat uint32
+	// TZData is passed to [cluster.Config].
+	TZData string
 	// Timing has the Raft timeouts and Limits the watchdog thresholds. Here and below, zero values
 	// select the defaults.
 	Timing cluster.Timing
@@ -189,7 +191,7 @@ func Start(ctx context.Context, config Config) (_ *Node, err error) {
 		FencingFloor: config.FencingFloor, CountFromOne: config.CountFromOne,
 		Transport: n.rpc, Peers: n.peers, Timing: config.Timing, Limits: config.Limits,
 		SnapshotEntries: config.SnapshotEntries, SnapshotInterval: config.SnapshotInterval, TrailingLogs: config.TrailingLogs,
-		Logger: config.Logger, Fatal: n.fatal, Version: config.Version, ReadsFormat: config.HoldFormat,
+		Logger: config.Logger, Fatal: n.fatal, Version: config.Version, ReadsFormat: config.HoldFormat, TZData: config.TZData,
 		CertificateEnds: certificateEnds, Credentials: credentials, Tracer: traces.cluster(), Clock: breakKit(config.BreakKit).clock(),
 	})
 	if err != nil {

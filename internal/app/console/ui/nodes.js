@@ -87,6 +87,7 @@ function card(member, cluster) {
         fact('Last leader contact', member.id === cluster.leader || !cluster.leader ? '' : member.last_contact_ms < 1000 ? 'just now' : `${span(member.last_contact_ms)} ago`),
         fact('State size', member.state_quota ? `${megabytes(member.state_bytes)} of ${megabytes(member.state_quota)}` : ''),
         fact('Version', member.version),
+        member.tzdata && fact('Time zone data', member.tzdata),
         ends && ends < 30 * 86_400_000 && fact('Certificate', h('em', {}, ends > 0 ? `expires in ${span(ends)}` : 'expired')),
       ]))
 }
