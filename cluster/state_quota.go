@@ -114,7 +114,7 @@ func (q *quotaCheck) admits(c *fsm.Command, bytes int) bool {
 // exempt reports whether a command that does not grow the state is accepted whatever its size.
 func (q *quotaCheck) exempt(c *fsm.Command) bool {
 	switch body := c.Body.(type) {
-	case *fsm.PruneProcesses, *fsm.ClaimNextLease, *fsm.EndExhausted, *fsm.StepBulk:
+	case *fsm.PruneProcesses, *fsm.ClaimNextLease, *fsm.EndExhausted, *fsm.StepBulk, *fsm.Park:
 		return true // large only because it names many processes
 	case *fsm.RegisterProcess:
 		return true // a repeat

@@ -64,7 +64,7 @@ func (p *plan) look(id string) (life *fsm.Life) {
 }
 
 func (p *plan) journal(life *fsm.Life, how registry.Continuation) *journal.Plan {
-	return journal.Continue(life.Events(), life.Status.AwaitOutput, how, p.nowMs)
+	return journal.Continue(life.Events(), life.Status.AwaitOutput, how, p.nowMs, &submittedChildren{plan: p, parentID: life.ID})
 }
 
 // add plans a process together with its failed descendants, all or nothing.
@@ -74,6 +74,9 @@ func (p *plan) add(life *fsm.Life) (*journal.Plan, *lifeRefusal) {
 	}
 	if parent := p.handlerOf(life); parent != "" && p.careful {
 		return nil, &lifeRefusal{reason: refusedHandled, other: parent}
+	}
+	if parent, deleted := p.stoppedParent(life); deleted || parent != "" && p.careful {
+		return nil, &lifeRefusal{reason: refusedParent, other: parent}
 	}
 	j, before := p.journal(life, p.how), len(p.lives)
 	refusal := p.addFamily(life, j, p.how)
@@ -96,7 +99,13 @@ func (p *plan) addFamily(life *fsm.Life, j *journal.Plan, how registry.Continuat
 		return &lifeRefusal{reason: refusedFormat}
 	}
 	p.planned[life.ID] = true // first, because a child may in turn await this process
-	for _, id := range j.FailedChildren {
+	children := slices.Clone(j.FailedChildren)
+	for _, id := range j.Unread {
+		if stoppedWithParent(p.look(id), j.FailedSinceMs) {
+			children = append(children, id)
+		}
+	}
+	for _, id := range children {
 		if refusal := p.addChild(p.look(id)); refusal != nil {
 			delete(p.planned, life.ID)
 			refusal.child = cmp.Or(refusal.child, id)
@@ -175,6 +184,7 @@ const (
 	refusedFormat    = "needs_format"
 	refusedDenied    = "denied"
 	refusedBusy      = "busy"
+	refusedParent    = "parent_finished"
 	refusedRecovered = "recovered"
 )
 
@@ -192,7 +202,7 @@ func (p *plan) check(life *fsm.Life) *lifeRefusal {
 		return &lifeRefusal{reason: refusedExternal}
 	case life.Disposition == registry.OwnerBound && !p.how.IncludeOnce:
 		return &lifeRefusal{reason: refusedOnce}
-	case life.Leased:
+	case life.Leased || life.Stopping:
 		return &lifeRefusal{reason: refusedBusy}
 	}
 	if retry := p.rivalOf(life); retry != "" {
@@ -209,6 +219,9 @@ func (p *plan) handlerOf(life *fsm.Life) string {
 	}
 	parent := p.look(life.Provenance.CausedBy.ProcessID)
 	if parent == nil || parent.First >= life.First {
+		if life.Runs.FailureRead { // what the deleted parent did about it is unknown
+			return life.Provenance.CausedBy.ProcessID
+		}
 		return ""
 	}
 	failed := parent.Status.State == registry.StateFailed
@@ -243,6 +256,9 @@ func (p *plan) rivalOf(life *fsm.Life) (id string) {
 		return other.ID != life.ID && other.Identity.Kind == life.Identity.Kind && (!state.Terminal() || state == registry.StateCompleted || p.careful)
 	}
 	original := p.look(originalID)
+	if original == nil && p.careful { // copies are deleted after it, and one of those may have completed
+		return originalID
+	}
 	filter := registry.ProcessListFilter{Status: registry.StatusAny, IDPrefix: originalID + rules.RetryMark, CausedBy: originalID}
 	// The pages are small, because a careful plan asks for every copy and stops at the first other.
 	for page := (registry.PageRequest{Size: 8}); ; {
@@ -282,7 +298,8 @@ func (r *lifeRefusal) asError(processID string) *registry.Error {
 		refusedCompleted:  "has completed. To repeat the work, submit it under a new ID",
 		refusedExternal:   "is externally owned, so no worker would run it",
 		refusedOnce:       "must start at most once. If a second start is safe, use --include-once",
-		refusedBusy:       "has a live lease, so its handler may still be running",
+		refusedBusy:       "has a live lease or children that are being canceled, so some of its work may still be running",
+		refusedParent:     "is a child of `" + r.other + "`, which was deleted",
 		refusedRetried:    "would duplicate the work of `" + r.other + "`, which is running or has completed",
 		refusedNoStep:     fmt.Sprintf("has no recorded step with that name. A nested step needs its full path, and a step without an outcome runs again anyway. Recorded steps: %q", r.steps),
 		refusedFormat:     "has steps whose idempotency keys can change only in storage format 3 or later: finish the upgrade (see `cluster status`), or continue without --from",
@@ -298,6 +315,10 @@ func (r *lifeRefusal) asError(processID string) *registry.Error {
 // the list of steps, which may be truncated.
 func unsafeText(u *journal.Unsafe) string {
 	from := "--from " + rules.ShellWord(u.Failure)
+	if u.LaterDeleted {
+		return fmt.Sprintf("read the failure of a child and then the result of `%s`, which was deleted and may have replaced that child. "+
+			"If it did not, use --from %s to continue the failed child as well", u.Later[0], journal.FromEnd)
+	}
 	if !u.CauseKnown {
 		return fmt.Sprintf("kept running after a step failed or was interrupted, and no step is known to have failed the job. If it undid earlier steps, use --from with the first of those. "+
 			"Otherwise use --from %s to keep that failure and every result, or %s to run these steps again: %q", journal.FromEnd, from, append([]string{u.Failure}, u.Later...))

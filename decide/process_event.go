@@ -70,7 +70,7 @@ func (r *Registry) decideAppend(work *rules.Work, body *fsm.AppendEvent, types [
 	}
 	reason := rules.CutText(rules.CancelReason(payload), registry.MaxStringBytes)
 	end, err := ending(body.ProcessID, registry.ProcessAwaitOutput{Kind: registry.OutputCancelled, Message: reason})
-	body.End = &end
+	body.End, body.Force = &end, rules.ForcedCancel(body.ProcessID, body.Replay.Key)
 	return err
 }
 

@@ -3,6 +3,7 @@ package decide
 import (
 	"cmp"
 	"fmt"
+	"strings"
 
 	"github.com/holdfast-registry/holdfast/fsm"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
@@ -38,11 +39,22 @@ func ending(processID string, output registry.ProcessAwaitOutput) (fsm.Ending, e
 const maxEndsAtOnce = 64
 
 // Upkeep returns the command that an otherwise idle leader proposes. It fails the processes that
-// have run out of retries or time, or else just advances the clock.
+// have run out of retries or time, cancels or deletes children for their parents, or else just
+// advances the clock.
 func Upkeep(machine *fsm.Machine) (fsm.Command, error) {
 	var exhausted []*registry.ProcessRecord
-	machine.Read(func(v fsm.View) { exhausted = v.Exhausted(maxEndsAtOnce) })
-	if len(exhausted) == 0 {
+	var children []fsm.ChildToCancel
+	var orphans bool
+	machine.Read(func(v fsm.View) {
+		exhausted, children, orphans = v.Exhausted(maxEndsAtOnce), v.ChildrenToCancel(maxCancelsAtOnce), v.HasOrphans()
+	})
+	switch {
+	case len(exhausted) > 0:
+	case len(children) > 0:
+		return cancelChildren(children)
+	case orphans:
+		return fsm.Command{Body: &fsm.PruneProcesses{}}, nil
+	default:
 		return fsm.Command{Body: &fsm.Tick{}}, nil
 	}
 	body := &fsm.EndExhausted{Ends: make([]fsm.ExhaustedEnd, len(exhausted))}
@@ -56,8 +68,12 @@ func Upkeep(machine *fsm.Machine) (fsm.Command, error) {
 	return fsm.Command{Body: body}, nil
 }
 
-// exhaustedOutput returns the last failure, or a timeout. See spec A28.
+// exhaustedOutput returns the last failure, or a timeout, unless the process was cleaning up. See
+// spec A28.
 func exhaustedOutput(r *registry.ProcessRecord) registry.ProcessAwaitOutput {
+	if request := r.Runs.Cancellation; request != nil && (request.ByParent || r.Policy.CleanupMs > 0) {
+		return registry.ProcessAwaitOutput{Kind: registry.OutputCancelled, Message: strings.TrimSpace(request.Reason + " (cleanup did not finish)")}
+	}
 	output := registry.ProcessAwaitOutput{
 		Kind: registry.OutputFailure, Class: registry.ClassTimeout, Code: registry.FailureTimeout, Message: "the process took longer than it may",
 	}

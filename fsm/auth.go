@@ -193,6 +193,9 @@ func (s *state) checkCaller(c Command) *registry.Error {
 		if t.Role == registry.RoleSession || !caller.MayUse(body.Registration.Identity.Kind) {
 			return denied(body.Registration.ID)
 		}
+		if cause := body.Registration.Provenance.CausedBy; body.Registration.Parent != nil && cause != nil && !s.mayUse(caller, cause.ProcessID) {
+			return denied(cause.ProcessID)
+		}
 	case *ChangeSchedule: // all of a schedule's jobs have its kind
 		if t.Role == registry.RoleSession || !caller.MayUse(body.Row.Key.Kind) {
 			return denied("")

@@ -70,6 +70,7 @@ const (
 	KindSetBulkState          Kind = 27
 	KindStepBulk              Kind = 28
 	KindFinishProcesses       Kind = 29
+	KindCancelChildren        Kind = 30
 
 	KindAppendEvent Kind = 32
 	KindAckWake     Kind = 33
@@ -137,6 +138,7 @@ var kinds = map[Kind]struct {
 	KindSetBulkState:          {body: empty[SetBulkState], format: 2},
 	KindStepBulk:              {body: empty[StepBulk], format: 2},
 	KindFinishProcesses:       {body: empty[FinishProcesses], format: 2},
+	KindCancelChildren:        {body: empty[CancelChildren], format: 3},
 
 	KindAppendEvent: {body: empty[AppendEvent], batchable: true},
 	KindAckWake:     {body: empty[AckWake], batchable: true},

@@ -54,8 +54,15 @@ func (s *state) textOf(c Command, e *registry.Error) string {
 	case registry.CodeTooLarge, registry.CodeOverloaded:
 		return textOfLimit(f)
 	case registry.CodeInvalidArgument:
+		if f.Field == fieldChildren {
+			return fmt.Sprintf("process `%s` was not caused by the process that waits for it: use parking.process_id", f.ProcessID)
+		}
 		if f.Field == "disposition" {
 			return fmt.Sprintf("process `%s` is owner_bound and was started: only its owner can resume it, so it cannot be parked", f.ProcessID)
+		}
+	case registry.CodeLifeEnded:
+		if f.Field == fieldFailedChild {
+			return fmt.Sprintf("child `%s` was continued before its failure was recorded: wait for it again", f.ProcessID)
 		}
 	case registry.CodeUnauthenticated:
 		return "the token has expired or was revoked"
@@ -99,6 +106,8 @@ func textOfLimit(f *registry.Fields) string {
 		remedy = "declare fewer or smaller ones"
 	case "events":
 		remedy = "complete the process and continue the work in a new one"
+	case fieldDepth:
+		remedy = "make the tree flatter, or detach the child"
 	case "wake_target":
 		remedy = "delete the session's state, or let the wakes go to another session"
 	case "steps":

@@ -39,6 +39,11 @@ func (c *RegisterProcess) apply(s *state, _ Command) Result {
 	if refusal := s.checkWakeTarget(r.WakeTarget); refusal != nil {
 		return Result{Refusal: refusal}
 	}
+	if r.Parent != nil {
+		if refusal := s.link(&r); refusal != nil {
+			return Result{Refusal: refusal}
+		}
+	}
 	p := &process{
 		registrationHash: c.Hash, createdAtMs: s.ClockMs, updatedAtMs: s.ClockMs, life: s.Revision + 1, beganMs: s.LeaseTimeMs,
 	}
@@ -111,7 +116,7 @@ func (v View) Process(id string) *registry.ProcessRecord {
 		return nil
 	}
 	record := p.Record()
-	record.HeldBackBy = v.state.heldBackBy(p)
+	v.state.annotate(&record, p)
 	return &record
 }
 
@@ -148,14 +153,22 @@ func (v View) ListProcessesAt(filter registry.ProcessListFilter, request registr
 			return true
 		}
 		record := p.Record()
-		record.HeldBackBy = v.state.heldBackBy(p)
+		v.state.annotate(&record, p)
 		return pager.add(record, pageBytes(&record))
 	}
 	// IDs with a common prefix are adjacent.
 	first := max(pager.after, filter.IDPrefix)
-	// Running records have indexes of their own, so that a long history does not
-	// slow their list down.
-	if m.Status == registry.StatusRunning {
+	// Children and running records have indexes of their own, so that a long history does not
+	// slow their lists down.
+	if filter.CausedBy != "" {
+		v.state.trees.caused.Ascend(causeKey{filter.CausedBy, first}, func(key causeKey) bool {
+			if key.causeID != filter.CausedBy {
+				return false
+			}
+			p, _ := v.state.processes.Get(key.id)
+			return key.id == pager.after || examine(p)
+		})
+	} else if m.Status == registry.StatusRunning {
 		running := v.state.running
 		if filter.Kind != "" {
 			of, ok := v.state.queue.kinds.Get(filter.Kind)
@@ -208,6 +221,14 @@ func recordSize(r *registry.ProcessRecord) int {
 		size += 64 + len(r.Runs.PastLeases[i].OwnerID) + len(r.Runs.PastLeases[i].Message)
 	}
 	size += stepFactsSize(&r.Runs)
+	if r.Parent != nil {
+		size += len(r.Parent.Name)
+	}
+	for i := 0; r.Runs.Parked != nil && i < len(r.Runs.Parked.Children); i++ {
+		for _, id := range r.Runs.Parked.Children[i].ProcessIDs {
+			size += 4 + len(id)
+		}
+	}
 	for i := range r.PastLives {
 		size += pastLifeSize(&r.PastLives[i])
 	}

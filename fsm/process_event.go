@@ -39,6 +39,8 @@ type AppendEvent struct {
 	End *Ending `codec:"11,omitempty"`
 	// Effect applies only if the event is stored: not for a repeated or rejected append.
 	Effect *StepEffect `codec:"12,omitempty,format=3"`
+	// Force makes End finish the process even if a worker is running it.
+	Force bool `codec:"13,omitempty,format=3"`
 }
 
 // CompleteProcess is the command for spec 5.17. It appends the terminal event for an output.
@@ -94,7 +96,7 @@ func (c *AppendEvent) apply(s *state, command Command) Result {
 	begin := s.Revision
 	result := c.append(s, command)
 	if c.End != nil && result.Event != nil {
-		result.Process = s.endIdle(c.ProcessID, c.End, begin)
+		result.Process = s.cancel(c.ProcessID, c.End, begin, registry.Cancellation{Forced: c.Force})
 	}
 	return result
 }
@@ -132,6 +134,10 @@ func (c *AppendEvent) append(s *state, command Command) Result {
 	if count := len(p.events); count >= registry.MaxEventsPerProcess && !endsProcess(c.EventType) {
 		return Result{Refusal: overLimit(registry.CodeTooLarge, registry.MaxEventsPerProcess, uint64(count)+1, registry.Fields{ProcessID: c.ProcessID, Field: "events"})}
 	}
+	child := s.readChild(p, c.Effect)
+	if child != nil && (!child.ended() || child.succeeded()) {
+		return refuse(registry.CodeLifeEnded, registry.Fields{ProcessID: child.id, Field: fieldFailedChild})
+	}
 	e := &event{
 		ProcessEvent: registry.ProcessEvent{EventType: c.EventType, Payload: c.Payload, Semantics: registry.EventSemantics{Terminal: c.Terminal}},
 		PayloadHash:  c.PayloadHash, OutputHash: c.OutputHash,
@@ -139,7 +145,11 @@ func (c *AppendEvent) append(s *state, command Command) Result {
 	if c.Replay != nil {
 		e.ReplayKey = c.Replay.Key
 	}
-	return s.storeEvent(p, e, c.Wake, c.Effect)
+	result := s.storeEvent(p, e, c.Wake, c.Effect)
+	if child != nil {
+		s.markFailureRead(child.id)
+	}
+	return result
 }
 
 // apply appends the output's terminal event, except that a retry whose output differs only in the
@@ -275,6 +285,9 @@ func (p *process) append(e *event) {
 func (s *state) finish(p *process, e *event) {
 	if s.Format < 3 {
 		p.wake()
+	}
+	if _, isParent := s.trees.descendants[p.firstLife()]; isParent {
+		p.stop = &stopping{EndRevision: s.Revision + 1}
 	}
 	p.end(e)
 }

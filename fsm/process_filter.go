@@ -44,7 +44,8 @@ func (m *matcher) matches(s *state, p *process) bool {
 		m.Waiting != nil && *m.Waiting != (p.wait != nil),
 		!strings.HasPrefix(p.id, m.IDPrefix),
 		m.Owner != "" && (!s.live(p.lease) || m.Owner != p.lease.Owner.OwnerID),
-		m.CausedBy != "" && (p.provenance.CausedBy == nil || p.provenance.CausedBy.ProcessID != m.CausedBy),
+		m.CausedBy != "" && m.CausedBy != p.causeID(),
+		m.Roots && !p.root(),
 		m.Code != "" && m.Code != p.failureCode(),
 		m.Stuck && !s.stuck(p, 1, m.nowMs):
 		return false
@@ -56,6 +57,13 @@ func (m *matcher) matches(s *state, p *process) bool {
 	}
 	return m.hasDefinition == nil || m.hasDefinition(&p.common.Identity)
 }
+
+func (p *process) root() bool {
+	return p.causeID() == "" || p.parent != nil && p.parent.Detached || p.retryCopy()
+}
+
+// retryCopy reports whether `job retry` made p from the process that caused it.
+func (p *process) retryCopy() bool { return strings.HasPrefix(p.id, p.causeID()+rules.RetryMark) }
 
 // within reports whether a time is between two bounds, of which 0 is none.
 func within(ms, since, until uint64) bool { return ms >= since && (until == 0 || ms < until) }

@@ -200,7 +200,11 @@ type Life struct {
 	// First is the revision of the first registration. Leased is true if there is a live lease.
 	First  uint64
 	Leased bool
-	events []*event
+	// EarlierRevision is the last revision of the previous generation, or 0.
+	EarlierRevision uint64
+	// Stopping is true while some of its children are being canceled.
+	Stopping bool
+	events   []*event
 }
 
 // Life returns the current generation of a process, or nil if the process is unknown.
@@ -210,8 +214,34 @@ func (v View) Life(id string) *Life {
 		return nil
 	}
 	life := &Life{First: p.firstLife(), Leased: p.leased(), events: p.events}
+	if earlier := p.earlier(); earlier != nil {
+		life.EarlierRevision = earlier.revision
+	}
+	_, life.Stopping = v.state.trees.stopping.Get(life.First)
+	life.Stopping = life.Stopping || v.state.firstChild(life.First, stageCanceling) != nil
 	p.read(&life.ProcessRecord)
 	return life
+}
+
+// NewestChild scans a bounded number of the processes that a parent has caused, after the given ID.
+// It returns the one that was registered last, among those and newest, and where to resume.
+func (v View) NewestChild(parentID string, newest *Life, after string) (_ *Life, last string, more bool) {
+	var found *process
+	examined := 0
+	v.state.trees.caused.Ascend(causeKey{parentID, after + "\x00"}, func(key causeKey) bool {
+		if more = key.causeID == parentID && examined == registry.MaxPageExamined; more || key.causeID != parentID {
+			return false
+		}
+		if p, _ := v.state.processes.Get(key.id); !p.retryCopy() && (found == nil || p.firstLife() > found.firstLife()) {
+			found = p
+		}
+		last, examined = key.id, examined+1
+		return true
+	})
+	if found != nil && (newest == nil || found.firstLife() > newest.First) {
+		newest = v.Life(found.id)
+	}
+	return newest, last, more
 }
 
 // Events iterates over the whole event log, which must not be modified.

@@ -32,6 +32,8 @@ type row struct {
 	WokenBy string `codec:"11,omitempty,format=2"`
 	// FirstLife is the revision of the first registration, if there has been a later generation.
 	FirstLife uint64 `codec:"12,omitempty,format=2"`
+	// Stop is nil unless the process has been given time to clean up, or is a finished parent.
+	Stop *stopping `codec:"13,omitempty,format=3"`
 }
 
 // process is the in-memory representation of a process and its events. A node holds millions, so it
@@ -66,6 +68,7 @@ type process struct {
 	beganMs, dueMs uint64
 	outOfTime      bool
 	wokenBy        *string // nil for none
+	stop           *stopping
 
 	// events is the event log. Versions share one backing array, which is safe because an append
 	// writes past the end of every older version's slice.
@@ -87,6 +90,7 @@ type details struct {
 	labels     []registry.Label
 	provenance registry.Provenance
 	envRef     *string
+	parent     *registry.ParentLink
 }
 
 var noDetails details
@@ -103,7 +107,7 @@ func (s *state) newProcess(r *row, share func(*registry.ProcessRegistration) *re
 	p := &process{
 		createdAtMs: record.CreatedAtMs, updatedAtMs: record.UpdatedAtMs, life: record.Life, revision: record.Revision,
 		firstStarted: record.FirstStarted, abandonRequest: record.AbandonRequest, wait: record.Wait,
-		lease: r.Lease, fencing: r.Fencing, beganMs: r.BeganMs, dueMs: r.DueMs, outOfTime: r.OutOfTime,
+		lease: r.Lease, fencing: r.Fencing, beganMs: r.BeganMs, dueMs: r.DueMs, outOfTime: r.OutOfTime, stop: r.Stop,
 	}
 	if r.WokenBy != "" {
 		p.wokenBy = new(r.WokenBy) // a copy, or the whole row would stay in memory
@@ -141,14 +145,14 @@ func (s *state) split(p *process, whole *registry.ProcessRegistration) *registry
 	r := &s.scratchRegistration
 	*r = *whole
 	p.id, p.details, p.wakeTarget = r.ID, &noDetails, r.WakeTarget
-	if r.Identity.Label != nil || r.Policy.Labels != nil || r.Provenance != (registry.Provenance{}) || r.EnvRef != nil {
-		p.details = &details{r.Identity.Label, r.Policy.Labels, r.Provenance, r.EnvRef}
+	if r.Identity.Label != nil || r.Policy.Labels != nil || r.Provenance != (registry.Provenance{}) || r.EnvRef != nil || r.Parent != nil {
+		p.details = &details{r.Identity.Label, r.Policy.Labels, r.Provenance, r.EnvRef, r.Parent}
 	}
 	r.ID, r.Identity.Label, r.Policy.Labels, r.Provenance, r.EnvRef, r.WakeTarget = "", nil, nil, registry.Provenance{}, nil, nil
 	if p.keys = nil; len(r.LimitKeys) > 0 {
 		p.keys = new(r.LimitKeys)
 	}
-	p.texts, r.LimitKeys = nil, nil
+	p.texts, r.LimitKeys, r.Parent = nil, nil, nil
 	for _, text := range textsOf(&r.Input) {
 		if len(*text) > 0 {
 			p.texts = append(p.texts, *text)
@@ -175,7 +179,7 @@ func (p *process) Registration() (r registry.ProcessRegistration) {
 func (p *process) readRegistration(r *registry.ProcessRegistration) {
 	*r = *p.common
 	r.ID, r.Identity.Label, r.Policy.Labels, r.Provenance, r.EnvRef, r.WakeTarget = p.id, p.label, p.labels, p.provenance, p.envRef, p.wakeTarget
-	r.LimitKeys = p.limitKeys()
+	r.LimitKeys, r.Parent = p.limitKeys(), p.parent
 	texts := p.texts
 	for _, text := range textsOf(&r.Input) {
 		if len(*text) > 0 {
@@ -222,7 +226,7 @@ func (p *process) status() registry.ProcessStatus {
 
 // row returns the snapshot representation of a process. It is the inverse of newProcess.
 func (p *process) row() row {
-	r := row{Record: p.Record(), Lease: p.lease, Fencing: p.fencing, BeganMs: p.beganMs, DueMs: p.dueMs, OutOfTime: p.outOfTime}
+	r := row{Record: p.Record(), Lease: p.lease, Fencing: p.fencing, BeganMs: p.beganMs, DueMs: p.dueMs, OutOfTime: p.outOfTime, Stop: p.stop}
 	r.Record.EventTypes = rules.DeclaredEventTypes(r.Record.EventTypes)
 	if p.externalRef != nil {
 		r.RefHash = p.externalRef.hash

@@ -31,7 +31,7 @@ type PruneStep struct {
 // remove the processes that end while it runs, and might never be done. A10.
 func (c *PruneTerminalProcesses) apply(s *state, _ Command) Result {
 	step := pruneStep{PruneStep: PruneStep{CutoffMs: min(c.CutoffMs, addClamped(s.ClockMs, 1, 0))}}
-	for {
+	for step.takeOrphans(s) {
 		oldest, ok := s.ended.Min()
 		if !ok || oldest.ms >= step.CutoffMs {
 			break
@@ -49,6 +49,17 @@ type pruneStep struct {
 	PruneStep
 	// removed counts events and grants.
 	removed int
+}
+
+// takeOrphans removes the rest of the trees whose roots have been removed. The root goes first, so
+// that no parent can be continued without some of its children.
+func (t *pruneStep) takeOrphans(s *state) bool {
+	for p := s.firstOrphan(); p != nil; p = s.firstOrphan() {
+		if !t.take(s, p) {
+			return false
+		}
+	}
+	return true
 }
 
 // take removes a process that has ended. If the step has reached its bounds, it removes
@@ -90,12 +101,13 @@ func (c *PruneProcesses) apply(s *state, _ Command) Result {
 	var step pruneStep
 	for _, seen := range c.Processes {
 		p, ok := s.processes.Get(seen.ProcessID)
-		if !ok || !p.ended() || p.revision != seen.Revision || c.Outlived && !s.outlived(p, s.ClockMs) {
+		if !ok || !p.ended() || p.attached() || p.revision != seen.Revision || c.Outlived && !s.outlived(p, s.ClockMs, nil) {
 			continue
 		}
 		if !step.take(s, p) {
 			break
 		}
 	}
+	step.takeOrphans(s)
 	return Result{Pruned: &step.PruneStep}
 }

@@ -181,7 +181,7 @@ func (c *ClaimNextLease) apply(s *state, command Command) Result {
 	s.changes = slices.Grow(s.changes, 2*min(len(c.LeaseTokens), s.lines.ofKinds(c.Kinds...).ready))
 	started := &registry.ProcessStarted{Owner: c.Owner, StartedAtMs: s.ClockMs}
 	for bytes := 0; len(result.Claims) < len(c.LeaseTokens); {
-		id, ok := s.lines.next(c.Kinds, c.StartedFirst)
+		id, ok := s.nextToClaim(c.Kinds, c.StartedFirst)
 		if !ok {
 			break
 		}
@@ -222,7 +222,7 @@ func (p *process) startsWithItsClaim() bool {
 
 // AnyReady reports whether a process of the given kinds, or of any kind if none is given, is ready.
 func (v View) AnyReady(kinds []string) bool {
-	_, ok := v.state.lines.next(kinds, v.startedFirst)
+	_, ok := v.state.nextToClaim(kinds, v.startedFirst)
 	return ok
 }
 
@@ -252,11 +252,11 @@ func (v View) NeedsClockOnly() bool {
 }
 
 // NeedsTime reports whether the leader must write an entry even if no client does, and in how many
-// milliseconds. That is so if a process, limit or session has a timer, a process must be failed, or
-// sub-queues must be reviewed.
+// milliseconds. That is so if a process, limit or session has a timer, a process must be failed,
+// canceled or deleted, or sub-queues must be reviewed.
 func (v View) NeedsTime() (needed bool, dueMs uint64) {
 	s := v.state
-	if s.queue.exhausted.Len() > 0 || s.lines.cursor != nil {
+	if s.queue.exhausted.Len() > 0 || s.lines.cursor != nil || s.trees.stopping.Len() > 0 || v.HasOrphans() {
 		return true, 0
 	}
 	if dueMs = s.lines.dueMs(); dueMs != never {

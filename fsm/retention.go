@@ -52,8 +52,8 @@ func (s *state) findRetention(kind string) (int, bool) {
 }
 
 // outlived reports whether a finished process may be deleted at nowMs: its retention period has
-// elapsed and no other process needs it.
-func (s *state) outlived(p *process, nowMs uint64) bool {
+// elapsed and no other process needs it, apart from those that are going to be deleted first.
+func (s *state) outlived(p *process, nowMs uint64, going map[string]bool) bool {
 	at, found := s.findRetention(p.common.Identity.Kind)
 	if !found {
 		if at, found = s.findRetention(""); !found {
@@ -64,7 +64,7 @@ func (s *state) outlived(p *process, nowMs uint64) bool {
 	if p.succeeded() {
 		keepMs = s.retention[at].CompletedMs
 	}
-	return keepMs > 0 && addClamped(p.updatedAtMs, keepMs, 0) <= nowMs && !s.needed(p)
+	return keepMs > 0 && addClamped(p.updatedAtMs, keepMs, 0) <= nowMs && !s.needed(p, going)
 }
 
 func (p *process) succeeded() bool {
@@ -74,11 +74,11 @@ func (p *process) succeeded() bool {
 // needed reports whether another process may still read a finished one: a process that it resumed,
 // or its parent, which would submit it again if it were gone. An unsuccessful parent may be retried
 // manually, and its copies are the evidence of that.
-func (s *state) needed(p *process) bool {
-	if s.queue.wokenBy[p.id] > 0 {
+func (s *state) needed(p *process, going map[string]bool) bool {
+	if s.queue.wokenBy[p.id] > 0 || s.trees.descendants[p.firstLife()].Running > 0 {
 		return true
 	}
-	if p.provenance.CausedBy == nil {
+	if p.provenance.CausedBy == nil || going[p.causeID()] {
 		return false
 	}
 	cause, ok := s.processes.Get(p.provenance.CausedBy.ProcessID)
@@ -117,7 +117,8 @@ func (r *RetentionPass) Next(v View) (found []Prunable) {
 			}
 		}
 	}
-	looked := 0
+	// A chain of jobs, each caused by the one before, is deleted in one pass.
+	looked, going := 0, make(map[string]bool)
 	r.Done = true
 	s.ended.Ascend(r.last, func(at moment) bool {
 		if at == r.last {
@@ -132,7 +133,8 @@ func (r *RetentionPass) Next(v View) (found []Prunable) {
 		}
 		looked++
 		r.last = at
-		if p, _ := s.processes.Get(at.id); s.outlived(p, r.NowMs) && !s.didWithoutAChild(p, &looked) {
+		if p, _ := s.processes.Get(at.id); s.outlived(p, r.NowMs, going) && !s.didWithoutAChild(p, &looked) {
+			going[p.id] = true
 			found = append(found, Prunable{ProcessID: p.id, Revision: p.revision})
 		}
 		return true

@@ -56,13 +56,19 @@ func (p *process) due() (timer, clockTimer moment) {
 	return timer, clockTimer
 }
 
-// totalEndMs returns the lease time at which the process's overall timeout elapses, or 0 if it has
-// none or it has already elapsed.
-func (p *process) totalEndMs() uint64 {
-	if p.outOfTime || p.common.Policy.TotalMs == 0 || p.ended() {
+// totalEndMs returns the lease time at which the process's overall timeout or its time for cleanup
+// elapses, or 0 if it has neither or one has already elapsed.
+func (p *process) totalEndMs() (ms uint64) {
+	if p.outOfTime || p.ended() {
 		return 0
 	}
-	return addClamped(p.beganMs, p.common.Policy.TotalMs, 0)
+	if p.common.Policy.TotalMs > 0 {
+		ms = addClamped(p.beganMs, p.common.Policy.TotalMs, 0)
+	}
+	if p.cleaningUp() && (ms == 0 || p.stop.CleanupEndMs < ms) {
+		ms = p.stop.CleanupEndMs
+	}
+	return ms
 }
 
 // checkTotal sets outOfTime if the process's overall timeout has elapsed.
@@ -122,7 +128,7 @@ func (s *state) tooLong(p *process) bool {
 }
 
 // fail counts the attempt under the current lease as failed, at most once. The backoff applies
-// unless the process is already delayed or suspended.
+// unless the process is already delayed or suspended, or could use up its time for cleanup in it.
 func (s *state) fail(p *process, failure registry.RunFailure) {
 	if p.ended() || p.lease.Over {
 		return
@@ -134,7 +140,7 @@ func (s *state) fail(p *process, failure registry.RunFailure) {
 	runs.LastFailure = &failure
 	p.setRuns(runs)
 	s.endLease(p, &failure)
-	if runs.NotBeforeMs == 0 && runs.Parked == nil {
+	if runs.NotBeforeMs == 0 && runs.Parked == nil && !p.cleaningUp() {
 		s.waitFor(p, registry.Moment{AfterMs: rules.BackoffMs(p.common.Policy.Backoff, runs.Failures)})
 	}
 }
@@ -194,7 +200,7 @@ func (c *ReleaseForRetry) apply(s *state, _ Command) Result {
 		s.fail(&p, *c.Failure)
 	}
 	s.release(&p)
-	if c.NotBefore != (registry.Moment{}) && !p.ended() {
+	if c.NotBefore != (registry.Moment{}) && !p.ended() && !p.cleaningUp() {
 		s.waitFor(&p, c.NotBefore)
 	}
 	s.changed(&p, registry.ChangeLease, 0)

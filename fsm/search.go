@@ -186,7 +186,7 @@ func (q *Search) finish(s *state) {
 	q.sort()
 	for _, r := range q.best {
 		record := r.Record()
-		record.HeldBackBy = s.heldBackBy(r.process)
+		s.annotate(&record, r.process)
 		if !q.pager.more(q.cursor(r.rank)) || !q.pager.add(record, pageBytes(&record)) {
 			break
 		}

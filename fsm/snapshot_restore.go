@@ -28,6 +28,7 @@ func readSnapshot(r io.Reader, helper Helper) (*state, error) {
 	// The lines were made before the limits were read.
 	lines.all.Scan(func(its *line) bool { lines.updateLine(its); lines.review(its); return true })
 	lines.restoring, lines.gained = false, nil
+	l.state.restoreTrees()
 	return l.state, nil
 }
 

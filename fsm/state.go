@@ -57,11 +57,13 @@ type state struct {
 	bytes int
 	// The indexes are derived from the tables and never part of a snapshot.
 	running stringSet
-	// ended has the processes that have ended, by the time of their last update.
+	// ended has the finished processes by the time of their last update, except attached children,
+	// which are deleted with their root.
 	ended tree[moment]
 	// wakeTargets holds, by session id, the processes whose wakes go there.
 	wakeTargets map[string]stringSet
 	queue       queue
+	trees       trees
 
 	// scratch is a buffer for encoding.
 	scratch []byte
@@ -97,6 +99,7 @@ func newState() *state {
 		running:     newStringSet(),
 		ended:       newTimeline(),
 		queue:       newQueue(),
+		trees:       newTrees(),
 		wakeTargets: make(map[string]stringSet),
 	}
 }
@@ -158,6 +161,7 @@ func (s *state) put(old, p *process) {
 	}
 	if old != nil && !old.ended() && p.ended() {
 		s.wakeAwaiting(p.id)
+		s.wakeParent(p)
 	}
 }
 
@@ -189,10 +193,10 @@ func (p *process) indexed() (x indexed) {
 		return x
 	}
 	id := p.id
-	if p.ended() {
-		x.ended = moment{p.updatedAtMs, id}
-	} else {
+	if !p.ended() {
 		x.running = id
+	} else if !p.attached() {
+		x.ended = moment{p.updatedAtMs, id}
 	}
 	if p.wakeTarget != nil {
 		x.target = p.wakeTarget.SessionID
@@ -223,6 +227,7 @@ func (s *state) reindex(old, p *process) {
 	}
 	s.queue.move(old, p)
 	s.lines.move(old, p)
+	s.moveInTrees(old, p)
 }
 
 // either returns the first version that is not nil.

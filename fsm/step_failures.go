@@ -15,6 +15,9 @@ type StepEffect struct {
 	// Settled are the exact names of the steps that are no longer failing.
 	Settled []string `codec:"2,omitempty"`
 	Warning string   `codec:"3,omitempty"`
+	// FailedChild is the child whose failure the event records. The event is rejected if that child
+	// has been continued in the meantime.
+	FailedChild string `codec:"4,omitempty"`
 }
 
 // applyEffect copies the lists that it changes, because older versions of the process and records

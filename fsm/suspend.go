@@ -57,18 +57,23 @@ func (s *state) park(p *process, parking registry.Parking) *registry.Error {
 		}
 		ended = awaited.ended()
 	}
+	met, refusal := s.checkChildWaits(p, parking.Children)
+	if refusal != nil {
+		return refusal
+	}
 	s.waitFor(p, parking.Until)
 	p.wokenBy = nil
 	if ended {
 		s.wakeBy(p, parking.ProcessID)
 		return nil
 	}
-	if come || parking.Until.AtMs > 0 && p.runs().NotBeforeMs == 0 {
+	if come || met || parking.Until.AtMs > 0 && p.runs().NotBeforeMs == 0 {
 		p.wake()
 		return nil
 	}
 	// The record stores the time as not_before_ms instead.
 	parking.Until = registry.Moment{}
+	parking.Children, _ = s.withoutFinished(parking.Children)
 	runs := p.runs()
 	runs.Parked = &parking
 	p.setRuns(runs)

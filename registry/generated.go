@@ -171,9 +171,55 @@ func readBackoff(in source) (Backoff, error) {
 	}, o.done()
 }
 
+func (x Cancellation) MarshalJSON() ([]byte, error)    { return marshal(x) }
+func (x *Cancellation) UnmarshalJSON(raw []byte) error { return x.read(source{text: raw}) }
+func (x *Cancellation) read(in source) error           { return unmarshal(x, in, readCancellation) }
+
+func (x Cancellation) encode(e *encoder) {
+	e.open('{')
+	e.u64("at_ms", uint64(x.AtMs))
+	if x.Reason != "" {
+		e.str("reason", x.Reason)
+	}
+	e.optBool("by_parent", x.ByParent)
+	e.optBool("forced", x.Forced)
+	e.close('}')
+}
+
+func readCancellation(in source) (Cancellation, error) {
+	o := readObject(in)
+	return Cancellation{
+		AtMs:     o.u64("at_ms"),
+		Reason:   o.optText("reason"),
+		ByParent: o.optBool("by_parent"),
+		Forced:   o.optBool("forced"),
+	}, o.done()
+}
+
 func (x CausalRef) MarshalJSON() ([]byte, error)    { return marshal(x) }
 func (x *CausalRef) UnmarshalJSON(raw []byte) error { return x.read(source{text: raw}) }
 func (x *CausalRef) read(in source) error           { return unmarshal(x, in, readCausalRef) }
+
+func (x ChildWait) MarshalJSON() ([]byte, error)    { return marshal(x) }
+func (x *ChildWait) UnmarshalJSON(raw []byte) error { return x.read(source{text: raw}) }
+func (x *ChildWait) read(in source) error           { return unmarshal(x, in, readChildWait) }
+
+func (x ChildWait) encode(e *encoder) {
+	e.open('{')
+	encodeStrings(e, "process_ids", x.ProcessIDs)
+	e.optBool("any", x.Any)
+	e.optBool("fail_fast", x.FailFast)
+	e.close('}')
+}
+
+func readChildWait(in source) (ChildWait, error) {
+	o := readObject(in)
+	return ChildWait{
+		ProcessIDs: required(o, "process_ids", listOf(readString)),
+		Any:        o.optBool("any"),
+		FailFast:   o.optBool("fail_fast"),
+	}, o.done()
+}
 
 func (x DedupeKey) MarshalJSON() ([]byte, error)    { return marshal(x) }
 func (x *DedupeKey) UnmarshalJSON(raw []byte) error { return x.read(source{text: raw}) }
@@ -307,6 +353,33 @@ func (x Originator) MarshalJSON() ([]byte, error)    { return marshal(x) }
 func (x *Originator) UnmarshalJSON(raw []byte) error { return x.read(source{text: raw}) }
 func (x *Originator) read(in source) error           { return unmarshal(x, in, readOriginator) }
 
+func (x ParentLink) MarshalJSON() ([]byte, error)    { return marshal(x) }
+func (x *ParentLink) UnmarshalJSON(raw []byte) error { return x.read(source{text: raw}) }
+func (x *ParentLink) read(in source) error           { return unmarshal(x, in, readParentLink) }
+
+func (x ParentLink) encode(e *encoder) {
+	e.open('{')
+	if x.Name != "" {
+		e.str("name", x.Name)
+	}
+	e.optBool("detached", x.Detached)
+	e.optBool("cleanup", x.Cleanup)
+	e.optU64("life", uint64(x.Life))
+	e.optU64("depth", uint64(x.Depth))
+	e.close('}')
+}
+
+func readParentLink(in source) (ParentLink, error) {
+	o := readObject(in)
+	return ParentLink{
+		Name:     o.optText("name"),
+		Detached: o.optBool("detached"),
+		Cleanup:  o.optBool("cleanup"),
+		Life:     o.optU64("life"),
+		Depth:    o.optU64("depth"),
+	}, o.done()
+}
+
 func (x Parking) MarshalJSON() ([]byte, error)    { return marshal(x) }
 func (x *Parking) UnmarshalJSON(raw []byte) error { return x.read(source{text: raw}) }
 func (x *Parking) read(in source) error           { return unmarshal(x, in, readParking) }
@@ -321,6 +394,9 @@ func (x Parking) encode(e *encoder) {
 	if x.ProcessID != "" {
 		e.str("process_id", x.ProcessID)
 	}
+	if len(x.Children) > 0 {
+		encodeList(e, "children", x.Children)
+	}
 	e.close('}')
 }
 
@@ -331,6 +407,7 @@ func readParking(in source) (Parking, error) {
 		AfterSequence: o.optU64("after_sequence"),
 		Until:         orDefault(o, "until", Moment{}, readMoment),
 		ProcessID:     o.optText("process_id"),
+		Children:      orDefault(o, "children", nil, listOf(readChildWait)),
 	}, o.done()
 }
 
@@ -592,6 +669,7 @@ func (x ProcessPolicy) encode(e *encoder) {
 	e.optU64("attempt_ms", uint64(x.AttemptMs))
 	e.optU64("total_ms", uint64(x.TotalMs))
 	e.unlessEmpty("labels", labels(x.Labels))
+	e.optU64("cleanup_ms", uint64(x.CleanupMs))
 	e.close('}')
 }
 
@@ -604,6 +682,7 @@ func readProcessPolicy(in source) (ProcessPolicy, error) {
 		AttemptMs:   o.optU64("attempt_ms"),
 		TotalMs:     o.optU64("total_ms"),
 		Labels:      orDefault(o, "labels", nil, readLabels),
+		CleanupMs:   o.optU64("cleanup_ms"),
 	}, o.done()
 }
 
@@ -626,6 +705,7 @@ func (x *ProcessRecord) members(e *encoder) {
 	if len(x.HeldBackBy) > 0 {
 		encodeStrings(e, "held_back_by", x.HeldBackBy)
 	}
+	encodeOptional(e, "descendants", x.Descendants)
 	if len(x.PastLives) > 0 {
 		encodeList(e, "past_lives", x.PastLives)
 	}
@@ -645,6 +725,7 @@ func readProcessRecordMembers(o *object) ProcessRecord {
 		Runs:           orDefault(o, "runs", ProcessRuns{}, readProcessRuns),
 		EndedAtMs:      o.optU64("ended_at_ms"),
 		HeldBackBy:     orDefault(o, "held_back_by", nil, listOf(readString)),
+		Descendants:    optional(o, "descendants", readTreeCounts),
 		PastLives:      orDefault(o, "past_lives", nil, listOf(readPastLife)),
 	}
 }
@@ -669,6 +750,7 @@ func (x *ProcessRegistration) members(e *encoder) {
 	if len(x.LimitKeys) > 0 {
 		encodeStrings(e, "limit_keys", x.LimitKeys)
 	}
+	encodeOptional(e, "parent", x.Parent)
 }
 
 func readProcessRegistrationMembers(o *object) ProcessRegistration {
@@ -684,6 +766,7 @@ func readProcessRegistrationMembers(o *object) ProcessRegistration {
 		Policy:      orDefault(o, "policy", ProcessPolicy{}, readProcessPolicy),
 		NotBefore:   orDefault(o, "not_before", Moment{}, readMoment),
 		LimitKeys:   orDefault(o, "limit_keys", nil, listOf(readString)),
+		Parent:      optional(o, "parent", readParentLink),
 	}
 }
 
@@ -707,6 +790,8 @@ func (x ProcessRuns) encode(e *encoder) {
 	if len(x.Warnings) > 0 {
 		encodeStrings(e, "warnings", x.Warnings)
 	}
+	encodeOptional(e, "cancellation", x.Cancellation)
+	e.optBool("failure_read", x.FailureRead)
 	e.close('}')
 }
 
@@ -721,6 +806,8 @@ func readProcessRuns(in source) (ProcessRuns, error) {
 		PastLeases:   orDefault(o, "past_leases", nil, listOf(readPastLease)),
 		FailingSteps: orDefault(o, "failing_steps", nil, listOf(readStepFailure)),
 		Warnings:     orDefault(o, "warnings", nil, listOf(readString)),
+		Cancellation: optional(o, "cancellation", readCancellation),
+		FailureRead:  o.optBool("failure_read"),
 	}, o.done()
 }
 
@@ -896,6 +983,31 @@ func readStepFailure(in source) (StepFailure, error) {
 func (x TerminalSpec) MarshalJSON() ([]byte, error)    { return marshal(x) }
 func (x *TerminalSpec) UnmarshalJSON(raw []byte) error { return x.read(source{text: raw}) }
 func (x *TerminalSpec) read(in source) error           { return unmarshal(x, in, readTerminalSpec) }
+
+func (x TreeCounts) MarshalJSON() ([]byte, error)    { return marshal(x) }
+func (x *TreeCounts) UnmarshalJSON(raw []byte) error { return x.read(source{text: raw}) }
+func (x *TreeCounts) read(in source) error           { return unmarshal(x, in, readTreeCounts) }
+
+func (x TreeCounts) encode(e *encoder) {
+	e.open('{')
+	e.optU64("running", uint64(x.Running))
+	e.optU64("completed", uint64(x.Completed))
+	e.optU64("failed", uint64(x.Failed))
+	e.optU64("cancelled", uint64(x.Cancelled))
+	e.optU64("abandoned", uint64(x.Abandoned))
+	e.close('}')
+}
+
+func readTreeCounts(in source) (TreeCounts, error) {
+	o := readObject(in)
+	return TreeCounts{
+		Running:   o.optU64("running"),
+		Completed: o.optU64("completed"),
+		Failed:    o.optU64("failed"),
+		Cancelled: o.optU64("cancelled"),
+		Abandoned: o.optU64("abandoned"),
+	}, o.done()
+}
 
 func (x WaitState) MarshalJSON() ([]byte, error)    { return marshal(x) }
 func (x *WaitState) UnmarshalJSON(raw []byte) error { return x.read(source{text: raw}) }

@@ -240,6 +240,8 @@ func (o *object) optText(name string) string {
 
 func (o *object) optU64(name string) uint64 { return orDefault(o, name, 0, readU64) }
 
+func (o *object) optBool(name string) bool { return orDefault(o, name, false, readBool) }
+
 // freeOrNull reads a member of free JSON with the default null.
 func (o *object) freeOrNull(name string) JSON {
 	return orDefault(o, name, JSON("null"), readFree)
@@ -266,6 +268,13 @@ func readString(in source) (string, error) {
 		body = jsontext.AppendUnescaped(nil, body)
 	}
 	return string(body), nil
+}
+
+func readBool(in source) (bool, error) {
+	if text := string(in.text); text == "true" || text == "false" {
+		return text == "true", nil
+	}
+	return false, badForm("expected true or false")
 }
 
 func readU64(in source) (uint64, error) { return readUint(in, 64) }

@@ -89,6 +89,14 @@ func (e *encoder) optU64(name string, value uint64) {
 	}
 }
 
+// optBool writes a value that is true.
+func (e *encoder) optBool(name string, value bool) {
+	if value {
+		e.key(name)
+		e.buf = append(e.buf, "true"...)
+	}
+}
+
 func (e *encoder) raw(value JSON) {
 	if !e.canonical {
 		e.buf = append(e.buf, value...)

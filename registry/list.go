@@ -117,6 +117,9 @@ type ProcessListFilter struct {
 	// Code matches the failure code with which the process finished. A running process matches only
 	// while it is failing, by the code of its newest failed attempt or failing step.
 	Code string `codec:"14,omitempty"`
+	// Roots omits the processes that another one caused, except detached children and the copies
+	// that `holdfast job retry` makes.
+	Roots bool `codec:"15,omitempty,format=3"`
 }
 
 // StuckAfterMs is how long a running process can go unchanged before it counts as stuck.

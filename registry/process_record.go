@@ -162,6 +162,9 @@ type ProcessRecord struct {
 	// HeldBackBy lists the limit keys that are throttling the process because they are at their
 	// limit or paused. Only GetProcess and the process listings fill it in.
 	HeldBackBy []string `codec:"-" form:"held_back_by,omitempty"`
+	// Descendants counts the processes below this one in its tree, and is nil if there are none. It
+	// is filled in like HeldBackBy.
+	Descendants *TreeCounts `codec:"-" form:"descendants"`
 	// PastLives lists the most recent earlier generations, newest last.
 	PastLives []PastLife `codec:"12,omitempty,format=2" form:"past_lives,omitempty"`
 }

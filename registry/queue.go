@@ -109,6 +109,9 @@ type ProcessPolicy struct {
 	TotalMs uint64 `codec:"5,omitempty" form:"total_ms,omitempty"`
 	// Labels are for display and filtering. They are sorted by key.
 	Labels []Label `codec:"6,omitempty" form:"labels,omitempty"`
+	// CleanupMs gives a started process this long to clean up after a cancel request. The request
+	// then makes it ready instead of finishing it. It needs storage format 3.
+	CleanupMs uint64 `codec:"7,omitempty,format=3" form:"cleanup_ms,omitempty"`
 }
 
 // Backoff configures exponential backoff. The delay is FirstMs after the first failure, and
@@ -174,6 +177,9 @@ type Parking struct {
 	Until         Moment   `codec:"3,omitempty" form:"until,omitempty"`
 	// ProcessID waits for that process to finish.
 	ProcessID string `codec:"4,omitempty" form:"process_id,omitempty"`
+	// Children has at most [MaxChildWaits] conditions on at most [MaxChildren] processes in all. It
+	// needs storage format 3.
+	Children []ChildWait `codec:"5,omitempty,format=3" form:"children,omitempty"`
 }
 
 // ProcessUpdate is a partial update. Fields that are set replace the stored values, except for
@@ -213,6 +219,12 @@ type ProcessRuns struct {
 	// signal that could not be decoded, newest last. Each is truncated to [MaxWarningBytes]. They
 	// remain when the job finishes. It is empty until the cluster uses storage format 3.
 	Warnings []string `codec:"8,omitempty,format=3" form:"warnings,omitempty"`
+	// Cancellation is set, from storage format 3, by a cancel request that did not finish the
+	// process at once, came from its parent, or was forced.
+	Cancellation *Cancellation `codec:"9,omitempty,format=3" form:"cancellation"`
+	// FailureRead means that the job which caused this process has recorded its failure, and may
+	// have done the work in another way. It is set from storage format 3.
+	FailureRead bool `codec:"10,omitempty,format=3" form:"failure_read,omitempty"`
 }
 
 // Limits on [ProcessRuns.FailingSteps] and [ProcessRuns.Warnings]. The job's events have the full

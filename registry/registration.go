@@ -154,4 +154,6 @@ type ProcessRegistration struct {
 	NotBefore Moment        `codec:"11,omitempty" form:"not_before,omitempty"`
 	// LimitKeys are the keys whose [Limits] apply when the process is dispatched.
 	LimitKeys []string `codec:"12,omitempty,format=2" form:"limit_keys,omitempty"`
+	// Parent makes the process a child in a tree. It is not part of the registration hash either.
+	Parent *ParentLink `codec:"13,omitempty,format=3" form:"parent"`
 }

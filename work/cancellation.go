@@ -1,6 +1,7 @@
 package work
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/holdfast-registry/holdfast/client"
 	"github.com/holdfast-registry/holdfast/internal/core/retry"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -50,7 +52,7 @@ func (w *Worker) followRequests(ctx context.Context, run *Run, finished <-chan s
 	ctx, cancel := context.WithCancel(ctx)
 	watching.Go(func() { <-finished; cancel() })
 	if streams || awaits {
-		watching.Go(func() { w.watchCancelRequest(ctx, watcher, awaiter, run) })
+		watching.Go(func() { w.watchCancelRequests(ctx, watcher, awaiter, run) })
 	}
 	for wait := interval - first; retry.Sleep(ctx, wait); wait = interval {
 		if err := w.checkRequests(ctx, run); err != nil && ctx.Err() == nil {
@@ -59,23 +61,52 @@ func (w *Worker) followRequests(ctx context.Context, run *Run, finished <-chan s
 	}
 }
 
-func (w *Worker) watchCancelRequest(ctx context.Context, watcher eventWatcher, awaiter eventAwaiter, run *Run) {
+// watchCancelRequests keeps watching after a request, because a forced one may follow.
+func (w *Worker) watchCancelRequests(ctx context.Context, watcher eventWatcher, awaiter eventAwaiter, run *Run) {
 	var event registry.ProcessEvent
-	var err error
+	next := func() (registry.ProcessEvent, error) {
+		return awaiter.AwaitEvent(ctx, run.granted.ProcessID, registry.EventCancelRequested, event.Sequence)
+	}
 	if watcher != nil {
 		watch := watcher.WatchEvents(registry.EventWatch{
 			ProcessID: run.granted.ProcessID, EventType: registry.EventCancelRequested, After: registry.EventCursor{Life: run.process.Life},
 		})
 		defer watch.Close()
-		event, err = watch.Next(ctx)
-	} else {
-		event, err = awaiter.AwaitEvent(ctx, run.granted.ProcessID, registry.EventCancelRequested, 0)
+		next = func() (registry.ProcessEvent, error) { return watch.Next(ctx) }
 	}
-	if err == nil {
-		run.interrupt(ErrCancelRequested, func() { run.cancelling = cancelReason(event) })
-	} else if ctx.Err() == nil {
+	var err error
+	for event, err = next(); err == nil; event, err = next() {
+		run.noteCancelRequest(&event)
+	}
+	if ctx.Err() == nil {
 		w.logger.Debug("failed to watch for cancel requests", "job", run.granted.ProcessID, "error", err)
 	}
+}
+
+// noteCancelRequest interrupts the attempt. A forced request has already finished the job.
+func (r *Run) noteCancelRequest(event *registry.ProcessEvent) {
+	r.interrupt(ErrCancelRequested, func() {
+		r.cancelling = cmp.Or(r.cancelling, cancelReason(*event))
+		r.ended = r.ended || rules.ForcedCancel(event.ProcessID, event.ReplayKey)
+	})
+}
+
+// cleansUp reports whether the job was submitted with [CleanupTimeout].
+func (r *Run) cleansUp() bool { return r.process.Policy.CleanupMs > 0 }
+
+// owesCleanup reports whether the handler has to run although the job was canceled before this
+// attempt, because an earlier one may have had effects.
+func (r *Run) owesCleanup() bool {
+	return r.cleansUp() && (!r.startedHere() || len(r.process.PastLives) > 0)
+}
+
+// cleanupResumes reports whether a canceled job gets another attempt, after its handler has returned
+// err. The caller holds the lock.
+func (r *Run) cleanupResumes(err error) bool {
+	if !r.cleansUp() || r.process.Disposition != registry.Rerunnable {
+		return false
+	}
+	return r.parking != nil || r.draining || r.cutShort && !errors.Is(err, errFinal)
 }
 
 // checkRequests interrupts an attempt if its job has finished, or has a cancel or abandon request.
@@ -95,6 +126,9 @@ func (w *Worker) checkRequests(ctx context.Context, run *Run) error {
 		return nil
 	case record.AbandonRequest != nil:
 		run.interrupt(ErrAbandonRequested, func() { run.abandoning = reasonOf(record.AbandonRequest) })
+	}
+	if request := record.Runs.Cancellation; request != nil { // it has no event if the log is full
+		run.interrupt(ErrCancelRequested, func() { run.cancelling = cmp.Or(run.cancelling, &request.Reason) })
 	}
 	if _, known := run.CancelRequested(); known {
 		return nil

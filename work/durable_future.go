@@ -1,7 +1,9 @@
 package work
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -9,37 +11,61 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 )
 
-// Future is a durable wait: a [Timer], an [OnSignal] or a [Question]. Like a step, it has a name that
-// is used once in its scope. Its start is recorded when it is created, and its outcome when it is
-// awaited. It is valid only in the function that created it, and in the steps inside that.
+// Future is a durable wait: a [Timer], an [OnSignal], a [Question], a child from [Spawn], or a [Join]
+// of several. Like a step, it has a name that is used once in its scope. Its start is recorded when it
+// is created, and its outcome when it is awaited. It is valid only in the function that created it,
+// and in the steps inside that.
 type Future[T any] struct {
+	future
+	// result decodes an outcome that is no failure.
+	result func(ctx context.Context, c *call, outcome *journal.Entry) (T, error)
+}
+
+// future is the part of a Future that does not depend on its type.
+type future struct {
 	run  *Run
 	path journal.Path
-	// resolve waits for the outcome and records it. result decodes a successful one.
+	// check tells, without I/O, whether resolve would block. resolve waits for the outcome.
+	check   func(c *call) progress
 	resolve func(ctx context.Context, c *call) (*journal.Entry, error)
-	result  func(c *call, outcome *journal.Entry) (T, error)
+	// child is the start of a spawned child. empty marks a group without members.
+	child *journal.Entry
+	empty bool
 
 	// The journal's lock guards the rest. err is that of the start, or of an earlier Await.
 	err       error
 	resolving bool
 	// awaitedIn is the step in which Await returned err.
 	awaitedIn *stepRun
+	// implied is the success of a child that follows from the outcome of its group.
+	implied *journal.Entry
+}
+
+func (f *Future[T]) base() *future { return &f.future }
+
+// JobID returns the ID of the child that [Spawn] has started, for example to [Cancel] or [Signal] it
+// in a step. It is empty for other futures, and if Spawn has failed.
+func (f *Future[T]) JobID() string {
+	if f == nil || f.child == nil {
+		return ""
+	}
+	return f.child.Child
 }
 
 // Await returns the outcome of the wait, and returns the same when it is called again.
 //
 // If there is none yet, Await blocks while steps of other goroutines are in flight, then suspends the
-// job and returns [ErrWaiting]. Other errors are as for [Do]: a [*StepError] if ctx ends first or a
-// question expires, or one that ends the attempt. A deadline of ctx starts anew in every replay, so it
-// cannot limit a suspension; use a [Question] or the job's [Timeout]. A job with [Once] cannot be
-// suspended, and fails with [FailureCannotWait].
+// job and returns [ErrWaiting]. Other errors are as for [Do]: a [*StepError] if ctx ends first, a
+// question expires or a child fails, or one that ends the attempt. A deadline of ctx starts anew in
+// every replay, so it cannot limit a suspension; use [Select] with a [Timer]. A job with [Once] cannot
+// be suspended, and fails with [FailureCannotWait].
 func (f *Future[T]) Await(ctx context.Context) (T, error) {
 	var none T
-	if err := present(ctx, "future", f); err != nil {
+	if err := present(ctx, "future", f); err != nil || f.empty {
 		return none, err
 	}
 	if f.run == nil {
-		return none, present(ctx, "run", f.run)
+		return none, cmp.Or(f.err, present(ctx, "run", f.run))
 	}
 	c := f.run.enter(ctx, namedCall)
 	defer c.leave()
@@ -57,43 +83,97 @@ func (f *Future[T]) Await(ctx context.Context) (T, error) {
 	case outcome.Failure():
 		return none, c.failure(ctx, outcome)
 	}
-	return f.result(c, outcome)
+	return f.result(ctx, c, outcome)
 }
 
-func (f *Future[T]) outcome(ctx context.Context, c *call) (outcome *journal.Entry, err error) {
+// recorded returns the future's outcome, or nil.
+func (f *future) recorded(c *call) *journal.Entry { return cmp.Or(c.replay.Outcome(f.path), f.implied) }
+
+// failedUnrecorded returns the error of the future's start, or of an Await that recorded nothing.
+func (f *future) failedUnrecorded() error {
+	if f.awaitedIn != nil && f.awaitedIn.returned {
+		f.err = nil // an interruption that was not recorded ends with the run of its step
+	}
+	return f.err
+}
+
+func (f *future) outcome(ctx context.Context, c *call) (outcome *journal.Entry, err error) {
 	if f.resolving {
 		if err := c.block(context.WithoutCancel(ctx), &wait{ready: func() bool { return !f.resolving }}); err != nil {
 			return nil, err
 		}
 	}
-	if f.awaitedIn != nil && f.awaitedIn.returned {
-		f.err = nil // an interruption that was not recorded ends with the run of its step
+	if outcome, err = f.recorded(c), f.failedUnrecorded(); err != nil || outcome != nil {
+		return outcome, err
 	}
-	if outcome = c.replay.Outcome(f.path); f.err != nil || outcome != nil {
-		return outcome, f.err
-	}
-	f.resolving = true
-	defer func() { f.resolving = false; c.notify() }()
 	if err = c.mayProceed("await " + string(f.path)); err == nil {
-		err = c.prepare(ctx, "")
-	}
-	if err == nil {
-		outcome, err = f.resolve(ctx, c)
-	}
-	if err == nil {
-		outcome.Path = f.path
-		err = c.record(ctx, outcome)
+		outcome, err = f.conclude(ctx, c)
 	}
 	switch {
 	case err == errCut:
 		err = c.interrupt(ctx, &journal.Entry{Path: f.path}, false)
-	case err == nil:
-		c.passedOutcome(f.path)
 	case err == ErrWaiting && ownDeadline(ctx, c.step.ctx):
-		c.run.warnOnce("a context deadline does not limit a wait that suspends the job: use work.Question or work.Timeout", f.path.String())
+		c.run.warnOnce("a context deadline does not limit a wait that suspends the job: use work.Select with a work.Timer", f.path.String())
 	}
 	f.err, f.awaitedIn = err, c.step
 	return outcome, err
+}
+
+// conclude waits for the outcome and records it.
+func (f *future) conclude(ctx context.Context, c *call) (outcome *journal.Entry, err error) {
+	f.resolving = true
+	defer func() { f.resolving = false; c.notify() }()
+	for err = errChildContinued; err == errChildContinued; {
+		if err = c.prepare(ctx, ""); err == nil {
+			outcome, err = f.resolve(ctx, c)
+		}
+		// A group on another goroutine may have recorded a child meanwhile.
+		if recorded := f.recorded(c); err == nil && recorded != nil {
+			return recorded, nil
+		}
+		if err == nil {
+			outcome.Path = f.path
+			err = c.record(ctx, outcome)
+		}
+	}
+	if err == nil {
+		c.passedOutcome(f.path)
+	}
+	return outcome, err
+}
+
+// errPending ends the resolution of a group's member that would block.
+var errPending = errors.New("the future is not ready")
+
+// advance records the outcome of a group's member if that is possible without blocking.
+func (f *future) advance(ctx context.Context, c *call) error {
+	if f.resolving || f.empty || f.err != nil || f.recorded(c) != nil {
+		return nil
+	}
+	defer func(was bool) { c.probing = was }(c.probing)
+	c.probing = true
+	if _, err := f.conclude(ctx, c); err != errPending {
+		return err
+	}
+	return nil
+}
+
+// progress returns the state of a group's member.
+func (f *future) progress(c *call) progress {
+	if f.empty || f.err == errRehearsed {
+		return progress{done: true}
+	}
+	if outcome := f.recorded(c); outcome != nil {
+		return progress{done: true, failed: outcome.Failure() || len(outcome.Causes) > 0}
+	}
+	if f.err != nil {
+		return progress{actionable: true} // the group returns the error
+	}
+	p := f.check(c)
+	if f.resolving && f.child == nil { // another goroutine is about to record it
+		p.done, p.actionable = false, false
+	}
+	return p
 }
 
 // ownDeadline reports whether ctx has a deadline that it did not inherit from outer.
@@ -115,6 +195,9 @@ func (f *Future[T]) create(ctx context.Context, run *Run, name string, kind jour
 		return f
 	}
 	outcome, err := c.claim(c.step.path, f.path, kind)
+	if kind == journal.KindSpawn && err == nil {
+		f.child = c.replay.Start(f.path)
+	}
 	if err == nil && outcome == nil {
 		err = start(c)
 	}
@@ -147,10 +230,14 @@ func (c *call) recordStart(ctx context.Context, entry *journal.Entry) error {
 //	}
 func Timer(ctx context.Context, run *Run, name string, d time.Duration) *Future[time.Time] {
 	f := new(Future[time.Time])
+	f.check = func(c *call) progress {
+		dueMs := c.replay.Start(f.path).DueMs()
+		return progress{done: c.run.journal.nowMs() >= dueMs, atMs: dueMs, condition: condition{untilMs: dueMs}}
+	}
 	f.resolve = func(ctx context.Context, c *call) (*journal.Entry, error) {
 		return &journal.Entry{Kind: journal.KindFired}, c.awaitTime(ctx, c.replay.Start(f.path).DueMs())
 	}
-	f.result = func(c *call, _ *journal.Entry) (time.Time, error) {
+	f.result = func(_ context.Context, c *call, _ *journal.Entry) (time.Time, error) {
 		start := c.replay.Start(f.path)
 		if start == nil {
 			return time.Time{}, c.missing(f.path, "start")
@@ -170,7 +257,7 @@ func Timer(ctx context.Context, run *Run, name string, d time.Duration) *Future[
 }
 
 func (c *call) awaitTime(ctx context.Context, ms uint64) error {
-	return c.block(ctx, &wait{untilMs: ms, ready: func() bool { return c.run.journal.nowMs() >= ms }})
+	return c.block(ctx, &wait{condition: condition{untilMs: ms}, ready: func() bool { return c.run.journal.nowMs() >= ms }})
 }
 
 // missing ends the attempt because an outcome refers to an event that is not in the journal.
@@ -186,6 +273,13 @@ func (c *call) missing(path journal.Path, what string) error {
 // on the job as a warning.
 func OnSignal[T any](ctx context.Context, run *Run, name string) *Future[T] {
 	f := new(Future[T])
+	f.check = func(c *call) progress {
+		p := progress{condition: condition{signals: true}}
+		if signal := c.replay.NextSignal(name); signal != nil {
+			p.done, p.atMs = true, signal.AtMs
+		}
+		return p
+	}
 	f.resolve = func(ctx context.Context, c *call) (*journal.Entry, error) {
 		signal, _, err := takeSignal[T](ctx, c, name)
 		if err != nil {
@@ -194,7 +288,7 @@ func OnSignal[T any](ctx context.Context, run *Run, name string) *Future[T] {
 		c.replay.Reserve(signal)
 		return &journal.Entry{Kind: journal.KindReceived, Signal: name, Ordinal: signal.Ordinal}, nil
 	}
-	f.result = func(c *call, outcome *journal.Entry) (T, error) {
+	f.result = func(_ context.Context, c *call, outcome *journal.Entry) (T, error) {
 		signal := c.replay.Signal(outcome.Signal, outcome.Ordinal)
 		if signal == nil {
 			var none T
@@ -216,7 +310,7 @@ func takeSignal[T any](ctx context.Context, c *call, name string) (signal *journ
 	for {
 		if !arrived() {
 			if err = c.read(ctx, c.fresh); err == nil && !arrived() {
-				err = c.awaitEvent(ctx, &wait{signals: true, ready: arrived})
+				err = c.awaitEvent(ctx, &wait{condition: condition{signals: true}, ready: arrived})
 			}
 			if err != nil {
 				return nil, value, err
@@ -238,6 +332,9 @@ func takeSignal[T any](ctx context.Context, c *call, name string) (signal *journ
 
 // awaitEvent blocks for a signal, an answer or a child.
 func (c *call) awaitEvent(ctx context.Context, w *wait) error {
+	if c.probing && !w.ready() {
+		return errPending
+	}
 	if err := c.prepare(ctx, ""); err != nil {
 		return err
 	}

@@ -75,7 +75,7 @@ func StepBackoff(first, longest time.Duration) StepOption {
 // returns an error has failed with [FailureStepTimeout], and is retried like any other.
 func StepTimeout(d time.Duration) StepOption { return func(o *stepOptions) { o.timeout = d } }
 
-// StepError is the final failure of a step or wait. It has the same value on the first run and on
+// StepError is the final failure of a step, wait or child. It has the same value on the first run and on
 // every replay, so it does not wrap the function's error: tell failures apart by [Code] or [Fail].
 //
 // If the handler returns it, wrapped or not, the job fails at once, and `holdfast job continue`
@@ -85,7 +85,7 @@ type StepError struct {
 	// Step is the path of the step, such as "order/charge".
 	Step string
 	// Code is the one that the function chose, or a constant such as [FailureHandler],
-	// [FailureStepTimeout] or [FailureInterrupted].
+	// [FailureStepTimeout] or [FailureInterrupted]. For a child, it is the code with which it failed.
 	Code, Message string
 
 	path journal.Path
@@ -298,8 +298,8 @@ func setbackOf(err error, causes []journal.Path) journal.Setback {
 	return setback
 }
 
-// Backoffs wait in the worker for maxInPlace per attempt. A canceled job is never woken, so its
-// clean-up steps get longer.
+// Backoffs wait in the worker for maxInPlace per attempt. A canceled job is woken only if it has a
+// CleanupTimeout, so its cleanup steps get longer.
 const (
 	maxInPlace         = 5 * time.Second
 	maxInPlaceCanceled = time.Minute
@@ -320,7 +320,7 @@ func (c *call) awaitBackoff(ctx context.Context, path journal.Path) error {
 		budget = maxInPlaceCanceled
 	}
 	fits := j.waitedInPlace+left <= budget && (job.Policy.AttemptMs == 0 || retry.DueMs() <= c.run.granted.ClaimedAtMs+job.Policy.AttemptMs/2)
-	w := &wait{untilMs: retry.DueMs(), backoff: true, inPlace: once || fits && !requeue}
+	w := &wait{condition: condition{untilMs: retry.DueMs()}, backoff: true, inPlace: once || fits && !requeue}
 	w.ready = func() bool { return !requeue && j.nowMs() >= w.untilMs || !own && c.backoffsWaived }
 	if w.inPlace {
 		j.waitedInPlace += left

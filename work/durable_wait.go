@@ -63,12 +63,17 @@ func Sleep(ctx context.Context, run *Run, d time.Duration) error {
 	return err
 }
 
-// AwaitChild is [Await] for use inside a handler: it suspends the job until a child job has
-// finished. Submit the child with [CausedBy], and with an [ID] derived from the parent's, so that a
-// replay finds it again.
+// AwaitChild is [Await] for use inside a handler: it suspends the job until another job has finished.
+// Submit that job with [CausedBy], and with an [ID] derived from this job's, so that a replay finds it
+// again. [Spawn] does both, and also cancels the child with its parent.
 //
 // Errors: [ErrWaiting], [*Failure], [registry.ErrNotFound].
 func AwaitChild[T any](ctx context.Context, run *Run, id string) (T, error) {
+	return awaitChild[T](ctx, run, id, nil)
+}
+
+// awaitChild suspends the job until all siblings have finished, if it has to suspend it for id.
+func awaitChild[T any](ctx context.Context, run *Run, id string, siblings []string) (T, error) {
 	var none T
 	if err := rules.ValidateID("id", id); err != nil {
 		return none, Fail(FailureCannotWait, err)
@@ -80,7 +85,7 @@ func AwaitChild[T any](ctx context.Context, run *Run, id string) (T, error) {
 		c := run.enter(ctx, deprecatedCall)
 		defer c.leave()
 		return countedStep(ctx, c, rules.AwaitStep+id, func(ctx context.Context) (registry.ProcessAwaitOutput, error) {
-			return awaitOutput(ctx, run, id)
+			return awaitOutput(ctx, run, id, siblings)
 		})
 	}()
 	if err != nil {
@@ -90,13 +95,13 @@ func AwaitChild[T any](ctx context.Context, run *Run, id string) (T, error) {
 }
 
 // awaitOutput returns the output of another job, and blocks until it has one.
-func awaitOutput(ctx context.Context, run *Run, id string) (registry.ProcessAwaitOutput, error) {
+func awaitOutput(ctx context.Context, run *Run, id string, siblings []string) (registry.ProcessAwaitOutput, error) {
 	child, err := run.registry.GetProcess(ctx, id)
 	if err == nil && child.Status.AwaitOutput == nil {
 		c := run.enter(ctx, deprecatedCall)
 		defer c.leave()
 		err = c.awaitEvent(ctx, &wait{
-			child: id, ready: func() bool { return child.Status.AwaitOutput != nil },
+			child: id, siblings: siblings, ready: func() bool { return child.Status.AwaitOutput != nil },
 			poll: func() {
 				var latest registry.ProcessRecord
 				run.journal.unlocked(func() { latest, _ = run.registry.GetProcess(ctx, id) })

@@ -39,6 +39,8 @@ const (
 	FailureInterrupted = rules.FailureInterrupted
 	// FailureNoAnswer means that a [Question] has expired.
 	FailureNoAnswer = "no_answer"
+	// FailureChildDeleted means that a [Detached] child was deleted before its parent read its result.
+	FailureChildDeleted = "child_deleted"
 )
 
 // Fail returns a non-retryable error. It permanently fails the job whose handler returns it, or the

@@ -72,15 +72,20 @@ func SubmitAll(ctx context.Context, r registry.Registry, submissions []Submissio
 // returns their results in the order of ids. If some did not succeed, the error joins the
 // [*Failure] of each, and the results of the others are still returned.
 //
-// It waits for the last job first, so the handler is replayed only a few times, however many
-// children there are. Submit them inside a [Do], with [SubmitAll] and [CausedBy].
+// Submit the jobs inside a [Do], with [SubmitAll] and [CausedBy], and return only their IDs from it.
+// The handler is then replayed once, however many there are. For other jobs, and before the cluster
+// has storage format 3, it may be replayed once for each. [Spawn] and [All] are simpler and faster.
 //
 // Errors: [ErrWaiting], [*Failure], [registry.ErrNotFound].
 func AwaitChildren[T any](ctx context.Context, run *Run, ids ...string) ([]T, error) {
 	results := make([]T, len(ids))
 	var failures []error
 	for i := len(ids) - 1; i >= 0; i-- {
-		result, err := AwaitChild[T](ctx, run, ids[i])
+		var siblings []string
+		if i > 0 {
+			siblings = ids[max(0, i+1-registry.MaxChildren) : i+1]
+		}
+		result, err := awaitChild[T](ctx, run, ids[i], siblings)
 		var failure *Failure
 		if err != nil && !errors.As(err, &failure) {
 			return nil, err

@@ -30,7 +30,8 @@ var ErrQuestionClosed = errors.New("question is closed: already answered, expire
 // deadline stays.
 func Question[T any](ctx context.Context, run *Run, name string, within time.Duration, send func(ctx context.Context, number uint64) error) *Future[T] {
 	f := new(Future[T])
-	var first round
+	// current is the latest round that has been opened.
+	var current round
 	open := func(ctx context.Context, c *call, previous round) (next round, err error) {
 		next.n = previous.n + 1
 		start := c.replay.Round(f.path, next.n)
@@ -47,16 +48,29 @@ func Question[T any](ctx context.Context, run *Run, name string, within time.Dur
 			run.journal.mu.Unlock()
 			return next.send(ctx, run, previous, now, within, send)
 		}, nil)
+		if err == nil {
+			current = next
+		}
 		return next, err
 	}
+	f.check = func(c *call) progress {
+		untilMs := uint64(max(0, current.untilMs))
+		p := progress{condition: condition{signals: true, untilMs: untilMs}}
+		if closing, _ := c.replay.Closing(current.number); closing != nil && closing.Answer() != nil {
+			p.done, p.atMs = true, closing.AtMs
+		} else if closing != nil || c.run.journal.nowMs() >= untilMs {
+			p.done, p.failed, p.atMs = true, true, untilMs
+		}
+		return p
+	}
 	f.resolve = func(ctx context.Context, c *call) (*journal.Entry, error) {
-		last, _, err := awaitAnswer[T](ctx, c, name, first, open)
+		last, _, err := awaitAnswer[T](ctx, c, name, current, open)
 		if err == ErrNoAnswer {
 			return &journal.Entry{Kind: journal.KindExpired, Error: &journal.Error{Code: FailureNoAnswer, Message: err.Error()}}, nil
 		}
 		return &journal.Entry{Kind: journal.KindAnswered, Question: last.number}, err
 	}
-	f.result = func(c *call, outcome *journal.Entry) (T, error) {
+	f.result = func(_ context.Context, c *call, outcome *journal.Entry) (T, error) {
 		closing, _ := c.replay.Closing(outcome.Question)
 		if closing == nil {
 			var none T
@@ -71,7 +85,7 @@ func Question[T any](ctx context.Context, run *Run, name string, within time.Dur
 		if err := run.mayPark(); err != nil {
 			return c.end(err)
 		}
-		first, err = open(ctx, c, round{})
+		_, err = open(ctx, c, round{})
 		return err
 	})
 }
@@ -176,7 +190,7 @@ func (c *call) awaitClosing(ctx context.Context, r round) error {
 	}
 	err := c.read(ctx, c.fresh)
 	if err == nil && !closed() {
-		err = c.awaitEvent(ctx, &wait{signals: true, untilMs: untilMs, ready: func() bool { return closed() || j.nowMs() >= untilMs }})
+		err = c.awaitEvent(ctx, &wait{condition: condition{signals: true, untilMs: untilMs}, ready: func() bool { return closed() || j.nowMs() >= untilMs }})
 	}
 	if err != nil || closed() {
 		return err

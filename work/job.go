@@ -40,6 +40,9 @@ type Job struct {
 	// PastLives describes the most recent earlier generations, after each of which the finished job
 	// was continued or restarted. The times and Runs above belong to the current generation.
 	PastLives []registry.PastLife
+	// Descendants counts the jobs that it has spawned, and theirs in turn, except [Detached] ones. It
+	// is nil if there are none.
+	Descendants *registry.TreeCounts `json:",omitempty"`
 	// Progress is the latest value passed to [Run.Progress], or nil. Only [Status] and [Watch] set
 	// it.
 	Progress registry.JSON
@@ -50,6 +53,7 @@ func jobOf(record registry.ProcessRecord) Job {
 		ID: record.ID, Kind: record.Identity.Kind, State: record.Status.State, Runs: record.Runs,
 		Code: rules.FailureCode(&record), Input: inputOf(record.Input),
 		SubmittedAt: timeOf(record.CreatedAtMs), LimitKeys: record.LimitKeys, HeldBackBy: record.HeldBackBy, PastLives: record.PastLives,
+		Descendants: record.Descendants,
 	}
 	if job.State.Terminal() {
 		// Older nodes tell only when the record was last changed.
@@ -217,6 +221,22 @@ func Await[T any](ctx context.Context, r registry.Registry, id string) (T, error
 	return resultOf[T](id, output)
 }
 
+// AwaitTree blocks until a job and all jobs that it has spawned have finished, except [Detached] ones,
+// and returns the job. It returns no error for a job that did not succeed.
+//
+// Errors: [registry.ErrNotFound].
+func AwaitTree(ctx context.Context, r registry.Registry, id string) (job Job, err error) {
+	if _, err := awaitEnd(ctx, r, id); err != nil {
+		return Job{}, err
+	}
+	err = poll(ctx, func() (end bool, err error) {
+		record, err := r.GetProcess(ctx, id)
+		job = jobOf(record)
+		return job.State.Terminal() && (job.Descendants == nil || job.Descendants.Running == 0), err
+	})
+	return job, err
+}
+
 // resultOf decodes the result of a finished job.
 func resultOf[T any](id string, output registry.ProcessAwaitOutput) (T, error) {
 	var value T
@@ -301,7 +321,8 @@ func checkRunning(ctx context.Context, r registry.Registry, id string) error {
 
 // Cancel requests the cancellation of a job, and does not wait for it. If the job is running, its
 // handler's context is canceled with the cause [ErrCancelRequested]. The job finishes as cancelled,
-// unless the handler succeeds anyway and no [Do] or wait was interrupted.
+// unless the handler succeeds anyway and no [Do] or wait was interrupted. The jobs that it has spawned
+// are canceled too; [AwaitTree] waits for them all.
 //
 // Errors: [registry.ErrNotFound], and [registry.ErrTerminal] if the job has finished.
 func Cancel(ctx context.Context, r registry.Registry, id, reason string) error {

@@ -47,8 +47,10 @@ type Run struct {
 	// of requests.
 	cancelling, abandoning *string
 	draining, ended        bool
-	// parking is what the suspended job waits for.
-	parking *registry.Parking
+	// parking is what the suspended job waits for; see [suspension] for plainParking.
+	parking, plainParking *registry.Parking
+	// cutShort is set if the attempt ended for a reason that was not the handler's, such as a failed write.
+	cutShort bool
 	// unkept is the error of a step whose result can never be stored.
 	unkept error
 }
@@ -210,9 +212,9 @@ func (w *Worker) runAttempt(ctx, writeCtx context.Context, run *Run, sent time.D
 type result struct {
 	outcome Outcome
 	// output finishes the job.
-	output  *registry.ProcessAwaitOutput
-	retry   *registry.Retry
-	parking *registry.Parking
+	output                *registry.ProcessAwaitOutput
+	retry                 *registry.Retry
+	parking, plainParking *registry.Parking
 	// err is for the log.
 	err error
 }
@@ -224,7 +226,11 @@ func endWith(outcome Outcome, output registry.ProcessAwaitOutput, err error) res
 func (e result) release(ctx context.Context, lease *client.Lease) error {
 	switch {
 	case e.parking != nil:
-		return lease.Park(ctx, *e.parking)
+		err := lease.Park(ctx, *e.parking)
+		if len(e.parking.Children) > 0 && (errors.Is(err, registry.ErrUnsupported) || errors.Is(err, registry.ErrInvalidArgument)) {
+			return lease.Park(ctx, *e.plainParking)
+		}
+		return err
 	case e.retry != nil:
 		return lease.ReleaseForRetry(ctx, *e.retry)
 	}
@@ -238,6 +244,9 @@ func (w *Worker) perform(ctx, writeCtx context.Context, run *Run) result {
 		run.interrupt(ErrDraining, func() { run.draining = true })
 		return result{outcome: OutcomeReleased}
 	}
+	if request := run.process.Runs.Cancellation; request != nil {
+		run.interrupt(ErrCancelRequested, func() { run.cancelling = &request.Reason })
+	}
 	if !run.startedByItsClaim() {
 		if end := w.recordStart(writeCtx, run); end != nil {
 			return *end
@@ -246,7 +255,7 @@ func (w *Worker) perform(ctx, writeCtx context.Context, run *Run) result {
 			w.logger.Debug("failed to check for cancel and abandon requests", "job", run.process.ID, "error", err)
 		}
 	}
-	if end := run.interrupted(errors.New("interrupted before the handler started")); end != nil {
+	if end := run.interrupted(errors.New("interrupted before the handler started")); end != nil && !(end.outcome == OutcomeCancelled && run.owesCleanup()) {
 		return *end
 	}
 	output, err := w.runHandler(writeCtx, run)
@@ -324,10 +333,10 @@ func (r *Run) interrupted(err error) *result {
 		end = result{outcome: OutcomeReleased, err: ErrProcessEnded}
 	case r.abandoning != nil:
 		end = endWith(OutcomeAbandoned, abandoned(registry.WriterReconciledRequest, ownerOf(r.process)), err)
-	case r.cancelling != nil:
+	case r.cancelling != nil && !r.cleanupResumes(err):
 		end = endWith(OutcomeCancelled, cancelled(*r.cancelling), err)
 	case r.parking != nil:
-		end = result{outcome: OutcomeWaiting, parking: r.parking}
+		end = result{outcome: OutcomeWaiting, parking: r.parking, plainParking: r.plainParking}
 	case r.unkept != nil:
 		// A code that the handler chose takes precedence over the step's.
 		failure, _ := failureOf(errors.Join(err, r.unkept))

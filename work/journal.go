@@ -32,6 +32,9 @@ type runJournal struct {
 	// reading and failing admit one reader, and one writer of a failure, at a time. Unlike a mutex,
 	// a channel lets the fake clock of testing/synctest advance.
 	reading, failing chan struct{}
+	// spawning admits one writer of pending children at a time.
+	spawning chan struct{}
+	children childCache
 
 	// clockMs is the latest known time on the cluster's clock, learned at clockAt.
 	clockMs uint64
@@ -82,7 +85,7 @@ func (r *Run) readJournal(ctx context.Context, number uint64) error {
 	j := &r.journal
 	if j.entries == nil {
 		j.entries, j.ahead = journal.New(), make(map[uint64]bool)
-		j.reading, j.failing = make(chan struct{}, 1), make(chan struct{}, 1)
+		j.reading, j.failing, j.spawning = make(chan struct{}, 1), make(chan struct{}, 1), make(chan struct{}, 1)
 		j.observeClock(r.granted.ClaimedAtMs)
 	}
 	if j.lastRead >= number {
@@ -130,7 +133,7 @@ func (r *Run) addEvents(events []registry.ProcessEvent) {
 		}
 		if event.EventType == registry.EventCancelRequested {
 			// A suspended job is woken only by events after the last one that it has read.
-			r.interrupt(ErrCancelRequested, func() { r.cancelling = cancelReason(*event) })
+			r.noteCancelRequest(event)
 		}
 		if entry := journal.Parse(event); entry != nil {
 			j.entries.Add(entry)
@@ -175,11 +178,16 @@ func (r *Run) record(ctx context.Context, entry *journal.Entry) error {
 	if j.writes--; err != nil {
 		return err
 	}
-	entry.Sequence, entry.AtMs, j.progressed = stored.Event.Sequence, stored.Event.OccurredAtMs, true
+	j.stored(entry, &stored.Event)
+	return nil
+}
+
+// stored adds an entry that this attempt has written.
+func (j *runJournal) stored(entry *journal.Entry, event *registry.ProcessEvent) {
+	entry.Sequence, entry.AtMs, j.progressed = event.Sequence, event.OccurredAtMs, true
 	if j.observeClock(entry.AtMs); j.learn(entry.Sequence) {
 		j.entries.Add(entry)
 	}
-	return nil
 }
 
 // whileLeased returns a context that has the values of ctx, but is canceled only with the lease.

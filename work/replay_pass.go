@@ -28,6 +28,7 @@ type pass struct {
 	// running has the step functions that have not returned.
 	running map[*stepRun]bool
 	suspension
+	spawning
 
 	// named is set once the handler has made a call that is not deprecated. Until then it is
 	// suspended exactly as released versions do it.
@@ -105,6 +106,12 @@ func (p *pass) finish(ctx context.Context, err error) (*pass, error) {
 	run := p.run
 	run.journal.mu.Lock()
 	defer run.journal.mu.Unlock()
+	if p.timer != nil {
+		p.timer.Stop()
+	}
+	if lost := p.registerPending(ctx); lost != nil {
+		p.stop = lost // even instead of a suspension, or the children would never start
+	}
 	if p.stop == nil && p.replay != nil {
 		p.checkReturn(ctx, err)
 	}
@@ -118,10 +125,13 @@ func (p *pass) finish(ctx context.Context, err error) (*pass, error) {
 		next = &pass{noStandIns: true}
 	case stop == ErrWaiting:
 		if next = p.forLateCalls(); next == nil {
-			run.interrupt(ErrWaiting, func() { run.parking = &p.parking })
+			run.interrupt(ErrWaiting, func() { run.parking, run.plainParking = &p.parking, &p.plainParking })
 		}
 	case stop != errReturned:
 		err = stop
+		run.mu.Lock()
+		run.cutShort = stop != ErrCancelRequested
+		run.mu.Unlock()
 	}
 	if next != nil {
 		p.waitUntil(func() bool { return p.root.calls == 0 }) // or a step could run twice at once
@@ -182,7 +192,7 @@ func (p *pass) unusedSteps() (names []string) {
 		p.startReplay()
 	}
 	for _, entry := range p.replay.Unreached() {
-		if !strings.HasPrefix(entry.Name, rules.AskedStep) {
+		if !strings.HasPrefix(entry.Name, rules.AskedStep) && entry.Kind != journal.KindJoined && entry.Kind != journal.KindSelected {
 			names = append(names, strings.TrimPrefix(entry.Path.String(), rules.QuestionStep))
 		}
 	}

@@ -26,6 +26,8 @@ type call struct {
 	misuse error
 	// fresh is the number of the first read of the journal that starts after the call did.
 	fresh uint64
+	// probing is set while a group advances a member, which must not block.
+	probing bool
 }
 
 // stepRun is one run of a step's function, or of the handler.
@@ -132,14 +134,14 @@ func (c *call) load(ctx context.Context) error {
 	return nil
 }
 
-// read brings the journal up to date. A named call does so even if ctx is done, because it still
-// returns recorded outcomes.
+// read brings the journal up to date. A named call, or one in a job that cleans up, does so even if
+// ctx is done, because it still returns recorded outcomes.
 func (c *call) read(ctx context.Context, number uint64) error {
 	j := &c.run.journal
 	if j.lastRead >= number {
 		return nil
 	}
-	if !c.named {
+	if !c.named && !c.run.cleansUp() {
 		return c.run.readJournal(ctx, number)
 	}
 	ctx, cancel := c.run.whileLeased(ctx)
@@ -199,6 +201,14 @@ var errCut = errors.New("the caller's context is done")
 // prepare is called before a step's function runs, or before a wait starts or blocks. step is the
 // step's name, or empty for a wait. Errors: errCut, and those that end the attempt.
 func (c *call) prepare(ctx context.Context, step string) error {
+	if err := c.registerPending(ctx); err != nil {
+		return c.end(err)
+	}
+	return c.prepareStart(ctx, step)
+}
+
+// prepareStart is prepare for a call that does not depend on the children that were spawned before it.
+func (c *call) prepareStart(ctx context.Context, step string) error {
 	check := func() error {
 		if err := c.stopError(); err != nil || !c.named || ctx.Err() == nil {
 			return err
@@ -262,7 +272,18 @@ func (c *call) record(ctx context.Context, entry *journal.Entry) error {
 }
 
 func (c *call) write(ctx context.Context, entry *journal.Entry) error {
-	err := c.run.record(ctx, entry)
+	if err := c.settlePending(ctx, entry); err != nil {
+		return err
+	}
+	return c.writeError(entry, c.run.record(ctx, entry))
+}
+
+// writeError handles the error, if any, with which an entry was not stored.
+func (c *call) writeError(entry *journal.Entry, err error) error {
+	if c.named && errors.Is(err, registry.ErrLifeEnded) {
+		c.run.journal.children.forgetFailures()
+		return errChildContinued
+	}
 	if neverStored(err) {
 		err = c.run.cannotKeep(entry.Name, err)
 	}
@@ -321,6 +342,7 @@ func (c *call) failure(ctx context.Context, entry *journal.Entry) error {
 	delay := min(time.Duration(c.replay.Rank(entry.Path))*rankDelay, maxRankDelay-rankDelay)
 	if entry.Kind == journal.KindInterrupted && !entry.Deadline {
 		delay = maxRankDelay
+		c.canceled = c.canceled || c.run.stopRequested() // the cleanup of an earlier attempt resumes
 	}
 	if done := ctx.Done(); delay > 0 && done != nil && done != c.step.ctx.Done() {
 		c.run.journal.unlocked(func() { retry.Sleep(ctx, delay) })
@@ -364,5 +386,5 @@ func (c *call) rehearse(ctx context.Context, name string, path journal.Path) err
 	if !resumes && dry.WouldRun(name, len(c.replay.Unreached()) > 0) {
 		return errRehearsed
 	}
-	return c.block(context.WithoutCancel(ctx), &wait{signals: true, ready: func() bool { return false }})
+	return c.block(context.WithoutCancel(ctx), &wait{condition: condition{signals: true}, ready: func() bool { return false }})
 }

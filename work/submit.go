@@ -88,6 +88,14 @@ func Timeout(d time.Duration) Option {
 	return func(r *registry.ProcessRegistration) { r.Policy.TotalMs = limit(d) }
 }
 
+// CleanupTimeout gives the job d to clean up after it is canceled. Without it, a job that is canceled
+// while it waits finishes at once, and its handler never learns of it. With it, the handler is replayed
+// with a canceled context, and can run steps, children and waits under [context.WithoutCancel]. When d
+// has passed, the job finishes as cancelled anyway. It needs a cluster with storage format 3.
+func CleanupTimeout(d time.Duration) Option {
+	return func(r *registry.ProcessRegistration) { r.Policy.CleanupMs = milliseconds(d) }
+}
+
 // Label sets a key-value label on the job, which operators can see and [List] can filter by: see
 // [registry.ProcessListFilter].
 func Label(key, value string) Option {
@@ -112,7 +120,7 @@ func LimitKeys(keys ...string) Option {
 }
 
 // CausedBy records the parent job. Retention does not delete the child until the parent has
-// finished.
+// finished. Unlike a child from [Spawn], it is not canceled with its parent.
 func CausedBy(jobID string) Option {
 	return func(r *registry.ProcessRegistration) {
 		r.Provenance.CausedBy = &registry.CausalRef{Kind: registry.CausalProcess, ProcessID: jobID}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"maps"
-	"math"
 	"time"
 
 	"github.com/holdfast-registry/holdfast/registry"
@@ -27,6 +26,12 @@ const (
 	maxLateCalls  = 1000
 	// pollInterval is how often a wait looks for its signal or child while steps are in flight.
 	pollInterval = 200 * time.Millisecond
+	// lingerTime is how long a wait for children or a near timer stays in a worker that has a free slot,
+	// to spare the job a replay. firstPoll is when it first looks for the children.
+	lingerTime = 200 * time.Millisecond
+	firstPoll  = 5 * time.Millisecond
+	// pollShare is how many times longer than a poll took the pause after it lasts, at least.
+	pollShare = 10
 )
 
 // suspension is the part of a pass that decides when to suspend the job. Spec 9.4.
@@ -39,8 +44,10 @@ type suspension struct {
 	// backoffsWaived is set when an operator has released the job from its backoff.
 	backoffsWaived bool
 
-	parking     registry.Parking
-	suspendedAt time.Time
+	// parking is what the job waits for. plainParking replaces it if the registry does not accept the
+	// children of AwaitChildren.
+	parking, plainParking registry.Parking
+	suspendedAt           time.Time
 	// late has the calls that arrived after the suspension, the last of them lateBy after it.
 	late   map[string]bool
 	lateBy time.Duration
@@ -54,11 +61,12 @@ type suspension struct {
 // wait is the condition of a blocked call.
 type wait struct {
 	ready func() bool
-	// untilMs, signals and child are what can make it ready.
-	untilMs uint64
-	signals bool
-	child   string
-	// poll looks for the child.
+	condition
+	// child is the job that AwaitChild waits for. siblings, if any, are all that AwaitChildren still
+	// needs, including child.
+	child    string
+	siblings []string
+	// poll looks for the children.
 	poll func()
 	// backoff marks the backoff of a step. One that waits inPlace keeps the job from being suspended.
 	backoff, inPlace bool
@@ -80,6 +88,7 @@ func (c *call) block(ctx context.Context, w *wait) error {
 	if w.ready() {
 		return nil
 	}
+	lingers := false
 	if !w.inPlace {
 		if err := c.run.mayPark(); err != nil {
 			return c.ours(err)
@@ -87,12 +96,19 @@ func (c *call) block(ctx context.Context, w *wait) error {
 		if w.ctx, w.quiet = ctx, quietTime; c.pass.named && !inspectStack().handler {
 			w.quiet = concurrentQuietTime
 		}
+		if lingers = c.mayLinger(w); lingers {
+			w.quiet = max(w.quiet, lingerTime)
+		}
 		if c.waits == nil {
 			c.waits = make(map[*wait]bool)
 		}
 		c.waits[w] = true
 		c.land()
 		defer func() { delete(c.waits, w); c.inFlight++ }()
+	}
+	interval := pollInterval
+	if len(w.children) > 0 {
+		interval = firstPoll
 	}
 	for polled := time.Now(); ; {
 		switch err := c.stopError(); {
@@ -102,23 +118,31 @@ func (c *call) block(ctx context.Context, w *wait) error {
 			return nil
 		case c.named && ctx.Err() != nil:
 			return errCut
-		case c.pass.named && ctx.Err() != nil:
+		case (c.pass.named || c.run.cleansUp()) && ctx.Err() != nil:
 			return context.Cause(ctx)
 		}
 		sleep := c.suspendIfQuiet()
 		if c.stop != nil {
 			continue
 		}
-		if c.inFlight > 0 && (w.signals || w.poll != nil) {
-			if time.Since(polled) >= pollInterval {
-				polled = time.Now()
+		if (c.inFlight > 0 || lingers) && (w.signals || w.poll != nil) {
+			if time.Since(polled) >= interval {
+				began := time.Now()
 				c.poll(ctx, w)
+				polled = time.Now()
+				interval = max(min(2*interval, pollInterval), pollShare*polled.Sub(began))
 				continue
 			}
-			sleep = min(sleep, pollInterval-time.Since(polled))
+			sleep = min(sleep, interval-time.Since(polled))
 		}
 		c.sleep(ctx, w, sleep)
 	}
+}
+
+// mayLinger reports whether a wait may be over within moments, and keeps no other job from starting.
+func (c *call) mayLinger(w *wait) bool {
+	soon := len(w.children) > 0 || w.untilMs > 0 && !w.backoff && c.run.journal.until(w.untilMs) < lingerTime
+	return c.named && soon && c.run.worker.hasFreeSlot()
 }
 
 // poll ignores errors: the next poll, or the attempt after the suspension, sees what it has missed.
@@ -157,19 +181,9 @@ func (p *pass) suspendIfQuiet() time.Duration {
 	if p.named && p.inFlight > 0 {
 		return recheckInterval
 	}
-	parking, quiet := registry.Parking{AfterSequence: p.run.journal.read}, time.Duration(0)
-	backoffs := false
+	quiet := time.Duration(0)
 	for w := range p.waits {
-		if p.named && (w.ready() || w.ctx.Err() != nil) {
-			return time.Millisecond // its goroutine is about to proceed
-		}
-		if w.signals {
-			parking.EventTypes = []string{EventSignal}
-		}
-		if w.untilMs > 0 && (parking.Until.AtMs == 0 || w.untilMs < parking.Until.AtMs) {
-			parking.Until.AtMs = min(w.untilMs, math.MaxInt64)
-		}
-		parking.ProcessID, quiet, backoffs = max(parking.ProcessID, w.child), max(quiet, w.quiet), backoffs || w.backoff
+		quiet = max(quiet, w.quiet)
 	}
 	if len(p.expected) > 0 {
 		quiet += p.hold
@@ -177,15 +191,38 @@ func (p *pass) suspendIfQuiet() time.Duration {
 	if left := quiet - time.Since(p.quietSince); p.named && left > 0 {
 		return min(left, recheckInterval)
 	}
-	if parking.EventTypes == nil {
-		parking.AfterSequence = 0
+	var plain, siblings condition
+	child, backoffs := "", false
+	for w := range p.waits {
+		if p.named && (w.ready() || w.ctx.Err() != nil) {
+			return time.Millisecond // its goroutine is about to proceed
+		}
+		if plain.add(w.condition); w.siblings != nil {
+			siblings.children = append(siblings.children, registry.ChildWait{ProcessIDs: w.siblings})
+		}
+		child, backoffs = max(child, w.child), backoffs || w.backoff
 	}
+	read := p.run.journal.read
+	if !plain.signals && !p.run.stopRequested() {
+		read = 0
+	}
+	parking := plain.parking(read)
+	parking.ProcessID = child
 	if backoffs && !p.backoffsWaived && p.wokenByOperator(parking) {
 		p.backoffsWaived = true
 		p.notify()
 		return 0
 	}
-	p.parking, p.suspendedAt = parking, time.Now()
+	p.parking, p.plainParking, p.suspendedAt = parking, parking, time.Now()
+	if len(siblings.children) > 0 {
+		siblings.add(plain)
+		p.parking = siblings.parking(read)
+		for w := range p.waits {
+			if w.siblings == nil {
+				p.parking.ProcessID = max(p.parking.ProcessID, w.child)
+			}
+		}
+	}
 	p.cancel(p.halt(ErrWaiting))
 	return 0
 }
@@ -195,7 +232,7 @@ func (p *pass) suspendIfQuiet() time.Duration {
 func (p *pass) wokenByOperator(parking registry.Parking) bool {
 	j, previous := &p.run.journal, p.run.previousLease()
 	signaled := parking.EventTypes != nil && j.entries.SignaledSince(previous.ClaimedAtMs)
-	return previous.EndedAtMs > 0 && previous.Code == "" && !j.progressed && !signaled
+	return previous.EndedAtMs > 0 && previous.Code == "" && !j.progressed && !signaled && !p.run.stopRequested()
 }
 
 func (p *pass) noteLate(key string) {

@@ -213,7 +213,7 @@ func (w *Worker) claimWork(ctx, writeCtx context.Context, working *sync.WaitGrou
 		answered := w.clock()
 		for i := range claims {
 			run := w.newRun(&claims[i], answered)
-			spawn(working, idle, func() {
+			dispatch(working, idle, func() {
 				defer func() { <-w.slots }()
 				w.runAttempt(ctx, writeCtx, run, sent)
 			})
@@ -239,9 +239,15 @@ func (w *Worker) claimWork(ctx, writeCtx context.Context, working *sync.WaitGrou
 	}
 }
 
-// spawn gives an attempt to an idle goroutine, or to a new one. A new stack has to grow first,
+func (w *Worker) hasFreeSlot() bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return len(w.runs) < w.concurrency
+}
+
+// dispatch gives an attempt to an idle goroutine, or to a new one. A new stack has to grow first,
 // which takes longer than a short job.
-func spawn(working *sync.WaitGroup, idle chan func(), attempt func()) {
+func dispatch(working *sync.WaitGroup, idle chan func(), attempt func()) {
 	select {
 	case idle <- attempt:
 	default:

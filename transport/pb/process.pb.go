@@ -1513,7 +1513,9 @@ type ProcessRegistration struct {
 	// The earliest time at which ClaimNext may dispatch the process. Never set in a record.
 	NotBefore *Moment `protobuf:"bytes,11,opt,name=not_before,json=notBefore,proto3" json:"not_before,omitempty"`
 	// The keys whose concurrency and rate limits apply: at most 4, of up to 128 bytes each.
-	LimitKeys     []string `protobuf:"bytes,12,rep,name=limit_keys,json=limitKeys,proto3" json:"limit_keys,omitempty"`
+	LimitKeys []string `protobuf:"bytes,12,rep,name=limit_keys,json=limitKeys,proto3" json:"limit_keys,omitempty"`
+	// Makes the process a child of the process in provenance.caused_by. Not part of the hash.
+	Parent        *ParentLink `protobuf:"bytes,13,opt,name=parent,proto3" json:"parent,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1628,6 +1630,13 @@ func (x *ProcessRegistration) GetNotBefore() *Moment {
 func (x *ProcessRegistration) GetLimitKeys() []string {
 	if x != nil {
 		return x.LimitKeys
+	}
+	return nil
+}
+
+func (x *ProcessRegistration) GetParent() *ParentLink {
+	if x != nil {
+		return x.Parent
 	}
 	return nil
 }
@@ -2158,7 +2167,10 @@ type ProcessRecord struct {
 	// The full or paused limit keys that throttle the process. Set only by GetProcess and lists.
 	HeldBackBy []string `protobuf:"bytes,14,rep,name=held_back_by,json=heldBackBy,proto3" json:"held_back_by,omitempty"`
 	// Up to eight previous generations, newest last.
-	PastLives     []*PastLife `protobuf:"bytes,15,rep,name=past_lives,json=pastLives,proto3" json:"past_lives,omitempty"`
+	PastLives []*PastLife `protobuf:"bytes,15,rep,name=past_lives,json=pastLives,proto3" json:"past_lives,omitempty"`
+	// Counts the processes below this one in its tree; absent if there are none. Only GetProcess and
+	// the listings fill it in.
+	Descendants   *TreeCounts `protobuf:"bytes,16,opt,name=descendants,proto3" json:"descendants,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2294,6 +2306,13 @@ func (x *ProcessRecord) GetHeldBackBy() []string {
 func (x *ProcessRecord) GetPastLives() []*PastLife {
 	if x != nil {
 		return x.PastLives
+	}
+	return nil
+}
+
+func (x *ProcessRecord) GetDescendants() *TreeCounts {
+	if x != nil {
+		return x.Descendants
 	}
 	return nil
 }
@@ -2456,7 +2475,10 @@ type ProcessListFilter struct {
 	Stuck bool `protobuf:"varint,13,opt,name=stuck,proto3" json:"stuck,omitempty"`
 	// If not empty, the failure code of a finished process. A running process matches only while it
 	// is failing, by the code of its newest failed attempt or failing step.
-	Code          string `protobuf:"bytes,14,opt,name=code,proto3" json:"code,omitempty"`
+	Code string `protobuf:"bytes,14,opt,name=code,proto3" json:"code,omitempty"`
+	// Omits the processes that another one caused, except detached children and copies made by a
+	// retry.
+	Roots         bool `protobuf:"varint,15,opt,name=roots,proto3" json:"roots,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2587,6 +2609,13 @@ func (x *ProcessListFilter) GetCode() string {
 		return x.Code
 	}
 	return ""
+}
+
+func (x *ProcessListFilter) GetRoots() bool {
+	if x != nil {
+		return x.Roots
+	}
+	return false
 }
 
 // ProcessSessionDeleteReport is the result of deleting a session's state. Both lists are sorted and
@@ -3874,7 +3903,7 @@ const file_holdfast_v1_process_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12*\n" +
 	"\x0epayload_schema\x18\x02 \x01(\fH\x00R\rpayloadSchema\x88\x01\x01\x12=\n" +
 	"\tsemantics\x18\x03 \x01(\v2\x1f.holdfast.v1.EventSemanticsSpecR\tsemanticsB\x11\n" +
-	"\x0f_payload_schema\"\xee\x04\n" +
+	"\x0f_payload_schema\"\x9f\x05\n" +
 	"\x13ProcessRegistration\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12/\n" +
 	"\x05input\x18\x02 \x01(\v2\x19.holdfast.v1.ProcessInputR\x05input\x12B\n" +
@@ -3894,7 +3923,8 @@ const file_holdfast_v1_process_proto_rawDesc = "" +
 	"\n" +
 	"not_before\x18\v \x01(\v2\x13.holdfast.v1.MomentR\tnotBefore\x12\x1d\n" +
 	"\n" +
-	"limit_keys\x18\f \x03(\tR\tlimitKeysB\n" +
+	"limit_keys\x18\f \x03(\tR\tlimitKeys\x12/\n" +
+	"\x06parent\x18\r \x01(\v2\x17.holdfast.v1.ParentLinkR\x06parentB\n" +
 	"\n" +
 	"\b_env_ref\"\xae\x05\n" +
 	"\x12ProcessAwaitOutput\x12C\n" +
@@ -3948,7 +3978,7 @@ const file_holdfast_v1_process_proto_rawDesc = "" +
 	"event_type\x18\x03 \x01(\tR\teventType\x12\x10\n" +
 	"\x03key\x18\x04 \x01(\tR\x03key\x12\x18\n" +
 	"\aordinal\x18\x05 \x01(\x04R\aordinal\x12\x19\n" +
-	"\bsince_ms\x18\x06 \x01(\x04R\asinceMs\"\xcc\x05\n" +
+	"\bsince_ms\x18\x06 \x01(\x04R\asinceMs\"\x87\x06\n" +
 	"\rProcessRecord\x12D\n" +
 	"\fregistration\x18\x01 \x01(\v2 .holdfast.v1.ProcessRegistrationR\fregistration\x12+\n" +
 	"\x11registration_hash\x18\x02 \x01(\tR\x10registrationHash\x12\"\n" +
@@ -3967,7 +3997,8 @@ const file_holdfast_v1_process_proto_rawDesc = "" +
 	"\fheld_back_by\x18\x0e \x03(\tR\n" +
 	"heldBackBy\x124\n" +
 	"\n" +
-	"past_lives\x18\x0f \x03(\v2\x15.holdfast.v1.PastLifeR\tpastLives\"\xcd\x02\n" +
+	"past_lives\x18\x0f \x03(\v2\x15.holdfast.v1.PastLifeR\tpastLives\x129\n" +
+	"\vdescendants\x18\x10 \x01(\v2\x17.holdfast.v1.TreeCountsR\vdescendants\"\xcd\x02\n" +
 	"\bPastLife\x12\x12\n" +
 	"\x04life\x18\x01 \x01(\x04R\x04life\x12/\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x19.holdfast.v1.ProcessStateR\x05state\x12\x12\n" +
@@ -3981,7 +4012,7 @@ const file_holdfast_v1_process_proto_rawDesc = "" +
 	"\vkept_events\x18\n" +
 	" \x01(\x04R\n" +
 	"keptEvents\x12\x14\n" +
-	"\x05epoch\x18\v \x01(\x04R\x05epoch\"\x8b\x04\n" +
+	"\x05epoch\x18\v \x01(\x04R\x05epoch\"\xa1\x04\n" +
 	"\x11ProcessListFilter\x12#\n" +
 	"\n" +
 	"definition\x18\x01 \x01(\fH\x00R\n" +
@@ -3999,7 +4030,8 @@ const file_holdfast_v1_process_proto_rawDesc = "" +
 	"\x0eended_since_ms\x18\v \x01(\x04R\fendedSinceMs\x12$\n" +
 	"\x0eended_until_ms\x18\f \x01(\x04R\fendedUntilMs\x12\x14\n" +
 	"\x05stuck\x18\r \x01(\bR\x05stuck\x12\x12\n" +
-	"\x04code\x18\x0e \x01(\tR\x04codeB\r\n" +
+	"\x04code\x18\x0e \x01(\tR\x04code\x12\x14\n" +
+	"\x05roots\x18\x0f \x01(\bR\x05rootsB\r\n" +
 	"\v_definitionB\n" +
 	"\n" +
 	"\b_waiting\"\x81\x02\n" +
@@ -4147,10 +4179,12 @@ var file_holdfast_v1_process_proto_goTypes = []any{
 	(*ProcessAwaitOutput_Abandoned)(nil), // 53: holdfast.v1.ProcessAwaitOutput.Abandoned
 	(*ProcessPolicy)(nil),                // 54: holdfast.v1.ProcessPolicy
 	(*Moment)(nil),                       // 55: holdfast.v1.Moment
-	(*LeaseOwnerIdentity)(nil),           // 56: holdfast.v1.LeaseOwnerIdentity
-	(*ProcessRuns)(nil),                  // 57: holdfast.v1.ProcessRuns
-	(*Author)(nil),                       // 58: holdfast.v1.Author
-	(*Label)(nil),                        // 59: holdfast.v1.Label
+	(*ParentLink)(nil),                   // 56: holdfast.v1.ParentLink
+	(*LeaseOwnerIdentity)(nil),           // 57: holdfast.v1.LeaseOwnerIdentity
+	(*ProcessRuns)(nil),                  // 58: holdfast.v1.ProcessRuns
+	(*TreeCounts)(nil),                   // 59: holdfast.v1.TreeCounts
+	(*Author)(nil),                       // 60: holdfast.v1.Author
+	(*Label)(nil),                        // 61: holdfast.v1.Label
 }
 var file_holdfast_v1_process_proto_depIdxs = []int32{
 	37, // 0: holdfast.v1.CausalRef.turn:type_name -> holdfast.v1.CausalRef.Turn
@@ -4188,39 +4222,41 @@ var file_holdfast_v1_process_proto_depIdxs = []int32{
 	2,  // 32: holdfast.v1.ProcessRegistration.fencing:type_name -> holdfast.v1.FencingMode
 	54, // 33: holdfast.v1.ProcessRegistration.policy:type_name -> holdfast.v1.ProcessPolicy
 	55, // 34: holdfast.v1.ProcessRegistration.not_before:type_name -> holdfast.v1.Moment
-	50, // 35: holdfast.v1.ProcessAwaitOutput.success:type_name -> holdfast.v1.ProcessAwaitOutput.Success
-	51, // 36: holdfast.v1.ProcessAwaitOutput.failure:type_name -> holdfast.v1.ProcessAwaitOutput.Failure
-	52, // 37: holdfast.v1.ProcessAwaitOutput.cancelled:type_name -> holdfast.v1.ProcessAwaitOutput.Cancelled
-	53, // 38: holdfast.v1.ProcessAwaitOutput.abandoned:type_name -> holdfast.v1.ProcessAwaitOutput.Abandoned
-	4,  // 39: holdfast.v1.AbandonEvidence.writer:type_name -> holdfast.v1.AbandonWriter
-	56, // 40: holdfast.v1.AbandonEvidence.owner:type_name -> holdfast.v1.LeaseOwnerIdentity
-	1,  // 41: holdfast.v1.ProcessStatus.state:type_name -> holdfast.v1.ProcessState
-	22, // 42: holdfast.v1.ProcessStatus.await_output:type_name -> holdfast.v1.ProcessAwaitOutput
-	56, // 43: holdfast.v1.ProcessStarted.owner:type_name -> holdfast.v1.LeaseOwnerIdentity
-	5,  // 44: holdfast.v1.WaitState.kind:type_name -> holdfast.v1.WaitKind
-	21, // 45: holdfast.v1.ProcessRecord.registration:type_name -> holdfast.v1.ProcessRegistration
-	27, // 46: holdfast.v1.ProcessRecord.external_ref:type_name -> holdfast.v1.ProcessExternalRef
-	25, // 47: holdfast.v1.ProcessRecord.first_started:type_name -> holdfast.v1.ProcessStarted
-	26, // 48: holdfast.v1.ProcessRecord.abandon_request:type_name -> holdfast.v1.AbandonRequest
-	28, // 49: holdfast.v1.ProcessRecord.wait:type_name -> holdfast.v1.WaitState
-	24, // 50: holdfast.v1.ProcessRecord.status:type_name -> holdfast.v1.ProcessStatus
-	57, // 51: holdfast.v1.ProcessRecord.runs:type_name -> holdfast.v1.ProcessRuns
-	30, // 52: holdfast.v1.ProcessRecord.past_lives:type_name -> holdfast.v1.PastLife
-	1,  // 53: holdfast.v1.PastLife.state:type_name -> holdfast.v1.ProcessState
-	58, // 54: holdfast.v1.PastLife.by:type_name -> holdfast.v1.Author
-	6,  // 55: holdfast.v1.ProcessListFilter.status:type_name -> holdfast.v1.StatusFilter
-	59, // 56: holdfast.v1.ProcessListFilter.labels:type_name -> holdfast.v1.Label
-	34, // 57: holdfast.v1.ProcessHandleGrant.descriptor:type_name -> holdfast.v1.ProcessHandleDescriptor
-	35, // 58: holdfast.v1.ProcessHandleGrantEntry.grant:type_name -> holdfast.v1.ProcessHandleGrant
-	29, // 59: holdfast.v1.ProcessHandleGrantEntry.record:type_name -> holdfast.v1.ProcessRecord
-	15, // 60: holdfast.v1.Selector.Template.fields:type_name -> holdfast.v1.TemplateField
-	3,  // 61: holdfast.v1.ProcessAwaitOutput.Failure.class:type_name -> holdfast.v1.FailureClass
-	23, // 62: holdfast.v1.ProcessAwaitOutput.Abandoned.evidence:type_name -> holdfast.v1.AbandonEvidence
-	63, // [63:63] is the sub-list for method output_type
-	63, // [63:63] is the sub-list for method input_type
-	63, // [63:63] is the sub-list for extension type_name
-	63, // [63:63] is the sub-list for extension extendee
-	0,  // [0:63] is the sub-list for field type_name
+	56, // 35: holdfast.v1.ProcessRegistration.parent:type_name -> holdfast.v1.ParentLink
+	50, // 36: holdfast.v1.ProcessAwaitOutput.success:type_name -> holdfast.v1.ProcessAwaitOutput.Success
+	51, // 37: holdfast.v1.ProcessAwaitOutput.failure:type_name -> holdfast.v1.ProcessAwaitOutput.Failure
+	52, // 38: holdfast.v1.ProcessAwaitOutput.cancelled:type_name -> holdfast.v1.ProcessAwaitOutput.Cancelled
+	53, // 39: holdfast.v1.ProcessAwaitOutput.abandoned:type_name -> holdfast.v1.ProcessAwaitOutput.Abandoned
+	4,  // 40: holdfast.v1.AbandonEvidence.writer:type_name -> holdfast.v1.AbandonWriter
+	57, // 41: holdfast.v1.AbandonEvidence.owner:type_name -> holdfast.v1.LeaseOwnerIdentity
+	1,  // 42: holdfast.v1.ProcessStatus.state:type_name -> holdfast.v1.ProcessState
+	22, // 43: holdfast.v1.ProcessStatus.await_output:type_name -> holdfast.v1.ProcessAwaitOutput
+	57, // 44: holdfast.v1.ProcessStarted.owner:type_name -> holdfast.v1.LeaseOwnerIdentity
+	5,  // 45: holdfast.v1.WaitState.kind:type_name -> holdfast.v1.WaitKind
+	21, // 46: holdfast.v1.ProcessRecord.registration:type_name -> holdfast.v1.ProcessRegistration
+	27, // 47: holdfast.v1.ProcessRecord.external_ref:type_name -> holdfast.v1.ProcessExternalRef
+	25, // 48: holdfast.v1.ProcessRecord.first_started:type_name -> holdfast.v1.ProcessStarted
+	26, // 49: holdfast.v1.ProcessRecord.abandon_request:type_name -> holdfast.v1.AbandonRequest
+	28, // 50: holdfast.v1.ProcessRecord.wait:type_name -> holdfast.v1.WaitState
+	24, // 51: holdfast.v1.ProcessRecord.status:type_name -> holdfast.v1.ProcessStatus
+	58, // 52: holdfast.v1.ProcessRecord.runs:type_name -> holdfast.v1.ProcessRuns
+	30, // 53: holdfast.v1.ProcessRecord.past_lives:type_name -> holdfast.v1.PastLife
+	59, // 54: holdfast.v1.ProcessRecord.descendants:type_name -> holdfast.v1.TreeCounts
+	1,  // 55: holdfast.v1.PastLife.state:type_name -> holdfast.v1.ProcessState
+	60, // 56: holdfast.v1.PastLife.by:type_name -> holdfast.v1.Author
+	6,  // 57: holdfast.v1.ProcessListFilter.status:type_name -> holdfast.v1.StatusFilter
+	61, // 58: holdfast.v1.ProcessListFilter.labels:type_name -> holdfast.v1.Label
+	34, // 59: holdfast.v1.ProcessHandleGrant.descriptor:type_name -> holdfast.v1.ProcessHandleDescriptor
+	35, // 60: holdfast.v1.ProcessHandleGrantEntry.grant:type_name -> holdfast.v1.ProcessHandleGrant
+	29, // 61: holdfast.v1.ProcessHandleGrantEntry.record:type_name -> holdfast.v1.ProcessRecord
+	15, // 62: holdfast.v1.Selector.Template.fields:type_name -> holdfast.v1.TemplateField
+	3,  // 63: holdfast.v1.ProcessAwaitOutput.Failure.class:type_name -> holdfast.v1.FailureClass
+	23, // 64: holdfast.v1.ProcessAwaitOutput.Abandoned.evidence:type_name -> holdfast.v1.AbandonEvidence
+	65, // [65:65] is the sub-list for method output_type
+	65, // [65:65] is the sub-list for method input_type
+	65, // [65:65] is the sub-list for extension type_name
+	65, // [65:65] is the sub-list for extension extendee
+	0,  // [0:65] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_v1_process_proto_init() }

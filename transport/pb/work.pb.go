@@ -35,7 +35,10 @@ type ProcessPolicy struct {
 	// The timeout of the whole process, counted from its registration.
 	TotalMs uint64 `protobuf:"varint,5,opt,name=total_ms,json=totalMs,proto3" json:"total_ms,omitempty"`
 	// Sorted by key.
-	Labels        []*Label `protobuf:"bytes,6,rep,name=labels,proto3" json:"labels,omitempty"`
+	Labels []*Label `protobuf:"bytes,6,rep,name=labels,proto3" json:"labels,omitempty"`
+	// How long a started process may clean up after a cancel request, which then makes it ready
+	// instead of finishing it.
+	CleanupMs     uint64 `protobuf:"varint,7,opt,name=cleanup_ms,json=cleanupMs,proto3" json:"cleanup_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -110,6 +113,13 @@ func (x *ProcessPolicy) GetLabels() []*Label {
 		return x.Labels
 	}
 	return nil
+}
+
+func (x *ProcessPolicy) GetCleanupMs() uint64 {
+	if x != nil {
+		return x.CleanupMs
+	}
+	return 0
 }
 
 // Backoff is the exponential backoff between failed attempts.
@@ -362,7 +372,9 @@ type Parking struct {
 	AfterSequence uint64  `protobuf:"varint,2,opt,name=after_sequence,json=afterSequence,proto3" json:"after_sequence,omitempty"`
 	Until         *Moment `protobuf:"bytes,3,opt,name=until,proto3" json:"until,omitempty"`
 	// Wait for this process to finish.
-	ProcessId     string `protobuf:"bytes,4,opt,name=process_id,json=processId,proto3" json:"process_id,omitempty"`
+	ProcessId string `protobuf:"bytes,4,opt,name=process_id,json=processId,proto3" json:"process_id,omitempty"`
+	// At most 256 conditions, on at most 20,000 processes in all.
+	Children      []*ChildWait `protobuf:"bytes,5,rep,name=children,proto3" json:"children,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -425,6 +437,13 @@ func (x *Parking) GetProcessId() string {
 	return ""
 }
 
+func (x *Parking) GetChildren() []*ChildWait {
+	if x != nil {
+		return x.Children
+	}
+	return nil
+}
+
 // ProcessRuns is the execution history of a process.
 type ProcessRuns struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -442,7 +461,12 @@ type ProcessRuns struct {
 	FailingSteps []*StepFailure `protobuf:"bytes,7,rep,name=failing_steps,json=failingSteps,proto3" json:"failing_steps,omitempty"`
 	// The last 4 warnings that workers recorded for the job, the newest last.
 	// Needs format 3.
-	Warnings      []string `protobuf:"bytes,8,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	Warnings []string `protobuf:"bytes,8,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	// Set by a cancel request that did not finish the process at once, came from its parent, or was
+	// forced.
+	Cancellation *Cancellation `protobuf:"bytes,9,opt,name=cancellation,proto3" json:"cancellation,omitempty"`
+	// The job that caused this process has recorded its failure.
+	FailureRead   bool `protobuf:"varint,10,opt,name=failure_read,json=failureRead,proto3" json:"failure_read,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -531,6 +555,20 @@ func (x *ProcessRuns) GetWarnings() []string {
 		return x.Warnings
 	}
 	return nil
+}
+
+func (x *ProcessRuns) GetCancellation() *Cancellation {
+	if x != nil {
+		return x.Cancellation
+	}
+	return nil
+}
+
+func (x *ProcessRuns) GetFailureRead() bool {
+	if x != nil {
+		return x.FailureRead
+	}
+	return false
 }
 
 // StepFailure is the latest failed attempt of a step that will be retried.
@@ -910,11 +948,309 @@ func (x *Pause) GetReason() string {
 	return ""
 }
 
+// ParentLink makes a process a child. Unless it is detached, it is canceled when its parent is
+// canceled or finishes, and deleted only together with the root of its tree.
+type ParentLink struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// What the parent calls the child.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// The child is the root of a tree of its own.
+	Detached bool `protobuf:"varint,2,opt,name=detached,proto3" json:"detached,omitempty"`
+	// The parent started the child in response to its own cancellation, so it is canceled only when
+	// the parent finishes.
+	Cleanup bool `protobuf:"varint,3,opt,name=cleanup,proto3" json:"cleanup,omitempty"`
+	// The parent's first generation, and the number of ancestors in the child's tree. The registry
+	// sets both.
+	Life          uint64 `protobuf:"varint,4,opt,name=life,proto3" json:"life,omitempty"`
+	Depth         uint64 `protobuf:"varint,5,opt,name=depth,proto3" json:"depth,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ParentLink) Reset() {
+	*x = ParentLink{}
+	mi := &file_holdfast_v1_work_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ParentLink) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ParentLink) ProtoMessage() {}
+
+func (x *ParentLink) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_work_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ParentLink.ProtoReflect.Descriptor instead.
+func (*ParentLink) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *ParentLink) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *ParentLink) GetDetached() bool {
+	if x != nil {
+		return x.Detached
+	}
+	return false
+}
+
+func (x *ParentLink) GetCleanup() bool {
+	if x != nil {
+		return x.Cleanup
+	}
+	return false
+}
+
+func (x *ParentLink) GetLife() uint64 {
+	if x != nil {
+		return x.Life
+	}
+	return 0
+}
+
+func (x *ParentLink) GetDepth() uint64 {
+	if x != nil {
+		return x.Depth
+	}
+	return 0
+}
+
+// ChildWait is a condition on processes that the waiting process has caused. By default it is met
+// when all of them have finished.
+type ChildWait struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// In ascending order, without duplicates.
+	ProcessIds []string `protobuf:"bytes,1,rep,name=process_ids,json=processIds,proto3" json:"process_ids,omitempty"`
+	// Met as soon as one has finished.
+	Any bool `protobuf:"varint,2,opt,name=any,proto3" json:"any,omitempty"`
+	// Met as soon as one has finished without success.
+	FailFast      bool `protobuf:"varint,3,opt,name=fail_fast,json=failFast,proto3" json:"fail_fast,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ChildWait) Reset() {
+	*x = ChildWait{}
+	mi := &file_holdfast_v1_work_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ChildWait) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ChildWait) ProtoMessage() {}
+
+func (x *ChildWait) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_work_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ChildWait.ProtoReflect.Descriptor instead.
+func (*ChildWait) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *ChildWait) GetProcessIds() []string {
+	if x != nil {
+		return x.ProcessIds
+	}
+	return nil
+}
+
+func (x *ChildWait) GetAny() bool {
+	if x != nil {
+		return x.Any
+	}
+	return false
+}
+
+func (x *ChildWait) GetFailFast() bool {
+	if x != nil {
+		return x.FailFast
+	}
+	return false
+}
+
+// Cancellation records that a process was asked to stop.
+type Cancellation struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The time and the reason, truncated to 256 bytes, of the first request.
+	AtMs   uint64 `protobuf:"varint,1,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`
+	Reason string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
+	// The registry made the first request, because the parent was canceled or had finished.
+	ByParent bool `protobuf:"varint,3,opt,name=by_parent,json=byParent,proto3" json:"by_parent,omitempty"`
+	// A forced request, for the process or an ancestor, finished it.
+	Forced        bool `protobuf:"varint,4,opt,name=forced,proto3" json:"forced,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Cancellation) Reset() {
+	*x = Cancellation{}
+	mi := &file_holdfast_v1_work_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Cancellation) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Cancellation) ProtoMessage() {}
+
+func (x *Cancellation) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_work_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Cancellation.ProtoReflect.Descriptor instead.
+func (*Cancellation) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *Cancellation) GetAtMs() uint64 {
+	if x != nil {
+		return x.AtMs
+	}
+	return 0
+}
+
+func (x *Cancellation) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *Cancellation) GetByParent() bool {
+	if x != nil {
+		return x.ByParent
+	}
+	return false
+}
+
+func (x *Cancellation) GetForced() bool {
+	if x != nil {
+		return x.Forced
+	}
+	return false
+}
+
+// TreeCounts counts the attached descendants of a process by state.
+type TreeCounts struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Running       uint64                 `protobuf:"varint,1,opt,name=running,proto3" json:"running,omitempty"`
+	Completed     uint64                 `protobuf:"varint,2,opt,name=completed,proto3" json:"completed,omitempty"`
+	Failed        uint64                 `protobuf:"varint,3,opt,name=failed,proto3" json:"failed,omitempty"`
+	Cancelled     uint64                 `protobuf:"varint,4,opt,name=cancelled,proto3" json:"cancelled,omitempty"`
+	Abandoned     uint64                 `protobuf:"varint,5,opt,name=abandoned,proto3" json:"abandoned,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TreeCounts) Reset() {
+	*x = TreeCounts{}
+	mi := &file_holdfast_v1_work_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TreeCounts) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TreeCounts) ProtoMessage() {}
+
+func (x *TreeCounts) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_work_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TreeCounts.ProtoReflect.Descriptor instead.
+func (*TreeCounts) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *TreeCounts) GetRunning() uint64 {
+	if x != nil {
+		return x.Running
+	}
+	return 0
+}
+
+func (x *TreeCounts) GetCompleted() uint64 {
+	if x != nil {
+		return x.Completed
+	}
+	return 0
+}
+
+func (x *TreeCounts) GetFailed() uint64 {
+	if x != nil {
+		return x.Failed
+	}
+	return 0
+}
+
+func (x *TreeCounts) GetCancelled() uint64 {
+	if x != nil {
+		return x.Cancelled
+	}
+	return 0
+}
+
+func (x *TreeCounts) GetAbandoned() uint64 {
+	if x != nil {
+		return x.Abandoned
+	}
+	return 0
+}
+
 var File_holdfast_v1_work_proto protoreflect.FileDescriptor
 
 const file_holdfast_v1_work_proto_rawDesc = "" +
 	"\n" +
-	"\x16holdfast/v1/work.proto\x12\vholdfast.v1\x1a\x17holdfast/v1/lease.proto\"\xe4\x01\n" +
+	"\x16holdfast/v1/work.proto\x12\vholdfast.v1\x1a\x17holdfast/v1/lease.proto\"\x83\x02\n" +
 	"\rProcessPolicy\x12\x1a\n" +
 	"\bpriority\x18\x01 \x01(\rR\bpriority\x12!\n" +
 	"\fmax_failures\x18\x02 \x01(\x04R\vmaxFailures\x12.\n" +
@@ -922,7 +1258,9 @@ const file_holdfast_v1_work_proto_rawDesc = "" +
 	"\n" +
 	"attempt_ms\x18\x04 \x01(\x04R\tattemptMs\x12\x19\n" +
 	"\btotal_ms\x18\x05 \x01(\x04R\atotalMs\x12*\n" +
-	"\x06labels\x18\x06 \x03(\v2\x12.holdfast.v1.LabelR\x06labels\"j\n" +
+	"\x06labels\x18\x06 \x03(\v2\x12.holdfast.v1.LabelR\x06labels\x12\x1d\n" +
+	"\n" +
+	"cleanup_ms\x18\a \x01(\x04R\tcleanupMs\"j\n" +
 	"\aBackoff\x12\x19\n" +
 	"\bfirst_ms\x18\x01 \x01(\x04R\afirstMs\x12%\n" +
 	"\x0efactor_percent\x18\x02 \x01(\x04R\rfactorPercent\x12\x1d\n" +
@@ -939,14 +1277,15 @@ const file_holdfast_v1_work_proto_rawDesc = "" +
 	"\x04code\x18\x01 \x01(\tR\x04code\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12\x13\n" +
 	"\x05at_ms\x18\x03 \x01(\x04R\x04atMs\x125\n" +
-	"\x05owner\x18\x04 \x01(\v2\x1f.holdfast.v1.LeaseOwnerIdentityR\x05owner\"\x9b\x01\n" +
+	"\x05owner\x18\x04 \x01(\v2\x1f.holdfast.v1.LeaseOwnerIdentityR\x05owner\"\xcf\x01\n" +
 	"\aParking\x12\x1f\n" +
 	"\vevent_types\x18\x01 \x03(\tR\n" +
 	"eventTypes\x12%\n" +
 	"\x0eafter_sequence\x18\x02 \x01(\x04R\rafterSequence\x12)\n" +
 	"\x05until\x18\x03 \x01(\v2\x13.holdfast.v1.MomentR\x05until\x12\x1d\n" +
 	"\n" +
-	"process_id\x18\x04 \x01(\tR\tprocessId\"\xe7\x02\n" +
+	"process_id\x18\x04 \x01(\tR\tprocessId\x122\n" +
+	"\bchildren\x18\x05 \x03(\v2\x16.holdfast.v1.ChildWaitR\bchildren\"\xc9\x03\n" +
 	"\vProcessRuns\x12\x1a\n" +
 	"\battempts\x18\x01 \x01(\x04R\battempts\x12\x1a\n" +
 	"\bfailures\x18\x02 \x01(\x04R\bfailures\x12:\n" +
@@ -956,7 +1295,10 @@ const file_holdfast_v1_work_proto_rawDesc = "" +
 	"\vpast_leases\x18\x06 \x03(\v2\x16.holdfast.v1.PastLeaseR\n" +
 	"pastLeases\x12=\n" +
 	"\rfailing_steps\x18\a \x03(\v2\x18.holdfast.v1.StepFailureR\ffailingSteps\x12\x1a\n" +
-	"\bwarnings\x18\b \x03(\tR\bwarnings\"\x80\x01\n" +
+	"\bwarnings\x18\b \x03(\tR\bwarnings\x12=\n" +
+	"\fcancellation\x18\t \x01(\v2\x19.holdfast.v1.CancellationR\fcancellation\x12!\n" +
+	"\ffailure_read\x18\n" +
+	" \x01(\bR\vfailureRead\"\x80\x01\n" +
 	"\vStepFailure\x12\x12\n" +
 	"\x04step\x18\x01 \x01(\tR\x04step\x12\x12\n" +
 	"\x04code\x18\x02 \x01(\tR\x04code\x12\x18\n" +
@@ -986,7 +1328,31 @@ const file_holdfast_v1_work_proto_rawDesc = "" +
 	"\x05Pause\x12#\n" +
 	"\x02by\x18\x01 \x01(\v2\x13.holdfast.v1.AuthorR\x02by\x12\x13\n" +
 	"\x05at_ms\x18\x02 \x01(\x04R\x04atMs\x12\x16\n" +
-	"\x06reason\x18\x03 \x01(\tR\x06reasonB7Z5github.com/holdfast-registry/holdfast/transport/pb;pbb\x06proto3"
+	"\x06reason\x18\x03 \x01(\tR\x06reason\"\x80\x01\n" +
+	"\n" +
+	"ParentLink\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
+	"\bdetached\x18\x02 \x01(\bR\bdetached\x12\x18\n" +
+	"\acleanup\x18\x03 \x01(\bR\acleanup\x12\x12\n" +
+	"\x04life\x18\x04 \x01(\x04R\x04life\x12\x14\n" +
+	"\x05depth\x18\x05 \x01(\x04R\x05depth\"[\n" +
+	"\tChildWait\x12\x1f\n" +
+	"\vprocess_ids\x18\x01 \x03(\tR\n" +
+	"processIds\x12\x10\n" +
+	"\x03any\x18\x02 \x01(\bR\x03any\x12\x1b\n" +
+	"\tfail_fast\x18\x03 \x01(\bR\bfailFast\"p\n" +
+	"\fCancellation\x12\x13\n" +
+	"\x05at_ms\x18\x01 \x01(\x04R\x04atMs\x12\x16\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x1b\n" +
+	"\tby_parent\x18\x03 \x01(\bR\bbyParent\x12\x16\n" +
+	"\x06forced\x18\x04 \x01(\bR\x06forced\"\x98\x01\n" +
+	"\n" +
+	"TreeCounts\x12\x18\n" +
+	"\arunning\x18\x01 \x01(\x04R\arunning\x12\x1c\n" +
+	"\tcompleted\x18\x02 \x01(\x04R\tcompleted\x12\x16\n" +
+	"\x06failed\x18\x03 \x01(\x04R\x06failed\x12\x1c\n" +
+	"\tcancelled\x18\x04 \x01(\x04R\tcancelled\x12\x1c\n" +
+	"\tabandoned\x18\x05 \x01(\x04R\tabandonedB7Z5github.com/holdfast-registry/holdfast/transport/pb;pbb\x06proto3"
 
 var (
 	file_holdfast_v1_work_proto_rawDescOnce sync.Once
@@ -1000,7 +1366,7 @@ func file_holdfast_v1_work_proto_rawDescGZIP() []byte {
 	return file_holdfast_v1_work_proto_rawDescData
 }
 
-var file_holdfast_v1_work_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
+var file_holdfast_v1_work_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
 var file_holdfast_v1_work_proto_goTypes = []any{
 	(*ProcessPolicy)(nil),      // 0: holdfast.v1.ProcessPolicy
 	(*Backoff)(nil),            // 1: holdfast.v1.Backoff
@@ -1014,23 +1380,29 @@ var file_holdfast_v1_work_proto_goTypes = []any{
 	(*WorkCount)(nil),          // 9: holdfast.v1.WorkCount
 	(*Author)(nil),             // 10: holdfast.v1.Author
 	(*Pause)(nil),              // 11: holdfast.v1.Pause
-	(*LeaseOwnerIdentity)(nil), // 12: holdfast.v1.LeaseOwnerIdentity
+	(*ParentLink)(nil),         // 12: holdfast.v1.ParentLink
+	(*ChildWait)(nil),          // 13: holdfast.v1.ChildWait
+	(*Cancellation)(nil),       // 14: holdfast.v1.Cancellation
+	(*TreeCounts)(nil),         // 15: holdfast.v1.TreeCounts
+	(*LeaseOwnerIdentity)(nil), // 16: holdfast.v1.LeaseOwnerIdentity
 }
 var file_holdfast_v1_work_proto_depIdxs = []int32{
 	1,  // 0: holdfast.v1.ProcessPolicy.backoff:type_name -> holdfast.v1.Backoff
 	2,  // 1: holdfast.v1.ProcessPolicy.labels:type_name -> holdfast.v1.Label
-	12, // 2: holdfast.v1.RunFailure.owner:type_name -> holdfast.v1.LeaseOwnerIdentity
+	16, // 2: holdfast.v1.RunFailure.owner:type_name -> holdfast.v1.LeaseOwnerIdentity
 	3,  // 3: holdfast.v1.Parking.until:type_name -> holdfast.v1.Moment
-	4,  // 4: holdfast.v1.ProcessRuns.last_failure:type_name -> holdfast.v1.RunFailure
-	5,  // 5: holdfast.v1.ProcessRuns.parked:type_name -> holdfast.v1.Parking
-	8,  // 6: holdfast.v1.ProcessRuns.past_leases:type_name -> holdfast.v1.PastLease
-	7,  // 7: holdfast.v1.ProcessRuns.failing_steps:type_name -> holdfast.v1.StepFailure
-	10, // 8: holdfast.v1.Pause.by:type_name -> holdfast.v1.Author
-	9,  // [9:9] is the sub-list for method output_type
-	9,  // [9:9] is the sub-list for method input_type
-	9,  // [9:9] is the sub-list for extension type_name
-	9,  // [9:9] is the sub-list for extension extendee
-	0,  // [0:9] is the sub-list for field type_name
+	13, // 4: holdfast.v1.Parking.children:type_name -> holdfast.v1.ChildWait
+	4,  // 5: holdfast.v1.ProcessRuns.last_failure:type_name -> holdfast.v1.RunFailure
+	5,  // 6: holdfast.v1.ProcessRuns.parked:type_name -> holdfast.v1.Parking
+	8,  // 7: holdfast.v1.ProcessRuns.past_leases:type_name -> holdfast.v1.PastLease
+	7,  // 8: holdfast.v1.ProcessRuns.failing_steps:type_name -> holdfast.v1.StepFailure
+	14, // 9: holdfast.v1.ProcessRuns.cancellation:type_name -> holdfast.v1.Cancellation
+	10, // 10: holdfast.v1.Pause.by:type_name -> holdfast.v1.Author
+	11, // [11:11] is the sub-list for method output_type
+	11, // [11:11] is the sub-list for method input_type
+	11, // [11:11] is the sub-list for extension type_name
+	11, // [11:11] is the sub-list for extension extendee
+	0,  // [0:11] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_v1_work_proto_init() }
@@ -1045,7 +1417,7 @@ func file_holdfast_v1_work_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_v1_work_proto_rawDesc), len(file_holdfast_v1_work_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   12,
+			NumMessages:   16,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

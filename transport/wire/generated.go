@@ -420,6 +420,37 @@ func (d *decoder) bulkSpec(m *pb.BulkSpec) registry.BulkSpec {
 	}
 }
 
+func CancellationToPB(in registry.Cancellation) *pb.Cancellation { return cancellationToPB(&in) }
+
+func CancellationFromPB(m *pb.Cancellation) (registry.Cancellation, error) {
+	return decode(m, "cancellation", (*decoder).cancellation)
+}
+
+func cancellationToPB(in *registry.Cancellation) *pb.Cancellation {
+	out := new(pb.Cancellation)
+	fillCancellation(out, in)
+	return out
+}
+
+func fillCancellation(out *pb.Cancellation, in *registry.Cancellation) {
+	out.AtMs = in.AtMs
+	out.Reason = in.Reason
+	out.ByParent = in.ByParent
+	out.Forced = in.Forced
+}
+
+func (d *decoder) cancellation(m *pb.Cancellation) registry.Cancellation {
+	if m == nil {
+		return registry.Cancellation{}
+	}
+	return registry.Cancellation{
+		AtMs:     m.AtMs,
+		Reason:   m.Reason,
+		ByParent: m.ByParent,
+		Forced:   m.Forced,
+	}
+}
+
 func CausalRefToPB(in registry.CausalRef) *pb.CausalRef { return causalRefToPB(&in) }
 
 func CausalRefFromPB(m *pb.CausalRef) (registry.CausalRef, error) {
@@ -435,6 +466,35 @@ func (d *decoder) changeCursor(m *pb.ChangeCursor) registry.ChangeCursor {
 	return registry.ChangeCursor{
 		ClusterID: m.ClusterId,
 		Revision:  m.Revision,
+	}
+}
+
+func ChildWaitToPB(in registry.ChildWait) *pb.ChildWait { return childWaitToPB(&in) }
+
+func ChildWaitFromPB(m *pb.ChildWait) (registry.ChildWait, error) {
+	return decode(m, "childWait", (*decoder).childWait)
+}
+
+func childWaitToPB(in *registry.ChildWait) *pb.ChildWait {
+	out := new(pb.ChildWait)
+	fillChildWait(out, in)
+	return out
+}
+
+func fillChildWait(out *pb.ChildWait, in *registry.ChildWait) {
+	out.ProcessIds = in.ProcessIDs
+	out.Any = in.Any
+	out.FailFast = in.FailFast
+}
+
+func (d *decoder) childWait(m *pb.ChildWait) registry.ChildWait {
+	if m == nil {
+		return registry.ChildWait{}
+	}
+	return registry.ChildWait{
+		ProcessIDs: m.ProcessIds,
+		Any:        m.Any,
+		FailFast:   m.FailFast,
 	}
 }
 
@@ -1430,6 +1490,39 @@ func (d *decoder) pageRequest(m *pb.PageRequest) registry.PageRequest {
 	}
 }
 
+func ParentLinkToPB(in registry.ParentLink) *pb.ParentLink { return parentLinkToPB(&in) }
+
+func ParentLinkFromPB(m *pb.ParentLink) (registry.ParentLink, error) {
+	return decode(m, "parentLink", (*decoder).parentLink)
+}
+
+func parentLinkToPB(in *registry.ParentLink) *pb.ParentLink {
+	out := new(pb.ParentLink)
+	fillParentLink(out, in)
+	return out
+}
+
+func fillParentLink(out *pb.ParentLink, in *registry.ParentLink) {
+	out.Name = in.Name
+	out.Detached = in.Detached
+	out.Cleanup = in.Cleanup
+	out.Life = in.Life
+	out.Depth = in.Depth
+}
+
+func (d *decoder) parentLink(m *pb.ParentLink) registry.ParentLink {
+	if m == nil {
+		return registry.ParentLink{}
+	}
+	return registry.ParentLink{
+		Name:     m.Name,
+		Detached: m.Detached,
+		Cleanup:  m.Cleanup,
+		Life:     m.Life,
+		Depth:    m.Depth,
+	}
+}
+
 func ParkingToPB(in registry.Parking) *pb.Parking { return parkingToPB(&in) }
 
 func ParkingFromPB(m *pb.Parking) (registry.Parking, error) {
@@ -1449,6 +1542,7 @@ func fillParking(out *pb.Parking, in *registry.Parking) {
 		out.Until = momentToPB(&in.Until)
 	}
 	out.ProcessId = in.ProcessID
+	out.Children = rows(in.Children, fillChildWait)
 }
 
 func (d *decoder) parking(m *pb.Parking) registry.Parking {
@@ -1460,6 +1554,7 @@ func (d *decoder) parking(m *pb.Parking) registry.Parking {
 		AfterSequence: m.AfterSequence,
 		Until:         nested(d, m.Until, "until", (*decoder).moment),
 		ProcessID:     m.ProcessId,
+		Children:      list(d, m.Children, "children", (*decoder).childWait),
 	}
 }
 
@@ -2034,6 +2129,7 @@ func fillProcessListFilter(out *pb.ProcessListFilter, in *registry.ProcessListFi
 	out.EndedUntilMs = in.EndedUntilMs
 	out.Stuck = in.Stuck
 	out.Code = in.Code
+	out.Roots = in.Roots
 }
 
 func (d *decoder) processListFilter(m *pb.ProcessListFilter) registry.ProcessListFilter {
@@ -2055,6 +2151,7 @@ func (d *decoder) processListFilter(m *pb.ProcessListFilter) registry.ProcessLis
 		EndedUntilMs:      m.EndedUntilMs,
 		Stuck:             m.Stuck,
 		Code:              m.Code,
+		Roots:             m.Roots,
 	}
 }
 
@@ -2079,6 +2176,7 @@ func fillProcessPolicy(out *pb.ProcessPolicy, in *registry.ProcessPolicy) {
 	out.AttemptMs = in.AttemptMs
 	out.TotalMs = in.TotalMs
 	out.Labels = rows(in.Labels, fillLabel)
+	out.CleanupMs = in.CleanupMs
 }
 
 func (d *decoder) processPolicy(m *pb.ProcessPolicy) registry.ProcessPolicy {
@@ -2092,6 +2190,7 @@ func (d *decoder) processPolicy(m *pb.ProcessPolicy) registry.ProcessPolicy {
 		AttemptMs:   m.AttemptMs,
 		TotalMs:     m.TotalMs,
 		Labels:      list(d, m.Labels, "labels", (*decoder).label),
+		CleanupMs:   m.CleanupMs,
 	}
 }
 
@@ -2177,11 +2276,12 @@ func fillProcessRecordFields(out *pb.ProcessRecord, in *registry.ProcessRecord) 
 	out.Status = processStatusToPB(&in.Status)
 	out.Life = in.Life
 	out.Revision = in.Revision
-	if in.Runs.Attempts != 0 || in.Runs.Failures != 0 || in.Runs.LastFailure != nil || in.Runs.NotBeforeMs != 0 || in.Runs.Parked != nil || in.Runs.PastLeases != nil || in.Runs.FailingSteps != nil || in.Runs.Warnings != nil {
+	if in.Runs.Attempts != 0 || in.Runs.Failures != 0 || in.Runs.LastFailure != nil || in.Runs.NotBeforeMs != 0 || in.Runs.Parked != nil || in.Runs.PastLeases != nil || in.Runs.FailingSteps != nil || in.Runs.Warnings != nil || in.Runs.Cancellation != nil || in.Runs.FailureRead {
 		out.Runs = processRunsToPB(&in.Runs)
 	}
 	out.EndedAtMs = in.EndedAtMs
 	out.HeldBackBy = in.HeldBackBy
+	out.Descendants = pointer(in.Descendants, treeCountsToPB)
 	out.PastLives = rows(in.PastLives, fillPastLife)
 }
 
@@ -2204,6 +2304,7 @@ func (d *decoder) processRecordFields(m *pb.ProcessRecord) registry.ProcessRecor
 		Runs:                nested(d, m.Runs, "runs", (*decoder).processRuns),
 		EndedAtMs:           m.EndedAtMs,
 		HeldBackBy:          m.HeldBackBy,
+		Descendants:         optional(d, m.Descendants, "descendants", (*decoder).treeCounts),
 		PastLives:           list(d, m.PastLives, "past_lives", (*decoder).pastLife),
 	}
 }
@@ -2232,13 +2333,14 @@ func fillProcessRegistration(out *pb.ProcessRegistration, in *registry.ProcessRe
 	out.EnvRef = in.EnvRef
 	out.WakeTarget = pointer(in.WakeTarget, sessionScopeToPB)
 	out.Fencing = pb.FencingMode(in.Fencing)
-	if in.Policy.Priority != 0 || in.Policy.MaxFailures != 0 || in.Policy.Backoff != (registry.Backoff{}) || in.Policy.AttemptMs != 0 || in.Policy.TotalMs != 0 || in.Policy.Labels != nil {
+	if in.Policy.Priority != 0 || in.Policy.MaxFailures != 0 || in.Policy.Backoff != (registry.Backoff{}) || in.Policy.AttemptMs != 0 || in.Policy.TotalMs != 0 || in.Policy.Labels != nil || in.Policy.CleanupMs != 0 {
 		out.Policy = processPolicyToPB(&in.Policy)
 	}
 	if in.NotBefore != (registry.Moment{}) {
 		out.NotBefore = momentToPB(&in.NotBefore)
 	}
 	out.LimitKeys = in.LimitKeys
+	out.Parent = pointer(in.Parent, parentLinkToPB)
 }
 
 func (d *decoder) processRegistration(m *pb.ProcessRegistration) registry.ProcessRegistration {
@@ -2258,6 +2360,7 @@ func (d *decoder) processRegistration(m *pb.ProcessRegistration) registry.Proces
 		Policy:      nested(d, m.Policy, "policy", (*decoder).processPolicy),
 		NotBefore:   nested(d, m.NotBefore, "not_before", (*decoder).moment),
 		LimitKeys:   m.LimitKeys,
+		Parent:      optional(d, m.Parent, "parent", (*decoder).parentLink),
 	}
 }
 
@@ -2282,6 +2385,8 @@ func fillProcessRuns(out *pb.ProcessRuns, in *registry.ProcessRuns) {
 	out.PastLeases = rows(in.PastLeases, fillPastLease)
 	out.FailingSteps = rows(in.FailingSteps, fillStepFailure)
 	out.Warnings = in.Warnings
+	out.Cancellation = pointer(in.Cancellation, cancellationToPB)
+	out.FailureRead = in.FailureRead
 }
 
 func (d *decoder) processRuns(m *pb.ProcessRuns) registry.ProcessRuns {
@@ -2297,6 +2402,8 @@ func (d *decoder) processRuns(m *pb.ProcessRuns) registry.ProcessRuns {
 		PastLeases:   list(d, m.PastLeases, "past_leases", (*decoder).pastLease),
 		FailingSteps: list(d, m.FailingSteps, "failing_steps", (*decoder).stepFailure),
 		Warnings:     m.Warnings,
+		Cancellation: optional(d, m.Cancellation, "cancellation", (*decoder).cancellation),
+		FailureRead:  m.FailureRead,
 	}
 }
 
@@ -2925,6 +3032,39 @@ func (d *decoder) token(m *pb.Token) registry.Token {
 		MadeBy:   m.MadeBy,
 		MadeWith: m.MadeWith,
 		MadeAtMs: m.MadeAtMs,
+	}
+}
+
+func TreeCountsToPB(in registry.TreeCounts) *pb.TreeCounts { return treeCountsToPB(&in) }
+
+func TreeCountsFromPB(m *pb.TreeCounts) (registry.TreeCounts, error) {
+	return decode(m, "treeCounts", (*decoder).treeCounts)
+}
+
+func treeCountsToPB(in *registry.TreeCounts) *pb.TreeCounts {
+	out := new(pb.TreeCounts)
+	fillTreeCounts(out, in)
+	return out
+}
+
+func fillTreeCounts(out *pb.TreeCounts, in *registry.TreeCounts) {
+	out.Running = in.Running
+	out.Completed = in.Completed
+	out.Failed = in.Failed
+	out.Cancelled = in.Cancelled
+	out.Abandoned = in.Abandoned
+}
+
+func (d *decoder) treeCounts(m *pb.TreeCounts) registry.TreeCounts {
+	if m == nil {
+		return registry.TreeCounts{}
+	}
+	return registry.TreeCounts{
+		Running:   m.Running,
+		Completed: m.Completed,
+		Failed:    m.Failed,
+		Cancelled: m.Cancelled,
+		Abandoned: m.Abandoned,
 	}
 }
 

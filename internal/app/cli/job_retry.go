@@ -63,6 +63,7 @@ which keeps the ID and the step results.`,
 // makes a new one unnecessary. Concurrent callers derive the same ID and so create only one copy.
 func nextRetry(ctx context.Context, s server, ended registry.ProcessRecord, another bool) (next registry.ProcessRegistration, earlier *registry.ProcessRecord, err error) {
 	next = ended.ProcessRegistration
+	next.Parent = nil // the copy is a root
 	next.NotBefore = registry.Moment{AtMs: ended.Runs.NotBeforeMs}
 	next.EventTypes = rules.DeclaredEventTypes(next.EventTypes)
 	next.Provenance.CausedBy = &registry.CausalRef{Kind: registry.CausalProcess, ProcessID: ended.ID}

@@ -36,6 +36,10 @@ type Plan struct {
 	// FailedChildren are the jobs whose failures are discarded. The failures of the Handled ones are
 	// kept: the handler ran a step afterwards, and may have done their work in another way.
 	FailedChildren, Handled []string
+	// Unread are the attached children without a recorded outcome. FailedSinceMs is when the first
+	// spawned child in FailedChildren finished, or 0.
+	Unread        []string
+	FailedSinceMs uint64
 
 	events []plannedEvent
 }
@@ -47,6 +51,8 @@ type Unsafe struct {
 	CauseKnown bool
 	// Later are the first steps that started after it.
 	Later []string
+	// LaterDeleted means that Later names a deleted child, which may or may not have started after it.
+	LaterDeleted bool
 }
 
 type plannedEvent struct {
@@ -57,7 +63,7 @@ type plannedEvent struct {
 }
 
 // Continue plans the next generation of a job that finished with an output.
-func Continue(events iter.Seq[*registry.ProcessEvent], output *registry.ProcessAwaitOutput, how registry.Continuation, nowMs uint64) *Plan {
+func Continue(events iter.Seq[*registry.ProcessEvent], output *registry.ProcessAwaitOutput, how registry.Continuation, nowMs uint64, children Children) *Plan {
 	p := new(Plan)
 	named := false
 	for event := range events {
@@ -86,7 +92,9 @@ func Continue(events iter.Seq[*registry.ProcessEvent], output *registry.ProcessA
 		p.events[cut+i].discarded = true
 	}
 	p.resetUnfinished(nowMs)
-	p.discardChildFailures(nowMs)
+	p.discardStaleGroups()
+	p.discardChildFailures(nowMs, children, how.From == "" && !how.Restart)
+	p.sortSpawned()
 	return p
 }
 
@@ -180,11 +188,12 @@ func (e *plannedEvent) after(outcomes map[Path]*plannedEvent) uint64 {
 	return 0
 }
 
-// startedAfter lists the steps that started after a failure and will not run again.
+// startedAfter lists the steps that started after a failure and will not run again, and the
+// children that were spawned after it.
 func (p *Plan) startedAfter(failure *plannedEvent, outcomes map[Path]*plannedEvent) []string {
 	return p.labels(func(event *plannedEvent) bool {
 		outcome := outcomes[event.Entry.Path]
-		return event.after(outcomes) >= failure.Sequence && (outcome == nil || !outcome.discarded)
+		return event.after(outcomes) >= failure.Sequence && (outcome == nil || !outcome.discarded || event.Entry.Kind == KindSpawn)
 	})
 }
 
@@ -229,35 +238,12 @@ func reopen(sent, closing *plannedEvent, nowMs uint64) {
 	}
 }
 
-// discardChildFailures discards the failures of children, and of a deprecated Ask, after which no
-// step is kept.
-func (p *Plan) discardChildFailures(nowMs uint64) {
-	stepFollows := false
-	for i := range slices.Backward(p.events) {
-		event := &p.events[i]
-		if kind := event.Entry.Kind; event.EventType != rules.EventStep || kind == KindRetry || kind == KindSkipped || kind == KindWarning {
-			continue
-		}
-		switch line := event.Entry.Describe(); {
-		case line.Kind != kindChild:
-			if !stepFollows && !event.discarded {
-				if stepFollows = true; line.Kind == kindSent {
-					reopen(event, p.closings()[line.Question], nowMs)
-				}
-			}
-		case line.Error == nil:
-		case stepFollows:
-			p.Handled = append(p.Handled, line.Name)
-		default:
-			p.FailedChildren, event.discarded = append(p.FailedChildren, line.Name), true
-		}
-	}
-}
-
 // label is the name that the handler gave to a step, wait or signal, or the type of another event.
-// It is empty for notes and for the further events of a deprecated question.
+// It is empty for notes, for groups and for the further events of a deprecated question.
 func (e *plannedEvent) label() string {
 	switch entry := e.Entry; {
+	case entry.Path.isGroup() && entry.named() && !entry.Failure():
+		return ""
 	case entry.named():
 		return entry.Path.String()
 	case entry.Kind == KindClosing || entry.place == keyNote || entry.Kind == KindCounted && strings.HasPrefix(entry.Name, rules.AskedStep):

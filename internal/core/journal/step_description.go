@@ -27,13 +27,18 @@ type Line struct {
 	Question uint64 `json:"question,omitempty"`
 	// Ordinal is that of the signal which a wait took.
 	Ordinal uint64 `json:"ordinal,omitempty"`
+	// Child is the ID of a job that was spawned or has failed.
+	Child string `json:"child,omitempty"`
 }
 
 // Describe returns the line for an entry.
 func (e *Entry) Describe() Line {
 	line := Line{
 		Kind: e.Kind, Name: cmp.Or(e.Path.String(), e.Signal), Value: e.Value, Error: e.Error,
-		Attempts: e.Attempts, Question: e.Question, Ordinal: e.Ordinal,
+		Attempts: e.Attempts, Question: e.Question, Ordinal: e.Ordinal, Child: e.Child,
+	}
+	if e.Path.isGroup() { // the hash means nothing to a reader
+		line.Name = line.Name[:strings.LastIndexByte(line.Name, ' ')]
 	}
 	switch e.Kind {
 	case KindRetry, KindTimer:
@@ -42,6 +47,8 @@ func (e *Entry) Describe() Line {
 		line.Value, line.Question = nil, e.Number()
 	case KindSignal:
 		line.Name = e.Name
+	case KindSelected:
+		line.Name = e.Winner.String()
 	case KindClosing:
 		if line.Kind, line.Value = "answer", e.Answer(); line.Value == nil {
 			line.Kind = "closed"

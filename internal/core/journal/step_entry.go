@@ -29,6 +29,9 @@ const (
 	KindQuestion    Kind = "question"
 	KindAnswered    Kind = "answered"
 	KindExpired     Kind = "expired"
+	KindSpawn       Kind = "spawn"
+	KindJoined      Kind = "joined"
+	KindSelected    Kind = "selected"
 	KindVersion     Kind = "version"
 	KindSkipped     Kind = "skipped"
 	KindWarning     Kind = "warning"
@@ -83,6 +86,12 @@ type Entry struct {
 	Signal   string `json:"signal,omitempty"`
 	Ordinal  uint64 `json:"ordinal,omitempty"`
 	Question uint64 `json:"question,omitempty"`
+	// Child is the ID of the job that was spawned or has failed, and EndedMs when it failed.
+	Child    string `json:"child,omitempty"`
+	JobKind  string `json:"job_kind,omitempty"`
+	Detached bool   `json:"detached,omitempty"`
+	EndedMs  uint64 `json:"ended_ms,omitempty"`
+	Winner   Path   `json:"winner,omitempty"`
 
 	// The remaining fields keep counted steps aligned. Spec 9.7.
 	Used       *Usage       `json:"used,omitempty"`
@@ -126,7 +135,7 @@ func (e *Entry) Request() (registry.ProcessEventAppendRequest, error) {
 		e.Name, key = rules.QuestionStep+e.Path.String(), fmt.Sprintf("%s%d:%s", keyQuestion, e.N, path)
 	case KindRetry:
 		e.Name, key = e.Path.String(), fmt.Sprintf("%s%d:%s", keyRetry, e.N, path)
-	case KindTimer, KindListen:
+	case KindTimer, KindListen, KindSpawn:
 		e.Name, key = e.Path.String(), keyStart+path
 	default:
 		e.Name, key = e.Path.String(), keyOutcome+path

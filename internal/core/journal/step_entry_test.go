@@ -119,10 +119,15 @@ func FuzzEntries(f *testing.F) {
 			r.Unreached()
 		}
 		for _, from := range []string{"", "x", FromEnd} {
-			plan := Continue(slices.Values(events), &registry.ProcessAwaitOutput{Raw: RawCauses([]Path{"x", "order"})}, registry.Continuation{From: from}, 1)
+			plan := Continue(slices.Values(events), &registry.ProcessAwaitOutput{Raw: RawCauses([]Path{"x", "order"})}, registry.Continuation{From: from}, 1, noChildren{})
 			if len(plan.Kept())+len(plan.Discarded()) == 0 {
 				t.Error("the plan has lost all events")
 			}
 		}
 	})
 }
+
+type noChildren struct{}
+
+func (noChildren) SubmittedAfter(AwaitedFailure) bool { return false }
+func (noChildren) Exists(string) bool                 { return false }

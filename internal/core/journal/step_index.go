@@ -21,6 +21,7 @@ type Journal struct {
 	lastFailure  *Entry
 	ranks        map[Path]int
 	lastSignalMs uint64
+	children     int
 }
 
 // numbered is the nth signal, success or round of a name.
@@ -56,6 +57,8 @@ func (j *Journal) Add(e *Entry) {
 		j.steps = append(j.steps, e)
 	}
 	switch {
+	case e.Kind == KindSpawn:
+		j.children++
 	case e.Kind == KindSignal:
 		j.signals[e.Name], j.lastSignalMs = append(j.signals[e.Name], e), e.AtMs
 		e.Ordinal = uint64(len(j.signals[e.Name]))
@@ -84,7 +87,10 @@ func (j *Journal) Outcome(path Path) *Entry {
 	return j.outcomes[path]
 }
 
-// Start returns the recorded start of a timer or signal wait, or nil.
+// Children returns how many children the job has spawned.
+func (j *Journal) Children() int { return j.children }
+
+// Start returns the recorded start of a timer, signal wait or child, or nil.
 func (j *Journal) Start(path Path) *Entry { return j.starts[path] }
 
 // LastRetry returns the latest retry of a step, or nil.

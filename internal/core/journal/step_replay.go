@@ -149,6 +149,9 @@ func (r *Replay) Claim(f *Frame, owner, path Path, kind Kind) (*Entry, error) {
 	if outcome == nil {
 		return nil, nil
 	}
+	if kind == KindSpawn && outcome.Kind != KindInterrupted && r.starts[path] == nil {
+		return nil, fmt.Errorf("%q is recorded as a step: give the child a new name", path)
+	}
 	if outcome.Value == nil && kind == KindResult && !outcome.Failure() {
 		return nil, fmt.Errorf("the result of step %q is stored in a form that this version cannot read: upgrade the worker", path)
 	}
@@ -164,6 +167,7 @@ var kindsOf = map[Kind][]Kind{
 	KindTimer:    {KindTimer, KindFired, KindInterrupted},
 	KindListen:   {KindListen, KindReceived, KindInterrupted},
 	KindQuestion: {KindQuestion, KindAnswered, KindExpired, KindInterrupted},
+	KindSpawn:    {KindSpawn, KindJoined, KindFailure, KindInterrupted},
 	KindVersion:  {KindVersion},
 }
 

@@ -1,11 +1,15 @@
 package journal
 
 import (
+	"bytes"
+	"strings"
+
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// Effect is what a new entry changes on the job's record. At most one field is set. Spec 9.8.
+// Effect is what a new entry changes on the job's record. Only Settled and FailedChild come together.
+// Spec 9.8.
 type Effect struct {
 	// Failing is a retry entry with an error.
 	Failing *Entry
@@ -14,19 +18,33 @@ type Effect struct {
 	Settled string
 	// Warning is the text of a note.
 	Warning string
+	// FailedChild is the ID of the child whose failure the entry records.
+	FailedChild string
 }
 
 // EffectOf returns the effect of an event. The leader calls it for every append, so it decodes the
-// payload only of retries and notes.
+// payload only of retries, notes and entries that may be about a child.
 func EffectOf(event *registry.ProcessEvent) Effect {
 	if event.EventType != rules.EventStep {
 		return Effect{}
 	}
 	switch prefix, _, rest := splitKey(event.ReplayKey); prefix {
 	case keyCounted:
-		return Effect{Settled: rest}
+		effect := Effect{Settled: rest}
+		if strings.HasPrefix(rest, rules.AwaitStep) {
+			if line := Parse(event).Describe(); line.Kind == kindChild && line.Error != nil {
+				effect.FailedChild = line.Name
+			}
+		}
+		return effect
 	case keyOutcome:
-		return Effect{Settled: Path(rest).String()}
+		effect := Effect{Settled: Path(rest).String()}
+		if bytes.Contains(event.Payload, []byte(`"child"`)) {
+			if e := Parse(event); e.Kind == KindFailure {
+				effect.FailedChild = e.Child
+			}
+		}
+		return effect
 	case keyRetry, keyNote:
 		switch e := Parse(event); {
 		case e.Error == nil:

@@ -80,7 +80,7 @@ func ValidatePolicy(p registry.ProcessPolicy) error {
 		return invalid("policy.backoff.factor_percent", "policy.backoff.factor_percent is %d: give 100 to %d, or 0 for 200", factor, registry.MaxBackoffPercent)
 	}
 	if err := cmp.Or(validateDelay("policy.backoff.first_ms", p.Backoff.FirstMs), validateDelay("policy.backoff.longest_ms", p.Backoff.LongestMs),
-		validateDelay("policy.attempt_ms", p.AttemptMs), validateDelay("policy.total_ms", p.TotalMs),
+		validateDelay("policy.attempt_ms", p.AttemptMs), validateDelay("policy.total_ms", p.TotalMs), validateDelay("policy.cleanup_ms", p.CleanupMs),
 		validateLabels("policy.labels", p.Labels)); err != nil {
 		return err
 	}
@@ -133,8 +133,11 @@ func ValidateUpdate(processID string, c registry.ProcessUpdate) error {
 
 // ValidateParking checks the wait condition of a suspended process.
 func ValidateParking(p registry.Parking) error {
-	if len(p.EventTypes) == 0 && p.Until == (registry.Moment{}) && p.ProcessID == "" {
-		return invalid("parking", "parking has no condition to wait for: specify event types, a time or a process")
+	if len(p.EventTypes) == 0 && p.Until == (registry.Moment{}) && p.ProcessID == "" && len(p.Children) == 0 {
+		return invalid("parking", "parking has no condition to wait for: specify event types, a time, a process or children")
+	}
+	if err := validateChildWaits(p.Children); err != nil {
+		return err
 	}
 	if len(p.EventTypes) > registry.MaxParkedEventTypes {
 		return tooLarge("parking.event_types", "entries", registry.MaxParkedEventTypes, len(p.EventTypes))

@@ -161,7 +161,7 @@ func validateParts(r *registry.ProcessRegistration) error {
 	if r.Fencing != 0 && !r.Fencing.Known() {
 		return invalid("fencing", "fencing mode %q is not known", r.Fencing)
 	}
-	if err := cmp.Or(ValidatePolicy(r.Policy), validateLimitKeys(r.LimitKeys), ValidateMoment("not_before", r.NotBefore)); err != nil {
+	if err := cmp.Or(ValidatePolicy(r.Policy), validateLimitKeys(r.LimitKeys), ValidateMoment("not_before", r.NotBefore), validateParent(r)); err != nil {
 		return err
 	}
 	if size := registrationSize(r, 0); size > registry.MaxRequestBytes {
@@ -345,6 +345,9 @@ func registrationSize(r *registry.ProcessRegistration, each int) int {
 	p := &r.Input
 	size := len(r.ID) + len(p.Call) + len(p.Engine) + len(p.Payload) + len(p.CreateRequest) + len(p.TurnInput) +
 		len(p.OutputContract) + len(p.Metadata) + len(r.Identity.Kind) + len(r.Identity.Definition)
+	if r.Parent != nil {
+		size += 4*each + len(r.Parent.Name)
+	}
 	for i := range r.EventTypes {
 		t := &r.EventTypes[i]
 		size += each + len(t.Name) + len(t.PayloadSchema)

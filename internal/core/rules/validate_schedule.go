@@ -32,6 +32,8 @@ func ValidateScheduleSpec(spec registry.ScheduleSpec) error {
 		switch {
 		case r.ID != first.ID || r.Identity.Kind != first.Identity.Kind:
 			return invalid(field+".registration", "job %d of schedule `%s` has a different id or kind than the first job: all jobs must share the schedule's name and kind", i, first.ID)
+		case r.Parent != nil:
+			return invalid(field+".registration.parent", "a scheduled job cannot have a parent")
 		case r.NotBefore != registry.Moment{}:
 			return invalid(field+".registration.not_before", "a scheduled job must not set not_before: its cron expression determines when it runs")
 		}

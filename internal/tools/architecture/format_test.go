@@ -23,7 +23,7 @@ var reached = map[string]string{
 	"secrets are compared in constant time by reads alone":       `crypto/subtle`,
 
 	"numbers of words and codes are never changed: registry.TestWordsKeepTheirNumbers, and the catalogue": `
-		Rerunnable=1 OwnerBound=2 ExternallyOwned=3 FencingRequired=2 StateRunning=1 StateCompleted=2 StatusRunning=1 VerdictDead=2 CausalProcess=4
+		Rerunnable=1 OwnerBound=2 ExternallyOwned=3 FencingRequired=2 StateRunning=1 StateCompleted=2 StateFailed=3 StateCancelled=4 StateAbandoned=5 StatusRunning=1 VerdictDead=2 CausalProcess=4
 		ChangeRegistered=1 ChangeAppended=2 ChangeEnded=3 ChangeStarted=4 ChangeExternalRef=5 ChangeAbandonRequested=6 ChangeWait=7
 		ChangeLease=8 ChangeLeaseExtended=9 ChangeGrant=10 ChangeAck=11 ChangeWakeTarget=12 ChangePruned=13 ChangeUpdated=14
 		CodeInvalidArgument=1 CodeNotFound=2 CodeAlreadyExists=3 CodeTerminal=4 CodeUndeclaredEvent=5 CodeMissingReplayKey=6
@@ -34,7 +34,7 @@ var reached = map[string]string{
 		BulkState.String ProcessState.String Code.String CodeByName Word.Known`,
 	"limits that apply refuses by: another one is a rule of a new format": `
 		MaxAnswerBytes=268435456 MaxBatchOperations=100 MaxParkedOnProcess=10000 MaxLimits=10000 MaxBulks=1000 MaxRetentionRules=100 MaxSchedules=10000 MaxEventSequence=100004 MaxEventsPerProcess=100000 MaxGrantsPerSession=10000
-		MaxSelectorDepth=16 MaxSessionAnswerBytes=1048576 MaxSessionAnswers=256 MaxSessions=100000 MaxStringBytes=4096
+		MaxSelectorDepth=16 MaxTreeDepth=32 MaxSessionAnswerBytes=1048576 MaxSessionAnswers=256 MaxSessions=100000 MaxStringBytes=4096
 		MaxTokens=10000 MaxWakeTargetsPerSession=10000 SessionKeptMs=60000 SessionTTLMs=900000
 		MaxSessionsOfCaller=10000 MaxAnswerBytesOfCaller=33554432`,
 	"the core event types are fixed by spec 4.1": `

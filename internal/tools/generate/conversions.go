@@ -191,6 +191,8 @@ func (g *generator) notZero(typ, value string) string {
 		switch {
 		case f.typ == "string":
 			all = append(all, inner+` != ""`)
+		case f.typ == "bool":
+			all = append(all, inner)
 		case strings.HasPrefix(f.typ, "*"), strings.HasPrefix(f.typ, "[]"), f.typ == "JSON":
 			all = append(all, inner+" != nil")
 		case g.registry.structs[f.typ] != nil:

@@ -99,6 +99,8 @@ func (g *generator) writeMember(f field) string {
 		return fmt.Sprintf("if %s != \"\" { %s }", value, call("str", value))
 	case f.typ == "string":
 		return call("str", value)
+	case f.typ == "bool" && omit:
+		return call("optBool", value)
 	case f.typ == "*string":
 		return call("optStr", value)
 	case strings.HasPrefix(f.typ, "*"):
@@ -141,6 +143,7 @@ func (g *generator) readMember(f field) string {
 	simple := map[string]string{
 		"string": "str", "*string": "optStr", "uint64": "u64", "uint32": "u32", "JSON": "free",
 		"string,omitempty": "optText", "uint64,omitempty": "optU64", "uint64,default": "optU64", "JSON,omitempty": "optFree",
+		"bool,omitempty": "optBool",
 	}
 	if function := simple[strings.TrimSuffix(f.typ+","+option, ",")]; function != "" {
 		return fmt.Sprintf("o.%s(%q)", function, name)

@@ -1,0 +1,256 @@
+package fsm
+
+import (
+	"cmp"
+	"strings"
+
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// trees indexes the processes by parent. It is derived from the rows, so the work that is left of a
+// cancellation or deletion needs no cursor to survive a leader change. See spec A34 and ADR 0034.
+//
+// A family is the attached children of one parent. It is identified by the parent's first
+// generation, because the parent's ID may be deleted and used again.
+type trees struct {
+	// caused has every process that another one caused, whether or not it has a parent link.
+	caused tree[causeKey]
+	// children has the attached ones.
+	children tree[childKey]
+	// stopping has the families with a child to cancel, and orphaned those with a finished child
+	// whose parent has been deleted.
+	stopping, orphaned orderedMap[uint64, struct{}]
+	// descendants holds the counts of the processes that have any, by first generation.
+	descendants map[uint64]registry.TreeCounts
+}
+
+type causeKey struct{ causeID, id string }
+
+// childKey orders a family so that the children to cancel come first within each stage.
+type childKey struct {
+	family uint64
+	stage  childStage
+	life   uint64
+	id     string
+}
+
+type childStage uint8
+
+const (
+	stageRunning childStage = iota
+	stageCleanup
+	stageCanceling
+	stageFinished
+)
+
+func newTrees() trees {
+	return trees{
+		caused: newTree(func(a, b causeKey) bool {
+			return cmp.Or(strings.Compare(a.causeID, b.causeID), strings.Compare(a.id, b.id)) < 0
+		}),
+		children: newTree(func(a, b childKey) bool {
+			return cmp.Or(cmp.Compare(a.family, b.family), cmp.Compare(a.stage, b.stage), cmp.Compare(a.life, b.life), strings.Compare(a.id, b.id)) < 0
+		}),
+		stopping: newOrderedMap[uint64, struct{}](), orphaned: newOrderedMap[uint64, struct{}](),
+		descendants: make(map[uint64]registry.TreeCounts),
+	}
+}
+
+// attached reports whether p belongs to its parent's tree. p may be nil.
+func (p *process) attached() bool { return p != nil && p.parent != nil && !p.parent.Detached }
+
+// causeID returns the ID of the process that caused p, or "".
+func (p *process) causeID() string {
+	if p.provenance.CausedBy == nil {
+		return ""
+	}
+	return p.provenance.CausedBy.ProcessID
+}
+
+// linkedParent returns the parent of a process with a parent link, or nil if it has been deleted.
+func (s *state) linkedParent(p *process) *process {
+	if parent, ok := s.processes.Get(p.causeID()); ok && parent.firstLife() == p.parent.Life {
+		return parent
+	}
+	return nil
+}
+
+// link checks that a new process may join its parent, and fills in the registry's part of the link.
+func (s *state) link(r *registry.ProcessRegistration) *registry.Error {
+	cause := cmp.Or(r.Provenance.CausedBy, new(registry.CausalRef))
+	parent, ok := s.processes.Get(cause.ProcessID)
+	if !ok {
+		return notFound(cause.ProcessID)
+	}
+	if parent.ended() {
+		return alreadyTerminal(parent)
+	}
+	link := *r.Parent
+	link.Life, link.Depth = parent.firstLife(), 0
+	if !link.Detached {
+		if link.Depth = 1; parent.parent != nil {
+			link.Depth += parent.parent.Depth
+		}
+	}
+	if link.Depth > registry.MaxTreeDepth {
+		return overLimit(registry.CodeTooLarge, registry.MaxTreeDepth, link.Depth, registry.Fields{ProcessID: r.ID, Field: fieldDepth})
+	}
+	r.Parent = &link
+	return nil
+}
+
+const fieldDepth = "parent.depth"
+
+// childKey is zero unless p is attached.
+func (p *process) childKey() childKey {
+	if !p.attached() {
+		return childKey{}
+	}
+	key := childKey{p.parent.Life, stageRunning, p.life, p.id}
+	switch {
+	case p.ended():
+		key.stage = stageFinished
+	case p.cancellation() != nil:
+		key.stage = stageCanceling
+	case p.parent.Cleanup:
+		key.stage = stageCleanup
+	}
+	return key
+}
+
+// moveInTrees replaces the old version of a process with the new one. Either may be nil.
+func (s *state) moveInTrees(old, p *process) {
+	t, some := &s.trees, either(old, p)
+	if key := (causeKey{some.causeID(), some.id}); key.causeID != "" && old == nil {
+		t.caused.Set(key)
+	} else if key.causeID != "" && p == nil {
+		t.caused.Delete(key)
+	}
+	before, after := old.childKey(), p.childKey()
+	if before != after && old != nil {
+		t.children.Delete(before)
+	}
+	if before != after && p != nil {
+		t.children.Set(after)
+	}
+	if s.lines.restoring { // the parent may not be loaded yet
+		return
+	}
+	if before != after {
+		s.countDescendant(old, p)
+		s.reviewFamily(some.parent.Life)
+	}
+	if old == nil {
+		return
+	}
+	if _, isParent := t.descendants[old.firstLife()]; isParent && (p == nil || old.ended() != p.ended() || old.cancellation() != p.cancellation()) {
+		s.reviewFamily(old.firstLife())
+		if p == nil {
+			delete(t.descendants, old.firstLife())
+		}
+	}
+}
+
+// restoreTrees derives what moveInTrees has skipped during a restore.
+func (s *state) restoreTrees() {
+	var family uint64
+	s.trees.children.Scan(func(key childKey) bool {
+		p, _ := s.processes.Get(key.id)
+		if s.countDescendant(nil, p); key.family != family {
+			family = key.family
+			s.reviewFamily(family)
+		}
+		return true
+	})
+}
+
+// countDescendant updates the counts of all ancestors of an attached process.
+func (s *state) countDescendant(old, p *process) {
+	ancestor := either(old, p)
+	// The limit matters only for a damaged snapshot, whose links could form a cycle.
+	for depth := 0; ancestor.attached() && depth < registry.MaxTreeDepth; depth++ {
+		if ancestor = s.linkedParent(ancestor); ancestor == nil {
+			return
+		}
+		counts := s.trees.descendants[ancestor.firstLife()]
+		if old != nil {
+			*countOf(&counts, old.status().State)--
+		}
+		if p != nil {
+			*countOf(&counts, p.status().State)++
+		}
+		if s.trees.descendants[ancestor.firstLife()] = counts; counts == (registry.TreeCounts{}) {
+			delete(s.trees.descendants, ancestor.firstLife())
+		}
+	}
+}
+
+func countOf(counts *registry.TreeCounts, state registry.ProcessState) *uint64 {
+	switch state {
+	case registry.StateCompleted:
+		return &counts.Completed
+	case registry.StateFailed:
+		return &counts.Failed
+	case registry.StateCancelled:
+		return &counts.Cancelled
+	case registry.StateAbandoned:
+		return &counts.Abandoned
+	}
+	return &counts.Running
+}
+
+// eachChild visits the children of a family that are at one stage, oldest first, until visit returns
+// false.
+func (s *state) eachChild(family uint64, stage childStage, visit func(*process) bool) {
+	s.trees.children.Ascend(childKey{family: family, stage: stage}, func(key childKey) bool {
+		if key.family != family || key.stage != stage {
+			return false
+		}
+		p, _ := s.processes.Get(key.id)
+		return visit(p)
+	})
+}
+
+// firstChild returns the oldest child at a stage, or nil.
+func (s *state) firstChild(family uint64, stage childStage) (first *process) {
+	s.eachChild(family, stage, func(p *process) bool { first = p; return false })
+	return first
+}
+
+// reviewFamily updates the sets of families that the leader has work for.
+func (s *state) reviewFamily(family uint64) {
+	mark := func(set orderedMap[uint64, struct{}], member bool) {
+		if member {
+			set.Set(family, struct{}{})
+		} else {
+			set.Delete(family)
+		}
+	}
+	stopping := false
+	for stage := range stageFinished {
+		stopping = stopping || s.needsCancel(s.firstChild(family, stage))
+	}
+	mark(s.trees.stopping, stopping)
+	finished := s.firstChild(family, stageFinished)
+	mark(s.trees.orphaned, finished != nil && s.linkedParent(finished) == nil)
+}
+
+// firstOrphan returns a finished child whose parent has been deleted, or nil.
+func (s *state) firstOrphan() *process {
+	family, _, ok := s.trees.orphaned.Min()
+	if !ok {
+		return nil
+	}
+	return s.firstChild(family, stageFinished)
+}
+
+// HasOrphans reports whether a tree is partly deleted. Any [PruneProcesses] deletes more of it.
+func (v View) HasOrphans() bool { return v.state.trees.orphaned.Len() > 0 }
+
+// annotate fills in the fields of a record that depend on other rows.
+func (s *state) annotate(record *registry.ProcessRecord, p *process) {
+	record.HeldBackBy = s.heldBackBy(p)
+	if counts, ok := s.trees.descendants[p.firstLife()]; ok {
+		record.Descendants = new(counts)
+	}
+}

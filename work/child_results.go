@@ -1,0 +1,156 @@
+package work
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+
+	"github.com/holdfast-registry/holdfast/internal/core/journal"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// This file reads the outputs of spawned children. A result is not copied into the journal, because
+// it never changes and the child is deleted only with its parent. A failure is, because the child
+// may be continued. Spec 9.9.
+
+// finishedChild is what an attempt has learned about a child that has finished.
+type finishedChild struct {
+	output    registry.ProcessAwaitOutput
+	endedAtMs uint64
+}
+
+// childCache is guarded by the journal's lock.
+type childCache struct {
+	finished map[string]finishedChild
+	// gets counts the children that were read singly, and listed is set once all were read.
+	gets   int
+	listed bool
+}
+
+const (
+	// maxSingleReads is how many children are read one by one rather than from a list of all.
+	maxSingleReads = 8
+	// maxChildMessageBytes limits the copy of a child's failure message.
+	maxChildMessageBytes = 1024
+)
+
+// errChildContinued means that a child was continued between reading and recording its failure.
+var errChildContinued = errors.New("the child was continued")
+
+// readChildren looks up those of the children that are not known to have finished.
+func (r *Run) readChildren(ctx context.Context, ids []string) (err error) {
+	cache := &r.journal.children
+	var unknown []string
+	for _, id := range ids {
+		if _, known := cache.finished[id]; !known {
+			unknown = append(unknown, id)
+		}
+	}
+	if len(unknown) == 0 {
+		return nil
+	}
+	// A replay that passes many single waits lists the children once.
+	list := len(unknown) > maxSingleReads || !cache.listed && cache.gets >= maxSingleReads
+	var found map[string]*finishedChild
+	ctx, cancel := r.whileLeased(ctx)
+	defer cancel()
+	r.journal.unlocked(func() {
+		err = retryWhileTrusted(ctx, r.lease, func(ctx context.Context) (err error) {
+			found, err = r.fetchChildren(ctx, unknown, list)
+			return err
+		})
+	})
+	if err != nil {
+		return err
+	}
+	if cache.gets, cache.listed = cache.gets+len(unknown), cache.listed || list; cache.finished == nil {
+		cache.finished = make(map[string]finishedChild)
+	}
+	for id, child := range found {
+		if child != nil {
+			cache.finished[id] = *child
+		}
+	}
+	for _, id := range unknown {
+		if _, exists := found[id]; !exists {
+			cache.finished[id] = finishedChild{output: failed(FailureChildDeleted, "the child was deleted before its result was read")}
+		}
+	}
+	return nil
+}
+
+// fetchChildren returns nil for a child that is unfinished, and nothing for one that is deleted.
+func (r *Run) fetchChildren(ctx context.Context, ids []string, list bool) (map[string]*finishedChild, error) {
+	found := make(map[string]*finishedChild)
+	add := func(record *registry.ProcessRecord) {
+		if found[record.ID] = nil; record.Status.AwaitOutput != nil {
+			found[record.ID] = &finishedChild{*record.Status.AwaitOutput, record.EndedAtMs}
+		}
+	}
+	if list {
+		filter := registry.ProcessListFilter{Status: registry.StatusAny, CausedBy: r.process.ID}
+		for record, err := range registry.Each(ctx, func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.ProcessRecord], error) {
+			page.Size = registry.MaxPageSize
+			return r.registry.ListProcesses(ctx, filter, page)
+		}) {
+			if err != nil {
+				return nil, err
+			}
+			add(&record)
+		}
+		return found, nil
+	}
+	for _, id := range ids {
+		if record, err := r.registry.GetProcess(ctx, id); err == nil {
+			add(&record)
+		} else if !errors.Is(err, registry.ErrNotFound) {
+			return nil, err
+		}
+	}
+	return found, nil
+}
+
+// forgetFailures makes the failed children be read again.
+func (c *childCache) forgetFailures() {
+	maps.DeleteFunc(c.finished, func(_ string, child finishedChild) bool { return child.output.Kind != registry.OutputSuccess })
+}
+
+func (c *call) childProgress(id string) progress {
+	if child, ok := c.run.journal.children.finished[id]; ok {
+		return progress{done: true, failed: child.output.Kind != registry.OutputSuccess, atMs: child.endedAtMs}
+	}
+	return progress{condition: condition{children: []registry.ChildWait{{ProcessIDs: []string{id}}}}}
+}
+
+// childOutcome returns the entry for a child that is known to have finished, or else nil.
+func (c *call) childOutcome(start *journal.Entry) *journal.Entry {
+	child, ok := c.run.journal.children.finished[start.Child]
+	switch output := &child.output; {
+	case !ok:
+		return nil
+	case output.Kind != registry.OutputSuccess:
+		return &journal.Entry{Kind: journal.KindFailure, Path: start.Path, Child: start.Child, EndedMs: child.endedAtMs, Error: &journal.Error{
+			Code: cmp.Or(output.Code, output.Kind.State().String()), Message: rules.CutText(output.Message, maxChildMessageBytes),
+		}}
+	case start.Detached: // it can be deleted before its parent
+		return &journal.Entry{Kind: journal.KindJoined, Path: start.Path, Value: output.Value}
+	}
+	return &journal.Entry{Kind: journal.KindJoined, Path: start.Path}
+}
+
+// childResult returns the result of a child that has succeeded.
+func (c *call) childResult(ctx context.Context, start, outcome *journal.Entry) (registry.JSON, error) {
+	if start.Detached {
+		return outcome.Value, nil
+	}
+	if err := c.run.readChildren(ctx, []string{start.Child}); err != nil {
+		return nil, c.ours(err)
+	}
+	child := c.run.journal.children.finished[start.Child]
+	if child.output.Kind != registry.OutputSuccess {
+		return nil, c.missing(start.Path, "child's result")
+	}
+	return child.output.Value, nil
+}

@@ -1,0 +1,350 @@
+package work
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/holdfast-registry/holdfast/internal/core/journal"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// Awaitable is a [Future] of any type.
+type Awaitable interface{ base() *future }
+
+// All waits until all futures have succeeded, and returns their values in the same order. As soon as
+// one has failed, it returns the [*StepError] of each that has failed so far, joined, and leaves the
+// others running. It is short for Join(ctx, futures...).Await(ctx).
+//
+// A job that waits for children is suspended once and woken once, however many there are.
+func All[T any](ctx context.Context, futures ...*Future[T]) ([]T, error) {
+	return Join(ctx, futures...).Await(ctx)
+}
+
+// Join returns the future that [All] awaits. Pass it to [Select] with a [Timer] to give the wait a
+// deadline. It needs no name: it is identified by its scope and its set of futures.
+func Join[T any](ctx context.Context, futures ...*Future[T]) *Future[[]T] {
+	return join(ctx, journal.GroupAll, futures)
+}
+
+// Settle is like [Join], but waits until every future has succeeded or failed. Await then returns the
+// values, with zero values for the failures, together with the joined errors. Await a future itself
+// to get its own error.
+func Settle[T any](ctx context.Context, futures ...*Future[T]) *Future[[]T] {
+	return join(ctx, journal.GroupSettle, futures)
+}
+
+// Select waits until one of the futures has succeeded or failed, and returns it. Its Await then
+// returns at once. The others remain pending: no signal is consumed, and no child is canceled.
+//
+// The winner is recorded, so a replay gets the same one, and so does another Select of the same
+// futures in the same scope. If several are ready, one that has been awaited wins, and otherwise the
+// one that became ready first. Errors are as for [Future.Await].
+//
+//	approval, deadline := work.OnSignal[bool](ctx, run, "approve"), work.Timer(ctx, run, "deadline", 72*time.Hour)
+//	first, err := work.Select(ctx, approval, deadline)
+func Select(ctx context.Context, futures ...Awaitable) (Awaitable, error) {
+	if len(futures) == 0 {
+		return nil, Fail(FailureInvalidStep, errors.New("work.Select needs at least one future"))
+	}
+	f := new(Future[Awaitable])
+	g := f.group(ctx, journal.GroupSelect, futures)
+	f.check = g.checkAny
+	f.resolve = g.resolveAny
+	f.result = func(_ context.Context, c *call, outcome *journal.Entry) (Awaitable, error) {
+		if i := slices.IndexFunc(g.members, func(m *future) bool { return m.path == outcome.Winner }); i >= 0 {
+			return futures[i], nil
+		}
+		return nil, c.missing(f.path, "winner")
+	}
+	first, err := f.Await(ctx)
+	if first == nil && err == nil { // a dry run
+		first = futures[0]
+	}
+	return first, err
+}
+
+func join[T any](ctx context.Context, kind journal.Group, futures []*Future[T]) *Future[[]T] {
+	f := new(Future[[]T])
+	if len(futures) == 0 {
+		f.empty = true
+		return f
+	}
+	futures = slices.Clone(futures)
+	members := make([]Awaitable, len(futures))
+	for i, member := range futures {
+		members[i] = member
+	}
+	g := f.group(ctx, kind, members)
+	g.failFast = kind == journal.GroupAll
+	f.check = g.checkAll
+	f.resolve = g.resolveAll
+	f.result = func(ctx context.Context, c *call, outcome *journal.Entry) ([]T, error) {
+		if g.failFast && len(outcome.Causes) > 0 {
+			return nil, c.failures(f.path, outcome.Causes)
+		}
+		if err := c.run.readChildren(ctx, g.joinChildren(c)); err != nil {
+			return nil, c.ours(err)
+		}
+		values := make([]T, len(futures))
+		var failures []error
+		for i, member := range futures {
+			var err error
+			switch recorded := member.recorded(c); {
+			case member.empty || member.err == errRehearsed:
+			case recorded == nil:
+				err = c.missing(member.path, "outcome")
+			case recorded.Failure():
+				failures = append(failures, stepErrorOf(recorded))
+			default:
+				values[i], err = member.result(ctx, c, recorded)
+			}
+			if stop := c.stop; err != nil && stop != nil {
+				return nil, err
+			} else if err != nil { // those of an inner group
+				failures = append(failures, err)
+			}
+		}
+		return values, errors.Join(failures...)
+	}
+	return f
+}
+
+// failures returns the step errors of recorded failures.
+func (c *call) failures(group journal.Path, paths []journal.Path) error {
+	errs := make([]error, len(paths))
+	for i, path := range paths {
+		failure := c.replay.Outcome(path)
+		if failure == nil || !failure.Failure() {
+			return c.missing(group, "cause")
+		}
+		errs[i] = stepErrorOf(failure)
+	}
+	return errors.Join(errs...)
+}
+
+// group is the set of futures that a Join, Settle or Select waits for. Spec 9.10.
+type group struct {
+	members  []*future
+	failFast bool
+}
+
+// group makes f the future of a group.
+func (f *future) group(ctx context.Context, kind journal.Group, futures []Awaitable) *group {
+	g := &group{members: make([]*future, len(futures))}
+	paths := make([]journal.Path, len(futures))
+	for i, member := range futures {
+		if f.err = present(ctx, fmt.Sprintf("futures[%d]", i), member); f.err != nil {
+			f.run, f.err = nil, Fail(FailureInvalidStep, f.err)
+			return g
+		}
+		g.members[i], paths[i] = member.base(), member.base().path
+		f.run = cmp.Or(f.run, member.base().run)
+	}
+	if f.run == nil {
+		// All are empty groups, or were created without a run.
+		f.empty = !slices.ContainsFunc(g.members, func(m *future) bool { return !m.empty })
+		return g
+	}
+	c := f.run.enter(ctx, namedCall)
+	defer c.leave()
+	f.path = kind.Path(c.scope, paths)
+	if f.err = c.load(ctx); f.err != nil {
+		return g
+	}
+	c.replay.Reach(f.path)
+	for _, m := range g.members {
+		if m.run != f.run && !m.empty {
+			f.err = c.end(Fail(FailureInvalidStep, errors.New("a future does not belong to this attempt: create it in the handler that waits for it")))
+		}
+	}
+	return g
+}
+
+// memberError returns the error with which a member could not be created or awaited.
+func (g *group) memberError() error {
+	for _, m := range g.members {
+		if err := m.failedUnrecorded(); err != nil && err != errRehearsed {
+			return err
+		}
+	}
+	return nil
+}
+
+// checkAll is done when all members are, or in a group that fails fast, when one has failed.
+func (g *group) checkAll(c *call) progress {
+	all, firstFailureMs := progress{done: true}, ^uint64(0)
+	children, timersMs := registry.ChildWait{FailFast: g.failFast}, uint64(0)
+	for _, m := range g.members {
+		p := m.progress(c)
+		switch {
+		case p.done:
+			if all.atMs = max(all.atMs, p.atMs); p.failed {
+				all.failed, firstFailureMs = true, min(firstFailureMs, p.atMs)
+			}
+			all.actionable = all.actionable || m.child == nil && m.recorded(c) == nil && !m.empty && m.err == nil
+			continue
+		case m.child != nil:
+			children.ProcessIDs = append(children.ProcessIDs, m.child.Child)
+		case !p.signals && len(p.children) == 0:
+			timersMs = max(timersMs, p.untilMs)
+		default:
+			all.add(p.condition)
+		}
+		all.done, all.actionable = false, all.actionable || p.actionable
+	}
+	if all.failed && g.failFast {
+		return progress{done: true, failed: true, atMs: firstFailureMs}
+	}
+	if all.add(condition{untilMs: timersMs}); len(children.ProcessIDs) > 0 {
+		all.children = append(all.children, children)
+	}
+	return all
+}
+
+func (g *group) resolveAll(ctx context.Context, c *call) (*journal.Entry, error) {
+	for {
+		if err := cmp.Or(g.memberError(), c.refresh(ctx, g.checkAll(c).condition)); err != nil {
+			return nil, err
+		}
+		// Signals and answers are taken as they come, so that one which does not decode is replaced.
+		for _, m := range g.members {
+			if p := m.progress(c); m.child == nil && (p.done || p.actionable) {
+				if err := m.advance(ctx, c); err != nil {
+					return nil, err
+				}
+			}
+		}
+		if p := g.checkAll(c); !p.done || p.actionable {
+			if err := c.awaitEvent(ctx, c.waitFor(ctx, g.checkAll)); err != nil {
+				return nil, err
+			}
+			continue
+		}
+		if err := g.recordChildren(ctx, c); err == errChildContinued {
+			continue
+		} else if err != nil {
+			return nil, err
+		}
+		causes := g.causes(c)
+		if g.failFast && len(causes) == 0 && g.checkAll(c).failed {
+			continue // another member has failed in the meantime
+		}
+		g.passed(c)
+		return &journal.Entry{Kind: journal.KindJoined, Causes: causes}, nil
+	}
+}
+
+// recordChildren records what the group's outcome does not imply: the failures of children, in the
+// order in which they happened, and the results of detached children.
+func (g *group) recordChildren(ctx context.Context, c *call) error {
+	var writes []write
+	seen := make(map[*future]bool)
+	for _, m := range g.members {
+		if m.child == nil || m.recorded(c) != nil || seen[m] {
+			continue
+		}
+		if outcome := c.childOutcome(m.child); outcome != nil && (outcome.Failure() || m.child.Detached) {
+			writes, seen[m] = append(writes, write{entry: outcome}), true
+		}
+	}
+	slices.SortStableFunc(writes, func(a, b write) int { return cmp.Compare(a.entry.EndedMs, b.entry.EndedMs) })
+	j := &c.run.journal
+	return j.exclusively(j.failing, func() error {
+		for len(writes) > 0 {
+			written, err := c.run.recordSome(ctx, writes)
+			if err != nil {
+				return c.writeError(writes[0].entry, err)
+			}
+			writes = writes[written:]
+		}
+		return nil
+	})
+}
+
+// causes returns the recorded failures of the members, in the order of the journal.
+func (g *group) causes(c *call) []journal.Path {
+	var paths []journal.Path
+	for _, m := range g.members {
+		if outcome := m.recorded(c); outcome != nil && outcome.Failure() {
+			paths = append(paths, m.path)
+		} else if outcome != nil {
+			paths = append(paths, outcome.Causes...)
+		}
+	}
+	slices.SortFunc(paths, func(a, b journal.Path) int {
+		return cmp.Compare(c.replay.Outcome(a).Sequence, c.replay.Outcome(b).Sequence)
+	})
+	return c.replay.Causes(paths)
+}
+
+// joinChildren is called for a group whose outcome says that all members have finished. It gives the
+// children without an entry their implied success, and returns the IDs of those whose results have
+// to be read.
+func (g *group) joinChildren(c *call) (ids []string) {
+	for _, m := range g.members {
+		if m.child == nil {
+			continue
+		}
+		if m.recorded(c) == nil {
+			m.implied = &journal.Entry{Kind: journal.KindJoined, Path: m.path}
+		}
+		if !m.child.Detached && !m.recorded(c).Failure() {
+			ids = append(ids, m.child.Child)
+		}
+	}
+	return ids
+}
+
+// passed is called before the group's outcome is recorded for the first time.
+func (g *group) passed(c *call) {
+	for _, m := range g.members {
+		c.passedOutcome(m.path)
+	}
+}
+
+// first returns the member that wins a Select, or nil.
+func (g *group) first(c *call) (winner *future) {
+	var best progress
+	for _, m := range g.members {
+		if p := m.progress(c); p.done && !m.resolving && (winner == nil || p.atMs < best.atMs) {
+			winner, best = m, p
+		}
+	}
+	return winner
+}
+
+func (g *group) checkAny(c *call) (some progress) {
+	for _, m := range g.members {
+		p := m.progress(c)
+		some.add(p.condition)
+		some.actionable = some.actionable || p.actionable && !m.resolving
+	}
+	some.done = g.first(c) != nil
+	return some
+}
+
+func (g *group) resolveAny(ctx context.Context, c *call) (*journal.Entry, error) {
+	for {
+		if err := cmp.Or(g.memberError(), c.refresh(ctx, g.checkAny(c).condition)); err != nil {
+			return nil, err
+		}
+		winner := g.first(c)
+		for _, m := range g.members {
+			if m == winner || winner == nil && m.progress(c).actionable {
+				if err := m.advance(ctx, c); err != nil {
+					return nil, err
+				}
+			}
+		}
+		if winner != nil && (winner.recorded(c) != nil || winner.empty || winner.err == errRehearsed) {
+			g.passed(c)
+			return &journal.Entry{Kind: journal.KindSelected, Winner: winner.path}, nil
+		}
+		if err := c.awaitEvent(ctx, c.waitFor(ctx, g.checkAny)); err != nil {
+			return nil, err
+		}
+	}
+}

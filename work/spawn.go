@@ -1,0 +1,208 @@
+package work
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/holdfast-registry/holdfast/internal/core/journal"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// Spawn starts a child job, and returns a future for its result. Like a step, the child has a name
+// that is used once in its scope, so a replay finds the same child. A worker that has lost its lease
+// starts nothing.
+//
+// The child inherits the job's priority and labels, unless opts set them. It is canceled when the job
+// is canceled or finishes, unless it is [Detached]. If it does not succeed, [Future.Await] returns a
+// [*StepError] with the child's code, or with its state if it was canceled or abandoned.
+//
+// Spawn does not block. Children are registered in batches, within milliseconds and before the next
+// step or wait begins. A job can have [registry.MaxChildren] children, and a tree
+// [registry.MaxTreeDepth] levels below its root. A call that exceeds a limit, has an invalid input, or
+// uses [ID] or [CausedBy] fails the job with [FailureInvalidStep], and children that have not been
+// registered yet are not started.
+//
+//	for _, q := range queries {
+//		searches = append(searches, work.Spawn[Hits](ctx, run, "search/"+q.ID, "search", q))
+//	}
+//	hits, err := work.All(ctx, searches...)
+func Spawn[T any](ctx context.Context, run *Run, name, kind string, input any, opts ...Option) *Future[T] {
+	f := new(Future[T])
+	f.check = func(c *call) progress { return c.childProgress(f.child.Child) }
+	f.resolve = func(ctx context.Context, c *call) (*journal.Entry, error) {
+		for {
+			if err := c.refresh(ctx, f.check(c).condition); err != nil {
+				return nil, err
+			}
+			if outcome := c.childOutcome(f.child); outcome != nil {
+				return outcome, nil
+			}
+			if err := c.awaitEvent(ctx, c.waitFor(ctx, f.check)); err != nil {
+				return nil, err
+			}
+		}
+	}
+	f.result = func(ctx context.Context, c *call, outcome *journal.Entry) (T, error) {
+		value, err := c.childResult(ctx, f.child, outcome)
+		if err != nil {
+			var none T
+			return none, err
+		}
+		return decodeResult[T](c, &journal.Entry{Name: f.path.String(), Sequence: f.child.Sequence, Value: value})
+	}
+	var child registry.ProcessRegistration
+	var invalid error
+	if run != nil { // an input's MarshalJSON is the handler's code, so it runs without the lock
+		child, invalid = run.newChild(kind, input, opts)
+	}
+	f.create(ctx, run, name, journal.KindSpawn, func(c *call) error {
+		if start := c.replay.Start(f.path); start != nil {
+			if start.JobKind != kind {
+				return c.end(Code(FailureStepChanged, fmt.Errorf("child %q is recorded with the kind %q, not %q: give the new child a new name", f.path, start.JobKind, kind)))
+			}
+			return nil
+		}
+		return c.spawn(ctx, &f.future, child, invalid)
+	})
+	return f
+}
+
+// Detached makes a child of [Spawn] the root of a tree of its own. It keeps running when its parent
+// is canceled or finishes, and retention treats it like a job with [CausedBy].
+func Detached() Option {
+	return func(r *registry.ProcessRegistration) { r.Parent = &registry.ParentLink{Detached: true} }
+}
+
+// maxIDPrefixBytes limits the part of a child's ID that comes from its kind, so that the IDs of all
+// children fit into the request that suspends their parent.
+const maxIDPrefixBytes = 32
+
+// newChild builds the registration of a child, except for its name.
+func (r *Run) newChild(kind string, input any, opts []Option) (registry.ProcessRegistration, error) {
+	id, parent := newID(rules.CutText(kind, maxIDPrefixBytes), time.Now()), &r.process
+	inherit := func(child *registry.ProcessRegistration) {
+		child.ID, child.Policy.Priority, child.Policy.Labels = id, parent.Policy.Priority, slices.Clone(parent.Policy.Labels)
+	}
+	child, err := newRegistration(kind, input, append([]Option{inherit}, opts...))
+	if err != nil {
+		return child, err
+	}
+	if child.ID != id || child.Provenance.CausedBy != nil {
+		return child, errors.New("a child is identified by its name: leave out work.ID and work.CausedBy")
+	}
+	CausedBy(parent.ID)(&child)
+	child.Parent = cmp.Or(child.Parent, new(registry.ParentLink))
+	if !child.Parent.Detached && parent.Parent != nil && parent.Parent.Depth >= registry.MaxTreeDepth {
+		return child, fmt.Errorf("a tree can have %d levels below its root: make it flatter, or use work.Detached", registry.MaxTreeDepth)
+	}
+	complete := child
+	complete.EventTypes = rules.CompleteEventTypes(child.EventTypes)
+	return child, rules.ValidateRegistration(complete)
+}
+
+const (
+	// spawnDelay is how long after a Spawn the pending children are registered, unless another call
+	// needs them sooner or another Spawn follows.
+	spawnDelay = 5 * time.Millisecond
+	// maxPendingBytes limits the inputs that wait for registration.
+	maxPendingBytes = 32 << 20
+)
+
+// spawning is the part of a pass that collects children into batches. Spec 9.9.
+type spawning struct {
+	// pending has the children that are not registered yet. They leave it after their write, so that
+	// other goroutines wait for that too.
+	pending      []write
+	pendingBytes int
+	// lost is why the pending children will never be registered.
+	lost  error
+	timer *time.Timer
+}
+
+// spawn adds a child to the pending ones.
+func (c *call) spawn(ctx context.Context, f *future, child registry.ProcessRegistration, invalid error) error {
+	err := c.mayProceed(string(f.path))
+	if err == nil {
+		err = c.rehearse(ctx, f.path.String(), f.path)
+	}
+	if err == nil {
+		err = c.prepareStart(ctx, f.path.String())
+	}
+	if err != nil {
+		return err
+	}
+	if invalid == nil && c.replay.Children()+len(c.pending) >= registry.MaxChildren {
+		invalid = fmt.Errorf("a job can have %d children: spawn children that each spawn a part of them", registry.MaxChildren)
+	}
+	if invalid != nil {
+		c.lost = cmp.Or(c.lost, Fail(FailureInvalidStep, fmt.Errorf("child %q: %w", f.path, invalid)))
+		return c.end(c.lost)
+	}
+	child.Parent.Name, child.Parent.Cleanup = f.path.String(), c.run.stopRequested()
+	f.child = &journal.Entry{
+		Kind: journal.KindSpawn, Path: f.path, Child: child.ID, JobKind: child.Identity.Kind, Detached: child.Parent.Detached, After: c.replay.LastFailure(),
+	}
+	c.pending = append(c.pending, write{f.child, &child})
+	if c.pendingBytes += len(child.Input.Metadata); c.pendingBytes > maxPendingBytes {
+		return c.registerPending(ctx)
+	}
+	if p := c.pass; p.timer == nil {
+		p.timer = time.AfterFunc(spawnDelay, func() {
+			p.run.journal.mu.Lock()
+			defer p.run.journal.mu.Unlock()
+			_ = p.registerPending(ctx) // an error stops the pass
+		})
+	} else {
+		p.timer.Reset(spawnDelay)
+	}
+	return nil
+}
+
+// registerPending registers the pending children. An error also stops the pass.
+func (p *pass) registerPending(ctx context.Context) error {
+	if len(p.pending) == 0 {
+		return nil
+	}
+	j := &p.run.journal
+	return j.exclusively(j.spawning, func() error {
+		for len(p.pending) > 0 && p.lost == nil {
+			written, err := p.run.recordSome(ctx, p.pending)
+			if p.pending, p.pendingBytes = p.pending[written:], 0; err != nil {
+				p.lost = spawnError(err)
+				p.halt(p.lost)
+			}
+		}
+		if len(p.pending) == 0 {
+			return nil
+		}
+		return p.lost
+	})
+}
+
+func spawnError(err error) error {
+	switch {
+	case neverStored(err):
+		return Fail(FailureInvalidStep, fmt.Errorf("cannot spawn children: %w", err))
+	case errors.Is(err, registry.ErrUnsupported):
+		return fmt.Errorf("work.Spawn needs a cluster with storage format 3: upgrade all nodes (%w)", err)
+	}
+	return fmt.Errorf("cannot spawn children: %w", err)
+}
+
+// settlePending is called before an entry is written. A step must not get an outcome without its
+// children, because a replay would not spawn them again.
+func (c *call) settlePending(ctx context.Context, entry *journal.Entry) error {
+	err := c.registerPending(ctx)
+	inside := func(w write) bool {
+		return entry.Kind == journal.KindCounted || journal.Within(string(w.entry.Path), string(entry.Path))
+	}
+	if err != nil && slices.ContainsFunc(c.pending, inside) {
+		return c.end(err)
+	}
+	return nil
+}

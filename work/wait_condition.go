@@ -1,0 +1,91 @@
+package work
+
+import (
+	"context"
+	"math"
+	"slices"
+
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// condition is what a pending wait needs to make progress. Any one of its parts may be enough.
+type condition struct {
+	untilMs  uint64
+	signals  bool
+	children []registry.ChildWait
+}
+
+func (c *condition) add(other condition) {
+	if other.untilMs > 0 && (c.untilMs == 0 || other.untilMs < c.untilMs) {
+		c.untilMs = other.untilMs
+	}
+	c.signals, c.children = c.signals || other.signals, append(c.children, other.children...)
+}
+
+func (c *condition) childIDs() (ids []string) {
+	for _, wait := range c.children {
+		ids = append(ids, wait.ProcessIDs...)
+	}
+	return ids
+}
+
+// progress is the state of a future, as far as the attempt knows.
+type progress struct {
+	// done means that it has been ready since atMs, which is 0 once its outcome is recorded.
+	done, failed bool
+	atMs         uint64
+	// actionable means that a member of a group is ready, and its outcome is not recorded.
+	actionable bool
+	condition
+}
+
+// refresh reads what may have met a condition since the attempt last looked.
+func (c *call) refresh(ctx context.Context, on condition) error {
+	if on.signals {
+		if err := c.read(ctx, c.run.journal.reads+1); err != nil {
+			return err
+		}
+	}
+	return c.ours(c.run.readChildren(ctx, on.childIDs()))
+}
+
+// waitFor returns the wait that ends when a future can make progress.
+func (c *call) waitFor(ctx context.Context, check func(*call) progress) *wait {
+	w := &wait{condition: check(c).condition, ready: func() bool { p := check(c); return p.done || p.actionable }}
+	if ids := w.childIDs(); len(ids) > 0 {
+		w.poll = func() {
+			if c.run.readChildren(ctx, ids) == nil && w.signals {
+				_ = c.run.readJournal(ctx, c.run.journal.reads+1) // the next poll sees what it has missed
+			}
+		}
+	}
+	return w
+}
+
+// parking returns the request that suspends a job until the condition is met. read is the last event
+// that the attempt has seen.
+func (c *condition) parking(read uint64) registry.Parking {
+	parking := registry.Parking{AfterSequence: read, Until: registry.Moment{AtMs: min(c.untilMs, math.MaxInt64)}}
+	if c.signals {
+		parking.EventTypes = []string{EventSignal}
+	}
+	// Waits for single children are merged. So are all waits if they exceed a limit, which can only
+	// wake the job too early.
+	tooMany := len(c.childIDs()) > registry.MaxChildren
+	merged := registry.ChildWait{Any: true}
+	for _, wait := range c.children {
+		if len(wait.ProcessIDs) == 1 || tooMany || len(parking.Children) == registry.MaxChildWaits-1 {
+			merged.ProcessIDs = append(merged.ProcessIDs, wait.ProcessIDs...)
+		} else {
+			parking.Children = append(parking.Children, wait)
+		}
+	}
+	if len(merged.ProcessIDs) > 0 {
+		parking.Children = append(parking.Children, merged)
+	}
+	for i := range parking.Children {
+		ids := &parking.Children[i].ProcessIDs
+		*ids = slices.Compact(slices.Sorted(slices.Values(*ids)))
+	}
+	return parking
+}
