@@ -103,6 +103,10 @@ var (
 	_ prometheus.Collector = (*Node)(nil)
 )
 
+// nodeLog is the node as package decide sees it. Its further methods are optional there, and are
+// not part of the API of [Node].
+type nodeLog struct{ *Node }
+
 // logsCached is the number of log entries cached in memory. An entry is a batch of at most 512 KiB,
 // unless it holds a single large command.
 const logsCached = 128
@@ -138,7 +142,7 @@ func Open(config Config) (*Node, error) {
 		machine: fsm.NewMachine(), identity: n.identity, logger: n.logger, metrics: n.metrics, hub: watchhub.New(), fatal: n.fatal, closing: n.closing,
 		snapshotBegins: n.log.snapshotBegins, replaced: n.stateReplaced, otherHistory: n.otherHistory, traced: config.Tracer != nil,
 	}
-	n.Registry = decide.NewRegistry(zonedLog{n}, registry.TierDurable, rand.Reader)
+	n.Registry = decide.NewRegistry(nodeLog{n}, registry.TierDurable, rand.Reader)
 	backedUp, err := readBackupTime(config.Storage.store)
 	if err != nil {
 		return nil, err

@@ -27,7 +27,5 @@ func (n *Node) openTimeZones() error {
 	return nil
 }
 
-// zonedLog passes the node's time zones to package decide without adding to the API of Node.
-type zonedLog struct{ *Node }
-
-func (l zonedLog) TimeZones() *cron.Zones { return l.config.zones }
+// TimeZones returns the database by which schedules run.
+func (l nodeLog) TimeZones() *cron.Zones { return l.config.zones }

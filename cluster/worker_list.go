@@ -15,27 +15,22 @@ import (
 
 var _ registry.Workers = (*Node)(nil)
 
-// ClaimNext implements [registry.Queue], and lists the caller as a worker.
-func (n *Node) ClaimNext(ctx context.Context, request registry.ClaimNextRequest) ([]registry.ClaimedProcess, error) {
+// Claiming lists the caller of ClaimNext as a worker, which is polling until done is called.
+func (l nodeLog) Claiming(ctx context.Context, request registry.ClaimNextRequest) (done func()) {
 	id, kinds, err := identifyWorker(ctx, request.Owner, request.Kinds)
-	if err == nil && rules.ValidateClaimNext(request) == nil && n.serving(ctx) != nil {
-		p := n.workers.contact(id, kinds, n.config.Clock.BootMs(), func(p *poller) { p.polls++ })
-		defer func() { n.workers.endPoll(p, n.config.Clock.BootMs()) }()
+	if err != nil || l.serving(ctx) == nil {
+		return func() {}
 	}
-	return n.Registry.ClaimNext(ctx, request)
+	p := l.workers.contact(id, kinds, l.config.Clock.BootMs(), func(p *poller) { p.polls++ })
+	return func() { l.workers.endPoll(p, l.config.Clock.BootMs()) }
 }
 
-// RenewProcessLease implements [registry.Leases], and counts as contact with the holder.
-func (n *Node) RenewProcessLease(ctx context.Context, lease registry.ProcessLease, ttlMs uint64) (registry.ProcessLease, error) {
-	renewed, err := n.Registry.RenewProcessLease(ctx, lease, ttlMs)
-	if err != nil {
-		return renewed, err
-	}
-	if record := n.replica.machine.Process(lease.ProcessID); record != nil {
+// Renewed counts the renewal of a lease as contact with its holder.
+func (l nodeLog) Renewed(ctx context.Context, lease registry.ProcessLease) {
+	if record := l.replica.machine.Process(lease.ProcessID); record != nil {
 		id, _, _ := identifyWorker(ctx, lease.Owner, nil)
-		n.workers.renewed(id, record.Identity.Kind, n.config.Clock.BootMs())
+		l.workers.renewed(id, record.Identity.Kind, l.config.Clock.BootMs())
 	}
-	return renewed, nil
 }
 
 // ReportWorker implements [registry.Workers].
@@ -56,7 +51,7 @@ func (n *Node) ReportWorker(ctx context.Context, report registry.WorkerReport) e
 func identifyWorker(ctx context.Context, owner registry.LeaseOwnerIdentity, kinds []string) (workerID, []string, error) {
 	caller := cmp.Or(registry.OptionsFrom(ctx).Caller, new(registry.Caller))
 	if i := slices.IndexFunc(kinds, func(kind string) bool { return !caller.MayUse(kind) }); i >= 0 {
-		return workerID{}, nil, registry.Errorf(registry.CodePermissionDenied, registry.Fields{Field: "kinds"},
+		return workerID{}, nil, registry.Errorf(registry.CodePermissionDenied, registry.Fields{},
 			"the token is restricted to other kinds than %q: remove that kind, or use another token", kinds[i])
 	}
 	if len(kinds) == 0 {

@@ -74,6 +74,9 @@ func (r *Registry) RenewProcessLease(ctx context.Context, lease registry.Process
 	if err != nil {
 		return registry.ProcessLease{}, err
 	}
+	if observer, ok := r.log.(workerObserver); ok {
+		observer.Renewed(ctx, lease)
+	}
 	lease.ExpiresAtMs = result.Lease.ExpiresAtMs
 	return lease, nil
 }

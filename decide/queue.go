@@ -10,11 +10,20 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
+// workerObserver is implemented by a [Log] that keeps a list of workers.
+type workerObserver interface {
+	Claiming(ctx context.Context, request registry.ClaimNextRequest) (done func())
+	Renewed(ctx context.Context, lease registry.ProcessLease)
+}
+
 // ClaimNext implements registry.Queue. It waits before it proposes; apply alone
 // chooses the processes.
 func (r *Registry) ClaimNext(ctx context.Context, request registry.ClaimNextRequest) ([]registry.ClaimedProcess, error) {
 	if err := rules.ValidateClaimNext(request); err != nil {
 		return nil, err
+	}
+	if observer, ok := r.log.(workerObserver); ok {
+		defer observer.Claiming(ctx, request)()
 	}
 	if caller := registry.OptionsFrom(ctx).Caller; caller != nil && len(request.Kinds) == 0 {
 		request.Kinds = caller.Kinds

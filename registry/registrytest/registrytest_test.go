@@ -140,4 +140,5 @@ var notOfMethods = map[string]string{
 	"A27":  "about callers, whom only servers know",
 	"5.42": "about callers, whom only servers know",
 	"5.43": "about nodes",
+	"5.51": "about workers, whom only a leader knows",
 }

@@ -298,9 +298,6 @@ func (a *app) calls(body func(ctx context.Context, s server, args []string) erro
 func (a *app) callsWithin(limit time.Duration, body func(ctx context.Context, s server, args []string) error) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
 		a.begun = true
-		if err := rejectNegativeDurations(cmd.Flags()); err != nil {
-			return err
-		}
 		if err := readLate(cmd.Flags()); err != nil {
 			return err
 		}

@@ -20,6 +20,7 @@ const (
 	kindDuration = "duration"
 	kindNumber   = "uint64"
 	kindSmall    = "uint32"
+	kindByte     = "uint8"
 	kindCount    = "int"
 	kindNatural  = "uint"
 	kindRate     = "float64"
@@ -32,7 +33,7 @@ func refuseValue(flag *pflag.Flag, text string, refusal error) error {
 	switch flag.Value.Type() {
 	case kindBool:
 		return errors.New(strconv.Quote(text) + " is neither true nor false")
-	case kindNumber, kindSmall, kindCount, kindNatural:
+	case kindNumber, kindSmall, kindByte, kindCount, kindNatural:
 		return errors.New(strconv.Quote(text) + " " + integerFault(text, refusal))
 	case kindRate:
 		return errors.New(strconv.Quote(text) + " is not a number")
@@ -71,17 +72,6 @@ func useDecimal(cmd *cobra.Command) {
 	for _, child := range cmd.Commands() {
 		useDecimal(child)
 	}
-}
-
-// rejectNegativeDurations covers the client commands that have no check of their own, and would
-// treat a negative duration as zero.
-func rejectNegativeDurations(flags *pflag.FlagSet) (failure error) {
-	flags.Visit(func(flag *pflag.Flag) {
-		if d, err := flags.GetDuration(flag.Name); err == nil && d < 0 {
-			failure = wrongUsage("--"+flag.Name, "--%s must not be negative", flag.Name)
-		}
-	})
-	return failure
 }
 
 // timeWords lists common unit names that [time.ParseDuration] does not accept.

@@ -104,6 +104,9 @@ recovered, is waiting or is throttled is not stuck.`,
 	cmd.Flags().BoolVar(&f.filter.Stuck, "stuck", false, n.expand(stuckUsage))
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		filter := f.read()
+		if err := f.checkPeriods(); err != nil {
+			return err
+		}
 		if limit < 0 {
 			return wrongUsage("--limit", "--limit must not be negative")
 		}

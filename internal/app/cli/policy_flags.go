@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -52,11 +51,7 @@ var policyNumbers = []struct {
 // bindFields adds a flag for each field of the policy.
 func (f *policyFlags) bindFields(flags *pflag.FlagSet) {
 	f.flags = flags
-	flags.Var(&field{kind: kindCount, set: func(text string) error {
-		priority, err := strconv.ParseUint(text, 10, 8)
-		f.fields.Priority = uint8(priority)
-		return err
-	}}, "priority", fmt.Sprintf("dispatch priority, a `number` from 0 to %d; the highest runs first", registry.MaxPriority))
+	flags.Uint8Var(&f.fields.Priority, "priority", 0, fmt.Sprintf("dispatch priority, a `number` from 0 to %d; the highest runs first", registry.MaxPriority))
 	for _, n := range policyNumbers {
 		if strings.HasSuffix(n.json, "_ms") {
 			bindMs(flags, n.of(&f.fields), n.flag, 0, registry.MaxDelayMs*time.Millisecond, n.usage)

@@ -43,7 +43,7 @@ func TestReplacingAPolicySaysWhatItRemoves(t *testing.T) {
 	for _, step := range [][2]string{
 		{`process register --id p --disposition rerunnable --input {"type":"external"} --policy {"max_failures":5,"backoff":{"first_ms":1000},"labels":{"customer":"a"}}`, `policy`},
 		{`process update p --policy {"priority":9}`, `policy \{"priority":9\} .* removed max_failures=5, backoff.first_ms=1000, label customer=a\. .* --priority`},
-		{`process update p --priority 300`, `"300" is not a whole number, or is out of range`},
+		{`process update p --priority 300`, `"300" is out of range`},
 		{`process update none --priority 1`, "unknown process `none`"},
 		{`schedule set s --cron @daily --kind k --policy {"priority":9}`, `removed max_failures=25, backoff.first_ms=`},
 		{`schedule set s --policy {"max_failures":3}`, `removed priority=9\.`},

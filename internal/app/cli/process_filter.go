@@ -35,11 +35,19 @@ func (f *filterFlags) bind(flags *pflag.FlagSet, n subject) {
 	flags.DurationVar(&f.ended, "ended-within", 0, "filter by finish time within the last `duration`; selects only finished ones")
 }
 
+// checkPeriods rejects a negative duration, which would select everything.
+func (f *filterFlags) checkPeriods() error {
+	if f.registered < 0 || f.ended < 0 {
+		return wrongUsage("--ended-within", "--ended-within and --registered-within count back from now: use a positive duration, such as 2h")
+	}
+	return nil
+}
+
 // checkGiven rejects a filter with an empty value, as left by an unset shell variable, because it
 // would match everything.
 func (f *filterFlags) checkGiven(cmd *cobra.Command) (err error) {
-	if f.registered < 0 || f.ended < 0 {
-		return wrongUsage("--ended-within", "--ended-within and --registered-within count back from now: use a positive duration, such as 2h")
+	if err := f.checkPeriods(); err != nil {
+		return err
 	}
 	filters := pflag.NewFlagSet("", pflag.ContinueOnError)
 	(&filterFlags{}).bind(filters, processSubject)

@@ -40,7 +40,7 @@ func httpLines() ([]string, error) {
 			if call, ok := n.(*ast.CallExpr); ok {
 				if called, ok := call.Fun.(*ast.SelectorExpr); ok && strings.HasPrefix(called.Sel.Name, "Handle") && len(call.Args) == 2 {
 					if path := node.info.Types[call.Args[0]].Value; path != nil {
-						lines["path "+constant.StringVal(path)] = true
+						lines["path "+methodOf(call.Args[1])+constant.StringVal(path)] = true
 					}
 				}
 			}
@@ -191,4 +191,12 @@ func writeProtos(to string) error {
 		return err
 	}
 	return os.WriteFile(to, text, 0o644)
+}
+
+// methodOf returns the method to which a handler is restricted, as a prefix of its pattern.
+func methodOf(handler ast.Expr) string {
+	if call, ok := handler.(*ast.CallExpr); ok && types.ExprString(call.Fun) == "readOnly" && len(call.Args) == 1 {
+		return "GET "
+	}
+	return ""
 }
