@@ -34,8 +34,14 @@
 //
 // [Do] runs a function as a step and checkpoints its outcome in the job's journal. When the handler
 // is replayed, the step returns the recorded outcome instead of running again. [Timer], [OnSignal]
-// and [Question] suspend the job without holding a worker. [SubmitAll] and [AwaitChildren] fan out
-// to child jobs, and [Version] lets code change while jobs are in flight.
+// and [Question] suspend the job without holding a worker, and [Version] lets code change while
+// jobs are in flight.
+//
+// # Child jobs
+//
+// [Spawn] starts a child job, which is canceled when its parent is canceled or finishes. [All] and
+// [Settle] wait for many futures, and [Select] for the first. [CleanupTimeout] lets a canceled job
+// undo its effects.
 //
 // # Scheduling and limits
 //

@@ -48,37 +48,6 @@ func Example_jobOptions() {
 	// Output: order-17 map[customer:ann] <nil>
 }
 
-func Example_fanOut() {
-	ctx, stop := context.WithCancel(context.Background())
-	defer stop()
-	c := memory.New()
-	w := work.NewWorker(c)
-	work.Handle(w, "resize", func(_ context.Context, _ *work.Run, photo string) (string, error) {
-		return "small-" + photo, nil
-	})
-	work.Handle(w, "album", func(ctx context.Context, run *work.Run, photos []string) ([]string, error) {
-		ids, err := work.Do(ctx, run, "submit", func(ctx context.Context) (ids []string, err error) {
-			var children []work.Submission
-			for _, photo := range photos {
-				id := run.ID() + "-" + photo
-				options := []work.Option{work.ID(id), work.CausedBy(run.ID())}
-				children = append(children, work.Submission{Kind: "resize", Input: photo, Options: options})
-				ids = append(ids, id)
-			}
-			_, err = work.SubmitAll(ctx, c, children)
-			return ids, err
-		})
-		if err != nil {
-			return nil, err
-		}
-		return work.AwaitChildren[string](ctx, run, ids...)
-	})
-	go w.Run(ctx)
-
-	fmt.Println(work.Await[[]string](ctx, c, submit(ctx, c, "album", []string{"a.jpg", "b.jpg"})))
-	// Output: [small-a.jpg small-b.jpg] <nil>
-}
-
 func Example_retryPolicy() {
 	ctx, c, order := context.Background(), memory.New(), "tea"
 
