@@ -89,6 +89,19 @@ const (
 	LeaderReturns    Sentence = "after every fault, the cluster recovers and serves through every node"
 )
 
+// The checked guarantees of trees.
+const (
+	OneChildAName          Sentence = "a parent has one child for each name and epoch, however often it is replayed"
+	StaleSpawnsNothing     Sentence = "an attempt that has lost its lease spawns no child"
+	NothingStartsBelow     Sentence = "below a canceled or finished job, nothing is dispatched except to clean up"
+	NothingRunsOnBelow     Sentence = "the running handlers of a tree stop soon after its root is canceled"
+	OnlyStoppedAreCanceled Sentence = "a parent cancels no detached child, and no child of its cleanup before it has finished"
+	CleanupRuns            Sentence = "a suspended job with a cleanup timeout is resumed before it finishes as canceled, unless it is forced or runs out of time"
+	HandledStaysFailed     Sentence = "a child that its parent has replaced with a fallback is never continued to completion"
+	TreesSettle            Sentence = "after the faults, every job of a tree finishes, and the root counts its descendants correctly"
+	TreesGoWhole           Sentence = "a tree is deleted as a whole: no job before its root, and every job after it"
+)
+
 // Violation is evidence that a guarantee did not hold.
 type Violation struct {
 	Sentence Sentence `json:"sentence"`
@@ -199,6 +212,7 @@ func Judge(h *history.History, options Options) Verdicts {
 		{"limits", v, checkLimits},
 		{"repair", v, checkRepair},
 		{"quota", v, checkQuota},
+		{"trees", v, checkTrees},
 		{"lease time", each, checkLeaseTime},
 		{"porcupine register", each, checkRegisters},
 		{"porcupine lease", each, checkLeases},

@@ -33,6 +33,9 @@ const (
 	typeSnapshot  = "snapshot"
 	typeFullLog   = "full_log"
 	typeOldBinary = "old_binary"
+
+	typeTree        = "tree"
+	typeTreeAttempt = "tree_attempt"
 )
 
 // line is one line of a history file. Type determines which fields are set.
@@ -72,6 +75,9 @@ type line struct {
 	Limit *LimitWrite          `json:"limit,omitempty"`
 	Bulk  *registry.BulkRecord `json:"bulk,omitempty"`
 	Fill  *Fill                `json:"fill,omitempty"`
+
+	Tree        *Tree        `json:"tree,omitempty"`
+	TreeAttempt *TreeAttempt `json:"tree_attempt,omitempty"`
 }
 
 // calls maps the name of each operation that a history can hold to its type.

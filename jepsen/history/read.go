@@ -63,7 +63,7 @@ func (h *History) add(text []byte) error {
 		h.Faults = append(h.Faults, *l.Fault)
 	case typeFollow, typeItem, typeLeave, typeComplaint:
 		return h.addToStream(&l)
-	case typeAttempt, typeClick, typePause, typeLife, typeJob, typeLimit, typeBulk, typeHold, typeFill:
+	case typeAttempt, typeClick, typePause, typeLife, typeJob, typeLimit, typeBulk, typeHold, typeFill, typeTree, typeTreeAttempt:
 		return h.Work.add(&l)
 	case typeLeader, typeSnapshot, typeFullLog, typeOldBinary:
 		return h.Nodes.add(&l)

@@ -247,6 +247,9 @@ type Work struct {
 	Fills    []Fill
 	// LimitWrites are from the callers beside the workers.
 	LimitWrites []LimitWrite
+	// Trees and TreeAttempts are separate from Jobs and Attempts, because trees are pruned.
+	Trees        []Tree
+	TreeAttempts []TreeAttempt
 }
 
 // Attempt notes an attempt that is over.
@@ -298,6 +301,10 @@ func (w *Work) add(l *line) error {
 		w.Fills = append(w.Fills, *l.Fill)
 	case l.Type == typeLimit && l.Limit != nil:
 		w.LimitWrites = append(w.LimitWrites, *l.Limit)
+	case l.Type == typeTree && l.Tree != nil:
+		w.Trees = append(w.Trees, *l.Tree)
+	case l.Type == typeTreeAttempt && l.TreeAttempt != nil:
+		w.TreeAttempts = append(w.TreeAttempts, *l.TreeAttempt)
 	default:
 		return fmt.Errorf("line of type %q has no payload", l.Type)
 	}

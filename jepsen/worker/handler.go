@@ -215,8 +215,8 @@ func (a *attempt) drawDeadline() time.Duration {
 	return []time.Duration{50 * time.Millisecond, 2 * time.Second}[min(1, a.draw(5))]
 }
 
-func (a *attempt) providerIsDown() bool {
-	return a.Outages && time.Duration(a.nowNs())%outagePeriod < outage
+func (w *worker) providerIsDown() bool {
+	return w.Outages && time.Duration(w.nowNs())%outagePeriod < outage
 }
 
 // call calls the provider. In an outage a job uses up its attempts, or fails at once if they have no bound.

@@ -7,6 +7,7 @@ package worker
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -65,8 +66,9 @@ type worker struct {
 
 // Message tells all that is known of an attempt or a hold so far. One field is set.
 type Message struct {
-	Attempt *history.Attempt `json:"attempt,omitempty"`
-	Hold    *history.Hold    `json:"hold,omitempty"`
+	Attempt     *history.Attempt     `json:"attempt,omitempty"`
+	Hold        *history.Hold        `json:"hold,omitempty"`
+	TreeAttempt *history.TreeAttempt `json:"tree_attempt,omitempty"`
 }
 
 // Run works until the context ends, as a program of a user does. To out it writes a
@@ -77,7 +79,7 @@ func Run(ctx context.Context, in io.Reader, out io.Writer) error {
 		return err
 	}
 	w.random = rand.New(rand.NewPCG(w.Seed, 0))
-	options := []client.Option{client.WithAttemptTimeout(time.Second), client.WithDialOptions(grpc.WithChainUnaryInterceptor(noteRejections))}
+	options := []client.Option{client.WithAttemptTimeout(time.Second), client.WithDialOptions(grpc.WithChainUnaryInterceptor(noteRejections, w.dropLease))}
 	if w.CA != "" {
 		options = append(options, client.WithTLS(client.TLSFiles{CA: w.CA}), client.WithToken(w.Token))
 	}
@@ -86,8 +88,7 @@ func Run(ctx context.Context, in io.Reader, out io.Writer) error {
 		return err
 	}
 	defer w.client.Close()
-	worker := work.NewWorker(w.client, work.WithWorkerID(w.Name), work.WithConcurrency(w.Concurrency), work.WithLeaseTTL(LeaseTTL),
-		work.WithSweepInterval(500*time.Millisecond), work.WithDrainTimeout(100*time.Millisecond), work.WithLogger(slog.New(slog.DiscardHandler)))
+	worker := w.newWorker(w.Name, w.Concurrency)
 	work.Handle(worker, Kind, w.handle)
 	work.Schedule(worker, Schedule, "@every "+history.Tick.String(), Kind, history.Plan{Release: w.Release}, Policy(0)...)
 	work.Schedule(worker, Idle, "0 0 29 2 *", Kind, history.Plan{Release: w.Release})
@@ -95,7 +96,24 @@ func Run(ctx context.Context, in io.Reader, out io.Writer) error {
 	for i := range heldProcesses {
 		go w.compete(ctx, fmt.Sprint("held-", i+1))
 	}
-	return worker.Run(ctx)
+	// Trees have slots of their own, because their endless jobs would starve the others.
+	trees := w.newWorker(w.Name+"/trees", treeConcurrency)
+	work.Handle(trees, RootKind, w.handleTree)
+	work.Handle(trees, BranchKind, w.handleTree)
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	stopped := make(chan error)
+	for _, each := range []*work.Worker{worker, trees} {
+		go func() { stopped <- each.Run(ctx) }()
+	}
+	err = <-stopped
+	stop()
+	return errors.Join(err, <-stopped)
+}
+
+func (w *worker) newWorker(id string, concurrency int) *work.Worker {
+	return work.NewWorker(w.client, work.WithWorkerID(id), work.WithConcurrency(concurrency), work.WithLeaseTTL(LeaseTTL),
+		work.WithSweepInterval(500*time.Millisecond), work.WithDrainTimeout(100*time.Millisecond), work.WithLogger(slog.New(slog.DiscardHandler)))
 }
 
 // Policy lets a job fail soon again, and so many times at most unless that is 0.

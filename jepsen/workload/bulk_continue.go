@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/holdfast-registry/holdfast/jepsen/history"
-	"github.com/holdfast-registry/holdfast/jepsen/worker"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -21,7 +20,7 @@ func (ws *Workers) repair(load context.Context) {
 }
 
 func (ws *Workers) startBulk(ctx context.Context, overMs uint64) error {
-	filter := registry.ProcessListFilter{Kind: worker.Kind, Code: history.ProviderDown}
+	filter := registry.ProcessListFilter{Code: history.ProviderDown} // also the jobs in trees
 	_, err := ws.outside.StartBulk(ctx, registry.BulkSpec{Action: registry.BulkContinue, Filter: filter, OverMs: overMs})
 	return err
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -47,6 +48,9 @@ type Workers struct {
 	paused *history.Pause
 	// idlePaused tells that the cluster has acked the pause of worker.Idle.
 	idlePaused bool
+	trees      []*tree
+	// treeStartNs is about when the latest attempt at a job in a tree began.
+	treeStartNs atomic.Int64
 
 	mu      sync.Mutex
 	random  *rand.Rand
@@ -98,6 +102,7 @@ func (ws *Workers) Run(load context.Context) error {
 	working.Go(func() { ws.operate(load) })
 	working.Go(func() { ws.runCallers(load) })
 	working.Go(func() { ws.repair(load) })
+	working.Go(func() { ws.growTrees(load) })
 	working.Wait()
 	ws.people.Wait()
 	return errors.Join(failures...)
@@ -148,6 +153,8 @@ func (ws *Workers) Finish(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	trees := make(chan error)
+	go func(ctx context.Context) { trees <- ws.finishTrees(ctx) }(ctx)
 	jobs, listErr := ws.scheduledJobs(ctx)
 	for _, id := range ws.submitted {
 		jobs = append(jobs, history.Job{ID: id})
@@ -173,7 +180,7 @@ func (ws *Workers) Finish(ctx context.Context) error {
 		_, _ = work.Await[any](ctx, ws.outside, id)
 	}
 	ctx = context.WithoutCancel(ctx)
-	err = errors.Join(listErr, last.end(syscall.SIGTERM))
+	err = errors.Join(listErr, <-trees, last.end(syscall.SIGTERM))
 	ws.people.Wait()
 	for _, j := range jobs {
 		err = errors.Join(err, ws.look(ctx, &j))

@@ -21,9 +21,10 @@ type workerProcess struct {
 	life    history.Life
 	stderr  bytes.Buffer
 	// holds are by fencing token. told is closed when no more messages come.
-	attempts map[handlerCall]history.Attempt
-	holds    map[uint64]history.Hold
-	told     chan struct{}
+	attempts     map[handlerCall]history.Attempt
+	treeAttempts map[handlerCall]history.TreeAttempt
+	holds        map[uint64]history.Hold
+	told         chan struct{}
 	// holding is closed when it has got its first hold.
 	holding chan struct{}
 	garbled error
@@ -43,7 +44,10 @@ func (ws *Workers) start(name string, concurrency int) (*workerProcess, error) {
 	if err != nil {
 		return nil, err
 	}
-	p := &workerProcess{Workers: ws, attempts: make(map[handlerCall]history.Attempt), holds: make(map[uint64]history.Hold), told: make(chan struct{}), holding: make(chan struct{})}
+	p := &workerProcess{
+		Workers: ws, attempts: make(map[handlerCall]history.Attempt), treeAttempts: make(map[handlerCall]history.TreeAttempt),
+		holds: make(map[uint64]history.Hold), told: make(chan struct{}), holding: make(chan struct{}),
+	}
 	p.command = exec.Command(ws.program[0], ws.program[1:]...)
 	p.command.Stdin, p.command.Stderr = bytes.NewReader(in), &p.stderr
 	out, err := p.command.StdoutPipe()
@@ -77,6 +81,11 @@ func (p *workerProcess) listen(out io.Reader) error {
 			p.holds[m.Hold.Token] = *m.Hold
 			continue
 		}
+		if a := m.TreeAttempt; a != nil {
+			p.treeAttempts[handlerCall{a.Token, a.Pass}] = *a
+			p.treeStartNs.Store(max(p.treeStartNs.Load(), a.BeganNs))
+			continue
+		}
 		a := *m.Attempt
 		call := handlerCall{a.Token, a.Pass}
 		for _, e := range a.Effects[len(p.attempts[call].Effects):] {
@@ -103,6 +112,9 @@ func (p *workerProcess) end(signal syscall.Signal) error {
 	p.recorder.Life(p.life)
 	for _, a := range p.attempts {
 		p.recorder.Attempt(a)
+	}
+	for _, a := range p.treeAttempts {
+		p.recorder.TreeAttempt(a)
 	}
 	for _, h := range p.holds {
 		p.recorder.Hold(h)
