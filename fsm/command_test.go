@@ -162,6 +162,8 @@ var rebuilt = map[string]string{
 	"ScheduleRun.State":         "that of the process",
 	"state.lines":               "frames of their own, and a tree that is made from the processes",
 	"ProcessRecord.HeldBackBy":  "follows from the limits",
+	"ProcessRecord.Descendants": "counted from the processes",
+	"state.trees":               "made from the processes",
 	"state.bulks":               "frames of their own",
 	"state.scratchRegistration": "a buffer",
 	"state.bytes":               "added up",
@@ -311,6 +313,11 @@ func TestEveryFieldOfACommandComesBack(t *testing.T) {
 		case *AppendEvent:
 			fill(b)
 			b.Refusal.Code = registry.CodePayloadRejected
+		case *CancelChildren:
+			fill(b)
+			for i := range b.Requests {
+				b.Requests[i].Refusal = nil
+			}
 		case *UpdateProcess:
 			fill(b)
 			b.Refusal.Code = registry.CodeAlreadyExists

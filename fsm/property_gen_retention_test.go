@@ -1,7 +1,9 @@
 package fsm_test
 
 import (
+	"cmp"
 	"context"
+	"slices"
 
 	"pgregory.net/rapid"
 
@@ -71,9 +73,16 @@ func (h *harness) checkRetention(t *rapid.T) {
 			}
 		}
 	})
-	for _, id := range h.ended() {
-		if outlived := h.model.Outlived(h.model.Processes[id]); outlived != found[id] {
+	// A pass goes from the oldest to the newest, and takes what it has found for deleted.
+	rest, ended := h.model.Fork(), h.ended()
+	slices.SortFunc(ended, func(a, b string) int {
+		return cmp.Or(cmp.Compare(rest.Processes[a].UpdatedAtMs, rest.Processes[b].UpdatedAtMs), cmp.Compare(a, b))
+	})
+	for _, id := range ended {
+		if outlived := rest.Outlived(rest.Processes[id]); outlived != found[id] {
 			t.Fatalf("%s can be deleted: %v, the model says %v", id, found[id], outlived)
+		} else if outlived {
+			delete(rest.Processes, id)
 		}
 		delete(found, id)
 	}

@@ -18,7 +18,8 @@ import (
 // raiseFormat raises the format on both sides. A lower one changes nothing.
 func (h *harness) raiseFormat(t *rapid.T, format uint32) {
 	h.run(t, &fsm.RaiseFormat{Format: format})
-	h.model.Remembers, h.model.ShowsSteps, h.model.KeepsDelays = true, h.position().Format >= 3, h.position().Format >= 3
+	third := h.position().Format >= 3
+	h.model.Remembers, h.model.ShowsSteps, h.model.KeepsDelays, h.model.HasTrees = true, third, third, third
 }
 
 // stepPaths has more paths than a record lists. Some lie inside others, and some only look as if

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
@@ -58,7 +59,7 @@ func (s *State) tookTooLong(p *Process) bool {
 
 func (s *State) isOutOfTime(p *Process) bool {
 	most := p.Registration.Policy.TotalMs
-	return most > 0 && s.LeaseTimeMs-p.BeganMs >= most
+	return most > 0 && s.LeaseTimeMs-p.BeganMs >= most || p.CleanupEndMs > 0 && s.LeaseTimeMs >= p.CleanupEndMs
 }
 
 func (s *State) isLastLease(p *Process) bool {
@@ -80,7 +81,7 @@ func (s *State) fail(p *Process, failure registry.RunFailure) {
 	owner := p.Lease.Owner
 	failure.AtMs, failure.Owner = s.ClockMs, &owner
 	p.Runs.LastFailure = &failure
-	if p.Runs.NotBeforeMs > 0 || p.Runs.Parked != nil {
+	if p.Runs.NotBeforeMs > 0 || p.Runs.Parked != nil || p.CleanupEndMs > 0 {
 		return
 	}
 	backoff := p.Registration.Policy.Backoff
@@ -117,7 +118,7 @@ func (s *State) releaseForRetry(op ReleaseForRetry) Answer {
 		s.fail(p, *op.Retry.Failure)
 	}
 	s.release(p)
-	if op.Retry.NotBefore != (registry.Moment{}) && p.State == registry.StateRunning {
+	if op.Retry.NotBefore != (registry.Moment{}) && p.State == registry.StateRunning && p.CleanupEndMs == 0 {
 		s.waitUntil(p, op.Retry.NotBefore)
 	}
 	return Answer{}
@@ -142,6 +143,9 @@ func (s *State) park(op Park) Answer {
 			}
 			ended = awaited.State != registry.StateRunning
 		}
+		if id := s.strangerIn(p, parking.Children); id != "" {
+			return refuse(registry.CodeInvalidArgument, id)
+		}
 		s.waitUntil(p, parking.Until)
 		p.WokenBy = ""
 		if ended {
@@ -151,6 +155,7 @@ func (s *State) park(op Park) Answer {
 		} else {
 			parking.Until = registry.Moment{}
 			p.Runs.Parked = &parking
+			s.awaitChildren(p, func(string) bool { return true })
 		}
 	}
 	s.endLease(p, registry.RunFailure{})
@@ -218,6 +223,9 @@ func (op EndExhausted) step(s *State) Answer {
 			if output.Code != "attempt_timeout" {
 				output.Class = registry.ClassExecution
 			}
+		}
+		if request := p.Runs.Cancellation; request != nil && (request.ByParent || p.Registration.Policy.CleanupMs > 0) { // A34
+			output = registry.ProcessAwaitOutput{Kind: registry.OutputCancelled, Message: strings.TrimSpace(request.Reason + " (cleanup did not finish)")}
 		}
 		s.endByStore(p, output)
 	}

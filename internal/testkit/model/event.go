@@ -14,10 +14,11 @@ func (s *State) appendEvent(op AppendEvent) Answer {
 	p := s.Processes[op.ProcessID]
 	declared := p.declared(op.Request.EventType)
 	terminal := declared != nil && declared.Semantics.Terminal != nil
-	return s.withFence(op.ProcessID, op.Fence, terminal, func(p *Process) Answer { return s.append(op, p, declared) }) // 1
+	return s.withFence(op.ProcessID, op.Fence, terminal, func(p *Process) Answer { return s.append(op, p, declared, false) }) // 1
 }
 
-func (s *State) append(op AppendEvent, p *Process, declared *registry.ProcessEventType) Answer {
+// append follows the fence check. byParent is true for the leader's cancel request to a child.
+func (s *State) append(op AppendEvent, p *Process, declared *registry.ProcessEventType, byParent bool) Answer {
 	request := op.Request
 	payload, err := rules.CheckPayload("payload", request.EventType, request.Payload) // 2
 	if err != nil {
@@ -35,7 +36,7 @@ func (s *State) append(op AppendEvent, p *Process, declared *registry.ProcessEve
 				return a
 			}
 			if e.EventType == "process.cancel_requested" {
-				s.endIdle(p, s.Revision, cancelled(e.Payload))
+				s.cancel(p, s.Revision, request, byParent)
 			}
 			return p.appendAnswer(e.ProcessEvent, request.WakeTargetScope)
 		}
@@ -78,11 +79,18 @@ func (s *State) append(op AppendEvent, p *Process, declared *registry.ProcessEve
 	if request.Replay != nil {
 		e.ReplayKey = request.Replay.Key
 	}
+	child := s.failedChild(p, e) // A34
+	if child != nil && (child.State == registry.StateRunning || child.State == registry.StateCompleted) {
+		return refuse(registry.CodeLifeEnded, child.Registration.ID)
+	}
 	before := s.Revision
 	s.showEntry(p, e)
 	s.store(p, Event{ProcessEvent: e, PayloadHash: hash})
+	if child != nil && !child.Runs.FailureRead {
+		child.Runs.FailureRead, child.Revision = true, s.Revision
+	}
 	if asksToCancel {
-		s.endIdle(p, before, cancelled(request.Payload))
+		s.cancel(p, before, request, byParent)
 	}
 	return p.appendAnswer(e, request.WakeTargetScope) // 10
 }
@@ -96,6 +104,7 @@ func (s *State) store(p *Process, e Event) {
 	s.changed(p)
 	if end := e.Semantics.Terminal; end != nil {
 		p.State, p.Output, p.Wait, p.Runs.FailingSteps = end.State, &end.AwaitOutput, nil, nil
+		p.EndRevision = s.Revision
 		if !s.KeepsDelays || end.State == registry.StateCompleted || p.Runs.Failures > 0 || p.Runs.Parked != nil {
 			p.wake()
 		}
@@ -103,6 +112,9 @@ func (s *State) store(p *Process, e Event) {
 			if parked := other.Runs.Parked; parked != nil && parked.ProcessID == e.ProcessID {
 				s.wakeBy(other, e.ProcessID)
 			}
+		}
+		if parent := s.Processes[p.cause()]; parent != nil && parent.Runs.Parked != nil && parent.Runs.Parked.Children != nil {
+			s.awaitChildren(parent, func(id string) bool { return id == e.ProcessID })
 		}
 	}
 }

@@ -44,6 +44,9 @@ type State struct {
 	// KeepsDelays enables the behavior of format 3 and later: a process that finishes unsuccessfully
 	// retains its delay. See spec A32.
 	KeepsDelays bool
+	// HasTrees enables the behavior of format 3 and later: records show cancel requests and read
+	// failures. See spec A34.
+	HasTrees bool
 }
 
 // Grant is a scope and a process. See spec A18.
@@ -87,6 +90,10 @@ type Process struct {
 	FirstLife uint64
 	Earlier   *Process
 	PastLives []registry.PastLife
+	// CleanupEndMs is the lease time at which the time for cleanup elapses, or 0 if it has not begun.
+	// EndRevision is the revision at which the process finished. See spec A34.
+	CleanupEndMs uint64
+	EndRevision  uint64
 }
 
 // Event is a stored event. Repeats of it have the same hash.

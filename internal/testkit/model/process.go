@@ -27,6 +27,11 @@ func (s *State) registerProcess(op RegisterProcess) Answer {
 		a.Fields.ExistingHash, a.Fields.NewHash = p.Hash, hash
 		return a
 	}
+	if r.Parent != nil {
+		if a := s.link(&r); a.Code != 0 {
+			return a
+		}
+	}
 	p := &Process{Registration: r, Hash: hash, State: registry.StateRunning, CreatedAtMs: s.ClockMs, BeganMs: s.LeaseTimeMs, Acked: map[uint64]bool{}}
 	p.Registration.NotBefore = registry.Moment{} // the record has it in its runs
 	s.waitUntil(p, r.NotBefore)
@@ -72,10 +77,13 @@ func (op GetProcess) step(s *State) Answer {
 	return s.withProcess(op.ProcessID, func(p *Process) Answer { return Answer{Record: s.read(p)} })
 }
 
-// read returns a record as reads show it. See spec A31.
+// read returns a record as reads show it. See spec A31 and A34.
 func (s *State) read(p *Process) *registry.ProcessRecord {
 	record := p.recordAnswer().Record
 	record.HeldBackBy = s.heldBackBy(p)
+	if counts := s.descendants(p); counts != (registry.TreeCounts{}) {
+		record.Descendants = &counts
+	}
 	return record
 }
 
@@ -111,9 +119,8 @@ func (s *State) matches(f registry.ProcessListFilter, p *Process) bool {
 	if f.Code != "" && f.Code != code {
 		return false
 	}
-	cause := p.Registration.Provenance.CausedBy
 	if !strings.HasPrefix(p.Registration.ID, f.IDPrefix) || f.Owner != "" && !(s.live(p.Lease) && p.Lease.Owner.OwnerID == f.Owner) ||
-		f.CausedBy != "" && (cause == nil || cause.ProcessID != f.CausedBy) {
+		f.CausedBy != "" && p.cause() != f.CausedBy || f.Roots && !p.isListedAsRoot() {
 		return false
 	}
 	status, definition := cmp.Or(f.Status.String(), "running"), p.Registration.Identity.Definition

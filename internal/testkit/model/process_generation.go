@@ -17,9 +17,10 @@ func (op ContinueProcess) step(s *State) Answer {
 	return s.withProcess(op.ProcessID, func(old *Process) Answer {
 		switch disposition := old.Registration.Disposition; {
 		case old.State == registry.StateRunning, old.State == registry.StateCompleted,
-			disposition == registry.ExternallyOwned, disposition == registry.OwnerBound && !op.How.IncludeOnce:
+			disposition == registry.ExternallyOwned, disposition == registry.OwnerBound && !op.How.IncludeOnce,
+			old.IsAttached() && s.Parent(old) == nil:
 			return refuse(registry.CodeInvalidArgument, op.ProcessID)
-		case s.live(old.Lease):
+		case s.IsBusy(old):
 			return refuse(registry.CodeBusy, op.ProcessID)
 		}
 		p := &Process{

@@ -59,7 +59,7 @@ func (s *State) Outlived(p *Process) bool {
 	if p.State == registry.StateCompleted {
 		keepMs = rule.CompletedMs
 	}
-	return p.State != registry.StateRunning && keepMs > 0 && s.ClockMs >= p.UpdatedAtMs+keepMs && !s.Needed(p)
+	return p.State != registry.StateRunning && !p.IsAttached() && keepMs > 0 && s.ClockMs >= p.UpdatedAtMs+keepMs && !s.Needed(p)
 }
 
 // Needed reports whether a finished process is retained for the sake of another.
@@ -68,6 +68,9 @@ func (s *State) Needed(p *Process) bool {
 		if other.State == registry.StateRunning && other.WokenBy == p.Registration.ID {
 			return true
 		}
+	}
+	if s.descendants(p).Running > 0 {
+		return true
 	}
 	if p.Registration.Provenance.CausedBy == nil {
 		return false
@@ -84,14 +87,12 @@ func (s *State) wakeBy(p *Process, ended string) {
 	}
 }
 
-// prune deletes the given processes that have finished and need not be retained.
+// prune deletes the given roots that have finished and need not be retained, and then whatever is
+// left of deleted trees and has finished. See spec A34.
 func (s *State) prune(ids []string, may func(*Process) bool) Answer {
 	var report registry.ProcessPruneReport
-	for _, id := range ids {
+	remove := func(id string) {
 		p := s.Processes[id]
-		if p == nil || p.State == registry.StateRunning || !may(p) {
-			continue
-		}
 		for key := range s.Grants {
 			if key.ProcessID == id {
 				delete(s.Grants, key)
@@ -103,6 +104,14 @@ func (s *State) prune(ids []string, may func(*Process) bool) Answer {
 		delete(s.Processes, id)
 		report.PrunedProcesses++
 		report.PrunedEvents += uint64(len(p.Events))
+	}
+	for _, id := range ids {
+		if p := s.Processes[id]; p != nil && p.State != registry.StateRunning && !p.IsAttached() && may(p) {
+			remove(id)
+		}
+	}
+	for orphans := s.Orphans(); len(orphans) > 0; orphans = s.Orphans() {
+		remove(orphans[0])
 	}
 	if report.PrunedProcesses > 0 {
 		s.Revision++
