@@ -9,7 +9,7 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// maxLateSteps is how many steps an attempt may start after its root's cancellation was acknowledged.
+// maxLateSteps is how many steps a job may start after its root's cancellation was acknowledged.
 // Each takes a history.Beat and is stored before the next starts, so unlike a time limit, this one
 // does not count an outage or a pause.
 const maxLateSteps = 50
@@ -131,11 +131,16 @@ func (c *trees) stopper(a history.TreeAttempt) string {
 	return ""
 }
 
-// checkStarts checks that a job below a stopped one is dispatched only to clean up.
+// checkStarts checks that a job below a stopped one is dispatched only to clean up, and that
+// the children of an earlier epoch are not dispatched at all.
 func (c *trees) checkStarts() {
 	for _, a := range c.attempts {
 		if id := c.stopper(a); id != "" {
 			c.violated(NothingStartsBelow, a.BeganNs, "%s was dispatched below %s", jsonText(a), jsonText(c.jobs[id]))
+		}
+		restarted := func(l registry.PastLife) bool { return l.Epoch > a.Epoch && l.ContinuedAtMs < a.ClaimedMs }
+		if parent := c.jobs[a.Parent]; !a.Detached && slices.ContainsFunc(parent.PastLives, restarted) {
+			c.violated(ReplacedStaysFailed, a.BeganNs, "%s was dispatched after the restart of %s", jsonText(a), jsonText(parent))
 		}
 		if a.Told && (!a.CleansUp || len(a.EffectsNs) > 0) {
 			c.violated(NothingStartsBelow, a.BeganNs, "a job that was canceled before its dispatch did more than clean up: %s", jsonText(a))
@@ -164,10 +169,15 @@ func (c *trees) checkLateSteps(t history.Tree) {
 	if t.CanceledNs == 0 || t.CanceledLife != c.jobs[t.Root].Life {
 		return
 	}
+	late := make(map[string]int)
 	for _, a := range c.attempts {
-		first, _ := slices.BinarySearch(a.EffectsNs, t.CanceledNs)
-		if late := a.EffectsNs[first:]; a.Root == t.Root && len(late) > maxLateSteps {
-			c.violated(NothingRunsOnBelow, late[maxLateSteps], "%s (%s) started %d steps on %s after its root was canceled", a.Job, jsonText(a.TreePlace), len(late), a.Worker)
+		for _, atNs := range a.EffectsNs {
+			if a.Root != t.Root || atNs < t.CanceledNs {
+				continue
+			}
+			if late[a.Job]++; late[a.Job] == maxLateSteps+1 {
+				c.violated(NothingRunsOnBelow, atNs, "%s (%s) started over %d steps after its root was canceled", a.Job, jsonText(a.TreePlace), maxLateSteps)
+			}
 		}
 	}
 }
@@ -216,7 +226,7 @@ func (c *trees) checkEnd(j history.TreeJob) {
 		c.violated(OnlyStoppedAreCanceled, 0, "%s was canceled for its parent %s", jsonText(j), jsonText(parent))
 	}
 	if replaced := c.jobs[j.Replaces]; replaced.State == registry.StateCompleted {
-		c.violated(HandledStaysFailed, 0, "%s has completed, although %s replaced it", jsonText(replaced), j.ID)
+		c.violated(ReplacedStaysFailed, 0, "%s has completed, although %s replaced it", jsonText(replaced), j.ID)
 	}
 	if !j.CleansUp || j.State != registry.StateCancelled || request.Forced || j.EndedMs-request.AtMs >= uint64(history.CleanupTime.Milliseconds()) {
 		return

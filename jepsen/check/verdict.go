@@ -97,7 +97,7 @@ const (
 	NothingRunsOnBelow     Sentence = "the running handlers of a tree stop soon after its root is canceled"
 	OnlyStoppedAreCanceled Sentence = "a parent cancels no detached child, and no child of its cleanup before it has finished"
 	CleanupRuns            Sentence = "a suspended job with a cleanup timeout is resumed before it finishes as canceled, unless it is forced or runs out of time"
-	HandledStaysFailed     Sentence = "a child that its parent has replaced with a fallback is never continued to completion"
+	ReplacedStaysFailed    Sentence = "a child that its parent has replaced, with a fallback or by a restart, is not continued"
 	TreesSettle            Sentence = "after the faults, every job of a tree finishes, and the root counts its descendants correctly"
 	TreesGoWhole           Sentence = "a tree is deleted as a whole: no job before its root, and every job after it"
 )

@@ -39,6 +39,10 @@ func everything() *history.History {
 		{BeganNs: 20, ReturnNs: 30, Runs: make([]history.StepRun, 1), Return: history.Completed},
 		{BeganNs: 40, ReturnNs: 60, Runs: make([]history.StepRun, 1), Return: history.Completed, Rejected: &history.Rejection{Stored: true}},
 	}
+	h.TreeAttempts = []history.TreeAttempt{{TreePlace: history.TreePlace{Undoes: true}, EffectsNs: []int64{1}}, {Stale: true}}
+	child := history.TreeJob{TreePlace: history.TreePlace{Parent: "root"}, Cancellation: &registry.Cancellation{ByParent: true}}
+	h.Trees = []history.Tree{{Pruned: true, Jobs: slices.Repeat([]history.TreeJob{child}, cancelsPerEntry+1)}}
+	h.Trees[0].Jobs[0].PastLives = make([]registry.PastLife, 1)
 	return h
 }
 
@@ -70,6 +74,11 @@ func TestANearMissDoesNotCount(t *testing.T) {
 		{"the attempt began below the quota", func(h *history.History) { h.Fills[0].FullNs = 25 }, "headroom-used"},
 		{"the attempt had no step", func(h *history.History) { h.Attempts[0].Runs = nil }, "headroom-used"},
 		{"the result was never stored", func(h *history.History) { h.Attempts[1].Rejected.Stored = false }, "result-waited"},
+		{"one entry canceled all children", func(h *history.History) { h.Trees[0].Jobs[1].Cancellation = nil }, "wide-cancel"},
+		{"the child of the cleanup ran no step", func(h *history.History) { h.TreeAttempts[0].EffectsNs = nil }, "cleanup-child"},
+		{"the parent kept its lease", func(h *history.History) { h.TreeAttempts[1].Stale = false }, "stale-spawn"},
+		{"only the root was continued", func(h *history.History) { h.Trees[0].Jobs[0].Parent = "" }, "tree-continued"},
+		{"the tree was kept", func(h *history.History) { h.Trees[0].Pruned = false }, "tree-pruned"},
 		{"the snapshot is small", func(h *history.History) { h.Snapshots[0].Bytes-- }, "large-snapshot"},
 		{"nobody wrote during the snapshot", func(h *history.History) { h.Snapshots[0].ToNs = 15 }, "large-snapshot"},
 		{"another client overtook", func(h *history.History) { h.Ops[1].Client = "c11" }, "calls-at-once"},

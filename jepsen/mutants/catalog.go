@@ -9,7 +9,7 @@ import (
 
 // All returns the mutants that a fault-injection run must catch. See [Rules] for the others.
 func All() []Mutant {
-	return []Mutant{
+	return append([]Mutant{
 		{
 			Name: "fence_append", Breaks: "an append ignores its fence", Quick: true,
 			Edits: []variant.Edit{{File: "fsm/process_event.go", Old: `checkFence(command, p, c.TerminalType)`, New: `(*registry.Error)(nil)`}},
@@ -296,5 +296,5 @@ func All() []Mutant {
 			Edits: []variant.Edit{{File: "fsm/client_session.go", Old: `if r.freezes != freezes {`, New: `if r.freezes == 0 && r.answers == nil {`}},
 			Run:   Run{"heavy", "kill", 15 * time.Second, []check.Sentence{check.ReplicasAgree, check.AnswersAgree, check.AckedStays, check.NodesStay, check.LeaderReturns}},
 		},
-	}
+	}, ofTrees()...)
 }

@@ -205,14 +205,15 @@ func (t *tree) trim(ctx context.Context) error {
 }
 
 // resume continues or restarts a root that the outage has failed, unless a bulk operation is faster.
-// A continue is rejected if a job in the tree has cleaned up, so only a restart may succeed.
+// A tree in which a job has cleaned up can only be restarted.
 func (t *tree) resume(ctx context.Context) error {
 	if t.draw(4) > 0 {
 		return nil
 	}
-	_, err := t.patient.ContinueProcess(ctx, t.Root, registry.Continuation{Restart: t.draw(4) == 0})
+	_, err := t.patient.ContinueProcess(ctx, t.Root, registry.Continuation{Restart: t.draw(6) == 0})
 	if errors.Is(err, registry.ErrInvalidArgument) {
 		t.recorder.Note("%s was not continued: %v", t.Root, err)
+		_, err = t.patient.ContinueProcess(ctx, t.Root, registry.Continuation{Restart: true})
 	}
 	return err
 }

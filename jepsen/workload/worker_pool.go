@@ -148,7 +148,8 @@ func (ws *Workers) Finish(ctx context.Context) error {
 	for _, id := range ws.submitted {
 		ws.people.Go(func() { ws.signal(ctx, id) }) // many have ended
 	}
-	ws.options.Outages = false
+	// The patient client was closed with the load, and no fault is left that needs it.
+	ws.options.Outages, ws.patient = false, ws.outside
 	last, err := ws.start("last worker", 16)
 	if err != nil {
 		return err

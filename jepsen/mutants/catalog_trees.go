@@ -1,0 +1,51 @@
+package mutants
+
+import (
+	"time"
+
+	"github.com/holdfast-registry/holdfast/jepsen/check"
+	"github.com/holdfast-registry/holdfast/jepsen/variant"
+)
+
+// ofTrees returns the mutants of the rules for process trees. Spec A34 and 9.9.
+func ofTrees() []Mutant {
+	const (
+		cancellation = "fsm/cancellation.go"
+		applyCancels = `func (c *CancelChildren) apply(s *state, _ Command) Result {`
+		forced       = `func (p *process) forced() bool {`
+		orphaned     = `finished != nil && s.linkedParent(finished) == nil`
+	)
+	mutant := func(name, breaks, file, old, new string, broken ...check.Sentence) Mutant {
+		return Mutant{Name: name, Breaks: breaks, Edits: []variant.Edit{{File: file, Old: old, New: new}}, Run: Run{"jobs", "none", 6 * time.Second, broken}}
+	}
+	restored := mutant("tree_snapshot", "a restored node does not know what is left to do in its trees",
+		"fsm/snapshot_restore.go", `s.restoreTrees()`, ``, check.TreesSettle, check.TreesGoWhole)
+	restored.Run.Nemeses, restored.Run.Each = "snapshot,restart", 10*time.Second
+	return []Mutant{
+		mutant("claim_stopped", "a claim ignores a stopped parent",
+			cancellation, `ok = !s.awaitsCancel(p)`, `ok = p != nil`, check.NothingStartsBelow),
+		mutant("one_entry", "a cancellation stops after its first full log entry",
+			cancellation, applyCancels, applyCancels+` if len(c.Requests) == 256 { defer func() { s.trees.stopping = newOrderedMap[uint64, struct{}]() }() }`, check.TreesSettle),
+		mutant("one_level", "a cancellation does not reach grandchildren",
+			cancellation, `return parent.stops(p) &&`, `return p.parent.Depth == 1 && parent.stops(p) &&`, check.NothingStartsBelow, check.NothingRunsOnBelow, check.TreesSettle),
+		mutant("end_ignored", "the children of a completed or failed parent keep running",
+			cancellation, `return parent.stop != nil &&`, `return parent.cancellation() != nil && parent.stop != nil &&`, check.NothingStartsBelow, check.NothingRunsOnBelow),
+		mutant("force_lost", "a forced cancellation lets the children clean up",
+			cancellation, forced, forced+` if true { return false }`+"\n", check.NothingStartsBelow),
+		mutant("cleanup_canceled", "the children of a cleanup are canceled at once",
+			cancellation, ` && !child.parent.Cleanup`, ``, check.OnlyStoppedAreCanceled),
+		mutant("cleanup_skipped", "a suspended job is canceled without its cleanup",
+			cancellation, `p.idle() && !cleansUp`, `p.idle()`, check.CleanupRuns),
+		mutant("no_wakeup", "a child does not wake its parent",
+			"fsm/state.go", `s.wakeParent(p)`, ``, check.TreesSettle),
+		mutant("child_alone", "a finished child is deleted without its root",
+			"fsm/tree.go", orphaned, `finished != nil`, check.TreesGoWhole),
+		mutant("root_alone", "a root is deleted without its children",
+			"fsm/tree.go", orphaned, `finished != nil && false`, check.TreesGoWhole),
+		restored,
+		mutant("spawn_unfenced", "a spawn has no fence",
+			"work/journal_batch.go", `, Fence: r.granted.Fence()}`, `}`, check.StaleSpawnsNothing),
+		mutant("spawn_apart", "a child is registered apart from its journal entry",
+			"work/journal_batch.go", `operations = append(operations, operation.RegisterProcess{Registration: *next.child})`, `_, _ = r.registry.RegisterProcess(ctx, *next.child)`, check.OneChildAName),
+	}
+}
