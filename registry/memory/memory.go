@@ -83,12 +83,13 @@ func (l *log) append(c fsm.Command) (fsm.EntryResult, error) {
 	return result, err
 }
 
-// upkeep fails the processes that have no retry left, as a cluster's leader does.
+// upkeep fails the processes that have no retry left, and cancels or deletes children for their
+// parents, as a cluster's leader does.
 func (l *log) upkeep() error {
 	for {
-		var exhausted bool
-		l.machine.Read(func(v fsm.View) { exhausted = len(v.Exhausted(1)) > 0 })
-		if !exhausted {
+		var due bool
+		l.machine.Read(func(v fsm.View) { due = len(v.Exhausted(1)) > 0 || len(v.ChildrenToCancel(1)) > 0 || v.HasOrphans() })
+		if !due {
 			return nil
 		}
 		c, err := decide.Upkeep(l.machine)
