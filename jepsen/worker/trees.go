@@ -183,7 +183,7 @@ func (a *treeAttempt) cleanUp(ctx context.Context) error {
 }
 
 func (a *treeAttempt) spawn(ctx context.Context, kind string, child history.TreePlan) *work.Future[string] {
-	child.Root, child.Parent, child.SpawnToken = a.seen.Root, a.seen.Job, a.seen.Token
+	child.Root, child.Parent, child.SpawnToken, child.Epoch = a.seen.Root, a.seen.Job, a.seen.Token, a.seen.Life
 	if past := a.run.Process().PastLives; len(past) > 0 {
 		child.Epoch = past[len(past)-1].Epoch
 	}
