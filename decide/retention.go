@@ -78,7 +78,8 @@ func (r *Registry) PruneProcesses(ctx context.Context, cutoffEpochMs uint64, fil
 func prunable(records []registry.ProcessRecord, cutoffMs uint64) []fsm.Prunable {
 	var chosen []fsm.Prunable
 	for i := range records {
-		if record := &records[i]; record.Status.State.Terminal() && record.UpdatedAtMs < cutoffMs {
+		record := &records[i]
+		if root := record.Parent == nil || record.Parent.Detached; root && record.Status.State.Terminal() && record.UpdatedAtMs < cutoffMs {
 			chosen = append(chosen, fsm.Prunable{ProcessID: record.ID, Revision: record.Revision})
 		}
 	}

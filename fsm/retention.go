@@ -54,6 +54,10 @@ func (s *state) findRetention(kind string) (int, bool) {
 // outlived reports whether a finished process may be deleted at nowMs: its retention period has
 // elapsed and no other process needs it, apart from those that are going to be deleted first.
 func (s *state) outlived(p *process, nowMs uint64, going map[string]bool) bool {
+	return s.periodElapsed(p, nowMs) && !s.needed(p, going)
+}
+
+func (s *state) periodElapsed(p *process, nowMs uint64) bool {
 	at, found := s.findRetention(p.common.Identity.Kind)
 	if !found {
 		if at, found = s.findRetention(""); !found {
@@ -64,7 +68,7 @@ func (s *state) outlived(p *process, nowMs uint64, going map[string]bool) bool {
 	if p.succeeded() {
 		keepMs = s.retention[at].CompletedMs
 	}
-	return keepMs > 0 && addClamped(p.updatedAtMs, keepMs, 0) <= nowMs && !s.needed(p, going)
+	return keepMs > 0 && addClamped(p.updatedAtMs, keepMs, 0) <= nowMs
 }
 
 func (p *process) succeeded() bool {
@@ -97,6 +101,17 @@ type RetentionPass struct {
 	// Done is true once Next has scanned all processes.
 	Done bool
 	last moment
+	// held has the processes that the scan reached before the cause that retains them, by the root of
+	// that cause. They move to freed when the root is chosen, so that one pass deletes a chain of jobs
+	// in whatever order they finished.
+	held  map[string][]heldProcess
+	freed []string
+}
+
+type heldProcess struct {
+	id string
+	// belowRoot means that its cause is an attached child, which is deleted after the chosen roots.
+	belowRoot bool
 }
 
 // maxLooked bounds the processes that one call of Next looks at. It then holds the lock of
@@ -117,9 +132,8 @@ func (r *RetentionPass) Next(v View) (found []Prunable) {
 			}
 		}
 	}
-	// A chain of jobs, each caused by the one before, is deleted in one pass.
-	looked, going := 0, make(map[string]bool)
-	r.Done = true
+	scan := retentionScan{RetentionPass: r, state: s, going: make(map[string]bool)}
+	r.Done = scan.lookAtFreed()
 	s.ended.Ascend(r.last, func(at moment) bool {
 		if at == r.last {
 			return true
@@ -127,36 +141,103 @@ func (r *RetentionPass) Next(v View) (found []Prunable) {
 		if addClamped(at.ms, shortest, 0) > r.NowMs {
 			return false
 		}
-		if looked >= maxLooked || len(found) == maxPrunedProcesses {
-			r.Done = false
-			return false
+		if r.Done = r.Done && !scan.full(); r.Done {
+			r.last = at
+			scan.look(at.id)
+			r.Done = scan.lookAtFreed()
 		}
-		looked++
-		r.last = at
-		if p, _ := s.processes.Get(at.id); s.outlived(p, r.NowMs, going) && !s.didWithoutAChild(p, &looked) {
-			going[p.id] = true
-			found = append(found, Prunable{ProcessID: p.id, Revision: p.revision})
-		}
-		return true
+		return r.Done
 	})
-	return found
+	r.freed = append(r.freed, scan.later...)
+	r.Done = r.Done && len(r.freed) == 0
+	return scan.found
 }
 
-// didWithoutAChild reports whether a process completed although a child that it awaited did not
-// succeed. Only its event log stops a bulk operation from continuing that child. Each child is
-// added to looked, and so is a long log.
-func (s *state) didWithoutAChild(p *process, looked *int) bool {
-	if !p.succeeded() {
-		return false
+// retentionScan is one call of Next.
+type retentionScan struct {
+	*RetentionPass
+	state  *state
+	looked int
+	found  []Prunable
+	going  map[string]bool
+	// later has the processes that are free once found has been deleted.
+	later []string
+}
+
+func (c *retentionScan) full() bool {
+	return c.looked >= maxLooked || len(c.found) == maxPrunedProcesses
+}
+
+// lookAtFreed reports whether it has looked at all of them.
+func (c *retentionScan) lookAtFreed() bool {
+	for len(c.freed) > 0 && !c.full() {
+		id := c.freed[len(c.freed)-1]
+		c.freed = c.freed[:len(c.freed)-1]
+		c.look(id)
 	}
-	*looked += len(p.events) / eventsPerLook
+	return len(c.freed) == 0
+}
+
+func (c *retentionScan) look(id string) {
+	s := c.state
+	c.looked++
+	p, ok := s.processes.Get(id)
+	if !ok || !p.ended() || p.attached() || c.going[id] || !s.periodElapsed(p, c.NowMs) {
+		return
+	}
+	if s.needed(p, c.going) {
+		c.hold(p)
+		return
+	}
+	if c.guardsAChild(p) {
+		return
+	}
+	c.going[id], c.found = true, append(c.found, Prunable{ProcessID: id, Revision: p.revision})
+	for _, held := range c.held[id] {
+		if held.belowRoot {
+			c.later = append(c.later, held.id)
+		} else {
+			c.freed = append(c.freed, held.id)
+		}
+	}
+	delete(c.held, id)
+}
+
+// hold remembers a process that is needed, if this pass may yet delete its cause.
+func (c *retentionScan) hold(p *process) {
+	root, _ := c.state.processes.Get(p.causeID())
+	belowRoot := root.attached()
+	for depth := 0; root.attached() && depth < registry.MaxTreeDepth; depth++ {
+		root = c.state.linkedParent(root)
+	}
+	switch {
+	case root == nil || !root.ended() || !c.state.periodElapsed(root, c.NowMs):
+	case c.going[root.id]:
+		c.later = append(c.later, p.id)
+	default:
+		if c.held == nil {
+			c.held = make(map[string][]heldProcess)
+		}
+		c.held[root.id] = append(c.held[root.id], heldProcess{p.id, belowRoot})
+	}
+}
+
+// guardsAChild reports whether the log of a process may be all that stops a bulk operation from
+// continuing a child that it awaited and did without. An unsuccessful process retains its children in
+// turn, so it guards only those that would outlast it without a mark of their own. Each child counts
+// as looked at, and so does a long log.
+func (c *retentionScan) guardsAChild(p *process) bool {
+	c.looked += len(p.events) / eventsPerLook
 	return slices.ContainsFunc(p.events, func(e *event) bool {
 		id, awaited := rules.AwaitedChild(e.ReplayKey)
 		if !awaited {
 			return false
 		}
-		*looked++
-		child, ok := s.processes.Get(id)
-		return ok && child.ended() && !child.succeeded()
+		c.looked++
+		child, ok := c.state.processes.Get(id)
+		if !ok || !child.ended() || child.succeeded() {
+			return false
+		}
+		return p.succeeded() || child.causeID() == p.id && !child.runs().FailureRead && !c.state.periodElapsed(child, c.NowMs)
 	})
 }
