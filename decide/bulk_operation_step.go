@@ -103,7 +103,7 @@ func pendingOf(machine *fsm.Machine, row *fsm.Bulk) iter.Seq[fsm.BulkItem] {
 func (r *Registry) planLives(ctx context.Context, machine *fsm.Machine, row *fsm.Bulk, step *fsm.StepBulk, most int) (changed int) {
 	plan := r.newPlan(ctx, machine.Read, rules.ContinuationOf(row.Spec))
 	plan.leavesOut = func(child *fsm.Life) bool { return child.Life > row.Revision }
-	plan.careful = true
+	plan.careful, plan.childrenOf = true, row.Spec.Filter.CausedBy
 	for item := range pendingOf(machine, row) {
 		// A parent that was continued first would read its child's old failure.
 		var childFirst bool

@@ -1,38 +1,61 @@
 package decide
 
 import (
+	"slices"
+
 	"github.com/holdfast-registry/holdfast/fsm"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
+// This file decides which children are continued with their parent, and which ones a bulk operation
+// may continue on their own. See spec A32, A33 and 9.6.
+
 // submittedChildren implements [journal.Children] for one parent.
 type submittedChildren struct {
 	plan     *plan
 	parentID string
-	// newest is the child that was registered last. It is looked up at most once.
+	// newest is the child or awaited job that was registered last. It is looked up at most once.
 	newest *fsm.Life
 	looked bool
 }
 
 func (c *submittedChildren) Exists(id string) bool { return c.plan.look(id) != nil }
 
-// SubmittedAfter compares revisions, because many writes share a timestamp. From format 3, recording
-// a failure gives the child a new revision. Before that, its revision is that of its end, and only
-// the time tells that the parent had read it.
-func (c *submittedChildren) SubmittedAfter(failure journal.AwaitedFailure) bool {
-	if !c.looked {
-		c.looked = true
-		for after, more := "", true; more; {
-			c.plan.read(func(v fsm.View) { c.newest, after, more = v.NewestChild(c.parentID, c.newest, after) })
+func (c *submittedChildren) findNewest(awaited map[string]uint64) *fsm.Life {
+	if c.looked {
+		return c.newest
+	}
+	c.looked = true
+	for id := range awaited { // a fallback may have been submitted without CausedBy
+		if job := c.plan.look(id); job != nil && (c.newest == nil || job.First > c.newest.First) {
+			c.newest = job
 		}
 	}
-	if c.newest == nil || c.newest.ID == failure.ChildID || c.newest.CreatedAtMs < failure.AtMs {
+	for after, more := "", true; more; {
+		more = false // a read that fails does not call its function
+		c.plan.read(func(v fsm.View) { c.newest, after, more = v.NewestChild(c.parentID, c.newest, after) })
+	}
+	return c.newest
+}
+
+// SubmittedAfter goes by the journal's order, then by time, and then by revisions, because many
+// writes share a timestamp and a continue resets the time of creation. From format 3, recording a
+// failure gives the child a new revision. Before that, its revision is that of its end.
+func (c *submittedChildren) SubmittedAfter(failure journal.AwaitedFailure, awaited map[string]uint64) bool {
+	newest := c.findNewest(awaited)
+	if newest == nil || newest.CreatedAtMs < failure.AtMs {
 		return false
+	}
+	if sequence, read := awaited[newest.ID]; read && sequence <= failure.Sequence {
+		return false
+	}
+	if len(newest.PastLives) == 0 && newest.CreatedAtMs > failure.AtMs {
+		return true
 	}
 	failed := c.plan.look(failure.ChildID)
 	if failed == nil {
-		return true
+		return false // the continue is rejected for that reason
 	}
 	continued := 0
 	for _, past := range failed.PastLives {
@@ -42,38 +65,198 @@ func (c *submittedChildren) SubmittedAfter(failure journal.AwaitedFailure) bool 
 	}
 	switch continued {
 	case 0:
-		return c.newest.First > failed.Revision
+		return newest.First > failed.Revision
 	case 1:
-		return c.newest.First > failed.EarlierRevision
+		return newest.First > failed.EarlierRevision
 	}
 	return true // the generation that failed is gone, so only the time is known
+}
+
+// checkSpawned rejects a continue that would start a second copy of a running child, or would
+// overlook a cleanup.
+func (p *plan) checkSpawned(life *fsm.Life, j *journal.Plan, how registry.Continuation) *lifeRefusal {
+	for _, id := range j.Replaced {
+		var record *registry.ProcessRecord
+		p.read(func(v fsm.View) { record = v.Process(id) })
+		switch child := p.look(id); {
+		case child == nil || record == nil:
+		case child.Status.State.Terminal() && (child.Leased || child.Stopping):
+			return &lifeRefusal{reason: refusedBusy, child: id}
+		case !child.Status.State.Terminal() || record.Descendants != nil && record.Descendants.Running > 0:
+			return &lifeRefusal{reason: refusedRunning, child: id}
+		}
+	}
+	if life.Runs.Cancellation == nil || how.From != "" {
+		return nil
+	}
+	for _, spawned := range j.Spawned {
+		if child := p.look(spawned.ID); child != nil && child.Parent != nil && child.Parent.Cleanup {
+			return &lifeRefusal{reason: refusedUnsafe, unsafe: &journal.Unsafe{Failure: spawned.Name, Cleanup: true}}
+		}
+	}
+	return nil
+}
+
+// addChildren plans the children that are continued with a process.
+func (p *plan) addChildren(j *journal.Plan) *lifeRefusal {
+	children := make([]journal.SpawnedChild, len(j.FailedChildren))
+	for i, id := range j.FailedChildren {
+		children[i].ID = id
+	}
+	for _, spawned := range j.Spawned {
+		if spawned.Unread {
+			children = append(children, spawned)
+		}
+	}
+	for _, spawned := range children {
+		child := p.look(spawned.ID)
+		if child != nil && p.leavesOut(child) {
+			p.resumed = true
+			continue
+		}
+		if spawned.Unread && !stoppedWithParent(child, spawned, j.FailedSinceMs) {
+			continue
+		}
+		if p.partial = p.resumed && p.full(); p.partial {
+			return nil
+		}
+		if refusal := p.addChild(child); refusal != nil {
+			if refusal.child == "" {
+				refusal.child = spawned.ID
+			}
+			return refusal
+		}
+		if p.partial {
+			return nil
+		}
+	}
+	return nil
+}
+
+func (p *plan) addChild(child *fsm.Life) *lifeRefusal {
+	if child != nil && (p.planned[child.ID] || !child.Status.State.Terminal() || child.Status.State == registry.StateCompleted) {
+		return nil
+	}
+	if child == nil && p.how.Restart {
+		return nil // the parent will submit it again
+	}
+	if refusal := p.check(child); refusal != nil {
+		return refusal
+	}
+	return p.addFamily(child, p.journal(child, registry.Continuation{}), registry.Continuation{})
+}
+
+func canceledForParent(child *fsm.Life) bool {
+	return child.Runs.Cancellation != nil && child.Runs.Cancellation.ByParent
 }
 
 // stoppedWithParent reports whether a child whose outcome its parent has not read is continued with
 // it: it was canceled for the parent, or would have been had it not failed first. failedSinceMs is
 // when the first child failed that caused the parent's end, or 0.
-func stoppedWithParent(child *fsm.Life, failedSinceMs uint64) bool {
-	if child == nil {
+func stoppedWithParent(child *fsm.Life, spawned journal.SpawnedChild, failedSinceMs uint64) bool {
+	switch {
+	case child == nil:
 		return false
+	case child.Runs.Cancellation != nil:
+		return canceledForParent(child)
 	}
-	if request := child.Runs.Cancellation; request != nil {
-		return request.ByParent
-	}
-	return failedSinceMs > 0 && child.Status.State != registry.StateCancelled && child.EndedAtMs >= failedSinceMs
+	return failedSinceMs > 0 && child.Status.State != registry.StateCancelled && child.EndedAtMs >= failedSinceMs && !passedOver(child, spawned)
 }
 
-// stoppedParent returns the parent of an attached child if it has finished or was deleted, so that
-// no handler would read the child's result.
-func (p *plan) stoppedParent(child *fsm.Life) (id string, deleted bool) {
+// passedOver reports whether a parent has recorded a step since a child finished or was asked to. That
+// step may have canceled the child to do its work another way, and need not have read its outcome.
+func passedOver(child *fsm.Life, spawned journal.SpawnedChild) bool {
+	if request := child.Runs.Cancellation; request != nil {
+		return !request.ByParent && spawned.LastStepMs >= request.AtMs
+	}
+	return spawned.LastStepMs >= child.EndedAtMs
+}
+
+// parentOf returns the process that caused another, or nil if there is none or it was deleted.
+func (p *plan) parentOf(child *fsm.Life) *fsm.Life {
+	if cause := child.Provenance.CausedBy; cause != nil {
+		if parent := p.look(cause.ProcessID); parent != nil && parent.First < child.First {
+			return parent
+		}
+	}
+	return nil
+}
+
+// checkParent rejects a process that must not be continued without its parent.
+func (p *plan) checkParent(child *fsm.Life) *lifeRefusal {
+	if p.careful {
+		if handler := p.handlerOf(child); handler != "" {
+			return &lifeRefusal{reason: refusedHandled, other: handler}
+		}
+	}
+	parent := p.parentOf(child)
 	if child.Parent == nil || child.Parent.Detached {
-		return "", false
+		// Before format 3, nothing stops a parent from acting on a failure that it has just read.
+		if p.careful && !p.epochs && parent != nil && !parent.Status.State.Terminal() && parent.Runs.Parked == nil {
+			return &lifeRefusal{reason: refusedFormat, other: parent.ID}
+		}
+		return nil
 	}
-	id = child.Provenance.CausedBy.ProcessID
-	switch parent := p.look(id); {
-	case parent == nil || parent.First != child.Parent.Life:
-		return id, true
+	switch {
+	case parent == nil:
 	case parent.Status.State.Terminal():
-		return id, false
+		if !p.careful || parent.ID == p.childrenOf {
+			return nil
+		}
+	case parent.Runs.Cancellation == nil || child.Parent.Cleanup:
+		return nil
 	}
-	return "", false
+	return &lifeRefusal{reason: refusedParent, other: child.Provenance.CausedBy.ProcessID}
+}
+
+// parentFacts is what the journal of a parent says about its children.
+type parentFacts struct {
+	// handled has the children whose failures the parent has read and not simply failed of.
+	handled map[string]bool
+	spawned map[string]journal.SpawnedChild
+	// done means that the parent has completed, or a copy has taken over its work.
+	done bool
+}
+
+func (p *plan) factsOf(parent *fsm.Life) *parentFacts {
+	if facts := p.parents[parent.ID]; facts != nil {
+		return facts
+	}
+	j, state := p.journal(parent, registry.Continuation{}), parent.Status.State
+	facts := &parentFacts{handled: make(map[string]bool), spawned: make(map[string]journal.SpawnedChild)}
+	facts.done = state == registry.StateCompleted || state.Terminal() && p.rivalOf(parent) != ""
+	handled := j.Handled
+	if state != registry.StateFailed || facts.done || j.Unsafe != nil {
+		handled = slices.Concat(handled, j.FailedChildren)
+	}
+	for _, id := range handled {
+		facts.handled[id] = true
+	}
+	for _, spawned := range j.Spawned {
+		facts.spawned[spawned.ID] = spawned
+	}
+	p.parents[parent.ID] = facts
+	return facts
+}
+
+// handlerOf returns the ancestor that has proceeded without a process, and may have done its work in
+// another way. Continuing the process on its own could then duplicate work.
+func (p *plan) handlerOf(life *fsm.Life) string {
+	parent := p.parentOf(life)
+	if parent == nil {
+		if life.Runs.FailureRead { // what the deleted parent did about it is unknown
+			return life.Provenance.CausedBy.ProcessID
+		}
+		return ""
+	}
+	facts := p.factsOf(parent)
+	spawned, listed := facts.spawned[life.ID]
+	replaced := life.Parent != nil && !listed && life.First < parent.Life
+	if facts.handled[life.ID] || replaced || spawned.Unread && (facts.done || passedOver(life, spawned)) {
+		return parent.ID
+	}
+	if state := parent.Status.State; state == registry.StateFailed || spawned.Unread && state.Terminal() {
+		return p.handlerOf(parent)
+	}
+	return ""
 }

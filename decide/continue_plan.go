@@ -1,10 +1,8 @@
 package decide
 
 import (
-	"cmp"
 	"context"
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/holdfast-registry/holdfast/fsm"
@@ -27,8 +25,13 @@ type plan struct {
 	// careful is set for bulk operations, where no operator reviews each process; see rivalOf and
 	// handlerOf.
 	careful bool
-	// handled maps a parent to the children whose failures it has handled.
-	handled map[string][]string
+	// childrenOf is the parent by which a bulk operation has selected its processes, if any.
+	childrenOf string
+	parents    map[string]*parentFacts
+	// resumed is set when a family turns out to be partly continued, so an earlier command has checked
+	// all of it. Planning then stops once a command is full, and sets partial. Otherwise every command
+	// would read the journals of all remaining descendants.
+	resumed, partial bool
 
 	lives   []plannedLife
 	planned map[string]bool
@@ -44,7 +47,7 @@ func (r *Registry) newPlan(ctx context.Context, read func(func(fsm.View)), how r
 	no := func(*fsm.Life) bool { return false }
 	p := &plan{
 		read: read, caller: registry.OptionsFrom(ctx).Caller, how: how, nowMs: r.nowMs(read), leavesOut: no,
-		handled: make(map[string][]string), planned: make(map[string]bool),
+		parents: make(map[string]*parentFacts), planned: make(map[string]bool),
 	}
 	read(func(v fsm.View) { p.epochs = v.Position().Format >= 3 })
 	return p
@@ -72,12 +75,10 @@ func (p *plan) add(life *fsm.Life) (*journal.Plan, *lifeRefusal) {
 	if refusal := p.check(life); refusal != nil {
 		return nil, refusal
 	}
-	if parent := p.handlerOf(life); parent != "" && p.careful {
-		return nil, &lifeRefusal{reason: refusedHandled, other: parent}
+	if refusal := p.checkParent(life); refusal != nil {
+		return nil, refusal
 	}
-	if parent, deleted := p.stoppedParent(life); deleted || parent != "" && p.careful {
-		return nil, &lifeRefusal{reason: refusedParent, other: parent}
-	}
+	p.resumed = false
 	j, before := p.journal(life, p.how), len(p.lives)
 	refusal := p.addFamily(life, j, p.how)
 	if refusal != nil {
@@ -98,19 +99,13 @@ func (p *plan) addFamily(life *fsm.Life, j *journal.Plan, how registry.Continuat
 	case j.NewKeys && !p.epochs:
 		return &lifeRefusal{reason: refusedFormat}
 	}
-	p.planned[life.ID] = true // first, because a child may in turn await this process
-	children := slices.Clone(j.FailedChildren)
-	for _, id := range j.Unread {
-		if stoppedWithParent(p.look(id), j.FailedSinceMs) {
-			children = append(children, id)
-		}
+	if refusal := p.checkSpawned(life, j, how); refusal != nil {
+		return refusal
 	}
-	for _, id := range children {
-		if refusal := p.addChild(p.look(id)); refusal != nil {
-			delete(p.planned, life.ID)
-			refusal.child = cmp.Or(refusal.child, id)
-			return refusal
-		}
+	p.planned[life.ID] = true // first, because a child may in turn await this process
+	if refusal := p.addChildren(j); refusal != nil || p.partial {
+		delete(p.planned, life.ID)
+		return refusal
 	}
 	next := plannedLife{NextLife: fsm.NextLife{ProcessID: life.ID, Revision: life.Revision, Restart: how.Restart}}
 	next.Discards = p.epochs && how.From != "" && how.From != journal.FromEnd
@@ -124,19 +119,6 @@ func (p *plan) addFamily(life *fsm.Life, j *journal.Plan, how registry.Continuat
 	}
 	p.lives = append(p.lives, next)
 	return nil
-}
-
-func (p *plan) addChild(child *fsm.Life) *lifeRefusal {
-	if child != nil && (p.planned[child.ID] || !child.Status.State.Terminal() || child.Status.State == registry.StateCompleted || p.leavesOut(child)) {
-		return nil
-	}
-	if child == nil && p.how.Restart {
-		return nil // the parent will submit it again
-	}
-	if refusal := p.check(child); refusal != nil {
-		return refusal
-	}
-	return p.addFamily(child, p.journal(child, registry.Continuation{}), registry.Continuation{})
 }
 
 // Limits on a command that changes many processes. A single process may have more events.
@@ -200,7 +182,7 @@ func (p *plan) check(life *fsm.Life) *lifeRefusal {
 		return &lifeRefusal{reason: refusedCompleted}
 	case life.Disposition == registry.ExternallyOwned:
 		return &lifeRefusal{reason: refusedExternal}
-	case life.Disposition == registry.OwnerBound && !p.how.IncludeOnce:
+	case life.Disposition == registry.OwnerBound && !p.how.IncludeOnce && !neverStarted(life):
 		return &lifeRefusal{reason: refusedOnce}
 	case life.Leased || life.Stopping:
 		return &lifeRefusal{reason: refusedBusy}
@@ -211,36 +193,9 @@ func (p *plan) check(life *fsm.Life) *lifeRefusal {
 	return nil
 }
 
-// handlerOf returns the ancestor that handled a process's failure: it read the failure and did not
-// simply fail because of it. Continuing the process on its own could then duplicate work.
-func (p *plan) handlerOf(life *fsm.Life) string {
-	if life.Provenance.CausedBy == nil {
-		return ""
-	}
-	parent := p.look(life.Provenance.CausedBy.ProcessID)
-	if parent == nil || parent.First >= life.First {
-		if life.Runs.FailureRead { // what the deleted parent did about it is unknown
-			return life.Provenance.CausedBy.ProcessID
-		}
-		return ""
-	}
-	failed := parent.Status.State == registry.StateFailed
-	children, known := p.handled[parent.ID]
-	if !known {
-		j := p.journal(parent, registry.Continuation{})
-		if children = j.Handled; !failed || p.rivalOf(parent) != "" {
-			children = append(children, j.FailedChildren...)
-		}
-		slices.Sort(children)
-		p.handled[parent.ID] = children
-	}
-	if _, found := slices.BinarySearch(children, life.ID); found {
-		return parent.ID
-	}
-	if failed {
-		return p.handlerOf(parent)
-	}
-	return ""
+// neverStarted reports whether a child was canceled for its parent before any worker had it.
+func neverStarted(life *fsm.Life) bool {
+	return canceledForParent(life) && life.FirstStarted == nil && len(life.PastLives) == 0
 }
 
 // rivalOf examines a process and the copies that `job retry` has made of it. It returns another of
@@ -292,20 +247,25 @@ func (r *lifeRefusal) asError(processID string) *registry.Error {
 		subject = "its child `" + r.child + "`"
 	}
 	why := map[string]string{
-		fsm.RefusedPruned: "was pruned, along with its step results. Use restart to submit it again",
+		fsm.RefusedPruned: "was pruned, along with its step results. Use restart to submit it again, or --from with its name if it was spawned",
 		refusedDenied:     "is of a kind that the caller's token does not allow",
 		refusedRunning:    "has not finished. If it is waiting, use release to run it now",
 		refusedCompleted:  "has completed. To repeat the work, submit it under a new ID",
 		refusedExternal:   "is externally owned, so no worker would run it",
 		refusedOnce:       "must start at most once. If a second start is safe, use --include-once",
-		refusedBusy:       "has a live lease or children that are being canceled, so some of its work may still be running",
-		refusedParent:     "is a child of `" + r.other + "`, which was deleted",
-		refusedRetried:    "would duplicate the work of `" + r.other + "`, which is running or has completed",
+		refusedBusy:       "has a live lease or children that are being canceled, so some of its work may still be running. Try again when that has stopped",
+		refusedParent:     "is a child of `" + r.other + "`, which was deleted or is being canceled, so it would be canceled at once. Continue that parent when it has finished, or submit the work again",
+		refusedRetried:    "would duplicate the work of `" + r.other + "`, which is running or has completed. To proceed anyway, first cancel that process, or prune it if it has completed",
 		refusedNoStep:     fmt.Sprintf("has no recorded step with that name. A nested step needs its full path, and a step without an outcome runs again anyway. Recorded steps: %q", r.steps),
 		refusedFormat:     "has steps whose idempotency keys can change only in storage format 3 or later: finish the upgrade (see `cluster status`), or continue without --from",
 	}[r.reason]
-	if r.unsafe != nil {
+	switch {
+	case r.unsafe != nil && r.child != "":
+		why = "needs a --from of its own: continue it by its ID, and then repeat this call. It " + unsafeText(r.unsafe)
+	case r.unsafe != nil:
 		why = unsafeText(r.unsafe)
+	case r.reason == refusedRunning && r.child != "":
+		why = "would be spawned a second time while it or a job below it is running. Cancel that job or let it finish"
 	}
 	text := rules.CutText(fmt.Sprintf("process `%s` cannot be continued: %s %s", processID, subject, why), 2*maxDetailBytes)
 	return registry.Errorf(code, registry.Fields{ProcessID: processID, Field: "process_id", Detail: text}, "%s", text)
@@ -315,6 +275,10 @@ func (r *lifeRefusal) asError(processID string) *registry.Error {
 // the list of steps, which may be truncated.
 func unsafeText(u *journal.Unsafe) string {
 	from := "--from " + rules.ShellWord(u.Failure)
+	if u.Cleanup {
+		return fmt.Sprintf("spawned %q to clean up after it was canceled. If that undid earlier steps or children, use --from with the first of those. "+
+			"Otherwise use %s to discard the cleanup", u.Failure, from)
+	}
 	if u.LaterDeleted {
 		return fmt.Sprintf("read the failure of a child and then the result of `%s`, which was deleted and may have replaced that child. "+
 			"If it did not, use --from %s to continue the failed child as well", u.Later[0], journal.FromEnd)

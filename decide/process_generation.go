@@ -39,7 +39,7 @@ func (r *Registry) ContinueProcess(ctx context.Context, processID string, how re
 				if child := plan.look(refusal.child); child != nil {
 					body.Lives = append(body.Lives, fsm.NextLife{ProcessID: child.ID, Revision: child.Revision})
 				}
-			} else if body.Lives = plan.firstStep(); len(body.Lives) < len(plan.lives) && !wasAnswered(ctx, machine) {
+			} else if body.Lives = plan.firstStep(); (plan.partial || len(body.Lives) < len(plan.lives)) && !wasAnswered(ctx, machine) {
 				ahead = body
 				return fsm.Command{}, errUnchanged
 			}

@@ -57,11 +57,11 @@ type ContinuePreview struct {
 	// them.
 	Children uint64   `json:"children"`
 	ChildIDs []string `json:"child_ids,omitempty"`
-	// Handled lists the children that stay failed because the process completed a step after their
-	// failure.
+	// Handled lists the children that stay failed because the process has handled their failure,
+	// for example with a later step or another child.
 	Handled []string `json:"handled,omitempty"`
-	// HandledBy is an ancestor that has already read this process's failure and proceeded without
-	// it.
+	// HandledBy is an ancestor that has proceeded without this process, and may have done its work
+	// in another way.
 	HandledBy string `json:"handled_by,omitempty"`
 	// NotBeforeMs is when the process would become ready, on the cluster clock, if it finished
 	// before its delay had elapsed. 0 means immediately.

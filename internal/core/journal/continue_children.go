@@ -4,60 +4,125 @@ import (
 	"slices"
 
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/registry"
 )
 
 // This file decides what a continue does with the children of a job. Spec 9.6.
 
-// discardStaleGroups discards the outcomes of groups that rest on a discarded outcome, so that the
-// next generation decides them again. An inner group precedes the one around it.
-func (p *Plan) discardStaleGroups() {
-	outcomes := p.outcomes()
-	gone := func(path Path) bool { return path != "" && (outcomes[path] == nil || outcomes[path].discarded) }
-	for i := range p.events {
-		if event, e := &p.events[i], p.events[i].Entry; e.Kind == KindJoined || e.Kind == KindSelected {
-			event.discarded = event.discarded || gone(e.Winner) || slices.ContainsFunc(e.Causes, gone)
-		}
-	}
-}
-
-// sortSpawned sorts the spawned children that the next generation keeps by what the job has recorded
-// about them.
-func (p *Plan) sortSpawned() {
+// allOutcomes returns the outcomes of waits, children and groups, whether or not they are kept.
+func (p *Plan) allOutcomes() map[Path]*plannedEvent {
 	outcomes := make(map[Path]*plannedEvent)
 	for i := range p.events {
 		if event := &p.events[i]; event.Entry.place == keyOutcome {
 			outcomes[event.Entry.Path] = event
 		}
 	}
+	return outcomes
+}
+
+// childFailure reports whether the entry records the failure of a spawned child.
+func (e *Entry) childFailure() bool { return e.Kind == KindFailure && e.Child != "" }
+
+// truncated reports whether [Journal.Causes] may have left paths out of a list.
+func truncated(causes []Path) bool {
+	size := 0
+	for _, path := range causes {
+		size += len(path) + len(`"",`)
+	}
+	return size >= maxCausesBytes
+}
+
+// findChildFailure returns the index of the failure or interruption of the spawned child with this
+// name, or -1. Discarding the spawn instead would start this child and all later ones from scratch,
+// which is right only if the child has been deleted.
+func (p *Plan) findChildFailure(name string, children Children) int {
+	var spawn *Entry
+	for i, event := range p.events {
+		switch e := event.Entry; {
+		case spawn == nil && e.Kind == KindSpawn && e.Path.String() == name:
+			spawn = e
+		case spawn != nil && e.Path == spawn.Path && e.Failure() && children.Exists(spawn.Child):
+			return i
+		}
+	}
+	return -1
+}
+
+// discardStaleGroups discards the outcomes of groups that rest on a discarded outcome, so that the
+// next generation decides them again. An inner group precedes the one around it.
+func (p *Plan) discardStaleGroups() {
+	outcomes, childDiscarded := p.allOutcomes(), false
+	// A winner has no entry if another group implies its success.
+	gone := func(path Path) bool { return outcomes[path] != nil && outcomes[path].discarded }
+	for i := range p.events {
+		switch event, e := &p.events[i], p.events[i].Entry; {
+		case event.discarded:
+			childDiscarded = childDiscarded || e.childFailure()
+		case e.Kind == KindJoined || e.Kind == KindSelected:
+			event.discarded = gone(e.Winner) || slices.ContainsFunc(e.Causes, gone) || childDiscarded && truncated(e.Causes)
+		}
+	}
+}
+
+// SpawnedChild is a child with a spawn entry.
+type SpawnedChild struct {
+	ID, Name string
+	// Unread marks an attached child without a kept outcome, unless it is in [Plan.FailedChildren].
+	Unread bool
+	// LastStepMs is when the job recorded its last kept result or winner after the spawn, or 0.
+	LastStepMs uint64
+}
+
+// sortSpawned sorts the spawned children by what the next generation keeps about them.
+func (p *Plan) sortSpawned() {
+	outcomes := p.allOutcomes()
+	var lastStep registry.ProcessEvent
 	for _, event := range p.events {
+		if kind := event.Entry.Kind; !event.discarded && (kind == KindResult || kind == KindCounted || kind == KindSelected) {
+			lastStep = *event.ProcessEvent
+		}
+	}
+	for i, event := range p.events {
 		start := event.Entry
-		if start.Kind != KindSpawn || event.discarded {
+		if start.Kind != KindSpawn {
 			continue
+		}
+		if event.discarded {
+			if !start.Detached {
+				p.Replaced = append(p.Replaced, start.Child)
+			}
+			continue
+		}
+		child := SpawnedChild{ID: start.Child, Name: start.Path.String()}
+		if lastStep.Sequence > event.Sequence {
+			child.LastStepMs = lastStep.OccurredAtMs
 		}
 		switch outcome := outcomes[start.Path]; {
 		case outcome != nil && outcome.discarded && outcome.Entry.Kind == KindFailure:
-			p.FailedChildren = append(p.FailedChildren, start.Child)
+			p.FailedChildren, p.events[i].reopened = append(p.FailedChildren, start.Child), true
 			if ms := outcome.Entry.EndedMs; p.FailedSinceMs == 0 || ms < p.FailedSinceMs {
 				p.FailedSinceMs = ms
 			}
 		case outcome != nil && !outcome.discarded && outcome.Entry.Failure():
 			p.Handled = append(p.Handled, start.Child)
-		case (outcome == nil || outcome.discarded) && !start.Detached:
-			p.Unread = append(p.Unread, start.Child)
+		case outcome == nil || outcome.discarded:
+			child.Unread = !start.Detached
 		}
+		p.Spawned = append(p.Spawned, child)
 	}
 }
 
 // AwaitedFailure is the failure of a child that AwaitChild has recorded.
 type AwaitedFailure struct {
-	ChildID string
-	AtMs    uint64
+	ChildID        string
+	AtMs, Sequence uint64
 }
 
-// Children answers what a journal does not record about the children that a job has submitted itself.
+// Children answers what a journal does not record about the children of its job.
 type Children interface {
-	// SubmittedAfter reports whether the job submitted another child after it read a failure.
-	SubmittedAfter(AwaitedFailure) bool
+	// SubmittedAfter reports whether the job submitted another child after it read a failure. awaited
+	// has, by ID, the sequence of the first entry in which AwaitChild recorded an output.
+	SubmittedAfter(failure AwaitedFailure, awaited map[string]uint64) bool
 	Exists(id string) bool
 }
 
@@ -65,6 +130,12 @@ type Children interface {
 // after which the job neither ran a step that is kept nor submitted a child. With check it also looks
 // for what makes that unsafe.
 func (p *Plan) discardChildFailures(nowMs uint64, children Children, check bool) {
+	awaited := make(map[string]uint64)
+	for _, event := range slices.Backward(p.events) {
+		if id, ok := rules.AwaitedChild(event.ReplayKey); ok {
+			awaited[id] = event.Sequence
+		}
+	}
 	stepFollows, deleted := false, ""
 	for i := range slices.Backward(p.events) {
 		event := &p.events[i]
@@ -83,7 +154,7 @@ func (p *Plan) discardChildFailures(nowMs uint64, children Children, check bool)
 			if !stepFollows && !event.discarded && !children.Exists(line.Name) {
 				deleted = line.Name
 			}
-		case stepFollows || !event.discarded && children.SubmittedAfter(AwaitedFailure{line.Name, event.OccurredAtMs}):
+		case stepFollows || !event.discarded && children.SubmittedAfter(AwaitedFailure{line.Name, event.OccurredAtMs, event.Sequence}, awaited):
 			p.Handled = append(p.Handled, line.Name)
 		default:
 			// The deleted child may have been submitted instead of this one.

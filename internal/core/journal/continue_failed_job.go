@@ -36,10 +36,11 @@ type Plan struct {
 	// FailedChildren are the jobs whose failures are discarded. The failures of the Handled ones are
 	// kept: the handler ran a step afterwards, and may have done their work in another way.
 	FailedChildren, Handled []string
-	// Unread are the attached children without a recorded outcome. FailedSinceMs is when the first
-	// spawned child in FailedChildren finished, or 0.
-	Unread        []string
+	// FailedSinceMs is when the first spawned child in FailedChildren finished, or 0.
 	FailedSinceMs uint64
+	// Spawned are the children whose spawn is kept, and Replaced the attached ones whose spawn is not.
+	Spawned  []SpawnedChild
+	Replaced []string
 
 	events []plannedEvent
 }
@@ -53,6 +54,8 @@ type Unsafe struct {
 	Later []string
 	// LaterDeleted means that Later names a deleted child, which may or may not have started after it.
 	LaterDeleted bool
+	// Cleanup means that Failure names a child which the job spawned to clean up.
+	Cleanup bool
 }
 
 type plannedEvent struct {
@@ -60,6 +63,8 @@ type plannedEvent struct {
 	// Entry is empty for an event that is not part of the journal.
 	Entry     *Entry
 	discarded bool
+	// reopened marks the spawn of a child whose failure is discarded.
+	reopened bool
 }
 
 // Continue plans the next generation of a job that finished with an output.
@@ -82,7 +87,10 @@ func Continue(events iter.Seq[*registry.ProcessEvent], output *registry.ProcessA
 	case how.Restart:
 		cut, p.NewKeys = 0, named
 	case how.From != "" && how.From != FromEnd:
-		if cut, p.NewKeys = p.find(how.From), named; cut < 0 {
+		if cut, p.NewKeys = p.findChildFailure(how.From, children), named; cut < 0 {
+			cut = p.find(how.From)
+		}
+		if cut < 0 {
 			cut, p.NoSuchStep = len(p.events), true
 		}
 	default:
@@ -151,9 +159,11 @@ func (p *Plan) discardCauses(output *registry.ProcessAwaitOutput, check bool) {
 		_ = json.Unmarshal(output.Raw, &recorded) // other outputs have no causes
 	}
 	var first *plannedEvent
+	incomplete := truncated(recorded.Causes)
 	for causes := recorded.Causes; len(causes) > 0; causes = causes[1:] {
 		if cause := outcomes[causes[0]]; cause != nil && cause.Entry.Failure() && !cause.discarded {
 			cause.discarded, causes = true, append(causes, cause.Entry.Causes...)
+			incomplete = incomplete || truncated(cause.Entry.Causes)
 			if first == nil || cause.Sequence < first.Sequence {
 				first = cause
 			}
@@ -173,7 +183,13 @@ func (p *Plan) discardCauses(output *registry.ProcessAwaitOutput, check bool) {
 		case !e.Failure() || event.discarded || outcomes[e.Path] != event || finished(outcomes, e.Path.Parent()):
 		case e.Kind != KindFailure && event.Sequence > actedOn && !e.Followed:
 			event.discarded = true
+		case incomplete && e.childFailure() && event.Sequence > actedOn: // presumably a cause that did not fit
+			event.discarded = true
 		case check && first == nil && p.Unsafe == nil && e.Kind != KindExpired:
+			// A group records the failures of its children together, and --from needs the first.
+			for ; i > 0 && e.childFailure() && p.events[i-1].Entry.childFailure(); i-- {
+				event = &p.events[i-1]
+			}
 			p.Unsafe = &Unsafe{Failure: event.label(), Later: p.startedAfter(event, outcomes)}
 		}
 	}
@@ -264,7 +280,9 @@ func (p *Plan) labels(wanted func(*plannedEvent) bool) (labels []string) {
 }
 
 // Kept returns the first names among the kept events, each once.
-func (p *Plan) Kept() []string { return p.labels(func(e *plannedEvent) bool { return !e.discarded }) }
+func (p *Plan) Kept() []string {
+	return p.labels(func(e *plannedEvent) bool { return !e.discarded && !e.reopened })
+}
 
 // Discarded returns the first names among the discarded events, each once.
 func (p *Plan) Discarded() []string {

@@ -1,0 +1,191 @@
+package decide
+
+import (
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/holdfast-registry/holdfast/fsm"
+	"github.com/holdfast-registry/holdfast/internal/core/journal"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// family writes the records and journals of parents and children as workers would.
+type family struct {
+	*testing.T
+	*Registry
+	log *testLog
+}
+
+func newFamily(t *testing.T, format fsm.RaiseFormat) family {
+	log := &testLog{machine: fsm.NewMachine(), stamp: 10_000}
+	log.apply(t, fsm.Command{Body: &fsm.Takeover{Proposer: "n1", ClusterID: "c"}})
+	log.apply(t, fsm.Command{Body: &format})
+	return family{t, NewRegistry(log, registry.TierDurable, rand.Reader), log}
+}
+
+func (f family) must(_ any, err error) {
+	f.Helper()
+	if err != nil {
+		f.Fatal(err)
+	}
+}
+
+func (f family) add(id, kind, parent string, link *registry.ParentLink) {
+	r := job(id, `{}`, registry.EventSemanticsSpec{})
+	r.EventTypes[0].Name, r.Disposition, r.Identity.Kind, r.Parent = rules.EventStep, registry.Rerunnable, kind, link
+	if parent != "" {
+		r.Provenance.CausedBy = &registry.CausalRef{Kind: registry.CausalProcess, ProcessID: parent}
+	}
+	f.must(f.RegisterProcess(f.Context(), r))
+}
+
+func (f family) record(id string, entry journal.Entry) {
+	request, err := entry.Request()
+	f.must(nil, err)
+	f.must(f.AppendEvent(f.Context(), id, request, nil))
+}
+
+// await records a child's failure as the released AwaitChild does.
+func (f family) await(id, child string) {
+	f.record(id, journal.Entry{Kind: journal.KindCounted, Name: rules.AwaitStep + child, N: 1, Value: registry.JSON(`{"type":"cancelled","message":""}`)})
+}
+
+func (f family) fail(id string) {
+	f.must(f.CompleteProcess(f.Context(), id, registry.ProcessAwaitOutput{Kind: registry.OutputFailure, Class: registry.ClassExternal, Code: "down"}, nil))
+}
+
+func (f family) bulk(kind, want string) {
+	f.Helper()
+	bulk, err := f.StartBulk(f.Context(), registry.BulkSpec{Action: registry.BulkContinue, Filter: registry.ProcessListFilter{Kind: kind}})
+	for next := time.Duration(0); next == 0 && err == nil; {
+		next, err = f.RunBulks(f.Context())
+	}
+	f.must(nil, err)
+	bulk, err = f.GetBulk(f.Context(), bulk.ID)
+	if f.must(nil, err); fmt.Sprint(bulk.Done, bulk.Refused) != want {
+		f.Errorf("the bulk operation did %d %v, want %s", bulk.Done, bulk.Refused, want)
+	}
+}
+
+func TestAFallbackChildIsRecognizedInEveryFormat(t *testing.T) {
+	for _, format := range []fsm.RaiseFormat{{Format: 2}, {Format: 3}} {
+		for _, laterMs := range []uint64{0, 1} {
+			f := newFamily(t, format)
+			f.add("order", "order", "", nil)
+			f.add("card", "card", "order", nil)
+			f.fail("card")
+			f.await("order", "card")
+			f.log.stamp += laterMs
+			f.add("invoice", "invoice", "order", nil)
+			f.fail("order")
+			if laterMs > 0 { // a new revision must not hide the order of events
+				f.must(f.SetExternalRef(t.Context(), "card", registry.ProcessExternalRef{Backend: "bank", ID: "1"}, nil))
+			}
+			f.bulk("card", "0 [{handled 1}]")
+		}
+	}
+}
+
+func TestASiblingThatWasContinuedIsNoFallback(t *testing.T) {
+	f := newFamily(t, fsm.RaiseFormat{Format: 2})
+	f.add("order", "order", "", nil)
+	for _, id := range []string{"a", "b"} {
+		f.add(id, "card", "order", nil)
+		f.fail(id)
+	}
+	f.await("order", "b")
+	f.await("order", "a")
+	f.fail("order")
+	f.log.stamp++
+	f.must(f.ContinueProcess(t.Context(), "b", registry.Continuation{}))
+	if preview, err := f.PreviewContinue(t.Context(), "order", registry.Continuation{}); fmt.Sprint(preview.ChildIDs) != "[a]" {
+		t.Errorf("the dry run is %+v: %v", preview, err)
+	}
+}
+
+func TestBeforeFormat3ABulkSkipsAChildThatItsParentMayBeReading(t *testing.T) {
+	for format, want := range map[fsm.RaiseFormat]string{{Format: 2}: "0 [{needs_format 1}]", {Format: 3}: "1 []"} {
+		f := newFamily(t, format)
+		f.add("order", "order", "", nil)
+		f.add("card", "card", "order", nil)
+		f.fail("card")
+		f.bulk("card", want)
+	}
+}
+
+func TestRetentionKeepsAFailedParentForAChildWithoutAMark(t *testing.T) {
+	f := newFamily(t, fsm.RaiseFormat{Format: 2})
+	f.add("order", "order", "", nil)
+	f.add("card", "card", "order", nil)
+	f.fail("card")
+	f.await("order", "card")
+	f.record("order", journal.Entry{Kind: journal.KindCounted, Name: "invoice", N: 1, Value: registry.JSON("1")})
+	f.fail("order")
+	f.must(nil, f.SetRetention(t.Context(), registry.RetentionRule{Kind: "order", FailedMs: 60_000}))
+	f.must(nil, f.SetRetention(t.Context(), registry.RetentionRule{Kind: "card", FailedMs: 120_000}))
+	for _, want := range []uint64{0, 2} {
+		f.log.stamp += 60_000
+		if report, err := f.PruneOutlived(t.Context(), f.log.stamp, func(time.Duration) bool { return true }); report.PrunedProcesses != want {
+			t.Fatalf("retention deleted %d processes, want %d: %v", report.PrunedProcesses, want, err)
+		}
+	}
+}
+
+// spawnMany gives a parent children, which the leader cancels when the parent fails.
+func (f family) spawnMany(parent string, children int) {
+	f.add(parent, "order", "", nil)
+	for i := range children {
+		id := fmt.Sprint("child-", i)
+		f.record(parent, journal.Entry{Kind: journal.KindSpawn, Path: journal.Path(id), Child: id})
+		f.add(id, "card", parent, new(registry.ParentLink))
+	}
+	f.fail(parent)
+	for range children/maxCancelsAtOnce + 1 {
+		command, err := Upkeep(f.log.machine)
+		f.must(nil, err)
+		f.log.apply(f, command)
+	}
+}
+
+func TestAnInterruptedContinueOfALargeTreeCanBeRepeated(t *testing.T) {
+	const children = 2 * maxStepProcesses
+	f := newFamily(t, fsm.RaiseFormat{Format: 3})
+	f.spawnMany("order", children)
+	f.log.between = func() { f.log.fail = registry.ErrNoLeader }
+	if _, err := f.ContinueProcess(t.Context(), "order", registry.Continuation{}); !errors.Is(err, registry.ErrOutcomeUnknown) {
+		t.Fatalf("the interrupted call returned %v", err)
+	}
+	f.log.between, f.log.fail = nil, nil
+	f.must(f.ContinueProcess(t.Context(), "order", registry.Continuation{}))
+	if record, err := f.GetProcess(t.Context(), "order"); err != nil || *record.Descendants != (registry.TreeCounts{Running: children}) {
+		t.Errorf("the children are %+v: %v", record.Descendants, err)
+	}
+}
+
+func TestAPartlyContinuedTreeIsPlannedOneCommandAtATime(t *testing.T) {
+	f := newFamily(t, fsm.RaiseFormat{Format: 3})
+	f.spawnMany("order", maxStepProcesses+10)
+	plan := f.newPlan(t.Context(), f.log.machine.Read, registry.Continuation{})
+	plan.leavesOut = func(child *fsm.Life) bool { return child.ID == "child-0" }
+	if _, refusal := plan.add(plan.look("order")); refusal != nil || !plan.partial || len(plan.lives) != maxStepProcesses {
+		t.Errorf("planned %d generations: %v", len(plan.lives), refusal)
+	}
+}
+
+func TestABulkDoesNotContinueAChildWhoseParentFinishesMeanwhile(t *testing.T) {
+	f := newFamily(t, fsm.RaiseFormat{Format: 3})
+	f.add("order", "order", "", nil)
+	f.add("card", "card", "order", new(registry.ParentLink))
+	f.fail("card")
+	f.log.between = func() {
+		if step, ok := f.log.commands[len(f.log.commands)-1].Body.(*fsm.StepBulk); ok && len(step.Lives) > 0 {
+			f.log.between = nil
+			f.fail("order")
+		}
+	}
+	f.bulk("card", "0 [{parent_finished 1}]")
+}
