@@ -67,7 +67,7 @@ func (p *plan) look(id string) (life *fsm.Life) {
 }
 
 func (p *plan) journal(life *fsm.Life, how registry.Continuation) *journal.Plan {
-	return journal.Continue(life.Events(), life.Status.AwaitOutput, how, p.nowMs, &submittedChildren{plan: p, parentID: life.ID})
+	return journal.Continue(life.Events(), &life.ProcessRecord, how, p.nowMs, &submittedChildren{plan: p, parentID: life.ID})
 }
 
 // add plans a process together with its failed descendants, all or nothing.

@@ -63,6 +63,24 @@ func TestContinueResumesACanceledTree(t *testing.T) {
 	})
 }
 
+func TestAChildThatWasCanceledForItsParentResumesPastAHandledFailure(t *testing.T) {
+	runShop(t, func(ctx context.Context, s *shop, run *work.Run) error {
+		_, err := work.All(ctx, s.spawn(ctx, run, "late"), s.spawnKind(ctx, run, "branch", "branch"))
+		return err
+	}, func(s *shop) {
+		s.handle("branch", func(ctx context.Context, s *shop, run *work.Run) error {
+			err := s.all(ctx, run, "card")
+			if isStepError(err) {
+				err = s.all(ctx, run, "slow invoice")
+			}
+			return err
+		})
+		s.suffersOutage(registry.StateFailed)
+		s.continues("order", registry.Continuation{}, 3)
+		s.completesWith("late", "slow invoice")
+	})
+}
+
 func TestContinueLeavesASpawnedChildThatWasReplacedByAFallback(t *testing.T) {
 	runShop(t, func(ctx context.Context, s *shop, run *work.Run) error {
 		err := s.all(ctx, run, "card")

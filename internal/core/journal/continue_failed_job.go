@@ -43,6 +43,8 @@ type Plan struct {
 	Replaced []string
 
 	events []plannedEvent
+	// stoppedAt is the sequence of the request with which the job was canceled for its parent, or 0.
+	stoppedAt uint64
 }
 
 // Unsafe explains why a continue needs an explicit starting point.
@@ -67,11 +69,14 @@ type plannedEvent struct {
 	reopened bool
 }
 
-// Continue plans the next generation of a job that finished with an output.
-func Continue(events iter.Seq[*registry.ProcessEvent], output *registry.ProcessAwaitOutput, how registry.Continuation, nowMs uint64, children Children) *Plan {
+// Continue plans the next generation of a finished job.
+func Continue(events iter.Seq[*registry.ProcessEvent], job *registry.ProcessRecord, how registry.Continuation, nowMs uint64, children Children) *Plan {
 	p := new(Plan)
 	named := false
 	for event := range events {
+		if request := job.Runs.Cancellation; request != nil && request.ByParent && event.EventType == registry.EventCancelRequested && p.stoppedAt == 0 {
+			p.stoppedAt = event.Sequence
+		}
 		if _, core := rules.CoreEventType(event.EventType); core || event.Semantics.Terminal != nil || event.EventType == rules.EventProgress {
 			continue
 		}
@@ -94,7 +99,7 @@ func Continue(events iter.Seq[*registry.ProcessEvent], output *registry.ProcessA
 			cut, p.NoSuchStep = len(p.events), true
 		}
 	default:
-		p.discardCauses(output, how.From == "")
+		p.discardCauses(job.Status.AwaitOutput, how.From == "")
 	}
 	for i := range p.events[cut:] {
 		p.events[cut+i].discarded = true
@@ -185,6 +190,7 @@ func (p *Plan) discardCauses(output *registry.ProcessAwaitOutput, check bool) {
 			event.discarded = true
 		case incomplete && e.childFailure() && event.Sequence > actedOn: // presumably a cause that did not fit
 			event.discarded = true
+		case e.Kind == KindFailure && event.Sequence < p.stoppedAt: // it did not end the job, which resumes
 		case check && first == nil && p.Unsafe == nil && e.Kind != KindExpired:
 			// A group records the failures of its children together, and --from needs the first.
 			for ; i > 0 && e.childFailure() && p.events[i-1].Entry.childFailure(); i-- {
