@@ -30,7 +30,7 @@ func Rules() []Mutant {
 		rule("version_doubt", "a job whose version is ambiguous gets the latest one", replay, "if !beyond || len(", "if len(", "TestVersion"),
 		rule("version_passed", "a job with later entries gets the latest version", replay, " || len(r.Unreached()) > 0 {", " {", "TestVersion"),
 		rule("inner_cause", "continue keeps the inner cause", plan, "true, append(causes, cause.Entry.Causes...)", "true, causes", "TestContinueRerunsTheInnermostCause"),
-		rule("cut_stays", "continue keeps every interruption", plan, "event.Sequence > actedOn", "false", "TestContinueRerunsTheInnermostCause"),
+		rule("cut_stays", "continue keeps every interruption", plan, "event.Sequence > actedOn && !e.Followed", "false", "TestContinueRerunsTheInnermostCause"),
 		rule("cut_rerun", "continue ignores a step that crashed after an interruption", plan, " && !e.Followed", "", "TestContinueAfterAnUnrecordedRefundNeedsFrom"),
 		rule("own_result_lost", "a second pass repeats the steps of the first", "internal/core/journal/step_entry.go", "e.N, key = 1, Counted", "key = Counted", "TestSecondPassFindsOwnResults"),
 		rule("refund_unseen", "continue ignores steps after the cause", plan, "len(later) > 0", "false", "TestContinueAfterARefundNeedsFrom"),

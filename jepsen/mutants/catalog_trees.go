@@ -19,13 +19,13 @@ func ofTrees() []Mutant {
 		return Mutant{Name: name, Breaks: breaks, Edits: []variant.Edit{{File: file, Old: old, New: new}}, Run: Run{"jobs", "none", 6 * time.Second, broken}}
 	}
 	restored := mutant("tree_snapshot", "a restored node does not know what is left to do in its trees",
-		"fsm/snapshot_restore.go", `s.restoreTrees()`, ``, check.TreesSettle, check.TreesGoWhole)
+		"fsm/snapshot_restore.go", `l.state.restoreTrees()`, ``, check.TreesSettle, check.TreesGoWhole)
 	restored.Run.Nemeses, restored.Run.Each = "snapshot,restart", 10*time.Second
 	return []Mutant{
 		mutant("claim_stopped", "a claim ignores a stopped parent",
 			cancellation, `ok = !s.awaitsCancel(p)`, `ok = p != nil`, check.NothingStartsBelow),
 		mutant("one_entry", "a cancellation stops after its first full log entry",
-			cancellation, applyCancels, applyCancels+` if len(c.Requests) == 256 { defer func() { s.trees.stopping = newOrderedMap[uint64, struct{}]() }() }`, check.TreesSettle),
+			cancellation, applyCancels, applyCancels+` if len(c.Requests) == 256 { defer func() { s.trees.stopping = newOrderedMap[uint64, struct{}]() }() }`, check.TreesSettle, check.NothingStartsBelow),
 		mutant("one_level", "a cancellation does not reach grandchildren",
 			cancellation, `return parent.stops(p) &&`, `return p.parent.Depth == 1 && parent.stops(p) &&`, check.NothingStartsBelow, check.NothingRunsOnBelow, check.TreesSettle),
 		mutant("end_ignored", "the children of a completed or failed parent keep running",
@@ -36,6 +36,8 @@ func ofTrees() []Mutant {
 			cancellation, ` && !child.parent.Cleanup`, ``, check.OnlyStoppedAreCanceled),
 		mutant("cleanup_skipped", "a suspended job is canceled without its cleanup",
 			cancellation, `p.idle() && !cleansUp`, `p.idle()`, check.CleanupRuns),
+		mutant("child_continued", "a bulk operation continues a child whatever its parent has done",
+			"decide/continue_plan.go", `p.checkParent(life)`, `(*lifeRefusal)(nil)`, check.NothingStartsBelow, check.ReplacedStaysFailed),
 		mutant("no_wakeup", "a child does not wake its parent",
 			"fsm/state.go", `s.wakeParent(p)`, ``, check.TreesSettle),
 		mutant("child_alone", "a finished child is deleted without its root",
