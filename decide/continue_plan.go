@@ -32,9 +32,17 @@ type plan struct {
 	// all of it. Planning then stops once a command is full, and sets partial. Otherwise every command
 	// would read the journals of all remaining descendants.
 	resumed, partial bool
+	// known is the journal that add read last. A call that takes several commands passes it on.
+	known *knownJournal
 
 	lives   []plannedLife
 	planned map[string]bool
+}
+
+type knownJournal struct {
+	id       string
+	revision uint64
+	plan     *journal.Plan
 }
 
 type plannedLife struct {
@@ -79,13 +87,19 @@ func (p *plan) add(life *fsm.Life) (*journal.Plan, *lifeRefusal) {
 		return nil, refusal
 	}
 	p.resumed = false
-	j, before := p.journal(life, p.how), len(p.lives)
+	if p.known == nil || p.known.id != life.ID || p.known.revision != life.Revision {
+		p.known = &knownJournal{life.ID, life.Revision, p.journal(life, p.how)}
+	}
+	j, before := p.known.plan, len(p.lives)
 	refusal := p.addFamily(life, j, p.how)
 	if refusal != nil {
 		for _, undone := range p.lives[before:] {
 			delete(p.planned, undone.ProcessID)
 		}
 		p.lives = p.lives[:before]
+	} else if p.careful && !p.partial && life.Parent != nil && !life.Parent.Detached {
+		// The parent may finish before the step is applied.
+		p.lives[len(p.lives)-1].NeedsParent = life.Provenance.CausedBy.ProcessID != p.childrenOf
 	}
 	return j, refusal
 }

@@ -20,6 +20,7 @@ func (r *Registry) ContinueProcess(ctx context.Context, processID string, how re
 	// Children that do not fit into the parent's command are continued first, without the request
 	// ID.
 	wentAhead := make(map[string]bool)
+	var known *knownJournal
 	for {
 		var ahead *fsm.ContinueProcesses
 		record, err := r.proposeForRecord(ctx, func(records Records) (fsm.Command, error) {
@@ -30,8 +31,10 @@ func (r *Registry) ContinueProcess(ctx context.Context, processID string, how re
 			body := &fsm.ContinueProcesses{By: authorOf(ctx), Reason: how.Reason}
 			plan := r.newPlan(ctx, machine.Read, how)
 			plan.leavesOut = func(child *fsm.Life) bool { return wentAhead[child.ID] }
+			plan.known = known
 			root := plan.look(processID)
-			if _, refusal := plan.add(root); refusal != nil {
+			_, refusal := plan.add(root)
+			if known = plan.known; refusal != nil {
 				body.Lives, body.Refusal = []fsm.NextLife{{ProcessID: processID}}, refusal.asError(processID)
 				if root != nil {
 					body.Lives[0].Revision = root.Revision

@@ -119,7 +119,7 @@ func FuzzEntries(f *testing.F) {
 			r.Unreached()
 		}
 		for _, from := range []string{"", "x", FromEnd} {
-			plan := Continue(slices.Values(events), &registry.ProcessAwaitOutput{Raw: RawCauses([]Path{"x", "order"})}, registry.Continuation{From: from}, 1, noChildren{})
+			plan := Continue(slices.Values(events), &registry.ProcessRecord{Status: registry.ProcessStatus{AwaitOutput: &registry.ProcessAwaitOutput{Raw: RawCauses([]Path{"x", "order"})}}}, registry.Continuation{From: from}, 1, noChildren{})
 			if len(plan.Kept())+len(plan.Discarded()) == 0 {
 				t.Error("the plan has lost all events")
 			}
@@ -129,5 +129,5 @@ func FuzzEntries(f *testing.F) {
 
 type noChildren struct{}
 
-func (noChildren) SubmittedAfter(AwaitedFailure) bool { return false }
-func (noChildren) Exists(string) bool                 { return false }
+func (noChildren) SubmittedAfter(AwaitedFailure, map[string]uint64) bool { return false }
+func (noChildren) Exists(string) bool                                    { return false }
