@@ -107,6 +107,7 @@ func (s *state) applyEntry(index, term uint64, data []byte) (EntryResult, error)
 		return EntryResult{Index: index, Refused: true, ClockMs: s.ClockMs, LeaseTimeMs: s.LeaseTimeMs, Revision: s.Revision}, nil
 	}
 	s.lines.gained, s.lines.reviewed = nil, 0
+	claimsWaited := s.trees.stopping.Len() > 0
 	s.advanceClock(e.StampMs, takeover)
 	s.passTime()
 	s.lines.passTime(s.LeaseTimeMs)
@@ -124,6 +125,9 @@ func (s *state) applyEntry(index, term uint64, data []byte) (EntryResult, error)
 		if command.Body.Kind() == KindCheckpoint {
 			result.Checkpoint = &Snapshot{frozen: s.freeze()}
 		}
+	}
+	if claimsWaited {
+		s.resumeClaims()
 	}
 	result.Ready = s.lines.gained
 	result.Founded, result.GaveUp = s.ClusterID != clusterID, s.GivenUp != givenUp

@@ -22,6 +22,7 @@ func (r *rig) token(secret string, t registry.Token) {
 // TestWhatATokenAllows goes through the commands that depend on more than a role.
 func TestWhatATokenAllows(t *testing.T) {
 	r := newRig(t)
+	r.raise(3)
 	mine, other := scope("mine", ""), scope("other", "")
 	for id, kind := range map[string]string{"email-1": "email", "email-2": "email", "tool-1": "tool"} {
 		r.must(work(id, kind, registry.Rerunnable))
@@ -36,6 +37,11 @@ func TestWhatATokenAllows(t *testing.T) {
 
 	ends := ending("email-1", "process.completed", `{}`, "", fullOutput())
 	reserved := note("email-1", `1`, "process:email-1:terminal:process.completed")
+	spawn := func(parent string) Body {
+		body := child("child of "+parent, parent)
+		body.Registration.Identity.Kind = "email"
+		return body
+	}
 	for _, test := range []struct {
 		name    string
 		body    Body
@@ -43,6 +49,10 @@ func TestWhatATokenAllows(t *testing.T) {
 	}{
 		{"register", work("email-3", "email", registry.Rerunnable), []string{"app", "emails"}},
 		{"register another kind", work("tool-3", "tool", registry.Rerunnable), []string{"app"}},
+		{"spawn", spawn("email-1"), []string{"app", "emails"}},
+		{"spawn below another kind", spawn("tool-1"), []string{"app"}},
+		{"spawn another kind", child("job-1", "email-1"), []string{"app"}},
+		{"cancel", cancellation("tool-1", false), []string{"app", "session"}},
 		{"signal", note("email-1", `1`, ""), []string{"app", "emails", "session", "email session"}},
 		{"signal another kind", note("tool-1", `1`, ""), []string{"app", "session"}},
 		{"signal what another session has", note("email-2", `1`, ""), []string{"app", "emails"}},
@@ -59,7 +69,9 @@ func TestWhatATokenAllows(t *testing.T) {
 		{"prune", &PruneTerminalProcesses{}, []string{"app"}}, // refused before the log
 		{"open a session", &OpenSession{ID: sessionA}, []string{"app", "emails", "session", "email session"}},
 		{"in a batch", batchOf(Command{Body: note("email-1", `1`, "")}, Command{Body: note("tool-1", `1`, "")}), []string{"app", "session"}},
+		{"cancel children for the leader", &CancelChildren{Requests: []AppendEvent{*cancellation("email-2", true)}}, []string{"app"}}, // no call proposes it
 		{"end", ends, []string{"app", "emails"}},
+		{"cancel by force", cancellation("email-1", true), []string{"app", "emails"}},
 	} {
 		for _, who := range []string{"email session", "session", "emails", "app"} {
 			allowed := false

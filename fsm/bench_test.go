@@ -115,7 +115,7 @@ func BenchmarkDeleteSession(b *testing.B) {
 			s.grants.put(&grant{Scope: target, ProcessID: rowID(i)})
 			old, _ := s.processes.Get(rowID(i))
 			p := *old
-			p.wakeTarget = &target
+			p.details = &details{wakeTarget: &target}
 			s.put(old, &p)
 		}
 		b.StartTimer()

@@ -57,7 +57,7 @@ func (s *state) cancel(id string, end *Ending, begin uint64, request registry.Ca
 			p.wake()
 		}
 		if s.Revision == begin && !finishes { // the event was a repeat, or did not fit
-			p.revision = s.changed(p, registry.ChangeUpdated, 0)
+			p.updatedAtMs, p.revision = s.ClockMs, s.changed(p, registry.ChangeUpdated, 0)
 		}
 		s.put(old, p)
 	}
@@ -93,14 +93,11 @@ func (s *state) needsCancel(p *process) bool {
 	return parent.stops(p) && (p.cancellation() == nil || parent.forced())
 }
 
-// awaitsCancel reports whether a cancellation is on its way down to p.
+// awaitsCancel reports whether the leader has yet to cancel p or one of its ancestors.
 func (s *state) awaitsCancel(p *process) bool {
-	for depth := 0; p.attached() && !p.ended() && depth < registry.MaxTreeDepth; depth++ {
+	for depth := 0; p.attached() && depth < registry.MaxTreeDepth; depth++ {
 		if s.needsCancel(p) {
 			return true
-		}
-		if p.cancellation() != nil {
-			break
 		}
 		p = s.linkedParent(p)
 	}
@@ -115,6 +112,20 @@ func (s *state) nextToClaim(kinds []string, startedFirst bool) (processID string
 		ok = !s.awaitsCancel(p)
 	}
 	return processID, ok
+}
+
+// resumeClaims wakes the long-polling claims that nextToClaim may have turned away, once no
+// cancellation is on its way. A child can also get out of their way by finishing on its own.
+func (s *state) resumeClaims() {
+	if s.trees.stopping.Len() == 0 {
+		s.lines.wakeNext(s.queue.kinds.Keys())
+	}
+}
+
+// cancelsChildren reports whether some children of p are being canceled, or are about to be.
+func (s *state) cancelsChildren(p *process) bool {
+	_, stopping := s.trees.stopping.Get(p.firstLife())
+	return stopping || s.firstChild(p.firstLife(), stageCanceling) != nil
 }
 
 // ChildToCancel is a child whose parent was canceled, has finished or was deleted.
@@ -170,9 +181,13 @@ func (c *CancelChildren) apply(s *state, _ Command) Result {
 			continue
 		}
 		begin := s.Revision
-		// The child is canceled even if its log has no room for the event.
-		request.append(s, Command{})
-		s.cancel(p.id, request.End, begin, registry.Cancellation{ByParent: true, Forced: s.linkedParent(p).forced()})
+		stored := request.append(s, Command{}).Event != nil
+		p = s.cancel(p.id, request.End, begin, registry.Cancellation{ByParent: true, Forced: s.linkedParent(p).forced()})
+		// A worker learns of the request only from the event, so without one the child ends here.
+		if !stored && !p.ended() {
+			s.Revision = begin
+			s.endByStore(p, request.End)
+		}
 		// Claims may have been waiting behind it.
 		if kind := p.common.Identity.Kind; !slices.Contains(s.lines.gained, kind) {
 			s.lines.gained = append(s.lines.gained, kind)

@@ -35,12 +35,13 @@ func (s *state) checkChildWaits(p *process, waits []registry.ChildWait) (met boo
 }
 
 // withoutFinished drops the finished children from the front of each condition, and reports whether
-// it dropped any. Each child is thus looked at about once, in whatever order they finish.
-func (s *state) withoutFinished(waits []registry.ChildWait) (rest []registry.ChildWait, changed bool) {
+// it dropped any. Each child is thus looked at about once, in whatever order they finish. A process
+// that has taken the ID of a deleted child is dropped too, because its end would not wake the parent.
+func (s *state) withoutFinished(parentID string, waits []registry.ChildWait) (rest []registry.ChildWait, changed bool) {
 	rest = slices.Clone(waits)
 	for i := range rest {
 		for ids := &rest[i].ProcessIDs; len(*ids) > 0; *ids, changed = (*ids)[1:], true {
-			if child, ok := s.processes.Get((*ids)[0]); ok && !child.ended() {
+			if child, ok := s.processes.Get((*ids)[0]); ok && !child.ended() && child.causeID() == parentID {
 				break
 			}
 		}
@@ -57,7 +58,7 @@ func (s *state) wakeParent(child *process) {
 	if !ok || old.ran == nil || old.ran.Parked == nil {
 		return
 	}
-	rest, changed := s.withoutFinished(old.ran.Parked.Children)
+	rest, changed := s.withoutFinished(old.id, old.ran.Parked.Children)
 	met := false
 	for i, wait := range old.ran.Parked.Children {
 		_, awaited := slices.BinarySearch(wait.ProcessIDs, child.id)

@@ -68,6 +68,7 @@ func (m *Machine) CheckConsistency() error {
 	c := consistency{state: m.state, fencings: map[uint64]string{}}
 	c.processes()
 	c.lines()
+	c.trees()
 	c.grants()
 	c.sessions()
 	schedules := newSchedules()
@@ -98,16 +99,18 @@ func (c *consistency) want(holds bool, format string, args ...any) {
 func (c *consistency) processes() {
 	s := c.state
 	counts := Counts{Processes: s.processes.Len()}
-	targeting, bytes := 0, 0
+	targeting, bytes, finishedRoots := 0, 0, 0
 	again := newQueue()
 	s.processes.Scan(func(id string, p *process) bool {
 		c.want(p.id == id, "row %q holds the process %q", id, p.id)
 		c.want(p.life > 0 && p.life <= p.revision && p.revision <= s.Revision, "%q: life %d, revision %d, counter %d", id, p.life, p.revision, s.Revision)
 		running := !p.ended()
 		_, ended := s.ended.Get(moment{p.updatedAtMs, id})
-		c.want(running == s.running.Contains(id) && running != ended, "%q: state %s, among the running %v, among the ended %v", id, p.status().State, s.running.Contains(id), ended)
+		c.want(running == s.running.Contains(id) && ended == (!running && !p.attached()), "%q: state %s, among the running %v, among the ended %v", id, p.status().State, s.running.Contains(id), ended)
 		if running {
 			counts.Running++
+		} else if !p.attached() {
+			finishedRoots++
 		}
 		if p.lease != nil {
 			counts.HeldLeases++
@@ -136,7 +139,7 @@ func (c *consistency) processes() {
 	})
 	c.want((View{state: s}).Counts() == counts, "counts %+v, there are %+v", (View{state: s}).Counts(), counts)
 	c.want(bytes == s.bytes, "the processes take %d bytes, counted %d", bytes, s.bytes)
-	c.want(s.ended.Len() == counts.Processes-counts.Running, "%d ended rows of %d", s.ended.Len(), counts.Processes)
+	c.want(s.ended.Len() == finishedRoots, "%d ended rows of %d", s.ended.Len(), finishedRoots)
 	for _, set := range s.wakeTargets {
 		targeting -= set.Len()
 	}
@@ -158,6 +161,40 @@ func (q *queue) dump() string {
 		out += fmt.Sprintln("awaited", id, q.awaited[id].Keys())
 	}
 	return out + fmt.Sprintln("wokenBy", q.wokenBy)
+}
+
+// trees derives the indexes of trees from each row alone, without the code that maintains them.
+func (c *consistency) trees() {
+	s, again := c.state, newTrees()
+	s.processes.Scan(func(id string, p *process) bool {
+		again.waitBytes += p.waitMemory()
+		if p.causeID() != "" {
+			again.caused.Set(causeKey{p.causeID(), id})
+		}
+		if !p.attached() {
+			return true
+		}
+		again.children.Set(p.childKey())
+		if s.needsCancel(p) {
+			again.stopping.Set(p.parent.Life, struct{}{})
+		}
+		if p.ended() && s.linkedParent(p) == nil {
+			again.orphaned.Set(p.parent.Life, struct{}{})
+		}
+		for below := p; below.attached() && s.linkedParent(below) != nil; below = s.linkedParent(below) {
+			counts := again.descendants[below.parent.Life]
+			*countOf(&counts, p.status().State)++
+			again.descendants[below.parent.Life] = counts
+		}
+		return true
+	})
+	t := &s.trees
+	c.want(slices.Equal(t.caused.Items(), again.caused.Items()), "%d processes are indexed by cause, of %d", t.caused.Len(), again.caused.Len())
+	c.want(slices.Equal(t.children.Items(), again.children.Items()), "%d children are indexed, of %d, or at the wrong stage", t.children.Len(), again.children.Len())
+	c.want(slices.Equal(t.stopping.Keys(), again.stopping.Keys()), "the families to cancel are %v, want %v", t.stopping.Keys(), again.stopping.Keys())
+	c.want(slices.Equal(t.orphaned.Keys(), again.orphaned.Keys()), "the families to delete are %v, want %v", t.orphaned.Keys(), again.orphaned.Keys())
+	c.want(maps.Equal(t.descendants, again.descendants), "the descendants are %v, want %v", t.descendants, again.descendants)
+	c.want(t.waitBytes == again.waitBytes, "the waits for children take %d bytes, counted %d", again.waitBytes, t.waitBytes)
 }
 
 // lines makes the tree anew from the rows, and compares its sums.

@@ -275,6 +275,7 @@ func (c *DeleteSessionProcessState) apply(s *state, _ Command) Result {
 	for _, id := range targeting {
 		p, _ := s.processes.Get(id)
 		changed := *p
+		changed.details = new(*p.details)
 		changed.wakeTarget = nil
 		changed.updatedAtMs, changed.revision = s.ClockMs, s.Revision
 		s.noteChange(&changed, registry.ChangeWakeTarget, 0)

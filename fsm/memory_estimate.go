@@ -18,6 +18,8 @@ const (
 	lineBytes     = 768
 	bulkBytes     = 4096
 	bulkItemBytes = 160
+	// treeEntryBytes applies to an entry in one of the indexes of trees.
+	treeEntryBytes = 96
 )
 
 // memory estimates the memory used by a process, excluding its own events.
@@ -64,13 +66,31 @@ func (l *lines) memory() int {
 	return (l.limits.Len()+l.keys.Len()+l.windows.Len()+l.turns.Len()+l.prunedLeases.Len())*limitBytes + l.all.Len()*lineBytes
 }
 
+func (t *trees) memory() int {
+	return (t.caused.Len()+t.children.Len()+len(t.descendants))*treeEntryBytes + t.waitBytes
+}
+
+// waitMemory estimates the memory of a wait for children. p may be nil. It takes the first ID of a
+// list as typical, because it runs whenever a child finishes.
+func (p *process) waitMemory() (bytes int) {
+	if p == nil || p.ran == nil || p.ran.Parked == nil {
+		return 0
+	}
+	for _, wait := range p.ran.Parked.Children {
+		if ids := wait.ProcessIDs; len(ids) > 0 {
+			bytes += len(ids) * (24 + len(ids[0]))
+		}
+	}
+	return bytes
+}
+
 func (t *bulks) memory() int { return len(t.rows)*bulkBytes + t.items*bulkItemBytes }
 
 // Bytes estimates the memory used by the state. The result is the same on all members, and after a
 // restore.
 func (v View) Bytes() uint64 {
 	s := v.state
-	return uint64(s.bytes+s.grants.bytes+s.schedules.bytes+s.lines.memory()+s.bulks.memory()+s.sessions.rows.Len()*sessionBytes+s.tokens.rows.Len()*tokenBytes) + s.sessions.all.bytes
+	return uint64(s.bytes+s.grants.bytes+s.schedules.bytes+s.lines.memory()+s.trees.memory()+s.bulks.memory()+s.sessions.rows.Len()*sessionBytes+s.tokens.rows.Len()*tokenBytes) + s.sessions.all.bytes
 }
 
 // Grows reports whether a command would add data that only deletion can reclaim: a generation, a

@@ -37,6 +37,22 @@ func TestTheSizeOfTheStateIsAboutItsMemory(t *testing.T) {
 			spec := &registry.ScheduleSpec{Jobs: []registry.ScheduledJob{{Times: "0 3 * * *", Registration: registration("s", registry.FencingOptional).Registration}}}
 			return []Body{&ChangeSchedule{Row: Schedule{Key: registry.ScheduleKey{Name: rowID(i)}, Declared: spec, Texts: make([]uint64, 32)}}}
 		},
+		"children": func(i int) []Body {
+			if i == 0 {
+				return []Body{&RaiseFormat{Format: 3}, registration("p", registry.FencingOptional)}
+			}
+			return []Body{child(rowID(i), "p")}
+		},
+		"waits for children": func(i int) []Body {
+			if i == 0 {
+				return []Body{&RaiseFormat{Format: 3}}
+			}
+			id, awaited := rowID(i), []string{"c" + rowID(i)}
+			for k := range 100 {
+				awaited = append(awaited, "deleted-"+rowID(k)[2:])
+			}
+			return []Body{work(id, "job", registry.Rerunnable), child(awaited[0], id), claim(id, 1000, "t"), waitForAll(id, awaited...)}
+		},
 		"sessions": func(i int) []Body { return []Body{&OpenSession{ID: SessionID{byte(i >> 8), byte(i)}}} },
 	} {
 		t.Run(name, func(t *testing.T) {

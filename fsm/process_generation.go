@@ -67,6 +67,9 @@ type NextLife struct {
 	// Discards means that the operator chose to drop recorded steps, so the next generation starts
 	// a new epoch. Restart implies it.
 	Discards bool `codec:"5,omitempty,format=3"`
+	// NeedsParent means that the plan holds only while the parent of an attached child is unfinished.
+	// Otherwise the child would run below a parent that does not stop it any more.
+	NeedsParent bool `codec:"6,omitempty,format=3"`
 }
 
 // Keep marks the event with the given sequence number to be carried over.
@@ -109,9 +112,9 @@ func (c *ContinueProcesses) check() error {
 }
 
 func (c *ContinueProcesses) apply(s *state, _ Command) (result Result) {
-	leased := func(next NextLife) bool { p, ok := s.processes.Get(next.ProcessID); return ok && p.leased() }
+	busy := func(next NextLife) bool { p, ok := s.processes.Get(next.ProcessID); return ok && s.stillActive(p) }
 	switch {
-	case c.Refusal != nil && !slices.ContainsFunc(c.Lives, s.outdated) && (c.Refusal.Code != registry.CodeBusy || slices.ContainsFunc(c.Lives, leased)):
+	case c.Refusal != nil && !slices.ContainsFunc(c.Lives, s.outdated) && (c.Refusal.Code != registry.CodeBusy || slices.ContainsFunc(c.Lives, busy)):
 		return Result{Refusal: new(*c.Refusal)}
 	case c.Refusal != nil || !s.mayBegin(c.Lives):
 		return Result{LifeMismatch: true}
@@ -130,13 +133,21 @@ func (s *state) outdated(next NextLife) bool {
 	return next.Revision != 0
 }
 
+// stillActive reports whether some work of a finished process may still be running.
+func (s *state) stillActive(p *process) bool { return p.leased() || s.cancelsChildren(p) }
+
 // mayBegin reports whether every process is listed once and is still as the leader saw it.
 func (s *state) mayBegin(lives []NextLife) bool {
 	named := make(map[string]bool, len(lives))
 	for _, next := range lives {
 		p, ok := s.processes.Get(next.ProcessID)
-		if !ok || s.outdated(next) || !p.ended() || p.succeeded() || p.leased() || named[p.id] {
+		if !ok || s.outdated(next) || !p.ended() || p.succeeded() || s.stillActive(p) || named[p.id] {
 			return false
+		}
+		if next.NeedsParent && p.attached() {
+			if parent := s.linkedParent(p); parent == nil || parent.ended() {
+				return false
+			}
 		}
 		named[p.id] = true
 	}
@@ -213,12 +224,10 @@ func (v View) Life(id string) *Life {
 	if !ok {
 		return nil
 	}
-	life := &Life{First: p.firstLife(), Leased: p.leased(), events: p.events}
+	life := &Life{First: p.firstLife(), Leased: p.leased(), Stopping: v.state.cancelsChildren(p), events: p.events}
 	if earlier := p.earlier(); earlier != nil {
 		life.EarlierRevision = earlier.revision
 	}
-	_, life.Stopping = v.state.trees.stopping.Get(life.First)
-	life.Stopping = life.Stopping || v.state.firstChild(life.First, stageCanceling) != nil
 	p.read(&life.ProcessRecord)
 	return life
 }

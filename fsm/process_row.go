@@ -48,8 +48,7 @@ type process struct {
 	common *registry.ProcessRegistration
 	texts  []registry.JSON // of the input
 	*details
-	wakeTarget *registry.SessionScope
-	keys       *[]string // see limitKeys
+	keys *[]string // see limitKeys
 
 	createdAtMs, updatedAtMs uint64
 	life, revision           uint64
@@ -84,13 +83,15 @@ type process struct {
 	index *eventIndex
 }
 
-// details holds registration values that many processes lack. Those processes share noDetails.
+// details holds registration values that many processes lack. Those processes share noDetails, and
+// the versions of a process share theirs, so a change needs a copy.
 type details struct {
 	label      *string
 	labels     []registry.Label
 	provenance registry.Provenance
 	envRef     *string
 	parent     *registry.ParentLink
+	wakeTarget *registry.SessionScope
 }
 
 var noDetails details
@@ -144,9 +145,9 @@ func (s *state) register(p *process, r registry.ProcessRegistration) {
 func (s *state) split(p *process, whole *registry.ProcessRegistration) *registry.ProcessRegistration {
 	r := &s.scratchRegistration
 	*r = *whole
-	p.id, p.details, p.wakeTarget = r.ID, &noDetails, r.WakeTarget
-	if r.Identity.Label != nil || r.Policy.Labels != nil || r.Provenance != (registry.Provenance{}) || r.EnvRef != nil || r.Parent != nil {
-		p.details = &details{r.Identity.Label, r.Policy.Labels, r.Provenance, r.EnvRef, r.Parent}
+	p.id, p.details = r.ID, &noDetails
+	if r.Identity.Label != nil || r.Policy.Labels != nil || r.Provenance != (registry.Provenance{}) || r.EnvRef != nil || r.Parent != nil || r.WakeTarget != nil {
+		p.details = &details{r.Identity.Label, r.Policy.Labels, r.Provenance, r.EnvRef, r.Parent, r.WakeTarget}
 	}
 	r.ID, r.Identity.Label, r.Policy.Labels, r.Provenance, r.EnvRef, r.WakeTarget = "", nil, nil, registry.Provenance{}, nil, nil
 	if p.keys = nil; len(r.LimitKeys) > 0 {

@@ -21,7 +21,7 @@ func (h *harness) batchCall(t *rapid.T, id string) *call {
 	trial := h.model.Clone()
 	for range rapid.IntRange(1, 6).Draw(t, "operations") {
 		if sometimes(t, "another process") {
-			id = pick(t, processIDs, "process of the operation")
+			id = pick(t, h.ids, "process of the operation")
 		}
 		op := h.drawCall(t, id).op
 		if operation := model.Operation(op); operation != nil {
@@ -74,6 +74,12 @@ func drawn(op model.Op, command fsm.Command) model.Op {
 			})
 		}
 		return model.EndExhausted{Seen: seen}
+	case *fsm.CancelChildren:
+		var requests []model.AppendEvent
+		for _, request := range body.Requests {
+			requests = append(requests, cancelOf(request))
+		}
+		return model.CancelChildren{Requests: requests}
 	case *fsm.PruneProcesses:
 		var chosen []model.Chosen
 		for _, c := range body.Processes {

@@ -15,7 +15,7 @@ func (h *harness) claimCall(t *rapid.T, id string) *call {
 // keeps the one that was drawn.
 func (h *harness) leased(t *rapid.T, id string) string {
 	var ids []string
-	for _, id := range processIDs {
+	for _, id := range h.ids {
 		if p := h.model.Processes[id]; p != nil && p.Lease.Held && p.Lease.EndMs > h.model.LeaseTimeMs {
 			ids = append(ids, id)
 		}
@@ -42,7 +42,7 @@ func (h *harness) reclaimCall(t *rapid.T, id string) *call {
 	op.Observed.ClaimedAtMs, op.Observed.ExpiresAtMs = 1, 2
 	switch rapid.IntRange(0, 11).Draw(t, "wrong") {
 	case 7:
-		op.Observed.ProcessID = pick(t, processIDs, "observed process")
+		op.Observed.ProcessID = pick(t, h.ids, "observed process")
 	case 8:
 		op.Observed.Owner = pick(t, owners, "observed owner")
 	case 9:

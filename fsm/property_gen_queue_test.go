@@ -30,7 +30,7 @@ func (h *harness) finishCall(t *rapid.T, id string) *call {
 	}
 	var op model.FinishProcesses
 	for range rapid.IntRange(1, 3).Draw(t, "ends") {
-		lease := h.lease(t, pick(t, processIDs, "process"))
+		lease := h.lease(t, pick(t, h.ids, "process"))
 		op.Ends = append(op.Ends, registry.ProcessEnd{ProcessID: lease.ProcessID, Output: pick(t, outputs, "output"), Fence: *lease.Fence()})
 	}
 	return made(op, func(ctx context.Context, r *decide.Registry) model.Answer {
@@ -89,7 +89,7 @@ func (h *harness) parkCall(t *rapid.T, id string) *call {
 	if rapid.Bool().Draw(t, "for events") {
 		op.Parking.EventTypes = pick(t, [][]string{{"note"}, {"wake", "data"}}, "types")
 	}
-	other := pick(t, append([]string{"none"}, processIDs...), "other")
+	other := pick(t, append([]string{"none"}, h.ids...), "other")
 	if other != op.Completion.ProcessID && (op.Parking.EventTypes == nil || rapid.Bool().Draw(t, "for an end")) {
 		op.Parking.ProcessID = other
 	} else if op.Parking.EventTypes == nil {
@@ -121,7 +121,6 @@ func (h *harness) policyCall(t *rapid.T, id string) *call {
 // upkeepCall is what a leader writes by itself.
 func (h *harness) upkeepCall(*rapid.T, string) *call {
 	return made(model.EndExhausted{}, func(ctx context.Context, _ *decide.Registry) model.Answer {
-		_, err := h.log.Propose(ctx, func(decide.Records) (fsm.Command, error) { return decide.Upkeep(h.log.machine) })
-		return done(err)
+		return pruned(h.log.Propose(ctx, func(decide.Records) (fsm.Command, error) { return decide.Upkeep(h.log.machine) }))
 	})
 }

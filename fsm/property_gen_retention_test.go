@@ -55,7 +55,11 @@ func (h *harness) retentionCall(t *rapid.T, id string) *call {
 
 // proposed is the answer to a command that no call makes with these arguments.
 func (h *harness) proposed(ctx context.Context, body fsm.Body) model.Answer {
-	result, err := h.log.Propose(ctx, func(decide.Records) (fsm.Command, error) { return fsm.Command{Body: body}, nil })
+	return pruned(h.log.Propose(ctx, func(decide.Records) (fsm.Command, error) { return fsm.Command{Body: body}, nil }))
+}
+
+// pruned is the answer to a command that reports at most what it has deleted.
+func pruned(result fsm.Result, err error) model.Answer {
 	return answerOf(err, func(a *model.Answer) {
 		if result.Pruned != nil {
 			a.Pruned = &registry.ProcessPruneReport{PrunedProcesses: result.Pruned.Processes, PrunedEvents: result.Pruned.Events}

@@ -35,7 +35,7 @@ func (h *harness) scheduleCall(t *rapid.T, id string) *call {
 		}
 	})
 	for range pick(t, []int{0, 1, 1, 2}, "jobs") {
-		job := h.registration(t, pick(t, processIDs, "job"))
+		job := h.registration(t, pick(t, h.ids, "job"))
 		job.Identity.Kind = key.Kind
 		op.Jobs = append(op.Jobs, job)
 		rules.CompleteRegistration(&job)
@@ -73,7 +73,7 @@ func (h *harness) drawSchedule(t *rapid.T, record *registry.ScheduleRecord, row 
 		record.Paused = &registry.Pause{By: record.SetBy, AtMs: 1, Reason: "month end"}
 	}
 	if rapid.Bool().Draw(t, "has a last job") {
-		record.Last = &registry.ScheduleRun{AtMs: 1, ProcessID: pick(t, processIDs, "last job")}
+		record.Last = &registry.ScheduleRun{AtMs: 1, ProcessID: pick(t, h.ids, "last job")}
 	}
 	row.NextMs, row.Problem, row.Paused, row.Last = record.NextMs, record.Problem, record.Paused, record.Last
 	spec := record.Spec

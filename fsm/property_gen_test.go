@@ -168,14 +168,14 @@ func (h *harness) drawBatch(t *rapid.T) []*call {
 		return calls
 	}
 	for range pick(t, []int{1, 1, 1, 2, 3, 5}, "batch") {
-		calls = append(calls, h.drawCall(t, pick(t, processIDs, "process")))
+		calls = append(calls, h.drawCall(t, pick(t, h.ids, "process")))
 	}
 	return calls
 }
 
 // ended are the processes that have ended.
 func (h *harness) ended() (ids []string) {
-	for _, id := range processIDs {
+	for _, id := range h.ids {
 		if p := h.model.Processes[id]; p != nil && p.State != registry.StateRunning {
 			ids = append(ids, id)
 		}

@@ -2,6 +2,7 @@ package fsm_test
 
 import (
 	"context"
+	"slices"
 
 	"pgregory.net/rapid"
 
@@ -19,18 +20,24 @@ func (h *harness) continueCall(t *rapid.T, id string) *call {
 	if ended := h.ended(); len(ended) > 0 && !rarely(t, "any process") {
 		id = pick(t, ended, "ended process")
 	}
+	if slices.Contains(readerIDs, id) {
+		return h.completeCall(t, id)
+	}
 	how := registry.Continuation{Restart: sometimes(t, "restart"), IncludeOnce: !rarely(t, "not once"), Reason: "back"}
 	return made(model.ContinueProcess{ProcessID: id, How: how, By: registry.Author{Unverified: true}}, func(ctx context.Context, r *decide.Registry) model.Answer {
 		return recorded(r.ContinueProcess(ctx, id, how))
 	})
 }
 
-// outdatedLife tells whether the record or the live lease that the leader saw is gone.
+// outdatedLife reports whether the record has changed since the leader saw it, or whether it is busy.
 func outdatedLife(state *model.State, body *fsm.ContinueProcesses) bool {
 	seen := body.Lives[0]
 	p := state.Processes[seen.ProcessID]
 	if p == nil {
 		return seen.Revision != 0
 	}
-	return p.Revision != seen.Revision || body.Refusal != nil && body.Refusal.Code == registry.CodeBusy && (!p.Lease.Held || p.Lease.Over)
+	if body.Refusal == nil {
+		return p.Revision != seen.Revision || state.IsBusy(p)
+	}
+	return p.Revision != seen.Revision || body.Refusal.Code == registry.CodeBusy && !state.IsBusy(p)
 }

@@ -238,16 +238,15 @@ var mustReach = map[string][]string{
 	},
 }
 
-// check fails when a full run starved something, and shows the counts under
-// -v.
-func (r *reach) check(t *testing.T) {
+// checkReached fails if a full run has missed one of the wanted outcomes, and logs the counts.
+func (r *reach) checkReached(t *testing.T, wanted map[string][]string) {
 	for _, what := range slices.Sorted(maps.Keys(r.counts)) {
 		t.Logf("%6d  %s", r.counts[what], what)
 	}
 	if checks, err := strconv.Atoi(flag.Lookup("rapid.checks").Value.String()); err != nil || checks < 100 || t.Failed() {
 		return
 	}
-	for name, outcomes := range mustReach {
+	for name, outcomes := range wanted {
 		for _, outcome := range outcomes {
 			if r.counts[name+" "+outcome] == 0 {
 				t.Errorf("no call came to: %s %s", name, outcome)

@@ -14,7 +14,7 @@ import (
 // checkReads compares every read there is: what can be seen of the state.
 func (h *harness) checkReads(t *rapid.T) {
 	size := pick(t, []int{4, 1, 2, 8}, "page size")
-	for _, id := range processIDs {
+	for _, id := range h.ids {
 		h.checkProcess(t, id)
 		h.checkLog(t, id, size)
 	}
@@ -90,7 +90,7 @@ func (h *harness) checkScope(t *rapid.T, scope registry.SessionScope, size int) 
 	listed(h, t, model.ListHandleGrants{Scope: scope, Live: true}, size, entries, func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.ProcessHandleGrantEntry], error) {
 		return h.registry.ListLiveHandleGrants(ctx, scope, page)
 	})
-	for _, id := range processIDs {
+	for _, id := range h.ids {
 		has, err := h.registry.HasHandleGrant(context.Background(), scope, id)
 		h.same(t, model.HasHandleGrant{Scope: scope, ProcessID: id}, answerOf(err, func(a *model.Answer) { a.Has = has }))
 	}
@@ -134,12 +134,13 @@ func (h *harness) same(t *rapid.T, op model.Op, got model.Answer) {
 func (h *harness) checkTime(t *rapid.T) {
 	needs := h.model.NeedsTime()
 	h.log.machine.Read(func(v fsm.View) {
-		exhausted := len(v.Exhausted(1)) > 0
-		if needed, dueMs := v.NeedsTime(); needed != (needs || exhausted) || (dueMs == 0) != exhausted {
-			t.Fatalf("the machine needs time: %v, in %d ms, something runs on it: %v, something is exhausted: %v", needed, dueMs, needs, exhausted)
+		urgent := len(v.Exhausted(1))+len(h.model.ChildrenToCancel())+len(h.model.Orphans()) > 0
+		if needed, dueMs := v.NeedsTime(); needed != (needs || urgent) || (dueMs == 0) != urgent {
+			t.Fatalf("the machine needs time: %v, in %d ms, something runs on it: %v, the leader has work: %v", needed, dueMs, needs, urgent)
 		}
 		for _, kinds := range claimKinds {
-			if ready := len(h.model.Ready(kinds)) > 0; v.AnyReady(kinds) != ready {
+			queue := h.model.Ready(kinds)
+			if ready := len(queue) > 0 && !h.model.StopsClaims(queue[0]); v.AnyReady(kinds) != ready {
 				t.Fatalf("of %q something is ready: %v, the model says %v", kinds, v.AnyReady(kinds), ready)
 			}
 		}

@@ -32,6 +32,8 @@ type harness struct {
 	quiet *fsm.Machine
 	model *model.State
 	reach *reach
+	// ids are the processes that calls are drawn for.
+	ids []string
 	// generators are a field, since some of them draw from all.
 	generators []generator
 	weighted   []int
@@ -69,12 +71,12 @@ func newHarness(t *rapid.T, seen *reach) *harness {
 		registry: decide.NewRegistry(log, registry.TierDurable, new(countingEntropy)), log: log,
 		follower: fsm.NewMachine(), quiet: fsm.NewMachine(), model: model.New(), reach: seen, stamp: 1_000_000,
 		generators: generators, weighted: weighted(generators), seen: map[uint64]registry.ProcessLease{}, registrations: map[string]registry.ProcessRegistration{},
-		logs: map[string]fsm.MemberLog{},
+		logs: map[string]fsm.MemberLog{}, ids: processIDs,
 	}
 	h.saved = append(h.saved, saved{h.follower.Snapshot(), 0})
 	h.takeover(t, 1)
 	// Most runs begin with processes: without one every call is NotFound.
-	for _, id := range processIDs[rapid.IntRange(0, 2).Draw(t, "unknown processes"):] {
+	for _, id := range h.ids[rapid.IntRange(0, 2).Draw(t, "unknown processes"):] {
 		h.runBatch(t, []*call{h.registerCall(t, id)})
 	}
 	return h
@@ -153,7 +155,7 @@ func TestMachineAgreesWithTheModel(t *testing.T) {
 			logs = append(logs, h.releasedLog())
 		}
 	})
-	seen.check(t)
+	seen.checkReached(t, mustReach)
 	fsm.RecordRelease(t, logs)
 }
 
@@ -175,7 +177,7 @@ func (h *harness) tick(t *rapid.T) {
 // returns what is left of it; 0 when there is none.
 func (h *harness) leaseLeft(t *rapid.T) uint64 {
 	var left []uint64
-	for _, id := range processIDs {
+	for _, id := range h.ids {
 		p := h.model.Processes[id]
 		if p == nil || !p.Lease.Held || p.Lease.EndMs <= h.model.LeaseTimeMs {
 			continue

@@ -73,7 +73,7 @@ func (s *state) park(p *process, parking registry.Parking) *registry.Error {
 	}
 	// The record stores the time as not_before_ms instead.
 	parking.Until = registry.Moment{}
-	parking.Children, _ = s.withoutFinished(parking.Children)
+	parking.Children, _ = s.withoutFinished(p.id, parking.Children)
 	runs := p.runs()
 	runs.Parked = &parking
 	p.setRuns(runs)

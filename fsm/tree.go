@@ -22,6 +22,8 @@ type trees struct {
 	stopping, orphaned orderedMap[uint64, struct{}]
 	// descendants holds the counts of the processes that have any, by first generation.
 	descendants map[uint64]registry.TreeCounts
+	// waitBytes estimates the memory of the waits for children.
+	waitBytes int
 }
 
 type causeKey struct{ causeID, id string }
@@ -121,6 +123,7 @@ func (p *process) childKey() childKey {
 // moveInTrees replaces the old version of a process with the new one. Either may be nil.
 func (s *state) moveInTrees(old, p *process) {
 	t, some := &s.trees, either(old, p)
+	t.waitBytes += p.waitMemory() - old.waitMemory()
 	if key := (causeKey{some.causeID(), some.id}); key.causeID != "" && old == nil {
 		t.caused.Set(key)
 	} else if key.causeID != "" && p == nil {

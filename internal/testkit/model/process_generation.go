@@ -33,7 +33,7 @@ func (op ContinueProcess) step(s *State) Answer {
 			p.ExternalRef, p.Events = old.ExternalRef, keptEvents(old)
 		}
 		lives := append(slices.Clone(old.PastLives), registry.PastLife{
-			Life: old.Life, State: old.State, Code: old.Output.Code, Message: old.Output.Message, EndedAtMs: old.recordAnswer().Record.EndedAtMs,
+			Life: old.Life, State: old.State, Code: old.Output.Code, Message: firstBytes(old.Output.Message, 256), EndedAtMs: old.recordAnswer().Record.EndedAtMs,
 			ContinuedAtMs: s.ClockMs, By: op.By, Reason: op.How.Reason, KeptEvents: uint64(len(p.Events)),
 		})
 		s.changed(p)
