@@ -16,6 +16,7 @@ func TestConformance(t *testing.T) {
 		return registrytest.Harness{
 			Registry: c.leader(),
 			Tier:     registry.TierDurable,
+			Trees:    true,
 			// The registry in memory makes the ten thousands of writes.
 			Costly: true,
 			Reopen: func(registrytest.TB) registry.Registry {

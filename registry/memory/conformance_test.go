@@ -18,6 +18,7 @@ func TestConformance(t *testing.T) {
 		return registrytest.Harness{
 			Registry: memory.New(memory.WithClock(nowMs.Load)),
 			Tier:     registry.TierInline,
+			Trees:    true,
 			Advance:  func(ms uint64) { nowMs.Add(ms) },
 		}
 	})

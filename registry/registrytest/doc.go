@@ -23,7 +23,7 @@
 // A backend with a controllable clock sets [Harness.Advance]. No check then sleeps, and lease
 // expiry is verified to the millisecond. Otherwise the expiry checks use leases that are granted
 // already expired, and poll a few short ones. A backend that can be restarted sets
-// [Harness.Reopen].
+// [Harness.Reopen], and one that supports process trees sets [Harness.Trees].
 //
 // A check declares a [Need] if it requires an optional interface, a controllable clock, a restart,
 // or ten thousand cheap writes. It does not run if the harness lacks that capability.

@@ -23,6 +23,7 @@ func sound() registrytest.Harness {
 	return registrytest.Harness{
 		Registry: memory.New(memory.WithClock(nowMs.Load)),
 		Tier:     registry.TierInline,
+		Trees:    true,
 		Advance:  func(ms uint64) { nowMs.Add(ms) },
 	}
 }
@@ -140,4 +141,5 @@ var notOfMethods = map[string]string{
 	"A27":  "about callers, whom only servers know",
 	"5.42": "about callers, whom only servers know",
 	"5.43": "about nodes",
+	"5.51": "about workers, which only servers know",
 }

@@ -30,6 +30,8 @@ type Harness struct {
 	// Reopen, if set, restarts the registry from its stored data and returns it. Only checks that
 	// run alone call it.
 	Reopen func(t TB) registry.Registry
+	// Trees means that the registry supports process trees (spec A34), which no interface shows.
+	Trees bool
 }
 
 // TB is the subset of [testing.TB] that a check uses.
@@ -90,6 +92,8 @@ const (
 	NeedsSearch Need = "search"
 	// NeedsActivities requires [registry.Activities].
 	NeedsActivities Need = "activities"
+	// NeedsTrees requires [Harness.Trees], [registry.Lives], [registry.Queue] and [registry.Pruning].
+	NeedsTrees Need = "trees"
 )
 
 // offers reports whether the harness has the capability.
@@ -134,6 +138,8 @@ func (h Harness) offers(need Need) bool {
 	case NeedsActivities:
 		_, ok := h.Registry.(registry.Activities)
 		return ok
+	case NeedsTrees:
+		return h.Trees && h.offers(NeedsLives) && h.offers(NeedsPruning)
 	case NeedsSchedules:
 		_, ok := h.Registry.(registry.Schedules)
 		return ok

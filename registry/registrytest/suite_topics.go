@@ -39,4 +39,5 @@ var topics = []topic{
 	{"Schedules", scheduleChecks},
 	{"Limit keys", limitKeyChecks},
 	{"Lives and bulks", lifeChecks},
+	{"Trees", treeChecks},
 }
