@@ -1,7 +1,9 @@
 package fsm_test
 
 import (
+	"cmp"
 	"context"
+	"slices"
 
 	"pgregory.net/rapid"
 
@@ -53,7 +55,11 @@ func (h *harness) retentionCall(t *rapid.T, id string) *call {
 
 // proposed is the answer to a command that no call makes with these arguments.
 func (h *harness) proposed(ctx context.Context, body fsm.Body) model.Answer {
-	result, err := h.log.Propose(ctx, func(decide.Records) (fsm.Command, error) { return fsm.Command{Body: body}, nil })
+	return pruned(h.log.Propose(ctx, func(decide.Records) (fsm.Command, error) { return fsm.Command{Body: body}, nil }))
+}
+
+// pruned is the answer to a command that reports at most what it has deleted.
+func pruned(result fsm.Result, err error) model.Answer {
 	return answerOf(err, func(a *model.Answer) {
 		if result.Pruned != nil {
 			a.Pruned = &registry.ProcessPruneReport{PrunedProcesses: result.Pruned.Processes, PrunedEvents: result.Pruned.Events}
@@ -71,9 +77,16 @@ func (h *harness) checkRetention(t *rapid.T) {
 			}
 		}
 	})
-	for _, id := range h.ended() {
-		if outlived := h.model.Outlived(h.model.Processes[id]); outlived != found[id] {
+	// A pass goes from the oldest to the newest, and takes what it has found for deleted.
+	rest, ended := h.model.Fork(), h.ended()
+	slices.SortFunc(ended, func(a, b string) int {
+		return cmp.Or(cmp.Compare(rest.Processes[a].UpdatedAtMs, rest.Processes[b].UpdatedAtMs), cmp.Compare(a, b))
+	})
+	for _, id := range ended {
+		if outlived := rest.Outlived(rest.Processes[id]); outlived != found[id] {
 			t.Fatalf("%s can be deleted: %v, the model says %v", id, found[id], outlived)
+		} else if outlived {
+			delete(rest.Processes, id)
 		}
 		delete(found, id)
 	}
