@@ -23,6 +23,7 @@ func sound() registrytest.Harness {
 	return registrytest.Harness{
 		Registry: memory.New(memory.WithClock(nowMs.Load)),
 		Tier:     registry.TierInline,
+		Trees:    true,
 		Advance:  func(ms uint64) { nowMs.Add(ms) },
 	}
 }
