@@ -39,7 +39,8 @@ const (
 //
 // Each kill point is a subtest, such as "after step charge of order-1 was stored". A write that
 // recurs, such as progress, is a kill point only the first time. Suspensions and retries are not
-// kill points, because the handler restarts after them in every run.
+// kill points, because the handler restarts after them in every run. Children that are spawned
+// together are one write, and the child "pay" of the job order-1 is called "order-1>pay".
 //
 // The test must call start once. Each of the two workers calls setup, which plays the role of main:
 // whatever it creates is lost with the worker. Create external systems, such as the bank above, in

@@ -73,7 +73,15 @@ var madeUp = regexp.MustCompile(`(\S+)-[A-Z2-7]{26}\b|(work\.asked) [0-9]+`)
 func (r *trial) nameOf(c fsm.Command, records decide.Records) string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return madeUp.ReplaceAllStringFunc(describe(c, records), func(found string) string {
+	return r.stable(describe(c, records), records)
+}
+
+// stable replaces the generated values in a text. A spawned child is called by its parent and name.
+func (r *trial) stable(text string, records decide.Records) string {
+	return madeUp.ReplaceAllStringFunc(text, func(found string) string {
+		if child := records.Process(found); child != nil && child.Parent != nil {
+			return r.stable(child.Provenance.CausedBy.ProcessID, records) + ">" + child.Parent.Name
+		}
 		groups := madeUp.FindStringSubmatch(found)
 		name := groups[1] + groups[2]
 		number := slices.Index(r.madeUp[name], found)

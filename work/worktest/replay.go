@@ -34,10 +34,13 @@ type Report struct {
 
 	// code is that of the recorded job's last failure, and returnedCode that of Returned.
 	code, returnedCode string
+	// canceled means that the recorded job was asked to clean up.
+	canceled bool
 }
 
 // Err returns an error that names every problem, or nil if the handler fits the journal. An error of
-// the handler is a problem, unless the recorded job's last failure had the same code.
+// the handler is a problem, unless the recorded job's last failure had the same code, or the job was
+// cleaning up after a cancel request.
 func (r Report) Err() error {
 	var problems []error
 	for _, step := range r.Repeated {
@@ -46,7 +49,7 @@ func (r Report) Err() error {
 	for _, step := range r.Unused {
 		problems = append(problems, fmt.Errorf("the handler does not ask for the recorded step %q", step))
 	}
-	if r.Returned != nil && !errors.Is(r.Returned, work.ErrWaiting) && r.returnedCode != r.code {
+	if r.Returned != nil && !errors.Is(r.Returned, work.ErrWaiting) && r.returnedCode != r.code && !r.canceled {
 		problems = append(problems, fmt.Errorf("the handler fails: %w", r.Returned))
 	}
 	return errors.Join(problems...)
@@ -58,7 +61,8 @@ func (r Report) Err() error {
 //
 // No step's function is called. A step in [Report.Repeated] returns a zero value, so that the handler
 // can reach the later ones; the calls inside a step that has not finished are not checked. Code
-// outside of steps runs as usual.
+// outside of steps runs as usual. No child runs either: the history has the results of those that were
+// spawned, and a new one is reported like a new step.
 func Replay(t *testing.T, history []byte, setup func(w *work.Worker), opts ...work.WorkerOption) Report {
 	t.Helper()
 	var h journal.History
@@ -95,11 +99,12 @@ func Replay(t *testing.T, history []byte, setup func(w *work.Worker), opts ...wo
 	return report
 }
 
-// rehearsal is a registry that holds a copy of one job.
+// rehearsal is a registry that holds a copy of one job, and shows the records of its children.
 type rehearsal struct {
 	*memory.Registry
-	job  registry.ProcessRecord
-	stop func()
+	job      registry.ProcessRecord
+	children []registry.ProcessRecord
+	stop     func()
 
 	mu       sync.Mutex
 	returned bool
@@ -114,8 +119,8 @@ func newRehearsal(ctx context.Context, h *journal.History) (*rehearsal, error) {
 	if len(h.Events) > 0 {
 		baseMs = min(baseMs, h.Events[0].OccurredAtMs)
 	}
-	r := &rehearsal{job: h.Record, Registry: memory.New(memory.WithClock(func() uint64 { return baseMs + uint64(time.Since(began).Milliseconds()) }))}
-	r.report.code = rules.FailureCode(&h.Record)
+	r := &rehearsal{job: h.Record, children: h.Children, Registry: memory.New(memory.WithClock(func() uint64 { return baseMs + uint64(time.Since(began).Milliseconds()) }))}
+	r.report.code, r.report.canceled = rules.FailureCode(&h.Record), r.cleansUp()
 	_, err := work.Submit(ctx, r.Registry, h.Record.Identity.Kind, nil, work.ID(h.Record.ID))
 	for _, event := range h.Events {
 		if err != nil || journal.Parse(&event) == nil {
@@ -146,10 +151,40 @@ func (r *rehearsal) RecordFirstStarted(ctx context.Context, id string, started r
 	return r.asRecorded(record), err
 }
 
+// GetProcess also finds the children. They are not registered, so that no worker can claim them.
+func (r *rehearsal) GetProcess(ctx context.Context, id string) (registry.ProcessRecord, error) {
+	if i := slices.IndexFunc(r.children, func(child registry.ProcessRecord) bool { return child.ID == id }); i >= 0 {
+		return r.children[i], nil
+	}
+	record, err := r.Registry.GetProcess(ctx, id)
+	if r.cleansUp() {
+		record.Runs.Cancellation = r.job.Runs.Cancellation
+	}
+	return record, err
+}
+
+// ListProcesses serves the list of children that a worker reads.
+func (r *rehearsal) ListProcesses(ctx context.Context, filter registry.ProcessListFilter, page registry.PageRequest) (registry.Page[registry.ProcessRecord], error) {
+	if filter.CausedBy == r.job.ID && filter.Status == registry.StatusAny {
+		return registry.Page[registry.ProcessRecord]{Items: r.children}, nil
+	}
+	return r.Registry.ListProcesses(ctx, filter, page)
+}
+
+// cleansUp reports whether a worker would replay the job with a canceled context.
+func (r *rehearsal) cleansUp() bool {
+	return r.job.Runs.Cancellation != nil && r.job.Policy.CleanupMs > 0 && r.job.FirstStarted != nil
+}
+
 func (r *rehearsal) asRecorded(record registry.ProcessRecord) registry.ProcessRecord {
 	job := &r.job
 	record.Input, record.Policy, record.LimitKeys, record.Provenance = job.Input, job.Policy, job.LimitKeys, job.Provenance
-	record.CreatedAtMs, record.Runs, record.PastLives = job.CreatedAtMs, job.Runs, job.PastLives
+	record.CreatedAtMs, record.Runs, record.PastLives, record.Parent = job.CreatedAtMs, job.Runs, job.PastLives, job.Parent
+	if r.cleansUp() {
+		record.FirstStarted = job.FirstStarted
+	} else {
+		record.Runs.Cancellation = nil // the handler would not be called
+	}
 	return record
 }
 

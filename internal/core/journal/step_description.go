@@ -92,4 +92,6 @@ const (
 type History struct {
 	Record registry.ProcessRecord  `json:"record"`
 	Events []registry.ProcessEvent `json:"events"`
+	// Children has the records of the spawned children, whose results the events do not contain.
+	Children []registry.ProcessRecord `json:"children,omitempty"`
 }
