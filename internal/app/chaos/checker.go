@@ -52,8 +52,9 @@ func checkRounds(o *Options, rounds []*history) *Verdict {
 // expected describes how the jobs of one class behaved in the baseline.
 type expected struct {
 	// count includes the jobs that may descend from scheduled jobs, and certain does not.
-	count, certain int
-	states         map[registry.ProcessState]bool
+	// Neither includes the spawned children.
+	count, certain, spawned int
+	states                  map[registry.ProcessState]bool
 	// most is the maximum number of payments per job, by payment name. fewest is the minimum for a
 	// completed job, across all names.
 	most   map[string]int
@@ -89,9 +90,13 @@ func newExpectations(h *history) expectations {
 			if j.Status.State == registry.StateCompleted && (!u.states[registry.StateCompleted] || len(paid[j.ID]) < u.fewest) {
 				u.fewest = len(paid[j.ID])
 			}
-			u.count, u.states[j.Status.State] = u.count+1, true
-			if !offspring[j.ID] {
-				u.certain++
+			switch u.states[j.Status.State] = true; {
+			case j.Parent != nil:
+				u.spawned++
+			case offspring[j.ID]:
+				u.count++
+			default:
+				u.count, u.certain = u.count+1, u.certain+1
 			}
 			for name, payments := range byName(paid[j.ID]) {
 				u.most[name] = max(u.most[name], len(payments))

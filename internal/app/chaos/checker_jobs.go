@@ -70,6 +70,12 @@ func (j *roundChecker) excuses() map[string]string {
 			excuses[parent] = "its child " + id + " did not complete"
 		}
 	}
+	// Faults change which children are still running when their parent ends. That excuses no parent.
+	for _, job := range j.jobs {
+		if request := job.Runs.Cancellation; request != nil && request.ByParent && job.Status.State.Terminal() {
+			excuses[job.ID] = "it was canceled for its parent"
+		}
+	}
 	return excuses
 }
 
@@ -107,18 +113,25 @@ func (h *history) submittedFromOutside() (count int) {
 }
 
 // checkCounts finds jobs that were duplicated or lost under faults. A job that may descend from a
-// scheduled job never counts against the worker, in this round or in the baseline.
+// scheduled job never counts against the worker, in this round or in the baseline. Nor does a spawned
+// child: the cluster starts it exactly once, and its parent may rightly take another path if a fault
+// lets a deadline pass.
 func (j *roundChecker) checkCounts() {
 	if j.number == 0 {
 		return
 	}
-	ids, all := make(map[jobClass][]string), make(map[string]int)
+	ids, all, spawned := make(map[jobClass][]string), make(map[string]int), make(map[string]int)
 	// A job counts as lost only if all were submitted and none was kept from submitting children.
 	complete := j.submitFailure == nil && j.submittedFromOutside() == j.expectations.submitted
 	if j.submittedFromOutside() != j.expectations.submitted {
 		j.addUnknown(checkLost, "--submit", noKind, "submitted %s under faults but %d in the baseline, so lost jobs cannot be detected", counted(j.submittedFromOutside(), "job"), j.expectations.submitted)
 	}
 	for _, job := range j.jobs {
+		if job.Parent != nil {
+			spawned[job.Identity.Kind]++
+			complete = complete && j.expectations.of(job).states[job.Status.State]
+			continue
+		}
 		all[job.Identity.Kind]++
 		if kind := (jobClass{kind: job.Identity.Kind}); !j.offspring[job.ID] {
 			ids[job.class()], ids[kind] = append(ids[job.class()], job.ID), append(ids[kind], job.ID)
@@ -129,9 +142,9 @@ func (j *roundChecker) checkCounts() {
 	for _, job := range j.jobs {
 		same, ofKind, kind := ids[job.class()], ids[jobClass{kind: job.Identity.Kind}], j.expectations.classes[jobClass{kind: job.Identity.Kind}]
 		// An input that differs in each round has no baseline, but must not appear twice.
-		wanted := cmp.Or(j.expectations.classes[job.class()], &expected{count: 1}).count
+		wanted := max(1, cmp.Or(j.expectations.classes[job.class()], new(expected)).count)
 		switch {
-		case j.offspring[job.ID]:
+		case j.offspring[job.ID], job.Parent != nil:
 		case kind == nil && ofKind[0] == job.ID:
 			j.addUnknown(checkSubmittedTwice, fmt.Sprintf("kind %q", job.Identity.Kind), cmp.Or(job.Identity.Kind, noKind), "has %s, but none in the baseline, so duplicates cannot be detected", counted(len(ofKind), "job"))
 		case kind != nil && len(ofKind) > kind.count && len(same) > wanted && same[0] == job.ID:
@@ -148,6 +161,8 @@ func (j *roundChecker) checkCounts() {
 			j.addUnknown(checkLost, subject, s.kind, "has %s, but %d in the baseline; a submit or another job did not complete, so lost jobs cannot be detected", counted(count, "job"), wanted.certain)
 		case len(ids[s]) > wanted.count && !doubled[s.kind]:
 			j.addUnknown(checkSubmittedTwice, subject, s.kind, "has %s, but %d in the baseline; their inputs differ, so duplicates cannot be detected", counted(len(ids[s]), "job"), wanted.count)
+		case spawned[s.kind] != wanted.spawned:
+			j.add(LevelNote, checkLost, subject, s.kind, j.to, "has %s, but %d in the baseline: a parent took another path", counted(spawned[s.kind], "spawned job"), wanted.spawned)
 		}
 	}
 }

@@ -23,8 +23,10 @@ const maxResultShown = 80
 // kind. Even the remaining differences may be intended, such as the number of the attempt, so they
 // fail the run only with [Options.StrictResults].
 type resultChecker struct {
-	byID    map[string]*job
-	byClass map[jobClass][]*job
+	// byID has the baseline by stable ID, and stableIDs those of the spawned children of all rounds.
+	byID      map[string]*job
+	stableIDs map[string]string
+	byClass   map[jobClass][]*job
 	// varying holds the paths that vary without faults, and unmatched counts the jobs whose input
 	// has no result in the baseline. Both are by kind.
 	varying   map[string]map[string]bool
@@ -40,9 +42,10 @@ type difference struct {
 
 func newResultChecker(rounds []*history) *resultChecker {
 	c := &resultChecker{byID: make(map[string]*job), byClass: make(map[jobClass][]*job), varying: make(map[string]map[string]bool), unmatched: make(map[string]int)}
+	c.stableIDs = stableIDs(rounds)
 	for i := range rounds[0].jobs {
 		if j := &rounds[0].jobs[i]; j.Status.State == registry.StateCompleted {
-			c.byID[j.ID], c.byClass[j.class()] = j, append(c.byClass[j.class()], j)
+			c.byID[cmp.Or(c.stableIDs[j.ID], j.ID)], c.byClass[j.class()] = j, append(c.byClass[j.class()], j)
 		}
 	}
 	for _, h := range rounds[1:] {
@@ -64,6 +67,21 @@ func newResultChecker(rounds []*history) *resultChecker {
 		}
 	}
 	return c
+}
+
+// stableIDs identifies each spawned child, whose own ID is random, by its root and the names below.
+func stableIDs(rounds []*history) map[string]string {
+	ids := make(map[string]string)
+	for _, h := range rounds {
+		byAge := slices.SortedFunc(slices.Values(h.jobs), func(a, b job) int { return cmp.Compare(a.Life, b.Life) })
+		for _, j := range byAge {
+			if j.Parent != nil {
+				parent := j.Provenance.CausedBy.ProcessID
+				ids[j.ID] = cmp.Or(ids[parent], parent) + "\x00" + j.Parent.Name
+			}
+		}
+	}
+	return ids
 }
 
 // disturbedJobs returns the IDs of the jobs that a fault may have affected, and of their ancestors.
@@ -93,7 +111,7 @@ func (h *history) disturbedJobs() map[string]bool {
 // differences compares a job with the baseline job that has its input and, if possible, its ID.
 func (c *resultChecker) differences(j job) []difference {
 	candidates := c.byClass[j.class()]
-	if same := c.byID[j.ID]; same != nil && same.class() == j.class() {
+	if same := c.byID[cmp.Or(c.stableIDs[j.ID], j.ID)]; same != nil && same.class() == j.class() {
 		candidates = []*job{same}
 	}
 	if j.Status.State != registry.StateCompleted || len(candidates) == 0 ||
