@@ -154,8 +154,11 @@ or retry that the reason refers to. The reasons are:
   externally_owned  no worker would run it
   no_such_step      it has no result for the step given by --from
   needs_from        it handled a failed step: continue it by ID to see which --from to use
-  needs_format      its idempotency keys cannot change until the cluster has format 3
+  needs_format      it is unsafe before the cluster has format 3: finish the upgrade
   retried           "job retry" made a copy: continue the right one by ID
+  parent_finished   its parent has finished or is being canceled: continue the parent, or
+                    select the children with --caused-by
+  running           a child that it would spawn again is still running
   handled           its parent proceeded without it: continue it by ID if that is safe`,
 		Example: "  holdfast bulk refusals 17\n  holdfast bulk refusals 17 --output json",
 	}

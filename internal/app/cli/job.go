@@ -49,7 +49,7 @@ processes: lists and filters match both.`,
 // sharedCommands returns the subcommands that "job" and "process" have in common.
 func (a *app) sharedCommands(n subject) []*cobra.Command {
 	commands := []*cobra.Command{
-		a.jobGet(n), a.jobList(n), a.jobAwait(n), a.jobHistory(n), a.jobCancel(n),
+		a.jobGet(n), a.jobList(n), a.jobTree(n), a.jobAwait(n), a.jobHistory(n), a.jobCancel(n),
 		a.jobContinue(n), a.jobRestart(n), a.jobRetry(n), a.jobRelease(n),
 	}
 	for _, cmd := range commands {
@@ -96,7 +96,7 @@ ones (status running), unless --ended-within is given. A long list is not a snap
 --stuck lists only unfinished {jobs} that look stuck: their last attempt failed, a step is being
 retried, they cannot be retried, or no worker has picked them up for an hour. A {job} that has
 recovered, is waiting or is throttled is not stuck.`,
-		Example: "  holdfast {job} list\n  holdfast {job} list --stuck\n  holdfast {job} list --status any --limit 20\n  holdfast {job} list --status failed --output json\n  holdfast {job} list --kind email --label team=mail\n  holdfast {job} list --owner worker-1\n  holdfast {job} list --status failed --ended-within 1h\n  holdfast {job} list --status failed --code no_such_customer",
+		Example: "  holdfast {job} list\n  holdfast {job} list --stuck\n  holdfast {job} list --roots\n  holdfast {job} list --status any --limit 20\n  holdfast {job} list --status failed --output json\n  holdfast {job} list --kind email --label team=mail\n  holdfast {job} list --owner worker-1\n  holdfast {job} list --status failed --ended-within 1h\n  holdfast {job} list --status failed --code no_such_customer",
 		Args:    cobra.NoArgs,
 	}
 	f.bind(cmd.Flags(), n)

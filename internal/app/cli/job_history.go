@@ -18,17 +18,20 @@ func (a *app) jobHistory(n subject) *cobra.Command {
 		Use:   "history ID",
 		Short: "Show or export the journal of a {job}",
 		Long: `Prints the journal of a {job}, oldest entry first: step results, retries and failures, timers,
-signals and questions. Long values are truncated. After a continue it shows the current
+signals, questions and children. Long values are truncated. After a continue it shows the current
 generation, including the entries that were carried over.
 
-With --output json it prints {"record": ..., "events": [...]} with every event in full.
-worktest.Replay runs new code against such a file. The file contains the {job}'s input
-and all step results, so check it for secrets before you commit it.`,
+With --output json it prints {"record": ..., "events": [...], "children": [...]} with every event
+in full, and the records of any spawned children. worktest.Replay runs new code against such a
+file. The file contains all inputs and results, so check it for secrets before you commit it.`,
 		Example: `  holdfast {job} history order-17
   holdfast {job} history order-17 --output json > testdata/order.json`,
 		Args: n.oneID(),
 		RunE: a.calls(func(ctx context.Context, s server, args []string) error {
 			history, err := readHistory(ctx, s, args[0])
+			if err == nil && a.output == outputJSON {
+				history.Children, err = spawnedChildren(ctx, s, &history)
+			}
 			if err != nil {
 				return err
 			}
@@ -71,6 +74,29 @@ func readHistory(ctx context.Context, r registry.Registry, id string) (journal.H
 		"`%s` was continued or registered again while its history was being read", id)
 }
 
+// spawnedChildren returns the records of the children that a journal names. They hold the results,
+// which the journal does not copy.
+func spawnedChildren(ctx context.Context, r registry.Registry, history *journal.History) (children []registry.ProcessRecord, err error) {
+	spawned := make(map[string]bool)
+	for i := range history.Events {
+		if entry := journal.Parse(&history.Events[i]); entry != nil && entry.Kind == journal.KindSpawn {
+			spawned[entry.Child] = true
+		}
+	}
+	if len(spawned) == 0 {
+		return nil, nil
+	}
+	for record, err := range eachChild(ctx, r, history.Record.ID) {
+		if err != nil {
+			return nil, err
+		}
+		if spawned[record.ID] {
+			children = append(children, record)
+		}
+	}
+	return children, nil
+}
+
 // Widths in bytes at which tables truncate user-supplied text.
 const (
 	maxNameBytes   = 80
@@ -89,7 +115,14 @@ func historyRows(t *table, history *journal.History) {
 		event := &history.Events[i]
 		if entry := journal.Parse(event); entry != nil {
 			line := entry.Describe()
-			row(event.OccurredAtMs, string(line.Kind), line.Name, lineDetail(&line))
+			detail := lineDetail(&line)
+			if entry.Kind == journal.KindJoined && len(entry.Causes) > 0 {
+				detail = counted(len(entry.Causes), "failure") + ", first " + shorten(entry.Causes[0].String(), maxNameBytes)
+			}
+			row(event.OccurredAtMs, string(line.Kind), line.Name, detail)
+		} else if event.EventType == registry.EventCancelRequested && history.Record.Runs.Cancellation != nil {
+			// The entries after it belong to the cleanup.
+			row(event.OccurredAtMs, "cancel requested", "", valueText(event.Payload))
 		} else if end := event.Semantics.Terminal; end != nil {
 			output := &end.AwaitOutput
 			row(event.OccurredAtMs, end.State.String(), "", cmp.Or(errorText(output.Code, output.Message), valueText(output.Value)))
@@ -109,6 +142,7 @@ func lineDetail(line *journal.Line) string {
 			parts = append(parts, text)
 		}
 	}
+	add(line.Child != "", "child "+shorten(line.Child, maxNameBytes))
 	add(line.Question > 0, fmt.Sprint("question ", line.Question))
 	add(line.Ordinal > 0, fmt.Sprint("signal ", line.Ordinal))
 	if line.Error != nil {

@@ -87,31 +87,12 @@ func previewText(p registry.ContinuePreview) string {
 		parts = append(parts, fmt.Sprintf("also continue %d of its children: %s", p.Children, strings.Join(p.ChildIDs, ", ")))
 	}
 	if len(p.Handled) > 0 {
-		parts = append(parts, "keep the failure of "+strings.Join(p.Handled, ", ")+", because it ran a later step (--from discards that step)")
+		parts = append(parts, "keep the failure of "+strings.Join(p.Handled, ", ")+", which it has handled (--from discards what it did afterwards)")
 	}
 	if p.HandledBy != "" {
-		parts = append(parts, "but "+p.HandledBy+" has handled its failure and may have done the work another way")
+		parts = append(parts, "but "+p.HandledBy+" has proceeded without it and may have done the work another way")
 	}
 	return strings.Join(parts, "; ")
-}
-
-func (a *app) jobCancel(n subject) *cobra.Command {
-	cmd := &cobra.Command{
-		Use:   "cancel ID | FILTERS",
-		Short: "Request cancellation of a {job}",
-		Long: `Requests cancellation by appending the event process.cancel_requested, which the worker is
-expected to watch for. A {job} that no worker is running is canceled immediately. Repeating
-the command with the same reason is a no-op; a different reason appends another event.` + withFilters,
-		Example: "  holdfast {job} cancel hello --reason 'no longer needed'\n  holdfast {job} cancel --kind fax --dry-run",
-	}
-	spec := &registry.BulkSpec{Action: registry.BulkCancel}
-	return a.repairs(n, cmd, spec, func(ctx context.Context, s server, id string, _ bool) error {
-		var reason *string
-		if cmd.Flags().Changed("reason") {
-			reason = &spec.Reason
-		}
-		return a.showCancelRequest(ctx, s, id, reason)
-	})
 }
 
 func (a *app) jobRelease(n subject) *cobra.Command {

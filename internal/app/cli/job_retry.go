@@ -28,7 +28,8 @@ succeeded, repeating the command prints that copy. --again starts another one. A
 {job} is copied every time.
 
 The copy runs every step again. To avoid repeating side effects, use "{job} continue",
-which keeps the ID and the step results.`,
+which keeps the ID and the step results. A spawned child that did not succeed is copied only
+with --again, because its parent would never read the copy.`,
 		Example: "  holdfast {job} retry mail-1\n  holdfast {job} retry mail-1 --output json",
 		Args:    n.oneID(),
 	}
@@ -40,6 +41,11 @@ which keeps the ID and the step results.`,
 		}
 		if record, err = s.GetProcess(ctx, args[0]); err != nil {
 			return err
+		}
+		if record.Parent != nil && !record.Parent.Detached && unsuccessful(&record) && !another {
+			return registry.Errorf(registry.CodeInvalidArgument, registry.Fields{ProcessID: record.ID, Field: "--again"},
+				"the parent of `%s` would never read a copy, and might repeat its work: run %s %s continue %s, or add --again to start a copy anyway",
+				record.ID, a.program, n.name, rules.ShellOperand(causeID(&record)))
 		}
 		next, earlier, err := nextRetry(ctx, s, record, another)
 		if err != nil {

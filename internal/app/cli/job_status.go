@@ -165,17 +165,18 @@ func journalRows(ctx context.Context, t *table, s server, id string) {
 	}
 }
 
-// showCancelRequest prints the appended event as JSON, and its effect as text.
-func (a *app) showCancelRequest(ctx context.Context, s server, id string, reason *string) error {
-	result, err := s.AppendEvent(ctx, id, registry.CancelRequest(id, reason), nil)
-	if err != nil {
-		return err
+// cleaningUp reports whether an unfinished process has been canceled and given time to clean up.
+func cleaningUp(r *registry.ProcessRecord) bool {
+	return !r.Status.State.Terminal() && r.Runs.Cancellation != nil && r.Policy.CleanupMs > 0
+}
+
+// cancelingMark returns what lists append to the status of a process with a pending cancellation.
+func cancelingMark(r *registry.ProcessRecord) string {
+	switch {
+	case cleaningUp(r):
+		return " (cleaning up)"
+	case !r.Status.State.Terminal() && r.Runs.Cancellation != nil:
+		return " (canceling)"
 	}
-	return a.emit(result, func(t *table) {
-		if r, err := s.GetProcess(ctx, id); err == nil && r.Status.State == registry.StateCancelled {
-			t.line(oneLine(id) + " is canceled")
-		} else {
-			t.line("requested cancellation of " + oneLine(id) + "; it takes effect when the worker stops")
-		}
-	})
+	return ""
 }

@@ -11,7 +11,7 @@ import (
 func TestJobAndProcessGiveTheSameResults(t *testing.T) {
 	for args, code := range map[string]int{
 		"get failed": exitOK, "get missing": exitError, "list --status any": exitOK, "list --status canceled": exitOK, "await failed": exitError,
-		"history failed": exitOK, "cancel ready --reason late": exitOK, "continue failed": exitOK,
+		"history failed": exitOK, "tree failed": exitOK, "cancel ready --tree --force --wait": exitOK, "cancel ready --reason late": exitOK, "continue failed": exitOK,
 		"continue --kind email --dry-run": exitOK, "restart failed": exitOK, "retry failed": exitOK, "release ready": exitOK,
 	} {
 		t.Run(args, func(t *testing.T) {

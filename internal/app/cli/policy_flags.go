@@ -47,6 +47,8 @@ var policyNumbers = []struct {
 		func(p *registry.ProcessPolicy) *uint64 { return &p.AttemptMs }},
 	{"total-timeout", "total_ms", "maximum `duration` since registration, including delays; 0s means no limit",
 		func(p *registry.ProcessPolicy) *uint64 { return &p.TotalMs }},
+	{"cleanup-timeout", "cleanup_ms", "`duration` that a started job gets to clean up after a cancel request; 0s means no cleanup",
+		func(p *registry.ProcessPolicy) *uint64 { return &p.CleanupMs }},
 }
 
 // bindFields adds a flag for each field of the policy.

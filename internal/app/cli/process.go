@@ -161,7 +161,7 @@ Repeating the command with an equal output is a no-op. It does not release the l
 
 // bindPolicy binds --policy and --after, which control when a process is dispatched and retried.
 func (a *app) bindPolicy(flags *pflag.FlagSet, policy *registry.ProcessPolicy, notBefore *registry.Moment, after string) {
-	a.bindForm(flags, policy, "policy", `priority, retry and timeout policy, as `+"`JSON`"+`: {"priority", "max_failures", "backoff": {"first_ms", "factor_percent", "longest_ms"}, "attempt_ms", "total_ms", "labels"}`).orNone = true
+	a.bindForm(flags, policy, "policy", `priority, retry and timeout policy, as `+"`JSON`"+`: {"priority", "max_failures", "backoff": {"first_ms", "factor_percent", "longest_ms"}, "attempt_ms", "total_ms", "cleanup_ms", "labels"}`).orNone = true
 	bindMs(flags, &notBefore.AfterMs, "after", 0, registry.MaxDelayMs*time.Millisecond, after)
 }
 

@@ -30,6 +30,7 @@ func (f *filterFlags) bind(flags *pflag.FlagSet, n subject) {
 	flags.StringVar(&f.filter.IDPrefix, "id-prefix", "", "filter by ID `prefix`")
 	flags.StringVar(&f.filter.Owner, "owner", "", "filter by the `id` of the current lease owner")
 	flags.StringVar(&f.filter.CausedBy, "caused-by", "", n.expand("filter by the `id` of the parent {job}"))
+	flags.BoolVar(&f.filter.Roots, "roots", false, n.expand("omit the children of other {jobs}, except detached ones"))
 	flags.StringVar(&f.filter.Code, "code", "", "filter by error `code`: of the final failure or, if unfinished, of the attempt or step that is being retried")
 	flags.DurationVar(&f.registered, "registered-within", 0, "filter by registration within the last `duration`, for example 24h")
 	flags.DurationVar(&f.ended, "ended-within", 0, "filter by finish time within the last `duration`; selects only finished ones")

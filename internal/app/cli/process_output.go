@@ -28,6 +28,8 @@ func (a *app) showRecordWith(r registry.ProcessRecord, status func(*table)) erro
 		if r.Identity.Label != nil {
 			t.row("label", *r.Identity.Label)
 		}
+		parentRow(t, &r)
+		t.fact("descendants", countsOf(r.Descendants).String())
 		t.row("disposition", r.Disposition.String())
 		if r.Fencing == registry.FencingRequired {
 			t.row("fencing", r.Fencing.String())
@@ -67,6 +69,49 @@ func (a *app) showRecordWith(r registry.ProcessRecord, status func(*table)) erro
 	})
 }
 
+// causeID returns the ID of the process that caused r, or "".
+func causeID(r *registry.ProcessRecord) string {
+	if r.Provenance.CausedBy == nil {
+		return ""
+	}
+	return r.Provenance.CausedBy.ProcessID
+}
+
+func parentRow(t *table, r *registry.ProcessRecord) {
+	if r.Parent == nil {
+		t.fact("caused by", causeID(r))
+		return
+	}
+	text := causeID(r)
+	if r.Parent.Name != "" {
+		text += ", as " + r.Parent.Name
+	}
+	if r.Parent.Detached {
+		text += " (detached)"
+	} else if r.Parent.Cleanup {
+		text += " (part of its cleanup)"
+	}
+	t.row("parent", text)
+}
+
+func cancellationRows(t *table, r *registry.ProcessRecord) {
+	request := r.Runs.Cancellation
+	if request == nil {
+		return
+	}
+	text := "requested at " + atTime(request.AtMs)
+	if request.ByParent {
+		text += " by its parent"
+	}
+	if request.Forced {
+		text += ", forced"
+	}
+	t.row("cancellation", strings.TrimSuffix(text+": "+request.Reason, ": "))
+	if cleaningUp(r) {
+		t.row("cleanup", fmt.Sprintf("may take %v from the request; cancel --force skips it", time.Duration(r.Policy.CleanupMs)*time.Millisecond))
+	}
+}
+
 // runsRows prints the policy, attempts, failures and waits of a process.
 func runsRows(t *table, r *registry.ProcessRecord) {
 	if text := jsonText(r.Policy); text != "{}" {
@@ -93,9 +138,16 @@ func runsRows(t *table, r *registry.ProcessRecord) {
 	} else if r.Runs.NotBeforeMs > 0 {
 		t.row("not before", atTime(r.Runs.NotBeforeMs))
 	}
-	// For a job that waits only for a timer, the row above says it all.
-	if p := r.Runs.Parked; p != nil && (len(p.EventTypes) > 0 || p.ProcessID != "" || r.Runs.NotBeforeMs == 0) {
+	switch p := r.Runs.Parked; {
+	case p == nil:
+	case len(p.Children) > 0:
+		t.row("suspended for", waitsFor(r))
+	case len(p.EventTypes) > 0 || p.ProcessID != "" || r.Runs.NotBeforeMs == 0: // a timer has the row above
 		t.row("suspended for", jsonText(*p))
+	}
+	cancellationRows(t, r)
+	if r.Runs.FailureRead {
+		t.row("failure read", "its parent has recorded this failure, and may have done the work another way")
 	}
 	for _, warning := range r.Runs.Warnings {
 		t.row("warning", warning)
@@ -128,10 +180,18 @@ func (a *app) showRecords(ctx context.Context, s server, n subject, records []re
 			t.line(n.expand("no {jobs} match"))
 			return
 		}
-		// The last two columns are omitted when they would be empty.
+		// The last four columns are omitted when they would be empty.
+		parents := slices.ContainsFunc(records, func(r registry.ProcessRecord) bool { return r.Parent != nil })
+		descendants := slices.ContainsFunc(records, func(r registry.ProcessRecord) bool { return r.Descendants != nil })
 		errors := slices.ContainsFunc(records, func(r registry.ProcessRecord) bool { return rules.FailureCode(&r) != "" })
 		steps := slices.ContainsFunc(records, func(r registry.ProcessRecord) bool { return len(r.Runs.FailingSteps) > 0 })
-		row := func(code, step string, cells ...string) {
+		row := func(parent, below, code, step string, cells ...string) {
+			if parents {
+				cells = append(cells, parent)
+			}
+			if descendants {
+				cells = append(cells, below)
+			}
 			if errors {
 				cells = append(cells, code)
 			}
@@ -140,12 +200,13 @@ func (a *app) showRecords(ctx context.Context, s server, n subject, records []re
 			}
 			t.row(cells...)
 		}
-		row("ERROR", "FAILING STEP", "ID", "KIND", "STATUS", "ATTEMPTS", "FAILED", "WAITS FOR", "AGE", "UPDATED")
+		row("PARENT", "DESCENDANTS", "ERROR", "FAILING STEP", "ID", "KIND", "STATUS", "ATTEMPTS", "FAILED", "WAITS FOR", "AGE", "UPDATED")
 		unfinished := make(map[string]bool)
 		for i, status := range readStatuses(ctx, s, records) {
 			r := &records[i]
-			row(cmp.Or(shorten(rules.FailureCode(r), maxNameBytes), "-"), failingStepCell(r.Runs.FailingSteps),
-				r.ID, r.Identity.Kind, status, number(r.Runs.Attempts), number(r.Runs.Failures), waitsFor(r),
+			row(cmp.Or(causeID(r), "-"), cmp.Or(countsOf(r.Descendants).String(), "-"),
+				cmp.Or(shorten(rules.FailureCode(r), maxNameBytes), "-"), failingStepCell(r.Runs.FailingSteps),
+				r.ID, r.Identity.Kind, status+cancelingMark(r), number(r.Runs.Attempts), number(r.Runs.Failures), waitsFor(r),
 				since(r.CreatedAtMs, nowMs), since(r.UpdatedAtMs, nowMs)+" ago")
 			if !r.Status.State.Terminal() {
 				unfinished[r.Identity.Kind] = true
@@ -195,6 +256,9 @@ func waitsFor(r *registry.ProcessRecord) string {
 		if p.ProcessID != "" {
 			things = append(things, "completion of "+p.ProcessID)
 		}
+		if len(p.Children) > 0 {
+			things = append(things, childWaitText(p.Children))
+		}
 	}
 	if step, ok := stepInBackoff(runs); ok {
 		things = append(things, "retry of "+shorten(step, maxNameBytes)+" at "+atTime(runs.NotBeforeMs))
@@ -205,4 +269,16 @@ func waitsFor(r *registry.ProcessRecord) string {
 		return "-"
 	}
 	return strings.Join(things, ", ")
+}
+
+// childWaitText summarizes a wait for children. The record may still list some that have finished.
+func childWaitText(waits []registry.ChildWait) string {
+	count := 0
+	for _, wait := range waits {
+		count += len(wait.ProcessIDs)
+	}
+	if count == 1 && len(waits) == 1 {
+		return "child " + waits[0].ProcessIDs[0]
+	}
+	return fmt.Sprintf("up to %d children", count)
 }

@@ -25,10 +25,12 @@ func (a *app) processPrune() *cobra.Command {
 		Short: "Delete old finished processes",
 		Long: `Permanently deletes every finished process whose last update is older than --older-than on
 the cluster clock, along with its events, wake acks, handle grants and lease, and reports
-the count. Unfinished processes are never deleted. Deleted IDs can be registered again.
+the count. Deleted IDs can be registered again.
 
-The filters of "process list" restrict what is deleted. A running job may still need the
-children that it started: see --caused-by.
+The filters of "process list" restrict what is deleted. A spawned child is deleted only with
+its root, whatever its own age, kind and status, unless it is detached. If it is unfinished, it
+is canceled first. No other unfinished process is deleted. A running job may still need the
+children that it made with CausedBy: --roots spares them.
 
 The command asks for confirmation unless --yes is given. An interrupted prune never leaves
 a process partly deleted; run it again to finish. Raise --timeout for large deletions.`,
@@ -104,7 +106,7 @@ func (a *app) confirmCutoff(cmd *cobra.Command, olderThan time.Duration, filter 
 		which = "every matching finished process"
 	}
 	question := fmt.Sprintf("This deletes %s last updated before %s\n"+
-		"(cluster clock), with all its data: currently %s.\nType yes to continue: ", which, atTime(cutoffMs), what)
+		"(cluster clock), with all its data and attached children: currently %s.\nType yes to continue: ", which, atTime(cutoffMs), what)
 	agreed, err := a.ask(cmd.Context(), question)
 	if err == nil && !agreed {
 		err = registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "--yes"}, "not confirmed; nothing was deleted")
@@ -121,8 +123,8 @@ func clusterClock(ctx context.Context, s server) (nowMs uint64, err error) {
 	return answer.ClockMs, err
 }
 
-// countPrunable counts the finished processes that match filter and may. If more is true, it
-// stopped early and the count is a lower bound.
+// countPrunable counts the finished processes that match filter and may, with the attached children
+// that go with them. If more is true, it stopped early and the count is a lower bound.
 func countPrunable(ctx context.Context, s server, filter registry.ProcessListFilter, may func(*registry.ProcessRecord) bool) (matches int, more bool, err error) {
 	lookedAt := 0
 	states := []registry.StatusFilter{filter.Status}
@@ -138,8 +140,8 @@ func countPrunable(ctx context.Context, s server, filter registry.ProcessListFil
 			if err != nil {
 				return matches, more, err
 			}
-			if may(&record) {
-				matches++
+			if attached := record.Parent != nil && !record.Parent.Detached; !attached && may(&record) {
+				matches += 1 + int(countsOf(record.Descendants).total())
 			}
 			if lookedAt++; matches >= maxPreviewed || lookedAt >= maxLookedAt {
 				return matches, true, nil

@@ -31,6 +31,9 @@ the two flags is omitted, those processes are retained forever.
 A rule with --kind overrides the whole default rule for that kind. Setting a rule again
 replaces it.
 
+Spawned children follow the rule of their root and are deleted with it, once all of them have
+finished, unless they are detached.
+
 A process is retained longer while another may need it: one that waited for it and has not
 resumed yet, or its parent (--caused-by in "job list") if that is unfinished, or has failed
 and is still retained.
@@ -125,7 +128,7 @@ func countOutlived(ctx context.Context, s server, rule registry.RetentionRule) (
 		if r.Status.State == registry.StateCompleted {
 			keepMs = rule.CompletedMs
 		}
-		return keepMs > 0 && r.UpdatedAtMs+keepMs <= nowMs && (rule.Kind != "" || !own[r.Identity.Kind])
+		return keepMs > 0 && r.UpdatedAtMs+keepMs <= nowMs && countsOf(r.Descendants)["running"] == 0 && (rule.Kind != "" || !own[r.Identity.Kind])
 	})
 }
 

@@ -24,10 +24,7 @@ type streams interface {
 func (a *app) waits(body func(ctx context.Context, s server, w streams, args []string) error) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
 		a.begun = true
-		ctx, cancel := cmd.Context(), context.CancelFunc(func() {})
-		if _, elsewhere := a.sources["timeout"]; cmd.Flags().Changed("timeout") && !elsewhere {
-			ctx, cancel = context.WithTimeout(ctx, a.timeout)
-		}
+		ctx, cancel := a.withTypedTimeout(cmd.Context(), cmd)
 		defer cancel()
 		return a.withClient(func(s server) error {
 			w, ok := s.(streams)
@@ -39,6 +36,14 @@ func (a *app) waits(body func(ctx context.Context, s server, w streams, args []s
 			return body(ctx, s, w, args)
 		}, client.WithoutSessions())
 	}
+}
+
+// withTypedTimeout applies --timeout only if it was given on the command line.
+func (a *app) withTypedTimeout(ctx context.Context, cmd *cobra.Command) (context.Context, context.CancelFunc) {
+	if _, elsewhere := a.sources["timeout"]; cmd.Flags().Changed("timeout") && !elsewhere {
+		return context.WithTimeout(ctx, a.timeout)
+	}
+	return ctx, func() {}
 }
 
 // complainOfSilence prints a notice if no node is reachable.

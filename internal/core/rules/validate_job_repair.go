@@ -34,6 +34,7 @@ func ValidateBulk(spec registry.BulkSpec) error {
 	if err != nil {
 		return err
 	}
+	f.Roots = false // all roots are all trees, so this alone restricts nothing
 	ofEnded := f.Status != 0 && f.Status != registry.StatusAny && f.Status != registry.StatusRunning
 	switch {
 	case !spec.Action.Known():
@@ -70,6 +71,7 @@ func DescribeBulk(spec registry.BulkSpec) string {
 		add(true, "label %s=%s", label.Key, label.Value)
 	}
 	add(f.Stuck, "stuck")
+	add(f.Roots, "roots only")
 	add(f.Waiting != nil && *f.Waiting, "with a wait")
 	add(f.Waiting != nil && !*f.Waiting, "without a wait")
 	addTime("registered since", f.RegisteredSinceMs)

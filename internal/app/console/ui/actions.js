@@ -6,7 +6,7 @@ import { ask, random } from './ask.js'
 import { field, h } from './dom.js'
 import { processAddress } from './rows.js'
 import { fromField, shellOperand, short, toField } from './text.js'
-import { count, list, within } from './words.js'
+import { count, list, span, within } from './words.js'
 
 const names = (all) => list(all.map((name) => short(name)))
 
@@ -21,7 +21,7 @@ export function actionsOf(record, lease) {
     !held && (record.runs?.not_before_ms || record.runs?.parked) && { name: 'Release', act: () => runNow(id) },
     signals(record).length > 0 && { name: 'Signal', act: () => signal(record) },
     lease && { name: 'Release lease', act: () => release(id, lease) },
-    { name: 'Cancel', act: () => cancel(id) },
+    { name: 'Cancel', act: () => cancel(record) },
   ].filter(Boolean)
 }
 
@@ -33,17 +33,21 @@ const goOn = (id) => ask({
       `Starts a new generation of this process. It keeps its ID${kept.length > 0 ? `, and ${list(kept)}` : ''}. Its attempt count is reset.`,
       due ? `It keeps its delay, and is ready ${within(due, now())}.` : 'It is ready immediately.',
       children > 0 && `${count(children, 'child is', 'children are')} continued with it.`,
-      handled.length > 0 && `The failure of ${names(handled)} is kept, because this process ran a later step.`,
-      ancestor && `Warning: ${short(ancestor)} has handled its failure and may have done the work another way.`,
+      handled.length > 0 && `The failure of ${names(handled)} is kept, because this process has handled it.`,
+      ancestor && `Warning: ${short(ancestor)} has proceeded without it and may have done the work another way.`,
     ].filter(Boolean).join(' ')
   },
   button: 'Continue process',
   act: ({ reason }) => call('ContinueProcess', { process_id: id, how: { reason } }),
 })
 
-const cancel = (id) => ask({
+const cancel = ({ id, policy, descendants }) => ask({
   title: `Cancel ${short(id)}?`,
-  text: 'Requests cancellation of this process. If no worker is running it, it is canceled immediately.',
+  text: [
+    'Requests cancellation of this process.',
+    policy?.cleanup_ms ? `If it has started, it gets ${span(policy.cleanup_ms)} to clean up.` : 'If no worker is running it, it is canceled immediately.',
+    descendants?.running && `This also cancels ${count(descendants.running, 'unfinished descendant')}.`,
+  ].filter(Boolean).join(' '),
   button: 'Cancel process', keep: 'Keep process',
   act: ({ reason }, key) => call('AppendEvent', {
     process_id: id, request: { event_type: 'process.cancel_requested', payload: { reason }, replay: { key: `cancel:${key}` } },
@@ -79,6 +83,9 @@ function again(record) {
     button: 'Retry process',
     fields: succeeded ? [] : [h('label', { class: 'check' }, h('input', { type: 'checkbox', name: 'another', value: '1' }), h('span', {}, 'Start another copy, regardless of earlier retries'))],
     async act({ reason, another }, key) {
+      if (record.parent && !record.parent.detached && !succeeded && !another) {
+        throw new Error('Its parent would never read a copy, and might repeat its work. Continue the parent instead, or select “Start another copy”.')
+      }
       const registration = registrationOf(record)
       if (losesDigits(registration)) throw new Error(`This browser cannot preserve large numbers in the input. Run: holdfast job retry ${shellOperand(record.id)}`)
       const { id, caused_by, earlier } = succeeded ? { id: `${record.id}-${unique}`, caused_by: causeOf(record.id) } : await nextRetry(record, another && unique)
@@ -93,10 +100,10 @@ function again(record) {
 // recordOnly are the members of a record that its registration does not have.
 const recordOnly = [
   'registration_hash', 'created_at_ms', 'updated_at_ms', 'external_ref', 'first_started', 'abandon_request', 'wait', 'status', 'life', 'revision', 'runs', 'ended_at_ms',
-  'held_back_by', 'past_lives',
+  'held_back_by', 'past_lives', 'descendants',
 ]
 
-const registrationOf = (record) => Object.fromEntries(Object.entries(record).filter(([name]) => !recordOnly.includes(name)))
+const registrationOf = ({ parent, ...record }) => Object.fromEntries(Object.entries(record).filter(([name]) => !recordOnly.includes(name)))
 
 const causeOf = (id) => ({ type: 'process', process_id: id })
 

@@ -32,7 +32,7 @@ function progress({ action, done, selecting, selected, children, refused }) {
 // allThatMatch returns the buttons for all processes of a filter. An empty filter has none.
 export function allThatMatch(filter) {
   const running = filter.status === 'running'
-  if (['any', 'completed'].includes(filter.status) || running && Object.keys(filter).length === 1) return false
+  if (['any', 'completed'].includes(filter.status) || running && Object.keys(filter).every((name) => ['status', 'roots'].includes(name))) return false
   return h('div', { class: 'actions' }, h('span', { 'aria-hidden': 'true' }, 'All matching:'), (running ? ['release', 'cancel'] : ['continue', 'restart']).map((name) =>
     action(actions[name].name, 'all matching', () => begin({ action: name, filter }))))
 }
@@ -77,7 +77,7 @@ export function show({ bulks, refusals, next_page_token: next }, params) {
     bulks.length > 0 ? h('section', { class: 'cards' }, bulks.map(card))
       : h('p', { class: 'empty' }, 'No bulk operations. To start one, ', h('a', { href: 'processes?status=failed' }, 'filter processes'), ' and choose an action under “All matching”.'),
     refusals && h('section', {}, h('h2', {}, 'Rejected'), refusals.map(({ process_id: id, reason, other_id: other }) =>
-      h('p', { 'data-key': id }, processLink(id), `: ${reason} `, other && processLink(other)))),
+      h('p', { 'data-key': id }, processLink(id), `: ${reason}${reason === 'parent_finished' ? ' (continue its parent instead)' : ''} `, other && processLink(other)))),
     pager(params, next, pageSize),
   ]
 }

@@ -9,7 +9,7 @@ import { action } from './ask.js'
 import { fact, h } from './dom.js'
 import { kindAddress, processAddress, processLink, stateMark } from './rows.js'
 import { json, short, spaced } from './text.js'
-import { ago, author, awaited, clock, count, date, failure, number, sentence, span, stepFailure, told } from './words.js'
+import { ago, author, awaited, canceling, clock, count, date, descendantsTold, failure, number, sentence, span, stepFailure, told } from './words.js'
 import { noWorker, unserved } from './workers.js'
 
 export const title = (params) => short(params.get('id') ?? 'Process')
@@ -96,20 +96,22 @@ const live = (lease) => lease && lease.expires_at_epoch_ms > now()
 function summary(record, lease) {
   const kind = short(record.identity.kind)
   if (record.status.state !== 'running') return `${kind}, ${short(told(record, now()), 150)}`
-  if (live(lease)) return `${kind}, running on ${short(lease.owner.owner_id)} for ${span(now() - lease.claimed_at_epoch_ms)}`
-  return `${kind}, ${awaited(record, now()) || (record.disposition === 'externally_owned' ? 'externally owned' : 'ready for the next available worker')}`
+  const lead = [kind, canceling(record)].filter(Boolean).join(', ')
+  if (live(lease)) return `${lead}, running on ${short(lease.owner.owner_id)} for ${span(now() - lease.claimed_at_epoch_ms)}`
+  return `${lead}, ${awaited(record, now()) || (record.disposition === 'externally_owned' ? 'externally owned' : 'ready for the next available worker')}`
 }
 
 // timeline returns what happened, the newest first.
 function timeline({ record, lease, events, wakes, children }) {
   const waking = new Set(wakes.map((event) => event.sequence))
+  const spawned = new Set(events.filter(({ line }) => line?.kind === 'spawn').map(({ line }) => line.child))
   const moments = [
     ...record.past_lives?.flatMap(pastLife) ?? [{ at: record.created_at_ms, key: 'registered', mark: 'begin', text: 'Registered', detail: cause(record) }],
     ...holds(record, lease),
-    ...children.map((child) => ({
+    ...children.filter((child) => !spawned.has(child.id)).map((child) => ({
       at: child.created_at_ms, key: `child ${child.id}`, text: ['Started child ', processLink(child.id)], detail: told(child, now()) || 'unfinished',
     })),
-    ...events.map((event) => eventMoment(event, waking.has(event.sequence))),
+    ...events.map((event) => eventMoment(event, waking.has(event.sequence), children)),
   ]
   if (record.abandon_request) {
     const { requested_at_ms: at, requested_by: by, reason } = record.abandon_request
@@ -191,9 +193,11 @@ function cause(record) {
 
 const ends = { 'process.completed': 'Completed', 'process.failed': 'Failed', 'process.cancelled': 'Cancelled', 'process.abandoned': 'Abandoned' }
 
-function eventMoment(event, waking) {
+function eventMoment(event, waking, children) {
   const at = event.occurred_at.secs_since_epoch * 1000 + event.occurred_at.nanos_since_epoch / 1e6
   const moment = { at, key: `event ${event.sequence}`, ...eventTold(event) }
+  const child = event.line?.kind === 'spawn' && children.find(({ id }) => id === event.line.child)
+  if (child) moment.detail = told(child, now()) || 'unfinished'
   const { wake } = event.semantics
   if (wake) moment.detail = [moment.detail, h('p', { class: 'detail' }, waking ? 'Woke its session (not yet acknowledged): ' : 'Woke its session: ', wake.input)]
   return moment
@@ -218,7 +222,7 @@ function eventTold({ event_type: type, payload, semantics, line }) {
 const dayAndClock = (ms) => date(ms) === date(now()) ? clock(ms) : `${date(ms)}, ${clock(ms)}`
 
 // lineTold puts an entry of the journal into words. The node has parsed it: see journal.Line.
-function lineTold({ kind, name, value: kept, error, attempts, due_ms: due, question, ordinal }) {
+function lineTold({ kind, name, value: kept, error, attempts, due_ms: due, question, ordinal, child }) {
   const named = name ? h('b', {}, short(name, 96)) : ''
   const why = error && failure(error)
   // Question numbers have 64 bits, which only json keeps whole.
@@ -228,7 +232,10 @@ function lineTold({ kind, name, value: kept, error, attempts, due_ms: due, quest
     case 'retry': return error
       ? { mark: 'alarm', text: ['Step ', named, ` failed on attempt ${attempts ?? 1}, next attempt at ${dayAndClock(due)}`], detail: why }
       : { text: ['Step ', named, ' snoozed'], detail: `until ${dayAndClock(due)}` }
-    case 'failure': return { mark: 'alarm', text: ['Step ', named, ' failed permanently'], detail: why }
+    case 'failure': return { mark: 'alarm', text: child ? ['Child ', named, ' did not succeed: ', processLink(child)] : ['Step ', named, ' failed permanently'], detail: why }
+    case 'spawn': return { text: ['Spawned ', named, ' as ', processLink(child ?? '')] }
+    case 'joined': return { text: ['Finished waiting for ', named], detail: value(kept) }
+    case 'selected': return { text: ['Selected ', named] }
     case 'interrupted': return { text: [named, ' was interrupted'], detail: why }
     case 'timer': return { text: name ? ['Timer ', named, ' started'] : 'Sleep started', detail: `until ${dayAndClock(due)}` }
     case 'fired': return { text: ['Timer ', named, ' fired'] }
@@ -275,6 +282,13 @@ async function copy(text, button) {
   announce(button.textContent)
 }
 
+const parentTold = ({ parent, provenance }) => parent && [
+  processLink(provenance.caused_by.process_id), parent.name && `, as ${short(parent.name, 96)}`, parent.detached ? ' (detached)' : parent.cleanup && ' (part of its cleanup)',
+]
+
+const cancellationTold = ({ at_ms: at, by_parent: byParent, forced, reason }) =>
+  `requested ${ago(at, now())}${byParent ? ' by its parent' : ''}${forced ? ', forced' : ''}${reason ? `: ${reason}` : ''}`
+
 function facts({ record, grants, moreGrants, childCount }) {
   const { runs = {}, policy = {}, input } = record
   const { type, ...given } = input
@@ -282,13 +296,16 @@ function facts({ record, grants, moreGrants, childCount }) {
     fact('ID', [h('code', { id: 'id' }, spaced(record.id)), h('button', { type: 'button', class: 'quiet', onclick: (event) => copy(record.id, event.currentTarget) }, 'Copy ID')]),
     fact('Kind', h('a', { href: kindAddress(record.identity.kind) }, record.identity.kind)),
     fact('Name', record.identity.label),
+    fact('Parent', parentTold(record)),
+    fact('Cancellation', runs.cancellation && cancellationTold(runs.cancellation)),
     fact('Attempts', runs.attempts ? number(runs.attempts) : 'none yet'),
     fact('Failed attempts', runs.failures && `${number(runs.failures)}${policy.max_failures ? ` of ${number(policy.max_failures)} allowed` : ''}`),
     fact('Failing steps', runs.failing_steps?.map((step) => h('p', { class: 'alarm' }, stepFailure(step)))),
     fact('Warnings', runs.warnings?.map((warning) => h('p', {}, warning))),
     childCount > 0 && fact('Children', h('a', { href: `processes?cause=${encodeURIComponent(record.id)}` }, count(childCount, 'process', 'processes'))),
+    fact('Descendants', descendantsTold(record.descendants)),
     fact('Priority', policy.priority),
-    fact('Timeout', [policy.attempt_ms && `${span(policy.attempt_ms)} per attempt`, policy.total_ms && `${span(policy.total_ms)} in total`].filter(Boolean).join(', ')),
+    fact('Timeout', [policy.attempt_ms && `${span(policy.attempt_ms)} per attempt`, policy.total_ms && `${span(policy.total_ms)} in total`, policy.cleanup_ms && `${span(policy.cleanup_ms)} for cleanup`].filter(Boolean).join(', ')),
     fact('Disposition', dispositions[record.disposition]),
     fact('Labels', policy.labels && Object.entries(policy.labels).map(([name, text]) => h('a', { class: 'label', href: `processes?status=any&label=${encodeURIComponent(`${name}=${text}`)}` }, `${name} ${text}`))),
     fact('External reference', record.external_ref && `${record.external_ref.id} in ${record.external_ref.backend}`),

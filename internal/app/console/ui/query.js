@@ -19,6 +19,7 @@ export function queryOf(params) {
   const moment = oneOf(params, 'time', moments, 'registered')
   const filter = { status: oneOf(params, 'status', statuses, look || moment === 'ended' || params.get('id') || params.get('cause') ? 'any' : 'running') }
   for (const [name, member] of Object.entries(texts)) if (params.get(name)) filter[member] = params.get(name)
+  if (oneOf(params, 'roots', { 0: 'all', 1: 'roots only' }, '0') === '1') filter.roots = true
   if (params.get('label')) {
     const [key, ...value] = params.get('label').split('=')
     filter.labels = { [key.trim()]: value.join('=').trim() }
@@ -71,6 +72,7 @@ export function queryForm(query, params, kinds) {
       field('Time', choice('last', { ...lasts, [last]: lasts[last] ?? `Last ${last}` }, last)),
       field('Sort', choice('order', orders, query.order))),
     h('label', { class: 'check' }, h('input', { type: 'checkbox', name: 'look', value: '1', checked: query.needs_look }), h('span', {}, 'Needs attention')),
+    h('label', { class: 'check' }, h('input', { type: 'checkbox', name: 'roots', value: '1', checked: Boolean(query.filter.roots) }), h('span', {}, 'Roots only')),
     h('details', { open: used > 0 }, h('summary', {}, 'More filters', used > 0 && ` (${used} in use)`), h('div', {},
       field('ID prefix', text('id', 'any')),
       field('Worker', text('owner', 'any')),

@@ -3,7 +3,7 @@
 import { now } from './api.js'
 import { h } from './dom.js'
 import { short } from './text.js'
-import { ago, count, duration, failing, told } from './words.js'
+import { ago, count, descendantsTold, duration, failing, told } from './words.js'
 
 export const processAddress = (id) => `process?id=${encodeURIComponent(id)}`
 
@@ -23,13 +23,17 @@ const figures = {
   attempts: (record) => count(record.runs?.attempts ?? 0, 'attempt'),
 }
 
+const family = ({ parent, provenance, descendants }) => [
+  parent && `child of ${short(provenance.caused_by.process_id)}`, descendants && `descendants: ${descendantsTold(descendants)}`,
+].filter(Boolean).join('; ')
+
 export function rows(records, order = 'newest') {
   return h('ul', { class: 'processes', 'data-key': 'rows' }, records.map((record) => h('li', { 'data-key': record.id, 'data-row': true },
     h('a', { href: processAddress(record.id) },
       stateMark(record),
       h('b', {}, short(record.id, 36)),
       h('span', { class: 'kind' }, short(record.identity.kind)),
-      h('span', { class: 'told' }, told(record, now())),
+      h('span', { class: 'told' }, [told(record, now()), family(record)].filter(Boolean).join('; ')),
       h('small', {}, figures[order](record))))))
 }
 

@@ -85,6 +85,10 @@ export function awaited(record, now) {
   const things = []
   if (parked?.event_types) things.push(parked.event_types.includes('work.signal') ? 'a signal' : parked.event_types.join(' or '))
   if (parked?.process_id) things.push(`${short(parked.process_id)} to finish`)
+  if (parked?.children) {
+    const ids = parked.children.flatMap((wait) => wait.process_ids)
+    things.push(ids.length === 1 ? `child ${short(ids[0])}` : `up to ${number(ids.length)} children`)
+  }
   if (parked && notBefore && steps) {
     const retry = `retrying step ${short(steps.at(-1).step)} ${within(notBefore, now)}`
     return things.length ? `${retry}, and waiting for ${things.join(' or ')}` : retry
@@ -97,6 +101,11 @@ export function awaited(record, now) {
   return ''
 }
 
+export const canceling = ({ runs, policy }) => runs?.cancellation ? policy?.cleanup_ms ? 'cleaning up' : 'canceling' : ''
+
+export const descendantsTold = (counts = {}) => ['failed', 'abandoned', 'running', 'cancelled', 'completed']
+  .filter((state) => counts[state]).map((state) => `${number(counts[state])} ${state === 'running' ? 'unfinished' : state}`).join(', ')
+
 // told says how it goes with a process, as far as its record tells.
 export function told(record, now) {
   const { status, runs = {} } = record
@@ -108,7 +117,7 @@ export function told(record, now) {
     case 'cancelled': return output.message ? `cancelled: ${output.message}` : 'cancelled'
     default: return 'abandoned'
   }
-  const waits = awaited(record, now)
+  const waits = [canceling(record), awaited(record, now)].filter(Boolean).join(', ')
   const { attempt, step } = failing(record)
   if (step && !(attempt?.at_ms >= step.at_ms)) return waits ? `${stepFailure(step)}; ${waits}` : stepFailure(step)
   if (attempt) {

@@ -1,0 +1,64 @@
+//go:build slow
+
+package console_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/holdfast-registry/holdfast/internal/core/journal"
+	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
+	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/work"
+)
+
+func TestATreeIsShown(t *testing.T) {
+	t.Parallel()
+	s := startSite(t, 1)
+	b := openBrowser(t, "http://"+s.Nodes[0].HTTPAddr())
+	nodetest.Eventually(t, "the cluster accepts a cleanup timeout", func() error {
+		_, err := work.Submit(t.Context(), s, "research", nil, work.ID("run"), work.CleanupTimeout(time.Hour))
+		return err
+	})
+	claimed := s.next(t, "research")
+	_, err := s.RecordFirstStarted(t.Context(), "run", registry.ProcessStarted{Owner: claimed.Lease.Owner, StartedAtMs: 1}, claimed.Lease.Fence())
+	check(t, err)
+	spawn := func(parent, id string) {
+		s.submit(t, "search", id, work.CausedBy(parent), func(r *registry.ProcessRegistration) { r.Parent = &registry.ParentLink{Name: "part " + id} })
+		record(t, s, parent, journal.Entry{Kind: journal.KindSpawn, Path: journal.Path("part " + id), Child: id, JobKind: "search"})
+	}
+	spawn("run", "a")
+	spawn("run", "b")
+	spawn("a", "c")
+	check(t, s.Park(t.Context(), completion(claimed), registry.Parking{Children: []registry.ChildWait{{ProcessIDs: []string{"a", "b"}}}}))
+
+	b.open("processes?roots=1")
+	b.listed("run")
+	b.see("waiting for up to 2 children; descendants: 3 unfinished")
+	b.open("process?id=run")
+	b.see("Spawned part a as a", "1 h for cleanup")
+	b.click("Cancel")
+	b.see("This also cancels 3 unfinished descendants.")
+	b.fill("reason", "enough")
+	b.click("Cancel process")
+	b.see("research, cleaning up", "3 cancelled")
+	record(t, s, "run", journal.Entry{Kind: journal.KindFailure, Path: "part a", Child: "a", Error: &journal.Error{Code: "cancelled"}},
+		journal.Entry{Kind: journal.KindJoined, Path: journal.GroupAll.Path("", nil)},
+		journal.Entry{Kind: journal.KindSelected, Path: journal.GroupSelect.Path("", nil), Winner: "part b"})
+	b.see("Child part a did not succeed: a", "Finished waiting for work.all", "Selected part b")
+
+	b.open("process?id=a")
+	b.see("run, as part a", "by its parent")
+	b.click("Retry")
+	b.fill("reason", "once more")
+	b.click("Retry process")
+	b.see("Its parent would never read a copy")
+	b.await("another copy is asked for", `document.querySelector('[name=another]').checked = true`)
+	b.click("Retry process")
+	b.see("caused by a")
+	copies, err := s.ListProcesses(t.Context(), registry.ProcessListFilter{CausedBy: "a"}, registry.PageRequest{})
+	if check(t, err); len(copies.Items) != 1 || copies.Items[0].Parent != nil {
+		t.Errorf("the copies are %+v", copies.Items)
+	}
+	b.fine()
+}
