@@ -88,6 +88,11 @@ func (o *retryState) mayRetry(failed *registry.Error) bool {
 	switch failed.Code {
 	case registry.CodeNotLeader, registry.CodeNoLeader, registry.CodeOverloaded, registry.CodeHistoryLost:
 		if failed.Definite() {
+			// No attempt was applied, so the write is safe to send in another session.
+			if failed.Fields.Field == sessionFullField && o.ticket != nil && !o.unknown {
+				o.ticket.leaveFullSession()
+				o.ticket = nil
+			}
 			return !retry.StateFull(failed) // that may last for hours, so the caller decides
 		}
 	case registry.CodeOutcomeUnknown:

@@ -17,7 +17,7 @@ const maxOutstanding = registry.MaxSessionAnswers * 3 / 4
 const closeTimeout = time.Second
 
 // sessionPool holds the client sessions from which request IDs are drawn: one, unless very many
-// writes are in flight.
+// writes are in flight, or large responses pile up behind a slow one.
 type sessionPool struct {
 	open func(context.Context) (string, error)
 
@@ -35,6 +35,8 @@ type openSession struct {
 	// is outstanding, or next. finished holds the finished ones above floor.
 	next, floor uint64
 	finished    map[uint64]bool
+	// fullAt is the floor at which the cluster had no room for another response, or 0.
+	fullAt uint64
 }
 
 // ticket is a sequence number of a session, for one write and its retries.
@@ -49,7 +51,7 @@ func (p *sessionPool) take(ctx context.Context) (*ticket, error) {
 	for {
 		p.mu.Lock()
 		for _, s := range p.sessions {
-			if s.next-s.floor < maxOutstanding {
+			if s.next-s.floor < maxOutstanding && s.floor > s.fullAt {
 				t := &ticket{pool: p, session: s, sequence: s.next}
 				s.next++
 				p.mu.Unlock()
@@ -133,6 +135,18 @@ func (t *ticket) done() {
 		delete(s.finished, s.floor)
 		s.floor++
 	}
+}
+
+// sessionFullField identifies the Overloaded error of a session whose cached responses are too large.
+const sessionFullField = "session.answer_bytes"
+
+// leaveFullSession gives the ticket up, and keeps new writes out of its session until the floor
+// rises. A long poll can hold the floor for a minute, which is longer than most leases last.
+func (t *ticket) leaveFullSession() {
+	t.pool.mu.Lock()
+	t.session.fullAt = t.session.floor
+	t.pool.mu.Unlock()
+	t.done()
 }
 
 // stampable is a request that can carry a request ID.

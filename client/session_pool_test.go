@@ -180,6 +180,31 @@ func TestAnExpiredSessionIsReplaced(t *testing.T) {
 	}
 }
 
+func TestWritesAvoidAFullSessionUntilItsFloorRises(t *testing.T) {
+	s := &stamps{answer: func(_ int, stamp *pb.SessionStamp) error {
+		if stamp.GetId() == "session 1" && stamp.GetFloor() == 1 {
+			return registry.Errorf(registry.CodeOverloaded, registry.Fields{Field: sessionFullField}, "full")
+		}
+		return nil
+	}}
+	c := mustDialSessions(t, []string{newFakeNode(t, s.call).addr})
+	longPoll, err := c.sessions.take(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	mustCall(t, c, writeCall)
+	mustCall(t, c, writeCall)
+	longPoll.done()
+	mustCall(t, c, writeCall)
+	var used []string
+	for _, stamp := range s.seen {
+		used = append(used, stamp.GetId())
+	}
+	if got := fmt.Sprint(used); got != "[session 1 session 2 session 2 session 1]" {
+		t.Errorf("the writes used %s", got)
+	}
+}
+
 func TestASessionThatCannotBeOpenedLeavesTheWriteUnsent(t *testing.T) {
 	for _, code := range []registry.Code{registry.CodeOverloaded, registry.CodeNoLeader, registry.CodeOutcomeUnknown} {
 		s := &stamps{open: func(int) error { return failure(code) }}
