@@ -30,8 +30,11 @@ func traceFailure(ctx context.Context, r registry.Registry, record registry.Proc
 		if err != nil {
 			return nil, err
 		}
-		path = append(path, failureLink{record.ID, cause.Name, cmp.Or(output.Code, record.Status.State.String()), output.Message})
-		if cause.Child == "" {
+		link := failureLink{record.ID, cause.Name, cmp.Or(output.Code, record.Status.State.String()), output.Message}
+		if cause.Child == "" && cause.Error != nil { // the job's own message repeats the step and code
+			link.Message = cause.Error.Message
+		}
+		if path = append(path, link); cause.Child == "" {
 			break
 		}
 		if record, err = r.GetProcess(ctx, cause.Child); err != nil && !errors.Is(err, registry.ErrNotFound) {
