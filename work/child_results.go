@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"slices"
 
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
@@ -19,6 +20,8 @@ import (
 type finishedChild struct {
 	output    registry.ProcessAwaitOutput
 	endedAtMs uint64
+	// byParent means that it was canceled because its parent was.
+	byParent bool
 }
 
 // childCache is guarded by the journal's lock.
@@ -62,6 +65,12 @@ func (r *Run) readChildren(ctx context.Context, ids []string) (err error) {
 			return err
 		})
 	})
+	// The cancel request may not have reached this worker yet. The handler must learn of it first, or
+	// it would take the end of its children for their failure, and skip its cleanup.
+	stopped := func(child *finishedChild) bool { return child != nil && child.byParent }
+	if err == nil && slices.ContainsFunc(slices.Collect(maps.Values(found)), stopped) && !r.stopRequested() {
+		err = r.readJournal(ctx, r.journal.reads+1)
+	}
 	if err != nil {
 		return err
 	}
@@ -86,7 +95,8 @@ func (r *Run) fetchChildren(ctx context.Context, ids []string, list bool) (map[s
 	found := make(map[string]*finishedChild)
 	add := func(record *registry.ProcessRecord) {
 		if found[record.ID] = nil; record.Status.AwaitOutput != nil {
-			found[record.ID] = &finishedChild{*record.Status.AwaitOutput, record.EndedAtMs}
+			request := record.Runs.Cancellation
+			found[record.ID] = &finishedChild{*record.Status.AwaitOutput, record.EndedAtMs, request != nil && request.ByParent}
 		}
 	}
 	if list {

@@ -19,6 +19,8 @@ type Future[T any] struct {
 	future
 	// result decodes an outcome that is no failure.
 	result func(ctx context.Context, c *call, outcome *journal.Entry) (T, error)
+	// emptyValue is the value of an empty group.
+	emptyValue T
 }
 
 // future is the part of a Future that does not depend on its type.
@@ -28,16 +30,16 @@ type future struct {
 	// check tells, without I/O, whether resolve would block. resolve waits for the outcome.
 	check   func(c *call) progress
 	resolve func(ctx context.Context, c *call) (*journal.Entry, error)
-	// child is the start of a spawned child. empty marks a group without members.
+	// child is the start of a spawned child. empty marks a group that has nothing to wait for.
 	child *journal.Entry
 	empty bool
 
 	// The journal's lock guards the rest. err is that of the start, or of an earlier Await.
-	err       error
-	resolving bool
+	err error
 	// awaitedIn is the step in which Await returned err.
 	awaitedIn *stepRun
-	// implied is the success of a child that follows from the outcome of its group.
+	// implied is an outcome that is recorded under another path: the success of a child that follows
+	// from the outcome of its group, or the failure of the step that sends a question.
 	implied *journal.Entry
 }
 
@@ -61,8 +63,11 @@ func (f *Future[T]) JobID() string {
 // be suspended, and fails with [FailureCannotWait].
 func (f *Future[T]) Await(ctx context.Context) (T, error) {
 	var none T
-	if err := present(ctx, "future", f); err != nil || f.empty {
+	if err := present(ctx, "future", f); err != nil {
 		return none, err
+	}
+	if f.empty {
+		return f.emptyValue, nil
 	}
 	if f.run == nil {
 		return none, cmp.Or(f.err, present(ctx, "run", f.run))
@@ -80,6 +85,8 @@ func (f *Future[T]) Await(ctx context.Context) (T, error) {
 		return none, c.end(err) // the enclosing step may not be the one that created the future
 	case err != nil:
 		return none, err
+	case outcome.Path != f.path && outcome == f.implied: // the step has waited for its turn
+		return none, stepErrorOf(outcome)
 	case outcome.Failure():
 		return none, c.failure(ctx, outcome)
 	}
@@ -88,6 +95,16 @@ func (f *Future[T]) Await(ctx context.Context) (T, error) {
 
 // recorded returns the future's outcome, or nil.
 func (f *future) recorded(c *call) *journal.Entry { return cmp.Or(c.replay.Outcome(f.path), f.implied) }
+
+// adopt makes the recorded failure of an inner step the future's outcome. It returns any other error.
+func (f *future) adopt(c *call, err error) error {
+	if failed, ok := err.(*StepError); ok {
+		if f.implied = c.replay.Outcome(failed.path); f.implied != nil {
+			return nil
+		}
+	}
+	return err
+}
 
 // failedUnrecorded returns the error of the future's start, or of an Await that recorded nothing.
 func (f *future) failedUnrecorded() error {
@@ -98,8 +115,8 @@ func (f *future) failedUnrecorded() error {
 }
 
 func (f *future) outcome(ctx context.Context, c *call) (outcome *journal.Entry, err error) {
-	if f.resolving {
-		if err := c.block(context.WithoutCancel(ctx), &wait{ready: func() bool { return !f.resolving }}); err != nil {
+	if c.resolving[f.path] {
+		if err := c.block(context.WithoutCancel(ctx), &wait{ready: func() bool { return !c.resolving[f.path] }}); err != nil {
 			return nil, err
 		}
 	}
@@ -121,11 +138,13 @@ func (f *future) outcome(ctx context.Context, c *call) (outcome *journal.Entry, 
 
 // conclude waits for the outcome and records it.
 func (f *future) conclude(ctx context.Context, c *call) (outcome *journal.Entry, err error) {
-	f.resolving = true
-	defer func() { f.resolving = false; c.notify() }()
+	c.resolving[f.path] = true
+	defer func() { delete(c.resolving, f.path); c.notify() }()
 	for err = errChildContinued; err == errChildContinued; {
-		if err = c.prepare(ctx, ""); err == nil {
+		// prepare may record that an earlier wait for the same group was interrupted.
+		if err = c.prepare(ctx, ""); err == nil && f.recorded(c) == nil {
 			outcome, err = f.resolve(ctx, c)
+			err = f.adopt(c, err)
 		}
 		// A group on another goroutine may have recorded a child meanwhile.
 		if recorded := f.recorded(c); err == nil && recorded != nil {
@@ -142,12 +161,13 @@ func (f *future) conclude(ctx context.Context, c *call) (outcome *journal.Entry,
 	return outcome, err
 }
 
-// errPending ends the resolution of a group's member that would block.
+// errPending ends the resolution of a group's member that would block, or that has skipped the value
+// which made it look ready.
 var errPending = errors.New("the future is not ready")
 
 // advance records the outcome of a group's member if that is possible without blocking.
 func (f *future) advance(ctx context.Context, c *call) error {
-	if f.resolving || f.empty || f.err != nil || f.recorded(c) != nil {
+	if c.resolving[f.path] || f.empty || f.err != nil || f.recorded(c) != nil {
 		return nil
 	}
 	defer func(was bool) { c.probing = was }(c.probing)
@@ -170,7 +190,7 @@ func (f *future) progress(c *call) progress {
 		return progress{actionable: true} // the group returns the error
 	}
 	p := f.check(c)
-	if f.resolving && f.child == nil { // another goroutine is about to record it
+	if c.resolving[f.path] && f.child == nil { // another goroutine is about to record it
 		p.done, p.actionable = false, false
 	}
 	return p
@@ -199,7 +219,7 @@ func (f *Future[T]) create(ctx context.Context, run *Run, name string, kind jour
 		f.child = c.replay.Start(f.path)
 	}
 	if err == nil && outcome == nil {
-		err = start(c)
+		err = f.adopt(c, start(c))
 	}
 	if f.err = err; err == errCut {
 		f.err = c.interrupt(ctx, &journal.Entry{Path: f.path}, false)
@@ -326,6 +346,9 @@ func takeSignal[T any](ctx context.Context, c *call, name string) (signal *journ
 		if err = c.skip(ctx, signal, &journal.Entry{Signal: name, Ordinal: signal.Ordinal}, err); err != nil {
 			c.replay.Release(signal)
 			return nil, value, err
+		}
+		if c.probing {
+			return nil, value, errPending
 		}
 	}
 }

@@ -2,6 +2,7 @@ package work
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
@@ -84,9 +85,15 @@ func awaitChild[T any](ctx context.Context, run *Run, id string, siblings []stri
 	output, err := func() (registry.ProcessAwaitOutput, error) {
 		c := run.enter(ctx, deprecatedCall)
 		defer c.leave()
-		return countedStep(ctx, c, rules.AwaitStep+id, func(ctx context.Context) (registry.ProcessAwaitOutput, error) {
+		output, err := countedStep(ctx, c, rules.AwaitStep+id, func(ctx context.Context) (registry.ProcessAwaitOutput, error) {
 			return awaitOutput(ctx, run, id, siblings)
 		})
+		if errors.Is(err, registry.ErrLifeEnded) {
+			// The child was continued before its failure was recorded. A second call in this run would
+			// record the first as failed, so a replay has to read the child again.
+			err = c.block(ctx, &wait{child: id, ready: func() bool { return false }})
+		}
+		return output, err
 	}()
 	if err != nil {
 		return none, err

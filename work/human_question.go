@@ -178,6 +178,9 @@ func awaitAnswer[T any](ctx context.Context, c *call, name string, r round, open
 		if err != nil {
 			return r, none, err
 		}
+		if c.probing {
+			return r, none, errPending
+		}
 	}
 }
 

@@ -227,7 +227,7 @@ func (e result) release(ctx context.Context, lease *client.Lease) error {
 	switch {
 	case e.parking != nil:
 		err := lease.Park(ctx, *e.parking)
-		if len(e.parking.Children) > 0 && (errors.Is(err, registry.ErrUnsupported) || errors.Is(err, registry.ErrInvalidArgument)) {
+		if len(e.parking.Children) > 0 && (errors.Is(err, registry.ErrUnsupported) || neverStored(err)) {
 			return lease.Park(ctx, *e.plainParking)
 		}
 		return err

@@ -24,7 +24,8 @@ func All[T any](ctx context.Context, futures ...*Future[T]) ([]T, error) {
 }
 
 // Join returns the future that [All] awaits. Pass it to [Select] with a [Timer] to give the wait a
-// deadline. It needs no name: it is identified by its scope and its set of futures.
+// deadline. It needs no name: it is identified by its scope and its set of futures, so another Join of
+// the same futures there has the same outcome, even if that is an interruption.
 func Join[T any](ctx context.Context, futures ...*Future[T]) *Future[[]T] {
 	return join(ctx, journal.GroupAll, futures)
 }
@@ -78,12 +79,18 @@ func join[T any](ctx context.Context, kind journal.Group, futures []*Future[T]) 
 		members[i] = member
 	}
 	g := f.group(ctx, kind, members)
-	g.failFast = kind == journal.GroupAll
+	if g.failFast = kind == journal.GroupAll; f.empty {
+		for _, member := range futures {
+			f.emptyValue = append(f.emptyValue, member.emptyValue)
+		}
+	}
 	f.check = g.checkAll
 	f.resolve = g.resolveAll
 	f.result = func(ctx context.Context, c *call, outcome *journal.Entry) ([]T, error) {
-		if g.failFast && len(outcome.Causes) > 0 {
-			return nil, c.failures(f.path, outcome.Causes)
+		if len(outcome.Causes) > 0 {
+			if err := c.failures(ctx, f.path, outcome.Causes); g.failFast {
+				return nil, err
+			}
 		}
 		if err := c.run.readChildren(ctx, g.joinChildren(c)); err != nil {
 			return nil, c.ours(err)
@@ -92,16 +99,22 @@ func join[T any](ctx context.Context, kind journal.Group, futures []*Future[T]) 
 		var failures []error
 		for i, member := range futures {
 			var err error
+			if !member.empty && member.recorded(c) == nil {
+				// A question that could not be sent again has to replay its rounds.
+				_, err = member.outcome(context.WithoutCancel(ctx), c)
+			}
 			switch recorded := member.recorded(c); {
-			case member.empty || member.err == errRehearsed:
-			case recorded == nil:
-				err = c.missing(member.path, "outcome")
+			case err == errRehearsed:
+				err = nil
+			case err != nil:
+			case member.empty:
+				values[i] = member.emptyValue
 			case recorded.Failure():
 				failures = append(failures, stepErrorOf(recorded))
 			default:
 				values[i], err = member.result(ctx, c, recorded)
 			}
-			if stop := c.stop; err != nil && stop != nil {
+			if err != nil && err == c.stop {
 				return nil, err
 			} else if err != nil { // those of an inner group
 				failures = append(failures, err)
@@ -113,7 +126,7 @@ func join[T any](ctx context.Context, kind journal.Group, futures []*Future[T]) 
 }
 
 // failures returns the step errors of recorded failures.
-func (c *call) failures(group journal.Path, paths []journal.Path) error {
+func (c *call) failures(ctx context.Context, group journal.Path, paths []journal.Path) error {
 	errs := make([]error, len(paths))
 	for i, path := range paths {
 		failure := c.replay.Outcome(path)
@@ -122,6 +135,7 @@ func (c *call) failures(group journal.Path, paths []journal.Path) error {
 		}
 		errs[i] = stepErrorOf(failure)
 	}
+	c.awaitTurn(ctx, c.replay.Outcome(paths[0]))
 	return errors.Join(errs...)
 }
 
@@ -163,10 +177,14 @@ func (f *future) group(ctx context.Context, kind journal.Group, futures []Awaita
 	return g
 }
 
-// memberError returns the error with which a member could not be created or awaited.
-func (g *group) memberError() error {
+// refresh brings the members up to date. It returns the error with which one could not be created or
+// awaited, unless that has become its outcome.
+func (g *group) refresh(ctx context.Context, c *call, check func(*call) progress) error {
+	if err := c.refresh(ctx, check(c).condition); err != nil {
+		return err
+	}
 	for _, m := range g.members {
-		if err := m.failedUnrecorded(); err != nil && err != errRehearsed {
+		if err := m.adopt(c, m.failedUnrecorded()); err != nil && err != errRehearsed {
 			return err
 		}
 	}
@@ -206,7 +224,7 @@ func (g *group) checkAll(c *call) progress {
 
 func (g *group) resolveAll(ctx context.Context, c *call) (*journal.Entry, error) {
 	for {
-		if err := cmp.Or(g.memberError(), c.refresh(ctx, g.checkAll(c).condition)); err != nil {
+		if err := g.refresh(ctx, c, g.checkAll); err != nil {
 			return nil, err
 		}
 		// Signals and answers are taken as they come, so that one which does not decode is replaced.
@@ -229,8 +247,8 @@ func (g *group) resolveAll(ctx context.Context, c *call) (*journal.Entry, error)
 			return nil, err
 		}
 		causes := g.causes(c)
-		if g.failFast && len(causes) == 0 && g.checkAll(c).failed {
-			continue // another member has failed in the meantime
+		if p := g.checkAll(c); g.failFast && len(causes) == 0 && (p.failed || !p.done) {
+			continue // the failure that ends the wait is not recorded yet
 		}
 		g.passed(c)
 		return &journal.Entry{Kind: journal.KindJoined, Causes: causes}, nil
@@ -256,7 +274,7 @@ func (g *group) recordChildren(ctx context.Context, c *call) error {
 		for len(writes) > 0 {
 			written, err := c.run.recordSome(ctx, writes)
 			if err != nil {
-				return c.writeError(writes[0].entry, err)
+				return c.writeError(writes[len(writes)-1].entry, err) // a failure, if there is any
 			}
 			writes = writes[written:]
 		}
@@ -269,7 +287,7 @@ func (g *group) causes(c *call) []journal.Path {
 	var paths []journal.Path
 	for _, m := range g.members {
 		if outcome := m.recorded(c); outcome != nil && outcome.Failure() {
-			paths = append(paths, m.path)
+			paths = append(paths, outcome.Path)
 		} else if outcome != nil {
 			paths = append(paths, outcome.Causes...)
 		}
@@ -309,7 +327,7 @@ func (g *group) passed(c *call) {
 func (g *group) first(c *call) (winner *future) {
 	var best progress
 	for _, m := range g.members {
-		if p := m.progress(c); p.done && !m.resolving && (winner == nil || p.atMs < best.atMs) {
+		if p := m.progress(c); p.done && !c.resolving[m.path] && (winner == nil || p.atMs < best.atMs) {
 			winner, best = m, p
 		}
 	}
@@ -320,7 +338,7 @@ func (g *group) checkAny(c *call) (some progress) {
 	for _, m := range g.members {
 		p := m.progress(c)
 		some.add(p.condition)
-		some.actionable = some.actionable || p.actionable && !m.resolving
+		some.actionable = some.actionable || p.actionable && !c.resolving[m.path]
 	}
 	some.done = g.first(c) != nil
 	return some
@@ -328,7 +346,7 @@ func (g *group) checkAny(c *call) (some progress) {
 
 func (g *group) resolveAny(ctx context.Context, c *call) (*journal.Entry, error) {
 	for {
-		if err := cmp.Or(g.memberError(), c.refresh(ctx, g.checkAny(c).condition)); err != nil {
+		if err := g.refresh(ctx, c, g.checkAny); err != nil {
 			return nil, err
 		}
 		winner := g.first(c)

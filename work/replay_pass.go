@@ -27,6 +27,9 @@ type pass struct {
 	changed chan struct{}
 	// running has the step functions that have not returned.
 	running map[*stepRun]bool
+	// resolving has the futures whose outcome a call is waiting for or recording. It goes by path,
+	// because two goroutines can each create the same group.
+	resolving map[journal.Path]bool
 	suspension
 	spawning
 
@@ -202,6 +205,7 @@ func (p *pass) unusedSteps() (names []string) {
 func (p *pass) startReplay() {
 	j := &p.run.journal
 	p.replay, p.running = journal.NewReplay(j.entries, j.inherited, !p.noStandIns), make(map[*stepRun]bool)
+	p.resolving = make(map[journal.Path]bool)
 }
 
 func firstNames(names []string) []string {

@@ -140,8 +140,7 @@ func (c *call) spawn(ctx context.Context, f *future, child registry.ProcessRegis
 		invalid = fmt.Errorf("a job can have %d children: spawn children that each spawn a part of them", registry.MaxChildren)
 	}
 	if invalid != nil {
-		c.lost = cmp.Or(c.lost, Fail(FailureInvalidStep, fmt.Errorf("child %q: %w", f.path, invalid)))
-		return c.end(c.lost)
+		return c.end(Fail(FailureInvalidStep, fmt.Errorf("child %q: %w", f.path, invalid)))
 	}
 	child.Parent.Name, child.Parent.Cleanup = f.path.String(), c.run.stopRequested()
 	f.child = &journal.Entry{
@@ -171,6 +170,10 @@ func (p *pass) registerPending(ctx context.Context) error {
 	j := &p.run.journal
 	return j.exclusively(j.spawning, func() error {
 		for len(p.pending) > 0 && p.lost == nil {
+			if errors.Is(p.stop, errFinal) { // the job is about to fail
+				p.lost = p.stop
+				break
+			}
 			written, err := p.run.recordSome(ctx, p.pending)
 			if p.pending, p.pendingBytes = p.pending[written:], 0; err != nil {
 				p.lost = spawnError(err)

@@ -18,11 +18,15 @@ func (r *Run) store(ctx context.Context, write func(context.Context) error) erro
 }
 
 // awaitRoom repeats a write while the cluster's state is full. It gives up if the attempt has to
-// end, because canceling a job may be the only way to free memory.
+// end, because canceling a job may be the only way to free memory. A cleanup keeps waiting, since
+// it has a time limit, and another attempt would repeat its step.
 func (r *Run) awaitRoom(ctx context.Context, write func() error) error {
 	for tries := 1; ; tries++ {
 		err := write()
-		if !retry.StateFull(err) || r.stopRequested() || r.trouble() != nil {
+		if !retry.StateFull(err) || r.trouble() != nil {
+			return err
+		}
+		if _, abandoned := r.AbandonRequested(); abandoned || r.stopRequested() && !r.cleansUp() {
 			return err
 		}
 		r.worker.warnFull(r, err)

@@ -280,7 +280,7 @@ func (c *call) write(ctx context.Context, entry *journal.Entry) error {
 
 // writeError handles the error, if any, with which an entry was not stored.
 func (c *call) writeError(entry *journal.Entry, err error) error {
-	if c.named && errors.Is(err, registry.ErrLifeEnded) {
+	if entry.Child != "" && errors.Is(err, registry.ErrLifeEnded) {
 		c.run.journal.children.forgetFailures()
 		return errChildContinued
 	}
@@ -336,9 +336,19 @@ const (
 	maxRankDelay = time.Second
 )
 
-// failure returns the error of a recorded failure. An errgroup reports the first error that it sees,
-// so a failure that lost this race waits for the winner to cancel its context, on every replay too.
+// failure returns the error of a recorded failure.
 func (c *call) failure(ctx context.Context, entry *journal.Entry) error {
+	c.awaitTurn(ctx, entry)
+	return stepErrorOf(entry)
+}
+
+// awaitTurn delays a failure. An errgroup reports the first error that it sees, so a failure that lost
+// this race waits for the winner to cancel its context, on every replay too.
+func (c *call) awaitTurn(ctx context.Context, entry *journal.Entry) {
+	// Any two children may have failed concurrently, so a loop over many would be delayed for each.
+	if entry.Child != "" && inspectStack().handler {
+		return
+	}
 	delay := min(time.Duration(c.replay.Rank(entry.Path))*rankDelay, maxRankDelay-rankDelay)
 	if entry.Kind == journal.KindInterrupted && !entry.Deadline {
 		delay = maxRankDelay
@@ -347,7 +357,6 @@ func (c *call) failure(ctx context.Context, entry *journal.Entry) error {
 	if done := ctx.Done(); delay > 0 && done != nil && done != c.step.ctx.Done() {
 		c.run.journal.unlocked(func() { retry.Sleep(ctx, delay) })
 	}
-	return stepErrorOf(entry)
 }
 
 // runStep calls a step's function. name and index identify it for `holdfast break`.

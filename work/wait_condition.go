@@ -39,14 +39,18 @@ type progress struct {
 	condition
 }
 
-// refresh reads what may have met a condition since the attempt last looked.
+// refresh reads what may have met a condition since the attempt last looked. Its errors are those of
+// prepare, because what it reads may be that the job is canceled.
 func (c *call) refresh(ctx context.Context, on condition) error {
 	if on.signals {
 		if err := c.read(ctx, c.run.journal.reads+1); err != nil {
 			return err
 		}
 	}
-	return c.ours(c.run.readChildren(ctx, on.childIDs()))
+	if err := c.run.readChildren(ctx, on.childIDs()); err != nil {
+		return c.ours(err)
+	}
+	return c.prepare(ctx, "")
 }
 
 // waitFor returns the wait that ends when a future can make progress.
