@@ -22,6 +22,8 @@ const (
 	opLoop     opKind = "loop"     // runs body count times
 	opParallel opKind = "parallel" // runs each branch in a goroutine
 	opDelay    opKind = "delay"    // takes time outside any step
+	opSpawn    opKind = "spawn"    // starts a child, runs body, and awaits the child
+	opGroup    opKind = "group"    // starts members, runs body, and waits for the group
 )
 
 // opMode selects a variant of an operation.
@@ -35,7 +37,14 @@ const (
 	modeAnswered opMode = "answered"
 	modeGarbled  opMode = "garbled" // the first answer does not decode
 	modeExpires  opMode = "expires"
-	// Steps of Do, after their count of failures.
+	// Groups. modeDeadline is a Select of a Join and a timer.
+	modeAll      opMode = "all"
+	modeSettle   opMode = "settle"
+	modeSelect   opMode = "select"
+	modeDeadline opMode = "deadline"
+	// modeNever is for members of a group that do not become ready while the job runs.
+	modeNever opMode = "never"
+	// Children, and steps of Do after their count of failures.
 	modeSucceeds opMode = "succeeds"
 	modeFails    opMode = "fails"
 	// Deprecated steps. In the flaky modes the failures are counted across replays, so a call that
@@ -54,11 +63,11 @@ type statement struct {
 	name, shared string
 	// count is the number of a loop's iterations, or of a step's failures.
 	count, attempts int
-	// early makes a step fail before its body instead of after it.
-	early         bool
-	took, backoff time.Duration
-	body          []statement
-	branches      [][]statement
+	// early makes a step fail before its body instead of after it, and leaves a child unawaited.
+	early, detached bool
+	took, backoff   time.Duration
+	body, members   []statement
+	branches        [][]statement
 	// If handled is set, a step error runs fallback instead of being returned.
 	handled  bool
 	fallback []statement
@@ -67,6 +76,8 @@ type statement struct {
 type program struct {
 	ops        []statement
 	deprecated bool
+	// trees adds children and groups. With spareSlot, short waits stay in the worker.
+	trees, spareSlot bool
 	// signals has an upper bound on the waits for each signal. One of each arrives every signalGap.
 	signals   map[string]int
 	signalGap time.Duration
@@ -79,8 +90,9 @@ func (p *program) String() string {
 	var list func(indent, label string, ops []statement)
 	list = func(indent, label string, ops []statement) {
 		for _, op := range ops {
-			fmt.Fprintf(&text, "%s%s%s %s %q %s count=%d attempts=%d early=%t took=%v backoff=%v handled=%t\n",
-				indent, label, op.kind, op.name, op.shared, op.mode, op.count, op.attempts, op.early, op.took, op.backoff, op.handled)
+			fmt.Fprintf(&text, "%s%s%s %s %q %s count=%d attempts=%d early=%t took=%v backoff=%v handled=%t detached=%t\n",
+				indent, label, op.kind, op.name, op.shared, op.mode, op.count, op.attempts, op.early, op.took, op.backoff, op.handled, op.detached)
+			list(indent+"    ", "member: ", op.members)
 			list(indent+"    ", "", op.body)
 			for i, branch := range op.branches {
 				list(indent+"    ", fmt.Sprintf("go %d: ", i), branch)
@@ -89,7 +101,7 @@ func (p *program) String() string {
 		}
 	}
 	list("", "", p.ops)
-	return fmt.Sprintf("%ssignals=%v gap=%v garbled=%t", &text, p.signals, p.signalGap, p.garbled)
+	return fmt.Sprintf("%ssignals=%v gap=%v garbled=%t spareSlot=%t", &text, p.signals, p.signalGap, p.garbled, p.spareSlot)
 }
 
 type generator struct {
@@ -114,8 +126,10 @@ type site struct {
 
 func oneOf[T any](g *generator, choices ...T) T { return choices[g.IntN(len(choices))] }
 
-func generateProgram(seed uint64, deprecated bool) *program {
-	g := &generator{Rand: rand.New(rand.NewPCG(seed, 0)), program: &program{deprecated: deprecated, signals: map[string]int{}}}
+// generateProgram fills in a program of which only deprecated and trees are set.
+func generateProgram(seed uint64, p program) *program {
+	p.signals, p.spareSlot = map[string]int{}, p.trees && seed%2 == 0
+	g := &generator{Rand: rand.New(rand.NewPCG(seed, 0)), program: &p}
 	g.budget, g.garbled = 6+g.IntN(12), g.IntN(3) == 0
 	g.signalGap = oneOf(g, 0, 300*time.Millisecond, 2*time.Second)
 	for top := (site{repeats: 1, names: new(int)}); g.budget > 0; {
@@ -150,6 +164,9 @@ func (g *generator) fill(op *statement, at site) {
 	if g.budget <= 0 && (op.kind == opLoop || op.kind == opParallel) {
 		op.kind = opStep
 	}
+	if g.trees && g.IntN(5) < 2 {
+		op.kind = oneOf(g, opSpawn, opGroup, opGroup)
+	}
 	op.took = oneOf(g, 0, 0, 5*time.Millisecond, 30*time.Millisecond, 700*time.Millisecond)
 	inner, mayFail := at, false
 	switch op.kind {
@@ -162,6 +179,11 @@ func (g *generator) fill(op *statement, at site) {
 	case opQuestion:
 		op.mode = oneOf(g, modeAnswered, modeGarbled, modeExpires)
 		mayFail = op.mode == modeExpires
+	case opSpawn:
+		*op = g.child(op.name)
+		op.early, mayFail = g.IntN(4) == 0, op.mode == modeFails
+	case opGroup:
+		mayFail = g.fillGroup(op, at)
 	case opLoop:
 		op.mode, op.count = oneOf(g, modeScoped, modeSuffixed), 2+g.IntN(2)
 		if inner.repeats *= op.count; op.mode == modeScoped {
@@ -233,17 +255,22 @@ func (p position) iteration(op *statement, i int) (position, string) {
 func (p position) endPoint() string { return p.scope + "end" }
 
 // modelError is the interpreter's step error.
-type modelError struct{ step, code, message string }
+type modelError struct {
+	step, code, message string
+	// joined has the errors that a group returned after this one.
+	joined string
+}
 
-func (e *modelError) String() string {
+func (e *modelError) String() string { return e.first() + e.joined }
+
+func (e *modelError) first() string {
 	return fmt.Sprintf("step %q failed: %s: %s", e.step, e.code, e.message)
 }
 
 // interpreter runs a program in order, without a journal.
 type interpreter struct {
 	deprecated bool
-	// versions has the numbers that a job got. They depend on where it was interrupted.
-	versions map[string]int
+	*choices
 
 	result string
 	// points has the places at which a job can be suspended.
@@ -251,10 +278,19 @@ type interpreter struct {
 	// verdicts counts how often each step's function decides to succeed or fail.
 	verdicts map[string]int
 	taken    map[string]int
+	// children has the children by path.
+	children map[string]*statement
 }
 
-func interpret(p *program, versions map[string]int) *interpreter {
-	m := &interpreter{deprecated: p.deprecated, versions: versions, verdicts: map[string]int{}, taken: map[string]int{}}
+// choices is what a job got where timing decides.
+type choices struct {
+	versions, winners map[string]int
+	// failures has the errors with which each All ended.
+	failures map[string][]string
+}
+
+func interpret(p *program, c *choices) *interpreter {
+	m := &interpreter{deprecated: p.deprecated, choices: c, verdicts: map[string]int{}, taken: map[string]int{}, children: map[string]*statement{}}
 	var err *modelError
 	if m.result, err = m.function(position{}, p.ops); err != nil {
 		m.result = fmt.Sprintf("job failed: %s: %s", err.code, err)
@@ -275,7 +311,7 @@ func (m *interpreter) block(at position, ops []statement) (trace string, _ *mode
 		m.points = append(m.points, at.pathOf(&op))
 		value, err := m.statement(at, &op)
 		if err != nil && op.handled {
-			trace += "{" + err.String() + "}"
+			trace += "{" + err.first() + "}"
 			value, err = m.block(at, op.fallback)
 		}
 		if err != nil {
@@ -294,6 +330,10 @@ func (m *interpreter) statement(at position, op *statement) (trace string, err *
 			return m.deprecatedStep(path, op), nil
 		}
 		return m.step(path, op)
+	case opGroup:
+		return m.group(at, op)
+	case opSpawn:
+		m.children[path] = op
 	case opVersion:
 		if m.versions[path] == 0 {
 			return "old", nil
@@ -313,13 +353,24 @@ func (m *interpreter) statement(at position, op *statement) (trace string, err *
 		}
 		return trace, err
 	}
-	switch trace, err = m.block(at, op.body); {
-	case err != nil:
+	if trace, err = m.block(at, op.body); err != nil || op.kind == opSpawn && op.early {
+		return trace, err
+	}
+	value, err := m.await(path, op)
+	return trace + value, err
+}
+
+func (m *interpreter) await(path string, op *statement) (trace string, err *modelError) {
+	switch {
+	case op.kind == opSpawn && op.mode == modeFails:
+		err = &modelError{step: path, code: "declined", message: path}
+	case op.kind == opSpawn:
+		trace = "result of " + path
 	case op.kind == opSignal:
 		m.taken[op.shared]++
 		trace += fmt.Sprint(op.shared, "#", m.taken[op.shared])
 	case op.kind == opQuestion && op.mode == modeExpires:
-		err = &modelError{path, "no_answer", "question expired without an answer"}
+		err = &modelError{step: path, code: "no_answer", message: "question expired without an answer"}
 	case op.kind == opQuestion:
 		trace += "answer to " + path
 	}
@@ -333,15 +384,15 @@ func (m *interpreter) step(path string, op *statement) (trace string, err *model
 			if op.early {
 				m.verdicts[path] = op.count
 			}
-			return "", &modelError{path, err.code, err.String()}
+			return "", &modelError{step: path, code: err.code, message: err.String()}
 		}
 	}
 	if exhausted {
 		m.verdicts[path] = op.attempts
-		return "", &modelError{path, "busy", fmt.Sprint("try ", op.attempts)}
+		return "", &modelError{step: path, code: "busy", message: fmt.Sprint("try ", op.attempts)}
 	}
 	if m.verdicts[path] = op.count + 1; op.mode == modeFails {
-		return "", &modelError{path, "declined", path}
+		return "", &modelError{step: path, code: "declined", message: path}
 	}
 	return path + "=" + trace, nil
 }

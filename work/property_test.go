@@ -32,16 +32,23 @@ var (
 
 // A handler that uses Do, named waits and Version returns what a plain interpreter computes, wherever
 // the job is suspended or its worker dies.
-func TestPropertyNamedCalls(t *testing.T) { checkPrograms(t, false) }
+func TestPropertyNamedCalls(t *testing.T) { checkPrograms(t, program{}) }
 
 // The same holds for a sequential handler that uses Step, Sleep and WaitFor.
-func TestPropertyDeprecatedCalls(t *testing.T) { checkPrograms(t, true) }
+func TestPropertyDeprecatedCalls(t *testing.T) { checkPrograms(t, program{deprecated: true}) }
 
-func checkPrograms(t *testing.T, deprecated bool) {
+// It also holds with children and groups. Each child starts once, and a job that is canceled at any
+// write cleans up and leaves nothing running.
+func TestPropertyTrees(t *testing.T) {
+	slowtest.Mark(t)
+	checkPrograms(t, program{trees: true})
+}
+
+func checkPrograms(t *testing.T, flavor program) {
 	first := cmp.Or(*programSeed, 1+rand.Uint64N(1<<40))
 	for i := range *programCount {
 		t.Run(fmt.Sprint("seed=", first+i), func(t *testing.T) {
-			p := generateProgram(first+i, deprecated)
+			p := generateProgram(first+i, flavor)
 			defer func() {
 				if t.Failed() {
 					t.Logf("repeat with -program-seed=%d -programs=1:\n%v", first+i, p)
@@ -49,13 +56,17 @@ func checkPrograms(t *testing.T, deprecated bool) {
 			}()
 			straight := runProgram(t, p, fault{})
 			runProgram(t, p, fault{timerAt: everyPoint})
-			for _, point := range interpret(p, straight.versions).points {
+			for _, point := range interpret(p, &straight.choices).points {
 				runProgram(t, p, fault{timerAt: point})
 				runProgram(t, p, fault{snoozeAt: point})
 			}
 			for write := 1; write <= straight.writes; write++ {
 				runProgram(t, p, fault{dieBefore: write})
 				runProgram(t, p, fault{dieAfter: write})
+				if p.trees {
+					runProgram(t, p, fault{cancelAfter: write})
+					runProgram(t, p, fault{cancelAfter: write, dieAfter: write + 1 + write%9})
+				}
 			}
 		})
 	}
@@ -65,8 +76,8 @@ func checkPrograms(t *testing.T, deprecated bool) {
 type fault struct {
 	// timerAt is a point with an extra timer, and snoozeAt one that returns Snooze the first time.
 	timerAt, snoozeAt string
-	// dieBefore and dieAfter number the worker's writes from 1.
-	dieBefore, dieAfter int
+	// dieBefore, dieAfter and cancelAfter number the worker's writes from 1.
+	dieBefore, dieAfter, cancelAfter int
 }
 
 const (
@@ -94,7 +105,8 @@ type experiment struct {
 	// recorded has the calls with a stored outcome, and retries counts each step's stored failures.
 	recorded          map[string]bool
 	retries, verdicts map[string]int
-	versions          map[string]int
+	choices
+	family
 	// firstSeen has the facts that must never change.
 	firstSeen map[string]string
 }
@@ -103,7 +115,8 @@ type experiment struct {
 func runProgram(t *testing.T, p *program, f fault) *experiment {
 	e := &experiment{
 		program: p, fault: f, recorded: map[string]bool{}, retries: map[string]int{}, verdicts: map[string]int{},
-		versions: map[string]int{}, firstSeen: map[string]string{},
+		choices: choices{map[string]int{}, map[string]int{}, map[string][]string{}}, firstSeen: map[string]string{},
+		family: family{starts: map[string]int{}},
 	}
 	var result string
 	var job work.Job
@@ -116,11 +129,15 @@ func runProgram(t *testing.T, p *program, f fault) *experiment {
 			synctest.Wait()
 		}()
 		e.registry = memory.New()
-		_, err := work.Submit(e.ctx, e.registry, programJob, nil, work.ID(programJob), work.Attempts(3), work.Backoff(time.Millisecond, time.Millisecond))
+		_, err := work.Submit(e.ctx, e.registry, programJob, nil, work.ID(programJob), work.Attempts(3), work.Backoff(time.Millisecond, time.Millisecond),
+			work.CleanupTimeout(time.Duration(min(1, f.cancelAfter))*10*time.Minute))
 		check(t, err)
 		e.goroutines.Go(e.sendSignals)
 		synctest.Wait()
 		e.goroutines.Go(e.runWorkers)
+		if p.trees {
+			e.goroutines.Go(e.runChildren)
+		}
 		result, err = work.Await[string](e.ctx, e.registry, programJob)
 		if failed, ok := errors.AsType[*work.Failure](err); ok {
 			result = fmt.Sprintf("job failed: %s: %s", failed.Code, failed.Message)
@@ -128,9 +145,15 @@ func runProgram(t *testing.T, p *program, f fault) *experiment {
 			result = "job did not finish: " + err.Error()
 		}
 		job, err = work.Status(t.Context(), e.registry, programJob)
-		check(t, err)
+		if check(t, err); p.trees {
+			e.collectChildren(t)
+		}
 	})
-	e.compare(result, job.Runs)
+	if e.checkChildren(job); job.State == registry.StateCancelled {
+		e.checkCleanup()
+	} else {
+		e.compare(result, job.Runs)
+	}
 	if len(e.problems) > 0 {
 		t.Fatalf("with %+v:\n%s\nhistory:\n%s", f, strings.Join(e.problems, "\n"), &e.history)
 	}
@@ -138,7 +161,8 @@ func runProgram(t *testing.T, p *program, f fault) *experiment {
 }
 
 func (e *experiment) compare(result string, runs registry.ProcessRuns) {
-	want := interpret(e.program, e.versions)
+	want := interpret(e.program, &e.choices)
+	e.compareChildren(want.children)
 	if result != want.result {
 		e.problemf("wrong result:\n got %s\nwant %s", result, want.result)
 	}
@@ -215,12 +239,18 @@ func (e *experiment) runWorkers() {
 		m.ctx, m.kill = context.WithCancel(e.ctx)
 		view := *e.registry
 		view.Registry = decide.Through(view.Registry, func(log decide.Log) decide.Log { m.Log = log; return m })
-		w := work.NewWorker(&view, work.WithConcurrency(1), work.WithLeaseTTL(3*time.Second), work.WithSweepInterval(time.Hour),
+		slots := 1
+		if e.spareSlot {
+			slots++
+		}
+		w := work.NewWorker(&view, work.WithConcurrency(slots), work.WithLeaseTTL(3*time.Second), work.WithSweepInterval(time.Hour),
 			work.WithLogger(slog.New(slog.NewTextHandler(m, nil))))
 		work.Handle(w, programJob, func(ctx context.Context, run *work.Run, _ any) (string, error) {
 			e.goroutines.Add(1)
 			defer e.goroutines.Done()
-			return execution{m, run}.function(ctx, position{}, e.ops)
+			x := execution{m, run}
+			trace, err := x.function(ctx, position{}, e.ops)
+			return trace, cmp.Or(x.cleanUp(ctx, trace, err), err)
 		})
 		e.goroutines.Go(func() {
 			if err := w.Run(m.ctx); m.ctx.Err() == nil {
@@ -301,7 +331,9 @@ func (m *mortal) Propose(ctx context.Context, decision decide.Decision) (fsm.Res
 
 // observe takes note of a stored write.
 func (e *experiment) observe(write fsm.Command) {
-	e.writes++
+	if e.writes++; e.writes == e.cancelAfter {
+		e.goroutines.Go(e.cancel)
+	}
 	fmt.Fprintf(&e.history, "%s write %d: ", time.Now().Format("04:05.000"), e.writes)
 	event, ok := write.Body.(*fsm.AppendEvent)
 	if !ok || event.Replay == nil {
@@ -388,6 +420,8 @@ func (x execution) statement(ctx context.Context, at position, op *statement) (t
 			work.StepAttempts(uint64(op.attempts)), work.StepBackoff(op.backoff, op.backoff))
 	case op.kind == opParallel:
 		return x.parallel(ctx, at, op)
+	case op.kind == opGroup:
+		return x.group(ctx, at, op)
 	case op.kind == opDelay:
 		sleepUnlessDone(x.ctx, op.took)
 		return "", nil
@@ -397,9 +431,9 @@ func (x execution) statement(ctx context.Context, at position, op *statement) (t
 		}
 		return x.block(ctx, at, op.body)
 	}
-	await := x.startWait(ctx, name, path, op)
-	if trace, err = x.block(ctx, at, op.body); err != nil {
-		return "", err
+	_, await := x.startWait(ctx, name, path, op)
+	if trace, err = x.block(ctx, at, op.body); err != nil || op.kind == opSpawn && op.early {
+		return trace, err
 	}
 	value, err := await(ctx)
 	return trace + value, err
@@ -450,21 +484,27 @@ func (x execution) version(ctx context.Context, name, path string) (int, error) 
 	})
 }
 
-func (x execution) startWait(ctx context.Context, name, path string, op *statement) (await func(context.Context) (string, error)) {
+func (x execution) startWait(ctx context.Context, name, path string, op *statement) (_ work.Awaitable, await func(context.Context) (string, error)) {
+	var future *work.Future[string]
 	switch op.kind {
+	case opSpawn:
+		future = x.spawn(ctx, name, path, op)
 	case opSignal:
-		return work.OnSignal[string](work.Scope(ctx, name), x.run, op.shared).Await
+		future = work.OnSignal[string](work.Scope(ctx, name), x.run, op.shared)
 	case opQuestion:
 		within := time.Hour
 		if op.mode == modeExpires {
 			within = time.Second
 		}
-		return work.Question[string](ctx, x.run, name, within, func(ctx context.Context, number uint64) error {
+		future = work.Question[string](ctx, x.run, name, within, func(ctx context.Context, number uint64) error {
 			return x.sendQuestion(ctx, path, op, number)
-		}).Await
+		})
+	}
+	if future != nil {
+		return future, future.Await
 	}
 	timer := work.Timer(ctx, x.run, name, 2*op.took)
-	return func(ctx context.Context) (string, error) {
+	return timer, func(ctx context.Context) (string, error) {
 		due, err := timer.Await(ctx)
 		if err != nil {
 			return "", err
@@ -489,7 +529,7 @@ func (x execution) sendQuestion(ctx context.Context, path string, op *statement,
 		}
 		e.constant(fact, number)
 		e.beginStep(ctx, step)
-		if op.mode != modeExpires {
+		if op.mode != modeExpires && op.mode != modeNever {
 			e.goroutines.Go(func() {
 				sleepUnlessDone(e.ctx, op.took)
 				// This fails if the question is sent twice, or if the job finishes without awaiting it.
@@ -518,7 +558,9 @@ func (x execution) step(ctx context.Context, path string, op *statement) (trace 
 		return "", err
 	}
 	if !sleepUnlessDone(ctx, op.took) {
-		_ = x.ifAlive(func() { x.e.problemf("step %s was canceled in flight: %v", path, context.Cause(ctx)) })
+		if cause := context.Cause(ctx); cause != work.ErrCancelRequested {
+			_ = x.ifAlive(func() { x.e.problemf("step %s was canceled in flight: %v", path, cause) })
+		}
 		return "", ctx.Err()
 	}
 	var verdict error
