@@ -6,6 +6,7 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
@@ -142,12 +143,22 @@ func (c *call) childOutcome(start *journal.Entry) *journal.Entry {
 		return nil
 	case output.Kind != registry.OutputSuccess:
 		return &journal.Entry{Kind: journal.KindFailure, Path: start.Path, Child: start.Child, EndedMs: child.endedAtMs, Error: &journal.Error{
-			Code: cmp.Or(output.Code, output.Kind.State().String()), Message: rules.CutText(output.Message, maxChildMessageBytes),
+			Code: cmp.Or(output.Code, output.Kind.State().String()), Message: childMessage(output.Message),
 		}}
 	case start.Detached: // it can be deleted before its parent
 		return &journal.Entry{Kind: journal.KindJoined, Path: start.Path, Value: output.Value}
 	}
 	return &journal.Entry{Kind: journal.KindJoined, Path: start.Path}
+}
+
+// childMessage shortens a long message in the middle. Each level of a tree adds a prefix, so the
+// original cause is at the end.
+func childMessage(text string) string {
+	const gap, keep = " … ", maxChildMessageBytes/2 - 4
+	if len(text) <= maxChildMessageBytes {
+		return text
+	}
+	return rules.CutText(text, keep) + gap + strings.ToValidUTF8(text[len(text)-keep:], "")
 }
 
 // childResult returns the result of a child that has succeeded.

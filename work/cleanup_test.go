@@ -154,3 +154,21 @@ func TestACleanupCanWaitForTheCanceledChildren(t *testing.T) {
 		s.did("child interrupted/cancelled")
 	}, work.CleanupTimeout(time.Minute))
 }
+
+func TestAJobDoesNotCompleteAfterAStepHasIgnoredTheCancellation(t *testing.T) {
+	playTree(t, func(ctx context.Context, s script) (any, error) {
+		_, err := work.Do(context.WithoutCancel(ctx), s.run, "outer", func(inner context.Context) (any, error) {
+			inner, cancel := context.WithCancel(inner)
+			if ctx.Err() != nil {
+				cancel()
+			}
+			defer cancel()
+			return codeOf(s.listen(inner, "approve")), nil
+		})
+		return nil, errors.Join(err, s.nap(context.WithoutCancel(ctx)))
+	}, func(s *treeScenario) {
+		s.suspends()
+		s.cancel()
+		s.isCanceled()
+	}, work.CleanupTimeout(time.Hour))
+}

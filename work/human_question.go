@@ -85,6 +85,7 @@ func Question[T any](ctx context.Context, run *Run, name string, within time.Dur
 		if err := run.mayPark(); err != nil {
 			return c.end(err)
 		}
+		c.replay.Settle(f.path) // a group that ends without the answer does not replay the later rounds
 		_, err = open(ctx, c, round{})
 		return err
 	})

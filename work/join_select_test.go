@@ -149,8 +149,12 @@ func TestAnAnswerThatDoesNotDecodeWinsNoSelect(t *testing.T) {
 			return nil, err
 		}
 		first, err := work.Select(ctx, question, deadline)
-		return first == deadline, err
-	}, func(s *treeScenario) { s.completes("true") })
+		_, waited := work.Timer(ctx, s.run, "replay", time.Minute).Await(ctx)
+		return first == deadline, errors.Join(err, waited)
+	}, func(s *treeScenario) {
+		s.completes("true")
+		s.logs("did not ask for recorded steps", 0)
+	})
 }
 
 func TestTheLosersOfASelectRemainPending(t *testing.T) {

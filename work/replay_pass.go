@@ -62,6 +62,8 @@ func (p *pass) begin(run *Run) context.Context {
 	run.journal.mu.Lock()
 	defer run.journal.mu.Unlock()
 	p.run, p.cancel, p.root, run.journal.pass = run, cancel, stepRun{pass: p, ctx: ctx}, p
+	// A replay skips the interruptions inside recorded steps, so a cleanup cannot complete the job.
+	p.canceled = run.process.Runs.Cancellation != nil
 	return context.WithValue(ctx, scopeKey{}, scope{step: &p.root})
 }
 
