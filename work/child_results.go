@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"slices"
+	"strings"
 
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
@@ -19,6 +21,8 @@ import (
 type finishedChild struct {
 	output    registry.ProcessAwaitOutput
 	endedAtMs uint64
+	// byParent means that it was canceled because its parent was.
+	byParent bool
 }
 
 // childCache is guarded by the journal's lock.
@@ -62,6 +66,12 @@ func (r *Run) readChildren(ctx context.Context, ids []string) (err error) {
 			return err
 		})
 	})
+	// The cancel request may not have reached this worker yet. The handler must learn of it first, or
+	// it would take the end of its children for their failure, and skip its cleanup.
+	stopped := func(child *finishedChild) bool { return child != nil && child.byParent }
+	if err == nil && slices.ContainsFunc(slices.Collect(maps.Values(found)), stopped) && !r.stopRequested() {
+		err = r.readJournal(ctx, r.journal.reads+1)
+	}
 	if err != nil {
 		return err
 	}
@@ -86,7 +96,8 @@ func (r *Run) fetchChildren(ctx context.Context, ids []string, list bool) (map[s
 	found := make(map[string]*finishedChild)
 	add := func(record *registry.ProcessRecord) {
 		if found[record.ID] = nil; record.Status.AwaitOutput != nil {
-			found[record.ID] = &finishedChild{*record.Status.AwaitOutput, record.EndedAtMs}
+			request := record.Runs.Cancellation
+			found[record.ID] = &finishedChild{*record.Status.AwaitOutput, record.EndedAtMs, request != nil && request.ByParent}
 		}
 	}
 	if list {
@@ -132,12 +143,22 @@ func (c *call) childOutcome(start *journal.Entry) *journal.Entry {
 		return nil
 	case output.Kind != registry.OutputSuccess:
 		return &journal.Entry{Kind: journal.KindFailure, Path: start.Path, Child: start.Child, EndedMs: child.endedAtMs, Error: &journal.Error{
-			Code: cmp.Or(output.Code, output.Kind.State().String()), Message: rules.CutText(output.Message, maxChildMessageBytes),
+			Code: cmp.Or(output.Code, output.Kind.State().String()), Message: childMessage(output.Message),
 		}}
 	case start.Detached: // it can be deleted before its parent
 		return &journal.Entry{Kind: journal.KindJoined, Path: start.Path, Value: output.Value}
 	}
 	return &journal.Entry{Kind: journal.KindJoined, Path: start.Path}
+}
+
+// childMessage shortens a long message in the middle. Each level of a tree adds a prefix, so the
+// original cause is at the end.
+func childMessage(text string) string {
+	const gap, keep = " … ", maxChildMessageBytes/2 - 4
+	if len(text) <= maxChildMessageBytes {
+		return text
+	}
+	return rules.CutText(text, keep) + gap + strings.ToValidUTF8(text[len(text)-keep:], "")
 }
 
 // childResult returns the result of a child that has succeeded.

@@ -85,6 +85,7 @@ func Question[T any](ctx context.Context, run *Run, name string, within time.Dur
 		if err := run.mayPark(); err != nil {
 			return c.end(err)
 		}
+		c.replay.Settle(f.path) // a group that ends without the answer does not replay the later rounds
 		_, err = open(ctx, c, round{})
 		return err
 	})
@@ -177,6 +178,9 @@ func awaitAnswer[T any](ctx context.Context, c *call, name string, r round, open
 		}
 		if err != nil {
 			return r, none, err
+		}
+		if c.probing {
+			return r, none, errPending
 		}
 	}
 }

@@ -27,6 +27,9 @@ type pass struct {
 	changed chan struct{}
 	// running has the step functions that have not returned.
 	running map[*stepRun]bool
+	// resolving has the futures whose outcome a call is waiting for or recording. It goes by path,
+	// because two goroutines can each create the same group.
+	resolving map[journal.Path]bool
 	suspension
 	spawning
 
@@ -59,6 +62,8 @@ func (p *pass) begin(run *Run) context.Context {
 	run.journal.mu.Lock()
 	defer run.journal.mu.Unlock()
 	p.run, p.cancel, p.root, run.journal.pass = run, cancel, stepRun{pass: p, ctx: ctx}, p
+	// A replay skips the interruptions inside recorded steps, so a cleanup cannot complete the job.
+	p.canceled = run.process.Runs.Cancellation != nil
 	return context.WithValue(ctx, scopeKey{}, scope{step: &p.root})
 }
 
@@ -202,6 +207,7 @@ func (p *pass) unusedSteps() (names []string) {
 func (p *pass) startReplay() {
 	j := &p.run.journal
 	p.replay, p.running = journal.NewReplay(j.entries, j.inherited, !p.noStandIns), make(map[*stepRun]bool)
+	p.resolving = make(map[journal.Path]bool)
 }
 
 func firstNames(names []string) []string {
