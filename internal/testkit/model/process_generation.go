@@ -17,11 +17,12 @@ func (op ContinueProcess) step(s *State) Answer {
 	return s.withProcess(op.ProcessID, func(old *Process) Answer {
 		switch disposition := old.Registration.Disposition; {
 		case old.State == registry.StateRunning, old.State == registry.StateCompleted,
-			disposition == registry.ExternallyOwned, disposition == registry.OwnerBound && !op.How.IncludeOnce,
-			old.IsAttached() && s.Parent(old) == nil:
+			disposition == registry.ExternallyOwned, disposition == registry.OwnerBound && !op.How.IncludeOnce:
 			return refuse(registry.CodeInvalidArgument, op.ProcessID)
 		case s.IsBusy(old):
 			return refuse(registry.CodeBusy, op.ProcessID)
+		case old.IsAttached() && s.Parent(old) == nil:
+			return refuse(registry.CodeInvalidArgument, op.ProcessID)
 		}
 		p := &Process{
 			Registration: old.Registration, Hash: old.Hash, State: registry.StateRunning, CreatedAtMs: s.ClockMs, BeganMs: s.LeaseTimeMs,
