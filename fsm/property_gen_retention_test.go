@@ -1,9 +1,8 @@
 package fsm_test
 
 import (
-	"cmp"
 	"context"
-	"slices"
+	"maps"
 
 	"pgregory.net/rapid"
 
@@ -77,16 +76,14 @@ func (h *harness) checkRetention(t *rapid.T) {
 			}
 		}
 	})
-	// A pass goes from the oldest to the newest, and takes what it has found for deleted.
-	rest, ended := h.model.Fork(), h.ended()
-	slices.SortFunc(ended, func(a, b string) int {
-		return cmp.Or(cmp.Compare(rest.Processes[a].UpdatedAtMs, rest.Processes[b].UpdatedAtMs), cmp.Compare(a, b))
-	})
-	for _, id := range ended {
-		if outlived := rest.Outlived(rest.Processes[id]); outlived != found[id] {
+	// A pass also finds the processes that only the ones it has found retain.
+	rest := h.model.Fork()
+	for range h.ids {
+		maps.DeleteFunc(rest.Processes, func(_ string, p *model.Process) bool { return rest.Outlived(p) })
+	}
+	for _, id := range h.ended() {
+		if outlived := rest.Processes[id] == nil; outlived != found[id] {
 			t.Fatalf("%s can be deleted: %v, the model says %v", id, found[id], outlived)
-		} else if outlived {
-			delete(rest.Processes, id)
 		}
 		delete(found, id)
 	}

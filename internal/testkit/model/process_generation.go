@@ -17,11 +17,11 @@ func (op ContinueProcess) step(s *State) Answer {
 	return s.withProcess(op.ProcessID, func(old *Process) Answer {
 		switch disposition := old.Registration.Disposition; {
 		case old.State == registry.StateRunning, old.State == registry.StateCompleted,
-			disposition == registry.ExternallyOwned, disposition == registry.OwnerBound && !op.How.IncludeOnce:
+			disposition == registry.ExternallyOwned, disposition == registry.OwnerBound && !op.How.IncludeOnce && !old.neverStarted():
 			return refuse(registry.CodeInvalidArgument, op.ProcessID)
 		case s.IsBusy(old):
 			return refuse(registry.CodeBusy, op.ProcessID)
-		case old.IsAttached() && s.Parent(old) == nil:
+		case s.wouldBeStopped(old):
 			return refuse(registry.CodeInvalidArgument, op.ProcessID)
 		}
 		p := &Process{
@@ -47,6 +47,16 @@ func (op ContinueProcess) step(s *State) Answer {
 		s.Processes[op.ProcessID] = p
 		return p.recordAnswer()
 	})
+}
+
+// neverStarted reports whether a child was canceled for its parent before its first start.
+func (p *Process) neverStarted() bool {
+	return p.Runs.Cancellation != nil && p.Runs.Cancellation.ByParent && p.FirstStarted == nil && p.Earlier == nil
+}
+
+// wouldBeStopped reports whether its parent would stop the next generation of a process.
+func (s *State) wouldBeStopped(p *Process) bool {
+	return s.isStopped(&Process{Registration: p.Registration, State: registry.StateRunning, Life: s.Revision + 1})
 }
 
 func keptEvents(old *Process) (kept []Event) {
