@@ -19,7 +19,7 @@ func ofTrees() []Mutant {
 		return Mutant{Name: name, Breaks: breaks, Edits: []variant.Edit{{File: file, Old: old, New: new}}, Run: Run{"jobs", "none", 6 * time.Second, broken}}
 	}
 	restored := mutant("tree_snapshot", "a restored node does not know what is left to do in its trees",
-		"fsm/snapshot_restore.go", `l.state.restoreTrees()`, ``, check.TreesSettle, check.TreesGoWhole)
+		"fsm/snapshot_restore.go", `l.state.restoreTrees()`, ``, check.TreesSettle, check.TreesGoWhole, check.ReplicasAgree)
 	restored.Run.Nemeses, restored.Run.Each = "snapshot,restart", 10*time.Second
 	return []Mutant{
 		mutant("claim_stopped", "a claim ignores a stopped parent",

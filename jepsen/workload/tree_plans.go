@@ -37,7 +37,11 @@ func (ws *Workers) makeTreePlan(root string, f fate) history.TreePlan {
 		plan.Children = append(plan.Children, history.TreePlan{TreePlace: history.TreePlace{Name: "call"}, Does: history.CallProvider})
 	case canceled, forced, timedOut:
 		plan.Does, plan.CleansUp = history.ReplaceFailed, f != timedOut && ws.draw(4) > 0
-		plan.Children = append(plan.Children, history.TreePlan{TreePlace: history.TreePlace{Name: "endless"}, Does: history.Endless})
+		child := history.TreePlan{TreePlace: history.TreePlace{Name: "endless"}, Does: history.Endless}
+		if f == forced { // a suspended job whose cleanup the force must skip
+			child = history.TreePlan{TreePlace: history.TreePlace{Name: "waits", CleansUp: true}, Does: history.AwaitAll, Children: []history.TreePlan{child}}
+		}
+		plan.Children = append(plan.Children, child)
 	case crowded:
 		plan = history.TreePlan{Does: history.AwaitAll, Crowd: crowdSize}
 		for _, name := range []string{"grandchild", "child"} {

@@ -162,7 +162,7 @@ func (t *tree) disturb(ctx context.Context, root *registry.ProcessRecord) error 
 		return nil
 	}
 	again, request := t.CanceledLife == root.Life, registry.CancelRequest(t.Root, nil)
-	if t.fate == forced && (again || t.draw(2) == 0) {
+	if t.fate == forced && (again || t.draw(4) > 0) {
 		request = registry.ForcedCancelRequest(t.Root, nil)
 	} else if again {
 		return nil
