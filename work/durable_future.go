@@ -146,6 +146,9 @@ func (f *future) conclude(ctx context.Context, c *call) (outcome *journal.Entry,
 			outcome, err = f.resolve(ctx, c)
 			err = f.adopt(c, err)
 		}
+		if _, interrupted := err.(*StepError); interrupted && ctx.Err() != nil {
+			err = errCut // a replay may not reach the inner step, so the wait needs an outcome of its own
+		}
 		// A group on another goroutine may have recorded a child meanwhile.
 		if recorded := f.recorded(c); err == nil && recorded != nil {
 			return recorded, nil
