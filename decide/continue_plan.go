@@ -293,6 +293,10 @@ func unsafeText(u *journal.Unsafe) string {
 		return fmt.Sprintf("spawned %q to clean up after it was canceled. If that undid earlier steps or children, use --from with the first of those. "+
 			"Otherwise use %s to discard the cleanup", u.Failure, from)
 	}
+	if u.Canceled {
+		return fmt.Sprintf("kept running after its cancellation interrupted %q, presumably to clean up. If it undid earlier steps or children, use --from with the first of those. "+
+			"Otherwise use %s to resume at the interruption and discard what followed: %q", u.Failure, from, u.Later)
+	}
 	if u.LaterDeleted {
 		return fmt.Sprintf("read the failure of a child and then the result of `%s`, which was deleted and may have replaced that child. "+
 			"If it did not, use --from %s to continue the failed child as well", u.Later[0], journal.FromEnd)

@@ -239,6 +239,21 @@ func TestContinueAfterACleanupNeedsFrom(t *testing.T) {
 	}, work.CleanupTimeout(time.Minute))
 }
 
+func TestChildrenOfAWaitThatStaysInterruptedAreNotContinued(t *testing.T) {
+	runShop(t, func(ctx context.Context, s *shop, run *work.Run) error {
+		_, err := work.All(ctx, s.spawn(ctx, run, "slow"))
+		if _, canceled := run.CancelRequested(); canceled {
+			_, _ = work.Do(context.WithoutCancel(ctx), run, "notify", func(context.Context) (bool, error) { return true, nil })
+		}
+		return err
+	}, func(s *shop) {
+		s.cancelOrder()
+		s.suffersOutage(registry.StateCancelled)
+		s.rejects("order", registry.Continuation{}, "presumably to clean up")
+		s.continues("order", registry.Continuation{From: "work.end"}, 0)
+	}, work.CleanupTimeout(time.Minute))
+}
+
 func TestContinueWaitsForTheCleanupOfAChild(t *testing.T) {
 	runShop(t, func(ctx context.Context, s *shop, run *work.Run) error {
 		_, err := s.spawnKind(ctx, run, "branch", "branch", work.CleanupTimeout(time.Minute)).Await(ctx)

@@ -77,7 +77,12 @@ type SpawnedChild struct {
 func (p *Plan) sortSpawned() {
 	outcomes := p.allOutcomes()
 	var lastStep registry.ProcessEvent
+	// A replay does not wait for the members of a group whose interruption is kept.
+	var lastAbandoned uint64
 	for _, event := range p.events {
+		if !event.discarded && event.Entry.Kind == KindInterrupted && event.Entry.Path.isGroup() {
+			lastAbandoned = event.Sequence
+		}
 		if kind := event.Entry.Kind; !event.discarded && (kind == KindResult || kind == KindCounted || kind == KindSelected) {
 			lastStep = *event.ProcessEvent
 		}
@@ -103,7 +108,7 @@ func (p *Plan) sortSpawned() {
 			if ms := outcome.Entry.EndedMs; p.FailedSinceMs == 0 || ms < p.FailedSinceMs {
 				p.FailedSinceMs = ms
 			}
-		case outcome != nil && !outcome.discarded && outcome.Entry.Failure():
+		case outcome != nil && !outcome.discarded && outcome.Entry.Failure(), outcome == nil && event.Sequence < lastAbandoned:
 			p.Handled = append(p.Handled, start.Child)
 		case outcome == nil || outcome.discarded:
 			child.Unread = !start.Detached

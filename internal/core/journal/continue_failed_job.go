@@ -54,6 +54,8 @@ type Unsafe struct {
 	CauseKnown bool
 	// Later are the first steps that started after it.
 	Later []string
+	// Canceled means that Failure is an interruption of a job that finished as canceled.
+	Canceled bool
 	// LaterDeleted means that Later names a deleted child, which may or may not have started after it.
 	LaterDeleted bool
 	// Cleanup means that Failure names a child which the job spawned to clean up.
@@ -197,6 +199,7 @@ func (p *Plan) discardCauses(output *registry.ProcessAwaitOutput, check bool) {
 				event = &p.events[i-1]
 			}
 			p.Unsafe = &Unsafe{Failure: event.label(), Later: p.startedAfter(event, outcomes)}
+			p.Unsafe.Canceled = e.Kind == KindInterrupted && !e.Deadline && output != nil && output.Kind == registry.OutputCancelled
 		}
 	}
 }
