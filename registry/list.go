@@ -118,7 +118,7 @@ type ProcessListFilter struct {
 	// while it is failing, by the code of its newest failed attempt or failing step.
 	Code string `codec:"14,omitempty"`
 	// Roots omits the processes that another one caused, except detached children and the copies
-	// that `holdfast job retry` makes.
+	// that `holdfast job retry` makes of unsuccessful processes.
 	Roots bool `codec:"15,omitempty,format=3"`
 }
 
