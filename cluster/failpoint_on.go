@@ -75,8 +75,10 @@ func armedFailpoints() []string {
 
 // testConfig applies the settings of multi-process tests. It offsets the wall clock by the duration
 // in HOLDFAST_TEST_WALL_OFFSET, and by the duration in the file named by
-// HOLDFAST_TEST_WALL_OFFSET_FILE, which is reread on every call.
+// HOLDFAST_TEST_WALL_OFFSET_FILE, which is reread on every call. It also shortens the retention
+// interval, and with it a new leader's grace period, so that rules fire between faults.
 func testConfig(c *Config) {
+	c.retention = min(c.retention, 100*time.Millisecond)
 	c.Transport = newLateTransport(c.Transport)
 	if text := os.Getenv("HOLDFAST_TEST_WALL_OFFSET"); text != "" {
 		offset, err := time.ParseDuration(text)

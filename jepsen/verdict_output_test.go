@@ -3,6 +3,7 @@
 package main
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -33,7 +34,7 @@ func TestExitCodeLastLinesAndJUnitAgree(t *testing.T) {
 		code                 int
 		last, junit          string
 	}{
-		{"a miss alone changes nothing", "", "full-log", 0, "0 ops, 0 faults, 0 violations\n", `failures="0" skipped="8"`},
+		{"a miss alone changes nothing", "", "full-log", 0, "0 ops, 0 faults, 0 violations\n", fmt.Sprintf(`failures="0" skipped="%d"`, len(coverage.All())-1)},
 		{"a required miss is no verdict", "", "full-log,leader-fell", 2, "0 ops, 0 faults, 0 violations\n", "required but not covered"},
 		{"a violation wins over a miss", nodeExit, "leader-fell", 1, "0 ops, 0 faults, 1 violations\n", "n1 &lt;ended&gt;"},
 		{"a history that cannot be read fails too", "{\n", "full-log", 2, "", "history.jsonl, line 2"},
@@ -86,8 +87,8 @@ func TestEachSituationIsRequiredByCIAndInTheDocs(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var required []string
-	for _, found := range regexp.MustCompile(`(?m)^\s*inject .*--require (\S+)`).FindAllSubmatch(script, -1) {
+	required := []string{"tree-expired"} // CI's runs are shorter than the shortest retention period
+	for _, found := range regexp.MustCompile(`(?m)^\s*inject (?:.|\\\n)*--require (\S+)`).FindAllSubmatch(script, -1) {
 		required = append(required, strings.Split(string(found[1]), ",")...)
 	}
 	for _, s := range coverage.All() {

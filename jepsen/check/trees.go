@@ -40,6 +40,7 @@ func checkTrees(v *view) (violations []Violation, checked, _ string) {
 	for _, t := range v.Trees {
 		c.checkLateSteps(t)
 		c.checkDeletion(t)
+		c.checkExpiry(t)
 		if !t.Hasty {
 			c.checkSettled(t)
 		}
@@ -185,12 +186,26 @@ func (c *trees) checkLateSteps(t history.Tree) {
 // checkDeletion checks that no job went before its root, and that none stayed after it.
 func (c *trees) checkDeletion(t history.Tree) {
 	if len(t.Left) > 0 {
-		c.violated(TreesGoWhole, 0, "%s was pruned, but %d of its jobs remain, such as %s", t.Root, len(t.Left), t.Left[0])
+		c.violated(TreesGoWhole, 0, "%s was deleted, but %d of its jobs remain, such as %s", t.Root, len(t.Left), t.Left[0])
+	}
+	if t.Missing != "" {
+		c.violated(TreesGoWhole, 0, "%s was gone before its root %s had expired", t.Missing, t.Root)
 	}
 	for _, a := range c.attempts {
 		if _, listed := c.jobs[a.Job]; a.Root == t.Root && !listed && !a.Detached && a.BeganNs < t.ReadNs {
 			c.violated(TreesGoWhole, t.ReadNs, "%s has run, but was gone before its root was pruned: %s", a.Job, jsonText(a.TreePlace))
 		}
+	}
+}
+
+// checkExpiry checks that retention waited for the root's period and for every attached job. The
+// deletion was no later than ExpiredMs, and the period began no earlier than the root's end.
+func (c *trees) checkExpiry(t history.Tree) {
+	if endedMs := c.jobs[t.Root].EndedMs; t.ExpiredMs > 0 && t.ExpiredMs < endedMs+uint64(history.TreeRetention.Milliseconds()) {
+		c.violated(TreesAreRetained, 0, "%s finished at %d ms and is retained for %v, but was gone at %d ms", t.Root, endedMs, history.TreeRetention, t.ExpiredMs)
+	}
+	if t.Unfinished != "" {
+		c.violated(TreesAreRetained, 0, "%s expired while %s was unfinished", t.Root, t.Unfinished)
 	}
 }
 

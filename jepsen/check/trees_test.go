@@ -110,6 +110,10 @@ func TestWhatWentWrongInATreeIsFound(t *testing.T) {
 		{"a child was deleted alone", func() { tree().Jobs = tree().Jobs[:treeUndo]; job(treeRoot).Descendants.Completed-- }, TreesGoWhole},
 		{"a child was spawned after a hasty read", func() { tree().Jobs, tree().Hasty, tree().ReadNs = tree().Jobs[:treeUndo], true, 140 }, ""},
 		{"a child outlived its pruned root", func() { tree().Left = []string{"grandchild"} }, TreesGoWhole},
+		{"a tree expired at the end of its period", func() { tree().ExpiredMs = 200 + registry.MinRetentionMs }, ""},
+		{"a tree expired early", func() { tree().ExpiredMs = 199 + registry.MinRetentionMs }, TreesAreRetained},
+		{"a tree expired with an unfinished job", func() { tree().ExpiredMs, tree().Unfinished = 100_000, "grandchild" }, TreesAreRetained},
+		{"a child expired before its root", func() { tree().Missing = "failed" }, TreesGoWhole},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			h = treeHistory()

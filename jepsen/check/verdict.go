@@ -100,6 +100,7 @@ const (
 	ReplacedStaysFailed    Sentence = "a child that its parent has replaced, with a fallback or by a restart, is not continued"
 	TreesSettle            Sentence = "after the faults, every job of a tree finishes, and the root counts its descendants correctly"
 	TreesGoWhole           Sentence = "a tree is deleted as a whole: no job before its root, and every job after it"
+	TreesAreRetained       Sentence = "retention deletes no tree before its period has passed, or while one of its jobs is unfinished"
 )
 
 // Violation is evidence that a guarantee did not hold.

@@ -33,6 +33,7 @@ func All() []Situation {
 		{"stale-spawn", "batches that a parent sent after losing its lease", "--workload jobs", staleSpawns},
 		{"tree-continued", "trees in which a child was continued", "--workload jobs", continuedTrees},
 		{"tree-pruned", "trees that were deleted by pruning their root", "--workload jobs", prunedTrees},
+		{"tree-expired", "trees that were deleted by a retention rule", "--workload jobs --time 100s", expiredTrees},
 		{"headroom-used", "attempts that stored steps while the state was over its quota", "--workload jobs --nemesis fill", attemptsInHeadroom},
 		{"result-waited", "attempts that stored a result after waiting for memory", "--workload jobs --nemesis fill", attemptsThatWaited},
 		{"large-snapshot", "snapshots of 8 MiB or more written under load", "--workload heavy", largeSnapshots},

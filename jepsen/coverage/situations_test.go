@@ -41,7 +41,7 @@ func everything() *history.History {
 	}
 	h.TreeAttempts = []history.TreeAttempt{{TreePlace: history.TreePlace{Undoes: true}, EffectsNs: []int64{1}}, {Stale: true}}
 	child := history.TreeJob{TreePlace: history.TreePlace{Parent: "root"}, Cancellation: &registry.Cancellation{ByParent: true}}
-	h.Trees = []history.Tree{{Pruned: true, Jobs: slices.Repeat([]history.TreeJob{child}, cancelsPerEntry+1)}}
+	h.Trees = []history.Tree{{Pruned: true, ExpiredMs: 1, Jobs: slices.Repeat([]history.TreeJob{child}, cancelsPerEntry+1)}}
 	h.Trees[0].Jobs[0].PastLives = make([]registry.PastLife, 1)
 	return h
 }
@@ -79,6 +79,7 @@ func TestANearMissDoesNotCount(t *testing.T) {
 		{"the parent kept its lease", func(h *history.History) { h.TreeAttempts[1].Stale = false }, "stale-spawn"},
 		{"only the root was continued", func(h *history.History) { h.Trees[0].Jobs[0].Parent = "" }, "tree-continued"},
 		{"the tree was kept", func(h *history.History) { h.Trees[0].Pruned = false }, "tree-pruned"},
+		{"the tree was retained", func(h *history.History) { h.Trees[0].ExpiredMs = 0 }, "tree-expired"},
 		{"the snapshot is small", func(h *history.History) { h.Snapshots[0].Bytes-- }, "large-snapshot"},
 		{"nobody wrote during the snapshot", func(h *history.History) { h.Snapshots[0].ToNs = 15 }, "large-snapshot"},
 		{"another client overtook", func(h *history.History) { h.Ops[1].Client = "c11" }, "calls-at-once"},

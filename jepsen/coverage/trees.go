@@ -32,3 +32,7 @@ func continuedTrees(h *history.History) int {
 func prunedTrees(h *history.History) int {
 	return count(h.Trees, func(t history.Tree) bool { return t.Pruned && len(t.Jobs) > 1 })
 }
+
+func expiredTrees(h *history.History) int {
+	return count(h.Trees, func(t history.Tree) bool { return t.ExpiredMs > 0 && len(t.Jobs) > 1 })
+}

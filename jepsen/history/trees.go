@@ -65,6 +65,8 @@ const (
 	CleanupTime = 4 * time.Second
 	// Beat is the duration of a step of an endless job.
 	Beat = 100 * time.Millisecond
+	// TreeRetention is the retention period of trees, in runs that have one.
+	TreeRetention = registry.MinRetentionMs * time.Millisecond
 )
 
 // TreeAttempt is one call of the handler of a job in a tree.
@@ -105,9 +107,15 @@ type Tree struct {
 	Jobs   []TreeJob `json:"jobs"`
 	ReadNs int64     `json:"read_ns"`
 	Hasty  bool      `json:"hasty,omitempty"`
-	// Pruned means that the root was pruned, and Left has the attached jobs that remained for good.
-	Pruned bool     `json:"pruned,omitempty"`
-	Left   []string `json:"left,omitempty"`
+	// Pruned means that the root was pruned. ExpiredMs is the cluster's time just after a root that
+	// nobody pruned was found to be gone, or 0. Left has the attached jobs that then remained for good.
+	Pruned    bool     `json:"pruned,omitempty"`
+	ExpiredMs uint64   `json:"expired_ms,omitempty"`
+	Left      []string `json:"left,omitempty"`
+	// Missing is an attached job that was gone while the root awaited its expiry, and Unfinished one
+	// that had not finished when the root had expired.
+	Missing    string `json:"missing,omitempty"`
+	Unfinished string `json:"unfinished,omitempty"`
 }
 
 // TreeJob is the part of a record that the checker needs.

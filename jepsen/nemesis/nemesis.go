@@ -152,6 +152,8 @@ type Nemesis struct {
 	// Fills means that it has no faults to draw. The workload fills the state instead, beside the
 	// faults of the other nemeses.
 	Fills bool
+	// MovesClock means that the cluster's clock can jump ahead by more than a retention period.
+	MovesClock bool
 	// Cannot returns why it is unsupported on this machine and network, or "". It may be nil.
 	Cannot func(faultnet.Network) string
 	// Draw generates a fault, given the current leader.
@@ -173,7 +175,7 @@ func All() []Nemesis {
 			Name: "snapshot", Help: "take frequent snapshots and compact the log aggressively", Draw: drawSnapshots,
 			Flags: []string{"--snapshot-entries", "64", "--snapshot-interval", "200ms", "--trailing-logs", "16"},
 		},
-		{Name: "clock", Help: "jump or strobe wall clocks by up to a day, while transferring leadership", Draw: drawClock, Tags: []string{Failpoints}},
+		{Name: "clock", Help: "jump or strobe wall clocks by up to a day, while transferring leadership", Draw: drawClock, Tags: []string{Failpoints}, MovesClock: true},
 		{Name: "stall", Help: "hang log appends on one node, a majority or all nodes", Draw: drawStall, Tags: []string{Failpoints}},
 		{Name: "blind", Help: "hang the leader's disk and partition it from its peers, so that it cannot notice being deposed; clients still reach it", Draw: drawBlind, Tags: []string{Failpoints}},
 		{Name: "deaf", Help: "one-way partition: the leader hears no follower, and steps down with writes that the next leader commits", Draw: drawDeaf, Nodes: 3, Cannot: needsDelays, Alone: true},

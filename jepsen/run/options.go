@@ -13,6 +13,7 @@ import (
 
 	"github.com/holdfast-registry/holdfast/internal/app/faultnet"
 	"github.com/holdfast-registry/holdfast/internal/testkit/release"
+	"github.com/holdfast-registry/holdfast/jepsen/history"
 	"github.com/holdfast-registry/holdfast/jepsen/nemesis"
 	"github.com/holdfast-registry/holdfast/jepsen/workload"
 )
@@ -77,6 +78,9 @@ type setup struct {
 // BuildFlags are those of go build for the nodes of a run.
 func (o Options) BuildFlags() []string {
 	var tags []string
+	if o.expiresTrees() {
+		tags = append(tags, nemesis.Failpoints)
+	}
 	chosen, _ := nemesis.ByNames(o.Nemeses) // Check tells about errors
 	for _, n := range chosen {
 		for _, tag := range n.Tags {
@@ -86,6 +90,16 @@ func (o Options) BuildFlags() []string {
 		}
 	}
 	return []string{"-tags=" + strings.Join(tags, ",")}
+}
+
+// expiresTrees reports whether the run has retention rules. Released nodes wait ten minutes before
+// they apply one, a fill must not shrink, and a jump of the clock would expire trees that no
+// operator has read yet.
+func (o Options) expiresTrees() bool {
+	w, _ := workload.ByName(o.Workload) // Check tells about errors
+	chosen, _ := nemesis.ByNames(o.Nemeses)
+	return w.Workers && o.Time > history.TreeRetention &&
+		!slices.ContainsFunc(chosen, func(n nemesis.Nemesis) bool { return n.Upgrades || n.Fills || n.MovesClock })
 }
 
 // Upgrades tells whether a nemesis upgrades the nodes.

@@ -256,7 +256,7 @@ func (r *run) underLoad(ctx context.Context) error {
 		r.workers = workload.NewWorkers(r.recorder, r.admin, patient, []string{r.Worker, WorkerCommand}, worker.Options{
 			Addrs: r.cluster.Addrs(), Seed: r.Seed, CA: ca, Token: token,
 		})
-		r.workers.Quota = r.quota
+		r.workers.Quota, r.workers.ExpiresTrees = r.quota, r.expiresTrees()
 		working.Go(func() { failed = r.workers.Run(ctx) })
 	}
 	working.Go(func() { r.workload.Run(ctx, clients, r.Seed, r.Time) })

@@ -23,6 +23,9 @@ const (
 	timedOut
 	// crowded trees are canceled once their crowd is complete.
 	crowded
+	// straggling trees are canceled while a child is leased to a holder that never reacts, so that
+	// the child is still running when the root's retention period ends.
+	straggling
 )
 
 // fates is the order in which trees meet their fates, so that a short run has each of them.
@@ -48,6 +51,8 @@ func (ws *Workers) makeTreePlan(root string, f fate) history.TreePlan {
 			plan.Name = name
 			plan = history.TreePlan{Does: history.AwaitAll, Children: []history.TreePlan{plan}}
 		}
+	case straggling:
+		plan = history.TreePlan{Does: history.AwaitAll, Crowd: 1, Children: []history.TreePlan{{TreePlace: history.TreePlace{Name: "sibling"}, Does: history.Succeed}}}
 	}
 	plan.Root = root
 	return plan

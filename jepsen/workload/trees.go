@@ -41,6 +41,8 @@ type tree struct {
 	submitted, done bool
 	// due is when the tree meets its fate.
 	due time.Time
+	// straggler is the ID of the child that keeps a straggling tree from expiring.
+	straggler string
 }
 
 // growTrees waits for a format with trees, and then submits and tends trees until the load ends.
@@ -64,17 +66,23 @@ func (ws *Workers) growTrees(load context.Context) {
 			t.fate = canceled
 		}
 		t.Root, t.Hasty = fmt.Sprintf("tree-%04d", i), !t.kept && t.fate != crowded && ws.draw(4) == 0
+		if ws.ExpiresTrees && i%stragglingTrees == 1 {
+			t.fate, t.kept, t.Hasty = straggling, true, true
+		}
 		t.plan = ws.makeTreePlan(t.Root, t.fate)
 		ws.trees = append(ws.trees, t)
-		tending.Go(func() { t.tend(load); <-open })
+		tending.Go(func() { t.tend(load); <-open; t.watchExpiry(load, false) })
 		ws.rest(load, 200*time.Millisecond, 600*time.Millisecond)
 	}
 }
 
-// prepareTrees sets the limit of the trees' jobs, and reports whether trees can be submitted.
+// prepareTrees sets the limit and the retention rules, and reports whether trees can be submitted.
 func (ws *Workers) prepareTrees(ctx context.Context) bool {
 	status, err := ws.outside.ClusterStatus(ctx)
 	if err != nil || !slices.ContainsFunc(status.Members, func(m registry.MemberStatus) bool { return m.Format >= treeFormat }) {
+		return false
+	}
+	if ws.ExpiresTrees && ws.setRetention(ctx) != nil {
 		return false
 	}
 	return ws.outside.SetLimit(ctx, registry.LimitTarget{Key: worker.TreeLimitKey}, registry.Limit{Running: new(uint64(history.TreeSlots))}) == nil
@@ -92,7 +100,7 @@ func (ws *Workers) finishTrees(ctx context.Context) (err error) {
 	}()
 	var tending sync.WaitGroup
 	for _, t := range ws.trees {
-		tending.Go(func() { t.tend(moving) })
+		tending.Go(func() { t.tend(moving); t.watchExpiry(moving, true) })
 	}
 	tending.Wait()
 	for _, t := range ws.trees {
@@ -160,6 +168,8 @@ func (t *tree) disturb(ctx context.Context, root *registry.ProcessRecord) error 
 		return t.trim(ctx)
 	case t.fate == crowded && running(root) < crowdSize:
 		return nil
+	case t.fate == straggling && t.straggler == "":
+		return t.leaseStraggler(ctx)
 	}
 	again, request := t.CanceledLife == root.Life, registry.CancelRequest(t.Root, nil)
 	if t.fate == forced && (again || t.draw(4) > 0) {
@@ -244,14 +254,18 @@ func (t *tree) prune(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	t.Pruned, t.Left = true, nil
-	for _, j := range jobs {
-		if !j.Detached {
-			t.Left = append(t.Left, j.ID)
-		}
-	}
+	t.Pruned, t.Left = true, attachedIDs(jobs)
 	t.done = len(t.Left) == 0
 	return nil
+}
+
+func attachedIDs(jobs []history.TreeJob) (ids []string) {
+	for _, j := range jobs {
+		if !j.Detached {
+			ids = append(ids, j.ID)
+		}
+	}
+	return ids
 }
 
 // list finds the jobs of the tree by their label, which does not depend on the index of children.

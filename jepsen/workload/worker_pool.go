@@ -27,6 +27,8 @@ const workerCount = 3
 type Workers struct {
 	// Quota is the nodes' state quota. If it is set before Run, the state is filled repeatedly.
 	Quota uint64
+	// ExpiresTrees, if it is set before Run, leaves the trees that are not pruned to retention rules.
+	ExpiresTrees bool
 	// belowQuota is locked during each fill.
 	belowQuota sync.Mutex
 
