@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -171,9 +172,12 @@ func TestAHandlerThatGivesUpIsNotTriedAgain(t *testing.T) {
 
 // TestSchedules: each time has one job, although two workers have the schedule.
 func TestSchedules(t *testing.T) {
+	var mu sync.Mutex // two jobs are due at the same time
 	var ran []string
 	worktest.Run(t, func(w *work.Worker) {
 		work.Handle(w, "report", func(_ context.Context, run *work.Run, region string) (any, error) {
+			mu.Lock()
+			defer mu.Unlock()
 			ran = append(ran, run.ID()+" "+region+time.Now().UTC().Format(" 15:04"))
 			return nil, nil
 		})
