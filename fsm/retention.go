@@ -101,6 +101,12 @@ type RetentionPass struct {
 	// Done is true once Next has scanned all processes.
 	Done bool
 	last moment
+	// The pointer keeps this type comparable.
+	backlog *retentionBacklog
+}
+
+// retentionBacklog has the processes that a pass must look at again.
+type retentionBacklog struct {
 	// held has the processes that the scan reached before the cause that retains them, by the root of
 	// that cause. They move to freed when the root is chosen, so that one pass deletes a chain of jobs
 	// in whatever order they finished.
@@ -132,7 +138,10 @@ func (r *RetentionPass) Next(v View) (found []Prunable) {
 			}
 		}
 	}
-	scan := retentionScan{RetentionPass: r, state: s, going: make(map[string]bool)}
+	if r.backlog == nil {
+		r.backlog = &retentionBacklog{held: make(map[string][]heldProcess)}
+	}
+	scan := retentionScan{RetentionPass: r, retentionBacklog: r.backlog, state: s, going: make(map[string]bool)}
 	r.Done = scan.lookAtFreed()
 	s.ended.Ascend(r.last, func(at moment) bool {
 		if at == r.last {
@@ -148,14 +157,15 @@ func (r *RetentionPass) Next(v View) (found []Prunable) {
 		}
 		return r.Done
 	})
-	r.freed = append(r.freed, scan.later...)
-	r.Done = r.Done && len(r.freed) == 0
+	scan.freed = append(scan.freed, scan.later...)
+	r.Done = r.Done && len(scan.freed) == 0
 	return scan.found
 }
 
 // retentionScan is one call of Next.
 type retentionScan struct {
 	*RetentionPass
+	*retentionBacklog
 	state  *state
 	looked int
 	found  []Prunable
@@ -215,9 +225,6 @@ func (c *retentionScan) hold(p *process) {
 	case c.going[root.id]:
 		c.later = append(c.later, p.id)
 	default:
-		if c.held == nil {
-			c.held = make(map[string][]heldProcess)
-		}
 		c.held[root.id] = append(c.held[root.id], heldProcess{p.id, belowRoot})
 	}
 }
