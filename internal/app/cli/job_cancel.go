@@ -212,7 +212,7 @@ func (c *treeCancel) send(ctx context.Context, s server, n *treeNode) error {
 	c.sent[generation{n.ID, n.life}] = true
 	c.mu.Unlock()
 	if repeat && c.force { // an older leader takes it for an ordinary request
-		return registry.Errorf(registry.CodeUnsupported, registry.Fields{ProcessID: n.ID},
+		return registry.Errorf(registry.CodeUnsupported, registry.Fields{},
 			"the cluster is too old to force a cancellation, and made an ordinary request: `%s` is still running. %s", n.ID, forceNeedsUpgrade)
 	} else if repeat {
 		return nil
@@ -226,7 +226,7 @@ func (c *treeCancel) send(ctx context.Context, s server, n *treeNode) error {
 	case err == nil, errors.Is(err, registry.ErrNotFound):
 		return nil
 	case code == registry.CodeUnsupported && c.force:
-		return registry.Errorf(code, registry.Fields{ProcessID: n.ID}, "the cluster is too old to force a cancellation, and `%s` was not canceled. %s", n.ID, forceNeedsUpgrade)
+		return registry.Errorf(code, registry.Fields{}, "the cluster is too old to force a cancellation, and `%s` was not canceled. %s", n.ID, forceNeedsUpgrade)
 	case code == registry.CodeTooLarge || code == registry.CodePermissionDenied:
 		c.mu.Lock()
 		defer c.mu.Unlock()
