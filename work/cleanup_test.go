@@ -130,6 +130,9 @@ func TestAParentLearnsOfItsCancellationBeforeThatOfItsChildren(t *testing.T) {
 		return nil, err
 	}, func(s *treeScenario) {
 		s.deaf.Store(true)
+		for len(s.children()) == 0 {
+			time.Sleep(time.Millisecond)
+		}
 		time.Sleep(20 * time.Millisecond)
 		s.cancel()
 		s.isCanceled()
