@@ -56,7 +56,7 @@ func (c *Checker) memory(m *registry.MemberStatus) {
 		if percent >= LowHeadroomPercent {
 			text += ", queued jobs start one at a time, and running jobs may be waiting to store their results"
 		}
-		advice := "free memory now: holdfast process prune --older-than 1h (use a shorter age if that finds nothing, and --kind to spare children that a parent has yet to read; cancel jobs if none has finished); then set a retention rule (holdfast retention set --help), or " + moreMemory
+		advice := "free memory now: holdfast process prune --older-than 1h (use a shorter age if that finds nothing, and --roots to spare children that a parent has yet to read; cancel jobs if none has finished); then set a retention rule (holdfast retention set --help), or " + moreMemory
 		if m.RetentionWaitMs > 0 {
 			advice += fmt.Sprintf("; after the last leader change, retention rules delete nothing for another %v", (time.Duration(m.RetentionWaitMs) * time.Millisecond).Round(time.Second))
 		}
