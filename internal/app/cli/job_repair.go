@@ -25,8 +25,8 @@ func (a *app) jobContinue(n subject) *cobra.Command {
 		Short: "Resume a failed {job} after its last completed step",
 		Long: `Starts a new generation of a failed, canceled or abandoned {job} under the same ID. Step
 results, signals and answers are kept, and so is a delay that has not elapsed; the attempt count
-and the timeout are reset. Children whose failure stopped the {job} are continued with it.
-Filters default to --status failed.
+and the timeout are reset. Children whose failure stopped the {job} are continued with it,
+and so are those that were canceled because of it. Filters default to --status failed.
 
 --from takes a step path such as order/charge, as shown by "{job} history". That step and
 everything after it run again, with new idempotency keys. --from work.end keeps every
@@ -48,8 +48,8 @@ func (a *app) jobRestart(n subject) *cobra.Command {
 		Use:   "restart ID | FILTERS",
 		Short: "Rerun a failed {job} from the beginning, under the same ID",
 		Long: `Starts a new generation of a failed, canceled or abandoned {job} under the same ID, and
-discards all of its step results, signals and answers. Its children keep theirs. A delay that
-has not elapsed still applies.` + withFilters,
+discards all of its step results, signals and answers. It spawns its children again; those
+submitted with an ID keep their results. A delay that has not elapsed still applies.` + withFilters,
 		Example: "  holdfast {job} restart report-3\n  holdfast {job} restart --status failed --kind report --dry-run",
 	}, &registry.BulkSpec{Action: registry.BulkRestart})
 }
