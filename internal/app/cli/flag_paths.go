@@ -5,7 +5,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -21,7 +20,7 @@ import (
 // the name would start that node empty somewhere else.
 func (a *app) checkDirectories(cmd *cobra.Command) (failure error) {
 	cmd.Flags().VisitAll(func(flag *pflag.Flag) {
-		if kind, _ := pflag.UnquoteUsage(flag); !slices.Contains([]string{"directory", "dir", "folder"}, kind) {
+		if kind, _ := pflag.UnquoteUsage(flag); kind != "directory" {
 			return
 		}
 		name, path := "--"+flag.Name, flag.Value.String()
