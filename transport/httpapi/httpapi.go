@@ -11,7 +11,6 @@ package httpapi
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"net"
 	"net/http"
 	"slices"
@@ -157,10 +156,6 @@ var httpStatus = map[codes.Code]int{
 
 // refuse writes the error of a call.
 func (h *handler) refuse(w http.ResponseWriter, err error) {
-	if body, ok := errors.AsType[*bodyError](err); ok {
-		writeError(w, body.status, body.error)
-		return
-	}
 	refusal, ours := wire.ErrorFromStatus(err)
 	if !ours {
 		refusal = registry.Errorf(registry.CodeOutcomeUnknown, registry.Fields{}, "the call finished without a response: %v", status.Convert(err).Message())

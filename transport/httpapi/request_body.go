@@ -18,23 +18,17 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// bodyError rejects a request body with a more specific HTTP status than its error code has.
-type bodyError struct {
-	status int
-	error
-}
-
 func bodyTooLarge() error {
 	limit := uint64(maxBody)
-	return &bodyError{http.StatusRequestEntityTooLarge,
-		registry.Errorf(registry.CodeTooLarge, registry.Fields{Field: "request", Limit: &limit}, "the request has more than the %d bytes allowed", limit)}
+	return registry.Errorf(registry.CodeTooLarge, registry.Fields{Field: "request", Limit: &limit}, "the request has more than the %d bytes allowed", limit)
 }
 
-// readRequest decodes the body. Requiring JSON also rules out HTML form posts.
+// readRequest decodes the body. Requiring JSON also rules out HTML form posts. A rejected
+// body gets the status of its error code, 400, because released clients do not expect 413 or 415.
 func readRequest(w http.ResponseWriter, r *http.Request, into protoreflect.Message) error {
 	if kind, _, _ := mime.ParseMediaType(r.Header.Get("Content-Type")); kind != "application/json" {
 		w.Header().Set("Accept", "application/json")
-		return &bodyError{http.StatusUnsupportedMediaType, invalid("Content-Type", "the request must be JSON: send the header Content-Type: application/json")}
+		return invalid("Content-Type", "the request must be JSON: send the header Content-Type: application/json")
 	}
 	// A client that waits for 100 Continue is spared the upload. Any other is already sending, and
 	// might see a broken connection instead of an early response.
@@ -54,7 +48,7 @@ func readRequest(w http.ResponseWriter, r *http.Request, into protoreflect.Messa
 		return invalid("request", "incomplete request body: %v", err)
 	case isEncoded(r) && !json.Valid(body): // some clients mislabel plain JSON, for example as "utf-8"
 		w.Header().Set("Accept-Encoding", "identity")
-		return &bodyError{http.StatusUnsupportedMediaType, invalid("Content-Encoding", "the request must not be compressed: send plain JSON without Content-Encoding")}
+		return invalid("Content-Encoding", "the request must not be compressed: send plain JSON without Content-Encoding")
 	case !utf8.Valid(body):
 		return notUTF8(badMember(body, ""))
 	}

@@ -59,9 +59,9 @@ func TestHTTPSemantics(t *testing.T) {
 			want                string
 		}{
 			{get, plain, `Content-Type: Application/JSON ;; Charset="UTF-8"`, 200, "Content-Type: application/json"},
-			{get, plain, "Content-Type: text/plain", 415, "Accept: application/json"},
+			{get, plain, "Content-Type: text/plain", 400, "Accept: application/json"},
 			{get, `{"Content-Type":1}`, "", 400, ""},
-			{get, compressed.String(), "Content-Encoding: gzip", 415, "Accept-Encoding: identity"},
+			{get, compressed.String(), "Content-Encoding: gzip", 400, "Accept-Encoding: identity"},
 			{get, plain, "Content-Encoding: utf-8", 200, ""},
 			{get, "{", "Content-Encoding: Identity", 400, ""},
 			{get, plain, "Accept: text/html", 200, "Content-Type: application/json"},
@@ -114,7 +114,7 @@ func TestHTTPSemantics(t *testing.T) {
 	})
 	t.Run("a body that is too large is not asked for", func(t *testing.T) {
 		response := exchange(t, "Content-Type: application/json\r\nContent-Length: 100000000\r\nExpect: 100-continue\r\n", "POST /api/v1/GetProcess")
-		if response.StatusCode != http.StatusRequestEntityTooLarge {
+		if response.StatusCode != http.StatusBadRequest {
 			t.Error(response.Status)
 		}
 	})
