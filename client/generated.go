@@ -34,6 +34,7 @@ func (c *Client) SettleWrite(ctx context.Context, stamp registry.SessionStamp) (
 
 // RegisterProcess creates a process. It is idempotent: if an equal registration is already
 // stored, its record is returned unchanged, even if the process has finished. See spec 5.2.
+// If another process holds its [registry.UniqueKey] or [registry.DebounceKey], that one's record is returned.
 //
 // Errors: InvalidArgument, TooLarge, AlreadyExists (a different registration has this ID).
 func (c *Client) RegisterProcess(ctx context.Context, registration registry.ProcessRegistration) (registry.ProcessRecord, error) {
@@ -221,7 +222,7 @@ func (c *Client) DeleteSessionProcessState(ctx context.Context, sessionID string
 // its token, so the call is idempotent for one incarnation. If another owner holds the lease,
 // the outcome is Busy, which is not an error. See spec 5.26 and A6.
 //
-// Errors: InvalidArgument, NotFound, Terminal.
+// Errors: InvalidArgument, NotFound, Terminal, Busy (an earlier process has its serial key).
 func (c *Client) ClaimProcessLease(ctx context.Context, processID string, owner registry.LeaseOwnerIdentity, ttlMs uint64) (registry.ProcessLeaseClaimOutcome, error) {
 	return ask(ctx, c, "ClaimProcessLease", wire.ClaimProcessLeaseRequest(processID, owner, ttlMs), new(pb.ClaimProcessLeaseResponse), wire.ClaimProcessLeaseResult)
 }
@@ -231,7 +232,7 @@ func (c *Client) ClaimProcessLease(ctx context.Context, processID string, owner 
 // idempotent: a retry returns Busy with the caller's own lease, which ClaimProcessLease can
 // then recover. See spec 5.27, A5 and A6.
 //
-// Errors: InvalidArgument, NotFound, Terminal.
+// Errors: InvalidArgument, NotFound, Terminal, Busy (an earlier process has its serial key).
 func (c *Client) ReclaimProcessLease(ctx context.Context, processID string, owner registry.LeaseOwnerIdentity, observed registry.ProcessLease, verdict registry.HolderVerdict, ttlMs uint64) (registry.ProcessLeaseClaimOutcome, error) {
 	return ask(ctx, c, "ReclaimProcessLease", wire.ReclaimProcessLeaseRequest(processID, owner, observed, verdict, ttlMs), new(pb.ReclaimProcessLeaseResponse), wire.ReclaimProcessLeaseResult)
 }
@@ -443,7 +444,8 @@ func (c *Client) ListLimitKeys(ctx context.Context, prefix string, page registry
 // ContinueProcess starts the next generation of a process, after doing the same for each child
 // whose failure caused it to fail.
 //
-// Errors: NotFound, Busy (the process or such a child has a live lease), InvalidArgument (it
+// Errors: NotFound, Busy (the process or such a child has a live lease), AlreadyExists (another
+// process holds the unique key of either), InvalidArgument (it
 // cannot be continued; the message says why), QuotaExceeded.
 func (c *Client) ContinueProcess(ctx context.Context, processID string, how registry.Continuation) (registry.ProcessRecord, error) {
 	return ask(ctx, c, "ContinueProcess", wire.ContinueProcessRequest(processID, how), new(pb.ContinueProcessResponse), wire.ContinueProcessResult)

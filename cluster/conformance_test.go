@@ -17,6 +17,7 @@ func TestConformance(t *testing.T) {
 			Registry: c.leader(),
 			Tier:     registry.TierDurable,
 			Trees:    true,
+			Keys:     true,
 			// The registry in memory makes the ten thousands of writes.
 			Costly: true,
 			Reopen: func(registrytest.TB) registry.Registry {

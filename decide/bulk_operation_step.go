@@ -104,11 +104,13 @@ func (r *Registry) planLives(ctx context.Context, machine *fsm.Machine, row *fsm
 	plan := r.newPlan(ctx, machine.Read, rules.ContinuationOf(row.Spec))
 	plan.leavesOut = func(child *fsm.Life) bool { return child.Life > row.Revision }
 	plan.careful, plan.childrenOf = true, row.Spec.Filter.CausedBy
-	for item := range pendingOf(machine, row) {
+	full := func() bool { return plan.full() || len(plan.lives) >= most || len(step.Refuse) == maxStepProcesses }
+	// add reports whether the item is dealt with, so that the next one of its serial key may follow.
+	add := func(item fsm.BulkItem) bool {
 		// A parent that was continued first would read its child's old failure.
 		var childFirst bool
 		if machine.Read(func(v fsm.View) { childFirst = v.HasPendingChild(row.ID, item.ProcessID) }); childFirst {
-			continue
+			return false
 		}
 		var refusal *lifeRefusal
 		if life := plan.look(item.ProcessID); life != nil && life.Life != item.Life {
@@ -119,8 +121,23 @@ func (r *Registry) planLives(ctx context.Context, machine *fsm.Machine, row *fsm
 		if refusal != nil && refusal.reason != refusedBusy {
 			step.Refuse = append(step.Refuse, fsm.BulkItem{ProcessID: item.ProcessID, Refusal: refusal.reason, OtherID: cmp.Or(refusal.child, refusal.other)})
 		}
+		return refusal == nil || refusal.reason != refusedBusy
+	}
+	queues := make(map[string]bool)
+	for item := range pendingOf(machine, row) {
+		if key := item.SerialKey; key == "" {
+			add(item)
+		} else if !queues[key] {
+			// The processes of a serial key rejoin its queue in their first order, whatever their IDs.
+			var queue []fsm.BulkItem
+			queues[key] = true
+			machine.Read(func(v fsm.View) { queue = v.PendingInOrder(row.ID, key, most) })
+			for len(queue) > 0 && add(queue[0]) && !full() {
+				queue = queue[1:]
+			}
+		}
 		// The cursor stays before the last process: not all of its family may fit into this step.
-		if plan.full() || len(plan.lives) >= most || len(step.Refuse) == maxStepProcesses {
+		if full() {
 			break
 		}
 		step.Cursor.After = item.ProcessID

@@ -97,18 +97,30 @@ func (p *plan) checkSpawned(life *fsm.Life, j *journal.Plan, how registry.Contin
 	return nil
 }
 
-// addChildren plans the children that are continued with a process.
-func (p *plan) addChildren(j *journal.Plan) *lifeRefusal {
-	children := make([]journal.SpawnedChild, len(j.FailedChildren))
-	for i, id := range j.FailedChildren {
-		children[i].ID = id
+// childrenInOrder lists the failed and the unread children. The spawned ones keep their order, in
+// which they rejoin the queue of a serial key.
+func childrenInOrder(j *journal.Plan) (children []journal.SpawnedChild) {
+	failed := make(map[string]bool, len(j.FailedChildren))
+	for _, id := range j.FailedChildren {
+		failed[id] = true
 	}
 	for _, spawned := range j.Spawned {
-		if spawned.Unread {
+		if spawned.Unread || failed[spawned.ID] {
 			children = append(children, spawned)
+			delete(failed, spawned.ID)
 		}
 	}
-	for _, spawned := range children {
+	for _, id := range j.FailedChildren {
+		if failed[id] {
+			children = append(children, journal.SpawnedChild{ID: id})
+		}
+	}
+	return children
+}
+
+// addChildren plans the children that are continued with a process.
+func (p *plan) addChildren(j *journal.Plan) *lifeRefusal {
+	for _, spawned := range childrenInOrder(j) {
 		child := p.look(spawned.ID)
 		if child != nil && p.leavesOut(child) {
 			p.resumed = true

@@ -37,7 +37,11 @@ type plan struct {
 
 	lives   []plannedLife
 	planned map[string]bool
+	// unique has the last process that was to take each unique key. It counts while it is planned.
+	unique map[uniqueName]string
 }
+
+type uniqueName struct{ kind, key string }
 
 type knownJournal struct {
 	id       string
@@ -55,7 +59,7 @@ func (r *Registry) newPlan(ctx context.Context, read func(func(fsm.View)), how r
 	no := func(*fsm.Life) bool { return false }
 	p := &plan{
 		read: read, caller: registry.OptionsFrom(ctx).Caller, how: how, nowMs: r.nowMs(read), leavesOut: no,
-		parents: make(map[string]*parentFacts), planned: make(map[string]bool),
+		parents: make(map[string]*parentFacts), planned: make(map[string]bool), unique: make(map[uniqueName]string),
 	}
 	read(func(v fsm.View) { p.epochs = v.Position().Format >= 3 })
 	return p
@@ -116,6 +120,9 @@ func (p *plan) addFamily(life *fsm.Life, j *journal.Plan, how registry.Continuat
 	if refusal := p.checkSpawned(life, j, how); refusal != nil {
 		return refusal
 	}
+	if refusal := p.takeUniqueKey(life); refusal != nil {
+		return refusal
+	}
 	p.planned[life.ID] = true // first, because a child may in turn await this process
 	if refusal := p.addChildren(j); refusal != nil || p.partial {
 		delete(p.planned, life.ID)
@@ -123,6 +130,7 @@ func (p *plan) addFamily(life *fsm.Life, j *journal.Plan, how registry.Continuat
 	}
 	next := plannedLife{NextLife: fsm.NextLife{ProcessID: life.ID, Revision: life.Revision, Restart: how.Restart}}
 	next.Discards = p.epochs && how.From != "" && how.From != journal.FromEnd
+	p.read(func(v fsm.View) { next.Serial = missingOverlapKey(v, life) })
 	for sequence, kept := range j.Events {
 		if next.eventsSoFar = sequence; kept {
 			next.Keep(sequence)
@@ -132,6 +140,22 @@ func (p *plan) addFamily(life *fsm.Life, j *journal.Plan, how registry.Continuat
 		next.eventsSoFar += p.lives[n-1].eventsSoFar
 	}
 	p.lives = append(p.lives, next)
+	return nil
+}
+
+// takeUniqueKey rejects a process whose unique key another one holds, or is planned to hold.
+func (p *plan) takeUniqueKey(life *fsm.Life) *lifeRefusal {
+	if life.Unique == nil || life.Unique.UntilStarted {
+		return nil
+	}
+	if life.UniqueRival != "" {
+		return &lifeRefusal{reason: refusedDuplicate, other: life.UniqueRival, keyHeld: true}
+	}
+	name := uniqueName{life.Identity.Kind, life.Unique.Key}
+	if other := p.unique[name]; p.planned[other] {
+		return &lifeRefusal{reason: refusedDuplicate, other: other}
+	}
+	p.unique[name] = life.ID
 	return nil
 }
 
@@ -165,6 +189,8 @@ type lifeRefusal struct {
 	child, other string
 	steps        []string
 	unsafe       *journal.Unsafe
+	// keyHeld means that other holds the unique key now.
+	keyHeld bool
 }
 
 // Rejection reasons, in addition to those in package fsm. Bulk operations store them.
@@ -182,6 +208,7 @@ const (
 	refusedBusy      = "busy"
 	refusedParent    = "parent_finished"
 	refusedRecovered = "recovered"
+	refusedDuplicate = "duplicate"
 )
 
 func (p *plan) check(life *fsm.Life) *lifeRefusal {
@@ -256,6 +283,8 @@ func (r *lifeRefusal) asError(processID string) *registry.Error {
 		return registry.Errorf(registry.CodeNotFound, registry.Fields{ProcessID: processID}, "unknown process `%s`", processID)
 	case r.reason == refusedBusy:
 		code = registry.CodeBusy
+	case r.keyHeld:
+		code = registry.CodeAlreadyExists
 	}
 	if r.child != "" {
 		subject = "its child `" + r.child + "`"
@@ -270,6 +299,7 @@ func (r *lifeRefusal) asError(processID string) *registry.Error {
 		refusedBusy:       "has a live lease or children that are being canceled, so some of its work may still be running. Try again when that has stopped",
 		refusedParent:     "is a child of `" + r.other + "`, which was deleted or is being canceled, so it would be canceled at once. Continue that parent when it has finished, or submit the work again",
 		refusedRetried:    "would duplicate the work of `" + r.other + "`, which is running or has completed. To proceed anyway, first cancel that process, or prune it if it has completed",
+		refusedDuplicate:  "would run beside `" + r.other + "`, which has the same unique key. Let that process finish first, or cancel it",
 		refusedNoStep:     fmt.Sprintf("has no recorded step with that name. A nested step needs its full path, and a step without an outcome runs again anyway. Recorded steps: %q", r.steps),
 		refusedFormat:     "has steps whose idempotency keys can change only in storage format 3 or later: finish the upgrade (see `cluster status`), or continue without --from",
 	}[r.reason]

@@ -67,11 +67,19 @@ func (r *Registry) GetProcess(ctx context.Context, processID string) (registry.P
 		return registry.ProcessRecord{}, err
 	}
 	var record *registry.ProcessRecord
-	if err := r.read(ctx, processID, func(v fsm.View) { record = v.Process(processID) }); err != nil {
+	var hint string
+	if err := r.read(ctx, processID, func(v fsm.View) {
+		if record = v.Process(processID); record != nil {
+			return
+		}
+		if holder := v.MergedInto(processID); holder != "" && v.MayUse(registry.OptionsFrom(ctx).Caller, holder) {
+			hint = ": its submission was merged into `" + holder + "`"
+		}
+	}); err != nil {
 		return registry.ProcessRecord{}, err
 	}
 	if record == nil {
-		return registry.ProcessRecord{}, registry.Errorf(registry.CodeNotFound, registry.Fields{ProcessID: processID}, "unknown process `%s`", processID)
+		return registry.ProcessRecord{}, registry.Errorf(registry.CodeNotFound, registry.Fields{ProcessID: processID}, "unknown process `%s`%s", processID, hint)
 	}
 	return *record, nil
 }

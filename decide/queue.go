@@ -66,7 +66,7 @@ func (r *Registry) awaitReady(ctx context.Context, request registry.ClaimNextReq
 		}
 	}
 	return r.log.AwaitReady(ctx, request.Kinds, request.WaitMs, func(v fsm.View) bool {
-		return v.AnyReady(request.Kinds) || header != nil && v.Answered(header.ID, header.Sequence)
+		return v.AnyReady(request.Kinds) || v.AnyUnserved(request.Kinds) || header != nil && v.Answered(header.ID, header.Sequence)
 	})
 }
 

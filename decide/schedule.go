@@ -312,7 +312,11 @@ func (r *Registry) lookAt(machine *fsm.Machine, key registry.ScheduleKey) *sched
 				s.lastTaken = s.lastEnded && !timedOut || last.Runs.Attempts > 0 || last.FirstStarted != nil
 			}
 		}
-		s.submitted = lastSubmitted(v, key)
+		// A job that was continued or copied counts as the previous job too.
+		if serial := overlapKey(&s.Schedule, s.format); serial != nil && v.HasSerialQueue(serial.Key) {
+			s.lastEnded = false
+		}
+		s.stalled, s.submitted = isStalled(v, s.Spec()), lastSubmitted(v, key)
 	})
 	if s.before = s.Schedule; s.Declared != nil {
 		s.declared = fsm.TextOf(s.Declared)
@@ -331,6 +335,7 @@ func (s *schedule) command(records Records) (fsm.Command, error) {
 		if registration.ID = job.id; job.id == "" {
 			registration.ID = s.jobID(records, job.atMs)
 		}
+		registration.Serial = cmp.Or(registration.Serial, job.serial)
 		registration.EventTypes = rules.CompleteEventTypes(registration.EventTypes)
 		register, err := registerProcess(registration)
 		if err != nil {

@@ -24,6 +24,9 @@ func (s *schedule) settle() {
 	} else {
 		s.settleOnTime()
 	}
+	if s.stalled && s.Paused == nil && s.NextMs > 0 && s.NextMs <= s.nowMs {
+		s.Problem = "runs are missed because its jobs are paused or limited to a concurrency of 0"
+	}
 }
 
 // settleInOrder creates jobs starting at NextMs, and moves NextMs past them.
@@ -70,7 +73,7 @@ func (s *schedule) dueTable() timetable {
 	case s.Spec() == nil, s.NextMs == 0, s.NextMs > s.nowMs:
 	case s.full, s.Paused != nil, s.Dropped && s.Set == nil:
 	case s.waits() && !s.lastEnded:
-	case s.nobodyLives() && !s.lastTaken:
+	case s.nobodyTakes() && !s.lastTaken:
 	default:
 		return s.times()
 	}
@@ -80,7 +83,11 @@ func (s *schedule) dueTable() timetable {
 // waits reports whether each job waits for the previous one to finish.
 func (s *schedule) waits() bool { return s.Spec().Overlap == registry.OverlapWait }
 
-func (s *schedule) oneJobAtATime() bool { return s.waits() || s.nobodyLives() }
+func (s *schedule) oneJobAtATime() bool { return s.waits() || s.nobodyTakes() }
+
+// nobodyTakes reports whether new jobs would only pile up. One job then waits, and later runs are
+// missed.
+func (s *schedule) nobodyTakes() bool { return s.stalled || s.nobodyLives() }
 
 // nobodyLives reports whether the leader's grace period is over and no worker is live.
 func (s *schedule) nobodyLives() bool {
@@ -155,7 +162,7 @@ func (s *schedule) makeJobs(table timetable, due []uint64) (settled int) {
 }
 
 func (s *schedule) makeJob(atMs uint64, registration *registry.ProcessRegistration) {
-	s.jobs = append(s.jobs, scheduledJob{atMs: atMs, registration: registration})
+	s.jobs = append(s.jobs, scheduledJob{atMs: atMs, registration: registration, serial: overlapKey(&s.Schedule, s.format)})
 	s.Problem, s.lastEnded, s.lastTaken = "", false, false
 }
 

@@ -60,6 +60,9 @@ type schedule struct {
 	more bool
 	// full is true if the state has reached its quota, so due runs have to wait.
 	full bool
+	// stalled is true if no job of the schedule can be dispatched until an operator resumes its kind
+	// or a limit key.
+	stalled bool
 }
 
 // workers is the leader's view of the workers of a schedule.
@@ -89,6 +92,8 @@ type scheduledJob struct {
 	// id is empty if it is derived from the time.
 	id           string
 	registration *registry.ProcessRegistration
+	// serial is the key that enforces the overlap policy, if any.
+	serial *registry.SerialKey
 }
 
 // run brings the row up to date and creates the jobs that are due.

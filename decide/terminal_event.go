@@ -68,8 +68,8 @@ func Upkeep(machine *fsm.Machine) (fsm.Command, error) {
 	return fsm.Command{Body: body}, nil
 }
 
-// exhaustedOutput returns the last failure, or a timeout, unless the process was cleaning up. See
-// spec A28.
+// exhaustedOutput returns the last failure, or a timeout, unless the process was cleaning up or was
+// lost with its key. See spec A28 and A35.
 func exhaustedOutput(r *registry.ProcessRecord) registry.ProcessAwaitOutput {
 	if request := r.Runs.Cancellation; request != nil && (request.ByParent || r.Policy.CleanupMs > 0) {
 		return registry.ProcessAwaitOutput{Kind: registry.OutputCancelled, Message: strings.TrimSpace(request.Reason + " (cleanup did not finish)")}
@@ -78,6 +78,9 @@ func exhaustedOutput(r *registry.ProcessRecord) registry.ProcessAwaitOutput {
 		Kind: registry.OutputFailure, Class: registry.ClassTimeout, Code: registry.FailureTimeout, Message: "the process took longer than it may",
 	}
 	if most := r.Policy.MaxFailures; most == 0 || r.Runs.Failures < most {
+		if started := r.FirstStarted; started != nil && r.Disposition == registry.OwnerBound && rules.KeepsKey(r.Unique, r.Serial) {
+			return registry.ProcessAwaitOutput{Kind: registry.OutputAbandoned, Evidence: &registry.AbandonEvidence{Writer: registry.WriterSweep, Owner: &started.Owner, EpochMs: r.UpdatedAtMs}}
+		}
 		return output
 	}
 	last := r.Runs.LastFailure

@@ -110,8 +110,9 @@ func (s *state) applyEntry(index, term uint64, data []byte) (EntryResult, error)
 	claimsWaited := s.trees.stopping.Len() > 0
 	s.advanceClock(e.StampMs, takeover)
 	s.passTime()
-	s.lines.passTime(s.LeaseTimeMs)
+	s.passLimitTime()
 	s.lines.reviewSome()
+	s.reviewReservations()
 	s.endSessions()
 	s.endTokens()
 	s.changes = make([]registry.ProcessChange, 0, len(e.Commands))
@@ -119,6 +120,7 @@ func (s *state) applyEntry(index, term uint64, data []byte) (EntryResult, error)
 	clusterID, givenUp := s.ClusterID, s.GivenUp
 	for i, command := range e.Commands {
 		result.Results[i] = s.apply(command)
+		s.reviewReservations()
 		if !result.Results[i].Again {
 			result.Results[i].Answered = s.answered()
 		}

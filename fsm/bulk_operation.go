@@ -49,6 +49,17 @@ type BulkItem struct {
 	Life      uint64 `codec:"2,omitempty"`
 	Refusal   string `codec:"3,omitempty"`
 	OtherID   string `codec:"4,omitempty"`
+	// SerialKey and FirstLife are set for a pending process that is to rejoin a serial queue.
+	SerialKey string `codec:"5,omitempty,format=3"`
+	FirstLife uint64 `codec:"6,omitempty,format=3"`
+}
+
+// inQueue is the item's position among the pending ones with its serial key, if it has one.
+func (i *BulkItem) inQueue() keyHolder {
+	if i.SerialKey == "" {
+		return keyHolder{}
+	}
+	return keyHolder{serialName(i.SerialKey), i.FirstLife, i.ProcessID}
 }
 
 // bulk is a row with its lists. It is modified in place, so freezing the state copies it.
@@ -58,15 +69,20 @@ type bulk struct {
 	refused orderedMap[string, BulkItem]
 	// pendingChildren counts the pending processes by the id of their parent.
 	pendingChildren map[string]int
+	pendingSerial   tree[keyHolder]
 }
 
 func newBulk(row Bulk) *bulk {
-	return &bulk{Bulk: row, pending: newOrderedMap[string, BulkItem](), refused: newOrderedMap[string, BulkItem](), pendingChildren: make(map[string]int)}
+	return &bulk{
+		Bulk: row, pending: newOrderedMap[string, BulkItem](), refused: newOrderedMap[string, BulkItem](),
+		pendingChildren: make(map[string]int), pendingSerial: newTree(keyHolder.before),
+	}
 }
 
 func (b *bulk) add(item BulkItem) {
 	b.pending.Set(item.ProcessID, item)
 	b.pendingChildren[item.OtherID]++
+	move(b.pendingSerial, keyHolder{}, item.inQueue())
 }
 
 // bulks holds the bulk operations in ID order.
@@ -101,6 +117,7 @@ func (b *bulk) items() int { return b.pending.Len() + b.refused.Len() }
 
 func (b *bulk) end(nowMs uint64) {
 	b.EndedAtMs, b.pending, b.pendingChildren = nowMs, newOrderedMap[string, BulkItem](), nil
+	b.pendingSerial = newTree(keyHolder.before)
 }
 
 // StartBulk creates a bulk operation and returns its ID.
@@ -243,6 +260,7 @@ func (b *bulk) settle(item BulkItem) bool {
 		return false
 	}
 	b.pendingChildren[selected.OtherID]--
+	move(b.pendingSerial, selected.inQueue(), keyHolder{})
 	if item.Refusal == "" {
 		b.Done++
 		return true

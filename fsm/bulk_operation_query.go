@@ -86,6 +86,22 @@ func (v View) Pending(bulk uint64, after string, most int) (items []BulkItem) {
 	return items
 }
 
+// PendingInOrder returns up to most of the pending processes with a serial key, in the order of
+// their first registration.
+func (v View) PendingInOrder(bulk uint64, serialKey string, most int) (items []BulkItem) {
+	if b := v.state.bulks.get(bulk); b != nil {
+		b.pendingSerial.Ascend(keyHolder{keyName: serialName(serialKey)}, func(next keyHolder) bool {
+			if next.key != serialKey {
+				return false
+			}
+			item, _ := b.pending.Get(next.id)
+			items = append(items, item)
+			return len(items) < most
+		})
+	}
+	return items
+}
+
 // IsPending reports whether a bulk operation has yet to change a process.
 func (v View) IsPending(bulk uint64, processID string) (pending bool) {
 	if b := v.state.bulks.get(bulk); b != nil {
@@ -125,7 +141,11 @@ func (v View) Select(b *Bulk, most int) (items []BulkItem, next BulkCursor) {
 			return false
 		}
 		if b.isFor(p) && m.matches(v.state, p) {
-			items = append(items, BulkItem{ProcessID: id, Life: p.life, OtherID: v.state.parentOf(p)})
+			item := BulkItem{ProcessID: id, Life: p.life, OtherID: v.state.parentOf(p)}
+			if b.Spec.Action.Continues() && p.serialKey() != "" {
+				item.SerialKey, item.FirstLife = p.serialKey(), p.firstLife()
+			}
+			items = append(items, item)
 		}
 		if examined++; examined == registry.MaxPageExamined || len(items) == most {
 			next = BulkCursor{After: id}

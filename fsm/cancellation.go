@@ -107,7 +107,13 @@ func (s *state) awaitsCancel(p *process) bool {
 // nextToClaim returns the process that a claim gets next. The queue waits while a cancellation is on
 // its way to the process at its head, which takes the leader only a few entries.
 func (s *state) nextToClaim(kinds []string, startedFirst bool) (processID string, ok bool) {
-	if processID, ok = s.lines.next(kinds, startedFirst); ok && s.trees.stopping.Len() > 0 {
+	processID, ok = s.lines.next(kinds, startedFirst)
+	if reserved := s.nextReserved(kinds, startedFirst); reserved != nil {
+		if p, _ := s.processes.Get(processID); !ok || p.common.Policy.Priority <= reserved.common.Policy.Priority {
+			processID, ok = reserved.id, true
+		}
+	}
+	if ok && s.trees.stopping.Len() > 0 {
 		p, _ := s.processes.Get(processID)
 		ok = !s.awaitsCancel(p)
 	}

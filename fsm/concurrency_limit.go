@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"reflect"
+	"slices"
 	"strings"
 
 	"github.com/holdfast-registry/holdfast/registry"
@@ -28,6 +29,19 @@ func (r limitRow) before(other limitRow) bool {
 	return r.Target.Key < other.Target.Key
 }
 
+// stops reports whether the row lets nothing start until an operator changes it.
+func (r *limitRow) stops() bool {
+	return r.Paused != nil || r.Limit != nil && r.Limit.Running != nil && *r.Limit.Running == 0
+}
+
+// IsStopped reports whether one of a registration's limit keys is paused or has a concurrency of 0.
+func (v View) IsStopped(r *registry.ProcessRegistration) bool {
+	return slices.ContainsFunc(keysOf(r.Identity.Kind, r.LimitKeys), func(key string) bool {
+		row, _ := v.state.lines.inForce(key)
+		return row.stops()
+	})
+}
+
 // limitTables has all stored rows that decide a grant, beside the processes.
 type limitTables struct {
 	limits  tree[limitRow]
@@ -36,15 +50,23 @@ type limitTables struct {
 	// prunedLeases are in the order of their ends.
 	prunedLeases tree[prunedLease]
 	// cursor is the first sub-queue not yet reviewed since a prefix last changed, or nil.
-	cursor *lineID
+	cursor     *lineID
+	histories  orderedMap[string, grantHistory]
+	starvation starvationRow
 }
 
 func newLimitTables() limitTables {
-	return limitTables{limits: newTree(limitRow.before), windows: newOrderedMap[string, window](), turns: newTree(turnRow.before), prunedLeases: newTree(prunedLease.before)}
+	return limitTables{
+		limits: newTree(limitRow.before), windows: newOrderedMap[string, window](), turns: newTree(turnRow.before), prunedLeases: newTree(prunedLease.before),
+		histories: newOrderedMap[string, grantHistory](),
+	}
 }
 
 func (t *limitTables) freeze() limitTables {
-	return limitTables{limits: copyTree(t.limits), windows: copyMap(t.windows), turns: copyTree(t.turns), prunedLeases: copyTree(t.prunedLeases), cursor: t.cursor}
+	return limitTables{
+		limits: copyTree(t.limits), windows: copyMap(t.windows), turns: copyTree(t.turns), prunedLeases: copyTree(t.prunedLeases), cursor: t.cursor,
+		histories: copyMap(t.histories), starvation: t.starvation,
+	}
 }
 
 // row returns an empty row for a target that has none.
@@ -204,10 +226,11 @@ func (l *lines) record(row limitRow) registry.LimitRecord {
 	w, _ := l.windows.Get(r.Key)
 	r.Starts = w.startsUnder(inForce.Limit)
 	if key, ok := l.keys.Get(r.Key); ok {
-		if r.Running = uint64(key.leases); key.closed {
-			below := key.summary()
-			r.HeldBack, r.OldestHeldBackMs = uint64(below.due), below.oldestDueMs
-		}
+		below := key.throttled()
+		r.Running, r.HeldBack, r.OldestHeldBackMs = uint64(key.leases), uint64(below.due), below.oldestDueMs
+	}
+	if held := l.reservationUnder(r.Key); held != nil {
+		r.ReservedFor = held.ProcessID
 	}
 	return r
 }

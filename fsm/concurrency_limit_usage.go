@@ -16,9 +16,21 @@ type limitKey struct {
 	// under it, and lines its lines.
 	processes, leases, lines int
 	branches                 []*branch
-	// closed tells that the key is full or paused. It is up to date while the key has branches.
-	closed bool
+	keyCapacity
 }
+
+// keyCapacity is up to date while its key has branches.
+type keyCapacity struct {
+	// limited means that the key has a concurrency or rate limit, closed that it is full or paused,
+	// and stopped that only an operator can open it.
+	limited, closed, stopped bool
+	// reservedBelow is the lowest priority that may take the key's last slot or start, while a
+	// reservation holds that.
+	reservedBelow uint8
+}
+
+// throttles reports whether the key has no capacity for a priority.
+func (k *keyCapacity) throttles(priority uint8) bool { return k.closed || priority < k.reservedBelow }
 
 // window has the starts under a key within the last PerMs of lease time, the oldest first.
 type window struct {
@@ -84,9 +96,9 @@ func keysOf(kind string, named []string) []string {
 }
 
 // countStart notes a grant of claim-next in the windows of its keys, and moves the turn on.
-func (s *state) countStart(p *process) {
+func (s *state) countStart(p *process, mayReserve bool) {
 	l := s.lines
-	if l.limits.Len() == 0 {
+	if l.limits.Len() == 0 && len(l.starvation.Reservations) == 0 {
 		return
 	}
 	keys := keysOf(p.common.Identity.Kind, p.limitKeys())
@@ -98,8 +110,12 @@ func (s *state) countStart(p *process) {
 			l.putWindow(w)
 		}
 	}
-	if key := l.turnKey(keys); key != "" {
-		l.putTurn(turnRow{Key: key, OfKind: p.common.Identity.Kind, Priority: p.common.Policy.Priority, Last: turn{s.Revision, p.fencing}})
+	previous := turnRow{Key: l.turnKey(keys)}
+	if previous.Key != "" {
+		previous.Last = l.putTurn(turnRow{Key: previous.Key, OfKind: p.common.Identity.Kind, Priority: p.common.Policy.Priority, Last: turn{s.Revision, p.fencing}})
+	}
+	if s.Format >= firstStarvationFormat {
+		s.noteGrant(p, keys, previous, mayReserve)
 	}
 }
 
@@ -121,6 +137,9 @@ func (l *lines) countUnder(name string, processes, leases int) {
 	key.leases += leases
 	if processes < 0 && key.processes == 0 {
 		l.forgetTurns(name)
+		if l.recentGrants > 0 {
+			l.putHistory(grantHistory{Key: name})
+		}
 	}
 	if key.processes == 0 && key.leases == 0 {
 		l.keys.Delete(name)
@@ -138,13 +157,25 @@ func (l *lines) refreshNamed(name string) {
 // refresh brings a key and its branches up to date with its limit, its leases and its window.
 func (l *lines) refresh(key *limitKey) {
 	row, _ := l.inForce(key.name)
-	closed := row.Paused != nil
-	if limit := row.Limit; limit != nil && !closed {
-		w, _ := l.windows.Get(key.name)
-		closed = limit.Running != nil && uint64(key.leases) >= *limit.Running || limit.PerMs > 0 && w.startsUnder(limit) >= limit.Starts
+	room := never
+	if limit := row.Limit; limit != nil {
+		if limit.Running != nil {
+			room = addClamped(*limit.Running, 0, uint64(key.leases))
+		}
+		if limit.PerMs > 0 {
+			w, _ := l.windows.Get(key.name)
+			room = min(room, addClamped(limit.Starts, 0, w.startsUnder(limit)))
+		}
 	}
-	if key.closed != closed {
-		key.closed = closed
+	old := key.keyCapacity
+	key.stopped = row.stops()
+	key.limited, key.closed, key.reservedBelow = room != never, room == 0 || key.stopped, 0
+	if room == 1 {
+		if r := l.reservationUnder(key.name); r != nil {
+			key.reservedBelow = r.Line.Priority + 1
+		}
+	}
+	if key.closed != old.closed || key.reservedBelow != old.reservedBelow {
 		l.updateBranches(key)
 	}
 }
@@ -157,6 +188,16 @@ func (l *lines) updateBranches(key *limitKey) {
 	// One waiting claim of a kind is enough: it wakes the next one if it leaves room.
 	slices.Sort(l.gained[before:])
 	l.gained = l.gained[:before+len(slices.Compact(l.gained[before:]))]
+}
+
+// throttled sums up the sub-queues for which the key has no capacity.
+func (k *limitKey) throttled() (sum summary) {
+	for _, b := range k.branches {
+		if k.throttles(b.priority) {
+			sum.add(&b.own)
+		}
+	}
+	return sum
 }
 
 // summary sums up the lines that have the key.
@@ -174,41 +215,20 @@ func (s *state) heldBackBy(p *process) (closed []string) {
 	}
 	for _, name := range keysOf(p.common.Identity.Kind, p.limitKeys()) {
 		// A search may have kept a version of the process whose keys are gone.
-		if key, ok := s.lines.keys.Get(name); ok && key.closed {
+		if key, ok := s.lines.keys.Get(name); ok && key.throttles(p.common.Policy.Priority) {
 			closed = append(closed, name)
 		}
 	}
 	return closed
 }
 
-// prunedLease keeps the slots of a live lease whose process was pruned: its holder may still work.
-type prunedLease struct {
-	EndMs   uint64   `codec:"1,omitempty"`
-	Fencing uint64   `codec:"2,omitempty"`
-	OfKind  string   `codec:"3,omitempty"`
-	Keys    []string `codec:"4,omitempty"`
-}
-
-func (a prunedLease) before(b prunedLease) bool {
-	return cmp.Or(cmp.Compare(a.EndMs, b.EndMs), cmp.Compare(a.Fencing, b.Fencing)) < 0
-}
-
-func (l *lines) keepSlots(lease prunedLease) {
-	l.prunedLeases.Set(lease)
-	l.count(lease.OfKind, lease.Keys, 0, 1)
-}
-
-func (l *lines) freeSlots(lease prunedLease) {
-	l.prunedLeases.Delete(lease)
-	l.count(lease.OfKind, lease.Keys, 0, -1)
-}
-
-// passTime frees the slots of pruned leases that have ended, and forgets starts that have left
-// their window.
-func (l *lines) passTime(leaseTimeMs uint64) {
+// passLimitTime drops the pruned leases that have expired, and forgets starts that have left their
+// window.
+func (s *state) passLimitTime() {
+	l, leaseTimeMs := s.lines, s.LeaseTimeMs
 	for range maxDueSteps {
 		if lease, ok := l.prunedLeases.Min(); ok && lease.EndMs <= leaseTimeMs {
-			l.freeSlots(lease)
+			s.dropLease(lease)
 		} else if next, ok := l.timers.Min(); ok && next.ms <= leaseTimeMs {
 			w, _ := l.windows.Get(next.id)
 			if row, _ := l.inForce(w.Key); row.Limit != nil && row.Limit.PerMs > w.PerMs {
@@ -223,7 +243,7 @@ func (l *lines) passTime(leaseTimeMs uint64) {
 	}
 }
 
-// dueMs returns the lease time at which passTime has work again.
+// dueMs returns the lease time at which passLimitTime or a reservation has work again.
 func (l *lines) dueMs() uint64 {
 	ms := never
 	if lease, ok := l.prunedLeases.Min(); ok {
@@ -231,6 +251,9 @@ func (l *lines) dueMs() uint64 {
 	}
 	if next, ok := l.timers.Min(); ok {
 		ms = min(ms, next.ms)
+	}
+	for i := range l.starvation.Reservations {
+		ms = min(ms, cmp.Or(l.starvation.Reservations[i].EndMs, never))
 	}
 	return ms
 }

@@ -30,7 +30,7 @@ func (m *Machine) Begin(b Beginning) {
 		s.tokens = newTokens()
 	}
 	for _, lease := range s.lines.prunedLeases.Items() {
-		s.lines.freeSlots(lease)
+		s.dropLease(lease)
 	}
 	for _, old := range s.processes.Values() {
 		if old.lease != nil {

@@ -57,8 +57,15 @@ func (s *state) textOf(c Command, e *registry.Error) string {
 		if f.Field == fieldChildren {
 			return fmt.Sprintf("process `%s` was not caused by the process that waits for it: use parking.process_id", f.ProcessID)
 		}
+		if f.Field == fieldSerialKey {
+			return fmt.Sprintf("the child would never run: its serial key is held by its ancestor `%s`, or by a process that waits for it; use another key, or detach the child and do not wait for it", f.ProcessID)
+		}
 		if f.Field == "disposition" {
 			return fmt.Sprintf("process `%s` is owner_bound and was started: only its owner can resume it, so it cannot be parked", f.ProcessID)
+		}
+	case registry.CodeBusy:
+		if f.Field == fieldSerialKey {
+			return fmt.Sprintf("process `%s` is waiting for an earlier process with its serial key: try again when that has finished", f.ProcessID)
 		}
 	case registry.CodeLifeEnded:
 		if f.Field == fieldFailedChild {
@@ -93,6 +100,9 @@ func (s *state) textOfConflict(c Command, f *registry.Fields) string {
 	}
 	if f.ExistingHash == "" {
 		return fmt.Sprintf("process `%s` external ref conflict: existing %s, new %s", f.ProcessID, f.Existing, f.New)
+	}
+	if row, ok := s.merges.byID.Get(f.ProcessID); ok && hexOf(row.Hash) == f.ExistingHash {
+		return fmt.Sprintf("a different registration with the ID `%s` was merged into process `%s`: use another ID", f.ProcessID, row.ProcessID)
 	}
 	return fmt.Sprintf("process `%s` registration hash conflict: existing %s, new %s", f.ProcessID, f.ExistingHash, f.NewHash)
 }

@@ -69,6 +69,7 @@ func (m *Machine) CheckConsistency() error {
 	c.processes()
 	c.lines()
 	c.trees()
+	c.keys()
 	c.grants()
 	c.sessions()
 	schedules := newSchedules()
@@ -197,15 +198,45 @@ func (c *consistency) trees() {
 	c.want(t.waitBytes == again.waitBytes, "the waits for children take %d bytes, counted %d", again.waitBytes, t.waitBytes)
 }
 
+// keys derives the index of keys from the rows, and checks that only the first of a serial key runs.
+func (c *consistency) keys() {
+	s, again := c.state, newState()
+	s.lines.prunedLeases.Scan(func(lease prunedLease) bool { again.keepLease(lease); return true })
+	s.processes.Scan(func(_ string, p *process) bool { again.keyed.move(nil, p); return true })
+	c.want(slices.Equal(s.keyed.holders.Items(), again.keyed.holders.Items()), "the holders of keys are %v, want %v", s.keyed.holders.Items(), again.keyed.holders.Items())
+	c.want(slices.Equal(s.keyed.waits.Items(), again.keyed.waits.Items()), "the waits between keys are %v, want %v", s.keyed.waits.Items(), again.keyed.waits.Items())
+	s.processes.Scan(func(id string, p *process) bool {
+		if p.inSerialQueue() {
+			first, _ := s.keyed.oldest(serialName(p.serialKey()))
+			c.want(p.queuedBehind == (first.life != p.life), "%q: queued behind %v, and %q is first", id, p.queuedBehind, first.id)
+		}
+		return true
+	})
+	s.merges.rows.Scan(func(row *mergeRow) bool {
+		p, ok := s.processes.Get(row.ProcessID)
+		c.want(ok && p.firstLife() == row.FirstLife, "%q is merged into %q, which is gone", row.ID, row.ProcessID)
+		again.merges.put(row)
+		return true
+	})
+	c.want(slices.Equal(s.merges.byID.Values(), again.merges.byID.Values()) && s.merges.bytes == again.merges.bytes, "the merged IDs %v are not those of the rows", s.merges.byID.Keys())
+}
+
 // lines makes the tree anew from the rows, and compares its sums.
 func (c *consistency) lines() {
-	l, again := c.state.lines, newLines(new(undoLog))
+	rebuilt := newState()
+	l, again := c.state.lines, rebuilt.lines
 	if l.cursor != nil {
 		return
 	}
-	again.limits, again.turns = l.limits, l.turns
+	again.limits, again.turns, again.starvation = l.limits, l.turns, l.starvation
+	l.histories.Scan(func(_ string, history grantHistory) bool {
+		key, _ := l.keys.Get(history.Key)
+		c.want(key != nil && key.processes > 0, "the key %q has a history and no process", history.Key)
+		again.putHistory(history)
+		return true
+	})
 	l.windows.Scan(func(_ string, w window) bool { again.putWindow(w); return true })
-	l.prunedLeases.Scan(func(lease prunedLease) bool { again.keepSlots(lease); return true })
+	l.prunedLeases.Scan(func(lease prunedLease) bool { rebuilt.keepLease(lease); return true })
 	c.state.processes.Reverse(func(_ string, p *process) bool { again.move(nil, p); return true })
 	got, want := l.dump(), again.dump()
 	c.want(got == want, "the lines are\n%s\nand should be\n%s", got, want)
@@ -217,7 +248,10 @@ func (l *lines) dump() string {
 	strayBranches := len(l.branches)
 	l.keys.Scan(func(name string, key *limitKey) bool {
 		sum := key.summary()
-		fmt.Fprintln(&out, name, key.processes, key.leases, key.lines, key.lines > 0 && key.closed, sum.due, sum.oldestDueMs)
+		fmt.Fprintln(&out, name, key.processes, key.leases, key.lines, sum.due, sum.oldestDueMs)
+		if key.lines > 0 {
+			fmt.Fprintln(&out, key.keyCapacity)
+		}
 		if strings.HasPrefix(name, registry.KindKeyPrefix) {
 			fmt.Fprintln(&out, sum.ready, sum.oldestReadyMs, sum.next.since, sum.next.life)
 		}
@@ -227,7 +261,7 @@ func (l *lines) dump() string {
 	l.all.Scan(func(its *line) bool { fmt.Fprintln(&out, its.id, its.turnKey, its.byLife.Keys()); return true })
 	next, _ := l.first(nil)
 	started, _ := l.next(nil, true)
-	fmt.Fprintln(&out, next, started, l.timers.Items(), strayBranches)
+	fmt.Fprintln(&out, next, started, l.timers.Items(), strayBranches, l.recentGrants)
 	return out.String()
 }
 

@@ -124,7 +124,7 @@ func (c *ReclaimProcessLease) mayTake(p *process) bool {
 		held.Owner.Liveness.SameHost(c.Owner.Liveness)
 }
 
-// leasable returns the process if it is unfinished and can therefore be leased.
+// leasable returns the process if it can be leased: it is unfinished, and has its serial key if any.
 func (s *state) leasable(id string) (*process, *registry.Error) {
 	p, ok := s.processes.Get(id)
 	if !ok {
@@ -132,6 +132,9 @@ func (s *state) leasable(id string) (*process, *registry.Error) {
 	}
 	if p.ended() {
 		return nil, alreadyTerminal(p)
+	}
+	if p.queuedBehind {
+		return nil, refuse(registry.CodeBusy, registry.Fields{ProcessID: id, Field: fieldSerialKey}).Refusal
 	}
 	return p, nil
 }

@@ -20,6 +20,10 @@ const (
 	bulkItemBytes = 160
 	// treeEntryBytes applies to an entry in one of the indexes of trees.
 	treeEntryBytes = 96
+	// keyEntryBytes applies to an entry in the index of keys.
+	keyEntryBytes    = 112
+	mergeBytes       = 144
+	recentGrantBytes = 96
 )
 
 // memory estimates the memory used by a process, excluding its own events.
@@ -63,12 +67,14 @@ func (g *grant) memory() int {
 }
 
 func (l *lines) memory() int {
-	return (l.limits.Len()+l.keys.Len()+l.windows.Len()+l.turns.Len()+l.prunedLeases.Len())*limitBytes + l.all.Len()*lineBytes
+	return (l.limits.Len()+l.keys.Len()+l.windows.Len()+l.turns.Len()+l.prunedLeases.Len())*limitBytes + l.all.Len()*lineBytes + l.recentGrants*recentGrantBytes
 }
 
 func (t *trees) memory() int {
 	return (t.caused.Len()+t.children.Len()+len(t.descendants))*treeEntryBytes + t.waitBytes
 }
+
+func (x *keyIndex) memory() int { return (x.holders.Len() + x.waits.Len()) * keyEntryBytes }
 
 // waitMemory estimates the memory of a wait for children. p may be nil. It takes the first ID of a
 // list as typical, because it runs whenever a child finishes.
@@ -90,19 +96,20 @@ func (t *bulks) memory() int { return len(t.rows)*bulkBytes + t.items*bulkItemBy
 // restore.
 func (v View) Bytes() uint64 {
 	s := v.state
-	return uint64(s.bytes+s.grants.bytes+s.schedules.bytes+s.lines.memory()+s.trees.memory()+s.bulks.memory()+s.sessions.rows.Len()*sessionBytes+s.tokens.rows.Len()*tokenBytes) + s.sessions.all.bytes
+	return uint64(s.bytes+s.grants.bytes+s.schedules.bytes+s.lines.memory()+s.trees.memory()+s.keyed.memory()+s.merges.bytes+s.bulks.memory()+s.sessions.rows.Len()*sessionBytes+s.tokens.rows.Len()*tokenBytes) + s.sessions.all.bytes
 }
 
 // Grows reports whether a command would add data that only deletion can reclaim: a generation, a
-// non-terminal event, a handle grant or a schedule. A retry of an earlier write adds nothing.
+// merged ID, a non-terminal event, a handle grant or a schedule. A retry of an earlier write adds
+// nothing.
 func (v View) Grows(c *Command) bool {
 	if c.Session != nil && v.Answered(c.Session.ID, c.Session.Sequence) {
 		return false
 	}
 	switch body := c.Body.(type) {
 	case *RegisterProcess:
-		_, ok := v.state.processes.Get(body.Registration.ID)
-		return !ok
+		p, _ := v.state.registered(&body.Registration)
+		return p == nil
 	case *AppendEvent:
 		p, ok := v.state.processes.Get(body.ProcessID)
 		if !ok || body.Terminal != nil || body.End != nil || body.Refusal != nil {

@@ -29,12 +29,16 @@ func (c *RegisterProcess) Record() registry.ProcessRecord {
 
 func (c *RegisterProcess) apply(s *state, _ Command) Result {
 	r := c.Registration
-	if p, ok := s.processes.Get(r.ID); ok {
-		if p.registrationHash == c.Hash {
+	if p, hash := s.registered(&r); p != nil {
+		if hash == c.Hash {
 			return Result{Process: p}
 		}
-		return refuse(registry.CodeAlreadyExists,
-			registry.Fields{ProcessID: r.ID, ExistingHash: hexOf(p.registrationHash), NewHash: hexOf(c.Hash)})
+		return refuse(registry.CodeAlreadyExists, registry.Fields{ProcessID: r.ID, ExistingHash: hexOf(hash), NewHash: hexOf(c.Hash)})
+	}
+	if rules.Merges(&r) {
+		if holder := s.holderOf(mergeName(r.Identity.Kind, r.Unique, r.Debounce)); holder != nil {
+			return s.merge(holder, c)
+		}
 	}
 	if refusal := s.checkWakeTarget(r.WakeTarget); refusal != nil {
 		return Result{Refusal: refusal}
@@ -44,12 +48,19 @@ func (c *RegisterProcess) apply(s *state, _ Command) Result {
 			return Result{Refusal: refusal}
 		}
 	}
+	ancestorKey, refusal := s.checkDeadlock(&r)
+	if refusal != nil {
+		return Result{Refusal: refusal}
+	}
 	p := &process{
 		registrationHash: c.Hash, createdAtMs: s.ClockMs, updatedAtMs: s.ClockMs, life: s.Revision + 1, beganMs: s.LeaseTimeMs,
 	}
 	s.waitFor(p, r.NotBefore)
 	r.NotBefore = registry.Moment{}
-	s.register(p, r)
+	s.register(p, r, ancestorKey)
+	if s.enqueue(p); r.Debounce != nil {
+		s.debounce(p)
+	}
 	p.revision = s.changed(p, registry.ChangeRegistered, 0)
 	s.put(nil, p)
 	return Result{Process: p}
@@ -224,6 +235,7 @@ func recordSize(r *registry.ProcessRecord) int {
 	if r.Parent != nil {
 		size += len(r.Parent.Name)
 	}
+	size += rules.KeysSize(&r.ProcessRegistration, 0)
 	for i := 0; r.Runs.Parked != nil && i < len(r.Runs.Parked.Children); i++ {
 		for _, id := range r.Runs.Parked.Children[i].ProcessIDs {
 			size += 4 + len(id)

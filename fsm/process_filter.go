@@ -102,7 +102,7 @@ func (s *state) stuck(p *process, failures, nowMs uint64) bool {
 
 // neglected reports whether a running process has gone unchanged for too long, without a reason.
 func (s *state) neglected(p *process, nowMs uint64) bool {
-	if p.leased() || p.waits() || p.wait != nil || p.common.Disposition == registry.ExternallyOwned ||
+	if p.leased() || p.waits() || p.queuedBehind || p.wait != nil || p.common.Disposition == registry.ExternallyOwned ||
 		nowMs <= addClamped(p.updatedAtMs, registry.StuckAfterMs, 0) {
 		return false
 	}

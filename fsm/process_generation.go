@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"fmt"
 	"iter"
 	"slices"
@@ -70,6 +71,8 @@ type NextLife struct {
 	// NeedsParent means that the plan holds only while the parent of an attached child is unfinished.
 	// Otherwise the child would run below a parent that does not stop it any more.
 	NeedsParent bool `codec:"6,omitempty,format=3"`
+	// Serial is the serial key for a process that has none, because its schedule forbids overlap.
+	Serial *registry.SerialKey `codec:"7,omitempty,format=3"`
 }
 
 // Keep marks the event with the given sequence number to be carried over.
@@ -105,16 +108,15 @@ func (c *ContinueProcesses) processes() (ids []string) {
 
 // check rejects a Refusal with a code that no leader produces.
 func (c *ContinueProcesses) check() error {
-	if c.Refusal == nil || slices.Contains([]registry.Code{registry.CodeNotFound, registry.CodeInvalidArgument, registry.CodeBusy}, c.Refusal.Code) {
+	if c.Refusal == nil || slices.Contains([]registry.Code{registry.CodeNotFound, registry.CodeInvalidArgument, registry.CodeBusy, registry.CodeAlreadyExists}, c.Refusal.Code) {
 		return nil
 	}
 	return fmt.Errorf("a new generation cannot be rejected as %v before the log", c.Refusal.Code)
 }
 
 func (c *ContinueProcesses) apply(s *state, _ Command) (result Result) {
-	busy := func(next NextLife) bool { p, ok := s.processes.Get(next.ProcessID); return ok && s.stillActive(p) }
 	switch {
-	case c.Refusal != nil && !slices.ContainsFunc(c.Lives, s.outdated) && (c.Refusal.Code != registry.CodeBusy || slices.ContainsFunc(c.Lives, busy)):
+	case c.Refusal != nil && c.refusalHolds(s):
 		return Result{Refusal: new(*c.Refusal)}
 	case c.Refusal != nil || !s.mayBegin(c.Lives):
 		return Result{LifeMismatch: true}
@@ -123,6 +125,24 @@ func (c *ContinueProcesses) apply(s *state, _ Command) (result Result) {
 		result.Process = s.beginLife(next, registry.PastLife{By: c.By, Reason: c.Reason})
 	}
 	return result
+}
+
+// refusalHolds reports whether the leader's reason for rejecting the request is still true. Leases
+// and the holders of keys change without a new revision of the listed records.
+func (c *ContinueProcesses) refusalHolds(s *state) bool {
+	if slices.ContainsFunc(c.Lives, s.outdated) {
+		return false
+	}
+	some := func(condition func(*process) bool) bool {
+		return slices.ContainsFunc(c.Lives, func(next NextLife) bool { p, ok := s.processes.Get(next.ProcessID); return ok && condition(p) })
+	}
+	switch c.Refusal.Code {
+	case registry.CodeBusy:
+		return some(s.stillActive)
+	case registry.CodeAlreadyExists:
+		return some(func(p *process) bool { return s.uniqueRival(p) != nil })
+	}
+	return true
 }
 
 // outdated reports whether the record has changed since the leader read it.
@@ -136,12 +156,13 @@ func (s *state) outdated(next NextLife) bool {
 // stillActive reports whether some work of a finished process may still be running.
 func (s *state) stillActive(p *process) bool { return p.leased() || s.cancelsChildren(p) }
 
-// mayBegin reports whether every process is listed once and is still as the leader saw it.
+// mayBegin reports whether every process is listed once, is still as the leader saw it, and can have
+// its unique key.
 func (s *state) mayBegin(lives []NextLife) bool {
-	named := make(map[string]bool, len(lives))
+	named, taken := make(map[string]bool, len(lives)), make(map[keyName]bool)
 	for _, next := range lives {
 		p, ok := s.processes.Get(next.ProcessID)
-		if !ok || s.outdated(next) || !p.ended() || p.succeeded() || s.stillActive(p) || named[p.id] {
+		if !ok || s.outdated(next) || !p.ended() || p.succeeded() || s.stillActive(p) || named[p.id] || s.uniqueRival(p) != nil {
 			return false
 		}
 		if next.NeedsParent && p.attached() {
@@ -149,7 +170,12 @@ func (s *state) mayBegin(lives []NextLife) bool {
 				return false
 			}
 		}
-		named[p.id] = true
+		if named[p.id] = true; p.keyed.staysUnique() {
+			if taken[p.mergeName()] {
+				return false
+			}
+			taken[p.mergeName()] = true
+		}
 	}
 	return true
 }
@@ -168,7 +194,9 @@ func (s *state) beginLife(next NextLife, told registry.PastLife) *process {
 	}
 	registration := old.Registration()
 	registration.EventTypes = rules.DeclaredEventTypes(registration.EventTypes)
-	if s.register(p, registration); !next.Restart {
+	registration.Serial = cmp.Or(registration.Serial, next.Serial)
+	s.register(p, registration, old.ancestorKey())
+	if s.enqueue(p); !next.Restart {
 		p.externalRef = old.externalRef
 	}
 	for _, e := range old.events {
@@ -215,7 +243,9 @@ type Life struct {
 	EarlierRevision uint64
 	// Stopping is true while some of its children are being canceled.
 	Stopping bool
-	events   []*event
+	// UniqueRival is the ID of the process that has taken its unique key since it finished, or "".
+	UniqueRival string
+	events      []*event
 }
 
 // Life returns the current generation of a process, or nil if the process is unknown.
@@ -227,6 +257,9 @@ func (v View) Life(id string) *Life {
 	life := &Life{First: p.firstLife(), Leased: p.leased(), Stopping: v.state.cancelsChildren(p), events: p.events}
 	if earlier := p.earlier(); earlier != nil {
 		life.EarlierRevision = earlier.revision
+	}
+	if rival := v.state.uniqueRival(p); rival != nil {
+		life.UniqueRival = rival.id
 	}
 	p.read(&life.ProcessRecord)
 	return life

@@ -34,6 +34,11 @@ type row struct {
 	FirstLife uint64 `codec:"12,omitempty,format=2"`
 	// Stop is nil unless the process has been given time to clean up, or is a finished parent.
 	Stop *stopping `codec:"13,omitempty,format=3"`
+	// QueuedBehind means that an earlier process still has its serial key.
+	QueuedBehind bool `codec:"14,omitempty,format=3"`
+	// AncestorKey is set for an attached child with a serial key. It is the serial key of the nearest
+	// ancestor that has one.
+	AncestorKey string `codec:"15,omitempty,format=3"`
 }
 
 // process is the in-memory representation of a process and its events. A node holds millions, so it
@@ -66,6 +71,7 @@ type process struct {
 	fencing        uint64
 	beganMs, dueMs uint64
 	outOfTime      bool
+	queuedBehind   bool
 	wokenBy        *string // nil for none
 	stop           *stopping
 
@@ -92,6 +98,8 @@ type details struct {
 	envRef     *string
 	parent     *registry.ParentLink
 	wakeTarget *registry.SessionScope
+	// keyed is nil unless the process has a unique, debounce or serial key.
+	keyed *processKeys
 }
 
 var noDetails details
@@ -108,7 +116,7 @@ func (s *state) newProcess(r *row, share func(*registry.ProcessRegistration) *re
 	p := &process{
 		createdAtMs: record.CreatedAtMs, updatedAtMs: record.UpdatedAtMs, life: record.Life, revision: record.Revision,
 		firstStarted: record.FirstStarted, abandonRequest: record.AbandonRequest, wait: record.Wait,
-		lease: r.Lease, fencing: r.Fencing, beganMs: r.BeganMs, dueMs: r.DueMs, outOfTime: r.OutOfTime, stop: r.Stop,
+		lease: r.Lease, fencing: r.Fencing, beganMs: r.BeganMs, dueMs: r.DueMs, outOfTime: r.OutOfTime, stop: r.Stop, queuedBehind: r.QueuedBehind,
 	}
 	if r.WokenBy != "" {
 		p.wokenBy = new(r.WokenBy) // a copy, or the whole row would stay in memory
@@ -131,23 +139,41 @@ func (s *state) newProcess(r *row, share func(*registry.ProcessRegistration) *re
 	if !reflect.ValueOf(&record.Runs).Elem().IsZero() {
 		p.setRuns(record.Runs)
 	}
-	p.common = share(s.split(p, &record.ProcessRegistration))
+	p.common = share(s.split(p, &record.ProcessRegistration, r.AncestorKey))
+	if p.serialKey() == "" && (r.QueuedBehind || r.AncestorKey != "") {
+		return nil, errors.New("a process without a serial key is in a serial queue")
+	}
 	return p, nil
 }
 
 // register sets the registration of a process. r has only the declared event types.
-func (s *state) register(p *process, r registry.ProcessRegistration) {
-	p.common = s.share(s.split(p, &r))
+func (s *state) register(p *process, r registry.ProcessRegistration, ancestorKey string) {
+	p.common = s.share(s.split(p, &r, ancestorKey))
+}
+
+// amend changes the registration of an existing process. change sees only the declared event types.
+func (s *state) amend(p *process, change func(*registry.ProcessRegistration)) {
+	r := p.Registration()
+	r.EventTypes = rules.DeclaredEventTypes(r.EventTypes)
+	change(&r)
+	p.bytes -= p.memory()
+	s.register(p, r, p.ancestorKey())
+	p.bytes += p.memory()
 }
 
 // split moves the per-process values of a registration into p, and returns the rest in a scratch
 // buffer.
-func (s *state) split(p *process, whole *registry.ProcessRegistration) *registry.ProcessRegistration {
+func (s *state) split(p *process, whole *registry.ProcessRegistration, ancestorKey string) *registry.ProcessRegistration {
 	r := &s.scratchRegistration
 	*r = *whole
 	p.id, p.details = r.ID, &noDetails
-	if r.Identity.Label != nil || r.Policy.Labels != nil || r.Provenance != (registry.Provenance{}) || r.EnvRef != nil || r.Parent != nil || r.WakeTarget != nil {
-		p.details = &details{r.Identity.Label, r.Policy.Labels, r.Provenance, r.EnvRef, r.Parent, r.WakeTarget}
+	var keyed *processKeys
+	if rules.Merges(r) || r.Serial != nil {
+		keyed = &processKeys{r.Unique, r.Debounce, r.Serial, ancestorKey}
+		r.Unique, r.Debounce, r.Serial = nil, nil, nil
+	}
+	if r.Identity.Label != nil || r.Policy.Labels != nil || r.Provenance != (registry.Provenance{}) || r.EnvRef != nil || r.Parent != nil || r.WakeTarget != nil || keyed != nil {
+		p.details = &details{r.Identity.Label, r.Policy.Labels, r.Provenance, r.EnvRef, r.Parent, r.WakeTarget, keyed}
 	}
 	r.ID, r.Identity.Label, r.Policy.Labels, r.Provenance, r.EnvRef, r.WakeTarget = "", nil, nil, registry.Provenance{}, nil, nil
 	if p.keys = nil; len(r.LimitKeys) > 0 {
@@ -181,6 +207,9 @@ func (p *process) readRegistration(r *registry.ProcessRegistration) {
 	*r = *p.common
 	r.ID, r.Identity.Label, r.Policy.Labels, r.Provenance, r.EnvRef, r.WakeTarget = p.id, p.label, p.labels, p.provenance, p.envRef, p.wakeTarget
 	r.LimitKeys, r.Parent = p.limitKeys(), p.parent
+	if k := p.keyed; k != nil {
+		r.Unique, r.Debounce, r.Serial = k.unique, k.debounce, k.serial
+	}
 	texts := p.texts
 	for _, text := range textsOf(&r.Input) {
 		if len(*text) > 0 {
@@ -228,6 +257,7 @@ func (p *process) status() registry.ProcessStatus {
 // row returns the snapshot representation of a process. It is the inverse of newProcess.
 func (p *process) row() row {
 	r := row{Record: p.Record(), Lease: p.lease, Fencing: p.fencing, BeganMs: p.beganMs, DueMs: p.dueMs, OutOfTime: p.outOfTime, Stop: p.stop}
+	r.QueuedBehind, r.AncestorKey = p.queuedBehind, p.ancestorKey()
 	r.Record.EventTypes = rules.DeclaredEventTypes(r.Record.EventTypes)
 	if p.externalRef != nil {
 		r.RefHash = p.externalRef.hash

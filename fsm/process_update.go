@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -189,17 +188,15 @@ func (c *UpdateProcess) apply(s *state, command Command) Result {
 		}
 		registers := len(c.EventTypes) > 0 || c.Policy != nil || c.LimitKeys != nil
 		if registers {
-			r := p.Registration()
-			r.EventTypes = slices.Concat(rules.DeclaredEventTypes(r.EventTypes), c.EventTypes)
-			if c.Policy != nil {
-				r.Policy = *c.Policy
-			}
-			if c.LimitKeys != nil {
-				r.LimitKeys = c.LimitKeys.Keys
-			}
-			p.bytes -= p.memory()
-			s.register(p, r)
-			p.bytes += p.memory()
+			s.amend(p, func(r *registry.ProcessRegistration) {
+				r.EventTypes = slices.Concat(r.EventTypes, c.EventTypes)
+				if c.Policy != nil {
+					r.Policy = *c.Policy
+				}
+				if c.LimitKeys != nil {
+					r.LimitKeys = c.LimitKeys.Keys
+				}
+			})
 		}
 		if c.Policy != nil {
 			p.outOfTime = false

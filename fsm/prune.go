@@ -47,7 +47,7 @@ func (c *PruneTerminalProcesses) apply(s *state, _ Command) Result {
 // pruneStep is a step in progress.
 type pruneStep struct {
 	PruneStep
-	// removed counts events and grants.
+	// removed counts events, grants and merged IDs.
 	removed int
 }
 
@@ -74,7 +74,7 @@ func (t *pruneStep) take(s *state, p *process) bool {
 		s.Revision++
 	}
 	s.noteChange(p, registry.ChangePruned, 0)
-	// Grants are not limited by process, so they count as events do.
+	// A process can have many grants and merged IDs, so they count as events do.
 	t.removed += len(p.events) + s.remove(p)
 	t.Processes++
 	t.Events += uint64(len(p.events))

@@ -67,7 +67,7 @@ func (p *process) placeInQueue() (x queuePlace) {
 
 // isDue reports whether the process waits only for a worker and for capacity under its keys.
 func (p *process) isDue() bool {
-	return !p.ended() && !p.waits() && p.idle() && !p.exhausted() && p.abandonRequest == nil
+	return !p.ended() && !p.waits() && !p.queuedBehind && p.idle() && !p.exhausted() && p.abandonRequest == nil
 }
 
 // waits tells that the process is delayed or parked.
@@ -178,6 +178,7 @@ const maxClaimedBytes = 1 << 20
 // of its own. It stops early if the records are large.
 func (c *ClaimNextLease) apply(s *state, command Command) Result {
 	var result Result
+	s.lines.markServed(c.Kinds)
 	s.changes = slices.Grow(s.changes, 2*min(len(c.LeaseTokens), s.lines.ofKinds(c.Kinds...).ready))
 	started := &registry.ProcessStarted{Owner: c.Owner, StartedAtMs: s.ClockMs}
 	for bytes := 0; len(result.Claims) < len(c.LeaseTokens); {
@@ -205,7 +206,7 @@ func (c *ClaimNextLease) apply(s *state, command Command) Result {
 			s.noteChange(&p, registry.ChangeStarted, 0)
 		}
 		s.put(old, &p)
-		s.countStart(&p)
+		s.countStart(&p, !c.StartedFirst)
 		result.Claims = append(result.Claims, Claim{Lease: s.show(&p), Process: &p, Life: p.life, Attempt: runs.Attempts})
 	}
 	s.lines.wakeNext(c.Kinds)

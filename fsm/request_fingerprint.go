@@ -5,6 +5,7 @@ import (
 	"hash/crc32"
 	"strings"
 
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -39,6 +40,9 @@ func appendArguments(dst []byte, c Command) []byte {
 		}
 	case *RegisterProcess:
 		add(chosenID(&b.Registration), &b.Registration.Identity, &b.Registration.Input)
+		if r := &b.Registration; rules.Merges(r) || r.Serial != nil {
+			add(r.Unique, r.Debounce, r.Serial)
+		}
 	case *CompleteProcess:
 		add(&b.ProcessID, &b.OutputHash)
 	case *AppendEvent:

@@ -41,11 +41,12 @@ func (l *lines) lastTurn(of *line) turn {
 	return row.Last
 }
 
-func (l *lines) putTurn(row turnRow) {
-	l.turns.Set(row)
+func (l *lines) putTurn(row turnRow) (previous turn) {
+	old, _ := l.turns.Set(row)
 	if key, ok := l.keys.Get(row.Key); ok {
 		l.updateBranches(key)
 	}
+	return old.Last
 }
 
 // forgetTurns deletes the turns of a key that has no processes left. Processes registered later

@@ -26,7 +26,8 @@ import (
 //	      frames by sequence, then the tokens by id, then the takeovers as they
 //	      came, then the rules of retention by kind, then the schedules by name and
 //	      kind, then the limits, windows, turns, pruned leases and the cursor of a
-//	      review, then each bulk with its items, last the end frame
+//	      review, then each bulk with its items, then the merged IDs by process, then
+//	      the grant histories by key and the reservations, last the end frame
 //
 //	frame
 //	1     frame type, zero is invalid
@@ -57,6 +58,9 @@ const (
 	frameBulkItem    byte = 18
 	// frameEarlierLife is like frameProcess. With its events it stands before the present life.
 	frameEarlierLife byte = 19
+	frameMerge       byte = 20
+	frameHistory     byte = 21
+	frameStarvation  byte = 22
 	frameEnd         byte = 255
 )
 
@@ -245,5 +249,10 @@ func (s *frozen) write(f *frameWriter, written *atomic.Uint64) {
 		f.write(frameBulk, &b.Bulk)
 		b.pending.Scan(func(_ string, item BulkItem) bool { return f.write(frameBulkItem, &item) })
 		b.refused.Scan(func(_ string, item BulkItem) bool { return f.write(frameBulkItem, &item) })
+	}
+	s.merges.Scan(func(row *mergeRow) bool { return f.write(frameMerge, row) })
+	s.histories.Scan(func(_ string, row grantHistory) bool { return f.write(frameHistory, &row) })
+	if !s.starvation.empty() {
+		f.write(frameStarvation, &s.starvation)
 	}
 }

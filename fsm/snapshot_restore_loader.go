@@ -64,6 +64,10 @@ var loaders = map[byte]func(l *stateLoader, payload []byte) error{
 	frameBulk:        (*stateLoader).loadBulk,
 	frameBulkItem:    (*stateLoader).loadBulkItem,
 	frameEarlierLife: (*stateLoader).loadEarlierLife,
+
+	frameMerge:      (*stateLoader).loadMerge,
+	frameHistory:    (*stateLoader).loadHistory,
+	frameStarvation: (*stateLoader).loadStarvation,
 }
 
 func (l *stateLoader) load(frame byte, payload []byte) error {
@@ -361,11 +365,11 @@ func (l *stateLoader) loadLimit(payload []byte) error {
 }
 
 func (l *stateLoader) loadTurn(payload []byte) error {
-	return loadInOrder(payload, l.state.lines.turns, l.state.lines.putTurn)
+	return loadInOrder(payload, l.state.lines.turns, func(row turnRow) { l.state.lines.putTurn(row) })
 }
 
 func (l *stateLoader) loadPrunedLease(payload []byte) error {
-	return loadInOrder(payload, l.state.lines.prunedLeases, l.state.lines.keepSlots)
+	return loadInOrder(payload, l.state.lines.prunedLeases, l.state.keepLease)
 }
 
 func (l *stateLoader) loadWindow(payload []byte) error {
@@ -422,6 +426,53 @@ func (l *stateLoader) loadBulkItem(payload []byte) error {
 		return fmt.Errorf("the item %q of bulk %d comes twice or out of order", item.ProcessID, b.ID)
 	}
 	table.items++
+	return nil
+}
+
+func (l *stateLoader) loadMerge(payload []byte) error {
+	row, table := new(mergeRow), &l.state.merges
+	if err := decodeMsgpack(payload, row); err != nil {
+		return err
+	}
+	_, twice := table.byID.Get(row.ID)
+	if last, ok := table.rows.Max(); twice || ok && !last.before(row) {
+		return fmt.Errorf("the merged ID %q comes twice or out of order", row.ID)
+	}
+	p, ok := l.state.processes.Get(row.ProcessID)
+	if !ok || p.keyed == nil || p.firstLife() != row.FirstLife {
+		return fmt.Errorf("the ID %q is merged into the unknown process %q", row.ID, row.ProcessID)
+	}
+	row.ProcessID = p.id
+	table.put(row)
+	return nil
+}
+
+func (l *stateLoader) loadHistory(payload []byte) error {
+	var row grantHistory
+	if err := decodeMsgpack(payload, &row); err != nil {
+		return err
+	}
+	if last, _, _ := l.state.lines.histories.Max(); row.Key <= last || len(row.Grants) == 0 {
+		return fmt.Errorf("the grant history of key %q comes twice, out of order or empty", row.Key)
+	}
+	l.state.lines.putHistory(row)
+	return nil
+}
+
+func (l *stateLoader) loadStarvation(payload []byte) error {
+	row := &l.state.lines.starvation
+	if !row.empty() {
+		return errors.New("the reservations come twice")
+	}
+	if err := decodeMsgpack(payload, row); err != nil {
+		return err
+	}
+	for i := range row.Reservations {
+		// During a review, a reservation can outlive its process.
+		if r := &row.Reservations[i]; l.state.lines.cursor == nil && l.state.isObsolete(r) {
+			return fmt.Errorf("a reservation for process %q, which is not due", r.ProcessID)
+		}
+	}
 	return nil
 }
 

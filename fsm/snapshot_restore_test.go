@@ -280,7 +280,7 @@ func TestNeighboursInASnapshotStayApart(t *testing.T) {
 				change()
 			}
 		}
-		r.m.state.register(p, own)
+		r.m.state.register(p, own, "")
 	})
 	file, restored := write(t, r.m.Snapshot()), NewMachine()
 	if err := restored.RestoreWith(bytes.NewReader(file), new(sync.WaitGroup)); err != nil {

@@ -50,6 +50,7 @@ type state struct {
 	retention []registry.RetentionRule
 	schedules schedules
 	bulks     bulks
+	merges    merges
 	// lines has the tables of limits, with the index of the processes that are due.
 	lines *lines
 
@@ -64,6 +65,7 @@ type state struct {
 	wakeTargets map[string]stringSet
 	queue       queue
 	trees       trees
+	keyed       keyIndex
 
 	// scratch is a buffer for encoding.
 	scratch []byte
@@ -100,6 +102,8 @@ func newState() *state {
 		ended:       newTimeline(),
 		queue:       newQueue(),
 		trees:       newTrees(),
+		keyed:       newKeyIndex(),
+		merges:      newMerges(undo),
 		wakeTargets: make(map[string]stringSet),
 	}
 }
@@ -134,6 +138,7 @@ type frozen struct {
 	retention []registry.RetentionRule
 	schedules orderedMap[string, *Schedule]
 	bulks     []*bulk
+	merges    tree[*mergeRow]
 	limitTables
 }
 
@@ -142,7 +147,7 @@ func (s *state) freeze() *frozen {
 	return &frozen{
 		Position: s.Position, processes: copyMap(s.processes), members: copyMap(s.members),
 		takeovers: s.takeovers, grants: copyTree(s.grants.byScope), sessions: copyMap(s.sessions.rows), tokens: copyMap(s.tokens.rows), retention: s.retention, schedules: copyMap(s.schedules.rows),
-		limitTables: s.lines.freeze(), bulks: s.bulks.freeze(),
+		limitTables: s.lines.freeze(), bulks: s.bulks.freeze(), merges: copyTree(s.merges.rows),
 	}
 }
 
@@ -163,20 +168,27 @@ func (s *state) put(old, p *process) {
 		s.wakeAwaiting(p.id)
 		s.wakeParent(p)
 	}
+	if old != nil && p.keyed != nil && old.inSerialQueue() && !p.inSerialQueue() {
+		s.passOn(p.serialKey())
+	}
 }
 
-// remove removes a process with its events and grants, and returns how many grants it had.
-func (s *state) remove(p *process) (grants int) {
-	if s.Format >= 2 && p.leased() {
-		s.lines.keepSlots(prunedLease{EndMs: p.lease.EndMs, Fencing: p.fencing, OfKind: p.common.Identity.Kind, Keys: p.lease.Keys})
-	}
+// remove removes a process with its events, grants and merged IDs, and returns how many of the last
+// two it had.
+func (s *state) remove(p *process) (rows int) {
 	s.processes.Delete(p.id)
 	s.reindex(p, nil)
+	if s.Format >= 2 && p.leased() {
+		s.keepLease(p.prunedLease())
+	}
+	if p.keyed != nil {
+		rows = s.merges.forget(p.firstLife(), never)
+	}
 	revoked := s.grants.process(p.id, s.grants.byProcess.Len())
 	for _, g := range revoked {
 		s.grants.remove(g)
 	}
-	return len(revoked)
+	return rows + len(revoked)
 }
 
 // indexed has the keys of a process in the indexes. A zero key stands for an index without
@@ -228,6 +240,7 @@ func (s *state) reindex(old, p *process) {
 	s.queue.move(old, p)
 	s.lines.move(old, p)
 	s.moveInTrees(old, p)
+	s.keyed.move(old, p)
 }
 
 // either returns the first version that is not nil.
@@ -238,16 +251,17 @@ func either(old, p *process) *process {
 	return p
 }
 
-// move brings a process from one place of a timeline to another.
-func move(line tree[moment], before, after moment) {
+// move replaces one entry of an index with another. The zero value stands for no entry.
+func move[T comparable](index tree[T], before, after T) {
+	var none T
 	if before == after {
 		return
 	}
-	if before != (moment{}) {
-		line.Delete(before)
+	if before != none {
+		index.Delete(before)
 	}
-	if after != (moment{}) {
-		line.Set(after)
+	if after != none {
+		index.Set(after)
 	}
 }
 

@@ -35,6 +35,8 @@ type lines struct {
 	restoring bool
 	// reviewed counts the sub-queues that the current entry has reviewed.
 	reviewed int
+	// recentGrants counts the entries of all histories.
+	recentGrants int
 	// gained holds one kind per long-polling claim that the current entry should wake.
 	gained []string
 }
@@ -296,7 +298,7 @@ func (l *lines) update(b *branch) {
 	for ; b != &l.root; b = b.parent {
 		wereReady := b.own.ready
 		switch b.own = b.below(); {
-		case b.key.closed:
+		case b.key.throttles(b.priority):
 			b.own = summary{due: b.own.due, oldestDueMs: b.own.oldestDueMs}
 		case b.takesTurn && b.own.ready > 0:
 			if last := l.lastTurn(b.own.next.line); last.Revision > b.own.next.life {

@@ -91,6 +91,8 @@ type LimitRecord struct {
 	// paused. OldestHeldBackMs is when the oldest of them was registered.
 	HeldBack         uint64 `json:"held_back"`
 	OldestHeldBackMs uint64 `json:"oldest_held_back_ms,omitempty"`
+	// ReservedFor is the starving process for which the key's last slot or start is held, if any.
+	ReservedFor string `json:"reserved_for,omitempty"`
 }
 
 // LimitKeys wraps the keys in a [ProcessUpdate], to distinguish an empty list from no change.

@@ -173,9 +173,9 @@ var codeTable = []CodeInfo{
 		"",
 		"A data directory was rolled back. Run `holdfast cluster status`, find out what is missing, then confirm with `holdfast cluster accept-loss`. Callers should keep retrying until then."},
 	{CodeBusy, "Busy", true,
-		"is returned when a process cannot be continued yet, because its finished generation or that of a child still has a live lease. A claim that finds a lease held is not an error.",
+		"is returned when a process cannot be continued yet, because its finished generation or that of a child still has a live lease, or cannot be leased yet, because an earlier process has its serial key. A claim that finds a lease held is not an error.",
 		"process_id, field, detail",
-		"Retry after the lease has been released or has expired."},
+		"Retry after the lease has been released or has expired, or the earlier process has finished."},
 }
 
 // Codes returns the error catalog, ordered by code.

@@ -221,6 +221,27 @@ func readChildWait(in source) (ChildWait, error) {
 	}, o.done()
 }
 
+func (x DebounceKey) MarshalJSON() ([]byte, error)    { return marshal(x) }
+func (x *DebounceKey) UnmarshalJSON(raw []byte) error { return x.read(source{text: raw}) }
+func (x *DebounceKey) read(in source) error           { return unmarshal(x, in, readDebounceKey) }
+
+func (x DebounceKey) encode(e *encoder) {
+	e.open('{')
+	e.str("key", x.Key)
+	e.u64("period_ms", uint64(x.PeriodMs))
+	e.optU64("max_wait_ms", uint64(x.MaxWaitMs))
+	e.close('}')
+}
+
+func readDebounceKey(in source) (DebounceKey, error) {
+	o := readObject(in)
+	return DebounceKey{
+		Key:       o.str("key"),
+		PeriodMs:  o.u64("period_ms"),
+		MaxWaitMs: o.optU64("max_wait_ms"),
+	}, o.done()
+}
+
 func (x DedupeKey) MarshalJSON() ([]byte, error)    { return marshal(x) }
 func (x *DedupeKey) UnmarshalJSON(raw []byte) error { return x.read(source{text: raw}) }
 func (x *DedupeKey) read(in source) error           { return unmarshal(x, in, readDedupeKey) }
@@ -706,6 +727,8 @@ func (x *ProcessRecord) members(e *encoder) {
 		encodeStrings(e, "held_back_by", x.HeldBackBy)
 	}
 	encodeOptional(e, "descendants", x.Descendants)
+	encodeOptional(e, "serial_wait", x.SerialWait)
+	e.optU64("merged", uint64(x.Merged))
 	if len(x.PastLives) > 0 {
 		encodeList(e, "past_lives", x.PastLives)
 	}
@@ -726,6 +749,8 @@ func readProcessRecordMembers(o *object) ProcessRecord {
 		EndedAtMs:      o.optU64("ended_at_ms"),
 		HeldBackBy:     orDefault(o, "held_back_by", nil, listOf(readString)),
 		Descendants:    optional(o, "descendants", readTreeCounts),
+		SerialWait:     optional(o, "serial_wait", readSerialWait),
+		Merged:         o.optU64("merged"),
 		PastLives:      orDefault(o, "past_lives", nil, listOf(readPastLife)),
 	}
 }
@@ -751,6 +776,9 @@ func (x *ProcessRegistration) members(e *encoder) {
 		encodeStrings(e, "limit_keys", x.LimitKeys)
 	}
 	encodeOptional(e, "parent", x.Parent)
+	encodeOptional(e, "unique", x.Unique)
+	encodeOptional(e, "debounce", x.Debounce)
+	encodeOptional(e, "serial", x.Serial)
 }
 
 func readProcessRegistrationMembers(o *object) ProcessRegistration {
@@ -767,6 +795,9 @@ func readProcessRegistrationMembers(o *object) ProcessRegistration {
 		NotBefore:   orDefault(o, "not_before", Moment{}, readMoment),
 		LimitKeys:   orDefault(o, "limit_keys", nil, listOf(readString)),
 		Parent:      optional(o, "parent", readParentLink),
+		Unique:      optional(o, "unique", readUniqueKey),
+		Debounce:    optional(o, "debounce", readDebounceKey),
+		Serial:      optional(o, "serial", readSerialKey),
 	}
 }
 
@@ -930,6 +961,42 @@ func (x Selector) MarshalJSON() ([]byte, error)    { return marshal(x) }
 func (x *Selector) UnmarshalJSON(raw []byte) error { return x.read(source{text: raw}) }
 func (x *Selector) read(in source) error           { return unmarshal(x, in, readSelector) }
 
+func (x SerialKey) MarshalJSON() ([]byte, error)    { return marshal(x) }
+func (x *SerialKey) UnmarshalJSON(raw []byte) error { return x.read(source{text: raw}) }
+func (x *SerialKey) read(in source) error           { return unmarshal(x, in, readSerialKey) }
+
+func (x SerialKey) encode(e *encoder) {
+	e.open('{')
+	e.str("key", x.Key)
+	e.close('}')
+}
+
+func readSerialKey(in source) (SerialKey, error) {
+	o := readObject(in)
+	return SerialKey{
+		Key: o.str("key"),
+	}, o.done()
+}
+
+func (x SerialWait) MarshalJSON() ([]byte, error)    { return marshal(x) }
+func (x *SerialWait) UnmarshalJSON(raw []byte) error { return x.read(source{text: raw}) }
+func (x *SerialWait) read(in source) error           { return unmarshal(x, in, readSerialWait) }
+
+func (x SerialWait) encode(e *encoder) {
+	e.open('{')
+	e.str("ahead", x.Ahead)
+	e.str("holder", x.Holder)
+	e.close('}')
+}
+
+func readSerialWait(in source) (SerialWait, error) {
+	o := readObject(in)
+	return SerialWait{
+		Ahead:  o.str("ahead"),
+		Holder: o.str("holder"),
+	}, o.done()
+}
+
 func (x SessionScope) MarshalJSON() ([]byte, error)    { return marshal(x) }
 func (x *SessionScope) UnmarshalJSON(raw []byte) error { return x.read(source{text: raw}) }
 func (x *SessionScope) read(in source) error           { return unmarshal(x, in, readSessionScope) }
@@ -1006,6 +1073,25 @@ func readTreeCounts(in source) (TreeCounts, error) {
 		Failed:    o.optU64("failed"),
 		Cancelled: o.optU64("cancelled"),
 		Abandoned: o.optU64("abandoned"),
+	}, o.done()
+}
+
+func (x UniqueKey) MarshalJSON() ([]byte, error)    { return marshal(x) }
+func (x *UniqueKey) UnmarshalJSON(raw []byte) error { return x.read(source{text: raw}) }
+func (x *UniqueKey) read(in source) error           { return unmarshal(x, in, readUniqueKey) }
+
+func (x UniqueKey) encode(e *encoder) {
+	e.open('{')
+	e.str("key", x.Key)
+	e.optBool("until_started", x.UntilStarted)
+	e.close('}')
+}
+
+func readUniqueKey(in source) (UniqueKey, error) {
+	o := readObject(in)
+	return UniqueKey{
+		Key:          o.str("key"),
+		UntilStarted: o.optBool("until_started"),
 	}, o.done()
 }
 

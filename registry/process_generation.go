@@ -11,7 +11,8 @@ type Lives interface {
 	// ContinueProcess starts the next generation of a process, after doing the same for each child
 	// whose failure caused it to fail.
 	//
-	// Errors: NotFound, Busy (the process or such a child has a live lease), InvalidArgument (it
+	// Errors: NotFound, Busy (the process or such a child has a live lease), AlreadyExists (another
+	// process holds the unique key of either), InvalidArgument (it
 	// cannot be continued; the message says why), QuotaExceeded.
 	ContinueProcess(ctx context.Context, processID string, how Continuation) (ProcessRecord, error)
 

@@ -165,6 +165,10 @@ type ProcessRecord struct {
 	// Descendants counts the processes below this one in its tree, and is nil if there are none. It
 	// is filled in like HeldBackBy.
 	Descendants *TreeCounts `codec:"-" form:"descendants"`
+	// SerialWait is nil unless the process is waiting for others with its serial key. Merged counts
+	// the registrations that were merged into it. Both are filled in like HeldBackBy.
+	SerialWait *SerialWait `codec:"-" form:"serial_wait"`
+	Merged     uint64      `codec:"-" form:"merged,omitempty"`
 	// PastLives lists the most recent earlier generations, newest last.
 	PastLives []PastLife `codec:"12,omitempty,format=2" form:"past_lives,omitempty"`
 }

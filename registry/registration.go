@@ -156,4 +156,9 @@ type ProcessRegistration struct {
 	LimitKeys []string `codec:"12,omitempty,format=2" form:"limit_keys,omitempty"`
 	// Parent makes the process a child in a tree. It is not part of the registration hash either.
 	Parent *ParentLink `codec:"13,omitempty,format=3" form:"parent"`
+	// Unique and Debounce merge the registration into another process that holds the key, and
+	// exclude each other. Serial orders the processes of a key. None is part of the hash.
+	Unique   *UniqueKey   `codec:"14,omitempty,format=3" form:"unique"`
+	Debounce *DebounceKey `codec:"15,omitempty,format=3" form:"debounce"`
+	Serial   *SerialKey   `codec:"16,omitempty,format=3" form:"serial"`
 }

@@ -33,6 +33,7 @@ type Processes interface {
 
 	// RegisterProcess creates a process. It is idempotent: if an equal registration is already
 	// stored, its record is returned unchanged, even if the process has finished. See spec 5.2.
+	// If another process holds its [UniqueKey] or [DebounceKey], that one's record is returned.
 	//
 	// Errors: InvalidArgument, TooLarge, AlreadyExists (a different registration has this ID).
 	RegisterProcess(ctx context.Context, registration ProcessRegistration) (ProcessRecord, error)
@@ -182,7 +183,7 @@ type Leases interface {
 	// its token, so the call is idempotent for one incarnation. If another owner holds the lease,
 	// the outcome is Busy, which is not an error. See spec 5.26 and A6.
 	//
-	// Errors: InvalidArgument, NotFound, Terminal.
+	// Errors: InvalidArgument, NotFound, Terminal, Busy (an earlier process has its serial key).
 	ClaimProcessLease(ctx context.Context, processID string, owner LeaseOwnerIdentity, ttlMs uint64) (ProcessLeaseClaimOutcome, error)
 
 	// ReclaimProcessLease takes over a live lease whose holder the caller has found dead; observed
@@ -190,7 +191,7 @@ type Leases interface {
 	// idempotent: a retry returns Busy with the caller's own lease, which ClaimProcessLease can
 	// then recover. See spec 5.27, A5 and A6.
 	//
-	// Errors: InvalidArgument, NotFound, Terminal.
+	// Errors: InvalidArgument, NotFound, Terminal, Busy (an earlier process has its serial key).
 	ReclaimProcessLease(ctx context.Context, processID string, owner LeaseOwnerIdentity, observed ProcessLease, verdict HolderVerdict, ttlMs uint64) (ProcessLeaseClaimOutcome, error)
 
 	// RenewProcessLease sets the caller's live lease to expire ttlMs from now, which may shorten

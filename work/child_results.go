@@ -94,7 +94,12 @@ func (r *Run) readChildren(ctx context.Context, ids []string) (err error) {
 // fetchChildren returns nil for a child that is unfinished, and nothing for one that is deleted.
 func (r *Run) fetchChildren(ctx context.Context, ids []string, list bool) (map[string]*finishedChild, error) {
 	found := make(map[string]*finishedChild)
+	var stuck error
 	add := func(record *registry.ProcessRecord) {
+		// The registry has checked the attached children.
+		if stuck == nil && record.SerialWait != nil && record.Parent != nil && record.Parent.Detached && slices.Contains(ids, record.ID) {
+			stuck = r.checkNotBehind(ctx, record)
+		}
 		if found[record.ID] = nil; record.Status.AwaitOutput != nil {
 			request := record.Runs.Cancellation
 			found[record.ID] = &finishedChild{*record.Status.AwaitOutput, record.EndedAtMs, request != nil && request.ByParent}
@@ -111,7 +116,7 @@ func (r *Run) fetchChildren(ctx context.Context, ids []string, list bool) (map[s
 			}
 			add(&record)
 		}
-		return found, nil
+		return found, stuck
 	}
 	for _, id := range ids {
 		if record, err := r.registry.GetProcess(ctx, id); err == nil {
@@ -120,7 +125,7 @@ func (r *Run) fetchChildren(ctx context.Context, ids []string, list bool) (map[s
 			return nil, err
 		}
 	}
-	return found, nil
+	return found, stuck
 }
 
 // forgetFailures makes the failed children be read again.

@@ -104,6 +104,9 @@ func awaitChild[T any](ctx context.Context, run *Run, id string, siblings []stri
 // awaitOutput returns the output of another job, and blocks until it has one.
 func awaitOutput(ctx context.Context, run *Run, id string, siblings []string) (registry.ProcessAwaitOutput, error) {
 	child, err := run.registry.GetProcess(ctx, id)
+	if err == nil {
+		err = run.checkNotBehind(ctx, &child)
+	}
 	if err == nil && child.Status.AwaitOutput == nil {
 		c := run.enter(ctx, deprecatedCall)
 		defer c.leave()

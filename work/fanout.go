@@ -20,51 +20,56 @@ type Submission struct {
 // writes together.
 const submitting = 32
 
-// SubmitAll submits jobs concurrently and returns them in the same order. It is not atomic: after
-// an error it starts no further submission, and jobs that were not submitted have an empty ID in
-// the result. If every job has an [ID], it is safe to call SubmitAll again with the whole list.
-// Errors are as for [Submit].
+// SubmitAll submits jobs concurrently and returns them in the same order. Jobs that share a [Serial],
+// [Unique] or [Debounce] key are submitted one after another, in the order of the list.
+//
+// It is not atomic: after an error it starts no further submission, and jobs that were not submitted
+// have an empty ID in the result. If every job has an [ID], it is safe to call SubmitAll again with
+// the whole list. Errors are as for [Submit].
 func SubmitAll(ctx context.Context, r registry.Registry, submissions []Submission) ([]Job, error) {
 	if err := present(ctx, "registry", r); err != nil {
 		return nil, err
 	}
 	jobs, errs := make([]Job, len(submissions)), make([]error, len(submissions))
-	next := make(chan int)
 	var working sync.WaitGroup
+	defer working.Wait() // an option or an input's MarshalJSON may panic
 	var failed atomic.Bool
-	var panicked atomic.Pointer[any]
-	submit := func(i int) {
-		defer func() {
-			if cause := recover(); cause != nil { // raised by an option or an input's MarshalJSON
-				panicked.Store(&cause)
-				failed.Store(true)
-			}
-		}()
-		s := submissions[i]
-		if jobs[i], errs[i] = Submit(ctx, r, s.Kind, s.Input, s.Options...); errs[i] != nil {
-			failed.Store(true)
+	slots := make(chan struct{}, submitting)
+	// latest has, for each key, a channel that is closed when its latest submission is over.
+	latest := make(map[string]chan struct{})
+	for i, s := range submissions {
+		// AwaitChildren relies on the last job being the newest.
+		if i == len(submissions)-1 {
+			working.Wait()
 		}
-	}
-	for range min(submitting, len(submissions)) {
+		if slots <- struct{}{}; failed.Load() {
+			break
+		}
+		registration, err := newRegistration(s.Kind, s.Input, s.Options)
+		if errs[i] = err; err != nil {
+			break
+		}
+		done := make(chan struct{})
+		var earlier []chan struct{}
+		for _, key := range keysOf(&registration) {
+			if before := latest[key]; before != nil {
+				earlier = append(earlier, before)
+			}
+			latest[key] = done
+		}
 		working.Go(func() {
-			for i := range next {
-				submit(i)
+			defer func() { close(done); <-slots }()
+			for _, before := range earlier {
+				if <-before; failed.Load() {
+					return
+				}
+			}
+			if jobs[i], errs[i] = register(ctx, r, registration); errs[i] != nil {
+				failed.Store(true)
 			}
 		})
 	}
-	last := len(submissions) - 1
-	for i := 0; i < last && !failed.Load(); i++ {
-		next <- i
-	}
-	close(next)
 	working.Wait()
-	// The others are created in any order. AwaitChildren relies on this job being the newest.
-	if last >= 0 && !failed.Load() {
-		submit(last)
-	}
-	if cause := panicked.Load(); cause != nil {
-		panic(*cause) // here the caller can recover, as a worker does
-	}
 	return jobs, errors.Join(errs...)
 }
 

@@ -43,6 +43,12 @@ type Job struct {
 	// Descendants counts the jobs that it has spawned, and theirs in turn, except [Detached] ones. It
 	// is nil if there are none.
 	Descendants *registry.TreeCounts `json:",omitempty"`
+	// SerialWait names the jobs for which this one is waiting because of [Serial], or is nil. [Submit]
+	// does not report it.
+	SerialWait *registry.SerialWait `json:",omitempty"`
+	// Duplicate means that [Submit] merged the submission into this job, which already held its
+	// [Unique] or [Debounce] key.
+	Duplicate bool `json:",omitempty"`
 	// Progress is the latest value passed to [Run.Progress], or nil. Only [Status] and [Watch] set
 	// it.
 	Progress registry.JSON
@@ -53,7 +59,7 @@ func jobOf(record registry.ProcessRecord) Job {
 		ID: record.ID, Kind: record.Identity.Kind, State: record.Status.State, Runs: record.Runs,
 		Code: rules.FailureCode(&record), Input: inputOf(record.Input),
 		SubmittedAt: timeOf(record.CreatedAtMs), LimitKeys: record.LimitKeys, HeldBackBy: record.HeldBackBy, PastLives: record.PastLives,
-		Descendants: record.Descendants,
+		Descendants: record.Descendants, SerialWait: record.SerialWait,
 	}
 	if job.State.Terminal() {
 		// Older nodes tell only when the record was last changed.

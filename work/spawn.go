@@ -24,8 +24,8 @@ import (
 // Spawn does not block. Children are registered in batches, within milliseconds and before the next
 // step or wait begins. A job can have [registry.MaxChildren] children, and a tree
 // [registry.MaxTreeDepth] levels below its root. A call that exceeds a limit, has an invalid input, or
-// uses [ID] or [CausedBy] fails the job with [FailureInvalidStep], and children that have not been
-// registered yet are not started.
+// uses [ID], [CausedBy], [Unique], [Debounce] or the [Serial] key of an ancestor fails the job with
+// [FailureInvalidStep], and children that have not been registered yet are not started.
 //
 //	for _, q := range queries {
 //		searches = append(searches, work.Spawn[Hits](ctx, run, "search/"+q.ID, "search", q))
@@ -94,6 +94,9 @@ func (r *Run) newChild(kind string, input any, opts []Option) (registry.ProcessR
 	}
 	if child.ID != id || child.Provenance.CausedBy != nil {
 		return child, errors.New("a child is identified by its name: leave out work.ID and work.CausedBy")
+	}
+	if rules.Merges(&child) {
+		return child, errors.New("a child cannot be merged into another job: leave out work.Unique and work.Debounce, or submit the job in a step")
 	}
 	CausedBy(parent.ID)(&child)
 	child.Parent = cmp.Or(child.Parent, new(registry.ParentLink))

@@ -29,6 +29,9 @@ type Option func(*registry.ProcessRegistration)
 // submitting the same job again returns the existing one, and a caller that is unsure of the
 // outcome can safely retry. The ID is an idempotency key until retention deletes the job. Without
 // this option, every call creates a new job, with a generated ID that sorts by submission time.
+//
+// If [Unique] or [Debounce] merges the submission into another job, no job has the ID, but it is
+// still an idempotency key: a repeat returns that other job and changes nothing.
 func ID(id string) Option { return func(r *registry.ProcessRegistration) { r.ID = id } }
 
 // Once selects at-most-once execution: the job is never started a second time. If its worker
@@ -131,7 +134,8 @@ func CausedBy(jobID string) Option {
 // [encoding/json]. Its strings must be valid UTF-8; use []byte for binary data.
 //
 // If a job with the same [ID], kind, input and [Once] setting exists, Submit returns that job, even
-// if it has finished. Other options are not compared.
+// if it has finished. Other options are not compared. With [Unique] or [Debounce], Submit may return
+// another job than the one submitted, so use the ID in the result.
 //
 // Errors: [registry.ErrAlreadyExists] if a different job has the ID (the message says what
 // differs), and those of [registry.Processes].
@@ -148,7 +152,9 @@ func register(ctx context.Context, r registry.Registry, registration registry.Pr
 	if errors.Is(err, registry.ErrAlreadyExists) {
 		return existing(ctx, r, registration, err)
 	}
-	return jobOf(record), err
+	job := jobOf(record)
+	job.Duplicate = err == nil && rules.Merges(&registration) && record.ID != registration.ID
+	return job, err
 }
 
 // newRegistration builds the process registration for a job.

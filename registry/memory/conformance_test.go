@@ -19,6 +19,7 @@ func TestConformance(t *testing.T) {
 			Registry: memory.New(memory.WithClock(nowMs.Load)),
 			Tier:     registry.TierInline,
 			Trees:    true,
+			Keys:     true,
 			Advance:  func(ms uint64) { nowMs.Add(ms) },
 		}
 	})

@@ -24,6 +24,7 @@ func sound() registrytest.Harness {
 		Registry: memory.New(memory.WithClock(nowMs.Load)),
 		Tier:     registry.TierInline,
 		Trees:    true,
+		Keys:     true,
 		Advance:  func(ms uint64) { nowMs.Add(ms) },
 	}
 }

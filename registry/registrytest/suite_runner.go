@@ -32,6 +32,8 @@ type Harness struct {
 	Reopen func(t TB) registry.Registry
 	// Trees means that the registry supports process trees (spec A34), which no interface shows.
 	Trees bool
+	// Keys means the same for unique, debounce and serial keys (spec A35).
+	Keys bool
 }
 
 // TB is the subset of [testing.TB] that a check uses.
@@ -94,6 +96,8 @@ const (
 	NeedsActivities Need = "activities"
 	// NeedsTrees requires [Harness.Trees], [registry.Lives], [registry.Queue] and [registry.Pruning].
 	NeedsTrees Need = "trees"
+	// NeedsKeys requires [Harness.Keys], [registry.Bulks], [registry.Batches] and what [NeedsTrees] does.
+	NeedsKeys Need = "keys"
 )
 
 // offers reports whether the harness has the capability.
@@ -140,6 +144,8 @@ func (h Harness) offers(need Need) bool {
 		return ok
 	case NeedsTrees:
 		return h.Trees && h.offers(NeedsLives) && h.offers(NeedsPruning)
+	case NeedsKeys:
+		return h.Keys && h.offers(NeedsTrees) && h.offers(NeedsBulks) && h.offers(NeedsBatches)
 	case NeedsSchedules:
 		_, ok := h.Registry.(registry.Schedules)
 		return ok

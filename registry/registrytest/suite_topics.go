@@ -40,4 +40,5 @@ var topics = []topic{
 	{"Limit keys", limitKeyChecks},
 	{"Lives and bulks", lifeChecks},
 	{"Trees", treeChecks},
+	{"Keys", keyChecks},
 }

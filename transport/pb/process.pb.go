@@ -1508,14 +1508,18 @@ type ProcessRegistration struct {
 	EnvRef     *string             `protobuf:"bytes,7,opt,name=env_ref,json=envRef,proto3,oneof" json:"env_ref,omitempty"`
 	WakeTarget *SessionScope       `protobuf:"bytes,8,opt,name=wake_target,json=wakeTarget,proto3" json:"wake_target,omitempty"`
 	Fencing    FencingMode         `protobuf:"varint,9,opt,name=fencing,proto3,enum=holdfast.v1.FencingMode" json:"fencing,omitempty"`
-	// The last three fields are not part of the registration hash.
+	// This and the following fields are not part of the registration hash.
 	Policy *ProcessPolicy `protobuf:"bytes,10,opt,name=policy,proto3" json:"policy,omitempty"`
 	// The earliest time at which ClaimNext may dispatch the process. Never set in a record.
 	NotBefore *Moment `protobuf:"bytes,11,opt,name=not_before,json=notBefore,proto3" json:"not_before,omitempty"`
 	// The keys whose concurrency and rate limits apply: at most 4, of up to 128 bytes each.
 	LimitKeys []string `protobuf:"bytes,12,rep,name=limit_keys,json=limitKeys,proto3" json:"limit_keys,omitempty"`
-	// Makes the process a child of the process in provenance.caused_by. Not part of the hash.
-	Parent        *ParentLink `protobuf:"bytes,13,opt,name=parent,proto3" json:"parent,omitempty"`
+	// Makes the process a child of the process in provenance.caused_by.
+	Parent *ParentLink `protobuf:"bytes,13,opt,name=parent,proto3" json:"parent,omitempty"`
+	// If another process holds one of these two keys, the response has its record, under its own ID.
+	Unique        *UniqueKey   `protobuf:"bytes,14,opt,name=unique,proto3" json:"unique,omitempty"`
+	Debounce      *DebounceKey `protobuf:"bytes,15,opt,name=debounce,proto3" json:"debounce,omitempty"`
+	Serial        *SerialKey   `protobuf:"bytes,16,opt,name=serial,proto3" json:"serial,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1637,6 +1641,27 @@ func (x *ProcessRegistration) GetLimitKeys() []string {
 func (x *ProcessRegistration) GetParent() *ParentLink {
 	if x != nil {
 		return x.Parent
+	}
+	return nil
+}
+
+func (x *ProcessRegistration) GetUnique() *UniqueKey {
+	if x != nil {
+		return x.Unique
+	}
+	return nil
+}
+
+func (x *ProcessRegistration) GetDebounce() *DebounceKey {
+	if x != nil {
+		return x.Debounce
+	}
+	return nil
+}
+
+func (x *ProcessRegistration) GetSerial() *SerialKey {
+	if x != nil {
+		return x.Serial
 	}
 	return nil
 }
@@ -2170,7 +2195,11 @@ type ProcessRecord struct {
 	PastLives []*PastLife `protobuf:"bytes,15,rep,name=past_lives,json=pastLives,proto3" json:"past_lives,omitempty"`
 	// Counts the processes below this one in its tree; absent if there are none. Only GetProcess and
 	// the listings fill it in.
-	Descendants   *TreeCounts `protobuf:"bytes,16,opt,name=descendants,proto3" json:"descendants,omitempty"`
+	Descendants *TreeCounts `protobuf:"bytes,16,opt,name=descendants,proto3" json:"descendants,omitempty"`
+	// Absent unless the process is waiting for others with its serial key. Filled in like descendants.
+	SerialWait *SerialWait `protobuf:"bytes,17,opt,name=serial_wait,json=serialWait,proto3" json:"serial_wait,omitempty"`
+	// Counts the registrations that were merged into the process. Filled in like descendants.
+	Merged        uint64 `protobuf:"varint,18,opt,name=merged,proto3" json:"merged,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2315,6 +2344,20 @@ func (x *ProcessRecord) GetDescendants() *TreeCounts {
 		return x.Descendants
 	}
 	return nil
+}
+
+func (x *ProcessRecord) GetSerialWait() *SerialWait {
+	if x != nil {
+		return x.SerialWait
+	}
+	return nil
+}
+
+func (x *ProcessRecord) GetMerged() uint64 {
+	if x != nil {
+		return x.Merged
+	}
+	return 0
 }
 
 // PastLife records how a previous generation finished and who continued the process.
@@ -3903,7 +3946,7 @@ const file_holdfast_v1_process_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12*\n" +
 	"\x0epayload_schema\x18\x02 \x01(\fH\x00R\rpayloadSchema\x88\x01\x01\x12=\n" +
 	"\tsemantics\x18\x03 \x01(\v2\x1f.holdfast.v1.EventSemanticsSpecR\tsemanticsB\x11\n" +
-	"\x0f_payload_schema\"\x9f\x05\n" +
+	"\x0f_payload_schema\"\xb5\x06\n" +
 	"\x13ProcessRegistration\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12/\n" +
 	"\x05input\x18\x02 \x01(\v2\x19.holdfast.v1.ProcessInputR\x05input\x12B\n" +
@@ -3924,7 +3967,10 @@ const file_holdfast_v1_process_proto_rawDesc = "" +
 	"not_before\x18\v \x01(\v2\x13.holdfast.v1.MomentR\tnotBefore\x12\x1d\n" +
 	"\n" +
 	"limit_keys\x18\f \x03(\tR\tlimitKeys\x12/\n" +
-	"\x06parent\x18\r \x01(\v2\x17.holdfast.v1.ParentLinkR\x06parentB\n" +
+	"\x06parent\x18\r \x01(\v2\x17.holdfast.v1.ParentLinkR\x06parent\x12.\n" +
+	"\x06unique\x18\x0e \x01(\v2\x16.holdfast.v1.UniqueKeyR\x06unique\x124\n" +
+	"\bdebounce\x18\x0f \x01(\v2\x18.holdfast.v1.DebounceKeyR\bdebounce\x12.\n" +
+	"\x06serial\x18\x10 \x01(\v2\x16.holdfast.v1.SerialKeyR\x06serialB\n" +
 	"\n" +
 	"\b_env_ref\"\xae\x05\n" +
 	"\x12ProcessAwaitOutput\x12C\n" +
@@ -3978,7 +4024,7 @@ const file_holdfast_v1_process_proto_rawDesc = "" +
 	"event_type\x18\x03 \x01(\tR\teventType\x12\x10\n" +
 	"\x03key\x18\x04 \x01(\tR\x03key\x12\x18\n" +
 	"\aordinal\x18\x05 \x01(\x04R\aordinal\x12\x19\n" +
-	"\bsince_ms\x18\x06 \x01(\x04R\asinceMs\"\x87\x06\n" +
+	"\bsince_ms\x18\x06 \x01(\x04R\asinceMs\"\xd9\x06\n" +
 	"\rProcessRecord\x12D\n" +
 	"\fregistration\x18\x01 \x01(\v2 .holdfast.v1.ProcessRegistrationR\fregistration\x12+\n" +
 	"\x11registration_hash\x18\x02 \x01(\tR\x10registrationHash\x12\"\n" +
@@ -3998,7 +4044,10 @@ const file_holdfast_v1_process_proto_rawDesc = "" +
 	"heldBackBy\x124\n" +
 	"\n" +
 	"past_lives\x18\x0f \x03(\v2\x15.holdfast.v1.PastLifeR\tpastLives\x129\n" +
-	"\vdescendants\x18\x10 \x01(\v2\x17.holdfast.v1.TreeCountsR\vdescendants\"\xcd\x02\n" +
+	"\vdescendants\x18\x10 \x01(\v2\x17.holdfast.v1.TreeCountsR\vdescendants\x128\n" +
+	"\vserial_wait\x18\x11 \x01(\v2\x17.holdfast.v1.SerialWaitR\n" +
+	"serialWait\x12\x16\n" +
+	"\x06merged\x18\x12 \x01(\x04R\x06merged\"\xcd\x02\n" +
 	"\bPastLife\x12\x12\n" +
 	"\x04life\x18\x01 \x01(\x04R\x04life\x12/\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x19.holdfast.v1.ProcessStateR\x05state\x12\x12\n" +
@@ -4180,11 +4229,15 @@ var file_holdfast_v1_process_proto_goTypes = []any{
 	(*ProcessPolicy)(nil),                // 54: holdfast.v1.ProcessPolicy
 	(*Moment)(nil),                       // 55: holdfast.v1.Moment
 	(*ParentLink)(nil),                   // 56: holdfast.v1.ParentLink
-	(*LeaseOwnerIdentity)(nil),           // 57: holdfast.v1.LeaseOwnerIdentity
-	(*ProcessRuns)(nil),                  // 58: holdfast.v1.ProcessRuns
-	(*TreeCounts)(nil),                   // 59: holdfast.v1.TreeCounts
-	(*Author)(nil),                       // 60: holdfast.v1.Author
-	(*Label)(nil),                        // 61: holdfast.v1.Label
+	(*UniqueKey)(nil),                    // 57: holdfast.v1.UniqueKey
+	(*DebounceKey)(nil),                  // 58: holdfast.v1.DebounceKey
+	(*SerialKey)(nil),                    // 59: holdfast.v1.SerialKey
+	(*LeaseOwnerIdentity)(nil),           // 60: holdfast.v1.LeaseOwnerIdentity
+	(*ProcessRuns)(nil),                  // 61: holdfast.v1.ProcessRuns
+	(*TreeCounts)(nil),                   // 62: holdfast.v1.TreeCounts
+	(*SerialWait)(nil),                   // 63: holdfast.v1.SerialWait
+	(*Author)(nil),                       // 64: holdfast.v1.Author
+	(*Label)(nil),                        // 65: holdfast.v1.Label
 }
 var file_holdfast_v1_process_proto_depIdxs = []int32{
 	37, // 0: holdfast.v1.CausalRef.turn:type_name -> holdfast.v1.CausalRef.Turn
@@ -4223,40 +4276,44 @@ var file_holdfast_v1_process_proto_depIdxs = []int32{
 	54, // 33: holdfast.v1.ProcessRegistration.policy:type_name -> holdfast.v1.ProcessPolicy
 	55, // 34: holdfast.v1.ProcessRegistration.not_before:type_name -> holdfast.v1.Moment
 	56, // 35: holdfast.v1.ProcessRegistration.parent:type_name -> holdfast.v1.ParentLink
-	50, // 36: holdfast.v1.ProcessAwaitOutput.success:type_name -> holdfast.v1.ProcessAwaitOutput.Success
-	51, // 37: holdfast.v1.ProcessAwaitOutput.failure:type_name -> holdfast.v1.ProcessAwaitOutput.Failure
-	52, // 38: holdfast.v1.ProcessAwaitOutput.cancelled:type_name -> holdfast.v1.ProcessAwaitOutput.Cancelled
-	53, // 39: holdfast.v1.ProcessAwaitOutput.abandoned:type_name -> holdfast.v1.ProcessAwaitOutput.Abandoned
-	4,  // 40: holdfast.v1.AbandonEvidence.writer:type_name -> holdfast.v1.AbandonWriter
-	57, // 41: holdfast.v1.AbandonEvidence.owner:type_name -> holdfast.v1.LeaseOwnerIdentity
-	1,  // 42: holdfast.v1.ProcessStatus.state:type_name -> holdfast.v1.ProcessState
-	22, // 43: holdfast.v1.ProcessStatus.await_output:type_name -> holdfast.v1.ProcessAwaitOutput
-	57, // 44: holdfast.v1.ProcessStarted.owner:type_name -> holdfast.v1.LeaseOwnerIdentity
-	5,  // 45: holdfast.v1.WaitState.kind:type_name -> holdfast.v1.WaitKind
-	21, // 46: holdfast.v1.ProcessRecord.registration:type_name -> holdfast.v1.ProcessRegistration
-	27, // 47: holdfast.v1.ProcessRecord.external_ref:type_name -> holdfast.v1.ProcessExternalRef
-	25, // 48: holdfast.v1.ProcessRecord.first_started:type_name -> holdfast.v1.ProcessStarted
-	26, // 49: holdfast.v1.ProcessRecord.abandon_request:type_name -> holdfast.v1.AbandonRequest
-	28, // 50: holdfast.v1.ProcessRecord.wait:type_name -> holdfast.v1.WaitState
-	24, // 51: holdfast.v1.ProcessRecord.status:type_name -> holdfast.v1.ProcessStatus
-	58, // 52: holdfast.v1.ProcessRecord.runs:type_name -> holdfast.v1.ProcessRuns
-	30, // 53: holdfast.v1.ProcessRecord.past_lives:type_name -> holdfast.v1.PastLife
-	59, // 54: holdfast.v1.ProcessRecord.descendants:type_name -> holdfast.v1.TreeCounts
-	1,  // 55: holdfast.v1.PastLife.state:type_name -> holdfast.v1.ProcessState
-	60, // 56: holdfast.v1.PastLife.by:type_name -> holdfast.v1.Author
-	6,  // 57: holdfast.v1.ProcessListFilter.status:type_name -> holdfast.v1.StatusFilter
-	61, // 58: holdfast.v1.ProcessListFilter.labels:type_name -> holdfast.v1.Label
-	34, // 59: holdfast.v1.ProcessHandleGrant.descriptor:type_name -> holdfast.v1.ProcessHandleDescriptor
-	35, // 60: holdfast.v1.ProcessHandleGrantEntry.grant:type_name -> holdfast.v1.ProcessHandleGrant
-	29, // 61: holdfast.v1.ProcessHandleGrantEntry.record:type_name -> holdfast.v1.ProcessRecord
-	15, // 62: holdfast.v1.Selector.Template.fields:type_name -> holdfast.v1.TemplateField
-	3,  // 63: holdfast.v1.ProcessAwaitOutput.Failure.class:type_name -> holdfast.v1.FailureClass
-	23, // 64: holdfast.v1.ProcessAwaitOutput.Abandoned.evidence:type_name -> holdfast.v1.AbandonEvidence
-	65, // [65:65] is the sub-list for method output_type
-	65, // [65:65] is the sub-list for method input_type
-	65, // [65:65] is the sub-list for extension type_name
-	65, // [65:65] is the sub-list for extension extendee
-	0,  // [0:65] is the sub-list for field type_name
+	57, // 36: holdfast.v1.ProcessRegistration.unique:type_name -> holdfast.v1.UniqueKey
+	58, // 37: holdfast.v1.ProcessRegistration.debounce:type_name -> holdfast.v1.DebounceKey
+	59, // 38: holdfast.v1.ProcessRegistration.serial:type_name -> holdfast.v1.SerialKey
+	50, // 39: holdfast.v1.ProcessAwaitOutput.success:type_name -> holdfast.v1.ProcessAwaitOutput.Success
+	51, // 40: holdfast.v1.ProcessAwaitOutput.failure:type_name -> holdfast.v1.ProcessAwaitOutput.Failure
+	52, // 41: holdfast.v1.ProcessAwaitOutput.cancelled:type_name -> holdfast.v1.ProcessAwaitOutput.Cancelled
+	53, // 42: holdfast.v1.ProcessAwaitOutput.abandoned:type_name -> holdfast.v1.ProcessAwaitOutput.Abandoned
+	4,  // 43: holdfast.v1.AbandonEvidence.writer:type_name -> holdfast.v1.AbandonWriter
+	60, // 44: holdfast.v1.AbandonEvidence.owner:type_name -> holdfast.v1.LeaseOwnerIdentity
+	1,  // 45: holdfast.v1.ProcessStatus.state:type_name -> holdfast.v1.ProcessState
+	22, // 46: holdfast.v1.ProcessStatus.await_output:type_name -> holdfast.v1.ProcessAwaitOutput
+	60, // 47: holdfast.v1.ProcessStarted.owner:type_name -> holdfast.v1.LeaseOwnerIdentity
+	5,  // 48: holdfast.v1.WaitState.kind:type_name -> holdfast.v1.WaitKind
+	21, // 49: holdfast.v1.ProcessRecord.registration:type_name -> holdfast.v1.ProcessRegistration
+	27, // 50: holdfast.v1.ProcessRecord.external_ref:type_name -> holdfast.v1.ProcessExternalRef
+	25, // 51: holdfast.v1.ProcessRecord.first_started:type_name -> holdfast.v1.ProcessStarted
+	26, // 52: holdfast.v1.ProcessRecord.abandon_request:type_name -> holdfast.v1.AbandonRequest
+	28, // 53: holdfast.v1.ProcessRecord.wait:type_name -> holdfast.v1.WaitState
+	24, // 54: holdfast.v1.ProcessRecord.status:type_name -> holdfast.v1.ProcessStatus
+	61, // 55: holdfast.v1.ProcessRecord.runs:type_name -> holdfast.v1.ProcessRuns
+	30, // 56: holdfast.v1.ProcessRecord.past_lives:type_name -> holdfast.v1.PastLife
+	62, // 57: holdfast.v1.ProcessRecord.descendants:type_name -> holdfast.v1.TreeCounts
+	63, // 58: holdfast.v1.ProcessRecord.serial_wait:type_name -> holdfast.v1.SerialWait
+	1,  // 59: holdfast.v1.PastLife.state:type_name -> holdfast.v1.ProcessState
+	64, // 60: holdfast.v1.PastLife.by:type_name -> holdfast.v1.Author
+	6,  // 61: holdfast.v1.ProcessListFilter.status:type_name -> holdfast.v1.StatusFilter
+	65, // 62: holdfast.v1.ProcessListFilter.labels:type_name -> holdfast.v1.Label
+	34, // 63: holdfast.v1.ProcessHandleGrant.descriptor:type_name -> holdfast.v1.ProcessHandleDescriptor
+	35, // 64: holdfast.v1.ProcessHandleGrantEntry.grant:type_name -> holdfast.v1.ProcessHandleGrant
+	29, // 65: holdfast.v1.ProcessHandleGrantEntry.record:type_name -> holdfast.v1.ProcessRecord
+	15, // 66: holdfast.v1.Selector.Template.fields:type_name -> holdfast.v1.TemplateField
+	3,  // 67: holdfast.v1.ProcessAwaitOutput.Failure.class:type_name -> holdfast.v1.FailureClass
+	23, // 68: holdfast.v1.ProcessAwaitOutput.Abandoned.evidence:type_name -> holdfast.v1.AbandonEvidence
+	69, // [69:69] is the sub-list for method output_type
+	69, // [69:69] is the sub-list for method input_type
+	69, // [69:69] is the sub-list for extension type_name
+	69, // [69:69] is the sub-list for extension extendee
+	0,  // [0:69] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_v1_process_proto_init() }

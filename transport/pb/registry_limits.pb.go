@@ -156,8 +156,10 @@ type LimitRecord struct {
 	// was registered.
 	HeldBack         uint64 `protobuf:"varint,9,opt,name=held_back,json=heldBack,proto3" json:"held_back,omitempty"`
 	OldestHeldBackMs uint64 `protobuf:"varint,10,opt,name=oldest_held_back_ms,json=oldestHeldBackMs,proto3" json:"oldest_held_back_ms,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// The starving process for which the key's last slot or start is held, if any.
+	ReservedFor   string `protobuf:"bytes,11,opt,name=reserved_for,json=reservedFor,proto3" json:"reserved_for,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *LimitRecord) Reset() {
@@ -258,6 +260,13 @@ func (x *LimitRecord) GetOldestHeldBackMs() uint64 {
 		return x.OldestHeldBackMs
 	}
 	return 0
+}
+
+func (x *LimitRecord) GetReservedFor() string {
+	if x != nil {
+		return x.ReservedFor
+	}
+	return ""
 }
 
 // SetLimitRequest holds the arguments of SetLimit.
@@ -869,7 +878,7 @@ const file_holdfast_v1_registry_limits_proto_rawDesc = "" +
 	"\x06starts\x18\x02 \x01(\x04R\x06starts\x12\x15\n" +
 	"\x06per_ms\x18\x03 \x01(\x04R\x05perMsB\n" +
 	"\n" +
-	"\b_running\"\xcf\x02\n" +
+	"\b_running\"\xf2\x02\n" +
 	"\vLimitRecord\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x12\n" +
 	"\x04each\x18\x02 \x01(\bR\x04each\x12(\n" +
@@ -881,7 +890,8 @@ const file_holdfast_v1_registry_limits_proto_rawDesc = "" +
 	"\x06starts\x18\b \x01(\x04R\x06starts\x12\x1b\n" +
 	"\theld_back\x18\t \x01(\x04R\bheldBack\x12-\n" +
 	"\x13oldest_held_back_ms\x18\n" +
-	" \x01(\x04R\x10oldestHeldBackMs\"\xa2\x01\n" +
+	" \x01(\x04R\x10oldestHeldBackMs\x12!\n" +
+	"\freserved_for\x18\v \x01(\tR\vreservedFor\"\xa2\x01\n" +
 	"\x0fSetLimitRequest\x120\n" +
 	"\x06target\x18\x01 \x01(\v2\x18.holdfast.v1.LimitTargetR\x06target\x12(\n" +
 	"\x05limit\x18\x02 \x01(\v2\x12.holdfast.v1.LimitR\x05limit\x123\n" +

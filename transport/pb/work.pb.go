@@ -948,6 +948,225 @@ func (x *Pause) GetReason() string {
 	return ""
 }
 
+// UniqueKey allows at most one unfinished process of a kind with this key. A registration that
+// finds the key taken creates nothing.
+type UniqueKey struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Key   string                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"` // required
+	// Frees the key as soon as the process is leased or started.
+	UntilStarted  bool `protobuf:"varint,2,opt,name=until_started,json=untilStarted,proto3" json:"until_started,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UniqueKey) Reset() {
+	*x = UniqueKey{}
+	mi := &file_holdfast_v1_work_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UniqueKey) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UniqueKey) ProtoMessage() {}
+
+func (x *UniqueKey) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_work_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UniqueKey.ProtoReflect.Descriptor instead.
+func (*UniqueKey) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *UniqueKey) GetKey() string {
+	if x != nil {
+		return x.Key
+	}
+	return ""
+}
+
+func (x *UniqueKey) GetUntilStarted() bool {
+	if x != nil {
+		return x.UntilStarted
+	}
+	return false
+}
+
+// DebounceKey delays a process until no registration of its kind has had this key for the period.
+// Until the process is leased or started, such a registration only replaces its input.
+type DebounceKey struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Key      string                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`                            // required
+	PeriodMs uint64                 `protobuf:"varint,2,opt,name=period_ms,json=periodMs,proto3" json:"period_ms,omitempty"` // required
+	// Limits the delay, counted from the first registration. 0 means ten periods.
+	MaxWaitMs     uint64 `protobuf:"varint,3,opt,name=max_wait_ms,json=maxWaitMs,proto3" json:"max_wait_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DebounceKey) Reset() {
+	*x = DebounceKey{}
+	mi := &file_holdfast_v1_work_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DebounceKey) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DebounceKey) ProtoMessage() {}
+
+func (x *DebounceKey) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_work_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DebounceKey.ProtoReflect.Descriptor instead.
+func (*DebounceKey) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *DebounceKey) GetKey() string {
+	if x != nil {
+		return x.Key
+	}
+	return ""
+}
+
+func (x *DebounceKey) GetPeriodMs() uint64 {
+	if x != nil {
+		return x.PeriodMs
+	}
+	return 0
+}
+
+func (x *DebounceKey) GetMaxWaitMs() uint64 {
+	if x != nil {
+		return x.MaxWaitMs
+	}
+	return 0
+}
+
+// SerialKey makes ClaimNext dispatch the processes with this key one at a time, in the order of
+// their registration, whatever their kind.
+type SerialKey struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Key           string                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"` // required
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SerialKey) Reset() {
+	*x = SerialKey{}
+	mi := &file_holdfast_v1_work_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SerialKey) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SerialKey) ProtoMessage() {}
+
+func (x *SerialKey) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_work_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SerialKey.ProtoReflect.Descriptor instead.
+func (*SerialKey) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *SerialKey) GetKey() string {
+	if x != nil {
+		return x.Key
+	}
+	return ""
+}
+
+// SerialWait names the processes for which a process with a serial key is waiting.
+type SerialWait struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The process directly before it.
+	Ahead string `protobuf:"bytes,1,opt,name=ahead,proto3" json:"ahead,omitempty"`
+	// The first process in the queue, which has the key now.
+	Holder        string `protobuf:"bytes,2,opt,name=holder,proto3" json:"holder,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SerialWait) Reset() {
+	*x = SerialWait{}
+	mi := &file_holdfast_v1_work_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SerialWait) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SerialWait) ProtoMessage() {}
+
+func (x *SerialWait) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_work_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SerialWait.ProtoReflect.Descriptor instead.
+func (*SerialWait) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *SerialWait) GetAhead() string {
+	if x != nil {
+		return x.Ahead
+	}
+	return ""
+}
+
+func (x *SerialWait) GetHolder() string {
+	if x != nil {
+		return x.Holder
+	}
+	return ""
+}
+
 // ParentLink makes a process a child. Unless it is detached, it is canceled when its parent is
 // canceled or finishes, and deleted only together with the root of its tree.
 type ParentLink struct {
@@ -969,7 +1188,7 @@ type ParentLink struct {
 
 func (x *ParentLink) Reset() {
 	*x = ParentLink{}
-	mi := &file_holdfast_v1_work_proto_msgTypes[12]
+	mi := &file_holdfast_v1_work_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -981,7 +1200,7 @@ func (x *ParentLink) String() string {
 func (*ParentLink) ProtoMessage() {}
 
 func (x *ParentLink) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_work_proto_msgTypes[12]
+	mi := &file_holdfast_v1_work_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -994,7 +1213,7 @@ func (x *ParentLink) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ParentLink.ProtoReflect.Descriptor instead.
 func (*ParentLink) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{12}
+	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ParentLink) GetName() string {
@@ -1048,7 +1267,7 @@ type ChildWait struct {
 
 func (x *ChildWait) Reset() {
 	*x = ChildWait{}
-	mi := &file_holdfast_v1_work_proto_msgTypes[13]
+	mi := &file_holdfast_v1_work_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1060,7 +1279,7 @@ func (x *ChildWait) String() string {
 func (*ChildWait) ProtoMessage() {}
 
 func (x *ChildWait) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_work_proto_msgTypes[13]
+	mi := &file_holdfast_v1_work_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1073,7 +1292,7 @@ func (x *ChildWait) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChildWait.ProtoReflect.Descriptor instead.
 func (*ChildWait) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{13}
+	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ChildWait) GetProcessIds() []string {
@@ -1113,7 +1332,7 @@ type Cancellation struct {
 
 func (x *Cancellation) Reset() {
 	*x = Cancellation{}
-	mi := &file_holdfast_v1_work_proto_msgTypes[14]
+	mi := &file_holdfast_v1_work_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1125,7 +1344,7 @@ func (x *Cancellation) String() string {
 func (*Cancellation) ProtoMessage() {}
 
 func (x *Cancellation) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_work_proto_msgTypes[14]
+	mi := &file_holdfast_v1_work_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1138,7 +1357,7 @@ func (x *Cancellation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cancellation.ProtoReflect.Descriptor instead.
 func (*Cancellation) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{14}
+	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Cancellation) GetAtMs() uint64 {
@@ -1183,7 +1402,7 @@ type TreeCounts struct {
 
 func (x *TreeCounts) Reset() {
 	*x = TreeCounts{}
-	mi := &file_holdfast_v1_work_proto_msgTypes[15]
+	mi := &file_holdfast_v1_work_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1195,7 +1414,7 @@ func (x *TreeCounts) String() string {
 func (*TreeCounts) ProtoMessage() {}
 
 func (x *TreeCounts) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_work_proto_msgTypes[15]
+	mi := &file_holdfast_v1_work_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1208,7 +1427,7 @@ func (x *TreeCounts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TreeCounts.ProtoReflect.Descriptor instead.
 func (*TreeCounts) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{15}
+	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *TreeCounts) GetRunning() uint64 {
@@ -1328,7 +1547,20 @@ const file_holdfast_v1_work_proto_rawDesc = "" +
 	"\x05Pause\x12#\n" +
 	"\x02by\x18\x01 \x01(\v2\x13.holdfast.v1.AuthorR\x02by\x12\x13\n" +
 	"\x05at_ms\x18\x02 \x01(\x04R\x04atMs\x12\x16\n" +
-	"\x06reason\x18\x03 \x01(\tR\x06reason\"\x80\x01\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\"B\n" +
+	"\tUniqueKey\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12#\n" +
+	"\runtil_started\x18\x02 \x01(\bR\funtilStarted\"\\\n" +
+	"\vDebounceKey\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x1b\n" +
+	"\tperiod_ms\x18\x02 \x01(\x04R\bperiodMs\x12\x1e\n" +
+	"\vmax_wait_ms\x18\x03 \x01(\x04R\tmaxWaitMs\"\x1d\n" +
+	"\tSerialKey\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\":\n" +
+	"\n" +
+	"SerialWait\x12\x14\n" +
+	"\x05ahead\x18\x01 \x01(\tR\x05ahead\x12\x16\n" +
+	"\x06holder\x18\x02 \x01(\tR\x06holder\"\x80\x01\n" +
 	"\n" +
 	"ParentLink\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
@@ -1366,7 +1598,7 @@ func file_holdfast_v1_work_proto_rawDescGZIP() []byte {
 	return file_holdfast_v1_work_proto_rawDescData
 }
 
-var file_holdfast_v1_work_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
+var file_holdfast_v1_work_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
 var file_holdfast_v1_work_proto_goTypes = []any{
 	(*ProcessPolicy)(nil),      // 0: holdfast.v1.ProcessPolicy
 	(*Backoff)(nil),            // 1: holdfast.v1.Backoff
@@ -1380,23 +1612,27 @@ var file_holdfast_v1_work_proto_goTypes = []any{
 	(*WorkCount)(nil),          // 9: holdfast.v1.WorkCount
 	(*Author)(nil),             // 10: holdfast.v1.Author
 	(*Pause)(nil),              // 11: holdfast.v1.Pause
-	(*ParentLink)(nil),         // 12: holdfast.v1.ParentLink
-	(*ChildWait)(nil),          // 13: holdfast.v1.ChildWait
-	(*Cancellation)(nil),       // 14: holdfast.v1.Cancellation
-	(*TreeCounts)(nil),         // 15: holdfast.v1.TreeCounts
-	(*LeaseOwnerIdentity)(nil), // 16: holdfast.v1.LeaseOwnerIdentity
+	(*UniqueKey)(nil),          // 12: holdfast.v1.UniqueKey
+	(*DebounceKey)(nil),        // 13: holdfast.v1.DebounceKey
+	(*SerialKey)(nil),          // 14: holdfast.v1.SerialKey
+	(*SerialWait)(nil),         // 15: holdfast.v1.SerialWait
+	(*ParentLink)(nil),         // 16: holdfast.v1.ParentLink
+	(*ChildWait)(nil),          // 17: holdfast.v1.ChildWait
+	(*Cancellation)(nil),       // 18: holdfast.v1.Cancellation
+	(*TreeCounts)(nil),         // 19: holdfast.v1.TreeCounts
+	(*LeaseOwnerIdentity)(nil), // 20: holdfast.v1.LeaseOwnerIdentity
 }
 var file_holdfast_v1_work_proto_depIdxs = []int32{
 	1,  // 0: holdfast.v1.ProcessPolicy.backoff:type_name -> holdfast.v1.Backoff
 	2,  // 1: holdfast.v1.ProcessPolicy.labels:type_name -> holdfast.v1.Label
-	16, // 2: holdfast.v1.RunFailure.owner:type_name -> holdfast.v1.LeaseOwnerIdentity
+	20, // 2: holdfast.v1.RunFailure.owner:type_name -> holdfast.v1.LeaseOwnerIdentity
 	3,  // 3: holdfast.v1.Parking.until:type_name -> holdfast.v1.Moment
-	13, // 4: holdfast.v1.Parking.children:type_name -> holdfast.v1.ChildWait
+	17, // 4: holdfast.v1.Parking.children:type_name -> holdfast.v1.ChildWait
 	4,  // 5: holdfast.v1.ProcessRuns.last_failure:type_name -> holdfast.v1.RunFailure
 	5,  // 6: holdfast.v1.ProcessRuns.parked:type_name -> holdfast.v1.Parking
 	8,  // 7: holdfast.v1.ProcessRuns.past_leases:type_name -> holdfast.v1.PastLease
 	7,  // 8: holdfast.v1.ProcessRuns.failing_steps:type_name -> holdfast.v1.StepFailure
-	14, // 9: holdfast.v1.ProcessRuns.cancellation:type_name -> holdfast.v1.Cancellation
+	18, // 9: holdfast.v1.ProcessRuns.cancellation:type_name -> holdfast.v1.Cancellation
 	10, // 10: holdfast.v1.Pause.by:type_name -> holdfast.v1.Author
 	11, // [11:11] is the sub-list for method output_type
 	11, // [11:11] is the sub-list for method input_type
@@ -1417,7 +1653,7 @@ func file_holdfast_v1_work_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_v1_work_proto_rawDesc), len(file_holdfast_v1_work_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   16,
+			NumMessages:   20,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

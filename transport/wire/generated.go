@@ -696,6 +696,35 @@ func (d *decoder) credentials(m *pb.Credentials) registry.Credentials {
 	}
 }
 
+func DebounceKeyToPB(in registry.DebounceKey) *pb.DebounceKey { return debounceKeyToPB(&in) }
+
+func DebounceKeyFromPB(m *pb.DebounceKey) (registry.DebounceKey, error) {
+	return decode(m, "debounceKey", (*decoder).debounceKey)
+}
+
+func debounceKeyToPB(in *registry.DebounceKey) *pb.DebounceKey {
+	out := new(pb.DebounceKey)
+	fillDebounceKey(out, in)
+	return out
+}
+
+func fillDebounceKey(out *pb.DebounceKey, in *registry.DebounceKey) {
+	out.Key = in.Key
+	out.PeriodMs = in.PeriodMs
+	out.MaxWaitMs = in.MaxWaitMs
+}
+
+func (d *decoder) debounceKey(m *pb.DebounceKey) registry.DebounceKey {
+	if m == nil {
+		return registry.DebounceKey{}
+	}
+	return registry.DebounceKey{
+		Key:       m.Key,
+		PeriodMs:  m.PeriodMs,
+		MaxWaitMs: m.MaxWaitMs,
+	}
+}
+
 func DedupeKeyToPB(in registry.DedupeKey) *pb.DedupeKey { return dedupeKeyToPB(&in) }
 
 func DedupeKeyFromPB(m *pb.DedupeKey) (registry.DedupeKey, error) {
@@ -1100,6 +1129,7 @@ func fillLimitRecord(out *pb.LimitRecord, in *registry.LimitRecord) {
 	out.Starts = in.Starts
 	out.HeldBack = in.HeldBack
 	out.OldestHeldBackMs = in.OldestHeldBackMs
+	out.ReservedFor = in.ReservedFor
 }
 
 func (d *decoder) limitRecord(m *pb.LimitRecord) registry.LimitRecord {
@@ -1117,6 +1147,7 @@ func (d *decoder) limitRecord(m *pb.LimitRecord) registry.LimitRecord {
 		Starts:           m.Starts,
 		HeldBack:         m.HeldBack,
 		OldestHeldBackMs: m.OldestHeldBackMs,
+		ReservedFor:      m.ReservedFor,
 	}
 }
 
@@ -2282,6 +2313,8 @@ func fillProcessRecordFields(out *pb.ProcessRecord, in *registry.ProcessRecord) 
 	out.EndedAtMs = in.EndedAtMs
 	out.HeldBackBy = in.HeldBackBy
 	out.Descendants = pointer(in.Descendants, treeCountsToPB)
+	out.SerialWait = pointer(in.SerialWait, serialWaitToPB)
+	out.Merged = in.Merged
 	out.PastLives = rows(in.PastLives, fillPastLife)
 }
 
@@ -2305,6 +2338,8 @@ func (d *decoder) processRecordFields(m *pb.ProcessRecord) registry.ProcessRecor
 		EndedAtMs:           m.EndedAtMs,
 		HeldBackBy:          m.HeldBackBy,
 		Descendants:         optional(d, m.Descendants, "descendants", (*decoder).treeCounts),
+		SerialWait:          optional(d, m.SerialWait, "serial_wait", (*decoder).serialWait),
+		Merged:              m.Merged,
 		PastLives:           list(d, m.PastLives, "past_lives", (*decoder).pastLife),
 	}
 }
@@ -2341,6 +2376,9 @@ func fillProcessRegistration(out *pb.ProcessRegistration, in *registry.ProcessRe
 	}
 	out.LimitKeys = in.LimitKeys
 	out.Parent = pointer(in.Parent, parentLinkToPB)
+	out.Unique = pointer(in.Unique, uniqueKeyToPB)
+	out.Debounce = pointer(in.Debounce, debounceKeyToPB)
+	out.Serial = pointer(in.Serial, serialKeyToPB)
 }
 
 func (d *decoder) processRegistration(m *pb.ProcessRegistration) registry.ProcessRegistration {
@@ -2361,6 +2399,9 @@ func (d *decoder) processRegistration(m *pb.ProcessRegistration) registry.Proces
 		NotBefore:   nested(d, m.NotBefore, "not_before", (*decoder).moment),
 		LimitKeys:   m.LimitKeys,
 		Parent:      optional(d, m.Parent, "parent", (*decoder).parentLink),
+		Unique:      optional(d, m.Unique, "unique", (*decoder).uniqueKey),
+		Debounce:    optional(d, m.Debounce, "debounce", (*decoder).debounceKey),
+		Serial:      optional(d, m.Serial, "serial", (*decoder).serialKey),
 	}
 }
 
@@ -2853,6 +2894,58 @@ func SelectorFromPB(m *pb.Selector) (registry.Selector, error) {
 	return decode(m, "selector", (*decoder).selector)
 }
 
+func SerialKeyToPB(in registry.SerialKey) *pb.SerialKey { return serialKeyToPB(&in) }
+
+func SerialKeyFromPB(m *pb.SerialKey) (registry.SerialKey, error) {
+	return decode(m, "serialKey", (*decoder).serialKey)
+}
+
+func serialKeyToPB(in *registry.SerialKey) *pb.SerialKey {
+	out := new(pb.SerialKey)
+	fillSerialKey(out, in)
+	return out
+}
+
+func fillSerialKey(out *pb.SerialKey, in *registry.SerialKey) {
+	out.Key = in.Key
+}
+
+func (d *decoder) serialKey(m *pb.SerialKey) registry.SerialKey {
+	if m == nil {
+		return registry.SerialKey{}
+	}
+	return registry.SerialKey{
+		Key: m.Key,
+	}
+}
+
+func SerialWaitToPB(in registry.SerialWait) *pb.SerialWait { return serialWaitToPB(&in) }
+
+func SerialWaitFromPB(m *pb.SerialWait) (registry.SerialWait, error) {
+	return decode(m, "serialWait", (*decoder).serialWait)
+}
+
+func serialWaitToPB(in *registry.SerialWait) *pb.SerialWait {
+	out := new(pb.SerialWait)
+	fillSerialWait(out, in)
+	return out
+}
+
+func fillSerialWait(out *pb.SerialWait, in *registry.SerialWait) {
+	out.Ahead = in.Ahead
+	out.Holder = in.Holder
+}
+
+func (d *decoder) serialWait(m *pb.SerialWait) registry.SerialWait {
+	if m == nil {
+		return registry.SerialWait{}
+	}
+	return registry.SerialWait{
+		Ahead:  m.Ahead,
+		Holder: m.Holder,
+	}
+}
+
 func SessionScopeToPB(in registry.SessionScope) *pb.SessionScope { return sessionScopeToPB(&in) }
 
 func SessionScopeFromPB(m *pb.SessionScope) (registry.SessionScope, error) {
@@ -3065,6 +3158,33 @@ func (d *decoder) treeCounts(m *pb.TreeCounts) registry.TreeCounts {
 		Failed:    m.Failed,
 		Cancelled: m.Cancelled,
 		Abandoned: m.Abandoned,
+	}
+}
+
+func UniqueKeyToPB(in registry.UniqueKey) *pb.UniqueKey { return uniqueKeyToPB(&in) }
+
+func UniqueKeyFromPB(m *pb.UniqueKey) (registry.UniqueKey, error) {
+	return decode(m, "uniqueKey", (*decoder).uniqueKey)
+}
+
+func uniqueKeyToPB(in *registry.UniqueKey) *pb.UniqueKey {
+	out := new(pb.UniqueKey)
+	fillUniqueKey(out, in)
+	return out
+}
+
+func fillUniqueKey(out *pb.UniqueKey, in *registry.UniqueKey) {
+	out.Key = in.Key
+	out.UntilStarted = in.UntilStarted
+}
+
+func (d *decoder) uniqueKey(m *pb.UniqueKey) registry.UniqueKey {
+	if m == nil {
+		return registry.UniqueKey{}
+	}
+	return registry.UniqueKey{
+		Key:          m.Key,
+		UntilStarted: m.UntilStarted,
 	}
 }
 

@@ -156,6 +156,7 @@ or retry that the reason refers to. The reasons are:
   needs_from        it handled a failed step: continue it by ID to see which --from to use
   needs_format      it is unsafe before the cluster has format 3: finish the upgrade
   retried           "job retry" made a copy: continue the right one by ID
+  duplicate         another job has its unique key
   parent_finished   its parent has finished or is being canceled: continue the parent, or
                     select the children with --caused-by
   running           a child that it would spawn again is still running

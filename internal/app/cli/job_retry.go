@@ -22,6 +22,8 @@ func (a *app) jobRetry(n subject) *cobra.Command {
 		Long: `If the {job} is waiting, for its next attempt or anything else, makes it ready now. If it has
 finished, registers a copy with the same input and a new ID, caused by the original, and
 prints the copy. It has the policy and limit keys of the original, and what is left of its delay.
+It joins the back of a serial queue, is not created while another {job} has its unique key,
+and is not debounced.
 
 Retrying an unsuccessful {job} is idempotent: while the copy is running, and after it has
 succeeded, repeating the command prints that copy. --again starts another one. A successful
@@ -60,7 +62,13 @@ with --again, because its parent would never read the copy.`,
 		if preview, err := s.PreviewContinue(ctx, record.ID, registry.Continuation{}); err == nil && a.output == outputText {
 			fmt.Fprintln(a.stderr, oneLine(fmt.Sprintf("this copy reruns every step under a new ID; %s %s continue %s would keep the ID and %s", a.program, n.name, rules.ShellOperand(record.ID), previewText(preview))))
 		}
-		return a.showRecord(s.RegisterProcess(ctx, next))
+		copied, err := s.RegisterProcess(ctx, next)
+		if err == nil && copied.ID != next.ID && copied.Status.State.Terminal() && unsuccessful(&copied) {
+			// An earlier retry under this ID was merged into a process that has failed since.
+			next.ID += "-" + strings.ToLower(rand.Text()[:6])
+			copied, err = s.RegisterProcess(ctx, next)
+		}
+		return a.showRegistered(next.ID, copied, err)
 	})
 	return cmd
 }
@@ -69,7 +77,8 @@ with --again, because its parent would never read the copy.`,
 // makes a new one unnecessary. Concurrent callers derive the same ID and so create only one copy.
 func nextRetry(ctx context.Context, s server, ended registry.ProcessRecord, another bool) (next registry.ProcessRegistration, earlier *registry.ProcessRecord, err error) {
 	next = ended.ProcessRegistration
-	next.Parent = nil // the copy is a root
+	next.Parent = nil   // the copy is a root
+	next.Debounce = nil // its old input must not replace a newer one
 	next.NotBefore = registry.Moment{AtMs: ended.Runs.NotBeforeMs}
 	next.EventTypes = rules.DeclaredEventTypes(next.EventTypes)
 	next.Provenance.CausedBy = &registry.CausalRef{Kind: registry.CausalProcess, ProcessID: ended.ID}

@@ -34,7 +34,7 @@ func recordStatus(r *registry.ProcessRecord) string {
 		return statusRunning // it is never dispatched again
 	case stepRetry, runs.NotBeforeMs > 0 && runs.Parked == nil && lastAttemptFailed:
 		return statusBackingOff
-	case runs.NotBeforeMs > 0, runs.Parked != nil, len(r.HeldBackBy) > 0:
+	case runs.NotBeforeMs > 0, runs.Parked != nil, len(r.HeldBackBy) > 0, r.SerialWait != nil:
 		return statusWaiting
 	}
 	return statusUnfinished

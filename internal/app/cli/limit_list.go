@@ -113,6 +113,9 @@ func limitRows(t *table, records []registry.LimitRecord, nowMs uint64) {
 		if r.HeldBack > 0 {
 			oldest = since(r.OldestHeldBackMs, nowMs)
 		}
+		if r.ReservedFor != "" {
+			note += "; reserved for " + r.ReservedFor
+		}
 		if r.Paused != nil {
 			note = pauseText(r.Paused, nowMs)
 		}

@@ -42,12 +42,15 @@ The seven core event types, such as process.completed, are always declared. --ev
 declares another: either a bare name, which accepts any payload, or an object
 {"name", "payload_schema": {"schema"}, "semantics"}.
 
+If another process holds the --unique or --debounce key, that one's record is printed.
+
 JSON values can also be read from a file with @file, and one of them from stdin with -.`,
 		Example: `  holdfast process register --id hello --disposition rerunnable --input '{"type":"external"}' --event-type progress
   holdfast process register --id job-7 --disposition owner_bound --fencing required \
     --input '{"type":"engine","kind":"render","payload":{"frames":240}}' --env-ref env-1
   holdfast process register --id job-8 --disposition rerunnable --input @input.json --event-type @event-type.json
-  holdfast process register --id job-9 --disposition rerunnable --input @input.json --after 1h --policy '{"max_failures":3}'`,
+  holdfast process register --id job-9 --disposition rerunnable --input @input.json --after 1h --policy '{"max_failures":3}'
+  holdfast process register --id turn-2 --disposition rerunnable --input @input.json --serial chat/7`,
 		Args: cobra.NoArgs,
 	}
 	flags := cmd.Flags()
@@ -61,6 +64,7 @@ JSON values can also be read from a file with @file, and one of them from stdin 
 	bindWord(flags, &registration.Fencing, "fencing", "fencing `mode`: optional, or required to reject lifecycle writes without the current fence").orNone = true
 	a.bindPolicy(flags, &registration.Policy, &registration.NotBefore, "delay before the process can be dispatched, for example 5m")
 	bindList(flags, &registration.LimitKeys, "limit-keys", nil, "comma-separated `keys` whose concurrency and rate limits apply")
+	setKeys := bindKeys(cmd)
 	require(cmd, "id", "disposition", "input")
 	cmd.PreRunE = func(*cobra.Command, []string) error {
 		if target.SessionID != "" {
@@ -68,11 +72,11 @@ JSON values can also be read from a file with @file, and one of them from stdin 
 		} else if target.AgentFrameID != "" {
 			return wrongUsage("--wake-target-frame", "--wake-target-frame requires --wake-target SESSION")
 		}
-		return nil
+		return setKeys(&registration)
 	}
 	cmd.RunE = a.calls(func(ctx context.Context, s server, _ []string) error {
 		record, err := s.RegisterProcess(ctx, registration)
-		return a.showRecord(record, sayWhatDiffers(ctx, s, registration, err))
+		return a.showRegistered(registration.ID, record, sayWhatDiffers(ctx, s, registration, err))
 	})
 	return cmd
 }

@@ -117,6 +117,7 @@ func runsRows(t *table, r *registry.ProcessRecord) {
 	if text := jsonText(r.Policy); text != "{}" {
 		t.row("policy", text)
 	}
+	keyRows(t, r)
 	t.fact("limit keys", strings.Join(r.LimitKeys, ", "))
 	t.fact("throttled by", strings.Join(r.HeldBackBy, ", "))
 	if r.Runs.Attempts > 0 {
@@ -248,6 +249,9 @@ func since(thenMs, nowMs uint64) string {
 func waitsFor(r *registry.ProcessRecord) string {
 	runs := &r.Runs
 	var things []string
+	if r.SerialWait != nil {
+		things = append(things, "its turn after "+r.SerialWait.Ahead)
+	}
 	for _, key := range r.HeldBackBy {
 		things = append(things, "limit "+key)
 	}

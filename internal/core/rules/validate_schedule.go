@@ -3,6 +3,7 @@ package rules
 import (
 	"cmp"
 	"fmt"
+	"reflect"
 
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -34,6 +35,10 @@ func ValidateScheduleSpec(spec registry.ScheduleSpec) error {
 			return invalid(field+".registration", "job %d of schedule `%s` has a different id or kind than the first job: all jobs must share the schedule's name and kind", i, first.ID)
 		case r.Parent != nil:
 			return invalid(field+".registration.parent", "a scheduled job cannot have a parent")
+		case Merges(&r):
+			return invalid(field+".registration", "a scheduled job cannot have a unique or debounce key: use the overlap policy skip or wait")
+		case spec.Overlap > registry.OverlapStart && !reflect.DeepEqual(r.Serial, first.Serial):
+			return invalid(field+".registration.serial", "the jobs of schedule `%s` must not overlap, so they need the same serial key or none", first.ID)
 		case r.NotBefore != registry.Moment{}:
 			return invalid(field+".registration.not_before", "a scheduled job must not set not_before: its cron expression determines when it runs")
 		}

@@ -91,6 +91,11 @@ function again(record) {
       const { id, caused_by, earlier } = succeeded ? { id: `${record.id}-${unique}`, caused_by: causeOf(record.id) } : await nextRetry(record, another && unique)
       if (earlier) return processAddress(earlier.id)
       Object.assign(registration, { id, provenance: { ...record.provenance, caused_by } }, due && { not_before: { at_ms: due } })
+      if (registration.unique) {
+        // Another process may hold the key. The copy then does not exist, and cannot have the note.
+        const { record: copy } = await call('RegisterProcess', { registration })
+        if (copy.id !== id) return processAddress(copy.id)
+      }
       await call('Batch', { operations: [{ register_process: { registration } }, resumed(id, reason, key)] })
       return processAddress(id)
     },
@@ -100,10 +105,10 @@ function again(record) {
 // recordOnly are the members of a record that its registration does not have.
 const recordOnly = [
   'registration_hash', 'created_at_ms', 'updated_at_ms', 'external_ref', 'first_started', 'abandon_request', 'wait', 'status', 'life', 'revision', 'runs', 'ended_at_ms',
-  'held_back_by', 'descendants', 'past_lives',
+  'held_back_by', 'descendants', 'past_lives', 'serial_wait', 'merged',
 ]
 
-const registrationOf = ({ parent, ...record }) => Object.fromEntries(Object.entries(record).filter(([name]) => !recordOnly.includes(name)))
+const registrationOf = ({ parent, debounce, ...record }) => Object.fromEntries(Object.entries(record).filter(([name]) => !recordOnly.includes(name)))
 
 const causeOf = (id) => ({ type: 'process', process_id: id })
 

@@ -3,7 +3,7 @@
 import { call, now, read, readKept } from './api.js'
 import { action, ask } from './ask.js'
 import { fact, h, pager } from './dom.js'
-import { kindAddress } from './rows.js'
+import { kindAddress, processLink } from './rows.js'
 import { short } from './text.js'
 import { ago, author, count, number, span } from './words.js'
 import { mostKinds } from './workers.js'
@@ -56,6 +56,7 @@ function card(record) {
     h('dl', {},
       fact('Running', running(record)),
       fact('Starts', starts(record)),
+      record.reserved_for && fact('Reserved for', processLink(record.reserved_for)),
       record.held_back > 0 && fact('Throttled', `${number(record.held_back)}, the oldest for ${span(now() - record.oldest_held_back_ms)}`),
       limit && fact('Set by', `${author(record.set_by ?? {})}, ${ago(record.set_at_ms, now())}`)),
     h('div', { class: 'actions' }, pauseButton(record)))

@@ -96,6 +96,7 @@ export function awaited(record, now) {
   if (parked && notBefore) things.push(clock(notBefore))
   if (things.length) return `waiting for ${things.join(' or ')}`
   if (notBefore > now) return `${failures ? 'retrying' : 'starting'} ${within(notBefore, now)}`
+  if (record.serial_wait) return `queued behind ${short(record.serial_wait.ahead)}`
   if (record.held_back_by) return `throttled by ${list(record.held_back_by.map((key) => short(key)))}`
   if (record.wait) return `waiting for signal ${record.wait.kind.name}`
   return ''

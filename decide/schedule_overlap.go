@@ -1,0 +1,53 @@
+package decide
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"net/url"
+	"regexp"
+	"slices"
+
+	"github.com/holdfast-registry/holdfast/fsm"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// This file keeps the jobs of a schedule from overlapping or piling up. See spec A30.
+
+// firstKeysFormat is the first storage format with serial keys.
+const firstKeysFormat = 3
+
+// overlapKey returns the serial key for the jobs of a schedule that have none, or nil if they may
+// overlap. The key also holds for a job that is continued or copied later.
+func overlapKey(row *fsm.Schedule, format uint32) *registry.SerialKey {
+	if row == nil || row.Spec() == nil || row.Spec().Overlap <= registry.OverlapStart || format < firstKeysFormat {
+		return nil
+	}
+	key := "schedule/" + url.PathEscape(row.Key.Kind) + "/" + url.PathEscape(row.Key.Name)
+	if len(key) > registry.MaxKeyBytes {
+		key = fmt.Sprintf("schedule/%x", sha256.Sum256([]byte(key)))
+	}
+	return &registry.SerialKey{Key: key}
+}
+
+// scheduledID matches the ID of a scheduled job, and captures the name of its schedule.
+var scheduledID = regexp.MustCompile(`^(.+?)(?:-by-hand)?-\d{8}T\d{6}Z(?:-|$)`)
+
+// missingOverlapKey returns the serial key for a job that its schedule created without one: in an
+// older storage format, or under another overlap policy.
+func missingOverlapKey(v fsm.View, job *fsm.Life) *registry.SerialKey {
+	if job.Serial != nil || job.Parent != nil {
+		return nil
+	}
+	match := scheduledID.FindStringSubmatch(job.ID)
+	if match == nil {
+		return nil
+	}
+	return overlapKey(v.Schedule(registry.ScheduleKey{Name: match[1], Kind: job.Identity.Kind}), v.Position().Format)
+}
+
+// isStalled reports whether an operator has stopped the dispatch of all jobs that a schedule creates.
+// An overlap policy keeps them from piling up anyway.
+func isStalled(v fsm.View, spec *registry.ScheduleSpec) bool {
+	return spec != nil && spec.Overlap <= registry.OverlapStart &&
+		!slices.ContainsFunc(spec.Jobs, func(job registry.ScheduledJob) bool { return !v.IsStopped(&job.Registration) })
+}

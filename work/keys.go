@@ -1,0 +1,87 @@
+package work
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// Unique allows at most one unfinished job of the kind with this key. If there is one, [Submit]
+// creates nothing and returns that job, with [Job.Duplicate] set. The new input is discarded. Like
+// [Debounce] and [Serial], it needs a cluster with storage format 3, and a key of at most
+// [registry.MaxKeyBytes].
+func Unique(key string) Option {
+	return func(r *registry.ProcessRegistration) { r.Unique = &registry.UniqueKey{Key: key} }
+}
+
+// UniqueUntilStarted is like [Unique], but frees the key when a worker first claims the job. A change
+// that is made during the run thus gets a job of its own. Add [Serial] to keep the two from
+// overlapping.
+func UniqueUntilStarted(key string) Option {
+	return func(r *registry.ProcessRegistration) { r.Unique = &registry.UniqueKey{Key: key, UntilStarted: true} }
+}
+
+// Debounce delays the job until no job of the kind has been submitted with this key for period, but
+// at most for ten periods or the [DebounceMaxWait]. Until a worker claims the job, each such
+// submission replaces its input and returns it, with [Job.Duplicate] set. The job keeps the options
+// of the first submission. After the claim, the next submission creates a new job.
+func Debounce(key string, period time.Duration) Option {
+	return func(r *registry.ProcessRegistration) {
+		r.Debounce = cmp.Or(r.Debounce, new(registry.DebounceKey))
+		r.Debounce.Key, r.Debounce.PeriodMs = key, milliseconds(period)
+	}
+}
+
+// DebounceMaxWait limits how long [Debounce] delays a job, counted from its first submission.
+func DebounceMaxWait(d time.Duration) Option {
+	return func(r *registry.ProcessRegistration) {
+		r.Debounce = cmp.Or(r.Debounce, new(registry.DebounceKey))
+		r.Debounce.MaxWaitMs = max(1, milliseconds(d))
+	}
+}
+
+// Serial runs the jobs with this key one at a time, in the order of their submission, whatever their
+// kind and priority. A job keeps the key through its delay, retries and waits, and the next one starts
+// when it has finished, even without success. A job cannot wait for a later one with its key, so
+// [Spawn] rejects the key of an ancestor unless the child is [Detached].
+func Serial(key string) Option {
+	return func(r *registry.ProcessRegistration) { r.Serial = &registry.SerialKey{Key: key} }
+}
+
+// keysOf returns a distinct name for each key of a job.
+func keysOf(r *registry.ProcessRegistration) (names []string) {
+	if r.Unique != nil {
+		names = append(names, "unique/"+r.Unique.Key)
+	}
+	if r.Debounce != nil {
+		names = append(names, "debounce/"+r.Debounce.Key)
+	}
+	if r.Serial != nil {
+		names = append(names, "serial/"+r.Serial.Key)
+	}
+	return names
+}
+
+// checkNotBehind returns an error if another job cannot start until this one or one of its ancestors
+// has finished, so that waiting for it would deadlock.
+func (r *Run) checkNotBehind(ctx context.Context, other *registry.ProcessRecord) error {
+	if other.SerialWait == nil {
+		return nil
+	}
+	job := &r.process
+	for depth := 0; job.ID != other.SerialWait.Holder; depth++ {
+		if job.Parent == nil || job.Parent.Detached || depth == registry.MaxTreeDepth {
+			return nil
+		}
+		parent, err := r.registry.GetProcess(ctx, job.Provenance.CausedBy.ProcessID)
+		if err != nil {
+			return err
+		}
+		job = &parent
+	}
+	return Fail(FailureCannotWait, fmt.Errorf("job `%s` cannot start before `%s` has finished, because both have the serial key %q: do not wait for it, or use another key",
+		other.ID, job.ID, other.Serial.Key))
+}
