@@ -140,7 +140,7 @@ func (h *harness) checkTime(t *rapid.T) {
 		}
 		for _, kinds := range claimKinds {
 			queue := h.model.Ready(kinds)
-			if ready := len(queue) > 0 && !h.model.StopsClaims(queue[0]); v.AnyReady(kinds) != ready {
+			if ready := len(queue) > 0 && !h.model.StopsClaims(queue[0]) || h.model.UnservedKinds(kinds) != nil; v.AnyReady(kinds) != ready {
 				t.Fatalf("of %q something is ready: %v, the model says %v", kinds, v.AnyReady(kinds), ready)
 			}
 		}

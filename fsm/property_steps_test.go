@@ -20,6 +20,7 @@ func (h *harness) raiseFormat(t *rapid.T, format uint32) {
 	h.run(t, &fsm.RaiseFormat{Format: format})
 	third := h.position().Format >= 3
 	h.model.Remembers, h.model.ShowsSteps, h.model.KeepsDelays, h.model.HasTrees = true, third, third, third
+	h.model.Reserves = third
 }
 
 // stepPaths has more paths than a record lists. Some lie inside others, and some only look as if

@@ -64,7 +64,7 @@ func (op Stamped) step(s *State) Answer {
 	if a, ok := s.Admit(op); !ok {
 		return a
 	}
-	answer := s.Do(op.Op)
+	answer := s.do(op.Op)
 	answer.Revision = s.Revision
 	session := s.session(op.Session)
 	session.EndMs = s.LeaseTimeMs + sessionMs

@@ -3,6 +3,7 @@ package model
 import (
 	"cmp"
 	"maps"
+	"math"
 	"slices"
 	"strings"
 
@@ -17,6 +18,13 @@ type Limits struct {
 	Turns   map[Party]Turn
 	// Pruned are the processes that were pruned under a live lease.
 	Pruned []*Process
+	// Histories has the latest grants that left each key full or took its turn, the newest last.
+	Histories map[string][]PastGrant
+	// Examined is where the search for starving processes stopped.
+	Examined SubQueue
+	// Reservations are in the order of rank.
+	Reservations []*Reservation
+	Unserved     map[string]bool
 }
 
 // Window has, for each start under a key, the lease time from which it counts.
@@ -35,7 +43,12 @@ type Party struct {
 type Turn [2]uint64
 
 func (l Limits) clone() Limits {
-	return Limits{Set: maps.Clone(l.Set), Windows: maps.Clone(l.Windows), Turns: maps.Clone(l.Turns), Pruned: slices.Clone(l.Pruned)}
+	l.Set, l.Windows, l.Turns, l.Pruned = maps.Clone(l.Set), maps.Clone(l.Windows), maps.Clone(l.Turns), slices.Clone(l.Pruned)
+	l.Histories, l.Unserved, l.Reservations = maps.Clone(l.Histories), maps.Clone(l.Unserved), slices.Clone(l.Reservations)
+	for i, r := range l.Reservations {
+		l.Reservations[i] = new(*r)
+	}
+	return l
 }
 
 // SetLimit removes the limit if it has none, and PauseLimit resumes if it has no reason.
@@ -120,17 +133,32 @@ func (s *State) starts(key string) []uint64 {
 	return slices.Clone(w.StartMs)
 }
 
-func (s *State) hasRoom(key string) bool {
+// room returns how many more grants a key allows now.
+func (s *State) room(key string) uint64 {
 	r, _ := s.inForce(key)
-	limit := cmp.Or(r.Limit, new(registry.Limit))
-	return r.Paused == nil && (limit.Running == nil || s.running(key) < *limit.Running) && (limit.Starts == 0 || uint64(len(s.starts(key))) < limit.Starts)
+	if r.Paused != nil {
+		return 0
+	}
+	room, limit := uint64(math.MaxUint64), cmp.Or(r.Limit, new(registry.Limit))
+	if limit.Running != nil {
+		room = *limit.Running - min(*limit.Running, s.running(key))
+	}
+	if limit.Starts > 0 {
+		room = min(room, limit.Starts-min(limit.Starts, uint64(len(s.starts(key)))))
+	}
+	return room
 }
 
 func (s *State) heldBackBy(p *Process) (keys []string) {
 	if len(s.Limits.Set) == 0 || !s.isDue(p) {
 		return nil
 	}
-	return append(keys, slices.DeleteFunc(p.keys(), s.hasRoom)...)
+	for _, key := range p.keys() {
+		if r, room := s.reservedFor(key), s.room(key); room == 0 || room == 1 && r != nil && p.Registration.Policy.Priority <= r.Priority {
+			keys = append(keys, key)
+		}
+	}
+	return keys
 }
 
 // partyOf returns the zero value for a process without a round-robin key.
@@ -183,8 +211,14 @@ func (s *State) namedKeys() (keys []string) {
 	return keys
 }
 
-func (s *State) forgetTurns() {
-	maps.DeleteFunc(s.Limits.Turns, func(party Party, _ Turn) bool { return !slices.Contains(s.namedKeys(), party.Key) })
+// forgetUnusedKeys drops the turns and the history of each key whose processes have all finished.
+func (s *State) forgetUnusedKeys() {
+	if len(s.Limits.Turns)+len(s.Limits.Histories) == 0 {
+		return
+	}
+	named := s.namedKeys()
+	maps.DeleteFunc(s.Limits.Turns, func(party Party, _ Turn) bool { return !slices.Contains(named, party.Key) })
+	maps.DeleteFunc(s.Limits.Histories, func(key string, _ []PastGrant) bool { return !slices.Contains(named, key) })
 }
 
 // passWindows forgets the starts that have left their window, unless the limit has a longer one now.
@@ -201,7 +235,9 @@ func (s *State) passWindows() {
 	}
 }
 
-func (s *State) limitsNeedTime() bool { return len(s.Limits.Windows) > 0 || len(s.slots()) > 0 }
+func (s *State) limitsNeedTime() bool {
+	return len(s.Limits.Windows) > 0 || len(s.slots()) > 0 || len(s.Limits.Reservations) > 0
+}
 
 // ListLimits and ListLimitKeys model spec 5.45.
 type (
@@ -233,6 +269,9 @@ func (op ListLimitKeys) step(s *State) (a Answer) {
 
 func (s *State) counted(r registry.LimitRecord) registry.LimitRecord {
 	r.Running, r.Starts = s.running(r.Key), uint64(len(s.starts(r.Key)))
+	if reservation := s.reservedFor(r.Key); reservation != nil {
+		r.ReservedFor = reservation.ProcessID
+	}
 	for _, p := range s.Processes {
 		if slices.Contains(s.heldBackBy(p), r.Key) {
 			r.HeldBack++

@@ -47,6 +47,9 @@ type State struct {
 	// HasTrees enables the behavior of format 3 and later: records show cancel requests and read
 	// failures. See spec A34.
 	HasTrees bool
+	// Reserves enables the behavior of format 3 and later: starving processes get reservations. See
+	// spec A31.
+	Reserves bool
 }
 
 // Grant is a scope and a process. See spec A18.
@@ -170,7 +173,10 @@ func New() *State {
 	return &State{
 		Processes: map[string]*Process{}, Grants: map[Grant]registry.ProcessHandleDescriptor{}, Sessions: map[string]*Session{},
 		Retention: map[string]registry.RetentionRule{}, Schedules: map[registry.ScheduleKey]Schedule{},
-		Limits: Limits{Set: map[registry.LimitTarget]registry.LimitRecord{}, Windows: map[string]Window{}, Turns: map[Party]Turn{}},
+		Limits: Limits{
+			Set: map[registry.LimitTarget]registry.LimitRecord{}, Windows: map[string]Window{}, Turns: map[Party]Turn{},
+			Histories: map[string][]PastGrant{}, Unserved: map[string]bool{},
+		},
 	}
 }
 
@@ -203,6 +209,7 @@ func (s *State) Apply(e Entry) ([]Answer, bool) {
 		}
 	}
 	s.passTime()
+	s.changePhases()
 	if e.Takeover {
 		s.TakeoverTerm = e.Term
 		return nil, true

@@ -39,9 +39,15 @@ type (
 // Name is the method that an operation calls.
 func Name(op Op) string { return strings.TrimSuffix(reflect.TypeOf(op).Name(), "Operation") }
 
-// Do carries out an operation.
+// Do carries out an operation as one command.
 func (s *State) Do(op Op) Answer {
-	defer s.forgetTurns()
+	defer s.changePhases()
+	return s.do(op)
+}
+
+// do carries out an operation that may be part of a command.
+func (s *State) do(op Op) Answer {
+	defer s.forgetUnusedKeys()
 	switch op := op.(type) {
 	case interface{ step(s *State) Answer }:
 		return op.step(s)
@@ -123,7 +129,7 @@ func (op Batch) step(s *State) Answer {
 	next := s.Clone()
 	var a Answer
 	for i, one := range op.Ops {
-		answer := next.Do(one)
+		answer := next.do(one)
 		if answer.Code != 0 || answer.Busy {
 			return refuseBatch(uint64(i), answer)
 		}

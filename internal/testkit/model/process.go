@@ -167,7 +167,7 @@ func (s *State) isNeglected(p *Process) bool {
 // ListNonTerminal models spec 5.25.
 type ListNonTerminal struct{}
 
-func (ListNonTerminal) step(s *State) Answer { return s.Do(ListProcesses{}) }
+func (ListNonTerminal) step(s *State) Answer { return s.do(ListProcesses{}) }
 
 // completeProcess models spec 5.17 with A20.
 func (s *State) completeProcess(op CompleteProcess) Answer {
@@ -178,7 +178,7 @@ func (s *State) completeProcess(op CompleteProcess) Answer {
 		eventType := "process." + map[registry.OutputKind]string{
 			registry.OutputSuccess: "completed", registry.OutputFailure: "failed", registry.OutputCancelled: "cancelled", registry.OutputAbandoned: "abandoned",
 		}[op.Output.Kind]
-		a := s.Do(AppendEvent{ProcessID: op.ProcessID, Fence: op.Fence, Request: registry.ProcessEventAppendRequest{
+		a := s.do(AppendEvent{ProcessID: op.ProcessID, Fence: op.Fence, Request: registry.ProcessEventAppendRequest{
 			EventType: eventType,
 			Payload:   registry.JSON(`{"await_output":` + jsonText(op.Output) + `}`),
 			Replay:    &registry.Replay{Key: "process:" + op.ProcessID + ":terminal:" + eventType},

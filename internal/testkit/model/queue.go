@@ -20,6 +20,9 @@ type ClaimNext struct {
 
 func (op ClaimNext) step(s *State) Answer {
 	before := s.Revision
+	for _, kind := range s.UnservedKinds(op.Kinds) {
+		delete(s.Limits.Unserved, kind)
+	}
 	var a Answer
 	for i := range op.Limit {
 		ready := s.Ready(op.Kinds)
@@ -29,7 +32,9 @@ func (op ClaimNext) step(s *State) Answer {
 		p := ready[0]
 		lease := s.grantLease(p, op.Owner, op.TTLMs, op.Tokens[i]).Lease
 		s.Revision = before + 1 // one write
+		grant := s.pastGrant(p)
 		s.countStart(p)
+		s.recordGrant(p, grant)
 		asked := slices.ContainsFunc(p.Events, func(e Event) bool { return e.EventType == "process.cancel_requested" })
 		if op.Start && p.Registration.Disposition == registry.Rerunnable && p.FirstStarted == nil && !asked {
 			p.FirstStarted, p.UpdatedAtMs, p.Revision = &registry.ProcessStarted{Owner: op.Owner, StartedAtMs: s.ClockMs}, s.ClockMs, s.Revision
@@ -46,7 +51,7 @@ type FinishProcesses struct{ Ends []registry.ProcessEnd }
 
 func (op FinishProcesses) step(s *State) (a Answer) {
 	for _, end := range op.Ends {
-		code := s.Do(CompleteProcess{ProcessID: end.ProcessID, Output: end.Output, Fence: &end.Fence}).Code
+		code := s.do(CompleteProcess{ProcessID: end.ProcessID, Output: end.Output, Fence: &end.Fence}).Code
 		if a.Ends = append(a.Ends, code); code == 0 {
 			s.release(s.Processes[end.ProcessID])
 		}
@@ -54,17 +59,23 @@ func (op FinishProcesses) step(s *State) (a Answer) {
 	return a
 }
 
-// Ready returns the processes that ClaimNext may dispatch, ordered by priority, round-robin
-// position and registration. An empty list of kinds matches all.
+// Ready returns the processes that ClaimNext may dispatch, ordered by priority, reservation,
+// round-robin position and registration. An empty list of kinds matches all.
 func (s *State) Ready(kinds []string) []*Process {
 	var ready []*Process
 	for _, p := range s.Processes {
-		if s.isReady(p) && p.IsOf(kinds) {
+		if (s.isReady(p) || s.hasReadyReservation(p)) && p.IsOf(kinds) {
 			ready = append(ready, p)
 		}
 	}
+	place := func(p *Process) []uint64 {
+		if s.hasReadyReservation(p) {
+			return []uint64{0, p.Life}
+		}
+		return s.placeOf(p)
+	}
 	slices.SortFunc(ready, func(a, b *Process) int {
-		return cmp.Or(cmp.Compare(b.Registration.Policy.Priority, a.Registration.Policy.Priority), slices.Compare(s.placeOf(a), s.placeOf(b)))
+		return cmp.Or(cmp.Compare(b.Registration.Policy.Priority, a.Registration.Policy.Priority), slices.Compare(place(a), place(b)))
 	})
 	return ready
 }
