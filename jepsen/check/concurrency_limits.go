@@ -23,21 +23,33 @@ type limits struct {
 	now history.LimitWrite
 	// metFull and metPause count how often a claim had to pass over a job.
 	grants, metFull, metPause int
-	// added counts the jobs, and metLow the claims that a low headroom left short.
-	added, metLow int
-	found         []Violation
+	// metLow counts the claims that a low headroom left short.
+	metLow int
+	// metReserved counts the deviations from queue order that only a reservation explains.
+	metReserved int
+	// position counts registrations and grants, and so stands in for their revisions.
+	position int
+	// turns has the position of each round-robin key's last turn, and recent each key's history.
+	turns  map[string]int
+	recent map[string][]pastGrant
+	found  []Violation
 }
 
 // keyedJob is a job with its last lease.
 type keyedJob struct {
 	history.KeyedJob
 	token, endMs uint64
-	// age orders the jobs by their registration.
+	// age is the position of its registration.
 	age int
+	// starved means that it may have a reservation.
+	starved bool
 }
 
 func checkLimits(v *view) (violations []Violation, checked, undecided string) {
-	l := &limits{view: v, running: make(map[registry.LimitTarget]*uint64), paused: make(map[registry.LimitTarget]bool)}
+	l := &limits{
+		view: v, running: make(map[registry.LimitTarget]*uint64), paused: make(map[registry.LimitTarget]bool),
+		turns: make(map[string]int), recent: make(map[string][]pastGrant),
+	}
 	l.judgeWaits(v)
 	// Neither a change nor a claim without grants makes a revision, so two in one entry have no
 	// known order.
@@ -51,11 +63,13 @@ func checkLimits(v *view) (violations []Violation, checked, undecided string) {
 	for _, w := range writes {
 		if makesRevision(w) || w.Claim == nil || !changed[[2]uint64{w.Revision, w.LeaseTimeMs}] {
 			l.replay(w)
+			l.markStarved()
 		}
 	}
-	checked = fmt.Sprintf("%d of %d writes, %d dispatches; jobs were throttled %d times by full keys and %d times by pauses", len(writes), len(v.LimitWrites), l.grants, l.metFull, l.metPause)
+	checked = fmt.Sprintf("%d of %d writes, %d dispatches; jobs were throttled %d times by full keys and %d times by pauses; %d deviations for reservations",
+		len(writes), len(v.LimitWrites), l.grants, l.metFull, l.metPause, l.metReserved)
 	if len(v.Fills) > 0 {
-		checked += fmt.Sprintf(", and %d times by a low headroom", l.metLow)
+		checked += fmt.Sprintf("; a low headroom left %d claims short", l.metLow)
 	}
 	if l.metFull == 0 || l.metPause == 0 {
 		checked, undecided = v.untested("the run lacks a job throttled by a full key, or one throttled by a pause")
@@ -139,6 +153,7 @@ func (l *limits) replay(w history.LimitWrite) {
 	case w.Claim != nil:
 		for _, grant := range w.Claim.Grants {
 			l.grant(grant)
+			l.markStarved()
 		}
 		if len(w.Claim.Grants) == w.Claim.Wanted {
 			return
@@ -148,11 +163,13 @@ func (l *limits) replay(w history.LimitWrite) {
 			l.violated(RoomIsUsed, "%v had capacity but was skipped", next[0].KeyedJob)
 		case l.isLow() && slices.ContainsFunc(l.queue, l.hasRoom):
 			l.metLow++
+		case next[0] != nil && !l.mayBeLow():
+			l.metReserved++
 		}
 	default:
 		for _, job := range w.Add {
-			l.added++
-			l.queue = append(l.queue, &keyedJob{KeyedJob: job, age: l.added})
+			l.position++
+			l.queue = append(l.queue, &keyedJob{KeyedJob: job, age: l.position})
 		}
 	}
 }
@@ -179,13 +196,18 @@ func (l *limits) grant(grant history.Grant) {
 	case slices.ContainsFunc(job.Keys, l.isFull):
 		l.violated(LimitsHold, "a key of %v is full", job.KeyedJob)
 	case slices.Contains(next, job):
+		if job != next[0] && !l.mayBeLow() {
+			l.metReserved++
+		}
 	case l.isLow() && job.token == 0 && (next[0] == nil || next[0].token > 0):
 		l.violated(StartedGoFirst, "%v had not started, and had to wait", job.KeyedJob)
 	default:
 		l.violated(TurnsAreTaken, "expected %v next, but got %v", next[0].KeyedJob, job.KeyedJob)
 	}
 	l.grants++
+	repeated := job.token > 0
 	job.token, job.endMs = grant.Token, l.now.LeaseTimeMs+l.now.Claim.TTLMs
+	l.remember(job, repeated)
 	var others, own []*keyedJob
 	for _, j := range l.queue {
 		if j.Keys[0] == job.Keys[0] && prefixOf(j.Keys[0]).Each {
@@ -199,29 +221,47 @@ func (l *limits) grant(grant history.Grant) {
 
 func (l *limits) isLow() bool { return l.view.isLow(l.now.InvokeNs, l.now.ReturnNs) }
 
-// allowed returns what the claim may get next, where nil stands for no job. There are two choices
-// if it is unknown whether the headroom was low.
+func (l *limits) mayBeLow() bool { return l.view.mayBeLow(l.now.InvokeNs, l.now.ReturnNs) }
+
+// allowed returns what the claim may get next, where nil stands for no job. There are several
+// choices if a job may have a reservation, or if it is unknown whether the headroom was low. The
+// first one assumes no reservation.
 func (l *limits) allowed() []*keyedJob {
-	switch next := l.next(); {
+	l.countThrottled()
+	switch next := l.choices(l.queue); {
 	case l.isLow():
-		return []*keyedJob{l.nextWhenLow(next)}
-	case l.view.mayBeLow(l.now.InvokeNs, l.now.ReturnNs):
-		return []*keyedJob{next, l.nextWhenLow(next)}
+		return l.choicesWhenLow(next)
+	case l.mayBeLow():
+		return append(next, l.choicesWhenLow(next)...)
 	default:
-		return []*keyedJob{next}
+		return next
 	}
 }
 
-// nextWhenLow returns the oldest started job that has room. Without one it returns the job that is
-// otherwise next, unless any job has a live lease. Spec A16.
-func (l *limits) nextWhenLow(otherwise *keyedJob) (next *keyedJob) {
-	for _, j := range l.queue {
-		if j.token > 0 && l.hasRoom(j) && (next == nil || j.age < next.age) {
-			next = j
+// choices returns the jobs with capacity up to the first that no reservation can throttle, or nil
+// after them if there is no such job. A reserved job can go first from any place.
+func (l *limits) choices(queue []*keyedJob) (next []*keyedJob) {
+	reached := true
+	for _, j := range queue {
+		if l.hasRoom(j) && (reached || j.starved) {
+			next = append(next, j)
+			reached = reached && l.mayBeHeld(j)
 		}
 	}
-	if next == nil && !slices.ContainsFunc(l.queue, l.leased) {
-		return otherwise
+	if reached {
+		next = append(next, nil)
+	}
+	return next
+}
+
+// choicesWhenLow chooses among the started jobs, oldest first. Without one it returns the choices
+// that otherwise apply, unless any job has a live lease. Spec A16.
+func (l *limits) choicesWhenLow(otherwise []*keyedJob) []*keyedJob {
+	started := slices.DeleteFunc(slices.Clone(l.queue), func(j *keyedJob) bool { return j.token == 0 })
+	slices.SortFunc(started, func(a, b *keyedJob) int { return cmp.Compare(a.age, b.age) })
+	next := l.choices(started)
+	if last := len(next) - 1; next[last] == nil && !slices.ContainsFunc(l.queue, l.leased) {
+		return append(next[:last], otherwise...)
 	}
 	return next
 }
@@ -230,8 +270,8 @@ func (l *limits) hasRoom(j *keyedJob) bool {
 	return !l.leased(j) && !slices.ContainsFunc(j.Keys, l.isPaused) && !slices.ContainsFunc(j.Keys, l.isFull)
 }
 
-// next returns the first job that has room, nil if none has.
-func (l *limits) next() *keyedJob {
+// countThrottled counts the jobs that a claim has to pass over.
+func (l *limits) countThrottled() {
 	for _, j := range l.queue {
 		switch {
 		case l.leased(j):
@@ -240,10 +280,9 @@ func (l *limits) next() *keyedJob {
 		case slices.ContainsFunc(j.Keys, l.isFull):
 			l.metFull++
 		default:
-			return j
+			return
 		}
 	}
-	return nil
 }
 
 // prefixOf returns the zero target for a key that is no customer.
@@ -258,13 +297,19 @@ func (l *limits) isPaused(key string) bool {
 	return l.paused[registry.LimitTarget{Key: key}] || l.paused[prefixOf(key)]
 }
 
-func (l *limits) isFull(key string) bool {
-	var live uint64
+func (l *limits) isFull(key string) bool { return l.room(key) <= 0 }
+
+// room returns how many more grants a key allows.
+func (l *limits) room(key string) int {
+	most := cmp.Or(l.running[registry.LimitTarget{Key: key}], l.running[prefixOf(key)])
+	if most == nil {
+		return math.MaxInt
+	}
+	room := int(*most)
 	for _, j := range l.queue {
 		if l.leased(j) && slices.Contains(j.Keys, key) {
-			live++
+			room--
 		}
 	}
-	most := cmp.Or(l.running[registry.LimitTarget{Key: key}], l.running[prefixOf(key)])
-	return most != nil && live >= *most
+	return room
 }

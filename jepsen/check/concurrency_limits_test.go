@@ -15,20 +15,26 @@ import (
 // limitHistory has two customers with one slot each, and a write every 10 ms.
 func limitHistory() *history.History {
 	ann, bob := []string{history.Customers + "ann"}, []string{history.Customers + "bob"}
-	claim := func(wanted int, grants ...history.Grant) history.LimitWrite {
-		return history.LimitWrite{Claim: &history.Claim{Wanted: wanted, TTLMs: 100, Grants: grants}}
-	}
-	h := &history.History{Work: history.Work{Lives: []history.Life{{}}, LimitWrites: []history.LimitWrite{
+	return historyOfWrites([]history.LimitWrite{
 		0: {Change: &history.LimitChange{Target: prefixOf(ann[0]), Running: new(uint64(1))}},
 		1: {Add: []history.KeyedJob{{ID: "a1", Keys: ann}, {ID: "a2", Keys: ann}, {ID: "b1", Keys: bob}, {ID: "b2", Keys: bob}}},
-		2: claim(1, history.Grant{Job: "a1", Token: 1}),
+		2: limitClaim(1, history.Grant{Job: "a1", Token: 1}),
 		3: {Release: &history.Release{Grant: history.Grant{Job: "a1", Token: 1}, Done: true}},
-		4: claim(1, history.Grant{Job: "b1", Token: 2}),
+		4: limitClaim(1, history.Grant{Job: "b1", Token: 2}),
 		5: {Change: &history.LimitChange{Target: registry.LimitTarget{Key: ann[0]}, Paused: new(true)}},
-		6: claim(1),
+		6: limitClaim(1),
 		7: {Change: &history.LimitChange{Target: registry.LimitTarget{Key: ann[0]}, Paused: new(false)}},
-		8: claim(2, history.Grant{Job: "a2", Token: 3}),
-	}}}
+		8: limitClaim(2, history.Grant{Job: "a2", Token: 3}),
+	})
+}
+
+func limitClaim(wanted int, grants ...history.Grant) history.LimitWrite {
+	return history.LimitWrite{Claim: &history.Claim{Wanted: wanted, TTLMs: 100, Grants: grants}}
+}
+
+// historyOfWrites orders the writes 10 ms apart.
+func historyOfWrites(writes []history.LimitWrite) *history.History {
+	h := &history.History{Work: history.Work{Lives: []history.Life{{}}, LimitWrites: writes}}
 	var revision uint64
 	for i := range h.LimitWrites {
 		w := &h.LimitWrites[i]
@@ -75,6 +81,53 @@ func TestALimitThatDidNotHoldIsFound(t *testing.T) {
 			h := limitHistory()
 			test.spoil(h.LimitWrites)
 			violations, _, _ := checkLimits(newView(h, Options{}))
+			expectOnly(t, violations, test.want)
+		})
+	}
+}
+
+func TestOnlyAReservationExcusesADeviation(t *testing.T) {
+	type writes = []history.LimitWrite
+	limit := func(key string, running uint64) history.LimitWrite {
+		return history.LimitWrite{Change: &history.LimitChange{Target: registry.LimitTarget{Key: key}, Running: &running}}
+	}
+	pause := func(key string, paused bool) history.LimitWrite {
+		return history.LimitWrite{Change: &history.LimitChange{Target: registry.LimitTarget{Key: key}, Paused: &paused}}
+	}
+	claim := func(job string) history.LimitWrite {
+		w := limitClaim(1, history.Grant{Job: job, Token: 1})
+		w.Claim.TTLMs = 1000
+		return w
+	}
+	done := func(job string) history.LimitWrite {
+		return history.LimitWrite{Release: &history.Release{Grant: history.Grant{Job: job}, Done: true}}
+	}
+	// Each job has the keys in its name. The job pq is overtaken under q, and in starving also under p.
+	var add history.LimitWrite
+	for _, id := range []string{"x1", "p1", "pq1", "q1", "p2", "q2", "y1"} {
+		add.Add = append(add.Add, history.KeyedJob{ID: id, Keys: strings.Split(id[:len(id)-1], "")})
+	}
+	waiting := writes{limit("p", 1), limit("q", 1), pause("x", true), pause("y", true), add, claim("p1"), claim("q1")}
+	starving := slices.Concat(waiting, writes{done("p1"), claim("p2")})
+	for _, test := range []struct {
+		name        string
+		first, then writes
+		want        Sentence
+	}{
+		{"the last slot is held", starving, writes{done("q1"), limitClaim(1)}, ""},
+		{"a job under the held key is passed over", starving, writes{done("q1"), pause("y", false), claim("y1")}, ""},
+		{"the reserved job goes first", starving, writes{done("q1"), done("p2"), pause("x", false), claim("pq1")}, ""},
+		{"the starving job was not found yet", starving, writes{done("q1"), claim("q2")}, ""},
+		{"a slot is held for a job overtaken under one key", waiting, writes{done("q1"), limitClaim(1)}, RoomIsUsed},
+		{"a job goes first that was overtaken under one key", waiting, writes{done("q1"), done("p1"), pause("x", false), claim("pq1")}, TurnsAreTaken},
+		{"two slots are held", starving, writes{done("q1"), limit("q", 2), limitClaim(1)}, RoomIsUsed},
+		{"another key is held", starving, writes{pause("y", false), limitClaim(1)}, RoomIsUsed},
+		{"a slot is held for a paused job", starving, writes{done("q1"), pause("p", true), limitClaim(1)}, RoomIsUsed},
+		{"the reserved job is left waiting", starving, writes{done("q1"), done("p2"), limitClaim(1)}, RoomIsUsed},
+		{"the reserved job exceeds a limit", starving, writes{done("q1"), claim("pq1")}, LimitsHold},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			violations, _, _ := checkLimits(newView(historyOfWrites(slices.Concat(test.first, test.then)), Options{}))
 			expectOnly(t, violations, test.want)
 		})
 	}
