@@ -178,6 +178,16 @@ func TestTheNumberOfLimitsIsBounded(t *testing.T) {
 
 // BenchmarkLimits claims a job and gives it back, beside jobs that a full key holds back, or under
 // that key, which then closes and opens each time.
+// applyAlone applies a command without the checks of a test, for a benchmark.
+func (r *rig) applyAlone(body Body) Result {
+	data, _ := EncodeEntry(Entry{Term: r.term, StampMs: r.stamp, Commands: []Command{{Body: body}}})
+	result, err := r.m.Apply(r.index+1, r.term, data)
+	if r.index++; err != nil {
+		r.Fatal(err)
+	}
+	return result.Results[0]
+}
+
 func BenchmarkLimits(b *testing.B) {
 	for _, c := range []struct {
 		where           string
@@ -196,16 +206,8 @@ func BenchmarkLimits(b *testing.B) {
 				r.must(limitOf("api", running(uint64(one(c.where == "under")))))
 			}
 			r.fillCustomers(c.jobs, c.customers)
-			apply := func(body Body) Result {
-				data, _ := EncodeEntry(Entry{Term: r.term, StampMs: r.stamp, Commands: []Command{{Body: body}}})
-				result, err := r.m.Apply(r.index+1, r.term, data)
-				if r.index++; err != nil {
-					b.Fatal(err)
-				}
-				return result.Results[0]
-			}
 			for b.Loop() {
-				apply(release(apply(claimFor(1, "external")).Claims[0].Process.id, "t"))
+				r.applyAlone(release(r.applyAlone(claimFor(1, "external")).Claims[0].Process.id, "t"))
 			}
 		})
 	}

@@ -95,6 +95,9 @@ func (s *state) textOfConflict(c Command, f *registry.Fields) string {
 		return fmt.Sprintf("node %s is recorded with instance %s, not %s: if it lost its data, remove it and join it under a new id",
 			body.Member.NodeID, recorded.InstanceID, body.Member.InstanceID)
 	}
+	if f.Detail != "" { // the leader has explained why a process cannot be continued
+		return f.Detail
+	}
 	if f.EventType != "" {
 		return fmt.Sprintf("process `%s` already declares event type `%s` differently: a declared type cannot change, so use another name", f.ProcessID, f.EventType)
 	}

@@ -1,0 +1,36 @@
+//go:build slow
+
+package console_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
+	"github.com/holdfast-registry/holdfast/work"
+)
+
+func TestKeysAreShownAndRetriesRespectThem(t *testing.T) {
+	t.Parallel()
+	s := startSite(t, 1)
+	b := openBrowser(t, "http://"+s.Nodes[0].HTTPAddr())
+	nodetest.Eventually(t, "the cluster accepts keys", func() error {
+		_, err := work.Submit(t.Context(), s, "turn", nil, work.ID("first"), work.Serial("<b>chat</b>"))
+		return err
+	})
+	s.submit(t, "turn", "second", work.Serial("<b>chat</b>"))
+	b.open("process?id=second")
+	b.see("queued behind first", "<b>chat</b>", "Key held by")
+
+	for name, key := range map[string]work.Option{"unique": work.Unique("k"), "debounced": work.Debounce("k", time.Hour)} {
+		s.submit(t, name, name+"-old", key)
+		check(t, work.Cancel(t.Context(), s, name+"-old", "no"))
+		s.submit(t, name, name+"-new", key)
+		b.open("process?id=" + name + "-old")
+		b.click("Retry")
+		b.fill("reason", "once more")
+		b.click("Retry process")
+		b.see(map[string]string{"unique": "Merged submissions", "debounced": "caused by debounced-old"}[name])
+	}
+	b.fine()
+}
