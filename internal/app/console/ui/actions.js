@@ -93,7 +93,7 @@ function again(record) {
       Object.assign(registration, { id, provenance: { ...record.provenance, caused_by } }, due && { not_before: { at_ms: due } })
       if (registration.unique) {
         // Another process may hold the key. The copy then does not exist, and cannot have the note.
-        const { record: copy } = await call('RegisterProcess', { registration })
+        const copy = await call('RegisterProcess', { registration })
         if (copy.id !== id) return processAddress(copy.id)
       }
       await call('Batch', { operations: [{ register_process: { registration } }, resumed(id, reason, key)] })
