@@ -14,15 +14,18 @@ import (
 // limits replays the writes of the callers in the order of the log, and counts their live leases
 // itself. Revisions and lease time decide, so slow machines and wrong clocks change nothing. Spec A31.
 type limits struct {
-	view    *view
-	running map[registry.LimitTarget]*uint64
-	paused  map[registry.LimitTarget]bool
+	view   *view
+	set    map[registry.LimitTarget]*history.LimitChange
+	paused map[registry.LimitTarget]bool
+	// starts has the lease times from which the grants under each key's rate limit count.
+	starts map[string][]uint64
 	// queue has the jobs that have not ended, in the order in which they are to be handed out.
 	queue []*keyedJob
 	// now is the write that is being replayed.
 	now history.LimitWrite
-	// metFull and metPause count how often a claim had to pass over a job.
-	grants, metFull, metPause int
+	// metFull, metRate and metPause count how often a claim had to pass over a job.
+	metFull, metRate, metPause int
+	writes, grants             int
 	// metLow counts the claims that a low headroom left short.
 	metLow int
 	// metReserved counts the deviations from queue order that only a reservation explains.
@@ -46,11 +49,31 @@ type keyedJob struct {
 }
 
 func checkLimits(v *view) (violations []Violation, checked, undecided string) {
-	l := &limits{
-		view: v, running: make(map[registry.LimitTarget]*uint64), paused: make(map[registry.LimitTarget]bool),
-		turns: make(map[string]int), recent: make(map[string][]pastGrant),
-	}
+	l := replayLimits(v)
 	l.judgeWaits(v)
+	checked = fmt.Sprintf("%d of %d writes, %d dispatches; jobs were throttled %d times by concurrency limits, %d times by rates and %d times by pauses; %d deviations for reservations",
+		l.writes, len(v.LimitWrites), l.grants, l.metFull, l.metRate, l.metPause, l.metReserved)
+	if len(v.Fills) > 0 {
+		checked += fmt.Sprintf("; a low headroom left %d claims short", l.metLow)
+	}
+	if l.metFull == 0 || l.metPause == 0 {
+		checked, undecided = v.untested("the run lacks a job throttled by a full key, or one throttled by a pause")
+	}
+	return l.found, checked, undecided
+}
+
+// LimitSituations returns how often a rate limit throttled a job, and how often a claim deviated
+// from queue order for a reservation. Only a replay can tell.
+func LimitSituations(h *history.History) (rateFull, reserved int) {
+	l := replayLimits(&view{History: h})
+	return l.metRate, l.metReserved
+}
+
+func replayLimits(v *view) *limits {
+	l := &limits{
+		view: v, set: make(map[registry.LimitTarget]*history.LimitChange), paused: make(map[registry.LimitTarget]bool),
+		starts: make(map[string][]uint64), turns: make(map[string]int), recent: make(map[string][]pastGrant),
+	}
 	// Neither a change nor a claim without grants makes a revision, so two in one entry have no
 	// known order.
 	changed := make(map[[2]uint64]bool)
@@ -66,15 +89,8 @@ func checkLimits(v *view) (violations []Violation, checked, undecided string) {
 			l.markStarved()
 		}
 	}
-	checked = fmt.Sprintf("%d of %d writes, %d dispatches; jobs were throttled %d times by full keys and %d times by pauses; %d deviations for reservations",
-		len(writes), len(v.LimitWrites), l.grants, l.metFull, l.metPause, l.metReserved)
-	if len(v.Fills) > 0 {
-		checked += fmt.Sprintf("; a low headroom left %d claims short", l.metLow)
-	}
-	if l.metFull == 0 || l.metPause == 0 {
-		checked, undecided = v.untested("the run lacks a job throttled by a full key, or one throttled by a pause")
-	}
-	return l.found, checked, undecided
+	l.writes = len(writes)
+	return l
 }
 
 // untested is the verdict on a run that never used a feature of format 2. A whole run with workers
@@ -142,8 +158,10 @@ func (l *limits) replay(w history.LimitWrite) {
 	switch l.now = w; {
 	case w.Change != nil && w.Change.Paused != nil:
 		l.paused[w.Change.Target] = *w.Change.Paused
+	case w.Change != nil && w.Change.Running == nil:
+		delete(l.set, w.Change.Target)
 	case w.Change != nil:
-		l.running[w.Change.Target] = w.Change.Running
+		l.set[w.Change.Target] = w.Change
 	case w.Release != nil:
 		if i := l.index(w.Release.Job); i >= 0 && w.Release.Done {
 			l.queue = slices.Delete(l.queue, i, i+1)
@@ -193,6 +211,8 @@ func (l *limits) grant(grant history.Grant) {
 		l.violated(OneHolder, "%s has a lease until %d", job.ID, job.endMs)
 	case slices.ContainsFunc(job.Keys, l.isPaused):
 		l.violated(LimitsHold, "a key of %v is paused", job.KeyedJob)
+	case slices.ContainsFunc(job.Keys, l.isAtRate):
+		l.violated(RatesHold, "a key of %v is at its rate limit", job.KeyedJob)
 	case slices.ContainsFunc(job.Keys, l.isFull):
 		l.violated(LimitsHold, "a key of %v is full", job.KeyedJob)
 	case slices.Contains(next, job):
@@ -207,6 +227,9 @@ func (l *limits) grant(grant history.Grant) {
 	l.grants++
 	repeated := job.token > 0
 	job.token, job.endMs = grant.Token, l.now.LeaseTimeMs+l.now.Claim.TTLMs
+	for _, key := range job.Keys {
+		l.countStart(key)
+	}
 	l.remember(job, repeated)
 	var others, own []*keyedJob
 	for _, j := range l.queue {
@@ -277,6 +300,8 @@ func (l *limits) countThrottled() {
 		case l.leased(j):
 		case slices.ContainsFunc(j.Keys, l.isPaused):
 			l.metPause++
+		case slices.ContainsFunc(j.Keys, l.isAtRate):
+			l.metRate++
 		case slices.ContainsFunc(j.Keys, l.isFull):
 			l.metFull++
 		default:
@@ -297,19 +322,55 @@ func (l *limits) isPaused(key string) bool {
 	return l.paused[registry.LimitTarget{Key: key}] || l.paused[prefixOf(key)]
 }
 
-func (l *limits) isFull(key string) bool { return l.room(key) <= 0 }
+func (l *limits) isFull(key string) bool   { return l.room(key) <= 0 }
+func (l *limits) isAtRate(key string) bool { return l.freeStarts(key) <= 0 }
 
 // room returns how many more grants a key allows.
-func (l *limits) room(key string) int {
-	most := cmp.Or(l.running[registry.LimitTarget{Key: key}], l.running[prefixOf(key)])
-	if most == nil {
+func (l *limits) room(key string) int { return min(l.freeSlots(key), l.freeStarts(key)) }
+
+// limitOf returns nil for a key without a limit.
+func (l *limits) limitOf(key string) *history.LimitChange {
+	return cmp.Or(l.set[registry.LimitTarget{Key: key}], l.set[prefixOf(key)])
+}
+
+func (l *limits) freeSlots(key string) int {
+	limit := l.limitOf(key)
+	if limit == nil {
 		return math.MaxInt
 	}
-	room := int(*most)
+	free := int(*limit.Running)
 	for _, j := range l.queue {
 		if l.leased(j) && slices.Contains(j.Keys, key) {
-			room--
+			free--
 		}
 	}
-	return room
+	return free
+}
+
+func (l *limits) freeStarts(key string) int {
+	limit := l.limitOf(key)
+	if limit == nil || limit.Starts == 0 {
+		return math.MaxInt
+	}
+	free := int(limit.Starts)
+	for _, ms := range slices.Backward(l.starts[key]) {
+		if ms+history.RateWindowMs <= l.now.LeaseTimeMs {
+			break
+		}
+		free--
+	}
+	return free
+}
+
+// countStart counts a grant if the key has a rate limit. All starts in a bucket count from the last.
+func (l *limits) countStart(key string) {
+	const bucketMs = (history.RateWindowMs + 63) / 64
+	if limit := l.limitOf(key); limit == nil || limit.Starts == 0 {
+		return
+	}
+	nowMs, starts := l.now.LeaseTimeMs, l.starts[key]
+	for i := len(starts) - 1; i >= 0 && starts[i]/bucketMs == nowMs/bucketMs; i-- {
+		starts[i] = nowMs
+	}
+	l.starts[key] = append(starts, nowMs)
 }

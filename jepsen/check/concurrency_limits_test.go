@@ -86,6 +86,44 @@ func TestALimitThatDidNotHoldIsFound(t *testing.T) {
 	}
 }
 
+func TestARateThatDidNotHoldIsFound(t *testing.T) {
+	const window = history.RateWindowMs
+	// Two starts fill the window, at 20 and 30 ms of lease time, which are in one bucket.
+	for _, test := range []struct {
+		name    string
+		atMs    uint64
+		granted bool
+		want    Sentence
+	}{
+		{"a job waits for the window", 40, false, ""},
+		{"a third job starts at once", 40, true, RatesHold},
+		{"a third job starts in the last millisecond", window + 19, true, RatesHold},
+		{"a job waits for the last start of the bucket", window + 29, false, ""},
+		{"a job starts after the window", window + 30, true, ""},
+		{"a job waits after the window", window + 30, false, RoomIsUsed},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			keys := []string{"k"}
+			h := historyOfWrites([]history.LimitWrite{
+				{Change: &history.LimitChange{Target: registry.LimitTarget{Key: "k"}, Running: new(uint64(9)), Starts: 2}},
+				{Add: []history.KeyedJob{{ID: "a", Keys: keys}, {ID: "b", Keys: keys}, {ID: "c", Keys: keys}}},
+				limitClaim(1, history.Grant{Job: "a", Token: 1}),
+				limitClaim(1, history.Grant{Job: "b", Token: 2}),
+				limitClaim(1, history.Grant{Job: "c", Token: 3}),
+			})
+			for _, w := range h.LimitWrites[2:] {
+				w.Claim.TTLMs = 2 * window
+			}
+			last := &h.LimitWrites[4]
+			if last.LeaseTimeMs = test.atMs; !test.granted {
+				last.Claim.Grants = nil
+			}
+			violations, _, _ := checkLimits(newView(h, Options{}))
+			expectOnly(t, violations, test.want)
+		})
+	}
+}
+
 func TestOnlyAReservationExcusesADeviation(t *testing.T) {
 	type writes = []history.LimitWrite
 	limit := func(key string, running uint64) history.LimitWrite {

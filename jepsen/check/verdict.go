@@ -58,6 +58,7 @@ const (
 	PausesHold       Sentence = "a schedule stays paused until it is resumed, and no occurrence during the pause has a job"
 	NewestCounts     Sentence = "while a worker of a newer release is running, a schedule creates no job of an older release"
 	LimitsHold       Sentence = "ClaimNext dispatches no job with a key that is paused or at its concurrency limit"
+	RatesHold        Sentence = "no window of lease time has more dispatches under a key than its rate limit allows"
 	RoomIsUsed       Sentence = "a claim with free slots skips no job whose keys have unreserved capacity, and returns within ten fault-free seconds"
 	TurnsAreTaken    Sentence = "jobs with capacity are dispatched in queue order unless one has a reservation, and each dispatch moves the jobs of a round-robin key to the back"
 	ContinuedOnce    Sentence = "a bulk operation continues a job at most once, and only if the job matched its filter when the operation started"
@@ -101,6 +102,15 @@ const (
 	TreesSettle            Sentence = "after the faults, every job of a tree finishes, and the root counts its descendants correctly"
 	TreesGoWhole           Sentence = "a tree is deleted as a whole: no job before its root, and every job after it"
 	TreesAreRetained       Sentence = "retention deletes no tree before its period has passed, or while one of its jobs is unfinished"
+)
+
+// The checked guarantees of unique, debounce and serial keys.
+const (
+	SerialRunsInOrder    Sentence = "the jobs of a serial key run one at a time, in the order of their submission"
+	UniqueIsAlone        Sentence = "a unique or debounce key has one holder at a time, and a duplicate names that holder"
+	NoSubmissionIsLost   Sentence = "a submission that is debounced or unique until started is followed by a run"
+	RunsGetTheirInput    Sentence = "a job runs with its own input, or with that of the last submission that was debounced into it"
+	RepeatsChangeNothing Sentence = "a repeated submission returns the same job as before, creates no job and overwrites no input"
 )
 
 // Violation is evidence that a guarantee did not hold.
@@ -214,6 +224,7 @@ func Judge(h *history.History, options Options) Verdicts {
 		{"repair", v, checkRepair},
 		{"quota", v, checkQuota},
 		{"trees", v, checkTrees},
+		{"keys", v, checkKeys},
 		{"lease time", each, checkLeaseTime},
 		{"porcupine register", each, checkRegisters},
 		{"porcupine lease", each, checkLeases},

@@ -43,7 +43,47 @@ func everything() *history.History {
 	child := history.TreeJob{TreePlace: history.TreePlace{Parent: "root"}, Cancellation: &registry.Cancellation{ByParent: true}}
 	h.Trees = []history.Tree{{Pruned: true, ExpiredMs: 1, Jobs: slices.Repeat([]history.TreeJob{child}, cancelsPerEntry+1)}}
 	h.Trees[0].Jobs[0].PastLives = make([]registry.PastLife, 1)
+	addLimitWrites(h)
+	first, duplicate := history.Keyed{Key: history.SerialKey, Number: 1}, history.Keyed{Key: history.UniqueKey, Number: 2}
+	h.Attempts = append(h.Attempts, history.Attempt{Keyed: first, Token: 1, HeldNs: 20}, history.Attempt{Keyed: first, Token: 2, HeldNs: 30}, history.Attempt{Job: "unique-1"})
+	h.Submissions = []history.Submission{
+		{Keyed: history.Keyed{Key: history.SerialKey, Number: 2}, Job: "serial-2", ReturnNs: 10},
+		{Keyed: duplicate, Job: "unique-1", InvokeNs: 10},
+		{Keyed: history.Keyed{Key: history.DebounceKey, Number: 2}, Repeat: true, Job: "debounce-1", Input: 3},
+	}
 	return h
+}
+
+// addLimitWrites lets the job pq1 be overtaken under both of its keys, p and q. The last claim
+// leaves q free for it, and passes over a job whose key r is at its rate.
+func addLimitWrites(h *history.History) {
+	write := func(w history.LimitWrite) {
+		w.Revision, w.InvokeNs, w.ReturnNs = uint64(len(h.LimitWrites)), 100, 100 // after the fill
+		h.LimitWrites = append(h.LimitWrites, w)
+	}
+	add := func(ids ...string) {
+		for _, id := range ids {
+			write(history.LimitWrite{Add: []history.KeyedJob{{ID: id, Keys: strings.Split(id[:len(id)-1], "")}}})
+		}
+	}
+	claim := func(job string) {
+		write(history.LimitWrite{Claim: &history.Claim{Wanted: 1, TTLMs: 1, Grants: []history.Grant{{Job: job, Token: 1}}}})
+	}
+	done := func(job string) {
+		write(history.LimitWrite{Release: &history.Release{Grant: history.Grant{Job: job}, Done: true}})
+	}
+	for key, starts := range map[string]uint64{"p": 0, "q": 0, "r": 1} {
+		write(history.LimitWrite{Change: &history.LimitChange{Target: registry.LimitTarget{Key: key}, Running: new(uint64(1)), Starts: starts}})
+	}
+	add("r1", "p1", "pq1", "q1", "p2")
+	claim("r1")
+	claim("p1")
+	claim("q1")
+	done("p1")
+	claim("p2")
+	done("q1")
+	add("r2", "q2")
+	write(history.LimitWrite{Claim: &history.Claim{Wanted: 1}})
 }
 
 func TestEachSituationIsCountedOnce(t *testing.T) {
@@ -80,6 +120,10 @@ func TestANearMissDoesNotCount(t *testing.T) {
 		{"only the root was continued", func(h *history.History) { h.Trees[0].Jobs[0].Parent = "" }, "tree-continued"},
 		{"the tree was kept", func(h *history.History) { h.Trees[0].Pruned = false }, "tree-pruned"},
 		{"the tree was retained", func(h *history.History) { h.Trees[0].ExpiredMs = 0 }, "tree-expired"},
+		{"no claim was throttled", func(h *history.History) { h.LimitWrites = h.LimitWrites[:len(h.LimitWrites)-1] }, "rate-full reservation"},
+		{"the next job came after the first attempt", func(h *history.History) { h.Submissions[0].ReturnNs = 25 }, "serial-kept"},
+		{"the duplicate came before the start", func(h *history.History) { h.Submissions[1].InvokeNs = 0 }, "unique-running"},
+		{"the repeat had the newest input", func(h *history.History) { h.Submissions[2].Input = 2 }, "merged-repeat"},
 		{"the snapshot is small", func(h *history.History) { h.Snapshots[0].Bytes-- }, "large-snapshot"},
 		{"nobody wrote during the snapshot", func(h *history.History) { h.Snapshots[0].ToNs = 15 }, "large-snapshot"},
 		{"another client overtook", func(h *history.History) { h.Ops[1].Client = "c11" }, "calls-at-once"},

@@ -5,6 +5,9 @@ import "github.com/holdfast-registry/holdfast/registry"
 // Customers is the prefix of the keys that take turns. It has a limit before any job has such a key.
 const Customers = "customer/"
 
+// RateWindowMs is the window of every rate limit. It spans several snapshots.
+const RateWindowMs = 2000
+
 // LimitWrite is a write to the limits, or to the jobs under them. Refused writes are not noted.
 // Exactly one of Change, Add, Claim and Release is set.
 type LimitWrite struct {
@@ -21,12 +24,14 @@ type LimitWrite struct {
 	Release *Release     `json:"release,omitempty"`
 }
 
-// LimitChange pauses or resumes a target if Paused is set. Else it replaces the bound on the live
-// leases, or removes the limit if Running is nil.
+// LimitChange pauses or resumes a target if Paused is set. Otherwise it replaces the target's
+// limit, or removes it if Running is nil.
 type LimitChange struct {
 	Target  registry.LimitTarget `json:"target"`
 	Running *uint64              `json:"running,omitempty"`
-	Paused  *bool                `json:"paused,omitempty"`
+	// Starts is the rate limit per [RateWindowMs], or 0 for none.
+	Starts uint64 `json:"starts,omitempty"`
+	Paused *bool  `json:"paused,omitempty"`
 }
 
 // KeyedJob is a new job with all its keys, the key of its kind too. A customer is the first key.

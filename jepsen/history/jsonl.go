@@ -36,6 +36,7 @@ const (
 
 	typeTree        = "tree"
 	typeTreeAttempt = "tree_attempt"
+	typeSubmission  = "submission"
 )
 
 // line is one line of a history file. Type determines which fields are set.
@@ -78,6 +79,7 @@ type line struct {
 
 	Tree        *Tree        `json:"tree,omitempty"`
 	TreeAttempt *TreeAttempt `json:"tree_attempt,omitempty"`
+	Submission  *Submission  `json:"submission,omitempty"`
 }
 
 // calls maps the name of each operation that a history can hold to its type.

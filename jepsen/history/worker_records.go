@@ -18,6 +18,8 @@ type Plan struct {
 	Unseen bool `json:"unseen,omitempty"`
 	// Release is the release whose schedule made the job, 0 for other jobs.
 	Release int `json:"release,omitempty"`
+	// Keyed identifies the submission, if it has a key.
+	Keyed Keyed `json:"keyed,omitzero"`
 }
 
 // Act is one thing that a handler does.
@@ -90,6 +92,8 @@ type Attempt struct {
 	Token  uint64 `json:"token"`
 	Number uint64 `json:"number"`
 	Life   uint64 `json:"life"`
+	// Keyed is from the input that the handler got.
+	Keyed Keyed `json:"keyed,omitzero"`
 	// Pass counts the earlier calls of the handler under this lease. The worker calls it again
 	// when a goroutine starts a step after the job was suspended.
 	Pass int `json:"pass,omitempty"`
@@ -250,6 +254,8 @@ type Work struct {
 	// Trees and TreeAttempts are separate from Jobs and Attempts, because trees are pruned.
 	Trees        []Tree
 	TreeAttempts []TreeAttempt
+	// Submissions are those with keys, in order. Their jobs are among Jobs and Attempts.
+	Submissions []Submission
 }
 
 // Attempt notes an attempt that is over.
@@ -305,6 +311,8 @@ func (w *Work) add(l *line) error {
 		w.Trees = append(w.Trees, *l.Tree)
 	case l.Type == typeTreeAttempt && l.TreeAttempt != nil:
 		w.TreeAttempts = append(w.TreeAttempts, *l.TreeAttempt)
+	case l.Type == typeSubmission && l.Submission != nil:
+		w.Submissions = append(w.Submissions, *l.Submission)
 	default:
 		return fmt.Errorf("line of type %q has no payload", l.Type)
 	}

@@ -253,7 +253,12 @@ func (r *run) underLoad(ctx context.Context) error {
 			return err
 		}
 		defer patient.Close()
-		r.workers = workload.NewWorkers(r.recorder, r.admin, patient, []string{r.Worker, WorkerCommand}, worker.Options{
+		sessionless, err := client.Dial(r.cluster.Addrs(), r.cluster.Credentials(), client.WithAttemptTimeout(time.Second), client.WithoutSessions())
+		if err != nil {
+			return err
+		}
+		defer sessionless.Close()
+		r.workers = workload.NewWorkers(r.recorder, r.admin, patient, sessionless, []string{r.Worker, WorkerCommand}, worker.Options{
 			Addrs: r.cluster.Addrs(), Seed: r.Seed, CA: ca, Token: token,
 		})
 		r.workers.Quota, r.workers.ExpiresTrees = r.quota, r.expiresTrees()

@@ -39,6 +39,7 @@ type attempt struct {
 func (w *worker) handle(ctx context.Context, run *work.Run, plan history.Plan) (token uint64, err error) {
 	a := &attempt{worker: w, run: run, seen: history.Attempt{
 		Job: run.ID(), Worker: w.Name, Token: run.Lease().Fence().FencingToken, Number: run.Attempt(), Life: run.Process().Life, BeganNs: w.nowNs(),
+		Keyed: plan.Keyed,
 	}}
 	a.note(func() { a.seen.Pass = w.nextPass(a.seen.Token) })
 	returns := func(how history.Return, code string) {

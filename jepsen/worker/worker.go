@@ -25,6 +25,8 @@ import (
 const (
 	// Kind is that of the jobs.
 	Kind = "plan"
+	// KeyedKind is a second kind with the same handler, because a serial key spans kinds.
+	KeyedKind = "keyed"
 	// Signal is the name of all signals, so that those of a job come in one order.
 	Signal = "go"
 	// Schedule is the name of a schedule.
@@ -90,6 +92,7 @@ func Run(ctx context.Context, in io.Reader, out io.Writer) error {
 	defer w.client.Close()
 	worker := w.newWorker(w.Name, w.Concurrency)
 	work.Handle(worker, Kind, w.handle)
+	work.Handle(worker, KeyedKind, w.handle)
 	work.Schedule(worker, Schedule, "@every "+history.Tick.String(), Kind, history.Plan{Release: w.Release}, Policy(0)...)
 	work.Schedule(worker, Idle, "0 0 29 2 *", Kind, history.Plan{Release: w.Release})
 	// Nobody waits for the holders: a claim that hangs must not delay the end of the program.

@@ -20,6 +20,8 @@ const (
 	callerCount = 4
 	// backlog is about how many jobs wait, so that several customers compete for each turn.
 	backlog = 20
+	// printerRate is just below what the printer's one slot allows, so that both limits are reached.
+	printerRate = 5
 )
 
 var (
@@ -46,8 +48,8 @@ func (ws *Workers) runCallers(load context.Context) {
 	for load.Err() == nil && ws.outside.RemoveLimit(load, registry.LimitTarget{Key: "unused"}) != nil {
 		ws.rest(load, 100*time.Millisecond, 300*time.Millisecond)
 	}
-	for _, target := range []registry.LimitTarget{printer, customers} {
-		for load.Err() == nil && !c.change(history.LimitChange{Target: target, Running: new(uint64(1))}) {
+	for _, first := range []history.LimitChange{{Target: printer, Running: new(uint64(1)), Starts: printerRate}, {Target: customers, Running: new(uint64(1))}} {
+		for load.Err() == nil && !c.change(first) {
 			ws.rest(load, 100*time.Millisecond, 300*time.Millisecond)
 		}
 	}
@@ -97,6 +99,8 @@ func (c *callers) batch(w history.LimitWrite, ops []model.Op) bool {
 func (c *callers) change(change history.LimitChange) bool {
 	return c.write(history.LimitWrite{Change: &change}, func(ctx context.Context) error {
 		switch {
+		case change.Starts > 0:
+			return c.patient.SetLimit(ctx, change.Target, registry.Limit{Running: change.Running, Starts: change.Starts, PerMs: history.RateWindowMs})
 		case change.Running != nil:
 			return c.patient.SetLimit(ctx, change.Target, registry.Limit{Running: change.Running})
 		case change.Paused == nil:
@@ -117,6 +121,8 @@ func (c *callers) steer(load context.Context) {
 	}
 	if change.Target != customers && c.draw(4) == 0 {
 		change.Running = nil
+	} else if c.draw(2) == 0 {
+		change.Starts = *change.Running * uint64(3+c.draw(3))
 	}
 	c.change(change)
 	target := targets[c.draw(len(targets))]

@@ -45,13 +45,20 @@ func (ws *Workers) submit(load context.Context) error {
 			}
 			pauseIfFull(load, err)
 		}
-		ws.submitted = append(ws.submitted, id)
+		ws.track(id)
 		ws.people.Go(func() { ws.signal(load, id) })
 		if !backlog {
 			ws.rest(load, 20*time.Millisecond, 200*time.Millisecond)
 		}
 	}
 	return nil
+}
+
+// track makes Finish wait for a job and record it.
+func (ws *Workers) track(job string) {
+	ws.mu.Lock()
+	defer ws.mu.Unlock()
+	ws.submitted = append(ws.submitted, job)
 }
 
 // The actions from which plans are generated.

@@ -78,11 +78,7 @@ func (ws *Workers) growTrees(load context.Context) {
 
 // prepareTrees sets the limit and the retention rules, and reports whether trees can be submitted.
 func (ws *Workers) prepareTrees(ctx context.Context) bool {
-	status, err := ws.outside.ClusterStatus(ctx)
-	if err != nil || !slices.ContainsFunc(status.Members, func(m registry.MemberStatus) bool { return m.Format >= treeFormat }) {
-		return false
-	}
-	if ws.ExpiresTrees && ws.setRetention(ctx) != nil {
+	if !ws.hasFormat(ctx, treeFormat) || ws.ExpiresTrees && ws.setRetention(ctx) != nil {
 		return false
 	}
 	return ws.outside.SetLimit(ctx, registry.LimitTarget{Key: worker.TreeLimitKey}, registry.Limit{Running: new(uint64(history.TreeSlots))}) == nil

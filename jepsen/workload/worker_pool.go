@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -43,9 +44,9 @@ type Workers struct {
 	people  sync.WaitGroup
 	// patient repeats a write for longer than any fault lasts.
 	patient *client.Client
+	// sessionless has no client session, so only their IDs make its submissions idempotent.
+	sessionless *client.Client
 
-	// submitted are the jobs that the cluster has acked.
-	submitted []string
 	// paused is the pause of the schedule that may be going on.
 	paused *history.Pause
 	// idlePaused tells that the cluster has acked the pause of worker.Idle.
@@ -58,14 +59,16 @@ type Workers struct {
 	random  *rand.Rand
 	plans   map[string]history.Plan
 	signals int
+	// submitted are the jobs that the cluster has acknowledged.
+	submitted []string
 }
 
 // NewWorkers returns workers that do not work yet. They run a program that calls
 // worker.Run, with options for all of them.
-func NewWorkers(recorder *history.Recorder, outside, patient *client.Client, program []string, options worker.Options) *Workers {
+func NewWorkers(recorder *history.Recorder, outside, patient, sessionless *client.Client, program []string, options worker.Options) *Workers {
 	options.Began, options.Outages = recorder.Began(), true
 	return &Workers{
-		recorder: recorder, program: program, options: options, began: time.Now(), outside: outside, patient: patient,
+		recorder: recorder, program: program, options: options, began: time.Now(), outside: outside, patient: patient, sessionless: sessionless,
 		random: rand.New(rand.NewPCG(options.Seed, 3000)), plans: make(map[string]history.Plan),
 	}
 }
@@ -84,11 +87,17 @@ func (ws *Workers) rest(ctx context.Context, least, most time.Duration) {
 	}
 }
 
+// hasFormat reports whether the cluster is known to have reached a storage format.
+func (ws *Workers) hasFormat(ctx context.Context, format uint32) bool {
+	status, err := ws.outside.ClusterStatus(ctx)
+	return err == nil && slices.ContainsFunc(status.Members, func(m registry.MemberStatus) bool { return m.Format >= format })
+}
+
 // Run submits jobs and has workers do them until the load ends. The error says why
 // that could not go on.
 func (ws *Workers) Run(load context.Context) error {
 	var working sync.WaitGroup
-	failures := make([]error, workerCount+2)
+	failures := make([]error, workerCount+3)
 	for i := range workerCount {
 		working.Go(func() {
 			for n := 0; load.Err() == nil && failures[i] == nil; n++ {
@@ -101,6 +110,7 @@ func (ws *Workers) Run(load context.Context) error {
 	if ws.Quota > 0 {
 		working.Go(func() { failures[workerCount+1] = ws.fill(load) })
 	}
+	working.Go(func() { failures[workerCount+2] = ws.submitWithKeys(load) })
 	working.Go(func() { ws.operate(load) })
 	working.Go(func() { ws.runCallers(load) })
 	working.Go(func() { ws.repair(load) })
@@ -113,7 +123,7 @@ func (ws *Workers) Run(load context.Context) error {
 // live is the life of one worker, which is over early if the load ends. If paused is set, the
 // worker is paused while it holds a lease: by chance alone, many runs would have no such pause.
 func (ws *Workers) live(load context.Context, name string, paused bool) error {
-	p, err := ws.start(name, 4)
+	p, err := ws.start(name, 6)
 	if err != nil {
 		return err
 	}
