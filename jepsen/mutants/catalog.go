@@ -1,6 +1,7 @@
 package mutants
 
 import (
+	"slices"
 	"time"
 
 	"github.com/holdfast-registry/holdfast/jepsen/check"
@@ -230,7 +231,7 @@ func All() []Mutant {
 		},
 		{
 			Name: "slot_off", Breaks: "one live lease per key occupies no slot",
-			Edits: []variant.Edit{{File: "fsm/concurrency_limit_usage.go", Old: `>= *limit.Running`, New: `> *limit.Running`}},
+			Edits: []variant.Edit{{File: "fsm/concurrency_limit_usage.go", Old: `addClamped(*limit.Running, 0,`, New: `addClamped(*limit.Running, 1,`}},
 			Run:   Run{"jobs", "none", 5 * time.Second, []check.Sentence{check.LimitsHold}},
 		},
 		{
@@ -296,5 +297,5 @@ func All() []Mutant {
 			Edits: []variant.Edit{{File: "fsm/client_session.go", Old: `if r.freezes != freezes {`, New: `if r.freezes == 0 && r.answers == nil {`}},
 			Run:   Run{"heavy", "kill", 15 * time.Second, []check.Sentence{check.ReplicasAgree, check.AnswersAgree, check.AckedStays, check.NodesStay, check.LeaderReturns}},
 		},
-	}, ofTrees()...)
+	}, slices.Concat(ofTrees(), ofKeys())...)
 }
