@@ -115,7 +115,15 @@ func (p *process) untouched() bool {
 // depend on its key. No worker would ever take it over, so the leader abandons it.
 func (p *process) lostWithKey() bool {
 	return p.keyed != nil && rules.KeepsKey(p.keyed.unique, p.keyed.serial) &&
-		p.common.Disposition == registry.OwnerBound && p.firstStarted != nil && p.fencing > 0 && !p.leased() && !p.ended()
+		p.common.Disposition == registry.OwnerBound && p.firstStarted != nil && p.wasLeased() && !p.leased() && !p.ended()
+}
+
+// wasLeased reports whether this generation has had a lease. It inherits the previous one's token.
+func (p *process) wasLeased() bool {
+	if earlier := p.earlier(); earlier != nil {
+		return p.fencing > earlier.fencing
+	}
+	return p.fencing > 0
 }
 
 // move replaces the old version of a process with the new one. Either may be nil.
