@@ -68,7 +68,7 @@ func (s *State) isLastLease(p *Process) bool {
 
 func (s *State) isExhausted(p *Process) bool {
 	most := p.Registration.Policy.MaxFailures
-	return s.isOutOfTime(p) || most > 0 && p.Runs.Failures >= most
+	return s.isOutOfTime(p) || s.isLost(p) || most > 0 && p.Runs.Failures >= most
 }
 
 // fail counts the current attempt as failed, at most once. See spec A28.
@@ -223,6 +223,10 @@ func (op EndExhausted) step(s *State) Answer {
 			if output.Code != "attempt_timeout" {
 				output.Class = registry.ClassExecution
 			}
+		} else if p.bindsKeyToOwner() { // A35
+			output = registry.ProcessAwaitOutput{Kind: registry.OutputAbandoned, Evidence: &registry.AbandonEvidence{
+				Writer: registry.WriterSweep, Owner: &p.FirstStarted.Owner, EpochMs: p.UpdatedAtMs,
+			}}
 		}
 		if request := p.Runs.Cancellation; request != nil && (request.ByParent || p.Registration.Policy.CleanupMs > 0) { // A34
 			output = registry.ProcessAwaitOutput{Kind: registry.OutputCancelled, Message: strings.TrimSpace(request.Reason + " (cleanup did not finish)")}

@@ -28,7 +28,7 @@ type ClaimProcessLease struct {
 }
 
 func (op ClaimProcessLease) step(s *State) Answer {
-	return s.withRunning(op.ProcessID, func(p *Process) Answer {
+	return s.withClaimable(op.ProcessID, func(p *Process) Answer {
 		switch {
 		case !s.live(p.Lease):
 			return s.grantLease(p, op.Owner, op.TTLMs, op.Token)
@@ -50,7 +50,7 @@ type ReclaimProcessLease struct {
 }
 
 func (op ReclaimProcessLease) step(s *State) Answer {
-	return s.withRunning(op.ProcessID, func(p *Process) Answer {
+	return s.withClaimable(op.ProcessID, func(p *Process) Answer {
 		// A live lease of the caller is busy too.
 		if s.live(p.Lease) && !op.mayTake(p.Lease) {
 			return s.busy(p)
@@ -84,6 +84,7 @@ func (s *State) withRunning(id string, do func(p *Process) Answer) Answer {
 
 func (s *State) grantLease(p *Process, owner registry.LeaseOwnerIdentity, ttlMs uint64, token string) Answer {
 	s.Fencing++
+	p.Leased = true
 	p.Lease = Lease{Held: true, Owner: owner, Token: token, Fencing: s.Fencing, ClaimedAtMs: s.ClockMs, BeganMs: s.LeaseTimeMs, Keys: p.keys()}
 	return s.setLeaseEnd(p, ttlMs)
 }

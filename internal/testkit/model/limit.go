@@ -91,9 +91,7 @@ func (s *State) putLimit(target registry.LimitTarget, r registry.LimitRecord) An
 }
 
 // keys are all keys of a process.
-func (p *Process) keys() []string {
-	return append(slices.Clone(p.Registration.LimitKeys), "kind/"+p.Registration.Identity.Kind)
-}
+func (p *Process) keys() []string { return p.subQueue().keys() }
 
 // inForce returns the limit and pause that apply to a key, and whether it is scheduled round-robin.
 func (s *State) inForce(key string) (r registry.LimitRecord, takesTurns bool) {
@@ -109,9 +107,19 @@ func (s *State) inForce(key string) (r registry.LimitRecord, takesTurns bool) {
 	return r, takesTurns
 }
 
+// withPruned yields all processes, and those that were pruned under a live lease.
+func (s *State) withPruned(yield func(*Process) bool) {
+	for _, p := range s.Limits.Pruned {
+		if !yield(p) {
+			return
+		}
+	}
+	maps.Values(s.Processes)(yield)
+}
+
 // slots has each key once for each live lease under it.
 func (s *State) slots() (keys []string) {
-	for _, p := range slices.AppendSeq(slices.Clone(s.Limits.Pruned), maps.Values(s.Processes)) {
+	for p := range s.withPruned {
 		if s.live(p.Lease) {
 			keys = append(keys, p.Lease.Keys...)
 		}
@@ -119,8 +127,13 @@ func (s *State) slots() (keys []string) {
 	return keys
 }
 
-func (s *State) running(key string) uint64 {
-	return uint64(len(slices.DeleteFunc(s.slots(), func(other string) bool { return other != key })))
+func (s *State) running(key string) (leases uint64) {
+	for p := range s.withPruned {
+		if s.live(p.Lease) && slices.Contains(p.Lease.Keys, key) {
+			leases++
+		}
+	}
+	return leases
 }
 
 // starts returns the starts that count against the limit of a key.
@@ -273,7 +286,7 @@ func (s *State) counted(r registry.LimitRecord) registry.LimitRecord {
 		r.ReservedFor = reservation.ProcessID
 	}
 	for _, p := range s.Processes {
-		if slices.Contains(s.heldBackBy(p), r.Key) {
+		if slices.Contains(p.keys(), r.Key) && slices.Contains(s.heldBackBy(p), r.Key) {
 			r.HeldBack++
 			r.OldestHeldBackMs = min(cmp.Or(r.OldestHeldBackMs, p.CreatedAtMs), p.CreatedAtMs)
 		}

@@ -97,6 +97,12 @@ type Process struct {
 	// EndRevision is the revision at which the process finished. See spec A34.
 	CleanupEndMs uint64
 	EndRevision  uint64
+	// Leased is true once this generation has had a lease. Merged has the registrations that were
+	// merged into any generation. AncestorKey is the serial key of the nearest ancestor that had one
+	// when the process was first registered. See spec A35.
+	Leased      bool
+	Merged      []MergedID
+	AncestorKey string
 }
 
 // Event is a stored event. Repeats of it have the same hash.

@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// registerProcess models spec 5.2.
+// registerProcess models spec 5.2 with A35.
 func (s *State) registerProcess(op RegisterProcess) Answer {
 	r := op.Registration
 	r.EventTypes = completeTypes(r.EventTypes)
@@ -19,13 +19,24 @@ func (s *State) registerProcess(op RegisterProcess) Answer {
 		panic(err)
 	}
 	hash := hex.EncodeToString(sum[:])
-	if p := s.Processes[r.ID]; p != nil {
-		if p.Hash == hash {
+	repeat := func(p *Process, existing string) Answer {
+		if existing == hash {
 			return p.recordAnswer()
 		}
 		a := refuse(registry.CodeAlreadyExists, r.ID)
-		a.Fields.ExistingHash, a.Fields.NewHash = p.Hash, hash
+		a.Fields.ExistingHash, a.Fields.NewHash = existing, hash
 		return a
+	}
+	if r.Unique != nil || r.Debounce != nil {
+		if p, existing := s.mergedInto(r.ID); p != nil {
+			return repeat(p, existing)
+		}
+	}
+	if p := s.Processes[r.ID]; p != nil {
+		return repeat(p, p.Hash)
+	}
+	if holder := s.Holder(r); holder != nil {
+		return s.merge(holder, r, hash)
 	}
 	if r.Parent != nil {
 		if a := s.link(&r); a.Code != 0 {
@@ -33,8 +44,15 @@ func (s *State) registerProcess(op RegisterProcess) Answer {
 		}
 	}
 	p := &Process{Registration: r, Hash: hash, State: registry.StateRunning, CreatedAtMs: s.ClockMs, BeganMs: s.LeaseTimeMs, Acked: map[uint64]bool{}}
+	if ancestor := s.deadlocksWith(p); ancestor != nil {
+		return refuse(registry.CodeInvalidArgument, ancestor.Registration.ID)
+	}
+	if above := s.SerialAncestors(p); above != nil {
+		p.AncestorKey = above[0].SerialKey()
+	}
 	p.Registration.NotBefore = registry.Moment{} // the record has it in its runs
 	s.waitUntil(p, r.NotBefore)
+	s.debounce(p)
 	s.changed(p)
 	p.Life, p.FirstLife = p.Revision, p.Revision
 	s.Processes[r.ID] = p
@@ -77,10 +95,10 @@ func (op GetProcess) step(s *State) Answer {
 	return s.withProcess(op.ProcessID, func(p *Process) Answer { return Answer{Record: s.read(p)} })
 }
 
-// read returns a record as reads show it. See spec A31 and A34.
+// read returns a record as reads show it. See spec A31, A34 and A35.
 func (s *State) read(p *Process) *registry.ProcessRecord {
 	record := p.recordAnswer().Record
-	record.HeldBackBy = s.heldBackBy(p)
+	record.HeldBackBy, record.SerialWait, record.Merged = s.heldBackBy(p), s.serialWait(p), uint64(len(p.Merged))
 	if counts := s.descendants(p); counts != (registry.TreeCounts{}) {
 		record.Descendants = &counts
 	}
@@ -161,7 +179,7 @@ func (s *State) isNeglected(p *Process) bool {
 			return false
 		}
 	}
-	return len(s.heldBackBy(p)) == 0
+	return len(s.heldBackBy(p)) == 0 && s.serialWait(p) == nil
 }
 
 // ListNonTerminal models spec 5.25.

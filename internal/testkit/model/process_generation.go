@@ -23,10 +23,13 @@ func (op ContinueProcess) step(s *State) Answer {
 			return refuse(registry.CodeBusy, op.ProcessID)
 		case s.wouldBeStopped(old):
 			return refuse(registry.CodeInvalidArgument, op.ProcessID)
+		case s.IsDuplicate(old):
+			return refuse(registry.CodeAlreadyExists, op.ProcessID)
 		}
 		p := &Process{
 			Registration: old.Registration, Hash: old.Hash, State: registry.StateRunning, CreatedAtMs: s.ClockMs, BeganMs: s.LeaseTimeMs,
 			Acked: map[uint64]bool{}, Lease: Lease{Fencing: old.Lease.Fencing}, FirstLife: old.FirstLife, Earlier: old.clone(),
+			Merged: old.Merged, AncestorKey: old.AncestorKey,
 		}
 		p.Earlier.Earlier = nil
 		p.NotBeforeMs, p.Runs.NotBeforeMs = old.NotBeforeMs, old.Runs.NotBeforeMs

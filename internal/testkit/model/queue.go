@@ -64,7 +64,7 @@ func (op FinishProcesses) step(s *State) (a Answer) {
 func (s *State) Ready(kinds []string) []*Process {
 	var ready []*Process
 	for _, p := range s.Processes {
-		if (s.isReady(p) || s.hasReadyReservation(p)) && p.IsOf(kinds) {
+		if p.IsOf(kinds) && (s.isReady(p) || s.hasReadyReservation(p)) {
 			ready = append(ready, p)
 		}
 	}
@@ -88,7 +88,7 @@ func (p *Process) IsOf(kinds []string) bool {
 func (s *State) isReady(p *Process) bool { return s.isDue(p) && len(s.heldBackBy(p)) == 0 }
 
 func (s *State) isDue(p *Process) bool {
-	return p.State == registry.StateRunning && p.AbandonRequest == nil && s.isIdle(p) && !s.waits(p) && !s.isExhausted(p)
+	return p.State == registry.StateRunning && p.AbandonRequest == nil && s.isIdle(p) && !s.waits(p) && !s.isExhausted(p) && s.serialWait(p) == nil
 }
 
 // isIdle reports whether no worker is running a process. See spec A28.

@@ -52,10 +52,11 @@ func (s *State) reservedFor(key string) *Reservation {
 	return nil
 }
 
-// hasReadyReservation reports whether ClaimNext dispatches p ahead of its priority.
+// hasReadyReservation reports whether ClaimNext dispatches p ahead of its priority. Phases do not
+// change during a claim, but one of its earlier grants may have filled a key.
 func (s *State) hasReadyReservation(p *Process) bool {
 	r := s.ReservationOf(p)
-	return r != nil && r.Phase == PhaseReady
+	return r != nil && r.Phase == PhaseReady && len(s.fullKeys(r.keys())) == 0
 }
 
 func (s *State) endReservations(ends func(*Reservation) bool) {
@@ -72,7 +73,7 @@ func (s *State) reserve(p *Process) {
 
 func (s *State) activate(r *Reservation, ms uint64) {
 	r.ActiveMs, r.EndMs = ms, s.LeaseTimeMs+ms
-	s.beginPhase(r, PhaseActive, s.limitedKeys(r.Keys))
+	s.beginPhase(r, PhaseActive, s.limitedKeys(r.keys()))
 }
 
 // beginPhase lets r hold keys. Of two reservations that want a key, only the higher-ranked remains.
@@ -103,16 +104,16 @@ func (s *State) changePhases() {
 
 func (s *State) changePhase(r *Reservation) {
 	end := func() { s.endReservations(func(other *Reservation) bool { return other == r }) }
-	full, elapsed := s.fullKeys(r.Keys), s.LeaseTimeMs >= r.EndMs
+	full, elapsed := s.fullKeys(r.keys()), s.LeaseTimeMs >= r.EndMs
 	switch {
-	case slices.ContainsFunc(r.Keys, s.isKeyStopped), r.Phase == PhaseReady && len(full) > 0:
+	case slices.ContainsFunc(r.keys(), s.isKeyStopped), r.Phase == PhaseReady && len(full) > 0:
 		end()
 	case r.Phase == PhaseReady && elapsed:
 		s.Limits.Unserved[r.Kind] = true
 		end()
 	case r.Phase != PhaseReady && len(full) == 0:
 		r.EndMs = s.LeaseTimeMs + 3000
-		s.beginPhase(r, PhaseReady, s.limitedKeys(r.Keys))
+		s.beginPhase(r, PhaseReady, s.limitedKeys(r.keys()))
 	case r.Phase == PhaseActive && elapsed:
 		s.beginPhase(r, PhaseDormant, full)
 	case r.Phase == PhaseDormant && len(s.fullKeys(r.Held)) < len(r.Held):

@@ -9,17 +9,20 @@ import (
 
 // SubQueue identifies the ready or throttled processes that ClaimNext treats alike. See spec A31.
 type SubQueue struct {
-	Kind     string
-	Keys     []string
-	Priority uint8
+	Kind      string
+	LimitKeys []string
+	Priority  uint8
 }
 
 func (p *Process) subQueue() SubQueue {
-	return SubQueue{p.Registration.Identity.Kind, p.keys(), p.Registration.Policy.Priority}
+	return SubQueue{p.Registration.Identity.Kind, p.Registration.LimitKeys, p.Registration.Policy.Priority}
 }
 
+// keys are all keys of the sub-queue's processes.
+func (q SubQueue) keys() []string { return append(slices.Clone(q.LimitKeys), "kind/"+q.Kind) }
+
 func (q SubQueue) compare(other SubQueue) int {
-	return cmp.Or(cmp.Compare(q.Kind, other.Kind), slices.Compare(q.Keys, other.Keys), cmp.Compare(q.Priority, other.Priority))
+	return cmp.Or(cmp.Compare(q.Kind, other.Kind), slices.Compare(q.LimitKeys, other.LimitKeys), cmp.Compare(q.Priority, other.Priority))
 }
 
 // PastGrant is a ClaimNext grant in the history of a key.
@@ -45,8 +48,8 @@ func (s *State) recordGrant(p *Process, grant PastGrant) {
 	if !s.Reserves {
 		return
 	}
-	own, full := s.ReservationOf(p), s.fullKeys(grant.Keys)
-	for _, key := range grant.Keys {
+	own, full := s.ReservationOf(p), s.fullKeys(grant.keys())
+	for _, key := range grant.keys() {
 		if own != nil {
 			delete(s.Limits.Histories, key)
 		} else if slices.Contains(full, key) || key == s.partyOf(p).Key {
@@ -116,8 +119,8 @@ func (s *State) overtakers(p *Process) map[string][]PastGrant {
 // isStarving applies to the oldest process of a sub-queue.
 func (s *State) isStarving(p *Process) bool {
 	q, overtakers := p.subQueue(), s.overtakers(p)
-	full := s.fullKeys(q.Keys)
-	if len(full) == 0 || slices.ContainsFunc(q.Keys, s.isKeyStopped) {
+	full := s.fullKeys(q.keys())
+	if len(full) == 0 || slices.ContainsFunc(q.keys(), s.isKeyStopped) {
 		return false
 	}
 	for _, key := range full {
@@ -126,7 +129,7 @@ func (s *State) isStarving(p *Process) bool {
 		}
 	}
 	lacksAKey := func(g PastGrant) bool {
-		return slices.ContainsFunc(q.Keys, func(key string) bool { return overtakers[key] != nil && !slices.Contains(g.Keys, key) })
+		return slices.ContainsFunc(q.keys(), func(key string) bool { return overtakers[key] != nil && !slices.Contains(g.keys(), key) })
 	}
 	keys := 0
 	for _, grants := range overtakers {

@@ -1,0 +1,85 @@
+package model
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// SerialKey returns the serial key of a process, or "".
+func (p *Process) SerialKey() string {
+	if p.Registration.Serial == nil {
+		return ""
+	}
+	return p.Registration.Serial.Key
+}
+
+// SerialQueue returns the queue of a serial key, which can begin with a pruned process. See spec A35.
+func (s *State) SerialQueue(key string) (queue []*Process) {
+	for p := range s.withPruned {
+		if p.SerialKey() == key && (p.State == registry.StateRunning || s.live(p.Lease)) {
+			queue = append(queue, p)
+		}
+	}
+	slices.SortFunc(queue, func(a, b *Process) int { return cmp.Compare(a.Life, b.Life) })
+	return queue
+}
+
+// serialWait returns nil unless p waits for its serial key.
+func (s *State) serialWait(p *Process) *registry.SerialWait {
+	if p.Registration.Serial == nil {
+		return nil
+	}
+	queue := s.SerialQueue(p.SerialKey())
+	if i := slices.Index(queue, p); i > 0 {
+		return &registry.SerialWait{Ahead: queue[i-1].Registration.ID, Holder: queue[0].Registration.ID}
+	}
+	return nil
+}
+
+// withClaimable calls do for a process that a claim by ID may lease. See spec 5.26.
+func (s *State) withClaimable(id string, do func(p *Process) Answer) Answer {
+	return s.withRunning(id, func(p *Process) Answer {
+		if s.serialWait(p) != nil {
+			return refuse(registry.CodeBusy, id)
+		}
+		return do(p)
+	})
+}
+
+// SerialAncestors returns the ancestors of p that have a serial key, the nearest first.
+func (s *State) SerialAncestors(p *Process) (ancestors []*Process) {
+	for above := s.Parent(p); above != nil; above = s.Parent(above) {
+		if above.Registration.Serial != nil {
+			ancestors = append(ancestors, above)
+		}
+	}
+	return ancestors
+}
+
+// deadlocksWith returns the ancestor for which the new process p would wait, or nil.
+func (s *State) deadlocksWith(p *Process) *Process {
+	ancestors := s.SerialAncestors(p)
+	if p.Registration.Serial == nil || ancestors == nil {
+		return nil
+	}
+	for _, above := range ancestors {
+		if above.SerialKey() == p.SerialKey() {
+			return above
+		}
+	}
+	awaited := []string{p.SerialKey()}
+	for i := 0; i < len(awaited); i++ {
+		for _, other := range s.Processes {
+			key := other.SerialKey()
+			if other.State == registry.StateRunning && other.AncestorKey == awaited[i] && key != "" && !slices.Contains(awaited, key) {
+				awaited = append(awaited, key)
+			}
+		}
+	}
+	if slices.Contains(awaited, ancestors[0].SerialKey()) {
+		return ancestors[0]
+	}
+	return nil
+}
