@@ -14,10 +14,13 @@ import (
 var claimKinds = [][]string{nil, {"mail"}, {"external"}, {"mail", "external"}, {"none"}}
 
 func (h *harness) claimNextCall(t *rapid.T, _ string) *call {
-	op := model.ClaimNext{
+	return claimNextCall(model.ClaimNext{
 		Owner: pick(t, owners, "owner"), TTLMs: max(1, pick(t, ttls, "ttl")),
 		Limit: pick(t, []int{1, 2, 100}, "limit"), Kinds: pick(t, claimKinds, "kinds"), Start: h.position().Format >= 2 && rapid.Bool().Draw(t, "start"),
-	}
+	})
+}
+
+func claimNextCall(op model.ClaimNext) *call {
 	return made(op, func(ctx context.Context, r *decide.Registry) model.Answer {
 		claims, err := r.ClaimNext(ctx, registry.ClaimNextRequest{Owner: op.Owner, TTLMs: op.TTLMs, Limit: op.Limit, Kinds: op.Kinds, Start: op.Start})
 		return answerOf(err, func(a *model.Answer) { a.Claims = claims })
@@ -33,6 +36,10 @@ func (h *harness) finishCall(t *rapid.T, id string) *call {
 		lease := h.lease(t, pick(t, h.ids, "process"))
 		op.Ends = append(op.Ends, registry.ProcessEnd{ProcessID: lease.ProcessID, Output: pick(t, outputs, "output"), Fence: *lease.Fence()})
 	}
+	return finishCall(op)
+}
+
+func finishCall(op model.FinishProcesses) *call {
 	return made(op, func(ctx context.Context, r *decide.Registry) model.Answer {
 		refused, err := r.FinishProcesses(ctx, op.Ends)
 		return answerOf(err, func(a *model.Answer) {

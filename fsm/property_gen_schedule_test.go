@@ -36,7 +36,7 @@ func (h *harness) scheduleCall(t *rapid.T, id string) *call {
 	})
 	for range pick(t, []int{0, 1, 1, 2}, "jobs") {
 		job := h.registration(t, pick(t, h.ids, "job"))
-		job.Identity.Kind = key.Kind
+		job.Identity.Kind, job.Unique, job.Debounce = key.Kind, nil, nil // spec A30
 		op.Jobs = append(op.Jobs, job)
 		rules.CompleteRegistration(&job)
 		hash, err := job.Hash()

@@ -154,6 +154,11 @@ func (h *harness) drawCall(t *rapid.T, id string) *call {
 	return h.generators[pick(t, h.weighted, "call")].draw(h, t, id)
 }
 
+// anyCall draws from all generators, for a test that has its own.
+func (h *harness) anyCall(t *rapid.T, id string) *call {
+	return generators[pick(t, weighted(generators), "other call")].draw(h, t, id)
+}
+
 // drawBatch draws the calls that one entry carries. All of them are decided
 // before the first is applied: that is how a process ends, is pruned and is
 // registered again between a decision and its entry.
@@ -191,6 +196,7 @@ func (h *harness) registerCall(t *rapid.T, id string) *call {
 func (h *harness) registration(t *rapid.T, id string) registry.ProcessRegistration {
 	if known, ok := h.registrations[id]; ok && !sometimes(t, "other registration") {
 		known.Policy, known.LimitKeys = pick(t, policies, "policy"), h.limitKeys(t) // no part of the hash
+		h.maybeKeys(t, &known)
 		return known
 	}
 	r := registry.ProcessRegistration{
@@ -215,6 +221,7 @@ func (h *harness) registration(t *rapid.T, id string) registry.ProcessRegistrati
 		}
 	}
 	h.registrations[id] = r
+	h.maybeKeys(t, &r)
 	return r
 }
 

@@ -23,13 +23,17 @@ func (h *harness) continueCall(t *rapid.T, id string) *call {
 	if slices.Contains(readerIDs, id) {
 		return h.completeCall(t, id)
 	}
-	how := registry.Continuation{Restart: sometimes(t, "restart"), IncludeOnce: !rarely(t, "not once"), Reason: "back"}
+	return continueCall(id, registry.Continuation{Restart: sometimes(t, "restart"), IncludeOnce: !rarely(t, "not once"), Reason: "back"})
+}
+
+func continueCall(id string, how registry.Continuation) *call {
 	return made(model.ContinueProcess{ProcessID: id, How: how, By: registry.Author{Unverified: true}}, func(ctx context.Context, r *decide.Registry) model.Answer {
 		return recorded(r.ContinueProcess(ctx, id, how))
 	})
 }
 
-// outdatedLife reports whether the record has changed since the leader saw it, or whether it is busy.
+// outdatedLife reports whether the record has changed since the leader saw it, or whether it has
+// become or stopped being busy or a duplicate.
 func outdatedLife(state *model.State, body *fsm.ContinueProcesses) bool {
 	seen := body.Lives[0]
 	p := state.Processes[seen.ProcessID]
@@ -37,7 +41,8 @@ func outdatedLife(state *model.State, body *fsm.ContinueProcesses) bool {
 		return seen.Revision != 0
 	}
 	if body.Refusal == nil {
-		return p.Revision != seen.Revision || state.IsBusy(p)
+		return p.Revision != seen.Revision || state.IsBusy(p) || state.IsDuplicate(p)
 	}
-	return p.Revision != seen.Revision || body.Refusal.Code == registry.CodeBusy && !state.IsBusy(p)
+	return p.Revision != seen.Revision || body.Refusal.Code == registry.CodeBusy && !state.IsBusy(p) ||
+		body.Refusal.Code == registry.CodeAlreadyExists && !state.IsDuplicate(p)
 }

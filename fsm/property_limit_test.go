@@ -63,6 +63,10 @@ func (h *harness) checkLimits(t *rapid.T, size int) {
 	listed(h, t, model.ListLimitKeys{Prefix: prefix}, size, limits, func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.LimitRecord], error) {
 		return h.registry.ListLimitKeys(ctx, prefix, page)
 	})
+	h.checkWorkCounts(t)
+}
+
+func (h *harness) checkWorkCounts(t *rapid.T) {
 	counts, err := h.registry.WorkCounts(context.Background())
 	h.same(t, model.WorkCounts{}, answerOf(err, func(a *model.Answer) { a.Work = counts }))
 }
@@ -70,8 +74,8 @@ func (h *harness) checkLimits(t *rapid.T, size int) {
 // TestLimitsAgreeWithTheModel has enough jobs for lines and turns. Before each claim the follower is
 // restored from a snapshot, and has to grant the same jobs.
 func TestLimitsAgreeWithTheModel(t *testing.T) {
-	seen := &reach{counts: map[string]int{}, pruned: map[string]bool{}}
-	rapid.Check(t, func(t *rapid.T) {
+	seen := newReach()
+	seen.check(t, map[string][]string{"a": {"turn"}}, func(t *rapid.T) {
 		h := newHarness(t, seen)
 		h.raiseFormat(t, fsm.NewestFormat)
 		do := func(t *rapid.T, c *call) { h.runBatch(t, []*call{c}) }
@@ -81,6 +85,7 @@ func TestLimitsAgreeWithTheModel(t *testing.T) {
 				Input: registry.ProcessInput{Kind: registry.InputExternal, Metadata: registry.JSON(`1`)}, Disposition: registry.Rerunnable, LimitKeys: h.limitKeys(t),
 				Identity: registry.ProcessIdentity{Kind: pick(t, []string{"mail", "external"}, "kind")}, Policy: pick(t, policies[:3], "policy"),
 			}
+			h.maybeKeys(t, &r)
 			for range rapid.IntRange(1, 3).Draw(t, "jobs") {
 				r.ID = fmt.Sprint("job-", len(ids))
 				ids = append(ids, r.ID)
@@ -115,7 +120,4 @@ func TestLimitsAgreeWithTheModel(t *testing.T) {
 			},
 		})
 	})
-	if seen.counts["ClaimNext changed"] >= 200 && seen.counts["a turn"] == 0 {
-		t.Error("no turn decided a grant")
-	}
 }

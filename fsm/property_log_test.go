@@ -139,6 +139,7 @@ func (h *harness) commit(t *rapid.T, decidedIn, committedIn uint64, commands ...
 	// What was applied must not live in the buffer that raft may use again.
 	clear(data)
 	h.records[len(h.records)-1].data = mustEncode(t, fsm.Entry{Term: decidedIn, StampMs: h.stamp, Commands: commands})
+	h.checkInvariants(t, commands)
 	return result
 }
 

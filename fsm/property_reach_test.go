@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"testing"
 
+	"pgregory.net/rapid"
+
 	"github.com/holdfast-registry/holdfast/internal/testkit/model"
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -17,11 +19,30 @@ import (
 // generator that starves one of them shows here, not by a test that stays green.
 type reach struct {
 	counts map[string]int
+	// checks counts the checks in which each outcome came up, and inCheck has those of the current one.
+	checks  map[string]int
+	inCheck map[string]bool
 	// pruned are the processes of the run so far that once were.
 	pruned map[string]bool
 }
 
-func (r *reach) seen(what string) { r.counts[what]++ }
+func newReach() *reach {
+	return &reach{counts: map[string]int{}, checks: map[string]int{}, inCheck: map[string]bool{}, pruned: map[string]bool{}}
+}
+
+func (r *reach) seen(what string) {
+	r.counts[what]++
+	if !r.inCheck[what] {
+		r.inCheck[what] = true
+		r.checks[what]++
+	}
+}
+
+func (r *reach) seenIf(what string, happened bool) {
+	if happened {
+		r.seen(what)
+	}
+}
 
 // count counts an answer of the model, and what was special about it.
 func (r *reach) count(before, after *model.State, op model.Op, a model.Answer) {
@@ -44,6 +65,9 @@ func (r *reach) count(before, after *model.State, op model.Op, a model.Answer) {
 		for _, undone := range op.Ops[:*a.Fields.Operation] {
 			r.seen("Undone " + model.Name(undone))
 		}
+	}
+	if op, ok := op.(model.RegisterProcess); ok {
+		r.countRegistration(before, after, op.Registration, a)
 	}
 	if op, ok := op.(model.ClaimNext); ok {
 		r.countClaims(before, op, a)
@@ -238,19 +262,42 @@ var mustReach = map[string][]string{
 	},
 }
 
-// checkReached fails if a full run has missed one of the wanted outcomes, and logs the counts.
-func (r *reach) checkReached(t *testing.T, wanted map[string][]string) {
+// check runs a property, and fails if a full run misses one of the wanted outcomes. So that bad luck
+// cannot fail the test, the run is first extended, to at most 1,000 checks: they miss an outcome that
+// comes up in 3 of 100 checks with a probability below 1e-13. -v shows these frequencies.
+func (r *reach) check(t *testing.T, wanted map[string][]string, property func(*rapid.T)) {
+	t.Helper()
+	checks, err := strconv.Atoi(flag.Lookup("rapid.checks").Value.String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	for total := checks; ; total += checks {
+		rapid.Check(t, func(t *rapid.T) {
+			clear(r.inCheck)
+			clear(r.pruned)
+			property(t)
+		})
+		missed := r.missed(wanted)
+		if t.Failed() || checks < 100 || len(missed) == 0 {
+			break
+		}
+		if total >= 1000 {
+			t.Errorf("%d checks never reached %q", total, missed)
+			break
+		}
+	}
 	for _, what := range slices.Sorted(maps.Keys(r.counts)) {
-		t.Logf("%6d  %s", r.counts[what], what)
+		t.Logf("%6d in %4d checks  %s", r.counts[what], r.checks[what], what)
 	}
-	if checks, err := strconv.Atoi(flag.Lookup("rapid.checks").Value.String()); err != nil || checks < 100 || t.Failed() {
-		return
-	}
-	for name, outcomes := range wanted {
-		for _, outcome := range outcomes {
-			if r.counts[name+" "+outcome] == 0 {
-				t.Errorf("no call came to: %s %s", name, outcome)
+}
+
+func (r *reach) missed(wanted map[string][]string) (missed []string) {
+	for _, name := range slices.Sorted(maps.Keys(wanted)) {
+		for _, outcome := range wanted[name] {
+			if what := name + " " + outcome; r.counts[what] == 0 {
+				missed = append(missed, what)
 			}
 		}
 	}
+	return missed
 }

@@ -140,8 +140,11 @@ func (h *harness) checkTime(t *rapid.T) {
 		}
 		for _, kinds := range claimKinds {
 			queue := h.model.Ready(kinds)
-			if ready := len(queue) > 0 && !h.model.StopsClaims(queue[0]) || h.model.UnservedKinds(kinds) != nil; v.AnyReady(kinds) != ready {
+			if ready := len(queue) > 0 && !h.model.StopsClaims(queue[0]); v.AnyReady(kinds) != ready {
 				t.Fatalf("of %q something is ready: %v, the model says %v", kinds, v.AnyReady(kinds), ready)
+			}
+			if unserved := h.model.UnservedKinds(kinds); v.AnyUnserved(kinds) != (unserved != nil) {
+				t.Fatalf("one of %q is unserved: %v, the model has %q", kinds, v.AnyUnserved(kinds), unserved)
 			}
 		}
 		for _, c := range h.clients {

@@ -59,7 +59,7 @@ func (h *harness) entryCall(t *rapid.T, id string) *call {
 // TestStepsAgreeWithTheModel appends journal entries, alone and in batches, before and after the
 // raise to format 3. Like a worker, it waits for each call before it makes the next.
 func TestStepsAgreeWithTheModel(t *testing.T) {
-	seen := &reach{counts: map[string]int{}, pruned: map[string]bool{}}
+	seen := newReach()
 	rapid.Check(t, func(t *rapid.T) {
 		h := newHarness(t, seen)
 		h.raiseFormat(t, pick(t, []uint32{fsm.NewestFormat, fsm.NewestFormat, 2}, "format"))

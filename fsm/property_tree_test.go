@@ -39,9 +39,7 @@ var (
 		{"release for retry", 2, (*harness).retryCall},
 		{"retention", 3, (*harness).retentionCall},
 		{"prune", 2, (*harness).pruneCall},
-		{"anything", 12, func(h *harness, t *rapid.T, id string) *call {
-			return generators[pick(t, weighted(generators), "other call")].draw(h, t, id)
-		}},
+		{"anything", 12, (*harness).anyCall},
 	}
 )
 
@@ -81,12 +79,14 @@ func (h *harness) spawnCall(t *rapid.T, id string) *call {
 		r.Policy.CleanupMs = pick(t, []uint64{0, 3000, 0, 60_000, 1}, "cleanup")
 	}
 	if rarely(t, "a root") || !slices.ContainsFunc(slices.Collect(maps.Values(h.model.Processes)), unfinished) {
+		h.maybeKeys(t, &r)
 		return write(model.RegisterProcess{Registration: r})
 	}
 	r.Provenance.CausedBy = &registry.CausalRef{Kind: registry.CausalProcess, ProcessID: h.such(t, id, unfinished)}
 	if h.model.HasTrees {
 		r.Parent = pick(t, parentLinks, "link")
 	}
+	h.maybeKeys(t, &r)
 	return write(model.RegisterProcess{Registration: r})
 }
 
@@ -133,6 +133,8 @@ type bulkLog struct {
 	*batchLog
 	h *harness
 	t *rapid.T
+	// lastContinued has the process that the operation continued last, by serial key.
+	lastContinued map[string]*model.Process
 }
 
 func (l bulkLog) NowMs() uint64 { return l.h.stamp }
@@ -156,6 +158,7 @@ func (l bulkLog) Propose(_ context.Context, decide decide.Decision) (fsm.Result,
 		}
 		a.Record.PastLives[len(a.Record.PastLives)-1].Bulk = step.ID // the model shares the list
 		h.reach.seen("a bulk continue")
+		l.checkOrder(h.model.Processes[next.ProcessID])
 	}
 	for _, request := range step.Cancel {
 		if unfinished(h.model.Processes[request.ProcessID]) {
@@ -166,16 +169,27 @@ func (l bulkLog) Propose(_ context.Context, decide decide.Decision) (fsm.Result,
 	return result, nil
 }
 
+// checkOrder checks that the processes of a serial key rejoin its queue in their original order.
+func (l bulkLog) checkOrder(p *model.Process) {
+	last := l.lastContinued[p.SerialKey()]
+	if p.SerialKey() != "" && last != nil && last.FirstLife > p.FirstLife {
+		l.t.Fatalf("a bulk operation continued %s before %s, which was registered first", last.Registration.ID, p.Registration.ID)
+	}
+	l.lastContinued[p.SerialKey()] = p
+}
+
 func cancelOf(c fsm.AppendEvent) model.AppendEvent {
 	return model.AppendEvent{ProcessID: c.ProcessID, Request: registry.ProcessEventAppendRequest{EventType: c.EventType, Payload: c.Payload, Replay: c.Replay}}
 }
 
 // runBulk runs a bulk operation as far as it gets, and stops it.
 func (h *harness) runBulk(t *rapid.T) {
-	ctx, leader := context.Background(), decide.NewRegistry(bulkLog{h.log, h, t}, registry.TierDurable, new(countingEntropy))
-	bulk, err := leader.StartBulk(ctx, registry.BulkSpec{
-		Action: pick(t, []registry.BulkAction{registry.BulkContinue, registry.BulkCancel}, "action"), Filter: registry.ProcessListFilter{Kind: "mail"},
-	})
+	ctx, leader := context.Background(), decide.NewRegistry(bulkLog{h.log, h, t, map[string]*model.Process{}}, registry.TierDurable, new(countingEntropy))
+	bulk, err := leader.StartBulk(ctx, pick(t, []registry.BulkSpec{
+		{Action: registry.BulkContinue, Filter: registry.ProcessListFilter{Kind: "mail"}},
+		{Action: registry.BulkCancel, Filter: registry.ProcessListFilter{Kind: "mail"}},
+		{Action: registry.BulkContinue, Filter: registry.ProcessListFilter{Kind: "mail", Status: registry.StatusCancelled}},
+	}, "operation"))
 	for i := 0; i < 3 && err == nil; i++ {
 		_, err = leader.RunBulks(ctx)
 	}
@@ -243,11 +257,7 @@ func (h *harness) checkTrees(t *rapid.T) {
 
 // countTrees counts what an entry has come to, given the state before it.
 func (r *reach) countTrees(before, after *model.State) {
-	count := func(what string, happened bool) {
-		if happened {
-			r.seen(what)
-		}
-	}
+	count := r.seenIf
 	ready := after.Ready(nil)
 	count("a claim that must wait", len(ready) > 0 && after.StopsClaims(ready[0]))
 	count("an orphan that finishes", len(after.Orphans()) > 0)
@@ -268,46 +278,55 @@ func (r *reach) countTrees(before, after *model.State) {
 	}
 }
 
+// restartLeader replaces the leader with one that is restored from a snapshot.
+func (h *harness) restartLeader(t *rapid.T) {
+	h.log.machine = h.rebuild(t, saved{h.log.machine.Snapshot(), len(h.records)})
+	h.takeover(t, h.term+1)
+}
+
+// treeActions returns the actions of a test with trees. A write has one of the given numbers of
+// entries, and calls check and count after each.
+func (h *harness) treeActions(entries []int, check func(*rapid.T), count func(before, after *model.State)) map[string]func(*rapid.T) {
+	write := func(t *rapid.T) {
+		for range pick(t, entries, "entries") {
+			before := h.model.Clone()
+			if sometimes(t, "time passes") {
+				h.tick(t)
+			}
+			h.runTreeCalls(t, h.drawBatch(t))
+			check(t)
+			count(before, h.model)
+		}
+	}
+	return map[string]func(*rapid.T){
+		"write": write, "write again": write, "write more": write, "write on": write,
+		"the leader catches up":               h.settle,
+		"a bulk operation runs":               h.runBulk,
+		"a new leader starts from a snapshot": h.restartLeader,
+		"":                                    check,
+	}
+}
+
 // TestTreesAgreeWithTheModel grows, cancels and deletes trees among all other calls. The leader's
 // upkeep is one of the random calls, so it is often late.
 func TestTreesAgreeWithTheModel(t *testing.T) {
 	slowtest.Mark(t)
-	seen := &reach{counts: map[string]int{}, pruned: map[string]bool{}}
-	rapid.Check(t, func(t *rapid.T) {
-		h := newHarness(t, seen)
-		h.raiseFormat(t, pick(t, []uint32{fsm.NewestFormat, fsm.NewestFormat, fsm.NewestFormat, 2}, "format"))
-		h.ids, h.generators, h.weighted = treeIDs, treeGenerators, weighted(treeGenerators)
-		write := func(t *rapid.T) {
-			for range pick(t, []int{8, 2, 16}, "entries") {
-				before := h.model.Clone()
-				if sometimes(t, "time passes") {
-					h.tick(t)
-				}
-				h.runTreeCalls(t, h.drawBatch(t))
-				h.checkTrees(t)
-				seen.countTrees(before, h.model)
-			}
-		}
-		t.Repeat(map[string]func(*rapid.T){
-			"write": write, "write again": write, "write more": write, "write on": write,
-			"the leader catches up": h.settle,
-			"a bulk operation runs": h.runBulk,
-			"the format is raised":  func(t *rapid.T) { h.raiseFormat(t, fsm.NewestFormat) },
-			"a new leader starts from a snapshot": func(t *rapid.T) {
-				h.log.machine = h.rebuild(t, saved{h.log.machine.Snapshot(), len(h.records)})
-				h.takeover(t, h.term+1)
-			},
-			"": h.checkTrees,
-		})
-		h.settle(t)
-		h.check(t)
-	})
-	seen.checkReached(t, map[string][]string{
+	seen := newReach()
+	seen.check(t, map[string][]string{
 		"a": {
 			"claim that must wait", "deleted child", "great-grandchild", "continued child", "canceled child", "forced child", "cleanup",
 			"cleanup that runs out", "failure that is read", "wait that ends", "bulk cancel",
 		},
 		"an": {"orphan that finishes"}, "Undone": {"RegisterProcess", "AppendEvent", "CompleteProcess", "Park"},
 		"ContinueProcess": {"Busy"}, "AppendEvent": {"LifeEnded"},
+	}, func(t *rapid.T) {
+		h := newHarness(t, seen)
+		h.raiseFormat(t, pick(t, []uint32{fsm.NewestFormat, fsm.NewestFormat, fsm.NewestFormat, 2}, "format"))
+		h.ids, h.generators, h.weighted = treeIDs, treeGenerators, weighted(treeGenerators)
+		actions := h.treeActions([]int{8, 2, 16}, h.checkTrees, seen.countTrees)
+		actions["the format is raised"] = func(t *rapid.T) { h.raiseFormat(t, fsm.NewestFormat) }
+		t.Repeat(actions)
+		h.settle(t)
+		h.check(t)
 	})
 }
