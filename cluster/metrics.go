@@ -170,7 +170,7 @@ var (
 	workDesc         = prometheus.NewDesc("holdfast_work", "Unfinished processes, by kind and state (ready, running or waiting).", []string{"kind", "state"}, nil)
 	workFailingDesc  = prometheus.NewDesc("holdfast_work_failing", "Unfinished processes whose last attempt failed or that are retrying a step, by kind.", []string{"kind"}, nil)
 	workHeldBackDesc = prometheus.NewDesc("holdfast_work_held_back", "Processes that are throttled by a limit or a pause and otherwise ready, by kind.", []string{"kind"}, nil)
-	workOldestDesc   = prometheus.NewDesc("holdfast_work_oldest_ready_seconds", "Age of the oldest ready process, by kind; 0 if none.", []string{"kind"}, nil)
+	workOldestDesc   = prometheus.NewDesc("holdfast_work_oldest_ready_seconds", "Age of the oldest ready process since its registration, including delays and waits, by kind; 0 if none.", []string{"kind"}, nil)
 )
 
 // maxKindsMeasured limits label cardinality. Further kinds are omitted.

@@ -98,6 +98,30 @@ func pendingOf(machine *fsm.Machine, row *fsm.Bulk) iter.Seq[fsm.BulkItem] {
 	}
 }
 
+// eachPending passes pending processes to add until the step is full, and moves the cursor along. Those
+// with a serial key come by rank, whatever their IDs, and only while add reports that it has dealt with
+// the one before.
+func eachPending(machine *fsm.Machine, row *fsm.Bulk, step *fsm.StepBulk, add func(fsm.BulkItem) bool, full func() bool) {
+	queues := make(map[string]bool)
+	for item := range pendingOf(machine, row) {
+		if key := item.SerialKey; key == "" {
+			add(item)
+		} else if !queues[key] {
+			var queue []fsm.BulkItem
+			queues[key] = true
+			machine.Read(func(v fsm.View) { queue = v.PendingInOrder(row.ID, key, maxStepProcesses) })
+			for len(queue) > 0 && add(queue[0]) && !full() {
+				queue = queue[1:]
+			}
+		}
+		// The cursor stays before the last process: not all of its family or queue may have fit.
+		if full() {
+			return
+		}
+		step.Cursor.After = item.ProcessID
+	}
+}
+
 // planLives fills a step with new generations and skipped processes. It returns how many selected
 // processes are continued.
 func (r *Registry) planLives(ctx context.Context, machine *fsm.Machine, row *fsm.Bulk, step *fsm.StepBulk, most int) (changed int) {
@@ -105,7 +129,6 @@ func (r *Registry) planLives(ctx context.Context, machine *fsm.Machine, row *fsm
 	plan.leavesOut = func(child *fsm.Life) bool { return child.Life > row.Revision }
 	plan.careful, plan.childrenOf = true, row.Spec.Filter.CausedBy
 	full := func() bool { return plan.full() || len(plan.lives) >= most || len(step.Refuse) == maxStepProcesses }
-	// add reports whether the item is dealt with, so that the next one of its serial key may follow.
 	add := func(item fsm.BulkItem) bool {
 		// A parent that was continued first would read its child's old failure.
 		var childFirst bool
@@ -123,25 +146,7 @@ func (r *Registry) planLives(ctx context.Context, machine *fsm.Machine, row *fsm
 		}
 		return refusal == nil || refusal.reason != refusedBusy
 	}
-	queues := make(map[string]bool)
-	for item := range pendingOf(machine, row) {
-		if key := item.SerialKey; key == "" {
-			add(item)
-		} else if !queues[key] {
-			// The processes of a serial key rejoin its queue in their first order, whatever their IDs.
-			var queue []fsm.BulkItem
-			queues[key] = true
-			machine.Read(func(v fsm.View) { queue = v.PendingInOrder(row.ID, key, most) })
-			for len(queue) > 0 && add(queue[0]) && !full() {
-				queue = queue[1:]
-			}
-		}
-		// The cursor stays before the last process: not all of its family may fit into this step.
-		if full() {
-			break
-		}
-		step.Cursor.After = item.ProcessID
-	}
+	eachPending(machine, row, step, add, full)
 	step.Lives = plan.firstStep()
 	machine.Read(func(v fsm.View) {
 		for _, next := range step.Lives {
@@ -157,30 +162,27 @@ func (r *Registry) planLives(ctx context.Context, machine *fsm.Machine, row *fsm
 // the processes that have recovered since they were selected, which may be hours ago.
 func (r *Registry) planRunning(ctx context.Context, machine *fsm.Machine, row *fsm.Bulk, step *fsm.StepBulk, most int) (changed int, err error) {
 	bytes := 0
-	for item := range pendingOf(machine, row) {
-		step.Cursor.After = item.ProcessID
+	full := func() bool {
+		return err != nil || changed == most || bytes >= maxStepBytes || len(step.Refuse) == maxStepProcesses
+	}
+	eachPending(machine, row, step, func(item fsm.BulkItem) bool {
 		var recovered bool
-		if machine.Read(func(v fsm.View) { recovered = v.Recovered(row, item) }); recovered {
-			if step.Refuse = append(step.Refuse, fsm.BulkItem{ProcessID: item.ProcessID, Refusal: refusedRecovered}); len(step.Refuse) == maxStepProcesses {
-				break
-			}
-			continue
-		}
-		if row.Spec.Action == registry.BulkRelease {
+		switch machine.Read(func(v fsm.View) { recovered = v.Recovered(row, item) }); {
+		case recovered:
+			step.Refuse = append(step.Refuse, fsm.BulkItem{ProcessID: item.ProcessID, Refusal: refusedRecovered})
+			return true
+		case row.Spec.Action == registry.BulkRelease:
 			step.Release = append(step.Release, item.ProcessID)
-		} else {
-			cancel, err := r.cancelRequest(ctx, item.ProcessID, row.Spec.Reason)
-			if err != nil {
-				return 0, err
-			}
+		default:
+			var cancel fsm.AppendEvent
+			cancel, err = r.cancelRequest(ctx, item.ProcessID, row.Spec.Reason)
 			step.Cancel = append(step.Cancel, cancel)
 			bytes += 512 + 3*(len(cancel.ProcessID)+len(cancel.Payload))
 		}
-		if changed++; changed == most || bytes >= maxStepBytes {
-			break
-		}
-	}
-	return changed, nil
+		changed++
+		return true
+	}, full)
+	return changed, err
 }
 
 // cancelRequest decides as AppendEvent does. Every process declares the core type alike.

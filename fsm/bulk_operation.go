@@ -49,9 +49,10 @@ type BulkItem struct {
 	Life      uint64 `codec:"2,omitempty"`
 	Refusal   string `codec:"3,omitempty"`
 	OtherID   string `codec:"4,omitempty"`
-	// SerialKey and FirstLife are set for a pending process that is to rejoin a serial queue.
+	// SerialKey and Rank order the pending processes of a serial key. They are continued in the order
+	// of their first registration, and canceled from the back, so that none starts in between.
 	SerialKey string `codec:"5,omitempty,format=3"`
-	FirstLife uint64 `codec:"6,omitempty,format=3"`
+	Rank      uint64 `codec:"6,omitempty,format=3"`
 }
 
 // inQueue is the item's position among the pending ones with its serial key, if it has one.
@@ -59,7 +60,7 @@ func (i *BulkItem) inQueue() keyHolder {
 	if i.SerialKey == "" {
 		return keyHolder{}
 	}
-	return keyHolder{serialName(i.SerialKey), i.FirstLife, i.ProcessID}
+	return keyHolder{serialName(i.SerialKey), i.Rank, i.ProcessID}
 }
 
 // bulk is a row with its lists. It is modified in place, so freezing the state copies it.

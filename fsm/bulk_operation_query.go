@@ -86,8 +86,7 @@ func (v View) Pending(bulk uint64, after string, most int) (items []BulkItem) {
 	return items
 }
 
-// PendingInOrder returns up to most of the pending processes with a serial key, in the order of
-// their first registration.
+// PendingInOrder returns up to most of the pending processes with a serial key, by rank.
 func (v View) PendingInOrder(bulk uint64, serialKey string, most int) (items []BulkItem) {
 	if b := v.state.bulks.get(bulk); b != nil {
 		b.pendingSerial.Ascend(keyHolder{keyName: serialName(serialKey)}, func(next keyHolder) bool {
@@ -142,8 +141,10 @@ func (v View) Select(b *Bulk, most int) (items []BulkItem, next BulkCursor) {
 		}
 		if b.isFor(p) && m.matches(v.state, p) {
 			item := BulkItem{ProcessID: id, Life: p.life, OtherID: v.state.parentOf(p)}
-			if b.Spec.Action.Continues() && p.serialKey() != "" {
-				item.SerialKey, item.FirstLife = p.serialKey(), p.firstLife()
+			if item.SerialKey = p.serialKey(); item.SerialKey != "" && b.Spec.Action.Continues() {
+				item.Rank = p.firstLife()
+			} else if item.SerialKey != "" {
+				item.Rank = never - p.life
 			}
 			items = append(items, item)
 		}

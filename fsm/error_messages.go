@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"fmt"
 
 	"github.com/holdfast-registry/holdfast/registry"
@@ -57,8 +58,9 @@ func (s *state) textOf(c Command, e *registry.Error) string {
 		if f.Field == fieldChildren {
 			return fmt.Sprintf("process `%s` was not caused by the process that waits for it: use parking.process_id", f.ProcessID)
 		}
-		if f.Field == fieldSerialKey {
-			return fmt.Sprintf("the child would never run: its serial key is held by its ancestor `%s`, or by a process that waits for it; use another key, or detach the child and do not wait for it", f.ProcessID)
+		if body, ok := c.Body.(*RegisterProcess); ok && f.Field == fieldSerialKey && body.Registration.Parent != nil && body.Registration.Serial != nil {
+			return fmt.Sprintf("child %q would never run: its serial key %q is held by its ancestor `%s`, or by a process that waits for that ancestor; use another key, or detach the child and do not wait for it",
+				cmp.Or(body.Registration.Parent.Name, body.Registration.ID), body.Registration.Serial.Key, f.ProcessID)
 		}
 		if f.Field == "disposition" {
 			return fmt.Sprintf("process `%s` is owner_bound and was started: only its owner can resume it, so it cannot be parked", f.ProcessID)

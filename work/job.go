@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"iter"
 	"reflect"
@@ -265,7 +266,14 @@ func awaitEnd(ctx context.Context, r registry.Registry, id string) (registry.Pro
 	if c, ok := r.(interface {
 		AwaitTerminal(ctx context.Context, processID string) (registry.ProcessAwaitOutput, error)
 	}); ok {
-		return c.AwaitTerminal(ctx, id)
+		output, err := c.AwaitTerminal(ctx, id)
+		if errors.Is(err, registry.ErrNotFound) {
+			// This error also names the job into which the submission was merged.
+			if _, explained := r.GetProcess(ctx, id); errors.Is(explained, registry.ErrNotFound) {
+				err = explained
+			}
+		}
+		return output, err
 	}
 	var output registry.ProcessAwaitOutput
 	err := poll(ctx, func() (end bool, err error) {

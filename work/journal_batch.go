@@ -1,8 +1,10 @@
 package work
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"strings"
 
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
@@ -58,7 +60,9 @@ func (r *Run) recordSome(ctx context.Context, writes []write) (int, error) {
 	})
 	j.writes--
 	if refused, ok := errors.AsType[*registry.Error](err); ok && refused.Code == registry.CodeBatchRefused {
-		err = registry.Errorf(registry.CodeByName(refused.Fields.OperationCode), refused.Fields, "%s", refused.Message)
+		// The handler knows of no batch.
+		_, reason, _ := strings.Cut(refused.Message, ": ")
+		err = registry.Errorf(registry.CodeByName(refused.Fields.OperationCode), refused.Fields, "%s", cmp.Or(reason, refused.Message))
 	}
 	if err != nil {
 		return 0, err

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/holdfast-registry/holdfast/registry"
@@ -35,11 +37,12 @@ func Debounce(key string, period time.Duration) Option {
 	}
 }
 
-// DebounceMaxWait limits how long [Debounce] delays a job, counted from its first submission.
+// DebounceMaxWait limits how long [Debounce] delays a job, counted from its first submission. 0 means
+// the default.
 func DebounceMaxWait(d time.Duration) Option {
 	return func(r *registry.ProcessRegistration) {
 		r.Debounce = cmp.Or(r.Debounce, new(registry.DebounceKey))
-		r.Debounce.MaxWaitMs = max(1, milliseconds(d))
+		r.Debounce.MaxWaitMs = milliseconds(d)
 	}
 }
 
@@ -56,13 +59,25 @@ func keysOf(r *registry.ProcessRegistration) (names []string) {
 	if r.Unique != nil {
 		names = append(names, "unique/"+r.Unique.Key)
 	}
-	if r.Debounce != nil {
+	if r.Debounce != nil && r.Debounce.Key != "" {
 		names = append(names, "debounce/"+r.Debounce.Key)
 	}
 	if r.Serial != nil {
 		names = append(names, "serial/"+r.Serial.Key)
 	}
 	return names
+}
+
+// checkKeysKept returns an error if an option has replaced one of the earlier keys. Its author probably
+// expects both to hold.
+func checkKeysKept(earlier []string, r *registry.ProcessRegistration) error {
+	for _, name := range earlier {
+		if !slices.Contains(keysOf(r), name) {
+			class, key, _ := strings.Cut(name, "/")
+			return invalid("opts", "a job can have only one %s key, and this one already has %q", class, key)
+		}
+	}
+	return nil
 }
 
 // checkNotBehind returns an error if another job cannot start until this one or one of its ancestors

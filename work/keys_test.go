@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -12,6 +13,7 @@ import (
 	"time"
 
 	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/registry/memory"
 	"github.com/holdfast-registry/holdfast/work"
 	"github.com/holdfast-registry/holdfast/work/worktest"
 )
@@ -171,6 +173,42 @@ func TestSerialJobsKeepTheirOrderThroughRetriesAndWaits(t *testing.T) {
 		mustResult(t, r, "turn-2", 2)
 	})
 	ran.must(t, "begin0 end0 begin1 end1 begin2 end2")
+}
+
+func TestKeysThatWouldNotHoldAreRejected(t *testing.T) {
+	r := memory.New()
+	for want, opts := range map[string][]work.Option{
+		`only one serial key, and this one already has "a"`: {work.Serial("a"), work.Serial("b")},
+		"only one unique key":                               {work.Unique("a"), work.UniqueUntilStarted("b")},
+		"only one debounce key":                             {work.DebounceMaxWait(time.Hour), work.Debounce("a", time.Second), work.Debounce("b", time.Second)},
+		"needs work.Debounce":                               {work.DebounceMaxWait(time.Hour)},
+	} {
+		if _, err := work.Submit(t.Context(), r, "echo", "", opts...); !errors.Is(err, registry.ErrInvalidArgument) || !strings.Contains(err.Error(), want) {
+			t.Errorf("Submit returned %v, want %q", err, want)
+		}
+	}
+	w := work.NewWorker(r, work.WithLogger(slog.New(slog.DiscardHandler)))
+	new(effects).echo(0)(w)
+	work.Schedule(w, "tick", "@hourly", "echo", "", work.Unique("k"))
+	stopped, stop := context.WithCancel(t.Context())
+	stop()
+	if err := w.Run(stopped); err == nil || !strings.Contains(err.Error(), "set Overlap") {
+		t.Errorf("a worker with a unique schedule returned %v", err)
+	}
+}
+
+func TestABulkCancelStartsNoJobOfASerialKey(t *testing.T) {
+	var ran effects
+	worktest.Run(t, ran.echo(0), func(t *testing.T, r work.Registry) {
+		submitEcho(t, r, "0", false, work.ID("turn-0"), work.Serial("k"), work.After(time.Hour))
+		for n := 1; n < 9; n++ {
+			submitEcho(t, r, fmt.Sprint(n), false, work.ID(fmt.Sprint("turn-", n)), work.Serial("k"))
+		}
+		_, err := r.(registry.Bulks).StartBulk(t.Context(), registry.BulkSpec{Action: registry.BulkCancel, Filter: registry.ProcessListFilter{Kind: "echo"}, OverMs: 60_000})
+		check(t, err)
+		mustResult(t, r, submitEcho(t, r, "later", false, work.Serial("k")).ID, "later")
+	})
+	ran.must(t, "later")
 }
 
 // jittery delays each registration at random, so that concurrent ones arrive out of order.

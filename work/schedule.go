@@ -140,6 +140,9 @@ func (s ScheduleSpec) parse() (*schedule, error) {
 	if err = cmp.Or(rules.ValidateUTF8("name", s.Name), err); err != nil {
 		return nil, fmt.Errorf("schedule %q: %w", s.Name, err)
 	}
+	if rules.Merges(&registration) {
+		return nil, invalid("schedule", "schedule %q: a scheduled job cannot have work.Unique or work.Debounce: set Overlap instead", s.Name)
+	}
 	if s.Missed < MissedNone || s.Missed > MissedAll {
 		return nil, invalid("schedule", "schedule %q: Missed is %d, but must be MissedNone or between 0 and %d", s.Name, s.Missed, MissedAll)
 	}

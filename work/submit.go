@@ -172,7 +172,14 @@ func newRegistration(kind string, input any, opts []Option) (registry.ProcessReg
 		EventTypes: eventTypes,
 	}
 	for _, opt := range append([]Option{Attempts(DefaultAttempts), Backoff(DefaultFirstWait, DefaultLongestWait)}, opts...) {
+		before := keysOf(&registration)
 		opt(&registration)
+		if err := checkKeysKept(before, &registration); err != nil {
+			return registry.ProcessRegistration{}, err
+		}
+	}
+	if key := registration.Debounce; key != nil && key.Key == "" && key.PeriodMs == 0 {
+		return registry.ProcessRegistration{}, invalid("opts", "work.DebounceMaxWait needs work.Debounce, with a key and a period")
 	}
 	if registration.Policy.TotalMs == noTimeLeft {
 		// Keep workers from claiming the job before the cluster times it out.

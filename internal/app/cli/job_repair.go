@@ -107,7 +107,7 @@ for a signal or a timer, the {job} is suspended again. Limits and pauses still a
 		if spec.Reason != "" {
 			return wrongUsage("--reason", "--reason is only recorded for bulk operations: omit it for a single %s", n.name)
 		}
-		return a.showRecord(s.UpdateProcess(ctx, id, registry.ProcessUpdate{NotBefore: new(registry.Moment)}))
+		return a.showRecord(endWait(ctx, s, id))
 	})
 }
 

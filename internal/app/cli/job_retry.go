@@ -37,7 +37,7 @@ with --again, because its parent would never read the copy.`,
 	}
 	cmd.Flags().BoolVar(&another, "again", false, "start another copy, regardless of earlier retries")
 	cmd.RunE = a.calls(func(ctx context.Context, s server, args []string) error {
-		record, err := s.UpdateProcess(ctx, args[0], registry.ProcessUpdate{NotBefore: &registry.Moment{}})
+		record, err := endWait(ctx, s, args[0])
 		if registry.CodeOf(err) != registry.CodeTerminal {
 			return a.showRecord(record, err)
 		}
@@ -71,6 +71,16 @@ with --again, because its parent would never read the copy.`,
 		return a.showRegistered(next.ID, copied, err)
 	})
 	return cmd
+}
+
+// endWait ends the delay or suspension of a process. Only a read shows whether it is still queued behind
+// another one.
+func endWait(ctx context.Context, s server, id string) (registry.ProcessRecord, error) {
+	record, err := s.UpdateProcess(ctx, id, registry.ProcessUpdate{NotBefore: new(registry.Moment)})
+	if err != nil || record.Serial == nil {
+		return record, err
+	}
+	return s.GetProcess(ctx, id)
 }
 
 // nextRetry returns the registration for a copy of a finished process, or an earlier retry that

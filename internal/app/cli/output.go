@@ -175,6 +175,9 @@ func (a *app) nextStep(e *registry.Error) string {
 		}
 		return "to list all " + n.plural + ": " + call(n.name+" list --status any")
 	case registry.CodeAlreadyExists:
+		if e.Fields.Detail != "" { // the message names the process that is in the way
+			return ""
+		}
 		return "to see the existing record: " + call(n.name+" get "+process)
 	case registry.CodeTerminal:
 		return "to see its outcome: " + call(n.name+" get "+process)
