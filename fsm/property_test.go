@@ -56,6 +56,9 @@ type harness struct {
 	stamped []*call
 	// logs are what the members have, by node id.
 	logs map[string]fsm.MemberLog
+	// live has the live leases by fencing token, and prunedLeases marks those whose process is gone.
+	live         map[uint64]liveLease
+	prunedLeases map[uint64]bool
 }
 
 // countingEntropy is a source of random bits that repeats nothing.
@@ -71,7 +74,7 @@ func newHarness(t *rapid.T, seen *reach) *harness {
 		registry: decide.NewRegistry(log, registry.TierDurable, new(countingEntropy)), log: log,
 		follower: fsm.NewMachine(), quiet: fsm.NewMachine(), model: model.New(), reach: seen, stamp: 1_000_000,
 		generators: generators, weighted: weighted(generators), seen: map[uint64]registry.ProcessLease{}, registrations: map[string]registry.ProcessRegistration{},
-		logs: map[string]fsm.MemberLog{}, ids: processIDs,
+		logs: map[string]fsm.MemberLog{}, ids: processIDs, live: map[uint64]liveLease{}, prunedLeases: map[uint64]bool{},
 	}
 	h.saved = append(h.saved, saved{h.follower.Snapshot(), 0})
 	h.takeover(t, 1)
@@ -86,10 +89,9 @@ func newHarness(t *rapid.T, seen *reach) *harness {
 // a log with terms, takeovers, batches, refused entries and snapshots, and
 // holds every answer and the whole visible state against the model.
 func TestMachineAgreesWithTheModel(t *testing.T) {
-	seen := &reach{counts: map[string]int{}}
+	seen := newReach()
 	var logs []fsm.ReleasedLog
-	rapid.Check(t, func(t *rapid.T) {
-		seen.pruned = map[string]bool{}
+	seen.check(t, mustReach, func(t *rapid.T) {
 		known := len(seen.counts)
 		h := newHarness(t, seen)
 		drawCalls := func(t *rapid.T) []*call {
@@ -155,7 +157,6 @@ func TestMachineAgreesWithTheModel(t *testing.T) {
 			logs = append(logs, h.releasedLog())
 		}
 	})
-	seen.checkReached(t, mustReach)
 	fsm.RecordRelease(t, logs)
 }
 
@@ -171,6 +172,14 @@ func (h *harness) tick(t *rapid.T) {
 		return
 	}
 	h.stamp += pick(t, steps, "passed")
+}
+
+// passLeaseTime advances lease time, which one entry moves by two seconds at most.
+func (h *harness) passLeaseTime(t *rapid.T, ms uint64) {
+	for end := h.model.LeaseTimeMs + ms; h.model.LeaseTimeMs < end; {
+		h.stamp = max(h.stamp, h.model.ClockMs+min(2000, end-h.model.LeaseTimeMs))
+		h.run(t, &fsm.Tick{})
+	}
 }
 
 // leaseLeft draws a live lease that one entry can bring to its end, and
