@@ -237,7 +237,7 @@ func All() []Mutant {
 		{
 			Name: "limit_snapshot", Breaks: "snapshots omit limits",
 			Edits: []variant.Edit{{File: "fsm/snapshot.go", Old: `f.write(frameLimit, &row)`, New: `true`}},
-			Run:   Run{"jobs", "snapshot,restart", 15 * time.Second, []check.Sentence{check.LimitsHold}},
+			Run:   Run{"jobs", "restart", 30 * time.Second, []check.Sentence{check.LimitsHold, check.RatesHold}},
 		},
 		{
 			Name: "held_forgotten", Breaks: "throttled work is forgotten when a slot is freed",

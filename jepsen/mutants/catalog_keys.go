@@ -18,8 +18,10 @@ func ofKeys() []Mutant {
 	mutant := func(name, breaks, file, old, new string, broken ...check.Sentence) Mutant {
 		return Mutant{Name: name, Breaks: breaks, Edits: []variant.Edit{{File: file, Old: old, New: new}}, Run: Run{"jobs", "none", 6 * time.Second, broken}}
 	}
+	// The workload takes snapshots of its own. A restored node often diverges while it replays its
+	// log, before a client can see that.
 	restored := func(m Mutant) Mutant {
-		m.Run.Nemeses, m.Run.Each = "snapshot,restart", 15*time.Second
+		m.Run = Run{"jobs", "restart", 30 * time.Second, append(m.Run.Broken, check.ReplicasAgree)}
 		return m
 	}
 	return []Mutant{
