@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"iter"
+	"slices"
 	"time"
 
 	"github.com/holdfast-registry/holdfast/fsm"
@@ -129,6 +130,7 @@ func (r *Registry) planLives(ctx context.Context, machine *fsm.Machine, row *fsm
 	plan.leavesOut = func(child *fsm.Life) bool { return child.Life > row.Revision }
 	plan.careful, plan.childrenOf = true, row.Spec.Filter.CausedBy
 	full := func() bool { return plan.full() || len(plan.lives) >= most || len(step.Refuse) == maxStepProcesses }
+	var busy bool
 	add := func(item fsm.BulkItem) bool {
 		// A parent that was continued first would read its child's old failure.
 		var childFirst bool
@@ -141,12 +143,22 @@ func (r *Registry) planLives(ctx context.Context, machine *fsm.Machine, row *fsm
 		} else if !plan.planned[item.ProcessID] {
 			_, refusal = plan.add(life)
 		}
-		if refusal != nil && refusal.reason != refusedBusy {
+		if refusal != nil && refusal.reason == refusedBusy {
+			busy = true
+			return false
+		}
+		if refusal != nil {
 			step.Refuse = append(step.Refuse, fsm.BulkItem{ProcessID: item.ProcessID, Refusal: refusal.reason, OtherID: cmp.Or(refusal.child, refusal.other)})
 		}
-		return refusal == nil || refusal.reason != refusedBusy
+		return true
 	}
 	eachPending(machine, row, step, add, full)
+	if !busy && len(plan.lives) == 0 && len(step.Refuse) == 0 {
+		// Parents wait for children that are behind them in a serial queue. The order of the queue yields.
+		for children := queuedChildren(machine, row); len(children) > 0 && !full(); children = children[1:] {
+			add(children[0])
+		}
+	}
 	step.Lives = plan.firstStep()
 	machine.Read(func(v fsm.View) {
 		for _, next := range step.Lives {
@@ -156,6 +168,19 @@ func (r *Registry) planLives(ctx context.Context, machine *fsm.Machine, row *fsm
 		}
 	})
 	return changed
+}
+
+// queuedChildren returns the pending processes with a serial key and a pending parent, by rank.
+func queuedChildren(machine *fsm.Machine, row *fsm.Bulk) (children []fsm.BulkItem) {
+	for item := range pendingOf(machine, row) {
+		machine.Read(func(v fsm.View) {
+			if life := v.Life(item.ProcessID); item.SerialKey != "" && life != nil && life.Provenance.CausedBy != nil && v.IsPending(row.ID, life.Provenance.CausedBy.ProcessID) {
+				children = append(children, item)
+			}
+		})
+	}
+	slices.SortFunc(children, func(a, b fsm.BulkItem) int { return cmp.Compare(a.Rank, b.Rank) })
+	return children
 }
 
 // planRunning fills a step with releases or requests to cancel, and returns their number. It skips

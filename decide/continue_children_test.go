@@ -35,7 +35,12 @@ func (f family) must(_ any, err error) {
 }
 
 func (f family) add(id, kind, parent string, link *registry.ParentLink) {
+	f.addSerial(id, kind, parent, link, nil)
+}
+
+func (f family) addSerial(id, kind, parent string, link *registry.ParentLink, serial *registry.SerialKey) {
 	r := job(id, `{}`, registry.EventSemanticsSpec{})
+	r.Serial = serial
 	r.EventTypes[0].Name, r.Disposition, r.Identity.Kind, r.Parent = rules.EventStep, registry.Rerunnable, kind, link
 	if parent != "" {
 		r.Provenance.CausedBy = &registry.CausalRef{Kind: registry.CausalProcess, ProcessID: parent}
@@ -114,6 +119,22 @@ func TestBeforeFormat3ABulkSkipsAChildThatItsParentMayBeReading(t *testing.T) {
 		f.add("card", "card", "order", nil)
 		f.fail("card")
 		f.bulk("card", want)
+	}
+}
+
+func TestABulkContinuesAChildThatIsQueuedBehindItsParent(t *testing.T) {
+	f, key := newFamily(t, fsm.RaiseFormat{Format: 3}), &registry.SerialKey{Key: "k"}
+	f.addSerial("a", "turn", "", nil, key)
+	f.addSerial("b", "turn", "", nil, key)
+	f.addSerial("child", "turn", "a", &registry.ParentLink{Detached: true}, key)
+	for _, id := range []string{"a", "b", "child"} {
+		f.fail(id)
+	}
+	f.bulk("turn", "3 []")
+	for id, ahead := range map[string]string{"a": "child", "b": "a"} {
+		if record, err := f.GetProcess(t.Context(), id); err != nil || record.SerialWait == nil || record.SerialWait.Ahead != ahead {
+			t.Errorf("%s waits for %+v, want %s: %v", id, record.SerialWait, ahead, err)
+		}
 	}
 }
 

@@ -169,8 +169,12 @@ func (l bulkLog) Propose(_ context.Context, decide decide.Decision) (fsm.Result,
 	return result, nil
 }
 
-// checkOrder checks that the processes of a serial key rejoin its queue in their original order.
+// checkOrder checks that the processes of a serial key rejoin its queue in their original order, which
+// only a child may leave.
 func (l bulkLog) checkOrder(p *model.Process) {
+	if p.Registration.Provenance.CausedBy != nil {
+		return
+	}
 	last := l.lastContinued[p.SerialKey()]
 	if p.SerialKey() != "" && last != nil && last.FirstLife > p.FirstLife {
 		l.t.Fatalf("a bulk operation continued %s before %s, which was registered first", last.Registration.ID, p.Registration.ID)
