@@ -182,7 +182,7 @@ func (m *keyModel) checkHolders() {
 // firstClaimMs returns the time of a job's first lease grant on the cluster's clock, or 0 if the
 // record may no longer list it.
 func firstClaimMs(r *registry.ProcessRecord) uint64 {
-	if leases := r.Runs.PastLeases; len(leases) > 0 && uint64(len(leases)) == r.Runs.Attempts {
+	if leases := r.Runs.PastLeases; len(leases) > 0 && len(leases) < registry.MaxPastLeases {
 		return leases[0].ClaimedAtMs
 	}
 	return 0

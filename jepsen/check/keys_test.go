@@ -87,7 +87,11 @@ func TestWhatWentWrongWithAKeyIsFound(t *testing.T) {
 		{"nothing is wrong", untilStarted, nothing, ""},
 		{"a job was created during a run", untilStarted, createdAt(30), ""},
 		{"a job was created before the first claim", untilStarted, createdAt(29), UniqueIsAlone},
-		{"the record lacks the first claim", untilStarted, func(h *history.History) { createdAt(29)(h); h.Jobs[0].Record.Runs.Attempts++ }, ""},
+		{"the record lacks the first claim", untilStarted, func(h *history.History) {
+			createdAt(29)(h)
+			runs := &h.Jobs[0].Record.Runs
+			runs.PastLeases, runs.Attempts = slices.Repeat(runs.PastLeases[:1], registry.MaxPastLeases), registry.MaxPastLeases
+		}, ""},
 		{"a duplicate named a running job", untilStarted, mergedLate, NoSubmissionIsLost},
 		{"two jobs trusted their leases at once", untilStarted, overlap, SerialRunsInOrder},
 
