@@ -6,8 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"os"
-	"os/exec"
 	"path/filepath"
 	"runtime/debug"
 	"strconv"
@@ -32,10 +30,8 @@ type etcd struct {
 
 // member is one node of etcd.
 type member struct {
-	command         []string
+	daemon
 	client, metrics string
-	log             string
-	running         *exec.Cmd
 }
 
 func startEtcd(ctx context.Context, work string, d disks, nodes int) (system, error) {
@@ -66,7 +62,8 @@ func startEtcd(ctx context.Context, work string, d disks, nodes int) (system, er
 		if err != nil {
 			return e, err
 		}
-		m := &member{client: url(i, 0), metrics: url(i, 2), log: filepath.Join(work, fmt.Sprintf("e%d.log", i))}
+		m := &member{client: url(i, 0), metrics: url(i, 2)}
+		m.log = filepath.Join(work, fmt.Sprintf("e%d.log", i))
 		m.command = []string{
 			binary, "--name", fmt.Sprintf("e%d", i), "--data-dir", dir, "--log-level", "error",
 			"--listen-client-urls", url(i, 0), "--advertise-client-urls", url(i, 0),
@@ -85,25 +82,6 @@ func startEtcd(ctx context.Context, work string, d disks, nodes int) (system, er
 		return e, err
 	}
 	return e, e.awaitWrite(ctx)
-}
-
-func (m *member) start() error {
-	log, err := os.OpenFile(m.log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
-	if err != nil {
-		return err
-	}
-	defer log.Close() // the child process has its own descriptor
-	m.running = exec.Command(m.command[0], m.command[1:]...)
-	m.running.Stdout, m.running.Stderr = log, log
-	return localcluster.Spawn(m.running)
-}
-
-func (m *member) kill() {
-	if m.running != nil && m.running.Process != nil {
-		_ = m.running.Process.Kill() // it may have exited already
-		_ = m.running.Wait()         // it was killed
-	}
-	m.running = nil
 }
 
 func (e *etcd) awaitWrite(ctx context.Context) error {
