@@ -35,11 +35,14 @@ func TestAShortComparison(t *testing.T) {
 
 func TestAShortComparisonOfJobs(t *testing.T) {
 	var out strings.Builder
-	o := jobOptions{disks: []string{os.TempDir()}, only: []string{"holdfast", "river", "river-tuned", "asynq"}, handlers: []int{50}, jobs: 100, rounds: 1, size: 100, time: 100 * time.Millisecond}
+	o := jobOptions{
+		comparisonOptions: comparisonOptions{disks: []string{os.TempDir()}, only: []string{"holdfast", "river", "river-tuned", "asynq"}, rounds: 1},
+		handlers:          []int{50}, jobs: 100, size: 100, drain: time.Second, handlerTime: 10 * time.Millisecond, time: 100 * time.Millisecond,
+	}
 	if err := compareJobs(t.Context(), &o, &out); err != nil {
 		t.Fatal(err)
 	}
-	for _, want := range []string{"Holdfast at size 100", "jobs/s, 50 handlers", "90 % load, p99", "through n3"} {
+	for _, want := range []string{"Holdfast / Holdfast at size 100", "| 50 handlers |", "take 10ms", bulkRow, "90 % load, p99", "through n3"} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("the table lacks %q:\n%s", want, out.String())
 		}

@@ -3,9 +3,11 @@ package main
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net"
 	"os/exec"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/hibiken/asynq"
@@ -16,6 +18,7 @@ import (
 // asynqJobs has one Redis, which syncs each write before it responds.
 type asynqJobs struct {
 	server    *exec.Cmd
+	version   string
 	redis     asynq.RedisClientOpt
 	client    *asynq.Client
 	inspector *asynq.Inspector
@@ -26,18 +29,24 @@ const asynqQueue = "default"
 func startAsynq(ctx context.Context, _ string, d disks) (jobSystem, error) {
 	program, err := exec.LookPath("redis-server")
 	if err != nil {
-		return nil, errAbsent
+		return nil, fmt.Errorf("%w: install Redis, for example with `apt install redis-server`", errAbsent)
 	}
+	banner, err := exec.CommandContext(ctx, program, "--version").Output()
+	if err != nil {
+		return nil, err
+	}
+	version, _, _ := strings.Cut(strings.TrimPrefix(string(banner), "Redis server v="), " sha=")
 	port, noPort := localcluster.FreePorts()
 	dir, noDir := d.dataDir(0, "redis")
 	if err := errors.Join(noPort, noDir); err != nil {
 		return nil, err
 	}
 	a := &asynqJobs{
-		server: exec.Command(program, "--bind", "127.0.0.1", "--port", strconv.Itoa(port), "--dir", dir, "--appendonly", "yes", "--appendfsync", "always", "--save", ""),
-		redis:  asynq.RedisClientOpt{Addr: net.JoinHostPort("127.0.0.1", strconv.Itoa(port))},
+		version: version,
+		server:  exec.Command(program, "--bind", "127.0.0.1", "--port", strconv.Itoa(port), "--dir", dir, "--appendonly", "yes", "--appendfsync", "always", "--save", ""),
+		redis:   asynq.RedisClientOpt{Addr: net.JoinHostPort("127.0.0.1", strconv.Itoa(port))},
 	}
-	if err := a.server.Start(); err != nil {
+	if err := localcluster.Spawn(a.server); err != nil {
 		return nil, err
 	}
 	a.client, a.inspector = asynq.NewClient(a.redis), asynq.NewInspector(a.redis)
@@ -46,7 +55,11 @@ func startAsynq(ctx context.Context, _ string, d disks) (jobSystem, error) {
 	return a, poll(ctx, func() (bool, error) { return a.client.Ping() == nil, nil })
 }
 
-func (a *asynqJobs) Label() string { return "Asynq, Redis, one node" }
+func (a *asynqJobs) Label() string { return "Asynq" }
+
+func (a *asynqJobs) Settings() string {
+	return fmt.Sprintf("%s, completed tasks are retained; Redis %s, one node, `appendfsync always`", moduleVersion("github.com/hibiken/asynq"), a.version)
+}
 
 // Submit sets a retention period, without which Asynq would not store completed tasks.
 func (a *asynqJobs) Submit(ctx context.Context, number int) (func() error, error) {

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os/exec"
+	"strings"
 
 	"github.com/holdfast-registry/holdfast/client"
 	"github.com/holdfast-registry/holdfast/registry"
@@ -11,7 +13,10 @@ import (
 	"github.com/holdfast-registry/holdfast/work"
 )
 
-const jobKind = "job"
+const (
+	jobKind       = "job"
+	holdfastLabel = "Holdfast"
+)
 
 type holdfastJobs struct {
 	nodes *holdfast
@@ -25,27 +30,58 @@ func startHoldfastJobs(ctx context.Context, work string, d disks) (jobSystem, er
 	if s == nil {
 		return nil, err
 	}
-	h := &holdfastJobs{nodes: s.(*holdfast), label: s.Label()}
+	h := &holdfastJobs{nodes: s.(*holdfast), label: holdfastLabel}
 	if err == nil {
 		h.client, err = client.Dial(h.nodes.cluster.Addrs())
 	}
 	return h, err
 }
 
+func startFilledHoldfast(size int) startFunc[jobSystem] {
+	return func(ctx context.Context, work string, d disks) (jobSystem, error) {
+		s, err := startHoldfastJobs(ctx, work, d)
+		if err == nil {
+			err = s.(*holdfastJobs).fill(ctx, size)
+		}
+		return s, err
+	}
+}
+
 func (h *holdfastJobs) Label() string { return h.label }
+
+func (h *holdfastJobs) Settings() string {
+	commit, err := exec.Command("git", "describe", "--always", "--dirty").Output()
+	if err != nil {
+		commit = []byte("(unknown version)")
+	}
+	return fmt.Sprintf("%s, %d nodes, default options", strings.TrimSpace(string(commit)), h.nodes.cluster.Len())
+}
 
 func (h *holdfastJobs) Submit(ctx context.Context, number int) (func() error, error) {
 	job, err := work.Submit(ctx, h.client, jobKind, number)
 	return func() error { _, err := work.Await[int](ctx, h.client, job.ID); return err }, err
 }
 
+func (h *holdfastJobs) SubmitAll(ctx context.Context, first, count int) error {
+	submissions := make([]work.Submission, count)
+	for i := range submissions {
+		submissions[i] = work.Submission{Kind: jobKind, Input: first + i}
+	}
+	_, err := work.SubmitAll(ctx, h.client, submissions)
+	return err
+}
+
 func (h *holdfastJobs) Work(ctx context.Context, handlers int, ran func(int)) (func() error, error) {
 	w := work.NewWorker(h.client, work.WithConcurrency(handlers))
 	work.Handle(w, jobKind, func(_ context.Context, _ *work.Run, number int) (int, error) { ran(number); return number, nil })
-	ctx, stop := context.WithCancel(ctx)
+	return startWorker(ctx, w), nil
+}
+
+func startWorker(ctx context.Context, w *work.Worker) (stop func() error) {
+	ctx, cancel := context.WithCancel(ctx)
 	ended := make(chan error, 1)
 	go func() { ended <- w.Run(ctx) }()
-	return func() error { stop(); return <-ended }, nil
+	return func() error { cancel(); return <-ended }
 }
 
 func (h *holdfastJobs) Open(ctx context.Context) (int, error) {

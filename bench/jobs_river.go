@@ -52,7 +52,15 @@ func startRiverWith(ctx context.Context, work string, d disks, fetchCooldown tim
 }
 
 func (r *riverJobs) Label() string {
-	return fmt.Sprintf("River (cooldown %v), %s", r.fetchCooldown, r.postgres.Label())
+	if r.fetchCooldown == river.FetchCooldownDefault {
+		return "River"
+	}
+	return "River, tuned"
+}
+
+func (r *riverJobs) Settings() string {
+	return fmt.Sprintf("%s, `FetchCooldown` %v, bulk submission with `InsertMany`; %s",
+		moduleVersion("github.com/riverqueue/river"), r.fetchCooldown, r.postgres.Settings())
 }
 
 func (r *riverJobs) Submit(ctx context.Context, number int) (func() error, error) {
@@ -65,6 +73,15 @@ func (r *riverJobs) Submit(ctx context.Context, number int) (func() error, error
 	}, err
 }
 
+func (r *riverJobs) SubmitAll(ctx context.Context, first, count int) error {
+	jobs := make([]river.InsertManyParams, count)
+	for i := range jobs {
+		jobs[i].Args = riverJob{first + i}
+	}
+	_, err := r.client.InsertMany(ctx, jobs)
+	return err
+}
+
 func (r *riverJobs) Work(ctx context.Context, handlers int, ran func(int)) (func() error, error) {
 	workers := river.NewWorkers()
 	river.AddWorker(workers, river.WorkFunc(func(_ context.Context, job *river.Job[riverJob]) error { ran(job.Args.Number); return nil }))
@@ -72,6 +89,7 @@ func (r *riverJobs) Work(ctx context.Context, handlers int, ran func(int)) (func
 		Queues:        map[string]river.QueueConfig{river.QueueDefault: {MaxWorkers: handlers}},
 		Workers:       workers,
 		FetchCooldown: r.fetchCooldown,
+		Logger:        warnings,
 	})
 	if err != nil {
 		return nil, err

@@ -1,11 +1,13 @@
-// Command bench compares Holdfast with etcd and PostgreSQL on one machine. The systems run side by
-// side and take the load in turn, so that background noise affects all of them.
+// Command bench compares Holdfast with etcd, PostgreSQL, River, Asynq, DBOS and Restate on one
+// machine. The systems run side by side and take the load in turn, so that background noise affects
+// all of them.
 package main
 
 import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"os"
 	"os/signal"
 	"path/filepath"
@@ -146,7 +148,7 @@ func compare(ctx context.Context, o *options) (err error) {
 		}
 		started, err := s.start(ctx, dir, d, o.nodes)
 		if errors.Is(err, errAbsent) {
-			progress("skipping %s: it is not installed", s.name)
+			progress("skipping %s: %v", s.name, err)
 			continue
 		}
 		if started != nil {
@@ -167,5 +169,8 @@ func compare(ctx context.Context, o *options) (err error) {
 	fmt.Printf("\nCharts: %s\n", o.page)
 	return nil
 }
+
+// warnings is the logger of the peers' libraries, which must not write into the results.
+var warnings = slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))
 
 func progress(format string, arguments ...any) { fmt.Fprintf(os.Stderr, format+"\n", arguments...) }

@@ -22,12 +22,12 @@ type postgres struct {
 	registry.Registry // the methods that no workload calls are nil
 	bin, dir, log     string
 	port              int
-	version           string
+	version, settings string
 	pool              *pgxpool.Pool
 }
 
-// errAbsent means that a system is not installed, which is not a failure.
-var errAbsent = errors.New("not installed")
+// errAbsent means that a system cannot run here, which is not a failure.
+var errAbsent = errors.New("its server is not available")
 
 const schema = `
 create table process (id text primary key, kind text, input jsonb, status text, result jsonb, owner text, token bigint);
@@ -71,7 +71,8 @@ func startPostgres(ctx context.Context, work string, d disks, _ int) (system, er
 	if _, err = p.pool.Exec(ctx, schema, pgx.QueryExecModeSimpleProtocol); err != nil {
 		return p, err
 	}
-	return p, p.pool.QueryRow(ctx, "show server_version").Scan(&p.version)
+	return p, p.pool.QueryRow(ctx, `select current_setting('server_version'), string_agg(name || '=' || current_setting(name), ' ')
+		from unnest(array['fsync', 'synchronous_commit', 'wal_sync_method', 'shared_buffers']) as name`).Scan(&p.version, &p.settings)
 }
 
 // postgresBinDir finds the directory with the newest server's binaries.
@@ -82,7 +83,7 @@ func postgresBinDir() (string, error) {
 	// Debian and its derivatives install each version in a directory that is not in PATH.
 	found, err := filepath.Glob("/usr/lib/postgresql/*/bin/initdb")
 	if err != nil || len(found) == 0 {
-		return "", errAbsent
+		return "", fmt.Errorf("%w: install PostgreSQL, for example with `apt install postgresql`", errAbsent)
 	}
 	return filepath.Dir(found[len(found)-1]), nil
 }
@@ -115,6 +116,10 @@ func (p *postgres) run(ctx context.Context, program string, arguments ...string)
 }
 
 func (p *postgres) Label() string { return "PostgreSQL " + strings.Fields(p.version)[0] + ", one node" }
+
+func (p *postgres) Settings() string {
+	return fmt.Sprintf("%s, `%s`, a pool of %d connections", p.Label(), p.settings, p.pool.Config().MaxConns)
+}
 
 // Memory sums the proportional set size (PSS) of the server's processes, because they share most of
 // their memory.

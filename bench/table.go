@@ -1,0 +1,75 @@
+package main
+
+import (
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+)
+
+// table holds the figures that answer one question.
+type table struct {
+	title   string
+	rows    []string
+	figures map[cell][]float64 // one for each round
+}
+
+type cell struct{ row, system string }
+
+func newTable(format string, args ...any) *table {
+	return &table{title: fmt.Sprintf(format, args...), figures: make(map[cell][]float64)}
+}
+
+func (t *table) add(row, system string, value float64) {
+	if !slices.Contains(t.rows, row) {
+		t.rows = append(t.rows, row)
+	}
+	t.figures[cell{row, system}] = append(t.figures[cell{row, system}], value)
+}
+
+func (t *table) latest(row, system string) float64 {
+	all := t.figures[cell{row, system}]
+	return all[len(all)-1]
+}
+
+// ratios divides the figures of Holdfast by those of a peer in the same round. Noise that lasts
+// longer than a measurement cancels out, which it does not in a ratio of two medians.
+func (t *table) ratios(row, peer string) (ratios []float64) {
+	ours, theirs := t.figures[cell{row, holdfastLabel}], t.figures[cell{row, peer}]
+	for round := range min(len(ours), len(theirs)) {
+		ratios = append(ratios, ours[round]/theirs[round])
+	}
+	return ratios
+}
+
+// print writes the table as Markdown, without the columns that have no figures.
+func (t *table) print(out io.Writer, systems []string) {
+	if len(t.rows) == 0 {
+		return
+	}
+	head, rule, lines := "| |", "|---|", make([]string, len(t.rows))
+	column := func(name string, values func(row string) []float64) {
+		if !slices.ContainsFunc(t.rows, func(row string) bool { return len(values(row)) > 0 }) {
+			return
+		}
+		head, rule = head+" "+name+" |", rule+"---:|"
+		for i, row := range t.rows {
+			if all := values(row); len(all) > 0 {
+				lines[i] += " " + spreadOf(all).String()
+			}
+			lines[i] += " |"
+		}
+	}
+	for _, system := range systems {
+		column(system, func(row string) []float64 { return t.figures[cell{row, system}] })
+	}
+	for _, system := range systems {
+		if system != holdfastLabel {
+			column(holdfastLabel+" / "+system, func(row string) []float64 { return t.ratios(row, system) })
+		}
+	}
+	for i, row := range t.rows {
+		lines[i] = "| " + row + " |" + lines[i]
+	}
+	fmt.Fprintf(out, "\n### %s\n\n%s\n%s\n%s\n", t.title, head, rule, strings.Join(lines, "\n"))
+}
