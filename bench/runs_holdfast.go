@@ -1,0 +1,54 @@
+package main
+
+import (
+	"context"
+
+	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/work"
+)
+
+type holdfastRuns struct {
+	*holdfastJobs
+	function
+}
+
+func startHoldfastRuns(ctx context.Context, work string, d disks) (runSystem, error) {
+	s, err := startHoldfastJobs(ctx, work, d)
+	if s == nil {
+		return nil, err
+	}
+	return &holdfastRuns{holdfastJobs: s.(*holdfastJobs)}, err
+}
+
+func (h *holdfastRuns) Settings() string {
+	return h.holdfastJobs.Settings() + ", one worker with a handler for each caller, and at least the default number"
+}
+
+func (h *holdfastRuns) Serve(ctx context.Context, callers int) func() error {
+	w := work.NewWorker(h.client, work.WithConcurrency(max(callers, work.DefaultConcurrency)))
+	work.Handle(w, jobKind, func(ctx context.Context, run *work.Run, in runInput) (int, error) {
+		return h.run(in, func(name string, step func() int) (int, error) {
+			return work.Do(ctx, run, name, func(context.Context) (int, error) { return step(), nil })
+		})
+	})
+	return startWorker(ctx, w)
+}
+
+func (h *holdfastRuns) Run(ctx context.Context, in runInput) (int, error) {
+	job, err := work.Submit(ctx, h.client, jobKind, in)
+	if err != nil {
+		return 0, err
+	}
+	return work.Await[int](ctx, h.client, job.ID)
+}
+
+// Completed lists the runs instead of pruning them, because the other systems retain theirs too.
+func (h *holdfastRuns) Completed(ctx context.Context) (count int, err error) {
+	for _, err := range work.List(ctx, h.client, registry.ProcessListFilter{IDPrefix: jobKind, Status: registry.StatusCompleted}) {
+		if err != nil {
+			return 0, err
+		}
+		count++
+	}
+	return count, nil
+}
