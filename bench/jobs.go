@@ -108,6 +108,11 @@ func compareJobs(ctx context.Context, o *jobOptions, out io.Writer) (err error) 
 			return err
 		}
 	}
+	// The first concurrent submissions open the connections, so they are not reported either.
+	if err := c.inTurn(ctx, 0, "submission", c.measureSubmission); err != nil {
+		return err
+	}
+	clear(c.submits.figures)
 	for round := 1; round <= o.rounds; round++ {
 		if err := c.round(ctx, round); err != nil {
 			return err
