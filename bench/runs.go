@@ -23,7 +23,7 @@ type runSystem interface {
 	Run(ctx context.Context, in runInput) (int, error)
 	// Completed counts all runs that are stored as completed.
 	Completed(ctx context.Context) (int, error)
-	// ledger is implemented by embedding a function.
+	// ledger returns the function, which each system embeds.
 	ledger() *function
 }
 
@@ -58,7 +58,8 @@ The comparison therefore runs in a network namespace that has only a loopback in
 	flags := cmd.Flags()
 	flags.IntSliceVar(&o.callers, "callers", []int{64, 512}, "`numbers` of concurrent callers")
 	flags.DurationVar(&o.time, "time", 3*time.Second, "how long the callers of each row start new runs")
-	flags.IntVar(&o.restatePartitions, "restate-partitions", 3, "`number` of Restate's partitions")
+	// Restate's default of 24 needs twice the processor time per run on a machine with two cores.
+	flags.IntVar(&o.restatePartitions, "restate-partitions", 1, "`number` of Restate's partitions; try more if there are many cores")
 	flags.BoolVar(&o.allowUpdateCheck, "allow-update-check", false, "run Restate without a network namespace, where it contacts GitHub")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		_, absent := restateBinary()
