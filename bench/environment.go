@@ -4,6 +4,7 @@ import (
 	"errors"
 	"net"
 	"os"
+	"os/exec"
 	"slices"
 	"time"
 
@@ -31,7 +32,11 @@ func within(cmd *cobra.Command, e environment, run func() error) error {
 		return run()
 	}
 	if os.Getenv(childVariable) == "" {
-		return e.runChild(cmd.Context())
+		err := e.runChild(cmd.Context())
+		// A child that exits with status 1 has printed its error.
+		exit, ok := err.(*exec.ExitError)
+		cmd.SilenceErrors = ok && exit.ExitCode() == 1
+		return err
 	}
 	if e.isolated {
 		if err := enableLoopback(); err != nil {

@@ -66,6 +66,7 @@ admin.bind-address = "127.0.0.1:%[7]d"
 admin.disable-web-ui = true
 ingress.bind-address = "127.0.0.1:%[8]d"
 metadata-client.addresses = [%[9]s]
+worker.invoker.tmp-dir = %[10]q
 bifrost.default-provider = "replicated"
 log-server.rocksdb-disable-wal-fsync = false
 networking.disable-compression = true
@@ -103,7 +104,7 @@ func (c *restateCluster) start(ctx context.Context, binary, work string, d disks
 		}
 		file := filepath.Join(work, name+".toml")
 		config := fmt.Appendf(nil, restateConfig, i+1, dir, i == 0, restateReplication, c.partitions,
-			node.port+nodePort, node.port+adminPort, node.port+ingressPort, strings.Join(addresses, ", "))
+			node.port+nodePort, node.port+adminPort, node.port+ingressPort, strings.Join(addresses, ", "), filepath.Join(dir, "tmp"))
 		if err := os.WriteFile(file, config, 0o600); err != nil {
 			return err
 		}

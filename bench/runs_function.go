@@ -56,7 +56,7 @@ func (f *function) check(ctx context.Context, s runSystem, runs, steps int) erro
 		return completed >= f.checked, err
 	})
 	if err != nil {
-		return fmt.Errorf("count the %d completed runs: %w", f.checked, err)
+		return fmt.Errorf("check that %d runs are stored: %w", f.checked, err)
 	}
 	if completed != f.checked {
 		return fmt.Errorf("%d runs were started, and %d are stored as completed", f.checked, completed)
