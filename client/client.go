@@ -8,6 +8,7 @@ import (
 	"os"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -37,7 +38,10 @@ type Client struct {
 	// sessions is nil with WithoutSessions.
 	sessions *sessionPool
 	watches  *watchStream
-	ends     endQueue
+	ends     sharedQueue[registry.ProcessEnd, struct{}]
+	appends  sharedQueue[registry.EventAppend, registry.AppendedEvent]
+	// appending counts the calls of [Lease.Append] in flight.
+	appending atomic.Int64
 	// ctx is canceled by Close.
 	ctx   context.Context
 	close context.CancelFunc
@@ -188,6 +192,7 @@ func Dial(addrs []string, opts ...Option) (*Client, error) {
 	o.logEnvironment()
 	targets.cluster = o.cluster
 	c := &Client{options: o, targets: targets}
+	c.ends.send, c.appends.send = c.sendEnds, c.sendAppends
 	if !o.noSessions {
 		c.sessions = &sessionPool{open: c.OpenSession}
 	}

@@ -36,7 +36,7 @@ func TestAnEndIsNotSentAgainAfterItsCallerHasLeft(t *testing.T) {
 			return sessions.call(ctx, request)
 		})
 		c := mustDialSessions(t, []string{node.addr})
-		_, err := c.sendGroup([]*queuedEnd{{ProcessEnd: smallEnd, caller: t.Context()}, {ProcessEnd: smallEnd, caller: leaving}})
+		err := c.sendEnds([]*sharedEnd{{item: smallEnd, caller: t.Context()}, {item: smallEnd, caller: leaving}})
 		calls := []string{"OpenSession", "FinishProcesses", "SettleWrite"}
 		if done {
 			calls = append(calls, "FinishProcesses")
@@ -52,13 +52,10 @@ func TestAnEndIsNotSentAgainAfterItsCallerHasLeft(t *testing.T) {
 
 func TestAnEndGoesAloneIfSharingWouldHarmIt(t *testing.T) {
 	addrs := []string{closedPort(t)}
-	stuck := mustDialSessions(t, addrs)
-	stuck.ends.senders = maxSenders
 	for name, err := range map[string]error{
-		"behind calls that hang": stuck.finish(t.Context(), smallEnd),
-		"with a header":          mustDialSessions(t, addrs).finish(metadata.AppendToOutgoingContext(t.Context(), "tenant", "a"), smallEnd),
-		"with dial options":      mustDialSessions(t, addrs, WithDialOptions(grpc.WithUserAgent("a"))).finish(t.Context(), smallEnd),
-		"without sessions":       mustDial(t, addrs).finish(t.Context(), smallEnd),
+		"with a header":     mustDialSessions(t, addrs).finish(metadata.AppendToOutgoingContext(t.Context(), "tenant", "a"), smallEnd),
+		"with dial options": mustDialSessions(t, addrs, WithDialOptions(grpc.WithUserAgent("a"))).finish(t.Context(), smallEnd),
+		"without sessions":  mustDial(t, addrs).finish(t.Context(), smallEnd),
 	} {
 		if err != errSendAlone {
 			t.Errorf("%s: %v", name, err)

@@ -523,6 +523,15 @@ func (c *Client) FinishProcesses(ctx context.Context, ends []registry.ProcessEnd
 	return ask(ctx, c, "FinishProcesses", wire.FinishProcessesRequest(ends), new(pb.FinishProcessesResponse), wire.FinishProcessesResult)
 }
 
+// AppendEvents applies [registry.Events.AppendEvent] to each item under its fence, and returns one result
+// for each. Unlike a batch it is not atomic. Every item has a replay key, so the call is safe to
+// repeat, and uses no client session.
+//
+// Errors: InvalidArgument, TooLarge, Unsupported.
+func (c *Client) AppendEvents(ctx context.Context, appends []registry.EventAppend) ([]registry.AppendedEvent, error) {
+	return ask(ctx, c, "AppendEvents", wire.AppendEventsRequest(appends), new(pb.AppendEventsResponse), wire.AppendEventsResult)
+}
+
 // SearchProcesses returns a sorted page of the matching processes, and their total count. Every
 // call scans all processes, so use [registry.Processes.ListProcesses] to iterate over them.
 //

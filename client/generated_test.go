@@ -267,6 +267,10 @@ var plainMethods = []methodCase{
 		return c.FinishProcesses(ctx, wiretest.Full[[]registry.ProcessEnd](1))
 	},
 		wire.FinishProcessesRequest(wiretest.Full[[]registry.ProcessEnd](1)), wire.FinishProcessesResponse(wiretest.Full[[]registry.RefusedEnd](9)), wiretest.Full[[]registry.RefusedEnd](9)},
+	{"AppendEvents", func(ctx context.Context, c *Client) (any, error) {
+		return c.AppendEvents(ctx, wiretest.Full[[]registry.EventAppend](1))
+	},
+		wire.AppendEventsRequest(wiretest.Full[[]registry.EventAppend](1)), wire.AppendEventsResponse(wiretest.Full[[]registry.AppendedEvent](9)), wiretest.Full[[]registry.AppendedEvent](9)},
 	{"SearchProcesses", func(ctx context.Context, c *Client) (any, error) {
 		return c.SearchProcesses(ctx, wiretest.Full[registry.ProcessQuery](1), wiretest.Full[registry.PageRequest](2))
 	},

@@ -1,7 +1,7 @@
 package cluster
 
 import (
-	"context"
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -57,6 +57,8 @@ type proposal struct {
 	command []byte
 	// alone gives the command a log entry of its own.
 	alone bool
+	// claims is set for a ClaimNext, and invites for a registration that one is about to follow.
+	claims, invites bool
 	// done receives exactly one outcome.
 	done chan outcome
 
@@ -242,27 +244,58 @@ func (n *Node) newUpkeep() *proposal {
 	return &proposal{command: encoded, done: make(chan outcome, 1)}
 }
 
+// invitationWait is how long a registration waits for the claim that it has invited. That claim is
+// already running on this node, and usually arrives within microseconds.
+const invitationWait = 500 * time.Microsecond
+
 // gather fills a batch with queued proposals, up to the limits of an entry. A command that exceeds
 // the size limit gets an entry of its own.
 func (p *proposer) gather(next *proposal) {
-	p.batch, p.commands = p.batch[:0], p.commands[:0]
-	for {
-		if next.take() {
-			if len(p.batch) > 0 && (next.alone || len(p.commands)+len(next.command) > fsm.MaxEntryBytes) {
-				p.held = next
-				return
-			}
-			p.batch = append(p.batch, next)
-			p.commands = append(p.commands, next.command...)
-			if next.alone || len(p.batch) >= fsm.MaxEntryCommands {
-				return
-			}
+	p.batch = p.batch[:0]
+	for bytes, expectsClaim := 0, false; next != nil; next = p.nextQueued(expectsClaim) {
+		if !next.take() {
+			continue
 		}
-		select {
-		case next = <-p.leadership.queue:
-		default:
-			return
+		if bytes += len(next.command); len(p.batch) > 0 && (next.alone || bytes > fsm.MaxEntryBytes) {
+			p.held = next
+			break
 		}
+		if p.batch = append(p.batch, next); next.alone || len(p.batch) >= fsm.MaxEntryCommands {
+			break
+		}
+		expectsClaim = next.invites || expectsClaim && !next.claims
+	}
+	// The commands are concurrent, so any order is correct. Claims go last, to get the processes that
+	// the others make ready.
+	slices.SortStableFunc(p.batch, func(a, b *proposal) int { return cmp.Compare(a.rank(), b.rank()) })
+	p.commands = p.commands[:0]
+	for _, next := range p.batch {
+		p.commands = append(p.commands, next.command...)
+	}
+}
+
+func (p *proposal) rank() int {
+	if p.claims {
+		return 1
+	}
+	return 0
+}
+
+// nextQueued returns the next proposal, or nil if there is none.
+func (p *proposer) nextQueued(expectsClaim bool) *proposal {
+	select {
+	case next := <-p.leadership.queue:
+		return next
+	default:
+	}
+	if !expectsClaim {
+		return nil
+	}
+	select {
+	case next := <-p.leadership.queue:
+		return next
+	case <-time.After(invitationWait):
+		return nil
 	}
 }
 
@@ -340,66 +373,4 @@ func (n *Node) entryResult(future raft.ApplyFuture) (*fsm.EntryResult, *registry
 	default:
 		return nil, registry.Errorf(registry.CodeOutcomeUnknown, registry.Fields{}, "the write was committed, but this node failed to apply it: %v", response)
 	}
-}
-
-// Propose implements [decide.Log].
-func (n *Node) Propose(ctx context.Context, decide decide.Decision) (fsm.Result, error) {
-	out, err := n.proposeEntry(ctx, decide)
-	n.answer(ctx, out.position())
-	if err != nil {
-		return fsm.Result{}, err
-	}
-	return out.result, nil
-}
-
-func (n *Node) proposeEntry(ctx context.Context, decide decide.Decision) (outcome, error) {
-	ctx, end := n.traceProposal(ctx)
-	defer end()
-	// Take the queue before deciding. Its proposals are written only in this term, so a decision is
-	// never applied in a later one.
-	r := n.serving(ctx)
-	if r == nil {
-		return outcome{}, n.notLeader()
-	}
-	c, err := decide(n.replica.machine)
-	if err != nil {
-		return outcome{}, err
-	}
-	n.restrictClaim(&c)
-	kind := c.Body.Kind()
-	p := &proposal{alone: kind == fsm.KindMendClock || kind == fsm.KindAcceptLoss, done: make(chan outcome, 1)}
-	if p.command, err = n.encode(ctx, r, c); err != nil {
-		return outcome{}, err
-	}
-	if size, limit := uint64(len(p.command)), uint64(maxCommandBytes); size > limit {
-		return outcome{}, registry.Errorf(registry.CodeTooLarge, registry.Fields{Field: "request", Limit: &limit, Value: &size},
-			"the request encodes to a command of %d bytes, but the limit is %d", size, limit)
-	}
-	bytes := int64(len(p.command))
-	inFlight := n.headroom.proposed.Add(bytes) - bytes
-	defer n.headroom.proposed.Add(-bytes)
-	if err := n.checkQuota(&c, len(p.command), uint64(inFlight)); err != nil {
-		return outcome{}, err
-	}
-	if err := n.checkSeen(ctx, &c); err != nil {
-		return outcome{}, err
-	}
-	if refusal := r.enqueue(p, n.notLeader); refusal != nil {
-		return outcome{}, refusal
-	}
-	select {
-	case out := <-p.done:
-		n.traceEntry(ctx, out.times)
-		if out.err != nil {
-			return out, out.err
-		}
-		return out, nil
-	case <-ctx.Done():
-	}
-	if p.giveUp() {
-		return outcome{}, registry.Errorf(registry.CodeOverloaded, registry.Fields{RetryAfterMs: new(uint64(retryHintMs))},
-			"request canceled or timed out while the write was queued: nothing was changed")
-	}
-	return outcome{}, registry.Errorf(registry.CodeOutcomeUnknown, registry.Fields{},
-		"request canceled or timed out before the write was committed: it may or may not take effect")
 }

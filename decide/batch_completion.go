@@ -13,7 +13,7 @@ var _ registry.Finisher = (*Registry)(nil)
 
 // FinishProcesses implements registry.Finisher.
 func (r *Registry) FinishProcesses(ctx context.Context, ends []registry.ProcessEnd) ([]registry.RefusedEnd, error) {
-	if err := rules.ValidateEndCount(len(ends)); err != nil {
+	if err := rules.ValidateCount("ends", len(ends), registry.MaxEnds); err != nil {
 		return nil, err
 	}
 	body := &fsm.FinishProcesses{Ends: make([]fsm.FencedEnd, len(ends))}

@@ -26,6 +26,8 @@ type waiter struct {
 	arrival  uint64
 	woken    chan struct{}
 	wokenFor string
+	// invited means that it claims a process which is not ready yet.
+	invited bool
 	// places holds its list elements, and is nil once the waiter has been woken.
 	places []place
 }
@@ -44,21 +46,41 @@ func (w *Waiting) Wake(kinds []string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, kind := range kinds {
-		var first *waiter
-		if ofKind := w.byKind[kind]; ofKind != nil {
-			first = ofKind.Front().Value.(*waiter)
-		}
-		if front := w.anyKind.Front(); front != nil {
-			if ofAnyKind := front.Value.(*waiter); first == nil || ofAnyKind.arrival < first.arrival {
-				first = ofAnyKind
-			}
-		}
-		if first != nil {
-			w.remove(first)
-			first.wokenFor = kind
+		if first := w.takeFirst(kind); first != nil {
 			close(first.woken)
 		}
 	}
+}
+
+// takeFirst removes and returns the call that has waited longest for a kind, or nil.
+func (w *Waiting) takeFirst(kind string) (first *waiter) {
+	if ofKind := w.byKind[kind]; ofKind != nil {
+		first = ofKind.Front().Value.(*waiter)
+	}
+	if front := w.anyKind.Front(); front != nil {
+		if ofAnyKind := front.Value.(*waiter); first == nil || ofAnyKind.arrival < first.arrival {
+			first = ofAnyKind
+		}
+	}
+	if first != nil {
+		w.remove(first)
+		first.wokenFor = kind
+	}
+	return first
+}
+
+// Invite chooses a waiting call for a process of a kind that is about to be registered. It returns nil
+// if no call is waiting. Otherwise the caller must call proceed, after which that call makes its claim
+// without waiting for the process to be ready, so that the two can share a log entry.
+func (w *Waiting) Invite(kind string) (proceed func()) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	first := w.takeFirst(kind)
+	if first == nil {
+		return nil
+	}
+	first.invited = true
+	return func() { close(first.woken) }
 }
 
 // recheckInterval is how often a waiting call checks without being woken, because the call that was
@@ -102,7 +124,7 @@ func (w *Waiting) Await(ctx context.Context, kinds []string, waitMs uint64, ende
 			}
 		}
 		// If another call claimed the work first, rejoin at the back of the queue.
-		if isDone() {
+		if call.invited || isDone() {
 			return nil
 		}
 	}

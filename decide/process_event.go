@@ -13,23 +13,11 @@ import (
 
 // AppendEvent implements registry.Events.
 func (r *Registry) AppendEvent(ctx context.Context, processID string, request registry.ProcessEventAppendRequest, fence *registry.Fence) (registry.ProcessEventAppendResult, error) {
-	payload, invalid := rules.ValidateAppendRequest(request)
-	err := cmp.Or(rules.ValidateID("process_id", processID), invalid, rules.ValidateFence(fence))
+	decide, err := r.appendDecision(ctx, processID, request, fence)
 	if err != nil {
 		return registry.ProcessEventAppendResult{}, err
 	}
-	result, err := r.propose(ctx, func(records Records) (fsm.Command, error) {
-		body := &fsm.AppendEvent{ProcessID: processID, EventType: request.EventType, Payload: payload.Text(), PayloadHash: payload.Hash(), Replay: request.Replay}
-		// For an unknown process the generation is 0: apply returns NotFound, or the request is
-		// decided again.
-		life, types := eventTypesOf(records, processID)
-		var err error
-		if types != nil {
-			err = r.decideAppend(r.newWork(ctx), body, types, payload)
-			body.Effect = stepEffect(records, body)
-		}
-		return fsm.Command{Fence: fence, Life: &life, Body: body}, err
-	})
+	result, err := r.propose(ctx, decide)
 	if err != nil {
 		return registry.ProcessEventAppendResult{}, err
 	}
@@ -41,6 +29,26 @@ func (r *Registry) AppendEvent(ctx context.Context, processID string, request re
 	return registry.ProcessEventAppendResult{
 		Event:        *result.Event,
 		WakeDelivery: rules.WakeDeliveryFor(&registration, result.Event, target),
+	}, nil
+}
+
+// appendDecision validates an append.
+func (r *Registry) appendDecision(ctx context.Context, processID string, request registry.ProcessEventAppendRequest, fence *registry.Fence) (Decision, error) {
+	payload, invalid := rules.ValidateAppendRequest(request)
+	if err := cmp.Or(rules.ValidateID("process_id", processID), invalid, rules.ValidateFence(fence)); err != nil {
+		return nil, err
+	}
+	return func(records Records) (fsm.Command, error) {
+		body := &fsm.AppendEvent{ProcessID: processID, EventType: request.EventType, Payload: payload.Text(), PayloadHash: payload.Hash(), Replay: request.Replay}
+		// For an unknown process the generation is 0: apply returns NotFound, or the request is
+		// decided again.
+		life, types := eventTypesOf(records, processID)
+		var err error
+		if types != nil {
+			err = r.decideAppend(r.newWork(ctx), body, types, payload)
+			body.Effect = stepEffect(records, body)
+		}
+		return fsm.Command{Fence: fence, Life: &life, Body: body}, err
 	}, nil
 }
 

@@ -44,13 +44,13 @@ func (r *Registry) ClaimNext(ctx context.Context, request registry.ClaimNextRequ
 			return nil, err
 		}
 	}
-	result, err := r.propose(ctx, command(&fsm.ClaimNextLease{Owner: request.Owner, TTLMs: request.TTLMs, Kinds: request.Kinds, LeaseTokens: tokens, Start: request.Start}, nil))
+	result, err := r.propose(ctx, command(&fsm.ClaimNextLease{Owner: request.Owner, TTLMs: request.TTLMs, Kinds: request.Kinds, LeaseTokens: tokens, Start: request.Start, Prefetch: uint64(request.Prefetch)}, nil))
 	if err != nil {
 		return nil, err
 	}
 	claimed := make([]registry.ClaimedProcess, len(result.Claims))
 	for i, claim := range result.Claims {
-		claimed[i] = registry.ClaimedProcess{Lease: *claim.Lease, Record: claim.Process.Record(), Attempt: claim.Attempt}
+		claimed[i] = registry.ClaimedProcess{Lease: *claim.Lease, Record: claim.Process.Record(), Attempt: claim.Attempt, EmptyLog: claim.EmptyLog()}
 	}
 	return claimed, nil
 }
@@ -75,7 +75,7 @@ func (r *Registry) ReleaseForRetry(ctx context.Context, completion registry.Proc
 	if err := cmp.Or(validateCompletion(completion), rules.ValidateRetry(retry)); err != nil {
 		return err
 	}
-	body := &fsm.ReleaseForRetry{ProcessID: completion.ProcessID, LeaseToken: completion.LeaseToken, NotBefore: retry.NotBefore, Failure: retry.Failure}
+	body := &fsm.ReleaseForRetry{ProcessID: completion.ProcessID, LeaseToken: completion.LeaseToken, NotBefore: retry.NotBefore, Failure: retry.Failure, Unstarted: retry.Unstarted}
 	_, err := r.propose(ctx, command(body, nil))
 	return err
 }

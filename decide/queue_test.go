@@ -54,6 +54,7 @@ func TestWhatClaimNextRefuses(t *testing.T) {
 		"ttl_ms":         func(c *registry.ClaimNextRequest) { c.TTLMs = 0 },
 		"limit":          func(c *registry.ClaimNextRequest) { c.Limit = registry.MaxClaims + 1 },
 		"wait_ms":        func(c *registry.ClaimNextRequest) { c.WaitMs = registry.MaxClaimWaitMs + 1 },
+		"prefetch":       func(c *registry.ClaimNextRequest) { c.Prefetch = 2 },
 		"kinds":          func(c *registry.ClaimNextRequest) { c.Kinds = make([]string, registry.MaxClaimKinds+1) },
 		"kinds[0]":       func(c *registry.ClaimNextRequest) { c.Kinds = []string{strings.Repeat("x", registry.MaxStringBytes+1)} },
 	} {

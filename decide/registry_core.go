@@ -100,9 +100,7 @@ func (r *Registry) propose(ctx context.Context, decide Decision) (fsm.Result, er
 		}
 		decide = decide.inSession(header)
 	}
-	if caller := callerOf(ctx); caller != nil {
-		decide = decide.by(caller)
-	}
+	decide = decide.by(callerOf(ctx))
 	for range maxDecisions {
 		result, err := r.log.Propose(ctx, decide)
 		if err != nil {
@@ -120,8 +118,11 @@ func (r *Registry) propose(ctx context.Context, decide Decision) (fsm.Result, er
 		"the call conflicted %d times with concurrent changes (a new generation, new event types or a schedule change): nothing was applied, try again", maxDecisions)
 }
 
-// by adds the caller to the command.
+// by adds the caller, if any, to the command.
 func (d Decision) by(caller *fsm.Caller) Decision {
+	if caller == nil {
+		return d
+	}
 	return func(records Records) (fsm.Command, error) {
 		c, err := d(records)
 		c.Caller = caller

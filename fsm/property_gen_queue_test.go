@@ -14,15 +14,19 @@ import (
 var claimKinds = [][]string{nil, {"mail"}, {"external"}, {"mail", "external"}, {"none"}}
 
 func (h *harness) claimNextCall(t *rapid.T, _ string) *call {
-	return claimNextCall(model.ClaimNext{
+	op := model.ClaimNext{
 		Owner: pick(t, owners, "owner"), TTLMs: max(1, pick(t, ttls, "ttl")),
 		Limit: pick(t, []int{1, 2, 100}, "limit"), Kinds: pick(t, claimKinds, "kinds"), Start: h.position().Format >= 2 && rapid.Bool().Draw(t, "start"),
-	})
+	}
+	if h.position().Format >= 3 {
+		op.Prefetch = pick(t, []int{0, 0, 0, op.Limit - 1, op.Limit}, "prefetch")
+	}
+	return claimNextCall(op)
 }
 
 func claimNextCall(op model.ClaimNext) *call {
 	return made(op, func(ctx context.Context, r *decide.Registry) model.Answer {
-		claims, err := r.ClaimNext(ctx, registry.ClaimNextRequest{Owner: op.Owner, TTLMs: op.TTLMs, Limit: op.Limit, Kinds: op.Kinds, Start: op.Start})
+		claims, err := r.ClaimNext(ctx, registry.ClaimNextRequest{Owner: op.Owner, TTLMs: op.TTLMs, Limit: op.Limit, Kinds: op.Kinds, Start: op.Start, Prefetch: op.Prefetch})
 		return answerOf(err, func(a *model.Answer) { a.Claims = claims })
 	})
 }
@@ -81,6 +85,9 @@ func (h *harness) retryCall(t *rapid.T, id string) *call {
 	op := model.ReleaseForRetry{Completion: h.held(t, id), Retry: registry.Retry{NotBefore: h.moment(t)}}
 	if rapid.Bool().Draw(t, "failed") {
 		op.Retry.Failure = &registry.RunFailure{Code: pick(t, []string{"a", "b"}, "code"), Message: "m"}
+	}
+	if op.Retry == (registry.Retry{}) && h.position().Format >= 3 {
+		op.Retry.Unstarted = rapid.Bool().Draw(t, "unstarted")
 	}
 	return write(op)
 }

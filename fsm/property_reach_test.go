@@ -192,6 +192,9 @@ func (r *reach) countClaims(before *model.State, op model.ClaimNext, a model.Ans
 	if len(a.Claims) < len(before.Ready(op.Kinds)) {
 		r.seen("with a claim-next that leaves work")
 	}
+	if op.Prefetch > 0 && len(a.Claims) < min(op.Limit, len(before.Ready(op.Kinds))) {
+		r.seen("with a process that cannot be prefetched")
+	}
 	for _, c := range a.Claims {
 		if c.Attempt > 1 {
 			r.seen("with work that is handed out again")
@@ -253,7 +256,7 @@ var mustReach = map[string][]string{
 	},
 	"TransferHandleGrants": {"changed", "unchanged", "NotGranted"},
 	"with": {
-		"a claim-next that leaves work", "work that is handed out again", "a failed attempt that is followed by another", "a priority that overtakes",
+		"a claim-next that leaves work", "a process that cannot be prefetched", "work that is handed out again", "a failed attempt that is followed by another", "a priority that overtakes",
 		"a claim-next that passes a delayed process over", "a claim-next that passes an abandoned process over",
 		"another life than the decision's", "another life of a pruned process", "a grant that is pruned", "a live lease that is pruned",
 		"a claim of a lease that ends now", "a reclaim of a live lease", "a wait that a terminal event ends", "a transfer onto a grant",

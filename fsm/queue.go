@@ -157,6 +157,8 @@ type ClaimNextLease struct {
 	// processes that have run before and to children. Any other process is leased only if none of
 	// its kind has a live lease.
 	StartedFirst bool `codec:"6,omitempty,format=3"`
+	// Prefetch is how many of the last tokens are only for processes that may wait in the worker.
+	Prefetch uint64 `codec:"7,omitempty,format=3"`
 }
 
 func (*ClaimNextLease) Kind() Kind { return KindClaimNextLease }
@@ -170,6 +172,9 @@ type Claim struct {
 	// Attempt is how many times this generation has been dispatched, including this time.
 	Attempt uint64 `codec:"3,omitempty"`
 }
+
+// EmptyLog reports whether the process has no events.
+func (c *Claim) EmptyLog() bool { return len(c.Process.events) == 0 }
 
 // maxClaimedBytes limits the total size of the records in one claim. A single record may be larger.
 const maxClaimedBytes = 1 << 20
@@ -187,6 +192,9 @@ func (c *ClaimNextLease) apply(s *state, command Command) Result {
 			break
 		}
 		old, _ := s.processes.Get(id)
+		if uint64(len(c.LeaseTokens)-len(result.Claims)) <= c.Prefetch && (c.StartedFirst || !s.mayPrefetch(old)) {
+			break
+		}
 		var record registry.ProcessRecord
 		old.read(&record)
 		if bytes += recordSize(&record); len(result.Claims) > 0 && bytes > maxClaimedBytes {
@@ -211,6 +219,36 @@ func (c *ClaimNextLease) apply(s *state, command Command) Result {
 	}
 	s.lines.wakeNext(c.Kinds)
 	return result
+}
+
+// mayPrefetch reports whether a process can be leased before its worker has a slot for it. The wait
+// must use up none of its time or its limits, and it must survive the worker's death.
+func (s *state) mayPrefetch(p *process) bool {
+	policy := &p.common.Policy
+	if p.ran != nil && (p.ran.Attempts > 0 || len(p.ran.PastLeases) > 0) || p.cancellation() != nil || p.common.Disposition != registry.Rerunnable ||
+		policy.MaxFailures == 1 || policy.AttemptMs > 0 || policy.TotalMs > 0 || policy.CleanupMs > 0 {
+		return false
+	}
+	return s.lines.limits.Len() == 0 || !slices.ContainsFunc(keysOf(p.common.Identity.Kind, p.limitKeys()), func(key string) bool {
+		row, _ := s.lines.inForce(key)
+		return row.Limit != nil
+	})
+}
+
+// WouldBeReady reports whether a claim could expect to get a new process right after its
+// registration.
+func (v View) WouldBeReady(r *registry.ProcessRegistration) bool {
+	s := v.state
+	if _, exists := s.processes.Get(r.ID); exists || r.NotBefore != (registry.Moment{}) || r.Disposition == registry.ExternallyOwned || r.Debounce != nil {
+		return false
+	}
+	if r.Serial != nil && v.HasSerialQueue(r.Serial.Key) || r.Unique != nil && s.holderOf(mergeName(r.Identity.Kind, r.Unique, nil)) != nil {
+		return false
+	}
+	return s.lines.limits.Len() == 0 || !slices.ContainsFunc(keysOf(r.Identity.Kind, r.LimitKeys), func(name string) bool {
+		row, _ := s.lines.inForce(name)
+		return row.Limit != nil || row.Paused != nil
+	})
 }
 
 // startsWithItsClaim is false for an owner_bound process, because a claim whose response is lost

@@ -181,6 +181,7 @@ type ReleaseForRetry struct {
 	LeaseToken string               `codec:"2,omitempty"`
 	NotBefore  registry.Moment      `codec:"3,omitempty"`
 	Failure    *registry.RunFailure `codec:"4,omitempty"`
+	Unstarted  bool                 `codec:"5,omitempty,format=3"`
 }
 
 func (*ReleaseForRetry) Kind() Kind { return KindReleaseForRetry }
@@ -199,7 +200,12 @@ func (c *ReleaseForRetry) apply(s *state, _ Command) Result {
 	if c.Failure != nil {
 		s.fail(&p, *c.Failure)
 	}
-	s.release(&p)
+	if runs := p.runs(); c.Unstarted && runs.Attempts == 1 && len(runs.PastLeases) == 0 {
+		runs.Attempts, p.lease = 0, nil
+		p.setRuns(runs)
+	} else {
+		s.release(&p)
+	}
 	if c.NotBefore != (registry.Moment{}) && !p.ended() && !p.cleaningUp() {
 		s.waitFor(&p, c.NotBefore)
 	}

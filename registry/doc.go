@@ -14,7 +14,7 @@
 //
 // Further interfaces extend the core:
 //
-//   - [Queue] and [Finisher]: job dispatch, retries and timeouts
+//   - [Queue], [Finisher] and [Appender]: job dispatch, retries and timeouts
 //   - [Schedules]: cron schedules
 //   - [Limits]: concurrency limits, rate limits and pauses
 //   - [Lives] and [Bulks]: continuing and restarting failed jobs, singly or in bulk

@@ -81,6 +81,10 @@ type ClaimNextRequest struct {
 	// [Processes.RecordFirstStarted] would, unless its cancellation has been requested. An older
 	// cluster returns Unsupported.
 	Start bool `json:"start,omitempty"`
+	// Prefetch is how many of the Limit processes the caller cannot start at once. For those, the claim
+	// stops at the first process that a short delay or the caller's death could harm: see spec 5.33. It
+	// needs storage format 3, and excludes WaitMs.
+	Prefetch int `json:"prefetch,omitempty"`
 }
 
 // ClaimedProcess is a process leased by [Queue.ClaimNext].
@@ -89,6 +93,9 @@ type ClaimedProcess struct {
 	Record ProcessRecord `json:"record"`
 	// Attempt is how many times the process has been dispatched, including this time.
 	Attempt uint64 `json:"attempt"`
+	// EmptyLog means that the process has no events, so the caller need not read them. An older
+	// cluster never sets it.
+	EmptyLog bool `json:"empty_log,omitempty"`
 }
 
 // ProcessPolicy holds the priority, retry policy, timeouts and labels of a process. The registry
@@ -147,6 +154,9 @@ type Retry struct {
 	NotBefore Moment
 	// Failure is why the attempt failed, or nil if it did not.
 	Failure *RunFailure
+	// Unstarted means that the holder did nothing with the process. If this was its first dispatch, that
+	// then counts as no attempt. It needs storage format 3, and excludes the other fields.
+	Unstarted bool
 }
 
 // RunFailure describes why an attempt failed. The caller supplies Code and Message.

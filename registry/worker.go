@@ -69,7 +69,8 @@ type Worker struct {
 	// any kind.
 	Kinds    []string `json:"kinds,omitempty"`
 	AllKinds bool     `json:"all_kinds,omitempty"`
-	// Running is the number of slots in use: the unfinished processes that it has leased.
+	// Running is the number of unfinished processes that it has leased. It exceeds Slots while the
+	// worker prefetches.
 	Running uint64 `json:"running"`
 	// LastContactMs is the time since its last claim, renewal or report. It is nil if the worker is
 	// known only from its leases.

@@ -20,7 +20,7 @@ func TestEveryMethodHasItsRoles(t *testing.T) {
 			RequestProcessAbandon:a SetProcessWait:a ClearProcessWait:a AppendEvent:as EventsAfter:oas CountEventsThrough:oas RecentEvents:oas
 			WakeEventsAfter:oas AckWake:a GrantHandle:a RevokeHandle:a TransferHandleGrants:a ListHandleGrants:oas ListLiveHandleGrants:oas
 			HasHandleGrant:oas HandleGrantsForProcess:oa DeleteSessionProcessState:a ClaimProcessLease:a ReclaimProcessLease:a
-			RenewProcessLease:a GetProcessLease:oa CompleteProcessLease:a CheckFence:oa ClaimNext:a ReleaseForRetry:a Park:a UpdateProcess:a WorkCounts:oa Batch:a FinishProcesses:a
+			RenewProcessLease:a GetProcessLease:oa CompleteProcessLease:a CheckFence:oa ClaimNext:a ReleaseForRetry:a Park:a UpdateProcess:a WorkCounts:oa Batch:a FinishProcesses:a AppendEvents:a
 			SearchProcesses:oa Activity:oa ListWorkers:oa ReportWorker:a
 			PruneTerminalProcesses: PruneProcesses: SetRetention: RemoveRetention: ListRetention:oa
 			DeclareSchedule:a SetSchedule: RemoveSchedule: PauseSchedule: ResumeSchedule: RunSchedule:a ListSchedules:oa

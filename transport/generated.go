@@ -709,6 +709,19 @@ func (s *registryService) FinishProcesses(ctx context.Context, in *pb.FinishProc
 	return wire.FinishProcessesResponse(answer), err
 }
 
+func (s *registryService) AppendEvents(ctx context.Context, in *pb.AppendEventsRequest) (*pb.AppendEventsResponse, error) {
+	backend, err := offered[registry.Appender](s.backend)
+	if err != nil {
+		return nil, err
+	}
+	appends, err := wire.AppendEventsArguments(in)
+	if err != nil {
+		return nil, err
+	}
+	answer, err := backend.AppendEvents(ctx, appends)
+	return wire.AppendEventsResponse(answer), err
+}
+
 func (s *registryService) SearchProcesses(ctx context.Context, in *pb.SearchProcessesRequest) (*pb.SearchProcessesResponse, error) {
 	backend, err := offered[registry.Search](s.backend)
 	if err != nil {

@@ -277,6 +277,10 @@ func (f *fakeBackend) FinishProcesses(ctx context.Context, ends []registry.Proce
 	return reply[[]registry.RefusedEnd](f, ctx, "FinishProcesses", ends)
 }
 
+func (f *fakeBackend) AppendEvents(ctx context.Context, appends []registry.EventAppend) ([]registry.AppendedEvent, error) {
+	return reply[[]registry.AppendedEvent](f, ctx, "AppendEvents", appends)
+}
+
 func (f *fakeBackend) SearchProcesses(ctx context.Context, query registry.ProcessQuery, page registry.PageRequest) (registry.SearchResult, error) {
 	return reply[registry.SearchResult](f, ctx, "SearchProcesses", query, page)
 }
@@ -483,6 +487,7 @@ var plainCalls = []callRow{
 		return wire.ListBulkRefusalsRequest(args[0].(uint64), args[1].(registry.PageRequest))
 	}, result(wire.ListBulkRefusalsResult)},
 	{"FinishProcesses", []any{wiretest.Full[[]registry.ProcessEnd](1)}, answerOf[[]registry.RefusedEnd](), func(args []any) proto.Message { return wire.FinishProcessesRequest(args[0].([]registry.ProcessEnd)) }, result(wire.FinishProcessesResult)},
+	{"AppendEvents", []any{wiretest.Full[[]registry.EventAppend](1)}, answerOf[[]registry.AppendedEvent](), func(args []any) proto.Message { return wire.AppendEventsRequest(args[0].([]registry.EventAppend)) }, result(wire.AppendEventsResult)},
 	{"SearchProcesses", []any{wiretest.Full[registry.ProcessQuery](1), wiretest.Full[registry.PageRequest](2)}, answerOf[registry.SearchResult](), func(args []any) proto.Message {
 		return wire.SearchProcessesRequest(args[0].(registry.ProcessQuery), args[1].(registry.PageRequest))
 	}, result(wire.SearchProcessesResult)},

@@ -30,11 +30,14 @@ var (
 // Run is one attempt at a job, as passed to its handler. All methods are safe for concurrent use.
 type Run struct {
 	worker   *Worker
+	slots    *slotTable
 	registry Registry
 	process  registry.ProcessRecord
 	granted  registry.ProcessLease
 	attempt  uint64
 	began    time.Duration
+	// emptyLog means that the job had no events when it was claimed.
+	emptyLog bool
 	lease    *client.Lease
 	journal  runJournal
 
@@ -176,6 +179,8 @@ func (r *Run) start(stop context.CancelCauseFunc) {
 
 func (w *Worker) newRun(claim *registry.ClaimedProcess, began time.Duration) *Run {
 	run := &Run{worker: w, registry: w.registry, process: claim.Record, granted: claim.Lease, attempt: claim.Attempt, began: began}
+	_, isClient := w.registry.(*client.Client)
+	run.emptyLog = isClient && claim.EmptyLog
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.runs[run] = struct{}{}
@@ -183,8 +188,9 @@ func (w *Worker) newRun(claim *registry.ClaimedProcess, began time.Duration) *Ru
 }
 
 // runAttempt runs one attempt, from the claim to the release of the lease. ctx is canceled when the
-// worker begins to shut down, and writeCtx when it must stop writing.
-func (w *Worker) runAttempt(ctx, writeCtx context.Context, run *Run, sent time.Duration) {
+// worker begins to shut down, and writeCtx when it must stop writing. succeeded is called when only
+// the job's result is left to store.
+func (w *Worker) runAttempt(ctx, writeCtx context.Context, run *Run, sent time.Duration, succeeded func()) {
 	defer func() {
 		w.mu.Lock()
 		defer w.mu.Unlock()
@@ -202,6 +208,9 @@ func (w *Worker) runAttempt(ctx, writeCtx context.Context, run *Run, sent time.D
 	w.mu.Unlock()
 
 	end := w.perform(ctx, writeCtx, run)
+	if end.outcome == OutcomeCompleted {
+		succeeded()
+	}
 	outcome, err := w.finishAttempt(writeCtx, run, end)
 	w.recordDrained(run, outcome)
 	w.report(run.report(outcome, w.clock()), errors.Join(end.err, err))

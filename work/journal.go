@@ -87,6 +87,10 @@ func (r *Run) readJournal(ctx context.Context, number uint64) error {
 		j.entries, j.ahead = journal.New(), make(map[uint64]bool)
 		j.reading, j.failing, j.spawning = make(chan struct{}, 1), make(chan struct{}, 1), make(chan struct{}, 1)
 		j.observeClock(r.granted.ClaimedAtMs)
+		// The claim stands in for the first read, unless a watch would know more by now.
+		if r.emptyLog && r.worker.clock()-r.began < watchDelay && len(missingEventTypes(&r.process)) == 0 {
+			j.reads, j.lastRead, j.readAt = 1, 1, time.Now()
+		}
 	}
 	if j.lastRead >= number {
 		return nil
@@ -157,7 +161,7 @@ func (j *runJournal) learn(sequence uint64) bool {
 // lease is trusted, even if ctx is done.
 func (r *Run) record(ctx context.Context, entry *journal.Entry) error {
 	j := &r.journal
-	var stored registry.ProcessEventAppendResult
+	var stored registry.AppendedEvent
 	var err error
 	j.writes++
 	j.unlocked(func() {
@@ -171,20 +175,20 @@ func (r *Run) record(ctx context.Context, entry *journal.Entry) error {
 		ctx, cancel := r.whileLeased(ctx)
 		defer cancel()
 		err = r.store(ctx, func(ctx context.Context) (err error) {
-			stored, err = r.lease.AppendEvent(ctx, request)
+			stored, err = r.lease.Append(ctx, request)
 			return err
 		})
 	})
 	if j.writes--; err != nil {
 		return err
 	}
-	j.stored(entry, &stored.Event)
+	j.stored(entry, stored.Sequence, stored.OccurredAtMs)
 	return nil
 }
 
 // stored adds an entry that this attempt has written.
-func (j *runJournal) stored(entry *journal.Entry, event *registry.ProcessEvent) {
-	entry.Sequence, entry.AtMs, j.progressed = event.Sequence, event.OccurredAtMs, true
+func (j *runJournal) stored(entry *journal.Entry, sequence, atMs uint64) {
+	entry.Sequence, entry.AtMs, j.progressed = sequence, atMs, true
 	if j.observeClock(entry.AtMs); j.learn(entry.Sequence) {
 		j.entries.Add(entry)
 	}

@@ -68,7 +68,8 @@ func (r *Run) recordSome(ctx context.Context, writes []write) (int, error) {
 		return 0, err
 	}
 	for i, at := range appends {
-		j.stored(writes[i].entry, &answers[at].Append.Event)
+		event := &answers[at].Append.Event
+		j.stored(writes[i].entry, event.Sequence, event.OccurredAtMs)
 	}
 	return len(appends), nil
 }

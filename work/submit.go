@@ -218,9 +218,7 @@ func existing(ctx context.Context, r registry.Registry, submitted registry.Proce
 // addEventTypes declares the event types that a job of an older version lacks.
 func addEventTypes(ctx context.Context, r registry.Registry, record registry.ProcessRecord) error {
 	queue, ok := r.(registry.Queue)
-	missing := slices.DeleteFunc(slices.Clone(eventTypes), func(t registry.ProcessEventType) bool {
-		return slices.ContainsFunc(record.EventTypes, func(declared registry.ProcessEventType) bool { return declared.Name == t.Name })
-	})
+	missing := missingEventTypes(&record)
 	if !ok || len(missing) == 0 || record.Status.State.Terminal() {
 		return nil
 	}
@@ -229,6 +227,15 @@ func addEventTypes(ctx context.Context, r registry.Registry, record registry.Pro
 		return nil
 	}
 	return err
+}
+
+func missingEventTypes(record *registry.ProcessRecord) (missing []registry.ProcessEventType) {
+	for _, t := range eventTypes {
+		if !slices.ContainsFunc(record.EventTypes, func(declared registry.ProcessEventType) bool { return declared.Name == t.Name }) {
+			missing = append(missing, t)
+		}
+	}
+	return missing
 }
 
 // difference describes the first difference between two jobs that matters to a handler, or returns

@@ -142,7 +142,7 @@ func (c *call) block(ctx context.Context, w *wait) error {
 // mayLinger reports whether a wait may be over within moments, and keeps no other job from starting.
 func (c *call) mayLinger(w *wait) bool {
 	soon := len(w.children) > 0 || w.untilMs > 0 && !w.backoff && c.run.journal.until(w.untilMs) < lingerTime
-	return c.named && soon && c.run.worker.hasFreeSlot()
+	return c.named && soon && c.run.slots.hasFreeSlot()
 }
 
 // poll ignores errors: the next poll, or the attempt after the suspension, sees what it has missed.

@@ -6,14 +6,10 @@ import (
 	"encoding/json"
 	"fmt"
 	"log/slog"
-	"maps"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"github.com/holdfast-registry/holdfast/client"
-	"github.com/holdfast-registry/holdfast/internal/core/retry"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -39,8 +35,6 @@ type Worker struct {
 	schedules []*schedule
 	sweeper   sweeper
 
-	// slots has a token for each running handler.
-	slots chan struct{}
 	// warned has the warnings about handlers that have been logged.
 	warned sync.Map
 	// warnedFull is when the worker last logged that the cluster's state is full.
@@ -150,19 +144,8 @@ func (w *Worker) run(ctx context.Context) error {
 	sweeping.Go(func() { w.sweeper.run(ctx) })
 	sweeping.Go(func() { w.runSchedules(ctx) })
 	sweeping.Go(func() { w.reportSelf(ctx) })
-	// A large worker keeps several claims in flight, so that one response travels while it starts
-	// the jobs of another.
-	claimers := min(3, max(1, w.concurrency/registry.MaxClaims))
-	ended, idle := make(chan error), make(chan func())
-	for range claimers {
-		go func() { ended <- w.claimWork(ctx, writeCtx, &working, idle) }()
-	}
-	var err error
-	for range claimers {
-		err = cmp.Or(err, <-ended)
-		cancel()
-	}
-	close(idle)
+	err := w.claimUntilDone(ctx, writeCtx, &working)
+	cancel()
 	sweeping.Wait()
 	drainErr := w.drain(cancelWrites, &working)
 	ctx, cancel = context.WithTimeout(context.WithoutCancel(ctx), releaseTimeout)
@@ -183,7 +166,6 @@ func (w *Worker) start() error {
 	if len(w.handlers) == 0 || len(w.handlers) > registry.MaxClaimKinds {
 		return invalid("handlers", "a worker needs handlers for 1 to %d kinds, got %d: call Handle before Run", registry.MaxClaimKinds, len(w.handlers))
 	}
-	w.slots = make(chan struct{}, w.concurrency)
 	w.running, w.drained = true, Drained{}
 	return nil
 }
@@ -192,102 +174,6 @@ func (w *Worker) stop() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.running = false
-}
-
-// claimWork claims as many jobs as there are free slots and starts an attempt for each, until ctx
-// is canceled.
-func (w *Worker) claimWork(ctx, writeCtx context.Context, working *sync.WaitGroup, idle chan func()) error {
-	failures, kinds := 0, slices.Sorted(maps.Keys(w.handlers))
-	// Other registries, such as that of package worktest, may intercept the call that records the
-	// start.
-	_, isClient := w.registry.(*client.Client)
-	var plainUntil time.Time // the cluster is too old to start a job with its claim
-	for {
-		free := w.takeSlots(ctx)
-		if free == 0 {
-			return nil
-		}
-		sent, request := w.clock(), w.claimRequest(free, kinds)
-		request.Start = isClient && !time.Now().Before(plainUntil)
-		claims, err := w.registry.ClaimNext(ctx, request)
-		answered := w.clock()
-		for i := range claims {
-			run := w.newRun(&claims[i], answered)
-			dispatch(working, idle, func() {
-				defer func() { <-w.slots }()
-				w.runAttempt(ctx, writeCtx, run, sent)
-			})
-		}
-		for range free - len(claims) {
-			<-w.slots
-		}
-		switch {
-		case ctx.Err() != nil:
-			return nil
-		case err == nil:
-			failures = 0
-		case request.Start && registry.CodeOf(err) == registry.CodeUnsupported:
-			plainUntil = time.Now().Add(retry.UpgradeInterval)
-		case retry.Permanent(err):
-			return err
-		default:
-			failures++
-			wait := retry.Delay(registry.AsError(err), failures)
-			w.logger.Warn("failed to claim jobs; will retry", "failures", failures, "wait", wait, "error", err)
-			retry.Sleep(ctx, wait)
-		}
-	}
-}
-
-func (w *Worker) hasFreeSlot() bool {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return len(w.runs) < w.concurrency
-}
-
-// dispatch gives an attempt to an idle goroutine, or to a new one. A new stack has to grow first,
-// which takes longer than a short job.
-func dispatch(working *sync.WaitGroup, idle chan func(), attempt func()) {
-	select {
-	case idle <- attempt:
-	default:
-		working.Go(func() {
-			for next := attempt; next != nil; next = <-idle {
-				next()
-			}
-		})
-	}
-}
-
-// claimRequest uses a new incarnation for each request, so that no two attempts at a job share one.
-func (w *Worker) claimRequest(limit int, kinds []string) registry.ClaimNextRequest {
-	return registry.ClaimNextRequest{
-		Owner: client.LocalOwner(w.id), TTLMs: uint64(w.leaseTTL.Milliseconds()), Limit: limit, Kinds: kinds,
-		WaitMs: registry.MaxClaimWaitMs,
-	}
-}
-
-// takeSlots waits for a free slot, and takes as many as one request can fill. It returns 0 once ctx
-// is canceled.
-func (w *Worker) takeSlots(ctx context.Context) int {
-	if ctx.Err() != nil {
-		return 0
-	}
-	select {
-	case w.slots <- struct{}{}:
-	case <-ctx.Done():
-		return 0
-	}
-	for taken := 1; ; taken++ {
-		if taken == registry.MaxClaims {
-			return taken
-		}
-		select {
-		case w.slots <- struct{}{}:
-		default:
-			return taken
-		}
-	}
 }
 
 // Outcome is the result of an attempt, or of a sweep's recovery of a job.

@@ -36,6 +36,7 @@ type WorkerOption func(*workerOptions)
 type workerOptions struct {
 	id            string
 	concurrency   int
+	noPrefetch    bool
 	leaseTTL      time.Duration
 	sweepInterval time.Duration
 	drainTimeout  time.Duration
@@ -61,6 +62,13 @@ func WithWorkerID(id string) WorkerOption { return func(o *workerOptions) { o.id
 // WithConcurrency sets the maximum number of handlers that run at once. It must be at least 1. The
 // default is [DefaultConcurrency].
 func WithConcurrency(n int) WorkerOption { return func(o *workerOptions) { o.concurrency = n } }
+
+// WithoutPrefetch makes the worker hold no more jobs than its concurrency. By default, a worker with
+// a backlog of short jobs claims some before it has slots for them, and starts the next job while the
+// result of the last is being stored. A job that gets no slot within 100 ms is released. This is
+// several times faster, but a crash then counts as a failed attempt for up to 400 more jobs. A worker
+// with a concurrency of 1 never prefetches.
+func WithoutPrefetch() WorkerOption { return func(o *workerOptions) { o.noPrefetch = true } }
 
 // WithLeaseTTL sets the TTL of the worker's leases, which it renews in the background as a
 // heartbeat. The TTL is how long the jobs of a failed host wait before another worker takes them

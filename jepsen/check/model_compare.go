@@ -47,11 +47,13 @@ func differs(o *history.Op, want model.Answer) *unlike {
 		}
 		got.Record = want.Record
 	}
+	got.Claims = slices.Clone(got.Claims)
 	for i := range got.Claims[:min(len(got.Claims), len(want.Claims))] {
 		if record := got.Claims[i].Record; record.Revision > o.Info.Revision && sameLife(&record, &want.Claims[i].Record) {
-			got.Claims = slices.Clone(got.Claims)
 			got.Claims[i].Record = want.Claims[i].Record
 		}
+		// An older node, or a retry after an append, reports no empty log.
+		got.Claims[i].EmptyLog = got.Claims[i].EmptyLog || want.Claims[i].EmptyLog
 	}
 	return difference(got, want)
 }

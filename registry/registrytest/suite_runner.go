@@ -98,6 +98,9 @@ const (
 	NeedsTrees Need = "trees"
 	// NeedsKeys requires [Harness.Keys], [registry.Bulks], [registry.Batches] and what [NeedsTrees] does.
 	NeedsKeys Need = "keys"
+	// NeedsAppender requires [Harness.Keys], [registry.Appender], [registry.Limits], and a [registry.Queue]
+	// that supports ClaimNextRequest.Prefetch.
+	NeedsAppender Need = "appender"
 )
 
 // offers reports whether the harness has the capability.
@@ -136,6 +139,9 @@ func (h Harness) offers(need Need) bool {
 	case NeedsFinisher:
 		_, ok := h.Registry.(registry.Finisher)
 		return ok && h.offers(NeedsQueue)
+	case NeedsAppender:
+		_, ok := h.Registry.(registry.Appender)
+		return ok && h.Keys && h.offers(NeedsLimits)
 	case NeedsSearch:
 		_, ok := h.Registry.(registry.Search)
 		return ok && h.offers(NeedsQueue)

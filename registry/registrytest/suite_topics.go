@@ -41,4 +41,5 @@ var topics = []topic{
 	{"Lives and bulks", lifeChecks},
 	{"Trees", treeChecks},
 	{"Keys", keyChecks},
+	{"Prefetch and shared appends", prefetchChecks},
 }

@@ -88,6 +88,7 @@ const (
 	Registry_ListBulks_FullMethodName                 = "/holdfast.v1.Registry/ListBulks"
 	Registry_ListBulkRefusals_FullMethodName          = "/holdfast.v1.Registry/ListBulkRefusals"
 	Registry_FinishProcesses_FullMethodName           = "/holdfast.v1.Registry/FinishProcesses"
+	Registry_AppendEvents_FullMethodName              = "/holdfast.v1.Registry/AppendEvents"
 	Registry_SearchProcesses_FullMethodName           = "/holdfast.v1.Registry/SearchProcesses"
 	Registry_Activity_FullMethodName                  = "/holdfast.v1.Registry/Activity"
 	Registry_ListWorkers_FullMethodName               = "/holdfast.v1.Registry/ListWorkers"
@@ -290,6 +291,9 @@ type RegistryClient interface {
 	// FinishProcesses completes processes and releases their leases, each under its own fence. A
 	// rejected entry does not affect the others. Errors: InvalidArgument, TooLarge.
 	FinishProcesses(ctx context.Context, in *FinishProcessesRequest, opts ...grpc.CallOption) (*FinishProcessesResponse, error)
+	// AppendEvents appends events to many processes, each under its own fence and replay key. It is not
+	// atomic, and is safe to repeat. Errors: InvalidArgument, TooLarge.
+	AppendEvents(ctx context.Context, in *AppendEventsRequest, opts ...grpc.CallOption) (*AppendEventsResponse, error)
 	// SearchProcesses returns a sorted page of the matching records, and their total count. Every
 	// call scans all processes.
 	SearchProcesses(ctx context.Context, in *SearchProcessesRequest, opts ...grpc.CallOption) (*SearchProcessesResponse, error)
@@ -1000,6 +1004,16 @@ func (c *registryClient) FinishProcesses(ctx context.Context, in *FinishProcesse
 	return out, nil
 }
 
+func (c *registryClient) AppendEvents(ctx context.Context, in *AppendEventsRequest, opts ...grpc.CallOption) (*AppendEventsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(AppendEventsResponse)
+	err := c.cc.Invoke(ctx, Registry_AppendEvents_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *registryClient) SearchProcesses(ctx context.Context, in *SearchProcessesRequest, opts ...grpc.CallOption) (*SearchProcessesResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(SearchProcessesResponse)
@@ -1236,6 +1250,9 @@ type RegistryServer interface {
 	// FinishProcesses completes processes and releases their leases, each under its own fence. A
 	// rejected entry does not affect the others. Errors: InvalidArgument, TooLarge.
 	FinishProcesses(context.Context, *FinishProcessesRequest) (*FinishProcessesResponse, error)
+	// AppendEvents appends events to many processes, each under its own fence and replay key. It is not
+	// atomic, and is safe to repeat. Errors: InvalidArgument, TooLarge.
+	AppendEvents(context.Context, *AppendEventsRequest) (*AppendEventsResponse, error)
 	// SearchProcesses returns a sorted page of the matching records, and their total count. Every
 	// call scans all processes.
 	SearchProcesses(context.Context, *SearchProcessesRequest) (*SearchProcessesResponse, error)
@@ -1462,6 +1479,9 @@ func (UnimplementedRegistryServer) ListBulkRefusals(context.Context, *ListBulkRe
 }
 func (UnimplementedRegistryServer) FinishProcesses(context.Context, *FinishProcessesRequest) (*FinishProcessesResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method FinishProcesses not implemented")
+}
+func (UnimplementedRegistryServer) AppendEvents(context.Context, *AppendEventsRequest) (*AppendEventsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method AppendEvents not implemented")
 }
 func (UnimplementedRegistryServer) SearchProcesses(context.Context, *SearchProcessesRequest) (*SearchProcessesResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method SearchProcesses not implemented")
@@ -2738,6 +2758,24 @@ func _Registry_FinishProcesses_Handler(srv interface{}, ctx context.Context, dec
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Registry_AppendEvents_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(AppendEventsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(RegistryServer).AppendEvents(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Registry_AppendEvents_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(RegistryServer).AppendEvents(ctx, req.(*AppendEventsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Registry_SearchProcesses_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(SearchProcessesRequest)
 	if err := dec(in); err != nil {
@@ -3092,6 +3130,10 @@ var Registry_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "FinishProcesses",
 			Handler:    _Registry_FinishProcesses_Handler,
+		},
+		{
+			MethodName: "AppendEvents",
+			Handler:    _Registry_AppendEvents_Handler,
 		},
 		{
 			MethodName: "SearchProcesses",

@@ -36,7 +36,10 @@ type ClaimNextRequest struct {
 	// Makes the call apply exactly once.
 	Session *SessionStamp `protobuf:"bytes,6,opt,name=session,proto3" json:"session,omitempty"`
 	// Also record the first start of rerunnable processes, unless their cancellation was requested.
-	Start         bool `protobuf:"varint,7,opt,name=start,proto3" json:"start,omitempty"`
+	Start bool `protobuf:"varint,7,opt,name=start,proto3" json:"start,omitempty"`
+	// How many of the processes the caller cannot start at once. For those, the claim stops at the
+	// first process that a short delay or the caller's death could harm. It excludes wait_ms.
+	Prefetch      int64 `protobuf:"varint,8,opt,name=prefetch,proto3" json:"prefetch,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -120,13 +123,22 @@ func (x *ClaimNextRequest) GetStart() bool {
 	return false
 }
 
+func (x *ClaimNextRequest) GetPrefetch() int64 {
+	if x != nil {
+		return x.Prefetch
+	}
+	return 0
+}
+
 // ClaimedProcess is one process that ClaimNext leased.
 type ClaimedProcess struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Lease  *ProcessLease          `protobuf:"bytes,1,opt,name=lease,proto3" json:"lease,omitempty"`   // always there
 	Record *ProcessRecord         `protobuf:"bytes,2,opt,name=record,proto3" json:"record,omitempty"` // always there
 	// How often ClaimNext has dispatched the process, including this time.
-	Attempt       uint64 `protobuf:"varint,3,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	Attempt uint64 `protobuf:"varint,3,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	// The process has no events, so the caller need not read them.
+	EmptyLog      bool `protobuf:"varint,4,opt,name=empty_log,json=emptyLog,proto3" json:"empty_log,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -180,6 +192,13 @@ func (x *ClaimedProcess) GetAttempt() uint64 {
 		return x.Attempt
 	}
 	return 0
+}
+
+func (x *ClaimedProcess) GetEmptyLog() bool {
+	if x != nil {
+		return x.EmptyLog
+	}
+	return false
 }
 
 // ClaimNextResponse lists the claims in the order in which they were due.
@@ -237,7 +256,9 @@ type ReleaseForRetryRequest struct {
 	// Makes the call apply exactly once.
 	Session *SessionStamp `protobuf:"bytes,3,opt,name=session,proto3" json:"session,omitempty"`
 	// Why the attempt failed, if it did.
-	Failure       *RunFailure `protobuf:"bytes,4,opt,name=failure,proto3" json:"failure,omitempty"`
+	Failure *RunFailure `protobuf:"bytes,4,opt,name=failure,proto3" json:"failure,omitempty"`
+	// The holder did nothing with the process. A first dispatch then counts as no attempt.
+	Unstarted     bool `protobuf:"varint,5,opt,name=unstarted,proto3" json:"unstarted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -298,6 +319,13 @@ func (x *ReleaseForRetryRequest) GetFailure() *RunFailure {
 		return x.Failure
 	}
 	return nil
+}
+
+func (x *ReleaseForRetryRequest) GetUnstarted() bool {
+	if x != nil {
+		return x.Unstarted
+	}
+	return false
 }
 
 // ReleaseForRetryResponse is empty.
@@ -918,11 +946,240 @@ func (x *FinishProcessesResponse) GetRefused() []*RefusedEnd {
 	return nil
 }
 
+// EventAppend is an event that the holder of a lease appends under a replay key.
+type EventAppend struct {
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	ProcessId string                 `protobuf:"bytes,1,opt,name=process_id,json=processId,proto3" json:"process_id,omitempty"` // required
+	EventType string                 `protobuf:"bytes,2,opt,name=event_type,json=eventType,proto3" json:"event_type,omitempty"` // required
+	// JSON.
+	Payload       []byte `protobuf:"bytes,3,opt,name=payload,proto3,oneof" json:"payload,omitempty"`                // required
+	ReplayKey     string `protobuf:"bytes,4,opt,name=replay_key,json=replayKey,proto3" json:"replay_key,omitempty"` // required
+	Fence         *Fence `protobuf:"bytes,5,opt,name=fence,proto3" json:"fence,omitempty"`                          // required
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EventAppend) Reset() {
+	*x = EventAppend{}
+	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EventAppend) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EventAppend) ProtoMessage() {}
+
+func (x *EventAppend) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EventAppend.ProtoReflect.Descriptor instead.
+func (*EventAppend) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_registry_queue_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *EventAppend) GetProcessId() string {
+	if x != nil {
+		return x.ProcessId
+	}
+	return ""
+}
+
+func (x *EventAppend) GetEventType() string {
+	if x != nil {
+		return x.EventType
+	}
+	return ""
+}
+
+func (x *EventAppend) GetPayload() []byte {
+	if x != nil {
+		return x.Payload
+	}
+	return nil
+}
+
+func (x *EventAppend) GetReplayKey() string {
+	if x != nil {
+		return x.ReplayKey
+	}
+	return ""
+}
+
+func (x *EventAppend) GetFence() *Fence {
+	if x != nil {
+		return x.Fence
+	}
+	return nil
+}
+
+// AppendedEvent is the position and time of a stored event, or the error of its append.
+type AppendedEvent struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Sequence      uint64                 `protobuf:"varint,1,opt,name=sequence,proto3" json:"sequence,omitempty"`
+	OccurredAtMs  uint64                 `protobuf:"varint,2,opt,name=occurred_at_ms,json=occurredAtMs,proto3" json:"occurred_at_ms,omitempty"`
+	Refusal       *ErrorDetail           `protobuf:"bytes,3,opt,name=refusal,proto3" json:"refusal,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AppendedEvent) Reset() {
+	*x = AppendedEvent{}
+	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AppendedEvent) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AppendedEvent) ProtoMessage() {}
+
+func (x *AppendedEvent) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AppendedEvent.ProtoReflect.Descriptor instead.
+func (*AppendedEvent) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_registry_queue_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *AppendedEvent) GetSequence() uint64 {
+	if x != nil {
+		return x.Sequence
+	}
+	return 0
+}
+
+func (x *AppendedEvent) GetOccurredAtMs() uint64 {
+	if x != nil {
+		return x.OccurredAtMs
+	}
+	return 0
+}
+
+func (x *AppendedEvent) GetRefusal() *ErrorDetail {
+	if x != nil {
+		return x.Refusal
+	}
+	return nil
+}
+
+// AppendEventsRequest has 1 to 256 entries.
+type AppendEventsRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Appends       []*EventAppend         `protobuf:"bytes,1,rep,name=appends,proto3" json:"appends,omitempty"` // required
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AppendEventsRequest) Reset() {
+	*x = AppendEventsRequest{}
+	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AppendEventsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AppendEventsRequest) ProtoMessage() {}
+
+func (x *AppendEventsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AppendEventsRequest.ProtoReflect.Descriptor instead.
+func (*AppendEventsRequest) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_registry_queue_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *AppendEventsRequest) GetAppends() []*EventAppend {
+	if x != nil {
+		return x.Appends
+	}
+	return nil
+}
+
+// AppendEventsResponse has one result for each entry, in their order.
+type AppendEventsResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Results       []*AppendedEvent       `protobuf:"bytes,1,rep,name=results,proto3" json:"results,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AppendEventsResponse) Reset() {
+	*x = AppendEventsResponse{}
+	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AppendEventsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AppendEventsResponse) ProtoMessage() {}
+
+func (x *AppendEventsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AppendEventsResponse.ProtoReflect.Descriptor instead.
+func (*AppendEventsResponse) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_registry_queue_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *AppendEventsResponse) GetResults() []*AppendedEvent {
+	if x != nil {
+		return x.Results
+	}
+	return nil
+}
+
 var File_holdfast_v1_registry_queue_proto protoreflect.FileDescriptor
 
 const file_holdfast_v1_registry_queue_proto_rawDesc = "" +
 	"\n" +
-	" holdfast/v1/registry_queue.proto\x12\vholdfast.v1\x1a\x16holdfast/v1/call.proto\x1a\x17holdfast/v1/lease.proto\x1a\x19holdfast/v1/process.proto\x1a\x16holdfast/v1/work.proto\"\xf0\x01\n" +
+	" holdfast/v1/registry_queue.proto\x12\vholdfast.v1\x1a\x16holdfast/v1/call.proto\x1a\x17holdfast/v1/lease.proto\x1a\x19holdfast/v1/process.proto\x1a\x16holdfast/v1/work.proto\"\x8c\x02\n" +
 	"\x10ClaimNextRequest\x125\n" +
 	"\x05owner\x18\x01 \x01(\v2\x1f.holdfast.v1.LeaseOwnerIdentityR\x05owner\x12\x15\n" +
 	"\x06ttl_ms\x18\x02 \x01(\x04R\x05ttlMs\x12\x14\n" +
@@ -930,13 +1187,15 @@ const file_holdfast_v1_registry_queue_proto_rawDesc = "" +
 	"\x05kinds\x18\x04 \x03(\tR\x05kinds\x12\x17\n" +
 	"\await_ms\x18\x05 \x01(\x04R\x06waitMs\x123\n" +
 	"\asession\x18\x06 \x01(\v2\x19.holdfast.v1.SessionStampR\asession\x12\x14\n" +
-	"\x05start\x18\a \x01(\bR\x05start\"\x8f\x01\n" +
+	"\x05start\x18\a \x01(\bR\x05start\x12\x1a\n" +
+	"\bprefetch\x18\b \x01(\x03R\bprefetch\"\xac\x01\n" +
 	"\x0eClaimedProcess\x12/\n" +
 	"\x05lease\x18\x01 \x01(\v2\x19.holdfast.v1.ProcessLeaseR\x05lease\x122\n" +
 	"\x06record\x18\x02 \x01(\v2\x1a.holdfast.v1.ProcessRecordR\x06record\x12\x18\n" +
-	"\aattempt\x18\x03 \x01(\x04R\aattempt\"H\n" +
+	"\aattempt\x18\x03 \x01(\x04R\aattempt\x12\x1b\n" +
+	"\tempty_log\x18\x04 \x01(\bR\bemptyLog\"H\n" +
 	"\x11ClaimNextResponse\x123\n" +
-	"\x06claims\x18\x01 \x03(\v2\x1b.holdfast.v1.ClaimedProcessR\x06claims\"\xf9\x01\n" +
+	"\x06claims\x18\x01 \x03(\v2\x1b.holdfast.v1.ClaimedProcessR\x06claims\"\x97\x02\n" +
 	"\x16ReleaseForRetryRequest\x12C\n" +
 	"\n" +
 	"completion\x18\x01 \x01(\v2#.holdfast.v1.ProcessLeaseCompletionR\n" +
@@ -944,7 +1203,8 @@ const file_holdfast_v1_registry_queue_proto_rawDesc = "" +
 	"\n" +
 	"not_before\x18\x02 \x01(\v2\x13.holdfast.v1.MomentR\tnotBefore\x123\n" +
 	"\asession\x18\x03 \x01(\v2\x19.holdfast.v1.SessionStampR\asession\x121\n" +
-	"\afailure\x18\x04 \x01(\v2\x17.holdfast.v1.RunFailureR\afailure\"\x19\n" +
+	"\afailure\x18\x04 \x01(\v2\x17.holdfast.v1.RunFailureR\afailure\x12\x1c\n" +
+	"\tunstarted\x18\x05 \x01(\bR\tunstarted\"\x19\n" +
 	"\x17ReleaseForRetryResponse\"\xb7\x01\n" +
 	"\vParkRequest\x12C\n" +
 	"\n" +
@@ -987,7 +1247,26 @@ const file_holdfast_v1_registry_queue_proto_rawDesc = "" +
 	"\x04ends\x18\x01 \x03(\v2\x17.holdfast.v1.ProcessEndR\x04ends\x123\n" +
 	"\asession\x18d \x01(\v2\x19.holdfast.v1.SessionStampR\asession\"L\n" +
 	"\x17FinishProcessesResponse\x121\n" +
-	"\arefused\x18\x01 \x03(\v2\x17.holdfast.v1.RefusedEndR\arefusedB7Z5github.com/holdfast-registry/holdfast/transport/pb;pbb\x06proto3"
+	"\arefused\x18\x01 \x03(\v2\x17.holdfast.v1.RefusedEndR\arefused\"\xbf\x01\n" +
+	"\vEventAppend\x12\x1d\n" +
+	"\n" +
+	"process_id\x18\x01 \x01(\tR\tprocessId\x12\x1d\n" +
+	"\n" +
+	"event_type\x18\x02 \x01(\tR\teventType\x12\x1d\n" +
+	"\apayload\x18\x03 \x01(\fH\x00R\apayload\x88\x01\x01\x12\x1d\n" +
+	"\n" +
+	"replay_key\x18\x04 \x01(\tR\treplayKey\x12(\n" +
+	"\x05fence\x18\x05 \x01(\v2\x12.holdfast.v1.FenceR\x05fenceB\n" +
+	"\n" +
+	"\b_payload\"\x85\x01\n" +
+	"\rAppendedEvent\x12\x1a\n" +
+	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12$\n" +
+	"\x0eoccurred_at_ms\x18\x02 \x01(\x04R\foccurredAtMs\x122\n" +
+	"\arefusal\x18\x03 \x01(\v2\x18.holdfast.v1.ErrorDetailR\arefusal\"I\n" +
+	"\x13AppendEventsRequest\x122\n" +
+	"\aappends\x18\x01 \x03(\v2\x18.holdfast.v1.EventAppendR\aappends\"L\n" +
+	"\x14AppendEventsResponse\x124\n" +
+	"\aresults\x18\x01 \x03(\v2\x1a.holdfast.v1.AppendedEventR\aresultsB7Z5github.com/holdfast-registry/holdfast/transport/pb;pbb\x06proto3"
 
 var (
 	file_holdfast_v1_registry_queue_proto_rawDescOnce sync.Once
@@ -1001,7 +1280,7 @@ func file_holdfast_v1_registry_queue_proto_rawDescGZIP() []byte {
 	return file_holdfast_v1_registry_queue_proto_rawDescData
 }
 
-var file_holdfast_v1_registry_queue_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
+var file_holdfast_v1_registry_queue_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
 var file_holdfast_v1_registry_queue_proto_goTypes = []any{
 	(*ClaimNextRequest)(nil),        // 0: holdfast.v1.ClaimNextRequest
 	(*ClaimedProcess)(nil),          // 1: holdfast.v1.ClaimedProcess
@@ -1019,54 +1298,62 @@ var file_holdfast_v1_registry_queue_proto_goTypes = []any{
 	(*RefusedEnd)(nil),              // 13: holdfast.v1.RefusedEnd
 	(*FinishProcessesRequest)(nil),  // 14: holdfast.v1.FinishProcessesRequest
 	(*FinishProcessesResponse)(nil), // 15: holdfast.v1.FinishProcessesResponse
-	(*LeaseOwnerIdentity)(nil),      // 16: holdfast.v1.LeaseOwnerIdentity
-	(*SessionStamp)(nil),            // 17: holdfast.v1.SessionStamp
-	(*ProcessLease)(nil),            // 18: holdfast.v1.ProcessLease
-	(*ProcessRecord)(nil),           // 19: holdfast.v1.ProcessRecord
-	(*ProcessLeaseCompletion)(nil),  // 20: holdfast.v1.ProcessLeaseCompletion
-	(*Moment)(nil),                  // 21: holdfast.v1.Moment
-	(*RunFailure)(nil),              // 22: holdfast.v1.RunFailure
-	(*Parking)(nil),                 // 23: holdfast.v1.Parking
-	(*ProcessPolicy)(nil),           // 24: holdfast.v1.ProcessPolicy
-	(*ProcessEventType)(nil),        // 25: holdfast.v1.ProcessEventType
-	(ReadLevel)(0),                  // 26: holdfast.v1.ReadLevel
-	(*WorkCount)(nil),               // 27: holdfast.v1.WorkCount
-	(*ProcessAwaitOutput)(nil),      // 28: holdfast.v1.ProcessAwaitOutput
-	(*Fence)(nil),                   // 29: holdfast.v1.Fence
-	(*ErrorDetail)(nil),             // 30: holdfast.v1.ErrorDetail
+	(*EventAppend)(nil),             // 16: holdfast.v1.EventAppend
+	(*AppendedEvent)(nil),           // 17: holdfast.v1.AppendedEvent
+	(*AppendEventsRequest)(nil),     // 18: holdfast.v1.AppendEventsRequest
+	(*AppendEventsResponse)(nil),    // 19: holdfast.v1.AppendEventsResponse
+	(*LeaseOwnerIdentity)(nil),      // 20: holdfast.v1.LeaseOwnerIdentity
+	(*SessionStamp)(nil),            // 21: holdfast.v1.SessionStamp
+	(*ProcessLease)(nil),            // 22: holdfast.v1.ProcessLease
+	(*ProcessRecord)(nil),           // 23: holdfast.v1.ProcessRecord
+	(*ProcessLeaseCompletion)(nil),  // 24: holdfast.v1.ProcessLeaseCompletion
+	(*Moment)(nil),                  // 25: holdfast.v1.Moment
+	(*RunFailure)(nil),              // 26: holdfast.v1.RunFailure
+	(*Parking)(nil),                 // 27: holdfast.v1.Parking
+	(*ProcessPolicy)(nil),           // 28: holdfast.v1.ProcessPolicy
+	(*ProcessEventType)(nil),        // 29: holdfast.v1.ProcessEventType
+	(ReadLevel)(0),                  // 30: holdfast.v1.ReadLevel
+	(*WorkCount)(nil),               // 31: holdfast.v1.WorkCount
+	(*ProcessAwaitOutput)(nil),      // 32: holdfast.v1.ProcessAwaitOutput
+	(*Fence)(nil),                   // 33: holdfast.v1.Fence
+	(*ErrorDetail)(nil),             // 34: holdfast.v1.ErrorDetail
 }
 var file_holdfast_v1_registry_queue_proto_depIdxs = []int32{
-	16, // 0: holdfast.v1.ClaimNextRequest.owner:type_name -> holdfast.v1.LeaseOwnerIdentity
-	17, // 1: holdfast.v1.ClaimNextRequest.session:type_name -> holdfast.v1.SessionStamp
-	18, // 2: holdfast.v1.ClaimedProcess.lease:type_name -> holdfast.v1.ProcessLease
-	19, // 3: holdfast.v1.ClaimedProcess.record:type_name -> holdfast.v1.ProcessRecord
+	20, // 0: holdfast.v1.ClaimNextRequest.owner:type_name -> holdfast.v1.LeaseOwnerIdentity
+	21, // 1: holdfast.v1.ClaimNextRequest.session:type_name -> holdfast.v1.SessionStamp
+	22, // 2: holdfast.v1.ClaimedProcess.lease:type_name -> holdfast.v1.ProcessLease
+	23, // 3: holdfast.v1.ClaimedProcess.record:type_name -> holdfast.v1.ProcessRecord
 	1,  // 4: holdfast.v1.ClaimNextResponse.claims:type_name -> holdfast.v1.ClaimedProcess
-	20, // 5: holdfast.v1.ReleaseForRetryRequest.completion:type_name -> holdfast.v1.ProcessLeaseCompletion
-	21, // 6: holdfast.v1.ReleaseForRetryRequest.not_before:type_name -> holdfast.v1.Moment
-	17, // 7: holdfast.v1.ReleaseForRetryRequest.session:type_name -> holdfast.v1.SessionStamp
-	22, // 8: holdfast.v1.ReleaseForRetryRequest.failure:type_name -> holdfast.v1.RunFailure
-	20, // 9: holdfast.v1.ParkRequest.completion:type_name -> holdfast.v1.ProcessLeaseCompletion
-	23, // 10: holdfast.v1.ParkRequest.parking:type_name -> holdfast.v1.Parking
-	17, // 11: holdfast.v1.ParkRequest.session:type_name -> holdfast.v1.SessionStamp
-	24, // 12: holdfast.v1.UpdateProcessRequest.policy:type_name -> holdfast.v1.ProcessPolicy
-	21, // 13: holdfast.v1.UpdateProcessRequest.not_before:type_name -> holdfast.v1.Moment
-	17, // 14: holdfast.v1.UpdateProcessRequest.session:type_name -> holdfast.v1.SessionStamp
-	25, // 15: holdfast.v1.UpdateProcessRequest.event_types:type_name -> holdfast.v1.ProcessEventType
+	24, // 5: holdfast.v1.ReleaseForRetryRequest.completion:type_name -> holdfast.v1.ProcessLeaseCompletion
+	25, // 6: holdfast.v1.ReleaseForRetryRequest.not_before:type_name -> holdfast.v1.Moment
+	21, // 7: holdfast.v1.ReleaseForRetryRequest.session:type_name -> holdfast.v1.SessionStamp
+	26, // 8: holdfast.v1.ReleaseForRetryRequest.failure:type_name -> holdfast.v1.RunFailure
+	24, // 9: holdfast.v1.ParkRequest.completion:type_name -> holdfast.v1.ProcessLeaseCompletion
+	27, // 10: holdfast.v1.ParkRequest.parking:type_name -> holdfast.v1.Parking
+	21, // 11: holdfast.v1.ParkRequest.session:type_name -> holdfast.v1.SessionStamp
+	28, // 12: holdfast.v1.UpdateProcessRequest.policy:type_name -> holdfast.v1.ProcessPolicy
+	25, // 13: holdfast.v1.UpdateProcessRequest.not_before:type_name -> holdfast.v1.Moment
+	21, // 14: holdfast.v1.UpdateProcessRequest.session:type_name -> holdfast.v1.SessionStamp
+	29, // 15: holdfast.v1.UpdateProcessRequest.event_types:type_name -> holdfast.v1.ProcessEventType
 	8,  // 16: holdfast.v1.UpdateProcessRequest.limit_keys:type_name -> holdfast.v1.LimitKeys
-	19, // 17: holdfast.v1.UpdateProcessResponse.record:type_name -> holdfast.v1.ProcessRecord
-	26, // 18: holdfast.v1.WorkCountsRequest.read_level:type_name -> holdfast.v1.ReadLevel
-	27, // 19: holdfast.v1.WorkCountsResponse.counts:type_name -> holdfast.v1.WorkCount
-	28, // 20: holdfast.v1.ProcessEnd.output:type_name -> holdfast.v1.ProcessAwaitOutput
-	29, // 21: holdfast.v1.ProcessEnd.fence:type_name -> holdfast.v1.Fence
-	30, // 22: holdfast.v1.RefusedEnd.refusal:type_name -> holdfast.v1.ErrorDetail
+	23, // 17: holdfast.v1.UpdateProcessResponse.record:type_name -> holdfast.v1.ProcessRecord
+	30, // 18: holdfast.v1.WorkCountsRequest.read_level:type_name -> holdfast.v1.ReadLevel
+	31, // 19: holdfast.v1.WorkCountsResponse.counts:type_name -> holdfast.v1.WorkCount
+	32, // 20: holdfast.v1.ProcessEnd.output:type_name -> holdfast.v1.ProcessAwaitOutput
+	33, // 21: holdfast.v1.ProcessEnd.fence:type_name -> holdfast.v1.Fence
+	34, // 22: holdfast.v1.RefusedEnd.refusal:type_name -> holdfast.v1.ErrorDetail
 	12, // 23: holdfast.v1.FinishProcessesRequest.ends:type_name -> holdfast.v1.ProcessEnd
-	17, // 24: holdfast.v1.FinishProcessesRequest.session:type_name -> holdfast.v1.SessionStamp
+	21, // 24: holdfast.v1.FinishProcessesRequest.session:type_name -> holdfast.v1.SessionStamp
 	13, // 25: holdfast.v1.FinishProcessesResponse.refused:type_name -> holdfast.v1.RefusedEnd
-	26, // [26:26] is the sub-list for method output_type
-	26, // [26:26] is the sub-list for method input_type
-	26, // [26:26] is the sub-list for extension type_name
-	26, // [26:26] is the sub-list for extension extendee
-	0,  // [0:26] is the sub-list for field type_name
+	33, // 26: holdfast.v1.EventAppend.fence:type_name -> holdfast.v1.Fence
+	34, // 27: holdfast.v1.AppendedEvent.refusal:type_name -> holdfast.v1.ErrorDetail
+	16, // 28: holdfast.v1.AppendEventsRequest.appends:type_name -> holdfast.v1.EventAppend
+	17, // 29: holdfast.v1.AppendEventsResponse.results:type_name -> holdfast.v1.AppendedEvent
+	30, // [30:30] is the sub-list for method output_type
+	30, // [30:30] is the sub-list for method input_type
+	30, // [30:30] is the sub-list for extension type_name
+	30, // [30:30] is the sub-list for extension extendee
+	0,  // [0:30] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_v1_registry_queue_proto_init() }
@@ -1078,13 +1365,14 @@ func file_holdfast_v1_registry_queue_proto_init() {
 	file_holdfast_v1_lease_proto_init()
 	file_holdfast_v1_process_proto_init()
 	file_holdfast_v1_work_proto_init()
+	file_holdfast_v1_registry_queue_proto_msgTypes[16].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_v1_registry_queue_proto_rawDesc), len(file_holdfast_v1_registry_queue_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   16,
+			NumMessages:   20,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -183,6 +183,35 @@ func (d *decoder) answerInfo(m *pb.AnswerInfo) registry.AnswerInfo {
 	}
 }
 
+func AppendedEventToPB(in registry.AppendedEvent) *pb.AppendedEvent { return appendedEventToPB(&in) }
+
+func AppendedEventFromPB(m *pb.AppendedEvent) (registry.AppendedEvent, error) {
+	return decode(m, "appendedEvent", (*decoder).appendedEvent)
+}
+
+func appendedEventToPB(in *registry.AppendedEvent) *pb.AppendedEvent {
+	out := new(pb.AppendedEvent)
+	fillAppendedEvent(out, in)
+	return out
+}
+
+func fillAppendedEvent(out *pb.AppendedEvent, in *registry.AppendedEvent) {
+	out.Sequence = in.Sequence
+	out.OccurredAtMs = in.OccurredAtMs
+	out.Refusal = pointer(in.Refusal, errorToPB)
+}
+
+func (d *decoder) appendedEvent(m *pb.AppendedEvent) registry.AppendedEvent {
+	if m == nil {
+		return registry.AppendedEvent{}
+	}
+	return registry.AppendedEvent{
+		Sequence:     m.Sequence,
+		OccurredAtMs: m.OccurredAtMs,
+		Refusal:      optional(d, m.Refusal, "refusal", (*decoder).error),
+	}
+}
+
 func AuthorToPB(in registry.Author) *pb.Author { return authorToPB(&in) }
 
 func AuthorFromPB(m *pb.Author) (registry.Author, error) {
@@ -519,6 +548,7 @@ func fillClaimNextRequest(out *pb.ClaimNextRequest, in *registry.ClaimNextReques
 	out.Kinds = in.Kinds
 	out.WaitMs = in.WaitMs
 	out.Start = in.Start
+	out.Prefetch = int64(in.Prefetch)
 }
 
 func (d *decoder) claimNextRequest(m *pb.ClaimNextRequest) registry.ClaimNextRequest {
@@ -526,12 +556,13 @@ func (d *decoder) claimNextRequest(m *pb.ClaimNextRequest) registry.ClaimNextReq
 		return registry.ClaimNextRequest{}
 	}
 	return registry.ClaimNextRequest{
-		Owner:  required(d, m.Owner, "owner", (*decoder).leaseOwnerIdentity),
-		TTLMs:  m.TtlMs,
-		Limit:  clampInt(m.Limit),
-		Kinds:  m.Kinds,
-		WaitMs: m.WaitMs,
-		Start:  m.Start,
+		Owner:    required(d, m.Owner, "owner", (*decoder).leaseOwnerIdentity),
+		TTLMs:    m.TtlMs,
+		Limit:    clampInt(m.Limit),
+		Kinds:    m.Kinds,
+		WaitMs:   m.WaitMs,
+		Start:    m.Start,
+		Prefetch: clampInt(m.Prefetch),
 	}
 }
 
@@ -553,6 +584,7 @@ func fillClaimedProcess(out *pb.ClaimedProcess, in *registry.ClaimedProcess) {
 	out.Lease = processLeaseToPB(&in.Lease)
 	out.Record = processRecordToPB(&in.Record)
 	out.Attempt = in.Attempt
+	out.EmptyLog = in.EmptyLog
 }
 
 func (d *decoder) claimedProcess(m *pb.ClaimedProcess) registry.ClaimedProcess {
@@ -560,9 +592,10 @@ func (d *decoder) claimedProcess(m *pb.ClaimedProcess) registry.ClaimedProcess {
 		return registry.ClaimedProcess{}
 	}
 	return registry.ClaimedProcess{
-		Lease:   required(d, m.Lease, "lease", (*decoder).processLease),
-		Record:  required(d, m.Record, "record", (*decoder).processRecord),
-		Attempt: m.Attempt,
+		Lease:    required(d, m.Lease, "lease", (*decoder).processLease),
+		Record:   required(d, m.Record, "record", (*decoder).processRecord),
+		Attempt:  m.Attempt,
+		EmptyLog: m.EmptyLog,
 	}
 }
 
@@ -729,6 +762,39 @@ func DedupeKeyToPB(in registry.DedupeKey) *pb.DedupeKey { return dedupeKeyToPB(&
 
 func DedupeKeyFromPB(m *pb.DedupeKey) (registry.DedupeKey, error) {
 	return decode(m, "dedupeKey", (*decoder).dedupeKey)
+}
+
+func EventAppendToPB(in registry.EventAppend) *pb.EventAppend { return eventAppendToPB(&in) }
+
+func EventAppendFromPB(m *pb.EventAppend) (registry.EventAppend, error) {
+	return decode(m, "eventAppend", (*decoder).eventAppend)
+}
+
+func eventAppendToPB(in *registry.EventAppend) *pb.EventAppend {
+	out := new(pb.EventAppend)
+	fillEventAppend(out, in)
+	return out
+}
+
+func fillEventAppend(out *pb.EventAppend, in *registry.EventAppend) {
+	out.ProcessId = in.ProcessID
+	out.EventType = in.EventType
+	out.Payload = in.Payload
+	out.ReplayKey = in.ReplayKey
+	out.Fence = fenceToPB(&in.Fence)
+}
+
+func (d *decoder) eventAppend(m *pb.EventAppend) registry.EventAppend {
+	if m == nil {
+		return registry.EventAppend{}
+	}
+	return registry.EventAppend{
+		ProcessID: m.ProcessId,
+		EventType: m.EventType,
+		Payload:   m.Payload,
+		ReplayKey: m.ReplayKey,
+		Fence:     required(d, m.Fence, "fence", (*decoder).fence),
+	}
 }
 
 func EventSemanticsToPB(in registry.EventSemantics) *pb.EventSemantics {
@@ -4172,6 +4238,7 @@ func ClaimNextRequest(request registry.ClaimNextRequest) *pb.ClaimNextRequest {
 	out.Kinds = request.Kinds
 	out.WaitMs = request.WaitMs
 	out.Start = request.Start
+	out.Prefetch = int64(request.Prefetch)
 	return out
 }
 
@@ -4183,6 +4250,7 @@ func ClaimNextArguments(m *pb.ClaimNextRequest) (request registry.ClaimNextReque
 	request.Kinds = m.Kinds
 	request.WaitMs = m.WaitMs
 	request.Start = m.Start
+	request.Prefetch = clampInt(m.Prefetch)
 	return request, d.failure()
 }
 
@@ -4203,6 +4271,7 @@ func ReleaseForRetryRequest(completion registry.ProcessLeaseCompletion, retry re
 	out.Completion = processLeaseCompletionToPB(&completion)
 	out.NotBefore = momentToPB(&retry.NotBefore)
 	out.Failure = pointer(retry.Failure, runFailureToPB)
+	out.Unstarted = retry.Unstarted
 	return out
 }
 
@@ -4211,6 +4280,7 @@ func ReleaseForRetryArguments(m *pb.ReleaseForRetryRequest) (completion registry
 	completion = argument(d, m.Completion, "completion", (*decoder).processLeaseCompletion)
 	retry.NotBefore = nested(d, m.NotBefore, "not_before", (*decoder).moment)
 	retry.Failure = optional(d, m.Failure, "failure", (*decoder).runFailure)
+	retry.Unstarted = m.Unstarted
 	return completion, retry, d.failure()
 }
 
@@ -4907,6 +4977,30 @@ func FinishProcessesResponse(answer []registry.RefusedEnd) *pb.FinishProcessesRe
 func FinishProcessesResult(m *pb.FinishProcessesResponse) (answer []registry.RefusedEnd, err error) {
 	d := new(decoder)
 	answer = list(d, m.Refused, "refused", (*decoder).refusedEnd)
+	return answer, d.failure()
+}
+
+func AppendEventsRequest(appends []registry.EventAppend) *pb.AppendEventsRequest {
+	out := new(pb.AppendEventsRequest)
+	out.Appends = rows(appends, fillEventAppend)
+	return out
+}
+
+func AppendEventsArguments(m *pb.AppendEventsRequest) (appends []registry.EventAppend, err error) {
+	d := new(decoder)
+	appends = list(d, m.Appends, "appends", (*decoder).eventAppend)
+	return appends, d.failure()
+}
+
+func AppendEventsResponse(answer []registry.AppendedEvent) *pb.AppendEventsResponse {
+	out := new(pb.AppendEventsResponse)
+	out.Results = rows(answer, fillAppendedEvent)
+	return out
+}
+
+func AppendEventsResult(m *pb.AppendEventsResponse) (answer []registry.AppendedEvent, err error) {
+	d := new(decoder)
+	answer = list(d, m.Results, "results", (*decoder).appendedEvent)
 	return answer, d.failure()
 }
 

@@ -109,6 +109,7 @@ var rowsOfCalls = map[string]row{
 	"WorkCounts":           {Roles: readers},
 	"Activity":             {Roles: readers},
 	"FinishProcesses":      {Roles: apps},
+	"AppendEvents":         {Roles: apps, Repeatable: true},
 	"Batch":                {Roles: apps},
 
 	"ListWorkers":  {Roles: readers},

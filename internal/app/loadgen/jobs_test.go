@@ -5,9 +5,11 @@ package loadgen_test
 import (
 	"context"
 	"flag"
+	"fmt"
 	"os"
 	"runtime/pprof"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"testing"
 
@@ -16,39 +18,102 @@ import (
 	"github.com/holdfast-registry/holdfast/work"
 )
 
-var workProfile = flag.String("workprofile", "", "write a processor profile of BenchmarkJobs, without its submits, to this file")
+// These benchmarks have three nodes and a worker in one process, so that one profile shows them all.
 
-// BenchmarkJobs has three nodes and a worker with 1,000 handlers in one process, for one profile.
-func BenchmarkJobs(b *testing.B) {
-	must := func(err error) {
-		if err != nil {
-			b.Fatal(err)
-		}
+var workProfile = flag.String("workprofile", "", "write a CPU profile of BenchmarkJobs or BenchmarkRuns, without its setup, to this file")
+
+func must(b *testing.B, err error) {
+	if err != nil {
+		b.Fatal(err)
 	}
+}
+
+func dialCluster(b *testing.B) *client.Client {
 	c, err := client.Dial(nodetest.Start(b, 3, nil).Addrs())
-	must(err)
-	defer c.Close()
-	_, err = work.SubmitAll(b.Context(), c, slices.Repeat([]work.Submission{{Kind: "job", Input: 1}}, b.N))
-	must(err)
+	must(b, err)
+	b.Cleanup(func() { _ = c.Close() })
+	return c
+}
+
+// measure times and profiles run, and reports the CPU time of each operation.
+func measure(b *testing.B, run func()) {
 	if *workProfile != "" {
 		file, err := os.Create(*workProfile)
-		must(err)
+		must(b, err)
 		defer file.Close()
-		must(pprof.StartCPUProfile(file))
+		must(b, pprof.StartCPUProfile(file))
 		defer pprof.StopCPUProfile()
 	}
-	ctx, stop := context.WithCancel(b.Context())
-	defer stop()
-	var ran atomic.Int64
-	w := work.NewWorker(c, work.WithConcurrency(1000))
-	work.Handle(w, "job", func(_ context.Context, _ *work.Run, in int) (int, error) {
-		if ran.Add(1) == int64(b.N) {
-			stop() // Run returns when all ends are stored
-		}
-		return in, nil
-	})
 	b.ReportAllocs()
 	b.ResetTimer()
-	must(w.Run(ctx))
+	before := cpuSeconds(b)
+	run()
 	b.StopTimer()
+	b.ReportMetric((cpuSeconds(b)-before)*1e6/float64(b.N), "cpu-µs/op")
+}
+
+// BenchmarkJobs runs a backlog of empty jobs.
+func BenchmarkJobs(b *testing.B) {
+	for _, handlers := range []int{10, 100, 1000} {
+		b.Run(fmt.Sprint("handlers=", handlers), func(b *testing.B) {
+			c := dialCluster(b)
+			_, err := work.SubmitAll(b.Context(), c, slices.Repeat([]work.Submission{{Kind: "job", Input: 1}}, b.N))
+			must(b, err)
+			ctx, stop := context.WithCancel(b.Context())
+			defer stop()
+			var ran atomic.Int64
+			w := work.NewWorker(c, work.WithConcurrency(handlers))
+			work.Handle(w, "job", func(_ context.Context, _ *work.Run, in int) (int, error) {
+				if ran.Add(1) == int64(b.N) {
+					stop() // Run returns when all results are stored
+				}
+				return in, nil
+			})
+			measure(b, func() { must(b, w.Run(ctx)) })
+		})
+	}
+}
+
+// BenchmarkRuns has callers that each submit a job with steps, and await its result.
+func BenchmarkRuns(b *testing.B) {
+	for _, c := range []struct{ callers, steps int }{{1, 0}, {1, 10}, {64, 3}, {512, 3}} {
+		b.Run(fmt.Sprintf("callers=%d/steps=%d", c.callers, c.steps), func(b *testing.B) {
+			cluster := dialCluster(b)
+			w := work.NewWorker(cluster, work.WithConcurrency(max(c.callers, work.DefaultConcurrency)))
+			work.Handle(w, "run", func(ctx context.Context, run *work.Run, steps int) (n int, err error) {
+				for i := 0; i < steps && err == nil; i++ {
+					n, err = work.Do(ctx, run, fmt.Sprint("step", i), func(context.Context) (int, error) { return n + 1, nil })
+				}
+				return n, err
+			})
+			ctx, stop := context.WithCancel(b.Context())
+			var worker sync.WaitGroup
+			defer worker.Wait()
+			defer stop()
+			worker.Go(func() { _ = w.Run(ctx) })
+			call := func() {
+				job, err := work.Submit(ctx, cluster, "run", c.steps)
+				n := 0
+				if err == nil {
+					n, err = work.Await[int](ctx, cluster, job.ID)
+				}
+				if err != nil || n != c.steps {
+					b.Errorf("the result is %d: %v", n, err)
+				}
+			}
+			call()
+			measure(b, func() {
+				var calls atomic.Int64
+				var callers sync.WaitGroup
+				for range c.callers {
+					callers.Go(func() {
+						for calls.Add(1) <= int64(b.N) && !b.Failed() {
+							call()
+						}
+					})
+				}
+				callers.Wait()
+			})
+		})
+	}
 }

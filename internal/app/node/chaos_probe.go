@@ -97,6 +97,12 @@ func reportsOf(request, answer any, err error) (reports []probe.Report) {
 		}
 	case *pb.AppendEventRequest:
 		reports = append(reports, wrote(m, m.GetRequest().GetEventType()))
+	case *pb.AppendEventsRequest:
+		for i, result := range answer.(*pb.AppendEventsResponse).GetResults() {
+			if item := m.GetAppends()[i]; result.GetRefusal() == nil { // the client repeats the others singly
+				reports = append(reports, wrote(item, item.GetEventType()))
+			}
+		}
 	case *pb.RequestProcessAbandonRequest: // needs no lease
 	case interface {
 		GetCompletion() *pb.ProcessLeaseCompletion

@@ -23,6 +23,10 @@ func ValidateClaimNext(r registry.ClaimNextRequest) error {
 		return overLimit("limit", registry.MaxClaims, uint64(r.Limit))
 	case r.WaitMs > registry.MaxClaimWaitMs:
 		return overLimit("wait_ms", registry.MaxClaimWaitMs, r.WaitMs)
+	case r.Prefetch < 0 || r.Prefetch > r.Limit:
+		return invalid("prefetch", "prefetch is %d: it is a part of the limit, from 0 to %d", r.Prefetch, r.Limit)
+	case r.Prefetch > 0 && r.WaitMs > 0:
+		return invalid("prefetch", "a claim that waits cannot prefetch, or it would take work from idle workers: omit prefetch or wait_ms")
 	case len(r.Kinds) > registry.MaxClaimKinds:
 		return tooLarge("kinds", "kinds", registry.MaxClaimKinds, len(r.Kinds))
 	}
@@ -34,19 +38,22 @@ func ValidateClaimNext(r registry.ClaimNextRequest) error {
 	return nil
 }
 
-// ValidateEndCount checks the number of completions in one request.
-func ValidateEndCount(count int) error {
-	if count > registry.MaxEnds {
-		return tooLarge("ends", "ends", registry.MaxEnds, count)
+// ValidateCount checks the number of items in a request's list.
+func ValidateCount(field string, count, most int) error {
+	if count > most {
+		return tooLarge(field, field, most, count)
 	}
 	if count == 0 {
-		return invalid("ends", "ends is empty: give at least one")
+		return invalid(field, "%s is empty: give at least one", field)
 	}
 	return nil
 }
 
 // ValidateRetry checks the options for releasing a process for a retry.
 func ValidateRetry(r registry.Retry) error {
+	if r.Unstarted && r != (registry.Retry{Unstarted: true}) {
+		return invalid("unstarted", "a process that was not started has neither a failure nor a delay: omit those, or unstarted")
+	}
 	if err := ValidateMoment("not_before", r.NotBefore); err != nil || r.Failure == nil {
 		return err
 	}

@@ -117,6 +117,9 @@ func (s *State) releaseForRetry(op ReleaseForRetry) Answer {
 	if op.Retry.Failure != nil {
 		s.fail(p, *op.Retry.Failure)
 	}
+	if op.Retry.Unstarted && p.Runs.Attempts == 1 && len(p.Runs.PastLeases) == 0 {
+		p.Runs.Attempts, p.Lease.Over = 0, true
+	}
 	s.release(p)
 	if op.Retry.NotBefore != (registry.Moment{}) && p.State == registry.StateRunning && p.CleanupEndMs == 0 {
 		s.waitUntil(p, op.Retry.NotBefore)

@@ -16,6 +16,8 @@ type ClaimNext struct {
 	Kinds  []string
 	Tokens []string
 	Start  bool `json:",omitempty"`
+	// Prefetch is how many of the last grants are only for processes that may be prefetched.
+	Prefetch int `json:",omitempty"`
 }
 
 func (op ClaimNext) step(s *State) Answer {
@@ -26,7 +28,7 @@ func (op ClaimNext) step(s *State) Answer {
 	var a Answer
 	for i := range op.Limit {
 		ready := s.Ready(op.Kinds)
-		if len(ready) == 0 || s.StopsClaims(ready[0]) {
+		if len(ready) == 0 || s.StopsClaims(ready[0]) || i >= op.Limit-op.Prefetch && !s.mayPrefetch(ready[0]) {
 			break
 		}
 		p := ready[0]
@@ -41,9 +43,21 @@ func (op ClaimNext) step(s *State) Answer {
 		}
 		p.Runs.Attempts++
 		p.wake()
-		a.Claims = append(a.Claims, registry.ClaimedProcess{Lease: *lease, Record: *p.recordAnswer().Record, Attempt: p.Runs.Attempts})
+		a.Claims = append(a.Claims, registry.ClaimedProcess{Lease: *lease, Record: *p.recordAnswer().Record, Attempt: p.Runs.Attempts, EmptyLog: len(p.Events) == 0})
 	}
 	return a
+}
+
+// mayPrefetch models spec 5.33.
+func (s *State) mayPrefetch(p *Process) bool {
+	for _, key := range p.keys() {
+		if inForce, _ := s.inForce(key); inForce.Limit != nil {
+			return false
+		}
+	}
+	policy := p.Registration.Policy
+	return p.Registration.Disposition == registry.Rerunnable && p.Runs.Attempts == 0 && len(p.Runs.PastLeases) == 0 && p.Runs.Cancellation == nil &&
+		policy.MaxFailures != 1 && policy.AttemptMs == 0 && policy.TotalMs == 0 && policy.CleanupMs == 0
 }
 
 // FinishProcesses models spec 5.48.

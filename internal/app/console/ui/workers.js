@@ -45,6 +45,6 @@ function card({ name, host, version, slots, running, kinds = [], all_kinds: all,
       fact('Host', host ? short(host) : 'unknown'),
       fact('Kinds', all ? 'all' : kinds.flatMap((kind, i) => [i > 0 && ', ', h('a', { href: `workers?kind=${encodeURIComponent(kind)}` }, short(kind))])),
       fact('Client version', version ? short(version) : 'unknown'),
-      fact('Slots in use', slots ? `${number(running)} of ${number(slots)}` : number(running)),
+      fact('Slots in use', slots ? `${number(Math.min(running, slots))} of ${number(slots)}` : number(running)),
       fact('Last contact', silent === undefined ? 'before the election' : ago(0, silent))))
 }

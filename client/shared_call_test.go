@@ -1,0 +1,103 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/holdfast-registry/holdfast/internal/core/retry"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// gatedQueue doubles its items. Each call waits for an error to return.
+type gatedQueue struct {
+	sharedQueue[int, int]
+	gate  chan error
+	sizes chan int
+}
+
+func newGatedQueue() *gatedQueue {
+	q := &gatedQueue{gate: make(chan error), sizes: make(chan int, 100)}
+	q.send = func(group []*sharedWrite[int, int]) error {
+		q.sizes <- len(group)
+		for _, write := range group {
+			write.result = 2 * write.item
+		}
+		return <-q.gate
+	}
+	return q
+}
+
+// start makes a write, and returns once it has been queued or sent.
+func (q *gatedQueue) start(ctx context.Context, item int) (wait func() error) {
+	var err error
+	var done sync.WaitGroup
+	done.Go(func() {
+		var result int
+		if result, err = q.write(ctx, item); err == nil && result != 2*item {
+			err = fmt.Errorf("item %d has the result %d", item, result)
+		}
+	})
+	synctest.Wait()
+	return func() error { done.Wait(); return err }
+}
+
+func TestWritesShareACallOnlyWhileOthersAreInFlight(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		q := newGatedQueue()
+		var waits []func() error
+		for i := range maxSenders + maxGroup + 1 {
+			waits = append(waits, q.start(t.Context(), i))
+		}
+		close(q.gate)
+		for _, wait := range waits {
+			if err := wait(); err != nil {
+				t.Error(err)
+			}
+		}
+		sizes := []int{<-q.sizes, <-q.sizes, <-q.sizes, <-q.sizes}
+		if slices.Sort(sizes); !slices.Equal(sizes, []int{1, 1, 1, maxGroup}) {
+			t.Errorf("the calls have the sizes %v", sizes)
+		}
+	})
+}
+
+func TestAQueuedWriteLeavesCallsThatHang(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		q := newGatedQueue()
+		defer close(q.gate)
+		ctx, cancel := context.WithCancel(t.Context())
+		sent, _, queued := q.start(ctx, 1), q.start(t.Context(), 2), q.start(ctx, 3)
+		cancel()
+		if sent, queued := sent(), queued(); !errors.Is(sent, registry.ErrOutcomeUnknown) || queued != errSendAlone {
+			t.Errorf("after a cancellation, a sent write returns %v and a queued one %v", sent, queued)
+		}
+		for range 3 {
+			began := time.Now()
+			if err := q.start(t.Context(), 4)(); err != errSendAlone || time.Since(began) > maxQueueTime {
+				t.Errorf("the write returns %v after %v", err, time.Since(began))
+			}
+		}
+	})
+}
+
+func TestWritesGoAloneWhileTheClusterIsTooOld(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		q := newGatedQueue()
+		wait := q.start(t.Context(), 1)
+		q.gate <- registry.Errorf(registry.CodeUnsupported, registry.Fields{}, "old")
+		if first, second := wait(), q.start(t.Context(), 2)(); first != errSendAlone || second != errSendAlone || len(q.sizes) != 1 {
+			t.Errorf("the writes return %v and %v after %d calls", first, second, len(q.sizes))
+		}
+		time.Sleep(retry.UpgradeInterval)
+		close(q.gate)
+		if err := q.start(t.Context(), 3)(); err != nil {
+			t.Errorf("after an upgrade: %v", err)
+		}
+	})
+}

@@ -1,0 +1,119 @@
+package cluster
+
+import (
+	"context"
+
+	"github.com/holdfast-registry/holdfast/decide"
+	"github.com/holdfast-registry/holdfast/fsm"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// This file takes a write from its decision to the proposer's queue, and waits for its outcome.
+
+// Propose implements [decide.Log].
+func (n *Node) Propose(ctx context.Context, decide decide.Decision) (fsm.Result, error) {
+	out, err := n.proposeEntry(ctx, decide)
+	n.answer(ctx, out.position())
+	return out.result, err
+}
+
+func (n *Node) proposeEntry(ctx context.Context, decide decide.Decision) (outcome, error) {
+	ctx, end := n.traceProposal(ctx)
+	defer end()
+	p, err := n.enqueue(ctx, decide)
+	if err != nil {
+		return outcome{}, err
+	}
+	return n.await(ctx, p)
+}
+
+// StartProposal is like [Node.Propose], but returns once the command is queued. The caller must call
+// wait, once.
+func (n *Node) StartProposal(ctx context.Context, decide decide.Decision) (wait func() (fsm.Result, error)) {
+	p, err := n.enqueue(ctx, decide)
+	return func() (fsm.Result, error) {
+		var out outcome
+		if err == nil {
+			out, err = n.await(ctx, p)
+		}
+		n.answer(ctx, out.position())
+		return out.result, err
+	}
+}
+
+// enqueue decides a command and queues it. The caller must await the proposal.
+func (n *Node) enqueue(ctx context.Context, decide decide.Decision) (_ *proposal, err error) {
+	// Take the queue before deciding. Its proposals are written only in this term, so a decision is
+	// never applied in a later one.
+	r := n.serving(ctx)
+	if r == nil {
+		return nil, n.notLeader()
+	}
+	c, err := decide(n.replica.machine)
+	if err != nil {
+		return nil, err
+	}
+	n.restrictClaim(&c)
+	kind := c.Body.Kind()
+	p := &proposal{alone: kind == fsm.KindMendClock || kind == fsm.KindAcceptLoss, claims: kind == fsm.KindClaimNextLease, done: make(chan outcome, 1)}
+	if p.command, err = n.encode(ctx, r, c); err != nil {
+		return nil, err
+	}
+	if size, limit := uint64(len(p.command)), uint64(maxCommandBytes); size > limit {
+		return nil, registry.Errorf(registry.CodeTooLarge, registry.Fields{Field: "request", Limit: &limit, Value: &size},
+			"the request encodes to a command of %d bytes, but the limit is %d", size, limit)
+	}
+	bytes := int64(len(p.command))
+	inFlight := n.headroom.proposed.Add(bytes) - bytes
+	defer func() {
+		if err != nil {
+			n.headroom.proposed.Add(-bytes)
+		}
+	}()
+	if err := n.checkQuota(&c, len(p.command), uint64(inFlight)); err != nil {
+		return nil, err
+	}
+	if err := n.checkSeen(ctx, &c); err != nil {
+		return nil, err
+	}
+	if proceed := n.inviteClaim(&c); proceed != nil {
+		p.invites = true
+		defer proceed()
+	}
+	if refusal := r.enqueue(p, n.notLeader); refusal != nil {
+		return nil, refusal
+	}
+	return p, nil
+}
+
+// inviteClaim chooses a waiting claim to follow a registration into its log entry, which saves the job
+// a commit. It returns nil if there is none, or if the claim would probably get nothing.
+func (n *Node) inviteClaim(c *fsm.Command) (proceed func()) {
+	register, ok := c.Body.(*fsm.RegisterProcess)
+	if ok {
+		n.replica.machine.Read(func(v fsm.View) { ok = v.WouldBeReady(&register.Registration) && !n.holdsBackFreshJobs(v) })
+	}
+	if !ok {
+		return nil
+	}
+	return n.replica.waiting.Invite(register.Registration.Identity.Kind)
+}
+
+func (n *Node) await(ctx context.Context, p *proposal) (outcome, error) {
+	defer n.headroom.proposed.Add(-int64(len(p.command)))
+	select {
+	case out := <-p.done:
+		n.traceEntry(ctx, out.times)
+		if out.err != nil {
+			return out, out.err
+		}
+		return out, nil
+	case <-ctx.Done():
+	}
+	if p.giveUp() {
+		return outcome{}, registry.Errorf(registry.CodeOverloaded, registry.Fields{RetryAfterMs: new(uint64(retryHintMs))},
+			"request canceled or timed out while the write was queued: nothing was changed")
+	}
+	return outcome{}, registry.Errorf(registry.CodeOutcomeUnknown, registry.Fields{},
+		"request canceled or timed out before the write was committed: it may or may not take effect")
+}

@@ -1,0 +1,147 @@
+package work
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/holdfast-registry/holdfast/client"
+	"github.com/holdfast-registry/holdfast/internal/core/retry"
+	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/registry/operation"
+)
+
+// claimUntilDone claims jobs and starts their attempts in working, until ctx is canceled or the
+// cluster rejects the worker.
+func (w *Worker) claimUntilDone(ctx, writeCtx context.Context, working *sync.WaitGroup) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	// Other registries, such as that of package worktest, may intercept single calls.
+	c, isClient := w.registry.(*client.Client)
+	slots := &slotTable{concurrency: min(w.concurrency, maxSlots), clock: w.clock, ctx: ctx}
+	// With one slot, programs can rely on the order of the queue, which released jobs would disturb.
+	slots.prefetches = isClient && !w.noPrefetch && w.concurrency > 1 && w.leaseTTL >= 10*maxPrefetchWait
+	slots.changed.L = &slots.mu
+	idle := make(chan func())
+	defer close(idle)
+	slots.start = func(job heldJob) { dispatch(working, idle, func() { w.runInSlot(ctx, writeCtx, slots, job) }) }
+	slots.release = func(jobs []heldJob) { working.Go(func() { w.releaseUnstarted(writeCtx, c, jobs) }) }
+	context.AfterFunc(ctx, slots.close)
+
+	claimers := slots.pollers()
+	if slots.prefetches {
+		claimers = maxClaimsInFlight
+	}
+	ended := make(chan error)
+	for range claimers {
+		go func() { ended <- w.claimWork(ctx, slots, isClient) }()
+	}
+	var err error
+	for range claimers {
+		err = cmp.Or(err, <-ended)
+		cancel()
+	}
+	slots.close() // so that nothing is dispatched after idle is closed
+	return err
+}
+
+// claimWork makes one claim after another. start lets the claims record the start of their jobs.
+func (w *Worker) claimWork(ctx context.Context, slots *slotTable, start bool) error {
+	failures, kinds := 0, slices.Sorted(maps.Keys(w.handlers))
+	var plainUntil time.Time // the cluster is too old to start a job with its claim
+	for ctx.Err() == nil {
+		plan, ok := slots.nextClaim()
+		if !ok {
+			break
+		}
+		sent, request := w.clock(), w.claimRequest(plan, kinds)
+		request.Start = start && !time.Now().Before(plainUntil)
+		claims, err := w.registry.ClaimNext(ctx, request)
+		jobs, answered := make([]heldJob, len(claims)), w.clock()
+		for i := range claims {
+			jobs[i] = heldJob{&claims[i], sent, answered}
+		}
+		var pause time.Duration
+		var fatal error
+		switch unsupported := registry.CodeOf(err) == registry.CodeUnsupported; {
+		case err == nil || ctx.Err() != nil:
+			failures = 0
+		case unsupported && request.Prefetch > 0:
+			pause = retry.UpgradeInterval
+		case unsupported && request.Start:
+			plainUntil = time.Now().Add(retry.UpgradeInterval)
+		case retry.Permanent(err):
+			fatal = err
+		default:
+			// The claim stays counted meanwhile, or another claimer would repeat it at once.
+			failures++
+			wait := retry.Delay(registry.AsError(err), failures)
+			w.logger.Warn("failed to claim jobs; will retry", "failures", failures, "wait", wait, "error", err)
+			retry.Sleep(ctx, wait)
+		}
+		if fatal != nil {
+			return fatal
+		}
+		slots.claimed(plan, jobs, pause)
+	}
+	return nil
+}
+
+// claimRequest uses a new incarnation for each request, so that no two attempts at a job share one.
+func (w *Worker) claimRequest(plan claimPlan, kinds []string) registry.ClaimNextRequest {
+	request := registry.ClaimNextRequest{
+		Owner: client.LocalOwner(w.id), TTLMs: uint64(w.leaseTTL.Milliseconds()), Limit: plan.slots + plan.prefetch, Prefetch: plan.prefetch, Kinds: kinds,
+	}
+	if plan.polls {
+		request.WaitMs = registry.MaxClaimWaitMs
+	}
+	return request
+}
+
+// dispatch gives an attempt to an idle goroutine, or to a new one. A new stack has to grow first,
+// which takes longer than a short job.
+func dispatch(working *sync.WaitGroup, idle chan func(), attempt func()) {
+	select {
+	case idle <- attempt:
+	default:
+		working.Go(func() {
+			for next := attempt; next != nil; next = <-idle {
+				next()
+			}
+		})
+	}
+}
+
+// runInSlot runs an attempt, and frees its slot and then its lease.
+func (w *Worker) runInSlot(ctx, writeCtx context.Context, slots *slotTable, job heldJob) {
+	run, began := w.newRun(job.ClaimedProcess, job.answered), w.clock()
+	run.slots = slots
+	freeSlot := sync.OnceFunc(func() { slots.freeSlot(w.clock() - began) })
+	w.runAttempt(ctx, writeCtx, run, job.sent, func() {
+		// A crash would now cost more than the worker's concurrency in jobs that cannot run again.
+		if slots.prefetches && run.process.Disposition == registry.Rerunnable && run.process.Policy.MaxFailures != 1 {
+			freeSlot()
+		}
+	})
+	freeSlot()
+	slots.freeLease()
+}
+
+// releaseUnstarted returns prefetched jobs to the queue, without counting their attempts.
+func (w *Worker) releaseUnstarted(writeCtx context.Context, c *client.Client, jobs []heldJob) {
+	ctx, cancel := context.WithTimeout(writeCtx, releaseTimeout)
+	defer cancel()
+	for some := range slices.Chunk(jobs, registry.MaxBatchOperations) {
+		operations := make([]registry.Operation, len(some))
+		for i, job := range some {
+			completion := registry.ProcessLeaseCompletion{ProcessID: job.Lease.ProcessID, LeaseToken: job.Lease.LeaseToken}
+			operations[i] = operation.ReleaseForRetry{Completion: completion, Retry: registry.Retry{Unstarted: true}}
+		}
+		if _, err := c.Batch(ctx, operations); err != nil {
+			w.logger.Warn("failed to release prefetched jobs; leaving their leases to expire", "jobs", len(some), "error", err)
+		}
+	}
+}
