@@ -10,7 +10,8 @@ import (
 type sharedAppend = sharedWrite[registry.EventAppend, registry.AppendedEvent]
 
 // Append is like [Lease.AppendEvent], but returns only the position and time of the event. A [Client]
-// sends concurrent appends that have replay keys in one call.
+// sends concurrent appends that have replay keys in one call, and repeats them without a client session.
+// An error that reports the loss of the lease therefore leaves open whether the event was stored before.
 func (l *Lease) Append(ctx context.Context, request registry.ProcessEventAppendRequest) (registry.AppendedEvent, error) {
 	return withFence(l, func(processID string, fence *registry.Fence) (registry.AppendedEvent, error) {
 		if c, ok := l.registry.(*Client); ok {
