@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/holdfast-registry/holdfast/fsm"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -22,9 +23,9 @@ func overlapKey(row *fsm.Schedule, format uint32) *registry.SerialKey {
 	if row == nil || row.Spec() == nil || row.Spec().Overlap <= registry.OverlapStart || format < firstKeysFormat {
 		return nil
 	}
-	key := "schedule/" + url.PathEscape(row.Key.Kind) + "/" + url.PathEscape(row.Key.Name)
+	key := rules.ScheduleKeyPrefix + url.PathEscape(row.Key.Kind) + "/" + url.PathEscape(row.Key.Name)
 	if len(key) > registry.MaxKeyBytes {
-		key = fmt.Sprintf("schedule/%x", sha256.Sum256([]byte(key)))
+		key = fmt.Sprintf("%s%x", rules.ScheduleKeyPrefix, sha256.Sum256([]byte(key)))
 	}
 	return &registry.SerialKey{Key: key}
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"strings"
 
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -26,7 +27,13 @@ func (p *process) ancestorKey() string {
 }
 
 // inSerialQueue includes a finished process with a live lease, whose handler may still be running.
-func (p *process) inSerialQueue() bool { return p.serialKey() != "" && (!p.ended() || p.leased()) }
+func (p *process) inSerialQueue() bool {
+	key := p.serialKey()
+	if p.ended() && strings.HasPrefix(key, rules.ScheduleKeyPrefix) {
+		return false
+	}
+	return key != "" && (!p.ended() || p.leased())
+}
 
 // enqueue puts a new generation at the back of the queue of its serial key, if it has one.
 func (s *state) enqueue(p *process) {

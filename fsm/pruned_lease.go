@@ -25,8 +25,8 @@ func (a prunedLease) holder() keyHolder {
 
 func (p *process) prunedLease() prunedLease {
 	lease := prunedLease{EndMs: p.lease.EndMs, Fencing: p.fencing, OfKind: p.common.Identity.Kind, Keys: p.lease.Keys}
-	if lease.SerialKey = p.serialKey(); lease.SerialKey != "" {
-		lease.ProcessID, lease.Life = p.id, p.life
+	if p.inSerialQueue() {
+		lease.SerialKey, lease.ProcessID, lease.Life = p.serialKey(), p.id, p.life
 	}
 	return lease
 }

@@ -6,6 +6,10 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
+// ScheduleKeyPrefix begins the serial keys that enforce overlap policies. Such a key does not wait for
+// the lease of a finished process, because a schedule's workers need not release theirs.
+const ScheduleKeyPrefix = "schedule/"
+
 // Merges reports whether a registration may be merged into another process. Spec A35.
 func Merges(r *registry.ProcessRegistration) bool { return r.Unique != nil || r.Debounce != nil }
 

@@ -3,6 +3,7 @@ package model
 import (
 	"cmp"
 	"slices"
+	"strings"
 
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -18,7 +19,7 @@ func (p *Process) SerialKey() string {
 // SerialQueue returns the queue of a serial key, which can begin with a pruned process. See spec A35.
 func (s *State) SerialQueue(key string) (queue []*Process) {
 	for p := range s.withPruned {
-		if p.SerialKey() == key && (p.State == registry.StateRunning || s.live(p.Lease)) {
+		if p.SerialKey() == key && (p.State == registry.StateRunning || s.live(p.Lease) && !strings.HasPrefix(key, "schedule/")) {
 			queue = append(queue, p)
 		}
 	}
