@@ -58,7 +58,10 @@ type plainSchedule struct {
 	open []time.Time
 	// untaken and unended are about the last job.
 	untaken, unended bool
-	jobs             []string
+	// keyed means that a job with the serial key of the overlap policy is unfinished. It counts even if
+	// later jobs had no key, or the schedule was removed.
+	keyed bool
+	jobs  []string
 }
 
 func (p *plainSchedule) pass(at time.Time) {
@@ -99,8 +102,8 @@ func (p *plainSchedule) settle(now time.Time) {
 	for {
 		justEnded := false
 		if len(p.living) > 0 {
-			justEnded = p.unended && !p.busy
-			p.untaken, p.unended = false, p.unended && p.busy
+			justEnded = (p.unended || p.keyed) && !p.busy
+			p.untaken, p.unended, p.keyed = false, p.unended && p.busy, p.keyed && p.busy
 		}
 		if len(p.open) == 0 || p.paused || p.dropped && p.set == nil || p.untaken {
 			return
@@ -113,16 +116,16 @@ func (p *plainSchedule) settle(now time.Time) {
 			}
 		}
 		switch overlap := p.counts.overlap; {
-		case overlap == registry.OverlapWait && p.unended:
+		case overlap == registry.OverlapWait && (p.unended || p.keyed):
 			return
-		case len(due) == 0, overlap == registry.OverlapSkip && p.unended:
+		case len(due) == 0, overlap == registry.OverlapSkip && (p.unended || p.keyed):
 			p.open = nil
 			return
 		case overlap == registry.OverlapSkip:
 			due = due[len(due)-1:]
 		}
 		p.jobs = append(p.jobs, "s-"+due[0].UTC().Format("20060102T150405Z ")+p.counts.input)
-		p.untaken, p.unended = true, true
+		p.untaken, p.unended, p.keyed = true, true, p.keyed || p.counts.overlap > registry.OverlapStart
 		p.open = slices.DeleteFunc(p.open, func(at time.Time) bool { return len(due) == 1 || at.Before(due[1]) })
 	}
 }
@@ -257,7 +260,7 @@ func (s *scheduleStory) happen() string {
 	case n >= 12 && n < 15 && p.set != nil:
 		s.must(nil, s.RemoveSchedule(ctx, rigKey))
 		if p.set = nil; !p.isDeclared() {
-			*p = plainSchedule{living: p.living, busy: p.busy}
+			*p = plainSchedule{living: p.living, busy: p.busy, keyed: p.keyed}
 		}
 		return "remove"
 	case n == 15:
