@@ -49,7 +49,7 @@ var reached = map[string]string{
 	"spec 3.21 fixes how many failing steps and warnings are kept, and A32 the epoch": `
 		MaxFailingSteps=8 MaxWarnings=4 Epoch`,
 	"spec A35 fixes the rules of keys, and how many merged IDs are retained": `
-		Merges KeepsKey KeysSize MaxDebounceMs MaxMergedIDs=100000`,
+		Merges KeepsKey KeysSize MaxDebounceMs MaxMergedIDs=100000 ScheduleKeyPrefix="schedule/"`,
 	"only reads and texts go by these": `
 		CurrentFailure StuckAfterMs=3600000 StatusFailed=3 AwaitedChild BulkRelease=4 BulkAction.Continues DescribeBulk
 		DefaultPageSize=500 MaxPageBytes=1048576 MaxPageExamined=10000 MaxPageSize=5000 WatchPageBytes=262144 WatchPageRows=500
