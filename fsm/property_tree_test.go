@@ -158,7 +158,7 @@ func (l bulkLog) Propose(_ context.Context, decide decide.Decision) (fsm.Result,
 		}
 		a.Record.PastLives[len(a.Record.PastLives)-1].Bulk = step.ID // the model shares the list
 		h.reach.seen("a bulk continue")
-		l.checkOrder(h.model.Processes[next.ProcessID])
+		l.checkOrder(step.ID, h.model.Processes[next.ProcessID])
 	}
 	for _, request := range step.Cancel {
 		if unfinished(h.model.Processes[request.ProcessID]) {
@@ -170,9 +170,13 @@ func (l bulkLog) Propose(_ context.Context, decide decide.Decision) (fsm.Result,
 }
 
 // checkOrder checks that the processes of a serial key rejoin its queue in their original order, which
-// only a child may leave.
-func (l bulkLog) checkOrder(p *model.Process) {
-	if p.Registration.Provenance.CausedBy != nil {
+// only a child may leave that goes before its pending parent.
+func (l bulkLog) checkOrder(bulk uint64, p *model.Process) {
+	var beforeParent bool
+	if cause := p.Registration.Provenance.CausedBy; cause != nil {
+		l.h.log.machine.Read(func(v fsm.View) { beforeParent = v.IsPending(bulk, cause.ProcessID) })
+	}
+	if beforeParent {
 		return
 	}
 	last := l.lastContinued[p.SerialKey()]
