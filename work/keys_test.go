@@ -4,8 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"log/slog"
-	"math/rand/v2"
 	"slices"
 	"strings"
 	"sync"
@@ -211,11 +211,11 @@ func TestABulkCancelStartsNoJobOfASerialKey(t *testing.T) {
 	ran.must(t, "later")
 }
 
-// jittery delays each registration at random, so that concurrent ones arrive out of order.
+// jittery delays each registration by a hash of its input, so that concurrent ones arrive out of order.
 type jittery struct{ work.Registry }
 
 func (j jittery) RegisterProcess(ctx context.Context, r registry.ProcessRegistration) (registry.ProcessRecord, error) {
-	time.Sleep(rand.N(time.Second))
+	time.Sleep(time.Duration(crc32.ChecksumIEEE(r.Input.Metadata)) % time.Second)
 	return j.Registry.RegisterProcess(ctx, r)
 }
 
