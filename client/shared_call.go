@@ -111,7 +111,7 @@ func (q *sharedQueue[T, R]) sendAll() {
 	}
 }
 
-// bypass lets the waiting writes go on their own, until a call that hangs has returned.
+// bypass has the waiting writes sent singly, until a call that hangs has returned.
 func (q *sharedQueue[T, R]) bypass(sent <-chan struct{}) {
 	for tick := time.Tick(maxQueueTime); ; {
 		q.mu.Lock()
