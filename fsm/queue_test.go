@@ -114,3 +114,13 @@ func TestManyLeasesThatEndAtOnceAreReadyInSteps(t *testing.T) {
 	want(t, "handed out on the way", handedOut, 500)
 	want(t, "ready afterwards", step(1), 0)
 }
+
+func TestAClaimThatIsShortOfMemoryPrefetchesNothing(t *testing.T) {
+	r := newLimitRig(t)
+	r.must(work("a", "mail", registry.Rerunnable))
+	claim := claimFor(1, "mail")
+	claim.Prefetch, claim.StartedFirst = 1, true
+	want(t, "prefetched processes while memory is short", len(r.must(claim).Claims), 0)
+	claim.StartedFirst = false
+	want(t, "prefetched processes otherwise", len(r.must(claim).Claims), 1)
+}
