@@ -18,6 +18,7 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/core/bootclock"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/transport/pb"
 	"github.com/holdfast-registry/holdfast/transport/pipeline"
 	"github.com/holdfast-registry/holdfast/transport/wire"
 )
@@ -40,8 +41,10 @@ type Client struct {
 	watches  *watchStream
 	ends     sharedQueue[registry.ProcessEnd, struct{}]
 	appends  sharedQueue[registry.EventAppend, registry.AppendedEvent]
-	// appending counts the calls of [Lease.Append] in flight.
-	appending atomic.Int64
+
+	registrations sharedQueue[*pb.RegisterProcessRequest, registry.ProcessRecord]
+	// appending and registering count the calls of [Lease.Append] and RegisterProcess in flight.
+	appending, registering atomic.Int64
 	// ctx is canceled by Close.
 	ctx   context.Context
 	close context.CancelFunc
@@ -192,7 +195,9 @@ func Dial(addrs []string, opts ...Option) (*Client, error) {
 	o.logEnvironment()
 	targets.cluster = o.cluster
 	c := &Client{options: o, targets: targets}
-	c.ends.send, c.appends.send = c.sendEnds, c.sendAppends
+	c.ends.send, c.ends.limit = c.sendEnds, registry.MaxEnds
+	c.appends.send, c.appends.limit = c.sendAppends, registry.MaxAppends
+	c.registrations.send, c.registrations.limit = c.sendRegistrations, registry.MaxBatchOperations
 	if !o.noSessions {
 		c.sessions = &sessionPool{open: c.OpenSession}
 	}

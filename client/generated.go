@@ -32,15 +32,6 @@ func (c *Client) SettleWrite(ctx context.Context, stamp registry.SessionStamp) (
 	return ask(ctx, c, "SettleWrite", wire.SettleWriteRequest(stamp), new(pb.SettleWriteResponse), wire.SettleWriteResult)
 }
 
-// RegisterProcess creates a process. It is idempotent: if an equal registration is already
-// stored, its record is returned unchanged, even if the process has finished. See spec 5.2.
-// If another process holds its [registry.UniqueKey] or [registry.DebounceKey], that one's record is returned.
-//
-// Errors: InvalidArgument, TooLarge, AlreadyExists (a different registration has this ID).
-func (c *Client) RegisterProcess(ctx context.Context, registration registry.ProcessRegistration) (registry.ProcessRecord, error) {
-	return ask(ctx, c, "RegisterProcess", wire.RegisterProcessRequest(registration), new(pb.RegisterProcessResponse), wire.RegisterProcessResult)
-}
-
 // SetExternalRef attaches an external reference to a running or finished process. It is
 // idempotent. See spec 5.3.
 //

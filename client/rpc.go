@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/core/retry"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/transport/pb"
 	"github.com/holdfast-registry/holdfast/transport/wire"
 )
 
@@ -27,6 +28,10 @@ func (c *Client) call(ctx context.Context, name string, request, answer proto.Me
 		wire.SetReadLevel(request, wire.ReadLevelToPB(options.ReadLevel))
 	}
 	ctx = wire.AppendAuthor(ctx, options.Author)
+	// A user's interceptors expect whole claims.
+	if claim, ok := request.(*pb.ClaimNextRequest); ok && claim.Limit > 1 && c.options.pipeline && ctx != nil {
+		ctx = wire.AcceptCompactClaims(ctx)
+	}
 	return c.try(ctx, call, request, func(ctx context.Context, conn *grpc.ClientConn, options ...grpc.CallOption) error {
 		return conn.Invoke(ctx, call.Method, request, answer, options...)
 	})

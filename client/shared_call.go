@@ -19,6 +19,8 @@ import (
 type sharedQueue[T, R any] struct {
 	// send makes one call. It sets the results of the writes, or returns the error of all.
 	send func(group []*sharedWrite[T, R]) error
+	// limit is the size of the largest group.
+	limit int
 
 	mu      sync.Mutex
 	waiting []*sharedWrite[T, R]
@@ -41,8 +43,7 @@ const (
 	maxSenders = 2
 	// maxQueueTime bounds the wait behind calls that hang. After it, a write is sent on its own.
 	maxQueueTime = 250 * time.Millisecond
-	// maxGroup writes of maxSharedBytes stay far below the request size limit.
-	maxGroup       = min(registry.MaxEnds, registry.MaxAppends)
+	// A group of writes of maxSharedBytes stays far below the request size limit.
 	maxSharedBytes = 2 << 10
 )
 
@@ -165,7 +166,7 @@ func (q *sharedQueue[T, R]) take() []*sharedWrite[T, R] {
 	runtime.Gosched() // handlers that were started together can join the group
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	n := min(len(q.waiting), maxGroup)
+	n := min(len(q.waiting), q.limit)
 	group := q.waiting[:n:n]
 	if q.waiting = q.waiting[n:]; n == 0 {
 		q.waiting = nil

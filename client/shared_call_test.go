@@ -14,6 +14,8 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
+const maxGroup = 10
+
 // gatedQueue doubles its items. Each call waits for an error to return.
 type gatedQueue struct {
 	sharedQueue[int, int]
@@ -23,6 +25,7 @@ type gatedQueue struct {
 
 func newGatedQueue() *gatedQueue {
 	q := &gatedQueue{gate: make(chan error), sizes: make(chan int, 100)}
+	q.limit = maxGroup
 	q.send = func(group []*sharedWrite[int, int]) error {
 		q.sizes <- len(group)
 		for _, write := range group {

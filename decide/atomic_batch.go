@@ -8,6 +8,7 @@ import (
 	"github.com/holdfast-registry/holdfast/fsm"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/registry/operation"
 )
 
 // Batch implements registry.Batches. Each operation's method runs twice: first up to the point
@@ -54,6 +55,11 @@ func (r *Registry) Batch(ctx context.Context, operations []registry.Operation) (
 	}
 	answers := make([]registry.OperationAnswer, len(operations))
 	for i := range operations {
+		// Clients send many registrations in a batch, and hashing one costs more than applying it.
+		if _, registers := operations[i].(operation.RegisterProcess); registers {
+			answers[i].Record = new(result.Batch[i].Process.Record())
+			continue
+		}
 		logs[i].result = &result.Batch[i]
 		if answers[i], err = run(i); err != nil {
 			return nil, err
@@ -120,12 +126,12 @@ func decideBatch(records Records, logs []operationLog) (fsm.Command, error) {
 
 // refusedAt returns the error for a batch with an invalid operation. It keeps the operation's code,
 // because the batch was never proposed.
-func refusedAt(operation int, err error) error {
+func refusedAt(position int, err error) error {
 	var refusal *registry.Error
 	if !errors.As(err, &refusal) {
 		return err
 	}
-	named, index := *refusal, uint64(operation)
+	named, index := *refusal, uint64(position)
 	named.Fields.Operation, named.Fields.OperationCode = &index, refusal.Code.String()
 	return &named
 }

@@ -303,15 +303,6 @@ func (s *registryService) CheckFence(ctx context.Context, in *pb.CheckFenceReque
 	return wire.CheckFenceResponse(answer), err
 }
 
-func (s *registryService) ClaimNext(ctx context.Context, in *pb.ClaimNextRequest) (*pb.ClaimNextResponse, error) {
-	request, err := wire.ClaimNextArguments(in)
-	if err != nil {
-		return nil, err
-	}
-	answer, err := s.backend.ClaimNext(ctx, request)
-	return wire.ClaimNextResponse(answer), err
-}
-
 func (s *registryService) ReleaseForRetry(ctx context.Context, in *pb.ReleaseForRetryRequest) (*pb.ReleaseForRetryResponse, error) {
 	completion, retry, err := wire.ReleaseForRetryArguments(in)
 	if err != nil {

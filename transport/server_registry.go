@@ -23,6 +23,15 @@ func (s *registryService) DurabilityTier(context.Context, *pb.DurabilityTierRequ
 	return &pb.DurabilityTierResponse{Tier: pb.DurabilityTier(s.backend.DurabilityTier())}, nil
 }
 
+func (s *registryService) ClaimNext(ctx context.Context, in *pb.ClaimNextRequest) (*pb.ClaimNextResponse, error) {
+	request, err := wire.ClaimNextArguments(in)
+	if err != nil {
+		return nil, err
+	}
+	claims, err := s.backend.ClaimNext(ctx, request)
+	return wire.ClaimNextResponseFor(ctx, claims), err
+}
+
 func (s *registryService) ListRetention(ctx context.Context, _ *pb.ListRetentionRequest) (*pb.ListRetentionResponse, error) {
 	pruning, err := offered[registry.Pruning](s.backend)
 	if err != nil {

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/holdfast-registry/holdfast/client"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -17,8 +18,11 @@ type Submission struct {
 }
 
 // submitting is how many submissions SubmitAll keeps in flight. The cluster commits concurrent
-// writes together.
-const submitting = 32
+// writes together, and a [client.Client] also sends them together.
+const (
+	submitting       = 32
+	submittingShared = 3 * registry.MaxBatchOperations
+)
 
 // SubmitAll submits jobs concurrently and returns them in the same order. Jobs that share a [Serial],
 // [Unique] or [Debounce] key are submitted one after another, in the order of the list.
@@ -35,6 +39,9 @@ func SubmitAll(ctx context.Context, r registry.Registry, submissions []Submissio
 	defer working.Wait() // an option or an input's MarshalJSON may panic
 	var failed atomic.Bool
 	slots := make(chan struct{}, submitting)
+	if _, isClient := r.(*client.Client); isClient {
+		slots = make(chan struct{}, submittingShared)
+	}
 	// latest has, for each key, a channel that is closed when its latest submission is over.
 	latest := make(map[string]chan struct{})
 	for i, s := range submissions {

@@ -20,6 +20,10 @@ func (w *Worker) finishAttempt(writeCtx context.Context, run *Run, end result) (
 	outcome, err := end.outcome, error(nil)
 	if end.output != nil {
 		outcome, err = w.complete(writeCtx, run, end)
+		if _, released := w.registry.(registry.Batches); released && err == nil {
+			run.lease.Close()
+			return outcome, nil
+		}
 	}
 	if outcome == OutcomeLost && run.mayHaveBegun() {
 		run.lease.Close()

@@ -203,8 +203,10 @@ func (x *ClaimedProcess) GetEmptyLog() bool {
 
 // ClaimNextResponse lists the claims in the order in which they were due.
 type ClaimNextResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Claims        []*ClaimedProcess      `protobuf:"bytes,1,rep,name=claims,proto3" json:"claims,omitempty"`
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Claims []*ClaimedProcess      `protobuf:"bytes,1,rep,name=claims,proto3" json:"claims,omitempty"`
+	// Further claims. Only a gRPC caller that sends the metadata holdfast-compact gets them in this form.
+	Compact       *CompactClaims `protobuf:"bytes,2,opt,name=compact,proto3" json:"compact,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -246,6 +248,161 @@ func (x *ClaimNextResponse) GetClaims() []*ClaimedProcess {
 	return nil
 }
 
+func (x *ClaimNextResponse) GetCompact() *CompactClaims {
+	if x != nil {
+		return x.Compact
+	}
+	return nil
+}
+
+// CompactClaims lists claims that resemble an earlier one in the response.
+type CompactClaims struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Claims        []*CompactClaim        `protobuf:"bytes,1,rep,name=claims,proto3" json:"claims,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CompactClaims) Reset() {
+	*x = CompactClaims{}
+	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CompactClaims) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CompactClaims) ProtoMessage() {}
+
+func (x *CompactClaims) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CompactClaims.ProtoReflect.Descriptor instead.
+func (*CompactClaims) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_registry_queue_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *CompactClaims) GetClaims() []*CompactClaim {
+	if x != nil {
+		return x.Claims
+	}
+	return nil
+}
+
+// CompactClaim has the fields in which a claim differs from the whole one before it.
+type CompactClaim struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The index of that claim in ClaimNextResponse.claims.
+	After     uint32 `protobuf:"varint,1,opt,name=after,proto3" json:"after,omitempty"`
+	ProcessId string `protobuf:"bytes,2,opt,name=process_id,json=processId,proto3" json:"process_id,omitempty"`
+	// The metadata of an external input.
+	Input            []byte `protobuf:"bytes,3,opt,name=input,proto3,oneof" json:"input,omitempty"`
+	RegistrationHash string `protobuf:"bytes,4,opt,name=registration_hash,json=registrationHash,proto3" json:"registration_hash,omitempty"`
+	CreatedAtMs      uint64 `protobuf:"varint,5,opt,name=created_at_ms,json=createdAtMs,proto3" json:"created_at_ms,omitempty"`
+	Life             uint64 `protobuf:"varint,6,opt,name=life,proto3" json:"life,omitempty"`
+	LeaseToken       string `protobuf:"bytes,7,opt,name=lease_token,json=leaseToken,proto3" json:"lease_token,omitempty"`
+	FencingToken     uint64 `protobuf:"varint,8,opt,name=fencing_token,json=fencingToken,proto3" json:"fencing_token,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
+}
+
+func (x *CompactClaim) Reset() {
+	*x = CompactClaim{}
+	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CompactClaim) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CompactClaim) ProtoMessage() {}
+
+func (x *CompactClaim) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CompactClaim.ProtoReflect.Descriptor instead.
+func (*CompactClaim) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_registry_queue_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *CompactClaim) GetAfter() uint32 {
+	if x != nil {
+		return x.After
+	}
+	return 0
+}
+
+func (x *CompactClaim) GetProcessId() string {
+	if x != nil {
+		return x.ProcessId
+	}
+	return ""
+}
+
+func (x *CompactClaim) GetInput() []byte {
+	if x != nil {
+		return x.Input
+	}
+	return nil
+}
+
+func (x *CompactClaim) GetRegistrationHash() string {
+	if x != nil {
+		return x.RegistrationHash
+	}
+	return ""
+}
+
+func (x *CompactClaim) GetCreatedAtMs() uint64 {
+	if x != nil {
+		return x.CreatedAtMs
+	}
+	return 0
+}
+
+func (x *CompactClaim) GetLife() uint64 {
+	if x != nil {
+		return x.Life
+	}
+	return 0
+}
+
+func (x *CompactClaim) GetLeaseToken() string {
+	if x != nil {
+		return x.LeaseToken
+	}
+	return ""
+}
+
+func (x *CompactClaim) GetFencingToken() uint64 {
+	if x != nil {
+		return x.FencingToken
+	}
+	return 0
+}
+
 // ReleaseForRetryRequest holds the arguments of ReleaseForRetry.
 type ReleaseForRetryRequest struct {
 	state      protoimpl.MessageState  `protogen:"open.v1"`
@@ -265,7 +422,7 @@ type ReleaseForRetryRequest struct {
 
 func (x *ReleaseForRetryRequest) Reset() {
 	*x = ReleaseForRetryRequest{}
-	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[3]
+	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -277,7 +434,7 @@ func (x *ReleaseForRetryRequest) String() string {
 func (*ReleaseForRetryRequest) ProtoMessage() {}
 
 func (x *ReleaseForRetryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[3]
+	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -290,7 +447,7 @@ func (x *ReleaseForRetryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseForRetryRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseForRetryRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_registry_queue_proto_rawDescGZIP(), []int{3}
+	return file_holdfast_v1_registry_queue_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ReleaseForRetryRequest) GetCompletion() *ProcessLeaseCompletion {
@@ -337,7 +494,7 @@ type ReleaseForRetryResponse struct {
 
 func (x *ReleaseForRetryResponse) Reset() {
 	*x = ReleaseForRetryResponse{}
-	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[4]
+	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -349,7 +506,7 @@ func (x *ReleaseForRetryResponse) String() string {
 func (*ReleaseForRetryResponse) ProtoMessage() {}
 
 func (x *ReleaseForRetryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[4]
+	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -362,7 +519,7 @@ func (x *ReleaseForRetryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseForRetryResponse.ProtoReflect.Descriptor instead.
 func (*ReleaseForRetryResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_registry_queue_proto_rawDescGZIP(), []int{4}
+	return file_holdfast_v1_registry_queue_proto_rawDescGZIP(), []int{6}
 }
 
 // ParkRequest holds the arguments of Park.
@@ -378,7 +535,7 @@ type ParkRequest struct {
 
 func (x *ParkRequest) Reset() {
 	*x = ParkRequest{}
-	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[5]
+	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -390,7 +547,7 @@ func (x *ParkRequest) String() string {
 func (*ParkRequest) ProtoMessage() {}
 
 func (x *ParkRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[5]
+	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -403,7 +560,7 @@ func (x *ParkRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ParkRequest.ProtoReflect.Descriptor instead.
 func (*ParkRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_registry_queue_proto_rawDescGZIP(), []int{5}
+	return file_holdfast_v1_registry_queue_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ParkRequest) GetCompletion() *ProcessLeaseCompletion {
@@ -436,7 +593,7 @@ type ParkResponse struct {
 
 func (x *ParkResponse) Reset() {
 	*x = ParkResponse{}
-	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[6]
+	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -448,7 +605,7 @@ func (x *ParkResponse) String() string {
 func (*ParkResponse) ProtoMessage() {}
 
 func (x *ParkResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[6]
+	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -461,7 +618,7 @@ func (x *ParkResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ParkResponse.ProtoReflect.Descriptor instead.
 func (*ParkResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_registry_queue_proto_rawDescGZIP(), []int{6}
+	return file_holdfast_v1_registry_queue_proto_rawDescGZIP(), []int{8}
 }
 
 // UpdateProcessRequest holds the arguments of UpdateProcess. Absent fields are left unchanged.
@@ -483,7 +640,7 @@ type UpdateProcessRequest struct {
 
 func (x *UpdateProcessRequest) Reset() {
 	*x = UpdateProcessRequest{}
-	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[7]
+	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -495,7 +652,7 @@ func (x *UpdateProcessRequest) String() string {
 func (*UpdateProcessRequest) ProtoMessage() {}
 
 func (x *UpdateProcessRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[7]
+	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -508,7 +665,7 @@ func (x *UpdateProcessRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateProcessRequest.ProtoReflect.Descriptor instead.
 func (*UpdateProcessRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_registry_queue_proto_rawDescGZIP(), []int{7}
+	return file_holdfast_v1_registry_queue_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *UpdateProcessRequest) GetProcessId() string {
@@ -563,7 +720,7 @@ type LimitKeys struct {
 
 func (x *LimitKeys) Reset() {
 	*x = LimitKeys{}
-	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[8]
+	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -575,7 +732,7 @@ func (x *LimitKeys) String() string {
 func (*LimitKeys) ProtoMessage() {}
 
 func (x *LimitKeys) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[8]
+	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -588,7 +745,7 @@ func (x *LimitKeys) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LimitKeys.ProtoReflect.Descriptor instead.
 func (*LimitKeys) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_registry_queue_proto_rawDescGZIP(), []int{8}
+	return file_holdfast_v1_registry_queue_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *LimitKeys) GetKeys() []string {
@@ -608,7 +765,7 @@ type UpdateProcessResponse struct {
 
 func (x *UpdateProcessResponse) Reset() {
 	*x = UpdateProcessResponse{}
-	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[9]
+	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -620,7 +777,7 @@ func (x *UpdateProcessResponse) String() string {
 func (*UpdateProcessResponse) ProtoMessage() {}
 
 func (x *UpdateProcessResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[9]
+	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -633,7 +790,7 @@ func (x *UpdateProcessResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateProcessResponse.ProtoReflect.Descriptor instead.
 func (*UpdateProcessResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_registry_queue_proto_rawDescGZIP(), []int{9}
+	return file_holdfast_v1_registry_queue_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *UpdateProcessResponse) GetRecord() *ProcessRecord {
@@ -653,7 +810,7 @@ type WorkCountsRequest struct {
 
 func (x *WorkCountsRequest) Reset() {
 	*x = WorkCountsRequest{}
-	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[10]
+	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -665,7 +822,7 @@ func (x *WorkCountsRequest) String() string {
 func (*WorkCountsRequest) ProtoMessage() {}
 
 func (x *WorkCountsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[10]
+	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -678,7 +835,7 @@ func (x *WorkCountsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkCountsRequest.ProtoReflect.Descriptor instead.
 func (*WorkCountsRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_registry_queue_proto_rawDescGZIP(), []int{10}
+	return file_holdfast_v1_registry_queue_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *WorkCountsRequest) GetReadLevel() ReadLevel {
@@ -698,7 +855,7 @@ type WorkCountsResponse struct {
 
 func (x *WorkCountsResponse) Reset() {
 	*x = WorkCountsResponse{}
-	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[11]
+	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -710,7 +867,7 @@ func (x *WorkCountsResponse) String() string {
 func (*WorkCountsResponse) ProtoMessage() {}
 
 func (x *WorkCountsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[11]
+	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -723,7 +880,7 @@ func (x *WorkCountsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkCountsResponse.ProtoReflect.Descriptor instead.
 func (*WorkCountsResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_registry_queue_proto_rawDescGZIP(), []int{11}
+	return file_holdfast_v1_registry_queue_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *WorkCountsResponse) GetCounts() []*WorkCount {
@@ -745,7 +902,7 @@ type ProcessEnd struct {
 
 func (x *ProcessEnd) Reset() {
 	*x = ProcessEnd{}
-	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[12]
+	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -757,7 +914,7 @@ func (x *ProcessEnd) String() string {
 func (*ProcessEnd) ProtoMessage() {}
 
 func (x *ProcessEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[12]
+	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -770,7 +927,7 @@ func (x *ProcessEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProcessEnd.ProtoReflect.Descriptor instead.
 func (*ProcessEnd) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_registry_queue_proto_rawDescGZIP(), []int{12}
+	return file_holdfast_v1_registry_queue_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ProcessEnd) GetProcessId() string {
@@ -806,7 +963,7 @@ type RefusedEnd struct {
 
 func (x *RefusedEnd) Reset() {
 	*x = RefusedEnd{}
-	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[13]
+	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -818,7 +975,7 @@ func (x *RefusedEnd) String() string {
 func (*RefusedEnd) ProtoMessage() {}
 
 func (x *RefusedEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[13]
+	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -831,7 +988,7 @@ func (x *RefusedEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RefusedEnd.ProtoReflect.Descriptor instead.
 func (*RefusedEnd) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_registry_queue_proto_rawDescGZIP(), []int{13}
+	return file_holdfast_v1_registry_queue_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *RefusedEnd) GetIndex() uint64 {
@@ -859,7 +1016,7 @@ type FinishProcessesRequest struct {
 
 func (x *FinishProcessesRequest) Reset() {
 	*x = FinishProcessesRequest{}
-	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[14]
+	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -871,7 +1028,7 @@ func (x *FinishProcessesRequest) String() string {
 func (*FinishProcessesRequest) ProtoMessage() {}
 
 func (x *FinishProcessesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[14]
+	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -884,7 +1041,7 @@ func (x *FinishProcessesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishProcessesRequest.ProtoReflect.Descriptor instead.
 func (*FinishProcessesRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_registry_queue_proto_rawDescGZIP(), []int{14}
+	return file_holdfast_v1_registry_queue_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *FinishProcessesRequest) GetEnds() []*ProcessEnd {
@@ -911,7 +1068,7 @@ type FinishProcessesResponse struct {
 
 func (x *FinishProcessesResponse) Reset() {
 	*x = FinishProcessesResponse{}
-	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[15]
+	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -923,7 +1080,7 @@ func (x *FinishProcessesResponse) String() string {
 func (*FinishProcessesResponse) ProtoMessage() {}
 
 func (x *FinishProcessesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[15]
+	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -936,7 +1093,7 @@ func (x *FinishProcessesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishProcessesResponse.ProtoReflect.Descriptor instead.
 func (*FinishProcessesResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_registry_queue_proto_rawDescGZIP(), []int{15}
+	return file_holdfast_v1_registry_queue_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *FinishProcessesResponse) GetRefused() []*RefusedEnd {
@@ -961,7 +1118,7 @@ type EventAppend struct {
 
 func (x *EventAppend) Reset() {
 	*x = EventAppend{}
-	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[16]
+	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -973,7 +1130,7 @@ func (x *EventAppend) String() string {
 func (*EventAppend) ProtoMessage() {}
 
 func (x *EventAppend) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[16]
+	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -986,7 +1143,7 @@ func (x *EventAppend) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventAppend.ProtoReflect.Descriptor instead.
 func (*EventAppend) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_registry_queue_proto_rawDescGZIP(), []int{16}
+	return file_holdfast_v1_registry_queue_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *EventAppend) GetProcessId() string {
@@ -1036,7 +1193,7 @@ type AppendedEvent struct {
 
 func (x *AppendedEvent) Reset() {
 	*x = AppendedEvent{}
-	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[17]
+	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1048,7 +1205,7 @@ func (x *AppendedEvent) String() string {
 func (*AppendedEvent) ProtoMessage() {}
 
 func (x *AppendedEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[17]
+	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1061,7 +1218,7 @@ func (x *AppendedEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendedEvent.ProtoReflect.Descriptor instead.
 func (*AppendedEvent) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_registry_queue_proto_rawDescGZIP(), []int{17}
+	return file_holdfast_v1_registry_queue_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *AppendedEvent) GetSequence() uint64 {
@@ -1095,7 +1252,7 @@ type AppendEventsRequest struct {
 
 func (x *AppendEventsRequest) Reset() {
 	*x = AppendEventsRequest{}
-	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[18]
+	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1107,7 +1264,7 @@ func (x *AppendEventsRequest) String() string {
 func (*AppendEventsRequest) ProtoMessage() {}
 
 func (x *AppendEventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[18]
+	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1120,7 +1277,7 @@ func (x *AppendEventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendEventsRequest.ProtoReflect.Descriptor instead.
 func (*AppendEventsRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_registry_queue_proto_rawDescGZIP(), []int{18}
+	return file_holdfast_v1_registry_queue_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *AppendEventsRequest) GetAppends() []*EventAppend {
@@ -1140,7 +1297,7 @@ type AppendEventsResponse struct {
 
 func (x *AppendEventsResponse) Reset() {
 	*x = AppendEventsResponse{}
-	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[19]
+	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1152,7 +1309,7 @@ func (x *AppendEventsResponse) String() string {
 func (*AppendEventsResponse) ProtoMessage() {}
 
 func (x *AppendEventsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[19]
+	mi := &file_holdfast_v1_registry_queue_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1165,7 +1322,7 @@ func (x *AppendEventsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendEventsResponse.ProtoReflect.Descriptor instead.
 func (*AppendEventsResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_registry_queue_proto_rawDescGZIP(), []int{19}
+	return file_holdfast_v1_registry_queue_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *AppendEventsResponse) GetResults() []*AppendedEvent {
@@ -1193,9 +1350,24 @@ const file_holdfast_v1_registry_queue_proto_rawDesc = "" +
 	"\x05lease\x18\x01 \x01(\v2\x19.holdfast.v1.ProcessLeaseR\x05lease\x122\n" +
 	"\x06record\x18\x02 \x01(\v2\x1a.holdfast.v1.ProcessRecordR\x06record\x12\x18\n" +
 	"\aattempt\x18\x03 \x01(\x04R\aattempt\x12\x1b\n" +
-	"\tempty_log\x18\x04 \x01(\bR\bemptyLog\"H\n" +
+	"\tempty_log\x18\x04 \x01(\bR\bemptyLog\"~\n" +
 	"\x11ClaimNextResponse\x123\n" +
-	"\x06claims\x18\x01 \x03(\v2\x1b.holdfast.v1.ClaimedProcessR\x06claims\"\x97\x02\n" +
+	"\x06claims\x18\x01 \x03(\v2\x1b.holdfast.v1.ClaimedProcessR\x06claims\x124\n" +
+	"\acompact\x18\x02 \x01(\v2\x1a.holdfast.v1.CompactClaimsR\acompact\"B\n" +
+	"\rCompactClaims\x121\n" +
+	"\x06claims\x18\x01 \x03(\v2\x19.holdfast.v1.CompactClaimR\x06claims\"\x93\x02\n" +
+	"\fCompactClaim\x12\x14\n" +
+	"\x05after\x18\x01 \x01(\rR\x05after\x12\x1d\n" +
+	"\n" +
+	"process_id\x18\x02 \x01(\tR\tprocessId\x12\x19\n" +
+	"\x05input\x18\x03 \x01(\fH\x00R\x05input\x88\x01\x01\x12+\n" +
+	"\x11registration_hash\x18\x04 \x01(\tR\x10registrationHash\x12\"\n" +
+	"\rcreated_at_ms\x18\x05 \x01(\x04R\vcreatedAtMs\x12\x12\n" +
+	"\x04life\x18\x06 \x01(\x04R\x04life\x12\x1f\n" +
+	"\vlease_token\x18\a \x01(\tR\n" +
+	"leaseToken\x12#\n" +
+	"\rfencing_token\x18\b \x01(\x04R\ffencingTokenB\b\n" +
+	"\x06_input\"\x97\x02\n" +
 	"\x16ReleaseForRetryRequest\x12C\n" +
 	"\n" +
 	"completion\x18\x01 \x01(\v2#.holdfast.v1.ProcessLeaseCompletionR\n" +
@@ -1280,80 +1452,84 @@ func file_holdfast_v1_registry_queue_proto_rawDescGZIP() []byte {
 	return file_holdfast_v1_registry_queue_proto_rawDescData
 }
 
-var file_holdfast_v1_registry_queue_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
+var file_holdfast_v1_registry_queue_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
 var file_holdfast_v1_registry_queue_proto_goTypes = []any{
 	(*ClaimNextRequest)(nil),        // 0: holdfast.v1.ClaimNextRequest
 	(*ClaimedProcess)(nil),          // 1: holdfast.v1.ClaimedProcess
 	(*ClaimNextResponse)(nil),       // 2: holdfast.v1.ClaimNextResponse
-	(*ReleaseForRetryRequest)(nil),  // 3: holdfast.v1.ReleaseForRetryRequest
-	(*ReleaseForRetryResponse)(nil), // 4: holdfast.v1.ReleaseForRetryResponse
-	(*ParkRequest)(nil),             // 5: holdfast.v1.ParkRequest
-	(*ParkResponse)(nil),            // 6: holdfast.v1.ParkResponse
-	(*UpdateProcessRequest)(nil),    // 7: holdfast.v1.UpdateProcessRequest
-	(*LimitKeys)(nil),               // 8: holdfast.v1.LimitKeys
-	(*UpdateProcessResponse)(nil),   // 9: holdfast.v1.UpdateProcessResponse
-	(*WorkCountsRequest)(nil),       // 10: holdfast.v1.WorkCountsRequest
-	(*WorkCountsResponse)(nil),      // 11: holdfast.v1.WorkCountsResponse
-	(*ProcessEnd)(nil),              // 12: holdfast.v1.ProcessEnd
-	(*RefusedEnd)(nil),              // 13: holdfast.v1.RefusedEnd
-	(*FinishProcessesRequest)(nil),  // 14: holdfast.v1.FinishProcessesRequest
-	(*FinishProcessesResponse)(nil), // 15: holdfast.v1.FinishProcessesResponse
-	(*EventAppend)(nil),             // 16: holdfast.v1.EventAppend
-	(*AppendedEvent)(nil),           // 17: holdfast.v1.AppendedEvent
-	(*AppendEventsRequest)(nil),     // 18: holdfast.v1.AppendEventsRequest
-	(*AppendEventsResponse)(nil),    // 19: holdfast.v1.AppendEventsResponse
-	(*LeaseOwnerIdentity)(nil),      // 20: holdfast.v1.LeaseOwnerIdentity
-	(*SessionStamp)(nil),            // 21: holdfast.v1.SessionStamp
-	(*ProcessLease)(nil),            // 22: holdfast.v1.ProcessLease
-	(*ProcessRecord)(nil),           // 23: holdfast.v1.ProcessRecord
-	(*ProcessLeaseCompletion)(nil),  // 24: holdfast.v1.ProcessLeaseCompletion
-	(*Moment)(nil),                  // 25: holdfast.v1.Moment
-	(*RunFailure)(nil),              // 26: holdfast.v1.RunFailure
-	(*Parking)(nil),                 // 27: holdfast.v1.Parking
-	(*ProcessPolicy)(nil),           // 28: holdfast.v1.ProcessPolicy
-	(*ProcessEventType)(nil),        // 29: holdfast.v1.ProcessEventType
-	(ReadLevel)(0),                  // 30: holdfast.v1.ReadLevel
-	(*WorkCount)(nil),               // 31: holdfast.v1.WorkCount
-	(*ProcessAwaitOutput)(nil),      // 32: holdfast.v1.ProcessAwaitOutput
-	(*Fence)(nil),                   // 33: holdfast.v1.Fence
-	(*ErrorDetail)(nil),             // 34: holdfast.v1.ErrorDetail
+	(*CompactClaims)(nil),           // 3: holdfast.v1.CompactClaims
+	(*CompactClaim)(nil),            // 4: holdfast.v1.CompactClaim
+	(*ReleaseForRetryRequest)(nil),  // 5: holdfast.v1.ReleaseForRetryRequest
+	(*ReleaseForRetryResponse)(nil), // 6: holdfast.v1.ReleaseForRetryResponse
+	(*ParkRequest)(nil),             // 7: holdfast.v1.ParkRequest
+	(*ParkResponse)(nil),            // 8: holdfast.v1.ParkResponse
+	(*UpdateProcessRequest)(nil),    // 9: holdfast.v1.UpdateProcessRequest
+	(*LimitKeys)(nil),               // 10: holdfast.v1.LimitKeys
+	(*UpdateProcessResponse)(nil),   // 11: holdfast.v1.UpdateProcessResponse
+	(*WorkCountsRequest)(nil),       // 12: holdfast.v1.WorkCountsRequest
+	(*WorkCountsResponse)(nil),      // 13: holdfast.v1.WorkCountsResponse
+	(*ProcessEnd)(nil),              // 14: holdfast.v1.ProcessEnd
+	(*RefusedEnd)(nil),              // 15: holdfast.v1.RefusedEnd
+	(*FinishProcessesRequest)(nil),  // 16: holdfast.v1.FinishProcessesRequest
+	(*FinishProcessesResponse)(nil), // 17: holdfast.v1.FinishProcessesResponse
+	(*EventAppend)(nil),             // 18: holdfast.v1.EventAppend
+	(*AppendedEvent)(nil),           // 19: holdfast.v1.AppendedEvent
+	(*AppendEventsRequest)(nil),     // 20: holdfast.v1.AppendEventsRequest
+	(*AppendEventsResponse)(nil),    // 21: holdfast.v1.AppendEventsResponse
+	(*LeaseOwnerIdentity)(nil),      // 22: holdfast.v1.LeaseOwnerIdentity
+	(*SessionStamp)(nil),            // 23: holdfast.v1.SessionStamp
+	(*ProcessLease)(nil),            // 24: holdfast.v1.ProcessLease
+	(*ProcessRecord)(nil),           // 25: holdfast.v1.ProcessRecord
+	(*ProcessLeaseCompletion)(nil),  // 26: holdfast.v1.ProcessLeaseCompletion
+	(*Moment)(nil),                  // 27: holdfast.v1.Moment
+	(*RunFailure)(nil),              // 28: holdfast.v1.RunFailure
+	(*Parking)(nil),                 // 29: holdfast.v1.Parking
+	(*ProcessPolicy)(nil),           // 30: holdfast.v1.ProcessPolicy
+	(*ProcessEventType)(nil),        // 31: holdfast.v1.ProcessEventType
+	(ReadLevel)(0),                  // 32: holdfast.v1.ReadLevel
+	(*WorkCount)(nil),               // 33: holdfast.v1.WorkCount
+	(*ProcessAwaitOutput)(nil),      // 34: holdfast.v1.ProcessAwaitOutput
+	(*Fence)(nil),                   // 35: holdfast.v1.Fence
+	(*ErrorDetail)(nil),             // 36: holdfast.v1.ErrorDetail
 }
 var file_holdfast_v1_registry_queue_proto_depIdxs = []int32{
-	20, // 0: holdfast.v1.ClaimNextRequest.owner:type_name -> holdfast.v1.LeaseOwnerIdentity
-	21, // 1: holdfast.v1.ClaimNextRequest.session:type_name -> holdfast.v1.SessionStamp
-	22, // 2: holdfast.v1.ClaimedProcess.lease:type_name -> holdfast.v1.ProcessLease
-	23, // 3: holdfast.v1.ClaimedProcess.record:type_name -> holdfast.v1.ProcessRecord
+	22, // 0: holdfast.v1.ClaimNextRequest.owner:type_name -> holdfast.v1.LeaseOwnerIdentity
+	23, // 1: holdfast.v1.ClaimNextRequest.session:type_name -> holdfast.v1.SessionStamp
+	24, // 2: holdfast.v1.ClaimedProcess.lease:type_name -> holdfast.v1.ProcessLease
+	25, // 3: holdfast.v1.ClaimedProcess.record:type_name -> holdfast.v1.ProcessRecord
 	1,  // 4: holdfast.v1.ClaimNextResponse.claims:type_name -> holdfast.v1.ClaimedProcess
-	24, // 5: holdfast.v1.ReleaseForRetryRequest.completion:type_name -> holdfast.v1.ProcessLeaseCompletion
-	25, // 6: holdfast.v1.ReleaseForRetryRequest.not_before:type_name -> holdfast.v1.Moment
-	21, // 7: holdfast.v1.ReleaseForRetryRequest.session:type_name -> holdfast.v1.SessionStamp
-	26, // 8: holdfast.v1.ReleaseForRetryRequest.failure:type_name -> holdfast.v1.RunFailure
-	24, // 9: holdfast.v1.ParkRequest.completion:type_name -> holdfast.v1.ProcessLeaseCompletion
-	27, // 10: holdfast.v1.ParkRequest.parking:type_name -> holdfast.v1.Parking
-	21, // 11: holdfast.v1.ParkRequest.session:type_name -> holdfast.v1.SessionStamp
-	28, // 12: holdfast.v1.UpdateProcessRequest.policy:type_name -> holdfast.v1.ProcessPolicy
-	25, // 13: holdfast.v1.UpdateProcessRequest.not_before:type_name -> holdfast.v1.Moment
-	21, // 14: holdfast.v1.UpdateProcessRequest.session:type_name -> holdfast.v1.SessionStamp
-	29, // 15: holdfast.v1.UpdateProcessRequest.event_types:type_name -> holdfast.v1.ProcessEventType
-	8,  // 16: holdfast.v1.UpdateProcessRequest.limit_keys:type_name -> holdfast.v1.LimitKeys
-	23, // 17: holdfast.v1.UpdateProcessResponse.record:type_name -> holdfast.v1.ProcessRecord
-	30, // 18: holdfast.v1.WorkCountsRequest.read_level:type_name -> holdfast.v1.ReadLevel
-	31, // 19: holdfast.v1.WorkCountsResponse.counts:type_name -> holdfast.v1.WorkCount
-	32, // 20: holdfast.v1.ProcessEnd.output:type_name -> holdfast.v1.ProcessAwaitOutput
-	33, // 21: holdfast.v1.ProcessEnd.fence:type_name -> holdfast.v1.Fence
-	34, // 22: holdfast.v1.RefusedEnd.refusal:type_name -> holdfast.v1.ErrorDetail
-	12, // 23: holdfast.v1.FinishProcessesRequest.ends:type_name -> holdfast.v1.ProcessEnd
-	21, // 24: holdfast.v1.FinishProcessesRequest.session:type_name -> holdfast.v1.SessionStamp
-	13, // 25: holdfast.v1.FinishProcessesResponse.refused:type_name -> holdfast.v1.RefusedEnd
-	33, // 26: holdfast.v1.EventAppend.fence:type_name -> holdfast.v1.Fence
-	34, // 27: holdfast.v1.AppendedEvent.refusal:type_name -> holdfast.v1.ErrorDetail
-	16, // 28: holdfast.v1.AppendEventsRequest.appends:type_name -> holdfast.v1.EventAppend
-	17, // 29: holdfast.v1.AppendEventsResponse.results:type_name -> holdfast.v1.AppendedEvent
-	30, // [30:30] is the sub-list for method output_type
-	30, // [30:30] is the sub-list for method input_type
-	30, // [30:30] is the sub-list for extension type_name
-	30, // [30:30] is the sub-list for extension extendee
-	0,  // [0:30] is the sub-list for field type_name
+	3,  // 5: holdfast.v1.ClaimNextResponse.compact:type_name -> holdfast.v1.CompactClaims
+	4,  // 6: holdfast.v1.CompactClaims.claims:type_name -> holdfast.v1.CompactClaim
+	26, // 7: holdfast.v1.ReleaseForRetryRequest.completion:type_name -> holdfast.v1.ProcessLeaseCompletion
+	27, // 8: holdfast.v1.ReleaseForRetryRequest.not_before:type_name -> holdfast.v1.Moment
+	23, // 9: holdfast.v1.ReleaseForRetryRequest.session:type_name -> holdfast.v1.SessionStamp
+	28, // 10: holdfast.v1.ReleaseForRetryRequest.failure:type_name -> holdfast.v1.RunFailure
+	26, // 11: holdfast.v1.ParkRequest.completion:type_name -> holdfast.v1.ProcessLeaseCompletion
+	29, // 12: holdfast.v1.ParkRequest.parking:type_name -> holdfast.v1.Parking
+	23, // 13: holdfast.v1.ParkRequest.session:type_name -> holdfast.v1.SessionStamp
+	30, // 14: holdfast.v1.UpdateProcessRequest.policy:type_name -> holdfast.v1.ProcessPolicy
+	27, // 15: holdfast.v1.UpdateProcessRequest.not_before:type_name -> holdfast.v1.Moment
+	23, // 16: holdfast.v1.UpdateProcessRequest.session:type_name -> holdfast.v1.SessionStamp
+	31, // 17: holdfast.v1.UpdateProcessRequest.event_types:type_name -> holdfast.v1.ProcessEventType
+	10, // 18: holdfast.v1.UpdateProcessRequest.limit_keys:type_name -> holdfast.v1.LimitKeys
+	25, // 19: holdfast.v1.UpdateProcessResponse.record:type_name -> holdfast.v1.ProcessRecord
+	32, // 20: holdfast.v1.WorkCountsRequest.read_level:type_name -> holdfast.v1.ReadLevel
+	33, // 21: holdfast.v1.WorkCountsResponse.counts:type_name -> holdfast.v1.WorkCount
+	34, // 22: holdfast.v1.ProcessEnd.output:type_name -> holdfast.v1.ProcessAwaitOutput
+	35, // 23: holdfast.v1.ProcessEnd.fence:type_name -> holdfast.v1.Fence
+	36, // 24: holdfast.v1.RefusedEnd.refusal:type_name -> holdfast.v1.ErrorDetail
+	14, // 25: holdfast.v1.FinishProcessesRequest.ends:type_name -> holdfast.v1.ProcessEnd
+	23, // 26: holdfast.v1.FinishProcessesRequest.session:type_name -> holdfast.v1.SessionStamp
+	15, // 27: holdfast.v1.FinishProcessesResponse.refused:type_name -> holdfast.v1.RefusedEnd
+	35, // 28: holdfast.v1.EventAppend.fence:type_name -> holdfast.v1.Fence
+	36, // 29: holdfast.v1.AppendedEvent.refusal:type_name -> holdfast.v1.ErrorDetail
+	18, // 30: holdfast.v1.AppendEventsRequest.appends:type_name -> holdfast.v1.EventAppend
+	19, // 31: holdfast.v1.AppendEventsResponse.results:type_name -> holdfast.v1.AppendedEvent
+	32, // [32:32] is the sub-list for method output_type
+	32, // [32:32] is the sub-list for method input_type
+	32, // [32:32] is the sub-list for extension type_name
+	32, // [32:32] is the sub-list for extension extendee
+	0,  // [0:32] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_v1_registry_queue_proto_init() }
@@ -1365,14 +1541,15 @@ func file_holdfast_v1_registry_queue_proto_init() {
 	file_holdfast_v1_lease_proto_init()
 	file_holdfast_v1_process_proto_init()
 	file_holdfast_v1_work_proto_init()
-	file_holdfast_v1_registry_queue_proto_msgTypes[16].OneofWrappers = []any{}
+	file_holdfast_v1_registry_queue_proto_msgTypes[4].OneofWrappers = []any{}
+	file_holdfast_v1_registry_queue_proto_msgTypes[18].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_v1_registry_queue_proto_rawDesc), len(file_holdfast_v1_registry_queue_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   20,
+			NumMessages:   22,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

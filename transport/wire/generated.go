@@ -4260,12 +4260,6 @@ func ClaimNextResponse(answer []registry.ClaimedProcess) *pb.ClaimNextResponse {
 	return out
 }
 
-func ClaimNextResult(m *pb.ClaimNextResponse) (answer []registry.ClaimedProcess, err error) {
-	d := new(decoder)
-	answer = list(d, m.Claims, "claims", (*decoder).claimedProcess)
-	return answer, d.failure()
-}
-
 func ReleaseForRetryRequest(completion registry.ProcessLeaseCompletion, retry registry.Retry) *pb.ReleaseForRetryRequest {
 	out := new(pb.ReleaseForRetryRequest)
 	out.Completion = processLeaseCompletionToPB(&completion)

@@ -78,8 +78,9 @@ func reportsOf(request, answer any, err error) (reports []probe.Report) {
 	case *pb.RegisterProcessRequest:
 		reports = append(reports, probe.Report{Event: probe.Submitted, Job: m.GetRegistration().GetId()})
 	case *pb.ClaimNextRequest:
-		for _, claim := range answer.(*pb.ClaimNextResponse).GetClaims() {
-			reports = append(reports, granted(claim.GetLease(), claim.GetRecord().GetRegistration().GetIdentity().GetKind(), m.GetTtlMs()))
+		claims, _ := wire.ClaimNextResult(answer.(*pb.ClaimNextResponse)) // a node has encoded it
+		for _, claim := range claims {
+			reports = append(reports, granted(wire.ProcessLeaseToPB(claim.Lease), claim.Record.Identity.Kind, m.GetTtlMs()))
 		}
 	case *pb.ClaimProcessLeaseRequest, *pb.ReclaimProcessLeaseRequest:
 		if lease := acquired(answer); lease != nil {

@@ -241,6 +241,10 @@ func validateProvenance(p *registry.Provenance) error {
 }
 
 func validateEventType(index int, t *registry.ProcessEventType) error {
+	// Every job declares such types, so the names of the fields are built only for an error.
+	if t.Semantics == (registry.EventSemanticsSpec{}) && ValidateString("", t.Name) == nil && registry.CheckJSON("", t.PayloadSchema) == nil {
+		return nil
+	}
 	if err := ValidateString(typeField(index, "name"), t.Name); err != nil {
 		return err
 	}

@@ -80,7 +80,8 @@ func (g *generator) callOf(service, name string) call {
 // carried finds the message fields that carry arguments or results. A struct that has no such field
 // is flattened into the message.
 func (g *generator) carried(values []field, message string) (parts []part) {
-	carriers := g.carriers(message)
+	// A compact form repeats another field, and is converted by hand.
+	carriers := slices.DeleteFunc(g.carriers(message), func(f field) bool { return f.name == "Compact" })
 	for _, v := range values {
 		found := g.partsOf("", []field{v}, message)
 		element, isPage := strings.CutPrefix(v.typ, "Page[")
@@ -155,7 +156,9 @@ func (g *generator) writeMessages(write func(string, ...any), c call) {
 				names = append(names, c.results[i])
 			}
 		}
-		g.writeReader(write, c.name+"Result", c.name+"Response", answers, c.answers, strings.Join(names, ", "))
+		if !g.wire.declared[c.name+"Result"] {
+			g.writeReader(write, c.name+"Result", c.name+"Response", answers, c.answers, strings.Join(names, ", "))
+		}
 	}
 }
 
