@@ -1,15 +1,12 @@
 package work
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"maps"
 	"slices"
-	"strings"
 
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
-	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -33,12 +30,8 @@ type childCache struct {
 	listed bool
 }
 
-const (
-	// maxSingleReads is how many children are read one by one rather than from a list of all.
-	maxSingleReads = 8
-	// maxChildMessageBytes limits the copy of a child's failure message.
-	maxChildMessageBytes = 1024
-)
+// maxSingleReads is how many children are read one by one rather than from a list of all.
+const maxSingleReads = 8
 
 // errChildContinued means that a child was continued between reading and recording its failure.
 var errChildContinued = errors.New("the child was continued")
@@ -85,7 +78,7 @@ func (r *Run) readChildren(ctx context.Context, ids []string) (err error) {
 	}
 	for _, id := range unknown {
 		if _, exists := found[id]; !exists {
-			cache.finished[id] = finishedChild{output: failed(FailureChildDeleted, "the child was deleted before its result was read")}
+			cache.finished[id] = finishedChild{output: journal.DeletedChild()}
 		}
 	}
 	return nil
@@ -143,27 +136,10 @@ func (c *call) childProgress(id string) progress {
 // childOutcome returns the entry for a child that is known to have finished, or else nil.
 func (c *call) childOutcome(start *journal.Entry) *journal.Entry {
 	child, ok := c.run.journal.children.finished[start.Child]
-	switch output := &child.output; {
-	case !ok:
+	if !ok {
 		return nil
-	case output.Kind != registry.OutputSuccess:
-		return &journal.Entry{Kind: journal.KindFailure, Path: start.Path, Child: start.Child, EndedMs: child.endedAtMs, Error: &journal.Error{
-			Code: cmp.Or(output.Code, output.Kind.State().String()), Message: childMessage(output.Message),
-		}}
-	case start.Detached: // it can be deleted before its parent
-		return &journal.Entry{Kind: journal.KindJoined, Path: start.Path, Value: output.Value}
 	}
-	return &journal.Entry{Kind: journal.KindJoined, Path: start.Path}
-}
-
-// childMessage shortens a long message in the middle. Each level of a tree adds a prefix, so the
-// original cause is at the end.
-func childMessage(text string) string {
-	const gap, keep = " … ", maxChildMessageBytes/2 - 4
-	if len(text) <= maxChildMessageBytes {
-		return text
-	}
-	return rules.CutText(text, keep) + gap + strings.ToValidUTF8(text[len(text)-keep:], "")
+	return journal.ChildOutcome(start, &child.output, child.endedAtMs)
 }
 
 // childResult returns the result of a child that has succeeded.

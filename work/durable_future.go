@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
-	"github.com/holdfast-registry/holdfast/internal/core/rules"
 )
 
 // Future is a durable wait: a [Timer], an [OnSignal], a [Question], a child from [Spawn], or a [Join]
@@ -375,6 +374,5 @@ func (c *call) skip(ctx context.Context, bad, note *journal.Entry, why error) er
 		return why
 	}
 	c.run.worker.logger.Warn("skipping a signal or answer that does not decode", "job", c.run.process.ID, "error", why)
-	note.Kind, note.Error = journal.KindSkipped, &journal.Error{Message: rules.CutText(truncate("skipped: "+why.Error()), 1024)}
-	return c.record(ctx, note)
+	return c.record(ctx, journal.Skipped(note, why.Error()))
 }

@@ -238,7 +238,7 @@ func (c *call) runOnce(ctx context.Context, path journal.Path, fn func(context.C
 		}
 	default:
 		if timedOut && !final && setback.Error != nil {
-			setback.Error = &journal.Error{Code: FailureStepTimeout, Message: truncate(fmt.Sprintf("timed out after %v: %v", o.timeout, err))}
+			setback.Error = &journal.Error{Code: FailureStepTimeout, Message: journal.Truncate(fmt.Sprintf("timed out after %v: %v", o.timeout, err))}
 		}
 		entry = c.replay.AfterSetback(path, o.RetryPolicy, setback)
 	}

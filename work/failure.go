@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"runtime/debug"
-	"strings"
 	"time"
 
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
@@ -40,7 +39,7 @@ const (
 	// FailureNoAnswer means that a [Question] has expired.
 	FailureNoAnswer = "no_answer"
 	// FailureChildDeleted means that a [Detached] child was deleted before its parent read its result.
-	FailureChildDeleted = "child_deleted"
+	FailureChildDeleted = journal.FailureChildDeleted
 )
 
 // Fail returns a non-retryable error. It permanently fails the job whose handler returns it, or the
@@ -109,15 +108,15 @@ func (e *retryError) Unwrap() error { return e.cause }
 func failureOf(err error) (failure registry.RunFailure, final bool) {
 	var coded *codedError
 	if !errors.As(err, &coded) {
-		failure = registry.RunFailure{Code: FailureHandler, Message: truncate(err.Error())}
+		failure = registry.RunFailure{Code: FailureHandler, Message: journal.Truncate(err.Error())}
 		if step, ok := errors.AsType[*StepError](err); ok {
-			failure.Code = truncate(cmp.Or(step.Code, FailureHandler))
+			failure.Code = journal.Truncate(cmp.Or(step.Code, FailureHandler))
 		}
 		return failure, false
 	}
-	failure.Code = truncate(cmp.Or(coded.code, FailureHandler))
+	failure.Code = journal.Truncate(cmp.Or(coded.code, FailureHandler))
 	if coded.cause != nil {
-		failure.Message = truncate(coded.cause.Error())
+		failure.Message = journal.Truncate(coded.cause.Error())
 	}
 	return failure, errors.Is(err, errFinal)
 }
@@ -170,33 +169,16 @@ func limit(d time.Duration) uint64 {
 	return milliseconds(d)
 }
 
-// neverStored reports whether the registry rejected a value permanently.
-func neverStored(err error) bool {
-	switch registry.CodeOf(err) {
-	case registry.CodeInvalidArgument, registry.CodeTooLarge, registry.CodePayloadRejected:
-		return true
-	}
-	return false
-}
-
 // success returns the output for a handler's result.
 func success(value any) registry.ProcessAwaitOutput {
 	text, ok := value.(registry.JSON)
 	if !ok || text == nil {
 		var err error
 		if text, err = journal.Marshal(value); err != nil {
-			return failed(FailureOutput, fmt.Sprintf("cannot encode the handler's result as JSON: %v", err))
+			return journal.Failed(FailureOutput, fmt.Sprintf("cannot encode the handler's result as JSON: %v", err))
 		}
 	}
 	return registry.ProcessAwaitOutput{Kind: registry.OutputSuccess, Value: text}
-}
-
-func failed(code, message string) registry.ProcessAwaitOutput {
-	return registry.ProcessAwaitOutput{Kind: registry.OutputFailure, Class: registry.ClassExecution, Code: code, Message: truncate(message)}
-}
-
-func cancelled(reason string) registry.ProcessAwaitOutput {
-	return registry.ProcessAwaitOutput{Kind: registry.OutputCancelled, Message: truncate(reason)}
 }
 
 func abandoned(writer registry.AbandonWriter, owner *registry.LeaseOwnerIdentity) registry.ProcessAwaitOutput {
@@ -216,13 +198,3 @@ func ownerOf(record registry.ProcessRecord) *registry.LeaseOwnerIdentity {
 
 // nowMs reads the wall clock for abandon evidence, which the cluster stores as sent. Spec 7.2.
 func nowMs() uint64 { return uint64(time.Now().UnixMilli()) }
-
-// truncate returns valid UTF-8 that fits the registry's limit for strings.
-func truncate(text string) string {
-	text = strings.ToValidUTF8(text, "\uFFFD")
-	if len(text) <= registry.MaxStringBytes {
-		return text
-	}
-	const mark = " …"
-	return rules.CutText(text, registry.MaxStringBytes-len(mark)) + mark
-}

@@ -138,8 +138,7 @@ type round struct {
 
 // send sends the round unless its time is over, and returns its deadline.
 func (r round) send(ctx context.Context, run *Run, previous round, now time.Time, within time.Duration, send func(context.Context, uint64) error) (int64, error) {
-	// A continue gives a question whose time ran out in the previous generation a new deadline.
-	if r.n == 1 || previous.untilMs <= int64(run.process.CreatedAtMs) {
+	if !journal.KeepsDeadline(&run.process, r.n, previous.untilMs) {
 		return now.Add(within).UnixMilli(), send(ctx, r.number)
 	}
 	if now.UnixMilli() >= previous.untilMs {
@@ -148,11 +147,8 @@ func (r round) send(ctx context.Context, run *Run, previous round, now time.Time
 	return previous.untilMs, send(ctx, r.number)
 }
 
-// maxNumber is the greatest integer that JavaScript reads exactly.
-const maxNumber = 1<<53 - 1
-
 // newNumber draws a number. Counting would repeat one when a deleted job's ID is used again.
-func newNumber() uint64 { return 1 + rand.Uint64N(maxNumber) }
+func newNumber() uint64 { return 1 + rand.Uint64N(journal.MaxQuestionNumber) }
 
 // awaitAnswer returns the first answer that decodes, and its round. open starts the next round.
 func awaitAnswer[T any](ctx context.Context, c *call, name string, r round, open func(context.Context, *call, round) (round, error)) (round, T, error) {
@@ -203,7 +199,7 @@ func (c *call) awaitClosing(ctx context.Context, r round) error {
 	switch err = c.run.record(ctx, journal.Closing(r.number, nil, newNumber())); {
 	case errors.Is(err, registry.ErrReplayConflict):
 		return c.read(ctx, j.reads+1)
-	case neverStored(err):
+	case journal.NeverStored(err):
 		return nil // the log is full, for answers too
 	}
 	return c.ours(err)

@@ -58,7 +58,7 @@ type Job struct {
 func jobOf(record registry.ProcessRecord) Job {
 	job := Job{
 		ID: record.ID, Kind: record.Identity.Kind, State: record.Status.State, Runs: record.Runs,
-		Code: rules.FailureCode(&record), Input: inputOf(record.Input),
+		Code: rules.FailureCode(&record), Input: journal.Input(record.Input),
 		SubmittedAt: timeOf(record.CreatedAtMs), LimitKeys: record.LimitKeys, HeldBackBy: record.HeldBackBy, PastLives: record.PastLives,
 		Descendants: record.Descendants, SerialWait: record.SerialWait,
 	}
@@ -96,13 +96,6 @@ const (
 	// EventSignal is a value sent with [Signal], or an [Answer].
 	EventSignal = rules.EventSignal
 )
-
-// eventTypes are declared for every job. A new version may add types, but must not change any.
-var eventTypes = []registry.ProcessEventType{
-	{Name: EventStep, PayloadSchema: registry.JSON(`{}`)},
-	{Name: EventProgress, PayloadSchema: registry.JSON(`{}`)},
-	{Name: EventSignal, PayloadSchema: registry.JSON(`{}`)},
-}
 
 // Status returns the current state of a job, including its progress. It returns
 // [registry.ErrNotFound] if the job does not exist.

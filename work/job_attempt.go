@@ -89,7 +89,7 @@ func (r *Run) Progress(value any) error {
 		return err
 	})
 	r.journal.noteOwnEvent(stored.Event.Sequence)
-	if neverStored(err) {
+	if journal.NeverStored(err) {
 		return Fail(FailureOutput, fmt.Errorf("cannot store progress: %w", err))
 	}
 	return err
@@ -236,7 +236,7 @@ func (e result) release(ctx context.Context, lease *client.Lease) error {
 	switch {
 	case e.parking != nil:
 		err := lease.Park(ctx, *e.parking)
-		if len(e.parking.Children) > 0 && (errors.Is(err, registry.ErrUnsupported) || neverStored(err)) {
+		if len(e.parking.Children) > 0 && (errors.Is(err, registry.ErrUnsupported) || journal.NeverStored(err)) {
 			return lease.Park(ctx, *e.plainParking)
 		}
 		return err
@@ -343,13 +343,13 @@ func (r *Run) interrupted(err error) *result {
 	case r.abandoning != nil:
 		end = endWith(OutcomeAbandoned, abandoned(registry.WriterReconciledRequest, ownerOf(r.process)), err)
 	case r.cancelling != nil && !r.cleanupResumes(err):
-		end = endWith(OutcomeCancelled, cancelled(*r.cancelling), err)
+		end = endWith(OutcomeCancelled, journal.Cancelled(*r.cancelling), err)
 	case r.parking != nil:
 		end = result{outcome: OutcomeWaiting, parking: r.parking, plainParking: r.plainParking}
 	case r.unkept != nil:
 		// A code that the handler chose takes precedence over the step's.
 		failure, _ := failureOf(errors.Join(err, r.unkept))
-		end = endWith(OutcomeFailed, failed(failure.Code, failure.Message), err)
+		end = endWith(OutcomeFailed, journal.Failed(failure.Code, failure.Message), err)
 	case !r.draining:
 		return nil
 	case r.process.Disposition == registry.OwnerBound:
@@ -411,18 +411,4 @@ func (w *Worker) callHandler(ctx context.Context, p *pass) (registry.ProcessAwai
 
 func (r *Run) report(outcome Outcome, now time.Duration) Settled {
 	return Settled{JobID: r.process.ID, Kind: r.process.Identity.Kind, Attempt: r.attempt, Outcome: outcome, Took: now - r.began}
-}
-
-// inputOf returns the caller-supplied payload of an input.
-func inputOf(input registry.ProcessInput) registry.JSON {
-	switch input.Kind {
-	case registry.InputToolCall:
-		return input.Call
-	case registry.InputEngine:
-		return input.Payload
-	case registry.InputSessionTurn:
-		return input.TurnInput
-	default:
-		return input.Metadata
-	}
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/holdfast-registry/holdfast/client"
+	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/retry"
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -37,7 +38,7 @@ func (w *Worker) finishAttempt(writeCtx context.Context, run *Run, end result) (
 	release := end.release(ctx, run.lease)
 	if end.parking != nil && release != nil && !retry.Transient(release) {
 		outcome, err = OutcomeRetried, release
-		release = run.lease.ReleaseForRetry(ctx, registry.Retry{Failure: &registry.RunFailure{Code: FailureCannotWait, Message: truncate(release.Error())}})
+		release = run.lease.ReleaseForRetry(ctx, registry.Retry{Failure: &registry.RunFailure{Code: FailureCannotWait, Message: journal.Truncate(release.Error())}})
 	}
 	if release != nil {
 		w.logger.Warn("failed to release lease; leaving it to expire", "job", run.process.ID, "error", release)
@@ -55,8 +56,8 @@ func (w *Worker) complete(writeCtx context.Context, run *Run, end result) (Outco
 		return err
 	}
 	err, outcome := run.store(writeCtx, write), end.outcome
-	if neverStored(err) {
-		output, outcome = failed(FailureOutput, err.Error()), OutcomeFailed
+	if journal.NeverStored(err) {
+		output, outcome = journal.Failed(FailureOutput, err.Error()), OutcomeFailed
 		err = run.store(writeCtx, write)
 	}
 	if unknown && errors.Is(err, registry.ErrFenced) && w.hasEnded(writeCtx, run, output.Kind) {

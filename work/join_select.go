@@ -258,23 +258,23 @@ func (g *group) resolveAll(ctx context.Context, c *call) (*journal.Entry, error)
 // recordChildren records what the group's outcome does not imply: the failures of children, in the
 // order in which they happened, and the results of detached children.
 func (g *group) recordChildren(ctx context.Context, c *call) error {
-	var writes []write
+	var writes []journal.Write
 	seen := make(map[*future]bool)
 	for _, m := range g.members {
 		if m.child == nil || m.recorded(c) != nil || seen[m] {
 			continue
 		}
 		if outcome := c.childOutcome(m.child); outcome != nil && (outcome.Failure() || m.child.Detached) {
-			writes, seen[m] = append(writes, write{entry: outcome}), true
+			writes, seen[m] = append(writes, journal.Write{Entry: outcome}), true
 		}
 	}
-	slices.SortStableFunc(writes, func(a, b write) int { return cmp.Compare(a.entry.EndedMs, b.entry.EndedMs) })
+	slices.SortStableFunc(writes, func(a, b journal.Write) int { return cmp.Compare(a.Entry.EndedMs, b.Entry.EndedMs) })
 	j := &c.run.journal
 	return j.exclusively(j.failing, func() error {
 		for len(writes) > 0 {
 			written, err := c.run.recordSome(ctx, writes)
 			if err != nil {
-				return c.writeError(writes[len(writes)-1].entry, err) // a failure, if there is any
+				return c.writeError(writes[len(writes)-1].Entry, err) // a failure, if there is any
 			}
 			writes = writes[written:]
 		}

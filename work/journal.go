@@ -88,7 +88,7 @@ func (r *Run) readJournal(ctx context.Context, number uint64) error {
 		j.reading, j.failing, j.spawning = make(chan struct{}, 1), make(chan struct{}, 1), make(chan struct{}, 1)
 		j.observeClock(r.granted.ClaimedAtMs)
 		// The claim stands in for the first read, unless a watch would know more by now.
-		if r.emptyLog && r.worker.clock()-r.began < watchDelay && len(missingEventTypes(&r.process)) == 0 {
+		if r.emptyLog && r.worker.clock()-r.began < watchDelay && len(journal.MissingEventTypes(&r.process)) == 0 {
 			j.reads, j.lastRead, j.readAt = 1, 1, time.Now()
 		}
 	}
@@ -208,14 +208,6 @@ func (j *runJournal) noteOwnEvent(sequence uint64) {
 	if j.lastRead > 0 {
 		j.learn(sequence)
 	}
-}
-
-// previousLease returns the lease of the attempt before this one. It is zero for the first attempt.
-func (r *Run) previousLease() (lease registry.PastLease) {
-	if past := r.process.Runs.PastLeases; len(past) > 0 {
-		lease = past[len(past)-1]
-	}
-	return lease
 }
 
 // keptEvents is how many events the job took over from its previous generation.

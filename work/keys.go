@@ -3,11 +3,12 @@ package work
 import (
 	"cmp"
 	"context"
-	"fmt"
+	"errors"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -83,20 +84,9 @@ func checkKeysKept(earlier []string, r *registry.ProcessRegistration) error {
 // checkNotBehind returns an error if another job cannot start until this one or one of its ancestors
 // has finished, so that waiting for it would deadlock.
 func (r *Run) checkNotBehind(ctx context.Context, other *registry.ProcessRecord) error {
-	if other.SerialWait == nil {
-		return nil
+	reason, err := journal.Deadlock(&r.process, other, func(id string) (registry.ProcessRecord, error) { return r.registry.GetProcess(ctx, id) })
+	if reason != "" {
+		return Fail(FailureCannotWait, errors.New(reason))
 	}
-	job := &r.process
-	for depth := 0; job.ID != other.SerialWait.Holder; depth++ {
-		if job.Parent == nil || job.Parent.Detached || depth == registry.MaxTreeDepth {
-			return nil
-		}
-		parent, err := r.registry.GetProcess(ctx, job.Provenance.CausedBy.ProcessID)
-		if err != nil {
-			return err
-		}
-		job = &parent
-	}
-	return Fail(FailureCannotWait, fmt.Errorf("job `%s` cannot start before `%s` has finished, because both have the serial key %q: do not wait for it, or use another key",
-		other.ID, job.ID, other.Serial.Key))
+	return err
 }

@@ -230,12 +230,12 @@ func (r *Run) reportUnused() {
 			return
 		}
 		r.worker.logger.Warn(message, "job", r.process.ID, "steps", names)
-		warning := &journal.Entry{Kind: journal.KindWarning, Error: &journal.Error{Message: truncate(fmt.Sprintf("%s: %q", message, names))}}
+		warning := &journal.Entry{Kind: journal.KindWarning, Error: &journal.Error{Message: journal.Truncate(fmt.Sprintf("%s: %q", message, names))}}
 		if err := r.record(r.lease.Context(), warning); err != nil { // no reason to lose the result
 			r.worker.logger.Debug("failed to record job warning", "job", r.process.ID, "error", err)
 		}
 	}
-	report("the handler did not ask for recorded steps, which may have been renamed or removed", j.pass.unusedSteps())
+	report(journal.UnreachedWarning, j.pass.unusedSteps())
 	report("recorded steps have fields that the handler's types lack", firstNames(j.reshaped))
 }
 
@@ -243,20 +243,10 @@ func (r *Run) reportUnused() {
 // step failures, which no further attempt could change.
 func (r *Run) failedOutput(err error) (output registry.ProcessAwaitOutput, recorded bool) {
 	failure, final := failureOf(err)
-	output = failed(failure.Code, failure.Message)
+	output = journal.Failed(failure.Code, failure.Message)
 	j := &r.journal
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if j.entries == nil {
-		return output, false
-	}
-	causes := j.entries.Causes(stepErrorPaths(err))
-	if len(causes) == 0 {
-		return output, false
-	}
-	if output.Raw = journal.RawCauses(causes); !final && j.entries.Exhausted(causes) {
-		// Like a job that has used up its own attempts, this one needs attention.
-		output.Class = registry.ClassResourceLimit
-	}
-	return output, true
+	recorded = j.entries != nil && j.entries.Blame(&output, stepErrorPaths(err), final)
+	return output, recorded
 }

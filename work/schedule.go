@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast-registry/holdfast/internal/core/cron"
+	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/retry"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
@@ -241,7 +242,7 @@ func (w *Worker) declare(ctx context.Context, s *schedule) (kept bool, err error
 	_, err = schedules.DeclareSchedule(ctx, registry.ScheduleDeclaration{Spec: s.spec(), Worker: w.id, TTLMs: uint64(ttl)})
 	if errors.Is(err, registry.ErrUnsupported) {
 		return false, nil
-	} else if !neverStored(err) {
+	} else if !journal.NeverStored(err) {
 		return err == nil, err
 	}
 	// The cluster's limits are tighter for schedules than for jobs. If an earlier version of the

@@ -3,6 +3,7 @@ package work
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"slices"
@@ -78,15 +79,12 @@ func Detached() Option {
 	return func(r *registry.ProcessRegistration) { r.Parent = &registry.ParentLink{Detached: true} }
 }
 
-// maxIDPrefixBytes limits the part of a child's ID that comes from its kind, so that the IDs of all
-// children fit into the request that suspends their parent.
-const maxIDPrefixBytes = 32
-
 // newChild builds the registration of a child, except for its name.
 func (r *Run) newChild(kind string, input any, opts []Option) (registry.ProcessRegistration, error) {
-	id, parent := newID(rules.CutText(kind, maxIDPrefixBytes), time.Now()), &r.process
+	var id string
 	inherit := func(child *registry.ProcessRegistration) {
-		child.ID, child.Policy.Priority, child.Policy.Labels = id, parent.Policy.Priority, slices.Clone(parent.Policy.Labels)
+		journal.Inherit(child, &r.process, nowMs(), rand.Text())
+		id = child.ID
 	}
 	child, err := newRegistration(kind, input, append([]Option{inherit}, opts...))
 	if err != nil {
@@ -98,14 +96,8 @@ func (r *Run) newChild(kind string, input any, opts []Option) (registry.ProcessR
 	if rules.Merges(&child) {
 		return child, errors.New("a child cannot be merged into another job: leave out work.Unique and work.Debounce, or submit the job in a step")
 	}
-	CausedBy(parent.ID)(&child)
-	child.Parent = cmp.Or(child.Parent, new(registry.ParentLink))
-	if !child.Parent.Detached && parent.Parent != nil && parent.Parent.Depth >= registry.MaxTreeDepth {
-		return child, fmt.Errorf("a tree can have %d levels below its root: make it flatter, or use work.Detached", registry.MaxTreeDepth)
-	}
-	complete := child
-	complete.EventTypes = rules.CompleteEventTypes(child.EventTypes)
-	return child, rules.ValidateRegistration(complete)
+	err = journal.Adopt(&child, &r.process)
+	return child, err
 }
 
 const (
@@ -120,7 +112,7 @@ const (
 type spawning struct {
 	// pending has the children that are not registered yet. They leave it after their write, so that
 	// other goroutines wait for that too.
-	pending      []write
+	pending      []journal.Write
 	pendingBytes int
 	// lost is why the pending children will never be registered.
 	lost  error
@@ -139,17 +131,11 @@ func (c *call) spawn(ctx context.Context, f *future, child registry.ProcessRegis
 	if err != nil {
 		return err
 	}
-	if invalid == nil && c.replay.Children()+len(c.pending) >= registry.MaxChildren {
-		invalid = fmt.Errorf("a job can have %d children: spawn children that each spawn a part of them", registry.MaxChildren)
-	}
-	if invalid != nil {
+	if invalid = cmp.Or(invalid, c.replay.CheckWidth(len(c.pending))); invalid != nil {
 		return c.end(Fail(FailureInvalidStep, fmt.Errorf("child %q: %w", f.path, invalid)))
 	}
-	child.Parent.Name, child.Parent.Cleanup = f.path.String(), c.run.stopRequested()
-	f.child = &journal.Entry{
-		Kind: journal.KindSpawn, Path: f.path, Child: child.ID, JobKind: child.Identity.Kind, Detached: child.Parent.Detached, After: c.replay.LastFailure(),
-	}
-	c.pending = append(c.pending, write{f.child, &child})
+	f.child = journal.Spawn(f.path, &child, c.replay.LastFailure(), c.run.stopRequested())
+	c.pending = append(c.pending, journal.Write{Entry: f.child, Child: &child})
 	if c.pendingBytes += len(child.Input.Metadata); c.pendingBytes > maxPendingBytes {
 		return c.registerPending(ctx)
 	}
@@ -192,7 +178,7 @@ func (p *pass) registerPending(ctx context.Context) error {
 
 func spawnError(err error) error {
 	switch {
-	case neverStored(err):
+	case journal.NeverStored(err):
 		return Fail(FailureInvalidStep, fmt.Errorf("cannot spawn children: %w", err))
 	case errors.Is(err, registry.ErrUnsupported):
 		return fmt.Errorf("work.Spawn needs a cluster with storage format 3: upgrade all nodes (%w)", err)
@@ -204,8 +190,8 @@ func spawnError(err error) error {
 // children, because a replay would not spawn them again.
 func (c *call) settlePending(ctx context.Context, entry *journal.Entry) error {
 	err := c.registerPending(ctx)
-	inside := func(w write) bool {
-		return entry.Kind == journal.KindCounted || journal.Within(string(w.entry.Path), string(entry.Path))
+	inside := func(w journal.Write) bool {
+		return entry.Kind == journal.KindCounted || journal.Within(string(w.Entry.Path), string(entry.Path))
 	}
 	if err != nil && slices.ContainsFunc(c.pending, inside) {
 		return c.end(err)

@@ -284,7 +284,7 @@ func (c *call) writeError(entry *journal.Entry, err error) error {
 		c.run.journal.children.forgetFailures()
 		return errChildContinued
 	}
-	if neverStored(err) {
+	if journal.NeverStored(err) {
 		err = c.run.cannotKeep(entry.Name, err)
 	}
 	return c.ours(err)
@@ -294,7 +294,7 @@ func (c *call) writeError(entry *journal.Entry, err error) error {
 // that made the call carries on, so that a handler which returns it can be retried.
 func (c *call) interrupt(ctx context.Context, entry *journal.Entry, started bool) error {
 	entry.Kind, entry.Deadline = journal.KindInterrupted, errors.Is(ctx.Err(), context.DeadlineExceeded)
-	entry.Error = &journal.Error{Code: FailureInterrupted, Message: truncate(context.Cause(ctx).Error())}
+	entry.Error = &journal.Error{Code: FailureInterrupted, Message: journal.Truncate(context.Cause(ctx).Error())}
 	c.step.interrupted = append(c.step.interrupted, interruption{entry, started})
 	c.canceled = c.canceled || c.run.stopRequested()
 	return stepErrorOf(entry)

@@ -49,7 +49,7 @@ func chainOf(err error) (chain []journal.Link) {
 }
 
 func linkOf(err error) journal.Link {
-	return journal.Link{Type: reflect.TypeOf(err).String(), Text: rules.CutText(truncate(err.Error()), maxLinkTextBytes)}
+	return journal.Link{Type: reflect.TypeOf(err).String(), Text: rules.CutText(journal.Truncate(err.Error()), maxLinkTextBytes)}
 }
 
 // fieldsOf returns what a handler may branch on after errors.As, such as a status code: the

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -163,14 +164,7 @@ func newRegistration(kind string, input any, opts []Option) (registry.ProcessReg
 	if err = cmp.Or(checkKind(kind), err, rules.ValidateAllPresent("opts", opts)); err != nil {
 		return registry.ProcessRegistration{}, err
 	}
-	registration := registry.ProcessRegistration{
-		ID: newID(kind, time.Now()), Identity: registry.ProcessIdentity{Kind: kind},
-		Input:       registry.ProcessInput{Kind: registry.InputExternal, Metadata: text},
-		Disposition: registry.Rerunnable,
-		// A superseded worker must not be able to complete the job.
-		Fencing:    registry.FencingRequired,
-		EventTypes: eventTypes,
-	}
+	registration := journal.NewJob(newID(kind, time.Now()), kind, text)
 	for _, opt := range append([]Option{Attempts(DefaultAttempts), Backoff(DefaultFirstWait, DefaultLongestWait)}, opts...) {
 		before := keysOf(&registration)
 		opt(&registration)
@@ -188,17 +182,8 @@ func newRegistration(kind string, input any, opts []Option) (registry.ProcessReg
 	return registration, nil
 }
 
-// idLetters is the alphabet of rand.Text, in ascending order.
-const idLetters = "234567ABCDEFGHIJKLMNOPQRSTUVWXYZ"
-
-// newID returns an ID with a 45-bit timestamp followed by 85 random bits. Jobs that run at about
-// the same time are thus adjacent in a node's tables, which improves CPU cache locality.
 func newID(kind string, now time.Time) string {
-	var stamp [9]byte
-	for i, ms := len(stamp)-1, uint64(now.UnixMilli()); i >= 0; i, ms = i-1, ms/32 {
-		stamp[i] = idLetters[ms%32]
-	}
-	return kind + "-" + string(stamp[:]) + rand.Text()[len(stamp):]
+	return journal.NewID(kind, uint64(now.UnixMilli()), rand.Text())
 }
 
 // existing returns the job that already has the ID, if it differs from the submission only in its
@@ -218,7 +203,7 @@ func existing(ctx context.Context, r registry.Registry, submitted registry.Proce
 // addEventTypes declares the event types that a job of an older version lacks.
 func addEventTypes(ctx context.Context, r registry.Registry, record registry.ProcessRecord) error {
 	queue, ok := r.(registry.Queue)
-	missing := missingEventTypes(&record)
+	missing := journal.MissingEventTypes(&record)
 	if !ok || len(missing) == 0 || record.Status.State.Terminal() {
 		return nil
 	}
@@ -229,19 +214,10 @@ func addEventTypes(ctx context.Context, r registry.Registry, record registry.Pro
 	return err
 }
 
-func missingEventTypes(record *registry.ProcessRecord) (missing []registry.ProcessEventType) {
-	for _, t := range eventTypes {
-		if !slices.ContainsFunc(record.EventTypes, func(declared registry.ProcessEventType) bool { return declared.Name == t.Name }) {
-			missing = append(missing, t)
-		}
-	}
-	return missing
-}
-
 // difference describes the first difference between two jobs that matters to a handler, or returns
 // "".
 func difference(stored, submitted registry.ProcessRegistration) string {
-	switch before, now := inputOf(stored.Input), inputOf(submitted.Input); {
+	switch before, now := journal.Input(stored.Input), journal.Input(submitted.Input); {
 	case stored.Identity.Kind != submitted.Identity.Kind:
 		return fmt.Sprintf("its kind is %q, not %q", stored.Identity.Kind, submitted.Identity.Kind)
 	case stored.Disposition != submitted.Disposition:

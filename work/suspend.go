@@ -6,6 +6,7 @@ import (
 	"maps"
 	"time"
 
+	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -230,7 +231,7 @@ func (p *pass) suspendIfQuiet() time.Duration {
 // wokenByOperator reports that the job was woken although nothing that it waits for has happened.
 // That is what `holdfast job release` does, and the operator expects a retry.
 func (p *pass) wokenByOperator(parking registry.Parking) bool {
-	j, previous := &p.run.journal, p.run.previousLease()
+	j, previous := &p.run.journal, journal.PreviousLease(&p.run.process)
 	signaled := parking.EventTypes != nil && j.entries.SignaledSince(previous.ClaimedAtMs)
 	return previous.EndedAtMs > 0 && previous.Code == "" && !j.progressed && !signaled && !p.run.stopRequested()
 }
@@ -275,7 +276,7 @@ func (r *Run) mayPark() error {
 // passedWait notes that the handler got past a deprecated wait whose condition was met at a time.
 // Such a wait records no outcome, so only the time shows that no earlier attempt got past it.
 func (p *pass) passedWait(metAtMs uint64) {
-	if previous := p.run.previousLease(); previous.EndedAtMs > 0 && metAtMs > previous.EndedAtMs {
+	if previous := journal.PreviousLease(&p.run.process); previous.EndedAtMs > 0 && metAtMs > previous.EndedAtMs {
 		p.run.journal.progressed = true
 		p.passFrontier()
 	}

@@ -2,9 +2,8 @@ package work
 
 import (
 	"context"
-	"math"
-	"slices"
 
+	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -69,27 +68,5 @@ func (c *call) waitFor(ctx context.Context, check func(*call) progress) *wait {
 // parking returns the request that suspends a job until the condition is met. read is the last event
 // that the attempt has seen.
 func (c *condition) parking(read uint64) registry.Parking {
-	parking := registry.Parking{AfterSequence: read, Until: registry.Moment{AtMs: min(c.untilMs, math.MaxInt64)}}
-	if c.signals {
-		parking.EventTypes = []string{EventSignal}
-	}
-	// Waits for single children are merged. So are all waits if they exceed a limit, which can only
-	// wake the job too early.
-	tooMany := len(c.childIDs()) > registry.MaxChildren
-	merged := registry.ChildWait{Any: true}
-	for _, wait := range c.children {
-		if len(wait.ProcessIDs) == 1 || tooMany || len(parking.Children) == registry.MaxChildWaits-1 {
-			merged.ProcessIDs = append(merged.ProcessIDs, wait.ProcessIDs...)
-		} else {
-			parking.Children = append(parking.Children, wait)
-		}
-	}
-	if len(merged.ProcessIDs) > 0 {
-		parking.Children = append(parking.Children, merged)
-	}
-	for i := range parking.Children {
-		ids := &parking.Children[i].ProcessIDs
-		*ids = slices.Compact(slices.Sorted(slices.Values(*ids)))
-	}
-	return parking
+	return journal.Parking(read, c.untilMs, c.signals, c.children)
 }

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -84,7 +85,7 @@ func Handle[In, Out any](w *Worker, kind string, fn func(ctx context.Context, ru
 	}
 	w.handle(kind, func(ctx context.Context, run *Run) (any, error) {
 		var in In
-		if err := json.Unmarshal(inputOf(run.process.Input), &in); err != nil {
+		if err := json.Unmarshal(journal.Input(run.process.Input), &in); err != nil {
 			return nil, fmt.Errorf("cannot decode input into %T: %w", in, err)
 		}
 		return fn(ctx, run, in)

@@ -26,7 +26,7 @@ func Rules() []Mutant {
 		rule("wait_cancels", "a wait cancels steps in flight", "work/suspend.go", "if p.named && p.inFlight > 0 {", "if false {", "TestAWaitLetsStepsInOtherGoroutinesFinish"),
 		rule("late_lost", "a slow goroutine's step waits for the wake-up", "work/suspend.go", "len(p.late) == 0 ||", "true ||", "TestAWaitLetsStepsInOtherGoroutinesFinish"),
 		rule("signal_twice", "a recorded signal is consumed again", replay, "!r.taken[id] && !r.consumed[id]", "!r.consumed[id]", "TestEachSignalIsTakenOnce"),
-		rule("deadline_renewed", "resending a question extends its deadline", "work/human_question.go", "if r.n == 1 ||", "if true ||", "TestAnAnswerThatDoesNotDecodeIsAskedAgain"),
+		rule("deadline_renewed", "resending a question extends its deadline", "internal/core/journal/waits.go", "return round > 1 &&", "return false &&", "TestAnAnswerThatDoesNotDecodeIsAskedAgain"),
 		rule("version_doubt", "a job whose version is ambiguous gets the latest one", replay, "if !beyond || len(", "if len(", "TestVersion"),
 		rule("version_passed", "a job with later entries gets the latest version", replay, " || len(r.Unreached()) > 0 {", " {", "TestVersion"),
 		rule("inner_cause", "continue keeps the inner cause", plan, "true, append(causes, cause.Entry.Causes...)", "true, causes", "TestContinueRerunsTheInnermostCause"),

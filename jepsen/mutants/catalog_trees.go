@@ -46,8 +46,10 @@ func ofTrees() []Mutant {
 			"fsm/tree.go", orphaned, `finished != nil && false`, check.TreesGoWhole),
 		restored,
 		mutant("spawn_unfenced", "a spawn has no fence",
-			"work/journal_batch.go", `, Fence: r.granted.Fence()}`, `}`, check.StaleSpawnsNothing),
+			"work/journal_batch.go", `r.granted.Fence(), writes`, `nil, writes`, check.StaleSpawnsNothing),
 		mutant("spawn_apart", "a child is registered apart from its journal entry",
-			"work/journal_batch.go", `operations = append(operations, operation.RegisterProcess{Registration: *next.child})`, `_, _ = r.registry.RegisterProcess(ctx, *next.child)`, check.OneChildAName),
+			"work/journal_batch.go", `operations, appends, err :=`, `writes = append(writes[:0:0], writes...)
+			for i, w := range writes { if w.Child != nil { _, _ = r.registry.RegisterProcess(ctx, *w.Child); writes[i].Child = nil } }
+			operations, appends, err :=`, check.OneChildAName),
 	}
 }

@@ -80,7 +80,7 @@ func (p *Plan) sortSpawned() {
 	// A replay does not wait for the members of a group whose interruption is kept.
 	var lastAbandoned uint64
 	for _, event := range p.events {
-		if !event.discarded && event.Entry.Kind == KindInterrupted && event.Entry.Path.isGroup() {
+		if !event.discarded && event.Entry.Kind == KindInterrupted && event.Entry.Path.IsGroup() {
 			lastAbandoned = event.Sequence
 		}
 		if kind := event.Entry.Kind; !event.discarded && (kind == KindResult || kind == KindCounted || kind == KindSelected) {

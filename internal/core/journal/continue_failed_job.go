@@ -267,7 +267,7 @@ func reopen(sent, closing *plannedEvent, nowMs uint64) {
 // It is empty for notes, for groups and for the further events of a deprecated question.
 func (e *plannedEvent) label() string {
 	switch entry := e.Entry; {
-	case entry.Path.isGroup() && entry.named() && !entry.Failure():
+	case entry.Path.IsGroup() && entry.named() && !entry.Failure():
 		return ""
 	case entry.named():
 		return entry.Path.String()

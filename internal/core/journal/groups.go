@@ -26,8 +26,8 @@ func (g Group) Path(scope Path, members []Path) Path {
 	return scope.Child(fmt.Sprintf("%s%s %x", reservedPrefix, g, hash.Sum(nil)[:16]))
 }
 
-// isGroup reports whether the path is that of a group.
-func (p Path) isGroup() bool {
+// IsGroup reports whether the path is that of a group.
+func (p Path) IsGroup() bool {
 	name, _, hashed := strings.Cut(string(p[strings.LastIndexByte(string(p), '/')+1:]), " ")
 	kind, reserved := strings.CutPrefix(name, reservedPrefix)
 	return hashed && reserved && slices.Contains([]Group{GroupAll, GroupSettle, GroupSelect}, Group(kind))

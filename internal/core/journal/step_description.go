@@ -37,7 +37,7 @@ func (e *Entry) Describe() Line {
 		Kind: e.Kind, Name: cmp.Or(e.Path.String(), e.Signal), Value: e.Value, Error: e.Error,
 		Attempts: e.Attempts, Question: e.Question, Ordinal: e.Ordinal, Child: e.Child,
 	}
-	if e.Path.isGroup() { // the hash means nothing to a reader
+	if e.Path.IsGroup() { // the hash means nothing to a reader
 		line.Name = line.Name[:strings.LastIndexByte(line.Name, ' ')]
 	}
 	switch e.Kind {

@@ -87,9 +87,6 @@ func (j *Journal) Outcome(path Path) *Entry {
 	return j.outcomes[path]
 }
 
-// Children returns how many children the job has spawned.
-func (j *Journal) Children() int { return j.children }
-
 // Start returns the recorded start of a timer, signal wait or child, or nil.
 func (j *Journal) Start(path Path) *Entry { return j.starts[path] }
 

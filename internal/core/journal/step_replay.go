@@ -259,6 +259,12 @@ func (r *Replay) StoppedAt(path Path) bool {
 	})
 }
 
+// Resumed reports whether this attempt has recorded the outcome of a path at which an earlier one was
+// waiting or retrying.
+func (r *Replay) Resumed() bool {
+	return slices.ContainsFunc(r.steps, func(e *Entry) bool { return e.Sequence > r.inherited && e == r.Outcome(e.Path) && r.StoppedAt(e.Path) })
+}
+
 // Version returns the value to record for a version marker. beyond reports whether the handler is
 // known to be past the point that earlier attempts reached. Spec 9.5.
 func (r *Replay) Version(latest uint64, beyond bool) uint64 {

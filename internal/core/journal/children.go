@@ -1,0 +1,106 @@
+package journal
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// This file has the rules for spawning children and recording their outcomes. Spec 9.9.
+
+const (
+	// maxIDPrefixBytes limits the part of a child's ID that comes from its kind, so that the IDs of all
+	// children fit into the request that suspends their parent.
+	maxIDPrefixBytes = 32
+	// maxChildMessageBytes limits the copy of a child's failure message.
+	maxChildMessageBytes = 1024
+)
+
+// FailureChildDeleted is the code of a detached child that was deleted before its result was read.
+const FailureChildDeleted = "child_deleted"
+
+// Inherit gives a child its ID, as from [NewID], and the defaults that come from its parent.
+func Inherit(child *registry.ProcessRegistration, parent *registry.ProcessRecord, nowMs uint64, random string) {
+	child.ID = NewID(rules.CutText(child.Identity.Kind, maxIDPrefixBytes), nowMs, random)
+	child.Policy.Priority, child.Policy.Labels = parent.Policy.Priority, slices.Clone(parent.Policy.Labels)
+}
+
+// Adopt links a child to its parent, and validates it.
+func Adopt(child *registry.ProcessRegistration, parent *registry.ProcessRecord) error {
+	child.Provenance.CausedBy = &registry.CausalRef{Kind: registry.CausalProcess, ProcessID: parent.ID}
+	child.Parent = cmp.Or(child.Parent, new(registry.ParentLink))
+	if !child.Parent.Detached && parent.Parent != nil && parent.Parent.Depth >= registry.MaxTreeDepth {
+		return fmt.Errorf("a tree can have %d levels below its root: make it flatter, or detach the child", registry.MaxTreeDepth)
+	}
+	complete := *child
+	complete.EventTypes = rules.CompleteEventTypes(child.EventTypes)
+	return rules.ValidateRegistration(complete)
+}
+
+// CheckWidth returns an error if a job cannot have another child besides those that it has spawned and
+// those that are pending.
+func (j *Journal) CheckWidth(pending int) error {
+	if j.children+pending >= registry.MaxChildren {
+		return fmt.Errorf("a job can have %d children: spawn children that each spawn a part of them", registry.MaxChildren)
+	}
+	return nil
+}
+
+// Spawn names an adopted child, and returns the entry to store with it. cleanup means that the job is
+// known to be canceled.
+func Spawn(path Path, child *registry.ProcessRegistration, after Path, cleanup bool) *Entry {
+	child.Parent.Name, child.Parent.Cleanup = path.String(), cleanup
+	return &Entry{Kind: KindSpawn, Path: path, Child: child.ID, JobKind: child.Identity.Kind, Detached: child.Parent.Detached, After: after}
+}
+
+// DeletedChild returns what stands in for the output of a child that no longer exists.
+func DeletedChild() registry.ProcessAwaitOutput {
+	return Failed(FailureChildDeleted, "the child was deleted before its result was read")
+}
+
+// ChildOutcome returns the outcome of a spawn whose child has finished.
+func ChildOutcome(spawn *Entry, output *registry.ProcessAwaitOutput, endedAtMs uint64) *Entry {
+	switch {
+	case output.Kind != registry.OutputSuccess:
+		return &Entry{Kind: KindFailure, Path: spawn.Path, Child: spawn.Child, EndedMs: endedAtMs, Error: &Error{
+			Code: cmp.Or(output.Code, output.Kind.State().String()), Message: childMessage(output.Message),
+		}}
+	case spawn.Detached: // it can be deleted before its parent
+		return &Entry{Kind: KindJoined, Path: spawn.Path, Value: output.Value}
+	}
+	return &Entry{Kind: KindJoined, Path: spawn.Path}
+}
+
+// childMessage shortens a long message in the middle. Each level of a tree adds a prefix, so the
+// original cause is at the end.
+func childMessage(text string) string {
+	const gap, keep = " … ", maxChildMessageBytes/2 - 4
+	if len(text) <= maxChildMessageBytes {
+		return text
+	}
+	return rules.CutText(text, keep) + gap + strings.ToValidUTF8(text[len(text)-keep:], "")
+}
+
+// Deadlock explains why job must not wait for other: that one cannot start until job or one of its
+// ancestors has finished. Otherwise it returns "". get reads an ancestor.
+func Deadlock(job, other *registry.ProcessRecord, get func(id string) (registry.ProcessRecord, error)) (string, error) {
+	if other.SerialWait == nil {
+		return "", nil
+	}
+	for depth := 0; job.ID != other.SerialWait.Holder; depth++ {
+		if job.Parent == nil || job.Parent.Detached || depth == registry.MaxTreeDepth {
+			return "", nil
+		}
+		parent, err := get(job.Provenance.CausedBy.ProcessID)
+		if err != nil {
+			return "", err
+		}
+		job = &parent
+	}
+	return fmt.Sprintf("job `%s` cannot start before `%s` has finished, because both have the serial key %q: do not wait for it, or use another key",
+		other.ID, job.ID, other.Serial.Key), nil
+}

@@ -1,0 +1,106 @@
+package journal
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// This file says how a job is stored as a process.
+
+// eventTypes are declared for every job. A new version may add types, but must not change any.
+var eventTypes = []registry.ProcessEventType{
+	{Name: rules.EventStep, PayloadSchema: registry.JSON(`{}`)},
+	{Name: rules.EventProgress, PayloadSchema: registry.JSON(`{}`)},
+	{Name: rules.EventSignal, PayloadSchema: registry.JSON(`{}`)},
+}
+
+// NewJob returns the registration of a job without options.
+func NewJob(id, kind string, input registry.JSON) registry.ProcessRegistration {
+	return registry.ProcessRegistration{
+		ID: id, Identity: registry.ProcessIdentity{Kind: kind},
+		Input:       registry.ProcessInput{Kind: registry.InputExternal, Metadata: input},
+		Disposition: registry.Rerunnable,
+		// A superseded worker must not be able to complete the job.
+		Fencing:    registry.FencingRequired,
+		EventTypes: eventTypes,
+	}
+}
+
+// idLetters is the alphabet of crypto/rand.Text, in ascending order.
+const idLetters = "234567ABCDEFGHIJKLMNOPQRSTUVWXYZ"
+
+// NewID returns an ID with a 45-bit timestamp followed by 85 bits of random, which comes from
+// crypto/rand.Text. Jobs that run at about the same time are thus adjacent in a node's tables, which
+// improves CPU cache locality.
+func NewID(kind string, nowMs uint64, random string) string {
+	var stamp [9]byte
+	for i := len(stamp) - 1; i >= 0; i, nowMs = i-1, nowMs/32 {
+		stamp[i] = idLetters[nowMs%32]
+	}
+	return kind + "-" + string(stamp[:]) + random[len(stamp):]
+}
+
+// MissingEventTypes returns the event types that a job of an older version, or of another client,
+// lacks.
+func MissingEventTypes(record *registry.ProcessRecord) (missing []registry.ProcessEventType) {
+	for _, t := range eventTypes {
+		if !slices.ContainsFunc(record.EventTypes, func(declared registry.ProcessEventType) bool { return declared.Name == t.Name }) {
+			missing = append(missing, t)
+		}
+	}
+	return missing
+}
+
+// Input returns the caller-supplied payload of an input.
+func Input(input registry.ProcessInput) registry.JSON {
+	switch input.Kind {
+	case registry.InputToolCall:
+		return input.Call
+	case registry.InputEngine:
+		return input.Payload
+	case registry.InputSessionTurn:
+		return input.TurnInput
+	default:
+		return input.Metadata
+	}
+}
+
+// Truncate returns valid UTF-8 that fits the registry's limit for strings.
+func Truncate(text string) string {
+	text = strings.ToValidUTF8(text, "\uFFFD")
+	if len(text) <= registry.MaxStringBytes {
+		return text
+	}
+	const mark = " …"
+	return rules.CutText(text, registry.MaxStringBytes-len(mark)) + mark
+}
+
+// Failed returns the output of a job that has failed.
+func Failed(code, message string) registry.ProcessAwaitOutput {
+	return registry.ProcessAwaitOutput{Kind: registry.OutputFailure, Class: registry.ClassExecution, Code: code, Message: Truncate(message)}
+}
+
+// Cancelled returns the output of a job that was canceled.
+func Cancelled(reason string) registry.ProcessAwaitOutput {
+	return registry.ProcessAwaitOutput{Kind: registry.OutputCancelled, Message: Truncate(reason)}
+}
+
+// Blame adds to the output of a failed job those paths that are recorded failures, which no further
+// attempt could change, and reports whether there are any. final means that the handler chose to fail.
+func (j *Journal) Blame(output *registry.ProcessAwaitOutput, paths []Path, final bool) (recorded bool) {
+	causes := j.Causes(paths)
+	if len(causes) == 0 {
+		return false
+	}
+	if output.Raw = RawCauses(causes); !final && j.Exhausted(causes) {
+		// Like a job that has used up its own attempts, this one needs attention.
+		output.Class = registry.ClassResourceLimit
+	}
+	return true
+}
+
+// UnreachedWarning is the warning for a handler that succeeds without reaching all recorded steps.
+const UnreachedWarning = "the handler did not ask for recorded steps, which may have been renamed or removed"

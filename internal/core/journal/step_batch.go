@@ -1,0 +1,59 @@
+package journal
+
+import (
+	"cmp"
+	"errors"
+	"strings"
+
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/registry/operation"
+)
+
+// Write is an entry to record, and the child to register with it, if any.
+type Write struct {
+	Entry *Entry
+	Child *registry.ProcessRegistration
+}
+
+// maxBatchBytes leaves room in a request for one write of the maximum size.
+const maxBatchBytes = registry.MaxRequestBytes / 4
+
+// Batch returns the operations for as many of the writes as fit into one atomic batch. appends has, for
+// each of those, the index of the operation that appends its entry.
+func Batch(jobID string, fence *registry.Fence, writes []Write) (operations []registry.Operation, appends []int, err error) {
+	for bytes := 0; len(appends) < len(writes) && bytes < maxBatchBytes && len(operations)+2 <= registry.MaxBatchOperations; {
+		next := writes[len(appends)]
+		request, err := next.Entry.Request()
+		if err != nil {
+			return nil, nil, err
+		}
+		appends = append(appends, len(operations))
+		operations = append(operations, operation.AppendEvent{ProcessID: jobID, Request: request, Fence: fence})
+		if bytes += len(request.Payload) + len(request.Replay.Key); next.Child != nil {
+			operations = append(operations, operation.RegisterProcess{Registration: *next.Child})
+			bytes += rules.RegistrationBytes(next.Child)
+		}
+	}
+	return operations, appends, nil
+}
+
+// Unbatched returns the error of a batch as that of its rejected operation, because a handler knows of
+// no batch.
+func Unbatched(err error) error {
+	refused, ok := errors.AsType[*registry.Error](err)
+	if !ok || refused.Code != registry.CodeBatchRefused {
+		return err
+	}
+	_, reason, _ := strings.Cut(refused.Message, ": ")
+	return registry.Errorf(registry.CodeByName(refused.Fields.OperationCode), refused.Fields, "%s", cmp.Or(reason, refused.Message))
+}
+
+// NeverStored reports whether the registry rejected a value permanently.
+func NeverStored(err error) bool {
+	switch registry.CodeOf(err) {
+	case registry.CodeInvalidArgument, registry.CodeTooLarge, registry.CodePayloadRejected:
+		return true
+	}
+	return false
+}

@@ -1,0 +1,131 @@
+package journal
+
+import (
+	"math"
+	"slices"
+	"strings"
+
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// MaxQuestionNumber is the greatest integer that JavaScript reads exactly.
+const MaxQuestionNumber = 1<<53 - 1
+
+// Parking returns the request that suspends a job until a time, a signal or one of the conditions on
+// its children. read is the last event that the attempt has seen. Spec 9.4.
+func Parking(read, untilMs uint64, signals bool, children []registry.ChildWait) registry.Parking {
+	parking := registry.Parking{AfterSequence: read, Until: registry.Moment{AtMs: min(untilMs, math.MaxInt64)}}
+	if signals {
+		parking.EventTypes = []string{rules.EventSignal}
+	}
+	// Waits for single children are merged. So are all waits if they exceed a limit, which can only
+	// wake the job too early.
+	count := 0
+	for _, wait := range children {
+		count += len(wait.ProcessIDs)
+	}
+	merged := registry.ChildWait{Any: true}
+	for _, wait := range children {
+		if len(wait.ProcessIDs) == 1 || count > registry.MaxChildren || len(parking.Children) == registry.MaxChildWaits-1 {
+			merged.ProcessIDs = append(merged.ProcessIDs, wait.ProcessIDs...)
+		} else {
+			parking.Children = append(parking.Children, wait)
+		}
+	}
+	if len(merged.ProcessIDs) > 0 {
+		parking.Children = append(parking.Children, merged)
+	}
+	for i := range parking.Children {
+		ids := &parking.Children[i].ProcessIDs
+		*ids = slices.Compact(slices.Sorted(slices.Values(*ids)))
+	}
+	return parking
+}
+
+// PreviousLease returns the lease of the attempt before the current one. It is zero for the first.
+func PreviousLease(job *registry.ProcessRecord) (lease registry.PastLease) {
+	if past := job.Runs.PastLeases; len(past) > 0 {
+		lease = past[len(past)-1]
+	}
+	return lease
+}
+
+// Skipped completes the note that a signal or answer does not decode.
+func Skipped(note *Entry, why string) *Entry {
+	note.Kind, note.Error = KindSkipped, &Error{Message: rules.CutText(Truncate("skipped: "+why), 1024)}
+	return note
+}
+
+// KeepsDeadline reports whether a round of a question has the deadline of the round before it. A
+// continue gives a question whose time ran out in the previous generation a new one.
+func KeepsDeadline(job *registry.ProcessRecord, round uint64, previousMs int64) bool {
+	return round > 1 && previousMs > int64(job.CreatedAtMs)
+}
+
+// LastRound returns the latest round of a question, or nil.
+func (j *Journal) LastRound(path Path) (last *Entry) {
+	for next := j.Round(path, 1); next != nil; next = j.Round(path, last.N+1) {
+		last = next
+	}
+	return last
+}
+
+// OpenQuestion is a question that can be answered.
+type OpenQuestion struct {
+	Name   string
+	Number uint64
+	// DeadlineMs is 0 while the question is being sent.
+	DeadlineMs uint64
+}
+
+// OpenQuestions returns the questions in a job's events that are neither closed nor given up, oldest
+// first.
+func OpenQuestions(events []registry.ProcessEvent) (open []OpenQuestion) {
+	// Most jobs ask none, and their results need not be parsed.
+	if !slices.ContainsFunc(events, func(e registry.ProcessEvent) bool {
+		return strings.Contains(e.ReplayKey, strings.TrimSpace(rules.QuestionStep))
+	}) {
+		return nil
+	}
+	j := Load(events)
+	for _, e := range j.steps {
+		q, deadline := OpenQuestion{Name: e.Path.String(), Number: e.Number()}, (*Entry)(nil)
+		switch name, deprecated := strings.CutPrefix(e.Name, rules.QuestionStep); {
+		case e.Kind == KindQuestion && !j.finished(e.Path):
+			deadline = j.Outcome(e.Path.Child(SendStep(e.N)))
+		case e.Kind == KindCounted && deprecated:
+			q.Name, deadline = name, j.counted[numbered{rules.AskedStep + string(e.Value), 1}]
+		default:
+			continue
+		}
+		if deadline != nil {
+			q.DeadlineMs = deadline.Number()
+		}
+		if j.closings[q.Number] == nil && (deadline == nil || !deadline.Failure()) {
+			open = append(open, q)
+		}
+	}
+	return open
+}
+
+// finished reports whether a path, or a step around it, has an outcome.
+func (j *Journal) finished(path Path) bool {
+	for ; path != ""; path = path.Parent() {
+		if j.Outcome(path) != nil {
+			return true
+		}
+	}
+	return false
+}
+
+// Load indexes the entries in all events of a job.
+func Load(events []registry.ProcessEvent) *Journal {
+	j := New()
+	for i := range events {
+		if entry := Parse(&events[i]); entry != nil {
+			j.Add(entry)
+		}
+	}
+	return j
+}
