@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"cmp"
+	"slices"
 	"strings"
 
 	"github.com/holdfast-registry/holdfast/registry"
@@ -68,4 +69,21 @@ func (v View) LeaseHolders(visit func(owner registry.LeaseOwnerIdentity, caller,
 		visit(registry.LeaseOwnerIdentity{OwnerID: h.ownerID, Liveness: registry.LeaseOwnerLiveness{HostID: h.hostID, PID: h.pid}}, h.caller, h.kind, *h.leases)
 		return true
 	})
+}
+
+// LeasesOf returns up to limit live leases that a caller holds for one incarnation, and that expire
+// within ttlMs.
+func (v View) LeasesOf(owner registry.LeaseOwnerIdentity, caller *registry.Caller, ttlMs uint64, limit int) (leases []registry.ProcessLease) {
+	s, name := v.state, ""
+	if caller != nil {
+		name = caller.Name
+	}
+	s.queue.timers.Scan(func(timer moment) bool {
+		if p, _ := s.processes.Get(timer.id); s.live(p.lease) && p.lease.Owner.SameIncarnation(owner) && p.lease.Caller == name {
+			leases = append(leases, *s.show(p))
+		}
+		return timer.ms <= addClamped(s.LeaseTimeMs, ttlMs, 0) && len(leases) < limit
+	})
+	slices.SortFunc(leases, func(a, b registry.ProcessLease) int { return cmp.Compare(a.FencingToken, b.FencingToken) })
+	return leases
 }

@@ -48,6 +48,9 @@ func (l *auditLog) record(caller *registry.Caller, request any, fullMethod strin
 	if m, ok := request.(interface{ GetProcessId() string }); ok {
 		fields = append(fields, "process", m.GetProcessId())
 	}
+	if m, ok := request.(interface{ GetJobId() string }); ok {
+		fields = append(fields, "process", m.GetJobId())
+	}
 	if m, ok := request.(interface{ GetKey() *pb.ScheduleKey }); ok {
 		fields = append(fields, "schedule", m.GetKey().GetName())
 	}

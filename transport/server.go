@@ -71,6 +71,8 @@ type ServerConfig struct {
 	// Watches, if set, enables the Watches service, subject to WatchLimits.
 	Watches     WatchBackend
 	WatchLimits WatchLimits
+	// Jobs, if set, implements the Jobs service.
+	Jobs pb.JobsServer
 	// Limits applies to client calls.
 	Limits Limits
 	// Leader, if set, makes a follower forward calls to the leader. It must be nil on the internal
@@ -197,6 +199,9 @@ func NewServer(config ServerConfig) *Server {
 	}
 	pb.RegisterRegistryServer(server, &registryService{backend: config.Backend, cpu: cpu})
 	pb.RegisterAdminServer(server, &adminService{backend: config.Backend, sendWait: config.WatchLimits.filled().SendWait})
+	if config.Jobs != nil {
+		pb.RegisterJobsServer(server, config.Jobs)
+	}
 	if config.Watches != nil {
 		pb.RegisterWatchesServer(server, newWatchService(config.Watches, config.WatchLimits.filled(), log, config.Metrics))
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/holdfast-registry/holdfast/internal/core/jsontext"
 	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/transport/pb"
 )
 
 func invalid(field, format string, args ...any) *registry.Error {
@@ -150,6 +151,18 @@ func readLabels(m protoreflect.Message, field protoreflect.FieldDescriptor, raw 
 	return nil
 }
 
+func appendLabels(dst []byte, labels protoreflect.List) []byte {
+	dst = append(dst, '{')
+	for i := range labels.Len() {
+		if i > 0 {
+			dst = append(dst, ',')
+		}
+		label := labels.Get(i).Message().Interface().(*pb.Label)
+		dst = jsontext.AppendString(append(jsontext.AppendString(dst, label.Key), ':'), label.Value)
+	}
+	return append(dst, '}')
+}
+
 // enumWord returns the JSON name of an enum value: READ_LEVEL_STALE is "stale".
 func enumWord(value protoreflect.EnumValueDescriptor) string {
 	none := value.Parent().(protoreflect.EnumDescriptor).Values().ByNumber(0).Name()
@@ -217,6 +230,10 @@ func appendMessage(dst []byte, m protoreflect.Message) ([]byte, error) {
 func appendField(dst []byte, field protoreflect.FieldDescriptor, value protoreflect.Value) ([]byte, error) {
 	if !field.IsList() {
 		return appendValue(dst, field, value)
+	}
+	// Released responses of other services have lists of pairs.
+	if isLabels(field) && strings.HasPrefix(field.ParentFile().Path(), "holdfast/v1/jobs") {
+		return appendLabels(dst, value.List()), nil
 	}
 	var err error
 	dst = append(dst, '[')

@@ -141,6 +141,20 @@ var rowsOfCalls = map[string]row{
 	"ListBulks":        {Roles: readers, AllKinds: true},
 	"ListBulkRefusals": {Roles: readers, AllKinds: true},
 
+	// The Jobs service. The state machine checks a session's access to each job.
+	"SubmitJobs":    {Roles: apps},
+	"GetJob":        {Roles: everybody},
+	"AwaitJob":      {Roles: everybody},
+	"SignalJob":     {Roles: apps | sessions},
+	"AnswerJob":     {Roles: apps | sessions},
+	"CancelJob":     {Roles: apps | sessions, Repeatable: true},
+	"PollJobs":      {Roles: apps},
+	"ReadJournal":   {Roles: apps},
+	"HeartbeatJobs": {Roles: apps, Repeatable: true},
+	"AdvanceJobs":   {Roles: apps, Repeatable: true},
+	"FinishJobs":    {Roles: apps, Repeatable: true},
+	"ScheduleJobs":  {Roles: apps, Repeatable: true},
+
 	"WatchEvents":  {Roles: everybody},
 	"WatchChanges": {Roles: readers, AllKinds: true},
 
@@ -166,7 +180,9 @@ var Calls, CallNamed = joinCalls()
 
 func joinCalls() (byMethod, byName map[string]*Call) {
 	byMethod, byName = make(map[string]*Call), make(map[string]*Call)
-	for _, file := range []protoreflect.FileDescriptor{pb.File_holdfast_v1_registry_proto, pb.File_holdfast_v1_admin_proto, pb.File_holdfast_v1_watch_proto} {
+	for _, file := range []protoreflect.FileDescriptor{
+		pb.File_holdfast_v1_registry_proto, pb.File_holdfast_v1_admin_proto, pb.File_holdfast_v1_watch_proto, pb.File_holdfast_v1_jobs_proto,
+	} {
 		service := file.Services().Get(0)
 		for i := range service.Methods().Len() {
 			m := service.Methods().Get(i)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfast-registry/holdfast/cluster"
 	"github.com/holdfast-registry/holdfast/internal/core/probe"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/transport/pb"
 	"github.com/holdfast-registry/holdfast/transport/wire"
@@ -45,11 +46,12 @@ func (k breakKit) observer() grpc.UnaryServerInterceptor {
 		if from, ok := peer.FromContext(ctx); ok && from.Addr != nil {
 			caller = from.Addr.String()
 		}
-		if _, ok := request.(*pb.ClaimNextRequest); ok {
+		switch request.(type) {
+		case *pb.ClaimNextRequest, *pb.PollJobsRequest:
 			probe.Send(string(k), probe.Report{Event: probe.Asked, Peer: caller})
 		}
 		answer, err := handle(ctx, request)
-		if reports := reportsOf(request, answer, err); len(reports) > 0 {
+		if reports := append(reportsOf(request, answer, err), jobReportsOf(request, answer, err)...); len(reports) > 0 {
 			for i := range reports {
 				reports[i].Peer = caller
 			}
@@ -139,4 +141,56 @@ func acquired(answer any) *pb.ProcessLease {
 	return answer.(interface {
 		GetOutcome() *pb.ProcessLeaseClaimOutcome
 	}).GetOutcome().GetAcquired()
+}
+
+// jobReportsOf is reportsOf for the Jobs service.
+func jobReportsOf(request, answer any, err error) (reports []probe.Report) {
+	if err != nil {
+		return nil
+	}
+	// held reports the end of an attempt, and returns whether it still runs.
+	held := func(lease *pb.JobLease, status *pb.JobAttemptStatus) bool {
+		switch status.GetState() {
+		case pb.JobAttemptState_JOB_ATTEMPT_STATE_SUSPENDED, pb.JobAttemptState_JOB_ATTEMPT_STATE_ENDED:
+			reports = append(reports, probe.Report{Event: probe.Released, Job: lease.JobId, LeaseToken: lease.Token})
+		case pb.JobAttemptState_JOB_ATTEMPT_STATE_LOST:
+			if _, beats := request.(*pb.HeartbeatJobsRequest); !beats {
+				reports = append(reports, probe.Report{Event: probe.Refused, Job: lease.JobId})
+			}
+		}
+		return status.GetState() == pb.JobAttemptState_JOB_ATTEMPT_STATE_RUNNING
+	}
+	switch m := request.(type) {
+	case *pb.SubmitJobsRequest:
+		for _, job := range answer.(*pb.SubmitJobsResponse).Jobs {
+			reports = append(reports, probe.Report{Event: probe.Submitted, Job: job.Id})
+		}
+	case *pb.PollJobsRequest:
+		for _, attempt := range answer.(*pb.PollJobsResponse).Attempts {
+			lease := &pb.ProcessLease{ProcessId: attempt.Lease.JobId, LeaseToken: attempt.Lease.Token, FencingToken: attempt.Lease.FencingToken}
+			reports = append(reports, granted(lease, attempt.Kind, m.LeaseMs))
+		}
+	case *pb.HeartbeatJobsRequest:
+		for i, status := range answer.(*pb.HeartbeatJobsResponse).Statuses {
+			if held(m.Leases[i], status) && m.LeaseMs > 0 {
+				reports = append(reports, probe.Report{Event: probe.Renewed, TTLMs: m.LeaseMs})
+			}
+		}
+	case *pb.AdvanceJobsRequest:
+		for i, status := range answer.(*pb.AdvanceJobsResponse).Statuses {
+			lease := m.Attempts[i].Lease
+			for _, call := range status.Recorded {
+				if call.ChildId != nil {
+					reports = append(reports, probe.Report{Event: probe.Submitted, Job: *call.ChildId})
+				}
+				reports = append(reports, probe.Report{Event: probe.Wrote, Job: lease.JobId, FencingToken: lease.FencingToken, Name: rules.EventStep})
+			}
+			held(lease, status)
+		}
+	case *pb.FinishJobsRequest:
+		for i, status := range answer.(*pb.FinishJobsResponse).Statuses {
+			held(m.Attempts[i].Lease, status)
+		}
+	}
+	return reports
 }

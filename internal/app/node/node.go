@@ -22,6 +22,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/holdfast-registry/holdfast/cluster"
+	"github.com/holdfast-registry/holdfast/internal/app/jobapi"
 	"github.com/holdfast-registry/holdfast/internal/core/certs"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
@@ -266,14 +267,14 @@ func (n *Node) serveRPC() {
 	if n.certificates != nil {
 		callers = n.Node
 	}
-	trace := tracing{n.config.Tracing}.server()
+	trace, jobs := tracing{n.config.Tracing}.server(), jobapi.New(n.Node)
 	n.public = transport.NewServer(transport.ServerConfig{
 		Backend: n, Cluster: n.clusterID, Callers: callers, Certificates: n.certificates, Watches: n.Node, WatchLimits: n.config.WatchLimits,
 		Limits: n.config.ClientLimits, Leader: leaderConns{n}, Log: n.logger, AuditAll: n.config.AuditAll, Metrics: n.calls, Trace: trace,
-		Observe: breakKit(n.config.BreakKit).observer(),
+		Observe: breakKit(n.config.BreakKit).observer(), Jobs: jobs,
 	})
 	n.internal = transport.NewServer(transport.ServerConfig{
-		Backend: n, Cluster: n.clusterID, Callers: callers, Node: n.Node, Log: n.logger, AuditAll: n.config.AuditAll, Metrics: n.calls, Trace: trace,
+		Backend: n, Cluster: n.clusterID, Callers: callers, Node: n.Node, Log: n.logger, AuditAll: n.config.AuditAll, Metrics: n.calls, Trace: trace, Jobs: jobs,
 	})
 	n.setServing(false)
 	n.serving.Go(n.watchHealth)

@@ -1,0 +1,151 @@
+package jobapi
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/holdfast-registry/holdfast/internal/core/journal"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/transport/pb"
+)
+
+// advance is the work of AdvanceJobs for one attempt.
+type advance struct {
+	*attempt
+	in   *pb.JobAdvance
+	room *budget
+	// replay is nil if the request has only results and progress. It has the events up to read.
+	replay *journal.Replay
+	read   uint64
+	// progressed means that the attempt has recorded an entry.
+	progressed bool
+	// loading is how long it took to read the journal.
+	loading time.Duration
+}
+
+// maxTries bounds how often a request is decided again because the journal has changed under it.
+const maxTries = 4
+
+// AdvanceJobs implements [pb.JobsServer].
+func (s *Service) AdvanceJobs(ctx context.Context, in *pb.AdvanceJobsRequest) (*pb.AdvanceJobsResponse, error) {
+	ctx, done := s.begin(ctx)
+	defer done()
+	leases := make([]*pb.JobLease, len(in.Attempts))
+	for i, one := range in.Attempts {
+		if leases[i] = one.Lease; len(one.Records) > maxRecords || len(one.Waits) > maxWaits {
+			return nil, errorAt("attempts", i, invalid("records", "an attempt can send %d records and %d waits at a time", maxRecords, maxWaits))
+		}
+	}
+	room, caughtUp := new(budget), sync.OnceValue(func() error { return s.catchUp(ctx) })
+	statuses, err := s.eachAttempt(ctx, "attempts", maxAttempts, leases, func(a *attempt, i int) error {
+		ctx, leave, err := s.inFlight.enter(ctx, "advance", a.lease.JobId, a.lease.Token)
+		if err != nil {
+			return err
+		}
+		defer leave()
+		return (&advance{attempt: a, in: in.Attempts[i], room: room}).run(ctx, caughtUp)
+	})
+	return &pb.AdvanceJobsResponse{Statuses: statuses}, err
+}
+
+func (d *advance) run(ctx context.Context, caughtUp func() error) error {
+	if d.job.FirstStarted == nil {
+		started := registry.ProcessStarted{Owner: d.held.Owner, StartedAtMs: d.held.ClaimedAtMs}
+		if _, err := d.node.RecordFirstStarted(ctx, d.job.ID, started, d.fence()); err != nil {
+			return err
+		}
+	}
+	for try := 1; ; try++ {
+		if try > 1 || len(d.in.Waits) > 0 || slices.ContainsFunc(d.in.Records, needsJournal) {
+			if err := d.loadJournal(ctx, caughtUp); err != nil {
+				return err
+			}
+		}
+		err := d.record(ctx)
+		if err == nil && len(d.in.Waits) > 0 {
+			err = d.wait(ctx)
+		}
+		// A duplicate of this request or an answer came first, or a failed child was continued.
+		if try == maxTries || !errors.Is(err, registry.ErrReplayConflict) && !errors.Is(err, registry.ErrLifeEnded) {
+			return err
+		}
+		d.status = &pb.JobAttemptStatus{State: d.status.State}
+	}
+}
+
+func (d *advance) loadJournal(ctx context.Context, caughtUp func() error) error {
+	if err := caughtUp(); err != nil {
+		return err
+	}
+	began := time.Now()
+	defer func() { d.loading = time.Since(began) }()
+	events, err := d.events(ctx, d.job.ID)
+	if err != nil {
+		return err
+	}
+	d.replay, d.read = journal.NewReplay(journal.Load(events), d.lease.Inherited, false), uint64(len(events))
+	d.progressed = slices.ContainsFunc(events[min(d.lease.Inherited, d.read):], func(e registry.ProcessEvent) bool { return e.EventType == rules.EventStep })
+	// A suspension waits only for events after read, so the record must not be older.
+	return d.refresh(ctx)
+}
+
+// store writes entries and adds them to the journal.
+func (d *advance) store(ctx context.Context, writes []journal.Write) error {
+	if err := d.write(ctx, writes); err != nil || d.replay == nil {
+		return err
+	}
+	for _, w := range writes {
+		d.replay.Add(w.Entry)
+		d.progressed = true
+	}
+	return nil
+}
+
+// write appends entries in their order, with their children.
+func (a *attempt) write(ctx context.Context, writes []journal.Write) error {
+	for len(writes) > 0 {
+		operations, appends, err := journal.Batch(a.job.ID, a.fence(), writes)
+		if err == nil {
+			err = a.declareEventTypes(ctx)
+		}
+		if err != nil {
+			return err
+		}
+		answers, err := a.node.Batch(ctx, operations)
+		if err = journal.Unbatched(err); journal.NeverStored(err) {
+			if slices.ContainsFunc(writes[:len(appends)], func(w journal.Write) bool { return w.Child != nil }) {
+				return fatal(rules.FailureInvalidStep, "cannot spawn children: %v", err)
+			}
+			return fatal(rules.FailureOutput, "the outcome of %q cannot be stored: %v", writes[0].Entry.Path, err)
+		} else if err != nil {
+			return err
+		}
+		for i, at := range appends {
+			event := &answers[at].Append.Event
+			writes[i].Entry.Sequence, writes[i].Entry.AtMs = event.Sequence, event.OccurredAtMs
+		}
+		writes = writes[len(appends):]
+	}
+	return nil
+}
+
+// declareEventTypes adds the event types that a process of another client lacks.
+func (a *attempt) declareEventTypes(ctx context.Context) error {
+	missing := journal.MissingEventTypes(&a.job)
+	if len(missing) == 0 {
+		return nil
+	}
+	job, err := a.node.UpdateProcess(ctx, a.job.ID, registry.ProcessUpdate{EventTypes: missing})
+	if err == nil {
+		a.job = job
+	}
+	return err
+}
+
+func (d *advance) callOf(ctx context.Context, e *journal.Entry) (*pb.JobCall, error) {
+	return d.Service.callOf(ctx, e, func() (*journal.Journal, error) { return d.replay.Journal, nil })
+}

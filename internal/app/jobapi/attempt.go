@@ -1,0 +1,172 @@
+package jobapi
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/holdfast-registry/holdfast/internal/core/journal"
+	"github.com/holdfast-registry/holdfast/internal/core/retry"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/transport/pb"
+	"github.com/holdfast-registry/holdfast/transport/wire"
+)
+
+// attempt is what one request knows of a worker's attempt at a job.
+type attempt struct {
+	*Service
+	lease  *pb.JobLease
+	held   *registry.ProcessLease
+	job    registry.ProcessRecord
+	status *pb.JobAttemptStatus
+}
+
+// attemptError ends an attempt as if its handler had failed.
+type attemptError struct{ failure *pb.JobFailure }
+
+func (e attemptError) Error() string { return e.failure.Message }
+
+// fatal returns an error that fails the job.
+func fatal(code, format string, args ...any) error {
+	return attemptError{&pb.JobFailure{Code: code, Message: fmt.Sprintf(format, args...), Final: true}}
+}
+
+// errJobFinished means that another client has finished the job, as a forced cancellation does.
+var errJobFinished = errors.New("the job was finished by another client")
+
+const codeFinished = "finished"
+
+// eachAttempt calls do for each lease that is still current, and returns a status for all. One job's
+// error never fails the request, which is shared with others.
+func (s *Service) eachAttempt(ctx context.Context, field string, most int, leases []*pb.JobLease, do func(a *attempt, i int) error) ([]*pb.JobAttemptStatus, error) {
+	if err := rules.ValidateCount(field, len(leases), most); err != nil {
+		return nil, err
+	}
+	seen := make(map[uint64]bool)
+	for i, lease := range leases {
+		err := cmp.Or(rules.ValidateID("lease.job_id", lease.GetJobId()), rules.ValidateID("lease.token", lease.GetToken()))
+		if err == nil && seen[lease.FencingToken] {
+			err = invalid("lease", "the request has this lease twice")
+		}
+		if err != nil {
+			return nil, errorAt(field, i, err)
+		}
+		seen[lease.FencingToken] = true
+	}
+	statuses := make([]*pb.JobAttemptStatus, len(leases))
+	concurrently(len(leases), func(i int) {
+		a := &attempt{Service: s, lease: leases[i], status: &pb.JobAttemptStatus{State: pb.JobAttemptState_JOB_ATTEMPT_STATE_RUNNING}}
+		err := a.load(ctx)
+		if err == nil {
+			err = do(a, i)
+		}
+		statuses[i] = a.conclude(ctx, err)
+	})
+	return statuses, nil
+}
+
+// load reads the job, and returns Fenced if the lease is not the current one.
+func (a *attempt) load(ctx context.Context) (err error) {
+	// A node that has just lost or gained leadership may not know the lease.
+	for _, level := range []registry.ReadLevel{registry.Stale, registry.Linearizable} {
+		if a.held, err = a.node.GetProcessLease(registry.WithReadLevel(ctx, level), a.lease.JobId); err != nil {
+			return err
+		}
+		if a.held != nil && a.held.FencingToken == a.lease.FencingToken && a.held.LeaseToken == a.lease.Token {
+			return a.refresh(ctx)
+		}
+	}
+	return registry.ErrFenced
+}
+
+func (a *attempt) refresh(ctx context.Context) error {
+	job, err := a.node.GetProcess(ctx, a.lease.JobId)
+	if err != nil {
+		return err
+	}
+	if a.job = job; job.Status.State.Terminal() {
+		return errJobFinished
+	}
+	return nil
+}
+
+// conclude returns the status after the request's work has returned err.
+func (a *attempt) conclude(ctx context.Context, err error) *pb.JobAttemptStatus {
+	if err == nil && a.status.State == pb.JobAttemptState_JOB_ATTEMPT_STATE_RUNNING {
+		err = a.refresh(ctx) // so that no step starts after a cancellation that preceded the last one's record
+		a.status.CancelReason = a.cancelReason()
+	}
+	if failure := a.failureOf(err); failure != nil {
+		a.status = &pb.JobAttemptStatus{Error: &pb.JobError{Code: failure.Code, Message: journal.Truncate(failure.Message)}}
+		err = a.fail(ctx, failure, failure.Final)
+	}
+	switch {
+	case err == nil:
+		return a.status
+	case temporary(err):
+		return &pb.JobAttemptStatus{Retry: wire.ErrorToPB(err)}
+	case err == errJobFinished:
+		return &pb.JobAttemptStatus{State: pb.JobAttemptState_JOB_ATTEMPT_STATE_LOST, Error: &pb.JobError{Code: codeFinished, Message: err.Error()}}
+	}
+	return a.formerStatus(ctx, err)
+}
+
+func temporary(err error) bool {
+	return retry.Transient(err) || retry.StateFull(err) || errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded)
+}
+
+// failureOf returns the failure with which an error ends the attempt, or nil if it does not.
+func (a *attempt) failureOf(err error) *pb.JobFailure {
+	if ended, ok := errors.AsType[attemptError](err); ok {
+		return ended.failure
+	}
+	switch code := registry.CodeOf(err); {
+	case retry.StateFull(err) && a.cancelReason() != nil && !a.cleansUp(): // canceling may be the only way to free memory
+	case err == nil, err == errJobFinished, temporary(err), a.job.ID == "":
+		return nil
+	case code == registry.CodeFenced, code == registry.CodeLeaseExpired, code == registry.CodeNotFound, code == registry.CodeTerminal:
+		return nil
+	}
+	return &pb.JobFailure{Code: rules.FailureHandler, Message: err.Error()}
+}
+
+// formerStatus describes a lease that is no longer held. If the worker has released it, this request
+// repeats the one that did.
+func (a *attempt) formerStatus(ctx context.Context, cause error) *pb.JobAttemptStatus {
+	job, _ := a.node.GetProcess(ctx, a.lease.JobId) // a deleted job has no past lease
+	switch past := journal.PreviousLease(&job); {
+	case past.FencingToken != a.lease.FencingToken || past.Code != "" || errors.Is(cause, registry.ErrLeaseExpired) || past.EndedAtMs == 0:
+		return &pb.JobAttemptStatus{State: pb.JobAttemptState_JOB_ATTEMPT_STATE_LOST}
+	case job.Runs.Parked != nil:
+		return &pb.JobAttemptStatus{State: pb.JobAttemptState_JOB_ATTEMPT_STATE_SUSPENDED}
+	}
+	return &pb.JobAttemptStatus{State: pb.JobAttemptState_JOB_ATTEMPT_STATE_ENDED}
+}
+
+func (a *attempt) fence() *registry.Fence {
+	return &registry.Fence{LeaseToken: a.lease.Token, FencingToken: a.lease.FencingToken}
+}
+
+func (a *attempt) completion() registry.ProcessLeaseCompletion {
+	return registry.ProcessLeaseCompletion{ProcessID: a.lease.JobId, LeaseToken: a.lease.Token}
+}
+
+func (a *attempt) atMostOnce() bool { return a.job.Disposition == registry.OwnerBound }
+
+// cancelReason returns nil unless the job is to be canceled or abandoned.
+func (a *attempt) cancelReason() *string {
+	if request := a.job.AbandonRequest; request != nil {
+		return cmp.Or(request.Reason, new(string))
+	}
+	if request := a.job.Runs.Cancellation; request != nil {
+		return &request.Reason
+	}
+	return nil
+}
+
+// cleansUp reports whether a canceled job may have further attempts.
+func (a *attempt) cleansUp() bool {
+	return a.job.Policy.CleanupMs > 0 && !a.atMostOnce() && a.job.AbandonRequest == nil
+}

@@ -1,0 +1,165 @@
+package jobapi
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/holdfast-registry/holdfast/internal/core/journal"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/transport/pb"
+)
+
+// FinishJobs implements [pb.JobsServer].
+func (s *Service) FinishJobs(ctx context.Context, in *pb.FinishJobsRequest) (*pb.FinishJobsResponse, error) {
+	ctx, done := s.begin(ctx)
+	defer done()
+	leases := make([]*pb.JobLease, len(in.Attempts))
+	for i, finish := range in.Attempts {
+		if leases[i] = finish.Lease; finish.GetResult() == nil && finish.GetFailure() == nil && !finish.GetRelease() {
+			return nil, errorAt("attempts", i, invalid("result", "give a result, a failure or release"))
+		}
+	}
+	statuses, err := s.eachAttempt(ctx, "attempts", maxAttempts, leases, func(a *attempt, i int) error {
+		switch finish := in.Attempts[i]; {
+		case finish.GetFailure() != nil:
+			return a.fail(ctx, finish.GetFailure(), finish.CleaningUp)
+		case finish.GetRelease():
+			return a.release(ctx)
+		default:
+			return a.succeed(ctx, finish.GetResult(), finish.Unreached)
+		}
+	})
+	// The lease of a job that another client has finished holds its slots under limits until now, when
+	// the handler has stopped.
+	concurrently(len(statuses), func(i int) {
+		if statuses[i].Error.GetCode() == codeFinished {
+			_ = s.node.CompleteProcessLease(ctx, (&attempt{lease: leases[i]}).completion()) // otherwise it expires
+		}
+	})
+	return &pb.FinishJobsResponse{Statuses: statuses}, err
+}
+
+func (a *attempt) succeed(ctx context.Context, result registry.JSON, unreached []string) error {
+	if len(unreached) > 0 {
+		var names []string
+		for _, path := range slices.Compact(slices.Sorted(slices.Values(unreached))) {
+			names = append(names, journal.Path(path).String())
+		}
+		message := journal.Truncate(fmt.Sprintf("%s: %q", journal.UnreachedWarning, names[:min(len(names), registry.MaxPreviewed)]))
+		_ = a.write(ctx, []journal.Write{{Entry: &journal.Entry{Kind: journal.KindWarning, Error: &journal.Error{Message: message}}}}) // no reason to lose the result
+	}
+	err := a.complete(ctx, registry.ProcessAwaitOutput{Kind: registry.OutputSuccess, Value: result})
+	if journal.NeverStored(err) {
+		return fatal(rules.FailureOutput, "the result cannot be stored: %v", err)
+	}
+	return err
+}
+
+// fail ends an attempt whose handler returned no result. Spec 7.2 and 9.3.
+func (a *attempt) fail(ctx context.Context, failure *pb.JobFailure, cleanedUp bool) error {
+	// Newer code may be able to finish a cleanup.
+	owesCleanup := a.cleansUp() && (!cleanedUp || failure.Code == rules.FailureStepChanged && !failure.Final)
+	if output := a.stoppedOutput(); output != nil && !owesCleanup {
+		return a.complete(ctx, *output)
+	}
+	cause := errorOf(failure)
+	output, recorded := journal.Failed(cause.Code, cause.Message), false
+	if len(failure.Causes) > 0 {
+		if err := a.catchUp(ctx); err != nil {
+			return err
+		}
+		events, err := a.events(ctx, a.job.ID)
+		if err != nil {
+			return err
+		}
+		recorded = journal.Load(events).Blame(&output, pathsOf(failure.Causes), failure.Final)
+	}
+	again := registry.Retry{NotBefore: registry.Moment{AfterMs: delayOf(failure)}}
+	switch {
+	case recorded || failure.Final:
+		return a.complete(ctx, output)
+	case a.atMostOnce() && failure.Snooze:
+		return a.complete(ctx, journal.Failed(rules.FailureCannotWait, cannotSuspend))
+	case a.atMostOnce():
+		return a.complete(ctx, output)
+	case !failure.Snooze:
+		again.Failure = &registry.RunFailure{Code: cause.Code, Message: cause.Message}
+	}
+	return a.end(a.node.ReleaseForRetry(ctx, a.completion(), again))
+}
+
+const cannotSuspend = "an at-most-once job cannot be suspended: submit it without once"
+
+// release ends an attempt that was interrupted through no fault of the job.
+func (a *attempt) release(ctx context.Context) error {
+	if output := a.stoppedOutput(); output != nil && !a.cleansUp() {
+		return a.complete(ctx, *output)
+	}
+	if a.atMostOnce() && a.job.FirstStarted != nil {
+		return a.complete(ctx, a.abandoned(registry.WriterOwnerDrain))
+	}
+	return a.end(a.node.CompleteProcessLease(ctx, a.completion()))
+}
+
+// stoppedOutput returns the output of a job that is to be canceled or abandoned, or nil.
+func (a *attempt) stoppedOutput() *registry.ProcessAwaitOutput {
+	switch reason := a.cancelReason(); {
+	case reason == nil:
+		return nil
+	case a.job.AbandonRequest != nil:
+		return new(a.abandoned(registry.WriterReconciledRequest))
+	default:
+		return new(journal.Cancelled(*reason))
+	}
+}
+
+func (a *attempt) abandoned(writer registry.AbandonWriter) registry.ProcessAwaitOutput {
+	evidence := &registry.AbandonEvidence{Writer: writer, EpochMs: a.node.NowMs()}
+	if started := a.job.FirstStarted; started != nil {
+		evidence.Owner = &started.Owner
+	}
+	return registry.ProcessAwaitOutput{Kind: registry.OutputAbandoned, Evidence: evidence}
+}
+
+// complete finishes the job and releases its lease.
+func (a *attempt) complete(ctx context.Context, output registry.ProcessAwaitOutput) error {
+	refused, err := a.node.FinishProcesses(ctx, []registry.ProcessEnd{{ProcessID: a.lease.JobId, Output: output, Fence: *a.fence()}})
+	if len(refused) > 0 {
+		err = refused[0].Refusal
+	}
+	if code := registry.CodeOf(err); code == registry.CodeTerminal || code == registry.CodeReplayConflict {
+		return errJobFinished
+	}
+	return a.end(err)
+}
+
+// end notes that the lease has been released, unless there is an error.
+func (a *attempt) end(err error) error {
+	if err == nil {
+		a.status = &pb.JobAttemptStatus{State: pb.JobAttemptState_JOB_ATTEMPT_STATE_ENDED, Error: a.status.GetError()}
+	}
+	return err
+}
+
+func errorOf(failure *pb.JobFailure) *journal.Error {
+	return &journal.Error{Code: journal.Truncate(cmp.Or(failure.GetCode(), rules.FailureHandler)), Message: journal.Truncate(failure.GetMessage())}
+}
+
+// delayOf returns the delay that a failure asks for. 0 selects the backoff.
+func delayOf(failure *pb.JobFailure) uint64 {
+	if failure.GetSnooze() && failure.RetryAfterMs == 0 {
+		return 1
+	}
+	return min(failure.GetRetryAfterMs(), registry.MaxDelayMs)
+}
+
+func pathsOf(texts []string) []journal.Path {
+	paths := make([]journal.Path, len(texts))
+	for i, text := range texts {
+		paths[i] = journal.Path(text)
+	}
+	return paths
+}

@@ -1,0 +1,168 @@
+package jobapi
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/holdfast-registry/holdfast/fsm"
+	"github.com/holdfast-registry/holdfast/internal/core/journal"
+	"github.com/holdfast-registry/holdfast/internal/core/retry"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/transport/pb"
+)
+
+// workerFormat is the first storage format that shows a cancellation on the job's record.
+const workerFormat = 3
+
+// PollJobs implements [pb.JobsServer]. After an error, the worker's repeat recovers the leases.
+func (s *Service) PollJobs(ctx context.Context, in *pb.PollJobsRequest) (*pb.PollJobsResponse, error) {
+	ctx, done := s.begin(ctx)
+	defer done()
+	if err := checkPoll(in); err != nil {
+		return nil, err
+	}
+	ctx, leave, err := s.inFlight.enter(ctx, "poll", in.Worker.Id, in.PollId)
+	if err != nil {
+		return nil, err
+	}
+	defer leave()
+	claims, err := s.claim(ctx, in)
+	if err != nil {
+		return nil, err
+	}
+	attempts, errs := make([]*pb.JobAttempt, len(claims)), make([]error, len(claims))
+	concurrently(len(claims), func(i int) { attempts[i], errs[i] = s.start(ctx, &claims[i]) })
+	if i := slices.IndexFunc(errs, retry.Transient); i >= 0 {
+		return nil, errs[i]
+	}
+	out, room := new(pb.PollJobsResponse), new(budget)
+	for i, attempt := range attempts {
+		if attempt != nil && errs[i] == nil && !claims[i].EmptyLog {
+			errs[i] = s.addJournal(ctx, attempt, room)
+		}
+		// Other errors mean that the job was finished or deleted meanwhile.
+		if attempt != nil && errs[i] == nil {
+			out.Attempts = append(out.Attempts, attempt)
+		}
+	}
+	return out, nil
+}
+
+func checkWorker(worker *pb.JobWorker) error {
+	return cmp.Or(rules.ValidateID("worker.id", worker.GetId()), rules.ValidateCount("worker.kinds", len(worker.GetKinds()), registry.MaxClaimKinds))
+}
+
+func checkPoll(in *pb.PollJobsRequest) error {
+	if in.LeaseMs == 0 {
+		return invalid("lease_ms", "lease_ms is 0: give the TTL of the leases, such as 30000")
+	}
+	return cmp.Or(checkWorker(in.Worker), rules.ValidateID("poll_id", in.PollId), rules.ValidateTTL(in.LeaseMs), checkWait(in.WaitMs))
+}
+
+func (s *Service) claim(ctx context.Context, in *pb.PollJobsRequest) ([]registry.ClaimedProcess, error) {
+	if err := s.checkFormat(ctx); err != nil {
+		return nil, err
+	}
+	owner := registry.LeaseOwnerIdentity{OwnerID: in.Worker.Id, IncarnationID: in.PollId}
+	if in.Repeat {
+		if claims, err := s.recoverClaims(ctx, owner, in.LeaseMs); err != nil || len(claims) > 0 || in.Limit == 0 {
+			return claims, err
+		}
+	}
+	return s.node.ClaimNext(ctx, registry.ClaimNextRequest{
+		Owner: owner, TTLMs: in.LeaseMs, Limit: int(in.Limit), Kinds: in.Worker.Kinds, WaitMs: in.WaitMs, Start: true,
+	})
+}
+
+func (s *Service) checkFormat(ctx context.Context) error {
+	var format uint32
+	read := func(v fsm.View) { format = v.Position().Format }
+	err := s.node.Read(ctx, read)
+	if err == nil && format < workerFormat { // a new leader may be about to raise it
+		err = s.node.Read(registry.WithReadLevel(ctx, registry.Linearizable), read)
+	}
+	if err == nil && format < workerFormat {
+		return registry.Errorf(registry.CodeUnsupported, registry.Fields{Field: "format"},
+			"workers of the job API need storage format %d, and the cluster has format %d: upgrade all nodes, and remove --hold-format", workerFormat, format)
+	}
+	return err
+}
+
+// recoverClaims renews and returns the leases that an earlier request for the same poll was granted.
+func (s *Service) recoverClaims(ctx context.Context, owner registry.LeaseOwnerIdentity, ttlMs uint64) ([]registry.ClaimedProcess, error) {
+	var leases []registry.ProcessLease
+	err := s.node.Read(registry.WithReadLevel(ctx, registry.Linearizable), func(v fsm.View) {
+		leases = v.LeasesOf(owner, registry.OptionsFrom(ctx).Caller, ttlMs, registry.MaxClaims)
+	})
+	claims, errs := make([]registry.ClaimedProcess, len(leases)), make([]error, len(leases))
+	concurrently(len(leases), func(i int) {
+		lease, err := s.node.RenewProcessLease(ctx, leases[i], ttlMs)
+		if errs[i] = err; err == nil {
+			record, err := s.node.GetProcess(ctx, lease.ProcessID)
+			claims[i], errs[i] = registry.ClaimedProcess{Lease: lease, Record: record, Attempt: record.Runs.Attempts}, err
+		}
+	})
+	if i := slices.IndexFunc(errs, retry.Transient); i >= 0 {
+		return nil, errs[i]
+	}
+	return slices.DeleteFunc(claims, func(c registry.ClaimedProcess) bool { return c.Record.ID == "" }), err
+}
+
+// start begins an attempt. It returns nil for a job that has ended it already, because no handler has
+// to run.
+func (s *Service) start(ctx context.Context, claim *registry.ClaimedProcess) (*pb.JobAttempt, error) {
+	lease := &claim.Lease
+	a := &attempt{Service: s, job: claim.Record, lease: &pb.JobLease{JobId: lease.ProcessID, Token: lease.LeaseToken, FencingToken: lease.FencingToken}}
+	job := &a.job
+	if job.Status.State.Terminal() {
+		return nil, a.node.CompleteProcessLease(ctx, a.completion())
+	}
+	hadEffects := len(job.PastLives) > 0 || job.FirstStarted != nil && !job.FirstStarted.Owner.SameIncarnation(lease.Owner)
+	if a.cancelReason() != nil && !(a.cleansUp() && hadEffects) {
+		return nil, a.complete(ctx, *a.stoppedOutput())
+	}
+	return &pb.JobAttempt{
+		Lease: a.lease, Kind: job.Identity.Kind, Input: orNull(journal.Input(job.Input)), Attempt: claim.Attempt, Labels: labelsOf(job),
+		Epoch: rules.Epoch(job.Life, job.PastLives), CancelReason: a.cancelReason(),
+		// A poll whose response is lost must not use up the only start.
+		ConfirmStart: job.FirstStarted == nil,
+	}, nil
+}
+
+func (s *Service) addJournal(ctx context.Context, attempt *pb.JobAttempt, room *budget) error {
+	id := attempt.Lease.JobId
+	last, err := s.node.RecentEvents(ctx, id, 1, registry.PageRequest{})
+	if err != nil || len(last.Items) == 0 {
+		return err
+	}
+	attempt.Lease.Inherited = last.Items[0].Sequence
+	attempt.Journal, attempt.JournalAfter, err = s.journalPage(ctx, id, 0, room)
+	return err
+}
+
+// HeartbeatJobs implements [pb.JobsServer].
+func (s *Service) HeartbeatJobs(ctx context.Context, in *pb.HeartbeatJobsRequest) (*pb.HeartbeatJobsResponse, error) {
+	ctx, done := s.begin(ctx)
+	defer done()
+	if err := cmp.Or(checkWorker(in.Worker), rules.ValidateTTL(in.LeaseMs)); err != nil {
+		return nil, err
+	}
+	err := s.node.ReportWorker(ctx, registry.WorkerReport{
+		Owner: registry.LeaseOwnerIdentity{OwnerID: in.Worker.Id, IncarnationID: "heartbeat"},
+		Kinds: in.Worker.Kinds, Host: in.Worker.Host, Version: in.Worker.Version, Slots: in.Worker.Slots,
+	})
+	if err != nil || len(in.Leases) == 0 {
+		return new(pb.HeartbeatJobsResponse), err
+	}
+	statuses, err := s.eachAttempt(ctx, "leases", maxLeases, in.Leases, func(a *attempt, _ int) error {
+		if in.LeaseMs == 0 {
+			return nil
+		}
+		a.held.LeaseToken = a.lease.Token
+		_, err := s.node.RenewProcessLease(ctx, *a.held, in.LeaseMs)
+		return err
+	})
+	return &pb.HeartbeatJobsResponse{Statuses: statuses}, err
+}

@@ -1,0 +1,205 @@
+package jobapi
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"fmt"
+
+	"github.com/holdfast-registry/holdfast/internal/core/journal"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/transport/pb"
+)
+
+// progressKey is the prefix of the replay key of a progress report.
+const progressKey = "work.progress:"
+
+// needsJournal is false for the records whose replay key alone makes a repeat harmless.
+func needsJournal(r *pb.JobRecord) bool { return r.GetResult() == nil && r.GetProgress() == nil }
+
+// record stores the records of a request. An invalid one fails the job, but only after the others have
+// been stored, because their effects have happened.
+func (d *advance) record(ctx context.Context) error {
+	var writes []journal.Write
+	var firstInvalid error
+	entries, children := make([]*journal.Entry, len(d.in.Records)), 0
+	for i, r := range d.in.Records {
+		if r.GetProgress() != nil {
+			if err := d.reportProgress(ctx, r); journal.NeverStored(err) {
+				firstInvalid = cmp.Or(firstInvalid, fatal(rules.FailureOutput, "cannot store progress: %v", err))
+			} else if err != nil {
+				return err
+			}
+			continue
+		}
+		if entries[i] = d.recordedBefore(r); entries[i] != nil {
+			continue
+		}
+		w, err := d.writeOf(r, children)
+		if firstInvalid = cmp.Or(firstInvalid, err); err == nil && (w.Child == nil || firstInvalid == nil) {
+			entries[i], writes = w.Entry, append(writes, w)
+		}
+		if w.Child != nil {
+			children++
+		}
+	}
+	if err := cmp.Or(d.store(ctx, writes), firstInvalid); err != nil {
+		return err
+	}
+	for i, r := range d.in.Records {
+		call, err := d.callOf(ctx, entries[i])
+		if err != nil {
+			return err
+		}
+		// A conflict is found only with the journal, so without one the worker has the stored value.
+		if call = cmp.Or(call, &pb.JobCall{Done: true}); r.GetResult() != nil && (d.replay == nil || registry.EqualJSON(call.Value, r.GetResult())) {
+			call.Value = nil
+		}
+		d.status.Recorded = append(d.status.Recorded, call)
+	}
+	return nil
+}
+
+func (d *advance) reportProgress(ctx context.Context, r *pb.JobRecord) error {
+	if err := d.declareEventTypes(ctx); err != nil {
+		return err
+	}
+	key := fmt.Sprintf("%s%d:%d", progressKey, d.lease.FencingToken, r.ProgressNumber)
+	_, err := d.node.AppendEvent(ctx, d.job.ID, registry.ProcessEventAppendRequest{EventType: rules.EventProgress, Payload: r.GetProgress(), Replay: &registry.Replay{Key: key}}, d.fence())
+	return err
+}
+
+// recordedBefore returns the entry that makes a record a repeat, or nil.
+func (d *advance) recordedBefore(r *pb.JobRecord) *journal.Entry {
+	if d.replay == nil {
+		return nil
+	}
+	path := journal.Path(r.Path)
+	switch what := r.What.(type) {
+	case *pb.JobRecord_TimerMs, *pb.JobRecord_Signal, *pb.JobRecord_Spawn:
+		return cmp.Or(d.replay.Start(path), d.replay.Outcome(path))
+	case *pb.JobRecord_Question:
+		return cmp.Or(d.replay.LastRound(path), d.replay.Outcome(path))
+	case *pb.JobRecord_Failure:
+		if last := d.replay.LastRetry(path); last != nil && last.N > what.Failure.GetRetries() {
+			return cmp.Or(d.replay.Outcome(path), last)
+		}
+	}
+	return d.replay.Outcome(path)
+}
+
+// writeOf returns the entry for a new record. children counts those that the request spawns before it.
+func (d *advance) writeOf(r *pb.JobRecord, children int) (w journal.Write, err error) {
+	path, after := journal.Path(r.Path), journal.Path(rules.CutText(r.After, journal.MaxPathBytes))
+	if err := path.Check(); err != nil && !(r.GetInterrupted() != nil && path.IsGroup()) {
+		return w, fatal(rules.FailureInvalidStep, "%v", err)
+	}
+	switch what := r.What.(type) {
+	case *pb.JobRecord_Result:
+		w.Entry = &journal.Entry{Kind: journal.KindResult, Path: path, Value: what.Result, After: after}
+		err = checkStorable(w.Entry)
+	case *pb.JobRecord_Failure:
+		w.Entry, err = d.afterFailure(path, what.Failure)
+		w.Entry.After = after
+	case *pb.JobRecord_Interrupted:
+		// The worker records it only because the handler carries on, perhaps with a step.
+		w.Entry = &journal.Entry{Kind: journal.KindInterrupted, Path: path, After: after, Deadline: what.Interrupted.GetDeadline(), Followed: true,
+			Error: &journal.Error{Code: rules.FailureInterrupted, Message: journal.Truncate(what.Interrupted.GetMessage())}}
+	case *pb.JobRecord_TimerMs:
+		w.Entry = &journal.Entry{Kind: journal.KindTimer, Path: path, DelayMs: min(what.TimerMs, longestMs)}
+	case *pb.JobRecord_Signal:
+		w.Entry = &journal.Entry{Kind: journal.KindListen, Path: path, Signal: what.Signal}
+	case *pb.JobRecord_Question:
+		if w.Entry = newRound(path, 1); d.atMostOnce() {
+			err = fatal(rules.FailureCannotWait, cannotSuspend)
+		}
+	case *pb.JobRecord_SentWithinMs:
+		w.Entry, err = d.afterSending(path, min(what.SentWithinMs, longestMs))
+		w.Entry.After = after
+	case *pb.JobRecord_Version:
+		w.Entry = &journal.Entry{Kind: journal.KindVersion, Path: path, Value: number(d.version(what.Version))}
+	case *pb.JobRecord_Spawn:
+		if w.Child, err = d.newChild(what.Spawn, children); err != nil {
+			return journal.Write{}, fatal(rules.FailureInvalidStep, "child %q: %v", path, err)
+		}
+		w.Entry = journal.Spawn(path, w.Child, after, what.Spawn.Cleanup)
+	default:
+		err = fatal(rules.FailureInvalidStep, "the record for %q says nothing", path)
+	}
+	return w, err
+}
+
+// longestMs is about 290 years, the longest duration in Go. It keeps deadlines from overflowing.
+const longestMs = 1<<63/1_000_000 + 1
+
+func number(n uint64) registry.JSON { return fmt.Append(nil, n) }
+
+// checkStorable keeps a result from failing the batch that it shares with others.
+func checkStorable(result *journal.Entry) error {
+	err := registry.CheckJSON("result", result.Value)
+	if err == nil {
+		request, _ := result.Request() // the value is valid JSON
+		err = registry.CheckJSON("result", request.Payload)
+	}
+	if err != nil {
+		return fatal(rules.FailureOutput, "the result of step %q cannot be stored: %v", result.Path, err)
+	}
+	return nil
+}
+
+// afterFailure returns the retry or the final failure of a step.
+func (d *advance) afterFailure(path journal.Path, m *pb.JobStepFailure) (_ *journal.Entry, err error) {
+	policy, failure := journal.PolicyOf(&d.job), m.GetFailure()
+	if m != nil && m.Attempts != nil {
+		policy.Attempts = *m.Attempts
+	}
+	if m.GetBackoff() != nil {
+		policy.Backoff = backoffOf(m.Backoff)
+		if invalid := rules.ValidatePolicy(registry.ProcessPolicy{Backoff: policy.Backoff}); invalid != nil {
+			return new(journal.Entry), fatal(rules.FailureInvalidStep, "step %q: %v", path, invalid)
+		}
+	}
+	setback := journal.Setback{Final: failure.GetFinal(), Causes: d.replay.Causes(pathsOf(failure.GetCauses())), DelayMs: delayOf(failure)}
+	if !failure.GetSnooze() || setback.Final || len(setback.Causes) > 0 {
+		setback.Error = errorOf(failure)
+	}
+	return d.replay.AfterSetback(path, policy, setback), nil
+}
+
+func newRound(path journal.Path, n uint64) *journal.Entry {
+	return &journal.Entry{Kind: journal.KindQuestion, Path: path, N: n, Value: number(numberFrom(rand.Text()))}
+}
+
+// afterSending returns the result of the step that sends a question, which is its deadline.
+func (d *advance) afterSending(path journal.Path, withinMs uint64) (*journal.Entry, error) {
+	sent, round := &journal.Entry{Kind: journal.KindResult, Path: path, Value: number(d.node.NowMs() + withinMs)}, d.replay.LastRound(path.Parent())
+	if round == nil || sendPath(round) != path {
+		return sent, fatal(rules.FailureInvalidStep, "%q does not send an open question", path)
+	}
+	if previous := d.replay.Outcome(round.Path.Child(journal.SendStep(round.N - 1))); previous != nil && journal.KeepsDeadline(&d.job, round.N, int64(previous.Number())) {
+		sent.Value = previous.Value
+	}
+	return sent, nil
+}
+
+// version returns the value of a new version marker. Spec 9.5.
+func (d *advance) version(m *pb.JobVersion) uint64 {
+	first := d.job.Runs.Attempts == 1 && rules.Epoch(d.job.Life, d.job.PastLives) == d.job.Life
+	if m.GetUnreached() || !first && (m.GetConcurrent() || !d.replay.Resumed()) {
+		return 0
+	}
+	return uint64(m.GetLatest())
+}
+
+func (d *advance) newChild(m *pb.JobSpawn, pending int) (*registry.ProcessRegistration, error) {
+	child, err := registrationOf(m.GetJob(), func(r *registry.ProcessRegistration) { journal.Inherit(r, &d.job, d.node.NowMs(), rand.Text()) })
+	if err != nil {
+		return nil, err
+	}
+	if m.Job.Id != "" || m.Job.CausedBy != "" || rules.Merges(&child) {
+		return nil, invalid("job", "a child is identified by its name, so it cannot have id, caused_by, unique or debounce")
+	}
+	child.Parent = &registry.ParentLink{Detached: m.Detached}
+	return &child, cmp.Or(journal.Adopt(&child, &d.job), d.replay.CheckWidth(pending))
+}

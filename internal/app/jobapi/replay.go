@@ -1,0 +1,148 @@
+package jobapi
+
+import (
+	"context"
+	"errors"
+	"sync"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/holdfast-registry/holdfast/internal/core/journal"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/transport/pb"
+)
+
+// This file presents journal entries as calls, with the values that they refer to, so that a worker
+// can replay them from a table.
+
+// ReadJournal implements [pb.JobsServer].
+func (s *Service) ReadJournal(ctx context.Context, in *pb.ReadJournalRequest) (*pb.ReadJournalResponse, error) {
+	ctx, done := s.begin(ctx)
+	defer done()
+	if err := rules.ValidateID("job_id", in.JobId); err != nil {
+		return nil, err
+	}
+	if err := s.catchUp(ctx); err != nil {
+		return nil, err
+	}
+	calls, after, err := s.journalPage(ctx, in.JobId, in.After, new(budget))
+	return &pb.ReadJournalResponse{Journal: calls, JournalAfter: after}, err
+}
+
+// journalPage returns the calls in the events after a sequence. next is nil if it returns them all.
+func (s *Service) journalPage(ctx context.Context, id string, after uint64, room *budget) (calls []*pb.JobCall, next *uint64, err error) {
+	whole := sync.OnceValues(func() (*journal.Journal, error) {
+		events, err := s.events(ctx, id)
+		return journal.Load(events), err
+	})
+	for event, err := range registry.Each(ctx, s.eventPages(id, after)) {
+		if err != nil {
+			return nil, nil, err
+		}
+		call, err := s.callOf(ctx, journal.Parse(&event), whole)
+		switch {
+		case err != nil:
+			return nil, nil, err
+		case call == nil:
+		case !room.take(proto.Size(call)):
+			return calls, new(event.Sequence - 1), nil
+		default:
+			calls = append(calls, call)
+		}
+	}
+	return calls, nil, nil
+}
+
+// callTypes has the kinds of entries that belong to one type of call, and whether they are outcomes.
+var callTypes = map[journal.Kind]struct {
+	pb.JobCallType
+	done bool
+}{
+	journal.KindResult:   {pb.JobCallType_JOB_CALL_TYPE_STEP, true},
+	journal.KindCounted:  {pb.JobCallType_JOB_CALL_TYPE_STEP, true},
+	journal.KindFailure:  {pb.JobCallType_JOB_CALL_TYPE_STEP, true},
+	journal.KindRetry:    {pb.JobCallType_JOB_CALL_TYPE_STEP, false},
+	journal.KindTimer:    {pb.JobCallType_JOB_CALL_TYPE_TIMER, false},
+	journal.KindFired:    {pb.JobCallType_JOB_CALL_TYPE_TIMER, true},
+	journal.KindListen:   {pb.JobCallType_JOB_CALL_TYPE_SIGNAL, false},
+	journal.KindReceived: {pb.JobCallType_JOB_CALL_TYPE_SIGNAL, true},
+	journal.KindQuestion: {pb.JobCallType_JOB_CALL_TYPE_QUESTION, false},
+	journal.KindAnswered: {pb.JobCallType_JOB_CALL_TYPE_QUESTION, true},
+	journal.KindExpired:  {pb.JobCallType_JOB_CALL_TYPE_QUESTION, true},
+	journal.KindSpawn:    {pb.JobCallType_JOB_CALL_TYPE_CHILD, false},
+	journal.KindJoined:   {pb.JobCallType_JOB_CALL_TYPE_CHILD, true},
+	journal.KindVersion:  {pb.JobCallType_JOB_CALL_TYPE_VERSION, true},
+	journal.KindSelected: {pb.JobCallType_JOB_CALL_TYPE_SELECT, true},
+}
+
+// callOf returns the call of an entry, or nil if a worker needs none. whole is called only for an entry
+// whose value is stored elsewhere.
+func (s *Service) callOf(ctx context.Context, e *journal.Entry, whole func() (*journal.Journal, error)) (*pb.JobCall, error) {
+	// The outcome of a group of a Go worker follows from those of its members.
+	if e == nil || e.Path == "" || e.Kind == journal.KindJoined && e.Path.IsGroup() {
+		return nil, nil
+	}
+	of, known := callTypes[e.Kind]
+	call := &pb.JobCall{Path: string(e.Path), Type: of.Enum(), Sequence: e.Sequence, Done: of.done}
+	if e.Failure() {
+		call.Error = &pb.JobError{Code: e.Error.Code, Message: e.Error.Message}
+	}
+	switch e.Kind {
+	case journal.KindInterrupted:
+		call.Type, call.Done, known = nil, true, true
+	case journal.KindRetry:
+		call.Retries = &e.N
+	case journal.KindFailure:
+		if e.Child != "" {
+			call.Type = pb.JobCallType_JOB_CALL_TYPE_CHILD.Enum()
+		}
+	case journal.KindSpawn:
+		call.ChildId, call.ChildKind = &e.Child, &e.JobKind
+	case journal.KindQuestion:
+		call.Number, call.SendPath = new(e.Number()), new(string(sendPath(e)))
+	case journal.KindSelected:
+		call.Winner = new(string(e.Winner))
+	case journal.KindResult, journal.KindCounted, journal.KindVersion:
+		call.Value, known = e.Value, e.Value != nil && e.N <= 1 && !e.Overlapped
+	case journal.KindReceived, journal.KindAnswered, journal.KindJoined:
+		j, err := whole()
+		if err == nil {
+			call.Value, err = s.valueOf(ctx, j, e)
+		}
+		if known = call.Value != nil; err != nil {
+			return nil, err
+		}
+	}
+	if !known { // it must not be taken for a call that has not run
+		call.Type, call.Done = pb.JobCallType_JOB_CALL_TYPE_OTHER.Enum(), true
+	}
+	return call, nil
+}
+
+func sendPath(round *journal.Entry) journal.Path { return round.Path.Child(journal.SendStep(round.N)) }
+
+// valueOf returns the signal, answer or result that an outcome refers to, or nil if it is missing.
+func (s *Service) valueOf(ctx context.Context, j *journal.Journal, outcome *journal.Entry) (registry.JSON, error) {
+	switch spawn := j.Start(outcome.Path); {
+	case outcome.Kind == journal.KindReceived:
+		if signal := j.Signal(outcome.Signal, outcome.Ordinal); signal != nil {
+			return orNull(signal.Value), nil
+		}
+	case outcome.Kind == journal.KindAnswered:
+		if closing, _ := j.Closing(outcome.Question); closing != nil {
+			return closing.Answer(), nil
+		}
+	case spawn != nil && spawn.Detached:
+		return orNull(outcome.Value), nil
+	case spawn != nil:
+		child, err := s.node.GetProcess(ctx, spawn.Child)
+		if err == nil && child.Status.State == registry.StateCompleted {
+			return orNull(child.Status.AwaitOutput.Value), nil
+		}
+		if !errors.Is(err, registry.ErrNotFound) && !errors.Is(err, registry.ErrPermissionDenied) {
+			return nil, err
+		}
+	}
+	return nil, nil
+}

@@ -1,0 +1,107 @@
+// Package jobapi implements the Jobs service, with which clients in any language submit and run jobs.
+// It does on the leader what package work does in a Go worker, with the same journal rules and registry
+// calls, and keeps no state between requests. See docs/reference/job-api.md and ADR 0038.
+package jobapi
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+
+	"github.com/holdfast-registry/holdfast/cluster"
+	"github.com/holdfast-registry/holdfast/fsm"
+	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/transport/pb"
+)
+
+// The limits on the lists in a request.
+const (
+	maxSubmitted = 1000
+	maxLeases    = 1000
+	maxAttempts  = 256
+	maxRecords   = 1000
+	maxWaits     = 25_000
+	maxSchedules = 256
+)
+
+// Service serves the calls that reach the leader.
+type Service struct {
+	pb.UnimplementedJobsServer
+	node     *cluster.Node
+	inFlight inFlight
+}
+
+// New returns the service of a node.
+func New(node *cluster.Node) *Service { return &Service{node: node} }
+
+// begin returns the context for the registry calls of a request, which may be concurrent. Its reads are
+// local, so a request that depends on them calls catchUp first. done fills in the response metadata.
+func (s *Service) begin(request context.Context) (ctx context.Context, done func()) {
+	options := registry.OptionsFrom(request)
+	options.Answer, options.ReadLevel = nil, registry.Stale
+	return registry.WithOptions(request, options), func() {
+		_ = s.node.Read(registry.WithReadLevel(request, registry.Stale), func(fsm.View) {}) // fails only on a broken node
+	}
+}
+
+// catchUp returns once local reads include every acknowledged write.
+func (s *Service) catchUp(ctx context.Context) error {
+	return s.node.Read(registry.WithReadLevel(ctx, registry.Linearizable), func(fsm.View) {})
+}
+
+// events returns all events of a job.
+func (s *Service) events(ctx context.Context, id string) ([]registry.ProcessEvent, error) {
+	return registry.Collect(ctx, s.eventPages(id, 0))
+}
+
+func (s *Service) eventPages(id string, after uint64) func(context.Context, registry.PageRequest) (registry.Page[registry.ProcessEvent], error) {
+	return func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.ProcessEvent], error) {
+		page.Size = registry.MaxPageSize
+		return s.node.EventsAfter(ctx, id, after, page)
+	}
+}
+
+// concurrently calls do for each index below n, so that their writes share a commit. A panic is raised
+// again in the caller, where the server recovers from it.
+func concurrently(n int, do func(i int)) {
+	if n == 1 {
+		do(0)
+		return
+	}
+	var working sync.WaitGroup
+	var panicked atomic.Pointer[any]
+	for i := range n {
+		working.Go(func() {
+			defer func() {
+				if cause := recover(); cause != nil {
+					panicked.Store(&cause)
+				}
+			}()
+			do(i)
+		})
+	}
+	if working.Wait(); panicked.Load() != nil {
+		panic(*panicked.Load())
+	}
+}
+
+// responseBytes is how much of journals and results a response carries, plus at most one value. With
+// the inputs of a poll, that stays within the 4 MiB that gRPC clients accept by default.
+const responseBytes = 3 << 19
+
+// budget counts the bytes of one response.
+type budget struct{ used atomic.Int64 }
+
+// take reports whether the response has room for another item.
+func (b *budget) take(bytes int) bool { return b.used.Add(int64(bytes))-int64(bytes) < responseBytes }
+
+func invalid(field, format string, args ...any) error {
+	return registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: field}, format, args...)
+}
+
+func orNull(value []byte) registry.JSON {
+	if len(value) == 0 {
+		return registry.JSON("null")
+	}
+	return value
+}

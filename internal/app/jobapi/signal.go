@@ -1,0 +1,137 @@
+package jobapi
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/rand"
+	"crypto/sha256"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/holdfast-registry/holdfast/internal/core/journal"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/transport/pb"
+	"github.com/holdfast-registry/holdfast/work"
+)
+
+// signalKey is the prefix of the replay key of a signal with a request ID.
+const signalKey = "work.sent:"
+
+// SignalJob implements [pb.JobsServer].
+func (s *Service) SignalJob(ctx context.Context, in *pb.SignalJobRequest) (*pb.SignalJobResponse, error) {
+	ctx, done := s.begin(ctx)
+	defer done()
+	value := orNull(in.Value)
+	if err := cmp.Or(rules.ValidateID("name", in.Name), registry.CheckJSON("value", value), checkRequestID(in.RequestId)); err != nil {
+		return nil, err
+	}
+	record, events, err := s.readJob(ctx, in.JobId)
+	if err != nil {
+		return nil, err
+	}
+	request, err := (&journal.Entry{Kind: journal.KindSignal, Name: in.Name, Value: value}).Request()
+	if err != nil {
+		return nil, err
+	}
+	repeated := false
+	if in.RequestId != "" {
+		request.Replay = &registry.Replay{Key: signalKey + in.RequestId}
+		// The first request may be what has finished the job.
+		repeated = slices.ContainsFunc(events, func(e registry.ProcessEvent) bool { return e.ReplayKey == request.Replay.Key })
+	}
+	if record.Status.State.Terminal() && !repeated {
+		return nil, errFinished(&record)
+	}
+	_, err = s.node.AppendEvent(ctx, in.JobId, request, nil)
+	return new(pb.SignalJobResponse), err
+}
+
+func checkRequestID(id string) error {
+	if id == "" {
+		return nil
+	}
+	return rules.ValidateID("request_id", id)
+}
+
+func errFinished(record *registry.ProcessRecord) error {
+	return registry.Errorf(registry.CodeTerminal, registry.Fields{ProcessID: record.ID}, "job `%s` is %s: a finished job cannot receive signals or answers", record.ID, record.Status.State)
+}
+
+// AnswerJob implements [pb.JobsServer].
+func (s *Service) AnswerJob(ctx context.Context, in *pb.AnswerJobRequest) (*pb.AnswerJobResponse, error) {
+	ctx, done := s.begin(ctx)
+	defer done()
+	value := orNull(in.Value)
+	if err := cmp.Or(rules.ValidateString("name", in.Name), registry.CheckJSON("value", value), checkRequestID(in.RequestId)); err != nil {
+		return nil, err
+	}
+	record, events, err := s.readJob(ctx, in.JobId)
+	if err != nil {
+		return nil, err
+	}
+	once := numberFrom(cmp.Or(in.RequestId, rand.Text()))
+	for i := range events {
+		if !strings.HasPrefix(events[i].ReplayKey, rules.AnswerKey) {
+			continue
+		}
+		e := journal.Parse(&events[i])
+		if e != nil && cmp.Or(in.Number, e.Question) == e.Question && bytes.Equal(e.Value, journal.Closing(e.Question, value, once).Value) {
+			return &pb.AnswerJobResponse{Number: e.Question}, nil
+		}
+	}
+	if record.Status.State.Terminal() {
+		return nil, errFinished(&record)
+	}
+	number, err := chooseQuestion(in, journal.OpenQuestions(events))
+	if err != nil {
+		return nil, err
+	}
+	request, err := journal.Closing(number, value, once).Request()
+	if err == nil {
+		_, err = s.node.AppendEvent(ctx, in.JobId, request, nil)
+	}
+	if errors.Is(err, registry.ErrReplayConflict) {
+		err = errClosed(in.JobId)
+	}
+	return &pb.AnswerJobResponse{Number: number}, err
+}
+
+func chooseQuestion(in *pb.AnswerJobRequest, open []journal.OpenQuestion) (number uint64, err error) {
+	open = slices.DeleteFunc(open, func(q journal.OpenQuestion) bool {
+		return in.Number != 0 && q.Number != in.Number || in.Name != "" && q.Name != in.Name
+	})
+	switch len(open) {
+	case 0:
+		return 0, errClosed(in.JobId)
+	case 1:
+		return open[0].Number, nil
+	}
+	var names []string
+	for _, q := range open[:min(len(open), registry.MaxPreviewed)] {
+		names = append(names, fmt.Sprintf("%q (number %d)", q.Name, q.Number))
+	}
+	return 0, invalid("name", "job `%s` has %d open questions, so give a name or number: %s", in.JobId, len(open), strings.Join(names, ", "))
+}
+
+func errClosed(jobID string) error {
+	return registry.Errorf(registry.CodeReplayConflict, registry.Fields{ProcessID: jobID}, "job `%s`: %v", jobID, work.ErrQuestionClosed)
+}
+
+// numberFrom hashes a text to a number that every language reads exactly.
+func numberFrom(text string) uint64 {
+	sum := sha256.Sum256([]byte(text))
+	return 1 + binary.BigEndian.Uint64(sum[:])%journal.MaxQuestionNumber
+}
+
+// CancelJob implements [pb.JobsServer].
+func (s *Service) CancelJob(ctx context.Context, in *pb.CancelJobRequest) (*pb.CancelJobResponse, error) {
+	if err := cmp.Or(rules.ValidateID("job_id", in.JobId), rules.ValidateString("reason", in.Reason)); err != nil {
+		return nil, err
+	}
+	return new(pb.CancelJobResponse), work.Cancel(ctx, s.node, in.JobId, in.Reason)
+}

@@ -1,0 +1,149 @@
+package jobapi
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/holdfast-registry/holdfast/internal/core/journal"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/transport/pb"
+	"github.com/holdfast-registry/holdfast/work"
+)
+
+// SubmitJobs implements [pb.JobsServer]. It validates all jobs before it submits any.
+func (s *Service) SubmitJobs(ctx context.Context, in *pb.SubmitJobsRequest) (*pb.SubmitJobsResponse, error) {
+	ctx, done := s.begin(ctx)
+	defer done()
+	if err := cmp.Or(rules.ValidateCount("jobs", len(in.Jobs), maxSubmitted), checkWait(in.WaitMs)); err != nil {
+		return nil, err
+	}
+	if in.WaitMs > 0 && len(in.Jobs) > 1 {
+		return nil, invalid("wait_ms", "wait_ms is for a single job: call AwaitJob for each")
+	}
+	submissions := make([]work.Submission, len(in.Jobs))
+	for i, spec := range in.Jobs {
+		job, err := registrationOf(spec, work.ID(journal.NewID(spec.GetKind(), s.node.NowMs(), rand.Text())))
+		if err = cmp.Or(err, validateJob(job)); err != nil {
+			return nil, errorAt("jobs", i, err)
+		}
+		submissions[i] = work.Submission{Kind: spec.Kind, Options: []work.Option{func(r *registry.ProcessRegistration) { *r = job }}}
+	}
+	jobs, err := work.SubmitAll(ctx, s.node, submissions)
+	if err != nil {
+		failed := *registry.AsError(err)
+		// Other jobs of the request may have been stored.
+		failed.Unknown = failed.Unknown || slices.ContainsFunc(jobs, func(job work.Job) bool { return job.ID != "" })
+		return nil, &failed
+	}
+	out := &pb.SubmitJobsResponse{Jobs: make([]*pb.Job, len(jobs))}
+	for i, job := range jobs {
+		switch record, err := s.await(ctx, job.ID, in.WaitMs); {
+		case err != nil: // retention has deleted it already
+			out.Jobs[i] = &pb.Job{Id: job.ID, Kind: job.Kind, State: pb.ProcessState_PROCESS_STATE_RUNNING}
+		case len(jobs) == 1:
+			out.Jobs[i] = jobWithResult(&record)
+		default:
+			out.Jobs[i] = jobOf(&record)
+		}
+		out.Jobs[i].Duplicate = job.Duplicate
+	}
+	return out, nil
+}
+
+func checkWait(ms uint64) error {
+	if ms > registry.MaxClaimWaitMs {
+		return invalid("wait_ms", "wait_ms is %d, and the limit is %d: call again to wait longer", ms, registry.MaxClaimWaitMs)
+	}
+	return nil
+}
+
+// AwaitJob implements [pb.JobsServer].
+func (s *Service) AwaitJob(ctx context.Context, in *pb.AwaitJobRequest) (*pb.AwaitJobResponse, error) {
+	ctx, done := s.begin(ctx)
+	defer done()
+	if err := cmp.Or(rules.ValidateID("job_id", in.JobId), checkWait(in.WaitMs)); err != nil {
+		return nil, err
+	}
+	if err := s.catchUp(ctx); err != nil {
+		return nil, err
+	}
+	record, err := s.await(ctx, in.JobId, in.WaitMs)
+	if err != nil {
+		return nil, err
+	}
+	return &pb.AwaitJobResponse{Job: jobWithResult(&record)}, nil
+}
+
+// await returns a job once it has finished. It returns it unfinished when the time is up, when ctx is
+// done, or when the leader changes, because this node may then be cut off from the job's end.
+func (s *Service) await(ctx context.Context, id string, waitMs uint64) (registry.ProcessRecord, error) {
+	if waitMs == 0 {
+		return s.node.GetProcess(ctx, id)
+	}
+	changed, deposed := make(chan struct{}, 1), s.node.LeaderChanged()
+	defer s.node.FollowProcess(id, func() {
+		select {
+		case changed <- struct{}{}:
+		default:
+		}
+	})()
+	timeout := time.NewTimer(time.Duration(waitMs) * time.Millisecond)
+	defer timeout.Stop()
+	for {
+		record, err := s.node.GetProcess(ctx, id)
+		if err != nil || record.Status.State.Terminal() {
+			return record, err
+		}
+		select {
+		case <-changed:
+			continue
+		case <-deposed:
+		case <-timeout.C:
+		case <-ctx.Done():
+		}
+		return record, nil
+	}
+}
+
+// GetJob implements [pb.JobsServer].
+func (s *Service) GetJob(ctx context.Context, in *pb.GetJobRequest) (*pb.GetJobResponse, error) {
+	ctx, done := s.begin(ctx)
+	defer done()
+	record, events, err := s.readJob(ctx, in.JobId)
+	if err != nil {
+		return nil, err
+	}
+	job := jobWithResult(&record)
+	job.Input = orNull(journal.Input(record.Input))
+	for i := range events {
+		if events[i].EventType == rules.EventProgress {
+			job.Progress = events[i].Payload
+		}
+	}
+	if !record.Status.State.Terminal() {
+		for _, q := range journal.OpenQuestions(events) {
+			job.Questions = append(job.Questions, &pb.JobQuestion{Name: q.Name, Number: q.Number, DeadlineMs: q.DeadlineMs})
+		}
+	}
+	return &pb.GetJobResponse{Job: job}, nil
+}
+
+// readJob is a linearizable read of a job and its events.
+func (s *Service) readJob(ctx context.Context, id string) (record registry.ProcessRecord, events []registry.ProcessEvent, err error) {
+	if err := rules.ValidateID("job_id", id); err != nil {
+		return record, nil, err
+	}
+	if record, err = s.node.GetProcess(registry.WithReadLevel(ctx, registry.Linearizable), id); err != nil {
+		return record, nil, err
+	}
+	events, err = s.events(ctx, id)
+	if errors.Is(err, registry.ErrLifeEnded) { // it was continued between two pages
+		return s.readJob(ctx, id)
+	}
+	return record, events, err
+}

@@ -1,0 +1,123 @@
+package jobapi
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/holdfast-registry/holdfast/internal/core/journal"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/transport/pb"
+)
+
+const (
+	// Waits up to these lengths stay in the worker. A canceled job may get no further attempt, so its
+	// cleanup steps have longer.
+	shortTimerMs          = 200
+	shortBackoffMs        = 2000
+	shortCleanupBackoffMs = 60_000
+	// pollMs is how often a worker looks for signals and children while steps are in flight. For a long
+	// journal, the pause is at least pollShare times as long as the look.
+	pollMs    = 200
+	pollShare = 20
+	// maxRecheckMs bounds the drift between the worker's clock and the cluster's.
+	maxRecheckMs = 10_000
+)
+
+// condition is what a pending wait needs. Any one of its parts may be enough.
+type condition struct {
+	untilMs  uint64
+	signals  bool
+	children []string
+	// inPlace keeps the job from being suspended.
+	inPlace bool
+	// backoff is the retry of an earlier attempt, whose delay an operator can waive.
+	backoff *journal.Entry
+}
+
+func (c *condition) add(other condition) {
+	if other.untilMs > 0 && (c.untilMs == 0 || other.untilMs < c.untilMs) {
+		c.untilMs = other.untilMs
+	}
+	c.signals, c.inPlace, c.children = c.signals || other.signals, c.inPlace || other.inPlace, append(c.children, other.children...)
+}
+
+// suspension collects the pending waits of a request.
+type suspension struct {
+	*advance
+	any      condition
+	groups   map[uint32]*registry.ChildWait
+	backoffs []progress
+	// more means that the worker has news to act on.
+	more  bool
+	began time.Time
+}
+
+func newSuspension(d *advance) *suspension {
+	return &suspension{advance: d, groups: make(map[uint32]*registry.ChildWait), began: time.Now()}
+}
+
+func (s *suspension) add(w *pb.JobWait, c condition) {
+	if w.Group > 0 && len(w.Members) == 0 && len(c.children) > 0 {
+		s.groups[w.Group] = cmp.Or(s.groups[w.Group], &registry.ChildWait{FailFast: !w.Settle})
+		s.groups[w.Group].ProcessIDs = append(s.groups[w.Group].ProcessIDs, c.children...)
+		return
+	}
+	if s.any.add(c); c.backoff != nil {
+		s.backoffs = append(s.backoffs, progress{news: c.backoff})
+	}
+}
+
+// settle suspends the job if the worker asks for that and nothing speaks against it, and otherwise
+// tells the worker when to ask again.
+func (s *suspension) settle(ctx context.Context) error {
+	s.status.RecheckMs = cmp.Or(s.status.RecheckMs, s.recheckMs())
+	switch {
+	case !s.in.Suspend || s.more || s.any.inPlace:
+		return nil
+	case s.atMostOnce():
+		return fatal(rules.FailureCannotWait, cannotSuspend)
+	case s.cancelReason() != nil && !s.cleansUp():
+		return s.complete(ctx, *s.stoppedOutput())
+	case len(s.backoffs) > 0 && s.wokenByOperator():
+		return s.resolve(ctx, nil, s.backoffs)
+	}
+	var children []registry.ChildWait
+	for _, number := range slices.Sorted(maps.Keys(s.groups)) {
+		children = append(children, *s.groups[number])
+	}
+	for _, id := range s.any.children {
+		children = append(children, registry.ChildWait{ProcessIDs: []string{id}})
+	}
+	err := s.node.Park(ctx, s.completion(), journal.Parking(s.read, s.any.untilMs, s.any.signals, children))
+	if journal.NeverStored(err) {
+		return attemptError{&pb.JobFailure{Code: rules.FailureCannotWait, Message: err.Error()}}
+	}
+	s.status.State = pb.JobAttemptState_JOB_ATTEMPT_STATE_SUSPENDED
+	return err
+}
+
+func (s *suspension) recheckMs() uint64 {
+	ms := uint64(maxRecheckMs)
+	if s.any.signals || len(s.any.children)+len(s.groups) > 0 {
+		ms = max(pollMs, pollShare*uint64((time.Since(s.began)+s.loading).Milliseconds()))
+	}
+	// A backoff that needs a new claim stays pending after its time.
+	if now := s.node.NowMs(); s.any.untilMs > 0 && (s.any.untilMs > now || s.any.inPlace) {
+		ms = min(ms, s.any.untilMs-min(now, s.any.untilMs))
+	} else if s.any.untilMs > 0 {
+		ms = min(ms, pollMs)
+	}
+	return max(1, ms)
+}
+
+// wokenByOperator reports that the job was woken although nothing that it waits for has happened. That
+// is what `holdfast job release` does, and the operator expects a retry.
+func (s *suspension) wokenByOperator() bool {
+	previous := journal.PreviousLease(&s.job)
+	signaled := s.any.signals && s.replay.SignaledSince(previous.ClaimedAtMs)
+	return previous.EndedAtMs > 0 && previous.Code == "" && !s.progressed && !signaled && s.cancelReason() == nil
+}
