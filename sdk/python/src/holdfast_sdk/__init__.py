@@ -1,0 +1,39 @@
+"""Durable background jobs on Holdfast, with retries, cron schedules and checkpointed steps."""
+
+from ._app import Holdfast
+from ._client import Job, Question, Submission, SyncClient
+from ._errors import (
+    ClusterError,
+    JobFailedError,
+    PermanentError,
+    RetryableError,
+    Snooze,
+    StepError,
+)
+from ._options import Backoff, JobDefinition, JobOptions, StepOptions
+from ._run import Run
+from ._sync_run import SyncRun
+from ._waits import Future
+from ._worker import Worker
+
+__all__ = [
+    "Backoff",
+    "ClusterError",
+    "Future",
+    "Holdfast",
+    "Job",
+    "JobDefinition",
+    "JobFailedError",
+    "JobOptions",
+    "PermanentError",
+    "Question",
+    "RetryableError",
+    "Run",
+    "Snooze",
+    "StepError",
+    "StepOptions",
+    "Submission",
+    "SyncClient",
+    "SyncRun",
+    "Worker",
+]

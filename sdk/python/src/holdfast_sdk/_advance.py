@@ -1,0 +1,248 @@
+"""Sends the records and waits of one attempt, with one AdvanceJobs in flight."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import deque
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from ._batch import Batcher
+from ._errors import ClusterError, truncate
+from ._frames import Position
+from ._io import log, now
+from ._journal import is_interruption
+from ._tasks import start_untracked
+from ._values import MAX_VALUE_BYTES, Message, decode, dumps
+
+if TYPE_CHECKING:
+    from ._attempt import Attempt
+
+_MAX_RECORDS = 1000
+_IDLE_CHECK_SECONDS = 0.05
+# How long tasks outside of steps can delay a suspension. One may be a poller that never exits.
+_BUSY_SECONDS = 10.0
+
+
+@dataclass(eq=False)
+class Waiter:
+    """A call that is blocked until the node resolves some waits."""
+
+    where: Position
+    waits: list[Message]
+    """The JobWait messages. Those that are resolved are removed."""
+    types: dict[str, Any] = field(default_factory=dict)
+    """The types that offers must have, by the path of the signal wait or question."""
+    fail_fast: bool = False
+    over: asyncio.Future[None] = field(default_factory=asyncio.Future)
+
+
+class _Pending(NamedTuple):
+    record: Message
+    size: int
+    sent: asyncio.Future[None]
+
+
+class Advancer:
+    def __init__(self, attempt: Attempt, batcher: Batcher) -> None:
+        self._attempt, self._batcher = attempt, batcher
+        self.waiters: dict[Waiter, None] = {}
+        self._queue: deque[_Pending] = deque()
+        self._last_sent: asyncio.Future[None] | None = None
+        self._suspending: asyncio.Future[None] | None = None
+        self._verdicts: dict[str, Message] = {}
+        self._recheck_at = 0.0
+        self._asked_to_suspend = False
+        self._busy_since = (0, now())
+        self._news = asyncio.Event()
+        self._sender: asyncio.Task[None] | None = None
+
+    def record(self, record: Message) -> None:
+        """Queues a record. Records are stored in their order."""
+        if "progress" in record and self._queue and "progress" in self._queue[-1].record:
+            sent = self._queue.pop().sent  # only the latest report matters
+        else:
+            sent = self._last_sent = asyncio.Future()
+        self._queue.append(_Pending(record, len(dumps(record)), sent))
+        self._wake()
+
+    async def flush(self) -> None:
+        """Returns when the records so far are stored, or the attempt has stopped."""
+        if self._last_sent and not self._last_sent.done():
+            await asyncio.shield(self._last_sent)
+        if self._suspending:  # no step may start while the node decides
+            await asyncio.shield(self._suspending)
+
+    async def wait(self, waiter: Waiter) -> None:
+        self.waiters[waiter] = None
+        self._recheck_at = 0
+        self._wake()
+        try:
+            with self._attempt.tasks.parked(asyncio.current_task(), waiter.over):
+                await waiter.over
+        finally:
+            del self.waiters[waiter]
+            self._asked_to_suspend = False
+            self._news.set()
+
+    async def confirm_start(self) -> None:
+        """Uses up the only start of an at-most-once job."""
+        await self._advance([], [], suspend=False)
+
+    def _wake(self) -> None:
+        self._news.set()
+        self._sender = self._sender or start_untracked(self._run())
+
+    async def _run(self) -> None:
+        attempt = self._attempt
+        try:
+            while self._queue or self.waiters:
+                self._news.clear()
+                suspend = self._idle() and await attempt.tasks.settle() and self._idle()
+                batch = self._take()
+                due = now() >= self._recheck_at or (suspend and not self._asked_to_suspend)
+                # A wait must follow the record that starts it, and a request has room for only one
+                # large part.
+                room = not self._queue and sum(each.size for each in batch) < MAX_VALUE_BYTES // 8
+                waits = self._waits() if due and room else []
+                if batch or waits:
+                    await self._advance(batch, waits, suspend and bool(waits))
+                else:
+                    await self._pause()
+        except Exception:
+            log.exception("job %s: unexpected response to AdvanceJobs", attempt.lease.job_id)
+            attempt.lease.lose()
+            self._discard(lambda record: True)
+        finally:
+            self._sender = None
+
+    async def _pause(self) -> None:
+        delay = self._recheck_at - now()
+        # No event says that a task has become idle.
+        if delay <= 0 or not self._asked_to_suspend:
+            delay = _IDLE_CHECK_SECONDS if delay <= 0 else min(delay, _IDLE_CHECK_SECONDS)
+        timer = asyncio.get_running_loop().call_later(delay, self._news.set)
+        await self._news.wait()
+        timer.cancel()
+
+    def _idle(self) -> bool:
+        attempt = self._attempt
+        if self._busy_since[0] != attempt.tasks.activity:
+            self._busy_since = attempt.tasks.activity, now()
+        if not self.waiters or attempt.step_in_flight() or attempt.ordering.pending:
+            return False
+        if any(waiter.over.done() or attempt.obstacle(waiter.where) for waiter in self.waiters):
+            return False
+        return attempt.tasks.idle() or now() - self._busy_since[1] >= _BUSY_SECONDS
+
+    def _take(self) -> list[_Pending]:
+        """Takes records for a request. Interruptions go alone, as what follows relies on them."""
+        if self._attempt.released or not self._attempt.lease.trusted():
+            self._discard(lambda record: True)
+        batch: list[_Pending] = []
+        room = MAX_VALUE_BYTES
+        while self._queue and len(batch) < _MAX_RECORDS:
+            record, size, _ = self._queue[0]
+            mixed = batch and ("interrupted" in record) != ("interrupted" in batch[0].record)
+            if mixed or (batch and size > room):
+                break
+            if "interrupted" in record and self._overtaken(record):
+                self._replay()
+                continue
+            batch.append(self._queue.popleft())
+            room -= size
+        return batch
+
+    def _overtaken(self, interruption: Message) -> bool:
+        """Reports whether a call got another outcome just as the handler gave it up."""
+        journal, path = self._attempt.journal, interruption["path"]
+        return journal.done(path) and not is_interruption(journal.calls[path])
+
+    def _replay(self) -> None:
+        """Restarts a handler that has taken a path which no replay would take."""
+        self._attempt.restart()
+        self._discard(lambda record: not record.keys() & {"result", "failure", "sent_within_ms"})
+
+    def _discard(self, unwanted: Callable[[Message], bool]) -> None:
+        queue, self._queue = self._queue, deque()
+        for pending in queue:
+            if unwanted(pending.record):
+                pending.sent.set_result(None)
+            else:
+                self._queue.append(pending)
+                self._last_sent = pending.sent
+
+    def _waits(self) -> list[Message]:
+        waits: dict[str, Message] = {}
+        for group, waiter in enumerate(self.waiters, 1):
+            if waiter.over.done() or self._attempt.obstacle(waiter.where):
+                continue
+            for wait in waiter.waits:
+                path = wait["path"]
+                if path in waits:  # of two waiters, one may need to wake before the other's group
+                    wait = {key: wait[key] for key in wait.keys() - {"group", "settle"}}
+                elif "group" in wait:
+                    wait = wait | {"group": group}
+                waits[path] = wait | self._verdicts.get(path, {})
+        return list(waits.values())
+
+    async def _advance(self, batch: list[_Pending], waits: list[Message], suspend: bool) -> None:
+        attempt = self._attempt
+        request = {
+            "records": [each.record for each in batch],
+            "waits": waits,
+            "suspend": suspend,
+            "cleaning_up": attempt.lease.cancel_reason is not None,
+        }
+        if waits:
+            self._recheck_at, self._asked_to_suspend, self._verdicts = float("inf"), suspend, {}
+        if suspend:
+            self._suspending, attempt.lease.releasing = asyncio.Future(), True
+        try:
+            status = await self._batcher.send(attempt.lease, request)
+            if attempt.accept(status):
+                self._merge(batch, status)
+                if waits:
+                    delay = (status["recheck_ms"] or 1000) / 1000
+                    self._recheck_at = min(self._recheck_at, now() + delay)
+        except ClusterError as error:
+            attempt.fail("invalid_step", error.message)
+        finally:
+            for each in batch:
+                each.sent.set_result(None)
+            if self._suspending:
+                self._suspending.set_result(None)
+                self._suspending, attempt.lease.releasing = None, attempt.released
+
+    def _merge(self, batch: list[_Pending], status: Message) -> None:
+        journal = self._attempt.journal
+        for (record, _, _), call in zip(batch, status["recorded"], strict=True):
+            if "progress" not in record:
+                journal.merge({"value": record["result"]} | call if "result" in record else call)
+        for call in status["resolved"]:
+            journal.merge(call)
+        if any("interrupted" in each.record and self._overtaken(each.record) for each in batch):
+            self._replay()
+        resolved = {call["path"] for call in status["resolved"]}
+        for waiter in self.waiters:
+            failed = waiter.fail_fast and any(journal.failed(w["path"]) for w in waiter.waits)
+            waiter.waits = [
+                w for w in waiter.waits if w["path"] not in resolved and not journal.done(w["path"])
+            ]
+            if (failed or not waiter.waits) and not waiter.over.done():
+                waiter.over.set_result(None)
+        for offer in status["offers"]:
+            self._judge(offer)
+
+    def _judge(self, offer: Message) -> None:
+        member = offer["member"] or offer["path"]
+        for waiter in self.waiters:
+            if member in waiter.types:
+                verdict = self._verdicts[offer["path"]] = {"offer_id": offer["offer_id"]}
+                try:
+                    decode(offer["value"], waiter.types[member])
+                except Exception as error:  # a validator may raise anything
+                    verdict["rejection"] = truncate(f"cannot decode the value: {error}")
+                self._recheck_at = 0
+                return

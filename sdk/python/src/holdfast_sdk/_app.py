@@ -1,0 +1,88 @@
+"""The application object: a client with handlers and schedules."""
+
+import functools
+import inspect
+from collections.abc import Awaitable, Callable
+from typing import Any, Literal, Protocol, overload
+
+from typing_extensions import Unpack
+
+from ._client import Client
+from ._options import In, JobDefinition, JobOptions, Out, check_options, definition_of, job_spec
+from ._run import Run
+from ._sync_run import SyncRun
+from ._values import Message, adapter_for, annotation_of
+
+Handlers = dict[str, tuple[JobDefinition[Any, Any], Callable[..., Any]]]
+
+
+class _Decorator(Protocol):
+    @overload
+    def __call__(self, handler: Callable[[Run, In], Awaitable[Out]]) -> JobDefinition[In, Out]: ...
+    @overload
+    def __call__(self, handler: Callable[[SyncRun, In], Out]) -> JobDefinition[In, Out]: ...
+
+
+class Holdfast(Client):
+    """An application's connection to a cluster, and the jobs that its workers handle.
+
+    It can be shared between threads and event loops, and used on both sides of a fork.
+    """
+
+    @functools.cached_property
+    def _handlers(self) -> Handlers:
+        return {}
+
+    @functools.cached_property
+    def _schedules(self) -> list[Message]:
+        return []
+
+    def job(self, kind: str, **defaults: Unpack[JobOptions]) -> _Decorator:
+        """Registers the decorated function as the handler of a kind, and returns its definition.
+
+        The handler is `async def (run: Run, input)`, or `def (run: SyncRun, input)` to run in a
+        thread. Its annotations give the types of the input and the result. `defaults` apply when
+        the definition is submitted, spawned or scheduled.
+        """
+        if not isinstance(kind, str):
+            raise TypeError('the decorator needs a kind, as in @app.job("order")')
+        check_options(defaults, JobOptions)
+
+        def register(handler: Callable[..., Any]) -> JobDefinition[Any, Any]:
+            if kind in self._handlers:
+                raise ValueError(f"the kind {kind!r} already has a handler")
+            signature = inspect.signature(handler)
+            try:
+                _, parameter = signature.bind(None, None).arguments
+            except (TypeError, ValueError):
+                raise TypeError(f"the handler of {kind!r} must take a run and an input") from None
+            types = annotation_of(handler, parameter), annotation_of(handler, "return")
+            for annotation in types:
+                adapter_for(annotation)  # fails on import instead of in the first job
+            definition = JobDefinition(kind, *types, defaults)
+            self._handlers[kind] = definition, handler
+            return definition
+
+        return register
+
+    def schedule(
+        self,
+        name: str,
+        cron: str,
+        job: JobDefinition[In, Any] | str,
+        input: In,
+        *,
+        missed: int = 100,
+        overlap: Literal["start", "skip", "wait"] = "start",
+        **options: Unpack[JobOptions],
+    ) -> None:
+        """Declares a cron schedule, which is active while a worker of this app is running.
+
+        `cron` is an expression such as "0 3 * * *", "TZ=Europe/Berlin 0 3 * * *" or "@every 15m".
+        Up to `missed` runs are backfilled after an outage. `overlap` says what happens to a run
+        that is due while the previous one is unfinished.
+        """
+        spec = job_spec(definition_of(job), input, options)
+        self._schedules.append(
+            {"name": name, "cron": cron, "job": spec, "missed": missed, "overlap": overlap}
+        )

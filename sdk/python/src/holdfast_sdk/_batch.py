@@ -1,0 +1,78 @@
+"""Shares AdvanceJobs or FinishJobs requests between attempts."""
+
+import asyncio
+from collections import deque
+
+from . import _io
+from ._errors import ClusterError
+from ._leases import Lease
+from ._transport import MAX_BATCH_BYTES, Transport, backoffs
+from ._values import Message, dumps
+
+_MAX_ATTEMPTS = 256
+_MAX_IN_FLIGHT = 4
+_INVALID = ("InvalidArgument", "TooLarge")
+
+_Part = tuple[bytes, "asyncio.Future[Message]"]
+
+
+class Batcher:
+    """Never waits for a batch to fill: it sends what has gathered when a sender becomes free."""
+
+    def __init__(self, transport: Transport, method: str, lease_ttl: float) -> None:
+        self._transport, self._method = transport, method
+        self._timeout = min(10, max(2, lease_ttl / 3))
+        self._queue: deque[_Part] = deque()
+        self._senders: set[asyncio.Task[None]] = set()
+
+    async def send(self, lease: Lease, request: Message) -> Message:
+        """Returns the attempt's status, or "lost" if there is none while the lease is trusted.
+
+        Raises ClusterError if the request is invalid.
+        """
+        body, delays = dumps({"lease": lease.message, **request}), backoffs()
+        while True:
+            future: asyncio.Future[Message] = asyncio.get_running_loop().create_future()
+            self._queue.append((body, future))
+            if len(self._queue) == 1 and len(self._senders) < _MAX_IN_FLIGHT:
+                self._senders.add(asyncio.create_task(self._drain()))
+            status = await future
+            if not (error := status.get("retry")):
+                return status
+            if error["code"] in _INVALID:
+                raise ClusterError(error["code"], error["message"])
+            _io.log.debug("job %s: %s failed: %s", lease.job_id, self._method, error["message"])
+            if lease.trusted():
+                await asyncio.sleep(next(delays))
+            if _io.now() >= lease.retry_until:
+                lease.lose()
+            if not lease.trusted():
+                return {"state": "lost"}
+
+    async def _drain(self) -> None:
+        try:
+            while self._queue:
+                batch = [self._queue.popleft()]
+                room = MAX_BATCH_BYTES - len(batch[0][0])
+                while self._queue and len(batch) < _MAX_ATTEMPTS and len(self._queue[0][0]) < room:
+                    batch.append(self._queue.popleft())
+                    room -= len(batch[-1][0])
+                await self._send(batch)
+        finally:
+            # A done callback would run too late for a part that is queued in between.
+            self._senders -= {asyncio.current_task()}
+
+    async def _send(self, batch: list[_Part]) -> None:
+        body = b'{"attempts":[%b]}' % b",".join(part for part, _ in batch)
+        try:
+            response = await _io.call(self._transport.send(self._method, body, self._timeout))
+            statuses = response["statuses"]
+        except ClusterError as error:
+            if error.code in _INVALID and len(batch) > 1:  # finds the attempt that is at fault
+                await self._send(batch[: len(batch) // 2])
+                await self._send(batch[len(batch) // 2 :])
+                return
+            statuses = [{"retry": {"code": error.code, "message": error.message}}] * len(batch)
+        for (_, future), status in zip(batch, statuses, strict=True):
+            if not future.done():
+                future.set_result(status)

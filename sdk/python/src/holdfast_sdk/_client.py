@@ -1,0 +1,323 @@
+"""Submits, reads and steers jobs."""
+
+import functools
+import os
+import secrets
+import time
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+from datetime import datetime, timezone
+from typing import Any, Generic
+
+from typing_extensions import Unpack
+
+from . import _io
+from ._credentials import Credentials, File
+from ._errors import AnyTimeoutError, JobFailedError
+from ._options import In, JobDefinition, JobOptions, Out, definition_of, job_spec
+from ._transport import MAX_BATCH_BYTES, Transport
+from ._values import Duration, Message, decode, dumps, encode, milliseconds, seconds
+
+_DEV_NODES = "http://127.0.0.1:8400,http://127.0.0.1:8401,http://127.0.0.1:8402"
+_MAX_SUBMISSIONS = 1000
+_AWAIT_SECONDS = 10
+_ID_LETTERS = "234567ABCDEFGHIJKLMNOPQRSTUVWXYZ"
+
+
+@dataclass(frozen=True)
+class Question:
+    """A question that waits for its answer. It has no deadline while it is being sent."""
+
+    name: str
+    number: int
+    deadline: datetime | None
+
+
+@dataclass(frozen=True)
+class Job(Generic[Out]):
+    """A snapshot of a job. Only `get` fills in `input`, `progress` and `questions`."""
+
+    id: str
+    kind: str
+    state: str
+    """One of running, which includes waiting, completed, failed, cancelled and abandoned."""
+    error_code: str | None
+    """Why the job did not complete or, while it is running, why its last attempt failed."""
+    error_message: str | None
+    labels: Mapping[str, str]
+    submitted_at: datetime | None
+    started_at: datetime | None
+    finished_at: datetime | None
+    attempts: int
+    """How often the job has been dispatched, including after suspensions."""
+    failures: int
+    duplicate: bool
+    """The submission was merged into this job, which held its unique or debounce key."""
+    input: Any
+    progress: Any
+    questions: Sequence[Question]
+    _result_type: Any = field(repr=False, compare=False)
+
+
+class Submission(Generic[Out]):
+    """The arguments of one `submit`, for `submit_many`.
+
+    Its ID is fixed when it is created, so submitting it again after an error is safe.
+    """
+
+    def __init__(
+        self, job: JobDefinition[In, Out] | str, input: In, **options: Unpack[JobOptions]
+    ) -> None:
+        definition = definition_of(job)
+        self._result_type = definition.result_type
+        self._spec = job_spec(definition, input, options)
+        self._spec["id"] = self._spec.get("id") or _new_id(definition.kind)
+
+
+class Client:
+    """The async client, which `Holdfast` extends."""
+
+    def __init__(
+        self,
+        nodes: str | Sequence[str] | None = None,
+        *,
+        tls_ca: File | None = None,
+        tls_cert: File | None = None,
+        tls_key: File | None = None,
+        token: str | None = None,
+        token_file: File | None = None,
+        cluster: str | None = None,
+        call_timeout: Duration = 30,
+    ) -> None:
+        """Configures the client. It connects on first use, and needs no closing.
+
+        `nodes` are the URLs of the nodes' HTTP listeners, and default to HOLDFAST_HTTP. The TLS
+        files, the token and the expected cluster ID default to HOLDFAST_TLS_CA and so on.
+        `call_timeout` limits how long a call is retried while the cluster is unavailable.
+        """
+
+        def connect() -> Transport:
+            secret = (token, token_file)
+            if secret == (None, None):
+                secret = (_env("TOKEN"), _env("TOKEN_FILE"))
+            credentials = Credentials(
+                tls_ca or _env("TLS_CA"),
+                tls_cert or _env("TLS_CERT"),
+                tls_key or _env("TLS_KEY"),
+                *secret,
+            )
+            listed = _default_nodes() if nodes is None else nodes
+            return Transport(listed, credentials, cluster or _env("CLUSTER") or "")
+
+        self._connect = connect
+        self._call_timeout = seconds(call_timeout)
+
+    @functools.cached_property
+    def _transport(self) -> Transport:
+        # Modules create their app on import, often before the environment is complete.
+        return self._connect()
+
+    @property
+    def sync(self) -> "SyncClient":
+        """The same calls for code without an event loop."""
+        return SyncClient(self)
+
+    async def submit(
+        self, job: JobDefinition[In, Out] | str, input: In, **options: Unpack[JobOptions]
+    ) -> Job[Out]:
+        """Enqueues a job of a definition, or of the kind with this name."""
+        return (await self.submit_many([Submission(job, input, **options)]))[0]
+
+    async def submit_many(self, submissions: Iterable[Submission[Out]]) -> list[Job[Out]]:
+        """Enqueues any number of jobs, and returns them in order. It is not atomic."""
+        batches: list[list[Submission[Out]]] = []
+        room = 0
+        for submission in submissions:
+            size = len(dumps(submission._spec)) + 1
+            if size > room or len(batches[-1]) == _MAX_SUBMISSIONS:
+                batches.append([])
+                room = MAX_BATCH_BYTES
+            batches[-1].append(submission)
+            room -= size
+        jobs: list[Job[Out]] = []
+        for batch in batches:
+            response = await self._call("SubmitJobs", jobs=[each._spec for each in batch])
+            jobs += map(_job_of, response["jobs"], (each._result_type for each in batch))
+        return jobs
+
+    async def get(self, job: Job[Out] | str) -> Job[Out]:
+        """Returns the current state of a job."""
+        return _job_of(await self._call("GetJob", job_id=_id_of(job)), _result_type_of(job))
+
+    async def result(
+        self,
+        job: Job[Out] | str,
+        returns: type[Out] | None = None,
+        *,
+        timeout: Duration | None = None,
+    ) -> Out:
+        """Waits for a job to finish, and returns its result as `returns` or its definition's type.
+
+        Raises JobFailedError unless the job completes, or TimeoutError, which leaves it running.
+        """
+        value: Out = decode(await self._await(job, timeout), returns or _result_type_of(job))
+        return value
+
+    async def signal(
+        self, job: Job[Any] | str, name: str, value: object = None, *, request_id: str | None = None
+    ) -> None:
+        """Sends a signal, which is buffered until the job waits for it.
+
+        The job gets one signal for each `request_id`. The default is a new one.
+        """
+        await self._send("SignalJob", job, value, request_id, name=name)
+
+    async def answer(
+        self,
+        job: Job[Any] | str,
+        value: object,
+        *,
+        number: int = 0,
+        name: str = "",
+        request_id: str | None = None,
+    ) -> None:
+        """Answers the open question with this number or name, or else the job's only one.
+
+        Raises ClusterError with the code "ReplayConflict" if no such question is open.
+        """
+        await self._send("AnswerJob", job, value, request_id, number=number, name=name)
+
+    async def cancel(self, job: Job[Any] | str, reason: str = "") -> None:
+        """Requests the cancellation of a job and its children."""
+        await self._call("CancelJob", job_id=_id_of(job), reason=reason)
+
+    async def _await(self, job: Job[Any] | str, timeout: Duration | None) -> Any:
+        deadline = _io.now() + (float("inf") if timeout is None else seconds(timeout))
+        while True:
+            wait = milliseconds(min(_AWAIT_SECONDS, deadline - _io.now()))
+            found = await self._call("AwaitJob", job_id=_id_of(job), wait_ms=wait)
+            if (state := found["state"]) == "completed":
+                return found.get("result")
+            if state != "running":
+                error = found.get("error", {})
+                code = error.get("code") or state
+                raise JobFailedError(found["id"], state, code, error.get("message", ""))
+            if _io.now() >= deadline:
+                raise AnyTimeoutError(f"job {found['id']} is still running")
+
+    async def _send(
+        self, method: str, job: Job[Any] | str, value: object, request_id: str | None, **to: object
+    ) -> None:
+        request_id = request_id or secrets.token_hex(16)
+        await self._call(
+            method, job_id=_id_of(job), value=encode(value), request_id=request_id, **to
+        )
+
+    async def _call(self, method: str, **request: object) -> Message:
+        return await _io.call(self._transport.call(method, request, self._call_timeout))
+
+
+class SyncClient:
+    """The blocking form of each call of `Holdfast`, from `Holdfast.sync`. It is thread-safe."""
+
+    def __init__(self, client: Client) -> None:
+        self._client = client
+
+    def submit(
+        self, job: JobDefinition[In, Out] | str, input: In, **options: Unpack[JobOptions]
+    ) -> Job[Out]:
+        return self.submit_many([Submission(job, input, **options)])[0]
+
+    def submit_many(self, submissions: Iterable[Submission[Out]]) -> list[Job[Out]]:
+        # A generator may block, so it must not run on the I/O thread.
+        return _io.block_on(self._client.submit_many(list(submissions)))
+
+    def get(self, job: Job[Out] | str) -> Job[Out]:
+        return _io.block_on(self._client.get(job))
+
+    def result(
+        self,
+        job: Job[Out] | str,
+        returns: type[Out] | None = None,
+        *,
+        timeout: Duration | None = None,
+    ) -> Out:
+        data = _io.block_on(self._client._await(job, timeout))
+        value: Out = decode(data, returns or _result_type_of(job))
+        return value
+
+    def signal(
+        self, job: Job[Any] | str, name: str, value: object = None, *, request_id: str | None = None
+    ) -> None:
+        _io.block_on(self._client.signal(job, name, encode(value), request_id=request_id))
+
+    def answer(
+        self,
+        job: Job[Any] | str,
+        value: object,
+        *,
+        number: int = 0,
+        name: str = "",
+        request_id: str | None = None,
+    ) -> None:
+        _io.block_on(
+            self._client.answer(job, encode(value), number=number, name=name, request_id=request_id)
+        )
+
+    def cancel(self, job: Job[Any] | str, reason: str = "") -> None:
+        _io.block_on(self._client.cancel(job, reason))
+
+
+def _env(name: str) -> str | None:
+    return os.environ.get(f"HOLDFAST_{name}", "").strip() or None
+
+
+def _default_nodes() -> str:
+    if nodes := _env("HTTP"):
+        return nodes
+    _io.log.warning(
+        "HOLDFAST_HTTP is not set: using the addresses of `holdfast dev` (%s)", _DEV_NODES
+    )
+    return _DEV_NODES
+
+
+def _new_id(kind: str) -> str:
+    """Returns an ID in the format of package work, which sorts by time."""
+    bits = time.time_ns() // 1_000_000 << 85 | secrets.randbits(85)
+    return f"{kind}-" + "".join(_ID_LETTERS[bits >> shift & 31] for shift in range(125, -1, -5))
+
+
+def _id_of(job: Job[Any] | str) -> str:
+    return job if isinstance(job, str) else job.id
+
+
+def _result_type_of(job: Job[Any] | str) -> Any:
+    return Any if isinstance(job, str) else job._result_type
+
+
+def _time_of(epoch_ms: int) -> datetime | None:
+    return datetime.fromtimestamp(epoch_ms / 1000, timezone.utc) if epoch_ms else None
+
+
+def _job_of(job: Message, result_type: Any) -> Job[Any]:
+    return Job(
+        id=job["id"],
+        kind=job["kind"],
+        state=job["state"],
+        error_code=job.get("error", {}).get("code"),
+        error_message=job.get("error", {}).get("message"),
+        labels=job.get("labels") or {},
+        submitted_at=_time_of(job["submitted_at_ms"]),
+        started_at=_time_of(job["started_at_ms"]),
+        finished_at=_time_of(job["finished_at_ms"]),
+        attempts=job["attempts"],
+        failures=job["failures"],
+        duplicate=job["duplicate"],
+        input=job.get("input"),
+        progress=job.get("progress"),
+        questions=[
+            Question(each["name"], each["number"], _time_of(each["deadline_ms"]))
+            for each in job["questions"]
+        ],
+        _result_type=result_type,
+    )

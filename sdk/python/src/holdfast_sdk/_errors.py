@@ -1,0 +1,144 @@
+"""The exceptions of the SDK, and their conversion to the failures of the job API."""
+
+import asyncio
+import sys
+from collections.abc import Iterator
+
+from ._values import Duration, Message, milliseconds
+
+_MAX_TEXT_BYTES = 4096
+_MAX_CAUSES = 1000
+
+
+class ClusterError(Exception):
+    """The cluster rejected a call, or could not be reached in time.
+
+    `code` is an error code of the API, such as "NotFound", or "Unavailable" if no node responded.
+    If `definite` is false, the write may have been applied.
+    """
+
+    def __init__(self, code: str, message: str, definite: bool = True) -> None:
+        super().__init__(code, message, definite)
+        self.code, self.message, self.definite = code, message, definite
+
+    def __str__(self) -> str:
+        return f"{self.code}: {self.message}"
+
+
+class JobFailedError(Exception):
+    """The job whose result was requested has failed, or was canceled or abandoned."""
+
+    def __init__(self, job_id: str, state: str, code: str, message: str) -> None:
+        super().__init__(job_id, state, code, message)
+        self.job_id, self.state, self.code, self.message = job_id, state, code, message
+
+    def __str__(self) -> str:
+        return f"job {self.job_id} finished as {self.state}: {self.code}: {self.message}"
+
+
+class StepError(Exception):
+    """The recorded failure of a step, question or child, which every replay raises again.
+
+    A handler that lets it escape, or raises another error from it, fails its job without a retry.
+    """
+
+    def __init__(self, path: str, code: str, message: str) -> None:
+        super().__init__(path, code, message)
+        self.path, self.code, self.message = path, code, message
+        self._causes = [path]
+
+    def __str__(self) -> str:
+        return f"step {self.path!r} failed: {self.code}: {self.message}"
+
+
+class PermanentError(Exception):
+    """Fails the step or job that raises it, without a retry. `code` is machine-readable."""
+
+    def __init__(self, code: str, message: str = "") -> None:
+        super().__init__(code, message)
+        self.code, self.message = code, message
+
+    def __str__(self) -> str:
+        return f"{self.code}: {self.message}"
+
+
+class RetryableError(Exception):
+    """Fails an attempt like any exception, with a code. `after` replaces the backoff."""
+
+    def __init__(self, code: str, message: str = "", after: Duration | None = None) -> None:
+        super().__init__(code, message, after)
+        self.code, self.message, self.after = code, message, after
+
+    def __str__(self) -> str:
+        return f"{self.code}: {self.message}"
+
+
+class Snooze(Exception):  # noqa: N818 - it is not an error
+    """Runs the step or job that raises it again after a delay, without counting a failure."""
+
+    def __init__(self, delay: Duration) -> None:
+        super().__init__(delay)
+        self.delay = delay
+
+
+if sys.version_info >= (3, 11):
+    AnyTimeoutError = TimeoutError
+else:
+
+    class AnyTimeoutError(asyncio.TimeoutError, TimeoutError):
+        """These are different classes before Python 3.11."""
+
+
+class InterruptedStepError(StepError, AnyTimeoutError):
+    """Replays a call that the handler gave up, so that its `except TimeoutError` runs again."""
+
+
+class SignalTimeoutError(PermanentError, AnyTimeoutError):
+    """It is permanent because the timeout is recorded: every retry would raise it again."""
+
+
+def failure_of(error: BaseException) -> Message:
+    """Returns the JobFailure for an exception. The outermost error with a code decides."""
+    chain = list(_chain(error, set()))
+    code, message = "handler_failed", f"{type(error).__name__}: {_text(error)}"
+    causes = [path for link in chain if isinstance(link, StepError) for path in link._causes]
+    failure: Message = {"causes": list(dict.fromkeys(causes))[:_MAX_CAUSES]}
+    for link in chain:
+        if isinstance(link, Snooze):
+            failure.update(snooze=True, retry_after_ms=milliseconds(link.delay))
+            break
+        if isinstance(link, PermanentError | RetryableError | StepError):
+            code = link.code
+            if isinstance(link, StepError):
+                message = str(link) if link is error else f"{message}: {link}"
+            else:
+                message = link.message or (_text(link.__cause__) if link.__cause__ else "")
+            failure["final"] = isinstance(link, PermanentError)
+            if isinstance(link, RetryableError) and link.after is not None:
+                failure["retry_after_ms"] = milliseconds(link.after)
+            break
+    return failure | {"code": truncate(str(code)), "message": truncate(str(message))}
+
+
+def _chain(error: BaseException, seen: set[int]) -> Iterator[BaseException]:
+    if id(error) in seen:
+        return
+    seen.add(id(error))
+    yield error
+    # Python 3.10 has no ExceptionGroup, but libraries backport it.
+    members = getattr(error, "exceptions", ())
+    for inner in (*(members if isinstance(members, tuple) else ()), error.__cause__):
+        if isinstance(inner, BaseException):
+            yield from _chain(inner, seen)
+
+
+def _text(error: BaseException) -> str:
+    try:
+        return str(error)
+    except Exception:
+        return "<str() failed>"
+
+
+def truncate(text: str) -> str:
+    """Returns valid UTF-8 within the API's limit for strings."""
+    return text.encode(errors="replace")[:_MAX_TEXT_BYTES].decode(errors="ignore")

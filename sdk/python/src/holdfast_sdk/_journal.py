@@ -1,0 +1,87 @@
+"""The worker's table of a job's recorded calls, and the identities of spec section 9."""
+
+import hashlib
+import re
+import uuid
+from collections.abc import Iterable
+
+from ._values import Message
+
+_MAX_PATH_BYTES = 960
+_NAME = re.compile(r"[^\x00-\x1f\x7f-\x9f\ud800-\udfff]+")
+
+
+def child_path(scope: str, name: str) -> str:
+    """Raises ValueError if the name is invalid."""
+    if not isinstance(name, str) or not _NAME.fullmatch(name):
+        raise ValueError(f"the name {name!r} is not a non-empty string without control characters")
+    if not scope and name.startswith("work."):
+        raise ValueError(f"the name {name!r} begins with 'work.', which is reserved")
+    path = _join(scope, name.replace("%", "%25").replace("/", "%2F"))
+    if len(path.encode()) > _MAX_PATH_BYTES:
+        raise ValueError(f"the path {path[:80]!r}… is longer than {_MAX_PATH_BYTES} bytes")
+    return path
+
+
+def group_path(scope: str, kind: str, members: Iterable[str]) -> str:
+    listed = "".join(f"{member}\n" for member in sorted(set(members)))
+    return _join(scope, f"work.{kind} {hashlib.sha256(listed.encode()).hexdigest()[:32]}")
+
+
+def _join(scope: str, name: str) -> str:
+    return f"{scope}/{name}" if scope else name
+
+
+def idempotency_key(job_id: str, epoch: int, path: str) -> str:
+    key = bytearray(hashlib.sha256(f"{job_id}\n{epoch}\n{path}".encode()).digest()[:16])
+    key[6], key[8] = key[6] & 0x0F | 0x80, key[8] & 0x3F | 0x80  # UUID version 8
+    return str(uuid.UUID(bytes=bytes(key)))
+
+
+def is_interruption(call: Message) -> bool:
+    return bool(call.get("error", {}).get("code") == "interrupted")
+
+
+class Journal:
+    def __init__(self) -> None:
+        self.calls: dict[str, Message] = {}
+        self.latest_failure = ""
+        self._unreached: dict[str, None] = {}
+
+    def inherit(self, calls: list[Message]) -> None:
+        """Adds what earlier attempts recorded."""
+        for call in calls:
+            self.merge(call)
+            self._unreached[call["path"]] = None
+
+    def merge(self, news: Message) -> None:
+        path = news["path"]
+        call = self.calls.setdefault(path, {})
+        call.update(news)
+        if self.failed(path):
+            latest = self.calls.get(self.latest_failure)
+            if latest is None or call["sequence"] >= latest["sequence"]:
+                self.latest_failure = path
+
+    def done(self, path: str) -> bool:
+        return path in self.calls and bool(self.calls[path]["done"])
+
+    def failed(self, path: str) -> bool:
+        return self.done(path) and "error" in self.calls[path]
+
+    def reach(self, path: str) -> None:
+        self._unreached.pop(path, None)
+
+    def unreached(self) -> list[str]:
+        """Returns the inherited calls that a replay should make, and this one has not made yet."""
+        return [path for path in self._unreached if self._replayed(path)]
+
+    def _replayed(self, path: str) -> bool:
+        path, _, name = path.rpartition("/")
+        if name.startswith("work."):  # a group, which package work records in more cases
+            return False
+        while path:
+            if self.done(path) or self.calls.get(path, {}).get("type") == "question":
+                return False
+            path = path.rpartition("/")[0]
+        return True

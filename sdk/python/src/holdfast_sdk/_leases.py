@@ -1,0 +1,176 @@
+"""Acquires and renews a worker's leases on the I/O thread, where handlers cannot delay it."""
+
+import asyncio
+import concurrent.futures
+import contextlib
+import os
+import secrets
+from collections.abc import Callable
+from typing import Any
+
+import aiohttp
+
+from . import _io
+from ._errors import ClusterError
+from ._io import log, now
+from ._transport import Transport, backoffs
+from ._values import Message, dumps, milliseconds
+
+_MAX_HEARTBEAT_LEASES = 1000
+_IDLE_HEARTBEAT_SECONDS = 15
+_WARNING_SECONDS = 10
+_MISCONFIGURED = ("InvalidArgument", "Unauthenticated", "PermissionDenied")
+
+
+class Lease:
+    """The lease of one attempt. The I/O thread and the worker's event loop share it."""
+
+    def __init__(self, job: Message, ttl: float, requested_at: float) -> None:
+        self.job = job
+        self.message: Message = job["lease"]
+        self.job_id: str = self.message["job_id"]
+        self.ttl = ttl
+        self.renewed_at = requested_at
+        self.cancel_reason: str | None = job.get("cancel_reason")
+        self.lost = False
+        self.releasing = False
+        """A request that may release the lease is in flight, so its loss would be no surprise."""
+        self.retry_until = float("inf")
+        """A shutdown stops repeating requests at this time, even if the lease is trusted."""
+        self.on_change: Callable[[], object] = lambda: None
+        self._break_url = os.environ.get("HOLDFAST_BREAK")
+
+    def trusted(self) -> bool:
+        """Reads the clock. A lease that was once in doubt is never trusted again."""
+        if now() >= self.renewed_at + 0.9 * self.ttl:
+            self.lose()
+        return not self.lost
+
+    def lose(self) -> None:
+        if self.lost:
+            return
+        self.lost = True
+        if not self.releasing:
+            log.warning("job %s: lease lost; stopping its handler", self.job_id)
+            if self._break_url:
+                _io.start(self.report("lease_lost"))
+        self.on_change()
+
+    async def report(self, event: str, **fields: str) -> None:
+        """Reports an event to `holdfast break`, if that started this worker."""
+        if self._break_url:
+            report = {"event": event, "job": self.job_id, **fields}
+            token = {"fencing_token": self.message["fencing_token"]}
+            await _io.call(_post_report(self._break_url, report | token))
+
+
+async def _post_report(url: str, report: Message) -> None:
+    with contextlib.suppress(aiohttp.ClientError, asyncio.TimeoutError):
+        async with _io.session().post(url, json=report, timeout=aiohttp.ClientTimeout(total=10)):
+            pass
+
+
+class Leases:
+    def __init__(self, transport: Transport, worker: Message, ttl: float) -> None:
+        self._transport, self._worker, self._ttl = transport, worker, ttl
+        # A node that hangs must leave time to renew through another.
+        self._timeout = min(5, ttl / 4)
+        self._held: set[Lease] = set()
+        self._polled = False
+        self._warned_at = float("-inf")
+
+    def forget(self, lease: Lease) -> None:
+        lease.on_change = lambda: None
+        self._held.discard(lease)
+
+    async def poll(self, limit: int, stop: "concurrent.futures.Future[None]") -> list[Lease]:
+        """Leases up to `limit` jobs, which are renewed from then on. `stop` ends the wait."""
+        request = {
+            "worker": self._worker,
+            "poll_id": secrets.token_hex(16),
+            "limit": limit,
+            "lease_ms": milliseconds(self._ttl),
+            "wait_ms": milliseconds(min(10, self._ttl / 5)),
+        }
+        polling = asyncio.create_task(self._poll_until_answered(request))
+        either: list[asyncio.Future[Any]] = [polling, asyncio.wrap_future(stop)]
+        await asyncio.wait(either, return_when=asyncio.FIRST_COMPLETED)
+        if not polling.cancel():
+            return polling.result()
+        # The abandoned poll may have leased jobs, which would be stuck until their leases expire.
+        for _ in range(3):
+            with contextlib.suppress(ClusterError):
+                return await self._poll(request | {"repeat": True, "limit": 0, "wait_ms": 0})
+        return []
+
+    async def _poll_until_answered(self, request: Message) -> list[Lease]:
+        delays = backoffs(min(1, self._timeout))
+        while True:
+            try:
+                return await self._poll(request)
+            except ClusterError as error:
+                # Later on, the cause is more likely a credential that is about to be rotated.
+                if error.code in _MISCONFIGURED and not self._polled:
+                    raise
+                self._warn("failed to poll for jobs", error)
+            request = request | {"repeat": True}
+            await asyncio.sleep(next(delays))
+
+    async def _poll(self, request: Message) -> list[Lease]:
+        requested_at, timeout = now(), request["wait_ms"] / 1000 + max(1, self._timeout)
+        response = await self._transport.send("PollJobs", dumps(request), timeout)
+        leases = [Lease(job, self._ttl, requested_at) for job in response["attempts"]]
+        self._held.update(leases)
+        self._polled = True
+        return leases
+
+    async def keep(self) -> None:
+        """Sends heartbeats, and notices expired leases, until it is canceled."""
+        await asyncio.gather(self._send_heartbeats(), self._watch_clock())
+
+    async def _watch_clock(self) -> None:
+        while True:
+            await asyncio.sleep(min(0.5, self._ttl / 20))
+            for lease in self._held.copy():
+                lease.trusted()
+
+    async def _send_heartbeats(self) -> None:
+        interval = min(1, self._ttl / 8)
+        sent_at, delays = float("-inf"), backoffs(interval)
+        while True:
+            leases = [lease for lease in self._held.copy() if lease.trusted()]
+            try:
+                if leases or now() - sent_at >= _IDLE_HEARTBEAT_SECONDS:
+                    for i in range(0, len(leases) or 1, _MAX_HEARTBEAT_LEASES):
+                        await self._heartbeat(leases[i : i + _MAX_HEARTBEAT_LEASES])
+                    sent_at, delays = now(), backoffs(interval)
+                await asyncio.sleep(interval)
+            except ClusterError as error:
+                self._warn("failed to send a heartbeat", error)
+                await asyncio.sleep(next(delays))
+
+    async def _heartbeat(self, leases: list[Lease]) -> None:
+        requested_at = now()
+        renew = any(requested_at - lease.renewed_at >= self._ttl / 3 for lease in leases)
+        request = {
+            "worker": self._worker,
+            "leases": [lease.message for lease in leases],
+            "lease_ms": milliseconds(self._ttl) if renew else 0,
+        }
+        response = await self._transport.send("HeartbeatJobs", dumps(request), self._timeout)
+        for lease, status in zip(leases, response["statuses"], strict=True):
+            if "retry" in status or lease not in self._held:
+                continue
+            if status["state"] != "running":
+                lease.lose()
+                continue
+            if renew and lease.trusted():
+                lease.renewed_at = requested_at
+            if "cancel_reason" in status and lease.cancel_reason is None:
+                lease.cancel_reason = status["cancel_reason"]
+                lease.on_change()
+
+    def _warn(self, what: str, error: ClusterError) -> None:
+        if now() - self._warned_at >= _WARNING_SECONDS:
+            self._warned_at = now()
+            log.warning("%s; will retry: %s", what, error)

@@ -1,0 +1,230 @@
+"""What a handler gets to make durable calls with."""
+
+import threading
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
+from contextlib import contextmanager
+from typing import Any, TypeVar, overload
+
+from typing_extensions import TypeVarTuple, Unpack
+
+from . import _steps, _waits
+from ._attempt import Attempt
+from ._errors import SignalTimeoutError, StepError
+from ._frames import Position, at
+from ._journal import idempotency_key
+from ._options import In, JobDefinition, JobOptions, Out, StepOptions, definition_of, job_spec
+from ._values import Duration, encode, milliseconds
+from ._waits import Future
+
+T = TypeVar("T")
+Args = TypeVarTuple("Args")
+
+
+class BaseRun:
+    """The part of `Run` and `SyncRun` that never blocks. Any thread may use it."""
+
+    def __init__(self, attempt: Attempt) -> None:
+        self._attempt = attempt
+        self._root = Position(attempt.root)
+        self._loop_thread = threading.get_ident()
+
+    @property
+    def _where(self) -> Position:
+        return _waits.locate(self._attempt, self._root)
+
+    def _on_loop_thread(self) -> bool:
+        return threading.get_ident() == self._loop_thread
+
+    @property
+    def job_id(self) -> str:
+        return self._attempt.lease.job_id
+
+    @property
+    def attempt(self) -> int:
+        """How often the job has been dispatched, including this time and after suspensions."""
+        return int(self._attempt.lease.job["attempt"])
+
+    @property
+    def labels(self) -> Mapping[str, str]:
+        return self._attempt.lease.job.get("labels") or {}
+
+    @property
+    def fencing_token(self) -> int:
+        """Grows with every lease of the job, so that other stores can reject a stale worker."""
+        return int(self._attempt.lease.message["fencing_token"])
+
+    @property
+    def idempotency_key(self) -> str:
+        """A UUID for the current step, which is the same in every attempt and on every worker."""
+        if not (path := self._where.frame.path):
+            raise RuntimeError("only the function of a step has an idempotency key")
+        return idempotency_key(self.job_id, self._attempt.lease.job["epoch"], path)
+
+    @property
+    def cancel_reason(self) -> str | None:
+        """None unless the job has been canceled. The reason may be empty."""
+        return self._attempt.lease.cancel_reason
+
+    def raise_if_interrupted(self) -> None:
+        """Raises asyncio.CancelledError if the current step or handler has to stop.
+
+        A thread cannot be interrupted, so sync code that runs for long should call this regularly.
+        """
+        self._attempt.check(self._where)
+
+    def progress(self, value: object) -> None:
+        """Reports progress in the background. `get` and the console show the latest value."""
+        attempt, where = self._attempt, self._where
+        try:
+            data = encode(value)
+        except ValueError as error:
+            attempt.abort(where, "output_refused", f"cannot store the progress: {error}")
+
+        def record() -> None:
+            if not self._root.frame.finished:
+                attempt.progress_reports += 1
+                number = attempt.progress_reports
+                attempt.advancer.record({"progress": data, "progress_number": number})
+
+        if self._on_loop_thread():
+            record()
+        else:
+            attempt.loop.call_soon_threadsafe(record)
+
+    @contextmanager
+    def scope(self, name: str) -> Iterator[None]:
+        """Prefixes the names of the calls in the block, as each iteration of a loop needs."""
+        where = self._where
+        with at(where._replace(scope=self._attempt.claim(where, name, "scope"))):
+            yield
+
+    @contextmanager
+    def cleanup(self) -> Iterator[None]:
+        """Lets the calls in the block proceed although the job is canceled."""
+        where = self._where
+        self._attempt.open_cleanups += 1
+        try:
+            with at(where._replace(cleanup=where.frame)):
+                yield
+        finally:
+            self._attempt.open_cleanups -= 1
+
+
+class Run(BaseRun):
+    """One run of an async handler.
+
+    The handler is replayed from the top after a wait, an error or a crash, and each call that has
+    a recorded outcome returns it. A call is identified by its name, which must be unique in its
+    scope. Calls raise asyncio.CancelledError when the job is suspended or canceled, or the worker
+    has to give it up.
+    """
+
+    @overload
+    async def step(
+        self,
+        name: str,
+        function: Callable[[Unpack[Args]], Awaitable[T]],
+        /,
+        *args: Unpack[Args],
+        **options: Unpack[StepOptions],
+    ) -> T: ...
+    @overload
+    async def step(
+        self,
+        name: str,
+        function: Callable[[Unpack[Args]], T],
+        /,
+        *args: Unpack[Args],
+        **options: Unpack[StepOptions],
+    ) -> T: ...
+    async def step(  # type: ignore[misc]  # mypy cannot match variadic overloads to this
+        self, name: str, function: Callable[..., Any], /, *args: Any, **options: Unpack[StepOptions]
+    ) -> Any:
+        """Calls `function(*args)` at least once, with retries, and records its outcome.
+
+        A sync function runs in a thread. The result is decoded from its stored JSON into the
+        function's return annotation, even in the first run. Raises StepError if the function has
+        raised PermanentError or has no attempts left.
+        """
+        return await _steps.step(self._attempt, self._where, name, function, args, options)
+
+    async def sleep(self, name: str, duration: Duration) -> None:
+        """Waits until `duration` after the first time that this call was made."""
+        await self.timer(name, duration)
+
+    async def wait_for(self, name: str, returns: type[T], *, timeout: Duration | None = None) -> T:
+        """Returns the oldest unconsumed signal of this name that decodes into `returns`.
+
+        Raises TimeoutError after `timeout`. Unless that is caught, the job fails without a retry.
+        """
+        signal = self.signal(name, returns)
+        if timeout is not None:
+            timer = self.timer(f"{name} timeout", timeout)
+            if await self.select(signal, timer) is timer:
+                raise SignalTimeoutError("signal_timeout", f"no signal {name!r} arrived in time")
+        return await signal
+
+    async def ask(
+        self, name: str, returns: type[T], send: Callable[[int], object], *, timeout: Duration
+    ) -> T:
+        """Asks a question, and returns its answer.
+
+        `send` runs as a step, and passes the question's number to whoever will call `answer`.
+        Raises StepError with the code "no_answer" after `timeout`.
+        """
+        answer: T = await _steps.ask(self._attempt, self._where, name, returns, send, timeout)
+        return answer
+
+    async def version(self, name: str, latest: int) -> int:
+        """Returns `latest` for a job that has not been past this point before, and otherwise 0.
+
+        Every replay gets the same number, so a deploy can change a handler with jobs in flight.
+        """
+        return await _steps.version(self._attempt, self._where, name, latest)
+
+    def timer(self, name: str, duration: Duration) -> Future[None]:
+        """Starts a timer."""
+        start = {"timer_ms": milliseconds(duration)}
+        return Future(self._attempt, self._where, name, "timer", Any, start)
+
+    def signal(self, name: str, returns: type[T]) -> Future[T]:
+        """Starts a wait for the signal of this name, to which scopes do not apply."""
+        return Future(self._attempt, self._where, name, "signal", returns, {"signal": name})
+
+    def spawn(
+        self,
+        name: str,
+        job: JobDefinition[In, Out] | str,
+        input: In,
+        *,
+        detached: bool = False,
+        **options: Unpack[JobOptions],
+    ) -> Future[Out]:
+        """Starts a child job. Unless it is detached, it is canceled when this job finishes."""
+        attempt, where, definition = self._attempt, self._where, definition_of(job)
+        spawn = {
+            "job": job_spec(definition, input, options),
+            "detached": detached,
+            "cleanup": bool(where.cleanup) and self.cancel_reason is not None,
+        }
+        start = {"spawn": spawn, "after": attempt.journal.latest_failure}
+        return Future(attempt, where, name, "child", definition.result_type, start)
+
+    async def child_id(self, child: Future[Any]) -> str:
+        """Returns the job ID of a child."""
+        return await _waits.child_id(self._attempt, self._where, child)
+
+    async def select(self, *futures: Future[Any]) -> Future[Any]:
+        """Returns the future that was ready first. The others stay pending."""
+        return await _waits.select(self._attempt, self._where, futures)
+
+    async def all(self, futures: Iterable[Future[T]]) -> list[T]:
+        """Returns the values of all futures, or raises the first StepError as soon as there is one.
+
+        Unlike awaiting children one by one, it wakes the job only once.
+        """
+        return await _waits.join(self._attempt, self._where, list(futures), settle=False)
+
+    async def settle(self, futures: Iterable[Future[T]]) -> list[T | StepError]:
+        """Waits for all futures, and returns the value or error of each."""
+        return await _waits.join(self._attempt, self._where, list(futures), settle=True)

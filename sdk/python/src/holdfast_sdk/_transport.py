@@ -1,0 +1,137 @@
+"""Calls the job API, with failover between nodes. Its coroutines run on the I/O thread."""
+
+import asyncio
+import json
+import random
+from collections.abc import Iterator, Sequence
+
+import aiohttp
+from yarl import URL
+
+from . import _io
+from ._credentials import Credentials
+from ._errors import ClusterError
+from ._values import Message, dumps, loads
+
+MAX_BATCH_BYTES = 1_800_000
+"""Leaves room for the rest of a request, which has at most 2 MiB."""
+
+TRANSIENT = ("Unavailable", "NotLeader", "NoLeader", "Overloaded", "OutcomeUnknown")
+
+_REQUEST_SECONDS = 5
+_HISTORIES = 8
+
+
+def backoffs(longest: float = 1) -> Iterator[float]:
+    """Yields growing delays with jitter."""
+    delay = 0.02
+    while True:
+        yield delay * random.uniform(0.5, 1)
+        delay = min(longest, delay * 2)
+
+
+class Transport:
+    def __init__(self, nodes: str | Sequence[str], credentials: Credentials, cluster: str) -> None:
+        listed = nodes.split(",") if isinstance(nodes, str) else nodes
+        secure = bool(credentials.tls or credentials.token)
+        self._nodes = [_node_url(node.strip(), secure) for node in listed if node.strip()]
+        if not self._nodes:
+            raise ValueError("the list of nodes is empty")
+        self._credentials = credentials
+        self._cluster = cluster
+        self._current = 0
+        # With these, a cluster whose data was rolled back can tell that it has lost writes.
+        self._revisions: dict[int, int] = {}
+        self._fencing_token = 0
+
+    async def call(self, method: str, request: Message, timeout: float) -> Message:
+        """Repeats a request after transient errors, for `timeout` seconds besides its wait."""
+        body, wait = dumps(request), request.get("wait_ms", 0) / 1000
+        deadline = _io.now() + wait + timeout
+        definite, delays, strangers = True, backoffs(), 0
+        while True:
+            limit = min(wait + _REQUEST_SECONDS, max(0.1, deadline - _io.now()))
+            try:
+                return await self.send(method, body, limit)
+            except ClusterError as error:
+                definite &= error.definite
+                # One node may be misconfigured, but waiting does not help if all of them are.
+                stranger = error.code == "OtherCluster" or isinstance(
+                    error.__cause__, aiohttp.ClientConnectorCertificateError
+                )
+                strangers += stranger
+                retry = strangers < len(self._nodes) if stranger else error.code in TRANSIENT
+                delay = next(delays)
+                if not retry or _io.now() + delay >= deadline:
+                    raise ClusterError(error.code, error.message, definite) from error.__cause__
+            await asyncio.sleep(delay)
+
+    async def send(self, method: str, body: bytes, timeout: float) -> Message:
+        """Sends a request once. If the node is at fault, the next request goes to another."""
+        index = self._current
+        try:
+            return await self._post(self._nodes[index], method, body, timeout)
+        except ClusterError as error:
+            if error.code in (*TRANSIENT, "OtherCluster") and index == self._current:
+                self._current = (index + 1) % len(self._nodes)
+            raise
+
+    async def _post(self, node: str, method: str, body: bytes, timeout: float) -> Message:
+        self._credentials.refresh()
+        try:
+            async with _io.session().post(
+                f"{node}/api/v1/{method}",
+                data=body,
+                headers=self._headers(method),
+                ssl=self._credentials.tls or True,
+                allow_redirects=False,
+                timeout=aiohttp.ClientTimeout(total=timeout),
+            ) as response:
+                text = await response.read()
+        except (aiohttp.ClientError, OSError, asyncio.TimeoutError) as error:
+            unsent = isinstance(error, aiohttp.ClientConnectorError)
+            reason = str(error) or f"no response within {timeout:.1f} s"
+            raise ClusterError("Unavailable", f"{node}: {reason}", unsent) from error
+        try:
+            message: Message = loads(text)
+            if response.status != 200:
+                raise ClusterError(message["code"], message["message"], message["definite"])
+            self._observe(json.loads(response.headers.get("Holdfast-Answer", "{}")), message)
+        except (ValueError, LookupError, TypeError, AttributeError, RecursionError) as error:
+            reason = (
+                f"{node}: unexpected response with HTTP status {response.status}: {text[:80]!r}"
+            )
+            raise ClusterError("Unavailable", reason, False) from error
+        return message
+
+    def _headers(self, method: str) -> dict[str, str]:
+        headers = {"Content-Type": "application/json"}
+        if self._credentials.token:
+            headers["Authorization"] = f"Bearer {self._credentials.token}"
+        if self._cluster:
+            headers["holdfast-cluster"] = self._cluster
+        if method == "PollJobs" and self._revisions:
+            positions = (f"{word}.{revision}" for word, revision in self._revisions.items())
+            headers["holdfast-position"] = ",".join(positions)
+        if method == "PollJobs" and self._fencing_token:
+            headers["holdfast-fencing-token"] = str(self._fencing_token)
+        return headers
+
+    def _observe(self, answer: Message, response: Message) -> None:
+        self._cluster = self._cluster or answer.get("cluster_id", "")
+        if word := answer.get("word"):
+            self._revisions[word] = max(answer["revision"], self._revisions.get(word, 0))
+            if len(self._revisions) > _HISTORIES:
+                del self._revisions[next(iter(self._revisions))]
+        if isinstance(attempts := response.get("attempts"), list):
+            for attempt in attempts:
+                self._fencing_token = max(self._fencing_token, attempt["lease"]["fencing_token"])
+
+
+def _node_url(node: str, secure: bool) -> str:
+    url = URL(node if "://" in node else f"{'https' if secure else 'http'}://{node}")
+    if url.scheme not in ("http", "https") or not url.host:
+        raise ValueError(f"{node!r} is not the HTTP address of a node")
+    if secure and url.scheme == "http":
+        raise ValueError(f"{node} is not encrypted, but a token or TLS is configured: use https")
+    return str(url).rstrip("/")

@@ -1,0 +1,108 @@
+"""Converts between Python values and the JSON of the job API."""
+
+import functools
+import inspect
+import json
+import math
+import typing
+from collections.abc import Awaitable, Callable, Coroutine
+from datetime import timedelta
+from decimal import Decimal
+from typing import Any
+
+from pydantic import TypeAdapter
+
+Message = dict[str, Any]
+"""A message of the job API."""
+
+Duration = float | timedelta
+"""A number is in seconds."""
+
+MAX_VALUE_BYTES = 1 << 20
+
+_encoder = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"))
+
+
+def seconds(duration: Duration) -> float:
+    return duration.total_seconds() if isinstance(duration, timedelta) else duration
+
+
+def milliseconds(duration: Duration) -> int:
+    """Rounds up to at least 1, because the API reads 0 as "no limit" or "the default"."""
+    return max(1, math.ceil(round(seconds(duration) * 1000, 3)))
+
+
+def dumps(data: Any) -> bytes:
+    # A lone surrogate has no UTF-8 form. Its backslash escape is also its JSON escape.
+    return _encoder.encode(data).encode(errors="backslashreplace")
+
+
+def loads(text: bytes) -> Any:
+    try:
+        return json.loads(text)
+    except ValueError:
+        # Python rejects integers with thousands of digits. Only the value that has one should fail
+        # to decode, and not the other jobs in the response.
+        return json.loads(text, parse_int=lambda n: int(n) if len(n) < 640 else Decimal(n))
+
+
+def encode(value: object, annotation: Any = Any) -> Any:
+    """Returns the value as plain JSON data. Raises ValueError if it cannot be stored."""
+    adapter = adapter_for(annotation)
+    text = adapter.dump_json(value, by_alias=True, round_trip=True, warnings=False)
+    if len(text) > MAX_VALUE_BYTES:
+        raise ValueError(f"the value has {len(text)} bytes of JSON, over the limit of 1 MiB")
+    if b"null" in text:  # which is what pydantic writes for NaN
+        _reject_nan(adapter.dump_python(value, round_trip=True, warnings=False))
+    return json.loads(text, parse_constant=lambda name: _reject_nan(float(name)))
+
+
+def _reject_nan(data: object) -> None:
+    if isinstance(data, float) and not math.isfinite(data):
+        raise ValueError(f"JSON cannot represent {data}")
+    if isinstance(data, dict | list | tuple | set | frozenset):
+        for item in data.values() if isinstance(data, dict) else data:
+            _reject_nan(item)
+
+
+def decode(data: Any, annotation: Any) -> Any:
+    """Validates plain JSON data as the type. Raises ValueError if it does not fit."""
+    # A model has its own strictness. A bare bool would otherwise accept "yes", unlike in Go.
+    strict = True if annotation in (bool, int, float, str) else None
+    adapter = adapter_for(annotation)
+    try:
+        return adapter.validate_json(dumps(data), strict=strict)
+    except (TypeError, RecursionError) as error:
+        raise ValueError(str(error)) from error
+
+
+_cached_adapter = functools.lru_cache(maxsize=1024)(TypeAdapter)
+
+
+def adapter_for(annotation: Any) -> TypeAdapter[Any]:
+    """Raises an error if pydantic does not support the type."""
+    try:
+        hash(annotation)
+    except TypeError:
+        return TypeAdapter(annotation)
+    return _cached_adapter(annotation)
+
+
+def annotation_of(function: Callable[..., object], name: str) -> Any:
+    """Returns the type of a parameter or of "return", or Any if it has no annotation."""
+    while isinstance(function, functools.partial):
+        function = function.func
+    if isinstance(function, type):
+        return function
+    function = inspect.unwrap(function if inspect.isroutine(function) else type(function).__call__)
+    written = getattr(function, "__annotations__", {}).get(name, Any)
+
+    # The function's other annotations may name types that are imported only for type checking.
+    def holder() -> None: ...
+
+    holder.__annotations__ = {name: written}
+    namespace = getattr(function, "__globals__", {})
+    annotation = typing.get_type_hints(holder, namespace, include_extras=True)[name]
+    if typing.get_origin(annotation) in (Awaitable, Coroutine):
+        return typing.get_args(annotation)[-1]
+    return type(None) if annotation is typing.NoReturn else annotation

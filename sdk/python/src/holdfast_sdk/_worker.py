@@ -1,0 +1,249 @@
+"""Polls for jobs, runs their handlers, and shuts down gracefully."""
+
+import asyncio
+import concurrent.futures
+import contextlib
+import os
+import signal
+import socket
+import threading
+from typing import Any
+
+from . import _io
+from ._app import Holdfast
+from ._attempt import RELEASE, Attempt, is_async
+from ._batch import Batcher
+from ._errors import ClusterError, truncate
+from ._io import log
+from ._leases import Lease, Leases
+from ._run import Run
+from ._sync_run import SyncRun
+from ._tasks import track_tasks
+from ._transport import TRANSIENT
+from ._values import Duration, Message, decode, seconds
+
+_MAX_POLL = 100
+_SCHEDULE_SECONDS = 10
+# With the default drain timeout, this stays below the 30 s grace period of most supervisors.
+_STOP_SECONDS = 10.0
+_RELEASE_SECONDS = 2
+
+
+class Worker:
+    """Runs the handlers and schedules of an app. A worker can be started once."""
+
+    def __init__(
+        self,
+        app: Holdfast,
+        *,
+        concurrency: int = 10,
+        lease_ttl: Duration = 30,
+        drain_timeout: Duration = 10,
+        id: str | None = None,
+        version: str = "",
+    ) -> None:
+        """Configures the worker.
+
+        `concurrency` limits how many handlers run at once. `lease_ttl` is how long the jobs of a
+        dead worker wait for another, and the longest outage of the cluster that running handlers
+        survive. `drain_timeout` is how long they may keep running during a shutdown. `id`, by
+        default "hostname:pid", and `version` are shown by `holdfast worker list`.
+        """
+        if concurrency < 1:
+            raise ValueError(f"concurrency must be at least 1, got {concurrency}")
+        if not 0.1 <= seconds(lease_ttl) <= 86400:
+            raise ValueError(f"lease_ttl must be between 0.1 s and a day, got {lease_ttl}")
+        if seconds(drain_timeout) < 0:
+            raise ValueError(f"drain_timeout must not be negative, got {drain_timeout}")
+        self._app, self._concurrency, self._id, self._version = app, concurrency, id, version
+        self._ttl, self._drain_timeout = seconds(lease_ttl), seconds(drain_timeout)
+        self._attempts: dict[asyncio.Task[None], Attempt] = {}
+        self._loop: asyncio.AbstractEventLoop | None = None
+        self._stopping = False
+        self._news = asyncio.Event()
+
+    def run(self) -> None:
+        """Serves in a new event loop until SIGTERM or SIGINT. A second signal exits at once."""
+        signals = [signal.SIGTERM, signal.SIGINT]
+        if threading.current_thread() is not threading.main_thread():
+            signals = []
+
+        def on_signal(*_: object) -> None:
+            for number in signals:
+                signal.signal(number, signal.SIG_DFL)
+            self.stop()
+
+        previous = {number: signal.signal(number, on_signal) for number in signals}
+        try:
+            asyncio.run(self.serve())
+        finally:
+            for number, handler in previous.items():
+                signal.signal(number, handler)
+
+    def stop(self) -> None:
+        """Begins a graceful shutdown, and returns at once. Any thread may call it."""
+        self._stopping = True
+        if self._loop:
+            with contextlib.suppress(RuntimeError):  # the loop is already closed
+                self._loop.call_soon_threadsafe(self._news.set)
+
+    async def serve(self) -> None:
+        """Runs jobs on the current event loop until `stop` or a cancellation, and then drains.
+
+        Raises ClusterError if the cluster rejects the worker's credentials, kinds or schedules on
+        startup, and TimeoutError if handlers still run 10 s after the drain has interrupted them.
+        """
+        if self._loop:
+            raise RuntimeError("the worker has already been started")
+        if not self._app._handlers:
+            raise ValueError("the app has no handlers: register one with @app.job")
+        if os.environ.get("HOLDFAST_BREAK"):
+            log.warning(
+                "HOLDFAST_BREAK is set: unset it outside chaos tests, as it slows every step"
+            )
+        self._loop = asyncio.get_running_loop()
+        track_tasks(self._loop)
+        host = socket.gethostname()
+        worker = {
+            "id": self._id or f"{host}:{os.getpid()}",
+            "kinds": list(self._app._handlers),
+            "host": host,
+            "version": self._version,
+            "slots": self._concurrency,
+        }
+        self._transport = self._app._transport
+        self._leases = Leases(self._transport, worker, self._ttl)
+        self._advances = Batcher(self._transport, "AdvanceJobs", self._ttl)
+        self._finishes = Batcher(self._transport, "FinishJobs", self._ttl)
+        serving = asyncio.create_task(self._serve(worker))
+        try:
+            await asyncio.shield(serving)
+        except asyncio.CancelledError:
+            self.stop()
+            await serving
+            raise
+
+    async def _serve(self, worker: Message) -> None:
+        keeper = asyncio.wrap_future(_io.start(self._leases.keep()))
+        scheduler = asyncio.wrap_future(_io.start(self._declare_schedules(worker["id"])))
+        for service in (keeper, scheduler):
+            service.add_done_callback(self._stop_on_error)
+        try:
+            await self._poll_until_stopped()
+        finally:
+            scheduler.cancel()
+            try:
+                await self._drain()
+            finally:
+                keeper.cancel()
+        for service in (keeper, scheduler):
+            if not service.cancelled():
+                service.result()
+
+    def _stop_on_error(self, service: "asyncio.Future[None]") -> None:
+        if not service.cancelled() and service.exception():
+            self.stop()
+
+    async def _poll_until_stopped(self) -> None:
+        while not self._stopping:
+            if (free := self._concurrency - len(self._attempts)) == 0:
+                await self._await_news()
+                continue
+            abandon: concurrent.futures.Future[None] = concurrent.futures.Future()
+            poll = asyncio.wrap_future(_io.start(self._leases.poll(min(free, _MAX_POLL), abandon)))
+            poll.add_done_callback(lambda _: self._news.set())
+            while not poll.done() and not self._stopping:
+                await self._await_news()
+            if not poll.done():
+                abandon.set_result(None)
+            for lease in await poll:
+                attempt = Attempt(lease, self._advances)
+                task = asyncio.create_task(self._work(attempt))
+                self._attempts[task] = attempt
+                task.add_done_callback(self._free_slot)
+
+    async def _await_news(self) -> None:
+        await self._news.wait()
+        self._news.clear()
+
+    def _free_slot(self, task: "asyncio.Task[None]") -> None:
+        self._leases.forget(self._attempts.pop(task).lease)
+        self._news.set()
+
+    async def _drain(self) -> None:
+        if self._attempts:
+            await asyncio.wait(self._attempts, timeout=self._drain_timeout)
+        for attempt in self._attempts.values():
+            attempt.lease.retry_until = _io.now() + _RELEASE_SECONDS
+            if not attempt.root.finished:
+                attempt.halt(RELEASE)
+        if self._attempts:
+            await asyncio.wait(self._attempts, timeout=_STOP_SECONDS)
+        if stuck := sorted(a.lease.job_id for t, a in self._attempts.items() if not t.done()):
+            raise TimeoutError(f"handlers have not returned: {', '.join(stuck)}")
+
+    async def _work(self, attempt: Attempt) -> None:
+        lease = attempt.lease
+        try:
+            outcome = await self._handle(attempt)
+        except Exception as error:
+            log.exception("job %s: failed to run the attempt", lease.job_id)
+            outcome = {"failure": {"message": truncate(f"{type(error).__name__}: {error}")}}
+        if not attempt.released:
+            await self._finish(lease, outcome | {"cleaning_up": attempt.handler_knows_of_cancel})
+
+    async def _handle(self, attempt: Attempt) -> Message:
+        lease, page = attempt.lease, attempt.lease.job
+        if self._stopping or not lease.trusted():
+            return RELEASE
+        attempt.journal.inherit(page.pop("journal"))
+        while "journal_after" in page:
+            request = {"job_id": lease.job_id, "after": page["journal_after"]}
+            try:
+                page = await _io.call(self._transport.call("ReadJournal", request, self._ttl))
+            except ClusterError as error:
+                log.warning("job %s: failed to read the journal: %s", lease.job_id, error)
+                return RELEASE
+            attempt.journal.inherit(page["journal"])
+        if lease.job["confirm_start"]:
+            await attempt.advancer.confirm_start()
+            if attempt.released or lease.cancel_reason is not None or not lease.trusted():
+                return RELEASE
+        definition, handler = self._app._handlers[lease.job["kind"]]
+        run_class = Run if is_async(handler) else SyncRun
+
+        def arguments() -> tuple[Any, ...]:
+            return run_class(attempt), decode(lease.job["input"], definition.input_type)
+
+        return await attempt.run(handler, arguments, definition.result_type)
+
+    async def _finish(self, lease: Lease, outcome: Message) -> None:
+        lease.releasing = True
+        try:
+            status = await self._finishes.send(lease, outcome)
+        except ClusterError as error:
+            log.warning("job %s: the cluster rejected its outcome: %s", lease.job_id, error)
+            if "result" in outcome:
+                failure = {"code": "output_refused", "message": truncate(error.message)}
+                await self._finish(lease, {"failure": failure | {"final": True}})
+            return
+        if problem := status.get("error"):
+            log.warning("job %s: %s: %s", lease.job_id, problem["code"], problem["message"])
+        elif status["state"] == "lost" and "release" not in outcome:
+            log.warning("job %s: lease lost; its outcome may not have been stored", lease.job_id)
+
+    async def _declare_schedules(self, worker_id: str) -> None:
+        """Runs on the I/O thread, because schedules become inactive unless they are repeated."""
+        request = {"worker_id": worker_id, "schedules": list(self._app._schedules)}
+        declared = False
+        while request["schedules"]:
+            try:
+                response = await self._transport.call("ScheduleJobs", request, _SCHEDULE_SECONDS)
+                for warning in [] if declared else response["warnings"]:
+                    log.warning("%s", warning)
+                declared = True
+            except ClusterError as error:
+                if not declared and error.code not in (*TRANSIENT, "Unsupported"):
+                    raise
+                log.warning("failed to declare schedules; will retry: %s", error)
+            await asyncio.sleep(_SCHEDULE_SECONDS)

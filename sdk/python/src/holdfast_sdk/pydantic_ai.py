@@ -1,0 +1,118 @@
+"""Makes the model requests and tool calls of a Pydantic AI agent durable steps.
+
+It needs the extra `pydantic-ai`, and Python 3.11 or later.
+"""
+
+import hashlib
+import re
+from collections import Counter
+from collections.abc import Awaitable, Callable, Mapping
+from typing import Any, ClassVar
+from weakref import WeakKeyDictionary
+
+from pydantic_ai import RunContext
+from pydantic_ai.agent import EventStreamHandler
+from pydantic_ai.durable_exec import (
+    JSON_CODEC,
+    BaseDurabilityCapability,
+    DurabilityEngineSpec,
+    DurableOperationId,
+    JournalCallableOperationBackend,
+    RoleBasedOperationConfig,
+    is_non_retryable,
+    model_error_retry_after,
+)
+from pydantic_ai.models import Model
+from pydantic_ai.tools import AgentDepsT
+
+from ._errors import PermanentError, RetryableError
+from ._frames import Frame, Position, position
+from ._options import StepOptions
+from ._run import Run
+
+__all__ = ["HoldfastDurability"]
+
+_LONGEST_RETRY_AFTER_SECONDS = 3600
+
+# How often each name has been used, by scope. A replay has new frames, and so counts from 1.
+_uses: WeakKeyDictionary[Frame, Counter[tuple[str, str]]] = WeakKeyDictionary()
+
+
+class HoldfastDurability(BaseDurabilityCapability[AgentDepsT]):
+    """The capability for an agent that runs in async handlers. Elsewhere it has no effect.
+
+    Steps are named after the agent and numbered, so concurrent runs of one agent in a job each need
+    a `run.scope`.
+    """
+
+    engine_spec: ClassVar[DurabilityEngineSpec] = DurabilityEngineSpec(
+        engine_name="Holdfast",
+        durable_unit_noun="step",
+        durable_container_noun="job",
+        codec=JSON_CODEC,
+        serialization_failure=lambda error: PermanentError("output_refused", str(error)),
+    )
+
+    def __init__(
+        self,
+        *,
+        model_steps: StepOptions | None = None,
+        tool_steps: StepOptions | None = None,
+        models: Mapping[str, Model] | None = None,
+        event_stream_handler: EventStreamHandler[AgentDepsT] | None = None,
+        name: str | None = None,
+    ) -> None:
+        """`model_steps` and `tool_steps` set the retries and timeouts of those steps."""
+        super().__init__(models=models, event_stream_handler=event_stream_handler, name=name)
+        self._step_options = RoleBasedOperationConfig[StepOptions](
+            model=model_steps or {}, tool=tool_steps or {}, event={}, capability={}
+        )
+
+    @property
+    def in_durable_context(self) -> bool:
+        return position.get() is not None
+
+    def get_durable_operation_backend(self) -> JournalCallableOperationBackend[StepOptions]:
+        return _Backend(
+            agent_name=self.name, default_model_id=self.default_model_id, config=self._step_options
+        )
+
+
+class _Backend(JournalCallableOperationBackend[StepOptions]):
+    async def execute(
+        self,
+        *,
+        operation_id: DurableOperationId,
+        name: str,
+        body: Callable[[], Awaitable[object]],
+        cache_key: tuple[object, ...],
+        config: StepOptions,
+    ) -> object:
+        if (where := position.get()) is None:
+            return await body()
+
+        async def function() -> Any:
+            try:
+                return await body()
+            except Exception as error:
+                if is_non_retryable(error):
+                    raise PermanentError(type(error).__name__) from error
+                if after := model_error_retry_after(error, maximum=_LONGEST_RETRY_AFTER_SECONDS):
+                    raise RetryableError(type(error).__name__, after=after) from error
+                raise
+
+        run = Run(where.frame.attempt)
+        return await run.step(_step_name(where, name, cache_key), function, **config)
+
+
+def _step_name(where: Position, name: str, cache_key: tuple[object, ...]) -> str:
+    """Returns a name that is the same in every replay. Jobs in flight depend on its format."""
+    # Parallel tool calls may start in any order, but their IDs are in a recorded model response.
+    context = next((part for part in cache_key if isinstance(part, RunContext)), None)
+    if context and (call := context.tool_call_id):
+        if not re.fullmatch(r"[!-~]{1,64}", call):  # the model chooses it
+            call = hashlib.sha256(call.encode(errors="replace")).hexdigest()[:32]
+        name = f"{name} {call}"
+    uses = _uses.setdefault(where.frame, Counter())
+    uses[where.scope, name] += 1
+    return f"{name} #{uses[where.scope, name]}"

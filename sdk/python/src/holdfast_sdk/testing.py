@@ -1,0 +1,129 @@
+"""Real nodes for tests. With pytest, use the fixture `holdfast_cluster`."""
+
+import contextlib
+import importlib
+import importlib.util
+import os
+import random
+import shutil
+import socket
+import subprocess
+import tempfile
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from typing import Any
+
+from typing_extensions import Self
+
+from ._app import Holdfast
+from ._credentials import Credentials
+from ._transport import Transport
+from ._worker import Worker
+
+__all__ = ["Cluster", "find_binary"]
+
+_START_TRIES = 3
+
+
+def find_binary() -> Path:
+    """Returns the server from HOLDFAST_BIN, the package holdfast_server, or PATH, in that order."""
+    if configured := os.environ.get("HOLDFAST_BIN"):
+        return Path(configured)
+    if importlib.util.find_spec("holdfast_server"):
+        return Path(importlib.import_module("holdfast_server").binary())
+    if found := shutil.which("holdfast"):
+        return Path(found)
+    raise FileNotFoundError(
+        "no holdfast binary: set HOLDFAST_BIN, install the holdfast-server wheel, or add it to PATH"
+    )
+
+
+class Cluster:
+    """A context manager that runs `holdfast dev` on free loopback ports, with temporary data."""
+
+    urls: list[str]
+    """The nodes' HTTP addresses, for `Holdfast(nodes)` or HOLDFAST_HTTP."""
+    addrs: list[str]
+    """The nodes' gRPC addresses, for HOLDFAST_ADDRS."""
+
+    def __init__(self, nodes: int = 1) -> None:
+        self._nodes = nodes
+        self._resources = contextlib.ExitStack()
+
+    def __enter__(self) -> Self:
+        output = ""
+        # Another process may take a port before the node binds it.
+        for _ in range(_START_TRIES):
+            with contextlib.ExitStack() as resources:
+                log = resources.enter_context(tempfile.TemporaryFile("w+"))
+                if self._start(resources, log):
+                    self._resources = resources.pop_all()
+                    return self
+                log.seek(0)
+                output = log.read()
+        raise RuntimeError(f"`holdfast dev` did not start:\n{output}")
+
+    def __exit__(self, *_: object) -> None:
+        self._resources.close()
+
+    def _start(self, resources: contextlib.ExitStack, log: Any) -> bool:
+        ports = _free_ports(2 * self._nodes)
+        self.addrs = [f"127.0.0.1:{port}" for port in ports[: self._nodes]]
+        self.urls = [f"http://127.0.0.1:{port}" for port in ports[self._nodes :]]
+        flags = {
+            "nodes": self._nodes,
+            "base-port": ports[0],
+            "http-port": ports[self._nodes],
+            "data-dir": resources.enter_context(tempfile.TemporaryDirectory(prefix="holdfast-")),
+        }
+        process = subprocess.Popen(
+            [find_binary(), "dev", *(f"--{name}={value}" for name, value in flags.items())],
+            env={name: v for name, v in os.environ.items() if not name.startswith("HOLDFAST_")},
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
+            stderr=log,
+            text=True,
+        )
+        resources.enter_context(process)
+        resources.callback(process.kill)  # the data is about to be deleted
+        # `dev` exits if it is not ready within a minute.
+        return any(line.startswith("ready:") for line in process.stdout or ())
+
+    @contextlib.contextmanager
+    def connect(self, app: Holdfast) -> Iterator[None]:
+        """Points an app at this cluster for the block, whatever it is configured with."""
+        previous = vars(app).get("_transport")
+        app._transport = Transport(self.urls, Credentials(), cluster="")
+        try:
+            yield
+        finally:
+            del app._transport
+            if previous:
+                app._transport = previous
+
+    @contextlib.contextmanager
+    def worker(self, app: Holdfast, **options: Any) -> Iterator[None]:
+        """Connects an app, and runs its worker in a thread for the block.
+
+        `options` are those of `Worker`. By default, handlers are interrupted when the block ends.
+        """
+        worker = Worker(app, **{"drain_timeout": 0, **options})
+        with self.connect(app), ThreadPoolExecutor(1, "holdfast-worker") as thread:
+            running = thread.submit(worker.run)
+            try:
+                yield
+            finally:
+                worker.stop()
+                running.result()
+
+
+def _free_ports(count: int) -> range:
+    """Returns consecutive ports below the range that systems use for outgoing connections."""
+    for _ in range(100):
+        first = random.SystemRandom().randrange(15000, 32000)  # tests may seed the global generator
+        with contextlib.suppress(OSError), contextlib.ExitStack() as sockets:
+            for port in range(first, first + count):
+                sockets.enter_context(socket.socket()).bind(("127.0.0.1", port))
+            return range(first, first + count)
+    raise OSError("cannot bind a port on 127.0.0.1")
