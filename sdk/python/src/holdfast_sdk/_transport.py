@@ -111,7 +111,7 @@ class Transport:
         if self._cluster:
             headers["holdfast-cluster"] = self._cluster
         if method == "PollJobs" and self._revisions:
-            positions = (f"{word}.{revision}" for word, revision in self._revisions.items())
+            positions = (f"{revision}.{word}" for word, revision in self._revisions.items())
             headers["holdfast-position"] = ",".join(positions)
         if method == "PollJobs" and self._fencing_token:
             headers["holdfast-fencing-token"] = str(self._fencing_token)
