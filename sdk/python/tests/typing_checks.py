@@ -1,0 +1,44 @@
+"""What users' type checkers must infer and reject. mypy checks this file; nothing runs it."""
+
+from typing import Any
+
+from typing_extensions import assert_type
+
+from holdfast_sdk import Holdfast, Job, JobDefinition, Run, StepError, Submission, SyncRun
+
+app = Holdfast()
+
+
+async def fetch(url: str) -> bytes:
+    return b""
+
+
+def count(data: bytes) -> int:
+    return 0
+
+
+@app.job("sync")
+def sync_job(run: SyncRun, text: str) -> int:
+    assert_type(run.wait(run.signal("go", bool)), bool)
+    return assert_type(run.step("count", count, b""), int)
+
+
+@app.job("async")
+async def async_job(run: Run, number: int) -> str:
+    assert_type(await run.step("fetch", fetch, "url", attempts=3), bytes)
+    assert_type(await run.step("count", count, b""), int)
+    assert_type(await run.wait_for("go", list[int]), list[int])
+    assert_type(await run.all([run.spawn("child", sync_job, "")]), list[int])
+    assert_type(await run.settle([run.spawn("other", sync_job, "")]), list[int | StepError])
+    await run.step("wrong argument", fetch, 1)  # type: ignore[arg-type]
+    run.spawn("wrong input", sync_job, 1)  # type: ignore[misc]
+    return ""
+
+
+async def client() -> None:
+    assert_type(async_job, JobDefinition[int, str])
+    assert_type(await app.result(await app.submit(async_job, 1)), str)
+    assert_type(await app.result("id", int), int)
+    assert_type(app.sync.submit("kind", {}), Job[Any])
+    assert_type(app.sync.submit_many([Submission(sync_job, "")]), list[Job[int]])
+    await app.submit(async_job, 1, priorty=1)  # type: ignore[call-arg]

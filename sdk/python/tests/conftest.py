@@ -1,0 +1,52 @@
+import contextlib
+import os
+import uuid
+
+import pytest
+
+from holdfast_sdk import Holdfast
+from holdfast_sdk.testing import Cluster
+
+
+@pytest.fixture(scope="session", autouse=True)
+def _no_ambient_cluster():
+    """Keeps a developer's own cluster and credentials out of the tests."""
+    with pytest.MonkeyPatch.context() as patch:
+        for name in [n for n in os.environ if n.startswith("HOLDFAST_") and n != "HOLDFAST_BIN"]:
+            patch.delenv(name)
+        yield
+
+
+@pytest.fixture(scope="session")
+def cluster():
+    with Cluster() as cluster:
+        yield cluster
+
+
+@pytest.fixture
+def kind():
+    """A kind that no other test has jobs of, because they share the cluster."""
+    return f"test-{uuid.uuid4().hex[:8]}"
+
+
+@pytest.fixture
+def app(cluster):
+    return Holdfast(cluster.urls)
+
+
+@pytest.fixture
+def start(cluster, app):
+    """Starts the app's worker, and submits a job."""
+    with contextlib.ExitStack() as workers:
+
+        def start(job, input=None, worker=None, **options):
+            workers.enter_context(cluster.worker(app, **worker or {}))
+            return app.sync.submit(job, input, **options)
+
+        yield start
+
+
+@pytest.fixture
+def result(app, start):
+    """Runs one job to its end."""
+    return lambda *args, **options: app.sync.result(start(*args, **options), timeout=20)

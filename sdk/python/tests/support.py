@@ -1,0 +1,116 @@
+"""Nodes, proxies and waits for the tests."""
+
+import asyncio
+import contextlib
+import http.client
+import http.server
+import subprocess
+import sys
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from holdfast_sdk import Worker
+from holdfast_sdk.testing import _free_ports, find_binary
+
+needs_311 = pytest.mark.skipif(sys.version_info < (3, 11), reason="needs Python 3.11")
+
+
+def eventually(condition):
+    """Polls for a state of the cluster that has no event to wait for."""
+    deadline = time.monotonic() + 15
+    while not (value := condition()):
+        assert time.monotonic() < deadline, "the condition was never met"
+        time.sleep(0.01)
+    return value
+
+
+async def forever():
+    await asyncio.Event().wait()
+
+
+def cli(*args):
+    done = subprocess.run([find_binary(), *args], capture_output=True, text=True, timeout=20)
+    assert done.returncode == 0, done.stderr
+    return done.stdout
+
+
+@contextlib.contextmanager
+def running(app, **options):
+    """Runs a worker with the app's own connection."""
+    worker = Worker(app, **{"drain_timeout": 0, **options})
+    with ThreadPoolExecutor(1) as thread:
+        serving = thread.submit(worker.run)
+        try:
+            yield worker
+        finally:
+            worker.stop()
+            serving.result()
+
+
+class Nodes(contextlib.AbstractContextManager):
+    """Nodes in separate processes, which can be killed one by one."""
+
+    def __init__(self, directory, count, *flags):
+        ports = [f"127.0.0.1:{port}" for port in _free_ports(2 * count)]
+        self.addrs, self.http = ports[:count], ports[count:]
+        self.directory, self.flags, self.processes = directory, flags, {}
+        for i in range(count):
+            self.start(i)
+
+    def start(self, i):
+        peers = ",".join(f"n{n}={addr}" for n, addr in enumerate(self.addrs))
+        flags = [
+            *("--id", f"n{i}", "--data-dir", self.directory / f"n{i}", "--peers", peers),
+            *("--addr", self.addrs[i], "--http-addr", self.http[i], "--log-level", "error"),
+            *("--heartbeat-timeout", "200ms", "--election-timeout", "200ms"),
+            *("--leader-lease-timeout", "200ms", *self.flags),
+        ]
+        self.processes[i] = subprocess.Popen([find_binary(), "serve", *flags])
+
+    def kill(self, i):
+        self.processes[i].kill()
+        self.processes[i].wait()
+
+    def __exit__(self, *_):
+        for i in self.processes:
+            self.kill(i)
+
+
+@contextlib.contextmanager
+def proxy(url, tamper):
+    """Yields the URL of a proxy for a node.
+
+    After the node has responded, `tamper(method, request, response)` may return "drop", "truncate"
+    or "html" to spoil the response.
+    """
+
+    class Handler(http.server.BaseHTTPRequestHandler):
+        def do_POST(self):
+            request = self.rfile.read(int(self.headers["Content-Length"]))
+            node = http.client.HTTPConnection(url.removeprefix("http://"))
+            with contextlib.closing(node), contextlib.suppress(OSError):
+                node.request("POST", self.path, request, dict(self.headers))
+                response = node.getresponse()
+                status, body = response.status, response.read()
+                fault = tamper(self.path.rpartition("/")[2], request, body)
+                if fault == "drop":
+                    return
+                if fault == "html":
+                    status, body = 502, b"<html>Bad Gateway</html>"
+                self.send_response(status)
+                self.send_header("Content-Length", str(len(body) + (fault == "truncate")))
+                self.end_headers()
+                self.wfile.write(body)
+
+        def log_message(self, *_):
+            pass
+
+    with http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
+        threading.Thread(target=server.serve_forever, args=[0.01]).start()
+        try:
+            yield f"http://127.0.0.1:{server.server_port}"
+        finally:
+            server.shutdown()

@@ -1,0 +1,167 @@
+import json
+import shutil
+import threading
+
+import pytest
+from support import Nodes, cli, eventually, proxy, running
+
+from holdfast_sdk import ClusterError, Holdfast, Worker, _credentials
+
+
+@pytest.mark.parametrize("fault", ["drop", "truncate", "html"])
+def test_every_write_takes_effect_once_when_its_response_is_lost(cluster, kind, fault):
+    seen, effects = set(), []
+
+    def spoil_the_first(method, request, response):
+        if method == "PollJobs":
+            request = json.loads(request)["poll_id"] if b"job_id" in response else None
+        if request and (method, request) not in seen:
+            seen.add((method, request))
+            return fault
+        return None
+
+    with proxy(cluster.urls[0], spoil_the_first) as url:
+        app = Holdfast(url)
+
+        @app.job(kind)
+        async def job(run, _):
+            await run.step("effect", effects.append, "step")
+            first = await run.wait_for("go", int)
+            with run.scope("again"):
+                return first, await run.wait_for("go", int)
+
+        submitted = app.sync.submit(job, None)
+        app.sync.signal(submitted, "go", 1)
+        app.sync.signal(submitted, "go", 2)
+        with running(app):
+            assert app.sync.result(submitted, timeout=10) == [1, 2]
+        assert (effects, app.sync.get(submitted).attempts) == (["step"], 1)
+
+
+def test_an_unknown_outcome_is_not_definite(cluster, kind):
+    with proxy(cluster.urls[0], lambda *_: "drop") as url, pytest.raises(ClusterError) as failed:
+        Holdfast(url, call_timeout=0.1).sync.submit(kind, None)
+    assert (failed.value.code, failed.value.definite) == ("Unavailable", False)
+
+
+def test_a_shutdown_releases_the_jobs_of_its_abandoned_poll(cluster, app, kind, result):
+    leased, stopped = threading.Event(), threading.Event()
+
+    def hold(method, request, response):
+        if method == "PollJobs" and b"job_id" in response and not leased.is_set():
+            leased.set()
+            stopped.wait()
+
+    async def handler(run, _):
+        return run.attempt
+
+    submitted = app.sync.submit(kind, None)
+    with proxy(cluster.urls[0], hold) as url:
+        first = Holdfast(url)
+        first.job(kind)(handler)
+        with running(first, drain_timeout=5):
+            assert leased.wait(10)
+        stopped.set()
+    result(app.job(kind)(handler))
+    assert app.sync.result(submitted, timeout=5) == 2
+
+
+def test_a_job_survives_the_loss_of_each_node(tmp_path):
+    with Nodes(tmp_path, 3) as nodes:
+        app = Holdfast(nodes.http)
+
+        @app.job("failover")
+        def job(run, _):
+            for i in range(3):
+                run.step(f"kill {i}", nodes.kill, i)
+                run.step(f"start {i}", nodes.start, i)
+            return run.attempt
+
+        with running(app):
+            assert app.sync.result(app.sync.submit(job, None), timeout=30) == 1
+
+
+def test_a_cluster_that_has_lost_writes_gives_out_no_work(tmp_path, caplog):
+    with Nodes(tmp_path, 1) as nodes:
+        app = Holdfast(nodes.http)
+        job = app.job("lost")(lambda run, _: None)
+        submitted = app.sync.submit(job, None)
+        shutil.copytree(tmp_path / "n0", tmp_path / "copy")
+        for _ in range(5):
+            app.sync.signal(submitted, "lost")
+        nodes.kill(0)
+        shutil.rmtree(tmp_path / "n0")
+        (tmp_path / "copy").rename(tmp_path / "n0")
+        nodes.start(0)
+        Holdfast(nodes.http).sync.get(submitted)
+        with running(app):
+            eventually(lambda: "HistoryLost" in caplog.text)
+        assert app.sync.get(submitted).attempts == 0
+
+
+@pytest.fixture(scope="module")
+def secured(tmp_path_factory):
+    """Yields a node's address, the directory of its certificates, and a way to create tokens."""
+    certs = tmp_path_factory.mktemp("certs")
+    cli("cert", "init", "--dir", certs, "--nodes", "n0=127.0.0.1")
+    cli("cert", "issue", "--dir", certs, "--client", "shop", "--role", "app")
+
+    def tls(name):
+        files = {"ca": "ca", "cert": name, "key": f"{name}-key"}
+        return [f"--tls-{flag}={certs / file}.pem" for flag, file in files.items()]
+
+    with Nodes(tmp_path_factory.mktemp("data"), 1, *tls("n0")) as nodes:
+
+        def token(kind):
+            flags = "--name", kind, "--role", "app", "--kinds", kind, "--output", "json"
+            created = cli("token", "create", "--addrs", nodes.addrs[0], *tls("operator"), *flags)
+            return json.loads(created)["secret"]
+
+        token("ready")
+        yield nodes.http[0], certs, token
+
+
+def test_a_client_certificate_from_the_environment(secured, kind, monkeypatch):
+    node, certs, _ = secured
+    app = Holdfast()
+    monkeypatch.setenv("HOLDFAST_HTTP", node)
+    for name, file in {"CA": "ca", "CERT": "shop", "KEY": "shop-key"}.items():
+        monkeypatch.setenv(f"HOLDFAST_TLS_{name}", f"{certs / file}.pem")
+    job = app.job(kind)(lambda run, number: number + 1)
+    with running(app):
+        assert app.sync.result(app.sync.submit(job, 1), timeout=10) == 2
+
+
+def test_a_token_file_is_reloaded(secured, tmp_path, monkeypatch):
+    node, certs, token = secured
+    monkeypatch.setattr(_credentials, "_RELOAD_SECONDS", 0)
+    file = tmp_path / "token"
+    file.write_text(token("a") + "\n")
+    app = Holdfast(node, tls_ca=certs / "ca.pem", token_file=file)
+    with pytest.raises(ClusterError, match="PermissionDenied"):
+        app.sync.submit("b", None)
+    file.write_text("")  # as in the middle of a rotation
+    app.sync.submit("a", None)
+    file.write_text(token("b"))
+    app.sync.submit("b", None)
+
+
+def test_a_worker_without_credentials_fails_on_startup(secured, kind):
+    node, certs, _ = secured
+    app = Holdfast(node, tls_ca=certs / "ca.pem")
+    app.job(kind)(lambda run, _: None)
+    with pytest.raises(ClusterError, match="Unauthenticated"):
+        Worker(app).run()
+
+
+def test_an_unknown_ca_is_rejected_at_once(secured):
+    with pytest.raises(ClusterError, match="CERTIFICATE_VERIFY_FAILED"):
+        Holdfast(f"https://{secured[0]}", call_timeout=600).sync.get("job")
+
+
+def test_a_token_is_never_sent_in_plaintext_or_quoted(cluster, secured):
+    with pytest.raises(ValueError, match="use https"):
+        Holdfast(cluster.urls, token="secret").sync.get("job")
+    with pytest.raises(ValueError, match="must be only the secret") as malformed:
+        Holdfast(secured[0], token="token hunter2").sync.get("job")
+    assert "hunter2" not in str(malformed.value)

@@ -1,0 +1,108 @@
+import asyncio
+import json
+import runpy
+from pathlib import Path
+
+import pytest
+
+pytest.importorskip("pydantic_ai")
+
+from pydantic_ai import Agent, RunContext
+from pydantic_ai.durable_exec.conformance import DurableEngineSuite, EngineRun
+from pydantic_ai.models.test import TestModel as FakeModel
+from support import cli, running
+
+from holdfast_sdk import Backoff, PermanentError
+from holdfast_sdk.pydantic_ai import HoldfastDurability
+
+
+class Engine:
+    """Fails each job after its agent has run, so that `holdfast job continue` can replay it."""
+
+    name = "Holdfast"
+
+    def __init__(self, app, kind, addr):
+        self.app, self.addr = app, addr
+        self.job = app.job(kind)(self.handle)
+
+    def durability(self):
+        return HoldfastDurability()
+
+    async def handle(self, run, prompt):
+        try:
+            self.output = (await self.agent.run(prompt)).output
+        except Exception as error:
+            self.output = error
+        raise PermanentError("recover_me")
+
+    async def run(self, agent, prompt):
+        self.agent = agent
+        return await self.outcome((await self.app.submit(self.job, prompt)).id)
+
+    async def recover(self, run, *, after=None):
+        self.holdfast(
+            "continue", run.id, "--from", "work.end" if after is None else run.units[after]
+        )
+        return await self.outcome(run.id)
+
+    async def outcome(self, job_id):
+        with pytest.raises(Exception, match="recover_me"):
+            await self.app.result(job_id, timeout=20)
+        entries = history(self.addr, job_id)
+        units = [entry["name"] for entry in entries if entry["kind"] == "result"]
+        failed = [entry["name"] for entry in entries if entry["kind"] == "failure"]
+        return EngineRun(job_id, self.output, units=units, failed=failed)
+
+    def holdfast(self, *args):
+        return cli("job", *args, "--addrs", self.addr)
+
+
+def history(addr, job_id):
+    output = json.loads(cli("job", "history", job_id, "--addrs", addr, "--output", "json"))
+    return [event["payload"] for event in output["events"] if event["event_type"] == "work.step"]
+
+
+class TestConformance(DurableEngineSuite):
+    @pytest.fixture
+    def anyio_backend(self):
+        return "asyncio"
+
+    @pytest.fixture
+    def engine(self, app, kind, cluster):
+        engine = Engine(app, kind, cluster.addrs[0])
+        with running(app):
+            yield engine
+
+
+def test_the_example_records_steps_under_their_released_names(cluster):
+    example = runpy.run_path(str(Path(__file__).parents[3] / "examples/python/agent.py"))
+    app = example["app"]
+    with cluster.worker(app):
+        job = app.sync.submit(example["forecast"], "Oslo?")
+        assert "sunny" in app.sync.result(job, timeout=10)
+    assert [entry["name"] for entry in history(cluster.addrs[0], job.id)] == [
+        "forecaster__model.request #1",
+        "forecaster__function_toolset__<agent>.call_tool:weather pyd_ai_tool_call_id__weather #1",
+        "forecaster__model.request #2",
+    ]
+    assert "sunny" in asyncio.run(example["agent"].run("Outside of a job?")).output
+
+
+def test_a_tool_is_retried_with_the_same_idempotency_key(app, kind, result):
+    keys = []
+    durability = HoldfastDurability(tool_steps={"backoff": Backoff(0.001)})
+    agent = Agent(FakeModel(), name="payer", capabilities=[durability])
+
+    @agent.tool
+    def pay(context: RunContext) -> str:
+        keys.append(context.deps.idempotency_key)
+        if len(keys) == 1:
+            raise ConnectionError
+        return "paid"
+
+    @app.job(kind)
+    async def job(run, _):
+        return (await agent.run("Pay.", deps=run)).output
+
+    assert "paid" in result(job)
+    assert keys == [keys[0]] * 2

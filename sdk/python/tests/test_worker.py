@@ -1,0 +1,132 @@
+import asyncio
+import os
+import signal
+import subprocess
+import sys
+import threading
+import time
+from pathlib import Path
+
+import pytest
+from support import forever, proxy, running
+
+from holdfast_sdk import ClusterError, Holdfast, Submission, Worker, _worker
+
+EXAMPLES = Path(__file__).parents[3] / "examples" / "python"
+
+
+def test_a_blocked_loop_keeps_its_job_and_those_of_the_poll_in_flight(app, kind, start):
+    blocking = threading.Event()
+
+    @app.job(kind)
+    async def job(run, seconds):
+        await run.step("first", lambda: None)
+        blocking.set()
+        time.sleep(seconds)  # noqa: ASYNC251
+        return await run.step("second", lambda: run.attempt)
+
+    first = start(job, 1.5, worker={"lease_ttl": 1})
+    assert blocking.wait(10)
+    second = app.sync.submit(job, 0)
+    assert [app.sync.result(each, timeout=10) for each in (first, second)] == [1, 1]
+
+
+def test_a_worker_that_is_cut_off_stops_its_handler(cluster, kind):
+    cut, stopped, effects = threading.Event(), threading.Event(), []
+    with proxy(cluster.urls[0], lambda *_: "drop" if cut.is_set() else None) as url:
+        app = Holdfast(url)
+
+        @app.job(kind)
+        async def job(run, _):
+            cut.set()
+            try:
+                await forever()
+            finally:
+                stopped.set()
+                await run.step("late", effects.append, "ran")
+
+        app.sync.submit(job, None)
+        with running(app, lease_ttl=0.5):
+            assert stopped.wait(5)
+    assert effects == []
+
+
+def test_concurrency_is_a_limit_that_is_reached(app, kind, start):
+    together, active = threading.Barrier(4, timeout=10), []
+
+    @app.job(kind)
+    def job(run, _):
+        active.append(run)
+        together.wait()
+        count = len(active)
+        together.wait()
+        active.remove(run)
+        return count
+
+    jobs = app.sync.submit_many(Submission(job, None) for _ in range(11))
+    jobs.append(start(job, worker={"concurrency": 4}))
+    assert {app.sync.result(each, timeout=10) for each in jobs} == {4}
+
+
+def test_canceling_serve_drains_and_keeps_the_task_factory(app, kind):
+    created = []
+
+    def factory(loop, coro, **options):
+        created.append(coro.__name__)
+        return asyncio.Task(coro, loop=loop, **options)
+
+    async def main():
+        asyncio.get_running_loop().set_task_factory(factory)
+
+        @app.job(kind)
+        async def job(run, _):
+            serving.cancel()
+            return await asyncio.create_task(asyncio.sleep(0.05, "finished"))
+
+        serving = asyncio.create_task(Worker(app).serve())
+        submitted = await app.submit(job, None)
+        await asyncio.wait([serving])
+        assert serving.cancelled()
+        return await app.result(submitted, timeout=0)
+
+    assert asyncio.run(main()) == "finished"
+    assert "sleep" in created
+
+
+def test_a_thread_that_hangs_does_not_prevent_a_shutdown(app, kind, monkeypatch):
+    monkeypatch.setattr(_worker, "_STOP_SECONDS", 0.05)
+    worker, end = Worker(app, drain_timeout=0), threading.Event()
+    job = app.job(kind)(lambda run, _: run.step("hang", lambda: worker.stop() or end.wait()))
+    submitted = app.sync.submit(job, None)
+    with pytest.raises(TimeoutError, match=submitted.id):
+        worker.run()
+    end.set()
+
+
+def test_an_at_most_once_job(app, kind, result):
+    assert result(app.job(kind)(lambda run, _: run.step("s", lambda: 1)), once=True) == 1
+
+
+def test_schedules(app, kind):
+    ran = threading.Event()
+    job = app.job(kind)(lambda run, input: input == 7 and ran.set())
+    app.schedule(kind, "@every 1s", job, 7, overlap="skip", priority=3)
+    with running(app):
+        assert ran.wait(10)
+    app.schedule("other", "no cron", job, 7)
+    with pytest.raises(ClusterError, match="InvalidArgument"):
+        Worker(app).run()
+
+
+def test_the_first_program_runs_until_sigterm(holdfast_cluster):
+    env = os.environ | {"HOLDFAST_HTTP": ",".join(holdfast_cluster.urls)}
+    command = [sys.executable, EXAMPLES / "order.py"]
+    with subprocess.Popen(command, env=env, stdout=subprocess.DEVNULL) as worker:
+        try:
+            assert (
+                subprocess.check_output([*command, "submit"], env=env, timeout=20) == b"paid 20\n"
+            )
+            worker.send_signal(signal.SIGTERM)
+            assert worker.wait(10) == 0
+        finally:
+            worker.kill()
