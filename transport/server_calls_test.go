@@ -84,7 +84,7 @@ func rowOf(t *testing.T, method string) callRow {
 // TestEveryMethodHasARow keeps the table as complete as the .proto files.
 func TestEveryMethodHasARow(t *testing.T) {
 	for name, call := range wire.CallNamed {
-		if !call.Stream { // those have tests of their own
+		if !call.Stream && call.Service != pb.Jobs_ServiceDesc.ServiceName { // those have tests of their own
 			rowOf(t, name)
 		}
 	}

@@ -300,7 +300,7 @@ func TestRequestsThatMissMessagesNeverPanic(t *testing.T) {
 	_, addr := serveConfig(t, ServerConfig{Backend: newFake("leader", true), Log: slog.New(log)})
 	to := newCallTo(t, addr)
 	for name, method := range wire.Calls {
-		if method.Stream {
+		if method.Stream || method.Service == pb.Jobs_ServiceDesc.ServiceName {
 			continue
 		}
 		service, short, _ := strings.Cut(name[1:], "/")

@@ -78,13 +78,10 @@ func (s *Service) claim(ctx context.Context, in *pb.PollJobsRequest) ([]registry
 
 func (s *Service) checkFormat(ctx context.Context) error {
 	var format uint32
-	read := func(v fsm.View) { format = v.Position().Format }
-	err := s.node.Read(ctx, read)
-	if err == nil && format < workerFormat { // a new leader may be about to raise it
-		err = s.node.Read(registry.WithReadLevel(ctx, registry.Linearizable), read)
-	}
+	err := s.node.Read(ctx, func(v fsm.View) { format = v.Position().Format })
 	if err == nil && format < workerFormat {
-		return registry.Errorf(registry.CodeUnsupported, registry.Fields{Field: "format"},
+		// Workers retry this code, as they must: even a new cluster starts in format 1.
+		return registry.Errorf(registry.CodeOverloaded, registry.Fields{Field: "format"},
 			"workers of the job API need storage format %d, and the cluster has format %d: upgrade all nodes, and remove --hold-format", workerFormat, format)
 	}
 	return err

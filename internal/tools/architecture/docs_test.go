@@ -27,7 +27,7 @@ func readTree(t *testing.T, suffix string) map[string]string {
 		}
 		// Hidden folders, test data and the folders of .gitignore are not ours
 		// to judge.
-		if entry.IsDir() && path != root && (strings.HasPrefix(entry.Name(), ".") || slices.Contains([]string{"testdata", "bin", "data", "reports"}, entry.Name())) {
+		if entry.IsDir() && path != root && (strings.HasPrefix(entry.Name(), ".") || slices.Contains([]string{"testdata", "bin", "data", "reports", "node_modules", "build", "dist"}, entry.Name())) {
 			return filepath.SkipDir
 		}
 		if entry.IsDir() || !strings.HasSuffix(path, suffix) {

@@ -1,0 +1,168 @@
+package jobapi_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/holdfast-registry/holdfast/internal/core/journal"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+const day = 86_400_000
+
+func TestStepsAreRecordedOnceAndReplayed(t *testing.T) {
+	a := start(t, 3, nil)
+	a.submit("j", `, "attempts": 2, "backoff": {"first_ms": 1}`)
+	x := a.poll()
+	x.advance(`"records": [{"path": "a", "result": {"n": 9007199254740993}}, {"progress": 50, "progress_number": 1}, {"path": "v", "version": {"latest": 2}}]`).
+		has(`{"recorded": [{"path": "a", "done": true, "value": null}, {"done": true}, {"type": "version", "value": 2}]}`)
+	a.get("j").has(`{"progress": 50}`)
+	x.advance(`"records": [{"path": "s/b", "failure": {"failure": {"code": "busy"}}}]`).has(`{"recorded": [{"done": false, "retries": 1}]}`)
+	x.advance(`"records": [{"path": "s/b", "failure": {"failure": {"snooze": true}, "retries": 1}}]`).has(`{"recorded": [{"done": false, "retries": 2}]}`)
+	x.advance(`"records": [{"path": "s/b", "failure": {"failure": {"code": "busy"}, "retries": 2}}]`).has(`{"recorded": [{"done": true, "error": {"code": "busy"}}]}`)
+	x.advance(`"records": [{"path": "a", "interrupted": {}}, {"path": "c", "interrupted": {"deadline": true}}]`).
+		has(`{"recorded": [{"error": null}, {"type": null, "error": {"code": "interrupted"}}]}`)
+	x.finish(`"release": true`)
+
+	x = a.poll()
+	x.has(`{"attempt": 2, "lease": {"inherited": 7}, "journal": [{"path": "a", "type": "step", "value": {"n": 9007199254740993}}, {"path": "v"},
+		{"retries": 1}, {"retries": 2}, {"path": "s/b", "done": true, "error": {"code": "busy"}}, {"path": "c", "done": true}]}`)
+	x.advance(`"records": [{"path": "w", "version": {"latest": 2}}]`).has(`{"recorded": [{"value": 0}]}`)
+	x.finish(`"failure": {"code": "busy", "causes": ["s/b", "a", "unknown"]}`)
+	if output := a.record("j").Status.AwaitOutput; output == nil || string(output.Raw) != `{"causes":["s/b"]}` || output.Class != registry.ClassResourceLimit {
+		t.Errorf("the output is %+v", output)
+	}
+}
+
+func TestInvalidRecordsFailTheJob(t *testing.T) {
+	a := start(t, 1, nil)
+	for i, fields := range []string{
+		`"records": [{"path": "a//b", "result": 1}]`, `"records": [{"path": "work.x", "timer_ms": 1}]`, `"records": [{"path": "a"}]`,
+		`"records": [{"path": "q/send", "sent_within_ms": 1}]`, `"records": [{"path": "c", "spawn": {}}]`, `"records": [{"path": "c", "spawn": {"job": {"kind": "k", "id": "own"}}}]`,
+		`"records": [{"path": "a", "failure": {"backoff": {"first_ms": 1, "factor_percent": 1}}}]`, `"waits": [{"path": "unknown"}]`,
+		`"records": [{"path": "t", "timer_ms": 1}], "waits": [{"path": "select", "members": ["t"]}]`,
+	} {
+		id := fmt.Sprint("j", i)
+		a.submit(id, "")
+		a.poll().advance("%s", fields).has(`{"state": "ended"}`)
+		a.get(id).has(`{"state": "failed", "error": {"code": "invalid_step"}}`)
+	}
+}
+
+func TestBackoffs(t *testing.T) {
+	a := start(t, 1, nil)
+	const failure = `"records": [{"path": "a", "failure": {"failure": {"retry_after_ms": %d}}}], "waits": [{"path": "a"}]`
+	a.submit("short", "")
+	a.poll().advance(failure+`, "suspend": true`, 2000).has(`{"state": "running"}`)
+	a.submit("limited", `, "limit_keys": ["k"]`)
+	a.poll().advance(failure+`, "suspend": true`, 1)
+	a.poll().advance(`"waits": [{"path": "a"}]`).has(`{"resolved": [{"path": "a", "done": false}]}`)
+
+	a.submit("long", "")
+	a.poll().suspend(failure, day)
+	_, err := a.registry.UpdateProcess(t.Context(), "long", registry.ProcessUpdate{NotBefore: new(registry.Moment)})
+	check(t, err)
+	a.poll().advance(`"waits": [{"path": "a"}], "suspend": true`).has(`{"state": "running", "resolved": [{"path": "a"}]}`)
+}
+
+func TestASelectTakesOnlyASignalThatDecodes(t *testing.T) {
+	a := start(t, 1, nil)
+	a.submit("j", "")
+	path := journal.GroupSelect.Path("", []journal.Path{"ok", "ok timeout"})
+	wait := fmt.Sprintf(`"waits": [{"path": %q, "members": ["ok", "ok timeout"]`, string(path))
+	a.poll().suspend(`"records": [{"path": "ok", "signal": "ok"}, {"path": "ok timeout", "timer_ms": %d}], %s}]`, day, wait)
+	a.call("SignalJob", `{"job_id": "j", "name": "ok", "value": "bad"}`)
+	a.call("SignalJob", `{"job_id": "j", "name": "ok", "value": true}`)
+
+	x := a.poll()
+	offer := x.advance(`%s}], "suspend": true`, wait).has(`{"state": "running", "offers": [{"member": "ok", "value": "bad"}]}`).at("offers", 0, "offer_id")
+	offer = x.advance(`%s, "offer_id": %s, "rejection": "no Boolean"}]`, wait, offer).has(`{"offers": [{"value": true}]}`).at("offers", 0, "offer_id")
+	x.advance(`%s, "offer_id": %s}]`, wait, offer).has(`{"resolved": [{"path": "ok", "value": true}, {"type": "select", "winner": "ok"}]}`)
+	x.advance(`"records": [{"path": "v", "version": {"latest": 2}}]`).has(`{"recorded": [{"value": 2}]}`)
+	x.finish(`"release": true`)
+	a.poll().has(`{"journal": [{"type": "signal"}, {"type": "timer"}, {"path": "ok", "done": true, "value": true}, {"winner": "ok"}, {}]}`)
+	if warnings := a.record("j").Runs.Warnings; len(warnings) != 1 || !strings.Contains(warnings[0], "no Boolean") {
+		t.Errorf("the warnings are %q", warnings)
+	}
+}
+
+func TestTimersFireInTheOrderOfTheirDeadlines(t *testing.T) {
+	a := start(t, 1, nil)
+	a.submit("j", "")
+	const waits = `"waits": [{"path": "never"}, {"path": "second"}, {"path": "first"}]`
+	x := a.poll()
+	x.advance(`"records": [{"path": "never", "timer_ms": 18446744073709551615}, {"path": "second", "timer_ms": 20}, {"path": "first", "timer_ms": 10}]`)
+	x.finish(`"failure": {"snooze": true, "retry_after_ms": 30}`)
+	a.poll().advance(waits).has(`{"resolved": [{"path": "first", "done": true}, {"path": "second"}]}`)
+}
+
+func TestAQuestionKeepsItsDeadlineAfterABadAnswer(t *testing.T) {
+	a := start(t, 1, nil)
+	a.submit("j", "")
+	x := a.poll()
+	x.advance(`"records": [{"path": "q", "question": true}]`).has(`{"recorded": [{"send_path": "q/send"}]}`)
+	deadline := x.advance(`"records": [{"path": "q/send", "sent_within_ms": %d}]`, day).at("recorded", 0, "value")
+	x.suspend(`"waits": [{"path": "q"}]`)
+	a.get("j").has(`{"questions": [{"name": "q", "deadline_ms": %s}]}`, deadline)
+	a.call("AnswerJob", `{"job_id": "j", "value": "bad"}`)
+
+	x = a.poll()
+	offer := x.advance(`"waits": [{"path": "q"}]`).at("offers", 0, "offer_id")
+	x.advance(`"waits": [{"path": "q", "offer_id": %s, "rejection": "no"}]`, offer).has(`{"resolved": [{"done": false, "send_path": "q/send 2"}]}`)
+	x.advance(`"records": [{"path": "q/send 2", "sent_within_ms": 1}]`).has(`{"recorded": [{"value": %s}]}`, deadline)
+	a.call("AnswerJob", `{"job_id": "j", "value": true}`)
+	offer = x.advance(`"waits": [{"path": "q"}]`).at("offers", 0, "offer_id")
+	x.advance(`"waits": [{"path": "q", "offer_id": %s}]`, offer).has(`{"resolved": [{"done": true, "value": true}]}`)
+
+	x.advance(`"records": [{"path": "late", "question": true}]`)
+	x.advance(`"records": [{"path": "late/send", "sent_within_ms": 0}], "waits": [{"path": "late"}]`).has(`{"resolved": [{"error": {"code": "no_answer"}}]}`)
+	a.call("AnswerJob", `{"job_id": "j", "value": true}`).has(`{"code": "ReplayConflict"}`)
+}
+
+func TestAGroupOfChildrenWakesItsParentOnce(t *testing.T) {
+	a := start(t, 1, nil)
+	a.submit("parent", `, "priority": 2, "labels": {"tenant": "a"}`)
+	const waits = `"waits": [{"path": "a", "group": 1, "settle": true}, {"path": "b", "group": 1, "settle": true}]`
+	a.poll().suspend(`"records": [{"path": "a", "spawn": {"job": {"kind": "job", "input": 1}}}, {"path": "b", "spawn": {"job": {"kind": "job", "priority": 0}}}], ` + waits)
+	first := a.poll()
+	first.has(`{"input": 1, "labels": {"tenant": "a"}}`)
+	first.finish(`"failure": {"code": "broken", "final": true}`)
+	if record := a.record("parent"); record.Runs.Parked == nil || record.Descendants.Running != 1 {
+		t.Errorf("the parent has %+v and %+v", record.Runs, record.Descendants)
+	}
+	a.poll().finish(`"result": "done"`)
+	x := a.poll()
+	x.advance(waits).has(`{"resolved": [{"path": "a", "type": "child", "error": {"code": "broken"}}, {"path": "b", "value": "done"}]}`)
+	x.finish(`"failure": {"code": "broken", "causes": ["a"]}`)
+
+	_, err := a.registry.ContinueProcess(t.Context(), "parent", registry.Continuation{})
+	check(t, err)
+	a.get(first.at("lease", "job_id").value.(string)).has(`{"state": "running"}`)
+	a.call("ReadJournal", `{"job_id": "parent"}`).has(`{"journal": [{"child_kind": "job"}, {}, {"path": "b", "value": "done"}]}`)
+}
+
+func TestLargeValuesComeInPages(t *testing.T) {
+	a := start(t, 1, nil)
+	a.submit("parent", "")
+	x, large := a.poll(), strings.Repeat("x", 900_000)
+	for _, name := range []string{"a", "b", "c"} {
+		x.advance(`"records": [{"path": %q, "spawn": {"job": {"kind": "job"}}}]`, name)
+		a.poll().finish(`"result": %q`, large)
+	}
+	x.advance(`"waits": [{"path": "a"}, {"path": "b"}, {"path": "c"}], "suspend": true`).has(`{"state": "running", "resolved": [{"path": "a"}, {"path": "b"}], "recheck_ms": 1}`)
+	x.advance(`"waits": [{"path": "c"}]`).has(`{"resolved": [{"value": %q}]}`, large)
+	x.finish(`"release": true`)
+	after := a.poll().has(`{"journal": [{}, {}, {}, {"path": "a"}, {"path": "b"}]}`).at("journal_after")
+	a.call("ReadJournal", `{"job_id": "parent", "after": %s}`, after).has(`{"journal": [{"path": "c", "value": %q}], "journal_after": null}`, large)
+}
+
+func TestWhatCannotBeReplayedMatchesNoCall(t *testing.T) {
+	a := start(t, 1, nil)
+	a.submit("j", "")
+	for key, payload := range map[string]string{"work.outcome:future": `{"kind": "newer"}`, "work.step:2:loop": `{"name": "loop", "value": 2}`, "work.outcome:s/empty": `{"kind": "result"}`} {
+		_, err := a.registry.AppendEvent(t.Context(), "j", registry.ProcessEventAppendRequest{EventType: "work.step", Payload: []byte(payload), Replay: &registry.Replay{Key: key}}, nil)
+		check(t, err)
+	}
+	a.poll().has(`{"journal": [{"type": "other"}, {"type": "other"}, {"type": "other"}]}`)
+}
