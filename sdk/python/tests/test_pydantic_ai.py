@@ -9,10 +9,12 @@ pytest.importorskip("pydantic_ai")
 
 from pydantic_ai import Agent, RunContext
 from pydantic_ai.durable_exec.conformance import DurableEngineSuite, EngineRun
+from pydantic_ai.exceptions import ModelHTTPError, ModelRateLimitError
+from pydantic_ai.models.function import FunctionModel
 from pydantic_ai.models.test import TestModel as FakeModel
 from support import cli, running
 
-from holdfast_sdk import Backoff, PermanentError
+from holdfast_sdk import Backoff, JobFailedError, PermanentError
 from holdfast_sdk.pydantic_ai import HoldfastDurability
 
 
@@ -26,7 +28,7 @@ class Engine:
         self.job = app.job(kind)(self.handle)
 
     def durability(self):
-        return HoldfastDurability()
+        return HoldfastDurability(model_steps={"attempts": 1})
 
     async def handle(self, run, prompt):
         try:
@@ -106,3 +108,28 @@ def test_a_tool_is_retried_with_the_same_idempotency_key(app, kind, result):
 
     assert "paid" in result(job)
     assert keys == [keys[0]] * 2
+
+
+def test_a_model_error_keeps_its_class_and_is_the_cause_of_the_jobs_failure(app, kind, result):
+    requests, caught = [], []
+
+    def respond(messages, info):
+        requests.append(messages)
+        raise ModelHTTPError.for_category(
+            ModelRateLimitError, status_code=429, model_name="fake", retry_after=0.001
+        )
+
+    durability = HoldfastDurability(model_steps={"attempts": 2, "backoff": Backoff(3600)})
+    agent = Agent(FunctionModel(respond), name="limited", capabilities=[durability])
+
+    @app.job(kind)
+    async def job(run, _):
+        try:
+            await agent.run("Hello.")
+        except ModelRateLimitError as error:
+            caught.append(error.status_code)
+            raise
+
+    with pytest.raises(JobFailedError, match="ModelRateLimitError"):
+        result(job)
+    assert (len(requests), caught) == (2, [429])

@@ -93,6 +93,29 @@ def test_canceling_serve_drains_and_keeps_the_task_factory(app, kind):
     assert "sleep" in created
 
 
+def test_the_shutdown_of_the_event_loop_releases_running_jobs(app, kind):
+    began = asyncio.Event()
+
+    @app.job(kind)
+    async def job(run, _):
+        async def step():
+            if run.attempt == 1:
+                began.set()
+                await forever()
+
+        await run.step("step", step)
+
+    async def main():
+        serving = asyncio.create_task(Worker(app).serve())
+        await began.wait()
+        return serving
+
+    submitted = app.sync.submit(job, None, attempts=1)
+    asyncio.run(main())
+    with running(app):
+        app.sync.result(submitted, timeout=5)
+
+
 def test_a_thread_that_hangs_does_not_prevent_a_shutdown(app, kind, monkeypatch):
     monkeypatch.setattr(_worker, "_STOP_SECONDS", 0.05)
     worker, end = Worker(app, drain_timeout=0), threading.Event()

@@ -113,8 +113,8 @@ class Advancer:
         except Exception:
             log.exception("job %s: unexpected response to AdvanceJobs", attempt.lease.job_id)
             attempt.lease.lose()
-            self._discard(lambda record: True)
         finally:
+            self._discard(lambda record: True)
             self._sender = None
 
     async def _pause(self) -> None:

@@ -80,7 +80,8 @@ class Attempt:
     ) -> Message:
         root, self._began_canceled = self.root, self._knew_of_cancel
         await self.lease.report("handler_began")
-        await self.execute(Position(root), handler, args)
+        if await self.execute(Position(root), handler, args):
+            self.halt(RELEASE)  # the event loop is shutting down
         await self.lease.report("handler_returned")
         if self._verdict is not None:
             return self._verdict
@@ -230,7 +231,8 @@ class Attempt:
     def interrupt(self, frame: Frame) -> None:
         if not frame.interrupted:
             frame.interrupt()
-            self._stop_obstructed()
+            if frame.calls:
+                self._stop_obstructed()
 
     def _stop_obstructed(self) -> None:
         """Interrupts the waits and steps that may not proceed, and that no cancel has reached."""
@@ -239,10 +241,11 @@ class Attempt:
                 waiter.over.cancel()
         for frame in self._running:
             # Steps in flight may finish after the function that started them has returned.
-            if frame.caller and self._interrupter(frame.caller):
+            if frame.caller and self.interrupter(frame.caller):
                 frame.interrupt()
 
-    def _interrupter(self, where: Position) -> Frame | None:
+    def interrupter(self, where: Position) -> Frame | None:
+        """Returns the outermost frame whose interruption reaches this position, if any."""
         if self._verdict is not None or not self.lease.trusted():
             return self.root
         if where.cleanup is None and self.lease.cancel_reason is not None:
@@ -256,9 +259,7 @@ class Attempt:
 
     def obstacle(self, where: Position) -> Frame | None:
         """Returns the frame that prevents new calls, if any. It is thread-safe."""
-        return self._interrupter(where) or next(
-            (f for f in where.frame.chain() if f.returned), None
-        )
+        return self.interrupter(where) or next((f for f in where.frame.chain() if f.returned), None)
 
     def check(self, where: Position) -> None:
         """Raises CancelledError if the code at this position has to stop. It is thread-safe."""

@@ -34,7 +34,7 @@ class Batcher:
         while True:
             future: asyncio.Future[Message] = asyncio.get_running_loop().create_future()
             self._queue.append((body, future))
-            if len(self._queue) == 1 and len(self._senders) < _MAX_IN_FLIGHT:
+            if not self._senders or (len(self._queue) == 1 and len(self._senders) < _MAX_IN_FLIGHT):
                 self._senders.add(asyncio.create_task(self._drain()))
             status = await future
             if not (error := status.get("retry")):

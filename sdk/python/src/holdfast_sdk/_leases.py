@@ -94,8 +94,11 @@ class Leases:
         }
         polling = asyncio.create_task(self._poll_until_answered(request))
         either: list[asyncio.Future[Any]] = [polling, asyncio.wrap_future(stop)]
-        await asyncio.wait(either, return_when=asyncio.FIRST_COMPLETED)
-        if not polling.cancel():
+        try:
+            await asyncio.wait(either, return_when=asyncio.FIRST_COMPLETED)
+        finally:
+            abandoned = polling.cancel()
+        if not abandoned:
             return polling.result()
         # The abandoned poll may have leased jobs, which would be stuck until their leases expire.
         for _ in range(3):

@@ -74,7 +74,8 @@ async def _complete(
             attempt.carry_on(frame)
             advancer.record(record)
         elif not canceled:
-            await attempt.proceed(where)  # an interruption is not the step's failure
+            if frame.told or attempt.interrupter(where):
+                await attempt.proceed(where)  # raises unless the step has merely timed out
             failure = await attempt.failure_in(frame, frame.error or asyncio.CancelledError())
             policy: Message = {"retries": retries, "attempts": options.get("attempts")}
             if backoff := options.get("backoff"):

@@ -3,6 +3,7 @@
 import asyncio
 import concurrent.futures
 import contextlib
+import inspect
 import os
 import signal
 import socket
@@ -152,8 +153,11 @@ class Worker:
             abandon: concurrent.futures.Future[None] = concurrent.futures.Future()
             poll = asyncio.wrap_future(_io.start(self._leases.poll(min(free, _MAX_POLL), abandon)))
             poll.add_done_callback(lambda _: self._news.set())
-            while not poll.done() and not self._stopping:
-                await self._await_news()
+            try:
+                while not poll.done() and not self._stopping:
+                    await self._await_news()
+            except asyncio.CancelledError:  # the event loop is shutting down
+                self._stopping = True
             if not poll.done():
                 abandon.set_result(None)
             for lease in await poll:
@@ -210,10 +214,13 @@ class Worker:
             if attempt.released or lease.cancel_reason is not None or not lease.trusted():
                 return RELEASE
         definition, handler = self._app._handlers[lease.job["kind"]]
-        run_class = Run if is_async(handler) else SyncRun
+        run_class = Run if is_async(handler) or is_async(inspect.unwrap(handler)) else SyncRun
 
         def arguments() -> tuple[Any, ...]:
-            return run_class(attempt), decode(lease.job["input"], definition.input_type)
+            try:
+                return run_class(attempt), decode(lease.job["input"], definition.input_type)
+            except ValueError as error:  # it is retried, because a deploy can fix the type
+                raise ValueError(f"cannot decode the input: {error}") from None
 
         return await attempt.run(handler, arguments, definition.result_type)
 

@@ -4,13 +4,15 @@ It needs the extra `pydantic-ai`, and Python 3.11 or later.
 """
 
 import hashlib
+import inspect
+import json
 import re
 from collections import Counter
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any, ClassVar
 from weakref import WeakKeyDictionary
 
-from pydantic_ai import RunContext
+from pydantic_ai import RunContext, exceptions
 from pydantic_ai.agent import EventStreamHandler
 from pydantic_ai.durable_exec import (
     JSON_CODEC,
@@ -22,10 +24,11 @@ from pydantic_ai.durable_exec import (
     is_non_retryable,
     model_error_retry_after,
 )
+from pydantic_ai.exceptions import ModelAPIError, ModelHTTPError
 from pydantic_ai.models import Model
 from pydantic_ai.tools import AgentDepsT
 
-from ._errors import PermanentError, RetryableError
+from ._errors import PermanentError, RetryableError, StepError
 from ._frames import Frame, Position, position
 from ._options import StepOptions
 from ._run import Run
@@ -33,6 +36,13 @@ from ._run import Run
 __all__ = ["HoldfastDurability"]
 
 _LONGEST_RETRY_AFTER_SECONDS = 3600
+
+# The classes of model errors that can be rebuilt from a model's name and a message.
+_CATEGORIES = {
+    name: each
+    for name, each in inspect.getmembers(exceptions, inspect.isclass)
+    if issubclass(each, ModelAPIError) and "message" in list(inspect.signature(each).parameters)[:2]
+}
 
 # How often each name has been used, by scope. A replay has new frames, and so counts from 1.
 _uses: WeakKeyDictionary[Frame, Counter[tuple[str, str]]] = WeakKeyDictionary()
@@ -95,14 +105,49 @@ class _Backend(JournalCallableOperationBackend[StepOptions]):
             try:
                 return await body()
             except Exception as error:
+                code = type(error).__name__
+                message = _describe(error) if isinstance(error, ModelAPIError) else ""
                 if is_non_retryable(error):
-                    raise PermanentError(type(error).__name__) from error
-                if after := model_error_retry_after(error, maximum=_LONGEST_RETRY_AFTER_SECONDS):
-                    raise RetryableError(type(error).__name__, after=after) from error
+                    raise PermanentError(code, message) from error
+                if message:
+                    after = model_error_retry_after(error, maximum=_LONGEST_RETRY_AFTER_SECONDS)
+                    raise RetryableError(code, message, after) from error
                 raise
 
         run = Run(where.frame.attempt)
-        return await run.step(_step_name(where, name, cache_key), function, **config)
+        try:
+            return await run.step(_step_name(where, name, cache_key), function, **config)
+        except StepError as failure:
+            # Hooks and ModelFallback expect the model's error, in a replay too.
+            if model_error := _rebuild(failure):
+                raise model_error from failure
+            raise
+
+
+def _describe(error: ModelAPIError) -> str:
+    """Returns a message for the journal that `_rebuild` can read, well within the size limit."""
+    status = error.status_code if isinstance(error, ModelHTTPError) else None
+    fields = {"model": error.model_name[:100], "status": status, "message": error.message[:500]}
+    return json.dumps(fields, ensure_ascii=False)
+
+
+def _rebuild(failure: StepError) -> ModelAPIError | None:
+    """Returns the model error that a step has failed with, if any, without its body and headers."""
+    try:
+        fields = json.loads(failure.message)
+        model, status, message = fields["model"], fields["status"], fields["message"]
+    except (ValueError, TypeError, KeyError):
+        return None
+    category: Any = _CATEGORIES.get(failure.code)
+    if status is None:
+        error: ModelAPIError = (category or ModelAPIError)(model, message)
+        return error
+    try:
+        return ModelHTTPError.for_category(
+            category, status_code=status, model_name=model, body=message
+        )
+    except TypeError:  # not every category has an HTTP form
+        return ModelHTTPError(status, model, message)
 
 
 def _step_name(where: Position, name: str, cache_key: tuple[object, ...]) -> str:
