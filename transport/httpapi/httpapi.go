@@ -6,9 +6,11 @@
 //
 // Values use the JSON encoding of package registry, and watches are served as server-sent events.
 // Calls pass through the same interceptors as gRPC calls; see [transport.Server.Call].
+// The Jobs service is also described by an OpenAPI document at [OpenAPIPath].
 package httpapi
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"net"
@@ -56,27 +58,20 @@ type handler struct {
 func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Cache-Control", "no-store")
 	w.Header().Set("X-Content-Type-Options", "nosniff")
+	if r.URL.Path == OpenAPIPath {
+		h.serveOpenAPI(w, r)
+		return
+	}
 	call := wire.CallNamed[strings.TrimPrefix(r.URL.Path, Prefix)]
 	if call == nil || call.Stream && streams[call.Name] == nil {
 		writeError(w, http.StatusNotFound, registry.Errorf(registry.CodeUnsupported, registry.Fields{}, "unknown method %q: the path must be %s followed by a method name", r.URL.Path, Prefix))
-		return
-	}
-	if refused := h.fromElsewhere(r); refused != nil {
-		writeError(w, http.StatusForbidden, refused)
 		return
 	}
 	allowed := []string{http.MethodOptions, http.MethodPost}
 	if call.Stream {
 		allowed = []string{http.MethodGet, http.MethodHead, http.MethodOptions, http.MethodPost}
 	}
-	if r.Method == http.MethodOptions {
-		w.Header().Set("Allow", strings.Join(allowed, ", "))
-		w.WriteHeader(http.StatusNoContent)
-		return
-	}
-	if !slices.Contains(allowed, r.Method) {
-		w.Header().Set("Allow", strings.Join(allowed, ", "))
-		writeError(w, http.StatusMethodNotAllowed, invalid("", "call %s with POST", call.Name))
+	if !h.admitMethod(w, r, "call "+call.Name+" with POST", allowed...) {
 		return
 	}
 	ctx := transport.HTTPContext(r)
@@ -113,6 +108,24 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	writeJSON(w, http.StatusOK, text)
+}
+
+// admitMethod reports whether the request is to be served. Otherwise it has responded: to a
+// cross-origin request, to OPTIONS, or with the advice to a method that is not allowed.
+func (h *handler) admitMethod(w http.ResponseWriter, r *http.Request, advice string, allowed ...string) bool {
+	switch refused := h.fromElsewhere(r); {
+	case refused != nil:
+		writeError(w, http.StatusForbidden, refused)
+	case r.Method == http.MethodOptions:
+		w.Header().Set("Allow", strings.Join(allowed, ", "))
+		w.WriteHeader(http.StatusNoContent)
+	case !slices.Contains(allowed, r.Method):
+		w.Header().Set("Allow", strings.Join(allowed, ", "))
+		writeError(w, http.StatusMethodNotAllowed, invalid("", "%s", advice))
+	default:
+		return true
+	}
+	return false
 }
 
 // fromElsewhere protects against cross-site request forgery and DNS rebinding. Another site must
@@ -154,16 +167,18 @@ var httpStatus = map[codes.Code]int{
 	codes.Unimplemented:      http.StatusNotImplemented,
 }
 
+// Status returns the HTTP status of a call that fails with an error code.
+func Status(code registry.Code) int {
+	return cmp.Or(httpStatus[wire.GRPCCode(code)], http.StatusInternalServerError)
+}
+
 // refuse writes the error of a call.
 func (h *handler) refuse(w http.ResponseWriter, err error) {
 	refusal, ours := wire.ErrorFromStatus(err)
 	if !ours {
 		refusal = registry.Errorf(registry.CodeOutcomeUnknown, registry.Fields{}, "the call finished without a response: %v", status.Convert(err).Message())
 	}
-	code, ok := httpStatus[wire.GRPCCode(refusal.Code)]
-	if !ok {
-		code = http.StatusInternalServerError
-	}
+	code := Status(refusal.Code)
 	if refusal.Code == registry.CodeUnauthenticated {
 		w.Header().Set("WWW-Authenticate", `Bearer realm="holdfast"`)
 	}
@@ -185,9 +200,13 @@ func writeError(w http.ResponseWriter, code int, err error) {
 }
 
 func writeJSON(w http.ResponseWriter, code int, text []byte) {
+	writeBody(w, code, append(text, '\n'))
+}
+
+func writeBody(w http.ResponseWriter, code int, body []byte) {
 	w.Header().Set("Content-Type", "application/json")
 	// This fails only without a connection, in which case the response has no reader.
 	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(writeLimit))
 	w.WriteHeader(code)
-	_, _ = w.Write(append(text, '\n'))
+	_, _ = w.Write(body)
 }

@@ -1,7 +1,9 @@
 package httpapi
 
 import (
+	"cmp"
 	"encoding/json"
+	"errors"
 	"strconv"
 	"strings"
 
@@ -22,7 +24,7 @@ func readObject(m protoreflect.Message, raw json.RawMessage, path string) error 
 	var members map[string]json.RawMessage
 	if err := json.Unmarshal(raw, &members); err != nil || members == nil {
 		if path == "" {
-			return invalid("", "the request is not a JSON object: %v", err)
+			return invalid("", "the request is not a JSON object: %v", cmp.Or(err, errors.New("it is null")))
 		}
 		return invalid(path, "%s: expected an object", path)
 	}

@@ -27,6 +27,9 @@ var streamed = map[string][2]protoreflect.MessageDescriptor{
 	"WatchChanges": {(&pb.WatchChangesRequest{}).ProtoReflect().Descriptor(), (&pb.WatchChangesResponse{}).ProtoReflect().Descriptor()},
 }
 
+// jobsFiles is the prefix of the .proto files of the Jobs service.
+const jobsFiles = "holdfast/v1/jobs"
+
 // httpLines lists a node's HTTP paths and the fields of each request and response. Types with their
 // own JSON encoding are listed in json.txt.
 func httpLines() ([]string, error) {
@@ -54,7 +57,15 @@ func httpLines() ([]string, error) {
 	}
 	requests := messages{title: "takes", forms: api.formsOf("requestForms", lines), lines: lines}
 	answers := messages{title: "answers", forms: api.formsOf("answerForms", lines), lines: lines}
-	for _, file := range []protoreflect.FileDescriptor{pb.File_holdfast_v1_registry_proto, pb.File_holdfast_v1_admin_proto, pb.File_holdfast_v1_watch_proto} {
+	files := []protoreflect.FileDescriptor{pb.File_holdfast_v1_registry_proto, pb.File_holdfast_v1_admin_proto, pb.File_holdfast_v1_watch_proto}
+	// Older releases have neither the Jobs service nor its document, so both are looked up by name.
+	if jobs, err := protoregistry.GlobalFiles.FindFileByPath(jobsFiles + ".proto"); err == nil {
+		files = append(files, jobs)
+	}
+	if path, ok := api.types.Scope().Lookup("OpenAPIPath").(*types.Const); ok {
+		lines["GET "+constant.StringVal(path.Val())] = true
+	}
+	for _, file := range files {
 		for i := range file.Services().Len() {
 			methods := file.Services().Get(i).Methods()
 			for j := range methods.Len() {
@@ -154,6 +165,8 @@ func (m *messages) kind(field protoreflect.FieldDescriptor) string {
 		protoreflect.StringKind: "text", protoreflect.BoolKind: "true or false", protoreflect.BytesKind: "any JSON",
 	}[field.Kind()]
 	switch {
+	case field.Message() != nil && field.Message().Name() == "Label" && strings.HasPrefix(field.ParentFile().Path(), jobsFiles):
+		return "object of text"
 	case field.Message() != nil:
 		kind = m.forms[field.Message().FullName()]
 		if kind == "" {
