@@ -2,6 +2,8 @@ module github.com/holdfast-registry/holdfast
 
 go 1.26.0
 
+ignore node_modules
+
 require (
 	// raft v1.8.0 cannot be built with raft-boltdb/v2 v2.3.1 (it dropped go-metrics/compat),
 	// so upgrade these three together. See docs/internals/adr/0002-pin-hashicorp-raft.md.

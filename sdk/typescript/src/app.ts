@@ -1,0 +1,97 @@
+import { type CallOptions, Client } from "./client.js";
+import { type Job, type JobOptions, jobSpec, type ScheduleOptions, type SubmitOptions } from "./job.js";
+import { encode, parse, type Stored, stringify } from "./json.js";
+import type { Run } from "./run.js";
+import { type Schema, validate } from "./schema.js";
+import { type Registration, Worker, type WorkerOptions } from "./worker.js";
+
+type Handler<Input, Result> = (run: Run, input: Input) => Result | PromiseLike<Result>;
+
+/** The schemas of a kind of job, and the default options of its jobs. */
+export interface DefinitionOptions extends JobOptions {
+  input?: Schema;
+  result?: Schema;
+}
+
+/** A kind of job, with the type that it is submitted with and the type in which its result is read. */
+export interface JobDefinition<Input = unknown, Result = unknown> {
+  readonly kind: string;
+  /** @internal */
+  readonly options: DefinitionOptions;
+  /** Like `Holdfast.submit`, but it checks the input and applies the default options. */
+  submit(input: Input, options?: SubmitOptions & CallOptions): Promise<Job>;
+  submitMany(jobs: Iterable<SubmitOptions & { input: Input }>, options?: CallOptions): Promise<Job[]>;
+  /** Like `Holdfast.result`, but it checks the result. */
+  result(id: string, options?: CallOptions): Promise<Result>;
+  /**
+   * Declares a cron schedule, which is active while a worker of this application runs. `name` is the
+   * prefix of the job IDs, and `cron` is like `0 3 * * *`, `TZ=Europe/Berlin 0 3 * * *` or `@every 15m`.
+   */
+  schedule(name: string, cron: string, input: Input, options?: ScheduleOptions): void;
+}
+
+type Defaults = JobOptions & { input?: undefined; result?: undefined };
+
+/** An application: its kinds of jobs, and its connection to a cluster. */
+export class Holdfast extends Client {
+  readonly #handlers = new Map<string, Registration>();
+  readonly #schedules: string[] = [];
+
+  /** Defines a kind of job. Omit the handler in an application that only submits or spawns it. */
+  job<In, Input, Out, Result>(
+    kind: string,
+    options: JobOptions & { input: Schema<In, Input>; result: Schema<Out, Result> },
+    handler?: Handler<Input, NoInfer<Out | Result>>,
+  ): JobDefinition<In, Result>;
+  job<In, Input, Out>(
+    kind: string,
+    options: JobOptions & { input: Schema<In, Input>; result?: undefined },
+    handler?: Handler<Input, Out>,
+  ): JobDefinition<In, Stored<Out>>;
+  job<Input, Out, Result>(
+    kind: string,
+    options: JobOptions & { input?: undefined; result: Schema<Out, Result> },
+    handler?: Handler<Input, NoInfer<Out | Result>>,
+  ): JobDefinition<Input, Result>;
+  job<Input, Out>(kind: string, handler?: Handler<Input, Out>): JobDefinition<Input, Stored<Out>>;
+  job<Input, Out>(kind: string, options: Defaults, handler?: Handler<Input, Out>): JobDefinition<Input, Stored<Out>>;
+  job(
+    kind: string,
+    second?: DefinitionOptions | Registration["handler"],
+    third?: Registration["handler"],
+  ): JobDefinition {
+    const [options, handler] = typeof second === "function" ? [{}, second] : [second ?? {}, third];
+    if (handler) {
+      if (this.#handlers.has(kind)) throw new TypeError(`job kind "${kind}" already has a handler`);
+      this.#handlers.set(kind, { handler, input: options.input, result: options.result });
+    }
+    // The schema sees the input as the worker will, after JSON.
+    const checked = async (input: unknown) => {
+      const encoded = encode(input);
+      if (options.input) await validate(options.input, parse(encoded.text));
+      return encoded;
+    };
+    return {
+      kind,
+      options,
+      submit: async (input, own) => this.submit(kind, await checked(input), { ...options, ...own }),
+      submitMany: async (jobs, call) => {
+        const specs = Array.from(jobs, async (job) => ({ ...options, ...job, kind, input: await checked(job.input) }));
+        return this.submitMany(await Promise.all(specs), call);
+      },
+      result: async (id, call) => validate(options.result, await this.result(id, call)),
+      schedule: (name, cron, input, own = {}) => {
+        const job = jobSpec(kind, encode(input), { ...options, ...own });
+        this.#schedules.push(stringify({ name, cron, job, missed: own.missed, overlap: own.overlap }));
+      },
+    };
+  }
+
+  /**
+   * Runs the handlers and schedules that have been defined so far, and resolves after a graceful
+   * shutdown. It waits for a cluster that is unavailable, and rejects if the cluster rejects the worker.
+   */
+  async work(options: WorkerOptions = {}): Promise<void> {
+    await new Worker(this.transport, this.logger, new Map(this.#handlers), [...this.#schedules], options).run();
+  }
+}

@@ -1,0 +1,328 @@
+import { lost, type Method, type Reply } from "./channel.js";
+import type { Logger } from "./connection.js";
+import { type Context, contexts, Frame, handled, Parked, sharedController } from "./context.js";
+import { Delivery } from "./delivery.js";
+import { Exchange } from "./exchange.js";
+import { describe, failureOf } from "./failure.js";
+import { Journal } from "./journal.js";
+import { encode, type Encoded } from "./json.js";
+import type { Trust } from "./time.js";
+import type * as wire from "./wire.js";
+
+/** What an attempt needs from its worker. */
+export interface Host {
+  readonly logger: Logger;
+  /** How long the handler must have been idle before the job is suspended. */
+  readonly lingerMs: number;
+  request(method: Method, fields: object): Promise<Reply>;
+  /** Reports an event to `holdfast break`, if that started the worker. */
+  report(event: string, step?: string): Promise<void> | undefined;
+  /** The handler was still active this long after it had seemed idle, so the job must not stay suspended. */
+  wake(idleMs: number): void;
+}
+
+const release: wire.Outcome = { release: true };
+const maxUnreached = 20;
+
+/** One attempt at a job. It decides when to suspend the job, and how the attempt ends. */
+export class Attempt {
+  readonly job: wire.Attempt;
+  readonly host: Host;
+  readonly journal: Journal;
+  readonly delivery: Delivery;
+  readonly exchange: Exchange;
+  readonly root: Context;
+  /** The frames of the steps that have started and have no outcome. */
+  readonly steps = new Set<Frame>();
+  /** Cancels the timeouts of those steps. After a suspension they would keep the attempt in memory. */
+  readonly timeouts = new Set<() => void>();
+  /** Is aborted when the attempt halts. The root context's signal is also aborted by a cancellation. */
+  readonly #stop = sharedController();
+  readonly #interrupt = sharedController();
+  readonly #trust: Trust;
+  readonly #watchers = new Set<() => void>();
+
+  cancelReason: string | undefined;
+  /** The handler knows of the cancellation, so the job cannot complete. */
+  toldOfCancel = false;
+  /** Two calls of one function have overlapped. */
+  concurrent = false;
+  /** Set once no further call may proceed, to the outcome that replaces the handler's. */
+  #halt: wire.Outcome | undefined;
+  /** The halt has kept a call from settling. */
+  #parked = false;
+  #state: wire.Status["state"] = "running";
+  #finishing = false;
+
+  #tickScheduled = false;
+  #idleSince: number | undefined;
+  #linger: NodeJS.Timeout | undefined;
+  /** How long the handler had been idle when it became active during or after a suspension. */
+  #lateMs: number | undefined;
+
+  constructor(job: wire.Attempt, trust: Trust, host: Host) {
+    this.job = job;
+    this.host = host;
+    this.#trust = trust;
+    this.journal = new Journal(job.journal);
+    this.delivery = new Delivery(this.journal);
+    this.exchange = new Exchange(
+      this.journal,
+      (request) => this.#advance(request),
+      () => this.changed(),
+    );
+    this.root = { frame: new Frame(undefined, ""), scope: "", signal: this.#interrupt.signal, cleanup: false };
+    if (job.cancel_reason !== undefined) this.cancel(job.cancel_reason);
+    this.toldOfCancel = job.cancel_reason !== undefined;
+  }
+
+  /** The context of the caller. One of another attempt can be inherited through a shared object, and is ignored. */
+  get context(): Context {
+    const context = contexts.getStore();
+    return context && (context.frame === this.root.frame || context.frame.isInside(this.root.frame))
+      ? context
+      : this.root;
+  }
+
+  get cleanupSignal(): AbortSignal {
+    return this.#stop.signal;
+  }
+
+  /** Runs the handler and ends the attempt. It never rejects. */
+  async run(handler: () => Promise<Encoded>): Promise<void> {
+    let outcome = release;
+    if (this.job.confirm_start && this.#proceeds()) {
+      await this.#advance({});
+      if (this.cancelReason !== undefined) this.halt({ failure: { code: "cancelled", message: this.cancelReason } });
+    }
+    await this.host.report("handler_began");
+    if (this.#proceeds()) {
+      const { frame } = this.root;
+      void this.#outcomeOf(handler).then((own) => {
+        outcome = own;
+        frame.returned = true;
+        this.active();
+      });
+      const blocked = () => this.#halt !== undefined && frame.calls > 0 && this.delivery.empty;
+      await this.until(() => (frame.returned || blocked()) && !this.stepInFlight(frame) && this.exchange.flushed);
+    }
+    this.#finishing = true;
+    for (const cancel of this.timeouts) cancel();
+    for (const step of this.steps) await this.host.report("step_returned", step.path);
+    await this.host.report("handler_returned");
+    // A handler that has succeeded in spite of a drain has nothing to repeat.
+    const succeeded = "result" in outcome && this.#halt === release && !this.#parked;
+    await this.#finish(succeeded ? outcome : (this.#halt ?? outcome));
+  }
+
+  async #outcomeOf(handler: () => Promise<Encoded>): Promise<wire.Outcome> {
+    try {
+      const result = await contexts.run(this.root, handler);
+      if (this.toldOfCancel) return { failure: { code: "cancelled", message: "" } };
+      return { result, unreached: [...this.journal.unreached].slice(0, maxUnreached) };
+    } catch (error) {
+      const failure = this.failureOf(error);
+      if (!failure.snooze && !this.root.signal.aborted) this.warn("job attempt failed", { code: failure.code, error });
+      if (failure.causes?.length) this.recordInterruptions(this.root.frame);
+      return { failure };
+    }
+  }
+
+  async #finish(outcome: wire.Outcome): Promise<void> {
+    if (this.#state === "suspended" || this.#state === "ended") return;
+    const held = this.#state === "running" && this.#trust.valid;
+    const reply = await this.#request("FinishJobs", held ? outcome : release);
+    if ("rejected" in reply) {
+      this.warn("failed to finish job attempt", { error: reply.rejected });
+      if ("result" in outcome) await this.#finish({ failure: fatal("output_refused", reply.rejected) });
+    } else if (held && reply.state === "lost" && outcome !== release) {
+      this.warn("lease lost; the outcome of the attempt may not have been stored");
+    } else if (reply.error && "result" in outcome) {
+      this.warn("the node ended the job attempt", { ...reply.error });
+    }
+  }
+
+  #request(method: Method, fields: object): Promise<Reply> {
+    return this.host.request(method, {
+      lease: this.job.lease,
+      cleaning_up: this.cancelReason !== undefined,
+      ...fields,
+    });
+  }
+
+  async #advance(request: object): Promise<wire.Status | undefined> {
+    if (this.#state !== "running") return undefined;
+    const reply = await this.#request("AdvanceJobs", request);
+    if ("rejected" in reply) {
+      this.#fault(fatal("invalid_step", reply.rejected));
+    } else if (reply.state !== "running") {
+      this.gone(reply);
+    } else {
+      this.#lateMs = undefined;
+      if (reply.cancel_reason !== undefined) this.cancel(reply.cancel_reason);
+      return reply;
+    }
+    return undefined;
+  }
+
+  cancel(reason: string): void {
+    if (this.cancelReason !== undefined) return;
+    this.cancelReason = reason;
+    this.#interrupt.abort(new DOMException(`the job was canceled${reason && `: ${reason}`}`, "AbortError"));
+    this.changed();
+  }
+
+  /** Lets no further call proceed, and interrupts the steps in flight. */
+  halt(outcome: wire.Outcome = release, why = "the attempt has ended"): void {
+    this.#halt ??= outcome;
+    for (const controller of [this.#stop, this.#interrupt]) controller.abort(new DOMException(why, "AbortError"));
+    this.changed();
+  }
+
+  /** The worker no longer holds the lease. */
+  gone({ state, error }: wire.Status): void {
+    if (this.#state !== "running" || this.#finishing) return;
+    this.#state = state;
+    if (state === "suspended") {
+      // The signals stay as they are: an abort would run the handler's catch and finally blocks.
+      this.#halt ??= release;
+      this.changed();
+    } else {
+      this.warn(state === "lost" ? "lease lost; stopping the handler" : "the node ended the job attempt", { ...error });
+      if (state === "lost") void this.host.report("lease_lost");
+      this.halt(release, state === "lost" ? "the lease was lost" : undefined);
+    }
+    this.#wakeIfLate();
+  }
+
+  #fault(failure: wire.Failure): void {
+    if (!this.#halt) this.warn("job attempt failed", { code: failure.code, error: failure.message });
+    this.halt({ failure });
+  }
+
+  /** Ends the attempt for a mistake in the handler's code, in a way that the handler cannot catch. */
+  fail(code: "invalid_step" | "output_refused" | "step_changed", message: string): never {
+    this.#fault({ ...fatal(code, message), final: code !== "step_changed" });
+    throw new Parked();
+  }
+
+  /** Encodes a value, and fails the job if it can never be stored. */
+  encode(what: string, value: unknown): Encoded {
+    try {
+      return encode(value);
+    } catch (error) {
+      return this.fail("output_refused", `${what} cannot be stored: ${describe(error)}`);
+    }
+  }
+
+  failureOf(error: unknown): wire.Failure {
+    return failureOf(error, (path) => this.journal.outcome(path)?.error !== undefined);
+  }
+
+  warn(message: string, fields?: Record<string, unknown>): void {
+    this.host.logger.warn(message, { job: this.job.lease.job_id, ...fields });
+  }
+
+  #proceeds(): boolean {
+    if (!this.#trust.valid && !this.exchange.suspending) this.gone(lost);
+    return !this.#halt;
+  }
+
+  /** Parks the caller if the attempt has halted, or if its lease is no longer trusted. */
+  proceed(): void {
+    if (!this.#proceeds()) throw new Parked();
+  }
+
+  /** Runs a call of the handler. If `body` is parked, the promise never settles, and is garbage like the handler. */
+  call<T>({ frame }: Context, body: () => Promise<T>): Promise<T> {
+    frame.calls++;
+    const settle = async () => {
+      let parked = false;
+      try {
+        this.proceed();
+        return await body();
+      } catch (error) {
+        if (!(parked = error instanceof Parked)) throw error;
+        this.#parked ||= this.#halt !== undefined && !frame.abandoned;
+        return new Promise<never>(() => undefined);
+      } finally {
+        if (!parked) frame.calls--;
+        this.changed();
+      }
+    };
+    return handled(settle());
+  }
+
+  /** Records the calls that a function has given up, because it is about to act on that. */
+  recordInterruptions(frame: Frame): void {
+    for (const record of frame.unsent.splice(0)) {
+      const stored = this.exchange.record(record).then((call) => {
+        // The call had got another outcome first, so a replay would not follow the handler.
+        if (call.error?.code !== "interrupted") this.halt();
+      });
+      void handled(stored);
+    }
+  }
+
+  stepInFlight(inside: Frame): boolean {
+    for (const step of this.steps) if (step.inFlight && step.isInside(inside)) return true;
+    return false;
+  }
+
+  /** Notes that the handler has done something, and so was not merely waiting. */
+  active(): void {
+    if (this.exchange.suspending && this.#idleSince !== undefined) {
+      this.#lateMs = performance.now() - this.#idleSince;
+      this.#wakeIfLate();
+    }
+    this.#idleSince = undefined;
+    this.changed();
+  }
+
+  #wakeIfLate(): void {
+    if (this.#lateMs !== undefined && (this.#state === "suspended" || this.#state === "lost"))
+      this.host.wake(this.#lateMs);
+  }
+
+  until(condition: () => boolean): Promise<void> {
+    return new Promise((resolve) => {
+      const watcher = () => {
+        if (condition() && this.#watchers.delete(watcher)) resolve();
+      };
+      this.#watchers.add(watcher);
+      this.changed();
+    });
+  }
+
+  /** Schedules a tick. By then the handler's microtasks have run, so one request has all of their records. */
+  changed(): void {
+    if (this.#tickScheduled) return;
+    this.#tickScheduled = true;
+    setImmediate(() => this.#tick());
+  }
+
+  #tick(): void {
+    this.#tickScheduled = false;
+    clearTimeout(this.#linger);
+    // The handler reacts to waits that have ended before anything else is decided.
+    if (this.exchange.sweep(this.#halt !== undefined)) return this.changed();
+    this.exchange.send(this.#hasLingered());
+    for (const watcher of this.#watchers) watcher();
+  }
+
+  /** Reports whether the handler has done nothing but wait for long enough. Otherwise it arranges to look again. */
+  #hasLingered(): boolean {
+    if (this.exchange.suspending) return false;
+    if (!this.exchange.waiting || !this.delivery.empty || this.stepInFlight(this.root.frame)) {
+      this.#idleSince = undefined;
+      return false;
+    }
+    const leftMs = (this.#idleSince ??= performance.now()) + this.host.lingerMs - performance.now();
+    if (leftMs > 0) this.#linger = setTimeout(() => this.changed(), leftMs);
+    return leftMs <= 0;
+  }
+}
+
+function fatal(code: string, message: string): wire.Failure {
+  return { code, message: describe(message), final: true };
+}

@@ -1,0 +1,43 @@
+// The messages between a worker and its thread. The thread makes all of the worker's calls, so that no
+// handler can delay them by blocking the event loop.
+import type { Connection } from "./connection.js";
+import type * as wire from "./wire.js";
+
+export interface ThreadConfig {
+  connection: Connection;
+  worker: { id: string; kinds: string[]; host: string; version: string | undefined; slots: number };
+  leaseMs: number;
+  /** Encoded JobSchedule messages. */
+  schedules: string[];
+}
+
+export type Method = "AdvanceJobs" | "FinishJobs";
+
+/** The response for one attempt, or why the node will never accept its request. */
+export type Reply = wire.Status | { rejected: string };
+
+/** `key` identifies an attempt, which has at most one request in flight. */
+export type ToThread =
+  | { type: "request"; key: number; method: Method; body: string }
+  | { type: "free"; key: number }
+  | { type: "drain" }
+  | { type: "hurry" };
+
+export type FromThread =
+  | { type: "attempt"; key: number; job: wire.Attempt; trust: BigInt64Array }
+  | { type: "reply"; key: number; reply: Reply }
+  | { type: "cancel"; key: number; reason: string }
+  | { type: "gone"; key: number; status: wire.Status }
+  | { type: "warn"; message: string; fields: Record<string, unknown> }
+  | { type: "fatal"; code: string; message: string }
+  | { type: "drained" };
+
+export const lost: wire.Status = { state: "lost", recorded: [], resolved: [], offers: [], recheck_ms: 0 };
+
+/** Returns a function that collects items, and passes those of one turn of the event loop to `flush`. */
+export function perTurn<T>(flush: (items: T[]) => void): (item: T) => void {
+  const items: T[] = [];
+  return (item) => {
+    if (items.push(item) === 1) setImmediate(() => flush(items.splice(0)));
+  };
+}

@@ -1,0 +1,119 @@
+import { randomUUID } from "node:crypto";
+import { type ConnectionOptions, type Logger, resolveConnection } from "./connection.js";
+import { JobFailedError } from "./errors.js";
+import { type Job, jobOf, jobSpec, newJobId, type SubmitOptions } from "./job.js";
+import { encode, Encoded, fitting, stringify } from "./json.js";
+import { Transport } from "./transport.js";
+import type * as wire from "./wire.js";
+
+export interface HoldfastOptions extends ConnectionOptions {
+  /** The default is `console`. */
+  logger?: Logger;
+}
+
+export interface CallOptions {
+  /** Aborts the call, which then rejects with the signal's reason. A write may have been applied. */
+  signal?: AbortSignal;
+}
+
+export interface MessageOptions extends CallOptions {
+  /** Makes a repeat by the application harmless. The SDK's own retries are always safe. */
+  requestId?: string;
+}
+
+const maxJobsPerRequest = 1000;
+/** Short enough for the idle timeouts of common proxies. */
+const longPollMs = 25_000;
+
+/** Submits, reads and steers jobs. */
+export class Client {
+  /** @internal */
+  protected readonly logger: Logger;
+  #options: ConnectionOptions;
+  #transport: Transport | undefined;
+
+  /** Nothing is read or opened before the first call, so a module can create its instance when it is loaded. */
+  constructor(options: HoldfastOptions = {}) {
+    this.logger = options.logger ?? console;
+    this.#options = options;
+  }
+
+  /** Replaces the connection options, for later calls and workers. */
+  connect(options: ConnectionOptions): void {
+    this.#options = options;
+    this.#transport = undefined;
+  }
+
+  /** @internal */
+  protected get transport(): Transport {
+    return (this.#transport ??= new Transport(resolveConnection(this.#options, this.logger), this.logger));
+  }
+
+  /** Enqueues a job, and returns when it is stored. */
+  async submit(kind: string, input?: unknown, options: SubmitOptions & CallOptions = {}): Promise<Job> {
+    const [job] = await this.submitMany([{ ...options, kind, input }], options);
+    return job as Job;
+  }
+
+  /** Enqueues any number of jobs. It is not atomic: give them IDs, so that you can repeat it after an error. */
+  async submitMany(
+    jobs: Iterable<SubmitOptions & { kind: string; input?: unknown }>,
+    { signal }: CallOptions = {},
+  ): Promise<Job[]> {
+    // Without an ID, a retry could create a job twice.
+    const specs = Array.from(jobs, (job) => {
+      const spec = jobSpec(job.kind, encode(job.input), { ...job, id: job.id || newJobId(job.kind) });
+      return new Encoded(stringify(spec));
+    });
+    const submitted: Job[] = [];
+    while (specs.length > 0) {
+      const request = { jobs: specs.splice(0, fitting(specs, maxJobsPerRequest)) };
+      const response = await this.transport.call<{ jobs: wire.Job[] }>("SubmitJobs", request, signal);
+      submitted.push(...response.jobs.map(jobOf));
+    }
+    return submitted;
+  }
+
+  /** Returns a job with its input, progress and open questions. */
+  async get(id: string, { signal }: CallOptions = {}): Promise<Job> {
+    return jobOf(await this.transport.call<wire.Job>("GetJob", { job_id: id }, signal));
+  }
+
+  /** Waits until a job has finished, in whatever state. */
+  async wait(id: string, { signal }: CallOptions = {}): Promise<Job> {
+    for (;;) {
+      const request = { job_id: id, wait_ms: longPollMs };
+      const job = await this.transport.call<wire.Job>("AwaitJob", request, signal, longPollMs);
+      if (job.state !== "running") return jobOf(job);
+    }
+  }
+
+  /** Waits for the result of a job. Throws a {@link JobFailedError} unless the job completes. */
+  async result(id: string, options?: CallOptions): Promise<unknown> {
+    const job = await this.wait(id, options);
+    if (job.state !== "completed") throw new JobFailedError(job);
+    return job.result ?? null;
+  }
+
+  /** Sends a named value, which is buffered until the job waits for it. */
+  async signal(id: string, name: string, value?: unknown, options: MessageOptions = {}): Promise<void> {
+    const request = { job_id: id, name, value: encode(value), request_id: options.requestId || randomUUID() };
+    await this.transport.call("SignalJob", request, options.signal);
+  }
+
+  /** Answers the question with that `number` or `name`, or else the job's only open question. */
+  async answer(
+    id: string,
+    value: unknown,
+    options: MessageOptions & { number?: number; name?: string } = {},
+  ): Promise<void> {
+    const { number, name, requestId, signal } = options;
+    const request = { job_id: id, value: encode(value), number, name, request_id: requestId || randomUUID() };
+    await this.transport.call("AnswerJob", request, signal);
+  }
+
+  /** Requests the cancellation of a job and its children. */
+  async cancel(id: string, { reason, signal }: CallOptions & { reason?: string } = {}): Promise<void> {
+    await this.transport.call("CancelJob", { job_id: id, reason }, signal);
+  }
+}

@@ -1,0 +1,62 @@
+import { AsyncLocalStorage } from "node:async_hooks";
+import { setMaxListeners } from "node:events";
+import type * as wire from "./wire.js";
+
+/** One run of the handler, or of a step's function. */
+export class Frame {
+  readonly parent: Frame | undefined;
+  readonly path: string;
+  /** The paths that it has used. A step that runs again has a new frame, in which they are free again. */
+  readonly names = new Map<string, "call" | "scope">();
+  /** The calls that it has given up, and the records of those that have not been sent. */
+  readonly givenUp = new Map<string, wire.Call>();
+  readonly unsent: { path: string; interrupted: object }[] = [];
+  /** How many of its calls are pending. */
+  calls = 0;
+  returned = false;
+
+  constructor(parent: Frame | undefined, path: string) {
+    this.parent = parent;
+    this.path = path;
+  }
+
+  /** A step is in flight from before its function starts until its outcome is stored, except during its own calls. */
+  get inFlight(): boolean {
+    return this.returned || this.calls === 0;
+  }
+
+  /** This function, or one around it, has returned, so its waits no longer matter. */
+  get abandoned(): boolean {
+    return this.returned || (this.parent?.abandoned ?? false);
+  }
+
+  isInside(outer: Frame): boolean {
+    return this.parent === outer || (this.parent?.isInside(outer) ?? false);
+  }
+}
+
+/** Where a call is made. */
+export interface Context {
+  readonly frame: Frame;
+  readonly scope: string;
+  readonly signal: AbortSignal;
+  readonly cleanup: boolean;
+}
+
+export const contexts = new AsyncLocalStorage<Context>();
+
+/** Unwinds the SDK's own functions from a call that will never settle. It does not reach the handler. */
+export class Parked extends Error {}
+
+/** Returns a controller whose signal any number of concurrent steps can listen to without a warning. */
+export function sharedController(): AbortController {
+  const controller = new AbortController();
+  setMaxListeners(0, controller.signal);
+  return controller;
+}
+
+/** Keeps a promise that the handler does not await from crashing the process. */
+export function handled<T>(promise: Promise<T>): Promise<T> {
+  promise.catch(() => undefined);
+  return promise;
+}

@@ -1,0 +1,87 @@
+import type { Job } from "./job.js";
+
+/** A call that a node has rejected, or that reached no node in time. */
+export class HoldfastError extends Error {
+  override name = "HoldfastError";
+  /** Such as `NotFound`; see docs/reference/errors.md. It is `OutcomeUnknown` if no node responded. */
+  readonly code: string;
+  /** False if the write may have been applied. */
+  readonly definite: boolean;
+  /** @internal */
+  retryAfterMs = 0;
+
+  constructor(code: string, message: string, options: ErrorOptions & { definite: boolean }) {
+    super(message, options);
+    this.code = code;
+    this.definite = options.definite;
+  }
+}
+
+/** The job whose result was asked for has failed, or was canceled or abandoned. */
+export class JobFailedError extends Error {
+  override name = "JobFailedError";
+  /** The code with which the job failed, or else its state. */
+  readonly code: string;
+  readonly job: Job;
+
+  constructor(job: Job) {
+    const details = [job.error?.code, job.error?.message].filter(Boolean);
+    super([`job ${job.id} finished as ${job.state}`, ...details].join(": "));
+    this.code = job.error?.code || job.state;
+    this.job = job;
+  }
+}
+
+/**
+ * The final failure of a step, wait or child. It is the same on the first run and on every replay, so
+ * it does not wrap the original error: tell failures apart by `code`. A handler that throws it, even
+ * as a `cause` or in an AggregateError, fails its job without further attempts.
+ */
+export class StepError extends Error {
+  override name = "StepError";
+  /** The path of the step, such as `order/charge`. */
+  readonly path: string;
+  /** The code that the step threw, or one such as `handler_failed`, `step_timeout` or `interrupted`. */
+  readonly code: string;
+
+  constructor(path: string, code: string, message: string) {
+    super([`step "${path}" failed`, code, message].filter(Boolean).join(": "));
+    this.path = path;
+    this.code = code;
+  }
+}
+
+/** Throw it to fail a step or job without further attempts. */
+export class PermanentError extends Error {
+  override name = "PermanentError";
+  readonly code: string;
+
+  constructor(code: string, message: string = code, options?: ErrorOptions) {
+    super(message, options);
+    this.code = code;
+  }
+}
+
+/** Throw it to fail an attempt with a code. `afterMs` replaces the backoff before the next one. */
+export class RetryableError extends Error {
+  override name = "RetryableError";
+  readonly code: string;
+  readonly afterMs: number | undefined;
+
+  constructor(code: string, message: string = code, options?: ErrorOptions & { afterMs?: number }) {
+    super(message, options);
+    this.code = code;
+    this.afterMs = options?.afterMs;
+  }
+}
+
+/** Throw it to run a step or handler again later, without counting a failure. */
+export class Snooze extends Error {
+  override name = "Snooze";
+  readonly afterMs: number;
+
+  constructor(afterMs: number) {
+    super(`snoozed for ${afterMs} ms`);
+    this.afterMs = afterMs;
+  }
+}

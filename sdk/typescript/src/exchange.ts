@@ -1,0 +1,167 @@
+import { type Context, handled, Parked } from "./context.js";
+import { describe } from "./failure.js";
+import type { Journal } from "./journal.js";
+import { Encoded, fitting, stringify } from "./json.js";
+import type * as wire from "./wire.js";
+
+const maxRecordsPerRequest = 1000;
+
+class PendingRecord extends Encoded {
+  resolve: (call: wire.Call) => void = () => undefined;
+  reject: (error: Parked) => void = () => undefined;
+}
+
+export interface Waiting {
+  readonly wait: wire.Wait;
+  readonly context: Context;
+  /** Throws if the handler's type does not accept the value that is offered. */
+  readonly check?: (offer: wire.Offer) => Promise<unknown> | undefined;
+  /** Reports that the group of this wait is over. */
+  readonly withdrawn?: () => boolean;
+}
+
+type Waiter = Waiting & { resolve: () => void; reject: (error: Parked) => void };
+
+/** Sends the fields of a JobAdvance. It returns undefined if the attempt is over. */
+type Advance = (request: {
+  records: Encoded[];
+  waits: wire.Wait[];
+  suspend: boolean;
+}) => Promise<wire.Status | undefined>;
+
+/** The records and waits of an attempt, and its side of AdvanceJobs, of which one is in flight at a time. */
+export class Exchange {
+  readonly #journal: Journal;
+  readonly #advance: Advance;
+  readonly #changed: () => void;
+  readonly #records: PendingRecord[] = [];
+  readonly #waiters = new Set<Waiter>();
+  #lastRecord: Promise<unknown> | undefined;
+  #request: Promise<void> | undefined;
+  #waitsDue = false;
+  #recheck: NodeJS.Timeout | undefined;
+  /** The node has seen the current waits with `suspend`, and has kept the job running. */
+  #declined = false;
+  /** The last request asked for a suspension, and the node has not declined it. */
+  suspending = false;
+
+  constructor(journal: Journal, advance: Advance, changed: () => void) {
+    this.#journal = journal;
+    this.#advance = advance;
+    this.#changed = changed;
+  }
+
+  get flushed(): boolean {
+    return this.#records.length === 0 && !this.#request;
+  }
+
+  /** There is nothing to do but wait. */
+  get waiting(): boolean {
+    return this.#records.length === 0 && this.#waiters.size > 0;
+  }
+
+  /** Resolves with the news of the record's path once it is stored. */
+  record(record: object): Promise<wire.Call> {
+    const pending = new PendingRecord(stringify(record));
+    this.#records.push(pending);
+    this.#changed();
+    return (this.#lastRecord = handled(
+      new Promise<wire.Call>((resolve, reject) => Object.assign(pending, { resolve, reject })),
+    ));
+  }
+
+  /** Resolves when a step may start: the earlier records are stored, and the job is not being suspended. */
+  async barrier(): Promise<void> {
+    await this.#lastRecord;
+    if (this.suspending) await this.#request;
+  }
+
+  /** Resolves when the node has news of the path, or when the context's signal is aborted. */
+  wait(waiting: Waiting): Promise<void> {
+    this.#waitsDue = true;
+    this.#changed();
+    return new Promise((resolve, reject) => this.#waiters.add({ ...waiting, resolve, reject }));
+  }
+
+  /** Ends the waits that no longer need the node, and reports whether there were any. */
+  sweep(halted: boolean): boolean {
+    const before = this.#waiters.size;
+    for (const waiter of this.#waiters) {
+      if (halted || waiter.context.frame.abandoned || waiter.withdrawn?.()) waiter.reject(new Parked());
+      // A request in flight may still bring the outcome, which a replay would then get.
+      else if (waiter.context.signal.aborted && !this.#request) waiter.resolve();
+      else continue;
+      this.#waiters.delete(waiter);
+    }
+    if (this.#waiters.size === 0) clearTimeout(this.#recheck);
+    return this.#waiters.size < before;
+  }
+
+  /** Sends what is due, unless a request is in flight. */
+  send(suspend: boolean): void {
+    if (this.#request) return;
+    const records = this.#records.splice(0, fitting(this.#records, maxRecordsPerRequest));
+    // A wait must not arrive before the record that starts it.
+    const withWaits = this.waiting && (this.#waitsDue || (suspend && !this.#declined));
+    if (records.length === 0 && !withWaits) return;
+    if (withWaits) {
+      this.#waitsDue = false;
+      this.#declined = this.suspending = suspend;
+    } else {
+      this.#declined = false;
+    }
+    this.#request = this.#exchange(records, withWaits ? this.#waitersByPath() : new Map<string, Waiter>()).then(() => {
+      this.#request = undefined;
+      this.#changed();
+    });
+  }
+
+  /** Picks one waiter for each path. A path that several await leaves its group, so that it wakes the job by itself. */
+  #waitersByPath(): Map<string, Waiter> {
+    const chosen = new Map<string, Waiter>();
+    for (const waiter of this.#waiters) {
+      const other = chosen.get(waiter.wait.path);
+      if (!other) chosen.set(waiter.wait.path, waiter);
+      else if (other.wait.group !== waiter.wait.group) other.wait.group = other.wait.settle = undefined;
+    }
+    return chosen;
+  }
+
+  async #exchange(records: PendingRecord[], waiters: Map<string, Waiter>): Promise<void> {
+    const waits = Array.from(waiters.values(), (waiter) => waiter.wait);
+    const status = await this.#advance({ records, waits, suspend: this.suspending });
+    if (status) this.suspending = false;
+    for (const [i, record] of records.entries()) {
+      const news = status?.recorded[i];
+      if (news) record.resolve(this.#journal.merge(news));
+      else record.reject(new Parked());
+    }
+    if (!status || waits.length === 0) return;
+
+    const over = new Set(status.resolved.map((news) => this.#journal.merge(news).path));
+    for (const waiter of this.#waiters) {
+      if (!over.has(waiter.wait.path)) continue;
+      this.#waiters.delete(waiter);
+      waiter.resolve();
+      this.#declined = false;
+    }
+    for (const offer of status.offers) await this.#checkOffer(offer, waiters.get(offer.path));
+    clearTimeout(this.#recheck);
+    this.#recheck = setTimeout(() => {
+      this.#waitsDue = true;
+      this.#changed();
+    }, status.recheck_ms || 100);
+  }
+
+  async #checkOffer(offer: wire.Offer, waiter: Waiter | undefined): Promise<void> {
+    if (!waiter) return;
+    let rejection: string | undefined;
+    try {
+      await waiter.check?.(offer);
+    } catch (error) {
+      rejection = describe(error) || "the value is invalid";
+    }
+    Object.assign(waiter.wait, { offer_id: offer.offer_id, rejection });
+    this.#waitsDue = true;
+  }
+}

@@ -1,0 +1,56 @@
+// Converts whatever a handler or step throws to a failure of the job API.
+import { inspect } from "node:util";
+import { PermanentError, RetryableError, Snooze, StepError } from "./errors.js";
+import type * as wire from "./wire.js";
+
+const maxTextBytes = 4000;
+const maxDelayMs = 366 * 24 * 3600 * 1000;
+
+/** `recorded` tells whether the journal has the failure of a path. */
+export function failureOf(thrown: unknown, recorded: (path: string) => boolean): wire.Failure {
+  const errors = errorTree(thrown);
+  const steps = errors.filter((error) => error instanceof StepError);
+  const coded = errors.find((error) => error instanceof PermanentError || error instanceof RetryableError);
+  const delayed = errors.find((error) => error instanceof Snooze || error instanceof RetryableError);
+  const causes = [...new Set(steps.map((step) => step.path))].filter(recorded);
+  const final = causes.length > 0 || errors.some((error) => error instanceof PermanentError);
+  return {
+    code: truncate((coded ?? steps[0])?.code ?? "handler_failed"),
+    message: describe(thrown),
+    final,
+    causes,
+    snooze: !final && delayed instanceof Snooze,
+    // 0 would select the backoff.
+    retry_after_ms:
+      delayed?.afterMs === undefined ? 0 : Math.min(Math.max(1, Math.ceil(delayed.afterMs) || 1), maxDelayMs),
+  };
+}
+
+/** Returns the messages of an error and of those that it wraps, cut to what a node accepts. */
+export function describe(thrown: unknown): string {
+  const messages = errorTree(thrown).map((error) => {
+    if (error instanceof Error) return error.message || error.name;
+    return typeof error === "string" ? error : inspect(error);
+  });
+  let text = "";
+  for (const message of messages) {
+    if (text.length < maxTextBytes && !text.includes(message)) text += text ? `: ${message}` : message;
+  }
+  return truncate(text);
+}
+
+function errorTree(root: unknown): unknown[] {
+  // Iterating over a set visits what is added meanwhile, and ends even if the causes form a cycle.
+  const errors = new Set([root]);
+  for (const error of errors) {
+    if (error instanceof AggregateError) for (const inner of error.errors) errors.add(inner);
+    if (error instanceof Error && error.cause !== undefined) errors.add(error.cause);
+  }
+  return [...errors];
+}
+
+/** Passing through UTF-8 also replaces unpaired surrogates, which a node would reject. */
+function truncate(text: string): string {
+  const bytes = Buffer.from(text);
+  return bytes.toString("utf8", 0, maxTextBytes) + (bytes.length > maxTextBytes ? " …" : "");
+}

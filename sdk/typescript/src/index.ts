@@ -1,0 +1,11 @@
+export { type DefinitionOptions, Holdfast, type JobDefinition } from "./app.js";
+export type { CallOptions, HoldfastOptions, MessageOptions } from "./client.js";
+export type { ConnectionOptions, Logger } from "./connection.js";
+export { HoldfastError, JobFailedError, PermanentError, RetryableError, Snooze, StepError } from "./errors.js";
+export type { Future } from "./future.js";
+export type { Backoff, Job, JobOptions, ScheduleOptions, SpawnOptions, SubmitOptions } from "./job.js";
+export type { Stored } from "./json.js";
+export type { Run } from "./run.js";
+export type { Schema } from "./schema.js";
+export type { Step, StepOptions } from "./step.js";
+export type { WorkerOptions } from "./worker.js";

@@ -1,0 +1,41 @@
+import { scopesOf } from "./path.js";
+import type * as wire from "./wire.js";
+
+/** What is known about the steps and waits of a job, by their paths. */
+export class Journal {
+  readonly #calls = new Map<string, wire.Call>();
+  /** The paths of earlier attempts that a replay is expected to reach, and has not reached yet. */
+  readonly unreached = new Set<string>();
+  /** The outcomes of those paths, in the order of the journal. */
+  readonly inherited: wire.Call[];
+  lastFailure: wire.Call | undefined;
+
+  constructor(entries: wire.Call[]) {
+    for (const entry of entries) this.merge(entry);
+    // A replay does not enter a step that is done, and enters only the last round of a question.
+    const skipped = (scope: string) => this.outcome(scope) !== undefined || this.get(scope)?.type === "question";
+    // Names that start with "work." belong to groups, which the handler does not name, or to package work.
+    const expected = [...this.#calls.values()].filter(
+      ({ path }) => !/(^|\/)work\.[^/]*$/.test(path) && ![...scopesOf(path)].some(skipped),
+    );
+    for (const { path } of expected) this.unreached.add(path);
+    this.inherited = expected.filter((call) => call.done).sort((a, b) => a.sequence - b.sequence);
+  }
+
+  get(path: string): wire.Call | undefined {
+    return this.#calls.get(path);
+  }
+
+  outcome(path: string): wire.Call | undefined {
+    const call = this.#calls.get(path);
+    return call?.done ? call : undefined;
+  }
+
+  merge(news: wire.Call): wire.Call {
+    // The error of a run that was retried is not part of a later outcome.
+    const call = { ...this.#calls.get(news.path), ...news, error: news.error };
+    this.#calls.set(call.path, call);
+    if (call.done && call.error && call.sequence > (this.lastFailure?.sequence ?? 0)) this.lastFailure = call;
+    return call;
+  }
+}

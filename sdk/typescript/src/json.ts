@@ -1,0 +1,90 @@
+// JSON that keeps every integer exact. Node 20 has neither JSON.rawJSON nor source access in
+// JSON.parse, so such numbers pass through the built-in functions as marked strings.
+import { randomUUID } from "node:crypto";
+
+type Plain = string | number | boolean | null | readonly Plain[] | { readonly [key: string]: Plain };
+type Callable = (...args: never[]) => unknown;
+type StoredField<T> = T extends undefined ? undefined : Stored<T>;
+
+/** What a `T` becomes when it is stored as JSON and read back. For example, a Date becomes a string. */
+export type Stored<T> = unknown extends T
+  ? T
+  : T extends Plain
+    ? T
+    : T extends { toJSON(): infer J }
+      ? Stored<J>
+      : T extends bigint
+        ? number | bigint
+        : T extends readonly unknown[]
+          ? { [K in keyof T]: Stored<T[K]> }
+          : T extends object
+            ? { [K in keyof T as T[K] extends Callable ? never : K]: StoredField<T[K]> }
+            : null;
+
+const maxValueBytes = 1 << 20;
+
+// The mark is random, so that no input can imitate it.
+const mark = randomUUID();
+const marked = new RegExp(`"${mark}(\\d+)"`, "g");
+const stringOrNumber = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
+
+/** Encoded JSON, which `stringify` embeds unchanged. */
+export class Encoded {
+  readonly text: string;
+
+  constructor(text: string) {
+    this.text = text;
+  }
+}
+
+/** Like JSON.parse, but an integer that a number cannot hold becomes a bigint. */
+export function parse(text: string): unknown {
+  if (!/\d{16}/.test(text)) return JSON.parse(text);
+  const exact = text.replace(stringOrNumber, (token) =>
+    /^-?\d{16,}$/.test(token) && !Number.isSafeInteger(Number(token)) ? `"${mark}${token}"` : token,
+  );
+  if (exact.length === text.length) return JSON.parse(text);
+  return JSON.parse(exact, (_key, value: unknown) =>
+    typeof value === "string" && value.startsWith(mark) ? BigInt(value.slice(mark.length)) : value,
+  );
+}
+
+/** Like JSON.stringify, but it encodes a bigint, and rejects what would silently lose its content. */
+export function stringify(root: unknown): string {
+  const literals: string[] = [];
+  const literal = (text: string) => `${mark}${literals.push(text) - 1}`;
+  const text = JSON.stringify(root, function (this: Record<string, unknown>, key, value: unknown) {
+    // Applications often define BigInt.prototype.toJSON, which has already been applied to value.
+    const original = this[key];
+    if (typeof original === "bigint") return literal(original.toString());
+    if (typeof value === "bigint") return literal(value.toString());
+    if (value instanceof Encoded) return literal(value.text);
+    if (typeof value === "number") {
+      if (!Number.isFinite(value)) throw new TypeError(`${value} cannot be stored as JSON`);
+      // With an exponent, it is read back as a number and not as a bigint.
+      if (Math.abs(value) > Number.MAX_SAFE_INTEGER) return literal(value.toExponential());
+    }
+    if (value instanceof Map || value instanceof Set || value instanceof Promise) {
+      throw new TypeError(`a ${value.constructor.name} cannot be stored as JSON`);
+    }
+    return value;
+  }) as string | undefined;
+  if (text === undefined) return "null";
+  return literals.length === 0 ? text : text.replace(marked, (_match, index: string) => literals[Number(index)] ?? "");
+}
+
+/** Encodes an input, result, signal or other value of the application, and checks its size. */
+export function encode(value: unknown): Encoded {
+  const text = stringify(value);
+  const bytes = Buffer.byteLength(text);
+  if (bytes > maxValueBytes) throw new RangeError(`the value has ${bytes} bytes of JSON, over the limit of 1 MiB`);
+  return new Encoded(text);
+}
+
+/** Returns how many leading items fit into one request. That is at least one, if there is any. */
+export function fitting(items: readonly Encoded[], maxItems: number): number {
+  let bytes = 0;
+  // Half of the 2 MiB that a request may have leaves room for its other fields.
+  const over = items.findIndex((item, i) => i >= maxItems || (bytes += Buffer.byteLength(item.text)) > maxValueBytes);
+  return over < 0 ? items.length : Math.max(1, over);
+}

@@ -1,0 +1,42 @@
+// The identity of steps and waits. Spec 9.1.
+import { createHash } from "node:crypto";
+
+const maxPathBytes = 960;
+
+export function childPath(scope: string, name: string): string {
+  const escaped = name.replaceAll("%", "%25").replaceAll("/", "%2F");
+  return scope ? `${scope}/${escaped}` : escaped;
+}
+
+export function displayPath(path: string): string {
+  return path.replaceAll("%2F", "/").replaceAll("%25", "%");
+}
+
+/** Yields the paths of the scopes around a path, innermost first. */
+export function* scopesOf(path: string): Generator<string> {
+  for (let end = path.lastIndexOf("/"); end > 0; end = path.lastIndexOf("/", end - 1)) yield path.slice(0, end);
+}
+
+/** Says why a scope cannot have this name in it, or returns undefined. */
+export function nameFault(scope: string, name: unknown): string | undefined {
+  if (typeof name !== "string" || name === "") return "must be a string that is not empty";
+  if (/[\p{Cc}\p{Cs}]/u.test(name)) return "has a control character or an unpaired surrogate";
+  if (scope === "" && name.startsWith("work.")) return 'starts with "work.", which is reserved';
+  if (Buffer.byteLength(childPath(scope, name)) > maxPathBytes) return `makes a path of over ${maxPathBytes} bytes`;
+  return undefined;
+}
+
+/** Spec 9.10. The members are sorted as UTF-8, which differs from the order of JavaScript strings. */
+export function selectPath(scope: string, members: string[]): string {
+  const sorted = [...new Set(members)].map((member) => Buffer.from(member)).sort((a, b) => a.compare(b));
+  const hash = sorted.reduce((sum, member) => sum.update(member).update("\n"), createHash("sha256"));
+  return childPath(scope, `work.select ${hash.digest("hex").slice(0, 32)}`);
+}
+
+/** Spec 9.3. */
+export function idempotencyKey(jobId: string, epoch: number, path: string): string {
+  const sum = createHash("sha256").update(`${jobId}\n${epoch}\n${path}`).digest();
+  sum.writeUInt8((sum.readUInt8(6) & 0x0f) | 0x80, 6);
+  sum.writeUInt8((sum.readUInt8(8) & 0x3f) | 0x80, 8);
+  return sum.toString("hex", 0, 16).replace(/(.{8})(.{4})(.{4})(.{4})/, "$1-$2-$3-$4-");
+}

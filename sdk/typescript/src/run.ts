@@ -1,0 +1,242 @@
+import type { JobDefinition } from "./app.js";
+import type { Attempt } from "./attempt.js";
+import { claim, deliver, enter, outcomeOf, pathOf, record } from "./calls.js";
+import { type Context, contexts, handled, Parked } from "./context.js";
+import { awaitNews, Future, join, select } from "./future.js";
+import { jobSpec, type SpawnOptions } from "./job.js";
+import type { Stored } from "./json.js";
+import { type Schema, validate } from "./schema.js";
+import { runStep, type Step, type StepOptions } from "./step.js";
+import { duration } from "./time.js";
+import type * as wire from "./wire.js";
+
+type Futures = readonly Future<unknown>[] | [];
+
+/**
+ * One attempt at a job, as passed to its handler.
+ *
+ * The handler is replayed from the top after an error, a wait or a crash, and calls that were recorded
+ * return their outcomes again. A call is identified by its name, which is used once in its scope.
+ *
+ * When the job is suspended, or the attempt ends in another way, pending calls never settle. Neither
+ * `catch` nor `finally` runs then.
+ */
+export class Run {
+  /** The ID of the job. */
+  readonly id: string;
+  readonly kind: string;
+  /** How often the job has been dispatched, from 1. Resuming after a suspension counts too. */
+  readonly attempt: number;
+  readonly labels: Readonly<Record<string, string>>;
+  /** Grows with every lease of the job, so that other stores can reject a superseded worker. */
+  readonly fencingToken: number;
+  readonly #attempt: Attempt;
+  #groups = 0;
+  #progressReports = 0;
+
+  /** @internal */
+  constructor(attempt: Attempt) {
+    const { job } = attempt;
+    this.#attempt = attempt;
+    this.id = job.lease.job_id;
+    this.kind = job.kind;
+    this.attempt = job.attempt;
+    this.labels = job.labels;
+    this.fencingToken = job.lease.fencing_token;
+  }
+
+  /** Is aborted by a lost lease and the drain timeout, and outside of `cleanup` by a cancellation. */
+  get signal(): AbortSignal {
+    return this.#attempt.context.signal;
+  }
+
+  /** Is defined once the job has been canceled. It may be empty. */
+  get cancelReason(): string | undefined {
+    return this.#attempt.cancelReason;
+  }
+
+  /**
+   * Runs a function as a durable step, and returns its result as it was stored. If the function throws, it
+   * is retried, and after the last attempt the step throws a StepError. A step runs at least once, so pass
+   * its idempotency key to other services. With a `schema`, a result that does not match is a failed run.
+   */
+  step<T>(name: string, fn: (step: Step) => unknown, options: StepOptions & { schema: Schema<unknown, T> }): Promise<T>;
+  step<T>(name: string, fn: (step: Step) => T | PromiseLike<T>, options?: StepOptions): Promise<Stored<T>>;
+  step(name: string, fn: (step: Step) => unknown, options: StepOptions & { schema?: Schema } = {}): Promise<unknown> {
+    const attempt = this.#attempt;
+    return enter(attempt, async (context) => {
+      const path = claim(attempt, context, name, "step");
+      // The easy mistake of passing a promise would otherwise be retried for hours.
+      if (typeof fn !== "function") attempt.fail("invalid_step", `step "${path}" needs a function`);
+      return deliver(attempt, await runStep(attempt, context, { ...options, path, fn }), options.schema);
+    });
+  }
+
+  /** Waits for a duration. The job is suspended meanwhile, unless the duration is short. */
+  sleep(name: string, ms: number): Promise<void> {
+    return handled(this.timer(name, ms).then(() => undefined));
+  }
+
+  /**
+   * Waits for the next signal of a name, and skips those that do not match the schema. With a timeout, it
+   * returns undefined if none arrives in time.
+   */
+  waitFor<T = unknown>(name: string, options?: { schema?: Schema<unknown, T>; timeoutMs?: undefined }): Promise<T>;
+  waitFor<T = unknown>(
+    name: string,
+    options: { schema?: Schema<unknown, T>; timeoutMs?: number },
+  ): Promise<T | undefined>;
+  waitFor(name: string, { schema, timeoutMs }: { schema?: Schema; timeoutMs?: number } = {}): Promise<unknown> {
+    const signal = this.onSignal(name, { schema });
+    if (timeoutMs === undefined) return handled(signal.then());
+    const first = this.select({ signal, timeout: this.timer(`${name} timeout`, timeoutMs) });
+    return handled(first.then(({ key, value }) => (key === "signal" ? value : undefined)));
+  }
+
+  /** Starts a timer. A negative duration has already passed. */
+  timer(name: string, ms: number): Future<null> {
+    return new Future(this.#attempt, name, "timer", () => ({ timer_ms: duration("ms", Math.max(0, ms)) }));
+  }
+
+  /** Starts a wait for the next signal of a name. It consumes no signal until it is awaited, or wins a select. */
+  onSignal<T = unknown>(name: string, { schema }: { schema?: Schema<unknown, T> } = {}): Future<T> {
+    return new Future(this.#attempt, name, "signal", () => ({ signal: name }), schema);
+  }
+
+  /** Starts a child job. Unless it is detached, it is canceled when this job is canceled or finishes. */
+  spawn<Input, Result>(
+    name: string,
+    job: JobDefinition<Input, Result>,
+    input: NoInfer<Input>,
+    options?: SpawnOptions,
+  ): Future<Result>;
+  spawn<Result = unknown>(name: string, kind: string, input?: unknown, options?: SpawnOptions): Future<Result>;
+  spawn(name: string, job: JobDefinition | string, input?: unknown, options: SpawnOptions = {}): Future<unknown> {
+    const attempt = this.#attempt;
+    const { kind, options: defaults } = typeof job === "string" ? { kind: job, options: undefined } : job;
+    const start = (path: string) => {
+      const recorded = attempt.journal.get(path)?.child_kind ?? kind;
+      if (recorded !== kind) attempt.fail("step_changed", `child "${path}" is recorded with the kind "${recorded}"`);
+      const spec = jobSpec(kind, attempt.encode(`the input of child "${path}"`, input), { ...defaults, ...options });
+      const spawn = { job: spec, detached: options.detached, cleanup: attempt.context.cleanup };
+      return { spawn, after: attempt.journal.lastFailure?.path };
+    };
+    return new Future(attempt, name, "child", start, defaults?.result);
+  }
+
+  /**
+   * Waits for the first of several futures, and returns its key and value, or throws its StepError. The
+   * others stay pending: unlike with Promise.race, a signal wait that loses takes no later signal.
+   */
+  select<F extends Record<string, Future<unknown>>>(
+    futures: F,
+  ): Promise<{ [K in keyof F]: { key: K; value: Awaited<F[K]> } }[keyof F]>;
+  select(futures: Record<string, Future<unknown>>): Promise<{ key: unknown; value: unknown }> {
+    return enter(this.#attempt, async (context) => {
+      const [index, value] = await select(this.#attempt, context, Object.values(futures));
+      return { key: Object.keys(futures)[index], value };
+    });
+  }
+
+  /** Like Promise.all, but a job that waits for many children is woken once and not for each of them. */
+  all<F extends Futures>(futures: F): Promise<{ -readonly [K in keyof F]: Awaited<F[K]> }>;
+  all(futures: Futures): Promise<unknown[]> {
+    return this.#join(futures, false);
+  }
+
+  /** Like `all`, but as in Promise.allSettled, a failure does not end the wait. */
+  allSettled<F extends Futures>(futures: F): Promise<{ -readonly [K in keyof F]: PromiseSettledResult<Awaited<F[K]>> }>;
+  allSettled(futures: Futures): Promise<unknown[]> {
+    return this.#join(futures, true);
+  }
+
+  #join(futures: Futures, settle: boolean): Promise<unknown[]> {
+    return enter(this.#attempt, (context) => join(this.#attempt, context, futures, { group: ++this.#groups, settle }));
+  }
+
+  /**
+   * Asks a person or another system, and waits for the answer. `send` runs as a step, and passes on the
+   * `number` that `Holdfast.answer` takes. After an answer that does not match the schema, it runs again
+   * with a new number. After `withinMs`, the call throws a StepError with the code `no_answer`.
+   */
+  ask<T = unknown>(
+    name: string,
+    send: (question: Step & { readonly number: number }) => unknown,
+    { withinMs, schema }: { withinMs: number; schema?: Schema<unknown, T> },
+  ): Promise<T> {
+    const attempt = this.#attempt;
+    return enter(attempt, async (context) => {
+      const path = claim(attempt, context, name, "question");
+      const within = duration("withinMs", Math.max(0, withinMs));
+      const check = (offer: wire.Offer) => validate(schema, offer.value);
+      let outcome = outcomeOf(attempt, context, path);
+      while (!outcome) {
+        const { number = 0, send_path = "" } =
+          attempt.journal.get(path) ?? (await record(attempt, context, { path, question: true }));
+        const fn = async (step: Step) => {
+          await send({ ...step, number });
+        };
+        const sent = await runStep(attempt, context, { path: send_path, fn, withinMs: within });
+        if (sent.error) outcome = (context.signal.aborted ? outcomeOf(attempt, context, path) : undefined) ?? sent;
+        else outcome = await awaitNews(attempt, { wait: { path }, context, check });
+      }
+      return deliver(attempt, outcome, schema);
+    });
+  }
+
+  /** Runs a function whose names are independent of those outside, as for the body of a loop. */
+  scope<T>(name: string, fn: () => T | PromiseLike<T>): Promise<T> {
+    const { context } = this.#attempt;
+    try {
+      return this.#within({ ...context, scope: pathOf(this.#attempt, context.scope, name) }, fn);
+    } catch (error) {
+      if (!(error instanceof Parked)) throw error;
+      return this.#attempt.call(context, () => Promise.reject(error));
+    }
+  }
+
+  /** Runs a function whose calls a cancellation does not interrupt. They share the names of the scope around it. */
+  cleanup<T>(fn: () => T | PromiseLike<T>): Promise<T> {
+    return this.#within({ ...this.#attempt.context, signal: this.#attempt.cleanupSignal, cleanup: true }, fn);
+  }
+
+  #within<T>(context: Context, fn: () => T | PromiseLike<T>): Promise<T> {
+    return handled(contexts.run(context, async () => await fn()));
+  }
+
+  /**
+   * Lets a deploy change a handler while jobs are in flight. It returns `latest` if the job has not been
+   * past this point before, and 0 if it has or may have been. Every replay gets the same number.
+   */
+  version(name: string, latest: number): Promise<number> {
+    const attempt = this.#attempt;
+    return enter(attempt, async (context) => {
+      const { journal, concurrent } = attempt;
+      const path = claim(attempt, context, name, "version");
+      const version = { latest, unreached: journal.unreached.size > 0, concurrent };
+      const recorded = await deliver<number>(
+        attempt,
+        journal.outcome(path) ?? (await record(attempt, context, { path, version })),
+      );
+      if (recorded > latest) {
+        attempt.fail(
+          "step_changed",
+          `the job has version ${recorded} of "${path}", and this worker knows up to ${latest}`,
+        );
+      }
+      return recorded;
+    });
+  }
+
+  /** Stores the job's progress, for `Holdfast.get` to read. Each call is a replicated write, also in a replay. */
+  progress(value: unknown): Promise<void> {
+    const attempt = this.#attempt;
+    const { context } = attempt;
+    // It does not count as activity, or a report from an interval timer would keep waking the job.
+    return attempt.call(context, async () => {
+      if (attempt.root.frame.returned) return;
+      const progress = attempt.encode("the progress", value);
+      await attempt.exchange.record({ progress, progress_number: ++this.#progressReports });
+    });
+  }
+}

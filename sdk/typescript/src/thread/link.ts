@@ -1,0 +1,51 @@
+import { parentPort, workerData } from "node:worker_threads";
+import { type FromThread, perTurn, type ThreadConfig } from "../channel.js";
+import type { Logger } from "../connection.js";
+import { HoldfastError } from "../errors.js";
+import { describe } from "../failure.js";
+import { isTransient, requestTimeoutMs, Transport } from "../transport.js";
+
+const repeatWarningMs = 10_000;
+
+/** The thread's links to the cluster and to the worker that started it. */
+export class Link implements Logger {
+  readonly config = workerData as ThreadConfig;
+  readonly transport = new Transport(this.config.connection, this);
+  readonly post = perTurn<FromThread>((messages) => parentPort?.postMessage(messages));
+  /** Leaves time to try another node before a lease expires. */
+  readonly timeoutMs = Math.min(Math.ceil(this.config.leaseMs / 4), requestTimeoutMs);
+  /** The drain timeout has passed, so a request gets only one try on each node. */
+  hurried = false;
+  readonly #warnedAt = new Map<string, number>();
+  readonly #accepted = new Set<string>();
+
+  warn(message: string, fields: Record<string, unknown>): void {
+    this.post({ type: "warn", message, fields });
+  }
+
+  async send<T>(method: string, body: object, timeoutMs: number, signal?: AbortSignal): Promise<T> {
+    const response = await this.transport.send<T>(method, body, timeoutMs, signal);
+    this.#accepted.add(method);
+    return response;
+  }
+
+  /** Logs the error of a call that will be repeated, but not every time. */
+  retrying(method: string, error: unknown): void {
+    if (performance.now() - (this.#warnedAt.get(method) ?? -Infinity) < repeatWarningMs) return;
+    this.#warnedAt.set(method, performance.now());
+    this.warn(`${method} failed; will retry`, { error: describe(error) });
+  }
+
+  /**
+   * Stops the worker if the cluster has never accepted the call, which means that it is misconfigured.
+   * Later rejections, as of an expired token, can be fixed while it runs. So can an old storage format.
+   */
+  failed(method: string, error: unknown): void {
+    const rejected = error instanceof HoldfastError && error.definite && !isTransient(error);
+    if (rejected && !this.#accepted.has(method) && !["Unsupported", "QuotaExceeded"].includes(error.code)) {
+      this.post({ type: "fatal", code: error.code, message: error.message });
+    } else {
+      this.retrying(method, error);
+    }
+  }
+}

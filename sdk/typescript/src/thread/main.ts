@@ -1,0 +1,60 @@
+// The entry point of a worker's thread. It runs until the worker terminates it.
+import { setTimeout as sleep } from "node:timers/promises";
+import { parentPort } from "node:worker_threads";
+import type { ToThread } from "../channel.js";
+import { Encoded, fitting } from "../json.js";
+import { requestTimeoutMs } from "../transport.js";
+import { Leases } from "./leases.js";
+import { Link } from "./link.js";
+import { Poller } from "./poller.js";
+import { Requests } from "./requests.js";
+
+const maxSchedulesPerRequest = 256;
+const scheduleIntervalMs = 10_000;
+const scheduleRetryMs = 1000;
+
+const link = new Link();
+const leases = new Leases(link);
+const requests = {
+  AdvanceJobs: new Requests(link, leases, "AdvanceJobs"),
+  FinishJobs: new Requests(link, leases, "FinishJobs"),
+};
+const poller = new Poller(link, leases, requests.FinishJobs);
+const drain = new AbortController();
+
+parentPort?.on("message", (messages: ToThread[]) => {
+  for (const message of messages) {
+    if (message.type === "request") {
+      const { key, method, body } = message;
+      void requests[method].request(key, body).then((reply) => link.post({ type: "reply", key, reply }));
+    } else if (message.type === "free") {
+      poller.free(message.key);
+    } else if (message.type === "drain") {
+      drain.abort();
+    } else {
+      link.hurried = true;
+    }
+  }
+});
+
+void poller.run(drain.signal).then(() => link.post({ type: "drained" }));
+
+const schedules = link.config.schedules.map((text) => new Encoded(text));
+while (schedules.length > 0) void declare(schedules.splice(0, fitting(schedules, maxSchedulesPerRequest)));
+
+/** Keeps schedules active, which lapse a minute after they were last declared. */
+async function declare(schedules: Encoded[]): Promise<void> {
+  const request = { worker_id: link.config.worker.id, schedules };
+  let known: string[] = [];
+  while (!drain.signal.aborted) {
+    try {
+      const { warnings } = await link.send<{ warnings: string[] }>("ScheduleJobs", request, requestTimeoutMs);
+      for (const warning of warnings) if (!known.includes(warning)) link.warn("schedule needs attention", { warning });
+      known = warnings;
+      await sleep(scheduleIntervalMs);
+    } catch (error) {
+      link.failed("ScheduleJobs", error);
+      await sleep(scheduleRetryMs);
+    }
+  }
+}

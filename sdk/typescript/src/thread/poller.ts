@@ -1,0 +1,106 @@
+import { randomUUID } from "node:crypto";
+import { setTimeout as sleep } from "node:timers/promises";
+import { HoldfastError } from "../errors.js";
+import { stringify } from "../json.js";
+import { bootClock, retryDelay } from "../time.js";
+import { requestTimeoutMs } from "../transport.js";
+import type * as wire from "../wire.js";
+import type { HeldLease, Leases } from "./leases.js";
+import type { Link } from "./link.js";
+import type { Requests } from "./requests.js";
+
+const maxJobsPerPoll = 100;
+const maxWaitMs = 20_000;
+
+/** Leases jobs for the worker's free slots. */
+export class Poller {
+  readonly #link: Link;
+  readonly #leases: Leases;
+  readonly #finishes: Requests;
+  #free: number;
+  #wake: () => void = () => undefined;
+
+  constructor(link: Link, leases: Leases, finishes: Requests) {
+    this.#link = link;
+    this.#leases = leases;
+    this.#finishes = finishes;
+    this.#free = link.config.worker.slots;
+  }
+
+  /** Frees the slot of an attempt that is over. */
+  free(key: number): void {
+    this.#leases.drop(key);
+    this.#free++;
+    this.#wake();
+  }
+
+  /** Polls until `stop` is aborted, and returns when every leased job is with the worker or released. */
+  async run(stop: AbortSignal): Promise<void> {
+    stop.addEventListener("abort", () => this.#wake());
+    const handovers = new Set<Promise<void>>();
+    while (!stop.aborted) {
+      if (this.#free === 0) {
+        await new Promise<void>((resolve) => (this.#wake = resolve));
+        continue;
+      }
+      const { attempts, sentAt } = await this.#poll(stop);
+      for (const job of attempts) {
+        this.#free--;
+        const handover = this.#handOver(this.#leases.add(job.lease, sentAt), job, stop);
+        handovers.add(handover);
+        void handover.then(() => handovers.delete(handover));
+      }
+    }
+    await Promise.all(handovers);
+  }
+
+  async #poll(stop: AbortSignal): Promise<{ attempts: wire.Attempt[]; sentAt: number }> {
+    const link = this.#link;
+    const { worker, leaseMs, connection } = link.config;
+    const poll = { worker, poll_id: randomUUID(), lease_ms: leaseMs };
+    const send = async (limit: number, waitMs: number, tries: number, signal?: AbortSignal) => {
+      const sentAt = bootClock();
+      const request = { ...poll, limit, wait_ms: waitMs, repeat: tries > 0 };
+      const timeoutMs = waitMs + link.timeoutMs * Math.min(1 + tries, 2);
+      return { ...(await link.send<{ attempts: wire.Attempt[] }>("PollJobs", request, timeoutMs, signal)), sentAt };
+    };
+    // The wait counts against the trust in the leases that the poll returns.
+    const waitMs = Math.min(Math.floor(leaseMs / 5), maxWaitMs);
+    for (let tries = 0; !stop.aborted; tries++) {
+      try {
+        return await send(Math.min(this.#free, maxJobsPerPoll), waitMs, tries, stop);
+      } catch (error) {
+        if (error === stop.reason) break;
+        link.failed("PollJobs", error);
+        const delay = retryDelay(tries, error instanceof HoldfastError ? error.retryAfterMs : 0);
+        await sleep(delay, undefined, { signal: stop }).catch(() => undefined);
+      }
+    }
+    // The abandoned poll may have leased jobs, which would otherwise wait for their leases to expire.
+    for (let left = connection.nodes.length; left > 0; left--) {
+      const recovered = await send(0, 0, 1).catch(() => undefined);
+      if (recovered) return recovered;
+    }
+    return { attempts: [], sentAt: 0 };
+  }
+
+  async #handOver({ key, lease, trust }: HeldLease, job: wire.Attempt, stop: AbortSignal): Promise<void> {
+    for (let tries = 0; trust.valid && !stop.aborted;) {
+      if (job.journal_after === undefined) {
+        this.#link.post({ type: "attempt", key, job, trust: trust.memory });
+        return;
+      }
+      try {
+        const request = { job_id: lease.job_id, after: job.journal_after };
+        const page = await this.#link.send<wire.JournalPage>("ReadJournal", request, requestTimeoutMs, stop);
+        job.journal = job.journal.concat(page.journal);
+        job.journal_after = page.journal_after;
+      } catch (error) {
+        this.#link.retrying("ReadJournal", error);
+        await sleep(retryDelay(tries++));
+      }
+    }
+    await this.#finishes.request(key, stringify({ lease, release: true }));
+    this.free(key);
+  }
+}

@@ -1,0 +1,82 @@
+import { setTimeout as sleep } from "node:timers/promises";
+import { lost, type Method, perTurn, type Reply } from "../channel.js";
+import { HoldfastError } from "../errors.js";
+import { Encoded, fitting } from "../json.js";
+import { retryDelay } from "../time.js";
+import type * as wire from "../wire.js";
+import type { Leases } from "./leases.js";
+import type { Link } from "./link.js";
+
+const maxAttemptsPerRequest = 256;
+const contentErrors = new Set(["InvalidArgument", "TooLarge", "PayloadRejected", "PermissionDenied"]);
+
+/** The part of a request that belongs to one attempt. */
+class Part extends Encoded {
+  tries = 0;
+  /** No reply means that the part has to be repeated. */
+  settle: (reply?: Reply, retryAfterMs?: number) => void = () => undefined;
+}
+
+/** Sends AdvanceJobs or FinishJobs for all the attempts that are ready at the same time. */
+export class Requests {
+  readonly #link: Link;
+  readonly #leases: Leases;
+  readonly #method: Method;
+  readonly #enqueue = perTurn<Part>((parts) => {
+    while (parts.length > 0) void this.#send(parts.splice(0, fitting(parts, maxAttemptsPerRequest)));
+  });
+
+  constructor(link: Link, leases: Leases, method: Method) {
+    this.#link = link;
+    this.#leases = leases;
+    this.#method = method;
+  }
+
+  /** Sends an attempt's part at least once, and repeats it for as long as its lease is trusted. */
+  async request(key: number, body: string): Promise<Reply> {
+    const held = this.#leases.get(key);
+    if (held) held.requesting = true;
+    for (const part = new Part(body); ; part.tries++) {
+      const [reply, retryAfterMs] = await new Promise<Parameters<Part["settle"]>>((resolve) => {
+        part.settle = (...outcome) => resolve(outcome);
+        this.#enqueue(part);
+      });
+      if (reply) {
+        if (held) held.requesting = false;
+        if ("state" in reply && reply.state !== "running") this.#leases.drop(key);
+        return reply;
+      }
+      const { hurried, config } = this.#link;
+      if (!held?.trust.valid || (hurried && part.tries + 1 >= config.connection.nodes.length)) return lost;
+      await sleep(retryDelay(part.tries, retryAfterMs));
+    }
+  }
+
+  async #send(parts: Part[]): Promise<void> {
+    // A large request may need longer than the first try allows.
+    const timeoutMs = this.#link.timeoutMs * Math.min(1 + Math.max(...parts.map((part) => part.tries)), 6);
+    try {
+      const { statuses } = await this.#link.send<{ statuses: wire.Status[] }>(
+        this.#method,
+        { attempts: parts },
+        timeoutMs,
+      );
+      for (const [i, part] of parts.entries()) {
+        const retry = statuses[i]?.retry;
+        if (retry) this.#link.retrying(this.#method, retry.message);
+        part.settle(retry ? undefined : statuses[i], retry?.retry_after_ms);
+      }
+    } catch (error) {
+      const known = error instanceof HoldfastError ? error : undefined;
+      if (!known || !contentErrors.has(known.code)) {
+        this.#link.retrying(this.#method, error);
+        for (const part of parts) part.settle(undefined, known?.retryAfterMs);
+      } else if (parts.length > 1) {
+        // One attempt's mistake must not fail the others.
+        await Promise.all(parts.map((part) => this.#send([part])));
+      } else {
+        parts[0]?.settle({ rejected: known.message });
+      }
+    }
+  }
+}

@@ -1,0 +1,61 @@
+import { uptime } from "node:os";
+
+/** The longest delay that setTimeout accepts. It treats a longer one as 1 ms. */
+export const maxTimerMs = 2 ** 31 - 1;
+
+/**
+ * Returns milliseconds on a clock that all threads share, and that keeps running while the machine is
+ * suspended. On Linux, hrtime stops during a suspend, and uptime is the only boot clock that Node exposes.
+ */
+export function bootClock(): number {
+  return process.platform === "linux" ? Math.round(uptime() * 1000) : Number(process.hrtime.bigint() / 1_000_000n);
+}
+
+/** Checks a duration, and rounds it up to the whole milliseconds that nodes accept. */
+export function duration<T extends number | undefined>(name: string, ms: T): T {
+  if (ms === undefined) return ms;
+  if (!Number.isFinite(ms) || ms < 0) throw new RangeError(`${name} must be a number of milliseconds, got ${ms}`);
+  return Math.ceil(ms) as T;
+}
+
+/** The delay before another try: exponential with jitter, unless the node has asked for more. */
+export function retryDelay(tries: number, atLeastMs = 0): number {
+  return Math.max(atLeastMs, Math.min(10 * 2 ** tries, 500) * (0.5 + Math.random() / 2));
+}
+
+/**
+ * Calls `expire` once the event loop has been responsive for `ms`, and returns a function that cancels
+ * that. After the loop was blocked, a plain timer would fire before a waiting response is read.
+ */
+export function patientTimeout(ms: number, expire: () => void): () => void {
+  let slices = 8;
+  const timer = setInterval(
+    () => {
+      if (--slices === 0) expire();
+    },
+    Math.min(ms / slices, maxTimerMs),
+  );
+  return () => clearInterval(timer);
+}
+
+/** Until when a lease is trusted. It is in shared memory, so it is current even after the event loop was blocked. */
+export class Trust {
+  readonly memory: BigInt64Array;
+
+  constructor(memory: BigInt64Array = new BigInt64Array(new SharedArrayBuffer(8))) {
+    this.memory = memory;
+  }
+
+  get valid(): boolean {
+    return bootClock() < Atomics.load(this.memory, 0);
+  }
+
+  /** A tenth of the TTL is the margin for clocks that run at different rates. */
+  extend(sentAt: number, ttlMs: number): void {
+    Atomics.store(this.memory, 0, BigInt(Math.floor(sentAt + ttlMs * 0.9)));
+  }
+
+  revoke(): void {
+    Atomics.store(this.memory, 0, 0n);
+  }
+}

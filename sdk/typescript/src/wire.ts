@@ -1,0 +1,107 @@
+// The JSON forms of the messages that the SDK reads. transport/pb/holdfast/v1/jobs*.proto documents them.
+import type { Encoded } from "./json.js";
+
+export interface ErrorDetail {
+  code: string;
+  message: string;
+  definite: boolean;
+  retry_after_ms?: number;
+}
+
+export interface JobError {
+  code: string;
+  message: string;
+}
+
+export interface Job {
+  id: string;
+  kind: string;
+  state: "running" | "completed" | "failed" | "cancelled" | "abandoned";
+  result?: unknown;
+  error?: JobError;
+  labels: Record<string, string>;
+  submitted_at_ms: number;
+  started_at_ms: number;
+  finished_at_ms: number;
+  attempts: number;
+  failures: number;
+  duplicate: boolean;
+  input?: unknown;
+  progress?: unknown;
+  questions: { name: string; number: number; deadline_ms: number }[];
+}
+
+export interface Lease {
+  job_id: string;
+  fencing_token: number;
+}
+
+export type CallType = "step" | "timer" | "signal" | "question" | "child" | "version" | "select";
+
+export interface Call {
+  path: string;
+  type?: CallType | "other";
+  sequence: number;
+  done: boolean;
+  value?: unknown;
+  error?: JobError;
+  retries?: number;
+  child_kind?: string;
+  number?: number;
+  send_path?: string;
+  winner?: string;
+}
+
+export interface JournalPage {
+  journal: Call[];
+  journal_after?: number;
+}
+
+export interface Attempt extends JournalPage {
+  lease: Lease;
+  kind: string;
+  input: unknown;
+  attempt: number;
+  labels: Record<string, string>;
+  epoch: number;
+  confirm_start: boolean;
+  cancel_reason?: string;
+}
+
+export interface Offer {
+  path: string;
+  member: string;
+  offer_id: string;
+  value: unknown;
+}
+
+export interface Status {
+  retry?: ErrorDetail;
+  state: "running" | "suspended" | "ended" | "lost";
+  error?: JobError;
+  cancel_reason?: string;
+  recorded: Call[];
+  resolved: Call[];
+  offers: Offer[];
+  recheck_ms: number;
+}
+
+export interface Failure {
+  code: string;
+  message: string;
+  final?: boolean;
+  retry_after_ms?: number;
+  snooze?: boolean;
+  causes?: string[];
+}
+
+export interface Wait {
+  path: string;
+  members?: string[];
+  offer_id?: string;
+  rejection?: string;
+  group?: number;
+  settle?: boolean;
+}
+
+export type Outcome = { result: Encoded; unreached: string[] } | { failure: Failure } | { release: true };

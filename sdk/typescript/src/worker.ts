@@ -1,0 +1,192 @@
+import { hostname } from "node:os";
+import { Worker as Thread } from "node:worker_threads";
+import { Attempt } from "./attempt.js";
+import { type FromThread, lost, perTurn, type Reply, type ThreadConfig, type ToThread } from "./channel.js";
+import { chaosReporter } from "./chaos.js";
+import type { Logger } from "./connection.js";
+import { HoldfastError, PermanentError } from "./errors.js";
+import { describe } from "./failure.js";
+import { encode, type Encoded, parse, stringify } from "./json.js";
+import { Run } from "./run.js";
+import { type Schema, validate } from "./schema.js";
+import { Suspensions } from "./suspension.js";
+import { threadSource } from "./thread-source.js";
+import { duration, maxTimerMs, Trust } from "./time.js";
+import type { Transport } from "./transport.js";
+import type * as wire from "./wire.js";
+
+export interface WorkerOptions {
+  /** The maximum number of handlers that run at once. The default is 10. */
+  concurrency?: number;
+  /**
+   * How long the jobs of a dead worker wait before another takes them over, and the longest cluster outage
+   * that running handlers survive. The default is 30 seconds.
+   */
+  leaseTtlMs?: number;
+  /** How long handlers have to finish in a shutdown, before their signals are aborted. The default is 10 seconds. */
+  drainTimeoutMs?: number;
+  /** Starts a graceful shutdown. Without it, SIGTERM and SIGINT do. */
+  signal?: AbortSignal;
+  /** Shown by `holdfast worker list`. The default ID is `hostname:pid`. */
+  id?: string;
+  version?: string;
+}
+
+/** @internal */
+export interface Registration {
+  handler: (run: Run, input: never) => unknown;
+  input?: Schema;
+  result?: Schema;
+}
+
+const minLeaseTtlMs = 200;
+/** With the default drain timeout, it stays below the 30 s grace period of most process supervisors. */
+const stopTimeoutMs = 10_000;
+const processSignals = ["SIGTERM", "SIGINT"] as const;
+
+/** @internal Runs handlers for the jobs that its thread leases. */
+export class Worker {
+  readonly #logger: Logger;
+  readonly #handlers: Map<string, Registration>;
+  readonly #signal: AbortSignal | undefined;
+  readonly #drainTimeoutMs: number;
+  readonly #suspensions: Suspensions;
+  readonly #report: ReturnType<typeof chaosReporter>;
+  readonly #thread: Thread;
+  readonly #post = perTurn<ToThread>((messages) => this.#thread.postMessage(messages));
+  readonly #attempts = new Map<number, Attempt>();
+  readonly #replies = new Map<number, (reply: Reply) => void>();
+  #draining = false;
+  #polling = true;
+  #stopped = false;
+  #failure: Error | undefined;
+  #timer: NodeJS.Timeout | undefined;
+
+  constructor(
+    transport: Transport,
+    logger: Logger,
+    handlers: Map<string, Registration>,
+    schedules: string[],
+    options: WorkerOptions,
+  ) {
+    const { concurrency: slots = 10, id = `${hostname()}:${process.pid}`, version } = options;
+    const leaseMs = duration("leaseTtlMs", options.leaseTtlMs ?? 30_000);
+    if (handlers.size === 0) throw new TypeError("a worker needs at least one job kind with a handler");
+    if (!Number.isInteger(slots) || slots < 1) throw new RangeError(`concurrency must be at least 1, got ${slots}`);
+    if (leaseMs < minLeaseTtlMs) throw new RangeError(`leaseTtlMs must be at least ${minLeaseTtlMs}, got ${leaseMs}`);
+    this.#logger = logger;
+    this.#handlers = handlers;
+    this.#signal = options.signal;
+    this.#drainTimeoutMs = Math.min(duration("drainTimeoutMs", options.drainTimeoutMs ?? 10_000), maxTimerMs);
+    this.#suspensions = new Suspensions(transport, logger);
+    this.#report = chaosReporter(logger);
+
+    const worker = { id, kinds: [...handlers.keys()], host: hostname(), version, slots };
+    const workerData: ThreadConfig = { connection: transport.connection, worker, leaseMs, schedules };
+    // The application's flags, such as loaders and --input-type, are not meant for this script.
+    this.#thread = new Thread(threadSource, { eval: true, execArgv: [], workerData });
+  }
+
+  async run(): Promise<void> {
+    const drain = () => {
+      // A second signal gets its default action, which exits.
+      for (const name of processSignals) process.off(name, drain);
+      this.#drain();
+    };
+    if (!this.#signal) for (const name of processSignals) process.on(name, drain);
+    else if (this.#signal.aborted) drain();
+    else this.#signal.addEventListener("abort", drain);
+
+    this.#thread.on("message", (messages: FromThread[]) => {
+      for (const message of messages) this.#receive(message);
+    });
+    this.#thread.on("error", (error) => (this.#failure ??= error));
+    await new Promise((resolve) => this.#thread.once("exit", resolve));
+
+    this.#stopped = true;
+    clearTimeout(this.#timer);
+    for (const name of processSignals) process.off(name, drain);
+    this.#signal?.removeEventListener("abort", drain);
+    for (const attempt of this.#attempts.values()) attempt.gone(lost);
+    for (const reply of this.#replies.values()) reply(lost);
+    if (this.#failure) throw this.#failure;
+  }
+
+  #receive(message: FromThread): void {
+    switch (message.type) {
+      case "attempt":
+        return void this.#attempt(message.key, message.job, new Trust(message.trust));
+      case "reply":
+        this.#replies.get(message.key)?.(message.reply);
+        return void this.#replies.delete(message.key);
+      case "cancel":
+        return this.#attempts.get(message.key)?.cancel(message.reason);
+      case "gone":
+        return this.#attempts.get(message.key)?.gone(message.status);
+      case "warn":
+        return this.#logger.warn(message.message, message.fields);
+      case "fatal":
+        this.#failure ??= new HoldfastError(message.code, message.message, { definite: true });
+        return this.#drain();
+      case "drained":
+        this.#polling = false;
+        return this.#stopIfDrained();
+    }
+  }
+
+  async #attempt(key: number, job: wire.Attempt, trust: Trust): Promise<void> {
+    const attempt = new Attempt(job, trust, {
+      logger: this.#logger,
+      lingerMs: this.#suspensions.lingerMs(job),
+      wake: (idleMs) => void this.#suspensions.wake(job, idleMs),
+      report: (event, step) => this.#report?.(job.lease, event, step),
+      request: (method, fields) => {
+        if (this.#stopped) return Promise.resolve(lost);
+        this.#post({ type: "request", key, method, body: stringify(fields) });
+        return new Promise((resolve) => this.#replies.set(key, resolve));
+      },
+    });
+    this.#attempts.set(key, attempt);
+    if (this.#draining) attempt.halt();
+    await attempt.run(() => this.#handle(attempt));
+    this.#attempts.delete(key);
+    this.#post({ type: "free", key });
+    this.#stopIfDrained();
+  }
+
+  async #handle(attempt: Attempt): Promise<Encoded> {
+    const { kind, input: stored } = attempt.job;
+    const { handler, input, result } = this.#handlers.get(kind) as Registration;
+    // As in Go, the attempt fails and is retried: in a rolling deploy, a newer worker may accept the input.
+    const decoded = await validate(input, stored).catch((error: unknown) => {
+      throw new TypeError(`the input does not match its schema: ${describe(error)}`);
+    });
+    const value = await handler(new Run(attempt), decoded as never);
+    try {
+      const encoded = encode(value);
+      if (result) await validate(result, parse(encoded.text));
+      return encoded;
+    } catch (cause) {
+      throw new PermanentError("output_refused", "the handler's result cannot be stored", { cause });
+    }
+  }
+
+  #drain(): void {
+    if (this.#draining) return;
+    this.#draining = true;
+    this.#post({ type: "drain" });
+    this.#timer = setTimeout(() => {
+      this.#post({ type: "hurry" });
+      for (const attempt of this.#attempts.values()) attempt.halt(undefined, "the worker is shutting down");
+      this.#timer = setTimeout(() => {
+        for (const attempt of this.#attempts.values())
+          attempt.warn("handler did not stop; leaving its lease to expire");
+        void this.#thread.terminate();
+      }, stopTimeoutMs);
+    }, this.#drainTimeoutMs);
+  }
+
+  #stopIfDrained(): void {
+    if (!this.#polling && this.#attempts.size === 0) void this.#thread.terminate();
+  }
+}

@@ -1,0 +1,112 @@
+import assert from "node:assert/strict";
+import { execFile, spawn } from "node:child_process";
+import { once } from "node:events";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { type AddressInfo, createServer } from "node:net";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { after, before, test } from "node:test";
+import { promisify } from "node:util";
+import { Holdfast, type HoldfastOptions } from "holdfast-sdk";
+import { binary, eventually } from "./helpers.js";
+
+const directory = mkdtempSync(join(tmpdir(), "holdfast-tls-"));
+const file = (name: string) => join(directory, name);
+const ca = file("certs/ca.pem");
+const identity = (name: string) => ({
+  HOLDFAST_TLS_CA: ca,
+  HOLDFAST_TLS_CERT: file(`certs/${name}.pem`),
+  HOLDFAST_TLS_KEY: file(`certs/${name}-key.pem`),
+});
+let [grpc, http] = ["", ""];
+let stopNode: (() => Promise<unknown>) | undefined;
+
+async function holdfast(command: string, env = {}): Promise<string> {
+  const options = { cwd: directory, env: { PATH: process.env.PATH, ...env } };
+  return (await promisify(execFile)(binary, command.split(" "), options)).stdout;
+}
+
+async function createToken(name: string, kind: string): Promise<string> {
+  const command = `token create --addrs ${grpc} --name ${name} --role app --kinds ${kind} --output json`;
+  return (JSON.parse(await holdfast(command, identity("operator"))) as { secret: string }).secret;
+}
+
+async function freeAddresses(): Promise<[string, string]> {
+  const servers = [createServer().listen(0, "127.0.0.1"), createServer().listen(0, "127.0.0.1")];
+  await Promise.all(servers.map((server) => once(server, "listening")));
+  const addresses = servers.map((server) => `127.0.0.1:${(server.address() as AddressInfo).port}`);
+  await Promise.all(servers.map((server) => once(server.close(), "close")));
+  return addresses as [string, string];
+}
+
+function connect(env: Record<string, string>, options?: HoldfastOptions): Holdfast {
+  return new Holdfast({ env: { HOLDFAST_HTTP: http, ...env }, logger: { warn: () => undefined }, ...options });
+}
+
+async function roundTrip(app: Holdfast, kind: string): Promise<void> {
+  const job = app.job(kind, (run) => run.step("greet", () => "hello"));
+  const shutdown = new AbortController();
+  const worker = app.work({ signal: shutdown.signal });
+  try {
+    assert.equal(await job.result((await job.submit(null)).id), "hello");
+  } finally {
+    shutdown.abort();
+    await worker;
+  }
+}
+
+before(async () => {
+  [grpc, http] = await freeAddresses();
+  await holdfast("cert init --dir certs --nodes n1=127.0.0.1");
+  await holdfast("cert init --dir other --nodes n1=127.0.0.1");
+  await holdfast("cert issue --dir certs --client mail --role app");
+  const args = `serve --id n1 --data-dir data --addr ${grpc} --http-addr ${http} --peers n1=${grpc}`.split(" ");
+  const node = spawn(binary, args, {
+    cwd: directory,
+    env: { PATH: process.env.PATH, ...identity("n1") },
+    stdio: "ignore",
+  });
+  const exited = once(node, "exit");
+  stopNode = () => (node.kill(), exited);
+  await assert.rejects(connect(identity("mail")).get("missing"), { code: "NotFound" });
+});
+
+after(async () => {
+  await stopNode?.();
+  rmSync(directory, { recursive: true });
+});
+
+test("a client certificate authenticates clients and workers", async () => {
+  await roundTrip(connect(identity("mail")), "mtls");
+});
+
+test("a node with a certificate from another CA is not trusted", async () => {
+  const app = connect({ HOLDFAST_TLS_CA: file("other/ca.pem") }, { retryForMs: 0 });
+  await assert.rejects(app.get("any"), /certificate/);
+});
+
+test("a token authenticates, and a worker for other kinds than its own stops", async () => {
+  const env = { HOLDFAST_TLS_CA: ca, HOLDFAST_TOKEN: await createToken("limited", "mail") };
+  await roundTrip(connect(env), "mail");
+  const other = connect(env);
+  other.job("billing", () => null);
+  await assert.rejects(other.work(), { code: "PermissionDenied" });
+  await assert.rejects(connect({ HOLDFAST_TLS_CA: ca }).get("any"), { code: "Unauthenticated" });
+});
+
+test("a token file is read again", async () => {
+  writeFileSync(file("token"), `${await createToken("old", "old")}\n`);
+  const app = connect({ HOLDFAST_TLS_CA: ca, HOLDFAST_TOKEN_FILE: file("token") });
+  await assert.rejects(app.submit("new"), { code: "PermissionDenied" });
+  writeFileSync(file("token"), await createToken("new", "new"));
+  await eventually(() => app.submit("new").then(Boolean, () => false));
+});
+
+test("a token is neither sent in plaintext nor quoted in an error", async () => {
+  await assert.rejects(connect({ HOLDFAST_TOKEN: "secret" }).get("any"), /must start with https/);
+  const quoted = connect({ HOLDFAST_TLS_CA: ca, HOLDFAST_TOKEN: '"hunter2"' });
+  await assert.rejects(
+    quoted.get("any"),
+    (error: Error) => /malformed/.test(error.message) && !error.message.includes("hunter2"),
+  );
+});
