@@ -199,12 +199,14 @@ Exit codes:
   4  the lease was lost, or the fencing token is stale
 
 Command-specific exit codes:
-  job await      5 failed, 6 canceled, 7 abandoned (also process await)
+  job await      5 failed, 6 canceled, 7 abandoned (also process await, job submit --wait)
   cluster check  1 warning, 2 critical, 3 unreachable
   serve          5 node removed from its cluster, or data directory rolled back
   break          1 a check failed, 2 the run could not be completed
   lease hold     the exit code of the command, if it ran to completion`,
 		Example: `  holdfast dev
+  holdfast job submit resize '{"file":"a.png"}' --wait
+  holdfast worker run resize -- ./resize.sh
   holdfast queue
   holdfast job list --status failed
   holdfast cluster status --output json`,
@@ -296,6 +298,12 @@ func (a *app) calls(body func(ctx context.Context, s server, args []string) erro
 
 // callsWithin is like [app.calls] with an explicit timeout.
 func (a *app) callsWithin(limit time.Duration, body func(ctx context.Context, s server, args []string) error) func(*cobra.Command, []string) error {
+	return a.callsWith(limit, body, client.WithoutSessions())
+}
+
+// callsWith is like [app.callsWithin] with explicit client options. By default the client uses a
+// session, so that it can repeat a write whose response was lost.
+func (a *app) callsWith(limit time.Duration, body func(ctx context.Context, s server, args []string) error, options ...client.Option) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
 		a.begun = true
 		if err := readLate(cmd.Flags()); err != nil {
@@ -312,8 +320,8 @@ func (a *app) callsWithin(limit time.Duration, body func(ctx context.Context, s 
 		err := a.withClient(func(s server) error {
 			defer patience.Stop()
 			return body(ctx, s, args)
-		}, client.WithoutSessions())
-		if registry.CodeOf(err) == registry.CodeNoLeader {
+		}, options...)
+		if _, partial := errors.AsType[partialError](err); registry.CodeOf(err) == registry.CodeNoLeader && !partial {
 			return a.countAnswers(cmd.Context(), err)
 		}
 		return err

@@ -127,6 +127,34 @@ func TestWrongUsageEndsWithTwo(t *testing.T) {
 		{"lease hold p --ttl 0s -- true", "--ttl"},
 		{"lease hold p --ttl 1s --grace 501ms -- true", "--grace"},
 		{"lease hold p --grace=-1s -- true", "--grace"},
+		{"job submit", "needs the kind"},
+		{`job submit {"a":1}`, "is not a kind"},
+		{"job submit k 1 2", "single quotes"},
+		{"job submit k hello", `'"hello"'`},
+		{"job submit k {a:b}", "single quotes around"},
+		{"job submit k -1.5", "-- -1.5"},
+		{"job submit k --id=", "id"},
+		{"job submit k --priority 10", "priority"},
+		{"job submit k --not-before tomorrow", "RFC 3339"},
+		{"job submit k --after 1s --not-before 2030-01-01T00:00:00Z", "mutually exclusive"},
+		{"job submit k --unique u --debounce d --debounce-period 1s", "both"},
+		{"job submit k 1 --jobs -", "its own input"},
+		{"job submit --jobs - --id a", "mutually exclusive"},
+		{"job submit --jobs missing.jsonl", "missing.jsonl"},
+		{"job signal p", "the name"},
+		{`job signal p {"a":1}`, "not the name"},
+		{"job signal p approve yes", `'"yes"'`},
+		{"job answer p", "the value"},
+		{"job answer p 1 --question q --number 1", "mutually exclusive"},
+		{"worker run -- cat", "needs the kind"},
+		{"worker run k cat", "two dashes"},
+		{"worker run k l -- cat", "one kind"},
+		{"worker run k --concurrency 0 -- cat", "--concurrency"},
+		{"worker run k --ttl 1ms -- cat", "--ttl"},
+		{"worker run k --grace 10s -- cat", "--grace"},
+		{"worker run k --drain-timeout=-1s -- cat", "--drain-timeout"},
+		{"worker run k --worker-id= -- cat", "--worker-id"},
+		{"worker run k -- no-such-command", "no-such-command"},
 		{"process wait", "needs a command"},
 		{"process wait set p --signal s", "ordinal"},
 		{"process abandon-request p", "by"},
@@ -235,6 +263,7 @@ func TestEveryCommandExplainsItself(t *testing.T) {
 		"event-type.json": `{"name":"x","payload_schema":{"schema":{}},"semantics":{}}`,
 		"output.json":     `{"type":"success","value":1}` + "\n",
 		"payload.json":    `{"n":1}`,
+		"jobs.jsonl":      `{"input":1}`,
 		"holdfast.yaml":   "id: n1\ndata-dir: d\naddr: 127.0.0.1:7501\npeers: {n1: 127.0.0.1:7501}\n",
 	} {
 		if err := os.WriteFile(filepath.Join(".", name), []byte(text), 0o600); err != nil {
@@ -251,7 +280,7 @@ func TestEveryCommandExplainsItself(t *testing.T) {
 				t.Error("the summary, the long help or the examples are missing")
 			}
 			for _, args := range exampleCalls(t, cmd.Example) {
-				if slices.Contains([]string{"demo", "dev", "serve", "bench", "break"}, args[0]) || slices.Contains(args, "--wait") {
+				if slices.Contains([]string{"demo", "dev", "serve", "bench", "break"}, args[0]) || slices.Contains(args, "--wait") || slices.Contains(args, "--") && args[0] == "worker" {
 					// These run until they are stopped, or for as long as requested.
 					checkFlags(t, cmd.Root(), args)
 					continue

@@ -227,19 +227,17 @@ func (a *app) printReady(f *devFlags) error {
 		flag = " --addrs " + strings.Join(addrs, ",")
 	}
 	var text strings.Builder
-	fmt.Fprintf(&text, "ready: %s\n\nWeb console: http://%s%s\n\nTry in another terminal:\n", strings.Join(addrs, ","), f.httpAddr(0), console.Prefix)
+	fmt.Fprintf(&text, "ready: %s\n\nWeb console: http://%s%s\n\n", strings.Join(addrs, ","), f.httpAddr(0), console.Prefix)
+	fmt.Fprintf(&text, "Start a worker in a second terminal:\n  %s worker run shout%s -- tr a-z A-Z\n\nTry in a third:\n", program, flag)
 	for _, command := range []string{
-		`process register --id hello --disposition rerunnable --input '{"type":"external"}' --event-type progress`,
-		`lease claim hello --owner me --ttl 60s`,
-		`event append hello --type progress --payload '{"done":1}'`,
-		`event list hello`,
-		`process complete hello --result '{"type":"success","value":42}'`,
-		`process get hello --output json`,
+		`job submit shout '"hello"' --id shout-1 --wait`,
+		`job get shout-1`,
+		`worker list`,
 		`cluster status --verify`,
 	} {
 		fmt.Fprintf(&text, "  %s %s%s\n", program, command, flag)
 	}
-	text.WriteString("\nTo run a first job, follow docs/quickstart.md.\nCtrl-C stops the cluster")
+	text.WriteString("\nFor the next steps, see docs/quickstart.md.\nCtrl-C stops the cluster")
 	if f.dataDir == "" {
 		text.WriteString(" and removes its data")
 	}

@@ -424,7 +424,17 @@ func TestDevelopmentCluster(t *testing.T) {
 		}
 		if command, ok := strings.CutPrefix(line, "  "); ok {
 			commands++
-			if output, err := exec.CommandContext(t.Context(), "sh", "-c", command).CombinedOutput(); err != nil {
+			if strings.Contains(command, " worker run ") {
+				worker := exec.Command("sh", "-c", "exec "+command)
+				if err := localcluster.Spawn(worker); err != nil {
+					t.Fatal(err)
+				}
+				defer func() { _, _ = worker.Process.Kill(), worker.Wait() }()
+				continue
+			}
+			ctx, cancel := context.WithTimeout(t.Context(), nodetest.Patience)
+			defer cancel()
+			if output, err := exec.CommandContext(ctx, "sh", "-c", "exec "+command).CombinedOutput(); err != nil {
 				t.Errorf("%s: %v\n%s", command, err, output)
 			}
 		}

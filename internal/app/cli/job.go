@@ -36,14 +36,15 @@ func (n subject) expand(text string) string {
 func (n subject) oneID() cobra.PositionalArgs { return one(n.name + " id") }
 
 func (a *app) jobCommand() *cobra.Command {
-	return noun("job", "Inspect, await, cancel and repair jobs",
+	return noun("job", "Submit, signal, inspect, cancel and repair jobs",
 		`A job is a process that was submitted through the job API or created by a cron schedule.
-These commands are shared with "holdfast process" and do not distinguish jobs from other
-processes: lists and filters match both.`,
-		`  holdfast job list --stuck
+Except for submit, signal and answer, these commands are shared with "holdfast process" and do
+not distinguish jobs from other processes: lists and filters match both.`,
+		`  holdfast job submit resize '{"file":"a.png"}' --wait
+  holdfast job list --stuck
   holdfast job history order-17
   holdfast job continue order-17`,
-		a.sharedCommands(jobSubject)...)
+		append(a.sharedCommands(jobSubject), a.jobSubmit(), a.jobSignal(), a.jobAnswer())...)
 }
 
 // sharedCommands returns the subcommands that "job" and "process" have in common.
@@ -165,18 +166,23 @@ means an error: the {job} is unknown, was pruned meanwhile, or did not finish in
 		if err := a.showOutput(output); err != nil {
 			return err
 		}
-		switch output.Kind {
-		case registry.OutputSuccess:
-			return nil
-		case registry.OutputFailure:
-			return commandEnded{exitFailed}
-		case registry.OutputCancelled:
-			return commandEnded{exitCancelled}
-		default:
-			return commandEnded{exitAbandoned}
-		}
+		return exitFor(output.Kind.State())
 	})
 	return cmd
+}
+
+// exitFor returns the error that selects the exit code for the state of a finished process.
+func exitFor(state registry.ProcessState) error {
+	switch state {
+	case registry.StateCompleted:
+		return nil
+	case registry.StateFailed:
+		return commandEnded{exitFailed}
+	case registry.StateCancelled:
+		return commandEnded{exitCancelled}
+	default:
+		return commandEnded{exitAbandoned}
+	}
 }
 
 func (a *app) showOutput(output registry.ProcessAwaitOutput) error {

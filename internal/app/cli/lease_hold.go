@@ -174,7 +174,7 @@ func (a *app) leaseEnv(lease registry.ProcessLease) []string {
 	}
 }
 
-// guardIfAsked does not return if lease hold started this process as the guard of its command.
+// guardIfAsked does not return if this process was started as the guard of a supervised command.
 func guardIfAsked() { supervisor.RunGuardIfRequested() }
 
 // registerName registers a process that is only a name for the lease, if there

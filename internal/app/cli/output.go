@@ -152,7 +152,7 @@ func (a *app) report(err error, asJSON bool) {
 	}
 	// Usage errors start with the command path, which already includes the binary's name.
 	fmt.Fprintln(a.stderr, "holdfast: "+strings.TrimPrefix(oneLine(err.Error()), "holdfast "))
-	if !known {
+	if _, partial := errors.AsType[partialError](err); !known || partial {
 		return
 	}
 	if next := a.nextStep(refusal); next != "" {

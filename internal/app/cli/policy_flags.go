@@ -50,19 +50,24 @@ var policyNumbers = []struct {
 		func(p *registry.ProcessPolicy) *uint64 { return &p.CleanupMs }},
 }
 
-// bindFields adds a flag for each field of the policy.
+// bindFields adds the flags that change the fields of a stored policy.
 func (f *policyFlags) bindFields(flags *pflag.FlagSet) {
+	f.bindValues(flags, "add or change a label")
+	flags.StringArrayVar(&f.removeLabels, "remove-label", nil, "remove the label with this `key`; may be repeated")
+}
+
+// bindValues adds a flag for each field of the policy, with the defaults in f.fields.
+func (f *policyFlags) bindValues(flags *pflag.FlagSet, labelUsage string) {
 	f.flags = flags
 	flags.Uint8Var(&f.fields.Priority, "priority", 0, fmt.Sprintf("dispatch priority, a `number` from 0 to %d; the highest runs first", registry.MaxPriority))
 	for _, n := range policyNumbers {
 		if strings.HasSuffix(n.json, "_ms") {
 			bindMs(flags, n.of(&f.fields), n.flag, 0, registry.MaxDelayMs*time.Millisecond, n.usage)
 		} else {
-			flags.Uint64Var(n.of(&f.fields), n.flag, 0, n.usage)
+			flags.Uint64Var(n.of(&f.fields), n.flag, *n.of(&f.fields), n.usage)
 		}
 	}
-	flags.StringToStringVar(&f.labels, "label", nil, "add or change a label, as `KEY=VALUE`; may be repeated")
-	flags.StringArrayVar(&f.removeLabels, "remove-label", nil, "remove the label with this `key`; may be repeated")
+	flags.StringToStringVar(&f.labels, "label", nil, labelUsage+", as `KEY=VALUE`; may be repeated")
 }
 
 // names returns the flags that change the policy.

@@ -64,7 +64,7 @@ JSON values can also be read from a file with @file, and one of them from stdin 
 	bindWord(flags, &registration.Fencing, "fencing", "fencing `mode`: optional, or required to reject lifecycle writes without the current fence").orNone = true
 	a.bindPolicy(flags, &registration.Policy, &registration.NotBefore, "delay before the process can be dispatched, for example 5m")
 	bindList(flags, &registration.LimitKeys, "limit-keys", nil, "comma-separated `keys` whose concurrency and rate limits apply")
-	setKeys := bindKeys(cmd)
+	setKeys := bindKeys(cmd, processSubject)
 	require(cmd, "id", "disposition", "input")
 	cmd.PreRunE = func(*cobra.Command, []string) error {
 		if target.SessionID != "" {

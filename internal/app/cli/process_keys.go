@@ -12,16 +12,16 @@ import (
 
 // bindKeys binds the flags for the unique, debounce and serial keys. The returned function stores
 // them in a registration.
-func bindKeys(cmd *cobra.Command) func(*registry.ProcessRegistration) error {
+func bindKeys(cmd *cobra.Command, n subject) func(*registry.ProcessRegistration) error {
 	var unique, untilStarted, debounce, serial *string
 	var periodMs, maxWaitMs uint64
 	flags := cmd.Flags()
-	bindOptional(flags, &unique, "unique", "create nothing while an unfinished process of the kind has this `key`")
-	bindOptional(flags, &untilStarted, "unique-until-started", "like --unique, but free the `key` when a worker claims the process")
-	bindOptional(flags, &debounce, "debounce", "only replace the input while an unstarted process of the kind has this `key`")
+	bindOptional(flags, &unique, "unique", n.expand("create nothing while an unfinished {job} of the kind has this `key`"))
+	bindOptional(flags, &untilStarted, "unique-until-started", n.expand("like --unique, but free the `key` when a worker claims the {job}"))
+	bindOptional(flags, &debounce, "debounce", n.expand("only replace the input while an unstarted {job} of the kind has this `key`"))
 	bindMs(flags, &periodMs, "debounce-period", time.Millisecond, registry.MaxDelayMs*time.Millisecond, "delay after the latest registration with the --debounce key")
 	bindMs(flags, &maxWaitMs, "debounce-max-wait", time.Millisecond, registry.MaxDelayMs*time.Millisecond, "longest delay after the first one (default ten periods)")
-	bindOptional(flags, &serial, "serial", "run the processes with this `key` one at a time, in order")
+	bindOptional(flags, &serial, "serial", n.expand("run the {jobs} with this `key` one at a time, in order"))
 	return func(r *registry.ProcessRegistration) error {
 		switch {
 		case unique != nil && untilStarted != nil:

@@ -88,6 +88,14 @@ func (a *app) addCompletions(cmd *cobra.Command, ids lister) {
 			return complete(cmd, args, prefix)
 		}
 	}
+	if path := cmd.CommandPath(); path == "holdfast job submit" || path == "holdfast worker run" {
+		cmd.ValidArgsFunction = func(cmd *cobra.Command, args []string, prefix string) ([]string, cobra.ShellCompDirective) {
+			if len(args) > 0 {
+				return nil, cobra.ShellCompDirectiveDefault
+			}
+			return a.complete(workKinds)(cmd, args, prefix)
+		}
+	}
 	for _, child := range cmd.Commands() {
 		of := ids
 		switch child.CommandPath() {

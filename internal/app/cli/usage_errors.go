@@ -28,6 +28,8 @@ func refuseFlag(cmd *cobra.Command, err error) error {
 		if refused := cmd.ValidateArgs(cmd.Flags().Args()); refused != nil {
 			return refused
 		}
+	case errors.As(err, &unknown) && negativeNumber.MatchString("-"+unknown.GetSpecifiedShortnames()):
+		return wrongUsage("", "%v; a negative number must follow the flags and two dashes: -- -%s", err, unknown.GetSpecifiedShortnames())
 	case errors.As(err, &unknown):
 		next := "see " + cmd.CommandPath() + " --help"
 		if meant := similarFlags(cmd, unknown.GetSpecifiedName()); len(meant) > 0 {
@@ -37,6 +39,8 @@ func refuseFlag(cmd *cobra.Command, err error) error {
 	}
 	return err
 }
+
+var negativeNumber = regexp.MustCompile(`^-\d[\d.]*$`)
 
 // similarFlags returns the flags whose name or alias resembles name.
 func similarFlags(cmd *cobra.Command, name string) []string {

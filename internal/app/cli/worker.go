@@ -17,10 +17,10 @@ const (
 )
 
 func (a *app) workerCommand() *cobra.Command {
-	return noun("worker", "Show the connected workers",
+	return noun("worker", "Run a command as a worker, and list the connected workers",
 		`A worker is an application that claims jobs from the queue. The leader keeps the list of workers
 in memory, so after an election it fills again as the workers call.`,
-		"  holdfast worker list", a.workerList())
+		"  holdfast worker run resize -- ./resize.sh\n  holdfast worker list", a.workerRun(), a.workerList())
 }
 
 func (a *app) workerList() *cobra.Command {

@@ -4,6 +4,7 @@ package supervisor
 
 import (
 	"encoding/gob"
+	"fmt"
 	"io"
 	"os"
 	"os/exec"
@@ -11,6 +12,7 @@ import (
 	"runtime"
 	"strconv"
 	"syscall"
+	"time"
 )
 
 // The guard sits between the supervisor and the command. If the supervisor is killed, the guard
@@ -27,6 +29,7 @@ const guardName = "lease-guard"
 type guardRequest struct {
 	Command []string
 	Group   int
+	Linger  time.Duration
 }
 
 // guardReply carries the PID of the command, or the reason why it could not be started.
@@ -63,7 +66,7 @@ func runGuard() int {
 		_ = gob.NewEncoder(replies).Encode(guardReply{Error: err.Error()})
 		return exitFailure
 	}
-	g := guarded{pid: command.Process.Pid, group: request.Group == 0, exits: make(chan childExit)}
+	g := guarded{pid: command.Process.Pid, group: request.Group == 0, linger: request.Linger, exits: make(chan childExit)}
 	_ = gob.NewEncoder(replies).Encode(guardReply{PID: g.pid})
 	_ = replies.Close()
 	go g.reap()
@@ -99,6 +102,8 @@ type guarded struct {
 	pid int
 	// group is set if the command leads a process group, which then receives its signals.
 	group bool
+	// linger is [Command.Linger].
+	linger time.Duration
 	// exited is set once the command has been reaped, after which its PID may be reused.
 	exited bool
 	exits  chan childExit
@@ -140,13 +145,46 @@ func (g *guarded) await(signals <-chan os.Signal, messages <-chan byte) (code in
 				continue
 			}
 			g.exited = true
-			if lost {
+			if g.linger > 0 {
+				g.awaitDescendants(messages, lost)
+			} else if lost {
 				g.killAll()
 			}
 			if exit.status.Signaled() {
 				return 128 + int(exit.status.Signal())
 			}
 			return exit.status.ExitStatus()
+		}
+	}
+}
+
+// groupPoll is how often the guard checks for members of the group that are not its children.
+const groupPoll = 10 * time.Millisecond
+
+// awaitDescendants returns when the processes that the command has left behind have exited or been
+// killed. If they have been told to terminate, the supervisor decides when their time is up.
+func (g *guarded) awaitDescendants(messages <-chan byte, terminating bool) {
+	var timeUp <-chan time.Time
+	if !terminating {
+		timeUp = time.After(g.linger)
+	}
+	for exits := g.exits; exits != nil || syscall.Kill(-g.pid, 0) == nil; {
+		select {
+		case _, more := <-exits:
+			if !more {
+				exits = nil
+			}
+		case <-time.After(groupPoll):
+		case _, open := <-messages:
+			if !open {
+				g.killAll()
+				return
+			}
+			g.signal(syscall.SIGTERM)
+		case <-timeUp:
+			g.killAll()
+			fmt.Fprintf(os.Stderr, "holdfast: killed the background processes that were still running %v after the command had exited\n", g.linger)
+			return
 		}
 	}
 }

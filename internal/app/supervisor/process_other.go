@@ -9,6 +9,8 @@ import (
 
 // These systems have no process groups and can only kill a process, so there is no guard.
 
+const canTerminate = false
+
 var forwardedSignals = []os.Signal{os.Interrupt}
 
 func fromTerminal(os.Signal) bool { return true }
@@ -18,8 +20,8 @@ type guardLink struct{}
 // RunGuardIfRequested does nothing on this system.
 func RunGuardIfRequested() {}
 
-func (p *Process) prepare(command []string) error {
-	p.cmd = exec.Command(command[0], command[1:]...)
+func (p *Process) prepare(command *Command) error {
+	p.cmd = exec.Command(command.Args[0], command.Args[1:]...)
 	return nil
 }
 

@@ -8,10 +8,14 @@ import (
 	"os"
 	"os/exec"
 	"strconv"
+	"sync"
 	"syscall"
 
 	"golang.org/x/sys/unix"
 )
+
+// canTerminate reports whether a command can be asked to exit before it is killed.
+const canTerminate = true
 
 // forwardedSignals are the signals that are passed on to the command.
 var forwardedSignals = []os.Signal{
@@ -32,12 +36,12 @@ type guardLink struct {
 	lifeline *os.File
 }
 
-func (p *Process) prepare(command []string) error {
+func (p *Process) prepare(command *Command) error {
 	program, err := executable()
 	if err != nil {
 		return err
 	}
-	p.link.request.Command = command
+	p.link.request.Command, p.link.request.Linger = command.Args, command.Linger
 	if !p.ownGroup {
 		p.link.request.Group = syscall.Getpgrp()
 	}
@@ -78,9 +82,14 @@ func (p *Process) start() error {
 	return err
 }
 
+// starting keeps the descriptors that are meant for one guard from being inherited by another.
+var starting sync.Mutex
+
 // startWith starts the guard and passes it files on unused descriptors. ExtraFiles would overwrite
 // descriptors that the command should inherit, such as a passphrase on descriptor 3.
 func (p *Process) startWith(files ...*os.File) error {
+	starting.Lock()
+	defer starting.Unlock()
 	for _, f := range files {
 		fd, err := unix.FcntlInt(f.Fd(), unix.F_DUPFD, firstFreeFD)
 		if err != nil {
@@ -104,7 +113,8 @@ func (p *Process) wait() error {
 	return err
 }
 
-// terminate asks the command to exit. Its descendants are killed once it has.
+// terminate asks the command to exit. Its descendants are killed once it has, unless they may
+// linger.
 func (p *Process) terminate() { _, _ = p.link.lifeline.Write([]byte{'T'}) }
 
 // kill kills the command and its descendants, unless the command has already exited.

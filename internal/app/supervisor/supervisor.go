@@ -1,6 +1,6 @@
 // Package supervisor runs a command for as long as a lease is held, on behalf of
-// "holdfast lease hold". It forwards signals to the command, and terminates it before the lease
-// can pass to another owner.
+// "holdfast lease hold" and "holdfast worker run". It terminates the command before the lease can
+// pass to another owner.
 //
 // The command must not outlive a supervisor that is killed, because nothing would renew its lease.
 // On Unix it is therefore started through a guard, a second copy of this binary that kills the
@@ -16,6 +16,7 @@
 package supervisor
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -39,6 +40,10 @@ type Command struct {
 	// OwnGroup makes the command the leader of a new process group, and sends signals to the whole
 	// group. Otherwise the command stays in the caller's group, so that it can use the terminal.
 	OwnGroup bool
+	// Linger, if positive, extends the supervision to the processes that the command leaves behind.
+	// They have this long to exit after the command has, or the whole grace period if the command
+	// is being terminated, and are then killed. It requires OwnGroup.
+	Linger time.Duration
 }
 
 // Lease is the lease under which a command runs.
@@ -64,10 +69,11 @@ type Process struct {
 // [signal.Stop].
 func NotifySignals(c chan<- os.Signal) { signal.Notify(c, forwardedSignals...) }
 
-// Start starts a command. If it succeeds, the caller must call [Process.Wait].
+// Start starts a command. If it succeeds, the caller must call [Process.Wait] or
+// [Process.WaitContext]. It is safe for concurrent use.
 func Start(command Command) (*Process, error) {
 	p := &Process{ownGroup: command.OwnGroup, exited: make(chan error, 1)}
-	if err := p.prepare(command.Args); err != nil {
+	if err := p.prepare(&command); err != nil {
 		return nil, fmt.Errorf("run the command: %w", err)
 	}
 	p.cmd.Stdin, p.cmd.Stdout, p.cmd.Stderr = command.Stdin, command.Stdout, command.Stderr
@@ -105,6 +111,42 @@ func (p *Process) Wait(lease Lease, signals <-chan os.Signal) (code int, lost er
 				return 0, lost
 			}
 			return exitCode(p.cmd.ProcessState, err), nil
+		}
+	}
+}
+
+// WaitContext waits for the command to exit, and returns the exit code that a shell would report.
+// If ctx is canceled or the lease is lost first, it sends SIGTERM, kills the command and its
+// descendants after grace, and returns the reason. The grace period is cut short so that it ends
+// before the trust in the lease does.
+func (p *Process) WaitContext(ctx context.Context, lease Lease, grace time.Duration) (code int, stopped error) {
+	defer p.kill()
+	if !canTerminate {
+		grace = 0
+	}
+	canceled, leaseLost := ctx.Done(), lease.Lost()
+	var graceOver, trustOver <-chan time.Time
+	stop := func(reason error) {
+		if stopped == nil {
+			stopped, graceOver = reason, time.After(grace)
+			p.terminate()
+		}
+	}
+	for {
+		select {
+		case <-canceled:
+			canceled = nil
+			stop(context.Cause(ctx))
+		case <-leaseLost:
+			// The last tenth is for the kill to take effect.
+			leaseLost, trustOver = nil, time.After(lease.TrustLeft()/10*9)
+			stop(lease.Err())
+		case <-graceOver:
+			p.kill()
+		case <-trustOver:
+			p.kill()
+		case err := <-p.exited:
+			return exitCode(p.cmd.ProcessState, err), stopped
 		}
 	}
 }
