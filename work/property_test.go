@@ -46,7 +46,11 @@ func TestPropertyTrees(t *testing.T) {
 
 func checkPrograms(t *testing.T, flavor program) {
 	first := cmp.Or(*programSeed, 1+rand.Uint64N(1<<40))
-	for i := range *programCount {
+	count := *programCount
+	if testing.Short() { // as under the race detector, which makes each handler five times as slow
+		count = min(count, 2)
+	}
+	for i := range count {
 		t.Run(fmt.Sprint("seed=", first+i), func(t *testing.T) {
 			p := generateProgram(first+i, flavor)
 			defer func() {

@@ -38,6 +38,8 @@ func TestARepeatEndsAPollThatIsStillWaiting(t *testing.T) {
 	})
 	a.call("PollJobs", `{`+worker+`, "poll_id": "p", "lease_ms": 600000, "repeat": true}`).has(`{"attempts": []}`)
 	a.submit("j", "")
+	// Nor does an original get the job if it arrives after its repeat.
+	a.call("PollJobs", `{`+worker+`, "poll_id": "p", "lease_ms": 600000, "limit": 1}`).has(`{"attempts": []}`)
 	a.poll().has(`{"attempt": 1}`)
 	<-abandoned
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/holdfast-registry/holdfast/decide"
 	"github.com/holdfast-registry/holdfast/fsm"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/retry"
@@ -66,6 +67,9 @@ func (s *Service) claim(ctx context.Context, in *pb.PollJobsRequest) ([]registry
 		return nil, err
 	}
 	owner := registry.LeaseOwnerIdentity{OwnerID: in.Worker.Id, IncarnationID: in.PollId}
+	if s.repeated.overtakes(ctx, owner, in.Repeat) {
+		return nil, nil
+	}
 	if in.Repeat {
 		if claims, err := s.recoverClaims(ctx, owner, in.LeaseMs); err != nil || len(claims) > 0 || in.Limit == 0 {
 			return claims, err
@@ -89,6 +93,10 @@ func (s *Service) checkFormat(ctx context.Context) error {
 
 // recoverClaims renews and returns the leases that an earlier request for the same poll was granted.
 func (s *Service) recoverClaims(ctx context.Context, owner registry.LeaseOwnerIdentity, ttlMs uint64) ([]registry.ClaimedProcess, error) {
+	// That request's claim may be in the log without being committed. Unlike a read, a write waits for it.
+	if _, err := s.node.Propose(ctx, func(decide.Records) (fsm.Command, error) { return fsm.Command{Body: new(fsm.Tick)}, nil }); err != nil {
+		return nil, err
+	}
 	var leases []registry.ProcessLease
 	err := s.node.Read(registry.WithReadLevel(ctx, registry.Linearizable), func(v fsm.View) {
 		leases = v.LeasesOf(owner, registry.OptionsFrom(ctx).Caller, ttlMs, registry.MaxClaims)

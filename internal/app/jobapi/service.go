@@ -29,6 +29,7 @@ type Service struct {
 	pb.UnimplementedJobsServer
 	node     *cluster.Node
 	inFlight inFlight
+	repeated repeatedPolls
 }
 
 // New returns the service of a node.

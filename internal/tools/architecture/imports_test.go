@@ -57,10 +57,12 @@ var rules = []rule{
 		exampleFrom: "/client", example: "/internal/app/node",
 	},
 	{
-		name:        "internal/core imports no library but registry",
-		reason:      "the libraries are built on it",
-		from:        within("/internal/core"),
-		banned:      func(name string) bool { return ours(name) && name != "/registry" && !within("/internal/core")(name) },
+		name:   "internal/core imports no library but registry",
+		reason: "the libraries are built on it",
+		from:   within("/internal/core"),
+		banned: func(name string) bool {
+			return oursBut("/registry", "/registry/operation")(name) && !within("/internal/core")(name)
+		},
 		exampleFrom: "/internal/core/retry", example: "/client",
 	},
 	{
