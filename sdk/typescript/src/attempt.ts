@@ -237,18 +237,21 @@ export class Attempt {
   call<T>({ frame }: Context, body: () => Promise<T>): Promise<T> {
     frame.calls++;
     const settle = async () => {
-      let parked = false;
       try {
         this.proceed();
-        return await body();
+        const value = await body();
+        frame.calls--;
+        return value;
       } catch (error) {
-        if (!(parked = error instanceof Parked)) throw error;
+        if (!(error instanceof Parked)) {
+          frame.calls--;
+          throw error;
+        }
         this.#parked ||= this.#halt !== undefined && !frame.abandoned;
-        return new Promise<never>(() => undefined);
       } finally {
-        if (!parked) frame.calls--;
         this.changed();
       }
+      return new Promise<never>(() => undefined);
     };
     return handled(settle());
   }
@@ -305,7 +308,10 @@ export class Attempt {
     this.#tickScheduled = false;
     clearTimeout(this.#linger);
     // The handler reacts to waits that have ended before anything else is decided.
-    if (this.exchange.sweep(this.#halt !== undefined)) return this.changed();
+    if (this.exchange.sweep(this.#halt !== undefined)) {
+      this.changed();
+      return;
+    }
     this.exchange.send(this.#hasLingered());
     for (const watcher of this.#watchers) watcher();
   }

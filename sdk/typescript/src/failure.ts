@@ -10,7 +10,7 @@ const maxDelayMs = 366 * 24 * 3600 * 1000;
 export function failureOf(thrown: unknown, recorded: (path: string) => boolean): wire.Failure {
   const errors = errorTree(thrown);
   const steps = errors.filter((error) => error instanceof StepError);
-  const coded = errors.find((error) => error instanceof PermanentError || error instanceof RetryableError);
+  const coded = errors.find(hasCode);
   const delayed = errors.find((error) => error instanceof Snooze || error instanceof RetryableError);
   const causes = [...new Set(steps.map((step) => step.path))].filter(recorded);
   const final = causes.length > 0 || errors.some((error) => error instanceof PermanentError);
@@ -37,6 +37,10 @@ export function describe(thrown: unknown): string {
     if (text.length < maxTextBytes && !text.includes(message)) text += text ? `: ${message}` : message;
   }
   return truncate(text);
+}
+
+function hasCode(error: unknown): error is { code: string } {
+  return error instanceof PermanentError || error instanceof RetryableError;
 }
 
 function errorTree(root: unknown): unknown[] {

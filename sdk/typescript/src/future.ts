@@ -12,8 +12,7 @@ import type * as wire from "./wire.js";
  * awaited, alone or through `run.select`, `run.all` or `run.allSettled`.
  */
 export class Future<T> implements PromiseLike<T> {
-  /** @internal */
-  readonly attempt: Attempt;
+  readonly #attempt: Attempt;
   /** @internal It is empty if the attempt had halted when the future was created. */
   readonly path: string = "";
   /** @internal */
@@ -27,7 +26,7 @@ export class Future<T> implements PromiseLike<T> {
     start: (path: string) => object,
     schema?: Schema<unknown, T>,
   ) {
-    this.attempt = attempt;
+    this.#attempt = attempt;
     this.schema = schema;
     const { context } = attempt;
     attempt.active();
@@ -44,11 +43,16 @@ export class Future<T> implements PromiseLike<T> {
     }
   }
 
+  /** @internal */
+  belongsTo(attempt: Attempt): boolean {
+    return this.#attempt === attempt;
+  }
+
   then<A = T, B = never>(
     onFulfilled?: ((value: T) => A | PromiseLike<A>) | null,
     onRejected?: ((reason: unknown) => B | PromiseLike<B>) | null,
   ): Promise<A | B> {
-    return enter(this.attempt, (context) => resolve(this.attempt, context, this)).then(onFulfilled, onRejected);
+    return enter(this.#attempt, (context) => resolve(this.#attempt, context, this)).then(onFulfilled, onRejected);
   }
 }
 
@@ -70,7 +74,7 @@ async function awaitOutcome(attempt: Attempt, waiting: Waiting): Promise<wire.Ca
 }
 
 function checkMembers(attempt: Attempt, futures: readonly Future<unknown>[]): void {
-  if (!futures.every((future) => future instanceof Future && future.attempt === attempt)) {
+  if (!futures.every((future) => future instanceof Future && future.belongsTo(attempt))) {
     attempt.fail("invalid_step", "only the futures of this run can be awaited together: use Promise.all for steps");
   }
 }

@@ -10,7 +10,7 @@ import { runStep, type Step, type StepOptions } from "./step.js";
 import { duration } from "./time.js";
 import type * as wire from "./wire.js";
 
-type Futures = readonly Future<unknown>[] | [];
+type Futures = readonly Future<unknown>[];
 
 /**
  * One attempt at a job, as passed to its handler.
@@ -139,13 +139,15 @@ export class Run {
   }
 
   /** Like Promise.all, but a job that waits for many children is woken once and not for each of them. */
-  all<F extends Futures>(futures: F): Promise<{ -readonly [K in keyof F]: Awaited<F[K]> }>;
+  all<const F extends Futures>(futures: F): Promise<{ -readonly [K in keyof F]: Awaited<F[K]> }>;
   all(futures: Futures): Promise<unknown[]> {
     return this.#join(futures, false);
   }
 
   /** Like `all`, but as in Promise.allSettled, a failure does not end the wait. */
-  allSettled<F extends Futures>(futures: F): Promise<{ -readonly [K in keyof F]: PromiseSettledResult<Awaited<F[K]>> }>;
+  allSettled<const F extends Futures>(
+    futures: F,
+  ): Promise<{ -readonly [K in keyof F]: PromiseSettledResult<Awaited<F[K]>> }>;
   allSettled(futures: Futures): Promise<unknown[]> {
     return this.#join(futures, true);
   }

@@ -62,7 +62,7 @@ async function runOnce(attempt: Attempt, context: Context, frame: Frame, spec: S
   const backoff = backoffSpec(spec.backoff);
   attempt.recordInterruptions(context.frame);
   await exchange.barrier();
-  if (context.signal.aborted) return;
+  if (outcomeOf(attempt, context, path)) return;
   const after = journal.lastFailure?.path;
   const run = await callFunction(attempt, context, frame, spec);
 

@@ -115,22 +115,28 @@ export class Worker {
   #receive(message: FromThread): void {
     switch (message.type) {
       case "attempt":
-        return void this.#attempt(message.key, message.job, new Trust(message.trust));
+        void this.#attempt(message.key, message.job, new Trust(message.trust));
+        break;
       case "reply":
         this.#replies.get(message.key)?.(message.reply);
-        return void this.#replies.delete(message.key);
+        this.#replies.delete(message.key);
+        break;
       case "cancel":
-        return this.#attempts.get(message.key)?.cancel(message.reason);
+        this.#attempts.get(message.key)?.cancel(message.reason);
+        break;
       case "gone":
-        return this.#attempts.get(message.key)?.gone(message.status);
+        this.#attempts.get(message.key)?.gone(message.status);
+        break;
       case "warn":
-        return this.#logger.warn(message.message, message.fields);
+        this.#logger.warn(message.message, message.fields);
+        break;
       case "fatal":
         this.#failure ??= new HoldfastError(message.code, message.message, { definite: true });
-        return this.#drain();
+        this.#drain();
+        break;
       case "drained":
         this.#polling = false;
-        return this.#stopIfDrained();
+        this.#stopIfDrained();
     }
   }
 

@@ -90,7 +90,7 @@ test("a token authenticates, and a worker for other kinds than its own stops", a
   await roundTrip(connect(env), "mail");
   const other = connect(env);
   other.job("billing", () => null);
-  await assert.rejects(other.work(), { code: "PermissionDenied" });
+  await assert.rejects(other.work({ leaseTtlMs: 2000 }), { code: "PermissionDenied" });
   await assert.rejects(connect({ HOLDFAST_TLS_CA: ca }).get("any"), { code: "Unauthenticated" });
 });
 

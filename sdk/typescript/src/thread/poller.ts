@@ -77,6 +77,7 @@ export class Poller {
       }
     }
     // The abandoned poll may have leased jobs, which would otherwise wait for their leases to expire.
+    // One response is enough, from whichever node is available.
     for (let left = connection.nodes.length; left > 0; left--) {
       const recovered = await send(0, 0, 1).catch(() => undefined);
       if (recovered) return recovered;
