@@ -173,7 +173,8 @@ def test_a_fallback_after_a_timeout_is_never_followed_by_the_original_step(app, 
 
     async def card():
         effects.append("card")
-        await forever()
+        with contextlib.suppress(asyncio.CancelledError):  # which must not count as a success
+            await forever()
 
     @app.job(kind)
     async def job(run, _):
@@ -253,12 +254,13 @@ def test_a_task_group_replays_its_error_and_fails_the_job_at_once(app, kind, sta
     assert app.sync.get(submitted).attempts == 2
 
 
-def test_a_step_times_out_and_is_retried(app, kind, result):
+def test_a_step_that_swallows_its_timeout_is_retried(app, kind, result):
     runs = []
 
     async def slow():
         runs.append(1)
-        await forever()
+        with contextlib.suppress(asyncio.CancelledError):
+            await forever()
 
     @app.job(kind)
     async def job(run, _):

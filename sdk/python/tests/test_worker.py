@@ -93,6 +93,33 @@ def test_canceling_serve_drains_and_keeps_the_task_factory(app, kind):
     assert "sleep" in created
 
 
+@pytest.mark.skipif(sys.version_info < (3, 12), reason="needs eager tasks")
+def test_the_tasks_of_a_handler_do_not_start_eagerly(app, kind):
+    async def eager():
+        task = asyncio.create_task(nothing())
+        was_done = task.done()
+        await task
+        return was_done
+
+    async def nothing():
+        pass
+
+    @app.job(kind)
+    async def job(run, _):
+        return await eager()
+
+    async def main():
+        asyncio.get_running_loop().set_task_factory(asyncio.eager_task_factory)
+        worker = Worker(app)
+        serving = asyncio.create_task(worker.serve())
+        inside = await app.result(await app.submit(job, None), timeout=10)
+        worker.stop()
+        await serving
+        return inside, await eager()
+
+    assert asyncio.run(main()) == (False, True)
+
+
 def test_the_shutdown_of_the_event_loop_releases_running_jobs(app, kind):
     began = asyncio.Event()
 

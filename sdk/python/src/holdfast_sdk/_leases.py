@@ -19,6 +19,7 @@ from ._values import Message, dumps, milliseconds
 _MAX_HEARTBEAT_LEASES = 1000
 _IDLE_HEARTBEAT_SECONDS = 15
 _WARNING_SECONDS = 10
+_RECALL_TRIES = 3
 _MISCONFIGURED = ("InvalidArgument", "Unauthenticated", "PermissionDenied")
 
 
@@ -100,17 +101,18 @@ class Leases:
             abandoned = polling.cancel()
         if not abandoned:
             return polling.result()
+        await asyncio.wait([polling])
         # The abandoned poll may have leased jobs, which would be stuck until their leases expire.
-        for _ in range(3):
+        for _ in range(_RECALL_TRIES):
             with contextlib.suppress(ClusterError):
-                return await self._poll(request | {"repeat": True, "limit": 0, "wait_ms": 0})
+                return await self._poll(request | {"repeat": True, "limit": 0, "wait_ms": 0}, 2)
         return []
 
     async def _poll_until_answered(self, request: Message) -> list[Lease]:
         delays = backoffs(min(1, self._timeout))
         while True:
             try:
-                return await self._poll(request)
+                return await self._poll(request, request["wait_ms"] / 1000 + max(1, self._timeout))
             except ClusterError as error:
                 # Later on, the cause is more likely a credential that is about to be rotated.
                 if error.code in _MISCONFIGURED and not self._polled:
@@ -119,8 +121,8 @@ class Leases:
             request = request | {"repeat": True}
             await asyncio.sleep(next(delays))
 
-    async def _poll(self, request: Message) -> list[Lease]:
-        requested_at, timeout = now(), request["wait_ms"] / 1000 + max(1, self._timeout)
+    async def _poll(self, request: Message, timeout: float) -> list[Lease]:
+        requested_at = now()
         response = await self._transport.send("PollJobs", dumps(request), timeout)
         leases = [Lease(job, self._ttl, requested_at) for job in response["attempts"]]
         self._held.update(leases)

@@ -5,6 +5,7 @@ to a request that it has not sent.
 """
 
 import asyncio
+import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any
@@ -92,6 +93,9 @@ class _TaskFactory:
     def __call__(self, loop: asyncio.AbstractEventLoop, coro: Any, **options: Any) -> Any:
         context = options.get("context")
         where = position.get() if context is None else context.get(position)
+        if where:
+            # A task that starts eagerly would get its first outcome before its siblings exist.
+            options.pop("eager_start", None)
         if self._previous:
             task = self._previous(loop, coro, **options)
         else:
@@ -103,8 +107,18 @@ class _TaskFactory:
 
 def track_tasks(loop: asyncio.AbstractEventLoop) -> None:
     """Wraps the loop's task factory for good, because other workers may share the loop."""
-    if not isinstance(previous := loop.get_task_factory(), _TaskFactory):
+    previous = loop.get_task_factory()
+    if sys.version_info >= (3, 12) and previous in (asyncio.eager_task_factory, _eager_factory):
+        loop.set_task_factory(_eager_factory)
+    elif not isinstance(previous, _TaskFactory):
         loop.set_task_factory(_TaskFactory(previous))
+
+
+if sys.version_info >= (3, 12):
+    # AnyIO breaks on an eager factory that it does not recognize, such as a wrapped one.
+    _eager_factory: Any = asyncio.create_eager_task_factory(
+        lambda coro, *, loop, **options: _TaskFactory(None)(loop, coro, **options)
+    )
 
 
 def start_untracked(coroutine: Any) -> "asyncio.Task[Any]":

@@ -160,11 +160,14 @@ class Worker:
                 self._stopping = True
             if not poll.done():
                 abandon.set_result(None)
-            for lease in await poll:
-                attempt = Attempt(lease, self._advances)
-                task = asyncio.create_task(self._work(attempt))
-                self._attempts[task] = attempt
-                task.add_done_callback(self._free_slot)
+            self._start(await poll)
+
+    def _start(self, leases: list[Lease]) -> None:
+        for lease in leases:
+            attempt = Attempt(lease, self._advances)
+            task = asyncio.create_task(self._work(attempt))
+            self._attempts[task] = attempt
+            task.add_done_callback(self._free_slot)
 
     async def _await_news(self) -> None:
         await self._news.wait()
