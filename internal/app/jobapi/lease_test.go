@@ -62,6 +62,9 @@ func TestASupersededWorkerChangesNothing(t *testing.T) {
 	stale.heartbeat(1)
 	current := a.poll()
 	stale.heartbeat(600000).has(`{"state": "lost"}`)
+	// Anyone can read the current fencing token, so it proves nothing without its lease token.
+	a.call("HeartbeatJobs", `{%s, "leases": [{"job_id": "j", "token": %s, "fencing_token": %s}]}`, worker, stale.at("lease", "token"), current.at("lease", "fencing_token")).
+		has(`{"statuses": [{"state": "lost"}]}`)
 	for _, fields := range []string{
 		`"records": [{"path": "a", "result": 1}]`, `"records": [{"path": "c", "spawn": {"job": {"kind": "job"}}}]`, `"records": [{"path": "", "result": 1}]`,
 		`"records": [{"path": "t", "timer_ms": 60000}], "waits": [{"path": "t"}], "suspend": true`,
