@@ -142,6 +142,29 @@ func TestAGroupOfChildrenWakesItsParentOnce(t *testing.T) {
 	a.call("ReadJournal", `{"job_id": "parent"}`).has(`{"journal": [{"child_kind": "job"}, {}, {"path": "b", "value": "done"}]}`)
 }
 
+func TestOnlyTheEndOfAGroupPreventsASuspension(t *testing.T) {
+	a := start(t, 1, nil)
+	a.submit("parent", "")
+	x := a.poll()
+	for _, name := range []string{"done", "failed", "slow"} {
+		x.advance(`"records": [{"path": %q, "spawn": {"job": {"kind": "job"}}}]`, name)
+	}
+	a.poll().finish(`"result": 1`)
+	a.poll().finish(`"failure": {"final": true}`)
+	slow := a.poll()
+	for _, waits := range []string{
+		`{"path": "done"}, {"path": "slow", "group": 1}`,
+		`{"path": "done", "group": 2}, {"path": "slow", "group": 1}`,
+		`{"path": "failed", "group": 1}, {"path": "slow", "group": 1}`,
+	} {
+		x.advance(`"suspend": true, "waits": [%s]`, waits).has(`{"state": "running", "resolved": [{}]}`)
+	}
+	const waits = `"waits": [{"path": "done", "group": 1, "settle": true}, {"path": "failed", "group": 1, "settle": true}, {"path": "slow", "group": 1, "settle": true}]`
+	x.suspend(waits)
+	slow.finish(`"result": 2`)
+	a.poll().advance(`"suspend": true, ` + waits).has(`{"state": "running", "resolved": [{"value": 1}, {}, {"value": 2}]}`)
+}
+
 func TestLargeValuesComeInPages(t *testing.T) {
 	a := start(t, 1, nil)
 	a.submit("parent", "")

@@ -51,9 +51,11 @@ type suspension struct {
 	any      condition
 	groups   map[uint32]*registry.ChildWait
 	backoffs []progress
-	// more means that the worker has news to act on.
-	more  bool
-	began time.Time
+	// more means that the worker has news to act on. News of a member of one of the groups in started
+	// matters only if no other member is pending.
+	more    bool
+	started []uint32
+	began   time.Time
 }
 
 func newSuspension(d *advance) *suspension {
@@ -71,12 +73,23 @@ func (s *suspension) add(w *pb.JobWait, c condition) {
 	}
 }
 
+// addOver takes note of a wait that has ended. With thousands of children some have always just
+// finished, and must not keep their parent from being suspended.
+func (s *suspension) addOver(w *pb.JobWait, news *journal.Entry) {
+	if w.Group > 0 && len(w.Members) == 0 && (w.Settle || !news.Failure()) {
+		s.started = append(s.started, w.Group)
+	} else {
+		s.more = true
+	}
+}
+
 // settle suspends the job if the worker asks for that and nothing speaks against it, and otherwise
 // tells the worker when to ask again.
 func (s *suspension) settle(ctx context.Context) error {
 	s.status.RecheckMs = cmp.Or(s.status.RecheckMs, s.recheckMs())
+	complete := func(group uint32) bool { return s.groups[group] == nil }
 	switch {
-	case !s.in.Suspend || s.more || s.any.inPlace:
+	case !s.in.Suspend || s.more || slices.ContainsFunc(s.started, complete) || s.any.inPlace:
 		return nil
 	case s.atMostOnce():
 		return fatal(rules.FailureCannotWait, cannotSuspend)

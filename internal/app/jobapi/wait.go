@@ -55,6 +55,7 @@ func (d *advance) wait(ctx context.Context) error {
 			pending.more = true
 		case p.news != nil:
 			over = append(over, p)
+			pending.addOver(w, p.news)
 		default:
 			pending.add(w, p.condition)
 		}
@@ -68,7 +69,6 @@ func (d *advance) wait(ctx context.Context) error {
 	if err := d.resolve(ctx, notes, over); err != nil {
 		return err
 	}
-	pending.more = pending.more || len(over) > 0
 	return pending.settle(ctx)
 }
 
