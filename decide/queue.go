@@ -25,7 +25,8 @@ func (r *Registry) ClaimNext(ctx context.Context, request registry.ClaimNextRequ
 	if observer, ok := r.log.(workerObserver); ok {
 		defer observer.Claiming(ctx, request)()
 	}
-	if caller := registry.OptionsFrom(ctx).Caller; caller != nil && len(request.Kinds) == 0 {
+	caller := registry.OptionsFrom(ctx).Caller
+	if caller != nil && len(request.Kinds) == 0 {
 		request.Kinds = caller.Kinds
 	}
 	tokens := make([]string, request.Limit)
@@ -35,11 +36,12 @@ func (r *Registry) ClaimNext(ctx context.Context, request registry.ClaimNextRequ
 			return nil, err
 		}
 	}
-	if caller := registry.OptionsFrom(ctx).Caller; r.clock != nil &&
-		(caller == nil || !slices.ContainsFunc(request.Kinds, func(kind string) bool { return !caller.MayUse(kind) })) {
+	// Apply rejects other kinds. Waiting first would delay the error, and reveal when they have work.
+	allowed := caller == nil || !slices.ContainsFunc(request.Kinds, func(kind string) bool { return !caller.MayUse(kind) })
+	if r.clock != nil && allowed {
 		r.heard.asks(request.Kinds, r.clock.NowMs(), request.WaitMs)
 	}
-	if request.WaitMs > 0 {
+	if request.WaitMs > 0 && allowed {
 		if err := r.awaitReady(ctx, request); err != nil {
 			return nil, err
 		}
