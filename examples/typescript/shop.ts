@@ -22,7 +22,7 @@ const receipt = app.job<Invoice, string>("receipt", () => "sent");
 app.job("invoice", async (run, invoice: Invoice) => {
   await run.step("charge", async ({ signal, idempotencyKey }) => {
     // The key is the same in every attempt, on every worker.
-    const headers = plant === "no-key" ? undefined : { "Idempotency-Key": idempotencyKey };
+    const headers: Record<string, string> = plant === "no-key" ? {} : { "Idempotency-Key": idempotencyKey };
     const response = await fetch(`${payments}/charge?job=${encodeURIComponent(run.id)}`, {
       method: "POST",
       headers,

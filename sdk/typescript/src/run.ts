@@ -234,7 +234,8 @@ export class Run {
   progress(value: unknown): Promise<void> {
     const attempt = this.#attempt;
     const { context } = attempt;
-    // It does not count as activity, or a report from an interval timer would keep waking the job.
+    // It does not use enter, because a report that is not awaited must not make later calls count as concurrent.
+    attempt.active();
     return attempt.call(context, async () => {
       if (attempt.root.frame.returned) return;
       const progress = attempt.encode("the progress", value);

@@ -80,6 +80,7 @@ test("a job that is suspended ahead of a slow branch is woken", async (t) => {
     const request = async () => {
       if (run.attempt === 1) await suspended(node(), run.id);
       else await sleep(100);
+      await run.progress("sending");
       await run.step("request", () => f.app.signal(run.id, "reply", "pong"));
     };
     return (await Promise.all([run.waitFor("reply"), request()]))[0];

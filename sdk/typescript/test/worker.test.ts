@@ -84,6 +84,15 @@ test("a call gives up when no node responds", async (t) => {
   await assert.rejects(app.submit("any"), { code: "OutcomeUnknown", definite: false, message: /503/ });
 });
 
+test("the addresses of holdfast dev are used with one warning", async () => {
+  const warnings: string[] = [];
+  const app = new Holdfast({ env: {}, logger: { warn: (message) => warnings.push(message) } });
+  // The signal keeps the calls from reaching whatever listens there.
+  for (const id of ["a", "b"])
+    await assert.rejects(app.get(id, { signal: AbortSignal.abort() }), { name: "AbortError" });
+  assert.deepEqual(warnings, ["HOLDFAST_HTTP is not set: using the addresses of `holdfast dev`"]);
+});
+
 test("a shutdown stores the steps that finish, and releases the job", async (t) => {
   const f = new Fixture(t, [node()]);
   const started = deferred();
