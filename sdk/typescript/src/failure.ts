@@ -13,13 +13,14 @@ export function failureOf(thrown: unknown, recorded: (path: string) => boolean):
   const coded = errors.find(hasCode);
   const delayed = errors.find((error) => error instanceof Snooze || error instanceof RetryableError);
   const causes = [...new Set(steps.map((step) => step.path))].filter(recorded);
-  const final = causes.length > 0 || errors.some((error) => error instanceof PermanentError);
+  // Causes also rule out a retry. Without `final`, the node can tell that one of them ran out of attempts.
+  const final = errors.some((error) => error instanceof PermanentError);
   return {
     code: truncate((coded ?? steps[0])?.code ?? "handler_failed"),
     message: describe(thrown),
     final,
     causes,
-    snooze: !final && delayed instanceof Snooze,
+    snooze: !final && causes.length === 0 && delayed instanceof Snooze,
     // 0 would select the backoff.
     retry_after_ms:
       delayed?.afterMs === undefined ? 0 : Math.min(Math.max(1, Math.ceil(delayed.afterMs) || 1), maxDelayMs),

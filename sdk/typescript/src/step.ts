@@ -80,7 +80,7 @@ async function runOnce(attempt: Attempt, context: Context, frame: Frame, spec: S
   }
   attempt.proceed();
   const failure = attempt.failureOf(run.error);
-  if (failure.final) attempt.recordInterruptions(frame);
+  if (failure.final || failure.causes?.length) attempt.recordInterruptions(frame);
   else if (context.signal.aborted) return;
   else if (run.timedOut && !failure.snooze) failure.code = "step_timeout";
   const retries = journal.get(path)?.retries ?? 0;
