@@ -14,11 +14,15 @@ BENCH_PACKAGES ?= ./registry ./fsm ./cluster ./cluster/internal/watchhub
 BENCH_COUNT    ?= 6
 BENCH_TIME     ?= 0.5s
 DOCKER    ?= docker
+PYTHON    ?= python3
+NPM       ?= npm
+# Where sdk-python and sdk-typescript put their packages.
+SDK_DIST  ?= dist
 # The target platforms of a release.
 PLATFORMS ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64 windows/amd64 windows/arm64
 
 .DEFAULT_GOAL := help
-.PHONY: help build test race vet staticcheck lint generate check-generated fuzz-short jepsen-short bench bench-compare programs release image ci clean
+.PHONY: help build test race vet staticcheck lint generate check-generated fuzz-short jepsen-short bench bench-compare programs release sdk-python sdk-typescript check-sdks image ci clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## /{printf "  %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -44,15 +48,17 @@ lint: vet staticcheck ## run gofmt, go vet, staticcheck and buf lint
 	$(TOOLS) buf format --diff --exit-code transport/pb
 	$(TOOLS) buf lint
 
-generate: ## regenerate the protobuf code, JSON encodings, conversions and RPC methods
+generate: ## regenerate the protobuf code, JSON encodings, conversions, RPC methods and OpenAPI document
 	$(TOOLS) buf generate
 	$(GO) run ./internal/tools/generate
+	$(TOOLS) buf build --as-file-descriptor-set --output - | $(GO) run ./internal/tools/openapi transport/httpapi/openapi.json
 
-check-generated: ## fail if the generated protobuf code is out of date
+check-generated: ## fail if the generated protobuf code or the OpenAPI document is out of date
 	@fresh=$$(mktemp -d) && trap 'rm -rf "$$fresh"' EXIT && \
 	$(TOOLS) buf generate --output "$$fresh" && \
 	diff -r --exclude='holdfast' transport/pb "$$fresh/transport/pb" || \
 	{ echo "transport/pb is out of date: run 'make generate' and commit"; exit 1; }
+	$(GO) test -tags slow -run UpToDate ./internal/tools/openapi
 
 # Without -fuzzminimizetime, minimizing takes a minute per input.
 fuzz-short: ## run every fuzz test for FUZZTIME (10s)
@@ -88,9 +94,22 @@ bench-compare: ## compare the benchmarks with those of the commit BASE (BASE=<co
 	done && \
 	$(TOOLS) benchstat base="$$dir/base.txt" now="$$dir/now.txt"
 
-# Builds are reproducible: the same commit and Go version give the same bytes on any machine.
-release: programs ## build binaries, archives, deb and rpm for PLATFORMS into dist/, with checksums
-	nfpm=$$($(GO) tool -n -modfile=tools/nfpm.mod nfpm) && $(GO) run ./internal/tools/pack -nfpm "$$nfpm" dist $(PLATFORMS)
+# Builds are reproducible: the same commit and toolchains give the same bytes on any machine.
+release: programs ## build binaries, archives, deb, rpm and wheels for PLATFORMS, and the SDKs, into dist/, with checksums
+	$(MAKE) sdk-python sdk-typescript SDK_DIST=dist
+	nfpm=$$($(GO) tool -n -modfile=tools/nfpm.mod nfpm) && $(GO) run ./internal/tools/pack -nfpm "$$nfpm" -wheels dist $(PLATFORMS)
+
+# The build backend is pinned, because the wheel records its version.
+sdk-python: ## build the wheel of the Python SDK into SDK_DIST (dist)
+	@dir=$$(mktemp -d) && trap 'rm -rf "$$dir"' EXIT && \
+	$(PYTHON) -m pip install --quiet --no-compile --target "$$dir" hatchling==1.33.0 && \
+	cd sdk/python && PYTHONPATH="$$dir" $(PYTHON) -m hatchling build --target wheel --directory "$(abspath $(SDK_DIST))"
+
+# The tarball is renamed, because names that start with "holdfast-" are those of the bare binaries.
+sdk-typescript: ## build the npm tarball of the TypeScript SDK into SDK_DIST (dist)
+	mkdir -p "$(SDK_DIST)"
+	cd sdk/typescript && $(NPM) ci --ignore-scripts && $(NPM) pack --loglevel warn --pack-destination "$(abspath $(SDK_DIST))"
+	cd "$(SDK_DIST)" && mv holdfast-sdk-*.tgz holdfast_sdk.tgz
 
 # GOFLAGS must be non-empty to override a value set with "go env -w".
 programs: ## build only the release binaries
@@ -108,6 +127,9 @@ image: programs ## build the holdfast container image with DOCKER (docker)
 	$(GO) run ./internal/tools/pack dist $(PLATFORMS)
 	mkdir dist/data
 	$(DOCKER) build --build-arg TARGETARCH=$(shell $(GO) env GOARCH) --tag holdfast --file deploy/Dockerfile dist
+
+check-sdks: ## lint and test the SDKs, their packages and the OpenAPI document
+	sdk/check
 
 ci: ## run the CI checks
 	.ci/run

@@ -21,7 +21,7 @@ const conventions = `Any node accepts any call, and forwards it to the leader if
 * Requests must not have unknown fields. A field that is null counts as absent, unless it takes any JSON value.
 * Clients must ignore unknown fields, error codes and enum values in responses.
 * Match an error on its code, not on the HTTP status. Unless it is definite, the write may have been applied.
-* Integers have up to 64 bits, and JSON values are stored with their numbers as written.`
+* Integers have up to 64 bits, and are written without a fraction or exponent. JSON values keep their numbers as written.`
 
 // generalErrors can be returned by every call. The comment of a call lists its other errors.
 var generalErrors = []registry.Code{

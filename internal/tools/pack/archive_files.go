@@ -16,15 +16,15 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/app/cli"
 )
 
-// file is an archive entry. Its path is relative to /usr/local, where shells, man and systemd
-// find it.
+// file is an artifact or an entry of one. In an archive, its path is relative to /usr/local, where
+// shells, man and systemd find it.
 type file struct {
 	path    string
 	content []byte
 }
 
 func (f file) mode() fs.FileMode {
-	if path.Dir(f.path) == "bin" {
+	if path.Base(path.Dir(f.path)) == "bin" {
 		return 0o755
 	}
 	return 0o644
@@ -98,11 +98,13 @@ func tarOf(b *build, files []file) ([]byte, error) {
 	return gzipped(out.Bytes()), err
 }
 
-func zipOf(b *build, files []file) ([]byte, error) {
+func zipOf(b *build, files []file) ([]byte, error) { return zipBelow(b.name()+"/", b, files) }
+
+func zipBelow(prefix string, b *build, files []file) ([]byte, error) {
 	var out bytes.Buffer
 	w := zip.NewWriter(&out)
 	for _, f := range files {
-		header := zip.FileHeader{Name: b.name() + "/" + f.path, Method: zip.Deflate, Modified: b.time}
+		header := zip.FileHeader{Name: prefix + f.path, Method: zip.Deflate, Modified: b.time}
 		header.SetMode(f.mode())
 		entry, err := w.CreateHeader(&header)
 		if err != nil {

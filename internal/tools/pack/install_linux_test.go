@@ -29,7 +29,7 @@ func TestTheInstallPage(t *testing.T) {
 	for _, match := range regexp.MustCompile("(?ms)^<!-- ([^\n]*) -->\n```sh\n(.*?)^```$").FindAllStringSubmatch(page, -1) {
 		if strings.Contains(match[1], t.Name()) {
 			blocks = append(blocks, match[2])
-		} else if !regexp.MustCompile(`^run$|check-packages|needs (Docker|Kubernetes)`).MatchString(match[1]) {
+		} else if !regexp.MustCompile(`^run$|check-packages|sdk/check|needs (Docker|Kubernetes)`).MatchString(match[1]) {
 			t.Errorf("no test runs this block:\n%s", match[2])
 		}
 	}
@@ -69,7 +69,7 @@ func TestTheInstallPage(t *testing.T) {
 	for _, path := range append(must(filepath.Glob(root+"/deploy/holdfast*")), root+"/LICENSE") {
 		source[strings.TrimPrefix(path, root+"/")] = &fstest.MapFile{Data: []byte(here.Replace(string(must(os.ReadFile(path)))))}
 	}
-	if err := pack(source, "", dir, []string{"linux/amd64"}); err != nil {
+	if err := pack(source, options{}, dir, []string{"linux/amd64"}); err != nil {
 		t.Fatal(err)
 	}
 	shell(dir, `useradd() { :; }

@@ -1,7 +1,7 @@
 // Command pack builds release archives from the binaries of "make release", plus deb and rpm
-// packages for Linux. Run it from the module root:
+// packages for Linux and Python wheels of the binary. Run it from the module root:
 //
-//	pack [-nfpm BINARY] DIR OS/ARCH...
+//	pack [-nfpm BINARY] [-wheels] [-no-archives] DIR OS/ARCH...
 //
 // The output is reproducible: it depends only on the binaries and the sources, not on the time,
 // user or umask. Its file names start with "holdfast_" and have a separate checksum file, because
@@ -23,66 +23,115 @@ import (
 	"time"
 )
 
+// options selects what to build. The zero value builds only the archives.
+type options struct {
+	nfpm               string
+	wheels, noArchives bool
+}
+
 func main() {
 	log.SetFlags(0)
-	nfpm := flag.String("nfpm", "", "the nfpm `binary` that builds deb and rpm packages (default: build none)")
+	var o options
+	flag.StringVar(&o.nfpm, "nfpm", "", "the nfpm `binary` that builds deb and rpm packages (default: build none)")
+	flag.BoolVar(&o.wheels, "wheels", false, "build the Python wheel holdfast-server")
+	flag.BoolVar(&o.noArchives, "no-archives", false, "build no archives, deb or rpm")
 	flag.Parse()
 	if flag.NArg() < 2 {
-		log.Fatal("usage: pack [-nfpm BINARY] DIR OS/ARCH...")
+		log.Fatal("usage: pack [-nfpm BINARY] [-wheels] [-no-archives] DIR OS/ARCH...")
 	}
-	if err := pack(os.DirFS("."), *nfpm, flag.Arg(0), flag.Args()[1:]); err != nil {
+	if err := pack(os.DirFS("."), o, flag.Arg(0), flag.Args()[1:]); err != nil {
 		log.Fatal("pack: ", err)
 	}
 }
 
-// pack reads the binaries in dist, and writes the archives, packages and checksums there.
-func pack(source fs.FS, nfpm, dist string, platforms []string) error {
-	var sums []byte
+// pack reads the binaries in dist, and writes the archives, packages and checksums there. The
+// checksums include the SDK packages that dist already has.
+func pack(source fs.FS, o options, dist string, platforms []string) error {
+	var names []string
 	for _, platform := range platforms {
 		b, err := readBuild(dist, platform)
 		if err != nil {
 			return err
 		}
-		files, err := b.files(source)
+		made, err := b.artifacts(source, o)
 		if err != nil {
 			return err
 		}
-		suffix, archive := ".tar.gz", tarOf
-		if b.os == "windows" {
-			suffix, archive = ".zip", zipOf
-		}
-		license, err := fs.ReadFile(source, "LICENSE")
-		if err != nil {
-			return err
-		}
-		// This file accompanies the bare binary, and goes into the container image.
-		made := map[string][]byte{".licenses.txt": slices.Concat(license, []byte("\n"), b.licenses)}
-		if made[suffix], err = archive(b, files); err != nil {
-			return err
-		}
-		if b.os == "linux" && nfpm != "" {
-			for _, format := range []string{"deb", "rpm"} {
-				if made["."+format], err = packageOf(b, files, source, nfpm, format); err != nil {
-					return err
-				}
-			}
-		}
-		for _, suffix := range slices.Sorted(maps.Keys(made)) {
-			name := b.name() + suffix
-			fmt.Println(filepath.Join(dist, name))
-			if err := os.WriteFile(filepath.Join(dist, name), made[suffix], 0o644); err != nil {
+		for _, f := range made {
+			fmt.Println(filepath.Join(dist, f.path))
+			if err := os.WriteFile(filepath.Join(dist, f.path), f.content, 0o644); err != nil {
 				return err
 			}
-			sums = fmt.Appendf(sums, "%x  %s\n", sha256.Sum256(made[suffix]), name)
+			names = append(names, f.path)
 		}
 	}
+	sdks, _ := fs.Glob(os.DirFS(dist), "holdfast_sdk*") // the pattern is valid
+	var sums []byte
+	for _, name := range append(names, sdks...) {
+		content, err := os.ReadFile(filepath.Join(dist, name))
+		if err != nil {
+			return err
+		}
+		sums = fmt.Appendf(sums, "%x  %s\n", sha256.Sum256(content), name)
+	}
 	return os.WriteFile(filepath.Join(dist, "SHA256SUMS.packages"), sums, 0o644)
+}
+
+// artifacts returns the files to release for a build, besides its bare binary.
+func (b *build) artifacts(source fs.FS, o options) (made []file, err error) {
+	if !o.noArchives {
+		if made, err = b.archives(source, o.nfpm); err != nil {
+			return nil, err
+		}
+	}
+	if !o.wheels {
+		return made, nil
+	}
+	if b.wheelTags() == nil {
+		log.Printf("pack: no wheel is built for %s/%s, which has no Python platform tag", b.os, b.arch)
+		return made, nil
+	}
+	wheel, err := wheelOf(b, source)
+	return append(made, wheel), err
+}
+
+func (b *build) archives(source fs.FS, nfpm string) ([]file, error) {
+	files, err := b.files(source)
+	if err != nil {
+		return nil, err
+	}
+	suffix, archive := ".tar.gz", tarOf
+	if b.os == "windows" {
+		suffix, archive = ".zip", zipOf
+	}
+	license, err := fs.ReadFile(source, "LICENSE")
+	if err != nil {
+		return nil, err
+	}
+	// This file accompanies the bare binary, and goes into the container image.
+	made := map[string][]byte{".licenses.txt": slices.Concat(license, []byte("\n"), b.licenses)}
+	if made[suffix], err = archive(b, files); err != nil {
+		return nil, err
+	}
+	if b.os == "linux" && nfpm != "" {
+		for _, format := range []string{"deb", "rpm"} {
+			if made["."+format], err = packageOf(b, files, source, nfpm, format); err != nil {
+				return nil, err
+			}
+		}
+	}
+	var archives []file
+	for _, suffix := range slices.Sorted(maps.Keys(made)) {
+		archives = append(archives, file{b.name() + suffix, made[suffix]})
+	}
+	return archives, nil
 }
 
 // build is the binary for one platform.
 type build struct {
 	os, arch string
 	binary   []byte
+	cgo      bool
 	// licenses are those of the third-party code in the binary.
 	licenses []byte
 	// version is what "holdfast version" prints, and time is the commit time.
@@ -114,6 +163,7 @@ func readBuild(dist, platform string) (*build, error) {
 		b.version = info.Main.Version
 	}
 	for _, setting := range info.Settings {
+		b.cgo = b.cgo || setting.Key == "CGO_ENABLED" && setting.Value == "1"
 		if setting.Key == "vcs.time" {
 			if b.time, err = time.Parse(time.RFC3339, setting.Value); err != nil {
 				return nil, err

@@ -100,7 +100,7 @@ func TestTheArchivesOfAllSystems(t *testing.T) {
 			if err := os.WriteFile(filepath.Join(dist, c.program), must(os.ReadFile(must(os.Executable()))), 0o600); err != nil {
 				t.Fatal(err)
 			}
-			if err := pack(os.DirFS(root), "", dist, []string{c.platform}); err != nil {
+			if err := pack(os.DirFS(root), options{}, dist, []string{c.platform}); err != nil {
 				t.Fatal(err)
 			}
 			archive := must(os.ReadFile(filepath.Join(dist, c.archive)))
