@@ -16,7 +16,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// contender is a system in the comparison of jobs or of runs.
+// contender is a system in the comparison of jobs, runs or SDKs.
 type contender interface {
 	// Label is the heading of its column.
 	Label() string
@@ -28,7 +28,7 @@ type contender interface {
 // A startFunc also returns the system after an error, if the system has to be closed.
 type startFunc[S contender] func(ctx context.Context, work string, d disks) (S, error)
 
-// comparisonOptions are the options that the commands jobs and runs share.
+// comparisonOptions are the options that the commands jobs, runs and sdks share.
 type comparisonOptions struct {
 	disks, only []string
 	rounds      int

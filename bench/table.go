@@ -12,12 +12,14 @@ type table struct {
 	title   string
 	rows    []string
 	figures map[cell][]float64 // one for each round
+	// The ratios compare ours with peer, or with every other system if peer is empty.
+	ours, peer string
 }
 
 type cell struct{ row, system string }
 
 func newTable(format string, args ...any) *table {
-	return &table{title: fmt.Sprintf(format, args...), figures: make(map[cell][]float64)}
+	return &table{title: fmt.Sprintf(format, args...), figures: make(map[cell][]float64), ours: holdfastLabel}
 }
 
 func (t *table) add(row, system string, value float64) {
@@ -35,7 +37,7 @@ func (t *table) latest(row, system string) float64 {
 // ratios divides the figures of Holdfast by those of a peer in the same round. Noise that lasts
 // longer than a measurement cancels out, which it does not in a ratio of two medians.
 func (t *table) ratios(row, peer string) (ratios []float64) {
-	ours, theirs := t.figures[cell{row, holdfastLabel}], t.figures[cell{row, peer}]
+	ours, theirs := t.figures[cell{row, t.ours}], t.figures[cell{row, peer}]
 	for round := range min(len(ours), len(theirs)) {
 		ratios = append(ratios, ours[round]/theirs[round])
 	}
@@ -64,8 +66,8 @@ func (t *table) print(out io.Writer, systems []string) {
 		column(system, func(row string) []float64 { return t.figures[cell{row, system}] })
 	}
 	for _, system := range systems {
-		if system != holdfastLabel {
-			column(holdfastLabel+" / "+system, func(row string) []float64 { return t.ratios(row, system) })
+		if system != t.ours && (t.peer == "" || system == t.peer) {
+			column(t.ours+" / "+system, func(row string) []float64 { return t.ratios(row, system) })
 		}
 	}
 	for i, row := range t.rows {
