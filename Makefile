@@ -105,10 +105,12 @@ sdk-python: ## build the wheel of the Python SDK into SDK_DIST (dist)
 	$(PYTHON) -m pip install --quiet --no-compile --target "$$dir" hatchling==1.33.0 && \
 	cd sdk/python && PYTHONPATH="$$dir" $(PYTHON) -m hatchling build --target wheel --directory "$(abspath $(SDK_DIST))"
 
+# npm records file modes, which must not depend on the umask.
 # The tarball is renamed, because names that start with "holdfast-" are those of the bare binaries.
 sdk-typescript: ## build the npm tarball of the TypeScript SDK into SDK_DIST (dist)
 	mkdir -p "$(SDK_DIST)"
-	cd sdk/typescript && $(NPM) ci --ignore-scripts && $(NPM) pack --loglevel warn --pack-destination "$(abspath $(SDK_DIST))"
+	cd sdk/typescript && umask 022 && chmod 644 LICENSE README.md package.json && \
+	$(NPM) ci --ignore-scripts && $(NPM) pack --loglevel warn --pack-destination "$(abspath $(SDK_DIST))"
 	cd "$(SDK_DIST)" && mv holdfast-sdk-*.tgz holdfast_sdk.tgz
 
 # GOFLAGS must be non-empty to override a value set with "go env -w".
