@@ -49,7 +49,7 @@ type JobsClient interface {
 	// AwaitJob returns a job when it has finished, or when the wait is over. Errors: NotFound.
 	AwaitJob(ctx context.Context, in *AwaitJobRequest, opts ...grpc.CallOption) (*AwaitJobResponse, error)
 	// SignalJob sends a named value, which is buffered until the job waits for it. Errors: NotFound,
-	// Terminal.
+	// Terminal, ReplayConflict (the request ID was used for another signal).
 	SignalJob(ctx context.Context, in *SignalJobRequest, opts ...grpc.CallOption) (*SignalJobResponse, error)
 	// AnswerJob answers an open question. Errors: NotFound, Terminal, ReplayConflict (no such question
 	// is open).
@@ -215,7 +215,7 @@ type JobsServer interface {
 	// AwaitJob returns a job when it has finished, or when the wait is over. Errors: NotFound.
 	AwaitJob(context.Context, *AwaitJobRequest) (*AwaitJobResponse, error)
 	// SignalJob sends a named value, which is buffered until the job waits for it. Errors: NotFound,
-	// Terminal.
+	// Terminal, ReplayConflict (the request ID was used for another signal).
 	SignalJob(context.Context, *SignalJobRequest) (*SignalJobResponse, error)
 	// AnswerJob answers an open question. Errors: NotFound, Terminal, ReplayConflict (no such question
 	// is open).

@@ -1189,7 +1189,9 @@ type JobInterruption struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Message string                 `protobuf:"bytes,1,opt,name=message,proto3" json:"message,omitempty"`
 	// A timeout caused it.
-	Deadline      bool `protobuf:"varint,2,opt,name=deadline,proto3" json:"deadline,omitempty"`
+	Deadline bool `protobuf:"varint,2,opt,name=deadline,proto3" json:"deadline,omitempty"`
+	// The handler is about to start a step, which may do the same work in another way.
+	Followed      bool `protobuf:"varint,3,opt,name=followed,proto3" json:"followed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1234,6 +1236,13 @@ func (x *JobInterruption) GetMessage() string {
 func (x *JobInterruption) GetDeadline() bool {
 	if x != nil {
 		return x.Deadline
+	}
+	return false
+}
+
+func (x *JobInterruption) GetFollowed() bool {
+	if x != nil {
+		return x.Followed
 	}
 	return false
 }
@@ -2442,10 +2451,11 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\aretries\x18\x02 \x01(\x04R\aretries\x12\x1f\n" +
 	"\battempts\x18\x03 \x01(\x04H\x00R\battempts\x88\x01\x01\x12.\n" +
 	"\abackoff\x18\x04 \x01(\v2\x14.holdfast.v1.BackoffR\abackoffB\v\n" +
-	"\t_attempts\"G\n" +
+	"\t_attempts\"c\n" +
 	"\x0fJobInterruption\x12\x18\n" +
 	"\amessage\x18\x01 \x01(\tR\amessage\x12\x1a\n" +
-	"\bdeadline\x18\x02 \x01(\bR\bdeadline\"h\n" +
+	"\bdeadline\x18\x02 \x01(\bR\bdeadline\x12\x1a\n" +
+	"\bfollowed\x18\x03 \x01(\bR\bfollowed\"h\n" +
 	"\bJobSpawn\x12&\n" +
 	"\x03job\x18\x01 \x01(\v2\x14.holdfast.v1.JobSpecR\x03job\x12\x1a\n" +
 	"\bdetached\x18\x02 \x01(\bR\bdetached\x12\x18\n" +

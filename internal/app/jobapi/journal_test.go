@@ -142,6 +142,17 @@ func TestAGroupOfChildrenWakesItsParentOnce(t *testing.T) {
 	a.call("ReadJournal", `{"job_id": "parent"}`).has(`{"journal": [{"child_kind": "job"}, {}, {"path": "b", "value": "done"}]}`)
 }
 
+func TestContinueRepeatsAnInterruptedStepUnlessAnotherFollowed(t *testing.T) {
+	a := start(t, 1, nil)
+	a.submit("j", "")
+	x := a.poll()
+	x.advance(`"records": [{"path": "replaced", "interrupted": {"followed": true}}, {"path": "pay", "failure": {"failure": {"final": true}}}, {"path": "notify", "interrupted": {}}]`)
+	x.finish(`"failure": {"causes": ["pay"]}`)
+	_, err := a.registry.ContinueProcess(t.Context(), "j", registry.Continuation{})
+	check(t, err)
+	a.poll().has(`{"journal": [{"path": "replaced"}]}`)
+}
+
 func TestOnlyTheEndOfAGroupPreventsASuspension(t *testing.T) {
 	a := start(t, 1, nil)
 	a.submit("parent", "")

@@ -103,8 +103,7 @@ func (d *advance) writeOf(r *pb.JobRecord, children int) (w journal.Write, err e
 		w.Entry, err = d.afterFailure(path, what.Failure)
 		w.Entry.After = after
 	case *pb.JobRecord_Interrupted:
-		// The worker records it only because the handler carries on, perhaps with a step.
-		w.Entry = &journal.Entry{Kind: journal.KindInterrupted, Path: path, After: after, Deadline: what.Interrupted.GetDeadline(), Followed: true,
+		w.Entry = &journal.Entry{Kind: journal.KindInterrupted, Path: path, After: after, Deadline: what.Interrupted.GetDeadline(), Followed: what.Interrupted.GetFollowed(),
 			Error: &journal.Error{Code: rules.FailureInterrupted, Message: journal.Truncate(what.Interrupted.GetMessage())}}
 	case *pb.JobRecord_TimerMs:
 		w.Entry = &journal.Entry{Kind: journal.KindTimer, Path: path, DelayMs: min(what.TimerMs, longestMs)}

@@ -5,7 +5,7 @@ import contextlib
 import threading
 
 import pytest
-from support import eventually, forever, needs_311
+from support import cli, eventually, forever, needs_311
 
 from holdfast_sdk import Backoff, JobFailedError, PermanentError, Snooze, StepError, _advance
 
@@ -347,4 +347,70 @@ def test_an_invalid_name_fails_the_job(app, kind, result, names):
                 await run.step(name, lambda: None)
 
     with pytest.raises(JobFailedError, match="invalid_step"):
+        result(job)
+
+
+def test_every_branch_cleans_up_even_after_a_deploy(app, kind, start):
+    refunds, suspended = [], threading.Event()
+
+    async def book(run, name, seconds):
+        try:
+            await run.wait_for(name, bool)
+        except asyncio.CancelledError:
+            if run.cancel_reason is None:
+                suspended.set()
+                raise
+            with run.cleanup():
+                await run.sleep(f"{name} pause", seconds)
+                await run.step(f"{name} refund", refunds.append, name)
+            raise
+
+    @app.job(kind)
+    async def job(run, _):
+        if run.attempt > 1:
+            await run.version("deploy", 1)
+        await asyncio.gather(book(run, "hotel", 0), book(run, "car", 0.5))  # it is suspended again
+
+    submitted = start(job, cleanup_timeout=60)
+    assert suspended.wait(10)
+    app.sync.cancel(submitted)
+    with pytest.raises(JobFailedError, match="cancelled"):
+        app.sync.result(submitted, timeout=10)
+    assert sorted(refunds) == ["car", "hotel"]
+
+
+@needs_311
+def test_continue_repeats_the_steps_that_a_task_group_interrupted(app, cluster, kind, start):
+    notifying, repaired = asyncio.Event(), threading.Event()
+
+    async def pay():
+        await notifying.wait()
+        if not repaired.is_set():
+            raise PermanentError("bank_down")
+
+    async def notify():
+        notifying.set()
+        if not repaired.is_set():
+            await forever()
+
+    @app.job(kind)
+    async def job(run, _):
+        await with_task_group(run.step("pay", pay), run.step("notify", notify))
+        return "done"
+
+    submitted = start(job)
+    with pytest.raises(JobFailedError, match="bank_down"):
+        app.sync.result(submitted, timeout=10)
+    repaired.set()
+    cli("--addrs", cluster.addrs[0], "job", "continue", submitted.id)
+    assert app.sync.result(submitted, timeout=10) == "done"
+
+
+def test_all_explains_that_it_takes_no_steps(app, kind, result):
+    @app.job(kind)
+    async def job(run, _):
+        with contextlib.closing(run.step("a", int)) as step:
+            await run.all([step])
+
+    with pytest.raises(JobFailedError, match=r"use asyncio\.gather for steps"):
         result(job)

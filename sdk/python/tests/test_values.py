@@ -4,9 +4,10 @@ from datetime import datetime, timezone
 from typing import Any
 
 import pytest
-from pydantic import BaseModel, Field
+from pydantic import AliasChoices, BaseModel, ConfigDict, Field, SecretStr, create_model
+from pydantic.dataclasses import dataclass
 
-from holdfast_sdk import Backoff, JobFailedError, Run
+from holdfast_sdk import Backoff, JobDefinition, JobFailedError, Run
 from holdfast_sdk._journal import idempotency_key
 from holdfast_sdk._values import decode, encode, loads
 
@@ -49,11 +50,64 @@ def test_values_decode_from_their_stored_json_in_the_first_run(app, kind, result
         (PAYMENT.model_copy(update={"rate": float("nan")}), Any),
         ("\ud800", str),
         (object(), Any),
+        ({"password": SecretStr("hunter2")}, Any),
     ],
 )
 def test_what_json_cannot_represent_is_rejected(value, annotation):
     with pytest.raises(ValueError):  # noqa: PT011
         encode(value, annotation)
+
+
+def model(config=None, **field):
+    return create_model("Bill", __config__=config, total=(int, Field(0, **field)))
+
+
+@pytest.mark.parametrize(
+    "lossy",
+    [
+        model(serialization_alias="Total"),
+        list[model(validation_alias="Total") | None],
+        create_model(
+            "Outer",
+            __config__=ConfigDict(populate_by_name=True),
+            bill=(model(validation_alias="T"), ...),
+        ),
+        dataclass(
+            type(
+                "Bill",
+                (),
+                {"__annotations__": {"total": int}, "total": Field(0, serialization_alias="T")},
+            )
+        ),
+    ],
+)
+def test_a_type_that_would_lose_a_field_fails_before_its_step(app, kind, result, lossy):
+    effects = []
+
+    @app.job(kind, attempts=1)
+    async def job(run, _):
+        await run.step("bill", effects.append, "billed", returns=lossy)
+
+    with pytest.raises(JobFailedError, match=r"step 'bill'.*'total' is written as"):
+        result(job)
+    assert not effects
+
+
+@pytest.mark.parametrize(
+    "bill",
+    [
+        model(alias="Total"),
+        model(validation_alias=AliasChoices("Total", "total")),
+        model(ConfigDict(populate_by_name=True), validation_alias="Total"),
+    ],
+)
+def test_other_aliases_round_trip(bill):
+    assert decode(encode(bill.model_validate({"Total": 500}), bill), bill).total == 500
+
+
+def test_an_input_of_the_wrong_type_is_not_submitted(app, kind):
+    with pytest.raises(ValueError, match="ID"):
+        app.sync.submit(JobDefinition(kind, Payment, str), {"id": 1})
 
 
 @pytest.mark.parametrize("value", [float("nan"), "x" * 2**20], ids=["nan", "large"])

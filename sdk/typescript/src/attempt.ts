@@ -45,6 +45,8 @@ export class Attempt {
   cancelReason: string | undefined;
   /** The handler knows of the cancellation, so the job cannot complete. */
   toldOfCancel = false;
+  /** How many functions are running in `Run.cleanup`. */
+  cleanups = 0;
   /** Two calls of one function have overlapped. */
   concurrent = false;
   /** Set once no further call may proceed, to the outcome that replaces the handler's. */
@@ -98,8 +100,10 @@ export class Attempt {
     await this.host.report("handler_began");
     if (this.#proceeds()) {
       const { frame } = this.root;
-      void this.#outcomeOf(handler).then((own) => {
+      void this.#outcomeOf(handler).then(async (own) => {
         outcome = own;
+        // Promise.all rejects after the first branch, while the others may still be cleaning up.
+        if (this.toldOfCancel) await this.until(() => this.#halt !== undefined || frame.calls + this.cleanups === 0);
         frame.returned = true;
         this.active();
       });
@@ -257,9 +261,9 @@ export class Attempt {
   }
 
   /** Records the calls that a function has given up, because it is about to act on that. */
-  recordInterruptions(frame: Frame): void {
-    for (const record of frame.unsent.splice(0)) {
-      const stored = this.exchange.record(record).then((call) => {
+  recordInterruptions(frame: Frame, { followed = false } = {}): void {
+    for (const { path, interrupted } of frame.unsent.splice(0)) {
+      const stored = this.exchange.record({ path, interrupted: { ...interrupted, followed } }).then((call) => {
         // The call had got another outcome first, so a replay would not follow the handler.
         if (call.error?.code !== "interrupted") this.halt();
       });

@@ -64,13 +64,16 @@ export function stringify(root: unknown): string {
       // With an exponent, it is read back as a number and not as a bigint.
       if (Math.abs(value) > Number.MAX_SAFE_INTEGER) return literal(value.toExponential());
     }
-    if (value instanceof Map || value instanceof Set || value instanceof Promise) {
-      throw new TypeError(`a ${value.constructor.name} cannot be stored as JSON`);
-    }
+    if (isOpaque(value)) throw new TypeError(`a ${String(value[Symbol.toStringTag])} cannot be stored as JSON`);
     return value;
   }) as string | undefined;
   if (text === undefined) return "null";
   return literals.length === 0 ? text : text.replace(marked, (_match, index: string) => literals[Number(index)] ?? "");
+}
+
+/** Recognizes built-in classes that JSON.stringify turns into `{}`, such as Map, Promise, Response and Blob. */
+function isOpaque(value: unknown): value is { [Symbol.toStringTag]: unknown } {
+  return typeof value === "object" && value !== null && Symbol.toStringTag in value && Object.keys(value).length === 0;
 }
 
 /** Encodes an input, result, signal or other value of the application, and checks its size. */

@@ -199,7 +199,16 @@ export class Run {
 
   /** Runs a function whose calls a cancellation does not interrupt. They share the names of the scope around it. */
   cleanup<T>(fn: () => T | PromiseLike<T>): Promise<T> {
-    return this.#within({ ...this.#attempt.context, signal: this.#attempt.cleanupSignal, cleanup: true }, fn);
+    const attempt = this.#attempt;
+    return this.#within({ ...attempt.context, signal: attempt.cleanupSignal, cleanup: true }, async () => {
+      attempt.cleanups++;
+      try {
+        return await fn();
+      } finally {
+        attempt.cleanups--;
+        attempt.changed();
+      }
+    });
   }
 
   #within<T>(context: Context, fn: () => T | PromiseLike<T>): Promise<T> {

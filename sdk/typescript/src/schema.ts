@@ -19,7 +19,12 @@ export async function validate<T>(schema: Schema<unknown, T> | undefined, value:
   if (!schema) return value as T;
   const result = await schema["~standard"].validate(value);
   if (!result.issues) return result.value;
-  throw new TypeError(result.issues.map(describe).join("; "));
+  // JSON has turned undefined into null.
+  const absent = value === null ? await schema["~standard"].validate(undefined) : result;
+  if (!absent.issues) return absent.value;
+  const message = result.issues.map(describe).join("; ");
+  const hint = /expected (date|bigint)/i.test(message) ? " (schemas get stored JSON, and must coerce this type)" : "";
+  throw new TypeError(message + hint);
 }
 
 function describe({ message, path = [] }: Issue): string {

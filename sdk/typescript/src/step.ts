@@ -60,7 +60,7 @@ async function runOnce(attempt: Attempt, context: Context, frame: Frame, spec: S
   const { path, attempts, withinMs } = spec;
   const { exchange, journal } = attempt;
   const backoff = backoffSpec(spec.backoff);
-  attempt.recordInterruptions(context.frame);
+  attempt.recordInterruptions(context.frame, { followed: true });
   await exchange.barrier();
   if (outcomeOf(attempt, context, path)) return;
   const after = journal.lastFailure?.path;

@@ -211,6 +211,30 @@ test("only calls inside cleanup run after a cancellation", async (t) => {
   assert.deepEqual(events, ["interrupted", "why", "interrupted", "ran"]);
 });
 
+test("every branch of Promise.all finishes its cleanup", async (t) => {
+  const f = new Fixture(t, [node()]);
+  const refunds: string[] = [];
+  const job = f.app.job(f.kind, { cleanupTimeoutMs: 60_000 }, (run) => {
+    const book = async (name: string, ms: number) => {
+      try {
+        await run.waitFor(name);
+      } finally {
+        await run.cleanup(async () => {
+          await run.sleep(`${name} pause`, ms);
+          await run.step(`${name} refund`, () => refunds.push(name));
+        });
+      }
+    };
+    return Promise.all([book("hotel", 1), book("car", 500)]); // long enough for a suspension
+  });
+  f.work();
+  const { id } = await job.submit(null);
+  await suspended(node(), id);
+  await f.app.cancel(id);
+  assert.equal((await f.app.wait(id)).state, "cancelled");
+  assert.deepEqual(refunds.sort(), ["car", "hotel"]);
+});
+
 test("a step that a deploy has removed delays a replay only briefly", async (t) => {
   const seen = await twice(new Fixture(t, [node()]), async (run) => {
     if (run.attempt === 1) await run.step("removed", () => null);

@@ -44,13 +44,23 @@ test("a step returns its stored value on the first run", async (t) => {
 
 test("a value that JSON cannot hold is rejected, and no catch hides that", async (t) => {
   const f = new Fixture(t, [node()]);
-  const values = [NaN, { a: [Infinity] }, new Map([[1, 2]]), "x".repeat(1 << 20)];
+  const values = [NaN, { a: [Infinity] }, new Map([[1, 2]]), new Response("body"), "x".repeat(1 << 20)];
   const job = f.app.job(f.kind, (run, i: number) => run.step("bad", () => values[i]).catch(() => "swallowed"));
   f.work();
   for (const [i, value] of values.entries()) {
     await assert.rejects(f.app.submit(f.kind, value), /JSON/);
     await assert.rejects(job.result((await job.submit(i)).id), { code: "output_refused" });
   }
+});
+
+test("a schema can expect undefined, and is told to coerce a date", async (t) => {
+  const f = new Fixture(t, [node()]);
+  const job = f.app.job(f.kind, { input: z.date().optional(), result: z.void() }, (_run, at) =>
+    assert.equal(at, undefined),
+  );
+  f.work();
+  await job.result((await job.submit(undefined)).id);
+  await assert.rejects(job.submit(new Date()), /must coerce/);
 });
 
 test("schemas check and transform inputs and results", async (t) => {

@@ -11,7 +11,7 @@ from ._client import Client
 from ._options import In, JobDefinition, JobOptions, Out, check_options, definition_of, job_spec
 from ._run import Run
 from ._sync_run import SyncRun
-from ._values import Message, adapter_for, annotation_of
+from ._values import Message, adapter_for, annotation_of, writer_for
 
 Handlers = dict[str, tuple[JobDefinition[Any, Any], Callable[..., Any]]]
 
@@ -57,8 +57,9 @@ class Holdfast(Client):
             except (TypeError, ValueError):
                 raise TypeError(f"the handler of {kind!r} must take a run and an input") from None
             types = annotation_of(handler, parameter), annotation_of(handler, "return")
-            for annotation in types:
-                adapter_for(annotation)  # fails on import instead of in the first job
+            # These fail on import instead of in the first job.
+            adapter_for(types[0])
+            writer_for(types[1])
             definition = JobDefinition(kind, *types, defaults)
             self._handlers[kind] = definition, handler
             return definition

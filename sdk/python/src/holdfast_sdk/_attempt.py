@@ -21,6 +21,7 @@ from ._values import Message, decode, encode
 RELEASE: Message = {"release": True}
 _RESTART: Message = {}
 _MAX_UNREACHED = 100
+_CLEANUP_CHECK_SECONDS = 0.02
 
 
 def is_async(function: Callable[..., object]) -> bool:
@@ -156,11 +157,23 @@ class Attempt:
             frame.value = value
         except BaseException as error:  # even SystemExit must fail only this job
             frame.error = error
-        frame.task, frame.returned = None, True
+        frame.task = None
+        if not frame.caller:
+            await self._finish_cleanups(frame)
+        frame.returned = True
         if frame.calls:  # as after a gather that raised its first error
             frame.quiet = asyncio.Event()
             self._stop_obstructed()
             await frame.quiet.wait()
+
+    async def _finish_cleanups(self, root: Frame) -> None:
+        """Waits for the other branches of a canceled gather, which raises after the first."""
+        while self.lease.cancel_reason is not None and self._verdict is None:
+            await self.tasks.settle()
+            if not self.open_cleanups and not root.calls:
+                return
+            with self.tasks.parked(asyncio.current_task(), self.loop.create_future()):
+                await asyncio.sleep(_CLEANUP_CHECK_SECONDS)
 
     def step_in_flight(self) -> bool:
         return any(f.returned or (f.caller and not f.calls) for f in self._running)
@@ -276,12 +289,12 @@ class Attempt:
             if frame is obstacle:
                 break
 
-    async def proceed(self, where: Position) -> None:
+    async def proceed(self, where: Position, to_step: bool = False) -> None:
         """Precedes whatever the journal does not have yet. Raises CancelledError to prevent it."""
         if self._verdict is None and self.lease.cancel_reason is not None and not where.cleanup:
             await asyncio.shield(self._start_canceling())
         self.check(where)
-        self.carry_on(where.frame)
+        self.carry_on(where.frame, to_step)
 
     # The parts that all calls share.
 
@@ -336,9 +349,10 @@ class Attempt:
         interruption = {"message": message, "deadline": deadline}
         where.frame.given_up[path] = {"path": path, "interrupted": interruption}
 
-    def carry_on(self, frame: Frame) -> None:
+    def carry_on(self, frame: Frame, to_step: bool = False) -> None:
         """Records the calls that a function has given up, so that no replay makes them."""
         for record in frame.given_up.values():
+            record["interrupted"]["followed"] = to_step
             self.advancer.record(record)
         frame.given_up.clear()
 
@@ -358,7 +372,8 @@ class Attempt:
         try:
             return decode(self.journal.calls[path].get("value"), annotation)
         except Exception as error:
-            self.abort(where, "step_changed", f"cannot decode the value of {path!r}: {error}")
+            message = f"the recorded value of {path!r} does not fit its type, so correct the type"
+            self.abort(where, "step_changed", f"{message}: {error}")
 
     def error_of(self, path: str) -> StepError:
         call = self.journal.calls[path]

@@ -71,6 +71,8 @@ class Submission(Generic[Out]):
         definition = definition_of(job)
         self._result_type = definition.result_type
         self._spec = job_spec(definition, input, options)
+        if definition.input_type is not Any:
+            decode(self._spec["input"], definition.input_type)  # or the job would fail in a worker
         self._spec["id"] = self._spec.get("id") or _new_id(definition.kind)
 
 

@@ -17,6 +17,7 @@ from ._values import (
     encode,
     milliseconds,
     seconds,
+    writer_for,
 )
 
 
@@ -31,8 +32,12 @@ async def step(
     check_options(options, StepOptions)
     if not callable(function):
         raise TypeError(f"step {name!r} needs a function and its arguments, not {function!r}")
-    returns = options["returns"] if "returns" in options else annotation_of(function, "return")
-    adapter_for(returns)  # an unsupported type must fail before the step has its effect
+    try:  # before the step has its effect
+        returns = options["returns"] if "returns" in options else annotation_of(function, "return")
+        writer_for(returns)
+    except Exception as error:
+        message = f"the result type of step {name!r} cannot be used; pass another as `returns`"
+        raise TypeError(f"{message}: {error}") from error
     path = attempt.claim(where, name, "step")
     with attempt.calling(where, path):
         await _complete(
@@ -53,13 +58,13 @@ async def _complete(
     """Runs the function, with retries, until the step is done."""
     journal, advancer = attempt.journal, attempt.advancer
     while not journal.done(path):
-        await attempt.proceed(where)
+        await attempt.proceed(where, to_step=True)
         if retries := journal.calls.get(path, {}).get("retries", 0):
             await advancer.wait(Waiter(where, [{"path": path}]))
             if journal.done(path):
                 return
         await advancer.flush()
-        await attempt.proceed(where)
+        await attempt.proceed(where, to_step=True)
         record = {"path": path, "after": journal.latest_failure}
         frame = Frame(attempt, path, where)
         canceled = await _run(attempt, where, frame, function, args, options.get("timeout"))
@@ -143,7 +148,9 @@ async def version(attempt: Attempt, where: Position, name: str, latest: int) -> 
                 "unreached": bool(attempt.journal.unreached()),
                 "concurrent": attempt.overlapped,
             }
-            await _record_once(attempt, where, {"path": path, "version": marker})
+            # The replay of a canceled job must get past a new marker to reach its cleanup.
+            exempt = where._replace(cleanup=where.cleanup or where.frame)
+            await _record_once(attempt, exempt, {"path": path, "version": marker})
         recorded: int = await attempt.outcome(where, path, int)
     if recorded > latest:
         message = (

@@ -12,6 +12,8 @@ from typing import Any
 
 from pydantic import TypeAdapter
 
+from ._aliases import check_aliases
+
 Message = dict[str, Any]
 """A message of the job API."""
 
@@ -24,6 +26,8 @@ _encoder = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(","
 
 
 def seconds(duration: Duration) -> float:
+    if not isinstance(duration, int | float | timedelta):
+        raise TypeError(f"a duration is a timedelta or a number of seconds, not {duration!r}")
     return duration.total_seconds() if isinstance(duration, timedelta) else duration
 
 
@@ -48,21 +52,24 @@ def loads(text: bytes) -> Any:
 
 def encode(value: object, annotation: Any = Any) -> Any:
     """Returns the value as plain JSON data. Raises ValueError if it cannot be stored."""
-    adapter = adapter_for(annotation)
+    adapter = writer_for(annotation)
     text = adapter.dump_json(value, by_alias=True, round_trip=True, warnings=False)
     if len(text) > MAX_VALUE_BYTES:
         raise ValueError(f"the value has {len(text)} bytes of JSON, over the limit of 1 MiB")
-    if b"null" in text:  # which is what pydantic writes for NaN
-        _reject_nan(adapter.dump_python(value, round_trip=True, warnings=False))
-    return json.loads(text, parse_constant=lambda name: _reject_nan(float(name)))
+    # This is what pydantic writes for a secret, and for NaN.
+    if (masked := b'"**********"' in text) or b"null" in text:
+        _reject_lost(adapter.dump_python(value, round_trip=True, warnings=False), masked)
+    return json.loads(text, parse_constant=lambda name: _reject_lost(float(name), masked))
 
 
-def _reject_nan(data: object) -> None:
+def _reject_lost(data: object, masked: bool) -> None:
     if isinstance(data, float) and not math.isfinite(data):
         raise ValueError(f"JSON cannot represent {data}")
+    if masked and hasattr(data, "get_secret_value"):
+        raise ValueError("a secret would be stored as asterisks: store a reference to it instead")
     if isinstance(data, dict | list | tuple | set | frozenset):
         for item in data.values() if isinstance(data, dict) else data:
-            _reject_nan(item)
+            _reject_lost(item, masked)
 
 
 def decode(data: Any, annotation: Any) -> Any:
@@ -86,6 +93,17 @@ def adapter_for(annotation: Any) -> TypeAdapter[Any]:
     except TypeError:
         return TypeAdapter(annotation)
     return _cached_adapter(annotation)
+
+
+def writer_for(annotation: Any) -> TypeAdapter[Any]:
+    """Like `adapter_for`, but also rejects a type that would not read back what it writes."""
+    return _checked(adapter_for(annotation))
+
+
+@functools.lru_cache(maxsize=1024)
+def _checked(adapter: TypeAdapter[Any]) -> TypeAdapter[Any]:
+    check_aliases(adapter.core_schema)
+    return adapter
 
 
 def annotation_of(function: Callable[..., object], name: str) -> Any:

@@ -68,10 +68,18 @@ async def _block(
     await attempt.advancer.wait(Waiter(where, waits, types, fail_fast))
 
 
+def _paths_of(attempt: Attempt, where: Position, futures: Sequence[object]) -> list[str]:
+    paths = [each._path for each in futures if isinstance(each, Future)]
+    if len(paths) < len(futures):
+        message = "select, all and settle take the futures of run.timer, run.signal and run.spawn"
+        attempt.abort(where, "invalid_step", f"{message}: use asyncio.gather for steps")
+    return paths
+
+
 async def select(attempt: Attempt, where: Position, futures: Sequence[Future[Any]]) -> Future[Any]:
     if not futures:
         raise ValueError("select needs at least one future")
-    members = {future._path: future for future in futures}
+    members = dict(zip(_paths_of(attempt, where, futures), futures, strict=True))
     path = group_path(where.scope, "select", members)
     with attempt.calling(where, path):
         while not attempt.journal.done(path):
@@ -84,7 +92,7 @@ async def join(
     attempt: Attempt, where: Position, futures: Sequence[Future[Any]], settle: bool
 ) -> list[Any]:
     """Waits for all futures or, unless `settle` is set, for the first failure."""
-    journal, paths = attempt.journal, [future._path for future in futures]
+    journal, paths = attempt.journal, _paths_of(attempt, where, futures)
     # The group itself is recorded only if it is given up, which leaves its members pending.
     group = group_path(where.scope, "settle" if settle else "all", paths)
     with attempt.calling(where, group):
