@@ -81,7 +81,7 @@ func TestARepeatedSignalArrivesOnce(t *testing.T) {
 	a.submit("j", "")
 	const signal = `{"job_id": "j", "name": "go", "value": 1, "request_id": "r"}`
 	a.twice("SignalJob", signal).has(`{"code": null}`)
-	a.call("SignalJob", `{"job_id": "j", "name": "go", "value": 2, "request_id": "r"}`).has(`{"code": "ReplayConflict", "field": "request_id"}`)
+	a.call("SignalJob", `{"job_id": "j", "name": "go", "value": 2, "request_id": "r"}`).has(`{"code": "ReplayConflict"}`)
 	x := a.poll()
 	x.advance(`"records": [{"path": "a", "signal": "go"}, {"path": "b", "signal": "go"}], "waits": [{"path": "a"}, {"path": "b"}]`).has(`{"offers": [{"path": "a", "value": 1}]}`)
 	x.finish(`"result": null`)

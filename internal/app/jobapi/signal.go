@@ -48,7 +48,7 @@ func (s *Service) SignalJob(ctx context.Context, in *pb.SignalJobRequest) (*pb.S
 		return nil, errFinished(&record)
 	}
 	if _, err = s.node.AppendEvent(ctx, in.JobId, request, nil); errors.Is(err, registry.ErrReplayConflict) {
-		err = registry.Errorf(registry.CodeReplayConflict, registry.Fields{ProcessID: in.JobId, Field: "request_id"},
+		err = registry.Errorf(registry.CodeReplayConflict, registry.Fields{ProcessID: in.JobId},
 			"job `%s` got another signal with the request ID `%s`: use a new ID for each signal", in.JobId, in.RequestId)
 	}
 	return new(pb.SignalJobResponse), err
