@@ -2,6 +2,7 @@ package jobapi_test
 
 import (
 	"fmt"
+	"math"
 	"strings"
 	"testing"
 
@@ -174,6 +175,30 @@ func TestOnlyTheEndOfAGroupPreventsASuspension(t *testing.T) {
 	x.suspend(waits)
 	slow.finish(`"result": 2`)
 	a.poll().advance(`"suspend": true, ` + waits).has(`{"state": "running", "resolved": [{"value": 1}, {}, {"value": 2}]}`)
+}
+
+func TestASuspendedJobSurvivesAPruneAndASnapshot(t *testing.T) {
+	a := start(t, 1, nil)
+	a.submit("parent", "")
+	x := a.poll()
+	for _, name := range []string{"attached", "read", "unread"} {
+		x.advance(`"records": [{"path": %q, "spawn": {"job": {"kind": "job"}, "detached": %t}}]`, name, name != "attached")
+		a.poll().finish(`"result": %q`, name)
+	}
+	x.advance(`"waits": [{"path": "attached"}, {"path": "read"}]`).has(`{"resolved": [{}, {}]}`)
+	x.suspend(`"records": [{"path": "go", "signal": "go"}], "waits": [{"path": "go"}]`)
+
+	_, err := a.registry.PruneTerminalProcesses(t.Context(), math.MaxInt64)
+	check(t, err)
+	check(t, a.nodes.Nodes[0].TakeSnapshot(t.Context()))
+	a.nodes.Stop(0)
+	a.nodes.StartNode(0, a.nodes.Dir(0))
+	a.url = "http://" + a.nodes.Nodes[a.nodes.AwaitLeader()].HTTPAddr()
+
+	a.call("SignalJob", `{"job_id": "parent", "name": "go"}`).has(`{"code": null}`)
+	x = a.poll()
+	x.has(`{"journal": [{}, {}, {}, {"value": "attached"}, {"value": "read"}, {"path": "go"}]}`)
+	x.advance(`"waits": [{"path": "unread"}]`).has(`{"resolved": [{"error": {"code": "child_deleted"}}]}`)
 }
 
 func TestLargeValuesComeInPages(t *testing.T) {

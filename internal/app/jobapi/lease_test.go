@@ -167,6 +167,17 @@ func TestAFullStateDelaysAStepUntilItsJobIsCanceled(t *testing.T) {
 	a.get("j").has(`{"state": "cancelled"}`)
 }
 
+func TestASuspensionFreesASlotUnderALimit(t *testing.T) {
+	a := start(t, 1, nil)
+	check(t, a.registry.SetLimit(t.Context(), registry.LimitTarget{Key: "k"}, registry.Limit{Running: new(uint64(1))}))
+	a.submit("first", `, "limit_keys": ["k"]`)
+	a.submit("second", `, "limit_keys": ["k"]`)
+	x := a.poll()
+	a.call("PollJobs", `{`+worker+`, "poll_id": "full", "lease_ms": 600000, "limit": 1}`).has(`{"attempts": []}`)
+	x.suspend(`"records": [{"path": "go", "signal": "go"}], "waits": [{"path": "go"}]`)
+	a.poll().has(`{"lease": {"job_id": "second"}}`)
+}
+
 func TestWorkersNeedFormat3(t *testing.T) {
 	a := start(t, 1, func(c *node.Config) { c.HoldFormat = 2 })
 	a.submit("j", "")
