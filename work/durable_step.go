@@ -187,7 +187,7 @@ func (c *call) runToOutcome(ctx context.Context, path journal.Path, fn func(cont
 		} else if err != nil {
 			return nil, err
 		}
-		entry, err := c.runOnce(ctx, path, fn, o)
+		entry, err := c.runObserved(ctx, path, fn, o)
 		if err == nil {
 			err = c.record(ctx, entry)
 		}
@@ -212,6 +212,17 @@ func (c *call) passedOutcome(path journal.Path) {
 	}
 }
 
+// runObserved is runOnce between the calls of the worker's hooks.
+func (c *call) runObserved(ctx context.Context, path journal.Path, fn func(context.Context) (any, error), o stepOptions) (entry *journal.Entry, err error) {
+	if c.run.hooks != nil {
+		var ends runEnds
+		ctx, ends = c.run.beginStep(ctx, path.String())
+		err = errUnwound
+		defer func() { ends.call(stepOutcome(entry, err)) }()
+	}
+	return c.runOnce(ctx, path, fn, o)
+}
+
 // runOnce runs a step's function once, and returns the entry to record. Spec 9.3 has the table.
 func (c *call) runOnce(ctx context.Context, path journal.Path, fn func(context.Context) (any, error), o stepOptions) (*journal.Entry, error) {
 	s := &stepRun{frame: c.replay.Enter(c.step.frame, path), path: path}
@@ -228,7 +239,7 @@ func (c *call) runOnce(ctx context.Context, path journal.Path, fn func(context.C
 	case s.stopped || err != nil && c.stopError() != nil:
 		return nil, c.stopError()
 	case err != nil && !final && ctx.Err() != nil:
-		return nil, c.interrupt(ctx, &journal.Entry{Path: path, After: after, Used: c.replay.Leave(s.frame)}, true)
+		return nil, c.interrupt(ctx, &journal.Entry{Path: path, After: after, TookMs: s.tookMs, Used: c.replay.Leave(s.frame)}, true)
 	case misled != "":
 		return nil, c.end(divergence{misled})
 	case err == nil:
@@ -242,7 +253,7 @@ func (c *call) runOnce(ctx context.Context, path journal.Path, fn func(context.C
 		}
 		entry = c.replay.AfterSetback(path, o.RetryPolicy, setback)
 	}
-	if entry.After = after; entry.Kind == journal.KindRetry {
+	if entry.After, entry.TookMs = after, s.tookMs; entry.Kind == journal.KindRetry {
 		c.replay.Rewind(s.frame)
 		c.failedStep = "" // the function did not carry on
 		return entry, nil

@@ -71,7 +71,7 @@ func SubmitAll(ctx context.Context, r registry.Registry, submissions []Submissio
 					return
 				}
 			}
-			if jobs[i], errs[i] = register(ctx, r, registration); errs[i] != nil {
+			if jobs[i], errs[i] = registerObserved(ctx, r, registration); errs[i] != nil {
 				failed.Store(true)
 			}
 		})

@@ -40,6 +40,7 @@ type Run struct {
 	emptyLog bool
 	lease    *client.Lease
 	journal  runJournal
+	hooks    []Hooks
 
 	mu sync.Mutex
 	// stop cancels the handler's context. cause is set by the first interrupt,
@@ -60,6 +61,12 @@ type Run struct {
 
 // ID returns the ID of the job.
 func (r *Run) ID() string { return r.process.ID }
+
+// Kind returns the kind of the job.
+func (r *Run) Kind() string { return r.process.Identity.Kind }
+
+// Labels returns a copy of the job's labels: see [Label].
+func (r *Run) Labels() map[string]string { return labelMap(r.process.Policy.Labels) }
 
 // Process returns the job's registry record as of the start of the attempt.
 func (r *Run) Process() registry.ProcessRecord { return r.process }
@@ -196,10 +203,12 @@ func (w *Worker) runAttempt(ctx, writeCtx context.Context, run *Run, sent time.D
 		defer w.mu.Unlock()
 		delete(w.runs, run)
 	}()
+	writeCtx, ends := run.beginAttempt(writeCtx)
 	lease, err := client.Keep(writeCtx, w.registry, run.granted, sent, w.leaseTTL)
 	if err != nil {
 		// The handler was not started, so another worker may get the process.
 		_ = w.registry.CompleteProcessLease(writeCtx, registry.ProcessLeaseCompletion{ProcessID: run.process.ID, LeaseToken: run.granted.LeaseToken})
+		ends.call(OutcomeLost, "", err)
 		w.report(run.report(OutcomeLost, w.clock()), err)
 		return
 	}
@@ -213,7 +222,9 @@ func (w *Worker) runAttempt(ctx, writeCtx context.Context, run *Run, sent time.D
 	}
 	outcome, err := w.finishAttempt(writeCtx, run, end)
 	w.recordDrained(run, outcome)
-	w.report(run.report(outcome, w.clock()), errors.Join(end.err, err))
+	err = errors.Join(end.err, err)
+	ends.call(outcome, end.failureCode(outcome), err)
+	w.report(run.report(outcome, w.clock()), err)
 }
 
 // result is the outcome of an attempt. At most one of output, retry and parking is set; with none,
@@ -270,6 +281,9 @@ func (w *Worker) perform(ctx, writeCtx context.Context, run *Run) result {
 	output, err := w.runHandler(writeCtx, run)
 	if err == nil && !run.parked() {
 		run.reportUnused()
+		if output.Kind != registry.OutputSuccess { // the result cannot be encoded
+			return endWith(OutcomeFailed, output, errors.New(output.Message))
+		}
 		return endWith(OutcomeCompleted, output, nil)
 	}
 	if end := run.interrupted(err); end != nil {

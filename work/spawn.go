@@ -117,6 +117,8 @@ type spawning struct {
 	// lost is why the pending children will never be registered.
 	lost  error
 	timer *time.Timer
+	// submitEnds has what the hooks of the pending children have returned, by the child's ID.
+	submitEnds map[string]submitEnds
 }
 
 // spawn adds a child to the pending ones.
@@ -133,6 +135,12 @@ func (c *call) spawn(ctx context.Context, f *future, child registry.ProcessRegis
 	}
 	if invalid = cmp.Or(invalid, c.replay.CheckWidth(len(c.pending))); invalid != nil {
 		return c.end(Fail(FailureInvalidStep, fmt.Errorf("child %q: %w", f.path, invalid)))
+	}
+	if _, ends := beginSubmit(ctx, &child); ends != nil {
+		if c.submitEnds == nil {
+			c.submitEnds = make(map[string]submitEnds)
+		}
+		c.submitEnds[child.ID] = ends
 	}
 	f.child = journal.Spawn(f.path, &child, c.replay.LastFailure(), c.run.stopRequested())
 	c.pending = append(c.pending, journal.Write{Entry: f.child, Child: &child})
@@ -164,6 +172,7 @@ func (p *pass) registerPending(ctx context.Context) error {
 				break
 			}
 			written, err := p.run.recordSome(ctx, p.pending)
+			p.endSpawns(p.pending[:written], nil)
 			if p.pending, p.pendingBytes = p.pending[written:], 0; err != nil {
 				p.lost = spawnError(err)
 				p.halt(p.lost)
@@ -172,6 +181,7 @@ func (p *pass) registerPending(ctx context.Context) error {
 		if len(p.pending) == 0 {
 			return nil
 		}
+		p.endSpawns(p.pending, p.lost)
 		return p.lost
 	})
 }

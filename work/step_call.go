@@ -48,6 +48,8 @@ type stepRun struct {
 	stopped bool
 	// interrupted has the inner interruptions that are not recorded yet.
 	interrupted []interruption
+	// tookMs is how long the function ran.
+	tookMs uint64
 }
 
 type interruption struct {
@@ -363,7 +365,9 @@ func (c *call) awaitTurn(ctx context.Context, entry *journal.Entry) {
 func (c *call) runStep(ctx context.Context, s *stepRun, name string, index uint64, fn func(context.Context)) {
 	s.pass, s.parent, s.depth, s.ctx = c.pass, c.step, c.step.depth+1, ctx
 	c.running[s] = true
+	began := time.Now()
 	defer func() {
+		s.tookMs = uint64(time.Since(began).Milliseconds())
 		if s.returned = true; s.calls > 0 {
 			c.inFlight++ // the inner calls no longer stand in for this one
 		}

@@ -92,7 +92,13 @@ func (c *call) prepareCounted(ctx context.Context, name string, next journal.Cou
 	return err
 }
 
-func (c *call) runCounted(ctx context.Context, name string, next journal.Counted, fn func(context.Context) (any, error)) error {
+func (c *call) runCounted(ctx context.Context, name string, next journal.Counted, fn func(context.Context) (any, error)) (returned error) {
+	if c.run.hooks != nil && !journal.Internal(name) {
+		var ends runEnds
+		ctx, ends = c.run.beginStep(ctx, name)
+		returned = errUnwound
+		defer func() { ends.call(stepOutcome(nil, returned)) }()
+	}
 	s := &stepRun{frame: c.replay.EnterCounted(c.step.frame, name, next), path: next.Scope, counted: true}
 	after := c.replay.LastFailure()
 	var text registry.JSON
@@ -127,7 +133,7 @@ func (c *call) runCounted(ctx context.Context, name string, next journal.Counted
 		return err
 	}
 	entry, abort := c.replay.FinishCounted(s.frame, text)
-	finished, entry.After = true, after
+	finished, entry.After, entry.TookMs = true, after, s.tookMs
 	if err = c.record(ctx, entry); err != nil {
 		abort()
 	}

@@ -145,7 +145,15 @@ func Submit(ctx context.Context, r registry.Registry, kind string, input any, op
 	if err = cmp.Or(present(ctx, "registry", r), err); err != nil {
 		return Job{}, err
 	}
-	return register(ctx, r, registration)
+	return registerObserved(ctx, r, registration)
+}
+
+// registerObserved registers a job between the calls of the context's hooks.
+func registerObserved(ctx context.Context, r registry.Registry, registration registry.ProcessRegistration) (Job, error) {
+	ctx, ends := beginSubmit(ctx, &registration)
+	job, err := register(ctx, r, registration)
+	ends.call(job, err)
+	return job, err
 }
 
 func register(ctx context.Context, r registry.Registry, registration registry.ProcessRegistration) (Job, error) {

@@ -104,10 +104,10 @@ func WithObserver(observe func(Settled)) WorkerOption {
 	return func(o *workerOptions) { o.observe = observe }
 }
 
-// Middleware wraps each call of a handler, for example in a tracing span. It must call next once,
-// with ctx or a context derived from it, and may return next's error or a different one. A panic in
-// the handler propagates through it. One attempt may call the handler again after it has returned
-// [ErrWaiting].
+// Middleware wraps each call of a handler, for example to add a logger to its context. It must call
+// next once, with ctx or a context derived from it, and may return next's error or a different one. A
+// panic in the handler propagates through it. One attempt may call the handler again after it has
+// returned [ErrWaiting]. To observe a whole attempt and its outcome, use [Hooks].
 type Middleware func(ctx context.Context, run *Run, next func(context.Context) error) error
 
 // WithMiddleware adds [Middleware] to every handler of the worker. The first is the outermost.

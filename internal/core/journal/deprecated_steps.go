@@ -287,9 +287,14 @@ func (r *Replay) FinishCounted(f *Frame, value registry.JSON) (e *Entry, abort f
 	}
 }
 
-// Shrink drops the details that keep counted steps aligned, the least important first, so that a
-// result which released versions could store still fits. It reports whether there were any.
+// Shrink drops the duration, and then the details that keep counted steps aligned, the least important
+// first, so that a result which released versions could store still fits. It reports whether there
+// were any.
 func (e *Entry) Shrink() bool {
+	if e.TookMs != 0 {
+		e.TookMs = 0
+		return true
+	}
 	if slices.ContainsFunc(e.Failed, func(f FailedCall) bool { return f.Chain != nil }) {
 		for i := range e.Failed {
 			e.Failed[i].Chain = nil

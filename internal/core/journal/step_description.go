@@ -22,6 +22,9 @@ type Line struct {
 	Value    registry.JSON `json:"value,omitempty"`
 	Error    *Error        `json:"error,omitempty"`
 	Attempts uint64        `json:"attempts,omitempty"`
+	// TookMs is how long the step's function ran before this entry. It is 0 if that was less than a
+	// millisecond, or the worker did not record it.
+	TookMs uint64 `json:"took_ms,omitempty"`
 	// DueMs is the end of a timer or backoff, or the deadline of a question.
 	DueMs    uint64 `json:"due_ms,omitempty"`
 	Question uint64 `json:"question,omitempty"`
@@ -35,7 +38,7 @@ type Line struct {
 func (e *Entry) Describe() Line {
 	line := Line{
 		Kind: e.Kind, Name: cmp.Or(e.Path.String(), e.Signal), Value: e.Value, Error: e.Error,
-		Attempts: e.Attempts, Question: e.Question, Ordinal: e.Ordinal, Child: e.Child,
+		Attempts: e.Attempts, TookMs: e.TookMs, Question: e.Question, Ordinal: e.Ordinal, Child: e.Child,
 	}
 	if e.Path.IsGroup() { // the hash means nothing to a reader
 		line.Name = line.Name[:strings.LastIndexByte(line.Name, ' ')]
@@ -79,7 +82,7 @@ func (e *Entry) describeCounted() Line {
 		line.Value = output.Value
 		return line
 	}
-	return Line{Kind: KindResult, Name: e.Name, Value: e.Value}
+	return Line{Kind: KindResult, Name: e.Name, Value: e.Value, TookMs: e.TookMs}
 }
 
 const (

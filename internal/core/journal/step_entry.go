@@ -74,6 +74,8 @@ type Entry struct {
 	// Attempts counts the failed runs of a step so far.
 	Attempts uint64 `json:"attempts,omitempty"`
 	DelayMs  uint64 `json:"delay_ms,omitempty"`
+	// TookMs is how long this run of the step's function took. No replay depends on it.
+	TookMs uint64 `json:"took_ms,omitempty"`
 	// Exhausted marks a failure that the step did not choose: it, or a cause, ran out of attempts.
 	Exhausted bool `json:"exhausted,omitempty"`
 	Deadline  bool `json:"deadline,omitempty"`

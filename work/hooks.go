@@ -1,0 +1,183 @@
+package work
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+
+	"github.com/holdfast-registry/holdfast/client"
+	"github.com/holdfast-registry/holdfast/internal/core/journal"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// Hooks observe submissions, attempts and steps, for tracing and metrics. Package otelwork has hooks
+// for OpenTelemetry. Any of the fields may be nil.
+//
+// A hook is called when its operation starts. It returns the context for the operation, which is ctx
+// or one that adds values to it, and a function, or nil, that is called once when the operation is
+// over. Both are called concurrently and must not block. They must not call steps, waits or
+// [Run.Progress].
+type Hooks struct {
+	// Submit is called for each job of [Submit] and [SubmitAll], and for each child that [Spawn]
+	// starts, but not when that call is replayed. It may change the job's labels, within the limits
+	// [registry.MaxLabels] and [registry.MaxLabelBytes].
+	Submit func(ctx context.Context, kind string, labels map[string]string) (context.Context, func(Job, error))
+	// Attempt is called once for each attempt, before any [Middleware]. The attempt is over when its
+	// outcome has been written. code is the failure code if the outcome is [OutcomeFailed] or
+	// [OutcomeRetried], and err is the error, if any, that the worker logs.
+	Attempt func(ctx context.Context, run *Run) (context.Context, func(outcome Outcome, code string, err error))
+	// Step is called for each run of a step's function, so not for a replayed step. name is as in
+	// [StepError.Step]. The outcome is the step's own: [OutcomeRetried] if the function will run again,
+	// [OutcomeWaiting] if it has snoozed or the job is suspended, and [OutcomeCancelled] if the caller's
+	// context has interrupted it.
+	Step func(ctx context.Context, run *Run, name string) (context.Context, func(outcome Outcome, code string, err error))
+}
+
+type hooksKey struct{}
+
+// ContextWithHooks returns a context whose submissions call the hooks. If it is passed to [Worker.Run],
+// so do the worker's attempts, and the steps and submissions of its handlers. Hooks that ctx already has
+// are called first.
+func ContextWithHooks(ctx context.Context, hooks Hooks) context.Context {
+	return context.WithValue(ctx, hooksKey{}, append(slices.Clip(hooksOf(ctx)), hooks))
+}
+
+func hooksOf(ctx context.Context) []Hooks {
+	hooks, _ := ctx.Value(hooksKey{}).([]Hooks)
+	return hooks
+}
+
+// submitEnds has the functions that the Submit hooks of one job have returned.
+type submitEnds []func(Job, error)
+
+func beginSubmit(ctx context.Context, job *registry.ProcessRegistration) (context.Context, submitEnds) {
+	var ends submitEnds
+	for _, h := range hooksOf(ctx) {
+		if h.Submit == nil {
+			continue
+		}
+		labels := labelMap(job.Policy.Labels)
+		var end func(Job, error)
+		if ctx, end = h.Submit(ctx, job.Identity.Kind, labels); end != nil {
+			ends = append(ends, end)
+		}
+		job.Policy.Labels = nil
+		for _, key := range slices.Sorted(maps.Keys(labels)) {
+			job.Policy.Labels = append(job.Policy.Labels, registry.Label{Key: key, Value: labels[key]})
+		}
+	}
+	return ctx, ends
+}
+
+func (ends submitEnds) call(job Job, err error) {
+	for _, end := range slices.Backward(ends) {
+		end(job, err)
+	}
+}
+
+func labelMap(labels []registry.Label) map[string]string {
+	m := make(map[string]string, len(labels))
+	for _, label := range labels {
+		m[label.Key] = label.Value
+	}
+	return m
+}
+
+// endSpawns tells the hooks that children were registered, or with an error that they never will be.
+func (p *pass) endSpawns(children []journal.Write, err error) {
+	for _, w := range children {
+		ends := p.submitEnds[w.Child.ID]
+		if ends == nil {
+			continue
+		}
+		delete(p.submitEnds, w.Child.ID)
+		var job Job
+		if err == nil {
+			job = jobOf(registry.ProcessRecord{ProcessRegistration: *w.Child, CreatedAtMs: w.Entry.AtMs})
+			job.State = registry.StateRunning
+		}
+		ends.call(job, err)
+	}
+}
+
+// runEnds has the functions that the hooks of one attempt, or of one run of a step, have returned.
+type runEnds []func(Outcome, string, error)
+
+func (r *Run) beginAttempt(ctx context.Context) (context.Context, runEnds) {
+	var ends runEnds
+	r.hooks = hooksOf(ctx)
+	for _, h := range r.hooks {
+		if h.Attempt == nil {
+			continue
+		}
+		var end func(Outcome, string, error)
+		if ctx, end = h.Attempt(ctx, r); end != nil {
+			ends = append(ends, end)
+		}
+	}
+	return ctx, ends
+}
+
+func (r *Run) beginStep(ctx context.Context, name string) (context.Context, runEnds) {
+	var ends runEnds
+	for _, h := range r.hooks {
+		if h.Step == nil {
+			continue
+		}
+		var end func(Outcome, string, error)
+		if ctx, end = h.Step(ctx, r, name); end != nil {
+			ends = append(ends, end)
+		}
+	}
+	return ctx, ends
+}
+
+func (ends runEnds) call(outcome Outcome, code string, err error) {
+	for _, end := range slices.Backward(ends) {
+		end(outcome, code, err)
+	}
+}
+
+// failureCode returns the code of an attempt that had this result, and whose writes led to outcome.
+func (e result) failureCode(outcome Outcome) string {
+	switch {
+	case outcome == OutcomeFailed && e.outcome != OutcomeFailed:
+		return FailureOutput
+	case outcome == OutcomeFailed:
+		return e.output.Code
+	case outcome == OutcomeRetried && e.outcome != OutcomeRetried:
+		return FailureCannotWait
+	case outcome == OutcomeRetried:
+		return e.retry.Failure.Code
+	}
+	return ""
+}
+
+// stepOutcome describes a run of a step's function that has led to an entry, or else to an error.
+func stepOutcome(entry *journal.Entry, err error) (Outcome, string, error) {
+	stepErr, _ := err.(*StepError)
+	switch {
+	case entry != nil && entry.Kind == journal.KindRetry && entry.Error == nil:
+		return OutcomeWaiting, "", nil
+	case entry != nil && entry.Kind == journal.KindRetry:
+		return OutcomeRetried, entry.Error.Code, stepErrorOf(entry)
+	case entry != nil && entry.Failure():
+		return OutcomeFailed, entry.Error.Code, stepErrorOf(entry)
+	case err == nil:
+		return OutcomeCompleted, "", nil
+	case errors.Is(err, ErrWaiting) || snoozed(err):
+		return OutcomeWaiting, "", nil
+	case stepErr != nil && stepErr.Code == FailureInterrupted:
+		return OutcomeCancelled, "", err
+	case errors.Is(err, client.ErrLeaseLost):
+		return OutcomeLost, "", err
+	case errors.Is(err, ErrDraining) || errors.Is(err, ErrProcessEnded):
+		return OutcomeReleased, "", err
+	}
+	failure, _ := failureOf(err)
+	return OutcomeFailed, failure.Code, err
+}
+
+// errUnwound is what the hooks learn of a step whose function did not return to its caller.
+var errUnwound = &codedError{code: FailurePanic, cause: errors.New("the step panicked or called runtime.Goexit")}
