@@ -92,6 +92,13 @@ export class Holdfast extends Client {
    * shutdown. It waits for a cluster that is unavailable, and rejects if the cluster rejects the worker.
    */
   async work(options: WorkerOptions = {}): Promise<void> {
-    await new Worker(this.transport, this.logger, new Map(this.#handlers), [...this.#schedules], options).run();
+    await new Worker(
+      this.transport,
+      this.logger,
+      this.hooks,
+      new Map(this.#handlers),
+      [...this.#schedules],
+      options,
+    ).run();
   }
 }

@@ -3,7 +3,8 @@ import type { Logger } from "./connection.js";
 import { type Context, contexts, Frame, handled, Parked, sharedController } from "./context.js";
 import { Delivery } from "./delivery.js";
 import { Exchange } from "./exchange.js";
-import { describe, failureOf } from "./failure.js";
+import { describe, endingOf, failureOf } from "./failure.js";
+import type { Ending, Observation, Submission } from "./hooks.js";
 import { Journal } from "./journal.js";
 import { encode, type Encoded } from "./json.js";
 import type { Trust } from "./time.js";
@@ -17,6 +18,8 @@ export interface Host {
   request(method: Method, fields: object): Promise<Reply>;
   /** Reports an event to `holdfast break`, if that started the worker. */
   report(event: string, step?: string): Promise<void> | undefined;
+  observeStep(path: string): Observation;
+  observeChild(child: { kind: string; labels: Record<string, string> }): Submission;
   /** The handler was still active this long after it had seemed idle, so the job must not stay suspended. */
   wake(idleMs: number): void;
 }
@@ -36,6 +39,8 @@ export class Attempt {
   readonly steps = new Set<Frame>();
   /** Cancels the timeouts of those steps. After a suspension they would keep the attempt in memory. */
   readonly timeouts = new Set<() => void>();
+  /** The runs of steps that the hooks have seen start. Those that are left over end as the attempt does. */
+  readonly observations = new Set<Observation>();
   /** Is aborted when the attempt halts. The root context's signal is also aborted by a cancellation. */
   readonly #stop = sharedController();
   readonly #interrupt = sharedController();
@@ -54,6 +59,7 @@ export class Attempt {
   /** The halt has kept a call from settling. */
   #parked = false;
   #state: wire.Status["state"] = "running";
+  #endedWith: wire.JobError | undefined;
   #finishing = false;
 
   #tickScheduled = false;
@@ -91,7 +97,7 @@ export class Attempt {
   }
 
   /** Runs the handler and ends the attempt. It never rejects. */
-  async run(handler: () => Promise<Encoded>): Promise<void> {
+  async run(handler: () => Promise<Encoded>): Promise<Ending> {
     let outcome = release;
     if (this.job.confirm_start && this.#proceeds()) {
       await this.#advance({});
@@ -116,7 +122,9 @@ export class Attempt {
     await this.host.report("handler_returned");
     // A handler that has succeeded in spite of a drain has nothing to repeat.
     const succeeded = "result" in outcome && this.#halt === release && !this.#parked;
-    await this.#finish(succeeded ? outcome : (this.#halt ?? outcome));
+    const ending = await this.#finish(succeeded ? outcome : (this.#halt ?? outcome));
+    for (const step of this.observations) step.end(ending.outcome === "completed" ? { outcome: "cancelled" } : ending);
+    return ending;
   }
 
   async #outcomeOf(handler: () => Promise<Encoded>): Promise<wire.Outcome> {
@@ -132,18 +140,32 @@ export class Attempt {
     }
   }
 
-  async #finish(outcome: wire.Outcome): Promise<void> {
-    if (this.#state === "suspended" || this.#state === "ended") return;
+  async #finish(outcome: wire.Outcome): Promise<Ending> {
+    if (this.#state === "suspended") return { outcome: "waiting" };
+    if (this.#state === "ended") return this.#endedByNode(this.#endedWith);
     const held = this.#state === "running" && this.#trust.valid;
     const reply = await this.#request("FinishJobs", held ? outcome : release);
     if ("rejected" in reply) {
       this.warn("failed to finish job attempt", { error: reply.rejected });
-      if ("result" in outcome) await this.#finish({ failure: fatal("output_refused", reply.rejected) });
-    } else if (held && reply.state === "lost" && outcome !== release) {
-      this.warn("lease lost; the outcome of the attempt may not have been stored");
-    } else if (reply.error && "result" in outcome) {
-      this.warn("the node ended the job attempt", { ...reply.error });
+      if ("result" in outcome) return this.#finish({ failure: fatal("output_refused", reply.rejected) });
+      return { outcome: "lost" };
     }
+    if (!held) return { outcome: "lost" };
+    if ("release" in outcome) return { outcome: "released" };
+    if (reply.state === "lost") {
+      this.warn("lease lost; the outcome of the attempt may not have been stored");
+      return { outcome: "lost" };
+    }
+    if ("failure" in outcome)
+      return this.cancelReason === undefined ? endingOf(outcome.failure) : { outcome: "cancelled" };
+    if (!reply.error) return { outcome: "completed" };
+    this.warn("the node ended the job attempt", { ...reply.error });
+    return this.#endedByNode(reply.error);
+  }
+
+  #endedByNode(error: wire.JobError | undefined): Ending {
+    if (this.cancelReason !== undefined || error?.code === "cancelled") return { outcome: "cancelled" };
+    return error ? { outcome: "failed", error } : { outcome: "released" };
   }
 
   #request(method: Method, fields: object): Promise<Reply> {
@@ -187,6 +209,7 @@ export class Attempt {
   gone({ state, error }: wire.Status): void {
     if (this.#state !== "running" || this.#finishing) return;
     this.#state = state;
+    this.#endedWith = error;
     if (state === "suspended") {
       // The signals stay as they are: an abort would run the handler's catch and finally blocks.
       this.#halt ??= release;

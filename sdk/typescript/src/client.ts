@@ -1,6 +1,7 @@
 import { randomUUID } from "node:crypto";
 import { type ConnectionOptions, type Logger, resolveConnection } from "./connection.js";
 import { JobFailedError } from "./errors.js";
+import { type Hooks, Observation, type Submission } from "./hooks.js";
 import { type Job, jobOf, jobSpec, newJobId, type SubmitOptions } from "./job.js";
 import { encode, Encoded, fitting, stringify } from "./json.js";
 import { Transport } from "./transport.js";
@@ -9,6 +10,8 @@ import type * as wire from "./wire.js";
 export interface HoldfastOptions extends ConnectionOptions {
   /** The default is `console`. */
   logger?: Logger;
+  /** Observe this application's submissions and workers. `holdfast-sdk/otel` has hooks for tracing. */
+  hooks?: readonly Hooks[];
 }
 
 export interface CallOptions {
@@ -29,12 +32,15 @@ const longPollMs = 25_000;
 export class Client {
   /** @internal */
   protected readonly logger: Logger;
+  /** @internal */
+  protected readonly hooks: readonly Hooks[];
   #options: ConnectionOptions;
   #transport: Transport | undefined;
 
   /** Nothing is read or opened before the first call, so a module can create its instance when it is loaded. */
   constructor(options: HoldfastOptions = {}) {
     this.logger = options.logger ?? console;
+    this.hooks = options.hooks ?? [];
     this.#options = options;
   }
 
@@ -60,16 +66,27 @@ export class Client {
     jobs: Iterable<SubmitOptions & { kind: string; input?: unknown }>,
     { signal }: CallOptions = {},
   ): Promise<Job[]> {
-    // Without an ID, a retry could create a job twice.
-    const specs = Array.from(jobs, (job) => {
-      const spec = jobSpec(job.kind, encode(job.input), { ...job, id: job.id || newJobId(job.kind) });
-      return new Encoded(stringify(spec));
-    });
+    const submissions: Submission[] = [];
     const submitted: Job[] = [];
-    while (specs.length > 0) {
-      const request = { jobs: specs.splice(0, fitting(specs, maxJobsPerRequest)) };
-      const response = await this.transport.call<{ jobs: wire.Job[] }>("SubmitJobs", request, signal);
-      submitted.push(...response.jobs.map(jobOf));
+    try {
+      const specs = Array.from(jobs, ({ kind, input, ...options }) => {
+        const labels = { ...options.labels };
+        submissions.push(new Observation(this.hooks, this.logger, (hooks) => hooks.submit?.({ kind, labels })));
+        // Without an ID, a retry could create a job twice.
+        const id = options.id || newJobId(kind);
+        return new Encoded(stringify(jobSpec(kind, encode(input), { ...options, id, labels })));
+      });
+      while (specs.length > 0) {
+        const request = { jobs: specs.splice(0, fitting(specs, maxJobsPerRequest)) };
+        const response = await this.transport.call<{ jobs: wire.Job[] }>("SubmitJobs", request, signal);
+        for (const job of response.jobs) {
+          submissions[submitted.length]?.end({ id: job.id });
+          submitted.push(jobOf(job));
+        }
+      }
+    } catch (error) {
+      for (const submission of submissions) submission.end({ error });
+      throw error;
     }
     return submitted;
   }

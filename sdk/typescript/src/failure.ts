@@ -1,6 +1,7 @@
 // Converts whatever a handler or step throws to a failure of the job API.
 import { inspect } from "node:util";
 import { PermanentError, RetryableError, Snooze, StepError } from "./errors.js";
+import type { Ending } from "./hooks.js";
 import type * as wire from "./wire.js";
 
 const maxTextBytes = 4000;
@@ -25,6 +26,12 @@ export function failureOf(thrown: unknown, recorded: (path: string) => boolean):
     retry_after_ms:
       delayed?.afterMs === undefined ? 0 : Math.min(Math.max(1, Math.ceil(delayed.afterMs) || 1), maxDelayMs),
   };
+}
+
+/** Describes a failure to the hooks. */
+export function endingOf(failure: wire.Failure, final = failure.final || !!failure.causes?.length): Ending {
+  if (failure.snooze) return { outcome: "waiting" };
+  return { outcome: final ? "failed" : "retried", error: { code: failure.code, message: failure.message } };
 }
 
 /** Returns the messages of an error and of those that it wraps, cut to what a node accepts. */

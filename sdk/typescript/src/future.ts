@@ -18,12 +18,12 @@ export class Future<T> implements PromiseLike<T> {
   /** @internal */
   readonly schema: Schema<unknown, T> | undefined;
 
-  /** @internal `start` returns the fields of the record that starts the future. */
+  /** @internal `start` gets `write` if the future is new, and passes it the record that starts the future. */
   constructor(
     attempt: Attempt,
     name: string,
     type: wire.CallType,
-    start: (path: string) => object,
+    start: (path: string, write?: (fields: object) => Promise<wire.Call>) => unknown,
     schema?: Schema<unknown, T>,
   ) {
     this.#attempt = attempt;
@@ -34,9 +34,8 @@ export class Future<T> implements PromiseLike<T> {
       attempt.proceed();
       checkFrame(context);
       const path = claim(attempt, context, name, type);
-      const fields = start(path);
-      if (!attempt.journal.get(path) && !outcomeOf(attempt, context, path))
-        void record(attempt, context, { path, ...fields });
+      const fresh = !attempt.journal.get(path) && !outcomeOf(attempt, context, path);
+      start(path, fresh ? (fields) => record(attempt, context, { path, ...fields }) : undefined);
       this.path = path;
     } catch (error) {
       if (!(error instanceof Parked)) throw error;

@@ -3,6 +3,7 @@ export type { CallOptions, HoldfastOptions, MessageOptions } from "./client.js";
 export type { ConnectionOptions, Logger } from "./connection.js";
 export { HoldfastError, JobFailedError, PermanentError, RetryableError, Snooze, StepError } from "./errors.js";
 export type { Future } from "./future.js";
+export type { Ending, Hooks, Observer, SubmitObserver } from "./hooks.js";
 export type { Backoff, Job, JobOptions, ScheduleOptions, SpawnOptions, SubmitOptions } from "./job.js";
 export type { Stored } from "./json.js";
 export type { Run } from "./run.js";

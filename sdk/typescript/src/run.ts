@@ -95,12 +95,13 @@ export class Run {
 
   /** Starts a timer. A negative duration has already passed. */
   timer(name: string, ms: number): Future<null> {
-    return new Future(this.#attempt, name, "timer", () => ({ timer_ms: duration("ms", Math.max(0, ms)) }));
+    const fields = { timer_ms: duration("ms", Math.max(0, ms)) };
+    return new Future(this.#attempt, name, "timer", (_path, write) => write?.(fields));
   }
 
   /** Starts a wait for the next signal of a name. It consumes no signal until it is awaited, or wins a select. */
   onSignal<T = unknown>(name: string, { schema }: { schema?: Schema<unknown, T> } = {}): Future<T> {
-    return new Future(this.#attempt, name, "signal", () => ({ signal: name }), schema);
+    return new Future(this.#attempt, name, "signal", (_path, write) => write?.({ signal: name }), schema);
   }
 
   /** Starts a child job. Unless it is detached, it is canceled when this job is canceled or finishes. */
@@ -114,12 +115,20 @@ export class Run {
   spawn(name: string, job: JobDefinition | string, input?: unknown, options: SpawnOptions = {}): Future<unknown> {
     const attempt = this.#attempt;
     const { kind, options: defaults } = typeof job === "string" ? { kind: job, options: undefined } : job;
-    const start = (path: string) => {
+    const start = (path: string, write?: (fields: object) => Promise<wire.Call>) => {
       const recorded = attempt.journal.get(path)?.child_kind ?? kind;
       if (recorded !== kind) attempt.fail("step_changed", `child "${path}" is recorded with the kind "${recorded}"`);
-      const spec = jobSpec(kind, attempt.encode(`the input of child "${path}"`, input), { ...defaults, ...options });
+      if (!write) return;
+      // The hooks see the labels that the child inherits too, because those count against its limit.
+      const labels = { ...this.labels, ...(options.labels ?? defaults?.labels) };
+      const encoded = attempt.encode(`the input of child "${path}"`, input);
+      const spec = jobSpec(kind, encoded, { ...defaults, ...options, labels });
+      const submission = attempt.host.observeChild({ kind, labels });
       const spawn = { job: spec, detached: options.detached, cleanup: attempt.context.cleanup };
-      return { spawn, after: attempt.journal.lastFailure?.path };
+      write({ spawn, after: attempt.journal.lastFailure?.path }).then(
+        (call) => submission.end({ id: call.child_id }),
+        () => submission.end({ error: new DOMException("the attempt has ended", "AbortError") }),
+      );
     };
     return new Future(attempt, name, "child", start, defaults?.result);
   }

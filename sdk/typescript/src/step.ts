@@ -2,7 +2,8 @@ import type { Attempt } from "./attempt.js";
 import { outcomeOf } from "./calls.js";
 import { type Context, contexts, Frame, Parked, sharedController } from "./context.js";
 import { RetryableError } from "./errors.js";
-import { describe } from "./failure.js";
+import { describe, endingOf } from "./failure.js";
+import type { Ending } from "./hooks.js";
 import { type Backoff, backoffSpec } from "./job.js";
 import { type Encoded, parse } from "./json.js";
 import { idempotencyKey } from "./path.js";
@@ -55,14 +56,25 @@ export async function runStep(attempt: Attempt, context: Context, spec: StepSpec
   }
 }
 
-/** Runs the function once and records the run, unless the context's signal has interrupted it. */
 async function runOnce(attempt: Attempt, context: Context, frame: Frame, spec: StepSpec): Promise<void> {
+  // A mistake in the options is thrown before the hooks see a run.
+  backoffSpec(spec.backoff);
+  duration("timeoutMs", spec.timeoutMs);
+  attempt.recordInterruptions(context.frame, { followed: true });
+  await attempt.exchange.barrier();
+  if (outcomeOf(attempt, context, spec.path)) return;
+  attempt.proceed();
+  const observation = attempt.host.observeStep(spec.path);
+  attempt.observations.add(observation);
+  observation.end(await observation.around(() => runAndRecord(attempt, context, frame, spec)));
+  attempt.observations.delete(observation);
+}
+
+/** Runs the function and records the run, unless the context's signal has interrupted it. */
+async function runAndRecord(attempt: Attempt, context: Context, frame: Frame, spec: StepSpec): Promise<Ending> {
   const { path, attempts, withinMs } = spec;
   const { exchange, journal } = attempt;
   const backoff = backoffSpec(spec.backoff);
-  attempt.recordInterruptions(context.frame, { followed: true });
-  await exchange.barrier();
-  if (outcomeOf(attempt, context, path)) return;
   const after = journal.lastFailure?.path;
   const run = await callFunction(attempt, context, frame, spec);
 
@@ -76,18 +88,19 @@ async function runOnce(attempt: Attempt, context: Context, frame: Frame, spec: S
     const call = await exchange.record({ path, after, ...what });
     // The first run gets what a replay will.
     if (!("value" in call)) call.value = parse(run.result.text);
-    return;
+    return { outcome: "completed" };
   }
   attempt.proceed();
   const failure = attempt.failureOf(run.error);
   if (failure.final || failure.causes?.length) attempt.recordInterruptions(frame);
-  else if (context.signal.aborted) return;
+  else if (context.signal.aborted) return { outcome: "cancelled" };
   else if (run.timedOut && !failure.snooze) failure.code = "step_timeout";
   const retries = journal.get(path)?.retries ?? 0;
   const call = await exchange.record({ path, after, failure: { failure, retries, attempts, backoff } });
   if (!call.done && !failure.snooze) {
     attempt.warn("step failed; will retry", { step: path, code: failure.code, error: run.error });
   }
+  return endingOf(failure, call.done);
 }
 
 async function callFunction(
@@ -96,10 +109,7 @@ async function callFunction(
   frame: Frame,
   { path, fn, schema, timeoutMs }: StepSpec,
 ): Promise<{ result: Encoded } | { error: unknown; timedOut: boolean }> {
-  attempt.proceed();
-  const timeout = duration("timeoutMs", timeoutMs)
-    ? withTimeout(attempt, outer.signal, timeoutMs as number)
-    : undefined;
+  const timeout = timeoutMs ? withTimeout(attempt, outer.signal, timeoutMs) : undefined;
   const signal = timeout?.signal ?? outer.signal;
   const { lease, epoch } = attempt.job;
   const step = { signal, idempotencyKey: idempotencyKey(lease.job_id, epoch, path) };

@@ -46,6 +46,7 @@ export interface Call {
   value?: unknown;
   error?: JobError;
   retries?: number;
+  child_id?: string;
   child_kind?: string;
   number?: number;
   send_path?: string;

@@ -6,7 +6,9 @@ import { chaosReporter } from "./chaos.js";
 import type { Logger } from "./connection.js";
 import { HoldfastError, PermanentError } from "./errors.js";
 import { describe } from "./failure.js";
+import { type Hooks, Observation } from "./hooks.js";
 import { encode, type Encoded, parse, stringify } from "./json.js";
+import { displayPath } from "./path.js";
 import { Run } from "./run.js";
 import { type Schema, validate } from "./schema.js";
 import { Suspensions } from "./suspension.js";
@@ -47,6 +49,7 @@ const processSignals = ["SIGTERM", "SIGINT"] as const;
 /** @internal Runs handlers for the jobs that its thread leases. */
 export class Worker {
   readonly #logger: Logger;
+  readonly #hooks: readonly Hooks[];
   readonly #handlers: Map<string, Registration>;
   readonly #signal: AbortSignal | undefined;
   readonly #drainTimeoutMs: number;
@@ -65,6 +68,7 @@ export class Worker {
   constructor(
     transport: Transport,
     logger: Logger,
+    hooks: readonly Hooks[],
     handlers: Map<string, Registration>,
     schedules: string[],
     options: WorkerOptions,
@@ -75,6 +79,7 @@ export class Worker {
     if (!Number.isInteger(slots) || slots < 1) throw new RangeError(`concurrency must be at least 1, got ${slots}`);
     if (leaseMs < minLeaseTtlMs) throw new RangeError(`leaseTtlMs must be at least ${minLeaseTtlMs}, got ${leaseMs}`);
     this.#logger = logger;
+    this.#hooks = hooks;
     this.#handlers = handlers;
     this.#signal = options.signal;
     this.#drainTimeoutMs = Math.min(duration("drainTimeoutMs", options.drainTimeoutMs ?? 10_000), maxTimerMs);
@@ -141,33 +146,38 @@ export class Worker {
   }
 
   async #attempt(key: number, job: wire.Attempt, trust: Trust): Promise<void> {
-    const attempt = new Attempt(job, trust, {
+    const attempt: Attempt = new Attempt(job, trust, {
       logger: this.#logger,
       lingerMs: this.#suspensions.lingerMs(job),
       wake: (idleMs) => void this.#suspensions.wake(job, idleMs),
       report: (event, step) => this.#report?.(job.lease, event, step),
+      observeStep: (path) =>
+        new Observation(this.#hooks, this.#logger, (hooks) => hooks.step?.(run, displayPath(path))),
+      observeChild: (child) => new Observation(this.#hooks, this.#logger, (hooks) => hooks.submit?.(child)),
       request: (method, fields) => {
         if (this.#stopped) return Promise.resolve(lost);
         this.#post({ type: "request", key, method, body: stringify(fields) });
         return new Promise((resolve) => this.#replies.set(key, resolve));
       },
     });
+    const run = new Run(attempt);
     this.#attempts.set(key, attempt);
     if (this.#draining) attempt.halt();
-    await attempt.run(() => this.#handle(attempt));
+    const observation = new Observation(this.#hooks, this.#logger, (hooks) => hooks.attempt?.(run));
+    observation.end(await observation.around(() => attempt.run(() => this.#handle(attempt, run))));
     this.#attempts.delete(key);
     this.#post({ type: "free", key });
     this.#stopIfDrained();
   }
 
-  async #handle(attempt: Attempt): Promise<Encoded> {
+  async #handle(attempt: Attempt, run: Run): Promise<Encoded> {
     const { kind, input: stored } = attempt.job;
     const { handler, input, result } = this.#handlers.get(kind) as Registration;
     // As in Go, the attempt fails and is retried: in a rolling deploy, a newer worker may accept the input.
     const decoded = await validate(input, stored).catch((error: unknown) => {
       throw new TypeError(`the input does not match its schema: ${describe(error)}`);
     });
-    const value = await handler(new Run(attempt), decoded as never);
+    const value = await handler(run, decoded as never);
     try {
       const encoded = encode(value);
       if (result) await validate(result, parse(encoded.text));

@@ -5,7 +5,7 @@ import type { AddressInfo } from "node:net";
 import { text } from "node:stream/consumers";
 import { after, before, type TestContext } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { Holdfast, type WorkerOptions } from "holdfast-sdk";
+import { Holdfast, type Hooks, type WorkerOptions } from "holdfast-sdk";
 import { startCluster, type TestCluster } from "holdfast-sdk/testing";
 
 export const binary = process.env.HOLDFAST_BIN || "holdfast";
@@ -17,9 +17,9 @@ export class Fixture {
   readonly app: Holdfast;
   readonly #t: TestContext;
 
-  constructor(t: TestContext, nodes: readonly string[]) {
+  constructor(t: TestContext, nodes: readonly string[], hooks?: Hooks[]) {
     this.#t = t;
-    this.app = new Holdfast({ nodes, env: {}, logger: { warn: (message) => this.warnings.push(message) } });
+    this.app = new Holdfast({ nodes, env: {}, hooks, logger: { warn: (message) => this.warnings.push(message) } });
   }
 
   /** Runs the worker until the test ends, or until the returned function is called. */
