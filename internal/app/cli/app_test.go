@@ -280,8 +280,8 @@ func TestEveryCommandExplainsItself(t *testing.T) {
 				t.Error("the summary, the long help or the examples are missing")
 			}
 			for _, args := range exampleCalls(t, cmd.Example) {
-				if slices.Contains([]string{"demo", "dev", "serve", "bench", "break"}, args[0]) || slices.Contains(args, "--wait") || slices.Contains(args, "--") && args[0] == "worker" {
-					// These run until they are stopped, or for as long as requested.
+				if slices.Contains([]string{"demo", "dev", "serve", "bench", "break", "value-store"}, args[0]) || slices.Contains(args, "--wait") || slices.Contains(args, "--") && args[0] == "worker" {
+					// These run until they are stopped or for as long as requested, or would contact S3.
 					checkFlags(t, cmd.Root(), args)
 					continue
 				}
