@@ -10,6 +10,7 @@ from ._errors import (
     Snooze,
     StepError,
 )
+from ._middleware import Operation
 from ._options import Backoff, JobDefinition, JobOptions, StepOptions
 from ._run import Run
 from ._sync_run import SyncRun
@@ -25,6 +26,7 @@ __all__ = [
     "JobDefinition",
     "JobFailedError",
     "JobOptions",
+    "Operation",
     "PermanentError",
     "Question",
     "RetryableError",

@@ -2,9 +2,9 @@
 
 import asyncio
 import inspect
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
-from typing import Any, NoReturn
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import AbstractContextManager, contextmanager
+from typing import Any, Literal, NoReturn
 
 from ._advance import Advancer
 from ._batch import Batcher
@@ -13,6 +13,7 @@ from ._frames import Frame, Position, at
 from ._io import log
 from ._journal import Journal, child_path, is_interruption
 from ._leases import Lease
+from ._middleware import Middleware, Operation, surround
 from ._ordering import Ordering
 from ._tasks import Tasks, start_untracked
 from ._threads import in_thread
@@ -33,9 +34,10 @@ def is_async(function: Callable[..., object]) -> bool:
 class Attempt:
     """All methods run on the worker's event loop, unless they say otherwise."""
 
-    def __init__(self, lease: Lease, batcher: Batcher) -> None:
+    def __init__(self, lease: Lease, batcher: Batcher, middleware: Sequence[Middleware]) -> None:
         self.loop = asyncio.get_running_loop()
         self.lease = lease
+        self.middleware = middleware
         self.journal = Journal()
         self.tasks = Tasks()
         self.ordering = Ordering(self.journal, self.tasks)
@@ -43,6 +45,8 @@ class Attempt:
         self.root = Frame(self)
         self.released = False
         """The node has ended the attempt, so there is nothing to finish."""
+        self.ending = Message()
+        """The status with which it did so."""
         self.overlapped = False
         self.open_cleanups = 0
         self.progress_reports = 0
@@ -58,6 +62,14 @@ class Attempt:
     @property
     def handler_knows_of_cancel(self) -> bool:
         return self.lease.cancel_reason is not None and (self._began_canceled or self.root.told)
+
+    def observed(
+        self, what: Literal["run", "step"], step: str = ""
+    ) -> AbstractContextManager[Operation]:
+        job = self.lease.job
+        labels = dict(job.get("labels") or {})
+        operation = Operation(what, job["kind"], self.lease.job_id, labels, job["attempt"], step)
+        return surround(self.middleware, operation)
 
     async def run(
         self,
@@ -207,6 +219,7 @@ class Attempt:
             if error := status.get("error"):
                 log.warning("job %s: %s: %s", self.lease.job_id, error["code"], error["message"])
             self.released = self.lease.releasing = True
+            self.ending = status
             self.halt(RELEASE)
             return False
         if status["state"] != "running":

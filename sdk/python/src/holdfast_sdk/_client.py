@@ -1,19 +1,22 @@
 """Submits, reads and steers jobs."""
 
+import contextlib
+import contextvars
 import functools
 import os
 import secrets
 import time
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime, timezone
-from typing import Any, Generic
+from typing import Any, Generic, NamedTuple
 
 from typing_extensions import Unpack
 
 from . import _io
 from ._credentials import Credentials, File
-from ._errors import AnyTimeoutError, JobFailedError
+from ._errors import AnyTimeoutError, ClusterError, JobFailedError
+from ._middleware import Middleware, Operation, surround
 from ._options import In, JobDefinition, JobOptions, Out, definition_of, job_spec
 from ._transport import MAX_BATCH_BYTES, Transport
 from ._values import Duration, Message, decode, dumps, encode, milliseconds, seconds
@@ -76,6 +79,12 @@ class Submission(Generic[Out]):
         self._spec["id"] = self._spec.get("id") or _new_id(definition.kind)
 
 
+class _Outgoing(NamedTuple):
+    spec: Message
+    result_type: Any
+    operation: Operation
+
+
 class Client:
     """The async client, which `Holdfast` extends."""
 
@@ -90,12 +99,14 @@ class Client:
         token_file: File | None = None,
         cluster: str | None = None,
         call_timeout: Duration = 30,
+        middleware: Sequence[Middleware] = (),
     ) -> None:
         """Configures the client. It connects on first use, and needs no closing.
 
         `nodes` are the URLs of the nodes' HTTP listeners, and default to HOLDFAST_HTTP. The TLS
         files, the token and the expected cluster ID default to HOLDFAST_TLS_CA and so on.
         `call_timeout` limits how long a call is retried while the cluster is unavailable.
+        Each `middleware` takes an `Operation`, and returns a context manager to surround it with.
         """
 
         def connect() -> Transport:
@@ -113,6 +124,7 @@ class Client:
 
         self._connect = connect
         self._call_timeout = seconds(call_timeout)
+        self._middleware = tuple(middleware)
 
     @functools.cached_property
     def _transport(self) -> Transport:
@@ -132,19 +144,50 @@ class Client:
 
     async def submit_many(self, submissions: Iterable[Submission[Out]]) -> list[Job[Out]]:
         """Enqueues any number of jobs, and returns them in order. It is not atomic."""
-        batches: list[list[Submission[Out]]] = []
+        with self._submitting(submissions) as outgoing:
+            return await self._submit(outgoing)
+
+    @contextlib.contextmanager
+    def _submitting(self, submissions: Iterable[Submission[Out]]) -> Iterator[list[_Outgoing]]:
+        """Runs the middleware, in the caller's thread and context."""
+        outgoing = []
+        with contextlib.ExitStack() as stack:
+            for each in submissions:
+                spec = each._spec
+                labels = dict(spec.get("labels", {}))
+                operation = Operation("submit", spec["kind"], spec["id"], labels)
+                if self._middleware:
+                    # In one context, each submission's span would be the parent of the next.
+                    context = contextvars.copy_context()
+                    manager = surround(self._middleware, operation)
+                    context.run(manager.__enter__)
+                    stack.callback(context.run, manager.__exit__, None, None, None)
+                    spec = spec | {"labels": operation.labels}
+                outgoing.append(_Outgoing(spec, each._result_type, operation))
+            try:
+                yield outgoing
+            except ClusterError as error:
+                for _, _, operation in outgoing:
+                    if operation.outcome != "completed":
+                        operation.outcome, operation.error_code = "failed", error.code
+                raise
+
+    async def _submit(self, outgoing: list[_Outgoing]) -> list[Job[Any]]:
+        batches: list[list[_Outgoing]] = []
         room = 0
-        for submission in submissions:
-            size = len(dumps(submission._spec)) + 1
+        for submission in outgoing:
+            size = len(dumps(submission.spec)) + 1
             if size > room or len(batches[-1]) == _MAX_SUBMISSIONS:
                 batches.append([])
                 room = MAX_BATCH_BYTES
             batches[-1].append(submission)
             room -= size
-        jobs: list[Job[Out]] = []
+        jobs = []
         for batch in batches:
-            response = await self._call("SubmitJobs", jobs=[each._spec for each in batch])
-            jobs += map(_job_of, response["jobs"], (each._result_type for each in batch))
+            response = await self._call("SubmitJobs", jobs=[each.spec for each in batch])
+            for (_, result_type, operation), job in zip(batch, response["jobs"], strict=True):
+                operation.job_id, operation.outcome = job["id"], "completed"
+                jobs.append(_job_of(job, result_type))
         return jobs
 
     async def get(self, job: Job[Out] | str) -> Job[Out]:
@@ -231,8 +274,8 @@ class SyncClient:
         return self.submit_many([Submission(job, input, **options)])[0]
 
     def submit_many(self, submissions: Iterable[Submission[Out]]) -> list[Job[Out]]:
-        # A generator may block, so it must not run on the I/O thread.
-        return _io.block_on(self._client.submit_many(list(submissions)))
+        with self._client._submitting(submissions) as outgoing:
+            return _io.block_on(self._client._submit(outgoing))
 
     def get(self, job: Job[Out] | str) -> Job[Out]:
         return _io.block_on(self._client.get(job))

@@ -40,6 +40,10 @@ class BaseRun:
         return self._attempt.lease.job_id
 
     @property
+    def kind(self) -> str:
+        return str(self._attempt.lease.job["kind"])
+
+    @property
     def attempt(self) -> int:
         """How often the job has been dispatched, including this time and after suspensions."""
         return int(self._attempt.lease.job["attempt"])

@@ -6,8 +6,9 @@ from typing import Any
 
 from ._advance import Waiter
 from ._attempt import Attempt
-from ._errors import RetryableError
+from ._errors import RetryableError, failure_of
 from ._frames import Frame, Position
+from ._middleware import note_failure
 from ._options import StepOptions, backoff_message, check_options
 from ._values import (
     Duration,
@@ -104,11 +105,18 @@ async def _run(
     timer = None
     if timeout is not None:
         timer = attempt.loop.call_later(seconds(timeout), attempt.interrupt, frame)
-    canceled = await attempt.execute(Position(frame, frame.path, where.cleanup), function, args)
-    if timer:
-        timer.cancel()
-        if frame.interrupted and (frame.error or frame.told):
-            frame.error = RetryableError("step_timeout", f"the step timed out after {timeout}")
+    with attempt.observed("step", frame.path) as operation:
+        canceled = await attempt.execute(Position(frame, frame.path, where.cleanup), function, args)
+        if timer:
+            timer.cancel()
+            if frame.interrupted and (frame.error or frame.told):
+                frame.error = RetryableError("step_timeout", f"the step timed out after {timeout}")
+        if not frame.error and not frame.told:
+            operation.outcome = "completed"
+        elif attempt.ending.get("state") == "suspended":
+            operation.outcome = "suspended"
+        elif frame.error and not canceled and not attempt.interrupter(where):
+            note_failure(operation, failure_of(frame.error))
     try:
         await attempt.lease.report("step_returned", name=frame.path)
     except asyncio.CancelledError as error:

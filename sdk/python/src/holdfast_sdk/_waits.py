@@ -8,6 +8,7 @@ from ._attempt import Attempt
 from ._errors import StepError
 from ._frames import Position, position
 from ._journal import group_path, is_interruption
+from ._middleware import Operation, surround
 from ._values import Message, adapter_for
 
 T_co = TypeVar("T_co", covariant=True)
@@ -32,6 +33,8 @@ class Future(Generic[T_co]):
             attempt.give_up(where, path)  # awaiting it raises the CancelledError
         else:
             attempt.carry_on(where.frame)
+            if kind == "child" and attempt.middleware:
+                _observe_spawn(attempt, start["spawn"]["job"])
             attempt.advancer.record({"path": path, **start})
 
     def __await__(self) -> Generator[Any, None, T_co]:
@@ -48,6 +51,12 @@ class Future(Generic[T_co]):
                 await _block(attempt, where, [{"path": path}], [self])
             value: T_co = await attempt.outcome(where, path, self._returns)
         return value
+
+
+def _observe_spawn(attempt: Attempt, spec: Message) -> None:
+    labels = (attempt.lease.job.get("labels") or {}) | spec.get("labels", {})
+    with surround(attempt.middleware, Operation("spawn", spec["kind"], "", labels)) as operation:
+        spec["labels"], operation.outcome = operation.labels, "completed"
 
 
 def locate(attempt: Attempt, default: Position) -> Position:

@@ -17,6 +17,7 @@ from ._batch import Batcher
 from ._errors import ClusterError, truncate
 from ._io import log
 from ._leases import Lease, Leases
+from ._middleware import Operation, note_failure
 from ._run import Run
 from ._sync_run import SyncRun
 from ._tasks import track_tasks
@@ -164,7 +165,7 @@ class Worker:
 
     def _start(self, leases: list[Lease]) -> None:
         for lease in leases:
-            attempt = Attempt(lease, self._advances)
+            attempt = Attempt(lease, self._advances, self._app._middleware)
             task = asyncio.create_task(self._work(attempt))
             self._attempts[task] = attempt
             task.add_done_callback(self._free_slot)
@@ -191,13 +192,17 @@ class Worker:
 
     async def _work(self, attempt: Attempt) -> None:
         lease = attempt.lease
-        try:
-            outcome = await self._handle(attempt)
-        except Exception as error:
-            log.exception("job %s: failed to run the attempt", lease.job_id)
-            outcome = {"failure": {"message": truncate(f"{type(error).__name__}: {error}")}}
-        if not attempt.released:
-            await self._finish(lease, outcome | {"cleaning_up": attempt.handler_knows_of_cancel})
+        with attempt.observed("run") as operation:
+            try:
+                outcome = await self._handle(attempt)
+            except Exception as error:
+                log.exception("job %s: failed to run the attempt", lease.job_id)
+                outcome = {"failure": {"message": truncate(f"{type(error).__name__}: {error}")}}
+            if attempt.released:
+                _note(operation, RELEASE, attempt.ending)
+            else:
+                outcome = outcome | {"cleaning_up": attempt.handler_knows_of_cancel}
+                await self._finish(lease, outcome, operation)
 
     async def _handle(self, attempt: Attempt) -> Message:
         lease, page = attempt.lease, attempt.lease.job
@@ -227,7 +232,7 @@ class Worker:
 
         return await attempt.run(handler, arguments, definition.result_type)
 
-    async def _finish(self, lease: Lease, outcome: Message) -> None:
+    async def _finish(self, lease: Lease, outcome: Message, operation: Operation) -> None:
         lease.releasing = True
         try:
             status = await self._finishes.send(lease, outcome)
@@ -235,8 +240,9 @@ class Worker:
             log.warning("job %s: the cluster rejected its outcome: %s", lease.job_id, error)
             if "result" in outcome:
                 failure = {"code": "output_refused", "message": truncate(error.message)}
-                await self._finish(lease, {"failure": failure | {"final": True}})
+                await self._finish(lease, {"failure": failure | {"final": True}}, operation)
             return
+        _note(operation, outcome, status)
         if problem := status.get("error"):
             log.warning("job %s: %s: %s", lease.job_id, problem["code"], problem["message"])
         elif status["state"] == "lost" and "release" not in outcome:
@@ -257,3 +263,17 @@ class Worker:
                     raise
                 log.warning("failed to declare schedules; will retry: %s", error)
             await asyncio.sleep(_SCHEDULE_SECONDS)
+
+
+def _note(operation: Operation, outcome: Message, status: Message) -> None:
+    """Tells middleware how an attempt has ended, from what was sent and the node's response."""
+    if status["state"] == "suspended" and "release" in outcome:
+        operation.outcome = "suspended"
+    elif status["state"] == "lost":
+        operation.outcome = "interrupted"
+    elif outcome.get("cleaning_up") and "failure" in outcome:
+        operation.outcome = "cancelled"
+    elif failure := status.get("error") or outcome.get("failure"):
+        note_failure(operation, failure)
+    elif "release" not in outcome:
+        operation.outcome = "completed"

@@ -1,0 +1,152 @@
+import asyncio
+import contextlib
+import subprocess
+import sys
+
+import pytest
+from opentelemetry import trace
+from opentelemetry.sdk.trace import TracerProvider
+from opentelemetry.sdk.trace.export import SimpleSpanProcessor
+from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
+from support import eventually
+
+from holdfast_sdk import Backoff, ClusterError, Holdfast, JobFailedError, Snooze, Submission
+from holdfast_sdk.opentelemetry import Tracing
+
+
+class Spans(InMemorySpanExporter):
+    def __init__(self):
+        super().__init__()
+        self.provider = TracerProvider(shutdown_on_exit=False)
+        self.provider.add_span_processor(SimpleSpanProcessor(self))
+        self.span = self.provider.get_tracer("test").start_as_current_span
+
+    def tree(self, count):
+        """Returns each span's ancestry and outcome, in the order of their starts."""
+        eventually(lambda: len(self.get_finished_spans()) >= count)
+        spans = {span.context.span_id: span for span in self.get_finished_spans()}
+
+        def path(span):
+            return (f"{path(spans[span.parent.span_id])} > " if span.parent else "") + span.name
+
+        ordered = sorted(spans.values(), key=lambda span: span.start_time)
+        return [(path(span), span.attributes.get("holdfast.outcome")) for span in ordered]
+
+
+@pytest.fixture
+def spans():
+    return Spans()
+
+
+@pytest.fixture
+def app(cluster, spans):
+    return Holdfast(cluster.urls, middleware=[Tracing(spans.provider)])
+
+
+def test_a_trace_reaches_attempts_steps_and_children(app, kind, start, spans):
+    failures = [ValueError("the secret input")]
+
+    def flaky():
+        if failures:
+            raise failures.pop()
+
+    def query():
+        with spans.span("query"):
+            pass
+
+    @app.job(f"{kind}-child")
+    def child(run, _):
+        run.step("sync", query)
+
+    @app.job(kind)
+    async def job(run, _):
+        await run.step("flaky", flaky, backoff=Backoff(0.001))
+        await run.step("outer", lambda: run.wait_for("go", bool))
+        run.spawn("child", child, None, detached=True)
+
+    with spans.span("request"):
+        submitted = start(job, "the secret input")
+    spans.tree(6)
+    app.sync.signal(submitted, "go", True)
+    run = f"request > submit {kind} > run {kind}"
+    assert spans.tree(11) == [
+        ("request", None),
+        (f"request > submit {kind}", "completed"),
+        (run, "suspended"),
+        (f"{run} > step flaky", "failed"),
+        (f"{run} > step flaky", "completed"),
+        (f"{run} > step outer", "suspended"),
+        (run, "completed"),
+        (f"{run} > step outer", "completed"),
+        (f"{run} > run {kind}-child", "completed"),
+        (f"{run} > run {kind}-child > step sync", "completed"),
+        (f"{run} > run {kind}-child > step sync > query", None),
+    ]
+    finished = spans.get_finished_spans()
+    errors = [span.attributes["error.type"] for span in finished if not span.status.is_ok]
+    assert errors == ["handler_failed"]
+    assert not any("secret" in span.to_json() for span in finished)
+    attempt = next(span for span in finished if span.name == f"run {kind}")
+    assert attempt.kind == trace.SpanKind.CONSUMER
+    assert attempt.attributes == {
+        "messaging.system": "holdfast",
+        "messaging.operation.name": "run",
+        "messaging.operation.type": "process",
+        "messaging.destination.name": kind,
+        "messaging.message.id": submitted.id,
+        "holdfast.attempt": 1,
+        "holdfast.outcome": "suspended",
+    }
+
+
+def test_the_outcomes_of_attempts(app, kind, result, spans):
+    @app.job(kind, backoff=Backoff(0.001))
+    async def job(run, _):
+        if run.attempt < 3:
+            raise Snooze(0.001) if run.attempt == 1 else ValueError()
+        await app.cancel(run.job_id)
+        await run.step("next", lambda: None)
+        await run.sleep("nap", 60)
+
+    with pytest.raises(JobFailedError):
+        result(job)
+
+    def outcomes():
+        ended = [span for span in spans.get_finished_spans() if span.name == f"run {kind}"]
+        ended.sort(key=lambda span: span.start_time)
+        return len(ended) == 3 and [span.attributes["holdfast.outcome"] for span in ended]
+
+    assert eventually(outcomes) == ["snoozed", "failed", "cancelled"]
+
+
+def test_the_submissions_of_a_batch_are_siblings_and_need_no_room_for_labels(app, kind, spans):
+    full = {str(i): "" for i in range(16)}
+    batch = [Submission(kind, None), Submission(kind, None, labels=full)]
+    with spans.span("request"):
+        traced, untraced = asyncio.run(app.submit_many(batch))
+        again, _ = app.sync.submit_many(batch)
+        with pytest.raises(ClusterError):
+            app.sync.submit(kind, None, priority=10)
+    assert (list(traced.labels), untraced.labels) == (["traceparent"], full)
+    assert again.labels == traced.labels
+    submit = f"request > submit {kind}"
+    assert spans.tree(6)[1:] == [(submit, "completed")] * 4 + [(submit, "failed")]
+
+
+def test_broken_middleware_does_not_repeat_a_step(cluster, kind, caplog):
+    @contextlib.contextmanager
+    def broken(operation):
+        yield
+        raise RuntimeError(f"broken {operation.type}")
+
+    app, effects = Holdfast(middleware=[broken, lambda _: 1 / 0]), []
+    job = app.job(kind)(lambda run, _: run.step("effect", effects.append, run.kind))
+    with cluster.worker(app):
+        app.sync.result(app.sync.submit(job, None), timeout=10)
+    assert effects == [kind]
+    assert "broken step" in caplog.text
+
+
+def test_the_sdk_does_not_import_opentelemetry():
+    check = "import sys, holdfast_sdk; assert 'opentelemetry' not in sys.modules"
+    subprocess.run([sys.executable, "-c", check], check=True)
