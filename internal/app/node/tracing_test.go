@@ -143,7 +143,7 @@ func TestOneTraceShowsTheWayOfAWrite(t *testing.T) {
 		}
 		response.Body.Close()
 		const read = "holdfast.v1.Registry/GetProcess"
-		nodetest.Eventually(t, "a trace begins with the request", sees(fmt.Sprintf("%s HTTP GetProcess > %s %s > %s %s", f, f, read, l, read)))
+		nodetest.Eventually(t, "a trace begins with the request", sees(fmt.Sprintf("%s POST /api/v1/GetProcess > %s %s > %s %s", f, f, read, l, read)))
 	})
 	t.Run("what nodes ask each other is not", func(t *testing.T) {
 		if all := fmt.Sprint(r.paths()); strings.Contains(all, "v1.Node/") {
