@@ -190,6 +190,21 @@ var rules = []rule{
 		exampleFrom: "/work", example: "github.com/spf13/cobra",
 	},
 	{
+		name:        "otelwork is made of work and OpenTelemetry's API",
+		reason:      "users can write such hooks themselves, and choose their own SDK and exporter",
+		from:        exactly("/work/otelwork"),
+		banned:      either(either(oursBut("/work", "/registry"), foreignBut("go.opentelemetry.io/otel")), within("go.opentelemetry.io/otel/sdk", "go.opentelemetry.io/otel/exporters")),
+		exampleFrom: "/work/otelwork", example: "go.opentelemetry.io/otel/sdk/trace",
+	},
+	{
+		name:        "work and worktest are not linked with OpenTelemetry",
+		reason:      "tracing is optional: only an application that imports otelwork pays for it",
+		from:        exactly("/work", "/work/worktest"),
+		banned:      within("go.opentelemetry.io"),
+		linked:      true,
+		exampleFrom: "/work", example: "go.opentelemetry.io/otel/trace",
+	},
+	{
 		name:        "the client knows nothing of work",
 		reason:      "one way to do one thing: client has calls, leases and watches, and work is made of them",
 		from:        within("/client", "/registry", "/transport", "/decide", "/fsm", "/cluster"),
