@@ -18,7 +18,7 @@ import (
 // deadlineSlack is how much earlier a deadline may expire on the server than on the client.
 const deadlineSlack = 50 * time.Millisecond
 
-// call makes a unary call to the Registry or Admin service, and stores the response in answer.
+// call makes a unary call, and stores the response in answer.
 func (c *Client) call(ctx context.Context, name string, request, answer proto.Message) error {
 	call, options := wire.CallNamed[name], registry.OptionsFrom(ctx)
 	if stamp := options.Session; stamp != nil {
@@ -28,6 +28,9 @@ func (c *Client) call(ctx context.Context, name string, request, answer proto.Me
 		wire.SetReadLevel(request, wire.ReadLevelToPB(options.ReadLevel))
 	}
 	ctx = wire.AppendAuthor(ctx, options.Author)
+	if options.LargeValues && (!call.Write || call.Grants || name == "Batch") { // no other call can be rejected without it
+		ctx = wire.AcceptLargeValues(ctx)
+	}
 	// A user's interceptors expect whole claims.
 	if claim, ok := request.(*pb.ClaimNextRequest); ok && claim.Limit > 1 && c.options.pipeline && ctx != nil {
 		ctx = wire.AcceptCompactClaims(ctx)
@@ -78,7 +81,7 @@ func (c *Client) try(ctx context.Context, call *wire.Call, request proto.Message
 		info = new(registry.AnswerInfo)
 	}
 	*info = registry.AnswerInfo{}
-	toLeader := !call.Local && (call.Write || callOptions.ReadLevel != registry.Stale)
+	toLeader := !call.Local && !call.AnyNode && (call.Write || callOptions.ReadLevel != registry.Stale)
 	state := c.newRetryState(call, request)
 	defer state.done()
 
@@ -194,6 +197,9 @@ func (c *Client) attempt(ctx context.Context, call *wire.Call, to *target, reque
 		}
 	case failed.Code == registry.CodeNotLeader || failed.Code == registry.CodeNoLeader:
 		// This node knows no leader; another one may.
+		c.targets.markFailed(to, false)
+	case call.AnyNode && failed.Code == registry.CodeOverloaded:
+		// Another one may reach the value store.
 		c.targets.markFailed(to, false)
 	}
 	return failed, answered

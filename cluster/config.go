@@ -136,6 +136,9 @@ type Config struct {
 	// TZData, if set, is a zoneinfo directory such as /usr/share/zoneinfo. It is read at startup,
 	// and replaces the embedded time zone database unless it is older.
 	TZData string
+	// StreamRetention is how long the output streams of a finished process are retained while this
+	// node is the leader. 0 selects [DefaultStreamRetention].
+	StreamRetention time.Duration
 	// zones is the database in use, which Open selects.
 	zones *cron.Zones
 

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -49,6 +50,12 @@ type OldState struct {
 // accept them, since they may have been revoked after the backup was taken.
 func (o *OldState) Tokens() (list []registry.Token) {
 	o.machine.Read(func(v fsm.View) { list = v.Tokens() })
+	return list
+}
+
+// Values returns the large values that the processes refer to.
+func (o *OldState) Values() (list []fsm.Value) {
+	o.machine.Read(func(v fsm.View) { list = slices.Collect(v.Values()) })
 	return list
 }
 

@@ -118,11 +118,11 @@ type gauge struct {
 
 // reading is one sample of the node's state, shared by all gauges of a scrape.
 type reading struct {
-	node     *Node
-	position fsm.Position
-	counts   fsm.Counts
-	bytes    uint64
-	voters   int
+	node               *Node
+	position           fsm.Position
+	counts             fsm.Counts
+	bytes, streamBytes uint64
+	voters             int
 }
 
 func newGauge(name, help string, read func(*reading) float64) gauge {
@@ -158,6 +158,7 @@ var gauges = []gauge{
 	newGauge("state_lease_time_seconds", "The lease clock, against which leases expire.", func(r *reading) float64 { return float64(r.position.LeaseTimeMs) / 1000 }),
 	newGauge("state_fencing_token", "Last fencing token issued.", func(r *reading) float64 { return float64(r.position.Fencing) }),
 	newGauge("state_bytes", "Approximate memory used by the state.", func(r *reading) float64 { return float64(r.bytes) }),
+	newGauge("state_stream_bytes", "The share of output streams in holdfast_state_bytes.", func(r *reading) float64 { return float64(r.streamBytes) }),
 	newGauge("state_quota_bytes", "State size at which this node, as leader, rejects new jobs.", func(r *reading) float64 { return float64(r.node.config.Limits.StateBytes) }),
 	newGauge("processes", "Processes in the state.", func(r *reading) float64 { return float64(r.counts.Processes) }),
 	newGauge("processes_running", "Unfinished processes.", func(r *reading) float64 { return float64(r.counts.Running) }),
@@ -219,6 +220,7 @@ func (n *Node) Collect(out chan<- prometheus.Metric) {
 	var work []registry.WorkCount
 	n.replica.machine.Read(func(v fsm.View) {
 		r.position, r.counts, r.bytes, work = v.Position(), v.Counts(), v.Bytes(), v.WorkCounts(maxKindsMeasured, func(string) bool { return true })
+		r.streamBytes = v.StreamBytes()
 	})
 	collectWork(out, work, r.position.ClockMs)
 	collectLimits(out, n.limitRecords())

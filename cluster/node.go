@@ -198,6 +198,7 @@ func Open(config Config) (*Node, error) {
 	n.background.Go(n.keepRetention)
 	n.background.Go(func() { n.whileLeading(n.RunSchedules, "failed to create scheduled jobs; will retry") })
 	n.background.Go(func() { n.whileLeading(n.RunBulks, "bulk operation step failed; will retry") })
+	n.background.Go(func() { n.whileLeading(n.expireStreams, "failed to drop expired output streams; will retry") })
 	n.background.Go(n.watchCredentials)
 	n.background.Go(n.watchLost)
 	n.background.Go(n.persistApplied)

@@ -100,6 +100,7 @@ func (r *replica) Apply(entry *raft.Log) any {
 		r.hub.Reset(result.Revision) // earlier cursors refer to a history that was lost
 	}
 	r.hub.Publish(result.Changes)
+	r.hub.Wake(result.Streamed)
 	return &result
 }
 

@@ -16,6 +16,10 @@ import (
 // different quotas. The headroom above the quota lets started jobs finish, so that they can be
 // deleted. Each class of write is accepted below its own level, in percent of the quota. ADR 0033.
 const (
+	// finishedStreamLevel applies to the text of finished jobs, which is dropped early above it.
+	finishedStreamLevel = 70
+	// streamLevel applies to new text, which is discarded above it.
+	streamLevel = 95
 	// newWorkLevel applies to new jobs, schedules, handle grants and generations.
 	newWorkLevel = 100
 	// sharedLevel applies to the events of all started jobs. Above it, only one job at a time
@@ -114,8 +118,10 @@ func (q *quotaCheck) admits(c *fsm.Command, bytes int) bool {
 // exempt reports whether a command that does not grow the state is accepted whatever its size.
 func (q *quotaCheck) exempt(c *fsm.Command) bool {
 	switch body := c.Body.(type) {
-	case *fsm.PruneProcesses, *fsm.ClaimNextLease, *fsm.EndExhausted, *fsm.StepBulk, *fsm.Park:
+	case *fsm.PruneProcesses, *fsm.ClaimNextLease, *fsm.EndExhausted, *fsm.StepBulk, *fsm.Park, *fsm.ForgetValues:
 		return true // large only because it names many processes
+	case *fsm.WriteStreams:
+		return true // see discardText
 	case *fsm.RegisterProcess:
 		return true // a repeat
 	case *fsm.AppendEvent:

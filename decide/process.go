@@ -81,6 +81,9 @@ func (r *Registry) GetProcess(ctx context.Context, processID string) (registry.P
 	if record == nil {
 		return registry.ProcessRecord{}, registry.Errorf(registry.CodeNotFound, registry.Fields{ProcessID: processID}, "unknown process `%s`%s", processID, hint)
 	}
+	if (record.LargeInput != nil || record.LargeResult != nil) && !registry.OptionsFrom(ctx).LargeValues {
+		return registry.ProcessRecord{}, rules.LargeValueUnsupported(processID)
+	}
 	return *record, nil
 }
 

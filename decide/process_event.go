@@ -39,14 +39,14 @@ func (r *Registry) appendDecision(ctx context.Context, processID string, request
 		return nil, err
 	}
 	return func(records Records) (fsm.Command, error) {
-		body := &fsm.AppendEvent{ProcessID: processID, EventType: request.EventType, Payload: payload.Text(), PayloadHash: payload.Hash(), Replay: request.Replay}
+		body := &fsm.AppendEvent{ProcessID: processID, EventType: request.EventType, Payload: payload.Text(), PayloadHash: payload.Hash(), Replay: request.Replay, Large: request.Large}
 		// For an unknown process the generation is 0: apply returns NotFound, or the request is
 		// decided again.
 		life, types := eventTypesOf(records, processID)
 		var err error
 		if types != nil {
 			err = r.decideAppend(r.newWork(ctx), body, types, payload)
-			body.Effect = stepEffect(records, body)
+			body.Effect, body.Obsolete = stepEffect(records, body), obsoleteText(records, body)
 		}
 		return fsm.Command{Fence: fence, Life: &life, Body: body}, err
 	}, nil
@@ -142,7 +142,7 @@ func (r *Registry) EventsAfter(ctx context.Context, processID string, afterSeque
 	if err := rules.ValidateID("process_id", processID); err != nil {
 		return registry.Page[registry.ProcessEvent]{}, err
 	}
-	return readPage(ctx, r, processID, page, func(v fsm.View) (registry.Page[registry.ProcessEvent], error) {
+	return r.readEvents(ctx, processID, page, func(v fsm.View) (registry.Page[registry.ProcessEvent], error) {
 		return v.EventsAfter(processID, afterSequence, page)
 	})
 }
@@ -152,7 +152,7 @@ func (r *Registry) WakeEventsAfter(ctx context.Context, processID string, afterS
 	if err := rules.ValidateID("process_id", processID); err != nil {
 		return registry.Page[registry.ProcessEvent]{}, err
 	}
-	return readPage(ctx, r, processID, page, func(v fsm.View) (registry.Page[registry.ProcessEvent], error) {
+	return r.readEvents(ctx, processID, page, func(v fsm.View) (registry.Page[registry.ProcessEvent], error) {
 		return v.WakeEventsAfter(processID, afterSequence, page)
 	})
 }
@@ -185,7 +185,7 @@ func (r *Registry) RecentEvents(ctx context.Context, processID string, limit uin
 	if err := rules.ValidateID("process_id", processID); err != nil {
 		return registry.Page[registry.ProcessEvent]{}, err
 	}
-	return readPage(ctx, r, processID, page, func(v fsm.View) (registry.Page[registry.ProcessEvent], error) {
+	return r.readEvents(ctx, processID, page, func(v fsm.View) (registry.Page[registry.ProcessEvent], error) {
 		return v.RecentEvents(processID, limit, page)
 	})
 }

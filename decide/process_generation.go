@@ -114,7 +114,7 @@ func (r *Registry) EarlierEvents(ctx context.Context, processID string, page reg
 	if err := rules.ValidateID("process_id", processID); err != nil {
 		return registry.Page[registry.ProcessEvent]{}, err
 	}
-	return readPage(ctx, r, processID, page, func(v fsm.View) (registry.Page[registry.ProcessEvent], error) {
+	return r.readEvents(ctx, processID, page, func(v fsm.View) (registry.Page[registry.ProcessEvent], error) {
 		return v.EarlierEvents(processID, page)
 	})
 }

@@ -46,7 +46,10 @@ func (r *Registry) ClaimNext(ctx context.Context, request registry.ClaimNextRequ
 			return nil, err
 		}
 	}
-	result, err := r.propose(ctx, command(&fsm.ClaimNextLease{Owner: request.Owner, TTLMs: request.TTLMs, Kinds: request.Kinds, LeaseTokens: tokens, Start: request.Start, Prefetch: uint64(request.Prefetch)}, nil))
+	result, err := r.propose(ctx, command(&fsm.ClaimNextLease{
+		Owner: request.Owner, TTLMs: request.TTLMs, Kinds: request.Kinds, LeaseTokens: tokens, Start: request.Start, Prefetch: uint64(request.Prefetch),
+		LargeValues: r.claimsLargeValues(ctx),
+	}, nil))
 	if err != nil {
 		return nil, err
 	}
@@ -67,7 +70,11 @@ func (r *Registry) awaitReady(ctx context.Context, request registry.ClaimNextReq
 			return err
 		}
 	}
+	largeValues := registry.OptionsFrom(ctx).LargeValues
 	return r.log.AwaitReady(ctx, request.Kinds, request.WaitMs, func(v fsm.View) bool {
+		if largeValues {
+			v = v.WithLargeValues()
+		}
 		return v.AnyReady(request.Kinds) || v.AnyUnserved(request.Kinds) || header != nil && v.Answered(header.ID, header.Sequence)
 	})
 }

@@ -41,7 +41,7 @@ type Result struct {
 	Pruned *PruneStep `codec:"12,omitempty"`
 	// Bulk is the ID of the bulk operation that was started or changed.
 	Bulk uint64 `codec:"13,omitempty,format=2"`
-	// RefusedEnds is the result of [FinishProcesses].
+	// RefusedEnds is the result of [FinishProcesses] and [WriteStreams].
 	RefusedEnds []registry.RefusedEnd `codec:"14,omitempty,format=2"`
 }
 
@@ -80,6 +80,8 @@ type EntryResult struct {
 	// Ready holds one kind per long-polling claim to wake, because a process became ready, a key
 	// was unthrottled, or a claim left ready work behind.
 	Ready []string
+	// Streamed lists the processes whose output streams have grown.
+	Streamed []string
 	// Founded means that the entry assigned the cluster ID.
 	Founded bool
 	// GaveUp means that the entry skipped revisions that lost writes may have used.
@@ -132,6 +134,7 @@ func (s *state) applyEntry(index, term uint64, data []byte) (EntryResult, error)
 		s.resumeClaims()
 	}
 	result.Ready = s.lines.gained
+	result.Streamed, s.streams.written = s.streams.written, nil
 	result.Founded, result.GaveUp = s.ClusterID != clusterID, s.GivenUp != givenUp
 	result.Changes, s.changes = s.changes, nil
 	result.Milestones = slices.Grow(result.Milestones, len(s.milestones))

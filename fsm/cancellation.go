@@ -106,9 +106,9 @@ func (s *state) awaitsCancel(p *process) bool {
 
 // nextToClaim returns the process that a claim gets next. The queue waits while a cancellation is on
 // its way to the process at its head, which takes the leader only a few entries.
-func (s *state) nextToClaim(kinds []string, startedFirst bool) (processID string, ok bool) {
-	processID, ok = s.lines.next(kinds, startedFirst)
-	if reserved := s.nextReserved(kinds, startedFirst); reserved != nil {
+func (s *state) nextToClaim(d demand) (processID string, ok bool) {
+	processID, ok = s.lines.next(d)
+	if reserved := s.nextReserved(d); reserved != nil {
 		if p, _ := s.processes.Get(processID); !ok || p.common.Policy.Priority <= reserved.common.Policy.Priority {
 			processID, ok = reserved.id, true
 		}

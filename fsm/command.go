@@ -104,6 +104,12 @@ const (
 
 	KindCreateToken Kind = 112
 	KindRevokeToken Kind = 113
+
+	KindWriteStreams      Kind = 128
+	KindExpireStreams     Kind = 129
+	KindCreateStreamToken Kind = 130
+	KindBeginUpload       Kind = 136
+	KindForgetValues      Kind = 137
 )
 
 // kinds describes each kind.
@@ -172,6 +178,12 @@ var kinds = map[Kind]struct {
 
 	KindCreateToken: {body: empty[CreateToken]},
 	KindRevokeToken: {body: empty[RevokeToken]},
+
+	KindWriteStreams:      {body: empty[WriteStreams], format: 3},
+	KindExpireStreams:     {body: empty[ExpireStreams], format: 3},
+	KindCreateStreamToken: {body: empty[CreateStreamToken], format: 3},
+	KindBeginUpload:       {body: empty[BeginUpload], format: 3},
+	KindForgetValues:      {body: empty[ForgetValues], format: 3},
 }
 
 func empty[T any, P interface {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -19,7 +20,12 @@ func (s *state) textOf(c Command, e *registry.Error) string {
 		return fmt.Sprintf("bulk operation %d is %s: it can be paused, resumed or stopped only until it finishes, and removed only afterwards", *f.Value, f.State)
 	}
 	switch e.Code {
+	case registry.CodeUnsupported:
+		return rules.LargeValueUnsupported(f.ProcessID).Message
 	case registry.CodeNotFound:
+		if f.Field == registry.FieldReceipt {
+			return "the receipt of the large value matches no upload: it has expired, or was used for another write; upload the value again"
+		}
 		return fmt.Sprintf("unknown process `%s`", f.ProcessID)
 	case registry.CodeAlreadyExists:
 		return s.textOfConflict(c, f)
@@ -141,7 +147,9 @@ func textOfLimit(f *registry.Fields) string {
 		remedy = "remove some"
 	case "bulks":
 		remedy = "stop some"
-	case "answer_bytes":
+	case "streams":
+		remedy = "use fewer names"
+	case "answer_bytes", "uploads":
 		remedy = "try again later"
 	}
 	subject := f.Field

@@ -259,8 +259,8 @@ func (l *lines) dump() string {
 		return true
 	})
 	l.all.Scan(func(its *line) bool { fmt.Fprintln(&out, its.id, its.turnKey, its.byLife.Keys()); return true })
-	next, _ := l.first(nil)
-	started, _ := l.next(nil, true)
+	next, _ := l.next(demand{largeValues: true})
+	started, _ := l.next(demand{startedFirst: true, largeValues: true})
 	fmt.Fprintln(&out, next, started, l.timers.Items(), strayBranches, l.recentGrants)
 	return out.String()
 }

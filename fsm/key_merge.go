@@ -112,6 +112,13 @@ func (s *state) holderOf(name keyName) *process {
 // repeat of its own registration is still recognized.
 func (s *state) merge(old *process, c *RegisterProcess) Result {
 	r, number := &c.Registration, s.merges.count(old.firstLife())+1
+	var large *registry.LargeValue
+	if r.Debounce != nil {
+		var refusal *registry.Error
+		if large, refusal = s.values.adopt(old.id, r.LargeInput); refusal != nil {
+			return Result{Refusal: refusal}
+		}
+	}
 	s.merges.put(&mergeRow{ID: r.ID, Hash: c.Hash, ProcessID: old.id, FirstLife: old.firstLife(), Number: number})
 	if number > registry.MaxMergedIDs {
 		s.merges.forget(old.firstLife(), number-registry.MaxMergedIDs)
@@ -119,9 +126,14 @@ func (s *state) merge(old *process, c *RegisterProcess) Result {
 	if r.Debounce == nil {
 		return Result{Process: old}
 	}
+	if old.largeInput != nil && old.past == nil { // an earlier generation would still refer to it
+		if replaced := s.values.first(old.id, old.largeInput.SHA256); replaced != nil {
+			s.values.release(replaced, s.ClockMs)
+		}
+	}
 	p := *old
 	s.amend(&p, func(stored *registry.ProcessRegistration) {
-		stored.Input, stored.Identity, stored.EnvRef = r.Input, r.Identity, r.EnvRef
+		stored.Input, stored.LargeInput, stored.Identity, stored.EnvRef = r.Input, large, r.Identity, r.EnvRef
 	})
 	s.debounce(&p)
 	p.updatedAtMs, p.revision = s.ClockMs, s.changed(&p, registry.ChangeUpdated, 0)

@@ -1,6 +1,9 @@
 package fsm
 
-import "github.com/holdfast-registry/holdfast/registry"
+import (
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/registry"
+)
 
 // lease is a held lease. Its fencing token is stored in the process, so that it survives a release.
 type lease struct {
@@ -28,6 +31,8 @@ type ClaimProcessLease struct {
 	Owner      registry.LeaseOwnerIdentity `codec:"2"`
 	TTLMs      uint64                      `codec:"3,omitempty"`
 	LeaseToken string                      `codec:"4,omitempty"`
+	// LargeValues means that the claimant can read them.
+	LargeValues bool `codec:"5,omitempty,format=3"`
 }
 
 // ReclaimProcessLease is the command for spec 5.27. Observed is the lease that the claimant saw,
@@ -39,6 +44,8 @@ type ReclaimProcessLease struct {
 	LeaseToken string                      `codec:"4,omitempty"`
 	Observed   registry.ProcessLease       `codec:"5"`
 	Verdict    registry.HolderVerdict      `codec:"6,omitempty"`
+	// LargeValues means that the claimant can read them.
+	LargeValues bool `codec:"7,omitempty,format=3"`
 }
 
 // RenewProcessLease is the command for spec 5.28.
@@ -70,7 +77,7 @@ func (c *CompleteProcessLease) processes() []string { return []string{c.ProcessI
 // apply grants a new lease if the old one is free, released or expired, even if it was the caller's
 // own. See spec A6.
 func (c *ClaimProcessLease) apply(s *state, command Command) Result {
-	p, refusal := s.leasable(c.ProcessID)
+	p, refusal := s.leasable(c.ProcessID, c.LargeValues)
 	switch {
 	case refusal != nil:
 		return Result{Refusal: refusal}
@@ -85,7 +92,7 @@ func (c *ClaimProcessLease) apply(s *state, command Command) Result {
 
 // apply returns Busy to a claimant that already holds the live lease. See spec A5 and A6.
 func (c *ReclaimProcessLease) apply(s *state, command Command) Result {
-	p, refusal := s.leasable(c.ProcessID)
+	p, refusal := s.leasable(c.ProcessID, c.LargeValues)
 	switch {
 	case refusal != nil:
 		return Result{Refusal: refusal}
@@ -124,8 +131,9 @@ func (c *ReclaimProcessLease) mayTake(p *process) bool {
 		held.Owner.Liveness.SameHost(c.Owner.Liveness)
 }
 
-// leasable returns the process if it can be leased: it is unfinished, and has its serial key if any.
-func (s *state) leasable(id string) (*process, *registry.Error) {
+// leasable returns the process if it can be leased: it is unfinished, has its serial key if any,
+// and has no large values unless the claimant can read them.
+func (s *state) leasable(id string, largeValues bool) (*process, *registry.Error) {
 	p, ok := s.processes.Get(id)
 	if !ok {
 		return nil, notFound(id)
@@ -135,6 +143,9 @@ func (s *state) leasable(id string) (*process, *registry.Error) {
 	}
 	if p.queuedBehind {
 		return nil, refuse(registry.CodeBusy, registry.Fields{ProcessID: id, Field: fieldSerialKey}).Refusal
+	}
+	if p.hasLargeValues() && !largeValues {
+		return nil, rules.LargeValueUnsupported(id)
 	}
 	return p, nil
 }

@@ -24,6 +24,10 @@ const (
 	keyEntryBytes    = 112
 	mergeBytes       = 144
 	recentGrantBytes = 96
+	streamBytes      = 256
+	streamTokenBytes = 48
+	// valueBytes applies to the row of a large value, with its strings and its reference.
+	valueBytes = 512
 )
 
 // memory estimates the memory used by a process, excluding its own events.
@@ -54,6 +58,11 @@ func (e *event) memory() int {
 		return eventBytes + keyBytes + e.size()
 	}
 	return eventBytes + e.size()
+}
+
+func (r *stream) memory() int {
+	// The buffer is on average an eighth larger than its text.
+	return streamBytes + len(r.Name) + len(r.Text)*9/8 + r.marksSize + len(r.Tokens)*streamTokenBytes
 }
 
 func (g *grant) memory() int {
@@ -96,12 +105,12 @@ func (t *bulks) memory() int { return len(t.rows)*bulkBytes + t.items*bulkItemBy
 // restore.
 func (v View) Bytes() uint64 {
 	s := v.state
-	return uint64(s.bytes+s.grants.bytes+s.schedules.bytes+s.lines.memory()+s.trees.memory()+s.keyed.memory()+s.merges.bytes+s.bulks.memory()+s.sessions.rows.Len()*sessionBytes+s.tokens.rows.Len()*tokenBytes) + s.sessions.all.bytes
+	return uint64(s.bytes+s.grants.bytes+s.schedules.bytes+s.lines.memory()+s.trees.memory()+s.keyed.memory()+s.merges.bytes+s.streams.bytes+s.values.bytes+s.bulks.memory()+s.sessions.rows.Len()*sessionBytes+s.tokens.rows.Len()*tokenBytes) + s.sessions.all.bytes
 }
 
 // Grows reports whether a command would add data that only deletion can reclaim: a generation, a
-// merged ID, a non-terminal event, a handle grant or a schedule. A retry of an earlier write adds
-// nothing.
+// merged ID, a non-terminal event, a handle grant, a schedule or a stream token. A retry of an
+// earlier write adds nothing.
 func (v View) Grows(c *Command) bool {
 	if c.Session != nil && v.Answered(c.Session.ID, c.Session.Sequence) {
 		return false
@@ -129,6 +138,8 @@ func (v View) Grows(c *Command) bool {
 		}
 	case *ContinueProcesses:
 		return body.Refusal == nil
+	case *CreateStreamToken:
+		return true
 	case *StepBulk:
 		return len(body.Lives) > 0
 	case *Batch:

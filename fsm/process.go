@@ -52,6 +52,9 @@ func (c *RegisterProcess) apply(s *state, _ Command) Result {
 	if refusal != nil {
 		return Result{Refusal: refusal}
 	}
+	if r.LargeInput, refusal = s.values.adopt(r.ID, r.LargeInput); refusal != nil {
+		return Result{Refusal: refusal}
+	}
 	p := &process{
 		registrationHash: c.Hash, createdAtMs: s.ClockMs, updatedAtMs: s.ClockMs, life: s.Revision + 1, beganMs: s.LeaseTimeMs,
 	}

@@ -41,12 +41,18 @@ type AppendEvent struct {
 	Effect *StepEffect `codec:"12,omitempty,format=3"`
 	// Force makes End finish the process even if a worker is running it.
 	Force bool `codec:"13,omitempty,format=3"`
+	// Large has the receipt of the value for which Payload has a placeholder.
+	Large *registry.LargeValue `codec:"14,omitempty,format=3"`
+	// Obsolete, like Effect, applies only if the event is stored.
+	Obsolete *ObsoleteText `codec:"15,omitempty,format=3"`
 }
 
 // CompleteProcess is the command for spec 5.17. It appends the terminal event for an output.
 type CompleteProcess struct {
 	ProcessID string `codec:"1,omitempty"`
 	Ending
+	// Large has the receipt of the value for which the output has a placeholder.
+	Large *registry.LargeValue `codec:"9,omitempty,format=3"`
 }
 
 // Ending is the terminal event for an output, as prepared by the leader.
@@ -138,8 +144,15 @@ func (c *AppendEvent) append(s *state, command Command) Result {
 	if child != nil && (!child.ended() || child.succeeded()) {
 		return refuse(registry.CodeLifeEnded, registry.Fields{ProcessID: child.id, Field: fieldFailedChild})
 	}
+	large, refusal := s.values.adopt(p.id, c.Large)
+	if refusal != nil {
+		return Result{Refusal: refusal}
+	}
+	if c.Obsolete != nil && !p.ended() {
+		s.streams.reset(p, c.Obsolete)
+	}
 	e := &event{
-		ProcessEvent: registry.ProcessEvent{EventType: c.EventType, Payload: c.Payload, Semantics: registry.EventSemantics{Terminal: c.Terminal}},
+		ProcessEvent: registry.ProcessEvent{EventType: c.EventType, Payload: c.Payload, Large: large, Semantics: registry.EventSemantics{Terminal: c.Terminal}},
 		PayloadHash:  c.PayloadHash, OutputHash: c.OutputHash,
 	}
 	if c.Replay != nil {
@@ -171,7 +184,13 @@ func (c *CompleteProcess) apply(s *state, command Command) Result {
 	if p.ended() {
 		return Result{Refusal: alreadyTerminal(p)}
 	}
-	return s.storeEvent(p, c.event(), nil, nil)
+	large, refusal := s.values.adopt(p.id, c.Large)
+	if refusal != nil {
+		return Result{Refusal: refusal}
+	}
+	e := c.event()
+	e.Large = large
+	return s.storeEvent(p, e, nil, nil)
 }
 
 func (e *Ending) event() *event {
@@ -274,6 +293,7 @@ func (s *state) storeEvent(old *process, e *event, wake *rules.MaterialisedWake,
 func (p *process) append(e *event) {
 	p.events = append(p.events, e)
 	p.bytes += e.memory()
+	p.largeEvents = p.largeEvents || e.Large != nil
 	if p.index != nil {
 		p.index.add(e, p.wakes(e))
 	} else if len(p.events) > maxUnindexed {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/tidwall/btree"
 
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -250,7 +251,7 @@ func (e *event) size() int {
 //
 // Errors: NotFound (the cursor names no generation and the process does not exist), LifeEnded (the
 // cursor's generation is gone, or the cursor is at the end of a generation that has been
-// continued).
+// continued), Unsupported (the next event has a large value).
 func (v View) WatchEvents(watch registry.EventWatch) (registry.WatchedEvents, error) {
 	present, ok := v.state.processes.Get(watch.ProcessID)
 	p := present
@@ -270,6 +271,12 @@ func (v View) WatchEvents(watch registry.EventWatch) (registry.WatchedEvents, er
 	for e := p.watched(watch); e != nil; e = p.watched(watch) {
 		if len(page.Events) >= registry.WatchPageRows || bytes > 0 && bytes+e.size() > registry.WatchPageBytes {
 			page.More = true
+			break
+		}
+		if e.Large != nil && !watch.LargeValues {
+			if page.More = true; len(page.Events) == 0 {
+				return registry.WatchedEvents{}, rules.LargeValueUnsupported(p.id)
+			}
 			break
 		}
 		page.Events = append(page.Events, e.ProcessEvent)

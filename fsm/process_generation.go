@@ -229,6 +229,7 @@ func (s *state) beginLife(next NextLife, told registry.PastLife) *process {
 	p.bytes += p.memory()
 	p.revision = s.changed(p, registry.ChangeRegistered, 0)
 	s.put(old, p)
+	s.streams.beginLife(next)
 	return p
 }
 

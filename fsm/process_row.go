@@ -72,6 +72,7 @@ type process struct {
 	beganMs, dueMs uint64
 	outOfTime      bool
 	queuedBehind   bool
+	largeEvents    bool    // not in row: it follows from the events
 	wokenBy        *string // nil for none
 	stop           *stopping
 
@@ -99,7 +100,8 @@ type details struct {
 	parent     *registry.ParentLink
 	wakeTarget *registry.SessionScope
 	// keyed is nil unless the process has a unique, debounce or serial key.
-	keyed *processKeys
+	keyed      *processKeys
+	largeInput *registry.LargeValue
 }
 
 var noDetails details
@@ -172,14 +174,14 @@ func (s *state) split(p *process, whole *registry.ProcessRegistration, ancestorK
 		keyed = &processKeys{r.Unique, r.Debounce, r.Serial, ancestorKey}
 		r.Unique, r.Debounce, r.Serial = nil, nil, nil
 	}
-	if r.Identity.Label != nil || r.Policy.Labels != nil || r.Provenance != (registry.Provenance{}) || r.EnvRef != nil || r.Parent != nil || r.WakeTarget != nil || keyed != nil {
-		p.details = &details{r.Identity.Label, r.Policy.Labels, r.Provenance, r.EnvRef, r.Parent, r.WakeTarget, keyed}
+	if r.Identity.Label != nil || r.Policy.Labels != nil || r.Provenance != (registry.Provenance{}) || r.EnvRef != nil || r.Parent != nil || r.WakeTarget != nil || keyed != nil || r.LargeInput != nil {
+		p.details = &details{r.Identity.Label, r.Policy.Labels, r.Provenance, r.EnvRef, r.Parent, r.WakeTarget, keyed, r.LargeInput}
 	}
 	r.ID, r.Identity.Label, r.Policy.Labels, r.Provenance, r.EnvRef, r.WakeTarget = "", nil, nil, registry.Provenance{}, nil, nil
 	if p.keys = nil; len(r.LimitKeys) > 0 {
 		p.keys = new(r.LimitKeys)
 	}
-	p.texts, r.LimitKeys, r.Parent = nil, nil, nil
+	p.texts, r.LimitKeys, r.Parent, r.LargeInput = nil, nil, nil, nil
 	for _, text := range textsOf(&r.Input) {
 		if len(*text) > 0 {
 			p.texts = append(p.texts, *text)
@@ -206,7 +208,7 @@ func (p *process) Registration() (r registry.ProcessRegistration) {
 func (p *process) readRegistration(r *registry.ProcessRegistration) {
 	*r = *p.common
 	r.ID, r.Identity.Label, r.Policy.Labels, r.Provenance, r.EnvRef, r.WakeTarget = p.id, p.label, p.labels, p.provenance, p.envRef, p.wakeTarget
-	r.LimitKeys, r.Parent = p.limitKeys(), p.parent
+	r.LimitKeys, r.Parent, r.LargeInput = p.limitKeys(), p.parent, p.largeInput
 	if k := p.keyed; k != nil {
 		r.Unique, r.Debounce, r.Serial = k.unique, k.debounce, k.serial
 	}
@@ -243,7 +245,9 @@ func (p *process) read(r *registry.ProcessRecord) {
 	if r.PastLives = nil; p.past != nil {
 		r.PastLives = p.past.lives
 	}
-	r.EndedAtMs = p.endedAtMs()
+	if r.EndedAtMs, r.LargeResult = p.endedAtMs(), nil; p.ended() {
+		r.LargeResult = p.terminal.Large
+	}
 }
 
 func (p *process) status() registry.ProcessStatus {

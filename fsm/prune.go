@@ -47,7 +47,7 @@ func (c *PruneTerminalProcesses) apply(s *state, _ Command) Result {
 // pruneStep is a step in progress.
 type pruneStep struct {
 	PruneStep
-	// removed counts events, grants and merged IDs.
+	// removed counts events, grants, merged IDs and large values.
 	removed int
 }
 

@@ -159,6 +159,8 @@ type ClaimNextLease struct {
 	StartedFirst bool `codec:"6,omitempty,format=3"`
 	// Prefetch is how many of the last tokens are only for processes that may wait in the worker.
 	Prefetch uint64 `codec:"7,omitempty,format=3"`
+	// LargeValues means that the claimant can read them. Otherwise it gets no process that has one.
+	LargeValues bool `codec:"8,omitempty,format=3"`
 }
 
 func (*ClaimNextLease) Kind() Kind { return KindClaimNextLease }
@@ -187,7 +189,7 @@ func (c *ClaimNextLease) apply(s *state, command Command) Result {
 	s.changes = slices.Grow(s.changes, 2*min(len(c.LeaseTokens), s.lines.ofKinds(c.Kinds...).ready))
 	started := &registry.ProcessStarted{Owner: c.Owner, StartedAtMs: s.ClockMs}
 	for bytes := 0; len(result.Claims) < len(c.LeaseTokens); {
-		id, ok := s.nextToClaim(c.Kinds, c.StartedFirst)
+		id, ok := s.nextToClaim(demand{c.Kinds, c.StartedFirst, c.LargeValues})
 		if !ok {
 			break
 		}
@@ -261,8 +263,14 @@ func (p *process) startsWithItsClaim() bool {
 
 // AnyReady reports whether a process of the given kinds, or of any kind if none is given, is ready.
 func (v View) AnyReady(kinds []string) bool {
-	_, ok := v.state.nextToClaim(kinds, v.startedFirst)
+	_, ok := v.state.nextToClaim(demand{kinds, v.startedFirst, v.largeValues})
 	return ok
+}
+
+// WithLargeValues returns a view whose [View.AnyReady] applies to a [ClaimNextLease] with LargeValues.
+func (v View) WithLargeValues() View {
+	v.largeValues = true
+	return v
 }
 
 // WorkCounts counts the unfinished processes of up to most of the wanted kinds.

@@ -189,17 +189,17 @@ func (v View) AnyUnserved(kinds []string) bool {
 	return slices.ContainsFunc(v.state.lines.starvation.Unserved, asksFor(kinds))
 }
 
-// nextReserved returns the first process of these kinds whose reservation is ready, or nil. Its own
+// nextReserved returns the first process for a claim whose reservation is ready, or nil. Its own
 // reservation hides it in the dispatch index.
-func (s *state) nextReserved(kinds []string, startedFirst bool) *process {
+func (s *state) nextReserved(d demand) *process {
 	for i := range s.lines.starvation.Reservations {
 		r := &s.lines.starvation.Reservations[i]
-		if !r.Ready || s.lines.cursor != nil || !asksFor(kinds)(r.Line.OfKind) {
+		if !r.Ready || s.lines.cursor != nil || !asksFor(d.kinds)(r.Line.OfKind) || r.Line.Large && !d.largeValues {
 			continue
 		}
 		// An earlier grant of the same claim may have filled a key that got its limit only now.
 		_, full, _ := s.lines.capacity(r.Line)
-		if p, _ := s.processes.Get(r.ProcessID); len(full) == 0 && (!startedFirst || p.started()) {
+		if p, _ := s.processes.Get(r.ProcessID); len(full) == 0 && (!d.startedFirst || p.started()) {
 			return p
 		}
 	}

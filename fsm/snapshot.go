@@ -27,7 +27,8 @@ import (
 //	      came, then the rules of retention by kind, then the schedules by name and
 //	      kind, then the limits, windows, turns, pruned leases and the cursor of a
 //	      review, then each bulk with its items, then the merged IDs by process, then
-//	      the grant histories by key and the reservations, last the end frame
+//	      the grant histories by key and the reservations, then the streams by process
+//	      and name, then the large values by ID, last the end frame
 //
 //	frame
 //	1     frame type, zero is invalid
@@ -61,6 +62,8 @@ const (
 	frameMerge       byte = 20
 	frameHistory     byte = 21
 	frameStarvation  byte = 22
+	frameStream      byte = 23
+	frameValue       byte = 24
 	frameEnd         byte = 255
 )
 
@@ -255,4 +258,6 @@ func (s *frozen) write(f *frameWriter, written *atomic.Uint64) {
 	if !s.starvation.empty() {
 		f.write(frameStarvation, &s.starvation)
 	}
+	s.streams.Scan(func(row *stream) bool { return f.write(frameStream, row) })
+	s.values.Scan(func(_ string, row *Value) bool { return f.write(frameValue, row) })
 }

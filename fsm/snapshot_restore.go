@@ -48,6 +48,8 @@ type Summary struct {
 	Members                             []Member
 	Takeovers                           []TakeoverRow
 	Processes, Events, Grants, Sessions uint64
+	// Values counts the large values of the processes, which the snapshot only refers to.
+	Values, ValueBytes uint64
 }
 
 // History returns the history of the state that the snapshot has.
@@ -74,6 +76,13 @@ func SummarizeSnapshot(r io.Reader) (Summary, error) {
 			sum.Grants++
 		case frameSession:
 			sum.Sessions++
+		case frameValue:
+			var row Value
+			err := decodeMsgpack(payload, &row)
+			if row.ProcessID != "" {
+				sum.Values, sum.ValueBytes = sum.Values+1, sum.ValueBytes+row.Size
+			}
+			return err
 		case frameTakeover:
 			var row TakeoverRow
 			err := decodeMsgpack(payload, &row)

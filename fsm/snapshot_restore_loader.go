@@ -68,6 +68,8 @@ var loaders = map[byte]func(l *stateLoader, payload []byte) error{
 	frameMerge:      (*stateLoader).loadMerge,
 	frameHistory:    (*stateLoader).loadHistory,
 	frameStarvation: (*stateLoader).loadStarvation,
+	frameStream:     (*stateLoader).loadStream,
+	frameValue:      (*stateLoader).loadValue,
 }
 
 func (l *stateLoader) load(frame byte, payload []byte) error {
@@ -473,6 +475,38 @@ func (l *stateLoader) loadStarvation(payload []byte) error {
 			return fmt.Errorf("a reservation for process %q, which is not due", r.ProcessID)
 		}
 	}
+	return nil
+}
+
+func (l *stateLoader) loadStream(payload []byte) error {
+	row, table := new(stream), &l.state.streams
+	if err := decodeMsgpack(payload, row); err != nil {
+		return err
+	}
+	p, known := l.state.processes.Get(row.ProcessID)
+	if last, ok := table.rows.Max(); !known || ok && !last.before(row) || !row.isConsistent() {
+		return fmt.Errorf("stream %q of process %q comes twice, out of order, without its process or with invalid marks", row.Name, row.ProcessID)
+	}
+	for i := range row.Marks {
+		row.marksSize += row.Marks[i].size()
+	}
+	row.ProcessID = p.id
+	if table.put(row); p.ended() && len(row.Text) > 0 {
+		table.expiring.Set(p.finishedAt())
+	}
+	return nil
+}
+
+func (l *stateLoader) loadValue(payload []byte) error {
+	row := new(Value)
+	if err := decodeMsgpack(payload, row); err != nil {
+		return err
+	}
+	_, known := l.state.processes.Get(row.ProcessID)
+	if last, _, _ := l.state.values.rows.Max(); row.ID <= last || row.ProcessID != "" && !known {
+		return fmt.Errorf("large value %q comes twice, out of order or without its process", row.ID)
+	}
+	l.state.values.replace(nil, row)
 	return nil
 }
 

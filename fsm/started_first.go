@@ -28,38 +28,6 @@ func (a startedPlace) before(b startedPlace) bool {
 	return a.line != nil && (b.line == nil || cmp.Or(cmp.Compare(b.line.id.Priority, a.line.id.Priority), cmp.Compare(a.life, b.life)) < 0)
 }
 
-// next returns the process that a claim for these kinds gets next.
-func (l *lines) next(kinds []string, startedFirst bool) (processID string, ok bool) {
-	if !startedFirst || l.cursor != nil {
-		return l.first(kinds)
-	}
-	if at := l.ofKinds(kinds...).nextStarted; at.line != nil {
-		first, _ := at.line.byLife.Get(at.life)
-		return first.id, true
-	}
-	var idle summary
-	include := func(branches []*branch) {
-		for _, b := range branches {
-			if b.key.leases == 0 {
-				idle.add(&b.own)
-			}
-		}
-	}
-	if len(kinds) == 0 {
-		include(l.root.children)
-	}
-	for _, kind := range kinds {
-		if key, ok := l.keys.Get(registry.KindKeyPrefix + kind); ok {
-			include(key.branches)
-		}
-	}
-	if idle.ready == 0 {
-		return "", false
-	}
-	_, first, _ := idle.next.line.byLife.Min()
-	return first.id, true
-}
-
 // wakeIfIdle wakes a long-polling claim when the last lease of a kind ends, because a claim with
 // StartedFirst may have been waiting for that.
 func (l *lines) wakeIfIdle(kind string) {

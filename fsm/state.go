@@ -51,6 +51,8 @@ type state struct {
 	schedules schedules
 	bulks     bulks
 	merges    merges
+	streams   streams
+	values    values
 	// lines has the tables of limits, with the index of the processes that are due.
 	lines *lines
 
@@ -104,6 +106,8 @@ func newState() *state {
 		trees:       newTrees(),
 		keyed:       newKeyIndex(),
 		merges:      newMerges(undo),
+		streams:     newStreams(undo),
+		values:      newValues(undo),
 		wakeTargets: make(map[string]stringSet),
 	}
 }
@@ -139,6 +143,8 @@ type frozen struct {
 	schedules orderedMap[string, *Schedule]
 	bulks     []*bulk
 	merges    tree[*mergeRow]
+	streams   tree[*stream]
+	values    orderedMap[string, *Value]
 	limitTables
 }
 
@@ -148,6 +154,7 @@ func (s *state) freeze() *frozen {
 		Position: s.Position, processes: copyMap(s.processes), members: copyMap(s.members),
 		takeovers: s.takeovers, grants: copyTree(s.grants.byScope), sessions: copyMap(s.sessions.rows), tokens: copyMap(s.tokens.rows), retention: s.retention, schedules: copyMap(s.schedules.rows),
 		limitTables: s.lines.freeze(), bulks: s.bulks.freeze(), merges: copyTree(s.merges.rows),
+		streams: copyTree(s.streams.rows), values: copyMap(s.values.rows),
 	}
 }
 
@@ -173,8 +180,8 @@ func (s *state) put(old, p *process) {
 	}
 }
 
-// remove removes a process with its events, grants and merged IDs, and returns how many of the last
-// two it had.
+// remove removes a process with its events and streams. It returns how many grants, merged IDs and
+// large values it had, which go too.
 func (s *state) remove(p *process) (rows int) {
 	s.processes.Delete(p.id)
 	s.reindex(p, nil)
@@ -184,6 +191,8 @@ func (s *state) remove(p *process) (rows int) {
 	if p.keyed != nil {
 		rows = s.merges.forget(p.firstLife(), never)
 	}
+	s.streams.remove(p.id)
+	rows += s.values.releaseAll(p.id, s.ClockMs)
 	revoked := s.grants.process(p.id, s.grants.byProcess.Len())
 	for _, g := range revoked {
 		s.grants.remove(g)
@@ -241,6 +250,7 @@ func (s *state) reindex(old, p *process) {
 	s.lines.move(old, p)
 	s.moveInTrees(old, p)
 	s.keyed.move(old, p)
+	s.streams.move(old, p)
 }
 
 // either returns the first version that is not nil.

@@ -52,14 +52,16 @@ type lineID struct {
 	OfKind   string   `codec:"1,omitempty"`
 	Keys     []string `codec:"2,omitempty"`
 	Priority uint8    `codec:"3,omitempty"`
+	// Large sets apart the processes with large values, which not every claim can take.
+	Large bool `codec:"4,omitempty,format=3"`
 }
 
 func (a *lineID) compare(b *lineID) int {
-	return cmp.Or(cmp.Compare(a.OfKind, b.OfKind), slices.Compare(a.Keys, b.Keys), cmp.Compare(a.Priority, b.Priority))
+	return cmp.Or(cmp.Compare(a.OfKind, b.OfKind), slices.Compare(a.Keys, b.Keys), cmp.Compare(a.Priority, b.Priority), one(a.Large)-one(b.Large))
 }
 
 func (p *process) lineID() lineID {
-	return lineID{OfKind: p.common.Identity.Kind, Keys: p.limitKeys(), Priority: p.common.Policy.Priority}
+	return lineID{OfKind: p.common.Identity.Kind, Keys: p.limitKeys(), Priority: p.common.Policy.Priority, Large: p.hasLargeValues()}
 }
 
 type line struct {
@@ -77,12 +79,13 @@ type inLine struct {
 	createdAtMs uint64
 }
 
-// edge leads from a branch to a child. All sub-queues below it have this priority. takesTurn is
-// true if key is their round-robin key.
+// edge leads from a branch to a child. All sub-queues below it agree in priority and large.
+// takesTurn is true if key is their round-robin key.
 type edge struct {
 	parent    *branch
 	key       *limitKey
 	priority  uint8
+	large     bool
 	takesTurn bool
 }
 
@@ -165,7 +168,8 @@ func (l *lines) move(old, p *process) {
 	before, after := old.standing(), p.standing()
 	otherKeys := before.running != after.running || !slices.Equal(before.line.Keys, after.line.Keys)
 	otherSlot := before.slot != after.slot || !slices.Equal(before.slotKeys, after.slotKeys)
-	otherLine := before.due != after.due || before.started != after.started || otherKeys || before.line.Priority != after.line.Priority
+	otherLine := before.due != after.due || before.started != after.started || otherKeys || before.line.Priority != after.line.Priority ||
+		before.line.Large != after.line.Large
 	if otherLine && before.due {
 		l.leave(before.line, before.life)
 	}
@@ -241,7 +245,7 @@ func (l *lines) attach(its *line) {
 	slices.SortFunc(path[1:], func(a, b *limitKey) int { return cmp.Or(cmp.Compare(b.lines, a.lines), cmp.Compare(a.name, b.name)) })
 	parent := &l.root
 	for _, key := range path {
-		to := edge{parent, key, its.id.Priority, key.name == its.turnKey}
+		to := edge{parent, key, its.id.Priority, its.id.Large, key.name == its.turnKey}
 		child := l.branches[to]
 		if child == nil {
 			child = &branch{edge: to, inParent: len(parent.children), inKey: len(key.branches)}
@@ -349,11 +353,51 @@ func (l *lines) ofKinds(kinds ...string) (sum summary) {
 	return sum
 }
 
-// first returns the next ready process of the given kinds. It returns none during a review, when a
-// replica restored from a snapshot would have a more up-to-date tree than the others.
-func (l *lines) first(kinds []string) (processID string, ok bool) {
-	sum := l.ofKinds(kinds...)
-	if sum.ready == 0 || l.cursor != nil {
+// demand is what a claim asks for.
+type demand struct {
+	kinds                     []string
+	startedFirst, largeValues bool
+}
+
+// matching summarizes the sub-queues that a claim can take from. With idle, it omits the kinds that have
+// a live lease.
+func (l *lines) matching(d demand, idle bool) (sum summary) {
+	if all := l.ofKinds(d.kinds...); !idle && (all.ready == 0 || d.largeValues || !d.startedFirst && !all.next.line.id.Large) {
+		return all
+	}
+	include := func(branches []*branch) {
+		for _, b := range branches {
+			if (d.largeValues || !b.large) && (!idle || b.key.leases == 0) {
+				sum.add(&b.own)
+			}
+		}
+	}
+	if len(d.kinds) == 0 {
+		include(l.root.children)
+	}
+	for _, kind := range d.kinds {
+		if key, ok := l.keys.Get(registry.KindKeyPrefix + kind); ok {
+			include(key.branches)
+		}
+	}
+	return sum
+}
+
+// next returns the process that a claim gets next. It returns none during a review, when a replica
+// restored from a snapshot would have a more up-to-date tree than the others.
+func (l *lines) next(d demand) (processID string, ok bool) {
+	if l.cursor != nil {
+		return "", false
+	}
+	sum := l.matching(d, false)
+	if d.startedFirst {
+		if at := sum.nextStarted; at.line != nil {
+			first, _ := at.line.byLife.Get(at.life)
+			return first.id, true
+		}
+		sum = l.matching(d, true)
+	}
+	if sum.ready == 0 {
 		return "", false
 	}
 	_, first, _ := sum.next.line.byLife.Min()

@@ -22,6 +22,8 @@ type ProcessEnd struct {
 	ProcessID string             `json:"process_id"`
 	Output    ProcessAwaitOutput `json:"output"`
 	Fence     Fence              `json:"fence"`
+	// LargeResult is the value of the output, if that has only its placeholder.
+	LargeResult *LargeValue `json:"large_result,omitempty"`
 }
 
 // RefusedEnd is a rejected [ProcessEnd], which changed nothing. Index is its zero-based position in

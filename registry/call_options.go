@@ -80,6 +80,8 @@ type CallOptions struct {
 	// older than the cluster's format, a backup of format 3 or later comes in a wrapper that every
 	// version can verify. A version that reads the format restores both forms.
 	BackupFormat uint32
+	// LargeValues is set by [WithLargeValues].
+	LargeValues bool
 	// Answer, if not nil, receives the response header before the call returns, even on error.
 	Answer *AnswerInfo
 }

@@ -28,6 +28,8 @@ type ProcessEvent struct {
 	ReplayKey    string         `codec:"3,omitempty"`
 	Semantics    EventSemantics `codec:"4"`
 	OccurredAtMs uint64         `codec:"5,omitempty"`
+	// Large is the result of the step or process, if the payload has only its placeholder.
+	Large *LargeValue `codec:"6,omitempty,format=3"`
 }
 
 // Replay carries the replay key, the idempotency key of an append. If an event with the same key,
@@ -43,6 +45,8 @@ type ProcessEventAppendRequest struct {
 	Payload         JSON          `form:"payload"`
 	Replay          *Replay       `form:"replay"`
 	WakeTargetScope *SessionScope `form:"wake_target_scope"`
+	// Large is the result of a job's step, if the payload has only its placeholder.
+	Large *LargeValue `form:"large"`
 }
 
 // ProcessEventAppendResult holds the stored event. WakeDelivery is nil if the event triggers no

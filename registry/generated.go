@@ -326,6 +326,29 @@ func readFence(in source) (Fence, error) {
 	}, o.done()
 }
 
+func (x LargeValue) MarshalJSON() ([]byte, error)    { return marshal(x) }
+func (x *LargeValue) UnmarshalJSON(raw []byte) error { return x.read(source{text: raw}) }
+func (x *LargeValue) read(in source) error           { return unmarshal(x, in, readLargeValue) }
+
+func (x LargeValue) encode(e *encoder) {
+	e.open('{')
+	e.u64("size", uint64(x.Size))
+	e.str("sha256", x.SHA256)
+	if x.Receipt != "" {
+		e.str("receipt", x.Receipt)
+	}
+	e.close('}')
+}
+
+func readLargeValue(in source) (LargeValue, error) {
+	o := readObject(in)
+	return LargeValue{
+		Size:    o.u64("size"),
+		SHA256:  o.str("sha256"),
+		Receipt: o.optText("receipt"),
+	}, o.done()
+}
+
 func (x LeaseOwnerIdentity) MarshalJSON() ([]byte, error)    { return marshal(x) }
 func (x *LeaseOwnerIdentity) UnmarshalJSON(raw []byte) error { return x.read(source{text: raw}) }
 func (x *LeaseOwnerIdentity) read(in source) error           { return unmarshal(x, in, readLeaseOwnerIdentity) }
@@ -495,6 +518,7 @@ func (x ProcessEventAppendRequest) encode(e *encoder) {
 	e.free("payload", x.Payload)
 	encodeOptional(e, "replay", x.Replay)
 	encodeOptional(e, "wake_target_scope", x.WakeTargetScope)
+	encodeOptional(e, "large", x.Large)
 	e.close('}')
 }
 
@@ -505,6 +529,7 @@ func readProcessEventAppendRequest(in source) (ProcessEventAppendRequest, error)
 		Payload:         o.free("payload"),
 		Replay:          optional(o, "replay", readReplay),
 		WakeTargetScope: optional(o, "wake_target_scope", readSessionScope),
+		Large:           optional(o, "large", readLargeValue),
 	}, o.done()
 }
 
@@ -732,6 +757,7 @@ func (x *ProcessRecord) members(e *encoder) {
 	if len(x.PastLives) > 0 {
 		encodeList(e, "past_lives", x.PastLives)
 	}
+	encodeOptional(e, "large_result", x.LargeResult)
 }
 
 func readProcessRecordMembers(o *object) ProcessRecord {
@@ -752,6 +778,7 @@ func readProcessRecordMembers(o *object) ProcessRecord {
 		SerialWait:     optional(o, "serial_wait", readSerialWait),
 		Merged:         o.optU64("merged"),
 		PastLives:      orDefault(o, "past_lives", nil, listOf(readPastLife)),
+		LargeResult:    optional(o, "large_result", readLargeValue),
 	}
 }
 
@@ -779,6 +806,7 @@ func (x *ProcessRegistration) members(e *encoder) {
 	encodeOptional(e, "unique", x.Unique)
 	encodeOptional(e, "debounce", x.Debounce)
 	encodeOptional(e, "serial", x.Serial)
+	encodeOptional(e, "large_input", x.LargeInput)
 }
 
 func readProcessRegistrationMembers(o *object) ProcessRegistration {
@@ -798,6 +826,7 @@ func readProcessRegistrationMembers(o *object) ProcessRegistration {
 		Unique:      optional(o, "unique", readUniqueKey),
 		Debounce:    optional(o, "debounce", readDebounceKey),
 		Serial:      optional(o, "serial", readSerialKey),
+		LargeInput:  optional(o, "large_input", readLargeValue),
 	}
 }
 

@@ -84,6 +84,9 @@ func (v ProcessEvent) encode(e *encoder) {
 	e.u64("secs_since_epoch", v.OccurredAtMs/msPerSecond)
 	e.u64("nanos_since_epoch", v.OccurredAtMs%msPerSecond*nanosPerMs)
 	e.close('}')
+	if v.Large != nil {
+		e.object("large", *v.Large)
+	}
 	e.close('}')
 }
 
@@ -97,6 +100,7 @@ func readProcessEvent(in source) (ProcessEvent, error) {
 		ReplayKey:    required(o, "invocation", readInvocation),
 		Semantics:    required(o, "semantics", readEventSemantics),
 		OccurredAtMs: required(o, "occurred_at", readSystemTime),
+		Large:        optional(o, "large", readLargeValue),
 	}, o.done()
 }
 

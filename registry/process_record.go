@@ -171,4 +171,6 @@ type ProcessRecord struct {
 	Merged     uint64      `codec:"-" form:"merged,omitempty"`
 	// PastLives lists the most recent earlier generations, newest last.
 	PastLives []PastLife `codec:"12,omitempty,format=2" form:"past_lives,omitempty"`
+	// LargeResult is the value of the output, if Status has only its placeholder.
+	LargeResult *LargeValue `codec:"-" form:"large_result"`
 }

@@ -161,4 +161,6 @@ type ProcessRegistration struct {
 	Unique   *UniqueKey   `codec:"14,omitempty,format=3" form:"unique"`
 	Debounce *DebounceKey `codec:"15,omitempty,format=3" form:"debounce"`
 	Serial   *SerialKey   `codec:"16,omitempty,format=3" form:"serial"`
+	// LargeInput is the input of a job, if Input has only its placeholder. It is not part of the hash.
+	LargeInput *LargeValue `codec:"17,omitempty,format=3" form:"large_input"`
 }

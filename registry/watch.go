@@ -105,6 +105,9 @@ type EventWatch struct {
 	EventType string
 	// EndOnly selects only the terminal event.
 	EndOnly bool
+	// LargeValues is like [WithLargeValues]. Without it, the watch ends with Unsupported before an
+	// event that has a large value.
+	LargeValues bool
 }
 
 // Limits on a page of watched events or changes. A page always holds at least one event, and never

@@ -219,6 +219,9 @@ func (g *authGate) unary(ctx context.Context, request any, info *grpc.UnaryServe
 	if isOpen(info.FullMethod) || strings.HasPrefix(info.FullMethod, "/"+pb.Node_ServiceDesc.ServiceName+"/") {
 		return handle(ctx, request)
 	}
+	if read, ok := request.(*pb.ReadStreamRequest); ok && read.GetToken() != "" {
+		return handle(ctx, request) // the state machine checks the token, and ignores the caller
+	}
 	caller, err := g.check(ctx, info.FullMethod)
 	if err != nil {
 		return nil, err

@@ -50,7 +50,7 @@ type forwarder struct {
 // and faster than having clients poll.
 func (f *forwarder) forward(ctx context.Context, request any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
 	call := wire.Calls[info.FullMethod]
-	if call == nil || call.Local || isStale(request) {
+	if call == nil || call.Local || call.AnyNode || isStale(request) {
 		return handle(ctx, request)
 	}
 	var waited <-chan time.Time
@@ -108,6 +108,9 @@ func (f *forwarder) send(ctx context.Context, request proto.Message, call *wire.
 	answer := call.Answer.New().Interface()
 	sent := wire.NewSentTracker()
 	var trailer metadata.MD
+	if wire.AcceptsLargeValues(ctx) {
+		ctx = wire.AcceptLargeValues(ctx)
+	}
 	err = conn.Invoke(withForwardedPositions(withForwardedCaller(ctx), request), call.Method, request, answer, sent.Option(), grpc.Trailer(&trailer))
 	trailer = answerTrailer(trailer, leaderID, leaderAddr)
 	if err == nil {

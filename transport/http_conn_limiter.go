@@ -80,6 +80,20 @@ func (c *clientConn) inRequest(p []byte) {
 	}
 }
 
+// passedOn stops counting the bytes that an HTTP request has sent so far, because the node does not
+// hold them any more. c may be nil.
+func (c *clientConn) passedOn() {
+	if c == nil || !c.http1 {
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if u := c.open[httpStream]; u != nil {
+		c.count(-u.have)
+		u.have = 0
+	}
+}
+
 type httpPeerKey struct{}
 
 // HTTPContext returns the call context for a request that arrived through [Listener.HTTP]. It
@@ -92,7 +106,7 @@ func HTTPContext(r *http.Request) context.Context {
 		caller.AuthInfo = credentials.TLSInfo{State: *r.TLS}
 	}
 	sent := metadata.MD{}
-	for _, key := range append([]string{tokenKey, wire.AuthorKey}, seenKeys...) {
+	for _, key := range append([]string{tokenKey, wire.AuthorKey, wire.AcceptKey}, seenKeys...) {
 		sent.Append(key, r.Header.Values(key)...)
 	}
 	return peer.NewContext(metadata.NewIncomingContext(r.Context(), sent), caller)

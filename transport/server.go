@@ -73,6 +73,8 @@ type ServerConfig struct {
 	WatchLimits WatchLimits
 	// Jobs, if set, implements the Jobs service.
 	Jobs pb.JobsServer
+	// Values, if set, enables the Values service.
+	Values ValueBackend
 	// Limits applies to client calls.
 	Limits Limits
 	// Leader, if set, makes a follower forward calls to the leader. It must be nil on the internal
@@ -201,6 +203,9 @@ func NewServer(config ServerConfig) *Server {
 	pb.RegisterAdminServer(server, &adminService{backend: config.Backend, sendWait: config.WatchLimits.filled().SendWait})
 	if config.Jobs != nil {
 		pb.RegisterJobsServer(server, config.Jobs)
+	}
+	if config.Values != nil {
+		pb.RegisterValuesServer(server, &valueService{backend: config.Values, transfers: newQuota("transfers", maxTransfers)})
 	}
 	if config.Watches != nil {
 		pb.RegisterWatchesServer(server, newWatchService(config.Watches, config.WatchLimits.filled(), log, config.Metrics))
@@ -362,7 +367,7 @@ func (c *calls) answer(ctx context.Context, request any, info *grpc.UnaryServerI
 	}
 	var answered registry.AnswerInfo
 	defer func() { c.setTrailer(ctx, answered) }()
-	options := registry.CallOptions{Answer: &answered, Caller: callerOf(ctx), Author: wire.AuthorFrom(ctx)}
+	options := registry.CallOptions{Answer: &answered, Caller: callerOf(ctx), Author: wire.AuthorFrom(ctx), LargeValues: wire.AcceptsLargeValues(ctx)}
 	switch m := request.(type) {
 	case interface{ GetSession() *pb.SessionStamp }:
 		if stamp := m.GetSession(); stamp != nil {

@@ -139,7 +139,7 @@ func (c *call) childOutcome(start *journal.Entry) *journal.Entry {
 	if !ok {
 		return nil
 	}
-	return journal.ChildOutcome(start, &child.output, child.endedAtMs)
+	return journal.ChildOutcome(start, &child.output, nil, child.endedAtMs)
 }
 
 // childResult returns the result of a child that has succeeded.

@@ -64,6 +64,8 @@ type log struct {
 	watches watches
 	// pruneMs is when retention runs next.
 	pruneMs uint64
+	// values has the large values by the IDs of their rows.
+	values sync.Map
 }
 
 // tick is how often time advances while calls wait, as in a cluster.

@@ -46,10 +46,17 @@ const (
 )
 
 // New returns the handler for all paths under [Prefix].
-func New(server *transport.Server) http.Handler { return &handler{server: server} }
+func New(server *transport.Server) http.Handler { return NewWithStreamOrigins(server, nil) }
+
+// NewWithStreamOrigins is like [New], but lets pages from the given origins, such as
+// "https://app.example", follow output streams with a stream token.
+func NewWithStreamOrigins(server *transport.Server, origins []string) http.Handler {
+	return &handler{server: server, streamOrigins: origins}
+}
 
 type handler struct {
-	server *transport.Server
+	server        *transport.Server
+	streamOrigins []string
 	// sameOrigin detects cross-origin browser requests.
 	sameOrigin http.CrossOriginProtection
 }
@@ -62,16 +69,24 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		h.serveOpenAPI(w, r)
 		return
 	}
+	if r.URL.Path == Prefix+followName {
+		h.serveFollow(w, r)
+		return
+	}
 	call := wire.CallNamed[strings.TrimPrefix(r.URL.Path, Prefix)]
-	if call == nil || call.Stream && streams[call.Name] == nil {
+	if call == nil || call.Stream && streams[call.Name] == nil && transfers[call.Name] == nil {
 		writeError(w, http.StatusNotFound, registry.Errorf(registry.CodeUnsupported, registry.Fields{}, "unknown method %q: the path must be %s followed by a method name", r.URL.Path, Prefix))
 		return
 	}
 	allowed := []string{http.MethodOptions, http.MethodPost}
-	if call.Stream {
+	if call.Stream && call.Name != "UploadValue" {
 		allowed = []string{http.MethodGet, http.MethodHead, http.MethodOptions, http.MethodPost}
 	}
 	if !h.admitMethod(w, r, "call "+call.Name+" with POST", allowed...) {
+		return
+	}
+	if serve := streams[call.Name]; serve != nil {
+		h.serveStream(w, r, call, serve)
 		return
 	}
 	ctx := transport.HTTPContext(r)
@@ -80,7 +95,7 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	if call.Stream {
-		h.serveStream(ctx, w, r, call)
+		transfers[call.Name](h, ctx, w, r, call)
 		return
 	}
 	request := call.Request.New()

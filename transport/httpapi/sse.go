@@ -15,7 +15,9 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/holdfast-registry/holdfast/internal/core/jsontext"
+	"github.com/holdfast-registry/holdfast/internal/core/retry"
 	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/transport"
 	"github.com/holdfast-registry/holdfast/transport/pb"
 	"github.com/holdfast-registry/holdfast/transport/wire"
 )
@@ -40,18 +42,23 @@ type stream struct {
 // errHeadersOnly ends the stream of a HEAD request once it is known that a GET would succeed.
 var errHeadersOnly = errors.New("a response to HEAD has no content")
 
-func (h *handler) serveStream(ctx context.Context, w http.ResponseWriter, r *http.Request, call *wire.Call) {
-	s := &stream{ctx: ctx, w: w, r: r, h: h, call: call}
-	err := streams[call.Name](s)
+func (h *handler) serveStream(w http.ResponseWriter, r *http.Request, call *wire.Call, serve func(*stream) error) {
+	s := &stream{ctx: transport.HTTPContext(r), w: w, r: r, h: h, call: call}
+	err := h.server.Admit(s.ctx, call.Service, call.Name)
+	if err == nil {
+		err = serve(s)
+	}
+	if err == nil || errors.Is(err, errHeadersOnly) {
+		return
+	}
+	refusal, ours := wire.ErrorFromStatus(err)
+	// EventSource gives up for good after any status but 200, so it gets a transient error as an event.
+	eventSource := r.Method == http.MethodGet && r.Header.Get("Accept") == "text/event-stream"
 	switch {
-	case err == nil, errors.Is(err, errHeadersOnly):
+	case ours && (s.begun || eventSource && retry.Transient(refusal)):
+		s.sendError(refusal)
 	case !s.begun:
 		h.refuse(w, err)
-	default:
-		refusal, ours := wire.ErrorFromStatus(err)
-		if ours {
-			s.sendError(refusal)
-		}
 	}
 }
 
@@ -61,8 +68,12 @@ func (s *stream) read(into protoreflect.Message) error {
 	if s.r.Method == http.MethodPost {
 		return readRequest(s.w, s.r, into)
 	}
+	return readQuery(s.r, into)
+}
+
+func readQuery(r *http.Request, into protoreflect.Message) error {
 	members := make(map[string]json.RawMessage)
-	for name, values := range s.r.URL.Query() {
+	for name, values := range r.URL.Query() {
 		if !utf8.ValidString(values[0]) {
 			return notUTF8(name)
 		}
@@ -99,6 +110,7 @@ func (s *stream) write(text string) error {
 	if !s.begun {
 		s.begun = true
 		s.w.Header().Set("Content-Type", "text/event-stream")
+		s.w.Header().Set("X-Accel-Buffering", "no") // or nginx holds the events back
 	}
 	if s.r.Method == http.MethodHead {
 		return errHeadersOnly
@@ -133,7 +145,7 @@ func (s *stream) watchEvents() error {
 			return invalid("Last-Event-ID", "%q is not an event ID of this stream", last)
 		}
 	}
-	watch.Id, watch.Credit = 1, pagesAhead
+	watch.Id, watch.Credit, watch.LargeValues = 1, pagesAhead, watch.LargeValues || wire.AcceptsLargeValues(s.ctx)
 	asked := make(chan proto.Message, 2*pagesAhead)
 	asked <- &pb.WatchEventsRequest{Add: []*pb.EventWatch{watch}}
 	return s.h.server.Stream(s.ctx, s.call.Service, s.call.Name, asked, func(message proto.Message) error {
@@ -185,10 +197,7 @@ func (s *stream) watchChanges() error {
 		}
 		request.After = wire.ChangeCursorToPB(after)
 	}
-	asked := make(chan proto.Message, 1)
-	asked <- request
-	close(asked)
-	return s.h.server.Stream(s.ctx, s.call.Service, s.call.Name, asked, func(message proto.Message) error {
+	return s.h.server.Stream(s.ctx, s.call.Service, s.call.Name, only(request), func(message proto.Message) error {
 		page := message.(*pb.WatchChangesResponse)
 		if page.GetCursor() == nil {
 			return s.write(silence)
@@ -199,4 +208,12 @@ func (s *stream) watchChanges() error {
 		}
 		return s.send(wire.ChangeCursorFromPB(page.GetCursor()).String(), text)
 	})
+}
+
+// only returns the messages of a caller that sends one.
+func only(request proto.Message) <-chan proto.Message {
+	sent := make(chan proto.Message, 1)
+	sent <- request
+	close(sent)
+	return sent
 }

@@ -191,8 +191,10 @@ type ProcessEvent struct {
 	// Empty if the append had none.
 	ReplayKey string `protobuf:"bytes,5,opt,name=replay_key,json=replayKey,proto3" json:"replay_key,omitempty"`
 	// Absent for a plain event.
-	Semantics     *EventSemantics `protobuf:"bytes,6,opt,name=semantics,proto3" json:"semantics,omitempty"`
-	OccurredAtMs  uint64          `protobuf:"varint,7,opt,name=occurred_at_ms,json=occurredAtMs,proto3" json:"occurred_at_ms,omitempty"`
+	Semantics    *EventSemantics `protobuf:"bytes,6,opt,name=semantics,proto3" json:"semantics,omitempty"`
+	OccurredAtMs uint64          `protobuf:"varint,7,opt,name=occurred_at_ms,json=occurredAtMs,proto3" json:"occurred_at_ms,omitempty"`
+	// The result of the step or process, for which the payload has a placeholder.
+	Large         *LargeValue `protobuf:"bytes,8,opt,name=large,proto3" json:"large,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -276,6 +278,13 @@ func (x *ProcessEvent) GetOccurredAtMs() uint64 {
 	return 0
 }
 
+func (x *ProcessEvent) GetLarge() *LargeValue {
+	if x != nil {
+		return x.Large
+	}
+	return nil
+}
+
 // Replay makes an append idempotent. If an event with the same key, type and payload is already
 // stored, it is returned and nothing is appended.
 type Replay struct {
@@ -331,8 +340,10 @@ type ProcessEventAppendRequest struct {
 	Replay  *Replay `protobuf:"bytes,3,opt,name=replay,proto3" json:"replay,omitempty"`
 	// Overrides the record's wake target for the delivery of this append.
 	WakeTargetScope *SessionScope `protobuf:"bytes,4,opt,name=wake_target_scope,json=wakeTargetScope,proto3" json:"wake_target_scope,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// The result of a step, with its receipt. The payload has its placeholder.
+	Large         *LargeValue `protobuf:"bytes,5,opt,name=large,proto3" json:"large,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ProcessEventAppendRequest) Reset() {
@@ -389,6 +400,13 @@ func (x *ProcessEventAppendRequest) GetReplay() *Replay {
 func (x *ProcessEventAppendRequest) GetWakeTargetScope() *SessionScope {
 	if x != nil {
 		return x.WakeTargetScope
+	}
+	return nil
+}
+
+func (x *ProcessEventAppendRequest) GetLarge() *LargeValue {
+	if x != nil {
+		return x.Large
 	}
 	return nil
 }
@@ -578,7 +596,7 @@ var File_holdfast_v1_event_proto protoreflect.FileDescriptor
 
 const file_holdfast_v1_event_proto_rawDesc = "" +
 	"\n" +
-	"\x17holdfast/v1/event.proto\x12\vholdfast.v1\x1a\x19holdfast/v1/process.proto\"t\n" +
+	"\x17holdfast/v1/event.proto\x12\vholdfast.v1\x1a\x1dholdfast/v1/large_value.proto\x1a\x19holdfast/v1/process.proto\"t\n" +
 	"\x0eEventSemantics\x126\n" +
 	"\bterminal\x18\x01 \x01(\v2\x1a.holdfast.v1.EventTerminalR\bterminal\x12*\n" +
 	"\x04wake\x18\x02 \x01(\v2\x16.holdfast.v1.EventWakeR\x04wake\"\x84\x01\n" +
@@ -588,7 +606,7 @@ const file_holdfast_v1_event_proto_rawDesc = "" +
 	"\tEventWake\x12\x14\n" +
 	"\x05input\x18\x01 \x01(\tR\x05input\x12\x1d\n" +
 	"\n" +
-	"dedupe_key\x18\x02 \x01(\tR\tdedupeKey\"\x93\x02\n" +
+	"dedupe_key\x18\x02 \x01(\tR\tdedupeKey\"\xc2\x02\n" +
 	"\fProcessEvent\x12\x1d\n" +
 	"\n" +
 	"process_id\x18\x01 \x01(\tR\tprocessId\x12\x1a\n" +
@@ -599,17 +617,19 @@ const file_holdfast_v1_event_proto_rawDesc = "" +
 	"\n" +
 	"replay_key\x18\x05 \x01(\tR\treplayKey\x129\n" +
 	"\tsemantics\x18\x06 \x01(\v2\x1b.holdfast.v1.EventSemanticsR\tsemantics\x12$\n" +
-	"\x0eoccurred_at_ms\x18\a \x01(\x04R\foccurredAtMsB\n" +
+	"\x0eoccurred_at_ms\x18\a \x01(\x04R\foccurredAtMs\x12-\n" +
+	"\x05large\x18\b \x01(\v2\x17.holdfast.v1.LargeValueR\x05largeB\n" +
 	"\n" +
 	"\b_payload\"\x1a\n" +
 	"\x06Replay\x12\x10\n" +
-	"\x03key\x18\x01 \x01(\tR\x03key\"\xd9\x01\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\"\x88\x02\n" +
 	"\x19ProcessEventAppendRequest\x12\x1d\n" +
 	"\n" +
 	"event_type\x18\x01 \x01(\tR\teventType\x12\x1d\n" +
 	"\apayload\x18\x02 \x01(\fH\x00R\apayload\x88\x01\x01\x12+\n" +
 	"\x06replay\x18\x03 \x01(\v2\x13.holdfast.v1.ReplayR\x06replay\x12E\n" +
-	"\x11wake_target_scope\x18\x04 \x01(\v2\x19.holdfast.v1.SessionScopeR\x0fwakeTargetScopeB\n" +
+	"\x11wake_target_scope\x18\x04 \x01(\v2\x19.holdfast.v1.SessionScopeR\x0fwakeTargetScope\x12-\n" +
+	"\x05large\x18\x05 \x01(\v2\x17.holdfast.v1.LargeValueR\x05largeB\n" +
 	"\n" +
 	"\b_payload\"\x92\x01\n" +
 	"\x18ProcessEventAppendResult\x12/\n" +
@@ -656,8 +676,9 @@ var file_holdfast_v1_event_proto_goTypes = []any{
 	(*ProcessWakeDelivery)(nil),       // 7: holdfast.v1.ProcessWakeDelivery
 	(ProcessState)(0),                 // 8: holdfast.v1.ProcessState
 	(*ProcessAwaitOutput)(nil),        // 9: holdfast.v1.ProcessAwaitOutput
-	(*SessionScope)(nil),              // 10: holdfast.v1.SessionScope
-	(*CausalRef)(nil),                 // 11: holdfast.v1.CausalRef
+	(*LargeValue)(nil),                // 10: holdfast.v1.LargeValue
+	(*SessionScope)(nil),              // 11: holdfast.v1.SessionScope
+	(*CausalRef)(nil),                 // 12: holdfast.v1.CausalRef
 }
 var file_holdfast_v1_event_proto_depIdxs = []int32{
 	1,  // 0: holdfast.v1.EventSemantics.terminal:type_name -> holdfast.v1.EventTerminal
@@ -665,16 +686,18 @@ var file_holdfast_v1_event_proto_depIdxs = []int32{
 	8,  // 2: holdfast.v1.EventTerminal.state:type_name -> holdfast.v1.ProcessState
 	9,  // 3: holdfast.v1.EventTerminal.await_output:type_name -> holdfast.v1.ProcessAwaitOutput
 	0,  // 4: holdfast.v1.ProcessEvent.semantics:type_name -> holdfast.v1.EventSemantics
-	4,  // 5: holdfast.v1.ProcessEventAppendRequest.replay:type_name -> holdfast.v1.Replay
-	10, // 6: holdfast.v1.ProcessEventAppendRequest.wake_target_scope:type_name -> holdfast.v1.SessionScope
-	3,  // 7: holdfast.v1.ProcessEventAppendResult.event:type_name -> holdfast.v1.ProcessEvent
-	7,  // 8: holdfast.v1.ProcessEventAppendResult.wake_delivery:type_name -> holdfast.v1.ProcessWakeDelivery
-	11, // 9: holdfast.v1.ProcessWakeDelivery.process_caused_by:type_name -> holdfast.v1.CausalRef
-	10, // [10:10] is the sub-list for method output_type
-	10, // [10:10] is the sub-list for method input_type
-	10, // [10:10] is the sub-list for extension type_name
-	10, // [10:10] is the sub-list for extension extendee
-	0,  // [0:10] is the sub-list for field type_name
+	10, // 5: holdfast.v1.ProcessEvent.large:type_name -> holdfast.v1.LargeValue
+	4,  // 6: holdfast.v1.ProcessEventAppendRequest.replay:type_name -> holdfast.v1.Replay
+	11, // 7: holdfast.v1.ProcessEventAppendRequest.wake_target_scope:type_name -> holdfast.v1.SessionScope
+	10, // 8: holdfast.v1.ProcessEventAppendRequest.large:type_name -> holdfast.v1.LargeValue
+	3,  // 9: holdfast.v1.ProcessEventAppendResult.event:type_name -> holdfast.v1.ProcessEvent
+	7,  // 10: holdfast.v1.ProcessEventAppendResult.wake_delivery:type_name -> holdfast.v1.ProcessWakeDelivery
+	12, // 11: holdfast.v1.ProcessWakeDelivery.process_caused_by:type_name -> holdfast.v1.CausalRef
+	12, // [12:12] is the sub-list for method output_type
+	12, // [12:12] is the sub-list for method input_type
+	12, // [12:12] is the sub-list for extension type_name
+	12, // [12:12] is the sub-list for extension extendee
+	0,  // [0:12] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_v1_event_proto_init() }
@@ -682,6 +705,7 @@ func file_holdfast_v1_event_proto_init() {
 	if File_holdfast_v1_event_proto != nil {
 		return
 	}
+	file_holdfast_v1_large_value_proto_init()
 	file_holdfast_v1_process_proto_init()
 	file_holdfast_v1_event_proto_msgTypes[3].OneofWrappers = []any{}
 	file_holdfast_v1_event_proto_msgTypes[5].OneofWrappers = []any{}

@@ -24,7 +24,8 @@ var File_holdfast_v1_jobs_proto protoreflect.FileDescriptor
 
 const file_holdfast_v1_jobs_proto_rawDesc = "" +
 	"\n" +
-	"\x16holdfast/v1/jobs.proto\x12\vholdfast.v1\x1a\x1dholdfast/v1/jobs_client.proto\x1a\x1dholdfast/v1/jobs_worker.proto2\xbd\a\n" +
+	"\x16holdfast/v1/jobs.proto\x12\vholdfast.v1\x1a\x1dholdfast/v1/jobs_client.proto\x1a\x1eholdfast/v1/jobs_streams.proto\x1a\x1dholdfast/v1/jobs_worker.proto\x1a\x1dholdfast/v1/large_value.proto2\x9c\n" +
+	"\n" +
 	"\x04Jobs\x12M\n" +
 	"\n" +
 	"SubmitJobs\x12\x1e.holdfast.v1.SubmitJobsRequest\x1a\x1f.holdfast.v1.SubmitJobsResponse\x12F\n" +
@@ -39,33 +40,46 @@ const file_holdfast_v1_jobs_proto_rawDesc = "" +
 	"\vAdvanceJobs\x12\x1f.holdfast.v1.AdvanceJobsRequest\x1a .holdfast.v1.AdvanceJobsResponse\x12M\n" +
 	"\n" +
 	"FinishJobs\x12\x1e.holdfast.v1.FinishJobsRequest\x1a\x1f.holdfast.v1.FinishJobsResponse\x12S\n" +
-	"\fScheduleJobs\x12 .holdfast.v1.ScheduleJobsRequest\x1a!.holdfast.v1.ScheduleJobsResponseB7Z5github.com/holdfast-registry/holdfast/transport/pb;pbb\x06proto3"
+	"\fScheduleJobs\x12 .holdfast.v1.ScheduleJobsRequest\x1a!.holdfast.v1.ScheduleJobsResponse\x12S\n" +
+	"\fWriteStreams\x12 .holdfast.v1.WriteStreamsRequest\x1a!.holdfast.v1.WriteStreamsResponse\x12R\n" +
+	"\n" +
+	"ReadStream\x12\x1e.holdfast.v1.ReadStreamRequest\x1a\x1f.holdfast.v1.ReadStreamResponse\"\x03\x90\x02\x01\x12b\n" +
+	"\x11CreateStreamToken\x12%.holdfast.v1.CreateStreamTokenRequest\x1a&.holdfast.v1.CreateStreamTokenResponse\x12P\n" +
+	"\vBeginUpload\x12\x1f.holdfast.v1.BeginUploadRequest\x1a .holdfast.v1.BeginUploadResponseB7Z5github.com/holdfast-registry/holdfast/transport/pb;pbb\x06proto3"
 
 var file_holdfast_v1_jobs_proto_goTypes = []any{
-	(*SubmitJobsRequest)(nil),     // 0: holdfast.v1.SubmitJobsRequest
-	(*GetJobRequest)(nil),         // 1: holdfast.v1.GetJobRequest
-	(*AwaitJobRequest)(nil),       // 2: holdfast.v1.AwaitJobRequest
-	(*SignalJobRequest)(nil),      // 3: holdfast.v1.SignalJobRequest
-	(*AnswerJobRequest)(nil),      // 4: holdfast.v1.AnswerJobRequest
-	(*CancelJobRequest)(nil),      // 5: holdfast.v1.CancelJobRequest
-	(*PollJobsRequest)(nil),       // 6: holdfast.v1.PollJobsRequest
-	(*ReadJournalRequest)(nil),    // 7: holdfast.v1.ReadJournalRequest
-	(*HeartbeatJobsRequest)(nil),  // 8: holdfast.v1.HeartbeatJobsRequest
-	(*AdvanceJobsRequest)(nil),    // 9: holdfast.v1.AdvanceJobsRequest
-	(*FinishJobsRequest)(nil),     // 10: holdfast.v1.FinishJobsRequest
-	(*ScheduleJobsRequest)(nil),   // 11: holdfast.v1.ScheduleJobsRequest
-	(*SubmitJobsResponse)(nil),    // 12: holdfast.v1.SubmitJobsResponse
-	(*GetJobResponse)(nil),        // 13: holdfast.v1.GetJobResponse
-	(*AwaitJobResponse)(nil),      // 14: holdfast.v1.AwaitJobResponse
-	(*SignalJobResponse)(nil),     // 15: holdfast.v1.SignalJobResponse
-	(*AnswerJobResponse)(nil),     // 16: holdfast.v1.AnswerJobResponse
-	(*CancelJobResponse)(nil),     // 17: holdfast.v1.CancelJobResponse
-	(*PollJobsResponse)(nil),      // 18: holdfast.v1.PollJobsResponse
-	(*ReadJournalResponse)(nil),   // 19: holdfast.v1.ReadJournalResponse
-	(*HeartbeatJobsResponse)(nil), // 20: holdfast.v1.HeartbeatJobsResponse
-	(*AdvanceJobsResponse)(nil),   // 21: holdfast.v1.AdvanceJobsResponse
-	(*FinishJobsResponse)(nil),    // 22: holdfast.v1.FinishJobsResponse
-	(*ScheduleJobsResponse)(nil),  // 23: holdfast.v1.ScheduleJobsResponse
+	(*SubmitJobsRequest)(nil),         // 0: holdfast.v1.SubmitJobsRequest
+	(*GetJobRequest)(nil),             // 1: holdfast.v1.GetJobRequest
+	(*AwaitJobRequest)(nil),           // 2: holdfast.v1.AwaitJobRequest
+	(*SignalJobRequest)(nil),          // 3: holdfast.v1.SignalJobRequest
+	(*AnswerJobRequest)(nil),          // 4: holdfast.v1.AnswerJobRequest
+	(*CancelJobRequest)(nil),          // 5: holdfast.v1.CancelJobRequest
+	(*PollJobsRequest)(nil),           // 6: holdfast.v1.PollJobsRequest
+	(*ReadJournalRequest)(nil),        // 7: holdfast.v1.ReadJournalRequest
+	(*HeartbeatJobsRequest)(nil),      // 8: holdfast.v1.HeartbeatJobsRequest
+	(*AdvanceJobsRequest)(nil),        // 9: holdfast.v1.AdvanceJobsRequest
+	(*FinishJobsRequest)(nil),         // 10: holdfast.v1.FinishJobsRequest
+	(*ScheduleJobsRequest)(nil),       // 11: holdfast.v1.ScheduleJobsRequest
+	(*WriteStreamsRequest)(nil),       // 12: holdfast.v1.WriteStreamsRequest
+	(*ReadStreamRequest)(nil),         // 13: holdfast.v1.ReadStreamRequest
+	(*CreateStreamTokenRequest)(nil),  // 14: holdfast.v1.CreateStreamTokenRequest
+	(*BeginUploadRequest)(nil),        // 15: holdfast.v1.BeginUploadRequest
+	(*SubmitJobsResponse)(nil),        // 16: holdfast.v1.SubmitJobsResponse
+	(*GetJobResponse)(nil),            // 17: holdfast.v1.GetJobResponse
+	(*AwaitJobResponse)(nil),          // 18: holdfast.v1.AwaitJobResponse
+	(*SignalJobResponse)(nil),         // 19: holdfast.v1.SignalJobResponse
+	(*AnswerJobResponse)(nil),         // 20: holdfast.v1.AnswerJobResponse
+	(*CancelJobResponse)(nil),         // 21: holdfast.v1.CancelJobResponse
+	(*PollJobsResponse)(nil),          // 22: holdfast.v1.PollJobsResponse
+	(*ReadJournalResponse)(nil),       // 23: holdfast.v1.ReadJournalResponse
+	(*HeartbeatJobsResponse)(nil),     // 24: holdfast.v1.HeartbeatJobsResponse
+	(*AdvanceJobsResponse)(nil),       // 25: holdfast.v1.AdvanceJobsResponse
+	(*FinishJobsResponse)(nil),        // 26: holdfast.v1.FinishJobsResponse
+	(*ScheduleJobsResponse)(nil),      // 27: holdfast.v1.ScheduleJobsResponse
+	(*WriteStreamsResponse)(nil),      // 28: holdfast.v1.WriteStreamsResponse
+	(*ReadStreamResponse)(nil),        // 29: holdfast.v1.ReadStreamResponse
+	(*CreateStreamTokenResponse)(nil), // 30: holdfast.v1.CreateStreamTokenResponse
+	(*BeginUploadResponse)(nil),       // 31: holdfast.v1.BeginUploadResponse
 }
 var file_holdfast_v1_jobs_proto_depIdxs = []int32{
 	0,  // 0: holdfast.v1.Jobs.SubmitJobs:input_type -> holdfast.v1.SubmitJobsRequest
@@ -80,20 +94,28 @@ var file_holdfast_v1_jobs_proto_depIdxs = []int32{
 	9,  // 9: holdfast.v1.Jobs.AdvanceJobs:input_type -> holdfast.v1.AdvanceJobsRequest
 	10, // 10: holdfast.v1.Jobs.FinishJobs:input_type -> holdfast.v1.FinishJobsRequest
 	11, // 11: holdfast.v1.Jobs.ScheduleJobs:input_type -> holdfast.v1.ScheduleJobsRequest
-	12, // 12: holdfast.v1.Jobs.SubmitJobs:output_type -> holdfast.v1.SubmitJobsResponse
-	13, // 13: holdfast.v1.Jobs.GetJob:output_type -> holdfast.v1.GetJobResponse
-	14, // 14: holdfast.v1.Jobs.AwaitJob:output_type -> holdfast.v1.AwaitJobResponse
-	15, // 15: holdfast.v1.Jobs.SignalJob:output_type -> holdfast.v1.SignalJobResponse
-	16, // 16: holdfast.v1.Jobs.AnswerJob:output_type -> holdfast.v1.AnswerJobResponse
-	17, // 17: holdfast.v1.Jobs.CancelJob:output_type -> holdfast.v1.CancelJobResponse
-	18, // 18: holdfast.v1.Jobs.PollJobs:output_type -> holdfast.v1.PollJobsResponse
-	19, // 19: holdfast.v1.Jobs.ReadJournal:output_type -> holdfast.v1.ReadJournalResponse
-	20, // 20: holdfast.v1.Jobs.HeartbeatJobs:output_type -> holdfast.v1.HeartbeatJobsResponse
-	21, // 21: holdfast.v1.Jobs.AdvanceJobs:output_type -> holdfast.v1.AdvanceJobsResponse
-	22, // 22: holdfast.v1.Jobs.FinishJobs:output_type -> holdfast.v1.FinishJobsResponse
-	23, // 23: holdfast.v1.Jobs.ScheduleJobs:output_type -> holdfast.v1.ScheduleJobsResponse
-	12, // [12:24] is the sub-list for method output_type
-	0,  // [0:12] is the sub-list for method input_type
+	12, // 12: holdfast.v1.Jobs.WriteStreams:input_type -> holdfast.v1.WriteStreamsRequest
+	13, // 13: holdfast.v1.Jobs.ReadStream:input_type -> holdfast.v1.ReadStreamRequest
+	14, // 14: holdfast.v1.Jobs.CreateStreamToken:input_type -> holdfast.v1.CreateStreamTokenRequest
+	15, // 15: holdfast.v1.Jobs.BeginUpload:input_type -> holdfast.v1.BeginUploadRequest
+	16, // 16: holdfast.v1.Jobs.SubmitJobs:output_type -> holdfast.v1.SubmitJobsResponse
+	17, // 17: holdfast.v1.Jobs.GetJob:output_type -> holdfast.v1.GetJobResponse
+	18, // 18: holdfast.v1.Jobs.AwaitJob:output_type -> holdfast.v1.AwaitJobResponse
+	19, // 19: holdfast.v1.Jobs.SignalJob:output_type -> holdfast.v1.SignalJobResponse
+	20, // 20: holdfast.v1.Jobs.AnswerJob:output_type -> holdfast.v1.AnswerJobResponse
+	21, // 21: holdfast.v1.Jobs.CancelJob:output_type -> holdfast.v1.CancelJobResponse
+	22, // 22: holdfast.v1.Jobs.PollJobs:output_type -> holdfast.v1.PollJobsResponse
+	23, // 23: holdfast.v1.Jobs.ReadJournal:output_type -> holdfast.v1.ReadJournalResponse
+	24, // 24: holdfast.v1.Jobs.HeartbeatJobs:output_type -> holdfast.v1.HeartbeatJobsResponse
+	25, // 25: holdfast.v1.Jobs.AdvanceJobs:output_type -> holdfast.v1.AdvanceJobsResponse
+	26, // 26: holdfast.v1.Jobs.FinishJobs:output_type -> holdfast.v1.FinishJobsResponse
+	27, // 27: holdfast.v1.Jobs.ScheduleJobs:output_type -> holdfast.v1.ScheduleJobsResponse
+	28, // 28: holdfast.v1.Jobs.WriteStreams:output_type -> holdfast.v1.WriteStreamsResponse
+	29, // 29: holdfast.v1.Jobs.ReadStream:output_type -> holdfast.v1.ReadStreamResponse
+	30, // 30: holdfast.v1.Jobs.CreateStreamToken:output_type -> holdfast.v1.CreateStreamTokenResponse
+	31, // 31: holdfast.v1.Jobs.BeginUpload:output_type -> holdfast.v1.BeginUploadResponse
+	16, // [16:32] is the sub-list for method output_type
+	0,  // [0:16] is the sub-list for method input_type
 	0,  // [0:0] is the sub-list for extension type_name
 	0,  // [0:0] is the sub-list for extension extendee
 	0,  // [0:0] is the sub-list for field type_name
@@ -105,7 +127,9 @@ func file_holdfast_v1_jobs_proto_init() {
 		return
 	}
 	file_holdfast_v1_jobs_client_proto_init()
+	file_holdfast_v1_jobs_streams_proto_init()
 	file_holdfast_v1_jobs_worker_proto_init()
+	file_holdfast_v1_large_value_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

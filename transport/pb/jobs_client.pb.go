@@ -53,7 +53,9 @@ type JobSpec struct {
 	Debounce  *DebounceKey `protobuf:"bytes,15,opt,name=debounce,proto3" json:"debounce,omitempty"`
 	Serial    *SerialKey   `protobuf:"bytes,16,opt,name=serial,proto3" json:"serial,omitempty"`
 	// The ID of a job that must finish before retention deletes this one.
-	CausedBy      string `protobuf:"bytes,17,opt,name=caused_by,json=causedBy,proto3" json:"caused_by,omitempty"`
+	CausedBy string `protobuf:"bytes,17,opt,name=caused_by,json=causedBy,proto3" json:"caused_by,omitempty"`
+	// Replaces an input over 1 MiB. A schedule cannot have one.
+	LargeInput    *LargeValue `protobuf:"bytes,18,opt,name=large_input,json=largeInput,proto3" json:"large_input,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -207,6 +209,13 @@ func (x *JobSpec) GetCausedBy() string {
 	return ""
 }
 
+func (x *JobSpec) GetLargeInput() *LargeValue {
+	if x != nil {
+		return x.LargeInput
+	}
+	return nil
+}
+
 // JobError is the failure of a job, attempt, step or wait.
 type JobError struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -346,8 +355,11 @@ type Job struct {
 	// JSON. Only GetJob sets this and the following fields.
 	Input []byte `protobuf:"bytes,13,opt,name=input,proto3,oneof" json:"input,omitempty"`
 	// JSON: the latest progress that the handler reported.
-	Progress      []byte         `protobuf:"bytes,14,opt,name=progress,proto3,oneof" json:"progress,omitempty"`
-	Questions     []*JobQuestion `protobuf:"bytes,15,rep,name=questions,proto3" json:"questions,omitempty"`
+	Progress  []byte         `protobuf:"bytes,14,opt,name=progress,proto3,oneof" json:"progress,omitempty"`
+	Questions []*JobQuestion `protobuf:"bytes,15,rep,name=questions,proto3" json:"questions,omitempty"`
+	// These replace a result or an input over 1 MiB.
+	LargeResult   *StoredValue `protobuf:"bytes,16,opt,name=large_result,json=largeResult,proto3" json:"large_result,omitempty"`
+	LargeInput    *StoredValue `protobuf:"bytes,17,opt,name=large_input,json=largeInput,proto3" json:"large_input,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -483,6 +495,20 @@ func (x *Job) GetProgress() []byte {
 func (x *Job) GetQuestions() []*JobQuestion {
 	if x != nil {
 		return x.Questions
+	}
+	return nil
+}
+
+func (x *Job) GetLargeResult() *StoredValue {
+	if x != nil {
+		return x.LargeResult
+	}
+	return nil
+}
+
+func (x *Job) GetLargeInput() *StoredValue {
+	if x != nil {
+		return x.LargeInput
 	}
 	return nil
 }
@@ -1104,7 +1130,7 @@ var File_holdfast_v1_jobs_client_proto protoreflect.FileDescriptor
 
 const file_holdfast_v1_jobs_client_proto_rawDesc = "" +
 	"\n" +
-	"\x1dholdfast/v1/jobs_client.proto\x12\vholdfast.v1\x1a\x19holdfast/v1/process.proto\x1a\x16holdfast/v1/work.proto\"\x9f\x05\n" +
+	"\x1dholdfast/v1/jobs_client.proto\x12\vholdfast.v1\x1a\x1dholdfast/v1/large_value.proto\x1a\x19holdfast/v1/process.proto\x1a\x16holdfast/v1/work.proto\"\xd9\x05\n" +
 	"\aJobSpec\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x19\n" +
 	"\x05input\x18\x02 \x01(\fH\x00R\x05input\x88\x01\x01\x12\x0e\n" +
@@ -1126,7 +1152,9 @@ const file_holdfast_v1_jobs_client_proto_rawDesc = "" +
 	"\x06unique\x18\x0e \x01(\v2\x16.holdfast.v1.UniqueKeyR\x06unique\x124\n" +
 	"\bdebounce\x18\x0f \x01(\v2\x18.holdfast.v1.DebounceKeyR\bdebounce\x12.\n" +
 	"\x06serial\x18\x10 \x01(\v2\x16.holdfast.v1.SerialKeyR\x06serial\x12\x1b\n" +
-	"\tcaused_by\x18\x11 \x01(\tR\bcausedByB\b\n" +
+	"\tcaused_by\x18\x11 \x01(\tR\bcausedBy\x128\n" +
+	"\vlarge_input\x18\x12 \x01(\v2\x17.holdfast.v1.LargeValueR\n" +
+	"largeInputB\b\n" +
 	"\x06_inputB\v\n" +
 	"\t_priorityB\v\n" +
 	"\t_attempts\"8\n" +
@@ -1137,7 +1165,7 @@ const file_holdfast_v1_jobs_client_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\x04R\x06number\x12\x1f\n" +
 	"\vdeadline_ms\x18\x03 \x01(\x04R\n" +
-	"deadlineMs\"\xae\x04\n" +
+	"deadlineMs\"\xa6\x05\n" +
 	"\x03Job\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12/\n" +
@@ -1154,7 +1182,10 @@ const file_holdfast_v1_jobs_client_proto_rawDesc = "" +
 	"\tduplicate\x18\f \x01(\bR\tduplicate\x12\x19\n" +
 	"\x05input\x18\r \x01(\fH\x01R\x05input\x88\x01\x01\x12\x1f\n" +
 	"\bprogress\x18\x0e \x01(\fH\x02R\bprogress\x88\x01\x01\x126\n" +
-	"\tquestions\x18\x0f \x03(\v2\x18.holdfast.v1.JobQuestionR\tquestionsB\t\n" +
+	"\tquestions\x18\x0f \x03(\v2\x18.holdfast.v1.JobQuestionR\tquestions\x12;\n" +
+	"\flarge_result\x18\x10 \x01(\v2\x18.holdfast.v1.StoredValueR\vlargeResult\x129\n" +
+	"\vlarge_input\x18\x11 \x01(\v2\x18.holdfast.v1.StoredValueR\n" +
+	"largeInputB\t\n" +
 	"\a_resultB\b\n" +
 	"\x06_inputB\v\n" +
 	"\t_progress\"V\n" +
@@ -1231,7 +1262,9 @@ var file_holdfast_v1_jobs_client_proto_goTypes = []any{
 	(*UniqueKey)(nil),          // 19: holdfast.v1.UniqueKey
 	(*DebounceKey)(nil),        // 20: holdfast.v1.DebounceKey
 	(*SerialKey)(nil),          // 21: holdfast.v1.SerialKey
-	(ProcessState)(0),          // 22: holdfast.v1.ProcessState
+	(*LargeValue)(nil),         // 22: holdfast.v1.LargeValue
+	(ProcessState)(0),          // 23: holdfast.v1.ProcessState
+	(*StoredValue)(nil),        // 24: holdfast.v1.StoredValue
 }
 var file_holdfast_v1_jobs_client_proto_depIdxs = []int32{
 	16, // 0: holdfast.v1.JobSpec.backoff:type_name -> holdfast.v1.Backoff
@@ -1240,19 +1273,22 @@ var file_holdfast_v1_jobs_client_proto_depIdxs = []int32{
 	19, // 3: holdfast.v1.JobSpec.unique:type_name -> holdfast.v1.UniqueKey
 	20, // 4: holdfast.v1.JobSpec.debounce:type_name -> holdfast.v1.DebounceKey
 	21, // 5: holdfast.v1.JobSpec.serial:type_name -> holdfast.v1.SerialKey
-	22, // 6: holdfast.v1.Job.state:type_name -> holdfast.v1.ProcessState
-	1,  // 7: holdfast.v1.Job.error:type_name -> holdfast.v1.JobError
-	18, // 8: holdfast.v1.Job.labels:type_name -> holdfast.v1.Label
-	2,  // 9: holdfast.v1.Job.questions:type_name -> holdfast.v1.JobQuestion
-	0,  // 10: holdfast.v1.SubmitJobsRequest.jobs:type_name -> holdfast.v1.JobSpec
-	3,  // 11: holdfast.v1.SubmitJobsResponse.jobs:type_name -> holdfast.v1.Job
-	3,  // 12: holdfast.v1.GetJobResponse.job:type_name -> holdfast.v1.Job
-	3,  // 13: holdfast.v1.AwaitJobResponse.job:type_name -> holdfast.v1.Job
-	14, // [14:14] is the sub-list for method output_type
-	14, // [14:14] is the sub-list for method input_type
-	14, // [14:14] is the sub-list for extension type_name
-	14, // [14:14] is the sub-list for extension extendee
-	0,  // [0:14] is the sub-list for field type_name
+	22, // 6: holdfast.v1.JobSpec.large_input:type_name -> holdfast.v1.LargeValue
+	23, // 7: holdfast.v1.Job.state:type_name -> holdfast.v1.ProcessState
+	1,  // 8: holdfast.v1.Job.error:type_name -> holdfast.v1.JobError
+	18, // 9: holdfast.v1.Job.labels:type_name -> holdfast.v1.Label
+	2,  // 10: holdfast.v1.Job.questions:type_name -> holdfast.v1.JobQuestion
+	24, // 11: holdfast.v1.Job.large_result:type_name -> holdfast.v1.StoredValue
+	24, // 12: holdfast.v1.Job.large_input:type_name -> holdfast.v1.StoredValue
+	0,  // 13: holdfast.v1.SubmitJobsRequest.jobs:type_name -> holdfast.v1.JobSpec
+	3,  // 14: holdfast.v1.SubmitJobsResponse.jobs:type_name -> holdfast.v1.Job
+	3,  // 15: holdfast.v1.GetJobResponse.job:type_name -> holdfast.v1.Job
+	3,  // 16: holdfast.v1.AwaitJobResponse.job:type_name -> holdfast.v1.Job
+	17, // [17:17] is the sub-list for method output_type
+	17, // [17:17] is the sub-list for method input_type
+	17, // [17:17] is the sub-list for extension type_name
+	17, // [17:17] is the sub-list for extension extendee
+	0,  // [0:17] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_v1_jobs_client_proto_init() }
@@ -1260,6 +1296,7 @@ func file_holdfast_v1_jobs_client_proto_init() {
 	if File_holdfast_v1_jobs_client_proto != nil {
 		return
 	}
+	file_holdfast_v1_large_value_proto_init()
 	file_holdfast_v1_process_proto_init()
 	file_holdfast_v1_work_proto_init()
 	file_holdfast_v1_jobs_client_proto_msgTypes[0].OneofWrappers = []any{}

@@ -19,18 +19,22 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Jobs_SubmitJobs_FullMethodName    = "/holdfast.v1.Jobs/SubmitJobs"
-	Jobs_GetJob_FullMethodName        = "/holdfast.v1.Jobs/GetJob"
-	Jobs_AwaitJob_FullMethodName      = "/holdfast.v1.Jobs/AwaitJob"
-	Jobs_SignalJob_FullMethodName     = "/holdfast.v1.Jobs/SignalJob"
-	Jobs_AnswerJob_FullMethodName     = "/holdfast.v1.Jobs/AnswerJob"
-	Jobs_CancelJob_FullMethodName     = "/holdfast.v1.Jobs/CancelJob"
-	Jobs_PollJobs_FullMethodName      = "/holdfast.v1.Jobs/PollJobs"
-	Jobs_ReadJournal_FullMethodName   = "/holdfast.v1.Jobs/ReadJournal"
-	Jobs_HeartbeatJobs_FullMethodName = "/holdfast.v1.Jobs/HeartbeatJobs"
-	Jobs_AdvanceJobs_FullMethodName   = "/holdfast.v1.Jobs/AdvanceJobs"
-	Jobs_FinishJobs_FullMethodName    = "/holdfast.v1.Jobs/FinishJobs"
-	Jobs_ScheduleJobs_FullMethodName  = "/holdfast.v1.Jobs/ScheduleJobs"
+	Jobs_SubmitJobs_FullMethodName        = "/holdfast.v1.Jobs/SubmitJobs"
+	Jobs_GetJob_FullMethodName            = "/holdfast.v1.Jobs/GetJob"
+	Jobs_AwaitJob_FullMethodName          = "/holdfast.v1.Jobs/AwaitJob"
+	Jobs_SignalJob_FullMethodName         = "/holdfast.v1.Jobs/SignalJob"
+	Jobs_AnswerJob_FullMethodName         = "/holdfast.v1.Jobs/AnswerJob"
+	Jobs_CancelJob_FullMethodName         = "/holdfast.v1.Jobs/CancelJob"
+	Jobs_PollJobs_FullMethodName          = "/holdfast.v1.Jobs/PollJobs"
+	Jobs_ReadJournal_FullMethodName       = "/holdfast.v1.Jobs/ReadJournal"
+	Jobs_HeartbeatJobs_FullMethodName     = "/holdfast.v1.Jobs/HeartbeatJobs"
+	Jobs_AdvanceJobs_FullMethodName       = "/holdfast.v1.Jobs/AdvanceJobs"
+	Jobs_FinishJobs_FullMethodName        = "/holdfast.v1.Jobs/FinishJobs"
+	Jobs_ScheduleJobs_FullMethodName      = "/holdfast.v1.Jobs/ScheduleJobs"
+	Jobs_WriteStreams_FullMethodName      = "/holdfast.v1.Jobs/WriteStreams"
+	Jobs_ReadStream_FullMethodName        = "/holdfast.v1.Jobs/ReadStream"
+	Jobs_CreateStreamToken_FullMethodName = "/holdfast.v1.Jobs/CreateStreamToken"
+	Jobs_BeginUpload_FullMethodName       = "/holdfast.v1.Jobs/BeginUpload"
 )
 
 // JobsClient is the client API for Jobs service.
@@ -69,6 +73,18 @@ type JobsClient interface {
 	FinishJobs(ctx context.Context, in *FinishJobsRequest, opts ...grpc.CallOption) (*FinishJobsResponse, error)
 	// ScheduleJobs declares a worker's cron schedules, which stay active for a minute.
 	ScheduleJobs(ctx context.Context, in *ScheduleJobsRequest, opts ...grpc.CallOption) (*ScheduleJobsResponse, error)
+	// WriteStreams adds text to the output streams of a worker's jobs. Errors: Unsupported (the cluster's
+	// storage format has no streams).
+	WriteStreams(ctx context.Context, in *WriteStreamsRequest, opts ...grpc.CallOption) (*WriteStreamsResponse, error)
+	// ReadStream returns the text after a cursor, and may wait for some. The node that gets the call serves
+	// it. Errors: NotFound, LifeEnded (the generation of the cursor is gone).
+	ReadStream(ctx context.Context, in *ReadStreamRequest, opts ...grpc.CallOption) (*ReadStreamResponse, error)
+	// CreateStreamToken returns a token with which a browser can read one stream of the job's current
+	// generation. Errors: NotFound, QuotaExceeded, Unsupported.
+	CreateStreamToken(ctx context.Context, in *CreateStreamTokenRequest, opts ...grpc.CallOption) (*CreateStreamTokenResponse, error)
+	// BeginUpload announces a large value, whose bytes then go to Values.UploadValue. Errors: TooLarge (the
+	// value is over 64 MiB, or the cluster has no value store).
+	BeginUpload(ctx context.Context, in *BeginUploadRequest, opts ...grpc.CallOption) (*BeginUploadResponse, error)
 }
 
 type jobsClient struct {
@@ -199,6 +215,46 @@ func (c *jobsClient) ScheduleJobs(ctx context.Context, in *ScheduleJobsRequest, 
 	return out, nil
 }
 
+func (c *jobsClient) WriteStreams(ctx context.Context, in *WriteStreamsRequest, opts ...grpc.CallOption) (*WriteStreamsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(WriteStreamsResponse)
+	err := c.cc.Invoke(ctx, Jobs_WriteStreams_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *jobsClient) ReadStream(ctx context.Context, in *ReadStreamRequest, opts ...grpc.CallOption) (*ReadStreamResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ReadStreamResponse)
+	err := c.cc.Invoke(ctx, Jobs_ReadStream_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *jobsClient) CreateStreamToken(ctx context.Context, in *CreateStreamTokenRequest, opts ...grpc.CallOption) (*CreateStreamTokenResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(CreateStreamTokenResponse)
+	err := c.cc.Invoke(ctx, Jobs_CreateStreamToken_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *jobsClient) BeginUpload(ctx context.Context, in *BeginUploadRequest, opts ...grpc.CallOption) (*BeginUploadResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(BeginUploadResponse)
+	err := c.cc.Invoke(ctx, Jobs_BeginUpload_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // JobsServer is the server API for Jobs service.
 // All implementations must embed UnimplementedJobsServer
 // for forward compatibility.
@@ -235,6 +291,18 @@ type JobsServer interface {
 	FinishJobs(context.Context, *FinishJobsRequest) (*FinishJobsResponse, error)
 	// ScheduleJobs declares a worker's cron schedules, which stay active for a minute.
 	ScheduleJobs(context.Context, *ScheduleJobsRequest) (*ScheduleJobsResponse, error)
+	// WriteStreams adds text to the output streams of a worker's jobs. Errors: Unsupported (the cluster's
+	// storage format has no streams).
+	WriteStreams(context.Context, *WriteStreamsRequest) (*WriteStreamsResponse, error)
+	// ReadStream returns the text after a cursor, and may wait for some. The node that gets the call serves
+	// it. Errors: NotFound, LifeEnded (the generation of the cursor is gone).
+	ReadStream(context.Context, *ReadStreamRequest) (*ReadStreamResponse, error)
+	// CreateStreamToken returns a token with which a browser can read one stream of the job's current
+	// generation. Errors: NotFound, QuotaExceeded, Unsupported.
+	CreateStreamToken(context.Context, *CreateStreamTokenRequest) (*CreateStreamTokenResponse, error)
+	// BeginUpload announces a large value, whose bytes then go to Values.UploadValue. Errors: TooLarge (the
+	// value is over 64 MiB, or the cluster has no value store).
+	BeginUpload(context.Context, *BeginUploadRequest) (*BeginUploadResponse, error)
 	mustEmbedUnimplementedJobsServer()
 }
 
@@ -280,6 +348,18 @@ func (UnimplementedJobsServer) FinishJobs(context.Context, *FinishJobsRequest) (
 }
 func (UnimplementedJobsServer) ScheduleJobs(context.Context, *ScheduleJobsRequest) (*ScheduleJobsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ScheduleJobs not implemented")
+}
+func (UnimplementedJobsServer) WriteStreams(context.Context, *WriteStreamsRequest) (*WriteStreamsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method WriteStreams not implemented")
+}
+func (UnimplementedJobsServer) ReadStream(context.Context, *ReadStreamRequest) (*ReadStreamResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ReadStream not implemented")
+}
+func (UnimplementedJobsServer) CreateStreamToken(context.Context, *CreateStreamTokenRequest) (*CreateStreamTokenResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method CreateStreamToken not implemented")
+}
+func (UnimplementedJobsServer) BeginUpload(context.Context, *BeginUploadRequest) (*BeginUploadResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method BeginUpload not implemented")
 }
 func (UnimplementedJobsServer) mustEmbedUnimplementedJobsServer() {}
 func (UnimplementedJobsServer) testEmbeddedByValue()              {}
@@ -518,6 +598,78 @@ func _Jobs_ScheduleJobs_Handler(srv interface{}, ctx context.Context, dec func(i
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Jobs_WriteStreams_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(WriteStreamsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(JobsServer).WriteStreams(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Jobs_WriteStreams_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(JobsServer).WriteStreams(ctx, req.(*WriteStreamsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Jobs_ReadStream_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ReadStreamRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(JobsServer).ReadStream(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Jobs_ReadStream_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(JobsServer).ReadStream(ctx, req.(*ReadStreamRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Jobs_CreateStreamToken_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CreateStreamTokenRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(JobsServer).CreateStreamToken(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Jobs_CreateStreamToken_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(JobsServer).CreateStreamToken(ctx, req.(*CreateStreamTokenRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Jobs_BeginUpload_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(BeginUploadRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(JobsServer).BeginUpload(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Jobs_BeginUpload_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(JobsServer).BeginUpload(ctx, req.(*BeginUploadRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Jobs_ServiceDesc is the grpc.ServiceDesc for Jobs service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -572,6 +724,22 @@ var Jobs_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ScheduleJobs",
 			Handler:    _Jobs_ScheduleJobs_Handler,
+		},
+		{
+			MethodName: "WriteStreams",
+			Handler:    _Jobs_WriteStreams_Handler,
+		},
+		{
+			MethodName: "ReadStream",
+			Handler:    _Jobs_ReadStream_Handler,
+		},
+		{
+			MethodName: "CreateStreamToken",
+			Handler:    _Jobs_CreateStreamToken_Handler,
+		},
+		{
+			MethodName: "BeginUpload",
+			Handler:    _Jobs_BeginUpload_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

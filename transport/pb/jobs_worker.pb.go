@@ -321,7 +321,9 @@ type JobCall struct {
 	Number   *uint64 `protobuf:"varint,10,opt,name=number,proto3,oneof" json:"number,omitempty"`
 	SendPath *string `protobuf:"bytes,11,opt,name=send_path,json=sendPath,proto3,oneof" json:"send_path,omitempty"`
 	// The path of the member that won a select.
-	Winner        *string `protobuf:"bytes,12,opt,name=winner,proto3,oneof" json:"winner,omitempty"`
+	Winner *string `protobuf:"bytes,12,opt,name=winner,proto3,oneof" json:"winner,omitempty"`
+	// Replaces a value over 1 MiB.
+	LargeValue    *StoredValue `protobuf:"bytes,13,opt,name=large_value,json=largeValue,proto3" json:"large_value,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -440,6 +442,13 @@ func (x *JobCall) GetWinner() string {
 	return ""
 }
 
+func (x *JobCall) GetLargeValue() *StoredValue {
+	if x != nil {
+		return x.LargeValue
+	}
+	return nil
+}
+
 // JobAttempt is a job that a worker has leased.
 type JobAttempt struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -459,7 +468,9 @@ type JobAttempt struct {
 	// Present if the journal continues: pass it to ReadJournal.
 	JournalAfter *uint64 `protobuf:"varint,9,opt,name=journal_after,json=journalAfter,proto3,oneof" json:"journal_after,omitempty"`
 	// The job runs at most once. Call AdvanceJobs, which uses up its only start, before the handler.
-	ConfirmStart  bool `protobuf:"varint,10,opt,name=confirm_start,json=confirmStart,proto3" json:"confirm_start,omitempty"`
+	ConfirmStart bool `protobuf:"varint,10,opt,name=confirm_start,json=confirmStart,proto3" json:"confirm_start,omitempty"`
+	// Replaces an input over 1 MiB, and input is then null.
+	LargeInput    *StoredValue `protobuf:"bytes,11,opt,name=large_input,json=largeInput,proto3" json:"large_input,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -562,6 +573,13 @@ func (x *JobAttempt) GetConfirmStart() bool {
 		return x.ConfirmStart
 	}
 	return false
+}
+
+func (x *JobAttempt) GetLargeInput() *StoredValue {
+	if x != nil {
+		return x.LargeInput
+	}
+	return nil
 }
 
 // PollJobsRequest holds the arguments of PollJobs.
@@ -825,7 +843,9 @@ type JobAttemptStatus struct {
 	Resolved []*JobCall  `protobuf:"bytes,6,rep,name=resolved,proto3" json:"resolved,omitempty"`
 	Offers   []*JobOffer `protobuf:"bytes,7,rep,name=offers,proto3" json:"offers,omitempty"`
 	// When to send the remaining waits again.
-	RecheckMs     uint64 `protobuf:"varint,8,opt,name=recheck_ms,json=recheckMs,proto3" json:"recheck_ms,omitempty"`
+	RecheckMs uint64 `protobuf:"varint,8,opt,name=recheck_ms,json=recheckMs,proto3" json:"recheck_ms,omitempty"`
+	// An upload in the request has expired. Upload its values again, and repeat the request with the new receipts.
+	UploadExpired bool `protobuf:"varint,9,opt,name=upload_expired,json=uploadExpired,proto3" json:"upload_expired,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -914,6 +934,13 @@ func (x *JobAttemptStatus) GetRecheckMs() uint64 {
 		return x.RecheckMs
 	}
 	return 0
+}
+
+func (x *JobAttemptStatus) GetUploadExpired() bool {
+	if x != nil {
+		return x.UploadExpired
+	}
+	return false
 }
 
 // HeartbeatJobsRequest has up to 1,000 leases.
@@ -1393,11 +1420,14 @@ type JobRecord struct {
 	//	*JobRecord_Spawn
 	//	*JobRecord_Version
 	//	*JobRecord_Progress
+	//	*JobRecord_LargeResult
 	What isJobRecord_What `protobuf_oneof:"what"`
 	// Counts the progress reports of the attempt, so that a repeat is stored once.
 	ProgressNumber uint64 `protobuf:"varint,13,opt,name=progress_number,json=progressNumber,proto3" json:"progress_number,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// For a step: how long this run of its function took.
+	TookMs        uint64 `protobuf:"varint,15,opt,name=took_ms,json=tookMs,proto3" json:"took_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *JobRecord) Reset() {
@@ -1541,9 +1571,25 @@ func (x *JobRecord) GetProgress() []byte {
 	return nil
 }
 
+func (x *JobRecord) GetLargeResult() *LargeValue {
+	if x != nil {
+		if x, ok := x.What.(*JobRecord_LargeResult); ok {
+			return x.LargeResult
+		}
+	}
+	return nil
+}
+
 func (x *JobRecord) GetProgressNumber() uint64 {
 	if x != nil {
 		return x.ProgressNumber
+	}
+	return 0
+}
+
+func (x *JobRecord) GetTookMs() uint64 {
+	if x != nil {
+		return x.TookMs
 	}
 	return 0
 }
@@ -1598,6 +1644,11 @@ type JobRecord_Progress struct {
 	Progress []byte `protobuf:"bytes,12,opt,name=progress,proto3,oneof"`
 }
 
+type JobRecord_LargeResult struct {
+	// The result of a step, if it is over 1 MiB.
+	LargeResult *LargeValue `protobuf:"bytes,14,opt,name=large_result,json=largeResult,proto3,oneof"`
+}
+
 func (*JobRecord_Result) isJobRecord_What() {}
 
 func (*JobRecord_Failure) isJobRecord_What() {}
@@ -1617,6 +1668,8 @@ func (*JobRecord_Spawn) isJobRecord_What() {}
 func (*JobRecord_Version) isJobRecord_What() {}
 
 func (*JobRecord_Progress) isJobRecord_What() {}
+
+func (*JobRecord_LargeResult) isJobRecord_What() {}
 
 // JobOffer is a signal or answer that a wait can take, if the handler's type accepts it.
 type JobOffer struct {
@@ -1959,6 +2012,7 @@ type JobFinish struct {
 	//	*JobFinish_Result
 	//	*JobFinish_Failure
 	//	*JobFinish_Release
+	//	*JobFinish_LargeResult
 	Outcome isJobFinish_Outcome `protobuf_oneof:"outcome"`
 	// With a result: recorded paths that the handler did not reach, which become a warning on the job.
 	Unreached []string `protobuf:"bytes,5,rep,name=unreached,proto3" json:"unreached,omitempty"`
@@ -2039,6 +2093,15 @@ func (x *JobFinish) GetRelease() bool {
 	return false
 }
 
+func (x *JobFinish) GetLargeResult() *LargeValue {
+	if x != nil {
+		if x, ok := x.Outcome.(*JobFinish_LargeResult); ok {
+			return x.LargeResult
+		}
+	}
+	return nil
+}
+
 func (x *JobFinish) GetUnreached() []string {
 	if x != nil {
 		return x.Unreached
@@ -2073,11 +2136,18 @@ type JobFinish_Release struct {
 	Release bool `protobuf:"varint,4,opt,name=release,proto3,oneof"`
 }
 
+type JobFinish_LargeResult struct {
+	// Completes the job with a result over 1 MiB.
+	LargeResult *LargeValue `protobuf:"bytes,7,opt,name=large_result,json=largeResult,proto3,oneof"`
+}
+
 func (*JobFinish_Result) isJobFinish_Outcome() {}
 
 func (*JobFinish_Failure) isJobFinish_Outcome() {}
 
 func (*JobFinish_Release) isJobFinish_Outcome() {}
+
+func (*JobFinish_LargeResult) isJobFinish_Outcome() {}
 
 // FinishJobsRequest has 1 to 256 attempts.
 type FinishJobsRequest struct {
@@ -2353,7 +2423,7 @@ var File_holdfast_v1_jobs_worker_proto protoreflect.FileDescriptor
 
 const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\n" +
-	"\x1dholdfast/v1/jobs_worker.proto\x12\vholdfast.v1\x1a\x16holdfast/v1/call.proto\x1a\x1dholdfast/v1/jobs_client.proto\x1a$holdfast/v1/registry_schedules.proto\x1a\x16holdfast/v1/work.proto\"u\n" +
+	"\x1dholdfast/v1/jobs_worker.proto\x12\vholdfast.v1\x1a\x16holdfast/v1/call.proto\x1a\x1dholdfast/v1/jobs_client.proto\x1a\x1dholdfast/v1/large_value.proto\x1a$holdfast/v1/registry_schedules.proto\x1a\x16holdfast/v1/work.proto\"u\n" +
 	"\tJobWorker\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
 	"\x05kinds\x18\x02 \x03(\tR\x05kinds\x12\x12\n" +
@@ -2364,7 +2434,7 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\x06job_id\x18\x01 \x01(\tR\x05jobId\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\tR\x05token\x12#\n" +
 	"\rfencing_token\x18\x03 \x01(\x04R\ffencingToken\x12\x1c\n" +
-	"\tinherited\x18\x04 \x01(\x04R\tinherited\"\xe6\x03\n" +
+	"\tinherited\x18\x04 \x01(\x04R\tinherited\"\xa1\x04\n" +
 	"\aJobCall\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x121\n" +
 	"\x04type\x18\x02 \x01(\x0e2\x18.holdfast.v1.JobCallTypeH\x00R\x04type\x88\x01\x01\x12\x1a\n" +
@@ -2379,7 +2449,9 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\x06number\x18\n" +
 	" \x01(\x04H\x05R\x06number\x88\x01\x01\x12 \n" +
 	"\tsend_path\x18\v \x01(\tH\x06R\bsendPath\x88\x01\x01\x12\x1b\n" +
-	"\x06winner\x18\f \x01(\tH\aR\x06winner\x88\x01\x01B\a\n" +
+	"\x06winner\x18\f \x01(\tH\aR\x06winner\x88\x01\x01\x129\n" +
+	"\vlarge_value\x18\r \x01(\v2\x18.holdfast.v1.StoredValueR\n" +
+	"largeValueB\a\n" +
 	"\x05_typeB\b\n" +
 	"\x06_valueB\n" +
 	"\n" +
@@ -2389,7 +2461,7 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\a_numberB\f\n" +
 	"\n" +
 	"_send_pathB\t\n" +
-	"\a_winner\"\x8c\x03\n" +
+	"\a_winner\"\xc7\x03\n" +
 	"\n" +
 	"JobAttempt\x12+\n" +
 	"\x05lease\x18\x01 \x01(\v2\x15.holdfast.v1.JobLeaseR\x05lease\x12\x12\n" +
@@ -2402,7 +2474,9 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\ajournal\x18\b \x03(\v2\x14.holdfast.v1.JobCallR\ajournal\x12(\n" +
 	"\rjournal_after\x18\t \x01(\x04H\x01R\fjournalAfter\x88\x01\x01\x12#\n" +
 	"\rconfirm_start\x18\n" +
-	" \x01(\bR\fconfirmStartB\x10\n" +
+	" \x01(\bR\fconfirmStart\x129\n" +
+	"\vlarge_input\x18\v \x01(\v2\x18.holdfast.v1.StoredValueR\n" +
+	"largeInputB\x10\n" +
 	"\x0e_cancel_reasonB\x10\n" +
 	"\x0e_journal_after\"\xbc\x01\n" +
 	"\x0fPollJobsRequest\x12.\n" +
@@ -2420,7 +2494,7 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\x13ReadJournalResponse\x12.\n" +
 	"\ajournal\x18\x01 \x03(\v2\x14.holdfast.v1.JobCallR\ajournal\x12(\n" +
 	"\rjournal_after\x18\x02 \x01(\x04H\x00R\fjournalAfter\x88\x01\x01B\x10\n" +
-	"\x0e_journal_after\"\x91\x03\n" +
+	"\x0e_journal_after\"\xb8\x03\n" +
 	"\x10JobAttemptStatus\x12.\n" +
 	"\x05retry\x18\x01 \x01(\v2\x18.holdfast.v1.ErrorDetailR\x05retry\x122\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x1c.holdfast.v1.JobAttemptStateR\x05state\x12+\n" +
@@ -2430,7 +2504,8 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\bresolved\x18\x06 \x03(\v2\x14.holdfast.v1.JobCallR\bresolved\x12-\n" +
 	"\x06offers\x18\a \x03(\v2\x15.holdfast.v1.JobOfferR\x06offers\x12\x1d\n" +
 	"\n" +
-	"recheck_ms\x18\b \x01(\x04R\trecheckMsB\x10\n" +
+	"recheck_ms\x18\b \x01(\x04R\trecheckMs\x12%\n" +
+	"\x0eupload_expired\x18\t \x01(\bR\ruploadExpiredB\x10\n" +
 	"\x0e_cancel_reason\"\x90\x01\n" +
 	"\x14HeartbeatJobsRequest\x12.\n" +
 	"\x06worker\x18\x01 \x01(\v2\x16.holdfast.v1.JobWorkerR\x06worker\x12-\n" +
@@ -2466,7 +2541,7 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\tunreached\x18\x02 \x01(\bR\tunreached\x12\x1e\n" +
 	"\n" +
 	"concurrent\x18\x03 \x01(\bR\n" +
-	"concurrent\"\xfa\x03\n" +
+	"concurrent\"\xd1\x04\n" +
 	"\tJobRecord\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x14\n" +
 	"\x05after\x18\x02 \x01(\tR\x05after\x12\x18\n" +
@@ -2480,8 +2555,10 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\x05spawn\x18\n" +
 	" \x01(\v2\x15.holdfast.v1.JobSpawnH\x00R\x05spawn\x123\n" +
 	"\aversion\x18\v \x01(\v2\x17.holdfast.v1.JobVersionH\x00R\aversion\x12\x1c\n" +
-	"\bprogress\x18\f \x01(\fH\x00R\bprogress\x12'\n" +
-	"\x0fprogress_number\x18\r \x01(\x04R\x0eprogressNumberB\x06\n" +
+	"\bprogress\x18\f \x01(\fH\x00R\bprogress\x12<\n" +
+	"\flarge_result\x18\x0e \x01(\v2\x17.holdfast.v1.LargeValueH\x00R\vlargeResult\x12'\n" +
+	"\x0fprogress_number\x18\r \x01(\x04R\x0eprogressNumber\x12\x17\n" +
+	"\atook_ms\x18\x0f \x01(\x04R\x06tookMsB\x06\n" +
 	"\x04what\"g\n" +
 	"\bJobOffer\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x16\n" +
@@ -2506,12 +2583,13 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\x12AdvanceJobsRequest\x123\n" +
 	"\battempts\x18\x01 \x03(\v2\x17.holdfast.v1.JobAdvanceR\battempts\"P\n" +
 	"\x13AdvanceJobsResponse\x129\n" +
-	"\bstatuses\x18\x01 \x03(\v2\x1d.holdfast.v1.JobAttemptStatusR\bstatuses\"\xed\x01\n" +
+	"\bstatuses\x18\x01 \x03(\v2\x1d.holdfast.v1.JobAttemptStatusR\bstatuses\"\xab\x02\n" +
 	"\tJobFinish\x12+\n" +
 	"\x05lease\x18\x01 \x01(\v2\x15.holdfast.v1.JobLeaseR\x05lease\x12\x18\n" +
 	"\x06result\x18\x02 \x01(\fH\x00R\x06result\x123\n" +
 	"\afailure\x18\x03 \x01(\v2\x17.holdfast.v1.JobFailureH\x00R\afailure\x12\x1a\n" +
-	"\arelease\x18\x04 \x01(\bH\x00R\arelease\x12\x1c\n" +
+	"\arelease\x18\x04 \x01(\bH\x00R\arelease\x12<\n" +
+	"\flarge_result\x18\a \x01(\v2\x17.holdfast.v1.LargeValueH\x00R\vlargeResult\x12\x1c\n" +
 	"\tunreached\x18\x05 \x03(\tR\tunreached\x12\x1f\n" +
 	"\vcleaning_up\x18\x06 \x01(\bR\n" +
 	"cleaningUpB\t\n" +
@@ -2595,54 +2673,60 @@ var file_holdfast_v1_jobs_worker_proto_goTypes = []any{
 	(*ScheduleJobsRequest)(nil),   // 28: holdfast.v1.ScheduleJobsRequest
 	(*ScheduleJobsResponse)(nil),  // 29: holdfast.v1.ScheduleJobsResponse
 	(*JobError)(nil),              // 30: holdfast.v1.JobError
-	(*Label)(nil),                 // 31: holdfast.v1.Label
-	(*ErrorDetail)(nil),           // 32: holdfast.v1.ErrorDetail
-	(*Backoff)(nil),               // 33: holdfast.v1.Backoff
-	(*JobSpec)(nil),               // 34: holdfast.v1.JobSpec
-	(ScheduleOverlap)(0),          // 35: holdfast.v1.ScheduleOverlap
+	(*StoredValue)(nil),           // 31: holdfast.v1.StoredValue
+	(*Label)(nil),                 // 32: holdfast.v1.Label
+	(*ErrorDetail)(nil),           // 33: holdfast.v1.ErrorDetail
+	(*Backoff)(nil),               // 34: holdfast.v1.Backoff
+	(*JobSpec)(nil),               // 35: holdfast.v1.JobSpec
+	(*LargeValue)(nil),            // 36: holdfast.v1.LargeValue
+	(ScheduleOverlap)(0),          // 37: holdfast.v1.ScheduleOverlap
 }
 var file_holdfast_v1_jobs_worker_proto_depIdxs = []int32{
 	0,  // 0: holdfast.v1.JobCall.type:type_name -> holdfast.v1.JobCallType
 	30, // 1: holdfast.v1.JobCall.error:type_name -> holdfast.v1.JobError
-	3,  // 2: holdfast.v1.JobAttempt.lease:type_name -> holdfast.v1.JobLease
-	31, // 3: holdfast.v1.JobAttempt.labels:type_name -> holdfast.v1.Label
-	4,  // 4: holdfast.v1.JobAttempt.journal:type_name -> holdfast.v1.JobCall
-	2,  // 5: holdfast.v1.PollJobsRequest.worker:type_name -> holdfast.v1.JobWorker
-	5,  // 6: holdfast.v1.PollJobsResponse.attempts:type_name -> holdfast.v1.JobAttempt
-	4,  // 7: holdfast.v1.ReadJournalResponse.journal:type_name -> holdfast.v1.JobCall
-	32, // 8: holdfast.v1.JobAttemptStatus.retry:type_name -> holdfast.v1.ErrorDetail
-	1,  // 9: holdfast.v1.JobAttemptStatus.state:type_name -> holdfast.v1.JobAttemptState
-	30, // 10: holdfast.v1.JobAttemptStatus.error:type_name -> holdfast.v1.JobError
-	4,  // 11: holdfast.v1.JobAttemptStatus.recorded:type_name -> holdfast.v1.JobCall
-	4,  // 12: holdfast.v1.JobAttemptStatus.resolved:type_name -> holdfast.v1.JobCall
-	19, // 13: holdfast.v1.JobAttemptStatus.offers:type_name -> holdfast.v1.JobOffer
-	2,  // 14: holdfast.v1.HeartbeatJobsRequest.worker:type_name -> holdfast.v1.JobWorker
-	3,  // 15: holdfast.v1.HeartbeatJobsRequest.leases:type_name -> holdfast.v1.JobLease
-	10, // 16: holdfast.v1.HeartbeatJobsResponse.statuses:type_name -> holdfast.v1.JobAttemptStatus
-	13, // 17: holdfast.v1.JobStepFailure.failure:type_name -> holdfast.v1.JobFailure
-	33, // 18: holdfast.v1.JobStepFailure.backoff:type_name -> holdfast.v1.Backoff
-	34, // 19: holdfast.v1.JobSpawn.job:type_name -> holdfast.v1.JobSpec
-	14, // 20: holdfast.v1.JobRecord.failure:type_name -> holdfast.v1.JobStepFailure
-	15, // 21: holdfast.v1.JobRecord.interrupted:type_name -> holdfast.v1.JobInterruption
-	16, // 22: holdfast.v1.JobRecord.spawn:type_name -> holdfast.v1.JobSpawn
-	17, // 23: holdfast.v1.JobRecord.version:type_name -> holdfast.v1.JobVersion
-	3,  // 24: holdfast.v1.JobAdvance.lease:type_name -> holdfast.v1.JobLease
-	18, // 25: holdfast.v1.JobAdvance.records:type_name -> holdfast.v1.JobRecord
-	20, // 26: holdfast.v1.JobAdvance.waits:type_name -> holdfast.v1.JobWait
-	21, // 27: holdfast.v1.AdvanceJobsRequest.attempts:type_name -> holdfast.v1.JobAdvance
-	10, // 28: holdfast.v1.AdvanceJobsResponse.statuses:type_name -> holdfast.v1.JobAttemptStatus
-	3,  // 29: holdfast.v1.JobFinish.lease:type_name -> holdfast.v1.JobLease
-	13, // 30: holdfast.v1.JobFinish.failure:type_name -> holdfast.v1.JobFailure
-	24, // 31: holdfast.v1.FinishJobsRequest.attempts:type_name -> holdfast.v1.JobFinish
-	10, // 32: holdfast.v1.FinishJobsResponse.statuses:type_name -> holdfast.v1.JobAttemptStatus
-	34, // 33: holdfast.v1.JobSchedule.job:type_name -> holdfast.v1.JobSpec
-	35, // 34: holdfast.v1.JobSchedule.overlap:type_name -> holdfast.v1.ScheduleOverlap
-	27, // 35: holdfast.v1.ScheduleJobsRequest.schedules:type_name -> holdfast.v1.JobSchedule
-	36, // [36:36] is the sub-list for method output_type
-	36, // [36:36] is the sub-list for method input_type
-	36, // [36:36] is the sub-list for extension type_name
-	36, // [36:36] is the sub-list for extension extendee
-	0,  // [0:36] is the sub-list for field type_name
+	31, // 2: holdfast.v1.JobCall.large_value:type_name -> holdfast.v1.StoredValue
+	3,  // 3: holdfast.v1.JobAttempt.lease:type_name -> holdfast.v1.JobLease
+	32, // 4: holdfast.v1.JobAttempt.labels:type_name -> holdfast.v1.Label
+	4,  // 5: holdfast.v1.JobAttempt.journal:type_name -> holdfast.v1.JobCall
+	31, // 6: holdfast.v1.JobAttempt.large_input:type_name -> holdfast.v1.StoredValue
+	2,  // 7: holdfast.v1.PollJobsRequest.worker:type_name -> holdfast.v1.JobWorker
+	5,  // 8: holdfast.v1.PollJobsResponse.attempts:type_name -> holdfast.v1.JobAttempt
+	4,  // 9: holdfast.v1.ReadJournalResponse.journal:type_name -> holdfast.v1.JobCall
+	33, // 10: holdfast.v1.JobAttemptStatus.retry:type_name -> holdfast.v1.ErrorDetail
+	1,  // 11: holdfast.v1.JobAttemptStatus.state:type_name -> holdfast.v1.JobAttemptState
+	30, // 12: holdfast.v1.JobAttemptStatus.error:type_name -> holdfast.v1.JobError
+	4,  // 13: holdfast.v1.JobAttemptStatus.recorded:type_name -> holdfast.v1.JobCall
+	4,  // 14: holdfast.v1.JobAttemptStatus.resolved:type_name -> holdfast.v1.JobCall
+	19, // 15: holdfast.v1.JobAttemptStatus.offers:type_name -> holdfast.v1.JobOffer
+	2,  // 16: holdfast.v1.HeartbeatJobsRequest.worker:type_name -> holdfast.v1.JobWorker
+	3,  // 17: holdfast.v1.HeartbeatJobsRequest.leases:type_name -> holdfast.v1.JobLease
+	10, // 18: holdfast.v1.HeartbeatJobsResponse.statuses:type_name -> holdfast.v1.JobAttemptStatus
+	13, // 19: holdfast.v1.JobStepFailure.failure:type_name -> holdfast.v1.JobFailure
+	34, // 20: holdfast.v1.JobStepFailure.backoff:type_name -> holdfast.v1.Backoff
+	35, // 21: holdfast.v1.JobSpawn.job:type_name -> holdfast.v1.JobSpec
+	14, // 22: holdfast.v1.JobRecord.failure:type_name -> holdfast.v1.JobStepFailure
+	15, // 23: holdfast.v1.JobRecord.interrupted:type_name -> holdfast.v1.JobInterruption
+	16, // 24: holdfast.v1.JobRecord.spawn:type_name -> holdfast.v1.JobSpawn
+	17, // 25: holdfast.v1.JobRecord.version:type_name -> holdfast.v1.JobVersion
+	36, // 26: holdfast.v1.JobRecord.large_result:type_name -> holdfast.v1.LargeValue
+	3,  // 27: holdfast.v1.JobAdvance.lease:type_name -> holdfast.v1.JobLease
+	18, // 28: holdfast.v1.JobAdvance.records:type_name -> holdfast.v1.JobRecord
+	20, // 29: holdfast.v1.JobAdvance.waits:type_name -> holdfast.v1.JobWait
+	21, // 30: holdfast.v1.AdvanceJobsRequest.attempts:type_name -> holdfast.v1.JobAdvance
+	10, // 31: holdfast.v1.AdvanceJobsResponse.statuses:type_name -> holdfast.v1.JobAttemptStatus
+	3,  // 32: holdfast.v1.JobFinish.lease:type_name -> holdfast.v1.JobLease
+	13, // 33: holdfast.v1.JobFinish.failure:type_name -> holdfast.v1.JobFailure
+	36, // 34: holdfast.v1.JobFinish.large_result:type_name -> holdfast.v1.LargeValue
+	24, // 35: holdfast.v1.FinishJobsRequest.attempts:type_name -> holdfast.v1.JobFinish
+	10, // 36: holdfast.v1.FinishJobsResponse.statuses:type_name -> holdfast.v1.JobAttemptStatus
+	35, // 37: holdfast.v1.JobSchedule.job:type_name -> holdfast.v1.JobSpec
+	37, // 38: holdfast.v1.JobSchedule.overlap:type_name -> holdfast.v1.ScheduleOverlap
+	27, // 39: holdfast.v1.ScheduleJobsRequest.schedules:type_name -> holdfast.v1.JobSchedule
+	40, // [40:40] is the sub-list for method output_type
+	40, // [40:40] is the sub-list for method input_type
+	40, // [40:40] is the sub-list for extension type_name
+	40, // [40:40] is the sub-list for extension extendee
+	0,  // [0:40] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_v1_jobs_worker_proto_init() }
@@ -2652,6 +2736,7 @@ func file_holdfast_v1_jobs_worker_proto_init() {
 	}
 	file_holdfast_v1_call_proto_init()
 	file_holdfast_v1_jobs_client_proto_init()
+	file_holdfast_v1_large_value_proto_init()
 	file_holdfast_v1_registry_schedules_proto_init()
 	file_holdfast_v1_work_proto_init()
 	file_holdfast_v1_jobs_worker_proto_msgTypes[2].OneofWrappers = []any{}
@@ -2670,11 +2755,13 @@ func file_holdfast_v1_jobs_worker_proto_init() {
 		(*JobRecord_Spawn)(nil),
 		(*JobRecord_Version)(nil),
 		(*JobRecord_Progress)(nil),
+		(*JobRecord_LargeResult)(nil),
 	}
 	file_holdfast_v1_jobs_worker_proto_msgTypes[22].OneofWrappers = []any{
 		(*JobFinish_Result)(nil),
 		(*JobFinish_Failure)(nil),
 		(*JobFinish_Release)(nil),
+		(*JobFinish_LargeResult)(nil),
 	}
 	file_holdfast_v1_jobs_worker_proto_msgTypes[25].OneofWrappers = []any{}
 	type x struct{}

@@ -1517,9 +1517,11 @@ type ProcessRegistration struct {
 	// Makes the process a child of the process in provenance.caused_by.
 	Parent *ParentLink `protobuf:"bytes,13,opt,name=parent,proto3" json:"parent,omitempty"`
 	// If another process holds one of these two keys, the response has its record, under its own ID.
-	Unique        *UniqueKey   `protobuf:"bytes,14,opt,name=unique,proto3" json:"unique,omitempty"`
-	Debounce      *DebounceKey `protobuf:"bytes,15,opt,name=debounce,proto3" json:"debounce,omitempty"`
-	Serial        *SerialKey   `protobuf:"bytes,16,opt,name=serial,proto3" json:"serial,omitempty"`
+	Unique   *UniqueKey   `protobuf:"bytes,14,opt,name=unique,proto3" json:"unique,omitempty"`
+	Debounce *DebounceKey `protobuf:"bytes,15,opt,name=debounce,proto3" json:"debounce,omitempty"`
+	Serial   *SerialKey   `protobuf:"bytes,16,opt,name=serial,proto3" json:"serial,omitempty"`
+	// The input, which then holds a placeholder. A registration needs its receipt.
+	LargeInput    *LargeValue `protobuf:"bytes,17,opt,name=large_input,json=largeInput,proto3" json:"large_input,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1662,6 +1664,13 @@ func (x *ProcessRegistration) GetDebounce() *DebounceKey {
 func (x *ProcessRegistration) GetSerial() *SerialKey {
 	if x != nil {
 		return x.Serial
+	}
+	return nil
+}
+
+func (x *ProcessRegistration) GetLargeInput() *LargeValue {
+	if x != nil {
+		return x.LargeInput
 	}
 	return nil
 }
@@ -2199,7 +2208,9 @@ type ProcessRecord struct {
 	// Absent unless the process is waiting for others with its serial key. Filled in like descendants.
 	SerialWait *SerialWait `protobuf:"bytes,17,opt,name=serial_wait,json=serialWait,proto3" json:"serial_wait,omitempty"`
 	// Counts the registrations that were merged into the process. Filled in like descendants.
-	Merged        uint64 `protobuf:"varint,18,opt,name=merged,proto3" json:"merged,omitempty"`
+	Merged uint64 `protobuf:"varint,18,opt,name=merged,proto3" json:"merged,omitempty"`
+	// The value of the output, which then holds a placeholder.
+	LargeResult   *LargeValue `protobuf:"bytes,19,opt,name=large_result,json=largeResult,proto3" json:"large_result,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2358,6 +2369,13 @@ func (x *ProcessRecord) GetMerged() uint64 {
 		return x.Merged
 	}
 	return 0
+}
+
+func (x *ProcessRecord) GetLargeResult() *LargeValue {
+	if x != nil {
+		return x.LargeResult
+	}
+	return nil
 }
 
 // PastLife records how a previous generation finished and who continued the process.
@@ -3827,7 +3845,7 @@ var File_holdfast_v1_process_proto protoreflect.FileDescriptor
 
 const file_holdfast_v1_process_proto_rawDesc = "" +
 	"\n" +
-	"\x19holdfast/v1/process.proto\x12\vholdfast.v1\x1a\x17holdfast/v1/lease.proto\x1a\x16holdfast/v1/work.proto\"S\n" +
+	"\x19holdfast/v1/process.proto\x12\vholdfast.v1\x1a\x1dholdfast/v1/large_value.proto\x1a\x17holdfast/v1/lease.proto\x1a\x16holdfast/v1/work.proto\"S\n" +
 	"\fSessionScope\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\tR\tsessionId\x12$\n" +
@@ -3946,7 +3964,7 @@ const file_holdfast_v1_process_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12*\n" +
 	"\x0epayload_schema\x18\x02 \x01(\fH\x00R\rpayloadSchema\x88\x01\x01\x12=\n" +
 	"\tsemantics\x18\x03 \x01(\v2\x1f.holdfast.v1.EventSemanticsSpecR\tsemanticsB\x11\n" +
-	"\x0f_payload_schema\"\xb5\x06\n" +
+	"\x0f_payload_schema\"\xef\x06\n" +
 	"\x13ProcessRegistration\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12/\n" +
 	"\x05input\x18\x02 \x01(\v2\x19.holdfast.v1.ProcessInputR\x05input\x12B\n" +
@@ -3970,7 +3988,9 @@ const file_holdfast_v1_process_proto_rawDesc = "" +
 	"\x06parent\x18\r \x01(\v2\x17.holdfast.v1.ParentLinkR\x06parent\x12.\n" +
 	"\x06unique\x18\x0e \x01(\v2\x16.holdfast.v1.UniqueKeyR\x06unique\x124\n" +
 	"\bdebounce\x18\x0f \x01(\v2\x18.holdfast.v1.DebounceKeyR\bdebounce\x12.\n" +
-	"\x06serial\x18\x10 \x01(\v2\x16.holdfast.v1.SerialKeyR\x06serialB\n" +
+	"\x06serial\x18\x10 \x01(\v2\x16.holdfast.v1.SerialKeyR\x06serial\x128\n" +
+	"\vlarge_input\x18\x11 \x01(\v2\x17.holdfast.v1.LargeValueR\n" +
+	"largeInputB\n" +
 	"\n" +
 	"\b_env_ref\"\xae\x05\n" +
 	"\x12ProcessAwaitOutput\x12C\n" +
@@ -4024,7 +4044,7 @@ const file_holdfast_v1_process_proto_rawDesc = "" +
 	"event_type\x18\x03 \x01(\tR\teventType\x12\x10\n" +
 	"\x03key\x18\x04 \x01(\tR\x03key\x12\x18\n" +
 	"\aordinal\x18\x05 \x01(\x04R\aordinal\x12\x19\n" +
-	"\bsince_ms\x18\x06 \x01(\x04R\asinceMs\"\xd9\x06\n" +
+	"\bsince_ms\x18\x06 \x01(\x04R\asinceMs\"\x95\a\n" +
 	"\rProcessRecord\x12D\n" +
 	"\fregistration\x18\x01 \x01(\v2 .holdfast.v1.ProcessRegistrationR\fregistration\x12+\n" +
 	"\x11registration_hash\x18\x02 \x01(\tR\x10registrationHash\x12\"\n" +
@@ -4047,7 +4067,8 @@ const file_holdfast_v1_process_proto_rawDesc = "" +
 	"\vdescendants\x18\x10 \x01(\v2\x17.holdfast.v1.TreeCountsR\vdescendants\x128\n" +
 	"\vserial_wait\x18\x11 \x01(\v2\x17.holdfast.v1.SerialWaitR\n" +
 	"serialWait\x12\x16\n" +
-	"\x06merged\x18\x12 \x01(\x04R\x06merged\"\xcd\x02\n" +
+	"\x06merged\x18\x12 \x01(\x04R\x06merged\x12:\n" +
+	"\flarge_result\x18\x13 \x01(\v2\x17.holdfast.v1.LargeValueR\vlargeResult\"\xcd\x02\n" +
 	"\bPastLife\x12\x12\n" +
 	"\x04life\x18\x01 \x01(\x04R\x04life\x12/\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x19.holdfast.v1.ProcessStateR\x05state\x12\x12\n" +
@@ -4232,12 +4253,13 @@ var file_holdfast_v1_process_proto_goTypes = []any{
 	(*UniqueKey)(nil),                    // 57: holdfast.v1.UniqueKey
 	(*DebounceKey)(nil),                  // 58: holdfast.v1.DebounceKey
 	(*SerialKey)(nil),                    // 59: holdfast.v1.SerialKey
-	(*LeaseOwnerIdentity)(nil),           // 60: holdfast.v1.LeaseOwnerIdentity
-	(*ProcessRuns)(nil),                  // 61: holdfast.v1.ProcessRuns
-	(*TreeCounts)(nil),                   // 62: holdfast.v1.TreeCounts
-	(*SerialWait)(nil),                   // 63: holdfast.v1.SerialWait
-	(*Author)(nil),                       // 64: holdfast.v1.Author
-	(*Label)(nil),                        // 65: holdfast.v1.Label
+	(*LargeValue)(nil),                   // 60: holdfast.v1.LargeValue
+	(*LeaseOwnerIdentity)(nil),           // 61: holdfast.v1.LeaseOwnerIdentity
+	(*ProcessRuns)(nil),                  // 62: holdfast.v1.ProcessRuns
+	(*TreeCounts)(nil),                   // 63: holdfast.v1.TreeCounts
+	(*SerialWait)(nil),                   // 64: holdfast.v1.SerialWait
+	(*Author)(nil),                       // 65: holdfast.v1.Author
+	(*Label)(nil),                        // 66: holdfast.v1.Label
 }
 var file_holdfast_v1_process_proto_depIdxs = []int32{
 	37, // 0: holdfast.v1.CausalRef.turn:type_name -> holdfast.v1.CausalRef.Turn
@@ -4279,41 +4301,43 @@ var file_holdfast_v1_process_proto_depIdxs = []int32{
 	57, // 36: holdfast.v1.ProcessRegistration.unique:type_name -> holdfast.v1.UniqueKey
 	58, // 37: holdfast.v1.ProcessRegistration.debounce:type_name -> holdfast.v1.DebounceKey
 	59, // 38: holdfast.v1.ProcessRegistration.serial:type_name -> holdfast.v1.SerialKey
-	50, // 39: holdfast.v1.ProcessAwaitOutput.success:type_name -> holdfast.v1.ProcessAwaitOutput.Success
-	51, // 40: holdfast.v1.ProcessAwaitOutput.failure:type_name -> holdfast.v1.ProcessAwaitOutput.Failure
-	52, // 41: holdfast.v1.ProcessAwaitOutput.cancelled:type_name -> holdfast.v1.ProcessAwaitOutput.Cancelled
-	53, // 42: holdfast.v1.ProcessAwaitOutput.abandoned:type_name -> holdfast.v1.ProcessAwaitOutput.Abandoned
-	4,  // 43: holdfast.v1.AbandonEvidence.writer:type_name -> holdfast.v1.AbandonWriter
-	60, // 44: holdfast.v1.AbandonEvidence.owner:type_name -> holdfast.v1.LeaseOwnerIdentity
-	1,  // 45: holdfast.v1.ProcessStatus.state:type_name -> holdfast.v1.ProcessState
-	22, // 46: holdfast.v1.ProcessStatus.await_output:type_name -> holdfast.v1.ProcessAwaitOutput
-	60, // 47: holdfast.v1.ProcessStarted.owner:type_name -> holdfast.v1.LeaseOwnerIdentity
-	5,  // 48: holdfast.v1.WaitState.kind:type_name -> holdfast.v1.WaitKind
-	21, // 49: holdfast.v1.ProcessRecord.registration:type_name -> holdfast.v1.ProcessRegistration
-	27, // 50: holdfast.v1.ProcessRecord.external_ref:type_name -> holdfast.v1.ProcessExternalRef
-	25, // 51: holdfast.v1.ProcessRecord.first_started:type_name -> holdfast.v1.ProcessStarted
-	26, // 52: holdfast.v1.ProcessRecord.abandon_request:type_name -> holdfast.v1.AbandonRequest
-	28, // 53: holdfast.v1.ProcessRecord.wait:type_name -> holdfast.v1.WaitState
-	24, // 54: holdfast.v1.ProcessRecord.status:type_name -> holdfast.v1.ProcessStatus
-	61, // 55: holdfast.v1.ProcessRecord.runs:type_name -> holdfast.v1.ProcessRuns
-	30, // 56: holdfast.v1.ProcessRecord.past_lives:type_name -> holdfast.v1.PastLife
-	62, // 57: holdfast.v1.ProcessRecord.descendants:type_name -> holdfast.v1.TreeCounts
-	63, // 58: holdfast.v1.ProcessRecord.serial_wait:type_name -> holdfast.v1.SerialWait
-	1,  // 59: holdfast.v1.PastLife.state:type_name -> holdfast.v1.ProcessState
-	64, // 60: holdfast.v1.PastLife.by:type_name -> holdfast.v1.Author
-	6,  // 61: holdfast.v1.ProcessListFilter.status:type_name -> holdfast.v1.StatusFilter
-	65, // 62: holdfast.v1.ProcessListFilter.labels:type_name -> holdfast.v1.Label
-	34, // 63: holdfast.v1.ProcessHandleGrant.descriptor:type_name -> holdfast.v1.ProcessHandleDescriptor
-	35, // 64: holdfast.v1.ProcessHandleGrantEntry.grant:type_name -> holdfast.v1.ProcessHandleGrant
-	29, // 65: holdfast.v1.ProcessHandleGrantEntry.record:type_name -> holdfast.v1.ProcessRecord
-	15, // 66: holdfast.v1.Selector.Template.fields:type_name -> holdfast.v1.TemplateField
-	3,  // 67: holdfast.v1.ProcessAwaitOutput.Failure.class:type_name -> holdfast.v1.FailureClass
-	23, // 68: holdfast.v1.ProcessAwaitOutput.Abandoned.evidence:type_name -> holdfast.v1.AbandonEvidence
-	69, // [69:69] is the sub-list for method output_type
-	69, // [69:69] is the sub-list for method input_type
-	69, // [69:69] is the sub-list for extension type_name
-	69, // [69:69] is the sub-list for extension extendee
-	0,  // [0:69] is the sub-list for field type_name
+	60, // 39: holdfast.v1.ProcessRegistration.large_input:type_name -> holdfast.v1.LargeValue
+	50, // 40: holdfast.v1.ProcessAwaitOutput.success:type_name -> holdfast.v1.ProcessAwaitOutput.Success
+	51, // 41: holdfast.v1.ProcessAwaitOutput.failure:type_name -> holdfast.v1.ProcessAwaitOutput.Failure
+	52, // 42: holdfast.v1.ProcessAwaitOutput.cancelled:type_name -> holdfast.v1.ProcessAwaitOutput.Cancelled
+	53, // 43: holdfast.v1.ProcessAwaitOutput.abandoned:type_name -> holdfast.v1.ProcessAwaitOutput.Abandoned
+	4,  // 44: holdfast.v1.AbandonEvidence.writer:type_name -> holdfast.v1.AbandonWriter
+	61, // 45: holdfast.v1.AbandonEvidence.owner:type_name -> holdfast.v1.LeaseOwnerIdentity
+	1,  // 46: holdfast.v1.ProcessStatus.state:type_name -> holdfast.v1.ProcessState
+	22, // 47: holdfast.v1.ProcessStatus.await_output:type_name -> holdfast.v1.ProcessAwaitOutput
+	61, // 48: holdfast.v1.ProcessStarted.owner:type_name -> holdfast.v1.LeaseOwnerIdentity
+	5,  // 49: holdfast.v1.WaitState.kind:type_name -> holdfast.v1.WaitKind
+	21, // 50: holdfast.v1.ProcessRecord.registration:type_name -> holdfast.v1.ProcessRegistration
+	27, // 51: holdfast.v1.ProcessRecord.external_ref:type_name -> holdfast.v1.ProcessExternalRef
+	25, // 52: holdfast.v1.ProcessRecord.first_started:type_name -> holdfast.v1.ProcessStarted
+	26, // 53: holdfast.v1.ProcessRecord.abandon_request:type_name -> holdfast.v1.AbandonRequest
+	28, // 54: holdfast.v1.ProcessRecord.wait:type_name -> holdfast.v1.WaitState
+	24, // 55: holdfast.v1.ProcessRecord.status:type_name -> holdfast.v1.ProcessStatus
+	62, // 56: holdfast.v1.ProcessRecord.runs:type_name -> holdfast.v1.ProcessRuns
+	30, // 57: holdfast.v1.ProcessRecord.past_lives:type_name -> holdfast.v1.PastLife
+	63, // 58: holdfast.v1.ProcessRecord.descendants:type_name -> holdfast.v1.TreeCounts
+	64, // 59: holdfast.v1.ProcessRecord.serial_wait:type_name -> holdfast.v1.SerialWait
+	60, // 60: holdfast.v1.ProcessRecord.large_result:type_name -> holdfast.v1.LargeValue
+	1,  // 61: holdfast.v1.PastLife.state:type_name -> holdfast.v1.ProcessState
+	65, // 62: holdfast.v1.PastLife.by:type_name -> holdfast.v1.Author
+	6,  // 63: holdfast.v1.ProcessListFilter.status:type_name -> holdfast.v1.StatusFilter
+	66, // 64: holdfast.v1.ProcessListFilter.labels:type_name -> holdfast.v1.Label
+	34, // 65: holdfast.v1.ProcessHandleGrant.descriptor:type_name -> holdfast.v1.ProcessHandleDescriptor
+	35, // 66: holdfast.v1.ProcessHandleGrantEntry.grant:type_name -> holdfast.v1.ProcessHandleGrant
+	29, // 67: holdfast.v1.ProcessHandleGrantEntry.record:type_name -> holdfast.v1.ProcessRecord
+	15, // 68: holdfast.v1.Selector.Template.fields:type_name -> holdfast.v1.TemplateField
+	3,  // 69: holdfast.v1.ProcessAwaitOutput.Failure.class:type_name -> holdfast.v1.FailureClass
+	23, // 70: holdfast.v1.ProcessAwaitOutput.Abandoned.evidence:type_name -> holdfast.v1.AbandonEvidence
+	71, // [71:71] is the sub-list for method output_type
+	71, // [71:71] is the sub-list for method input_type
+	71, // [71:71] is the sub-list for extension type_name
+	71, // [71:71] is the sub-list for extension extendee
+	0,  // [0:71] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_v1_process_proto_init() }
@@ -4321,6 +4345,7 @@ func file_holdfast_v1_process_proto_init() {
 	if File_holdfast_v1_process_proto != nil {
 		return
 	}
+	file_holdfast_v1_large_value_proto_init()
 	file_holdfast_v1_lease_proto_init()
 	file_holdfast_v1_work_proto_init()
 	file_holdfast_v1_process_proto_msgTypes[1].OneofWrappers = []any{

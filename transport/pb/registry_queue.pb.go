@@ -892,10 +892,12 @@ func (x *WorkCountsResponse) GetCounts() []*WorkCount {
 
 // ProcessEnd is the output of a process, with the fence of the attempt that produced it.
 type ProcessEnd struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	ProcessId     string                 `protobuf:"bytes,1,opt,name=process_id,json=processId,proto3" json:"process_id,omitempty"` // required
-	Output        *ProcessAwaitOutput    `protobuf:"bytes,2,opt,name=output,proto3" json:"output,omitempty"`                        // required
-	Fence         *Fence                 `protobuf:"bytes,3,opt,name=fence,proto3" json:"fence,omitempty"`                          // required
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	ProcessId string                 `protobuf:"bytes,1,opt,name=process_id,json=processId,proto3" json:"process_id,omitempty"` // required
+	Output    *ProcessAwaitOutput    `protobuf:"bytes,2,opt,name=output,proto3" json:"output,omitempty"`                        // required
+	Fence     *Fence                 `protobuf:"bytes,3,opt,name=fence,proto3" json:"fence,omitempty"`                          // required
+	// The value of the output, with its receipt. The output has its placeholder.
+	LargeResult   *LargeValue `protobuf:"bytes,4,opt,name=large_result,json=largeResult,proto3" json:"large_result,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -947,6 +949,13 @@ func (x *ProcessEnd) GetOutput() *ProcessAwaitOutput {
 func (x *ProcessEnd) GetFence() *Fence {
 	if x != nil {
 		return x.Fence
+	}
+	return nil
+}
+
+func (x *ProcessEnd) GetLargeResult() *LargeValue {
+	if x != nil {
+		return x.LargeResult
 	}
 	return nil
 }
@@ -1336,7 +1345,7 @@ var File_holdfast_v1_registry_queue_proto protoreflect.FileDescriptor
 
 const file_holdfast_v1_registry_queue_proto_rawDesc = "" +
 	"\n" +
-	" holdfast/v1/registry_queue.proto\x12\vholdfast.v1\x1a\x16holdfast/v1/call.proto\x1a\x17holdfast/v1/lease.proto\x1a\x19holdfast/v1/process.proto\x1a\x16holdfast/v1/work.proto\"\x8c\x02\n" +
+	" holdfast/v1/registry_queue.proto\x12\vholdfast.v1\x1a\x16holdfast/v1/call.proto\x1a\x1dholdfast/v1/large_value.proto\x1a\x17holdfast/v1/lease.proto\x1a\x19holdfast/v1/process.proto\x1a\x16holdfast/v1/work.proto\"\x8c\x02\n" +
 	"\x10ClaimNextRequest\x125\n" +
 	"\x05owner\x18\x01 \x01(\v2\x1f.holdfast.v1.LeaseOwnerIdentityR\x05owner\x12\x15\n" +
 	"\x06ttl_ms\x18\x02 \x01(\x04R\x05ttlMs\x12\x14\n" +
@@ -1404,13 +1413,14 @@ const file_holdfast_v1_registry_queue_proto_rawDesc = "" +
 	"\n" +
 	"read_level\x18d \x01(\x0e2\x16.holdfast.v1.ReadLevelR\treadLevel\"D\n" +
 	"\x12WorkCountsResponse\x12.\n" +
-	"\x06counts\x18\x01 \x03(\v2\x16.holdfast.v1.WorkCountR\x06counts\"\x8e\x01\n" +
+	"\x06counts\x18\x01 \x03(\v2\x16.holdfast.v1.WorkCountR\x06counts\"\xca\x01\n" +
 	"\n" +
 	"ProcessEnd\x12\x1d\n" +
 	"\n" +
 	"process_id\x18\x01 \x01(\tR\tprocessId\x127\n" +
 	"\x06output\x18\x02 \x01(\v2\x1f.holdfast.v1.ProcessAwaitOutputR\x06output\x12(\n" +
-	"\x05fence\x18\x03 \x01(\v2\x12.holdfast.v1.FenceR\x05fence\"V\n" +
+	"\x05fence\x18\x03 \x01(\v2\x12.holdfast.v1.FenceR\x05fence\x12:\n" +
+	"\flarge_result\x18\x04 \x01(\v2\x17.holdfast.v1.LargeValueR\vlargeResult\"V\n" +
 	"\n" +
 	"RefusedEnd\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x122\n" +
@@ -1490,7 +1500,8 @@ var file_holdfast_v1_registry_queue_proto_goTypes = []any{
 	(*WorkCount)(nil),               // 33: holdfast.v1.WorkCount
 	(*ProcessAwaitOutput)(nil),      // 34: holdfast.v1.ProcessAwaitOutput
 	(*Fence)(nil),                   // 35: holdfast.v1.Fence
-	(*ErrorDetail)(nil),             // 36: holdfast.v1.ErrorDetail
+	(*LargeValue)(nil),              // 36: holdfast.v1.LargeValue
+	(*ErrorDetail)(nil),             // 37: holdfast.v1.ErrorDetail
 }
 var file_holdfast_v1_registry_queue_proto_depIdxs = []int32{
 	22, // 0: holdfast.v1.ClaimNextRequest.owner:type_name -> holdfast.v1.LeaseOwnerIdentity
@@ -1517,19 +1528,20 @@ var file_holdfast_v1_registry_queue_proto_depIdxs = []int32{
 	33, // 21: holdfast.v1.WorkCountsResponse.counts:type_name -> holdfast.v1.WorkCount
 	34, // 22: holdfast.v1.ProcessEnd.output:type_name -> holdfast.v1.ProcessAwaitOutput
 	35, // 23: holdfast.v1.ProcessEnd.fence:type_name -> holdfast.v1.Fence
-	36, // 24: holdfast.v1.RefusedEnd.refusal:type_name -> holdfast.v1.ErrorDetail
-	14, // 25: holdfast.v1.FinishProcessesRequest.ends:type_name -> holdfast.v1.ProcessEnd
-	23, // 26: holdfast.v1.FinishProcessesRequest.session:type_name -> holdfast.v1.SessionStamp
-	15, // 27: holdfast.v1.FinishProcessesResponse.refused:type_name -> holdfast.v1.RefusedEnd
-	35, // 28: holdfast.v1.EventAppend.fence:type_name -> holdfast.v1.Fence
-	36, // 29: holdfast.v1.AppendedEvent.refusal:type_name -> holdfast.v1.ErrorDetail
-	18, // 30: holdfast.v1.AppendEventsRequest.appends:type_name -> holdfast.v1.EventAppend
-	19, // 31: holdfast.v1.AppendEventsResponse.results:type_name -> holdfast.v1.AppendedEvent
-	32, // [32:32] is the sub-list for method output_type
-	32, // [32:32] is the sub-list for method input_type
-	32, // [32:32] is the sub-list for extension type_name
-	32, // [32:32] is the sub-list for extension extendee
-	0,  // [0:32] is the sub-list for field type_name
+	36, // 24: holdfast.v1.ProcessEnd.large_result:type_name -> holdfast.v1.LargeValue
+	37, // 25: holdfast.v1.RefusedEnd.refusal:type_name -> holdfast.v1.ErrorDetail
+	14, // 26: holdfast.v1.FinishProcessesRequest.ends:type_name -> holdfast.v1.ProcessEnd
+	23, // 27: holdfast.v1.FinishProcessesRequest.session:type_name -> holdfast.v1.SessionStamp
+	15, // 28: holdfast.v1.FinishProcessesResponse.refused:type_name -> holdfast.v1.RefusedEnd
+	35, // 29: holdfast.v1.EventAppend.fence:type_name -> holdfast.v1.Fence
+	37, // 30: holdfast.v1.AppendedEvent.refusal:type_name -> holdfast.v1.ErrorDetail
+	18, // 31: holdfast.v1.AppendEventsRequest.appends:type_name -> holdfast.v1.EventAppend
+	19, // 32: holdfast.v1.AppendEventsResponse.results:type_name -> holdfast.v1.AppendedEvent
+	33, // [33:33] is the sub-list for method output_type
+	33, // [33:33] is the sub-list for method input_type
+	33, // [33:33] is the sub-list for extension type_name
+	33, // [33:33] is the sub-list for extension extendee
+	0,  // [0:33] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_v1_registry_queue_proto_init() }
@@ -1538,6 +1550,7 @@ func file_holdfast_v1_registry_queue_proto_init() {
 		return
 	}
 	file_holdfast_v1_call_proto_init()
+	file_holdfast_v1_large_value_proto_init()
 	file_holdfast_v1_lease_proto_init()
 	file_holdfast_v1_process_proto_init()
 	file_holdfast_v1_work_proto_init()

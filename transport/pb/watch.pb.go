@@ -201,7 +201,9 @@ type EventWatch struct {
 	// Send only the terminal event.
 	EndOnly bool `protobuf:"varint,6,opt,name=end_only,json=endOnly,proto3" json:"end_only,omitempty"`
 	// The initial flow control credit, in pages of events.
-	Credit        uint32 `protobuf:"varint,7,opt,name=credit,proto3" json:"credit,omitempty"`
+	Credit uint32 `protobuf:"varint,7,opt,name=credit,proto3" json:"credit,omitempty"`
+	// The client checks events for large values. Otherwise the watch ends with Unsupported before one.
+	LargeValues   bool `protobuf:"varint,8,opt,name=large_values,json=largeValues,proto3" json:"large_values,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -283,6 +285,13 @@ func (x *EventWatch) GetCredit() uint32 {
 		return x.Credit
 	}
 	return 0
+}
+
+func (x *EventWatch) GetLargeValues() bool {
+	if x != nil {
+		return x.LargeValues
+	}
+	return false
 }
 
 // WatchCredit allows a watch to send more pages.
@@ -700,7 +709,7 @@ const file_holdfast_v1_watch_proto_rawDesc = "" +
 	"\x12WatchEventsRequest\x12)\n" +
 	"\x03add\x18\x01 \x03(\v2\x17.holdfast.v1.EventWatchR\x03add\x120\n" +
 	"\x06credit\x18\x02 \x03(\v2\x18.holdfast.v1.WatchCreditR\x06credit\x12\x16\n" +
-	"\x06remove\x18\x03 \x03(\x04R\x06remove\"\xc8\x01\n" +
+	"\x06remove\x18\x03 \x03(\x04R\x06remove\"\xeb\x01\n" +
 	"\n" +
 	"EventWatch\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1d\n" +
@@ -711,7 +720,8 @@ const file_holdfast_v1_watch_proto_rawDesc = "" +
 	"\n" +
 	"event_type\x18\x05 \x01(\tR\teventType\x12\x19\n" +
 	"\bend_only\x18\x06 \x01(\bR\aendOnly\x12\x16\n" +
-	"\x06credit\x18\a \x01(\rR\x06credit\"3\n" +
+	"\x06credit\x18\a \x01(\rR\x06credit\x12!\n" +
+	"\flarge_values\x18\b \x01(\bR\vlargeValues\"3\n" +
 	"\vWatchCredit\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05pages\x18\x02 \x01(\rR\x05pages\"K\n" +

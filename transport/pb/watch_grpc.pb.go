@@ -36,7 +36,7 @@ const (
 type WatchesClient interface {
 	// WatchEvents streams the events of many processes: first the stored events after a cursor, then
 	// new ones, in order and without gaps or duplicates. These errors terminate only the affected
-	// watch: InvalidArgument, TooLarge, NotFound, LifeEnded, Overloaded, NotLeader, NoLeader.
+	// watch: InvalidArgument, TooLarge, NotFound, LifeEnded, Overloaded, NotLeader, NoLeader, Unsupported.
 	WatchEvents(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[WatchEventsRequest, WatchEventsResponse], error)
 	// WatchChanges streams the changes to all processes after a cursor. Errors: InvalidArgument,
 	// Compacted, Overloaded, NotLeader, NoLeader.
@@ -96,7 +96,7 @@ type Watches_WatchChangesClient = grpc.ServerStreamingClient[WatchChangesRespons
 type WatchesServer interface {
 	// WatchEvents streams the events of many processes: first the stored events after a cursor, then
 	// new ones, in order and without gaps or duplicates. These errors terminate only the affected
-	// watch: InvalidArgument, TooLarge, NotFound, LifeEnded, Overloaded, NotLeader, NoLeader.
+	// watch: InvalidArgument, TooLarge, NotFound, LifeEnded, Overloaded, NotLeader, NoLeader, Unsupported.
 	WatchEvents(grpc.BidiStreamingServer[WatchEventsRequest, WatchEventsResponse]) error
 	// WatchChanges streams the changes to all processes after a cursor. Errors: InvalidArgument,
 	// Compacted, Overloaded, NotLeader, NoLeader.

@@ -1052,6 +1052,35 @@ func (d *decoder) label(m *pb.Label) registry.Label {
 	}
 }
 
+func LargeValueToPB(in registry.LargeValue) *pb.LargeValue { return largeValueToPB(&in) }
+
+func LargeValueFromPB(m *pb.LargeValue) (registry.LargeValue, error) {
+	return decode(m, "largeValue", (*decoder).largeValue)
+}
+
+func largeValueToPB(in *registry.LargeValue) *pb.LargeValue {
+	out := new(pb.LargeValue)
+	fillLargeValue(out, in)
+	return out
+}
+
+func fillLargeValue(out *pb.LargeValue, in *registry.LargeValue) {
+	out.Size = in.Size
+	out.Sha256 = in.SHA256
+	out.Receipt = in.Receipt
+}
+
+func (d *decoder) largeValue(m *pb.LargeValue) registry.LargeValue {
+	if m == nil {
+		return registry.LargeValue{}
+	}
+	return registry.LargeValue{
+		Size:    m.Size,
+		SHA256:  m.Sha256,
+		Receipt: m.Receipt,
+	}
+}
+
 func LeaseOwnerIdentityToPB(in registry.LeaseOwnerIdentity) *pb.LeaseOwnerIdentity {
 	return leaseOwnerIdentityToPB(&in)
 }
@@ -1819,6 +1848,7 @@ func fillProcessEnd(out *pb.ProcessEnd, in *registry.ProcessEnd) {
 	out.ProcessId = in.ProcessID
 	out.Output = processAwaitOutputToPB(&in.Output)
 	out.Fence = fenceToPB(&in.Fence)
+	out.LargeResult = pointer(in.LargeResult, largeValueToPB)
 }
 
 func (d *decoder) processEnd(m *pb.ProcessEnd) registry.ProcessEnd {
@@ -1826,9 +1856,10 @@ func (d *decoder) processEnd(m *pb.ProcessEnd) registry.ProcessEnd {
 		return registry.ProcessEnd{}
 	}
 	return registry.ProcessEnd{
-		ProcessID: m.ProcessId,
-		Output:    required(d, m.Output, "output", (*decoder).processAwaitOutput),
-		Fence:     required(d, m.Fence, "fence", (*decoder).fence),
+		ProcessID:   m.ProcessId,
+		Output:      required(d, m.Output, "output", (*decoder).processAwaitOutput),
+		Fence:       required(d, m.Fence, "fence", (*decoder).fence),
+		LargeResult: optional(d, m.LargeResult, "large_result", (*decoder).largeValue),
 	}
 }
 
@@ -1854,6 +1885,7 @@ func fillProcessEvent(out *pb.ProcessEvent, in *registry.ProcessEvent) {
 		out.Semantics = eventSemanticsToPB(&in.Semantics)
 	}
 	out.OccurredAtMs = in.OccurredAtMs
+	out.Large = pointer(in.Large, largeValueToPB)
 }
 
 func (d *decoder) processEvent(m *pb.ProcessEvent) registry.ProcessEvent {
@@ -1868,6 +1900,7 @@ func (d *decoder) processEvent(m *pb.ProcessEvent) registry.ProcessEvent {
 		ReplayKey:    m.ReplayKey,
 		Semantics:    nested(d, m.Semantics, "semantics", (*decoder).eventSemantics),
 		OccurredAtMs: m.OccurredAtMs,
+		Large:        optional(d, m.Large, "large", (*decoder).largeValue),
 	}
 }
 
@@ -1890,6 +1923,7 @@ func fillProcessEventAppendRequest(out *pb.ProcessEventAppendRequest, in *regist
 	out.Payload = in.Payload
 	out.Replay = pointer(in.Replay, replayToPB)
 	out.WakeTargetScope = pointer(in.WakeTargetScope, sessionScopeToPB)
+	out.Large = pointer(in.Large, largeValueToPB)
 }
 
 func (d *decoder) processEventAppendRequest(m *pb.ProcessEventAppendRequest) registry.ProcessEventAppendRequest {
@@ -1901,6 +1935,7 @@ func (d *decoder) processEventAppendRequest(m *pb.ProcessEventAppendRequest) reg
 		Payload:         m.Payload,
 		Replay:          optional(d, m.Replay, "replay", (*decoder).replay),
 		WakeTargetScope: optional(d, m.WakeTargetScope, "wake_target_scope", (*decoder).sessionScope),
+		Large:           optional(d, m.Large, "large", (*decoder).largeValue),
 	}
 }
 
@@ -2382,6 +2417,7 @@ func fillProcessRecordFields(out *pb.ProcessRecord, in *registry.ProcessRecord) 
 	out.SerialWait = pointer(in.SerialWait, serialWaitToPB)
 	out.Merged = in.Merged
 	out.PastLives = rows(in.PastLives, fillPastLife)
+	out.LargeResult = pointer(in.LargeResult, largeValueToPB)
 }
 
 func (d *decoder) processRecordFields(m *pb.ProcessRecord) registry.ProcessRecord {
@@ -2407,6 +2443,7 @@ func (d *decoder) processRecordFields(m *pb.ProcessRecord) registry.ProcessRecor
 		SerialWait:          optional(d, m.SerialWait, "serial_wait", (*decoder).serialWait),
 		Merged:              m.Merged,
 		PastLives:           list(d, m.PastLives, "past_lives", (*decoder).pastLife),
+		LargeResult:         optional(d, m.LargeResult, "large_result", (*decoder).largeValue),
 	}
 }
 
@@ -2445,6 +2482,7 @@ func fillProcessRegistration(out *pb.ProcessRegistration, in *registry.ProcessRe
 	out.Unique = pointer(in.Unique, uniqueKeyToPB)
 	out.Debounce = pointer(in.Debounce, debounceKeyToPB)
 	out.Serial = pointer(in.Serial, serialKeyToPB)
+	out.LargeInput = pointer(in.LargeInput, largeValueToPB)
 }
 
 func (d *decoder) processRegistration(m *pb.ProcessRegistration) registry.ProcessRegistration {
@@ -2468,6 +2506,7 @@ func (d *decoder) processRegistration(m *pb.ProcessRegistration) registry.Proces
 		Unique:      optional(d, m.Unique, "unique", (*decoder).uniqueKey),
 		Debounce:    optional(d, m.Debounce, "debounce", (*decoder).debounceKey),
 		Serial:      optional(d, m.Serial, "serial", (*decoder).serialKey),
+		LargeInput:  optional(d, m.LargeInput, "large_input", (*decoder).largeValue),
 	}
 }
 

@@ -37,6 +37,7 @@ var trips = []trip{
 	newTrip(FindingToPB, FindingFromPB),
 	newTrip(KindActivityToPB, KindActivityFromPB),
 	newTrip(LabelToPB, LabelFromPB),
+	newTrip(LargeValueToPB, LargeValueFromPB),
 	newTrip(LeaseOwnerIdentityToPB, LeaseOwnerIdentityFromPB),
 	newTrip(LeaseOwnerLivenessToPB, LeaseOwnerLivenessFromPB),
 	newTrip(LimitToPB, LimitFromPB),

@@ -3,6 +3,7 @@ package wire
 import (
 	"context"
 	"net/url"
+	"slices"
 	"strconv"
 	"unicode/utf8"
 
@@ -52,6 +53,25 @@ func BackupFormatFrom(ctx context.Context) uint32 {
 		}
 	}
 	return 0
+}
+
+// ValuePartBytes is the size of the messages in which a large value travels.
+const ValuePartBytes = 256 << 10
+
+// AcceptKey is the metadata key that lists what a caller can read. It is not a request field, because
+// older nodes reject unknown fields.
+const AcceptKey = "holdfast-accept"
+
+const largeValues = "large-values"
+
+// AcceptLargeValues adds [registry.CallOptions.LargeValues] to the outgoing metadata.
+func AcceptLargeValues(ctx context.Context) context.Context {
+	return metadata.AppendToOutgoingContext(ctx, AcceptKey, largeValues)
+}
+
+// AcceptsLargeValues reports whether the incoming call was made with [AcceptLargeValues].
+func AcceptsLargeValues(ctx context.Context) bool {
+	return slices.Contains(metadata.ValueFromIncomingContext(ctx, AcceptKey), largeValues)
 }
 
 // AuthorKey is the metadata key for [registry.CallOptions.Author], URL-escaped.

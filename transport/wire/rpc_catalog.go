@@ -17,7 +17,7 @@ type Call struct {
 	Service, Name string
 	Request       protoreflect.MessageType
 	Answer        protoreflect.MessageType
-	// Stream is set if the response is a stream.
+	// Stream is set if the request or the response is a stream.
 	Stream bool
 	// Write is set if a lost response leaves the outcome unknown. Streams and methods marked
 	// NO_SIDE_EFFECTS in the .proto file are reads.
@@ -33,6 +33,9 @@ type row struct {
 	// served without a leader, even to a token that has since been revoked, so it must reveal only
 	// the node's own status.
 	Local bool
+	// AnyNode calls are served by the node that receives them, which catches up with the leader as
+	// needed.
+	AnyNode bool
 	// Long calls have no attempt timeout in the client.
 	Long bool
 	// Repeatable writes are idempotent, so they need no client session.
@@ -155,6 +158,13 @@ var rowsOfCalls = map[string]row{
 	"FinishJobs":    {Roles: apps, Repeatable: true},
 	"ScheduleJobs":  {Roles: apps, Repeatable: true},
 
+	"WriteStreams":      {Roles: apps, Repeatable: true},
+	"ReadStream":        {Roles: everybody, AnyNode: true},
+	"CreateStreamToken": {Roles: apps, Repeatable: true},
+	"BeginUpload":       {Roles: apps, Repeatable: true},
+	"UploadValue":       {Roles: apps, AnyNode: true, Long: true},
+	"ReadValue":         {Roles: everybody, AnyNode: true, Long: true},
+
 	"WatchEvents":  {Roles: everybody},
 	"WatchChanges": {Roles: readers, AllKinds: true},
 
@@ -182,6 +192,7 @@ func joinCalls() (byMethod, byName map[string]*Call) {
 	byMethod, byName = make(map[string]*Call), make(map[string]*Call)
 	for _, file := range []protoreflect.FileDescriptor{
 		pb.File_holdfast_v1_registry_proto, pb.File_holdfast_v1_admin_proto, pb.File_holdfast_v1_watch_proto, pb.File_holdfast_v1_jobs_proto,
+		pb.File_holdfast_v1_values_proto,
 	} {
 		service := file.Services().Get(0)
 		for i := range service.Methods().Len() {
@@ -191,10 +202,11 @@ func joinCalls() (byMethod, byName map[string]*Call) {
 			if !found || byName[string(m.Name())] != nil {
 				panic("rpc_catalog.go needs one row for " + m.FullName())
 			}
+			stream := m.IsStreamingServer() || m.IsStreamingClient()
 			call := &Call{
 				Method: "/" + string(service.FullName()) + "/" + string(m.Name()), Service: string(service.FullName()), Name: string(m.Name()),
-				Request: messageOf(m.Input()), Answer: messageOf(m.Output()), Stream: m.IsStreamingServer(),
-				Write: options.GetIdempotencyLevel() != descriptorpb.MethodOptions_NO_SIDE_EFFECTS && !m.IsStreamingServer(), row: row,
+				Request: messageOf(m.Input()), Answer: messageOf(m.Output()), Stream: stream,
+				Write: options.GetIdempotencyLevel() != descriptorpb.MethodOptions_NO_SIDE_EFFECTS && !stream, row: row,
 			}
 			byMethod[call.Method], byName[call.Name] = call, call
 		}

@@ -9,7 +9,7 @@ import (
 func EventWatchToPB(id uint64, watch registry.EventWatch, credit uint32) *pb.EventWatch {
 	return &pb.EventWatch{
 		Id: id, ProcessId: watch.ProcessID, Life: watch.After.Life, AfterSequence: watch.After.Sequence,
-		EventType: watch.EventType, EndOnly: watch.EndOnly, Credit: credit,
+		EventType: watch.EventType, EndOnly: watch.EndOnly, LargeValues: watch.LargeValues, Credit: credit,
 	}
 }
 
@@ -17,7 +17,7 @@ func EventWatchToPB(id uint64, watch registry.EventWatch, credit uint32) *pb.Eve
 func EventWatchFromPB(m *pb.EventWatch) registry.EventWatch {
 	return registry.EventWatch{
 		ProcessID: m.GetProcessId(), After: registry.EventCursor{Life: m.GetLife(), Sequence: m.GetAfterSequence()},
-		EventType: m.GetEventType(), EndOnly: m.GetEndOnly(),
+		EventType: m.GetEventType(), EndOnly: m.GetEndOnly(), LargeValues: m.GetLargeValues(),
 	}
 }
 

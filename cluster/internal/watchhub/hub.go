@@ -77,6 +77,9 @@ func (h *Hub) Follow(processID string, wake func()) (unfollow func()) {
 	return h.followers.follow(processID, wake)
 }
 
+// Wake wakes the followers of processes that have no change to publish.
+func (h *Hub) Wake(processIDs []string) { h.followers.wake(processIDs) }
+
 // wakeBatch is the number of changes that Run reads each time it takes the lock.
 const wakeBatch = 1024
 
@@ -157,7 +160,7 @@ func (f *followers) remove(gone *follower) {
 }
 
 func (f *followers) wake(processIDs []string) {
-	if f.count.Load() == 0 {
+	if len(processIDs) == 0 || f.count.Load() == 0 {
 		return
 	}
 	f.mu.Lock()

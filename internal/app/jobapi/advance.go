@@ -95,6 +95,11 @@ func (d *advance) loadJournal(ctx context.Context, caughtUp func() error) error 
 
 // store writes entries and adds them to the journal.
 func (d *advance) store(ctx context.Context, writes []journal.Write) error {
+	for _, w := range writes {
+		if err := d.offload(ctx, w.Entry); err != nil {
+			return err
+		}
+	}
 	if err := d.write(ctx, writes); err != nil || d.replay == nil {
 		return err
 	}
@@ -147,5 +152,5 @@ func (a *attempt) declareEventTypes(ctx context.Context) error {
 }
 
 func (d *advance) callOf(ctx context.Context, e *journal.Entry) (*pb.JobCall, error) {
-	return d.Service.callOf(ctx, e, func() (*journal.Journal, error) { return d.replay.Journal, nil })
+	return d.Service.callOf(ctx, &d.job, e, func() (*journal.Journal, error) { return d.replay.Journal, nil })
 }

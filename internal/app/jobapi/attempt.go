@@ -98,6 +98,9 @@ func (a *attempt) conclude(ctx context.Context, err error) *pb.JobAttemptStatus 
 		err = a.refresh(ctx) // so that no step starts after a cancellation that preceded the last one's record
 		a.status.CancelReason = a.cancelReason()
 	}
+	if rules.UploadExpired(err) {
+		return &pb.JobAttemptStatus{State: pb.JobAttemptState_JOB_ATTEMPT_STATE_RUNNING, UploadExpired: true}
+	}
 	if failure := a.failureOf(err); failure != nil {
 		a.status = &pb.JobAttemptStatus{Error: &pb.JobError{Code: failure.Code, Message: journal.Truncate(failure.Message)}}
 		err = a.fail(ctx, failure, failure.Final)

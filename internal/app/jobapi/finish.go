@@ -3,6 +3,7 @@ package jobapi
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"fmt"
 	"slices"
 
@@ -18,7 +19,7 @@ func (s *Service) FinishJobs(ctx context.Context, in *pb.FinishJobsRequest) (*pb
 	defer done()
 	leases := make([]*pb.JobLease, len(in.Attempts))
 	for i, finish := range in.Attempts {
-		if leases[i] = finish.Lease; finish.GetResult() == nil && finish.GetFailure() == nil && !finish.GetRelease() {
+		if leases[i] = finish.Lease; finish.GetResult() == nil && finish.GetLargeResult() == nil && finish.GetFailure() == nil && !finish.GetRelease() {
 			return nil, errorAt("attempts", i, invalid("result", "give a result, a failure or release"))
 		}
 	}
@@ -29,7 +30,7 @@ func (s *Service) FinishJobs(ctx context.Context, in *pb.FinishJobsRequest) (*pb
 		case finish.GetRelease():
 			return a.release(ctx)
 		default:
-			return a.succeed(ctx, finish.GetResult(), finish.Unreached)
+			return a.succeed(ctx, finish)
 		}
 	})
 	// The lease of a job that another client has finished holds its slots under limits until now, when
@@ -42,8 +43,8 @@ func (s *Service) FinishJobs(ctx context.Context, in *pb.FinishJobsRequest) (*pb
 	return &pb.FinishJobsResponse{Statuses: statuses}, err
 }
 
-func (a *attempt) succeed(ctx context.Context, result registry.JSON, unreached []string) error {
-	if len(unreached) > 0 {
+func (a *attempt) succeed(ctx context.Context, finish *pb.JobFinish) error {
+	if unreached := finish.Unreached; len(unreached) > 0 {
 		var names []string
 		for _, path := range slices.Compact(slices.Sorted(slices.Values(unreached))) {
 			names = append(names, journal.Path(path).String())
@@ -51,7 +52,17 @@ func (a *attempt) succeed(ctx context.Context, result registry.JSON, unreached [
 		message := journal.Truncate(fmt.Sprintf("%s: %q", journal.UnreachedWarning, names[:min(len(names), registry.MaxPreviewed)]))
 		_ = a.write(ctx, []journal.Write{{Entry: &journal.Entry{Kind: journal.KindWarning, Error: &journal.Error{Message: message}}}}) // no reason to lose the result
 	}
-	err := a.complete(ctx, registry.ProcessAwaitOutput{Kind: registry.OutputSuccess, Value: result})
+	var large *registry.LargeValue
+	var err error
+	if finish.GetLargeResult() != nil {
+		large = largeValueOf(finish.GetLargeResult())
+	} else if err = a.complete(ctx, registry.ProcessAwaitOutput{Kind: registry.OutputSuccess, Value: finish.GetResult()}); journal.TooManyBytes(err, finish.GetResult()) && json.Valid(finish.GetResult()) {
+		large = new(registry.LargeValue)
+		*large, err = a.values.Store(ctx, finish.GetResult())
+	}
+	if large != nil && err == nil {
+		err = a.finish(ctx, registry.ProcessEnd{Output: registry.ProcessAwaitOutput{Kind: registry.OutputSuccess, Value: large.Placeholder()}, LargeResult: large})
+	}
 	if journal.NeverStored(err) {
 		return fatal(rules.FailureOutput, "the result cannot be stored: %v", err)
 	}
@@ -126,7 +137,12 @@ func (a *attempt) abandoned(writer registry.AbandonWriter) registry.ProcessAwait
 
 // complete finishes the job and releases its lease.
 func (a *attempt) complete(ctx context.Context, output registry.ProcessAwaitOutput) error {
-	refused, err := a.node.FinishProcesses(ctx, []registry.ProcessEnd{{ProcessID: a.lease.JobId, Output: output, Fence: *a.fence()}})
+	return a.finish(ctx, registry.ProcessEnd{Output: output})
+}
+
+func (a *attempt) finish(ctx context.Context, end registry.ProcessEnd) error {
+	end.ProcessID, end.Fence = a.lease.JobId, *a.fence()
+	refused, err := a.node.FinishProcesses(ctx, []registry.ProcessEnd{end})
 	if len(refused) > 0 {
 		err = refused[0].Refusal
 	}

@@ -19,6 +19,12 @@ func registrationOf(spec *pb.JobSpec, defaults work.Option) (registry.ProcessReg
 	if spec.GetKind() == "" {
 		return r, invalid("kind", "kind is empty: it selects the job's handler")
 	}
+	if spec.LargeInput != nil {
+		if r.LargeInput = largeValueOf(spec.LargeInput); string(r.Input.Metadata) != "null" {
+			return r, invalid("large_input", "give either input or large_input")
+		}
+		r.Input.Metadata = r.LargeInput.Placeholder()
+	}
 	work.Attempts(work.DefaultAttempts)(&r)
 	work.Backoff(work.DefaultFirstWait, work.DefaultLongestWait)(&r)
 	defaults(&r)
@@ -99,7 +105,7 @@ func jobOf(record *registry.ProcessRecord) *pb.Job {
 func jobWithResult(record *registry.ProcessRecord) *pb.Job {
 	job := jobOf(record)
 	if output := record.Status.AwaitOutput; output != nil && output.Kind == registry.OutputSuccess {
-		job.Result = orNull(output.Value)
+		job.Result, job.LargeResult = resultOf(record)
 	}
 	return job
 }

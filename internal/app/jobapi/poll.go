@@ -7,7 +7,6 @@ import (
 
 	"github.com/holdfast-registry/holdfast/decide"
 	"github.com/holdfast-registry/holdfast/fsm"
-	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/retry"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
@@ -41,7 +40,7 @@ func (s *Service) PollJobs(ctx context.Context, in *pb.PollJobsRequest) (*pb.Pol
 	out, room := new(pb.PollJobsResponse), new(budget)
 	for i, attempt := range attempts {
 		if attempt != nil && errs[i] == nil && !claims[i].EmptyLog {
-			errs[i] = s.addJournal(ctx, attempt, room)
+			errs[i] = s.addJournal(ctx, attempt, &claims[i].Record, room)
 		}
 		// Other errors mean that the job was finished or deleted meanwhile.
 		if attempt != nil && errs[i] == nil {
@@ -128,22 +127,22 @@ func (s *Service) start(ctx context.Context, claim *registry.ClaimedProcess) (*p
 	if a.cancelReason() != nil && !(a.cleansUp() && hadEffects) {
 		return nil, a.complete(ctx, *a.stoppedOutput())
 	}
+	input, largeInput := inputOf(job)
 	return &pb.JobAttempt{
-		Lease: a.lease, Kind: job.Identity.Kind, Input: orNull(journal.Input(job.Input)), Attempt: claim.Attempt, Labels: labelsOf(job),
+		Lease: a.lease, Kind: job.Identity.Kind, Input: orNull(input), LargeInput: largeInput, Attempt: claim.Attempt, Labels: labelsOf(job),
 		Epoch: rules.Epoch(job.Life, job.PastLives), CancelReason: a.cancelReason(),
 		// A poll whose response is lost must not use up the only start.
 		ConfirmStart: job.FirstStarted == nil,
 	}, nil
 }
 
-func (s *Service) addJournal(ctx context.Context, attempt *pb.JobAttempt, room *budget) error {
-	id := attempt.Lease.JobId
-	last, err := s.node.RecentEvents(ctx, id, 1, registry.PageRequest{})
+func (s *Service) addJournal(ctx context.Context, attempt *pb.JobAttempt, job *registry.ProcessRecord, room *budget) error {
+	last, err := s.node.RecentEvents(ctx, job.ID, 1, registry.PageRequest{})
 	if err != nil || len(last.Items) == 0 {
 		return err
 	}
 	attempt.Lease.Inherited = last.Items[0].Sequence
-	attempt.Journal, attempt.JournalAfter, err = s.journalPage(ctx, id, 0, room)
+	attempt.Journal, attempt.JournalAfter, err = s.journalPage(ctx, job, 0, room)
 	return err
 }
 

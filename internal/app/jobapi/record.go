@@ -16,7 +16,9 @@ import (
 const progressKey = "work.progress:"
 
 // needsJournal is false for the records whose replay key alone makes a repeat harmless.
-func needsJournal(r *pb.JobRecord) bool { return r.GetResult() == nil && r.GetProgress() == nil }
+func needsJournal(r *pb.JobRecord) bool {
+	return r.GetResult() == nil && r.GetLargeResult() == nil && r.GetProgress() == nil
+}
 
 // record stores the records of a request. An invalid one fails the job, but only after the others have
 // been stored, because their effects have happened.
@@ -53,12 +55,24 @@ func (d *advance) record(ctx context.Context) error {
 			return err
 		}
 		// A conflict is found only with the journal, so without one the worker has the stored value.
-		if call = cmp.Or(call, &pb.JobCall{Done: true}); r.GetResult() != nil && (d.replay == nil || registry.EqualJSON(call.Value, r.GetResult())) {
-			call.Value = nil
+		if call = cmp.Or(call, &pb.JobCall{Done: true}); d.replay == nil || isResultOf(call, r) {
+			call.Value, call.LargeValue = nil, nil
 		}
 		d.status.Recorded = append(d.status.Recorded, call)
 	}
 	return nil
+}
+
+// isResultOf reports whether a call has the result that the worker has sent.
+func isResultOf(call *pb.JobCall, r *pb.JobRecord) bool {
+	switch large := call.LargeValue; {
+	case large == nil:
+		return r.GetResult() != nil && registry.EqualJSON(call.Value, r.GetResult())
+	case r.GetResult() != nil:
+		return large.Sha256 == rules.DescribeValue(r.GetResult()).SHA256
+	default:
+		return large.Sha256 == r.GetLargeResult().GetSha256()
+	}
 }
 
 func (d *advance) reportProgress(ctx context.Context, r *pb.JobRecord) error {
@@ -95,13 +109,18 @@ func (d *advance) writeOf(r *pb.JobRecord, children int) (w journal.Write, err e
 	if err := path.Check(); err != nil && !(r.GetInterrupted() != nil && path.IsGroup()) {
 		return w, fatal(rules.FailureInvalidStep, "%v", err)
 	}
+	tookMs := min(r.TookMs, longestMs)
 	switch what := r.What.(type) {
 	case *pb.JobRecord_Result:
-		w.Entry = &journal.Entry{Kind: journal.KindResult, Path: path, Value: what.Result, After: after}
+		w.Entry = &journal.Entry{Kind: journal.KindResult, Path: path, Value: what.Result, After: after, TookMs: tookMs}
+		err = checkStorable(w.Entry)
+	case *pb.JobRecord_LargeResult:
+		w.Entry = &journal.Entry{Kind: journal.KindResult, Path: path, After: after, TookMs: tookMs}
+		w.Entry.SetLarge(*largeValueOf(what.LargeResult))
 		err = checkStorable(w.Entry)
 	case *pb.JobRecord_Failure:
 		w.Entry, err = d.afterFailure(path, what.Failure)
-		w.Entry.After = after
+		w.Entry.After, w.Entry.TookMs = after, tookMs
 	case *pb.JobRecord_Interrupted:
 		w.Entry = &journal.Entry{Kind: journal.KindInterrupted, Path: path, After: after, Deadline: what.Interrupted.GetDeadline(), Followed: what.Interrupted.GetFollowed(),
 			Error: &journal.Error{Code: rules.FailureInterrupted, Message: journal.Truncate(what.Interrupted.GetMessage())}}
@@ -136,8 +155,8 @@ func number(n uint64) registry.JSON { return fmt.Append(nil, n) }
 
 // checkStorable keeps a result from failing the batch that it shares with others.
 func checkStorable(result *journal.Entry) error {
-	err := registry.CheckJSON("result", result.Value)
-	if err == nil {
+	err := cmp.Or(rules.ValidateLargeValue("large_result", result.Large, result.Value), registry.CheckJSON("result", result.Value))
+	if err == nil && !result.NeedsValueStore() {
 		request, _ := result.Request() // the value is valid JSON
 		err = registry.CheckJSON("result", request.Payload)
 	}

@@ -3,6 +3,7 @@ package jobapi
 import (
 	"context"
 	"errors"
+	"strconv"
 	"sync"
 
 	"google.golang.org/protobuf/proto"
@@ -26,21 +27,25 @@ func (s *Service) ReadJournal(ctx context.Context, in *pb.ReadJournalRequest) (*
 	if err := s.catchUp(ctx); err != nil {
 		return nil, err
 	}
-	calls, after, err := s.journalPage(ctx, in.JobId, in.After, new(budget))
+	job, err := s.node.GetProcess(ctx, in.JobId)
+	if err != nil {
+		return nil, err
+	}
+	calls, after, err := s.journalPage(ctx, &job, in.After, new(budget))
 	return &pb.ReadJournalResponse{Journal: calls, JournalAfter: after}, err
 }
 
 // journalPage returns the calls in the events after a sequence. next is nil if it returns them all.
-func (s *Service) journalPage(ctx context.Context, id string, after uint64, room *budget) (calls []*pb.JobCall, next *uint64, err error) {
+func (s *Service) journalPage(ctx context.Context, job *registry.ProcessRecord, after uint64, room *budget) (calls []*pb.JobCall, next *uint64, err error) {
 	whole := sync.OnceValues(func() (*journal.Journal, error) {
-		events, err := s.events(ctx, id)
+		events, err := s.events(ctx, job.ID)
 		return journal.Load(events), err
 	})
-	for event, err := range registry.Each(ctx, s.eventPages(id, after)) {
+	for event, err := range registry.Each(ctx, s.eventPages(job.ID, after)) {
 		if err != nil {
 			return nil, nil, err
 		}
-		call, err := s.callOf(ctx, journal.Parse(&event), whole)
+		call, err := s.callOf(ctx, job, journal.Parse(&event), whole)
 		switch {
 		case err != nil:
 			return nil, nil, err
@@ -78,7 +83,7 @@ var callTypes = map[journal.Kind]struct {
 
 // callOf returns the call of an entry, or nil if a worker needs none. whole is called only for an entry
 // whose value is stored elsewhere.
-func (s *Service) callOf(ctx context.Context, e *journal.Entry, whole func() (*journal.Journal, error)) (*pb.JobCall, error) {
+func (s *Service) callOf(ctx context.Context, job *registry.ProcessRecord, e *journal.Entry, whole func() (*journal.Journal, error)) (*pb.JobCall, error) {
 	// The outcome of a group of a Go worker follows from those of its members.
 	if e == nil || e.Path == "" || e.Kind == journal.KindJoined && e.Path.IsGroup() {
 		return nil, nil
@@ -104,13 +109,15 @@ func (s *Service) callOf(ctx context.Context, e *journal.Entry, whole func() (*j
 	case journal.KindSelected:
 		call.Winner = new(string(e.Winner))
 	case journal.KindResult, journal.KindCounted, journal.KindVersion:
-		call.Value, known = e.Value, e.Value != nil && e.N <= 1 && !e.Overlapped
+		if known = e.Value != nil && e.N <= 1 && !e.Overlapped; e.Value != nil {
+			call.Value, call.LargeValue = ownValue(job, e)
+		}
 	case journal.KindReceived, journal.KindAnswered, journal.KindJoined:
 		j, err := whole()
 		if err == nil {
-			call.Value, err = s.valueOf(ctx, j, e)
+			call.Value, call.LargeValue, err = s.valueOf(ctx, job, j, e)
 		}
-		if known = call.Value != nil; err != nil {
+		if known = call.Value != nil || call.LargeValue != nil; err != nil {
 			return nil, err
 		}
 	}
@@ -122,27 +129,30 @@ func (s *Service) callOf(ctx context.Context, e *journal.Entry, whole func() (*j
 
 func sendPath(round *journal.Entry) journal.Path { return round.Path.Child(journal.SendStep(round.N)) }
 
-// valueOf returns the signal, answer or result that an outcome refers to, or nil if it is missing.
-func (s *Service) valueOf(ctx context.Context, j *journal.Journal, outcome *journal.Entry) (registry.JSON, error) {
+func ownValue(job *registry.ProcessRecord, e *journal.Entry) (registry.JSON, *pb.StoredValue) {
+	return inlineOrStored(job, strconv.FormatUint(e.Sequence, 10), e.Value, e.Large)
+}
+
+// valueOf returns the signal, answer or result that an outcome refers to, or nothing if it is missing.
+func (s *Service) valueOf(ctx context.Context, job *registry.ProcessRecord, j *journal.Journal, outcome *journal.Entry) (value registry.JSON, large *pb.StoredValue, err error) {
 	switch spawn := j.Start(outcome.Path); {
 	case outcome.Kind == journal.KindReceived:
 		if signal := j.Signal(outcome.Signal, outcome.Ordinal); signal != nil {
-			return orNull(signal.Value), nil
+			value = orNull(signal.Value)
 		}
 	case outcome.Kind == journal.KindAnswered:
 		if closing, _ := j.Closing(outcome.Question); closing != nil {
-			return closing.Answer(), nil
+			value = closing.Answer()
 		}
 	case spawn != nil && spawn.Detached:
-		return orNull(outcome.Value), nil
+		value, large = ownValue(job, outcome)
 	case spawn != nil:
 		child, err := s.node.GetProcess(ctx, spawn.Child)
 		if err == nil && child.Status.State == registry.StateCompleted {
-			return orNull(child.Status.AwaitOutput.Value), nil
-		}
-		if !errors.Is(err, registry.ErrNotFound) && !errors.Is(err, registry.ErrPermissionDenied) {
-			return nil, err
+			value, large = resultOf(&child)
+		} else if !errors.Is(err, registry.ErrNotFound) && !errors.Is(err, registry.ErrPermissionDenied) {
+			return nil, nil, err
 		}
 	}
-	return nil, nil
+	return value, large, nil
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfast-registry/holdfast/cluster"
 	"github.com/holdfast-registry/holdfast/fsm"
+	"github.com/holdfast-registry/holdfast/internal/app/values"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/transport/pb"
 )
@@ -28,18 +29,21 @@ const (
 type Service struct {
 	pb.UnimplementedJobsServer
 	node     *cluster.Node
+	values   *values.Service
 	inFlight inFlight
 	repeated repeatedPolls
 }
 
 // New returns the service of a node.
-func New(node *cluster.Node) *Service { return &Service{node: node} }
+func New(node *cluster.Node, values *values.Service) *Service {
+	return &Service{node: node, values: values}
+}
 
 // begin returns the context for the registry calls of a request, which may be concurrent. Its reads are
 // local, so a request that depends on them calls catchUp first. done fills in the response metadata.
 func (s *Service) begin(request context.Context) (ctx context.Context, done func()) {
 	options := registry.OptionsFrom(request)
-	options.Answer, options.ReadLevel = nil, registry.Stale
+	options.Answer, options.ReadLevel, options.LargeValues = nil, registry.Stale, true
 	return registry.WithOptions(request, options), func() {
 		_ = s.node.Read(registry.WithReadLevel(request, registry.Stale), func(fsm.View) {}) // fails only on a broken node
 	}

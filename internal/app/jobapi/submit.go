@@ -119,7 +119,7 @@ func (s *Service) GetJob(ctx context.Context, in *pb.GetJobRequest) (*pb.GetJobR
 		return nil, err
 	}
 	job := jobWithResult(&record)
-	job.Input = orNull(journal.Input(record.Input))
+	job.Input, job.LargeInput = inputOf(&record)
 	for i := range events {
 		if events[i].EventType == rules.EventProgress {
 			job.Progress = events[i].Payload

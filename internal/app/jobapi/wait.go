@@ -193,11 +193,11 @@ func (d *advance) checkChild(ctx context.Context, spawn *journal.Entry) (progres
 	child, err := d.node.GetProcess(ctx, spawn.Child)
 	switch {
 	case errors.Is(err, registry.ErrNotFound):
-		return outcome(journal.ChildOutcome(spawn, new(journal.DeletedChild()), 0), 0), nil
+		return outcome(journal.ChildOutcome(spawn, new(journal.DeletedChild()), nil, 0), 0), nil
 	case err != nil:
 		return progress{}, err
 	case child.Status.AwaitOutput != nil:
-		return outcome(journal.ChildOutcome(spawn, child.Status.AwaitOutput, child.EndedAtMs), child.EndedAtMs), nil
+		return outcome(journal.ChildOutcome(spawn, child.Status.AwaitOutput, child.LargeResult, child.EndedAtMs), child.EndedAtMs), nil
 	case spawn.Detached: // the registry has checked the attached children
 		var reason string
 		reason, err = journal.Deadlock(&d.job, &child, func(id string) (registry.ProcessRecord, error) { return d.node.GetProcess(ctx, id) })

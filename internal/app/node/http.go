@@ -104,7 +104,7 @@ func (n *Node) handler() http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle("/healthz", readOnly(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "ok") })))
 	mux.Handle("/readyz", readOnly(http.HandlerFunc(n.serveReady)))
-	api := tracing{n.config.Tracing}.http(httpapi.Prefix, httpapi.New(n.public))
+	api := tracing{n.config.Tracing}.http(httpapi.Prefix, httpapi.NewWithStreamOrigins(n.public, n.config.StreamOrigins))
 	mux.Handle(httpapi.Prefix, api)
 	mux.Handle(console.JournalPrefix, console.JournalHandler(api))
 	mux.Handle(console.Prefix, readOnly(console.Handler()))

@@ -23,6 +23,7 @@ import (
 
 	"github.com/holdfast-registry/holdfast/cluster"
 	"github.com/holdfast-registry/holdfast/internal/app/jobapi"
+	"github.com/holdfast-registry/holdfast/internal/app/values"
 	"github.com/holdfast-registry/holdfast/internal/core/certs"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
@@ -72,6 +73,14 @@ type Config struct {
 	HoldFormat uint32
 	// TZData is passed to [cluster.Config].
 	TZData string
+	// ValueStore locates the store for large values, and ValueGrace is how long they outlive their jobs.
+	// See [values.Config].
+	ValueStore string
+	ValueGrace time.Duration
+	// StreamRetention is passed to [cluster.Config]. StreamOrigins are the origins whose pages may
+	// follow output streams.
+	StreamRetention time.Duration
+	StreamOrigins   []string
 	// Timing has the Raft timeouts and Limits the watchdog thresholds. Here and below, zero values
 	// select the defaults.
 	Timing cluster.Timing
@@ -107,6 +116,7 @@ type Node struct {
 	listener     *transport.Listener
 	conns        *transport.NodeConns
 	peers        *transport.Peers
+	values       *values.Service
 	rpc          *raft.NetworkTransport
 	public       *transport.Server
 	internal     *transport.Server
@@ -194,10 +204,18 @@ func Start(ctx context.Context, config Config) (_ *Node, err error) {
 		SnapshotEntries: config.SnapshotEntries, SnapshotInterval: config.SnapshotInterval, TrailingLogs: config.TrailingLogs,
 		Logger: config.Logger, Fatal: n.fatal, Version: config.Version, ReadsFormat: config.HoldFormat, TZData: config.TZData,
 		CertificateEnds: certificateEnds, Credentials: credentials, Tracer: traces.cluster(), Clock: breakKit(config.BreakKit).clock(),
+		StreamRetention: config.StreamRetention,
 	})
 	if err != nil {
 		return nil, err
 	}
+	n.values, err = values.New(n.Node, values.Config{Location: config.ValueStore, DataDir: config.DataDir, Grace: config.ValueGrace, Logger: n.logger})
+	if err != nil {
+		return nil, err
+	}
+	sweeping, stop := context.WithCancel(context.Background())
+	n.serving.Go(func() { <-n.stopping; stop() })
+	n.serving.Go(func() { n.values.Sweep(sweeping) })
 	n.metrics = n.newMetrics()
 	n.serveRPC()
 	if err = n.serveHTTP(ctx); err != nil {
@@ -267,11 +285,11 @@ func (n *Node) serveRPC() {
 	if n.certificates != nil {
 		callers = n.Node
 	}
-	trace, jobs := tracing{n.config.Tracing}.server(), jobapi.New(n.Node)
+	trace, jobs := tracing{n.config.Tracing}.server(), jobapi.New(n.Node, n.values)
 	n.public = transport.NewServer(transport.ServerConfig{
 		Backend: n, Cluster: n.clusterID, Callers: callers, Certificates: n.certificates, Watches: n.Node, WatchLimits: n.config.WatchLimits,
 		Limits: n.config.ClientLimits, Leader: leaderConns{n}, Log: n.logger, AuditAll: n.config.AuditAll, Metrics: n.calls, Trace: trace,
-		Observe: breakKit(n.config.BreakKit).observer(), Jobs: jobs,
+		Observe: breakKit(n.config.BreakKit).observer(), Jobs: jobs, Values: n.values,
 	})
 	n.internal = transport.NewServer(transport.ServerConfig{
 		Backend: n, Cluster: n.clusterID, Callers: callers, Node: n.Node, Log: n.logger, AuditAll: n.config.AuditAll, Metrics: n.calls, Trace: trace, Jobs: jobs,

@@ -57,3 +57,9 @@ func NeverStored(err error) bool {
 	}
 	return false
 }
+
+// TooManyBytes reports whether a job's result was rejected for its size, so that it belongs in the value
+// store.
+func TooManyBytes(err error, result registry.JSON) bool {
+	return registry.CodeOf(err) == registry.CodeTooLarge && len(result) > registry.MaxJSONBytes/2
+}

@@ -65,6 +65,8 @@ type Entry struct {
 	// Sequence and AtMs are those of the event. A continue changes the sequence.
 	Sequence uint64 `json:"-"`
 	AtMs     uint64 `json:"-"`
+	// Large is that of the event too. With it, Value is a placeholder.
+	Large *registry.LargeValue `json:"-"`
 
 	// Name is for people and for released readers, except in signals and counted steps.
 	Name  string        `json:"name"`
@@ -121,7 +123,7 @@ func (e *Entry) DueMs() uint64 { return e.AtMs + e.DelayMs }
 
 // Request returns the event that stores the entry, and fills in the fields that follow from the key.
 func (e *Entry) Request() (registry.ProcessEventAppendRequest, error) {
-	request := registry.ProcessEventAppendRequest{EventType: rules.EventStep}
+	request := registry.ProcessEventAppendRequest{EventType: rules.EventStep, Large: e.Large}
 	var key string
 	switch path := string(e.Path); e.Kind {
 	case KindSignal:
@@ -164,12 +166,42 @@ func (e *Entry) Request() (registry.ProcessEventAppendRequest, error) {
 // CountedKey returns the replay key of the nth success of a name.
 func CountedKey(name string, n uint64) string { return fmt.Sprintf("%s%d:%s", keyCounted, n, name) }
 
+// CountedSource returns the source of the text that the nth successful call of a name writes to a
+// stream. That of the first is the name's path, so a job can move between Step and Do.
+func CountedSource(name string, n uint64) string {
+	source := rules.CutText(string(Path("").Child(name)), MaxPathBytes)
+	if n > 1 {
+		source += "//" + strconv.FormatUint(n, 10) // no path has an empty name
+	}
+	return source
+}
+
+// NeedsValueStore reports whether the entry is too large for an event because of its value. It shrinks
+// an entry that can fit that way.
+func (e *Entry) NeedsValueStore() bool {
+	if len(e.Value) > registry.MaxJSONBytes {
+		return true
+	}
+	for len(e.Value) > registry.MaxJSONBytes/2 { // the rest of an entry is far smaller
+		if request, err := e.Request(); err != nil || len(request.Payload) <= registry.MaxJSONBytes {
+			break
+		}
+		if !e.Shrink() {
+			return true
+		}
+	}
+	return false
+}
+
+// SetLarge replaces the entry's value with one that has been uploaded.
+func (e *Entry) SetLarge(value registry.LargeValue) { e.Value, e.Large = value.Placeholder(), &value }
+
 // Parse returns the entry in an event, or nil if the event is not part of the journal.
 func Parse(event *registry.ProcessEvent) *Entry {
 	if event.EventType != rules.EventStep && event.EventType != rules.EventSignal {
 		return nil
 	}
-	e := &Entry{Sequence: event.Sequence, AtMs: event.OccurredAtMs}
+	e := &Entry{Sequence: event.Sequence, AtMs: event.OccurredAtMs, Large: event.Large}
 	// Anyone may append events, so only the name and value of a signal are trusted to have our types.
 	if event.EventType == rules.EventSignal {
 		var signal struct {

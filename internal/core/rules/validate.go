@@ -217,6 +217,12 @@ func ValidateAppendRequest(r registry.ProcessEventAppendRequest) (Payload, error
 	if err == nil && r.WakeTargetScope != nil {
 		err = ValidateScope("wake_target_scope", *r.WakeTargetScope)
 	}
+	if err == nil && r.Large != nil && r.EventType != EventStep {
+		err = invalid("large", "only an event of type %s can have a large value", EventStep)
+	}
+	if err == nil {
+		err = ValidateLargeValue("large", r.Large, r.Payload)
+	}
 	return payload, err
 }
 

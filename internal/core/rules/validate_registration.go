@@ -138,6 +138,9 @@ func validateParts(r *registry.ProcessRegistration) error {
 	if err := validateInput(&r.Input); err != nil {
 		return err
 	}
+	if err := ValidateLargeValue("large_input", r.LargeInput, r.Input.Metadata); err != nil {
+		return err
+	}
 	if !r.Disposition.Known() {
 		return invalid("disposition", "disposition %q is not known", r.Disposition)
 	}

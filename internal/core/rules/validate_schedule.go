@@ -35,6 +35,8 @@ func ValidateScheduleSpec(spec registry.ScheduleSpec) error {
 			return invalid(field+".registration", "job %d of schedule `%s` has a different id or kind than the first job: all jobs must share the schedule's name and kind", i, first.ID)
 		case r.Parent != nil:
 			return invalid(field+".registration.parent", "a scheduled job cannot have a parent")
+		case r.LargeInput != nil:
+			return invalid(field+".registration.large_input", "a scheduled job cannot have a large input: let its first step fetch the data")
 		case Merges(&r):
 			return invalid(field+".registration", "a scheduled job cannot have a unique or debounce key: use the overlap policy skip or wait")
 		case spec.Overlap > registry.OverlapStart && !reflect.DeepEqual(r.Serial, first.Serial):

@@ -1,0 +1,45 @@
+package decide
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/holdfast-registry/holdfast/fsm"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// largeValueFormat is the first storage format with large values.
+const largeValueFormat = 3
+
+// BeginUpload announces a large value by its size and hash, and returns the ID of its [fsm.Value]. The
+// owner of the value store puts the bytes there before it reveals the receipt. See spec 11.1.
+func (r *Registry) BeginUpload(ctx context.Context, value registry.LargeValue) (string, error) {
+	id, idErr := r.newToken()
+	secret, secretErr := r.newToken()
+	if err := cmp.Or(rules.ValidateUpload(value), idErr, secretErr); err != nil {
+		return "", err
+	}
+	_, err := r.propose(unstamped(ctx), command(&fsm.BeginUpload{ID: id, Secret: secret, Size: value.Size, SHA256: value.SHA256}, nil))
+	return id, err
+}
+
+// claimsLargeValues reports whether a claim may get a process that has some. An older format has none,
+// and no field for saying so.
+func (r *Registry) claimsLargeValues(ctx context.Context) (claims bool) {
+	if registry.OptionsFrom(ctx).LargeValues {
+		local := registry.WithOptions(ctx, registry.CallOptions{ReadLevel: registry.Stale})
+		_ = r.log.Read(local, func(v fsm.View) { claims = v.Position().Format >= largeValueFormat }) // the claim then fails too
+	}
+	return claims
+}
+
+// readEvents reads a page of events, and rejects it if the caller would take a placeholder for a value.
+func (r *Registry) readEvents(ctx context.Context, processID string, page registry.PageRequest, read func(fsm.View) (registry.Page[registry.ProcessEvent], error)) (registry.Page[registry.ProcessEvent], error) {
+	events, err := readPage(ctx, r, processID, page, read)
+	if !registry.OptionsFrom(ctx).LargeValues && slices.ContainsFunc(events.Items, func(e registry.ProcessEvent) bool { return e.Large != nil }) {
+		return registry.Page[registry.ProcessEvent]{}, rules.LargeValueUnsupported(processID)
+	}
+	return events, err
+}

@@ -1,0 +1,199 @@
+// Package values connects a node to its value store. It moves the bytes of large values, verifies them,
+// and deletes the objects that no job needs any more. See spec 11 and ADR 0040.
+package values
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"io"
+	"io/fs"
+	"log/slog"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/holdfast-registry/holdfast/cluster"
+	"github.com/holdfast-registry/holdfast/fsm"
+	"github.com/holdfast-registry/holdfast/internal/app/valuestore"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// DefaultGrace is how long an object outlives its job, so that a recent backup still has its values.
+const DefaultGrace = 24 * time.Hour
+
+// DefaultLocation returns the store of a node that has none configured. It accepts values only while
+// that node is the cluster's only member.
+func DefaultLocation(dataDir string) string { return filepath.Join(dataDir, "values") }
+
+// Config configures a [Service].
+type Config struct {
+	// Location is as for [valuestore.Open]. If it is empty, the store is in DataDir.
+	Location, DataDir string
+	Grace             time.Duration
+	Logger            *slog.Logger
+}
+
+// Service serves the large values of one node. It is safe for concurrent use.
+type Service struct {
+	node  *cluster.Node
+	store valuestore.Store
+	// private means that other nodes cannot reach the store.
+	private bool
+	grace   time.Duration
+	logger  *slog.Logger
+}
+
+// New returns the service of a node.
+func New(node *cluster.Node, config Config) (*Service, error) {
+	store, err := valuestore.Open(cmp.Or(config.Location, DefaultLocation(config.DataDir)))
+	return &Service{node: node, store: store, private: config.Location == "", grace: cmp.Or(config.Grace, DefaultGrace), logger: config.Logger}, err
+}
+
+const setStore = "start all nodes with the same --value-store, such as s3://bucket/prefix"
+
+// unshared reports whether other nodes exist, and could not read what this one stores.
+func (s *Service) unshared(ctx context.Context) (unshared bool) {
+	if s.private {
+		_ = s.read(ctx, func(v fsm.View) { // a broken node fails the caller's next step
+			unshared = len(slices.DeleteFunc(v.Members(), func(m fsm.Member) bool { return m.InstanceID == "" })) > 1
+		})
+	}
+	return unshared
+}
+
+func (s *Service) read(ctx context.Context, read func(fsm.View)) error {
+	return s.node.Read(registry.WithOptions(ctx, registry.CallOptions{ReadLevel: registry.Stale}), read)
+}
+
+// lookUp finds a row in the local state, after catching up with the leader. A lagging node could miss
+// it, or find the value of an earlier job with the same ID.
+func (s *Service) lookUp(ctx context.Context, find func(fsm.View) (fsm.Value, error)) (row fsm.Value, err error) {
+	if err := s.node.CatchUp(ctx); err != nil {
+		return row, err
+	}
+	var refusal error
+	err = s.read(ctx, func(v fsm.View) { row, refusal = find(v) })
+	return row, cmp.Or(err, refusal)
+}
+
+// BeginUpload announces a value. It must be called on the leader.
+func (s *Service) BeginUpload(ctx context.Context, value registry.LargeValue) (uploadID string, err error) {
+	if err := rules.ValidateUpload(value); err != nil {
+		return "", err
+	}
+	if s.unshared(ctx) {
+		return "", registry.Errorf(registry.CodeTooLarge, registry.Fields{Field: rules.FieldValueStore, Limit: new(uint64(registry.MaxJSONBytes)), Value: &value.Size},
+			"a value of %d bytes needs a value store, and this cluster has none: %s", value.Size, setStore)
+	}
+	return s.node.BeginUpload(ctx, value)
+}
+
+// PutValue stores the bytes of an upload, and returns its receipt once they are durable.
+func (s *Service) PutValue(ctx context.Context, uploadID string, data io.Reader) (registry.LargeValue, error) {
+	if err := rules.ValidateID("upload_id", uploadID); err != nil {
+		return registry.LargeValue{}, err
+	}
+	row, err := s.lookUp(ctx, func(v fsm.View) (fsm.Value, error) {
+		if row, _ := v.Value(uploadID); row.Secret != "" {
+			return row, nil
+		}
+		return fsm.Value{}, registry.Errorf(registry.CodeNotFound, registry.Fields{Field: registry.FieldReceipt}, "the upload is unknown, has expired or was used: begin another")
+	})
+	if err != nil {
+		return registry.LargeValue{}, err
+	}
+	if s.unshared(ctx) { // the leader has a store, so this node has yet to be restarted with it
+		return registry.LargeValue{}, s.unavailable(errors.New("this node has none: " + setStore))
+	}
+	source := newVerifier(data, row, func(why string) error {
+		return registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "data"}, "the data is not what BeginUpload announced: %s", why)
+	})
+	if err := s.store.Put(ctx, row.Key(), int64(row.Size), source); err != nil {
+		if failed := source.failure(); failed != nil {
+			return registry.LargeValue{}, failed
+		}
+		return registry.LargeValue{}, s.unavailable(err)
+	}
+	return row.Reference(), nil
+}
+
+// OpenValue returns a large value. The reader fails with Corrupt instead of returning the last bytes of
+// a value that has changed.
+func (s *Service) OpenValue(ctx context.Context, caller *registry.Caller, at registry.ValueLocation) (registry.LargeValue, io.ReadCloser, error) {
+	if err := rules.ValidateValueLocation(at); err != nil {
+		return registry.LargeValue{}, nil, err
+	}
+	row, err := s.lookUp(ctx, func(v fsm.View) (fsm.Value, error) { return v.ValueAt(caller, at) })
+	if err != nil {
+		return registry.LargeValue{}, nil, err
+	}
+	lost := func(why string) error {
+		s.logger.Error("large value is missing or corrupt", "job", at.ProcessID, "entry", at.Entry, "store", s.store.String(), "key", row.Key(), "reason", why)
+		return registry.Errorf(registry.CodeCorrupt, registry.Fields{ProcessID: at.ProcessID, Field: rules.FieldValueStore},
+			"the value store has lost or changed entry %q of job `%s`: %s; restore the object %s, or restart the job", at.Entry, at.ProcessID, why, row.Key())
+	}
+	object, err := s.store.Get(ctx, row.Key())
+	switch {
+	case err != nil && s.unshared(ctx):
+		err = s.unavailable(errors.New("this node has none: " + setStore))
+	case errors.Is(err, fs.ErrNotExist):
+		err = lost("it is missing")
+	case err != nil:
+		err = s.unavailable(err)
+	}
+	if err != nil {
+		return registry.LargeValue{}, nil, err
+	}
+	return registry.LargeValue{Size: row.Size, SHA256: row.SHA256}, struct {
+		io.Reader
+		io.Closer
+	}{newVerifier(storeReader{s, object}, row, lost), object}, nil
+}
+
+// storeReader reports a broken download as an unavailable store.
+type storeReader struct {
+	service *Service
+	object  io.Reader
+}
+
+func (r storeReader) Read(p []byte) (int, error) {
+	n, err := r.object.Read(p)
+	if err != nil && err != io.EOF {
+		err = r.service.unavailable(err)
+	}
+	return n, err
+}
+
+// unavailable returns a transient error, so that a job waits for the store instead of failing.
+func (s *Service) unavailable(cause error) error {
+	if !errors.Is(cause, context.Canceled) {
+		s.logger.Warn("value store is unavailable", "store", s.store.String(), "error", cause)
+	}
+	return registry.Errorf(registry.CodeOverloaded, registry.Fields{Field: rules.FieldValueStore, RetryAfterMs: new(uint64(500))}, "the value store is unavailable: %v", cause)
+}
+
+// Store uploads a value that the leader holds in memory.
+func (s *Service) Store(ctx context.Context, value registry.JSON) (registry.LargeValue, error) {
+	return s.upload(ctx, rules.DescribeValue(value), bytes.NewReader(value))
+}
+
+// Copy uploads a value again, so that another job can own it.
+func (s *Service) Copy(ctx context.Context, from registry.ValueLocation) (registry.LargeValue, error) {
+	value, data, err := s.OpenValue(ctx, registry.OptionsFrom(ctx).Caller, from)
+	if err != nil {
+		return value, err
+	}
+	defer data.Close()
+	return s.upload(ctx, value, data)
+}
+
+func (s *Service) upload(ctx context.Context, value registry.LargeValue, data io.Reader) (registry.LargeValue, error) {
+	id, err := s.BeginUpload(ctx, value)
+	if err != nil {
+		return registry.LargeValue{}, err
+	}
+	return s.PutValue(ctx, id, data)
+}
