@@ -17,9 +17,9 @@ func (n *Node) Propose(ctx context.Context, decide decide.Decision) (fsm.Result,
 	return out.result, err
 }
 
-func (n *Node) proposeEntry(ctx context.Context, decide decide.Decision) (outcome, error) {
+func (n *Node) proposeEntry(ctx context.Context, decide decide.Decision) (_ outcome, err error) {
 	ctx, end := n.traceProposal(ctx)
-	defer end()
+	defer func() { end(err) }()
 	p, err := n.enqueue(ctx, decide)
 	if err != nil {
 		return outcome{}, err

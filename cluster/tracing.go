@@ -5,7 +5,12 @@ import (
 	"time"
 
 	"go.opentelemetry.io/otel/attribute"
+	"go.opentelemetry.io/otel/codes"
+	semconv "go.opentelemetry.io/otel/semconv/v1.45.0"
 	"go.opentelemetry.io/otel/trace"
+
+	"github.com/holdfast-registry/holdfast/internal/core/retry"
+	"github.com/holdfast-registry/holdfast/registry"
 )
 
 // entryTimes records when a log entry was proposed, committed and applied.
@@ -16,12 +21,19 @@ type entryTimes struct {
 
 // traceProposal starts the span of a write, which lasts from its decision to its response. It is a
 // no-op unless tracing is enabled.
-func (n *Node) traceProposal(ctx context.Context) (context.Context, func()) {
+func (n *Node) traceProposal(ctx context.Context) (context.Context, func(error)) {
 	if n.config.Tracer == nil {
-		return ctx, func() {}
+		return ctx, func(error) {}
 	}
 	ctx, span := n.config.Tracer.Start(ctx, "propose")
-	return ctx, func() { span.End() }
+	return ctx, func(err error) {
+		// A rejection, such as NotFound, is a proper result of a write.
+		if code := registry.CodeOf(err); retry.Transient(err) || code == registry.CodeInternal {
+			span.SetAttributes(semconv.ErrorTypeKey.String(code.String()))
+			span.SetStatus(codes.Error, code.String())
+		}
+		span.End()
+	}
 }
 
 // traceEntry adds the spans of the log entry that contains the write. Other writes may share the

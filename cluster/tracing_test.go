@@ -1,6 +1,26 @@
 package cluster
 
-import "testing"
+import (
+	"testing"
+
+	"go.opentelemetry.io/otel/codes"
+	sdktrace "go.opentelemetry.io/otel/sdk/trace"
+	"go.opentelemetry.io/otel/sdk/trace/tracetest"
+
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+func TestOnlyAFailedProposalIsAnErrorOfItsSpan(t *testing.T) {
+	failure := func(code registry.Code) error { return registry.Errorf(code, registry.Fields{}, "test") }
+	for err, want := range map[error]codes.Code{nil: codes.Unset, failure(registry.CodeNotFound): codes.Unset, failure(registry.CodeOutcomeUnknown): codes.Error} {
+		exporter, n := tracetest.NewInMemoryExporter(), new(Node)
+		n.config.Tracer = sdktrace.NewTracerProvider(sdktrace.WithSyncer(exporter)).Tracer("test")
+		_, end := n.traceProposal(t.Context())
+		if end(err); exporter.GetSpans()[0].Status.Code != want {
+			t.Errorf("after %v, the status is %v", err, exporter.GetSpans()[0].Status)
+		}
+	}
+}
 
 // TestTracesCostNothingWhenOff: every write goes through here.
 func TestTracesCostNothingWhenOff(t *testing.T) {
@@ -9,7 +29,7 @@ func TestTracesCostNothingWhenOff(t *testing.T) {
 	if allocated := testing.AllocsPerRun(100, func() {
 		traced, end := n.traceProposal(ctx)
 		n.traceEntry(traced, n.timesOf(1, started))
-		end()
+		end(nil)
 	}); allocated != 0 {
 		t.Errorf("%v allocations for each write", allocated)
 	}

@@ -324,6 +324,16 @@ var tests = map[string]func(a *application){
 		a.submit(a.ctx, "full", labels(registry.MaxLabels)...)
 		a.shows("submit full", "run full completed")
 	},
+	"an inherited trace context gives way to a child's labels": func(a *application) {
+		a.handle("labeler", func(ctx context.Context, run *work.Run) error {
+			work.Spawn[string](ctx, run, "child", "labeled", nil, append(labels(registry.MaxLabels), work.Detached())...)
+			return nil
+		})
+		a.handle("labeled", idle)
+		a.start()
+		a.submit(a.under(trace.FlagsSampled, "a=1"), "labeler")
+		a.shows("? submit labeler", "  run labeler completed", "    submit labeled", "run labeled completed")
+	},
 	"tracestate is stored if it fits": func(a *application) {
 		for _, test := range []struct {
 			state  string

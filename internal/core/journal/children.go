@@ -36,6 +36,12 @@ func Adopt(child *registry.ProcessRegistration, parent *registry.ProcessRecord) 
 	if !child.Parent.Detached && parent.Parent != nil && parent.Parent.Depth >= registry.MaxTreeDepth {
 		return fmt.Errorf("a tree can have %d levels below its root: make it flatter, or detach the child", registry.MaxTreeDepth)
 	}
+	// An inherited trace context gives way to the child's own labels, so that tracing never fails a job.
+	for _, key := range []string{"tracestate", "traceparent"} {
+		if labels := child.Policy.Labels; len(labels) > registry.MaxLabels {
+			child.Policy.Labels = slices.DeleteFunc(labels, func(l registry.Label) bool { return l.Key == key })
+		}
+	}
 	complete := *child
 	complete.EventTypes = rules.CompleteEventTypes(child.EventTypes)
 	return rules.ValidateRegistration(complete)
