@@ -48,7 +48,7 @@ func goldenState(t testing.TB) *rig {
 	full := fullRegistration()
 	full.ID = "full"
 	r.must(&RegisterProcess{Registration: full, Hash: hashOf("full")})
-	lease := r.must(&ClaimProcessLease{"full", neighbour("w", 7), 30_000, "token"}).Lease
+	lease := r.must(&ClaimProcessLease{ProcessID: "full", Owner: neighbour("w", 7), TTLMs: 30_000, LeaseToken: "token"}).Lease
 	r.done(r.fenced(&RecordFirstStarted{"full", registry.ProcessStarted{Owner: lease.Owner, StartedAtMs: 99}}, lease.Fence()))
 	r.pass(1500)
 	r.must(waking("full", `{"n": 1}`, "a"))
