@@ -5,6 +5,7 @@ COPY holdfast-linux-${TARGETARCH} /usr/local/bin/holdfast
 COPY holdfast_linux_${TARGETARCH}.licenses.txt /usr/share/doc/holdfast/licenses.txt
 # A volume mounted here inherits this ownership.
 COPY --chown=65532:65532 data /data
+COPY --chown=65532:65532 data /values
 USER 65532:65532
 VOLUME /data
 EXPOSE 7400 8400

@@ -33,6 +33,13 @@ tls-key: /etc/holdfast/n1-key.pem
 # Memory that the state may use. The default is a quarter of the machine's memory.
 # state-quota: 4GiB
 
+# Where inputs and results over 1 MiB are stored. A single node needs no setting; several
+# need the same bucket. Put its credentials in /etc/holdfast/holdfast.env.
+# value-store: s3://acme-holdfast/values?region=eu-west-1
+
+# Web pages that may follow the output streams of jobs, with a stream token.
+# stream-origins: [https://app.example.com]
+
 # debug, info, warn or error; text or json.
 # log-level: info
 # log-format: text

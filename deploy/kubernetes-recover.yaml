@@ -35,6 +35,8 @@ spec:
         - --peers=holdfast-0=holdfast-0.holdfast:7400
         # Remove this line to recover from the data on the volume instead.
         - --from-backup=/backup
+        # To list missing large values, add the nodes' value store, and give this pod its credentials.
+        # - --value-store=s3://acme-holdfast/values?region=eu-west-1
       securityContext:
         allowPrivilegeEscalation: false
         readOnlyRootFilesystem: true

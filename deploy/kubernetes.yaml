@@ -81,6 +81,8 @@ spec:
             - {name: HOLDFAST_TLS_CERT, value: "/certs/$(HOLDFAST_ID).pem"}
             - {name: HOLDFAST_TLS_KEY, value: "/certs/$(HOLDFAST_ID)-key.pem"}
             - {name: HOLDFAST_LOG_FORMAT, value: json}
+            # For inputs and results over 1 MiB: see docs/operations/value-store.md.
+            # - {name: HOLDFAST_VALUE_STORE, value: "s3://acme-holdfast/values?region=eu-west-1"}
           ports:
             - {name: grpc, containerPort: 7400}
             - {name: http, containerPort: 8400}

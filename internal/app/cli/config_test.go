@@ -152,6 +152,9 @@ func TestEverySettingIsDocumented(t *testing.T) {
 		if flag.Name == "log-level" {
 			byDefault = "info"
 		}
+		if flag.Value.Type() == "duration" {
+			byDefault = strings.Replace(byDefault, "h0m0s", "h", 1)
+		}
 		if flag.Value.Type() == kindBytes {
 			byDefault = flag.Value.String()
 		}

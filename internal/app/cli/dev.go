@@ -16,6 +16,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/holdfast-registry/holdfast/internal/app/config"
 	"github.com/holdfast-registry/holdfast/internal/app/console"
 	"github.com/holdfast-registry/holdfast/internal/app/node"
 )
@@ -31,6 +32,7 @@ const readyTimeout = time.Minute
 type devFlags struct {
 	nodes, basePort, httpPort int
 	dataDir                   string
+	streamOrigins             []string
 }
 
 func (a *app) devCommand() *cobra.Command {
@@ -42,15 +44,21 @@ func (a *app) devCommand() *cobra.Command {
 Once a leader is serving, it prints the line "ready: ADDRESSES" and some commands to
 try. Node i listens on --base-port + i, and serves HTTP (the console at /ui/, /metrics
 and more) on --http-port + i. Without --data-dir, data is stored in a temporary
-directory that is removed on exit.`,
-		Example: "  holdfast dev\n  holdfast dev --nodes 1 --base-port 9400 --http-port 8080\n  holdfast dev --data-dir ./dev-data --log-level info",
+directory that is removed on exit. The nodes share its subdirectory "values" for large
+values.`,
+		Example: "  holdfast dev\n  holdfast dev --nodes 1 --base-port 9400 --http-port 8080\n  holdfast dev --data-dir ./dev-data --log-level info\n  holdfast dev --stream-origins http://localhost:3000",
 		Args:    cobra.NoArgs,
 	}
 	cmd.Flags().IntVar(&f.nodes, "nodes", 3, "`number` of nodes")
 	cmd.Flags().IntVar(&f.basePort, "base-port", 7400, "`port` of the first node")
 	cmd.Flags().IntVar(&f.httpPort, "http-port", 0, "HTTP `port` of the first node (default --base-port + 1000)")
 	cmd.Flags().StringVar(&f.dataDir, "data-dir", "", "`directory` to store the data in (default a temporary one)")
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+	origins := cmd.Flags().String("stream-origins", "", config.OriginsUsage)
+	config.FromEnv(cmd.Flags(), "stream-origins")
+	cmd.RunE = func(cmd *cobra.Command, _ []string) (err error) {
+		if f.streamOrigins, err = config.ParseOrigins(*origins); err != nil {
+			return a.blame(asUsageError(err))
+		}
 		if err := f.check(cmd.Flags().Changed("http-port")); err != nil {
 			return err
 		}
@@ -171,6 +179,7 @@ func (c *devCluster) start(ctx context.Context, f *devFlags, dataDir string, log
 		n, err := c.startNode(ctx, node.Config{
 			ID: peer.ID, DataDir: filepath.Join(dataDir, peer.ID), Addr: peer.Addr, HTTPAddr: f.httpAddr(i),
 			Peers: slices.Clone(peers), Log: log, Version: currentVersion().Version, NoHandover: true, CountFromOne: true,
+			ValueStore: filepath.Join(dataDir, "values"), StreamOrigins: f.streamOrigins,
 			Fatal: func(err error) { c.fatal <- fmt.Errorf("node %s failed: %w", peer.ID, err) },
 		})
 		if err != nil {

@@ -1,10 +1,17 @@
 package cli
 
 import (
+	"context"
+	"errors"
 	"net"
+	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/holdfast-registry/holdfast/internal/app/localcluster"
+	"github.com/holdfast-registry/holdfast/internal/app/node"
 )
 
 func TestDevHTTPPort(t *testing.T) {
@@ -33,5 +40,29 @@ func TestDevHTTPPort(t *testing.T) {
 	listeners[0].Close()
 	if got := newDesk(t).run("dev", "--nodes", "1", "--base-port", ports[0], "--http-port", ports[1]); !strings.Contains(got.stderr, "port "+ports[1]+" is in use") {
 		t.Errorf("%+v", got)
+	}
+}
+
+func TestDevNodesShareAValueStore(t *testing.T) {
+	port, err := localcluster.FreePorts(1, httpPortOffset, httpPortOffset+1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	d, dir := newDesk(t), t.TempDir()
+	var configs []node.Config
+	d.startNode = func(ctx context.Context, config node.Config) (runningNode, error) {
+		if configs = append(configs, config); len(configs) == 2 {
+			return nil, errors.New("enough")
+		}
+		return startNode(ctx, config)
+	}
+	d.run("dev", "--nodes", "2", "--base-port", strconv.Itoa(port), "--data-dir", dir, "--stream-origins", "http://localhost:3000/")
+	if len(configs) != 2 {
+		t.Fatalf("%d nodes were started", len(configs))
+	}
+	for _, config := range configs {
+		if config.ValueStore != filepath.Join(dir, "values") || !slices.Equal(config.StreamOrigins, []string{"http://localhost:3000"}) {
+			t.Errorf("node %s has %+v", config.ID, config)
+		}
 	}
 }

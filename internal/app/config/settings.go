@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/holdfast-registry/holdfast/cluster"
+	"github.com/holdfast-registry/holdfast/internal/app/values"
 	"github.com/holdfast-registry/holdfast/internal/core/certs"
 	"github.com/holdfast-registry/holdfast/transport"
 )
@@ -30,6 +31,9 @@ type Settings struct {
 	maxConnections, maxCalls         uint32
 	requestBytes                     byteSize
 	tzdata                           string
+
+	valueStore, streamOrigins   string
+	valueGrace, streamRetention time.Duration
 }
 
 // Names returns the names of all settings of a node, in display order. The TLS and logging settings
@@ -41,6 +45,7 @@ var names = []string{
 	"heartbeat-timeout", "election-timeout", "leader-lease-timeout",
 	"snapshot-entries", "snapshot-bytes", "snapshot-interval", "trailing-logs", "trailing-bytes", "state-quota", "append-limit",
 	"max-connections", "max-calls", "request-bytes", "hold-format", "fencing-floor", "tzdata",
+	"value-store", "value-grace", "stream-retention", "stream-origins",
 }
 
 // Bind defines the flags of a node in flags. tls holds the values of --tls-ca, --tls-cert and
@@ -78,10 +83,16 @@ func Bind(flags *pflag.FlagSet, tls *certs.Files) *Settings {
 	flags.Uint32Var(&s.holdFormat, "hold-format", 0, "do not upgrade the cluster beyond this storage `format`, so that a downgrade stays possible (default: no limit)")
 	flags.Uint64Var(&s.fencingFloor, "fencing-floor", 0, "issue fencing tokens above this `number`, if an external store has seen higher ones than this cluster's")
 	flags.StringVar(&s.tzdata, "tzdata", "", "zoneinfo `directory` with newer time zones than the embedded ones, for example /usr/share/zoneinfo")
+	flags.StringVar(&s.valueStore, "value-store", "", "`location` of values over 1 MiB, the same for all nodes: a directory, or s3://BUCKET/PREFIX?endpoint=URL&region=REGION "+
+		"(default DATA-DIR/values while the cluster has one member)")
+	flags.DurationVar(&s.valueGrace, "value-grace", values.DefaultGrace, "how long a large value is retained after its job was deleted, for the sake of backups")
+	flags.DurationVar(&s.streamRetention, "stream-retention", cluster.DefaultStreamRetention, "how long output streams are retained after their job has finished")
+	flags.StringVar(&s.streamOrigins, "stream-origins", "", OriginsUsage)
 
 	own := []string{"id", "data-dir", "addr", "peers", "join", "advertise-addr", "http-addr", "insecure", "pprof", "audit-all", "heartbeat-timeout", "election-timeout",
 		"leader-lease-timeout", "snapshot-entries", "snapshot-bytes", "snapshot-interval", "trailing-logs", "trailing-bytes", "state-quota", "append-limit",
-		"max-connections", "max-calls", "request-bytes", "hold-format", "fencing-floor", "tzdata"}
+		"max-connections", "max-calls", "request-bytes", "hold-format", "fencing-floor", "tzdata",
+		"value-store", "value-grace", "stream-retention", "stream-origins"}
 	FromEnv(flags, append([]string{"config"}, own...)...)
 	FromFile(flags, own...)
 	return s

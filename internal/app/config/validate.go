@@ -56,6 +56,18 @@ func (s *Settings) Resolve() (node.Config, error) {
 	if err := s.checkTunables(); err != nil {
 		return node.Config{}, err
 	}
+	if s.valueStore != "" {
+		if _, err := OpenValueStore("--value-store", s.valueStore); err != nil {
+			return node.Config{}, err
+		}
+	}
+	origins, err := ParseOrigins(s.streamOrigins)
+	if err != nil {
+		return node.Config{}, err
+	}
+	if len(origins) > 0 && s.httpAddr == "" {
+		return node.Config{}, invalid("--stream-origins", "--stream-origins requires --http-addr")
+	}
 	return node.Config{
 		ID: s.id, DataDir: s.dataDir, Addr: s.addr, HTTPAddr: s.httpAddr, Pprof: s.pprof, AuditAll: s.auditAll, TLS: *s.tls, Peers: peers, Advertise: advertise, FencingFloor: s.fencingFloor,
 		Timing:          cluster.Timing{Heartbeat: s.heartbeat, Election: s.election, LeaderLease: s.leaderLease},
@@ -64,6 +76,7 @@ func (s *Settings) Resolve() (node.Config, error) {
 		ClientLimits: transport.Limits{Connections: int(s.maxConnections), Calls: int(s.maxCalls), RequestBytes: uint64(s.requestBytes)},
 		HoldFormat:   s.holdFormat,
 		TZData:       s.tzdata,
+		ValueStore:   s.valueStore, ValueGrace: s.valueGrace, StreamRetention: s.streamRetention, StreamOrigins: origins,
 	}, nil
 }
 
@@ -213,6 +226,10 @@ func (s *Settings) checkTunables() error {
 	switch {
 	case s.requestBytes < registry.MaxRequestBytes:
 		return invalid("--request-bytes", "--request-bytes %v is less than the maximum size of a single request, %d bytes", &s.requestBytes, registry.MaxRequestBytes)
+	case s.valueGrace < time.Minute:
+		return invalid("--value-grace", "--value-grace %v is too short: it also limits how long an upload may take, so use at least 1m", s.valueGrace)
+	case s.streamRetention < time.Second:
+		return invalid("--stream-retention", "--stream-retention %v is too short for readers to get the end of a stream: use at least 1s", s.streamRetention)
 	case s.fencingFloor > maxFencingFloor:
 		return invalid("--fencing-floor", "--fencing-floor %d exceeds %d: JSON clients could not represent the tokens exactly", s.fencingFloor, uint64(maxFencingFloor))
 	case s.election < s.heartbeat:

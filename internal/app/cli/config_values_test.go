@@ -1,0 +1,40 @@
+package cli
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+)
+
+func TestTheSettingsOfValuesAndStreams(t *testing.T) {
+	d := newDesk(t)
+	d.env["HOLDFAST_VALUE_GRACE"] = "72h"
+	path := writeConfig(t, complete+"http-addr: 127.0.0.1:1\nvalue-store: s3://values/a?endpoint=http://127.0.0.1:1\n"+
+		"stream-origins:\n  - HTTPS://App.Example.com:443/\n  - http://localhost:3000\n  - http://[::1]\n")
+	got := served(t, d, "--config", path, "--stream-retention", "5m")
+	if got.ValueStore != "s3://values/a?endpoint=http://127.0.0.1:1" || got.ValueGrace != 72*time.Hour || got.StreamRetention != 5*time.Minute ||
+		!slices.Equal(got.StreamOrigins, []string{"https://app.example.com", "http://localhost:3000", "http://[::1]"}) {
+		t.Errorf("the node has %+v", got)
+	}
+
+	path = writeConfig(t, complete)
+	for flag, says := range map[string]string{
+		"--value-store=s3://id:hunter2@values":          "AWS_SECRET_ACCESS_KEY",
+		"--value-store=${STATE}/values":                 "${STATE}",
+		"--value-grace=59s":                             "at least 1m",
+		"--stream-retention=0s":                         "at least 1s",
+		"--stream-origins=https://*.example.com":        "wildcard",
+		"--stream-origins=null":                         "scheme://host",
+		"--stream-origins=localhost:3000":               "scheme://host",
+		"--stream-origins=https://example.com/app":      "without a path",
+		"--stream-origins=https://example.com:70000":    "port",
+		"--stream-origins=https://bücher.example":       "Punycode",
+		"--stream-origins=http://a.test, http://b.test": "requires --http-addr",
+	} {
+		got := newDesk(t).run("config", "show", "--config", path, flag)
+		if name, _, _ := strings.Cut(flag, "="); got.code != exitUsage || !strings.Contains(got.stderr, name) || !strings.Contains(got.stderr, says) || strings.Contains(got.stderr, "hunter2") {
+			t.Errorf("%s: %+v", flag, got)
+		}
+	}
+}
