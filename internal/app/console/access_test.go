@@ -128,7 +128,7 @@ func testEveryPage(t *testing.T, s *site, b *browser) {
 	b.await("dark colours can be read", contrast)
 	for name, address := range map[string]string{
 		"overview": "", "list": "processes?status=any&time=ended&kind=" + kind, "process": "process?id=" + longID + "2", "activity": "activity?kind=" + kind,
-		"workers": "workers", "schedules": "schedules", "limits": "limits?prefix=", "repairs": "bulks", "nodes": "nodes",
+		"failures": "failures", "workers": "workers", "schedules": "schedules", "limits": "limits?prefix=", "repairs": "bulks", "nodes": "nodes",
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := b.in(t)

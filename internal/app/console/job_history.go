@@ -4,9 +4,9 @@ import (
 	"bytes"
 	"encoding/json"
 	"net/http"
-	"strings"
 
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/transport/httpapi"
 )
@@ -14,27 +14,27 @@ import (
 // JournalPrefix is where the page reads events. It belongs to the page, and is no public API.
 const JournalPrefix = Prefix + "journal/"
 
-// JournalHandler serves RecentEvents and EventsAfter as the JSON API does, and adds `lines`: for
-// each event its [journal.Line], or null if it is no entry. So the page has no rules of its own
-// for the journal.
+// JournalHandler serves EventsAfter with each event in the form that the page shows, so the page has
+// no rules of its own for the journal. Long values are cut unless the URL has the parameter `whole`.
 //
-// The caller's request goes to api with nothing changed but its path, so authentication, roles,
+// The caller's request goes to api with nothing changed but its URL, so authentication, roles,
 // cross-origin protection and limits are those of the API.
 func JournalHandler(api http.Handler) http.Handler {
+	const method = "EventsAfter"
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		method := strings.TrimPrefix(r.URL.Path, JournalPrefix)
-		if method != "RecentEvents" && method != "EventsAfter" {
+		if r.URL.Path != JournalPrefix+method {
 			http.NotFound(w, r)
 			return
 		}
+		whole := r.URL.Query().Has("whole")
 		r = r.Clone(r.Context())
-		r.URL.Path, r.URL.RawPath = httpapi.Prefix+method, ""
+		r.URL.Path, r.URL.RawPath, r.URL.RawQuery = httpapi.Prefix+method, "", ""
 		response := &heldResponse{ResponseWriter: w, status: http.StatusOK}
 		api.ServeHTTP(response, r)
 		body := response.body.Bytes()
 		if response.status == http.StatusOK {
 			var err error
-			if body, err = withLines(body); err != nil {
+			if body, err = describePage(body, whole); err != nil {
 				http.Error(w, "cannot describe the events: "+err.Error(), http.StatusInternalServerError)
 				return
 			}
@@ -44,27 +44,68 @@ func JournalHandler(api http.Handler) http.Handler {
 	})
 }
 
-// withLines adds the field `lines` to a page of events.
-func withLines(body []byte) ([]byte, error) {
-	var page map[string]json.RawMessage
+// shownEvent is an event as the page gets it. Event in ui/history.js is its counterpart.
+type shownEvent struct {
+	Sequence uint64 `json:"sequence"`
+	AtMs     uint64 `json:"at_ms"`
+	Type     string `json:"event_type"`
+	// Terminal marks the event that finished the process. The record has its output.
+	Terminal bool        `json:"terminal,omitempty"`
+	Wake     *string     `json:"wake,omitempty"`
+	Value    *shownValue `json:"value,omitempty"`
+	// Line and Row are nil for an event that is not part of the journal.
+	Line *journal.Line `json:"line,omitempty"`
+	Row  *rowChange    `json:"row,omitempty"`
+}
+
+// shownValue is the value of a journal entry, or the payload of another event.
+type shownValue struct {
+	// Text is the JSON, or only its start if Cut is set. It is empty for a large value.
+	Text string `json:"text"`
+	Size uint64 `json:"size"`
+	Cut  bool   `json:"cut,omitempty"`
+	// Large means that the value is in the value store.
+	Large bool `json:"large,omitempty"`
+}
+
+// A value over maxValueBytes is cut to previewBytes, so that a browser can hold a whole journal.
+const maxValueBytes, previewBytes = 1024, 256
+
+// describePage converts a response of EventsAfter.
+func describePage(body []byte, whole bool) ([]byte, error) {
+	var page struct {
+		Events []registry.ProcessEvent `json:"events"`
+		Next   string                  `json:"next_page_token"`
+	}
 	if err := json.Unmarshal(body, &page); err != nil {
 		return nil, err
 	}
-	var events []registry.ProcessEvent
-	err := json.Unmarshal(page["events"], &events)
-	if err != nil {
-		return nil, err
+	events := make([]shownEvent, len(page.Events))
+	for i := range page.Events {
+		events[i] = describeEvent(&page.Events[i], whole)
 	}
-	lines := make([]*journal.Line, len(events))
-	for i := range events {
-		if entry := journal.Parse(&events[i]); entry != nil {
-			lines[i] = new(entry.Describe())
-		}
+	return journal.Marshal(map[string]any{"events": events, "more": page.Next != ""})
+}
+
+func describeEvent(event *registry.ProcessEvent, whole bool) shownEvent {
+	shown := shownEvent{Sequence: event.Sequence, AtMs: event.OccurredAtMs, Type: event.EventType, Terminal: event.Semantics.Terminal != nil}
+	if wake := event.Semantics.Wake; wake != nil {
+		shown.Wake = &wake.Input
 	}
-	if page["lines"], err = journal.Marshal(lines); err != nil {
-		return nil, err
+	value := event.Payload
+	if entry := journal.Parse(event); entry != nil {
+		line := entry.Describe()
+		value, line.Value = line.Value, nil
+		shown.Line, shown.Row = &line, changeOf(entry, &line)
 	}
-	return journal.Marshal(page)
+	switch {
+	case shown.Terminal || len(value) == 0:
+	case len(value) > maxValueBytes && !whole:
+		shown.Value = &shownValue{Text: rules.CutText(string(value[:maxValueBytes]), previewBytes), Size: uint64(len(value)), Cut: true}
+	default:
+		shown.Value = &shownValue{Text: string(value), Size: uint64(len(value))}
+	}
+	return shown
 }
 
 // heldResponse holds back the status and body of a response. Headers and deadlines pass through.

@@ -52,8 +52,17 @@ func TestTheJournalRouteRespondsAsTheAPIDoes(t *testing.T) {
 
 	const events = `{"process_id":"p","after_sequence":0}`
 	if status, text := post(console.JournalPrefix+"EventsAfter", events, "same-origin"); status != http.StatusOK ||
-		!strings.Contains(text, `"lines":[{"kind":"result","name":"a","value":["<b>",18446744073709551615]},null,null]`) {
+		!strings.Contains(text, `"value":{"text":"[\"<b>\",18446744073709551615]","size":28},"line":{"kind":"result","name":"a"},"row":{"key":"a",`) {
 		t.Errorf("%d %s", status, text)
+	}
+	long := `"` + strings.Repeat("é", 1000) + `"`
+	_, err = work.Submit(t.Context(), c, "order", 1, work.ID("long"))
+	check(t, err)
+	record(t, c, "long", journal.Entry{Kind: journal.KindResult, Path: "a", Value: registry.JSON(long)})
+	for query, want := range map[string]string{"": strings.Repeat("é", 127) + `","size":2002,"cut":true}`, "?whole": long[1:2001] + `\"","size":2002}`} {
+		if _, text := post(console.JournalPrefix+"EventsAfter"+query, `{"process_id":"long"}`, "same-origin"); !strings.Contains(text, `{"text":"\"`+want) {
+			t.Errorf("a long value with %q: %s", query, text)
+		}
 	}
 	for _, rejected := range [][2]string{{events, "cross-site"}, {`{"process_id":"unknown"}`, "same-origin"}, {`{`, "same-origin"}} {
 		status, text := post(console.JournalPrefix+"EventsAfter", rejected[0], rejected[1])

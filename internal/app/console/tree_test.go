@@ -32,9 +32,11 @@ func TestATreeIsShown(t *testing.T) {
 	spawn("a", "c")
 	check(t, s.Park(t.Context(), completion(claimed), registry.Parking{Children: []registry.ChildWait{{ProcessIDs: []string{"a", "b"}}}}))
 
-	b.open("processes?roots=1")
+	b.open("processes")
 	b.listed("run")
-	b.see("waiting for up to 2 children; descendants: 3 unfinished")
+	b.see("waiting for up to 2 children; descendants: 3 unfinished", "1 attempt")
+	b.click("Include 3 children")
+	b.listed("c", "b", "a", "run")
 	b.open("process?id=run")
 	b.see("Spawned part a as a", "1 h for cleanup")
 	b.click("Cancel")

@@ -1,9 +1,10 @@
 // What an operator may do to a process. Each asks for a reason, which stays with
 // the process.
 
-import { call, losesDigits, now } from './api.js'
+import { call, now } from './api.js'
 import { ask, random } from './ask.js'
 import { field, h } from './dom.js'
+import { parse } from './json.js'
 import { processAddress } from './rows.js'
 import { fromField, shellOperand, short, toField } from './text.js'
 import { count, list, span, within } from './words.js'
@@ -83,11 +84,12 @@ function again(record) {
     button: 'Retry process',
     fields: succeeded ? [] : [h('label', { class: 'check' }, h('input', { type: 'checkbox', name: 'another', value: '1' }), h('span', {}, 'Start another copy, regardless of earlier retries'))],
     async act({ reason, another }, key) {
+      // The record has only a placeholder for a large input.
+      if (record.large_input) throw new Error(`The console cannot copy a large input. Run: holdfast job retry ${shellOperand(record.id)}`)
       if (record.parent && !record.parent.detached && !succeeded && !another) {
         throw new Error('Its parent would never read a copy, and might repeat its work. Continue the parent instead, or select “Start another copy”.')
       }
       const registration = registrationOf(record)
-      if (losesDigits(registration)) throw new Error(`This browser cannot preserve large numbers in the input. Run: holdfast job retry ${shellOperand(record.id)}`)
       const { id, caused_by, earlier } = succeeded ? { id: `${record.id}-${unique}`, caused_by: causeOf(record.id) } : await nextRetry(record, another && unique)
       if (earlier) return processAddress(earlier.id)
       Object.assign(registration, { id, provenance: { ...record.provenance, caused_by } }, due && { not_before: { at_ms: due } })
@@ -136,6 +138,16 @@ async function retriesOf(id, prefix, token = '') {
 // signals are the types of events that others may send to a process.
 const signals = (record) => record.event_types.filter((type) => !type.name.startsWith('process.') && !['work.step', 'work.progress'].includes(type.name)).map((type) => type.name)
 
+export const valueField = (text) => field('Value (JSON)', h('textarea', { name: 'value', rows: 2, required: true, spellcheck: 'false', placeholder: 'true' }, text))
+
+export function typedValue(text) {
+  try {
+    return parse(text)
+  } catch {
+    throw new Error('The value is not valid JSON. Strings need double quotes.')
+  }
+}
+
 function signal(record) {
   const types = signals(record)
   const named = types.includes('work.signal')
@@ -146,15 +158,10 @@ function signal(record) {
     fields: [
       named ? field('Name', h('input', { name: 'name', required: true, autocomplete: 'off', placeholder: 'approve' }))
         : field('Type', h('select', { name: 'type' }, types.map((type) => h('option', { value: toField(type) }, type)))),
-      field('Value (JSON)', h('textarea', { name: 'value', rows: 2, spellcheck: 'false' }, 'true')),
+      valueField('true'),
     ],
     act({ name, type, value, reason }, key) {
-      let payload
-      try {
-        payload = JSON.parse(value)
-      } catch {
-        throw new Error('The value is not valid JSON. Strings need double quotes.')
-      }
+      let payload = typedValue(value)
       if (named) payload = { name, value: payload, reason }
       return call('AppendEvent', { process_id: record.id, request: { event_type: named ? 'work.signal' : fromField(type), payload, replay: { key: `signal:${key}` } } })
     },

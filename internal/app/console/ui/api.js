@@ -1,5 +1,6 @@
 // The calls of the JSON API, which is all that this page asks.
 
+import { parse, stringify } from './json.js'
 import { sentence } from './words.js'
 
 const tokenName = 'holdfast-token'
@@ -24,37 +25,35 @@ let ahead = 0
 
 export const now = () => Date.now() + ahead
 
-// Numbers of 64 bits and free JSON keep all their digits where the browser can.
-const exact = typeof JSON.rawJSON === 'function'
+// Events come through the console's own route, which says what each one means in the journal.
+const address = (method) => method.startsWith('journal/') ? method : `../api/v1/${method}`
 
-function parse(text) {
-  return JSON.parse(text, (_, value, context) =>
-    exact && typeof value === 'number' && String(value) !== context.source ? JSON.rawJSON(context.source) : value)
+const unreachable = () => {
+  throw new CallError('Unreachable', 'This node is unreachable.')
 }
 
-// losesDigits tells whether a value that was read here is not what was sent.
-export const losesDigits = (value) => !exact && /\d{16}|\d\.0\b|\de/i.test(JSON.stringify(value))
-
-// Events come through the console's own route, which adds what each one means in the journal.
-const address = (method) => ['RecentEvents', 'EventsAfter'].includes(method) ? `journal/${method}` : `../api/v1/${method}`
-
-export async function call(method, request = {}) {
-  const headers = { 'Content-Type': 'application/json', 'Holdfast-Author': 'console' }
-  if (token.get()) headers.Authorization = `Bearer ${token.get()}`
-  let response, text
+async function bodyOf(response, method) {
+  const text = await response.text().catch(unreachable)
   try {
-    response = await fetch(address(method), { method: 'POST', headers, body: JSON.stringify(request), signal: AbortSignal.timeout(15_000) })
-    text = await response.text()
-  } catch {
-    throw new CallError('Unreachable', 'This node is unreachable.')
-  }
-  let answer
-  try {
-    answer = text ? parse(text) : null
+    return text ? parse(text) : null
   } catch {
     throw new CallError('Internal', `Cannot parse the response to ${method}.`)
   }
-  if (!response.ok) throw new CallError(answer?.code ?? 'Internal', sentence(answer?.message ?? text))
+}
+
+// request returns a successful response with its body unread. options are those of fetch.
+export async function request(method, options) {
+  const headers = { 'Content-Type': 'application/json', 'Holdfast-Author': 'console', 'Holdfast-Accept': 'large-values' }
+  if (token.get()) headers.Authorization = `Bearer ${token.get()}`
+  const response = await fetch(address(method), { headers, ...options }).catch(unreachable)
+  if (response.ok) return response
+  const error = await bodyOf(response, method)
+  throw new CallError(error?.code ?? 'Internal', sentence(error?.message ?? `the node responded with status ${response.status}`))
+}
+
+export async function call(method, fields = {}) {
+  const response = await request(method, { method: 'POST', body: stringify(fields), signal: AbortSignal.timeout(15_000) })
+  const answer = await bodyOf(response, method)
   const { clock_ms: clock, leader_id: leader } = JSON.parse(response.headers.get('Holdfast-Answer') ?? '{}')
   if (clock) ahead = clock - Date.now()
   if (leader) staleUntil = 0
@@ -86,7 +85,7 @@ const kept = new Map()
 // readKept is read for the side of a page. It keeps an answer for some seconds, and longer
 // if it took the cluster long.
 export async function readKept(method, request) {
-  const key = method + JSON.stringify(request)
+  const key = method + stringify(request)
   if (kept.get(key)?.until > Date.now()) return kept.get(key).answer
   const began = Date.now()
   const entry = {}

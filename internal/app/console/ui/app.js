@@ -6,6 +6,7 @@ import { processAddress } from './rows.js'
 import { fromField, visible } from './text.js'
 import * as activity from './activity.js'
 import * as bulks from './bulks.js'
+import * as failures from './failures.js'
 import * as limits from './limits.js'
 import * as nodes from './nodes.js'
 import * as overview from './overview.js'
@@ -14,7 +15,7 @@ import * as processes from './processes.js'
 import * as schedules from './schedules.js'
 import * as workers from './workers.js'
 
-const pages = { '': overview, processes, process, activity, workers, schedules, limits, bulks, nodes }
+const pages = { '': overview, processes, process, failures, activity, workers, schedules, limits, bulks, nodes }
 const main = document.getElementById('main')
 const notice = document.getElementById('notice')
 
@@ -155,6 +156,7 @@ const keys = {
   '/': ['find a process', () => document.querySelector('#find input').focus()],
   o: ['overview', () => go('./')],
   p: ['processes', () => go('processes?status=any')],
+  f: ['failures', () => go('failures')],
   a: ['activity', () => go('activity')],
   w: ['workers', () => go('workers')],
   s: ['schedules', () => go('schedules')],

@@ -49,7 +49,7 @@ export function ask({ title, text, button, keep = 'Not now', fields = [], reason
     problem,
     h('div', { class: 'buttons' }, leave, send)))
   // The Enter that opened the dialog must not confirm it too, if it is held down.
-  const first = dialog.querySelector('input:not([type=checkbox]), select') ?? leave
+  const first = dialog.querySelector('input:not([type=checkbox]), select, textarea') ?? leave
   first.focus()
 }
 

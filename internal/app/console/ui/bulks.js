@@ -29,12 +29,13 @@ function progress({ action, done, selecting, selected, children, refused }) {
   ].filter(Boolean).join(', ')
 }
 
-// allThatMatch returns the buttons for all processes of a filter. An empty filter has none.
-export function allThatMatch(filter) {
+// allThatMatch returns the buttons for all processes of a filter. An empty filter has none. A page
+// with several filters gives each a name.
+export function allThatMatch(filter, group) {
   const running = filter.status === 'running'
   if (['any', 'completed'].includes(filter.status) || running && Object.keys(filter).every((name) => ['status', 'roots'].includes(name))) return false
-  return h('div', { class: 'actions' }, h('span', { 'aria-hidden': 'true' }, 'All matching:'), (running ? ['release', 'cancel'] : ['continue', 'restart']).map((name) =>
-    action(actions[name].name, 'all matching', () => begin({ action: name, filter }))))
+  return h('div', { class: 'actions' }, !group && h('span', { 'aria-hidden': 'true' }, 'All matching:'), (running ? ['release', 'cancel'] : ['continue', 'restart']).map((name) =>
+    action(actions[name].name, group ?? 'all matching', () => begin({ action: name, filter }, group))))
 }
 
 const spreads = { 0: 'None (all at once)', 60_000: 'Over 1 minute', 600_000: 'Over 10 minutes', 3_600_000: 'Over 1 hour' }
@@ -49,8 +50,8 @@ function readiness(action, { delayed, first_due_ms: first, last_due_ms: last }, 
   return `${count(delayed, 'keeps its delay', 'keep their delays')}, due ${due}. ${delayed < done ? 'The others are ready to run as soon as they are changed. ' : ''}`
 }
 
-const begin = (spec) => ask({
-  title: `${actions[spec.action].name} all matching processes?`,
+const begin = (spec, group) => ask({
+  title: `${actions[spec.action].name} all ${group ? `processes of “${group}”` : 'matching processes'}?`,
   async text() {
     const preview = await read('PreviewBulk', { spec })
     const done = preview.selected - sum(preview.refused)

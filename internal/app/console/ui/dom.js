@@ -4,7 +4,7 @@
 import { visible } from './text.js'
 
 const svgTags = new Set(['svg', 'path', 'circle', 'rect', 'line'])
-const handlers = ['onclick', 'onsubmit', 'oninput', 'onchange']
+const handlers = ['onclick', 'onsubmit', 'oninput', 'onchange', 'onscroll', 'onkeydown']
 
 // h makes an element. Children are texts, elements, or lists of these; null and
 // false are left out.

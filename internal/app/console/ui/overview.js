@@ -45,7 +45,7 @@ export function show({ cluster, work, look, around, activity, failed }, params) 
     work && !look && h('p', { class: 'empty' }, 'Processes that need attention cannot be listed until all nodes are upgraded.'),
     found.length > 0 && h('section', { 'data-key': 'found' }, h('h2', {}, 'Cluster health'), findings(found)),
     look?.total > 0 && h('section', { 'data-key': 'look' },
-      h('h2', {}, 'Needs attention'),
+      h('h2', { class: 'linked' }, 'Needs attention', h('a', { href: 'failures' }, 'Failures by cause')),
       rows(look.records),
       look.total > look.records.length && h('p', { class: 'more' }, h('a', { href: 'processes?look=1' }, `and ${number(look.total - look.records.length)} more`))),
     around,

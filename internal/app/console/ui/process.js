@@ -1,85 +1,101 @@
-// One process as a timeline, the newest on top. Its line is drawn through while
-// somebody holds the process, and dotted while nobody does.
+// The page of one process. It ends with a timeline, the newest on top, whose line is drawn through
+// while somebody holds the process, and dotted while nobody does.
 
 import { actionsOf } from './actions.js'
 import { now, optional, read, readKept } from './api.js'
-import { announce } from './app.js'
+import { announce, refresh } from './app.js'
 import { aroundProcess } from './around.js'
 import { action } from './ask.js'
 import { fact, h } from './dom.js'
-import { kindAddress, processAddress, processLink, stateMark } from './rows.js'
+import { parse } from './json.js'
+import { Output } from './output.js'
+import { openQuestions, questionList } from './questions.js'
+import { kindAddress, processLink, ranFor, stateMark } from './rows.js'
 import { json, short, spaced } from './text.js'
-import { ago, author, awaited, canceling, clock, count, date, descendantsTold, failure, number, sentence, span, stepFailure, told } from './words.js'
+import { eventValue, inputAndResult } from './values.js'
+import { Waterfall } from './waterfall.js'
+import { ago, author, awaited, canceling, clock, count, date, dayAndClock, descendantsTold, failure, instant, number, sentence, span, stepFailure, told, zone } from './words.js'
 import { noWorker, unserved } from './workers.js'
 
 export const title = (params) => short(params.get('id') ?? 'Process')
 export const every = 1000
 
-const firstEvents = 200
+const eventsPerPage = 50
 // mostLeases is how many past leases a record lists.
 const mostLeases = 8
 
-// tail has the newest events of the process on the page, so that only those behind
-// them are asked for.
-let tail = {}
-
-const withLines = (page) => page.events.map((event, i) => ({ ...event, line: page.lines[i] }))
-
-async function newest(id, limit) {
-  if (tail.id !== id || tail.limit !== limit) {
-    const page = await read('RecentEvents', { process_id: id, limit, page: { size: limit } })
-    tail = { id, limit, events: withLines(page) }
-  }
-  const last = tail.events.at(-1)?.sequence ?? 0
-  const page = await read('EventsAfter', { process_id: id, after_sequence: last })
-  tail.events = [...tail.events, ...withLines(page).filter((event) => event.sequence > (tail.events.at(-1)?.sequence ?? 0))]
-  return tail.events
-}
+// view is what has been read and chosen on the page. Its end is the number of events up to the last
+// one in the timeline, or undefined to follow the newest.
+let view = {}
 
 const childrenOf = async (id) =>
   await optional(readKept('SearchProcesses', { query: { filter: { caused_by: id, status: 'any' } }, page: { size: 100 } })) ?? { records: [], total: 0 }
 
 export async function load(params) {
   const id = params.get('id')
-  const [record, lease, events, wakes, grants, children] = await Promise.all([
+  const [record, lease, wakes, grants, children] = await Promise.all([
     read('GetProcess', { process_id: id }),
     read('GetProcessLease', { process_id: id }),
-    newest(id, Number(params.get('events')) || firstEvents),
     read('WakeEventsAfter', { process_id: id, after_sequence: 0 }),
     read('HandleGrantsForProcess', { process_id: id }),
     childrenOf(id),
   ])
-  if (tail.life && tail.life !== record.life) {
-    // It went on, or was pruned and another one has its id.
-    tail = {}
-    return load(params)
-  }
-  tail.life = record.life
+  // It may have been continued, or pruned so that another one has its ID.
+  if (view.id !== id || view.life !== record.life) view = { id, life: record.life, waterfall: new Waterfall(id), output: new Output(id) }
+  const { waterfall, output } = view
+  const { run } = waterfall
+  Object.assign(run, { lease, caused: children.records })
+  for (const known of [record, ...children.records]) run.learn(known)
+  const [history] = await Promise.all([run.readHistory(record), waterfall.readChildren()])
   const { kind } = record.identity
   const needsWorker = record.status.state === 'running' && record.disposition !== 'externally_owned' && !live(lease)
-  const [around, alone] = await Promise.all([aroundProcess(record), needsWorker && unserved(kind).then((kinds) => kinds.has(kind))])
+  const [around, alone, questions] = await Promise.all([aroundProcess(record), needsWorker && unserved(kind).then((kinds) => kinds.has(kind)), openQuestions(record, history)])
   return {
-    record, lease, events, wakes: wakes.events, grants: grants.grants, moreGrants: Boolean(grants.next_page_token),
+    record, lease, history, questions, waterfall, output, wakes: wakes.events, grants: grants.grants, moreGrants: Boolean(grants.next_page_token),
     children: children.records, childCount: children.total, around, alone,
   }
 }
 
-export function show(data, params) {
-  const { record, lease, events } = data
+export function show(data) {
+  const { record, lease, history, questions } = data
+  const end = view.end ?? history.events.length
+  const start = Math.max(0, end - eventsPerPage)
   return [
     h('section', { class: 'lead process' },
       h('h1', {}, short(record.id)),
-      h('p', {}, stateMark(record), h('span', {}, summary(record, lease))),
+      h('p', {}, stateMark(record), h('span', {}, summary(record, lease, questions))),
       data.alone && h('p', {}, h('a', { href: 'workers', class: 'alarm' }, sentence(noWorker))),
       h('div', { class: 'actions' }, actionsOf(record, lease).map(({ name, act }) => action(name, null, act)))),
+    h('dl', { class: 'figures', 'data-key': 'figures' },
+      fact('Submitted', instant(record.created_at_ms)),
+      fact('Finished', record.ended_at_ms && (date(record.ended_at_ms) === date(record.created_at_ms) ? clock : instant)(record.ended_at_ms)),
+      fact('Duration', ranFor(record)),
+      fact('Attempts', record.runs?.attempts ? number(record.runs.attempts) : 'none yet'),
+      fact('Parent', parentTold(record))),
+    questionList(record.id, questions),
+    inputAndResult(record, 'h2'),
+    data.waterfall.show(),
+    data.output.show(),
     data.around,
     h('div', { class: 'columns', 'data-key': 'columns' },
-      h('section', {}, h('h2', { class: 'unseen' }, 'Timeline, newest first'),
-        h('ol', { class: 'timeline' }, timeline(data)),
-        events[0]?.sequence > 1 && h('p', { class: 'more' },
-          h('a', { href: `${processAddress(record.id)}&events=${4 * (Number(params.get('events')) || firstEvents)}` }, `${count(events[0].sequence - 1, 'earlier event')}`)),
+      h('section', {},
+        h('div', { class: 'toolbar' }, h('h2', {}, 'Timeline'), h('p', {}, `Newest first, in ${zone(history.events[end - 1]?.at_ms ?? now())}`), turner(history, start, end)),
+        h('ol', { class: 'timeline' }, timeline(data, start, end)),
         omitted(data)),
       facts(data)),
+  ]
+}
+
+// turner says which events the timeline has, with buttons for the others.
+function turner({ events, more }, start, end) {
+  const turn = (name, to) => h('button', { type: 'button', class: 'quiet', 'aria-disabled': String(to === end), onclick() {
+    view.end = to < events.length ? to : undefined
+    refresh()
+  } }, name)
+  const [first, all] = [eventsPerPage, events.length]
+  return (all > first || more) && [
+    h('span', {}, `Events ${number(start + 1)} to ${number(end)} of ${number(all)}${more ? ' loaded so far' : ''}`),
+    turn('Newest', all), turn('Newer', Math.min(all, end + eventsPerPage)), turn('Older', Math.max(first, start)), turn('Oldest', first),
   ]
 }
 
@@ -93,25 +109,29 @@ function omitted({ record: { runs = {} }, lease, children, childCount }) {
 
 const live = (lease) => lease && lease.expires_at_epoch_ms > now()
 
-function summary(record, lease) {
+const awaitedSignal = (questions) => questions.length > 0 ? 'an answer' : 'a signal'
+
+function summary(record, lease, questions) {
   const kind = short(record.identity.kind)
   if (record.status.state !== 'running') return `${kind}, ${short(told(record, now()), 150)}`
   const lead = [kind, canceling(record)].filter(Boolean).join(', ')
   if (live(lease)) return `${lead}, running on ${short(lease.owner.owner_id)} for ${span(now() - lease.claimed_at_epoch_ms)}`
-  return `${lead}, ${awaited(record, now()) || (record.disposition === 'externally_owned' ? 'externally owned' : 'ready for the next available worker')}`
+  return `${lead}, ${awaited(record, now(), awaitedSignal(questions)) || (record.disposition === 'externally_owned' ? 'externally owned' : 'ready for the next available worker')}`
 }
 
-// timeline returns what happened, the newest first.
-function timeline({ record, lease, events, wakes, children }) {
+// timeline returns what happened, the newest first, around the events from start to end.
+function timeline({ record, lease, history, wakes, children, questions }, start, end) {
+  const events = history.events.slice(start, end)
+  const newest = end === history.events.length && !history.more
+  const [since, until] = [start > 0 ? history.events[start - 1].at_ms : 0, newest ? Infinity : events.at(-1)?.at_ms]
   const waking = new Set(wakes.map((event) => event.sequence))
-  const spawned = new Set(events.filter(({ line }) => line?.kind === 'spawn').map(({ line }) => line.child))
   const moments = [
     ...record.past_lives?.flatMap(pastLife) ?? [{ at: record.created_at_ms, key: 'registered', mark: 'begin', text: 'Registered', detail: cause(record) }],
     ...holds(record, lease),
-    ...children.filter((child) => !spawned.has(child.id)).map((child) => ({
+    ...children.filter((child) => !history.children.has(child.id)).map((child) => ({
       at: child.created_at_ms, key: `child ${child.id}`, text: ['Started child ', processLink(child.id)], detail: told(child, now()) || 'unfinished',
     })),
-    ...events.map((event) => eventMoment(event, waking.has(event.sequence), children)),
+    ...events.map((event) => eventMoment(event, waking.has(event.sequence), children, record, history)),
   ]
   if (record.abandon_request) {
     const { requested_at_ms: at, requested_by: by, reason } = record.abandon_request
@@ -127,15 +147,20 @@ function timeline({ record, lease, events, wakes, children }) {
   for (const [i, moment] of moments.entries()) {
     // That a worker gives back what it has ended goes without saying.
     if (moment.ends && !moment.mark && ended >= 0 && i > ended) continue
-    if (before && date(moment.at) !== date(before.at)) rows.push(h('li', { class: `day${held ? ' held' : ''}`, 'data-key': date(before.at) }, h('span', {}, date(before.at))))
-    rows.push(row(moment, held, before))
+    if (moment.event || moment.at > since && moment.at <= until) {
+      if (before && date(moment.at) !== date(before.at)) rows.push(dayRow(before, held))
+      rows.push(row(moment, held, before))
+      before = moment
+    }
     if (moment.takes) held = true
     if (moment.ends) held = false
-    before = moment
   }
-  if (record.status.state === 'running') rows.push(present(record, lease, held))
+  if (before && date(before.at) !== date(now())) rows.push(dayRow(before, held))
+  if (record.status.state === 'running' && newest) rows.push(present(record, lease, held, questions))
   return rows.reverse()
 }
+
+const dayRow = ({ at }, held) => h('li', { class: `day${held ? ' held' : ''}`, 'data-key': date(at) }, h('span', {}, date(at)))
 
 // pastLife returns how an earlier life ended, and who let the process go on.
 const pastLife = (life) => [
@@ -173,14 +198,14 @@ function row({ at, key, mark, text, detail }, held, before) {
 }
 
 // present is the row of what goes on now.
-function present(record, lease, held) {
+function present(record, lease, held, questions) {
   const says = (text, detail) => h('li', { 'data-key': 'now', class: `now${held ? ' held' : ''}` },
     h('time', {}, 'now'), h('div', {}, h('p', {}, text), detail && h('p', { class: 'detail' }, detail)))
   if (live(lease)) {
     return says(['Running on ', h('b', {}, short(lease.owner.owner_id))], `The lease expires in ${span(lease.expires_at_epoch_ms - now())} unless it is renewed.`)
   }
-  const waits = awaited(record, now())
-  if (waits) return says(waits[0].toUpperCase() + waits.slice(1), record.runs?.not_before_ms > now() && `until ${clock(record.runs.not_before_ms)}`)
+  const waits = awaited(record, now(), awaitedSignal(questions))
+  if (waits) return says(waits[0].toUpperCase() + waits.slice(1), record.runs?.not_before_ms > now() && !waits.includes(' until ') && `until ${dayAndClock(record.runs.not_before_ms, now())}`)
   if (record.disposition === 'externally_owned') return says('Externally owned')
   return says('Ready for the next available worker')
 }
@@ -193,75 +218,65 @@ function cause(record) {
 
 const ends = { 'process.completed': 'Completed', 'process.failed': 'Failed', 'process.cancelled': 'Cancelled', 'process.abandoned': 'Abandoned' }
 
-function eventMoment(event, waking, children) {
-  const at = event.occurred_at.secs_since_epoch * 1000 + event.occurred_at.nanos_since_epoch / 1e6
-  const moment = { at, key: `event ${event.sequence}`, ...eventTold(event) }
+function eventMoment(event, waking, children, record, history) {
+  const moment = { at: event.at_ms, key: `event ${event.sequence}`, event, ...eventTold(event, record, eventValue(history, event)) }
   const child = event.line?.kind === 'spawn' && children.find(({ id }) => id === event.line.child)
   if (child) moment.detail = told(child, now()) || 'unfinished'
-  const { wake } = event.semantics
-  if (wake) moment.detail = [moment.detail, h('p', { class: 'detail' }, waking ? 'Woke its session (not yet acknowledged): ' : 'Woke its session: ', wake.input)]
+  const { wake } = event
+  if (wake !== undefined) moment.detail = [moment.detail, h('p', { class: 'detail' }, waking ? 'Woke its session (not yet acknowledged): ' : 'Woke its session: ', wake)]
   return moment
 }
 
-function eventTold({ event_type: type, payload, semantics, line }) {
-  if (semantics.terminal) {
-    const { state, await_output: output } = semantics.terminal
-    if (output.type === 'success') return { mark: 'end', text: ends[type] ?? `Completed: ${type}`, detail: value(output.value) }
-    return { mark: state === 'failed' ? 'end alarm' : 'end', text: ends[type] ?? `${type}: ${state}`, detail: output.type === 'failure' ? failure(output) : output.message ?? '' }
+function eventTold({ event_type: type, terminal, value, line }, { status }, shown) {
+  if (terminal) {
+    // The record was read before the event, and may not have the output yet. The result is at the top of the page.
+    const { state, await_output: output } = status
+    return { mark: state === 'failed' ? 'end alarm' : 'end', text: ends[type] ?? `${type}: ${state}`, detail: output?.type === 'failure' ? failure(output) : output?.message ?? '' }
   }
-  if (line) return lineTold(line)
+  if (line) return lineTold(line, value, shown)
+  const reason = () => value?.text && !value.cut ? parse(value.text)?.reason : shown
   switch (type) {
-    case 'process.cancel_requested': return { text: 'Cancellation requested', detail: payload?.reason ?? '' }
-    case 'process.resumed': return { text: 'Resumed', detail: payload?.reason ?? value(payload) }
-    case 'work.progress': return { text: 'Progress', detail: value(payload) }
-    default: return { text: h('b', {}, type), detail: value(payload) }
+    case 'process.cancel_requested': return { text: 'Cancellation requested', detail: reason() ?? '' }
+    case 'process.resumed': return { text: 'Resumed', detail: reason() ?? shown }
+    case 'work.progress': return { text: 'Progress', detail: shown }
+    default: return { text: h('b', {}, type), detail: shown }
   }
 }
 
-// dayAndClock adds the date to a time that is not today.
-const dayAndClock = (ms) => date(ms) === date(now()) ? clock(ms) : `${date(ms)}, ${clock(ms)}`
-
 // lineTold puts an entry of the journal into words. The node has parsed it: see journal.Line.
-function lineTold({ kind, name, value: kept, error, attempts, due_ms: due, question, ordinal, child }) {
+// shown is the element for its value.
+export function lineTold({ kind, name, error, attempts, due_ms: due, question, ordinal, child }, value, shown) {
   const named = name ? h('b', {}, short(name, 96)) : ''
   const why = error && failure(error)
   // Question numbers have 64 bits, which only json keeps whole.
   const asked = name ? ['Question ', named] : `Question ${json(question)}`
   switch (kind) {
-    case 'result': return { text: ['Step ', named, ' completed'], detail: value(kept) }
+    case 'result': return { text: ['Step ', named, ' completed'], detail: shown }
     case 'retry': return error
-      ? { mark: 'alarm', text: ['Step ', named, ` failed on attempt ${attempts ?? 1}, next attempt at ${dayAndClock(due)}`], detail: why }
-      : { text: ['Step ', named, ' snoozed'], detail: `until ${dayAndClock(due)}` }
+      ? { mark: 'alarm', text: ['Step ', named, ` failed on attempt ${attempts ?? 1}, next attempt at ${dayAndClock(due, now())}`], detail: why }
+      : { text: ['Step ', named, ' snoozed'], detail: `until ${dayAndClock(due, now())}` }
     case 'failure': return { mark: 'alarm', text: child ? ['Child ', named, ' did not succeed: ', processLink(child)] : ['Step ', named, ' failed permanently'], detail: why }
     case 'spawn': return { text: ['Spawned ', named, ' as ', processLink(child ?? '')] }
-    case 'joined': return { text: ['Finished waiting for ', named], detail: value(kept) }
+    case 'joined': return { text: ['Finished waiting for ', named], detail: shown }
     case 'selected': return { text: ['Selected ', named] }
     case 'interrupted': return { text: [named, ' was interrupted'], detail: why }
-    case 'timer': return { text: name ? ['Timer ', named, ' started'] : 'Sleep started', detail: `until ${dayAndClock(due)}` }
+    case 'timer': return { text: name ? ['Timer ', named, ' started'] : 'Sleep started', detail: `until ${dayAndClock(due, now())}` }
     case 'fired': return { text: ['Timer ', named, ' fired'] }
     case 'listen': return { text: [named, ' started waiting for a signal'] }
-    case 'signal': return { text: ['Signal ', named], detail: value(kept) }
+    case 'signal': return { text: ['Signal ', named], detail: shown }
     case 'received': return { text: [named, ` consumed signal ${ordinal}`] }
     case 'question': return { text: [asked, ' opened'], detail: `number ${json(question)}` }
-    case 'sent': return { text: [asked, ' sent'], detail: due && `open until ${dayAndClock(due)}` }
-    case 'answer': return { text: [asked, ' answered'], detail: value(kept) }
+    case 'sent': return { text: [asked, ' sent'], detail: due && `open until ${dayAndClock(due, now())}` }
+    case 'answer': return { text: [asked, ' answered'], detail: shown }
     case 'answered': return { text: [asked, ' consumed its answer'] }
     case 'closed': return { text: [asked, ' closed without an answer'] }
     case 'expired': return { mark: 'alarm', text: [asked, ' expired'], detail: why }
-    case 'child': return { text: [processLink(name), ' finished'], detail: why || value(kept) }
-    case 'version': return { text: ['Version ', named, ` is ${json(kept)}`] }
+    case 'child': return { text: [processLink(name), ' finished'], detail: why || shown }
+    case 'version': return { text: ['Version ', named, ` is ${value?.text}`] }
     case 'skipped': return { mark: 'alarm', text: question ? `The answer to question ${json(question)} was skipped` : ['Signal ', named, ' was skipped'], detail: why }
     case 'warning': return { mark: 'alarm', text: 'Warning', detail: why }
-    default: return { text: [`Entry of kind ${short(kind)} `, named], detail: why || value(kept) }
+    default: return { text: [`Entry of kind ${short(kind)} `, named], detail: why || shown }
   }
-}
-
-// value shows free JSON: short on its line, long behind a click.
-function value(free) {
-  const text = json(free)
-  if (text === undefined || text === 'null' || text === '{}') return ''
-  if (text.length <= 72) return h('p', { class: 'detail' }, h('code', {}, text))
-  return h('details', {}, h('summary', {}, h('code', {}, `${[...text].slice(0, 64).join('')}…`)), h('pre', { tabindex: 0 }, json(free, 2)))
 }
 
 const dispositions = {
@@ -290,15 +305,12 @@ const cancellationTold = ({ at_ms: at, by_parent: byParent, forced, reason }) =>
   `requested ${ago(at, now())}${byParent ? ' by its parent' : ''}${forced ? ', forced' : ''}${reason ? `: ${reason}` : ''}`
 
 function facts({ record, grants, moreGrants, childCount }) {
-  const { runs = {}, policy = {}, input } = record
-  const { type, ...given } = input
+  const { runs = {}, policy = {} } = record
   return h('aside', { 'aria-label': 'Details' }, h('dl', { class: 'facts' },
     fact('ID', [h('code', { id: 'id' }, spaced(record.id)), h('button', { type: 'button', class: 'quiet', onclick: (event) => copy(record.id, event.currentTarget) }, 'Copy ID')]),
     fact('Kind', h('a', { href: kindAddress(record.identity.kind) }, record.identity.kind)),
     fact('Name', record.identity.label),
-    fact('Parent', parentTold(record)),
     fact('Cancellation', runs.cancellation && cancellationTold(runs.cancellation)),
-    fact('Attempts', runs.attempts ? number(runs.attempts) : 'none yet'),
     fact('Failed attempts', runs.failures && `${number(runs.failures)}${policy.max_failures ? ` of ${number(policy.max_failures)} allowed` : ''}`),
     fact('Failing steps', runs.failing_steps?.map((step) => h('p', { class: 'alarm' }, stepFailure(step)))),
     fact('Warnings', runs.warnings?.map((warning) => h('p', {}, warning))),
@@ -316,6 +328,5 @@ function facts({ record, grants, moreGrants, childCount }) {
     fact('Labels', policy.labels && Object.entries(policy.labels).map(([name, text]) => h('a', { class: 'label', href: `processes?status=any&label=${encodeURIComponent(`${name}=${text}`)}` }, `${name} ${text}`))),
     fact('External reference', record.external_ref && `${record.external_ref.id} in ${record.external_ref.backend}`),
     fact('Sessions', grants.length ? grants.map((grant) => grant.session_id).join(', ') + (moreGrants ? ' and more' : '') : ''),
-    fact('Updated', ago(record.updated_at_ms, now())),
-    fact('Input', h('pre', { tabindex: 0 }, json(Object.keys(given).length === 1 ? Object.values(given)[0] : given, 2)))))
+    fact('Updated', ago(record.updated_at_ms, now()))))
 }

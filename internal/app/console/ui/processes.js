@@ -4,7 +4,7 @@ import { read } from './api.js'
 import { aroundKind } from './around.js'
 import { allThatMatch } from './bulks.js'
 import { changed, h, pager } from './dom.js'
-import { queryForm, queryOf } from './query.js'
+import { queryForm, queryOf, withDefaultRoots } from './query.js'
 import { rows } from './rows.js'
 import { short } from './text.js'
 import { count } from './words.js'
@@ -15,10 +15,13 @@ export const every = 5000
 const pageSize = 100
 
 export async function load(params) {
-  const query = queryOf(params)
+  const query = queryOf(await withDefaultRoots(params))
   const { kind } = query.filter
-  const [page, work] = await Promise.all([search(query, params.get('page') ?? ''), read('WorkCounts')])
-  return { ...page, query, kinds: work.counts.map(({ kind }) => kind), around: kind && await aroundKind(kind, page.records) }
+  const [page, work, all] = await Promise.all([
+    search(query, params.get('page') ?? ''), read('WorkCounts'),
+    query.filter.roots && read('SearchProcesses', { query: { ...query, filter: { ...query.filter, roots: false } }, page: { size: 1 } }),
+  ])
+  return { ...page, children: all ? all.total - page.total : 0, query, kinds: work.counts.map(({ kind }) => kind), around: kind && await aroundKind(kind, page.records) }
 }
 
 async function search(query, token) {
@@ -31,14 +34,14 @@ async function search(query, token) {
   }
 }
 
-export function show({ records, total, next_page_token: next, restarted, query, kinds, around }, params) {
+export function show({ records, total, children, next_page_token: next, restarted, query, kinds, around }, params) {
   return [
     h('section', { class: 'lead short' }, h('h1', {}, title(params)),
       query.filter.kind && h('p', {}, h('a', { href: `activity?kind=${encodeURIComponent(query.filter.kind)}` }, 'Throughput and latency'))),
     queryForm(query, params, kinds),
     around,
     h('div', { class: 'actions matching', 'data-key': 'matching' },
-      h('h2', {}, totalTold(total)),
+      h('h2', {}, totalTold(total), children > 0 && h('a', { href: changed(params, { roots: '0', page: null }) }, `Include ${count(children, 'child', 'children')}`)),
       total > 0 && (query.needs_look ? repairHint(params) : allThatMatch(query.filter))),
     restarted && h('p', { class: 'empty' }, 'The page token in the URL is invalid. Showing the first page.'),
     records.length > 0 ? rows(records, query.order) : total > 0 && h('p', { class: 'empty' }, 'No more results.'),

@@ -1,17 +1,31 @@
 // Which processes a list shows: as an address, as a query for the cluster, and as a form.
 
-import { now } from './api.js'
+import { call, now, optional } from './api.js'
 import { go } from './app.js'
 import { field, h } from './dom.js'
 import { fromField, toField } from './text.js'
+import { zone } from './words.js'
 
 const statuses = { any: 'All', running: 'Unfinished', failed: 'Failed', completed: 'Completed', cancelled: 'Cancelled', abandoned: 'Abandoned' }
 const orders = { newest: 'Newest first', ended: 'Last finished first', duration: 'Longest first', attempts: 'Most attempts first' }
-const lasts = { '': 'Any time', '15m': 'Last 15 minutes', '1h': 'Last hour', '6h': 'Last 6 hours', '24h': 'Last 24 hours', '7d': 'Last 7 days' }
+export const lasts = { '': 'Any time', '15m': 'Last 15 minutes', '1h': 'Last hour', '6h': 'Last 6 hours', '24h': 'Last 24 hours', '7d': 'Last 7 days' }
 const moments = { registered: 'Registration time', ended: 'Finish time' }
 
 // texts are the names in the address of the texts of a filter.
 const texts = { kind: 'kind', id: 'id_prefix', owner: 'owner', cause: 'caused_by', code: 'code' }
+
+// These filters look for particular processes, which may well be children.
+const wantsRoots = (params) => !['id', 'owner', 'cause', 'look'].some((name) => params.get(name))
+
+// A bulk operation can select roots only from format 3 on, and a list shows what one would select.
+let hasRoots = false
+
+// withDefaultRoots adds roots=1 to an address that leaves it open.
+export async function withDefaultRoots(params) {
+  if (params.get('roots') || !wantsRoots(params)) return params
+  hasRoots ||= (await optional(call('ClusterStatus')))?.members.some((member) => member.format >= 3) ?? true
+  return hasRoots ? new URLSearchParams({ ...Object.fromEntries(params), roots: '1' }) : params
+}
 
 // queryOf throws for what it cannot read. To leave that out would select more than was meant.
 export function queryOf(params) {
@@ -78,8 +92,8 @@ export function queryForm(query, params, kinds) {
       field('Worker', text('owner', 'any')),
       field('Caused by', text('cause', 'process ID')),
       field('Time range applies to', choice('time', moments, params.get('time') || 'registered')),
-      field('From', time('since')),
-      field('Until', time('until')))),
+      field(`From (${zone(instant(params, 'since') || now())})`, time('since')),
+      field(`Until (${zone(instant(params, 'until') || now())})`, time('until')))),
     h('datalist', { id: 'kinds' }, kinds.map((kind) => h('option', { value: toField(kind) }))),
     // Enter needs a button. Nobody else does: each change is applied.
     h('button', { hidden: true }, 'Show'))
@@ -96,6 +110,9 @@ function apply(event) {
   }
   // An unfinished process has no finish time.
   if (chosen.get('time') === 'ended' && chosen.get('status') === 'running') chosen.delete('status')
+  // Unless the reader has chosen, the default for the new filter applies.
+  if (event.target.name === 'roots' || new URLSearchParams(location.search).get('roots')) chosen.set('roots', chosen.get('roots') ?? '0')
+  else chosen.delete('roots')
   // Enter in a field is a change and a submit.
   if (`?${chosen}` !== location.search) go(`processes?${chosen}`, { stay: true })
 }

@@ -3,7 +3,7 @@
 import { now } from './api.js'
 import { h } from './dom.js'
 import { short } from './text.js'
-import { ago, count, descendantsTold, duration, failing, told } from './words.js'
+import { ago, count, descendantsTold, elapsed, failing, told } from './words.js'
 
 export const processAddress = (id) => `process?id=${encodeURIComponent(id)}`
 
@@ -11,16 +11,15 @@ export const processLink = (id) => h('a', { href: processAddress(id) }, short(id
 
 export const kindAddress = (kind) => `processes?status=any&kind=${encodeURIComponent(kind)}`
 
-// figures tell for each order the value by which a row has its place.
-const figures = {
-  newest: (record) => ago(record.past_lives?.at(-1).continued_at_ms ?? record.created_at_ms, now()),
-  ended: (record) => record.ended_at_ms ? `finished ${ago(record.ended_at_ms, now())}` : 'unfinished',
-  duration(record) {
-    const started = record.first_started?.started_at_ms ?? record.runs?.past_leases?.[0]?.claimed_at_ms
-    if (!started) return record.runs?.attempts ? '' : 'not started'
-    return duration(Math.max(0, (record.ended_at_ms || now()) - Math.max(started, record.created_at_ms)))
-  },
-  attempts: (record) => count(record.runs?.attempts ?? 0, 'attempt'),
+const submitted = (record) => ago(record.past_lives?.at(-1).continued_at_ms ?? record.created_at_ms, now())
+
+const finished = (record) => record.ended_at_ms ? `finished ${ago(record.ended_at_ms, now())}` : 'unfinished'
+
+// ranFor is the time from the first start to the finish, or to now.
+export function ranFor(record) {
+  const started = record.first_started?.started_at_ms ?? record.runs?.past_leases?.[0]?.claimed_at_ms
+  if (!started) return record.runs?.attempts ? '' : 'not started'
+  return elapsed(Math.max(0, (record.ended_at_ms || now()) - Math.max(started, record.created_at_ms)))
 }
 
 const family = ({ parent, provenance, descendants }) => [
@@ -34,7 +33,8 @@ export function rows(records, order = 'newest') {
       h('b', {}, short(record.id, 36)),
       h('span', { class: 'kind' }, short(record.identity.kind)),
       h('span', { class: 'told' }, [told(record, now()), family(record)].filter(Boolean).join('; ')),
-      h('small', {}, figures[order](record))))))
+      h('span', { class: 'effort' }, h('small', {}, ranFor(record)), h('small', {}, record.runs?.attempts > 0 && count(record.runs.attempts, 'attempt'))),
+      h('small', {}, (order === 'ended' ? finished : submitted)(record))))))
 }
 
 const shapes = {

@@ -5,7 +5,7 @@ import { action, ask } from './ask.js'
 import { fact, h, pager } from './dom.js'
 import { kindAddress, processAddress, stateMark } from './rows.js'
 import { short } from './text.js'
-import { ago, author, clock, count, date, sentence, within } from './words.js'
+import { ago, author, clock, count, date, sentence, within, zone } from './words.js'
 
 export const title = () => 'Schedules'
 export const every = 3000
@@ -69,7 +69,7 @@ function nextOf({ paused, resting, next_ms: next }) {
   if (resting) return 'inactive: no worker declares it anymore'
   if (!next) return 'never'
   const day = date(next) === date(now()) ? '' : `${date(next)}, `
-  return `${day}${clock(next)}, ${within(next, now())}`
+  return `${day}${clock(next)} ${zone(next)}, ${within(next, now())}`
 }
 
 const keyOf = ({ name, kind }) => ({ name, kind })

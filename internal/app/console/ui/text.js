@@ -1,5 +1,7 @@
 // Text of others, shown as what it is: no character hides, or turns its neighbours around.
 
+import { stringify } from './json.js'
+
 // The first branch is a bracket that would pass for one of our signs. The selector that
 // gives an emoji its colours is left alone.
 const hidden = /⟨(?=U\+)|(?! |(?<=\p{Extended_Pictographic})\uFE0F)[\p{C}\p{Z}\p{Default_Ignorable_Code_Point}\u2800]/gu
@@ -34,7 +36,7 @@ function fitting(characters, width) {
 }
 
 // json writes hidden characters as escapes, so a copy of the text has the same value.
-export const json = (value, indent) => JSON.stringify(value, null, indent)?.replace(hidden,
+export const json = (value, indent) => stringify(value, indent)?.replace(hidden,
   (character) => character === '\n' ? character : character.split('').map((unit) => `\\u${hex(unit.charCodeAt(0))}`).join(''))
 
 // shellOperand quotes the last argument of a suggested command, so that it is safe to paste. It

@@ -20,6 +20,16 @@ export function duration(ms) {
   return name === 'day' ? count(n, name) : `${n} ${name}`
 }
 
+// elapsed is duration with the precision that tells steps apart: "1.25 s", "2 min 5 s".
+export function elapsed(ms) {
+  if (ms < 1000) return `${Math.round(ms)} ms`
+  if (ms < 60_000) return `${Number((ms / 1000).toPrecision(3))} s`
+  const [[, size], [, smaller]] = units.slice(units.findIndex(([, size]) => ms >= size))
+  return ms % size < smaller ? span(ms) : `${span(ms)} ${span(ms % size)}`
+}
+
+export const bytes = (n) => n < 2 ** 20 ? `${(n / 2 ** 10).toFixed(1)} KiB` : `${(n / 2 ** 20).toFixed(1)} MiB`
+
 export const ago = (then, now) => now - then < 1000 ? 'just now' : `${span(now - then)} ago`
 
 export const within = (then, now) => then <= now ? 'now' : `in ${span(then - now)}`
@@ -49,7 +59,22 @@ export function clock(ms) {
   return `${two(t.getHours())}:${two(t.getMinutes())}:${two(t.getSeconds())}`
 }
 
-export const date = (ms) => new Date(ms).toLocaleDateString('en', { day: 'numeric', month: 'long', year: 'numeric' })
+const dates = new Intl.DateTimeFormat('en', { day: 'numeric', month: 'long', year: 'numeric' })
+
+export const date = (ms) => dates.format(Math.min(ms, 8.64e15))
+
+// zone is the reader's time zone at a time, since it may differ in summer: "UTC+2".
+export function zone(ms) {
+  const east = -new Date(ms).getTimezoneOffset()
+  const [hours, minutes] = [Math.floor(Math.abs(east) / 60), Math.abs(east) % 60]
+  return east === 0 ? 'UTC' : `UTC${east > 0 ? '+' : '-'}${hours}${minutes ? `:${two(minutes)}` : ''}`
+}
+
+// instant is a time that means the same to a reader in another zone, or on another day.
+export const instant = (ms) => `${date(ms)}, ${clock(ms)} ${zone(ms)}`
+
+// dayAndClock is short for a time of today, and an instant otherwise.
+export const dayAndClock = (ms, now) => date(ms) === date(now) ? clock(ms) : instant(ms)
 
 export const author = ({ name, unverified }) => short(name || 'unknown') + (unverified ? ' (unverified)' : '')
 
@@ -80,10 +105,10 @@ export function failing({ wait, runs = {} }) {
 }
 
 // awaited says what a process waits for, '' if for nothing but a worker.
-export function awaited(record, now) {
+export function awaited(record, now, signal = 'a signal') {
   const { parked, not_before_ms: notBefore, failures, failing_steps: steps } = record.runs ?? {}
   const things = []
-  if (parked?.event_types) things.push(parked.event_types.includes('work.signal') ? 'a signal' : parked.event_types.join(' or '))
+  if (parked?.event_types) things.push(parked.event_types.includes('work.signal') ? signal : parked.event_types.join(' or '))
   if (parked?.process_id) things.push(`${short(parked.process_id)} to finish`)
   if (parked?.children) {
     const ids = parked.children.flatMap((wait) => wait.process_ids)
@@ -93,7 +118,7 @@ export function awaited(record, now) {
     const retry = `retrying step ${short(steps.at(-1).step)} ${within(notBefore, now)}`
     return things.length ? `${retry}, and waiting for ${things.join(' or ')}` : retry
   }
-  if (parked && notBefore) things.push(clock(notBefore))
+  if (parked && notBefore) return `waiting ${things.length ? `for ${things.join(' or ')} ` : ''}until ${dayAndClock(notBefore, now)}`
   if (things.length) return `waiting for ${things.join(' or ')}`
   if (notBefore > now) return `${failures ? 'retrying' : 'starting'} ${within(notBefore, now)}`
   if (record.serial_wait) return `queued behind ${short(record.serial_wait.ahead)}`

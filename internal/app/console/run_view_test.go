@@ -1,0 +1,205 @@
+//go:build slow
+
+package console_test
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/chromedp/chromedp"
+	"github.com/chromedp/chromedp/kb"
+
+	"github.com/holdfast-registry/holdfast/internal/core/journal"
+	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
+	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/registry/operation"
+	"github.com/holdfast-registry/holdfast/work"
+)
+
+func TestTheRunView(t *testing.T) {
+	t.Parallel()
+	s := startSite(t, 1)
+	b := openBrowser(t, "http://"+s.Nodes[0].HTTPAddr())
+	nodetest.Eventually(t, "the cluster has format 3", func() error {
+		_, err := work.Submit(t.Context(), s, "probe", nil, work.CleanupTimeout(time.Hour))
+		return err
+	})
+	for _, test := range []struct {
+		name string
+		run  func(*testing.T, *site, *browser)
+	}{
+		{"an agent is a tree of bars", testWaterfall},
+		{"long waits are shortened", testTimeAxis},
+		{"a long journal is read to its end, and drawn in part", testLongJournal},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			test.run(t, s, b.in(t))
+			b.in(t).fine()
+		})
+	}
+}
+
+// outlined waits until the waterfall has these rows, each with a dot for each level.
+func (b *browser) outlined(rows string) {
+	b.t.Helper()
+	b.await("the rows are "+rows, fmt.Sprintf(`[...document.querySelectorAll('[role=treeitem]')]
+		.map((row) => '.'.repeat(row.ariaLevel - 1) + row.querySelector('b').textContent).join(' ') === %q`, rows))
+}
+
+// selected waits until the selected row is in view, and its accessible name begins with a text.
+func (b *browser) selected(label string) {
+	b.t.Helper()
+	b.await("the selected row is "+label, fmt.Sprintf(`(() => {
+		const tree = document.querySelector('[role=tree]'), row = tree.ariaActiveDescendantElement
+		const [outer, inner] = [tree, row].map((e) => e.getBoundingClientRect())
+		return row.ariaLabel.startsWith(%q) && inner.top >= outer.top - 1 && inner.bottom <= outer.bottom + 1
+	})()`, label))
+}
+
+func testWaterfall(t *testing.T, s *site, b *browser) {
+	s.runWorker(t, sampleAgent(20*time.Millisecond))
+	s.submit(t, "research", "run")
+	b.open("process?id=run")
+	b.see("Question approve is waiting for an answer.", "research, waiting for an answer until ")
+	b.click("Fold all")
+	b.outlined("run .plan .search .write .approve")
+	b.click("Next error")
+	b.outlined("run .plan .search .write ..outline ..draft .approve")
+	b.selected("draft, step, completed")
+	b.await("the details have the error", `document.querySelector('.row-details').innerText.includes('529 overloaded')`)
+	b.await("two attempts and a backoff follow each other", `(() => {
+		const bars = [...document.querySelectorAll('[aria-selected=true] i')], [a, b, c] = bars.map((bar) => bar.getBoundingClientRect())
+		return bars.map((bar) => bar.className).join() === 'failed,backoff,run' && a.width > 3 && Math.abs(a.right - b.left) < 1 && b.right <= c.left + 1
+	})()`)
+
+	b.focus("[role=tree]")
+	b.press(kb.ArrowLeft + kb.ArrowLeft + kb.ArrowUp + kb.ArrowRight + kb.ArrowRight)
+	b.await("a child is selected", `document.querySelector('[aria-selected=true]').ariaLabel.includes(', child, completed')`)
+	b.press(kb.ArrowRight)
+	b.hear("treeitem", "rank, step, completed")
+	b.picture()
+	b.press(kb.Enter)
+	b.focused("h1", "search-")
+
+	b.open("process?id=run")
+	b.click("Answer approve")
+	b.focused("dialog textarea", "")
+	b.press(`"yes"`)
+	b.click("Send answer")
+	b.see(`"approval": "yes"`)
+	b.hear("treeitem", "approve, question, completed")
+	b.await("no question is open", `!document.querySelector('.questions')`)
+	b.size(320, 740)
+	defer b.size(1280, 900)
+	b.await("it fits a phone", `document.documentElement.scrollWidth <= 320`)
+}
+
+func testTimeAxis(_ *testing.T, _ *site, b *browser) {
+	b.open("")
+	b.await("the module is loading", `import('./time_axis.js').then((module) => { window.timeAxis = module.timeAxis }), true`)
+	const spans = `[{ kind: 'run', from: 0, to: 1000 }, { kind: %q, from: 1000, to: 86401000 }, { kind: 'run', from: 86401000, to: 86402000 }]`
+	b.await("a day's wait leaves room for the steps", fmt.Sprintf(`timeAxis(`+spans+`, true, 7).place(1000) > 0.4`, "wait"))
+	b.await("unless the reader wants it to scale", fmt.Sprintf(`timeAxis(`+spans+`, false, 7).place(1000) < 0.001`, "wait"))
+	b.await("a slow step is never shortened", fmt.Sprintf(`timeAxis(`+spans+`, true, 7).place(1000) < 0.001`, "run"))
+}
+
+func testLongJournal(t *testing.T, s *site, b *browser) {
+	const entries = 10_000
+	s.submit(t, "long", "long")
+	var appends []registry.Operation
+	for i := range entries {
+		entry := journal.Entry{Kind: journal.KindResult, Path: journal.Path(fmt.Sprintf("turn %d/call %d", i/10, i)), Value: registry.JSON("1"), TookMs: 1}
+		if i < 4 || i == entries-1 { // these alone take several pages
+			entry.Value = registry.JSON(`"` + strings.Repeat("long ", 120_000) + `"`)
+		} else if i == entries-2 {
+			entry.Value = registry.JSON(`["` + strings.Repeat("long ", 400) + `",3544790567247868102]`)
+		}
+		request, err := entry.Request()
+		check(t, err)
+		appends = append(appends, operation.AppendEvent{ProcessID: "long", Request: request})
+		if len(appends) == registry.MaxBatchOperations || len(entry.Value) > 1 {
+			s.batch(t, appends)
+			appends = nil
+		}
+	}
+	began := time.Now()
+	b.open("process?id=long")
+	opened := time.Since(began)
+	b.see("11,001 rows", "Events 9,951 to 10,000 of 10,000", "Step turn 999/call 9999 completed")
+	t.Logf("the page opened after %v, and had all events after %v", opened, time.Since(began))
+	b.await("few rows are in the document", `document.querySelectorAll('[role=treeitem]').length < 40`)
+	b.focus("[role=tree]")
+	b.press(kb.End + kb.ArrowUp)
+	b.selected("call 9998, step, completed, 1 ms")
+	b.await("the whole value is shown", `document.querySelector('.row-details pre').textContent.includes('3544790567247868102')`)
+	b.picture()
+	b.click("Oldest")
+	b.see("Events 1 to 50 of 10,000", "Step turn 0/call 0 completed", "Registered")
+
+	b.await("the page is timed", `window.timing ??= import('./process.js').then(async (page) => {
+		const { update } = await import('./dom.js'), main = document.querySelector('main'), tree = main.querySelector('[role=tree]')
+		const data = await page.load(new URLSearchParams(location.search))
+		const median = (act) => Array.from({ length: 9 }, (_, i) => {
+			const began = performance.now()
+			act(i), main.offsetHeight
+			return performance.now() - began
+		}).sort((a, b) => a - b)[4].toFixed(1)
+		window.timed = 'a scroll takes ' + median((i) => { tree.scrollTop = i * 30_000, tree.dispatchEvent(new Event('scroll')) }) +
+			' ms, and a refresh ' + median(() => update(main, page.show(data))) + ' ms'
+	}), Boolean(window.timed)`)
+	timed, err := chromedp.Run(b.ctx, chromedp.Evaluate[string]("timed"))
+	check(t, err)
+	t.Log(timed)
+}
+
+func testOpenQuestions(t *testing.T, s *site, b *browser) {
+	s.runWorker(t, func(w *work.Worker) {
+		work.Handle(w, "publish", func(ctx context.Context, run *work.Run, _ any) (uint64, error) {
+			//lint:ignore SA1019 Its questions are stored differently.
+			return work.Ask[uint64](ctx, run, "which", 24*time.Hour+time.Minute, func(context.Context, uint64) error { return nil })
+		})
+	})
+	s.submit(t, "publish", "publish-1")
+	b.open("process?id=publish-1")
+	b.await("the deadline has a date and a zone", `/It expires in 1 day, on \w+ \d+, \d{4}, [\d:]{8} UTC/.test(document.querySelector('.questions').innerText)`)
+	b.await("so has the summary", `/waiting for an answer until \w+ \d+, \d{4}, [\d:]{8} UTC/.test(document.querySelector('.lead').innerText)`)
+	b.hear("treeitem", "which, question, waiting")
+	b.click("Answer which")
+	b.fill("value", "seven")
+	b.click("Send answer")
+	b.see("not valid JSON")
+	b.fill("value", "18446744073709551615")
+	b.click("Send answer")
+	b.await("the job returns the exact answer", `document.querySelector('.values').innerText.includes('18446744073709551615')`)
+	b.hear("treeitem", "which, question, completed")
+}
+
+func testLongNumbers(t *testing.T, s *site, b *browser) {
+	const numbers = `{"id":3544790567247868102,"more":[1.0,1e30,-0,0.10000000000000000001],"text":"1.0 \" 2.0\\"}`
+	_, err := work.Submit(t.Context(), s, "ledger", registry.JSON(numbers), work.ID("ledger-1"))
+	check(t, err)
+	b.open("process?id=ledger-1")
+	b.see("3544790567247868102", "1e30")
+	b.click("Signal")
+	b.fill("name", "book")
+	b.fill("value", numbers)
+	b.fill("reason", "by phone")
+	b.click("Send")
+	b.see("Signal book")
+	events, err := s.EventsAfter(t.Context(), "ledger-1", 0, registry.PageRequest{})
+	if check(t, err); !strings.Contains(string(events.Items[0].Payload), numbers) {
+		t.Errorf("the signal is %s", events.Items[0].Payload)
+	}
+	s.fail(t, "ledger-1", "closed", "")
+	b.click("Retry")
+	b.fill("reason", "it is open")
+	b.click("Retry process")
+	b.focused("h1", "ledger-1-retry-1")
+	again, err := s.GetProcess(t.Context(), "ledger-1-retry-1")
+	if check(t, err); string(again.Input.Metadata) != numbers {
+		t.Errorf("the copy has the input %s", again.Input.Metadata)
+	}
+}

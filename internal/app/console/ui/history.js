@@ -1,0 +1,102 @@
+// @ts-check
+// The events of one generation of a process, and the rows of the waterfall that they add up to.
+
+import { read } from './api.js'
+
+/**
+ * The node makes the first four: see job_history.go and waterfall.go.
+ * @typedef {{text: string, size: number, cut?: boolean, large?: boolean}} Value
+ * @typedef {{kind: string, from: number, to?: number, due?: number}} Bar
+ * @typedef {{scopes?: string[], key?: string, question?: string, name: string, type: string, state?: string, bars?: Bar[], child?: string}} Change
+ * @typedef {{sequence: number, at_ms: number, event_type: string, terminal?: boolean, wake?: string, value?: Value, line?: any, row?: Change}} Event
+ * @typedef {any} ProcessRecord As in spec 3.13.
+ *
+ * @typedef {object} Row
+ * @property {string} key Unique on the page.
+ * @property {string} name
+ * @property {string} [type] A scope has none.
+ * @property {string} [state]
+ * @property {string} [child]
+ * @property {Bar[]} bars
+ * @property {Event[]} events
+ * @property {Map<string, Row>} inner
+ */
+
+let rows = 0
+
+/** @type {(name: string) => Row} */
+export const newRow = (name) => ({ key: `row-${++rows}`, name, bars: [], events: [], inner: new Map() })
+
+/** @type {(parent: Row, key: string, name: string) => Row} */
+function innerRow(parent, key, name) {
+  const row = parent.inner.get(key) ?? newRow(name)
+  parent.inner.set(key, row)
+  return row
+}
+
+export class History {
+  /** @type {Event[]} */
+  events = []
+  root = newRow('')
+  /** @type {Map<string, Row>} The rows of questions, by number. */
+  questions = new Map()
+  /** @type {Set<string>} The children that have a row. */
+  children = new Set()
+  /** Whether the node has events after those that have been read. */
+  more = true
+  /** @type {Promise<void> | undefined} */
+  reading
+
+  /** @param {ProcessRecord} record */
+  constructor({ id, life }) {
+    /** @type {string} */
+    this.id = id
+    /** @type {number} */
+    this.life = life
+  }
+
+  /**
+   * Reads all new events. Concurrent calls share one read.
+   * @param {() => boolean} onPage Returns false to stop.
+   */
+  catchUp(onPage) {
+    const pages = async () => {
+      do {
+        const page = await read('journal/EventsAfter', { process_id: this.id, after_sequence: this.events.at(-1)?.sequence ?? 0, page: { size: 5000 } })
+        for (const event of page.events) this.add(event)
+        this.more = page.more
+      } while (this.more && onPage())
+    }
+    return this.reading ??= pages().finally(() => { this.reading = undefined })
+  }
+
+  /** @param {Event} event */
+  add(event) {
+    this.events.push(event)
+    const { row: change, at_ms: at } = event
+    if (!change) return
+    const { scopes = [], key, question, name, state, bars = [], child } = change
+    const parent = scopes.reduce((outer, scope) => innerRow(outer, scope, scope), this.root)
+    // No name contains a control character.
+    const row = !key && question && this.questions.get(question) || innerRow(parent, key ?? `\n${event.sequence}`, name)
+    if (question) this.questions.set(question, row)
+    if (child) this.children.add(row.child = child)
+    row.type ??= change.type
+    row.events.push(event)
+    const last = row.bars.at(-1)
+    if (state && last) last.to ??= Math.max(last.from, Math.min(last.due ?? at, bars[0]?.from ?? at))
+    row.state = state ?? row.state
+    row.bars.push(...bars)
+    if (row.bars.length === 0) row.bars.push({ kind: state === 'completed' ? 'mark' : 'failed', from: at, to: at })
+  }
+
+  /**
+   * Replaces the start of an event's value with all of it.
+   * @param {Event} event
+   */
+  async readWhole(event) {
+    const page = await read('journal/EventsAfter?whole', { process_id: this.id, after_sequence: event.sequence - 1, page: { size: 1 } })
+    if (page.events[0]?.at_ms !== event.at_ms) throw new Error('The event no longer exists.')
+    event.value = page.events[0].value
+  }
+}

@@ -1,0 +1,170 @@
+// @ts-check
+// The output streams of a job, in one pane that follows them while the page is visible.
+
+import { call } from './api.js'
+import { h, update } from './dom.js'
+import { short, visible } from './text.js'
+import { count, number } from './words.js'
+
+/**
+ * @typedef {{text?: string, source?: string, reset?: boolean, gap?: boolean}} Chunk
+ * @typedef {{key: number, source: string, text: string, superseded: boolean, node?: Text}} Part
+ */
+
+/** A part ends at a line break after this many characters, so that new text lays out only the last. */
+const partLength = 8000
+const mostParts = 1000
+/** A stream holds no more either. */
+const mostCharacters = 1 << 20
+
+/** @type {(ms: number) => Promise<void>} */
+const sleep = (ms) => new Promise((resolve) => setTimeout(resolve, ms))
+
+/** The text of one stream by the reader rules, except that superseded text is marked and retained. */
+class Transcript {
+  /** @type {Part[]} */
+  parts = []
+  cursor = ''
+  keys = 0
+  /** Whether earlier text has been dropped, by the cluster or by this page. */
+  dropped = false
+  ended = false
+
+  /** @param {Chunk} chunk */
+  add({ text = '', source = '', reset, gap }) {
+    if (gap) Object.assign(this, { parts: [], dropped: true })
+    if (reset) for (const part of this.parts) part.superseded ||= part.source === source
+    if (!text) return
+    const last = this.parts.at(-1)
+    if (last?.source === source && !last.superseded) {
+      const end = last.text.length < partLength ? text.length : text.indexOf('\n') + 1 || text.length
+      Object.assign(last, { text: last.text + text.slice(0, end), node: undefined })
+      text = text.slice(end)
+    }
+    if (text) this.parts.push({ key: ++this.keys, source, text, superseded: false })
+  }
+
+  trim() {
+    let length = this.parts.reduce((sum, part) => sum + part.text.length, 0)
+    while (this.parts.length > 1 && (this.parts.length > mostParts || length > mostCharacters)) {
+      length -= this.parts.shift()?.text.length ?? 0
+      this.dropped = true
+    }
+  }
+}
+
+export class Output {
+  /** @type {string[]} */
+  streams = []
+  stream = ''
+  transcript = new Transcript()
+  showSuperseded = false
+  following = false
+  /** New text scrolls the pane, unless the reader has scrolled up. */
+  atEnd = true
+  /** Whether the job has finished without any stream, or the cluster has none. */
+  absent = false
+  problem = ''
+  key = `output-${performance.now()}`
+
+  /** @param {string} id */
+  constructor(id) {
+    this.id = id
+  }
+
+  element = () => document.querySelector(`[data-key="${this.key}"]`)
+
+  async follow() {
+    this.following = true
+    await sleep(0) // until the section is in the document
+    while (this.element() && !document.hidden && !this.absent && !this.transcript.ended) {
+      const began = performance.now()
+      await this.readOnce()
+      await sleep(this.problem || !this.stream ? 1000 : Math.max(0, 100 - (performance.now() - began)))
+    }
+    this.following = false
+  }
+
+  /** @returns {Promise<void>} */
+  async readOnce() {
+    const { stream, transcript } = this
+    try {
+      // Any name gets the list of streams.
+      const page = await call('ReadStream', { job_id: this.id, stream: stream || 'output', cursor: transcript.cursor, wait_ms: transcript.cursor ? 2000 : 0 })
+      const finished = page.state !== 'running'
+      this.problem = ''
+      this.streams = page.streams?.length ? page.streams : this.streams
+      if (stream || this.streams.length === 0 && page.chunks?.length) {
+        for (const chunk of page.chunks ?? []) transcript.add(chunk)
+        transcript.trim()
+        Object.assign(transcript, { cursor: page.cursor, ended: finished })
+      } else if (this.streams.length > 0) {
+        this.stream = this.streams[0]
+        return this.readOnce()
+      } else {
+        this.absent = finished
+      }
+    } catch (error) {
+      const { code, message } = /** @type {Error & {code: string}} */ (error)
+      this.absent = !stream && ['Unsupported', 'PermissionDenied', 'NotFound', 'InvalidArgument'].includes(code)
+      this.problem = message
+    }
+    this.redraw()
+  }
+
+  redraw() {
+    const section = this.element()
+    if (section) update(section, this.content())
+    const pane = section?.querySelector('.text')
+    if (pane && this.atEnd) pane.scrollTop = pane.scrollHeight
+  }
+
+  /** @param {string} stream */
+  choose(stream) {
+    Object.assign(this, { stream, transcript: new Transcript(), atEnd: true })
+    this.redraw()
+    if (!this.following) this.follow()
+  }
+
+  show() {
+    if (!this.following) this.follow()
+    return h('section', { class: 'output', 'data-key': this.key }, this.content())
+  }
+
+  content() {
+    const { parts, dropped, ended, cursor } = this.transcript
+    if (!this.stream && !dropped) return []
+    const shown = parts.filter((part) => this.showSuperseded || !part.superseded)
+    const superseded = parts.reduce((sum, part) => sum + (part.superseded ? part.text.length : 0), 0)
+    /** @param {{currentTarget: Element}} event */
+    const onscroll = ({ currentTarget: pane }) => { this.atEnd = pane.scrollHeight - pane.scrollTop - pane.clientHeight < 24 }
+    return [
+      h('div', { class: 'toolbar' }, h('h2', {}, 'Output'),
+        h('div', { class: 'streams', role: 'group', 'aria-label': 'Streams' }, this.streams.map((name) =>
+          h('button', { type: 'button', 'data-key': name, 'aria-label': `Stream ${name}`, 'aria-pressed': String(name === this.stream), onclick: () => this.choose(name) }, short(name, 24)))),
+        h('p', { class: this.problem && 'alarm' }, this.problem || (ended ? '' : 'Live')),
+        superseded > 0 && h('label', { class: 'check' },
+          h('input', { type: 'checkbox', checked: this.showSuperseded, onchange: () => { this.showSuperseded = !this.showSuperseded; this.redraw() } }),
+          h('span', {}, `Show superseded text (${count(superseded, 'character')})`))),
+      h('div', { class: 'text', tabindex: 0, role: 'group', 'aria-label': 'Text of the stream', onscroll },
+        dropped && h('p', { class: 'detail', 'data-key': 'dropped' }, ended && parts.length === 0 ? 'The output is no longer retained.'
+          : parts.length === mostParts ? `Only the last ${number(mostParts)} parts are shown.` : 'Earlier text has been dropped.'),
+        !cursor && h('p', { class: 'detail', 'data-key': 'loading' }, 'Loading…'),
+        shown.map((part, i) => partView(part, shown[i - 1]))),
+    ]
+  }
+}
+
+/**
+ * @param {Part} part
+ * @param {Part | undefined} previous
+ */
+function partView(part, previous) {
+  const { key, source, text, superseded } = part
+  const continues = previous?.source === source && previous.superseded === superseded
+  // Line breaks and tabs are layout here. Other control characters are shown as everywhere else.
+  part.node ??= new Text(text.replace(/\r\n/g, '\n').replace(/[^\n\t]+/g, visible))
+  const name = source.startsWith('/') ? 'handler' : short(source.replaceAll('%2F', '/').replaceAll('%25', '%'), 40)
+  return h('div', { 'data-key': key, class: [superseded && 'superseded', continues && 'continues'].filter(Boolean).join(' ') },
+    h('small', {}, !continues && [name, superseded && h('em', {}, 'superseded')]), h('pre', {}, part.node.cloneNode()))
+}

@@ -1,0 +1,291 @@
+// @ts-check
+// The waterfall of a run: a tree with a bar for each row. Only the rows in view are in the document.
+
+import { now } from './api.js'
+import { go, refresh } from './app.js'
+import { h, update } from './dom.js'
+import { flatten, hasError, inProgress, outline } from './outline.js'
+import { rowDetails } from './row_details.js'
+import { processAddress } from './rows.js'
+import { Run } from './run.js'
+import { short } from './text.js'
+import { timeAxis } from './time_axis.js'
+import { clock, count, elapsed, failure, number } from './words.js'
+
+/**
+ * @typedef {import('./outline.js').Item} Item
+ * @typedef {import('./time_axis.js').Axis} Axis
+ */
+
+/** In pixels. The style sheet gets it as --row. */
+const rowHeight = 30
+const rowsInView = 16
+/** Rows above and below the view, so that scrolling shows no blank ones. */
+const spareRows = 8
+
+/** @type {Record<string, string>} */
+const icons = {
+  completed: 'M3 8.5l3.2 3.2L13 5', failed: 'M4 4l8 8M12 4l-8 8', retrying: 'M13 8a5 5 0 1 1-1.6-3.7M12 1.5v3.2H8.8',
+  waiting: 'M8 2.5a5.5 5.5 0 1 0 .01 0M8 5.5V8l1.8 1.2', running: 'M8 3.5a4.5 4.5 0 1 0 .01 0', scope: 'M2 3.5h4L7.5 5.5H14v7H2z',
+}
+
+/** @type {(share: number) => string} */
+const percent = (share) => `${(100 * share).toFixed(2)}%`
+
+export class Waterfall {
+  /** @type {Item[]} The rows that are not folded away. */
+  items = []
+  /** @type {Axis | undefined} The axis for all of them. */
+  axis
+  /** @type {Map<string, boolean>} The rows that the reader has opened or folded. */
+  opened = new Map()
+  /** @type {Set<string>} */
+  requested = new Set()
+  selected = ''
+  top = 0
+  folded = false
+  shorten = true
+  zoom = false
+  problem = ''
+  timer = 0
+
+  /** @param {string} id */
+  constructor(id) {
+    this.run = new Run(id, (done) => {
+      const shown = new URLSearchParams(location.search).get('id') === id
+      if (shown && done) refresh()
+      else this.redraw()
+      return shown
+    })
+    this.key = `waterfall-${performance.now()}`
+  }
+
+  /** @param {Item} item */
+  isOpen = (item) => this.opened.get(item.row.key) ?? (item.level === 1 || !item.job && !this.folded)
+
+  /** @param {Item} item */
+  canOpen = (item) => item.inner.length > 0 || item.level > 1 && Boolean(item.record) && !this.run.histories.has(item.record.id)
+
+  /** @param {number} spare */
+  inView(spare) {
+    const first = Math.max(0, Math.min(Math.floor(this.top / rowHeight), this.items.length - rowsInView))
+    return this.items.slice(Math.max(0, first - spare), first + rowsInView + spare)
+  }
+
+  /** Reads again the children that are in view or open, if they can still change. */
+  async readChildren() {
+    const { run } = this
+    const unfinished = run.records.get(run.id)?.status.state === 'running'
+    const items = new Set([...this.inView(0), ...this.items.filter((item) => item.job && this.isOpen(item))])
+    await Promise.all([...items].map(async (item) => {
+      if (!item.job || item.level === 1) return
+      const state = item.record?.status.state
+      // A child that did not succeed can be continued while its parent runs.
+      if (item.record === undefined || state === 'running' || state && state !== 'completed' && unfinished) await run.readRecord(item.job)
+      if (this.isOpen(item) && run.records.get(item.job)) await run.readHistory(run.records.get(item.job))
+    }))
+    this.problem = ''
+  }
+
+  /** Reads the children that have come into view, once the reader has stopped scrolling. */
+  readUnknown() {
+    const unknown = () => this.inView(0).flatMap(({ job }) => job && !this.run.records.has(job) && !this.requested.has(job) ? [job] : [])
+    if (this.timer || unknown().length === 0) return
+    this.timer = setTimeout(() => {
+      const ids = unknown()
+      for (const id of ids) this.requested.add(id)
+      this.after(Promise.all(ids.map((id) => this.run.readRecord(id))).finally(() => { this.timer = 0 }))
+    }, 80)
+  }
+
+  /** @param {Promise<unknown>} reading */
+  after(reading) {
+    reading.then(() => '', (error) => error.message).then((problem) => {
+      this.problem = problem
+      this.arrange()
+    })
+  }
+
+  layOut() {
+    const root = outline(this.run, Math.floor(now()))
+    this.items = root ? flatten(root, this.isOpen) : []
+    this.axis = root && this.axisOf(flatten(root, (item) => !item.job || this.isOpen(item)))
+  }
+
+  /** @param {Item[]} items */
+  axisOf(items) {
+    const spans = items.flatMap((item) => item.spans)
+    return spans.length > 0 ? timeAxis(spans, this.shorten, innerWidth < 600 ? 1.5 : innerWidth < 900 ? 4 : 7) : undefined
+  }
+
+  arrange() {
+    this.layOut()
+    this.redraw()
+  }
+
+  element = () => document.querySelector(`[data-key="${this.key}"]`)
+
+  redraw() {
+    const section = this.element()
+    if (section) update(section, this.content())
+  }
+
+  show() {
+    if (!this.element()) this.top = 0 // the reader has come back from another page
+    this.layOut()
+    return h('section', { class: 'waterfall', 'data-key': this.key, style: { '--row': `${rowHeight}px`, '--rows': String(rowsInView) } }, this.content())
+  }
+
+  content() {
+    const { items, run } = this
+    const innermost = this.inView(0).filter((item) => item.inner.length === 0 || !this.isOpen(item))
+    const axis = this.zoom && this.axisOf(innermost) || this.axis
+    if (!axis) return []
+    this.readUnknown()
+    const drawn = this.inView(spareRows)
+    const selected = items.find((item) => item.row.key === this.selected)
+    const loading = [...run.histories.values()].find((history) => history.more && history.events.length > 0)
+    /** @type {(name: 'shorten' | 'zoom', text: string) => Element} */
+    const option = (name, text) => h('label', { class: 'check', 'data-key': name },
+      h('input', { type: 'checkbox', checked: this[name], onchange: () => { this[name] = !this[name]; this.arrange() } }), h('span', {}, text))
+    return [
+      h('div', { class: 'toolbar' }, h('h2', {}, 'Waterfall'),
+        h('p', { role: 'status', class: this.problem && 'alarm' }, this.problem || loading && `Loading events, ${number(loading.events.length)} so far…`),
+        axis.canShorten && option('shorten', 'Shorten long waits'),
+        (this.zoom || items.length > rowsInView) && option('zoom', 'Zoom to the rows in view'),
+        items[0].errorInside && h('button', { type: 'button', class: 'quiet', 'data-key': 'error', onclick: () => this.nextError() }, 'Next error'),
+        items.some((item) => item.level > 1 && item.inner.length > 0) && h('button', { type: 'button', class: 'quiet', 'data-key': 'fold', onclick: () => this.foldAll() }, this.folded ? 'Unfold all' : 'Fold all')),
+      h('div', { class: 'frame' },
+        h('div', { class: 'scale', 'aria-hidden': 'true' }, h('span', {}, count(items.length, 'row')), h('span', { class: 'took' }, 'Duration'), h('div', { class: 'track' }, scale(axis))),
+        h('div', {
+          role: 'tree', tabindex: 0, 'aria-label': 'Steps, waits and children', 'aria-activedescendant': selected && drawn.includes(selected) && selected.row.key,
+          onscroll: (/** @type {Event & {currentTarget: Element}} */ event) => { this.top = event.currentTarget.scrollTop; this.redraw() },
+          onkeydown: (/** @type {KeyboardEvent} */ event) => this.press(event, selected),
+        }, h('div', { role: 'none', style: { height: `${items.length * rowHeight}px`, 'padding-top': `${items.indexOf(drawn[0]) * rowHeight}px` } },
+          h('div', { class: 'grid', 'aria-hidden': 'true' }, h('div', { class: 'track' }, grid(axis))),
+          drawn.map((item) => this.line(item, axis)))),
+        selected ? rowDetails(selected, this.items[0].from) : legend()),
+    ]
+  }
+
+  /**
+   * @param {Item} item
+   * @param {Axis} axis
+   */
+  line(item, axis) {
+    const { row, state, level, type } = item
+    const name = level === 1 ? short(this.run.id) : short(row.name, 96)
+    const took = item.to > item.from ? elapsed(item.to - item.from) : ''
+    const canOpen = this.canOpen(item)
+    const note = noteOf(item, this.isOpen(item))
+    return h('div', {
+      role: 'treeitem', id: row.key, 'data-key': row.key, class: state, 'aria-level': level, 'aria-selected': String(row.key === this.selected),
+      'aria-expanded': canOpen && String(this.isOpen(item)), 'aria-posinset': item.position, 'aria-setsize': item.parent?.inner.length ?? 1,
+      'aria-label': [name, type, state, took, note !== type && note].filter(Boolean).join(', '), onclick: () => this.select(item),
+    },
+    h('span', { class: 'name', 'aria-hidden': 'true', style: { '--level': String(level - 1) } },
+      h('span', { class: 'fold', onclick: canOpen && ((/** @type {Event} */ event) => { event.stopPropagation(); this.toggle(item) }) }, canOpen && h('svg', { viewBox: '0 0 16 16' }, h('path', { d: 'M6 4l4 4-4 4' }))),
+      h('svg', { class: 'mark', viewBox: '0 0 16 16' }, h('path', { d: icons[type === 'scope' ? type : state] ?? 'M3.5 8h9' })),
+      h('b', {}, name), h('small', { class: (hasError(item) || item.errorInside && !this.isOpen(item)) && 'alarm' }, note)),
+    h('span', { class: 'took' }, took),
+    h('div', { class: 'track' }, item.spans.map(({ kind, from, to }, i) => h('i', {
+      class: [kind, from === to && 'point', inProgress(state) && i === item.spans.length - 1 && 'open'].filter(Boolean).join(' '),
+      style: { left: percent(axis.place(from)), width: percent(axis.place(to) - axis.place(from)) },
+    }))))
+  }
+
+  /** @param {Item | undefined} item */
+  select(item) {
+    const tree = document.querySelector('[role=tree]')
+    if (!item || !tree) return
+    this.selected = item.row.key
+    const top = this.items.findIndex(({ row }) => row === item.row) * rowHeight
+    tree.scrollTop = this.top = Math.max(Math.min(tree.scrollTop, top), top + rowHeight - tree.clientHeight)
+    this.redraw()
+    tree.parentElement?.scrollIntoView({ block: 'nearest' }) // the details may be below the window
+  }
+
+  /** @param {Item} item */
+  toggle(item) {
+    this.opened.set(item.row.key, !this.isOpen(item))
+    this.arrange()
+    if (item.record && this.isOpen(item)) this.after(this.run.readHistory(item.record))
+  }
+
+  foldAll() {
+    this.folded = !this.folded
+    this.opened.clear()
+    this.arrange()
+  }
+
+  /** Selects the next row with an error of its own, and unfolds the rows around it. */
+  nextError() {
+    const all = flatten(this.items[0], () => true)
+    const at = all.findIndex((item) => item.row.key === this.selected)
+    const next = [...all.slice(at + 1), ...all.slice(0, at + 1)].find(hasError)
+    for (let outer = next?.parent; outer; outer = outer.parent) this.opened.set(outer.row.key, true)
+    this.arrange()
+    this.select(next)
+  }
+
+  /**
+   * Handles the keys of the ARIA tree pattern.
+   * @param {KeyboardEvent} event
+   * @param {Item | undefined} item
+   */
+  press(event, item) {
+    const { items } = this
+    const at = item ? items.indexOf(item) : -1
+    /** @param {number} to */
+    const move = (to) => this.select(items[Math.min(Math.max(to, 0), items.length - 1)])
+    const expanded = item && this.canOpen(item) ? this.isOpen(item) : undefined
+    /** @type {Record<string, () => unknown>} */
+    const keys = {
+      ArrowDown: () => move(at + 1), j: () => move(at + 1), ArrowUp: () => move(at - 1), k: () => move(at - 1),
+      PageDown: () => move(at + rowsInView), PageUp: () => move(at - rowsInView), Home: () => move(0), End: () => move(Infinity),
+      ArrowRight: () => item && expanded === false ? this.toggle(item) : expanded && move(at + 1),
+      ArrowLeft: () => item && expanded ? this.toggle(item) : this.select(item?.parent),
+      Enter: () => item?.job && item.level > 1 && go(processAddress(item.job)),
+      Escape: () => { this.selected = ''; this.redraw() },
+    }
+    if (event.ctrlKey || event.metaKey || event.altKey || !Object.hasOwn(keys, event.key)) return
+    event.preventDefault()
+    event.stopPropagation()
+    keys[event.key]()
+  }
+}
+
+/**
+ * Returns the few words after the name of a row.
+ * @param {Item} item
+ * @param {boolean} open
+ */
+function noteOf({ row, type, state, spans, record, inner, errorInside, level }, open) {
+  const error = record?.status.await_output ?? row.events.at(-1)?.line.error
+  const runs = spans.filter(({ kind }) => kind === 'run' || kind === 'failed').length
+  if (level > 1 && error && ['failed', 'retrying'].includes(state)) return short(failure(error), 96)
+  if (record) return level > 1 ? `child ${short(record.identity.kind)}` : short(record.identity.kind)
+  if (inner.length > 0 && !open && (errorInside || type !== 'question')) return `${count(inner.length, 'row')}${errorInside ? ', with errors' : ''}`
+  if (runs > 1) return count(runs, 'attempt')
+  return ['step', 'scope', row.name].includes(type) ? '' : type
+}
+
+/** @param {Axis} axis */
+const scale = (axis) => [
+  !(axis.breaks[0] && axis.place(axis.breaks[0].from) < 0.1) && h('span', { class: 'start' }, clock(axis.from)),
+  axis.ticks.map(({ at, offset }) => h('span', { style: { left: percent(axis.place(at)) } }, `+${elapsed(offset)}`)),
+  axis.breaks.map((gap) => h('span', { class: 'break', style: extent(axis, gap) }, elapsed(gap.to - gap.from))),
+]
+
+/** @param {Axis} axis */
+const grid = (axis) => [
+  axis.ticks.map(({ at }) => h('span', { style: { left: percent(axis.place(at)) } })),
+  axis.breaks.map((gap) => h('span', { class: 'break', style: extent(axis, gap) })),
+]
+
+/** @type {(axis: Axis, stretch: {from: number, to: number}) => Record<string, string>} */
+const extent = (axis, { from, to }) => ({ left: percent(axis.place(from)), width: percent(axis.place(to) - axis.place(from)) })
+
+const legend = () => h('ul', { class: 'legend', 'data-key': 'legend', 'aria-hidden': 'true' },
+  Object.entries({ attempt: 'on a worker', run: 'step', failed: 'failed attempt', backoff: 'backoff', wait: 'wait' }).map(([kind, text]) => h('li', {}, h('i', { class: kind }), text)),
+  h('li', {}, 'Select a row for its details'))

@@ -1,0 +1,44 @@
+package console
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/holdfast-registry/holdfast/internal/core/journal"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+func TestEntriesBecomeRowsAndBars(t *testing.T) {
+	busy, seven := &journal.Error{Code: "busy"}, registry.JSON("7")
+	// Each is {scopes key question name type state [{kind from to due}] child}, for an entry at 1000 ms.
+	for want, entry := range map[string]journal.Entry{
+		"{[a/b] c 0 c step completed [{run 700 1000 0}] }":                      {Kind: journal.KindResult, Path: "a%2Fb/c", TookMs: 300},
+		"{[] old 0 old step completed [{run 1000 1000 0}] }":                    {Kind: journal.KindResult, Path: "old"},
+		"{[] a 0 a step retrying [{failed 990 1000 0} {backoff 1000 0 1050}] }": {Kind: journal.KindRetry, Path: "a", N: 1, TookMs: 10, DelayMs: 50, Error: busy},
+		"{[] a 0 a step waiting [{run 990 1000 0} {backoff 1000 0 1050}] }":     {Kind: journal.KindRetry, Path: "a", N: 1, TookMs: 10, DelayMs: 50},
+		"{[] a 0 a step failed [{failed 0 1000 0}] }":                           {Kind: journal.KindFailure, Path: "a", TookMs: 5000, Error: busy},
+		"{[] a 0 a step failed [] kid}":                                         {Kind: journal.KindFailure, Path: "a", Child: "kid", Error: busy},
+		"{[] a 0 a child waiting [{wait 1000 0 0}] kid}":                        {Kind: journal.KindSpawn, Path: "a", Child: "kid"},
+		"{[] a 0 a timer waiting [{wait 1000 0 1050}] }":                        {Kind: journal.KindTimer, Path: "a", DelayMs: 50},
+		"{[] a 7 a question waiting [{wait 1000 0 0}] }":                        {Kind: journal.KindQuestion, Path: "a", N: 1, Value: seven},
+		"{[]  7 question 7 question completed [] }":                             *journal.Closing(7, seven, 1),
+		"{[]  7 question 7 question failed [] }":                                *journal.Closing(7, nil, 1),
+		"{[]  7 a question waiting [{wait 1000 0 0}] }":                         {Kind: journal.KindCounted, Name: "work.question a", N: 1, Value: seven},
+		"{[]  7 question 7 question  [] }":                                      {Kind: journal.KindCounted, Name: "work.asked 7", N: 1, Value: seven},
+		"{[]  0 sleep sleep waiting [{wait 1000 0 7}] }":                        {Kind: journal.KindCounted, Name: journal.SleepStep, N: 1, Value: seven},
+		"{[]  0 a #2 step completed [{run 1000 1000 0}] }":                      {Kind: journal.KindCounted, Name: "a", N: 2, Value: seven},
+		"{[]  0 go signal completed [] }":                                       {Kind: journal.KindSignal, Name: "go"},
+	} {
+		request, err := entry.Request()
+		if err != nil {
+			t.Fatal(err)
+		}
+		event := registry.ProcessEvent{EventType: request.EventType, Payload: request.Payload, OccurredAtMs: 1000}
+		if request.Replay != nil {
+			event.ReplayKey = request.Replay.Key
+		}
+		if got := fmt.Sprint(*describeEvent(&event, false).Row); got != want {
+			t.Errorf("%s:\n got %s\nwant %s", request.Payload, got, want)
+		}
+	}
+}
