@@ -99,7 +99,10 @@ func describeEvent(event *registry.ProcessEvent, whole bool) shownEvent {
 		shown.Line, shown.Row = &line, changeOf(entry, &line)
 	}
 	switch {
-	case shown.Terminal || len(value) == 0:
+	case shown.Terminal:
+	case event.Large != nil:
+		shown.Value = &shownValue{Size: event.Large.Size, Large: true}
+	case len(value) == 0:
 	case len(value) > maxValueBytes && !whole:
 		shown.Value = &shownValue{Text: rules.CutText(string(value[:maxValueBytes]), previewBytes), Size: uint64(len(value)), Cut: true}
 	default:

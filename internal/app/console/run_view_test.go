@@ -34,6 +34,8 @@ func TestTheRunView(t *testing.T) {
 		{"an agent is a tree of bars", testWaterfall},
 		{"long waits are shortened", testTimeAxis},
 		{"a long journal is read to its end, and drawn in part", testLongJournal},
+		{"output is followed by the reader rules", testOutput},
+		{"large values are downloaded, and never copied", testLargeValues},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			test.run(t, s, b.in(t))

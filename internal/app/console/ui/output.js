@@ -8,7 +8,7 @@ import { count, number } from './words.js'
 
 /**
  * @typedef {{text?: string, source?: string, reset?: boolean, gap?: boolean}} Chunk
- * @typedef {{key: number, source: string, text: string, superseded: boolean, node?: Text}} Part
+ * @typedef {{key: number, source: string, text: string, endsLine: boolean, superseded: boolean, node?: Text}} Part
  */
 
 /** A part ends at a line break after this many characters, so that new text lays out only the last. */
@@ -29,19 +29,19 @@ class Transcript {
   /** Whether earlier text has been dropped, by the cluster or by this page. */
   dropped = false
   ended = false
+  following = false
 
   /** @param {Chunk} chunk */
   add({ text = '', source = '', reset, gap }) {
     if (gap) Object.assign(this, { parts: [], dropped: true })
     if (reset) for (const part of this.parts) part.superseded ||= part.source === source
-    if (!text) return
-    const last = this.parts.at(-1)
-    if (last?.source === source && !last.superseded) {
-      const end = last.text.length < partLength ? text.length : text.indexOf('\n') + 1 || text.length
-      Object.assign(last, { text: last.text + text.slice(0, end), node: undefined })
-      text = text.slice(end)
+    for (const line of text.split(/(?<=\n)/).filter(Boolean)) {
+      const last = this.parts.at(-1)
+      const full = last && last.text.length >= partLength && last.endsLine
+      const part = last?.source === source && !last.superseded && !full ? last : { key: ++this.keys, source, text: '', endsLine: false, superseded: false }
+      if (part !== last) this.parts.push(part)
+      Object.assign(part, { text: part.text + line, endsLine: line.endsWith('\n'), node: undefined })
     }
-    if (text) this.parts.push({ key: ++this.keys, source, text, superseded: false })
   }
 
   trim() {
@@ -59,7 +59,6 @@ export class Output {
   stream = ''
   transcript = new Transcript()
   showSuperseded = false
-  following = false
   /** New text scrolls the pane, unless the reader has scrolled up. */
   atEnd = true
   /** Whether the job has finished without any stream, or the cluster has none. */
@@ -74,15 +73,18 @@ export class Output {
 
   element = () => document.querySelector(`[data-key="${this.key}"]`)
 
+  /** Reads the chosen stream until it ends, another is chosen, or the reader leaves. */
   async follow() {
-    this.following = true
+    const { transcript } = this
+    if (transcript.following) return
+    transcript.following = true
     await sleep(0) // until the section is in the document
-    while (this.element() && !document.hidden && !this.absent && !this.transcript.ended) {
+    while (transcript === this.transcript && this.element() && !document.hidden && !this.absent && !transcript.ended) {
       const began = performance.now()
       await this.readOnce()
       await sleep(this.problem || !this.stream ? 1000 : Math.max(0, 100 - (performance.now() - began)))
     }
-    this.following = false
+    transcript.following = false
   }
 
   /** @returns {Promise<void>} */
@@ -123,11 +125,11 @@ export class Output {
   choose(stream) {
     Object.assign(this, { stream, transcript: new Transcript(), atEnd: true })
     this.redraw()
-    if (!this.following) this.follow()
+    this.follow()
   }
 
   show() {
-    if (!this.following) this.follow()
+    this.follow()
     return h('section', { class: 'output', 'data-key': this.key }, this.content())
   }
 

@@ -1,0 +1,57 @@
+//go:build slow
+
+package console_test
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/chromedp/chromedp"
+
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+func testOutput(t *testing.T, s *site, b *browser) {
+	s.submit(t, "chat", "chat")
+	claimed, sequence := s.next(t, "chat"), uint64(0)
+	write := func(texts ...registry.StreamText) {
+		t.Helper()
+		sequence++
+		rejected, err := s.WriteStreams(t.Context(), []registry.StreamWrite{{ProcessID: "chat", Fence: *claimed.Lease.Fence(), Sequence: sequence, Texts: texts}})
+		check(t, errors.Join(append(rejected, err)...))
+	}
+	shows := func(text string) {
+		t.Helper()
+		b.await("the pane shows "+text, fmt.Sprintf(`[...document.querySelectorAll('.output pre')].map((pre) => pre.textContent).join('|') === %q`, text))
+	}
+	b.open("process?id=chat")
+	write(registry.StreamText{Stream: "answer", Source: "/0", First: true, Text: "<b>Hi</b>\n\t\u202e"},
+		registry.StreamText{Stream: "answer", Source: "draft", First: true, Text: "It is"})
+	write(registry.StreamText{Stream: "answer", Source: "draft", Text: " warm"})
+	shows("<b>Hi</b>\n\t⟨U+202E⟩|It is warm")
+	write(registry.StreamText{Stream: "answer", Source: "draft", First: true, Text: "It is cold"},
+		registry.StreamText{Stream: "log", Source: "draft", First: true, Text: "first line\n"})
+	shows("<b>Hi</b>\n\t⟨U+202E⟩|It is cold")
+	b.focus(".output [type=checkbox]")
+	b.press(" ")
+	shows("<b>Hi</b>\n\t⟨U+202E⟩|It is warm|It is cold")
+	b.picture()
+
+	b.click("Stream log")
+	shows("first line\n")
+	// The reader is away while the stream overflows, and finds a gap.
+	b.click("Nodes")
+	b.see("n1 is the leader.")
+	for range 6 {
+		write(registry.StreamText{Stream: "log", Source: "draft", Text: strings.Repeat(strings.Repeat("x", 99)+"\n", 2500)})
+	}
+	write(registry.StreamText{Stream: "log", Source: "draft", Text: "last line"})
+	b.do("go back", chromedp.Evaluate[chromedp.Void]("void history.back()"))
+	b.await("the pane has only what follows the gap, and is at its end", `(() => {
+		const pane = document.querySelector('.output .text'), text = pane.textContent
+		return text.startsWith('Earlier text has been dropped.') && !text.includes('first line') && text.endsWith('last line') &&
+			pane.scrollHeight - pane.scrollTop - pane.clientHeight < 24
+	})()`)
+}
