@@ -1,6 +1,6 @@
 import { type CallOptions, Client } from "./client.js";
 import { type Job, type JobOptions, jobSpec, type ScheduleOptions, type SubmitOptions } from "./job.js";
-import { encode, parse, type Stored, stringify } from "./json.js";
+import { encode, maxLargeBytes, parse, type Stored, stringify } from "./json.js";
 import type { Run } from "./run.js";
 import { type Schema, validate } from "./schema.js";
 import { type Registration, Worker, type WorkerOptions } from "./worker.js";
@@ -67,7 +67,7 @@ export class Holdfast extends Client {
     }
     // The schema sees the input as the worker will, after JSON.
     const checked = async (input: unknown) => {
-      const encoded = encode(input);
+      const encoded = encode(input, maxLargeBytes);
       if (options.input) await validate(options.input, parse(encoded.text));
       return encoded;
     };

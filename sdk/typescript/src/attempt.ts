@@ -7,11 +7,18 @@ import { describe, endingOf, failureOf } from "./failure.js";
 import type { Ending, Observation, Submission } from "./hooks.js";
 import { Journal } from "./journal.js";
 import { encode, type Encoded } from "./json.js";
+import { type Outbox, Output } from "./output.js";
+import { Streams } from "./stream.js";
 import type { Trust } from "./time.js";
+import { Transfers } from "./transfers.js";
+import type { Transport } from "./transport.js";
+import { type Item, Upload } from "./values.js";
 import type * as wire from "./wire.js";
 
 /** What an attempt needs from its worker. */
 export interface Host {
+  readonly transport: Transport;
+  readonly outbox: Outbox;
   readonly logger: Logger;
   /** How long the handler must have been idle before the job is suspended. */
   readonly lingerMs: number;
@@ -34,6 +41,9 @@ export class Attempt {
   readonly journal: Journal;
   readonly delivery: Delivery;
   readonly exchange: Exchange;
+  readonly streams = new Streams(this);
+  readonly output: Output;
+  readonly transfers = new Transfers(this);
   readonly root: Context;
   /** The frames of the steps that have started and have no outcome. */
   readonly steps = new Set<Frame>();
@@ -79,6 +89,7 @@ export class Attempt {
       (request) => this.#advance(request),
       () => this.changed(),
     );
+    this.output = new Output(this, host.outbox);
     this.root = { frame: new Frame(undefined, ""), scope: "", signal: this.#interrupt.signal, cleanup: false };
     if (job.cancel_reason !== undefined) this.cancel(job.cancel_reason);
     this.toldOfCancel = job.cancel_reason !== undefined;
@@ -96,11 +107,21 @@ export class Attempt {
     return this.#stop.signal;
   }
 
+  /** The worker has the lease, and trusts it. */
+  get held(): boolean {
+    return this.#state === "running" && this.#trust.valid;
+  }
+
+  /** Reports whether to repeat a request that has failed. Once the attempt has halted, each node gets one try. */
+  persists(tries: number): boolean {
+    return this.held && (!this.#halt || tries < this.host.transport.connection.nodes.length);
+  }
+
   /** Runs the handler and ends the attempt. It never rejects. */
   async run(handler: () => Promise<Encoded>): Promise<Ending> {
     let outcome = release;
     if (this.job.confirm_start && this.#proceeds()) {
-      await this.#advance({});
+      await this.#advance({ records: [] });
       if (this.cancelReason !== undefined) this.halt({ failure: { code: "cancelled", message: this.cancelReason } });
     }
     await this.host.report("handler_began");
@@ -108,6 +129,7 @@ export class Attempt {
       const { frame } = this.root;
       void this.#outcomeOf(handler).then(async (own) => {
         outcome = own;
+        this.streams.advance();
         // Promise.all rejects after the first branch, while the others may still be cleaning up.
         if (this.toldOfCancel) await this.until(() => this.#halt !== undefined || frame.calls + this.cleanups === 0);
         frame.returned = true;
@@ -123,6 +145,7 @@ export class Attempt {
     // A handler that has succeeded in spite of a drain has nothing to repeat.
     const succeeded = "result" in outcome && this.#halt === release && !this.#parked;
     const ending = await this.#finish(succeeded ? outcome : (this.#halt ?? outcome));
+    this.transfers.abort();
     for (const step of this.observations) step.end(ending.outcome === "completed" ? { outcome: "cancelled" } : ending);
     return ending;
   }
@@ -143,13 +166,24 @@ export class Attempt {
   async #finish(outcome: wire.Outcome): Promise<Ending> {
     if (this.#state === "suspended") return { outcome: "waiting" };
     if (this.#state === "ended") return this.#endedByNode(this.#endedWith);
-    const held = this.#state === "running" && this.#trust.valid;
-    const reply = await this.#request("FinishJobs", held ? outcome : release);
+    if (!this.output.empty) await this.output.flush();
+    let fields: object = outcome;
+    if ("result" in outcome) {
+      if (this.output.abandoned) return this.#finish(this.#halt ?? release);
+      const upload = Upload.of(outcome.result);
+      if (upload) {
+        if (!(await this.#store("the handler's result", [upload]))) return this.#finish(this.#halt ?? release);
+        fields = { large_result: upload, unreached: outcome.unreached };
+      }
+    }
+    const { held } = this;
+    const reply = await this.#request("FinishJobs", held ? fields : release);
     if ("rejected" in reply) {
       this.warn("failed to finish job attempt", { error: reply.rejected });
       if ("result" in outcome) return this.#finish({ failure: fatal("output_refused", reply.rejected) });
       return { outcome: "lost" };
     }
+    if (reply.upload_expired) return this.#finish(outcome);
     if (!held) return { outcome: "lost" };
     if ("release" in outcome) return { outcome: "released" };
     if (reply.state === "lost") {
@@ -176,11 +210,33 @@ export class Attempt {
     });
   }
 
-  async #advance(request: object): Promise<wire.Status | undefined> {
+  /** Reports whether all the uploads are stored. Otherwise the attempt has halted. */
+  async #store(what: string, uploads: Upload[]): Promise<boolean> {
+    try {
+      for (const upload of uploads) await this.transfers.upload(what, upload);
+      return true;
+    } catch {
+      return false;
+    }
+  }
+
+  async #advance(request: { records: Item[] }): Promise<wire.Status | undefined> {
+    const uploads = request.records.flatMap(({ upload }) => upload ?? []);
+    const uploaded = uploads.length === 0 || (await this.#store("a child's input or a step's result", uploads));
+    // A replay does not write the text again that came before a record.
+    if (!this.output.empty) await this.output.flush();
+    if (!uploaded || this.output.abandoned) {
+      this.#parked = true;
+      this.halt();
+      return undefined;
+    }
     if (this.#state !== "running") return undefined;
     const reply = await this.#request("AdvanceJobs", request);
     if ("rejected" in reply) {
       this.#fault(fatal("invalid_step", reply.rejected));
+    } else if (reply.upload_expired) {
+      for (const upload of uploads) upload.expire();
+      return this.#advance(request);
     } else if (reply.state !== "running") {
       this.gone(reply);
     } else {
@@ -210,6 +266,7 @@ export class Attempt {
     if (this.#state !== "running" || this.#finishing) return;
     this.#state = state;
     this.#endedWith = error;
+    this.transfers.abort();
     if (state === "suspended") {
       // The signals stay as they are: an abort would run the handler's catch and finally blocks.
       this.#halt ??= release;
@@ -227,16 +284,16 @@ export class Attempt {
     this.halt({ failure });
   }
 
-  /** Ends the attempt for a mistake in the handler's code, in a way that the handler cannot catch. */
-  fail(code: "invalid_step" | "output_refused" | "step_changed", message: string): never {
-    this.#fault({ ...fatal(code, message), final: code !== "step_changed" });
+  /** Ends the attempt for a mistake in the handler's code or a lost value, in a way that the handler cannot catch. */
+  fail(code: "invalid_step" | "output_refused" | "step_changed" | "value_lost", message: string): never {
+    this.#fault({ ...fatal(code, message), final: code === "invalid_step" || code === "output_refused" });
     throw new Parked();
   }
 
   /** Encodes a value, and fails the job if it can never be stored. */
-  encode(what: string, value: unknown): Encoded {
+  encode(what: string, value: unknown, maxBytes?: number): Encoded {
     try {
-      return encode(value);
+      return encode(value, maxBytes);
     } catch (error) {
       return this.fail("output_refused", `${what} cannot be stored: ${describe(error)}`);
     }
@@ -346,7 +403,8 @@ export class Attempt {
   /** Reports whether the handler has done nothing but wait for long enough. Otherwise it arranges to look again. */
   #hasLingered(): boolean {
     if (this.exchange.suspending) return false;
-    if (!this.exchange.waiting || !this.delivery.empty || this.stepInFlight(this.root.frame)) {
+    // A download counts as an outcome that has not been delivered.
+    if (!this.exchange.waiting || !this.delivery.empty || !this.output.empty || this.stepInFlight(this.root.frame)) {
       this.#idleSince = undefined;
       return false;
     }

@@ -3,14 +3,17 @@ import type { Attempt } from "./attempt.js";
 import { type Context, Parked } from "./context.js";
 import { StepError } from "./errors.js";
 import { describe } from "./failure.js";
+import { parse } from "./json.js";
 import { childPath, nameFault, scopesOf } from "./path.js";
 import { type Schema, validate } from "./schema.js";
+import type { Upload } from "./values.js";
 import type * as wire from "./wire.js";
 
 /** Makes a call from the handler's current context. */
 export function enter<T>(attempt: Attempt, body: (context: Context) => Promise<T>): Promise<T> {
   const { context } = attempt;
   attempt.concurrent ||= context.frame.calls > 0;
+  context.frame.callsMade++;
   attempt.active();
   return attempt.call(context, () => {
     checkFrame(context);
@@ -44,6 +47,9 @@ export function claim(attempt: Attempt, { frame, scope }: Context, name: string,
     frame.names.set(outer, "scope");
   }
   attempt.journal.unreached.delete(path);
+  if (type === "step" ? attempt.journal.outcome(path) : attempt.journal.get(path)) attempt.streams.replayed();
+  // A new version marker is no progress: a deploy adds it to code that has already run.
+  else if (type !== "version") attempt.streams.advance();
   const recorded = attempt.journal.get(path)?.type ?? type;
   if (recorded !== type) {
     attempt.fail(
@@ -54,9 +60,9 @@ export function claim(attempt: Attempt, { frame, scope }: Context, name: string,
   return path;
 }
 
-export function record(attempt: Attempt, { frame }: Context, fields: object): Promise<wire.Call> {
+export function record(attempt: Attempt, { frame }: Context, fields: object, upload?: Upload): Promise<wire.Call> {
   attempt.recordInterruptions(frame);
-  return attempt.exchange.record(fields);
+  return attempt.exchange.record(fields, upload);
 }
 
 /**
@@ -79,11 +85,11 @@ export function outcomeOf(attempt: Attempt, { frame, signal }: Context, path: st
 
 /** Returns the value of an outcome, or throws its error, when its turn has come. */
 export async function deliver<T>(attempt: Attempt, call: wire.Call, schema?: Schema<unknown, T>): Promise<T> {
-  await attempt.delivery.turn(call);
+  const large = call.large_value && load(attempt, call, call.large_value);
+  await attempt.delivery.turn(call, large);
   attempt.active();
   if (call.error) throw new StepError(call.path, call.error.code, call.error.message);
-  // The handler may change the value, and a step that is retried gets those of its inner calls again.
-  const value = typeof call.value === "object" ? structuredClone(call.value) : (call.value ?? null);
+  const value = large ? await large : copyOf(call.value);
   try {
     return await validate(schema, value);
   } catch (error) {
@@ -92,4 +98,16 @@ export async function deliver<T>(attempt: Attempt, call: wire.Call, schema?: Sch
       `the recorded value of "${call.path}" does not match its schema: ${describe(error)}`,
     );
   }
+}
+
+/** The handler may change the value, and a step that is retried gets those of its inner calls again. */
+function copyOf(value: unknown): unknown {
+  return typeof value === "object" ? structuredClone(value) : (value ?? null);
+}
+
+/** The journal does not retain a large value, so that a job with many needs memory only for those that it uses. */
+async function load(attempt: Attempt, call: wire.Call, stored: wire.StoredValue): Promise<unknown> {
+  const { recorded } = call;
+  call.recorded = undefined;
+  return recorded ? parse(recorded.text) : await attempt.transfers.download(`the value of "${call.path}"`, stored);
 }

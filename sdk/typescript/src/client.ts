@@ -1,10 +1,13 @@
 import { randomUUID } from "node:crypto";
 import { type ConnectionOptions, type Logger, resolveConnection } from "./connection.js";
-import { JobFailedError } from "./errors.js";
+import { HoldfastError, JobFailedError } from "./errors.js";
 import { type Hooks, Observation, type Submission } from "./hooks.js";
 import { type Job, jobOf, jobSpec, newJobId, type SubmitOptions } from "./job.js";
-import { encode, Encoded, fitting, stringify } from "./json.js";
+import { encode, fitting, maxLargeBytes } from "./json.js";
+import { duration } from "./time.js";
+import type { StreamChunk } from "./transcript.js";
 import { Transport } from "./transport.js";
+import { download, Item, Upload } from "./values.js";
 import type * as wire from "./wire.js";
 
 export interface HoldfastOptions extends ConnectionOptions {
@@ -25,6 +28,7 @@ export interface MessageOptions extends CallOptions {
 }
 
 const maxJobsPerRequest = 1000;
+const maxUploadRounds = 3;
 /** Short enough for the idle timeouts of common proxies. */
 const longPollMs = 25_000;
 
@@ -74,14 +78,14 @@ export class Client {
         submissions.push(new Observation(this.hooks, this.logger, (hooks) => hooks.submit?.({ kind, labels })));
         // Without an ID, a retry could create a job twice.
         const id = options.id || newJobId(kind);
-        return new Encoded(stringify(jobSpec(kind, encode(input), { ...options, id, labels })));
+        const encoded = encode(input, maxLargeBytes);
+        const upload = Upload.of(encoded);
+        return new Item(jobSpec(kind, upload ?? encoded, { ...options, id, labels }), upload);
       });
       while (specs.length > 0) {
-        const request = { jobs: specs.splice(0, fitting(specs, maxJobsPerRequest)) };
-        const response = await this.transport.call<{ jobs: wire.Job[] }>("SubmitJobs", request, signal);
-        for (const job of response.jobs) {
+        for (const job of await this.#submit(specs.splice(0, fitting(specs, maxJobsPerRequest)), signal)) {
           submissions[submitted.length]?.end({ id: job.id });
-          submitted.push(jobOf(job));
+          submitted.push(await this.#load(job, signal));
         }
       }
     } catch (error) {
@@ -91,9 +95,28 @@ export class Client {
     return submitted;
   }
 
+  async #submit(jobs: Item[], signal: AbortSignal | undefined): Promise<wire.Job[]> {
+    for (let round = 1; ; round++) {
+      for (const { upload } of jobs) if (upload) await upload.store(this.transport, { signal });
+      try {
+        return (await this.transport.call<{ jobs: wire.Job[] }>("SubmitJobs", { jobs }, signal)).jobs;
+      } catch (error) {
+        const expired = error instanceof HoldfastError && error.code === "NotFound" && error.field?.endsWith("receipt");
+        if (!expired || round === maxUploadRounds) throw error;
+        for (const { upload } of jobs) upload?.expire();
+      }
+    }
+  }
+
+  async #load({ large_input, large_result, ...job }: wire.Job, signal: AbortSignal | undefined): Promise<Job> {
+    if (large_input) job.input = await download(this.transport, large_input, { signal });
+    if (large_result) job.result = await download(this.transport, large_result, { signal });
+    return jobOf(job);
+  }
+
   /** Returns a job with its input, progress and open questions. */
   async get(id: string, { signal }: CallOptions = {}): Promise<Job> {
-    return jobOf(await this.transport.call<wire.Job>("GetJob", { job_id: id }, signal));
+    return this.#load(await this.transport.call<wire.Job>("GetJob", { job_id: id }, signal), signal);
   }
 
   /** Waits until a job has finished, in whatever state. */
@@ -101,7 +124,7 @@ export class Client {
     for (;;) {
       const request = { job_id: id, wait_ms: longPollMs };
       const job = await this.transport.call<wire.Job>("AwaitJob", request, signal, longPollMs);
-      if (job.state !== "running") return jobOf(job);
+      if (job.state !== "running") return this.#load(job, signal);
     }
   }
 
@@ -110,6 +133,42 @@ export class Client {
     const job = await this.wait(id, options);
     if (job.state !== "completed") throw new JobFailedError(job);
     return job.result ?? null;
+  }
+
+  /**
+   * Yields the chunks of an output stream, from its start or after a chunk's `cursor`, until the job has
+   * finished. Add them to a `Transcript` to get the text.
+   */
+  async *follow(
+    id: string,
+    stream: string,
+    { cursor, signal }: CallOptions & { cursor?: string } = {},
+  ): AsyncGenerator<StreamChunk, void, undefined> {
+    for (;;) {
+      const request = { job_id: id, stream, cursor, wait_ms: longPollMs };
+      const page = await this.transport.call<wire.StreamPage>("ReadStream", request, signal, longPollMs);
+      for (const chunk of page.chunks) {
+        signal?.throwIfAborted();
+        yield chunk;
+      }
+      if (page.state !== "running") return;
+      cursor = page.cursor;
+    }
+  }
+
+  /** Returns a token that lets a browser follow one stream, by default for five minutes and at most for an hour. */
+  async streamToken(
+    id: string,
+    stream: string,
+    { ttlMs, signal }: CallOptions & { ttlMs?: number } = {},
+  ): Promise<{ token: string; expiresAt: Date }> {
+    const request = { job_id: id, stream, ttl_ms: duration("ttlMs", ttlMs) };
+    const created = await this.transport.call<{ token: string; expires_at_ms: number }>(
+      "CreateStreamToken",
+      request,
+      signal,
+    );
+    return { token: created.token, expiresAt: new Date(created.expires_at_ms) };
   }
 
   /** Sends a named value, which is buffered until the job waits for it. */

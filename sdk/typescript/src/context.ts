@@ -13,6 +13,10 @@ export class Frame {
   readonly unsent: { path: string; interrupted: object }[] = [];
   /** How many of its calls are pending. */
   calls = 0;
+  /** How many it has made. In the handler's own frame, that identifies a stretch of text in every replay. */
+  callsMade = 0;
+  /** For each stream: the source that it has last written as, and half a character that it has held back. */
+  readonly streams = new Map<string, { source: string; half: string }>();
   returned = false;
 
   constructor(parent: Frame | undefined, path: string) {

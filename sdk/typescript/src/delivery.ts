@@ -13,7 +13,7 @@ const failurePatienceMs = 1000;
 export class Delivery {
   readonly #journal: Journal;
   /** These three lists have the earliest outcome last. */
-  readonly #queue: { call: wire.Call; deliver: () => void }[] = [];
+  readonly #queue: { call: wire.Call; deliver: () => void; loading: boolean }[] = [];
   readonly #outcomes: wire.Call[];
   readonly #failures: wire.Call[];
   #sorted = true;
@@ -30,10 +30,16 @@ export class Delivery {
     return this.#queue.length === 0;
   }
 
-  /** Resolves when it is the turn of an outcome. */
-  turn(call: wire.Call): Promise<void> {
+  /** Resolves when it is the turn of an outcome. Until `loading` has settled, it holds up the later ones. */
+  turn(call: wire.Call, loading?: Promise<unknown>): Promise<void> {
     return new Promise((deliver) => {
-      this.#queue.push({ call, deliver });
+      const entry = { call, deliver, loading: loading !== undefined };
+      const loaded = () => {
+        entry.loading = false;
+        this.#schedule();
+      };
+      loading?.then(loaded, loaded);
+      this.#queue.push(entry);
       this.#sorted = false;
       this.#schedule();
     });
@@ -64,6 +70,7 @@ export class Delivery {
     }
     clearTimeout(this.#patience);
     this.#patience = undefined;
+    if (head.loading) return;
     this.#queue.pop();
     head.deliver();
     if (!this.empty) this.#schedule();

@@ -9,6 +9,8 @@ export class HoldfastError extends Error {
   readonly definite: boolean;
   /** @internal */
   retryAfterMs = 0;
+  /** @internal The argument that the error is about. */
+  field: string | undefined;
 
   constructor(code: string, message: string, options: ErrorOptions & { definite: boolean }) {
     super(message, options);

@@ -1,12 +1,13 @@
 import { type Context, handled, Parked } from "./context.js";
 import { describe } from "./failure.js";
 import type { Journal } from "./journal.js";
-import { Encoded, fitting, stringify } from "./json.js";
+import { fitting } from "./json.js";
+import { Item, type Upload } from "./values.js";
 import type * as wire from "./wire.js";
 
 const maxRecordsPerRequest = 1000;
 
-class PendingRecord extends Encoded {
+class PendingRecord extends Item {
   resolve: (call: wire.Call) => void = () => undefined;
   reject: (error: Parked) => void = () => undefined;
 }
@@ -23,11 +24,7 @@ export interface Waiting {
 type Waiter = Waiting & { resolve: () => void; reject: (error: Parked) => void };
 
 /** Sends the fields of a JobAdvance. It returns undefined if the attempt is over. */
-type Advance = (request: {
-  records: Encoded[];
-  waits: wire.Wait[];
-  suspend: boolean;
-}) => Promise<wire.Status | undefined>;
+type Advance = (request: { records: Item[]; waits: wire.Wait[]; suspend: boolean }) => Promise<wire.Status | undefined>;
 
 /** The records and waits of an attempt, and its side of AdvanceJobs, of which one is in flight at a time. */
 export class Exchange {
@@ -61,8 +58,8 @@ export class Exchange {
   }
 
   /** Resolves with the news of the record's path once it is stored. */
-  record(record: object): Promise<wire.Call> {
-    const pending = new PendingRecord(stringify(record));
+  record(record: object, upload?: Upload): Promise<wire.Call> {
+    const pending = new PendingRecord(record, upload);
     this.#records.push(pending);
     this.#changed();
     return (this.#lastRecord = handled(

@@ -5,7 +5,11 @@ import { StepError } from "./errors.js";
 import type { Waiting } from "./exchange.js";
 import { selectPath } from "./path.js";
 import { type Schema, validate } from "./schema.js";
+import type { Upload } from "./values.js";
 import type * as wire from "./wire.js";
+
+/** @internal */
+export type WriteStart = (fields: object, upload?: Upload) => Promise<wire.Call>;
 
 /**
  * A timer, signal wait or child. It starts when it is created, but the job waits for it only once it is
@@ -23,19 +27,20 @@ export class Future<T> implements PromiseLike<T> {
     attempt: Attempt,
     name: string,
     type: wire.CallType,
-    start: (path: string, write?: (fields: object) => Promise<wire.Call>) => unknown,
+    start: (path: string, write?: WriteStart) => unknown,
     schema?: Schema<unknown, T>,
   ) {
     this.#attempt = attempt;
     this.schema = schema;
     const { context } = attempt;
+    context.frame.callsMade++;
     attempt.active();
     try {
       attempt.proceed();
       checkFrame(context);
       const path = claim(attempt, context, name, type);
       const fresh = !attempt.journal.get(path) && !outcomeOf(attempt, context, path);
-      start(path, fresh ? (fields) => record(attempt, context, { path, ...fields }) : undefined);
+      start(path, fresh ? (fields, upload) => record(attempt, context, { path, ...fields }, upload) : undefined);
       this.path = path;
     } catch (error) {
       if (!(error instanceof Parked)) throw error;

@@ -9,4 +9,6 @@ export type { Stored } from "./json.js";
 export type { Run } from "./run.js";
 export type { Schema } from "./schema.js";
 export type { Step, StepOptions } from "./step.js";
+export type { Stream } from "./stream.js";
+export { type StreamChunk, Transcript } from "./transcript.js";
 export type { WorkerOptions } from "./worker.js";

@@ -2,6 +2,7 @@
 import { randomBytes } from "node:crypto";
 import type { Encoded } from "./json.js";
 import { duration } from "./time.js";
+import { Upload } from "./values.js";
 import type * as wire from "./wire.js";
 
 /** Exponential backoff between failed attempts. */
@@ -86,11 +87,11 @@ export interface Job {
 }
 
 /** @internal */
-export function jobSpec(kind: string, input: Encoded, options: SubmitOptions): object {
+export function jobSpec(kind: string, input: Encoded | Upload, options: SubmitOptions): object {
   const { notBefore, unique, debounce, serialKey } = options;
   return {
     kind,
-    input,
+    [input instanceof Upload ? "large_input" : "input"]: input,
     id: options.id,
     priority: options.priority,
     attempts: options.attempts,

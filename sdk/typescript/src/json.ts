@@ -21,12 +21,13 @@ export type Stored<T> = unknown extends T
             ? { [K in keyof T as T[K] extends Callable ? never : K]: StoredField<T[K]> }
             : null;
 
-const maxValueBytes = 1 << 20;
+export const maxInlineBytes = 1 << 20;
+/** The limit for inputs and results. Other values must fit inline. */
+export const maxLargeBytes = 64 << 20;
 
 // The mark is random, so that no input can imitate it.
 const mark = randomUUID();
 const marked = new RegExp(`"${mark}(\\d+)"`, "g");
-const stringOrNumber = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
 
 /** Encoded JSON, which `stringify` embeds unchanged. */
 export class Encoded {
@@ -40,13 +41,29 @@ export class Encoded {
 /** Like JSON.parse, but an integer that a number cannot hold becomes a bigint. */
 export function parse(text: string): unknown {
   if (!/\d{16}/.test(text)) return JSON.parse(text);
-  const exact = text.replace(stringOrNumber, (token) =>
-    /^-?\d{16,}$/.test(token) && !Number.isSafeInteger(Number(token)) ? `"${mark}${token}"` : token,
-  );
-  if (exact.length === text.length) return JSON.parse(text);
-  return JSON.parse(exact, (_key, value: unknown) =>
+  let exact = "";
+  let copied = 0;
+  const quoteOrNumber = /"|-?\d[\d.eE+-]*/g;
+  for (let match; (match = quoteOrNumber.exec(text));) {
+    const [token] = match;
+    if (token === '"') {
+      quoteOrNumber.lastIndex = stringEnd(text, match.index);
+    } else if (/^-?\d{16,}$/.test(token) && !Number.isSafeInteger(Number(token))) {
+      exact += `${text.slice(copied, match.index)}"${mark}${token}"`;
+      copied = quoteOrNumber.lastIndex;
+    }
+  }
+  if (copied === 0) return JSON.parse(text);
+  return JSON.parse(exact + text.slice(copied), (_key, value: unknown) =>
     typeof value === "string" && value.startsWith(mark) ? BigInt(value.slice(mark.length)) : value,
   );
+}
+
+/** A regular expression would overflow the stack on a string with millions of escapes. */
+function stringEnd(text: string, start: number): number {
+  let at = start + 1;
+  while (at < text.length && text[at] !== '"') at += text[at] === "\\" ? 2 : 1;
+  return at + 1;
 }
 
 /** Like JSON.stringify, but it encodes a bigint, and rejects what would silently lose its content. */
@@ -77,10 +94,12 @@ function isOpaque(value: unknown): value is { [Symbol.toStringTag]: unknown } {
 }
 
 /** Encodes an input, result, signal or other value of the application, and checks its size. */
-export function encode(value: unknown): Encoded {
+export function encode(value: unknown, maxBytes = maxInlineBytes): Encoded {
   const text = stringify(value);
   const bytes = Buffer.byteLength(text);
-  if (bytes > maxValueBytes) throw new RangeError(`the value has ${bytes} bytes of JSON, over the limit of 1 MiB`);
+  if (bytes > maxBytes) {
+    throw new RangeError(`the value has ${bytes} bytes of JSON, over the limit of ${maxBytes >> 20} MiB`);
+  }
   return new Encoded(text);
 }
 
@@ -88,6 +107,6 @@ export function encode(value: unknown): Encoded {
 export function fitting(items: readonly Encoded[], maxItems: number): number {
   let bytes = 0;
   // Half of the 2 MiB that a request may have leaves room for its other fields.
-  const over = items.findIndex((item, i) => i >= maxItems || (bytes += Buffer.byteLength(item.text)) > maxValueBytes);
+  const over = items.findIndex((item, i) => i >= maxItems || (bytes += Buffer.byteLength(item.text)) > maxInlineBytes);
   return over < 0 ? items.length : Math.max(1, over);
 }

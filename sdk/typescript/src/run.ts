@@ -2,12 +2,14 @@ import type { JobDefinition } from "./app.js";
 import type { Attempt } from "./attempt.js";
 import { claim, deliver, enter, outcomeOf, pathOf, record } from "./calls.js";
 import { type Context, contexts, handled, Parked } from "./context.js";
-import { awaitNews, Future, join, select } from "./future.js";
+import { awaitNews, Future, join, select, type WriteStart } from "./future.js";
 import { jobSpec, type SpawnOptions } from "./job.js";
-import type { Stored } from "./json.js";
+import { maxLargeBytes, type Stored } from "./json.js";
 import { type Schema, validate } from "./schema.js";
 import { runStep, type Step, type StepOptions } from "./step.js";
+import type { Stream } from "./stream.js";
 import { duration } from "./time.js";
+import { Upload } from "./values.js";
 import type * as wire from "./wire.js";
 
 type Futures = readonly Future<unknown>[];
@@ -115,17 +117,18 @@ export class Run {
   spawn(name: string, job: JobDefinition | string, input?: unknown, options: SpawnOptions = {}): Future<unknown> {
     const attempt = this.#attempt;
     const { kind, options: defaults } = typeof job === "string" ? { kind: job, options: undefined } : job;
-    const start = (path: string, write?: (fields: object) => Promise<wire.Call>) => {
+    const start = (path: string, write?: WriteStart) => {
       const recorded = attempt.journal.get(path)?.child_kind ?? kind;
       if (recorded !== kind) attempt.fail("step_changed", `child "${path}" is recorded with the kind "${recorded}"`);
       if (!write) return;
       // The hooks see the labels that the child inherits too, because those count against its limit.
       const labels = { ...this.labels, ...(options.labels ?? defaults?.labels) };
-      const encoded = attempt.encode(`the input of child "${path}"`, input);
-      const spec = jobSpec(kind, encoded, { ...defaults, ...options, labels });
+      const encoded = attempt.encode(`the input of child "${path}"`, input, maxLargeBytes);
+      const upload = Upload.of(encoded);
+      const spec = jobSpec(kind, upload ?? encoded, { ...defaults, ...options, labels });
       const submission = attempt.host.observeChild({ kind, labels });
       const spawn = { job: spec, detached: options.detached, cleanup: attempt.context.cleanup };
-      write({ spawn, after: attempt.journal.lastFailure?.path }).then(
+      write({ spawn, after: attempt.journal.lastFailure?.path }, upload).then(
         (call) => submission.end({ id: call.child_id }),
         () => submission.end({ error: new DOMException("the attempt has ended", "AbortError") }),
       );
@@ -246,6 +249,14 @@ export class Run {
       }
       return recorded;
     });
+  }
+
+  /**
+   * Returns the output stream of a name, which clients read with `Holdfast.follow`. A replay writes nothing
+   * twice, and the text of a step that runs again replaces that of its earlier runs.
+   */
+  stream(name: string): Stream {
+    return this.#attempt.streams.open(name);
   }
 
   /** Stores the job's progress, for `Holdfast.get` to read. Each call is a replicated write, also in a replay. */

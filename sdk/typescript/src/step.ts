@@ -5,10 +5,11 @@ import { RetryableError } from "./errors.js";
 import { describe, endingOf } from "./failure.js";
 import type { Ending } from "./hooks.js";
 import { type Backoff, backoffSpec } from "./job.js";
-import { type Encoded, parse } from "./json.js";
+import { type Encoded, maxLargeBytes, parse } from "./json.js";
 import { idempotencyKey } from "./path.js";
 import { type Schema, validate } from "./schema.js";
 import { duration, maxTimerMs } from "./time.js";
+import { Upload } from "./values.js";
 import type * as wire from "./wire.js";
 
 /** What the function of a step receives. */
@@ -76,18 +77,25 @@ async function runAndRecord(attempt: Attempt, context: Context, frame: Frame, sp
   const { exchange, journal } = attempt;
   const backoff = backoffSpec(spec.backoff);
   const after = journal.lastFailure?.path;
+  const startedAt = performance.now();
   const run = await callFunction(attempt, context, frame, spec);
+  const took_ms = Math.ceil(performance.now() - startedAt);
 
   frame.returned = true;
   attempt.active();
   if (attempt.stepInFlight(frame)) await attempt.until(() => !attempt.stepInFlight(frame));
 
   if ("result" in run) {
+    // Uploading first lets the records of other steps pass this one.
+    const upload = Upload.of(run.result);
+    if (upload) await attempt.transfers.upload(`the result of step "${path}"`, upload);
     attempt.recordInterruptions(frame);
-    const what = withinMs === undefined ? run : { sent_within_ms: withinMs };
-    const call = await exchange.record({ path, after, ...what });
+    const result = upload ? { large_result: upload } : run;
+    const what = withinMs === undefined ? result : { sent_within_ms: withinMs };
+    const call = await exchange.record({ path, after, took_ms, ...what }, upload);
     // The first run gets what a replay will.
-    if (!("value" in call)) call.value = parse(run.result.text);
+    if (call.large_value) call.recorded = run.result;
+    else if (!("value" in call)) call.value = parse(run.result.text);
     return { outcome: "completed" };
   }
   attempt.proceed();
@@ -96,7 +104,7 @@ async function runAndRecord(attempt: Attempt, context: Context, frame: Frame, sp
   else if (context.signal.aborted) return { outcome: "cancelled" };
   else if (run.timedOut && !failure.snooze) failure.code = "step_timeout";
   const retries = journal.get(path)?.retries ?? 0;
-  const call = await exchange.record({ path, after, failure: { failure, retries, attempts, backoff } });
+  const call = await exchange.record({ path, after, took_ms, failure: { failure, retries, attempts, backoff } });
   if (!call.done && !failure.snooze) {
     attempt.warn("step failed; will retry", { step: path, code: failure.code, error: run.error });
   }
@@ -117,7 +125,7 @@ async function callFunction(
   try {
     attempt.proceed(); // a report can take longer than the lease lasts
     const value = await contexts.run({ ...outer, frame, scope: path, signal }, fn, step);
-    const result = attempt.encode(`the result of step "${path}"`, value);
+    const result = attempt.encode(`the result of step "${path}"`, value, maxLargeBytes);
     // Once recorded, a result that the schema rejects would fail every replay.
     if (schema) {
       await validate(schema, parse(result.text)).catch((error: unknown) => {

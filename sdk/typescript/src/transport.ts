@@ -1,6 +1,6 @@
 // JSON over HTTP, with failover. docs/reference/writing-a-client.md has the rules.
 import { Agent, request } from "node:https";
-import { text as readText } from "node:stream/consumers";
+import { buffer as readBytes } from "node:stream/consumers";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { SecureContext } from "node:tls";
 import { type Connection, type Logger, tlsSource, tokenSource } from "./connection.js";
@@ -20,17 +20,23 @@ export function isTransient(error: HoldfastError): boolean {
   return transientCodes.has(error.code);
 }
 
-interface Post {
-  method: "POST";
+export interface Retry {
+  signal: AbortSignal | undefined;
+  /** Replaces the rule for clients, which repeat transient errors for `retryForMs`. `tries` counts from 1. */
+  persists?: (tries: number, error: HoldfastError) => boolean;
+}
+
+interface Request {
+  method: "GET" | "POST";
   headers: Record<string, string>;
-  body: string;
+  body: string | Buffer | undefined;
   signal: AbortSignal;
 }
 
 interface Reply {
   status: number | undefined;
   answer: unknown;
-  text: string;
+  body: () => Promise<Buffer>;
 }
 
 export class Transport {
@@ -49,19 +55,25 @@ export class Transport {
   }
 
   /** Makes a call that is safe to repeat, and tries other nodes while the error is transient. */
-  async call<T>(method: string, body: object, signal?: AbortSignal, waitMs = 0): Promise<T> {
+  call<T>(method: string, body: object, signal?: AbortSignal, waitMs = 0): Promise<T> {
+    return this.retry({ signal }, () => this.send<T>(method, body, requestTimeoutMs + waitMs, signal));
+  }
+
+  async retry<T>({ signal, persists }: Retry, send: (tries: number) => Promise<T>): Promise<T> {
     let giveUpAt: number | undefined;
     let definite = true;
     for (let tries = 0; ; tries++) {
       try {
-        return await this.send<T>(method, body, requestTimeoutMs + waitMs, signal);
+        return await send(tries);
       } catch (error) {
         if (!(error instanceof HoldfastError)) throw error;
         definite &&= error.definite;
         giveUpAt ??= performance.now() + this.connection.retryForMs;
         // Every node gets a try, even if a blocked event loop has used up the time.
-        if (!isTransient(error) || (performance.now() >= giveUpAt && tries + 1 >= this.connection.nodes.length)) {
-          throw definite === error.definite ? error : new HoldfastError(error.code, error.message, { definite });
+        const inTime = performance.now() < giveUpAt || tries + 1 < this.connection.nodes.length;
+        if (!(persists?.(tries + 1, error) ?? (isTransient(error) && inTime))) {
+          if (definite === error.definite) throw error;
+          throw Object.assign(new HoldfastError(error.code, error.message, { definite }), { field: error.field });
         }
         // If the signal ends the sleep, the next try throws its reason.
         await sleep(retryDelay(tries, error.retryAfterMs), undefined, { signal }).catch(() => undefined);
@@ -69,24 +81,44 @@ export class Transport {
     }
   }
 
-  /** Sends one request. After a transient error, later requests go to the next node. */
+  /** Sends one request with JSON. */
   async send<T>(method: string, body: object, timeoutMs: number, signal?: AbortSignal): Promise<T> {
+    return this.request(method, stringify(body), timeoutMs, signal, (json) => parse(json.toString()) as T);
+  }
+
+  /** Sends JSON, bytes, or a GET without a body. After a transient error, later requests go to the next node. */
+  async request<T>(
+    route: string,
+    body: Request["body"],
+    timeoutMs: number,
+    signal: AbortSignal | undefined,
+    read: (body: Buffer) => T,
+  ): Promise<T> {
     signal?.throwIfAborted();
     const { nodes, cluster } = this.connection;
     const index = this.#current;
-    const url = `${nodes[index] ?? ""}/api/v1/${method}`;
-    const headers: Post["headers"] = { "content-type": "application/json" };
-    if (method === "PollJobs") Object.assign(headers, this.positions.headers());
+    const url = `${nodes[index] ?? ""}/api/v1/${route}`;
+    const headers: Request["headers"] = {};
+    if (body) headers["content-type"] = typeof body === "string" ? "application/json" : "application/octet-stream";
+    if (route === "PollJobs") Object.assign(headers, this.positions.headers());
     if (cluster) headers["holdfast-cluster"] = cluster;
     if (this.#token) headers.authorization = `Bearer ${this.#token()}`;
 
     const controller = new AbortController();
-    const post: Post = { method: "POST", headers, body: stringify(body), signal: controller.signal };
+    const sent: Request = { method: body ? "POST" : "GET", headers, body, signal: controller.signal };
     const abort = () => controller.abort();
     signal?.addEventListener("abort", abort);
     const cancelTimeout = patientTimeout(timeoutMs, abort);
     try {
-      return this.#decode(await (this.#tls ? this.#postTls(url, post, this.#tls()) : postPlain(url, post))) as T;
+      const reply = await (this.#tls ? this.#sendTls(url, sent, this.#tls()) : sendPlain(url, sent));
+      if (reply.status !== 200) throw errorOf(reply.status, (await reply.body()).toString());
+      if (typeof reply.answer === "string") this.positions.observe(reply.answer);
+      const bytes = await reply.body().catch((error: unknown) => {
+        // The reader of a value has to count the responses that were cut short.
+        if (body || controller.signal.aborted) throw error;
+        return Buffer.alloc(0);
+      });
+      return read(bytes);
     } catch (cause) {
       signal?.throwIfAborted();
       const why = controller.signal.aborted ? `timed out after ${timeoutMs} ms` : describe(cause);
@@ -102,35 +134,34 @@ export class Transport {
     }
   }
 
-  #decode({ status, answer, text }: Reply): unknown {
-    if (status === 200) {
-      if (typeof answer === "string") this.positions.observe(answer);
-      return parse(text);
-    }
-    const detail = (text.startsWith("{") ? parse(text) : {}) as Partial<wire.ErrorDetail>;
-    // Anything else is the error page of a proxy, which says nothing about the outcome.
-    if (typeof detail.code !== "string" || detail.definite === undefined) {
-      throw new Error(`HTTP status ${String(status)}: ${text.slice(0, 200).trim()}`);
-    }
-    const error = new HoldfastError(detail.code, detail.message ?? "", { definite: detail.definite });
-    error.retryAfterMs = detail.retry_after_ms ?? 0;
-    throw error;
-  }
-
   /** The built-in fetch accepts neither a CA nor a client certificate. */
-  #postTls(url: string, { body, ...post }: Post, secureContext: SecureContext): Promise<Reply> {
+  #sendTls(url: string, { body, ...sent }: Request, secureContext: SecureContext): Promise<Reply> {
     return new Promise((resolve, reject) => {
-      const options = { ...post, agent: this.#agent, secureContext };
-      const sent = request(url, options, (response) => {
+      const options = { ...sent, agent: this.#agent, secureContext };
+      request(url, options, (response) => {
         const { statusCode: status, headers } = response;
-        readText(response).then((text) => resolve({ status, answer: headers["holdfast-answer"], text }), reject);
-      });
-      sent.on("error", reject).end(body);
+        resolve({ status, answer: headers["holdfast-answer"], body: () => readBytes(response) });
+      })
+        .on("error", reject)
+        .end(body);
     });
   }
 }
 
-async function postPlain(url: string, post: Post): Promise<Reply> {
-  const response = await fetch(url, { ...post, redirect: "error" });
-  return { status: response.status, answer: response.headers.get("holdfast-answer"), text: await response.text() };
+async function sendPlain(url: string, sent: Request): Promise<Reply> {
+  const response = await fetch(url, { ...sent, redirect: "error" });
+  const body = async () => Buffer.from(await response.arrayBuffer());
+  return { status: response.status, answer: response.headers.get("holdfast-answer"), body };
+}
+
+function errorOf(status: number | undefined, text: string): Error {
+  const detail = (text.startsWith("{") ? parse(text) : {}) as Partial<wire.ErrorDetail>;
+  // Anything else is the error page of a proxy, which says nothing about the outcome.
+  if (typeof detail.code !== "string" || detail.definite === undefined) {
+    return new Error(`HTTP status ${String(status)}: ${text.slice(0, 200).trim()}`);
+  }
+  const error = new HoldfastError(detail.code, detail.message ?? "", { definite: detail.definite });
+  error.retryAfterMs = detail.retry_after_ms ?? 0;
+  error.field = detail.field;
+  return error;
 }

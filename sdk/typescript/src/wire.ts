@@ -1,16 +1,30 @@
 // The JSON forms of the messages that the SDK reads. transport/pb/holdfast/v1/jobs*.proto documents them.
 import type { Encoded } from "./json.js";
+import type { StreamChunk } from "./transcript.js";
 
 export interface ErrorDetail {
   code: string;
   message: string;
   definite: boolean;
   retry_after_ms?: number;
+  field?: string;
 }
 
 export interface JobError {
   code: string;
   message: string;
+}
+
+export interface LargeValue {
+  size: number;
+  sha256: string;
+  receipt: string;
+}
+
+export interface StoredValue {
+  location: { job_id: string; entry: string; generation: number };
+  size: number;
+  sha256: string;
 }
 
 export interface Job {
@@ -29,6 +43,8 @@ export interface Job {
   input?: unknown;
   progress?: unknown;
   questions: { name: string; number: number; deadline_ms: number }[];
+  large_input?: StoredValue;
+  large_result?: StoredValue;
 }
 
 export interface Lease {
@@ -51,6 +67,9 @@ export interface Call {
   number?: number;
   send_path?: string;
   winner?: string;
+  large_value?: StoredValue;
+  /** The SDK's own copy of a large result that it has just recorded, until the handler gets it. */
+  recorded?: Encoded;
 }
 
 export interface JournalPage {
@@ -62,6 +81,7 @@ export interface Attempt extends JournalPage {
   lease: Lease;
   kind: string;
   input: unknown;
+  large_input?: StoredValue;
   attempt: number;
   labels: Record<string, string>;
   epoch: number;
@@ -85,6 +105,7 @@ export interface Status {
   resolved: Call[];
   offers: Offer[];
   recheck_ms: number;
+  upload_expired?: boolean;
 }
 
 export interface Failure {
@@ -103,6 +124,23 @@ export interface Wait {
   rejection?: string;
   group?: number;
   settle?: boolean;
+}
+
+export interface StreamText {
+  stream: string;
+  source: string;
+  first: boolean;
+  text: string;
+}
+
+export interface StreamRejections {
+  rejected: { index: number; code: string; message: string }[];
+}
+
+export interface StreamPage {
+  chunks: StreamChunk[];
+  cursor: string;
+  state: Job["state"];
 }
 
 export type Outcome = { result: Encoded; unreached: string[] } | { failure: Failure } | { release: true };

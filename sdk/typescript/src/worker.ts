@@ -7,7 +7,8 @@ import type { Logger } from "./connection.js";
 import { HoldfastError, PermanentError } from "./errors.js";
 import { describe } from "./failure.js";
 import { type Hooks, Observation } from "./hooks.js";
-import { encode, type Encoded, parse, stringify } from "./json.js";
+import { encode, type Encoded, maxLargeBytes, parse, stringify } from "./json.js";
+import { Outbox } from "./output.js";
 import { displayPath } from "./path.js";
 import { Run } from "./run.js";
 import { type Schema, validate } from "./schema.js";
@@ -48,6 +49,8 @@ const processSignals = ["SIGTERM", "SIGINT"] as const;
 
 /** @internal Runs handlers for the jobs that its thread leases. */
 export class Worker {
+  readonly #transport: Transport;
+  readonly #outbox: Outbox;
   readonly #logger: Logger;
   readonly #hooks: readonly Hooks[];
   readonly #handlers: Map<string, Registration>;
@@ -78,6 +81,8 @@ export class Worker {
     if (handlers.size === 0) throw new TypeError("a worker needs at least one job kind with a handler");
     if (!Number.isInteger(slots) || slots < 1) throw new RangeError(`concurrency must be at least 1, got ${slots}`);
     if (leaseMs < minLeaseTtlMs) throw new RangeError(`leaseTtlMs must be at least ${minLeaseTtlMs}, got ${leaseMs}`);
+    this.#transport = transport;
+    this.#outbox = new Outbox(transport);
     this.#logger = logger;
     this.#hooks = hooks;
     this.#handlers = handlers;
@@ -147,6 +152,8 @@ export class Worker {
 
   async #attempt(key: number, job: wire.Attempt, trust: Trust): Promise<void> {
     const attempt: Attempt = new Attempt(job, trust, {
+      transport: this.#transport,
+      outbox: this.#outbox,
       logger: this.#logger,
       lingerMs: this.#suspensions.lingerMs(job),
       wake: (idleMs) => void this.#suspensions.wake(job, idleMs),
@@ -171,7 +178,8 @@ export class Worker {
   }
 
   async #handle(attempt: Attempt, run: Run): Promise<Encoded> {
-    const { kind, input: stored } = attempt.job;
+    const { kind, large_input } = attempt.job;
+    const stored = large_input ? await attempt.transfers.download("the input", large_input) : attempt.job.input;
     const { handler, input, result } = this.#handlers.get(kind) as Registration;
     // As in Go, the attempt fails and is retried: in a rolling deploy, a newer worker may accept the input.
     const decoded = await validate(input, stored).catch((error: unknown) => {
@@ -179,7 +187,7 @@ export class Worker {
     });
     const value = await handler(run, decoded as never);
     try {
-      const encoded = encode(value);
+      const encoded = encode(value, maxLargeBytes);
       if (result) await validate(result, parse(encoded.text));
       return encoded;
     } catch (cause) {

@@ -1,7 +1,11 @@
-import { randomUUID } from "node:crypto";
+import { spawn } from "node:child_process";
+import { randomInt, randomUUID } from "node:crypto";
 import { once } from "node:events";
+import { mkdtemp, rm } from "node:fs/promises";
 import { createServer, type ServerResponse } from "node:http";
 import type { AddressInfo } from "node:net";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
 import { text } from "node:stream/consumers";
 import { after, before, type TestContext } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -45,6 +49,47 @@ export function sharedNode(): () => string {
   return () => cluster?.nodes[0] ?? "";
 }
 
+export interface Served {
+  nodes: string[];
+  /** The data directory of the first node. */
+  directory: string;
+  kill: (index: number) => void;
+  stop: () => Promise<void>;
+}
+
+/** Starts a cluster whose nodes are separate processes, with the default settings of `holdfast serve`. */
+export async function serve(count: number, tries = 5): Promise<Served> {
+  const root = await mkdtemp(join(tmpdir(), "holdfast-serve-"));
+  const port = randomInt(20_000, 32_000);
+  const ids = Array.from({ length: count }, (_, i) => i);
+  const peers = ids.map((i) => `n${i}=127.0.0.1:${port + i}`).join(",");
+  const children = ids.map((i) => {
+    const addresses = [`--addr=127.0.0.1:${port + i}`, `--http-addr=127.0.0.1:${port + count + i}`, `--peers=${peers}`];
+    const args = ["serve", `--id=n${i}`, `--data-dir=${join(root, `n${i}`)}`, ...addresses];
+    return spawn(binary, args, { env: { PATH: process.env.PATH }, stdio: "ignore" });
+  });
+  const exits = children.map((child) => once(child, "exit"));
+  const kill = (index: number) => children[index]?.kill("SIGKILL");
+  const stop = async () => {
+    ids.forEach(kill);
+    await Promise.all(exits);
+    await rm(root, { recursive: true });
+  };
+  const nodes = ids.map((i) => `http://127.0.0.1:${port + count + i}`);
+  const ready = (node: string) =>
+    fetch(`${node}/readyz`).then(
+      ({ ok }) => ok,
+      () => false,
+    );
+  const exited = () => children.some((child) => child.exitCode !== null);
+  await eventually(async () => exited() || (await Promise.all(nodes.map(ready))).every(Boolean));
+  if (!exited()) return { nodes, directory: join(root, "n0"), kill, stop };
+  await stop();
+  // A port may have been in use.
+  if (tries > 1) return serve(count, tries - 1);
+  throw new Error(`cannot start ${binary} serve`);
+}
+
 export function deferred<T = undefined>(): { promise: Promise<T>; resolve: (value?: T) => void } {
   let resolve!: (value?: T) => void;
   const promise = new Promise<T>((settle) => (resolve = settle as typeof resolve));
@@ -59,7 +104,7 @@ export async function eventually(condition: () => boolean | Promise<boolean>): P
 export async function suspended(node: string, id: string): Promise<void> {
   const request = {
     method: "POST",
-    headers: { "content-type": "application/json" },
+    headers: { "content-type": "application/json", "holdfast-accept": "large-values" },
     body: JSON.stringify({ process_id: id }),
   };
   await eventually(async () =>
@@ -90,10 +135,10 @@ export async function proxy(
     const serve = async () => {
       const body = await text(request);
       const path = request.url ?? "";
-      const forward = () =>
-        fetch(node + path, { method: "POST", headers: { "content-type": "application/json" }, body });
+      const post = { method: "POST", headers: { "content-type": request.headers["content-type"] ?? "" }, body };
+      const forward = () => fetch(node + path, request.method === "GET" ? {} : post);
       const reply = await intercept({
-        method: path.slice("/api/v1/".length),
+        method: path.slice("/api/v1/".length).replace(/\?.*/, ""),
         headers: request.headers,
         body,
         response,

@@ -44,11 +44,17 @@ function connect(env: Record<string, string>, options?: HoldfastOptions): Holdfa
 }
 
 async function roundTrip(app: Holdfast, kind: string): Promise<void> {
-  const job = app.job(kind, (run) => run.step("greet", () => "hello"));
+  const large = "x".repeat(1 << 20);
+  const job = app.job(kind, async (run, input: string) => {
+    await run.stream("out").write("hello");
+    return run.step("echo", () => input);
+  });
   const shutdown = new AbortController();
   const worker = app.work({ signal: shutdown.signal });
   try {
-    assert.equal(await job.result((await job.submit(null)).id), "hello");
+    const { id } = await job.submit(large);
+    assert.ok((await job.result(id)) === large);
+    assert.equal((await app.follow(id, "out").next()).value?.text, "hello");
   } finally {
     shutdown.abort();
     await worker;

@@ -44,7 +44,7 @@ test("a step returns its stored value on the first run", async (t) => {
 
 test("a value that JSON cannot hold is rejected, and no catch hides that", async (t) => {
   const f = new Fixture(t, [node()]);
-  const values = [NaN, { a: [Infinity] }, new Map([[1, 2]]), new Response("body"), "x".repeat(1 << 20)];
+  const values = [NaN, { a: [Infinity] }, new Map([[1, 2]]), new Response("body")];
   const job = f.app.job(f.kind, (run, i: number) => run.step("bad", () => values[i]).catch(() => "swallowed"));
   f.work();
   for (const [i, value] of values.entries()) {

@@ -43,7 +43,7 @@ export class Requests {
       });
       if (reply) {
         if (held) held.requesting = false;
-        if ("state" in reply && reply.state !== "running") this.#leases.drop(key);
+        if ("state" in reply && reply.state !== "running" && !reply.upload_expired) this.#leases.drop(key);
         return reply;
       }
       const { hurried, config } = this.#link;

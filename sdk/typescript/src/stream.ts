@@ -1,0 +1,81 @@
+// The handler's side of output streams: which text is written, and under which source. Spec 10.
+import type { Attempt } from "./attempt.js";
+import type { Frame } from "./context.js";
+
+/** One of a job's output streams. */
+export interface Stream {
+  /**
+   * Adds text, which readers get within about 50 ms. The promise never rejects, and is pending only while
+   * the job has 256 KiB waiting to be sent. A job that does not await it loses what exceeds 8 MiB.
+   */
+  write(text: string): Promise<void>;
+}
+
+/** @internal The streams of an attempt. */
+export class Streams {
+  readonly #attempt: Attempt;
+  /** The handler has started something that no earlier attempt has recorded. */
+  #advanced = false;
+  /**
+   * What the handler has written outside steps since its last call, while recorded calls were unreached. It is
+   * a repeat if the next call is one of those. It is new if a deploy has removed them.
+   */
+  #held: Parameters<typeof send>[] = [];
+
+  constructor(attempt: Attempt) {
+    this.#attempt = attempt;
+  }
+
+  open(name: string): Stream {
+    if (typeof name !== "string" || !/^[^\p{Cc}\p{Cs}]+$/u.test(name) || Buffer.byteLength(name) > 64) {
+      throw new TypeError("the name of a stream must have 1 to 64 bytes, and no control characters");
+    }
+    const attempt = this.#attempt;
+    const opener = attempt.context.frame;
+    return {
+      write: (text) => {
+        if (typeof text !== "string") throw new TypeError(`stream "${name}" takes strings, not ${typeof text}`);
+        // The listener of an event emitter may run outside the context of the step that added it.
+        const { frame } = attempt.context;
+        this.#write(opener.isInside(frame) ? opener : frame, name, text);
+        return attempt.output.room();
+      },
+    };
+  }
+
+  #write(frame: Frame, stream: string, text: string): void {
+    const attempt = this.#attempt;
+    if (frame.returned) {
+      // The step may be recorded, or be running again.
+      attempt.output.warnOnce("stream text dropped: its step or handler had returned", { stream, step: frame.path });
+      return;
+    }
+    // A step in flight keeps the job from being suspended anyway.
+    if (!frame.parent || !frame.inFlight) attempt.active();
+    const source = frame.parent ? frame.path : `/${frame.callsMade}`;
+    const replaying = !frame.parent && !this.#advanced && attempt.journal.unreached.size > 0;
+    if (replaying) this.#held.push([attempt, frame, stream, source, text]);
+    else send(attempt, frame, stream, source, text);
+  }
+
+  /** The handler has reached a call that is recorded. */
+  replayed(): void {
+    this.#held = [];
+  }
+
+  /** The handler has started something new, or has returned. */
+  advance(): void {
+    this.#advanced = true;
+    for (const write of this.#held.splice(0)) send(...write);
+  }
+}
+
+function send(attempt: Attempt, frame: Frame, stream: string, source: string, written: string): void {
+  const last = frame.streams.get(stream) ?? { source: "", half: "" };
+  frame.streams.set(stream, last);
+  // A node accepts only whole characters, so the first half of a surrogate pair waits for the second.
+  const all = last.half + written;
+  last.half = /[\ud800-\udbff]/.exec(all.slice(-1))?.[0] ?? "";
+  const text = all.slice(0, all.length - last.half.length);
+  if (text && attempt.output.add({ stream, source, first: last.source !== source }, text)) last.source = source;
+}

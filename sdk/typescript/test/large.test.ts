@@ -1,0 +1,213 @@
+import assert from "node:assert/strict";
+import { readdir, rename, rm, stat, writeFile } from "node:fs/promises";
+import { join } from "node:path";
+import { after, before, test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+import { deferred, eventually, Fixture, proxy, serve, type Served, suspended } from "./helpers.js";
+
+let cluster: Served;
+before(async () => {
+  cluster = await serve(1);
+});
+after(() => cluster.stop());
+
+const node = () => cluster.nodes[0] ?? "";
+const store = () => join(cluster.directory, "values");
+const large = (letter: string, bytes = 1_100_000) => letter.repeat(bytes);
+
+/** Finds the object of a string by its length. */
+async function objectOf(value: string): Promise<string> {
+  for (const name of await readdir(store(), { recursive: true })) {
+    if ((await stat(join(store(), name))).size === value.length + 2) return join(store(), name);
+  }
+  return assert.fail("the store has no such object");
+}
+
+test("inputs and results of 5 MB pass through jobs, steps, children and a replay", async (t) => {
+  const calls: string[] = [];
+  const f = new Fixture(t, [await proxy(t, node(), ({ method, forward }) => (calls.push(method), forward()))]);
+  const input = { text: large("é\n", 1_250_000), id: 2n ** 63n };
+  let runs = 0;
+  const child = f.app.job(`${f.kind}2`, (_run, text: string) => `${text}c`);
+  const job = f.app.job(f.kind, async (run, { text }: typeof input) => {
+    const stepped = await run.step("s", () => (runs++, `${text}s`));
+    const result = await run.spawn("child", child, stepped);
+    await run.waitFor("go");
+    return `${result}${stepped.slice(-1)}`;
+  });
+  f.work();
+  const { id } = await job.submit(input);
+  await eventually(() => calls.includes("FinishJobs"));
+  await suspended(node(), id);
+  await f.app.signal(id, "go");
+  assert.ok((await job.result(id)) === `${input.text}scs`);
+  assert.deepEqual([runs, calls.filter((method) => method === "UploadValue").length, f.warnings], [1, 5, []]);
+  const stored = (await f.app.get(id)).input as typeof input;
+  assert.ok(stored.text === input.text && stored.id === input.id);
+  assert.equal((await job.submit(input, { id })).state, "completed");
+});
+
+test("values around 1 MiB work, inline or not", async (t) => {
+  const f = new Fixture(t, [node()]);
+  const job = f.app.job(f.kind, async (run, text: string) => {
+    const stepped = await run.step("s", () => text);
+    if (run.attempt === 1) throw new Error("replay it");
+    return stepped;
+  });
+  f.work();
+  for (const text of [large("x", 2 ** 20 - 2), large("x", 2 ** 20 - 1)]) {
+    assert.ok((await job.result((await job.submit(text, { backoff: { firstMs: 1 } })).id)) === text);
+  }
+});
+
+test("a slow transfer changes neither the order of outcomes nor when the job is suspended", async (t) => {
+  const slow = await proxy(t, node(), async ({ method, forward }) => {
+    if (["UploadValue", "ReadValue", "WriteStreams"].includes(method)) await sleep(200);
+    return forward();
+  });
+  const f = new Fixture(t, [slow]);
+  const winners: unknown[] = [];
+  const job = f.app.job(f.kind, async (run) => {
+    const first = deferred();
+    const work = async () => {
+      const steps = [run.step("large", () => large("x")), run.step("small", () => first.promise)] as const;
+      void steps[0].then(() => first.resolve());
+      winners.push((await Promise.race(steps))?.length);
+      await Promise.all(steps);
+      await run.stream("out").write("text");
+    };
+    await Promise.all([work(), run.waitFor("go")]);
+    // This attempt downloads the value while its only other branch waits.
+    await run.waitFor("again");
+  });
+  f.work();
+  const { id } = await job.submit(null);
+  await suspended(node(), id);
+  await f.app.signal(id, "go");
+  await eventually(() => winners.length === 2);
+  await suspended(node(), id);
+  await f.app.signal(id, "again");
+  await job.result(id);
+  assert.deepEqual([winners, f.warnings], [Array(3).fill(1_100_000), []]);
+});
+
+test("a download is not mistaken for a wait", async (t) => {
+  const slow = await proxy(t, node(), async ({ method, forward }) => {
+    if (method === "ReadValue") await sleep(200);
+    return forward();
+  });
+  const f = new Fixture(t, [slow]);
+  const job = f.app.job(f.kind, { backoff: { firstMs: 1 } }, async (run) => {
+    void run.waitFor("never");
+    await run.step("large", () => large("x"));
+    if (run.attempt === 1) throw new Error("replay it");
+    return run.attempt;
+  });
+  f.work();
+  assert.equal(await job.result((await job.submit(null)).id), 2);
+});
+
+test("a store that is unavailable delays a job, and does not repeat its step", async (t) => {
+  const f = new Fixture(t, [node()]);
+  await f.app.submit("unhandled", large("x"));
+  await rename(store(), `${store()}.away`);
+  await writeFile(store(), "not a directory");
+  let runs = 0;
+  const job = f.app.job(f.kind, async (run) => (await run.step("s", () => (runs++, large("x", 5e6)))).length);
+  f.work();
+  const { id } = await job.submit(null);
+  await eventually(() => f.warnings.length > 0);
+  await rm(store());
+  await rename(`${store()}.away`, store());
+  const { result, attempts } = await f.app.wait(id);
+  assert.deepEqual([result, attempts, runs], [5e6, 1, 1]);
+});
+
+test("a shutdown releases a job whose child's input cannot be stored yet", async (t) => {
+  const down = await proxy(t, node(), async ({ method, forward }) =>
+    method === "UploadValue" ? new Response("down", { status: 503 }) : forward(),
+  );
+  const f = new Fixture(t, [down]);
+  const job = f.app.job(f.kind, (run) => void run.spawn("child", "unhandled", large("x"), { detached: true }));
+  const stop = f.work();
+  const { id } = await job.submit(null);
+  await eventually(() => f.warnings.length > 0);
+  await stop();
+  const { state, failures } = await f.app.get(id);
+  assert.deepEqual([state, failures], ["running", 0]);
+});
+
+test("an upload that has expired is repeated", async (t) => {
+  // The node does not know the first upload ID and every other receipt, as after a sweep.
+  let [begun, uploaded] = [0, 0];
+  const forgetful = await proxy(t, node(), async ({ method, forward }) => {
+    const reply = await forward();
+    const field =
+      method === "BeginUpload" && begun++ === 0
+        ? "upload_id"
+        : method === "UploadValue" && reply.ok && uploaded++ % 2 === 0 && "receipt";
+    if (!field) return reply;
+    const body = (await reply.json()) as Record<string, string>;
+    return Response.json({ ...body, [field]: body[field]?.replace(/[^.]/g, "A") });
+  });
+  const f = new Fixture(t, [forgetful]);
+  let runs = 0;
+  const child = f.app.job(`${f.kind}2`, (_run, text: string) => text.length);
+  const job = f.app.job(f.kind, async (run, text: string) => {
+    await run.spawn("child", child, await run.step("s", () => (runs++, text)));
+    return text;
+  });
+  f.work();
+  assert.ok((await job.result((await job.submit(large("x"))).id)) === large("x"));
+  assert.deepEqual([runs, uploaded], [1, 8]);
+});
+
+test("a lost or corrupt value fails the attempt, and no catch hides that", async (t) => {
+  const f = new Fixture(t, [node()]);
+  const job = f.app.job(f.kind, { backoff: { firstMs: 60_000 } }, async (run, bytes: number) => {
+    await run.step("s", () => large("x", bytes)).catch(() => undefined);
+    await run.waitFor("go");
+  });
+  f.work();
+  const corrupt = (path: string) => writeFile(path, JSON.stringify(large("y", 1_200_001)));
+  for (const [i, damage] of [rm, corrupt].entries()) {
+    const { id } = await job.submit(1_200_000 + i);
+    await suspended(node(), id);
+    await damage(await objectOf(large("x", 1_200_000 + i)));
+    await f.app.signal(id, "go");
+    await eventually(async () => (await f.app.get(id)).failures > 0);
+    const { state, error } = await f.app.get(id);
+    assert.deepEqual([state, error?.code], ["running", "value_lost"]);
+  }
+  const { id } = await f.app.submit(f.kind, large("x", 1_300_000), { attempts: 1, notBefore: { afterMs: 60_000 } });
+  await rm(await objectOf(large("x", 1_300_000)));
+  await assert.rejects(f.app.get(id), { code: /^(NotFound|Corrupt)$/ });
+});
+
+test("a value over its limit is rejected", async (t) => {
+  const f = new Fixture(t, [node()]);
+  const huge = large("x", 64 << 20);
+  const job = f.app.job(f.kind, (run) => run.step("s", () => huge).catch(() => "swallowed"));
+  f.work();
+  await assert.rejects(f.app.submit(f.kind, huge), /over the limit of 64 MiB/);
+  const { id } = await job.submit(null);
+  await assert.rejects(f.app.signal(id, "go", large("x")), /over the limit of 1 MiB/);
+  await assert.rejects(job.result(id), { code: "output_refused" });
+});
+
+test("without a store, the error names the setting", async (t) => {
+  const { nodes, stop } = await serve(2);
+  const f = new Fixture(t, nodes);
+  const job = f.app.job(f.kind, async (run, where: string) => {
+    if (where === "step") await run.step("s", () => large("x")).catch(() => undefined);
+    if (where === "child") await run.spawn("child", "unhandled", large("x"));
+    return where === "result" ? large("x") : null;
+  });
+  f.work();
+  t.after(stop);
+  await assert.rejects(job.submit(large("x")), { code: "TooLarge", message: /--value-store/ });
+  for (const where of ["step", "child", "result"]) {
+    const { id } = await job.submit(where);
+    await assert.rejects(job.result(id), { code: "output_refused", message: /--value-store/ });
+  }
+});
