@@ -15,7 +15,9 @@ export function tracing({ tracerProvider }: { tracerProvider?: otel.TracerProvid
   return {
     submit({ kind, labels }) {
       const attributes = messaging("submit", "send", kind);
-      const span = tracer.startSpan(`submit ${kind}`, { kind: otel.SpanKind.PRODUCER, attributes });
+      // A caller without a span may be passing on a header that it has received.
+      const parent = otel.trace.getSpan(otel.context.active()) ? otel.context.active() : extract(labels);
+      const span = tracer.startSpan(`submit ${kind}`, { kind: otel.SpanKind.PRODUCER, attributes }, parent);
       inject(span.spanContext(), labels);
       return {
         end({ id, error }) {
@@ -55,7 +57,7 @@ function observer(span: otel.Span, parent: otel.Context): Observer {
     around: (start) => otel.context.with(otel.trace.setSpan(parent, span), start),
     end({ outcome, error }) {
       span.setAttribute("holdfast.outcome", outcome);
-      if (error) fail(span, error.code);
+      if (error || outcome === "lost") fail(span, error?.code ?? "lease_lost");
       span.end();
     },
   };

@@ -88,7 +88,8 @@ test("a job without room for the label starts its own trace, and a repeat is the
   assert.deepEqual(await job.result((await job.submit(null, { labels })).id), labels);
   await stop();
   assert.ok(tree().includes("run job: completed"));
-  const first = await job.submit(null);
+  const first = await job.submit(null, { labels: { traceparent: `00-${"3".repeat(32)}-${"4".repeat(16)}-01` } });
+  assert.match(first.labels.traceparent ?? "", /^00-3{32}-(?!4{16})/);
   assert.deepEqual((await job.submit(null, { id: first.id })).labels, first.labels);
   await assert.rejects(job.submit("other", { id: first.id }));
   assert.equal(tree().at(-1), "submit job: AlreadyExists");
