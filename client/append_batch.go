@@ -17,7 +17,7 @@ func (l *Lease) Append(ctx context.Context, request registry.ProcessEventAppendR
 		if c, ok := l.registry.(*Client); ok {
 			// A single append is faster on its own, and the next ones gather while it is in flight.
 			defer c.appending.Add(-1)
-			if c.appending.Add(1) > 1 && request.Replay != nil && request.WakeTargetScope == nil && c.mayShare(ctx, len(request.Payload)) {
+			if c.appending.Add(1) > 1 && request.Replay != nil && request.WakeTargetScope == nil && request.Large == nil && c.mayShare(ctx, len(request.Payload)) {
 				item := registry.EventAppend{ProcessID: processID, EventType: request.EventType, Payload: slices.Clone(request.Payload), ReplayKey: request.Replay.Key, Fence: *fence}
 				if stored, err := c.appends.write(ctx, item); err != errSendAlone {
 					return stored, err

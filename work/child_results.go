@@ -17,6 +17,7 @@ import (
 // finishedChild is what an attempt has learned about a child that has finished.
 type finishedChild struct {
 	output    registry.ProcessAwaitOutput
+	large     *registry.LargeValue
 	endedAtMs uint64
 	// byParent means that it was canceled because its parent was.
 	byParent bool
@@ -95,7 +96,7 @@ func (r *Run) fetchChildren(ctx context.Context, ids []string, list bool) (map[s
 		}
 		if found[record.ID] = nil; record.Status.AwaitOutput != nil {
 			request := record.Runs.Cancellation
-			found[record.ID] = &finishedChild{*record.Status.AwaitOutput, record.EndedAtMs, request != nil && request.ByParent}
+			found[record.ID] = &finishedChild{*record.Status.AwaitOutput, record.LargeResult, record.EndedAtMs, request != nil && request.ByParent}
 		}
 	}
 	if list {
@@ -139,13 +140,13 @@ func (c *call) childOutcome(start *journal.Entry) *journal.Entry {
 	if !ok {
 		return nil
 	}
-	return journal.ChildOutcome(start, &child.output, nil, child.endedAtMs)
+	return journal.ChildOutcome(start, &child.output, child.large, child.endedAtMs)
 }
 
 // childResult returns the result of a child that has succeeded.
 func (c *call) childResult(ctx context.Context, start, outcome *journal.Entry) (registry.JSON, error) {
 	if start.Detached {
-		return outcome.Value, nil
+		return c.valueOf(outcome)
 	}
 	if err := c.run.readChildren(ctx, []string{start.Child}); err != nil {
 		return nil, c.ours(err)
@@ -153,6 +154,9 @@ func (c *call) childResult(ctx context.Context, start, outcome *journal.Entry) (
 	child := c.run.journal.children.finished[start.Child]
 	if child.output.Kind != registry.OutputSuccess {
 		return nil, c.missing(start.Path, "child's result")
+	}
+	if child.large != nil {
+		return c.download(registry.ValueLocation{ProcessID: start.Child, Entry: registry.EntryResult})
 	}
 	return child.output.Value, nil
 }

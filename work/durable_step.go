@@ -22,9 +22,9 @@ import (
 // add the item's ID to the name, or use [Scope]. A step is the scope of the calls that fn makes with
 // the context it receives. Do is safe to call from several goroutines.
 //
-// The value is stored as JSON, at most [registry.MaxJSONBytes], and Do returns what decodes from
-// that, on the first run too. Unexported fields are lost, and a number in an interface value is a
-// [json.Number].
+// The value is stored as JSON, and Do returns what decodes from that, on the first run too. Unexported
+// fields are lost, and a number in an interface value is a [json.Number]. A value over
+// [registry.MaxJSONBytes] goes to the cluster's value store, up to [registry.MaxValueBytes].
 //
 // If fn fails or panics, it is retried as the options say, or else by the job's policy, without
 // using up the job's attempts. fn can return [Fail], [Code], [Retry] and [Snooze]. A final failure
@@ -138,6 +138,9 @@ func (c *call) claim(owner, path journal.Path, kind journal.Kind) (*journal.Entr
 	} else if err != nil {
 		return nil, c.end(Code(FailureStepChanged, err))
 	}
+	if c.step.parent == nil && owner == "" {
+		c.passedName(func() bool { return outcome != nil || c.replay.Started(path) })
+	}
 	return outcome, nil
 }
 
@@ -225,7 +228,7 @@ func (c *call) runObserved(ctx context.Context, path journal.Path, fn func(conte
 
 // runOnce runs a step's function once, and returns the entry to record. Spec 9.3 has the table.
 func (c *call) runOnce(ctx context.Context, path journal.Path, fn func(context.Context) (any, error), o stepOptions) (*journal.Entry, error) {
-	s := &stepRun{frame: c.replay.Enter(c.step.frame, path), path: path}
+	s := &stepRun{frame: c.replay.Enter(c.step.frame, path), path: path, source: string(path)}
 	after := c.replay.LastFailure()
 	value, timedOut, err := c.callFunction(ctx, s, fn, o.timeout)
 
@@ -341,10 +344,14 @@ func (c *call) awaitBackoff(ctx context.Context, path journal.Path) error {
 
 // decodeResult decodes the recorded result of a step.
 func decodeResult[T any](c *call, entry *journal.Entry) (value T, err error) {
+	text, err := c.valueOf(entry)
+	if err != nil {
+		return value, err
+	}
 	inherited, reshaped := entry.Sequence <= c.run.keptEvents(), false
 	c.run.journal.unlocked(func() {
-		if err = c.decode(entry.Value, &value); err == nil && inherited {
-			strict := json.NewDecoder(bytes.NewReader(entry.Value))
+		if err = c.decode(text, &value); err == nil && inherited {
+			strict := json.NewDecoder(bytes.NewReader(text))
 			strict.DisallowUnknownFields()
 			reshaped = strict.Decode(new(T)) != nil
 		}

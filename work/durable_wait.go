@@ -103,7 +103,7 @@ func awaitChild[T any](ctx context.Context, run *Run, id string, siblings []stri
 
 // awaitOutput returns the output of another job, and blocks until it has one.
 func awaitOutput(ctx context.Context, run *Run, id string, siblings []string) (registry.ProcessAwaitOutput, error) {
-	child, err := run.registry.GetProcess(ctx, id)
+	child, err := getJob(ctx, run.registry, id)
 	if err == nil {
 		err = run.checkNotBehind(ctx, &child)
 	}
@@ -114,7 +114,7 @@ func awaitOutput(ctx context.Context, run *Run, id string, siblings []string) (r
 			child: id, siblings: siblings, ready: func() bool { return child.Status.AwaitOutput != nil },
 			poll: func() {
 				var latest registry.ProcessRecord
-				run.journal.unlocked(func() { latest, _ = run.registry.GetProcess(ctx, id) })
+				run.journal.unlocked(func() { latest, _ = getJob(ctx, run.registry, id) })
 				child = latest
 			},
 		})
@@ -122,5 +122,11 @@ func awaitOutput(ctx context.Context, run *Run, id string, siblings []string) (r
 	if err != nil {
 		return registry.ProcessAwaitOutput{}, err
 	}
-	return *child.Status.AwaitOutput, nil
+	output := *child.Status.AwaitOutput
+	if at := largeResultOf(&child); at != nil {
+		c := run.enter(ctx, deprecatedCall)
+		defer c.leave()
+		output.Value, err = c.download(*at)
+	}
+	return output, err
 }

@@ -28,6 +28,8 @@ const (
 	// FailureStepChanged means that the handler does not match the job's journal: a recorded value
 	// does not decode, a name belongs to another kind of call, or a recorded version is too new.
 	FailureStepChanged = rules.FailureStepChanged
+	// FailureValueLost means that the value store has lost or changed a large input or result of the job.
+	FailureValueLost = rules.FailureValueLost
 	// FailureInvalidStep means that the handler uses steps in a way that cannot be replayed, such
 	// as the same name twice in one scope.
 	FailureInvalidStep = rules.FailureInvalidStep

@@ -30,6 +30,8 @@ type Job struct {
 	// Input is the JSON input given to [Submit], and Labels holds the labels set with [Label].
 	Input  registry.JSON
 	Labels map[string]string
+	// LargeInput is set instead of Input if that is in the value store: see [registry.Values].
+	LargeInput *registry.LargeValue `json:",omitempty"`
 	// SubmittedAt, StartedAt and EndedAt are on the cluster's clock. StartedAt is when a worker
 	// first started the job, and EndedAt when the job finished; each is zero until then.
 	SubmittedAt, StartedAt, EndedAt time.Time
@@ -61,6 +63,9 @@ func jobOf(record registry.ProcessRecord) Job {
 		Code: rules.FailureCode(&record), Input: journal.Input(record.Input),
 		SubmittedAt: timeOf(record.CreatedAtMs), LimitKeys: record.LimitKeys, HeldBackBy: record.HeldBackBy, PastLives: record.PastLives,
 		Descendants: record.Descendants, SerialWait: record.SerialWait,
+	}
+	if record.LargeInput != nil {
+		job.Input, job.LargeInput = nil, record.LargeInput
 	}
 	if job.State.Terminal() {
 		// Older nodes tell only when the record was last changed.
@@ -103,7 +108,7 @@ func Status(ctx context.Context, r registry.Registry, id string) (Job, error) {
 	if err := present(ctx, "registry", r); err != nil {
 		return Job{}, err
 	}
-	record, err := r.GetProcess(ctx, id)
+	record, err := getJob(ctx, r, id)
 	if err != nil {
 		return Job{}, err
 	}
@@ -172,7 +177,7 @@ func lastEvent(ctx context.Context, r registry.Registry, id, eventType string, w
 	for limit := uint64(16); ; limit *= 16 {
 		var last *registry.ProcessEvent
 		for event, err := range registry.Each(ctx, func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.ProcessEvent], error) {
-			return r.RecentEvents(ctx, id, limit, page)
+			return r.RecentEvents(registry.WithLargeValues(ctx), id, limit, page)
 		}) {
 			if err != nil {
 				return nil, err
@@ -213,7 +218,10 @@ func (f *Failure) Error() string {
 //
 // Errors: [*Failure] if the job did not succeed, [registry.ErrNotFound].
 func Await[T any](ctx context.Context, r registry.Registry, id string) (T, error) {
-	output, err := awaitEnd(ctx, r, id)
+	output, large, err := awaitEnd(ctx, r, id)
+	if err == nil && large != nil {
+		output.Value, err = awaitLargeResult(ctx, r, *large)
+	}
 	if err != nil {
 		var none T
 		return none, err
@@ -226,11 +234,11 @@ func Await[T any](ctx context.Context, r registry.Registry, id string) (T, error
 //
 // Errors: [registry.ErrNotFound].
 func AwaitTree(ctx context.Context, r registry.Registry, id string) (job Job, err error) {
-	if _, err := awaitEnd(ctx, r, id); err != nil {
+	if _, _, err := awaitEnd(ctx, r, id); err != nil {
 		return Job{}, err
 	}
 	err = poll(ctx, func() (end bool, err error) {
-		record, err := r.GetProcess(ctx, id)
+		record, err := getJob(ctx, r, id)
 		job = jobOf(record)
 		return job.State.Terminal() && (job.Descendants == nil || job.Descendants.Running == 0), err
 	})
@@ -252,31 +260,33 @@ func resultOf[T any](id string, output registry.ProcessAwaitOutput) (T, error) {
 // longestPoll is the maximum interval between two polls of a job.
 const longestPoll = time.Second
 
-func awaitEnd(ctx context.Context, r registry.Registry, id string) (registry.ProcessAwaitOutput, error) {
+// awaitEnd returns the output of a job once it has one. large is set if its value is a placeholder.
+func awaitEnd(ctx context.Context, r registry.Registry, id string) (output registry.ProcessAwaitOutput, large *registry.ValueLocation, err error) {
 	if err := present(ctx, "registry", r); err != nil {
-		return registry.ProcessAwaitOutput{}, err
+		return output, nil, err
 	}
 	if c, ok := r.(interface {
 		AwaitTerminal(ctx context.Context, processID string) (registry.ProcessAwaitOutput, error)
 	}); ok {
-		output, err := c.AwaitTerminal(ctx, id)
+		output, err = c.AwaitTerminal(ctx, id)
 		if errors.Is(err, registry.ErrNotFound) {
 			// This error also names the job into which the submission was merged.
-			if _, explained := r.GetProcess(ctx, id); errors.Is(explained, registry.ErrNotFound) {
+			if _, explained := getJob(ctx, r, id); errors.Is(explained, registry.ErrNotFound) {
 				err = explained
 			}
 		}
-		return output, err
+		if !errors.Is(err, registry.ErrUnsupported) { // as for a large result
+			return output, nil, err
+		}
 	}
-	var output registry.ProcessAwaitOutput
-	err := poll(ctx, func() (end bool, err error) {
-		record, err := r.GetProcess(ctx, id)
+	err = poll(ctx, func() (end bool, err error) {
+		record, err := getJob(ctx, r, id)
 		if err == nil && record.Status.State.Terminal() {
-			output, end = *record.Status.AwaitOutput, true
+			output, large, end = *record.Status.AwaitOutput, largeResultOf(&record), true
 		}
 		return end, err
 	})
-	return output, err
+	return output, large, err
 }
 
 // poll calls look until it reports end or an error, backing off to once a second.
@@ -319,7 +329,7 @@ func appendEntry(ctx context.Context, r registry.Registry, id string, entry *jou
 // checkRunning rejects an event for a finished job. The registry would store it, but no handler
 // would ever read it.
 func checkRunning(ctx context.Context, r registry.Registry, id string) error {
-	record, err := r.GetProcess(ctx, id)
+	record, err := getJob(ctx, r, id)
 	if err == nil && record.Status.State.Terminal() {
 		return registry.Errorf(registry.CodeTerminal, registry.Fields{ProcessID: id}, "job `%s` is %s: a finished job cannot receive signals or answers", id, record.Status.State)
 	}

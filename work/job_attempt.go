@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/holdfast-registry/holdfast/client"
@@ -40,7 +41,9 @@ type Run struct {
 	emptyLog bool
 	lease    *client.Lease
 	journal  runJournal
-	hooks    []Hooks
+	// outbox is nil until the handler writes to a stream.
+	outbox atomic.Pointer[outbox]
+	hooks  []Hooks
 
 	mu sync.Mutex
 	// stop cancels the handler's context. cause is set by the first interrupt,
@@ -68,7 +71,8 @@ func (r *Run) Kind() string { return r.process.Identity.Kind }
 // Labels returns a copy of the job's labels: see [Label].
 func (r *Run) Labels() map[string]string { return labelMap(r.process.Policy.Labels) }
 
-// Process returns the job's registry record as of the start of the attempt.
+// Process returns the job's registry record as of the start of the attempt. A large input is only
+// referred to; see [registry.LargeValue].
 func (r *Run) Process() registry.ProcessRecord { return r.process }
 
 // Attempt returns how many times the job has been dispatched, starting at 1. Resuming after a
@@ -217,6 +221,7 @@ func (w *Worker) runAttempt(ctx, writeCtx context.Context, run *Run, sent time.D
 	w.mu.Unlock()
 
 	end := w.perform(ctx, writeCtx, run)
+	run.flushText(0)
 	if end.outcome == OutcomeCompleted {
 		succeeded()
 	}

@@ -49,16 +49,30 @@ func (w *Worker) finishAttempt(writeCtx context.Context, run *Run, end result) (
 // complete finishes the job. If the registry rejects the output, the job fails instead, with that
 // error as its message.
 func (w *Worker) complete(writeCtx context.Context, run *Run, end result) (Outcome, error) {
-	output, unknown := *end.output, false
-	write := func(ctx context.Context) error {
-		err := run.lease.CompleteAndRelease(ctx, output)
-		unknown = unknown || err != nil && !registry.IsDefinite(err)
-		return err
+	output, outcome, unknown := *end.output, end.outcome, false
+	store := func(write func(context.Context) error) error {
+		return run.store(writeCtx, func(ctx context.Context) error {
+			err := write(ctx)
+			unknown = unknown || err != nil && !registry.IsDefinite(err)
+			return err
+		})
 	}
-	err, outcome := run.store(writeCtx, write), end.outcome
+	inline := func(ctx context.Context) error { return run.lease.CompleteAndRelease(ctx, output) }
+	var err error
+	oversized := len(output.Value) > registry.MaxJSONBytes
+	if !oversized {
+		err = store(inline)
+	}
+	if oversized || journal.TooManyBytes(err, output.Value) {
+		if err = checkJSON(output.Value); err == nil {
+			err = run.upload(writeCtx, output.Value, func(large registry.LargeValue) error {
+				return store(func(ctx context.Context) error { return run.finishWithLargeResult(ctx, large) })
+			})
+		}
+	}
 	if journal.NeverStored(err) {
 		output, outcome = journal.Failed(FailureOutput, err.Error()), OutcomeFailed
-		err = run.store(writeCtx, write)
+		err = store(inline)
 	}
 	if unknown && errors.Is(err, registry.ErrFenced) && w.hasEnded(writeCtx, run, output.Kind) {
 		// An earlier try, whose response was lost, completed the job and released the lease.

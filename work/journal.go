@@ -104,7 +104,7 @@ func (r *Run) readJournal(ctx context.Context, number uint64) error {
 		var events []registry.ProcessEvent
 		var info registry.AnswerInfo
 		// The handler's own call options, such as stale reads, must not apply here.
-		ctx := registry.WithOptions(ctx, registry.CallOptions{Answer: &info})
+		ctx := registry.WithOptions(ctx, registry.CallOptions{Answer: &info, LargeValues: true})
 		j.unlocked(func() {
 			if first { // the job may come from an older version, or from another client
 				if err = addEventTypes(ctx, r.registry, r.process); err != nil {
@@ -160,30 +160,27 @@ func (j *runJournal) learn(sequence uint64) bool {
 // record stores an entry. The effect has already happened, so it keeps trying for as long as the
 // lease is trusted, even if ctx is done.
 func (r *Run) record(ctx context.Context, entry *journal.Entry) error {
-	j := &r.journal
 	var stored registry.AppendedEvent
-	var err error
-	j.writes++
-	j.unlocked(func() {
+	err := r.storeWrite(ctx, journal.Write{Entry: entry}, func() (err error) {
 		var request registry.ProcessEventAppendRequest
 		for request, err = entry.Request(); err == nil && len(request.Payload) > registry.MaxJSONBytes && entry.Shrink(); {
 			request, err = entry.Request()
 		}
 		if err != nil {
-			return
+			return err
 		}
+		r.flushText(0)
 		ctx, cancel := r.whileLeased(ctx)
 		defer cancel()
-		err = r.store(ctx, func(ctx context.Context) (err error) {
+		return r.store(ctx, func(ctx context.Context) (err error) {
 			stored, err = r.lease.Append(ctx, request)
 			return err
 		})
 	})
-	if j.writes--; err != nil {
-		return err
+	if err == nil {
+		r.journal.stored(entry, stored.Sequence, stored.OccurredAtMs)
 	}
-	j.stored(entry, stored.Sequence, stored.OccurredAtMs)
-	return nil
+	return err
 }
 
 // stored adds an entry that this attempt has written.
@@ -196,7 +193,7 @@ func (j *runJournal) stored(entry *journal.Entry, sequence, atMs uint64) {
 
 // whileLeased returns a context that has the values of ctx, but is canceled only with the lease.
 func (r *Run) whileLeased(ctx context.Context) (context.Context, context.CancelFunc) {
-	ctx, cancel := context.WithCancel(registry.WithOptions(context.WithoutCancel(ctx), registry.CallOptions{}))
+	ctx, cancel := context.WithCancel(registry.WithOptions(context.WithoutCancel(ctx), ownCalls))
 	stop := context.AfterFunc(r.lease.Context(), cancel)
 	return ctx, func() { stop(); cancel() }
 }

@@ -2,6 +2,7 @@ package work
 
 import (
 	"context"
+	"slices"
 
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/registry"
@@ -13,30 +14,34 @@ func (r *Run) recordSome(ctx context.Context, writes []journal.Write) (int, erro
 	if !ok {
 		return 0, registry.Errorf(registry.CodeUnsupported, registry.Fields{}, "the worker's registry does not implement registry.Batches")
 	}
-	operations, appends, err := journal.Batch(r.process.ID, r.granted.Fence(), writes)
-	if err != nil {
-		return 0, err
+	// A write with an upload goes alone, so that an expired receipt is known to be its own.
+	writes = writes[:min(len(writes), registry.MaxBatchOperations)]
+	if i := slices.IndexFunc(writes, needsUpload); i >= 0 {
+		writes = writes[:max(i, 1)]
 	}
-	j := &r.journal
+	var appends []int
 	var answers []registry.OperationAnswer
-	j.writes++
-	j.unlocked(func() {
+	err := r.storeWrite(ctx, writes[0], func() (err error) {
+		var operations []registry.Operation
+		if operations, appends, err = journal.Batch(r.process.ID, r.granted.Fence(), writes); err != nil {
+			return err
+		}
+		r.flushText(0)
 		ctx, cancel := r.whileLeased(ctx)
 		defer cancel()
-		err = r.store(ctx, func(ctx context.Context) (err error) {
+		return journal.Unbatched(r.store(ctx, func(ctx context.Context) (err error) {
 			if err = r.lease.Err(); err == nil {
 				answers, err = batches.Batch(ctx, operations)
 			}
 			return err
-		})
+		}))
 	})
-	j.writes--
 	if err != nil {
-		return 0, journal.Unbatched(err)
+		return 0, err
 	}
 	for i, at := range appends {
 		event := &answers[at].Append.Event
-		j.stored(writes[i].Entry, event.Sequence, event.OccurredAtMs)
+		r.journal.stored(writes[i].Entry, event.Sequence, event.OccurredAtMs)
 	}
 	return len(appends), nil
 }

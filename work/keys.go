@@ -84,7 +84,7 @@ func checkKeysKept(earlier []string, r *registry.ProcessRegistration) error {
 // checkNotBehind returns an error if another job cannot start until this one or one of its ancestors
 // has finished, so that waiting for it would deadlock.
 func (r *Run) checkNotBehind(ctx context.Context, other *registry.ProcessRecord) error {
-	reason, err := journal.Deadlock(&r.process, other, func(id string) (registry.ProcessRecord, error) { return r.registry.GetProcess(ctx, id) })
+	reason, err := journal.Deadlock(&r.process, other, func(id string) (registry.ProcessRecord, error) { return getJob(ctx, r.registry, id) })
 	if reason != "" {
 		return Fail(FailureCannotWait, errors.New(reason))
 	}

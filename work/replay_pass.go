@@ -32,6 +32,9 @@ type pass struct {
 	resolving map[journal.Path]bool
 	suspension
 	spawning
+	handlerText
+	// returned is set once the handler has returned.
+	returned bool
 
 	// named is set once the handler has made a call that is not deprecated. Until then it is
 	// suspended exactly as released versions do it.
@@ -119,6 +122,9 @@ func (p *pass) finish(ctx context.Context, err error) (*pass, error) {
 	}
 	if p.stop == nil && p.replay != nil {
 		p.checkReturn(ctx, err)
+	}
+	if p.returned = true; p.stop == nil && err == nil {
+		p.goLive()
 	}
 	stop := p.halt(errReturned)
 	p.cancel(nil)

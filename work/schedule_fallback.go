@@ -132,7 +132,7 @@ func (s *schedule) jobIDs(t time.Time) [2]string {
 
 // hasJob reports whether a job with this ID exists and has the schedule's kind.
 func (s *schedule) hasJob(ctx context.Context, r Registry, id string) (bool, error) {
-	record, err := r.GetProcess(ctx, id)
+	record, err := getJob(ctx, r, id)
 	if errors.Is(err, registry.ErrNotFound) {
 		return false, nil
 	}

@@ -96,7 +96,12 @@ func (r *Run) newChild(kind string, input any, opts []Option) (registry.ProcessR
 	if rules.Merges(&child) {
 		return child, errors.New("a child cannot be merged into another job: leave out work.Unique and work.Debounce, or submit the job in a step")
 	}
+	text := child.Input.Metadata
+	if hasOversizedInput(&child) {
+		child.Input.Metadata = registry.JSON("null") // its size is checked when it is uploaded
+	}
 	err = journal.Adopt(&child, &r.process)
+	child.Input.Metadata = text
 	return child, err
 }
 

@@ -17,16 +17,19 @@ func (r *Run) store(ctx context.Context, write func(context.Context) error) erro
 	return r.awaitRoom(ctx, func() error { return retryWhileTrusted(ctx, r.lease, write) })
 }
 
-// awaitRoom repeats a write while the cluster's state is full. It gives up if the attempt has to
-// end, because canceling a job may be the only way to free memory. A cleanup keeps waiting, since
-// it has a time limit, and another attempt would repeat its step.
+// stopsWaiting reports whether the attempt has to end, and so must not wait for memory or for the value
+// store. Canceling a job may be the only way to free memory. A cleanup keeps waiting, since it has a time
+// limit, and another attempt would repeat its step.
+func (r *Run) stopsWaiting() bool {
+	_, abandoned := r.AbandonRequested()
+	return r.trouble() != nil || abandoned || r.stopRequested() && !r.cleansUp()
+}
+
+// awaitRoom repeats a write while the cluster's state is full.
 func (r *Run) awaitRoom(ctx context.Context, write func() error) error {
 	for tries := 1; ; tries++ {
 		err := write()
-		if !retry.StateFull(err) || r.trouble() != nil {
-			return err
-		}
-		if _, abandoned := r.AbandonRequested(); abandoned || r.stopRequested() && !r.cleansUp() {
+		if !retry.StateFull(err) || r.stopsWaiting() {
 			return err
 		}
 		r.worker.warnFull(r, err)

@@ -28,6 +28,10 @@ type call struct {
 	fresh uint64
 	// probing is set while a group advances a member, which must not block.
 	probing bool
+	// written is the last entry that the call has stored, and writtenValue was its value, so that a large
+	// one need not be downloaded.
+	written      *journal.Entry
+	writtenValue registry.JSON
 }
 
 // stepRun is one run of a step's function, or of the handler.
@@ -41,6 +45,9 @@ type stepRun struct {
 	// path is empty for the handler, and for a deprecated Step that cannot be a scope.
 	path    journal.Path
 	counted bool
+	// source identifies its text, and streams are those that it has written to.
+	source  string
+	streams []string
 	// calls counts the inner calls in progress.
 	calls    int
 	returned bool
@@ -211,6 +218,7 @@ func (c *call) prepare(ctx context.Context, step string) error {
 
 // prepareStart is prepare for a call that does not depend on the children that were spawned before it.
 func (c *call) prepareStart(ctx context.Context, step string) error {
+	c.goLive()
 	check := func() error {
 		if err := c.stopError(); err != nil || !c.named || ctx.Err() == nil {
 			return err
@@ -276,6 +284,9 @@ func (c *call) record(ctx context.Context, entry *journal.Entry) error {
 func (c *call) write(ctx context.Context, entry *journal.Entry) error {
 	if err := c.settlePending(ctx, entry); err != nil {
 		return err
+	}
+	if entry.Large == nil {
+		c.written, c.writtenValue = entry, entry.Value
 	}
 	return c.writeError(entry, c.run.record(ctx, entry))
 }

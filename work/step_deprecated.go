@@ -19,7 +19,7 @@ import (
 // and errors.As match by the recorded types and texts. Steps that run at the same time need
 // different names, or a replay fails the job with [FailureInvalidStep].
 //
-// A result must have a JSON form of at most [registry.MaxJSONBytes], and the job fewer than
+// A result must have a JSON form of a size that [Do] accepts, and the job fewer than
 // [registry.MaxEventsPerProcess] events. If it cannot be recorded and the handler then fails, the job
 // fails with [FailureOutput], because another attempt would run fn again.
 //
@@ -54,6 +54,9 @@ func countedStep[T any](ctx context.Context, c *call, name string, fn func(conte
 		return value, err
 	}
 	next, err := c.replay.CallCounted(c.step.frame, c.scope, name)
+	if c.step.parent == nil {
+		c.passedName(func() bool { return next.Result != nil || next.StandIn != nil })
+	}
 	switch {
 	case err != nil:
 		return value, c.end(Fail(FailureInvalidStep, err))
@@ -99,7 +102,7 @@ func (c *call) runCounted(ctx context.Context, name string, next journal.Counted
 		returned = errUnwound
 		defer func() { ends.call(stepOutcome(nil, returned)) }()
 	}
-	s := &stepRun{frame: c.replay.EnterCounted(c.step.frame, name, next), path: next.Scope, counted: true}
+	s := &stepRun{frame: c.replay.EnterCounted(c.step.frame, name, next), path: next.Scope, counted: true, source: journal.CountedSource(name, next.Index+1)}
 	after := c.replay.LastFailure()
 	var text registry.JSON
 	var chain []journal.Link

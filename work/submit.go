@@ -132,7 +132,8 @@ func CausedBy(jobID string) Option {
 }
 
 // Submit enqueues a job for the workers that [Handle] its kind. The input is encoded with
-// [encoding/json]. Its strings must be valid UTF-8; use []byte for binary data.
+// [encoding/json]. Its strings must be valid UTF-8; use []byte for binary data. An input over
+// [registry.MaxJSONBytes] goes to the cluster's value store, up to [registry.MaxValueBytes].
 //
 // If a job with the same [ID], kind, input and [Once] setting exists, Submit returns that job, even
 // if it has finished. Other options are not compared. With [Unique] or [Debounce], Submit may return
@@ -157,6 +158,16 @@ func registerObserved(ctx context.Context, r registry.Registry, registration reg
 }
 
 func register(ctx context.Context, r registry.Registry, registration registry.ProcessRegistration) (Job, error) {
+	if hasOversizedInput(&registration) {
+		var job Job
+		input := registration.Input.Metadata
+		err := withUpload(func() (registry.LargeValue, error) { return storeValue(ctx, r, input) }, func(large registry.LargeValue) (err error) {
+			setLargeInput(&registration, large)
+			job, err = register(ctx, r, registration)
+			return err
+		})
+		return job, err
+	}
 	record, err := r.RegisterProcess(ctx, registration)
 	if errors.Is(err, registry.ErrAlreadyExists) {
 		return existing(ctx, r, registration, err)
@@ -197,7 +208,7 @@ func newID(kind string, now time.Time) string {
 // existing returns the job that already has the ID, if it differs from the submission only in its
 // options.
 func existing(ctx context.Context, r registry.Registry, submitted registry.ProcessRegistration, refusal error) (Job, error) {
-	record, err := r.GetProcess(ctx, submitted.ID)
+	record, err := getJob(ctx, r, submitted.ID)
 	if err != nil {
 		return Job{}, refusal
 	}

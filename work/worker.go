@@ -10,7 +10,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -35,6 +34,7 @@ type Worker struct {
 	misuse    error
 	schedules []*schedule
 	sweeper   sweeper
+	sender    streamSender
 
 	// warned has the warnings about handlers that have been logged.
 	warned sync.Map
@@ -84,8 +84,12 @@ func Handle[In, Out any](w *Worker, kind string, fn func(ctx context.Context, ru
 		return
 	}
 	w.handle(kind, func(ctx context.Context, run *Run) (any, error) {
+		text, err := run.input()
+		if err != nil {
+			return nil, err
+		}
 		var in In
-		if err := json.Unmarshal(journal.Input(run.process.Input), &in); err != nil {
+		if err := json.Unmarshal(text, &in); err != nil {
 			return nil, fmt.Errorf("cannot decode input into %T: %w", in, err)
 		}
 		return fn(ctx, run, in)
@@ -133,7 +137,7 @@ func (w *Worker) run(ctx context.Context) error {
 	}
 	defer w.stop()
 	// Per-call options, such as a request ID, must not leak into the worker's calls.
-	ctx = registry.WithOptions(ctx, registry.CallOptions{})
+	ctx = registry.WithOptions(ctx, ownCalls)
 	// Attempts in flight may write until the drain is over.
 	writeCtx, cancelWrites := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancelWrites()

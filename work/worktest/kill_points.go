@@ -15,14 +15,17 @@ import (
 )
 
 // describe names a write. It returns "" for writes that reveal nothing and do not occur in every
-// run: lease and schedule writes, no-ops, and suspensions and retries, after which the handler
+// run: lease, schedule and stream writes, uploads, no-ops, and suspensions and retries, after which the handler
 // restarts anyway.
 func describe(c fsm.Command, records decide.Records) string {
 	switch body := c.Body.(type) {
 	case *fsm.Batch:
 		return describe(body.Commands()[0], records)
-	case *fsm.ClaimNextLease, *fsm.ClaimProcessLease, *fsm.ReclaimProcessLease, *fsm.RenewProcessLease, *fsm.CompleteProcessLease, *fsm.ReleaseForRetry, *fsm.Park, *fsm.ChangeSchedule:
+	case *fsm.ClaimNextLease, *fsm.ClaimProcessLease, *fsm.ReclaimProcessLease, *fsm.RenewProcessLease, *fsm.CompleteProcessLease, *fsm.ReleaseForRetry, *fsm.Park, *fsm.ChangeSchedule,
+		*fsm.WriteStreams, *fsm.BeginUpload:
 		return ""
+	case *fsm.FinishProcesses:
+		return "the result of " + body.Ends[0].Complete.ProcessID
 	case *fsm.RegisterProcess:
 		if records.Process(body.Registration.ID) != nil {
 			return ""

@@ -114,6 +114,11 @@ type rehearsal struct {
 var _ journal.DryRun = (*rehearsal)(nil)
 
 func newRehearsal(ctx context.Context, h *journal.History) (*rehearsal, error) {
+	hasLargeResult := func(child registry.ProcessRecord) bool { return child.LargeResult != nil }
+	hasLargeStep := func(e registry.ProcessEvent) bool { return e.Large != nil && e.Semantics.Terminal == nil }
+	if h.Record.LargeInput != nil || slices.ContainsFunc(h.Events, hasLargeStep) || slices.ContainsFunc(h.Children, hasLargeResult) {
+		return nil, errors.New("it only refers to the job's large values: record a job whose inputs and results are under 1 MiB")
+	}
 	// Timers and backoffs count from the times of their events, so the clock follows the history.
 	began, baseMs := time.Now(), h.Record.CreatedAtMs
 	if len(h.Events) > 0 {

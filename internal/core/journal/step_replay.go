@@ -14,6 +14,8 @@ type Replay struct {
 	inherited uint64
 	found     []*Entry
 	next      int
+	// earlier has the entries that earlier runs of the handler recorded, from the first unreached one.
+	earlier []*Entry
 
 	names map[Path]use
 	// reached has the paths that the handler has called. The entries inside a settled path count as
@@ -47,7 +49,7 @@ func NewReplay(j *Journal, inherited uint64, standIns bool) *Replay {
 	r := &Replay{
 		Journal: j, inherited: inherited, standIns: standIns, names: map[Path]use{}, reached: map[Path]bool{}, settled: map[Path]bool{},
 		consumed: map[numbered]bool{}, oldest: map[string]uint64{}, counters: map[string]*counter{},
-		misled: map[string]bool{}, open: map[string]int{},
+		misled: map[string]bool{}, open: map[string]int{}, earlier: slices.Clone(j.steps),
 	}
 	for _, e := range j.steps {
 		if e.Sequence <= inherited {
@@ -245,6 +247,15 @@ func (r *Replay) Unreached() (entries []*Entry) {
 		}
 	}
 	return entries
+}
+
+// Replaying reports whether an earlier run of the handler has recorded an entry that this one has not
+// reached so far.
+func (r *Replay) Replaying() bool {
+	for len(r.earlier) > 0 && r.hasReached(r.earlier[0]) {
+		r.earlier = r.earlier[1:]
+	}
+	return len(r.earlier) > 0
 }
 
 // MovedPast reports whether an earlier attempt recorded an entry after e that is still unreached.

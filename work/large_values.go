@@ -1,0 +1,217 @@
+package work
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strconv"
+
+	"github.com/holdfast-registry/holdfast/internal/core/journal"
+	"github.com/holdfast-registry/holdfast/internal/core/retry"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// This file moves the inputs and results that do not fit into the state to and from the value store.
+// Spec 11.3.
+
+// ownCalls are the options of a worker's calls, which replace those of its handlers.
+var ownCalls = registry.CallOptions{LargeValues: true}
+
+// getJob reads a job, whose input or result may be a placeholder.
+func getJob(ctx context.Context, r registry.Registry, id string) (registry.ProcessRecord, error) {
+	return r.GetProcess(registry.WithLargeValues(ctx), id)
+}
+
+// storeValue uploads a value. Where that is impossible, the value is too large, as it was before there
+// were large values.
+func storeValue(ctx context.Context, r registry.Registry, value registry.JSON) (large registry.LargeValue, err error) {
+	err = registry.Errorf(registry.CodeUnsupported, registry.Fields{}, "the registry does not implement registry.Values")
+	if values, ok := r.(registry.Values); ok {
+		large, err = values.StoreValue(ctx, value)
+	}
+	if errors.Is(err, registry.ErrUnsupported) {
+		err = registry.Errorf(registry.CodeTooLarge, registry.Fields{Field: rules.FieldValueStore, Limit: new(uint64(registry.MaxJSONBytes)), Value: new(uint64(len(value)))},
+			"a value of %d bytes needs a cluster with storage format 3 and a --value-store: %v", len(value), err)
+	}
+	return large, err
+}
+
+func readValue(ctx context.Context, r registry.Registry, at registry.ValueLocation) (registry.JSON, error) {
+	values, ok := r.(registry.Values)
+	if !ok {
+		return nil, rules.LargeValueUnsupported(at.ProcessID)
+	}
+	return values.ReadValue(ctx, at)
+}
+
+// maxUploads bounds how often a value is uploaded because its receipt expires before it is used.
+const maxUploads = 3
+
+// withUpload uploads a value, and makes the write that refers to it.
+func withUpload(upload func() (registry.LargeValue, error), write func(registry.LargeValue) error) error {
+	for uploads := 1; ; uploads++ {
+		large, err := upload()
+		if err == nil {
+			err = write(large)
+		}
+		if !rules.UploadExpired(err) {
+			return err
+		}
+		if uploads == maxUploads { // NotFound would mean that the job is gone
+			return registry.Errorf(registry.CodeOverloaded, registry.Fields{Field: rules.FieldValueStore}, "%d uploads have expired before they were used: raise --value-grace", uploads)
+		}
+	}
+}
+
+func hasOversizedInput(job *registry.ProcessRegistration) bool {
+	return job != nil && len(job.Input.Metadata) > registry.MaxJSONBytes
+}
+
+func setLargeInput(job *registry.ProcessRegistration, large registry.LargeValue) {
+	job.Input.Metadata, job.LargeInput = large.Placeholder(), &large
+}
+
+// transfer repeats an upload or download while the store is unavailable. The attempt keeps its lease
+// meanwhile, so that its step does not run again.
+func (r *Run) transfer(ctx context.Context, move func(context.Context) error) error {
+	ctx, cancel := r.whileLeased(ctx)
+	defer cancel()
+	for tries := 1; ; tries++ {
+		err := move(ctx)
+		if !retry.Transient(err) || r.stopsWaiting() {
+			return err
+		}
+		if tries == 1 {
+			r.worker.logger.Warn("failed to transfer a large value; will retry", "job", r.ID(), "error", err)
+		}
+		if !retry.Sleep(ctx, retry.Delay(registry.AsError(err), tries)) {
+			return err
+		}
+	}
+}
+
+// upload is [withUpload] for an attempt.
+func (r *Run) upload(ctx context.Context, value registry.JSON, write func(registry.LargeValue) error) error {
+	return withUpload(func() (large registry.LargeValue, err error) {
+		err = r.transfer(ctx, func(ctx context.Context) (err error) {
+			large, err = storeValue(ctx, r.registry, value)
+			return err
+		})
+		return large, err
+	}, write)
+}
+
+// download returns a large value. An error must end the attempt, since it is not the handler's.
+func (r *Run) download(at registry.ValueLocation) (value registry.JSON, err error) {
+	err = r.transfer(r.lease.Context(), func(ctx context.Context) (err error) {
+		value, err = readValue(ctx, r.registry, at)
+		return err
+	})
+	if err != nil && !retry.Transient(err) {
+		err = Code(FailureValueLost, fmt.Errorf("cannot read a large value: %w", err))
+	}
+	return value, err
+}
+
+// input returns the job's input.
+func (r *Run) input() (registry.JSON, error) {
+	if r.process.LargeInput == nil {
+		return journal.Input(r.process.Input), nil
+	}
+	return r.download(registry.ValueLocation{ProcessID: r.ID(), Entry: registry.EntryInput, Life: r.process.Life})
+}
+
+// download is [Run.download] for a call, and ends the attempt after an error.
+func (c *call) download(at registry.ValueLocation) (value registry.JSON, err error) {
+	if c.run.journal.unlocked(func() { value, err = c.run.download(at) }); err != nil {
+		return nil, c.end(err)
+	}
+	return value, nil
+}
+
+// valueOf returns the value of an entry.
+func (c *call) valueOf(entry *journal.Entry) (registry.JSON, error) {
+	switch {
+	case entry.Large == nil:
+		return entry.Value, nil
+	case entry == c.written:
+		return c.writtenValue, nil
+	}
+	return c.download(registry.ValueLocation{ProcessID: c.run.ID(), Entry: strconv.FormatUint(entry.Sequence, 10), Life: c.run.process.Life})
+}
+
+// needsUpload reports whether a write has a value that is too large, or that belongs to another job.
+func needsUpload(w journal.Write) bool {
+	return hasOversizedInput(w.Child) || w.Entry.Large != nil || w.Entry.NeedsValueStore()
+}
+
+// storeWrite calls store, after moving the value of a write to the value store if it needs that. It
+// expects the journal's lock, and releases it meanwhile.
+func (r *Run) storeWrite(ctx context.Context, w journal.Write, store func() error) (err error) {
+	j, value := &r.journal, w.Entry.Value
+	spawn := j.entries.Start(w.Entry.Path)
+	j.writes++
+	defer func() { j.writes-- }()
+	j.unlocked(func() {
+		switch {
+		case !needsUpload(w):
+			err = store()
+		case w.Child != nil:
+			err = r.upload(ctx, w.Child.Input.Metadata, func(large registry.LargeValue) error { setLargeInput(w.Child, large); return store() })
+		default:
+			if w.Entry.Large != nil {
+				value, err = r.download(registry.ValueLocation{ProcessID: spawn.Child, Entry: registry.EntryResult})
+			}
+			if err == nil {
+				err = r.upload(ctx, value, func(large registry.LargeValue) error { w.Entry.SetLarge(large); return store() })
+			}
+		}
+	})
+	return err
+}
+
+// checkJSON rejects a raw result that is not JSON, since no node parses a large value.
+func checkJSON(result registry.JSON) error {
+	if !json.Valid(result) {
+		return invalid("output", "the result is not valid JSON")
+	}
+	return nil
+}
+
+// finishWithLargeResult completes the job, and releases its lease.
+func (r *Run) finishWithLargeResult(ctx context.Context, large registry.LargeValue) error {
+	finisher, ok := r.registry.(registry.Finisher)
+	if !ok {
+		return registry.Errorf(registry.CodeTooLarge, registry.Fields{}, "a large result needs a registry that implements registry.Finisher")
+	}
+	if err := r.lease.Err(); err != nil {
+		return err
+	}
+	output := registry.ProcessAwaitOutput{Kind: registry.OutputSuccess, Value: large.Placeholder()}
+	refused, err := finisher.FinishProcesses(ctx, []registry.ProcessEnd{{ProcessID: r.ID(), Output: output, Fence: *r.granted.Fence(), LargeResult: &large}})
+	if len(refused) > 0 {
+		return refused[0].Refusal
+	}
+	return err
+}
+
+// largeResultOf returns where the result of a job is, or nil unless it is large.
+func largeResultOf(job *registry.ProcessRecord) *registry.ValueLocation {
+	if job.LargeResult == nil {
+		return nil
+	}
+	return &registry.ValueLocation{ProcessID: job.ID, Entry: registry.EntryResult, Life: job.Life}
+}
+
+// awaitLargeResult downloads the result of a job, and waits while the store is unavailable.
+func awaitLargeResult(ctx context.Context, r registry.Registry, at registry.ValueLocation) (value registry.JSON, err error) {
+	err = poll(ctx, func() (_ bool, err error) {
+		if value, err = readValue(ctx, r, at); retry.Transient(err) && !isClosed(r) {
+			return false, nil
+		}
+		return true, err
+	})
+	return value, err
+}

@@ -1,0 +1,182 @@
+package work
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// Stream returns a writer for one of the job's output streams, such as a model's tokens or a log, which
+// clients read with [Follow]. Call it inside the step that writes, with that step's context:
+//
+//	answer, err := work.Do(ctx, run, "answer", func(ctx context.Context) (string, error) {
+//		return model.Complete(ctx, prompt, work.Stream(ctx, run, "answer"))
+//	})
+//
+// Text is sent within 50 ms, and is stored before the step's outcome is. A replay writes nothing again,
+// and a step that runs again replaces its text: see [Transcript]. Using the writer of an outer context
+// inside a step fails the job with [FailureInvalidStep], because that text could not be replaced.
+//
+// The writer is safe for concurrent use. It replaces invalid UTF-8, blocks while much text is unsent,
+// and fails once its step has returned or the lease is lost. A job has [registry.MaxStreamsPerProcess]
+// streams, each of which retains its last [registry.MaxStreamBytes]. Text that the cluster does not
+// accept is dropped with a warning in the worker's log.
+func Stream(ctx context.Context, run *Run, name string) io.Writer {
+	w := &streamWriter{ctx: ctx, run: run, name: name, err: present(ctx, "run", run)}
+	if w.err == nil {
+		run.journal.mu.Lock()
+		defer run.journal.mu.Unlock()
+		if w.step = scopeOf(ctx).step; w.step == nil || w.step.pass.run != run {
+			w.step = &run.journal.pass.root
+		}
+	}
+	return w
+}
+
+type streamWriter struct {
+	ctx  context.Context
+	run  *Run
+	step *stepRun
+	name string
+	err  error
+	// partial is the start of a character that the last write has split. The journal's lock guards it.
+	partial []byte
+}
+
+// maxTextBytes leaves room for invalid bytes, whose replacement is three times as long.
+const maxTextBytes = registry.MaxStreamWriteBytes / 8
+
+func (w *streamWriter) Write(p []byte) (n int, err error) {
+	if w.err != nil {
+		return 0, w.err
+	}
+	for part := range slices.Chunk(p, maxTextBytes) {
+		if err := cmp.Or(w.write(part), w.run.awaitOutbox()); err != nil {
+			return n, err
+		}
+		n += len(part)
+	}
+	return n, nil
+}
+
+func (w *streamWriter) write(data []byte) error {
+	j, s := &w.run.journal, w.step
+	if err := w.loadJournal(); err != nil {
+		return err
+	}
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	p := s.pass
+	misuse := rules.ValidateStreamName(w.name)
+	if len(p.running) > s.depth && inspectStack().steps > s.depth {
+		misuse = fmt.Errorf("stream %q is written inside a step with a writer from an outer context: call work.Stream with the context that the step's function received", w.name)
+	}
+	switch {
+	case s.returned || p.returned:
+		return errReturned
+	case misuse != nil:
+		return p.failSteps(Fail(FailureInvalidStep, misuse))
+	case s.parent == nil && p.stop != nil: // the next replay gets here again
+		return p.stop
+	}
+	data = append(w.partial, data...)
+	whole := completeRunes(data)
+	if w.partial = slices.Clone(data[whole:]); whole > 0 {
+		p.emit(s, w.name, strings.ToValidUTF8(string(data[:whole]), "\uFFFD"))
+	}
+	return nil
+}
+
+// loadJournal tells a handler that writes before its first step whether it is being replayed.
+func (w *streamWriter) loadJournal() error {
+	r := w.run
+	r.journal.mu.Lock()
+	known := w.step.pass.replay != nil || r.journal.entries == nil && r.attempt == 1 && r.keptEvents() == 0
+	if r.journal.mu.Unlock(); known {
+		return nil
+	}
+	c := r.enter(w.ctx, namedCall)
+	defer c.leave()
+	return c.load(w.ctx)
+}
+
+// completeRunes returns the length of data without an incomplete character at its end.
+func completeRunes(data []byte) int {
+	for i := len(data) - 1; i >= max(0, len(data)-utf8.UTFMax); i-- {
+		if utf8.RuneStart(data[i]) {
+			if !utf8.FullRune(data[i:]) {
+				return i
+			}
+			break
+		}
+	}
+	return len(data)
+}
+
+// failSteps ends the attempt, and keeps the running steps from recording an outcome.
+func (p *pass) failSteps(reason error) error {
+	for s := range p.running {
+		s.stopped = true
+	}
+	return p.halt(reason)
+}
+
+// handlerText is the part of a pass that decides on the text which the handler writes outside steps.
+// Spec 10.4.
+type handlerText struct {
+	// names counts the handler's own steps, waits and children, and so identifies a stretch of its code.
+	names int
+	// held is the text of a stretch that an earlier run has probably stored. live is set once the pass
+	// has done something new.
+	held      []registry.StreamText
+	heldBytes int
+	live      bool
+}
+
+// emit queues the text of a step or of the handler.
+func (p *pass) emit(s *stepRun, stream, text string) {
+	t := registry.StreamText{Stream: stream, Source: s.source, First: !slices.Contains(s.streams, stream), Text: text}
+	if t.First {
+		s.streams = append(s.streams, stream)
+	}
+	if s.parent != nil {
+		p.run.queueText(t)
+		return
+	}
+	t.Source = "/" + strconv.Itoa(p.names)
+	if p.held, p.heldBytes = append(p.held, t), p.heldBytes+len(text); p.live || p.replay == nil || !p.replay.Replaying() {
+		p.sendHeld()
+	} else if p.heldBytes > registry.MaxStreamBytes {
+		p.goLive()
+	}
+}
+
+// passedName is called when the handler has reached one of its steps, waits or children. If that is
+// recorded, so is the text before it.
+func (p *pass) passedName(recorded func() bool) {
+	if p.names, p.root.streams = p.names+1, nil; len(p.held) > 0 && recorded() {
+		p.held, p.heldBytes = nil, 0
+	}
+}
+
+// goLive sends the held text. The recorded calls that have not been reached were probably removed from
+// the code.
+func (p *pass) goLive() {
+	p.live = true
+	p.sendHeld()
+}
+
+func (p *pass) sendHeld() {
+	for _, t := range p.held {
+		p.run.queueText(t)
+	}
+	p.held, p.heldBytes = p.held[:0], 0
+}

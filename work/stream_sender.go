@@ -1,0 +1,231 @@
+package work
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/holdfast-registry/holdfast/internal/core/retry"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+const (
+	// gatherTime is the interval between a worker's writes of text, unless a job is waiting for one.
+	gatherTime = 50 * time.Millisecond
+	// maxSentBytes keeps a call below the limit for requests.
+	maxSentBytes = registry.MaxRequestBytes / 4
+	// sendTimeout bounds one call, after which the writes of lost leases are left out.
+	sendTimeout = 10 * time.Second
+)
+
+// streamSender sends the text of all of a worker's jobs, one call at a time. Its goroutine runs only
+// while there is text. Spec 10.4.
+type streamSender struct {
+	// mu guards these fields and every outbox.
+	mu sync.Mutex
+	// ready has the outboxes with unsent text.
+	ready   []*outbox
+	running bool
+	// hurry cuts the gathering short.
+	hurry chan struct{}
+}
+
+// outbox has the unsent text of one attempt.
+type outbox struct {
+	run   *Run
+	texts []unsentText
+	// queued and sent count bytes of text. Dropped text counts as sent.
+	queued, sent int
+	sequence     uint64
+	listed       bool
+	// progress is closed when sent grows.
+	progress chan struct{}
+}
+
+// unsentText is a text that may still grow, and then has its bytes in data.
+type unsentText struct {
+	registry.StreamText
+	data []byte
+}
+
+// queueText hands text to the worker's sender. It does not block.
+func (r *Run) queueText(t registry.StreamText) {
+	w, s := r.worker, &r.worker.sender
+	if w.dryRun != nil {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	o := r.outbox.Load()
+	if o == nil {
+		o = &outbox{run: r, progress: make(chan struct{})}
+		r.outbox.Store(o)
+	}
+	o.add(t)
+	if !o.listed {
+		o.listed, s.ready = true, append(s.ready, o)
+	}
+	if !s.running {
+		s.running, s.hurry = true, make(chan struct{}, 1)
+		go w.sendText(s.hurry)
+	}
+}
+
+// add merges a text into the last one of its stream, if that is from the same run of the same source.
+func (o *outbox) add(t registry.StreamText) {
+	o.queued += len(t.Text)
+	for i := len(o.texts) - 1; i >= 0 && !t.First; i-- {
+		if last := &o.texts[i]; last.Stream == t.Stream {
+			if last.Source != t.Source || len(last.data)+len(t.Text) > registry.MaxStreamWriteBytes {
+				break
+			}
+			last.data = append(last.data, t.Text...)
+			return
+		}
+	}
+	o.texts = append(o.texts, unsentText{t, []byte(t.Text)})
+}
+
+// take removes the texts for the next write. size includes their names.
+func (o *outbox) take() (write registry.StreamWrite, size int) {
+	o.sequence++
+	write = registry.StreamWrite{ProcessID: o.run.granted.ProcessID, Fence: *o.run.granted.Fence(), Sequence: o.sequence}
+	for _, t := range o.texts {
+		next := len(t.data) + len(t.Stream) + len(t.Source) + 16
+		if len(write.Texts) == registry.MaxStreamWrites || size > 0 && size+next > registry.MaxStreamWriteBytes {
+			break
+		}
+		t.Text, size = string(t.data), size+next
+		write.Texts = append(write.Texts, t.StreamText)
+	}
+	o.texts = slices.Delete(o.texts, 0, len(write.Texts))
+	return write, size + len(write.ProcessID) + 64
+}
+
+// awaitOutbox blocks while an attempt has too much unsent text.
+func (r *Run) awaitOutbox() error {
+	r.flushText(registry.MaxStreamWriteBytes)
+	return r.lease.Err()
+}
+
+// flushText returns once all but the last except bytes of the text so far are stored, or the lease is
+// lost.
+func (r *Run) flushText(except int) {
+	o, s := r.outbox.Load(), &r.worker.sender
+	if o == nil {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for goal := o.queued - except; o.sent < goal && r.lease.Err() == nil; s.mu.Lock() {
+		progress := o.progress
+		select {
+		case s.hurry <- struct{}{}:
+		default:
+		}
+		s.mu.Unlock()
+		select {
+		case <-progress:
+		case <-r.lease.Context().Done():
+		}
+	}
+}
+
+// sendText runs until no job has text left.
+func (w *Worker) sendText(hurry <-chan struct{}) {
+	for {
+		gathered := time.NewTimer(gatherTime)
+		outboxes, writes, more := w.sender.take()
+		if len(writes) == 0 {
+			gathered.Stop()
+			return
+		}
+		w.writeStreams(outboxes, writes)
+		w.sender.acknowledge(outboxes, writes)
+		if !more {
+			select {
+			case <-gathered.C:
+			case <-hurry:
+			}
+		}
+		gathered.Stop()
+	}
+}
+
+// take returns the writes of the next call. If there are none, the sender's goroutine must stop.
+func (s *streamSender) take() (outboxes []*outbox, writes []registry.StreamWrite, more bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for bytes := 0; len(writes) < min(len(s.ready), registry.MaxStreamWrites) && bytes < maxSentBytes; {
+		o := s.ready[len(writes)]
+		write, size := o.take()
+		outboxes, writes, bytes = append(outboxes, o), append(writes, write), bytes+size
+	}
+	s.ready, s.running = slices.Delete(s.ready, 0, len(writes)), len(writes) > 0
+	for _, o := range outboxes {
+		if o.listed = len(o.texts) > 0; o.listed {
+			s.ready = append(s.ready, o)
+		}
+	}
+	return outboxes, writes, len(s.ready) > 0
+}
+
+func (s *streamSender) acknowledge(outboxes []*outbox, writes []registry.StreamWrite) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for i, o := range outboxes {
+		for _, t := range writes[i].Texts {
+			o.sent += len(t.Text)
+		}
+		close(o.progress)
+		o.progress = make(chan struct{})
+	}
+}
+
+// writeStreams repeats a call until it has a result, or all its leases are lost.
+func (w *Worker) writeStreams(outboxes []*outbox, writes []registry.StreamWrite) {
+	for tries := 1; ; tries++ {
+		var runs []*Run
+		var leased []registry.StreamWrite
+		for i, o := range outboxes {
+			if o.run.lease.Err() == nil {
+				runs, leased = append(runs, o.run), append(leased, writes[i])
+			}
+		}
+		if len(runs) == 0 {
+			return
+		}
+		// The call is shared, so it belongs to no job's trace or deadline.
+		ctx, cancel := context.WithTimeout(w.lifetime, sendTimeout)
+		streams, err := streamsOf(ctx, w.registry)
+		var rejected []error
+		if err == nil {
+			rejected, err = streams.WriteStreams(ctx, leased)
+		}
+		if cancel(); retry.Transient(err) {
+			time.Sleep(retry.Delay(registry.AsError(err), tries))
+			continue
+		}
+		for i, run := range runs {
+			if err == nil {
+				run.warnOfDroppedText(rejected[i])
+			} else {
+				run.warnOfDroppedText(err)
+			}
+		}
+		return
+	}
+}
+
+// warnOfDroppedText logs an error once per job kind. A job that is no longer this attempt's is reported
+// when the attempt ends.
+func (r *Run) warnOfDroppedText(err error) {
+	switch code := registry.CodeOf(err); code {
+	case 0, registry.CodeFenced, registry.CodeTerminal, registry.CodeNotFound:
+	default:
+		if _, warned := r.worker.warned.LoadOrStore([2]string{code.String(), r.Kind()}, true); !warned {
+			r.worker.logger.Warn("dropped the text of an output stream", "job", r.ID(), "kind", r.Kind(), "error", err)
+		}
+	}
+}
