@@ -59,7 +59,9 @@ func (c *Client) mayShare(ctx context.Context, bytes int) bool {
 		return false
 	}
 	_, headers := metadata.FromOutgoingContext(ctx)
-	return !headers && registry.OptionsFrom(ctx) == (registry.CallOptions{})
+	options := registry.OptionsFrom(ctx)
+	options.LargeValues = false // it has no effect on these writes
+	return !headers && options == (registry.CallOptions{})
 }
 
 // write sends an item with others, and waits for its result. The call may outlive this one, so the

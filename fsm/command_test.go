@@ -23,6 +23,8 @@ var storedRows = []any{Position{}, member{}, processFrame{}, event{}, grant{}, s
 // rowsOfFormat2 are the further rows that no command has.
 var rowsOfFormat2 = []any{limitRow{}, window{}, turnRow{}, prunedLease{}, lineID{}, Bulk{}}
 
+var rowsOfFormat3 = []any{stream{}, Value{}}
+
 // stored has the first format that writes each kind, field and word. They are given
 // by name and number.
 func stored() map[string]uint32 {
@@ -66,6 +68,9 @@ func stored() map[string]uint32 {
 	}
 	for _, row := range rowsOfFormat2 {
 		walk(reflect.TypeOf(row), 2)
+	}
+	for _, row := range rowsOfFormat3 {
+		walk(reflect.TypeOf(row), 3)
 	}
 	return formats
 }
@@ -167,6 +172,11 @@ var rebuilt = map[string]string{
 	"ProcessRecord.Merged":      "counted from the merged IDs",
 	"state.keyed":               "made from the processes",
 	"state.merges":              "frames of their own",
+	"state.streams":             "frames of their own",
+	"state.values":              "frames of their own",
+	"stream.marksSize":          "added up",
+	"process.largeEvents":       "follows from the events",
+	"ProcessRecord.LargeResult": "that of the event which ended the process",
 	"state.trees":               "made from the processes",
 	"state.bulks":               "frames of their own",
 	"state.scratchRegistration": "a buffer",
@@ -231,7 +241,7 @@ func TestEveryFieldIsStoredUnderANumberOfItsOwn(t *testing.T) {
 	for _, known := range kinds {
 		check(reflect.TypeOf(known.body()))
 	}
-	for _, row := range slices.Concat(storedRows, rowsOfFormat2, []any{state{}}) {
+	for _, row := range slices.Concat(storedRows, rowsOfFormat2, rowsOfFormat3, []any{state{}}) {
 		check(reflect.TypeOf(row))
 	}
 	maps.DeleteFunc(left, func(name, _ string) bool { return strings.HasPrefix(name, "process.") }) // see TestEveryFieldOfARowComesBackFromASnapshot

@@ -221,7 +221,7 @@ func TestEveryFieldOfARowComesBackFromASnapshot(t *testing.T) {
 		var filled row
 		fill(&filled)
 		filled.Record.ID, filled.Record.Status, filled.Record.RegistrationHash = id, registry.ProcessStatus{State: registry.StateRunning}, strings.Repeat("07", 32)
-		filled.Record.EndedAtMs = 0
+		filled.Record.EndedAtMs, filled.Record.LargeResult = 0, nil
 		p, err := s.newProcess(&filled, s.share)
 		if err != nil {
 			t.Fatal(err)

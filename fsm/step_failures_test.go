@@ -30,6 +30,13 @@ func TestTheGoldenSnapshotOfFormat3RestoresForEver(t *testing.T) {
 	r.continued(NextLife{ProcessID: "steps-1", Discards: true})
 	r.must(stepFails("steps-1", "order/charge", 2))
 	r.must(withEffect("steps-1", StepEffect{Warning: "a signal was skipped"}))
+	r.must(withInput("large-1", r.upload("input")))
+	writer := &streamRig{rig: r}
+	r.submit("agent", "p")
+	writer.lease()
+	writer.write(begins("answer", "Hello"))
+	r.must(outcomeOf("answer", true))
+	r.must(largeStep("p", "k", r.upload("step")))
 	for _, body := range broughtBy(3) {
 		r.golden(Command{Body: body})
 	}

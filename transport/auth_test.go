@@ -27,12 +27,14 @@ func TestEveryMethodHasItsRoles(t *testing.T) {
 			SetLimit: RemoveLimit: PauseLimit: ResumeLimit: ListLimits:oa ListLimitKeys:oa
 			ContinueProcess:a PreviewContinue:oa EarlierEvents:oas StartBulk: SetBulkState: RemoveBulk: PreviewBulk:oa GetBulk:oa ListBulks:oa ListBulkRefusals:oa`,
 		"Jobs": `SubmitJobs:a GetJob:oas AwaitJob:oas SignalJob:as AnswerJob:as CancelJob:as
-			PollJobs:a ReadJournal:a HeartbeatJobs:a AdvanceJobs:a FinishJobs:a ScheduleJobs:a`,
+			PollJobs:a ReadJournal:a HeartbeatJobs:a AdvanceJobs:a FinishJobs:a ScheduleJobs:a
+			WriteStreams:a ReadStream:oas CreateStreamToken:a BeginUpload:a`,
+		"Values":  `UploadValue:a ReadValue:oas`,
 		"Watches": `WatchEvents:oas WatchChanges:oa`,
 		"Admin": `ClusterStatus:oa TransferLeadership: FormCluster: AddMember: RemoveMember: TakeSnapshot: VerifyState: MendClock: AcceptLoss: SetLogLevel: Diagnose: SaveBackup:
 			CreateToken:a RevokeToken: ListTokens:`,
 	}
-	for _, file := range []protoreflect.FileDescriptor{pb.File_holdfast_v1_registry_proto, pb.File_holdfast_v1_watch_proto, pb.File_holdfast_v1_admin_proto, pb.File_holdfast_v1_jobs_proto} {
+	for _, file := range []protoreflect.FileDescriptor{pb.File_holdfast_v1_registry_proto, pb.File_holdfast_v1_watch_proto, pb.File_holdfast_v1_admin_proto, pb.File_holdfast_v1_jobs_proto, pb.File_holdfast_v1_values_proto} {
 		service := file.Services().Get(0)
 		var got []string
 		for i := range service.Methods().Len() {

@@ -359,7 +359,7 @@ func TestOurOwnTroubleEndsTheAttempt(t *testing.T) {
 			s.did("card")
 		})
 	})
-	for name, value := range map[string]any{"a result without a JSON form": math.NaN(), "a result that is too large": strings.Repeat("x", registry.MaxJSONBytes)} {
+	for name, value := range map[string]any{"a result without a JSON form": math.NaN(), "a result that is too large": strings.Repeat("x", registry.MaxValueBytes)} {
 		t.Run(name, func(t *testing.T) {
 			play(t, func(ctx context.Context, s script) (any, error) {
 				if _, err := work.Do(ctx, s.run, "card", func(context.Context) (any, error) { s.note("card"); return value, nil }); err != nil {

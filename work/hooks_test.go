@@ -101,7 +101,7 @@ func TestHooks(t *testing.T) {
 			return func() {}, nil
 		}, "/1=failed:" + work.FailureOutput},
 		"a result that cannot be stored": {func(context.Context, script) (any, error) {
-			return strings.Repeat("x", 2<<20), nil
+			return strings.Repeat("x", 64<<20), nil
 		}, "/1=failed:" + work.FailureOutput},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -1,6 +1,7 @@
 package work
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -298,7 +299,7 @@ func (c *call) writeError(entry *journal.Entry, err error) error {
 		return errChildContinued
 	}
 	if journal.NeverStored(err) {
-		err = c.run.cannotKeep(entry.Name, err)
+		err = c.run.cannotKeep(cmp.Or(entry.Name, entry.Path.String()), err)
 	}
 	return c.ours(err)
 }

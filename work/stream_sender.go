@@ -24,6 +24,8 @@ const (
 type streamSender struct {
 	// mu guards these fields and every outbox.
 	mu sync.Mutex
+	// ctx is canceled when the worker must stop writing.
+	ctx context.Context
 	// ready has the outboxes with unsent text.
 	ready   []*outbox
 	running bool
@@ -49,6 +51,12 @@ type unsentText struct {
 	data []byte
 }
 
+func (s *streamSender) begin(writeCtx context.Context) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.ctx = writeCtx
+}
+
 // queueText hands text to the worker's sender. It does not block.
 func (r *Run) queueText(t registry.StreamText) {
 	w, s := r.worker, &r.worker.sender
@@ -68,7 +76,7 @@ func (r *Run) queueText(t registry.StreamText) {
 	}
 	if !s.running {
 		s.running, s.hurry = true, make(chan struct{}, 1)
-		go w.sendText(s.hurry)
+		go w.sendText(s.ctx, s.hurry)
 	}
 }
 
@@ -133,7 +141,7 @@ func (r *Run) flushText(except int) {
 }
 
 // sendText runs until no job has text left.
-func (w *Worker) sendText(hurry <-chan struct{}) {
+func (w *Worker) sendText(ctx context.Context, hurry <-chan struct{}) {
 	for {
 		gathered := time.NewTimer(gatherTime)
 		outboxes, writes, more := w.sender.take()
@@ -141,12 +149,13 @@ func (w *Worker) sendText(hurry <-chan struct{}) {
 			gathered.Stop()
 			return
 		}
-		w.writeStreams(outboxes, writes)
+		w.writeStreams(ctx, outboxes, writes)
 		w.sender.acknowledge(outboxes, writes)
 		if !more {
 			select {
 			case <-gathered.C:
 			case <-hurry:
+			case <-ctx.Done():
 			}
 		}
 		gathered.Stop()
@@ -184,7 +193,7 @@ func (s *streamSender) acknowledge(outboxes []*outbox, writes []registry.StreamW
 }
 
 // writeStreams repeats a call until it has a result, or all its leases are lost.
-func (w *Worker) writeStreams(outboxes []*outbox, writes []registry.StreamWrite) {
+func (w *Worker) writeStreams(writeCtx context.Context, outboxes []*outbox, writes []registry.StreamWrite) {
 	for tries := 1; ; tries++ {
 		var runs []*Run
 		var leased []registry.StreamWrite
@@ -196,15 +205,13 @@ func (w *Worker) writeStreams(outboxes []*outbox, writes []registry.StreamWrite)
 		if len(runs) == 0 {
 			return
 		}
-		// The call is shared, so it belongs to no job's trace or deadline.
-		ctx, cancel := context.WithTimeout(w.lifetime, sendTimeout)
+		ctx, cancel := context.WithTimeout(writeCtx, sendTimeout)
 		streams, err := streamsOf(ctx, w.registry)
 		var rejected []error
 		if err == nil {
 			rejected, err = streams.WriteStreams(ctx, leased)
 		}
-		if cancel(); retry.Transient(err) {
-			time.Sleep(retry.Delay(registry.AsError(err), tries))
+		if cancel(); retry.Transient(err) && retry.Sleep(writeCtx, retry.Delay(registry.AsError(err), tries)) {
 			continue
 		}
 		for i, run := range runs {

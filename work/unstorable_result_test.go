@@ -26,7 +26,7 @@ func TestAStepThatCannotBeKeptIsNotRepeated(t *testing.T) {
 		events, done int
 		code         string
 	}{
-		{"a result that is too large", "charge", strings.Repeat("x", registry.MaxJSONBytes), asItIs, 0, 1, work.FailureOutput},
+		{"a result that is too large", "charge", strings.Repeat("x", registry.MaxValueBytes), asItIs, 0, 1, work.FailureOutput},
 		{"a result without a JSON form", "charge", math.NaN(), asItIs, 0, 1, work.FailureOutput},
 		{"an error that hides the cause", "charge", math.NaN(), func(err error) error { return fmt.Errorf("no luck: %v", err) }, 0, 1, work.FailureOutput},
 		{"an error with a code of its own", "charge", math.NaN(), func(err error) error { return work.Fail("charged", err) }, 0, 1, "charged"},

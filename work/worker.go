@@ -141,6 +141,7 @@ func (w *Worker) run(ctx context.Context) error {
 	// Attempts in flight may write until the drain is over.
 	writeCtx, cancelWrites := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancelWrites()
+	w.sender.begin(writeCtx)
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(w.lifetime, cancel)()

@@ -85,7 +85,7 @@ func TestHowARunEnds(t *testing.T) {
 			}},
 		{"also without an error", answer(nil, Fail("smtp", nil)), registry.StateFailed, "smtp",
 			func(o registry.ProcessAwaitOutput) bool { return o.Message == "" }},
-		{"a value that is too large is a refused output", answer(large, nil), registry.StateFailed, FailureOutput, nil},
+		{"a value that is too large is a refused output", answer(strings.Repeat("x", registry.MaxValueBytes), nil), registry.StateFailed, FailureOutput, nil},
 		{"a value without a JSON form is a refused output", answer(func() {}, nil), registry.StateFailed, FailureOutput, nil},
 		{"text that is not JSON is a refused output", answer(registry.JSON("{"), nil), registry.StateFailed, FailureOutput, nil},
 		{"a panic is a failure", func(context.Context, *Run) (any, error) { panic("boom") }, registry.StateFailed, FailurePanic,

@@ -206,7 +206,7 @@ type JobStreamRejection struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Its position in the request, from 0.
 	Index uint32 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
-	// Such as "fenced", or "too_large" for one stream too many.
+	// Such as "Fenced", or "TooLarge" for one stream too many.
 	Code          string `protobuf:"bytes,2,opt,name=code,proto3" json:"code,omitempty"`
 	Message       string `protobuf:"bytes,3,opt,name=message,proto3" json:"message,omitempty"`
 	unknownFields protoimpl.UnknownFields

@@ -90,9 +90,9 @@ func TestHowAttemptsEnd(t *testing.T) {
 	a.poll().finish(`"failure": {"code": "declined", "message": "no funds", "final": true}`)
 	a.get("j").has(`{"state": "failed", "error": {"code": "declined", "message": "no funds"}}`)
 
-	a.submit("large", "")
-	a.poll().finish(`"result": %q`, strings.Repeat("x", registry.MaxJSONBytes))
-	a.get("large").has(`{"state": "failed", "error": {"code": "output_refused"}}`)
+	a.submit("deep", "")
+	a.poll().finish(`"result": %s`, strings.Repeat("[", registry.MaxJSONDepth+1)+strings.Repeat("]", registry.MaxJSONDepth+1))
+	a.get("deep").has(`{"state": "failed", "error": {"code": "output_refused"}}`)
 
 	a.submit("renamed", "")
 	a.poll().finish(`"result": 1, "unreached": ["old%%2Fname"]`)

@@ -1,0 +1,273 @@
+package work_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/iotest"
+	"testing/synctest"
+	"time"
+
+	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/registry/memory"
+	"github.com/holdfast-registry/holdfast/work"
+	"github.com/holdfast-registry/holdfast/work/worktest"
+)
+
+func (s script) say(ctx context.Context, text string) {
+	fmt.Fprint(work.Stream(ctx, s.run, "out"), text)
+}
+
+// speak runs a step that writes its name and the number of its run, and then fails for its first runs.
+func (s script) speak(ctx context.Context, name string, failures int) error {
+	_, err := work.Do(ctx, s.run, name, func(ctx context.Context) (any, error) {
+		run := s.note(name)
+		if s.say(ctx, fmt.Sprint(name, run, " ")); run <= failures {
+			return nil, errors.New("overloaded")
+		}
+		return nil, nil
+	})
+	return err
+}
+
+// follow returns a job's transcript, and all the text that was stored.
+func follow(t *testing.T, r work.Registry, id string) (transcript, stored string) {
+	t.Helper()
+	var whole work.Transcript
+	for chunk, err := range work.Follow(t.Context(), r, id, "out", "") {
+		check(t, err)
+		whole.Add(chunk)
+		stored += chunk.Text
+	}
+	return whole.String(), stored
+}
+
+func (s *scenario) streamed(transcript, stored string) {
+	s.Helper()
+	if got, gotStored := follow(s.T, s.r, "job"); got != transcript || gotStored != stored {
+		s.Errorf("the transcript is %.200q of the text %.200q, want %.200q of %.200q\n%s", got, gotStored, transcript, stored, s.logged())
+	}
+}
+
+func TestAReplayWritesNoTextAgain(t *testing.T) {
+	play(t, func(ctx context.Context, s script) (any, error) {
+		s.say(ctx, "begin ")
+		if err := s.speak(ctx, "plan", 0); err != nil {
+			return nil, err
+		}
+		s.say(ctx, "waiting ")
+		if err := s.nap(ctx); err != nil {
+			return nil, err
+		}
+		s.say(ctx, "woken ")
+		if err := s.listen(ctx, "go"); err != nil {
+			return nil, err
+		}
+		s.say(ctx, "end")
+		return nil, nil
+	}, func(s *scenario) {
+		time.Sleep(time.Hour)
+		s.signal("go", nil)
+		s.streamed("begin plan1 waiting woken end", "begin plan1 waiting woken end")
+		s.ran(3, 0)
+	})
+}
+
+func TestAnotherRunReplacesItsText(t *testing.T) {
+	t.Run("of a step", func(t *testing.T) {
+		play(t, func(ctx context.Context, s script) (any, error) {
+			return nil, group(ctx, func(ctx context.Context) error { return s.speak(ctx, "flaky", 2) }, func(ctx context.Context) error {
+				time.Sleep(time.Millisecond)
+				return s.speak(ctx, "sound", 0)
+			})
+		}, func(s *scenario) { s.streamed("sound1 flaky3 ", "flaky1 sound1 flaky2 flaky3 ") })
+	})
+	t.Run("of a step that writes nothing the second time", func(t *testing.T) {
+		play(t, func(ctx context.Context, s script) (any, error) {
+			return work.Do(ctx, s.run, "model", func(ctx context.Context) (any, error) {
+				if s.note("model") > 1 {
+					return "a tool call", nil
+				}
+				s.say(ctx, "Let me")
+				return nil, errors.New("connection reset")
+			})
+		}, func(s *scenario) { s.streamed("", "Let me") })
+	})
+	t.Run("of a handler", func(t *testing.T) {
+		play(t, func(ctx context.Context, s script) (any, error) {
+			s.say(ctx, "begin ")
+			if err := s.speak(ctx, "plan", 0); err != nil {
+				return nil, err
+			}
+			if s.say(ctx, fmt.Sprint("try", s.run.Attempt())); s.run.Attempt() == 1 {
+				return nil, errors.New("overloaded")
+			}
+			return nil, nil
+		}, func(s *scenario) { s.streamed("begin plan1 try2", "begin plan1 try1try2") })
+	})
+	t.Run("of a deprecated step in a loop", func(t *testing.T) {
+		play(t, func(ctx context.Context, s script) (any, error) {
+			for range 3 {
+				//lint:ignore SA1019 released handlers use it
+				if _, err := work.Step(ctx, s.run, "turn", func(ctx context.Context) (any, error) {
+					run := s.note("turn")
+					if s.say(ctx, fmt.Sprint(run)); run == 2 {
+						return nil, errors.New("overloaded")
+					}
+					return nil, nil
+				}); err != nil {
+					return nil, err
+				}
+			}
+			return nil, nil
+		}, func(s *scenario) { s.streamed("134", "1234") })
+	})
+}
+
+func TestAContinuedJobKeepsItsText(t *testing.T) {
+	play(t, func(ctx context.Context, s script) (any, error) {
+		s.say(ctx, "begin ")
+		if err := s.speak(ctx, "plan", 0); err != nil {
+			return nil, err
+		}
+		return work.Do(ctx, s.run, "answer", func(ctx context.Context) (any, error) {
+			s.say(ctx, fmt.Sprint("answer", s.note("answer")))
+			return nil, s.down()
+		})
+	}, func(s *scenario) {
+		s.streamed("begin plan1 answer1", "begin plan1 answer1")
+		check(s.T, s.resume(registry.Continuation{}))
+		s.streamed("begin plan1 answer2", "begin plan1 answer1answer2")
+	})
+}
+
+func TestARemovedStepDoesNotSilenceTheHandler(t *testing.T) {
+	play(t, func(ctx context.Context, s script) (any, error) {
+		if !s.deployed.Load() {
+			return nil, errors.Join(s.do(ctx, "old", nil), s.listen(ctx, "go"))
+		}
+		s.say(ctx, "the answer")
+		return nil, nil
+	}, func(s *scenario) {
+		s.suspends()
+		s.deployed.Store(true)
+		s.signal("go", nil)
+		s.streamed("the answer", "the answer")
+	})
+}
+
+func TestAWriterTakesAnyBytes(t *testing.T) {
+	long := strings.Repeat("€", 200_000)
+	play(t, func(ctx context.Context, s script) (any, error) {
+		out := work.Stream(ctx, s.run, "out")
+		_, err := io.Copy(out, iotest.OneByteReader(strings.NewReader("é😀\xff\x00")))
+		fmt.Fprint(out, long)
+		return nil, err
+	}, func(s *scenario) { s.streamed("é😀\uFFFD\x00"+long, "é😀\uFFFD\x00"+long) })
+}
+
+func TestMisuseOfAStream(t *testing.T) {
+	t.Run("the writer of an outer context", func(t *testing.T) {
+		play(t, func(ctx context.Context, s script) (any, error) {
+			out := work.Stream(ctx, s.run, "out")
+			return work.Do(ctx, s.run, "answer", func(context.Context) (any, error) { fmt.Fprint(out, "x"); return nil, nil })
+		}, func(s *scenario) { s.fails(work.FailureInvalidStep, "outer context") })
+	})
+	t.Run("an invalid name", func(t *testing.T) {
+		play(t, func(ctx context.Context, s script) (any, error) {
+			fmt.Fprint(work.Stream(ctx, s.run, ""), "x")
+			return nil, nil
+		}, func(s *scenario) { s.fails(work.FailureInvalidStep, "stream") })
+	})
+	t.Run("a writer that outlives its step", func(t *testing.T) {
+		play(t, func(ctx context.Context, s script) (any, error) {
+			var out io.Writer
+			_, err := work.Do(ctx, s.run, "a", func(ctx context.Context) (any, error) { out = work.Stream(ctx, s.run, "out"); return nil, nil })
+			_, late := fmt.Fprint(out, "late")
+			return late != nil, err
+		}, func(s *scenario) { s.completes("true"); s.streamed("", "") })
+	})
+	t.Run("too many streams", func(t *testing.T) {
+		play(t, func(ctx context.Context, s script) (any, error) {
+			for i := range registry.MaxStreamsPerProcess + 2 {
+				s.say(ctx, "x")
+				fmt.Fprint(work.Stream(ctx, s.run, fmt.Sprint(i)), "y")
+			}
+			return nil, nil
+		}, func(s *scenario) {
+			s.streamed(strings.Repeat("x", registry.MaxStreamsPerProcess+2), strings.Repeat("x", registry.MaxStreamsPerProcess+2))
+			s.logs("dropped the text of an output stream", 1)
+		})
+	})
+}
+
+func TestTextIsWholeWhereverTheWorkerDies(t *testing.T) {
+	worktest.RunWithKills(t, func(t *testing.T, r work.Registry, start worktest.Start) {
+		s := &scenario{T: t, r: r}
+		start(func(w *work.Worker, _ work.Registry) {
+			s.setup(func(ctx context.Context, s script) (any, error) {
+				for _, name := range []string{"a", "b"} {
+					s.say(ctx, "<")
+					if _, err := work.Do(ctx, s.run, name, func(ctx context.Context) (any, error) { s.say(ctx, name); s.say(ctx, name); return nil, nil }); err != nil {
+						return nil, err
+					}
+					s.say(ctx, ">")
+				}
+				return nil, nil
+			})(w)
+		})
+		submit(t, r, "job", nil)
+		if got, _ := follow(t, r, "job"); got != "<aa><bb>" {
+			t.Errorf("the transcript is %q", got)
+		}
+	})
+}
+
+// flakyStreams counts the calls that write text, and loses the response to every third.
+type flakyStreams struct {
+	*memory.Registry
+	calls atomic.Int64
+}
+
+func (f *flakyStreams) WriteStreams(ctx context.Context, writes []registry.StreamWrite) ([]error, error) {
+	errs, err := f.Registry.WriteStreams(ctx, writes)
+	if f.calls.Add(1)%3 == 0 {
+		return nil, registry.Errorf(registry.CodeOutcomeUnknown, registry.Fields{}, "no response")
+	}
+	return errs, err
+}
+
+func TestAWorkerGathersTheTextOfAllItsJobs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const jobs, tokens = 20, 100
+		r := &flakyStreams{Registry: memory.New()}
+		w := work.NewWorker(r, work.WithConcurrency(jobs))
+		work.Handle(w, "job", func(ctx context.Context, run *work.Run, _ any) (any, error) {
+			out := work.Stream(ctx, run, "out")
+			for range tokens {
+				fmt.Fprint(out, "x")
+				time.Sleep(10 * time.Millisecond)
+			}
+			return nil, nil
+		})
+		ctx, stop := context.WithCancel(t.Context())
+		defer stop()
+		go w.Run(ctx)
+		for i := range jobs {
+			_, err := work.Submit(ctx, r, "job", nil, work.ID(fmt.Sprint(i)))
+			check(t, err)
+		}
+		for i := range jobs {
+			if got, _ := follow(t, r, fmt.Sprint(i)); len(got) != tokens {
+				t.Errorf("job %d has %d tokens", i, len(got))
+			}
+		}
+		if calls := r.calls.Load(); calls > 60 {
+			t.Errorf("a second of text took %d calls", calls)
+		}
+	})
+}
