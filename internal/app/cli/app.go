@@ -47,6 +47,8 @@ type server interface {
 	registry.Lives
 	registry.Bulks
 	registry.Diagnostics
+	registry.Streams
+	registry.Values
 	Close() error
 }
 
@@ -199,7 +201,8 @@ Exit codes:
   4  the lease was lost, or the fencing token is stale
 
 Command-specific exit codes:
-  job await      5 failed, 6 canceled, 7 abandoned (also process await, job submit --wait)
+  job await      5 failed, 6 canceled, 7 abandoned (also process await,
+                 job submit --wait, job logs -f)
   cluster check  1 warning, 2 critical, 3 unreachable
   serve          5 node removed from its cluster, or data directory rolled back
   break          1 a check failed, 2 the run could not be completed
@@ -259,6 +262,9 @@ func (a *app) prepare(cmd *cobra.Command, _ []string) error {
 		return a.blame(err)
 	}
 	a.fallsBack = !cmd.Flags().Changed("addrs")
+	if showsLargeValues(cmd) {
+		cmd.SetContext(registry.WithLargeValues(cmd.Context()))
+	}
 	dial, always := a.dial, a.clientOptions()
 	a.dial = func(addrs []string, timeout time.Duration, options ...client.Option) (server, error) {
 		return dial(addrs, timeout, append(options, always...)...)

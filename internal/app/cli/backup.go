@@ -28,23 +28,27 @@ func (a *app) backupCommand() *cobra.Command {
 }
 
 type backupReport struct {
-	File          string `json:"file,omitempty"`
-	Bytes         int64  `json:"bytes"`
-	ClusterID     string `json:"cluster_id"`
-	Revision      uint64 `json:"revision"`
-	FencingToken  uint64 `json:"fencing_token"`
-	ClockMs       uint64 `json:"clock_ms"`
-	Processes     uint64 `json:"processes"`
-	Events        uint64 `json:"events"`
-	Grants        uint64 `json:"grants"`
-	Format        uint32 `json:"format"`
-	FormatVersion string `json:"format_version,omitempty"`
+	File         string `json:"file,omitempty"`
+	Bytes        int64  `json:"bytes"`
+	ClusterID    string `json:"cluster_id"`
+	Revision     uint64 `json:"revision"`
+	FencingToken uint64 `json:"fencing_token"`
+	ClockMs      uint64 `json:"clock_ms"`
+	Processes    uint64 `json:"processes"`
+	Events       uint64 `json:"events"`
+	Grants       uint64 `json:"grants"`
+	// LargeValues and LargeValueBytes count what is in the value store, and not in the file.
+	LargeValues     uint64 `json:"large_values,omitempty"`
+	LargeValueBytes uint64 `json:"large_value_bytes,omitempty"`
+	Format          uint32 `json:"format"`
+	FormatVersion   string `json:"format_version,omitempty"`
 }
 
 func newBackupReport(file string, bytes int64, s fsm.Summary) backupReport {
 	return backupReport{
 		File: file, Bytes: bytes, ClusterID: s.ClusterID, Revision: s.Revision, FencingToken: s.Fencing, ClockMs: s.ClockMs,
 		Processes: s.Processes, Events: s.Events, Grants: s.Grants, Format: s.Format, FormatVersion: s.FormatVersion,
+		LargeValues: s.Values, LargeValueBytes: s.ValueBytes,
 	}
 }
 
@@ -58,6 +62,15 @@ func (r *backupReport) rows(t *table) {
 	t.row("processes", number(r.Processes))
 	t.row("events", number(r.Events))
 	t.row("grants", number(r.Grants))
+	t.fact("not included", r.excludedText())
+}
+
+// excludedText describes the large values that the backup refers to, or returns "".
+func (r *backupReport) excludedText() string {
+	if r.LargeValues == 0 {
+		return ""
+	}
+	return fmt.Sprintf("%s (%d bytes): back up the value store separately", counted(int(r.LargeValues), "large value"), r.LargeValueBytes)
 }
 
 func (a *app) backupSave() *cobra.Command {
@@ -75,7 +88,8 @@ to stdout and is complete only if the exit code is 0.
 With --keep, FILE is a directory. The backup gets a timestamped name in it, and the
 oldest backups beyond that number are then deleted.
 
-A backup contains lease tokens and all payloads: restrict access to it.`,
+A backup contains lease tokens and payloads: restrict access to it. Of inputs and results
+over 1 MiB it has only references, so back up the value store too.`,
 		Example: "  holdfast backup save /backup/holdfast.hfs\n  holdfast backup save -\n  holdfast backup save /backup --keep 24",
 		Args:    one("file"),
 	}
@@ -85,6 +99,9 @@ A backup contains lease tokens and all payloads: restrict access to it.`,
 			report, err := a.receiveBackup(ctx, s, a.stdout)
 			if err == nil {
 				fmt.Fprintf(a.stderr, "saved %s at revision %d, %d bytes\n", counted(int(report.Processes), "process"), report.Revision, report.Bytes)
+				if text := report.excludedText(); text != "" {
+					fmt.Fprintln(a.stderr, "not included:", text)
+				}
 			}
 			return err
 		}

@@ -13,13 +13,17 @@ import (
 
 	"github.com/holdfast-registry/holdfast/client"
 	"github.com/holdfast-registry/holdfast/cluster"
+	"github.com/holdfast-registry/holdfast/internal/app/config"
 	"github.com/holdfast-registry/holdfast/internal/app/node"
+	"github.com/holdfast-registry/holdfast/internal/app/values"
+	"github.com/holdfast-registry/holdfast/internal/app/valuestore"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
 type recoverFlags struct {
 	dataDir, backup, peers string
+	valueStore             string
 	fencingFloor           uint64
 	resetClock, force, yes bool
 }
@@ -40,6 +44,9 @@ The command shows what it found and asks for confirmation. Afterwards, start the
 usual, and add others with empty data directories using "holdfast cluster add". No lease
 survives, and every new fencing token is higher than all earlier ones.
 
+Large values are not part of the state. The command lists those that are missing from
+--value-store, and proceeds without them: a job that needs one fails with value_lost.
+
 Nothing is deleted: the old contents move to DIR/before-1. If the command is interrupted,
 run it again. Run as root, it writes as the owner of the directory, so that the service can
 read the files.`,
@@ -51,6 +58,8 @@ read the files.`,
 	flags.StringVar(&f.dataDir, "data-dir", "", "data `directory` of the node")
 	flags.StringVar(&f.peers, "peers", "", "this `node` and its advertised address, as id=host:port")
 	flags.StringVar(&f.backup, "from-backup", "", "restore this backup `file`, or the newest in a \"backup save --keep\" directory; the data directory must be empty")
+	flags.StringVar(&f.valueStore, "value-store", "", "`location` of the large values, to check that none is missing (default DIR/values)")
+	config.FromEnv(flags, "value-store")
 	flags.Uint64Var(&f.fencingFloor, "fencing-floor", 0, "issue fencing tokens above this `token`, if a client or an external store has seen a higher one")
 	flags.BoolVar(&f.resetClock, "reset-clock", false, "use this machine's time, if the old cluster's clock was ahead")
 	flags.BoolVar(&f.force, "force", false, "proceed even if another node of the old cluster is reachable")
@@ -66,12 +75,21 @@ read the files.`,
 		case !f.yes && !a.interactive():
 			return wrongUsage("--yes", "cannot ask for confirmation because stdin is not a terminal: pass --yes to proceed")
 		}
+		var store valuestore.Store
+		if f.valueStore == "" {
+			store, err = valuestore.Open(values.DefaultLocation(f.dataDir))
+		} else {
+			store, err = config.OpenValueStore("--value-store", f.valueStore)
+		}
+		if err != nil {
+			return a.blame(asUsageError(err))
+		}
 		a.begun = true
 		log, err := a.nodeLog(slog.LevelWarn)
 		if err != nil {
 			return err
 		}
-		return a.recover(cmd.Context(), &f, peers[0], log.Logger())
+		return a.recover(cmd.Context(), &f, peers[0], store, log.Logger())
 	}
 	return cmd
 }
@@ -83,9 +101,11 @@ type recovered struct {
 	// VoidTokens are those of the old cluster that the new one does not accept. Tokens that
 	// applications created for sessions are omitted.
 	VoidTokens []registry.Token `json:"void_tokens,omitempty"`
+	// Values is nil if the state has no large values.
+	Values *valueCheck `json:"values,omitempty"`
 }
 
-func (a *app) recover(ctx context.Context, f *recoverFlags, to node.Peer, log *slog.Logger) error {
+func (a *app) recover(ctx context.Context, f *recoverFlags, to node.Peer, store valuestore.Store, log *slog.Logger) error {
 	refuse := func(err error) error {
 		return registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "--data-dir"}, "%v", err)
 	}
@@ -126,8 +146,16 @@ func (a *app) recover(ctx context.Context, f *recoverFlags, to node.Peer, log *s
 			return err
 		}
 	}
+	check := checkValues(ctx, store, old.Values())
+	if err := ctx.Err(); err != nil {
+		return fmt.Errorf("nothing was changed: %w", err)
+	}
 	if !f.yes {
-		agreed, err := a.ask(ctx, oldStateText(old)+"Type yes to create a new cluster from this state: ")
+		text := oldStateText(old)
+		if check != nil {
+			text += "Large values: " + check.summary() + ".\n"
+		}
+		agreed, err := a.ask(ctx, text+"Type yes to create a new cluster from this state: ")
 		if err != nil {
 			return err
 		}
@@ -148,7 +176,7 @@ func (a *app) recover(ctx context.Context, f *recoverFlags, to node.Peer, log *s
 	if err != nil {
 		return refuse(err)
 	}
-	return a.emitRecovered(recovered{clusterID, kept, void}, to.ID, nil)
+	return a.emitRecovered(recovered{clusterID, kept, void, check}, to.ID, nil)
 }
 
 func (a *app) emitRecovered(r recovered, nodeID string, err error) error {
@@ -159,6 +187,9 @@ func (a *app) emitRecovered(r recovered, nodeID string, err error) error {
 		t.row("cluster id", r.ClusterID)
 		t.fact("old files", r.OldFiles)
 		t.row("next", "start "+nodeID+" as usual, then add the other nodes: holdfast cluster add")
+		if r.Values != nil {
+			r.Values.rows(t)
+		}
 		if len(r.VoidTokens) == 0 {
 			return
 		}

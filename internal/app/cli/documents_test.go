@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -151,7 +152,9 @@ func runShell(t *testing.T, script string) (string, error) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	dev := newSite(t, 3)
+	dev := newSite(t, 3, func(o *localcluster.Options) {
+		o.Args = append(slices.Clip(o.Args), "--value-store", t.TempDir())
+	})
 	script = strings.NewReplacer(":750", ":"+strconv.Itoa(port/10), ":850", ":"+strconv.Itoa(port/10+100), "127.0.0.1:8400", dev.cluster.Node(0).HTTPAddr).Replace(script)
 	output, err := os.Create(filepath.Join(t.TempDir(), "output"))
 	if err != nil {

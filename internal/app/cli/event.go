@@ -153,5 +153,9 @@ func (a *app) showEvents(events []registry.ProcessEvent, err error) error {
 }
 
 func eventCells(event registry.ProcessEvent) []string {
-	return []string{number(event.Sequence), atTime(event.OccurredAtMs), event.EventType, cmp.Or(event.ReplayKey, "-"), compact(event.Payload)}
+	payload := compact(event.Payload)
+	if event.Large != nil {
+		payload += " " + largeEventText(&event)
+	}
+	return []string{number(event.Sequence), atTime(event.OccurredAtMs), event.EventType, cmp.Or(event.ReplayKey, "-"), payload}
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-registry/holdfast/client"
 	"github.com/holdfast-registry/holdfast/internal/app/config"
 	"github.com/holdfast-registry/holdfast/internal/app/node"
+	"github.com/holdfast-registry/holdfast/internal/core/jsontext"
 	"github.com/holdfast-registry/holdfast/internal/core/userinput"
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -121,15 +122,23 @@ func annotate(flag *pflag.Flag, name, value string) {
 
 // readJSON returns the JSON value of a flag, given inline, as @file, or as - for stdin.
 func (a *app) readJSON(flag, text string) (registry.JSON, error) {
+	return a.readJSONUpTo(registry.MaxJSONBytes, flag, text)
+}
+
+// readJSONUpTo is like [app.readJSON] for a value of at most limit bytes.
+func (a *app) readJSONUpTo(limit int64, flag, text string) (registry.JSON, error) {
 	raw := []byte(text)
+	// Reading allows for UTF-16 and surrounding whitespace.
+	readable := max(registry.MaxRequestBytes, 2*limit)
 	var err error
 	switch {
 	case text == "-":
-		raw, err = userinput.Read(a.stdin, "stdin", registry.MaxRequestBytes)
+		raw, err = userinput.Read(a.stdin, "stdin", readable)
 	case strings.HasPrefix(text, "@"):
-		raw, err = userinput.ReadFile(text[1:], registry.MaxRequestBytes)
+		raw, err = userinput.ReadFile(text[1:], readable)
 	}
 	if large := new(userinput.TooLargeError); errors.As(err, &large) {
+		large.Limit = limit
 		return nil, jsonTooLarge(flag, large)
 	} else if err != nil {
 		return nil, wrongUsage(flag, "%s: %v", flag, err)
@@ -139,7 +148,7 @@ func (a *app) readJSON(flag, text string) (registry.JSON, error) {
 	if len(value) == 0 {
 		return nil, wrongUsage(flag, "%s: the JSON value is empty", flag)
 	}
-	if err := registry.CheckJSON(flag, value); err != nil {
+	if err := checkJSON(limit, flag, value); err != nil {
 		if _, missing := os.Stat(text); missing == nil {
 			return nil, wrongUsage(flag, "%s: %q is a file: use @%s to read it", flag, text, text)
 		}
@@ -151,10 +160,23 @@ func (a *app) readJSON(flag, text string) (registry.JSON, error) {
 	return value, nil
 }
 
-// jsonTooLarge reports input that was not read to its end, with the limit of a JSON value. The limit
-// for reading is higher, to allow for UTF-16 and surrounding whitespace.
+// checkJSON is like [registry.CheckJSON], with a limit that may be higher.
+func checkJSON(limit int64, field string, value registry.JSON) error {
+	switch size := int64(len(value)); {
+	case size > limit:
+		return registry.Errorf(registry.CodeTooLarge, registry.Fields{Field: field, Limit: new(uint64(limit)), Value: new(uint64(size))},
+			"%s is %d bytes, over the limit of %d", field, size, limit)
+	case size <= registry.MaxJSONBytes:
+		return registry.CheckJSON(field, value)
+	}
+	if err := jsontext.Check(value, registry.MaxJSONDepth); err != nil {
+		return registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: field}, "%s is not valid JSON: %v", field, err)
+	}
+	return nil
+}
+
+// jsonTooLarge reports input that was not read to its end.
 func jsonTooLarge(flag string, large *userinput.TooLargeError) *usageError {
-	large.Limit = registry.MaxJSONBytes
 	fields := registry.Fields{Field: flag, Limit: new(uint64(large.Limit))}
 	if large.Size > 0 {
 		fields.Value = new(uint64(large.Size))

@@ -38,13 +38,14 @@ func (n subject) oneID() cobra.PositionalArgs { return one(n.name + " id") }
 func (a *app) jobCommand() *cobra.Command {
 	return noun("job", "Submit, signal, inspect, cancel and repair jobs",
 		`A job is a process that was submitted through the job API or created by a cron schedule.
-Except for submit, signal and answer, these commands are shared with "holdfast process" and do
-not distinguish jobs from other processes: lists and filters match both.`,
+Except for submit, signal, answer, logs and value, these commands are shared with "holdfast
+process" and do not distinguish jobs from other processes: lists and filters match both.`,
 		`  holdfast job submit resize '{"file":"a.png"}' --wait
   holdfast job list --stuck
   holdfast job history order-17
+  holdfast job logs -f order-17
   holdfast job continue order-17`,
-		append(a.sharedCommands(jobSubject), a.jobSubmit(), a.jobSignal(), a.jobAnswer())...)
+		append(a.sharedCommands(jobSubject), a.jobSubmit(), a.jobSignal(), a.jobAnswer(), a.jobLogs(), a.jobValue())...)
 }
 
 // sharedCommands returns the subcommands that "job" and "process" have in common.
@@ -67,7 +68,8 @@ func (a *app) jobGet(n subject) *cobra.Command {
 		Use:   "get ID",
 		Short: "Show the status of a {job}",
 		Long: `Prints the current record of a {job}: its input, status and attempts, its recent progress, and
-its output once it has finished.
+its output once it has finished. Of a large input or result it shows only the size, the hash
+and the command that prints it.
 
 ` + statusHelp,
 		Example: "  holdfast {job} get hello\n  holdfast {job} get hello --output json",
@@ -156,8 +158,8 @@ means an error: the {job} is unknown, was pruned meanwhile, or did not finish in
 		Example: "  holdfast {job} await hello\n  holdfast {job} await hello --timeout 5m --output json",
 		Args:    n.oneID(),
 	}
-	cmd.RunE = a.waits(func(ctx context.Context, _ server, w streams, args []string) error {
-		output, err := w.AwaitTerminal(ctx, args[0])
+	cmd.RunE = a.waits(func(ctx context.Context, s server, w streams, args []string) error {
+		output, err := awaitOutput(ctx, s, w, args[0])
 		if interrupted(ctx, err) {
 			return fmt.Errorf("%s `%s` has not finished: --timeout expired or the wait was interrupted (%w)", n.name, args[0], err)
 		} else if err != nil {
@@ -169,6 +171,19 @@ means an error: the {job} is unknown, was pruned meanwhile, or did not finish in
 		return exitFor(output.Kind.State())
 	})
 	return cmd
+}
+
+// awaitOutput waits for a process to finish, and returns its output with the whole result.
+func awaitOutput(ctx context.Context, s server, w streams, id string) (output registry.ProcessAwaitOutput, err error) {
+	end, err := awaitEnd(ctx, w, id)
+	if err != nil {
+		return output, err
+	}
+	output = end.Semantics.Terminal.AwaitOutput
+	if end.Large != nil {
+		output.Value, err = readLarge(ctx, s, registry.ValueLocation{ProcessID: id, Entry: registry.EntryResult}, end.Large)
+	}
+	return output, err
 }
 
 // exitFor returns the error that selects the exit code for the state of a finished process.

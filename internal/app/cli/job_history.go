@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -19,7 +20,8 @@ func (a *app) jobHistory(n subject) *cobra.Command {
 		Short: "Show or export the journal of a {job}",
 		Long: `Prints the journal of a {job}, oldest entry first: step results, retries and failures, timers,
 signals, questions and children. Long values are truncated. After a continue it shows the current
-generation, including the entries that were carried over.
+generation, including the entries that were carried over. A result of more than 1 MiB appears as a
+reference, followed by the command that prints it.
 
 With --output json it prints {"record": ..., "events": [...], "children": [...]} with every event
 in full, and the records of any spawned children. worktest.Replay runs new code against such a
@@ -35,7 +37,12 @@ file. The file contains all inputs and results, so check it for secrets before y
 			if err != nil {
 				return err
 			}
-			return a.emit(history, func(t *table) { historyRows(t, &history) })
+			return a.emit(history, func(t *table) {
+				historyRows(t, &history)
+				if slices.ContainsFunc(history.Events, func(e registry.ProcessEvent) bool { return e.Large != nil }) {
+					t.line(oneLine("to print a large value: " + a.program + " job value " + rules.ShellOperand(args[0]) + " ENTRY"))
+				}
+			})
 		}),
 	}
 }
@@ -115,7 +122,7 @@ func historyRows(t *table, history *journal.History) {
 		event := &history.Events[i]
 		if entry := journal.Parse(event); entry != nil {
 			line := entry.Describe()
-			detail := lineDetail(&line)
+			detail := cmp.Or(largeEventText(event), lineDetail(&line))
 			if entry.Kind == journal.KindJoined && len(entry.Causes) > 0 {
 				detail = counted(len(entry.Causes), "failure") + ", first " + shorten(entry.Causes[0].String(), maxNameBytes)
 			}
@@ -125,7 +132,7 @@ func historyRows(t *table, history *journal.History) {
 			row(event.OccurredAtMs, "cancel requested", "", valueText(event.Payload))
 		} else if end := event.Semantics.Terminal; end != nil {
 			output := &end.AwaitOutput
-			row(event.OccurredAtMs, end.State.String(), "", cmp.Or(errorText(output.Code, output.Message), valueText(output.Value)))
+			row(event.OccurredAtMs, end.State.String(), "", cmp.Or(errorText(output.Code, output.Message), largeEventText(event), valueText(output.Value)))
 		}
 	}
 	if rows == 0 {

@@ -62,6 +62,9 @@ with --again, because its parent would never read the copy.`,
 		if preview, err := s.PreviewContinue(ctx, record.ID, registry.Continuation{}); err == nil && a.output == outputText {
 			fmt.Fprintln(a.stderr, oneLine(fmt.Sprintf("this copy reruns every step under a new ID; %s %s continue %s would keep the ID and %s", a.program, n.name, rules.ShellOperand(record.ID), previewText(preview))))
 		}
+		if next.LargeInput, err = copyLargeInput(ctx, s, &record); err != nil {
+			return err
+		}
 		copied, err := s.RegisterProcess(ctx, next)
 		if err == nil && copied.ID != next.ID && copied.Status.State.Terminal() && unsuccessful(&copied) {
 			// An earlier retry under this ID was merged into a process that has failed since.
@@ -71,6 +74,20 @@ with --again, because its parent would never read the copy.`,
 		return a.showRegistered(next.ID, copied, err)
 	})
 	return cmd
+}
+
+// copyLargeInput stores the large input of a process again, because a value belongs to one process.
+// It returns nil if the input is inline.
+func copyLargeInput(ctx context.Context, s server, r *registry.ProcessRecord) (*registry.LargeValue, error) {
+	if r.LargeInput == nil {
+		return nil, nil
+	}
+	input, err := readLarge(ctx, s, registry.ValueLocation{ProcessID: r.ID, Entry: registry.EntryInput}, r.LargeInput)
+	if err != nil {
+		return nil, err
+	}
+	stored, err := s.StoreValue(ctx, input)
+	return &stored, err
 }
 
 // endWait ends the delay or suspension of a process. Only a read shows whether it is still queued behind

@@ -39,7 +39,7 @@ A handler skips a signal whose value does not have the type that it expects.`,
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			id, name, value := args[0], args[1], registry.JSON("null")
 			if len(args) > 2 {
-				if value, err = a.readValue("value", args[2]); err != nil {
+				if value, err = a.readValue(registry.MaxJSONBytes, "value", args[2]); err != nil {
 					return err
 				}
 			}
@@ -78,7 +78,7 @@ type that the handler expects, the job asks again with a new number.`,
 	cmd.MarkFlagsMutuallyExclusive("question", "number")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		id := args[0]
-		value, err := a.readValue("value", args[1])
+		value, err := a.readValue(registry.MaxJSONBytes, "value", args[1])
 		if err != nil {
 			return err
 		}
@@ -161,10 +161,10 @@ func idAnd(cmd *cobra.Command, args []string, second string, most int) error {
 	return nil
 }
 
-// readValue is [app.readJSON] for an argument that may be any JSON value. Plain text is not taken
-// for a string, because the type of a value would then depend on its spelling.
-func (a *app) readValue(name, arg string) (registry.JSON, error) {
-	value, err := a.readJSON(name, arg)
+// readValue is [app.readJSONUpTo] for an argument that may be any JSON value. Plain text is not
+// taken for a string, because the type of a value would then depend on its spelling.
+func (a *app) readValue(limit int64, name, arg string) (registry.JSON, error) {
+	value, err := a.readJSONUpTo(limit, name, arg)
 	usage, ok := errors.AsType[*usageError](err)
 	if !ok || usage.err.Code != registry.CodeInvalidArgument || usage.err.Fields.Limit != nil || strings.ContainsAny(arg, "“”") {
 		return value, err

@@ -73,11 +73,20 @@ func (j *jobSpec) validate() error {
 }
 
 // validator is a registry that checks registrations and stores nothing.
-type validator struct{ registry.Registry }
+type validator struct {
+	registry.Registry
+	registry.Values
+}
 
 func (validator) RegisterProcess(_ context.Context, r registry.ProcessRegistration) (registry.ProcessRecord, error) {
 	rules.CompleteRegistration(&r)
 	return registry.ProcessRecord{ProcessRegistration: r}, rules.ValidateRegistration(r)
+}
+
+func (validator) StoreValue(_ context.Context, value registry.JSON) (registry.LargeValue, error) {
+	large := rules.DescribeValue(value)
+	large.Receipt = "not stored"
+	return large, rules.ValidateUpload(large)
 }
 
 // Limits of --jobs, which is held in memory so that all of it is validated first.
@@ -198,7 +207,7 @@ var jobFields = map[string]func(j *jobSpec, raw registry.JSON) error{
 	"kind": func(j *jobSpec, raw registry.JSON) error { return readPlain(raw, &j.kind, "a string") },
 	"input": func(j *jobSpec, raw registry.JSON) error {
 		j.input = raw
-		return registry.CheckJSON("input", raw)
+		return checkJSON(registry.MaxValueBytes, "input", raw)
 	},
 	"id":                 func(j *jobSpec, raw registry.JSON) error { return readID(raw, &j.id) },
 	"caused_by":          func(j *jobSpec, raw registry.JSON) error { return readID(raw, &j.causedBy) },

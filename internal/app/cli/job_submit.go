@@ -31,7 +31,8 @@ func (a *app) jobSubmit() *cobra.Command {
 		Use:   "submit KIND [INPUT]",
 		Short: "Submit a job, or many from a file",
 		Long: `Enqueues a job for the workers of its kind, and prints its ID. The input is JSON: inline, from a
-file with @file, or from stdin with -. The default is null.
+file with @file, or from stdin with -. The default is null. It may have up to 64 MiB; more than
+1 MiB goes to the cluster's value store.
 
 With --id the command is idempotent: repeating it returns the existing job, even a finished one.
 If another job holds the --unique or --debounce key, that job's ID is printed.
@@ -141,7 +142,7 @@ func (a *app) jobsToSubmit(ctx context.Context, f *submitFlags, args []string) (
 	}
 	if len(args) > 1 {
 		var err error
-		if spec.input, err = a.readValue("input", args[1]); err != nil {
+		if spec.input, err = a.readValue(registry.MaxValueBytes, "input", args[1]); err != nil {
 			return nil, err
 		}
 	}

@@ -77,7 +77,9 @@ func TestALineHasTheFieldsOfJobSpec(t *testing.T) {
 	}
 	var want []string
 	for _, field := range regexp.MustCompile(`(\w+) = \d+;`).FindAllStringSubmatch(between(string(proto), "message JobSpec {", "\n}"), -1) {
-		want = append(want, field[1])
+		if field[1] != "large_input" { // the command uploads a large input itself
+			want = append(want, field[1])
+		}
 	}
 	if got := slices.Sorted(maps.Keys(jobFields)); !slices.Equal(got, slices.Sorted(slices.Values(want))) {
 		t.Errorf("a line has %v, and JobSpec %v", got, want)
@@ -143,7 +145,7 @@ func TestAnInvalidLineSubmitsNothing(t *testing.T) {
 		{`{"kind":"k","backoff":{"frist_ms":1}}`, "frist_ms: unknown field"},
 		{`{"kind":"k","unique":"u"}`, "unique: expected an object"},
 		{`{"kind":"k","timeout_ms":99999999999999}`, "99999999999999"},
-		{`{"kind":"k","input":"` + strings.Repeat("x", registry.MaxJSONBytes) + `"}`, "over the limit"},
+		{`{"kind":"k","input":"` + strings.Repeat("x", registry.MaxValueBytes) + `"}`, "over the limit"},
 	} {
 		d := newDesk(t)
 		got := d.runWith(`{"kind":"k","id":"first"}`+"\n\n"+test.line+"\n", "job", "submit", "--jobs", "-")

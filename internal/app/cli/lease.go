@@ -260,7 +260,7 @@ the process is claimed again.`,
 			lease, err := s.GetProcessLease(registry.WithAnswerInfo(ctx, &answer), args[0])
 			if lease == nil && err == nil {
 				// Distinguish a mistyped ID from a process without a lease.
-				_, err = s.GetProcess(ctx, args[0])
+				_, err = s.GetProcess(registry.WithLargeValues(ctx), args[0])
 			}
 			if err != nil {
 				return err

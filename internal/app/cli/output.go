@@ -165,6 +165,9 @@ func (a *app) nextStep(e *registry.Error) string {
 	call := func(command string) string { return a.program + " " + command }
 	n := cmp.Or(a.subject, processSubject)
 	process, session := rules.ShellOperand(cmp.Or(e.Fields.ProcessID, "ID")), rules.ShellWord(cmp.Or(e.Fields.SessionID, "SESSION"))
+	if e.Fields.Field == rules.FieldValueStore { // the message says what to do
+		return ""
+	}
 	switch e.Code {
 	case registry.CodeNotFound:
 		if e.Fields.Field == "bulk" {

@@ -34,7 +34,11 @@ func (a *app) showRecordWith(r registry.ProcessRecord, status func(*table)) erro
 		if r.Fencing == registry.FencingRequired {
 			t.row("fencing", r.Fencing.String())
 		}
-		t.row("input", jsonText(r.Input))
+		if r.LargeInput != nil {
+			t.row("input", a.referenceText(r.LargeInput, r.ID, registry.EntryInput))
+		} else {
+			t.row("input", jsonText(r.Input))
+		}
 		t.fact("event types", declaredTypes(r.EventTypes))
 		if r.EnvRef != nil {
 			t.row("env ref", *r.EnvRef)
@@ -63,7 +67,9 @@ func (a *app) showRecordWith(r registry.ProcessRecord, status func(*table)) erro
 		if r.ExternalRef != nil {
 			t.row("external ref", r.ExternalRef.Backend+" "+r.ExternalRef.ID)
 		}
-		if r.Status.AwaitOutput != nil {
+		if r.LargeResult != nil {
+			t.row("output", a.referenceText(r.LargeResult, r.ID, registry.EntryResult))
+		} else if r.Status.AwaitOutput != nil {
 			t.row("output", jsonText(*r.Status.AwaitOutput))
 		}
 	})

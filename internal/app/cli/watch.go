@@ -16,7 +16,18 @@ import (
 type streams interface {
 	WatchEvents(watch registry.EventWatch) *client.EventWatch
 	WatchChanges(after registry.ChangeCursor) *client.ChangeWatch
-	AwaitTerminal(ctx context.Context, processID string) (registry.ProcessAwaitOutput, error)
+}
+
+// awaitEnd returns the event that finishes a process. Unlike [client.Client.AwaitTerminal], it accepts
+// a large result.
+func awaitEnd(ctx context.Context, w streams, id string) (registry.ProcessEvent, error) {
+	events := w.WatchEvents(registry.EventWatch{ProcessID: id, EndOnly: true, LargeValues: true})
+	defer events.Close()
+	event, err := events.Next(ctx)
+	if registry.CodeOf(err) == registry.CodeLifeEnded { // it was pruned
+		err = registry.Errorf(registry.CodeNotFound, registry.Fields{ProcessID: id}, "unknown process `%s`", id)
+	}
+	return event, err
 }
 
 // waits returns the RunE of a command that blocks until it has a result or is interrupted.
@@ -81,7 +92,7 @@ With --until-terminal it stops after the event that finished the process.`,
 	cmd.Flags().StringVar(&watch.EventType, "type", "", "only events of this `type`")
 	cmd.Flags().BoolVar(&untilTerminal, "until-terminal", false, "exit when the process finishes")
 	cmd.RunE = a.waits(func(ctx context.Context, s server, w streams, args []string) error {
-		watch.ProcessID = args[0]
+		watch.ProcessID, watch.LargeValues = args[0], true
 		var err error
 		if untilTerminal {
 			err = a.followUntilTerminal(ctx, s, w, watch)
@@ -114,7 +125,7 @@ func (a *app) followEvents(ctx context.Context, w streams, watch registry.EventW
 var errProcessEnded = errors.New("the process has finished")
 
 // followUntilTerminal prints events until the process finishes. The type filter may exclude the
-// terminal event, so it detects the finish with a concurrent AwaitTerminal.
+// terminal event, so it detects the finish with a second watch.
 func (a *app) followUntilTerminal(ctx context.Context, s server, w streams, watch registry.EventWatch) error {
 	following, end := context.WithCancelCause(ctx)
 	waiting := make(chan struct{})
@@ -122,7 +133,7 @@ func (a *app) followUntilTerminal(ctx context.Context, s server, w streams, watc
 	defer end(nil)
 	go func() {
 		defer close(waiting)
-		_, err := w.AwaitTerminal(following, watch.ProcessID)
+		_, err := awaitEnd(following, w, watch.ProcessID)
 		if err == nil {
 			err = errProcessEnded
 		}

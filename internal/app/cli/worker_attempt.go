@@ -32,7 +32,7 @@ const (
 )
 
 var errOutputTooLarge = work.Fail(work.FailureOutput, fmt.Errorf(
-	"the command wrote more than %d bytes to stdout: write logs to stderr, and store a large result elsewhere and print its location", registry.MaxJSONBytes))
+	"the command wrote more than %d bytes to stdout: write logs to stderr, and store a large result elsewhere and print its location", registry.MaxValueBytes))
 
 // runAttempt is the handler of worker run: it runs the command for one attempt at a job.
 func (a *app) runAttempt(ctx context.Context, run *work.Run, input registry.JSON, command []string, grace time.Duration) (registry.JSON, error) {
@@ -51,7 +51,7 @@ func (a *app) runAttempt(ctx context.Context, run *work.Run, input registry.JSON
 	}
 	env := append(a.leaseEnv(run.Lease().Lease()), "HOLDFAST_CLUSTER="+a.cluster,
 		"HOLDFAST_JOB_ID="+job.ID, "HOLDFAST_JOB_KIND="+job.Identity.Kind, "HOLDFAST_ATTEMPT="+number(run.Attempt()))
-	stdout, stderr := &resultBuffer{overflow: func() { stop(errOutputTooLarge) }}, &tailWriter{to: a.stderr}
+	stdout, stderr := &resultBuffer{limit: registry.MaxValueBytes, overflow: func() { stop(errOutputTooLarge) }}, &tailWriter{to: a.stderr}
 	streams, err := openStreams(compact(input)+"\n", stdout, stderr)
 	if err != nil {
 		return nil, fmt.Errorf("run the command: %w", err)
@@ -147,6 +147,7 @@ func (s *commandStreams) close() {
 
 // resultBuffer collects stdout up to the size limit of a result.
 type resultBuffer struct {
+	limit    int
 	text     []byte
 	tooLarge bool
 	// overflow is called when the limit is exceeded.
@@ -154,7 +155,7 @@ type resultBuffer struct {
 }
 
 func (b *resultBuffer) Write(p []byte) (int, error) {
-	if b.tooLarge = b.tooLarge || len(b.text)+len(p) > registry.MaxJSONBytes+len("\r\n"); b.tooLarge {
+	if b.tooLarge = b.tooLarge || len(b.text)+len(p) > b.limit+len("\r\n"); b.tooLarge {
 		b.overflow()
 	} else {
 		b.text = append(b.text, p...)
@@ -169,18 +170,18 @@ func (b *resultBuffer) result() (registry.JSON, error) {
 		text = bytes.TrimSuffix(line, []byte("\r"))
 	}
 	switch {
-	case b.tooLarge || len(text) > registry.MaxJSONBytes:
+	case b.tooLarge || len(text) > b.limit:
 		return nil, errOutputTooLarge
 	case len(text) == 0:
 		return registry.JSON("null"), nil
 	case !utf8.Valid(text):
 		return nil, work.Fail(work.FailureOutput, errors.New("the command's stdout is not UTF-8 text: encode binary data, for example with base64"))
-	case registry.CheckJSON("result", text) == nil:
+	case jsontext.Check(text, registry.MaxJSONDepth) == nil:
 		return registry.JSON(compact(text)), nil
 	}
 	quoted := jsontext.AppendString(nil, string(text))
-	if len(quoted) > registry.MaxJSONBytes {
-		return nil, work.Fail(work.FailureOutput, fmt.Errorf("the command's stdout is %d bytes as a JSON string, over the limit of %d", len(quoted), registry.MaxJSONBytes))
+	if len(quoted) > b.limit {
+		return nil, work.Fail(work.FailureOutput, fmt.Errorf("the command's stdout is %d bytes as a JSON string, over the limit of %d", len(quoted), b.limit))
 	}
 	return quoted, nil
 }

@@ -48,7 +48,8 @@ The exit code of the command decides the outcome:
 The message of a failure has the exit code and the end of stderr.
 
 Output that is JSON is the result as it is. Other text becomes a string, without its final line
-break, and no output becomes null. More than 1 MiB, or binary data, fails the job permanently.
+break, and no output becomes null. A result of more than 1 MiB needs a value store. Without one,
+or with more than 64 MiB or binary data, the job fails permanently.
 
 The command runs in its own process group. The group gets SIGTERM, and SIGKILL after --grace, when
 the job is canceled, its attempt times out or its lease is lost. The kill comes earlier if another

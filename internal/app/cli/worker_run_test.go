@@ -206,13 +206,13 @@ func TestWorkerRun(t *testing.T) {
 }
 
 func TestOutputBecomesAResult(t *testing.T) {
-	longest := `"` + strings.Repeat("x", registry.MaxJSONBytes-2) + `"`
+	longest := `"` + strings.Repeat("x", registry.MaxJSONBytes) + `"`
 	for output, want := range map[string]string{
 		"": "null", "\n": "null", "42\n": "42", "007\n": `"007"`, "\ufeff{\r\n \"a\": 1.0\r\n}\r\n": `{"a":1.0}`, "1\n2\n": `"1\n2"`,
 		" a\t<b>\n\n": `" a\t<b>\n"`, longest + "\n": longest,
-		longest + "x": "more than 1048576 bytes", longest[1:]: "as a JSON string", "\xff\xd8": "not UTF-8",
+		longest + "x": "wrote more than", longest[1:]: "as a JSON string", "\xff\xd8": "not UTF-8",
 	} {
-		buffer := resultBuffer{overflow: func() {}}
+		buffer := resultBuffer{limit: len(longest), overflow: func() {}}
 		_, _ = buffer.Write([]byte(output))
 		if got, err := buffer.result(); err == nil && string(got) != want || err != nil && !strings.Contains(err.Error(), want) {
 			t.Errorf("%.40q: got %.40s, %v; want %.40s", output, got, err, want)

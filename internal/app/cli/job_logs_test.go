@@ -1,0 +1,111 @@
+package cli
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"io"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/holdfast-registry/holdfast/internal/testkit/paralleltest"
+	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/work"
+)
+
+// runHandler runs a Go worker for one kind until the test ends.
+func runHandler[In, Out any](s *site, kind string, handler func(context.Context, *work.Run, In) (Out, error)) {
+	w := work.NewWorker(s.client)
+	work.Handle(w, kind, handler)
+	stopped := make(chan struct{})
+	go func() { defer close(stopped); _ = w.Run(s.t.Context()) }()
+	s.t.Cleanup(func() { <-stopped })
+}
+
+func TestJobLogs(t *testing.T) {
+	t.Parallel()
+	paralleltest.Await(t)
+	s := newSite(t, 1)
+	text := func(args ...string) outcome {
+		return s.run(append([]string{"job", "logs", "--output", "text"}, args...)...)
+	}
+
+	// The follower starts before there is a stream, and must see the first attempt while it runs.
+	s.must("job", "submit", "write", "--id", "j", "--backoff-first", "1ms")
+	if got := text("j"); got.code != exitOK || !strings.Contains(got.stderr, "no output") {
+		t.Errorf("before any output: %+v", got)
+	}
+	if got := text("j", "-f", "--timeout", "50ms"); got.code != exitError || !strings.Contains(got.stderr, "has not finished") {
+		t.Errorf("with a timeout: %+v", got)
+	}
+	follower, notices := s.command("job", "logs", "-f", "j", "--output", "text"), new(strings.Builder)
+	follower.Stderr = notices
+	stdout, err := follower.StdoutPipe()
+	s.check(errors.Join(err, follower.Start()))
+	seen, runs := make(chan struct{}), 0
+	runHandler(s, "write", func(ctx context.Context, run *work.Run, _ any) (any, error) {
+		_, err := work.Step(ctx, run, "draft", func(ctx context.Context) (int, error) {
+			if runs++; runs > 1 {
+				return io.WriteString(work.Stream(ctx, run, "answer"), "right\x1b")
+			}
+			_, _ = io.WriteString(work.Stream(ctx, run, "answer"), "wrong")
+			select {
+			case <-seen:
+			case <-ctx.Done():
+			}
+			return 0, errors.New("try again")
+		})
+		if err != nil {
+			return nil, err
+		}
+		_, _ = io.WriteString(work.Stream(ctx, run, "debug"), "giving up\n")
+		return nil, work.Fail("no", errors.New("no"))
+	})
+	defer time.AfterFunc(time.Minute, func() { _ = follower.Process.Kill() }).Stop()
+	live := bufio.NewReader(stdout)
+	_, err = live.Peek(len("wrong"))
+	s.check(err)
+	close(seen)
+	all, _ := io.ReadAll(live)
+	_ = follower.Wait()
+	if code := follower.ProcessState.ExitCode(); code != exitFailed || string(all) != "wrong\nright\x1b" || strings.Count(notices.String(), "step draft is running again") != 1 {
+		t.Errorf("following: exit code %d, stdout %q, stderr %q", code, all, notices)
+	}
+
+	if got := text("j", "--stream", "answer"); got != (outcome{exitOK, "right\x1b", ""}) {
+		t.Errorf("afterwards: %+v", got)
+	}
+	for args, want := range map[string]outcome{
+		"j":                                 {exitError, "", "answer and debug"},
+		"j --stream answr":                  {exitOK, "", "answer and debug"},
+		"j --stream=":                       {exitUsage, "", "--stream"},
+		"nobody -f":                         {exitError, "", "nobody"},
+		"j --stream debug --after nonsense": {exitError, "", "cursor"},
+	} {
+		if got := text(strings.Fields(args)...); got.code != want.code || got.stdout != "" || !strings.Contains(got.stderr, want.stderr) {
+			t.Errorf("%s: %+v", args, got)
+		}
+	}
+	chunk := decode[registry.StreamChunk](t, s.must("job", "logs", "j", "--stream", "debug"))
+	if rest := s.must("job", "logs", "j", "--stream", "debug", "--after", chunk.Cursor); chunk.Text != "giving up\n" || rest != "" {
+		t.Errorf("the chunk is %+v, and after it comes %q", chunk, rest)
+	}
+}
+
+func TestAStreamCannotControlTheTerminal(t *testing.T) {
+	var stdout, stderr strings.Builder
+	p := (&app{stdout: &stdout, stderr: &stderr, output: outputText}).newStreamPrinter(true)
+	p.terminal = true
+	for _, chunk := range []registry.StreamChunk{{Text: "a\tü\r\n\x1b"}, {Text: "[2J\u009b\u202e"}, {Gap: true}, {Text: "b", Reset: true, Source: "new"}} {
+		if err := p.add(chunk); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := p.finish(); err != nil || stdout.String() != "a\tü\n"+`\x1b[2J\x9b\u202e`+"\nb\n" {
+		t.Errorf("stdout %q, %v", &stdout, err)
+	}
+	if notices := stderr.String(); strings.Count(notices, "\n") != 1 || !strings.Contains(notices, "dropped") {
+		t.Errorf("stderr %q", notices)
+	}
+}
