@@ -56,7 +56,7 @@ func TestLargeValues(t *testing.T) {
 	prints(upper, "job", "await", copied.ID)
 
 	runHandler(s, "steps", func(ctx context.Context, run *work.Run, _ any) (int, error) {
-		value, err := work.Step(ctx, run, "fetch", func(context.Context) (registry.JSON, error) { return registry.JSON(lower), nil })
+		value, err := work.Do(ctx, run, "fetch", func(context.Context) (registry.JSON, error) { return registry.JSON(lower), nil })
 		return len(value), err
 	})
 	s.must("job", "submit", "steps", "[1]", "--id", "steps", "--wait")
