@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import http.client
 import http.server
+import json
 import subprocess
 import sys
 import threading
@@ -12,7 +13,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from holdfast_sdk import Worker
+from holdfast_sdk import Transcript, Worker
 from holdfast_sdk.testing import _free_ports, find_binary
 
 needs_311 = pytest.mark.skipif(sys.version_info < (3, 11), reason="needs Python 3.11")
@@ -25,6 +26,18 @@ def eventually(condition):
         assert time.monotonic() < deadline, "the condition was never met"
         time.sleep(0.01)
     return value
+
+
+def error(status, code):
+    """Returns a response for a proxy's `intercept`."""
+    return status, {"code": code, "message": "from the proxy", "definite": True}
+
+
+def text_of(chunks):
+    transcript = Transcript()
+    for chunk in chunks:
+        transcript.add(chunk)
+    return str(transcript)
 
 
 async def forever():
@@ -80,28 +93,40 @@ class Nodes(contextlib.AbstractContextManager):
 
 
 @contextlib.contextmanager
-def proxy(url, tamper):
+def proxy(url, tamper=lambda *_: None, intercept=lambda *_: None):
     """Yields the URL of a proxy for a node.
 
     After the node has responded, `tamper(method, request, response)` may return "drop", "truncate"
-    or "html" to spoil the response.
+    or "html" to spoil the response. `intercept(method, request)` may return a status and a message
+    in place of the node.
     """
 
     class Handler(http.server.BaseHTTPRequestHandler):
         def do_POST(self):
-            request = self.rfile.read(int(self.headers["Content-Length"]))
+            method = self.path.partition("?")[0].rpartition("/")[2]
+            request = self.rfile.read(int(self.headers.get("Content-Length", 0)))
+            if answer := intercept(method, request):
+                self.respond(answer[0], json.dumps(answer[1]).encode())
+                return
             node = http.client.HTTPConnection(url.removeprefix("http://"))
             with contextlib.closing(node), contextlib.suppress(OSError):
-                node.request("POST", self.path, request, dict(self.headers))
+                node.request(self.command, self.path, request, dict(self.headers))
                 response = node.getresponse()
                 status, body = response.status, response.read()
-                fault = tamper(self.path.rpartition("/")[2], request, body)
+                fault = tamper(method, request, body)
                 if fault == "drop":
                     return
                 if fault == "html":
                     status, body = 502, b"<html>Bad Gateway</html>"
+                self.respond(status, body, missing=fault == "truncate")
+
+        def do_GET(self):
+            self.do_POST()
+
+        def respond(self, status, body, missing=0):
+            with contextlib.suppress(OSError):
                 self.send_response(status)
-                self.send_header("Content-Length", str(len(body) + (fault == "truncate")))
+                self.send_header("Content-Length", str(len(body) + missing))
                 self.end_headers()
                 self.wfile.write(body)
 

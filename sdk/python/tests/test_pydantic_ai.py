@@ -10,9 +10,9 @@ pytest.importorskip("pydantic_ai")
 from pydantic_ai import Agent, RunContext
 from pydantic_ai.durable_exec.conformance import DurableEngineSuite, EngineRun
 from pydantic_ai.exceptions import ModelHTTPError, ModelRateLimitError
-from pydantic_ai.models.function import FunctionModel
+from pydantic_ai.models.function import DeltaToolCall, FunctionModel
 from pydantic_ai.models.test import TestModel as FakeModel
-from support import cli, running
+from support import cli, running, text_of
 
 from holdfast_sdk import Backoff, JobFailedError, PermanentError
 from holdfast_sdk.pydantic_ai import HoldfastDurability
@@ -133,3 +133,40 @@ def test_a_model_error_keeps_its_class_and_is_the_cause_of_the_jobs_failure(app,
     with pytest.raises(JobFailedError, match="ModelRateLimitError"):
         result(job)
     assert (len(requests), caught) == (2, [429])
+
+
+@pytest.mark.parametrize("own_handler", [False, True])
+def test_the_text_of_a_retried_request_is_streamed_once(cluster, app, kind, start, own_handler):
+    requests, events = [], []
+
+    async def respond(messages, info):
+        requests.append(messages)
+        if len(requests) == 1:
+            yield {0: DeltaToolCall("weather", "{}")}
+            return
+        yield "It is "
+        if len(requests) == 2:
+            raise ConnectionError
+        yield "sunny."
+
+    async def handler(context, stream):
+        events.extend([event.event_kind async for event in stream])
+
+    durability = HoldfastDurability(
+        stream="answer",
+        model_steps={"backoff": Backoff(0.001)},
+        event_stream_handler=handler if own_handler else None,
+    )
+    agent = Agent(FunctionModel(stream_function=respond), name="a", capabilities=[durability])
+    agent.tool_plain(name="weather")(lambda: "sunny")
+
+    @app.job(kind)
+    async def job(run, _):
+        return (await agent.run("Weather?")).output
+
+    submitted = start(job)
+    assert text_of(app.sync.follow(submitted, "answer")) == "It is sunny."
+    assert app.sync.result(submitted) == "It is sunny."
+    steps = [entry["name"] for entry in history(cluster.addrs[0], submitted.id)]
+    assert any("event" in name for name in steps) == own_handler == ("part_delta" in events)
+    assert asyncio.run(agent.run("Outside of a job?")).output == "It is sunny."

@@ -1,14 +1,16 @@
 import asyncio
 import contextlib
+import json
 import subprocess
 import sys
+import time
 
 import pytest
 from opentelemetry import trace
 from opentelemetry.sdk.trace import TracerProvider
 from opentelemetry.sdk.trace.export import SimpleSpanProcessor
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
-from support import eventually
+from support import cli, eventually
 
 from holdfast_sdk import Backoff, ClusterError, Holdfast, JobFailedError, Snooze, Submission
 from holdfast_sdk.opentelemetry import Tracing
@@ -69,18 +71,20 @@ def test_a_trace_reaches_attempts_steps_and_children(app, kind, start, spans):
     spans.tree(6)
     app.sync.signal(submitted, "go", True)
     run = f"request > submit {kind} > run {kind}"
-    assert spans.tree(11) == [
+    spawn = f"{run} > submit {kind}-child"
+    assert spans.tree(12) == [
         ("request", None),
-        (f"request > submit {kind}", "completed"),
-        (run, "suspended"),
-        (f"{run} > step flaky", "failed"),
+        (f"request > submit {kind}", None),
+        (run, "waiting"),
+        (f"{run} > step flaky", "retried"),
         (f"{run} > step flaky", "completed"),
-        (f"{run} > step outer", "suspended"),
+        (f"{run} > step outer", "waiting"),
         (run, "completed"),
         (f"{run} > step outer", "completed"),
-        (f"{run} > run {kind}-child", "completed"),
-        (f"{run} > run {kind}-child > step sync", "completed"),
-        (f"{run} > run {kind}-child > step sync > query", None),
+        (spawn, None),
+        (f"{spawn} > run {kind}-child", "completed"),
+        (f"{spawn} > run {kind}-child > step sync", "completed"),
+        (f"{spawn} > run {kind}-child > step sync > query", None),
     ]
     finished = spans.get_finished_spans()
     errors = [span.attributes["error.type"] for span in finished if not span.status.is_ok]
@@ -95,7 +99,7 @@ def test_a_trace_reaches_attempts_steps_and_children(app, kind, start, spans):
         "messaging.destination.name": kind,
         "messaging.message.id": submitted.id,
         "holdfast.attempt": 1,
-        "holdfast.outcome": "suspended",
+        "holdfast.outcome": "waiting",
     }
 
 
@@ -116,7 +120,7 @@ def test_the_outcomes_of_attempts(app, kind, result, spans):
         ended.sort(key=lambda span: span.start_time)
         return len(ended) == 3 and [span.attributes["holdfast.outcome"] for span in ended]
 
-    assert eventually(outcomes) == ["snoozed", "failed", "cancelled"]
+    assert eventually(outcomes) == ["waiting", "retried", "cancelled"]
 
 
 def test_the_submissions_of_a_batch_are_siblings_and_need_no_room_for_labels(app, kind, spans):
@@ -130,7 +134,9 @@ def test_the_submissions_of_a_batch_are_siblings_and_need_no_room_for_labels(app
     assert (list(traced.labels), untraced.labels) == (["traceparent"], full)
     assert again.labels == traced.labels
     submit = f"request > submit {kind}"
-    assert spans.tree(6)[1:] == [(submit, "completed")] * 4 + [(submit, "failed")]
+    assert spans.tree(6)[1:] == [(submit, None)] * 5
+    errors = [span.attributes.get("error.type") for span in spans.get_finished_spans()]
+    assert errors == [None] * 4 + ["InvalidArgument", None]
 
 
 def test_broken_middleware_does_not_repeat_a_step(cluster, kind, caplog):
@@ -150,3 +156,15 @@ def test_broken_middleware_does_not_repeat_a_step(cluster, kind, caplog):
 def test_the_sdk_does_not_import_opentelemetry():
     check = "import sys, holdfast_sdk; assert 'opentelemetry' not in sys.modules"
     subprocess.run([sys.executable, "-c", check], check=True)
+
+
+def test_a_step_records_how_long_it_took(cluster, app, kind, start):
+    submitted = start(app.job(kind)(lambda run, _: run.step("nap", time.sleep, 0.05)))
+    app.sync.result(submitted, timeout=10)
+    history = cli("job", "history", submitted.id, "--addrs", cluster.addrs[0], "--output", "json")
+    [took] = [
+        e["payload"]["took_ms"]
+        for e in json.loads(history)["events"]
+        if e["event_type"] == "work.step"
+    ]
+    assert 50 <= took < 10_000

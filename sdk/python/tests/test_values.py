@@ -110,12 +110,12 @@ def test_an_input_of_the_wrong_type_is_not_submitted(app, kind):
         app.sync.submit(JobDefinition(kind, Payment, str), {"id": 1})
 
 
-@pytest.mark.parametrize("value", [float("nan"), "x" * 2**20], ids=["nan", "large"])
+@pytest.mark.parametrize("value", [float("nan"), 2**26], ids=["nan", "large"])
 def test_an_unstorable_result_fails_the_job_even_if_it_is_caught(app, kind, result, value):
     @app.job(kind)
     async def job(run, _):
         try:
-            await run.step("bad", lambda: value)
+            await run.step("bad", lambda: "x" * value if isinstance(value, int) else value)
         except BaseException:
             return "caught"
 

@@ -32,6 +32,7 @@ async def async_job(run: Run, number: int) -> str:
     assert_type(await run.settle([run.spawn("other", sync_job, "")]), list[int | StepError])
     await run.step("wrong argument", fetch, 1)  # type: ignore[arg-type]
     run.spawn("wrong input", sync_job, 1)  # type: ignore[misc]
+    print(number, file=run.stream("log"), flush=True)
     return ""
 
 

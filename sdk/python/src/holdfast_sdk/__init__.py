@@ -1,6 +1,7 @@
 """Durable background jobs on Holdfast, with retries, cron schedules and checkpointed steps."""
 
 from ._app import Holdfast
+from ._chunks import StreamChunk, StreamToken, Transcript
 from ._client import Job, Question, Submission, SyncClient
 from ._errors import (
     ClusterError,
@@ -34,8 +35,11 @@ __all__ = [
     "Snooze",
     "StepError",
     "StepOptions",
+    "StreamChunk",
+    "StreamToken",
     "Submission",
     "SyncClient",
     "SyncRun",
+    "Transcript",
     "Worker",
 ]

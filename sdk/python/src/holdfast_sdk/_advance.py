@@ -14,7 +14,7 @@ from ._frames import Position
 from ._io import log, now
 from ._journal import is_interruption
 from ._tasks import start_untracked
-from ._values import MAX_VALUE_BYTES, Message, decode, dumps
+from ._values import MAX_VALUE_BYTES, Large, Message, decode, dumps
 
 if TYPE_CHECKING:
     from ._attempt import Attempt
@@ -23,6 +23,7 @@ _MAX_RECORDS = 1000
 _IDLE_CHECK_SECONDS = 0.05
 # How long tasks outside of steps can delay a suspension. One may be a poller that never exits.
 _BUSY_SECONDS = 10.0
+_STEP_OUTCOMES = {"result", "large_result", "failure", "sent_within_ms"}
 
 
 @dataclass(eq=False)
@@ -42,6 +43,11 @@ class _Pending(NamedTuple):
     record: Message
     size: int
     sent: asyncio.Future[None]
+
+
+def _large_in(record: Message) -> Large | None:
+    large: Large | None = record.get("spawn", {}).get("job", {}).get("large_input")
+    return large or record.get("large_result")
 
 
 class Advancer:
@@ -64,7 +70,9 @@ class Advancer:
             sent = self._queue.pop().sent  # only the latest report matters
         else:
             sent = self._last_sent = asyncio.Future()
-        self._queue.append(_Pending(record, len(dumps(record)), sent))
+        # A large value goes alone, because a request to suspend would be stale after its upload.
+        size = MAX_VALUE_BYTES if _large_in(record) else len(dumps(record))
+        self._queue.append(_Pending(record, size, sent))
         self._wake()
 
     async def flush(self) -> None:
@@ -162,7 +170,7 @@ class Advancer:
     def _replay(self) -> None:
         """Restarts a handler that has taken a path which no replay would take."""
         self._attempt.restart()
-        self._discard(lambda record: not record.keys() & {"result", "failure", "sent_within_ms"})
+        self._discard(lambda record: not record.keys() & _STEP_OUTCOMES)
 
     def _discard(self, unwanted: Callable[[Message], bool]) -> None:
         queue, self._queue = self._queue, deque()
@@ -199,15 +207,17 @@ class Advancer:
             self._recheck_at, self._asked_to_suspend, self._verdicts = float("inf"), suspend, {}
         if suspend:
             self._suspending, attempt.lease.releasing = asyncio.Future(), True
+        large = _large_in(batch[0].record) if batch else None
         try:
-            status = await self._batcher.send(attempt.lease, request)
+            status = await attempt.transfers.send(self._batcher, request, large)
             if attempt.accept(status):
                 self._merge(batch, status)
                 if waits:
                     delay = (status["recheck_ms"] or 1000) / 1000
                     self._recheck_at = min(self._recheck_at, now() + delay)
         except ClusterError as error:
-            attempt.fail("invalid_step", error.message)
+            too_large = large and error.code != "InvalidArgument"
+            attempt.fail("output_refused" if too_large else "invalid_step", error.message)
         finally:
             for each in batch:
                 each.sent.set_result(None)
@@ -218,8 +228,14 @@ class Advancer:
     def _merge(self, batch: list[_Pending], status: Message) -> None:
         journal = self._attempt.journal
         for (record, _, _), call in zip(batch, status["recorded"], strict=True):
+            # The node does not echo a result, unless the step had already got another outcome.
+            if not call.keys() & {"value", "large_value", "error"}:
+                if "result" in record:
+                    call["value"] = record["result"]
+                elif large := record.get("large_result"):
+                    call["large_value"] = self._attempt.transfers.remember(call, large)
             if "progress" not in record:
-                journal.merge({"value": record["result"]} | call if "result" in record else call)
+                journal.merge(call)
         for call in status["resolved"]:
             journal.merge(call)
         if any("interrupted" in each.record and self._overtaken(each.record) for each in batch):

@@ -83,7 +83,7 @@ class Holdfast(Client):
         Up to `missed` runs are backfilled after an outage. `overlap` says what happens to a run
         that is due while the previous one is unfinished.
         """
-        spec = job_spec(definition_of(job), input, options)
+        spec = job_spec(definition_of(job), input, options, large=False)
         self._schedules.append(
             {"name": name, "cron": cron, "job": spec, "missed": missed, "overlap": overlap}
         )

@@ -15,9 +15,13 @@ from ._journal import Journal, child_path, is_interruption
 from ._leases import Lease
 from ._middleware import Middleware, Operation, surround
 from ._ordering import Ordering
+from ._output import Output
+from ._output_sender import OutputSender
 from ._tasks import Tasks, start_untracked
 from ._threads import in_thread
-from ._values import Message, decode, encode
+from ._transfers import Transfers
+from ._transport import Transport
+from ._values import Message, decode, encode, field_for
 
 RELEASE: Message = {"release": True}
 _RESTART: Message = {}
@@ -34,7 +38,14 @@ def is_async(function: Callable[..., object]) -> bool:
 class Attempt:
     """All methods run on the worker's event loop, unless they say otherwise."""
 
-    def __init__(self, lease: Lease, batcher: Batcher, middleware: Sequence[Middleware]) -> None:
+    def __init__(
+        self,
+        lease: Lease,
+        transport: Transport,
+        batcher: Batcher,
+        sender: OutputSender,
+        middleware: Sequence[Middleware],
+    ) -> None:
         self.loop = asyncio.get_running_loop()
         self.lease = lease
         self.middleware = middleware
@@ -42,6 +53,8 @@ class Attempt:
         self.tasks = Tasks()
         self.ordering = Ordering(self.journal, self.tasks)
         self.advancer = Advancer(self, batcher)
+        self.output = Output(self, sender)
+        self.transfers = Transfers(self, transport)
         self.root = Frame(self)
         self.released = False
         """The node has ended the attempt, so there is nothing to finish."""
@@ -62,6 +75,15 @@ class Attempt:
     @property
     def handler_knows_of_cancel(self) -> bool:
         return self.lease.cancel_reason is not None and (self._began_canceled or self.root.told)
+
+    @property
+    def halted(self) -> bool:
+        return self._verdict is not None
+
+    @property
+    def verdict(self) -> Message | None:
+        """The outcome for FinishJobs, if the handler no longer has a say in it."""
+        return None if self._verdict is _RESTART else self._verdict
 
     def observed(
         self, what: Literal["run", "step"], step: str = ""
@@ -92,23 +114,27 @@ class Attempt:
         self, handler: Callable[..., object], args: tuple[object, ...], returns: Any
     ) -> Message:
         root, self._began_canceled = self.root, self._knew_of_cancel
+        self.output.begin_replay()
         await self.lease.report("handler_began")
         if await self.execute(Position(root), handler, args):
             self.halt(RELEASE)  # the event loop is shutting down
         await self.lease.report("handler_returned")
         if self._verdict is not None:
             return self._verdict
+        if not root.error:  # a handler that fails may not have reached the end of its replay
+            self.output.end_replay()
         if self.handler_knows_of_cancel:
             return {"failure": {"code": "cancelled", "message": self.lease.cancel_reason}}
         if root.error:
             return {"failure": await self.failure_in(root, root.error)}
         self.carry_on(root)
         try:
-            result = encode(root.value, returns)
+            result = encode(root.value, returns, large=True)
         except Exception as error:
             self.fail("output_refused", f"cannot store the handler's result: {error}")
             return {}
-        return {"result": result, "unreached": self.journal.unreached()[:_MAX_UNREACHED]}
+        unreached = self.journal.unreached()[:_MAX_UNREACHED]
+        return field_for("result", result) | {"unreached": unreached}
 
     async def failure_in(self, frame: Frame, error: BaseException) -> Message:
         """Logs the error of a handler or step, and returns its JobFailure."""
@@ -206,7 +232,8 @@ class Attempt:
     def fail(self, code: str, message: str) -> None:
         """Fails the attempt in a way that the handler cannot catch."""
         log.warning("job %s: %s: %s", self.lease.job_id, code, message)
-        final = code != "step_changed"  # a worker with other code may be able to replay the job
+        # A worker with other code may be able to replay the job, and a store can be repaired.
+        final = code not in ("step_changed", "value_lost")
         self.halt({"failure": {"code": code, "message": truncate(message), "final": final}})
 
     def abort(self, where: Position, code: str, message: str) -> NoReturn:
@@ -326,6 +353,10 @@ class Attempt:
         where.frame.names[path] = is_scope
         if not is_scope:
             self.journal.reach(path)
+            # A deploy may add a version marker in the middle of a replay.
+            known = path in self.journal.calls or call_type == "version"
+            starts = not (self.journal.done(path) if call_type == "step" else known)
+            self.output.note_call(where.frame, path, starts)
             if (recorded := self.journal.calls.get(path, {}).get("type", call_type)) != call_type:
                 message = f"{path!r} is a {call_type}, but was recorded as a {recorded}"
                 self.abort(where, "step_changed", message)
@@ -372,18 +403,34 @@ class Attempt:
     async def outcome(self, where: Position, path: str, annotation: Any = Any) -> Any:
         """Returns the value of a call that is done, or raises its error, when its turn has come."""
         call = self.journal.calls[path]
-        await self.ordering.turn(call)
-        if self._verdict is not None:
-            self._tell(where, self.root)
+        data = await self.turn(where, call, [path])
         if "error" not in call:
-            return self.value_of(where, path, annotation)
+            return self.value_of(where, path, data[path], annotation)
         if is_interruption(call) and "cancel" in call["error"]["message"]:
             await self.proceed(where)  # replays the cancellation of the job as a CancelledError
         raise self.error_of(path)
 
-    def value_of(self, where: Position, path: str, annotation: Any) -> Any:
+    async def turn(self, where: Position, call: Message, paths: list[str]) -> dict[str, Any]:
+        """Waits until the outcome of a call is due, and returns the stored values of the paths."""
+        downloads = self.transfers.fetch(paths)
         try:
-            return decode(self.journal.calls[path].get("value"), annotation)
+            await self.ordering.turn(call, downloads.values())
+        except asyncio.CancelledError:
+            replayable = not self.lease.job["confirm_start"]
+            if self.ordering.stalled and replayable and not self.obstacle(where):
+                # A timeout has struck only because of a download, and would change the replay.
+                self.transfers.retain = True
+                self.restart()
+            raise
+        self.transfers.forget(downloads)
+        large = {path: download.result() for path, download in downloads.items()}
+        if self._verdict is not None or None in large.values():
+            self._tell(where, self.root)
+        return {path: large.get(path) or self.journal.calls[path].get("value") for path in paths}
+
+    def value_of(self, where: Position, path: str, data: Any, annotation: Any) -> Any:
+        try:
+            return decode(data, annotation)
         except Exception as error:
             message = f"the recorded value of {path!r} does not fit its type, so correct the type"
             self.abort(where, "step_changed", f"{message}: {error}")

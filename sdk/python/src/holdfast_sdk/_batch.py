@@ -44,9 +44,7 @@ class Batcher:
             _io.log.debug("job %s: %s failed: %s", lease.job_id, self._method, error["message"])
             if lease.trusted():
                 await asyncio.sleep(next(delays))
-            if _io.now() >= lease.retry_until:
-                lease.lose()
-            if not lease.trusted():
+            if not lease.persists():
                 return {"state": "lost"}
 
     async def _drain(self) -> None:

@@ -6,20 +6,21 @@ import functools
 import os
 import secrets
 import time
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime, timezone
 from typing import Any, Generic, NamedTuple
 
 from typing_extensions import Unpack
 
-from . import _io
+from . import _io, _large
+from ._chunks import StreamChunk, StreamToken
 from ._credentials import Credentials, File
 from ._errors import AnyTimeoutError, ClusterError, JobFailedError
 from ._middleware import Middleware, Operation, surround
 from ._options import In, JobDefinition, JobOptions, Out, definition_of, job_spec
 from ._transport import MAX_BATCH_BYTES, Transport
-from ._values import Duration, Message, decode, dumps, encode, milliseconds, seconds
+from ._values import Duration, Large, Message, decode, dumps, encode, loads, milliseconds, seconds
 
 _DEV_NODES = "http://127.0.0.1:8400,http://127.0.0.1:8401,http://127.0.0.1:8402"
 _MAX_SUBMISSIONS = 1000
@@ -75,7 +76,8 @@ class Submission(Generic[Out]):
         self._result_type = definition.result_type
         self._spec = job_spec(definition, input, options)
         if definition.input_type is not Any:
-            decode(self._spec["input"], definition.input_type)  # or the job would fail in a worker
+            data = self._spec.get("large_input") or self._spec["input"]
+            decode(data, definition.input_type)  # or the job would fail in a worker
         self._spec["id"] = self._spec.get("id") or _new_id(definition.kind)
 
 
@@ -176,7 +178,8 @@ class Client:
         batches: list[list[_Outgoing]] = []
         room = 0
         for submission in outgoing:
-            size = len(dumps(submission.spec)) + 1
+            large = "large_input" in submission.spec  # goes alone, so that its upload is fresh
+            size = MAX_BATCH_BYTES if large else len(dumps(submission.spec)) + 1
             if size > room or len(batches[-1]) == _MAX_SUBMISSIONS:
                 batches.append([])
                 room = MAX_BATCH_BYTES
@@ -184,15 +187,35 @@ class Client:
             room -= size
         jobs = []
         for batch in batches:
-            response = await self._call("SubmitJobs", jobs=[each.spec for each in batch])
+            response = await self._submit_batch([each.spec for each in batch])
             for (_, result_type, operation), job in zip(batch, response["jobs"], strict=True):
                 operation.job_id, operation.outcome = job["id"], "completed"
                 jobs.append(_job_of(job, result_type))
         return jobs
 
-    async def get(self, job: Job[Out] | str) -> Job[Out]:
-        """Returns the current state of a job."""
-        return _job_of(await self._call("GetJob", job_id=_id_of(job)), _result_type_of(job))
+    async def _submit_batch(self, specs: list[Message]) -> Message:
+        if not (large := specs[0].get("large_input")):
+            return await self._call("SubmitJobs", jobs=specs)
+        await self._upload(large)
+        try:
+            return await self._call("SubmitJobs", jobs=specs)
+        except ClusterError as error:
+            if error.code != "NotFound":
+                raise
+        await self._upload(large)  # the first upload has expired
+        return await self._call("SubmitJobs", jobs=specs)
+
+    async def get(self, job: Job[Out] | str, *, input: bool = True) -> Job[Out]:
+        """Returns the current state of a job. `input=False` saves downloading a large input."""
+        return _job_of(await self._get(job, input), _result_type_of(job))
+
+    async def _get(self, job: Job[Any] | str, input: bool) -> Message:
+        found = await self._call("GetJob", job_id=_id_of(job))
+        if not input:
+            found["input"] = None
+        elif stored := found.get("large_input"):
+            found["input"] = await self._download(stored)
+        return found
 
     async def result(
         self,
@@ -236,13 +259,56 @@ class Client:
         """Requests the cancellation of a job and its children."""
         await self._call("CancelJob", job_id=_id_of(job), reason=reason)
 
+    async def follow(
+        self, job: Job[Any] | str, name: str, *, cursor: str = ""
+    ) -> AsyncIterator[StreamChunk]:
+        """Yields the chunks of an output stream after `cursor`, until the job has finished.
+
+        It fails over between nodes. After a ClusterError, resume with the last chunk's cursor.
+        """
+        ended = False
+        while not ended:
+            chunks, cursor, ended = await self._read_stream(job, name, cursor)
+            for chunk in chunks:
+                yield chunk
+
+    async def stream_token(
+        self, job: Job[Any] | str, name: str, *, ttl: Duration = 300
+    ) -> StreamToken:
+        """Creates a token with which a browser can follow one stream, for up to an hour."""
+        created = await self._call(
+            "CreateStreamToken", job_id=_id_of(job), stream=name, ttl_ms=milliseconds(ttl)
+        )
+        expires_at = datetime.fromtimestamp(created["expires_at_ms"] / 1000, timezone.utc)
+        return StreamToken(created["token"], expires_at)
+
+    async def _read_stream(
+        self, job: Job[Any] | str, name: str, cursor: str
+    ) -> tuple[list[StreamChunk], str, bool]:
+        wait = milliseconds(_AWAIT_SECONDS)
+        page = await self._call(
+            "ReadStream", job_id=_id_of(job), stream=name, cursor=cursor, wait_ms=wait
+        )
+        chunks = [
+            StreamChunk(each["text"], each["source"], each["reset"], each["gap"], each["cursor"])
+            for each in page["chunks"]
+        ]
+        return chunks, page["cursor"], page["state"] != "running"
+
+    async def _upload(self, value: Large) -> None:
+        await _io.call(_large.upload(self._transport, value, self._call_timeout))
+
+    async def _download(self, stored: Message) -> Large:
+        return await _io.call(_large.download(self._transport, stored, self._call_timeout))
+
     async def _await(self, job: Job[Any] | str, timeout: Duration | None) -> Any:
         deadline = _io.now() + (float("inf") if timeout is None else seconds(timeout))
         while True:
             wait = milliseconds(min(_AWAIT_SECONDS, deadline - _io.now()))
             found = await self._call("AwaitJob", job_id=_id_of(job), wait_ms=wait)
             if (state := found["state"]) == "completed":
-                return found.get("result")
+                stored = found.get("large_result")
+                return await self._download(stored) if stored else found.get("result")
             if state != "running":
                 error = found.get("error", {})
                 code = error.get("code") or state
@@ -277,8 +343,8 @@ class SyncClient:
         with self._client._submitting(submissions) as outgoing:
             return _io.block_on(self._client._submit(outgoing))
 
-    def get(self, job: Job[Out] | str) -> Job[Out]:
-        return _io.block_on(self._client.get(job))
+    def get(self, job: Job[Out] | str, *, input: bool = True) -> Job[Out]:
+        return _job_of(_io.block_on(self._client._get(job, input)), _result_type_of(job))
 
     def result(
         self,
@@ -311,6 +377,15 @@ class SyncClient:
 
     def cancel(self, job: Job[Any] | str, reason: str = "") -> None:
         _io.block_on(self._client.cancel(job, reason))
+
+    def follow(self, job: Job[Any] | str, name: str, *, cursor: str = "") -> Iterator[StreamChunk]:
+        ended = False
+        while not ended:
+            chunks, cursor, ended = _io.block_on(self._client._read_stream(job, name, cursor))
+            yield from chunks
+
+    def stream_token(self, job: Job[Any] | str, name: str, *, ttl: Duration = 300) -> StreamToken:
+        return _io.block_on(self._client.stream_token(job, name, ttl=ttl))
 
 
 def _env(name: str) -> str | None:
@@ -345,6 +420,7 @@ def _time_of(epoch_ms: int) -> datetime | None:
 
 
 def _job_of(job: Message, result_type: Any) -> Job[Any]:
+    data = job.get("input")
     return Job(
         id=job["id"],
         kind=job["kind"],
@@ -358,7 +434,7 @@ def _job_of(job: Message, result_type: Any) -> Job[Any]:
         attempts=job["attempts"],
         failures=job["failures"],
         duplicate=job["duplicate"],
-        input=job.get("input"),
+        input=loads(data.text) if isinstance(data, Large) else data,
         progress=job.get("progress"),
         questions=[
             Question(each["name"], each["number"], _time_of(each["deadline_ms"]))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import codecs
 from collections.abc import Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
@@ -32,6 +33,10 @@ class Frame:
     """The interruptions to record if the function carries on."""
     started: set[str] = field(default_factory=set)
     """The paths of the steps whose functions it has started."""
+    sources: dict[str, str] = field(default_factory=dict)
+    """The source of the latest text that was sent for it, by stream."""
+    decoders: dict[str, codecs.IncrementalDecoder] = field(default_factory=dict)
+    """These hold the first half of a surrogate pair that it has written, by stream."""
     interrupted: bool = False
     told: bool = False
     """The function got a CancelledError from the SDK, so what it returns does not count."""

@@ -14,7 +14,7 @@ import selectors
 import sys
 import threading
 import time
-from collections.abc import Coroutine
+from collections.abc import Callable, Coroutine
 from typing import Any, TypeVar
 
 import aiohttp
@@ -40,7 +40,8 @@ class _Thread:
         selector = getattr(selectors, "PollSelector", selectors.SelectSelector)()
         self.loop = asyncio.SelectorEventLoop(selector)
         self.session: aiohttp.ClientSession | None = None
-        threading.Thread(target=self._run, name="holdfast-io", daemon=True).start()
+        self.thread = threading.Thread(target=self._run, name="holdfast-io", daemon=True)
+        self.thread.start()
 
     def _run(self) -> None:
         self.loop.run_forever()
@@ -94,9 +95,18 @@ def start(coroutine: Coroutine[Any, Any, T]) -> concurrent.futures.Future[T]:
     return contextvars.Context().run(asyncio.run_coroutine_threadsafe, coroutine, _current().loop)
 
 
+def soon(callback: Callable[[], object]) -> None:
+    """Calls a function on the I/O thread."""
+    _current().loop.call_soon_threadsafe(callback, context=contextvars.Context())
+
+
+def on_thread() -> bool:
+    return threading.current_thread() is _current().thread
+
+
 async def call(coroutine: Coroutine[Any, Any, T]) -> T:
     """Runs a coroutine on the I/O thread, from any event loop."""
-    if asyncio.get_running_loop() is _current().loop:
+    if on_thread():
         return await coroutine
     return await asyncio.wrap_future(start(coroutine))
 

@@ -8,12 +8,12 @@ from collections.abc import Iterable
 from ._values import Message
 
 _MAX_PATH_BYTES = 960
-_NAME = re.compile(r"[^\x00-\x1f\x7f-\x9f\ud800-\udfff]+")
+NAME = re.compile(r"[^\x00-\x1f\x7f-\x9f\ud800-\udfff]+")
 
 
 def child_path(scope: str, name: str) -> str:
     """Raises ValueError if the name is invalid."""
-    if not isinstance(name, str) or not _NAME.fullmatch(name):
+    if not isinstance(name, str) or not NAME.fullmatch(name):
         raise ValueError(f"the name {name!r} is not a non-empty string without control characters")
     if not scope and name.startswith("work."):
         raise ValueError(f"the name {name!r} begins with 'work.', which is reserved")
@@ -75,6 +75,10 @@ class Journal:
     def unreached(self) -> list[str]:
         """Returns the inherited calls that a replay should make, and this one has not made yet."""
         return [path for path in self._unreached if self._replayed(path)]
+
+    def replayable(self) -> set[str]:
+        """Returns the calls that a replay from the top should make."""
+        return set(filter(self._replayed, self.calls))
 
     def _replayed(self, path: str) -> bool:
         path, _, name = path.rpartition("/")

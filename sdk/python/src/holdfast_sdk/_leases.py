@@ -47,6 +47,12 @@ class Lease:
             self.lose()
         return not self.lost
 
+    def persists(self) -> bool:
+        """Reports whether a request that has failed is worth repeating."""
+        if now() >= self.retry_until:
+            self.lose()
+        return self.trusted()
+
     def lose(self) -> None:
         if self.lost:
             return

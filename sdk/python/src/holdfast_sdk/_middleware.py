@@ -14,20 +14,26 @@ from ._values import Message
 class Operation:
     """What middleware surrounds. Replayed steps and children are not operations."""
 
-    type: Literal["submit", "spawn", "run", "step"]
-    """A run is an attempt at a job, and a step is one run of a step's function."""
+    type: Literal["submit", "run", "step"]
+    """A submission or the start of a child, an attempt, or one run of a step's function."""
     kind: str
     job_id: str
-    """It is empty for a spawn, because the node chooses the IDs of children."""
+    """It is empty when a child is submitted, because the node chooses its ID."""
     labels: dict[str, str]
-    """The job's labels, which middleware may add to before a submit or spawn."""
+    """The job's labels, which middleware may add to before a submit."""
     attempt: int = 0
     step: str = ""
     """The path of the step."""
-    outcome: str = "interrupted"
-    """Afterwards: completed, failed, snoozed, suspended, cancelled or interrupted."""
+    outcome: Literal[
+        "completed", "failed", "retried", "waiting", "cancelled", "released", "lost"
+    ] = "cancelled"
+    """How it has ended, in the terms of package work.
+
+    "retried" is a failure that is not final, unless it was the last attempt. "waiting" is a
+    suspension or a snooze, "released" a shutdown, and "lost" a lost lease.
+    """
     error_code: str = ""
-    """Why it failed."""
+    """Set if the outcome is "failed" or "retried"."""
 
 
 Middleware = Callable[[Operation], AbstractContextManager[object]]
@@ -35,9 +41,10 @@ Middleware = Callable[[Operation], AbstractContextManager[object]]
 
 def note_failure(operation: Operation, failure: Message) -> None:
     if failure.get("snooze"):
-        operation.outcome = "snoozed"
+        operation.outcome = "waiting"
     else:
-        operation.outcome, operation.error_code = "failed", failure.get("code", "handler_failed")
+        operation.outcome = "failed" if failure.get("final") or failure.get("causes") else "retried"
+        operation.error_code = failure.get("code", "handler_failed")
 
 
 @contextlib.contextmanager

@@ -7,7 +7,7 @@ from typing import Any, Generic
 
 from typing_extensions import TypedDict, TypeVar
 
-from ._values import Duration, Message, encode, milliseconds
+from ._values import Duration, Message, encode, field_for, milliseconds
 
 In = TypeVar("In", default=Any)
 Out = TypeVar("Out", default=Any)
@@ -102,11 +102,13 @@ def backoff_message(backoff: Backoff) -> Message:
     }
 
 
-def job_spec(job: JobDefinition[Any, Any], input: object, overrides: JobOptions) -> Message:
+def job_spec(
+    job: JobDefinition[Any, Any], input: object, overrides: JobOptions, large: bool = True
+) -> Message:
     """Returns a JobSpec. The node validates the values of the options."""
     options: Message = {**job.options, **overrides}
     check_options(options, JobOptions)
-    spec: Message = {"kind": job.kind, "input": encode(input, job.input_type)}
+    spec: Message = {"kind": job.kind} | field_for("input", encode(input, job.input_type, large))
     for name, value in options.items():
         if value is None:
             continue

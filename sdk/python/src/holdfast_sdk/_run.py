@@ -1,5 +1,6 @@
 """What a handler gets to make durable calls with."""
 
+import io
 import threading
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
@@ -10,9 +11,10 @@ from typing_extensions import TypeVarTuple, Unpack
 from . import _steps, _waits
 from ._attempt import Attempt
 from ._errors import SignalTimeoutError, StepError
-from ._frames import Position, at
+from ._frames import Frame, Position, at
 from ._journal import idempotency_key
 from ._options import In, JobDefinition, JobOptions, Out, StepOptions, definition_of, job_spec
+from ._output import Stream
 from ._values import Duration, encode, milliseconds
 from ._waits import Future
 
@@ -94,6 +96,20 @@ class BaseRun:
             record()
         else:
             attempt.loop.call_soon_threadsafe(record)
+
+    def stream(self, name: str) -> io.TextIOBase:
+        """Returns a text file that writes to an output stream of the job, for `follow` to read.
+
+        The text of a step replaces that of its earlier runs, and a replay writes nothing twice.
+        Text is sent in the background. Like a pipe, `write` blocks only if 1 MiB is still unsent.
+        """
+        attempt, opened = self._attempt, self._where
+
+        def frame() -> Frame:
+            # A thread without a context writes as the step that has opened the stream, if it can.
+            return _waits.locate(attempt, self._root if opened.frame.finished else opened).frame
+
+        return Stream(attempt.output, name, frame)
 
     @contextmanager
     def scope(self, name: str) -> Iterator[None]:

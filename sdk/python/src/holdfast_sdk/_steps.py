@@ -5,9 +5,10 @@ from collections.abc import Callable
 from typing import Any
 
 from ._advance import Waiter
-from ._attempt import Attempt
+from ._attempt import RELEASE, Attempt
 from ._errors import RetryableError, failure_of
 from ._frames import Frame, Position
+from ._io import now
 from ._middleware import note_failure
 from ._options import StepOptions, backoff_message, check_options
 from ._values import (
@@ -16,6 +17,7 @@ from ._values import (
     adapter_for,
     annotation_of,
     encode,
+    field_for,
     milliseconds,
     seconds,
     writer_for,
@@ -40,10 +42,12 @@ async def step(
         message = f"the result type of step {name!r} cannot be used; pass another as `returns`"
         raise TypeError(f"{message}: {error}") from error
     path = attempt.claim(where, name, "step")
+
+    def success(value: object) -> Message:
+        return field_for("result", encode(value, returns, large=True))
+
     with attempt.calling(where, path):
-        await _complete(
-            attempt, where, path, function, args, options, lambda v: {"result": encode(v, returns)}
-        )
+        await _complete(attempt, where, path, function, args, options, success)
         return await attempt.outcome(where, path, returns)
 
 
@@ -66,9 +70,10 @@ async def _complete(
                 return
         await advancer.flush()
         await attempt.proceed(where, to_step=True)
-        record = {"path": path, "after": journal.latest_failure}
-        frame = Frame(attempt, path, where)
+        record: Message = {"path": path, "after": journal.latest_failure}
+        frame, began = Frame(attempt, path, where), now()
         canceled = await _run(attempt, where, frame, function, args, options.get("timeout"))
+        record["took_ms"] = milliseconds(now() - began)
         if not frame.error and not frame.told:
             # A thread that could not be interrupted has had its effect, so its result is recorded.
             try:
@@ -114,7 +119,9 @@ async def _run(
         if not frame.error and not frame.told:
             operation.outcome = "completed"
         elif attempt.ending.get("state") == "suspended":
-            operation.outcome = "suspended"
+            operation.outcome = "waiting"
+        elif attempt.verdict is RELEASE:
+            operation.outcome = "lost" if attempt.lease.lost else "released"
         elif frame.error and not canceled and not attempt.interrupter(where):
             note_failure(operation, failure_of(frame.error))
     try:

@@ -3,7 +3,8 @@
 import asyncio
 import json
 import random
-from collections.abc import Iterator, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
+from typing import TypeVar
 
 import aiohttp
 from yarl import URL
@@ -13,11 +14,14 @@ from ._credentials import Credentials
 from ._errors import ClusterError
 from ._values import Message, dumps, loads
 
+T = TypeVar("T")
+
 MAX_BATCH_BYTES = 1_800_000
 """Leaves room for the rest of a request, which has at most 2 MiB."""
 
 TRANSIENT = ("Unavailable", "NotLeader", "NoLeader", "Overloaded", "OutcomeUnknown")
 
+PART_BYTES = 1 << 18
 _REQUEST_SECONDS = 5
 _HISTORIES = 8
 
@@ -28,6 +32,13 @@ def backoffs(longest: float = 1) -> Iterator[float]:
     while True:
         yield delay * random.uniform(0.5, 1)
         delay = min(longest, delay * 2)
+
+
+async def parts(data: bytes) -> AsyncIterator[memoryview]:
+    """Yields data in parts, between which heartbeats can be sent."""
+    for i in range(0, len(data), PART_BYTES):
+        yield memoryview(data)[i : i + PART_BYTES]
+        await asyncio.sleep(0)
 
 
 class Transport:
@@ -47,12 +58,18 @@ class Transport:
     async def call(self, method: str, request: Message, timeout: float) -> Message:
         """Repeats a request after transient errors, for `timeout` seconds besides its wait."""
         body, wait = dumps(request), request.get("wait_ms", 0) / 1000
+        return await self.retry(lambda limit: self.send(method, body, limit), timeout, wait)
+
+    async def retry(
+        self, send: Callable[[float], Awaitable[T]], timeout: float, wait: float = 0
+    ) -> T:
+        """Like `call`, for a function that takes the time limit of one request."""
         deadline = _io.now() + wait + timeout
         definite, delays, strangers = True, backoffs(), 0
         while True:
             limit = min(wait + _REQUEST_SECONDS, max(0.1, deadline - _io.now()))
             try:
-                return await self.send(method, body, limit)
+                return await send(limit)
             except ClusterError as error:
                 definite &= error.definite
                 # One node may be misconfigured, but waiting does not help if all of them are.
@@ -68,44 +85,63 @@ class Transport:
 
     async def send(self, method: str, body: bytes, timeout: float) -> Message:
         """Sends a request once. If the node is at fault, the next request goes to another."""
+        return await self.request(method, aiohttp.ClientTimeout(total=timeout), self.parse, body)
+
+    async def request(
+        self,
+        method: str,
+        limits: aiohttp.ClientTimeout,
+        read: Callable[[aiohttp.ClientResponse], Awaitable[T]],
+        body: bytes | None = None,
+        query: Message | None = None,
+    ) -> T:
+        """Like `send`, for any HTTP request. `read` gets the response if it is a success."""
         index = self._current
+        node = self._nodes[index]
+        self._credentials.refresh()
+        headers = self._headers(method)
+        if body is not None:
+            media = "octet-stream" if method == "UploadValue" else "json"
+            headers |= {"Content-Type": f"application/{media}", "Content-Length": str(len(body))}
         try:
-            return await self._post(self._nodes[index], method, body, timeout)
+            try:
+                async with _io.session().request(
+                    "GET" if body is None else "POST",
+                    f"{node}/api/v1/{method}",
+                    params=query,
+                    data=parts(body) if body and len(body) > PART_BYTES else body,
+                    headers=headers,
+                    ssl=self._credentials.tls or True,
+                    allow_redirects=False,
+                    timeout=limits,
+                ) as response:
+                    if response.status != 200:
+                        await self.parse(response)  # raises its error
+                    return await read(response)
+            except (aiohttp.ClientError, OSError, asyncio.TimeoutError) as error:
+                unsent = isinstance(error, aiohttp.ClientConnectorError)
+                reason = str(error) or f"no response within {limits.total:.1f} s"
+                raise ClusterError("Unavailable", f"{node}: {reason}", unsent) from error
         except ClusterError as error:
             if error.code in (*TRANSIENT, "OtherCluster") and index == self._current:
                 self._current = (index + 1) % len(self._nodes)
             raise
 
-    async def _post(self, node: str, method: str, body: bytes, timeout: float) -> Message:
-        self._credentials.refresh()
-        try:
-            async with _io.session().post(
-                f"{node}/api/v1/{method}",
-                data=body,
-                headers=self._headers(method),
-                ssl=self._credentials.tls or True,
-                allow_redirects=False,
-                timeout=aiohttp.ClientTimeout(total=timeout),
-            ) as response:
-                text = await response.read()
-        except (aiohttp.ClientError, OSError, asyncio.TimeoutError) as error:
-            unsent = isinstance(error, aiohttp.ClientConnectorError)
-            reason = str(error) or f"no response within {timeout:.1f} s"
-            raise ClusterError("Unavailable", f"{node}: {reason}", unsent) from error
+    async def parse(self, response: aiohttp.ClientResponse) -> Message:
+        text = await response.read()
         try:
             message: Message = loads(text)
             if response.status != 200:
                 raise ClusterError(message["code"], message["message"], message["definite"])
             self._observe(json.loads(response.headers.get("Holdfast-Answer", "{}")), message)
         except (ValueError, LookupError, TypeError, AttributeError, RecursionError) as error:
-            reason = (
-                f"{node}: unexpected response with HTTP status {response.status}: {text[:80]!r}"
-            )
-            raise ClusterError("Unavailable", reason, False) from error
+            reason = f"unexpected response with HTTP status {response.status}: {text[:80]!r}"
+            node = response.url.origin()
+            raise ClusterError("Unavailable", f"{node}: {reason}", False) from error
         return message
 
     def _headers(self, method: str) -> dict[str, str]:
-        headers = {"Content-Type": "application/json"}
+        headers = {}
         if self._credentials.token:
             headers["Authorization"] = f"Bearer {self._credentials.token}"
         if self._cluster:

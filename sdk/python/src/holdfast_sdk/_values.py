@@ -6,6 +6,7 @@ import json
 import math
 import typing
 from collections.abc import Awaitable, Callable, Coroutine
+from dataclasses import dataclass
 from datetime import timedelta
 from decimal import Decimal
 from typing import Any
@@ -21,8 +22,33 @@ Duration = float | timedelta
 """A number is in seconds."""
 
 MAX_VALUE_BYTES = 1 << 20
+_MAX_LARGE_BYTES = 64 << 20
 
-_encoder = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"))
+
+@dataclass(eq=False, repr=False)
+class Large:
+    """Takes the place of plain data for JSON over 1 MiB. A request gets its `reference`."""
+
+    text: bytes
+    sha256: str = ""
+    upload_id: str = ""
+    reference: Message | None = None
+
+
+def field_for(name: str, data: Any) -> Message:
+    """Returns the field of a request for an input or a result."""
+    return {f"large_{name}" if isinstance(data, Large) else name: data}
+
+
+def _reference_of(value: object) -> Message | None:
+    if not isinstance(value, Large):
+        raise TypeError(f"JSON cannot represent a {type(value).__name__}")
+    return value.reference
+
+
+_encoder = json.JSONEncoder(
+    ensure_ascii=False, allow_nan=False, separators=(",", ":"), default=_reference_of
+)
 
 
 def seconds(duration: Duration) -> float:
@@ -50,16 +76,20 @@ def loads(text: bytes) -> Any:
         return json.loads(text, parse_int=lambda n: int(n) if len(n) < 640 else Decimal(n))
 
 
-def encode(value: object, annotation: Any = Any) -> Any:
-    """Returns the value as plain JSON data. Raises ValueError if it cannot be stored."""
+def encode(value: object, annotation: Any = Any, large: bool = False) -> Any:
+    """Returns plain JSON data, or a Large if that is allowed. Raises ValueError if it cannot."""
     adapter = writer_for(annotation)
     text = adapter.dump_json(value, by_alias=True, round_trip=True, warnings=False)
-    if len(text) > MAX_VALUE_BYTES:
-        raise ValueError(f"the value has {len(text)} bytes of JSON, over the limit of 1 MiB")
+    if len(text) > (limit := _MAX_LARGE_BYTES if large else MAX_VALUE_BYTES):
+        size = f"{len(text)} bytes of JSON"
+        raise ValueError(f"the value has {size}, over the limit of {limit >> 20} MiB")
     # This is what pydantic writes for a secret, and for NaN.
     if (masked := b'"**********"' in text) or b"null" in text:
         _reject_lost(adapter.dump_python(value, round_trip=True, warnings=False), masked)
-    return json.loads(text, parse_constant=lambda name: _reject_lost(float(name), masked))
+    data = None
+    if len(text) <= MAX_VALUE_BYTES or b"NaN" in text or b"Infinity" in text:
+        data = json.loads(text, parse_constant=lambda name: _reject_lost(float(name), masked))
+    return data if len(text) <= MAX_VALUE_BYTES else Large(text)
 
 
 def _reject_lost(data: object, masked: bool) -> None:
@@ -73,12 +103,14 @@ def _reject_lost(data: object, masked: bool) -> None:
 
 
 def decode(data: Any, annotation: Any) -> Any:
-    """Validates plain JSON data as the type. Raises ValueError if it does not fit."""
+    """Validates plain JSON data or a Large as the type. Raises ValueError if it does not fit."""
     # A model has its own strictness. A bare bool would otherwise accept "yes", unlike in Go.
     strict = True if annotation in (bool, int, float, str) else None
     adapter = adapter_for(annotation)
     try:
-        return adapter.validate_json(dumps(data), strict=strict)
+        return adapter.validate_json(
+            data.text if isinstance(data, Large) else dumps(data), strict=strict
+        )
     except (TypeError, RecursionError) as error:
         raise ValueError(str(error)) from error
 

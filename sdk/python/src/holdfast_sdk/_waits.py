@@ -46,6 +46,7 @@ class Future(Generic[T_co]):
     async def _wait(self) -> T_co:
         attempt, path = self._attempt, self._path
         where = locate(attempt, self._where)
+        attempt.output.note_call(where.frame)
         with attempt.calling(where, path):
             while not attempt.journal.done(path):
                 await _block(attempt, where, [{"path": path}], [self])
@@ -55,7 +56,7 @@ class Future(Generic[T_co]):
 
 def _observe_spawn(attempt: Attempt, spec: Message) -> None:
     labels = (attempt.lease.job.get("labels") or {}) | spec.get("labels", {})
-    with surround(attempt.middleware, Operation("spawn", spec["kind"], "", labels)) as operation:
+    with surround(attempt.middleware, Operation("submit", spec["kind"], "", labels)) as operation:
         spec["labels"], operation.outcome = operation.labels, "completed"
 
 
@@ -90,6 +91,7 @@ async def select(attempt: Attempt, where: Position, futures: Sequence[Future[Any
         raise ValueError("select needs at least one future")
     members = dict(zip(_paths_of(attempt, where, futures), futures, strict=True))
     path = group_path(where.scope, "select", members)
+    attempt.output.note_call(where.frame)
     with attempt.calling(where, path):
         while not attempt.journal.done(path):
             await _block(attempt, where, [{"path": path, "members": list(members)}], futures)
@@ -104,6 +106,7 @@ async def join(
     journal, paths = attempt.journal, _paths_of(attempt, where, futures)
     # The group itself is recorded only if it is given up, which leaves its members pending.
     group = group_path(where.scope, "settle" if settle else "all", paths)
+    attempt.output.note_call(where.frame)
     with attempt.calling(where, group):
         if is_interruption(journal.calls.get(group, {})):
             await attempt.outcome(where, group)
@@ -125,13 +128,14 @@ async def join(
             except StepError as error:
                 error._causes = failed  # so that one `holdfast job continue` resumes them all
                 raise
-        if paths:
-            last = max((journal.calls[path] for path in paths), key=lambda call: call["sequence"])
-            await attempt.ordering.turn(last)
+        if not paths:
+            return []
+        last = max((journal.calls[path] for path in paths), key=lambda call: call["sequence"])
+        data = await attempt.turn(where, last, paths)
     return [
         attempt.error_of(each._path)
         if journal.failed(each._path)
-        else attempt.value_of(where, each._path, each._returns)
+        else attempt.value_of(where, each._path, data[each._path], each._returns)
         for each in futures
     ]
 

@@ -18,6 +18,7 @@ from ._errors import ClusterError, truncate
 from ._io import log
 from ._leases import Lease, Leases
 from ._middleware import Operation, note_failure
+from ._output_sender import OutputSender
 from ._run import Run
 from ._sync_run import SyncRun
 from ._tasks import track_tasks
@@ -117,6 +118,7 @@ class Worker:
         self._leases = Leases(self._transport, worker, self._ttl)
         self._advances = Batcher(self._transport, "AdvanceJobs", self._ttl)
         self._finishes = Batcher(self._transport, "FinishJobs", self._ttl)
+        self._sender = OutputSender(self._transport, self._ttl)
         serving = asyncio.create_task(self._serve(worker))
         try:
             await asyncio.shield(serving)
@@ -128,7 +130,8 @@ class Worker:
     async def _serve(self, worker: Message) -> None:
         keeper = asyncio.wrap_future(_io.start(self._leases.keep()))
         scheduler = asyncio.wrap_future(_io.start(self._declare_schedules(worker["id"])))
-        for service in (keeper, scheduler):
+        sender = asyncio.wrap_future(_io.start(self._sender.run()))
+        for service in (keeper, scheduler, sender):
             service.add_done_callback(self._stop_on_error)
         try:
             await self._poll_until_stopped()
@@ -138,7 +141,8 @@ class Worker:
                 await self._drain()
             finally:
                 keeper.cancel()
-        for service in (keeper, scheduler):
+                sender.cancel()
+        for service in (keeper, scheduler, sender):
             if not service.cancelled():
                 service.result()
 
@@ -165,7 +169,9 @@ class Worker:
 
     def _start(self, leases: list[Lease]) -> None:
         for lease in leases:
-            attempt = Attempt(lease, self._advances, self._app._middleware)
+            attempt = Attempt(
+                lease, self._transport, self._advances, self._sender, self._app._middleware
+            )
             task = asyncio.create_task(self._work(attempt))
             self._attempts[task] = attempt
             task.add_done_callback(self._free_slot)
@@ -198,11 +204,15 @@ class Worker:
             except Exception as error:
                 log.exception("job %s: failed to run the attempt", lease.job_id)
                 outcome = {"failure": {"message": truncate(f"{type(error).__name__}: {error}")}}
+            attempt.transfers.close()
             if attempt.released:
                 _note(operation, RELEASE, attempt.ending)
             else:
                 outcome = outcome | {"cleaning_up": attempt.handler_knows_of_cancel}
-                await self._finish(lease, outcome, operation)
+                lost = lease.lost
+                await self._finish(attempt, outcome, operation)
+                if lost and operation.outcome == "released":
+                    operation.outcome = "lost"
 
     async def _handle(self, attempt: Attempt) -> Message:
         lease, page = attempt.lease, attempt.lease.job
@@ -217,6 +227,11 @@ class Worker:
                 log.warning("job %s: failed to read the journal: %s", lease.job_id, error)
                 return RELEASE
             attempt.journal.inherit(page["journal"])
+        input = lease.job["input"]
+        if stored := lease.job.get("large_input"):
+            input = await attempt.transfers.download(stored, "the input")
+            if input is None:
+                return attempt.verdict or RELEASE
         if lease.job["confirm_start"]:
             await attempt.advancer.confirm_start()
             if attempt.released or lease.cancel_reason is not None or not lease.trusted():
@@ -226,27 +241,31 @@ class Worker:
 
         def arguments() -> tuple[Any, ...]:
             try:
-                return run_class(attempt), decode(lease.job["input"], definition.input_type)
+                return run_class(attempt), decode(input, definition.input_type)
             except ValueError as error:  # it is retried, because a deploy can fix the type
                 raise ValueError(f"cannot decode the input: {error}") from None
 
         return await attempt.run(handler, arguments, definition.result_type)
 
-    async def _finish(self, lease: Lease, outcome: Message, operation: Operation) -> None:
+    async def _finish(self, attempt: Attempt, outcome: Message, operation: Operation) -> None:
+        lease, large = attempt.lease, outcome.get("large_result")
+        await attempt.output.flush()  # while a lost lease or dropped text is still worth a warning
         lease.releasing = True
         try:
-            status = await self._finishes.send(lease, outcome)
+            status = await attempt.transfers.send(self._finishes, outcome, large)
         except ClusterError as error:
             log.warning("job %s: the cluster rejected its outcome: %s", lease.job_id, error)
-            if "result" in outcome:
+            if "result" in outcome or large:
                 failure = {"code": "output_refused", "message": truncate(error.message)}
-                await self._finish(lease, {"failure": failure | {"final": True}}, operation)
+                await self._finish(attempt, {"failure": failure | {"final": True}}, operation)
             return
         _note(operation, outcome, status)
         if problem := status.get("error"):
             log.warning("job %s: %s: %s", lease.job_id, problem["code"], problem["message"])
         elif status["state"] == "lost" and "release" not in outcome:
             log.warning("job %s: lease lost; its outcome may not have been stored", lease.job_id)
+            if large:  # a shutdown has given up the upload, so the lease may still be held
+                await self._finish(attempt, RELEASE, operation)
 
     async def _declare_schedules(self, worker_id: str) -> None:
         """Runs on the I/O thread, because schedules become inactive unless they are repeated."""
@@ -267,13 +286,14 @@ class Worker:
 
 def _note(operation: Operation, outcome: Message, status: Message) -> None:
     """Tells middleware how an attempt has ended, from what was sent and the node's response."""
-    if status["state"] == "suspended" and "release" in outcome:
-        operation.outcome = "suspended"
+    error = status.get("error", {})
+    if status["state"] == "suspended":
+        operation.outcome = "waiting"
     elif status["state"] == "lost":
-        operation.outcome = "interrupted"
-    elif outcome.get("cleaning_up") and "failure" in outcome:
+        operation.outcome = "lost"
+    elif error.get("code") == "cancelled" or (outcome.get("cleaning_up") and "failure" in outcome):
         operation.outcome = "cancelled"
-    elif failure := status.get("error") or outcome.get("failure"):
+    elif failure := error | {"final": True} if error else outcome.get("failure"):
         note_failure(operation, failure)
-    elif "release" not in outcome:
-        operation.outcome = "completed"
+    else:
+        operation.outcome = "released" if "release" in outcome else "completed"

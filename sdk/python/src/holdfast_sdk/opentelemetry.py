@@ -34,40 +34,41 @@ class Tracing:
 
     @contextmanager
     def __call__(self, operation: Operation) -> Iterator[None]:
-        if operation.type == "spawn":
-            _inject(operation.labels)
-            yield
-            return
         with trace.use_span(self._start(operation), end_on_exit=True) as span:
             if operation.type == "submit":
                 _inject(operation.labels)
             yield
-            # A submission may have been merged into another job.
-            span.set_attribute("messaging.message.id", operation.job_id)
-            span.set_attribute("holdfast.outcome", operation.outcome)
-            if operation.outcome == "failed":
-                span.set_attribute("error.type", operation.error_code)
-                span.set_status(trace.StatusCode.ERROR)
+            if operation.job_id:  # only now, as a submission may be merged into another job
+                span.set_attribute("messaging.message.id", operation.job_id)
+            if operation.type != "submit":
+                span.set_attribute("holdfast.outcome", operation.outcome)
+            if code := "lease_lost" if operation.outcome == "lost" else operation.error_code:
+                span.set_attribute("error.type", code)
+                span.set_status(trace.StatusCode.ERROR, code)
 
     def _start(self, operation: Operation) -> trace.Span:
-        attributes: dict[str, str | int] = {
-            "messaging.system": "holdfast",
-            "messaging.destination.name": operation.kind,
-            "messaging.message.id": operation.job_id,
-        }
+        attributes: dict[str, str | int] = {}
         if operation.attempt:
             attributes["holdfast.attempt"] = operation.attempt
         if operation.type == "step":
             attributes["holdfast.step"] = operation.step
             return self._tracer.start_span(f"step {operation.step}", attributes=attributes)
-        parent, kind, action = None, SpanKind.PRODUCER, "send"
-        if operation.type == "run":
-            # A job without a trace starts its own, and does not join that of the worker's startup.
+        is_run = operation.type == "run"
+        attributes |= {
+            "messaging.system": "holdfast",
+            "messaging.destination.name": operation.kind,
+            "messaging.operation.name": operation.type,
+            "messaging.operation.type": "process" if is_run else "send",
+        }
+        # A job never joins the trace of its worker's startup. A submitter without a span may be
+        # passing on a header that it has received.
+        parent = None
+        if is_run or not trace.get_current_span().get_span_context().is_valid:
             parent = _propagator.extract(operation.labels, Context())
-            kind, action = SpanKind.CONSUMER, "process"
-        attributes["messaging.operation.name"] = operation.type
-        attributes["messaging.operation.type"] = action
-        name = f"{operation.type} {operation.kind}"
+        name, kind = (
+            f"{operation.type} {operation.kind}",
+            SpanKind.CONSUMER if is_run else SpanKind.PRODUCER,
+        )
         return self._tracer.start_span(name, parent, kind, attributes)
 
 

@@ -8,7 +8,7 @@ import inspect
 import json
 import re
 from collections import Counter
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable, Mapping
 from typing import Any, ClassVar
 from weakref import WeakKeyDictionary
 
@@ -19,12 +19,20 @@ from pydantic_ai.durable_exec import (
     BaseDurabilityCapability,
     DurabilityEngineSpec,
     DurableOperationId,
+    EventStreamHandlerId,
     JournalCallableOperationBackend,
     RoleBasedOperationConfig,
     is_non_retryable,
     model_error_retry_after,
 )
 from pydantic_ai.exceptions import ModelAPIError, ModelHTTPError
+from pydantic_ai.messages import (
+    AgentStreamEvent,
+    PartDeltaEvent,
+    PartStartEvent,
+    TextPart,
+    TextPartDelta,
+)
 from pydantic_ai.models import Model
 from pydantic_ai.tools import AgentDepsT
 
@@ -68,11 +76,18 @@ class HoldfastDurability(BaseDurabilityCapability[AgentDepsT]):
         *,
         model_steps: StepOptions | None = None,
         tool_steps: StepOptions | None = None,
+        stream: str | None = None,
         models: Mapping[str, Model] | None = None,
         event_stream_handler: EventStreamHandler[AgentDepsT] | None = None,
         name: str | None = None,
     ) -> None:
-        """`model_steps` and `tool_steps` set the retries and timeouts of those steps."""
+        """`model_steps` and `tool_steps` set the retries and timeouts of those steps.
+
+        `stream` names an output stream of the job, which gets the model's text as it arrives.
+        """
+        self._has_own_handler = event_stream_handler is not None
+        if stream is not None:
+            event_stream_handler = _streaming(stream, event_stream_handler)
         super().__init__(models=models, event_stream_handler=event_stream_handler, name=name)
         self._step_options = RoleBasedOperationConfig[StepOptions](
             model=model_steps or {}, tool=tool_steps or {}, event={}, capability={}
@@ -83,12 +98,46 @@ class HoldfastDurability(BaseDurabilityCapability[AgentDepsT]):
         return position.get() is not None
 
     def get_durable_operation_backend(self) -> JournalCallableOperationBackend[StepOptions]:
-        return _Backend(
+        backend = _Backend(
             agent_name=self.name, default_model_id=self.default_model_id, config=self._step_options
         )
+        backend.records_events = self._has_own_handler
+        return backend
+
+
+def _streaming(
+    name: str, handler: EventStreamHandler[AgentDepsT] | None
+) -> EventStreamHandler[AgentDepsT]:
+    """Returns a handler that writes the model's text, and passes all events on to `handler`."""
+
+    async def tee(events: AsyncIterable[AgentStreamEvent]) -> AsyncIterator[AgentStreamEvent]:
+        where = position.get()
+        out = Run(where.frame.attempt).stream(name) if where else None
+        async for event in events:
+            match event:
+                case (
+                    PartStartEvent(part=TextPart(content=text))
+                    | PartDeltaEvent(delta=TextPartDelta(content_delta=text))
+                ) if out:
+                    out.write(text)
+            yield event
+
+    async def handle(
+        context: RunContext[AgentDepsT], events: AsyncIterable[AgentStreamEvent]
+    ) -> None:
+        teed = tee(events)
+        if handler:
+            await handler(context, teed)
+        async for _ in teed:
+            pass
+
+    return handle
 
 
 class _Backend(JournalCallableOperationBackend[StepOptions]):
+    records_events = True
+    """Without a handler of the user's, the delivery of an event has no effect to record."""
+
     async def execute(
         self,
         *,
@@ -98,7 +147,8 @@ class _Backend(JournalCallableOperationBackend[StepOptions]):
         cache_key: tuple[object, ...],
         config: StepOptions,
     ) -> object:
-        if (where := position.get()) is None:
+        where, is_event = position.get(), isinstance(operation_id, EventStreamHandlerId)
+        if where is None or (is_event and not self.records_events):
             return await body()
 
         async def function() -> Any:

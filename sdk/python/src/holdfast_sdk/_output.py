@@ -1,0 +1,238 @@
+"""The text that one attempt writes to its job's streams. Any thread may write."""
+
+from __future__ import annotations
+
+import asyncio
+import codecs
+import concurrent.futures
+import io
+import threading
+from collections import deque
+from collections.abc import Callable
+from typing import TYPE_CHECKING, NamedTuple
+
+from . import _io
+from ._frames import Frame
+from ._journal import NAME
+from ._values import Message, dumps
+
+if TYPE_CHECKING:
+    from ._attempt import Attempt
+    from ._output_sender import OutputSender
+
+_MAX_NAME_BYTES = 64
+_MAX_STREAMS = 16
+_MAX_PENDING_BYTES = 1 << 20
+_MAX_WRITE_BYTES = 256 << 10
+_MAX_WRITE_TEXTS = 1000
+_MAX_PIECE_CHARACTERS = _MAX_WRITE_BYTES // 8
+_LEASE_CHECK_SECONDS = 0.1
+
+_Decoder = codecs.getincrementaldecoder("utf-16-le")
+
+
+class Stream(io.TextIOBase):
+    """Writes as whichever step or handler is calling."""
+
+    encoding = "utf-8"
+
+    def __init__(self, output: Output, name: str, frame: Callable[[], Frame]) -> None:
+        if not NAME.fullmatch(name) or len(name.encode()) > _MAX_NAME_BYTES:
+            limit = f"1 to {_MAX_NAME_BYTES} bytes without control characters"
+            raise ValueError(f"the name of a stream must have {limit}, got {name!r}")
+        self._output, self._name, self._frame = output, name, frame
+
+    def writable(self) -> bool:
+        return True
+
+    def write(self, text: str, /) -> int:
+        if not isinstance(text, str):
+            raise TypeError(f"a stream takes str, not {type(text).__name__}")
+        self._output.write(self._frame(), self._name, text)
+        return len(text)
+
+
+class _Piece(NamedTuple):
+    stream: str
+    source: str
+    run: Frame
+    text: str
+    size: int
+
+
+class Output:
+    def __init__(self, attempt: Attempt, sender: OutputSender) -> None:
+        self._attempt, self._sender = attempt, sender
+        self._lock = threading.Condition()
+        self._names: set[str] = set()
+        self._warned = False
+
+        # The current run of the handler.
+        self._calls = 0
+        self._ahead: set[str] = set()
+        """The recorded calls that it has yet to reach. It is replaying as long as there are any."""
+        self._diverged = False
+        """It has started something new, and `end_replay` is due."""
+        self._held: deque[_Piece] = deque()
+        self._held_bytes = 0
+
+        self._pending: deque[_Piece] = deque()
+        self._write: tuple[bytes, int] | None = None
+        """The StreamWrite to send until it is settled, and the size of its text."""
+        self._sequence = 0
+        self._written_bytes = self._settled_bytes = 0
+        self._flushes: deque[tuple[int, concurrent.futures.Future[None]]] = deque()
+
+    # Following the handler's replay, on the worker's event loop.
+
+    def begin_replay(self) -> None:
+        with self._lock:
+            self._calls, self._diverged = 0, False
+            self._ahead = self._attempt.journal.replayable()
+            self._discard_held()
+
+    def note_call(self, frame: Frame, path: str = "", starts: bool = False) -> None:
+        """Notes a durable call, and whether it `starts` something that the journal lacks."""
+        with self._lock:
+            self._calls += not frame.caller
+            # A step that has no record yet may contain calls that have one.
+            inside = starts and self._held and any(p.startswith(f"{path}/") for p in self._ahead)
+            if inside or path in self._ahead:
+                self._ahead.discard(path)
+                self._discard_held()  # the attempt that recorded the call has stored that text
+            if starts and self._ahead and not self._diverged:
+                self._diverged = True
+                # The other branches of a gather may be about to reach recorded calls.
+                self._attempt.loop.call_soon(self.end_replay)
+
+    def end_replay(self) -> None:
+        """Sends the held text, which turns out to be new."""
+        with self._lock:
+            self._ahead, self._diverged = set(), False
+            for piece in self._held:
+                self._queue(piece)
+            self._discard_held()
+
+    def _discard_held(self) -> None:
+        self._held.clear()
+        self._held_bytes = 0
+
+    # Writing.
+
+    def write(self, frame: Frame, stream: str, text: str) -> None:
+        attempt = self._attempt
+        with self._lock:
+            if len(self._names) < _MAX_STREAMS:
+                self._names.add(stream)
+        if stream not in self._names:  # the node would reject the text of the other streams with it
+            self.warn(f"a job can have only {_MAX_STREAMS} streams, so it cannot have {stream!r}")
+            return
+        # The I/O thread gets here if a logging handler writes to a stream.
+        while not self._await_room() and not _io.on_thread() and attempt.lease.persists():
+            pass
+        with self._lock:
+            # A step that outlasts the handler may still be recorded, and then needs all its text.
+            stopped = attempt.released or attempt.lease.lost if frame.caller else attempt.halted
+            if stopped or frame.finished:
+                return
+            if self._diverged:
+                self.end_replay()
+            # A model's tokens may split a surrogate pair. Other surrogates become U+FFFD.
+            decoder = frame.decoders.get(stream) or _Decoder("replace")
+            frame.decoders[stream] = decoder
+            text = decoder.decode(text.encode("utf-16-le", "surrogatepass"))
+            source = frame.path or f"/{self._calls}"
+            for i in range(0, len(text), _MAX_PIECE_CHARACTERS):
+                part = text[i : i + _MAX_PIECE_CHARACTERS]
+                piece = _Piece(stream, source, frame, part, len(part.encode()))
+                (self._hold if self._ahead and not frame.caller else self._queue)(piece)
+
+    def _await_room(self) -> bool:
+        with self._lock:
+            return self._lock.wait_for(
+                lambda: self._written_bytes - self._settled_bytes < _MAX_PENDING_BYTES,
+                0 if _io.on_thread() else _LEASE_CHECK_SECONDS,
+            )
+
+    def _hold(self, piece: _Piece) -> None:
+        self._held.append(piece)
+        self._held_bytes += piece.size
+        while self._held_bytes > 2 * _MAX_PENDING_BYTES:  # the stream would drop it too
+            self._held_bytes -= self._held.popleft().size
+
+    def _queue(self, piece: _Piece) -> None:
+        if self._written_bytes == self._settled_bytes:
+            self._sender.add(self)
+        self._pending.append(piece)
+        self._written_bytes += piece.size
+
+    async def flush(self) -> None:
+        """Returns when the text so far is stored, or has been dropped."""
+        with self._lock:
+            if self._written_bytes == self._settled_bytes:
+                return
+            flushed: concurrent.futures.Future[None] = concurrent.futures.Future()
+            flushed.set_running_or_notify_cancel()
+            self._flushes.append((self._written_bytes, flushed))
+        self._sender.hurry()
+        await asyncio.wrap_future(flushed)
+
+    def warn(self, reason: str) -> None:
+        if not self._warned and not self._attempt.lease.releasing:
+            self._warned = True
+            _io.log.warning("job %s: dropped stream text: %s", self._attempt.lease.job_id, reason)
+
+    # Sending, on the I/O thread.
+
+    @property
+    def urgent(self) -> bool:
+        return bool(self._flushes) or self._written_bytes - self._settled_bytes >= _MAX_WRITE_BYTES
+
+    def next_write(self) -> bytes | None:
+        """Returns the same StreamWrite until `settle`, or None if the text has become useless."""
+        lease = self._attempt.lease
+        useless = self._attempt.released or not lease.persists()
+        with self._lock:
+            if useless:
+                self._pending.clear()
+                self._write = b"", self._written_bytes - self._settled_bytes
+                return None
+            if not self._write:
+                self._sequence += 1
+                texts, size = self._take()
+                write = {"lease": lease.message, "sequence": self._sequence, "texts": texts}
+                self._write = dumps(write), size
+            return self._write[0]
+
+    def _take(self) -> tuple[list[Message], int]:
+        groups: list[list[_Piece]] = []
+        room = _MAX_WRITE_BYTES
+        while self._pending:
+            piece = self._pending[0]
+            merges = groups and groups[-1][0][:3] == piece[:3]
+            # Counting the names keeps a write within a request, even if JSON escapes every byte.
+            room -= piece.size + (0 if merges else len(piece.source.encode()) + _MAX_NAME_BYTES)
+            if room < 0 or (not merges and len(groups) == _MAX_WRITE_TEXTS):
+                break
+            if not merges:
+                groups.append([])
+            groups[-1].append(self._pending.popleft())
+        texts = []
+        for group in groups:
+            stream, source, run, _, _ = group[0]
+            first, run.sources[stream] = run.sources.get(stream) != source, source
+            text = "".join(piece.text for piece in group)
+            texts.append({"stream": stream, "source": source, "first": first, "text": text})
+        return texts, sum(piece.size for group in groups for piece in group)
+
+    def settle(self) -> None:
+        """Ends the current write, whether it was stored or not."""
+        with self._lock:
+            assert self._write
+            self._settled_bytes += self._write[1]
+            self._write = None
+            while self._flushes and self._flushes[0][0] <= self._settled_bytes:
+                self._flushes.popleft()[1].set_result(None)
+            self._lock.notify_all()
+            if self._pending:
+                self._sender.add(self)

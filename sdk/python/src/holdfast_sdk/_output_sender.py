@@ -1,0 +1,81 @@
+"""Sends the stream text of all of a worker's jobs, with one WriteStreams in flight.
+
+It runs on the I/O thread, so text flows while a handler blocks the worker's event loop.
+"""
+
+import asyncio
+from collections import deque
+
+from . import _io
+from ._errors import ClusterError
+from ._output import Output
+from ._transport import TRANSIENT, Transport, backoffs
+
+_GATHER_SECONDS = 0.05
+_MAX_WRITES = 1000
+_MAX_REQUEST_BYTES = 1 << 20
+# A credential may be about to be rotated, and the next node may be of the right cluster.
+_RETRIED = (*TRANSIENT, "Unauthenticated", "OtherCluster")
+
+
+class OutputSender:
+    def __init__(self, transport: Transport, lease_ttl: float) -> None:
+        self._transport = transport
+        self._timeout = min(10, max(2, lease_ttl / 3))
+        self._waiting: deque[Output] = deque()
+        self._added, self._hurried = asyncio.Event(), asyncio.Event()
+
+    def add(self, output: Output) -> None:
+        """Queues an output for one write. Any thread may call this and `hurry`."""
+        self._waiting.append(output)
+        _io.soon(self._added.set)
+
+    def hurry(self) -> None:
+        _io.soon(self._hurried.set)
+
+    async def run(self) -> None:
+        delays = backoffs()
+        while True:
+            self._added.clear()
+            if not self._waiting:
+                await self._added.wait()
+                continue
+            self._hurried.clear()
+            if not any(output.urgent for output in self._waiting.copy()):
+                timer = asyncio.get_running_loop().call_later(_GATHER_SECONDS, self._hurried.set)
+                await self._hurried.wait()
+                timer.cancel()
+            while (batch := self._take()) and not await self._send(batch):
+                self._waiting.extendleft(reversed(batch))
+                await asyncio.sleep(next(delays))
+            delays = backoffs()
+
+    def _take(self) -> dict[Output, bytes]:
+        batch: dict[Output, bytes] = {}
+        room = _MAX_REQUEST_BYTES
+        while self._waiting and len(batch) < _MAX_WRITES:
+            if (write := self._waiting[0].next_write()) is None:
+                self._waiting.popleft().settle()
+            elif batch and len(write) > room:
+                break
+            else:
+                batch[self._waiting.popleft()] = write
+                room -= len(write)
+        return batch
+
+    async def _send(self, batch: dict[Output, bytes]) -> bool:
+        """Returns false if the writes have to be repeated."""
+        outputs, body = list(batch), b'{"writes":[%b]}' % b",".join(batch.values())
+        try:
+            response = await self._transport.send("WriteStreams", body, self._timeout)
+            for each in response["rejected"]:
+                outputs[each["index"]].warn(f"{each['code']}: {each['message']}")
+        except Exception as error:  # whatever it is, handlers must not wait for this text for ever
+            if isinstance(error, ClusterError) and error.code in _RETRIED:
+                _io.log.debug("WriteStreams failed: %s", error)
+                return False
+            for output in outputs:
+                output.warn(str(error))
+        for output in outputs:
+            output.settle()
+        return True
