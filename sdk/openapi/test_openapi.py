@@ -45,8 +45,19 @@ ON_A_JOB = {
     "ReadJournal": 2,
     "HeartbeatJobs": 2,
     "CancelJob": 1,
+    "WriteStreams": 4,
+    "ReadStream": 1,
+    "CreateStreamToken": 1,
 }
-OPERATIONS = [*ON_A_JOB, "SubmitJobs", "PollJobs", "AdvanceJobs", "FinishJobs", "ScheduleJobs"]
+OPERATIONS = [
+    *ON_A_JOB,
+    *("SubmitJobs", "PollJobs", "AdvanceJobs", "FinishJobs", "ScheduleJobs", "BeginUpload"),
+]
+# The optional fields whose generated values would get most requests rejected.
+SELDOM_VALID = {
+    *("id", "caused_by", "unique", "debounce", "not_before", "labels", "number"),
+    *("large_input", "cursor", "token"),
+}
 
 Json = dict[str, Any]
 
@@ -204,10 +215,15 @@ class Life:
     def steer(self, name: str, body: Json) -> None:
         if name == "HeartbeatJobs":
             body = body | {"worker": self._worker, "leases": [self._lease] if self._lease else []}
+        elif name == "WriteStreams":
+            texts = [self._plausible(body)]
+            write = {"lease": self._lease, "sequence": next(self._numbers), "texts": texts}
+            body = {"writes": [write]}
         else:
             body = self._plausible(body) | {"job_id": self._id}
-        if self._api.call(name, body) is not None:
+        if (response := self._api.call(name, body)) is not None:
             self._reached[name] += 1
+            self._reached["chunk"] += len(response.get("chunks", ()))
 
     def _attempt(self, name: str, attempt: Json) -> None:
         request = {"attempts": [attempt | {"lease": self._lease}]}
@@ -256,13 +272,13 @@ class Life:
         for name, value in generated.items():
             if name in ("input", "result", "value", "progress") or not self._mostly():
                 continue
-            if name in ("id", "caused_by", "unique", "debounce", "not_before", "labels", "number"):
+            if name in SELDOM_VALID:
                 del result[name]
             elif name in ("path", "after"):
                 result[name] = rng.choice(paths) if isinstance(value, str) else rng.randrange(4)
             elif name in ("causes", "unreached") and isinstance(value, list):
                 result[name] = rng.choices(paths, k=len(value))
-            elif name in ("kind", "signal", "name", "key"):
+            elif name in ("kind", "signal", "name", "key", "stream", "source", "text"):
                 result[name] = "approve"
             elif name == "backoff":
                 result[name] = {"first_ms": rng.choice([1, 1, 10_000])}
@@ -280,7 +296,8 @@ class Life:
 def test_generated_requests_for_real_jobs(api: Api) -> None:
     records, finishes = generate_choices(api, "JobRecord", 8), generate_choices(api, "JobFinish", 8)
     jobs, waits = generate(api, "JobSpec", 20), generate(api, "JobWait", 20)
-    steering = {name: generate(api, f"{name}Request", 8) for name in ON_A_JOB}
+    schemas = {name: f"{name}Request" for name in ON_A_JOB} | {"WriteStreams": "JobStreamText"}
+    steering = {name: generate(api, schema, 8) for name, schema in schemas.items()}
 
     rng, reached = random.Random(SEED), Counter[str]()
     for _ in range(60 * SCALE):
@@ -297,11 +314,13 @@ def test_generated_requests_for_real_jobs(api: Api) -> None:
             else:
                 some = [rng.choice(rng.choice(records)) for _ in range(rng.choice([0, 1, 1, 2]))]
                 life.advance(some, rng.choices(waits, k=rng.randrange(3)))
+        life.steer("ReadStream", rng.choice(steering["ReadStream"]))
 
     print(dict(sorted(reached.items())))
     expected = {
         *(f"recorded {t}" for t in ("step", "timer", "signal", "question", "child", "version")),
         *("resolved timer", "offer", "replayed step", "SignalJob", "HeartbeatJobs"),
         *("AdvanceJobs running", "AdvanceJobs suspended", "FinishJobs ended"),
+        *("WriteStreams", "chunk", "CreateStreamToken"),
     }
-    assert not expected - set(reached), "the requests no longer reach real jobs"
+    assert not expected - set(+reached), "the requests no longer reach real jobs"
