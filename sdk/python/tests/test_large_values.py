@@ -155,20 +155,30 @@ def test_a_failed_transfer_is_repeated_and_its_step_is_not(via, kind, fault):
 
 
 def test_a_restarted_handler_downloads_what_its_attempt_has_recorded(via, kind):
-    runs = []
-    app = via(tamper=lambda method, *_: time.sleep(0.3) if method == "UploadValue" else None)
+    uploads, given_up, runs = [], threading.Event(), []
+
+    def hold_the_second(method, *_):
+        if method == "UploadValue":
+            uploads.append(method)
+            assert len(uploads) == 1 or given_up.wait(10)
+
+    app = via(tamper=hold_the_second)
 
     @app.job(kind)
     async def job(run, _):
         runs.append(run.attempt)
         text = await run.step("first", lambda: LARGE)
-        try:  # it times out during the upload, when the step can no longer be given up
-            return await asyncio.wait_for(run.step("second", lambda: text), 0.1) == LARGE
-        except asyncio.TimeoutError:
-            return "timed out"
+        second = asyncio.create_task(run.step("second", lambda: text))
+        if len(runs) > 1:
+            return await second == LARGE
+        await asyncio.to_thread(eventually, lambda: len(uploads) == 2)
+        second.cancel()  # too late, as its result is on its way
+        await asyncio.wait([second])
+        given_up.set()
+        return "given up"
 
     assert run_job(app, job) is True
-    assert set(runs) == {1}
+    assert runs == [1, 1]
 
 
 def test_a_shutdown_releases_a_job_whose_result_cannot_be_uploaded(via, app, kind):

@@ -149,6 +149,7 @@ def test_a_removed_step_does_not_silence_the_handler(app, kind, start, then_a_st
 DOOMED = """
 import asyncio, sys
 from holdfast_sdk import Holdfast, Worker
+sys.path.append(sys.argv[3])
 import test_streams
 app = Holdfast(sys.argv[1])
 app.job(sys.argv[2])(test_streams.writer("old", asyncio.Event().wait))
@@ -176,8 +177,8 @@ def writer(name, pause):
 def test_another_worker_replaces_the_text_of_a_killed_one(cluster, app, kind):
     submitted, chunks = app.sync.submit(kind, None), []
     following = app.sync.follow(submitted, "log")
-    command = [sys.executable, "-c", DOOMED, cluster.urls[0], kind]
-    with subprocess.Popen(command, cwd=Path(__file__).parent) as doomed:
+    command = [sys.executable, "-c", DOOMED, cluster.urls[0], kind, Path(__file__).parent]
+    with subprocess.Popen(command) as doomed:
         try:
             while "y-old" not in raw(chunks):
                 chunks.append(next(following))
@@ -266,6 +267,26 @@ def test_a_thread_without_a_context_writes_as_the_step_that_opened_the_stream(ap
 
     submitted = start(app.job(kind)(lambda run, _: run.step("step", step, run)))
     assert [(c.source, c.text) for c in app.sync.follow(submitted, "log")] == [("step", "text")]
+
+
+def test_a_task_that_outlives_its_step_writes_nothing(app, kind, start):
+    @app.job(kind)
+    async def job(run, _):
+        out, over, tasks = run.stream("log"), asyncio.Event(), []
+
+        async def straggle():
+            await over.wait()
+            out.write("late")
+
+        async def step():
+            tasks.append(asyncio.create_task(straggle()))
+            out.write("step")
+
+        await run.step("step", step)
+        over.set()
+        await tasks[0]
+
+    assert raw(app.sync.follow(start(job), "log")) == "step"
 
 
 def test_a_flood_is_throttled_and_keeps_its_end(cluster, kind):
