@@ -297,3 +297,20 @@ func TestReadersOfAStreamAgreeWithItsWriters(t *testing.T) {
 		}
 	})
 }
+
+func FuzzStreamCursor(f *testing.F) {
+	r := newStreamRig(f)
+	r.write(begins("a", "é€"), begins("b", "😀"))
+	r.must(outcomeOf("a", true))
+	for offset := range 12 {
+		f.Add(streamCursor{r.m.Process("p").Life, uint64(offset), r.fence.FencingToken}.String())
+	}
+	f.Fuzz(func(t *testing.T, cursor string) {
+		page, _ := r.readStream(registry.StreamQuery{Stream: "out", Cursor: cursor})
+		for _, chunk := range page.Chunks {
+			if !utf8.ValidString(chunk.Text) || strings.Contains(chunk.Text, "\x00") {
+				t.Errorf("the cursor %q reads %q", cursor, chunk.Text)
+			}
+		}
+	})
+}
