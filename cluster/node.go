@@ -346,6 +346,9 @@ func (n *Node) servers() []raft.Server {
 	return future.Configuration().Servers
 }
 
+// HasPeers reports whether the cluster has other members, as far as this node knows.
+func (n *Node) HasPeers() bool { return len(n.servers()) > 1 }
+
 // sendsAhead reports whether entries may be replicated in parallel with the local write, which
 // requires a serving leader and at least one other voter. Configuration changes are written first,
 // because they change the quorum.

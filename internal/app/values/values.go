@@ -11,7 +11,6 @@ import (
 	"io/fs"
 	"log/slog"
 	"path/filepath"
-	"slices"
 	"time"
 
 	"github.com/holdfast-registry/holdfast/cluster"
@@ -55,14 +54,7 @@ func New(node *cluster.Node, config Config) (*Service, error) {
 const setStore = "start all nodes with the same --value-store, such as s3://bucket/prefix"
 
 // unshared reports whether other nodes exist, and could not read what this one stores.
-func (s *Service) unshared(ctx context.Context) (unshared bool) {
-	if s.private {
-		_ = s.read(ctx, func(v fsm.View) { // a broken node fails the caller's next step
-			unshared = len(slices.DeleteFunc(v.Members(), func(m fsm.Member) bool { return m.InstanceID == "" })) > 1
-		})
-	}
-	return unshared
-}
+func (s *Service) unshared() bool { return s.private && s.node.HasPeers() }
 
 func (s *Service) read(ctx context.Context, read func(fsm.View)) error {
 	return s.node.Read(registry.WithOptions(ctx, registry.CallOptions{ReadLevel: registry.Stale}), read)
@@ -84,7 +76,7 @@ func (s *Service) BeginUpload(ctx context.Context, value registry.LargeValue) (u
 	if err := rules.ValidateUpload(value); err != nil {
 		return "", err
 	}
-	if s.unshared(ctx) {
+	if s.unshared() {
 		return "", registry.Errorf(registry.CodeTooLarge, registry.Fields{Field: rules.FieldValueStore, Limit: new(uint64(registry.MaxJSONBytes)), Value: &value.Size},
 			"a value of %d bytes needs a value store, and this cluster has none: %s", value.Size, setStore)
 	}
@@ -105,7 +97,7 @@ func (s *Service) PutValue(ctx context.Context, uploadID string, data io.Reader)
 	if err != nil {
 		return registry.LargeValue{}, err
 	}
-	if s.unshared(ctx) { // the leader has a store, so this node has yet to be restarted with it
+	if s.unshared() { // the leader has a store, so this node has yet to be restarted with it
 		return registry.LargeValue{}, s.unavailable(errors.New("this node has none: " + setStore))
 	}
 	source := newVerifier(data, row, func(why string) error {
@@ -137,7 +129,7 @@ func (s *Service) OpenValue(ctx context.Context, caller *registry.Caller, at reg
 	}
 	object, err := s.store.Get(ctx, row.Key())
 	switch {
-	case err != nil && s.unshared(ctx):
+	case err != nil && s.unshared():
 		err = s.unavailable(errors.New("this node has none: " + setStore))
 	case errors.Is(err, fs.ErrNotExist):
 		err = lost("it is missing")
