@@ -36,12 +36,12 @@ var stories = []story{
 		`main: the store holds "report of b"`,
 	}},
 	{"agent", []string{
-		"caller: submitted booking-",
-		"agent: looks for a table for two",
-		"person: sees that it waits, and answers",
-		`agent: was told "yes, book it", and resumes in attempt 2`,
-		"agent: books a table at eight",
-		"caller: got a table at eight",
+		"caller: submitted research-",
+		`tool: fetch "fleet-report.txt" returned 5000`,
+		"You asked: “Should our city switch to electric buses?”",
+		"• An electric bus costs €0.41 per km",
+		"until the depot can charge at midday.",
+		"caller: the answer was approved and published, and the mock model billed 2 calls",
 	}},
 	{"provider", []string{"submitted 30 jobs under a limit of 5", "the provider rejected no call"}},
 	{"worker", []string{
@@ -63,7 +63,7 @@ func TestMain(m *testing.M) {
 		if err == nil {
 			defer os.RemoveAll(dir)
 			binaries = dir
-			command := exec.Command("go", "build", "-o", dir+string(filepath.Separator), "./...")
+			command := exec.Command("go", "build", "-o", dir+string(filepath.Separator), "./...", "../cmd/holdfast")
 			command.Stdout, command.Stderr = os.Stderr, os.Stderr
 			err = command.Run()
 		}

@@ -1,8 +1,8 @@
-// Command agent shows durable execution with a human in the loop. An agent runs a step, waits for a
-// signal, and runs another step. While it waits it holds no worker, and any worker can resume it.
+// Command agent is a research agent as a durable job. It plans, calls tools in parallel, streams its
+// answer, and asks for approval before it publishes. The model and the tools are mocks.
 //
-// Start a cluster with `holdfast dev`, then run `go run ./examples/agent`. It exits with 0 if the
-// outcome is as expected.
+// Start a cluster with `holdfast dev`, then run `go run ./examples/agent`. It plays one run in the
+// terminal, and exits with 0 if the outcome is as expected. README.md shows how to use the web page.
 package main
 
 import (
@@ -10,92 +10,80 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"net"
+	"net/http"
 	"os"
+	"os/signal"
 	"strings"
 	"time"
 
 	"github.com/holdfast-registry/holdfast/client"
-	"github.com/holdfast-registry/holdfast/work"
+	"github.com/holdfast-registry/holdfast/examples/agent/mockmodel"
+)
+
+var (
+	addrs     = flag.String("addrs", "", "comma-separated node addresses (default $HOLDFAST_ADDRS, or those of holdfast dev)")
+	serve     = flag.String("serve", "", "serve the web page at this `address`, such as localhost:3000, until interrupted")
+	nodeURLs  = flag.String("node-urls", "http://127.0.0.1:8400,http://127.0.0.1:8401,http://127.0.0.1:8402", "comma-separated `URLs` at which the page reaches the nodes")
+	tokenTTL  = flag.Duration("token-ttl", 5*time.Minute, "lifetime of the page's stream tokens")
+	noWorker  = flag.Bool("no-worker", false, "with --serve, leave the jobs to workers started with --worker-for")
+	workerFor = flag.String("worker-for", "", "run only a worker, which calls the mock model of the server at this `URL`")
 )
 
 func main() {
-	addrs := flag.String("addrs", "", "comma-separated node addresses (default $HOLDFAST_ADDRS, or those of holdfast dev)")
 	flag.Parse()
-	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
-	defer cancel()
-	if err := run(ctx, strings.Fields(strings.ReplaceAll(*addrs, ",", " "))); err != nil {
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
+	defer stop()
+	if err := run(ctx); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}
 }
 
-// say prints one line of output, prefixed with who it is from.
-func say(who, format string, args ...any) {
-	fmt.Printf("%s: %s\n", who, fmt.Sprintf(format, args...))
-}
-
-// book is the agent. After the wait it is replayed from the top, and completed steps return their
-// recorded results without running again.
-func book(ctx context.Context, run *work.Run, task string) (string, error) {
-	table, err := work.Do(ctx, run, "find", func(context.Context) (string, error) {
-		say("agent", "looks for %s", task)
-		return "a table at eight", nil
-	})
-	if err != nil {
-		return "", err
-	}
-	answer, err := work.OnSignal[string](ctx, run, "answer").Await(ctx)
-	if err != nil {
-		return "", err
-	}
-	say("agent", "was told %q, and resumes in attempt %d", answer, run.Attempt())
-	return work.Do(ctx, run, "book", func(context.Context) (string, error) {
-		say("agent", "books %s", table)
-		return table, nil
-	})
-}
-
-// run submits a task, starts a worker, and answers the agent.
-func run(ctx context.Context, addrs []string) error {
-	c, err := client.Dial(addrs, client.WithEnvironment())
+func run(ctx context.Context) error {
+	c, err := client.Dial(split(*addrs), client.WithEnvironment())
 	if err != nil {
 		return err
 	}
 	defer c.Close()
-	job, err := work.Submit(ctx, c, "booking", "a table for two")
+	if *workerFor != "" {
+		return runWorker(ctx, c, model{*workerFor})
+	}
+
+	// One HTTP server has the mock model and, with --serve, the page.
+	mux, address := http.NewServeMux(), "127.0.0.1:0"
+	mux.Handle("/v1/", mockmodel.New())
+	if *serve != "" {
+		mux.Handle("/", newSite(c, split(*nodeURLs), *tokenTTL))
+		address = *serve
+	}
+	listener, err := net.Listen("tcp", address)
 	if err != nil {
 		return err
 	}
-	say("caller", "submitted %s", job.ID)
+	defer listener.Close()
+	go http.Serve(listener, mux)
+	m := model{"http://" + listener.Addr().String()}
 
-	working, stop := context.WithCancel(ctx)
-	done := make(chan error, 1)
-	w := work.NewWorker(c)
-	work.Handle(w, "booking", book)
-	go func() { done <- w.Run(working) }()
-	err = answer(ctx, c, job.ID)
-	stop()
-	return errors.Join(err, <-done)
+	if *serve == "" {
+		ctx, cancel := context.WithTimeout(ctx, time.Minute)
+		done := make(chan error, 1)
+		go func() { done <- runWorker(ctx, c, m); cancel() }()
+		err := runInTerminal(ctx, c, m)
+		cancel()
+		return errors.Join(err, <-done)
+	}
+	say("server", "open http://%s (the nodes need --stream-origins http://%[1]s)", *serve)
+	if *noWorker {
+		<-ctx.Done()
+		return nil
+	}
+	return runWorker(ctx, c, m)
 }
 
-// answer plays the human: it sends the signal once the job is suspended.
-func answer(ctx context.Context, c *client.Client, id string) error {
-	for job, err := range work.Watch(ctx, c, id) {
-		if err != nil {
-			return err
-		}
-		if job.Runs.Parked != nil {
-			break
-		}
-	}
-	say("person", "sees that it waits, and answers")
-	if err := work.Signal(ctx, c, id, "answer", "yes, book it"); err != nil {
-		return err
-	}
-	result, err := work.Await[string](ctx, c, id)
-	if err != nil {
-		return err
-	}
-	say("caller", "got %s", result)
-	return nil
+func split(list string) []string { return strings.Fields(strings.ReplaceAll(list, ",", " ")) }
+
+// say prints one line of output, prefixed with who it is from.
+func say(who, format string, args ...any) {
+	fmt.Printf("%s: %s\n", who, fmt.Sprintf(format, args...))
 }

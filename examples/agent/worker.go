@@ -1,0 +1,26 @@
+package main
+
+import (
+	"context"
+	"time"
+
+	"github.com/holdfast-registry/holdfast/client"
+	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/work"
+)
+
+// toolLimit is the limit key of all tool calls.
+const toolLimit = "agent-tools"
+
+// runWorker runs agents and their tools until ctx is canceled.
+func runWorker(ctx context.Context, c *client.Client, m model) error {
+	// The same as `holdfast limit set agent-tools --concurrency 2`. It holds across all workers.
+	if err := c.SetLimit(ctx, registry.LimitTarget{Key: toolLimit}, registry.Limit{Running: new(uint64(2))}); err != nil {
+		return err
+	}
+	// A person is watching, so a lost worker's jobs should move sooner than by default.
+	w := work.NewWorker(c, work.WithLeaseTTL(10*time.Second))
+	work.Handle(w, "research", agent{m}.research)
+	work.Handle(w, "research-tool", callTool)
+	return w.Run(ctx)
+}
