@@ -82,7 +82,8 @@ func (a agent) research(ctx context.Context, run *work.Run, t task) (outcome str
 func gather(ctx context.Context, run *work.Run, plan []toolCall) (string, error) {
 	calls := make([]*work.Future[string], len(plan))
 	for i, call := range plan {
-		calls[i] = work.Spawn[string](ctx, run, fmt.Sprint(i+1, "-", call.Tool), "research-tool", call, work.LimitKeys(toolLimit), work.Attempts(3))
+		calls[i] = work.Spawn[string](ctx, run, fmt.Sprint(i+1, "-", call.Tool), "research-tool", call,
+			work.LimitKeys(toolLimit), work.Attempts(3), work.Label("position", fmt.Sprintf("%03d", i)))
 	}
 	_, err := work.Settle(ctx, calls...).Await(ctx)
 	if _, toolFailed := errors.AsType[*work.StepError](err); err != nil && (!toolFailed || ctx.Err() != nil) {

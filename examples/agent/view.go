@@ -1,9 +1,11 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
+	"slices"
 
 	"github.com/holdfast-registry/holdfast/client"
 	"github.com/holdfast-registry/holdfast/registry"
@@ -24,6 +26,8 @@ type toolView struct {
 	Call  json.RawMessage `json:"call"`
 	State string          `json:"state"`
 	Bytes json.RawMessage `json:"bytes,omitempty"`
+
+	position string
 }
 
 func viewOf(ctx context.Context, c *client.Client, job work.Job) (view runView, err error) {
@@ -50,7 +54,8 @@ func viewOf(ctx context.Context, c *client.Client, job work.Job) (view runView, 
 		if tool.State == registry.StateRunning && tool.StartedAt.IsZero() {
 			state = "queued"
 		}
-		view.Tools = append(view.Tools, toolView{json.RawMessage(tool.Input), state, json.RawMessage(tool.Progress)})
+		view.Tools = append(view.Tools, toolView{json.RawMessage(tool.Input), state, json.RawMessage(tool.Progress), tool.Labels["position"]})
 	}
+	slices.SortFunc(view.Tools, func(a, b toolView) int { return cmp.Compare(a.position, b.position) })
 	return view, nil
 }

@@ -1,6 +1,6 @@
 // @ts-check
 
-/** @typedef {{text?: string, source?: string, reset?: boolean, gap?: boolean, cursor: string}} Chunk */
+/** @typedef {{text: string, source: string, reset: boolean, gap: boolean, cursor: string}} Chunk */
 
 /**
  * Follows an output stream until its job has finished. Whenever the connection ends, because the
@@ -38,6 +38,12 @@ export async function follow({ job, stream, authorize, onText, onRetry }) {
     const state = await new Promise((resolve) => {
       events.addEventListener('end', ({ data }) => resolve(JSON.parse(data).state))
       events.onerror = () => resolve(undefined)
+      // A node that hangs causes no error, so leave one that is silent for long.
+      let timer = setTimeout(resolve, 15_000)
+      events.addEventListener('message', () => {
+        clearTimeout(timer)
+        timer = setTimeout(resolve, 15_000)
+      })
     })
     events.close() // or it would reconnect by itself, to the same node with the same token
     if (state) return state
