@@ -88,7 +88,8 @@ func testFocus(t *testing.T, s *site, b *browser) {
 	b.press(kb.Enter)
 	b.focused("h1", "key-2")
 
-	b.press(kb.Tab + kb.Tab)
+	b.focus(".actions button") // once the node has been up for a while, a link to the workers precedes it
+	b.press(kb.Tab)
 	b.focused("button", "Cancel")
 	b.press(kb.Enter)
 	b.focused("dialog [name=reason]", "")

@@ -12,12 +12,12 @@ import (
 )
 
 func testFailureGroups(t *testing.T, s *site, b *browser) {
-	// The two long inputs fill the page of newest failures, so the rest has to be counted.
+	// One long input fills the page of newest failures, so the others have to be counted.
 	for i, code := range []string{"declined", "declined", "declined", "bank_down", "bank_down"} {
 		id := fmt.Sprint("charge-", i)
 		var input any
 		if code == "bank_down" {
-			input = strings.Repeat("x", 520_000)
+			input = strings.Repeat("x", 700_000)
 		}
 		_, err := work.Submit(t.Context(), s, "charge", input, work.ID(id))
 		check(t, err)
@@ -29,7 +29,7 @@ func testFailureGroups(t *testing.T, s *site, b *browser) {
 	b.open("failures?kind=charge")
 	b.await("the groups are counted", `[...document.querySelectorAll('.failures li')].map((li) => li.querySelector('strong').textContent + ' ' + li.querySelector('a').textContent)
 		.join() === '3 charge: declined,2 charge: bank_down,1 charge: handler_failed'`)
-	b.see("request 4 was rejected", "and 1 similar", "no route")
+	b.see("request 4 was rejected", "and 2 similar", "no route")
 	b.picture()
 	b.click("charge: declined")
 	b.listed("charge-2", "charge-1", "charge-0")

@@ -29,14 +29,14 @@ func testOutput(t *testing.T, s *site, b *browser) {
 	b.open("process?id=chat")
 	write(registry.StreamText{Stream: "answer", Source: "/0", First: true, Text: "<b>Hi</b>\n\t\u202e"},
 		registry.StreamText{Stream: "answer", Source: "draft", First: true, Text: "It is"})
-	write(registry.StreamText{Stream: "answer", Source: "draft", Text: " warm"})
-	shows("<b>Hi</b>\n\t⟨U+202E⟩|It is warm")
+	write(registry.StreamText{Stream: "answer", Source: "/0", Text: "!"}, registry.StreamText{Stream: "answer", Source: "draft", Text: " warm"})
+	shows("<b>Hi</b>\n\t⟨U+202E⟩!|It is warm")
 	write(registry.StreamText{Stream: "answer", Source: "draft", First: true, Text: "It is cold"},
 		registry.StreamText{Stream: "log", Source: "draft", First: true, Text: "first line\n"})
-	shows("<b>Hi</b>\n\t⟨U+202E⟩|It is cold")
+	shows("<b>Hi</b>\n\t⟨U+202E⟩!|It is cold")
 	b.focus(".output [type=checkbox]")
 	b.press(" ")
-	shows("<b>Hi</b>\n\t⟨U+202E⟩|It is warm|It is cold")
+	shows("<b>Hi</b>\n\t⟨U+202E⟩!|It is warm|It is cold")
 	b.picture()
 
 	b.click("Stream log")
@@ -45,7 +45,7 @@ func testOutput(t *testing.T, s *site, b *browser) {
 	b.click("Nodes")
 	b.see("n1 is the leader.")
 	for range 6 {
-		write(registry.StreamText{Stream: "log", Source: "draft", Text: strings.Repeat(strings.Repeat("x", 99)+"\n", 2500)})
+		write(registry.StreamText{Stream: "log", Source: "draft", Text: strings.Repeat(strings.Repeat("é", 49)+"\n", 2500)})
 	}
 	write(registry.StreamText{Stream: "log", Source: "draft", Text: "last line"})
 	b.do("go back", chromedp.Evaluate[chromedp.Void]("void history.back()"))

@@ -4,6 +4,7 @@ package console_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -34,6 +35,7 @@ func TestTheRunView(t *testing.T) {
 		{"an agent is a tree of bars", testWaterfall},
 		{"long waits are shortened", testTimeAxis},
 		{"a long journal is read to its end, and drawn in part", testLongJournal},
+		{"children are read as they come into view", testManyChildren},
 		{"output is followed by the reader rules", testOutput},
 		{"large values are downloaded, and never copied", testLargeValues},
 	} {
@@ -64,8 +66,20 @@ func (b *browser) selected(label string) {
 func testWaterfall(t *testing.T, s *site, b *browser) {
 	s.runWorker(t, sampleAgent(20*time.Millisecond))
 	s.submit(t, "research", "run")
+	// The page would get there by itself, but refreshes slowly on a busy machine.
+	until := func(what string, is func(registry.ProcessRecord) bool) {
+		nodetest.Eventually(t, what, func() error {
+			job, err := s.GetProcess(t.Context(), "run")
+			if err == nil && !is(job) {
+				return errors.New("it has not")
+			}
+			return err
+		})
+	}
+	until("the agent has asked", func(job registry.ProcessRecord) bool { return job.Runs.Parked != nil && job.Runs.NotBeforeMs > 0 })
 	b.open("process?id=run")
 	b.see("Question approve is waiting for an answer.", "research, waiting for an answer until ")
+	b.await("the retried step's text is there once", `document.querySelector('.output .text').innerText.match(/Heat pumps work|yearly output/g).length === 2`)
 	b.click("Fold all")
 	b.outlined("run .plan .search .write .approve")
 	b.click("Next error")
@@ -91,12 +105,21 @@ func testWaterfall(t *testing.T, s *site, b *browser) {
 	b.focused("dialog textarea", "")
 	b.press(`"yes"`)
 	b.click("Send answer")
+	until("the agent has finished", func(job registry.ProcessRecord) bool { return job.EndedAtMs > 0 })
+	b.open("process?id=run")
 	b.see(`"approval": "yes"`)
 	b.hear("treeitem", "approve, question, completed")
 	b.await("no question is open", `!document.querySelector('.questions')`)
-	b.size(320, 740)
-	defer b.size(1280, 900)
-	b.await("it fits a phone", `document.documentElement.scrollWidth <= 320`)
+	t.Run("on a dark phone", func(t *testing.T) {
+		b := b.in(t)
+		b.size(320, 740)
+		defer b.size(1280, 900)
+		b.dark(true)
+		defer b.dark(false)
+		b.click("Next error")
+		b.await("it fits", `document.documentElement.scrollWidth <= 320`)
+		b.picture()
+	})
 }
 
 func testTimeAxis(_ *testing.T, _ *site, b *browser) {
@@ -138,6 +161,12 @@ func testLongJournal(t *testing.T, s *site, b *browser) {
 	b.selected("call 9998, step, completed, 1 ms")
 	b.await("the whole value is shown", `document.querySelector('.row-details pre').textContent.includes('3544790567247868102')`)
 	b.picture()
+	b.focus(".waterfall [data-key=zoom] input")
+	b.press(" ")
+	b.await("the zoom puts the last step at the right edge", `(() => {
+		const { left, width } = document.querySelector('[role=treeitem]:last-child i').style
+		return parseFloat(left) + parseFloat(width) > 99.9
+	})()`)
 	b.click("Oldest")
 	b.see("Events 1 to 50 of 10,000", "Step turn 0/call 0 completed", "Registered")
 
@@ -155,6 +184,21 @@ func testLongJournal(t *testing.T, s *site, b *browser) {
 	timed, err := chromedp.Run(b.ctx, chromedp.Evaluate[string]("timed"))
 	check(t, err)
 	t.Log(timed)
+}
+
+func testManyChildren(t *testing.T, s *site, b *browser) {
+	s.submit(t, "fan", "fan")
+	for i := range 110 { // the page lists only the newest 100
+		child := journal.NewJob(fmt.Sprintf("leaf-%03d", i), "leaf", registry.JSON("1"))
+		child.Provenance.CausedBy, child.Parent = &registry.CausalRef{Kind: registry.CausalProcess, ProcessID: "fan"}, new(registry.ParentLink)
+		request, err := journal.Spawn(journal.Path(child.ID), &child, "", false).Request()
+		check(t, err)
+		s.batch(t, []registry.Operation{operation.AppendEvent{ProcessID: "fan", Request: request}, operation.RegisterProcess{Registration: child}})
+	}
+	s.fail(t, "leaf-000", "wilted", "no water")
+	b.open("process?id=fan")
+	b.see("wilted: no water")
+	b.hear("treeitem", "leaf-001, child, waiting")
 }
 
 func testOpenQuestions(t *testing.T, s *site, b *browser) {

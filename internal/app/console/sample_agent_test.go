@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -46,18 +47,25 @@ func sampleAgent(beat time.Duration) func(*work.Worker) {
 		return 3, step(ctx, run, "rank", 3, []int{7, 2, 9})
 	}
 	var drafts atomic.Int32
-	draft := func(ctx context.Context, _ *work.Run) (string, error) {
-		retry.Sleep(ctx, 7*beat)
-		if drafts.Add(1) == 1 {
-			return "", errors.New("model API: 529 overloaded")
+	draft := func(ctx context.Context, run *work.Run) (string, error) {
+		const text = "Heat pumps work in cold climates. In three field trials, air-source units delivered at least twice " +
+			"the heat that they drew as electricity, down to -20 °C. Defrosting costs about 5% of the yearly output."
+		first := drafts.Add(1) == 1
+		for i, word := range strings.SplitAfter(text, " ") {
+			if first && i == 20 {
+				return "", errors.New("model API: 529 overloaded")
+			}
+			fmt.Fprint(work.Stream(ctx, run, "answer"), word)
+			retry.Sleep(ctx, beat/4)
 		}
-		return "Heat pumps work in cold climates.", nil
+		return text, nil
 	}
 	research := func(ctx context.Context, run *work.Run, _ any) (any, error) {
 		queries := []string{"field trials", "costs", "defrosting"}
 		if err := step(ctx, run, "plan", 6, map[string]any{"queries": queries}); err != nil {
 			return nil, err
 		}
+		fmt.Fprintln(work.Stream(ctx, run, "answer"), "Searching for:", strings.Join(queries, ", "))
 		tools := work.Scope(ctx, "search")
 		var searches []*work.Future[int]
 		for _, query := range queries {

@@ -13,6 +13,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/chromedp/chromedp"
+
 	"github.com/holdfast-registry/holdfast/client"
 	"github.com/holdfast-registry/holdfast/cluster"
 	"github.com/holdfast-registry/holdfast/internal/app/node"
@@ -27,7 +29,7 @@ import (
 const (
 	mailDownFrom, mailDownUntil = 50, 120
 	bankDownFrom, bankDownUntil = 145, 200
-	orderAt, workloadLength     = 180, 230
+	agentAt, workloadLength     = 120, 230
 )
 
 // TestPicturesOfTheManual takes the screenshots of docs/operations/console.md, one file per subtest.
@@ -56,6 +58,7 @@ func TestPicturesOfTheManual(t *testing.T) {
 			}
 		})
 	}
+	app.runWorker(t, sampleAgent(200*time.Millisecond))
 	app.runWorkload(ctx, t)
 
 	for _, picture := range []struct {
@@ -63,7 +66,8 @@ func TestPicturesOfTheManual(t *testing.T) {
 		dark                bool
 	}{
 		{"console", "", "need attention.", false},
-		{"timeline", "process?id=order-1042", "Step ship completed", false},
+		{"console-run", "process?id=research-17", "yearly output", false},
+		{"console-failures", "failures", "503 Service Unavailable", false},
 		{"console-list", "processes?status=any&kind=invoice", "processes match", false},
 		{"console-activity", "activity?last=15m", "Queue time", true},
 	} {
@@ -73,6 +77,8 @@ func TestPicturesOfTheManual(t *testing.T) {
 			b.dark(picture.dark)
 			b.open(picture.address)
 			b.see(picture.text)
+			// The timeline would double the height of a run's picture.
+			b.do("crop", chromedp.Evaluate[chromedp.Void](`document.querySelector('.columns')?.style.setProperty('display', 'none')`))
 			b.picture()
 			b.fine()
 		})
@@ -100,28 +106,13 @@ func callService(ctx context.Context, typical time.Duration, down bool, failure 
 func (s *shop) worker(t *testing.T, id string) *work.Worker {
 	w := work.NewWorker(s.Client, work.WithWorkerID(id), work.WithConcurrency(6), work.WithLogger(nodetest.Logger(t)))
 	work.Handle(w, "email", func(ctx context.Context, _ *work.Run, _ any) (string, error) {
+		if !s.mailDown.Load() && rand.N(30) == 0 {
+			return "", work.Fail("unknown_recipient", fmt.Errorf("550 no mailbox for customer %d", 1000+rand.N(9000)))
+		}
 		return "sent", callService(ctx, 2*time.Second, s.mailDown.Load(), "mail server: connection refused")
 	})
 	work.Handle(w, "invoice", func(ctx context.Context, _ *work.Run, _ any) (string, error) {
 		return "paid", callService(ctx, 3*time.Second, s.bankDown.Load(), "bank API: 503 Service Unavailable")
-	})
-	work.Handle(w, "order", func(ctx context.Context, run *work.Run, _ any) (string, error) {
-		step := func(name, result string, down bool) error {
-			_, err := work.Do(ctx, run, name, func(ctx context.Context) (string, error) {
-				return result, callService(ctx, 2*time.Second, down, "bank API: 503 Service Unavailable")
-			}, work.StepBackoff(10*time.Second, 10*time.Second))
-			return err
-		}
-		if err := step("reserve", "shelf B-12", false); err != nil {
-			return "", err
-		}
-		if err := step("charge", "payment-4471", s.bankDown.Load()); err != nil {
-			return "", err
-		}
-		if err := step("ship", "parcel-88213", false); err != nil {
-			return "", err
-		}
-		return work.OnSignal[string](ctx, run, "delivered").Await(ctx)
 	})
 	return w
 }
@@ -151,8 +142,9 @@ func (s *shop) runWorkload(ctx context.Context, t *testing.T) {
 			s.submit(t, "invoice", fmt.Sprint("invoice-", 2100+second/20), work.Attempts(3), work.Backoff(2*time.Second, 5*time.Second))
 		}
 		switch second {
-		case orderAt:
-			s.submit(t, "order", "order-1042", work.Label("customer", "ann"))
+		case agentAt:
+			_, err := work.Submit(ctx, s, "research", map[string]string{"question": "Do heat pumps work in cold climates?"}, work.ID("research-17"))
+			check(t, err)
 		case workloadLength - 1:
 			submitEmails(60)
 		}

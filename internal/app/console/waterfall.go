@@ -59,7 +59,7 @@ func changeOf(e *journal.Entry, line *journal.Line) *rowChange {
 	case journal.KindRetry:
 		c.State, c.Bars = stateRetrying, []bar{run("failed"), {Kind: "backoff", FromMs: e.AtMs, DueMs: line.DueMs}}
 		if line.Error == nil { // a snooze
-			c.State, c.Bars[0].Kind = stateWaiting, "run"
+			c.State, c.Bars = stateWaiting, append([]bar{run("run")}, wait...)
 		}
 	case journal.KindFailure:
 		if c.State = stateFailed; c.Child == "" {

@@ -15,7 +15,7 @@ func TestEntriesBecomeRowsAndBars(t *testing.T) {
 		"{[a/b] c 0 c step completed [{run 700 1000 0}] }":                      {Kind: journal.KindResult, Path: "a%2Fb/c", TookMs: 300},
 		"{[] old 0 old step completed [{run 1000 1000 0}] }":                    {Kind: journal.KindResult, Path: "old"},
 		"{[] a 0 a step retrying [{failed 990 1000 0} {backoff 1000 0 1050}] }": {Kind: journal.KindRetry, Path: "a", N: 1, TookMs: 10, DelayMs: 50, Error: busy},
-		"{[] a 0 a step waiting [{run 990 1000 0} {backoff 1000 0 1050}] }":     {Kind: journal.KindRetry, Path: "a", N: 1, TookMs: 10, DelayMs: 50},
+		"{[] a 0 a step waiting [{run 990 1000 0} {wait 1000 0 1050}] }":        {Kind: journal.KindRetry, Path: "a", N: 1, TookMs: 10, DelayMs: 50},
 		"{[] a 0 a step failed [{failed 0 1000 0}] }":                           {Kind: journal.KindFailure, Path: "a", TookMs: 5000, Error: busy},
 		"{[] a 0 a step failed [] kid}":                                         {Kind: journal.KindFailure, Path: "a", Child: "kid", Error: busy},
 		"{[] a 0 a child waiting [{wait 1000 0 0}] kid}":                        {Kind: journal.KindSpawn, Path: "a", Child: "kid"},

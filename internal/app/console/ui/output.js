@@ -36,9 +36,10 @@ class Transcript {
     if (gap) Object.assign(this, { parts: [], dropped: true })
     if (reset) for (const part of this.parts) part.superseded ||= part.source === source
     for (const line of text.split(/(?<=\n)/).filter(Boolean)) {
-      const last = this.parts.at(-1)
-      const full = last && last.text.length >= partLength && last.endsLine
-      const part = last?.source === source && !last.superseded && !full ? last : { key: ++this.keys, source, text: '', endsLine: false, superseded: false }
+      // Concurrent steps take turns by the line, or their tokens would be unreadable.
+      const last = this.parts.findLast((part) => part.source === source)
+      const continues = last && !last.superseded && (!last.endsLine || last === this.parts.at(-1) && last.text.length < partLength)
+      const part = continues ? last : { key: ++this.keys, source, text: '', endsLine: false, superseded: false }
       if (part !== last) this.parts.push(part)
       Object.assign(part, { text: part.text + line, endsLine: line.endsWith('\n'), node: undefined })
     }

@@ -70,7 +70,7 @@ export function show(data) {
       fact('Submitted', instant(record.created_at_ms)),
       fact('Finished', record.ended_at_ms && (date(record.ended_at_ms) === date(record.created_at_ms) ? clock : instant)(record.ended_at_ms)),
       fact('Duration', ranFor(record)),
-      fact('Attempts', record.runs?.attempts ? number(record.runs.attempts) : 'none yet'),
+      fact('Attempts', record.runs?.attempts ? number(record.runs.attempts) : record.status.state === 'running' && 'none yet'),
       fact('Parent', parentTold(record))),
     questionList(record.id, questions),
     inputAndResult(record, 'h2'),

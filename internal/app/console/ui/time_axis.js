@@ -17,7 +17,7 @@
 const mostBreaks = 5
 const shortestBreakMs = 5000
 /** The share of the width that each break gets. */
-const breakWidth = 0.09
+const breakWidth = 0.1
 
 const steps = [1, 2, 5, 10, 20, 50, 100, 200, 500, ...[1, 2, 5, 10, 15, 30].flatMap((n) => [n * 1000, n * 60_000]), ...[1, 2, 6, 12].map((n) => n * 3_600_000)].sort((a, b) => a - b)
 

@@ -10,7 +10,7 @@ import { processAddress } from './rows.js'
 import { Run } from './run.js'
 import { short } from './text.js'
 import { timeAxis } from './time_axis.js'
-import { clock, count, elapsed, failure, number } from './words.js'
+import { clock, count, duration, elapsed, failure, number } from './words.js'
 
 /**
  * @typedef {import('./outline.js').Item} Item
@@ -115,7 +115,7 @@ export class Waterfall {
   /** @param {Item[]} items */
   axisOf(items) {
     const spans = items.flatMap((item) => item.spans)
-    return spans.length > 0 ? timeAxis(spans, this.shorten, innerWidth < 600 ? 1.5 : innerWidth < 900 ? 4 : 7) : undefined
+    return spans.length > 0 ? timeAxis(spans, this.shorten, innerWidth < 600 ? 3.5 : innerWidth < 1100 ? 5 : 7) : undefined
   }
 
   arrange() {
@@ -274,7 +274,7 @@ function noteOf({ row, type, state, spans, record, inner, errorInside, level }, 
 const scale = (axis) => [
   !(axis.breaks[0] && axis.place(axis.breaks[0].from) < 0.1) && h('span', { class: 'start' }, clock(axis.from)),
   axis.ticks.map(({ at, offset }) => h('span', { style: { left: percent(axis.place(at)) } }, `+${elapsed(offset)}`)),
-  axis.breaks.map((gap) => h('span', { class: 'break', style: extent(axis, gap) }, elapsed(gap.to - gap.from))),
+  axis.breaks.map((gap) => h('span', { class: 'break', style: extent(axis, gap) }, duration(gap.to - gap.from))),
 ]
 
 /** @param {Axis} axis */
