@@ -47,6 +47,19 @@ var faultScenarios = map[string]func(*testing.T, starter, submitter){
 		}
 		once.had(map[string]int{"slow": 1})
 	},
+	"a step that runs again replaces the text of a killed worker": func(t *testing.T, start starter, submit submitter) {
+		doomed := start(shortLease)
+		j := submit(ops(write("a"), step("first", write("b")), step("outer", write("c"), step("slow"), write("d"))), scripts{"slow": newGate().then(returns("1"))})
+		for chunk, err := range work.Follow(t.Context(), j.client, j.id, "out", "") {
+			if check(t, err); chunk.Text == "c" {
+				break
+			}
+		}
+		j.awaitEffect("slow", 1)
+		check(t, doomed.Process.Kill())
+		start()
+		j.wrote("abcd")
+	},
 	"a superseded worker changes nothing, and starts no step": func(t *testing.T, start starter, submit submitter) {
 		stalled, g := start(shortLease), newGate()
 		j := submit(ops(step("slow"), step("next")), scripts{"slow": g.then(func(_ context.Context, n int) response { return succeed(n) })})

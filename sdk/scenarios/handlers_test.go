@@ -3,6 +3,7 @@
 package scenarios
 
 import (
+	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
@@ -125,12 +126,20 @@ func handlerScenarios(kind string) map[string]func(*testing.T, submitter) {
 			j.ends(registry.StateFailed, work.FailureInvalidStep)
 			j.had(map[string]int{"pay": 1})
 		},
-		"a result that is too large fails the job, and runs once": func(t *testing.T, submit submitter) {
+		"without a value store, a large result fails the job, and runs once": func(t *testing.T, submit submitter) {
 			for _, size := range []int{registry.MaxJSONBytes - 10, 3 * registry.MaxJSONBytes} {
 				j := submit(ops(op{Op: "swallow", Ops: []op{step("large")}}, step("later")), scripts{"large": returns(`"` + strings.Repeat("x", size) + `"`)})
 				j.ends(registry.StateFailed, work.FailureOutput)
 				j.had(map[string]int{"large": 1})
 			}
+		},
+		"text is written once, despite retries and replays": func(t *testing.T, submit submitter) {
+			retried := caught(step("retried", write("again "), op{Op: "fail", Code: "busy", Final: new(false)}))
+			retried.Attempts, retried.BackoffMs = 3, 1
+			j := submit(ops(write("first "), step("outer", write("é😀 "), step("inner", write("inner "))), retried, write("outside "), signalWait("go"), write("last")), nil)
+			j.awaitSuspension()
+			j.signal("go", true)
+			j.wrote("first é😀 inner again outside last")
 		},
 		"a journal of several pages is replayed": func(t *testing.T, submit submitter) {
 			var large []op
@@ -311,12 +320,13 @@ func handlerScenarios(kind string) map[string]func(*testing.T, submitter) {
 // finish the job from it.
 func TestAJobChangesItsLanguage(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t)
+	w := newWorld(t, "--value-store", t.TempDir())
 	tests := make(map[string]func(*testing.T))
 	for _, from := range languageNames() {
 		for _, to := range languageNames() {
 			if from != to || len(languageNames()) == 1 {
 				tests[from+" to "+to] = func(t *testing.T) { handOver(t, w, from, to) }
+				tests[from+" to "+to+" with large values"] = func(t *testing.T) { handOverLargeValues(t, w, from, to) }
 			}
 		}
 	}
@@ -352,4 +362,25 @@ func handOver(t *testing.T, w *world, from, to string) {
 	if record.Runs.Failures > 0 || len(record.Runs.Warnings) > 0 || len(starts) != 10 {
 		t.Errorf("the languages disagree about the journal, which has %d starts: %s", len(starts), j.describe())
 	}
+}
+
+// handOverLargeValues has a large input, step result, child's input and result, and final result.
+func handOverLargeValues(t *testing.T, w *world, from, to string) {
+	kind := from + "-" + to + "-large"
+	large := `"` + strings.Repeat("é", registry.MaxJSONBytes/2) + `"`
+	first := w.start(t, from, kind)
+	child := op{Op: "children", Name: "part", Kind: kind, Inputs: []program{ops(echo(large))}}
+	j := w.submit(t, kind, ops(write("before "), step("fetch"), child, step("ready"), signalWait("go"), write("after")), scripts{"fetch": returns(large)})
+	j.awaitEffect("ready", 1)
+	j.awaitSuspension()
+	first.shutDown(t)
+
+	w.start(t, to, kind)
+	j.signal("go", true)
+	got, err := work.Await[json.RawMessage](t.Context(), j.client, j.id)
+	if check(t, err); !registry.EqualJSON(registry.JSON(got), registry.JSON(`[null,`+large+`,[[`+large+`]],"ready",true,null]`)) {
+		t.Errorf("the result has %d bytes: %.100s", len(got), got)
+	}
+	j.had(map[string]int{"fetch": 1, "ready": 1})
+	j.wrote("before after")
 }

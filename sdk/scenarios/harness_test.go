@@ -77,11 +77,11 @@ func holdfastBinary(t *testing.T) string {
 	return binary
 }
 
-func newWorld(t *testing.T) *world {
+func newWorld(t *testing.T, flags ...string) *world {
 	paralleltest.Await(t)
 	w := &world{binary: holdfastBinary(t)}
 	var err error
-	w.cluster, err = localcluster.NewCluster(localcluster.Options{Binary: w.binary, Dir: t.TempDir()})
+	w.cluster, err = localcluster.NewCluster(localcluster.Options{Binary: w.binary, Dir: t.TempDir(), Args: flags})
 	check(t, err)
 	t.Cleanup(func() { _ = w.cluster.Close() })
 	check(t, w.cluster.Start())
@@ -246,6 +246,19 @@ func (j *job) had(want map[string]int) {
 	}
 }
 
+// wrote waits until the job has finished, and checks the text of its stream.
+func (j *job) wrote(want string) {
+	j.t.Helper()
+	var text work.Transcript
+	for chunk, err := range work.Follow(j.t.Context(), j.client, j.id, "out", "") {
+		check(j.t, err)
+		text.Add(chunk)
+	}
+	if text.String() != want || text.Truncated {
+		j.t.Errorf("the stream has %q, truncated: %t; want %q", text.String(), text.Truncated, want)
+	}
+}
+
 func (j *job) signal(name string, value any) {
 	j.t.Helper()
 	check(j.t, work.Signal(j.t.Context(), j.client, j.id, name, value))
@@ -272,6 +285,8 @@ func (j *job) describe() string {
 func ops(list ...op) program { return program{Ops: list} }
 
 func step(name string, inner ...op) op { return op{Op: "step", Name: name, Ops: inner} }
+
+func write(text string) op { return op{Op: "write", Name: text} }
 
 func signalWait(name string) op { return op{Op: "signal", Name: name} }
 

@@ -9,6 +9,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"os"
 	"os/signal"
@@ -138,6 +139,9 @@ func (o op) run(ctx context.Context, run *work.Run) (any, error) {
 		return work.Version(ctx, run, o.Name, o.Latest)
 	case "progress":
 		return nil, run.Progress(o.Value)
+	case "write":
+		_, err := io.WriteString(work.Stream(ctx, run, "out"), o.Name)
+		return nil, err
 	case "echo":
 		return o.Value, nil
 	case "block", "dawdle":

@@ -15,7 +15,7 @@ import (
 // registry and its rules every function and constant is named, with its value.
 var reached = map[string]string{
 	"Go's library: what these return follows from their arguments, in every version": `
-		bufio bytes cmp crypto/sha256 encoding/base64 encoding/binary encoding/hex errors hash hash/crc32 io iter reflect slices strconv strings`,
+		bufio bytes cmp crypto/sha256 encoding/base64 encoding/binary encoding/hex errors hash hash/crc32 io iter reflect slices sort strconv strings unicode/utf8`,
 	"texts of errors are no part of the state":                   `fmt`,
 	"locks, pools and progress: no result depends on them":       `sync sync/atomic`,
 	"an ordered map: what it returns follows from what is in it": `github.com/tidwall/btree`,
@@ -50,6 +50,8 @@ var reached = map[string]string{
 		MaxFailingSteps=8 MaxWarnings=4 Epoch`,
 	"spec A35 fixes the rules of keys, and how many merged IDs are retained": `
 		Merges KeepsKey KeysSize MaxDebounceMs MaxMergedIDs=100000 ScheduleKeyPrefix="schedule/"`,
+	"spec 10 fixes the limits of streams, and spec 11 the names of entries and of the receipt": `
+		MaxStreamBytes=1048576 MaxStreamsPerProcess=16 EntryInput="input" EntryResult="result" FieldReceipt="receipt" LargeValueUnsupported`,
 	"only reads and texts go by these": `
 		CurrentFailure StuckAfterMs=3600000 StatusFailed=3 AwaitedChild BulkRelease=4 BulkAction.Continues DescribeBulk
 		DefaultPageSize=500 MaxPageBytes=1048576 MaxPageExamined=10000 MaxPageSize=5000 WatchPageBytes=262144 WatchPageRows=500

@@ -82,6 +82,8 @@ async def run_op(run: Run, op: Op) -> Any:
             return await run.version(name, op.get("latest", 0))
         case "progress":
             run.progress(op.get("value"))
+        case "write":
+            run.stream("out").write(name)
         case "echo":
             return op.get("value")
         case "block":

@@ -11,6 +11,7 @@ type Op = { catch?: boolean } & (
   | { op: "parallel"; branches?: Op[][] }
   | { op: "scope"; name: string; ops?: Op[] }
   | { op: "version"; name: string; latest?: number }
+  | { op: "write"; name: string }
   | { op: "progress" | "echo"; value?: unknown }
   | { op: "block" | "dawdle"; ms?: number }
   | { op: "fail"; code: string; final?: boolean }
@@ -80,6 +81,8 @@ async function perform(run: Run, op: Op): Promise<unknown> {
       return run.version(op.name, op.latest ?? 0);
     case "progress":
       return run.progress(op.value);
+    case "write":
+      return run.stream("out").write(op.name);
     case "echo":
       return op.value;
     case "block":
