@@ -24,7 +24,10 @@ func (s *scenario) notingHooks() work.Hooks {
 	begin := func(ctx context.Context, name string) (context.Context, func(work.Outcome, string, error)) {
 		place, _ := ctx.Value(placeKey{}).(string)
 		place += "/" + name
-		return context.WithValue(ctx, placeKey{}, place), func(outcome work.Outcome, code string, _ error) {
+		return context.WithValue(ctx, placeKey{}, place), func(outcome work.Outcome, code string, err error) {
+			if outcome == work.OutcomeFailed && err == nil {
+				s.Errorf("%s has failed without an error", place)
+			}
 			s.note(strings.TrimSuffix(fmt.Sprintf("%s=%s:%s", place, outcome, code), ":"))
 		}
 	}

@@ -225,7 +225,7 @@ func (w *Worker) runAttempt(ctx, writeCtx context.Context, run *Run, sent time.D
 	if end.outcome == OutcomeCompleted {
 		succeeded()
 	}
-	outcome, err := w.finishAttempt(writeCtx, run, end)
+	outcome, err := w.finishAttempt(writeCtx, run, &end)
 	w.recordDrained(run, outcome)
 	err = errors.Join(end.err, err)
 	ends.call(outcome, end.failureCode(outcome), err)

@@ -17,7 +17,7 @@ const releaseTimeout = 5 * time.Second
 
 // finishAttempt writes the result of an attempt: it completes the job if there is an output, and
 // releases the lease.
-func (w *Worker) finishAttempt(writeCtx context.Context, run *Run, end result) (Outcome, error) {
+func (w *Worker) finishAttempt(writeCtx context.Context, run *Run, end *result) (Outcome, error) {
 	outcome, err := end.outcome, error(nil)
 	if end.output != nil {
 		outcome, err = w.complete(writeCtx, run, end)
@@ -47,8 +47,8 @@ func (w *Worker) finishAttempt(writeCtx context.Context, run *Run, end result) (
 }
 
 // complete finishes the job. If the registry rejects the output, the job fails instead, with that
-// error as its message.
-func (w *Worker) complete(writeCtx context.Context, run *Run, end result) (Outcome, error) {
+// error as its message, and end gets the error for the log.
+func (w *Worker) complete(writeCtx context.Context, run *Run, end *result) (Outcome, error) {
 	output, outcome, unknown := *end.output, end.outcome, false
 	store := func(write func(context.Context) error) error {
 		return run.store(writeCtx, func(ctx context.Context) error {
@@ -71,7 +71,7 @@ func (w *Worker) complete(writeCtx context.Context, run *Run, end result) (Outco
 		}
 	}
 	if journal.NeverStored(err) {
-		output, outcome = journal.Failed(FailureOutput, err.Error()), OutcomeFailed
+		output, outcome, end.err = journal.Failed(FailureOutput, err.Error()), OutcomeFailed, errors.Join(end.err, err)
 		err = store(inline)
 	}
 	if unknown && errors.Is(err, registry.ErrFenced) && w.hasEnded(writeCtx, run, output.Kind) {

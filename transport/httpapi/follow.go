@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"slices"
 
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/transport/pb"
 	"github.com/holdfast-registry/holdfast/transport/wire"
@@ -14,7 +15,7 @@ import (
 // repeatedly.
 const followName = "FollowStream"
 
-// followWaitMs is the time between keepalive comments.
+// followWaitMs is the time between keepalive events.
 const followWaitMs = 5000
 
 // admitOrigin reports whether a request comes from a listed origin, and lets its page read the response,
@@ -41,6 +42,10 @@ func (h *handler) serveFollow(w http.ResponseWriter, r *http.Request) {
 		r = r.Clone(r.Context())
 		r.Header.Del("Origin")
 		r.Header.Del("Sec-Fetch-Site")
+	} else if origin := r.Header.Get("Origin"); origin != "" && h.crossOrigin(r) != nil {
+		writeError(w, http.StatusForbidden, registry.Errorf(registry.CodePermissionDenied, registry.Fields{},
+			"the origin %q may not follow streams: add it to --stream-origins on every node", rules.CutText(origin, 256)))
+		return
 	}
 	if !h.admitMethod(w, r, "follow a stream with GET", http.MethodGet, http.MethodHead, http.MethodOptions) {
 		return
@@ -81,8 +86,8 @@ func (s *stream) follow() error {
 			return s.write(fmt.Sprintf("%sevent: end\ndata: {\"state\":%q}\n\n", events, state))
 		case len(events) > 0:
 			err = s.write(string(events))
-		default: // the ID ties a reconnection to this generation
-			err = s.send(page.Cursor, nil)
+		default: // unlike a comment, this reaches the page; its ID ties a reconnection to this generation
+			err = s.write("id: " + page.Cursor + "\nevent: keepalive\ndata: {}\n\n")
 		}
 		if request.Cursor = page.Cursor; err != nil {
 			return err

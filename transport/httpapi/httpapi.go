@@ -146,9 +146,7 @@ func (h *handler) admitMethod(w http.ResponseWriter, r *http.Request, advice str
 // fromElsewhere protects against cross-site request forgery and DNS rebinding. Another site must
 // not use the browser's client certificate, or reach an unauthenticated node on localhost.
 func (h *handler) fromElsewhere(r *http.Request) *registry.Error {
-	post := *r // reads are protected too
-	post.Method = http.MethodPost
-	if err := h.sameOrigin.Check(&post); err != nil {
+	if err := h.crossOrigin(r); err != nil {
 		return registry.Errorf(registry.CodePermissionDenied, registry.Fields{}, "cross-origin requests are not allowed: %v", err)
 	}
 	// DNS rebinding can point another site's host name at the loopback address.
@@ -158,6 +156,12 @@ func (h *handler) fromElsewhere(r *http.Request) *registry.Error {
 		return registry.Errorf(registry.CodePermissionDenied, registry.Fields{}, "this node listens on loopback only: use the host name localhost, not %q", rules.CutText(host, 64))
 	}
 	return nil
+}
+
+func (h *handler) crossOrigin(r *http.Request) error {
+	post := *r // reads are protected too
+	post.Method = http.MethodPost
+	return h.sameOrigin.Check(&post)
 }
 
 func hostOf(hostPort string) string {

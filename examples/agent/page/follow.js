@@ -38,12 +38,14 @@ export async function follow({ job, stream, authorize, onText, onRetry }) {
     const state = await new Promise((resolve) => {
       events.addEventListener('end', ({ data }) => resolve(JSON.parse(data).state))
       events.onerror = () => resolve(undefined)
-      // A node that hangs causes no error, so leave one that is silent for long.
+      // A node that hangs causes no error, but its keepalives stop.
       let timer = setTimeout(resolve, 15_000)
-      events.addEventListener('message', () => {
-        clearTimeout(timer)
-        timer = setTimeout(resolve, 15_000)
-      })
+      for (const type of ['message', 'keepalive']) {
+        events.addEventListener(type, () => {
+          clearTimeout(timer)
+          timer = setTimeout(resolve, 15_000)
+        })
+      }
     })
     events.close() // or it would reconnect by itself, to the same node with the same token
     if (state) return state

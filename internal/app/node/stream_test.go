@@ -87,6 +87,16 @@ func nextEvent(t *testing.T, lines *bufio.Scanner) map[string]string {
 	return nil
 }
 
+// nextNews is like nextEvent, but skips keepalives.
+func nextNews(t *testing.T, lines *bufio.Scanner) map[string]string {
+	t.Helper()
+	for {
+		if event := nextEvent(t, lines); event["event"] != "keepalive" {
+			return event
+		}
+	}
+}
+
 func followURL(n *node.Node, query string) string {
 	return "http://" + n.HTTPAddr() + httpapi.Prefix + "FollowStream?" + query
 }
@@ -103,16 +113,19 @@ func TestAStreamResumesAtAnyNodeAsServerSentEvents(t *testing.T) {
 		if response.Header.Get("X-Accel-Buffering") != "no" {
 			t.Errorf("nginx would buffer the response: %v", response.Header)
 		}
-		job.write("out", text)
 		lines := bufio.NewScanner(response.Body)
-		event := nextEvent(t, lines)
+		if idle := nextEvent(t, lines); idle["event"] != "keepalive" || idle["id"] == "" {
+			t.Fatalf("an idle stream begins with %v", idle)
+		}
+		job.write("out", text)
+		event := nextNews(t, lines)
 		var chunk registry.StreamChunk
 		if err := json.Unmarshal([]byte(event["data"]), &chunk); err != nil || chunk != (registry.StreamChunk{Text: text, Source: "step", Cursor: event["id"]}) {
 			t.Fatalf("node %d sent %v", i, event)
 		}
 		if cursor = event["id"]; i == 2 {
 			job.finish()
-			if end := nextEvent(t, lines); end["event"] != "end" || end["data"] != `{"state":"completed"}` {
+			if end := nextNews(t, lines); end["event"] != "end" || end["data"] != `{"state":"completed"}` {
 				t.Errorf("the last event is %v", end)
 			}
 		}
@@ -191,6 +204,9 @@ func TestAListedOriginReachesOnlyStreamsAndOnlyWithAToken(t *testing.T) {
 		header := response.Header
 		if response.StatusCode != test.status || (header.Get("Access-Control-Allow-Origin") == listed) != test.readable || header.Get("Access-Control-Allow-Credentials") != "" {
 			t.Errorf("%+v: %s %v: %s", test, response.Status, header, text)
+		}
+		if test.origin != listed && !strings.Contains(text, "--stream-origins") {
+			t.Errorf("the error does not name the setting: %s", text)
 		}
 	}
 }
