@@ -139,7 +139,7 @@ func (c *call) claim(owner, path journal.Path, kind journal.Kind) (*journal.Entr
 		return nil, c.end(Code(FailureStepChanged, err))
 	}
 	if c.step.parent == nil && owner == "" {
-		c.passedName(func() bool { return outcome != nil || c.replay.Started(path) })
+		c.passedName(path.Parent(), func() bool { return outcome != nil || c.replay.Started(path) })
 	}
 	return outcome, nil
 }

@@ -55,7 +55,7 @@ func countedStep[T any](ctx context.Context, c *call, name string, fn func(conte
 	}
 	next, err := c.replay.CallCounted(c.step.frame, c.scope, name)
 	if c.step.parent == nil {
-		c.passedName(func() bool { return next.Result != nil || next.StandIn != nil })
+		c.passedName(c.scope, func() bool { return next.Result != nil || next.StandIn != nil })
 	}
 	switch {
 	case err != nil:

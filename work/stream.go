@@ -10,6 +10,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -90,7 +91,7 @@ func (w *streamWriter) write(data []byte) error {
 	data = append(w.partial, data...)
 	whole := completeRunes(data)
 	if w.partial = slices.Clone(data[whole:]); whole > 0 {
-		p.emit(s, w.name, strings.ToValidUTF8(string(data[:whole]), "\uFFFD"))
+		p.emit(s, scopeOf(w.ctx).path, w.name, strings.ToValidUTF8(string(data[:whole]), "\uFFFD"))
 	}
 	return nil
 }
@@ -134,24 +135,55 @@ func (p *pass) failSteps(reason error) error {
 type handlerText struct {
 	// names counts the handler's own steps, waits and children, and so identifies a stretch of its code.
 	names int
+	// branches counts them by scope, for the text of other goroutines, which reach them in any order.
+	branches map[journal.Path]*branch
 	// held is the text of a stretch that an earlier run has probably stored. live is set once the pass
 	// has done something new.
-	held      []registry.StreamText
+	held      []heldText
 	heldBytes int
 	live      bool
 }
 
+// branch is the current stretch of code in one scope.
+type branch struct {
+	names   int
+	streams []string
+}
+
+type heldText struct {
+	registry.StreamText
+	// branch is the scope of the goroutine that wrote it, or empty for the handler's own.
+	branch journal.Path
+}
+
+func (h *handlerText) branch(scope journal.Path) *branch {
+	if h.branches == nil {
+		h.branches = make(map[journal.Path]*branch)
+	}
+	if h.branches[scope] == nil {
+		h.branches[scope] = new(branch)
+	}
+	return h.branches[scope]
+}
+
 // emit queues the text of a step or of the handler.
-func (p *pass) emit(s *stepRun, stream, text string) {
-	t := registry.StreamText{Stream: stream, Source: s.source, First: !slices.Contains(s.streams, stream), Text: text}
-	if t.First {
-		s.streams = append(s.streams, stream)
+func (p *pass) emit(s *stepRun, scope journal.Path, stream, text string) {
+	t, streams := heldText{StreamText: registry.StreamText{Stream: stream, Source: s.source, Text: text}}, &s.streams
+	switch {
+	case s.parent != nil:
+	case scope.Check() != nil || inspectStack().handler:
+		t.Source = "/" + strconv.Itoa(p.names)
+	default:
+		b := p.branch(scope)
+		t.Source, t.branch, streams = "/"+string(scope)+"/"+strconv.Itoa(b.names), scope, &b.streams
+	}
+	if t.First = !slices.Contains(*streams, stream); t.First {
+		*streams = append(*streams, stream)
 	}
 	if s.parent != nil {
-		p.run.queueText(t)
+		p.run.queueText(t.StreamText)
 		return
 	}
-	t.Source = "/" + strconv.Itoa(p.names)
 	if p.held, p.heldBytes = append(p.held, t), p.heldBytes+len(text); p.live || p.replay == nil || !p.replay.Replaying() {
 		p.sendHeld()
 	} else if p.heldBytes > registry.MaxStreamBytes {
@@ -160,11 +192,24 @@ func (p *pass) emit(s *stepRun, stream, text string) {
 }
 
 // passedName is called when the handler has reached one of its steps, waits or children. If that is
-// recorded, so is the text before it.
-func (p *pass) passedName(recorded func() bool) {
-	if p.names, p.root.streams = p.names+1, nil; len(p.held) > 0 && recorded() {
-		p.held, p.heldBytes = nil, 0
+// recorded, so is the text before it, but not what other goroutines have written meanwhile.
+func (p *pass) passedName(scope journal.Path, recorded func() bool) {
+	p.names, p.root.streams = p.names+1, nil
+	for outer := scope; outer != ""; outer = outer.Parent() {
+		b := p.branch(outer)
+		b.names, b.streams = b.names+1, nil
 	}
+	if len(p.held) == 0 || !recorded() {
+		return
+	}
+	joined := inspectStack().handler
+	p.held = slices.DeleteFunc(p.held, func(t heldText) bool {
+		stored := joined || t.branch == "" || journal.Within(string(scope), string(t.branch))
+		if stored {
+			p.heldBytes -= len(t.Text)
+		}
+		return stored
+	})
 }
 
 // goLive sends the held text. The recorded calls that have not been reached were probably removed from
@@ -176,7 +221,7 @@ func (p *pass) goLive() {
 
 func (p *pass) sendHeld() {
 	for _, t := range p.held {
-		p.run.queueText(t)
+		p.run.queueText(t.StreamText)
 	}
 	p.held, p.heldBytes = p.held[:0], 0
 }

@@ -34,7 +34,7 @@ func Follow(ctx context.Context, r registry.Registry, id, name, cursor string) i
 					return
 				}
 			}
-			if page.State.Terminal() {
+			if err == nil && page.State.Terminal() {
 				return
 			}
 			// The in-memory registry does not wait.

@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/iotest"
@@ -75,6 +77,61 @@ func TestAReplayWritesNoTextAgain(t *testing.T) {
 		s.streamed("begin plan1 waiting woken end", "begin plan1 waiting woken end")
 		s.ran(3, 0)
 	})
+}
+
+func TestGoroutinesKeepTheirTextOutsideSteps(t *testing.T) {
+	play(t, func(ctx context.Context, s script) (any, error) {
+		branch := func(name string, order time.Duration) func(context.Context) error {
+			return func(ctx context.Context) error {
+				ctx = work.Scope(ctx, name)
+				// Each replay runs the branches in the other order.
+				time.Sleep((order + time.Duration(s.run.Attempt())) % 2 * time.Millisecond)
+				s.say(ctx, name+"-begins ")
+				if err := s.listen(ctx, "go"); err != nil {
+					return err
+				}
+				s.say(ctx, name+"-woken ")
+				return s.speak(ctx, name, 0)
+			}
+		}
+		var branches sync.WaitGroup
+		var errs [2]error
+		for i, name := range []string{"a", "b"} {
+			branches.Go(func() { errs[i] = branch(name, time.Duration(i))(ctx) })
+		}
+		branches.Wait()
+		return nil, errors.Join(errs[:]...)
+	}, func(s *scenario) {
+		for range 2 {
+			s.suspends()
+			s.signal("go", nil)
+			time.Sleep(time.Minute)
+		}
+		transcript, _ := follow(s.T, s.r, "job")
+		if got := strings.Join(slices.Sorted(strings.FieldsSeq(transcript)), " "); got != "a-begins a-woken a1 b-begins b-woken b1" {
+			s.Errorf("the transcript is %q", transcript)
+		}
+	})
+}
+
+func TestFollowReportsErrors(t *testing.T) {
+	r := memory.New()
+	submit(t, r, "job", nil)
+	for _, test := range []struct {
+		id, name, cursor string
+		want             error
+	}{
+		{"nobody", "out", "", registry.ErrNotFound},
+		{"job", "", "", registry.ErrInvalidArgument},
+		{"job", "out", "garbage", registry.ErrInvalidArgument},
+	} {
+		var got error
+		for _, got = range work.Follow(t.Context(), r, test.id, test.name, test.cursor) {
+		}
+		if !errors.Is(got, test.want) {
+			t.Errorf("%+v: %v", test, got)
+		}
+	}
 }
 
 func TestAnotherRunReplacesItsText(t *testing.T) {

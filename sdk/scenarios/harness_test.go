@@ -203,7 +203,7 @@ func (j *job) awaitEffect(name string, n int) effect {
 func (j *job) await(what string, met func(*registry.ProcessRecord) bool) (record registry.ProcessRecord) {
 	j.t.Helper()
 	nodetest.Eventually(j.t, what, func() (err error) {
-		if record, err = j.client.GetProcess(j.t.Context(), j.id); err == nil && !met(&record) {
+		if record, err = j.client.GetProcess(registry.WithLargeValues(j.t.Context()), j.id); err == nil && !met(&record) {
 			err = fmt.Errorf("%s", j.describe())
 		}
 		return err

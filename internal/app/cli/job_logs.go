@@ -90,7 +90,7 @@ func (a *app) showLogs(ctx context.Context, s server, query registry.StreamQuery
 		return nil
 	}
 	if page.State != registry.StateCompleted {
-		a.notice("job %s is %s", query.ProcessID, page.State)
+		a.notice("the run of job %s that wrote this output has ended as %s", query.ProcessID, page.State)
 	}
 	return exitFor(page.State)
 }
@@ -168,7 +168,7 @@ func (p *streamPrinter) add(chunk registry.StreamChunk) error {
 		delete(p.printed, chunk.Source)
 		switch {
 		case chunk.Gap:
-			p.a.notice("earlier text was dropped, because of the stream's size limit or retention, or a restart of the job")
+			p.a.notice("earlier text was dropped, because of the stream's size limit or retention, or a restart or `continue --from`")
 		case strings.HasPrefix(chunk.Source, "/"):
 			p.a.notice("the handler is running again: the text that follows replaces what it wrote after its last step")
 		default:

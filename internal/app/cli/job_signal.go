@@ -155,6 +155,8 @@ func idAnd(cmd *cobra.Command, args []string, second string, most int) error {
 	switch {
 	case len(args) < 2:
 		return wrongUsage(second, "%s needs the job id and the %s: %s", cmd.CommandPath(), second, cmd.UseLine())
+	case len(args) > most && cmd.Flags().Lookup("number") != nil:
+		return wrongUsage("value", "%s takes one value, but got %d arguments in all: put the JSON in single quotes, and a question's number in --number", cmd.CommandPath(), len(args))
 	case len(args) > most:
 		return wrongUsage("value", "%s takes one value, but got %d arguments in all: put the JSON in single quotes", cmd.CommandPath(), len(args))
 	}

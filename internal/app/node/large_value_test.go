@@ -114,6 +114,42 @@ func TestAChangedOrMissingValueIsAnError(t *testing.T) {
 	wantCode(t, "a missing value", err, registry.CodeCorrupt)
 }
 
+func TestAnEmptyMountPointIsAnOutage(t *testing.T) {
+	t.Parallel()
+	dir, away := filepath.Join(t.TempDir(), "values"), filepath.Join(t.TempDir(), "away")
+	_, c := startWithValues(t, 1, func(c *node.Config) { c.ValueStore = dir })
+	must(work.Submit(t.Context(), c, "k", document, work.ID("job")))
+	if err := errors.Join(os.Rename(dir, away), os.Mkdir(dir, 0o700)); err != nil {
+		t.Fatal(err)
+	}
+	at := registry.ValueLocation{ProcessID: "job", Entry: registry.EntryInput}
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
+	defer cancel()
+	written := make(chan error)
+	go func() { _, err := work.Submit(ctx, c, "k", document); written <- err }()
+	if _, err := c.ReadValue(ctx, at); err == nil || registry.CodeOf(err) == registry.CodeCorrupt {
+		t.Errorf("a read: %v", err)
+	}
+	if <-written == nil {
+		t.Error("a write has succeeded")
+	}
+	if err := errors.Join(os.Remove(dir), os.Rename(away, dir)); err != nil {
+		t.Fatal(err)
+	}
+	must(c.ReadValue(t.Context(), at))
+	must(work.Submit(t.Context(), c, "k", document))
+}
+
+func TestANodeWithValuesOfItsOwnStaysAlone(t *testing.T) {
+	t.Parallel()
+	nodes, c := startWithValues(t, 1, func(*node.Config) {})
+	must(work.Submit(t.Context(), c, "k", document))
+	joining := nodes.Peers[nodes.Join()]
+	if err := c.AddMember(t.Context(), joining.ID, joining.Addr, false); !errors.Is(err, registry.ErrInvalidArgument) || !strings.Contains(err.Error(), "value-store copy") {
+		t.Error(err)
+	}
+}
+
 func TestWithoutAStoreTheErrorNamesTheSetting(t *testing.T) {
 	t.Parallel()
 	_, c := startWithValues(t, 3, func(*node.Config) {})

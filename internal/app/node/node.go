@@ -278,6 +278,14 @@ func (i identity) Greeted(peer transport.Hello, verified bool, greeting []byte) 
 	i.Identity.Greeted(peer.NodeID, peer.InstanceID, verified, greeting)
 }
 
+// AddMember implements [registry.Admin].
+func (n *Node) AddMember(ctx context.Context, id, addr string, force bool) error {
+	if err := n.values.CheckGrowth(ctx); err != nil {
+		return err
+	}
+	return n.Node.AddMember(ctx, id, addr, force)
+}
+
 // serveRPC starts the public and the internal gRPC server. Forwarded calls arrive at the internal
 // one, which does not forward them again.
 func (n *Node) serveRPC() {

@@ -71,6 +71,26 @@ func (s *Service) lookUp(ctx context.Context, find func(fsm.View) (fsm.Value, er
 	return row, cmp.Or(err, refusal)
 }
 
+// anyStored returns a value that belongs to a job.
+func (s *Service) anyStored(ctx context.Context) (row fsm.Value, ok bool) {
+	_ = s.read(ctx, func(v fsm.View) { // on a broken node, the call fails anyway
+		for row = range v.Values() {
+			ok = true
+			return
+		}
+	})
+	return row, ok
+}
+
+// CheckGrowth rejects a second node while jobs have values that only this one can read.
+func (s *Service) CheckGrowth(ctx context.Context) error {
+	if row, ok := s.anyStored(ctx); ok && s.private && !s.node.HasPeers() {
+		return registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: rules.FieldValueStore, ProcessID: row.ProcessID},
+			"job `%s` has a large value in %s, which other nodes cannot read: move the values with `holdfast value-store copy`, and %s: nothing was changed", row.ProcessID, s.store, setStore)
+	}
+	return nil
+}
+
 // BeginUpload announces a value. It must be called on the leader.
 func (s *Service) BeginUpload(ctx context.Context, value registry.LargeValue) (uploadID string, err error) {
 	if err := rules.ValidateUpload(value); err != nil {
@@ -100,6 +120,12 @@ func (s *Service) PutValue(ctx context.Context, uploadID string, data io.Reader)
 	if s.unshared() { // the leader has a store, so this node has yet to be restarted with it
 		return registry.LargeValue{}, s.unavailable(errors.New("this node has none: " + setStore))
 	}
+	// A write to an empty mount point would be hidden later, and make the other values look lost.
+	if stored, ok := s.anyStored(ctx); ok {
+		if err := valuestore.CheckMounted(s.store, stored.ClusterID); err != nil {
+			return registry.LargeValue{}, s.unavailable(err)
+		}
+	}
 	source := newVerifier(data, row, func(why string) error {
 		return registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "data"}, "the data is not what BeginUpload announced: %s", why)
 	})
@@ -125,9 +151,12 @@ func (s *Service) OpenValue(ctx context.Context, caller *registry.Caller, at reg
 	lost := func(why string) error {
 		s.logger.Error("large value is missing or corrupt", "job", at.ProcessID, "entry", at.Entry, "store", s.store.String(), "key", row.Key(), "reason", why)
 		return registry.Errorf(registry.CodeCorrupt, registry.Fields{ProcessID: at.ProcessID, Field: rules.FieldValueStore},
-			"the value store has lost or changed entry %q of job `%s`: %s; restore the object %s, or restart the job", at.Entry, at.ProcessID, why, row.Key())
+			"the value store has lost or changed entry %q of job `%s`: %s; restore the object %s from a copy of the store", at.Entry, at.ProcessID, why, row.Key())
 	}
 	object, err := s.store.Get(ctx, row.Key())
+	if err != nil {
+		err = cmp.Or(valuestore.CheckMounted(s.store, row.ClusterID), err)
+	}
 	switch {
 	case err != nil && s.unshared():
 		err = s.unavailable(errors.New("this node has none: " + setStore))

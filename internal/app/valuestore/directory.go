@@ -40,6 +40,20 @@ func (d directory) failed(err error) error {
 	return fmt.Errorf("value store %s: %v; check that the directory is mounted, has free space and belongs to this user", d, err)
 }
 
+// CheckMounted returns an error if a store is a directory without the subdirectory of a cluster that has
+// written to it. Nothing deletes that subdirectory, so this is an empty mount point or another directory.
+func CheckMounted(store Store, clusterID string) error {
+	d, ok := store.(directory)
+	if !ok {
+		return nil
+	}
+	_, err := os.Stat(d.path(clusterID))
+	if errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("%s does not exist, although the cluster has stored values there: mount the directory, or create it if they are lost", d.path(clusterID))
+	}
+	return d.failed(err)
+}
+
 func (d directory) Put(ctx context.Context, key string, size int64, r io.Reader) error {
 	if err := checkKey(key); err != nil {
 		return err
