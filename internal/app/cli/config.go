@@ -69,6 +69,9 @@ func (a *app) nodeConfig(settings *config.Settings) (node.Config, error) {
 		return node.Config{}, a.blame(asUsageError(err))
 	}
 	resolved.Version = currentVersion().Version
+	if settings.Pprof() {
+		resolved.Profiles = profiles()
+	}
 	return resolved, nil
 }
 

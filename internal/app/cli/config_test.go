@@ -97,7 +97,7 @@ func TestAFlagWinsOverAVariableAndThatOverTheFile(t *testing.T) {
 // TestValuesAsPeopleWriteThem: templates put all of them in quotes.
 func TestValuesAsPeopleWriteThem(t *testing.T) {
 	path := writeConfig(t, "id: 1\ndata-dir: d\naddr: 127.0.0.1:7501\npeers: [\"1=127.0.0.1:7501\"]\nhttp-addr: 127.0.0.1:1\npprof: \"true\"\nsnapshot-entries: \"65536\"\nstate-quota: 4 Gi\n")
-	if got := served(t, newDesk(t), "--config", path); got.ID != "1" || len(got.Peers) != 1 || !got.Pprof || got.SnapshotEntries != 65536 || got.Limits.StateBytes != 4<<30 {
+	if got := served(t, newDesk(t), "--config", path); got.ID != "1" || len(got.Peers) != 1 || got.Profiles == nil || got.SnapshotEntries != 65536 || got.Limits.StateBytes != 4<<30 {
 		t.Errorf("the node has %+v", got)
 	}
 }

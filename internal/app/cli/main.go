@@ -11,6 +11,9 @@ import (
 	"runtime/debug"
 	"syscall"
 
+	// The container image has no root certificates for a bucket. These are used only on such a system.
+	_ "golang.org/x/crypto/x509roots/fallback"
+
 	"github.com/holdfast-registry/holdfast/cluster"
 )
 

@@ -69,7 +69,7 @@ func (s *Settings) Resolve() (node.Config, error) {
 		return node.Config{}, invalid("--stream-origins", "--stream-origins requires --http-addr")
 	}
 	return node.Config{
-		ID: s.id, DataDir: s.dataDir, Addr: s.addr, HTTPAddr: s.httpAddr, Pprof: s.pprof, AuditAll: s.auditAll, TLS: *s.tls, Peers: peers, Advertise: advertise, FencingFloor: s.fencingFloor,
+		ID: s.id, DataDir: s.dataDir, Addr: s.addr, HTTPAddr: s.httpAddr, AuditAll: s.auditAll, TLS: *s.tls, Peers: peers, Advertise: advertise, FencingFloor: s.fencingFloor,
 		Timing:          cluster.Timing{Heartbeat: s.heartbeat, Election: s.election, LeaderLease: s.leaderLease},
 		SnapshotEntries: s.snapshotEntries, SnapshotInterval: s.snapshotInterval, TrailingLogs: max(s.trailingLogs, minTrailingLogs),
 		Limits:       cluster.Limits{Append: s.appendLimit, LogBytes: uint64(s.snapshotBytes), TrailingBytes: uint64(s.trailingBytes), StateBytes: uint64(s.stateQuota)},
@@ -79,6 +79,9 @@ func (s *Settings) Resolve() (node.Config, error) {
 		ValueStore:   s.valueStore, ValueGrace: s.valueGrace, StreamRetention: s.streamRetention, StreamOrigins: origins,
 	}, nil
 }
+
+// Pprof reports whether the node should serve Go's runtime profiles.
+func (s *Settings) Pprof() bool { return s.pprof }
 
 // checkBind normalizes a listen address. Unless safe is set, it rejects one that other machines can
 // reach. Any host name except localhost counts as reachable, because it can resolve to anything.

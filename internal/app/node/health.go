@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,6 +10,8 @@ import (
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 
 	"github.com/holdfast-registry/holdfast/fsm"
+	"github.com/holdfast-registry/holdfast/internal/core/retry"
+	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/transport/pb"
 )
 
@@ -16,6 +19,8 @@ const (
 	// readyTimeout bounds one readiness check. AwaitLeader retries every readyPoll.
 	readyTimeout = 2 * time.Second
 	readyPoll    = 20 * time.Millisecond
+	// formatPatience ends the wait in a cluster that has older members.
+	formatPatience = 5 * time.Second
 	// healthPoll is the interval between health checks. A node that is not ready checks more often,
 	// which usually needs no RPC.
 	healthPoll         = time.Second
@@ -65,6 +70,23 @@ func (n *Node) AwaitLeader(ctx context.Context) error {
 		case <-ctx.Done():
 			return fmt.Errorf("no leader available: %w", err)
 		case <-poll.C:
+		}
+	}
+}
+
+// AwaitFormat is like [Node.AwaitLeader], but a cluster that can raise its storage format also has a
+// moment to do so. Until then, it would reject the calls of newer features.
+func (n *Node) AwaitFormat(ctx context.Context) error {
+	if err := n.AwaitLeader(ctx); err != nil {
+		return err
+	}
+	patience, cancel := context.WithTimeout(ctx, formatPatience)
+	defer cancel()
+	for want, format := cmp.Or(n.config.HoldFormat, fsm.NewestFormat), uint32(0); ; {
+		stale := registry.WithOptions(patience, registry.CallOptions{ReadLevel: registry.Stale})
+		_ = n.Read(stale, func(v fsm.View) { format = v.Position().Format }) // an error leaves it too low
+		if format >= want || !retry.Sleep(patience, readyPoll) {
+			return ctx.Err()
 		}
 	}
 }

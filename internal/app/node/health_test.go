@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	_ "net/http/pprof"
 	"strings"
 	"testing"
 	"time"
@@ -157,7 +158,9 @@ func TestProfilesAreServedOnRequestOnly(t *testing.T) {
 		t.Run(fmt.Sprint(on), func(t *testing.T) {
 			c := nodetest.Start(t, 1, func(config *node.Config) {
 				withHTTP(config)
-				config.Pprof = on
+				if on {
+					config.Profiles = http.DefaultServeMux
+				}
 			})
 			for _, path := range []string{"/debug/pprof/", "/debug/pprof/goroutine?debug=1", "/debug/pprof/cmdline", "/debug/pprof/symbol"} {
 				status, _ := get(t, "http://"+c.Nodes[0].HTTPAddr()+path)

@@ -10,7 +10,6 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
-	"net/http/pprof"
 	"slices"
 	"strings"
 	"time"
@@ -114,15 +113,9 @@ func (n *Node) handler() http.Handler {
 		w.Header().Set("Vary", "Accept, Accept-Encoding")
 		metrics.ServeHTTP(w, r)
 	}))))
-	if n.config.Pprof {
-		profiles := http.NewServeMux()
-		profiles.HandleFunc("/debug/pprof/", pprof.Index)
-		profiles.HandleFunc("/debug/pprof/cmdline", pprof.Cmdline)
-		profiles.HandleFunc("/debug/pprof/profile", pprof.Profile)
-		profiles.HandleFunc("/debug/pprof/symbol", pprof.Symbol)
-		profiles.HandleFunc("/debug/pprof/trace", pprof.Trace)
+	if n.config.Profiles != nil {
 		// "go tool pprof" looks up symbols with POST.
-		mux.Handle("/debug/pprof/", readOnly(n.only(registry.RoleOperator, profiles), http.MethodPost))
+		mux.Handle("/debug/pprof/", readOnly(n.only(registry.RoleOperator, n.config.Profiles), http.MethodPost))
 	}
 	return mux
 }

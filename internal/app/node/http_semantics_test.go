@@ -22,7 +22,7 @@ import (
 // TestHTTPSemantics checks every route against RFC 9110.
 func TestHTTPSemantics(t *testing.T) {
 	t.Parallel()
-	c := nodetest.Start(t, 1, func(c *node.Config) { c.HTTPAddr, c.Pprof = "127.0.0.1:0", true })
+	c := nodetest.Start(t, 1, func(c *node.Config) { c.HTTPAddr, c.Profiles = "127.0.0.1:0", http.DefaultServeMux })
 	addr := c.Nodes[c.AwaitLeader()].HTTPAddr()
 	url := "http://" + addr
 	if response, text := send(t, "POST", url+"/api/v1/RegisterProcess", `{"registration":{"id":"p","input":{"type":"external"},"disposition":"rerunnable"}}`); response.StatusCode != http.StatusOK {

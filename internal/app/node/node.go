@@ -38,12 +38,13 @@ type Config struct {
 	// ID is the node's id. DataDir is created if it is missing.
 	ID      string
 	DataDir string
-	// Addr is where the node listens.
-	Addr string
-	// HTTPAddr serves /healthz, /readyz, /metrics and /api/v1/; "" disables HTTP. Pprof adds Go's
-	// profiles under /debug/pprof/.
+	// Addr is where the node listens, unless it is given a Socket, which it owns once it has started.
+	Addr   string
+	Socket net.Listener
+	// HTTPAddr serves /healthz, /readyz, /metrics and /api/v1/; "" disables HTTP. Profiles, if set,
+	// serves /debug/pprof/. It is injected because importing net/http/pprof changes global state.
 	HTTPAddr string
-	Pprof    bool
+	Profiles http.Handler
 	// TLS names the node's certificate and the cluster's CA. Without them, client traffic is
 	// neither authenticated nor encrypted.
 	TLS certs.Files
@@ -177,10 +178,11 @@ func Start(ctx context.Context, config Config) (_ *Node, err error) {
 		n.certificates.Logger = n.logger
 		certificateEnds, credentials = n.certificates.Expires, n.credentials
 	}
-	var listen net.ListenConfig
-	socket, err := listen.Listen(ctx, "tcp", config.Addr)
-	if err != nil {
-		return nil, fmt.Errorf("node %s: %w", config.ID, err)
+	socket := config.Socket
+	if socket == nil {
+		if socket, err = new(net.ListenConfig).Listen(ctx, "tcp", config.Addr); err != nil {
+			return nil, fmt.Errorf("node %s: %w", config.ID, err)
+		}
 	}
 	n.listener = transport.NewListener(socket, transport.Config{
 		Identity: identity{n.storage.Identity()}, Certificates: n.certificates, Logger: config.Logger, Silence: config.Timing.Heartbeat,

@@ -16,8 +16,6 @@ import (
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 	"github.com/minio/minio-go/v7/pkg/s3utils"
-	// The container image has no root certificates. These are used only on such a system.
-	_ "golang.org/x/crypto/x509roots/fallback"
 )
 
 const useEnvironment = "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY instead"

@@ -205,6 +205,14 @@ var rules = []rule{
 		exampleFrom: "/work", example: "go.opentelemetry.io/otel/trace",
 	},
 	{
+		name:        "embedded is linked with nothing that changes an application's global state, or is only for tests",
+		reason:      "the process belongs to the application: its signals, its default mux, its root certificates and its tracer",
+		from:        within("/embedded"),
+		banned:      within("/internal/app/cli", "/internal/app/tracing", "/internal/app/supervisor", "/internal/testkit", "net/http/pprof", "golang.org/x/crypto/x509roots"),
+		linked:      true,
+		exampleFrom: "/embedded", example: "net/http/pprof",
+	},
+	{
 		name:        "the client knows nothing of work",
 		reason:      "one way to do one thing: client has calls, leases and watches, and work is made of them",
 		from:        within("/client", "/registry", "/transport", "/decide", "/fsm", "/cluster"),

@@ -1,0 +1,201 @@
+package embedded
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/holdfast-registry/holdfast/client"
+	"github.com/holdfast-registry/holdfast/cluster"
+	"github.com/holdfast-registry/holdfast/internal/app/node"
+)
+
+// closeTimeout bounds a shutdown.
+const closeTimeout = 15 * time.Second
+
+// Node is a running node. It is safe for concurrent use.
+type Node struct {
+	config node.Config
+	client *client.Client
+	// running changes if the node restarts in place.
+	running atomic.Pointer[node.Node]
+	// failures receives the fatal error of each running node.
+	failures chan error
+
+	close func()
+	// ctx ends with Close.
+	ctx  context.Context
+	done chan struct{}
+	// err and closeErr are set before done is closed.
+	err, closeErr error
+}
+
+// Start opens the data directory and starts a node, which runs until [Node.Close]; ctx limits only the
+// start. It does not wait for a leader, because the other members may not be running yet: see [Node.Ready].
+func Start(ctx context.Context, config Config) (*Node, error) {
+	return startWith(ctx, config, func(*node.Config) {})
+}
+
+// startWith lets tests inject faults.
+func startWith(ctx context.Context, config Config, change func(*node.Config)) (_ *Node, err error) {
+	var socket net.Listener
+	defer func() {
+		if err != nil && socket != nil {
+			socket.Close()
+		}
+		if err != nil {
+			err = fmt.Errorf("start embedded node: %w", err)
+		}
+	}()
+	// A node must know its address before it starts, so a free port is bound here.
+	addr := cmp.Or(config.Addr, "127.0.0.1:0")
+	if host, port, _ := net.SplitHostPort(addr); config.alone() && port == "0" {
+		if socket, err = new(net.ListenConfig).Listen(ctx, "tcp", addr); err != nil {
+			return nil, err
+		}
+		config.Addr = net.JoinHostPort(host, fmt.Sprint(socket.Addr().(*net.TCPAddr).Port))
+	}
+	n := &Node{failures: make(chan error, 1), done: make(chan struct{})}
+	if n.config, err = config.resolve(); err != nil {
+		return nil, err
+	}
+	n.config.Socket, n.config.Fatal = socket, func(err error) { n.failures <- err }
+	change(&n.config)
+	if n.client, err = n.dial(config.ClientOptions); err != nil {
+		return nil, err
+	}
+	started, err := node.Start(ctx, n.config)
+	if err == nil && socket != nil && started.HasPeers() {
+		err = errors.Join(fmt.Errorf("%s belongs to a cluster with other members, which could not find this node at a random port: set Peers", config.DataDir), stop(started))
+	}
+	if err != nil {
+		return nil, errors.Join(err, n.client.Close())
+	}
+	n.running.Store(started)
+	n.config.Socket = nil
+	lifetime, end := context.WithCancel(context.WithoutCancel(ctx))
+	n.ctx, n.close = lifetime, sync.OnceFunc(func() {
+		_ = n.client.Close() // first, because it needs the node to end its session
+		end()
+	})
+	go n.supervise()
+	return n, nil
+}
+
+func (n *Node) dial(options []client.Option) (*client.Client, error) {
+	addrs := []string{n.Addr()}
+	for _, peer := range n.config.Peers {
+		if peer.ID != n.config.ID {
+			addrs = append(addrs, peer.Addr)
+		}
+	}
+	if ca := n.config.TLS.CA; ca != "" {
+		options = append([]client.Option{client.WithTLS(client.TLSFiles{CA: ca})}, options...)
+	}
+	return client.Dial(addrs, options...)
+}
+
+// supervise stops the node when it is closed or has failed. A failed node must not linger, because its
+// heartbeats would keep the others from electing a new leader.
+func (n *Node) supervise() {
+	defer close(n.done)
+	for {
+		select {
+		case <-n.ctx.Done():
+		case n.err = <-n.failures:
+		}
+		if n.closeErr = stop(n.running.Load()); n.closeErr != nil || !errors.Is(n.err, cluster.ErrDisplaced) {
+			return
+		}
+		n.config.Logger.Warn("restarting node", "node", n.config.ID)
+		restarted, err := node.Start(n.ctx, n.config)
+		if n.err = nil; err != nil {
+			if n.ctx.Err() == nil {
+				n.err = err
+			}
+			return
+		}
+		n.running.Store(restarted)
+	}
+}
+
+// stop gives up on a node whose disk hangs. Its connections are closed before it waits for the disk.
+func stop(n *node.Node) error {
+	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
+	defer cancel()
+	closed := make(chan error, 1)
+	go func() { closed <- n.Close(ctx) }()
+	select {
+	case err := <-closed:
+		return err
+	case <-ctx.Done():
+		return fmt.Errorf("the node did not stop within %v: check its disk, and restart the program", closeTimeout)
+	}
+}
+
+// Client returns a client for the node's cluster, which [Node.Close] closes. If the node fails, the client
+// keeps working through the other members.
+func (n *Node) Client() *client.Client { return n.client }
+
+// Addr returns the address at which clients, such as the CLI, reach the node.
+func (n *Node) Addr() string {
+	for _, peer := range n.config.Peers {
+		if peer.ID == n.config.ID {
+			return peer.Addr
+		}
+	}
+	return n.config.Advertise
+}
+
+// HTTPAddr returns the address at which the node serves HTTP, or "".
+func (n *Node) HTTPAddr() string { return n.running.Load().HTTPAddr() }
+
+// Ready blocks until the cluster has a leader and this node has caught up with it. It returns an error if
+// the node stops or ctx is done first.
+func (n *Node) Ready(ctx context.Context) error {
+	for {
+		// Short tries, because the node may stop or be replaced meanwhile.
+		try, cancel := context.WithTimeout(ctx, time.Second)
+		running := n.running.Load()
+		err := running.AwaitLeader(try)
+		if cancel(); err == nil {
+			return running.AwaitFormat(ctx)
+		}
+		select {
+		case <-n.done:
+			return cmp.Or(n.err, errors.New("the embedded node is closed"))
+		case <-ctx.Done():
+			return fmt.Errorf("%w: %w", ctx.Err(), err)
+		default:
+		}
+	}
+}
+
+// Done returns a channel that is closed when the node has stopped, after [Node.Close] or a failure.
+func (n *Node) Done() <-chan struct{} { return n.done }
+
+// Err returns why the node has failed, such as a full disk or its removal from the cluster. It is nil while
+// the node runs, and if it was closed before any failure. A failed node has stopped serving; to start it
+// again, fix the cause and restart the program.
+func (n *Node) Err() error {
+	select {
+	case <-n.done:
+		return n.err
+	default:
+		return nil
+	}
+}
+
+// Close closes the client, hands over leadership and stops the node, within about 15 seconds. Stop your
+// workers first, so that they can store their results. It also returns the error of [Node.Err], and may be
+// called more than once.
+func (n *Node) Close() error {
+	n.close()
+	<-n.done
+	return errors.Join(n.err, n.closeErr)
+}
