@@ -80,6 +80,7 @@ type app struct {
 	tokenFile string
 	timeout   time.Duration
 	output    string
+	export    string // see [app.selectExport]
 	logLevel  string
 	logFormat string
 	// sources records the origin of flag values that came from the environment or the configuration
@@ -258,6 +259,7 @@ func (a *app) prepare(cmd *cobra.Command, _ []string) error {
 	if err := a.loadSettings(cmd.Flags()); err != nil {
 		return err
 	}
+	a.selectExport(cmd)
 	if err := a.checkGlobalFlags(); err != nil {
 		return a.blame(err)
 	}

@@ -84,61 +84,6 @@ and the command that prints it.
 	}
 }
 
-func (a *app) jobList(n subject) *cobra.Command {
-	var limit int
-	f := filterFlags{filter: registry.ProcessListFilter{Status: registry.StatusRunning}}
-	cmd := &cobra.Command{
-		Use:   "list",
-		Short: "List {jobs}",
-		Long: `Lists {jobs} ordered by ID, fetching all pages. Without --status it lists only unfinished
-ones (status running), unless --ended-within is given. A long list is not a snapshot, but a
-{job} that matched throughout appears exactly once.
-
-` + statusHelp + `
-
---stuck lists only unfinished {jobs} that look stuck: their last attempt failed, a step is being
-retried, they cannot be retried, or no worker has picked them up for an hour. A {job} that has
-recovered, is waiting or is throttled is not stuck.`,
-		Example: "  holdfast {job} list\n  holdfast {job} list --stuck\n  holdfast {job} list --roots\n  holdfast {job} list --status any --limit 20\n  holdfast {job} list --status failed --output json\n  holdfast {job} list --kind email --label team=mail\n  holdfast {job} list --owner worker-1\n  holdfast {job} list --status failed --ended-within 1h\n  holdfast {job} list --status failed --code no_such_customer",
-		Args:    cobra.NoArgs,
-	}
-	f.bind(cmd.Flags(), n)
-	cmd.Flags().IntVar(&limit, "limit", 0, n.expand("maximum `number` of {jobs} to list; 0 lists all"))
-	cmd.Flags().BoolVar(&f.filter.Stuck, "stuck", false, n.expand(stuckUsage))
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		filter := f.read()
-		if err := f.checkPeriods(); err != nil {
-			return err
-		}
-		if limit < 0 {
-			return wrongUsage("--limit", "--limit must not be negative")
-		}
-		return a.calls(func(ctx context.Context, s server, _ []string) error {
-			// Non-nil, so that an empty list encodes as [].
-			records := []registry.ProcessRecord{}
-			var answer registry.AnswerInfo
-			ctx = registry.WithAnswerInfo(ctx, &answer)
-			list := func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.ProcessRecord], error) {
-				if limit > 0 {
-					page.Size = min(limit-len(records), registry.MaxPageSize)
-				}
-				return s.ListProcesses(ctx, filter, page)
-			}
-			for record, err := range registry.Each(ctx, list) {
-				if err != nil {
-					return err
-				}
-				records = append(records, record)
-				if len(records) == limit {
-					break
-				}
-			}
-			return a.showRecords(ctx, s, n, records, answer.ClockMs)
-		})(cmd, args)
-	}
-	return cmd
-}
-
 // Exit codes of await for a process that did not succeed.
 const (
 	exitFailed    = 5
