@@ -169,7 +169,6 @@ func TestAnotherRunReplacesItsText(t *testing.T) {
 	t.Run("of a deprecated step in a loop", func(t *testing.T) {
 		play(t, func(ctx context.Context, s script) (any, error) {
 			for range 3 {
-				//lint:ignore SA1019 released handlers use it
 				if _, err := work.Step(ctx, s.run, "turn", func(ctx context.Context) (any, error) {
 					run := s.note("turn")
 					if s.say(ctx, fmt.Sprint(run)); run == 2 {

@@ -25,7 +25,9 @@ type list struct {
 // lists are generated from the module root. They use only code that released versions also have,
 // because a test generates the lists of those versions too.
 var lists = []list{
-	{"go.txt", func() ([]string, error) { return exportedNames("./client/...", "./embedded/...", "./registry/...", "./work/...") }},
+	{"go.txt", func() ([]string, error) {
+		return exportedNames("./client/...", "./embedded/...", "./registry/...", "./work/...")
+	}},
 	{"go-inside.txt", func() ([]string, error) { return exportedNames("./cluster", "./decide", "./fsm", "./transport") }},
 	{"commands.txt", commandLines},
 	{"settings.txt", settingLines},
