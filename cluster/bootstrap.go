@@ -165,7 +165,9 @@ func (n *Node) awaitCluster() {
 				told, toldAt = next.reason, time.Now()
 			}
 		}
-		if err != nil {
+		if errors.Is(err, raft.ErrRaftShutdown) { // the node was closed meanwhile
+			return
+		} else if err != nil {
 			n.fatal(fmt.Errorf("bootstrap or join cluster: %w", err))
 			return
 		}

@@ -4,12 +4,16 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"io/fs"
 	"log/slog"
 	"maps"
 	"net"
+	"os"
+	"path/filepath"
 	"runtime/debug"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/spf13/pflag"
 	"go.opentelemetry.io/otel/trace"
@@ -19,6 +23,7 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/app/node"
 	"github.com/holdfast-registry/holdfast/internal/core/certs"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/internal/core/userinput"
 )
 
 // Config configures a node. Only DataDir is required. The fields up to Settings are the flags of
@@ -46,8 +51,8 @@ type Config struct {
 	// log-level and log-format.
 	Settings map[string]string
 
-	// ClientOptions configure [Node.Client]. With TLS, they must give it a token or a certificate of its
-	// own, because a node's certificate has no client role.
+	// ClientOptions configure [Node.Client]. With TLS, they must give it a token, or the CA and a
+	// certificate of its own, because a node's certificate has no client role.
 	ClientOptions []client.Option
 	// Logger is [slog.Default] if it is nil.
 	Logger *slog.Logger
@@ -60,7 +65,13 @@ func (c *Config) alone() bool { return c.Peers == "" && !c.Join }
 
 // resolve validates the configuration with the rules of `holdfast serve`.
 func (c Config) resolve() (node.Config, error) {
+	if err := c.fixPaths(); err != nil {
+		return node.Config{}, err
+	}
 	if c.ID = cmp.Or(c.ID, "n1"); c.alone() {
+		if strings.ContainsAny(c.ID, ",=") {
+			return node.Config{}, fmt.Errorf("--id %q contains a comma or an equals sign", c.ID)
+		}
 		if _, err := rules.Address(c.Addr); err != nil {
 			return node.Config{}, fmt.Errorf("--addr %w", err)
 		}
@@ -84,7 +95,7 @@ func (c Config) resolve() (node.Config, error) {
 	}
 	for name, value := range c.Settings {
 		if _, isField := values[name]; isField || name == "config" || name == "pprof" || flags.Lookup(name) == nil {
-			return node.Config{}, fmt.Errorf("%q is not a key of Settings: it is a field of Config, unknown, or only for `holdfast serve`", name)
+			return node.Config{}, fmt.Errorf("%q is not a key of Settings: it is a field of Config, only for `holdfast serve`, or not among the flags in `holdfast serve --help`", name)
 		}
 		values[name] = value
 	}
@@ -99,6 +110,26 @@ func (c Config) resolve() (node.Config, error) {
 	}
 	resolved.Logger, resolved.Tracing, resolved.Version, resolved.Settings = cmp.Or(c.Logger, slog.Default()), c.TracerProvider, version(), values
 	return resolved, err
+}
+
+// fixPaths makes paths absolute, because the application may change its working directory.
+func (c *Config) fixPaths() (err error) {
+	if typo, _ := userinput.Typo(c.DataDir); typo != "" {
+		if _, err := os.Stat(c.DataDir); errors.Is(err, fs.ErrNotExist) {
+			return fmt.Errorf("--data-dir %q: %s; use the full path, or create the directory first if you mean this name literally", c.DataDir, typo)
+		}
+	}
+	tzdata := c.Settings["tzdata"]
+	for _, path := range []*string{&c.DataDir, &c.TLS.CA, &c.TLS.Cert, &c.TLS.Key, &tzdata} {
+		if *path != "" && err == nil {
+			*path, err = filepath.Abs(*path)
+		}
+	}
+	if tzdata != "" {
+		c.Settings = maps.Clone(c.Settings)
+		c.Settings["tzdata"] = tzdata
+	}
+	return err
 }
 
 // dialable replaces the wildcard host of a listen address by loopback.

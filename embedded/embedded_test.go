@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
+	"log/slog"
 	"net"
 	"net/http"
 	"os"
@@ -107,6 +109,49 @@ func TestOneNodeKeepsItsJobsAcrossRestarts(t *testing.T) {
 	}
 }
 
+func TestPathsAreResolvedAtTheStart(t *testing.T) {
+	first, second := t.TempDir(), t.TempDir()
+	t.Chdir(first)
+	if _, err := Start(t.Context(), Config{DataDir: "~/data"}); err == nil || !strings.Contains(err.Error(), "use the full path") {
+		t.Errorf("an unexpanded path: %v", err)
+	}
+	n := start(t, Config{DataDir: "data"})
+	t.Chdir(second)
+	submit(t, n.Client(), "job")
+	check(t, errors.Join(n.Client().TakeSnapshot(t.Context()), n.Close()))
+	if stray, err := os.ReadDir(second); err != nil || len(stray) > 0 {
+		t.Errorf("the new working directory has %v, %v", stray, err)
+	}
+}
+
+func TestReadyEndsWithTheNode(t *testing.T) {
+	t.Parallel()
+	addrs := nodetest.FreeAddrs(t, 2)
+	n := start(t, Config{DataDir: t.TempDir(), Peers: "n1=" + addrs[0] + ",n2=" + addrs[1]})
+	waiting, done := n.running.Load(), make(chan error)
+	go func() { done <- n.Ready(t.Context()) }()
+	go func() { done <- waiting.AwaitFormat(t.Context()) }()
+	if check(t, n.Close()); <-done == nil || <-done == nil {
+		t.Error("a node without a quorum was ready")
+	}
+}
+
+func TestPeersDoNotGrowAnExistingCluster(t *testing.T) {
+	t.Parallel()
+	config, addrs := Config{DataDir: t.TempDir()}, nodetest.FreeAddrs(t, 2)
+	n := start(t, config)
+	check(t, errors.Join(n.Ready(t.Context()), n.Close()))
+	config.Peers = "n1=" + addrs[0] + ",n2=" + addrs[1]
+	log := node.NewLog(io.Discard, slog.LevelWarn, false)
+	start(t, config, func(c *node.Config) { c.Logger = log.Logger() })
+	nodetest.Eventually(t, "the node has warned", func() error {
+		if lines := string(log.Recent()); !strings.Contains(lines, "holdfast cluster add") {
+			return errors.New(lines)
+		}
+		return nil
+	})
+}
+
 func TestMistakesAreRejectedBeforeAnythingIsStored(t *testing.T) {
 	t.Parallel()
 	const peers = "a=127.0.0.1:1,b=127.0.0.1:2"
@@ -114,6 +159,8 @@ func TestMistakesAreRejectedBeforeAnythingIsStored(t *testing.T) {
 		"--id n1 is not listed":         {Peers: peers},
 		"--peers: ":                     {Peers: "127.0.0.1:1"},
 		"reachable from other machines": {Peers: "n1=192.0.2.1:7400"},
+		"needs a fixed port":            {Peers: "n1=127.0.0.1:1", Addr: "127.0.0.1:0"},
+		"contains a comma":              {ID: "a,b"},
 		"--addr ":                       {Addr: "7400"},
 		"set Addr":                      {Join: true},
 		"missing --tls-cert":            {TLS: client.TLSFiles{CA: "ca.pem"}},

@@ -15,8 +15,12 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/app/node"
 )
 
-// closeTimeout bounds a shutdown.
-const closeTimeout = 15 * time.Second
+const (
+	// closeTimeout bounds a shutdown.
+	closeTimeout = 15 * time.Second
+	// restartPoll is how often Ready checks whether a node that is stopping has restarted.
+	restartPoll = 20 * time.Millisecond
+)
 
 // Node is a running node. It is safe for concurrent use.
 type Node struct {
@@ -52,9 +56,14 @@ func startWith(ctx context.Context, config Config, change func(*node.Config)) (_
 			err = fmt.Errorf("start embedded node: %w", err)
 		}
 	}()
+	if err := ctx.Err(); err != nil {
+		return nil, err
+	}
 	// A node must know its address before it starts, so a free port is bound here.
 	addr := cmp.Or(config.Addr, "127.0.0.1:0")
-	if host, port, _ := net.SplitHostPort(addr); config.alone() && port == "0" {
+	if host, port, _ := net.SplitHostPort(addr); port == "0" && !config.alone() && config.Addr != "" {
+		return nil, fmt.Errorf("--addr %s needs a fixed port, at which the other members find this node", addr)
+	} else if port == "0" && config.alone() {
 		if socket, err = new(net.ListenConfig).Listen(ctx, "tcp", addr); err != nil {
 			return nil, err
 		}
@@ -84,6 +93,7 @@ func startWith(ctx context.Context, config Config, change func(*node.Config)) (_
 		end()
 	})
 	go n.supervise()
+	go n.warnIfAlone()
 	return n, nil
 }
 
@@ -94,10 +104,15 @@ func (n *Node) dial(options []client.Option) (*client.Client, error) {
 			addrs = append(addrs, peer.Addr)
 		}
 	}
+	defaults := []client.Option{client.WithLogger(n.config.Logger)}
 	if ca := n.config.TLS.CA; ca != "" {
-		options = append([]client.Option{client.WithTLS(client.TLSFiles{CA: ca})}, options...)
+		defaults = append(defaults, client.WithTLS(client.TLSFiles{CA: ca}))
 	}
-	return client.Dial(addrs, options...)
+	c, err := client.Dial(addrs, append(defaults, options...)...)
+	if err != nil {
+		return nil, fmt.Errorf("ClientOptions: %w", err)
+	}
+	return c, nil
 }
 
 // supervise stops the node when it is closed or has failed. A failed node must not linger, because its
@@ -159,20 +174,24 @@ func (n *Node) HTTPAddr() string { return n.running.Load().HTTPAddr() }
 // the node stops or ctx is done first.
 func (n *Node) Ready(ctx context.Context) error {
 	for {
-		// Short tries, because the node may stop or be replaced meanwhile.
-		try, cancel := context.WithTimeout(ctx, time.Second)
-		running := n.running.Load()
-		err := running.AwaitLeader(try)
-		if cancel(); err == nil {
-			return running.AwaitFormat(ctx)
+		err := n.running.Load().AwaitFormat(ctx)
+		if err == nil {
+			return nil
 		}
 		select {
 		case <-n.done:
 			return cmp.Or(n.err, errors.New("the embedded node is closed"))
 		case <-ctx.Done():
 			return fmt.Errorf("%w: %w", ctx.Err(), err)
-		default:
+		case <-time.After(restartPoll):
 		}
+	}
+}
+
+// warnIfAlone explains why the other nodes in Peers do not become members of an existing cluster of one.
+func (n *Node) warnIfAlone() {
+	if len(n.config.Peers) > 1 && n.Ready(n.ctx) == nil && !n.running.Load().HasPeers() {
+		n.config.Logger.Warn("this node is the only member of its cluster, because Peers applies only to a new one; add the others with `holdfast cluster add`", "node", n.config.ID)
 	}
 }
 
@@ -181,7 +200,8 @@ func (n *Node) Done() <-chan struct{} { return n.done }
 
 // Err returns why the node has failed, such as a full disk or its removal from the cluster. It is nil while
 // the node runs, and if it was closed before any failure. A failed node has stopped serving; to start it
-// again, fix the cause and restart the program.
+// again, fix the cause and restart the program. After [cluster.ErrRemoved] or [cluster.ErrOldCopy], a restart
+// cannot help: the node needs a new ID and an empty directory.
 func (n *Node) Err() error {
 	select {
 	case <-n.done:

@@ -70,8 +70,8 @@ func (c *Cluster) Addrs() (addrs []string) {
 }
 
 // StopLeader waits for a leader, and stops it without a handover, so the others have to notice and hold an
-// election. The function that it returns starts that node again, and waits until it has caught up. With two
-// nodes stopped, the cluster has no quorum.
+// election. The function that it returns starts that node again, once, and waits until it has caught up.
+// With two nodes stopped, the cluster has no quorum.
 func (c *Cluster) StopLeader() (restart func()) {
 	c.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
@@ -84,7 +84,8 @@ func (c *Cluster) StopLeader() (restart func()) {
 			if _, _, leads := n.Leader(); leads {
 				c.nodes[i] = nil
 				c.check(n.Close(context.Background()))
-				return func() { c.t.Helper(); c.start(i); c.awaitReady(i) }
+				var once sync.Once
+				return func() { once.Do(func() { c.start(i); c.awaitReady(i) }) }
 			}
 		}
 	}

@@ -40,7 +40,9 @@ func TestAJobSurvivesTheLossOfEachLeader(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	cluster.StopLeader()()
+	restart := cluster.StopLeader()
+	restart()
+	restart()
 	cluster.StopLeader()
 	if err := work.Signal(ctx, c, job.ID, "shipped", true); err != nil {
 		t.Fatal(err)

@@ -55,7 +55,7 @@ func (n *Node) checkReady(ctx context.Context) error {
 	return err
 }
 
-// AwaitLeader blocks until linearizable reads through this node succeed.
+// AwaitLeader blocks until linearizable reads through this node succeed, or it begins to stop.
 func (n *Node) AwaitLeader(ctx context.Context) error {
 	poll := time.NewTicker(readyPoll)
 	defer poll.Stop()
@@ -69,6 +69,8 @@ func (n *Node) AwaitLeader(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return fmt.Errorf("no leader available: %w", err)
+		case <-n.stopping:
+			return errStopping
 		case <-poll.C:
 		}
 	}
@@ -86,7 +88,7 @@ func (n *Node) AwaitFormat(ctx context.Context) error {
 		stale := registry.WithOptions(patience, registry.CallOptions{ReadLevel: registry.Stale})
 		_ = n.Read(stale, func(v fsm.View) { format = v.Position().Format }) // an error leaves it too low
 		if format >= want || !retry.Sleep(patience, readyPoll) {
-			return ctx.Err()
+			return n.AwaitLeader(ctx)
 		}
 	}
 }

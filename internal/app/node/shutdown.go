@@ -74,7 +74,7 @@ func (n *Node) handOver(ctx context.Context) {
 	began := time.Now()
 	to, err := n.HandOver(ctx)
 	switch {
-	case err != nil:
+	case err != nil && n.HasPeers():
 		n.logger.Warn("leadership transfer failed", "error", err)
 	case to != "":
 		n.logger.Info("transferred leadership", "to", to, "took", time.Since(began).Round(time.Millisecond))
