@@ -48,7 +48,7 @@ func ofKeys() []Mutant {
 		mutant("debounce_leased", "a submission is debounced into a leased job",
 			index, untouched, `&& (p.untouched() || k.debounce != nil && p.leased())`, check.NoSubmissionIsLost, check.RunsGetTheirInput),
 		mutant("debounce_stale", "a debounced job keeps its first input",
-			merge, `= r.Input, r.Identity,`, `= stored.Input, r.Identity,`, check.RunsGetTheirInput),
+			merge, `= r.Input, large,`, `= stored.Input, large,`, check.RunsGetTheirInput),
 		mutant("merge_forgotten", "the ID of a merged submission is not remembered",
 			merge, `s.merges.byID.Get(r.ID); ok`, `s.merges.byID.Get(r.ID); ok && false`, check.RepeatsChangeNothing),
 		restored(mutant("merge_snapshot", "snapshots omit the IDs of merged submissions",

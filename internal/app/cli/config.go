@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-registry/holdfast/internal/app/config"
 	"github.com/holdfast-registry/holdfast/internal/app/node"
+	"github.com/holdfast-registry/holdfast/internal/app/profiles"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -70,7 +71,7 @@ func (a *app) nodeConfig(settings *config.Settings) (node.Config, error) {
 	}
 	resolved.Version = currentVersion().Version
 	if settings.Pprof() {
-		resolved.Profiles = profiles()
+		resolved.Profiles = profiles.Handler()
 	}
 	return resolved, nil
 }

@@ -5,8 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net/http"
-	"net/http/pprof"
 	"runtime/debug"
 	"syscall"
 	"time"
@@ -141,17 +139,6 @@ func (a *app) serveOnce(ctx context.Context, config node.Config, log *slog.Logge
 	}
 	log.Info("node stopped", "node", config.ID)
 	return nil
-}
-
-// profiles serves Go's runtime profiles.
-func profiles() http.Handler {
-	mux := http.NewServeMux()
-	mux.HandleFunc("/debug/pprof/", pprof.Index)
-	mux.HandleFunc("/debug/pprof/cmdline", pprof.Cmdline)
-	mux.HandleFunc("/debug/pprof/profile", pprof.Profile)
-	mux.HandleFunc("/debug/pprof/symbol", pprof.Symbol)
-	mux.HandleFunc("/debug/pprof/trace", pprof.Trace)
-	return mux
 }
 
 // needsOperator reports whether the node must not be restarted with its current data directory.

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	_ "net/http/pprof"
 	"strings"
 	"testing"
 	"time"
@@ -14,6 +13,7 @@ import (
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 
 	"github.com/holdfast-registry/holdfast/internal/app/node"
+	"github.com/holdfast-registry/holdfast/internal/app/profiles"
 	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
 	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/transport/pb"
@@ -159,7 +159,7 @@ func TestProfilesAreServedOnRequestOnly(t *testing.T) {
 			c := nodetest.Start(t, 1, func(config *node.Config) {
 				withHTTP(config)
 				if on {
-					config.Profiles = http.DefaultServeMux
+					config.Profiles = profiles.Handler()
 				}
 			})
 			for _, path := range []string{"/debug/pprof/", "/debug/pprof/goroutine?debug=1", "/debug/pprof/cmdline", "/debug/pprof/symbol"} {

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/holdfast-registry/holdfast/internal/app/node"
+	"github.com/holdfast-registry/holdfast/internal/app/profiles"
 	"github.com/holdfast-registry/holdfast/internal/core/certs"
 	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
 	"github.com/holdfast-registry/holdfast/registry"
@@ -22,7 +23,7 @@ import (
 // TestHTTPSemantics checks every route against RFC 9110.
 func TestHTTPSemantics(t *testing.T) {
 	t.Parallel()
-	c := nodetest.Start(t, 1, func(c *node.Config) { c.HTTPAddr, c.Profiles = "127.0.0.1:0", http.DefaultServeMux })
+	c := nodetest.Start(t, 1, func(c *node.Config) { c.HTTPAddr, c.Profiles = "127.0.0.1:0", profiles.Handler() })
 	addr := c.Nodes[c.AwaitLeader()].HTTPAddr()
 	url := "http://" + addr
 	if response, text := send(t, "POST", url+"/api/v1/RegisterProcess", `{"registration":{"id":"p","input":{"type":"external"},"disposition":"rerunnable"}}`); response.StatusCode != http.StatusOK {

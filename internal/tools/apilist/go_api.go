@@ -14,6 +14,7 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"slices"
 	"strings"
 )
 
@@ -48,6 +49,14 @@ func compiled(patterns ...string) (map[string]goPackage, types.Importer, error) 
 	return packages, importer.ForCompiler(token.NewFileSet(), "gc", func(path string) (io.ReadCloser, error) {
 		return os.Open(packages[path].Export)
 	}), nil
+}
+
+// present omits the directories and patterns that an older release does not have.
+func present(patterns ...string) []string {
+	return slices.DeleteFunc(patterns, func(pattern string) bool {
+		_, err := os.Stat(strings.TrimSuffix(pattern, "/..."))
+		return errors.Is(err, os.ErrNotExist)
+	})
 }
 
 // exportedNames lists the exported names of packages.

@@ -34,21 +34,23 @@ const jobsFiles = "holdfast/v1/jobs"
 // own JSON encoding are listed in json.txt.
 func httpLines() ([]string, error) {
 	lines := make(map[string]bool)
-	node, err := load("internal/app/node")
-	if err != nil {
-		return nil, err
-	}
-	for _, file := range node.files {
-		ast.Inspect(file, func(n ast.Node) bool {
-			if call, ok := n.(*ast.CallExpr); ok {
-				if called, ok := call.Fun.(*ast.SelectorExpr); ok && strings.HasPrefix(called.Sel.Name, "Handle") && len(call.Args) == 2 {
-					if path := node.info.Types[call.Args[0]].Value; path != nil {
-						lines["path "+methodOf(call.Args[1])+constant.StringVal(path)] = true
+	for _, dir := range present("internal/app/node", "internal/app/profiles") {
+		routes, err := load(dir)
+		if err != nil {
+			return nil, err
+		}
+		for _, file := range routes.files {
+			ast.Inspect(file, func(n ast.Node) bool {
+				if call, ok := n.(*ast.CallExpr); ok {
+					if called, ok := call.Fun.(*ast.SelectorExpr); ok && strings.HasPrefix(called.Sel.Name, "Handle") && len(call.Args) == 2 {
+						if path := routes.info.Types[call.Args[0]].Value; path != nil {
+							lines["path "+methodOf(call.Args[1])+constant.StringVal(path)] = true
+						}
 					}
 				}
-			}
-			return true
-		})
+				return true
+			})
+		}
 	}
 
 	api, err := load("transport/httpapi")

@@ -26,7 +26,7 @@ type list struct {
 // because a test generates the lists of those versions too.
 var lists = []list{
 	{"go.txt", func() ([]string, error) {
-		return exportedNames("./client/...", "./embedded/...", "./registry/...", "./work/...")
+		return exportedNames(present("./client/...", "./embedded/...", "./registry/...", "./work/...")...)
 	}},
 	{"go-inside.txt", func() ([]string, error) { return exportedNames("./cluster", "./decide", "./fsm", "./transport") }},
 	{"commands.txt", commandLines},
