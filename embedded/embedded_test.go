@@ -131,8 +131,11 @@ func TestReadyEndsWithTheNode(t *testing.T) {
 	waiting, done := n.running.Load(), make(chan error)
 	go func() { done <- n.Ready(t.Context()) }()
 	go func() { done <- waiting.AwaitFormat(t.Context()) }()
-	if check(t, n.Close()); <-done == nil || <-done == nil {
-		t.Error("a node without a quorum was ready")
+	check(t, n.Close())
+	for range 2 {
+		if <-done == nil {
+			t.Error("a node without a quorum was ready")
+		}
 	}
 }
 
