@@ -84,9 +84,13 @@ func TestGoroutinesKeepTheirTextOutsideSteps(t *testing.T) {
 		branch := func(name string, order time.Duration) func(context.Context) error {
 			return func(ctx context.Context) error {
 				ctx = work.Scope(ctx, name)
-				// Each replay runs the branches in the other order.
-				time.Sleep((order + time.Duration(s.run.Attempt())) % 2 * time.Millisecond)
+				if name == "b" && s.run.Attempt() == 1 {
+					return nil // as if the attempt had ended before this goroutine ran
+				}
+				// In the replay, the other branch passes a recorded call while b's new text is held.
+				time.Sleep(order * time.Millisecond)
 				s.say(ctx, name+"-begins ")
+				time.Sleep((1 - order) * 5 * time.Millisecond)
 				if err := s.listen(ctx, "go"); err != nil {
 					return err
 				}
@@ -96,7 +100,7 @@ func TestGoroutinesKeepTheirTextOutsideSteps(t *testing.T) {
 		}
 		var branches sync.WaitGroup
 		var errs [2]error
-		for i, name := range []string{"a", "b"} {
+		for i, name := range []string{"b", "a"} {
 			branches.Go(func() { errs[i] = branch(name, time.Duration(i))(ctx) })
 		}
 		branches.Wait()
