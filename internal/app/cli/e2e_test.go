@@ -354,7 +354,7 @@ func (l *pausedLease) checkFirstAnswer(outcome registry.ProcessLeaseClaimOutcome
 	if outcome.Busy == nil {
 		l.t.Fatal("the lease did not outlive the pause")
 	}
-	if passedMs > mostCountedMs+uint64(l.awake.Milliseconds())+2 { // both sides are cut to milliseconds
+	if passedMs > mostCountedMs+uint64(l.awake.Milliseconds())+1 {
 		l.t.Fatalf("that is more than %d ms and the time that the cluster ran", mostCountedMs)
 	}
 }
