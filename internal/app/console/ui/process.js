@@ -1,5 +1,5 @@
 // The page of one process. It ends with a timeline, the newest on top, whose line is drawn through
-// while somebody holds the process, and dotted while nobody does.
+// while a worker holds the lease, and dotted otherwise.
 
 import { actionsOf } from './actions.js'
 import { now, optional, read, readKept } from './api.js'
