@@ -355,6 +355,8 @@ def test_a_token_reads_its_stream_as_server_sent_events(cluster, app, kind, star
     direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
     with direct.open(f"{cluster.urls[0]}/api/v1/FollowStream?{query}", timeout=10) as response:
         data = [json.loads(line[5:]) for line in response if line.startswith(b"data:")]
-    assert (data[0]["text"], data[-1]) == ("text", {"state": "completed"})
+    # A keepalive, whose data is empty, comes first if the handler has not written yet.
+    chunk, end = filter(None, data)
+    assert (chunk["text"], end) == ("text", {"state": "completed"})
     with pytest.raises(ClusterError, match="NotFound"):
         next(app.sync.follow("no such job", "log"))
