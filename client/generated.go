@@ -557,6 +557,43 @@ func (c *Client) ReportWorker(ctx context.Context, report registry.WorkerReport)
 	return c.call(ctx, "ReportWorker", wire.ReportWorkerRequest(report), new(pb.ReportWorkerResponse))
 }
 
+// RegisterArchive registers the cluster's only archive, and appends the processes that have
+// finished already to its backlog. Repeating it with the same ID appends them again.
+//
+// Errors: AlreadyExists (another archive is registered), InvalidArgument, TooLarge, Unsupported.
+func (c *Client) RegisterArchive(ctx context.Context, id string, description string) error {
+	return c.call(ctx, "RegisterArchive", wire.RegisterArchiveRequest(id, description), new(pb.RegisterArchiveResponse))
+}
+
+// DropArchive unregisters the archive and discards its backlog. It is idempotent.
+//
+// Errors: InvalidArgument, Unsupported.
+func (c *Client) DropArchive(ctx context.Context, id string) error {
+	return c.call(ctx, "DropArchive", wire.DropArchiveRequest(id), new(pb.DropArchiveResponse))
+}
+
+// GetArchive returns the archive. Its ID is empty if none is registered.
+func (c *Client) GetArchive(ctx context.Context) (registry.Archive, error) {
+	return ask(ctx, c, "GetArchive", new(pb.GetArchiveRequest), new(pb.GetArchiveResponse), wire.GetArchiveResult)
+}
+
+// ReadBacklog returns a page of the finishes after a cursor, or after the archive's own if that
+// is zero. It leaves out the first finish's events up to the sequence number afterEvent.
+//
+// Errors: InvalidArgument (the cursor is neither the archive's nor in its backlog).
+func (c *Client) ReadBacklog(ctx context.Context, after registry.ArchiveCursor, afterEvent uint64) (registry.BacklogPage, error) {
+	return ask(ctx, c, "ReadBacklog", wire.ReadBacklogRequest(after, afterEvent), new(pb.ReadBacklogResponse), wire.ReadBacklogResult)
+}
+
+// AdvanceArchive acquires or renews the archive's lease, and removes the finishes that the archive
+// has stored from the backlog. It is idempotent.
+//
+// Errors: NotFound (this archive is not registered), Busy (another holder has the lease),
+// InvalidArgument (the cursor is not in the backlog), TooLarge, Unsupported.
+func (c *Client) AdvanceArchive(ctx context.Context, progress registry.ArchiveProgress) error {
+	return c.call(ctx, "AdvanceArchive", wire.AdvanceArchiveRequest(progress), new(pb.AdvanceArchiveResponse))
+}
+
 // ClusterStatus returns the status of the cluster and of every reachable member.
 func (c *Client) ClusterStatus(ctx context.Context) (registry.ClusterStatus, error) {
 	return ask(ctx, c, "ClusterStatus", new(pb.ClusterStatusRequest), new(pb.ClusterStatusResponse), wire.ClusterStatusResult)

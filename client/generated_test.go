@@ -285,6 +285,24 @@ var plainMethods = []methodCase{
 		return nil, c.ReportWorker(ctx, wiretest.Full[registry.WorkerReport](1))
 	},
 		wire.ReportWorkerRequest(wiretest.Full[registry.WorkerReport](1)), new(pb.ReportWorkerResponse), nil},
+	{"RegisterArchive", func(ctx context.Context, c *Client) (any, error) {
+		return nil, c.RegisterArchive(ctx, wiretest.Full[string](1), wiretest.Full[string](2))
+	},
+		wire.RegisterArchiveRequest(wiretest.Full[string](1), wiretest.Full[string](2)), new(pb.RegisterArchiveResponse), nil},
+	{"DropArchive", func(ctx context.Context, c *Client) (any, error) {
+		return nil, c.DropArchive(ctx, wiretest.Full[string](1))
+	},
+		wire.DropArchiveRequest(wiretest.Full[string](1)), new(pb.DropArchiveResponse), nil},
+	{"GetArchive", func(ctx context.Context, c *Client) (any, error) { return c.GetArchive(ctx) },
+		new(pb.GetArchiveRequest), wire.GetArchiveResponse(wiretest.Full[registry.Archive](9)), wiretest.Full[registry.Archive](9)},
+	{"ReadBacklog", func(ctx context.Context, c *Client) (any, error) {
+		return c.ReadBacklog(ctx, wiretest.Full[registry.ArchiveCursor](1), wiretest.Full[uint64](2))
+	},
+		wire.ReadBacklogRequest(wiretest.Full[registry.ArchiveCursor](1), wiretest.Full[uint64](2)), wire.ReadBacklogResponse(wiretest.Full[registry.BacklogPage](9)), wiretest.Full[registry.BacklogPage](9)},
+	{"AdvanceArchive", func(ctx context.Context, c *Client) (any, error) {
+		return nil, c.AdvanceArchive(ctx, wiretest.Full[registry.ArchiveProgress](1))
+	},
+		wire.AdvanceArchiveRequest(wiretest.Full[registry.ArchiveProgress](1)), new(pb.AdvanceArchiveResponse), nil},
 	{"ClusterStatus", func(ctx context.Context, c *Client) (any, error) { return c.ClusterStatus(ctx) },
 		new(pb.ClusterStatusRequest), wire.ClusterStatusResponse(wiretest.Full[registry.ClusterStatus](9)), wiretest.Full[registry.ClusterStatus](9)},
 	{"TransferLeadership", func(ctx context.Context, c *Client) (any, error) {

@@ -123,6 +123,7 @@ type reading struct {
 	counts             fsm.Counts
 	bytes, streamBytes uint64
 	voters             int
+	archive            registry.Archive
 }
 
 func newGauge(name, help string, read func(*reading) float64) gauge {
@@ -160,6 +161,9 @@ var gauges = []gauge{
 	newGauge("state_bytes", "Approximate memory used by the state.", func(r *reading) float64 { return float64(r.bytes) }),
 	newGauge("state_stream_bytes", "The share of output streams in holdfast_state_bytes.", func(r *reading) float64 { return float64(r.streamBytes) }),
 	newGauge("state_quota_bytes", "State size at which this node, as leader, rejects new jobs.", func(r *reading) float64 { return float64(r.node.config.Limits.StateBytes) }),
+	newGauge("archive_backlog", "Finished processes that the archive has yet to store.", func(r *reading) float64 { return float64(r.archive.Last - r.archive.Cursor.Position) }),
+	newGauge("archive_backlog_bytes", "Approximate memory of the processes that the archive has yet to store.", func(r *reading) float64 { return float64(r.archive.BacklogBytes) }),
+	newGauge("archive_lag_seconds", "Age of the oldest entry in the archive's backlog; 0 if it is empty.", func(r *reading) float64 { return float64(r.archive.LagMs) / 1000 }),
 	newGauge("processes", "Processes in the state.", func(r *reading) float64 { return float64(r.counts.Processes) }),
 	newGauge("processes_running", "Unfinished processes.", func(r *reading) float64 { return float64(r.counts.Running) }),
 	newGauge("leases_live", "Held leases that have not expired.", func(r *reading) float64 { return float64(r.counts.LiveLeases) }),
@@ -216,7 +220,7 @@ func (n *Node) Collect(out chan<- prometheus.Metric) {
 	for _, c := range n.metrics.all() {
 		c.Collect(out)
 	}
-	r := &reading{node: n}
+	r := &reading{node: n, archive: n.archive()}
 	var work []registry.WorkCount
 	n.replica.machine.Read(func(v fsm.View) {
 		r.position, r.counts, r.bytes, work = v.Position(), v.Counts(), v.Bytes(), v.WorkCounts(maxKindsMeasured, func(string) bool { return true })

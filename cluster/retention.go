@@ -5,11 +5,12 @@ import (
 
 	"github.com/holdfast-registry/holdfast/fsm"
 	"github.com/holdfast-registry/holdfast/internal/core/retry"
+	"github.com/holdfast-registry/holdfast/registry"
 )
 
 const (
 	retentionInterval = time.Minute
-	// retentionGrace is the number of intervals for which a new leader deletes nothing. The
+	// retentionGrace is the number of intervals for which a new leader deletes nothing by age. The
 	// cluster's clock can jump only on a leader change, and wrong clocks are often corrected within
 	// minutes. It also gives an operator who restores an old backup time to remove the rules.
 	retentionGrace = 10
@@ -36,16 +37,15 @@ func (n *Node) keepRetention() {
 		if led == nil || !n.hasRetention() {
 			continue
 		}
-		if wait := n.retentionWait(); wait > 0 {
-			if announced != led {
-				announced = led
-				n.logger.Info("retention cleanup is delayed after a leader change", "begins_in", wait.Round(time.Second))
+		// While the clock cannot be trusted, the pass deletes only archived processes.
+		var nowMs uint64
+		if wait := n.retentionWait(); wait == 0 {
+			if checked, err := n.checkClock(ctx); err == nil { // otherwise watchClocks raises the alarm
+				nowMs = checked
 			}
-			continue
-		}
-		nowMs, err := n.checkClock(ctx)
-		if err != nil {
-			continue // watchClocks raises the alarm
+		} else if announced != led {
+			announced = led
+			n.logger.Info("retention cleanup is delayed after a leader change", "begins_in", wait.Round(time.Second))
 		}
 		report, err := n.PruneOutlived(ctx, nowMs, func(held time.Duration) bool { return retry.Sleep(ctx, retentionShare*held) })
 		if report.PrunedProcesses > 0 {
@@ -69,4 +69,11 @@ func (n *Node) retentionWait() time.Duration {
 func (n *Node) hasRetention() (has bool) {
 	n.replica.machine.Read(func(v fsm.View) { has = len(v.Retention()) > 0 })
 	return has
+}
+
+// archive returns the archive in this node's state. The state's own clock does not advance without
+// writes, which is when the lag of a stopped archiver has to keep growing.
+func (n *Node) archive() (archive registry.Archive) {
+	n.replica.machine.Read(func(v fsm.View) { archive = v.Archive(n.config.Clock.WallMs()) })
+	return archive
 }

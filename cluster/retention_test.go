@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -41,5 +42,30 @@ func TestANewLeaderSaysWhenRetentionBegins(t *testing.T) {
 	status := c.leader().ownStatus()
 	if wait := time.Duration(status.RetentionWaitMs) * time.Millisecond; wait <= 9*time.Hour || wait > retentionGrace*time.Hour {
 		t.Errorf("retention begins in %v, want nearly %d intervals", wait, retentionGrace)
+	}
+}
+
+func TestANewLeaderDeletesArchivedProcessesDuringItsPause(t *testing.T) {
+	slowtest.Mark(t)
+	t.Parallel()
+	c := newTestCluster(t, 1, func(config *Config) { config.retention = 3 * time.Second })
+	n, ctx := c.leader(), t.Context()
+	c.eventually("the archive is registered", func() bool { return n.RegisterArchive(ctx, "a", "") == nil })
+	mustRegister(t, n, "p")
+	_, err := n.CompleteProcess(ctx, "p", registry.ProcessAwaitOutput{Kind: registry.OutputSuccess, Value: registry.JSON("1")}, nil)
+	page, readErr := n.ReadBacklog(ctx, registry.ArchiveCursor{}, 0)
+	if err := errors.Join(err, readErr); err != nil {
+		t.Fatal(err)
+	}
+	// The rule comes after the advance, so only the periodic pass can apply it.
+	if err := errors.Join(
+		n.AdvanceArchive(ctx, registry.ArchiveProgress{ID: "a", Holder: "h", Stored: page.Finishes[0].Cursor}),
+		n.SetRetention(ctx, registry.RetentionRule{CompletedArchived: true}),
+	); err != nil {
+		t.Fatal(err)
+	}
+	c.eventually("it is deleted", func() bool { return n.replica.machine.Process("p") == nil })
+	if n.retentionWait() == 0 {
+		t.Error("it was deleted only after the pause")
 	}
 }

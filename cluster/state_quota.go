@@ -92,9 +92,13 @@ func (n *Node) checkQuota(c *fsm.Command, bytes int, inFlight uint64) (err error
 		} else if size < quota {
 			return
 		}
+		remedy := "prune finished processes"
+		if v.Archive(0).BacklogBytes > size/2 { // a prune would not free it
+			remedy = "most of it is waiting for the archive, so get its archiver working or drop it"
+		}
 		err = registry.Errorf(code, fields,
-			"the state uses about %d MiB of memory and its quota is %d MiB: nothing was changed; prune finished processes, or give the nodes more memory and a larger --state-quota",
-			size>>20, quota>>20)
+			"the state uses about %d MiB of memory and its quota is %d MiB: nothing was changed; %s, or give the nodes more memory and a larger --state-quota",
+			size>>20, quota>>20, remedy)
 	})
 	return err
 }
@@ -120,6 +124,8 @@ func (q *quotaCheck) exempt(c *fsm.Command) bool {
 	switch body := c.Body.(type) {
 	case *fsm.PruneProcesses, *fsm.ClaimNextLease, *fsm.EndExhausted, *fsm.StepBulk, *fsm.Park, *fsm.ForgetValues:
 		return true // large only because it names many processes
+	case *fsm.RegisterArchive, *fsm.AdvanceArchive:
+		return true // archiving frees memory
 	case *fsm.WriteStreams:
 		return true // see discardText
 	case *fsm.RegisterProcess:

@@ -96,6 +96,7 @@ func (n *Node) ClusterStatus(ctx context.Context) (status registry.ClusterStatus
 	}
 	if caller := registry.OptionsFrom(ctx).Caller; caller == nil || len(caller.Kinds) == 0 {
 		checker.Limits = n.limitRecords() // keys are shared by all kinds
+		checker.Archive = n.archive()
 	}
 	defer checker.Run()
 	if clusterID == "" {

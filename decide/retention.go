@@ -101,10 +101,15 @@ func (r *Registry) prune(ctx context.Context, report *registry.ProcessPruneRepor
 }
 
 // PruneOutlived makes one pass over all finished processes and deletes those whose retention period
-// has elapsed. nowMs is the timestamp of the next entry. After each scan it calls pause with the
-// time that the scan held the state lock, and stops if pause returns false.
+// has elapsed. nowMs is the timestamp of the next entry, or 0 to delete only archived processes.
+// After each scan it calls pause with the time that the scan held the state lock, and stops if pause
+// returns false.
 func (r *Registry) PruneOutlived(ctx context.Context, nowMs uint64, pause func(held time.Duration) bool) (report registry.ProcessPruneReport, err error) {
-	for pass := (fsm.RetentionPass{NowMs: nowMs}); !pass.Done; {
+	return r.runPass(ctx, fsm.RetentionPass{NowMs: nowMs}, pause)
+}
+
+func (r *Registry) runPass(ctx context.Context, pass fsm.RetentionPass, pause func(held time.Duration) bool) (report registry.ProcessPruneReport, err error) {
+	for !pass.Done {
 		var chosen []fsm.Prunable
 		var held time.Duration
 		err := r.log.Read(registry.WithReadLevel(ctx, registry.Stale), func(v fsm.View) {

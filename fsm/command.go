@@ -110,6 +110,10 @@ const (
 	KindCreateStreamToken Kind = 130
 	KindBeginUpload       Kind = 136
 	KindForgetValues      Kind = 137
+
+	KindRegisterArchive Kind = 144
+	KindDropArchive     Kind = 145
+	KindAdvanceArchive  Kind = 146
 )
 
 // kinds describes each kind.
@@ -184,6 +188,10 @@ var kinds = map[Kind]struct {
 	KindCreateStreamToken: {body: empty[CreateStreamToken], format: 3},
 	KindBeginUpload:       {body: empty[BeginUpload], format: 3},
 	KindForgetValues:      {body: empty[ForgetValues], format: 3},
+
+	KindRegisterArchive: {body: empty[RegisterArchive], format: 3},
+	KindDropArchive:     {body: empty[DropArchive], format: 3},
+	KindAdvanceArchive:  {body: empty[AdvanceArchive], format: 3},
 }
 
 func empty[T any, P interface {

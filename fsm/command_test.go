@@ -174,6 +174,7 @@ var rebuilt = map[string]string{
 	"state.merges":              "frames of their own",
 	"state.streams":             "frames of their own",
 	"state.values":              "frames of their own",
+	"state.archive":             "frames of their own",
 	"stream.marksSize":          "added up",
 	"process.largeEvents":       "follows from the events",
 	"ProcessRecord.LargeResult": "that of the event which ended the process",

@@ -26,6 +26,7 @@ func (m *Machine) Begin(b Beginning) {
 	s.members = newOrderedMap[string, member]()
 	s.recordMember(b.Member)
 	s.sessions = newSessions()
+	s.archive.Holder, s.archive.LeaseEndMs = "", 0
 	if b.FromBackup {
 		s.tokens = newTokens()
 	}

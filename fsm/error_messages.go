@@ -19,6 +19,9 @@ func (s *state) textOf(c Command, e *registry.Error) string {
 		}
 		return fmt.Sprintf("bulk operation %d is %s: it can be paused, resumed or stopped only until it finishes, and removed only afterwards", *f.Value, f.State)
 	}
+	if f.Field == fieldArchive {
+		return s.textOfArchive(e.Code)
+	}
 	switch e.Code {
 	case registry.CodeUnsupported:
 		return rules.LargeValueUnsupported(f.ProcessID).Message

@@ -72,6 +72,7 @@ func (m *Machine) CheckConsistency() error {
 	c.keys()
 	c.grants()
 	c.sessions()
+	c.backlog()
 	schedules := newSchedules()
 	c.state.schedules.rows.Scan(func(_ string, row *Schedule) bool { schedules.put(row); return true })
 	c.want(schedules.bytes == c.state.schedules.bytes, "the schedules take %d bytes, counted %d", schedules.bytes, c.state.schedules.bytes)
@@ -286,6 +287,21 @@ func (c *consistency) events(p *process) {
 	c.want(slices.Equal(again.wakes.Keys(), p.index.wakes.Keys()), "%q: wakes %v, want %v", id, p.index.wakes.Keys(), again.wakes.Keys())
 	c.want(maps.Equal(again.byReplayKey, p.index.byReplayKey), "%q: %d replay keys, want %d", id, len(p.index.byReplayKey), len(again.byReplayKey))
 	c.want(reflect.DeepEqual(again.byType, p.index.byType), "%q: sequences by type %v, want %v", id, p.index.byType, again.byType)
+}
+
+// backlog checks that every entry has its generation, in the table of processes or else of its own.
+func (c *consistency) backlog() {
+	a, again := &c.archive, newArchive(0)
+	a.backlog.Scan(func(position uint64, f *finish) bool {
+		again.add(f)
+		p := c.generationOf(f)
+		c.want(position == a.Cursor.Position+uint64(again.backlog.Len()), "the backlog has position %d after %d others", position, again.backlog.Len()-1)
+		c.want(p != nil && p.ended() && a.find(p) == f, "the finish of %q has no finished generation", f.ProcessID)
+		c.want((f.removed == nil) == (c.inLife(f.ProcessID, f.Life) != nil), "the finish of %q is retained twice", f.ProcessID)
+		return true
+	})
+	c.want(a.bytes == again.bytes && a.sizes == again.sizes && a.byGeneration.Len() == a.backlog.Len(), "the backlog takes %d bytes, counted %d", again.bytes, a.bytes)
+	c.want(a.ID == "" || a.Last == a.Cursor.Position+uint64(a.backlog.Len()), "the backlog does not end at %d", a.Last)
 }
 
 func (c *consistency) grants() {

@@ -28,6 +28,8 @@ const (
 	streamTokenBytes = 48
 	// valueBytes applies to the row of a large value, with its strings and its reference.
 	valueBytes = 512
+	// finishBytes applies to an entry in the archive's backlog.
+	finishBytes = 128
 )
 
 // memory estimates the memory used by a process, excluding its own events.
@@ -51,6 +53,21 @@ func (p *process) memory() int {
 		bytes += keyBytes + len(key)
 	}
 	return bytes
+}
+
+// ownBytes is the memory of a process with its events, but without its previous generation.
+func (p *process) ownBytes() int {
+	if earlier := p.earlier(); earlier != nil {
+		return p.bytes - earlier.bytes
+	}
+	return p.bytes
+}
+
+func (f *finish) memory() int {
+	if f.removed != nil {
+		return finishBytes + f.removed.bytes
+	}
+	return finishBytes
 }
 
 func (e *event) memory() int {
@@ -105,7 +122,7 @@ func (t *bulks) memory() int { return len(t.rows)*bulkBytes + t.items*bulkItemBy
 // restore.
 func (v View) Bytes() uint64 {
 	s := v.state
-	return uint64(s.bytes+s.grants.bytes+s.schedules.bytes+s.lines.memory()+s.trees.memory()+s.keyed.memory()+s.merges.bytes+s.streams.bytes+s.values.bytes+s.bulks.memory()+s.sessions.rows.Len()*sessionBytes+s.tokens.rows.Len()*tokenBytes) + s.sessions.all.bytes
+	return uint64(s.bytes+s.grants.bytes+s.schedules.bytes+s.lines.memory()+s.trees.memory()+s.keyed.memory()+s.merges.bytes+s.streams.bytes+s.values.bytes+s.archive.bytes+s.bulks.memory()+s.sessions.rows.Len()*sessionBytes+s.tokens.rows.Len()*tokenBytes) + s.sessions.all.bytes
 }
 
 // Grows reports whether a command would add data that only deletion can reclaim: a generation, a

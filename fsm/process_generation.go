@@ -47,6 +47,15 @@ func (p *process) earlier() *process {
 	return p.past.last
 }
 
+// withoutEarlier returns a copy of a process that does not retain its previous generation.
+func (p *process) withoutEarlier() *process {
+	alone := *p
+	if p.past != nil {
+		alone.past, alone.bytes = &past{lives: p.past.lives, firstLife: p.past.firstLife}, p.ownBytes()
+	}
+	return &alone
+}
+
 // inLife returns the given generation of a process, or nil if it is not retained.
 func (s *state) inLife(id string, life uint64) *process {
 	p, _ := s.processes.Get(id)
@@ -217,14 +226,12 @@ func (s *state) beginLife(next NextLife, told registry.PastLife) *process {
 			told.Epoch = p.life
 		}
 	}
-	last := *old
 	var lives []registry.PastLife
 	if old.past != nil {
 		lives = old.past.lives[max(0, len(old.past.lives)+1-registry.MaxPastLives):]
-		last.past = &past{lives: old.past.lives, firstLife: old.past.firstLife}
-		last.bytes -= old.past.last.bytes
+		s.archive.retain(old.earlier())
 	}
-	p.past = &past{lives: append(slices.Clip(lives), told), firstLife: old.firstLife(), last: &last}
+	p.past = &past{lives: append(slices.Clip(lives), told), firstLife: old.firstLife(), last: old.withoutEarlier()}
 
 	p.bytes += p.memory()
 	p.revision = s.changed(p, registry.ChangeRegistered, 0)

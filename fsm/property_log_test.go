@@ -127,6 +127,11 @@ func (h *harness) commit(t *rapid.T, decidedIn, committedIn uint64, commands ...
 	if err := fsm.CheckChanges(before, result); err != nil {
 		t.Fatal(err)
 	}
+	for _, change := range result.Changes {
+		if change.Kind == registry.ChangeEnded {
+			h.finishes = append(h.finishes, change)
+		}
+	}
 	other, err := r.apply(h.follower)
 	if err != nil {
 		t.Fatalf("apply on the follower: %v", err)

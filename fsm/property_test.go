@@ -59,6 +59,8 @@ type harness struct {
 	// live has the live leases by fencing token, and prunedLeases marks those whose process is gone.
 	live         map[uint64]liveLease
 	prunedLeases map[uint64]bool
+	// finishes are the changes that have finished a process.
+	finishes []registry.ProcessChange
 }
 
 // countingEntropy is a source of random bits that repeats nothing.

@@ -57,6 +57,8 @@ func (s *state) outlived(p *process, nowMs uint64, going map[string]bool) bool {
 	return s.periodElapsed(p, nowMs) && !s.needed(p, going)
 }
 
+// periodElapsed reports whether the rule of a finished process no longer retains it, by its age or
+// because it has been archived.
 func (s *state) periodElapsed(p *process, nowMs uint64) bool {
 	at, found := s.findRetention(p.common.Identity.Kind)
 	if !found {
@@ -64,11 +66,17 @@ func (s *state) periodElapsed(p *process, nowMs uint64) bool {
 			return false
 		}
 	}
-	keepMs := s.retention[at].FailedMs
+	rule := &s.retention[at]
+	keepMs, untilArchived := rule.FailedMs, rule.FailedArchived
 	if p.succeeded() {
-		keepMs = s.retention[at].CompletedMs
+		keepMs, untilArchived = rule.CompletedMs, rule.CompletedArchived
 	}
-	return keepMs > 0 && addClamped(p.updatedAtMs, keepMs, 0) <= nowMs
+	return keepMs > 0 && addClamped(p.updatedAtMs, keepMs, 0) <= nowMs || untilArchived && s.archive.stored(p)
+}
+
+// deletesArchived reports whether a rule can delete a process whatever its age.
+func (s *state) deletesArchived() bool {
+	return s.archive.ID != "" && slices.ContainsFunc(s.retention, func(r registry.RetentionRule) bool { return r.CompletedArchived || r.FailedArchived })
 }
 
 func (p *process) succeeded() bool {
@@ -96,13 +104,16 @@ func (v View) Retention() []registry.RetentionRule { return v.state.retention }
 // RetentionPass scans the finished processes, oldest first, for those whose retention period has
 // elapsed.
 type RetentionPass struct {
-	// NowMs is the current time. The state's clock does not advance without writes.
+	// NowMs is the current time. The state's clock does not advance without writes. With 0, the pass
+	// finds only archived processes.
 	NowMs uint64
 	// Done is true once Next has scanned all processes.
 	Done bool
 	last moment
 	// The pointer keeps this type comparable.
 	backlog *retentionBacklog
+	// listedOnly limits the pass to the processes in its backlog.
+	listedOnly bool
 }
 
 // retentionBacklog has the processes that a pass must look at again.
@@ -112,6 +123,10 @@ type retentionBacklog struct {
 	// in whatever order they finished.
 	held  map[string][]heldProcess
 	freed []string
+}
+
+func newRetentionBacklog(freed []string) *retentionBacklog {
+	return &retentionBacklog{held: make(map[string][]heldProcess), freed: freed}
 }
 
 type heldProcess struct {
@@ -139,15 +154,16 @@ func (r *RetentionPass) Next(v View) (found []Prunable) {
 		}
 	}
 	if r.backlog == nil {
-		r.backlog = &retentionBacklog{held: make(map[string][]heldProcess)}
+		r.backlog = newRetentionBacklog(nil)
 	}
 	scan := retentionScan{RetentionPass: r, retentionBacklog: r.backlog, state: s, going: make(map[string]bool)}
 	r.Done = scan.lookAtFreed()
+	anyAge := s.deletesArchived()
 	s.ended.Ascend(r.last, func(at moment) bool {
 		if at == r.last {
 			return true
 		}
-		if addClamped(at.ms, shortest, 0) > r.NowMs {
+		if r.listedOnly || !anyAge && addClamped(at.ms, shortest, 0) > r.NowMs {
 			return false
 		}
 		if r.Done = r.Done && !scan.full(); r.Done {
@@ -215,11 +231,8 @@ func (c *retentionScan) look(id string) {
 
 // hold remembers a process that is needed, if this pass may yet delete its cause.
 func (c *retentionScan) hold(p *process) {
-	root, _ := c.state.processes.Get(p.causeID())
-	belowRoot := root.attached()
-	for depth := 0; root.attached() && depth < registry.MaxTreeDepth; depth++ {
-		root = c.state.linkedParent(root)
-	}
+	cause, _ := c.state.processes.Get(p.causeID())
+	root, belowRoot := c.state.rootOf(cause), cause.attached()
 	switch {
 	case root == nil || !root.ended() || !c.state.periodElapsed(root, c.NowMs):
 	case c.going[root.id]:

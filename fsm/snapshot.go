@@ -28,7 +28,8 @@ import (
 //	      kind, then the limits, windows, turns, pruned leases and the cursor of a
 //	      review, then each bulk with its items, then the merged IDs by process, then
 //	      the grant histories by key and the reservations, then the streams by process
-//	      and name, then the large values by ID, last the end frame
+//	      and name, then the large values by ID, then the archive and its backlog by
+//	      position, last the end frame
 //
 //	frame
 //	1     frame type, zero is invalid
@@ -64,6 +65,10 @@ const (
 	frameStarvation  byte = 22
 	frameStream      byte = 23
 	frameValue       byte = 24
+	frameArchive     byte = 25
+	frameFinish      byte = 26
+	// frameFinishEvent is like frameEvent, for a generation that only the backlog has.
+	frameFinishEvent byte = 27
 	frameEnd         byte = 255
 )
 
@@ -84,6 +89,23 @@ type processFrame struct {
 	Terminal uint64 `codec:"7,omitempty"`
 	// Acks are the acked sequences, ascending.
 	Acks []uint32 `codec:"8,omitempty"`
+}
+
+func (p *process) frame() processFrame {
+	frame := processFrame{row: p.row(), EventCount: uint64(len(p.events))}
+	if p.terminal != nil {
+		frame.Terminal = p.terminal.Sequence
+	}
+	if p.acks != nil {
+		frame.Acks = p.acks.Keys()
+	}
+	return frame
+}
+
+// finishFrame is an entry of the backlog. If it has Removed, the events of that follow it.
+type finishFrame struct {
+	finish
+	Removed *processFrame `codec:"6,omitempty"`
 }
 
 // sessionFrame is a session without its answers.
@@ -205,13 +227,7 @@ func (s *frozen) write(f *frameWriter, written *atomic.Uint64) {
 	s.members.Scan(func(_ string, m member) bool { return f.write(frameMember, &m) })
 	var frame processFrame
 	writeLife := func(p *process, frameType byte) {
-		frame = processFrame{row: p.row(), EventCount: uint64(len(p.events))}
-		if p.terminal != nil {
-			frame.Terminal = p.terminal.Sequence
-		}
-		if p.acks != nil {
-			frame.Acks = p.acks.Keys()
-		}
+		frame = p.frame()
 		f.write(frameType, &frame)
 		for _, e := range p.events {
 			f.write(frameEvent, e)
@@ -260,4 +276,17 @@ func (s *frozen) write(f *frameWriter, written *atomic.Uint64) {
 	}
 	s.streams.Scan(func(row *stream) bool { return f.write(frameStream, row) })
 	s.values.Scan(func(_ string, row *Value) bool { return f.write(frameValue, row) })
+	if s.archive.Last > 0 {
+		f.write(frameArchive, &s.archive)
+	}
+	s.backlog.Scan(func(_ uint64, row *finish) bool {
+		if row.removed == nil {
+			return f.write(frameFinish, &finishFrame{finish: *row})
+		}
+		f.write(frameFinish, &finishFrame{*row, new(row.removed.frame())})
+		for _, e := range row.removed.events {
+			f.write(frameFinishEvent, e)
+		}
+		return f.err == nil
+	})
 }

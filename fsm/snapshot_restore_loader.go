@@ -34,6 +34,8 @@ type stateLoader struct {
 	declared registry.ProcessRegistration
 	// earlier holds a previous generation until the frame of the current one is read.
 	earlier *process
+	// removed is the entry of the backlog that process belongs to, if any.
+	removed *finish
 	// session is the client session whose cached responses are being read, and missingAnswers
 	// counts those still to come.
 	session        *session
@@ -70,6 +72,10 @@ var loaders = map[byte]func(l *stateLoader, payload []byte) error{
 	frameStarvation: (*stateLoader).loadStarvation,
 	frameStream:     (*stateLoader).loadStream,
 	frameValue:      (*stateLoader).loadValue,
+
+	frameArchive:     (*stateLoader).loadArchive,
+	frameFinish:      (*stateLoader).loadFinish,
+	frameFinishEvent: (*stateLoader).loadFinishEvent,
 }
 
 func (l *stateLoader) load(frame byte, payload []byte) error {
@@ -83,14 +89,14 @@ func (l *stateLoader) load(frame byte, payload []byte) error {
 	if frame == frameEarlierLife {
 		frame = frameProcess
 	}
-	// Processes, sessions and bulk operations are followed by their parts, whose frame type is one
-	// higher.
-	hasParts := frame == frameProcess || frame == frameSession || frame == frameBulk
+	// Processes, sessions, bulk operations and finishes are followed by their parts, whose frame type
+	// is one higher.
+	hasParts := frame == frameProcess || frame == frameSession || frame == frameBulk || frame == frameFinish
 	if frame < l.last && !(hasParts && l.last == frame+1) {
 		return fmt.Errorf("a frame of type %d after one of type %d", frame, l.last)
 	}
 	l.last = frame
-	if frame != frameEvent && frame != frameAnswer {
+	if frame != frameEvent && frame != frameAnswer && frame != frameFinishEvent {
 		if err := errors.Join(l.finishProcess(), l.finishSession()); err != nil {
 			return err
 		}
@@ -107,7 +113,7 @@ func (l *stateLoader) finish() error {
 	if l.earlier != nil {
 		return errNoPresentLife
 	}
-	err := errors.Join(l.finishProcess(), l.finishSession())
+	err := errors.Join(l.finishProcess(), l.finishSession(), l.finishBacklog())
 	l.putDecoded()
 	l.helper.Wait()
 	return err
@@ -174,14 +180,18 @@ func (l *stateLoader) loadProcess(payload []byte) error {
 }
 
 func (l *stateLoader) loadLife(payload []byte) error {
-	frame := &l.frame
-	if err := l.frameMemo.decode(payload, frame); err != nil {
+	if err := l.frameMemo.decode(payload, &l.frame); err != nil {
 		return err
 	}
+	return l.beginProcess(&l.frame, l.share)
+}
+
+// beginProcess builds the process whose events come next.
+func (l *stateLoader) beginProcess(frame *processFrame, share func(*registry.ProcessRegistration) *registry.ProcessRegistration) error {
 	if frame.EventCount > registry.MaxEventSequence {
 		return fmt.Errorf("process with %d events", frame.EventCount)
 	}
-	p, err := l.state.newProcess(&frame.row, l.share)
+	p, err := l.state.newProcess(&frame.row, share)
 	if err != nil {
 		return fmt.Errorf("process %q: %w", frame.Record.ID, err)
 	}
@@ -235,6 +245,11 @@ func (l *stateLoader) finishProcess() error {
 			return fmt.Errorf("process %q was not finished by its event %d", p.id, l.terminal)
 		}
 		p.end(p.events[l.terminal-1])
+	}
+	if f := l.removed; f != nil {
+		p.bytes += p.memory()
+		f.removed, l.process, l.removed = p, nil, nil
+		return l.addFinish(f)
 	}
 	if l.lastID != nil && p.id <= *l.lastID {
 		return fmt.Errorf("process %q comes twice or out of order", p.id)

@@ -53,6 +53,7 @@ type state struct {
 	merges    merges
 	streams   streams
 	values    values
+	archive   archive
 	// lines has the tables of limits, with the index of the processes that are due.
 	lines *lines
 
@@ -108,6 +109,7 @@ func newState() *state {
 		merges:      newMerges(undo),
 		streams:     newStreams(undo),
 		values:      newValues(undo),
+		archive:     newArchive(0),
 		wakeTargets: make(map[string]stringSet),
 	}
 }
@@ -145,6 +147,8 @@ type frozen struct {
 	merges    tree[*mergeRow]
 	streams   tree[*stream]
 	values    orderedMap[string, *Value]
+	archive   archiveRow
+	backlog   orderedMap[uint64, *finish]
 	limitTables
 }
 
@@ -154,7 +158,7 @@ func (s *state) freeze() *frozen {
 		Position: s.Position, processes: copyMap(s.processes), members: copyMap(s.members),
 		takeovers: s.takeovers, grants: copyTree(s.grants.byScope), sessions: copyMap(s.sessions.rows), tokens: copyMap(s.tokens.rows), retention: s.retention, schedules: copyMap(s.schedules.rows),
 		limitTables: s.lines.freeze(), bulks: s.bulks.freeze(), merges: copyTree(s.merges.rows),
-		streams: copyTree(s.streams.rows), values: copyMap(s.values.rows),
+		streams: copyTree(s.streams.rows), values: copyMap(s.values.rows), archive: s.archive.archiveRow, backlog: copyMap(s.archive.backlog),
 	}
 }
 
@@ -172,6 +176,7 @@ func (s *state) put(old, p *process) {
 		s.undo.note(func() { s.takeBack(old, p) })
 	}
 	if old != nil && !old.ended() && p.ended() {
+		s.appendFinish(p)
 		s.wakeAwaiting(p.id)
 		s.wakeParent(p)
 	}
@@ -185,6 +190,8 @@ func (s *state) put(old, p *process) {
 func (s *state) remove(p *process) (rows int) {
 	s.processes.Delete(p.id)
 	s.reindex(p, nil)
+	s.archive.retain(p.earlier())
+	s.archive.retain(p)
 	if s.Format >= 2 && p.leased() {
 		s.keepLease(p.prunedLease())
 	}

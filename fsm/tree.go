@@ -77,6 +77,14 @@ func (s *state) linkedParent(p *process) *process {
 	return nil
 }
 
+// rootOf returns the root of a process's tree, or nil if that has been deleted. p may be nil.
+func (s *state) rootOf(p *process) *process {
+	for depth := 0; p.attached() && depth < registry.MaxTreeDepth; depth++ {
+		p = s.linkedParent(p)
+	}
+	return p
+}
+
 // link checks that a new process may join its parent, and fills in the registry's part of the link.
 func (s *state) link(r *registry.ProcessRegistration) *registry.Error {
 	cause := cmp.Or(r.Provenance.CausedBy, new(registry.CausalRef))

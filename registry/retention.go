@@ -46,4 +46,8 @@ type RetentionRule struct {
 	// CompletedMs is the period for processes that succeeded, and FailedMs that for all others.
 	CompletedMs uint64 `codec:"2,omitempty" json:"completed_ms,omitempty"`
 	FailedMs    uint64 `codec:"3,omitempty" json:"failed_ms,omitempty"`
+	// CompletedArchived and FailedArchived delete a process before the end of its period, as soon as
+	// the archive has stored it; see [Archiving]. They need storage format 3.
+	CompletedArchived bool `codec:"4,omitempty,format=3" json:"completed_archived,omitempty"`
+	FailedArchived    bool `codec:"5,omitempty,format=3" json:"failed_archived,omitempty"`
 }

@@ -23,6 +23,7 @@ func TestEveryMethodHasItsRoles(t *testing.T) {
 			RenewProcessLease:a GetProcessLease:oa CompleteProcessLease:a CheckFence:oa ClaimNext:a ReleaseForRetry:a Park:a UpdateProcess:a WorkCounts:oa Batch:a FinishProcesses:a AppendEvents:a
 			SearchProcesses:oa Activity:oa ListWorkers:oa ReportWorker:a
 			PruneTerminalProcesses: PruneProcesses: SetRetention: RemoveRetention: ListRetention:oa
+			RegisterArchive: DropArchive: GetArchive:oa ReadBacklog: AdvanceArchive:
 			DeclareSchedule:a SetSchedule: RemoveSchedule: PauseSchedule: ResumeSchedule: RunSchedule:a ListSchedules:oa
 			SetLimit: RemoveLimit: PauseLimit: ResumeLimit: ListLimits:oa ListLimitKeys:oa
 			ContinueProcess:a PreviewContinue:oa EarlierEvents:oas StartBulk: SetBulkState: RemoveBulk: PreviewBulk:oa GetBulk:oa ListBulks:oa ListBulkRefusals:oa`,

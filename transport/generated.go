@@ -764,6 +764,64 @@ func (s *registryService) ReportWorker(ctx context.Context, in *pb.ReportWorkerR
 	return new(pb.ReportWorkerResponse), backend.ReportWorker(ctx, report)
 }
 
+func (s *registryService) RegisterArchive(ctx context.Context, in *pb.RegisterArchiveRequest) (*pb.RegisterArchiveResponse, error) {
+	backend, err := offered[registry.Archiving](s.backend)
+	if err != nil {
+		return nil, err
+	}
+	id, description, err := wire.RegisterArchiveArguments(in)
+	if err != nil {
+		return nil, err
+	}
+	return new(pb.RegisterArchiveResponse), backend.RegisterArchive(ctx, id, description)
+}
+
+func (s *registryService) DropArchive(ctx context.Context, in *pb.DropArchiveRequest) (*pb.DropArchiveResponse, error) {
+	backend, err := offered[registry.Archiving](s.backend)
+	if err != nil {
+		return nil, err
+	}
+	id, err := wire.DropArchiveArguments(in)
+	if err != nil {
+		return nil, err
+	}
+	return new(pb.DropArchiveResponse), backend.DropArchive(ctx, id)
+}
+
+func (s *registryService) GetArchive(ctx context.Context, in *pb.GetArchiveRequest) (*pb.GetArchiveResponse, error) {
+	backend, err := offered[registry.Archiving](s.backend)
+	if err != nil {
+		return nil, err
+	}
+	answer, err := backend.GetArchive(ctx)
+	return wire.GetArchiveResponse(answer), err
+}
+
+func (s *registryService) ReadBacklog(ctx context.Context, in *pb.ReadBacklogRequest) (*pb.ReadBacklogResponse, error) {
+	backend, err := offered[registry.Archiving](s.backend)
+	if err != nil {
+		return nil, err
+	}
+	after, afterEvent, err := wire.ReadBacklogArguments(in)
+	if err != nil {
+		return nil, err
+	}
+	answer, err := backend.ReadBacklog(ctx, after, afterEvent)
+	return wire.ReadBacklogResponse(answer), err
+}
+
+func (s *registryService) AdvanceArchive(ctx context.Context, in *pb.AdvanceArchiveRequest) (*pb.AdvanceArchiveResponse, error) {
+	backend, err := offered[registry.Archiving](s.backend)
+	if err != nil {
+		return nil, err
+	}
+	progress, err := wire.AdvanceArchiveArguments(in)
+	if err != nil {
+		return nil, err
+	}
+	return new(pb.AdvanceArchiveResponse), backend.AdvanceArchive(ctx, progress)
+}
+
 func (s *adminService) TransferLeadership(ctx context.Context, in *pb.TransferLeadershipRequest) (*pb.TransferLeadershipResponse, error) {
 	toID, err := wire.TransferLeadershipArguments(in)
 	if err != nil {

@@ -297,6 +297,26 @@ func (f *fakeBackend) ReportWorker(ctx context.Context, report registry.WorkerRe
 	return done(f, ctx, "ReportWorker", report)
 }
 
+func (f *fakeBackend) RegisterArchive(ctx context.Context, id string, description string) error {
+	return done(f, ctx, "RegisterArchive", id, description)
+}
+
+func (f *fakeBackend) DropArchive(ctx context.Context, id string) error {
+	return done(f, ctx, "DropArchive", id)
+}
+
+func (f *fakeBackend) GetArchive(ctx context.Context) (registry.Archive, error) {
+	return reply[registry.Archive](f, ctx, "GetArchive")
+}
+
+func (f *fakeBackend) ReadBacklog(ctx context.Context, after registry.ArchiveCursor, afterEvent uint64) (registry.BacklogPage, error) {
+	return reply[registry.BacklogPage](f, ctx, "ReadBacklog", after, afterEvent)
+}
+
+func (f *fakeBackend) AdvanceArchive(ctx context.Context, progress registry.ArchiveProgress) error {
+	return done(f, ctx, "AdvanceArchive", progress)
+}
+
 func (f *fakeBackend) ClusterStatus(ctx context.Context) (registry.ClusterStatus, error) {
 	return reply[registry.ClusterStatus](f, ctx, "ClusterStatus")
 }
@@ -494,6 +514,13 @@ var plainCalls = []callRow{
 	{"Activity", []any{wiretest.Full[uint64](1)}, answerOf[registry.Activity](), func(args []any) proto.Message { return wire.ActivityRequest(args[0].(uint64)) }, result(wire.ActivityResult)},
 	{"ListWorkers", []any{wiretest.Full[registry.WorkerQuery](1)}, answerOf[registry.WorkerList](), func(args []any) proto.Message { return wire.ListWorkersRequest(args[0].(registry.WorkerQuery)) }, result(wire.ListWorkersResult)},
 	{"ReportWorker", []any{wiretest.Full[registry.WorkerReport](1)}, nil, func(args []any) proto.Message { return wire.ReportWorkerRequest(args[0].(registry.WorkerReport)) }, nil},
+	{"RegisterArchive", []any{wiretest.Full[string](1), wiretest.Full[string](2)}, nil, func(args []any) proto.Message { return wire.RegisterArchiveRequest(args[0].(string), args[1].(string)) }, nil},
+	{"DropArchive", []any{wiretest.Full[string](1)}, nil, func(args []any) proto.Message { return wire.DropArchiveRequest(args[0].(string)) }, nil},
+	{"GetArchive", nil, answerOf[registry.Archive](), func(args []any) proto.Message { return new(pb.GetArchiveRequest) }, result(wire.GetArchiveResult)},
+	{"ReadBacklog", []any{wiretest.Full[registry.ArchiveCursor](1), wiretest.Full[uint64](2)}, answerOf[registry.BacklogPage](), func(args []any) proto.Message {
+		return wire.ReadBacklogRequest(args[0].(registry.ArchiveCursor), args[1].(uint64))
+	}, result(wire.ReadBacklogResult)},
+	{"AdvanceArchive", []any{wiretest.Full[registry.ArchiveProgress](1)}, nil, func(args []any) proto.Message { return wire.AdvanceArchiveRequest(args[0].(registry.ArchiveProgress)) }, nil},
 	{"ClusterStatus", nil, answerOf[registry.ClusterStatus](), func(args []any) proto.Message { return new(pb.ClusterStatusRequest) }, result(wire.ClusterStatusResult)},
 	{"TransferLeadership", []any{wiretest.Full[string](1)}, nil, func(args []any) proto.Message { return wire.TransferLeadershipRequest(args[0].(string)) }, nil},
 	{"FormCluster", []any{wiretest.Full[[]string](1)}, nil, func(args []any) proto.Message { return wire.FormClusterRequest(args[0].([]string)) }, nil},

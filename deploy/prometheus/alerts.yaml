@@ -165,6 +165,15 @@ groups:
           summary: 'The state on {{ $labels.instance }} uses {{ $value | humanizePercentage }} of its memory quota.'
           description: 'Prune finished jobs or give the nodes more memory. At the quota, new jobs are rejected.'
           runbook_url: https://github.com/holdfast-registry/holdfast/blob/main/docs/operations/troubleshooting.md#state-quota-exceeded
+      - alert: HoldfastArchiveBehind
+        expr: max by (job) (holdfast_archive_lag_seconds) > 300 or max by (job) (holdfast_archive_backlog_bytes / holdfast_state_quota_bytes) > 0.2
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'The archive is behind, and its backlog is filling the memory.'
+          description: 'Run "holdfast archive status", and check the archiver and its database. At the quota, new jobs are rejected.'
+          runbook_url: https://github.com/holdfast-registry/holdfast/blob/main/docs/operations/archive.md#what-it-guarantees
       - alert: HoldfastOverloaded
         expr: rate(holdfast_proposer_overloaded_total[5m]) > 0
         for: 5m

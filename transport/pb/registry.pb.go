@@ -24,7 +24,7 @@ var File_holdfast_v1_registry_proto protoreflect.FileDescriptor
 
 const file_holdfast_v1_registry_proto_rawDesc = "" +
 	"\n" +
-	"\x1aholdfast/v1/registry.proto\x12\vholdfast.v1\x1a holdfast/v1/registry_batch.proto\x1a holdfast/v1/registry_bulks.proto\x1a!holdfast/v1/registry_events.proto\x1a\"holdfast/v1/registry_handles.proto\x1a!holdfast/v1/registry_leases.proto\x1a!holdfast/v1/registry_limits.proto\x1a holdfast/v1/registry_lives.proto\x1a$holdfast/v1/registry_processes.proto\x1a holdfast/v1/registry_queue.proto\x1a$holdfast/v1/registry_schedules.proto\x1a!holdfast/v1/registry_search.proto\x1a#holdfast/v1/registry_sessions.proto\x1a\"holdfast/v1/registry_workers.proto2\xd14\n" +
+	"\x1aholdfast/v1/registry.proto\x12\vholdfast.v1\x1a\"holdfast/v1/registry_archive.proto\x1a holdfast/v1/registry_batch.proto\x1a holdfast/v1/registry_bulks.proto\x1a!holdfast/v1/registry_events.proto\x1a\"holdfast/v1/registry_handles.proto\x1a!holdfast/v1/registry_leases.proto\x1a!holdfast/v1/registry_limits.proto\x1a holdfast/v1/registry_lives.proto\x1a$holdfast/v1/registry_processes.proto\x1a holdfast/v1/registry_queue.proto\x1a$holdfast/v1/registry_schedules.proto\x1a!holdfast/v1/registry_search.proto\x1a#holdfast/v1/registry_sessions.proto\x1a\"holdfast/v1/registry_workers.proto2\x878\n" +
 	"\bRegistry\x12P\n" +
 	"\vOpenSession\x12\x1f.holdfast.v1.OpenSessionRequest\x1a .holdfast.v1.OpenSessionResponse\x12S\n" +
 	"\fCloseSession\x12 .holdfast.v1.CloseSessionRequest\x1a!.holdfast.v1.CloseSessionResponse\x12P\n" +
@@ -105,7 +105,13 @@ const file_holdfast_v1_registry_proto_rawDesc = "" +
 	"\x0fSearchProcesses\x12#.holdfast.v1.SearchProcessesRequest\x1a$.holdfast.v1.SearchProcessesResponse\"\x03\x90\x02\x01\x12L\n" +
 	"\bActivity\x12\x1c.holdfast.v1.ActivityRequest\x1a\x1d.holdfast.v1.ActivityResponse\"\x03\x90\x02\x01\x12U\n" +
 	"\vListWorkers\x12\x1f.holdfast.v1.ListWorkersRequest\x1a .holdfast.v1.ListWorkersResponse\"\x03\x90\x02\x01\x12S\n" +
-	"\fReportWorker\x12 .holdfast.v1.ReportWorkerRequest\x1a!.holdfast.v1.ReportWorkerResponseB7Z5github.com/holdfast-registry/holdfast/transport/pb;pbb\x06proto3"
+	"\fReportWorker\x12 .holdfast.v1.ReportWorkerRequest\x1a!.holdfast.v1.ReportWorkerResponse\x12\\\n" +
+	"\x0fRegisterArchive\x12#.holdfast.v1.RegisterArchiveRequest\x1a$.holdfast.v1.RegisterArchiveResponse\x12P\n" +
+	"\vDropArchive\x12\x1f.holdfast.v1.DropArchiveRequest\x1a .holdfast.v1.DropArchiveResponse\x12R\n" +
+	"\n" +
+	"GetArchive\x12\x1e.holdfast.v1.GetArchiveRequest\x1a\x1f.holdfast.v1.GetArchiveResponse\"\x03\x90\x02\x01\x12U\n" +
+	"\vReadBacklog\x12\x1f.holdfast.v1.ReadBacklogRequest\x1a .holdfast.v1.ReadBacklogResponse\"\x03\x90\x02\x01\x12Y\n" +
+	"\x0eAdvanceArchive\x12\".holdfast.v1.AdvanceArchiveRequest\x1a#.holdfast.v1.AdvanceArchiveResponseB7Z5github.com/holdfast-registry/holdfast/transport/pb;pbb\x06proto3"
 
 var file_holdfast_v1_registry_proto_goTypes = []any{
 	(*OpenSessionRequest)(nil),                // 0: holdfast.v1.OpenSessionRequest
@@ -182,80 +188,90 @@ var file_holdfast_v1_registry_proto_goTypes = []any{
 	(*ActivityRequest)(nil),                   // 71: holdfast.v1.ActivityRequest
 	(*ListWorkersRequest)(nil),                // 72: holdfast.v1.ListWorkersRequest
 	(*ReportWorkerRequest)(nil),               // 73: holdfast.v1.ReportWorkerRequest
-	(*OpenSessionResponse)(nil),               // 74: holdfast.v1.OpenSessionResponse
-	(*CloseSessionResponse)(nil),              // 75: holdfast.v1.CloseSessionResponse
-	(*SettleWriteResponse)(nil),               // 76: holdfast.v1.SettleWriteResponse
-	(*DurabilityTierResponse)(nil),            // 77: holdfast.v1.DurabilityTierResponse
-	(*RegisterProcessResponse)(nil),           // 78: holdfast.v1.RegisterProcessResponse
-	(*SetExternalRefResponse)(nil),            // 79: holdfast.v1.SetExternalRefResponse
-	(*GetProcessResponse)(nil),                // 80: holdfast.v1.GetProcessResponse
-	(*ListProcessesResponse)(nil),             // 81: holdfast.v1.ListProcessesResponse
-	(*ListNonTerminalResponse)(nil),           // 82: holdfast.v1.ListNonTerminalResponse
-	(*CompleteProcessResponse)(nil),           // 83: holdfast.v1.CompleteProcessResponse
-	(*RecordFirstStartedResponse)(nil),        // 84: holdfast.v1.RecordFirstStartedResponse
-	(*RequestProcessAbandonResponse)(nil),     // 85: holdfast.v1.RequestProcessAbandonResponse
-	(*SetProcessWaitResponse)(nil),            // 86: holdfast.v1.SetProcessWaitResponse
-	(*ClearProcessWaitResponse)(nil),          // 87: holdfast.v1.ClearProcessWaitResponse
-	(*AppendEventResponse)(nil),               // 88: holdfast.v1.AppendEventResponse
-	(*EventsAfterResponse)(nil),               // 89: holdfast.v1.EventsAfterResponse
-	(*CountEventsThroughResponse)(nil),        // 90: holdfast.v1.CountEventsThroughResponse
-	(*RecentEventsResponse)(nil),              // 91: holdfast.v1.RecentEventsResponse
-	(*WakeEventsAfterResponse)(nil),           // 92: holdfast.v1.WakeEventsAfterResponse
-	(*AckWakeResponse)(nil),                   // 93: holdfast.v1.AckWakeResponse
-	(*GrantHandleResponse)(nil),               // 94: holdfast.v1.GrantHandleResponse
-	(*RevokeHandleResponse)(nil),              // 95: holdfast.v1.RevokeHandleResponse
-	(*TransferHandleGrantsResponse)(nil),      // 96: holdfast.v1.TransferHandleGrantsResponse
-	(*ListHandleGrantsResponse)(nil),          // 97: holdfast.v1.ListHandleGrantsResponse
-	(*ListLiveHandleGrantsResponse)(nil),      // 98: holdfast.v1.ListLiveHandleGrantsResponse
-	(*HasHandleGrantResponse)(nil),            // 99: holdfast.v1.HasHandleGrantResponse
-	(*HandleGrantsForProcessResponse)(nil),    // 100: holdfast.v1.HandleGrantsForProcessResponse
-	(*DeleteSessionProcessStateResponse)(nil), // 101: holdfast.v1.DeleteSessionProcessStateResponse
-	(*ClaimProcessLeaseResponse)(nil),         // 102: holdfast.v1.ClaimProcessLeaseResponse
-	(*ReclaimProcessLeaseResponse)(nil),       // 103: holdfast.v1.ReclaimProcessLeaseResponse
-	(*RenewProcessLeaseResponse)(nil),         // 104: holdfast.v1.RenewProcessLeaseResponse
-	(*GetProcessLeaseResponse)(nil),           // 105: holdfast.v1.GetProcessLeaseResponse
-	(*CompleteProcessLeaseResponse)(nil),      // 106: holdfast.v1.CompleteProcessLeaseResponse
-	(*CheckFenceResponse)(nil),                // 107: holdfast.v1.CheckFenceResponse
-	(*ClaimNextResponse)(nil),                 // 108: holdfast.v1.ClaimNextResponse
-	(*ReleaseForRetryResponse)(nil),           // 109: holdfast.v1.ReleaseForRetryResponse
-	(*ParkResponse)(nil),                      // 110: holdfast.v1.ParkResponse
-	(*UpdateProcessResponse)(nil),             // 111: holdfast.v1.UpdateProcessResponse
-	(*WorkCountsResponse)(nil),                // 112: holdfast.v1.WorkCountsResponse
-	(*BatchResponse)(nil),                     // 113: holdfast.v1.BatchResponse
-	(*PruneTerminalProcessesResponse)(nil),    // 114: holdfast.v1.PruneTerminalProcessesResponse
-	(*PruneProcessesResponse)(nil),            // 115: holdfast.v1.PruneProcessesResponse
-	(*SetRetentionResponse)(nil),              // 116: holdfast.v1.SetRetentionResponse
-	(*RemoveRetentionResponse)(nil),           // 117: holdfast.v1.RemoveRetentionResponse
-	(*ListRetentionResponse)(nil),             // 118: holdfast.v1.ListRetentionResponse
-	(*DeclareScheduleResponse)(nil),           // 119: holdfast.v1.DeclareScheduleResponse
-	(*SetScheduleResponse)(nil),               // 120: holdfast.v1.SetScheduleResponse
-	(*RemoveScheduleResponse)(nil),            // 121: holdfast.v1.RemoveScheduleResponse
-	(*PauseScheduleResponse)(nil),             // 122: holdfast.v1.PauseScheduleResponse
-	(*ResumeScheduleResponse)(nil),            // 123: holdfast.v1.ResumeScheduleResponse
-	(*RunScheduleResponse)(nil),               // 124: holdfast.v1.RunScheduleResponse
-	(*ListSchedulesResponse)(nil),             // 125: holdfast.v1.ListSchedulesResponse
-	(*SetLimitResponse)(nil),                  // 126: holdfast.v1.SetLimitResponse
-	(*RemoveLimitResponse)(nil),               // 127: holdfast.v1.RemoveLimitResponse
-	(*PauseLimitResponse)(nil),                // 128: holdfast.v1.PauseLimitResponse
-	(*ResumeLimitResponse)(nil),               // 129: holdfast.v1.ResumeLimitResponse
-	(*ListLimitsResponse)(nil),                // 130: holdfast.v1.ListLimitsResponse
-	(*ListLimitKeysResponse)(nil),             // 131: holdfast.v1.ListLimitKeysResponse
-	(*ContinueProcessResponse)(nil),           // 132: holdfast.v1.ContinueProcessResponse
-	(*PreviewContinueResponse)(nil),           // 133: holdfast.v1.PreviewContinueResponse
-	(*EarlierEventsResponse)(nil),             // 134: holdfast.v1.EarlierEventsResponse
-	(*StartBulkResponse)(nil),                 // 135: holdfast.v1.StartBulkResponse
-	(*PreviewBulkResponse)(nil),               // 136: holdfast.v1.PreviewBulkResponse
-	(*SetBulkStateResponse)(nil),              // 137: holdfast.v1.SetBulkStateResponse
-	(*RemoveBulkResponse)(nil),                // 138: holdfast.v1.RemoveBulkResponse
-	(*GetBulkResponse)(nil),                   // 139: holdfast.v1.GetBulkResponse
-	(*ListBulksResponse)(nil),                 // 140: holdfast.v1.ListBulksResponse
-	(*ListBulkRefusalsResponse)(nil),          // 141: holdfast.v1.ListBulkRefusalsResponse
-	(*FinishProcessesResponse)(nil),           // 142: holdfast.v1.FinishProcessesResponse
-	(*AppendEventsResponse)(nil),              // 143: holdfast.v1.AppendEventsResponse
-	(*SearchProcessesResponse)(nil),           // 144: holdfast.v1.SearchProcessesResponse
-	(*ActivityResponse)(nil),                  // 145: holdfast.v1.ActivityResponse
-	(*ListWorkersResponse)(nil),               // 146: holdfast.v1.ListWorkersResponse
-	(*ReportWorkerResponse)(nil),              // 147: holdfast.v1.ReportWorkerResponse
+	(*RegisterArchiveRequest)(nil),            // 74: holdfast.v1.RegisterArchiveRequest
+	(*DropArchiveRequest)(nil),                // 75: holdfast.v1.DropArchiveRequest
+	(*GetArchiveRequest)(nil),                 // 76: holdfast.v1.GetArchiveRequest
+	(*ReadBacklogRequest)(nil),                // 77: holdfast.v1.ReadBacklogRequest
+	(*AdvanceArchiveRequest)(nil),             // 78: holdfast.v1.AdvanceArchiveRequest
+	(*OpenSessionResponse)(nil),               // 79: holdfast.v1.OpenSessionResponse
+	(*CloseSessionResponse)(nil),              // 80: holdfast.v1.CloseSessionResponse
+	(*SettleWriteResponse)(nil),               // 81: holdfast.v1.SettleWriteResponse
+	(*DurabilityTierResponse)(nil),            // 82: holdfast.v1.DurabilityTierResponse
+	(*RegisterProcessResponse)(nil),           // 83: holdfast.v1.RegisterProcessResponse
+	(*SetExternalRefResponse)(nil),            // 84: holdfast.v1.SetExternalRefResponse
+	(*GetProcessResponse)(nil),                // 85: holdfast.v1.GetProcessResponse
+	(*ListProcessesResponse)(nil),             // 86: holdfast.v1.ListProcessesResponse
+	(*ListNonTerminalResponse)(nil),           // 87: holdfast.v1.ListNonTerminalResponse
+	(*CompleteProcessResponse)(nil),           // 88: holdfast.v1.CompleteProcessResponse
+	(*RecordFirstStartedResponse)(nil),        // 89: holdfast.v1.RecordFirstStartedResponse
+	(*RequestProcessAbandonResponse)(nil),     // 90: holdfast.v1.RequestProcessAbandonResponse
+	(*SetProcessWaitResponse)(nil),            // 91: holdfast.v1.SetProcessWaitResponse
+	(*ClearProcessWaitResponse)(nil),          // 92: holdfast.v1.ClearProcessWaitResponse
+	(*AppendEventResponse)(nil),               // 93: holdfast.v1.AppendEventResponse
+	(*EventsAfterResponse)(nil),               // 94: holdfast.v1.EventsAfterResponse
+	(*CountEventsThroughResponse)(nil),        // 95: holdfast.v1.CountEventsThroughResponse
+	(*RecentEventsResponse)(nil),              // 96: holdfast.v1.RecentEventsResponse
+	(*WakeEventsAfterResponse)(nil),           // 97: holdfast.v1.WakeEventsAfterResponse
+	(*AckWakeResponse)(nil),                   // 98: holdfast.v1.AckWakeResponse
+	(*GrantHandleResponse)(nil),               // 99: holdfast.v1.GrantHandleResponse
+	(*RevokeHandleResponse)(nil),              // 100: holdfast.v1.RevokeHandleResponse
+	(*TransferHandleGrantsResponse)(nil),      // 101: holdfast.v1.TransferHandleGrantsResponse
+	(*ListHandleGrantsResponse)(nil),          // 102: holdfast.v1.ListHandleGrantsResponse
+	(*ListLiveHandleGrantsResponse)(nil),      // 103: holdfast.v1.ListLiveHandleGrantsResponse
+	(*HasHandleGrantResponse)(nil),            // 104: holdfast.v1.HasHandleGrantResponse
+	(*HandleGrantsForProcessResponse)(nil),    // 105: holdfast.v1.HandleGrantsForProcessResponse
+	(*DeleteSessionProcessStateResponse)(nil), // 106: holdfast.v1.DeleteSessionProcessStateResponse
+	(*ClaimProcessLeaseResponse)(nil),         // 107: holdfast.v1.ClaimProcessLeaseResponse
+	(*ReclaimProcessLeaseResponse)(nil),       // 108: holdfast.v1.ReclaimProcessLeaseResponse
+	(*RenewProcessLeaseResponse)(nil),         // 109: holdfast.v1.RenewProcessLeaseResponse
+	(*GetProcessLeaseResponse)(nil),           // 110: holdfast.v1.GetProcessLeaseResponse
+	(*CompleteProcessLeaseResponse)(nil),      // 111: holdfast.v1.CompleteProcessLeaseResponse
+	(*CheckFenceResponse)(nil),                // 112: holdfast.v1.CheckFenceResponse
+	(*ClaimNextResponse)(nil),                 // 113: holdfast.v1.ClaimNextResponse
+	(*ReleaseForRetryResponse)(nil),           // 114: holdfast.v1.ReleaseForRetryResponse
+	(*ParkResponse)(nil),                      // 115: holdfast.v1.ParkResponse
+	(*UpdateProcessResponse)(nil),             // 116: holdfast.v1.UpdateProcessResponse
+	(*WorkCountsResponse)(nil),                // 117: holdfast.v1.WorkCountsResponse
+	(*BatchResponse)(nil),                     // 118: holdfast.v1.BatchResponse
+	(*PruneTerminalProcessesResponse)(nil),    // 119: holdfast.v1.PruneTerminalProcessesResponse
+	(*PruneProcessesResponse)(nil),            // 120: holdfast.v1.PruneProcessesResponse
+	(*SetRetentionResponse)(nil),              // 121: holdfast.v1.SetRetentionResponse
+	(*RemoveRetentionResponse)(nil),           // 122: holdfast.v1.RemoveRetentionResponse
+	(*ListRetentionResponse)(nil),             // 123: holdfast.v1.ListRetentionResponse
+	(*DeclareScheduleResponse)(nil),           // 124: holdfast.v1.DeclareScheduleResponse
+	(*SetScheduleResponse)(nil),               // 125: holdfast.v1.SetScheduleResponse
+	(*RemoveScheduleResponse)(nil),            // 126: holdfast.v1.RemoveScheduleResponse
+	(*PauseScheduleResponse)(nil),             // 127: holdfast.v1.PauseScheduleResponse
+	(*ResumeScheduleResponse)(nil),            // 128: holdfast.v1.ResumeScheduleResponse
+	(*RunScheduleResponse)(nil),               // 129: holdfast.v1.RunScheduleResponse
+	(*ListSchedulesResponse)(nil),             // 130: holdfast.v1.ListSchedulesResponse
+	(*SetLimitResponse)(nil),                  // 131: holdfast.v1.SetLimitResponse
+	(*RemoveLimitResponse)(nil),               // 132: holdfast.v1.RemoveLimitResponse
+	(*PauseLimitResponse)(nil),                // 133: holdfast.v1.PauseLimitResponse
+	(*ResumeLimitResponse)(nil),               // 134: holdfast.v1.ResumeLimitResponse
+	(*ListLimitsResponse)(nil),                // 135: holdfast.v1.ListLimitsResponse
+	(*ListLimitKeysResponse)(nil),             // 136: holdfast.v1.ListLimitKeysResponse
+	(*ContinueProcessResponse)(nil),           // 137: holdfast.v1.ContinueProcessResponse
+	(*PreviewContinueResponse)(nil),           // 138: holdfast.v1.PreviewContinueResponse
+	(*EarlierEventsResponse)(nil),             // 139: holdfast.v1.EarlierEventsResponse
+	(*StartBulkResponse)(nil),                 // 140: holdfast.v1.StartBulkResponse
+	(*PreviewBulkResponse)(nil),               // 141: holdfast.v1.PreviewBulkResponse
+	(*SetBulkStateResponse)(nil),              // 142: holdfast.v1.SetBulkStateResponse
+	(*RemoveBulkResponse)(nil),                // 143: holdfast.v1.RemoveBulkResponse
+	(*GetBulkResponse)(nil),                   // 144: holdfast.v1.GetBulkResponse
+	(*ListBulksResponse)(nil),                 // 145: holdfast.v1.ListBulksResponse
+	(*ListBulkRefusalsResponse)(nil),          // 146: holdfast.v1.ListBulkRefusalsResponse
+	(*FinishProcessesResponse)(nil),           // 147: holdfast.v1.FinishProcessesResponse
+	(*AppendEventsResponse)(nil),              // 148: holdfast.v1.AppendEventsResponse
+	(*SearchProcessesResponse)(nil),           // 149: holdfast.v1.SearchProcessesResponse
+	(*ActivityResponse)(nil),                  // 150: holdfast.v1.ActivityResponse
+	(*ListWorkersResponse)(nil),               // 151: holdfast.v1.ListWorkersResponse
+	(*ReportWorkerResponse)(nil),              // 152: holdfast.v1.ReportWorkerResponse
+	(*RegisterArchiveResponse)(nil),           // 153: holdfast.v1.RegisterArchiveResponse
+	(*DropArchiveResponse)(nil),               // 154: holdfast.v1.DropArchiveResponse
+	(*GetArchiveResponse)(nil),                // 155: holdfast.v1.GetArchiveResponse
+	(*ReadBacklogResponse)(nil),               // 156: holdfast.v1.ReadBacklogResponse
+	(*AdvanceArchiveResponse)(nil),            // 157: holdfast.v1.AdvanceArchiveResponse
 }
 var file_holdfast_v1_registry_proto_depIdxs = []int32{
 	0,   // 0: holdfast.v1.Registry.OpenSession:input_type -> holdfast.v1.OpenSessionRequest
@@ -332,82 +348,92 @@ var file_holdfast_v1_registry_proto_depIdxs = []int32{
 	71,  // 71: holdfast.v1.Registry.Activity:input_type -> holdfast.v1.ActivityRequest
 	72,  // 72: holdfast.v1.Registry.ListWorkers:input_type -> holdfast.v1.ListWorkersRequest
 	73,  // 73: holdfast.v1.Registry.ReportWorker:input_type -> holdfast.v1.ReportWorkerRequest
-	74,  // 74: holdfast.v1.Registry.OpenSession:output_type -> holdfast.v1.OpenSessionResponse
-	75,  // 75: holdfast.v1.Registry.CloseSession:output_type -> holdfast.v1.CloseSessionResponse
-	76,  // 76: holdfast.v1.Registry.SettleWrite:output_type -> holdfast.v1.SettleWriteResponse
-	77,  // 77: holdfast.v1.Registry.DurabilityTier:output_type -> holdfast.v1.DurabilityTierResponse
-	78,  // 78: holdfast.v1.Registry.RegisterProcess:output_type -> holdfast.v1.RegisterProcessResponse
-	79,  // 79: holdfast.v1.Registry.SetExternalRef:output_type -> holdfast.v1.SetExternalRefResponse
-	80,  // 80: holdfast.v1.Registry.GetProcess:output_type -> holdfast.v1.GetProcessResponse
-	81,  // 81: holdfast.v1.Registry.ListProcesses:output_type -> holdfast.v1.ListProcessesResponse
-	82,  // 82: holdfast.v1.Registry.ListNonTerminal:output_type -> holdfast.v1.ListNonTerminalResponse
-	83,  // 83: holdfast.v1.Registry.CompleteProcess:output_type -> holdfast.v1.CompleteProcessResponse
-	84,  // 84: holdfast.v1.Registry.RecordFirstStarted:output_type -> holdfast.v1.RecordFirstStartedResponse
-	85,  // 85: holdfast.v1.Registry.RequestProcessAbandon:output_type -> holdfast.v1.RequestProcessAbandonResponse
-	86,  // 86: holdfast.v1.Registry.SetProcessWait:output_type -> holdfast.v1.SetProcessWaitResponse
-	87,  // 87: holdfast.v1.Registry.ClearProcessWait:output_type -> holdfast.v1.ClearProcessWaitResponse
-	88,  // 88: holdfast.v1.Registry.AppendEvent:output_type -> holdfast.v1.AppendEventResponse
-	89,  // 89: holdfast.v1.Registry.EventsAfter:output_type -> holdfast.v1.EventsAfterResponse
-	90,  // 90: holdfast.v1.Registry.CountEventsThrough:output_type -> holdfast.v1.CountEventsThroughResponse
-	91,  // 91: holdfast.v1.Registry.RecentEvents:output_type -> holdfast.v1.RecentEventsResponse
-	92,  // 92: holdfast.v1.Registry.WakeEventsAfter:output_type -> holdfast.v1.WakeEventsAfterResponse
-	93,  // 93: holdfast.v1.Registry.AckWake:output_type -> holdfast.v1.AckWakeResponse
-	94,  // 94: holdfast.v1.Registry.GrantHandle:output_type -> holdfast.v1.GrantHandleResponse
-	95,  // 95: holdfast.v1.Registry.RevokeHandle:output_type -> holdfast.v1.RevokeHandleResponse
-	96,  // 96: holdfast.v1.Registry.TransferHandleGrants:output_type -> holdfast.v1.TransferHandleGrantsResponse
-	97,  // 97: holdfast.v1.Registry.ListHandleGrants:output_type -> holdfast.v1.ListHandleGrantsResponse
-	98,  // 98: holdfast.v1.Registry.ListLiveHandleGrants:output_type -> holdfast.v1.ListLiveHandleGrantsResponse
-	99,  // 99: holdfast.v1.Registry.HasHandleGrant:output_type -> holdfast.v1.HasHandleGrantResponse
-	100, // 100: holdfast.v1.Registry.HandleGrantsForProcess:output_type -> holdfast.v1.HandleGrantsForProcessResponse
-	101, // 101: holdfast.v1.Registry.DeleteSessionProcessState:output_type -> holdfast.v1.DeleteSessionProcessStateResponse
-	102, // 102: holdfast.v1.Registry.ClaimProcessLease:output_type -> holdfast.v1.ClaimProcessLeaseResponse
-	103, // 103: holdfast.v1.Registry.ReclaimProcessLease:output_type -> holdfast.v1.ReclaimProcessLeaseResponse
-	104, // 104: holdfast.v1.Registry.RenewProcessLease:output_type -> holdfast.v1.RenewProcessLeaseResponse
-	105, // 105: holdfast.v1.Registry.GetProcessLease:output_type -> holdfast.v1.GetProcessLeaseResponse
-	106, // 106: holdfast.v1.Registry.CompleteProcessLease:output_type -> holdfast.v1.CompleteProcessLeaseResponse
-	107, // 107: holdfast.v1.Registry.CheckFence:output_type -> holdfast.v1.CheckFenceResponse
-	108, // 108: holdfast.v1.Registry.ClaimNext:output_type -> holdfast.v1.ClaimNextResponse
-	109, // 109: holdfast.v1.Registry.ReleaseForRetry:output_type -> holdfast.v1.ReleaseForRetryResponse
-	110, // 110: holdfast.v1.Registry.Park:output_type -> holdfast.v1.ParkResponse
-	111, // 111: holdfast.v1.Registry.UpdateProcess:output_type -> holdfast.v1.UpdateProcessResponse
-	112, // 112: holdfast.v1.Registry.WorkCounts:output_type -> holdfast.v1.WorkCountsResponse
-	113, // 113: holdfast.v1.Registry.Batch:output_type -> holdfast.v1.BatchResponse
-	114, // 114: holdfast.v1.Registry.PruneTerminalProcesses:output_type -> holdfast.v1.PruneTerminalProcessesResponse
-	115, // 115: holdfast.v1.Registry.PruneProcesses:output_type -> holdfast.v1.PruneProcessesResponse
-	116, // 116: holdfast.v1.Registry.SetRetention:output_type -> holdfast.v1.SetRetentionResponse
-	117, // 117: holdfast.v1.Registry.RemoveRetention:output_type -> holdfast.v1.RemoveRetentionResponse
-	118, // 118: holdfast.v1.Registry.ListRetention:output_type -> holdfast.v1.ListRetentionResponse
-	119, // 119: holdfast.v1.Registry.DeclareSchedule:output_type -> holdfast.v1.DeclareScheduleResponse
-	120, // 120: holdfast.v1.Registry.SetSchedule:output_type -> holdfast.v1.SetScheduleResponse
-	121, // 121: holdfast.v1.Registry.RemoveSchedule:output_type -> holdfast.v1.RemoveScheduleResponse
-	122, // 122: holdfast.v1.Registry.PauseSchedule:output_type -> holdfast.v1.PauseScheduleResponse
-	123, // 123: holdfast.v1.Registry.ResumeSchedule:output_type -> holdfast.v1.ResumeScheduleResponse
-	124, // 124: holdfast.v1.Registry.RunSchedule:output_type -> holdfast.v1.RunScheduleResponse
-	125, // 125: holdfast.v1.Registry.ListSchedules:output_type -> holdfast.v1.ListSchedulesResponse
-	126, // 126: holdfast.v1.Registry.SetLimit:output_type -> holdfast.v1.SetLimitResponse
-	127, // 127: holdfast.v1.Registry.RemoveLimit:output_type -> holdfast.v1.RemoveLimitResponse
-	128, // 128: holdfast.v1.Registry.PauseLimit:output_type -> holdfast.v1.PauseLimitResponse
-	129, // 129: holdfast.v1.Registry.ResumeLimit:output_type -> holdfast.v1.ResumeLimitResponse
-	130, // 130: holdfast.v1.Registry.ListLimits:output_type -> holdfast.v1.ListLimitsResponse
-	131, // 131: holdfast.v1.Registry.ListLimitKeys:output_type -> holdfast.v1.ListLimitKeysResponse
-	132, // 132: holdfast.v1.Registry.ContinueProcess:output_type -> holdfast.v1.ContinueProcessResponse
-	133, // 133: holdfast.v1.Registry.PreviewContinue:output_type -> holdfast.v1.PreviewContinueResponse
-	134, // 134: holdfast.v1.Registry.EarlierEvents:output_type -> holdfast.v1.EarlierEventsResponse
-	135, // 135: holdfast.v1.Registry.StartBulk:output_type -> holdfast.v1.StartBulkResponse
-	136, // 136: holdfast.v1.Registry.PreviewBulk:output_type -> holdfast.v1.PreviewBulkResponse
-	137, // 137: holdfast.v1.Registry.SetBulkState:output_type -> holdfast.v1.SetBulkStateResponse
-	138, // 138: holdfast.v1.Registry.RemoveBulk:output_type -> holdfast.v1.RemoveBulkResponse
-	139, // 139: holdfast.v1.Registry.GetBulk:output_type -> holdfast.v1.GetBulkResponse
-	140, // 140: holdfast.v1.Registry.ListBulks:output_type -> holdfast.v1.ListBulksResponse
-	141, // 141: holdfast.v1.Registry.ListBulkRefusals:output_type -> holdfast.v1.ListBulkRefusalsResponse
-	142, // 142: holdfast.v1.Registry.FinishProcesses:output_type -> holdfast.v1.FinishProcessesResponse
-	143, // 143: holdfast.v1.Registry.AppendEvents:output_type -> holdfast.v1.AppendEventsResponse
-	144, // 144: holdfast.v1.Registry.SearchProcesses:output_type -> holdfast.v1.SearchProcessesResponse
-	145, // 145: holdfast.v1.Registry.Activity:output_type -> holdfast.v1.ActivityResponse
-	146, // 146: holdfast.v1.Registry.ListWorkers:output_type -> holdfast.v1.ListWorkersResponse
-	147, // 147: holdfast.v1.Registry.ReportWorker:output_type -> holdfast.v1.ReportWorkerResponse
-	74,  // [74:148] is the sub-list for method output_type
-	0,   // [0:74] is the sub-list for method input_type
+	74,  // 74: holdfast.v1.Registry.RegisterArchive:input_type -> holdfast.v1.RegisterArchiveRequest
+	75,  // 75: holdfast.v1.Registry.DropArchive:input_type -> holdfast.v1.DropArchiveRequest
+	76,  // 76: holdfast.v1.Registry.GetArchive:input_type -> holdfast.v1.GetArchiveRequest
+	77,  // 77: holdfast.v1.Registry.ReadBacklog:input_type -> holdfast.v1.ReadBacklogRequest
+	78,  // 78: holdfast.v1.Registry.AdvanceArchive:input_type -> holdfast.v1.AdvanceArchiveRequest
+	79,  // 79: holdfast.v1.Registry.OpenSession:output_type -> holdfast.v1.OpenSessionResponse
+	80,  // 80: holdfast.v1.Registry.CloseSession:output_type -> holdfast.v1.CloseSessionResponse
+	81,  // 81: holdfast.v1.Registry.SettleWrite:output_type -> holdfast.v1.SettleWriteResponse
+	82,  // 82: holdfast.v1.Registry.DurabilityTier:output_type -> holdfast.v1.DurabilityTierResponse
+	83,  // 83: holdfast.v1.Registry.RegisterProcess:output_type -> holdfast.v1.RegisterProcessResponse
+	84,  // 84: holdfast.v1.Registry.SetExternalRef:output_type -> holdfast.v1.SetExternalRefResponse
+	85,  // 85: holdfast.v1.Registry.GetProcess:output_type -> holdfast.v1.GetProcessResponse
+	86,  // 86: holdfast.v1.Registry.ListProcesses:output_type -> holdfast.v1.ListProcessesResponse
+	87,  // 87: holdfast.v1.Registry.ListNonTerminal:output_type -> holdfast.v1.ListNonTerminalResponse
+	88,  // 88: holdfast.v1.Registry.CompleteProcess:output_type -> holdfast.v1.CompleteProcessResponse
+	89,  // 89: holdfast.v1.Registry.RecordFirstStarted:output_type -> holdfast.v1.RecordFirstStartedResponse
+	90,  // 90: holdfast.v1.Registry.RequestProcessAbandon:output_type -> holdfast.v1.RequestProcessAbandonResponse
+	91,  // 91: holdfast.v1.Registry.SetProcessWait:output_type -> holdfast.v1.SetProcessWaitResponse
+	92,  // 92: holdfast.v1.Registry.ClearProcessWait:output_type -> holdfast.v1.ClearProcessWaitResponse
+	93,  // 93: holdfast.v1.Registry.AppendEvent:output_type -> holdfast.v1.AppendEventResponse
+	94,  // 94: holdfast.v1.Registry.EventsAfter:output_type -> holdfast.v1.EventsAfterResponse
+	95,  // 95: holdfast.v1.Registry.CountEventsThrough:output_type -> holdfast.v1.CountEventsThroughResponse
+	96,  // 96: holdfast.v1.Registry.RecentEvents:output_type -> holdfast.v1.RecentEventsResponse
+	97,  // 97: holdfast.v1.Registry.WakeEventsAfter:output_type -> holdfast.v1.WakeEventsAfterResponse
+	98,  // 98: holdfast.v1.Registry.AckWake:output_type -> holdfast.v1.AckWakeResponse
+	99,  // 99: holdfast.v1.Registry.GrantHandle:output_type -> holdfast.v1.GrantHandleResponse
+	100, // 100: holdfast.v1.Registry.RevokeHandle:output_type -> holdfast.v1.RevokeHandleResponse
+	101, // 101: holdfast.v1.Registry.TransferHandleGrants:output_type -> holdfast.v1.TransferHandleGrantsResponse
+	102, // 102: holdfast.v1.Registry.ListHandleGrants:output_type -> holdfast.v1.ListHandleGrantsResponse
+	103, // 103: holdfast.v1.Registry.ListLiveHandleGrants:output_type -> holdfast.v1.ListLiveHandleGrantsResponse
+	104, // 104: holdfast.v1.Registry.HasHandleGrant:output_type -> holdfast.v1.HasHandleGrantResponse
+	105, // 105: holdfast.v1.Registry.HandleGrantsForProcess:output_type -> holdfast.v1.HandleGrantsForProcessResponse
+	106, // 106: holdfast.v1.Registry.DeleteSessionProcessState:output_type -> holdfast.v1.DeleteSessionProcessStateResponse
+	107, // 107: holdfast.v1.Registry.ClaimProcessLease:output_type -> holdfast.v1.ClaimProcessLeaseResponse
+	108, // 108: holdfast.v1.Registry.ReclaimProcessLease:output_type -> holdfast.v1.ReclaimProcessLeaseResponse
+	109, // 109: holdfast.v1.Registry.RenewProcessLease:output_type -> holdfast.v1.RenewProcessLeaseResponse
+	110, // 110: holdfast.v1.Registry.GetProcessLease:output_type -> holdfast.v1.GetProcessLeaseResponse
+	111, // 111: holdfast.v1.Registry.CompleteProcessLease:output_type -> holdfast.v1.CompleteProcessLeaseResponse
+	112, // 112: holdfast.v1.Registry.CheckFence:output_type -> holdfast.v1.CheckFenceResponse
+	113, // 113: holdfast.v1.Registry.ClaimNext:output_type -> holdfast.v1.ClaimNextResponse
+	114, // 114: holdfast.v1.Registry.ReleaseForRetry:output_type -> holdfast.v1.ReleaseForRetryResponse
+	115, // 115: holdfast.v1.Registry.Park:output_type -> holdfast.v1.ParkResponse
+	116, // 116: holdfast.v1.Registry.UpdateProcess:output_type -> holdfast.v1.UpdateProcessResponse
+	117, // 117: holdfast.v1.Registry.WorkCounts:output_type -> holdfast.v1.WorkCountsResponse
+	118, // 118: holdfast.v1.Registry.Batch:output_type -> holdfast.v1.BatchResponse
+	119, // 119: holdfast.v1.Registry.PruneTerminalProcesses:output_type -> holdfast.v1.PruneTerminalProcessesResponse
+	120, // 120: holdfast.v1.Registry.PruneProcesses:output_type -> holdfast.v1.PruneProcessesResponse
+	121, // 121: holdfast.v1.Registry.SetRetention:output_type -> holdfast.v1.SetRetentionResponse
+	122, // 122: holdfast.v1.Registry.RemoveRetention:output_type -> holdfast.v1.RemoveRetentionResponse
+	123, // 123: holdfast.v1.Registry.ListRetention:output_type -> holdfast.v1.ListRetentionResponse
+	124, // 124: holdfast.v1.Registry.DeclareSchedule:output_type -> holdfast.v1.DeclareScheduleResponse
+	125, // 125: holdfast.v1.Registry.SetSchedule:output_type -> holdfast.v1.SetScheduleResponse
+	126, // 126: holdfast.v1.Registry.RemoveSchedule:output_type -> holdfast.v1.RemoveScheduleResponse
+	127, // 127: holdfast.v1.Registry.PauseSchedule:output_type -> holdfast.v1.PauseScheduleResponse
+	128, // 128: holdfast.v1.Registry.ResumeSchedule:output_type -> holdfast.v1.ResumeScheduleResponse
+	129, // 129: holdfast.v1.Registry.RunSchedule:output_type -> holdfast.v1.RunScheduleResponse
+	130, // 130: holdfast.v1.Registry.ListSchedules:output_type -> holdfast.v1.ListSchedulesResponse
+	131, // 131: holdfast.v1.Registry.SetLimit:output_type -> holdfast.v1.SetLimitResponse
+	132, // 132: holdfast.v1.Registry.RemoveLimit:output_type -> holdfast.v1.RemoveLimitResponse
+	133, // 133: holdfast.v1.Registry.PauseLimit:output_type -> holdfast.v1.PauseLimitResponse
+	134, // 134: holdfast.v1.Registry.ResumeLimit:output_type -> holdfast.v1.ResumeLimitResponse
+	135, // 135: holdfast.v1.Registry.ListLimits:output_type -> holdfast.v1.ListLimitsResponse
+	136, // 136: holdfast.v1.Registry.ListLimitKeys:output_type -> holdfast.v1.ListLimitKeysResponse
+	137, // 137: holdfast.v1.Registry.ContinueProcess:output_type -> holdfast.v1.ContinueProcessResponse
+	138, // 138: holdfast.v1.Registry.PreviewContinue:output_type -> holdfast.v1.PreviewContinueResponse
+	139, // 139: holdfast.v1.Registry.EarlierEvents:output_type -> holdfast.v1.EarlierEventsResponse
+	140, // 140: holdfast.v1.Registry.StartBulk:output_type -> holdfast.v1.StartBulkResponse
+	141, // 141: holdfast.v1.Registry.PreviewBulk:output_type -> holdfast.v1.PreviewBulkResponse
+	142, // 142: holdfast.v1.Registry.SetBulkState:output_type -> holdfast.v1.SetBulkStateResponse
+	143, // 143: holdfast.v1.Registry.RemoveBulk:output_type -> holdfast.v1.RemoveBulkResponse
+	144, // 144: holdfast.v1.Registry.GetBulk:output_type -> holdfast.v1.GetBulkResponse
+	145, // 145: holdfast.v1.Registry.ListBulks:output_type -> holdfast.v1.ListBulksResponse
+	146, // 146: holdfast.v1.Registry.ListBulkRefusals:output_type -> holdfast.v1.ListBulkRefusalsResponse
+	147, // 147: holdfast.v1.Registry.FinishProcesses:output_type -> holdfast.v1.FinishProcessesResponse
+	148, // 148: holdfast.v1.Registry.AppendEvents:output_type -> holdfast.v1.AppendEventsResponse
+	149, // 149: holdfast.v1.Registry.SearchProcesses:output_type -> holdfast.v1.SearchProcessesResponse
+	150, // 150: holdfast.v1.Registry.Activity:output_type -> holdfast.v1.ActivityResponse
+	151, // 151: holdfast.v1.Registry.ListWorkers:output_type -> holdfast.v1.ListWorkersResponse
+	152, // 152: holdfast.v1.Registry.ReportWorker:output_type -> holdfast.v1.ReportWorkerResponse
+	153, // 153: holdfast.v1.Registry.RegisterArchive:output_type -> holdfast.v1.RegisterArchiveResponse
+	154, // 154: holdfast.v1.Registry.DropArchive:output_type -> holdfast.v1.DropArchiveResponse
+	155, // 155: holdfast.v1.Registry.GetArchive:output_type -> holdfast.v1.GetArchiveResponse
+	156, // 156: holdfast.v1.Registry.ReadBacklog:output_type -> holdfast.v1.ReadBacklogResponse
+	157, // 157: holdfast.v1.Registry.AdvanceArchive:output_type -> holdfast.v1.AdvanceArchiveResponse
+	79,  // [79:158] is the sub-list for method output_type
+	0,   // [0:79] is the sub-list for method input_type
 	0,   // [0:0] is the sub-list for extension type_name
 	0,   // [0:0] is the sub-list for extension extendee
 	0,   // [0:0] is the sub-list for field type_name
@@ -418,6 +444,7 @@ func file_holdfast_v1_registry_proto_init() {
 	if File_holdfast_v1_registry_proto != nil {
 		return
 	}
+	file_holdfast_v1_registry_archive_proto_init()
 	file_holdfast_v1_registry_batch_proto_init()
 	file_holdfast_v1_registry_bulks_proto_init()
 	file_holdfast_v1_registry_events_proto_init()

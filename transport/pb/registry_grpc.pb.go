@@ -93,6 +93,11 @@ const (
 	Registry_Activity_FullMethodName                  = "/holdfast.v1.Registry/Activity"
 	Registry_ListWorkers_FullMethodName               = "/holdfast.v1.Registry/ListWorkers"
 	Registry_ReportWorker_FullMethodName              = "/holdfast.v1.Registry/ReportWorker"
+	Registry_RegisterArchive_FullMethodName           = "/holdfast.v1.Registry/RegisterArchive"
+	Registry_DropArchive_FullMethodName               = "/holdfast.v1.Registry/DropArchive"
+	Registry_GetArchive_FullMethodName                = "/holdfast.v1.Registry/GetArchive"
+	Registry_ReadBacklog_FullMethodName               = "/holdfast.v1.Registry/ReadBacklog"
+	Registry_AdvanceArchive_FullMethodName            = "/holdfast.v1.Registry/AdvanceArchive"
 )
 
 // RegistryClient is the client API for Registry service.
@@ -304,6 +309,19 @@ type RegistryClient interface {
 	// ReportWorker is an optional heartbeat that adds details to a worker's entry in that list.
 	// Errors: InvalidArgument, TooLarge.
 	ReportWorker(ctx context.Context, in *ReportWorkerRequest, opts ...grpc.CallOption) (*ReportWorkerResponse, error)
+	// RegisterArchive registers the cluster's only archive, and appends the processes that have
+	// finished already to its backlog. Errors: AlreadyExists, InvalidArgument, TooLarge.
+	RegisterArchive(ctx context.Context, in *RegisterArchiveRequest, opts ...grpc.CallOption) (*RegisterArchiveResponse, error)
+	// DropArchive unregisters the archive, if it has this ID, and discards its backlog.
+	DropArchive(ctx context.Context, in *DropArchiveRequest, opts ...grpc.CallOption) (*DropArchiveResponse, error)
+	// GetArchive returns the state of the archive.
+	GetArchive(ctx context.Context, in *GetArchiveRequest, opts ...grpc.CallOption) (*GetArchiveResponse, error)
+	// ReadBacklog returns a page of the finishes that the archive has yet to store.
+	// Errors: InvalidArgument.
+	ReadBacklog(ctx context.Context, in *ReadBacklogRequest, opts ...grpc.CallOption) (*ReadBacklogResponse, error)
+	// AdvanceArchive acquires or renews the archive's lease, and removes the stored finishes from the
+	// backlog. It is safe to repeat. Errors: NotFound, Busy, InvalidArgument, TooLarge.
+	AdvanceArchive(ctx context.Context, in *AdvanceArchiveRequest, opts ...grpc.CallOption) (*AdvanceArchiveResponse, error)
 }
 
 type registryClient struct {
@@ -1054,6 +1072,56 @@ func (c *registryClient) ReportWorker(ctx context.Context, in *ReportWorkerReque
 	return out, nil
 }
 
+func (c *registryClient) RegisterArchive(ctx context.Context, in *RegisterArchiveRequest, opts ...grpc.CallOption) (*RegisterArchiveResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RegisterArchiveResponse)
+	err := c.cc.Invoke(ctx, Registry_RegisterArchive_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *registryClient) DropArchive(ctx context.Context, in *DropArchiveRequest, opts ...grpc.CallOption) (*DropArchiveResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(DropArchiveResponse)
+	err := c.cc.Invoke(ctx, Registry_DropArchive_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *registryClient) GetArchive(ctx context.Context, in *GetArchiveRequest, opts ...grpc.CallOption) (*GetArchiveResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(GetArchiveResponse)
+	err := c.cc.Invoke(ctx, Registry_GetArchive_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *registryClient) ReadBacklog(ctx context.Context, in *ReadBacklogRequest, opts ...grpc.CallOption) (*ReadBacklogResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ReadBacklogResponse)
+	err := c.cc.Invoke(ctx, Registry_ReadBacklog_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *registryClient) AdvanceArchive(ctx context.Context, in *AdvanceArchiveRequest, opts ...grpc.CallOption) (*AdvanceArchiveResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(AdvanceArchiveResponse)
+	err := c.cc.Invoke(ctx, Registry_AdvanceArchive_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // RegistryServer is the server API for Registry service.
 // All implementations must embed UnimplementedRegistryServer
 // for forward compatibility.
@@ -1263,6 +1331,19 @@ type RegistryServer interface {
 	// ReportWorker is an optional heartbeat that adds details to a worker's entry in that list.
 	// Errors: InvalidArgument, TooLarge.
 	ReportWorker(context.Context, *ReportWorkerRequest) (*ReportWorkerResponse, error)
+	// RegisterArchive registers the cluster's only archive, and appends the processes that have
+	// finished already to its backlog. Errors: AlreadyExists, InvalidArgument, TooLarge.
+	RegisterArchive(context.Context, *RegisterArchiveRequest) (*RegisterArchiveResponse, error)
+	// DropArchive unregisters the archive, if it has this ID, and discards its backlog.
+	DropArchive(context.Context, *DropArchiveRequest) (*DropArchiveResponse, error)
+	// GetArchive returns the state of the archive.
+	GetArchive(context.Context, *GetArchiveRequest) (*GetArchiveResponse, error)
+	// ReadBacklog returns a page of the finishes that the archive has yet to store.
+	// Errors: InvalidArgument.
+	ReadBacklog(context.Context, *ReadBacklogRequest) (*ReadBacklogResponse, error)
+	// AdvanceArchive acquires or renews the archive's lease, and removes the stored finishes from the
+	// backlog. It is safe to repeat. Errors: NotFound, Busy, InvalidArgument, TooLarge.
+	AdvanceArchive(context.Context, *AdvanceArchiveRequest) (*AdvanceArchiveResponse, error)
 	mustEmbedUnimplementedRegistryServer()
 }
 
@@ -1494,6 +1575,21 @@ func (UnimplementedRegistryServer) ListWorkers(context.Context, *ListWorkersRequ
 }
 func (UnimplementedRegistryServer) ReportWorker(context.Context, *ReportWorkerRequest) (*ReportWorkerResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ReportWorker not implemented")
+}
+func (UnimplementedRegistryServer) RegisterArchive(context.Context, *RegisterArchiveRequest) (*RegisterArchiveResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method RegisterArchive not implemented")
+}
+func (UnimplementedRegistryServer) DropArchive(context.Context, *DropArchiveRequest) (*DropArchiveResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method DropArchive not implemented")
+}
+func (UnimplementedRegistryServer) GetArchive(context.Context, *GetArchiveRequest) (*GetArchiveResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetArchive not implemented")
+}
+func (UnimplementedRegistryServer) ReadBacklog(context.Context, *ReadBacklogRequest) (*ReadBacklogResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ReadBacklog not implemented")
+}
+func (UnimplementedRegistryServer) AdvanceArchive(context.Context, *AdvanceArchiveRequest) (*AdvanceArchiveResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method AdvanceArchive not implemented")
 }
 func (UnimplementedRegistryServer) mustEmbedUnimplementedRegistryServer() {}
 func (UnimplementedRegistryServer) testEmbeddedByValue()                  {}
@@ -2848,6 +2944,96 @@ func _Registry_ReportWorker_Handler(srv interface{}, ctx context.Context, dec fu
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Registry_RegisterArchive_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RegisterArchiveRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(RegistryServer).RegisterArchive(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Registry_RegisterArchive_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(RegistryServer).RegisterArchive(ctx, req.(*RegisterArchiveRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Registry_DropArchive_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(DropArchiveRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(RegistryServer).DropArchive(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Registry_DropArchive_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(RegistryServer).DropArchive(ctx, req.(*DropArchiveRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Registry_GetArchive_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetArchiveRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(RegistryServer).GetArchive(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Registry_GetArchive_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(RegistryServer).GetArchive(ctx, req.(*GetArchiveRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Registry_ReadBacklog_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ReadBacklogRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(RegistryServer).ReadBacklog(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Registry_ReadBacklog_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(RegistryServer).ReadBacklog(ctx, req.(*ReadBacklogRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Registry_AdvanceArchive_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(AdvanceArchiveRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(RegistryServer).AdvanceArchive(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Registry_AdvanceArchive_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(RegistryServer).AdvanceArchive(ctx, req.(*AdvanceArchiveRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Registry_ServiceDesc is the grpc.ServiceDesc for Registry service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -3150,6 +3336,26 @@ var Registry_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ReportWorker",
 			Handler:    _Registry_ReportWorker_Handler,
+		},
+		{
+			MethodName: "RegisterArchive",
+			Handler:    _Registry_RegisterArchive_Handler,
+		},
+		{
+			MethodName: "DropArchive",
+			Handler:    _Registry_DropArchive_Handler,
+		},
+		{
+			MethodName: "GetArchive",
+			Handler:    _Registry_GetArchive_Handler,
+		},
+		{
+			MethodName: "ReadBacklog",
+			Handler:    _Registry_ReadBacklog_Handler,
+		},
+		{
+			MethodName: "AdvanceArchive",
+			Handler:    _Registry_AdvanceArchive_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

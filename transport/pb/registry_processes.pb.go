@@ -1403,9 +1403,12 @@ type RetentionRule struct {
 	// For processes that succeeded.
 	CompletedMs uint64 `protobuf:"varint,2,opt,name=completed_ms,json=completedMs,proto3" json:"completed_ms,omitempty"`
 	// For all other finished processes.
-	FailedMs      uint64 `protobuf:"varint,3,opt,name=failed_ms,json=failedMs,proto3" json:"failed_ms,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	FailedMs uint64 `protobuf:"varint,3,opt,name=failed_ms,json=failedMs,proto3" json:"failed_ms,omitempty"`
+	// These delete a process before the end of its period, as soon as the archive has stored it.
+	CompletedArchived bool `protobuf:"varint,4,opt,name=completed_archived,json=completedArchived,proto3" json:"completed_archived,omitempty"`
+	FailedArchived    bool `protobuf:"varint,5,opt,name=failed_archived,json=failedArchived,proto3" json:"failed_archived,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *RetentionRule) Reset() {
@@ -1457,6 +1460,20 @@ func (x *RetentionRule) GetFailedMs() uint64 {
 		return x.FailedMs
 	}
 	return 0
+}
+
+func (x *RetentionRule) GetCompletedArchived() bool {
+	if x != nil {
+		return x.CompletedArchived
+	}
+	return false
+}
+
+func (x *RetentionRule) GetFailedArchived() bool {
+	if x != nil {
+		return x.FailedArchived
+	}
+	return false
 }
 
 // SetRetentionRequest holds the arguments of SetRetention.
@@ -1821,11 +1838,13 @@ const file_holdfast_v1_registry_processes_proto_rawDesc = "" +
 	"\x0fcutoff_epoch_ms\x18\x01 \x01(\x04R\rcutoffEpochMs\x126\n" +
 	"\x06filter\x18\x02 \x01(\v2\x1e.holdfast.v1.ProcessListFilterR\x06filter\"Q\n" +
 	"\x16PruneProcessesResponse\x127\n" +
-	"\x06report\x18\x01 \x01(\v2\x1f.holdfast.v1.ProcessPruneReportR\x06report\"c\n" +
+	"\x06report\x18\x01 \x01(\v2\x1f.holdfast.v1.ProcessPruneReportR\x06report\"\xbb\x01\n" +
 	"\rRetentionRule\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12!\n" +
 	"\fcompleted_ms\x18\x02 \x01(\x04R\vcompletedMs\x12\x1b\n" +
-	"\tfailed_ms\x18\x03 \x01(\x04R\bfailedMs\"z\n" +
+	"\tfailed_ms\x18\x03 \x01(\x04R\bfailedMs\x12-\n" +
+	"\x12completed_archived\x18\x04 \x01(\bR\x11completedArchived\x12'\n" +
+	"\x0ffailed_archived\x18\x05 \x01(\bR\x0efailedArchived\"z\n" +
 	"\x13SetRetentionRequest\x12.\n" +
 	"\x04rule\x18\x01 \x01(\v2\x1a.holdfast.v1.RetentionRuleR\x04rule\x123\n" +
 	"\asession\x18d \x01(\v2\x19.holdfast.v1.SessionStampR\asession\"\x16\n" +

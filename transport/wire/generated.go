@@ -212,6 +212,113 @@ func (d *decoder) appendedEvent(m *pb.AppendedEvent) registry.AppendedEvent {
 	}
 }
 
+func ArchiveToPB(in registry.Archive) *pb.Archive { return archiveToPB(&in) }
+
+func ArchiveFromPB(m *pb.Archive) (registry.Archive, error) {
+	return decode(m, "archive", (*decoder).archive)
+}
+
+func archiveToPB(in *registry.Archive) *pb.Archive {
+	out := new(pb.Archive)
+	fillArchive(out, in)
+	return out
+}
+
+func fillArchive(out *pb.Archive, in *registry.Archive) {
+	out.Id = in.ID
+	out.Description = in.Description
+	out.ClusterId = in.ClusterID
+	out.First = in.First
+	out.Cursor = archiveCursorToPB(&in.Cursor)
+	out.Last = in.Last
+	out.LagMs = in.LagMs
+	out.BacklogBytes = in.BacklogBytes
+	out.Holder = in.Holder
+	out.IdleMs = in.IdleMs
+	out.Problem = in.Problem
+}
+
+func (d *decoder) archive(m *pb.Archive) registry.Archive {
+	if m == nil {
+		return registry.Archive{}
+	}
+	return registry.Archive{
+		ID:           m.Id,
+		Description:  m.Description,
+		ClusterID:    m.ClusterId,
+		First:        m.First,
+		Cursor:       nested(d, m.Cursor, "cursor", (*decoder).archiveCursor),
+		Last:         m.Last,
+		LagMs:        m.LagMs,
+		BacklogBytes: m.BacklogBytes,
+		Holder:       m.Holder,
+		IdleMs:       m.IdleMs,
+		Problem:      m.Problem,
+	}
+}
+
+func ArchiveCursorToPB(in registry.ArchiveCursor) *pb.ArchiveCursor { return archiveCursorToPB(&in) }
+
+func ArchiveCursorFromPB(m *pb.ArchiveCursor) (registry.ArchiveCursor, error) {
+	return decode(m, "archiveCursor", (*decoder).archiveCursor)
+}
+
+func archiveCursorToPB(in *registry.ArchiveCursor) *pb.ArchiveCursor {
+	out := new(pb.ArchiveCursor)
+	fillArchiveCursor(out, in)
+	return out
+}
+
+func fillArchiveCursor(out *pb.ArchiveCursor, in *registry.ArchiveCursor) {
+	out.Position = in.Position
+	out.History = in.History
+}
+
+func (d *decoder) archiveCursor(m *pb.ArchiveCursor) registry.ArchiveCursor {
+	if m == nil {
+		return registry.ArchiveCursor{}
+	}
+	return registry.ArchiveCursor{
+		Position: m.Position,
+		History:  m.History,
+	}
+}
+
+func ArchiveProgressToPB(in registry.ArchiveProgress) *pb.ArchiveProgress {
+	return archiveProgressToPB(&in)
+}
+
+func ArchiveProgressFromPB(m *pb.ArchiveProgress) (registry.ArchiveProgress, error) {
+	return decode(m, "archiveProgress", (*decoder).archiveProgress)
+}
+
+func archiveProgressToPB(in *registry.ArchiveProgress) *pb.ArchiveProgress {
+	out := new(pb.ArchiveProgress)
+	fillArchiveProgress(out, in)
+	return out
+}
+
+func fillArchiveProgress(out *pb.ArchiveProgress, in *registry.ArchiveProgress) {
+	out.Id = in.ID
+	out.Holder = in.Holder
+	out.TtlMs = in.TTLMs
+	out.Stored = archiveCursorToPB(&in.Stored)
+	out.Problem = in.Problem
+}
+
+func (d *decoder) archiveProgress(m *pb.ArchiveProgress) registry.ArchiveProgress {
+	if m == nil {
+		return registry.ArchiveProgress{}
+	}
+	return registry.ArchiveProgress{
+		ID:      m.Id,
+		Holder:  m.Holder,
+		TTLMs:   m.TtlMs,
+		Stored:  nested(d, m.Stored, "stored", (*decoder).archiveCursor),
+		Problem: m.Problem,
+	}
+}
+
 func AuthorToPB(in registry.Author) *pb.Author { return authorToPB(&in) }
 
 func AuthorFromPB(m *pb.Author) (registry.Author, error) {
@@ -995,6 +1102,39 @@ func (d *decoder) finding(m *pb.Finding) registry.Finding {
 		Node:     m.Node,
 		Text:     m.Text,
 		Advice:   m.Advice,
+	}
+}
+
+func FinishToPB(in registry.Finish) *pb.Finish { return finishToPB(&in) }
+
+func FinishFromPB(m *pb.Finish) (registry.Finish, error) {
+	return decode(m, "finish", (*decoder).finish)
+}
+
+func finishToPB(in *registry.Finish) *pb.Finish {
+	out := new(pb.Finish)
+	fillFinish(out, in)
+	return out
+}
+
+func fillFinish(out *pb.Finish, in *registry.Finish) {
+	out.Cursor = archiveCursorToPB(&in.Cursor)
+	out.Revision = in.Revision
+	out.Record = pointer(in.Record, processRecordToPB)
+	out.Events = rows(in.Events, fillProcessEvent)
+	out.More = in.More
+}
+
+func (d *decoder) finish(m *pb.Finish) registry.Finish {
+	if m == nil {
+		return registry.Finish{}
+	}
+	return registry.Finish{
+		Cursor:   nested(d, m.Cursor, "cursor", (*decoder).archiveCursor),
+		Revision: m.Revision,
+		Record:   optional(d, m.Record, "record", (*decoder).processRecord),
+		Events:   list(d, m.Events, "events", (*decoder).processEvent),
+		More:     m.More,
 	}
 }
 
@@ -2788,6 +2928,8 @@ func fillRetentionRule(out *pb.RetentionRule, in *registry.RetentionRule) {
 	out.Kind = in.Kind
 	out.CompletedMs = in.CompletedMs
 	out.FailedMs = in.FailedMs
+	out.CompletedArchived = in.CompletedArchived
+	out.FailedArchived = in.FailedArchived
 }
 
 func (d *decoder) retentionRule(m *pb.RetentionRule) registry.RetentionRule {
@@ -2795,9 +2937,11 @@ func (d *decoder) retentionRule(m *pb.RetentionRule) registry.RetentionRule {
 		return registry.RetentionRule{}
 	}
 	return registry.RetentionRule{
-		Kind:        m.Kind,
-		CompletedMs: m.CompletedMs,
-		FailedMs:    m.FailedMs,
+		Kind:              m.Kind,
+		CompletedMs:       m.CompletedMs,
+		FailedMs:          m.FailedMs,
+		CompletedArchived: m.CompletedArchived,
+		FailedArchived:    m.FailedArchived,
 	}
 }
 
@@ -5147,6 +5291,84 @@ func ReportWorkerArguments(m *pb.ReportWorkerRequest) (report registry.WorkerRep
 	return report, d.failure()
 }
 
+func RegisterArchiveRequest(id string, description string) *pb.RegisterArchiveRequest {
+	out := new(pb.RegisterArchiveRequest)
+	out.Id = id
+	out.Description = description
+	return out
+}
+
+func RegisterArchiveArguments(m *pb.RegisterArchiveRequest) (id string, description string, err error) {
+	d := new(decoder)
+	id = m.Id
+	description = m.Description
+	return id, description, d.failure()
+}
+
+func DropArchiveRequest(id string) *pb.DropArchiveRequest {
+	out := new(pb.DropArchiveRequest)
+	out.Id = id
+	return out
+}
+
+func DropArchiveArguments(m *pb.DropArchiveRequest) (id string, err error) {
+	d := new(decoder)
+	id = m.Id
+	return id, d.failure()
+}
+
+func GetArchiveResponse(answer registry.Archive) *pb.GetArchiveResponse {
+	out := new(pb.GetArchiveResponse)
+	out.Archive = archiveToPB(&answer)
+	return out
+}
+
+func GetArchiveResult(m *pb.GetArchiveResponse) (answer registry.Archive, err error) {
+	d := new(decoder)
+	answer = argument(d, m.Archive, "archive", (*decoder).archive)
+	return answer, d.failure()
+}
+
+func ReadBacklogRequest(after registry.ArchiveCursor, afterEvent uint64) *pb.ReadBacklogRequest {
+	out := new(pb.ReadBacklogRequest)
+	out.After = archiveCursorToPB(&after)
+	out.AfterEvent = afterEvent
+	return out
+}
+
+func ReadBacklogArguments(m *pb.ReadBacklogRequest) (after registry.ArchiveCursor, afterEvent uint64, err error) {
+	d := new(decoder)
+	after = nested(d, m.After, "after", (*decoder).archiveCursor)
+	afterEvent = m.AfterEvent
+	return after, afterEvent, d.failure()
+}
+
+func ReadBacklogResponse(answer registry.BacklogPage) *pb.ReadBacklogResponse {
+	out := new(pb.ReadBacklogResponse)
+	out.Archive = archiveToPB(&answer.Archive)
+	out.Finishes = rows(answer.Finishes, fillFinish)
+	return out
+}
+
+func ReadBacklogResult(m *pb.ReadBacklogResponse) (answer registry.BacklogPage, err error) {
+	d := new(decoder)
+	answer.Archive = nested(d, m.Archive, "archive", (*decoder).archive)
+	answer.Finishes = list(d, m.Finishes, "finishes", (*decoder).finish)
+	return answer, d.failure()
+}
+
+func AdvanceArchiveRequest(progress registry.ArchiveProgress) *pb.AdvanceArchiveRequest {
+	out := new(pb.AdvanceArchiveRequest)
+	out.Progress = archiveProgressToPB(&progress)
+	return out
+}
+
+func AdvanceArchiveArguments(m *pb.AdvanceArchiveRequest) (progress registry.ArchiveProgress, err error) {
+	d := new(decoder)
+	progress = argument(d, m.Progress, "progress", (*decoder).archiveProgress)
+	return progress, d.failure()
+}
+
 func ClusterStatusResponse(answer registry.ClusterStatus) *pb.ClusterStatusResponse {
 	out := new(pb.ClusterStatusResponse)
 	out.ClusterId = answer.ClusterID
@@ -5362,6 +5584,8 @@ func SetSession(request proto.Message, value *pb.SessionStamp) bool {
 		m.Session = value
 	case *pb.DeleteSessionProcessStateRequest:
 		m.Session = value
+	case *pb.DropArchiveRequest:
+		m.Session = value
 	case *pb.FinishProcessesRequest:
 		m.Session = value
 	case *pb.GrantHandleRequest:
@@ -5377,6 +5601,8 @@ func SetSession(request proto.Message, value *pb.SessionStamp) bool {
 	case *pb.ReclaimProcessLeaseRequest:
 		m.Session = value
 	case *pb.RecordFirstStartedRequest:
+		m.Session = value
+	case *pb.RegisterArchiveRequest:
 		m.Session = value
 	case *pb.RegisterProcessRequest:
 		m.Session = value
@@ -5437,6 +5663,8 @@ func SetReadLevel(request proto.Message, value pb.ReadLevel) bool {
 		m.ReadLevel = value
 	case *pb.EventsAfterRequest:
 		m.ReadLevel = value
+	case *pb.GetArchiveRequest:
+		m.ReadLevel = value
 	case *pb.GetBulkRequest:
 		m.ReadLevel = value
 	case *pb.GetProcessLeaseRequest:
@@ -5472,6 +5700,8 @@ func SetReadLevel(request proto.Message, value pb.ReadLevel) bool {
 	case *pb.PreviewBulkRequest:
 		m.ReadLevel = value
 	case *pb.PreviewContinueRequest:
+		m.ReadLevel = value
+	case *pb.ReadBacklogRequest:
 		m.ReadLevel = value
 	case *pb.RecentEventsRequest:
 		m.ReadLevel = value

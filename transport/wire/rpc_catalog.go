@@ -144,6 +144,12 @@ var rowsOfCalls = map[string]row{
 	"ListBulks":        {Roles: readers, AllKinds: true},
 	"ListBulkRefusals": {Roles: readers, AllKinds: true},
 
+	"RegisterArchive": {Long: true},
+	"DropArchive":     {},
+	"GetArchive":      {Roles: readers, AllKinds: true},
+	"ReadBacklog":     {},
+	"AdvanceArchive":  {Repeatable: true},
+
 	// The Jobs service. The state machine checks a session's access to each job.
 	"SubmitJobs":    {Roles: apps},
 	"GetJob":        {Roles: everybody},

@@ -46,6 +46,8 @@ type Checker struct {
 	LagEntries uint64
 	// Limits are the concurrency limits, rate limits and pauses that the caller may see.
 	Limits []registry.LimitRecord
+	// Archive is zero if there is none, or the caller may not see it.
+	Archive registry.Archive
 
 	found []registry.Finding
 }
@@ -63,6 +65,7 @@ func (c *Checker) Run() {
 		c.timeZones()
 		c.credentials()
 		c.backup()
+		c.archive()
 		c.missing()
 		c.pauses()
 	}

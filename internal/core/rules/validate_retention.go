@@ -1,6 +1,7 @@
 package rules
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/holdfast-registry/holdfast/registry"
@@ -21,4 +22,12 @@ func ValidateRetention(rule registry.RetentionRule) error {
 		}
 	}
 	return nil
+}
+
+// ValidateArchiveProgress checks an archiver's report. See spec 12.3.
+func ValidateArchiveProgress(progress registry.ArchiveProgress) error {
+	if progress.TTLMs > registry.MaxLeaseTTLMs {
+		return invalid("progress.ttl_ms", "progress.ttl_ms is %d, and must be at most %d", progress.TTLMs, uint64(registry.MaxLeaseTTLMs))
+	}
+	return cmp.Or(ValidateID("progress.id", progress.ID), ValidateID("progress.holder", progress.Holder), ValidateString("progress.problem", progress.Problem))
 }

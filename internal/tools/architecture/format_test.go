@@ -36,7 +36,7 @@ var reached = map[string]string{
 		MaxAnswerBytes=268435456 MaxBatchOperations=100 MaxParkedOnProcess=10000 MaxLimits=10000 MaxBulks=1000 MaxRetentionRules=100 MaxSchedules=10000 MaxEventSequence=100004 MaxEventsPerProcess=100000 MaxGrantsPerSession=10000
 		MaxSelectorDepth=16 MaxTreeDepth=32 MaxSessionAnswerBytes=1048576 MaxSessionAnswers=256 MaxSessions=100000 MaxStringBytes=4096
 		MaxTokens=10000 MaxWakeTargetsPerSession=10000 SessionKeptMs=60000 SessionTTLMs=900000
-		MaxSessionsOfCaller=10000 MaxAnswerBytesOfCaller=33554432`,
+		MaxSessionsOfCaller=10000 MaxAnswerBytesOfCaller=33554432 MaxArchiveAdvance=10000`,
 	"the core event types are fixed by spec 4.1": `
 		EventCancelRequested="process.cancel_requested" EventCompleted="process.completed" EventFailed="process.failed" EventCancelled="process.cancelled" EventAbandoned="process.abandoned"
 		CompleteEventTypes DeclaredEventTypes`,
