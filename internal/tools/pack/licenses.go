@@ -16,7 +16,7 @@ import (
 
 var (
 	// legalFile matches LICENSE, LICENSE-MIT, NOTICE.txt and the like, but not license.go.
-	legalFile = regexp.MustCompile(`(?i)^(licen[cs]e|copying|copyright|notice|patents)([-_]\w+)?(\.(txt|md))?$`)
+	legalFile = regexp.MustCompile(`(?i)^(licen[cs]e|copying|copyright|notice|patents)([-_]\w+)*(\.(txt|md))?$`)
 	capital   = regexp.MustCompile(`[A-Z]`)
 )
 
