@@ -49,6 +49,7 @@ type server interface {
 	registry.Diagnostics
 	registry.Streams
 	registry.Values
+	registry.Archiving
 	Close() error
 }
 
@@ -229,7 +230,7 @@ Command-specific exit codes:
 	addGroup(root, "Registry", a.processCommand(), a.eventCommand(), a.leaseCommand(), a.grantCommand(), a.wakeCommand(),
 		a.sessionCommand(), a.changesCommand())
 	addGroup(root, "Cluster operations", a.serveCommand(), a.configCommand(), a.clusterCommand(), a.healthCommand(),
-		a.retentionCommand(), a.backupCommand(), a.recoverCommand(), a.valueStoreCommand())
+		a.retentionCommand(), a.archiveCommand(), a.backupCommand(), a.recoverCommand(), a.valueStoreCommand())
 	addGroup(root, "Security", a.certCommand(), a.tokenCommand())
 	addGroup(root, "Testing and diagnostics", a.breakCommand(), a.benchCommand(), a.debugCommand(), a.inspectCommand())
 	a.bindVersion(root)

@@ -263,6 +263,7 @@ func TestEveryCommandExplainsItself(t *testing.T) {
 		"event-type.json": `{"name":"x","payload_schema":{"schema":{}},"semantics":{}}`,
 		"output.json":     `{"type":"success","value":1}` + "\n",
 		"payload.json":    `{"n":1}`,
+		"history.db":      "",
 		"jobs.jsonl":      `{"input":1}`,
 		"holdfast.yaml":   "id: n1\ndata-dir: d\naddr: 127.0.0.1:7501\npeers: {n1: 127.0.0.1:7501}\n",
 	} {
@@ -280,8 +281,8 @@ func TestEveryCommandExplainsItself(t *testing.T) {
 				t.Error("the summary, the long help or the examples are missing")
 			}
 			for _, args := range exampleCalls(t, cmd.Example) {
-				if slices.Contains([]string{"demo", "dev", "serve", "bench", "break", "value-store"}, args[0]) || slices.Contains(args, "--wait") || slices.Contains(args, "--") && args[0] == "worker" {
-					// These run until they are stopped or for as long as requested, or would contact S3.
+				if slices.Contains([]string{"demo", "dev", "serve", "bench", "break", "value-store"}, args[0]) || slices.Contains(args, "--wait") || slices.Contains(args, "--") && args[0] == "worker" || slices.Contains(args, "--to") && args[0] == "archive" {
+					// These run until they are stopped or for as long as requested, or would contact S3 or a database.
 					checkFlags(t, cmd.Root(), args)
 					continue
 				}

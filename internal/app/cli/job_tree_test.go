@@ -159,7 +159,7 @@ func TestDeletionsCountAttachedChildrenWithTheirRoot(t *testing.T) {
 		t.Errorf("by the children's IDs: %+v", got)
 	}
 	record, _ := d.GetProcess(t.Context(), "old")
-	older, _, err := countOutlived(t.Context(), d, registry.RetentionRule{CompletedMs: 1})
+	older, _, err := countOutlived(t.Context(), d, registry.RetentionRule{CompletedMs: 1}, false)
 	if older != 3 || err != nil {
 		t.Errorf("retention would delete %d of %+v: %v", older, record.Descendants, err)
 	}

@@ -173,6 +173,9 @@ func (a *app) nextStep(e *registry.Error) string {
 		if e.Fields.Field == "bulk" {
 			return "to list bulk operations: " + call("bulk list")
 		}
+		if e.Fields.Field == fieldArchive {
+			return "to see whether the archive is behind: " + call("archive status")
+		}
 		if e.Fields.Field == "key" {
 			return "to list schedules: " + call("schedule list")
 		}

@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -18,9 +19,30 @@ or a retention rule deletes them.`,
 		a.retentionSet(), a.retentionList(), a.retentionRemove())
 }
 
+// retentionPeriod is the value of a flag: a duration, or "archived".
+type retentionPeriod struct {
+	time.Duration
+	archived bool
+}
+
+const untilArchived = "archived"
+
+func (p *retentionPeriod) Type() string { return "duration" }
+
+func (p *retentionPeriod) Set(text string) (err error) {
+	if *p = (retentionPeriod{archived: text == untilArchived}); !p.archived {
+		p.Duration, err = time.ParseDuration(text)
+	}
+	return err
+}
+
+func deletesArchived(rule registry.RetentionRule) bool {
+	return rule.CompletedArchived || rule.FailedArchived
+}
+
 func (a *app) retentionSet() *cobra.Command {
 	var kind string
-	var completed, failed time.Duration
+	var completed, failed retentionPeriod
 	cmd := &cobra.Command{
 		Use:   "set --completed DURATION --failed DURATION",
 		Short: "Set how long finished processes are retained",
@@ -38,13 +60,17 @@ A process is retained longer while another may need it: one that waited for it a
 resumed yet, or its parent (--caused-by in "job list") if that is unfinished, or has failed
 and is still retained.
 
+Instead of a period, "archived" deletes a process as soon as "holdfast archive run" has stored
+it, by default about ten seconds after it finished. Its large values and output streams are
+not archived, and a failed job can then no longer be continued.
+
 Deleting a process frees its ID, so a job submitted under that ID runs again. Nothing is
-deleted for ten minutes after a leader change.`,
-		Example: "  holdfast retention set --completed 24h --failed 720h\n  holdfast retention set --kind email --completed 1h --failed 168h",
+deleted by age for ten minutes after a leader change.`,
+		Example: "  holdfast retention set --completed 24h --failed 720h\n  holdfast retention set --kind email --completed 1h --failed 168h\n  holdfast retention set --completed archived --failed 168h",
 		Args:    cobra.NoArgs,
 	}
-	cmd.Flags().DurationVar(&completed, "completed", 0, "retention period of successful processes, for example 24h; 0 means forever")
-	cmd.Flags().DurationVar(&failed, "failed", 0, "retention period of all other finished processes, for example 720h; 0 means forever")
+	cmd.Flags().Var(&completed, "completed", "retention period of successful processes, for example 24h, or \"archived\"; 0 means forever")
+	cmd.Flags().Var(&failed, "failed", "retention period of all other finished processes, for example 720h, or \"archived\"; 0 means forever")
 	cmd.Flags().StringVar(&kind, "kind", "", "apply the rule only to this `kind`")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		flags := cmd.Flags()
@@ -53,15 +79,26 @@ deleted for ten minutes after a leader change.`,
 			return wrongUsage("--completed", "a retention period is required: --completed 24h, --failed 720h, or both")
 		case flags.Changed("kind") && kind == "":
 			return wrongUsage("--kind", "--kind is empty: omit it to set the default rule")
-		case completed < 0 || failed < 0:
+		case completed.Duration < 0 || failed.Duration < 0:
 			return wrongUsage("--completed", "a retention period must not be negative")
 		}
-		rule := registry.RetentionRule{Kind: kind, CompletedMs: roundedUp(completed), FailedMs: roundedUp(failed)}
+		rule := registry.RetentionRule{
+			Kind: kind, CompletedMs: roundedUp(completed.Duration), FailedMs: roundedUp(failed.Duration),
+			CompletedArchived: completed.archived, FailedArchived: failed.archived,
+		}
 		return a.calls(func(ctx context.Context, s server, _ []string) error {
+			var status registry.Archive
+			if deletesArchived(rule) {
+				// A leader that predates the archive rejects this, but would take the rule for "forever".
+				var err error
+				if status, err = s.GetArchive(ctx); err != nil {
+					return err
+				}
+			}
 			if err := s.SetRetention(ctx, rule); err != nil {
 				return err
 			}
-			older, more, err := countOutlived(ctx, s, rule)
+			older, more, err := countOutlived(ctx, s, rule, status.ID != "")
 			if err != nil {
 				return fmt.Errorf("the rule was set, but counting the processes due for deletion failed: %w", err)
 			}
@@ -72,14 +109,21 @@ deleted for ten minutes after a leader change.`,
 				WaitMs int64 `json:"wait_ms,omitempty"`
 			}{rule, older, wait.Milliseconds()}, func(t *table) {
 				t.row("kind", ofKind(rule.Kind))
-				t.row("completed", keptFor(rule.CompletedMs))
-				t.row("failed", keptFor(rule.FailedMs))
+				t.row("completed", keptFor(rule.CompletedMs, rule.CompletedArchived))
+				t.row("failed", keptFor(rule.FailedMs, rule.FailedArchived))
 				text := number(uint64(older))
 				if more {
 					text = "at least " + text
 				}
 				t.row("to delete", text+"; those that another process may need are retained longer")
-				t.row("cleanup", cleanupBegins(wait))
+				if !deletesArchived(rule) || rule.CompletedMs+rule.FailedMs > 0 {
+					t.row("cleanup", cleanupBegins(wait))
+				}
+				if deletesArchived(rule) && status.ID == "" {
+					t.line("No archive is registered yet, so nothing is archived: see " + a.program + " archive run --help")
+				} else if deletesArchived(rule) {
+					t.line("Archived jobs are deleted without waiting for a cleanup, with their large values and output streams, which the archive lacks.")
+				}
 				t.line("Deleting a job frees its ID: a job submitted under that ID runs again.")
 			})
 		})(cmd, args)
@@ -109,8 +153,9 @@ func roundedUp(d time.Duration) uint64 {
 	return uint64((d + time.Millisecond - 1) / time.Millisecond)
 }
 
-// countOutlived counts the processes that are already past the rule's retention period.
-func countOutlived(ctx context.Context, s server, rule registry.RetentionRule) (older int, more bool, err error) {
+// countOutlived counts the processes that are already past the rule's retention period, or that it
+// deletes once they are archived, if there is an archive.
+func countOutlived(ctx context.Context, s server, rule registry.RetentionRule, hasArchive bool) (older int, more bool, err error) {
 	nowMs, err := clusterClock(ctx, s)
 	if err != nil {
 		return 0, false, err
@@ -124,11 +169,12 @@ func countOutlived(ctx context.Context, s server, rule registry.RetentionRule) (
 		own[r.Kind] = true
 	}
 	return countPrunable(ctx, s, registry.ProcessListFilter{Status: registry.StatusAny, Kind: rule.Kind}, func(r *registry.ProcessRecord) bool {
-		keepMs := rule.FailedMs
+		keepMs, archived := rule.FailedMs, rule.FailedArchived
 		if r.Status.State == registry.StateCompleted {
-			keepMs = rule.CompletedMs
+			keepMs, archived = rule.CompletedMs, rule.CompletedArchived
 		}
-		return keepMs > 0 && r.UpdatedAtMs+keepMs <= nowMs && countsOf(r.Descendants)["running"] == 0 && (rule.Kind != "" || !own[r.Identity.Kind])
+		due := keepMs > 0 && r.UpdatedAtMs+keepMs <= nowMs || archived && hasArchive
+		return due && countsOf(r.Descendants)["running"] == 0 && (rule.Kind != "" || !own[r.Identity.Kind])
 	})
 }
 
@@ -139,11 +185,17 @@ func ofKind(kind string) string {
 	return kind
 }
 
-func keptFor(ms uint64) string {
-	if ms == 0 {
+func keptFor(ms uint64, archived bool) string {
+	after := "deleted after " + (time.Duration(ms) * time.Millisecond).String()
+	switch {
+	case ms == 0 && archived:
+		return "deleted once archived"
+	case ms == 0:
 		return "retained forever"
+	case archived:
+		return after + ", or once archived"
 	}
-	return "deleted after " + (time.Duration(ms) * time.Millisecond).String()
+	return after
 }
 
 func (a *app) retentionList() *cobra.Command {
@@ -165,10 +217,14 @@ func (a *app) retentionList() *cobra.Command {
 				}
 				t.row("KIND", "COMPLETED", "FAILED")
 				for _, rule := range rules {
-					t.row(ofKind(rule.Kind), keptFor(rule.CompletedMs), keptFor(rule.FailedMs))
+					t.row(ofKind(rule.Kind), keptFor(rule.CompletedMs, rule.CompletedArchived), keptFor(rule.FailedMs, rule.FailedArchived))
 				}
 				if wait := retentionWait(ctx, s); wait > 0 {
-					t.line("Cleanup " + cleanupBegins(wait))
+					byAge := ""
+					if slices.ContainsFunc(rules, deletesArchived) {
+						byAge = "by age "
+					}
+					t.line("Cleanup " + byAge + cleanupBegins(wait))
 				}
 			})
 		}),

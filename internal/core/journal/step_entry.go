@@ -240,6 +240,9 @@ func Parse(event *registry.ProcessEvent) *Entry {
 // kind, it fails the attempt that reaches it.
 const kindMalformed Kind = "malformed"
 
+// Malformed reports whether the entry has lost its payload, which did not fit its key.
+func (e *Entry) Malformed() bool { return e.Kind == kindMalformed }
+
 // splitKey returns the prefix of a replay key, its number if it has one, and the rest. The prefix
 // is empty for a key that is not one of ours.
 func splitKey(key string) (prefix string, n uint64, rest string) {

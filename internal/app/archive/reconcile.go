@@ -1,0 +1,146 @@
+package archive
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/holdfast-registry/holdfast/internal/core/journal"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// attach checks that the database and the cluster belong together, and registers a new database.
+func (a *archiver) attach(ctx context.Context) error {
+	a.tip, a.renewed = cursor{}, time.Time{}
+	if !a.migrated {
+		if err := a.Database.migrate(ctx); a.Database.misconfigured(err) {
+			return fatal("%v: %w", a.Database, err)
+		} else if err != nil {
+			return err
+		}
+		a.migrated = true
+	}
+	held, err := a.Database.load(ctx)
+	if err != nil {
+		a.migrated = false // it may have been replaced with an empty one
+		return err
+	}
+	archive, err := a.Cluster.GetArchive(ctx)
+	switch {
+	case err != nil || archive.ID == held.archiveID:
+	case archive.ID != "":
+		err = otherArchive(a.Database, held, &archive)
+	case held.tip == cursor{}:
+		err = a.register(ctx, held)
+	case held.clusterID == archive.ClusterID:
+		err = a.bridgeGap(ctx, held, &archive, fmt.Sprintf(
+			"the cluster's archive was dropped, so %v lacks the jobs that finished after position %d and have been deleted since", a.Database, held.tip.Position))
+	default:
+		err = a.bridgeGap(ctx, held, &archive, fmt.Sprintf(
+			"%v has the jobs of cluster %s up to position %d, and this is cluster %s: use another database, unless this cluster was restored from a backup of that one from before its archive",
+			a.Database, held.clusterID, held.tip.Position, archive.ClusterID))
+	}
+	if err == nil {
+		a.id = held.archiveID
+	}
+	return err
+}
+
+func otherArchive(d *Database, held *contents, archive *registry.Archive) error {
+	has := "is empty"
+	if held.tip != (cursor{}) {
+		has = fmt.Sprintf("has the jobs of another archive, of cluster %s up to position %d", held.clusterID, held.tip.Position)
+	}
+	return fatal("%v %s, but cluster %s has archived up to position %d into a database that was registered as %s: "+
+		"use that database or restore it, or start anew after: holdfast archive drop", d, has, archive.ClusterID, archive.Cursor.Position, archive.Description)
+}
+
+func (a *archiver) register(ctx context.Context, held *contents) error {
+	err := a.Cluster.RegisterArchive(ctx, held.archiveID, journal.Truncate(a.Database.String()))
+	if errors.Is(err, registry.ErrAlreadyExists) {
+		return errChanged
+	}
+	return err
+}
+
+// reconcile moves the database's tip to a cursor that the cluster has.
+func (a *archiver) reconcile(ctx context.Context, held *contents) error {
+	page, err := a.readPage(ctx, cursor{}, 0)
+	if err != nil {
+		return err
+	}
+	archive := &page.Archive
+	switch at := archive.Cursor; {
+	case held.tip == cursor{} && at.Position == archive.First:
+		return a.Database.startAt(ctx, held, archive)
+	case !held.has(at):
+		return a.bridgeGap(ctx, held, archive, describeGap(a.Database, held, archive))
+	}
+	common, err := a.lastInCommon(ctx, held, page)
+	if err != nil {
+		return err
+	}
+	lost, regained, err := a.Database.switchTo(ctx, held, archive.ClusterID, common)
+	if err == nil && common != held.tip {
+		a.Logger.Warn("the cluster was restored or rolled back: marked the jobs that it no longer has as lost",
+			"after_position", common.Position, "lost", lost, "no_longer_lost", regained, "cluster", archive.ClusterID, "previous_cluster", held.clusterID)
+	}
+	return err
+}
+
+// lastInCommon returns the last cursor that both have, given the first page of the backlog.
+func (a *archiver) lastInCommon(ctx context.Context, held *contents, page registry.BacklogPage) (common cursor, err error) {
+	for common = page.Archive.Cursor; len(page.Finishes) > 0; {
+		for _, f := range page.Finishes {
+			if !held.has(f.Cursor) {
+				return common, nil
+			}
+			common = f.Cursor
+		}
+		if page, err = a.readPage(ctx, common, 0); err != nil {
+			return common, errors.Join(errChanged, err)
+		}
+	}
+	return common, nil
+}
+
+func describeGap(d *Database, held *contents, archive *registry.Archive) string {
+	if first := max(held.tip.Position, archive.First) + 1; first <= archive.Cursor.Position {
+		return fmt.Sprintf("%v has gone back: it lacks the finishes at positions %d to %d, which the cluster has already handed over; restore a newer copy of it if there is one",
+			d, first, archive.Cursor.Position)
+	}
+	return fmt.Sprintf("%v lacks the cluster's cursor, position %d of history %d, and ends at position %d of history %d; restore a newer copy of it if there is one",
+		d, archive.Cursor.Position, archive.Cursor.History, held.tip.Position, held.tip.History)
+}
+
+// bridgeGap returns the error for a gap, unless the operator has accepted this very gap. It then resumes
+// after it, with all finished jobs that the cluster still has.
+func (a *archiver) bridgeGap(ctx context.Context, held *contents, archive *registry.Archive, gap string) error {
+	// Another copy may have stored and confirmed more between the two reads.
+	if now, err := a.Database.load(ctx); err != nil {
+		return err
+	} else if now.tip != held.tip {
+		return errChanged
+	}
+	sum := sha256.Sum256(fmt.Append(nil, held.archiveID, held.tip, archive.ClusterID, archive.Cursor))
+	if token := fmt.Sprintf("%x", sum[:4]); a.AcceptGap != token {
+		return fatal("%s; to resume with the finished jobs that the cluster still has, run once with --accept-gap %s", gap, token)
+	}
+	if err := a.register(ctx, held); err != nil {
+		return err
+	}
+	registered, err := a.Cluster.GetArchive(ctx)
+	if err != nil {
+		return err
+	}
+	if registered.ID != held.archiveID {
+		return errChanged
+	}
+	if err := a.Database.startAt(ctx, held, &registered); err != nil {
+		return err
+	}
+	a.Logger.Warn("accepted a gap in the archive", "after_position", held.tip.Position, "resumes_after", registered.Cursor.Position)
+	return nil
+}

@@ -1,0 +1,120 @@
+package archive
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"net/url"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	sqlitedriver "modernc.org/sqlite"
+	sqlitecodes "modernc.org/sqlite/lib"
+)
+
+type sqlite struct{}
+
+// openSQLite takes what follows the scheme: a path, optionally after two slashes.
+func openSQLite(rest string, write bool) (*Database, error) {
+	path := strings.TrimPrefix(rest, "//")
+	switch {
+	case path == "" || strings.HasPrefix(path, ":"):
+		return nil, errors.New("sqlite: needs the path of a file, as in sqlite:history.db")
+	case strings.HasPrefix(path, "~") || strings.ContainsAny(path, "?$"):
+		return nil, fmt.Errorf("the path %q has an unexpanded ~ or variable, or options after a ?: write the file's plain path", path)
+	}
+	path, err := filepath.Abs(path)
+	if err != nil {
+		return nil, err
+	}
+	options, needed := "mode=ro", path
+	if write {
+		// In WAL mode, queries do not block the archiver.
+		options, needed = "_txlock=immediate&_pragma=journal_mode(WAL)&_pragma=synchronous(FULL)", filepath.Dir(path)
+	}
+	if _, err := os.Stat(needed); err != nil {
+		return nil, err
+	}
+	location := url.URL{Scheme: "file", Path: "/" + strings.TrimPrefix(filepath.ToSlash(path), "/"), RawQuery: "_pragma=busy_timeout(10000)&" + options}
+	db, err := sql.Open("sqlite", location.String())
+	if err != nil {
+		return nil, err
+	}
+	// A connection would keep writing to a file that has been deleted or replaced.
+	db.SetMaxIdleConns(0)
+	return &Database{sqlite{}, db, "sqlite:" + path}, nil
+}
+
+func (sqlite) types() *strings.Replacer {
+	return strings.NewReplacer("{time}", "text", "{json}", "text", "{jsonb}", "text", "{partitioned}", "")
+}
+
+// A transaction that writes has the whole file to itself.
+func (sqlite) begin(context.Context, *sql.Tx) error      { return nil }
+func (sqlite) lockSchema(context.Context, *sql.Tx) error { return nil }
+
+func (sqlite) hasState() string {
+	return `SELECT EXISTS (SELECT 1 FROM sqlite_schema WHERE name = 'archive_state')`
+}
+
+func (sqlite) elements() string { return `SELECT value FROM json_each($1)` }
+
+// sqliteTime is in UTC, and compares correctly with the results of SQLite's date functions.
+const sqliteTime = "2006-01-02 15:04:05.000"
+
+func (sqlite) time(t time.Time) any { return t.UTC().Format(sqliteTime) }
+
+// scannedTime scans a time from either database.
+type scannedTime time.Time
+
+func (s *scannedTime) Scan(value any) (err error) {
+	t, ok := value.(time.Time)
+	if !ok {
+		t, err = time.Parse(sqliteTime, fmt.Sprint(value))
+	}
+	*s = scannedTime(t.UTC())
+	return err
+}
+
+func (s sqlite) insert(ctx context.Context, tx *sql.Tx, r rows) error {
+	for _, t := range tables {
+		// The transaction closes the statement.
+		statement, err := tx.PrepareContext(ctx, fmt.Sprintf(`INSERT INTO %s (%s) VALUES (?%s)`, t.name, t.columnNames(), strings.Repeat(", ?", len(t.columns)-1)))
+		if err != nil {
+			return err
+		}
+		for _, row := range r[t] {
+			for i, value := range row {
+				if at, ok := value.(time.Time); ok {
+					row[i] = s.time(at)
+				}
+			}
+			// A context that can be canceled would cost a goroutine for each row.
+			if _, err := statement.ExecContext(context.WithoutCancel(ctx), row...); err != nil {
+				return fmt.Errorf("insert into %s: %w", t.name, err)
+			}
+		}
+	}
+	return nil
+}
+
+func (s sqlite) expire(ctx context.Context, tx *sql.Tx, before time.Time) (found bool, err error) {
+	for _, t := range tables { // jobs is the last
+		result, err := tx.ExecContext(ctx, `DELETE FROM `+t.name+` WHERE (job_id, generation, revision, finished_at) IN
+			(SELECT job_id, generation, revision, finished_at FROM jobs WHERE finished_at < $1 ORDER BY finished_at, rowid LIMIT $2)`, s.time(before), 2*batchFinishes)
+		if err != nil {
+			return false, err
+		}
+		count, _ := result.RowsAffected()
+		found = count > 0
+	}
+	return found, nil
+}
+
+func (sqlite) misconfigured(err error) bool {
+	var failed *sqlitedriver.Error
+	return errors.As(err, &failed) && failed.Code()&0xff != sqlitecodes.SQLITE_BUSY
+}
