@@ -231,6 +231,20 @@ func TestSentAndNotAnswered(t *testing.T) {
 		}
 		mustHave(t, []*fakeNode{node}, 1)
 	})
+	// A node that forwards its own removal can lose its connection to the leader before the response.
+	t.Run("RemoveMemberOnACutConnectionIsRepeatedElsewhere", func(t *testing.T) {
+		addr, headers := cutAfterHeaders(t)
+		node := newFakeNode(t, func(context.Context, proto.Message) (proto.Message, registry.AnswerInfo, error) {
+			return &pb.RemoveMemberResponse{}, registry.AnswerInfo{}, nil
+		})
+		if err := mustDial(t, []string{addr, node.addr}).RemoveMember(t.Context(), "n1", false); err != nil {
+			t.Fatal(err)
+		}
+		if n := headers(); n != 1 {
+			t.Errorf("sent %d times to the node that cuts", n)
+		}
+		mustHave(t, []*fakeNode{node}, 1)
+	})
 	t.Run("AttemptTimeoutOfAWriteIsUnknownAndNotRepeated", func(t *testing.T) {
 		nodes := []*fakeNode{newFakeNode(t, hang(t)), newFakeNode(t, ok(registry.AnswerInfo{}))}
 		err := writeCall(t.Context(), mustDial(t, addrsOf(nodes), WithAttemptTimeout(300*time.Millisecond)))

@@ -177,8 +177,8 @@ var rowsOfCalls = map[string]row{
 	"ClusterStatus":      {Roles: readers, Local: true},
 	"TransferLeadership": {Long: true},
 	"FormCluster":        {Local: true, Long: true},
-	"AddMember":          {Long: true}, // waits for the node to catch up
-	"RemoveMember":       {Long: true},
+	"AddMember":          {Long: true},                   // waits for the node to catch up
+	"RemoveMember":       {Long: true, Repeatable: true}, // an ID is never reused
 	"TakeSnapshot":       {Local: true, Long: true},
 	"VerifyState":        {Long: true},
 	"MendClock":          {},

@@ -40,8 +40,10 @@ func TestMembersChangeOnlyWhereAMajorityStays(t *testing.T) {
 	mustRefuse(t, leader.AddMember(ctx, "n9", c.Peers[live].Addr, false), "node n9 is unreachable at")
 	fresh := c.Join()
 	mustRefuse(t, leader.AddMember(ctx, "n4", c.Peers[fresh].Addr, false), c.Peers[dead].ID+" is unreachable")
-	if err := leader.RemoveMember(ctx, c.Peers[dead].ID, false); err != nil {
-		t.Fatal(err)
+	for range 2 { // a client repeats a removal whose response was lost
+		if err := leader.RemoveMember(ctx, c.Peers[dead].ID, false); err != nil {
+			t.Fatal(err)
+		}
 	}
 	if err := leader.AddMember(ctx, "n4", c.Peers[fresh].Addr, false); err != nil {
 		t.Fatal(err)
