@@ -282,8 +282,8 @@ func (s *site) pauseUnderLease() *pausedLease {
 	s.t.Helper()
 	s.register("p")
 	var answer registry.AnswerInfo
+	began := time.Now() // lease time runs from the claim's timestamp, not from its response
 	claimed, err := s.client.ClaimProcessLease(registry.WithAnswerInfo(s.t.Context(), &answer), "p", single("a"), pausedTTLMs)
-	began := time.Now()
 	if s.check(err); claimed.Acquired == nil {
 		s.t.Fatal("the first claim was not granted")
 	}
@@ -299,10 +299,12 @@ func (s *site) pauseUnderLease() *pausedLease {
 
 func (l *pausedLease) resume() {
 	l.t.Helper()
+	// A leader can write its overdue tick before Resume returns. That entry counts two seconds of
+	// the pause, and all time after it counts in full.
+	l.resumed = time.Now()
 	for i := range l.cluster.Len() {
 		l.check(l.cluster.Node(i).Resume())
 	}
-	l.resumed = time.Now()
 }
 
 // awaitEnd claims until it is granted. Claims are log entries: they move lease
