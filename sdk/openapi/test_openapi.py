@@ -299,8 +299,18 @@ def test_generated_requests_for_real_jobs(api: Api) -> None:
     schemas = {name: f"{name}Request" for name in ON_A_JOB} | {"WriteStreams": "JobStreamText"}
     steering = {name: generate(api, schema, 8) for name, schema in schemas.items()}
 
+    expected = {
+        *(f"recorded {t}" for t in ("step", "timer", "signal", "question", "child", "version")),
+        *("resolved timer", "offer", "replayed step", "SignalJob", "HeartbeatJobs"),
+        *("AdvanceJobs running", "AdvanceJobs suspended", "FinishJobs ended"),
+        *("WriteStreams", "chunk", "CreateStreamToken"),
+    }
     rng, reached = random.Random(SEED), Counter[str]()
-    for _ in range(60 * SCALE):
+    # Timers and backoffs make the responses, and so all later choices, depend on timing. The rarest
+    # outcomes occur about twice in 60 jobs, so more jobs follow until each has occurred.
+    for count in range(600 * SCALE):
+        if count >= 60 * SCALE and expected <= set(+reached):
+            break
         life = Life(api, rng, reached)
         life.submit(rng.choice(jobs))
         for _ in range(30):
@@ -317,10 +327,4 @@ def test_generated_requests_for_real_jobs(api: Api) -> None:
         life.steer("ReadStream", rng.choice(steering["ReadStream"]))
 
     print(dict(sorted(reached.items())))
-    expected = {
-        *(f"recorded {t}" for t in ("step", "timer", "signal", "question", "child", "version")),
-        *("resolved timer", "offer", "replayed step", "SignalJob", "HeartbeatJobs"),
-        *("AdvanceJobs running", "AdvanceJobs suspended", "FinishJobs ended"),
-        *("WriteStreams", "chunk", "CreateStreamToken"),
-    }
     assert not expected - set(+reached), "the requests no longer reach real jobs"

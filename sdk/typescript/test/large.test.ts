@@ -108,7 +108,18 @@ test("a download is not mistaken for a wait", async (t) => {
 });
 
 test("a store that is unavailable delays a job, and does not repeat its step", async (t) => {
-  const f = new Fixture(t, [node()]);
+  let repaired = false;
+  // The worker waits for this response during the repair. Otherwise its retry could create a new directory.
+  const repairing = await proxy(t, node(), async ({ method, forward }) => {
+    const reply = await forward();
+    if (method.includes("Upload") && !reply.ok && f.warnings.length > 0 && !repaired) {
+      repaired = true;
+      await rm(store());
+      await rename(`${store()}.away`, store());
+    }
+    return reply;
+  });
+  const f: Fixture = new Fixture(t, [repairing]);
   await f.app.submit("unhandled", large("x"));
   await rename(store(), `${store()}.away`);
   await writeFile(store(), "not a directory");
@@ -116,11 +127,8 @@ test("a store that is unavailable delays a job, and does not repeat its step", a
   const job = f.app.job(f.kind, async (run) => (await run.step("s", () => (runs++, large("x", 5e6)))).length);
   f.work();
   const { id } = await job.submit(null);
-  await eventually(() => f.warnings.length > 0);
-  await rm(store());
-  await rename(`${store()}.away`, store());
   const { result, attempts } = await f.app.wait(id);
-  assert.deepEqual([result, attempts, runs], [5e6, 1, 1]);
+  assert.deepEqual([result, attempts, runs, repaired], [5e6, 1, 1, true]);
 });
 
 test("a shutdown releases a job whose child's input cannot be stored yet", async (t) => {
