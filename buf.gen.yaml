@@ -8,7 +8,7 @@ plugins:
   - local: ["go", "run", "google.golang.org/protobuf/cmd/protoc-gen-go"]
     out: transport/pb
     opt: module=github.com/holdfast-registry/holdfast/transport/pb
-  - local: ["go", "tool", "-modfile=tools/go.mod", "protoc-gen-go-grpc"]
+  - local: ["go", "run", "-modfile=tools/go.mod", "google.golang.org/grpc/cmd/protoc-gen-go-grpc"]
     out: transport/pb
     opt: module=github.com/holdfast-registry/holdfast/transport/pb
 inputs:

@@ -21,7 +21,9 @@ func descriptors(t *testing.T) *descriptorpb.FileDescriptorSet {
 	if _, err := os.ReadDir(root + "/transport/pb/holdfast/v1"); err != nil {
 		t.Fatal(err)
 	}
-	buf := exec.CommandContext(t.Context(), "go", "tool", "-modfile=tools/go.mod", "buf", "build", "--as-file-descriptor-set", "--output", "-")
+	// Unlike go tool, go run applies GOFLAGS, so it finds the buf that .ci/run has compiled.
+	buf := exec.CommandContext(t.Context(), "go", "run", "-modfile=tools/go.mod", "github.com/bufbuild/buf/cmd/buf",
+		"build", "--as-file-descriptor-set", "--output", "-")
 	buf.Dir, buf.Stderr = root, os.Stderr
 	encoded, err := buf.Output()
 	set := new(descriptorpb.FileDescriptorSet)
