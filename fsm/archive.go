@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -43,35 +42,33 @@ type finish struct {
 
 type archive struct {
 	archiveRow
-	// backlog has the finishes by position, and byGeneration the same ones by generation and ID.
-	backlog      orderedMap[uint64, *finish]
-	byGeneration tree[*finish]
+	// backlog has the finishes by position, and byGeneration the same ones by generation, whose
+	// number no two processes share.
+	backlog, byGeneration orderedMap[uint64, *finish]
 	// bytes is the memory that only the backlog uses, and sizes the sum of the entries' sizes.
 	bytes, sizes int
 }
 
 func newArchive(last uint64) archive {
-	return archive{archiveRow: archiveRow{Last: last}, backlog: newOrderedMap[uint64, *finish](), byGeneration: newTree(func(a, b *finish) bool {
-		return cmp.Or(cmp.Compare(a.Life, b.Life), strings.Compare(a.ProcessID, b.ProcessID)) < 0
-	})}
+	return archive{archiveRow: archiveRow{Last: last}, backlog: newOrderedMap[uint64, *finish](), byGeneration: newOrderedMap[uint64, *finish]()}
 }
 
 func (a *archive) add(f *finish) {
 	a.backlog.Load(f.Cursor.Position, f)
-	a.byGeneration.Set(f)
+	a.byGeneration.Load(f.Life, f)
 	a.bytes, a.sizes = a.bytes+f.memory(), a.sizes+f.size
 }
 
 func (a *archive) delete(f *finish) {
 	a.backlog.Delete(f.Cursor.Position)
-	a.byGeneration.Delete(f)
+	a.byGeneration.Delete(f.Life)
 	a.bytes, a.sizes = a.bytes-f.memory(), a.sizes-f.size
 }
 
 // find returns the entry of a generation, or nil. p may be nil.
 func (a *archive) find(p *process) (f *finish) {
-	if p != nil && a.backlog.Len() > 0 {
-		f, _ = a.byGeneration.Get(&finish{ProcessID: p.id, Life: p.life})
+	if p != nil {
+		f, _ = a.byGeneration.Get(p.life)
 	}
 	return f
 }
@@ -96,14 +93,15 @@ func (a *archive) retain(p *process) {
 	}
 }
 
-// appendFinish appends a finished generation to the backlog, if there is an archive.
-func (s *state) appendFinish(p *process) {
+func newFinish(p *process) *finish {
+	return &finish{ProcessID: p.id, Life: p.life, Revision: p.revision, size: p.ownBytes()}
+}
+
+// appendFinish gives a new entry the next position. An archive must be registered.
+func (s *state) appendFinish(f *finish) {
 	a := &s.archive
-	if a.ID == "" {
-		return
-	}
 	a.Last++
-	f := &finish{Cursor: registry.ArchiveCursor{Position: a.Last, History: s.Word}, ProcessID: p.id, Life: p.life, Revision: p.revision, AtMs: s.ClockMs, size: p.ownBytes()}
+	f.Cursor, f.AtMs = registry.ArchiveCursor{Position: a.Last, History: s.Word}, s.ClockMs
 	a.add(f)
 	if s.undo.active {
 		s.undo.note(func() { a.delete(f); a.Last-- })
@@ -170,23 +168,22 @@ func (c *RegisterArchive) apply(s *state, _ Command) Result {
 	}
 	a.Description = c.Description
 	type finished struct {
-		atMs  uint64
-		index int
-		*process
+		atMs, life uint64
+		entry      *finish
 	}
-	var all []finished
+	all := make([]finished, 0, s.processes.Len()-s.running.Len())
 	s.processes.Scan(func(_ string, current *process) bool {
 		for _, p := range [...]*process{current.earlier(), current} {
 			if p != nil && p.ended() && a.find(p) == nil {
-				all = append(all, finished{p.endedAtMs(), len(all), p})
+				all = append(all, finished{p.endedAtMs(), p.life, newFinish(p)})
 			}
 		}
 		return true
 	})
 	// In the order of time, a batch of rows goes to few partitions.
-	slices.SortFunc(all, func(a, b finished) int { return cmp.Or(cmp.Compare(a.atMs, b.atMs), cmp.Compare(a.index, b.index)) })
-	for _, p := range all {
-		s.appendFinish(p.process)
+	slices.SortFunc(all, func(a, b finished) int { return cmp.Or(cmp.Compare(a.atMs, b.atMs), cmp.Compare(a.life, b.life)) })
+	for _, f := range all {
+		s.appendFinish(f.entry)
 	}
 	return Result{}
 }

@@ -208,3 +208,17 @@ func TestASnapshotWithADamagedBacklogIsRejected(t *testing.T) {
 		}
 	}
 }
+
+// BenchmarkRegisterArchive measures how long a registration blocks a state of a million finished jobs.
+func BenchmarkRegisterArchive(b *testing.B) {
+	r := newRig(b)
+	r.fill(1_000_000, func(i int, p *process) {
+		// Jobs finish roughly in the order in which they were registered.
+		p.log(registry.ProcessEvent{OccurredAtMs: uint64(i + i*7919%1000), Semantics: registry.EventSemantics{Terminal: &registry.EventTerminal{State: registry.StateCompleted}}})
+		p.end(p.events[0])
+	})
+	for b.Loop() {
+		(&RegisterArchive{ID: "a"}).apply(r.m.state, Command{})
+		(&DropArchive{ID: "a"}).apply(r.m.state, Command{})
+	}
+}

@@ -176,7 +176,9 @@ func (s *state) put(old, p *process) {
 		s.undo.note(func() { s.takeBack(old, p) })
 	}
 	if old != nil && !old.ended() && p.ended() {
-		s.appendFinish(p)
+		if s.archive.ID != "" {
+			s.appendFinish(newFinish(p))
+		}
 		s.wakeAwaiting(p.id)
 		s.wakeParent(p)
 	}
