@@ -214,6 +214,7 @@ func (c *AdvanceArchive) apply(s *state, _ Command) Result {
 		a.Cursor = f.Cursor
 	}
 	a.Holder, a.LeaseEndMs, a.SeenMs, a.Problem = "", 0, s.ClockMs, progress.Problem
+	a.Description = cmp.Or(progress.Description, a.Description)
 	if progress.TTLMs > 0 {
 		a.Holder, a.LeaseEndMs = progress.Holder, addClamped(s.LeaseTimeMs, progress.TTLMs, 0)
 	}

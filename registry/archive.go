@@ -76,8 +76,10 @@ type ArchiveProgress struct {
 	// Stored is the last finish that is durable in the archive. If it is not after the archive's
 	// cursor, the call only affects the lease.
 	Stored ArchiveCursor `codec:"4"`
-	// Problem says why the archiver cannot proceed, or is empty.
+	// Problem is the archiver's latest error, or empty.
 	Problem string `codec:"5,omitempty"`
+	// Description replaces that of the registration, unless it is empty.
+	Description string `codec:"6,omitempty"`
 }
 
 // BacklogPage is a part of the backlog. Archive is the state in which it was read.

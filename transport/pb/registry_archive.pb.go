@@ -218,8 +218,10 @@ type ArchiveProgress struct {
 	TtlMs uint64 `protobuf:"varint,3,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"`
 	// The last finish that is durable in the archive.
 	Stored *ArchiveCursor `protobuf:"bytes,4,opt,name=stored,proto3" json:"stored,omitempty"`
-	// Why the archiver cannot proceed.
-	Problem       string `protobuf:"bytes,5,opt,name=problem,proto3" json:"problem,omitempty"`
+	// The archiver's latest error.
+	Problem string `protobuf:"bytes,5,opt,name=problem,proto3" json:"problem,omitempty"`
+	// Replaces that of the registration, unless it is empty.
+	Description   string `protobuf:"bytes,6,opt,name=description,proto3" json:"description,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -285,6 +287,13 @@ func (x *ArchiveProgress) GetStored() *ArchiveCursor {
 func (x *ArchiveProgress) GetProblem() string {
 	if x != nil {
 		return x.Problem
+	}
+	return ""
+}
+
+func (x *ArchiveProgress) GetDescription() string {
+	if x != nil {
+		return x.Description
 	}
 	return ""
 }
@@ -867,13 +876,14 @@ const file_holdfast_v1_registry_archive_proto_rawDesc = "" +
 	"\x06holder\x18\t \x01(\tR\x06holder\x12\x17\n" +
 	"\aidle_ms\x18\n" +
 	" \x01(\x04R\x06idleMs\x12\x18\n" +
-	"\aproblem\x18\v \x01(\tR\aproblem\"\x9e\x01\n" +
+	"\aproblem\x18\v \x01(\tR\aproblem\"\xc0\x01\n" +
 	"\x0fArchiveProgress\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x16\n" +
 	"\x06holder\x18\x02 \x01(\tR\x06holder\x12\x15\n" +
 	"\x06ttl_ms\x18\x03 \x01(\x04R\x05ttlMs\x122\n" +
 	"\x06stored\x18\x04 \x01(\v2\x1a.holdfast.v1.ArchiveCursorR\x06stored\x12\x18\n" +
-	"\aproblem\x18\x05 \x01(\tR\aproblem\"\xd3\x01\n" +
+	"\aproblem\x18\x05 \x01(\tR\aproblem\x12 \n" +
+	"\vdescription\x18\x06 \x01(\tR\vdescription\"\xd3\x01\n" +
 	"\x06Finish\x122\n" +
 	"\x06cursor\x18\x01 \x01(\v2\x1a.holdfast.v1.ArchiveCursorR\x06cursor\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x122\n" +

@@ -304,6 +304,7 @@ func fillArchiveProgress(out *pb.ArchiveProgress, in *registry.ArchiveProgress) 
 	out.TtlMs = in.TTLMs
 	out.Stored = archiveCursorToPB(&in.Stored)
 	out.Problem = in.Problem
+	out.Description = in.Description
 }
 
 func (d *decoder) archiveProgress(m *pb.ArchiveProgress) registry.ArchiveProgress {
@@ -311,11 +312,12 @@ func (d *decoder) archiveProgress(m *pb.ArchiveProgress) registry.ArchiveProgres
 		return registry.ArchiveProgress{}
 	}
 	return registry.ArchiveProgress{
-		ID:      m.Id,
-		Holder:  m.Holder,
-		TTLMs:   m.TtlMs,
-		Stored:  nested(d, m.Stored, "stored", (*decoder).archiveCursor),
-		Problem: m.Problem,
+		ID:          m.Id,
+		Holder:      m.Holder,
+		TTLMs:       m.TtlMs,
+		Stored:      nested(d, m.Stored, "stored", (*decoder).archiveCursor),
+		Problem:     m.Problem,
+		Description: m.Description,
 	}
 }
 

@@ -27,8 +27,8 @@ func (c *Checker) archive() {
 	case percent < archiveWarningPercent && lag < archiveLag:
 		return
 	}
-	text := fmt.Sprintf("the archive is %v behind: %d finished jobs are waiting, whose %d MiB (%d%% of the memory quota) no prune can free",
-		lag.Round(time.Second), a.Last-a.Cursor.Position, a.BacklogBytes>>20, percent)
+	text := fmt.Sprintf("the archive is %v behind: %d finished jobs are waiting, whose %.1f MiB (%d%% of the memory quota) no prune can free",
+		lag.Round(time.Second), a.Last-a.Cursor.Position, float64(a.BacklogBytes)/(1<<20), percent)
 	if a.Problem != "" {
 		text += "; the archiver reported: " + a.Problem
 	}

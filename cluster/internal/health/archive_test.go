@@ -11,7 +11,7 @@ func TestAnArchiveIsReportedByLagOrBySize(t *testing.T) {
 	for want, archive := range map[string]registry.Archive{
 		"": {LagMs: 299_000, BacklogBytes: 19 << 20},
 		"warning the archive is 5m0s behind: 7 finished jobs": {LagMs: 300_000, Last: 9, Cursor: registry.ArchiveCursor{Position: 2}},
-		"20 MiB (20% of the memory quota)":                    {BacklogBytes: 20 << 20},
+		"20.0 MiB (20% of the memory quota)":                  {BacklogBytes: 20 << 20},
 		"critical":                                            {BacklogBytes: 50 << 20},
 		"the archiver reported: disk full":                    {LagMs: 300_000, Problem: "disk full"},
 	} {
@@ -27,5 +27,14 @@ func TestAnArchiveIsReportedByLagOrBySize(t *testing.T) {
 		if !strings.Contains(got, want) || want == "" && got != "" {
 			t.Errorf("the finding is %q, want %q", got, want)
 		}
+	}
+}
+
+func TestAStateThatIsFullOfBacklogIsNotToBePruned(t *testing.T) {
+	c := healthyChecker()
+	c.Archive.BacklogBytes = 90 << 20
+	c.memory(&registry.MemberStatus{ID: c.Status.Leader, NodeStatus: registry.NodeStatus{StateBytes: 101 << 20, StateQuota: 100 << 20}})
+	if advice := c.found[0].Advice; !strings.Contains(advice, "archive status") || strings.Contains(advice, "process prune") {
+		t.Errorf("the advice is %q", advice)
 	}
 }

@@ -60,6 +60,9 @@ func (c *Checker) memory(m *registry.MemberStatus) {
 		if m.RetentionWaitMs > 0 {
 			advice += fmt.Sprintf("; after the last leader change, retention rules delete nothing for another %v", (time.Duration(m.RetentionWaitMs) * time.Millisecond).Round(time.Second))
 		}
+		if c.Archive.BacklogBytes > m.StateBytes/2 {
+			advice = "most of it is waiting for the archive, and no prune frees that: see holdfast archive status, or " + moreMemory
+		}
 		c.add(registry.SeverityCritical, "memory", m.ID, text, advice)
 	default:
 		c.add(registry.SeverityWarning, "memory", m.ID, fmt.Sprintf("the state uses %d%% of its memory quota", percent), retain)

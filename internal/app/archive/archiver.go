@@ -1,7 +1,6 @@
 package archive
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"database/sql"
@@ -48,8 +47,10 @@ type archiver struct {
 	Config
 	holder   string
 	migrated bool
-	// id is the archive's ID once the cluster and the database have agreed on it. An error clears it.
-	id string
+	// id is the archive's ID once the cluster and the database have agreed on it. After an error, attached
+	// is false until they agree again.
+	id       string
+	attached bool
 	// role is what was last logged about the lease.
 	role string
 	// answer is from the last renewal, at renewed.
@@ -63,6 +64,8 @@ type archiver struct {
 
 	copied                 int
 	nextReport, nextExpiry time.Time
+	// expiryProblem is why the last expiry failed.
+	expiryProblem string
 }
 
 // lingering is measured in lease time, which stops during an outage of the cluster, as its clients do.
@@ -92,7 +95,7 @@ func Run(ctx context.Context, config Config) (err error) {
 			}
 			failures, logged = 0, time.Time{}
 		case errors.Is(err, errChanged):
-			a.id, wait = "", pollInterval
+			a.attached, wait = false, pollInterval
 		case errors.As(err, new(fatalError)) || retry.Permanent(err):
 			return err
 		default:
@@ -102,6 +105,7 @@ func Run(ctx context.Context, config Config) (err error) {
 			}
 			// Another copy may be able to reach the database.
 			a.release(ctx, err)
+			a.Database.reconnect()
 			wait = min(pollInterval<<min(failures, 8), maxBackoff)
 			failures++
 		}
@@ -123,12 +127,12 @@ func (a *archiver) release(ctx context.Context, cause error) {
 		progress.Problem = journal.Truncate(cause.Error())
 	}
 	_ = a.Cluster.AdvanceArchive(ctx, progress)
-	a.id = ""
+	a.attached = false
 }
 
 // step does one round of work, and returns how long to wait for the next.
 func (a *archiver) step(ctx context.Context) (time.Duration, error) {
-	if a.id == "" {
+	if !a.attached {
 		if err := a.attach(ctx); err != nil {
 			return 0, err
 		}
@@ -166,7 +170,10 @@ func (a *archiver) setRole(role string, args ...any) {
 func (a *archiver) advance(ctx context.Context, stored cursor) error {
 	sent := time.Now()
 	err := a.Cluster.AdvanceArchive(registry.WithOptions(ctx, registry.CallOptions{Answer: &a.answer}),
-		registry.ArchiveProgress{ID: a.id, Holder: a.holder, TTLMs: uint64(leaseTTL.Milliseconds()), Stored: stored})
+		registry.ArchiveProgress{
+			ID: a.id, Holder: a.holder, TTLMs: uint64(leaseTTL.Milliseconds()), Stored: stored,
+			Problem: a.expiryProblem, Description: journal.Truncate(a.Database.String()),
+		})
 	switch registry.CodeOf(err) {
 	case registry.CodeNotFound, registry.CodeInvalidArgument:
 		return errChanged
@@ -203,7 +210,8 @@ func (a *archiver) copy(ctx context.Context) (more bool, err error) {
 	a.tip, a.confirmed = held.tip, batch.Archive.Cursor.Position
 	if count := len(batch.Finishes); count > 0 {
 		if err := a.Database.store(ctx, held, batch.Archive.ClusterID, batch.Finishes); err != nil {
-			return false, err
+			first := batch.Finishes[0]
+			return false, fmt.Errorf("store %d finishes, beginning with job %q: %w", count, first.Record.ID, err)
 		}
 		a.tip, a.copied = batch.Finishes[count-1].Cursor, a.copied+count
 		held.spans, held.tip = append(held.spans, held.extended(batch.Finishes)...), a.tip
@@ -260,8 +268,9 @@ func (a *archiver) expire(ctx context.Context) (more bool) {
 		more, err = a.Database.expire(ctx, tx, before)
 		return err
 	})
-	if err != nil {
-		a.Logger.Warn("deleting expired rows failed; will retry", "error", cmp.Or(ctx.Err(), err))
+	if a.expiryProblem = ""; err != nil {
+		a.expiryProblem = journal.Truncate("delete expired rows: " + err.Error())
+		a.Logger.Warn("deleting expired rows failed; will retry", "error", err)
 	}
 	if more = more && err == nil; !more {
 		a.nextExpiry = time.Now().Add(expireInterval)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"strings"
 	"sync"
 	"testing"
@@ -170,6 +171,9 @@ func TestADatabaseServesOneCluster(t *testing.T) {
 		empty := newSite(s.T, "sqlite:"+s.TempDir()+"/empty.db")
 		empty.cluster = s.cluster
 		empty.wantFatal(empty.archiver(), "is empty", "up to position 2", s.db.String())
+		if _, err := os.Stat(empty.db.file); err == nil {
+			s.Error("the wrong database was created")
+		}
 
 		s.startNode()
 		s.finish("b")
@@ -183,30 +187,32 @@ func TestADatabaseServesOneCluster(t *testing.T) {
 	})
 }
 
+// runUntilArchived runs archivers until the backlog is empty.
+func (s *site) runUntilArchived(copies int) {
+	var running sync.WaitGroup
+	defer running.Wait()
+	ctx, cancel := context.WithCancel(s.Context())
+	defer cancel()
+	for range copies {
+		running.Go(func() {
+			if err := Run(ctx, s.archiver().Config); err != nil {
+				s.Error(err)
+			}
+		})
+	}
+	nodetest.Eventually(s.T, "the backlog is empty", func() error {
+		if status := s.status(); status.ID == "" || status.Cursor.Position != status.Last {
+			return fmt.Errorf("%+v", status)
+		}
+		return nil
+	})
+}
+
 func TestCopiesThatStartTogetherShareTheWork(t *testing.T) {
 	onBoth(t, func(s *site) {
 		s.cluster = memory.New()
-		s.finish("a")
-		var running sync.WaitGroup
-		defer running.Wait()
-		ctx, cancel := context.WithCancel(s.Context())
-		defer cancel()
-		for range 3 {
-			running.Go(func() {
-				if err := Run(ctx, s.archiver().Config); err != nil {
-					s.Error(err)
-				}
-			})
-		}
-		s.finish("b")
-		nodetest.Eventually(s.T, "both are archived", func() error {
-			if status := s.status(); status.ID == "" || status.Cursor.Position != status.Last {
-				return fmt.Errorf("%+v", status)
-			}
-			return nil
-		})
-		cancel()
-		running.Wait()
+		s.finish("a", "b")
+		s.runUntilArchived(3)
 		s.wantJobs("a b")
 	})
 }
@@ -257,6 +263,9 @@ func TestALongQueryHoldsUpOnlyExpiry(t *testing.T) {
 	a.Keep = week
 	s.must(a.catchUp(t.Context()))
 	s.wantJobs("new old")
+	if s.must(a.advance(t.Context(), cursor{})); !strings.Contains(s.status().Problem, "lock timeout") {
+		t.Errorf("the status has the problem %q", s.status().Problem)
+	}
 	a.nextExpiry = time.Time{}
 	s.must(report.Rollback(), a.catchUp(t.Context()))
 	s.wantJobs("new")
@@ -271,7 +280,7 @@ func TestAnUnsuitableDatabaseIsRejectedBeforeRegistration(t *testing.T) {
 		server.Database("ENCODING 'LATIN1' TEMPLATE template0"): "LATIN1",
 		strings.Replace(taken, "/db", "/unknown", 1):            "does not exist",
 		strings.Replace(taken, "test@", "other:secret@", 1):     "other",
-		taken:                   "a database or schema of their own",
+		taken:                   "database or schema of their own",
 		"sqlite:" + t.TempDir(): "sqlite:",
 	} {
 		s := newSite(t, url)
@@ -284,6 +293,28 @@ func TestAnUnsuitableDatabaseIsRejectedBeforeRegistration(t *testing.T) {
 	s.finish("a")
 	s.archive()
 	s.want(`SELECT job_id FROM history.jobs`, "a")
+}
+
+func TestAnEmptiedDatabaseStaysReadyForItsRestore(t *testing.T) {
+	onBoth(t, func(s *site) {
+		s.archive()
+		for _, name := range []string{"jobs", "steps", "failures", "events", "archive_state", "archive_ranges"} {
+			s.exec("DROP TABLE " + name)
+		}
+		s.wantFatal(s.archiver(), "is empty")
+		s.exec("CREATE TABLE archive_state (id int)")
+	})
+}
+
+func TestAnArchiverLeavesAConnectionThatCannotWrite(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, pgtest.Start(t, "fsync=off").Database(""))
+	s.cluster = memory.New()
+	s.db.db.SetMaxOpenConns(1)
+	s.exec("SET default_transaction_read_only = on")
+	s.finish("a")
+	s.runUntilArchived(1)
+	s.wantJobs("a")
 }
 
 func TestNoPasswordIsShown(t *testing.T) {

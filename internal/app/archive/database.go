@@ -7,6 +7,8 @@ import (
 	"embed"
 	"errors"
 	"fmt"
+	"io/fs"
+	"os"
 	"strings"
 	"time"
 )
@@ -27,8 +29,9 @@ type dialect interface {
 	insert(ctx context.Context, tx *sql.Tx, r rows) error
 	// expire deletes a bounded part of what finished before a time, and reports whether it found any.
 	expire(ctx context.Context, tx *sql.Tx, before time.Time) (bool, error)
-	// misconfigured reports whether an error from opening the database needs an operator.
-	misconfigured(err error) bool
+	// misconfiguration returns what to tell an operator if an error from opening the database needs one,
+	// and otherwise nil.
+	misconfiguration(err error) error
 }
 
 // Database is the SQL database of an archive.
@@ -37,6 +40,8 @@ type Database struct {
 	db *sql.DB
 	// name is its URL without passwords.
 	name string
+	// file is the path of a SQLite database.
+	file string
 }
 
 // Open checks a URL and returns its database, without connecting to it. Unless it is opened for writing,
@@ -56,6 +61,14 @@ func (d *Database) String() string { return d.name }
 
 // Close closes its connections.
 func (d *Database) Close() error { return d.db.Close() }
+
+// reconnect closes the idle connections, which may lead to a server that has become read-only.
+func (d *Database) reconnect() {
+	// An idle connection to SQLite would keep writing to a file that has been deleted or replaced.
+	if d.db.SetMaxIdleConns(0); d.file == "" {
+		d.db.SetMaxIdleConns(1)
+	}
+}
 
 // transact runs a transaction that writes.
 func (d *Database) transact(ctx context.Context, body func(*sql.Tx) error) error {
@@ -79,8 +92,14 @@ var migrations embed.FS
 // schemaVersion is the number of the last migration.
 const schemaVersion = 1
 
-// migrate creates or upgrades the tables.
-func (d *Database) migrate(ctx context.Context) error {
+// errEmpty means that the database lacks the archive's tables.
+var errEmpty = errors.New("it has no archive")
+
+// migrate upgrades the tables. If there are none, it creates them or else returns errEmpty.
+func (d *Database) migrate(ctx context.Context, create bool) error {
+	if _, err := os.Stat(d.file); d.file != "" && errors.Is(err, fs.ErrNotExist) && !create {
+		return errEmpty
+	}
 	return d.transact(ctx, func(tx *sql.Tx) error {
 		if err := d.lockSchema(ctx, tx); err != nil {
 			return err
@@ -89,13 +108,16 @@ func (d *Database) migrate(ctx context.Context) error {
 		if err != nil || installed == schemaVersion {
 			return err
 		}
+		if installed == 0 && !create {
+			return errEmpty
+		}
 		for version := installed + 1; version <= schemaVersion; version++ {
 			script, err := migrations.ReadFile(fmt.Sprintf("migrations/%d.sql", version))
 			if err == nil {
 				_, err = tx.ExecContext(ctx, d.types().Replace(string(script)))
 			}
 			if err != nil {
-				return fmt.Errorf("create the tables, which need a database or schema of their own: %w", err)
+				return fmt.Errorf("create the tables, which need an existing database or schema of their own: %w", err)
 			}
 		}
 		if installed == 0 {

@@ -184,7 +184,7 @@ func (a *archiver) catchUp(ctx context.Context) error {
 	for range 1000 {
 		wait, err := a.step(ctx)
 		if errors.Is(err, errChanged) {
-			a.id = ""
+			a.attached = false
 		} else if err != nil || wait > 0 {
 			return err
 		}

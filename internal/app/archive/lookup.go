@@ -4,7 +4,6 @@ import (
 	"context"
 	"database/sql"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"time"
 
@@ -38,7 +37,7 @@ func (d *Database) Get(ctx context.Context, id string, revision uint64) (*Job, e
 	if version, err := d.installedVersion(ctx, tx); err != nil {
 		return nil, err
 	} else if version == 0 {
-		return nil, errors.New("it has no archive")
+		return nil, errEmpty
 	}
 	var finishes []Row
 	result, err := tx.QueryContext(ctx, `SELECT generation, revision, finished_at, state, lost FROM jobs WHERE job_id = $1

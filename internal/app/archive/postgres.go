@@ -43,7 +43,7 @@ func openPostgres(rest string) (*Database, error) {
 		config.RuntimeParams["application_name"] = "holdfast archive"
 	}
 	config.RuntimeParams["client_encoding"] = "UTF8"
-	return &Database{postgres{}, stdlib.OpenDB(*config), name}, nil
+	return &Database{dialect: postgres{}, db: stdlib.OpenDB(*config), name: name}, nil
 }
 
 const encodePassword = "the URL is invalid: percent-encode any of / ? # @ % in its password, or leave that out and set PGPASSWORD"
@@ -104,7 +104,7 @@ func (postgres) time(t time.Time) any { return t }
 // maxInsertBytes keeps a statement far below PostgreSQL's limit of 1 GiB.
 const maxInsertBytes = 16 << 20
 
-// insert sends one array per column. COPY is no faster by much, and no timeout would end that of a paused
+// insert sends one array per column. It avoids COPY, because no timeout would end that of a paused
 // archiver.
 func (p postgres) insert(ctx context.Context, tx *sql.Tx, r rows) error {
 	if err := p.addPartitions(ctx, tx, r[jobs]); err != nil {
@@ -214,9 +214,15 @@ func (p postgres) expire(ctx context.Context, tx *sql.Tx, before time.Time) (boo
 	return true, err
 }
 
-func (postgres) misconfigured(err error) bool {
+func (postgres) misconfiguration(err error) error {
 	// The classes of rejected credentials, an unknown database or schema, and a missing privilege or a
 	// table that is in the way.
 	var failed *pgconn.PgError
-	return errors.As(err, &failed) && slices.ContainsFunc([]string{"28", "3D", "3F", "42"}, func(class string) bool { return strings.HasPrefix(failed.Code, class) })
+	if !errors.As(err, &failed) || !slices.ContainsFunc([]string{"28", "3D", "3F", "42"}, func(class string) bool { return strings.HasPrefix(failed.Code, class) }) {
+		return nil
+	}
+	if errors.As(err, new(*pgconn.ConnectError)) { // which also lists irrelevant attempts, such as one with TLS
+		return failed
+	}
+	return err
 }

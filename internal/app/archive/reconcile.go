@@ -14,13 +14,8 @@ import (
 // attach checks that the database and the cluster belong together, and registers a new database.
 func (a *archiver) attach(ctx context.Context) error {
 	a.tip, a.renewed = cursor{}, time.Time{}
-	if !a.migrated {
-		if err := a.Database.migrate(ctx); a.Database.misconfigured(err) {
-			return fatal("%v: %w", a.Database, err)
-		} else if err != nil {
-			return err
-		}
-		a.migrated = true
+	if err := a.prepare(ctx); err != nil {
+		return err
 	}
 	held, err := a.Database.load(ctx)
 	if err != nil {
@@ -43,8 +38,28 @@ func (a *archiver) attach(ctx context.Context) error {
 			a.Database, held.clusterID, held.tip.Position, archive.ClusterID))
 	}
 	if err == nil {
-		a.id = held.archiveID
+		a.id, a.attached = held.archiveID, true
 	}
+	return err
+}
+
+// prepare creates or upgrades the tables. It creates none if the cluster has an archive, because the
+// database is then a wrong one, or is about to be restored.
+func (a *archiver) prepare(ctx context.Context) error {
+	if a.migrated {
+		return nil
+	}
+	archive, err := a.Cluster.GetArchive(ctx)
+	if err != nil {
+		return err
+	}
+	err = a.Database.migrate(ctx, archive.ID == "")
+	if errors.Is(err, errEmpty) {
+		return otherArchive(a.Database, new(contents), &archive)
+	} else if cause := a.Database.misconfiguration(err); cause != nil {
+		return fatal("%v: %w", a.Database, cause)
+	}
+	a.migrated = err == nil
 	return err
 }
 

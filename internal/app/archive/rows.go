@@ -49,7 +49,7 @@ var (
 		"priority bigint, labels jsonb, parent_id text, input json, result json, error_code text, error_message text, details json, "+
 		"history bigint, position bigint")
 	steps = newTable("steps", "sequence bigint, recorded_at timestamptz, type text, name text, value json, duration_ms bigint, attempts bigint, "+
-		"error_code text, error_message text, due_at timestamptz, child_id text")
+		"error_code text, error_message text, due_at timestamptz, question bigint, child_id text")
 	failures = newTable("failures", "sequence bigint, started_at timestamptz, failed_at timestamptz, worker text, error_code text, error_message text")
 	events   = newTable("events", "sequence bigint, recorded_at timestamptz, type text, replay_key text, payload json")
 
@@ -112,7 +112,7 @@ func (r rows) addEvent(f *registry.Finish, event *registry.ProcessEvent) {
 		dueAt = timestamp(line.DueMs)
 	}
 	r.add(steps, f, sequence, at, string(line.Kind), orNull(line.Name), orNull(string(line.Value)), orNull(integer(line.TookMs)), orNull(integer(line.Attempts)),
-		orNull(failure.Code), orNull(failure.Message), dueAt, orNull(line.Child))
+		orNull(failure.Code), orNull(failure.Message), dueAt, orNull(integer(line.Question)), orNull(line.Child))
 }
 
 // parentID returns the job that caused a job. A longer string than any ID would not fit the index.

@@ -13,6 +13,8 @@ import (
 
 	sqlitedriver "modernc.org/sqlite"
 	sqlitecodes "modernc.org/sqlite/lib"
+
+	"github.com/holdfast-registry/holdfast/internal/core/userinput"
 )
 
 type sqlite struct{}
@@ -20,11 +22,15 @@ type sqlite struct{}
 // openSQLite takes what follows the scheme: a path, optionally after two slashes.
 func openSQLite(rest string, write bool) (*Database, error) {
 	path := strings.TrimPrefix(rest, "//")
+	typo, _ := userinput.Typo(path)
+	_, missing := os.Stat(path)
 	switch {
 	case path == "" || strings.HasPrefix(path, ":"):
 		return nil, errors.New("sqlite: needs the path of a file, as in sqlite:history.db")
-	case strings.HasPrefix(path, "~") || strings.ContainsAny(path, "?$"):
-		return nil, fmt.Errorf("the path %q has an unexpanded ~ or variable, or options after a ?: write the file's plain path", path)
+	case missing != nil && typo != "":
+		return nil, fmt.Errorf("the path %q: %s", path, typo)
+	case missing != nil && strings.Contains(path, "?"):
+		return nil, fmt.Errorf("the path %q takes no options: remove the ? and what follows", path)
 	}
 	path, err := filepath.Abs(path)
 	if err != nil {
@@ -43,9 +49,9 @@ func openSQLite(rest string, write bool) (*Database, error) {
 	if err != nil {
 		return nil, err
 	}
-	// A connection would keep writing to a file that has been deleted or replaced.
-	db.SetMaxIdleConns(0)
-	return &Database{sqlite{}, db, "sqlite:" + path}, nil
+	d := &Database{dialect: sqlite{}, db: db, name: "sqlite:" + path, file: path}
+	d.reconnect()
+	return d, nil
 }
 
 func (sqlite) types() *strings.Replacer {
@@ -114,7 +120,10 @@ func (s sqlite) expire(ctx context.Context, tx *sql.Tx, before time.Time) (found
 	return found, nil
 }
 
-func (sqlite) misconfigured(err error) bool {
+func (sqlite) misconfiguration(err error) error {
 	var failed *sqlitedriver.Error
-	return errors.As(err, &failed) && failed.Code()&0xff != sqlitecodes.SQLITE_BUSY
+	if !errors.As(err, &failed) || failed.Code()&0xff == sqlitecodes.SQLITE_BUSY {
+		return nil
+	}
+	return err
 }

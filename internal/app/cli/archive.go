@@ -48,7 +48,7 @@ func (a *app) archiveRun() *cobra.Command {
 		Short: "Copy every finished job to a database, until stopped",
 		Long: `Copies every finished job and process, with its steps, failures and events, to the tables
 jobs, steps, failures and events, which it creates. Each is stored exactly once, whatever fails.
-Several copies may run: one works, and the others stand by.
+Several copies may run with the same database: one works, and the others stand by.
 
 The first run registers the archive. From then on the cluster holds each finished job in memory
 until it has been archived, even if it is deleted. So keep the command running, or end the
@@ -66,7 +66,7 @@ jobs that the cluster has handed over, or belongs to another cluster.`,
 		Args:    cobra.NoArgs,
 	}
 	cmd.Flags().String("to", "", "the `URL` of the database (default $"+archiveEnv+")")
-	cmd.Flags().DurationVar(&config.Keep, "keep", 0, "delete rows this long after their job finished, for example 2160h; 0 means never")
+	cmd.Flags().DurationVar(&config.Keep, "keep", 0, "delete rows this long after their job finished, for example 2160h; at least 1h, or 0 for never")
 	cmd.Flags().DurationVar(&config.Linger, "linger", 10*time.Second, "how long the cluster keeps a job after it was stored, for clients that await it and for the database's replication")
 	cmd.Flags().StringVar(&config.AcceptGap, "accept-gap", "", "resume despite the gap whose error gave this `token`")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) (err error) {
@@ -145,9 +145,9 @@ func (a *app) archiveRows(t *table, status *registry.Archive) {
 	idle := (time.Duration(status.IdleMs) * time.Millisecond).Round(time.Second)
 	archiver := status.Holder
 	if archiver == "" {
-		archiver = fmt.Sprintf("none is working; last heard from %v ago", idle)
+		archiver = fmt.Sprintf("none is working; the last report was %v ago", idle)
 	} else if idle > archiveStalled {
-		archiver += fmt.Sprintf(", which has been silent for %v", idle)
+		archiver += fmt.Sprintf(", silent for %v: it is down, or waiting for the database", idle)
 	}
 	t.row("database", status.Description)
 	t.row("archiver", archiver)

@@ -25,7 +25,7 @@ func TestArchiveCommands(t *testing.T) {
 	expect(exitUsage, "no such file", "archive", "get", "a", "--from", url)
 	expect(exitUsage, "a database is required", "archive", "run")
 	expect(exitUsage, "at least 1h", "archive", "run", "--to", url, "--keep", "90s")
-	expect(exitOK, "No archive is registered yet", "retention", "set", "--failed", "archived")
+	expect(exitOK, "No archive is registered", "retention", "set", "--failed", "archived")
 	expect(exitOK, "deleted once archived", "retention", "list")
 	expect(exitOK, "", "job", "submit", "kind", `{"n":1}`, "--id", "a")
 	expect(exitOK, "", "job", "cancel", "a", "--reason", "two\nlines \x1b[31m")
@@ -49,8 +49,13 @@ func TestArchiveCommands(t *testing.T) {
 	expect(exitOK, `"input":{"n":1}`, "archive", "get", "a", "--output", "json")
 	expect(exitError, "no finish of job `a` with revision 1", "archive", "get", "a", "--revision", "1")
 	expect(exitOK, `"backlog":0`, "archive", "status", "--output", "json")
+	expect(exitOK, "", "job", "submit", "kind", "1", "--id", "b")
+	expect(exitOK, "", "job", "cancel", "b")
+	d.nowMs++
+	expect(exitOK, "has yet to store 1 finished job", "process", "prune", "--older-than", "0s", "--yes")
 	expect(exitUsage, "--yes", "archive", "drop")
 	expect(exitOK, "now delete nothing", "archive", "drop", "--yes")
+	expect(exitOK, "No archive is registered", "retention", "list")
 	expect(exitOK, "cancelled", "archive", "get", "a", "--from", url)
 	expect(exitError, "--accept-gap", "archive", "run", "--to", url)
 }

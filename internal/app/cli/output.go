@@ -217,6 +217,11 @@ func (a *app) nextStep(e *registry.Error) string {
 		return "the write may or may not have been applied: check before you retry"
 	case registry.CodeInvalidArgument:
 		return ""
+	case registry.CodeQuotaExceeded:
+		if strings.Contains(e.Message, "the archive") { // the usual remedy would free nothing
+			return "to see why it is behind: " + call("archive status")
+		}
+		return e.Code.Info().Remedy
 	default:
 		return e.Code.Info().Remedy
 	}

@@ -70,6 +70,9 @@ a process partly deleted; run it again to finish. Raise --timeout for large dele
 				t.row("deleted processes", number(report.PrunedProcesses))
 				t.row("deleted events", number(report.PrunedEvents))
 				t.row("last updated before", atTime(cutoffMs))
+				if status, _ := s.GetArchive(ctx); status.Last > status.Cursor.Position { // an older cluster has none
+					t.line("The archive has yet to store " + describeBacklog(&status) + ", whose memory is freed only then.")
+				}
 			})
 		})(cmd, args)
 	}

@@ -40,6 +40,10 @@ func deletesArchived(rule registry.RetentionRule) bool {
 	return rule.CompletedArchived || rule.FailedArchived
 }
 
+func (a *app) noArchive() string {
+	return "No archive is registered, so nothing is deleted as archived: see " + a.program + " archive run --help"
+}
+
 func (a *app) retentionSet() *cobra.Command {
 	var kind string
 	var completed, failed retentionPeriod
@@ -120,7 +124,7 @@ deleted by age for ten minutes after a leader change.`,
 					t.row("cleanup", cleanupBegins(wait))
 				}
 				if deletesArchived(rule) && status.ID == "" {
-					t.line("No archive is registered yet, so nothing is archived: see " + a.program + " archive run --help")
+					t.line(a.noArchive())
 				} else if deletesArchived(rule) {
 					t.line("Archived jobs are deleted without waiting for a cleanup, with their large values and output streams, which the archive lacks.")
 				}
@@ -219,11 +223,14 @@ func (a *app) retentionList() *cobra.Command {
 				for _, rule := range rules {
 					t.row(ofKind(rule.Kind), keptFor(rule.CompletedMs, rule.CompletedArchived), keptFor(rule.FailedMs, rule.FailedArchived))
 				}
-				if wait := retentionWait(ctx, s); wait > 0 {
-					byAge := ""
-					if slices.ContainsFunc(rules, deletesArchived) {
-						byAge = "by age "
+				byAge := ""
+				if slices.ContainsFunc(rules, deletesArchived) {
+					byAge = "by age "
+					if status, err := s.GetArchive(ctx); err == nil && status.ID == "" {
+						t.line(a.noArchive())
 					}
+				}
+				if wait := retentionWait(ctx, s); wait > 0 {
 					t.line("Cleanup " + byAge + cleanupBegins(wait))
 				}
 			})

@@ -29,5 +29,6 @@ func ValidateArchiveProgress(progress registry.ArchiveProgress) error {
 	if progress.TTLMs > registry.MaxLeaseTTLMs {
 		return invalid("progress.ttl_ms", "progress.ttl_ms is %d, and must be at most %d", progress.TTLMs, uint64(registry.MaxLeaseTTLMs))
 	}
-	return cmp.Or(ValidateID("progress.id", progress.ID), ValidateID("progress.holder", progress.Holder), ValidateString("progress.problem", progress.Problem))
+	return cmp.Or(ValidateID("progress.id", progress.ID), ValidateID("progress.holder", progress.Holder),
+		ValidateString("progress.problem", progress.Problem), ValidateString("progress.description", progress.Description))
 }

@@ -8,6 +8,8 @@ CREATE TABLE archive_state (
     position       bigint NOT NULL
 );
 
+CREATE UNIQUE INDEX archive_state_has_one_row ON archive_state ((schema_version > 0));
+
 CREATE TABLE archive_ranges (
     history           bigint NOT NULL,
     first_position    bigint NOT NULL,
@@ -67,6 +69,7 @@ CREATE TABLE steps (
     error_code    text,
     error_message text,
     due_at        {time},
+    question      bigint,
     child_id      text,
     original      text,
     PRIMARY KEY (job_id, generation, revision, sequence, finished_at)
