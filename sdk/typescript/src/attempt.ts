@@ -129,7 +129,6 @@ export class Attempt {
       const { frame } = this.root;
       void this.#outcomeOf(handler).then(async (own) => {
         outcome = own;
-        this.streams.advance();
         // Promise.all rejects after the first branch, while the others may still be cleaning up.
         if (this.toldOfCancel) await this.until(() => this.#halt !== undefined || frame.calls + this.cleanups === 0);
         frame.returned = true;
@@ -153,6 +152,8 @@ export class Attempt {
   async #outcomeOf(handler: () => Promise<Encoded>): Promise<wire.Outcome> {
     try {
       const result = await contexts.run(this.root, handler);
+      // Only success ends the replay: a handler that fails may hold a part of the text that is already stored.
+      this.streams.advance();
       if (this.toldOfCancel) return { failure: { code: "cancelled", message: "" } };
       return { result, unreached: [...this.journal.unreached].slice(0, maxUnreached) };
     } catch (error) {

@@ -46,11 +46,15 @@ export function claim(attempt: Attempt, { frame, scope }: Context, name: string,
     if (frame.names.get(outer) === "call") taken(outer);
     frame.names.set(outer, "scope");
   }
-  attempt.journal.unreached.delete(path);
-  if (type === "step" ? attempt.journal.outcome(path) : attempt.journal.get(path)) attempt.streams.replayed();
+  const { journal, streams } = attempt;
+  journal.unreached.delete(path);
+  // A step that has no outcome may contain recorded calls. The replay then continues inside it.
+  const resumes = type === "step" && journal.enclosing.has(path);
+  if (resumes || journal.get(path)) streams.replayed();
   // A new version marker is no progress: a deploy adds it to code that has already run.
-  else if (type !== "version") attempt.streams.advance();
-  const recorded = attempt.journal.get(path)?.type ?? type;
+  const starts = type === "step" ? !resumes && !journal.outcome(path) : type !== "version" && !journal.get(path);
+  if (starts) streams.advance();
+  const recorded = journal.get(path)?.type ?? type;
   if (recorded !== type) {
     attempt.fail(
       "step_changed",

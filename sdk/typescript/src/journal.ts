@@ -8,6 +8,8 @@ export class Journal {
   readonly unreached = new Set<string>();
   /** The outcomes of those paths, in the order of the journal. */
   readonly inherited: wire.Call[];
+  /** The steps and scopes around those paths, whether or not the replay has reached them. */
+  readonly enclosing = new Set<string>();
   lastFailure: wire.Call | undefined;
 
   constructor(entries: wire.Call[]) {
@@ -18,7 +20,10 @@ export class Journal {
     const expected = [...this.#calls.values()].filter(
       ({ path }) => !/(^|\/)work\.[^/]*$/.test(path) && ![...scopesOf(path)].some(skipped),
     );
-    for (const { path } of expected) this.unreached.add(path);
+    for (const { path } of expected) {
+      this.unreached.add(path);
+      for (const scope of scopesOf(path)) this.enclosing.add(scope);
+    }
     this.inherited = expected.filter((call) => call.done).sort((a, b) => a.sequence - b.sequence);
   }
 

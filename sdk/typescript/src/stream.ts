@@ -63,7 +63,7 @@ export class Streams {
     this.#held = [];
   }
 
-  /** The handler has started something new, or has returned. */
+  /** The handler has started something new, or has succeeded. */
   advance(): void {
     this.#advanced = true;
     for (const write of this.#held.splice(0)) send(...write);

@@ -67,6 +67,69 @@ test("a retried step replaces its text, and a replay writes nothing twice", asyn
   assert.equal(rest, "resumed end");
 });
 
+test("a replay after a suspension inside a step writes nothing twice", async (t) => {
+  const f = new Fixture(t, [node()]);
+  const job = f.app.job(f.kind, async (run) => {
+    const out = run.stream("out");
+    const branch = async (name: string) => {
+      await run.step(name, () => out.write(name));
+      await out.write(name.toUpperCase());
+    };
+    await out.write("<");
+    await Promise.all([branch("a"), branch("b")]);
+    await out.write("|");
+    const outer = run.step("outer", async () => {
+      await run.step("inner", () => out.write("i"));
+      await run.waitFor("go");
+    });
+    void out.write("-");
+    await outer;
+    await out.write(">");
+    return run.attempt;
+  });
+  f.work();
+  const { id } = await job.submit(null);
+  await suspended(node(), id);
+  await f.app.signal(id, "go");
+  assert.equal(await job.result(id), 2);
+  assert.match((await read(f.app, id)).raw, /^<(abAB|aAbB)\|-i>$/);
+});
+
+test("a replay after the backoff of a step writes nothing twice", async (t) => {
+  const f = new Fixture(t, [node()]);
+  const job = f.app.job(f.kind, async (run) => {
+    const out = run.stream("out");
+    await out.write("intro ");
+    await run.step("flaky", () => {
+      if (run.attempt === 1) throw new RetryableError("busy", "busy", { afterMs: 500 });
+    });
+    await out.write("end");
+  });
+  const stop = f.work();
+  const { id } = await job.submit(null);
+  await eventually(() => f.warnings.includes("step failed; will retry"));
+  await stop();
+  f.work();
+  await job.result(id);
+  assert.equal((await read(f.app, id)).raw, "intro end");
+});
+
+test("a handler that fails during a replay does not replace its earlier text", async (t) => {
+  const f = new Fixture(t, [node()]);
+  const job = f.app.job(f.kind, { backoff: { firstMs: 1 } }, async (run) => {
+    const out = run.stream("out");
+    await out.write("one ");
+    if (run.attempt === 2) throw new Error("during the replay");
+    await out.write("two ");
+    await run.step("s", () => null);
+    if (run.attempt === 1) throw new Error("after the step");
+    await out.write("end");
+  });
+  f.work();
+  const { text, raw } = await read(f.app, (await job.submit(null)).id);
+  assert.deepEqual([text, raw], ["one two end", "one two end"]);
+});
+
 test("text is stored before the step that wrote it, and before the result", async (t) => {
   const calls: string[] = [];
   const f = new Fixture(t, [await proxy(t, node(), ({ method, forward }) => (calls.push(method), forward()))]);
