@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-registry/holdfast/client"
 	"github.com/holdfast-registry/holdfast/internal/app/node"
 	"github.com/holdfast-registry/holdfast/internal/core/certs"
+	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/registry/operation"
@@ -421,5 +422,17 @@ func TestLogIn(t *testing.T) {
 		t.Fatal(err)
 	}
 	b.see("Authentication required")
+
+	// A token for some kinds can follow a parent whose child has another kind.
+	s := &site{cluster, operator, nil}
+	s.submit(t, "hotel", "hotel-1")
+	record(t, s, "trip-1", journal.Entry{Kind: journal.KindSpawn, Path: "room", Child: "hotel-1", JobKind: "hotel"})
+	secret, _, err = operator.CreateToken(t.Context(), registry.TokenRequest{Name: "cy", Role: registry.RoleApp, Kinds: []string{"trip"}, TTLMs: 3_600_000})
+	check(t, err)
+	b.press(secret + kb.Enter)
+	b.outlined("trip-1 .room")
+	s.fail(t, "trip-1", "full", "no rooms left")
+	b.see("no rooms left")
+	b.await("the child is not shown as deleted or as an error", `!document.querySelector('.waterfall .deleted, .waterfall [role=status].alarm')`)
 	b.fine()
 }

@@ -12,6 +12,8 @@ const patienceMs = 250
 export class Run {
   /** @type {Map<string, ProcessRecord | null>} null is a child that has been deleted. */
   records = new Map()
+  /** @type {Set<string>} The children that the token may not see. The node logs denied calls, so they are not read again. */
+  denied = new Set()
   /** @type {Map<string, History>} */
   histories = new Map()
   /** @type {Map<string, number>} The revision of the record that each history is known to cover. */
@@ -35,16 +37,25 @@ export class Run {
    * @param {ProcessRecord} record
    */
   learn(record) {
+    this.denied.delete(record.id)
     if (!(this.records.get(record.id)?.revision > record.revision)) this.records.set(record.id, record)
   }
 
   /** @param {string} id */
   async readRecord(id) {
+    if (this.denied.has(id)) return
     try {
       this.learn(await read('GetProcess', { process_id: id }))
     } catch (error) {
-      if (/** @type {{code?: string}} */ (error).code !== 'NotFound') throw error
-      this.records.set(id, null)
+      const { code } = /** @type {{code?: string}} */ (error)
+      if (code === 'NotFound') {
+        this.records.set(id, null)
+      } else if (code === 'PermissionDenied') {
+        this.denied.add(id)
+        this.records.delete(id) // an earlier token may have read it
+      } else {
+        throw error
+      }
     }
   }
 
