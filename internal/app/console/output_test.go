@@ -55,3 +55,23 @@ func testOutput(t *testing.T, s *site, b *browser) {
 			pane.scrollHeight - pane.scrollTop - pane.clientHeight < 24
 	})()`)
 }
+
+func testOutputWithoutLineBreaks(t *testing.T, s *site, b *browser) {
+	s.submit(t, "ramble", "ramble")
+	fence := *s.next(t, "ramble").Lease.Fence()
+	b.open("process?id=ramble")
+	for i := range uint64(5) {
+		end := fmt.Sprint("end ", i)
+		text := registry.StreamText{Stream: "log", Source: "draft", First: i == 0, Text: strings.Repeat("and so on ", 24_000) + end}
+		rejected, err := s.WriteStreams(t.Context(), []registry.StreamWrite{{ProcessID: "ramble", Fence: fence, Sequence: i + 1, Texts: []registry.StreamText{text}}})
+		check(t, errors.Join(append(rejected, err)...))
+		// The page must keep up, because a gap would drop the earlier text for it.
+		b.await("the pane ends with "+end, fmt.Sprintf(`document.querySelector('.output .text').textContent.endsWith(%q)`, end))
+	}
+	length, err := chromedp.Run(b.ctx, chromedp.Evaluate[int](`[...document.querySelectorAll('.output pre')].reduce((sum, pre) => sum + pre.textContent.length, 0)`))
+	check(t, err)
+	if length < 1<<19 || length > 1<<20 {
+		t.Fatalf("the pane has %d characters, want between 512 KiB and 1 MiB", length)
+	}
+	b.see("Earlier text has been dropped.")
+}

@@ -37,6 +37,7 @@ func TestTheRunView(t *testing.T) {
 		{"a long journal is read to its end, and drawn in part", testLongJournal},
 		{"children are read as they come into view", testManyChildren},
 		{"output is followed by the reader rules", testOutput},
+		{"output without line breaks is trimmed too", testOutputWithoutLineBreaks},
 		{"large values are downloaded, and never copied", testLargeValues},
 	} {
 		t.Run(test.name, func(t *testing.T) {

@@ -13,6 +13,8 @@ import { count, number } from './words.js'
 
 /** A part ends at a line break after this many characters, so that new text lays out only the last. */
 const partLength = 8000
+/** A part also ends in mid-line rather than grow past this, because only whole parts are dropped. */
+const hardPartLength = 64_000
 const mostParts = 1000
 /** A stream holds no more either. */
 const mostCharacters = 1 << 20
@@ -38,7 +40,8 @@ class Transcript {
     for (const line of text.split(/(?<=\n)/).filter(Boolean)) {
       // Concurrent steps take turns by the line, or their tokens would be unreadable.
       const last = this.parts.findLast((part) => part.source === source)
-      const continues = last && !last.superseded && (!last.endsLine || last === this.parts.at(-1) && last.text.length < partLength)
+      const continues = last && !last.superseded && last.text.length + line.length <= hardPartLength &&
+        (!last.endsLine || last === this.parts.at(-1) && last.text.length < partLength)
       const part = continues ? last : { key: ++this.keys, source, text: '', endsLine: false, superseded: false }
       if (part !== last) this.parts.push(part)
       Object.assign(part, { text: part.text + line, endsLine: line.endsWith('\n'), node: undefined })
