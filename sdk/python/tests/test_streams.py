@@ -211,7 +211,8 @@ def test_the_text_of_a_fenced_worker_is_dropped(cluster, app, kind):
     with proxy(cluster.urls[0], notice, partition) as url:
         old = Holdfast(url)
         old.job(kind)(lambda run, _: run.step("write", run.stream("log").write, "old"))
-        submitted = app.sync.submit(job, None, attempts=3, backoff=SOON)
+        # Any stall can expire the old worker's short lease, so the attempts have no limit.
+        submitted = app.sync.submit(job, None, attempts=0, backoff=SOON)
         with running(old, lease_ttl=0.5):
             assert writing.wait(10)
             with running(app):
