@@ -118,6 +118,21 @@ func testReleasedCLI(t *testing.T, released string, r release.Release) {
 		}
 	}
 
+	// A released prune loses nothing for the archive, and the backup has frames that only the backlog has.
+	noError(t, n.RegisterArchive(t.Context(), "a", ""))
+	n.must(t, binary, "job", "submit", "mail", "1", "--id", "mail")
+	n.must(t, binary, "job", "cancel", "mail")
+	nodetest.Eventually(t, "the job is pruned", func() error {
+		n.must(t, released, "process", "prune", "--older-than", "1ms", "--yes")
+		if _, err := n.GetProcess(t.Context(), "mail"); !errors.Is(err, registry.ErrNotFound) {
+			return fmt.Errorf("reading it: %v", err)
+		}
+		return nil
+	})
+	if page, err := n.ReadBacklog(t.Context(), registry.ArchiveCursor{}, 0); err != nil || len(page.Finishes) != 2 {
+		t.Errorf("the backlog has %d finishes, want the pruned job and the order's first generation: %v", len(page.Finishes), err)
+	}
+
 	dir := t.TempDir()
 	wrapped, plain := filepath.Join(dir, "wrapped.hfs"), filepath.Join(dir, "plain.hfs")
 	n.must(t, released, "backup", "save", wrapped)
@@ -163,4 +178,11 @@ func testReleasedNode(t *testing.T, released string, r release.Release) {
 	file := filepath.Join(t.TempDir(), "backup.hfs")
 	n.must(t, binary, "backup", "save", file)
 	n.must(t, released, "backup", "inspect", file)
+
+	n.must(t, binary, "process", "prune", "--older-than", "1h", "--yes")
+	for _, args := range [][]string{{"retention", "set", "--completed", "archived"}, {"archive", "run", "--to", "sqlite:" + file + ".db"}} {
+		if _, err := n.run(t, binary, args...); err == nil || !strings.Contains(strings.ToLower(err.Error()), "upgrade") {
+			t.Errorf("%v against a node without archives: %v", args, err)
+		}
+	}
 }

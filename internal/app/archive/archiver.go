@@ -230,6 +230,10 @@ func (a *archiver) confirm(ctx context.Context, held *contents) error {
 	for n := len(a.lingering); n > 0 && a.lingering[n-1].position > held.tip.Position; n-- {
 		a.lingering = a.lingering[:n-1]
 	}
+	// Lease time goes back with a cluster that is restored.
+	if n := len(a.lingering); n > 0 && a.lingering[n-1].untilMs > a.answer.LeaseTimeMs+uint64(a.Linger.Milliseconds()) {
+		a.lingering = nil
+	}
 	if n := len(a.lingering); held.tip.Position > a.confirmed && (n == 0 || a.lingering[n-1].position < held.tip.Position) {
 		// The renewal tells the lease time.
 		if err := a.advance(ctx, cursor{}); err != nil {

@@ -150,6 +150,19 @@ func TestAFailoverOfTheDatabaseWithinTheLingerLosesNothing(t *testing.T) {
 	})
 }
 
+func TestALingerFromBeforeARestoreHoldsNothingUp(t *testing.T) {
+	s := newSite(t, "sqlite:"+t.TempDir()+"/history.db")
+	s.finish("a")
+	a := s.archiver()
+	s.must(a.catchUp(t.Context()))
+	a.lingering = []lingering{{position: a.tip.Position, untilMs: 24 * 3600_000}}
+	s.finish("b")
+	s.must(a.catchUp(t.Context()))
+	if status := s.status(); status.Cursor.Position != status.Last {
+		t.Errorf("the backlog remains: %+v", status)
+	}
+}
+
 func TestADroppedArchiveResumesOnlyIfTheGapIsAccepted(t *testing.T) {
 	onBoth(t, func(s *site) {
 		s.finish("a")
