@@ -92,7 +92,6 @@ func TestEveryJobIsArchivedOnceUnderKills(t *testing.T) {
 	}
 	archivers := []*archiver{start(), start()}
 
-	load := startArchiveLoad(t, c, total)
 	faults := []func(){
 		func() {
 			leader, err := cluster.Leader(ctx)
@@ -126,11 +125,13 @@ func TestEveryJobIsArchivedOnceUnderKills(t *testing.T) {
 	}
 
 	began, kills, killed := time.Now(), len(faults)**archiveRounds, 0
+	load := startArchiveLoad(t, c, total, kills)
 	var peak uint64
 	var lags []uint64
 	progressed, logged, last := time.Now(), time.Now(), int64(0)
 	for done := int64(0); done < int64(total); done = load.done.Load() {
 		if killed < kills && done > int64(total*(killed+1)/(kills+1)) {
+			close(load.faultBegan[killed])
 			faults[killed%len(faults)]()
 			killed++
 		}
@@ -150,8 +151,8 @@ func TestEveryJobIsArchivedOnceUnderKills(t *testing.T) {
 		retry.Sleep(ctx, 250*time.Millisecond)
 	}
 	took := time.Since(began)
-	for ; killed < kills; killed++ {
-		t.Errorf("the jobs finished before fault %d", killed)
+	if killed < kills {
+		t.Errorf("the jobs finished after %d of %d faults", killed, kills)
 	}
 	nodetest.Eventually(t, "every job is archived and deleted", func() error {
 		status, err := c.GetArchive(ctx)
@@ -181,11 +182,28 @@ func largestState(ctx context.Context, c *client.Client) (bytes uint64) {
 
 // archiveLoad runs the jobs job-0, job-1 and so on. Every 10th has a step, every 100th a child too, and
 // every 1,000th fails in the end.
-type archiveLoad struct{ done, rejected atomic.Int64 }
+type archiveLoad struct {
+	done, rejected atomic.Int64
+	// The faults are due at equal shares of the jobs. The jobs from half a share later wait for theirs, so
+	// that no machine is fast enough to leave a fault without load.
+	faultBegan []chan struct{}
+}
 
-func startArchiveLoad(t *testing.T, c *client.Client, total int) *archiveLoad {
+func (l *archiveLoad) awaitFault(ctx context.Context, n, total int) {
+	if halves := 2 * (len(l.faultBegan) + 1) * n / total; halves >= 3 {
+		select {
+		case <-l.faultBegan[(halves-3)/2]:
+		case <-ctx.Done():
+		}
+	}
+}
+
+func startArchiveLoad(t *testing.T, c *client.Client, total, faults int) *archiveLoad {
 	const batch, window = 250, 8
 	load, finished := new(archiveLoad), make([]atomic.Bool, total)
+	for range faults {
+		load.faultBegan = append(load.faultBegan, make(chan struct{}))
+	}
 	room := make(chan struct{}, batch*window)
 	w := work.NewWorker(c, work.WithConcurrency(256), work.WithLogger(slog.New(slog.DiscardHandler)))
 	work.Handle(w, "child", func(_ context.Context, _ *work.Run, n int) (int, error) { return n, nil })
@@ -216,6 +234,7 @@ func startArchiveLoad(t *testing.T, c *client.Client, total int) *archiveLoad {
 	for range 2 * batch {
 		running.Go(func() {
 			for n := int(next.Add(1)) - 1; n < total; n = int(next.Add(1)) - 1 {
+				load.awaitFault(ctx, n, total)
 				select {
 				case room <- struct{}{}:
 				case <-ctx.Done():

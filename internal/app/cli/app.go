@@ -94,6 +94,8 @@ type app struct {
 	begun bool
 	// subject is the noun that hints use for the command that ran.
 	subject subject
+	// hasArchive is set if a job was not found in a cluster that has an archive.
+	hasArchive bool
 }
 
 // errBusy selects the exit code for a claim of a busy lease. The result is already printed.
@@ -328,7 +330,12 @@ func (a *app) callsWith(limit time.Duration, body func(ctx context.Context, s se
 		})
 		err := a.withClient(func(s server) error {
 			defer patience.Stop()
-			return body(ctx, s, args)
+			err := body(ctx, s, args)
+			if registry.CodeOf(err) == registry.CodeNotFound && registry.AsError(err).Fields.ProcessID != "" && a.output == outputText {
+				status, _ := s.GetArchive(ctx) // it only improves a hint
+				a.hasArchive = status.ID != ""
+			}
+			return err
 		}, options...)
 		if _, partial := errors.AsType[partialError](err); registry.CodeOf(err) == registry.CodeNoLeader && !partial {
 			return a.countAnswers(cmd.Context(), err)

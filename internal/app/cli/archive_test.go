@@ -45,6 +45,7 @@ func TestArchiveCommands(t *testing.T) {
 		t.Error("the archiver did not exit with 0")
 	}
 
+	expect(exitError, "holdfast archive get a", "job", "get", "a")
 	expect(exitOK, "two lines  [31m", "archive", "get", "a")
 	expect(exitOK, `"input":{"n":1}`, "archive", "get", "a", "--output", "json")
 	expect(exitError, "no finish of job `a` with revision 1", "archive", "get", "a", "--revision", "1")

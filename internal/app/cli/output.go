@@ -179,6 +179,9 @@ func (a *app) nextStep(e *registry.Error) string {
 		if e.Fields.Field == "key" {
 			return "to list schedules: " + call("schedule list")
 		}
+		if a.hasArchive {
+			return "if it has finished and been deleted, see: " + call("archive get "+process)
+		}
 		return "to list all " + n.plural + ": " + call(n.name+" list --status any")
 	case registry.CodeAlreadyExists:
 		if e.Fields.Detail != "" { // the message names the process that is in the way
