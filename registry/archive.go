@@ -2,7 +2,7 @@ package registry
 
 import "context"
 
-// Archiving hands every finished process to an external store, such as the SQL database of
+// Archiving delivers every finished process to an external store, such as the SQL database of
 // `holdfast archive run`. While an archive is registered, each finish is appended to a backlog, which
 // retains it, even if its process is deleted or continued, until the archive has stored it. It needs
 // storage format 3. Implementations are safe for concurrent use. See spec 12.
@@ -94,7 +94,7 @@ type Finish struct {
 	// Revision is that of the finish. If the process had finished before the archive was registered,
 	// it is that of its last change until then.
 	Revision uint64
-	// Record has no event types. It is nil if the page resumes within the events.
+	// Record omits the declared event types. It is nil if the page resumes within the events.
 	Record *ProcessRecord
 	// Events omits the core terminal events, since the record has the output. More means that the page
 	// ends before the last event.

@@ -303,7 +303,7 @@ type Finish struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Cursor   *ArchiveCursor         `protobuf:"bytes,1,opt,name=cursor,proto3" json:"cursor,omitempty"`
 	Revision uint64                 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
-	// Has no event types. Absent if the page resumes within the events.
+	// Omits the declared event types. Absent if the page resumes within the events.
 	Record *ProcessRecord `protobuf:"bytes,3,opt,name=record,proto3" json:"record,omitempty"`
 	// Omits the core terminal events.
 	Events []*ProcessEvent `protobuf:"bytes,4,rep,name=events,proto3" json:"events,omitempty"`

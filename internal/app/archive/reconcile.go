@@ -123,7 +123,7 @@ func (a *archiver) lastInCommon(ctx context.Context, held *contents, page regist
 
 func describeGap(d *Database, held *contents, archive *registry.Archive) string {
 	if first := max(held.tip.Position, archive.First) + 1; first <= archive.Cursor.Position {
-		return fmt.Sprintf("%v has gone back: it lacks the finishes at positions %d to %d, which the cluster has already handed over; restore a newer copy of it if there is one",
+		return fmt.Sprintf("%v has gone back: it lacks the finishes at positions %d to %d, which have already left the backlog; restore a newer copy of it if there is one",
 			d, first, archive.Cursor.Position)
 	}
 	return fmt.Sprintf("%v lacks the cluster's cursor, position %d of history %d, and ends at position %d of history %d; restore a newer copy of it if there is one",

@@ -61,7 +61,7 @@ The URL is postgres://USER@HOST:PORT/DATABASE or sqlite:FILE. To keep a password
 arguments, put the URL in ` + archiveEnv + `, or use PGPASSWORD or ~/.pgpass.
 
 It waits out an outage of the cluster or the database. It exits with 1 if the database lacks
-jobs that the cluster has handed over, or belongs to another cluster.`,
+jobs that have already left the backlog, or belongs to another cluster.`,
 		Example: "  holdfast archive run --to sqlite:history.db\n  holdfast archive run --to postgres://holdfast@db.example.com/history --keep 2160h",
 		Args:    cobra.NoArgs,
 	}

@@ -31,7 +31,7 @@ type Server struct {
 	exited  chan struct{}
 }
 
-// nobody runs the server if the test runs as root, which PostgreSQL refuses.
+// nobody is the user that runs the server if the test runs as root, which PostgreSQL rejects.
 const nobody = 65534
 
 // Start starts a server, which stops when the test ends, or skips the test if there is no binary. Each
