@@ -49,9 +49,10 @@ func bounded(t *testing.T) context.Context {
 func TestNodesThatLostTheirDisksFormNoCluster(t *testing.T) {
 	t.Parallel()
 	c := nodetest.Start(t, 3, nil)
-	if _, err := c.Nodes[c.AwaitLeader()].RegisterProcess(t.Context(), registration("p")); err != nil {
-		t.Fatal(err)
-	}
+	nodetest.Eventually(t, "the cluster has data", func() error { // a stall of the machine deposes a leader
+		_, err := c.Nodes[c.AwaitLeader()].RegisterProcess(t.Context(), registration("p"))
+		return err
+	})
 	before := clusterID(t, c.Nodes[0])
 	for _, i := range []int{1, 2} {
 		c.Stop(i)
