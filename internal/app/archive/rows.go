@@ -2,6 +2,7 @@ package archive
 
 import (
 	"cmp"
+	"fmt"
 	"math"
 	"reflect"
 	"strings"
@@ -66,8 +67,12 @@ func (r rows) add(t *table, f *registry.Finish, values ...any) {
 }
 
 // addFinish adds the rows of one finish.
-func (r rows) addFinish(f *registry.Finish) {
+func (r rows) addFinish(f *registry.Finish) error {
 	record, output := f.Record, f.Record.Status.AwaitOutput
+	details, err := detailsOf(record)
+	if err != nil {
+		return fmt.Errorf("encode job %q, which may need a newer archiver: %w", record.ID, err)
+	}
 	labels := make(map[string]string, len(record.Policy.Labels))
 	for _, label := range record.Policy.Labels {
 		labels[label.Key] = label.Value
@@ -78,7 +83,7 @@ func (r rows) addFinish(f *registry.Finish) {
 	}
 	r.add(jobs, f, record.Identity.Kind, record.Status.State.String(), timestamp(record.CreatedAtMs), startedAt,
 		integer(record.Runs.Attempts), integer(record.Runs.Failures), int64(record.Policy.Priority), marshal(labels), orNull(parentID(record)),
-		orNull(string(journal.Input(record.Input))), orNull(string(output.Value)), orNull(output.Code), orNull(output.Message), detailsOf(record),
+		orNull(string(journal.Input(record.Input))), orNull(string(output.Value)), orNull(output.Code), orNull(output.Message), orNull(string(details)),
 		integer(f.Cursor.History), integer(f.Cursor.Position))
 
 	for i := range f.Events {
@@ -96,6 +101,7 @@ func (r rows) addFinish(f *registry.Finish) {
 		count++
 		r.add(failures, f, count, timestamp(lease.ClaimedAtMs), timestamp(lease.EndedAtMs), orNull(lease.OwnerID), orNull(lease.Code), orNull(lease.Message))
 	}
+	return nil
 }
 
 func (r rows) addEvent(f *registry.Finish, event *registry.ProcessEvent) {
@@ -144,7 +150,7 @@ type details struct {
 	LargeResult    *registry.LargeValue         `json:"large_result,omitempty"`
 }
 
-func detailsOf(r *registry.ProcessRecord) any {
+func detailsOf(r *registry.ProcessRecord) (registry.JSON, error) {
 	d := details{
 		Label: r.Identity.Label, Definition: r.Identity.Definition, Parent: r.Parent, LimitKeys: r.LimitKeys, Unique: r.Unique, Debounce: r.Debounce, Serial: r.Serial,
 		ExternalRef: r.ExternalRef, AbandonRequest: r.AbandonRequest, Cancellation: r.Runs.Cancellation, Warnings: r.Runs.Warnings, PastLives: r.PastLives,
@@ -160,18 +166,13 @@ func detailsOf(r *registry.ProcessRecord) any {
 		d.Provenance = &r.Provenance
 	}
 	if reflect.ValueOf(&d).Elem().IsZero() {
-		return nil
+		return nil, nil
 	}
-	return marshal(&d)
+	return journal.Marshal(&d)
 }
 
-// marshal encodes values that the cluster has validated. If one fails all the same, its error takes its
-// place, because a row that cannot be built would stop the archive for good.
-func marshal(value any) string {
-	text, err := journal.Marshal(value)
-	if err != nil {
-		text, _ = journal.Marshal(map[string]string{"error": err.Error()})
-	}
+func marshal[T []string | map[string]string](value T) string {
+	text, _ := journal.Marshal(value) // strings always have a JSON form
 	return string(text)
 }
 

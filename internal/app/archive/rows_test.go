@@ -174,13 +174,22 @@ func TestAJobLargerThanAPageOrAStatementIsWhole(t *testing.T) {
 	})
 }
 
+func TestAJobThatCannotBeEncodedIsAnError(t *testing.T) {
+	record := &registry.ProcessRecord{Status: registry.ProcessStatus{State: registry.StateFailed, AwaitOutput: &registry.ProcessAwaitOutput{Kind: 99}}}
+	record.ID, record.Input.Kind = "newer", registry.InputExternal
+	all := make(rows)
+	if err := all.addFinish(&registry.Finish{Record: record}); err == nil || !strings.Contains(err.Error(), `"newer"`) || len(all) > 0 {
+		t.Errorf("%v, with rows for %d tables", err, len(all))
+	}
+}
+
 func FuzzAnyEventMakesStorableRows(f *testing.F) {
 	for _, value := range oddValues {
 		f.Add("work.outcome:work.all 1", `{"kind":"joined","value":`+value+`}`)
 	}
 	f.Fuzz(func(t *testing.T, key, payload string) {
 		if jsontext.Check([]byte(payload), registry.MaxJSONDepth) != nil {
-			t.Skip()
+			return // the cluster rejects it
 		}
 		all := make(rows)
 		all.addEvent(&registry.Finish{Record: new(registry.ProcessRecord)}, &registry.ProcessEvent{EventType: rules.EventStep, ReplayKey: key, Payload: registry.JSON(payload)})

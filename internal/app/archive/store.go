@@ -117,7 +117,9 @@ func (d *Database) store(ctx context.Context, held *contents, clusterID string, 
 			key := finishKey{f.Record.ID, integer(f.Record.Life), timestamp(f.Record.EndedAtMs)}
 			switch lost, found := present[key]; {
 			case !found:
-				all.addFinish(f)
+				if err := all.addFinish(f); err != nil {
+					return err
+				}
 			case lost: // the cluster has it, so it is part of the current history after all
 				if _, err := tx.ExecContext(ctx, `UPDATE jobs SET lost = false, history = $1, position = $2 WHERE job_id = $3 AND generation = $4 AND finished_at = $5`,
 					integer(f.Cursor.History), integer(f.Cursor.Position), key.id, key.generation, d.time(key.at)); err != nil {
