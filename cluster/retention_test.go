@@ -2,9 +2,14 @@ package cluster
 
 import (
 	"errors"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -68,4 +73,36 @@ func TestANewLeaderDeletesArchivedProcessesDuringItsPause(t *testing.T) {
 	if n.retentionWait() == 0 {
 		t.Error("it was deleted only after the pause")
 	}
+}
+
+func TestAFullBacklogShowsInMetricsFindingsAndErrors(t *testing.T) {
+	t.Parallel()
+	c := newTestCluster(t, 1, func(config *Config) { config.Limits.StateBytes = 1 << 20 })
+	n, ctx := c.leader(), t.Context()
+	c.eventually("the archive is registered", func() bool { return n.RegisterArchive(ctx, "a", "") == nil })
+	mustRegister(t, n, "p")
+	result := registry.JSON(`"` + strings.Repeat("x", 600_000) + `"`) // the payload and the output each hold it
+	_, err := n.CompleteProcess(ctx, "p", registry.ProcessAwaitOutput{Kind: registry.OutputSuccess, Value: result}, nil)
+	report, pruneErr := n.PruneTerminalProcesses(ctx, 1<<62)
+	if err := errors.Join(err, pruneErr); err != nil || report.PrunedProcesses != 1 {
+		t.Fatalf("%+v, %v", report, err)
+	}
+
+	if _, err := n.RegisterProcess(ctx, journal.NewJob("q", "job", registry.JSON("1"))); !errors.Is(err, registry.ErrQuotaExceeded) || !strings.Contains(err.Error(), "the archive") {
+		t.Errorf("a registration after the prune: %v", err)
+	}
+	status, err := n.ClusterStatus(ctx)
+	if !slices.ContainsFunc(status.Findings, func(f registry.Finding) bool { return f.Check == "archive" }) {
+		t.Errorf("the findings are %+v, %v", status.Findings, err)
+	}
+	metrics := prometheus.NewRegistry()
+	metrics.MustRegister(n)
+	c.eventually("the gauges show the backlog", func() bool {
+		families, _ := metrics.Gather()
+		gauges := make(map[string]float64)
+		for _, family := range families {
+			gauges[family.GetName()] = family.Metric[0].GetGauge().GetValue()
+		}
+		return gauges["holdfast_archive_backlog"] == 1 && gauges["holdfast_archive_backlog_bytes"] > 1<<20 && gauges["holdfast_archive_lag_seconds"] > 0
+	})
 }

@@ -144,6 +144,14 @@ func TestOnlyTheHolderAdvancesTheArchiveAlongItsOwnHistory(t *testing.T) {
 	r.refused(r.do(&AdvanceArchive{Progress: registry.ArchiveProgress{ID: "b", Holder: "old"}}), registry.CodeNotFound)
 }
 
+func TestARecoveryKeepsTheBacklogAndEndsTheLease(t *testing.T) {
+	r := newArchiveRig(t)
+	r.failJob("p", "1")
+	r.must(advanceArchive("old", registry.ArchiveCursor{}))
+	r.m.Begin(Beginning{ClusterID: "new", Member: Member{"n9", "i9"}, First: 1000, ClockMs: r.stamp})
+	want(t, "the holder", r.wantBacklog("p:1:0").Archive.Holder, "")
+}
+
 func TestAPageOfTheBacklogEndsWithinALongLog(t *testing.T) {
 	r := newArchiveRig(t)
 	r.register("p", registry.FencingOptional)

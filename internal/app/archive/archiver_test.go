@@ -2,6 +2,7 @@ package archive
 
 import (
 	"context"
+	"database/sql"
 	"errors"
 	"fmt"
 	"os"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
 	"github.com/holdfast-registry/holdfast/internal/testkit/pgtest"
+	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/registry/memory"
 	"github.com/holdfast-registry/holdfast/work"
@@ -170,7 +172,8 @@ func TestADroppedArchiveResumesOnlyIfTheGapIsAccepted(t *testing.T) {
 		s.must(a.catchUp(s.Context()), s.cluster.DropArchive(s.Context(), a.id))
 		s.finish("b")
 		_, err := s.cluster.AppendEvent(s.Context(), "a", registry.ProcessEventAppendRequest{EventType: "work.progress", Payload: registry.JSON("1")}, nil)
-		s.must(err) // gives it another revision
+		s.must(err)                           // gives it another revision
+		s.exec(`UPDATE jobs SET lost = true`) // a row that the cluster turns out to have is not lost
 		a.AcceptGap = s.wantFatal(a, "was dropped", "after position 2")
 		s.must(a.catchUp(s.Context()))
 		s.wantJobs("a b")
@@ -328,6 +331,42 @@ func TestAnArchiverLeavesAConnectionThatCannotWrite(t *testing.T) {
 	s.finish("a")
 	s.runUntilArchived(1)
 	s.wantJobs("a")
+}
+
+func TestATransactionIsDurableAndCannotIdleWhateverTheServerSays(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, pgtest.Start(t, "fsync=off", "synchronous_commit=off").Database(""))
+	var got string
+	s.must(s.db.transact(t.Context(), func(tx *sql.Tx) error {
+		return tx.QueryRow(`SELECT current_setting('synchronous_commit') || ' ' || current_setting('idle_in_transaction_session_timeout')`).Scan(&got)
+	}))
+	if got != "on 15s" {
+		t.Errorf("the settings are %q", got)
+	}
+}
+
+func TestABacklogLongerThanOneAdvanceIsConfirmed(t *testing.T) {
+	slowtest.Mark(t)
+	t.Parallel()
+	s := newSite(t, "sqlite:"+t.TempDir()+"/history.db")
+	for i := range registry.MaxArchiveAdvance + 1 {
+		s.finish(fmt.Sprint(i))
+	}
+	stopped := s.archiver()
+	stopped.Linger = time.Minute
+	s.must(stopped.catchUp(t.Context()))
+	err := s.cluster.AdvanceArchive(t.Context(), registry.ArchiveProgress{ID: stopped.id, Holder: stopped.holder, Stored: stopped.tip})
+	if !errors.Is(err, registry.ErrTooLarge) {
+		t.Fatalf("one advance over all of it: %v", err)
+	}
+	s.must(s.cluster.AdvanceArchive(t.Context(), registry.ArchiveProgress{ID: stopped.id, Holder: stopped.holder, Description: "elsewhere"}))
+	if got := s.status().Description; got != "elsewhere" {
+		t.Errorf("the description is %q", got)
+	}
+	s.archive()
+	if status := s.status(); status.Cursor.Position != status.Last || status.Description != s.db.String() {
+		t.Errorf("the archive is %+v", status)
+	}
 }
 
 func TestNoPasswordIsShown(t *testing.T) {
