@@ -34,7 +34,16 @@ type schemaCache struct {
 	compiled map[string]compiledSchema
 	// bytes estimates their memory use.
 	bytes int
+	// validating holds a token for each large payload that is being validated.
+	validating chan struct{}
 }
+
+// A payload is decoded to be validated, and can then take fifty times its size. So only
+// maxValidating payloads of more than largePayload bytes are validated at a time.
+const (
+	maxValidating = 2
+	largePayload  = 16 << 10
+)
 
 type compiledSchema struct {
 	*jsonschema.Schema
@@ -42,7 +51,7 @@ type compiledSchema struct {
 }
 
 func newSchemaCache() *schemaCache {
-	return &schemaCache{compiled: make(map[string]compiledSchema)}
+	return &schemaCache{compiled: make(map[string]compiledSchema), validating: make(chan struct{}, maxValidating)}
 }
 
 func acceptsAll(schema registry.JSON) bool { return len(schema) == 0 || string(schema) == "{}" }
@@ -174,6 +183,10 @@ func (c *schemaCache) check(schema, payload registry.JSON, work *rules.Work) err
 	compiled, err := c.get(schema, work)
 	if err != nil || compiled == nil {
 		return err
+	}
+	if len(payload) > largePayload {
+		c.validating <- struct{}{}
+		defer func() { <-c.validating }()
 	}
 	value, err := jsontext.Decode(payload, registry.MaxJSONDepth)
 	if err != nil {

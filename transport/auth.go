@@ -73,6 +73,17 @@ type authGate struct {
 // isOpen reports whether a method needs no authentication. Only health checks do not.
 func isOpen(method string) bool { return strings.HasPrefix(method, "/grpc.health.v1.") }
 
+// admitsAnonymous reports whether a small request of a method is read without credentials. That of
+// ReadStream may have a stream token.
+func admitsAnonymous(method string) bool {
+	return isOpen(method) || method == pb.Jobs_ReadStream_FullMethodName
+}
+
+// isFromNode reports whether a method is for peers, which have authenticated their connection.
+func isFromNode(method string) bool {
+	return strings.HasPrefix(method, "/"+pb.Node_ServiceDesc.ServiceName+"/")
+}
+
 // identify authenticates the caller. Errors: Unauthenticated, or NoLeader, which is retryable.
 func (g *authGate) identify(ctx context.Context, aboutNode bool) (*registry.Caller, error) {
 	if secret := tokenIn(ctx); secret != "" {
@@ -158,7 +169,7 @@ func CallerOfHTTP(callers Callers, source *certs.Source, r *http.Request) (*regi
 
 // tap rejects calls without credentials before their request is read.
 func (g *authGate) tap(ctx context.Context, info *tap.Info) (context.Context, error) {
-	if name, _ := certificateIn(ctx, g.fromNodes); name == "" && len(info.Header[tokenKey]) == 0 && !isOpen(info.FullMethodName) {
+	if name, _ := certificateIn(ctx, g.fromNodes); name == "" && len(info.Header[tokenKey]) == 0 && !admitsAnonymous(info.FullMethodName) {
 		return nil, wire.ErrorToStatus(errAnonymous())
 	}
 	return ctx, nil
@@ -186,9 +197,7 @@ func (g *authGate) check(ctx context.Context, method string) (*registry.Caller, 
 	caller, err := g.identify(ctx, isAboutNode(method))
 	who := "unknown"
 	if err == nil {
-		if conn := connOfCall(ctx); conn != nil {
-			conn.known.Store(true)
-		}
+		connOfCall(ctx).authenticated()
 		who = caller.Name
 		if !mayCall(caller, method) {
 			name := method[strings.LastIndexByte(method, '/')+1:]
@@ -205,6 +214,28 @@ func (g *authGate) check(ctx context.Context, method string) (*registry.Caller, 
 	return caller, err
 }
 
+// preflight checks a caller before its request is read. Unlike tap it may wait for the leader, since it
+// runs in the call's own goroutine. g may be nil.
+func (g *authGate) preflight(ctx context.Context, method string) *registry.Error {
+	var err error
+	switch pipelined := method == pb.Pipeline_Carry_FullMethodName; {
+	case g == nil, isFromNode(method), pipelined && g.fromNodes:
+	case isOpen(method):
+		return errAnonymous() // a health check must not wait for the leader
+	case pipelined, admitsAnonymous(method): // each call is authorized, and its denial logged, once it is read
+		_, err = g.identify(ctx, pipelined)
+		if err == nil {
+			connOfCall(ctx).authenticated()
+		}
+	default:
+		_, err = g.check(ctx, method)
+	}
+	if err != nil {
+		return registry.AsError(err)
+	}
+	return nil
+}
+
 func limitedTo(caller *registry.Caller) string {
 	if len(caller.Kinds) == 0 {
 		return ""
@@ -214,13 +245,18 @@ func limitedTo(caller *registry.Caller) string {
 
 type callerKey struct{}
 
-// unary is the interceptor for unary calls.
+// unary is the interceptor for unary calls. It repeats the preflight, because a slow request can
+// outlast its token.
 func (g *authGate) unary(ctx context.Context, request any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
-	if isOpen(info.FullMethod) || strings.HasPrefix(info.FullMethod, "/"+pb.Node_ServiceDesc.ServiceName+"/") {
+	if isOpen(info.FullMethod) || isFromNode(info.FullMethod) {
 		return handle(ctx, request)
 	}
 	if read, ok := request.(*pb.ReadStreamRequest); ok && read.GetToken() != "" {
-		return handle(ctx, request) // the state machine checks the token, and ignores the caller
+		// The state machine checks the token, and ignores the caller.
+		end := connOfCall(ctx).beginTokenRead()
+		answer, err := handle(ctx, request)
+		end(err == nil)
+		return answer, err
 	}
 	caller, err := g.check(ctx, info.FullMethod)
 	if err != nil {

@@ -160,6 +160,9 @@ type clientConn struct {
 	idleSince atomic.Int64
 	// known is set once a caller has authenticated on this connection.
 	known atomic.Bool
+	// tokenReads counts the in-flight calls with a stream token, which is known to be valid only once
+	// its long poll returns.
+	tokenReads atomic.Int64
 	// http1 is set for HTTP/1 connections, as opposed to gRPC.
 	http1 bool
 	// shown is the client's certificate, nil without one.
@@ -178,6 +181,10 @@ type clientConn struct {
 	at *upload
 	// canceledCalls counts the calls that the client canceled since the last Read.
 	canceledCalls int
+	// intrusive is set once a handler is receiving a large message although no caller has authenticated.
+	intrusive bool
+	// headerBytes counts what has arrived of an HTTP request whose header is incomplete.
+	headerBytes int64
 	// When the connection closes, the functions in atClose run and done is closed.
 	atClose map[*func()]struct{}
 	done    chan struct{}
@@ -227,6 +234,36 @@ func (c *clientConn) untilClosed(done func()) func() {
 	}
 }
 
+// authenticated records that a caller has authenticated on the connection. c may be nil.
+func (c *clientConn) authenticated() {
+	if c != nil {
+		c.known.Store(true)
+	}
+}
+
+// beginTokenRead keeps the connection open until end is called. c may be nil.
+func (c *clientConn) beginTokenRead() (end func(valid bool)) {
+	if c == nil {
+		return func(bool) {}
+	}
+	c.tokenReads.Add(1)
+	return func(valid bool) {
+		if valid {
+			c.authenticated()
+		}
+		c.tokenReads.Add(-1)
+	}
+}
+
+// isAnonymous reports whether callers must authenticate, and none has on this connection.
+func (c *clientConn) isAnonymous() bool { return c.owner.identified && !c.known.Load() }
+
+func (c *clientConn) cutIfAnonymous() {
+	if c.tokenReads.Load() == 0 && c.isAnonymous() {
+		c.cut()
+	}
+}
+
 // busy is the value of idleSince while calls are in flight.
 const busy = math.MaxInt64
 
@@ -236,6 +273,10 @@ type upload struct {
 	prefix [5]byte
 	have   int64
 	need   int64
+	// header is what the parsed header of an HTTP request takes.
+	header int64
+	// discarded is set if the rest of an HTTP request is read only to be dropped.
+	discarded bool
 }
 
 // Read implements net.Conn.
@@ -249,9 +290,12 @@ func (c *clientConn) Read(p []byte) (int, error) {
 			c.in.follow(p[:n])
 		}
 	}
-	canceledCalls := c.canceledCalls
+	canceledCalls, intrusive := c.canceledCalls, c.intrusive
 	c.canceledCalls = 0
 	c.mu.Unlock()
+	if intrusive {
+		c.cut()
+	}
 	if canceledCalls > 0 {
 		c.pause(c.owner.canceledCalls(c.caller, canceledCalls))
 	}
@@ -338,12 +382,8 @@ func (c *clientConn) begin(stream uint32) {
 		c.open[stream] = &upload{}
 		c.owner.calls.count(c.caller)
 		c.idleSince.Store(busy)
-		if c.owner.identified && !c.known.Load() && !c.http1 {
-			time.AfterFunc(c.owner.identifyTimeout, func() {
-				if !c.known.Load() {
-					c.cut()
-				}
-			})
+		if c.isAnonymous() && !c.http1 {
+			time.AfterFunc(c.owner.identifyTimeout, c.cutIfAnonymous)
 		}
 	}
 }
@@ -351,7 +391,7 @@ func (c *clientConn) begin(stream uint32) {
 // sent records that the client has sent the whole request.
 func (c *clientConn) sent(stream uint32) {
 	if u := c.open[stream]; u != nil {
-		c.count(-u.have)
+		c.count(-u.have - u.header)
 		*u = upload{}
 		if c.at == u {
 			c.at = nil
@@ -408,6 +448,10 @@ func (c *clientConn) inPayload(p []byte) {
 		p = p[n:]
 		u.have += int64(n)
 		c.count(int64(n))
+		// gRPC has no limit for a single method, so it would receive 16 MiB of a ReadStream.
+		if u.have > 2*requestWindow && c.isAnonymous() {
+			c.intrusive = true
+		}
 		if u.have == u.need {
 			c.count(-u.have)
 			*u = upload{}

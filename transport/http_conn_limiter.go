@@ -27,7 +27,7 @@ func (l *Listener) HTTP(server *http.Server, inner net.Listener) net.Listener {
 		}
 		client.inHTTP(state)
 	}
-	server.Handler = closeAfterResponse(l.certificates, server.Handler)
+	server.Handler = countHeader(closeAfterResponse(l.certificates, server.Handler))
 	server.ConnContext = func(ctx context.Context, conn net.Conn) context.Context {
 		return context.WithValue(ctx, httpPeerKey{}, conn.RemoteAddr())
 	}
@@ -65,18 +65,73 @@ func (c *clientConn) inHTTP(state http.ConnState) {
 	defer c.mu.Unlock()
 	switch {
 	case c.closed:
-	case state == http.StateActive:
+	case state == http.StateActive: // the header is complete
+		c.count(-headerCost(c.headerBytes))
+		c.headerBytes = 0
 		c.begin(httpStream)
 	case state == http.StateIdle:
 		c.end(httpStream)
 	}
 }
 
+// net/http parses a header into a map as it arrives, where a field of six bytes takes a hundred.
+const (
+	headerFieldBytes = 100
+	// freeHeaderBytes covers an ordinary header, or a TLS handshake.
+	freeHeaderBytes = 4 << 10
+)
+
+// headerCost returns the most memory that an incomplete header of this size takes.
+func headerCost(bytes int64) int64 { return max(0, bytes-freeHeaderBytes) * headerFieldBytes / 6 }
+
+// countHeader counts what a complete header takes until the response is sent.
+func countHeader(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		bytes := len(r.RequestURI)
+		for name, values := range r.Header {
+			for _, value := range values {
+				bytes += headerFieldBytes + len(name) + len(value)
+			}
+		}
+		if addr, ok := r.Context().Value(httpPeerKey{}).(clientAddr); ok && bytes > freeHeaderBytes {
+			addr.conn.hold(int64(bytes))
+		}
+		next.ServeHTTP(w, r)
+	})
+}
+
+// hold adds to the bytes of the HTTP request in flight.
+func (c *clientConn) hold(bytes int64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if u := c.open[httpStream]; u != nil {
+		u.header += bytes
+		c.count(bytes)
+	}
+}
+
 // inRequest counts the bytes of a request until its response is sent.
 func (c *clientConn) inRequest(p []byte) {
-	if u := c.open[httpStream]; u != nil {
+	switch u := c.open[httpStream]; {
+	case u == nil:
+		before := headerCost(c.headerBytes)
+		c.headerBytes += int64(len(p))
+		c.count(headerCost(c.headerBytes) - before)
+	case !u.discarded:
 		u.have += int64(len(p))
 		c.count(int64(len(p)))
+	}
+}
+
+// discardBody stops counting the body of a rejected HTTP request. c may be nil.
+func (c *clientConn) discardBody() {
+	if c == nil || !c.http1 {
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if u := c.open[httpStream]; u != nil {
+		u.discarded = true
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/tap"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/transport/wire"
 )
@@ -20,7 +21,6 @@ import (
 // They pass through the same interceptors as gRPC calls, so authentication, limits, auditing and
 // forwarding are implemented once.
 type localServices struct {
-	admit   tap.ServerInHandle
 	unary   []grpc.UnaryServerInterceptor
 	streams []grpc.StreamServerInterceptor
 	byName  map[string]localService
@@ -51,8 +51,8 @@ func (s *localServices) drain() {
 	s.inFlight.Wait()
 }
 
-// localMethod runs a call through the interceptors. decode fills in the request.
-type localMethod func(ctx context.Context, decode func(request any) error) (any, error)
+// localMethod runs a call through the interceptors. decode gets the [incoming] request.
+type localMethod func(ctx context.Context, decode func(in any) error) (any, error)
 
 type localService struct {
 	desc           *grpc.ServiceDesc
@@ -62,18 +62,37 @@ type localService struct {
 // RegisterService implements grpc.ServiceRegistrar.
 func (s *Server) RegisterService(desc *grpc.ServiceDesc, implementation any) {
 	s.local.byName[desc.ServiceName] = localService{desc, implementation}
-	for _, method := range desc.Methods {
-		s.local.methods["/"+desc.ServiceName+"/"+method.MethodName] = s.local.chain(method.Handler, implementation)
+	guarded := *desc
+	guarded.Methods = slices.Clone(desc.Methods)
+	for i, method := range desc.Methods {
+		name := "/" + desc.ServiceName + "/" + method.MethodName
+		handle, intercept := s.calls.receiving(name, method.Handler), s.local.chain(method.Handler, implementation)
+		guarded.Methods[i].Handler = handle
+		s.local.methods[name] = func(ctx context.Context, decode func(any) error) (any, error) {
+			return handle(implementation, ctx, decode, intercept)
+		}
 	}
-	s.Server.RegisterService(desc, implementation)
+	s.Server.RegisterService(&guarded, implementation)
 }
 
 // Admit applies the checks that need no request body: the call limit and the presence of
 // credentials. ctx must come from [HTTPContext].
 func (s *Server) Admit(ctx context.Context, service, method string) error {
 	sent, _ := metadata.FromIncomingContext(ctx)
-	_, err := s.local.admit(ctx, &tap.Info{FullMethodName: "/" + service + "/" + method, Header: sent})
+	_, err := s.calls.tap(ctx, &tap.Info{FullMethodName: "/" + service + "/" + method, Header: sent})
 	return err
+}
+
+// Authenticate checks the caller's credentials and role, so that no body is read for a caller who may
+// not make the call. It may wait for the leader. ctx must come from [HTTPContext].
+func (s *Server) Authenticate(ctx context.Context, service, method string) error {
+	name := "/" + service + "/" + method
+	denial := s.calls.gate.preflight(ctx, name)
+	if denial == nil {
+		return nil
+	}
+	connOfCall(ctx).discardBody()
+	return s.calls.reject(name, denial)
 }
 
 // Call invokes a unary method in process, through the same interceptors as a gRPC call. ctx must
@@ -83,31 +102,33 @@ func (s *Server) Call(ctx context.Context, service, method string, request proto
 		return nil, registry.AnswerInfo{}, err
 	}
 	defer s.local.inFlight.Done()
-	answer, trailer, err := s.local.call(ctx, "/"+service+"/"+method, func(to any) error {
-		proto.Merge(to.(proto.Message), request)
-		return nil
-	})
-	info, _ := wire.AnswerFromTrailer(trailer)
+	encoded, err := proto.Marshal(request)
+	if err != nil {
+		return nil, registry.AnswerInfo{}, wire.ErrorToStatus(wire.Sendable(request))
+	}
+	// The context of an HTTP request is canceled once its response has been sent.
+	local := &localCall{method: "/" + service + "/" + method, whenSent: func(sent func()) { context.AfterFunc(ctx, sent) }}
+	answer, err := s.local.call(ctx, local, func(in *incoming) error { return in.decode(encoded) })
+	info, _ := wire.AnswerFromTrailer(local.trailer)
 	return answer, info, err
 }
 
 // call invokes a method. decode fills in the request.
-func (s *localServices) call(ctx context.Context, method string, decode func(any) error) (proto.Message, metadata.MD, error) {
-	carryOut, ok := s.methods[method]
+func (s *localServices) call(ctx context.Context, local *localCall, decode func(*incoming) error) (proto.Message, error) {
+	carryOut, ok := s.methods[local.method]
 	if !ok {
-		return nil, nil, registry.Errorf(registry.CodeUnsupported, registry.Fields{}, "unknown method %s", method)
+		return nil, registry.Errorf(registry.CodeUnsupported, registry.Fields{}, "unknown method %s", rules.CutText(local.method, registry.MaxIDBytes))
 	}
-	local := &localCall{method: method, request: ctx}
-	answer, err := carryOut(grpc.NewContextWithServerTransportStream(ctx, local), decode)
+	answer, err := carryOut(grpc.NewContextWithServerTransportStream(ctx, local), func(in any) error { return decode(in.(*incoming)) })
 	if err != nil {
-		return nil, local.trailer, err
+		return nil, err
 	}
-	return answer.(proto.Message), local.trailer, nil
+	return answer.(proto.Message), nil
 }
 
 // chain builds a method's interceptor chain once. Building it per call would cost as much as
 // running some of the interceptors.
-func (s *localServices) chain(method grpc.MethodHandler, implementation any) localMethod {
+func (s *localServices) chain(method grpc.MethodHandler, implementation any) grpc.UnaryServerInterceptor {
 	var chained grpc.UnaryHandler
 	// gRPC exposes the final handler only to an interceptor, so capture it with one.
 	_, _ = method(implementation, context.Background(), func(any) error { return nil }, func(_ context.Context, _ any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
@@ -118,11 +139,8 @@ func (s *localServices) chain(method grpc.MethodHandler, implementation any) loc
 		chained = handle
 		return nil, nil
 	})
-	throughChain := func(ctx context.Context, request any, _ *grpc.UnaryServerInfo, _ grpc.UnaryHandler) (any, error) {
+	return func(ctx context.Context, request any, _ *grpc.UnaryServerInfo, _ grpc.UnaryHandler) (any, error) {
 		return chained(ctx, request)
-	}
-	return func(ctx context.Context, decode func(any) error) (any, error) {
-		return method(implementation, ctx, decode, throughChain)
 	}
 }
 
@@ -130,8 +148,8 @@ func (s *localServices) chain(method grpc.MethodHandler, implementation any) loc
 type localCall struct {
 	method  string
 	trailer metadata.MD
-	// request is canceled once the HTTP response has been sent.
-	request context.Context
+	// whenSent arranges for sent to be called once the response has been sent.
+	whenSent func(sent func())
 }
 
 // localCallOf returns nil for calls that gRPC dispatched.
@@ -210,13 +228,13 @@ func (s *localStream) SetHeader(metadata.MD) error  { return nil }
 func (s *localStream) SendHeader(metadata.MD) error { return nil }
 func (s *localStream) SetTrailer(metadata.MD)       {}
 
-func (s *localStream) RecvMsg(to any) error {
+func (s *localStream) RecvMsg(in any) error {
 	select {
 	case message, open := <-s.received:
 		if !open {
 			return io.EOF
 		}
-		proto.Merge(to.(proto.Message), message)
+		proto.Merge(in.(*incoming).message, message)
 		return nil
 	case <-s.ctx.Done():
 		return s.ctx.Err()

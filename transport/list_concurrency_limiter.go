@@ -2,20 +2,14 @@ package transport
 
 import (
 	"context"
-	"fmt"
 	"runtime"
 	"sync"
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/encoding"
-	"google.golang.org/grpc/encoding/proto"
-	"google.golang.org/grpc/mem"
-	protobuf "google.golang.org/protobuf/proto"
 
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/transport/pb"
-	"github.com/holdfast-registry/holdfast/transport/pipeline"
 )
 
 // pagesPerCaller limits a caller's concurrent list pages, each counted from the request until the
@@ -86,18 +80,10 @@ func (l *pageLimiter) wait(ctx context.Context, request any, _ *grpc.UnaryServer
 		done()
 		return nil, err
 	}
-	if local := localCallOf(ctx); local != nil {
-		context.AfterFunc(local.request, done)
-		return answer, nil
+	if localCallOf(ctx) == nil { // which encodes the page here
+		defer l.cpu.take()()
 	}
-	defer l.cpu.take()()
-	page, err := encodePage(answer)
-	if err != nil {
-		done()
-		return nil, err
-	}
-	page.sent = done
-	return page, nil
+	return whenSent(ctx, answer, done)
 }
 
 // take waits for one of the caller's page slots. done releases it.
@@ -132,55 +118,4 @@ func (l *pageLimiter) take(ctx context.Context, caller string) (done func(), err
 func tooManyPages() *registry.Error {
 	return registry.Errorf(registry.CodeOverloaded, registry.Fields{Field: "pages", Limit: new(uint64(pagesPerCaller)), RetryAfterMs: new(uint64(retryHintMs))},
 		"the call was canceled or timed out while queued: a caller may fetch %d list pages at a time", pagesPerCaller)
-}
-
-// page is an encoded response. gRPC calls Put once the last byte has been sent.
-type page struct {
-	mem.BufferPool
-	bytes *[]byte
-	sent  func() // called by Put
-}
-
-func encodePage(answer any) (*page, error) {
-	message := answer.(protobuf.Message)
-	pool, size := mem.DefaultBufferPool(), protobuf.Size(message)
-	// gRPC never calls Put for buffers of less than a KB.
-	bytes := pool.Get(max(size, 4096))
-	encoded, err := protobuf.MarshalOptions{UseCachedSize: true}.MarshalAppend((*bytes)[:0], message)
-	if err != nil {
-		pool.Put(bytes)
-		return nil, err
-	}
-	*bytes = encoded
-	return &page{BufferPool: pool, bytes: bytes}, nil
-}
-
-// Put implements mem.BufferPool.
-func (p *page) Put(bytes *[]byte) {
-	p.BufferPool.Put(bytes)
-	if p.sent != nil {
-		p.sent()
-	}
-}
-
-// pageCodec extends gRPC's protobuf codec. It sends an encoded page as is, and it rejects oversized
-// pipeline messages before decoding, which would multiply their memory use.
-type pageCodec struct{ encoding.CodecV2 }
-
-func newPageCodec() pageCodec { return pageCodec{encoding.GetCodecV2(proto.Name)} }
-
-// Marshal implements encoding.CodecV2.
-func (c pageCodec) Marshal(v any) (mem.BufferSlice, error) {
-	if p, ok := v.(*page); ok {
-		return mem.BufferSlice{mem.NewBuffer(p.bytes, p)}, nil
-	}
-	return c.CodecV2.Marshal(v)
-}
-
-// Unmarshal implements encoding.CodecV2.
-func (c pageCodec) Unmarshal(data mem.BufferSlice, v any) error {
-	if _, ok := v.(*pb.CarryRequest); ok && data.Len() > pipeline.MaxMessageBytes {
-		return fmt.Errorf("the message has %d bytes, more than the %d allowed", data.Len(), pipeline.MaxMessageBytes)
-	}
-	return c.CodecV2.Unmarshal(data, v)
 }

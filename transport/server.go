@@ -5,8 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math"
 	"runtime/debug"
-	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -107,6 +107,7 @@ type Server struct {
 	// Health is the gRPC health service, initially SERVING. It is nil on the internal server.
 	Health *health.Server
 
+	calls  *calls
 	ending *ending
 	local  localServices
 }
@@ -132,14 +133,18 @@ func NewServer(config ServerConfig) *Server {
 	if config.Metrics == nil {
 		config.Metrics = NewMetrics()
 	}
+	requestBytes := int(min(config.Limits.Filled().RequestBytes, math.MaxInt/2))
 	calls := &calls{
-		backend: config.Backend, cluster: config.Cluster, log: log,
-		maxBytes: int64(config.Limits.Filled().RequestBytes),
+		backend: config.Backend, cluster: config.Cluster, log: log, metrics: config.Metrics, server: publicServer,
+		requests:  newBudget("in-flight requests", requestBytes),
+		messages:  newBudget("the in-flight messages of streams", requestBytes),
+		inflated:  newBudget("requests that are being decompressed", requestBytes),
+		responses: newBudget("unsent responses", responseBytes),
 	}
 	if calls.cluster == nil {
 		calls.cluster = func() string { return "" }
 	}
-	inner := []grpc.UnaryServerInterceptor{calls.expected, calls.limit, calls.room}
+	inner := []grpc.UnaryServerInterceptor{calls.expected, calls.known, calls.chargeResponse}
 	calls.audit = &auditLog{logger: log.With("log", "audit"), all: config.AuditAll}
 	if config.Callers != nil {
 		calls.gate = &authGate{callers: config.Callers, certificates: config.Certificates, fromNodes: config.Node != nil, denials: rejectionLog{logger: log}}
@@ -147,7 +152,8 @@ func NewServer(config ServerConfig) *Server {
 	}
 	cpu, ending := newCPUSlots(), newEnding()
 	if config.Node == nil {
-		inner = append(inner, newPageLimiter(cpu).wait)
+		calls.pages = newPageLimiter(cpu)
+		inner = append(inner, calls.pages.wait)
 	}
 	if config.Observe != nil {
 		inner = append(inner, config.Observe)
@@ -160,10 +166,12 @@ func NewServer(config ServerConfig) *Server {
 	options := []grpc.ServerOption{
 		grpc.MaxRecvMsgSize(wire.MaxMessageBytes),
 		grpc.MaxSendMsgSize(wire.MaxMessageBytes),
-		grpc.InitialWindowSize(wire.StreamWindow),
+		grpc.InitialWindowSize(requestWindow),
 		grpc.InitialConnWindowSize(wire.ConnWindow),
 		grpc.NumStreamWorkers(streamWorkers),
-		grpc.ForceServerCodecV2(newPageCodec()),
+		grpc.ForceServerCodecV2(newServerCodec()),
+		//lint:ignore SA1019 Its replacement is global, and would change the clients in this process.
+		grpc.RPCDecompressor(deferredGzip{}),
 		grpc.MaxHeaderListSize(64 << 10),
 		grpc.InTapHandle(calls.tap),
 		// Shutdown waits for unfinished HTTP/2 handshakes, which gRPC allows two minutes by
@@ -171,13 +179,12 @@ func NewServer(config ServerConfig) *Server {
 		grpc.ConnectionTimeout(DefaultHandshakeTimeout),
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: clientKeepalive, Timeout: clientKeepaliveTimeout}),
 	}
-	label := publicServer
 	if config.Node != nil {
-		label = nodeServer
-		options = append(options, nodePings)
+		calls.server = nodeServer
+		options = append(options, nodePings, grpc.InitialWindowSize(wire.StreamWindow))
 	}
-	outer := []grpc.UnaryServerInterceptor{config.Metrics.unary(label), ending.unary, calls.status, calls.recover}
-	streams := []grpc.StreamServerInterceptor{config.Metrics.stream(label), ending.stream, calls.expectedStream, knownOnly}
+	outer := []grpc.UnaryServerInterceptor{config.Metrics.unary(calls.server), ending.unary, calls.status, calls.recover}
+	streams := []grpc.StreamServerInterceptor{config.Metrics.stream(calls.server), ending.stream, calls.expectedStream}
 	if calls.gate != nil && config.Node == nil {
 		options = append(options, grpc.Creds(clientCredentials{insecure.NewCredentials()}))
 	}
@@ -187,14 +194,15 @@ func NewServer(config ServerConfig) *Server {
 	for i := range streams[1:] {
 		streams[1+i] = exceptPipeline(streams[1+i])
 	}
+	streams = append(streams, calls.receivingStream)
 	unary := append(outer, inner...)
 	options = append(options, grpc.ChainUnaryInterceptor(unary...), grpc.ChainStreamInterceptor(streams...))
 	if config.Trace != nil {
 		options = append(options, grpc.StatsHandler(config.Trace))
 	}
 
-	server := &Server{Server: grpc.NewServer(options...), ending: ending, local: localServices{
-		admit: calls.tap, unary: unary, streams: streams, byName: make(map[string]localService), methods: make(map[string]localMethod),
+	server := &Server{Server: grpc.NewServer(options...), calls: calls, ending: ending, local: localServices{
+		unary: unary, streams: streams, byName: make(map[string]localService), methods: make(map[string]localMethod),
 	}}
 	if config.Trace == nil {
 		pb.RegisterPipelineServer(server.Server, &pipelineService{local: &server.local, ending: ending, server: pipeline.NewServer(ending.waits)})
@@ -220,26 +228,8 @@ func NewServer(config ServerConfig) *Server {
 	return server
 }
 
-// knownOnly rejects stream messages with unknown fields.
-func knownOnly(service any, stream grpc.ServerStream, _ *grpc.StreamServerInfo, handle grpc.StreamHandler) error {
-	return handle(service, knownStream{stream})
-}
-
-type knownStream struct{ grpc.ServerStream }
-
-// RecvMsg implements grpc.ServerStream.
-func (s knownStream) RecvMsg(m any) error {
-	if err := s.ServerStream.RecvMsg(m); err != nil {
-		return err
-	}
-	if refused := wire.CheckKnown(m.(proto.Message)); refused != nil {
-		return wire.ErrorToStatus(refused)
-	}
-	return nil
-}
-
 // calls holds the state of the interceptors that all methods share. They run in the order status,
-// recover, expected, limit, room, wait, forward, answer.
+// recover, expected, known, chargeResponse, wait, forward, answer.
 type calls struct {
 	audit   *auditLog
 	backend Backend
@@ -247,9 +237,14 @@ type calls struct {
 	log     *slog.Logger
 	// gate is nil without certificates.
 	gate *authGate
-	// bytesInFlight is the total size of in-flight requests, not counting small ones.
-	bytesInFlight atomic.Int64
-	maxBytes      int64
+	// pages is nil on the internal server.
+	pages *pageLimiter
+	// server is the value of the label of that name in metrics.
+	server  string
+	metrics *Metrics
+	// The messages of streams have a budget of their own, so that requests that wait for a stalled
+	// disk cannot break the pipelines that carry lease renewals.
+	requests, messages, inflated, responses *budget
 }
 
 // tap rejects calls that exceed the call limit or lack credentials, before their request is read.
@@ -310,44 +305,11 @@ func (c *calls) recover(ctx context.Context, request any, info *grpc.UnaryServer
 	return handle(ctx, request)
 }
 
-// limit rejects oversized requests (spec A16) and requests with unknown fields.
-func (c *calls) limit(ctx context.Context, request any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
-	if m, ok := request.(proto.Message); ok {
-		refused := wire.CheckSize(m)
-		if refused == nil {
-			refused = wire.CheckKnown(m)
-		}
-		if refused != nil {
-			c.setTrailer(ctx, registry.AnswerInfo{})
-			return nil, refused
-		}
-	}
-	return handle(ctx, request)
-}
-
-// Small requests, such as lease renewals, are exempt from the memory budget. The leader bounds the
-// number of pending writes.
-const (
-	smallRequest = 16 << 10
-	retryHintMs  = 50
-)
-
-// room applies backpressure: it rejects large requests while in-flight requests exhaust the memory
-// budget, as happens when the leader's disk stalls.
-func (c *calls) room(ctx context.Context, request any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
-	m, ok := request.(proto.Message)
-	if !ok {
-		return handle(ctx, request)
-	}
-	size := int64(proto.Size(m))
-	if size <= smallRequest {
-		return handle(ctx, request)
-	}
-	defer c.bytesInFlight.Add(-size)
-	if all := c.bytesInFlight.Add(size); all > c.maxBytes {
+// known rejects requests with unknown fields.
+func (c *calls) known(ctx context.Context, request any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
+	if refused := wire.CheckKnown(request.(proto.Message)); refused != nil {
 		c.setTrailer(ctx, registry.AnswerInfo{})
-		return nil, registry.Errorf(registry.CodeOverloaded, registry.Fields{RetryAfterMs: new(uint64(retryHintMs))},
-			"in-flight requests on this node total %d bytes, the limit is %d: nothing was changed, retry after %d ms", all, c.maxBytes, retryHintMs)
+		return nil, refused
 	}
 	return handle(ctx, request)
 }

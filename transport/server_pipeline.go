@@ -1,7 +1,9 @@
 package transport
 
 import (
+	"cmp"
 	"context"
+	"sync"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
@@ -26,20 +28,50 @@ type pipelineService struct {
 func (s *pipelineService) Carry(stream pb.Pipeline_CarryServer) error {
 	ctx, done := s.ending.forCalls(stream.Context())
 	defer done()
-	conn := connOfCall(ctx)
-	return s.server.Serve(ctx, stream, pipeline.Handler{
+	conn, carrying := connOfCall(ctx), &carryingStream{Pipeline_CarryServer: stream, unsent: make(map[uint64]func())}
+	return s.server.Serve(ctx, carrying, pipeline.Handler{
 		Call: func(ctx context.Context, call *pb.CarriedCall) *pb.CarriedAnswer {
 			defer conn.beginCarried()()
-			return s.call(ctx, call)
+			local := &localCall{method: call.GetMethod(), whenSent: func(sent func()) { carrying.whenSent(call.GetId(), sent) }}
+			return s.call(ctx, local, call)
 		},
 		GaveUp: conn.gaveUp,
 	})
 }
 
-func (s *pipelineService) call(ctx context.Context, call *pb.CarriedCall) *pb.CarriedAnswer {
+// carryingStream reports when the large responses of a pipeline have been sent. Serve passes every
+// response to Send, even after the stream has broken.
+type carryingStream struct {
+	pb.Pipeline_CarryServer
+	mu sync.Mutex
+	// unsent has what to call for a response, by the ID of its call.
+	unsent map[uint64]func()
+}
+
+func (s *carryingStream) whenSent(id uint64, sent func()) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.unsent[id] = sent
+}
+
+// Send implements pb.Pipeline_CarryServer.
+func (s *carryingStream) Send(message *pb.CarryResponse) error {
+	err := s.Pipeline_CarryServer.Send(message)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, answer := range message.GetAnswers() {
+		if sent := s.unsent[answer.GetId()]; sent != nil && !answer.GetMore() {
+			delete(s.unsent, answer.GetId())
+			sent()
+		}
+	}
+	return err
+}
+
+func (s *pipelineService) call(ctx context.Context, local *localCall, call *pb.CarriedCall) *pb.CarriedAnswer {
 	carried := &pb.CarriedAnswer{Id: call.GetId()}
-	answer, trailer, err := s.carryOut(ctx, call)
-	if info := trailer[wire.AnswerKey]; len(info) > 0 {
+	answer, err := s.carryOut(ctx, local, call)
+	if info := local.trailer[wire.AnswerKey]; len(info) > 0 {
 		carried.Info = []byte(info[0])
 	}
 	if err == nil {
@@ -54,9 +86,9 @@ func (s *pipelineService) call(ctx context.Context, call *pb.CarriedCall) *pb.Ca
 	return carried
 }
 
-func (s *pipelineService) carryOut(ctx context.Context, call *pb.CarriedCall) (proto.Message, metadata.MD, error) {
-	if refused := wire.CheckKnown(call); refused != nil {
-		return nil, nil, refused
+func (s *pipelineService) carryOut(ctx context.Context, local *localCall, call *pb.CarriedCall) (proto.Message, error) {
+	if refused := cmp.Or(wire.CheckKnown(call), tooManyCalls(ctx)); refused != nil {
+		return nil, refused
 	}
 	if pairs := call.GetMetadata(); len(pairs) > 0 {
 		sent, _ := metadata.FromIncomingContext(ctx)
@@ -65,14 +97,11 @@ func (s *pipelineService) carryOut(ctx context.Context, call *pb.CarriedCall) (p
 		}
 		ctx = metadata.NewIncomingContext(ctx, sent)
 	}
-	if refused := tooManyCalls(ctx); refused != nil {
-		return nil, nil, refused
-	}
-	return s.local.call(ctx, call.GetMethod(), func(request any) error {
-		if err := proto.Unmarshal(call.GetRequest(), request.(proto.Message)); err != nil {
+	return s.local.call(ctx, local, func(in *incoming) error {
+		if err := in.decode(call.GetRequest()); err != nil {
 			return registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "request"}, "cannot decode the request: %v", err)
 		}
-		if wantsPage(request) {
+		if wantsPage(in.message) {
 			return registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "method"}, "list calls cannot be pipelined: call %s directly", call.GetMethod())
 		}
 		return nil

@@ -1,12 +1,14 @@
 package httpapi
 
 import (
+	"context"
 	"fmt"
 	"net/http"
 	"slices"
 
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/transport/internal/footprint"
 	"github.com/holdfast-registry/holdfast/transport/pb"
 	"github.com/holdfast-registry/holdfast/transport/wire"
 )
@@ -14,6 +16,8 @@ import (
 // followName is the route that serves an output stream as server-sent events, by calling ReadStream
 // repeatedly.
 const followName = "FollowStream"
+
+const readStreamName = "ReadStream"
 
 // followWaitMs is the time between keepalive events.
 const followWaitMs = 5000
@@ -31,10 +35,30 @@ func (h *handler) admitOrigin(w http.ResponseWriter, r *http.Request) bool {
 	return true
 }
 
+// rejectOrigin reports whether it has rejected a request from the page of an origin that is not listed.
+func (h *handler) rejectOrigin(w http.ResponseWriter, r *http.Request) bool {
+	origin := r.Header.Get("Origin")
+	if origin == "" || h.crossOrigin(r) == nil {
+		return false
+	}
+	writeError(w, http.StatusForbidden, registry.Errorf(registry.CodePermissionDenied, registry.Fields{},
+		"the origin %q may not follow streams: add it to --stream-origins on every node", rules.CutText(origin, 256)))
+	return true
+}
+
+// streamToken returns the token of a request. It does not parse a query that is too long for a caller
+// without credentials.
+func streamToken(r *http.Request) string {
+	if len(r.URL.RawQuery) > footprint.MaxAnonymousBytes {
+		return ""
+	}
+	return r.URL.Query().Get("token")
+}
+
+// serveFollow serves the route under [Prefix], which also accepts the credentials of the API.
 func (h *handler) serveFollow(w http.ResponseWriter, r *http.Request) {
-	token := r.URL.Query().Get("token")
 	if h.admitOrigin(w, r) {
-		if token == "" {
+		if streamToken(r) == "" {
 			writeError(w, http.StatusForbidden, registry.Errorf(registry.CodePermissionDenied, registry.Fields{},
 				"a page from another origin needs a stream token: get one with CreateStreamToken on your server"))
 			return
@@ -42,19 +66,34 @@ func (h *handler) serveFollow(w http.ResponseWriter, r *http.Request) {
 		r = r.Clone(r.Context())
 		r.Header.Del("Origin")
 		r.Header.Del("Sec-Fetch-Site")
-	} else if origin := r.Header.Get("Origin"); origin != "" && h.crossOrigin(r) != nil {
-		writeError(w, http.StatusForbidden, registry.Errorf(registry.CodePermissionDenied, registry.Fields{},
-			"the origin %q may not follow streams: add it to --stream-origins on every node", rules.CutText(origin, 256)))
+	} else if h.rejectOrigin(w, r) {
 		return
 	}
-	if !h.admitMethod(w, r, "follow a stream with GET", http.MethodGet, http.MethodHead, http.MethodOptions) {
+	if h.admitSite(w, r) && admitFollow(w, r) {
+		h.serveStream(w, r, wire.CallNamed[readStreamName], (*stream).follow)
+	}
+}
+
+// servePublic serves the paths under [PublicPrefix]. It accepts the host name that a proxy passes on,
+// because DNS rebinding gains nothing without a token.
+func (h *handler) servePublic(w http.ResponseWriter, r *http.Request) {
+	if r.URL.Path != PublicPrefix+followName {
+		writeError(w, http.StatusNotFound, registry.Errorf(registry.CodeUnsupported, registry.Fields{}, "unknown path: the only public one is %s", PublicPrefix+followName))
 		return
 	}
-	if token != "" { // a request without any credentials would be rejected before its token is seen
-		r = r.Clone(r.Context())
-		r.Header.Set("Authorization", "Bearer stream")
+	if !h.admitOrigin(w, r) && h.rejectOrigin(w, r) || !admitFollow(w, r) {
+		return
 	}
-	h.serveStream(w, r, wire.CallNamed["ReadStream"], (*stream).follow)
+	if streamToken(r) == "" {
+		h.refuse(w, wire.ErrorToStatus(registry.Errorf(registry.CodeUnauthenticated, registry.Fields{},
+			"this route needs a stream token in the parameter token: get one with CreateStreamToken on your server")))
+		return
+	}
+	h.serveStream(w, r, wire.CallNamed[readStreamName], (*stream).follow)
+}
+
+func admitFollow(w http.ResponseWriter, r *http.Request) bool {
+	return admitMethod(w, r, "follow a stream with GET", http.MethodGet, http.MethodHead, http.MethodOptions)
 }
 
 // follow sends each chunk as an event whose ID is its cursor, and an event of type "end" after the last.
@@ -67,31 +106,38 @@ func (s *stream) follow() error {
 		request.Cursor = last
 	}
 	for request.WaitMs = 0; s.ctx.Err() == nil; request.WaitMs = followWaitMs {
-		response, _, err := s.h.server.Call(s.ctx, s.call.Service, s.call.Name, request)
-		if err != nil {
+		page, err := s.sendPage(request)
+		if err != nil || registry.ProcessState(page.State).Terminal() {
 			return err
 		}
-		page := response.(*pb.ReadStreamResponse)
-		var events []byte
-		for _, chunk := range page.Chunks {
-			events = append(append(append(events, "id: "...), chunk.Cursor...), "\ndata: "...)
-			if events, err = appendMessage(events, chunk.ProtoReflect()); err != nil {
-				return err
-			}
-			events = append(events, "\n\n"...)
-		}
-		state := registry.ProcessState(page.State)
-		switch {
-		case state.Terminal():
-			return s.write(fmt.Sprintf("%sevent: end\ndata: {\"state\":%q}\n\n", events, state))
-		case len(events) > 0:
-			err = s.write(string(events))
-		default: // unlike a comment, this reaches the page; its ID ties a reconnection to this generation
-			err = s.write("id: " + page.Cursor + "\nevent: keepalive\ndata: {}\n\n")
-		}
-		if request.Cursor = page.Cursor; err != nil {
-			return err
-		}
+		request.Cursor = page.Cursor
 	}
 	return nil
+}
+
+// sendPage reads the next page of a stream, and sends it.
+func (s *stream) sendPage(request *pb.ReadStreamRequest) (*pb.ReadStreamResponse, error) {
+	// The server charges a large response until the context of its call is canceled.
+	ctx, cancel := context.WithCancel(s.ctx)
+	defer cancel()
+	response, _, err := s.h.server.Call(ctx, s.call.Service, s.call.Name, request)
+	if err != nil {
+		return nil, err
+	}
+	page := response.(*pb.ReadStreamResponse)
+	var events []byte
+	for _, chunk := range page.Chunks {
+		events = fmt.Appendf(events, "id: %s\ndata: ", chunk.Cursor)
+		if events, err = appendMessage(events, chunk.ProtoReflect()); err != nil {
+			return nil, err
+		}
+		events = append(events, "\n\n"...)
+	}
+	switch state := registry.ProcessState(page.State); {
+	case state.Terminal():
+		events = fmt.Appendf(events, "event: end\ndata: {\"state\":%q}\n\n", state)
+	case len(events) == 0: // unlike a comment, this reaches the page; its ID ties a reconnection to this generation
+		events = fmt.Appendf(events, "id: %s\nevent: keepalive\ndata: {}\n\n", page.Cursor)
+	}
+	return page, s.write(string(events))
 }

@@ -32,6 +32,10 @@ import (
 // Prefix is the URL path prefix of all methods.
 const Prefix = "/api/v1/"
 
+// PublicPrefix is the URL path prefix of the routes that are safe to expose through a reverse proxy.
+// They always need a stream token, even on a node without certificates, and accept nothing else.
+const PublicPrefix = "/public/v1/"
+
 // AnswerHeader is the response header that carries the [registry.AnswerInfo] as JSON.
 const AnswerHeader = "Holdfast-Answer"
 
@@ -43,15 +47,17 @@ const (
 	readLimit  = 10 * time.Second
 	writeLimit = 10 * time.Second
 	callLimit  = time.Minute
+	// decodingSlots is how many large bodies are decoded at a time.
+	decodingSlots = 2
 )
 
-// New returns the handler for all paths under [Prefix].
+// New returns the handler for all paths under [Prefix] and [PublicPrefix].
 func New(server *transport.Server) http.Handler { return NewWithStreamOrigins(server, nil) }
 
 // NewWithStreamOrigins is like [New], but lets pages from the given origins, such as
 // "https://app.example", follow output streams with a stream token.
 func NewWithStreamOrigins(server *transport.Server, origins []string) http.Handler {
-	return &handler{server: server, streamOrigins: origins}
+	return &handler{server: server, streamOrigins: origins, decoding: make(chan struct{}, decodingSlots)}
 }
 
 type handler struct {
@@ -59,6 +65,9 @@ type handler struct {
 	streamOrigins []string
 	// sameOrigin detects cross-origin browser requests.
 	sameOrigin http.CrossOriginProtection
+	// decoding holds a token for each large body that is being decoded. Its memory is charged only
+	// afterwards.
+	decoding chan struct{}
 }
 
 // ServeHTTP implements http.Handler.
@@ -73,6 +82,10 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		h.serveFollow(w, r)
 		return
 	}
+	if strings.HasPrefix(r.URL.Path, PublicPrefix) {
+		h.servePublic(w, r)
+		return
+	}
 	call := wire.CallNamed[strings.TrimPrefix(r.URL.Path, Prefix)]
 	if call == nil || call.Stream && streams[call.Name] == nil && transfers[call.Name] == nil {
 		writeError(w, http.StatusNotFound, registry.Errorf(registry.CodeUnsupported, registry.Fields{}, "unknown method %q: the path must be %s followed by a method name", r.URL.Path, Prefix))
@@ -82,7 +95,7 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if call.Stream && call.Name != "UploadValue" {
 		allowed = []string{http.MethodGet, http.MethodHead, http.MethodOptions, http.MethodPost}
 	}
-	if !h.admitMethod(w, r, "call "+call.Name+" with POST", allowed...) {
+	if !h.admitSite(w, r) || !admitMethod(w, r, "call "+call.Name+" with POST", allowed...) {
 		return
 	}
 	if serve := streams[call.Name]; serve != nil {
@@ -90,7 +103,7 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	ctx := transport.HTTPContext(r)
-	if err := h.server.Admit(ctx, call.Service, call.Name); err != nil {
+	if err := h.admit(ctx, w, r, call); err != nil {
 		h.refuse(w, err)
 		return
 	}
@@ -99,7 +112,7 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	request := call.Request.New()
-	if err := readRequest(w, r, request); err != nil {
+	if err := h.readRequest(w, r, request); err != nil {
 		h.refuse(w, err)
 		return
 	}
@@ -125,12 +138,20 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	writeJSON(w, http.StatusOK, text)
 }
 
-// admitMethod reports whether the request is to be served. Otherwise it has responded: to a
-// cross-origin request, to OPTIONS, or with the advice to a method that is not allowed.
-func (h *handler) admitMethod(w http.ResponseWriter, r *http.Request, advice string, allowed ...string) bool {
-	switch refused := h.fromElsewhere(r); {
-	case refused != nil:
+// admitSite reports whether the request is to be served. Otherwise it has rejected it as coming from
+// another site.
+func (h *handler) admitSite(w http.ResponseWriter, r *http.Request) bool {
+	refused := h.fromElsewhere(r)
+	if refused != nil {
 		writeError(w, http.StatusForbidden, refused)
+	}
+	return refused == nil
+}
+
+// admitMethod reports whether the request is to be served. Otherwise it has responded: to OPTIONS, or
+// with the advice to a method that is not allowed.
+func admitMethod(w http.ResponseWriter, r *http.Request, advice string, allowed ...string) bool {
+	switch {
 	case r.Method == http.MethodOptions:
 		w.Header().Set("Allow", strings.Join(allowed, ", "))
 		w.WriteHeader(http.StatusNoContent)

@@ -16,7 +16,7 @@ var openAPI []byte
 
 // serveOpenAPI needs no credentials, because the document says nothing about the cluster.
 func (h *handler) serveOpenAPI(w http.ResponseWriter, r *http.Request) {
-	if h.admitMethod(w, r, "read the OpenAPI document with GET", http.MethodGet, http.MethodHead, http.MethodOptions) {
+	if h.admitSite(w, r) && admitMethod(w, r, "read the OpenAPI document with GET", http.MethodGet, http.MethodHead, http.MethodOptions) {
 		w.Header().Set("Content-Length", strconv.Itoa(len(openAPI)))
 		writeBody(w, http.StatusOK, openAPI)
 	}

@@ -133,7 +133,7 @@ func TestEveryMessageOfTheJobsServiceConformsToTheDocument(t *testing.T) {
 			if err := d.validate(call.Name, "requestBody", text); err != nil {
 				t.Fatalf("%s does not take %s: %v", call.Name, text, err)
 			}
-			if err := readObject(decoded, text, ""); err != nil || !proto.Equal(decoded.Interface(), request.Interface()) {
+			if err := decodeRequest(decoded, text); err != nil || !proto.Equal(decoded.Interface(), request.Interface()) {
 				t.Fatalf("%s decodes %s as %v, %v", call.Name, text, decoded, err)
 			}
 			text, _ = appendAnswer(nil, fill(call.Answer.New(), variant))

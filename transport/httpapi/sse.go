@@ -44,7 +44,7 @@ var errHeadersOnly = errors.New("a response to HEAD has no content")
 
 func (h *handler) serveStream(w http.ResponseWriter, r *http.Request, call *wire.Call, serve func(*stream) error) {
 	s := &stream{ctx: transport.HTTPContext(r), w: w, r: r, h: h, call: call}
-	err := h.server.Admit(s.ctx, call.Service, call.Name)
+	err := h.admit(s.ctx, w, r, call)
 	if err == nil {
 		err = serve(s)
 	}
@@ -66,7 +66,7 @@ func (h *handler) serveStream(w http.ResponseWriter, r *http.Request, call *wire
 // query of a GET.
 func (s *stream) read(into protoreflect.Message) error {
 	if s.r.Method == http.MethodPost {
-		return readRequest(s.w, s.r, into)
+		return s.h.readRequest(s.w, s.r, into)
 	}
 	return readQuery(s.r, into)
 }
@@ -86,7 +86,7 @@ func readQuery(r *http.Request, into protoreflect.Message) error {
 	if err != nil {
 		return invalid("query", "cannot parse the query: %v", err)
 	}
-	return readObject(into, text, "")
+	return decodeRequest(into, text)
 }
 
 // send writes one event. If data is nil, it only advances the event ID.

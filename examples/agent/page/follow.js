@@ -23,7 +23,7 @@ export async function follow({ job, stream, authorize, onText, onRetry }) {
   for (let turn = 0, failures = 0; ; turn++) {
     const { token, nodes } = await authorize()
     const query = new URLSearchParams({ job_id: job, stream, cursor, token })
-    const events = new EventSource(`${nodes[turn % nodes.length]}/api/v1/FollowStream?${query}`)
+    const events = new EventSource(`${nodes[turn % nodes.length]}/public/v1/FollowStream?${query}`)
     events.onopen = () => onRetry?.((failures = 0))
     events.onmessage = ({ data }) => {
       /** @type {Chunk} */

@@ -79,7 +79,7 @@ func Bind(flags *pflag.FlagSet, tls *certs.Files) *Settings {
 	s.requestBytes = transport.DefaultRequestBytes
 	flags.Uint32Var(&s.maxConnections, "max-connections", transport.DefaultConnections, "maximum number of client `connections`; one caller may use half")
 	flags.Uint32Var(&s.maxCalls, "max-calls", transport.DefaultCalls, "maximum number of in-flight `calls`; one caller may use half")
-	flags.Var(&s.requestBytes, "request-bytes", "maximum total `bytes` of in-flight requests, for example 64MiB")
+	flags.Var(&s.requestBytes, "request-bytes", "maximum decoded `bytes` of in-flight requests, for example 64MiB")
 	flags.Uint32Var(&s.holdFormat, "hold-format", 0, "do not upgrade the cluster beyond this storage `format`, so that a downgrade stays possible (default: no limit)")
 	flags.Uint64Var(&s.fencingFloor, "fencing-floor", 0, "issue fencing tokens above this `number`, if an external store has seen higher ones than this cluster's")
 	flags.StringVar(&s.tzdata, "tzdata", "", "zoneinfo `directory` with newer time zones than the embedded ones, for example /usr/share/zoneinfo")

@@ -36,12 +36,12 @@ func (s *Service) AdvanceJobs(ctx context.Context, in *pb.AdvanceJobsRequest) (*
 	defer done()
 	leases := make([]*pb.JobLease, len(in.Attempts))
 	for i, one := range in.Attempts {
-		if leases[i] = one.Lease; len(one.Records) > maxRecords || len(one.Waits) > maxWaits {
-			return nil, errorAt("attempts", i, invalid("records", "an attempt can send %d records and %d waits at a time", maxRecords, maxWaits))
+		if leases[i] = one.Lease; len(one.Records) > rules.MaxRecords || len(one.Waits) > rules.MaxWaits {
+			return nil, errorAt("attempts", i, invalid("records", "an attempt can send %d records and %d waits at a time", rules.MaxRecords, rules.MaxWaits))
 		}
 	}
 	room, caughtUp := new(budget), sync.OnceValue(func() error { return s.catchUp(ctx) })
-	statuses, err := s.eachAttempt(ctx, "attempts", maxAttempts, leases, func(a *attempt, i int) error {
+	statuses, err := s.eachAttempt(ctx, "attempts", rules.MaxAttempts, leases, func(a *attempt, i int) error {
 		ctx, leave, err := s.inFlight.enter(ctx, "advance", a.lease.JobId, a.lease.Token)
 		if err != nil {
 			return err

@@ -23,7 +23,7 @@ func (s *Service) FinishJobs(ctx context.Context, in *pb.FinishJobsRequest) (*pb
 			return nil, errorAt("attempts", i, invalid("result", "give a result, a failure or release"))
 		}
 	}
-	statuses, err := s.eachAttempt(ctx, "attempts", maxAttempts, leases, func(a *attempt, i int) error {
+	statuses, err := s.eachAttempt(ctx, "attempts", rules.MaxAttempts, leases, func(a *attempt, i int) error {
 		switch finish := in.Attempts[i]; {
 		case finish.GetFailure() != nil:
 			return a.fail(ctx, finish.GetFailure(), finish.CleaningUp)

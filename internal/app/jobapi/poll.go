@@ -160,7 +160,7 @@ func (s *Service) HeartbeatJobs(ctx context.Context, in *pb.HeartbeatJobsRequest
 	if err != nil || len(in.Leases) == 0 {
 		return new(pb.HeartbeatJobsResponse), err
 	}
-	statuses, err := s.eachAttempt(ctx, "leases", maxLeases, in.Leases, func(a *attempt, _ int) error {
+	statuses, err := s.eachAttempt(ctx, "leases", rules.MaxLeases, in.Leases, func(a *attempt, _ int) error {
 		if in.LeaseMs == 0 {
 			return nil
 		}

@@ -18,7 +18,7 @@ const scheduleTTLMs = 60_000
 
 // ScheduleJobs implements [pb.JobsServer].
 func (s *Service) ScheduleJobs(ctx context.Context, in *pb.ScheduleJobsRequest) (*pb.ScheduleJobsResponse, error) {
-	if err := cmp.Or(rules.ValidateID("worker_id", in.WorkerId), rules.ValidateCount("schedules", len(in.Schedules), maxSchedules)); err != nil {
+	if err := cmp.Or(rules.ValidateID("worker_id", in.WorkerId), rules.ValidateCount("schedules", len(in.Schedules), rules.MaxDeclared)); err != nil {
 		return nil, err
 	}
 	var specs []registry.ScheduleSpec

@@ -15,16 +15,6 @@ import (
 	"github.com/holdfast-registry/holdfast/transport/pb"
 )
 
-// The limits on the lists in a request.
-const (
-	maxSubmitted = 1000
-	maxLeases    = 1000
-	maxAttempts  = 256
-	maxRecords   = 1000
-	maxWaits     = 25_000
-	maxSchedules = 256
-)
-
 // Service serves the calls that reach the leader.
 type Service struct {
 	pb.UnimplementedJobsServer
@@ -32,11 +22,13 @@ type Service struct {
 	values   *values.Service
 	inFlight inFlight
 	repeated repeatedPolls
+	// longReads holds a token for each request that has a copy of a long journal.
+	longReads chan struct{}
 }
 
 // New returns the service of a node.
 func New(node *cluster.Node, values *values.Service) *Service {
-	return &Service{node: node, values: values}
+	return &Service{node: node, values: values, longReads: make(chan struct{}, maxLongReads)}
 }
 
 // begin returns the context for the registry calls of a request, which may be concurrent. Its reads are

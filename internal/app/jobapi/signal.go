@@ -30,7 +30,8 @@ func (s *Service) SignalJob(ctx context.Context, in *pb.SignalJobRequest) (*pb.S
 	if err := cmp.Or(rules.ValidateID("name", in.Name), registry.CheckJSON("value", value), checkRequestID(in.RequestId)); err != nil {
 		return nil, err
 	}
-	record, events, err := s.readJob(ctx, in.JobId)
+	record, events, release, err := s.readJob(ctx, in.JobId)
+	defer release()
 	if err != nil {
 		return nil, err
 	}
@@ -73,7 +74,8 @@ func (s *Service) AnswerJob(ctx context.Context, in *pb.AnswerJobRequest) (*pb.A
 	if err := cmp.Or(rules.ValidateString("name", in.Name), registry.CheckJSON("value", value), checkRequestID(in.RequestId)); err != nil {
 		return nil, err
 	}
-	record, events, err := s.readJob(ctx, in.JobId)
+	record, events, release, err := s.readJob(ctx, in.JobId)
+	defer release()
 	if err != nil {
 		return nil, err
 	}

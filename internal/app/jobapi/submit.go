@@ -19,7 +19,7 @@ import (
 func (s *Service) SubmitJobs(ctx context.Context, in *pb.SubmitJobsRequest) (*pb.SubmitJobsResponse, error) {
 	ctx, done := s.begin(ctx)
 	defer done()
-	if err := cmp.Or(rules.ValidateCount("jobs", len(in.Jobs), maxSubmitted), checkWait(in.WaitMs)); err != nil {
+	if err := cmp.Or(rules.ValidateCount("jobs", len(in.Jobs), rules.MaxSubmitted), checkWait(in.WaitMs)); err != nil {
 		return nil, err
 	}
 	if in.WaitMs > 0 && len(in.Jobs) > 1 {
@@ -114,7 +114,8 @@ func (s *Service) await(ctx context.Context, id string, waitMs uint64) (registry
 func (s *Service) GetJob(ctx context.Context, in *pb.GetJobRequest) (*pb.GetJobResponse, error) {
 	ctx, done := s.begin(ctx)
 	defer done()
-	record, events, err := s.readJob(ctx, in.JobId)
+	record, events, release, err := s.readJob(ctx, in.JobId)
+	defer release()
 	if err != nil {
 		return nil, err
 	}
@@ -133,17 +134,35 @@ func (s *Service) GetJob(ctx context.Context, in *pb.GetJobRequest) (*pb.GetJobR
 	return &pb.GetJobResponse{Job: job}, nil
 }
 
-// readJob is a linearizable read of a job and its events.
-func (s *Service) readJob(ctx context.Context, id string) (record registry.ProcessRecord, events []registry.ProcessEvent, err error) {
+// Only maxLongReads requests at a time copy a journal of more than longJournal events. A copy can take
+// tens of megabytes, and any token that may see the job can ask for it with a few bytes.
+const (
+	maxLongReads = 16
+	longJournal  = 500
+)
+
+// readJob is a linearizable read of a job and its events. The caller must call release when it no
+// longer holds the events, even after an error.
+func (s *Service) readJob(ctx context.Context, id string) (record registry.ProcessRecord, events []registry.ProcessEvent, release func(), err error) {
+	release = func() {}
 	if err := rules.ValidateID("job_id", id); err != nil {
-		return record, nil, err
+		return record, nil, release, err
 	}
 	if record, err = s.node.GetProcess(registry.WithReadLevel(ctx, registry.Linearizable), id); err != nil {
-		return record, nil, err
+		return record, nil, release, err
+	}
+	if beyond, _ := s.node.EventsAfter(ctx, id, longJournal, registry.PageRequest{Size: 1}); len(beyond.Items) > 0 { // the next read reports an error
+		select {
+		case s.longReads <- struct{}{}:
+			release = func() { <-s.longReads }
+		case <-ctx.Done():
+			return record, nil, release, registry.Errorf(registry.CodeOverloaded, registry.Fields{}, "the call timed out while other calls were reading long journals: nothing was changed")
+		}
 	}
 	events, err = s.events(ctx, id)
 	if errors.Is(err, registry.ErrLifeEnded) { // it was continued between two pages
+		release()
 		return s.readJob(ctx, id)
 	}
-	return record, events, err
+	return record, events, release, err
 }

@@ -105,6 +105,7 @@ func (n *Node) handler() http.Handler {
 	mux.Handle("/readyz", readOnly(http.HandlerFunc(n.serveReady)))
 	api := tracing{n.config.Tracing}.http(httpapi.Prefix, httpapi.NewWithStreamOrigins(n.public, n.config.StreamOrigins))
 	mux.Handle(httpapi.Prefix, api)
+	mux.Handle(httpapi.PublicPrefix, api)
 	mux.Handle(console.JournalPrefix, console.JournalHandler(api))
 	mux.Handle(console.Prefix, readOnly(console.Handler()))
 	mux.Handle("/{$}", readOnly(http.RedirectHandler(console.Prefix, http.StatusFound)))

@@ -144,7 +144,7 @@ func (t tracing) http(prefix string, handler http.Handler) http.Handler {
 
 var (
 	// plainRoutes are the routes that need not be in the catalog of calls.
-	plainRoutes = []string{"FollowStream", "UploadValue", "ReadValue", path.Base(httpapi.OpenAPIPath)}
+	plainRoutes = []string{"FollowStream", httpapi.PublicPrefix + "FollowStream", "UploadValue", "ReadValue", path.Base(httpapi.OpenAPIPath)}
 	httpMethods = []string{"CONNECT", "DELETE", "GET", "HEAD", "OPTIONS", "PATCH", "POST", "PUT", "QUERY", "TRACE"}
 )
 

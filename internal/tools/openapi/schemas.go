@@ -13,8 +13,8 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// This file mirrors transport/httpapi/transcode.go. The tests of that package check every message
-// against the document.
+// This file mirrors json_request.go and json_response.go in transport/httpapi. The tests of that
+// package check every message against the document.
 
 const (
 	errorSchema = "Error"

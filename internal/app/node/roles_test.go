@@ -1,0 +1,156 @@
+package node_test
+
+import (
+	"errors"
+	"strings"
+	"testing"
+
+	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/reflect/protoregistry"
+
+	"github.com/holdfast-registry/holdfast/internal/core/certs"
+	"github.com/holdfast-registry/holdfast/internal/testkit/rawcall"
+	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/work"
+)
+
+// allowedRoles repeats who may make each call, so that no role gains a right by accident. o is an
+// observer, a an app, k an app that is limited to kinds, and s a session. Operators may make every call.
+const allowedRoles = `
+	DurabilityTier:oaks OpenSession:oaks CloseSession:oaks SettleWrite:aks
+	RegisterProcess:ak SetExternalRef:ak GetProcess:oaks ListProcesses:oak ListNonTerminal:oak CompleteProcess:ak RecordFirstStarted:ak
+	RequestProcessAbandon:ak SetProcessWait:ak ClearProcessWait:ak AppendEvent:aks EventsAfter:oaks CountEventsThrough:oaks RecentEvents:oaks
+	WakeEventsAfter:oaks AckWake:ak GrantHandle:ak RevokeHandle:ak TransferHandleGrants:ak ListHandleGrants:oaks ListLiveHandleGrants:oaks
+	HasHandleGrant:oaks HandleGrantsForProcess:oak DeleteSessionProcessState:a ClaimProcessLease:ak ReclaimProcessLease:ak
+	RenewProcessLease:ak GetProcessLease:oak CompleteProcessLease:ak CheckFence:oak ClaimNext:ak ReleaseForRetry:ak Park:ak UpdateProcess:ak
+	WorkCounts:oak Batch:ak FinishProcesses:ak AppendEvents:ak SearchProcesses:oak Activity:oak ListWorkers:oak ReportWorker:ak
+	PruneTerminalProcesses: PruneProcesses: SetRetention: RemoveRetention: ListRetention:oak
+	RegisterArchive: DropArchive: GetArchive:oa ReadBacklog: AdvanceArchive:
+	DeclareSchedule:ak SetSchedule: RemoveSchedule: PauseSchedule: ResumeSchedule: RunSchedule:ak ListSchedules:oak
+	SetLimit: RemoveLimit: PauseLimit: ResumeLimit: ListLimits:oa ListLimitKeys:oa
+	ContinueProcess:ak PreviewContinue:oak EarlierEvents:oaks
+	StartBulk: SetBulkState: RemoveBulk: PreviewBulk:oa GetBulk:oa ListBulks:oa ListBulkRefusals:oa
+
+	SubmitJobs:ak GetJob:oaks AwaitJob:oaks SignalJob:aks AnswerJob:aks CancelJob:aks
+	PollJobs:ak ReadJournal:ak HeartbeatJobs:ak AdvanceJobs:ak FinishJobs:ak ScheduleJobs:ak
+	WriteStreams:ak ReadStream:oaks CreateStreamToken:ak BeginUpload:ak UploadValue:ak ReadValue:oaks
+	WatchEvents:oaks WatchChanges:oa
+
+	ClusterStatus:oak TransferLeadership: FormCluster: AddMember: RemoveMember: TakeSnapshot: VerifyState: MendClock: AcceptLoss:
+	SetLogLevel: Diagnose: SaveBackup: CreateToken:ak RevokeToken: ListTokens:`
+
+// publicCalls returns the calls of all services but the peers' and the pipeline, which carries the others.
+func publicCalls() (calls []protoreflect.MethodDescriptor) {
+	protoregistry.GlobalFiles.RangeFilesByPackage("holdfast.v1", func(file protoreflect.FileDescriptor) bool {
+		for i := range file.Services().Len() {
+			service := file.Services().Get(i)
+			for j := 0; j < service.Methods().Len() && service.Name() != "Node" && service.Name() != "Pipeline"; j++ {
+				calls = append(calls, service.Methods().Get(j))
+			}
+		}
+		return true
+	})
+	return calls
+}
+
+// raw returns a caller without credentials.
+func (s *secured) raw(t *testing.T, at int) rawcall.Caller {
+	return rawcall.Dial(t, s.Peers[at].Addr, s.Nodes[at].HTTPAddr(), certs.Files{CA: s.file("ca")})
+}
+
+// certified returns a caller with a certificate of the role.
+func (s *secured) certified(t *testing.T, role string) rawcall.Caller {
+	return rawcall.Dial(t, s.Peers[0].Addr, s.Nodes[0].HTTPAddr(), s.issue(t, "the-"+role, role))
+}
+
+// tokens returns a function that creates tokens.
+func (s *secured) tokens(t *testing.T) func(role registry.Role, kinds ...string) string {
+	operator := s.dial(t, 0, s.with(t, "issuer", certs.RoleOperator))
+	return func(role registry.Role, kinds ...string) string {
+		request := registry.TokenRequest{Name: role.String() + strings.Join(kinds, ""), Role: role, Kinds: kinds, TTLMs: 600_000}
+		if role == registry.RoleSession {
+			request.Scope = &registry.SessionScope{SessionID: "page"}
+		}
+		secret, _, err := operator.CreateToken(t.Context(), request)
+		return must(secret, err)
+	}
+}
+
+// TestEveryRoleOnEveryCall sends an empty request by each route. A caller that is let in gets any
+// other result than a denial of its role.
+func TestEveryRoleOnEveryCall(t *testing.T) {
+	t.Parallel()
+	s, ctx := startSecured(t, 1), t.Context()
+	anonymous, token := s.raw(t, 0), s.tokens(t)
+	worker := s.dial(t, 0, s.with(t, "worker", certs.RoleApp))
+	newStreamer(t, worker, "job")
+	const unknown, operator = "unknown", ""
+	callers := map[string]struct {
+		rawcall.Caller
+		role string
+	}{
+		"no credentials":            {anonymous, unknown},
+		"an invalid token":          {anonymous.With("not-a-token"), unknown},
+		"a stream token":            {anonymous.With(must(work.StreamToken(ctx, worker, "job", "out", 0)).Token), unknown},
+		"a node's certificate":      {s.certified(t, certs.RoleNode), unknown},
+		"an observer's token":       {anonymous.With(token(registry.RoleObserver)), "o"},
+		"an observer's certificate": {s.certified(t, certs.RoleObserver), "o"},
+		"an app's token":            {anonymous.With(token(registry.RoleApp)), "a"},
+		"an app's certificate":      {s.certified(t, certs.RoleApp), "a"},
+		"a token for one kind":      {anonymous.With(token(registry.RoleApp, "mail")), "k"},
+		"a session token":           {anonymous.With(token(registry.RoleSession)), "s"},
+		"an operator's token":       {anonymous.With(token(registry.RoleOperator)), operator},
+	}
+	rows := make(map[string]string)
+	for row := range strings.FieldsSeq(allowedRoles) {
+		name, roles, _ := strings.Cut(row, ":")
+		rows[name] = roles
+	}
+	for _, call := range publicCalls() {
+		name := string(call.Name())
+		method := "/" + string(call.Parent().FullName()) + "/" + name
+		roles, listed := rows[name]
+		if !listed {
+			t.Errorf("%s has no row in allowedRoles: decide who may call it", name)
+			continue
+		}
+		delete(rows, name)
+		for who, caller := range callers {
+			results := map[string]error{"gRPC": caller.GRPC(ctx, method, []byte{})}
+			if name != "SaveBackup" {
+				results["HTTP"] = caller.HTTP(ctx, name, []byte("{}"))
+			}
+			// A pipeline rejects list calls, whoever makes them.
+			if !call.IsStreamingClient() && !call.IsStreamingServer() && call.Input().Fields().ByName("page") == nil {
+				results["a pipeline"] = caller.Pipelined(ctx, method, nil)
+			}
+			want := "let in"
+			if caller.role == unknown {
+				want = "unauthenticated"
+			} else if !strings.Contains(roles, caller.role) {
+				want = "denied"
+			}
+			for route, err := range results {
+				if got := admission(err); got != want {
+					t.Errorf("%s with %s by %s: %s, want %s: %v", name, who, route, got, want, err)
+				}
+			}
+		}
+	}
+	for name := range rows {
+		t.Errorf("allowedRoles has a row for %s, which is no call", name)
+	}
+}
+
+func admission(err error) string {
+	refused, responded := errors.AsType[*registry.Error](err)
+	switch {
+	case err != nil && !responded:
+		return "no response"
+	case errors.Is(err, registry.ErrUnauthenticated):
+		return "unauthenticated"
+	case errors.Is(err, registry.ErrPermissionDenied) && strings.Contains(refused.Message, "may not call"):
+		return "denied"
+	}
+	return "let in"
+}

@@ -1,0 +1,57 @@
+package footprint
+
+import (
+	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// longList is the length up to which every list is decoded. It is the highest of the limits, and
+// costs a few megabytes. Validation rejects a shorter list, and can say more about it.
+const longList = rules.MaxWaits
+
+// listLimit repeats what validation does with a list that is too long.
+type listLimit struct {
+	most int
+	code registry.Code
+}
+
+// listLimits has the lists of messages that have a limit. The others are bounded by [MaxBytes].
+var listLimits = map[protoreflect.FullName]listLimit{
+	"holdfast.v1.AdvanceJobsRequest.attempts":      {rules.MaxAttempts, registry.CodeTooLarge},
+	"holdfast.v1.AppendEventsRequest.appends":      {registry.MaxAppends, registry.CodeTooLarge},
+	"holdfast.v1.BatchRequest.operations":          {registry.MaxBatchOperations, registry.CodeTooLarge},
+	"holdfast.v1.FinishJobsRequest.attempts":       {rules.MaxAttempts, registry.CodeTooLarge},
+	"holdfast.v1.FinishProcessesRequest.ends":      {registry.MaxEnds, registry.CodeTooLarge},
+	"holdfast.v1.HeartbeatJobsRequest.leases":      {rules.MaxLeases, registry.CodeTooLarge},
+	"holdfast.v1.JobAdvance.records":               {rules.MaxRecords, registry.CodeInvalidArgument},
+	"holdfast.v1.JobAdvance.waits":                 {rules.MaxWaits, registry.CodeInvalidArgument},
+	"holdfast.v1.JobSpec.labels":                   {registry.MaxLabels, registry.CodeInvalidArgument},
+	"holdfast.v1.JobStreamWrite.texts":             {registry.MaxStreamWrites, registry.CodeTooLarge},
+	"holdfast.v1.Parking.children":                 {registry.MaxChildWaits, registry.CodeTooLarge},
+	"holdfast.v1.ProcessListFilter.labels":         {registry.MaxLabels, registry.CodeTooLarge},
+	"holdfast.v1.ProcessPolicy.labels":             {registry.MaxLabels, registry.CodeTooLarge},
+	"holdfast.v1.ProcessRegistration.event_types":  {registry.MaxEventTypes, registry.CodeTooLarge},
+	"holdfast.v1.ScheduleJobsRequest.schedules":    {rules.MaxDeclared, registry.CodeTooLarge},
+	"holdfast.v1.ScheduleSpec.jobs":                {registry.MaxScheduledJobs, registry.CodeTooLarge},
+	"holdfast.v1.Selector.Template.fields":         {registry.MaxSelectorsPerEventType, registry.CodeTooLarge},
+	"holdfast.v1.SubmitJobsRequest.jobs":           {rules.MaxSubmitted, registry.CodeTooLarge},
+	"holdfast.v1.UpdateProcessRequest.event_types": {registry.MaxEventTypes, registry.CodeTooLarge},
+	"holdfast.v1.WriteStreamsRequest.writes":       {registry.MaxStreamWrites, registry.CodeTooLarge},
+}
+
+func checkLength(list protoreflect.FieldDescriptor, length int) *registry.Error {
+	if length <= longList {
+		return nil
+	}
+	limit, ok := listLimits[list.FullName()]
+	if !ok {
+		return nil
+	}
+	fields := registry.Fields{Field: string(list.Name())}
+	if limit.code == registry.CodeTooLarge {
+		fields.Limit, fields.Value = new(uint64(limit.most)), new(uint64(length))
+	}
+	return registry.Errorf(limit.code, fields, "%s has %d entries, more than the %d allowed", list.Name(), length, limit.most)
+}
