@@ -24,7 +24,7 @@ func (r *Registry) Batch(ctx context.Context, operations []registry.Operation) (
 			"the batch has %d operations, the limit is %d: split it", count, limit)
 	}
 	logs := make([]operationLog, len(operations))
-	work := rules.NewWork(ctx)
+	work, registers := rules.NewWork(ctx), make(map[string]bool)
 	run := func(i int) (registry.OperationAnswer, error) {
 		alone := *r
 		alone.log, alone.work = &logs[i], work
@@ -33,6 +33,9 @@ func (r *Registry) Batch(ctx context.Context, operations []registry.Operation) (
 	for i := range operations {
 		if err := rules.ValidatePresent("operations", operations[i]); err != nil {
 			return nil, refusedAt(i, err)
+		}
+		if register, ok := operations[i].(operation.RegisterProcess); ok {
+			registers[register.Registration.ID] = true
 		}
 		logs[i].Log = r.log
 		if _, err := run(i); err == nil {
@@ -44,7 +47,7 @@ func (r *Registry) Batch(ctx context.Context, operations []registry.Operation) (
 	var decided fsm.Command
 	result, err := r.propose(ctx, func(records Records) (_ fsm.Command, err error) {
 		*work = *rules.NewWork(ctx)
-		decided, err = decideBatch(records, logs)
+		decided, err = decideBatch(records, logs, registers)
 		return decided, err
 	})
 	if err != nil {
@@ -56,7 +59,7 @@ func (r *Registry) Batch(ctx context.Context, operations []registry.Operation) (
 	answers := make([]registry.OperationAnswer, len(operations))
 	for i := range operations {
 		// Clients send many registrations in a batch, and hashing one costs more than applying it.
-		if _, registers := operations[i].(operation.RegisterProcess); registers {
+		if _, ok := operations[i].(operation.RegisterProcess); ok {
 			answers[i].Record = new(result.Batch[i].Process.Record())
 			continue
 		}
@@ -106,8 +109,8 @@ func (l *operationLog) Propose(_ context.Context, decide Decision) (fsm.Result, 
 
 // decideBatch decides the operations in their order. Each operation sees the
 // processes that earlier ones register.
-func decideBatch(records Records, logs []operationLog) (fsm.Command, error) {
-	seen := batchRecords{Records: records, changed: make(map[string]*registry.ProcessRecord), retried: make(map[string][]registry.StepFailure)}
+func decideBatch(records Records, logs []operationLog, registers map[string]bool) (fsm.Command, error) {
+	seen := batchRecords{Records: records, registers: registers, changed: make(map[string]*registry.ProcessRecord), retried: make(map[string][]registry.StepFailure)}
 	var commands []fsm.Command
 	for i := range logs {
 		c, err := logs[i].decision(&seen)
@@ -139,7 +142,9 @@ func refusedAt(position int, err error) error {
 // batchRecords overlays the state's records with the processes and event types that the batch adds.
 type batchRecords struct {
 	Records
-	changed map[string]*registry.ProcessRecord
+	// registers has the IDs of all registrations in the batch, including later ones.
+	registers map[string]bool
+	changed   map[string]*registry.ProcessRecord
 	// retried holds, by process, the step failures that the batch appends.
 	retried map[string][]registry.StepFailure
 }

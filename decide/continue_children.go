@@ -119,9 +119,13 @@ func childrenInOrder(j *journal.Plan) (children []journal.SpawnedChild) {
 }
 
 // addChildren plans the children that are continued with a process.
-func (p *plan) addChildren(j *journal.Plan) *lifeRefusal {
+func (p *plan) addChildren(parentID string, j *journal.Plan) *lifeRefusal {
 	for _, spawned := range childrenInOrder(j) {
 		child := p.look(spawned.ID)
+		// Only a spawned child has a name. AwaitChild may wait for any job.
+		if child != nil && spawned.Name != "" && journal.CheckChild(parentID, &child.ProcessRecord) != nil {
+			continue
+		}
 		if child != nil && p.leavesOut(child) {
 			p.resumed = true
 			continue

@@ -210,3 +210,18 @@ func TestABulkDoesNotContinueAChildWhoseParentFinishesMeanwhile(t *testing.T) {
 	}
 	f.bulk("card", "0 [{parent_finished 1}]")
 }
+
+func TestContinue_LeavesAForgedChildAlone(t *testing.T) {
+	f := newFamily(t, fsm.RaiseFormat{Format: 3})
+	f.add("parent", "p", "", nil)
+	f.add("stranger", "s", "", nil)
+	f.fail("stranger")
+	f.record("parent", journal.Entry{Kind: journal.KindSpawn, Path: "c", Child: "stranger"})
+	f.record("parent", journal.Entry{Kind: journal.KindFailure, Path: "c", Child: "stranger", Error: &journal.Error{Code: "down"}})
+	f.fail("parent")
+	f.must(f.ContinueProcess(t.Context(), "parent", registry.Continuation{From: "c"}))
+	stranger, err := f.GetProcess(t.Context(), "stranger")
+	if f.must(nil, err); stranger.Status.State != registry.StateFailed {
+		t.Errorf("the other job is %s", stranger.Status.State)
+	}
+}

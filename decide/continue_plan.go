@@ -124,7 +124,7 @@ func (p *plan) addFamily(life *fsm.Life, j *journal.Plan, how registry.Continuat
 		return refusal
 	}
 	p.planned[life.ID] = true // first, because a child may in turn await this process
-	if refusal := p.addChildren(j); refusal != nil || p.partial {
+	if refusal := p.addChildren(life.ID, j); refusal != nil || p.partial {
 		delete(p.planned, life.ID)
 		return refusal
 	}

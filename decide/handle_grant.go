@@ -68,7 +68,9 @@ func (r *Registry) HasHandleGrant(ctx context.Context, scope registry.SessionSco
 		return false, err
 	}
 	var granted bool
-	err := r.log.Read(ctx, func(v fsm.View) { granted = v.HasHandleGrant(scope, processID) })
+	err := r.log.Read(ctx, func(v fsm.View) {
+		granted = v.HasHandleGrant(scope, processID) && v.MayUse(registry.OptionsFrom(ctx).Caller, processID)
+	})
 	return granted, err
 }
 

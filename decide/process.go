@@ -17,6 +17,9 @@ func (r *Registry) RegisterProcess(ctx context.Context, registration registry.Pr
 	if err := rules.ValidateRegistration(registration); err != nil {
 		return registry.ProcessRecord{}, err
 	}
+	if err := checkSerialKey(ctx, &registration); err != nil {
+		return registry.ProcessRecord{}, err
+	}
 	if err := r.compileSchemas(ctx, registration.ID, registration.EventTypes); err != nil {
 		return registry.ProcessRecord{}, err
 	}

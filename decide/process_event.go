@@ -40,6 +40,9 @@ func (r *Registry) appendDecision(ctx context.Context, processID string, request
 	}
 	return func(records Records) (fsm.Command, error) {
 		body := &fsm.AppendEvent{ProcessID: processID, EventType: request.EventType, Payload: payload.Text(), PayloadHash: payload.Hash(), Replay: request.Replay, Large: request.Large}
+		if err := checkEntry(registry.OptionsFrom(ctx).Caller, records, body); err != nil {
+			return fsm.Command{}, err
+		}
 		// For an unknown process the generation is 0: apply returns NotFound, or the request is
 		// decided again.
 		life, types := eventTypesOf(records, processID)

@@ -160,6 +160,9 @@ func (r *Registry) checkSpec(ctx context.Context, spec registry.ScheduleSpec) (r
 			return spec, registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: field}, "invalid cron expression `%s` in schedule `%s`: %v", jobs[i].Times, jobs[i].Registration.ID, err)
 		}
 		job := &jobs[i].Registration
+		if err := checkSerialKey(ctx, job); err != nil {
+			return spec, err
+		}
 		if err := r.compileSchemas(ctx, job.ID, job.EventTypes); err != nil {
 			return spec, err
 		}
@@ -348,11 +351,16 @@ func (s *schedule) command(records Records) (fsm.Command, error) {
 }
 
 // jobID returns the ID of the job for a scheduled time. If a job of another kind has that ID, the
-// kind is appended.
+// kind is appended, or a number once another team has taken all IDs of that form.
 func (s *schedule) jobID(records Records, atMs uint64) string {
-	id := cron.JobID(s.Key.Name, time.UnixMilli(int64(atMs)))
+	plain := cron.JobID(s.Key.Name, time.UnixMilli(int64(atMs)))
+	id, numbered := plain, 0
 	for p := records.Process(id); p != nil && p.Identity.Kind != s.Key.Kind; p = records.Process(id) {
 		id += "-" + s.Key.Kind
+		if numbered > 0 || len(id) > registry.MaxIDBytes {
+			numbered++
+			id = fmt.Sprint(plain, "-", numbered)
+		}
 	}
 	return id
 }

@@ -23,12 +23,23 @@ func overlapKey(row *fsm.Schedule, format uint32) *registry.SerialKey {
 	if row == nil || row.Spec() == nil || row.Spec().Overlap <= registry.OverlapStart || format < firstKeysFormat {
 		return nil
 	}
-	key := rules.ScheduleKeyPrefix + url.PathEscape(row.Key.Kind) + "/" + url.PathEscape(row.Key.Name)
+	return &registry.SerialKey{Key: serialKeyOf(row.Key)}
+}
+
+func overlapKeyPrefix(kind string) string {
+	return rules.ScheduleKeyPrefix + url.PathEscape(kind) + "/"
+}
+
+func serialKeyOf(schedule registry.ScheduleKey) string {
+	key := overlapKeyPrefix(schedule.Kind) + url.PathEscape(schedule.Name)
 	if len(key) > registry.MaxKeyBytes {
 		key = fmt.Sprintf("%s%x", rules.ScheduleKeyPrefix, sha256.Sum256([]byte(key)))
 	}
-	return &registry.SerialKey{Key: key}
+	return key
 }
+
+// scheduleKey matches the serial keys that have one of the two forms of serialKeyOf.
+var scheduleKey = regexp.MustCompile(`^` + rules.ScheduleKeyPrefix + `(?:[^/]+/|[0-9a-f]{64}$)`)
 
 // scheduledID matches the ID of a scheduled job, and captures the name of its schedule.
 var scheduledID = regexp.MustCompile(`^(.+?)(?:-by-hand)?-\d{8}T\d{6}Z(?:-|$)`)

@@ -2,6 +2,7 @@ package decide
 
 import (
 	"context"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -115,6 +116,17 @@ func TestTwoKindsHaveSchedulesOfOneName(t *testing.T) {
 	list, err := r.ListProcesses(t.Context(), registry.ProcessListFilter{IDPrefix: "s-"}, registry.PageRequest{})
 	if err != nil || len(list.Items) != 2 || list.Items[1].ID != list.Items[0].ID+"-"+list.Items[1].Identity.Kind {
 		t.Errorf("jobs %+v (%v)", list.Items, err)
+	}
+}
+
+func TestJobID_AllSuffixesTakenByAnotherKind(t *testing.T) {
+	r, log := newTestRegistry(t)
+	s := &schedule{Schedule: fsm.Schedule{Key: registry.ScheduleKey{Name: "s", Kind: strings.Repeat("k", 100)}}}
+	for range 10 {
+		id := s.jobID(log.machine, 1000)
+		if _, err := r.RegisterProcess(t.Context(), job(id, `{}`, registry.EventSemanticsSpec{})); err != nil {
+			t.Fatalf("the run gets an ID that no call accepts: %v", err)
+		}
 	}
 }
 

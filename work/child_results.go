@@ -90,8 +90,15 @@ func (r *Run) fetchChildren(ctx context.Context, ids []string, list bool) (map[s
 	found := make(map[string]*finishedChild)
 	var stuck error
 	add := func(record *registry.ProcessRecord) {
+		// A list also has the jobs that were merely submitted with CausedBy.
+		if foreign := journal.CheckChild(r.process.ID, record); foreign != nil {
+			if slices.Contains(ids, record.ID) {
+				stuck = Fail(FailureInvalidStep, foreign)
+			}
+			return
+		}
 		// The registry has checked the attached children.
-		if stuck == nil && record.SerialWait != nil && record.Parent != nil && record.Parent.Detached && slices.Contains(ids, record.ID) {
+		if stuck == nil && record.SerialWait != nil && record.Parent.Detached && slices.Contains(ids, record.ID) {
 			stuck = r.checkNotBehind(ctx, record)
 		}
 		if found[record.ID] = nil; record.Status.AwaitOutput != nil {

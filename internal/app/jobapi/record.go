@@ -12,9 +12,6 @@ import (
 	"github.com/holdfast-registry/holdfast/transport/pb"
 )
 
-// progressKey is the prefix of the replay key of a progress report.
-const progressKey = "work.progress:"
-
 // needsJournal is false for the records whose replay key alone makes a repeat harmless.
 func needsJournal(r *pb.JobRecord) bool {
 	return r.GetResult() == nil && r.GetLargeResult() == nil && r.GetProgress() == nil
@@ -79,7 +76,7 @@ func (d *advance) reportProgress(ctx context.Context, r *pb.JobRecord) error {
 	if err := d.declareEventTypes(ctx); err != nil {
 		return err
 	}
-	key := fmt.Sprintf("%s%d:%d", progressKey, d.lease.FencingToken, r.ProgressNumber)
+	key := fmt.Sprintf("%s%d:%d", journal.ProgressKey, d.lease.FencingToken, r.ProgressNumber)
 	_, err := d.node.AppendEvent(ctx, d.job.ID, registry.ProcessEventAppendRequest{EventType: rules.EventProgress, Payload: r.GetProgress(), Replay: &registry.Replay{Key: key}}, d.fence())
 	return err
 }

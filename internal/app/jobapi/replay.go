@@ -148,7 +148,7 @@ func (s *Service) valueOf(ctx context.Context, job *registry.ProcessRecord, j *j
 		value, large = ownValue(job, outcome)
 	case spawn != nil:
 		child, err := s.node.GetProcess(ctx, spawn.Child)
-		if err == nil && child.Status.State == registry.StateCompleted {
+		if err == nil && child.Status.State == registry.StateCompleted && journal.CheckChild(job.ID, &child) == nil {
 			value, large = resultOf(&child)
 		} else if !errors.Is(err, registry.ErrNotFound) && !errors.Is(err, registry.ErrPermissionDenied) {
 			return nil, nil, err

@@ -196,6 +196,10 @@ func (d *advance) checkChild(ctx context.Context, spawn *journal.Entry) (progres
 		return outcome(journal.ChildOutcome(spawn, new(journal.DeletedChild()), nil, 0), 0), nil
 	case err != nil:
 		return progress{}, err
+	}
+	switch foreign := journal.CheckChild(d.job.ID, &child); {
+	case foreign != nil:
+		return progress{}, fatal(rules.FailureInvalidStep, "%v", foreign)
 	case child.Status.AwaitOutput != nil:
 		return outcome(journal.ChildOutcome(spawn, child.Status.AwaitOutput, child.LargeResult, child.EndedAtMs), child.EndedAtMs), nil
 	case spawn.Detached: // the registry has checked the attached children

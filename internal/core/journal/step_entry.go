@@ -54,6 +54,8 @@ const (
 	keyRetry    = "work.retry:"
 	keyQuestion = "work.question:"
 	keyNote     = "work.note:"
+	// ProgressKey belongs to a progress report, which is no entry.
+	ProgressKey = rules.EventProgress + ":"
 )
 
 // Entry is one event of the journal. The JSON form is its payload.

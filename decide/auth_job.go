@@ -1,0 +1,64 @@
+package decide
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/holdfast-registry/holdfast/fsm"
+	"github.com/holdfast-registry/holdfast/internal/core/journal"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// This file keeps restricted tokens out of journals and schedules that are not theirs. The leader
+// decides, because the state machine must still apply what released versions have accepted. Spec A27.
+
+// checkEntry rejects an event that the caller may not add to a journal.
+func checkEntry(caller *registry.Caller, records Records, body *fsm.AppendEvent) error {
+	if caller == nil || caller.Role != registry.RoleSession && len(caller.Kinds) == 0 {
+		return nil
+	}
+	event := &registry.ProcessEvent{EventType: body.EventType, Payload: body.Payload}
+	if body.Replay != nil {
+		event.ReplayKey = body.Replay.Key
+	}
+	fields := registry.Fields{ProcessID: body.ProcessID}
+	if caller.Role == registry.RoleSession && journal.WorkersOnly(event) {
+		return denied(caller, fields, "write the journal of `%s`: it may send signals, answers and cancel requests", body.ProcessID)
+	}
+	// Released workers trust the journal, and may hold a token for more kinds.
+	id, spawns := journal.NamedJob(event)
+	if id == "" {
+		return nil
+	}
+	named := records.Process(id)
+	batch, _ := records.(*batchRecords)
+	switch {
+	case named != nil && caller.MayUse(named.Identity.Kind):
+	case named == nil && (!spawns || batch != nil && batch.registers[id]):
+	default:
+		return denied(caller, fields, "record `%s` as a child of `%s`", rules.CutText(id, registry.MaxIDBytes), body.ProcessID)
+	}
+	return nil
+}
+
+// checkSerialKey rejects a job that would queue with those of another kind's schedule, and so could
+// stop that schedule.
+func checkSerialKey(ctx context.Context, job *registry.ProcessRegistration) error {
+	caller := registry.OptionsFrom(ctx).Caller
+	if caller == nil || len(caller.Kinds) == 0 || job.Serial == nil {
+		return nil
+	}
+	key := job.Serial.Key
+	isOwn := func(kind string) bool { return strings.HasPrefix(key, overlapKeyPrefix(kind)) }
+	allowed := !scheduleKey.MatchString(key) || slices.ContainsFunc(caller.Kinds, isOwn)
+	// A hashed key does not show its kind. A copy of a scheduled job has the schedule's name in its ID.
+	if match := scheduledID.FindStringSubmatch(job.ID); !allowed && match != nil {
+		allowed = key == serialKeyOf(registry.ScheduleKey{Name: match[1], Kind: job.Identity.Kind})
+	}
+	if allowed {
+		return nil
+	}
+	return denied(caller, registry.Fields{ProcessID: job.ID}, "use the serial key %q, which is reserved for the schedules of another kind: choose one that does not begin with %q", key, rules.ScheduleKeyPrefix)
+}
