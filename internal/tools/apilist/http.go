@@ -67,6 +67,9 @@ func httpLines() ([]string, error) {
 	if path, ok := api.types.Scope().Lookup("OpenAPIPath").(*types.Const); ok {
 		lines["GET "+constant.StringVal(path.Val())] = true
 	}
+	for _, route := range api.customRoutes() {
+		route.add(&requests, &answers)
+	}
 	for _, file := range files {
 		for i := range file.Services().Len() {
 			methods := file.Services().Get(i).Methods()
@@ -88,6 +91,49 @@ func httpLines() ([]string, error) {
 		}
 	}
 	return slices.Collect(maps.Keys(lines)), nil
+}
+
+// customRoute is a route of transport/httpapi whose encoding is written by hand.
+type customRoute struct {
+	name    string
+	methods []string
+	// takes names the message with the arguments, and answers that of the response or event, if any.
+	takes, answers protoreflect.Name
+}
+
+// customRoutes returns those whose name is a string in the package's source.
+func (s *source) customRoutes() []customRoute {
+	routes := []customRoute{
+		{"FollowStream", []string{"GET"}, "ReadStreamRequest", "JobStreamChunk"},
+		{"ReadValue", []string{"GET", "POST"}, "JobValueLocation", ""},
+		{"UploadValue", []string{"POST"}, "UploadValueRequest", "UploadValueResponse"},
+	}
+	named := make(map[string]bool)
+	for _, expression := range s.info.Types {
+		if expression.Value != nil && expression.Value.Kind() == constant.String {
+			named[constant.StringVal(expression.Value)] = true
+		}
+	}
+	return slices.DeleteFunc(routes, func(r customRoute) bool { return !named[r.name] })
+}
+
+func (r customRoute) add(requests, answers *messages) {
+	for _, method := range r.methods {
+		requests.lines[method+" /api/v1/"+r.name] = true
+	}
+	requests.addFields(r.name, messageNamed(r.takes))
+	if r.answers != "" {
+		answers.addAnswer(r.name, messageNamed(r.answers))
+	}
+}
+
+// messageNamed looks a message up at run time, because older releases lack its Go type.
+func messageNamed(name protoreflect.Name) protoreflect.MessageDescriptor {
+	found, err := protoregistry.GlobalTypes.FindMessageByName(protoreflect.FullName("holdfast.v1").Append(name))
+	if err != nil {
+		panic(fmt.Sprintf("message %s: %v", name, err))
+	}
+	return found.Descriptor()
 }
 
 // formsOf parses one of the tables in transport/httpapi/json_codecs.go, which map messages to the
