@@ -180,6 +180,10 @@ func testReleasedNode(t *testing.T, released string, r release.Release) {
 	n.must(t, released, "backup", "inspect", file)
 
 	n.must(t, binary, "process", "prune", "--older-than", "1h", "--yes")
+	if r.Format >= 3 {
+		n.must(t, binary, "retention", "set", "--completed", "archived")
+		return
+	}
 	for _, args := range [][]string{{"retention", "set", "--completed", "archived"}, {"archive", "run", "--to", "sqlite:" + file + ".db"}} {
 		if _, err := n.run(t, binary, args...); err == nil || !strings.Contains(strings.ToLower(err.Error()), "upgrade") {
 			t.Errorf("%v against a node without archives: %v", args, err)

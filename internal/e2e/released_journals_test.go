@@ -40,6 +40,10 @@ func TestReleasedJournals(t *testing.T) {
 			if r != release.V0_1 {
 				files, waits = append(files, "journals/ask.go"), append(waits, "Ask")
 			}
+			hasDo := r.Format >= 3
+			if hasDo {
+				files = append(files, "journals/do.go")
+			}
 			source, node := buildRelease(t, r)
 			released := journalWorker{buildWorker(t, source, files...), "Step"}
 			for _, call := range []string{"Step", "Do"} {
@@ -50,7 +54,14 @@ func TestReleasedJournals(t *testing.T) {
 					handOver(t, c, addr, call+"-to-"+r.Name(), waits, journalWorker{current, call}, released)
 				})
 			}
-			if r != release.V0_2 {
+			if hasDo {
+				t.Run("Do in both", func(t *testing.T) {
+					old, today := journalWorker{released.program, "Do"}, journalWorker{current, "Do"}
+					handOver(t, c, addr, r.Name()+"-Do-up", waits, old, today)
+					handOver(t, c, addr, r.Name()+"-Do-down", waits, today, old)
+				})
+			}
+			if r == release.V0_1 {
 				return
 			}
 			t.Run("its Answer answers a Question", func(t *testing.T) { answerAQuestion(t, c, addr, released.program) })

@@ -14,10 +14,10 @@ import (
 	"github.com/holdfast-registry/holdfast/work"
 )
 
-// TestReleasedClientsNeverTakeAPlaceholderForAValue: a released worker passes over a job with a large
-// input, which a released CLI can list but not read.
+// TestReleasedClientsNeverTakeAPlaceholderForAValue: a worker from before large values passes over a
+// job with a large input, which the CLI of its release can list but not read.
 func TestReleasedClientsNeverTakeAPlaceholderForAValue(t *testing.T) {
-	for _, r := range release.All() {
+	for _, r := range release.Before(3) {
 		t.Run(r.Name(), func(t *testing.T) {
 			source, cli := buildRelease(t, r)
 			released, today := buildWorker(t, source, "backlog/main.go"), buildWorker(t, ".", "backlog/main.go")

@@ -30,7 +30,7 @@ func TestChildrenOnAnOlderCluster(t *testing.T) {
 		t.Cleanup(func() { c.Close() })
 		checkChildrenWithoutTrees(t, c)
 	})
-	for _, r := range release.All() {
+	for _, r := range release.Before(3) {
 		t.Run(r.Name(), func(t *testing.T) {
 			_, released := buildRelease(t, r)
 			paralleltest.Await(t)

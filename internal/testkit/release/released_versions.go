@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 )
 
@@ -26,15 +27,26 @@ type Release struct {
 var (
 	V0_1 = Release{Version: "0.1.0", Commit: "f0268758fed1e6cab41ed5081acb69269282cdbb", Format: 1}
 	V0_2 = Release{Version: "0.2.0", Commit: "da15a02adf566aade094e4243e058541b757756f", Format: 2}
+	V0_3 = Release{Version: "0.3.0", Commit: "befc2310bfaf69b2d3074fbef74183080da0f2e6", Format: 3}
 )
 
 // All returns every release, oldest first.
-func All() []Release { return []Release{V0_1, V0_2} }
+func All() []Release { return []Release{V0_1, V0_2, V0_3} }
 
 // Newest returns the latest release, which is the default wherever only one is needed.
 func Newest() Release {
 	all := All()
 	return all[len(all)-1]
+}
+
+// Before returns the releases that cannot read a format, oldest first.
+func Before(format uint32) []Release {
+	return slices.DeleteFunc(All(), func(r Release) bool { return r.Format >= format })
+}
+
+// Since returns the releases that can read a format, oldest first.
+func Since(format uint32) []Release {
+	return slices.DeleteFunc(All(), func(r Release) bool { return r.Format < format })
 }
 
 // Name returns the abbreviated commit hash, which names the release's fixtures and API lists.

@@ -1,5 +1,5 @@
 // This worker hands jobs over between releases. This file uses only the API of 0.1.0; ask.go needs
-// 0.2.0, and do.go needs the current source.
+// 0.2.0, and do.go needs 0.3.0.
 //
 // Arguments: the worker's name ("first" or "second"), an address, the kind of the jobs, and the call
 // for uniquely named steps ("Step" or "Do"). It prints the job and the label of each step it runs.
