@@ -5,7 +5,10 @@ package api_test
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
+	"flag"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -17,6 +20,11 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/testkit/release/releasetest"
 )
 
+var sdk = flag.Bool("sdk", false, "check the lists of the SDKs instead of the others, as sdk/check does")
+
+// sdkLists are the files that the lister writes with its flag -sdk.
+var sdkLists = []string{"python.txt", "typescript.txt"}
+
 // TestTheListsAreThoseOfTheRelease regenerates the lists from the commit of the newest release, so
 // that no line can be added to them or removed.
 func TestTheListsAreThoseOfTheRelease(t *testing.T) {
@@ -25,6 +33,7 @@ func TestTheListsAreThoseOfTheRelease(t *testing.T) {
 	if err != nil {
 		t.Fatalf("the newest release has no lists: %v", err)
 	}
+	kept = slices.DeleteFunc(kept, func(file os.DirEntry) bool { return slices.Contains(sdkLists, file.Name()) != *sdk })
 	made := generateLists(t, release.Newest())
 	files, err := os.ReadDir(made)
 	if err != nil || len(files) != len(kept) {
@@ -44,6 +53,9 @@ func TestTheListsCoverEarlierReleases(t *testing.T) {
 	all := release.All()
 	for _, r := range all[:len(all)-1] {
 		t.Run(r.Name(), func(t *testing.T) {
+			if *sdk && r.Format < release.V0_3.Format {
+				return // it has no SDKs
+			}
 			lists, err := filepath.Glob(filepath.Join(generateLists(t, r), "*.txt"))
 			if err != nil || len(lists) == 0 {
 				t.Fatalf("no lists were generated: %v", err)
@@ -67,8 +79,14 @@ func generateLists(t *testing.T, r release.Release) string {
 	source := releasetest.Checkout(t, r)
 	lister := addLister(t, source)
 	made := t.TempDir()
-	command := exec.CommandContext(t.Context(), "go", "run", "./"+lister, "-whole", made)
+	command := exec.CommandContext(t.Context(), "go", "run", "./"+lister, "-whole", made, fmt.Sprint("-sdk=", *sdk))
 	command.Dir = source
+	// The release's source has no TypeScript compiler.
+	modules, err := filepath.Abs("../sdk/typescript/node_modules")
+	if err != nil {
+		t.Fatal(err)
+	}
+	command.Env = append(os.Environ(), "NODE_PATH="+cmp.Or(os.Getenv("NODE_PATH"), modules))
 	if output, err := command.CombinedOutput(); err != nil {
 		t.Fatalf("the lister does not work in release %s: %v\n%s", r.Version, err, output)
 	}
@@ -87,7 +105,7 @@ func addLister(t *testing.T, source string) string {
 		inRelease = func(text string) string { return text }
 	}
 	dir := filepath.Join(source, inRelease(lister))
-	files, err := filepath.Glob("../" + lister + "/*.go")
+	files, err := filepath.Glob("../" + lister + "/*.*")
 	if err := errors.Join(err, os.RemoveAll(dir), os.MkdirAll(dir, 0o755)); err != nil {
 		t.Fatal(err)
 	}

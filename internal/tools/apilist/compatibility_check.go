@@ -76,8 +76,8 @@ func (k known) judge(name string, today []string, excepted map[string]bool) (wro
 		}
 	}
 	if added := k.added(today); len(added) > 0 {
-		wrong = append(wrong, fmt.Sprintf("%s has new lines. To make them part of the next release's API, run \"go run ./internal/tools/apilist\" and commit api/next:\n\t%s",
-			name, strings.Join(added, "\n\t")))
+		wrong = append(wrong, fmt.Sprintf("%s has new lines. To make them part of the next release's API, run %q and commit api/next:\n\t%s",
+			name, invocation(), strings.Join(added, "\n\t")))
 	}
 	return wrong
 }

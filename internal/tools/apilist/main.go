@@ -37,6 +37,24 @@ var lists = []list{
 	{"metrics.txt", metricLines},
 }
 
+var sdk = flag.Bool("sdk", false, "list the SDKs instead of the rest, which needs Python, Node.js and \"npm ci\" in sdk/typescript")
+
+// selected returns the lists that the flags ask for.
+func selected() []list {
+	if *sdk {
+		return sdkLists
+	}
+	return lists
+}
+
+// invocation returns the command that adds the new lines of the selected lists.
+func invocation() string {
+	if *sdk {
+		return "go run ./internal/tools/apilist -sdk"
+	}
+	return "go run ./internal/tools/apilist"
+}
+
 func main() {
 	whole := flag.String("whole", "", "write the complete lists to this `directory` instead of adding new lines to api/next")
 	flag.Parse()
@@ -52,7 +70,7 @@ func main() {
 
 // addNew adds the new lines to api/next and prints them. It never removes a line.
 func addNew() error {
-	for _, l := range lists {
+	for _, l := range selected() {
 		known, err := readLists("api", l.name)
 		if err != nil {
 			return err
@@ -80,7 +98,7 @@ func addNew() error {
 
 // writeWhole writes the complete current lists and the protobuf descriptors.
 func writeWhole(folder string) error {
-	for _, l := range lists {
+	for _, l := range selected() {
 		today, err := l.today()
 		if err == nil {
 			err = writeLines(filepath.Join(folder, l.name), today)
@@ -88,6 +106,9 @@ func writeWhole(folder string) error {
 		if err != nil {
 			return err
 		}
+	}
+	if *sdk {
+		return nil
 	}
 	return writeProtos(filepath.Join(folder, "protos.binpb"))
 }

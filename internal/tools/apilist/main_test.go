@@ -12,6 +12,7 @@ import (
 	"testing"
 )
 
+// TestWhatIsReleasedStays checks the SDKs instead if it has the flag -sdk, as in sdk/check.
 func TestWhatIsReleasedStays(t *testing.T) {
 	t.Chdir("../../..")
 	// The lists come from other processes, so the go command learns here which files a
@@ -28,7 +29,7 @@ func TestWhatIsReleasedStays(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, l := range lists {
+	for _, l := range selected() {
 		known, err := readLists("api", l.name)
 		if err != nil {
 			t.Fatal(err)
