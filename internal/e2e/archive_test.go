@@ -48,6 +48,11 @@ type archiver struct {
 
 func startArchiver(t *testing.T, addrs []string, args ...string) *archiver {
 	t.Helper()
+	return startArchiverOf(t, binary, addrs, args...)
+}
+
+func startArchiverOf(t *testing.T, binary string, addrs []string, args ...string) *archiver {
+	t.Helper()
 	log, err := os.Create(filepath.Join(t.TempDir(), "archiver.log"))
 	noError(t, err)
 	defer log.Close()

@@ -108,7 +108,7 @@ func TestRecordARelease(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, toldFile), text, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	pack(t, dir)
+	pack(t, dir, *newRelease+".zip")
 }
 
 // dialWorker returns a client that has a token only, and makes that if there is none.
@@ -253,10 +253,10 @@ func (k *told) kill(t *testing.T, cluster *localcluster.Cluster, c *client.Clien
 	writing.Wait()
 }
 
-// pack makes the archive of the release.
-func pack(t *testing.T, dir string) {
+// pack makes a zip file of the release.
+func pack(t *testing.T, dir, name string) {
 	t.Helper()
-	path := filepath.Join(releasedFolder, *newRelease+".zip")
+	path := filepath.Join(releasedFolder, name)
 	if err := os.MkdirAll(releasedFolder, 0o755); err != nil {
 		t.Fatal(err)
 	}
