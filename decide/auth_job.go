@@ -28,7 +28,7 @@ func checkEntry(caller *registry.Caller, records Records, body *fsm.AppendEvent)
 		return denied(caller, fields, "write the journal of `%s`: it may send signals, answers and cancel requests", body.ProcessID)
 	}
 	// Released workers trust the journal, and may hold a token for more kinds.
-	id, spawns := journal.NamedJob(event)
+	id, mustExist := journal.NamedJob(event)
 	if id == "" {
 		return nil
 	}
@@ -36,7 +36,7 @@ func checkEntry(caller *registry.Caller, records Records, body *fsm.AppendEvent)
 	batch, _ := records.(*batchRecords)
 	switch {
 	case named != nil && caller.MayUse(named.Identity.Kind):
-	case named == nil && (!spawns || batch != nil && batch.registers[id]):
+	case named == nil && (!mustExist || batch != nil && batch.registers[id]):
 	default:
 		return denied(caller, fields, "record `%s` as a child of `%s`", rules.CutText(id, registry.MaxIDBytes), body.ProcessID)
 	}

@@ -2,6 +2,7 @@ package registry
 
 import (
 	"bytes"
+	"cmp"
 	"encoding"
 	"encoding/json"
 	"math"
@@ -16,10 +17,16 @@ import (
 // our forms around it.
 const maxDocumentDepth = MaxJSONDepth + 64
 
+// maxStrictMembers bounds the objects and arrays of a strict document, other than its free JSON. No
+// valid request comes near it, and each member takes ten times its size once it is decoded.
+const maxStrictMembers = 4096
+
 // formError says which member of a document is wrong.
 type formError struct {
 	path string
 	what string
+	// tooLarge selects the error code TooLarge instead of InvalidArgument.
+	tooLarge bool
 }
 
 func (e *formError) Error() string {
@@ -30,6 +37,14 @@ func (e *formError) Error() string {
 }
 
 func badForm(what string) error { return &formError{what: what} }
+
+// checkCount returns an error if an object or array with count members may not have another.
+func (in source) checkCount(count int) error {
+	if in.strict && count >= maxStrictMembers {
+		return &formError{what: "has more than " + strconv.Itoa(maxStrictMembers) + " entries", tooLarge: true}
+	}
+	return nil
+}
 
 // inMember adds a member's name or index to the front of an error's path.
 func inMember(step string, err error) error {
@@ -44,7 +59,7 @@ func inMember(step string, err error) error {
 	case inner.path != "":
 		path += "." + inner.path
 	}
-	return &formError{path: path, what: inner.what}
+	return &formError{path: path, what: inner.what, tooLarge: inner.tooLarge}
 }
 
 // source is valid JSON text, and how to read it.
@@ -69,6 +84,9 @@ func decode[T any](in source, read reader[T]) (T, error) {
 		refusal := Errorf(CodeInvalidArgument, Fields{}, "%v", err)
 		if form, ok := err.(*formError); ok {
 			refusal.Fields.Field = form.path
+			if form.tooLarge {
+				refusal.Code = CodeTooLarge
+			}
 		}
 		return zero, refusal
 	}
@@ -88,7 +106,7 @@ func unmarshal[T any](dst *T, in source, read reader[T]) error {
 // UnmarshalStrict is like UnmarshalJSON for the types in this package that have their own JSON
 // encoding, but returns InvalidArgument for an unknown field, which is either a typo or a feature
 // of a newer version. An unknown field is tolerated only if its value is empty: null, 0, "", [] or
-// {}.
+// {}. It returns TooLarge for thousands of fields or elements, except in free JSON.
 func UnmarshalStrict(text []byte, into json.Unmarshaler) error {
 	form, ok := into.(interface{ read(in source) error })
 	if !ok {
@@ -125,6 +143,9 @@ func readObject(in source) *object {
 		key, escaped, ok, err := s.NextMember(first)
 		if err != nil || !ok {
 			o.err = err
+			break
+		}
+		if o.err = in.checkCount(len(o.members)); o.err != nil {
 			break
 		}
 		if escaped {
@@ -338,7 +359,7 @@ func listOf[T any](read reader[T]) reader[[]T] {
 				return values, err
 			}
 			text, err := s.Value()
-			if err != nil {
+			if err = cmp.Or(err, in.checkCount(len(values))); err != nil {
 				return nil, err
 			}
 			value, err := read(source{text, in.strict})

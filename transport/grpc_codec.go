@@ -4,9 +4,12 @@ import (
 	"bytes"
 	"compress/gzip"
 	"context"
+	"errors"
 	"fmt"
 	"io"
+	"runtime"
 
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/encoding"
 	protocodec "google.golang.org/grpc/encoding/proto"
 	"google.golang.org/grpc/mem"
@@ -35,6 +38,11 @@ func (c serverCodec) Unmarshal(data mem.BufferSlice, v any) error {
 	if !ok {
 		return c.CodecV2.Unmarshal(data, v)
 	}
+	// gRPC looks for a second message by decoding it into the same value.
+	if in.received {
+		return errors.New("the call takes one request message, but got another")
+	}
+	in.received = true
 	if !in.fits(data.Len()) {
 		if _, pipelined := in.message.(*pb.CarryRequest); pipelined { // which fails the stream at once
 			return in.refused
@@ -109,7 +117,7 @@ func (o *outgoing) Put(*[]byte) { o.sent() }
 const minOutgoing = 4096
 
 // whenSent returns what an interceptor responds with in place of answer, so that sent is called once
-// the node no longer holds the response.
+// the node no longer holds the response. sent may be called again later.
 func whenSent(ctx context.Context, answer any, sent func()) (any, error) {
 	if local := localCallOf(ctx); local != nil {
 		local.whenSent(sent)
@@ -123,5 +131,10 @@ func whenSent(ctx context.Context, answer any, sent func()) (any, error) {
 		sent()
 		return nil, err
 	}
-	return &outgoing{bytes: encoded, sent: sent}, nil
+	// gRPC would release this buffer and hold a compressed copy. The call fails only if it is over.
+	_ = grpc.SetSendCompressor(ctx, encoding.Identity)
+	// gRPC drops the buffers of a broken connection without a call to Put.
+	out := &outgoing{bytes: encoded, sent: sent}
+	runtime.AddCleanup(out, func(sent func()) { sent() }, sent)
+	return out, nil
 }

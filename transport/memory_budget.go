@@ -35,45 +35,66 @@ func newBudget(what string, limit int) *budget {
 	return &budget{what: what, limit: limit, byCaller: make(map[string]int)}
 }
 
+// payer is the caller that a message is charged to.
+type payer struct {
+	name string
+	// session is set for a session token. There is one for each of an application's users, so each gets
+	// only a part of a caller's limit, and all together get that limit.
+	session bool
+}
+
+const (
+	sessionShare = 16
+	// allSessions is no caller's name.
+	allSessions = "session/"
+)
+
 // charge takes bytes from the budget until release is called, or returns Overloaded. A message that
-// exceeds the limit by itself takes all of it. release may be called more than once.
-func (b *budget) charge(caller string, bytes int) (release func(), _ *registry.Error) {
-	bytes = min(bytes, b.limit)
+// exceeds its payer's limit by itself takes all of it. release may be called more than once.
+func (b *budget) charge(p payer, bytes int) (release func(), _ *registry.Error) {
+	limit, accounts := b.limit, []string{p.name}
+	if p.session {
+		limit, accounts = b.limit/sessionShare, append(accounts, allSessions)
+	}
+	bytes = min(bytes, limit)
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.byCaller[caller]+bytes > b.limit || b.all+bytes-b.limit > b.limit/4 {
+	sessionsFull := p.session && b.byCaller[allSessions]+bytes > b.limit
+	if sessionsFull || b.byCaller[p.name]+bytes > limit || b.all+bytes > b.limit+b.limit/4 {
 		return nil, registry.Errorf(registry.CodeOverloaded, registry.Fields{RetryAfterMs: new(uint64(retryHintMs))},
-			"%s on this node total %d bytes, the limit is %d: retry after %d ms", b.what, b.all+bytes, b.limit, retryHintMs)
+			"%s on this node total %d bytes, the limit for this caller is %d: retry after %d ms", b.what, b.all+bytes, limit, retryHintMs)
 	}
+	b.add(accounts, bytes)
+	return sync.OnceFunc(func() {
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		b.add(accounts, -bytes)
+	}), nil
+}
+
+// add expects the lock.
+func (b *budget) add(accounts []string, bytes int) {
 	b.all += bytes
-	b.byCaller[caller] += bytes
-	return sync.OnceFunc(func() { b.release(caller, bytes) }), nil
-}
-
-func (b *budget) release(caller string, bytes int) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.all -= bytes
-	b.byCaller[caller] -= bytes
-	if b.byCaller[caller] == 0 {
-		delete(b.byCaller, caller)
+	for _, name := range accounts {
+		b.byCaller[name] += bytes
+		if b.byCaller[name] == 0 {
+			delete(b.byCaller, name)
+		}
 	}
 }
 
-// payer returns the name under which a call is charged. Session tokens share one, because there is
-// one for each of an application's users.
-func (c *calls) payer(ctx context.Context) string {
+func (c *calls) payer(ctx context.Context) payer {
 	caller := callerOf(ctx)
 	if caller == nil && c.gate != nil {
 		caller, _ = c.gate.identify(ctx, true) // the gate reports the error
 	}
 	switch {
 	case caller == nil:
-		return callerOfCall(ctx)
-	case caller.Role == registry.RoleSession:
-		return "session/"
+		return payer{name: callerOfCall(ctx)}
+	case caller.Role == registry.RoleSession: // whose names need not differ
+		return payer{name: allSessions + caller.TokenID, session: true}
 	}
-	return caller.Name
+	return payer{name: caller.Name}
 }
 
 // chargeResponse is an interceptor that charges a large response until it has been sent. Beyond the

@@ -35,7 +35,8 @@ type incoming struct {
 	// denial is why the caller has not been authenticated, for a call that may do without.
 	denial *registry.Error
 
-	refused *registry.Error
+	received bool
+	refused  *registry.Error
 	// charged releases the charge. It is nil without one.
 	charged func()
 }

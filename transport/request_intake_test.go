@@ -2,15 +2,20 @@ package transport
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"log/slog"
 	"path/filepath"
+	"runtime"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/encoding/gzip"
+	"google.golang.org/grpc/status"
 
 	"github.com/holdfast-registry/holdfast/internal/core/certs"
 	"github.com/holdfast-registry/holdfast/internal/testkit/rawcall"
@@ -121,21 +126,111 @@ func TestReceiving_ChargesTheDecodedSize(t *testing.T) {
 }
 
 func TestBudget_LeavesRoomForOthers(t *testing.T) {
-	b := newBudget("requests", 100)
-	release, _ := b.charge("greedy", 1000)
-	for i, test := range []struct {
-		caller   string
-		bytes    int
-		admitted bool
-	}{{"greedy", 1, false}, {"other", 26, false}, {"other", 25, true}, {"third", 1, false}} {
-		if _, refused := b.charge(test.caller, test.bytes); (refused == nil) != test.admitted {
-			t.Errorf("charge %d: %v", i, refused)
+	b := newBudget("requests", 160)
+	var releases []func()
+	charge := func(p payer, bytes int, admitted bool) {
+		t.Helper()
+		release, refused := b.charge(p, bytes)
+		if (refused == nil) != admitted {
+			t.Fatalf("%d bytes for %v: %v", bytes, p, refused)
+		}
+		if admitted {
+			releases = append(releases, release, release)
 		}
 	}
-	release()
-	release()
-	if b.all != 25 || len(b.byCaller) != 1 {
-		t.Errorf("%d bytes are charged to %v", b.all, b.byCaller)
+	releaseAll := func() {
+		for _, release := range releases {
+			release()
+		}
+		if b.all != 0 || len(b.byCaller) != 0 {
+			t.Fatalf("%d bytes are left for %v", b.all, b.byCaller)
+		}
+	}
+	charge(payer{name: "greedy"}, 1000, true)
+	charge(payer{name: "greedy"}, 1, false)
+	charge(payer{name: "other"}, 41, false)
+	charge(payer{name: "other"}, 40, true)
+	charge(payer{name: "third"}, 1, false)
+	releaseAll()
+
+	for i := range sessionShare {
+		session := payer{name: strconv.Itoa(i), session: true}
+		charge(session, 1000, true)
+		charge(session, 1, false)
+	}
+	charge(payer{name: "one more", session: true}, 1, false)
+	charge(payer{name: "app"}, 40, true)
+	releaseAll()
+}
+
+// awaitCharged waits until a budget is in use, or until it is not.
+func awaitCharged(t *testing.T, b *budget, want bool) {
+	t.Helper()
+	for ctx := within(t); ; runtime.GC() {
+		b.mu.Lock()
+		all := b.all
+		b.mu.Unlock()
+		if all > 0 == want {
+			return
+		}
+		if ctx.Err() != nil {
+			t.Fatalf("%s take %d bytes", b.what, all)
+		}
+	}
+}
+
+func TestReceiving_SecondMessage(t *testing.T) {
+	server, addr := serveConfig(t, ServerConfig{Backend: newFake("n1", true)})
+	stream, err := newCallTo(t, addr).NewStream(within(t), &grpc.StreamDesc{ClientStreams: true}, pb.Registry_GetProcess_FullMethodName)
+	if err != nil {
+		t.Fatal(err)
+	}
+	request := &pb.GetProcessRequest{ProcessId: strings.Repeat("x", 100_000)}
+	if err := errors.Join(stream.SendMsg(request), stream.SendMsg(request), stream.CloseSend()); err != nil {
+		t.Fatal(err)
+	}
+	if err := stream.RecvMsg(new(pb.GetProcessResponse)); status.Code(err) != codes.Internal {
+		t.Errorf("the call ended with %v", err)
+	}
+	awaitCharged(t, server.calls.requests, false)
+}
+
+// largeRecords responds with a megabyte that gzip cannot shrink.
+type largeRecords struct{ *fakeBackend }
+
+func (largeRecords) GetProcess(context.Context, string) (record registry.ProcessRecord, err error) {
+	record.Input = registry.ProcessInput{Kind: registry.InputExternal, Metadata: make([]byte, 1<<20)}
+	_, err = rand.Read(record.Input.Metadata)
+	return record, err
+}
+
+// TestChargeResponse has no Listener, so its connections are like those of peers.
+func TestChargeResponse(t *testing.T) {
+	server, addr := serveConfig(t, ServerConfig{Backend: largeRecords{newFake("n1", true)}})
+	request := &pb.GetProcessRequest{ProcessId: "p"}
+	for _, to := range []*callTo{newCallTo(t, addr), newCarriedTo(t, addr, newFake("n1", true))} {
+		if _, err := to.registry().GetProcess(within(t), request); err != nil {
+			t.Fatal(err)
+		}
+		awaitCharged(t, server.calls.responses, false)
+	}
+	for _, compressor := range []string{"", gzip.Name} {
+		to := newCallTo(t, addr, grpc.WithInitialWindowSize(requestWindow), grpc.WithDefaultCallOptions(grpc.UseCompressor(compressor)))
+		stream, err := to.NewStream(within(t), new(grpc.StreamDesc), pb.Registry_GetProcess_FullMethodName)
+		if err == nil {
+			err = stream.SendMsg(request)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, _ = stream.Header() // the response has begun, and is never read
+		// By the end of another call, gRPC has had the time to compress the first response.
+		if _, err := to.registry().GetProcess(within(t), request); err != nil {
+			t.Fatal(err)
+		}
+		awaitCharged(t, server.calls.responses, true)
+		to.Close()
+		awaitCharged(t, server.calls.responses, false)
 	}
 }
 

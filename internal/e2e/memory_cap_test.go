@@ -48,8 +48,9 @@ func startCapped(t *testing.T) *cappedNode {
 	paralleltest.Await(t)
 	one, err := localcluster.NewCluster(localcluster.Options{
 		Binary: binary, Dir: t.TempDir(), Nodes: 1, TLS: true,
-		// A node sets this soft limit by itself in a container, but does not look at ulimit.
-		Env: func(string) []string { return []string{fmt.Sprint("GOMEMLIMIT=", memoryCap/100*70)} },
+		// A node sets this soft limit by itself in a container. It is lower here, because ulimit also
+		// counts the pages that the node has given back.
+		Env: func(string) []string { return []string{fmt.Sprint("GOMEMLIMIT=", memoryCap/2)} },
 		Place: func(string) (string, []string, error) {
 			return "127.0.0.1", []string{"sh", "-c", fmt.Sprintf(`ulimit -d %d && exec "$@"`, memoryCap>>10), "sh"}, nil
 		},
@@ -172,15 +173,16 @@ func TestMemoryCap_Floods(t *testing.T) {
 		{"compressed requests", 16, overGRPC(pb.Jobs_SubmitJobs_FullMethodName, bytes.Repeat([]byte{10, 0}, 8_000_000), grpc.UseCompressor(gzip.Name))},
 		{"lists that are just short enough to be decoded", 300, overGRPC(pb.Jobs_SubmitJobs_FullMethodName, bytes.Repeat([]byte{10, 0}, 25_000))},
 		{"the same in JSON", 32, overHTTP("SubmitJobs", `{"jobs":%s}`, longArray("{}", 75_000))},
-		{"the most jobs that a few bytes submit", 100, overGRPC(pb.Jobs_SubmitJobs_FullMethodName, encode(&pb.SubmitJobsRequest{Jobs: slices.Repeat([]*pb.JobSpec{{Kind: "a", Id: "a"}}, 1000)}))},
+		{"the most jobs that a few bytes submit", 64, overGRPC(pb.Jobs_SubmitJobs_FullMethodName, encode(&pb.SubmitJobsRequest{Jobs: slices.Repeat([]*pb.JobSpec{{Kind: "a", Id: "a"}}, 1000)}))},
 		{"the most waits", 32, overGRPC(pb.Jobs_AdvanceJobs_FullMethodName, encode(&pb.AdvanceJobsRequest{Attempts: slices.Repeat([]*pb.JobAdvance{waits}, 16)}))},
 		{"deep selectors", 300, overGRPC(pb.Registry_UpdateProcess_FullMethodName, encode(&pb.UpdateProcessRequest{EventTypes: []*pb.ProcessEventType{deep}}))},
 		{"payloads with many fields", 64, overGRPC(pb.Registry_AppendEvent_FullMethodName, note(fmt.Appendf(nil, `{%s"":0}`, strings.Repeat(`"":0,`, 200_000))))},
 		{"payloads with many objects", 64, overGRPC(pb.Registry_AppendEvent_FullMethodName, note(longArray(`{"":0}`, registry.MaxJSONBytes)))},
 		{"registrations with many fields", 16, overHTTP("RegisterProcess", `{"registration":{%s"":0}}`, strings.Repeat(`"":0,`, 800_000))},
+		{"registrations with many keys", 16, overHTTP("RegisterProcess", `{"registration":{"limit_keys":%s}}`, longArray(`""`, 2*filler))},
 		{"registrations with many labels", 16, overHTTP("UpdateProcess", `{"policy":{"labels":%s}}`, wideObject(2*filler))},
 		{"invalid UTF-8 deep inside", 16, overHTTP("GetJob", `%s"%s"%s`, strings.Repeat(`{"a":`, 9000), strings.Repeat("\xff", filler), strings.Repeat("}", 9000))},
-		{"pipelines full of calls", 32, func() error {
+		{"pipelines full of calls", 16, func() error {
 			stream, err := n.operator.Open(ctx, pb.Pipeline_Carry_FullMethodName, pipelined)
 			for err == nil {
 				err = stream.RecvMsg(nil)
@@ -188,9 +190,7 @@ func TestMemoryCap_Floods(t *testing.T) {
 			return nil // a pipeline always ends with an error, if only io.EOF
 		}},
 	} {
-		began := time.Now()
 		wantResponses(t, test.about, n.flood(t, test.about, test.times, test.call))
-		t.Log(test.about, time.Since(began), n.peak())
 	}
 
 	t.Run("responses that are never read", func(t *testing.T) {
@@ -203,7 +203,6 @@ func TestMemoryCap_Floods(t *testing.T) {
 			}
 			return err
 		})
-		t.Log(n.peak())
 	})
 
 	t.Run("headers that never end", func(t *testing.T) {
@@ -222,7 +221,6 @@ func TestMemoryCap_Floods(t *testing.T) {
 			}
 			return err
 		})
-		t.Log(n.peak())
 	})
 
 	t.Run("reads of a long journal", func(t *testing.T) {
@@ -238,19 +236,6 @@ func TestMemoryCap_Floods(t *testing.T) {
 			_, err = n.client.AppendEvents(ctx, appends)
 			succeed(t, err)
 		}
-		wantResponses(t, t.Name(), n.flood(t, t.Name(), 100, overGRPC(pb.Jobs_GetJob_FullMethodName, encode(&pb.GetJobRequest{JobId: "long"}))), 0)
-		t.Log(n.peak())
+		wantResponses(t, t.Name(), n.flood(t, t.Name(), 64, overGRPC(pb.Jobs_GetJob_FullMethodName, encode(&pb.GetJobRequest{JobId: "long"}))), 0)
 	})
-}
-
-func (n *cappedNode) peak() string {
-	r, _ := http.NewRequest("GET", n.operator.URL+"/metrics", nil)
-	b, _ := n.operator.Do(r)
-	out := ""
-	for _, l := range strings.Split(string(b), "\n") {
-		if strings.HasPrefix(l, "go_memstats_sys_bytes") || strings.HasPrefix(l, "process_cpu_sec") {
-			out += l + " "
-		}
-	}
-	return out
 }

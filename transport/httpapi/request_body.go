@@ -42,9 +42,13 @@ func (h *handler) admit(ctx context.Context, w http.ResponseWriter, r *http.Requ
 func isSmall(w http.ResponseWriter, r *http.Request) bool {
 	size := r.ContentLength
 	if size < 0 {
-		_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(readLimit)) // it fails only without a connection
+		control := http.NewResponseController(w)
+		_ = control.SetReadDeadline(time.Now().Add(readLimit)) // it fails only without a connection
 		buffered := bufio.NewReaderSize(r.Body, footprint.MaxAnonymousBytes+1)
-		start, _ := buffered.Peek(footprint.MaxAnonymousBytes + 1) // the next read fails too
+		start, err := buffered.Peek(footprint.MaxAnonymousBytes + 1)
+		if err == io.EOF { // otherwise the deadline must bound the next read too
+			_ = control.SetReadDeadline(time.Time{})
+		}
 		r.Body, size = io.NopCloser(buffered), int64(len(start))
 	}
 	return size <= footprint.MaxAnonymousBytes && len(r.URL.RawQuery) <= footprint.MaxAnonymousBytes

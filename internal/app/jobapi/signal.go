@@ -48,6 +48,7 @@ func (s *Service) SignalJob(ctx context.Context, in *pb.SignalJobRequest) (*pb.S
 	if record.Status.State.Terminal() && !repeated {
 		return nil, errFinished(&record)
 	}
+	release() // a write may wait for a stalled disk
 	if _, err = s.node.AppendEvent(ctx, in.JobId, request, nil); errors.Is(err, registry.ErrReplayConflict) {
 		err = registry.Errorf(registry.CodeReplayConflict, registry.Fields{ProcessID: in.JobId},
 			"job `%s` got another signal with the request ID `%s`: use a new ID for each signal", in.JobId, in.RequestId)
@@ -96,6 +97,7 @@ func (s *Service) AnswerJob(ctx context.Context, in *pb.AnswerJobRequest) (*pb.A
 	if err != nil {
 		return nil, err
 	}
+	release() // a write may wait for a stalled disk
 	request, err := journal.Closing(number, value, once).Request()
 	if err == nil {
 		_, err = s.node.AppendEvent(ctx, in.JobId, request, nil)

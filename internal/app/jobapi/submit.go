@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
@@ -137,12 +138,12 @@ func (s *Service) GetJob(ctx context.Context, in *pb.GetJobRequest) (*pb.GetJobR
 // Only maxLongReads requests at a time copy a journal of more than longJournal events. A copy can take
 // tens of megabytes, and any token that may see the job can ask for it with a few bytes.
 const (
-	maxLongReads = 16
+	maxLongReads = 4
 	longJournal  = 500
 )
 
 // readJob is a linearizable read of a job and its events. The caller must call release when it no
-// longer holds the events, even after an error.
+// longer holds the events, even after an error, and may call it again.
 func (s *Service) readJob(ctx context.Context, id string) (record registry.ProcessRecord, events []registry.ProcessEvent, release func(), err error) {
 	release = func() {}
 	if err := rules.ValidateID("job_id", id); err != nil {
@@ -154,7 +155,7 @@ func (s *Service) readJob(ctx context.Context, id string) (record registry.Proce
 	if beyond, _ := s.node.EventsAfter(ctx, id, longJournal, registry.PageRequest{Size: 1}); len(beyond.Items) > 0 { // the next read reports an error
 		select {
 		case s.longReads <- struct{}{}:
-			release = func() { <-s.longReads }
+			release = sync.OnceFunc(func() { <-s.longReads })
 		case <-ctx.Done():
 			return record, nil, release, registry.Errorf(registry.CodeOverloaded, registry.Fields{}, "the call timed out while other calls were reading long journals: nothing was changed")
 		}

@@ -99,6 +99,7 @@ func TestKindToken_Children(t *testing.T) {
 		{"work.start:ship", spawnEntry("invoice-of-tomorrow", true)},
 		{"work.start:ship", `{"kind":"timer","CHILD":"invoice"}`},
 		{"work.outcome:ship", `{"kind":"failure","child":"invoice","error":{"message":"x"}}`},
+		{"work.step:1:work.await later", `{"name":"work.await later","value":{"type":"cancelled","message":""}}`},
 		{"work.step:1:work.await invoice", `{"name":"work.await invoice","value":{"type":"cancelled"}}`},
 	} {
 		wantCode(t, fmt.Sprint(event), appendToOrder(ctx, shop, work.EventStep, event[0], event[1]), registry.CodePermissionDenied)

@@ -35,8 +35,9 @@ func isAnswer(event *registry.ProcessEvent) bool {
 }
 
 // NamedJob returns the ID of the job that a worker or a continue would act on because of an event, or
-// "". spawns means that the event records the start of that job.
-func NamedJob(event *registry.ProcessEvent) (id string, spawns bool) {
+// "". mustExist is set for a spawn, and for a failure that AwaitChild has read: either would apply to
+// any job that takes the ID later.
+func NamedJob(event *registry.ProcessEvent) (id string, mustExist bool) {
 	if event.EventType != rules.EventStep {
 		return "", false
 	}
@@ -48,7 +49,7 @@ func NamedJob(event *registry.ProcessEvent) (id string, spawns bool) {
 		return e.Child, true
 	}
 	if line := e.Describe(); line.Kind == kindChild {
-		return line.Name, false
+		return line.Name, line.Error != nil
 	}
 	return e.Child, false
 }

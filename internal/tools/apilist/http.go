@@ -67,6 +67,9 @@ func httpLines() ([]string, error) {
 	if path, ok := api.types.Scope().Lookup("OpenAPIPath").(*types.Const); ok {
 		lines["GET "+constant.StringVal(path.Val())] = true
 	}
+	if prefix, ok := api.types.Scope().Lookup("PublicPrefix").(*types.Const); ok {
+		lines["GET "+constant.StringVal(prefix.Val())+"FollowStream"] = true
+	}
 	for _, route := range api.customRoutes() {
 		route.add(&requests, &answers)
 	}
