@@ -25,6 +25,8 @@ type Times struct {
 	minutes bool
 	// once is the zone in which a repeated time fires only once, or nil if it fires twice.
 	once *time.Location
+	// twice is the zone in which a repeated time fires twice, or nil.
+	twice *time.Location
 }
 
 const parserOptions = cron.Minute | cron.Hour | cron.Dom | cron.Month | cron.Dow | cron.DowOrDom | cron.Descriptor | cron.AlignEvery
@@ -71,6 +73,8 @@ func ParseIn(text string, load func(name string) (*time.Location, error)) (_ Tim
 		t := Times{schedule: schedule, minutes: true}
 		if schedule.Hour&allHours != allHours {
 			t.once = zone
+		} else {
+			t.twice = zone
 		}
 		if !t.Next(time.Unix(0, 0)).IsZero() {
 			return t, nil
@@ -107,11 +111,27 @@ func (t Times) Next(after time.Time) time.Time {
 			// Otherwise the library would test every second up to the next minute.
 			after = after.Truncate(time.Minute).Add(59 * time.Second)
 		}
-		after = t.schedule.Next(after.UTC())
+		after = t.search(after.UTC())
 		if !t.repeated(after) {
 			return after
 		}
 	}
+}
+
+// search returns the library's next time. The library skips the rest of a day that does not match,
+// and would miss it if clocks then go back to the day before, as from 00:01 to 23:01 in
+// Newfoundland until 2010. A second search therefore starts at an imminent change of the clocks.
+func (t Times) search(after time.Time) time.Time {
+	next := t.schedule.Next(after)
+	if t.twice == nil {
+		return next
+	}
+	_, change := after.In(t.twice).ZoneBounds()
+	imminent := change.After(after) && change.Sub(after) <= maxShift
+	if imminent && (next.IsZero() || next.After(change)) {
+		return t.schedule.Next(change.Add(-time.Second).UTC())
+	}
+	return next
 }
 
 // Latest returns the last n times up to and including upTo, newest first.

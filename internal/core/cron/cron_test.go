@@ -44,6 +44,11 @@ func TestNightsInWhichClocksChange(t *testing.T) {
 		{"Australia/Lord_Howe", "2026-10-04T00:59:00+10:30", "2026-10-04T03:00:00+11:00", map[string]string{
 			"30 2 * * *": "02:30+11", "15 2 * * *": "02:45+11", "0 * * * *": "01:00+1030 02:30+11 03:00+11",
 		}},
+		// Clocks went back from 00:01 to 23:01 of the day before, which was in another month in 2009.
+		{"America/St_Johns", "1997-10-25T23:58:00-02:30", "1997-10-25T23:02:00-03:30", map[string]string{
+			"* * * * 1-6": "23:59NDT 23:01NST 23:02NST", "* * * * 0": "00:00NDT", "* 23 * * 6": "23:59NDT",
+		}},
+		{"America/St_Johns", "2009-10-31T23:00:00-02:30", "2009-11-01T00:30:00-03:30", map[string]string{"30 * * 10 *": "23:30NDT 23:30NST"}},
 		// Samoa had no 30 December in 2011.
 		{"Pacific/Apia", "2011-12-29T02:00:00-10:00", "2011-12-31T04:00:00+14:00", map[string]string{"0 3 * * *": "03:00-10 03:00+14", "0 3 30 * *": "03:00+14"}},
 	} {

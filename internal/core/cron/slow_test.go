@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast-registry/holdfast/internal/core/cron"
+	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 )
 
 // field is one of a crontab, and the values that it names. nil are all values.
@@ -112,7 +113,7 @@ func TestTimesAreThoseThatClocksShow(t *testing.T) {
 	r := rand.New(rand.NewPCG(seed, 0))
 	names := strings.Fields(`Europe/Berlin Europe/Dublin America/New_York America/St_Johns America/Sao_Paulo America/Havana America/Scoresbysund Africa/Casablanca Africa/Cairo
 		Asia/Gaza Asia/Tehran Asia/Amman Asia/Kolkata Atlantic/Azores Australia/Lord_Howe Pacific/Chatham Pacific/Apia Pacific/Kwajalein Antarctica/Troll UTC`)
-	for range 100 {
+	for range slowtest.Choose(100, 1000) {
 		name := names[r.IntN(len(names))]
 		zone, err := cron.Embedded().Load(name)
 		if err != nil {
@@ -121,8 +122,11 @@ func TestTimesAreThoseThatClocksShow(t *testing.T) {
 		middle := changeOfClocks(zone, time.Date(1975+r.IntN(65), time.Month(1+r.IntN(12)), 1+r.IntN(28), 0, 0, 0, 0, time.UTC))
 		from, to := middle.Add(-36*time.Hour), middle.Add(36*time.Hour)
 		c := crontab{randomField(r, 0, 59), randomField(r, 0, 23), randomField(r, 1, 31), randomField(r, 1, 12), randomField(r, 0, 6)}
-		if r.IntN(2) == 0 { // all days, so that more times are in the nights
-			c[2], c[3], c[4] = field{text: "*"}, field{text: "*"}, field{text: "*"}
+		switch all := (field{text: "*"}); r.IntN(3) {
+		case 0: // all days, so that more times are in the nights
+			c[2], c[3], c[4] = all, all, all
+		case 1: // all hours of some days, because a change at midnight repeats a part of another day
+			c[1], c[2], c[3] = all, all, all
 		}
 		text := fmt.Sprintf("TZ=%s %s %s %s %s %s", name, c[0].text, c[1].text, c[2].text, c[3].text, c[4].text)
 		// Clocks have to be looked at for longer, to know what they showed before.
@@ -139,6 +143,14 @@ func TestTimesAreThoseThatClocksShow(t *testing.T) {
 		slices.Reverse(got)
 		if !slices.EqualFunc(got, want, time.Time.Equal) {
 			t.Fatalf("seed %d: %s up to %s: Latest tells\n%v, clocks show\n%v", seed, text, to, got, want)
+		}
+		// A search can also start between two times.
+		for i := 1; i < len(want); i++ {
+			at := want[i-1].Add(time.Duration(r.Int64N(int64(want[i].Sub(want[i-1])))))
+			next, latest := parsed.Next(at), parsed.Latest(at, 1)
+			if !next.Equal(want[i]) || !slices.EqualFunc(latest, want[i-1:i], time.Time.Equal) {
+				t.Fatalf("seed %d: %s: %s is between %v and %v, clocks show %v", seed, text, at, latest, next, want[i-1:i+1])
+			}
 		}
 	}
 }
