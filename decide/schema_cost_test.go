@@ -15,6 +15,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/internal/testkit/prereqtest"
 	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/registry/operation"
@@ -101,7 +102,7 @@ func threadTime(t *testing.T) time.Duration {
 	const thisThread = 1 // RUSAGE_THREAD
 	var usage syscall.Rusage
 	if err := syscall.Getrusage(thisThread, &usage); err != nil {
-		t.Skipf("the time of a thread is not known here: %v", err)
+		prereqtest.Missing(t, "the CPU time of a thread is unavailable: "+err.Error())
 	}
 	return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/holdfast-registry/holdfast/client"
 	"github.com/holdfast-registry/holdfast/examples/agent/mockmodel"
+	"github.com/holdfast-registry/holdfast/internal/testkit/prereqtest"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/work"
 )
@@ -35,7 +36,7 @@ I recommend replacing the buses on the short routes as they wear out, and keepin
 // HOLDFAST_PICTURES set to docs/images, it regenerates agent.png.
 func TestTheAgentInABrowser(t *testing.T) {
 	t.Parallel()
-	chromium := findChromium(t)
+	chromium := prereqtest.Chromium(t)
 	rig := startAgentRig(t)
 	tab := openTab(t, chromium)
 

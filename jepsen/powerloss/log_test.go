@@ -23,9 +23,6 @@ func (l *list) SaveLog(data []byte) error { l.data = data; return nil }
 // until power is lost: once the log was opened with it, it must be there for good.
 func TestALogCountsOnlyWhatIsOnTheDisk(t *testing.T) {
 	v, dir := mounted(t)
-	if v == nil {
-		return
-	}
 	dir = filepath.Join(dir, "log")
 	files := &list{}
 	open := func(last uint64) *wal.Log {

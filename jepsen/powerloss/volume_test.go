@@ -16,6 +16,8 @@ import (
 	"testing"
 
 	"go.etcd.io/bbolt"
+
+	"github.com/holdfast-registry/holdfast/internal/testkit/prereqtest"
 )
 
 // childVariable makes this program a child that works on a database: one that
@@ -90,17 +92,16 @@ func command(what, path string) *exec.Cmd {
 	return c
 }
 
-// mounted mounts a volume, or shows that there is none here and returns nil.
+// mounted mounts a volume, or checks the error on a machine that cannot, and ends the test.
 func mounted(t *testing.T) (v *Volume, dir string) {
 	t.Helper()
 	dir = filepath.Join(t.TempDir(), "volume")
 	v, err := Mount(dir)
 	if reason := Cannot(); reason != "" {
-		t.Logf("nothing was mounted: %s", reason)
 		if err == nil || err.Error() != reason {
 			t.Errorf("mounted, or refused without the reason: %v", err)
 		}
-		return nil, dir
+		prereqtest.Missing(t, reason)
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -164,9 +165,6 @@ func TestADatabaseThatSyncsOutlivesLossOfPower(t *testing.T) {
 	for seed := range uint64(6) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			v, dir := mounted(t)
-			if v == nil {
-				return
-			}
 			path := filepath.Join(dir, "db")
 			committed := commits(t, path, "write")
 			if err := v.LosePower(rand.New(rand.NewPCG(seed, 0)), seed > 0); err != nil {
@@ -185,9 +183,6 @@ func TestADatabaseThatSyncsOutlivesLossOfPower(t *testing.T) {
 
 func TestADatabaseThatDoesNotSyncIsLostWithThePower(t *testing.T) {
 	v, dir := mounted(t)
-	if v == nil {
-		return
-	}
 	path := filepath.Join(dir, "db")
 	committed := commits(t, path, "write without sync")
 	if err := v.LosePower(nil, false); err != nil {
@@ -204,9 +199,6 @@ func TestADatabaseThatDoesNotSyncIsLostWithThePower(t *testing.T) {
 // TestFilesAndFolders goes through what programs do with files.
 func TestFilesAndFolders(t *testing.T) {
 	v, dir := mounted(t)
-	if v == nil {
-		return
-	}
 	do := func(errs ...error) {
 		t.Helper()
 		if err := errors.Join(errs...); err != nil {

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/holdfast-registry/holdfast/internal/testkit/prereqtest"
 	"github.com/holdfast-registry/holdfast/jepsen/check"
 )
 
@@ -18,11 +19,10 @@ import (
 func TestAReportIsDrawn(t *testing.T) {
 	browser, err := FindBrowser()
 	if err != nil {
-		t.Log(err)
 		if !strings.Contains(err.Error(), "install Chromium") {
 			t.Errorf("a missing browser is told of as %v", err)
 		}
-		return
+		prereqtest.Missing(t, err)
 	}
 	var sound bytes.Buffer
 	if err := Write(&sound, nil, withWorkers(sample()), check.Verdicts{{Checker: "model", Violations: []check.Violation{{AtNs: 1e9}}}}, nil); err != nil {

@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"syscall"
 	"testing"
+
+	"github.com/holdfast-registry/holdfast/internal/testkit/prereqtest"
 )
 
 // TestAVolumeFillsUpAndEmpties needs root. Elsewhere it shows that volumes are
@@ -19,7 +21,7 @@ func TestAVolumeFillsUpAndEmpties(t *testing.T) {
 		if err == nil || err.Error() != reason {
 			t.Errorf("mounted, or refused without the reason: %v", err)
 		}
-		return
+		prereqtest.Missing(t, reason)
 	}
 	if err != nil {
 		t.Fatal(err)

@@ -15,6 +15,7 @@ import (
 
 	"github.com/holdfast-registry/holdfast/internal/app/chaos"
 	"github.com/holdfast-registry/holdfast/internal/testkit/paralleltest"
+	"github.com/holdfast-registry/holdfast/internal/testkit/prereqtest"
 )
 
 const shopJobs = "../../../examples/worker/jobs.jsonl"
@@ -120,7 +121,7 @@ func TestBreakJudgesAWorkerInAnotherLanguage(t *testing.T) {
 	t.Parallel()
 	python, err := exec.Command("python3", "-c", "import sys; print(sys.executable, end='')").Output()
 	if err != nil {
-		t.Skip("python3 is not installed")
+		prereqtest.Missing(t, "python3 is not installed")
 	}
 	const submit = `holdfast process register --id a --disposition rerunnable --input '{"type":"external"}' --event-type paid`
 	page := wantFaults(t, []string{"hangs", "late-write", "paid-twice"},

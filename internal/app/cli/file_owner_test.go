@@ -15,6 +15,7 @@ import (
 
 	"github.com/holdfast-registry/holdfast/cluster"
 	"github.com/holdfast-registry/holdfast/fsm"
+	"github.com/holdfast-registry/holdfast/internal/testkit/prereqtest"
 )
 
 // serviceUser is the user ID that the service runs as.
@@ -59,9 +60,7 @@ func TestRootWritesAsTheOwnerOfTheFolder(t *testing.T) {
 
 // TestWhatRootMakesBelongsToTheService checks the ownership of real files, which requires root.
 func TestWhatRootMakesBelongsToTheService(t *testing.T) {
-	if os.Getuid() != 0 {
-		t.Skip("only root can write as another user")
-	}
+	prereqtest.Root(t)
 	t.Parallel()
 	backup := filepath.Join(t.TempDir(), "state.hfs") // readable only by root
 	if err := cluster.WriteFile(backup, fsm.NewMachine().Snapshot().Write); err != nil {

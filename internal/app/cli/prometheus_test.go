@@ -19,6 +19,7 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/core/certs"
 	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
 	"github.com/holdfast-registry/holdfast/internal/testkit/paralleltest"
+	"github.com/holdfast-registry/holdfast/internal/testkit/prereqtest"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -95,10 +96,7 @@ func (w watcher) await(t *testing.T, query string) {
 // is started; then the majority is gone.
 func TestPrometheusWakesSomebody(t *testing.T) {
 	t.Parallel()
-	program, err := exec.LookPath("prometheus")
-	if err != nil {
-		t.Skip("prometheus is not installed")
-	}
+	program := prereqtest.Binary(t, "prometheus")
 	paralleltest.Await(t)
 	s := newSite(t, 3, func(o *localcluster.Options) { o.TLS = true })
 	prometheus := watchWithPrometheus(t, s, program)

@@ -6,7 +6,6 @@ import (
 	"context"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -18,10 +17,8 @@ import (
 
 	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
 	"github.com/holdfast-registry/holdfast/internal/testkit/paralleltest"
+	"github.com/holdfast-registry/holdfast/internal/testkit/prereqtest"
 )
-
-// browserNames are those under which systems install Chromium.
-var browserNames = []string{"chromium", "chromium-browser", "google-chrome", "google-chrome-stable", "chrome"}
 
 // browser is a tab of a headless Chromium.
 type browser struct {
@@ -37,7 +34,7 @@ type browser struct {
 func openBrowser(t *testing.T, base string) *browser {
 	t.Helper()
 	paralleltest.NeedsStableNetwork(t)
-	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(findBrowser(t)), chromedp.IgnoreCertErrors, chromedp.StartTimeout(nodetest.Patience))
+	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(prereqtest.Chromium(t)), chromedp.IgnoreCertErrors, chromedp.StartTimeout(nodetest.Patience))
 	if os.Geteuid() == 0 {
 		options = append(options, chromedp.NoSandbox) // as root it does not start otherwise
 	}
@@ -57,17 +54,6 @@ func openBrowser(t *testing.T, base string) *browser {
 	}()
 	b.size(1280, 900)
 	return b
-}
-
-func findBrowser(t *testing.T) string {
-	t.Helper()
-	for _, name := range browserNames {
-		if path, err := exec.LookPath(name); err == nil {
-			return path
-		}
-	}
-	t.Skip("there is no Chromium on this machine: install the package chromium to test the console")
-	return ""
 }
 
 // in returns the same tab for a subtest.

@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/core/certs"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
+	"github.com/holdfast-registry/holdfast/internal/testkit/prereqtest"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/registry/operation"
 	"github.com/holdfast-registry/holdfast/work"
@@ -31,7 +32,7 @@ type site struct {
 
 func startSite(t *testing.T, nodes int) *site {
 	t.Helper()
-	findBrowser(t)
+	prereqtest.Chromium(t)
 	cluster := nodetest.Start(t, nodes, func(c *node.Config) { c.HTTPAddr = "127.0.0.1:0" })
 	c, err := client.Dial(cluster.Addrs(), client.WithRetryTimeout(nodetest.Patience))
 	check(t, err)
@@ -369,7 +370,7 @@ func testBroken(t *testing.T, s *site, b *browser) {
 // TestLogIn runs a node with certificates, which answers only those whom it knows.
 func TestLogIn(t *testing.T) {
 	t.Parallel()
-	findBrowser(t)
+	prereqtest.Chromium(t)
 	authority, err := certs.NewAuthority()
 	if err != nil {
 		t.Fatal(err)

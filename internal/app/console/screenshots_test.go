@@ -20,6 +20,7 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/app/node"
 	"github.com/holdfast-registry/holdfast/internal/core/retry"
 	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
+	"github.com/holdfast-registry/holdfast/internal/testkit/prereqtest"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/work"
 )
@@ -39,7 +40,7 @@ func TestPicturesOfTheManual(t *testing.T) {
 	if os.Getenv("HOLDFAST_PICTURES") == "" {
 		t.Skip("set HOLDFAST_PICTURES to the directory for the screenshots")
 	}
-	findBrowser(t)
+	prereqtest.Chromium(t)
 	nodes := nodetest.Start(t, 3, func(c *node.Config) { c.HTTPAddr, c.Timing = "127.0.0.1:0", cluster.Timing{} })
 	c, err := client.Dial(nodes.Addrs(), client.WithRetryTimeout(nodetest.Patience))
 	check(t, err)

@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/holdfast-registry/holdfast/internal/testkit/paralleltest"
+	"github.com/holdfast-registry/holdfast/internal/testkit/prereqtest"
 )
 
 // inside runs a function in the namespace of a node. What it opens stays there.
@@ -56,7 +57,7 @@ func newNamespaces(t *testing.T) *Namespaces {
 		if err == nil || !strings.Contains(err.Error(), "use the proxy") {
 			t.Errorf("no way out is told: %v", err)
 		}
-		return nil
+		prereqtest.Missing(t, err)
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -77,9 +78,6 @@ func newNamespaces(t *testing.T) *Namespaces {
 
 func TestNamespacesCutOneDirectionOfOnePair(t *testing.T) {
 	n := newNamespaces(t)
-	if n == nil {
-		return
-	}
 	packets := make(map[string]net.PacketConn)
 	address := map[string]string{Clients: n.hosts[Clients].ip}
 	for _, id := range []string{"n1", "n2"} {
@@ -154,9 +152,7 @@ func TestNamespacesCutOneDirectionOfOnePair(t *testing.T) {
 }
 
 func TestWhatAnEarlierProgramLeftIsTakenAway(t *testing.T) {
-	if newNamespaces(t) == nil {
-		return
-	}
+	newNamespaces(t)
 	// A process that has ended: its id is not used again so soon.
 	ended := exec.Command("true")
 	if err := ended.Run(); err != nil {

@@ -5,7 +5,6 @@ package faultnet_test
 import (
 	"errors"
 	"os"
-	"os/exec"
 	"testing"
 	"time"
 
@@ -17,6 +16,7 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/testkit/gobuild"
 	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
 	"github.com/holdfast-registry/holdfast/internal/testkit/paralleltest"
+	"github.com/holdfast-registry/holdfast/internal/testkit/prereqtest"
 	"github.com/holdfast-registry/holdfast/transport/pb"
 )
 
@@ -24,9 +24,8 @@ import (
 // and its leader as a broken switch does: what TCP sent is lost, and it sends
 // again after pauses that double. A proxy cannot show that.
 func TestCallsThroughAFollowerGoOnSoonAfterACut(t *testing.T) {
-	if _, err := exec.LookPath("ip"); err != nil || os.Geteuid() != 0 {
-		t.Skip("network namespaces need root and the ip command")
-	}
+	prereqtest.Root(t)
+	prereqtest.Binary(t, "ip")
 	paralleltest.Await(t)
 	paralleltest.ChangesNetwork(t)
 	net, err := faultnet.NewNamespaces()

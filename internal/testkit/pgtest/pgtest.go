@@ -17,6 +17,7 @@ import (
 	_ "github.com/jackc/pgx/v5/stdlib" // the driver "pgx"
 
 	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
+	"github.com/holdfast-registry/holdfast/internal/testkit/prereqtest"
 )
 
 // A Server is a PostgreSQL server whose superuser, test, needs no password.
@@ -34,8 +35,8 @@ type Server struct {
 // nobody is the user that runs the server if the test runs as root, which PostgreSQL rejects.
 const nobody = 65534
 
-// Start starts a server, which stops when the test ends, or skips the test if there is no binary. Each
-// setting has the form name=value.
+// Start starts a server, which stops when the test ends, or calls [prereqtest.Missing] if there is no
+// binary. Each setting has the form name=value.
 func Start(t testing.TB, settings ...string) *Server {
 	t.Helper()
 	found, _ := filepath.Glob("/usr/lib/postgresql/*/bin/postgres")
@@ -43,7 +44,7 @@ func Start(t testing.TB, settings ...string) *Server {
 		found = append(found, path)
 	}
 	if len(found) == 0 {
-		t.Skip("this test needs PostgreSQL: put postgres in PATH")
+		prereqtest.Missing(t, "this test needs PostgreSQL: put postgres in PATH")
 	}
 	postgres, err := filepath.EvalSymlinks(found[len(found)-1])
 	if err != nil {

@@ -25,6 +25,7 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
 	"github.com/holdfast-registry/holdfast/internal/app/localcluster"
+	"github.com/holdfast-registry/holdfast/internal/testkit/prereqtest"
 )
 
 const (
@@ -50,14 +51,15 @@ type Server struct {
 	down  atomic.Bool
 }
 
-// Start starts a server, which stops when the test ends, or skips the test if there is no binary.
-// It puts [Env] into the environment for good, so that parallel tests can use it, and so that no
-// client looks for the credentials of a role. Start takes about 16 seconds, nearly all of them idle.
+// Start starts a server, which stops when the test ends, or calls [prereqtest.Missing] if there is no
+// binary. It puts [Env] into the environment for good, so that parallel tests can use it, and so
+// that no client looks for the credentials of a role. Start takes about 16 seconds, nearly all of
+// them idle.
 func Start(t testing.TB) *Server {
 	t.Helper()
 	weed, err := exec.LookPath(cmp.Or(os.Getenv("HOLDFAST_TEST_WEED"), "weed"))
 	if err != nil && os.Getenv("HOLDFAST_TEST_WEED") == "" {
-		t.Skip("this test needs SeaweedFS: put weed in PATH, or set HOLDFAST_TEST_WEED")
+		prereqtest.Missing(t, "this test needs SeaweedFS: put weed in PATH, or set HOLDFAST_TEST_WEED")
 	} else if err != nil {
 		t.Fatal(err)
 	}

@@ -15,6 +15,8 @@ import (
 	"testing"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/holdfast-registry/holdfast/internal/testkit/prereqtest"
 )
 
 // outage is a failure scenario for a three-node cluster, which starts after [calm] minutes.
@@ -172,10 +174,7 @@ func TestTheAlertsOfEachOutage(t *testing.T) {
 // runPromtool runs unit tests in the format of "promtool test rules".
 func runPromtool(t *testing.T, tests []any, ruleFiles ...string) {
 	t.Helper()
-	promtool, err := exec.LookPath("promtool")
-	if err != nil {
-		t.Skip("promtool, which comes with Prometheus, is not installed")
-	}
+	promtool := prereqtest.Binary(t, "promtool")
 	file := filepath.Join(t.TempDir(), "outages.yaml")
 	text, err := yaml.Marshal(map[string]any{"rule_files": ruleFiles, "evaluation_interval": "1m", "tests": tests})
 	if err == nil {
