@@ -1,0 +1,150 @@
+//go:build linux && slow
+
+package ci
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/holdfast-registry/holdfast/internal/testkit/prereqtest"
+)
+
+// fake stands for every binary that the scripts start. If its command line matches the pattern
+// FAIL, it exits with the next of the codes in EXITS, and once these are used up, with 0.
+const fake = `#!/usr/bin/env bash
+line="${0##*/} $*" status=0
+if [[ $line == $FAIL ]]; then
+	echo >>"$HOME/calls"
+	codes=(- $EXITS)
+	status=${codes[$(wc -l <"$HOME/calls")]:-0}
+fi
+case $line in
+"go build -o "*/jepsen*) cp "$0" "$3" ;;
+"go test "*)
+	echo "strict=$HOLDFAST_TEST_STRICT"
+	case $status in
+	0) printf 'ok  \tpkg\t1s\n' ;;
+	66) printf 'WARNING: DATA RACE\n--- FAIL: TestOne (1s)\nFAIL\nFAIL\tpkg\t1s\nFAIL\n' ;;
+	*) printf -- '--- FAIL: TestOne (1s)\nFAIL\nFAIL\tpkg\t1s\nFAIL\n' ;;
+	esac ;;
+"id -u") echo "${USER_ID:-0}" ;;
+"jepsen mutants"*) echo "caught one, run ${SEEDS:-1}, workload log" ;;
+esac
+exit "$status"
+`
+
+const (
+	listHeading = "== REPEATED"
+	passed      = "ok  \tpkg\t1s\n"
+	failed      = "FAIL\tpkg\t1s\n"
+)
+
+func TestRun(t *testing.T) {
+	const lastStep = "FAIL=go test -tags=slow *"
+	const injection = "FAIL=jepsen run --nodes 5 *"
+	for name, test := range map[string]struct {
+		args, env []string
+		absent    string // a binary that is not installed
+		fails     bool
+		prints    string
+		lists     string // "" means that there is no list
+		ends      string
+	}{
+		"all pass":                 {prints: "strict=1", ends: passed},
+		"flaky test":               {env: []string{lastStep, "EXITS=1"}, lists: "FLAKY: go test -tags=slow -run='^(TestOne)$' pkg\n", ends: passed},
+		"failing test":             {env: []string{lastStep, "EXITS=1 1"}, fails: true, lists: "FAILED AGAIN: go test", ends: failed},
+		"data race":                {env: []string{lastStep, "EXITS=66"}, fails: true},
+		"flaky in the background":  {env: []string{"FAIL=go test -race -timeout*", "EXITS=1"}, lists: "FLAKY: go test -race", ends: passed},
+		"flaky, then a failure":    {env: []string{"FAIL=jepsen @(run --nodes 5|mutants) *", "EXITS=2 0 1"}, fails: true, lists: "FLAKY: jepsen run"},
+		"injection has no verdict": {env: []string{injection, "EXITS=2"}, lists: "FLAKY: jepsen run --nodes 5", ends: passed},
+		"injection never has one":  {env: []string{injection, "EXITS=2 2"}, fails: true, lists: "FAILED AGAIN: jepsen run --nodes 5"},
+		"injection finds a bug":    {env: []string{injection, "EXITS=1"}, fails: true},
+		"mutant needs two seeds":   {env: []string{"SEEDS=2"}, lists: "caught one, run 2", ends: passed},
+		"mutant survives":          {env: []string{"FAIL=jepsen mutants*", "EXITS=1"}, fails: true},
+		"installation passes":      {absent: "chromium", prints: "== packages: chromium", ends: passed},
+		"installation fails":       {absent: "chromium", env: []string{"FAIL=apt-get install*", "EXITS=1 1 1 1"}, fails: true},
+		"no root to install":       {absent: "chromium", env: []string{"USER_ID=1000"}, fails: true, prints: "missing: chromium"},
+		"no SeaweedFS":             {absent: "weed", fails: true, prints: "missing: seaweedfs"},
+		"not strict":               {absent: "weed", env: []string{"HOLDFAST_TEST_STRICT="}, prints: "strict=\n", ends: passed},
+		"quick":                    {args: []string{"quick"}, env: []string{"FAIL=@(jepsen *|go test -race*)", "EXITS=1 1"}, prints: "strict=1", ends: passed},
+		"quick, flaky":             {args: []string{"quick"}, env: []string{"FAIL=go test*", "EXITS=1"}, lists: "FLAKY: go test", ends: passed},
+		"unknown argument":         {args: []string{"fast"}, fails: true, prints: "usage:"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			output, err := run(t, ".ci/run", test.absent, test.args, test.env)
+			if (err != nil) != test.fails {
+				t.Errorf("got the error %v, want a failure: %t", err, test.fails)
+			}
+			if !strings.Contains(output, test.prints) {
+				t.Errorf("the output lacks %q", test.prints)
+			}
+			_, list, listed := strings.Cut(output, listHeading)
+			if listed != (test.lists != "") || !strings.Contains(list, test.lists) {
+				t.Errorf("the list of repeats is %q, want %q in it", list, test.lists)
+			}
+			if !strings.HasSuffix(output, test.ends) {
+				t.Errorf("the output does not end with %q", test.ends)
+			}
+		})
+	}
+}
+
+func TestDeployChecksFailWithoutTheirTools(t *testing.T) {
+	for script, lack := range map[string][]string{
+		"deploy/check":          {"FAIL=@(python3|go|systemd-analyze) *", "EXITS=1 1 1 1 1 1"},
+		"deploy/check-packages": {"USER_ID=1000"},
+	} {
+		t.Run(filepath.Base(script), func(t *testing.T) {
+			if _, err := run(t, script, "", nil, lack); err != nil {
+				t.Errorf("it does not skip by default: %v", err)
+			}
+			if _, err := run(t, script, "", nil, append(lack, "HOLDFAST_TEST_STRICT=1")); err == nil {
+				t.Error("it skips despite HOLDFAST_TEST_STRICT")
+			}
+		})
+	}
+}
+
+// run runs a script in a tree in which all other binaries and checks are fakes.
+func run(t *testing.T, script, absent string, args, env []string) (string, error) {
+	t.Helper()
+	dir := t.TempDir()
+	bin := filepath.Join(dir, "bin")
+	for _, name := range strings.Fields("go git xargs diff id sleep apt-get chromium python3 node npm make promtool prometheus postgres ip systemd-analyze weed") {
+		if name != absent {
+			write(t, filepath.Join(bin, name), fake)
+		}
+	}
+	for _, name := range strings.Fields("bash env awk cat cp dirname grep mktemp rm sed sort tail tee timeout touch wc") {
+		must(t, os.Symlink(prereqtest.Binary(t, name), filepath.Join(bin, name)))
+	}
+	for _, name := range []string{"deploy/check", "deploy/check-packages", "sdk/check", ".ci/race-packages"} {
+		write(t, filepath.Join(dir, name), fake)
+	}
+	for _, name := range []string{".ci/test", script} {
+		text, err := os.ReadFile(filepath.Join("../../..", name))
+		must(t, err)
+		write(t, filepath.Join(dir, name), string(text))
+	}
+	command := exec.Command(filepath.Join(dir, script), args...)
+	command.Env = append([]string{"PATH=" + bin, "HOME=" + dir, "TMPDIR=" + dir}, env...)
+	output, err := command.CombinedOutput()
+	t.Logf("%s printed:\n%s", script, output)
+	return string(output), err
+}
+
+func write(t *testing.T, path, text string) {
+	t.Helper()
+	must(t, os.MkdirAll(filepath.Dir(path), 0o700))
+	must(t, os.WriteFile(path, []byte(text), 0o700))
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
