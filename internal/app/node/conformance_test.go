@@ -9,8 +9,6 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/holdfast-registry/holdfast/client"
-	"github.com/holdfast-registry/holdfast/cluster"
-	"github.com/holdfast-registry/holdfast/internal/app/node"
 	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
 	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 	"github.com/holdfast-registry/holdfast/registry"
@@ -24,12 +22,7 @@ func TestConformance(t *testing.T) {
 	t.Parallel()
 	start := func(t *testing.T) *nodetest.Cluster {
 		t.Parallel()
-		return nodetest.Start(t, 3, func(config *node.Config) {
-			// The suite makes both cores busy, and moving leadership would leave
-			// writes in doubt.
-			config.Timing = cluster.Timing{Commit: nodetest.FastTiming.Commit}
-			config.HTTPAddr = "127.0.0.1:0"
-		})
+		return nodetest.Start(t, 3, withHTTP)
 	}
 	t.Run("through the leader", func(t *testing.T) {
 		c := start(t)

@@ -128,7 +128,7 @@ func TestANodeJoinsUnderALeaderThatJoinedBefore(t *testing.T) {
 	join := func(id, addr string) {
 		t.Helper()
 		joining, err := node.Start(t.Context(), node.Config{
-			ID: id, DataDir: t.TempDir(), Addr: addr, Advertise: addr, Timing: nodetest.FastTiming, Version: "test",
+			ID: id, DataDir: t.TempDir(), Addr: addr, Advertise: addr, Timing: nodetest.Timing, Version: "test",
 			Fatal: func(err error) { c.Fatals <- err }, Logger: nodetest.Logger(t),
 		})
 		if err != nil {

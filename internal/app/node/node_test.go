@@ -21,7 +21,11 @@ import (
 	"github.com/holdfast-registry/holdfast/transport/wire"
 )
 
-func TestMain(m *testing.M) { os.Exit(paralleltest.Main(m)) }
+func TestMain(m *testing.M) {
+	// These tests call nodes directly, so no client hides an unplanned change of leader from them.
+	nodetest.Timing = nodetest.SteadyTiming
+	os.Exit(paralleltest.Main(m))
+}
 
 func registration(id string) registry.ProcessRegistration {
 	return registry.ProcessRegistration{

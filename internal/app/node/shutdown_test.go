@@ -60,10 +60,7 @@ func TestALeaderHandsOverBeforeItStops(t *testing.T) {
 func TestAHandoverLeavesNoWriteInDoubt(t *testing.T) {
 	slowtest.Mark(t)
 	t.Parallel()
-	// A leader that a busy machine deposes leaves writes in doubt, and may.
-	c := nodetest.Start(t, 3, func(config *node.Config) {
-		config.Timing = cluster.Timing{Heartbeat: time.Second, Election: time.Second, LeaderLease: time.Second}
-	})
+	c := nodetest.Start(t, 3, nil)
 	if _, err := c.Nodes[c.AwaitLeader()].RegisterProcess(t.Context(), registration("p")); err != nil {
 		t.Fatal(err)
 	}

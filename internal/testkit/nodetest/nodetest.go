@@ -23,10 +23,17 @@ import (
 // mistaken for a bug.
 const Patience = 60 * time.Second
 
-// FastTiming makes elections and commit propagation fast, yet stays stable on two busy cores.
+// FastTiming makes elections and commit propagation fast. A busy machine can stall for longer than
+// its leader lease, so a test must expect the leader to change at any time, as clients do.
 var FastTiming = cluster.Timing{
 	Heartbeat: 300 * time.Millisecond, Election: 300 * time.Millisecond, LeaderLease: 200 * time.Millisecond, Commit: 5 * time.Millisecond,
 }
+
+// SteadyTiming keeps a leader through the stalls of a busy machine, at the price of slow elections.
+var SteadyTiming = cluster.Timing{Heartbeat: time.Second, Election: time.Second, LeaderLease: time.Second, Commit: FastTiming.Commit}
+
+// Timing is the default for clusters of several nodes. Only TestMain may change it.
+var Timing = FastTiming
 
 // FastFlags is [FastTiming] as flags, for nodes that run as separate processes.
 var FastFlags = []string{
@@ -124,6 +131,9 @@ func (c *Cluster) startNode(i int, dir string, join func(*node.Config)) {
 	config := node.Config{
 		ID: c.Peers[i].ID, DataDir: dir, Addr: c.Peers[i].Addr, Peers: c.Peers, CountFromOne: true, Timing: FastTiming, Version: "test",
 		Fatal: func(err error) { c.Fatals <- err }, Logger: Logger(c.T),
+	}
+	if len(c.Peers) > 1 {
+		config.Timing = Timing
 	}
 	if c.change != nil {
 		c.change(&config)
