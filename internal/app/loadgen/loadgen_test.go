@@ -16,15 +16,28 @@ import (
 	"github.com/holdfast-registry/holdfast/registry/memory"
 )
 
+// closedLoop runs a closed loop on a new registry. A busy machine can stall for a whole short run, so
+// the duration doubles until at least two calls fall into it.
+func closedLoop(t *testing.T, open func() registry.Registry, config loadgen.Config) loadgen.Result {
+	t.Helper()
+	for config.Time = 50 * time.Millisecond; config.Time < nodetest.Patience; config.Time *= 2 {
+		result, err := loadgen.Run(t.Context(), open(), config)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if result.Ops+result.Errors >= 2 {
+			return result
+		}
+	}
+	t.Fatal("no calls were counted")
+	return loadgen.Result{}
+}
+
 func TestEveryWorkloadRuns(t *testing.T) {
 	for _, workload := range loadgen.Workloads() {
 		t.Run(workload, func(t *testing.T) {
-			result, err := loadgen.Run(t.Context(), memory.New(), loadgen.Config{
-				Workload: workload, Callers: 3, Time: 50 * time.Millisecond, PayloadBytes: 256, Prefix: "b",
-			})
-			if err != nil {
-				t.Fatal(err)
-			}
+			open := func() registry.Registry { return memory.New() }
+			result := closedLoop(t, open, loadgen.Config{Workload: workload, Callers: 3, PayloadBytes: 256, Prefix: "b"})
 			if result.Errors != 0 || result.Ops == 0 || result.LatencyMs.Max <= 0 || result.LatencyMs.P50 > result.LatencyMs.Max {
 				t.Fatalf("%+v", result)
 			}
@@ -55,10 +68,8 @@ func (f *failing) GetProcess(ctx context.Context, id string) (registry.ProcessRe
 }
 
 func TestErrorsAreCountedByCodeAndNotAsAnswers(t *testing.T) {
-	result, err := loadgen.Run(t.Context(), &failing{Registry: memory.New()}, loadgen.Config{Workload: "read", Callers: 1, Time: 20 * time.Millisecond, Prefix: "b"})
-	if err != nil {
-		t.Fatal(err)
-	}
+	open := func() registry.Registry { return &failing{Registry: memory.New()} }
+	result := closedLoop(t, open, loadgen.Config{Workload: "read", Callers: 1, Prefix: "b"})
 	if result.Errors == 0 || result.ErrorCodes["NoLeader"] != result.Errors || result.Ops > result.Errors+1 {
 		t.Fatalf("%+v", result)
 	}
