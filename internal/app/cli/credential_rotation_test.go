@@ -61,8 +61,13 @@ func TestNothingFailsWhileCredentialsAreRenewed(t *testing.T) {
 		must("cert", "init", "--dir", dir, "--nodes", "n1=127.0.0.1,n2=127.0.0.1,n3=127.0.0.1", "--ttl", ttl)
 		must("cert", "issue", "--dir", dir, "--client", "mail", "--role", "app", "--ttl", ttl)
 	}
+	// New may wait for other tests for longer than the certificates are valid, so it comes first.
+	nodes := nodetest.New(t, 3, func(c *node.Config) { c.TLS = files(c.ID) })
 	makeCA(used)
-	nodes := nodetest.Start(t, 3, func(c *node.Config) { c.TLS = files(c.ID) })
+	for i := range nodes.Nodes {
+		nodes.StartNode(i, nodes.Dir(i))
+	}
+	nodes.AwaitLeader()
 	operator := func(args ...string) string {
 		t.Helper()
 		own := files("operator")

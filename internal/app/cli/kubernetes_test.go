@@ -40,6 +40,10 @@ type manifest struct {
 	}
 }
 
+type httpProbe struct {
+	HTTPGet struct{ Path, Scheme string } `yaml:"httpGet"`
+}
+
 type podTemplate struct {
 	Spec struct {
 		GraceSeconds int `yaml:"terminationGracePeriodSeconds"`
@@ -53,9 +57,8 @@ type podTemplate struct {
 					} `yaml:"fieldRef"`
 				} `yaml:"valueFrom"`
 			}
-			ReadinessProbe struct {
-				HTTPGet struct{ Path, Scheme string } `yaml:"httpGet"`
-			} `yaml:"readinessProbe"`
+			StartupProbe   httpProbe `yaml:"startupProbe"`
+			ReadinessProbe httpProbe `yaml:"readinessProbe"`
 		}
 	}
 }
@@ -127,12 +130,22 @@ func (p *pods) stop(i int) {
 	}
 }
 
+func (p *pods) awaitStarted(i int) {
+	p.t.Helper()
+	p.await(i, p.template.Spec.Containers[0].StartupProbe)
+}
+
 func (p *pods) awaitReady(i int) {
 	p.t.Helper()
-	probe := p.template.Spec.Containers[0].ReadinessProbe.HTTPGet
+	p.await(i, p.template.Spec.Containers[0].ReadinessProbe)
+}
+
+func (p *pods) await(i int, until httpProbe) {
+	p.t.Helper()
+	probe := until.HTTPGet
 	url := fmt.Sprintf("%s://127.0.0.1:%d%s", strings.ToLower(cmp.Or(probe.Scheme, "http")), p.ports[i]+1, probe.Path)
 	kubelet := http.Client{Timeout: 5 * time.Second, Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, DisableKeepAlives: true}}
-	nodetest.Eventually(p.t, fmt.Sprintf("holdfast-%d is ready", i), func() error {
+	nodetest.Eventually(p.t, fmt.Sprintf("holdfast-%d passes %s", i, probe.Path), func() error {
 		answer, err := kubelet.Get(url)
 		if err != nil {
 			return err
@@ -241,6 +254,7 @@ func TestTheKubernetesManifestStartsUpgradesAndScales(t *testing.T) {
 	remove(1)
 	for i := set.Replicas; i < scaled; i++ {
 		p.start(i)
+		p.awaitStarted(i)
 		if err := operator.AddMember(ctx, fmt.Sprint("holdfast-", i), addrs[i], false); err != nil {
 			t.Fatal(err)
 		}
