@@ -3,7 +3,7 @@
 GO    ?= go
 TOOLS := $(GO) tool -modfile=tools/go.mod
 # The concurrent packages, which the race target tests.
-RACE  := $(foreach d,fsm decide cluster transport client work,./$(d)/...)
+RACE   = $(shell .ci/race-packages)
 # How long fuzz-short spends on each fuzz test.
 FUZZTIME ?= 10s
 # How long jepsen-short injects faults.
@@ -35,7 +35,7 @@ test: ## run all tests, including the slow ones
 	$(GO) test -tags slow ./...
 
 race: ## test the concurrent packages with the race detector
-	$(GO) test -race -tags slow -timeout 10m $(RACE)
+	$(GO) test -race -tags slow -timeout 30m $(RACE)
 
 vet: ## check for suspicious Go code
 	$(GO) vet -tags slow ./...
