@@ -252,7 +252,7 @@ func TestNoWriteIsAnsweredBeforeTheLeadersDiskHasIt(t *testing.T) {
 func TestWhichEntriesGoAheadOfTheLeadersDisk(t *testing.T) {
 	t.Parallel()
 	command, members := []*raft.Log{{Type: raft.LogCommand}}, []*raft.Log{{Type: raft.LogCommand}, {Type: raft.LogConfiguration}}
-	three := newTestCluster(t, 3, nil)
+	three := newTestCluster(t, 3, steady)
 	leader, alone := three.leader(), newTestCluster(t, 1, nil).leader()
 	for _, test := range []struct {
 		name  string

@@ -74,6 +74,11 @@ func newTestCluster(t testing.TB, n int, change func(*Config)) *testCluster {
 // the test writes.
 func noRecords(config *Config) { config.ReadsFormat = 1 }
 
+// steady keeps the leader through the stalls of a busy machine, at the price of slow elections.
+func steady(config *Config) {
+	config.Timing.Heartbeat, config.Timing.Election, config.Timing.LeaderLease = time.Second, time.Second, time.Second
+}
+
 // start starts a node on its folder; founders is empty for one that joins.
 func (c *testCluster) start(id string, founders []Peer) *Node {
 	c.t.Helper()

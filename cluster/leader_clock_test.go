@@ -391,8 +391,8 @@ func TestTicksAreWrittenWhileALeaseLives(t *testing.T) {
 	clock.mu.Lock()
 	clock.step = stepMs
 	clock.mu.Unlock()
+	before = index() + 1 // the claim's own index, which ticks may have passed when it returns
 	claim()
-	before = index()
 	c.eventually("the lease has ended by itself", func() bool {
 		live := true
 		n.replica.machine.Read(func(v fsm.View) { live, _ = v.NeedsTime() })

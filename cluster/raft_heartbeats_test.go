@@ -161,13 +161,15 @@ func TestANodeWithASlowDiskAnswersHeartbeats(t *testing.T) {
 		answer, err := heartbeat(leadership.term + 1)
 		later <- reply{answer, err}
 	}()
+	var lastSent time.Time
 	for begin := time.Now(); time.Since(begin) < 3*leader.config.Timing.LeaderLease; {
+		lastSent = time.Now()
 		if answer, err := heartbeat(leadership.term); err != nil || !answer.Success || answer.Term != leadership.term {
 			t.Fatalf("the leader's heartbeat was answered with %+v, %v", answer, err)
 		}
 	}
-	if silent := slow.lastContactMs(); silent > 100 {
-		t.Errorf("the follower says that it has not heard the leader for %d ms", silent)
+	if silent := slow.lastContactMs(); time.Duration(silent)*time.Millisecond > time.Since(lastSent)+time.Millisecond {
+		t.Errorf("the follower says that it has not heard the leader for %d ms, but it has %v ago", silent, time.Since(lastSent))
 	}
 	select {
 	case got := <-later:
