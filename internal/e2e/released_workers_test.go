@@ -21,6 +21,7 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/testkit/gobuild"
 	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
 	"github.com/holdfast-registry/holdfast/internal/testkit/paralleltest"
+	"github.com/holdfast-registry/holdfast/internal/testkit/prereqtest"
 	"github.com/holdfast-registry/holdfast/internal/testkit/release"
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -42,7 +43,7 @@ func buildRelease(t *testing.T, r release.Release) (source, node string) {
 	dir := filepath.Dir(binary) // TestMain removes it
 	source, err := r.Checkout(t.Context(), dir)
 	if errors.Is(err, release.ErrNoHistory) {
-		t.Skip(err)
+		prereqtest.Missing(t, err)
 	}
 	if err == nil {
 		node, err = gobuild.Release(t.Context(), r, dir, "-tags=failpoints")

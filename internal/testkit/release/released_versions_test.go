@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/holdfast-registry/holdfast/internal/testkit/prereqtest"
 	"github.com/holdfast-registry/holdfast/internal/testkit/release"
 )
 
@@ -20,7 +21,7 @@ func TestWithoutHistoryThereIsNoReleasedVersion(t *testing.T) {
 			t.Errorf("in %s it was written to %q: %v", history, source, err)
 		}
 		if err := exec.Command("git", "init", "--quiet").Run(); err != nil {
-			t.Skip("there is no git:", err)
+			prereqtest.Missing(t, err)
 		}
 	}
 }
@@ -32,7 +33,7 @@ func TestEachReleaseReadsItsFormat(t *testing.T) {
 	for _, r := range release.All() {
 		source, err := r.Checkout(t.Context(), dir)
 		if errors.Is(err, release.ErrNoHistory) {
-			t.Skip(err)
+			prereqtest.Missing(t, err)
 		} else if err != nil {
 			t.Fatal(err)
 		}

@@ -5,16 +5,17 @@ import (
 	"errors"
 	"testing"
 
+	"github.com/holdfast-registry/holdfast/internal/testkit/prereqtest"
 	"github.com/holdfast-registry/holdfast/internal/testkit/release"
 )
 
-// Checkout writes the source of a release to a temporary directory and returns its path. It skips
-// the test if git lacks the release's commit.
+// Checkout writes the source of a release to a temporary directory and returns its path. It calls
+// [prereqtest.Missing] if git lacks the release's commit.
 func Checkout(t testing.TB, r release.Release) string {
 	t.Helper()
 	source, err := r.Checkout(t.Context(), t.TempDir())
 	if errors.Is(err, release.ErrNoHistory) {
-		t.Skip(err)
+		prereqtest.Missing(t, err)
 	}
 	if err != nil {
 		t.Fatal(err)
