@@ -5,9 +5,11 @@ import (
 	"sync"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/encoding"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/transport/pb"
 	"github.com/holdfast-registry/holdfast/transport/wire"
 )
 
@@ -17,7 +19,10 @@ const (
 	smallMessage = 32 << 10
 	// responseBytes is the budget for responses that have not been sent.
 	responseBytes = 128 << 20
-	retryHintMs   = 50
+	// eventGrowth is how much larger a response can get as server-sent events: JSON escapes a control
+	// character in six bytes.
+	eventGrowth = 8
+	retryHintMs = 50
 )
 
 // budget limits the bytes that one caller's messages hold. All callers together may hold a quarter
@@ -105,6 +110,9 @@ func (c *calls) chargeResponse(ctx context.Context, request any, info *grpc.Unar
 		return answer, err
 	}
 	size := proto.Size(answer.(proto.Message))
+	if info.FullMethod == pb.Jobs_ReadStream_FullMethodName && localCallOf(ctx) != nil {
+		size *= eventGrowth
+	}
 	if size <= smallMessage {
 		return answer, nil
 	}
@@ -116,4 +124,46 @@ func (c *calls) chargeResponse(ctx context.Context, request any, info *grpc.Unar
 		return nil, registry.Errorf(registry.CodeOutcomeUnknown, registry.Fields{}, "the call has finished, but its response was dropped: %s", refused.Message)
 	}
 	return nil, refused
+}
+
+// chargeWatches is an interceptor that does for the messages of a watch what chargeResponse does for a
+// response. Beyond the budget the stream ends, and its client resumes it. The other streams are few, and
+// have small messages.
+func (c *calls) chargeWatches(service any, stream grpc.ServerStream, info *grpc.StreamServerInfo, handle grpc.StreamHandler) error {
+	if info.FullMethod != pb.Watches_WatchEvents_FullMethodName && info.FullMethod != pb.Watches_WatchChanges_FullMethodName {
+		return handle(service, stream)
+	}
+	// As in whenSent, but it must precede the first message. It fails for an HTTP request.
+	_ = grpc.SetSendCompressor(stream.Context(), encoding.Identity)
+	return handle(service, chargedStream{stream, c})
+}
+
+type chargedStream struct {
+	grpc.ServerStream
+	calls *calls
+}
+
+// SendMsg implements grpc.ServerStream.
+func (s chargedStream) SendMsg(message any) error {
+	ctx, size := s.Context(), proto.Size(message.(proto.Message))
+	overHTTP := grpc.ServerTransportStreamFromContext(ctx) == nil
+	if overHTTP {
+		size *= eventGrowth
+	}
+	if size <= smallMessage {
+		return s.ServerStream.SendMsg(message)
+	}
+	release, refused := s.calls.responses.charge(s.calls.payer(ctx), size)
+	if refused != nil {
+		return refused
+	}
+	if overHTTP { // where sending blocks until the events have been written
+		defer release()
+		return s.ServerStream.SendMsg(message)
+	}
+	out, err := whenSent(ctx, message, connOfCall(ctx).untilClosed(release))
+	if err != nil {
+		return err
+	}
+	return s.ServerStream.SendMsg(out)
 }

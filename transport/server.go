@@ -194,7 +194,7 @@ func NewServer(config ServerConfig) *Server {
 	for i := range streams[1:] {
 		streams[1+i] = exceptPipeline(streams[1+i])
 	}
-	streams = append(streams, calls.receivingStream)
+	streams = append(streams, calls.receivingStream, calls.chargeWatches)
 	unary := append(outer, inner...)
 	options = append(options, grpc.ChainUnaryInterceptor(unary...), grpc.ChainStreamInterceptor(streams...))
 	if config.Trace != nil {

@@ -19,6 +19,7 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/encoding/gzip"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/holdfast-registry/holdfast/client"
@@ -198,6 +199,25 @@ func TestMemoryCap_Floods(t *testing.T) {
 		defer cancel()
 		n.flood(t, t.Name(), 2000, func() error {
 			stream, err := n.operator.Open(ctx, pb.Registry_GetProcess_FullMethodName, &pb.GetProcessRequest{ProcessId: "checked"})
+			if err == nil {
+				_, err = stream.Header()
+			}
+			return err
+		})
+	})
+
+	t.Run("watches that are never read", func(t *testing.T) {
+		ctx, cancel := context.WithCancel(ctx)
+		defer cancel()
+		_, err := n.client.AppendEvent(ctx, "checked", registry.ProcessEventAppendRequest{EventType: "note", Payload: wideObject(registry.MaxJSONBytes)}, nil)
+		succeed(t, err)
+		watch := &pb.WatchEventsRequest{Add: []*pb.EventWatch{{Id: 1, ProcessId: "checked", Credit: 4}, {Id: 2, ProcessId: "checked", Credit: 4}}}
+		ctx = metadata.AppendToOutgoingContext(ctx, "authorization", "Bearer "+n.operator.Token)
+		n.flood(t, t.Name(), 900, func() error {
+			stream, err := pb.NewWatchesClient(n.operator.Conn).WatchEvents(ctx)
+			if err == nil {
+				err = stream.Send(watch)
+			}
 			if err == nil {
 				_, err = stream.Header()
 			}

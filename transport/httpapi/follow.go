@@ -139,5 +139,5 @@ func (s *stream) sendPage(request *pb.ReadStreamRequest) (*pb.ReadStreamResponse
 	case len(events) == 0: // unlike a comment, this reaches the page; its ID ties a reconnection to this generation
 		events = fmt.Appendf(events, "id: %s\nevent: keepalive\ndata: {}\n\n", page.Cursor)
 	}
-	return page, s.write(string(events))
+	return page, s.writeBytes(events)
 }

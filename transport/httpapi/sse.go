@@ -105,7 +105,9 @@ func (s *stream) sendError(err error) {
 	}
 }
 
-func (s *stream) write(text string) error {
+func (s *stream) write(text string) error { return s.writeBytes([]byte(text)) }
+
+func (s *stream) writeBytes(text []byte) error {
 	control := http.NewResponseController(s.w)
 	if !s.begun {
 		s.begun = true
@@ -118,7 +120,7 @@ func (s *stream) write(text string) error {
 	if err := control.SetWriteDeadline(time.Now().Add(writeLimit)); err != nil {
 		return err
 	}
-	if _, err := s.w.Write([]byte(text)); err != nil {
+	if _, err := s.w.Write(text); err != nil {
 		return err
 	}
 	return control.Flush()

@@ -40,7 +40,15 @@ type canonicalizer struct {
 	hashBuffer []byte
 	// foldZero writes -0.0 as 0.0, for comparisons.
 	foldZero bool
+	// wide is set while the canonicalizer has a token in wideTexts.
+	wide bool
 }
+
+// wideTexts holds a token for each text in progress whose open objects have more than wideMembers
+// fields. These take up to twenty times the size of the text, so only a few are sorted at a time.
+var wideTexts = make(chan struct{}, 4)
+
+const wideMembers = 4096
 
 // member is a field of an open object: its decoded key, and the position of its canonical text in
 // dst.
@@ -98,7 +106,10 @@ func (c *canonicalizer) append(raw []byte, maxDepth int) error {
 // release puts the canonicalizer back without the buffers that belong to
 // callers.
 func (c *canonicalizer) release() {
-	c.Scanner, c.dst, c.foldZero = Scanner{}, nil, false
+	if c.wide {
+		<-wideTexts
+	}
+	c.Scanner, c.dst, c.foldZero, c.wide = Scanner{}, nil, false, false
 	c.dropMembers(0)
 	if cap(c.members) > maxPooledMembers {
 		c.members = nil
@@ -198,6 +209,10 @@ func (c *canonicalizer) object(depth int) error {
 			sorted = false
 		}
 		index := len(c.members)
+		if index == wideMembers && !c.wide {
+			wideTexts <- struct{}{}
+			c.wide = true
+		}
 		c.members = append(c.members, member{key: key, start: start})
 		if err := c.value(depth + 1); err != nil {
 			return err

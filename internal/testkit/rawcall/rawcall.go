@@ -51,6 +51,7 @@ func Dial(t testing.TB, addr, httpAddr string, files certs.Files) Caller {
 		config.Certificates = []tls.Certificate{pair}
 	}
 	conn, err := grpc.NewClient(addr, grpc.WithTransportCredentials(credentials.NewTLS(config)),
+		grpc.WithInitialWindowSize(64<<10), // so that an unread response stays in the node
 		grpc.WithDefaultCallOptions(grpc.ForceCodecV2(bytesCodec{encoding.GetCodecV2(protocodec.Name)}), grpc.MaxCallRecvMsgSize(wire.MaxMessageBytes)))
 	if err != nil {
 		t.Fatal(err)

@@ -3,7 +3,6 @@
 package footprint
 
 import (
-	"bytes"
 	"reflect"
 	"sync"
 
@@ -25,8 +24,6 @@ const (
 	maxDepth = 8 * registry.MaxSelectorDepth
 	// valueBytes is what a string header, a list element or the box of an optional field takes.
 	valueBytes = 16
-	// memberBytes is what the hash of a JSON value takes for each field, which it has to sort.
-	memberBytes = 64
 )
 
 // Of returns the decoded size of a request in Protobuf's encoding. It measures malformed bytes as
@@ -37,15 +34,11 @@ func Of(request protoreflect.MessageDescriptor, encoded []byte) (int, *registry.
 	if refused := meter.message(shapeOf(request), encoded, 1); refused != nil {
 		return 0, refused
 	}
-	return meter.bytes + meter.hashing, meter.check()
+	return meter.bytes, meter.check()
 }
 
 // Meter adds up the decoded size of one request.
-type Meter struct {
-	bytes int
-	// hashing is only an upper bound, so it does not count toward MaxBytes.
-	hashing int
-}
+type Meter struct{ bytes int }
 
 // AddList accounts for a list that a decoder of another encoding is about to allocate. Errors:
 // TooLarge, InvalidArgument.
@@ -110,9 +103,6 @@ func (m *Meter) field(f *field, value []byte, lengths *[maxLists]int, depth int)
 	if f.packed {
 		m.bytes += len(value) * valueBytes // a number takes at least a byte
 	}
-	if f.isJSON {
-		m.hashing += memberBytes * min(bytes.Count(value, []byte(":")), len(value)/len(`"":0,`))
-	}
 	if f.message == nil {
 		return nil
 	}
@@ -144,7 +134,6 @@ type field struct {
 	list   int
 	isList bool
 	packed bool
-	isJSON bool
 }
 
 // shapes caches the shapes by their descriptors.
@@ -170,9 +159,7 @@ func newShape(message protoreflect.MessageDescriptor, known map[protoreflect.Ful
 	}
 	for i := range message.Fields().Len() {
 		described := message.Fields().Get(i)
-		// Bytes are JSON, except for the parts of an upload and the contents of a pipeline.
-		isJSON := described.Kind() == protoreflect.BytesKind && s.name != "UploadValueRequest" && s.name != "CarriedCall"
-		f := field{packed: described.IsPacked(), isJSON: isJSON}
+		f := field{packed: described.IsPacked()}
 		if described.Message() != nil {
 			f.message = newShape(described.Message(), known)
 		}

@@ -47,12 +47,19 @@ func TestOf_LargestValidRequests(t *testing.T) {
 		"selectors":        registering(selector(2, registry.MaxSelectorsPerEventType-1), registry.MaxEventTypes, 8),
 		"deepest selector": registering(selector(registry.MaxSelectorDepth, 1), 1, 1),
 		"strings":          &pb.FinishJobsRequest{Attempts: []*pb.JobFinish{{Unreached: make([]string, registry.MaxRequestBytes/2)}}},
-		"colons":           &pb.SignalJobRequest{Value: bytes.Repeat([]byte(":"), registry.MaxRequestBytes)},
 		"watch credits":    &pb.WatchEventsRequest{Credit: slices.Repeat([]*pb.WatchCredit{{Id: 1, Pages: 1}}, 200_000)},
 	} {
 		if _, refused := measure(t, request); refused != nil {
 			t.Errorf("%s: %v", name, refused)
 		}
+	}
+}
+
+// A caller that waits for its job holds its charge, which must leave room for the job's worker.
+func TestOf_JSONCountsByItsLength(t *testing.T) {
+	value := bytes.Repeat([]byte(`{"a":1},`), 100_000)
+	if size, _ := measure(t, &pb.SignalJobRequest{Value: value}); size > len(value)+1024 {
+		t.Errorf("%d bytes are measured as %d", len(value), size)
 	}
 }
 
