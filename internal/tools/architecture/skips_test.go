@@ -8,8 +8,9 @@ import (
 
 // maySkip lists the files that skip tests for another reason than a lack of the machine.
 var maySkip = []string{
-	"internal/app/console/screenshots_test.go", // writes files on request
-	"internal/e2e/release_record_test.go",      // writes files on request
+	"internal/app/console/screenshots_test.go",  // writes files on request
+	"internal/e2e/release_record_test.go",       // writes files on request
+	"internal/e2e/released_jobs_record_test.go", // writes files on request
 	"internal/testkit/prereqtest/prereqtest.go",
 	"internal/testkit/slowtest/slowtest.go",
 	"registry/json_canonical_test.go", // a generated case that does not apply
