@@ -21,8 +21,8 @@ const hourMs = 3_600_000
 type fakeClock struct {
 	mu         sync.Mutex
 	wall, boot uint64
-	// step is added to the boot clock whenever it is read.
-	step uint64
+	// elapsed, if set, is added to the boot clock.
+	elapsed func() uint64
 }
 
 func (c *fakeClock) WallMs() uint64 {
@@ -34,7 +34,9 @@ func (c *fakeClock) WallMs() uint64 {
 func (c *fakeClock) BootMs() uint64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.boot += c.step
+	if c.elapsed != nil {
+		return c.boot + c.elapsed()
+	}
 	return c.boot
 }
 
@@ -388,10 +390,11 @@ func TestTicksAreWrittenWhileALeaseLives(t *testing.T) {
 	}
 	quiet("after the release")
 	// Now every entry takes a second of the boot clock.
+	idleIndex := index()
 	clock.mu.Lock()
-	clock.step = stepMs
+	clock.elapsed = func() uint64 { return (index() - idleIndex) * stepMs }
 	clock.mu.Unlock()
-	before = index() + 1 // the claim's own index, which ticks may have passed when it returns
+	before = idleIndex + 1 // the claim's own index, which ticks may have passed when it returns
 	claim()
 	c.eventually("the lease has ended by itself", func() bool {
 		live := true
