@@ -18,7 +18,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/holdfast-registry/holdfast/internal/core/certs"
-	"github.com/holdfast-registry/holdfast/internal/testkit/rawcall"
+	"github.com/holdfast-registry/holdfast/internal/testkit/calltest"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/transport/pb"
 )
@@ -40,7 +40,7 @@ func (c slowCallers) CatchUp(context.Context) error {
 }
 
 // serveWithTLS returns a caller without credentials.
-func serveWithTLS(t *testing.T, config ServerConfig) rawcall.Caller {
+func serveWithTLS(t *testing.T, config ServerConfig) calltest.Caller {
 	dir := t.TempDir()
 	files := certs.Files{CA: filepath.Join(dir, "ca"), Cert: filepath.Join(dir, "n1"), Key: filepath.Join(dir, "n1-key")}
 	authority, err := certs.NewAuthority()
@@ -60,7 +60,7 @@ func serveWithTLS(t *testing.T, config ServerConfig) rawcall.Caller {
 	node, server := newTestNode(t, "n1", func(c *Config) { c.Certificates = config.Certificates }), NewServer(config)
 	go server.Serve(node.Public())
 	t.Cleanup(server.Stop)
-	return rawcall.Dial(t, node.address(), "", certs.Files{CA: files.CA})
+	return calltest.Dial(t, node.address(), "", certs.Files{CA: files.CA})
 }
 
 func TestPreflight_DoesNotBlockTheConnection(t *testing.T) {

@@ -26,8 +26,8 @@ import (
 	"github.com/holdfast-registry/holdfast/fsm"
 	"github.com/holdfast-registry/holdfast/internal/app/localcluster"
 	"github.com/holdfast-registry/holdfast/internal/core/certs"
+	"github.com/holdfast-registry/holdfast/internal/testkit/calltest"
 	"github.com/holdfast-registry/holdfast/internal/testkit/paralleltest"
-	"github.com/holdfast-registry/holdfast/internal/testkit/rawcall"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/transport/pb"
 	"github.com/holdfast-registry/holdfast/transport/wire"
@@ -42,7 +42,7 @@ type cappedNode struct {
 	*localcluster.Node
 	client *client.Client
 	// anonymous has no credentials, and operator a token.
-	anonymous, operator rawcall.Caller
+	anonymous, operator calltest.Caller
 }
 
 func startCapped(t *testing.T) *cappedNode {
@@ -68,7 +68,7 @@ func startCapped(t *testing.T) *cappedNode {
 	succeed(t, err)
 	secret, _, err := n.client.CreateToken(t.Context(), registry.TokenRequest{Name: "root", Role: registry.RoleOperator, TTLMs: 3_600_000})
 	succeed(t, err)
-	n.anonymous = rawcall.Dial(t, n.Addr, n.HTTPAddr, certs.Files{CA: files.CA})
+	n.anonymous = calltest.Dial(t, n.Addr, n.HTTPAddr, certs.Files{CA: files.CA})
 	n.operator = n.anonymous.With(secret)
 	return n
 }

@@ -9,7 +9,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoregistry"
 
 	"github.com/holdfast-registry/holdfast/internal/core/certs"
-	"github.com/holdfast-registry/holdfast/internal/testkit/rawcall"
+	"github.com/holdfast-registry/holdfast/internal/testkit/calltest"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/work"
 )
@@ -54,13 +54,13 @@ func publicCalls() (calls []protoreflect.MethodDescriptor) {
 }
 
 // raw returns a caller without credentials.
-func (s *secured) raw(t *testing.T, at int) rawcall.Caller {
-	return rawcall.Dial(t, s.Peers[at].Addr, s.Nodes[at].HTTPAddr(), certs.Files{CA: s.file("ca")})
+func (s *secured) raw(t *testing.T, at int) calltest.Caller {
+	return calltest.Dial(t, s.Peers[at].Addr, s.Nodes[at].HTTPAddr(), certs.Files{CA: s.file("ca")})
 }
 
 // certified returns a caller with a certificate of the role.
-func (s *secured) certified(t *testing.T, role string) rawcall.Caller {
-	return rawcall.Dial(t, s.Peers[0].Addr, s.Nodes[0].HTTPAddr(), s.issue(t, "the-"+role, role))
+func (s *secured) certified(t *testing.T, role string) calltest.Caller {
+	return calltest.Dial(t, s.Peers[0].Addr, s.Nodes[0].HTTPAddr(), s.issue(t, "the-"+role, role))
 }
 
 // tokens returns a function that creates tokens.
@@ -86,7 +86,7 @@ func TestEveryRoleOnEveryCall(t *testing.T) {
 	newStreamer(t, worker, "job")
 	const unknown, operator = "unknown", ""
 	callers := map[string]struct {
-		rawcall.Caller
+		calltest.Caller
 		role string
 	}{
 		"no credentials":            {anonymous, unknown},

@@ -1,6 +1,6 @@
-// Package rawcall sends any bytes to any call of a node with certificates, without the checks and
+// Package calltest sends any bytes to any call of a node with certificates, without the checks and
 // retries of a client.
-package rawcall
+package calltest
 
 import (
 	"bytes"
