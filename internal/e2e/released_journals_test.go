@@ -64,7 +64,7 @@ func TestReleasedJournals(t *testing.T) {
 			if r == release.V0_1 {
 				return
 			}
-			t.Run("its Answer answers a Question", func(t *testing.T) { answerAQuestion(t, c, addr, released.program) })
+			t.Run("its Answer answers a Question", func(t *testing.T) { answerAQuestion(t, c, addr, r.Name()+"-question", released.program) })
 			t.Run("its node runs Do", func(t *testing.T) {
 				c, _ := startSingleNode(t, node)
 				runNamedSteps(t, c)
@@ -127,9 +127,8 @@ func handOver(t *testing.T, c *client.Client, addr, kind string, waits []string,
 }
 
 // answerAQuestion lets the Answer of a released binary answer a Question, at the top level and in a
-// scope.
-func answerAQuestion(t *testing.T, c *client.Client, addr, released string) {
-	const id = "question"
+// scope. The releases share a node, so each needs a job ID of its own.
+func answerAQuestion(t *testing.T, c *client.Client, addr, id, released string) {
 	numbers := make(chan uint64, 2)
 	runHandler(t, c, id, func(ctx context.Context, run *work.Run, _ any) (answers []string, err error) {
 		for _, ctx := range []context.Context{ctx, work.Scope(ctx, "second opinion")} {
