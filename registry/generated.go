@@ -326,6 +326,25 @@ func readFence(in source) (Fence, error) {
 	}, o.done()
 }
 
+func (x HandlerVersion) MarshalJSON() ([]byte, error)    { return marshal(x) }
+func (x *HandlerVersion) UnmarshalJSON(raw []byte) error { return x.read(source{text: raw}) }
+func (x *HandlerVersion) read(in source) error           { return unmarshal(x, in, readHandlerVersion) }
+
+func (x HandlerVersion) encode(e *encoder) {
+	e.open('{')
+	e.str("kind", x.Kind)
+	e.u64("version", uint64(x.Version))
+	e.close('}')
+}
+
+func readHandlerVersion(in source) (HandlerVersion, error) {
+	o := readObject(in)
+	return HandlerVersion{
+		Kind:    o.str("kind"),
+		Version: o.u32("version"),
+	}, o.done()
+}
+
 func (x LargeValue) MarshalJSON() ([]byte, error)    { return marshal(x) }
 func (x *LargeValue) UnmarshalJSON(raw []byte) error { return x.read(source{text: raw}) }
 func (x *LargeValue) read(in source) error           { return unmarshal(x, in, readLargeValue) }
@@ -346,6 +365,27 @@ func readLargeValue(in source) (LargeValue, error) {
 		Size:    o.u64("size"),
 		SHA256:  o.str("sha256"),
 		Receipt: o.optText("receipt"),
+	}, o.done()
+}
+
+func (x LateCall) MarshalJSON() ([]byte, error)    { return marshal(x) }
+func (x *LateCall) UnmarshalJSON(raw []byte) error { return x.read(source{text: raw}) }
+func (x *LateCall) read(in source) error           { return unmarshal(x, in, readLateCall) }
+
+func (x LateCall) encode(e *encoder) {
+	e.open('{')
+	if x.Path != "" {
+		e.str("path", x.Path)
+	}
+	e.optU64("at_ms", uint64(x.AtMs))
+	e.close('}')
+}
+
+func readLateCall(in source) (LateCall, error) {
+	o := readObject(in)
+	return LateCall{
+		Path: o.optText("path"),
+		AtMs: o.optU64("at_ms"),
 	}, o.done()
 }
 
@@ -410,6 +450,10 @@ func (x ParentLink) encode(e *encoder) {
 	e.optBool("cleanup", x.Cleanup)
 	e.optU64("life", uint64(x.Life))
 	e.optU64("depth", uint64(x.Depth))
+	if x.KeyID != "" {
+		e.str("key_id", x.KeyID)
+	}
+	e.optU64("key_epoch", uint64(x.KeyEpoch))
 	e.close('}')
 }
 
@@ -421,6 +465,8 @@ func readParentLink(in source) (ParentLink, error) {
 		Cleanup:  o.optBool("cleanup"),
 		Life:     o.optU64("life"),
 		Depth:    o.optU64("depth"),
+		KeyID:    o.optText("key_id"),
+		KeyEpoch: o.optU64("key_epoch"),
 	}, o.done()
 }
 
@@ -441,6 +487,7 @@ func (x Parking) encode(e *encoder) {
 	if len(x.Children) > 0 {
 		encodeList(e, "children", x.Children)
 	}
+	e.optBool("provisional", x.Provisional)
 	e.close('}')
 }
 
@@ -452,6 +499,7 @@ func readParking(in source) (Parking, error) {
 		Until:         orDefault(o, "until", Moment{}, readMoment),
 		ProcessID:     o.optText("process_id"),
 		Children:      orDefault(o, "children", nil, listOf(readChildWait)),
+		Provisional:   o.optBool("provisional"),
 	}, o.done()
 }
 
@@ -852,22 +900,28 @@ func (x ProcessRuns) encode(e *encoder) {
 	}
 	encodeOptional(e, "cancellation", x.Cancellation)
 	e.optBool("failure_read", x.FailureRead)
+	e.optU64("handler_version", uint64(x.HandlerVersion))
+	e.optBool("lenient", x.Lenient)
+	encodeOptional(e, "late_call", x.LateCall)
 	e.close('}')
 }
 
 func readProcessRuns(in source) (ProcessRuns, error) {
 	o := readObject(in)
 	return ProcessRuns{
-		Attempts:     o.optU64("attempts"),
-		Failures:     o.optU64("failures"),
-		LastFailure:  optional(o, "last_failure", readRunFailure),
-		NotBeforeMs:  o.optU64("not_before_ms"),
-		Parked:       optional(o, "parked", readParking),
-		PastLeases:   orDefault(o, "past_leases", nil, listOf(readPastLease)),
-		FailingSteps: orDefault(o, "failing_steps", nil, listOf(readStepFailure)),
-		Warnings:     orDefault(o, "warnings", nil, listOf(readString)),
-		Cancellation: optional(o, "cancellation", readCancellation),
-		FailureRead:  o.optBool("failure_read"),
+		Attempts:       o.optU64("attempts"),
+		Failures:       o.optU64("failures"),
+		LastFailure:    optional(o, "last_failure", readRunFailure),
+		NotBeforeMs:    o.optU64("not_before_ms"),
+		Parked:         optional(o, "parked", readParking),
+		PastLeases:     orDefault(o, "past_leases", nil, listOf(readPastLease)),
+		FailingSteps:   orDefault(o, "failing_steps", nil, listOf(readStepFailure)),
+		Warnings:       orDefault(o, "warnings", nil, listOf(readString)),
+		Cancellation:   optional(o, "cancellation", readCancellation),
+		FailureRead:    o.optBool("failure_read"),
+		HandlerVersion: o.optU32("handler_version"),
+		Lenient:        o.optBool("lenient"),
+		LateCall:       optional(o, "late_call", readLateCall),
 	}, o.done()
 }
 
@@ -1073,6 +1127,25 @@ func readStepFailure(in source) (StepFailure, error) {
 		Message:  o.optText("message"),
 		Attempts: o.optU64("attempts"),
 		AtMs:     o.optU64("at_ms"),
+	}, o.done()
+}
+
+func (x SuspensionUpdate) MarshalJSON() ([]byte, error)    { return marshal(x) }
+func (x *SuspensionUpdate) UnmarshalJSON(raw []byte) error { return x.read(source{text: raw}) }
+func (x *SuspensionUpdate) read(in source) error           { return unmarshal(x, in, readSuspensionUpdate) }
+
+func (x SuspensionUpdate) encode(e *encoder) {
+	e.open('{')
+	e.u64("fencing_token", uint64(x.FencingToken))
+	encodeOptional(e, "late", x.Late)
+	e.close('}')
+}
+
+func readSuspensionUpdate(in source) (SuspensionUpdate, error) {
+	o := readObject(in)
+	return SuspensionUpdate{
+		FencingToken: o.u64("fencing_token"),
+		Late:         optional(o, "late", readLateCall),
 	}, o.done()
 }
 

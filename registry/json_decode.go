@@ -261,6 +261,8 @@ func (o *object) optText(name string) string {
 
 func (o *object) optU64(name string) uint64 { return orDefault(o, name, 0, readU64) }
 
+func (o *object) optU32(name string) uint32 { return orDefault(o, name, 0, readU32) }
+
 func (o *object) optBool(name string) bool { return orDefault(o, name, false, readBool) }
 
 // freeOrNull reads a member of free JSON with the default null.

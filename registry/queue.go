@@ -85,6 +85,19 @@ type ClaimNextRequest struct {
 	// stops at the first process that a short delay or the caller's death could harm: see spec 5.33. It
 	// needs storage format 3, and excludes WaitMs.
 	Prefetch int `json:"prefetch,omitempty"`
+	// HandlerVersions has the caller's version for some of the kinds, each at most once. A process
+	// with a [ProcessRuns.HandlerVersion] goes only to a claim with at least that version. It needs
+	// storage format 4. See spec 9.13.
+	HandlerVersions []HandlerVersion `json:"handler_versions,omitempty"`
+	// DerivesKeys means that the caller uses [ParentLink.KeyID]. Otherwise it gets no process that has
+	// one. An older cluster ignores it.
+	DerivesKeys bool `json:"derives_keys,omitempty"`
+}
+
+// HandlerVersion is the version, from 1, of a worker's handler for a kind.
+type HandlerVersion struct {
+	Kind    string `codec:"1,omitempty" form:"kind"`
+	Version uint32 `codec:"2,omitempty" form:"version"`
 }
 
 // ClaimedProcess is a process leased by [Queue.ClaimNext].
@@ -157,6 +170,9 @@ type Retry struct {
 	// Unstarted means that the holder did nothing with the process. If this was its first dispatch, that
 	// then counts as no attempt. It needs storage format 3, and excludes the other fields.
 	Unstarted bool
+	// Uncounted shows Failure as the last failure, with a growing backoff, but does not count it toward
+	// [ProcessPolicy.MaxFailures]. It needs storage format 4.
+	Uncounted bool
 }
 
 // RunFailure describes why an attempt failed. The caller supplies Code and Message.
@@ -190,6 +206,9 @@ type Parking struct {
 	// Children has at most [MaxChildWaits] conditions on at most [MaxChildren] processes in all. It
 	// needs storage format 3.
 	Children []ChildWait `codec:"5,omitempty,format=3" form:"children,omitempty"`
+	// Provisional means that a branch of the handler may still be running, so the process wakes by
+	// itself unless a [SuspensionUpdate] confirms the suspension. It needs storage format 4. See spec 9.14.
+	Provisional bool `codec:"6,omitempty,format=4" form:"provisional,omitempty"`
 }
 
 // ProcessUpdate is a partial update. Fields that are set replace the stored values, except for
@@ -203,6 +222,27 @@ type ProcessUpdate struct {
 	EventTypes []ProcessEventType
 	// LimitKeys replaces the process's limit keys. A live lease keeps the keys that it has.
 	LimitKeys *LimitKeys
+	// Suspension confirms a provisional suspension, or wakes the process. It needs storage format 4.
+	Suspension *SuspensionUpdate
+	// Lenient sets [ProcessRuns.Lenient]. It needs storage format 4.
+	Lenient bool
+}
+
+// SuspensionUpdate is what a worker reports about a job that it has suspended. It changes nothing
+// unless the job is still suspended by that lease. See spec 9.14.
+type SuspensionUpdate struct {
+	// FencingToken is that of the lease that suspended the job.
+	FencingToken uint64 `codec:"1,omitempty" form:"fencing_token"`
+	// Late wakes the job. If it is nil, the suspension is confirmed.
+	Late *LateCall `codec:"2,omitempty" form:"late"`
+}
+
+// LateCall is a call that a branch of a handler made after its job had been suspended.
+type LateCall struct {
+	// Path is empty if the job woke because its suspension was never confirmed.
+	Path string `codec:"1,omitempty" form:"path,omitempty"`
+	// AtMs is the time since the handler began.
+	AtMs uint64 `codec:"2,omitempty" form:"at_ms,omitempty"`
 }
 
 // ProcessRuns is the attempt history and scheduling state of a process.
@@ -235,6 +275,13 @@ type ProcessRuns struct {
 	// FailureRead means that the job which caused this process has recorded its failure, and may
 	// have done the work in another way. It is set from storage format 3.
 	FailureRead bool `codec:"10,omitempty,format=3" form:"failure_read,omitempty"`
+	// HandlerVersion is the version of the handler that started the job, or 0 if it declared none. A job
+	// with a version is replayed strictly, unless an operator has set Lenient. See spec 9.13.
+	HandlerVersion uint32 `codec:"11,omitempty,format=4" form:"handler_version,omitempty"`
+	Lenient        bool   `codec:"12,omitempty,format=4" form:"lenient,omitempty"`
+	// LateCall is set when a late call or the lack of a confirmation wakes the job, until it is
+	// suspended again or finishes. See spec 9.14.
+	LateCall *LateCall `codec:"13,omitempty,format=4" form:"late_call"`
 }
 
 // Limits on [ProcessRuns.FailingSteps] and [ProcessRuns.Warnings]. The job's events have the full

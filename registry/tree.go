@@ -25,6 +25,12 @@ type ParentLink struct {
 	// The registry sets both.
 	Life  uint64 `codec:"4,omitempty" form:"life,omitempty"`
 	Depth uint64 `codec:"5,omitempty" form:"depth,omitempty"`
+	// KeyID is the parent's idempotency key for the spawn. If it is set, the keys of the child's steps
+	// derive from it and KeyEpoch, and not from the child's ID. It needs storage format 4. See spec 9.13.
+	KeyID string `codec:"6,omitempty,format=4" form:"key_id,omitempty"`
+	// KeyEpoch is the child's latest generation that was started with From or Restart, or 0. The registry
+	// sets it if there is a KeyID.
+	KeyEpoch uint64 `codec:"7,omitempty,format=4" form:"key_epoch,omitempty"`
 }
 
 // ChildWait is a condition on processes that the waiting process has caused. By default it is met

@@ -90,6 +90,68 @@ func (JobCallType) EnumDescriptor() ([]byte, []int) {
 	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{0}
 }
 
+// JobTraceEventType is what a function has done.
+type JobTraceEventType int32
+
+const (
+	JobTraceEventType_JOB_TRACE_EVENT_TYPE_UNSPECIFIED JobTraceEventType = 0
+	JobTraceEventType_JOB_TRACE_EVENT_TYPE_CALLED      JobTraceEventType = 1
+	JobTraceEventType_JOB_TRACE_EVENT_TYPE_RECEIVED    JobTraceEventType = 2
+	JobTraceEventType_JOB_TRACE_EVENT_TYPE_GAVE_UP     JobTraceEventType = 3
+	JobTraceEventType_JOB_TRACE_EVENT_TYPE_WAIVED      JobTraceEventType = 4
+	JobTraceEventType_JOB_TRACE_EVENT_TYPE_CANCELED    JobTraceEventType = 5
+	JobTraceEventType_JOB_TRACE_EVENT_TYPE_RETRIED     JobTraceEventType = 6
+)
+
+// Enum value maps for JobTraceEventType.
+var (
+	JobTraceEventType_name = map[int32]string{
+		0: "JOB_TRACE_EVENT_TYPE_UNSPECIFIED",
+		1: "JOB_TRACE_EVENT_TYPE_CALLED",
+		2: "JOB_TRACE_EVENT_TYPE_RECEIVED",
+		3: "JOB_TRACE_EVENT_TYPE_GAVE_UP",
+		4: "JOB_TRACE_EVENT_TYPE_WAIVED",
+		5: "JOB_TRACE_EVENT_TYPE_CANCELED",
+		6: "JOB_TRACE_EVENT_TYPE_RETRIED",
+	}
+	JobTraceEventType_value = map[string]int32{
+		"JOB_TRACE_EVENT_TYPE_UNSPECIFIED": 0,
+		"JOB_TRACE_EVENT_TYPE_CALLED":      1,
+		"JOB_TRACE_EVENT_TYPE_RECEIVED":    2,
+		"JOB_TRACE_EVENT_TYPE_GAVE_UP":     3,
+		"JOB_TRACE_EVENT_TYPE_WAIVED":      4,
+		"JOB_TRACE_EVENT_TYPE_CANCELED":    5,
+		"JOB_TRACE_EVENT_TYPE_RETRIED":     6,
+	}
+)
+
+func (x JobTraceEventType) Enum() *JobTraceEventType {
+	p := new(JobTraceEventType)
+	*p = x
+	return p
+}
+
+func (x JobTraceEventType) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (JobTraceEventType) Descriptor() protoreflect.EnumDescriptor {
+	return file_holdfast_v1_jobs_worker_proto_enumTypes[1].Descriptor()
+}
+
+func (JobTraceEventType) Type() protoreflect.EnumType {
+	return &file_holdfast_v1_jobs_worker_proto_enumTypes[1]
+}
+
+func (x JobTraceEventType) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use JobTraceEventType.Descriptor instead.
+func (JobTraceEventType) EnumDescriptor() ([]byte, []int) {
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{1}
+}
+
 // JobAttemptState says whether a worker still holds a job.
 type JobAttemptState int32
 
@@ -133,11 +195,11 @@ func (x JobAttemptState) String() string {
 }
 
 func (JobAttemptState) Descriptor() protoreflect.EnumDescriptor {
-	return file_holdfast_v1_jobs_worker_proto_enumTypes[1].Descriptor()
+	return file_holdfast_v1_jobs_worker_proto_enumTypes[2].Descriptor()
 }
 
 func (JobAttemptState) Type() protoreflect.EnumType {
-	return &file_holdfast_v1_jobs_worker_proto_enumTypes[1]
+	return &file_holdfast_v1_jobs_worker_proto_enumTypes[2]
 }
 
 func (x JobAttemptState) Number() protoreflect.EnumNumber {
@@ -146,7 +208,7 @@ func (x JobAttemptState) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use JobAttemptState.Descriptor instead.
 func (JobAttemptState) EnumDescriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{1}
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{2}
 }
 
 // JobWorker describes the calling worker.
@@ -157,9 +219,13 @@ type JobWorker struct {
 	// The 1 to 64 kinds that it has handlers for.
 	Kinds []string `protobuf:"bytes,2,rep,name=kinds,proto3" json:"kinds,omitempty"` // required
 	// This and the following fields are shown by `holdfast worker list`.
-	Host          string `protobuf:"bytes,3,opt,name=host,proto3" json:"host,omitempty"`
-	Version       string `protobuf:"bytes,4,opt,name=version,proto3" json:"version,omitempty"`
-	Slots         uint32 `protobuf:"varint,5,opt,name=slots,proto3" json:"slots,omitempty"`
+	Host    string `protobuf:"bytes,3,opt,name=host,proto3" json:"host,omitempty"`
+	Version string `protobuf:"bytes,4,opt,name=version,proto3" json:"version,omitempty"`
+	Slots   uint32 `protobuf:"varint,5,opt,name=slots,proto3" json:"slots,omitempty"`
+	// The versions that its handlers declare. A cluster before storage format 4 rejects them.
+	HandlerVersions []*JobHandlerVersion `protobuf:"bytes,6,rep,name=handler_versions,json=handlerVersions,proto3" json:"handler_versions,omitempty"`
+	// It uses JobAttempt.key_id, so it can run the children of strict jobs.
+	DerivesKeys   bool `protobuf:"varint,7,opt,name=derives_keys,json=derivesKeys,proto3" json:"derives_keys,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -229,6 +295,73 @@ func (x *JobWorker) GetSlots() uint32 {
 	return 0
 }
 
+func (x *JobWorker) GetHandlerVersions() []*JobHandlerVersion {
+	if x != nil {
+		return x.HandlerVersions
+	}
+	return nil
+}
+
+func (x *JobWorker) GetDerivesKeys() bool {
+	if x != nil {
+		return x.DerivesKeys
+	}
+	return false
+}
+
+// JobHandlerVersion makes the jobs of a kind that a worker starts strict.
+type JobHandlerVersion struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Kind          string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`        // required
+	Version       uint32                 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"` // required
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *JobHandlerVersion) Reset() {
+	*x = JobHandlerVersion{}
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *JobHandlerVersion) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*JobHandlerVersion) ProtoMessage() {}
+
+func (x *JobHandlerVersion) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use JobHandlerVersion.ProtoReflect.Descriptor instead.
+func (*JobHandlerVersion) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *JobHandlerVersion) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *JobHandlerVersion) GetVersion() uint32 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
 // JobLease identifies an attempt. Send it back unchanged.
 type JobLease struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -244,7 +377,7 @@ type JobLease struct {
 
 func (x *JobLease) Reset() {
 	*x = JobLease{}
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[1]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -256,7 +389,7 @@ func (x *JobLease) String() string {
 func (*JobLease) ProtoMessage() {}
 
 func (x *JobLease) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[1]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -269,7 +402,7 @@ func (x *JobLease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobLease.ProtoReflect.Descriptor instead.
 func (*JobLease) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{1}
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *JobLease) GetJobId() string {
@@ -323,14 +456,16 @@ type JobCall struct {
 	// The path of the member that won a select.
 	Winner *string `protobuf:"bytes,12,opt,name=winner,proto3,oneof" json:"winner,omitempty"`
 	// Replaces a value over 1 MiB.
-	LargeValue    *StoredValue `protobuf:"bytes,13,opt,name=large_value,json=largeValue,proto3" json:"large_value,omitempty"`
+	LargeValue *StoredValue `protobuf:"bytes,13,opt,name=large_value,json=largeValue,proto3" json:"large_value,omitempty"`
+	// How long the last run of a step's function took.
+	TookMs        *uint64 `protobuf:"varint,14,opt,name=took_ms,json=tookMs,proto3,oneof" json:"took_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *JobCall) Reset() {
 	*x = JobCall{}
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[2]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -342,7 +477,7 @@ func (x *JobCall) String() string {
 func (*JobCall) ProtoMessage() {}
 
 func (x *JobCall) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[2]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -355,7 +490,7 @@ func (x *JobCall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobCall.ProtoReflect.Descriptor instead.
 func (*JobCall) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{2}
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *JobCall) GetPath() string {
@@ -449,6 +584,167 @@ func (x *JobCall) GetLargeValue() *StoredValue {
 	return nil
 }
 
+func (x *JobCall) GetTookMs() uint64 {
+	if x != nil && x.TookMs != nil {
+		return *x.TookMs
+	}
+	return 0
+}
+
+// JobTraceEvent is something that the handler or the function of a step has done. A replay follows
+// the order of these events.
+type JobTraceEvent struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Type  JobTraceEventType      `protobuf:"varint,1,opt,name=type,proto3,enum=holdfast.v1.JobTraceEventType" json:"type,omitempty"` // required
+	// The step whose function it was. Empty for the handler.
+	Step string `protobuf:"bytes,2,opt,name=step,proto3" json:"step,omitempty"`
+	// The call. Empty for canceled and retried.
+	Path string `protobuf:"bytes,3,opt,name=path,proto3" json:"path,omitempty"`
+	// The time since this run of the function began.
+	AtMs uint64 `protobuf:"varint,4,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`
+	// The function had another call in progress.
+	Overlapped bool `protobuf:"varint,5,opt,name=overlapped,proto3" json:"overlapped,omitempty"`
+	// The call was made in the async context of another job, so its path lacks the scopes.
+	Foreign bool `protobuf:"varint,6,opt,name=foreign,proto3" json:"foreign,omitempty"`
+	// A timeout made the function give up.
+	Deadline      bool `protobuf:"varint,7,opt,name=deadline,proto3" json:"deadline,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *JobTraceEvent) Reset() {
+	*x = JobTraceEvent{}
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *JobTraceEvent) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*JobTraceEvent) ProtoMessage() {}
+
+func (x *JobTraceEvent) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use JobTraceEvent.ProtoReflect.Descriptor instead.
+func (*JobTraceEvent) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *JobTraceEvent) GetType() JobTraceEventType {
+	if x != nil {
+		return x.Type
+	}
+	return JobTraceEventType_JOB_TRACE_EVENT_TYPE_UNSPECIFIED
+}
+
+func (x *JobTraceEvent) GetStep() string {
+	if x != nil {
+		return x.Step
+	}
+	return ""
+}
+
+func (x *JobTraceEvent) GetPath() string {
+	if x != nil {
+		return x.Path
+	}
+	return ""
+}
+
+func (x *JobTraceEvent) GetAtMs() uint64 {
+	if x != nil {
+		return x.AtMs
+	}
+	return 0
+}
+
+func (x *JobTraceEvent) GetOverlapped() bool {
+	if x != nil {
+		return x.Overlapped
+	}
+	return false
+}
+
+func (x *JobTraceEvent) GetForeign() bool {
+	if x != nil {
+		return x.Foreign
+	}
+	return false
+}
+
+func (x *JobTraceEvent) GetDeadline() bool {
+	if x != nil {
+		return x.Deadline
+	}
+	return false
+}
+
+// JobLateCall is a call that a branch of the handler made after the job had been suspended.
+type JobLateCall struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Path  string                 `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
+	// The time since the handler began.
+	AtMs          uint64 `protobuf:"varint,2,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *JobLateCall) Reset() {
+	*x = JobLateCall{}
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *JobLateCall) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*JobLateCall) ProtoMessage() {}
+
+func (x *JobLateCall) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use JobLateCall.ProtoReflect.Descriptor instead.
+func (*JobLateCall) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *JobLateCall) GetPath() string {
+	if x != nil {
+		return x.Path
+	}
+	return ""
+}
+
+func (x *JobLateCall) GetAtMs() uint64 {
+	if x != nil {
+		return x.AtMs
+	}
+	return 0
+}
+
 // JobAttempt is a job that a worker has leased.
 type JobAttempt struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -470,14 +766,26 @@ type JobAttempt struct {
 	// The job runs at most once. Call AdvanceJobs, which uses up its only start, before the handler.
 	ConfirmStart bool `protobuf:"varint,10,opt,name=confirm_start,json=confirmStart,proto3" json:"confirm_start,omitempty"`
 	// Replaces an input over 1 MiB, and input is then null.
-	LargeInput    *StoredValue `protobuf:"bytes,11,opt,name=large_input,json=largeInput,proto3" json:"large_input,omitempty"`
+	LargeInput *StoredValue `protobuf:"bytes,11,opt,name=large_input,json=largeInput,proto3" json:"large_input,omitempty"`
+	// The cluster has storage format 4. Otherwise send none of the fields that are marked as needing it.
+	Traced bool `protobuf:"varint,12,opt,name=traced,proto3" json:"traced,omitempty"`
+	// The events that are stored with the calls in journal, oldest first.
+	Trace []*JobTraceEvent `protobuf:"bytes,13,rep,name=trace,proto3" json:"trace,omitempty"`
+	// The version of the handler that started the job, or 0.
+	HandlerVersion uint32 `protobuf:"varint,14,opt,name=handler_version,json=handlerVersion,proto3" json:"handler_version,omitempty"`
+	// The replay must make every recorded call before it starts a new one.
+	Strict bool `protobuf:"varint,15,opt,name=strict,proto3" json:"strict,omitempty"`
+	// Replaces the job's ID in the idempotency keys of its steps, unless it is empty.
+	KeyId string `protobuf:"bytes,16,opt,name=key_id,json=keyId,proto3" json:"key_id,omitempty"`
+	// Present if this call has woken the job. Wait for it before asking for a suspension.
+	LateCall      *JobLateCall `protobuf:"bytes,17,opt,name=late_call,json=lateCall,proto3" json:"late_call,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *JobAttempt) Reset() {
 	*x = JobAttempt{}
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[3]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -489,7 +797,7 @@ func (x *JobAttempt) String() string {
 func (*JobAttempt) ProtoMessage() {}
 
 func (x *JobAttempt) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[3]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -502,7 +810,7 @@ func (x *JobAttempt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobAttempt.ProtoReflect.Descriptor instead.
 func (*JobAttempt) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{3}
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *JobAttempt) GetLease() *JobLease {
@@ -582,6 +890,48 @@ func (x *JobAttempt) GetLargeInput() *StoredValue {
 	return nil
 }
 
+func (x *JobAttempt) GetTraced() bool {
+	if x != nil {
+		return x.Traced
+	}
+	return false
+}
+
+func (x *JobAttempt) GetTrace() []*JobTraceEvent {
+	if x != nil {
+		return x.Trace
+	}
+	return nil
+}
+
+func (x *JobAttempt) GetHandlerVersion() uint32 {
+	if x != nil {
+		return x.HandlerVersion
+	}
+	return 0
+}
+
+func (x *JobAttempt) GetStrict() bool {
+	if x != nil {
+		return x.Strict
+	}
+	return false
+}
+
+func (x *JobAttempt) GetKeyId() string {
+	if x != nil {
+		return x.KeyId
+	}
+	return ""
+}
+
+func (x *JobAttempt) GetLateCall() *JobLateCall {
+	if x != nil {
+		return x.LateCall
+	}
+	return nil
+}
+
 // PollJobsRequest holds the arguments of PollJobs.
 type PollJobsRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -603,7 +953,7 @@ type PollJobsRequest struct {
 
 func (x *PollJobsRequest) Reset() {
 	*x = PollJobsRequest{}
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[4]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -615,7 +965,7 @@ func (x *PollJobsRequest) String() string {
 func (*PollJobsRequest) ProtoMessage() {}
 
 func (x *PollJobsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[4]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -628,7 +978,7 @@ func (x *PollJobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PollJobsRequest.ProtoReflect.Descriptor instead.
 func (*PollJobsRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{4}
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *PollJobsRequest) GetWorker() *JobWorker {
@@ -683,7 +1033,7 @@ type PollJobsResponse struct {
 
 func (x *PollJobsResponse) Reset() {
 	*x = PollJobsResponse{}
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[5]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -695,7 +1045,7 @@ func (x *PollJobsResponse) String() string {
 func (*PollJobsResponse) ProtoMessage() {}
 
 func (x *PollJobsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[5]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -708,7 +1058,7 @@ func (x *PollJobsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PollJobsResponse.ProtoReflect.Descriptor instead.
 func (*PollJobsResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{5}
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *PollJobsResponse) GetAttempts() []*JobAttempt {
@@ -729,7 +1079,7 @@ type ReadJournalRequest struct {
 
 func (x *ReadJournalRequest) Reset() {
 	*x = ReadJournalRequest{}
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[6]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -741,7 +1091,7 @@ func (x *ReadJournalRequest) String() string {
 func (*ReadJournalRequest) ProtoMessage() {}
 
 func (x *ReadJournalRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[6]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -754,7 +1104,7 @@ func (x *ReadJournalRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadJournalRequest.ProtoReflect.Descriptor instead.
 func (*ReadJournalRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{6}
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ReadJournalRequest) GetJobId() string {
@@ -776,14 +1126,15 @@ type ReadJournalResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Journal []*JobCall             `protobuf:"bytes,1,rep,name=journal,proto3" json:"journal,omitempty"`
 	// Present if the journal continues.
-	JournalAfter  *uint64 `protobuf:"varint,2,opt,name=journal_after,json=journalAfter,proto3,oneof" json:"journal_after,omitempty"`
+	JournalAfter  *uint64          `protobuf:"varint,2,opt,name=journal_after,json=journalAfter,proto3,oneof" json:"journal_after,omitempty"`
+	Trace         []*JobTraceEvent `protobuf:"bytes,3,rep,name=trace,proto3" json:"trace,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ReadJournalResponse) Reset() {
 	*x = ReadJournalResponse{}
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[7]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -795,7 +1146,7 @@ func (x *ReadJournalResponse) String() string {
 func (*ReadJournalResponse) ProtoMessage() {}
 
 func (x *ReadJournalResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[7]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -808,7 +1159,7 @@ func (x *ReadJournalResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadJournalResponse.ProtoReflect.Descriptor instead.
 func (*ReadJournalResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{7}
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ReadJournalResponse) GetJournal() []*JobCall {
@@ -823,6 +1174,13 @@ func (x *ReadJournalResponse) GetJournalAfter() uint64 {
 		return *x.JournalAfter
 	}
 	return 0
+}
+
+func (x *ReadJournalResponse) GetTrace() []*JobTraceEvent {
+	if x != nil {
+		return x.Trace
+	}
+	return nil
 }
 
 // JobAttemptStatus is the response for one attempt.
@@ -846,13 +1204,15 @@ type JobAttemptStatus struct {
 	RecheckMs uint64 `protobuf:"varint,8,opt,name=recheck_ms,json=recheckMs,proto3" json:"recheck_ms,omitempty"`
 	// An upload in the request has expired. Upload its values again, and repeat the request with the new receipts.
 	UploadExpired bool `protobuf:"varint,9,opt,name=upload_expired,json=uploadExpired,proto3" json:"upload_expired,omitempty"`
+	// The request's trace is stored. Otherwise send its events again with the next request.
+	TraceStored   bool `protobuf:"varint,10,opt,name=trace_stored,json=traceStored,proto3" json:"trace_stored,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *JobAttemptStatus) Reset() {
 	*x = JobAttemptStatus{}
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[8]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -864,7 +1224,7 @@ func (x *JobAttemptStatus) String() string {
 func (*JobAttemptStatus) ProtoMessage() {}
 
 func (x *JobAttemptStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[8]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -877,7 +1237,7 @@ func (x *JobAttemptStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobAttemptStatus.ProtoReflect.Descriptor instead.
 func (*JobAttemptStatus) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{8}
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *JobAttemptStatus) GetRetry() *ErrorDetail {
@@ -943,6 +1303,13 @@ func (x *JobAttemptStatus) GetUploadExpired() bool {
 	return false
 }
 
+func (x *JobAttemptStatus) GetTraceStored() bool {
+	if x != nil {
+		return x.TraceStored
+	}
+	return false
+}
+
 // HeartbeatJobsRequest has up to 1,000 leases.
 type HeartbeatJobsRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -956,7 +1323,7 @@ type HeartbeatJobsRequest struct {
 
 func (x *HeartbeatJobsRequest) Reset() {
 	*x = HeartbeatJobsRequest{}
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[9]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -968,7 +1335,7 @@ func (x *HeartbeatJobsRequest) String() string {
 func (*HeartbeatJobsRequest) ProtoMessage() {}
 
 func (x *HeartbeatJobsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[9]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -981,7 +1348,7 @@ func (x *HeartbeatJobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatJobsRequest.ProtoReflect.Descriptor instead.
 func (*HeartbeatJobsRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{9}
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *HeartbeatJobsRequest) GetWorker() *JobWorker {
@@ -1015,7 +1382,7 @@ type HeartbeatJobsResponse struct {
 
 func (x *HeartbeatJobsResponse) Reset() {
 	*x = HeartbeatJobsResponse{}
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[10]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1027,7 +1394,7 @@ func (x *HeartbeatJobsResponse) String() string {
 func (*HeartbeatJobsResponse) ProtoMessage() {}
 
 func (x *HeartbeatJobsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[10]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1040,7 +1407,7 @@ func (x *HeartbeatJobsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatJobsResponse.ProtoReflect.Descriptor instead.
 func (*HeartbeatJobsResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{10}
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *HeartbeatJobsResponse) GetStatuses() []*JobAttemptStatus {
@@ -1070,7 +1437,7 @@ type JobFailure struct {
 
 func (x *JobFailure) Reset() {
 	*x = JobFailure{}
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[11]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1082,7 +1449,7 @@ func (x *JobFailure) String() string {
 func (*JobFailure) ProtoMessage() {}
 
 func (x *JobFailure) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[11]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1095,7 +1462,7 @@ func (x *JobFailure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobFailure.ProtoReflect.Descriptor instead.
 func (*JobFailure) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{11}
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *JobFailure) GetCode() string {
@@ -1155,7 +1522,7 @@ type JobStepFailure struct {
 
 func (x *JobStepFailure) Reset() {
 	*x = JobStepFailure{}
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[12]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1167,7 +1534,7 @@ func (x *JobStepFailure) String() string {
 func (*JobStepFailure) ProtoMessage() {}
 
 func (x *JobStepFailure) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[12]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1180,7 +1547,7 @@ func (x *JobStepFailure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobStepFailure.ProtoReflect.Descriptor instead.
 func (*JobStepFailure) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{12}
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *JobStepFailure) GetFailure() *JobFailure {
@@ -1225,7 +1592,7 @@ type JobInterruption struct {
 
 func (x *JobInterruption) Reset() {
 	*x = JobInterruption{}
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[13]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1237,7 +1604,7 @@ func (x *JobInterruption) String() string {
 func (*JobInterruption) ProtoMessage() {}
 
 func (x *JobInterruption) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[13]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1250,7 +1617,7 @@ func (x *JobInterruption) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobInterruption.ProtoReflect.Descriptor instead.
 func (*JobInterruption) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{13}
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *JobInterruption) GetMessage() string {
@@ -1281,7 +1648,8 @@ type JobSpawn struct {
 	Job *JobSpec `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"` // required
 	// The child keeps running when its parent is canceled or finishes.
 	Detached bool `protobuf:"varint,2,opt,name=detached,proto3" json:"detached,omitempty"`
-	// The handler spawned it in its cleanup, so the job's cancellation does not reach it.
+	// It compensates for other work, or the handler spawned it in its cleanup, so the job's cancellation
+	// does not reach it.
 	Cleanup       bool `protobuf:"varint,3,opt,name=cleanup,proto3" json:"cleanup,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1289,7 +1657,7 @@ type JobSpawn struct {
 
 func (x *JobSpawn) Reset() {
 	*x = JobSpawn{}
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[14]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1301,7 +1669,7 @@ func (x *JobSpawn) String() string {
 func (*JobSpawn) ProtoMessage() {}
 
 func (x *JobSpawn) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[14]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1314,7 +1682,7 @@ func (x *JobSpawn) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobSpawn.ProtoReflect.Descriptor instead.
 func (*JobSpawn) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{14}
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *JobSpawn) GetJob() *JobSpec {
@@ -1352,7 +1720,7 @@ type JobVersion struct {
 
 func (x *JobVersion) Reset() {
 	*x = JobVersion{}
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[15]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1364,7 +1732,7 @@ func (x *JobVersion) String() string {
 func (*JobVersion) ProtoMessage() {}
 
 func (x *JobVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[15]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1377,7 +1745,7 @@ func (x *JobVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobVersion.ProtoReflect.Descriptor instead.
 func (*JobVersion) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{15}
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *JobVersion) GetLatest() uint32 {
@@ -1421,18 +1789,21 @@ type JobRecord struct {
 	//	*JobRecord_Version
 	//	*JobRecord_Progress
 	//	*JobRecord_LargeResult
+	//	*JobRecord_Warning
 	What isJobRecord_What `protobuf_oneof:"what"`
 	// Counts the progress reports of the attempt, so that a repeat is stored once.
 	ProgressNumber uint64 `protobuf:"varint,13,opt,name=progress_number,json=progressNumber,proto3" json:"progress_number,omitempty"`
 	// For a step: how long this run of its function took.
-	TookMs        uint64 `protobuf:"varint,15,opt,name=took_ms,json=tookMs,proto3" json:"took_ms,omitempty"`
+	TookMs uint64 `protobuf:"varint,15,opt,name=took_ms,json=tookMs,proto3" json:"took_ms,omitempty"`
+	// The call began after the handler had received the job's cancellation. It needs format 4.
+	Cleanup       bool `protobuf:"varint,16,opt,name=cleanup,proto3" json:"cleanup,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *JobRecord) Reset() {
 	*x = JobRecord{}
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[16]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1444,7 +1815,7 @@ func (x *JobRecord) String() string {
 func (*JobRecord) ProtoMessage() {}
 
 func (x *JobRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[16]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1457,7 +1828,7 @@ func (x *JobRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobRecord.ProtoReflect.Descriptor instead.
 func (*JobRecord) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{16}
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *JobRecord) GetPath() string {
@@ -1580,6 +1951,15 @@ func (x *JobRecord) GetLargeResult() *LargeValue {
 	return nil
 }
 
+func (x *JobRecord) GetWarning() *JobError {
+	if x != nil {
+		if x, ok := x.What.(*JobRecord_Warning); ok {
+			return x.Warning
+		}
+	}
+	return nil
+}
+
 func (x *JobRecord) GetProgressNumber() uint64 {
 	if x != nil {
 		return x.ProgressNumber
@@ -1592,6 +1972,13 @@ func (x *JobRecord) GetTookMs() uint64 {
 		return x.TookMs
 	}
 	return 0
+}
+
+func (x *JobRecord) GetCleanup() bool {
+	if x != nil {
+		return x.Cleanup
+	}
+	return false
 }
 
 type isJobRecord_What interface {
@@ -1649,6 +2036,11 @@ type JobRecord_LargeResult struct {
 	LargeResult *LargeValue `protobuf:"bytes,14,opt,name=large_result,json=largeResult,proto3,oneof"`
 }
 
+type JobRecord_Warning struct {
+	// Shows a warning on the job. It has no path, and needs format 4.
+	Warning *JobError `protobuf:"bytes,17,opt,name=warning,proto3,oneof"`
+}
+
 func (*JobRecord_Result) isJobRecord_What() {}
 
 func (*JobRecord_Failure) isJobRecord_What() {}
@@ -1671,6 +2063,8 @@ func (*JobRecord_Progress) isJobRecord_What() {}
 
 func (*JobRecord_LargeResult) isJobRecord_What() {}
 
+func (*JobRecord_Warning) isJobRecord_What() {}
+
 // JobOffer is a signal or answer that a wait can take, if the handler's type accepts it.
 type JobOffer struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1686,7 +2080,7 @@ type JobOffer struct {
 
 func (x *JobOffer) Reset() {
 	*x = JobOffer{}
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[17]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1698,7 +2092,7 @@ func (x *JobOffer) String() string {
 func (*JobOffer) ProtoMessage() {}
 
 func (x *JobOffer) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[17]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1711,7 +2105,7 @@ func (x *JobOffer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobOffer.ProtoReflect.Descriptor instead.
 func (*JobOffer) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{17}
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *JobOffer) GetPath() string {
@@ -1762,7 +2156,7 @@ type JobWait struct {
 
 func (x *JobWait) Reset() {
 	*x = JobWait{}
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[18]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1774,7 +2168,7 @@ func (x *JobWait) String() string {
 func (*JobWait) ProtoMessage() {}
 
 func (x *JobWait) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[18]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1787,7 +2181,7 @@ func (x *JobWait) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobWait.ProtoReflect.Descriptor instead.
 func (*JobWait) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{18}
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *JobWait) GetPath() string {
@@ -1843,14 +2237,22 @@ type JobAdvance struct {
 	// The handler can do nothing until one of the waits is over, and these are all of them.
 	Suspend bool `protobuf:"varint,4,opt,name=suspend,proto3" json:"suspend,omitempty"`
 	// The handler knows that the job is canceled.
-	CleaningUp    bool `protobuf:"varint,5,opt,name=cleaning_up,json=cleaningUp,proto3" json:"cleaning_up,omitempty"`
+	CleaningUp bool `protobuf:"varint,5,opt,name=cleaning_up,json=cleaningUp,proto3" json:"cleaning_up,omitempty"`
+	// The first 1,000 events that are not stored yet. They go with the first entry that the request
+	// writes, if there is any. This and the following fields need format 4.
+	Trace []*JobTraceEvent `protobuf:"bytes,6,rep,name=trace,proto3" json:"trace,omitempty"`
+	// Stores the trace even if the request writes no other entry.
+	StoreTrace bool `protobuf:"varint,7,opt,name=store_trace,json=storeTrace,proto3" json:"store_trace,omitempty"`
+	// With suspend: a branch of the handler may still be running, so the job wakes by itself after 30 s
+	// unless the worker confirms the suspension with UpdateProcess.
+	Provisional   bool `protobuf:"varint,8,opt,name=provisional,proto3" json:"provisional,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *JobAdvance) Reset() {
 	*x = JobAdvance{}
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[19]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1862,7 +2264,7 @@ func (x *JobAdvance) String() string {
 func (*JobAdvance) ProtoMessage() {}
 
 func (x *JobAdvance) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[19]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1875,7 +2277,7 @@ func (x *JobAdvance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobAdvance.ProtoReflect.Descriptor instead.
 func (*JobAdvance) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{19}
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *JobAdvance) GetLease() *JobLease {
@@ -1913,6 +2315,27 @@ func (x *JobAdvance) GetCleaningUp() bool {
 	return false
 }
 
+func (x *JobAdvance) GetTrace() []*JobTraceEvent {
+	if x != nil {
+		return x.Trace
+	}
+	return nil
+}
+
+func (x *JobAdvance) GetStoreTrace() bool {
+	if x != nil {
+		return x.StoreTrace
+	}
+	return false
+}
+
+func (x *JobAdvance) GetProvisional() bool {
+	if x != nil {
+		return x.Provisional
+	}
+	return false
+}
+
 // AdvanceJobsRequest has 1 to 256 attempts, each at most once.
 type AdvanceJobsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1923,7 +2346,7 @@ type AdvanceJobsRequest struct {
 
 func (x *AdvanceJobsRequest) Reset() {
 	*x = AdvanceJobsRequest{}
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[20]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1935,7 +2358,7 @@ func (x *AdvanceJobsRequest) String() string {
 func (*AdvanceJobsRequest) ProtoMessage() {}
 
 func (x *AdvanceJobsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[20]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1948,7 +2371,7 @@ func (x *AdvanceJobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdvanceJobsRequest.ProtoReflect.Descriptor instead.
 func (*AdvanceJobsRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{20}
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *AdvanceJobsRequest) GetAttempts() []*JobAdvance {
@@ -1968,7 +2391,7 @@ type AdvanceJobsResponse struct {
 
 func (x *AdvanceJobsResponse) Reset() {
 	*x = AdvanceJobsResponse{}
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[21]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1980,7 +2403,7 @@ func (x *AdvanceJobsResponse) String() string {
 func (*AdvanceJobsResponse) ProtoMessage() {}
 
 func (x *AdvanceJobsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[21]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1993,7 +2416,7 @@ func (x *AdvanceJobsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdvanceJobsResponse.ProtoReflect.Descriptor instead.
 func (*AdvanceJobsResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{21}
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *AdvanceJobsResponse) GetStatuses() []*JobAttemptStatus {
@@ -2024,7 +2447,7 @@ type JobFinish struct {
 
 func (x *JobFinish) Reset() {
 	*x = JobFinish{}
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[22]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2036,7 +2459,7 @@ func (x *JobFinish) String() string {
 func (*JobFinish) ProtoMessage() {}
 
 func (x *JobFinish) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[22]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2049,7 +2472,7 @@ func (x *JobFinish) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobFinish.ProtoReflect.Descriptor instead.
 func (*JobFinish) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{22}
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *JobFinish) GetLease() *JobLease {
@@ -2159,7 +2582,7 @@ type FinishJobsRequest struct {
 
 func (x *FinishJobsRequest) Reset() {
 	*x = FinishJobsRequest{}
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[23]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2171,7 +2594,7 @@ func (x *FinishJobsRequest) String() string {
 func (*FinishJobsRequest) ProtoMessage() {}
 
 func (x *FinishJobsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[23]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2184,7 +2607,7 @@ func (x *FinishJobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishJobsRequest.ProtoReflect.Descriptor instead.
 func (*FinishJobsRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{23}
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *FinishJobsRequest) GetAttempts() []*JobFinish {
@@ -2204,7 +2627,7 @@ type FinishJobsResponse struct {
 
 func (x *FinishJobsResponse) Reset() {
 	*x = FinishJobsResponse{}
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[24]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2216,7 +2639,7 @@ func (x *FinishJobsResponse) String() string {
 func (*FinishJobsResponse) ProtoMessage() {}
 
 func (x *FinishJobsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[24]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2229,7 +2652,7 @@ func (x *FinishJobsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishJobsResponse.ProtoReflect.Descriptor instead.
 func (*FinishJobsResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{24}
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *FinishJobsResponse) GetStatuses() []*JobAttemptStatus {
@@ -2257,7 +2680,7 @@ type JobSchedule struct {
 
 func (x *JobSchedule) Reset() {
 	*x = JobSchedule{}
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[25]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2269,7 +2692,7 @@ func (x *JobSchedule) String() string {
 func (*JobSchedule) ProtoMessage() {}
 
 func (x *JobSchedule) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[25]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2282,7 +2705,7 @@ func (x *JobSchedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobSchedule.ProtoReflect.Descriptor instead.
 func (*JobSchedule) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{25}
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *JobSchedule) GetName() string {
@@ -2331,7 +2754,7 @@ type ScheduleJobsRequest struct {
 
 func (x *ScheduleJobsRequest) Reset() {
 	*x = ScheduleJobsRequest{}
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[26]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2343,7 +2766,7 @@ func (x *ScheduleJobsRequest) String() string {
 func (*ScheduleJobsRequest) ProtoMessage() {}
 
 func (x *ScheduleJobsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[26]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2356,7 +2779,7 @@ func (x *ScheduleJobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduleJobsRequest.ProtoReflect.Descriptor instead.
 func (*ScheduleJobsRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{26}
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ScheduleJobsRequest) GetWorkerId() string {
@@ -2384,7 +2807,7 @@ type ScheduleJobsResponse struct {
 
 func (x *ScheduleJobsResponse) Reset() {
 	*x = ScheduleJobsResponse{}
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[27]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2396,7 +2819,7 @@ func (x *ScheduleJobsResponse) String() string {
 func (*ScheduleJobsResponse) ProtoMessage() {}
 
 func (x *ScheduleJobsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[27]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2409,7 +2832,7 @@ func (x *ScheduleJobsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduleJobsResponse.ProtoReflect.Descriptor instead.
 func (*ScheduleJobsResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{27}
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ScheduleJobsResponse) GetWarnings() []string {
@@ -2423,18 +2846,23 @@ var File_holdfast_v1_jobs_worker_proto protoreflect.FileDescriptor
 
 const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\n" +
-	"\x1dholdfast/v1/jobs_worker.proto\x12\vholdfast.v1\x1a\x16holdfast/v1/call.proto\x1a\x1dholdfast/v1/jobs_client.proto\x1a\x1dholdfast/v1/large_value.proto\x1a$holdfast/v1/registry_schedules.proto\x1a\x16holdfast/v1/work.proto\"u\n" +
+	"\x1dholdfast/v1/jobs_worker.proto\x12\vholdfast.v1\x1a\x16holdfast/v1/call.proto\x1a\x1dholdfast/v1/jobs_client.proto\x1a\x1dholdfast/v1/large_value.proto\x1a$holdfast/v1/registry_schedules.proto\x1a\x16holdfast/v1/work.proto\"\xe3\x01\n" +
 	"\tJobWorker\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
 	"\x05kinds\x18\x02 \x03(\tR\x05kinds\x12\x12\n" +
 	"\x04host\x18\x03 \x01(\tR\x04host\x12\x18\n" +
 	"\aversion\x18\x04 \x01(\tR\aversion\x12\x14\n" +
-	"\x05slots\x18\x05 \x01(\rR\x05slots\"z\n" +
+	"\x05slots\x18\x05 \x01(\rR\x05slots\x12I\n" +
+	"\x10handler_versions\x18\x06 \x03(\v2\x1e.holdfast.v1.JobHandlerVersionR\x0fhandlerVersions\x12!\n" +
+	"\fderives_keys\x18\a \x01(\bR\vderivesKeys\"A\n" +
+	"\x11JobHandlerVersion\x12\x12\n" +
+	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x18\n" +
+	"\aversion\x18\x02 \x01(\rR\aversion\"z\n" +
 	"\bJobLease\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\tR\x05jobId\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\tR\x05token\x12#\n" +
 	"\rfencing_token\x18\x03 \x01(\x04R\ffencingToken\x12\x1c\n" +
-	"\tinherited\x18\x04 \x01(\x04R\tinherited\"\xa1\x04\n" +
+	"\tinherited\x18\x04 \x01(\x04R\tinherited\"\xcb\x04\n" +
 	"\aJobCall\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x121\n" +
 	"\x04type\x18\x02 \x01(\x0e2\x18.holdfast.v1.JobCallTypeH\x00R\x04type\x88\x01\x01\x12\x1a\n" +
@@ -2451,7 +2879,8 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\tsend_path\x18\v \x01(\tH\x06R\bsendPath\x88\x01\x01\x12\x1b\n" +
 	"\x06winner\x18\f \x01(\tH\aR\x06winner\x88\x01\x01\x129\n" +
 	"\vlarge_value\x18\r \x01(\v2\x18.holdfast.v1.StoredValueR\n" +
-	"largeValueB\a\n" +
+	"largeValue\x12\x1c\n" +
+	"\atook_ms\x18\x0e \x01(\x04H\bR\x06tookMs\x88\x01\x01B\a\n" +
 	"\x05_typeB\b\n" +
 	"\x06_valueB\n" +
 	"\n" +
@@ -2461,7 +2890,22 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\a_numberB\f\n" +
 	"\n" +
 	"_send_pathB\t\n" +
-	"\a_winner\"\xc7\x03\n" +
+	"\a_winnerB\n" +
+	"\n" +
+	"\b_took_ms\"\xd6\x01\n" +
+	"\rJobTraceEvent\x122\n" +
+	"\x04type\x18\x01 \x01(\x0e2\x1e.holdfast.v1.JobTraceEventTypeR\x04type\x12\x12\n" +
+	"\x04step\x18\x02 \x01(\tR\x04step\x12\x12\n" +
+	"\x04path\x18\x03 \x01(\tR\x04path\x12\x13\n" +
+	"\x05at_ms\x18\x04 \x01(\x04R\x04atMs\x12\x1e\n" +
+	"\n" +
+	"overlapped\x18\x05 \x01(\bR\n" +
+	"overlapped\x12\x18\n" +
+	"\aforeign\x18\x06 \x01(\bR\aforeign\x12\x1a\n" +
+	"\bdeadline\x18\a \x01(\bR\bdeadline\"6\n" +
+	"\vJobLateCall\x12\x12\n" +
+	"\x04path\x18\x01 \x01(\tR\x04path\x12\x13\n" +
+	"\x05at_ms\x18\x02 \x01(\x04R\x04atMs\"\xa0\x05\n" +
 	"\n" +
 	"JobAttempt\x12+\n" +
 	"\x05lease\x18\x01 \x01(\v2\x15.holdfast.v1.JobLeaseR\x05lease\x12\x12\n" +
@@ -2476,7 +2920,13 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\rconfirm_start\x18\n" +
 	" \x01(\bR\fconfirmStart\x129\n" +
 	"\vlarge_input\x18\v \x01(\v2\x18.holdfast.v1.StoredValueR\n" +
-	"largeInputB\x10\n" +
+	"largeInput\x12\x16\n" +
+	"\x06traced\x18\f \x01(\bR\x06traced\x120\n" +
+	"\x05trace\x18\r \x03(\v2\x1a.holdfast.v1.JobTraceEventR\x05trace\x12'\n" +
+	"\x0fhandler_version\x18\x0e \x01(\rR\x0ehandlerVersion\x12\x16\n" +
+	"\x06strict\x18\x0f \x01(\bR\x06strict\x12\x15\n" +
+	"\x06key_id\x18\x10 \x01(\tR\x05keyId\x125\n" +
+	"\tlate_call\x18\x11 \x01(\v2\x18.holdfast.v1.JobLateCallR\blateCallB\x10\n" +
 	"\x0e_cancel_reasonB\x10\n" +
 	"\x0e_journal_after\"\xbc\x01\n" +
 	"\x0fPollJobsRequest\x12.\n" +
@@ -2490,11 +2940,12 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\battempts\x18\x01 \x03(\v2\x17.holdfast.v1.JobAttemptR\battempts\"A\n" +
 	"\x12ReadJournalRequest\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\tR\x05jobId\x12\x14\n" +
-	"\x05after\x18\x02 \x01(\x04R\x05after\"\x81\x01\n" +
+	"\x05after\x18\x02 \x01(\x04R\x05after\"\xb3\x01\n" +
 	"\x13ReadJournalResponse\x12.\n" +
 	"\ajournal\x18\x01 \x03(\v2\x14.holdfast.v1.JobCallR\ajournal\x12(\n" +
-	"\rjournal_after\x18\x02 \x01(\x04H\x00R\fjournalAfter\x88\x01\x01B\x10\n" +
-	"\x0e_journal_after\"\xb8\x03\n" +
+	"\rjournal_after\x18\x02 \x01(\x04H\x00R\fjournalAfter\x88\x01\x01\x120\n" +
+	"\x05trace\x18\x03 \x03(\v2\x1a.holdfast.v1.JobTraceEventR\x05traceB\x10\n" +
+	"\x0e_journal_after\"\xdb\x03\n" +
 	"\x10JobAttemptStatus\x12.\n" +
 	"\x05retry\x18\x01 \x01(\v2\x18.holdfast.v1.ErrorDetailR\x05retry\x122\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x1c.holdfast.v1.JobAttemptStateR\x05state\x12+\n" +
@@ -2505,7 +2956,9 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\x06offers\x18\a \x03(\v2\x15.holdfast.v1.JobOfferR\x06offers\x12\x1d\n" +
 	"\n" +
 	"recheck_ms\x18\b \x01(\x04R\trecheckMs\x12%\n" +
-	"\x0eupload_expired\x18\t \x01(\bR\ruploadExpiredB\x10\n" +
+	"\x0eupload_expired\x18\t \x01(\bR\ruploadExpired\x12!\n" +
+	"\ftrace_stored\x18\n" +
+	" \x01(\bR\vtraceStoredB\x10\n" +
 	"\x0e_cancel_reason\"\x90\x01\n" +
 	"\x14HeartbeatJobsRequest\x12.\n" +
 	"\x06worker\x18\x01 \x01(\v2\x16.holdfast.v1.JobWorkerR\x06worker\x12-\n" +
@@ -2541,7 +2994,7 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\tunreached\x18\x02 \x01(\bR\tunreached\x12\x1e\n" +
 	"\n" +
 	"concurrent\x18\x03 \x01(\bR\n" +
-	"concurrent\"\xd1\x04\n" +
+	"concurrent\"\x9e\x05\n" +
 	"\tJobRecord\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x14\n" +
 	"\x05after\x18\x02 \x01(\tR\x05after\x12\x18\n" +
@@ -2556,9 +3009,11 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	" \x01(\v2\x15.holdfast.v1.JobSpawnH\x00R\x05spawn\x123\n" +
 	"\aversion\x18\v \x01(\v2\x17.holdfast.v1.JobVersionH\x00R\aversion\x12\x1c\n" +
 	"\bprogress\x18\f \x01(\fH\x00R\bprogress\x12<\n" +
-	"\flarge_result\x18\x0e \x01(\v2\x17.holdfast.v1.LargeValueH\x00R\vlargeResult\x12'\n" +
+	"\flarge_result\x18\x0e \x01(\v2\x17.holdfast.v1.LargeValueH\x00R\vlargeResult\x121\n" +
+	"\awarning\x18\x11 \x01(\v2\x15.holdfast.v1.JobErrorH\x00R\awarning\x12'\n" +
 	"\x0fprogress_number\x18\r \x01(\x04R\x0eprogressNumber\x12\x17\n" +
-	"\atook_ms\x18\x0f \x01(\x04R\x06tookMsB\x06\n" +
+	"\atook_ms\x18\x0f \x01(\x04R\x06tookMs\x12\x18\n" +
+	"\acleanup\x18\x10 \x01(\bR\acleanupB\x06\n" +
 	"\x04what\"g\n" +
 	"\bJobOffer\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x16\n" +
@@ -2571,7 +3026,7 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\boffer_id\x18\x03 \x01(\tR\aofferId\x12\x1c\n" +
 	"\trejection\x18\x04 \x01(\tR\trejection\x12\x14\n" +
 	"\x05group\x18\x05 \x01(\rR\x05group\x12\x16\n" +
-	"\x06settle\x18\x06 \x01(\bR\x06settle\"\xd2\x01\n" +
+	"\x06settle\x18\x06 \x01(\bR\x06settle\"\xc7\x02\n" +
 	"\n" +
 	"JobAdvance\x12+\n" +
 	"\x05lease\x18\x01 \x01(\v2\x15.holdfast.v1.JobLeaseR\x05lease\x120\n" +
@@ -2579,7 +3034,11 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\x05waits\x18\x03 \x03(\v2\x14.holdfast.v1.JobWaitR\x05waits\x12\x18\n" +
 	"\asuspend\x18\x04 \x01(\bR\asuspend\x12\x1f\n" +
 	"\vcleaning_up\x18\x05 \x01(\bR\n" +
-	"cleaningUp\"I\n" +
+	"cleaningUp\x120\n" +
+	"\x05trace\x18\x06 \x03(\v2\x1a.holdfast.v1.JobTraceEventR\x05trace\x12\x1f\n" +
+	"\vstore_trace\x18\a \x01(\bR\n" +
+	"storeTrace\x12 \n" +
+	"\vprovisional\x18\b \x01(\bR\vprovisional\"I\n" +
 	"\x12AdvanceJobsRequest\x123\n" +
 	"\battempts\x18\x01 \x03(\v2\x17.holdfast.v1.JobAdvanceR\battempts\"P\n" +
 	"\x13AdvanceJobsResponse\x129\n" +
@@ -2619,7 +3078,15 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\x13JOB_CALL_TYPE_CHILD\x10\x05\x12\x19\n" +
 	"\x15JOB_CALL_TYPE_VERSION\x10\x06\x12\x18\n" +
 	"\x14JOB_CALL_TYPE_SELECT\x10\a\x12\x17\n" +
-	"\x13JOB_CALL_TYPE_OTHER\x10\b*\xad\x01\n" +
+	"\x13JOB_CALL_TYPE_OTHER\x10\b*\x85\x02\n" +
+	"\x11JobTraceEventType\x12$\n" +
+	" JOB_TRACE_EVENT_TYPE_UNSPECIFIED\x10\x00\x12\x1f\n" +
+	"\x1bJOB_TRACE_EVENT_TYPE_CALLED\x10\x01\x12!\n" +
+	"\x1dJOB_TRACE_EVENT_TYPE_RECEIVED\x10\x02\x12 \n" +
+	"\x1cJOB_TRACE_EVENT_TYPE_GAVE_UP\x10\x03\x12\x1f\n" +
+	"\x1bJOB_TRACE_EVENT_TYPE_WAIVED\x10\x04\x12!\n" +
+	"\x1dJOB_TRACE_EVENT_TYPE_CANCELED\x10\x05\x12 \n" +
+	"\x1cJOB_TRACE_EVENT_TYPE_RETRIED\x10\x06*\xad\x01\n" +
 	"\x0fJobAttemptState\x12!\n" +
 	"\x1dJOB_ATTEMPT_STATE_UNSPECIFIED\x10\x00\x12\x1d\n" +
 	"\x19JOB_ATTEMPT_STATE_RUNNING\x10\x01\x12\x1f\n" +
@@ -2639,94 +3106,105 @@ func file_holdfast_v1_jobs_worker_proto_rawDescGZIP() []byte {
 	return file_holdfast_v1_jobs_worker_proto_rawDescData
 }
 
-var file_holdfast_v1_jobs_worker_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_holdfast_v1_jobs_worker_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
+var file_holdfast_v1_jobs_worker_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
+var file_holdfast_v1_jobs_worker_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
 var file_holdfast_v1_jobs_worker_proto_goTypes = []any{
 	(JobCallType)(0),              // 0: holdfast.v1.JobCallType
-	(JobAttemptState)(0),          // 1: holdfast.v1.JobAttemptState
-	(*JobWorker)(nil),             // 2: holdfast.v1.JobWorker
-	(*JobLease)(nil),              // 3: holdfast.v1.JobLease
-	(*JobCall)(nil),               // 4: holdfast.v1.JobCall
-	(*JobAttempt)(nil),            // 5: holdfast.v1.JobAttempt
-	(*PollJobsRequest)(nil),       // 6: holdfast.v1.PollJobsRequest
-	(*PollJobsResponse)(nil),      // 7: holdfast.v1.PollJobsResponse
-	(*ReadJournalRequest)(nil),    // 8: holdfast.v1.ReadJournalRequest
-	(*ReadJournalResponse)(nil),   // 9: holdfast.v1.ReadJournalResponse
-	(*JobAttemptStatus)(nil),      // 10: holdfast.v1.JobAttemptStatus
-	(*HeartbeatJobsRequest)(nil),  // 11: holdfast.v1.HeartbeatJobsRequest
-	(*HeartbeatJobsResponse)(nil), // 12: holdfast.v1.HeartbeatJobsResponse
-	(*JobFailure)(nil),            // 13: holdfast.v1.JobFailure
-	(*JobStepFailure)(nil),        // 14: holdfast.v1.JobStepFailure
-	(*JobInterruption)(nil),       // 15: holdfast.v1.JobInterruption
-	(*JobSpawn)(nil),              // 16: holdfast.v1.JobSpawn
-	(*JobVersion)(nil),            // 17: holdfast.v1.JobVersion
-	(*JobRecord)(nil),             // 18: holdfast.v1.JobRecord
-	(*JobOffer)(nil),              // 19: holdfast.v1.JobOffer
-	(*JobWait)(nil),               // 20: holdfast.v1.JobWait
-	(*JobAdvance)(nil),            // 21: holdfast.v1.JobAdvance
-	(*AdvanceJobsRequest)(nil),    // 22: holdfast.v1.AdvanceJobsRequest
-	(*AdvanceJobsResponse)(nil),   // 23: holdfast.v1.AdvanceJobsResponse
-	(*JobFinish)(nil),             // 24: holdfast.v1.JobFinish
-	(*FinishJobsRequest)(nil),     // 25: holdfast.v1.FinishJobsRequest
-	(*FinishJobsResponse)(nil),    // 26: holdfast.v1.FinishJobsResponse
-	(*JobSchedule)(nil),           // 27: holdfast.v1.JobSchedule
-	(*ScheduleJobsRequest)(nil),   // 28: holdfast.v1.ScheduleJobsRequest
-	(*ScheduleJobsResponse)(nil),  // 29: holdfast.v1.ScheduleJobsResponse
-	(*JobError)(nil),              // 30: holdfast.v1.JobError
-	(*StoredValue)(nil),           // 31: holdfast.v1.StoredValue
-	(*Label)(nil),                 // 32: holdfast.v1.Label
-	(*ErrorDetail)(nil),           // 33: holdfast.v1.ErrorDetail
-	(*Backoff)(nil),               // 34: holdfast.v1.Backoff
-	(*JobSpec)(nil),               // 35: holdfast.v1.JobSpec
-	(*LargeValue)(nil),            // 36: holdfast.v1.LargeValue
-	(ScheduleOverlap)(0),          // 37: holdfast.v1.ScheduleOverlap
+	(JobTraceEventType)(0),        // 1: holdfast.v1.JobTraceEventType
+	(JobAttemptState)(0),          // 2: holdfast.v1.JobAttemptState
+	(*JobWorker)(nil),             // 3: holdfast.v1.JobWorker
+	(*JobHandlerVersion)(nil),     // 4: holdfast.v1.JobHandlerVersion
+	(*JobLease)(nil),              // 5: holdfast.v1.JobLease
+	(*JobCall)(nil),               // 6: holdfast.v1.JobCall
+	(*JobTraceEvent)(nil),         // 7: holdfast.v1.JobTraceEvent
+	(*JobLateCall)(nil),           // 8: holdfast.v1.JobLateCall
+	(*JobAttempt)(nil),            // 9: holdfast.v1.JobAttempt
+	(*PollJobsRequest)(nil),       // 10: holdfast.v1.PollJobsRequest
+	(*PollJobsResponse)(nil),      // 11: holdfast.v1.PollJobsResponse
+	(*ReadJournalRequest)(nil),    // 12: holdfast.v1.ReadJournalRequest
+	(*ReadJournalResponse)(nil),   // 13: holdfast.v1.ReadJournalResponse
+	(*JobAttemptStatus)(nil),      // 14: holdfast.v1.JobAttemptStatus
+	(*HeartbeatJobsRequest)(nil),  // 15: holdfast.v1.HeartbeatJobsRequest
+	(*HeartbeatJobsResponse)(nil), // 16: holdfast.v1.HeartbeatJobsResponse
+	(*JobFailure)(nil),            // 17: holdfast.v1.JobFailure
+	(*JobStepFailure)(nil),        // 18: holdfast.v1.JobStepFailure
+	(*JobInterruption)(nil),       // 19: holdfast.v1.JobInterruption
+	(*JobSpawn)(nil),              // 20: holdfast.v1.JobSpawn
+	(*JobVersion)(nil),            // 21: holdfast.v1.JobVersion
+	(*JobRecord)(nil),             // 22: holdfast.v1.JobRecord
+	(*JobOffer)(nil),              // 23: holdfast.v1.JobOffer
+	(*JobWait)(nil),               // 24: holdfast.v1.JobWait
+	(*JobAdvance)(nil),            // 25: holdfast.v1.JobAdvance
+	(*AdvanceJobsRequest)(nil),    // 26: holdfast.v1.AdvanceJobsRequest
+	(*AdvanceJobsResponse)(nil),   // 27: holdfast.v1.AdvanceJobsResponse
+	(*JobFinish)(nil),             // 28: holdfast.v1.JobFinish
+	(*FinishJobsRequest)(nil),     // 29: holdfast.v1.FinishJobsRequest
+	(*FinishJobsResponse)(nil),    // 30: holdfast.v1.FinishJobsResponse
+	(*JobSchedule)(nil),           // 31: holdfast.v1.JobSchedule
+	(*ScheduleJobsRequest)(nil),   // 32: holdfast.v1.ScheduleJobsRequest
+	(*ScheduleJobsResponse)(nil),  // 33: holdfast.v1.ScheduleJobsResponse
+	(*JobError)(nil),              // 34: holdfast.v1.JobError
+	(*StoredValue)(nil),           // 35: holdfast.v1.StoredValue
+	(*Label)(nil),                 // 36: holdfast.v1.Label
+	(*ErrorDetail)(nil),           // 37: holdfast.v1.ErrorDetail
+	(*Backoff)(nil),               // 38: holdfast.v1.Backoff
+	(*JobSpec)(nil),               // 39: holdfast.v1.JobSpec
+	(*LargeValue)(nil),            // 40: holdfast.v1.LargeValue
+	(ScheduleOverlap)(0),          // 41: holdfast.v1.ScheduleOverlap
 }
 var file_holdfast_v1_jobs_worker_proto_depIdxs = []int32{
-	0,  // 0: holdfast.v1.JobCall.type:type_name -> holdfast.v1.JobCallType
-	30, // 1: holdfast.v1.JobCall.error:type_name -> holdfast.v1.JobError
-	31, // 2: holdfast.v1.JobCall.large_value:type_name -> holdfast.v1.StoredValue
-	3,  // 3: holdfast.v1.JobAttempt.lease:type_name -> holdfast.v1.JobLease
-	32, // 4: holdfast.v1.JobAttempt.labels:type_name -> holdfast.v1.Label
-	4,  // 5: holdfast.v1.JobAttempt.journal:type_name -> holdfast.v1.JobCall
-	31, // 6: holdfast.v1.JobAttempt.large_input:type_name -> holdfast.v1.StoredValue
-	2,  // 7: holdfast.v1.PollJobsRequest.worker:type_name -> holdfast.v1.JobWorker
-	5,  // 8: holdfast.v1.PollJobsResponse.attempts:type_name -> holdfast.v1.JobAttempt
-	4,  // 9: holdfast.v1.ReadJournalResponse.journal:type_name -> holdfast.v1.JobCall
-	33, // 10: holdfast.v1.JobAttemptStatus.retry:type_name -> holdfast.v1.ErrorDetail
-	1,  // 11: holdfast.v1.JobAttemptStatus.state:type_name -> holdfast.v1.JobAttemptState
-	30, // 12: holdfast.v1.JobAttemptStatus.error:type_name -> holdfast.v1.JobError
-	4,  // 13: holdfast.v1.JobAttemptStatus.recorded:type_name -> holdfast.v1.JobCall
-	4,  // 14: holdfast.v1.JobAttemptStatus.resolved:type_name -> holdfast.v1.JobCall
-	19, // 15: holdfast.v1.JobAttemptStatus.offers:type_name -> holdfast.v1.JobOffer
-	2,  // 16: holdfast.v1.HeartbeatJobsRequest.worker:type_name -> holdfast.v1.JobWorker
-	3,  // 17: holdfast.v1.HeartbeatJobsRequest.leases:type_name -> holdfast.v1.JobLease
-	10, // 18: holdfast.v1.HeartbeatJobsResponse.statuses:type_name -> holdfast.v1.JobAttemptStatus
-	13, // 19: holdfast.v1.JobStepFailure.failure:type_name -> holdfast.v1.JobFailure
-	34, // 20: holdfast.v1.JobStepFailure.backoff:type_name -> holdfast.v1.Backoff
-	35, // 21: holdfast.v1.JobSpawn.job:type_name -> holdfast.v1.JobSpec
-	14, // 22: holdfast.v1.JobRecord.failure:type_name -> holdfast.v1.JobStepFailure
-	15, // 23: holdfast.v1.JobRecord.interrupted:type_name -> holdfast.v1.JobInterruption
-	16, // 24: holdfast.v1.JobRecord.spawn:type_name -> holdfast.v1.JobSpawn
-	17, // 25: holdfast.v1.JobRecord.version:type_name -> holdfast.v1.JobVersion
-	36, // 26: holdfast.v1.JobRecord.large_result:type_name -> holdfast.v1.LargeValue
-	3,  // 27: holdfast.v1.JobAdvance.lease:type_name -> holdfast.v1.JobLease
-	18, // 28: holdfast.v1.JobAdvance.records:type_name -> holdfast.v1.JobRecord
-	20, // 29: holdfast.v1.JobAdvance.waits:type_name -> holdfast.v1.JobWait
-	21, // 30: holdfast.v1.AdvanceJobsRequest.attempts:type_name -> holdfast.v1.JobAdvance
-	10, // 31: holdfast.v1.AdvanceJobsResponse.statuses:type_name -> holdfast.v1.JobAttemptStatus
-	3,  // 32: holdfast.v1.JobFinish.lease:type_name -> holdfast.v1.JobLease
-	13, // 33: holdfast.v1.JobFinish.failure:type_name -> holdfast.v1.JobFailure
-	36, // 34: holdfast.v1.JobFinish.large_result:type_name -> holdfast.v1.LargeValue
-	24, // 35: holdfast.v1.FinishJobsRequest.attempts:type_name -> holdfast.v1.JobFinish
-	10, // 36: holdfast.v1.FinishJobsResponse.statuses:type_name -> holdfast.v1.JobAttemptStatus
-	35, // 37: holdfast.v1.JobSchedule.job:type_name -> holdfast.v1.JobSpec
-	37, // 38: holdfast.v1.JobSchedule.overlap:type_name -> holdfast.v1.ScheduleOverlap
-	27, // 39: holdfast.v1.ScheduleJobsRequest.schedules:type_name -> holdfast.v1.JobSchedule
-	40, // [40:40] is the sub-list for method output_type
-	40, // [40:40] is the sub-list for method input_type
-	40, // [40:40] is the sub-list for extension type_name
-	40, // [40:40] is the sub-list for extension extendee
-	0,  // [0:40] is the sub-list for field type_name
+	4,  // 0: holdfast.v1.JobWorker.handler_versions:type_name -> holdfast.v1.JobHandlerVersion
+	0,  // 1: holdfast.v1.JobCall.type:type_name -> holdfast.v1.JobCallType
+	34, // 2: holdfast.v1.JobCall.error:type_name -> holdfast.v1.JobError
+	35, // 3: holdfast.v1.JobCall.large_value:type_name -> holdfast.v1.StoredValue
+	1,  // 4: holdfast.v1.JobTraceEvent.type:type_name -> holdfast.v1.JobTraceEventType
+	5,  // 5: holdfast.v1.JobAttempt.lease:type_name -> holdfast.v1.JobLease
+	36, // 6: holdfast.v1.JobAttempt.labels:type_name -> holdfast.v1.Label
+	6,  // 7: holdfast.v1.JobAttempt.journal:type_name -> holdfast.v1.JobCall
+	35, // 8: holdfast.v1.JobAttempt.large_input:type_name -> holdfast.v1.StoredValue
+	7,  // 9: holdfast.v1.JobAttempt.trace:type_name -> holdfast.v1.JobTraceEvent
+	8,  // 10: holdfast.v1.JobAttempt.late_call:type_name -> holdfast.v1.JobLateCall
+	3,  // 11: holdfast.v1.PollJobsRequest.worker:type_name -> holdfast.v1.JobWorker
+	9,  // 12: holdfast.v1.PollJobsResponse.attempts:type_name -> holdfast.v1.JobAttempt
+	6,  // 13: holdfast.v1.ReadJournalResponse.journal:type_name -> holdfast.v1.JobCall
+	7,  // 14: holdfast.v1.ReadJournalResponse.trace:type_name -> holdfast.v1.JobTraceEvent
+	37, // 15: holdfast.v1.JobAttemptStatus.retry:type_name -> holdfast.v1.ErrorDetail
+	2,  // 16: holdfast.v1.JobAttemptStatus.state:type_name -> holdfast.v1.JobAttemptState
+	34, // 17: holdfast.v1.JobAttemptStatus.error:type_name -> holdfast.v1.JobError
+	6,  // 18: holdfast.v1.JobAttemptStatus.recorded:type_name -> holdfast.v1.JobCall
+	6,  // 19: holdfast.v1.JobAttemptStatus.resolved:type_name -> holdfast.v1.JobCall
+	23, // 20: holdfast.v1.JobAttemptStatus.offers:type_name -> holdfast.v1.JobOffer
+	3,  // 21: holdfast.v1.HeartbeatJobsRequest.worker:type_name -> holdfast.v1.JobWorker
+	5,  // 22: holdfast.v1.HeartbeatJobsRequest.leases:type_name -> holdfast.v1.JobLease
+	14, // 23: holdfast.v1.HeartbeatJobsResponse.statuses:type_name -> holdfast.v1.JobAttemptStatus
+	17, // 24: holdfast.v1.JobStepFailure.failure:type_name -> holdfast.v1.JobFailure
+	38, // 25: holdfast.v1.JobStepFailure.backoff:type_name -> holdfast.v1.Backoff
+	39, // 26: holdfast.v1.JobSpawn.job:type_name -> holdfast.v1.JobSpec
+	18, // 27: holdfast.v1.JobRecord.failure:type_name -> holdfast.v1.JobStepFailure
+	19, // 28: holdfast.v1.JobRecord.interrupted:type_name -> holdfast.v1.JobInterruption
+	20, // 29: holdfast.v1.JobRecord.spawn:type_name -> holdfast.v1.JobSpawn
+	21, // 30: holdfast.v1.JobRecord.version:type_name -> holdfast.v1.JobVersion
+	40, // 31: holdfast.v1.JobRecord.large_result:type_name -> holdfast.v1.LargeValue
+	34, // 32: holdfast.v1.JobRecord.warning:type_name -> holdfast.v1.JobError
+	5,  // 33: holdfast.v1.JobAdvance.lease:type_name -> holdfast.v1.JobLease
+	22, // 34: holdfast.v1.JobAdvance.records:type_name -> holdfast.v1.JobRecord
+	24, // 35: holdfast.v1.JobAdvance.waits:type_name -> holdfast.v1.JobWait
+	7,  // 36: holdfast.v1.JobAdvance.trace:type_name -> holdfast.v1.JobTraceEvent
+	25, // 37: holdfast.v1.AdvanceJobsRequest.attempts:type_name -> holdfast.v1.JobAdvance
+	14, // 38: holdfast.v1.AdvanceJobsResponse.statuses:type_name -> holdfast.v1.JobAttemptStatus
+	5,  // 39: holdfast.v1.JobFinish.lease:type_name -> holdfast.v1.JobLease
+	17, // 40: holdfast.v1.JobFinish.failure:type_name -> holdfast.v1.JobFailure
+	40, // 41: holdfast.v1.JobFinish.large_result:type_name -> holdfast.v1.LargeValue
+	28, // 42: holdfast.v1.FinishJobsRequest.attempts:type_name -> holdfast.v1.JobFinish
+	14, // 43: holdfast.v1.FinishJobsResponse.statuses:type_name -> holdfast.v1.JobAttemptStatus
+	39, // 44: holdfast.v1.JobSchedule.job:type_name -> holdfast.v1.JobSpec
+	41, // 45: holdfast.v1.JobSchedule.overlap:type_name -> holdfast.v1.ScheduleOverlap
+	31, // 46: holdfast.v1.ScheduleJobsRequest.schedules:type_name -> holdfast.v1.JobSchedule
+	47, // [47:47] is the sub-list for method output_type
+	47, // [47:47] is the sub-list for method input_type
+	47, // [47:47] is the sub-list for extension type_name
+	47, // [47:47] is the sub-list for extension extendee
+	0,  // [0:47] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_v1_jobs_worker_proto_init() }
@@ -2739,12 +3217,12 @@ func file_holdfast_v1_jobs_worker_proto_init() {
 	file_holdfast_v1_large_value_proto_init()
 	file_holdfast_v1_registry_schedules_proto_init()
 	file_holdfast_v1_work_proto_init()
-	file_holdfast_v1_jobs_worker_proto_msgTypes[2].OneofWrappers = []any{}
 	file_holdfast_v1_jobs_worker_proto_msgTypes[3].OneofWrappers = []any{}
-	file_holdfast_v1_jobs_worker_proto_msgTypes[7].OneofWrappers = []any{}
-	file_holdfast_v1_jobs_worker_proto_msgTypes[8].OneofWrappers = []any{}
-	file_holdfast_v1_jobs_worker_proto_msgTypes[12].OneofWrappers = []any{}
-	file_holdfast_v1_jobs_worker_proto_msgTypes[16].OneofWrappers = []any{
+	file_holdfast_v1_jobs_worker_proto_msgTypes[6].OneofWrappers = []any{}
+	file_holdfast_v1_jobs_worker_proto_msgTypes[10].OneofWrappers = []any{}
+	file_holdfast_v1_jobs_worker_proto_msgTypes[11].OneofWrappers = []any{}
+	file_holdfast_v1_jobs_worker_proto_msgTypes[15].OneofWrappers = []any{}
+	file_holdfast_v1_jobs_worker_proto_msgTypes[19].OneofWrappers = []any{
 		(*JobRecord_Result)(nil),
 		(*JobRecord_Failure)(nil),
 		(*JobRecord_Interrupted)(nil),
@@ -2756,21 +3234,22 @@ func file_holdfast_v1_jobs_worker_proto_init() {
 		(*JobRecord_Version)(nil),
 		(*JobRecord_Progress)(nil),
 		(*JobRecord_LargeResult)(nil),
+		(*JobRecord_Warning)(nil),
 	}
-	file_holdfast_v1_jobs_worker_proto_msgTypes[22].OneofWrappers = []any{
+	file_holdfast_v1_jobs_worker_proto_msgTypes[25].OneofWrappers = []any{
 		(*JobFinish_Result)(nil),
 		(*JobFinish_Failure)(nil),
 		(*JobFinish_Release)(nil),
 		(*JobFinish_LargeResult)(nil),
 	}
-	file_holdfast_v1_jobs_worker_proto_msgTypes[25].OneofWrappers = []any{}
+	file_holdfast_v1_jobs_worker_proto_msgTypes[28].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_v1_jobs_worker_proto_rawDesc), len(file_holdfast_v1_jobs_worker_proto_rawDesc)),
-			NumEnums:      2,
-			NumMessages:   28,
+			NumEnums:      3,
+			NumMessages:   31,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -39,7 +39,12 @@ type ClaimNextRequest struct {
 	Start bool `protobuf:"varint,7,opt,name=start,proto3" json:"start,omitempty"`
 	// How many of the processes the caller cannot start at once. For those, the claim stops at the
 	// first process that a short delay or the caller's death could harm. It excludes wait_ms.
-	Prefetch      int64 `protobuf:"varint,8,opt,name=prefetch,proto3" json:"prefetch,omitempty"`
+	Prefetch int64 `protobuf:"varint,8,opt,name=prefetch,proto3" json:"prefetch,omitempty"`
+	// The caller's versions for some of the kinds. A process with a handler version goes only to a claim
+	// with at least that version. Needs format 4.
+	HandlerVersions []*HandlerVersion `protobuf:"bytes,9,rep,name=handler_versions,json=handlerVersions,proto3" json:"handler_versions,omitempty"`
+	// The caller uses ParentLink.key_id. Otherwise it gets no process that has one.
+	DerivesKeys   bool `protobuf:"varint,10,opt,name=derives_keys,json=derivesKeys,proto3" json:"derives_keys,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -128,6 +133,20 @@ func (x *ClaimNextRequest) GetPrefetch() int64 {
 		return x.Prefetch
 	}
 	return 0
+}
+
+func (x *ClaimNextRequest) GetHandlerVersions() []*HandlerVersion {
+	if x != nil {
+		return x.HandlerVersions
+	}
+	return nil
+}
+
+func (x *ClaimNextRequest) GetDerivesKeys() bool {
+	if x != nil {
+		return x.DerivesKeys
+	}
+	return false
 }
 
 // ClaimedProcess is one process that ClaimNext leased.
@@ -415,7 +434,9 @@ type ReleaseForRetryRequest struct {
 	// Why the attempt failed, if it did.
 	Failure *RunFailure `protobuf:"bytes,4,opt,name=failure,proto3" json:"failure,omitempty"`
 	// The holder did nothing with the process. A first dispatch then counts as no attempt.
-	Unstarted     bool `protobuf:"varint,5,opt,name=unstarted,proto3" json:"unstarted,omitempty"`
+	Unstarted bool `protobuf:"varint,5,opt,name=unstarted,proto3" json:"unstarted,omitempty"`
+	// The failure is shown and backs off, but uses no attempt. Needs format 4.
+	Uncounted     bool `protobuf:"varint,6,opt,name=uncounted,proto3" json:"uncounted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -481,6 +502,13 @@ func (x *ReleaseForRetryRequest) GetFailure() *RunFailure {
 func (x *ReleaseForRetryRequest) GetUnstarted() bool {
 	if x != nil {
 		return x.Unstarted
+	}
+	return false
+}
+
+func (x *ReleaseForRetryRequest) GetUncounted() bool {
+	if x != nil {
+		return x.Uncounted
 	}
 	return false
 }
@@ -633,7 +661,11 @@ type UpdateProcessRequest struct {
 	// Added to the declared event types. Redeclaring a name requires an identical declaration.
 	EventTypes []*ProcessEventType `protobuf:"bytes,5,rep,name=event_types,json=eventTypes,proto3" json:"event_types,omitempty"`
 	// Replaces the limit keys of the process. A live lease keeps its current keys.
-	LimitKeys     *LimitKeys `protobuf:"bytes,6,opt,name=limit_keys,json=limitKeys,proto3" json:"limit_keys,omitempty"`
+	LimitKeys *LimitKeys `protobuf:"bytes,6,opt,name=limit_keys,json=limitKeys,proto3" json:"limit_keys,omitempty"`
+	// Confirms a provisional suspension, or wakes the process. Needs format 4.
+	Suspension *SuspensionUpdate `protobuf:"bytes,7,opt,name=suspension,proto3" json:"suspension,omitempty"`
+	// Makes a strict job lenient. Needs format 4.
+	Lenient       bool `protobuf:"varint,8,opt,name=lenient,proto3" json:"lenient,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -708,6 +740,20 @@ func (x *UpdateProcessRequest) GetLimitKeys() *LimitKeys {
 		return x.LimitKeys
 	}
 	return nil
+}
+
+func (x *UpdateProcessRequest) GetSuspension() *SuspensionUpdate {
+	if x != nil {
+		return x.Suspension
+	}
+	return nil
+}
+
+func (x *UpdateProcessRequest) GetLenient() bool {
+	if x != nil {
+		return x.Lenient
+	}
+	return false
 }
 
 // LimitKeys wraps the keys of an update, so that an empty list differs from an absent one.
@@ -1345,7 +1391,7 @@ var File_holdfast_v1_registry_queue_proto protoreflect.FileDescriptor
 
 const file_holdfast_v1_registry_queue_proto_rawDesc = "" +
 	"\n" +
-	" holdfast/v1/registry_queue.proto\x12\vholdfast.v1\x1a\x16holdfast/v1/call.proto\x1a\x1dholdfast/v1/large_value.proto\x1a\x17holdfast/v1/lease.proto\x1a\x19holdfast/v1/process.proto\x1a\x16holdfast/v1/work.proto\"\x8c\x02\n" +
+	" holdfast/v1/registry_queue.proto\x12\vholdfast.v1\x1a\x16holdfast/v1/call.proto\x1a\x1dholdfast/v1/large_value.proto\x1a\x17holdfast/v1/lease.proto\x1a\x19holdfast/v1/process.proto\x1a\x16holdfast/v1/work.proto\"\xf7\x02\n" +
 	"\x10ClaimNextRequest\x125\n" +
 	"\x05owner\x18\x01 \x01(\v2\x1f.holdfast.v1.LeaseOwnerIdentityR\x05owner\x12\x15\n" +
 	"\x06ttl_ms\x18\x02 \x01(\x04R\x05ttlMs\x12\x14\n" +
@@ -1354,7 +1400,10 @@ const file_holdfast_v1_registry_queue_proto_rawDesc = "" +
 	"\await_ms\x18\x05 \x01(\x04R\x06waitMs\x123\n" +
 	"\asession\x18\x06 \x01(\v2\x19.holdfast.v1.SessionStampR\asession\x12\x14\n" +
 	"\x05start\x18\a \x01(\bR\x05start\x12\x1a\n" +
-	"\bprefetch\x18\b \x01(\x03R\bprefetch\"\xac\x01\n" +
+	"\bprefetch\x18\b \x01(\x03R\bprefetch\x12F\n" +
+	"\x10handler_versions\x18\t \x03(\v2\x1b.holdfast.v1.HandlerVersionR\x0fhandlerVersions\x12!\n" +
+	"\fderives_keys\x18\n" +
+	" \x01(\bR\vderivesKeys\"\xac\x01\n" +
 	"\x0eClaimedProcess\x12/\n" +
 	"\x05lease\x18\x01 \x01(\v2\x19.holdfast.v1.ProcessLeaseR\x05lease\x122\n" +
 	"\x06record\x18\x02 \x01(\v2\x1a.holdfast.v1.ProcessRecordR\x06record\x12\x18\n" +
@@ -1376,7 +1425,7 @@ const file_holdfast_v1_registry_queue_proto_rawDesc = "" +
 	"\vlease_token\x18\a \x01(\tR\n" +
 	"leaseToken\x12#\n" +
 	"\rfencing_token\x18\b \x01(\x04R\ffencingTokenB\b\n" +
-	"\x06_input\"\x97\x02\n" +
+	"\x06_input\"\xb5\x02\n" +
 	"\x16ReleaseForRetryRequest\x12C\n" +
 	"\n" +
 	"completion\x18\x01 \x01(\v2#.holdfast.v1.ProcessLeaseCompletionR\n" +
@@ -1385,7 +1434,8 @@ const file_holdfast_v1_registry_queue_proto_rawDesc = "" +
 	"not_before\x18\x02 \x01(\v2\x13.holdfast.v1.MomentR\tnotBefore\x123\n" +
 	"\asession\x18\x03 \x01(\v2\x19.holdfast.v1.SessionStampR\asession\x121\n" +
 	"\afailure\x18\x04 \x01(\v2\x17.holdfast.v1.RunFailureR\afailure\x12\x1c\n" +
-	"\tunstarted\x18\x05 \x01(\bR\tunstarted\"\x19\n" +
+	"\tunstarted\x18\x05 \x01(\bR\tunstarted\x12\x1c\n" +
+	"\tuncounted\x18\x06 \x01(\bR\tuncounted\"\x19\n" +
 	"\x17ReleaseForRetryResponse\"\xb7\x01\n" +
 	"\vParkRequest\x12C\n" +
 	"\n" +
@@ -1393,7 +1443,7 @@ const file_holdfast_v1_registry_queue_proto_rawDesc = "" +
 	"completion\x12.\n" +
 	"\aparking\x18\x02 \x01(\v2\x14.holdfast.v1.ParkingR\aparking\x123\n" +
 	"\asession\x18\x03 \x01(\v2\x19.holdfast.v1.SessionStampR\asession\"\x0e\n" +
-	"\fParkResponse\"\xc9\x02\n" +
+	"\fParkResponse\"\xa2\x03\n" +
 	"\x14UpdateProcessRequest\x12\x1d\n" +
 	"\n" +
 	"process_id\x18\x01 \x01(\tR\tprocessId\x122\n" +
@@ -1404,7 +1454,11 @@ const file_holdfast_v1_registry_queue_proto_rawDesc = "" +
 	"\vevent_types\x18\x05 \x03(\v2\x1d.holdfast.v1.ProcessEventTypeR\n" +
 	"eventTypes\x125\n" +
 	"\n" +
-	"limit_keys\x18\x06 \x01(\v2\x16.holdfast.v1.LimitKeysR\tlimitKeys\"\x1f\n" +
+	"limit_keys\x18\x06 \x01(\v2\x16.holdfast.v1.LimitKeysR\tlimitKeys\x12=\n" +
+	"\n" +
+	"suspension\x18\a \x01(\v2\x1d.holdfast.v1.SuspensionUpdateR\n" +
+	"suspension\x12\x18\n" +
+	"\alenient\x18\b \x01(\bR\alenient\"\x1f\n" +
 	"\tLimitKeys\x12\x12\n" +
 	"\x04keys\x18\x01 \x03(\tR\x04keys\"K\n" +
 	"\x15UpdateProcessResponse\x122\n" +
@@ -1488,60 +1542,64 @@ var file_holdfast_v1_registry_queue_proto_goTypes = []any{
 	(*AppendEventsResponse)(nil),    // 21: holdfast.v1.AppendEventsResponse
 	(*LeaseOwnerIdentity)(nil),      // 22: holdfast.v1.LeaseOwnerIdentity
 	(*SessionStamp)(nil),            // 23: holdfast.v1.SessionStamp
-	(*ProcessLease)(nil),            // 24: holdfast.v1.ProcessLease
-	(*ProcessRecord)(nil),           // 25: holdfast.v1.ProcessRecord
-	(*ProcessLeaseCompletion)(nil),  // 26: holdfast.v1.ProcessLeaseCompletion
-	(*Moment)(nil),                  // 27: holdfast.v1.Moment
-	(*RunFailure)(nil),              // 28: holdfast.v1.RunFailure
-	(*Parking)(nil),                 // 29: holdfast.v1.Parking
-	(*ProcessPolicy)(nil),           // 30: holdfast.v1.ProcessPolicy
-	(*ProcessEventType)(nil),        // 31: holdfast.v1.ProcessEventType
-	(ReadLevel)(0),                  // 32: holdfast.v1.ReadLevel
-	(*WorkCount)(nil),               // 33: holdfast.v1.WorkCount
-	(*ProcessAwaitOutput)(nil),      // 34: holdfast.v1.ProcessAwaitOutput
-	(*Fence)(nil),                   // 35: holdfast.v1.Fence
-	(*LargeValue)(nil),              // 36: holdfast.v1.LargeValue
-	(*ErrorDetail)(nil),             // 37: holdfast.v1.ErrorDetail
+	(*HandlerVersion)(nil),          // 24: holdfast.v1.HandlerVersion
+	(*ProcessLease)(nil),            // 25: holdfast.v1.ProcessLease
+	(*ProcessRecord)(nil),           // 26: holdfast.v1.ProcessRecord
+	(*ProcessLeaseCompletion)(nil),  // 27: holdfast.v1.ProcessLeaseCompletion
+	(*Moment)(nil),                  // 28: holdfast.v1.Moment
+	(*RunFailure)(nil),              // 29: holdfast.v1.RunFailure
+	(*Parking)(nil),                 // 30: holdfast.v1.Parking
+	(*ProcessPolicy)(nil),           // 31: holdfast.v1.ProcessPolicy
+	(*ProcessEventType)(nil),        // 32: holdfast.v1.ProcessEventType
+	(*SuspensionUpdate)(nil),        // 33: holdfast.v1.SuspensionUpdate
+	(ReadLevel)(0),                  // 34: holdfast.v1.ReadLevel
+	(*WorkCount)(nil),               // 35: holdfast.v1.WorkCount
+	(*ProcessAwaitOutput)(nil),      // 36: holdfast.v1.ProcessAwaitOutput
+	(*Fence)(nil),                   // 37: holdfast.v1.Fence
+	(*LargeValue)(nil),              // 38: holdfast.v1.LargeValue
+	(*ErrorDetail)(nil),             // 39: holdfast.v1.ErrorDetail
 }
 var file_holdfast_v1_registry_queue_proto_depIdxs = []int32{
 	22, // 0: holdfast.v1.ClaimNextRequest.owner:type_name -> holdfast.v1.LeaseOwnerIdentity
 	23, // 1: holdfast.v1.ClaimNextRequest.session:type_name -> holdfast.v1.SessionStamp
-	24, // 2: holdfast.v1.ClaimedProcess.lease:type_name -> holdfast.v1.ProcessLease
-	25, // 3: holdfast.v1.ClaimedProcess.record:type_name -> holdfast.v1.ProcessRecord
-	1,  // 4: holdfast.v1.ClaimNextResponse.claims:type_name -> holdfast.v1.ClaimedProcess
-	3,  // 5: holdfast.v1.ClaimNextResponse.compact:type_name -> holdfast.v1.CompactClaims
-	4,  // 6: holdfast.v1.CompactClaims.claims:type_name -> holdfast.v1.CompactClaim
-	26, // 7: holdfast.v1.ReleaseForRetryRequest.completion:type_name -> holdfast.v1.ProcessLeaseCompletion
-	27, // 8: holdfast.v1.ReleaseForRetryRequest.not_before:type_name -> holdfast.v1.Moment
-	23, // 9: holdfast.v1.ReleaseForRetryRequest.session:type_name -> holdfast.v1.SessionStamp
-	28, // 10: holdfast.v1.ReleaseForRetryRequest.failure:type_name -> holdfast.v1.RunFailure
-	26, // 11: holdfast.v1.ParkRequest.completion:type_name -> holdfast.v1.ProcessLeaseCompletion
-	29, // 12: holdfast.v1.ParkRequest.parking:type_name -> holdfast.v1.Parking
-	23, // 13: holdfast.v1.ParkRequest.session:type_name -> holdfast.v1.SessionStamp
-	30, // 14: holdfast.v1.UpdateProcessRequest.policy:type_name -> holdfast.v1.ProcessPolicy
-	27, // 15: holdfast.v1.UpdateProcessRequest.not_before:type_name -> holdfast.v1.Moment
-	23, // 16: holdfast.v1.UpdateProcessRequest.session:type_name -> holdfast.v1.SessionStamp
-	31, // 17: holdfast.v1.UpdateProcessRequest.event_types:type_name -> holdfast.v1.ProcessEventType
-	10, // 18: holdfast.v1.UpdateProcessRequest.limit_keys:type_name -> holdfast.v1.LimitKeys
-	25, // 19: holdfast.v1.UpdateProcessResponse.record:type_name -> holdfast.v1.ProcessRecord
-	32, // 20: holdfast.v1.WorkCountsRequest.read_level:type_name -> holdfast.v1.ReadLevel
-	33, // 21: holdfast.v1.WorkCountsResponse.counts:type_name -> holdfast.v1.WorkCount
-	34, // 22: holdfast.v1.ProcessEnd.output:type_name -> holdfast.v1.ProcessAwaitOutput
-	35, // 23: holdfast.v1.ProcessEnd.fence:type_name -> holdfast.v1.Fence
-	36, // 24: holdfast.v1.ProcessEnd.large_result:type_name -> holdfast.v1.LargeValue
-	37, // 25: holdfast.v1.RefusedEnd.refusal:type_name -> holdfast.v1.ErrorDetail
-	14, // 26: holdfast.v1.FinishProcessesRequest.ends:type_name -> holdfast.v1.ProcessEnd
-	23, // 27: holdfast.v1.FinishProcessesRequest.session:type_name -> holdfast.v1.SessionStamp
-	15, // 28: holdfast.v1.FinishProcessesResponse.refused:type_name -> holdfast.v1.RefusedEnd
-	35, // 29: holdfast.v1.EventAppend.fence:type_name -> holdfast.v1.Fence
-	37, // 30: holdfast.v1.AppendedEvent.refusal:type_name -> holdfast.v1.ErrorDetail
-	18, // 31: holdfast.v1.AppendEventsRequest.appends:type_name -> holdfast.v1.EventAppend
-	19, // 32: holdfast.v1.AppendEventsResponse.results:type_name -> holdfast.v1.AppendedEvent
-	33, // [33:33] is the sub-list for method output_type
-	33, // [33:33] is the sub-list for method input_type
-	33, // [33:33] is the sub-list for extension type_name
-	33, // [33:33] is the sub-list for extension extendee
-	0,  // [0:33] is the sub-list for field type_name
+	24, // 2: holdfast.v1.ClaimNextRequest.handler_versions:type_name -> holdfast.v1.HandlerVersion
+	25, // 3: holdfast.v1.ClaimedProcess.lease:type_name -> holdfast.v1.ProcessLease
+	26, // 4: holdfast.v1.ClaimedProcess.record:type_name -> holdfast.v1.ProcessRecord
+	1,  // 5: holdfast.v1.ClaimNextResponse.claims:type_name -> holdfast.v1.ClaimedProcess
+	3,  // 6: holdfast.v1.ClaimNextResponse.compact:type_name -> holdfast.v1.CompactClaims
+	4,  // 7: holdfast.v1.CompactClaims.claims:type_name -> holdfast.v1.CompactClaim
+	27, // 8: holdfast.v1.ReleaseForRetryRequest.completion:type_name -> holdfast.v1.ProcessLeaseCompletion
+	28, // 9: holdfast.v1.ReleaseForRetryRequest.not_before:type_name -> holdfast.v1.Moment
+	23, // 10: holdfast.v1.ReleaseForRetryRequest.session:type_name -> holdfast.v1.SessionStamp
+	29, // 11: holdfast.v1.ReleaseForRetryRequest.failure:type_name -> holdfast.v1.RunFailure
+	27, // 12: holdfast.v1.ParkRequest.completion:type_name -> holdfast.v1.ProcessLeaseCompletion
+	30, // 13: holdfast.v1.ParkRequest.parking:type_name -> holdfast.v1.Parking
+	23, // 14: holdfast.v1.ParkRequest.session:type_name -> holdfast.v1.SessionStamp
+	31, // 15: holdfast.v1.UpdateProcessRequest.policy:type_name -> holdfast.v1.ProcessPolicy
+	28, // 16: holdfast.v1.UpdateProcessRequest.not_before:type_name -> holdfast.v1.Moment
+	23, // 17: holdfast.v1.UpdateProcessRequest.session:type_name -> holdfast.v1.SessionStamp
+	32, // 18: holdfast.v1.UpdateProcessRequest.event_types:type_name -> holdfast.v1.ProcessEventType
+	10, // 19: holdfast.v1.UpdateProcessRequest.limit_keys:type_name -> holdfast.v1.LimitKeys
+	33, // 20: holdfast.v1.UpdateProcessRequest.suspension:type_name -> holdfast.v1.SuspensionUpdate
+	26, // 21: holdfast.v1.UpdateProcessResponse.record:type_name -> holdfast.v1.ProcessRecord
+	34, // 22: holdfast.v1.WorkCountsRequest.read_level:type_name -> holdfast.v1.ReadLevel
+	35, // 23: holdfast.v1.WorkCountsResponse.counts:type_name -> holdfast.v1.WorkCount
+	36, // 24: holdfast.v1.ProcessEnd.output:type_name -> holdfast.v1.ProcessAwaitOutput
+	37, // 25: holdfast.v1.ProcessEnd.fence:type_name -> holdfast.v1.Fence
+	38, // 26: holdfast.v1.ProcessEnd.large_result:type_name -> holdfast.v1.LargeValue
+	39, // 27: holdfast.v1.RefusedEnd.refusal:type_name -> holdfast.v1.ErrorDetail
+	14, // 28: holdfast.v1.FinishProcessesRequest.ends:type_name -> holdfast.v1.ProcessEnd
+	23, // 29: holdfast.v1.FinishProcessesRequest.session:type_name -> holdfast.v1.SessionStamp
+	15, // 30: holdfast.v1.FinishProcessesResponse.refused:type_name -> holdfast.v1.RefusedEnd
+	37, // 31: holdfast.v1.EventAppend.fence:type_name -> holdfast.v1.Fence
+	39, // 32: holdfast.v1.AppendedEvent.refusal:type_name -> holdfast.v1.ErrorDetail
+	18, // 33: holdfast.v1.AppendEventsRequest.appends:type_name -> holdfast.v1.EventAppend
+	19, // 34: holdfast.v1.AppendEventsResponse.results:type_name -> holdfast.v1.AppendedEvent
+	35, // [35:35] is the sub-list for method output_type
+	35, // [35:35] is the sub-list for method input_type
+	35, // [35:35] is the sub-list for extension type_name
+	35, // [35:35] is the sub-list for extension extendee
+	0,  // [0:35] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_v1_registry_queue_proto_init() }

@@ -374,7 +374,10 @@ type Parking struct {
 	// Wait for this process to finish.
 	ProcessId string `protobuf:"bytes,4,opt,name=process_id,json=processId,proto3" json:"process_id,omitempty"`
 	// At most 256 conditions, on at most 20,000 processes in all.
-	Children      []*ChildWait `protobuf:"bytes,5,rep,name=children,proto3" json:"children,omitempty"`
+	Children []*ChildWait `protobuf:"bytes,5,rep,name=children,proto3" json:"children,omitempty"`
+	// A branch of the handler may still be running, so the process wakes by itself unless the worker
+	// confirms the suspension. Needs format 4.
+	Provisional   bool `protobuf:"varint,6,opt,name=provisional,proto3" json:"provisional,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -444,6 +447,177 @@ func (x *Parking) GetChildren() []*ChildWait {
 	return nil
 }
 
+func (x *Parking) GetProvisional() bool {
+	if x != nil {
+		return x.Provisional
+	}
+	return false
+}
+
+// SuspensionUpdate is what a worker reports about a job that it has suspended. It changes nothing
+// unless the job is still suspended by that lease.
+type SuspensionUpdate struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The token of the lease that suspended the job.
+	FencingToken uint64 `protobuf:"varint,1,opt,name=fencing_token,json=fencingToken,proto3" json:"fencing_token,omitempty"` // required
+	// Wakes the job. Without it, the suspension is confirmed.
+	Late          *LateCall `protobuf:"bytes,2,opt,name=late,proto3" json:"late,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SuspensionUpdate) Reset() {
+	*x = SuspensionUpdate{}
+	mi := &file_holdfast_v1_work_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SuspensionUpdate) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SuspensionUpdate) ProtoMessage() {}
+
+func (x *SuspensionUpdate) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_work_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SuspensionUpdate.ProtoReflect.Descriptor instead.
+func (*SuspensionUpdate) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *SuspensionUpdate) GetFencingToken() uint64 {
+	if x != nil {
+		return x.FencingToken
+	}
+	return 0
+}
+
+func (x *SuspensionUpdate) GetLate() *LateCall {
+	if x != nil {
+		return x.Late
+	}
+	return nil
+}
+
+// LateCall is a call that a branch of a handler made after its job had been suspended.
+type LateCall struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Empty if the job woke because its suspension was never confirmed.
+	Path string `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
+	// The time since the handler began.
+	AtMs          uint64 `protobuf:"varint,2,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LateCall) Reset() {
+	*x = LateCall{}
+	mi := &file_holdfast_v1_work_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LateCall) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LateCall) ProtoMessage() {}
+
+func (x *LateCall) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_work_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LateCall.ProtoReflect.Descriptor instead.
+func (*LateCall) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *LateCall) GetPath() string {
+	if x != nil {
+		return x.Path
+	}
+	return ""
+}
+
+func (x *LateCall) GetAtMs() uint64 {
+	if x != nil {
+		return x.AtMs
+	}
+	return 0
+}
+
+// HandlerVersion is the version, from 1, of a worker's handler for a kind.
+type HandlerVersion struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Kind          string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`        // required
+	Version       uint32                 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"` // required
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HandlerVersion) Reset() {
+	*x = HandlerVersion{}
+	mi := &file_holdfast_v1_work_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HandlerVersion) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HandlerVersion) ProtoMessage() {}
+
+func (x *HandlerVersion) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_work_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HandlerVersion.ProtoReflect.Descriptor instead.
+func (*HandlerVersion) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *HandlerVersion) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *HandlerVersion) GetVersion() uint32 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
 // ProcessRuns is the execution history of a process.
 type ProcessRuns struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -466,14 +640,21 @@ type ProcessRuns struct {
 	// forced.
 	Cancellation *Cancellation `protobuf:"bytes,9,opt,name=cancellation,proto3" json:"cancellation,omitempty"`
 	// The job that caused this process has recorded its failure.
-	FailureRead   bool `protobuf:"varint,10,opt,name=failure_read,json=failureRead,proto3" json:"failure_read,omitempty"`
+	FailureRead bool `protobuf:"varint,10,opt,name=failure_read,json=failureRead,proto3" json:"failure_read,omitempty"`
+	// The version of the handler that started the job, or 0. A job with a version is replayed strictly,
+	// unless an operator has made it lenient.
+	HandlerVersion uint32 `protobuf:"varint,11,opt,name=handler_version,json=handlerVersion,proto3" json:"handler_version,omitempty"`
+	Lenient        bool   `protobuf:"varint,12,opt,name=lenient,proto3" json:"lenient,omitempty"`
+	// Set when a late call or the lack of a confirmation wakes the job, until it is suspended again or
+	// finishes.
+	LateCall      *LateCall `protobuf:"bytes,13,opt,name=late_call,json=lateCall,proto3" json:"late_call,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ProcessRuns) Reset() {
 	*x = ProcessRuns{}
-	mi := &file_holdfast_v1_work_proto_msgTypes[6]
+	mi := &file_holdfast_v1_work_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -485,7 +666,7 @@ func (x *ProcessRuns) String() string {
 func (*ProcessRuns) ProtoMessage() {}
 
 func (x *ProcessRuns) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_work_proto_msgTypes[6]
+	mi := &file_holdfast_v1_work_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -498,7 +679,7 @@ func (x *ProcessRuns) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProcessRuns.ProtoReflect.Descriptor instead.
 func (*ProcessRuns) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{6}
+	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ProcessRuns) GetAttempts() uint64 {
@@ -571,6 +752,27 @@ func (x *ProcessRuns) GetFailureRead() bool {
 	return false
 }
 
+func (x *ProcessRuns) GetHandlerVersion() uint32 {
+	if x != nil {
+		return x.HandlerVersion
+	}
+	return 0
+}
+
+func (x *ProcessRuns) GetLenient() bool {
+	if x != nil {
+		return x.Lenient
+	}
+	return false
+}
+
+func (x *ProcessRuns) GetLateCall() *LateCall {
+	if x != nil {
+		return x.LateCall
+	}
+	return nil
+}
+
 // StepFailure is the latest failed attempt of a step that will be retried.
 type StepFailure struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -588,7 +790,7 @@ type StepFailure struct {
 
 func (x *StepFailure) Reset() {
 	*x = StepFailure{}
-	mi := &file_holdfast_v1_work_proto_msgTypes[7]
+	mi := &file_holdfast_v1_work_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -600,7 +802,7 @@ func (x *StepFailure) String() string {
 func (*StepFailure) ProtoMessage() {}
 
 func (x *StepFailure) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_work_proto_msgTypes[7]
+	mi := &file_holdfast_v1_work_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -613,7 +815,7 @@ func (x *StepFailure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepFailure.ProtoReflect.Descriptor instead.
 func (*StepFailure) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{7}
+	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *StepFailure) GetStep() string {
@@ -668,7 +870,7 @@ type PastLease struct {
 
 func (x *PastLease) Reset() {
 	*x = PastLease{}
-	mi := &file_holdfast_v1_work_proto_msgTypes[8]
+	mi := &file_holdfast_v1_work_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -680,7 +882,7 @@ func (x *PastLease) String() string {
 func (*PastLease) ProtoMessage() {}
 
 func (x *PastLease) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_work_proto_msgTypes[8]
+	mi := &file_holdfast_v1_work_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -693,7 +895,7 @@ func (x *PastLease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PastLease.ProtoReflect.Descriptor instead.
 func (*PastLease) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{8}
+	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *PastLease) GetOwnerId() string {
@@ -757,7 +959,7 @@ type WorkCount struct {
 
 func (x *WorkCount) Reset() {
 	*x = WorkCount{}
-	mi := &file_holdfast_v1_work_proto_msgTypes[9]
+	mi := &file_holdfast_v1_work_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -769,7 +971,7 @@ func (x *WorkCount) String() string {
 func (*WorkCount) ProtoMessage() {}
 
 func (x *WorkCount) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_work_proto_msgTypes[9]
+	mi := &file_holdfast_v1_work_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -782,7 +984,7 @@ func (x *WorkCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkCount.ProtoReflect.Descriptor instead.
 func (*WorkCount) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{9}
+	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *WorkCount) GetKind() string {
@@ -845,7 +1047,7 @@ type Author struct {
 
 func (x *Author) Reset() {
 	*x = Author{}
-	mi := &file_holdfast_v1_work_proto_msgTypes[10]
+	mi := &file_holdfast_v1_work_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -857,7 +1059,7 @@ func (x *Author) String() string {
 func (*Author) ProtoMessage() {}
 
 func (x *Author) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_work_proto_msgTypes[10]
+	mi := &file_holdfast_v1_work_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -870,7 +1072,7 @@ func (x *Author) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Author.ProtoReflect.Descriptor instead.
 func (*Author) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{10}
+	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Author) GetName() string {
@@ -899,7 +1101,7 @@ type Pause struct {
 
 func (x *Pause) Reset() {
 	*x = Pause{}
-	mi := &file_holdfast_v1_work_proto_msgTypes[11]
+	mi := &file_holdfast_v1_work_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -911,7 +1113,7 @@ func (x *Pause) String() string {
 func (*Pause) ProtoMessage() {}
 
 func (x *Pause) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_work_proto_msgTypes[11]
+	mi := &file_holdfast_v1_work_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -924,7 +1126,7 @@ func (x *Pause) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pause.ProtoReflect.Descriptor instead.
 func (*Pause) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{11}
+	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Pause) GetBy() *Author {
@@ -961,7 +1163,7 @@ type UniqueKey struct {
 
 func (x *UniqueKey) Reset() {
 	*x = UniqueKey{}
-	mi := &file_holdfast_v1_work_proto_msgTypes[12]
+	mi := &file_holdfast_v1_work_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -973,7 +1175,7 @@ func (x *UniqueKey) String() string {
 func (*UniqueKey) ProtoMessage() {}
 
 func (x *UniqueKey) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_work_proto_msgTypes[12]
+	mi := &file_holdfast_v1_work_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -986,7 +1188,7 @@ func (x *UniqueKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UniqueKey.ProtoReflect.Descriptor instead.
 func (*UniqueKey) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{12}
+	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *UniqueKey) GetKey() string {
@@ -1017,7 +1219,7 @@ type DebounceKey struct {
 
 func (x *DebounceKey) Reset() {
 	*x = DebounceKey{}
-	mi := &file_holdfast_v1_work_proto_msgTypes[13]
+	mi := &file_holdfast_v1_work_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1029,7 +1231,7 @@ func (x *DebounceKey) String() string {
 func (*DebounceKey) ProtoMessage() {}
 
 func (x *DebounceKey) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_work_proto_msgTypes[13]
+	mi := &file_holdfast_v1_work_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1042,7 +1244,7 @@ func (x *DebounceKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DebounceKey.ProtoReflect.Descriptor instead.
 func (*DebounceKey) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{13}
+	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *DebounceKey) GetKey() string {
@@ -1077,7 +1279,7 @@ type SerialKey struct {
 
 func (x *SerialKey) Reset() {
 	*x = SerialKey{}
-	mi := &file_holdfast_v1_work_proto_msgTypes[14]
+	mi := &file_holdfast_v1_work_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1089,7 +1291,7 @@ func (x *SerialKey) String() string {
 func (*SerialKey) ProtoMessage() {}
 
 func (x *SerialKey) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_work_proto_msgTypes[14]
+	mi := &file_holdfast_v1_work_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1102,7 +1304,7 @@ func (x *SerialKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SerialKey.ProtoReflect.Descriptor instead.
 func (*SerialKey) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{14}
+	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *SerialKey) GetKey() string {
@@ -1125,7 +1327,7 @@ type SerialWait struct {
 
 func (x *SerialWait) Reset() {
 	*x = SerialWait{}
-	mi := &file_holdfast_v1_work_proto_msgTypes[15]
+	mi := &file_holdfast_v1_work_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1137,7 +1339,7 @@ func (x *SerialWait) String() string {
 func (*SerialWait) ProtoMessage() {}
 
 func (x *SerialWait) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_work_proto_msgTypes[15]
+	mi := &file_holdfast_v1_work_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1150,7 +1352,7 @@ func (x *SerialWait) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SerialWait.ProtoReflect.Descriptor instead.
 func (*SerialWait) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{15}
+	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *SerialWait) GetAhead() string {
@@ -1180,15 +1382,20 @@ type ParentLink struct {
 	Cleanup bool `protobuf:"varint,3,opt,name=cleanup,proto3" json:"cleanup,omitempty"`
 	// The parent's first generation, and the number of ancestors in the child's tree. The registry
 	// sets both.
-	Life          uint64 `protobuf:"varint,4,opt,name=life,proto3" json:"life,omitempty"`
-	Depth         uint64 `protobuf:"varint,5,opt,name=depth,proto3" json:"depth,omitempty"`
+	Life  uint64 `protobuf:"varint,4,opt,name=life,proto3" json:"life,omitempty"`
+	Depth uint64 `protobuf:"varint,5,opt,name=depth,proto3" json:"depth,omitempty"`
+	// The parent's idempotency key for the spawn. If it is set, the keys of the child's steps derive
+	// from it and key_epoch, and not from the child's ID. Needs format 4.
+	KeyId string `protobuf:"bytes,6,opt,name=key_id,json=keyId,proto3" json:"key_id,omitempty"`
+	// The child's latest generation that discarded steps, or 0. The registry sets it.
+	KeyEpoch      uint64 `protobuf:"varint,7,opt,name=key_epoch,json=keyEpoch,proto3" json:"key_epoch,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ParentLink) Reset() {
 	*x = ParentLink{}
-	mi := &file_holdfast_v1_work_proto_msgTypes[16]
+	mi := &file_holdfast_v1_work_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1200,7 +1407,7 @@ func (x *ParentLink) String() string {
 func (*ParentLink) ProtoMessage() {}
 
 func (x *ParentLink) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_work_proto_msgTypes[16]
+	mi := &file_holdfast_v1_work_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1213,7 +1420,7 @@ func (x *ParentLink) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ParentLink.ProtoReflect.Descriptor instead.
 func (*ParentLink) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{16}
+	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ParentLink) GetName() string {
@@ -1251,6 +1458,20 @@ func (x *ParentLink) GetDepth() uint64 {
 	return 0
 }
 
+func (x *ParentLink) GetKeyId() string {
+	if x != nil {
+		return x.KeyId
+	}
+	return ""
+}
+
+func (x *ParentLink) GetKeyEpoch() uint64 {
+	if x != nil {
+		return x.KeyEpoch
+	}
+	return 0
+}
+
 // ChildWait is a condition on processes that the waiting process has caused. By default it is met
 // when all of them have finished.
 type ChildWait struct {
@@ -1267,7 +1488,7 @@ type ChildWait struct {
 
 func (x *ChildWait) Reset() {
 	*x = ChildWait{}
-	mi := &file_holdfast_v1_work_proto_msgTypes[17]
+	mi := &file_holdfast_v1_work_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1279,7 +1500,7 @@ func (x *ChildWait) String() string {
 func (*ChildWait) ProtoMessage() {}
 
 func (x *ChildWait) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_work_proto_msgTypes[17]
+	mi := &file_holdfast_v1_work_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1292,7 +1513,7 @@ func (x *ChildWait) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChildWait.ProtoReflect.Descriptor instead.
 func (*ChildWait) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{17}
+	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ChildWait) GetProcessIds() []string {
@@ -1332,7 +1553,7 @@ type Cancellation struct {
 
 func (x *Cancellation) Reset() {
 	*x = Cancellation{}
-	mi := &file_holdfast_v1_work_proto_msgTypes[18]
+	mi := &file_holdfast_v1_work_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1344,7 +1565,7 @@ func (x *Cancellation) String() string {
 func (*Cancellation) ProtoMessage() {}
 
 func (x *Cancellation) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_work_proto_msgTypes[18]
+	mi := &file_holdfast_v1_work_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1357,7 +1578,7 @@ func (x *Cancellation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cancellation.ProtoReflect.Descriptor instead.
 func (*Cancellation) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{18}
+	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Cancellation) GetAtMs() uint64 {
@@ -1402,7 +1623,7 @@ type TreeCounts struct {
 
 func (x *TreeCounts) Reset() {
 	*x = TreeCounts{}
-	mi := &file_holdfast_v1_work_proto_msgTypes[19]
+	mi := &file_holdfast_v1_work_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1414,7 +1635,7 @@ func (x *TreeCounts) String() string {
 func (*TreeCounts) ProtoMessage() {}
 
 func (x *TreeCounts) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_work_proto_msgTypes[19]
+	mi := &file_holdfast_v1_work_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1427,7 +1648,7 @@ func (x *TreeCounts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TreeCounts.ProtoReflect.Descriptor instead.
 func (*TreeCounts) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{19}
+	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *TreeCounts) GetRunning() uint64 {
@@ -1496,7 +1717,7 @@ const file_holdfast_v1_work_proto_rawDesc = "" +
 	"\x04code\x18\x01 \x01(\tR\x04code\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12\x13\n" +
 	"\x05at_ms\x18\x03 \x01(\x04R\x04atMs\x125\n" +
-	"\x05owner\x18\x04 \x01(\v2\x1f.holdfast.v1.LeaseOwnerIdentityR\x05owner\"\xcf\x01\n" +
+	"\x05owner\x18\x04 \x01(\v2\x1f.holdfast.v1.LeaseOwnerIdentityR\x05owner\"\xf1\x01\n" +
 	"\aParking\x12\x1f\n" +
 	"\vevent_types\x18\x01 \x03(\tR\n" +
 	"eventTypes\x12%\n" +
@@ -1504,7 +1725,17 @@ const file_holdfast_v1_work_proto_rawDesc = "" +
 	"\x05until\x18\x03 \x01(\v2\x13.holdfast.v1.MomentR\x05until\x12\x1d\n" +
 	"\n" +
 	"process_id\x18\x04 \x01(\tR\tprocessId\x122\n" +
-	"\bchildren\x18\x05 \x03(\v2\x16.holdfast.v1.ChildWaitR\bchildren\"\xc9\x03\n" +
+	"\bchildren\x18\x05 \x03(\v2\x16.holdfast.v1.ChildWaitR\bchildren\x12 \n" +
+	"\vprovisional\x18\x06 \x01(\bR\vprovisional\"b\n" +
+	"\x10SuspensionUpdate\x12#\n" +
+	"\rfencing_token\x18\x01 \x01(\x04R\ffencingToken\x12)\n" +
+	"\x04late\x18\x02 \x01(\v2\x15.holdfast.v1.LateCallR\x04late\"3\n" +
+	"\bLateCall\x12\x12\n" +
+	"\x04path\x18\x01 \x01(\tR\x04path\x12\x13\n" +
+	"\x05at_ms\x18\x02 \x01(\x04R\x04atMs\">\n" +
+	"\x0eHandlerVersion\x12\x12\n" +
+	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x18\n" +
+	"\aversion\x18\x02 \x01(\rR\aversion\"\xc0\x04\n" +
 	"\vProcessRuns\x12\x1a\n" +
 	"\battempts\x18\x01 \x01(\x04R\battempts\x12\x1a\n" +
 	"\bfailures\x18\x02 \x01(\x04R\bfailures\x12:\n" +
@@ -1517,7 +1748,10 @@ const file_holdfast_v1_work_proto_rawDesc = "" +
 	"\bwarnings\x18\b \x03(\tR\bwarnings\x12=\n" +
 	"\fcancellation\x18\t \x01(\v2\x19.holdfast.v1.CancellationR\fcancellation\x12!\n" +
 	"\ffailure_read\x18\n" +
-	" \x01(\bR\vfailureRead\"\x80\x01\n" +
+	" \x01(\bR\vfailureRead\x12'\n" +
+	"\x0fhandler_version\x18\v \x01(\rR\x0ehandlerVersion\x12\x18\n" +
+	"\alenient\x18\f \x01(\bR\alenient\x122\n" +
+	"\tlate_call\x18\r \x01(\v2\x15.holdfast.v1.LateCallR\blateCall\"\x80\x01\n" +
 	"\vStepFailure\x12\x12\n" +
 	"\x04step\x18\x01 \x01(\tR\x04step\x12\x12\n" +
 	"\x04code\x18\x02 \x01(\tR\x04code\x12\x18\n" +
@@ -1560,14 +1794,16 @@ const file_holdfast_v1_work_proto_rawDesc = "" +
 	"\n" +
 	"SerialWait\x12\x14\n" +
 	"\x05ahead\x18\x01 \x01(\tR\x05ahead\x12\x16\n" +
-	"\x06holder\x18\x02 \x01(\tR\x06holder\"\x80\x01\n" +
+	"\x06holder\x18\x02 \x01(\tR\x06holder\"\xb4\x01\n" +
 	"\n" +
 	"ParentLink\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\bdetached\x18\x02 \x01(\bR\bdetached\x12\x18\n" +
 	"\acleanup\x18\x03 \x01(\bR\acleanup\x12\x12\n" +
 	"\x04life\x18\x04 \x01(\x04R\x04life\x12\x14\n" +
-	"\x05depth\x18\x05 \x01(\x04R\x05depth\"[\n" +
+	"\x05depth\x18\x05 \x01(\x04R\x05depth\x12\x15\n" +
+	"\x06key_id\x18\x06 \x01(\tR\x05keyId\x12\x1b\n" +
+	"\tkey_epoch\x18\a \x01(\x04R\bkeyEpoch\"[\n" +
 	"\tChildWait\x12\x1f\n" +
 	"\vprocess_ids\x18\x01 \x03(\tR\n" +
 	"processIds\x12\x10\n" +
@@ -1598,7 +1834,7 @@ func file_holdfast_v1_work_proto_rawDescGZIP() []byte {
 	return file_holdfast_v1_work_proto_rawDescData
 }
 
-var file_holdfast_v1_work_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
+var file_holdfast_v1_work_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
 var file_holdfast_v1_work_proto_goTypes = []any{
 	(*ProcessPolicy)(nil),      // 0: holdfast.v1.ProcessPolicy
 	(*Backoff)(nil),            // 1: holdfast.v1.Backoff
@@ -1606,39 +1842,44 @@ var file_holdfast_v1_work_proto_goTypes = []any{
 	(*Moment)(nil),             // 3: holdfast.v1.Moment
 	(*RunFailure)(nil),         // 4: holdfast.v1.RunFailure
 	(*Parking)(nil),            // 5: holdfast.v1.Parking
-	(*ProcessRuns)(nil),        // 6: holdfast.v1.ProcessRuns
-	(*StepFailure)(nil),        // 7: holdfast.v1.StepFailure
-	(*PastLease)(nil),          // 8: holdfast.v1.PastLease
-	(*WorkCount)(nil),          // 9: holdfast.v1.WorkCount
-	(*Author)(nil),             // 10: holdfast.v1.Author
-	(*Pause)(nil),              // 11: holdfast.v1.Pause
-	(*UniqueKey)(nil),          // 12: holdfast.v1.UniqueKey
-	(*DebounceKey)(nil),        // 13: holdfast.v1.DebounceKey
-	(*SerialKey)(nil),          // 14: holdfast.v1.SerialKey
-	(*SerialWait)(nil),         // 15: holdfast.v1.SerialWait
-	(*ParentLink)(nil),         // 16: holdfast.v1.ParentLink
-	(*ChildWait)(nil),          // 17: holdfast.v1.ChildWait
-	(*Cancellation)(nil),       // 18: holdfast.v1.Cancellation
-	(*TreeCounts)(nil),         // 19: holdfast.v1.TreeCounts
-	(*LeaseOwnerIdentity)(nil), // 20: holdfast.v1.LeaseOwnerIdentity
+	(*SuspensionUpdate)(nil),   // 6: holdfast.v1.SuspensionUpdate
+	(*LateCall)(nil),           // 7: holdfast.v1.LateCall
+	(*HandlerVersion)(nil),     // 8: holdfast.v1.HandlerVersion
+	(*ProcessRuns)(nil),        // 9: holdfast.v1.ProcessRuns
+	(*StepFailure)(nil),        // 10: holdfast.v1.StepFailure
+	(*PastLease)(nil),          // 11: holdfast.v1.PastLease
+	(*WorkCount)(nil),          // 12: holdfast.v1.WorkCount
+	(*Author)(nil),             // 13: holdfast.v1.Author
+	(*Pause)(nil),              // 14: holdfast.v1.Pause
+	(*UniqueKey)(nil),          // 15: holdfast.v1.UniqueKey
+	(*DebounceKey)(nil),        // 16: holdfast.v1.DebounceKey
+	(*SerialKey)(nil),          // 17: holdfast.v1.SerialKey
+	(*SerialWait)(nil),         // 18: holdfast.v1.SerialWait
+	(*ParentLink)(nil),         // 19: holdfast.v1.ParentLink
+	(*ChildWait)(nil),          // 20: holdfast.v1.ChildWait
+	(*Cancellation)(nil),       // 21: holdfast.v1.Cancellation
+	(*TreeCounts)(nil),         // 22: holdfast.v1.TreeCounts
+	(*LeaseOwnerIdentity)(nil), // 23: holdfast.v1.LeaseOwnerIdentity
 }
 var file_holdfast_v1_work_proto_depIdxs = []int32{
 	1,  // 0: holdfast.v1.ProcessPolicy.backoff:type_name -> holdfast.v1.Backoff
 	2,  // 1: holdfast.v1.ProcessPolicy.labels:type_name -> holdfast.v1.Label
-	20, // 2: holdfast.v1.RunFailure.owner:type_name -> holdfast.v1.LeaseOwnerIdentity
+	23, // 2: holdfast.v1.RunFailure.owner:type_name -> holdfast.v1.LeaseOwnerIdentity
 	3,  // 3: holdfast.v1.Parking.until:type_name -> holdfast.v1.Moment
-	17, // 4: holdfast.v1.Parking.children:type_name -> holdfast.v1.ChildWait
-	4,  // 5: holdfast.v1.ProcessRuns.last_failure:type_name -> holdfast.v1.RunFailure
-	5,  // 6: holdfast.v1.ProcessRuns.parked:type_name -> holdfast.v1.Parking
-	8,  // 7: holdfast.v1.ProcessRuns.past_leases:type_name -> holdfast.v1.PastLease
-	7,  // 8: holdfast.v1.ProcessRuns.failing_steps:type_name -> holdfast.v1.StepFailure
-	18, // 9: holdfast.v1.ProcessRuns.cancellation:type_name -> holdfast.v1.Cancellation
-	10, // 10: holdfast.v1.Pause.by:type_name -> holdfast.v1.Author
-	11, // [11:11] is the sub-list for method output_type
-	11, // [11:11] is the sub-list for method input_type
-	11, // [11:11] is the sub-list for extension type_name
-	11, // [11:11] is the sub-list for extension extendee
-	0,  // [0:11] is the sub-list for field type_name
+	20, // 4: holdfast.v1.Parking.children:type_name -> holdfast.v1.ChildWait
+	7,  // 5: holdfast.v1.SuspensionUpdate.late:type_name -> holdfast.v1.LateCall
+	4,  // 6: holdfast.v1.ProcessRuns.last_failure:type_name -> holdfast.v1.RunFailure
+	5,  // 7: holdfast.v1.ProcessRuns.parked:type_name -> holdfast.v1.Parking
+	11, // 8: holdfast.v1.ProcessRuns.past_leases:type_name -> holdfast.v1.PastLease
+	10, // 9: holdfast.v1.ProcessRuns.failing_steps:type_name -> holdfast.v1.StepFailure
+	21, // 10: holdfast.v1.ProcessRuns.cancellation:type_name -> holdfast.v1.Cancellation
+	7,  // 11: holdfast.v1.ProcessRuns.late_call:type_name -> holdfast.v1.LateCall
+	13, // 12: holdfast.v1.Pause.by:type_name -> holdfast.v1.Author
+	13, // [13:13] is the sub-list for method output_type
+	13, // [13:13] is the sub-list for method input_type
+	13, // [13:13] is the sub-list for extension type_name
+	13, // [13:13] is the sub-list for extension extendee
+	0,  // [0:13] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_v1_work_proto_init() }
@@ -1653,7 +1894,7 @@ func file_holdfast_v1_work_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_v1_work_proto_rawDesc), len(file_holdfast_v1_work_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   20,
+			NumMessages:   23,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -658,6 +658,8 @@ func fillClaimNextRequest(out *pb.ClaimNextRequest, in *registry.ClaimNextReques
 	out.WaitMs = in.WaitMs
 	out.Start = in.Start
 	out.Prefetch = int64(in.Prefetch)
+	out.HandlerVersions = rows(in.HandlerVersions, fillHandlerVersion)
+	out.DerivesKeys = in.DerivesKeys
 }
 
 func (d *decoder) claimNextRequest(m *pb.ClaimNextRequest) registry.ClaimNextRequest {
@@ -665,13 +667,15 @@ func (d *decoder) claimNextRequest(m *pb.ClaimNextRequest) registry.ClaimNextReq
 		return registry.ClaimNextRequest{}
 	}
 	return registry.ClaimNextRequest{
-		Owner:    required(d, m.Owner, "owner", (*decoder).leaseOwnerIdentity),
-		TTLMs:    m.TtlMs,
-		Limit:    clampInt(m.Limit),
-		Kinds:    m.Kinds,
-		WaitMs:   m.WaitMs,
-		Start:    m.Start,
-		Prefetch: clampInt(m.Prefetch),
+		Owner:           required(d, m.Owner, "owner", (*decoder).leaseOwnerIdentity),
+		TTLMs:           m.TtlMs,
+		Limit:           clampInt(m.Limit),
+		Kinds:           m.Kinds,
+		WaitMs:          m.WaitMs,
+		Start:           m.Start,
+		Prefetch:        clampInt(m.Prefetch),
+		HandlerVersions: list(d, m.HandlerVersions, "handler_versions", (*decoder).handlerVersion),
+		DerivesKeys:     m.DerivesKeys,
 	}
 }
 
@@ -1140,6 +1144,35 @@ func (d *decoder) finish(m *pb.Finish) registry.Finish {
 	}
 }
 
+func HandlerVersionToPB(in registry.HandlerVersion) *pb.HandlerVersion {
+	return handlerVersionToPB(&in)
+}
+
+func HandlerVersionFromPB(m *pb.HandlerVersion) (registry.HandlerVersion, error) {
+	return decode(m, "handlerVersion", (*decoder).handlerVersion)
+}
+
+func handlerVersionToPB(in *registry.HandlerVersion) *pb.HandlerVersion {
+	out := new(pb.HandlerVersion)
+	fillHandlerVersion(out, in)
+	return out
+}
+
+func fillHandlerVersion(out *pb.HandlerVersion, in *registry.HandlerVersion) {
+	out.Kind = in.Kind
+	out.Version = in.Version
+}
+
+func (d *decoder) handlerVersion(m *pb.HandlerVersion) registry.HandlerVersion {
+	if m == nil {
+		return registry.HandlerVersion{}
+	}
+	return registry.HandlerVersion{
+		Kind:    m.Kind,
+		Version: m.Version,
+	}
+}
+
 func KindActivityToPB(in registry.KindActivity) *pb.KindActivity { return kindActivityToPB(&in) }
 
 func KindActivityFromPB(m *pb.KindActivity) (registry.KindActivity, error) {
@@ -1220,6 +1253,33 @@ func (d *decoder) largeValue(m *pb.LargeValue) registry.LargeValue {
 		Size:    m.Size,
 		SHA256:  m.Sha256,
 		Receipt: m.Receipt,
+	}
+}
+
+func LateCallToPB(in registry.LateCall) *pb.LateCall { return lateCallToPB(&in) }
+
+func LateCallFromPB(m *pb.LateCall) (registry.LateCall, error) {
+	return decode(m, "lateCall", (*decoder).lateCall)
+}
+
+func lateCallToPB(in *registry.LateCall) *pb.LateCall {
+	out := new(pb.LateCall)
+	fillLateCall(out, in)
+	return out
+}
+
+func fillLateCall(out *pb.LateCall, in *registry.LateCall) {
+	out.Path = in.Path
+	out.AtMs = in.AtMs
+}
+
+func (d *decoder) lateCall(m *pb.LateCall) registry.LateCall {
+	if m == nil {
+		return registry.LateCall{}
+	}
+	return registry.LateCall{
+		Path: m.Path,
+		AtMs: m.AtMs,
 	}
 }
 
@@ -1776,6 +1836,8 @@ func fillParentLink(out *pb.ParentLink, in *registry.ParentLink) {
 	out.Cleanup = in.Cleanup
 	out.Life = in.Life
 	out.Depth = in.Depth
+	out.KeyId = in.KeyID
+	out.KeyEpoch = in.KeyEpoch
 }
 
 func (d *decoder) parentLink(m *pb.ParentLink) registry.ParentLink {
@@ -1788,6 +1850,8 @@ func (d *decoder) parentLink(m *pb.ParentLink) registry.ParentLink {
 		Cleanup:  m.Cleanup,
 		Life:     m.Life,
 		Depth:    m.Depth,
+		KeyID:    m.KeyId,
+		KeyEpoch: m.KeyEpoch,
 	}
 }
 
@@ -1811,6 +1875,7 @@ func fillParking(out *pb.Parking, in *registry.Parking) {
 	}
 	out.ProcessId = in.ProcessID
 	out.Children = rows(in.Children, fillChildWait)
+	out.Provisional = in.Provisional
 }
 
 func (d *decoder) parking(m *pb.Parking) registry.Parking {
@@ -1823,6 +1888,7 @@ func (d *decoder) parking(m *pb.Parking) registry.Parking {
 		Until:         nested(d, m.Until, "until", (*decoder).moment),
 		ProcessID:     m.ProcessId,
 		Children:      list(d, m.Children, "children", (*decoder).childWait),
+		Provisional:   m.Provisional,
 	}
 }
 
@@ -2550,7 +2616,7 @@ func fillProcessRecordFields(out *pb.ProcessRecord, in *registry.ProcessRecord) 
 	out.Status = processStatusToPB(&in.Status)
 	out.Life = in.Life
 	out.Revision = in.Revision
-	if in.Runs.Attempts != 0 || in.Runs.Failures != 0 || in.Runs.LastFailure != nil || in.Runs.NotBeforeMs != 0 || in.Runs.Parked != nil || in.Runs.PastLeases != nil || in.Runs.FailingSteps != nil || in.Runs.Warnings != nil || in.Runs.Cancellation != nil || in.Runs.FailureRead {
+	if in.Runs.Attempts != 0 || in.Runs.Failures != 0 || in.Runs.LastFailure != nil || in.Runs.NotBeforeMs != 0 || in.Runs.Parked != nil || in.Runs.PastLeases != nil || in.Runs.FailingSteps != nil || in.Runs.Warnings != nil || in.Runs.Cancellation != nil || in.Runs.FailureRead || in.Runs.HandlerVersion != 0 || in.Runs.Lenient || in.Runs.LateCall != nil {
 		out.Runs = processRunsToPB(&in.Runs)
 	}
 	out.EndedAtMs = in.EndedAtMs
@@ -2675,6 +2741,9 @@ func fillProcessRuns(out *pb.ProcessRuns, in *registry.ProcessRuns) {
 	out.Warnings = in.Warnings
 	out.Cancellation = pointer(in.Cancellation, cancellationToPB)
 	out.FailureRead = in.FailureRead
+	out.HandlerVersion = in.HandlerVersion
+	out.Lenient = in.Lenient
+	out.LateCall = pointer(in.LateCall, lateCallToPB)
 }
 
 func (d *decoder) processRuns(m *pb.ProcessRuns) registry.ProcessRuns {
@@ -2682,16 +2751,19 @@ func (d *decoder) processRuns(m *pb.ProcessRuns) registry.ProcessRuns {
 		return registry.ProcessRuns{}
 	}
 	return registry.ProcessRuns{
-		Attempts:     m.Attempts,
-		Failures:     m.Failures,
-		LastFailure:  optional(d, m.LastFailure, "last_failure", (*decoder).runFailure),
-		NotBeforeMs:  m.NotBeforeMs,
-		Parked:       optional(d, m.Parked, "parked", (*decoder).parking),
-		PastLeases:   list(d, m.PastLeases, "past_leases", (*decoder).pastLease),
-		FailingSteps: list(d, m.FailingSteps, "failing_steps", (*decoder).stepFailure),
-		Warnings:     m.Warnings,
-		Cancellation: optional(d, m.Cancellation, "cancellation", (*decoder).cancellation),
-		FailureRead:  m.FailureRead,
+		Attempts:       m.Attempts,
+		Failures:       m.Failures,
+		LastFailure:    optional(d, m.LastFailure, "last_failure", (*decoder).runFailure),
+		NotBeforeMs:    m.NotBeforeMs,
+		Parked:         optional(d, m.Parked, "parked", (*decoder).parking),
+		PastLeases:     list(d, m.PastLeases, "past_leases", (*decoder).pastLease),
+		FailingSteps:   list(d, m.FailingSteps, "failing_steps", (*decoder).stepFailure),
+		Warnings:       m.Warnings,
+		Cancellation:   optional(d, m.Cancellation, "cancellation", (*decoder).cancellation),
+		FailureRead:    m.FailureRead,
+		HandlerVersion: m.HandlerVersion,
+		Lenient:        m.Lenient,
+		LateCall:       optional(d, m.LateCall, "late_call", (*decoder).lateCall),
 	}
 }
 
@@ -3283,6 +3355,35 @@ func (d *decoder) stepFailure(m *pb.StepFailure) registry.StepFailure {
 		Message:  m.Message,
 		Attempts: m.Attempts,
 		AtMs:     m.AtMs,
+	}
+}
+
+func SuspensionUpdateToPB(in registry.SuspensionUpdate) *pb.SuspensionUpdate {
+	return suspensionUpdateToPB(&in)
+}
+
+func SuspensionUpdateFromPB(m *pb.SuspensionUpdate) (registry.SuspensionUpdate, error) {
+	return decode(m, "suspensionUpdate", (*decoder).suspensionUpdate)
+}
+
+func suspensionUpdateToPB(in *registry.SuspensionUpdate) *pb.SuspensionUpdate {
+	out := new(pb.SuspensionUpdate)
+	fillSuspensionUpdate(out, in)
+	return out
+}
+
+func fillSuspensionUpdate(out *pb.SuspensionUpdate, in *registry.SuspensionUpdate) {
+	out.FencingToken = in.FencingToken
+	out.Late = pointer(in.Late, lateCallToPB)
+}
+
+func (d *decoder) suspensionUpdate(m *pb.SuspensionUpdate) registry.SuspensionUpdate {
+	if m == nil {
+		return registry.SuspensionUpdate{}
+	}
+	return registry.SuspensionUpdate{
+		FencingToken: m.FencingToken,
+		Late:         optional(d, m.Late, "late", (*decoder).lateCall),
 	}
 }
 
@@ -4424,6 +4525,8 @@ func ClaimNextRequest(request registry.ClaimNextRequest) *pb.ClaimNextRequest {
 	out.WaitMs = request.WaitMs
 	out.Start = request.Start
 	out.Prefetch = int64(request.Prefetch)
+	out.HandlerVersions = rows(request.HandlerVersions, fillHandlerVersion)
+	out.DerivesKeys = request.DerivesKeys
 	return out
 }
 
@@ -4436,6 +4539,8 @@ func ClaimNextArguments(m *pb.ClaimNextRequest) (request registry.ClaimNextReque
 	request.WaitMs = m.WaitMs
 	request.Start = m.Start
 	request.Prefetch = clampInt(m.Prefetch)
+	request.HandlerVersions = list(d, m.HandlerVersions, "handler_versions", (*decoder).handlerVersion)
+	request.DerivesKeys = m.DerivesKeys
 	return request, d.failure()
 }
 
@@ -4451,6 +4556,7 @@ func ReleaseForRetryRequest(completion registry.ProcessLeaseCompletion, retry re
 	out.NotBefore = momentToPB(&retry.NotBefore)
 	out.Failure = pointer(retry.Failure, runFailureToPB)
 	out.Unstarted = retry.Unstarted
+	out.Uncounted = retry.Uncounted
 	return out
 }
 
@@ -4460,6 +4566,7 @@ func ReleaseForRetryArguments(m *pb.ReleaseForRetryRequest) (completion registry
 	retry.NotBefore = nested(d, m.NotBefore, "not_before", (*decoder).moment)
 	retry.Failure = optional(d, m.Failure, "failure", (*decoder).runFailure)
 	retry.Unstarted = m.Unstarted
+	retry.Uncounted = m.Uncounted
 	return completion, retry, d.failure()
 }
 
@@ -4484,6 +4591,8 @@ func UpdateProcessRequest(processID string, change registry.ProcessUpdate) *pb.U
 	out.NotBefore = pointer(change.NotBefore, momentToPB)
 	out.EventTypes = rows(change.EventTypes, fillProcessEventType)
 	out.LimitKeys = pointer(change.LimitKeys, limitKeysToPB)
+	out.Suspension = pointer(change.Suspension, suspensionUpdateToPB)
+	out.Lenient = change.Lenient
 	return out
 }
 
@@ -4494,6 +4603,8 @@ func UpdateProcessArguments(m *pb.UpdateProcessRequest) (processID string, chang
 	change.NotBefore = optional(d, m.NotBefore, "not_before", (*decoder).moment)
 	change.EventTypes = list(d, m.EventTypes, "event_types", (*decoder).processEventType)
 	change.LimitKeys = optional(d, m.LimitKeys, "limit_keys", (*decoder).limitKeys)
+	change.Suspension = optional(d, m.Suspension, "suspension", (*decoder).suspensionUpdate)
+	change.Lenient = m.Lenient
 	return processID, change, d.failure()
 }
 

@@ -143,6 +143,7 @@ func (g *generator) readMember(f field) string {
 	simple := map[string]string{
 		"string": "str", "*string": "optStr", "uint64": "u64", "uint32": "u32", "JSON": "free",
 		"string,omitempty": "optText", "uint64,omitempty": "optU64", "uint64,default": "optU64", "JSON,omitempty": "optFree",
+		"uint32,omitempty": "optU32",
 		"bool,omitempty": "optBool",
 	}
 	if function := simple[strings.TrimSuffix(f.typ+","+option, ",")]; function != "" {
