@@ -13,8 +13,12 @@ import (
 	"github.com/holdfast-registry/holdfast/transport/pb"
 )
 
-// workerFormat is the first storage format that shows a cancellation on the job's record.
-const workerFormat = 3
+const (
+	// workerFormat is the first storage format that shows a cancellation on the job's record.
+	workerFormat = 3
+	// tracedFormat is the first storage format with what a worker needs to follow a trace.
+	tracedFormat = 4
+)
 
 // PollJobs implements [pb.JobsServer]. After an error, the worker's repeat recovers the leases.
 func (s *Service) PollJobs(ctx context.Context, in *pb.PollJobsRequest) (*pb.PollJobsResponse, error) {
@@ -32,6 +36,11 @@ func (s *Service) PollJobs(ctx context.Context, in *pb.PollJobsRequest) (*pb.Pol
 	if err != nil {
 		return nil, err
 	}
+	// The format may have been raised while the claim waited.
+	format, err := s.format(ctx)
+	if err != nil {
+		return nil, err
+	}
 	attempts, errs := make([]*pb.JobAttempt, len(claims)), make([]error, len(claims))
 	concurrently(len(claims), func(i int) { attempts[i], errs[i] = s.start(ctx, &claims[i]) })
 	if i := slices.IndexFunc(errs, retry.Transient); i >= 0 {
@@ -44,6 +53,7 @@ func (s *Service) PollJobs(ctx context.Context, in *pb.PollJobsRequest) (*pb.Pol
 		}
 		// Other errors mean that the job was finished or deleted meanwhile.
 		if attempt != nil && errs[i] == nil {
+			attempt.Traced = format >= tracedFormat
 			out.Attempts = append(out.Attempts, attempt)
 		}
 	}
@@ -79,9 +89,13 @@ func (s *Service) claim(ctx context.Context, in *pb.PollJobsRequest) ([]registry
 	})
 }
 
+func (s *Service) format(ctx context.Context) (format uint32, err error) {
+	err = s.node.Read(ctx, func(v fsm.View) { format = v.Position().Format })
+	return format, err
+}
+
 func (s *Service) checkFormat(ctx context.Context) error {
-	var format uint32
-	err := s.node.Read(ctx, func(v fsm.View) { format = v.Position().Format })
+	format, err := s.format(ctx)
 	if err == nil && format < workerFormat {
 		// Workers retry this code, as they must: even a new cluster starts in format 1.
 		return registry.Errorf(registry.CodeOverloaded, registry.Fields{Field: "format"},
@@ -128,12 +142,20 @@ func (s *Service) start(ctx context.Context, claim *registry.ClaimedProcess) (*p
 		return nil, a.complete(ctx, *a.stoppedOutput())
 	}
 	input, largeInput := inputOf(job)
-	return &pb.JobAttempt{
+	keyID, epoch := rules.KeyScope(job)
+	out := &pb.JobAttempt{
 		Lease: a.lease, Kind: job.Identity.Kind, Input: orNull(input), LargeInput: largeInput, Attempt: claim.Attempt, Labels: labelsOf(job),
-		Epoch: rules.Epoch(job.Life, job.PastLives), CancelReason: a.cancelReason(),
+		Epoch: epoch, CancelReason: a.cancelReason(), HandlerVersion: job.Runs.HandlerVersion, Strict: rules.Strict(job),
 		// A poll whose response is lost must not use up the only start.
 		ConfirmStart: job.FirstStarted == nil,
-	}, nil
+	}
+	if keyID != job.ID {
+		out.KeyId = keyID
+	}
+	if late := job.Runs.LateCall; late != nil && late.Path != "" {
+		out.LateCall = &pb.JobLateCall{Path: late.Path, AtMs: late.AtMs}
+	}
+	return out, nil
 }
 
 func (s *Service) addJournal(ctx context.Context, attempt *pb.JobAttempt, job *registry.ProcessRecord, room *budget) error {

@@ -144,7 +144,7 @@ func (g *generator) readMember(f field) string {
 		"string": "str", "*string": "optStr", "uint64": "u64", "uint32": "u32", "JSON": "free",
 		"string,omitempty": "optText", "uint64,omitempty": "optU64", "uint64,default": "optU64", "JSON,omitempty": "optFree",
 		"uint32,omitempty": "optU32",
-		"bool,omitempty": "optBool",
+		"bool,omitempty":   "optBool",
 	}
 	if function := simple[strings.TrimSuffix(f.typ+","+option, ",")]; function != "" {
 		return fmt.Sprintf("o.%s(%q)", function, name)
