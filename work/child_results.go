@@ -147,7 +147,7 @@ func (c *call) childOutcome(start *journal.Entry) *journal.Entry {
 	if !ok {
 		return nil
 	}
-	return journal.ChildOutcome(start, &child.output, child.large, child.endedAtMs)
+	return journal.ChildOutcome(start.Path, start, &child.output, child.large, child.endedAtMs)
 }
 
 // childResult returns the result of a child that has succeeded.

@@ -229,11 +229,9 @@ func (p *pass) suspendIfQuiet() time.Duration {
 }
 
 // wokenByOperator reports that the job was woken although nothing that it waits for has happened.
-// That is what `holdfast job release` does, and the operator expects a retry.
 func (p *pass) wokenByOperator(parking registry.Parking) bool {
-	j, previous := &p.run.journal, journal.PreviousLease(&p.run.process)
-	signaled := parking.EventTypes != nil && j.entries.SignaledSince(previous.ClaimedAtMs)
-	return previous.EndedAtMs > 0 && previous.Code == "" && !j.progressed && !signaled && !p.run.stopRequested()
+	j := &p.run.journal
+	return !j.progressed && !p.run.stopRequested() && j.entries.Released(&p.run.process, parking.EventTypes != nil)
 }
 
 func (p *pass) noteLate(key string) {

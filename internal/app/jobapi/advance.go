@@ -23,6 +23,8 @@ type advance struct {
 	read   uint64
 	// progressed means that the attempt has recorded an entry.
 	progressed bool
+	// traceStored means that the request's trace has been written.
+	traceStored bool
 	// loading is how long it took to read the journal.
 	loading time.Duration
 }
@@ -38,6 +40,9 @@ func (s *Service) AdvanceJobs(ctx context.Context, in *pb.AdvanceJobsRequest) (*
 	for i, one := range in.Attempts {
 		if leases[i] = one.Lease; len(one.Records) > rules.MaxRecords || len(one.Waits) > rules.MaxWaits {
 			return nil, errorAt("attempts", i, invalid("records", "an attempt can send %d records and %d waits at a time", rules.MaxRecords, rules.MaxWaits))
+		}
+		if err := checkTrace(one.Trace); err != nil {
+			return nil, errorAt("attempts", i, err)
 		}
 	}
 	room, caughtUp := new(budget), sync.OnceValue(func() error { return s.catchUp(ctx) })
@@ -71,6 +76,7 @@ func (d *advance) run(ctx context.Context, caughtUp func() error) error {
 		}
 		// A duplicate of this request or an answer came first, or a failed child was continued.
 		if try == maxTries || !errors.Is(err, registry.ErrReplayConflict) && !errors.Is(err, registry.ErrLifeEnded) {
+			d.status.TraceStored = d.traceStored
 			return err
 		}
 		d.status = &pb.JobAttemptStatus{State: d.status.State}
@@ -88,7 +94,9 @@ func (d *advance) loadJournal(ctx context.Context, caughtUp func() error) error 
 		return err
 	}
 	d.replay, d.read = journal.NewReplay(journal.Load(events), d.lease.Inherited, false), uint64(len(events))
-	d.progressed = slices.ContainsFunc(events[min(d.lease.Inherited, d.read):], func(e registry.ProcessEvent) bool { return e.EventType == rules.EventStep })
+	d.progressed = slices.ContainsFunc(events[min(d.lease.Inherited, d.read):], func(e registry.ProcessEvent) bool {
+		return e.EventType == rules.EventStep && !journal.IsNote(&e)
+	})
 	// A suspension waits only for events after read, so the record must not be older.
 	return d.refresh(ctx)
 }
@@ -100,8 +108,13 @@ func (d *advance) store(ctx context.Context, writes []journal.Write) error {
 			return err
 		}
 	}
-	if err := d.write(ctx, writes); err != nil || d.replay == nil {
+	traced, attached := d.withTrace(writes)
+	if err := d.write(ctx, traced); err != nil {
 		return err
+	}
+	d.traceStored = d.traceStored || attached
+	if d.replay == nil {
+		return nil
 	}
 	for _, w := range writes {
 		d.replay.Add(w.Entry)

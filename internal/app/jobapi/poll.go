@@ -164,8 +164,12 @@ func (s *Service) addJournal(ctx context.Context, attempt *pb.JobAttempt, job *r
 		return err
 	}
 	attempt.Lease.Inherited = last.Items[0].Sequence
-	attempt.Journal, attempt.JournalAfter, err = s.journalPage(ctx, job, 0, room)
-	return err
+	page, err := s.journalPage(ctx, job, 0, room)
+	if err != nil {
+		return err
+	}
+	attempt.Journal, attempt.Trace, attempt.JournalAfter = page.Journal, page.Trace, page.JournalAfter
+	return nil
 }
 
 // HeartbeatJobs implements [pb.JobsServer].

@@ -37,6 +37,7 @@ func (d *advance) record(ctx context.Context) error {
 		}
 		w, err := d.writeOf(r, children)
 		if firstInvalid = cmp.Or(firstInvalid, err); err == nil && (w.Child == nil || firstInvalid == nil) {
+			w.Entry.Cleanup = r.Cleanup && w.Entry.HasEffect()
 			entries[i], writes = w.Entry, append(writes, w)
 		}
 		if w.Child != nil {
@@ -83,7 +84,7 @@ func (d *advance) reportProgress(ctx context.Context, r *pb.JobRecord) error {
 
 // recordedBefore returns the entry that makes a record a repeat, or nil.
 func (d *advance) recordedBefore(r *pb.JobRecord) *journal.Entry {
-	if d.replay == nil {
+	if d.replay == nil || r.GetWarning() != nil {
 		return nil
 	}
 	path := journal.Path(r.Path)
@@ -103,7 +104,10 @@ func (d *advance) recordedBefore(r *pb.JobRecord) *journal.Entry {
 // writeOf returns the entry for a new record. children counts those that the request spawns before it.
 func (d *advance) writeOf(r *pb.JobRecord, children int) (w journal.Write, err error) {
 	path, after := journal.Path(r.Path), journal.Path(rules.CutText(r.After, journal.MaxPathBytes))
-	if err := path.Check(); err != nil && !(r.GetInterrupted() != nil && path.IsGroup()) {
+	if warning := r.GetWarning(); warning != nil {
+		return journal.Write{Entry: journal.Warning(warning.Code, warning.Message)}, nil
+	}
+	if err := path.Awaited().Check(); err != nil && !(r.GetInterrupted() != nil && path.IsGroup()) {
 		return w, fatal(rules.FailureInvalidStep, "%v", err)
 	}
 	tookMs := min(r.TookMs, longestMs)

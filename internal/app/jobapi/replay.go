@@ -31,32 +31,46 @@ func (s *Service) ReadJournal(ctx context.Context, in *pb.ReadJournalRequest) (*
 	if err != nil {
 		return nil, err
 	}
-	calls, after, err := s.journalPage(ctx, &job, in.After, new(budget))
-	return &pb.ReadJournalResponse{Journal: calls, JournalAfter: after}, err
+	return s.journalPage(ctx, &job, in.After, new(budget))
 }
 
-// journalPage returns the calls in the events after a sequence. next is nil if it returns them all.
-func (s *Service) journalPage(ctx context.Context, job *registry.ProcessRecord, after uint64, room *budget) (calls []*pb.JobCall, next *uint64, err error) {
+// journalPage returns the calls and the trace in the events after a sequence, as many as there is room for.
+func (s *Service) journalPage(ctx context.Context, job *registry.ProcessRecord, after uint64, room *budget) (*pb.ReadJournalResponse, error) {
 	whole := sync.OnceValues(func() (*journal.Journal, error) {
 		events, err := s.events(ctx, job.ID)
 		return journal.Load(events), err
 	})
+	page := new(pb.ReadJournalResponse)
 	for event, err := range registry.Each(ctx, s.eventPages(job.ID, after)) {
 		if err != nil {
-			return nil, nil, err
+			return nil, err
 		}
-		call, err := s.callOf(ctx, job, journal.Parse(&event), whole)
-		switch {
-		case err != nil:
-			return nil, nil, err
-		case call == nil:
-		case !room.take(proto.Size(call)):
-			return calls, new(event.Sequence - 1), nil
-		default:
-			calls = append(calls, call)
+		part, err := s.partOf(ctx, job, journal.Parse(&event), whole)
+		if err != nil {
+			return nil, err
 		}
+		if size := proto.Size(part); size > 0 && !room.take(size) {
+			page.JournalAfter = new(event.Sequence - 1)
+			break
+		}
+		page.Journal = append(page.Journal, part.Journal...)
+		page.Trace = append(page.Trace, part.Trace...)
 	}
-	return calls, nil, nil
+	return page, nil
+}
+
+// partOf returns what one entry adds to a page.
+func (s *Service) partOf(ctx context.Context, job *registry.ProcessRecord, e *journal.Entry, whole func() (*journal.Journal, error)) (*pb.ReadJournalResponse, error) {
+	call, err := s.callOf(ctx, job, e, whole)
+	if err != nil {
+		return nil, err
+	}
+	part := new(pb.ReadJournalResponse)
+	if call != nil {
+		part.Journal = []*pb.JobCall{call}
+	}
+	part.Trace, err = traceOf(job, e, whole)
+	return part, err
 }
 
 // callTypes has the kinds of entries that belong to one type of call, and whether they are outcomes.
@@ -135,7 +149,7 @@ func ownValue(job *registry.ProcessRecord, e *journal.Entry) (registry.JSON, *pb
 
 // valueOf returns the signal, answer or result that an outcome refers to, or nothing if it is missing.
 func (s *Service) valueOf(ctx context.Context, job *registry.ProcessRecord, j *journal.Journal, outcome *journal.Entry) (value registry.JSON, large *pb.StoredValue, err error) {
-	switch spawn := j.Start(outcome.Path); {
+	switch spawn := j.StartOfWait(outcome.Path); {
 	case outcome.Kind == journal.KindReceived:
 		if signal := j.Signal(outcome.Signal, outcome.Ordinal); signal != nil {
 			value = orNull(signal.Value)

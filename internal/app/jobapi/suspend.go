@@ -105,7 +105,9 @@ func (s *suspension) settle(ctx context.Context) error {
 	for _, id := range s.any.children {
 		children = append(children, registry.ChildWait{ProcessIDs: []string{id}})
 	}
-	err := s.node.Park(ctx, s.completion(), journal.Parking(s.read, s.any.untilMs, s.any.signals, children))
+	parking := journal.Parking(s.read, s.any.untilMs, s.any.signals, children)
+	parking.Provisional = s.in.Provisional
+	err := s.node.Park(ctx, s.completion(), parking)
 	if journal.NeverStored(err) {
 		return attemptError{&pb.JobFailure{Code: rules.FailureCannotWait, Message: err.Error()}}
 	}
@@ -127,10 +129,7 @@ func (s *suspension) recheckMs() uint64 {
 	return max(1, ms)
 }
 
-// wokenByOperator reports that the job was woken although nothing that it waits for has happened. That
-// is what `holdfast job release` does, and the operator expects a retry.
+// wokenByOperator reports that the job was woken although nothing that it waits for has happened.
 func (s *suspension) wokenByOperator() bool {
-	previous := journal.PreviousLease(&s.job)
-	signaled := s.any.signals && s.replay.SignaledSince(previous.ClaimedAtMs)
-	return previous.EndedAtMs > 0 && previous.Code == "" && !s.progressed && !signaled && s.cancelReason() == nil
+	return !s.progressed && s.cancelReason() == nil && s.replay.Released(&s.job, s.any.signals)
 }

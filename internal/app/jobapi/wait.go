@@ -40,6 +40,7 @@ func (d *advance) wait(ctx context.Context) error {
 	pending := newSuspension(d)
 	var over []progress
 	var notes []journal.Write
+	firstOfferMs := ^uint64(0)
 	seen := make(map[string]bool)
 	for _, w := range d.in.Waits {
 		if seen[w.Path] {
@@ -53,6 +54,7 @@ func (d *advance) wait(ctx context.Context) error {
 		case p.offer != nil:
 			d.addOffer(w, member, p.offer)
 			pending.more = true
+			firstOfferMs = min(firstOfferMs, p.atMs)
 		case p.news != nil:
 			over = append(over, p)
 			pending.addOver(w, p.news)
@@ -66,6 +68,9 @@ func (d *advance) wait(ctx context.Context) error {
 		d.status.Offers, d.status.RecheckMs = nil, pollMs
 		return err
 	}
+	// A wait that became ready after an offered signal must not win a race against it. The worker's
+	// verdict follows at once, with all its waits.
+	over = slices.DeleteFunc(over, func(p progress) bool { return len(p.writes) > 0 && p.atMs > firstOfferMs })
 	if err := d.resolve(ctx, notes, over); err != nil {
 		return err
 	}
@@ -161,7 +166,7 @@ func (d *advance) resolve(ctx context.Context, writes []journal.Write, over []pr
 // check returns the progress of a single wait.
 func (d *advance) check(ctx context.Context, path journal.Path) (progress, error) {
 	if recorded := d.replay.Outcome(path); recorded != nil {
-		return progress{news: recorded}, nil
+		return progress{news: recorded, atMs: d.replay.ReadyMs(recorded)}, nil
 	}
 	if round := d.replay.LastRound(path); round != nil {
 		return d.checkQuestion(round), nil
@@ -169,7 +174,7 @@ func (d *advance) check(ctx context.Context, path journal.Path) (progress, error
 	if retry := d.replay.LastRetry(path); retry != nil {
 		return d.checkBackoff(retry), nil
 	}
-	switch start := cmp.Or(d.replay.Start(path), new(journal.Entry)); start.Kind {
+	switch start := cmp.Or(d.replay.StartOfWait(path), new(journal.Entry)); start.Kind {
 	case journal.KindTimer:
 		if now, due := d.node.NowMs(), start.DueMs(); now < due {
 			return progress{condition: condition{untilMs: due, inPlace: due-now <= shortTimerMs}}, nil
@@ -184,16 +189,16 @@ func (d *advance) check(ctx context.Context, path journal.Path) (progress, error
 		p.offer = signal
 		return p, nil
 	case journal.KindSpawn:
-		return d.checkChild(ctx, start)
+		return d.checkChild(ctx, path, start)
 	}
 	return progress{}, fatal(rules.FailureInvalidStep, "the handler waits for %q, which has not been started", rules.CutText(string(path), journal.MaxPathBytes))
 }
 
-func (d *advance) checkChild(ctx context.Context, spawn *journal.Entry) (progress, error) {
+func (d *advance) checkChild(ctx context.Context, path journal.Path, spawn *journal.Entry) (progress, error) {
 	child, err := d.node.GetProcess(ctx, spawn.Child)
 	switch {
 	case errors.Is(err, registry.ErrNotFound):
-		return outcome(journal.ChildOutcome(spawn, new(journal.DeletedChild()), nil, 0), 0), nil
+		return outcome(journal.ChildOutcome(path, spawn, new(journal.DeletedChild()), nil, 0), 0), nil
 	case err != nil:
 		return progress{}, err
 	}
@@ -201,7 +206,7 @@ func (d *advance) checkChild(ctx context.Context, spawn *journal.Entry) (progres
 	case foreign != nil:
 		return progress{}, fatal(rules.FailureInvalidStep, "%v", foreign)
 	case child.Status.AwaitOutput != nil:
-		return outcome(journal.ChildOutcome(spawn, child.Status.AwaitOutput, child.LargeResult, child.EndedAtMs), child.EndedAtMs), nil
+		return outcome(journal.ChildOutcome(path, spawn, child.Status.AwaitOutput, child.LargeResult, child.EndedAtMs), child.EndedAtMs), nil
 	case spawn.Detached: // the registry has checked the attached children
 		var reason string
 		reason, err = journal.Deadlock(&d.job, &child, func(id string) (registry.ProcessRecord, error) { return d.node.GetProcess(ctx, id) })
@@ -264,7 +269,7 @@ func (d *advance) checkSelect(ctx context.Context, path journal.Path, members []
 	}
 	var pending condition
 	for _, member := range members {
-		if d.replay.Start(member) == nil && d.replay.Outcome(member) == nil {
+		if d.replay.StartOfWait(member) == nil && d.replay.Outcome(member) == nil {
 			return first, "", fatal(rules.FailureInvalidStep, "%q is not a timer, signal wait or child that has been started", rules.CutText(string(member), journal.MaxPathBytes))
 		}
 		p, err := d.check(ctx, member)

@@ -68,18 +68,18 @@ func DeletedChild() registry.ProcessAwaitOutput {
 	return Failed(FailureChildDeleted, "the child was deleted before its result was read")
 }
 
-// ChildOutcome returns the outcome of a spawn whose child has finished. If that has the child's large
-// result, the writer must replace it with a copy.
-func ChildOutcome(spawn *Entry, output *registry.ProcessAwaitOutput, large *registry.LargeValue, endedAtMs uint64) *Entry {
+// ChildOutcome returns the outcome of the wait at path, whose child has finished. If that has the child's
+// large result, the writer must replace it with a copy.
+func ChildOutcome(path Path, spawn *Entry, output *registry.ProcessAwaitOutput, large *registry.LargeValue, endedAtMs uint64) *Entry {
 	switch {
 	case output.Kind != registry.OutputSuccess:
-		return &Entry{Kind: KindFailure, Path: spawn.Path, Child: spawn.Child, EndedMs: endedAtMs, Error: &Error{
+		return &Entry{Kind: KindFailure, Path: path, Child: spawn.Child, EndedMs: endedAtMs, Error: &Error{
 			Code: cmp.Or(output.Code, output.Kind.State().String()), Message: childMessage(output.Message),
 		}}
 	case spawn.Detached: // it can be deleted before its parent
-		return &Entry{Kind: KindJoined, Path: spawn.Path, Value: output.Value, Large: large}
+		return &Entry{Kind: KindJoined, Path: path, Value: output.Value, Large: large, EndedMs: endedAtMs}
 	}
-	return &Entry{Kind: KindJoined, Path: spawn.Path}
+	return &Entry{Kind: KindJoined, Path: path, EndedMs: endedAtMs}
 }
 
 // childMessage shortens a long message in the middle. Each level of a tree adds a prefix, so the

@@ -28,7 +28,7 @@ func (g Group) Path(scope Path, members []Path) Path {
 
 // IsGroup reports whether the path is that of a group.
 func (p Path) IsGroup() bool {
-	name, _, hashed := strings.Cut(string(p[strings.LastIndexByte(string(p), '/')+1:]), " ")
+	name, _, hashed := strings.Cut(p.Name(), " ")
 	kind, reserved := strings.CutPrefix(name, reservedPrefix)
 	return hashed && reserved && slices.Contains([]Group{GroupAll, GroupSettle, GroupSelect}, Group(kind))
 }

@@ -54,6 +54,14 @@ func MissingEventTypes(record *registry.ProcessRecord) (missing []registry.Proce
 	return missing
 }
 
+// KeptEvents returns how many events a job took over from its previous generation.
+func KeptEvents(job *registry.ProcessRecord) uint64 {
+	if lives := job.PastLives; len(lives) > 0 {
+		return lives[len(lives)-1].KeptEvents
+	}
+	return 0
+}
+
 // Input returns the caller-supplied payload of an input.
 func Input(input registry.ProcessInput) registry.JSON {
 	switch input.Kind {

@@ -35,6 +35,7 @@ const (
 	KindVersion     Kind = "version"
 	KindSkipped     Kind = "skipped"
 	KindWarning     Kind = "warning"
+	KindTrace       Kind = "trace"
 )
 
 // The kinds of events that predate the kind field. They are told apart by type and replay key.
@@ -92,12 +93,16 @@ type Entry struct {
 	Signal   string `json:"signal,omitempty"`
 	Ordinal  uint64 `json:"ordinal,omitempty"`
 	Question uint64 `json:"question,omitempty"`
-	// Child is the ID of the job that was spawned or has failed, and EndedMs when it failed.
+	// Child is the ID of the job that was spawned or has failed, and EndedMs when it finished.
 	Child    string `json:"child,omitempty"`
 	JobKind  string `json:"job_kind,omitempty"`
 	Detached bool   `json:"detached,omitempty"`
 	EndedMs  uint64 `json:"ended_ms,omitempty"`
 	Winner   Path   `json:"winner,omitempty"`
+	// Cleanup marks a step or child that began after the handler had received the job's cancellation.
+	Cleanup bool `json:"cleanup,omitempty"`
+	// Trace has the events since the previous entry, in their stored form. Spec 9.11.
+	Trace []string `json:"trace,omitempty"`
 
 	// The remaining fields keep counted steps aligned. Spec 9.7.
 	Used       *Usage       `json:"used,omitempty"`
@@ -120,6 +125,15 @@ func (e *Entry) Failure() bool {
 	return e.Kind == KindFailure || e.Kind == KindInterrupted || e.Kind == KindExpired
 }
 
+// HasEffect reports whether the entry records a run of a step's function, or the spawn of a child.
+func (e *Entry) HasEffect() bool {
+	switch e.Kind {
+	case KindResult, KindCounted, KindRetry, KindSpawn:
+		return true
+	}
+	return e.Kind == KindFailure && e.Child == ""
+}
+
 // DueMs returns when a timer fires or a backoff ends, on the cluster's clock.
 func (e *Entry) DueMs() uint64 { return e.AtMs + e.DelayMs }
 
@@ -134,7 +148,7 @@ func (e *Entry) Request() (registry.ProcessEventAppendRequest, error) {
 		request.EventType, e.Name, key = rules.EventSignal, "work.answer", fmt.Sprint(rules.AnswerKey, e.Question)
 	case KindCounted:
 		key = CountedKey(e.Name, e.N)
-	case KindSkipped, KindWarning:
+	case KindSkipped, KindWarning, KindTrace:
 		e.Name = reservedPrefix + string(e.Kind)
 	case KindQuestion:
 		// Released versions of Answer look for this name.
@@ -155,7 +169,7 @@ func (e *Entry) Request() (registry.ProcessEventAppendRequest, error) {
 	}
 	var err error
 	request.Payload, err = Marshal(&payload)
-	if e.Kind == KindSkipped || e.Kind == KindWarning {
+	if e.Kind == KindSkipped || e.Kind == KindWarning || e.Kind == KindTrace {
 		sum := sha256.Sum256(request.Payload)
 		key = fmt.Sprintf("%s%x", keyNote, sum[:16])
 	}
@@ -232,11 +246,14 @@ func Parse(event *registry.ProcessEvent) *Entry {
 	case e.place != keyNote:
 		e.Path = Path(name)
 	}
-	if err != nil || e.Error == nil && (e.Failure() || e.place == keyNote) {
+	if err != nil || e.Error == nil && (e.Failure() || e.place == keyNote && e.Kind != KindTrace) {
 		e.Kind, e.Value = kindMalformed, nil
 	}
 	return e
 }
+
+// IsNote reports whether an event is an entry that belongs to no call.
+func IsNote(event *registry.ProcessEvent) bool { return strings.HasPrefix(event.ReplayKey, keyNote) }
 
 // kindMalformed stands in for the kind of a payload that does not fit its key. Like every unknown
 // kind, it fails the attempt that reaches it.

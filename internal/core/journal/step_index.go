@@ -90,6 +90,14 @@ func (j *Journal) Outcome(path Path) *Entry {
 // Start returns the recorded start of a timer, signal wait or child, or nil.
 func (j *Journal) Start(path Path) *Entry { return j.starts[path] }
 
+// StartOfWait is like Start, but also finds the child of a repeated wait.
+func (j *Journal) StartOfWait(path Path) *Entry {
+	if spawn := j.starts[path.Awaited()]; spawn != nil && spawn.Kind == KindSpawn {
+		return spawn
+	}
+	return j.starts[path]
+}
+
 // LastRetry returns the latest retry of a step, or nil.
 func (j *Journal) LastRetry(path Path) *Entry { return j.retries[path] }
 
@@ -108,9 +116,6 @@ func (j *Journal) Signal(name string, ordinal uint64) *Entry {
 	}
 	return j.signals[name][ordinal-1]
 }
-
-// SignaledSince reports whether a signal or answer has arrived at or after a time.
-func (j *Journal) SignaledSince(ms uint64) bool { return j.lastSignalMs >= ms }
 
 // LastFailure returns the value of [Entry.After] for a function that starts now.
 func (j *Journal) LastFailure() Path {

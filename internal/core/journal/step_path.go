@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"strconv"
 	"strings"
 	"unicode"
 	"unicode/utf8"
@@ -38,6 +39,9 @@ func (p Path) Child(name string) Path {
 // Parent returns the path of the enclosing scope.
 func (p Path) Parent() Path { return p[:max(0, strings.LastIndexByte(string(p), '/'))] }
 
+// Name returns the stored form of the last name, without the scopes.
+func (p Path) Name() string { return string(p[strings.LastIndexByte(string(p), '/')+1:]) }
+
 // String returns the display form. Names may contain slashes, so it is not always unique.
 func (p Path) String() string {
 	if !strings.Contains(string(p), "%") { // spares the leader an allocation for each step
@@ -61,6 +65,33 @@ func (p Path) Check() error {
 		return fmt.Errorf("the name %q starts with %q, which is reserved", p, reservedPrefix)
 	}
 	return nil
+}
+
+// awaitName, followed by a number from 2, names a wait for a child whose earlier waits were interrupted.
+const awaitName = reservedPrefix + "await "
+
+// NextAwait returns the path of the wait for a child that follows the interrupted one at p. Spec 9.15.
+func (p Path) NextAwait() Path {
+	child, n := p.splitAwait()
+	return child.Child(awaitName + strconv.FormatUint(n+1, 10))
+}
+
+// Awaited returns the path of the child that p waits for again, or else p.
+func (p Path) Awaited() Path {
+	child, _ := p.splitAwait()
+	return child
+}
+
+func (p Path) splitAwait() (child Path, n uint64) {
+	number, repeated := strings.CutPrefix(p.Name(), awaitName)
+	if !repeated || p.Parent() == "" {
+		return p, 1
+	}
+	n, err := strconv.ParseUint(number, 10, 32)
+	if err != nil || n < 2 {
+		return p, 1
+	}
+	return p.Parent(), n
 }
 
 // Within reports whether the display form of a path is scope or lies inside it.

@@ -1,6 +1,7 @@
 package journal
 
 import (
+	"cmp"
 	"math"
 	"slices"
 	"strings"
@@ -51,10 +52,24 @@ func PreviousLease(job *registry.ProcessRecord) (lease registry.PastLease) {
 	return lease
 }
 
+// Released reports that neither a signal that the job waits for, nor a late call or the end of a
+// provisional suspension, explains why it was woken. That leaves `holdfast job release`, after which the
+// operator expects a retry.
+func (j *Journal) Released(job *registry.ProcessRecord, waitsForSignals bool) bool {
+	previous := PreviousLease(job)
+	signaled := waitsForSignals && j.lastSignalMs >= previous.ClaimedAtMs
+	return previous.EndedAtMs > 0 && previous.Code == "" && !signaled && job.Runs.LateCall == nil
+}
+
 // Skipped completes the note that a signal or answer does not decode.
 func Skipped(note *Entry, why string) *Entry {
 	note.Kind, note.Error = KindSkipped, &Error{Message: rules.CutText(Truncate("skipped: "+why), 1024)}
 	return note
+}
+
+// Warning returns the note that shows a problem on the job.
+func Warning(code, message string) *Entry {
+	return &Entry{Kind: KindWarning, Error: &Error{Code: Truncate(code), Message: Truncate(message)}}
 }
 
 // KeepsDeadline reports whether a round of a question has the deadline of the round before it. A
@@ -69,6 +84,25 @@ func (j *Journal) LastRound(path Path) (last *Entry) {
 		last = next
 	}
 	return last
+}
+
+// ReadyMs returns since when the wait with this outcome had been ready. Spec 9.10.
+func (j *Journal) ReadyMs(outcome *Entry) uint64 {
+	var cause *Entry
+	switch outcome.Kind {
+	case KindFired:
+		if start := j.Start(outcome.Path); start != nil {
+			return start.DueMs()
+		}
+	case KindReceived:
+		cause = j.Signal(outcome.Signal, outcome.Ordinal)
+	case KindAnswered:
+		cause = j.closings[outcome.Question]
+	}
+	if cause != nil {
+		return cause.AtMs
+	}
+	return cmp.Or(outcome.EndedMs, outcome.AtMs)
 }
 
 // OpenQuestion is a question that can be answered.

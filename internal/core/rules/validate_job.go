@@ -40,12 +40,13 @@ func ValidateClaimNext(r registry.ClaimNextRequest) error {
 
 // The limits on the lists in a request of the job API.
 const (
-	MaxSubmitted = 1000   // jobs
-	MaxLeases    = 1000   // in a heartbeat
-	MaxAttempts  = 256    // that advance or finish
-	MaxRecords   = 1000   // of one attempt
-	MaxWaits     = 25_000 // of one attempt
-	MaxDeclared  = 256    // schedules
+	MaxSubmitted   = 1000   // jobs
+	MaxLeases      = 1000   // in a heartbeat
+	MaxAttempts    = 256    // that advance or finish
+	MaxRecords     = 1000   // of one attempt
+	MaxWaits       = 25_000 // of one attempt
+	MaxTraceEvents = 1000   // of one attempt
+	MaxDeclared    = 256    // schedules
 )
 
 // ValidateCount checks the number of items in a request's list.

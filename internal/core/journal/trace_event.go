@@ -1,0 +1,163 @@
+package journal
+
+import (
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// This file says how the events of a trace are stored in entries. Spec 9.11.
+
+// EventType says what a function has done. Its value is the letter of the stored form.
+type EventType byte
+
+// The types never change. Readers ignore unknown ones.
+const (
+	Called   EventType = 'c'
+	Received EventType = 'r'
+	GaveUp   EventType = 'g'
+	Waived   EventType = 'w'
+	Canceled EventType = 'x'
+	Retried  EventType = 'f'
+)
+
+// Event is something that the handler, or the function of a step, has done.
+type Event struct {
+	Type EventType
+	// Step is empty for the handler, and Path for Canceled and Retried.
+	Step, Path Path
+	// AtMs is the time since that run of the function began.
+	AtMs uint64
+	// Overlapped means that the function had another call in progress.
+	Overlapped bool
+	// Foreign marks a call in another job's async context, and Deadline a GaveUp after a timeout.
+	Foreign, Deadline bool
+}
+
+// The marks in the stored form of an event. stepMark begins an item that names the step of the
+// events after it.
+const (
+	overlappedMark = '*'
+	foreignMark    = '~'
+	deadlineMark   = '!'
+	stepMark       = '@'
+)
+
+// encodeEvents returns the stored form, which leaves out own, the path of the entry.
+func encodeEvents(events []Event, own Path) []string {
+	items := make([]string, 0, len(events))
+	var step Path
+	for _, event := range events {
+		if event.Step != step {
+			step = event.Step
+			items = append(items, string(stepMark)+string(step))
+		}
+		items = append(items, event.encode(own))
+	}
+	return items
+}
+
+func (e Event) encode(own Path) string {
+	text := append(make([]byte, 0, 64), byte(e.Type))
+	if e.Overlapped {
+		text = append(text, overlappedMark)
+	}
+	if e.Foreign {
+		text = append(text, foreignMark)
+	}
+	if e.Deadline {
+		text = append(text, deadlineMark)
+	}
+	if e.AtMs > 0 {
+		text = strconv.AppendUint(text, e.AtMs, 10)
+	}
+	if e.Path != own && e.Path != "" {
+		text = append(append(text, ' '), e.Path...)
+	}
+	return string(text)
+}
+
+// events decodes the entry's part of the trace.
+func (e *Entry) events() (events []Event) {
+	var step Path
+	for _, item := range e.Trace {
+		head, path, hasPath := strings.Cut(item, " ")
+		if head == "" {
+			continue
+		}
+		event := Event{Type: EventType(head[0]), Step: step, Path: Path(path)}
+		switch event.Type {
+		case stepMark:
+			step = Path(item[1:])
+			continue
+		case Called, Received, GaveUp, Waived:
+			if !hasPath {
+				event.Path = e.Path
+			}
+		case Canceled, Retried:
+		default:
+			continue
+		}
+		marks := strings.TrimRight(head[1:], "0123456789")
+		event.Overlapped = strings.ContainsRune(marks, overlappedMark)
+		event.Foreign = strings.ContainsRune(marks, foreignMark)
+		event.Deadline = strings.ContainsRune(marks, deadlineMark)
+		atMs, _ := strconv.ParseUint(head[1+len(marks):], 10, 64) // it is left out if it is 0
+		event.AtMs = min(atMs, registry.MaxDelayMs)
+		events = append(events, event)
+	}
+	return events
+}
+
+// Events returns an entry's part of the trace. kept is the number of events that the job took over
+// from its previous generation, and whole is called only for an entry among those.
+func (e *Entry) Events(kept uint64, whole func() *Journal) []Event {
+	if len(e.Trace) == 0 || e.Sequence > kept {
+		return e.events()
+	}
+	j := whole()
+	retained := func(entries ...*Entry) bool {
+		return slices.ContainsFunc(entries, func(e *Entry) bool { return e != nil && e.Sequence <= kept })
+	}
+	events := slices.DeleteFunc(e.events(), func(event Event) bool {
+		switch path := event.Path; event.Type {
+		case Called:
+			return !retained(j.Outcome(path), j.Start(path), j.Round(path, 1))
+		case Received, GaveUp:
+			return !retained(j.Outcome(path))
+		}
+		return event.Type == Canceled
+	})
+	return append(events, Event{Type: Retried})
+}
+
+// An entry carries a trace of up to maxTraceBytes, if its value has at most maxCarrierBytes. It then
+// stays below the size of an event, so that a trace never pushes a value into the value store.
+const (
+	maxTraceBytes   = 64 << 10
+	maxCarrierBytes = registry.MaxJSONBytes / 4
+)
+
+// Carries reports whether events are stored with an entry. The others are identified by their
+// payload, or belong to deprecated calls.
+func (e *Entry) Carries() bool { return e.Path != "" && e.Kind != KindCounted }
+
+// Attach stores events with an entry that [Entry.Carries] them, or that is nil. It returns the notes
+// for those that do not fit, which must be written first.
+func Attach(events []Event, carrier *Entry) (notes []Write) {
+	for len(events) > 0 {
+		n := 0
+		for bytes := 0; n < len(events) && bytes < maxTraceBytes; n++ {
+			bytes += len(events[n].Step) + len(events[n].Path) + len(`"@","r*~!1234567890 ",`)
+		}
+		if n == len(events) && carrier != nil && len(carrier.Value) <= maxCarrierBytes {
+			carrier.Trace = encodeEvents(events, carrier.Path)
+			break
+		}
+		notes = append(notes, Write{Entry: &Entry{Kind: KindTrace, Trace: encodeEvents(events[:n], "")}})
+		events = events[n:]
+	}
+	return notes
+}
