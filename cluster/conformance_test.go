@@ -18,6 +18,7 @@ func TestConformance(t *testing.T) {
 			Tier:     registry.TierDurable,
 			Trees:    true,
 			Keys:     true,
+			Replay:   true,
 			// The registry in memory makes the ten thousands of writes.
 			Costly: true,
 			Reopen: func(registrytest.TB) registry.Registry {

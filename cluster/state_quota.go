@@ -126,6 +126,10 @@ func (q *quotaCheck) exempt(c *fsm.Command) bool {
 		return true // large only because it names many processes
 	case *fsm.RegisterArchive, *fsm.AdvanceArchive:
 		return true // archiving frees memory
+	case *fsm.UpdateProcess:
+		if body.Suspension != nil {
+			return true // a late call that is rejected would strand its job
+		}
 	case *fsm.WriteStreams:
 		return true // see discardText
 	case *fsm.RegisterProcess:

@@ -84,7 +84,10 @@ func (r *Registry) ReleaseForRetry(ctx context.Context, completion registry.Proc
 	if err := cmp.Or(validateCompletion(completion), rules.ValidateRetry(retry)); err != nil {
 		return err
 	}
-	body := &fsm.ReleaseForRetry{ProcessID: completion.ProcessID, LeaseToken: completion.LeaseToken, NotBefore: retry.NotBefore, Failure: retry.Failure, Unstarted: retry.Unstarted}
+	body := &fsm.ReleaseForRetry{
+		ProcessID: completion.ProcessID, LeaseToken: completion.LeaseToken,
+		NotBefore: retry.NotBefore, Failure: retry.Failure, Unstarted: retry.Unstarted, Uncounted: retry.Uncounted,
+	}
 	_, err := r.propose(ctx, command(body, nil))
 	return err
 }
@@ -115,7 +118,10 @@ func (r *Registry) UpdateProcess(ctx context.Context, processID string, change r
 		return registry.ProcessRecord{}, err
 	}
 	return r.proposeForRecord(ctx, func(records Records) (fsm.Command, error) {
-		body := &fsm.UpdateProcess{ProcessID: processID, Policy: change.Policy, NotBefore: change.NotBefore, LimitKeys: change.LimitKeys}
+		body := &fsm.UpdateProcess{
+			ProcessID: processID, Policy: change.Policy, NotBefore: change.NotBefore, LimitKeys: change.LimitKeys,
+			Suspension: change.Suspension, Lenient: change.Lenient,
+		}
 		if len(change.EventTypes) == 0 {
 			return fsm.Command{Body: body}, nil
 		}

@@ -12,13 +12,15 @@ import (
 // This file applies cancel requests, gives a process time to clean up, and passes the end of a
 // parent on to its children. See spec A34.
 
-// stopping holds the times that only canceled processes and finished parents need.
+// stopping holds the times that few processes need, so that the others pay for one pointer.
 type stopping struct {
 	// CleanupEndMs is the lease time at which the time for cleanup has elapsed.
 	CleanupEndMs uint64 `codec:"1,omitempty"`
 	// EndRevision is the revision at which a parent finished. It does not stop the children that an
 	// operator continues afterwards.
 	EndRevision uint64 `codec:"2,omitempty"`
+	// FallbackMs is the lease time at which a provisional suspension ends, unless it is confirmed.
+	FallbackMs uint64 `codec:"3,omitempty,format=4"`
 }
 
 func (p *process) cancellation() *registry.Cancellation {
@@ -73,6 +75,8 @@ func (parent *process) stops(child *process) bool {
 	switch {
 	case parent == nil:
 		return true
+	case child.compensates && parent.status().State == registry.StateCancelled && !parent.forced():
+		return false
 	case parent.ended():
 		return parent.stop != nil && child.life < parent.stop.EndRevision
 	}

@@ -102,10 +102,16 @@ func (t *trees) memory() int {
 
 func (x *keyIndex) memory() int { return (x.holders.Len() + x.waits.Len()) * keyEntryBytes }
 
-// waitMemory estimates the memory of a wait for children. p may be nil. It takes the first ID of a
-// list as typical, because it runs whenever a child finishes.
+// waitMemory estimates the memory of a wait for children or for a late call. p may be nil. It takes
+// the first ID of a list as typical, because it runs whenever a child finishes.
 func (p *process) waitMemory() (bytes int) {
-	if p == nil || p.ran == nil || p.ran.Parked == nil {
+	if p == nil || p.ran == nil {
+		return 0
+	}
+	if call := p.ran.LateCall; call != nil {
+		return len(call.Path)
+	}
+	if p.ran.Parked == nil {
 		return 0
 	}
 	for _, wait := range p.ran.Parked.Children {

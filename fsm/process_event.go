@@ -317,9 +317,10 @@ func (s *state) finish(p *process, e *event) {
 // it belongs to the attempts of this generation. See spec A32.
 func (p *process) end(e *event) {
 	p.terminal, p.wait = e, nil
-	if runs := p.runs(); p.succeeded() || runs.Failures > 0 || runs.Parked != nil {
+	if runs := p.runs(); p.succeeded() || runs.LastFailure != nil || runs.Parked != nil {
 		p.wake()
 	}
+	p.setLateCall(nil)
 	if p.ran != nil && len(p.ran.FailingSteps) > 0 {
 		p.setStepFacts(nil, p.ran.Warnings)
 	}

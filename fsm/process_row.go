@@ -32,13 +32,16 @@ type row struct {
 	WokenBy string `codec:"11,omitempty,format=2"`
 	// FirstLife is the revision of the first registration, if there has been a later generation.
 	FirstLife uint64 `codec:"12,omitempty,format=2"`
-	// Stop is nil unless the process has been given time to clean up, or is a finished parent.
+	// Stop is nil unless the process has been given time to clean up, is provisionally suspended, or is a
+	// finished parent.
 	Stop *stopping `codec:"13,omitempty,format=3"`
 	// QueuedBehind means that an earlier process still has its serial key.
 	QueuedBehind bool `codec:"14,omitempty,format=3"`
 	// AncestorKey is set for an attached child with a serial key. It is the serial key of the nearest
 	// ancestor that has one.
 	AncestorKey string `codec:"15,omitempty,format=3"`
+	// Compensates marks a cleanup child that its parent's time for cleanup does not bound.
+	Compensates bool `codec:"16,omitempty,format=4"`
 }
 
 // process is the in-memory representation of a process and its events. A node holds millions, so it
@@ -71,6 +74,7 @@ type process struct {
 	fencing        uint64
 	beganMs, dueMs uint64
 	outOfTime      bool
+	compensates    bool
 	queuedBehind   bool
 	largeEvents    bool    // not in row: it follows from the events
 	wokenBy        *string // nil for none
@@ -119,6 +123,7 @@ func (s *state) newProcess(r *row, share func(*registry.ProcessRegistration) *re
 		createdAtMs: record.CreatedAtMs, updatedAtMs: record.UpdatedAtMs, life: record.Life, revision: record.Revision,
 		firstStarted: record.FirstStarted, abandonRequest: record.AbandonRequest, wait: record.Wait,
 		lease: r.Lease, fencing: r.Fencing, beganMs: r.BeganMs, dueMs: r.DueMs, outOfTime: r.OutOfTime, stop: r.Stop, queuedBehind: r.QueuedBehind,
+		compensates: r.Compensates,
 	}
 	if r.WokenBy != "" {
 		p.wokenBy = new(r.WokenBy) // a copy, or the whole row would stay in memory
@@ -262,6 +267,7 @@ func (p *process) status() registry.ProcessStatus {
 func (p *process) row() row {
 	r := row{Record: p.Record(), Lease: p.lease, Fencing: p.fencing, BeganMs: p.beganMs, DueMs: p.dueMs, OutOfTime: p.outOfTime, Stop: p.stop}
 	r.QueuedBehind, r.AncestorKey = p.queuedBehind, p.ancestorKey()
+	r.Compensates = p.compensates
 	r.Record.EventTypes = rules.DeclaredEventTypes(r.Record.EventTypes)
 	if p.externalRef != nil {
 		r.RefHash = p.externalRef.hash

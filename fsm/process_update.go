@@ -158,6 +158,9 @@ type UpdateProcess struct {
 	Declared   uint64                      `codec:"5,omitempty"`
 	Refusal    *registry.Error             `codec:"6,omitempty"`
 	LimitKeys  *registry.LimitKeys         `codec:"7,omitempty,format=2"`
+	// Suspension excludes the other changes.
+	Suspension *registry.SuspensionUpdate `codec:"8,omitempty,format=4"`
+	Lenient    bool                       `codec:"9,omitempty,format=4"`
 }
 
 func (*UpdateProcess) Kind() Kind { return KindUpdateProcess }
@@ -178,6 +181,9 @@ func (c *UpdateProcess) apply(s *state, command Command) Result {
 		return Result{LifeMismatch: true}
 	}
 	return s.update(command, c.ProcessID, registry.ChangeUpdated, false, func(p *process) (bool, *registry.Error) {
+		if c.Suspension != nil {
+			return p.updateSuspension(c.Suspension), nil
+		}
 		if p.ended() {
 			return false, alreadyTerminal(p)
 		}
@@ -204,8 +210,14 @@ func (c *UpdateProcess) apply(s *state, command Command) Result {
 		}
 		if c.NotBefore != nil {
 			s.waitFor(p, *c.NotBefore)
+			p.setLateCall(nil) // it would hide from the next attempt that an operator wants a retry
 		}
-		return registers || c.NotBefore != nil, nil
+		if c.Lenient {
+			runs := p.runs()
+			runs.Lenient = true
+			p.setRuns(runs)
+		}
+		return registers || c.NotBefore != nil || c.Lenient, nil
 	})
 }
 

@@ -85,6 +85,7 @@ func (h *harness) retryCall(t *rapid.T, id string) *call {
 	op := model.ReleaseForRetry{Completion: h.held(t, id), Retry: registry.Retry{NotBefore: h.moment(t)}}
 	if rapid.Bool().Draw(t, "failed") {
 		op.Retry.Failure = &registry.RunFailure{Code: pick(t, []string{"a", "b"}, "code"), Message: "m"}
+		op.Retry.Uncounted = h.position().Format >= 4 && sometimes(t, "uncounted")
 	}
 	if op.Retry == (registry.Retry{}) && h.position().Format >= 3 {
 		op.Retry.Unstarted = rapid.Bool().Draw(t, "unstarted")
@@ -109,7 +110,23 @@ func (h *harness) parkCall(t *rapid.T, id string) *call {
 	} else if op.Parking.EventTypes == nil {
 		op.Parking.EventTypes = []string{"data"}
 	}
+	op.Parking.Provisional = h.position().Format >= 4 && rapid.Bool().Draw(t, "provisional")
 	return write(op)
+}
+
+// suspensionCall confirms a suspension or reports a late call, mostly for the lease that suspended
+// the process.
+func (h *harness) suspensionCall(t *rapid.T, id string) *call {
+	id = h.such(t, id, func(p *model.Process) bool { return p != nil && p.Runs.Parked != nil })
+	p := h.model.Processes[id]
+	if h.position().Format < 4 || p == nil || p.Runs.Parked == nil && !rarely(t, "not suspended") {
+		return h.parkCall(t, id)
+	}
+	update := &registry.SuspensionUpdate{
+		FencingToken: max(1, p.Lease.Fencing) + pick(t, []uint64{0, 0, 0, 1}, "another lease"),
+		Late:         pick(t, []*registry.LateCall{nil, {Path: "a/b", AtMs: 700}}, "late"),
+	}
+	return write(model.UpdateProcess{ProcessID: id, Change: registry.ProcessUpdate{Suspension: update}})
 }
 
 func (h *harness) policyCall(t *rapid.T, id string) *call {
@@ -129,6 +146,7 @@ func (h *harness) policyCall(t *rapid.T, id string) *call {
 		moment := h.moment(t)
 		op.Change.NotBefore = &moment
 	}
+	op.Change.Lenient = h.position().Format >= 4 && rarely(t, "lenient")
 	return write(op)
 }
 

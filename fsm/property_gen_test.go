@@ -132,6 +132,7 @@ var generators = []generator{
 	{"claim next", 4, (*harness).claimNextCall},
 	{"release for retry", 3, (*harness).retryCall},
 	{"park", 3, (*harness).parkCall},
+	{"report on a suspension", 1, (*harness).suspensionCall},
 	{"set policy", 2, (*harness).policyCall},
 	{"end exhausted", 2, (*harness).upkeepCall},
 	{"batch", 7, (*harness).batchCall},

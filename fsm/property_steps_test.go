@@ -21,6 +21,7 @@ func (h *harness) raiseFormat(t *rapid.T, format uint32) {
 	third := h.position().Format >= 3
 	h.model.Remembers, h.model.ShowsSteps, h.model.KeepsDelays, h.model.HasTrees = true, third, third, third
 	h.model.Reserves = third
+	h.model.ProtectsCleanup = h.position().Format >= 4
 }
 
 // stepPaths has more paths than a record lists. Some lie inside others, and some only look as if

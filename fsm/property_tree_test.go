@@ -279,6 +279,7 @@ func (r *reach) countTrees(before, after *model.State) {
 		count("a continued child", p.IsAttached() && p.Life > old.Life)
 		count("a canceled child", old.Runs.Cancellation == nil && request != nil && request.ByParent)
 		count("a forced child", ends && request != nil && request.ByParent && request.Forced)
+		count("a compensating child that outlives its parent", p.Compensates && unfinished(p) && !after.StopsClaims(p) && request == nil && !unfinished(after.Parent(p)))
 		count("a cleanup", old.CleanupEndMs == 0 && p.CleanupEndMs > 0)
 		count("a cleanup that runs out", ends && strings.HasSuffix(p.Output.Message, "(cleanup did not finish)"))
 		count("a failure that is read", !old.Runs.FailureRead && p.Runs.FailureRead)
@@ -323,7 +324,7 @@ func TestTreesAgreeWithTheModel(t *testing.T) {
 	seen.check(t, map[string][]string{
 		"a": {
 			"claim that must wait", "deleted child", "great-grandchild", "continued child", "canceled child", "forced child", "cleanup",
-			"cleanup that runs out", "failure that is read", "wait that ends", "bulk cancel",
+			"cleanup that runs out", "failure that is read", "wait that ends", "bulk cancel", "compensating child that outlives its parent",
 		},
 		"an": {"orphan that finishes"}, "Undone": {"RegisterProcess", "AppendEvent", "CompleteProcess", "Park"},
 		"ContinueProcess": {"Busy"}, "AppendEvent": {"LifeEnded"},

@@ -27,6 +27,9 @@ func (s *state) passTime() {
 		if notBefore := p.runs().NotBeforeMs; p.dueMs > 0 && p.dueMs <= s.LeaseTimeMs || p.dueMs == 0 && notBefore > 0 && notBefore <= s.ClockMs {
 			p.wake()
 		}
+		if ms := p.fallbackMs(); ms > 0 && ms <= s.LeaseTimeMs {
+			p.wakeLate(new(registry.LateCall))
+		}
 		s.checkTotal(&p)
 		if p.leased() && p.lease.EndMs <= s.LeaseTimeMs {
 			s.runOut(&p)
@@ -49,6 +52,7 @@ func (p *process) due() (timer, clockTimer moment) {
 		sooner(p.lease.EndMs)
 	}
 	sooner(p.dueMs)
+	sooner(p.fallbackMs())
 	sooner(p.totalEndMs())
 	if p.dueMs == 0 && p.runs().NotBeforeMs > 0 {
 		clockTimer = moment{p.runs().NotBeforeMs, p.id}
@@ -105,6 +109,7 @@ func (p *process) setNotBefore(ms uint64) {
 // wake clears the process's delay and suspension.
 func (p *process) wake() {
 	p.dueMs = 0
+	p.setFallback(0)
 	if runs := p.runs(); runs.NotBeforeMs > 0 || runs.Parked != nil {
 		runs.NotBeforeMs, runs.Parked = 0, nil
 		p.setRuns(runs)
@@ -127,22 +132,58 @@ func (s *state) tooLong(p *process) bool {
 	return most > 0 && !p.ended() && s.LeaseTimeMs >= addClamped(p.lease.BeganMs, most, 0)
 }
 
-// fail counts the attempt under the current lease as failed, at most once. The backoff applies
-// unless the process is already delayed or suspended, or could use up its time for cleanup in it.
+// fail counts the attempt under the current lease as failed, at most once.
 func (s *state) fail(p *process, failure registry.RunFailure) {
+	s.recordFailure(p, failure, true)
+}
+
+// recordFailure ends the attempt under the current lease with a failure, unless it is already over.
+// The backoff applies unless the process is already delayed or suspended.
+func (s *state) recordFailure(p *process, failure registry.RunFailure, counted bool) {
 	if p.ended() || p.lease.Over {
 		return
 	}
+	if s.Format >= 4 && p.cleaningUp() { // only its time bounds a cleanup
+		counted = false
+	}
 	runs := p.runs()
-	runs.Failures++
+	if counted {
+		runs.Failures++
+	}
 	owner := p.lease.Owner
 	failure.AtMs, failure.Owner = s.ClockMs, &owner
 	runs.LastFailure = &failure
 	p.setRuns(runs)
 	s.endLease(p, &failure)
-	if runs.NotBeforeMs == 0 && runs.Parked == nil && !p.cleaningUp() {
-		s.waitFor(p, registry.Moment{AfterMs: rules.BackoffMs(p.common.Policy.Backoff, runs.Failures)})
+	if !p.waits() {
+		s.waitFor(p, registry.Moment{AfterMs: s.backoffMs(p, counted)})
 	}
+}
+
+// uncountedBackoff follows failures that use no attempt. The policy's backoff may be zero, and then
+// nothing would slow these retries down. It reaches its limit within the past leases of a record.
+var uncountedBackoff = registry.Backoff{FirstMs: 1000, FactorPercent: 300, LongestMs: 10 * 60 * 1000}
+
+// backoffMs returns how long a process waits after the failure that it has just recorded.
+func (s *state) backoffMs(p *process, counted bool) uint64 {
+	switch {
+	case p.cleaningUp():
+		return s.cleanupBackoffMs(p)
+	case counted:
+		return rules.BackoffMs(p.common.Policy.Backoff, p.ran.Failures)
+	}
+	return rules.BackoffMs(uncountedBackoff, rules.FailuresInARow(p.ran, 0))
+}
+
+// cleanupBackoffMs retries the first failure of a cleanup at once, and after later ones leaves half of
+// the remaining time for another attempt.
+func (s *state) cleanupBackoffMs(p *process) uint64 {
+	failures := rules.FailuresInARow(p.ran, p.cancellation().AtMs)
+	if s.Format < 4 || failures <= 1 {
+		return 0
+	}
+	remainingMs := addClamped(p.totalEndMs(), 0, s.LeaseTimeMs)
+	return min(rules.BackoffMs(uncountedBackoff, failures-1), remainingMs/2)
 }
 
 // endLease marks the lease as over and adds it to the record's past leases. failure is nil if the
@@ -182,6 +223,7 @@ type ReleaseForRetry struct {
 	NotBefore  registry.Moment      `codec:"3,omitempty"`
 	Failure    *registry.RunFailure `codec:"4,omitempty"`
 	Unstarted  bool                 `codec:"5,omitempty,format=3"`
+	Uncounted  bool                 `codec:"6,omitempty,format=4"`
 }
 
 func (*ReleaseForRetry) Kind() Kind { return KindReleaseForRetry }
@@ -198,7 +240,7 @@ func (c *ReleaseForRetry) apply(s *state, _ Command) Result {
 		p.wake()
 	}
 	if c.Failure != nil {
-		s.fail(&p, *c.Failure)
+		s.recordFailure(&p, *c.Failure, !c.Uncounted)
 	}
 	if runs := p.runs(); c.Unstarted && runs.Attempts == 1 && len(runs.PastLeases) == 0 {
 		runs.Attempts, p.lease = 0, nil

@@ -63,6 +63,7 @@ func (s *state) park(p *process, parking registry.Parking) *registry.Error {
 	}
 	s.waitFor(p, parking.Until)
 	p.wokenBy = nil
+	p.setLateCall(nil)
 	if ended {
 		s.wakeBy(p, parking.ProcessID)
 		return nil
@@ -77,6 +78,9 @@ func (s *state) park(p *process, parking registry.Parking) *registry.Error {
 	runs := p.runs()
 	runs.Parked = &parking
 	p.setRuns(runs)
+	if parking.Provisional {
+		p.setFallback(addClamped(s.LeaseTimeMs, fallbackWakeMs, 0))
+	}
 	return nil
 }
 

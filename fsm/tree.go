@@ -41,6 +41,7 @@ type childStage uint8
 const (
 	stageRunning childStage = iota
 	stageCleanup
+	stageCompensating
 	stageCanceling
 	stageFinished
 )
@@ -122,6 +123,8 @@ func (p *process) childKey() childKey {
 		key.stage = stageFinished
 	case p.cancellation() != nil:
 		key.stage = stageCanceling
+	case p.compensates:
+		key.stage = stageCompensating
 	case p.parent.Cleanup:
 		key.stage = stageCleanup
 	}

@@ -18,8 +18,9 @@ type ParentLink struct {
 	Name string `codec:"1,omitempty" form:"name,omitempty"`
 	// Detached makes the child the root of a tree of its own.
 	Detached bool `codec:"2,omitempty" form:"detached,omitempty"`
-	// Cleanup marks a child that the parent started in response to its own cancellation. It is
-	// canceled only when the parent finishes.
+	// Cleanup marks a child that compensates for other work, so a cancel request for the parent does
+	// not reach it. It is canceled when the parent finishes. From storage format 4 it outlives a parent
+	// that is canceled without force, unless it was registered during that parent's time for cleanup.
 	Cleanup bool `codec:"3,omitempty" form:"cleanup,omitempty"`
 	// Life is the parent's first generation, and Depth the number of ancestors in the child's tree.
 	// The registry sets both.

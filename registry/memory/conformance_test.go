@@ -20,6 +20,7 @@ func TestConformance(t *testing.T) {
 			Tier:     registry.TierInline,
 			Trees:    true,
 			Keys:     true,
+			Replay:   true,
 			Advance:  func(ms uint64) { nowMs.Add(ms) },
 		}
 	})

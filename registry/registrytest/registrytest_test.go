@@ -25,6 +25,7 @@ func sound() registrytest.Harness {
 		Tier:     registry.TierInline,
 		Trees:    true,
 		Keys:     true,
+		Replay:   true,
 		Advance:  func(ms uint64) { nowMs.Add(ms) },
 	}
 }

@@ -34,6 +34,8 @@ type Harness struct {
 	Trees bool
 	// Keys means the same for unique, debounce and serial keys (spec A35).
 	Keys bool
+	// Replay means the same for what storage format 4 adds for the replay of jobs (spec 9.13 to 9.15).
+	Replay bool
 }
 
 // TB is the subset of [testing.TB] that a check uses.
@@ -101,6 +103,8 @@ const (
 	// NeedsAppender requires [Harness.Keys], [registry.Appender], [registry.Limits], and a [registry.Queue]
 	// that supports ClaimNextRequest.Prefetch.
 	NeedsAppender Need = "appender"
+	// NeedsReplay requires [Harness.Replay] and what [NeedsTrees] does.
+	NeedsReplay Need = "replay"
 )
 
 // offers reports whether the harness has the capability.
@@ -150,6 +154,8 @@ func (h Harness) offers(need Need) bool {
 		return ok
 	case NeedsTrees:
 		return h.Trees && h.offers(NeedsLives) && h.offers(NeedsPruning)
+	case NeedsReplay:
+		return h.Replay && h.offers(NeedsTrees)
 	case NeedsKeys:
 		return h.Keys && h.offers(NeedsTrees) && h.offers(NeedsBulks) && h.offers(NeedsBatches)
 	case NeedsSchedules:

@@ -42,4 +42,5 @@ var topics = []topic{
 	{"Trees", treeChecks},
 	{"Keys", keyChecks},
 	{"Prefetch and shared appends", prefetchChecks},
+	{"Suspensions and cleanups", replayStateChecks},
 }

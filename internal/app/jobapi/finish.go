@@ -72,7 +72,8 @@ func (a *attempt) succeed(ctx context.Context, finish *pb.JobFinish) error {
 // fail ends an attempt whose handler returned no result. Spec 7.2 and 9.3.
 func (a *attempt) fail(ctx context.Context, failure *pb.JobFailure, cleanedUp bool) error {
 	// Newer code may be able to finish a cleanup.
-	owesCleanup := a.cleansUp() && (!cleanedUp || failure.Code == rules.FailureStepChanged && !failure.Final)
+	mismatch := failure.Code == rules.FailureStepChanged || rules.ReplayFailure(failure.Code)
+	owesCleanup := a.cleansUp() && (!cleanedUp || mismatch && !failure.Final)
 	if output := a.stoppedOutput(); output != nil && !owesCleanup {
 		return a.complete(ctx, *output)
 	}
@@ -98,8 +99,19 @@ func (a *attempt) fail(ctx context.Context, failure *pb.JobFailure, cleanedUp bo
 		return a.complete(ctx, output)
 	case !failure.Snooze:
 		again.Failure = &registry.RunFailure{Code: cause.Code, Message: cause.Message}
+		again.Uncounted = rules.ReplayFailure(cause.Code)
 	}
-	return a.end(a.node.ReleaseForRetry(ctx, a.completion(), again))
+	return a.retry(ctx, again)
+}
+
+// retry releases the job for another attempt. Before storage format 4, every failure counts.
+func (a *attempt) retry(ctx context.Context, again registry.Retry) error {
+	err := a.node.ReleaseForRetry(ctx, a.completion(), again)
+	if again.Uncounted && registry.CodeOf(err) == registry.CodeUnsupported {
+		again.Uncounted = false
+		err = a.node.ReleaseForRetry(ctx, a.completion(), again)
+	}
+	return a.end(err)
 }
 
 const cannotSuspend = "an at-most-once job cannot be suspended: submit it without once"

@@ -42,7 +42,7 @@ func TestConformance(t *testing.T) {
 			return dial(t, c.Addrs())
 		}
 		registrytest.Run(t, func(*testing.T) registrytest.Harness {
-			return registrytest.Harness{Registry: r, Tier: registry.TierDurable, Others: others, Reopen: reopen, Costly: true, Trees: true, Keys: true}
+			return registrytest.Harness{Registry: r, Tier: registry.TierDurable, Others: others, Reopen: reopen, Costly: true, Trees: true, Keys: true, Replay: true}
 		})
 	})
 	t.Run("through a follower", func(t *testing.T) {
@@ -51,7 +51,7 @@ func TestConformance(t *testing.T) {
 		follower := c.Peers[(c.AwaitLeader()+1)%len(c.Peers)]
 		r := dialOnly(t, follower.Addr)
 		registrytest.Run(t, func(*testing.T) registrytest.Harness {
-			return registrytest.Harness{Registry: r, Tier: registry.TierDurable, Costly: true, Trees: true, Keys: true}
+			return registrytest.Harness{Registry: r, Tier: registry.TierDurable, Costly: true, Trees: true, Keys: true, Replay: true}
 		})
 		var info registry.AnswerInfo
 		if _, err := r.ListNonTerminal(registry.WithAnswerInfo(t.Context(), &info), registry.PageRequest{}); err != nil {

@@ -1,6 +1,10 @@
 package rules
 
-import "github.com/holdfast-registry/holdfast/registry"
+import (
+	"slices"
+
+	"github.com/holdfast-registry/holdfast/registry"
+)
 
 // CurrentFailure describes what an unfinished process has not recovered from: the code of the newest
 // such failure, and the most times that it or one of its steps has failed. count is 0 for a healthy
@@ -8,7 +12,7 @@ import "github.com/holdfast-registry/holdfast/registry"
 func CurrentFailure(runs *registry.ProcessRuns, hasWait bool) (code string, count uint64) {
 	attemptFailed := !hasWait && runs.Parked == nil && lastAttemptFailed(runs)
 	if attemptFailed {
-		code, count = runs.LastFailure.Code, runs.Failures
+		code, count = runs.LastFailure.Code, max(runs.Failures, FailuresInARow(runs, 0))
 	}
 	// A step's backoff suspends the job until a time. A job suspended without one is not retrying.
 	if len(runs.FailingSteps) == 0 || runs.Parked != nil && runs.NotBeforeMs == 0 {
@@ -28,4 +32,16 @@ func CurrentFailure(runs *registry.ProcessRuns, hasWait bool) (code string, coun
 func lastAttemptFailed(runs *registry.ProcessRuns) bool {
 	failure, n := runs.LastFailure, len(runs.PastLeases)
 	return failure != nil && n > 0 && runs.PastLeases[n-1].EndedAtMs == failure.AtMs && runs.PastLeases[n-1].Code == failure.Code
+}
+
+// FailuresInARow counts the newest past leases that were granted at or after sinceMs and have failed,
+// whether or not that used an attempt. The state machine calls it, so its result must never change.
+func FailuresInARow(runs *registry.ProcessRuns, sinceMs uint64) (count uint64) {
+	for _, lease := range slices.Backward(runs.PastLeases) {
+		if lease.Code == "" || lease.ClaimedAtMs < sinceMs {
+			break
+		}
+		count++
+	}
+	return count
 }

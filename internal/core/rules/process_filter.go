@@ -47,6 +47,9 @@ func Unforeseen(failure *registry.ProcessAwaitOutput) bool {
 	case registry.ClassInternal, registry.ClassUnavailable, registry.ClassResourceLimit, registry.ClassTimeout:
 		return true
 	}
+	if ReplayFailure(failure.Code) {
+		return true
+	}
 	return slices.Contains([]string{FailureHandler, FailurePanic, FailureOutput, FailureCannotWait, FailureStepChanged, FailureInvalidStep, FailureInterrupted}, failure.Code)
 }
 

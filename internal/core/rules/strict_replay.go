@@ -16,3 +16,9 @@ const (
 func Strict(job *registry.ProcessRecord) bool {
 	return job.Runs.HandlerVersion > 0 && !job.Runs.Lenient
 }
+
+// ReplayFailure reports whether a failure code blames the replay and not the job. Such a failure uses
+// no attempt, because other code or a less busy worker may succeed.
+func ReplayFailure(code string) bool {
+	return code == FailureReplayDiverged || code == FailureReplayRestarted
+}

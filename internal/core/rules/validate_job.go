@@ -65,6 +65,9 @@ func ValidateRetry(r registry.Retry) error {
 	if r.Unstarted && r != (registry.Retry{Unstarted: true}) {
 		return invalid("unstarted", "a process that was not started has neither a failure nor a delay: omit those, or unstarted")
 	}
+	if r.Uncounted && r.Failure == nil {
+		return invalid("uncounted", "only a failure can be uncounted: give one, or omit uncounted")
+	}
 	if err := ValidateMoment("not_before", r.NotBefore); err != nil || r.Failure == nil {
 		return err
 	}
@@ -128,8 +131,14 @@ func ValidateUpdate(processID string, c registry.ProcessUpdate) error {
 	if err := ValidateID(fieldProcessID, processID); err != nil {
 		return err
 	}
-	if c.Policy == nil && c.NotBefore == nil && len(c.EventTypes) == 0 && c.LimitKeys == nil {
-		return invalid("update", "the update is empty: give a policy, a not_before, event types or limit keys")
+	changesRecord := c.Policy != nil || c.NotBefore != nil || len(c.EventTypes) > 0 || c.LimitKeys != nil || c.Lenient
+	switch {
+	case c.Suspension != nil && changesRecord:
+		return invalid("suspension", "suspension applies only under a condition, so it excludes other changes: send them separately")
+	case c.Suspension != nil:
+		return validateSuspension(c.Suspension)
+	case !changesRecord:
+		return invalid("update", "the update is empty: give a policy, a not_before, event types, limit keys, lenient or a suspension")
 	}
 	if c.LimitKeys != nil {
 		if err := validateLimitKeys(c.LimitKeys.Keys); err != nil {
@@ -147,6 +156,16 @@ func ValidateUpdate(processID string, c registry.ProcessUpdate) error {
 		}
 	}
 	return validateEventTypes(processID, c.EventTypes)
+}
+
+func validateSuspension(u *registry.SuspensionUpdate) error {
+	if u.FencingToken == 0 {
+		return invalid("suspension.fencing_token", "suspension.fencing_token is 0: give that of the lease that suspended the job")
+	}
+	if u.Late == nil {
+		return nil
+	}
+	return cmp.Or(validateText("suspension.late.path", u.Late.Path, registry.MaxReplayKeyBytes), validateDelay("suspension.late.at_ms", u.Late.AtMs))
 }
 
 // ValidateParking checks the wait condition of a suspended process.

@@ -17,6 +17,10 @@ func (s *State) passTime() {
 		if p.Runs.NotBeforeMs > 0 && !s.waits(p) {
 			p.wake()
 		}
+		if p.isProvisional() && p.FallbackMs <= s.LeaseTimeMs {
+			p.wake()
+			p.Runs.LateCall = &registry.LateCall{}
+		}
 		if p.Lease.Held && !p.Lease.Over && !s.live(p.Lease) {
 			code := "lease_expired"
 			if s.tookTooLong(p) {
@@ -72,16 +76,25 @@ func (s *State) isExhausted(p *Process) bool {
 }
 
 // fail counts the current attempt as failed, at most once. See spec A28.
-func (s *State) fail(p *Process, failure registry.RunFailure) {
+func (s *State) fail(p *Process, failure registry.RunFailure) { s.failAs(p, failure, false) }
+
+func (s *State) failAs(p *Process, failure registry.RunFailure, uncounted bool) {
 	if p.State != registry.StateRunning || p.Lease.Over {
 		return
 	}
-	p.Runs.Failures++
+	uncounted = uncounted || s.ProtectsCleanup && p.CleanupEndMs > 0
+	if !uncounted {
+		p.Runs.Failures++
+	}
 	s.endLease(p, failure)
 	owner := p.Lease.Owner
 	failure.AtMs, failure.Owner = s.ClockMs, &owner
 	p.Runs.LastFailure = &failure
-	if p.Runs.NotBeforeMs > 0 || p.Runs.Parked != nil || p.CleanupEndMs > 0 {
+	if p.Runs.NotBeforeMs > 0 || p.Runs.Parked != nil || p.CleanupEndMs > 0 && !uncounted {
+		return
+	}
+	if uncounted {
+		s.waitUntil(p, registry.Moment{AfterMs: s.uncountedBackoffMs(p)})
 		return
 	}
 	backoff := p.Registration.Policy.Backoff
@@ -90,6 +103,27 @@ func (s *State) fail(p *Process, failure registry.RunFailure) {
 		wait = wait * cmp.Or(backoff.FactorPercent, 200) / 100
 	}
 	s.waitUntil(p, registry.Moment{AfterMs: min(wait, longest)})
+}
+
+// uncountedBackoffMs models spec A28, and A34 for a cleanup.
+func (s *State) uncountedBackoffMs(p *Process) uint64 {
+	inARow := 0
+	for _, past := range p.Runs.PastLeases {
+		inARow++
+		if past.Code == "" || p.CleanupEndMs > 0 && past.ClaimedAtMs < p.Runs.Cancellation.AtMs {
+			inARow = 0
+		}
+	}
+	seconds := []uint64{0, 1, 3, 9, 27, 81, 243, 600, 600}
+	if p.CleanupEndMs == 0 {
+		return 1000 * seconds[inARow]
+	}
+	wait := 1000 * seconds[max(0, inARow-1)]
+	endMs := p.CleanupEndMs
+	if total := p.Registration.Policy.TotalMs; total > 0 {
+		endMs = min(endMs, p.BeganMs+total)
+	}
+	return min(wait, (endMs-min(endMs, s.LeaseTimeMs))/2)
 }
 
 // endLease records the past lease, at most once. See spec 3.21.
@@ -115,7 +149,7 @@ func (s *State) releaseForRetry(op ReleaseForRetry) Answer {
 		p.wake()
 	}
 	if op.Retry.Failure != nil {
-		s.fail(p, *op.Retry.Failure)
+		s.failAs(p, *op.Retry.Failure, op.Retry.Uncounted)
 	}
 	if op.Retry.Unstarted && p.Runs.Attempts == 1 && len(p.Runs.PastLeases) == 0 {
 		p.Runs.Attempts, p.Lease.Over = 0, true
@@ -150,7 +184,7 @@ func (s *State) park(op Park) Answer {
 			return refuse(registry.CodeInvalidArgument, id)
 		}
 		s.waitUntil(p, parking.Until)
-		p.WokenBy = ""
+		p.WokenBy, p.Runs.LateCall, p.FallbackMs = "", nil, s.LeaseTimeMs+30_000
 		if ended {
 			s.wakeBy(p, parking.ProcessID)
 		} else if come || parking.Until.AtMs > 0 && parking.Until.AtMs <= s.ClockMs {
@@ -169,6 +203,9 @@ func (s *State) park(op Park) Answer {
 
 // updateProcess models spec A25.
 func (s *State) updateProcess(op UpdateProcess) Answer {
+	if op.Change.Suspension != nil {
+		return s.updateSuspension(op.ProcessID, *op.Change.Suspension)
+	}
 	return s.withRunning(op.ProcessID, func(p *Process) Answer {
 		var further []registry.ProcessEventType
 		for _, t := range op.Change.EventTypes {
@@ -181,7 +218,7 @@ func (s *State) updateProcess(op UpdateProcess) Answer {
 				return a
 			}
 		}
-		if op.Change.Policy == nil && op.Change.NotBefore == nil && further == nil && op.Change.LimitKeys == nil {
+		if op.Change.Policy == nil && op.Change.NotBefore == nil && further == nil && op.Change.LimitKeys == nil && !op.Change.Lenient {
 			return p.recordAnswer()
 		}
 		if further != nil {
@@ -196,7 +233,9 @@ func (s *State) updateProcess(op UpdateProcess) Answer {
 		}
 		if op.Change.NotBefore != nil {
 			s.waitUntil(p, *op.Change.NotBefore)
+			p.Runs.LateCall = nil
 		}
+		p.Runs.Lenient = p.Runs.Lenient || op.Change.Lenient
 		s.changed(p)
 		return p.recordAnswer()
 	})

@@ -53,6 +53,8 @@ func (s *State) isStopped(p *Process) bool {
 		return false
 	case parent == nil:
 		return true
+	case parent.State == registry.StateCancelled && p.Compensates && !parent.wasForced():
+		return false
 	case parent.State != registry.StateRunning:
 		return parent.EndRevision > p.Life
 	default:

@@ -104,8 +104,8 @@ func (s *State) store(p *Process, e Event) {
 	s.changed(p)
 	if end := e.Semantics.Terminal; end != nil {
 		p.State, p.Output, p.Wait, p.Runs.FailingSteps = end.State, &end.AwaitOutput, nil, nil
-		p.EndRevision = s.Revision
-		if !s.KeepsDelays || end.State == registry.StateCompleted || p.Runs.Failures > 0 || p.Runs.Parked != nil {
+		p.EndRevision, p.Runs.LateCall = s.Revision, nil
+		if !s.KeepsDelays || end.State == registry.StateCompleted || p.Runs.LastFailure != nil || p.Runs.Parked != nil {
 			p.wake()
 		}
 		for _, other := range s.Processes {

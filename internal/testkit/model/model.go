@@ -50,6 +50,9 @@ type State struct {
 	// Reserves enables the behavior of format 3 and later: starving processes get reservations. See
 	// spec A31.
 	Reserves bool
+	// ProtectsCleanup enables the behavior of format 4 and later: only time bounds a cleanup, and a
+	// compensating child outlives a canceled parent. See spec A34.
+	ProtectsCleanup bool
 }
 
 // Grant is a scope and a process. See spec A18.
@@ -83,6 +86,8 @@ type Process struct {
 	// NotBeforeMs is its end on lease time. See spec A4.
 	Runs        registry.ProcessRuns
 	NotBeforeMs uint64
+	// FallbackMs is the lease time at which a provisional suspension ends. See spec 5.35.
+	FallbackMs uint64
 	// BeganMs is the lease time of the registration.
 	BeganMs uint64
 	// WokenBy is the process whose completion woke this one. It is set until this one suspends
@@ -97,6 +102,8 @@ type Process struct {
 	// EndRevision is the revision at which the process finished. See spec A34.
 	CleanupEndMs uint64
 	EndRevision  uint64
+	// Compensates is true for a compensating child. See spec A34.
+	Compensates bool
 	// Leased is true once this generation has had a lease. Merged has the registrations that were
 	// merged into any generation. AncestorKey is the serial key of the nearest ancestor that had one
 	// when the process was first registered. See spec A35.
