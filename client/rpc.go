@@ -31,6 +31,11 @@ func (c *Client) call(ctx context.Context, name string, request, answer proto.Me
 	if options.LargeValues && (!call.Write || call.Grants || name == "Batch") { // no other call can be rejected without it
 		ctx = wire.AcceptLargeValues(ctx)
 	}
+	// An older node would reject the field.
+	if claim, ok := request.(*pb.ClaimNextRequest); ok && claim.DerivesKeys && ctx != nil {
+		claim.DerivesKeys = false
+		ctx = wire.AcceptDerivedKeys(ctx)
+	}
 	// A user's interceptors expect whole claims.
 	if claim, ok := request.(*pb.ClaimNextRequest); ok && claim.Limit > 1 && c.options.pipeline && ctx != nil {
 		ctx = wire.AcceptCompactClaims(ctx)

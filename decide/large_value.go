@@ -27,12 +27,8 @@ func (r *Registry) BeginUpload(ctx context.Context, value registry.LargeValue) (
 
 // claimsLargeValues reports whether a claim may get a process that has some. An older format has none,
 // and no field for saying so.
-func (r *Registry) claimsLargeValues(ctx context.Context) (claims bool) {
-	if registry.OptionsFrom(ctx).LargeValues {
-		local := registry.WithOptions(ctx, registry.CallOptions{ReadLevel: registry.Stale})
-		_ = r.log.Read(local, func(v fsm.View) { claims = v.Position().Format >= largeValueFormat }) // the claim then fails too
-	}
-	return claims
+func (r *Registry) claimsLargeValues(ctx context.Context) bool {
+	return registry.OptionsFrom(ctx).LargeValues && r.localFormat(ctx) >= largeValueFormat
 }
 
 // readEvents reads a page of events, and rejects it if the caller would take a placeholder for a value.

@@ -1,24 +1,54 @@
 package decide
 
 import (
+	"cmp"
 	"container/list"
 	"context"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/holdfast-registry/holdfast/fsm"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/registry"
 )
 
 // Waiting holds the calls that are long-polling for work. Each process that becomes ready wakes
-// only the call that has waited longest, which avoids a thundering herd of idle workers. It is safe
-// for concurrent use.
+// only the call that has waited longest, which avoids a thundering herd of idle workers. Calls that
+// differ in what they can run wait in separate lists, and the first of each is woken, so that a call
+// which may not take the process does not use up its wakeup. It is safe for concurrent use.
 type Waiting struct {
 	mu sync.Mutex
 	// byKind and anyKind are in arrival order. A call for several kinds is in several lists.
-	byKind  map[string]*list.List
-	anyKind list.List
+	byKind  map[string]waitLists
+	anyKind waitLists
 	// arrivals numbers the calls.
 	arrivals uint64
+}
+
+// waitLists has no empty lists.
+type waitLists map[ability]*list.List
+
+// ability is what decides which processes of a kind a call may take.
+type ability struct {
+	version                  uint32
+	largeValues, derivesKeys bool
+}
+
+// claimant is what the worker behind a call can run. It reaches [Waiting.Await] in the context.
+type claimant struct {
+	versions                 []registry.HandlerVersion
+	largeValues, derivesKeys bool
+}
+
+type claimantKey struct{}
+
+func withClaimant(ctx context.Context, c claimant) context.Context {
+	return context.WithValue(ctx, claimantKey{}, c)
+}
+
+func (c *claimant) ability(kind string) ability {
+	return ability{rules.VersionFor(c.versions, kind), c.largeValues, c.derivesKeys}
 }
 
 // waiter is one long-polling call.
@@ -33,12 +63,13 @@ type waiter struct {
 }
 
 type place struct {
-	list    *list.List
+	lists   waitLists
+	ability ability
 	element *list.Element
 	kind    string
 }
 
-// Wake wakes one waiting call, if there is one, for each element of kinds.
+// Wake wakes one waiting call of each ability for each element of kinds.
 func (w *Waiting) Wake(kinds []string) {
 	if len(kinds) == 0 {
 		return
@@ -46,27 +77,37 @@ func (w *Waiting) Wake(kinds []string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, kind := range kinds {
-		if first := w.takeFirst(kind); first != nil {
+		for _, first := range w.firsts(kind) {
+			w.take(first, kind)
 			close(first.woken)
 		}
 	}
 }
 
-// takeFirst removes and returns the call that has waited longest for a kind, or nil.
-func (w *Waiting) takeFirst(kind string) (first *waiter) {
-	if ofKind := w.byKind[kind]; ofKind != nil {
-		first = ofKind.Front().Value.(*waiter)
+// firsts returns, for each ability, the call that has waited longest for a kind.
+func (w *Waiting) firsts(kind string) (firsts []*waiter) {
+	ofKind := w.byKind[kind]
+	for able, calls := range ofKind {
+		first := front(calls)
+		if ofAnyKind := w.anyKind[able]; ofAnyKind != nil && front(ofAnyKind).arrival < first.arrival {
+			first = front(ofAnyKind)
+		}
+		firsts = append(firsts, first)
 	}
-	if front := w.anyKind.Front(); front != nil {
-		if ofAnyKind := front.Value.(*waiter); first == nil || ofAnyKind.arrival < first.arrival {
-			first = ofAnyKind
+	for able, calls := range w.anyKind {
+		if ofKind[able] == nil {
+			firsts = append(firsts, front(calls))
 		}
 	}
-	if first != nil {
-		w.remove(first)
-		first.wokenFor = kind
-	}
-	return first
+	return firsts
+}
+
+func front(calls *list.List) *waiter { return calls.Front().Value.(*waiter) }
+
+// take removes a call that is about to be woken for a kind.
+func (w *Waiting) take(call *waiter, kind string) {
+	w.remove(call)
+	call.wokenFor = kind
 }
 
 // Invite chooses a waiting call for a process of a kind that is about to be registered. It returns nil
@@ -75,10 +116,12 @@ func (w *Waiting) takeFirst(kind string) (first *waiter) {
 func (w *Waiting) Invite(kind string) (proceed func()) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	first := w.takeFirst(kind)
-	if first == nil {
+	firsts := w.firsts(kind)
+	if len(firsts) == 0 {
 		return nil
 	}
+	first := slices.MinFunc(firsts, func(a, b *waiter) int { return cmp.Compare(a.arrival, b.arrival) })
+	w.take(first, kind)
 	first.invited = true
 	return func() { close(first.woken) }
 }
@@ -100,9 +143,10 @@ func (w *Waiting) Await(ctx context.Context, kinds []string, waitMs uint64, ende
 		read(func(v fsm.View) { yes = done(v) })
 		return yes
 	}
+	who, _ := ctx.Value(claimantKey{}).(claimant)
 	for {
 		// Enqueue before checking, so that no wakeup is lost in between.
-		call := w.add(kinds)
+		call := w.add(kinds, who)
 		for waiting := true; waiting; {
 			if isDone() {
 				w.leave(call)
@@ -130,33 +174,41 @@ func (w *Waiting) Await(ctx context.Context, kinds []string, waitMs uint64, ende
 	}
 }
 
-func (w *Waiting) add(kinds []string) *waiter {
+func (w *Waiting) add(kinds []string, who claimant) *waiter {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	if w.byKind == nil {
+		w.byKind, w.anyKind = make(map[string]waitLists), make(waitLists)
+	}
 	w.arrivals++
 	call := &waiter{arrival: w.arrivals, woken: make(chan struct{})}
 	if len(kinds) == 0 {
-		call.places = []place{{list: &w.anyKind, element: w.anyKind.PushBack(call)}}
-		return call
-	}
-	if w.byKind == nil {
-		w.byKind = make(map[string]*list.List)
+		call.join(w.anyKind, "", who.ability(""))
 	}
 	for _, kind := range kinds {
-		ofKind := w.byKind[kind]
-		if ofKind == nil {
-			ofKind = list.New()
-			w.byKind[kind] = ofKind
+		if w.byKind[kind] == nil {
+			w.byKind[kind] = make(waitLists)
 		}
-		call.places = append(call.places, place{ofKind, ofKind.PushBack(call), kind})
+		call.join(w.byKind[kind], kind, who.ability(kind))
 	}
 	return call
 }
 
+func (call *waiter) join(lists waitLists, kind string, able ability) {
+	if lists[able] == nil {
+		lists[able] = list.New()
+	}
+	call.places = append(call.places, place{lists, able, lists[able].PushBack(call), kind})
+}
+
 func (w *Waiting) remove(call *waiter) {
 	for _, p := range call.places {
-		p.list.Remove(p.element)
-		if p.list != &w.anyKind && p.list.Len() == 0 {
+		calls := p.lists[p.ability]
+		calls.Remove(p.element)
+		if calls.Len() == 0 {
+			delete(p.lists, p.ability)
+		}
+		if len(w.byKind[p.kind]) == 0 {
 			delete(w.byKind, p.kind)
 		}
 	}

@@ -25,6 +25,9 @@ func (r *Registry) ClaimNext(ctx context.Context, request registry.ClaimNextRequ
 	if observer, ok := r.log.(workerObserver); ok {
 		defer observer.Claiming(ctx, request)()
 	}
+	if err := r.checkVersionFormat(ctx, request.HandlerVersions); err != nil {
+		return nil, err
+	}
 	caller := registry.OptionsFrom(ctx).Caller
 	if caller != nil && len(request.Kinds) == 0 {
 		request.Kinds = caller.Kinds
@@ -48,7 +51,9 @@ func (r *Registry) ClaimNext(ctx context.Context, request registry.ClaimNextRequ
 	}
 	result, err := r.propose(ctx, command(&fsm.ClaimNextLease{
 		Owner: request.Owner, TTLMs: request.TTLMs, Kinds: request.Kinds, LeaseTokens: tokens, Start: request.Start, Prefetch: uint64(request.Prefetch),
-		LargeValues: r.claimsLargeValues(ctx),
+		LargeValues: r.claimsLargeValues(ctx), HandlerVersions: request.HandlerVersions,
+		// An older format has no such children, and no field for saying so.
+		DerivesKeys: request.DerivesKeys && r.localFormat(ctx) >= rules.VersionFormat,
 	}, nil))
 	if err != nil {
 		return nil, err
@@ -58,6 +63,31 @@ func (r *Registry) ClaimNext(ctx context.Context, request registry.ClaimNextRequ
 		claimed[i] = registry.ClaimedProcess{Lease: *claim.Lease, Record: claim.Process.Record(), Attempt: claim.Attempt, EmptyLog: claim.EmptyLog()}
 	}
 	return claimed, nil
+}
+
+// checkVersionFormat rejects versions that the cluster cannot record yet. Workers retry its code, as
+// they must: even a new cluster starts in format 1.
+func (r *Registry) checkVersionFormat(ctx context.Context, versions []registry.HandlerVersion) error {
+	if len(versions) == 0 || r.localFormat(ctx) >= rules.VersionFormat {
+		return nil
+	}
+	// This node may merely be lagging.
+	var format uint32
+	err := r.log.Read(registry.WithReadLevel(ctx, registry.Linearizable), func(v fsm.View) { format = v.Position().Format })
+	if err != nil || format >= rules.VersionFormat {
+		return err
+	}
+	return registry.Errorf(registry.CodeOverloaded, registry.Fields{Field: "format"},
+		"a handler that declares a version needs storage format %d, and the cluster has format %d: upgrade all nodes and remove --hold-format, or remove the version",
+		rules.VersionFormat, format)
+}
+
+// localFormat returns the storage format that this node has applied. It is 0 if the node cannot read,
+// in which case its writes fail too.
+func (r *Registry) localFormat(ctx context.Context) (format uint32) {
+	local := registry.WithOptions(ctx, registry.CallOptions{ReadLevel: registry.Stale})
+	_ = r.log.Read(local, func(v fsm.View) { format = v.Position().Format })
+	return format
 }
 
 // awaitReady waits until a process is ready or the wait times out. It returns immediately for a
@@ -71,7 +101,9 @@ func (r *Registry) awaitReady(ctx context.Context, request registry.ClaimNextReq
 		}
 	}
 	largeValues := registry.OptionsFrom(ctx).LargeValues
+	ctx = withClaimant(ctx, claimant{versions: request.HandlerVersions, largeValues: largeValues, derivesKeys: request.DerivesKeys})
 	return r.log.AwaitReady(ctx, request.Kinds, request.WaitMs, func(v fsm.View) bool {
+		v = v.WithHandlers(request.HandlerVersions, request.DerivesKeys)
 		if largeValues {
 			v = v.WithLargeValues()
 		}

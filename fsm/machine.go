@@ -84,8 +84,10 @@ func (m *Machine) RestoreWith(r io.Reader, helper Helper) error {
 // View is a read-only view of the state, valid only inside [Machine.Read]. The records, events and
 // leases that it returns are immutable and may be retained.
 type View struct {
-	state                     *state
-	startedFirst, largeValues bool
+	state *state
+	// The other fields describe a claim. versions is a pointer, so that views stay comparable.
+	startedFirst, largeValues, derivesKeys bool
+	versions                               *[]registry.HandlerVersion
 }
 
 // Position returns the state's log position, revision and clocks.

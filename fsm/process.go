@@ -237,7 +237,7 @@ func recordSize(r *registry.ProcessRecord) int {
 	}
 	size += stepFactsSize(&r.Runs)
 	if r.Parent != nil {
-		size += len(r.Parent.Name)
+		size += len(r.Parent.Name) + len(r.Parent.KeyID)
 	}
 	size += rules.KeysSize(&r.ProcessRegistration, 0)
 	for i := 0; r.Runs.Parked != nil && i < len(r.Runs.Parked.Children); i++ {

@@ -19,6 +19,8 @@ import (
 type past struct {
 	lives     []registry.PastLife
 	firstLife uint64
+	// inheritsVersion means that the generation keeps the handler version of the previous one.
+	inheritsVersion bool
 	// last is the previous generation in its final state. Its own last is nil.
 	last *process
 }
@@ -51,7 +53,7 @@ func (p *process) earlier() *process {
 func (p *process) withoutEarlier() *process {
 	alone := *p
 	if p.past != nil {
-		alone.past, alone.bytes = &past{lives: p.past.lives, firstLife: p.past.firstLife}, p.ownBytes()
+		alone.past, alone.bytes = &past{lives: p.past.lives, firstLife: p.past.firstLife, inheritsVersion: p.past.inheritsVersion}, p.ownBytes()
 	}
 	return &alone
 }
@@ -204,6 +206,10 @@ func (s *state) beginLife(next NextLife, told registry.PastLife) *process {
 	registration := old.Registration()
 	registration.EventTypes = rules.DeclaredEventTypes(registration.EventTypes)
 	registration.Serial = cmp.Or(registration.Serial, next.Serial)
+	if old.derivesKeys() && (next.Discards || next.Restart) {
+		registration.Parent = new(*old.parent)
+		registration.Parent.KeyEpoch = p.life
+	}
 	s.register(p, registration, old.ancestorKey())
 	if s.enqueue(p); !next.Restart {
 		p.externalRef = old.externalRef
@@ -232,6 +238,9 @@ func (s *state) beginLife(next NextLife, told registry.PastLife) *process {
 		s.archive.retain(old.earlier())
 	}
 	p.past = &past{lives: append(slices.Clip(lives), told), firstLife: old.firstLife(), last: old.withoutEarlier()}
+	if s.Format >= rules.VersionFormat && !next.Restart {
+		p.inheritVersion(old)
+	}
 
 	p.bytes += p.memory()
 	p.revision = s.changed(p, registry.ChangeRegistered, 0)

@@ -42,6 +42,8 @@ type row struct {
 	AncestorKey string `codec:"15,omitempty,format=3"`
 	// Compensates marks a cleanup child that its parent's time for cleanup does not bound.
 	Compensates bool `codec:"16,omitempty,format=4"`
+	// InheritsVersion is set if a continue has fixed the handler version, which may be 0.
+	InheritsVersion bool `codec:"17,omitempty,format=4"`
 }
 
 // process is the in-memory representation of a process and its events. A node holds millions, so it
@@ -129,7 +131,7 @@ func (s *state) newProcess(r *row, share func(*registry.ProcessRegistration) *re
 		p.wokenBy = new(r.WokenBy) // a copy, or the whole row would stay in memory
 	}
 	if len(record.PastLives) > 0 {
-		p.past = &past{lives: record.PastLives, firstLife: r.FirstLife}
+		p.past = &past{lives: record.PastLives, firstLife: r.FirstLife, inheritsVersion: r.InheritsVersion}
 	}
 	var text [2 * sha256.Size]byte
 	copy(text[:], record.RegistrationHash)
@@ -273,7 +275,7 @@ func (p *process) row() row {
 		r.RefHash = p.externalRef.hash
 	}
 	if p.past != nil {
-		r.FirstLife = p.past.firstLife
+		r.FirstLife, r.InheritsVersion = p.past.firstLife, p.past.inheritsVersion
 	}
 	if p.wokenBy != nil {
 		r.WokenBy = *p.wokenBy

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -161,6 +162,9 @@ type ClaimNextLease struct {
 	Prefetch uint64 `codec:"7,omitempty,format=3"`
 	// LargeValues means that the claimant can read them. Otherwise it gets no process that has one.
 	LargeValues bool `codec:"8,omitempty,format=3"`
+	// HandlerVersions and DerivesKeys are those of [registry.ClaimNextRequest].
+	HandlerVersions []registry.HandlerVersion `codec:"9,omitempty,format=4"`
+	DerivesKeys     bool                      `codec:"10,omitempty,format=4"`
 }
 
 func (*ClaimNextLease) Kind() Kind { return KindClaimNextLease }
@@ -185,11 +189,12 @@ const maxClaimedBytes = 1 << 20
 // of its own. It stops early if the records are large.
 func (c *ClaimNextLease) apply(s *state, command Command) Result {
 	var result Result
-	s.lines.markServed(c.Kinds)
+	asked := demand{kinds: c.Kinds, versions: c.HandlerVersions, startedFirst: c.StartedFirst, largeValues: c.LargeValues, derivesKeys: c.DerivesKeys}
+	s.lines.markServed(asked)
 	s.changes = slices.Grow(s.changes, 2*min(len(c.LeaseTokens), s.lines.ofKinds(c.Kinds...).ready))
 	started := &registry.ProcessStarted{Owner: c.Owner, StartedAtMs: s.ClockMs}
 	for bytes := 0; len(result.Claims) < len(c.LeaseTokens); {
-		id, ok := s.nextToClaim(demand{c.Kinds, c.StartedFirst, c.LargeValues})
+		id, ok := s.nextToClaim(asked)
 		if !ok {
 			break
 		}
@@ -205,6 +210,9 @@ func (c *ClaimNextLease) apply(s *state, command Command) Result {
 		p := *old
 		runs := p.runs()
 		runs.Attempts++
+		if version := rules.VersionFor(c.HandlerVersions, p.common.Identity.Kind); version > 0 && old.takesVersion() {
+			runs.HandlerVersion = version
+		}
 		p.setRuns(runs)
 		s.grantLease(&p, command, c.Owner, c.LeaseTokens[len(result.Claims)], c.TTLMs)
 		if len(result.Claims) == 0 {
@@ -263,7 +271,7 @@ func (p *process) startsWithItsClaim() bool {
 
 // AnyReady reports whether a process of the given kinds, or of any kind if none is given, is ready.
 func (v View) AnyReady(kinds []string) bool {
-	_, ok := v.state.nextToClaim(demand{kinds, v.startedFirst, v.largeValues})
+	_, ok := v.state.nextToClaim(v.demand(kinds))
 	return ok
 }
 

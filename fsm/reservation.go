@@ -25,10 +25,13 @@ type starvationRow struct {
 	Unserved []string `codec:"2,omitempty"`
 	// Examined is the sub-queue that findStarving examined last.
 	Examined *lineID `codec:"3,omitempty"`
+	// Unmatched replaces Unserved for the processes with a handler version or derived keys, which not
+	// every worker of their kind can take. It has the results of [lineID.class].
+	Unmatched []lineID `codec:"4,omitempty,format=4"`
 }
 
 func (r *starvationRow) empty() bool {
-	return len(r.Reservations) == 0 && len(r.Unserved) == 0 && r.Examined == nil
+	return len(r.Reservations) == 0 && len(r.Unserved) == 0 && len(r.Unmatched) == 0 && r.Examined == nil
 }
 
 // reservation is in one of three phases. An active one holds all limited keys of its process until
@@ -162,9 +165,7 @@ func (l *lines) advance(r reservation, nowMs uint64) {
 	case nowMs < r.EndMs:
 	case r.Ready:
 		l.cancelReservation(&r)
-		if kinds := l.starvation.Unserved; !slices.Contains(kinds, r.Line.OfKind) {
-			l.starvation.Unserved = append(slices.Clip(kinds[max(0, len(kinds)+1-maxUnserved):]), r.Line.OfKind)
-		}
+		l.markUnserved(&r.Line)
 	default:
 		r.Held, r.EndMs = full, 0
 		l.putReservation(r)
@@ -176,17 +177,53 @@ func asksFor(kinds []string) func(kind string) bool {
 	return func(kind string) bool { return len(kinds) == 0 || slices.Contains(kinds, kind) }
 }
 
-// markServed records that a worker has asked for these kinds.
-func (l *lines) markServed(kinds []string) {
-	if len(l.starvation.Unserved) > 0 {
-		l.starvation.Unserved = slices.DeleteFunc(slices.Clone(l.starvation.Unserved), asksFor(kinds))
+// class returns the kind and the needs of a sub-queue, and false if it has no needs of format 4.
+func (id *lineID) class() (lineID, bool) {
+	return lineID{OfKind: id.OfKind, Large: id.Large, Version: id.Version, DerivedKeys: id.DerivedKeys}, id.Version > 0 || id.DerivedKeys
+}
+
+// isUnserved reports whether a sub-queue gets no reservation, because none of its workers may be left.
+func (l *lines) isUnserved(id *lineID) bool {
+	if class, ok := id.class(); ok {
+		return slices.ContainsFunc(l.starvation.Unmatched, func(listed lineID) bool { return listed.compare(&class) == 0 })
+	}
+	return slices.Contains(l.starvation.Unserved, id.OfKind)
+}
+
+// markUnserved records that no worker has come for the reservation of a sub-queue.
+func (l *lines) markUnserved(id *lineID) {
+	row := &l.starvation
+	class, ok := id.class()
+	switch {
+	case l.isUnserved(id):
+	case ok:
+		row.Unmatched = appendUnserved(row.Unmatched, class)
+	default:
+		row.Unserved = appendUnserved(row.Unserved, id.OfKind)
+	}
+}
+
+// appendUnserved returns a new list, without the oldest entry if it was full.
+func appendUnserved[T any](list []T, entry T) []T {
+	return append(slices.Clip(list[max(0, len(list)+1-maxUnserved):]), entry)
+}
+
+// markServed records that a worker has made this claim.
+func (l *lines) markServed(d demand) {
+	row := &l.starvation
+	if len(row.Unserved) > 0 {
+		row.Unserved = slices.DeleteFunc(slices.Clone(row.Unserved), asksFor(d.kinds))
+	}
+	if len(row.Unmatched) > 0 {
+		row.Unmatched = slices.DeleteFunc(slices.Clone(row.Unmatched), func(class lineID) bool { return d.takes(&class) })
 	}
 }
 
 // AnyUnserved reports whether a claim for these kinds should be proposed although nothing is ready,
 // to show that the kinds have a worker again.
 func (v View) AnyUnserved(kinds []string) bool {
-	return slices.ContainsFunc(v.state.lines.starvation.Unserved, asksFor(kinds))
+	row, d := &v.state.lines.starvation, v.demand(kinds)
+	return slices.ContainsFunc(row.Unserved, asksFor(kinds)) || slices.ContainsFunc(row.Unmatched, func(class lineID) bool { return d.takes(&class) })
 }
 
 // nextReserved returns the first process for a claim whose reservation is ready, or nil. Its own
@@ -194,7 +231,7 @@ func (v View) AnyUnserved(kinds []string) bool {
 func (s *state) nextReserved(d demand) *process {
 	for i := range s.lines.starvation.Reservations {
 		r := &s.lines.starvation.Reservations[i]
-		if !r.Ready || s.lines.cursor != nil || !asksFor(d.kinds)(r.Line.OfKind) || r.Line.Large && !d.largeValues {
+		if !r.Ready || s.lines.cursor != nil || !d.takes(&r.Line) {
 			continue
 		}
 		// An earlier grant of the same claim may have filled a key that got its limit only now.

@@ -244,6 +244,9 @@ func (c *ReleaseForRetry) apply(s *state, _ Command) Result {
 	}
 	if runs := p.runs(); c.Unstarted && runs.Attempts == 1 && len(runs.PastLeases) == 0 {
 		runs.Attempts, p.lease = 0, nil
+		if !p.inheritsVersion() {
+			runs.HandlerVersion = 0
+		}
 		p.setRuns(runs)
 	} else {
 		s.release(&p)

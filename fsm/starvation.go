@@ -122,7 +122,7 @@ func (l *lines) starves(its *line, life uint64) bool {
 			return false
 		}
 	}
-	if !waits || slices.Contains(l.starvation.Unserved, its.id.OfKind) || l.reservationOf(life) != nil {
+	if !waits || l.isUnserved(&its.id) || l.reservationOf(life) != nil {
 		return false
 	}
 	// Waiting for its key's turn is fair, unless later processes of that key took the turn.

@@ -54,14 +54,21 @@ type lineID struct {
 	Priority uint8    `codec:"3,omitempty"`
 	// Large sets apart the processes with large values, which not every claim can take.
 	Large bool `codec:"4,omitempty,format=3"`
+	// Version and DerivedKeys do the same for a handler version and for a [registry.ParentLink.KeyID].
+	Version     uint32 `codec:"5,omitempty,format=4"`
+	DerivedKeys bool   `codec:"6,omitempty,format=4"`
 }
 
 func (a *lineID) compare(b *lineID) int {
-	return cmp.Or(cmp.Compare(a.OfKind, b.OfKind), slices.Compare(a.Keys, b.Keys), cmp.Compare(a.Priority, b.Priority), one(a.Large)-one(b.Large))
+	return cmp.Or(cmp.Compare(a.OfKind, b.OfKind), slices.Compare(a.Keys, b.Keys), cmp.Compare(a.Priority, b.Priority), one(a.Large)-one(b.Large),
+		cmp.Compare(a.Version, b.Version), one(a.DerivedKeys)-one(b.DerivedKeys))
 }
 
 func (p *process) lineID() lineID {
-	return lineID{OfKind: p.common.Identity.Kind, Keys: p.limitKeys(), Priority: p.common.Policy.Priority, Large: p.hasLargeValues()}
+	return lineID{
+		OfKind: p.common.Identity.Kind, Keys: p.limitKeys(), Priority: p.common.Policy.Priority,
+		Large: p.hasLargeValues(), Version: p.handlerVersion(), DerivedKeys: p.derivesKeys(),
+	}
 }
 
 type line struct {
@@ -79,13 +86,13 @@ type inLine struct {
 	createdAtMs uint64
 }
 
-// edge leads from a branch to a child. All sub-queues below it agree in priority and large.
+// edge leads from a branch to a child. All sub-queues below it agree in priority and needs.
 // takesTurn is true if key is their round-robin key.
 type edge struct {
 	parent    *branch
 	key       *limitKey
 	priority  uint8
-	large     bool
+	needs     needs
 	takesTurn bool
 }
 
@@ -169,7 +176,7 @@ func (l *lines) move(old, p *process) {
 	otherKeys := before.running != after.running || !slices.Equal(before.line.Keys, after.line.Keys)
 	otherSlot := before.slot != after.slot || !slices.Equal(before.slotKeys, after.slotKeys)
 	otherLine := before.due != after.due || before.started != after.started || otherKeys || before.line.Priority != after.line.Priority ||
-		before.line.Large != after.line.Large
+		before.line.needs() != after.line.needs()
 	if otherLine && before.due {
 		l.leave(before.line, before.life)
 	}
@@ -245,7 +252,7 @@ func (l *lines) attach(its *line) {
 	slices.SortFunc(path[1:], func(a, b *limitKey) int { return cmp.Or(cmp.Compare(b.lines, a.lines), cmp.Compare(a.name, b.name)) })
 	parent := &l.root
 	for _, key := range path {
-		to := edge{parent, key, its.id.Priority, its.id.Large, key.name == its.turnKey}
+		to := edge{parent, key, its.id.Priority, its.id.needs(), key.name == its.turnKey}
 		child := l.branches[to]
 		if child == nil {
 			child = &branch{edge: to, inParent: len(parent.children), inKey: len(key.branches)}
@@ -353,21 +360,15 @@ func (l *lines) ofKinds(kinds ...string) (sum summary) {
 	return sum
 }
 
-// demand is what a claim asks for.
-type demand struct {
-	kinds                     []string
-	startedFirst, largeValues bool
-}
-
 // matching summarizes the sub-queues that a claim can take from. With idle, it omits the kinds that have
 // a live lease.
 func (l *lines) matching(d demand, idle bool) (sum summary) {
-	if all := l.ofKinds(d.kinds...); !idle && (all.ready == 0 || d.largeValues || !d.startedFirst && !all.next.line.id.Large) {
+	if all := l.ofKinds(d.kinds...); !idle && (all.ready == 0 || d.takesFirst(&all)) {
 		return all
 	}
 	include := func(branches []*branch) {
 		for _, b := range branches {
-			if (d.largeValues || !b.large) && (!idle || b.key.leases == 0) {
+			if b.own.ready > 0 && d.meets(b.own.next.line.id.OfKind, b.needs) && (!idle || b.key.leases == 0) {
 				sum.add(&b.own)
 			}
 		}
@@ -381,6 +382,15 @@ func (l *lines) matching(d demand, idle bool) (sum summary) {
 		}
 	}
 	return sum
+}
+
+// takesFirst reports whether a claim may take the process that a summary with ready ones has for it.
+func (d *demand) takesFirst(sum *summary) bool {
+	first := sum.next.line
+	if d.startedFirst && sum.nextStarted.line != nil {
+		first = sum.nextStarted.line
+	}
+	return d.meets(first.id.OfKind, first.id.needs())
 }
 
 // next returns the process that a claim gets next. It returns none during a review, when a replica

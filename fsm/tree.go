@@ -98,6 +98,10 @@ func (s *state) link(r *registry.ProcessRegistration) *registry.Error {
 	}
 	link := *r.Parent
 	link.Life, link.Depth = parent.firstLife(), 0
+	link.KeyEpoch = 0
+	if link.KeyID != "" {
+		link.KeyID = parent.keyFor(link.KeyID)
+	}
 	if !link.Detached {
 		if link.Depth = 1; parent.parent != nil {
 			link.Depth += parent.parent.Depth

@@ -85,16 +85,16 @@ type ClaimNextRequest struct {
 	// stops at the first process that a short delay or the caller's death could harm: see spec 5.33. It
 	// needs storage format 3, and excludes WaitMs.
 	Prefetch int `json:"prefetch,omitempty"`
-	// HandlerVersions has the caller's version for some of the kinds, each at most once. A process
-	// with a [ProcessRuns.HandlerVersion] goes only to a claim with at least that version. It needs
-	// storage format 4. See spec 9.13.
+	// HandlerVersions has the caller's version for some of Kinds, each at most once. A process
+	// with a [ProcessRuns.HandlerVersion] goes only to a claim with at least that version. Before storage
+	// format 4 the claim fails with Overloaded. See spec 9.13.
 	HandlerVersions []HandlerVersion `json:"handler_versions,omitempty"`
 	// DerivesKeys means that the caller uses [ParentLink.KeyID]. Otherwise it gets no process that has
 	// one. An older cluster ignores it.
 	DerivesKeys bool `json:"derives_keys,omitempty"`
 }
 
-// HandlerVersion is the version, from 1, of a worker's handler for a kind.
+// HandlerVersion is the version, from 1 to 1,000, of a worker's handler for a kind.
 type HandlerVersion struct {
 	Kind    string `codec:"1,omitempty" form:"kind"`
 	Version uint32 `codec:"2,omitempty" form:"version"`

@@ -27,7 +27,9 @@ type ParentLink struct {
 	Life  uint64 `codec:"4,omitempty" form:"life,omitempty"`
 	Depth uint64 `codec:"5,omitempty" form:"depth,omitempty"`
 	// KeyID is the parent's idempotency key for the spawn. If it is set, the keys of the child's steps
-	// derive from it and KeyEpoch, and not from the child's ID. It needs storage format 4. See spec 9.13.
+	// derive from it and KeyEpoch, and not from the child's ID. A registration gives the path of the spawn,
+	// which the registry replaces with that key, so that no caller can choose the keys of another job. It
+	// needs storage format 4. See spec 9.13.
 	KeyID string `codec:"6,omitempty,format=4" form:"key_id,omitempty"`
 	// KeyEpoch is the child's latest generation that was started with From or Restart, or 0. The registry
 	// sets it if there is a KeyID.

@@ -111,6 +111,9 @@ func (f *forwarder) send(ctx context.Context, request proto.Message, call *wire.
 	if wire.AcceptsLargeValues(ctx) {
 		ctx = wire.AcceptLargeValues(ctx)
 	}
+	if wire.AcceptsDerivedKeys(ctx) {
+		ctx = wire.AcceptDerivedKeys(ctx)
+	}
 	err = conn.Invoke(withForwardedPositions(withForwardedCaller(ctx), request), call.Method, request, answer, sent.Option(), grpc.Trailer(&trailer))
 	trailer = answerTrailer(trailer, leaderID, leaderAddr)
 	if err == nil {

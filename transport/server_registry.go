@@ -28,6 +28,7 @@ func (s *registryService) ClaimNext(ctx context.Context, in *pb.ClaimNextRequest
 	if err != nil {
 		return nil, err
 	}
+	request.DerivesKeys = request.DerivesKeys || wire.AcceptsDerivedKeys(ctx)
 	claims, err := s.backend.ClaimNext(ctx, request)
 	return wire.ClaimNextResponseFor(ctx, claims), err
 }

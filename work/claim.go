@@ -51,6 +51,7 @@ func (w *Worker) claimUntilDone(ctx, writeCtx context.Context, working *sync.Wai
 // claimWork makes one claim after another. start lets the claims record the start of their jobs.
 func (w *Worker) claimWork(ctx context.Context, slots *slotTable, start bool) error {
 	failures, kinds := 0, slices.Sorted(maps.Keys(w.handlers))
+	versions := w.handlerVersions()
 	var plainUntil time.Time // the cluster is too old to start a job with its claim
 	for ctx.Err() == nil {
 		plan, ok := slots.nextClaim()
@@ -59,7 +60,11 @@ func (w *Worker) claimWork(ctx context.Context, slots *slotTable, start bool) er
 		}
 		sent, request := w.clock(), w.claimRequest(plan, kinds)
 		request.Start = start && !time.Now().Before(plainUntil)
+		request.HandlerVersions = versions
 		claims, err := w.registry.ClaimNext(ctx, request)
+		if len(versions) > 0 {
+			err = awaitingUpgrade(err)
+		}
 		jobs, answered := make([]heldJob, len(claims)), w.clock()
 		for i := range claims {
 			jobs[i] = heldJob{&claims[i], sent, answered}
@@ -94,6 +99,7 @@ func (w *Worker) claimWork(ctx context.Context, slots *slotTable, start bool) er
 func (w *Worker) claimRequest(plan claimPlan, kinds []string) registry.ClaimNextRequest {
 	request := registry.ClaimNextRequest{
 		Owner: client.LocalOwner(w.id), TTLMs: uint64(w.leaseTTL.Milliseconds()), Limit: plan.slots + plan.prefetch, Prefetch: plan.prefetch, Kinds: kinds,
+		DerivesKeys: true,
 	}
 	if plan.polls {
 		request.WaitMs = registry.MaxClaimWaitMs

@@ -45,7 +45,8 @@ func Scope(ctx context.Context, name string) context.Context {
 //
 // The key is the same in every attempt, on every worker, and after `holdfast job continue`. It
 // changes for the steps that run after a continue with --from or a restart, and differs between jobs
-// that reuse an ID. A step that needs several keys gets them from a [Scope] each.
+// that reuse an ID. The children of a job with a [HandlerVersion] also keep their keys if a restore
+// from a backup repeats their spawn. A step that needs several keys gets them from a [Scope] each.
 //
 // IdempotencyKey panics unless ctx comes from the function of a [Do] or [Question], because any other
 // key would be shared by different requests.
@@ -54,8 +55,8 @@ func IdempotencyKey(ctx context.Context) string {
 	if s.step == nil || s.step.parent == nil || s.step.counted || inspectStack().steps > s.step.depth {
 		panic("work.IdempotencyKey needs the context that work.Do passes to the innermost step's function")
 	}
-	job := &s.step.pass.run.process
-	return journal.IdempotencyKey(job.ID, rules.Epoch(job.Life, job.PastLives), s.path)
+	id, epoch := rules.KeyScope(&s.step.pass.run.process)
+	return journal.IdempotencyKey(id, epoch, s.path)
 }
 
 // A function that ignores its context argument, and uses the one that it has captured, would give

@@ -30,6 +30,8 @@ type Worker struct {
 	workerOptions
 	registry Registry
 	handlers map[string]handler
+	// versions has the version of each handler, or 0.
+	versions map[string]uint32
 	// misuse is the error from an invalid call of NewWorker, Handle or Schedule. Run returns it.
 	misuse    error
 	schedules []*schedule
@@ -59,7 +61,7 @@ func NewWorker(r Registry, opts ...WorkerOption) *Worker {
 		r, opts = nil, nil // Run reports the misuse
 	}
 	w := &Worker{
-		workerOptions: newWorkerOptions(r, opts), registry: r, handlers: make(map[string]handler), misuse: misuse,
+		workerOptions: newWorkerOptions(r, opts), registry: r, handlers: make(map[string]handler), versions: make(map[string]uint32), misuse: misuse,
 		runs: make(map[*Run]struct{}), orphans: make(map[string]registry.LeaseOwnerIdentity),
 	}
 	w.sweeper.worker = w
@@ -79,11 +81,15 @@ func NewWorker(r Registry, opts ...WorkerOption) *Worker {
 // [ErrAbandonRequested], [ErrDraining], [ErrProcessEnded], or [ErrWaiting] when the job is
 // suspended.
 func Handle[In, Out any](w *Worker, kind string, fn func(ctx context.Context, run *Run, in In) (Out, error)) {
+	HandleWith(w, kind, fn)
+}
+
+// decodingInput returns a handler that calls fn with the job's input, or nil if fn is nil.
+func decodingInput[In, Out any](fn func(ctx context.Context, run *Run, in In) (Out, error)) handler {
 	if fn == nil {
-		w.handle(kind, nil)
-		return
+		return nil
 	}
-	w.handle(kind, func(ctx context.Context, run *Run) (any, error) {
+	return func(ctx context.Context, run *Run) (any, error) {
 		text, err := run.input()
 		if err != nil {
 			return nil, err
@@ -93,10 +99,11 @@ func Handle[In, Out any](w *Worker, kind string, fn func(ctx context.Context, ru
 			return nil, fmt.Errorf("cannot decode input into %T: %w", in, err)
 		}
 		return fn(ctx, run, in)
-	})
+	}
 }
 
-func (w *Worker) handle(kind string, h handler) {
+func (w *Worker) handle(kind string, h handler, opts ...HandlerOption) {
+	version, err := declaredVersion(kind, opts)
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	switch {
@@ -108,8 +115,10 @@ func (w *Worker) handle(kind string, h handler) {
 		w.misuse = invalid("fn", "fn is nil: kind %q has no handler", kind)
 	case w.handlers[kind] != nil:
 		w.misuse = invalid("kind", "kind %q already has a handler", kind)
+	case err != nil:
+		w.misuse = err
 	default:
-		w.handlers[kind] = h
+		w.handlers[kind], w.versions[kind] = h, version
 	}
 }
 

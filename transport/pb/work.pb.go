@@ -565,7 +565,7 @@ func (x *LateCall) GetAtMs() uint64 {
 	return 0
 }
 
-// HandlerVersion is the version, from 1, of a worker's handler for a kind.
+// HandlerVersion is the version, from 1 to 1,000, of a worker's handler for a kind.
 type HandlerVersion struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Kind          string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`        // required
@@ -1385,7 +1385,8 @@ type ParentLink struct {
 	Life  uint64 `protobuf:"varint,4,opt,name=life,proto3" json:"life,omitempty"`
 	Depth uint64 `protobuf:"varint,5,opt,name=depth,proto3" json:"depth,omitempty"`
 	// The parent's idempotency key for the spawn. If it is set, the keys of the child's steps derive
-	// from it and key_epoch, and not from the child's ID. Needs format 4.
+	// from it and key_epoch, and not from the child's ID. A registration gives the path of the spawn,
+	// which the registry replaces with that key. Needs format 4.
 	KeyId string `protobuf:"bytes,6,opt,name=key_id,json=keyId,proto3" json:"key_id,omitempty"`
 	// The child's latest generation that discarded steps, or 0. The registry sets it.
 	KeyEpoch      uint64 `protobuf:"varint,7,opt,name=key_epoch,json=keyEpoch,proto3" json:"key_epoch,omitempty"`

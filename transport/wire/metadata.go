@@ -62,7 +62,10 @@ const ValuePartBytes = 256 << 10
 // older nodes reject unknown fields.
 const AcceptKey = "holdfast-accept"
 
-const largeValues = "large-values"
+const (
+	largeValues = "large-values"
+	derivedKeys = "derived-keys"
+)
 
 // AcceptLargeValues adds [registry.CallOptions.LargeValues] to the outgoing metadata.
 func AcceptLargeValues(ctx context.Context) context.Context {
@@ -72,6 +75,17 @@ func AcceptLargeValues(ctx context.Context) context.Context {
 // AcceptsLargeValues reports whether the incoming call was made with [AcceptLargeValues].
 func AcceptsLargeValues(ctx context.Context) bool {
 	return slices.Contains(metadata.ValueFromIncomingContext(ctx, AcceptKey), largeValues)
+}
+
+// AcceptDerivedKeys adds [registry.ClaimNextRequest.DerivesKeys] to the outgoing metadata, where an
+// older node ignores it.
+func AcceptDerivedKeys(ctx context.Context) context.Context {
+	return metadata.AppendToOutgoingContext(ctx, AcceptKey, derivedKeys)
+}
+
+// AcceptsDerivedKeys reports whether the incoming call was made with [AcceptDerivedKeys].
+func AcceptsDerivedKeys(ctx context.Context) bool {
+	return slices.Contains(metadata.ValueFromIncomingContext(ctx, AcceptKey), derivedKeys)
 }
 
 // AuthorKey is the metadata key for [registry.CallOptions.Author], URL-escaped.

@@ -61,7 +61,15 @@ func (s *Service) PollJobs(ctx context.Context, in *pb.PollJobsRequest) (*pb.Pol
 }
 
 func checkWorker(worker *pb.JobWorker) error {
-	return cmp.Or(rules.ValidateID("worker.id", worker.GetId()), rules.ValidateCount("worker.kinds", len(worker.GetKinds()), registry.MaxClaimKinds))
+	return cmp.Or(rules.ValidateID("worker.id", worker.GetId()), rules.ValidateCount("worker.kinds", len(worker.GetKinds()), registry.MaxClaimKinds),
+		rules.ValidateHandlerVersions("worker.handler_versions", handlerVersionsOf(worker), worker.GetKinds()))
+}
+
+func handlerVersionsOf(worker *pb.JobWorker) (versions []registry.HandlerVersion) {
+	for _, declared := range worker.GetHandlerVersions() {
+		versions = append(versions, registry.HandlerVersion{Kind: declared.GetKind(), Version: declared.GetVersion()})
+	}
+	return versions
 }
 
 func checkPoll(in *pb.PollJobsRequest) error {
@@ -86,6 +94,7 @@ func (s *Service) claim(ctx context.Context, in *pb.PollJobsRequest) ([]registry
 	}
 	return s.node.ClaimNext(ctx, registry.ClaimNextRequest{
 		Owner: owner, TTLMs: in.LeaseMs, Limit: int(in.Limit), Kinds: in.Worker.Kinds, WaitMs: in.WaitMs, Start: true,
+		HandlerVersions: handlerVersionsOf(in.Worker), DerivesKeys: in.Worker.DerivesKeys,
 	})
 }
 

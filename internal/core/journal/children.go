@@ -18,6 +18,8 @@ const (
 	maxIDPrefixBytes = 32
 	// maxChildMessageBytes limits the copy of a child's failure message.
 	maxChildMessageBytes = 1024
+	// unnamedKeyID marks a child that gets its parent's keys, until [Spawn] knows its path.
+	unnamedKeyID = "?"
 )
 
 // FailureChildDeleted is the code of a detached child that was deleted before its result was read.
@@ -35,6 +37,10 @@ func Adopt(child *registry.ProcessRegistration, parent *registry.ProcessRecord) 
 	child.Parent = cmp.Or(child.Parent, new(registry.ParentLink))
 	if !child.Parent.Detached && parent.Parent != nil && parent.Parent.Depth >= registry.MaxTreeDepth {
 		return fmt.Errorf("a tree can have %d levels below its root: make it flatter, or detach the child", registry.MaxTreeDepth)
+	}
+	// Lenient does not count, so that an operator's change has no effect on keys.
+	if parent.Runs.HandlerVersion > 0 || parent.Parent != nil && parent.Parent.KeyID != "" {
+		child.Parent.KeyID = unnamedKeyID
 	}
 	// An inherited trace context gives way to the child's own labels, so that tracing never fails a job.
 	for _, key := range []string{"tracestate", "traceparent"} {
@@ -60,6 +66,9 @@ func (j *Journal) CheckWidth(pending int) error {
 // known to be canceled.
 func Spawn(path Path, child *registry.ProcessRegistration, after Path, cleanup bool) *Entry {
 	child.Parent.Name, child.Parent.Cleanup = path.String(), cleanup
+	if child.Parent.KeyID != "" {
+		child.Parent.KeyID = string(path) // the registry turns it into the parent's key
+	}
 	return &Entry{Kind: KindSpawn, Path: path, Child: child.ID, JobKind: child.Identity.Kind, Detached: child.Parent.Detached, After: after}
 }
 

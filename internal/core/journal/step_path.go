@@ -1,7 +1,6 @@
 package journal
 
 import (
-	"crypto/sha256"
 	"errors"
 	"fmt"
 	"strconv"
@@ -108,10 +107,7 @@ func SendStep(round uint64) string {
 	return fmt.Sprint("send ", round)
 }
 
-// IdempotencyKey returns the key of a step. It has the form of a UUID (version 8), which is the
-// one form that all payment and messaging APIs accept.
-func IdempotencyKey(jobID string, epoch uint64, step Path) string {
-	sum := sha256.Sum256(fmt.Appendf(nil, "%s\n%d\n%s", jobID, epoch, string(step)))
-	sum[6], sum[8] = sum[6]&0x0f|0x80, sum[8]&0x3f|0x80
-	return fmt.Sprintf("%x-%x-%x-%x-%x", sum[:4], sum[4:6], sum[6:8], sum[8:10], sum[10:16])
+// IdempotencyKey returns the key of a step, given the job's [rules.KeyScope].
+func IdempotencyKey(id string, epoch uint64, step Path) string {
+	return rules.IdempotencyKey(id, epoch, string(step))
 }

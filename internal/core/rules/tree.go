@@ -1,6 +1,7 @@
 package rules
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 
@@ -20,7 +21,7 @@ func validateParent(r *registry.ProcessRegistration) error {
 	if cause := r.Provenance.CausedBy; cause == nil || cause.Kind != registry.CausalProcess {
 		return invalid("parent", "parent needs provenance.caused_by of type process, which names the parent")
 	}
-	return validateText("parent.name", r.Parent.Name, registry.MaxReplayKeyBytes)
+	return cmp.Or(validateText("parent.name", r.Parent.Name, registry.MaxReplayKeyBytes), validateText("parent.key_id", r.Parent.KeyID, registry.MaxReplayKeyBytes))
 }
 
 func validateChildWaits(waits []registry.ChildWait) error {

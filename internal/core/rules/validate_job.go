@@ -35,7 +35,7 @@ func ValidateClaimNext(r registry.ClaimNextRequest) error {
 			return err
 		}
 	}
-	return nil
+	return ValidateHandlerVersions("handler_versions", r.HandlerVersions, r.Kinds)
 }
 
 // The limits on the lists in a request of the job API.

@@ -353,7 +353,7 @@ func registrationSize(r *registry.ProcessRegistration, each int) int {
 	size := len(r.ID) + len(p.Call) + len(p.Engine) + len(p.Payload) + len(p.CreateRequest) + len(p.TurnInput) +
 		len(p.OutputContract) + len(p.Metadata) + len(r.Identity.Kind) + len(r.Identity.Definition) + KeysSize(r, each)
 	if r.Parent != nil {
-		size += 4*each + len(r.Parent.Name)
+		size += 4*each + len(r.Parent.Name) + len(r.Parent.KeyID)
 	}
 	for i := range r.EventTypes {
 		t := &r.EventTypes[i]

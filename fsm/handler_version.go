@@ -1,0 +1,97 @@
+package fsm
+
+import (
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// This file records the version of the handler that starts a job, and decides which claims may take
+// which jobs. See spec 9.13.
+
+// demand is what a claim asks for, and what its worker can run.
+type demand struct {
+	kinds                                  []string
+	versions                               []registry.HandlerVersion
+	startedFirst, largeValues, derivesKeys bool
+}
+
+// needs is what a process requires of a worker that asks for its kind.
+type needs struct {
+	version                  uint32
+	largeValues, derivedKeys bool
+}
+
+func (id *lineID) needs() needs { return needs{id.Version, id.Large, id.DerivedKeys} }
+
+// meets reports whether the claim may take a process of one of its kinds.
+func (d *demand) meets(kind string, n needs) bool {
+	if n.largeValues && !d.largeValues || n.derivedKeys && !d.derivesKeys {
+		return false
+	}
+	return n.version == 0 || n.version <= rules.VersionFor(d.versions, kind)
+}
+
+// takes reports whether the claim may take the processes of a sub-queue.
+func (d *demand) takes(id *lineID) bool {
+	return asksFor(d.kinds)(id.OfKind) && d.meets(id.OfKind, id.needs())
+}
+
+// WithHandlers returns a view whose [View.AnyReady] and [View.AnyUnserved] apply to a [ClaimNextLease]
+// with these HandlerVersions and DerivesKeys.
+func (v View) WithHandlers(versions []registry.HandlerVersion, derivesKeys bool) View {
+	v.versions, v.derivesKeys = &versions, derivesKeys
+	return v
+}
+
+func (v View) demand(kinds []string) demand {
+	d := demand{kinds: kinds, startedFirst: v.startedFirst, largeValues: v.largeValues, derivesKeys: v.derivesKeys}
+	if v.versions != nil {
+		d.versions = *v.versions
+	}
+	return d
+}
+
+func (p *process) handlerVersion() uint32 {
+	if p.ran == nil {
+		return 0
+	}
+	return p.ran.HandlerVersion
+}
+
+// takesVersion reports whether the next claim records its version, because no handler has begun the
+// job. A prefetched job that was returned has a first start, but neither an attempt nor a past lease.
+func (p *process) takesVersion() bool {
+	if p.handlerVersion() > 0 || p.inheritsVersion() {
+		return false
+	}
+	if p.firstStarted != nil && (p.lease != nil || p.runs().Attempts > 0 || len(p.runs().PastLeases) > 0) {
+		return false
+	}
+	// A continue before format 4 has left no other sign of the earlier handler.
+	_, steps := p.ofType(rules.EventStep, 0)
+	return steps == 0
+}
+
+// inheritsVersion reports whether the process continues the work of a handler in an earlier generation.
+func (p *process) inheritsVersion() bool { return p.past != nil && p.past.inheritsVersion }
+
+// inheritVersion gives a continued job the version of its previous generation, even if that is 0.
+func (p *process) inheritVersion(old *process) {
+	p.past.inheritsVersion = !old.takesVersion()
+	if before := old.runs(); before.HandlerVersion > 0 || before.Lenient {
+		runs := p.runs()
+		runs.HandlerVersion, runs.Lenient = before.HandlerVersion, before.Lenient
+		p.setRuns(runs)
+	}
+}
+
+// derivesKeys reports whether the idempotency keys of a child come from its parent's.
+func (p *process) derivesKeys() bool { return p.parent != nil && p.parent.KeyID != "" }
+
+// keyFor returns a job's idempotency key for a path.
+func (p *process) keyFor(path string) string {
+	var record registry.ProcessRecord
+	p.read(&record)
+	id, epoch := rules.KeyScope(&record)
+	return rules.IdempotencyKey(id, epoch, path)
+}

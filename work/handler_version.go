@@ -1,0 +1,80 @@
+package work
+
+import (
+	"context"
+	"maps"
+	"slices"
+
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// HandlerOption configures a handler. See [HandleWith].
+type HandlerOption func(*handlerOptions)
+
+type handlerOptions struct {
+	// version is nil unless the handler declares one.
+	version *int
+}
+
+// HandlerVersion declares the version of a handler, from 1 to 1,000. A job keeps the version of the
+// handler that started it, which [Run.HandlerVersion] returns, and runs only on workers with that
+// version or a higher one. Its replays are strict: one that does not make the recorded calls fails
+// before it starts a new one, and is retried until the code is fixed.
+//
+// The worker gets no jobs of any kind until the cluster has storage format 4.
+func HandlerVersion(version int) HandlerOption {
+	return func(o *handlerOptions) { o.version = &version }
+}
+
+// HandleWith is [Handle] with options.
+func HandleWith[In, Out any](w *Worker, kind string, fn func(ctx context.Context, run *Run, in In) (Out, error), opts ...HandlerOption) {
+	w.handle(kind, decodingInput(fn), opts...)
+}
+
+// HandlerVersion returns the version of the handler that started the job, or 0 if that declared
+// none. A continued job keeps its version, and a restarted one gets a new one. Use it to keep the
+// old calls for the jobs that have begun with them:
+//
+//	if run.HandlerVersion() >= 2 {
+//		_, err = work.Do(ctx, run, "check fraud", checkFraud)
+//	}
+func (r *Run) HandlerVersion() int { return int(r.process.Runs.HandlerVersion) }
+
+// declaredVersion returns the version in the options of a handler, or 0.
+func declaredVersion(kind string, opts []HandlerOption) (uint32, error) {
+	if err := rules.ValidateAllPresent("opts", opts); err != nil {
+		return 0, err
+	}
+	var o handlerOptions
+	for _, opt := range opts {
+		opt(&o)
+	}
+	switch {
+	case o.version == nil:
+		return 0, nil
+	case *o.version < 1 || *o.version > rules.MaxHandlerVersion:
+		return 0, invalid("version", "the handler of kind %q has version %d: give 1 to %d", kind, *o.version, rules.MaxHandlerVersion)
+	}
+	return uint32(*o.version), nil
+}
+
+// handlerVersions returns the versions that the worker's claims declare.
+func (w *Worker) handlerVersions() (versions []registry.HandlerVersion) {
+	for _, kind := range slices.Sorted(maps.Keys(w.versions)) {
+		if version := w.versions[kind]; version > 0 {
+			versions = append(versions, registry.HandlerVersion{Kind: kind, Version: version})
+		}
+	}
+	return versions
+}
+
+// awaitingUpgrade makes an older node's rejection of a claim with versions retryable, like the error
+// of a node that knows them but cannot store them yet.
+func awaitingUpgrade(err error) error {
+	if registry.CodeOf(err) != registry.CodeUnsupported {
+		return err
+	}
+	return registry.Errorf(registry.CodeOverloaded, registry.Fields{Field: "format"},
+		"a handler that declares a version needs storage format %d: upgrade all nodes, or remove work.HandlerVersion (%v)", rules.VersionFormat, err)
+}
