@@ -3,6 +3,7 @@ package decide
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -142,9 +143,11 @@ func (l *line) awaitWaiters(t *testing.T, want int) {
 	deadline := time.Now().Add(20 * time.Second)
 	for {
 		l.Waiting.mu.Lock()
-		have := l.anyKind.Len()
-		for _, ofKind := range l.byKind {
-			have += ofKind.Len()
+		have := 0
+		for _, lists := range append(slices.Collect(maps.Values(l.byKind)), l.anyKind) {
+			for _, calls := range lists {
+				have += calls.Len()
+			}
 		}
 		l.Waiting.mu.Unlock()
 		if have == want {
@@ -219,7 +222,7 @@ func TestAWaitEnds(t *testing.T) {
 // TestACallThatLeavesHandsItsWakeOn: it was woken, and ended before it looked.
 func TestACallThatLeavesHandsItsWakeOn(t *testing.T) {
 	l := &line{ready: map[string]int{}}
-	leaving := l.Waiting.add([]string{"email"})
+	leaving := l.Waiting.add([]string{"email"}, claimant{})
 	found := make(chan bool)
 	go func() {
 		ok, _ := l.await(t.Context(), 60_000, "email")
@@ -230,5 +233,33 @@ func TestACallThatLeavesHandsItsWakeOn(t *testing.T) {
 	l.leave(leaving)
 	if !<-found {
 		t.Error("the next in line found nothing")
+	}
+}
+
+// TestWakeupReachesOneCallOfEachAbility: the call that has waited longest may not take the process.
+func TestWakeupReachesOneCallOfEachAbility(t *testing.T) {
+	var w Waiting
+	email := []string{"email"}
+	versioned := func(kind string) claimant {
+		return claimant{versions: []registry.HandlerVersion{{Kind: kind, Version: 2}}}
+	}
+	calls := []struct {
+		*waiter
+		wantWoken bool
+	}{
+		{w.add(nil, claimant{}), true},
+		{w.add(email, claimant{}), false},
+		{w.add([]string{"email", "report"}, versioned("report")), false},
+		{w.add(email, versioned("email")), true},
+		{w.add(email, versioned("email")), false},
+		{w.add(email, claimant{derivesKeys: true}), true},
+		{w.add(nil, claimant{derivesKeys: true}), false},
+		{w.add(nil, claimant{largeValues: true}), true},
+	}
+	w.Wake(email)
+	for i, call := range calls {
+		if woken := call.wokenFor != ""; woken != call.wantWoken {
+			t.Errorf("call %d is woken: %v", i, woken)
+		}
 	}
 }

@@ -1,0 +1,68 @@
+package jobapi_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/holdfast-registry/holdfast/internal/app/node"
+	"github.com/holdfast-registry/holdfast/internal/core/journal"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
+)
+
+// pollAs polls for a worker that has these further fields.
+func (a *api) pollAs(fields string, waitMs int) reply {
+	a.t.Helper()
+	return a.call("PollJobs", `{"worker": {"id": "w", "kinds": ["job"] %s}, "poll_id": "p%d", "limit": 1, "lease_ms": 600000, "wait_ms": %d}`, fields, polls.Add(1), waitMs)
+}
+
+// pollsNothing checks that a worker with these further fields gets no job.
+func (a *api) pollsNothing(fields string) {
+	a.t.Helper()
+	if r := a.pollAs(fields, 0); strings.Contains(r.String(), "lease") {
+		a.t.Fatalf("a worker with {%s} got %s", fields, r)
+	}
+}
+
+func version(n int) string {
+	return fmt.Sprintf(`, "handler_versions": [{"kind": "job", "version": %d}]`, n)
+}
+
+func TestHandlerVersionMakesAJobStrictAndDerivesItsChildsKeys(t *testing.T) {
+	a := start(t, 1, nil)
+	a.submit("order", "")
+	parent := attempt{a, a.pollAs(version(2), 30_000).at("attempts", 0)}
+	parent.has(`{"traced": true, "handler_version": 2, "strict": true}`)
+	parent.advance(`"records": [{"path": "pay%%2F1", "spawn": {"job": {"kind": "job"}}}]`)
+	parent.finish(`"failure": {"snooze": true}`)
+
+	a.pollsNothing("")
+	a.pollsNothing(version(1))
+	child := a.pollAs(`, "derives_keys": true`, 0).at("attempts", 0)
+	child.has(`{"key_id": %q}`, journal.IdempotencyKey("order", a.record("order").Life, "pay%2F1"))
+	a.pollAs(version(3), 0).has(`{"attempts": [{"lease": {"job_id": "order"}, "handler_version": 2}]}`)
+}
+
+func TestHandlerVersionIsValidated(t *testing.T) {
+	a := start(t, 1, nil)
+	for _, fields := range []string{
+		version(0), version(rules.MaxHandlerVersion + 1),
+		`, "handler_versions": [{"kind": "other", "version": 1}]`,
+		`, "handler_versions": [{"kind": "job", "version": 1}, {"kind": "job", "version": 2}]`,
+	} {
+		if r := a.pollAs(fields, 0).String(); !strings.Contains(r, "worker.handler_versions") {
+			t.Errorf("{%s}: %s", fields, r)
+		}
+	}
+}
+
+func TestHandlerVersionWaitsForFormat4(t *testing.T) {
+	a := start(t, 1, func(c *node.Config) { c.HoldFormat = 3 })
+	a.submit("order", "")
+	if r := a.pollAs(version(1), 30_000).String(); !strings.Contains(strings.ToLower(r), "overloaded") || !strings.Contains(r, "--hold-format") {
+		t.Errorf("a poll with a version: %s", r)
+	}
+	if r := a.pollAs(`, "derives_keys": true`, 30_000).has(`{"attempts": [{"kind": "job"}]}`); strings.Contains(r.String(), `"traced":true`) {
+		t.Errorf("a poll without a version: %s", r)
+	}
+}
