@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/transport/pb"
+	"github.com/holdfast-registry/holdfast/transport/wire"
 )
 
 const (
@@ -94,7 +95,7 @@ func (s *Service) claim(ctx context.Context, in *pb.PollJobsRequest) ([]registry
 	}
 	return s.node.ClaimNext(ctx, registry.ClaimNextRequest{
 		Owner: owner, TTLMs: in.LeaseMs, Limit: int(in.Limit), Kinds: in.Worker.Kinds, WaitMs: in.WaitMs, Start: true,
-		HandlerVersions: handlerVersionsOf(in.Worker), DerivesKeys: in.Worker.DerivesKeys,
+		HandlerVersions: handlerVersionsOf(in.Worker), DerivesKeys: in.Worker.DerivesKeys || wire.AcceptsDerivedKeys(ctx),
 	})
 }
 
