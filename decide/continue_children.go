@@ -90,7 +90,8 @@ func (p *plan) checkSpawned(life *fsm.Life, j *journal.Plan, how registry.Contin
 		return nil
 	}
 	for _, spawned := range j.Spawned {
-		if child := p.look(spawned.ID); child != nil && child.Parent != nil && child.Parent.Cleanup {
+		// An older child compensates for something that a replay finds again.
+		if child := p.look(spawned.ID); child != nil && child.Parent != nil && child.Parent.Cleanup && child.CreatedAtMs >= life.Runs.Cancellation.AtMs {
 			return &lifeRefusal{reason: refusedUnsafe, unsafe: &journal.Unsafe{Failure: spawned.Name, Cleanup: true}}
 		}
 	}

@@ -20,6 +20,23 @@ func (p *Plan) allOutcomes() map[Path]*plannedEvent {
 	return outcomes
 }
 
+// latestOutcomes is like allOutcomes, but has a child's repeated waits under the child's path. The
+// child's own outcome takes precedence over the interruptions. Spec 9.15.
+func (p *Plan) latestOutcomes() map[Path]*plannedEvent {
+	outcomes := make(map[Path]*plannedEvent)
+	for i := range p.events {
+		event := &p.events[i]
+		if event.Entry.place != keyOutcome {
+			continue
+		}
+		path := event.Entry.Path.Awaited()
+		if earlier := outcomes[path]; earlier == nil || earlier.Entry.Kind == KindInterrupted || event.Entry.Kind != KindInterrupted {
+			outcomes[path] = event
+		}
+	}
+	return outcomes
+}
+
 // childFailure reports whether the entry records the failure of a spawned child.
 func (e *Entry) childFailure() bool { return e.Kind == KindFailure && e.Child != "" }
 
@@ -41,7 +58,7 @@ func (p *Plan) findChildFailure(name string, children Children) int {
 		switch e := event.Entry; {
 		case spawn == nil && e.Kind == KindSpawn && e.Path.String() == name:
 			spawn = e
-		case spawn != nil && e.Path == spawn.Path && e.Failure() && children.Exists(spawn.Child):
+		case spawn != nil && e.Path.Awaited() == spawn.Path && e.Failure() && children.Exists(spawn.Child):
 			return i
 		}
 	}
@@ -75,7 +92,7 @@ type SpawnedChild struct {
 
 // sortSpawned sorts the spawned children by what the next generation keeps about them.
 func (p *Plan) sortSpawned() {
-	outcomes := p.allOutcomes()
+	outcomes := p.latestOutcomes()
 	var lastStep registry.ProcessEvent
 	// A replay does not wait for the members of a group whose interruption is kept.
 	var lastAbandoned uint64
@@ -144,7 +161,7 @@ func (p *Plan) discardChildFailures(nowMs uint64, children Children, check bool)
 	stepFollows, deleted := false, ""
 	for i := range slices.Backward(p.events) {
 		event := &p.events[i]
-		if kind := event.Entry.Kind; event.EventType != rules.EventStep || kind == KindRetry || kind == KindSkipped || kind == KindWarning {
+		if kind := event.Entry.Kind; event.EventType != rules.EventStep || kind == KindRetry || kind == KindSkipped || kind == KindWarning || kind == KindTrace {
 			continue
 		}
 		line := event.Entry.Describe()

@@ -58,7 +58,7 @@ type Unsafe struct {
 	Canceled bool
 	// LaterDeleted means that Later names a deleted child, which may or may not have started after it.
 	LaterDeleted bool
-	// Cleanup means that Failure names a child which the job spawned to clean up.
+	// Cleanup means that Failure names the first step or child of the job's cleanup.
 	Cleanup bool
 }
 
@@ -108,9 +108,24 @@ func Continue(events iter.Seq[*registry.ProcessEvent], job *registry.ProcessReco
 	}
 	p.resetUnfinished(nowMs)
 	p.discardStaleGroups()
-	p.discardChildFailures(nowMs, children, how.From == "" && !how.Restart)
+	plain := how.From == "" && !how.Restart
+	p.discardChildFailures(nowMs, children, plain)
+	if plain && p.Unsafe == nil {
+		p.Unsafe = p.findCleanup(KeptEvents(job))
+	}
 	p.sortSpawned()
 	return p
+}
+
+// findCleanup returns nil unless the job has begun to clean up. Even a step that failed may have undone
+// work whose results a continue keeps. An operator has already decided on the inherited events.
+func (p *Plan) findCleanup(inherited uint64) *Unsafe {
+	for _, event := range p.events {
+		if event.Entry.Cleanup && event.Sequence > inherited {
+			return &Unsafe{Failure: event.label(), Cleanup: true}
+		}
+	}
+	return nil
 }
 
 // named reports whether the entry is identified by a path.
@@ -187,21 +202,32 @@ func (p *Plan) discardCauses(output *registry.ProcessAwaitOutput, check bool) {
 	}
 	for i := range slices.Backward(p.events) {
 		switch event, e := &p.events[i], p.events[i].Entry; {
-		case !e.Failure() || event.discarded || outcomes[e.Path] != event || finished(outcomes, e.Path.Parent()):
+		case !e.Failure() || event.discarded || outcomes[e.Path] != event || finished(outcomes, e.Path.Awaited().Parent()):
 		case e.Kind != KindFailure && event.Sequence > actedOn && !e.Followed:
 			event.discarded = true
 		case incomplete && e.childFailure() && event.Sequence > actedOn: // presumably a cause that did not fit
 			event.discarded = true
 		case e.Kind == KindFailure && event.Sequence < p.stoppedAt: // it did not end the job, which resumes
 		case check && first == nil && p.Unsafe == nil && e.Kind != KindExpired:
-			// A group records the failures of its children together, and --from needs the first.
-			for ; i > 0 && e.childFailure() && p.events[i-1].Entry.childFailure(); i-- {
-				event = &p.events[i-1]
-			}
+			event = p.firstOfGroup(i)
 			p.Unsafe = &Unsafe{Failure: event.label(), Later: p.startedAfter(event, outcomes)}
 			p.Unsafe.Canceled = e.Kind == KindInterrupted && !e.Deadline && output != nil && output.Kind == registry.OutputCancelled
 		}
 	}
+}
+
+// firstOfGroup returns event i, or the first of the failures of children that it was recorded with. A
+// group records those together, and --from needs the first.
+func (p *Plan) firstOfGroup(i int) *plannedEvent {
+	first := &p.events[i]
+	for i--; i >= 0 && first.Entry.childFailure(); i-- {
+		if earlier := &p.events[i]; earlier.Entry.childFailure() {
+			first = earlier
+		} else if earlier.Entry.Kind != KindTrace {
+			break
+		}
+	}
+	return first
 }
 
 // after returns the sequence of the latest failure that was recorded when a step started, or 0.

@@ -1,0 +1,53 @@
+package jobapi_test
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+func TestAReplayFailureUsesNoAttempt(t *testing.T) {
+	a := start(t, 1, nil)
+	release := func(id string) {
+		_, err := a.registry.UpdateProcess(t.Context(), id, registry.ProcessUpdate{NotBefore: new(registry.Moment)})
+		check(t, err)
+	}
+	a.submit("j", `, "attempts": 1, "backoff": {"first_ms": 1}`)
+	for _, code := range []string{"replay_restarted", "replay_diverged"} {
+		a.poll().finish(`"failure": {"code": %q}`, code)
+		a.get("j").has(`{"state": "running", "failures": 0, "error": {"code": %q}}`, code)
+		release("j")
+	}
+	// A parent can fail with the code of its child.
+	a.poll().finish(`"failure": {"code": "replay_diverged", "final": true}`)
+	a.get("j").has(`{"state": "failed"}`)
+
+	a.submit("once", `, "once": true`)
+	x := a.poll()
+	x.heartbeat(0)
+	x.finish(`"failure": {"code": "replay_diverged"}`)
+	a.get("once").has(`{"state": "failed", "error": {"code": "replay_diverged"}}`)
+
+	a.submit("cleans", `, "cleanup_timeout_ms": 600000`)
+	x = a.poll()
+	a.call("CancelJob", `{"job_id": "cleans"}`)
+	x.finish(`"failure": {"code": "replay_restarted"}, "cleaning_up": true`)
+	a.get("cleans").has(`{"state": "running"}`)
+}
+
+func TestContinueIsRejectedAfterACleanup(t *testing.T) {
+	a := start(t, 1, nil)
+	a.submit("j", "")
+	x := a.poll()
+	a.call("CancelJob", `{"job_id": "j"}`)
+	x.advance(`"records": [{"path": "charge", "result": 1}, {"path": "refund", "result": 1, "cleanup": true}], "cleaning_up": true`)
+	x.finish(`"failure": {}, "cleaning_up": true`)
+	_, err := a.registry.ContinueProcess(t.Context(), "j", registry.Continuation{})
+	if err == nil || !strings.Contains(err.Error(), "--from refund to discard the cleanup") {
+		t.Errorf("the continue returned %v", err)
+	}
+	_, err = a.registry.ContinueProcess(t.Context(), "j", registry.Continuation{From: "refund"})
+	check(t, err)
+	a.poll().has(`{"journal": [{"path": "charge"}]}`)
+}

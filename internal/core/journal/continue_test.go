@@ -1,0 +1,128 @@
+package journal
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// storedChildren are children that all exist, and of which none replaces another.
+type storedChildren struct{}
+
+func (storedChildren) SubmittedAfter(AwaitedFailure, map[string]uint64) bool { return false }
+func (storedChildren) Exists(string) bool                                    { return true }
+
+// failedOf returns the record of a job that has failed of these causes.
+func failedOf(causes ...Path) *registry.ProcessRecord {
+	output := Failed("down", "")
+	output.Raw = RawCauses(causes)
+	return &registry.ProcessRecord{Status: registry.ProcessStatus{State: registry.StateFailed, AwaitOutput: &output}}
+}
+
+func planOf(t *testing.T, job *registry.ProcessRecord, how registry.Continuation, entries ...Entry) *Plan {
+	t.Helper()
+	var events []*registry.ProcessEvent
+	for i, entry := range entries {
+		request, err := entry.Request()
+		if err != nil {
+			t.Fatal(err)
+		}
+		events = append(events, &registry.ProcessEvent{Sequence: uint64(i + 1), EventType: request.EventType, ReplayKey: request.Replay.Key, Payload: request.Payload})
+	}
+	return Continue(slices.Values(events), job, how, 0, storedChildren{})
+}
+
+func keptSequences(p *Plan) (sequences []uint64) {
+	for sequence, kept := range p.Events {
+		if kept {
+			sequences = append(sequences, sequence)
+		}
+	}
+	return sequences
+}
+
+var (
+	down       = &Error{Code: "down"}
+	null       = registry.JSON("null")
+	chargeStep = Entry{Kind: KindResult, Path: "charge", Value: null}
+)
+
+func traceNote(item string) Entry { return Entry{Kind: KindTrace, Trace: []string{item}} }
+
+func TestContinueAfterACleanup(t *testing.T) {
+	refund := Entry{Kind: KindResult, Path: "refund", Value: null, Cleanup: true}
+	continued := failedOf()
+	continued.PastLives = []registry.PastLife{{KeptEvents: 2}}
+	for name, c := range map[string]struct {
+		job      *registry.ProcessRecord
+		how      registry.Continuation
+		cleanup  Entry
+		rejected bool
+	}{
+		"a step":               {failedOf(), registry.Continuation{}, refund, true},
+		"a step that failed":   {failedOf(), registry.Continuation{}, Entry{Kind: KindRetry, Path: "refund", N: 1, Error: down, Cleanup: true}, true},
+		"a child":              {failedOf(), registry.Continuation{}, Entry{Kind: KindSpawn, Path: "refund", Child: "c", Cleanup: true}, true},
+		"from an earlier step": {failedOf(), registry.Continuation{From: "charge"}, refund, false},
+		"from the end":         {failedOf(), registry.Continuation{From: FromEnd}, refund, false},
+		"a restart":            {failedOf(), registry.Continuation{Restart: true}, refund, false},
+		"kept by an operator":  {continued, registry.Continuation{}, refund, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			unsafe := planOf(t, c.job, c.how, chargeStep, c.cleanup).Unsafe
+			if rejected := unsafe != nil && unsafe.Cleanup && unsafe.Failure == "refund"; rejected != c.rejected || !rejected && unsafe != nil {
+				t.Errorf("the continue is unsafe because of %+v", unsafe)
+			}
+		})
+	}
+}
+
+func TestContinueWithRepeatedWaits(t *testing.T) {
+	spawn := Entry{Kind: KindSpawn, Path: "ship", Child: "c"}
+	timeout := Entry{Kind: KindInterrupted, Path: "ship", Error: down, Deadline: true, Followed: true}
+	again := Path("ship").NextAwait()
+	failure := Entry{Kind: KindFailure, Path: again, Child: "c", Error: down}
+	for name, c := range map[string]struct {
+		job  *registry.ProcessRecord
+		from string
+		last Entry
+		want string
+	}{
+		"the failure is the cause":     {failedOf(again), "", failure, "kept [1 2], failed [c], handled [], unread false"},
+		"from the wait":                {failedOf(), again.String(), failure, "kept [1 2], failed [c], handled [], unread false"},
+		"from the child":               {failedOf(), "ship", failure, "kept [1], failed [c], handled [], unread false"},
+		"the failure was handled":      {failedOf(), FromEnd, failure, "kept [1 2 3], failed [], handled [c], unread false"},
+		"the child succeeded":          {failedOf(), FromEnd, Entry{Kind: KindJoined, Path: again}, "kept [1 2 3], failed [], handled [], unread false"},
+		"the job's end interrupted it": {failedOf(), FromEnd, Entry{Kind: KindInterrupted, Path: again, Error: down}, "kept [1 2], failed [], handled [], unread true"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			p := planOf(t, c.job, registry.Continuation{From: c.from}, spawn, timeout, c.last)
+			got := fmt.Sprintf("kept %v, failed %v, handled %v, unread %v", keptSequences(p), p.FailedChildren, p.Handled, p.Spawned[0].Unread)
+			if got != c.want || p.Unsafe != nil {
+				t.Errorf("%s, unsafe %+v; want %s", got, p.Unsafe, c.want)
+			}
+		})
+	}
+}
+
+func TestContinueWithTraceNotes(t *testing.T) {
+	t.Run("they are cut by position", func(t *testing.T) {
+		p := planOf(t, failedOf(), registry.Continuation{From: "charge"}, traceNote("c charge"), chargeStep, traceNote("c ship"))
+		if kept := keptSequences(p); !slices.Equal(kept, []uint64{1}) || p.Kept() != nil || !slices.Equal(p.Discarded(), []string{"charge"}) {
+			t.Errorf("it keeps %v, and shows %q and %q", kept, p.Kept(), p.Discarded())
+		}
+	})
+	t.Run("they do not handle a child's failure", func(t *testing.T) {
+		awaited := Entry{Kind: KindCounted, Name: "work.await c", N: 1, Value: registry.JSON(`{"type":"cancelled","message":""}`)}
+		if p := planOf(t, failedOf(), registry.Continuation{}, awaited, traceNote("c ship")); !slices.Equal(p.FailedChildren, []string{"c"}) {
+			t.Errorf("it continues %q", p.FailedChildren)
+		}
+	})
+	t.Run("they do not split a group's failures", func(t *testing.T) {
+		failed := func(name string) Entry { return Entry{Kind: KindFailure, Path: Path(name), Child: name, Error: down} }
+		if p := planOf(t, failedOf(), registry.Continuation{}, failed("a"), traceNote("r a"), failed("b")); p.Unsafe == nil || p.Unsafe.Failure != "a" {
+			t.Errorf("the continue is unsafe because of %+v", p.Unsafe)
+		}
+	})
+}
