@@ -30,10 +30,16 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	if os.Getenv("SCENARIO_KIND") == "" {
+	var err error
+	switch {
+	case os.Getenv("SCENARIO_KIND") != "":
+		err = serve()
+	case os.Getenv("SCENARIO_REPORTS") != "":
+		err = serveReplays()
+	default:
 		os.Exit(paralleltest.Main(m))
 	}
-	if err := serve(); err != nil {
+	if err != nil {
 		log.Fatal(err)
 	}
 }
@@ -77,11 +83,13 @@ func holdfastBinary(t *testing.T) string {
 	return binary
 }
 
-func newWorld(t *testing.T, flags ...string) *world {
+func newWorld(t *testing.T, flags ...string) *world { return newWorldOf(t, 3, flags...) }
+
+func newWorldOf(t *testing.T, nodes int, flags ...string) *world {
 	paralleltest.Await(t)
 	w := &world{binary: holdfastBinary(t)}
 	var err error
-	w.cluster, err = localcluster.NewCluster(localcluster.Options{Binary: w.binary, Dir: t.TempDir(), Args: flags})
+	w.cluster, err = localcluster.NewCluster(localcluster.Options{Binary: w.binary, Dir: t.TempDir(), Nodes: nodes, Args: flags})
 	check(t, err)
 	t.Cleanup(func() { _ = w.cluster.Close() })
 	check(t, w.cluster.Start())
@@ -126,34 +134,46 @@ func succeed(value any) response {
 type worker struct {
 	*exec.Cmd
 	exited chan struct{}
+	output bytes.Buffer
 }
 
 // start starts a worker for a kind. settings override the defaults of its environment.
 func (w *world) start(t *testing.T, language, kind string, settings ...string) *worker {
 	t.Helper()
+	defaults := []string{"SCENARIO_KIND=" + kind, "SCENARIO_URL=" + w.url, "SCENARIO_LEASE_MS=30000", "SCENARIO_DRAIN_MS=10000"}
+	p := w.startCommand(t, languages()[language], append(defaults, settings...))
+	t.Cleanup(func() {
+		p.kill()
+		if t.Failed() {
+			t.Logf("the %s worker wrote:\n%.6000s", language, &p.output)
+		}
+	})
+	return p
+}
+
+// startCommand starts a worker with the addresses of the nodes.
+func (w *world) startCommand(t *testing.T, command, settings []string) *worker {
+	t.Helper()
 	var urls []string
 	for _, n := range w.cluster.Nodes() {
 		urls = append(urls, "http://"+n.HTTPAddr)
 	}
-	command := languages()[language]
-	p := &worker{exec.Command(command[0], command[1:]...), make(chan struct{})}
-	p.Env = append(p.Environ(), "HOLDFAST_ADDRS="+strings.Join(w.cluster.Addrs(), ","), "HOLDFAST_HTTP="+strings.Join(urls, ","),
-		"SCENARIO_KIND="+kind, "SCENARIO_URL="+w.url, "SCENARIO_LEASE_MS=30000", "SCENARIO_DRAIN_MS=10000")
+	p := &worker{Cmd: exec.Command(command[0], command[1:]...), exited: make(chan struct{})}
+	p.Env = append(p.Environ(), "HOLDFAST_ADDRS="+strings.Join(w.cluster.Addrs(), ","), "HOLDFAST_HTTP="+strings.Join(urls, ","))
 	p.Env = append(p.Env, settings...)
-	var output bytes.Buffer
-	p.Stdout, p.Stderr = &output, &output
+	p.Stdout, p.Stderr = &p.output, &p.output
 	check(t, p.Start())
 	go func() {
 		defer close(p.exited)
 		_ = p.Wait()
 	}()
-	t.Cleanup(func() {
-		_ = p.Process.Kill() // it may have exited
-		if <-p.exited; t.Failed() {
-			t.Logf("the %s worker wrote:\n%.6000s", language, &output)
-		}
-	})
+	t.Cleanup(p.kill)
 	return p
+}
+
+func (p *worker) kill() {
+	_ = p.Process.Kill() // it may have exited
+	<-p.exited
 }
 
 // script decides the response to the nth effect of a name. ctx is canceled if the worker aborts it.

@@ -1,0 +1,246 @@
+//go:build unix && slow
+
+package scenarios
+
+import (
+	"cmp"
+	"slices"
+	"time"
+)
+
+// The documented limits of a replay. README.md says in which mode each applies.
+const (
+	excuseClose      = "a close race"
+	excuseBetween    = "a deadline between steps"
+	excuseSemaphore  = "a semaphore in another order"
+	excuseShared     = "a shared limiter"
+	excuseEarly      = "a call ahead of its position"
+	excuseUnrecorded = "nothing was stored after the decision"
+	excuseOverload   = "the worker was overloaded"
+	excuseRelease    = "a released worker took part"
+	excuseNoDelays   = "the engine has no delays"
+)
+
+// earlyHold is a little less than the time for which a lenient replay withholds an early outcome.
+const earlyHold = 450 * time.Millisecond
+
+func (h *history) releaseTookPart() bool {
+	return h.mode == modeMixed && h.any(func(o observation) bool { return o.Type == "begin" && o.Value != "" })
+}
+
+// binds reports whether the journal can tell that the handler has acted on a choice.
+func (h *history) binds(n *node, c choice) bool {
+	if n.Act.Op == "timer" || h.anchored(n, c.acted) {
+		return true
+	}
+	// An interruption is recorded before the next step starts.
+	return n.Losers == "cancel" && h.seen[c.acted].Type == "start" && h.during(c, func(o observation) bool {
+		return o.Type == "end" && o.Cut && o.Value == "!ended" && h.inside(h.node(o.Name), n)
+	})
+}
+
+// excuseForChange says why a decision may have changed after the earlier acts, if it may.
+func (h *history) excuseForChange(n *node, earlier []choice, changed choice) string {
+	bound := slices.IndexFunc(earlier, func(c choice) bool { return h.binds(n, c) })
+	switch {
+	case n.Op == "select" || n.Op == "version":
+		return "" // their choices are recorded
+	case bound < 0:
+		return excuseUnrecorded
+	case n.Op == "cleanup":
+		return h.excuseForAnyReplay()
+	}
+	var margin string
+	for _, c := range earlier[:bound+1] {
+		margin = cmp.Or(margin, h.margin(n, c, changed))
+	}
+	if !h.strict(n, changed.decided) {
+		return cmp.Or(margin, h.earlyCall(n, changed), h.excuseForAnyReplay())
+	}
+	// A strict replay can tell the paths apart only by the names of their calls.
+	if n.OneName && (margin == excuseClose || changed.value == "timeout") {
+		return margin
+	}
+	return ""
+}
+
+// excuseForStart says why a step may start at a moment although a choice has canceled its branch.
+func (h *history) excuseForStart(n *node, c choice, moment int) string {
+	switch {
+	case h.strict(n, moment):
+		return ""
+	case h.during(c, about("start", h.seen[moment].Name)):
+	case h.during(c, func(o observation) bool { return o.Type == "between" && h.inside(h.node(o.Name), n) }):
+		return excuseBetween
+	case h.semaphoreChanged(n):
+		return excuseClose
+	}
+	return h.excuseForAnyReplay()
+}
+
+// excuseForAnyReplay says why a lenient replay may have stopped waiting for the recorded order.
+func (h *history) excuseForAnyReplay() string {
+	switch {
+	case h.mode == modeNoDelays:
+		return excuseNoDelays
+	case h.releaseTookPart():
+		return excuseRelease
+	case h.any(ofType("late")) && h.any(ofType("stalled")):
+		return excuseOverload
+	}
+	return ""
+}
+
+// margin says why only delays outside of steps stood between a choice and another, if that was so.
+func (h *history) margin(n *node, first, changed choice) string {
+	if changed.value == "timeout" {
+		if slices.ContainsFunc(callsOf(n.Ops), func(call *node) bool { return h.struck(n, call, changed) }) {
+			return ""
+		}
+		return excuseBetween
+	}
+	loser := losersOf(n, first.value)[changed.value]
+	margin := excuseClose
+	for _, call := range callsOf(loser) {
+		switch {
+		case n.Losers == "cancel" && h.cut(call, first):
+			return ""
+		case h.available(call, first.acted):
+		case n.Losers != "cancel" && h.during(first, about("call", call.Name)):
+			return ""
+		default:
+			margin = excuseBetween
+		}
+	}
+	// An event loop reacts to one outcome before it gets the next, so their order decides.
+	if winner := losersOf(n, changed.value)[first.value]; h.language != "go" && margin == excuseClose && winner != nil && loser != nil {
+		if winner[len(winner)-1].Op != "delay" && loser[len(loser)-1].Op != "delay" {
+			return ""
+		}
+	}
+	return margin
+}
+
+// cut reports whether a call was certainly given up while a choice was made.
+func (h *history) cut(call *node, c choice) bool {
+	return h.during(c, func(o observation) bool {
+		return o.Name == call.Name && o.Cut && (o.Type == "end" || o.Type == "got" && !o.outcome())
+	})
+}
+
+// struck reports whether a call was in progress when the deadline of a timeout passed.
+func (h *history) struck(n, call *node, c choice) bool {
+	called := h.during(c, func(o observation) bool { return o.Type == "call" && o.Name == call.Name && !o.Cut })
+	return called && !h.during(c, func(o observation) bool { return o.Type == "got" && o.Name == call.Name && !o.Cut })
+}
+
+// earlyCall excuses a choice after a call that was made before an outcome that had first preceded it,
+// and that has been withheld for as long as a lenient replay does so.
+func (h *history) earlyCall(n *node, c choice) string {
+	if h.seen[c.decided].at-h.beginning(c.run).at < earlyHold {
+		return ""
+	}
+	for i := c.opened; i < c.decided; i++ {
+		call := h.seen[i]
+		if call.Run != c.run || call.Type != "call" || !h.inside(h.node(call.Name), n) {
+			continue
+		}
+		first := h.find(0, i+1, about("call", call.Name))
+		if h.before(first, func(o observation) bool { return o.outcome() && h.skipped(o.Name, c.run, i) }) {
+			return excuseEarly
+		}
+	}
+	return ""
+}
+
+// skipped reports whether a run has yet to get the outcome of a call at a moment, and also that of
+// every step around it.
+func (h *history) skipped(name, run string, moment int) bool {
+	n := h.node(name)
+	return !h.before(moment, func(o observation) bool {
+		return o.Run == run && o.Type == "got" && h.inside(n, h.node(o.Name))
+	})
+}
+
+// excuseForWaiting says why a replay may have waited in vain for a recorded call.
+func (h *history) excuseForWaiting(stopped bool) string {
+	if excuse := h.excuseForAnyReplay(); excuse != "" {
+		return excuse
+	}
+	if h.any(ofType("late")) {
+		return excuseOverload
+	}
+	if stopped && h.semaphoreChanged(h.nodes[""]) {
+		return excuseSemaphore
+	}
+	for _, n := range h.nodes {
+		if n.Losers == "cancel" && h.semaphoreChanged(n) {
+			return excuseClose
+		}
+		if excuse := h.excuseForMissingCall(n); excuse != "" {
+			return excuse
+		}
+	}
+	for _, n := range h.nodes {
+		if n.Op == "queue" {
+			return excuseShared
+		}
+	}
+	return ""
+}
+
+// excuseForMissingCall says why a run of a race or timeout may lack a call that an earlier one made.
+func (h *history) excuseForMissingCall(n *node) string {
+	if n.Op != "race" && n.Op != "timeout" {
+		return ""
+	}
+	var earlier []choice
+	for i, o := range h.seen {
+		if o.Type != "decide" || o.Name != n.Name {
+			continue
+		}
+		acted := h.find(i, len(h.seen), func(act observation) bool {
+			return act.Run == o.Run && h.node(act.Name) == n.Act && act.Type != "call"
+		})
+		c := h.choiceAt(n, i, max(i, acted))
+		for _, first := range earlier {
+			if margin := h.margin(n, first, c); first.value != c.value && margin != "" {
+				return margin
+			}
+		}
+		earlier = append(earlier, c)
+		between := h.during(c, func(o observation) bool { return o.Type == "between" && h.inside(h.node(o.Name), n) })
+		lacks := func(call *node) bool {
+			return call != n.Act && h.before(c.opened, about("call", call.Name)) && !h.during(c, outcomeFor(call.Name)) &&
+				(h.before(c.opened, outcomeFor(call.Name)) || !h.during(c, about("call", call.Name)) && !h.everCut(call))
+		}
+		if n.Losers == "cancel" && (between || h.language == "go") && slices.ContainsFunc(callsOf(n.parts()), lacks) {
+			return excuseBetween
+		}
+	}
+	return ""
+}
+
+func (h *history) everCut(call *node) bool {
+	return h.any(func(o observation) bool { return o.Name == call.Name && o.Type == "got" && o.Cut })
+}
+
+// semaphoreChanged reports whether two runs took a semaphore inside a node in different orders.
+func (h *history) semaphoreChanged(within *node) bool {
+	taken, firsts := make(map[[2]string]int), make(map[string][]string)
+	for _, o := range h.seen {
+		n := h.node(o.Name)
+		if o.Type != "acquire" || n.Op != "all" || !h.inside(n, within) {
+			continue
+		}
+		place := taken[[2]string{o.Run, o.Name}] % len(n.Branches)
+		taken[[2]string{o.Run, o.Name}]++
+		if place == len(firsts[o.Name]) {
+			firsts[o.Name] = append(firsts[o.Name], o.Value)
+		}
+		if firsts[o.Name][place] != o.Value {
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,221 @@
+//go:build unix && slow
+
+package scenarios
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/work"
+)
+
+const (
+	// A job is given up when it has been silent for longer than the fallback wake of a suspension
+	// takes, or when it has been replayed for minutes.
+	longestSilence = 50 * time.Second
+	longestJob     = 3 * time.Minute
+	// A strict job that has stopped this often is made lenient, as an operator would.
+	mostStops = 2
+	// Tests of up to this many handlers do not wait for fallback wakes.
+	mostImpatientHandlers = 300
+)
+
+// watchedJob runs one handler, and plays the world around it: it sends the signals, and cancels the job.
+type watchedJob struct {
+	*job
+	replays *replays
+	plan    plan
+	// returned is notified when a run of the handler has returned.
+	returned chan struct{}
+
+	nodes   map[string]*node
+	record  registry.ProcessRecord
+	journal []registry.ProcessEvent
+
+	lock sync.Mutex
+	seen []observation
+	sent map[string]bool
+}
+
+func (r *replays) watch(p plan) *watchedJob {
+	j := &watchedJob{
+		job: &job{world: r.world, t: r.t, id: fmt.Sprint("handler-", p.Number)}, replays: r, plan: p,
+		returned: make(chan struct{}, 1), sent: make(map[string]bool), nodes: newHistory(p).nodes,
+	}
+	r.watched.Store(p.Number, j)
+	return j
+}
+
+func (j *watchedJob) note(what, value string) { j.observe(report{Type: what, Value: value}) }
+
+func (j *watchedJob) observe(o report) {
+	j.lock.Lock()
+	defer j.lock.Unlock()
+	now := time.Since(j.replays.began)
+	j.seen = append(j.seen, observation{o, now})
+	if len(j.seen) == j.plan.cancelAt {
+		j.seen = append(j.seen, observation{report{Type: "cancel"}, now})
+		go j.request(func(ctx context.Context) error { return work.Cancel(ctx, j.client, j.id, "test") })
+	}
+	switch n := j.nodes[o.Name]; {
+	case o.Type == "listen" && n.Ms > 0:
+		j.sendSignal(n.Name, n.Ms)
+	case o.Type == "start" && n != nil && n.Reply != "":
+		j.sendSignal(n.Reply, 0)
+	case o.Type == "return":
+		select {
+		case j.returned <- struct{}{}:
+		default:
+		}
+	}
+}
+
+func (j *watchedJob) sendSignal(name string, afterMs int) {
+	if j.sent[name] {
+		return
+	}
+	j.sent[name] = true
+	time.AfterFunc(milliseconds(afterMs), func() {
+		j.request(func(ctx context.Context) error { return work.Signal(ctx, j.client, j.id, name, true) })
+	})
+}
+
+// request notes an error instead of failing, because the job may have finished meanwhile.
+func (j *watchedJob) request(call func(context.Context) error) {
+	if err := call(j.t.Context()); err != nil {
+		j.note("rejected request", err.Error())
+	}
+}
+
+func (j *watchedJob) silence() time.Duration {
+	j.lock.Lock()
+	defer j.lock.Unlock()
+	for _, o := range slices.Backward(j.seen) {
+		if o.Run != "" || o.Type == "submit" {
+			return time.Since(j.replays.began) - o.at
+		}
+	}
+	return 0
+}
+
+// run submits the job, and returns when it has finished or is given up.
+func (j *watchedJob) run() error {
+	ctx, kind := j.t.Context(), lenientKind
+	if j.plan.versioned {
+		kind = strictKind
+	}
+	defer j.replays.watched.Delete(j.plan.Number)
+	j.note("submit", "")
+	_, err := work.Submit(ctx, j.client, kind, j.plan.handler, work.ID(j.id),
+		work.Attempts(0), work.Backoff(milliseconds(50), milliseconds(200)), work.CleanupTimeout(longestJob))
+	if err != nil {
+		return err
+	}
+	stops := make(map[uint64]bool)
+	for deadline := time.Now().Add(longestJob); time.Now().Before(deadline) && j.silence() < longestSilence; {
+		select {
+		case <-j.returned:
+			time.Sleep(100 * time.Millisecond) // saves a second request in most cases
+		case <-time.After(time.Second):
+		}
+		if j.record, err = j.client.GetProcess(ctx, j.id); err != nil {
+			return err
+		}
+		j.noteStops(stops)
+		switch {
+		case j.record.Status.State.Terminal():
+			return nil
+		case len(stops) >= mostStops && j.replays.mode == modeNoDelays:
+			j.abandon()
+			return nil
+		case len(stops) >= mostStops && !j.record.Runs.Lenient:
+			j.note("lenient", "")
+			j.update(registry.ProcessUpdate{Lenient: true})
+		case j.record.Runs.Parked != nil && j.silence() > 2*time.Second:
+			j.wake()
+		}
+	}
+	j.abandon()
+	return nil
+}
+
+// noteStops notes the attempts that have diverged or restarted too often, by their fencing tokens.
+func (j *watchedJob) noteStops(stops map[uint64]bool) {
+	for _, lease := range j.record.Runs.PastLeases {
+		restarted := lease.Code == rules.FailureReplayRestarted && j.replays.mode == modeNoDelays
+		if (lease.Code == rules.FailureReplayDiverged || restarted) && !stops[lease.FencingToken] {
+			stops[lease.FencingToken] = true
+			j.note("stopped", lease.Message)
+		}
+	}
+}
+
+// wake does now what the fallback of a provisional suspension would do later, and releases a job
+// that a released worker may have stranded.
+func (j *watchedJob) wake() {
+	switch runs := j.record.Runs; {
+	case runs.Parked.Provisional && *replayHandlers <= mostImpatientHandlers:
+		j.note("early fallback wake", "")
+		token := runs.PastLeases[len(runs.PastLeases)-1].FencingToken
+		j.update(registry.ProcessUpdate{Suspension: &registry.SuspensionUpdate{FencingToken: token, Late: new(registry.LateCall)}})
+	case !runs.Parked.Provisional && j.replays.mode == modeMixed:
+		j.note("release by an operator", "")
+		j.update(registry.ProcessUpdate{NotBefore: new(registry.Moment)})
+	}
+}
+
+func (j *watchedJob) update(change registry.ProcessUpdate) {
+	j.request(func(ctx context.Context) error {
+		_, err := j.client.UpdateProcess(ctx, j.id, change)
+		return err
+	})
+}
+
+// abandon keeps a job that is given up from occupying the workers.
+func (j *watchedJob) abandon() {
+	j.replays.watched.Delete(j.plan.Number)
+	j.update(registry.ProcessUpdate{NotBefore: &registry.Moment{AfterMs: uint64(time.Hour.Milliseconds())}})
+}
+
+// history completes the observations with the journal, and with an attempt to continue a canceled job.
+func (j *watchedJob) history() *history {
+	h := newHistory(j.plan)
+	h.language, h.mode, h.record = j.replays.language, j.replays.mode, j.record
+	j.journal = j.events()
+	for _, event := range j.journal {
+		var entry struct {
+			Name, Kind string
+			Error      struct{ Code, Message string }
+		}
+		_ = json.Unmarshal(event.Payload, &entry) // not every event is an entry
+		h.entries[entry.Name[strings.LastIndex(entry.Name, "/")+1:]] = entry.Kind
+		if entry.Kind == "warning" && entry.Error.Code == rules.WarningReplayTimeout {
+			j.note("stalled", entry.Error.Message)
+		}
+	}
+	if j.record.Status.State == registry.StateCancelled {
+		if _, err := j.client.ContinueProcess(j.t.Context(), j.id, registry.Continuation{}); err == nil {
+			j.note("continued", "")
+		}
+	}
+	j.lock.Lock()
+	defer j.lock.Unlock()
+	h.seen = slices.Clone(j.seen)
+	return h
+}
+
+func (j *watchedJob) describeJournal() string {
+	runs, _ := json.Marshal(j.record.Runs)
+	text := fmt.Sprintf("the job is %s after %.3000s\n", j.record.Status.State, runs)
+	for _, event := range j.journal {
+		text += fmt.Sprintf("%s %.1500s\n", event.ReplayKey, strings.ReplaceAll(string(event.Payload), `"`, ""))
+	}
+	return text
+}

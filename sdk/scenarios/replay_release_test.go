@@ -1,0 +1,73 @@
+//go:build unix && slow
+
+package scenarios
+
+import (
+	"bytes"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+
+	"github.com/holdfast-registry/holdfast/internal/testkit/release"
+	"github.com/holdfast-registry/holdfast/internal/testkit/release/releasetest"
+)
+
+// workerCommand starts a worker of the replay test.
+type workerCommand struct{ args, settings []string }
+
+// workerCommands returns the two workers of the mode.
+func (r *replays) workerCommands() []workerCommand {
+	today := workerCommand{args: map[string][]string{
+		"go":         {os.Args[0]},
+		"python":     {os.Getenv("SCENARIO_PYTHON"), "../python/tests/replay_worker.py"},
+		"typescript": {"node", filepath.Join(os.Getenv("SCENARIO_TYPESCRIPT"), "build/test/replay-worker.js")},
+	}[r.language]}
+	switch r.mode {
+	case modeMixed:
+		return []workerCommand{today, r.releasedWorker(today)}
+	case modeRelease:
+		return slices.Repeat([]workerCommand{r.releasedWorker(today)}, 2)
+	}
+	return []workerCommand{today, today}
+}
+
+// releasedWorker builds today's interpreter with the SDK of 0.3.0, the last release without a trace.
+func (r *replays) releasedWorker(today workerCommand) workerCommand {
+	source := releasetest.Checkout(r.t, release.V0_3)
+	released := workerCommand{args: today.args, settings: []string{"SCENARIO_RELEASE=" + release.V0_3.Version}}
+	switch r.language {
+	case "go":
+		dir := filepath.Join(source, "replayworker")
+		check(r.t, os.Mkdir(dir, 0o700))
+		r.copySource("replay_worker_test.go", filepath.Join(dir, "worker.go"))
+		r.copySource("testdata/released_worker.go", filepath.Join(dir, "main.go"))
+		r.build(dir, "go", "build", "-tags", "slow", "-o", "worker")
+		released.args = []string{filepath.Join(dir, "worker")}
+	case "python":
+		released.settings = append(released.settings, "PYTHONPATH="+filepath.Join(source, "sdk/python/src"))
+	case "typescript":
+		dir := filepath.Join(source, "sdk/typescript")
+		modules, err := filepath.Abs(filepath.Join(os.Getenv("SCENARIO_TYPESCRIPT"), "node_modules"))
+		check(r.t, err)
+		check(r.t, os.Symlink(modules, filepath.Join(dir, "node_modules")))
+		r.copySource("../typescript/test/replay-worker.ts", filepath.Join(dir, "test/replay-worker.ts"))
+		r.build(dir, "node", "scripts/build.js")
+		released.args = []string{"node", filepath.Join(dir, "build/test/replay-worker.js")}
+	}
+	return released
+}
+
+func (r *replays) copySource(from, to string) {
+	text, err := os.ReadFile(from)
+	check(r.t, err)
+	check(r.t, os.WriteFile(to, bytes.Replace(text, []byte("package scenarios"), []byte("package main"), 1), 0o600))
+}
+
+func (r *replays) build(dir string, args ...string) {
+	command := exec.CommandContext(r.t.Context(), args[0], args[1:]...)
+	command.Dir = dir
+	if output, err := command.CombinedOutput(); err != nil {
+		r.t.Fatalf("%s: %v\n%s", command, err, output)
+	}
+}

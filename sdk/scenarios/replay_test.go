@@ -1,0 +1,256 @@
+//go:build unix && slow
+
+package scenarios
+
+import (
+	"bufio"
+	"cmp"
+	"encoding/json"
+	"flag"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+)
+
+// replayMode selects the workers of the replay test.
+type replayMode string
+
+const (
+	modeToday    replayMode = "today"
+	modeNoDelays replayMode = "no-delays"
+	modeMixed    replayMode = "mixed"
+	modeRelease  replayMode = "release"
+)
+
+var (
+	replayHandlers = flag.Int("replay.handlers", quickHandlers, "the number of handlers for each language")
+	replaySeed     = flag.Uint64("replay.seed", 1, "the seed of the handlers, or 0 for a random one")
+	replayOnly     = flag.Int("replay.only", 0, "the number of one handler, which every job then runs")
+	replayModeName = flag.String("replay.mode", string(modeToday), "today, no-delays, mixed or release")
+	replayDetails  = flag.Int("replay.details", 1, "how many jobs to print for each kind of violation")
+)
+
+const (
+	quickHandlers = 0
+	jobsAtOnce    = 150
+)
+
+// TestReplay runs generated handlers under faults, and checks that every job finishes on the path of
+// its first run. README.md describes it.
+func TestReplay(t *testing.T) {
+	seed, mode := cmp.Or(*replaySeed, rand.Uint64N(1e9)+1), replayMode(*replayModeName)
+	if !slices.Contains([]replayMode{modeToday, modeNoDelays, modeMixed, modeRelease}, mode) {
+		t.Fatalf("unknown mode %q", mode)
+	}
+	t.Logf("seed %d", seed)
+	for _, language := range languageNames() {
+		if *replayHandlers == 0 {
+			break
+		}
+		t.Run(language, func(t *testing.T) {
+			t.Parallel()
+			r := &replays{t: t, seed: seed, mode: mode, language: language, counts: make(map[string]int)}
+			r.run()
+		})
+	}
+}
+
+// replays is the replay test of one language.
+type replays struct {
+	*world
+	t        *testing.T
+	seed     uint64
+	mode     replayMode
+	language string
+	began    time.Time
+	// watched has each job by its number.
+	watched sync.Map
+
+	mu     sync.Mutex
+	counts map[string]int
+}
+
+func (r *replays) count(format string, args ...any) int {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	key := fmt.Sprintf(format, args...)
+	r.counts[key]++
+	return r.counts[key]
+}
+
+func (r *replays) run() {
+	commands := r.workerCommands()
+	r.world = newWorldOf(r.t, 1)
+	r.began = time.Now()
+	reports := r.listen()
+	var jobs sync.WaitGroup
+	submitted := make(chan struct{})
+	jobs.Go(func() {
+		defer close(submitted)
+		slots := make(chan struct{}, jobsAtOnce)
+		pace := time.NewTicker(25 * time.Millisecond)
+		defer pace.Stop()
+		for number := 1; number <= *replayHandlers; number++ {
+			slots <- struct{}{}
+			<-pace.C
+			jobs.Go(func() {
+				defer func() { <-slots }()
+				r.try(r.plan(number))
+			})
+		}
+	})
+	r.disturb(commands, reports, submitted)
+	jobs.Wait()
+	var table strings.Builder
+	for _, key := range slices.Sorted(maps.Keys(r.counts)) {
+		fmt.Fprintf(&table, "\n%7d  %s", r.counts[key], key)
+	}
+	r.t.Logf("%d handlers with seed %d in mode %s:%s", *replayHandlers, r.seed, r.mode, &table)
+}
+
+func (r *replays) plan(number int) plan {
+	p := generate(r.seed, cmp.Or(*replayOnly, number), number, r.language, r.mode == modeMixed || r.mode == modeRelease)
+	p.versioned = r.mode == modeNoDelays || p.versioned && r.mode != modeMixed
+	return p
+}
+
+// listen passes the workers' reports to their jobs, and returns the path to which they write. A write
+// to a pipe survives a kill, has one order for all workers, and lets no other task of an event loop run.
+func (r *replays) listen() string {
+	path := filepath.Join(r.t.TempDir(), "reports")
+	check(r.t, syscall.Mkfifo(path, 0o600))
+	pipe, err := os.OpenFile(path, os.O_RDWR, 0)
+	check(r.t, err)
+	r.t.Cleanup(func() { _ = pipe.Close() })
+	go func() {
+		for lines := bufio.NewScanner(pipe); lines.Scan(); {
+			var reported report
+			if err := json.Unmarshal(lines.Bytes(), &reported); err != nil {
+				r.t.Errorf("cannot decode the report %q: %v", lines.Bytes(), err)
+			}
+			if j, ok := r.watched.Load(reported.Handler); ok {
+				j.(*watchedJob).observe(reported)
+			}
+		}
+	}()
+	return path
+}
+
+// disturb runs a worker for each command, and replaces one after the other, by a kill or a shutdown,
+// until the last jobs have had time to meet a fault.
+func (r *replays) disturb(commands []workerCommand, reports string, submitted <-chan struct{}) {
+	random := rand.New(rand.NewPCG(r.seed, 0))
+	start := func(i int) *worker {
+		settings := []string{"SCENARIO_REPORTS=" + reports, "SCENARIO_LEASE_MS=2000", "HOLDFAST_REPLAY_TIMEOUT_MS=3000",
+			fmt.Sprint("SCENARIO_DRAIN_MS=", 1+300*random.IntN(2))}
+		if r.mode == modeNoDelays {
+			settings = append(settings, "HOLDFAST_TEST_NO_DELAYS=1")
+		}
+		return r.startCommand(r.t, commands[i].args, slices.Concat(settings, commands[i].settings))
+	}
+	var workers []*worker
+	for i := range commands {
+		workers = append(workers, start(i))
+	}
+	for round, left := 0, 2; left > 0; round++ {
+		time.Sleep(milliseconds(1000 + random.IntN(2000)))
+		i := round % len(workers)
+		select {
+		case <-workers[i].exited:
+			output := workers[i].output.Bytes()
+			r.t.Errorf("a worker has exited by itself: %v\n%s", workers[i].ProcessState, output[max(0, len(output)-6000):])
+		case <-submitted:
+			left--
+		default:
+		}
+		fault := []syscall.Signal{syscall.SIGKILL, syscall.SIGTERM}[(round+round/2)%2]
+		r.count("fault: worker %s", fault)
+		_ = workers[i].Process.Signal(fault) // it may have exited
+		workers[i] = start(i)
+	}
+}
+
+// try runs one handler, and reports what the oracle finds.
+func (r *replays) try(p plan) {
+	j := r.watch(p)
+	if err := j.run(); err != nil {
+		r.t.Errorf("handler %d: %v", p.Number, err)
+		return
+	}
+	h, mode := j.history(), "not strict"
+	if p.versioned {
+		mode = "strict"
+	}
+	found := h.check()
+	r.tally(h, mode)
+	for _, f := range found {
+		if f.excuse != "" {
+			r.count("excused: %s, %s: %s", mode, f.what, f.excuse)
+			continue
+		}
+		r.t.Errorf("handler %d, %s: %s: %s [%s]", p.Number, mode, f.what, f.detail, f.shape)
+		if r.count("VIOLATION: %s, %s [%s]", mode, f.what, f.shape) > *replayDetails {
+			continue
+		}
+		r.t.Logf("handler %d, polite: %t\n%s\n%s\n%s\nTo run it again: go test -tags slow ./sdk/scenarios -run TestReplay/%s "+
+			"-replay.mode %s -replay.seed %d -replay.only %d -replay.handlers 50",
+			p.Number, p.Polite, p.root().outline("", ""), h.describe(), j.describeJournal(), r.language, r.mode, r.seed, cmp.Or(*replayOnly, p.Number))
+	}
+}
+
+// tally counts the constructs of a handler, and what has happened to its job.
+func (r *replays) tally(h *history, mode string) {
+	r.count("job: %s, %s", mode, h.record.Status.State)
+	for _, n := range h.nodes {
+		r.count("construct: %s", n.shape())
+		if acts := h.actsOfRace(n); len(acts) > 0 {
+			r.count("decision: %s, %s", n.Op, h.narrowestMargin(n, acts[0]))
+		}
+	}
+	attempts := make(map[string]uint64)
+	for _, o := range h.seen {
+		switch previous := attempts[o.Name]; {
+		case o.Type == "submit":
+		case o.Run == "":
+			r.count("fault: %s", o.Type)
+		case o.Type == "fail":
+			r.count("fault: failure and retry")
+		case o.Type == "begin" && previous == o.Attempt:
+			r.count("replay: in the same attempt")
+		case o.Type == "begin" && previous > 0:
+			r.count("replay: in another attempt")
+		}
+		if o.Type == "begin" {
+			attempts[o.Name] = o.Attempt
+		}
+	}
+	for range h.record.Runs.Failures {
+		r.count("fault: attempt lost or failed")
+	}
+}
+
+func (h *history) actsOfRace(n *node) []choice {
+	if n.Op != "race" && n.Op != "timeout" {
+		return nil
+	}
+	return h.acts(n)
+}
+
+// narrowestMargin shows how many decisions the oracle holds a replay to.
+func (h *history) narrowestMargin(n *node, c choice) string {
+	losers := losersOf(n, c.value)
+	for _, value := range slices.Sorted(maps.Keys(losers)) {
+		if margin := h.margin(n, c, choice{value: value}); margin != "" {
+			return margin
+		}
+	}
+	return "clear"
+}
