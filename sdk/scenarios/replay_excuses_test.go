@@ -33,9 +33,18 @@ func (h *history) binds(n *node, c choice) bool {
 	if n.Act.Op == "timer" || h.anchored(n, c.acted) {
 		return true
 	}
-	// An interruption is recorded before the next step starts.
-	return n.Losers == "cancel" && h.seen[c.acted].Type == "start" && h.during(c, func(o observation) bool {
-		return o.Type == "end" && o.Cut && o.Value == "!ended" && h.inside(h.node(o.Name), n)
+	if h.seen[c.acted].Type != "start" {
+		return false
+	}
+	// A strict job stores the start of a step that follows a pause, or a call that was given up.
+	strict := h.strict(n, c.acted)
+	previous := h.last(c.decided, func(o observation) bool { return o.Run == c.run && (o.Type == "call" || o.Type == "got") })
+	if strict && previous >= 0 && h.seen[previous].Type == "got" && h.seen[c.decided].since(h.seen[previous]) > 100*time.Millisecond {
+		return true
+	}
+	// Every job records an interruption before the next step starts.
+	return n.Losers == "cancel" && h.during(c, func(o observation) bool {
+		return o.Type == "end" && o.Cut && (strict || o.Value == "!ended") && h.inside(h.node(o.Name), n)
 	})
 }
 
@@ -137,7 +146,7 @@ func (h *history) struck(n, call *node, c choice) bool {
 // earlyCall excuses a choice after a call that was made before an outcome that had first preceded it,
 // and that has been withheld for as long as a lenient replay does so.
 func (h *history) earlyCall(n *node, c choice) string {
-	if h.seen[c.decided].at-h.beginning(c.run).at < earlyHold {
+	if h.seen[c.decided].since(h.beginning(c.run)) < earlyHold {
 		return ""
 	}
 	for i := c.opened; i < c.decided; i++ {
@@ -157,7 +166,7 @@ func (h *history) earlyCall(n *node, c choice) string {
 // every step around it.
 func (h *history) skipped(name, run string, moment int) bool {
 	n := h.node(name)
-	return !h.before(moment, func(o observation) bool {
+	return !h.inChild(n) && !h.before(moment, func(o observation) bool {
 		return o.Run == run && o.Type == "got" && h.inside(n, h.node(o.Name))
 	})
 }

@@ -12,9 +12,10 @@ import (
 )
 
 // observation is a worker's report, or a note of the test, which has no run.
-type observation struct {
-	report
-	at time.Duration
+type observation report
+
+func (o observation) since(earlier observation) time.Duration {
+	return time.Duration(o.AtMs-earlier.AtMs) * time.Millisecond
 }
 
 // history is all that was observed of one job and its children. An int that stands for a moment is
@@ -66,6 +67,10 @@ func (h *history) around(n *node, met func(*node) bool) *node {
 
 func (h *history) inside(n *node, ops ...*node) bool {
 	return h.around(n, func(outer *node) bool { return slices.Contains(ops, outer) }) != nil
+}
+
+func (h *history) inChild(n *node) bool {
+	return h.around(h.parents[n], func(outer *node) bool { return outer.Op == "child" }) != nil
 }
 
 // callsOf returns the durable calls that ops make in their own function.
@@ -185,7 +190,7 @@ func (h *history) available(call *node, moment int) bool {
 		return h.before(moment, func(o observation) bool { return o.Name == call.Name && h.stored(o) })
 	}
 	return h.any(func(o observation) bool {
-		return o.Name == call.Name && o.outcome() && o.at < h.seen[moment].at+deliveryMargin
+		return o.Name == call.Name && o.outcome() && o.since(h.seen[moment]) < deliveryMargin
 	})
 }
 
@@ -197,7 +202,7 @@ func (h *history) describe() string {
 		if o.Run != "" {
 			source = fmt.Sprint(o.Run, " #", o.Attempt)
 		}
-		fmt.Fprintf(&text, "%4d %7.3f %-10s %s %s %.120s", i, (o.at - h.seen[0].at).Seconds(), source, o.Type, o.Name, o.Value)
+		fmt.Fprintf(&text, "%4d %7.3f %-10s %s %s %.120s", i, o.since(h.seen[0]).Seconds(), source, o.Type, o.Name, o.Value)
 		if o.Cut {
 			text.WriteString(" (cut)")
 		}

@@ -53,15 +53,16 @@ func (r *replays) watch(p plan) *watchedJob {
 	return j
 }
 
-func (j *watchedJob) note(what, value string) { j.observe(report{Type: what, Value: value}) }
+func (j *watchedJob) note(what, value string) {
+	j.observe(observation{Type: what, Value: value, AtMs: time.Now().UnixMilli()})
+}
 
-func (j *watchedJob) observe(o report) {
+func (j *watchedJob) observe(o observation) {
 	j.lock.Lock()
 	defer j.lock.Unlock()
-	now := time.Since(j.replays.began)
-	j.seen = append(j.seen, observation{o, now})
+	j.seen = append(j.seen, o)
 	if len(j.seen) == j.plan.cancelAt {
-		j.seen = append(j.seen, observation{report{Type: "cancel"}, now})
+		j.seen = append(j.seen, observation{Type: "cancel", AtMs: o.AtMs})
 		go j.request(func(ctx context.Context) error { return work.Cancel(ctx, j.client, j.id, "test") })
 	}
 	switch n := j.nodes[o.Name]; {
@@ -99,7 +100,7 @@ func (j *watchedJob) silence() time.Duration {
 	defer j.lock.Unlock()
 	for _, o := range slices.Backward(j.seen) {
 		if o.Run != "" || o.Type == "submit" {
-			return time.Since(j.replays.began) - o.at
+			return time.Since(time.UnixMilli(o.AtMs))
 		}
 	}
 	return 0

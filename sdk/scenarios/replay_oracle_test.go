@@ -175,7 +175,7 @@ func (h *history) checkLosers(n *node, acts []choice) (finding, int) {
 		if o.Type != "start" || step.Ops != nil || !h.inside(step, losers...) || h.stale(i) {
 			continue
 		}
-		if h.around(step, func(outer *node) bool { return outer.Op == "child" }) != nil {
+		if h.inChild(step) {
 			continue // a child keeps running when its parent stops waiting
 		}
 		what := "a step of another path starts"

@@ -70,7 +70,6 @@ type replays struct {
 	seed     uint64
 	mode     replayMode
 	language string
-	began    time.Time
 	// watched has each job by its number.
 	watched sync.Map
 
@@ -89,7 +88,6 @@ func (r *replays) count(format string, args ...any) int {
 func (r *replays) run() {
 	commands := r.workerCommands()
 	r.world = newWorldOf(r.t, 1)
-	r.began = time.Now()
 	reports := r.listen()
 	var jobs sync.WaitGroup
 	submitted := make(chan struct{})
@@ -132,7 +130,7 @@ func (r *replays) listen() string {
 	r.t.Cleanup(func() { _ = pipe.Close() })
 	go func() {
 		for lines := bufio.NewScanner(pipe); lines.Scan(); {
-			var reported report
+			var reported observation
 			if err := json.Unmarshal(lines.Bytes(), &reported); err != nil {
 				r.t.Errorf("cannot decode the report %q: %v", lines.Bytes(), err)
 			}

@@ -66,7 +66,8 @@ type report struct {
 	Name    string `json:"name"`
 	Value   string `json:"value"`
 	// Cut means that the caller's context was done, or its task canceled.
-	Cut bool `json:"cut"`
+	Cut  bool  `json:"cut"`
+	AtMs int64 `json:"at_ms"`
 }
 
 // choices has the choice of each decision, by its name.
@@ -137,7 +138,7 @@ type function struct {
 }
 
 func (r *handlerRun) report(what, name, value string, cut bool) {
-	line, _ := json.Marshal(report{r.Number, r.id, r.run.Attempt(), what, name, value, cut})
+	line, _ := json.Marshal(report{r.Number, r.id, r.run.Attempt(), what, name, value, cut, time.Now().UnixMilli()})
 	if _, err := r.reports.Write(append(line, '\n')); err != nil {
 		os.Exit(1) // the test has ended
 	}

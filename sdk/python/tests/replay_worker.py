@@ -28,6 +28,7 @@ RELEASE = os.environ.get("SCENARIO_RELEASE", "")
 REPORTS = os.open(os.environ["SCENARIO_REPORTS"], os.O_WRONLY | os.O_APPEND)
 LARGE_BYTES = 2**20 + 1000
 LATE_SECONDS = 0.5
+BACKOFF = Backoff(first=0.05, longest=0.2)
 
 queues: defaultdict[str, asyncio.Semaphore] = defaultdict(asyncio.Semaphore)
 tasks: set[asyncio.Task[Any]] = set()
@@ -69,7 +70,8 @@ class Function:
     def report(self, what: str, name: str, value: str = "", cut: bool = False) -> None:
         source = {"handler": self.handler["number"], "run": self.run_id}
         fields = {"attempt": self.run.attempt, "type": what, "name": name, "value": value}
-        os.write(REPORTS, json.dumps(source | fields | {"cut": cut}).encode() + b"\n")
+        line = json.dumps(source | fields | {"cut": cut, "at_ms": int(time.time() * 1000)})
+        os.write(REPORTS, line.encode() + b"\n")
 
     async def call(self, ops: list[Node], cleanup: Node | None) -> Choices:
         steps = 0
@@ -199,7 +201,7 @@ class Function:
             self.report("listen", name)
             return self.run.signal(name, bool)
         child = {"number": self.handler["number"], "ops": node["ops"]}
-        return self.run.spawn(name, self.run.kind, child, attempts=0, backoff=Backoff(0.05, 0.2))
+        return self.run.spawn(name, self.run.kind, child, attempts=0, backoff=BACKOFF)
 
     async def wait(self, node: Node) -> str:
         await self.future(node)
@@ -229,7 +231,7 @@ class Function:
             async with asyncio.TaskGroup() as group:
                 for each in branches:
                     group.create_task(each)
-        except ExceptionGroup as errors:
+        except ExceptionGroup as errors:  # noqa: F821 - built in since 3.11
             raise errors.exceptions[0] from None
 
     async def holding(self, node: Node, ops: list[Node]) -> None:
@@ -338,7 +340,7 @@ async def first_error_of_group(branches: list[Coroutine[Any, Any, None]]) -> str
         async with asyncio.TaskGroup() as group:
             for each in branches:
                 group.create_task(each)
-    except ExceptionGroup as errors:
+    except ExceptionGroup as errors:  # noqa: F821 - built in since 3.11
         if isinstance(first := errors.exceptions[0], BranchError):
             return str(first.branch)
         raise

@@ -107,7 +107,7 @@ class FunctionRun {
 
   report(type: string, name: string, value = "", cut = false): void {
     const source = { handler: this.#handler.number, run: this.#runId, attempt: this.#run.attempt };
-    writeSync(reports, `${JSON.stringify({ ...source, type, name, value, cut })}\n`);
+    writeSync(reports, `${JSON.stringify({ ...source, type, name, value, cut, at_ms: Date.now() })}\n`);
   }
 
   async call(ops: Node[], cleanup?: Node): Promise<Choices> {
