@@ -21,12 +21,38 @@ func (h *harness) claimNextCall(t *rapid.T, _ string) *call {
 	if h.position().Format >= 3 {
 		op.Prefetch = pick(t, []int{0, 0, 0, op.Limit - 1, op.Limit}, "prefetch")
 	}
-	return claimNextCall(op)
+	return claimNextCall(h.withHandlers(t, op))
+}
+
+// withHandlers draws what the worker behind a claim can run. Any format accepts DerivesKeys.
+func (h *harness) withHandlers(t *rapid.T, op model.ClaimNext) model.ClaimNext {
+	op.DerivesKeys = !rarely(t, "an older worker")
+	for _, kind := range op.Kinds {
+		if version := pick(t, []uint32{0, 2, 1, 2}, "version"); version > 0 && h.model.HasVersions {
+			op.HandlerVersions = append(op.HandlerVersions, registry.HandlerVersion{Kind: kind, Version: version})
+		}
+	}
+	return op
+}
+
+// claimants returns a claim for each list of kinds, by an older and by a newer worker.
+func claimants() (claims []model.ClaimNext) {
+	for _, kinds := range claimKinds {
+		newer := model.ClaimNext{Kinds: kinds, DerivesKeys: true}
+		for i, kind := range kinds {
+			newer.HandlerVersions = append(newer.HandlerVersions, registry.HandlerVersion{Kind: kind, Version: uint32(i + 1)})
+		}
+		claims = append(claims, model.ClaimNext{Kinds: kinds}, newer)
+	}
+	return claims
 }
 
 func claimNextCall(op model.ClaimNext) *call {
 	return made(op, func(ctx context.Context, r *decide.Registry) model.Answer {
-		claims, err := r.ClaimNext(ctx, registry.ClaimNextRequest{Owner: op.Owner, TTLMs: op.TTLMs, Limit: op.Limit, Kinds: op.Kinds, Start: op.Start, Prefetch: op.Prefetch})
+		claims, err := r.ClaimNext(ctx, registry.ClaimNextRequest{
+			Owner: op.Owner, TTLMs: op.TTLMs, Limit: op.Limit, Kinds: op.Kinds, Start: op.Start, Prefetch: op.Prefetch,
+			HandlerVersions: op.HandlerVersions, DerivesKeys: op.DerivesKeys,
+		})
 		return answerOf(err, func(a *model.Answer) { a.Claims = claims })
 	})
 }

@@ -189,10 +189,10 @@ func (r *reach) countStamped(before *model.State, op model.Stamped, a model.Answ
 
 // countClaims counts what claim-next found.
 func (r *reach) countClaims(before *model.State, op model.ClaimNext, a model.Answer) {
-	if len(a.Claims) < len(before.Ready(op.Kinds)) {
+	if len(a.Claims) < len(before.ReadyFor(op)) {
 		r.seen("with a claim-next that leaves work")
 	}
-	if op.Prefetch > 0 && len(a.Claims) < min(op.Limit, len(before.Ready(op.Kinds))) {
+	if op.Prefetch > 0 && len(a.Claims) < min(op.Limit, len(before.ReadyFor(op))) {
 		r.seen("with a process that cannot be prefetched")
 	}
 	for _, c := range a.Claims {
@@ -202,7 +202,7 @@ func (r *reach) countClaims(before *model.State, op model.ClaimNext, a model.Ans
 		if c.Record.Runs.Failures > 0 {
 			r.seen("with a failed attempt that is followed by another")
 		}
-		if p := before.Ready(op.Kinds); p[0].Life > p[len(p)-1].Life {
+		if p := before.ReadyFor(op); p[0].Life > p[len(p)-1].Life {
 			r.seen("with a priority that overtakes")
 		}
 	}

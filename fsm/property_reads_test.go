@@ -138,13 +138,13 @@ func (h *harness) checkTime(t *rapid.T) {
 		if needed, dueMs := v.NeedsTime(); needed != (needs || urgent) || (dueMs == 0) != urgent {
 			t.Fatalf("the machine needs time: %v, in %d ms, something runs on it: %v, the leader has work: %v", needed, dueMs, needs, urgent)
 		}
-		for _, kinds := range claimKinds {
-			queue := h.model.Ready(kinds)
+		for _, claim := range claimants() {
+			v, kinds, queue := v.WithHandlers(claim.HandlerVersions, claim.DerivesKeys), claim.Kinds, h.model.ReadyFor(claim)
 			if ready := len(queue) > 0 && !h.model.StopsClaims(queue[0]); v.AnyReady(kinds) != ready {
 				t.Fatalf("of %q something is ready: %v, the model says %v", kinds, v.AnyReady(kinds), ready)
 			}
-			if unserved := h.model.UnservedKinds(kinds); v.AnyUnserved(kinds) != (unserved != nil) {
-				t.Fatalf("one of %q is unserved: %v, the model has %q", kinds, v.AnyUnserved(kinds), unserved)
+			if unserved := h.model.UnservedFor(claim); v.AnyUnserved(kinds) != (unserved != nil) {
+				t.Fatalf("one of %q is unserved: %v, the model has %v", kinds, v.AnyUnserved(kinds), unserved)
 			}
 		}
 		for _, c := range h.clients {

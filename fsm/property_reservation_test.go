@@ -61,6 +61,9 @@ func (c *contention) starve(t *rapid.T) {
 		keys = contendedKeys[:2]
 	}
 	c.submit(t, pick(t, []string{"external", "mail"}, "kind"), pick(t, []uint8{0, 1, 2}, "priority"), keys...)
+	if sometimes(t, "a strict job") {
+		c.makeStrict(t, keys)
+	}
 	if sometimes(t, "a rival") {
 		// The search may come to the lower-ranked of the two first.
 		c.submit(t, pick(t, []string{"external", "mail"}, "kind"), pick(t, []uint8{3, 0}, "priority"), rapid.Permutation(keys).Draw(t, "its keys")...)
@@ -69,6 +72,20 @@ func (c *contention) starve(t *rapid.T) {
 		keys = slices.Repeat(keys, 4)
 	}
 	c.refill(t, 0, keys)
+}
+
+// makeStrict submits a job, lets a handler with a version begin it, and only then gives it its keys.
+func (c *contention) makeStrict(t *rapid.T, keys []string) {
+	c.submit(t, "external", registry.MaxPriority)
+	id, kinds := c.ids[len(c.ids)-1], []string{"external"}
+	versions := []registry.HandlerVersion{{Kind: kinds[0], Version: 1}}
+	c.do(t, claimNextCall(model.ClaimNext{Owner: owners[0], TTLMs: 600_000, Limit: 1, Kinds: kinds, HandlerVersions: versions}))
+	if p := c.model.Processes[id]; p != nil && p.Lease.Held {
+		completion := registry.ProcessLeaseCompletion{ProcessID: id, LeaseToken: p.Lease.Token}
+		change := registry.ProcessUpdate{LimitKeys: &registry.LimitKeys{Keys: keys}}
+		c.do(t, write(model.UpdateProcess{ProcessID: id, Change: change}))
+		c.do(t, write(model.ReleaseForRetry{Completion: completion}))
+	}
 }
 
 // finish completes a job that has a live lease under a key, if there is one.
@@ -171,6 +188,9 @@ func (r *reach) countReservations(before, after *model.State) {
 		r.seenIf("reservation granted", p != nil && p.Runs.Attempts > before.Processes[old.ProcessID].Runs.Attempts)
 	}
 	r.seenIf("reservation lapsed", len(after.Limits.Unserved) > len(before.Limits.Unserved))
+	for needs := range after.Limits.Unserved {
+		r.seenIf("reservation lapsed for a version", needs.Version > 0 && !before.Limits.Unserved[needs])
+	}
 }
 
 // TestReservationsAgreeWithTheModel starves jobs, and takes their reservations through all phases.
@@ -182,7 +202,7 @@ func TestReservationsAgreeWithTheModel(t *testing.T) {
 		{"continue", 1, (*harness).continueCall}, {"in a session", 1, (*harness).stampedCall}, {"upkeep", 1, (*harness).upkeepCall},
 	}
 	seen.check(t, map[string][]string{
-		"reservation": {"active", "dormant", "active again", "ready", "granted", "lapsed", "taken over"},
+		"reservation": {"active", "dormant", "active again", "ready", "granted", "lapsed", "lapsed for a version", "taken over"},
 	}, func(t *rapid.T) {
 		c := &contention{harness: newHarness(t, seen)}
 		c.raiseFormat(t, fsm.NewestFormat)

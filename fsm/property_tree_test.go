@@ -86,6 +86,10 @@ func (h *harness) spawnCall(t *rapid.T, id string) *call {
 	if h.model.HasTrees {
 		r.Parent = pick(t, parentLinks, "link")
 	}
+	if r.Parent != nil && h.model.HasVersions && sometimes(t, "derived keys") {
+		r.Parent = new(*r.Parent)
+		r.Parent.KeyID, r.Parent.KeyEpoch = "spawn", 5
+	}
 	h.maybeKeys(t, &r)
 	return write(model.RegisterProcess{Registration: r})
 }

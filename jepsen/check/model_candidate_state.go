@@ -89,7 +89,7 @@ func touches(s *model.State, call model.Op) (ids []string) {
 			}
 		}
 	case model.ClaimNext:
-		ready := s.Ready(op.Kinds)
+		ready := s.ReadyFor(op)
 		for _, p := range ready[:min(op.Limit, len(ready))] {
 			ids = append(ids, p.Registration.ID)
 		}

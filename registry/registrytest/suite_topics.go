@@ -42,5 +42,6 @@ var topics = []topic{
 	{"Trees", treeChecks},
 	{"Keys", keyChecks},
 	{"Prefetch and shared appends", prefetchChecks},
+	{"Handler versions", handlerVersionChecks},
 	{"Suspensions and cleanups", replayStateChecks},
 }

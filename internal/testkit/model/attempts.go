@@ -153,6 +153,9 @@ func (s *State) releaseForRetry(op ReleaseForRetry) Answer {
 	}
 	if op.Retry.Unstarted && p.Runs.Attempts == 1 && len(p.Runs.PastLeases) == 0 {
 		p.Runs.Attempts, p.Lease.Over = 0, true
+		if !p.InheritsVersion {
+			p.Runs.HandlerVersion = 0
+		}
 	}
 	s.release(p)
 	if op.Retry.NotBefore != (registry.Moment{}) && p.State == registry.StateRunning && p.CleanupEndMs == 0 {

@@ -24,7 +24,7 @@ type Limits struct {
 	Examined SubQueue
 	// Reservations are in the order of rank.
 	Reservations []*Reservation
-	Unserved     map[string]bool
+	Unserved     map[Needs]bool
 }
 
 // Window has, for each start under a key, the lease time from which it counts.

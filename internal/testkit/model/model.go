@@ -53,6 +53,9 @@ type State struct {
 	// ProtectsCleanup enables the behavior of format 4 and later: only time bounds a cleanup, and a
 	// compensating child outlives a canceled parent. See spec A34.
 	ProtectsCleanup bool
+	// HasVersions enables the behavior of format 4 and later: a continue keeps the handler version. See
+	// spec 9.13.
+	HasVersions bool
 }
 
 // Grant is a scope and a process. See spec A18.
@@ -98,6 +101,8 @@ type Process struct {
 	FirstLife uint64
 	Earlier   *Process
 	PastLives []registry.PastLife
+	// InheritsVersion is true if a continue has made the handler version final. See spec 9.13.
+	InheritsVersion bool
 	// CleanupEndMs is the lease time at which the time for cleanup elapses, or 0 if it has not begun.
 	// EndRevision is the revision at which the process finished. See spec A34.
 	CleanupEndMs uint64
@@ -188,7 +193,7 @@ func New() *State {
 		Retention: map[string]registry.RetentionRule{}, Schedules: map[registry.ScheduleKey]Schedule{},
 		Limits: Limits{
 			Set: map[registry.LimitTarget]registry.LimitRecord{}, Windows: map[string]Window{}, Turns: map[Party]Turn{},
-			Histories: map[string][]PastGrant{}, Unserved: map[string]bool{},
+			Histories: map[string][]PastGrant{}, Unserved: map[Needs]bool{},
 		},
 	}
 }

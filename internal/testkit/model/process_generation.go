@@ -36,6 +36,9 @@ func (op ContinueProcess) step(s *State) Answer {
 		if !op.How.Restart {
 			p.ExternalRef, p.Events = old.ExternalRef, keptEvents(old)
 		}
+		if !op.How.Restart && s.HasVersions {
+			p.InheritsVersion, p.Runs.HandlerVersion, p.Runs.Lenient = old.hasItsVersion(), old.Runs.HandlerVersion, old.Runs.Lenient
+		}
 		lives := append(slices.Clone(old.PastLives), registry.PastLife{
 			Life: old.Life, State: old.State, Code: old.Output.Code, Message: firstBytes(old.Output.Message, 256), EndedAtMs: old.recordAnswer().Record.EndedAtMs,
 			ContinuedAtMs: s.ClockMs, By: op.By, Reason: op.How.Reason, KeptEvents: uint64(len(p.Events)),
@@ -45,6 +48,10 @@ func (op ContinueProcess) step(s *State) Answer {
 			newest.Epoch = p.Revision
 		} else if s.ShowsSteps {
 			newest.Epoch = old.epoch()
+		}
+		if op.How.Restart && p.needs().DerivedKeys {
+			p.Registration.Parent = new(*old.Registration.Parent)
+			p.Registration.Parent.KeyEpoch = p.Revision
 		}
 		p.Life, p.PastLives = p.Revision, lives[max(0, len(lives)-8):]
 		s.Processes[op.ProcessID] = p

@@ -17,21 +17,26 @@ type ClaimNext struct {
 	Tokens []string
 	Start  bool `json:",omitempty"`
 	// Prefetch is how many of the last grants are only for processes that may be prefetched.
-	Prefetch int `json:",omitempty"`
+	Prefetch        int                       `json:",omitempty"`
+	HandlerVersions []registry.HandlerVersion `json:",omitempty"`
+	DerivesKeys     bool                      `json:",omitempty"`
 }
 
 func (op ClaimNext) step(s *State) Answer {
 	before := s.Revision
-	for _, kind := range s.UnservedKinds(op.Kinds) {
-		delete(s.Limits.Unserved, kind)
+	for _, needs := range s.UnservedFor(op) {
+		delete(s.Limits.Unserved, needs)
 	}
 	var a Answer
 	for i := range op.Limit {
-		ready := s.Ready(op.Kinds)
+		ready := s.ReadyFor(op)
 		if len(ready) == 0 || s.StopsClaims(ready[0]) || i >= op.Limit-op.Prefetch && !s.mayPrefetch(ready[0]) {
 			break
 		}
 		p := ready[0]
+		if !p.hasItsVersion() {
+			p.Runs.HandlerVersion = op.versionFor(p.Registration.Identity.Kind)
+		}
 		lease := s.grantLease(p, op.Owner, op.TTLMs, op.Tokens[i]).Lease
 		s.Revision = before + 1 // one write
 		grant := s.pastGrant(p)

@@ -109,7 +109,7 @@ func (s *State) changePhase(r *Reservation) {
 	case slices.ContainsFunc(r.keys(), s.isKeyStopped), r.Phase == PhaseReady && len(full) > 0:
 		end()
 	case r.Phase == PhaseReady && elapsed:
-		s.Limits.Unserved[r.Kind] = true
+		s.Limits.Unserved[r.Needs] = true
 		end()
 	case r.Phase != PhaseReady && len(full) == 0:
 		r.EndMs = s.LeaseTimeMs + 3000
@@ -121,14 +121,12 @@ func (s *State) changePhase(r *Reservation) {
 	}
 }
 
-// UnservedKinds returns those of the kinds whose reservation has lapsed since a ClaimNext last asked
-// for them. An empty list of kinds matches all.
-func (s *State) UnservedKinds(kinds []string) (unserved []string) {
-	for kind := range s.Limits.Unserved {
-		if len(kinds) == 0 || slices.Contains(kinds, kind) {
-			unserved = append(unserved, kind)
+// UnservedFor returns, in no order, those needs of lapsed reservations that this claim is the first to meet.
+func (s *State) UnservedFor(op ClaimNext) (unserved []Needs) {
+	for needs := range s.Limits.Unserved {
+		if op.meets(needs) {
+			unserved = append(unserved, needs)
 		}
 	}
-	slices.Sort(unserved)
 	return unserved
 }

@@ -9,20 +9,31 @@ import (
 
 // SubQueue identifies the ready or throttled processes that ClaimNext treats alike. See spec A31.
 type SubQueue struct {
-	Kind      string
+	Needs
 	LimitKeys []string
 	Priority  uint8
 }
 
 func (p *Process) subQueue() SubQueue {
-	return SubQueue{p.Registration.Identity.Kind, p.Registration.LimitKeys, p.Registration.Policy.Priority}
+	return SubQueue{p.needs(), p.Registration.LimitKeys, p.Registration.Policy.Priority}
 }
 
 // keys are all keys of the sub-queue's processes.
 func (q SubQueue) keys() []string { return append(slices.Clone(q.LimitKeys), "kind/"+q.Kind) }
 
 func (q SubQueue) compare(other SubQueue) int {
-	return cmp.Or(cmp.Compare(q.Kind, other.Kind), slices.Compare(q.LimitKeys, other.LimitKeys), cmp.Compare(q.Priority, other.Priority))
+	return cmp.Or(cmp.Compare(q.Kind, other.Kind), slices.Compare(q.LimitKeys, other.LimitKeys), cmp.Compare(q.Priority, other.Priority),
+		cmp.Compare(q.Version, other.Version), compareBools(q.DerivedKeys, other.DerivedKeys))
+}
+
+func compareBools(a, b bool) int {
+	switch {
+	case a == b:
+		return 0
+	case a:
+		return 1
+	}
+	return -1
 }
 
 // PastGrant is a ClaimNext grant in the history of a key.
@@ -87,7 +98,7 @@ func (s *State) findStarving() {
 	for i := range min(4, len(heads)) {
 		p := heads[(next+i)%len(heads)]
 		s.Limits.Examined = p.subQueue()
-		if s.isStarving(p) && s.ReservationOf(p) == nil && !s.Limits.Unserved[p.Registration.Identity.Kind] {
+		if s.isStarving(p) && s.ReservationOf(p) == nil && !s.Limits.Unserved[p.needs()] {
 			s.reserve(p)
 		}
 	}

@@ -39,6 +39,10 @@ func (s *State) link(r *registry.ProcessRegistration) Answer {
 	return s.withRunning(r.Provenance.CausedBy.ProcessID, func(parent *Process) Answer {
 		link := *r.Parent
 		link.Life, link.Depth = parent.FirstLife, 1
+		link.KeyEpoch = 0
+		if link.KeyID != "" {
+			link.KeyID = parent.keyFor(link.KeyID)
+		}
 		if link.Detached {
 			link.Depth = 0
 		} else if parent.IsAttached() {

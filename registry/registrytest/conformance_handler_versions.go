@@ -1,0 +1,134 @@
+package registrytest
+
+import (
+	"fmt"
+
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// versionedClaim asks for this check's kind as a worker that derives keys. Version 0 declares none.
+func (s *scene) versionedClaim(version uint32) registry.ClaimNextRequest {
+	request := registry.ClaimNextRequest{Owner: owner("w", "1"), TTLMs: longTTL, Limit: 9, Kinds: []string{s.prefix}, Start: true, DerivesKeys: true}
+	if version > 0 {
+		request.HandlerVersions = []registry.HandlerVersion{{Kind: s.prefix, Version: version}}
+	}
+	return request
+}
+
+// claimedBy claims with a version. It wants exactly these processes, each as the result of at.
+func (s *scene) claimedBy(version uint32, want ...string) []registry.ClaimedProcess {
+	s.Helper()
+	claims, err := s.queue().ClaimNext(s.ctx, s.versionedClaim(version))
+	s.done(err)
+	got := []string{}
+	for _, c := range claims {
+		got = append(got, at(c.Record.ID, c.Record.Runs.HandlerVersion))
+	}
+	s.same("the claimed processes", got, append([]string{}, want...))
+	return claims
+}
+
+// at names a process with its handler version.
+func at(id string, version uint32) string { return fmt.Sprint(id, "@", version) }
+
+// begunBy registers a job, lets a handler of this version start it, and releases it.
+func (s *scene) begunBy(name string, version uint32) string {
+	s.Helper()
+	id := s.work(name, registry.Rerunnable)
+	s.giveBack(s.claimedBy(version, at(id, version))[0].Lease, registry.Retry{})
+	return id
+}
+
+var handlerVersionChecks = []Check{
+	{
+		Name:  "a job goes only to its version or a higher one, and blocks no other",
+		Why:   "spec 9.13: the first claim records the version, even if it is 0",
+		Needs: NeedsReplay,
+		check: func(s *scene) {
+			third, second, none := s.begunBy("a", 3), s.begunBy("b", 2), s.begunBy("c", 0)
+			fresh := s.work("d", registry.Rerunnable)
+			s.claimedBy(1, at(none, 0), at(fresh, 1))
+			s.handedOut(9)
+			s.claimedBy(9, at(third, 3), at(second, 2))
+		},
+	},
+	{
+		Name:  "a job that no handler has begun takes the next claim's version",
+		Why:   "spec 9.13: it was returned unstarted, or its claim did not start it",
+		Needs: NeedsReplay,
+		check: func(s *scene) {
+			id := s.work("prefetched", registry.Rerunnable)
+			for _, version := range []uint32{3, 0} {
+				s.giveBack(s.claimedBy(version, at(id, version))[0].Lease, registry.Retry{Unstarted: true})
+			}
+			s.claimedBy(2, at(id, 2))
+
+			once := s.work("once", registry.OwnerBound)
+			s.release(s.claimedBy(0, at(once, 0))[0].Lease)
+			s.claimedBy(2, at(once, 2))
+		},
+	},
+	{
+		Name:  "a continue keeps the version, and a restart takes a new one",
+		Why:   "spec 9.13: a job that never started has none to keep",
+		Needs: NeedsReplay,
+		check: func(s *scene) {
+			for _, version := range []uint32{2, 0} {
+				id := s.begunBy(fmt.Sprint("job-", version), version)
+				s.complete(id, failed("down"))
+				s.goOn(id, registry.Continuation{})
+				s.giveBack(s.claimedBy(3, at(id, version))[0].Lease, registry.Retry{Unstarted: true})
+				s.complete(id, failed("down"))
+				s.goOn(id, registry.Continuation{})
+				s.release(s.claimedBy(3, at(id, version))[0].Lease)
+				s.complete(id, failed("down"))
+				s.goOn(id, registry.Continuation{Restart: true})
+				s.claimedBy(1, at(id, 1))
+			}
+			never := s.work("never", registry.Rerunnable)
+			s.complete(never, cancelled("too early"))
+			s.goOn(never, registry.Continuation{})
+			s.claimedBy(3, at(never, 3))
+		},
+	},
+	{
+		Name:  "the registry derives a child's keys from its parent's",
+		Why:   "spec 9.13: no caller chooses them, only a restart changes them, and a claim must announce that it uses them",
+		Needs: NeedsReplay,
+		check: func(s *scene) {
+			parent := s.get(s.begunBy("parent", 1))
+			child := s.register(s.childOf(parent.ID, "child", &registry.ParentLink{KeyID: "pay", KeyEpoch: 7}))
+			key := rules.IdempotencyKey(parent.ID, parent.Life, "pay")
+			s.same("the link", child.Parent, registry.ParentLink{Life: parent.Life, Depth: 1, KeyID: key})
+
+			s.complete(child.ID, failed("down"))
+			s.same("the link after a continue", s.goOn(child.ID, registry.Continuation{}).Parent, child.Parent)
+			s.complete(child.ID, failed("down"))
+			restarted := s.goOn(child.ID, registry.Continuation{Restart: true})
+			s.same("the link after a restart", restarted.Parent, registry.ParentLink{Life: parent.Life, Depth: 1, KeyID: key, KeyEpoch: restarted.Life})
+
+			grandchild := s.register(s.childOf(child.ID, "grandchild", &registry.ParentLink{KeyID: "tip"}))
+			equal(s, "the grandchild's key ID", grandchild.Parent.KeyID, rules.IdempotencyKey(key, restarted.Life, "tip"))
+			s.handedOut(9, s.spawn(parent.ID, "plain"))
+			s.claimedBy(0, at(child.ID, 0), at(grandchild.ID, 0))
+		},
+	},
+	{
+		Name:  "a claim has at most one version for each of its kinds",
+		Why:   "spec 5.33: from 1 to 1,000",
+		Needs: NeedsReplay,
+		check: func(s *scene) {
+			for _, versions := range [][]registry.HandlerVersion{
+				{{Kind: s.prefix}},
+				{{Kind: s.prefix, Version: 1001}},
+				{{Kind: "other", Version: 1}},
+				{{Kind: s.prefix, Version: 1}, {Kind: s.prefix, Version: 1}},
+			} {
+				request := s.versionedClaim(0)
+				request.HandlerVersions = versions
+				s.refused(registry.CodeInvalidArgument, failure(s.queue().ClaimNext(s.ctx, request)))
+			}
+		},
+	},
+}
