@@ -15,8 +15,9 @@ func TestWhatTheNewestFormatBroughtWaitsForTheLastMember(t *testing.T) {
 	reads := map[string]uint32{"n1": fsm.NewestFormat - 1, "n2": fsm.NewestFormat - 1, "n3": fsm.NewestFormat - 1}
 	c := newTestCluster(t, 3, func(config *Config) { config.ReadsFormat = reads[config.ID] })
 	c.register("p")
-	warn := func() error {
-		body := &fsm.AppendEvent{ProcessID: "p", EventType: "note", Payload: registry.JSON("1"), Effect: &fsm.StepEffect{Warning: "unused steps"}}
+	// Each new format needs a command of its own here.
+	makeLenient := func() error {
+		body := &fsm.UpdateProcess{ProcessID: "p", Lenient: true}
 		_, err := c.leader().Propose(t.Context(), func(decide.Records) (fsm.Command, error) { return fsm.Command{Body: body}, nil })
 		return err
 	}
@@ -25,7 +26,7 @@ func TestWhatTheNewestFormatBroughtWaitsForTheLastMember(t *testing.T) {
 		return err == nil && report.Agree
 	}
 	for id := range reads {
-		if err := warn(); registry.CodeOf(err) != registry.CodeUnsupported {
+		if err := makeLenient(); registry.CodeOf(err) != registry.CodeUnsupported {
 			t.Errorf("before %s reads the newest format: %v", id, err)
 		}
 		c.eventually("all have the same state", agree)
@@ -41,12 +42,12 @@ func TestWhatTheNewestFormatBroughtWaitsForTheLastMember(t *testing.T) {
 		}
 		return true
 	})
-	if err := warn(); err != nil {
+	if err := makeLenient(); err != nil {
 		t.Fatal(err)
 	}
 	c.eventually("all have the same state", agree)
 	for id := range reads {
-		if runs := c.node(id).replica.machine.Process("p").Runs; len(runs.Warnings) != 1 {
+		if runs := c.node(id).replica.machine.Process("p").Runs; !runs.Lenient {
 			t.Errorf("%s has %+v", id, runs)
 		}
 	}

@@ -106,7 +106,11 @@ func (n *Node) ClusterStatus(ctx context.Context) (status registry.ClusterStatus
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
 	var asking sync.WaitGroup
-	asking.Go(func() { checker.Unserved(n.unservedKinds(ctx, status.Leader)) })
+	asking.Go(func() {
+		workers := n.leadersWorkers(ctx, status.Leader)
+		checker.Unserved(workers.Unserved)
+		checker.Unmatched(workers.Unmatched)
+	})
 	inParallel(len(status.Members), func(i int) {
 		m, err := &status.Members[i], error(nil)
 		asked := n.config.Clock.WallMs()

@@ -21,7 +21,10 @@ func (l nodeLog) Claiming(ctx context.Context, request registry.ClaimNextRequest
 	if err != nil || l.serving(ctx) == nil {
 		return func() {}
 	}
-	p := l.workers.contact(id, kinds, l.config.Clock.BootMs(), func(p *poller) { p.polls++ })
+	p := l.workers.contact(id, kinds, l.config.Clock.BootMs(), func(p *poller) {
+		p.polls++
+		p.handlers = &handlers{slices.Clone(request.HandlerVersions), request.DerivesKeys}
+	})
 	return func() { l.workers.endPoll(p, l.config.Clock.BootMs()) }
 }
 
@@ -118,7 +121,39 @@ func (n *Node) ListWorkers(ctx context.Context, query registry.WorkerQuery) (reg
 		// Locks and externally owned processes need no worker.
 		list.Unserved = slices.DeleteFunc(list.Unserved, func(c registry.WorkCount) bool { return c.Ready+c.Waiting == 0 })
 	}
+	if list.Complete {
+		list.Unmatched = n.unmatched(live, func(kind string) bool { return wanted(kind) && (servesAll || served[kind]) })
+	}
 	return list, nil
+}
+
+// unmatched counts the ready jobs of the wanted kinds for which no live worker qualifies.
+func (n *Node) unmatched(live map[workerID][]poller, wanted func(kind string) bool) (counts []registry.WorkCount) {
+	byKind := make(map[string][]*poller)
+	var ofAllKinds []*poller
+	for _, pollers := range live {
+		for i := range pollers {
+			p := &pollers[i]
+			if len(p.kinds) == 0 {
+				ofAllKinds = append(ofAllKinds, p)
+			}
+			for _, kind := range p.kinds {
+				byKind[kind] = append(byKind[kind], p)
+			}
+		}
+	}
+	n.replica.machine.Read(func(v fsm.View) {
+		for _, queued := range v.WorkCounts(registry.MaxWorkCounts, wanted) {
+			count := v.Unmatched(queued.Kind, func(version uint32, derivedKeys bool) bool {
+				qualifies := func(p *poller) bool { return p.mayQualify(queued.Kind, version, derivedKeys) }
+				return slices.ContainsFunc(byKind[queued.Kind], qualifies) || slices.ContainsFunc(ofAllKinds, qualifies)
+			})
+			if count.Ready > 0 {
+				counts = append(counts, count)
+			}
+		}
+	})
+	return counts
 }
 
 func compareWorkers(a, b workerID) int {
@@ -154,10 +189,9 @@ type workerLister interface {
 	ListWorkers(ctx context.Context, id string, query registry.WorkerQuery) (registry.WorkerList, error)
 }
 
-// unservedKinds returns the kinds that no worker has asked the leader for. It returns nothing if
+// leadersWorkers returns the leader's list for its unserved and unmatched kinds. It returns nothing if
 // the leader is unreachable or too old, which other findings report.
-func (n *Node) unservedKinds(ctx context.Context, leader string) []registry.WorkCount {
-	var list registry.WorkerList
+func (n *Node) leadersWorkers(ctx context.Context, leader string) (list registry.WorkerList) {
 	query := registry.WorkerQuery{Limit: 1}
 	if leader == n.config.ID {
 		// A status must not wait for a quorum.
@@ -165,5 +199,5 @@ func (n *Node) unservedKinds(ctx context.Context, leader string) []registry.Work
 	} else if peers, ok := n.config.Peers.(workerLister); ok && leader != "" {
 		list, _ = peers.ListWorkers(ctx, leader, query)
 	}
-	return list.Unserved
+	return list
 }

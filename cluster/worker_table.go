@@ -4,6 +4,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -32,11 +33,25 @@ type poller struct {
 	kinds         []string
 	host, version string
 	slots         uint32
+	// handlers comes from the latest claim. It is nil if the worker has only reported itself.
+	handlers *handlers
 	// polls counts the claims in flight.
 	polls  int
 	lastMs uint64
 	// unheard marks an entry that ListWorkers inferred from a lease.
 	unheard bool
+}
+
+// handlers is what a worker can run. It is immutable.
+type handlers struct {
+	versions    []registry.HandlerVersion
+	derivesKeys bool
+}
+
+// mayQualify reports whether the worker can take a job with these needs, as far as is known.
+func (p *poller) mayQualify(kind string, version uint32, derivedKeys bool) bool {
+	h := p.handlers
+	return h == nil || rules.VersionFor(h.versions, kind) >= version && (h.derivesKeys || !derivedKeys)
 }
 
 func (p *poller) accepts(kind string) bool {

@@ -51,6 +51,20 @@ func (v View) demand(kinds []string) demand {
 	return d
 }
 
+// Unmatched counts the ready processes of a kind that have a handler version or derived keys, and for
+// which no worker qualifies.
+func (v View) Unmatched(kind string, qualifies func(version uint32, derivedKeys bool) bool) registry.WorkCount {
+	var sum summary
+	if key, ok := v.state.lines.keys.Get(registry.KindKeyPrefix + kind); ok {
+		for _, b := range key.branches {
+			if n := b.needs; (n.version > 0 || n.derivedKeys) && !qualifies(n.version, n.derivedKeys) {
+				sum.add(&b.own)
+			}
+		}
+	}
+	return registry.WorkCount{Kind: kind, Ready: uint64(sum.ready), OldestReadyMs: sum.oldestReadyMs}
+}
+
 func (p *process) handlerVersion() uint32 {
 	if p.ran == nil {
 		return 0

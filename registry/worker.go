@@ -53,6 +53,9 @@ type WorkerList struct {
 	// Unserved counts the processes of the kinds that have ready or waiting processes and that no
 	// worker has asked for, for the first [MaxWorkCounts] such kinds. It is empty unless Complete.
 	Unserved []WorkCount `json:"unserved,omitempty"`
+	// Unmatched is like Unserved for the kinds that have workers. It counts, in Ready, the processes that
+	// need a higher handler version than any of them has, or a newer client library.
+	Unmatched []WorkCount `json:"unmatched,omitempty"`
 }
 
 // Worker describes a worker. Workers in one OS process that share an owner ID count as one.

@@ -1,9 +1,9 @@
 package registrytest
 
 import (
+	"crypto/sha256"
 	"fmt"
 
-	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -16,27 +16,34 @@ func (s *scene) versionedClaim(version uint32) registry.ClaimNextRequest {
 	return request
 }
 
-// claimedBy claims with a version. It wants exactly these processes, each as the result of at.
+// claimedBy claims with a version. It wants exactly these processes, each as [versioned] names it.
 func (s *scene) claimedBy(version uint32, want ...string) []registry.ClaimedProcess {
 	s.Helper()
 	claims, err := s.queue().ClaimNext(s.ctx, s.versionedClaim(version))
 	s.done(err)
 	got := []string{}
 	for _, c := range claims {
-		got = append(got, at(c.Record.ID, c.Record.Runs.HandlerVersion))
+		got = append(got, versioned(c.Record.ID, c.Record.Runs.HandlerVersion))
 	}
 	s.same("the claimed processes", got, append([]string{}, want...))
 	return claims
 }
 
-// at names a process with its handler version.
-func at(id string, version uint32) string { return fmt.Sprint(id, "@", version) }
+// versioned names a process with its handler version.
+func versioned(id string, version uint32) string { return fmt.Sprint(id, "@", version) }
+
+// idempotencyKey follows spec 9.3.
+func idempotencyKey(id string, epoch uint64, path string) string {
+	sum := sha256.Sum256(fmt.Appendf(nil, "%s\n%d\n%s", id, epoch, path))
+	sum[6], sum[8] = sum[6]&0x0f|0x80, sum[8]&0x3f|0x80
+	return fmt.Sprintf("%x-%x-%x-%x-%x", sum[:4], sum[4:6], sum[6:8], sum[8:10], sum[10:16])
+}
 
 // begunBy registers a job, lets a handler of this version start it, and releases it.
 func (s *scene) begunBy(name string, version uint32) string {
 	s.Helper()
 	id := s.work(name, registry.Rerunnable)
-	s.giveBack(s.claimedBy(version, at(id, version))[0].Lease, registry.Retry{})
+	s.giveBack(s.claimedBy(version, versioned(id, version))[0].Lease, registry.Retry{})
 	return id
 }
 
@@ -48,9 +55,9 @@ var handlerVersionChecks = []Check{
 		check: func(s *scene) {
 			third, second, none := s.begunBy("a", 3), s.begunBy("b", 2), s.begunBy("c", 0)
 			fresh := s.work("d", registry.Rerunnable)
-			s.claimedBy(1, at(none, 0), at(fresh, 1))
+			s.claimedBy(1, versioned(none, 0), versioned(fresh, 1))
 			s.handedOut(9)
-			s.claimedBy(9, at(third, 3), at(second, 2))
+			s.claimedBy(9, versioned(third, 3), versioned(second, 2))
 		},
 	},
 	{
@@ -60,13 +67,13 @@ var handlerVersionChecks = []Check{
 		check: func(s *scene) {
 			id := s.work("prefetched", registry.Rerunnable)
 			for _, version := range []uint32{3, 0} {
-				s.giveBack(s.claimedBy(version, at(id, version))[0].Lease, registry.Retry{Unstarted: true})
+				s.giveBack(s.claimedBy(version, versioned(id, version))[0].Lease, registry.Retry{Unstarted: true})
 			}
-			s.claimedBy(2, at(id, 2))
+			s.claimedBy(2, versioned(id, 2))
 
 			once := s.work("once", registry.OwnerBound)
-			s.release(s.claimedBy(0, at(once, 0))[0].Lease)
-			s.claimedBy(2, at(once, 2))
+			s.release(s.claimedBy(0, versioned(once, 0))[0].Lease)
+			s.claimedBy(2, versioned(once, 2))
 		},
 	},
 	{
@@ -78,18 +85,18 @@ var handlerVersionChecks = []Check{
 				id := s.begunBy(fmt.Sprint("job-", version), version)
 				s.complete(id, failed("down"))
 				s.goOn(id, registry.Continuation{})
-				s.giveBack(s.claimedBy(3, at(id, version))[0].Lease, registry.Retry{Unstarted: true})
+				s.giveBack(s.claimedBy(3, versioned(id, version))[0].Lease, registry.Retry{Unstarted: true})
 				s.complete(id, failed("down"))
 				s.goOn(id, registry.Continuation{})
-				s.release(s.claimedBy(3, at(id, version))[0].Lease)
+				s.release(s.claimedBy(3, versioned(id, version))[0].Lease)
 				s.complete(id, failed("down"))
 				s.goOn(id, registry.Continuation{Restart: true})
-				s.claimedBy(1, at(id, 1))
+				s.claimedBy(1, versioned(id, 1))
 			}
 			never := s.work("never", registry.Rerunnable)
 			s.complete(never, cancelled("too early"))
 			s.goOn(never, registry.Continuation{})
-			s.claimedBy(3, at(never, 3))
+			s.claimedBy(3, versioned(never, 3))
 		},
 	},
 	{
@@ -99,7 +106,7 @@ var handlerVersionChecks = []Check{
 		check: func(s *scene) {
 			parent := s.get(s.begunBy("parent", 1))
 			child := s.register(s.childOf(parent.ID, "child", &registry.ParentLink{KeyID: "pay", KeyEpoch: 7}))
-			key := rules.IdempotencyKey(parent.ID, parent.Life, "pay")
+			key := idempotencyKey(parent.ID, parent.Life, "pay")
 			s.same("the link", child.Parent, registry.ParentLink{Life: parent.Life, Depth: 1, KeyID: key})
 
 			s.complete(child.ID, failed("down"))
@@ -109,9 +116,9 @@ var handlerVersionChecks = []Check{
 			s.same("the link after a restart", restarted.Parent, registry.ParentLink{Life: parent.Life, Depth: 1, KeyID: key, KeyEpoch: restarted.Life})
 
 			grandchild := s.register(s.childOf(child.ID, "grandchild", &registry.ParentLink{KeyID: "tip"}))
-			equal(s, "the grandchild's key ID", grandchild.Parent.KeyID, rules.IdempotencyKey(key, restarted.Life, "tip"))
+			equal(s, "the grandchild's key ID", grandchild.Parent.KeyID, idempotencyKey(key, restarted.Life, "tip"))
 			s.handedOut(9, s.spawn(parent.ID, "plain"))
-			s.claimedBy(0, at(child.ID, 0), at(grandchild.ID, 0))
+			s.claimedBy(0, versioned(child.ID, 0), versioned(grandchild.ID, 0))
 		},
 	},
 	{

@@ -210,7 +210,10 @@ type ListWorkersResponse struct {
 	// False while workers or some of their kinds may be missing, as after an election.
 	Complete bool `protobuf:"varint,3,opt,name=complete,proto3" json:"complete,omitempty"`
 	// The kinds with ready or waiting processes that no worker has asked for. Empty unless complete.
-	Unserved      []*WorkCount `protobuf:"bytes,4,rep,name=unserved,proto3" json:"unserved,omitempty"`
+	Unserved []*WorkCount `protobuf:"bytes,4,rep,name=unserved,proto3" json:"unserved,omitempty"`
+	// Like unserved for the kinds that have workers. It counts the ready processes that need a higher
+	// handler version than any of them has, or a newer client library.
+	Unmatched     []*WorkCount `protobuf:"bytes,5,rep,name=unmatched,proto3" json:"unmatched,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -269,6 +272,13 @@ func (x *ListWorkersResponse) GetComplete() bool {
 func (x *ListWorkersResponse) GetUnserved() []*WorkCount {
 	if x != nil {
 		return x.Unserved
+	}
+	return nil
+}
+
+func (x *ListWorkersResponse) GetUnmatched() []*WorkCount {
+	if x != nil {
+		return x.Unmatched
 	}
 	return nil
 }
@@ -410,12 +420,13 @@ const file_holdfast_v1_registry_workers_proto_rawDesc = "" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x14\n" +
 	"\x05limit\x18\x02 \x01(\rR\x05limit\x125\n" +
 	"\n" +
-	"read_level\x18d \x01(\x0e2\x16.holdfast.v1.ReadLevelR\treadLevel\"\xaa\x01\n" +
+	"read_level\x18d \x01(\x0e2\x16.holdfast.v1.ReadLevelR\treadLevel\"\xe0\x01\n" +
 	"\x13ListWorkersResponse\x12-\n" +
 	"\aworkers\x18\x01 \x03(\v2\x13.holdfast.v1.WorkerR\aworkers\x12\x14\n" +
 	"\x05total\x18\x02 \x01(\x04R\x05total\x12\x1a\n" +
 	"\bcomplete\x18\x03 \x01(\bR\bcomplete\x122\n" +
-	"\bunserved\x18\x04 \x03(\v2\x16.holdfast.v1.WorkCountR\bunserved\"\xa6\x01\n" +
+	"\bunserved\x18\x04 \x03(\v2\x16.holdfast.v1.WorkCountR\bunserved\x124\n" +
+	"\tunmatched\x18\x05 \x03(\v2\x16.holdfast.v1.WorkCountR\tunmatched\"\xa6\x01\n" +
 	"\x13ReportWorkerRequest\x125\n" +
 	"\x05owner\x18\x01 \x01(\v2\x1f.holdfast.v1.LeaseOwnerIdentityR\x05owner\x12\x14\n" +
 	"\x05kinds\x18\x02 \x03(\tR\x05kinds\x12\x12\n" +
@@ -451,12 +462,13 @@ var file_holdfast_v1_registry_workers_proto_depIdxs = []int32{
 	5, // 0: holdfast.v1.ListWorkersRequest.read_level:type_name -> holdfast.v1.ReadLevel
 	0, // 1: holdfast.v1.ListWorkersResponse.workers:type_name -> holdfast.v1.Worker
 	6, // 2: holdfast.v1.ListWorkersResponse.unserved:type_name -> holdfast.v1.WorkCount
-	7, // 3: holdfast.v1.ReportWorkerRequest.owner:type_name -> holdfast.v1.LeaseOwnerIdentity
-	4, // [4:4] is the sub-list for method output_type
-	4, // [4:4] is the sub-list for method input_type
-	4, // [4:4] is the sub-list for extension type_name
-	4, // [4:4] is the sub-list for extension extendee
-	0, // [0:4] is the sub-list for field type_name
+	6, // 3: holdfast.v1.ListWorkersResponse.unmatched:type_name -> holdfast.v1.WorkCount
+	7, // 4: holdfast.v1.ReportWorkerRequest.owner:type_name -> holdfast.v1.LeaseOwnerIdentity
+	5, // [5:5] is the sub-list for method output_type
+	5, // [5:5] is the sub-list for method input_type
+	5, // [5:5] is the sub-list for extension type_name
+	5, // [5:5] is the sub-list for extension extendee
+	0, // [0:5] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_v1_registry_workers_proto_init() }

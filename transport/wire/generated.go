@@ -5372,6 +5372,7 @@ func ListWorkersResponse(answer registry.WorkerList) *pb.ListWorkersResponse {
 	out.Total = answer.Total
 	out.Complete = answer.Complete
 	out.Unserved = rows(answer.Unserved, fillWorkCount)
+	out.Unmatched = rows(answer.Unmatched, fillWorkCount)
 	return out
 }
 
@@ -5381,6 +5382,7 @@ func ListWorkersResult(m *pb.ListWorkersResponse) (answer registry.WorkerList, e
 	answer.Total = m.Total
 	answer.Complete = m.Complete
 	answer.Unserved = list(d, m.Unserved, "unserved", (*decoder).workCount)
+	answer.Unmatched = list(d, m.Unmatched, "unmatched", (*decoder).workCount)
 	return answer, d.failure()
 }
 

@@ -36,6 +36,8 @@ type Report struct {
 	code, returnedCode string
 	// canceled means that the recorded job was asked to clean up.
 	canceled bool
+	// recordedVersion is the handler version of the job, and declaredVersion that of the handler.
+	recordedVersion, declaredVersion uint32
 }
 
 // Err returns an error that names every problem, or nil if the handler fits the journal. An error of
@@ -43,6 +45,9 @@ type Report struct {
 // cleaning up after a cancel request.
 func (r Report) Err() error {
 	var problems []error
+	if r.declaredVersion < r.recordedVersion {
+		problems = append(problems, fmt.Errorf("the handler would never get the job, which has version %d: declare at least that with work.HandlerVersion", r.recordedVersion))
+	}
 	for _, step := range r.Repeated {
 		problems = append(problems, fmt.Errorf("step %q would run, although the job has passed it: keep its old name, or guard it with work.Version", step))
 	}
@@ -62,7 +67,7 @@ func (r Report) Err() error {
 // No step's function is called. A step in [Report.Repeated] returns a zero value, so that the handler
 // can reach the later ones; the calls inside a step that has not finished are not checked. Code
 // outside of steps runs as usual. No child runs either: the history has the results of those that were
-// spawned, and a new one is reported like a new step.
+// spawned, and a new one is reported like a new step. [work.Run.HandlerVersion] is that of the recorded job.
 func Replay(t *testing.T, history []byte, setup func(w *work.Worker), opts ...work.WorkerOption) Report {
 	t.Helper()
 	var h journal.History
@@ -143,6 +148,10 @@ func newRehearsal(ctx context.Context, h *journal.History) (*rehearsal, error) {
 
 // ClaimNext gives the handler the recorded job's input, policy and past, as its next attempt.
 func (r *rehearsal) ClaimNext(ctx context.Context, request registry.ClaimNextRequest) ([]registry.ClaimedProcess, error) {
+	r.mu.Lock()
+	r.report.recordedVersion = r.job.Runs.HandlerVersion
+	r.report.declaredVersion = rules.VersionFor(request.HandlerVersions, r.job.Identity.Kind)
+	r.mu.Unlock()
 	claims, err := r.Registry.ClaimNext(ctx, request)
 	for i := range claims {
 		claims[i].Record, claims[i].Attempt = r.asRecorded(claims[i].Record), r.job.Runs.Attempts+1

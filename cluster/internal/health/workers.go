@@ -27,3 +27,11 @@ func (c *Checker) Unserved(kinds []registry.WorkCount) {
 		c.add(registry.SeverityNotice, "workers", "", fmt.Sprintf("more kinds have ready jobs and no worker: at least %d", more), "list them: holdfast worker list")
 	}
 }
+
+// Unmatched is like [Checker.Unserved] for the jobs that need a newer worker than their kind has.
+func (c *Checker) Unmatched(kinds []registry.WorkCount) {
+	for _, k := range kinds[:min(len(kinds), maxUnservedFindings)] {
+		c.add(registry.SeverityNotice, "workers", "", fmt.Sprintf("every worker of the kind %q is too old for some of its jobs (%d ready)", rules.CutText(k.Kind, maxKindBytes), k.Ready),
+			"start a worker with the current client library and the highest handler version that the kind has had")
+	}
+}

@@ -85,6 +85,9 @@ func workerRows(t *table, list *registry.WorkerList) {
 		t.line(incompleteText)
 	}
 	unservedLines(t, list.Unserved)
+	for _, c := range list.Unmatched {
+		t.line(oneLine(shorten(c.Kind, maxNameBytes)) + ": no worker has the handler version or client library for " + counted(int(c.Ready), "ready job"))
+	}
 }
 
 // unservedKinds returns nothing on error, because it only adds a hint to another result, and the

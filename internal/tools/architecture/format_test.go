@@ -48,6 +48,8 @@ var reached = map[string]string{
 		MaxPastLives=8 MaxPastLeases=8 MaxPastLeaseMessageBytes=256 CutText`,
 	"spec 3.21 fixes how many failing steps and warnings are kept, and A32 the epoch": `
 		MaxFailingSteps=8 MaxWarnings=4 Epoch`,
+	"spec A25 fixes the handler version of a job, and 9.3 its idempotency keys": `
+		VersionFormat=4 VersionFor EventStep="work.step" KeyScope IdempotencyKey`,
 	"spec A35 fixes the rules of keys, and how many merged IDs are retained": `
 		Merges KeepsKey KeysSize MaxDebounceMs MaxMergedIDs=100000 ScheduleKeyPrefix="schedule/"`,
 	"spec 10 fixes the limits of streams, and spec 11 the names of entries and of the receipt": `
