@@ -1,3 +1,5 @@
+//go:build slow
+
 package e2e_test
 
 import (
@@ -17,13 +19,6 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/testkit/paralleltest"
 	"github.com/holdfast-registry/holdfast/work"
 )
-
-func noError(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
 
 // runWorker runs a worker in this process until stop is called or the test ends.
 func runWorker(t *testing.T, c *client.Client, setup func(*work.Worker), opts ...work.WorkerOption) (stop func()) {

@@ -252,3 +252,10 @@ func awaitResult[T any](t *testing.T, c *client.Client, id string) T {
 	}
 	return result
 }
+
+func noError(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
