@@ -30,6 +30,7 @@ type metrics struct {
 	lag            *prometheus.GaugeVec
 
 	corruptSnapshots prometheus.Gauge
+	replay           *replayMetrics
 }
 
 // secondsBuckets cover latencies from an in-memory operation to a failing disk.
@@ -67,6 +68,7 @@ func newMetrics() *metrics {
 		corruptSnapshots: prometheus.NewGauge(prometheus.GaugeOpts{
 			Name: "holdfast_snapshot_corrupt", Help: "Stored snapshots that failed their last verification.",
 		}),
+		replay: newReplayMetrics(),
 	}
 	for _, watchdog := range watchdogNames {
 		m.alarms.WithLabelValues(watchdog)
@@ -81,6 +83,7 @@ func (m *metrics) all() []prometheus.Collector {
 	return []prometheus.Collector{
 		m.batchCommands, m.batchBytes, m.commitSeconds, m.applySeconds, m.appendSeconds, m.barrierSeconds,
 		m.snapshots, m.overloaded, m.refusedEntries, m.takeovers, m.installs, m.alarms, m.lag, m.corruptSnapshots,
+		m.replay.timeouts, m.replay.divergences,
 	}
 }
 

@@ -77,6 +77,7 @@ func (n *Node) enqueue(ctx context.Context, decide decide.Decision) (_ *proposal
 	if err := n.checkSeen(ctx, &c); err != nil {
 		return nil, err
 	}
+	p.replayCounters = n.metrics.replay.countersOf(n.replica.machine, &c)
 	if proceed := n.inviteClaim(&c); proceed != nil {
 		p.invites = true
 		defer proceed()
@@ -108,6 +109,7 @@ func (n *Node) await(ctx context.Context, p *proposal) (outcome, error) {
 		if out.err != nil {
 			return out, out.err
 		}
+		p.countReplayProblems(&out.result)
 		return out, nil
 	case <-ctx.Done():
 	}

@@ -59,6 +59,8 @@ type proposal struct {
 	alone bool
 	// claims is set for a ClaimNext, and invites for a registration that one is about to follow.
 	claims, invites bool
+	// replayCounters are incremented if the command takes effect.
+	replayCounters []prometheus.Counter
 	// done receives exactly one outcome.
 	done chan outcome
 

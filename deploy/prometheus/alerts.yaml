@@ -210,6 +210,23 @@ groups:
           summary: 'The oldest ready job of kind {{ $labels.kind }} has waited for {{ $value | humanizeDuration }}.'
           description: 'Start more workers for this kind, or find out why they claim no jobs: see "holdfast queue". Set the threshold of this alert to your acceptable queue latency.'
           runbook_url: https://github.com/holdfast-registry/holdfast/blob/main/docs/operations/troubleshooting.md#jobs-are-not-being-picked-up
+      - alert: HoldfastReplayDiverged
+        # A kind's series begins at 1, which increase() alone would miss.
+        expr: sum by (job, kind) (increase(holdfast_replay_divergences_total[15m]) > 0 or (holdfast_replay_divergences_total > 0 unless holdfast_replay_divergences_total offset 15m))
+        labels:
+          severity: warning
+        annotations:
+          summary: 'Jobs of kind {{ $labels.kind }} have stopped, because their replay does not make the recorded calls.'
+          description: 'Run "holdfast job list --code replay_diverged". If a deploy has changed the steps, roll it back, and the jobs recover by themselves.'
+          runbook_url: https://github.com/holdfast-registry/holdfast/blob/main/docs/operations/troubleshooting.md#a-replay-diverges
+      - alert: HoldfastReplayTimeout
+        expr: sum by (job, kind) (increase(holdfast_replay_timeouts_total[15m]) > 0 or (holdfast_replay_timeouts_total > 0 unless holdfast_replay_timeouts_total offset 15m))
+        labels:
+          severity: warning
+        annotations:
+          summary: 'A job of kind {{ $labels.kind }} proceeded without a recorded call, and may have taken another path.'
+          description: 'This is expected after a deploy that removes a step. Otherwise check the effects of the job, which has a warning in "holdfast job get".'
+          runbook_url: https://github.com/holdfast-registry/holdfast/blob/main/docs/operations/troubleshooting.md#a-replay-times-out
       - alert: HoldfastFewFiles
         expr: process_open_fds{job="holdfast"} / process_max_fds{job="holdfast"} > 0.8
         for: 5m

@@ -107,6 +107,9 @@ func (r rows) addFinish(f *registry.Finish) error {
 func (r rows) addEvent(f *registry.Finish, event *registry.ProcessEvent) {
 	sequence, at := integer(event.Sequence), timestamp(event.OccurredAtMs)
 	entry := journal.Parse(event)
+	if entry.Hidden() {
+		return
+	}
 	if entry == nil || entry.Malformed() {
 		r.add(events, f, sequence, at, event.EventType, orNull(event.ReplayKey), orNull(string(event.Payload)))
 		return

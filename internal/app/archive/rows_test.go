@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/jsontext"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
@@ -209,4 +210,17 @@ func FuzzAnyEventMakesStorableRows(f *testing.F) {
 			}
 		}
 	})
+}
+
+func TestATraceNoteHasNoRow(t *testing.T) {
+	request, err := (&journal.Entry{Kind: journal.KindTrace, Trace: []string{"c charge"}}).Request()
+	if err != nil {
+		t.Fatal(err)
+	}
+	all := make(rows)
+	finish := &registry.Finish{Record: new(registry.ProcessRecord)}
+	all.addEvent(finish, &registry.ProcessEvent{EventType: request.EventType, ReplayKey: request.Replay.Key, Payload: request.Payload})
+	if len(all) > 0 {
+		t.Errorf("the rows are %v", all)
+	}
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast-registry/holdfast/internal/core/retry"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -21,6 +22,8 @@ const (
 	nearDelay = time.Minute
 	// maxAllowances bounds a round whose jobs keep creating new jobs.
 	maxAllowances = 10
+	// fallbackWake is how long a job stays suspended if its worker dies before it has confirmed that.
+	fallbackWake = 30 * time.Second
 )
 
 // progress signals the stages of a round. Each channel is closed once.
@@ -67,18 +70,45 @@ func (d *round) awaitJobs(ctx context.Context, p *progress) error {
 			continue
 		}
 		if d.baseline == nil {
-			if over, err := d.baselineOver(done, submitted, last); over {
+			over, err := d.baselineOver(done, submitted, last)
+			if err != nil && submitted && d.anyUnfinished(ctx, hasDiverged) {
+				return nil // they never finish, and the verdict says why
+			}
+			if over {
 				return err
 			}
 			continue
 		}
 		var healed time.Duration
 		d.locked(func(h *history) { healed = max(h.from, h.healed()) })
-		if done || d.now() > max(healed, openChanged)+d.allowance() || d.now() > healed+maxAllowances*d.allowance() {
+		stalled := d.now() > max(healed, openChanged)+d.allowance()
+		if stalled && d.anyUnfinished(ctx, wakesByItself) {
+			stalled, openChanged = false, d.now()+fallbackWake
+		}
+		if done || stalled || d.now() > healed+fallbackWake+maxAllowances*d.allowance() {
 			return nil
 		}
 	}
 	return context.Cause(ctx)
+}
+
+// anyUnfinished reports whether an unfinished job is known to meet a condition.
+func (d *round) anyUnfinished(ctx context.Context, condition func(*registry.ProcessRecord) bool) bool {
+	for record, err := range d.observer.AllNonTerminal(ctx) {
+		if err != nil || condition(&record) {
+			return err == nil
+		}
+	}
+	return false
+}
+
+// wakesByItself reports whether a job is provisionally suspended, or has just been woken from that.
+func wakesByItself(job *registry.ProcessRecord) bool {
+	return job.Runs.Parked != nil && job.Runs.Parked.Provisional || job.Runs.LateCall != nil
+}
+
+func hasDiverged(job *registry.ProcessRecord) bool {
+	return rules.FailureCode(job) == rules.FailureReplayDiverged
 }
 
 // atRest reports whether every job that can finish has finished. Some cannot: they wait for a
@@ -95,7 +125,9 @@ func (d *round) atRest(ctx context.Context, now backlog, unchanged time.Duration
 		return false
 	}
 	for record, err := range d.observer.AllNonTerminal(ctx) {
-		if due := record.Runs.NotBeforeMs; err != nil || due > clockMs && due-clockMs < uint64(nearDelay.Milliseconds()) {
+		due := record.Runs.NotBeforeMs
+		dueSoon := due > clockMs && due-clockMs < uint64(nearDelay.Milliseconds())
+		if err != nil || dueSoon && !hasDiverged(&record) {
 			return false
 		}
 	}

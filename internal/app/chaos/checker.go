@@ -25,6 +25,7 @@ func checkRounds(o *Options, rounds []*history) *Verdict {
 			j.kinds[job.ID] = job.Identity.Kind
 		}
 		j.checkPayments()
+		j.checkReplays()
 		j.checkOutcomes()
 		j.checkResults(results, o.StrictResults)
 		j.checkCounts()

@@ -98,7 +98,8 @@ func (j *roundChecker) describe(job job) string {
 		return fmt.Sprintf("is unfinished after %s of its step %s (%s)", counted(int(step.Attempts), "failed attempt"),
 			rules.CutText(step.Step, 200), rules.CutText(cmp.Or(step.Message, step.Code), 200))
 	case job.Runs.Parked == nil && job.Runs.LastFailure != nil:
-		return fmt.Sprintf("is unfinished after %s (%s)", counted(int(job.Runs.Failures), "failed attempt"), rules.CutText(job.Runs.LastFailure.Message, 200))
+		failures := max(1, job.Runs.Failures, rules.FailuresInARow(&job.Runs, 0)) // some use no attempt
+		return fmt.Sprintf("is unfinished after %s (%s)", counted(int(failures), "failed attempt"), rules.CutText(job.Runs.LastFailure.Message, 200))
 	}
 	return "is still waiting"
 }

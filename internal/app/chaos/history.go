@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/probe"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
@@ -128,6 +129,8 @@ type job struct {
 	registry.ProcessRecord
 	// ends counts the events of its log that end it.
 	ends int
+	// replayTimeout is its latest warning of that kind, or nil.
+	replayTimeout *journal.Error
 }
 
 func newHistory(number int, now time.Duration) *history {

@@ -256,8 +256,12 @@ func (d *round) readJobs(ctx context.Context) error {
 			if event.Semantics.Terminal != nil {
 				jobs[i].ends++
 			}
-			if entry := journal.Parse(&event); entry != nil && entry.Kind == journal.KindFailure {
+			entry := journal.Parse(&event)
+			if entry != nil && entry.Kind == journal.KindFailure {
 				failures[entry.Path] = entry
+			}
+			if entry.ReplayTimeout() {
+				jobs[i].replayTimeout = entry.Error
 			}
 		}
 		jobs[i].adoptStepAttempts(failures)

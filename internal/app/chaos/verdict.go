@@ -35,11 +35,13 @@ const (
 	checkLateWrite      Check = "late-write"
 	checkWentOn         Check = "went-on"
 	checkHangs          Check = "hangs"
+	checkDiverged       Check = "diverged"
+	checkReplayTimeout  Check = "replay-timeout"
 )
 
 var faultChecks = []Check{
 	checkPaidTwice, checkNoKey, checkNotPaid, checkSubmittedTwice, checkLost, checkNotEnded, checkEndedTwice, checkFailed,
-	checkResultDiffers, checkLateWrite, checkWentOn, checkHangs,
+	checkResultDiffers, checkLateWrite, checkWentOn, checkHangs, checkDiverged, checkReplayTimeout,
 }
 
 // The subjects of notes that never fail.

@@ -120,7 +120,11 @@ func historyRows(t *table, history *journal.History) {
 	}
 	for i := range history.Events {
 		event := &history.Events[i]
-		if entry := journal.Parse(event); entry != nil {
+		entry := journal.Parse(event)
+		if entry.Hidden() {
+			continue
+		}
+		if entry != nil {
 			line := entry.Describe()
 			detail := cmp.Or(largeEventText(event), lineDetail(&line))
 			if entry.Kind == journal.KindJoined && len(entry.Causes) > 0 {

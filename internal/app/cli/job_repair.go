@@ -97,18 +97,37 @@ func previewText(p registry.ContinuePreview) string {
 
 func (a *app) jobRelease(n subject) *cobra.Command {
 	spec := &registry.BulkSpec{Action: registry.BulkRelease}
-	return a.repairs(n, &cobra.Command{
+	var lenient bool
+	cmd := a.repairs(n, &cobra.Command{
 		Use:   "release ID | FILTERS",
 		Short: "Make a delayed or suspended {job} ready now",
 		Long: `Cuts short the delay, retry backoff or suspension of a {job}. If the handler is still waiting
-for a signal or a timer, the {job} is suspended again. Limits and pauses still apply.` + withFilters,
-		Example: "  holdfast {job} release mail-1\n  holdfast {job} release --kind invoice --code provider_down --spread 5m",
+for a signal or a timer, the {job} is suspended again. Limits and pauses still apply.
+
+--lenient is for a {job} that fails with replay_diverged, if no code that makes its recorded
+calls can be deployed. The {job} then follows the current code, even if that repeats or skips
+effects. It cannot be made strict again.` + withFilters,
+		Example: `  holdfast {job} release mail-1
+  holdfast {job} release order-17 --lenient
+  holdfast {job} release --kind invoice --code provider_down --spread 5m`,
 	}, spec, func(ctx context.Context, s server, id string, _ bool) error {
 		if spec.Reason != "" {
 			return wrongUsage("--reason", "--reason is only recorded for bulk operations: omit it for a single %s", n.name)
 		}
+		if lenient {
+			return a.showRecord(releaseLeniently(ctx, s, id))
+		}
 		return a.showRecord(endWait(ctx, s, id))
 	})
+	cmd.Flags().BoolVar(&lenient, "lenient", false, n.expand("with an ID: let the replay of a strict {job} leave its recorded path"))
+	checkArgs := cmd.Args
+	cmd.Args = func(cmd *cobra.Command, args []string) error {
+		if lenient && len(args) == 0 {
+			return wrongUsage("--lenient", "--lenient needs an ID, because each %s may take another path: check its history first", n.name)
+		}
+		return checkArgs(cmd, args)
+	}
+	return cmd
 }
 
 // repairs adds the flags for bulk operations to cmd. Given filters, the command starts or previews

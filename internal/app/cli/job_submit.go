@@ -13,6 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/work"
 )
@@ -250,7 +251,8 @@ func waitStatus(ctx context.Context, s server, job *work.Job) string {
 	case err != nil:
 		return ": the cluster is not responding"
 	case record.Runs.LastFailure != nil:
-		return fmt.Sprintf(": %s so far, most recently: %s", counted(int(record.Runs.Failures), "failed attempt"),
+		failures := max(1, record.Runs.Failures, rules.FailuresInARow(&record.Runs, 0)) // some use no attempt
+		return fmt.Sprintf(": %s so far, most recently: %s", counted(int(failures), "failed attempt"),
 			shorten(cmp.Or(record.Runs.LastFailure.Message, record.Runs.LastFailure.Code), registry.MaxPastLeaseMessageBytes))
 	case slices.ContainsFunc(unservedKinds(ctx, s), func(c registry.WorkCount) bool { return c.Kind == job.Kind }):
 		return ": " + noWorkerText

@@ -57,7 +57,9 @@ func (a *app) showRecordWith(r registry.ProcessRecord, status func(*table)) erro
 		if r.Wait != nil {
 			t.row("waiting for", r.Wait.Kind.String()+" "+r.Wait.Name)
 		}
+		handlerVersionRow(t, &r)
 		runsRows(t, &r)
+		t.fact("what to do", a.replayAdvice(&r))
 		for _, life := range r.PastLives {
 			t.row("past generation", pastLifeText(life))
 		}
@@ -150,7 +152,9 @@ func runsRows(t *table, r *registry.ProcessRecord) {
 	case len(p.Children) > 0:
 		t.row("suspended for", waitsFor(r))
 	case len(p.EventTypes) > 0 || p.ProcessID != "" || r.Runs.NotBeforeMs == 0: // a timer has the row above
-		t.row("suspended for", jsonText(*p))
+		conditions := *p
+		conditions.Provisional = false // that is between the worker and the cluster
+		t.row("suspended for", jsonText(conditions))
 	}
 	cancellationRows(t, r)
 	if r.Runs.FailureRead {

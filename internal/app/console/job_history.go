@@ -71,7 +71,8 @@ type shownValue struct {
 // A value over maxValueBytes is cut to previewBytes, so that a browser can hold a whole journal.
 const maxValueBytes, previewBytes = 1024, 256
 
-// describePage converts a response of EventsAfter.
+// describePage converts a response of EventsAfter. It leaves out hidden entries, so it also says through
+// which sequence it has read.
 func describePage(body []byte, whole bool) ([]byte, error) {
 	var page struct {
 		Events []registry.ProcessEvent `json:"events"`
@@ -80,20 +81,26 @@ func describePage(body []byte, whole bool) ([]byte, error) {
 	if err := json.Unmarshal(body, &page); err != nil {
 		return nil, err
 	}
-	events := make([]shownEvent, len(page.Events))
+	events := make([]shownEvent, 0, len(page.Events))
+	var through uint64
 	for i := range page.Events {
-		events[i] = describeEvent(&page.Events[i], whole)
+		event := &page.Events[i]
+		through = event.Sequence
+		if entry := journal.Parse(event); !entry.Hidden() {
+			events = append(events, describeEvent(event, entry, whole))
+		}
 	}
-	return journal.Marshal(map[string]any{"events": events, "more": page.Next != ""})
+	return journal.Marshal(map[string]any{"events": events, "through": through, "more": page.Next != ""})
 }
 
-func describeEvent(event *registry.ProcessEvent, whole bool) shownEvent {
+// describeEvent takes the event's journal entry, which is nil if it has none.
+func describeEvent(event *registry.ProcessEvent, entry *journal.Entry, whole bool) shownEvent {
 	shown := shownEvent{Sequence: event.Sequence, AtMs: event.OccurredAtMs, Type: event.EventType, Terminal: event.Semantics.Terminal != nil}
 	if wake := event.Semantics.Wake; wake != nil {
 		shown.Wake = &wake.Input
 	}
 	value := event.Payload
-	if entry := journal.Parse(event); entry != nil {
+	if entry != nil {
 		line := entry.Describe()
 		value, line.Value = line.Value, nil
 		shown.Line, shown.Row = &line, changeOf(entry, &line)

@@ -55,6 +55,12 @@ func TestTheJournalRouteRespondsAsTheAPIDoes(t *testing.T) {
 		!strings.Contains(text, `"value":{"text":"[\"<b>\",18446744073709551615]","size":28},"line":{"kind":"result","name":"a"},"row":{"key":"a",`) {
 		t.Errorf("%d %s", status, text)
 	}
+	_, err = work.Submit(t.Context(), c, "order", 1, work.ID("traced"))
+	check(t, err)
+	record(t, c, "traced", journal.Entry{Kind: journal.KindTrace, Trace: []string{"c a"}})
+	if _, text := post(console.JournalPrefix+"EventsAfter", `{"process_id":"traced"}`, "same-origin"); text != `{"events":[],"more":false,"through":1}` {
+		t.Errorf("a trace note: %s", text)
+	}
 	long := `"` + strings.Repeat("é", 1000) + `"`
 	_, err = work.Submit(t.Context(), c, "order", 1, work.ID("long"))
 	check(t, err)

@@ -111,7 +111,8 @@ func placeOf(e *journal.Entry, line *journal.Line) *rowChange {
 		c.Name = fmt.Sprintf("%s #%d", c.Name, e.N)
 	case e.Path == "" || counted && line.Kind != journal.KindResult:
 	default:
-		for name := range strings.SplitSeq(string(e.Path), "/") {
+		// Repeated waits for a child belong to its row.
+		for name := range strings.SplitSeq(string(e.Path.Awaited()), "/") {
 			c.Scopes = append(c.Scopes, journal.Path(name).String())
 		}
 		last := len(c.Scopes) - 1

@@ -18,6 +18,7 @@ func TestEntriesBecomeRowsAndBars(t *testing.T) {
 		"{[] a 0 a step waiting [{run 990 1000 0} {wait 1000 0 1050}] }":        {Kind: journal.KindRetry, Path: "a", N: 1, TookMs: 10, DelayMs: 50},
 		"{[] a 0 a step failed [{failed 0 1000 0}] }":                           {Kind: journal.KindFailure, Path: "a", TookMs: 5000, Error: busy},
 		"{[] a 0 a step failed [] kid}":                                         {Kind: journal.KindFailure, Path: "a", Child: "kid", Error: busy},
+		"{[] b 0 b step failed [] kid}":                                         {Kind: journal.KindFailure, Path: "b/work.await 2", Child: "kid", Error: busy},
 		"{[] a 0 a child waiting [{wait 1000 0 0}] kid}":                        {Kind: journal.KindSpawn, Path: "a", Child: "kid"},
 		"{[] a 0 a timer waiting [{wait 1000 0 1050}] }":                        {Kind: journal.KindTimer, Path: "a", DelayMs: 50},
 		"{[] a 7 a question waiting [{wait 1000 0 0}] }":                        {Kind: journal.KindQuestion, Path: "a", N: 1, Value: seven},
@@ -37,7 +38,7 @@ func TestEntriesBecomeRowsAndBars(t *testing.T) {
 		if request.Replay != nil {
 			event.ReplayKey = request.Replay.Key
 		}
-		if got := fmt.Sprint(*describeEvent(&event, false).Row); got != want {
+		if got := fmt.Sprint(*describeEvent(&event, journal.Parse(&event), false).Row); got != want {
 			t.Errorf("%s:\n got %s\nwant %s", request.Payload, got, want)
 		}
 	}

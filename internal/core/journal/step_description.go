@@ -34,6 +34,15 @@ type Line struct {
 	Child string `json:"child,omitempty"`
 }
 
+// Hidden reports whether the entry, which may be nil, serves only the replay and means nothing to people.
+func (e *Entry) Hidden() bool { return e != nil && e.Kind == KindTrace }
+
+// ReplayTimeout reports whether the entry, which may be nil, warns that a replay has stopped waiting for
+// a recorded call.
+func (e *Entry) ReplayTimeout() bool {
+	return e != nil && e.Kind == KindWarning && e.Error != nil && e.Error.Code == rules.WarningReplayTimeout
+}
+
 // Describe returns the line for an entry.
 func (e *Entry) Describe() Line {
 	line := Line{

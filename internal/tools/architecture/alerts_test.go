@@ -43,6 +43,7 @@ var healthy = map[string]string{
 	"holdfast_certificate_end_timestamp_seconds": "8000000", "holdfast_state_bytes": "10", "holdfast_state_quota_bytes": "100",
 	"holdfast_archive_lag_seconds": "12", "holdfast_archive_backlog_bytes": "5",
 	"holdfast_proposer_overloaded_total": "0", `holdfast_work_oldest_ready_seconds{kind="email"}`: "5",
+	`n1 holdfast_replay_divergences_total{kind="order"}`: "_", `n1 holdfast_replay_timeouts_total{kind="order"}`: "_",
 	`holdfast_credential_renew_timestamp_seconds{kind="token",name="mailer"}`:               "7000000",
 	`holdfast_grpc_calls_total{server="public",method="GetProcess",code="Unauthenticated"}`: "0",
 	`holdfast_grpc_calls_total{server="public",method="GetProcess",code="OK"}`:              "0+100",
@@ -87,6 +88,11 @@ var outages = []outage{
 	{"a server bug", map[string]string{`n2 holdfast_grpc_calls_total{server="public",method="GetProcess",code="Internal"}`: "0+1"}, 0, []string{"HoldfastCallsBreak critical"}},
 	{"calls find no leader", map[string]string{`holdfast_grpc_calls_total{server="public",method="GetProcess",code="Unavailable"}`: "0+50"}, 0, []string{"HoldfastCallsRefused warning"}},
 	{"no workers", map[string]string{`holdfast_work_oldest_ready_seconds{kind="email"}`: "0+15"}, 70, []string{"HoldfastWorkWaits warning"}},
+	{"a deploy changes the steps of strict jobs", map[string]string{`n1 holdfast_replay_divergences_total{kind="order"}`: "1+1"}, 0, []string{"HoldfastReplayDiverged warning"}},
+	{"one replay has just diverged", map[string]string{`n1 holdfast_replay_divergences_total{kind="order"}`: "1"}, 2, []string{"HoldfastReplayDiverged warning"}},
+	{"replays keep timing out", map[string]string{`n1 holdfast_replay_timeouts_total{kind="order"}`: "1+1"}, 0, []string{"HoldfastReplayTimeout warning"}},
+	{"one replay has just timed out", map[string]string{`n1 holdfast_replay_timeouts_total{kind="order"}`: "1"}, 2, []string{"HoldfastReplayTimeout warning"}},
+	{"one replay timed out a while ago", map[string]string{`n1 holdfast_replay_timeouts_total{kind="order"}`: "1"}, 0, nil},
 	{"connections are not closed", map[string]string{"n2 process_open_fds": "1000"}, 0, []string{"HoldfastFewFiles warning"}},
 }
 

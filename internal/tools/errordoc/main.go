@@ -56,8 +56,22 @@ func document() string {
 		fmt.Fprintf(&text, "\n## %s\n\nCode %d %s\n\n", info.Name, info.Code, info.Meaning)
 		fmt.Fprintf(&text, "* What to do: %s\n* Fields: %s\n* Outcome: %s\n", info.Remedy, fields(info), outcome(info))
 	}
+	text.WriteString(replayCodes)
 	return text.String()
 }
+
+// replayCodes are no errors of calls, but people look for every code on this page.
+const replayCodes = `
+## Codes of a replay
+
+These are not errors of calls. They appear on a job, as its last failure or in its history.
+
+| Code | Meaning | What happens | What to do |
+|---|---|---|---|
+| ` + "`replay_diverged`" + ` | A strict job did not make a recorded call | It is retried with backoff, without using attempts | [Roll back, or make it lenient](../operations/troubleshooting.md#a-replay-diverges) |
+| ` + "`replay_restarted`" + ` | The handler's timeouts kept firing during its replay | The same | Lengthen them, or reduce the load on the worker |
+| ` + "`replay_timeout`" + ` | A lenient replay stopped waiting for a recorded call | The job proceeds, with a warning | [Check its effects](../operations/troubleshooting.md#a-replay-times-out) |
+`
 
 func definite(info registry.CodeInfo) string {
 	if info.Definite {

@@ -44,6 +44,8 @@ export class History {
   children = new Set()
   /** Whether the node has events after those that have been read. */
   more = true
+  /** The last sequence that has been read. The node leaves some events out. */
+  through = 0
   /** @type {Promise<void> | undefined} */
   reading
 
@@ -62,8 +64,9 @@ export class History {
   catchUp(onPage) {
     const pages = async () => {
       do {
-        const page = await read('journal/EventsAfter', { process_id: this.id, after_sequence: this.events.at(-1)?.sequence ?? 0, page: { size: 5000 } })
+        const page = await read('journal/EventsAfter', { process_id: this.id, after_sequence: this.through, page: { size: 5000 } })
         for (const event of page.events) this.add(event)
+        this.through = Math.max(this.through, page.through)
         this.more = page.more
       } while (this.more && onPage())
     }

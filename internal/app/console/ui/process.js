@@ -10,6 +10,7 @@ import { fact, h } from './dom.js'
 import { parse } from './json.js'
 import { Output } from './output.js'
 import { openQuestions, questionList } from './questions.js'
+import { replayAdvice } from './replay_advice.js'
 import { kindAddress, processLink, ranFor, stateMark } from './rows.js'
 import { json, short, spaced } from './text.js'
 import { eventValue, inputAndResult } from './values.js'
@@ -65,6 +66,7 @@ export function show(data) {
       h('h1', {}, short(record.id)),
       h('p', {}, stateMark(record), h('span', {}, summary(record, lease, questions))),
       data.alone && h('p', {}, h('a', { href: 'workers', class: 'alarm' }, sentence(noWorker))),
+      replayAdvice(record),
       h('div', { class: 'actions' }, actionsOf(record, lease).map(({ name, act }) => action(name, null, act)))),
     h('dl', { class: 'figures', 'data-key': 'figures' },
       fact('Submitted', instant(record.created_at_ms)),
@@ -311,6 +313,7 @@ function facts({ record, grants, moreGrants, childCount }) {
     fact('Kind', h('a', { href: kindAddress(record.identity.kind) }, record.identity.kind)),
     fact('Name', record.identity.label),
     fact('Cancellation', runs.cancellation && cancellationTold(runs.cancellation)),
+    fact('Handler version', runs.handler_version && `${runs.handler_version}, ${runs.lenient ? 'made lenient by an operator' : 'strict'}`),
     fact('Failed attempts', runs.failures && `${number(runs.failures)}${policy.max_failures ? ` of ${number(policy.max_failures)} allowed` : ''}`),
     fact('Failing steps', runs.failing_steps?.map((step) => h('p', { class: 'alarm' }, stepFailure(step)))),
     fact('Warnings', runs.warnings?.map((warning) => h('p', {}, warning))),

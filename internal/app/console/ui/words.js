@@ -106,7 +106,7 @@ export function failing({ wait, runs = {} }) {
 
 // awaited says what a process waits for, '' if for nothing but a worker.
 export function awaited(record, now, signal = 'a signal') {
-  const { parked, not_before_ms: notBefore, failures, failing_steps: steps } = record.runs ?? {}
+  const { parked, not_before_ms: notBefore, last_failure: failed, failing_steps: steps } = record.runs ?? {}
   const things = []
   if (parked?.event_types) things.push(parked.event_types.includes('work.signal') ? signal : parked.event_types.join(' or '))
   if (parked?.process_id) things.push(`${short(parked.process_id)} to finish`)
@@ -120,7 +120,7 @@ export function awaited(record, now, signal = 'a signal') {
   }
   if (parked && notBefore) return `waiting ${things.length ? `for ${things.join(' or ')} ` : ''}until ${dayAndClock(notBefore, now)}`
   if (things.length) return `waiting for ${things.join(' or ')}`
-  if (notBefore > now) return `${failures ? 'retrying' : 'starting'} ${within(notBefore, now)}`
+  if (notBefore > now) return `${failed ? 'retrying' : 'starting'} ${within(notBefore, now)}`
   if (record.serial_wait) return `queued behind ${short(record.serial_wait.ahead)}`
   if (record.held_back_by) return `throttled by ${list(record.held_back_by.map((key) => short(key)))}`
   if (record.wait) return `waiting for signal ${record.wait.kind.name}`
@@ -147,7 +147,10 @@ export function told(record, now) {
   const { attempt, step } = failing(record)
   if (step && !(attempt?.at_ms >= step.at_ms)) return waits ? `${stepFailure(step)}; ${waits}` : stepFailure(step)
   if (attempt) {
-    const last = `failed ${runs.failures === 1 ? 'once' : `${runs.failures} times`}: ${failure(attempt)}`
+    // Some failures use no attempt, and show only in the past leases.
+    const inARow = runs.past_leases.length - 1 - runs.past_leases.findLastIndex((lease) => !lease.code)
+    const times = Math.max(runs.failures ?? 0, inARow)
+    const last = `failed ${times === 1 ? 'once' : `${times} times`}: ${failure(attempt)}`
     return waits ? `${last}; ${waits}` : last
   }
   if (record.abandon_request) return 'abandon requested'

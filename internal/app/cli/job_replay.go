@@ -1,0 +1,38 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// handlerVersionRow shows how a job is replayed. Most processes have no handler, so version 0 has no row.
+func handlerVersionRow(t *table, r *registry.ProcessRecord) {
+	switch version := r.Runs.HandlerVersion; {
+	case rules.Strict(r):
+		t.row("handler version", fmt.Sprintf("%d (strict)", version))
+	case version > 0:
+		t.row("handler version", fmt.Sprintf("%d (lenient, set by an operator)", version))
+	}
+}
+
+// replayAdvice says what to do about a job whose replay has failed, or returns "".
+func (a *app) replayAdvice(r *registry.ProcessRecord) string {
+	switch code := rules.FailureCode(r); {
+	case r.Status.State.Terminal():
+		return "" // the code may be that of a child
+	case code == rules.FailureReplayDiverged && rules.Strict(r):
+		return "deploy code that makes the recorded calls, and the job recovers by itself. To let it take the new path, which may repeat or skip effects, run: " +
+			a.program + " job release --lenient " + rules.ShellOperand(r.ID)
+	case code == rules.FailureReplayRestarted:
+		return "the handler's own timeouts keep firing during its replay: lengthen them, or reduce the load on the worker. The job is retried without using attempts"
+	}
+	return ""
+}
+
+// releaseLeniently ends a job's strict replay and its backoff.
+func releaseLeniently(ctx context.Context, s server, id string) (registry.ProcessRecord, error) {
+	return s.UpdateProcess(ctx, id, registry.ProcessUpdate{Lenient: true, NotBefore: new(registry.Moment)})
+}
