@@ -41,7 +41,7 @@ var reached = map[string]string{
 		EventCancelRequested="process.cancel_requested" EventCompleted="process.completed" EventFailed="process.failed" EventCancelled="process.cancelled" EventAbandoned="process.abandoned"
 		CompleteEventTypes DeclaredEventTypes`,
 	"spec A28 fixes the backoff and the codes of failures": `
-		BackoffMs FailureLeaseExpired="lease_expired" FailureHolderDied="holder_died" FailureAttemptTimeout="attempt_timeout"`,
+		BackoffMs FailuresInARow FailureLeaseExpired="lease_expired" FailureHolderDied="holder_died" FailureAttemptTimeout="attempt_timeout"`,
 	"spec 3.15, A5 and A27 fix what these compare and write": `
 		Caller.MayUse LeaseOwnerIdentity.SameIncarnation LeaseOwnerLiveness.SameHost MaterialisedWake.Wake ProcessExternalRef.MarshalJSON`,
 	"spec 3.21 fixes how much is kept of past leases and lives": `
