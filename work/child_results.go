@@ -142,12 +142,12 @@ func (c *call) childProgress(id string) progress {
 }
 
 // childOutcome returns the entry for a child that is known to have finished, or else nil.
-func (c *call) childOutcome(start *journal.Entry) *journal.Entry {
-	child, ok := c.run.journal.children.finished[start.Child]
+func (c *call) childOutcome(f *future) *journal.Entry {
+	child, ok := c.run.journal.children.finished[f.child.Child]
 	if !ok {
 		return nil
 	}
-	return journal.ChildOutcome(start.Path, start, &child.output, child.large, child.endedAtMs)
+	return journal.ChildOutcome(f.path, f.child, &child.output, child.large, child.endedAtMs)
 }
 
 // childResult returns the result of a child that has succeeded.

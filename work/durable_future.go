@@ -40,6 +40,8 @@ type future struct {
 	// implied is an outcome that is recorded under another path: the success of a child that follows
 	// from the outcome of its group, or the failure of the step that sends a question.
 	implied *journal.Entry
+	// awaited is set once Await has returned the outcome, and interrupted if that was an interruption.
+	awaited, interrupted bool
 }
 
 func (f *Future[T]) base() *future { return &f.future }
@@ -53,7 +55,8 @@ func (f *Future[T]) JobID() string {
 	return f.child.Child
 }
 
-// Await returns the outcome of the wait, and returns the same when it is called again.
+// Await returns the outcome of the wait, and returns the same when it is called again. Only the wait for
+// a child starts anew after an interruption, so that the handler can learn what became of the child.
 //
 // If there is none yet, Await blocks while steps of other goroutines are in flight, then suspends the
 // job and returns [ErrWaiting]. Other errors are as for [Do]: a [*StepError] if ctx ends first, a
@@ -76,6 +79,10 @@ func (f *Future[T]) Await(ctx context.Context) (T, error) {
 	if err := c.load(ctx); err != nil {
 		return none, err
 	}
+	if f.interrupted && (f.failedUnrecorded() != nil || f.recorded(c) != nil) {
+		f.waitAgain()
+	}
+	path, replayed := f.path, f.recorded(c) != nil
 	outcome, err := f.outcome(ctx, c)
 	switch {
 	case err == errRehearsed:
@@ -83,14 +90,42 @@ func (f *Future[T]) Await(ctx context.Context) (T, error) {
 	case err != nil && err == c.stop:
 		return none, c.end(err) // the enclosing step may not be the one that created the future
 	case err != nil:
+		f.interrupted = f.child != nil && f.err != nil && f.path == path && ctx.Err() != nil
 		return none, err
-	case outcome.Path != f.path && outcome == f.implied: // the step has waited for its turn
-		return none, stepErrorOf(outcome)
-	case outcome.Failure():
-		return none, c.failure(ctx, outcome)
+	}
+	value, err := f.valueOf(ctx, c, outcome)
+	if err != nil && err == c.stop {
+		return none, err
+	}
+	if stop := c.receive(ctx, path, outcome, f.firstFailure(c, outcome), replayed); stop != nil {
+		return none, stop
+	}
+	f.awaited, f.interrupted = true, f.child != nil && f.path == path && outcome.Kind == journal.KindInterrupted
+	return value, err
+}
+
+func (f *Future[T]) valueOf(ctx context.Context, c *call, outcome *journal.Entry) (T, error) {
+	if outcome.Failure() {
+		return *new(T), stepErrorOf(outcome)
 	}
 	return f.result(ctx, c, outcome)
 }
+
+// firstFailure returns the recorded failure that an outcome reports first, or nil.
+func (f *future) firstFailure(c *call, outcome *journal.Entry) *journal.Entry {
+	switch {
+	case outcome.Path != f.path && outcome == f.implied: // the step has been delayed already
+		return nil
+	case outcome.Failure():
+		return outcome
+	case len(outcome.Causes) > 0:
+		return c.replay.Outcome(outcome.Causes[0])
+	}
+	return nil
+}
+
+// waitAgain gives the wait for a child a new path, because its interruption stays recorded. Spec 9.15.
+func (f *future) waitAgain() { f.path, f.err, f.interrupted = f.path.NextAwait(), nil, false }
 
 // recorded returns the future's outcome, or nil.
 func (f *future) recorded(c *call) *journal.Entry { return cmp.Or(c.replay.Outcome(f.path), f.implied) }
@@ -108,12 +143,18 @@ func (f *future) adopt(c *call, err error) error {
 // failedUnrecorded returns the error of the future's start, or of an Await that recorded nothing.
 func (f *future) failedUnrecorded() error {
 	if f.awaitedIn != nil && f.awaitedIn.returned {
-		f.err = nil // an interruption that was not recorded ends with the run of its step
+		f.err, f.interrupted = nil, false // an interruption that was not recorded ends with the run of its step
 	}
 	return f.err
 }
 
 func (f *future) outcome(ctx context.Context, c *call) (outcome *journal.Entry, err error) {
+	if err = f.awaitTurn(ctx, c); err == errWithheld {
+		err = c.interruptionError(ctx, &journal.Entry{Path: f.path})
+	}
+	if err != nil {
+		return nil, err
+	}
 	if c.resolving[f.path] {
 		if err := c.block(context.WithoutCancel(ctx), &wait{ready: func() bool { return !c.resolving[f.path] }}); err != nil {
 			return nil, err
@@ -186,7 +227,11 @@ func (f *future) progress(c *call) progress {
 		return progress{done: true}
 	}
 	if outcome := f.recorded(c); outcome != nil {
-		return progress{done: true, failed: outcome.Failure() || len(outcome.Causes) > 0}
+		p := progress{done: true, failed: outcome.Failure() || len(outcome.Causes) > 0}
+		if !f.awaited {
+			p.atMs = c.replay.ReadyMs(outcome)
+		}
+		return p
 	}
 	if f.err != nil {
 		return progress{actionable: true} // the group returns the error
@@ -216,7 +261,7 @@ func (f *Future[T]) create(ctx context.Context, run *Run, name string, kind jour
 	if f.err = c.load(ctx); f.err != nil {
 		return f
 	}
-	outcome, err := c.claim(c.step.path, f.path, kind)
+	outcome, err := c.claim(ctx, c.step.path, f.path, kind)
 	if kind == journal.KindSpawn && err == nil {
 		f.child = c.replay.Start(f.path)
 	}

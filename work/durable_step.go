@@ -102,7 +102,7 @@ func (e *StepError) Error() string {
 func (e *StepError) Is(target error) bool { return target == ErrNoAnswer && e.Code == FailureNoAnswer }
 
 func stepErrorOf(entry *journal.Entry) error {
-	return &StepError{Step: entry.Path.String(), Code: entry.Error.Code, Message: entry.Error.Message, path: entry.Path}
+	return &StepError{Step: entry.Path.Awaited().String(), Code: entry.Error.Code, Message: entry.Error.Message, path: entry.Path}
 }
 
 // stepErrorPaths returns the paths of all step errors that err wraps.
@@ -131,7 +131,7 @@ func errorTree(err error) []error {
 }
 
 // claim uses a name, and returns its recorded outcome or nil.
-func (c *call) claim(owner, path journal.Path, kind journal.Kind) (*journal.Entry, error) {
+func (c *call) claim(ctx context.Context, owner, path journal.Path, kind journal.Kind) (*journal.Entry, error) {
 	outcome, err := c.replay.Claim(c.step.frame, owner, path, kind)
 	if _, misuse := err.(journal.NameError); misuse {
 		return nil, c.end(Fail(FailureInvalidStep, err))
@@ -141,12 +141,19 @@ func (c *call) claim(owner, path journal.Path, kind journal.Kind) (*journal.Entr
 	if c.step.parent == nil && owner == "" {
 		c.passedName(path.Parent(), func() bool { return outcome != nil || c.replay.Started(path) })
 	}
-	return outcome, nil
+	if owner != c.step.path { // the step that sends a question is no call of the function
+		return outcome, nil
+	}
+	if err = c.announce(ctx, path); err == errWithheld {
+		err = c.interruptionError(ctx, &journal.Entry{Path: path})
+	}
+	return outcome, err
 }
 
 // namedStep replays or runs the step at path. owner is the step or question around it.
 func namedStep[T any](ctx context.Context, c *call, owner, path journal.Path, fn func(context.Context) (T, error), opts []StepOption) (value T, err error) {
-	outcome, err := c.claim(owner, path, journal.KindResult)
+	outcome, err := c.claim(ctx, owner, path, journal.KindResult)
+	replayed := outcome != nil
 	if outcome == nil && err == nil {
 		o := stepOptions{RetryPolicy: journal.PolicyOf(&c.run.process)}
 		for _, opt := range opts {
@@ -159,10 +166,26 @@ func namedStep[T any](ctx context.Context, c *call, owner, path journal.Path, fn
 		return value, nil
 	case err != nil:
 		return value, err
-	case outcome.Failure():
-		return value, c.failure(ctx, outcome)
 	}
-	return decodeResult[T](c, outcome)
+	// A download must not change the order, so the value comes first.
+	var failure *journal.Entry
+	if outcome.Failure() {
+		failure = outcome
+	} else if value, err = decodeResult[T](c, outcome); err != nil {
+		return value, err
+	}
+	if owner == c.step.path {
+		err = c.receive(ctx, path, outcome, failure, replayed)
+	} else if failure != nil {
+		c.delayFailure(ctx, failure)
+	}
+	if err == nil && failure != nil {
+		err = stepErrorOf(failure)
+	}
+	if err != nil {
+		return *new(T), err
+	}
+	return value, nil
 }
 
 // runToOutcome runs a step's function until it has a result or a final failure, and records that.
@@ -173,10 +196,11 @@ func (c *call) runToOutcome(ctx context.Context, path journal.Path, fn func(cont
 	if err := c.rehearse(ctx, path.String(), path); err != nil {
 		return nil, err
 	}
-	for {
+	c.warnOfMissingVersion(path)
+	for first := true; ; first = false {
 		err := c.awaitBackoff(ctx, path)
 		if err == nil {
-			err = c.prepare(ctx, path.String())
+			err = c.prepareRun(ctx, path, first)
 		}
 		if err == nil {
 			err = c.checkRoom(path.String())
@@ -205,6 +229,35 @@ func (c *call) runToOutcome(ctx context.Context, path journal.Path, fn func(cont
 			c.run.worker.logger.Warn("step failed; will retry", "job", c.run.process.ID, "step", path.String(), "attempts", entry.Attempts,
 				"backoff", time.Duration(entry.DelayMs)*time.Millisecond, "code", entry.Error.Code, "error", entry.Error.Message)
 		}
+	}
+}
+
+// prepareRun is prepare for a run of a step's function. first means that this call has not run it yet.
+func (c *call) prepareRun(ctx context.Context, path journal.Path, first bool) error {
+	// The function of an unfinished outer step may have to clean up after its inner calls.
+	resumes := func() bool { return first && c.replay.HasInnerCalls(path) }
+	if c.prelude != nil && !resumes() {
+		c.awaitPrelude()
+	}
+	err := c.prepare(ctx, path.String())
+	if err == nil && c.run.journal.trace.Stored() < c.mustStore {
+		if err := c.run.storeTrace(ctx, c.mustStore); err != nil {
+			return c.end(err)
+		}
+		err = c.prepare(ctx, path.String())
+	}
+	if err == errCut && resumes() {
+		c.canceled = c.canceled || c.run.stopRequested()
+		return nil
+	}
+	return err
+}
+
+// warnOfMissingVersion is called for a step that has to run.
+func (c *call) warnOfMissingVersion(path journal.Path) {
+	if c.run.worker.versions[c.run.Kind()] == 0 && !c.warnedOfVersion {
+		c.warnedOfVersion = true
+		c.run.warnOnce("handler has steps and declares no version, so a replay that takes another path is not stopped: use work.HandlerVersion", path.String())
 	}
 }
 
@@ -238,6 +291,10 @@ func (c *call) runOnce(ctx context.Context, path journal.Path, fn func(context.C
 		setback = setbackOf(err, c.replay.Causes(stepErrorPaths(err)))
 	}
 	final := setback.Final || len(setback.Causes) > 0
+	if s.order != nil || c.run.journal.trace.HasCalls(path) {
+		// An error stops the pass. A function whose context is done may skip its calls.
+		s.stopped = s.stopped || ctx.Err() == nil && c.checkComplete(s, err == nil || final) != nil
+	}
 	switch misled := c.replay.GaveUp(s.frame); {
 	case s.stopped || err != nil && c.stopError() != nil:
 		return nil, c.stopError()
@@ -258,6 +315,7 @@ func (c *call) runOnce(ctx context.Context, path journal.Path, fn func(context.C
 	}
 	if entry.After, entry.TookMs = after, s.tookMs; entry.Kind == journal.KindRetry {
 		c.replay.Rewind(s.frame)
+		c.noteRetry(s)
 		c.failedStep = "" // the function did not carry on
 		return entry, nil
 	}
@@ -266,6 +324,13 @@ func (c *call) runOnce(ctx context.Context, path journal.Path, fn func(context.C
 		return entry, c.recordInterruptions(ctx, s, failingForGood)
 	}
 	return entry, c.recordInterruptions(ctx, s, carryingOn)
+}
+
+// noteRetry tells replays that the next run of a function need not make the calls of this one.
+func (c *call) noteRetry(s *stepRun) {
+	if trace := c.run.journal.trace; s.path != "" && trace.HasCalls(s.path) {
+		trace.Record(journal.Event{Type: journal.Retried, Step: s.path})
+	}
 }
 
 // callFunction calls a step's function, and waits for the inner calls that it has left running.

@@ -28,6 +28,9 @@ const (
 	// FailureStepChanged means that the handler does not match the job's journal: a recorded value
 	// does not decode, a name belongs to another kind of call, or a recorded version is too new.
 	FailureStepChanged = rules.FailureStepChanged
+	// FailureReplayDiverged means that the replay of a job with a [HandlerVersion] did not make a recorded
+	// call. The job is retried without using up its attempts.
+	FailureReplayDiverged = rules.FailureReplayDiverged
 	// FailureValueLost means that the value store has lost or changed a large input or result of the job.
 	FailureValueLost = rules.FailureValueLost
 	// FailureInvalidStep means that the handler uses steps in a way that cannot be replayed, such
@@ -129,7 +132,7 @@ func panicError(panicked any) error {
 
 // retryOf returns the retry request for a handler's error.
 func retryOf(err error, failure *registry.RunFailure) *registry.Retry {
-	retry := &registry.Retry{Failure: failure}
+	retry := &registry.Retry{Failure: failure, Uncounted: failure != nil && rules.ReplayFailure(failure.Code)}
 	var chosen *retryError
 	if errors.As(err, &chosen) {
 		// A zero delay would select the policy's backoff.

@@ -44,6 +44,9 @@ type Run struct {
 	// outbox is nil until the handler writes to a stream.
 	outbox atomic.Pointer[outbox]
 	hooks  []Hooks
+	// over is closed when the handler has returned, or its job is suspended while it runs on.
+	over    chan struct{}
+	endOnce sync.Once
 
 	mu sync.Mutex
 	// stop cancels the handler's context. cause is set by the first interrupt,
@@ -54,8 +57,11 @@ type Run struct {
 	// of requests.
 	cancelling, abandoning *string
 	draining, ended        bool
+	// withholdsCancel keeps a cancel request from the handler's context during the prelude of a replay.
+	withholdsCancel bool
 	// parking is what the suspended job waits for; see [suspension] for plainParking.
 	parking, plainParking *registry.Parking
+	provisional           *provisional
 	// cutShort is set if the attempt ended for a reason that was not the handler's, such as a failed write.
 	cutShort bool
 	// unkept is the error of a step whose result can never be stored.
@@ -174,22 +180,31 @@ func (r *Run) interrupt(cause error, note func()) {
 	if r.cause == nil {
 		r.cause = cause
 	}
-	if r.stop != nil {
+	r.deliverCause()
+}
+
+// start cancels the context at once if the run was interrupted before.
+func (r *Run) start(stop context.CancelCauseFunc, withholdsCancel bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.stop, r.withholdsCancel = stop, withholdsCancel
+	r.deliverCause()
+}
+
+// deliverCause cancels the handler's context if there is a reason. The caller holds the lock.
+func (r *Run) deliverCause() {
+	onlyCanceled := r.cause == ErrCancelRequested && !r.draining && !r.ended && r.abandoning == nil
+	if r.stop != nil && r.cause != nil && !(onlyCanceled && r.withholdsCancel) {
 		r.stop(r.cause)
 	}
 }
 
-// start cancels the context at once if the run was interrupted before.
-func (r *Run) start(stop context.CancelCauseFunc) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.stop = stop; r.cause != nil {
-		stop(r.cause)
-	}
-}
+// detach lets the attempt end without waiting for the handler.
+func (r *Run) detach() { r.endOnce.Do(func() { close(r.over) }) }
 
 func (w *Worker) newRun(claim *registry.ClaimedProcess, began time.Duration) *Run {
 	run := &Run{worker: w, registry: w.registry, process: claim.Record, granted: claim.Lease, attempt: claim.Attempt, began: began}
+	w.unwindSuspended(claim.Record.ID)
 	_, isClient := w.registry.(*client.Client)
 	run.emptyLog = isClient && claim.EmptyLog
 	w.mu.Lock()
@@ -226,10 +241,25 @@ func (w *Worker) runAttempt(ctx, writeCtx context.Context, run *Run, sent time.D
 		succeeded()
 	}
 	outcome, err := w.finishAttempt(writeCtx, run, &end)
+	run.followSuspension(ctx, outcome)
 	w.recordDrained(run, outcome)
 	err = errors.Join(end.err, err)
 	ends.call(outcome, end.failureCode(outcome), err)
 	w.report(run.report(outcome, w.clock()), err)
+}
+
+// followSuspension is called when the attempt is over.
+func (r *Run) followSuspension(ctx context.Context, outcome Outcome) {
+	r.mu.Lock()
+	suspension := r.provisional
+	r.mu.Unlock()
+	switch {
+	case suspension == nil:
+	case outcome == OutcomeWaiting:
+		suspension.begin(ctx)
+	default:
+		suspension.end()
+	}
 }
 
 // result is the outcome of an attempt. At most one of output, retry and parking is set; with none,
@@ -251,15 +281,25 @@ func endWith(outcome Outcome, output registry.ProcessAwaitOutput, err error) res
 func (e result) release(ctx context.Context, lease *client.Lease) error {
 	switch {
 	case e.parking != nil:
-		err := lease.Park(ctx, *e.parking)
-		if len(e.parking.Children) > 0 && (errors.Is(err, registry.ErrUnsupported) || journal.NeverStored(err)) {
-			return lease.Park(ctx, *e.plainParking)
-		}
-		return err
+		return e.park(ctx, lease)
 	case e.retry != nil:
 		return lease.ReleaseForRetry(ctx, *e.retry)
 	}
 	return lease.Release(ctx)
+}
+
+// park suspends the job, without what the cluster's storage format lacks.
+func (e result) park(ctx context.Context, lease *client.Lease) error {
+	parking := *e.parking
+	err := lease.Park(ctx, parking)
+	if parking.Provisional && errors.Is(err, registry.ErrUnsupported) {
+		parking.Provisional = false
+		err = lease.Park(ctx, parking)
+	}
+	if len(parking.Children) > 0 && (errors.Is(err, registry.ErrUnsupported) || journal.NeverStored(err)) {
+		return lease.Park(ctx, *e.plainParking)
+	}
+	return err
 }
 
 // perform runs the handler and returns the result, which is not written yet.
@@ -383,10 +423,14 @@ var errGoexit = &codedError{code: FailurePanic, cause: errors.New("the handler c
 
 // runHandler runs the passes of an attempt in a goroutine of their own, because the handler may end
 // it with runtime.Goexit, and watches for requests meanwhile.
-func (w *Worker) runHandler(writeCtx context.Context, run *Run) (output registry.ProcessAwaitOutput, err error) {
-	finished := make(chan struct{})
+func (w *Worker) runHandler(writeCtx context.Context, run *Run) (registry.ProcessAwaitOutput, error) {
+	var output registry.ProcessAwaitOutput
+	var err error
+	var finished atomic.Bool
+	run.over = make(chan struct{})
 	go func() {
-		defer close(finished)
+		defer run.detach()
+		defer finished.Store(true)
 		if w.kit != "" {
 			defer run.tellOfHandler()()
 		}
@@ -404,8 +448,11 @@ func (w *Worker) runHandler(writeCtx context.Context, run *Run) (output registry
 			}(next)
 		}
 	}()
-	w.followRequests(writeCtx, run, finished)
-	<-finished
+	w.followRequests(writeCtx, run, run.over)
+	<-run.over
+	if !finished.Load() {
+		return registry.ProcessAwaitOutput{}, ErrWaiting
+	}
 	return output, err
 }
 

@@ -32,7 +32,7 @@ func Join[T any](ctx context.Context, futures ...*Future[T]) *Future[[]T] {
 
 // Settle is like [Join], but waits until every future has succeeded or failed. Await then returns the
 // values, with zero values for the failures, together with the joined errors. Await a future itself
-// to get its own error.
+// to get its own error. A child is waited for even if an earlier wait for it was interrupted.
 func Settle[T any](ctx context.Context, futures ...*Future[T]) *Future[[]T] {
 	return join(ctx, journal.GroupSettle, futures)
 }
@@ -88,7 +88,7 @@ func join[T any](ctx context.Context, kind journal.Group, futures []*Future[T]) 
 	f.resolve = g.resolveAll
 	f.result = func(ctx context.Context, c *call, outcome *journal.Entry) ([]T, error) {
 		if len(outcome.Causes) > 0 {
-			if err := c.failures(ctx, f.path, outcome.Causes); g.failFast {
+			if err := c.failures(f.path, outcome.Causes); g.failFast {
 				return nil, err
 			}
 		}
@@ -99,6 +99,7 @@ func join[T any](ctx context.Context, kind journal.Group, futures []*Future[T]) 
 		var failures []error
 		for i, member := range futures {
 			var err error
+			member.awaited = true
 			if !member.empty && member.recorded(c) == nil {
 				// A question that could not be sent again has to replay its rounds.
 				_, err = member.outcome(context.WithoutCancel(ctx), c)
@@ -126,7 +127,7 @@ func join[T any](ctx context.Context, kind journal.Group, futures []*Future[T]) 
 }
 
 // failures returns the step errors of recorded failures.
-func (c *call) failures(ctx context.Context, group journal.Path, paths []journal.Path) error {
+func (c *call) failures(group journal.Path, paths []journal.Path) error {
 	errs := make([]error, len(paths))
 	for i, path := range paths {
 		failure := c.replay.Outcome(path)
@@ -135,7 +136,6 @@ func (c *call) failures(ctx context.Context, group journal.Path, paths []journal
 		}
 		errs[i] = stepErrorOf(failure)
 	}
-	c.awaitTurn(ctx, c.replay.Outcome(paths[0]))
 	return errors.Join(errs...)
 }
 
@@ -155,6 +155,9 @@ func (f *future) group(ctx context.Context, kind journal.Group, futures []Awaita
 			return g
 		}
 		g.members[i], paths[i] = member.base(), member.base().path
+		if kind == journal.GroupSettle {
+			paths[i] = paths[i].Awaited() // it skips the interrupted waits, however many there were
+		}
 		f.run = cmp.Or(f.run, member.base().run)
 	}
 	if f.run == nil {
@@ -174,7 +177,26 @@ func (f *future) group(ctx context.Context, kind journal.Group, futures []Awaita
 			f.err = c.end(Fail(FailureInvalidStep, errors.New("a future does not belong to this attempt: create it in the handler that waits for it")))
 		}
 	}
+	if kind == journal.GroupSettle && f.err == nil {
+		g.skipInterruptedWaits(c, c.replay.Outcome(f.path))
+	}
 	return g
+}
+
+// skipInterruptedWaits makes the group wait for the children themselves. outcome is the group's, which has
+// the interruptions as its causes if an older worker has recorded it.
+func (g *group) skipInterruptedWaits(c *call, outcome *journal.Entry) {
+	interrupted := func(m *future) bool {
+		if recorded := m.recorded(c); recorded != nil {
+			return recorded.Kind == journal.KindInterrupted && (outcome == nil || !slices.Contains(outcome.Causes, m.path))
+		}
+		return m.failedUnrecorded() != nil && m.interrupted
+	}
+	for _, m := range g.members {
+		for m.child != nil && interrupted(m) {
+			m.waitAgain()
+		}
+	}
 }
 
 // refresh brings the members up to date. It returns the error with which one could not be created or
@@ -264,7 +286,7 @@ func (g *group) recordChildren(ctx context.Context, c *call) error {
 		if m.child == nil || m.recorded(c) != nil || seen[m] {
 			continue
 		}
-		if outcome := c.childOutcome(m.child); outcome != nil && (outcome.Failure() || m.child.Detached) {
+		if outcome := c.childOutcome(m); outcome != nil && (outcome.Failure() || m.child.Detached) {
 			writes, seen[m] = append(writes, journal.Write{Entry: outcome}), true
 		}
 	}
@@ -307,7 +329,7 @@ func (g *group) joinChildren(c *call) (ids []string) {
 			continue
 		}
 		if m.recorded(c) == nil {
-			m.implied = &journal.Entry{Kind: journal.KindJoined, Path: m.path}
+			m.implied = &journal.Entry{Kind: journal.KindJoined, Path: m.path, EndedMs: c.run.journal.children.finished[m.child.Child].endedAtMs}
 		}
 		if !m.child.Detached && !m.recorded(c).Failure() {
 			ids = append(ids, m.child.Child)

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -20,6 +21,8 @@ type runJournal struct {
 
 	// entries is nil until the first call, because most jobs have no steps.
 	entries *journal.Journal
+	// trace is nil until the first read has succeeded.
+	trace *journal.Trace
 	// All events up to the sequence read are known, and those up to inherited come from earlier
 	// attempts. ahead has this attempt's own events beyond read.
 	read, inherited uint64
@@ -32,9 +35,9 @@ type runJournal struct {
 	// reading and failing admit one reader, and one writer of a failure, at a time. Unlike a mutex,
 	// a channel lets the fake clock of testing/synctest advance.
 	reading, failing chan struct{}
-	// spawning admits one writer of pending children at a time.
-	spawning chan struct{}
-	children childCache
+	// spawning admits one writer of pending children at a time, and tracing one of many events.
+	spawning, tracing chan struct{}
+	children          childCache
 
 	// clockMs is the latest known time on the cluster's clock, learned at clockAt.
 	clockMs uint64
@@ -85,11 +88,13 @@ func (r *Run) readJournal(ctx context.Context, number uint64) error {
 	j := &r.journal
 	if j.entries == nil {
 		j.entries, j.ahead = journal.New(), make(map[uint64]bool)
-		j.reading, j.failing, j.spawning = make(chan struct{}, 1), make(chan struct{}, 1), make(chan struct{}, 1)
+		j.reading, j.failing = make(chan struct{}, 1), make(chan struct{}, 1)
+		j.spawning, j.tracing = make(chan struct{}, 1), make(chan struct{}, 1)
 		j.observeClock(r.granted.ClaimedAtMs)
 		// The claim stands in for the first read, unless a watch would know more by now.
 		if r.emptyLog && r.worker.clock()-r.began < watchDelay && len(journal.MissingEventTypes(&r.process)) == 0 {
 			j.reads, j.lastRead, j.readAt = 1, 1, time.Now()
+			r.loadTrace()
 		}
 	}
 	if j.lastRead >= number {
@@ -123,9 +128,15 @@ func (r *Run) readJournal(ctx context.Context, number uint64) error {
 		r.addEvents(events)
 		if j.lastRead, j.readAt = j.reads, time.Now(); first {
 			j.inherited = j.read
+			r.loadTrace()
 		}
 		return nil
 	})
+}
+
+func (r *Run) loadTrace() {
+	r.journal.trace = r.journal.entries.Trace(r.keptEvents())
+	r.journal.trace.Strict = rules.Strict(&r.process)
 }
 
 func (r *Run) addEvents(events []registry.ProcessEvent) {
@@ -160,6 +171,10 @@ func (j *runJournal) learn(sequence uint64) bool {
 // record stores an entry. The effect has already happened, so it keeps trying for as long as the
 // lease is trusted, even if ctx is done.
 func (r *Run) record(ctx context.Context, entry *journal.Entry) error {
+	return r.withTrace(ctx, entry, func() error { return r.append(ctx, entry) })
+}
+
+func (r *Run) append(ctx context.Context, entry *journal.Entry) error {
 	var stored registry.AppendedEvent
 	err := r.storeWrite(ctx, journal.Write{Entry: entry}, func() (err error) {
 		var request registry.ProcessEventAppendRequest
@@ -185,7 +200,8 @@ func (r *Run) record(ctx context.Context, entry *journal.Entry) error {
 
 // stored adds an entry that this attempt has written.
 func (j *runJournal) stored(entry *journal.Entry, sequence, atMs uint64) {
-	entry.Sequence, entry.AtMs, j.progressed = sequence, atMs, true
+	entry.Sequence, entry.AtMs = sequence, atMs
+	j.progressed = j.progressed || entry.Kind != journal.KindTrace && entry.Kind != journal.KindWarning
 	if j.observeClock(entry.AtMs); j.learn(entry.Sequence) {
 		j.entries.Add(entry)
 	}
@@ -208,9 +224,4 @@ func (j *runJournal) noteOwnEvent(sequence uint64) {
 }
 
 // keptEvents is how many events the job took over from its previous generation.
-func (r *Run) keptEvents() uint64 {
-	if lives := r.process.PastLives; len(lives) > 0 {
-		return lives[len(lives)-1].KeptEvents
-	}
-	return 0
-}
+func (r *Run) keptEvents() uint64 { return journal.KeptEvents(&r.process) }

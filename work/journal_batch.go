@@ -9,7 +9,15 @@ import (
 )
 
 // recordSome stores as many of the writes as fit into one atomic batch, and returns their number.
-func (r *Run) recordSome(ctx context.Context, writes []journal.Write) (int, error) {
+func (r *Run) recordSome(ctx context.Context, writes []journal.Write) (written int, err error) {
+	err = r.withTrace(ctx, writes[0].Entry, func() (err error) {
+		written, err = r.appendSome(ctx, writes)
+		return err
+	})
+	return written, err
+}
+
+func (r *Run) appendSome(ctx context.Context, writes []journal.Write) (int, error) {
 	batches, ok := r.registry.(registry.Batches)
 	if !ok {
 		return 0, registry.Errorf(registry.CodeUnsupported, registry.Fields{}, "the worker's registry does not implement registry.Batches")

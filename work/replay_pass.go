@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
@@ -13,7 +14,7 @@ import (
 )
 
 // pass is one run of the handler from the top. An attempt usually has one. It has another when a
-// stand-in error misled the handler, or when a goroutine was too slow for a suspension.
+// stand-in error or the replay's timing misled the handler, or when a goroutine was too slow for a suspension.
 type pass struct {
 	run    *Run
 	root   stepRun
@@ -30,6 +31,15 @@ type pass struct {
 	// resolving has the futures whose outcome a call is waiting for or recording. It goes by path,
 	// because two goroutines can each create the same group.
 	resolving map[journal.Path]bool
+	// unlink keeps the end of the lease from canceling the handler's context. Only a strict job has it.
+	unlink func() bool
+	// prelude is nil unless the job's cancellation is withheld.
+	prelude      *journal.Prelude
+	preludeTimer *time.Timer
+	// beganCanceled means that the handler got a canceled context from the start.
+	beganCanceled   bool
+	warnedOfVersion bool
+	replaying
 	suspension
 	spawning
 	handlerText
@@ -60,13 +70,31 @@ func (d divergence) Error() string {
 
 // begin makes p the current pass, and returns the handler's context.
 func (p *pass) begin(run *Run) context.Context {
-	ctx, cancel := context.WithCancelCause(run.lease.Context())
-	run.start(cancel)
+	strict, leased := rules.Strict(&run.process), run.lease.Context()
+	parent := leased
+	if strict { // its goroutines may run on after a suspension
+		parent = context.WithoutCancel(leased)
+	}
+	ctx, cancel := context.WithCancelCause(parent)
+	if strict {
+		p.unlink = context.AfterFunc(leased, func() { cancel(context.Cause(leased)) })
+	}
 	run.journal.mu.Lock()
 	defer run.journal.mu.Unlock()
+	// A later pass must not hide a cancellation that the handler has received.
+	hasPrelude := strict && !run.emptyLog
+	if run.journal.pass != nil {
+		hasPrelude = strict && !run.cancelDelivered()
+	}
+	run.start(cancel, hasPrelude)
 	p.run, p.cancel, p.root, run.journal.pass = run, cancel, stepRun{pass: p, ctx: ctx}, p
 	// A replay skips the interruptions inside recorded steps, so a cleanup cannot complete the job.
-	p.canceled = run.process.Runs.Cancellation != nil
+	p.canceled, p.beganCanceled = run.process.Runs.Cancellation != nil, run.cancelDelivered()
+	if hasPrelude {
+		p.startPrelude(ctx)
+	}
+	p.expectLateCall(run.process.Runs.LateCall)
+	p.root.began = time.Now()
 	return context.WithValue(ctx, scopeKey{}, scope{step: &p.root})
 }
 
@@ -127,16 +155,26 @@ func (p *pass) finish(ctx context.Context, err error) (*pass, error) {
 		p.goLive()
 	}
 	stop := p.halt(errReturned)
-	p.cancel(nil)
+	p.stopPrelude()
+	p.learnRemovedCalls()
+	if p.runsOn && stop == ErrWaiting {
+		p.returnedWhileSuspended(ctx, err)
+	} else {
+		p.unlinkLease()
+		p.cancel(nil)
+	}
 	var next *pass
+	again, restarts := stop.(restart)
 	switch diverged, misled := stop.(divergence); {
+	case restarts:
+		next = &pass{noStandIns: p.noStandIns, replaying: replaying{mode: again.mode}}
 	case misled:
 		run.worker.logger.Warn("replay diverged after a recorded failure of work.Step; restarting the handler without stand-in errors, "+
 			"which can give a call in a loop another call's result: use work.Do", "job", run.process.ID, "step", diverged.step)
-		next = &pass{noStandIns: true}
+		next = &pass{noStandIns: true, replaying: replaying{mode: p.mode}}
 	case stop == ErrWaiting:
 		if next = p.forLateCalls(); next == nil {
-			run.interrupt(ErrWaiting, func() { run.parking, run.plainParking = &p.parking, &p.plainParking })
+			p.requestSuspension()
 		}
 	case stop != errReturned:
 		err = stop
@@ -156,10 +194,20 @@ func (p *pass) finish(ctx context.Context, err error) (*pass, error) {
 	return next, err
 }
 
+func (p *pass) unlinkLease() {
+	if p.unlink != nil {
+		p.unlink()
+	}
+}
+
 // checkReturn stops the pass if the handler's result cannot be trusted, and otherwise records the
 // interruptions that the result depends on.
 func (p *pass) checkReturn(ctx context.Context, err error) {
 	c := &call{pass: p, step: &p.root, named: true}
+	final := err == nil || errors.Is(err, errFinal) || len(p.replay.Causes(stepErrorPaths(err))) > 0
+	if c.checkComplete(&p.root, final) != nil {
+		return
+	}
 	if err != nil {
 		if step := p.replay.GaveUp(nil); step != "" && ctx.Err() == nil {
 			p.halt(divergence{step})
@@ -236,7 +284,7 @@ func (r *Run) reportUnused() {
 			return
 		}
 		r.worker.logger.Warn(message, "job", r.process.ID, "steps", names)
-		warning := &journal.Entry{Kind: journal.KindWarning, Error: &journal.Error{Message: journal.Truncate(fmt.Sprintf("%s: %q", message, names))}}
+		warning := journal.Warning("", fmt.Sprintf("%s: %q", message, names))
 		if err := r.record(r.lease.Context(), warning); err != nil { // no reason to lose the result
 			r.worker.logger.Debug("failed to record job warning", "job", r.process.ID, "error", err)
 		}

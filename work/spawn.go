@@ -40,7 +40,7 @@ func Spawn[T any](ctx context.Context, run *Run, name, kind string, input any, o
 			if err := c.refresh(ctx, f.check(c).condition); err != nil {
 				return nil, err
 			}
-			if outcome := c.childOutcome(f.child); outcome != nil {
+			if outcome := c.childOutcome(&f.future); outcome != nil {
 				return outcome, nil
 			}
 			if err := c.awaitEvent(ctx, c.waitFor(ctx, f.check)); err != nil {
@@ -54,7 +54,7 @@ func Spawn[T any](ctx context.Context, run *Run, name, kind string, input any, o
 			var none T
 			return none, err
 		}
-		return decodeResult[T](c, &journal.Entry{Name: f.path.String(), Sequence: f.child.Sequence, Value: value})
+		return decodeResult[T](c, &journal.Entry{Name: f.child.Path.String(), Sequence: f.child.Sequence, Value: value})
 	}
 	var child registry.ProcessRegistration
 	var invalid error
@@ -76,7 +76,18 @@ func Spawn[T any](ctx context.Context, run *Run, name, kind string, input any, o
 // Detached makes a child of [Spawn] the root of a tree of its own. It keeps running when its parent
 // is canceled or finishes, and retention treats it like a job with [CausedBy].
 func Detached() Option {
-	return func(r *registry.ProcessRegistration) { r.Parent = &registry.ParentLink{Detached: true} }
+	return func(r *registry.ProcessRegistration) { parentLinkOf(r).Detached = true }
+}
+
+// Compensating protects a child of [Spawn] that undoes other work, such as a refund: the cancellation of
+// its parent does not reach it. As after any cleanup, the parent can then be continued only with --from.
+func Compensating() Option {
+	return func(r *registry.ProcessRegistration) { parentLinkOf(r).Cleanup = true }
+}
+
+func parentLinkOf(r *registry.ProcessRegistration) *registry.ParentLink {
+	r.Parent = cmp.Or(r.Parent, new(registry.ParentLink))
+	return r.Parent
 }
 
 // newChild builds the registration of a child, except for its name.
@@ -147,7 +158,8 @@ func (c *call) spawn(ctx context.Context, f *future, child registry.ProcessRegis
 		}
 		c.submitEnds[child.ID] = ends
 	}
-	f.child = journal.Spawn(f.path, &child, c.replay.LastFailure(), c.run.stopRequested())
+	f.child = journal.Spawn(f.path, &child, c.replay.LastFailure(), child.Parent.Cleanup || c.run.stopRequested())
+	f.child.Cleanup = c.cleanup
 	c.pending = append(c.pending, journal.Write{Entry: f.child, Child: &child})
 	if c.pendingBytes += len(child.Input.Metadata); c.pendingBytes > maxPendingBytes {
 		return c.registerPending(ctx)

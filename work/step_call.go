@@ -33,6 +33,16 @@ type call struct {
 	// one need not be downloaded.
 	written      *journal.Entry
 	writtenValue registry.JSON
+
+	began time.Time
+	// wasLive means that the caller's context was not done then, and cleanup that the handler had received
+	// the job's cancellation.
+	wasLive, cleanup bool
+	// overlapped means that the function had another call in progress then, and overlapsBefore was its count.
+	overlapped     bool
+	overlapsBefore int
+	// mustStore is how many events of the trace have to be stored before the call's step runs.
+	mustStore int
 }
 
 // stepRun is one run of a step's function, or of the handler.
@@ -58,6 +68,7 @@ type stepRun struct {
 	interrupted []interruption
 	// tookMs is how long the function ran.
 	tookMs uint64
+	ordering
 }
 
 type interruption struct {
@@ -81,7 +92,13 @@ func (r *Run) enter(ctx context.Context, named bool) *call {
 	c := &call{pass: s.step.pass, step: s.step, scope: s.path, named: named, fresh: j.reads + 1}
 	c.place()
 	c.pass.named = c.pass.named || named
-	c.concurrent = c.concurrent || c.step.calls > 0
+	c.began, c.wasLive, c.cleanup = time.Now(), ctx.Err() == nil, r.cancelDelivered()
+	c.overlapped = c.step.calls > 0
+	if c.overlapped {
+		c.concurrent = true
+		c.step.overlaps++
+	}
+	c.overlapsBefore = c.step.overlaps
 	// An inner call is in flight instead of the step that makes it.
 	if c.step.calls++; c.step.calls > 1 || c.step.parent == nil {
 		c.inFlight++
@@ -286,6 +303,7 @@ func (c *call) write(ctx context.Context, entry *journal.Entry) error {
 	if err := c.settlePending(ctx, entry); err != nil {
 		return err
 	}
+	entry.Cleanup = c.cleanup && entry.HasEffect()
 	if entry.Large == nil {
 		c.written, c.writtenValue = entry, entry.Value
 	}
@@ -307,9 +325,16 @@ func (c *call) writeError(entry *journal.Entry, err error) error {
 // interrupt returns the error of a call whose context is done. It is recorded only if the function
 // that made the call carries on, so that a handler which returns it can be retried.
 func (c *call) interrupt(ctx context.Context, entry *journal.Entry, started bool) error {
-	entry.Kind, entry.Deadline = journal.KindInterrupted, errors.Is(ctx.Err(), context.DeadlineExceeded)
-	entry.Error = &journal.Error{Code: FailureInterrupted, Message: journal.Truncate(context.Cause(ctx).Error())}
+	err := c.interruptionError(ctx, entry)
 	c.step.interrupted = append(c.step.interrupted, interruption{entry, started})
+	c.note(c.step, journal.Event{Type: journal.GaveUp, Path: entry.Path, Overlapped: c.overlapping(), Deadline: entry.Deadline})
+	return err
+}
+
+// interruptionError makes an entry an interruption, and returns its error.
+func (c *call) interruptionError(ctx context.Context, entry *journal.Entry) error {
+	entry.Kind, entry.Deadline = journal.KindInterrupted, timedOut(ctx)
+	entry.Error = &journal.Error{Code: FailureInterrupted, Message: journal.Truncate(context.Cause(ctx).Error())}
 	c.canceled = c.canceled || c.run.stopRequested()
 	return stepErrorOf(entry)
 }
@@ -350,15 +375,9 @@ const (
 	maxRankDelay = time.Second
 )
 
-// failure returns the error of a recorded failure.
-func (c *call) failure(ctx context.Context, entry *journal.Entry) error {
-	c.awaitTurn(ctx, entry)
-	return stepErrorOf(entry)
-}
-
-// awaitTurn delays a failure. An errgroup reports the first error that it sees, so a failure that lost
-// this race waits for the winner to cancel its context, on every replay too.
-func (c *call) awaitTurn(ctx context.Context, entry *journal.Entry) {
+// delayFailure delays a failure whose place the trace does not have. An errgroup reports the first error
+// that it sees, so a failure that lost this race waits for the winner to cancel its context.
+func (c *call) delayFailure(ctx context.Context, entry *journal.Entry) {
 	// Any two children may have failed concurrently, so a loop over many would be delayed for each.
 	if entry.Child != "" && inspectStack().handler {
 		return
@@ -366,10 +385,9 @@ func (c *call) awaitTurn(ctx context.Context, entry *journal.Entry) {
 	delay := min(time.Duration(c.replay.Rank(entry.Path))*rankDelay, maxRankDelay-rankDelay)
 	if entry.Kind == journal.KindInterrupted && !entry.Deadline {
 		delay = maxRankDelay
-		c.canceled = c.canceled || c.run.stopRequested() // the cleanup of an earlier attempt resumes
 	}
 	if done := ctx.Done(); delay > 0 && done != nil && done != c.step.ctx.Done() {
-		c.run.journal.unlocked(func() { retry.Sleep(ctx, delay) })
+		c.run.journal.unlocked(func() { retry.Sleep(ctx, c.run.worker.delays.scale(delay)) })
 	}
 }
 
@@ -377,9 +395,9 @@ func (c *call) awaitTurn(ctx context.Context, entry *journal.Entry) {
 func (c *call) runStep(ctx context.Context, s *stepRun, name string, index uint64, fn func(context.Context)) {
 	s.pass, s.parent, s.depth, s.ctx = c.pass, c.step, c.step.depth+1, ctx
 	c.running[s] = true
-	began := time.Now()
+	s.began = time.Now()
 	defer func() {
-		s.tookMs = uint64(time.Since(began).Milliseconds())
+		s.tookMs = uint64(time.Since(s.began).Milliseconds())
 		if s.returned = true; s.calls > 0 {
 			c.inFlight++ // the inner calls no longer stand in for this one
 		}

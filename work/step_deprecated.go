@@ -110,6 +110,7 @@ func (c *call) runCounted(ctx context.Context, name string, next journal.Counted
 	defer func() {
 		if !finished { // also after a panic, from which the handler may recover
 			c.replay.FailCounted(s.frame, chain)
+			c.noteRetry(s)
 		}
 	}()
 	var err error

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"slices"
 	"time"
 
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
@@ -57,6 +58,12 @@ type suspension struct {
 	expected, awaited map[string]bool
 	hold              time.Duration
 	latePasses        int
+
+	// provisional is set once the suspension is decided, unless the pass has only deprecated calls.
+	provisional *provisional
+	// runsOn means that the job is suspended without canceling the handler's context. handlerWaited means
+	// that the handler's own goroutine has got ErrWaiting.
+	runsOn, handlerWaited bool
 }
 
 // wait is the condition of a blocked call.
@@ -74,6 +81,8 @@ type wait struct {
 
 	ctx   context.Context
 	quiet time.Duration
+	// inBranch marks a wait on another goroutine than the handler's.
+	inBranch bool
 }
 
 // land takes a call out of flight.
@@ -94,12 +103,14 @@ func (c *call) block(ctx context.Context, w *wait) error {
 		if err := c.run.mayPark(); err != nil {
 			return c.ours(err)
 		}
-		if w.ctx, w.quiet = ctx, quietTime; c.pass.named && !inspectStack().handler {
+		w.ctx, w.quiet, w.inBranch = ctx, quietTime, c.pass.named && !inspectStack().handler
+		if w.inBranch {
 			w.quiet = concurrentQuietTime
 		}
 		if lingers = c.mayLinger(w); lingers {
 			w.quiet = max(w.quiet, lingerTime)
 		}
+		w.quiet = c.run.worker.delays.scale(w.quiet)
 		if c.waits == nil {
 			c.waits = make(map[*wait]bool)
 		}
@@ -113,6 +124,9 @@ func (c *call) block(ctx context.Context, w *wait) error {
 	}
 	for polled := time.Now(); ; {
 		switch err := c.stopError(); {
+		case err == ErrWaiting && c.runsOn && w.inBranch:
+			c.awaitUnwinding(ctx)
+			return err
 		case err != nil:
 			return err
 		case w.ready():
@@ -121,6 +135,12 @@ func (c *call) block(ctx context.Context, w *wait) error {
 			return errCut
 		case (c.pass.named || c.run.cleansUp()) && ctx.Err() != nil:
 			return context.Cause(ctx)
+		}
+		if s := c.stepWithCanceledCalls(); s != nil {
+			c.inFlight++
+			_ = c.recordInterruptions(ctx, s, carryingOn) // a failed write stops the pass
+			c.land()
+			continue
 		}
 		sleep := c.suspendIfQuiet()
 		if c.stop != nil {
@@ -138,6 +158,18 @@ func (c *call) block(ctx context.Context, w *wait) error {
 		}
 		c.sleep(ctx, w, sleep)
 	}
+}
+
+// stepWithCanceledCalls returns a function that has canceled a call while this one was already blocked, or
+// nil. Unless that is recorded before the suspension, the replay starts the step again.
+func (c *call) stepWithCanceledCalls() *stepRun {
+	canceled := func(i interruption) bool { return !i.Deadline }
+	for s := c.step; s != nil && c.named && c.inFlight == 0; s = s.parent {
+		if slices.ContainsFunc(s.interrupted, canceled) {
+			return s
+		}
+	}
+	return nil
 }
 
 // mayLinger reports whether a wait may be over within moments, and keeps no other job from starting.
@@ -161,15 +193,7 @@ func (c *call) sleep(ctx context.Context, w *wait, longest time.Duration) {
 	if left := j.until(w.untilMs); left > 0 {
 		longest = min(longest, left)
 	}
-	changed, timer := c.nextChange(), time.NewTimer(longest)
-	defer timer.Stop()
-	j.unlocked(func() {
-		select {
-		case <-changed:
-		case <-timer.C:
-		case <-ctx.Done():
-		}
-	})
+	c.doze(ctx, nil, c.nextChange(), longest)
 }
 
 // recheckInterval bounds a sleep, so that a call under context.WithoutCancel notices a drain or a
@@ -224,8 +248,75 @@ func (p *pass) suspendIfQuiet() time.Duration {
 			}
 		}
 	}
-	p.cancel(p.halt(ErrWaiting))
+	p.parking.Provisional = p.named
+	if p.named && p.strict() {
+		p.runOn()
+	} else {
+		p.cancel(p.halt(ErrWaiting))
+	}
 	return 0
+}
+
+// runOn suspends a strict job, and leaves its goroutines running. A canceled context would end one that is
+// on its way to a step, and the job might wait for ever for the reply to a request that it has not sent.
+func (p *pass) runOn() {
+	p.halt(ErrWaiting)
+	p.unlinkLease()
+	p.runsOn = true
+	for w := range p.waits {
+		p.handlerWaited = p.handlerWaited || !w.inBranch
+	}
+	p.requestSuspension()
+	if p.handlerWaited { // it usually returns at once
+		time.AfterFunc(concurrentQuietTime, p.run.detach)
+	} else {
+		p.run.detach()
+	}
+}
+
+// requestSuspension makes the suspension the result of the attempt.
+func (p *pass) requestSuspension() {
+	if p.provisional != nil {
+		return
+	}
+	if p.named {
+		p.provisional = p.newProvisional()
+	}
+	r := p.run
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.parking, r.plainParking, r.provisional = new(p.parking), new(p.plainParking), p.provisional
+}
+
+// awaitUnwinding blocks the wait of a goroutine that runs on. Its error could make an errgroup cancel the
+// others.
+func (c *call) awaitUnwinding(ctx context.Context) {
+	unwound := c.root.ctx
+	c.run.journal.unlocked(func() {
+		select {
+		case <-ctx.Done():
+		case <-unwound.Done():
+		}
+	})
+	if !c.handlerWaited && unwound.Err() == nil { // another goroutine or a timeout has ended the wait
+		c.provisional.wake(returnKey, time.Since(c.root.began))
+	}
+}
+
+// returnedWhileSuspended is called when a handler that runs on has returned.
+func (p *pass) returnedWhileSuspended(ctx context.Context, err error) {
+	if !p.handlerWaited && ctx.Err() == nil && !errors.Is(err, ErrWaiting) {
+		p.provisional.wake(returnKey, time.Since(p.root.began))
+	}
+}
+
+// expectLateCall delays the suspension until the call that has woken the job is made.
+func (p *pass) expectLateCall(late *registry.LateCall) {
+	if late == nil || late.Path == "" || p.latePasses > 0 {
+		return
+	}
+	p.expected = map[string]bool{late.Path: true}
+	p.hold = durationOf(late.AtMs) + p.run.worker.delays.timeout
 }
 
 // wokenByOperator reports that the job was woken although nothing that it waits for has happened.
@@ -235,6 +326,13 @@ func (p *pass) wokenByOperator(parking registry.Parking) bool {
 }
 
 func (p *pass) noteLate(key string) {
+	if p.provisional != nil {
+		// The handler's own goroutine can only be reacting to ErrWaiting.
+		if !p.awaited[key] && !(p.handlerWaited && inspectStack().handler) {
+			p.provisional.wake(key, time.Since(p.root.began))
+		}
+		return
+	}
 	if p.late == nil {
 		p.late = make(map[string]bool)
 	}
@@ -252,7 +350,7 @@ func (p *pass) forLateCalls() *pass {
 	}
 	awaited := maps.Clone(p.late)
 	maps.Copy(awaited, p.awaited)
-	return &pass{named: true, noStandIns: p.noStandIns, suspension: suspension{
+	return &pass{named: true, noStandIns: p.noStandIns, replaying: replaying{mode: p.mode}, suspension: suspension{
 		expected: maps.Clone(p.late), awaited: awaited, hold: max(p.hold, 2*p.lateBy+lateMargin), latePasses: p.latePasses + 1,
 	}}
 }

@@ -26,6 +26,9 @@ import (
 // the call gets 0, even if it never ran older code. If the recorded number is above latest, as after
 // a rollback, the attempt fails with [FailureStepChanged] so that a newer worker can take the job.
 // Other errors are as for [Do].
+//
+// Deprecated: Declare a [HandlerVersion], and branch on [Run.HandlerVersion]. Version cannot tell how
+// far a job with concurrent steps has got, and then returns 0 even for a new job.
 func Version(ctx context.Context, run *Run, name string, latest int) (int, error) {
 	if err := present(ctx, "run", run); err != nil {
 		return 0, err
@@ -39,9 +42,13 @@ func Version(ctx context.Context, run *Run, name string, latest int) (int, error
 		return 0, err
 	}
 	path := c.scope.Child(name)
-	marker, err := c.claim(c.step.path, path, journal.KindVersion)
+	marker, err := c.claim(context.WithoutCancel(ctx), c.step.path, path, journal.KindVersion)
+	replayed := marker != nil
 	if marker == nil && err == nil {
 		marker, err = c.recordVersion(ctx, path, uint64(latest))
+	}
+	if err == nil {
+		err = c.receive(context.WithoutCancel(ctx), path, marker, nil, replayed)
 	}
 	if err != nil {
 		return 0, err

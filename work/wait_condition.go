@@ -30,7 +30,7 @@ func (c *condition) childIDs() (ids []string) {
 
 // progress is the state of a future, as far as the attempt knows.
 type progress struct {
-	// done means that it has been ready since atMs, which is 0 once its outcome is recorded.
+	// done means that it has been ready since atMs, which is 0 once it has been awaited.
 	done, failed bool
 	atMs         uint64
 	// actionable means that a member of a group is ready, and its outcome is not recorded.

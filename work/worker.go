@@ -38,6 +38,11 @@ type Worker struct {
 	sweeper   sweeper
 	sender    streamSender
 
+	delays  replayDelays
+	removed removedCalls
+	// suspended has the provisional suspensions that are not confirmed yet, by the job's ID.
+	suspended sync.Map
+
 	// warned has the warnings about handlers that have been logged.
 	warned sync.Map
 	// warnedFull is when the worker last logged that the cluster's state is full.
@@ -65,6 +70,9 @@ func NewWorker(r Registry, opts ...WorkerOption) *Worker {
 		runs: make(map[*Run]struct{}), orphans: make(map[string]registry.LeaseOwnerIdentity),
 	}
 	w.sweeper.worker = w
+	var err error
+	w.delays, err = replayDelaysFromEnvironment()
+	w.misuse = cmp.Or(w.misuse, err)
 	return w
 }
 

@@ -1,6 +1,8 @@
 package journal
 
 import (
+	"slices"
+
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -22,6 +24,11 @@ type Journal struct {
 	ranks        map[Path]int
 	lastSignalMs uint64
 	children     int
+	// traced has the entries with a part of the trace.
+	traced []*Entry
+	// enclosing has the steps and scopes around the first enclosed steps. Few jobs need it.
+	enclosing map[Path]bool
+	enclosed  int
 }
 
 // numbered is the nth signal, success or round of a name.
@@ -56,6 +63,9 @@ func (j *Journal) Add(e *Entry) {
 	if e.place != "" && e.place != keyNote {
 		j.steps = append(j.steps, e)
 	}
+	if len(e.Trace) > 0 {
+		j.traced = append(j.traced, e)
+	}
 	switch {
 	case e.Kind == KindSpawn:
 		j.children++
@@ -85,6 +95,26 @@ func (j *Journal) Outcome(path Path) *Entry {
 		}
 	}
 	return j.outcomes[path]
+}
+
+// HasInnerCalls reports whether an entry lies inside a step.
+func (j *Journal) HasInnerCalls(step Path) bool {
+	if j.enclosing == nil {
+		j.enclosing = make(map[Path]bool)
+	}
+	for _, e := range j.steps[j.enclosed:] {
+		for scope := e.Path.Parent(); scope != "" && !j.enclosing[scope]; scope = scope.Parent() {
+			j.enclosing[scope] = true
+		}
+	}
+	j.enclosed = len(j.steps)
+	return j.enclosing[step]
+}
+
+// Has reports whether a path has an entry of its own.
+func (j *Journal) Has(path Path) bool {
+	entries := []*Entry{j.Outcome(path), j.starts[path], j.Round(path, 1), j.retries[path]}
+	return slices.ContainsFunc(entries, func(e *Entry) bool { return e != nil })
 }
 
 // Start returns the recorded start of a timer, signal wait or child, or nil.

@@ -216,6 +216,9 @@ func mixedError(path Path) error {
 	return nameErrorf("the name %q is used for both work.Step and a named call: change all its uses at once, or rename one", path)
 }
 
+// Reached reports whether the handler has made a call.
+func (r *Replay) Reached(path Path) bool { return r.reached[path] }
+
 // Settle marks the entries inside a path as reached.
 func (r *Replay) Settle(path Path) { r.settled[path] = true }
 

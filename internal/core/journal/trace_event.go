@@ -144,6 +144,9 @@ const (
 // payload, or belong to deprecated calls.
 func (e *Entry) Carries() bool { return e.Path != "" && e.Kind != KindCounted }
 
+// HasRoomForTrace is false for an entry whose events go into a note before it.
+func (e *Entry) HasRoomForTrace() bool { return len(e.Value) <= maxCarrierBytes }
+
 // Attach stores events with an entry that [Entry.Carries] them, or that is nil. It returns the notes
 // for those that do not fit, which must be written first.
 func Attach(events []Event, carrier *Entry) (notes []Write) {
@@ -152,7 +155,7 @@ func Attach(events []Event, carrier *Entry) (notes []Write) {
 		for bytes := 0; n < len(events) && bytes < maxTraceBytes; n++ {
 			bytes += len(events[n].Step) + len(events[n].Path) + len(`"@","r*~!1234567890 ",`)
 		}
-		if n == len(events) && carrier != nil && len(carrier.Value) <= maxCarrierBytes {
+		if n == len(events) && carrier != nil && carrier.HasRoomForTrace() {
 			carrier.Trace = encodeEvents(events, carrier.Path)
 			break
 		}

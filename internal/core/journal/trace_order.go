@@ -1,0 +1,212 @@
+package journal
+
+// Order tracks one run of a function over its part of the trace, and says which outcomes have to be
+// withheld. The worker does the waiting. Spec 9.12.
+type Order struct {
+	*history
+	trace *Trace
+	step  Path
+	// end is the position after the events of earlier runs.
+	end int
+	// next and nextReceived are the positions of the first missing event, and of the first missing
+	// Received. ahead has the later positions whose events have happened.
+	next, nextReceived int
+	ahead              map[int]bool
+	// delivered has the paths whose outcome the function has got.
+	delivered map[Path]bool
+	early     map[Path]bool
+	// disorder counts the stretches in which calls were early. disordered is set during one.
+	disorder   int
+	disordered bool
+}
+
+// Order starts a run of the function of a step, or of the handler if step is empty.
+func (t *Trace) Order(step Path) *Order {
+	h := t.historyOf(step)
+	o := &Order{history: h, trace: t, step: step, end: len(h.events)}
+	o.advance()
+	return o
+}
+
+// Replays reports whether an earlier run of the function has left events.
+func (o *Order) Replays() bool { return o.end > 0 }
+
+// End returns the position after those events.
+func (o *Order) End() int { return o.end }
+
+// Knows reports whether the trace has a call.
+func (o *Order) Knows(path Path) bool { return o.has(Called, path) }
+
+// Delivered reports whether the function has got an outcome before, in this run.
+func (o *Order) Delivered(path Path) bool { return o.delivered[path] }
+
+// Happen takes note of what the function has done, and records it if it is new. It returns the event.
+func (o *Order) Happen(event Event) Event {
+	event.Step = o.step
+	_, position := o.find(event.Type, event.Path)
+	replayed := o.has(event.Type, event.Path) && position < o.end
+	switch event.Type {
+	case Called:
+		o.checkEarly(event.Path, replayed, position)
+	case Received, GaveUp:
+		if o.delivered == nil {
+			o.delivered = make(map[Path]bool)
+		}
+		o.delivered[event.Path] = true
+	}
+	if !replayed {
+		o.trace.Record(event)
+	} else if position >= o.next {
+		if o.ahead == nil {
+			o.ahead = make(map[int]bool)
+		}
+		o.ahead[position] = true
+	}
+	o.advance()
+	return event
+}
+
+func (o *Order) checkEarly(path Path, replayed bool, position int) {
+	if replayed && o.nextReceived >= position || !replayed && o.next == o.end {
+		return
+	}
+	if o.early == nil {
+		o.early = make(map[Path]bool)
+	}
+	o.early[path] = true
+	if !o.disordered {
+		o.disordered = true
+		o.disorder++
+	}
+}
+
+func (o *Order) missing(position int) bool {
+	return position >= o.next && !o.ahead[position] && o.expects(&o.events[position].Event)
+}
+
+func (o *Order) advance() {
+	before := o.next
+	for o.next < o.end && !o.missing(o.next) {
+		delete(o.ahead, o.next)
+		o.next++
+	}
+	for o.nextReceived < o.end && (o.events[o.nextReceived].Type != Received || !o.missing(o.nextReceived)) {
+		o.nextReceived++
+	}
+	if o.next > before && len(o.ahead) == 0 {
+		o.disordered = false
+	}
+}
+
+// Gap is the first missing event of a function.
+type Gap struct {
+	Event
+	Position int
+	// Strict means that the job is strict, and that the event belongs to no failed run.
+	Strict bool
+	// Skippable marks a call that was given up. A branch that checks for cancellation may not make it.
+	Skippable bool
+	// DelayMs is how long after the event before it the function made a missing call.
+	DelayMs uint64
+}
+
+// Gap returns the first missing event before a position, or nil.
+func (o *Order) Gap(before int) *Gap {
+	if o.next >= min(before, o.end) {
+		return nil
+	}
+	return o.gapAt(o.next)
+}
+
+func (o *Order) gapAt(position int) *Gap {
+	gap := &Gap{Event: o.events[position].Event, Position: position, Strict: o.strictAt(position)}
+	if gap.Type == Called {
+		gap.Skippable = o.has(GaveUp, gap.Path)
+		gap.DelayMs = o.sincePrevious(position)
+	}
+	return gap
+}
+
+func (o *Order) strictAt(position int) bool {
+	return o.trace.Strict && o.events[position].number > o.trace.lastRetried(o.step)
+}
+
+// sincePrevious is 0 for the first event that a later run has recorded, because its time starts anew.
+func (o *Order) sincePrevious(position int) uint64 {
+	atMs := o.events[position].AtMs
+	if position == 0 {
+		return atMs
+	}
+	return atMs - min(atMs, o.events[position-1].AtMs)
+}
+
+// MissingCall returns the first call that the function still has to make, or nil. It prefers one that a
+// strict replay requires.
+func (o *Order) MissingCall() (first *Gap) {
+	for position := o.next; position < o.end; position++ {
+		if o.events[position].Type != Called || !o.missing(position) {
+			continue
+		}
+		gap := o.gapAt(position)
+		if gap.Strict && !gap.Skippable {
+			return gap
+		}
+		if first == nil {
+			first = gap
+		}
+	}
+	return first
+}
+
+// Waive gives up the events that are missing before a position, and returns their paths.
+func (o *Order) Waive(before int) (paths []Path) {
+	for gap := o.Gap(before); gap != nil; gap = o.Gap(before) {
+		o.Happen(Event{Type: Waived, Path: gap.Path})
+		paths = append(paths, gap.Path)
+	}
+	return paths
+}
+
+// Place says when an outcome is delivered.
+type Place struct {
+	Position int
+	// Event is the Received or GaveUp of an earlier run. It is nil at the end of the trace.
+	Event *Event
+	// Strict is as for a gap.
+	Strict bool
+	// Overlapped means that the call overlapped another in that run.
+	Overlapped bool
+	// Disorder numbers the stretch of early calls if the call is one, and is otherwise 0.
+	Disorder int
+	// TookMs is how long the call took in that run.
+	TookMs uint64
+	// Previous is the delivery just before Event, if any, which was PauseMs earlier.
+	Previous *Event
+	PauseMs  uint64
+}
+
+// PlaceOf returns the place of an outcome. recorded means that an earlier run may have got it.
+func (o *Order) PlaceOf(path Path, recorded bool) Place {
+	place := Place{Position: o.end}
+	called, calledAt := o.find(Called, path)
+	if o.early[path] || called == nil && o.disordered {
+		place.Disorder = o.disorder
+	}
+	event, position := o.find(Received, path)
+	if event == nil {
+		event, position = o.find(GaveUp, path)
+	}
+	if !recorded || event == nil || position >= o.end {
+		place.Overlapped = called != nil && calledAt < o.end && calledAt < o.overlapEnd
+		return place
+	}
+	place.Position, place.Event = position, event
+	place.Strict, place.Overlapped = o.strictAt(position), event.Overlapped
+	if called != nil {
+		place.TookMs = event.AtMs - min(event.AtMs, called.AtMs)
+	}
+	if position > 0 && o.events[position-1].Type == Received {
+		place.Previous, place.PauseMs = &o.events[position-1].Event, o.sincePrevious(position)
+	}
+	return place
+}

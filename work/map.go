@@ -1,0 +1,62 @@
+package work
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strconv"
+	"sync"
+
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
+)
+
+// Map calls fn for each item, at most limit at a time, and returns the results in the order of the items.
+// Item i has the scope "name/i", so fn can use the same step names for all. The items must be the same in
+// every replay: take them from the job's input, or from the result of a step.
+//
+//	pages, err := work.Map(ctx, run, "pages", urls, 8, func(ctx context.Context, url string) (string, error) {
+//		return work.Do(ctx, run, "fetch", func(ctx context.Context) (string, error) { return fetch(ctx, url) })
+//	})
+//
+// Items start in their order, and all of them run even if some fail. Unlike with a semaphore or an errgroup,
+// a replay thus makes the same calls whatever its timing. The error is that of the first item that has one.
+func Map[T, R any](ctx context.Context, run *Run, name string, items []T, limit int, fn func(ctx context.Context, item T) (R, error)) ([]R, error) {
+	if err := cmp.Or(present(ctx, "run", run), rules.ValidatePresent("fn", fn)); err != nil {
+		return nil, err
+	}
+	if limit < 1 {
+		return nil, Fail(FailureInvalidStep, fmt.Errorf("map %q has the limit %d: give at least 1", name, limit))
+	}
+	results, errs := make([]R, len(items)), make([]error, len(items))
+	slots := make(chan struct{}, min(limit, len(items)))
+	outer := Scope(ctx, name)
+	var running sync.WaitGroup
+	for i, item := range items {
+		slots <- struct{}{}
+		if errs[i] = run.passStopped(ctx); errs[i] != nil {
+			break
+		}
+		running.Go(func() {
+			errs[i] = errGoexit // stays only if fn does not return
+			defer func() {
+				if panicked := recover(); panicked != nil {
+					errs[i] = panicError(panicked)
+				}
+				<-slots
+			}()
+			results[i], errs[i] = fn(Scope(outer, strconv.Itoa(i)), item)
+		})
+	}
+	running.Wait()
+	return results, cmp.Or(errs...)
+}
+
+// passStopped returns why the run of the handler that ctx belongs to can start no further step, or nil.
+func (r *Run) passStopped(ctx context.Context) error {
+	r.journal.mu.Lock()
+	defer r.journal.mu.Unlock()
+	if s := scopeOf(ctx).step; s != nil {
+		return s.pass.stop
+	}
+	return r.journal.pass.stop
+}

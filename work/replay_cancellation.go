@@ -1,0 +1,81 @@
+package work
+
+import (
+	"context"
+	"time"
+
+	"github.com/holdfast-registry/holdfast/internal/core/journal"
+)
+
+// This file lets a strict replay receive a cancellation where the first run did. Spec 9.15.
+
+// startPrelude withholds the job's cancellation until the replay has repeated what preceded it. It reads
+// the journal at once, because a handler may wait for its context without making a call.
+func (p *pass) startPrelude(ctx context.Context) {
+	c := &call{pass: p, step: &p.root, named: true}
+	if c.load(ctx) == nil {
+		p.prelude = p.run.journal.trace.Prelude(p.replay.Journal)
+	}
+	if p.prelude == nil || p.prelude.Over() {
+		p.endPrelude()
+		return
+	}
+	p.preludeTimer = time.AfterFunc(durationOf(p.prelude.TookMs)+p.run.worker.delays.timeout, func() {
+		p.run.journal.mu.Lock()
+		defer p.run.journal.mu.Unlock()
+		if p.stop == nil {
+			p.endPrelude()
+		}
+	})
+}
+
+// passPrelude takes note of an event of the replay.
+func (p *pass) passPrelude(event journal.Event) {
+	if p.prelude == nil {
+		return
+	}
+	p.prelude.Happened(event)
+	if p.prelude.Over() {
+		p.endPrelude()
+	}
+}
+
+// endPrelude lets a cancellation reach the handler.
+func (p *pass) endPrelude() {
+	p.stopPrelude()
+	p.run.releaseCancellation()
+	p.notify()
+}
+
+func (p *pass) stopPrelude() {
+	if p.preludeTimer != nil {
+		p.preludeTimer.Stop()
+	}
+	p.prelude, p.preludeTimer = nil, nil
+}
+
+// awaitPrelude keeps a step of a canceled job from starting again before the handler knows.
+func (c *call) awaitPrelude() {
+	c.waitUntil(func() bool { return c.prelude == nil || c.stop != nil || !c.run.stopRequested() })
+}
+
+// noteCancellation precedes each event, because the context is canceled without the journal's lock.
+func (p *pass) noteCancellation() {
+	if p.run.cancelDelivered() {
+		p.run.journal.trace.Record(journal.Event{Type: journal.Canceled, AtMs: uint64(time.Since(p.root.began).Milliseconds())})
+	}
+}
+
+// cancelDelivered reports whether the handler's context has been canceled for a cancel request.
+func (r *Run) cancelDelivered() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.cancelling != nil && !r.withholdsCancel
+}
+
+func (r *Run) releaseCancellation() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.withholdsCancel = false
+	r.deliverCause()
+}

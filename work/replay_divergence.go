@@ -1,0 +1,221 @@
+package work
+
+import (
+	"fmt"
+	"os"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/holdfast-registry/holdfast/internal/core/journal"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// This file decides what happens when a replay leaves the trace: the handler restarts, the attempt
+// diverges, or the missing calls are waived. Spec 9.12 and 9.13.
+
+// replayMode says how closely a replay repeats the timing of the first run.
+type replayMode int
+
+const (
+	instant replayMode = iota
+	withholding
+	paced
+)
+
+// replaying is the part of a pass that knows how it may have been misled.
+type replaying struct {
+	mode replayMode
+	// instantlyGivenUp means that a context was live although it had been done in the first run, and
+	// overdue that an outcome came later than in that run. Either can change what a native timeout does.
+	instantlyGivenUp, overdue bool
+	// waived has the calls whose wait has expired.
+	waived []journal.Path
+}
+
+// restart stops a pass, so that the handler runs again in another mode.
+type restart struct{ mode replayMode }
+
+func (restart) Error() string {
+	return "the handler restarts, because its replay did not make the recorded calls"
+}
+
+// strict reports whether the pass may start nothing new while a recorded call is missing.
+func (p *pass) strict() bool { return p.run.journal.trace.Strict && !p.run.cancelDelivered() }
+
+// unordered reports whether the handler may skip any recorded call, because it has a canceled context
+// where the first run had none.
+func (p *pass) unordered() bool {
+	return p.beganCanceled || !p.run.journal.trace.Strict && p.run.stopRequested()
+}
+
+// restartIfMisled restarts the handler if the timing of this pass may have changed its path.
+func (c *call) restartIfMisled() error {
+	switch {
+	case c.instantlyGivenUp && c.mode == instant:
+		return c.restartIn(withholding)
+	case c.overdue && c.mode != paced:
+		return c.restartIn(paced)
+	}
+	return nil
+}
+
+func (c *call) restartIn(mode replayMode) error {
+	if c.run.process.Disposition == registry.OwnerBound {
+		return nil
+	}
+	return c.abort(restart{mode})
+}
+
+// abort ends the pass, and cancels the branches that make no call.
+func (c *call) abort(reason error) error {
+	err := c.end(reason)
+	c.cancel(err)
+	return err
+}
+
+// expire handles a missing event for which a turn has waited in vain.
+func (c *call) expire(owner *stepRun, gap *journal.Gap, t *turn) error {
+	if gap.Strict && c.run.stopRequested() {
+		c.endPrelude() // nothing may block a cleanup
+		return nil
+	}
+	if err := c.restartIfMisled(); err != nil {
+		return err
+	}
+	if gap.Skippable {
+		owner.order.Waive(gap.Position + 1)
+		c.notify()
+		return nil
+	}
+	if gap.Strict {
+		return c.diverge(gap, c.step.heldCall())
+	}
+	paths := owner.order.Waive(t.Position)
+	c.waived = append(c.waived, paths...)
+	message := fmt.Sprintf("the replay stopped waiting for the recorded call %q, and may take another path than the first run", gap.Path)
+	c.run.worker.logger.Warn("replay timed out waiting for a recorded call", "job", c.run.process.ID, "step", gap.Path.String())
+	if err := c.run.storeTrace(c.step.ctx, c.run.journal.trace.Len()); err != nil {
+		return c.end(err)
+	}
+	return c.ours(c.run.record(c.step.ctx, journal.Warning(rules.WarningReplayTimeout, message)))
+}
+
+// heldCall describes what a function has done instead of a missing call.
+func (o *ordering) heldCall() string {
+	for _, t := range o.turns {
+		if t.kind == callTurn {
+			return fmt.Sprintf("the new call %q", t.path)
+		}
+	}
+	return fmt.Sprintf("only a wait for %q", o.turns[0].path)
+}
+
+// diverge ends the attempt of a strict job, unless a paced pass has yet to be tried.
+func (c *call) diverge(missing *journal.Gap, found string) error {
+	if c.mode != paced {
+		if err := c.restartIn(paced); err != nil {
+			return err
+		}
+	}
+	return c.abort(Code(FailureReplayDiverged, fmt.Errorf("the replay found %s, and the recorded call %q is missing: "+
+		"make the same calls in every run, and branch on run.HandlerVersion() to change them", found, missing.Path)))
+}
+
+// checkComplete is called when a function has returned. final means that no further run would follow.
+func (c *call) checkComplete(s *stepRun, final bool) error {
+	if c.stop != nil || c.unordered() || c.run.trouble() != nil {
+		return nil
+	}
+	missing := c.orderOf(s).MissingCall()
+	if missing == nil {
+		return nil
+	}
+	required := missing.Strict && !missing.Skippable && c.strict()
+	if required && c.run.stopRequested() && s.parent == nil {
+		c.endPrelude()
+		return c.restartIn(c.mode) // the handler has yet to clean up
+	}
+	if err := c.restartIfMisled(); err != nil || !required || !final || c.run.stopRequested() {
+		return err
+	}
+	if s.parent == nil {
+		return c.diverge(missing, "the end of the handler")
+	}
+	return c.diverge(missing, fmt.Sprintf("the end of step %q", s.path))
+}
+
+// learnRemovedCalls is called when the pass is over.
+func (p *pass) learnRemovedCalls() {
+	for _, path := range p.waived {
+		if !p.replay.Reached(path) {
+			p.run.worker.removed.add(p.run.Kind(), path)
+		}
+	}
+}
+
+// removedCalls has the names for which a lenient replay has waited in vain, and that no handler has
+// called since. A deploy has removed them, so the other jobs of their kind need not wait.
+type removedCalls struct {
+	mu    sync.RWMutex
+	names map[[2]string]bool
+}
+
+// maxRemovedCalls bounds the memory for names that contain IDs.
+const maxRemovedCalls = 1000
+
+func (r *removedCalls) add(kind string, path journal.Path) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.names == nil || len(r.names) == maxRemovedCalls {
+		r.names = make(map[[2]string]bool)
+	}
+	r.names[[2]string{kind, path.Name()}] = true
+}
+
+func (r *removedCalls) has(kind string, path journal.Path) bool {
+	r.mu.RLock()
+	defer r.mu.RUnlock()
+	return r.names[[2]string{kind, path.Name()}]
+}
+
+func (r *removedCalls) forget(kind string, path journal.Path) {
+	if r.has(kind, path) {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		delete(r.names, [2]string{kind, path.Name()})
+	}
+}
+
+// replayDelays are the worker's settings for waiting in a replay.
+type replayDelays struct {
+	// timeout is how much longer than in the first run a recorded call may take to arrive.
+	timeout time.Duration
+	// none lets tests show that no delay decides the path of a strict job.
+	none bool
+}
+
+const defaultReplayTimeout = 5 * time.Second
+
+func replayDelaysFromEnvironment() (replayDelays, error) {
+	if os.Getenv("HOLDFAST_TEST_NO_DELAYS") == "1" {
+		return replayDelays{none: true}, nil
+	}
+	text := os.Getenv("HOLDFAST_REPLAY_TIMEOUT_MS")
+	if text == "" {
+		return replayDelays{timeout: defaultReplayTimeout}, nil
+	}
+	ms, err := strconv.ParseUint(text, 10, 32)
+	if err != nil {
+		return replayDelays{}, invalid("HOLDFAST_REPLAY_TIMEOUT_MS", "HOLDFAST_REPLAY_TIMEOUT_MS is %q: give a number of milliseconds, such as 5000", text)
+	}
+	return replayDelays{timeout: durationOf(ms)}, nil
+}
+
+func (d replayDelays) scale(delay time.Duration) time.Duration {
+	if d.none {
+		return 0
+	}
+	return delay
+}

@@ -1,0 +1,393 @@
+package work
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"math"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/holdfast-registry/holdfast/internal/core/journal"
+)
+
+// This file makes a replay follow the trace: it withholds outcomes, waits and new calls until the
+// function has done what preceded them. Spec 9.12.
+
+const (
+	// earlyGrace is how long the outcomes of early calls are withheld, in all.
+	earlyGrace = 500 * time.Millisecond
+	// Go cannot see when a goroutine has reacted to an outcome. Two outcomes in a row are therefore as
+	// far apart as they were, up to reactionTime, or rankDelay after a failure. reactionBudget bounds the
+	// former in a function with many outcomes.
+	reactionTime   = 5 * time.Millisecond
+	reactionBudget = time.Second
+	// breakJitter bounds the random delay of a recorded outcome under `holdfast break`.
+	breakJitter = 20 * time.Millisecond
+)
+
+// ordering is the part of a stepRun that follows the trace.
+type ordering struct {
+	// order is nil until the function makes a named call.
+	order *journal.Order
+	// began is when the function did, and lastEvent when it last made a call or got an outcome.
+	began, lastEvent time.Time
+	// overlaps counts the calls that began while another was in progress.
+	overlaps int
+	// turns has the withheld calls, in the order in which they proceed.
+	turns []*turn
+	// The first missing event has had the position gapAt since gapSince.
+	gapAt    int
+	gapSince time.Time
+	// graceUntil belongs to the stretch of early calls with the number disorder.
+	graceUntil time.Time
+	disorder   int
+	paused     time.Duration
+}
+
+// turn is a call that is withheld.
+type turn struct {
+	journal.Place
+	path journal.Path
+	kind turnKind
+	// rank orders the turns at the end of the trace.
+	rank uint64
+	wake chan struct{}
+	// withheld is set once it has waited for a missing event.
+	withheld bool
+}
+
+type turnKind int
+
+const (
+	outcomeTurn turnKind = iota
+	// waitTurn is a wait without an outcome, and callTurn a call that the trace does not have.
+	waitTurn
+	callTurn
+)
+
+// errWithheld reports that the caller's context has ended a call that a replay was holding. That is not
+// recorded, since the call may not belong to the job's path.
+var errWithheld = errors.New("the call was held until its context was done")
+
+// orderOf returns the order of a function, and starts it if necessary.
+func (p *pass) orderOf(s *stepRun) *journal.Order {
+	if s.order == nil {
+		s.order, s.lastEvent = p.run.journal.trace.Order(s.path), s.began
+	}
+	return s.order
+}
+
+// overlapping reports whether the function has had another call in progress during this one.
+func (c *call) overlapping() bool { return c.overlapped || c.step.overlaps != c.overlapsBefore }
+
+// note adds what a function has done to the trace. What it does after the pass has stopped is a reaction
+// to that, which no replay repeats.
+func (p *pass) note(s *stepRun, event journal.Event) {
+	if p.stop != nil || p.run.trouble() != nil {
+		return
+	}
+	order, now := p.orderOf(s), time.Now()
+	p.noteCancellation()
+	event.AtMs, s.lastEvent = uint64(now.Sub(s.began).Milliseconds()), now
+	hadGap := order.Gap(order.End()) != nil
+	p.passPrelude(order.Happen(event))
+	if len(s.turns) > 0 {
+		s.turns[0].nudge()
+	}
+	if hadGap && order.Gap(order.End()) == nil {
+		p.notify() // the new calls of its steps may be held
+	}
+}
+
+// announce is called for a call whose name is valid, before anything is done for it.
+func (c *call) announce(ctx context.Context, path journal.Path) error {
+	if c.stop != nil {
+		return nil
+	}
+	delete(c.expected, string(path))
+	c.run.worker.removed.forget(c.run.Kind(), path)
+	order := c.orderOf(c.step)
+	known := order.Knows(path)
+	if !known && !c.replay.Has(path) {
+		if err := c.holdCall(ctx, path); err != nil {
+			return err
+		}
+	}
+	if !known && ctx.Err() != nil {
+		return nil // a replay may check the context, and skip the call
+	}
+	trace, idle := c.run.journal.trace, time.Since(c.step.lastEvent)
+	c.note(c.step, journal.Event{Type: journal.Called, Path: path, Overlapped: c.step.calls > 1})
+	if trace.Strict && (trace.Branches() || idle > maxUnstoredIdleTime) {
+		c.mustStore = trace.Len()
+	}
+	return nil
+}
+
+// holdCall returns when a new call may start.
+func (c *call) holdCall(ctx context.Context, path journal.Path) error {
+	if owner, _ := c.gapAround(); owner == nil {
+		return nil
+	}
+	if err := c.restartIfMisled(); err != nil {
+		return err
+	}
+	t := &turn{Place: journal.Place{Position: c.step.order.End()}, path: path, kind: callTurn, rank: math.MaxUint64}
+	return c.inTurn(ctx, t, nil)
+}
+
+// gapAround returns the innermost function with a missing event, among the caller and those around it.
+func (c *call) gapAround() (*stepRun, *journal.Gap) {
+	for s := c.step; s != nil && !c.unordered(); s = s.parent {
+		order := c.orderOf(s)
+		if gap := order.Gap(order.End()); gap != nil {
+			return s, gap
+		}
+	}
+	return nil, nil
+}
+
+// receive returns when the caller may get an outcome. replayed means that it was recorded before the
+// call. failure is the recorded failure that the caller is about to see, if any.
+func (c *call) receive(ctx context.Context, path journal.Path, outcome, failure *journal.Entry, replayed bool) error {
+	order := c.orderOf(c.step)
+	if order.Delivered(path) {
+		return nil
+	}
+	t := &turn{Place: order.PlaceOf(path, replayed), path: path, rank: cmp.Or(outcome.Sequence, math.MaxUint64)}
+	ordered := false
+	if order.Replays() && c.stop == nil {
+		err := c.inTurn(ctx, t, func() error {
+			ordered = t.Event != nil && t.Disorder == 0
+			return c.keepTime(ctx, t, replayed)
+		})
+		if err != nil {
+			return err
+		}
+	}
+	if failure != nil {
+		// The cleanup of an earlier attempt resumes.
+		c.canceled = c.canceled || failure.Kind == journal.KindInterrupted && !failure.Deadline && c.run.stopRequested()
+		if !ordered {
+			c.delayFailure(ctx, failure)
+		}
+	}
+	event := journal.Event{Type: journal.Received, Path: path, Overlapped: c.overlapping()}
+	if t.Event != nil {
+		event.Type = t.Event.Type
+	} else if ctx.Err() != nil {
+		event.Type, event.Deadline = journal.GaveUp, timedOut(ctx)
+	}
+	c.note(c.step, event)
+	return nil
+}
+
+func timedOut(ctx context.Context) bool { return errors.Is(ctx.Err(), context.DeadlineExceeded) }
+
+// keepTime delays an outcome whose turn has come, as far as the first run and the mode require.
+func (c *call) keepTime(ctx context.Context, t *turn, replayed bool) error {
+	if !replayed {
+		return nil
+	}
+	gaveUp := t.Event != nil && t.Event.Type == journal.GaveUp
+	if t.withheld && !gaveUp && t.Disorder == 0 && time.Since(c.began) > durationOf(t.TookMs) {
+		c.overdue = true
+		if c.wasLive && timedOut(ctx) {
+			if err := c.restartIfMisled(); err != nil {
+				return err
+			}
+		}
+	}
+	pause := c.reactionPause(t)
+	if c.mode == paced && t.Event != nil && !gaveUp {
+		pause = max(pause, durationOf(t.Event.AtMs)-time.Since(c.step.began))
+	}
+	if c.run.worker.kit != "" {
+		pause += rand.N(breakJitter)
+	}
+	c.pause(context.WithoutCancel(ctx), pause)
+	if gaveUp && ctx.Done() != nil {
+		c.awaitGivingUp(ctx, t)
+	}
+	return nil
+}
+
+// reactionPause returns how much longer the goroutine that got the previous outcome may need.
+func (c *call) reactionPause(t *turn) time.Duration {
+	s, limit := c.step, c.run.worker.delays.scale(reactionTime)
+	if !t.Overlapped && !c.overlapping() {
+		return 0
+	}
+	if t.Event == nil {
+		return limit - time.Since(s.lastEvent)
+	}
+	if t.Previous == nil {
+		return 0
+	}
+	if previous := c.replay.Outcome(t.Previous.Path); previous != nil && previous.Failure() {
+		return min(durationOf(t.PauseMs), c.run.worker.delays.scale(rankDelay)) - time.Since(s.lastEvent)
+	}
+	pause := min(durationOf(t.PauseMs), limit, reactionBudget-s.paused) - time.Since(s.lastEvent)
+	s.paused += max(0, pause)
+	return pause
+}
+
+// awaitGivingUp lets the caller's context end again, as it had before the first run got the outcome.
+func (c *call) awaitGivingUp(ctx context.Context, t *turn) {
+	delays, plainTimeout := c.run.worker.delays, t.Event.Deadline && !t.Event.Overlapped
+	if c.mode != instant || t.Strict && c.strict() && !plainTimeout {
+		c.pause(ctx, durationOf(t.Event.AtMs)+delays.timeout)
+		return
+	}
+	if !t.Event.Deadline && ctx.Done() != c.step.ctx.Done() {
+		c.pause(ctx, delays.scale(maxRankDelay))
+	}
+	c.instantlyGivenUp = c.instantlyGivenUp || ctx.Err() == nil
+}
+
+// pause returns after d, or when ctx is done or the attempt has to end.
+func (c *call) pause(ctx context.Context, d time.Duration) {
+	for until := time.Now().Add(d); d > 0 && ctx.Err() == nil && c.stop == nil && c.run.trouble() == nil; d = time.Until(until) {
+		c.doze(ctx, nil, c.nextChange(), d)
+	}
+}
+
+// inTurn waits for the turn of a call. It then calls first, if that is not nil and the call is ordered,
+// while the later turns still wait.
+func (c *call) inTurn(ctx context.Context, t *turn, first func() error) error {
+	s := c.step
+	s.enqueue(t)
+	defer s.dequeue(t)
+	if t.kind == outcomeTurn {
+		ctx = context.WithoutCancel(ctx) // a recorded outcome does not depend on the context
+	}
+	for {
+		owner, gap := c.gapBefore(t)
+		patience := c.patience(t, gap)
+		switch {
+		case patience <= 0:
+			return nil
+		case gap == nil && s.turns[0] == t:
+			if first == nil {
+				return nil
+			}
+			return first()
+		case ctx.Err() != nil && c.stopError() == nil && gap != nil && gap.Strict:
+			return errWithheld
+		}
+		if err := c.stopError(); err != nil || ctx.Err() != nil {
+			return err
+		}
+		t.withheld = t.withheld || gap != nil
+		if s.turns[0] != t {
+			c.doze(ctx, t.wake, nil, patience)
+			continue
+		}
+		if left := c.timeLeft(owner, gap); left > 0 {
+			c.doze(ctx, t.wake, c.nextChange(), min(left, patience, recheckInterval))
+		} else if err := c.expire(owner, gap, t); err != nil {
+			return err
+		}
+	}
+}
+
+// gapBefore returns the missing event for which a turn has to wait, or nil, and its function.
+func (c *call) gapBefore(t *turn) (*stepRun, *journal.Gap) {
+	for s, before := c.step, t.Position; s != nil && !c.unordered(); s, before = s.parent, math.MaxInt {
+		order := c.orderOf(s)
+		gap := order.Gap(before)
+		for gap != nil {
+			gap.Strict = gap.Strict && c.strict()
+			if gap.Strict || gap.Type != journal.Called || !c.run.worker.removed.has(c.run.Kind(), gap.Path) {
+				break
+			}
+			order.Waive(gap.Position + 1)
+			gap = order.Gap(before)
+		}
+		if gap != nil && (gap.Strict || s == c.step && t.kind != callTurn) {
+			return s, gap
+		}
+		if t.kind == outcomeTurn {
+			break
+		}
+	}
+	return nil, nil
+}
+
+// patience returns how long a turn may still wait before it proceeds out of order.
+func (c *call) patience(t *turn, gap *journal.Gap) time.Duration {
+	const unlimited = time.Duration(math.MaxInt64)
+	s, overlapped := c.step, t.Overlapped
+	if t.kind == waitTurn {
+		overlapped = gap != nil && gap.Overlapped
+	}
+	switch {
+	case c.unordered():
+		return 0
+	case gap == nil && (t.kind == outcomeTurn || c.strict()), gap != nil && gap.Strict:
+		return unlimited
+	case gap == nil, !overlapped && (t.Event != nil || !c.overlapping()):
+		return 0
+	case t.Disorder == 0:
+		return unlimited
+	}
+	if s.disorder != t.Disorder {
+		s.disorder = t.Disorder
+		s.graceUntil = time.Now().Add(c.run.worker.delays.scale(earlyGrace + durationOf(gap.DelayMs)))
+	}
+	return time.Until(s.graceUntil)
+}
+
+// timeLeft returns the time until a missing event expires.
+func (c *call) timeLeft(owner *stepRun, gap *journal.Gap) time.Duration {
+	if owner.gapSince.IsZero() || owner.gapAt != gap.Position {
+		owner.gapAt, owner.gapSince = gap.Position, time.Now()
+	}
+	delays := c.run.worker.delays
+	return delays.scale(durationOf(gap.AtMs)) + delays.timeout - time.Since(owner.gapSince)
+}
+
+// doze releases the lock until one of the channels is ready, ctx is done, or d has passed.
+func (c *call) doze(ctx context.Context, wake, changed <-chan struct{}, d time.Duration) {
+	timer := time.NewTimer(d)
+	defer timer.Stop()
+	c.run.journal.unlocked(func() {
+		select {
+		case <-wake:
+		case <-changed:
+		case <-timer.C:
+		case <-ctx.Done():
+		}
+	})
+}
+
+func (o *ordering) enqueue(t *turn) {
+	t.wake = make(chan struct{}, 1)
+	at, _ := slices.BinarySearchFunc(o.turns, t, func(other, t *turn) int {
+		return cmp.Or(cmp.Compare(other.Position, t.Position), cmp.Compare(other.rank, t.rank), -1)
+	})
+	o.turns = slices.Insert(o.turns, at, t)
+}
+
+// dequeue wakes only the next turn, so that a replay of n concurrent calls takes n wakeups.
+func (o *ordering) dequeue(t *turn) {
+	if at := slices.Index(o.turns, t); at == 0 {
+		o.turns = o.turns[1:]
+	} else {
+		o.turns = slices.Delete(o.turns, at, at+1)
+	}
+	if len(o.turns) > 0 {
+		o.turns[0].nudge()
+	}
+}
+
+func (t *turn) nudge() {
+	select {
+	case t.wake <- struct{}{}:
+	default:
+	}
+}
+
+func durationOf(ms uint64) time.Duration { return time.Duration(ms) * time.Millisecond }

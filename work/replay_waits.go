@@ -1,0 +1,68 @@
+package work
+
+import (
+	"context"
+	"math"
+	"time"
+
+	"github.com/holdfast-registry/holdfast/internal/core/journal"
+)
+
+// This file orders the waits whose place the trace does not have. Spec 9.10 and 9.12.
+
+// raceTime is how long a wait that is ready gives other goroutines to reach theirs.
+const raceTime = 20 * time.Millisecond
+
+// awaitTurn returns when the future may be resolved. Errors: errWithheld, and those that end the attempt.
+func (f *future) awaitTurn(ctx context.Context, c *call) error {
+	order := c.orderOf(c.step)
+	if c.stop != nil || f.failedUnrecorded() != nil || !order.Replays() || order.Delivered(f.path) {
+		return nil
+	}
+	t := &turn{Place: order.PlaceOf(f.path, true), path: f.path, kind: waitTurn, rank: math.MaxUint64}
+	if f.recorded(c) == nil {
+		if t.Event == nil || t.Event.Type != journal.Received {
+			t.Position = order.End()
+		}
+		if err := c.inTurn(ctx, t, nil); err != nil {
+			return err
+		}
+	} else if t.Event != nil {
+		return nil
+	}
+	if err := f.yieldToEarlier(ctx, c); err != errCut { // the wait that follows reports that
+		return err
+	}
+	return nil
+}
+
+// yieldToEarlier records the outcome of a wait that became ready while the job was suspended. Other
+// goroutines may be racing theirs against it, so they go by the time of readiness.
+func (f *future) yieldToEarlier(ctx context.Context, c *call) error {
+	if ctx.Err() != nil || !c.replay.StoppedAt(f.path) || inspectStack().handler {
+		return nil
+	}
+	if err := c.refresh(ctx, f.progress(c).condition); err != nil {
+		return err
+	}
+	ready := f.progress(c)
+	if !ready.done {
+		return nil
+	}
+	// Times are greater than sequences, so the outcomes of steps come first.
+	t := &turn{Place: journal.Place{Position: c.step.order.End()}, path: f.path, rank: ready.atMs}
+	c.step.enqueue(t)
+	defer c.step.dequeue(t)
+	delays := c.run.worker.delays
+	c.pause(ctx, delays.scale(raceTime))
+	for c.step.turns[0] != t && c.stop == nil && ctx.Err() == nil {
+		c.doze(ctx, t.wake, nil, recheckInterval)
+		if c.step.turns[0] == t && f.recorded(c) != nil {
+			c.pause(ctx, delays.scale(reactionTime)) // otherwise its write takes that long
+		}
+	}
+	if c.stop != nil || ctx.Err() != nil {
+		return nil
+	}
+	return f.advance(ctx, c)
+}

@@ -1,0 +1,135 @@
+package work
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/holdfast-registry/holdfast/internal/core/journal"
+	"github.com/holdfast-registry/holdfast/internal/core/retry"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// Go cannot tell whether a goroutine of the handler is still on its way to a call, so every suspension
+// is provisional. This file confirms it, or wakes the job for a late call. Spec 9.14.
+
+const (
+	// confirmDelay is how long the goroutines of a suspended handler have to make a call.
+	confirmDelay = 20 * time.Second
+	// wakeTimeout bounds the retries of a wake or a confirmation.
+	wakeTimeout = time.Minute
+	// returnKey stands for the handler's return among the late calls.
+	returnKey = "work.return"
+)
+
+// provisional outlives its attempt, so it refers to neither the attempt nor the journal.
+type provisional struct {
+	worker *Worker
+	jobID  string
+	token  uint64
+	// unwind cancels the handler's context.
+	unwind context.CancelCauseFunc
+	// previous is the late call that woke the job for this attempt.
+	previous *registry.LateCall
+
+	mu sync.Mutex
+	// parked is set once the job is suspended.
+	parked bool
+	late   *registry.LateCall
+	// toldAt is when the handler last learned of the suspension, from an error or from its context.
+	toldAt time.Time
+	// stop ends the wait for the confirmation.
+	stop func()
+}
+
+func (p *pass) newProvisional() *provisional {
+	r := p.run
+	return &provisional{
+		worker: r.worker, jobID: r.process.ID, token: r.granted.FencingToken, unwind: p.cancel, previous: r.process.Runs.LateCall, toldAt: time.Now(),
+	}
+}
+
+// begin is called when the job has been suspended. ctx ends when the worker begins to shut down, and the
+// job then wakes by itself.
+func (s *provisional) begin(ctx context.Context) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.parked = true; s.late != nil {
+		go s.update(s.late)
+		return
+	}
+	timer := time.AfterFunc(confirmDelay, func() {
+		if s.end() {
+			s.update(nil)
+		}
+	})
+	unwatch := context.AfterFunc(ctx, func() { s.end() })
+	s.stop = func() {
+		timer.Stop()
+		unwatch()
+		s.worker.suspended.CompareAndDelete(s.jobID, s)
+	}
+	s.worker.suspended.Store(s.jobID, s)
+}
+
+// end unwinds what is left of the handler. It reports whether the suspension has yet to be confirmed.
+func (s *provisional) end() (open bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.endLocked()
+}
+
+func (s *provisional) endLocked() (open bool) {
+	s.toldAt = time.Now()
+	s.unwind(ErrWaiting)
+	if s.stop == nil {
+		return false
+	}
+	s.stop()
+	s.stop = nil
+	return true
+}
+
+// wake reports a late call, which was made at a time after the handler began.
+func (s *provisional) wake(key string, at time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	key = rules.CutText(journal.Truncate(key), journal.MaxPathBytes)
+	// A call that this attempt has waited for in vain, and that comes at once now, reacts to the suspension.
+	reaction := s.previous != nil && s.previous.Path == key && time.Since(s.toldAt) < concurrentQuietTime
+	if s.late != nil || reaction {
+		return
+	}
+	s.late = &registry.LateCall{Path: key, AtMs: uint64(at.Milliseconds())}
+	s.endLocked()
+	s.worker.logger.Warn("handler was still running when its job was suspended; move slow code into a step", "job", s.jobID, "step", key)
+	if s.parked {
+		go s.update(s.late)
+	}
+}
+
+// update wakes the job, or confirms its suspension if late is nil.
+func (s *provisional) update(late *registry.LateCall) {
+	ctx, cancel := context.WithTimeout(registry.WithOptions(context.Background(), ownCalls), wakeTimeout)
+	defer cancel()
+	change := registry.ProcessUpdate{Suspension: &registry.SuspensionUpdate{FencingToken: s.token, Late: late}}
+	for tries := 1; ; tries++ {
+		_, err := s.worker.registry.UpdateProcess(ctx, s.jobID, change)
+		if err == nil {
+			return
+		}
+		if !retry.Transient(err) || !retry.Sleep(ctx, retry.Delay(registry.AsError(err), tries)) {
+			s.worker.logger.Debug("failed to update the suspension of a job", "job", s.jobID, "error", err)
+			return
+		}
+	}
+}
+
+// unwindSuspended ends the handler that an earlier attempt at a job has left running, since that may
+// hold a lock which the replay needs.
+func (w *Worker) unwindSuspended(jobID string) {
+	if earlier, found := w.suspended.Load(jobID); found {
+		earlier.(*provisional).end()
+	}
+}

@@ -1,0 +1,75 @@
+package work
+
+import (
+	"context"
+	"time"
+
+	"github.com/holdfast-registry/holdfast/internal/core/journal"
+)
+
+// This file stores the trace with the journal's entries. Each write has all the events that are not known
+// to be stored, so concurrent writes leave no gap, in whatever order they succeed. Spec 9.11.
+
+const (
+	// maxSharedEvents is how many events concurrent writes may repeat. With more, one write goes first.
+	maxSharedEvents = 16
+	// maxUnstoredIdleTime is how long a strict function may spend between calls before its next step is
+	// taken for a choice, which is stored before the step runs.
+	maxUnstoredIdleTime = 50 * time.Millisecond
+)
+
+// withTrace adds the unstored events to an entry, and calls write.
+func (r *Run) withTrace(ctx context.Context, entry *journal.Entry, write func() error) error {
+	j := &r.journal
+	switch {
+	case !entry.Carries():
+		return write()
+	case !entry.HasRoomForTrace():
+		if err := r.storeTrace(ctx, j.trace.Len()); err != nil {
+			return err
+		}
+		return write()
+	}
+	written := false
+	if len(j.trace.Unstored()) > maxSharedEvents {
+		err := j.exclusively(j.tracing, func() error {
+			if written = len(j.trace.Unstored()) > maxSharedEvents; written {
+				return r.attachTrace(ctx, entry, write)
+			}
+			return nil
+		})
+		if written {
+			return err
+		}
+	}
+	return r.attachTrace(ctx, entry, write)
+}
+
+// storeTrace stores at least the first n events, in notes.
+func (r *Run) storeTrace(ctx context.Context, n int) error {
+	j := &r.journal
+	if j.trace.Stored() >= n {
+		return nil
+	}
+	return j.exclusively(j.tracing, func() error {
+		if j.trace.Stored() >= n {
+			return nil
+		}
+		return r.attachTrace(ctx, nil, func() error { return nil })
+	})
+}
+
+func (r *Run) attachTrace(ctx context.Context, carrier *journal.Entry, write func() error) error {
+	trace := r.journal.trace
+	n := trace.Len()
+	for _, note := range journal.Attach(trace.Unstored(), carrier) {
+		if err := r.record(ctx, note.Entry); err != nil {
+			return err
+		}
+	}
+	if err := write(); err != nil {
+		return err
+	}
+	trace.MarkStored(n)
+	return nil
+}
