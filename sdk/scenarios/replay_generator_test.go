@@ -75,7 +75,7 @@ func (g *generator) timed(op string, leastMs, mostMs int) *node {
 func (g *generator) addCancellation(p *plan) {
 	p.Cleanup = g.cleanup()
 	if g.chance(70) {
-		p.Cleanup.Ops = []*node{g.pause(), g.step(0, 30)}
+		p.Cleanup.Ops = []*node{g.pause(), g.call(0, 30)}
 	}
 	for _, n := range p.Ops {
 		if n.Op == "step" && n.Ops != nil && n.Fail == "" {
@@ -116,6 +116,8 @@ func (g *generator) topLevel() []*node {
 func (g *generator) construct(at place) []*node {
 	inner := place{at.depth + 1, at.inStep}
 	switch roll := g.IntN(100); {
+	case roll < 3:
+		return []*node{g.raceOfTimers(at)}
 	case roll < 28:
 		return []*node{g.race(at)}
 	case roll < 48:
@@ -124,7 +126,9 @@ func (g *generator) construct(at place) []*node {
 		return []*node{g.choose()}
 	case roll < 62:
 		return []*node{g.request()}
-	case roll < 67:
+	case roll < 65 && !g.released:
+		return []*node{g.poll()}
+	case roll < 68:
 		return []*node{g.children()}
 	case roll < 75:
 		return []*node{g.limiter(func() []*node { return g.line(0, 150) })}
@@ -254,6 +258,23 @@ func (g *generator) children() *node {
 		n.Ops = append(n.Ops, g.child(0, 500))
 	}
 	return n
+}
+
+// poll has a step beside it, which keeps the job from being suspended for a while.
+func (g *generator) poll() *node {
+	poll := g.timed("poll", 150, 400)
+	poll.Style, poll.Ops = g.oneOf("again", "settle"), []*node{g.child(600, 1200)}
+	n := g.node("all")
+	n.Style, n.Branches = "group", [][]*node{{poll}, {g.step(300, 900)}}
+	return n
+}
+
+// raceOfTimers has two timers that are usually both due when the job is woken.
+func (g *generator) raceOfTimers(at place) *node {
+	n := g.node("race")
+	n.Style, n.Losers = "first", g.losers(at)
+	n.Branches = [][]*node{{g.timed("timer", 1000, 1030)}, {g.timed("timer", 1000, 1030)}}
+	return g.decision(n)
 }
 
 // decision adds the call with which the handler acts on a choice.

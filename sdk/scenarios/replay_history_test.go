@@ -26,19 +26,19 @@ type history struct {
 	mode     replayMode
 	seen     []observation
 	record   registry.ProcessRecord
-	// entries has the kind of the last journal entry with each name.
-	entries map[string]string
+	// dueMs has the time at which each recorded timer is due.
+	dueMs map[string]uint64
 
 	nodes   map[string]*node
 	parents map[*node]*node
 }
 
 // deliveryMargin bounds how long before its report a function may have received an outcome. A
-// longer pause of the worker makes its delays late, which is reported.
+// pause of the whole worker does not count, because it delays the other reports too.
 const deliveryMargin = 250 * time.Millisecond
 
 func newHistory(p plan) *history {
-	h := &history{plan: p, entries: make(map[string]string), nodes: make(map[string]*node), parents: make(map[*node]*node)}
+	h := &history{plan: p, dueMs: make(map[string]uint64), nodes: make(map[string]*node), parents: make(map[*node]*node)}
 	h.index(p.root())
 	return h
 }
@@ -77,7 +77,7 @@ func (h *history) inChild(n *node) bool {
 func callsOf(ops []*node) (calls []*node) {
 	for _, n := range ops {
 		switch n.Op {
-		case "step", "timer", "signal", "child", "children":
+		case "step", "timer", "signal", "child", "children", "poll":
 			calls = append(calls, n)
 		default:
 			calls = append(calls, callsOf(n.parts())...)

@@ -6,6 +6,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"path"
 	"slices"
 	"strings"
 	"sync"
@@ -193,10 +194,13 @@ func (j *watchedJob) history() *history {
 	for _, event := range j.journal {
 		var entry struct {
 			Name, Kind string
+			DelayMs    uint64 `json:"delay_ms"`
 			Error      struct{ Code, Message string }
 		}
 		_ = json.Unmarshal(event.Payload, &entry) // not every event is an entry
-		h.entries[entry.Name[strings.LastIndex(entry.Name, "/")+1:]] = entry.Kind
+		if entry.Kind == "timer" {
+			h.dueMs[path.Base(entry.Name)] = event.OccurredAtMs + entry.DelayMs
+		}
 		if entry.Kind == "warning" && entry.Error.Code == rules.WarningReplayTimeout {
 			j.note("stalled", entry.Error.Message)
 		}

@@ -124,7 +124,7 @@ func (h *history) acts(n *node) (acts []choice) {
 		}
 		acted := o.Type == "start" && !h.stale(i)
 		if n.Act.Op == "timer" {
-			abandoned := h.entries[o.Name] != "" && !h.any(outcomeFor(o.Name))
+			abandoned := h.dueMs[o.Name] > 0 && !h.any(outcomeFor(o.Name))
 			acted = o.outcome() || abandoned && i == h.last(end, about("call", o.Name))
 		}
 		if acted {
@@ -209,8 +209,8 @@ func (h *history) checkKnownChoices() []finding {
 		case o.Type != "decide":
 		case n.Op == "version" && h.versioned && o.Value != "1":
 			return []finding{violation("a new job has an old version", n, "%s at %d", o.Name, i)}
-		case n.Op == "select" && n.Style == "timers" && o.Value != "10":
-			f := violation("a select ignores the time of readiness", n, "%s at %d", o.Name, i)
+		case n.Op == "select" && n.Style == "timers" && o.Value != "10", n.Op == "race" && h.laterTimerWon(n, i):
+			f := violation("a choice ignores the time of readiness", n, "%s at %d", o.Name, i)
 			if h.releaseTookPart() {
 				f.excuse = excuseRelease
 			}
@@ -218,6 +218,20 @@ func (h *history) checkKnownChoices() []finding {
 		}
 	}
 	return nil
+}
+
+// laterTimerWon reports whether a race of two timers, which were both due before the run began, has
+// been won by the later one. In Go, the goroutine that arrives first wins.
+func (h *history) laterTimerWon(n *node, decided int) bool {
+	o := h.seen[decided]
+	losers := slices.Concat(slices.Collect(maps.Values(losersOf(n, o.Value)))...)
+	members := slices.Concat(n.Branches...)
+	if h.language == "go" || len(members) != 2 || len(losers) != 1 || h.before(decided, about("decide", n.Name)) {
+		return false
+	}
+	loserMs := h.dueMs[losers[0].Name]
+	winnerMs := h.dueMs[members[1-slices.Index(members, losers[0])].Name]
+	return 0 < loserMs && loserMs < winnerMs && int64(winnerMs) < h.beginning(o.Run).AtMs
 }
 
 // checkMaps checks that no map runs more items than its limit.

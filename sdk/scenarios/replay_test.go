@@ -159,8 +159,15 @@ func (r *replays) disturb(commands []workerCommand, reports string, submitted <-
 		workers = append(workers, start(i))
 	}
 	for round, left := 0, 2; left > 0; round++ {
-		time.Sleep(milliseconds(1000 + random.IntN(2000)))
 		i := round % len(workers)
+		time.Sleep(milliseconds(800 + random.IntN(1700)))
+		if random.IntN(3) == 0 {
+			r.count("fault: worker paused")
+			_ = workers[i].Process.Signal(syscall.SIGSTOP) // an exit is reported below
+			time.Sleep(700 * time.Millisecond)
+			_ = workers[i].Process.Signal(syscall.SIGCONT)
+			time.Sleep(500 * time.Millisecond)
+		}
 		select {
 		case <-workers[i].exited:
 			output := workers[i].output.Bytes()

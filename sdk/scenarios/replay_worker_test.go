@@ -86,7 +86,9 @@ const (
 
 	largeBytes = 1<<20 + 1000
 	// lateMs is by how much a delay has to be overdue to be reported.
-	lateMs = 500
+	lateMs = 1500
+	// mostPolls is far more than a child needs.
+	mostPolls = 1000
 )
 
 // queues are the limiters that all jobs of the process share.
@@ -220,6 +222,8 @@ func (f *function) perform(ctx context.Context, n *node) error {
 		return f.observe(ctx, n, func() (string, error) { return "", f.future(ctx, n).await(ctx) })
 	case "children":
 		return f.observe(ctx, n, func() (string, error) { return "", f.children(ctx, n) })
+	case "poll":
+		return f.observe(ctx, n, func() (string, error) { return "", f.poll(ctx, n) })
 	case "all":
 		return f.all(ctx, n)
 	case "map":
@@ -360,6 +364,24 @@ func (f *function) children(ctx context.Context, n *node) error {
 	}
 	_, err := group(ctx, children...).Await(ctx)
 	return err
+}
+
+// poll waits for a child under a timeout, again and again, or once and then with Settle.
+func (f *function) poll(ctx context.Context, n *node) error {
+	child := f.spawn(ctx, n.Ops[0])
+	for range mostPolls {
+		limited, cancel := context.WithTimeout(ctx, time.Duration(n.Ms)*time.Millisecond)
+		_, err := child.Await(limited)
+		cancel()
+		if outcomeOf("", err) != "!interrupted" || ctx.Err() != nil {
+			return err
+		}
+		if n.Style == "settle" {
+			_, err := work.Settle(ctx, child).Await(ctx)
+			return err
+		}
+	}
+	return work.Fail("spins", nil)
 }
 
 func (f *function) all(ctx context.Context, n *node) error {

@@ -1,6 +1,7 @@
 """The Python worker of the replay test: see sdk/scenarios/README.md. It needs Python 3.11."""
 
 import asyncio
+import contextlib
 import json
 import os
 import random
@@ -27,7 +28,8 @@ Choices = dict[str, str]
 RELEASE = os.environ.get("SCENARIO_RELEASE", "")
 REPORTS = os.open(os.environ["SCENARIO_REPORTS"], os.O_WRONLY | os.O_APPEND)
 LARGE_BYTES = 2**20 + 1000
-LATE_SECONDS = 0.5
+LATE_SECONDS = 1.5
+MOST_POLLS = 1000
 BACKOFF = Backoff(first=0.05, longest=0.2)
 
 queues: defaultdict[str, asyncio.Semaphore] = defaultdict(asyncio.Semaphore)
@@ -97,13 +99,15 @@ class Function:
     async def perform(self, node: Node) -> None:
         match node["op"]:
             case "step":
-                await self.observe("call", "got", node, lambda: self.step(node))
+                await self.observe(node, lambda: self.step(node))
             case "delay":
                 await self.delay(node)
             case "timer" | "signal" | "child":
-                await self.observe("call", "got", node, lambda: self.wait(node))
+                await self.observe(node, lambda: self.wait(node))
             case "children":
-                await self.observe("call", "got", node, lambda: self.children(node))
+                await self.observe(node, lambda: self.children(node))
+            case "poll":
+                await self.observe(node, lambda: self.poll(node))
             case "all":
                 await self.all(node)
             case "map":
@@ -117,7 +121,7 @@ class Function:
             case "timeout":
                 await self.timeout(node)
             case "select":
-                winners = await self.observe("call", "got", node, lambda: self.select(node))
+                winners = await self.observe(node, lambda: self.select(node))
                 await self.decide(node, winners)
             case "version":
                 await self.version(node)
@@ -142,17 +146,15 @@ class Function:
             self.report("between", node["name"], cut=True)
             raise
 
-    async def observe(
-        self, before: str, after: str, node: Node, call: Callable[[], Awaitable[str]]
-    ) -> str:
-        self.report(before, node["name"])
+    async def observe(self, node: Node, call: Callable[[], Awaitable[str]]) -> str:
+        self.report("call", node["name"])
         try:
             value = await call()
         except BaseException as error:
             cut = isinstance(error, asyncio.CancelledError)
-            self.report(after, node["name"], outcome_of(error), cut)
+            self.report("got", node["name"], outcome_of(error), cut)
             raise
-        self.report(after, node["name"], value)
+        self.report("got", node["name"], value)
         return value
 
     async def step(self, node: Node) -> str:
@@ -211,6 +213,19 @@ class Function:
         children = [self.future(child) for child in node["ops"]]
         await (self.run.settle if node.get("style") == "settle" else self.run.all)(children)
         return ""
+
+    async def poll(self, node: Node) -> str:
+        child = self.future(node["ops"][0])
+        for _ in range(MOST_POLLS):
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(node["ms"] / 1000):
+                    await child
+                return ""
+            if node["style"] == "settle":
+                if isinstance(outcome := (await self.run.settle([child]))[0], StepError):
+                    raise outcome
+                return ""
+        raise PermanentError("spins")
 
     async def all(self, node: Node) -> None:
         slots = asyncio.Semaphore(node.get("limit", 0))
@@ -317,7 +332,7 @@ class Function:
         if not RELEASE and self.run.handler_version:
             await self.decide(node, str(self.run.handler_version))
         else:
-            await self.decide(node, await self.observe("call", "got", node, marker))
+            await self.decide(node, await self.observe(node, marker))
 
 
 async def first_done(started: list[asyncio.Task[Any]]) -> str:

@@ -34,7 +34,8 @@ type Choices = Record<string, string>;
 const release = process.env.SCENARIO_RELEASE ?? "";
 const reports = openSync(process.env.SCENARIO_REPORTS ?? "", "a");
 const largeBytes = 2 ** 20 + 1000;
-const lateMs = 500;
+const lateMs = 1500;
+const mostPolls = 1000;
 /** A call of a job that is not strict never settles once its attempt has ended, and would block a shared queue. */
 const queueTimeoutMs = 2000;
 
@@ -150,6 +151,8 @@ class FunctionRun {
         return this.#observe(node, () => this.#future(node).then(() => ""));
       case "children":
         return this.#observe(node, () => this.#children(node));
+      case "poll":
+        return this.#observe(node, () => this.#poll(node));
       case "all":
         return this.#all(node);
       case "map":
@@ -238,6 +241,18 @@ class FunctionRun {
     const children = ops.map((child) => this.#future(child));
     await (style === "settle" ? this.#run.allSettled(children) : this.#run.all(children));
     return "";
+  }
+
+  async #poll({ ops = [], ms, style }: Node): Promise<string> {
+    const children = ops.map((child) => this.#future(child));
+    for (let polls = 0; polls < mostPolls; polls++) {
+      if (await Promise.race([...children, sleep(ms, false)])) return "";
+      if (style !== "settle") continue;
+      const [outcome] = await this.#run.allSettled(children);
+      if (outcome?.status === "rejected") throw outcome.reason;
+      return "";
+    }
+    throw new PermanentError("spins");
   }
 
   async #all(node: Node): Promise<void> {
