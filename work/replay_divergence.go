@@ -3,6 +3,7 @@ package work
 import (
 	"fmt"
 	"os"
+	"slices"
 	"strconv"
 	"sync"
 	"time"
@@ -52,6 +53,7 @@ func (p *pass) unordered() bool {
 
 // restartIfMisled restarts the handler if the timing of this pass may have changed its path.
 func (c *call) restartIfMisled() error {
+	c.overdue = c.overdue || slices.ContainsFunc(c.step.turns, (*turn).overdue)
 	switch {
 	case c.instantlyGivenUp && c.mode == instant:
 		return c.restartIn(withholding)

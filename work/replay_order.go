@@ -54,8 +54,15 @@ type turn struct {
 	// rank orders the turns at the end of the trace.
 	rank uint64
 	wake chan struct{}
-	// withheld is set once it has waited for a missing event.
+	// withheld is set once it has waited for a missing event. began is when its call did.
 	withheld bool
+	began    time.Time
+}
+
+// overdue reports whether an outcome has been withheld for longer than its call took in the first run.
+func (t *turn) overdue() bool {
+	gaveUp := t.Event != nil && t.Event.Type == journal.GaveUp
+	return t.kind == outcomeTurn && t.withheld && !gaveUp && t.Disorder == 0 && time.Since(t.began) > durationOf(t.TookMs)
 }
 
 type turnKind int
@@ -156,7 +163,7 @@ func (c *call) receive(ctx context.Context, path journal.Path, outcome, failure 
 	if order.Delivered(path) {
 		return nil
 	}
-	t := &turn{Place: order.PlaceOf(path, replayed), path: path, rank: cmp.Or(outcome.Sequence, math.MaxUint64)}
+	t := &turn{Place: order.PlaceOf(path, replayed), path: path, rank: cmp.Or(outcome.Sequence, math.MaxUint64), began: c.began}
 	ordered := false
 	if order.Replays() && c.stop == nil {
 		err := c.inTurn(ctx, t, func() error {
@@ -192,7 +199,7 @@ func (c *call) keepTime(ctx context.Context, t *turn, replayed bool) error {
 		return nil
 	}
 	gaveUp := t.Event != nil && t.Event.Type == journal.GaveUp
-	if t.withheld && !gaveUp && t.Disorder == 0 && time.Since(c.began) > durationOf(t.TookMs) {
+	if t.overdue() {
 		c.overdue = true
 		if c.wasLive && timedOut(ctx) {
 			if err := c.restartIfMisled(); err != nil {
@@ -326,7 +333,7 @@ func (c *call) patience(t *turn, gap *journal.Gap) time.Duration {
 	switch {
 	case c.unordered():
 		return 0
-	case gap == nil && (t.kind == outcomeTurn || c.strict()), gap != nil && gap.Strict:
+	case gap == nil && t.kind == outcomeTurn, gap != nil && gap.Strict:
 		return unlimited
 	case gap == nil, !overlapped && (t.Event != nil || !c.overlapping()):
 		return 0

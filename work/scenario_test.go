@@ -24,6 +24,9 @@ type scenario struct {
 	r work.Registry
 	// deployed tells a handler to behave as newer code, or a provider to be back.
 	deployed atomic.Bool
+	// options are those of the handler, and runs counts how often it has been called.
+	options []work.HandlerOption
+	runs    atomic.Int64
 
 	mu      sync.Mutex
 	effects []string
@@ -40,7 +43,24 @@ type scenarioHandler func(ctx context.Context, s script) (any, error)
 
 func play(t *testing.T, handler scenarioHandler, test func(s *scenario), opts ...work.Option) {
 	t.Helper()
-	s := new(scenario)
+	new(scenario).play(t, handler, test, opts...)
+}
+
+// playStrict declares a version.
+func playStrict(t *testing.T, handler scenarioHandler, test func(s *scenario), opts ...work.Option) {
+	t.Helper()
+	s := &scenario{options: []work.HandlerOption{work.HandlerVersion(1)}}
+	s.play(t, handler, test, opts...)
+}
+
+// playBoth plays a scenario without and with a version.
+func playBoth(t *testing.T, handler scenarioHandler, test func(s *scenario), opts ...work.Option) {
+	t.Run("lenient", func(t *testing.T) { play(t, handler, test, opts...) })
+	t.Run("strict", func(t *testing.T) { playStrict(t, handler, test, opts...) })
+}
+
+func (s *scenario) play(t *testing.T, handler scenarioHandler, test func(s *scenario), opts ...work.Option) {
+	t.Helper()
 	worktest.Run(t, s.setup(handler), func(t *testing.T, r work.Registry) {
 		s.T, s.r = t, r
 		submit(t, r, "job", nil, opts...)
@@ -50,7 +70,10 @@ func play(t *testing.T, handler scenarioHandler, test func(s *scenario), opts ..
 
 func (s *scenario) setup(handler scenarioHandler) func(*work.Worker) {
 	return func(w *work.Worker) {
-		work.Handle(w, "job", func(ctx context.Context, run *work.Run, _ any) (any, error) { return handler(ctx, script{s, run}) })
+		work.HandleWith(w, "job", func(ctx context.Context, run *work.Run, _ any) (any, error) {
+			s.runs.Add(1)
+			return handler(ctx, script{s, run})
+		}, s.options...)
 	}
 }
 

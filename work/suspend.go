@@ -83,6 +83,8 @@ type wait struct {
 	quiet time.Duration
 	// inBranch marks a wait on another goroutine than the handler's.
 	inBranch bool
+	// besideStep is the step whose function has started that goroutine, if any.
+	besideStep journal.Path
 }
 
 // land takes a call out of flight.
@@ -103,7 +105,15 @@ func (c *call) block(ctx context.Context, w *wait) error {
 		if err := c.run.mayPark(); err != nil {
 			return c.ours(err)
 		}
-		w.ctx, w.quiet, w.inBranch = ctx, quietTime, c.pass.named && !inspectStack().handler
+		var stack stack
+		if c.pass.named {
+			stack = inspectStack()
+			w.inBranch = !stack.handler
+		}
+		if w.inBranch && stack.steps == 0 && c.step.parent != nil {
+			w.besideStep = c.step.path
+		}
+		w.ctx, w.quiet = ctx, quietTime
 		if w.inBranch {
 			w.quiet = concurrentQuietTime
 		}
@@ -246,6 +256,11 @@ func (p *pass) suspendIfQuiet() time.Duration {
 			if w.siblings == nil {
 				p.parking.ProcessID = max(p.parking.ProcessID, w.child)
 			}
+		}
+	}
+	for w := range p.waits {
+		if w.besideStep != "" {
+			p.run.warnOnce("a goroutine of a step suspends the job, so the step's function runs again: put its own work into an inner step", w.besideStep.String())
 		}
 	}
 	p.parking.Provisional = p.named

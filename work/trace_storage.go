@@ -62,7 +62,7 @@ func (r *Run) storeTrace(ctx context.Context, n int) error {
 func (r *Run) attachTrace(ctx context.Context, carrier *journal.Entry, write func() error) error {
 	trace := r.journal.trace
 	n := trace.Len()
-	for _, note := range journal.Attach(trace.Unstored(), carrier) {
+	for _, note := range journal.Attach(trace.Unstored(), carrier, r.granted.FencingToken) {
 		if err := r.record(ctx, note.Entry); err != nil {
 			return err
 		}

@@ -59,7 +59,7 @@ func (d *advance) withTrace(writes []journal.Write) (_ []journal.Write, attached
 			Overlapped: m.Overlapped, Foreign: m.Foreign, Deadline: m.Deadline,
 		}
 	}
-	return append(journal.Attach(events, carrier), writes...), true
+	return append(journal.Attach(events, carrier, d.lease.FencingToken), writes...), true
 }
 
 // traceOf returns an entry's part of the trace.

@@ -103,6 +103,8 @@ type Entry struct {
 	Cleanup bool `json:"cleanup,omitempty"`
 	// Trace has the events since the previous entry, in their stored form. Spec 9.11.
 	Trace []string `json:"trace,omitempty"`
+	// FencingToken keeps a note of the trace from being taken for a repeat of an earlier attempt's.
+	FencingToken uint64 `json:"fencing_token,omitempty"`
 
 	// The remaining fields keep counted steps aligned. Spec 9.7.
 	Used       *Usage       `json:"used,omitempty"`

@@ -148,8 +148,8 @@ func (e *Entry) Carries() bool { return e.Path != "" && e.Kind != KindCounted }
 func (e *Entry) HasRoomForTrace() bool { return len(e.Value) <= maxCarrierBytes }
 
 // Attach stores events with an entry that [Entry.Carries] them, or that is nil. It returns the notes
-// for those that do not fit, which must be written first.
-func Attach(events []Event, carrier *Entry) (notes []Write) {
+// for those that do not fit, which must be written first. fencingToken is that of the attempt.
+func Attach(events []Event, carrier *Entry, fencingToken uint64) (notes []Write) {
 	for len(events) > 0 {
 		n := 0
 		for bytes := 0; n < len(events) && bytes < maxTraceBytes; n++ {
@@ -159,7 +159,7 @@ func Attach(events []Event, carrier *Entry) (notes []Write) {
 			carrier.Trace = encodeEvents(events, carrier.Path)
 			break
 		}
-		notes = append(notes, Write{Entry: &Entry{Kind: KindTrace, Trace: encodeEvents(events[:n], "")}})
+		notes = append(notes, Write{Entry: &Entry{Kind: KindTrace, FencingToken: fencingToken, Trace: encodeEvents(events[:n], "")}})
 		events = events[n:]
 	}
 	return notes

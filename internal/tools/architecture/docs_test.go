@@ -236,8 +236,12 @@ func TestCitationsOfTheContract(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	replay, err := os.ReadFile(filepath.Join(root, "docs/reference/replay.md"))
+	if err != nil {
+		t.Fatal(err)
+	}
 	sections := make(map[string]bool)
-	for _, match := range specHeading.FindAllStringSubmatch(string(spec), -1) {
+	for _, match := range specHeading.FindAllStringSubmatch(string(spec)+string(replay), -1) {
 		if sections[match[1]] {
 			t.Errorf("docs/reference/spec.md has section %s twice", match[1])
 		}

@@ -1,0 +1,110 @@
+package journal
+
+import (
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// stored returns the entries as a reader gets them.
+func stored(t *testing.T, entries ...*Entry) (events []registry.ProcessEvent) {
+	for i, entry := range entries {
+		request, err := entry.Request()
+		if err != nil {
+			t.Fatal(err)
+		}
+		if len(request.Payload) > registry.MaxJSONBytes {
+			t.Fatalf("the %s has %d bytes", entry.Kind, len(request.Payload))
+		}
+		events = append(events, registry.ProcessEvent{Sequence: uint64(i + 1), EventType: request.EventType, Payload: request.Payload, ReplayKey: request.Replay.Key})
+	}
+	return events
+}
+
+func eventsOf(j *Journal, kept uint64) (events []Event) {
+	for _, entry := range j.traced {
+		events = append(events, entry.Events(kept, func() *Journal { return j })...)
+	}
+	return events
+}
+
+func TestAttach_StoresEveryEventInOrder(t *testing.T) {
+	few := []Event{
+		{Type: Called, Path: "own", AtMs: 12},
+		{Type: Received, Path: "a b/c", Overlapped: true},
+		{Type: GaveUp, Step: "outer step", Path: "outer step/9", AtMs: 3, Overlapped: true, Deadline: true},
+		{Type: Retried, Step: "outer step"},
+		{Type: Called, Path: "7", Foreign: true},
+		{Type: Waived, Path: "@"},
+		{Type: Canceled, AtMs: 1},
+	}
+	many := slices.Repeat([]Event{{Type: Called, Path: Path(strings.Repeat("\u2028", MaxPathBytes/3))}}, 1000)
+	large := registry.JSON(`"` + strings.Repeat("x", registry.MaxJSONBytes-100) + `"`)
+	for name, test := range map[string]struct {
+		events   []Event
+		value    registry.JSON
+		hasNotes bool
+	}{
+		"with the entry": {few, registry.JSON("1"), false},
+		"many events":    {many, registry.JSON("1"), true},
+		"a large value":  {few, large, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			carrier := &Entry{Kind: KindResult, Path: "own", Value: test.value}
+			var entries []*Entry
+			for _, note := range Attach(test.events, carrier, 1) {
+				entries = append(entries, note.Entry)
+			}
+			if len(entries) > 0 != test.hasNotes {
+				t.Errorf("got %d notes", len(entries))
+			}
+			if got := eventsOf(Load(stored(t, append(entries, carrier)...)), 0); !reflect.DeepEqual(got, test.events) {
+				t.Errorf("read %.500v, want %.500v", got, test.events)
+			}
+		})
+	}
+}
+
+func TestEvents_ContinueRetainsOnlyThoseOfRetainedEntries(t *testing.T) {
+	kept := &Entry{Kind: KindResult, Path: "a", Value: registry.JSON("1"), Trace: []string{"c", "c b", "r b", "x", "r"}}
+	again := &Entry{Kind: KindResult, Path: "b", Value: registry.JSON("2"), Trace: []string{"c"}}
+	want := []Event{{Type: Called, Path: "a"}, {Type: Received, Path: "a"}, {Type: Retried}, {Type: Called, Path: "b"}}
+	if got := eventsOf(Load(stored(t, kept, again)), 1); !reflect.DeepEqual(got, want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
+}
+
+func TestPath_NumbersTheRepeatedWaitsForAChild(t *testing.T) {
+	third := Path("a/child").NextAwait().NextAwait()
+	if third != "a/child/work.await 3" || third.Awaited() != "a/child" {
+		t.Errorf("the third wait is %q, for %q", third, third.Awaited())
+	}
+	for _, other := range []Path{"a", "work.await 2", "a/work.await 1", "a/work.await x"} {
+		if other.Awaited() != other {
+			t.Errorf("%q is taken for a repeated wait", other)
+		}
+	}
+}
+
+// Anyone with the role app can append an entry, so no stored trace may crash or hang a worker.
+func FuzzTrace(f *testing.F) {
+	f.Add("c*12 a\nr\n@outer\ng!3 outer/b\nf\n@\nx\nw a")
+	f.Add("c99999999999999999999999\n \n?\nr*~! ")
+	f.Fuzz(func(t *testing.T, items string) {
+		j := New()
+		j.Add(&Entry{Kind: KindResult, Path: "own", Sequence: 1, Trace: strings.Split(items, "\n")})
+		trace := j.Trace(0)
+		trace.Prelude(j)
+		for step := range trace.functions {
+			order := trace.Order(step)
+			order.PlaceOf("own", true)
+			order.Waive(order.End())
+			if missing := order.MissingCall(); missing != nil {
+				t.Errorf("%+v is missing after everything was waived", missing)
+			}
+		}
+	})
+}

@@ -1,0 +1,353 @@
+package work_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/holdfast-registry/holdfast/internal/core/journal"
+	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/work"
+)
+
+// take runs a step that has its effect and then takes a while.
+func (s script) take(ctx context.Context, name string, d time.Duration) error {
+	_, err := work.Do(ctx, s.run, name, s.slow(name, d))
+	return err
+}
+
+func (s script) replaying() bool { return s.run.Attempt() > 1 }
+
+// race returns the index of the branch that returns first, and a function that waits for the others.
+func race(branches ...func()) (winner int, wait func()) {
+	finished := make(chan int, len(branches))
+	var running sync.WaitGroup
+	for i, branch := range branches {
+		running.Go(func() {
+			branch()
+			finished <- i
+		})
+	}
+	return <-finished, running.Wait
+}
+
+// bookWinner acts on the winner of a race, and is then replayed.
+func (s script) bookWinner(ctx context.Context, branches ...func()) (any, error) {
+	winner, wait := race(branches...)
+	err := s.take(ctx, fmt.Sprint("book-", winner), 20*time.Second)
+	wait()
+	return winner, errors.Join(err, s.nap(ctx))
+}
+
+func (s *scenario) entries() (entries []*journal.Entry) {
+	s.Helper()
+	events, err := registry.Collect(s.Context(), func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.ProcessEvent], error) {
+		return s.r.EventsAfter(ctx, "job", 0, page)
+	})
+	check(s.T, err)
+	for i := range events {
+		if entry := journal.Parse(&events[i]); entry != nil {
+			entries = append(entries, entry)
+		}
+	}
+	return entries
+}
+
+func (s *scenario) notes() (count int) {
+	for _, entry := range s.entries() {
+		if entry.Kind == journal.KindTrace {
+			count++
+		}
+	}
+	return count
+}
+
+// finishesWithin checks how long the job takes from now.
+func (s *scenario) finishesWithin(d time.Duration, result string) {
+	s.Helper()
+	began := time.Now()
+	s.completes(result)
+	if took := time.Since(began); took > d {
+		s.Errorf("the job took %v, want at most %v", took, d)
+	}
+}
+
+func TestReplayOrder_RaceKeepsItsWinner(t *testing.T) {
+	for name, winner := range map[string]func(context.Context, script){
+		"delay before the step": func(ctx context.Context, s script) {
+			time.Sleep(time.Second)
+			_ = s.take(ctx, "a", time.Second)
+		},
+		"delay after the step": func(ctx context.Context, s script) {
+			_ = s.take(ctx, "a", time.Second)
+			time.Sleep(8 * time.Second)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			playBoth(t, func(ctx context.Context, s script) (any, error) {
+				return s.bookWinner(ctx, func() { winner(ctx, s) }, func() {
+					time.Sleep(time.Millisecond)
+					_ = s.take(ctx, "b", 10*time.Second)
+				})
+			}, func(s *scenario) {
+				s.completes("0")
+				s.ran(2, 0)
+				if slices.Contains(s.effects, "book-1") {
+					s.Errorf("both offers were booked: %v", s.effects)
+				}
+			})
+		})
+	}
+}
+
+func TestReplayOrder_RaceInsideARetriedStepKeepsItsWinner(t *testing.T) {
+	playBoth(t, func(ctx context.Context, s script) (any, error) {
+		return work.Do(ctx, s.run, "outer", func(ctx context.Context) (int, error) {
+			winner, wait := race(func() {
+				_ = s.take(ctx, "a", time.Second)
+				time.Sleep(time.Second)
+			}, func() {
+				time.Sleep(time.Millisecond)
+				_ = s.take(ctx, "b", 3*time.Second)
+			})
+			_ = s.take(ctx, fmt.Sprint("book-", winner), 5*time.Second)
+			wait()
+			if s.note("end") == 1 {
+				return 0, errors.New("once more")
+			}
+			return winner, nil
+		})
+	}, func(s *scenario) {
+		s.completes("0")
+		s.did("a b book-0 end end")
+	})
+}
+
+func TestReplayOrder_TimerThatWinsOnlyAgainstAWithheldOutcomeRestartsTheHandler(t *testing.T) {
+	playBoth(t, func(ctx context.Context, s script) (any, error) {
+		var winner int
+		err := group(ctx, func(ctx context.Context) error {
+			_ = s.take(ctx, "prepare", 5*time.Second)
+			var wait func()
+			winner, wait = race(func() { _ = s.take(ctx, "a", 500*time.Millisecond) }, func() { time.Sleep(time.Second) })
+			defer wait()
+			return s.do(ctx, fmt.Sprint("book-", winner), nil)
+		}, func(ctx context.Context) error {
+			time.Sleep(5200 * time.Millisecond)
+			return s.take(ctx, "b", time.Second)
+		})
+		return winner, errors.Join(err, s.nap(ctx))
+	}, func(s *scenario) {
+		s.completes("0")
+		s.did("prepare a b book-0")
+		s.ran(2, 0)
+	})
+}
+
+func TestReplayOrder_ContextIsDoneAgainWhereItWas(t *testing.T) {
+	playBoth(t, func(ctx context.Context, s script) (any, error) {
+		limited, cancel := context.WithTimeout(ctx, 2*time.Second)
+		defer cancel()
+		_, _ = work.Do(limited, s.run, "slow", func(context.Context) (bool, error) {
+			time.Sleep(3 * time.Second)
+			return true, nil
+		})
+		next := "confirm"
+		if limited.Err() != nil {
+			next = "refund"
+		}
+		return next, errors.Join(s.do(ctx, next, nil), s.nap(ctx))
+	}, func(s *scenario) {
+		s.completes("refund")
+		s.did("refund")
+	})
+}
+
+func TestReplayOrder_InterruptionByADeadlineIsReplayedAtOnce(t *testing.T) {
+	playBoth(t, func(ctx context.Context, s script) (any, error) {
+		limited, cancel := context.WithTimeout(ctx, 10*time.Minute)
+		defer cancel()
+		code := codeOf(s.take(limited, "slow", time.Hour))
+		return code, errors.Join(s.do(ctx, "fallback", nil), s.listen(ctx, "go"))
+	}, func(s *scenario) {
+		time.Sleep(11 * time.Minute)
+		s.signal("go", nil)
+		s.finishesWithin(time.Second, "interrupted")
+	})
+}
+
+func TestReplayOrder_SequentialHandlerWritesNothingExtra(t *testing.T) {
+	playBoth(t, func(ctx context.Context, s script) (any, error) {
+		return nil, errors.Join(s.take(ctx, "a", time.Second), s.do(ctx, "b", nil), s.nap(ctx), s.do(ctx, "c", nil))
+	}, func(s *scenario) {
+		s.completes("<nil>")
+		if entries := len(s.entries()); entries != 5 {
+			s.Errorf("the journal has %d entries, want 5", entries)
+		}
+	})
+}
+
+func TestReplayOrder_OnlyStrictJobsStoreTheStartOfOverlappingSteps(t *testing.T) {
+	playBoth(t, func(ctx context.Context, s script) (any, error) {
+		return nil, group(ctx, func(ctx context.Context) error { return s.take(ctx, "a", time.Minute) }, func(ctx context.Context) error {
+			time.Sleep(time.Millisecond)
+			return s.take(ctx, "b", time.Minute)
+		})
+	}, func(s *scenario) {
+		time.Sleep(time.Second)
+		s.did("a b")
+		if notes := s.notes(); notes != len(s.options) {
+			s.Errorf("the journal has %d notes while the steps run, want %d", notes, len(s.options))
+		}
+		s.completes("<nil>")
+	})
+}
+
+func TestReplayOrder_LenientJobMayChangeItsOrder(t *testing.T) {
+	names := strings.Fields("a b c d e f")
+	shuffled := func(s script) []string {
+		if s.replaying() {
+			return strings.Fields("f c e a d b")
+		}
+		return names
+	}
+	for name, steps := range map[string]func(context.Context, script){
+		"a map": func(ctx context.Context, s script) {
+			for _, name := range shuffled(s) {
+				_ = s.take(ctx, name, time.Second)
+			}
+		},
+		"a semaphore": func(ctx context.Context, s script) {
+			var running sync.WaitGroup
+			slots := make(chan struct{}, 2)
+			for _, name := range shuffled(s) {
+				slots <- struct{}{}
+				running.Go(func() {
+					_ = s.take(ctx, name, time.Second+time.Duration(name[0])*time.Millisecond)
+					<-slots
+				})
+			}
+			running.Wait()
+		},
+		"a removed step": func(ctx context.Context, s script) {
+			for _, name := range names {
+				if name != "c" && name != "f" || !s.replaying() {
+					_ = s.take(ctx, name, time.Second)
+				}
+			}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			play(t, func(ctx context.Context, s script) (any, error) {
+				steps(ctx, s)
+				return nil, s.listen(ctx, "go")
+			}, func(s *scenario) {
+				s.suspends()
+				s.signal("go", nil)
+				s.finishesWithin(time.Second, "<nil>")
+				if len(s.effects) != len(names) {
+					s.Errorf("the effects are %v, want each once", s.effects)
+				}
+				s.logs("replay timed out", 0)
+			})
+		})
+	}
+}
+
+func TestReplayOrder_RemovedParallelStepDelaysOnlyOneReplay(t *testing.T) {
+	play(t, func(ctx context.Context, s script) (any, error) {
+		err := group(ctx, func(ctx context.Context) error { return s.take(ctx, "a", time.Second) }, func(ctx context.Context) error {
+			if s.deployed.Load() {
+				return nil
+			}
+			return s.take(ctx, "audit", 2*time.Second)
+		})
+		return nil, errors.Join(err, s.listen(ctx, "go"))
+	}, func(s *scenario) {
+		_, err := work.Submit(s.Context(), s.r, "job", nil, work.ID("other"))
+		check(s.T, err)
+		s.suspends()
+		s.deployed.Store(true)
+		s.signal("go", nil)
+		s.completes("<nil>")
+		s.warns(`stopped waiting for the recorded call "audit"`)
+
+		check(s.T, work.Signal(s.Context(), s.r, "other", "go", nil))
+		began := time.Now()
+		_, err = work.Await[any](s.Context(), s.r, "other")
+		if took := time.Since(began); err != nil || took > time.Second {
+			s.Errorf("the second job took %v and ended with %v", took, err)
+		}
+		s.logs("replay timed out", 1)
+	})
+}
+
+func TestReplayOrder_WaitsRaceByTheTimeOfReadiness(t *testing.T) {
+	playBoth(t, func(ctx context.Context, s script) (any, error) {
+		timer, signal := work.Timer(ctx, s.run, "deadline", time.Minute), work.OnSignal[any](ctx, s.run, "reply")
+		if err := s.listen(ctx, "go"); err != nil {
+			return nil, err
+		}
+		winner, wait := race(func() { _, _ = timer.Await(ctx) }, func() {
+			time.Sleep(time.Millisecond)
+			_, _ = signal.Await(ctx)
+		})
+		wait()
+		return winner, nil
+	}, func(s *scenario) {
+		s.suspends()
+		s.signal("reply", nil)
+		time.Sleep(2 * time.Minute)
+		s.signal("go", nil)
+		s.completes("1")
+	})
+}
+
+func TestSelect_MemberThatWonBeforeGoesByItsTime(t *testing.T) {
+	play(t, func(ctx context.Context, s script) (any, error) {
+		late, early := work.OnSignal[any](ctx, s.run, "late"), work.OnSignal[any](ctx, s.run, "early")
+		deadline := work.Timer(ctx, s.run, "deadline", time.Minute)
+		first, _ := work.Select(ctx, late, deadline)
+		second, err := work.Select(ctx, early, deadline)
+		return fmt.Sprint(first == deadline, second == early), err
+	}, func(s *scenario) {
+		s.suspends()
+		s.signal("early", nil)
+		s.completes("true true")
+	})
+}
+
+func TestMap_RunsEveryItemWithinItsLimit(t *testing.T) {
+	playBoth(t, func(ctx context.Context, s script) (any, error) {
+		began := time.Now()
+		doubled, err := work.Map(ctx, s.run, "double", []int{1, 2, 3, 4, 5}, 2, func(ctx context.Context, n int) (int, error) {
+			return work.Do(ctx, s.run, "call", func(context.Context) (int, error) {
+				s.note(fmt.Sprint(n, "@", time.Since(began).Round(time.Second)))
+				time.Sleep(time.Duration(n) * time.Second)
+				if n%2 == 0 {
+					return 0, work.Fail(fmt.Sprint("even-", n), errors.New("no"))
+				}
+				return 2 * n, nil
+			})
+		})
+		return fmt.Sprint(doubled, " ", codeOf(err)), s.nap(ctx)
+	}, func(s *scenario) {
+		s.completes("[2 0 6 0 10] even-2")
+		slices.Sort(s.effects)
+		s.did("1@0s 2@0s 3@1s 4@2s 5@4s")
+		s.ran(2, 0)
+	})
+}
+
+func TestMap_RejectsAnInvalidLimitAndReportsAPanic(t *testing.T) {
+	for limit, want := range map[int]string{0: work.FailureInvalidStep, 1: work.FailurePanic} {
+		play(t, func(ctx context.Context, s script) (any, error) {
+			return work.Map(ctx, s.run, "items", []int{1}, limit, func(context.Context, int) (int, error) { panic("no") })
+		}, func(s *scenario) { s.fails(want, "") }, work.Attempts(1))
+	}
+}

@@ -1,0 +1,272 @@
+package work_test
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/work"
+)
+
+// diverges waits until the job shows a divergence.
+func (s *scenario) diverges(texts ...string) {
+	s.Helper()
+	time.Sleep(5 * time.Minute)
+	runs := s.record().Runs
+	if runs.LastFailure == nil || runs.LastFailure.Code != work.FailureReplayDiverged || runs.Failures != 0 {
+		s.Fatalf("the job has %d failures, the last %+v; want a divergence that does not count", runs.Failures, runs.LastFailure)
+	}
+	for _, text := range texts {
+		if !strings.Contains(runs.LastFailure.Message, text) {
+			s.Errorf("the failure %q does not mention %s", runs.LastFailure.Message, text)
+		}
+	}
+}
+
+// renamedStep calls a step that the deploy renames.
+func renamedStep(ctx context.Context, s script) (any, error) {
+	name := "charge"
+	if s.deployed.Load() {
+		name = "pay"
+	}
+	return nil, errors.Join(s.do(ctx, name, nil), s.nap(ctx))
+}
+
+func TestStrict_DivergesUntilTheCodeIsRolledBack(t *testing.T) {
+	playStrict(t, renamedStep, func(s *scenario) {
+		s.suspends()
+		s.deployed.Store(true)
+		entries := len(s.entries())
+		s.diverges(`"pay"`, `"charge"`)
+		if now := len(s.entries()); now != entries {
+			s.Errorf("the replay has written %d entries", now-entries)
+		}
+		s.deployed.Store(false)
+		s.completes("<nil>")
+		s.did("charge")
+	}, work.Attempts(1))
+}
+
+func TestStrict_OperatorMakesAJobLenient(t *testing.T) {
+	playStrict(t, renamedStep, func(s *scenario) {
+		s.suspends()
+		s.deployed.Store(true)
+		s.diverges()
+		_, err := s.r.UpdateProcess(s.Context(), "job", registry.ProcessUpdate{Lenient: true})
+		check(s.T, err)
+		s.completes("<nil>")
+		s.did("charge pay")
+	})
+}
+
+func TestStrict_ReturningEarlyDiverges(t *testing.T) {
+	for name, err := range map[string]error{"a result": nil, "a final failure": work.Fail("no", errors.New("no"))} {
+		t.Run(name, func(t *testing.T) {
+			playStrict(t, func(ctx context.Context, s script) (any, error) {
+				if s.replaying() {
+					return nil, err
+				}
+				return nil, errors.Join(s.do(ctx, "charge", nil), s.nap(ctx))
+			}, func(s *scenario) { s.diverges("the end of the handler", `"charge"`) })
+		})
+	}
+}
+
+func TestStrict_OuterStepMustRepeatItsCalls(t *testing.T) {
+	playStrict(t, func(ctx context.Context, s script) (any, error) {
+		return work.Do(ctx, s.run, "outer", func(ctx context.Context) (bool, error) {
+			if s.replaying() {
+				return true, nil
+			}
+			return true, s.nap(ctx)
+		})
+	}, func(s *scenario) { s.diverges(`the end of step "outer"`, `"outer/nap"`) })
+}
+
+func TestStrict_RetriedStepMayMakeOtherCalls(t *testing.T) {
+	playStrict(t, func(ctx context.Context, s script) (any, error) {
+		return work.Do(ctx, s.run, "outer", func(ctx context.Context) (bool, error) {
+			if s.note("outer") == 1 {
+				return false, errors.Join(s.do(ctx, "a", nil), errors.New("once more"))
+			}
+			return true, errors.Join(s.do(ctx, "b", nil), s.nap(ctx))
+		})
+	}, func(s *scenario) {
+		s.completes("true")
+		s.did("outer a outer b outer")
+	})
+}
+
+func TestStrict_DeadlineBetweenStepsFiresAgain(t *testing.T) {
+	playStrict(t, func(ctx context.Context, s script) (any, error) {
+		deadline := time.Now().Add(3 * time.Second)
+		_ = s.take(ctx, "reserve", 2*time.Second)
+		time.Sleep(2 * time.Second)
+		next := "confirm"
+		if time.Now().After(deadline) {
+			next = "refund"
+		}
+		return next, errors.Join(s.do(ctx, next, nil), s.nap(ctx))
+	}, func(s *scenario) {
+		s.completes("refund")
+		s.did("reserve refund")
+		s.ran(2, 0)
+	})
+}
+
+func TestStrict_NewJobsKnowTheirVersionAfterParallelSteps(t *testing.T) {
+	playStrict(t, func(ctx context.Context, s script) (any, error) {
+		_, err := work.Map(ctx, s.run, "items", []int{1, 2}, 2, func(ctx context.Context, _ int) (any, error) {
+			return nil, s.take(ctx, "a", time.Second)
+		})
+		return s.run.HandlerVersion(), errors.Join(err, s.nap(ctx))
+	}, func(s *scenario) {
+		s.completes("1")
+		s.logs("declares no version", 0)
+	})
+}
+
+func TestStrict_WorkerWarnsOnceOfAHandlerWithoutAVersion(t *testing.T) {
+	play(t, func(ctx context.Context, s script) (any, error) {
+		return nil, errors.Join(s.do(ctx, "a", nil), s.nap(ctx), s.do(ctx, "b", nil))
+	}, func(s *scenario) {
+		s.completes("<nil>")
+		s.logs("declares no version", 1)
+	})
+}
+
+func TestCancellation_ReachesAStrictReplayWhereItStopped(t *testing.T) {
+	playStrict(t, func(ctx context.Context, s script) (any, error) {
+		if err := ctx.Err(); err != nil {
+			return nil, err
+		}
+		_ = s.do(ctx, "reserve", nil)
+		if err := ctx.Err(); err != nil {
+			return nil, err
+		}
+		err := s.listen(ctx, "paid")
+		if codeOf(err) == work.FailureInterrupted {
+			cleanup := context.WithoutCancel(ctx)
+			return nil, errors.Join(s.do(cleanup, "release", nil), s.nap(cleanup), s.do(cleanup, "notify", nil))
+		}
+		return nil, err
+	}, func(s *scenario) {
+		s.suspends()
+		s.cancel()
+		s.isCanceled()
+		s.did("reserve release notify")
+		for _, entry := range s.entries() {
+			if want := entry.Name == "release" || entry.Name == "notify"; entry.Cleanup != want {
+				s.Errorf("the %s of %q has cleanup %t", entry.Kind, entry.Name, entry.Cleanup)
+			}
+		}
+	}, work.CleanupTimeout(time.Hour))
+}
+
+func TestCancellation_CleanupIsNotBlockedByAMissingCall(t *testing.T) {
+	playStrict(t, func(ctx context.Context, s script) (any, error) {
+		_, err := renamedStep(ctx, s)
+		if ctx.Err() != nil && !errors.Is(err, work.ErrWaiting) {
+			return nil, s.do(context.WithoutCancel(ctx), "refund", nil)
+		}
+		return nil, err
+	}, func(s *scenario) {
+		s.suspends()
+		s.deployed.Store(true)
+		s.cancel()
+		s.isCanceled()
+		s.did("charge refund")
+	}, work.CleanupTimeout(time.Hour))
+}
+
+func TestCancellation_EntersAStepWithRecordedInnerCalls(t *testing.T) {
+	playBoth(t, func(ctx context.Context, s script) (any, error) {
+		return work.Do(ctx, s.run, "booking", func(ctx context.Context) (any, error) {
+			_ = s.do(ctx, "reserve", nil)
+			err := s.listen(ctx, "paid")
+			if codeOf(err) == work.FailureInterrupted {
+				_ = s.do(context.WithoutCancel(ctx), "release", nil)
+			}
+			return nil, err
+		})
+	}, func(s *scenario) {
+		s.suspends()
+		s.cancel()
+		s.isCanceled()
+		s.did("reserve release")
+	}, work.CleanupTimeout(time.Hour))
+}
+
+func TestCancellation_StepThatTheHandlerCanceledDoesNotStartAgain(t *testing.T) {
+	playBoth(t, func(ctx context.Context, s script) (any, error) {
+		stoppable, stop := context.WithCancel(ctx)
+		defer stop()
+		time.AfterFunc(time.Second, stop)
+		return nil, group(ctx, func(ctx context.Context) error { return s.listen(ctx, "go") }, func(context.Context) error {
+			time.Sleep(time.Millisecond)
+			_ = s.take(stoppable, "search", time.Hour)
+			return nil
+		})
+	}, func(s *scenario) {
+		s.suspends()
+		s.signal("go", nil)
+		s.completes("<nil>")
+		s.did("search")
+	})
+}
+
+// spawnSlowChild starts a job of the same kind, in which runAsChild takes a while.
+func (s script) spawnSlowChild(ctx context.Context, opts ...work.Option) *work.Future[string] {
+	return work.Spawn[string](ctx, s.run, "child", "job", nil, opts...)
+}
+
+func (s script) runAsChild(ctx context.Context) (any, error) {
+	return work.Do(ctx, s.run, "pay", s.slow("pay", 3500*time.Millisecond))
+}
+
+func TestCancellation_InterruptedWaitForAChildCanBeRepeated(t *testing.T) {
+	for name, again := range map[string]func(context.Context, *work.Future[string]) (string, error){
+		"Await": func(ctx context.Context, child *work.Future[string]) (string, error) { return child.Await(ctx) },
+		"Settle": func(ctx context.Context, child *work.Future[string]) (string, error) {
+			values, err := work.Settle(ctx, child).Await(ctx)
+			return strings.Join(values, ""), err
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			playBoth(t, func(ctx context.Context, s script) (any, error) {
+				if s.run.ID() != "job" {
+					return s.runAsChild(ctx)
+				}
+				child := s.spawnSlowChild(ctx)
+				var codes []string
+				for range 2 {
+					limited, cancel := context.WithTimeout(ctx, time.Millisecond)
+					_, err := child.Await(limited)
+					codes = append(codes, codeOf(err))
+					cancel()
+				}
+				value, err := again(ctx, child)
+				return append(codes, value), errors.Join(err, s.nap(ctx))
+			}, func(s *scenario) { s.completes("[interrupted interrupted pay]") })
+		})
+	}
+}
+
+func TestCancellation_SparesACompensatingChild(t *testing.T) {
+	play(t, func(ctx context.Context, s script) (any, error) {
+		if s.run.ID() == "job" {
+			return s.spawnSlowChild(ctx, work.Compensating()).Await(ctx)
+		}
+		_, err := s.runAsChild(ctx)
+		return nil, errors.Join(err, s.do(ctx, "refund", nil))
+	}, func(s *scenario) {
+		time.Sleep(time.Second)
+		s.cancel()
+		time.Sleep(time.Minute)
+		s.isCanceled()
+		s.did("pay refund")
+	})
+}
