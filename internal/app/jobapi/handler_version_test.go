@@ -29,17 +29,19 @@ func version(n int) string {
 }
 
 func TestHandlerVersionMakesAJobStrictAndDerivesItsChildsKeys(t *testing.T) {
-	a := start(t, 1, nil)
+	a := start(t, 3, nil)
 	a.submit("order", "")
 	parent := attempt{a, a.pollAs(version(2), 30_000).at("attempts", 0)}
 	parent.has(`{"traced": true, "handler_version": 2, "strict": true}`)
-	parent.advance(`"records": [{"path": "pay%%2F1", "spawn": {"job": {"kind": "job"}}}]`)
+	parent.advance(`"records": [{"path": "pay%%2F1", "spawn": {"job": {"kind": "job"}}}, {"path": "ship", "spawn": {"job": {"kind": "job"}}}]`)
 	parent.finish(`"failure": {"snooze": true}`)
 
 	a.pollsNothing("")
 	a.pollsNothing(version(1))
 	child := a.pollAs(`, "derives_keys": true`, 0).at("attempts", 0)
 	child.has(`{"key_id": %q}`, journal.IdempotencyKey("order", a.record("order").Life, "pay%2F1"))
+	a.accept = "derived-keys"
+	a.pollAs("", 0).has(`{"attempts": [{"key_id": %q}]}`, journal.IdempotencyKey("order", a.record("order").Life, "ship"))
 	a.pollAs(version(3), 0).has(`{"attempts": [{"lease": {"job_id": "order"}, "handler_version": 2}]}`)
 }
 

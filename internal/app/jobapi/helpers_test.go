@@ -37,6 +37,8 @@ type api struct {
 	registry   *client.Client
 	http       *http.Client
 	url, token string
+	// accept is the header Holdfast-Accept.
+	accept string
 }
 
 // start returns an API that goes through a follower, if the cluster has one.
@@ -71,6 +73,9 @@ func (a *api) post(ctx context.Context, method, body string) ([]byte, error) {
 	}
 	if request.Header.Set("Content-Type", "application/json"); a.token != "" {
 		request.Header.Set("Authorization", "Bearer "+a.token)
+	}
+	if a.accept != "" {
+		request.Header.Set("Holdfast-Accept", a.accept)
 	}
 	response, err := a.http.Do(request)
 	if err != nil {
