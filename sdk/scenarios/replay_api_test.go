@@ -4,10 +4,11 @@ package scenarios
 
 import (
 	"context"
-	"errors"
 
 	"github.com/holdfast-registry/holdfast/work"
 )
+
+// This file has the calls of the Go worker that 0.3.0 lacks. testdata/released_worker.go replaces it.
 
 func handleStrictly(w *work.Worker, kind string, fn func(context.Context, *work.Run, handler) (choices, error)) {
 	work.HandleWith(w, kind, fn, work.HandlerVersion(1))
@@ -15,6 +16,7 @@ func handleStrictly(w *work.Worker, kind string, fn func(context.Context, *work.
 
 func handlerVersion(run *work.Run) int { return run.HandlerVersion() }
 
-func mapItems(context.Context, *work.Run, string, [][]*node, int, func(context.Context, []*node) error) error {
-	return work.Fail("unknown_op", errors.New("map"))
+func mapItems(ctx context.Context, run *work.Run, name string, items [][]*node, limit int, fn func(context.Context, []*node) error) error {
+	_, err := work.Map(ctx, run, name, items, limit, func(ctx context.Context, ops []*node) (any, error) { return nil, fn(ctx, ops) })
+	return err
 }
