@@ -7,7 +7,7 @@ import threading
 import pytest
 from support import cli, eventually, forever, needs_311
 
-from holdfast_sdk import Backoff, JobFailedError, PermanentError, Snooze, StepError, _advance
+from holdfast_sdk import Backoff, JobFailedError, PermanentError, Snooze, StepError
 
 REPLAY = Snooze(0.001)
 
@@ -99,23 +99,6 @@ def test_a_job_is_suspended_only_when_no_task_is_on_its_way(app, kind, start, bo
     assert asked == [1]
 
 
-def test_a_background_poller_delays_a_suspension_only_for_a_while(app, kind, start, monkeypatch):
-    monkeypatch.setattr(_advance, "_BUSY_SECONDS", 0.1)
-    suspended = threading.Event()
-
-    @app.job(kind)
-    async def job(run, _):
-        poller = asyncio.create_task(forever())
-        try:
-            await run.wait_for("go", bool)
-        finally:
-            poller.cancel()
-            suspended.set()
-
-    start(job)
-    assert suspended.wait(5)
-
-
 def test_a_replay_delivers_outcomes_in_the_order_of_the_journal(app, kind, result):
     orders = []
 
@@ -160,8 +143,8 @@ def test_a_replayed_failure_waits_for_an_earlier_one(app, kind, result):
             await asyncio.gather(run.step("late", late), early())
         except StepError as error:
             firsts.append(error.path)
+        await run.sleep("until both are recorded", 0.05)
         if run.attempt == 1:
-            await run.sleep("until both are recorded", 0.05)
             raise REPLAY
 
     result(job)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, NamedTuple
 
@@ -12,7 +12,7 @@ from ._batch import Batcher
 from ._errors import ClusterError, truncate
 from ._frames import Position
 from ._io import log, now
-from ._journal import is_interruption
+from ._suspension import Certainty
 from ._tasks import start_untracked
 from ._values import MAX_VALUE_BYTES, Large, Message, decode, dumps
 
@@ -21,8 +21,6 @@ if TYPE_CHECKING:
 
 _MAX_RECORDS = 1000
 _IDLE_CHECK_SECONDS = 0.05
-# How long tasks outside of steps can delay a suspension. One may be a poller that never exits.
-_BUSY_SECONDS = 10.0
 _STEP_OUTCOMES = {"result", "large_result", "failure", "sent_within_ms"}
 
 
@@ -41,7 +39,10 @@ class Waiter:
 
 class _Pending(NamedTuple):
     record: Message
+    """It is empty if only the trace has to be stored."""
     size: int
+    events: int
+    """The length of the trace when it was queued."""
     sent: asyncio.Future[None]
 
 
@@ -60,7 +61,7 @@ class Advancer:
         self._verdicts: dict[str, Message] = {}
         self._recheck_at = 0.0
         self._asked_to_suspend = False
-        self._busy_since = (0, now())
+        self._unsent_waits = False
         self._news = asyncio.Event()
         self._sender: asyncio.Task[None] | None = None
 
@@ -72,8 +73,12 @@ class Advancer:
             sent = self._last_sent = asyncio.Future()
         # A large value goes alone, because a request to suspend would be stale after its upload.
         size = MAX_VALUE_BYTES if _large_in(record) else len(dumps(record))
-        self._queue.append(_Pending(record, size, sent))
+        self._queue.append(_Pending(record, size, len(self._attempt.replay.trace.events), sent))
         self._wake()
+
+    def store_trace(self) -> None:
+        """Queues the events so far, which otherwise wait for the next record."""
+        self.record({})
 
     async def flush(self) -> None:
         """Returns when the records so far are stored, or the attempt has stopped."""
@@ -84,7 +89,7 @@ class Advancer:
 
     async def wait(self, waiter: Waiter) -> None:
         self.waiters[waiter] = None
-        self._recheck_at = 0
+        self._recheck_at, self._unsent_waits = 0, True
         self._wake()
         try:
             with self._attempt.tasks.parked(asyncio.current_task(), waiter.over):
@@ -96,7 +101,7 @@ class Advancer:
 
     async def confirm_start(self) -> None:
         """Uses up the only start of an at-most-once job."""
-        await self._advance([], [], suspend=False)
+        await self._advance([], [], suspend=None)
 
     def _wake(self) -> None:
         self._news.set()
@@ -105,9 +110,9 @@ class Advancer:
     async def _run(self) -> None:
         attempt = self._attempt
         try:
-            while self._queue or self.waiters:
+            while self._queue or (self.waiters and not attempt.suspension.lingering):
                 self._news.clear()
-                suspend = self._idle() and await attempt.tasks.settle() and self._idle()
+                suspend = await self._consider_suspension()
                 batch = self._take()
                 due = now() >= self._recheck_at or (suspend and not self._asked_to_suspend)
                 # A wait must follow the record that starts it, and a request has room for only one
@@ -115,7 +120,7 @@ class Advancer:
                 room = not self._queue and sum(each.size for each in batch) < MAX_VALUE_BYTES // 8
                 waits = self._waits() if due and room else []
                 if batch or waits:
-                    await self._advance(batch, waits, suspend and bool(waits))
+                    await self._advance(batch, waits, suspend if waits else None)
                 else:
                     await self._pause()
         except Exception:
@@ -134,15 +139,17 @@ class Advancer:
         await self._news.wait()
         timer.cancel()
 
-    def _idle(self) -> bool:
-        attempt = self._attempt
-        if self._busy_since[0] != attempt.tasks.activity:
-            self._busy_since = attempt.tasks.activity, now()
-        if not self.waiters or attempt.step_in_flight() or attempt.ordering.pending:
-            return False
-        if any(waiter.over.done() or attempt.obstacle(waiter.where) for waiter in self.waiters):
-            return False
-        return attempt.tasks.idle() or now() - self._busy_since[1] >= _BUSY_SECONDS
+    async def _consider_suspension(self) -> Certainty | None:
+        attempt, suspension = self._attempt, self._attempt.suspension
+        # Racing branches must first reach their waits, which the node orders within one request.
+        racing, self._unsent_waits = self._unsent_waits and attempt.tasks.concurrent, False
+        if not racing and not suspension.certainty():
+            return None
+        if not await suspension.settle() or not suspension.certainty():
+            return None
+        for frame in attempt.frames():  # or a replay would start a canceled step again
+            attempt.carry_on(frame)
+        return suspension.certainty()
 
     def _take(self) -> list[_Pending]:
         """Takes records for a request. Interruptions go alone, as what follows relies on them."""
@@ -151,26 +158,29 @@ class Advancer:
         batch: list[_Pending] = []
         room = MAX_VALUE_BYTES
         while self._queue and len(batch) < _MAX_RECORDS:
-            record, size, _ = self._queue[0]
+            record, size = self._queue[0].record, self._queue[0].size
             mixed = batch and ("interrupted" in record) != ("interrupted" in batch[0].record)
             if mixed or (batch and size > room):
                 break
-            if "interrupted" in record and self._overtaken(record):
-                self._replay()
+            if "interrupted" in record and not batch and self._restart_if_overtaken(self._queue):
                 continue
             batch.append(self._queue.popleft())
             room -= size
         return batch
 
-    def _overtaken(self, interruption: Message) -> bool:
-        """Reports whether a call got another outcome just as the handler gave it up."""
-        journal, path = self._attempt.journal, interruption["path"]
-        return journal.done(path) and not is_interruption(journal.calls[path])
+    def _restart_if_overtaken(self, pending: Iterable[_Pending]) -> bool:
+        """Restarts a handler that gave up a call just as it got another outcome.
 
-    def _replay(self) -> None:
-        """Restarts a handler that has taken a path which no replay would take."""
-        self._attempt.restart()
+        It has taken a path that no replay would take, so nothing of that path is stored.
+        """
+        attempt, journal = self._attempt, self._attempt.journal
+        paths = {each.record["path"] for each in pending if "interrupted" in each.record}
+        if all(journal.interrupted(path) or not journal.done(path) for path in paths):
+            return False
+        attempt.restart()
+        attempt.replay.trace.forget_give_ups(paths)
         self._discard(lambda record: not record.keys() & _STEP_OUTCOMES)
+        return True
 
     def _discard(self, unwanted: Callable[[Message], bool]) -> None:
         queue, self._queue = self._queue, deque()
@@ -195,23 +205,36 @@ class Advancer:
                 waits[path] = wait | self._verdicts.get(path, {})
         return list(waits.values())
 
-    async def _advance(self, batch: list[_Pending], waits: list[Message], suspend: bool) -> None:
-        attempt = self._attempt
-        request = {
-            "records": [each.record for each in batch],
+    async def _advance(
+        self, batch: list[_Pending], waits: list[Message], suspend: Certainty | None
+    ) -> None:
+        attempt, trace = self._attempt, self._attempt.replay.trace
+        request: Message = {
+            "records": [each.record for each in batch if each.record],
             "waits": waits,
-            "suspend": suspend,
-            "cleaning_up": attempt.lease.cancel_reason is not None,
+            "suspend": suspend is not None,
+            "cleaning_up": attempt.cancellation.requested,
         }
+        # What follows an interruption that is still queued may have to be taken back.
+        events = trace.unstored(batch[-1].events if batch and not waits else len(trace.events))
+        if events:
+            request["trace"] = events
+            if any(not each.record for each in batch):
+                request["store_trace"] = True
         if waits:
-            self._recheck_at, self._asked_to_suspend, self._verdicts = float("inf"), suspend, {}
+            self._recheck_at, self._verdicts = float("inf"), {}
+            self._asked_to_suspend = suspend is not None
         if suspend:
             self._suspending, attempt.lease.releasing = asyncio.Future(), True
+            attempt.suspension.note_request(suspend)
+        if suspend == "provisional":
+            request["provisional"] = True
         large = _large_in(batch[0].record) if batch else None
         try:
             status = await attempt.transfers.send(self._batcher, request, large)
             if attempt.accept(status):
-                self._merge(batch, status)
+                trace.stored += len(events) if status.get("trace_stored") else 0
+                self._merge([each for each in batch if each.record], status)
                 if waits:
                     delay = (status["recheck_ms"] or 1000) / 1000
                     self._recheck_at = min(self._recheck_at, now() + delay)
@@ -227,19 +250,18 @@ class Advancer:
 
     def _merge(self, batch: list[_Pending], status: Message) -> None:
         journal = self._attempt.journal
-        for (record, _, _), call in zip(batch, status["recorded"], strict=True):
+        for (record, *_), call in zip(batch, status["recorded"], strict=True):
             # The node does not echo a result, unless the step had already got another outcome.
             if not call.keys() & {"value", "large_value", "error"}:
                 if "result" in record:
                     call["value"] = record["result"]
                 elif large := record.get("large_result"):
                     call["large_value"] = self._attempt.transfers.remember(call, large)
-            if "progress" not in record:
+            if "path" in record:
                 journal.merge(call)
         for call in status["resolved"]:
             journal.merge(call)
-        if any("interrupted" in each.record and self._overtaken(each.record) for each in batch):
-            self._replay()
+        self._restart_if_overtaken(batch)
         resolved = {call["path"] for call in status["resolved"]}
         for waiter in self.waiters:
             failed = waiter.fail_fast and any(journal.failed(w["path"]) for w in waiter.waits)

@@ -8,12 +8,13 @@ from typing import Any, Literal, Protocol, overload
 from typing_extensions import Unpack
 
 from ._client import Client
+from ._kinds import Handler
 from ._options import In, JobDefinition, JobOptions, Out, check_options, definition_of, job_spec
 from ._run import Run
 from ._sync_run import SyncRun
 from ._values import Message, adapter_for, annotation_of, writer_for
 
-Handlers = dict[str, tuple[JobDefinition[Any, Any], Callable[..., Any]]]
+_MAX_VERSION = 1000
 
 
 class _Decorator(Protocol):
@@ -30,22 +31,30 @@ class Holdfast(Client):
     """
 
     @functools.cached_property
-    def _handlers(self) -> Handlers:
+    def _handlers(self) -> dict[str, Handler]:
         return {}
 
     @functools.cached_property
     def _schedules(self) -> list[Message]:
         return []
 
-    def job(self, kind: str, **defaults: Unpack[JobOptions]) -> _Decorator:
+    def job(
+        self, kind: str, *, version: int | None = None, **defaults: Unpack[JobOptions]
+    ) -> _Decorator:
         """Registers the decorated function as the handler of a kind, and returns its definition.
 
         The handler is `async def (run: Run, input)`, or `def (run: SyncRun, input)` to run in a
         thread. Its annotations give the types of the input and the result. `defaults` apply when
         the definition is submitted, spawned or scheduled.
+
+        A `version`, from 1, makes the jobs that this handler starts strict: a replay that leaves
+        the recorded path is stopped, and no worker with a lower version gets them. Raise it when
+        you add, remove or reorder calls, and branch on `run.handler_version`.
         """
         if not isinstance(kind, str):
             raise TypeError('the decorator needs a kind, as in @app.job("order")')
+        if version is not None and (type(version) is not int or not 1 <= version <= _MAX_VERSION):
+            raise ValueError(f"version must be between 1 and {_MAX_VERSION}, got {version!r}")
         check_options(defaults, JobOptions)
 
         def register(handler: Callable[..., Any]) -> JobDefinition[Any, Any]:
@@ -61,7 +70,7 @@ class Holdfast(Client):
             adapter_for(types[0])
             writer_for(types[1])
             definition = JobDefinition(kind, *types, defaults)
-            self._handlers[kind] = definition, handler
+            self._handlers[kind] = Handler(definition, handler, version)
             return definition
 
         return register

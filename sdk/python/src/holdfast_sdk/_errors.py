@@ -120,6 +120,12 @@ def failure_of(error: BaseException) -> Message:
     return failure | {"code": truncate(str(code)), "message": truncate(str(message))}
 
 
+def is_final(error: BaseException) -> bool:
+    """Reports whether the function that has raised an error will not run again."""
+    failure = failure_of(error)
+    return bool(failure.get("final") or failure["causes"])
+
+
 def _chain(error: BaseException, seen: set[int]) -> Iterator[BaseException]:
     if id(error) in seen:
         return

@@ -10,10 +10,13 @@ from contextvars import ContextVar
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from ._io import now
+from ._trace import Event, EventType, Order
 from ._values import Message
 
 if TYPE_CHECKING:
     from ._attempt import Attempt
+    from ._calls import Call
 
 
 @dataclass(eq=False)
@@ -29,8 +32,15 @@ class Frame:
     """The paths that the function has used, and whether each is that of a scope."""
     calls: int = 0
     """How many of its calls have not returned."""
+    calls_made: int = 0
     given_up: dict[str, Message] = field(default_factory=dict)
     """The interruptions to record if the function carries on."""
+    abandoned: set[str] = field(default_factory=set)
+    """The paths whose interruptions it has caused or received."""
+    awaits: dict[str, int] = field(default_factory=dict)
+    """The number of its current wait for each child or group, if that is not the first."""
+    held: list[asyncio.Future[None]] = field(default_factory=list)
+    """These are done when the futures that a strict replay has held are started."""
     started: set[str] = field(default_factory=set)
     """The paths of the steps whose functions it has started."""
     sources: dict[str, str] = field(default_factory=dict)
@@ -40,12 +50,41 @@ class Frame:
     interrupted: bool = False
     told: bool = False
     """The function got a CancelledError from the SDK, so what it returns does not count."""
+    cleans_up: bool = False
+    """It runs although the job is canceled, to replay its calls up to its cleanup."""
+    concluded: bool = False
+    """The function is over, but the SDK may still start calls that it has made."""
     returned: bool = False
     quiet: asyncio.Event | None = None
     """Set when the last call of a function that has returned is over."""
     finished: bool = False
     value: Any = None
     error: BaseException | None = None
+
+    # Its part in the replay.
+    order: Order = field(init=False)
+    began: float = field(default_factory=now)
+    active_at: float = field(default_factory=now)
+    """The time of its latest event."""
+    delivered_at: float = 0
+    unnoted: list[Event] = field(default_factory=list)
+    """The `gave_up` events to record if it carries on."""
+    awaited: tuple[int, float] = (-1, 0)
+    """The missing event that something waits for, and since when."""
+    early_since: float | None = None
+    waived: set[str] = field(default_factory=set)
+    struck: Call | None = None
+    """A call with a recorded outcome that it has given up, unlike the first run."""
+
+    def __post_init__(self) -> None:
+        self.order = self.attempt.replay.order_for(self)
+
+    def event(self, type: EventType, path: str = "", **flags: bool) -> Event:
+        return Event(type, self.path, path, int((now() - self.began) * 1000), **flags)
+
+    def count_call(self) -> int:
+        self.calls_made += 1
+        return self.calls_made
 
     def chain(self) -> Iterator[Frame]:
         """Yields this frame, and then those around it."""
@@ -70,6 +109,8 @@ class Position(NamedTuple):
     scope: str = ""
     cleanup: Frame | None = None
     """The frame in which the innermost cleanup block was opened."""
+    foreign: bool = False
+    """The caller has the context of another job, so its own steps and scopes are unknown."""
 
 
 position: ContextVar[Position | None] = ContextVar("holdfast_position", default=None)

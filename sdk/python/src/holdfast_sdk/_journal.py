@@ -28,6 +28,11 @@ def group_path(scope: str, kind: str, members: Iterable[str]) -> str:
     return _join(scope, f"work.{kind} {hashlib.sha256(listed.encode()).hexdigest()[:32]}")
 
 
+def await_path(path: str, number: int) -> str:
+    """Returns the path of a wait whose predecessors were interrupted."""
+    return path if number == 1 else f"{path}/work.await {number}"
+
+
 def _join(scope: str, name: str) -> str:
     return f"{scope}/{name}" if scope else name
 
@@ -46,6 +51,8 @@ class Journal:
     def __init__(self) -> None:
         self.calls: dict[str, Message] = {}
         self.latest_failure = ""
+        self.parents: set[str] = set()
+        """The steps and scopes that have recorded calls inside."""
         self._unreached: dict[str, None] = {}
 
     def inherit(self, calls: list[Message]) -> None:
@@ -58,6 +65,10 @@ class Journal:
         path = news["path"]
         call = self.calls.setdefault(path, {})
         call.update(news)
+        parent = path.rpartition("/")[0]
+        while parent and parent not in self.parents:
+            self.parents.add(parent)
+            parent = parent.rpartition("/")[0]
         if self.failed(path):
             latest = self.calls.get(self.latest_failure)
             if latest is None or call["sequence"] >= latest["sequence"]:
@@ -68,6 +79,9 @@ class Journal:
 
     def failed(self, path: str) -> bool:
         return self.done(path) and "error" in self.calls[path]
+
+    def interrupted(self, path: str) -> bool:
+        return path in self.calls and is_interruption(self.calls[path])
 
     def reach(self, path: str) -> None:
         self._unreached.pop(path, None)

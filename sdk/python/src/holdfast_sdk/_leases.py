@@ -78,8 +78,11 @@ async def _post_report(url: str, report: Message) -> None:
 
 
 class Leases:
-    def __init__(self, transport: Transport, worker: Message, ttl: float) -> None:
+    def __init__(
+        self, transport: Transport, worker: Message, versions: list[Message], ttl: float
+    ) -> None:
         self._transport, self._worker, self._ttl = transport, worker, ttl
+        self._poller = worker | {"handler_versions": versions} if versions else worker
         # A node that hangs must leave time to renew through another.
         self._timeout = min(5, ttl / 4)
         self._held: set[Lease] = set()
@@ -93,7 +96,7 @@ class Leases:
     async def poll(self, limit: int, stop: "concurrent.futures.Future[None]") -> list[Lease]:
         """Leases up to `limit` jobs, which are renewed from then on. `stop` ends the wait."""
         request = {
-            "worker": self._worker,
+            "worker": self._poller,
             "poll_id": secrets.token_hex(16),
             "limit": limit,
             "lease_ms": milliseconds(self._ttl),
@@ -121,11 +124,23 @@ class Leases:
                 return await self._poll(request, request["wait_ms"] / 1000 + max(1, self._timeout))
             except ClusterError as error:
                 # Later on, the cause is more likely a credential that is about to be rotated.
-                if error.code in _MISCONFIGURED and not self._polled:
+                misconfigured = error.code in _MISCONFIGURED and not self._polled
+                if misconfigured and not await self._awaits_upgrade(request):
                     raise
                 self._warn("failed to poll for jobs", error)
             request = request | {"repeat": True}
             await asyncio.sleep(next(delays))
+
+    async def _awaits_upgrade(self, request: Message) -> bool:
+        """Reports whether a poll is rejected only for its versions, as by a node of 0.3.0."""
+        if self._poller is self._worker:
+            return False
+        probe = request | {"worker": self._worker, "repeat": True, "limit": 0, "wait_ms": 0}
+        try:
+            await self._transport.send("PollJobs", dumps(probe), self._timeout)
+        except ClusterError as error:
+            return error.code not in _MISCONFIGURED
+        return True
 
     async def _poll(self, request: Message, timeout: float) -> list[Lease]:
         requested_at = now()

@@ -1,38 +1,53 @@
-"""Delivers the outcomes of concurrent calls in the order of the journal.
+"""Makes calls wait for their turn, so that a gather or task group sees the same in every replay.
 
-A gather or task group thus sees the same first result or error in every replay.
+Outcomes are delivered one at a time, in the order of the trace and then of the journal. `Replay`
+says what has to wait, and for how long.
 """
 
+from __future__ import annotations
+
 import asyncio
-import heapq
-import itertools
-from collections.abc import Collection
-from typing import Any, NamedTuple
+import bisect
+import math
+from collections.abc import Callable, Collection, Iterator
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from ._io import now
-from ._journal import Journal, is_interruption
-from ._tasks import Tasks, start_untracked
+from ._journal import is_interruption
+from ._tasks import start_untracked
 from ._values import Message
 
-_PATIENCE_SECONDS = 1
-_DOWNLOAD_CHECK_SECONDS = 0.05
+if TYPE_CHECKING:
+    from ._attempt import Attempt
+    from ._calls import Call
+
+_FAILURE_CHECK_SECONDS = 0.005
 
 
 class _Turn(NamedTuple):
-    sequence: int
-    arrival: int
-    deadline: float
-    call: Message
-    downloads: Collection["asyncio.Future[Any]"]
-    come: "asyncio.Future[None]"
+    rank: tuple[float, int]
+    call: Call
+    entry: Message
+    downloads: Collection[asyncio.Future[Any]]
+    not_before: float
+    come: asyncio.Future[None]
+
+
+class _Gate(NamedTuple):
+    closed_until: Callable[[], float | None]
+    on_open: Callable[[], None] | None
+    opened: asyncio.Future[None]
 
 
 class Ordering:
-    def __init__(self, journal: Journal, tasks: Tasks) -> None:
-        self._journal, self._tasks = journal, tasks
-        self._ready: list[_Turn] = []
-        self._arrivals = itertools.count()
+    def __init__(self, attempt: Attempt) -> None:
+        self._attempt = attempt
+        self._turns: list[_Turn] = []
+        self._gates: list[_Gate] = []
+        self._news = asyncio.Event()
         self._dispatcher: asyncio.Task[None] | None = None
+        self.busy = False
+        """An outcome may be about to be delivered."""
         self.stalled = False
         """A download is delaying the next outcome, and so all those after it."""
 
@@ -40,43 +55,140 @@ class Ordering:
     def pending(self) -> bool:
         return self._dispatcher is not None
 
-    async def turn(self, call: Message, downloads: Collection["asyncio.Future[Any]"]) -> None:
-        """Returns when the outcome of a call that is done may be delivered."""
-        if not self._tasks.concurrent and all(each.done() for each in downloads):
-            return
-        turn = asyncio.get_running_loop().create_future()
-        deadline = now() + _PATIENCE_SECONDS
-        entry = _Turn(call["sequence"], next(self._arrivals), deadline, call, downloads, turn)
-        heapq.heappush(self._ready, entry)
+    def calls(self) -> Iterator[Call]:
+        """Yields the calls whose outcomes have not been delivered."""
+        return (turn.call for turn in self._turns if not turn.come.done())
+
+    def reconsider(self) -> None:
+        if self._dispatcher:
+            self.wake()
+
+    def wake(self) -> None:
+        self.busy = True
+        self._news.set()
         self._dispatcher = self._dispatcher or start_untracked(self._dispatch())
-        with self._tasks.parked(asyncio.current_task(), turn):
-            await turn
+
+    async def turn(
+        self, call: Call, entry: Message, downloads: Collection[asyncio.Future[Any]]
+    ) -> None:
+        """Returns when the outcome of a call that is done may be delivered."""
+        attempt, order = self._attempt, call.where.frame.order
+        not_before = attempt.replay.not_before(call)
+        # A loop that catches an interruption must let other tasks run.
+        alone = not (attempt.tasks.concurrent or is_interruption(entry))
+        ready = not not_before and all(each.done() for each in downloads)
+        if alone and ready and self._withheld_until(call) is None:
+            return
+        place = order.place(call.path)
+        rank = place if place < order.end else math.inf, entry["sequence"]
+        turn = _Turn(rank, call, entry, downloads, not_before, attempt.loop.create_future())
+        bisect.insort(self._turns, turn, key=lambda each: each.rank)
+        for download in downloads:
+            download.add_done_callback(lambda _: self.reconsider())
+        await self.wait(turn.come)
+
+    async def admit_wait(self, call: Call) -> None:
+        """Returns when the node may resolve a wait.
+
+        Waits are admitted together, after the recorded outcomes that may lead to further ones,
+        because the node can tell which was ready first only if it gets them in one request.
+        """
+        replay = self._attempt.replay
+        replaying = self._gates or any(each.was_done for each in self.calls())
+        if replaying or replay.missing(call.where.frame) is not None:
+            await self.wait(self.gate(lambda: replay.withheld_until(call)))
+
+    def gate(
+        self, closed_until: Callable[[], float | None], on_open: Callable[[], None] | None = None
+    ) -> asyncio.Future[None]:
+        """Returns a future that is done when `closed_until` returns None."""
+        gate = _Gate(closed_until, on_open, self._attempt.loop.create_future())
+        self._gates.append(gate)
+        self.wake()
+        return gate.opened
+
+    async def wait(self, future: asyncio.Future[None]) -> None:
+        self.wake()
+        try:
+            with self._attempt.tasks.parked(asyncio.current_task(), future):
+                await future
+        finally:
+            self.reconsider()
 
     async def _dispatch(self) -> None:
-        while self._ready:
+        attempt = self._attempt
+        while self._turns or self._gates or attempt.cancellation.withheld:
             # The task that got the previous outcome may now reach an earlier one, or cancel others.
-            await self._tasks.settle()
-            while self._ready and self._ready[0].come.done():
-                heapq.heappop(self._ready)
-            if not self._ready:
-                break
-            _, _, deadline, call, downloads, turn = self._ready[0]
-            self.stalled = not all(each.done() for each in downloads)
-            if self.stalled:  # an earlier outcome may arrive meanwhile
-                await asyncio.wait(downloads, timeout=_DOWNLOAD_CHECK_SECONDS)
-            elif "error" in call and now() < deadline and self._premature(call):
-                await asyncio.sleep(0.005)
-            else:
-                turn.set_result(None)
-        self._dispatcher, self.stalled = None, False
+            await attempt.tasks.settle()
+            self._news.clear()
+            until = min(attempt.cancellation.review(), self._deliver())
+            if until == math.inf:  # nothing waits for a time, so the lists are empty
+                self._news.set()
+            await self._pause(until)
+        self._dispatcher, self.busy, self.stalled = None, False, False
 
-    def _premature(self, failure: Message) -> bool:
-        if self._tasks.idle():
+    async def _pause(self, until: float) -> None:
+        if not self._news.is_set():
+            timer = self._attempt.loop.call_later(until - now(), self._news.set)
+            await self._news.wait()
+            timer.cancel()
+
+    def _deliver(self) -> float:
+        """Delivers the next outcome, or else opens gates. Returns when to look again."""
+        until, self.stalled = math.inf, False
+        while self._turns and self._turns[0].come.done():
+            del self._turns[0]
+        for turn in self._turns:
+            if turn.come.done():
+                continue
+            if withheld := self._withheld_until(turn.call):
+                until = min(until, withheld)
+            elif delayed := self._delayed_until(turn):
+                return delayed
+            else:
+                turn.come.set_result(None)
+                return math.inf
+        self.busy = False
+        return min(until, self._open_gates())
+
+    def _withheld_until(self, call: Call) -> float | None:
+        attempt = self._attempt
+        return attempt.replay.withheld_until(call) or attempt.cancellation.precedes_until(call)
+
+    def _delayed_until(self, turn: _Turn) -> float | None:
+        self.stalled = not all(each.done() for each in turn.downloads)
+        if self.stalled:
+            return now() + 1  # the end of the download is news
+        if self._attempt.obstacle(turn.call.where) is None and now() < turn.not_before:
+            return turn.not_before
+        if "error" in turn.entry and self._premature(turn.call, turn.entry):
+            return now() + _FAILURE_CHECK_SECONDS
+        return None
+
+    def _premature(self, call: Call, failure: Message) -> bool:
+        """Reports whether a branch may be about to cause or get an earlier failure."""
+        attempt, journal, order = self._attempt, self._attempt.journal, call.where.frame.order
+        if now() >= call.ended + attempt.delays.failure or attempt.tasks.seem_idle():
             return False
         if is_interruption(failure):
             return True  # whichever task canceled the call may be about to do so again
-        journal = self._journal
+        if order.knows(call.origin) and not order.is_early(call.path):
+            return False
         return any(
             journal.failed(path) and journal.calls[path]["sequence"] < failure["sequence"]
             for path in journal.unreached()
         )
+
+    def _open_gates(self) -> float:
+        until, gates, self._gates = math.inf, self._gates, []
+        for gate in gates:
+            if gate.opened.done():
+                continue
+            if closed := gate.closed_until():
+                until = min(until, closed)
+                self._gates.append(gate)
+                continue
+            gate.opened.set_result(None)
+            if gate.on_open:
+                gate.on_open()
+        return until

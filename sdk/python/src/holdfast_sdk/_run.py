@@ -4,22 +4,27 @@ import io
 import threading
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
-from typing import Any, TypeVar, overload
+from typing import Any, Final, TypeVar, overload
 
-from typing_extensions import TypeVarTuple, Unpack
+from typing_extensions import TypeVarTuple, Unpack, deprecated
 
 from . import _steps, _waits
 from ._attempt import Attempt
+from ._calls import claim
 from ._errors import SignalTimeoutError, StepError
 from ._frames import Frame, Position, at
 from ._journal import idempotency_key
+from ._map import map_items
 from ._options import In, JobDefinition, JobOptions, Out, StepOptions, definition_of, job_spec
 from ._output import Stream
 from ._values import Duration, encode, milliseconds
 from ._waits import Future
 
 T = TypeVar("T")
+R = TypeVar("R")
 Args = TypeVarTuple("Args")
+
+VERSION_DEPRECATION: Final = "pass version= to @app.job, and branch on run.handler_version"
 
 
 class BaseRun:
@@ -51,6 +56,14 @@ class BaseRun:
         return int(self._attempt.lease.job["attempt"])
 
     @property
+    def handler_version(self) -> int:
+        """The version of the handler that started the job, or 0 if that declared none.
+
+        Every replay gets the same number, so a deploy can branch on it to add or remove calls.
+        """
+        return int(self._attempt.lease.job.get("handler_version", 0))
+
+    @property
     def labels(self) -> Mapping[str, str]:
         return self._attempt.lease.job.get("labels") or {}
 
@@ -64,12 +77,13 @@ class BaseRun:
         """A UUID for the current step, which is the same in every attempt and on every worker."""
         if not (path := self._where.frame.path):
             raise RuntimeError("only the function of a step has an idempotency key")
-        return idempotency_key(self.job_id, self._attempt.lease.job["epoch"], path)
+        job = self._attempt.lease.job
+        return idempotency_key(job.get("key_id") or self.job_id, job["epoch"], path)
 
     @property
     def cancel_reason(self) -> str | None:
         """None unless the job has been canceled. The reason may be empty."""
-        return self._attempt.lease.cancel_reason
+        return self._attempt.cancellation.reason
 
     def raise_if_interrupted(self) -> None:
         """Raises asyncio.CancelledError if the current step or handler has to stop.
@@ -115,7 +129,7 @@ class BaseRun:
     def scope(self, name: str) -> Iterator[None]:
         """Prefixes the names of the calls in the block, as each iteration of a loop needs."""
         where = self._where
-        with at(where._replace(scope=self._attempt.claim(where, name, "scope"))):
+        with at(where._replace(scope=claim(self._attempt, where, name, "scope")[1])):
             yield
 
     @contextmanager
@@ -195,10 +209,22 @@ class Run(BaseRun):
         answer: T = await _steps.ask(self._attempt, self._where, name, returns, send, timeout)
         return answer
 
+    async def map(
+        self, name: str, items: Iterable[T], function: Callable[[T], Awaitable[R]], *, limit: int
+    ) -> list[R]:
+        """Awaits `function(item)` for each item, `limit` at a time, and returns their results.
+
+        Item i runs in the scope NAME/i, so the items must be the same in every replay. All of them
+        run even if one fails, and the error of the lowest index is then raised.
+        """
+        return await map_items(self._attempt, self._where, name, list(items), function, limit)
+
+    @deprecated(VERSION_DEPRECATION, category=None)
     async def version(self, name: str, latest: int) -> int:
         """Returns `latest` for a job that has not been past this point before, and otherwise 0.
 
-        Every replay gets the same number, so a deploy can change a handler with jobs in flight.
+        Deprecated: it returns 0 for some new jobs that have concurrent calls. Pass `version` to
+        `@app.job`, and branch on `handler_version`.
         """
         return await _steps.version(self._attempt, self._where, name, latest)
 
@@ -218,14 +244,18 @@ class Run(BaseRun):
         input: In,
         *,
         detached: bool = False,
+        compensating: bool = False,
         **options: Unpack[JobOptions],
     ) -> Future[Out]:
-        """Starts a child job. Unless it is detached, it is canceled when this job finishes."""
+        """Starts a child job. Unless it is detached, it is canceled when this job finishes.
+
+        A `compensating` child undoes other work, so the cancellation of this job does not reach it.
+        """
         attempt, where, definition = self._attempt, self._where, definition_of(job)
         spawn = {
             "job": job_spec(definition, input, options),
             "detached": detached,
-            "cleanup": bool(where.cleanup) and self.cancel_reason is not None,
+            "cleanup": compensating or (bool(where.cleanup) and attempt.cancellation.requested),
         }
         start = {"spawn": spawn, "after": attempt.journal.latest_failure}
         return Future(attempt, where, name, "child", definition.result_type, start)

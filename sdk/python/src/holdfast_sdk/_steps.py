@@ -6,7 +6,8 @@ from typing import Any
 
 from ._advance import Waiter
 from ._attempt import RELEASE, Attempt
-from ._errors import RetryableError, failure_of
+from ._calls import Call, claim
+from ._errors import RetryableError, failure_of, is_final
 from ._frames import Frame, Position
 from ._io import now
 from ._middleware import note_failure
@@ -41,19 +42,21 @@ async def step(
     except Exception as error:
         message = f"the result type of step {name!r} cannot be used; pass another as `returns`"
         raise TypeError(f"{message}: {error}") from error
-    path = attempt.claim(where, name, "step")
+    where, path = claim(attempt, where, name, "step")
+    if attempt.replay.traced:  # an older cluster would reject a version
+        attempt.kind.warn_if_unversioned()
 
     def success(value: object) -> Message:
         return field_for("result", encode(value, returns, large=True))
 
-    with attempt.calling(where, path):
-        await _complete(attempt, where, path, function, args, options, success)
-        return await attempt.outcome(where, path, returns)
+    with Call(attempt, where, path) as call:
+        await call.begin()
+        await _complete(call, path, function, args, options, success)
+        return await call.outcome(returns)
 
 
 async def _complete(
-    attempt: Attempt,
-    where: Position,
+    call: Call,
     path: str,
     function: Callable[..., object],
     args: tuple[object, ...],
@@ -61,19 +64,17 @@ async def _complete(
     success: Callable[[object], Message],
 ) -> None:
     """Runs the function, with retries, until the step is done."""
+    attempt, where = call.attempt, call.where
     journal, advancer = attempt.journal, attempt.advancer
     while not journal.done(path):
-        await attempt.proceed(where, to_step=True)
-        if retries := journal.calls.get(path, {}).get("retries", 0):
-            await advancer.wait(Waiter(where, [{"path": path}]))
-            if journal.done(path):
-                return
-        await advancer.flush()
-        await attempt.proceed(where, to_step=True)
-        record: Message = {"path": path, "after": journal.latest_failure}
-        frame, began = Frame(attempt, path, where), now()
+        cleans_up = _may_clean_up(call, path)
+        if not cleans_up and not await _prepare(call, path):
+            return
+        retries = journal.calls.get(path, {}).get("retries", 0)
+        record: Message = {"path": path, "after": journal.latest_failure, **call.marks}
+        frame = Frame(attempt, path, where, cleans_up=cleans_up)
         canceled = await _run(attempt, where, frame, function, args, options.get("timeout"))
-        record["took_ms"] = milliseconds(now() - began)
+        record["took_ms"] = milliseconds(now() - frame.began)
         if not frame.error and not frame.told:
             # A thread that could not be interrupted has had its effect, so its result is recorded.
             try:
@@ -87,7 +88,10 @@ async def _complete(
         elif not canceled:
             if frame.told or attempt.interrupter(where):
                 await attempt.proceed(where)  # raises unless the step has merely timed out
-            failure = await attempt.failure_in(frame, frame.error or asyncio.CancelledError())
+            cause = frame.error or asyncio.CancelledError()
+            failure = await attempt.failure_in(frame, cause)
+            if not is_final(cause):
+                attempt.replay.note_retry(frame)
             policy: Message = {"retries": retries, "attempts": options.get("attempts")}
             if backoff := options.get("backoff"):
                 policy["backoff"] = backoff_message(backoff)
@@ -95,6 +99,31 @@ async def _complete(
         if canceled:
             raise canceled
         await advancer.flush()
+
+
+def _may_clean_up(call: Call, path: str) -> bool:
+    """Reports whether a step of a canceled job is entered, because it may have work to undo."""
+    attempt, where = call.attempt, call.where
+    if not attempt.cancellation.reaches(where) or path in where.frame.started:
+        return False
+    return path in attempt.journal.parents and not (attempt.halted or where.frame.returned)
+
+
+async def _prepare(call: Call, path: str) -> bool:
+    """Waits until the function may run. Returns False if the step is done by then."""
+    attempt, where, advancer = call.attempt, call.where, call.attempt.advancer
+    await attempt.proceed(where, to_step=True)
+    if attempt.journal.calls.get(path, {}).get("retries"):
+        await advancer.wait(Waiter(where, [{"path": path}]))
+        if attempt.journal.done(path):
+            return False
+    await advancer.flush()
+    await attempt.proceed(where, to_step=True)
+    while attempt.replay.start_is_unstored(call):
+        advancer.store_trace()
+        await advancer.flush()
+        await attempt.proceed(where, to_step=True)
+    return True
 
 
 async def _run(
@@ -141,22 +170,24 @@ async def ask(
 ) -> Any:
     adapter_for(annotation)
     sent = {"sent_within_ms": milliseconds(timeout)}
-    journal, path = attempt.journal, attempt.claim(where, name, "question")
-    with attempt.calling(where, path):
+    journal = attempt.journal
+    where, path = claim(attempt, where, name, "question")
+    with Call(attempt, where, path) as call:
+        await call.begin()
         await _record_once(attempt, where, {"path": path, "question": True})
         while not journal.done(path):  # an answer that does not decode starts another round
             number, send_path = journal.calls[path]["number"], journal.calls[path]["send_path"]
-            await _complete(attempt, where, send_path, send, (number,), {}, lambda _: sent)
+            await _complete(call, send_path, send, (number,), {}, lambda _: sent)
             if journal.failed(send_path):
-                return await attempt.outcome(where, send_path)
-            await attempt.proceed(where)
-            await attempt.advancer.wait(Waiter(where, [{"path": path}], {path: annotation}))
-        return await attempt.outcome(where, path, annotation)
+                return await call.outcome(source=send_path)
+            await call.wait([{"path": path}], {path: annotation})
+        return await call.outcome(annotation)
 
 
 async def version(attempt: Attempt, where: Position, name: str, latest: int) -> int:
-    path = attempt.claim(where, name, "version")
-    with attempt.calling(where, path):
+    where, path = claim(attempt, where, name, "version")
+    with Call(attempt, where, path) as call:
+        await call.begin()
         if path not in attempt.journal.calls:
             marker = {
                 "latest": latest,
@@ -166,7 +197,7 @@ async def version(attempt: Attempt, where: Position, name: str, latest: int) -> 
             # The replay of a canceled job must get past a new marker to reach its cleanup.
             exempt = where._replace(cleanup=where.cleanup or where.frame)
             await _record_once(attempt, exempt, {"path": path, "version": marker})
-        recorded: int = await attempt.outcome(where, path, int)
+        recorded: int = await call.outcome(int)
     if recorded > latest:
         message = (
             f"the job has version {recorded} of {path!r}, and this worker knows up to {latest}"

@@ -1,20 +1,22 @@
 """The blocking form of a run."""
 
+import functools
 from collections.abc import Awaitable, Callable, Iterable
 from typing import Any, TypeVar
 
-from typing_extensions import Unpack
+from typing_extensions import Unpack, deprecated
 
 from ._attempt import Attempt
 from ._errors import StepError
 from ._frames import at
 from ._options import In, JobDefinition, JobOptions, Out, StepOptions
-from ._run import Args, BaseRun, Run
-from ._threads import on_loop
+from ._run import VERSION_DEPRECATION, Args, BaseRun, Run
+from ._threads import in_new_thread, on_loop
 from ._values import Duration
 from ._waits import Future
 
 T = TypeVar("T")
+R = TypeVar("R")
 
 
 class SyncRun(BaseRun):
@@ -27,6 +29,7 @@ class SyncRun(BaseRun):
     def __init__(self, attempt: Attempt) -> None:
         super().__init__(attempt)
         self._run = Run(attempt)
+        attempt.tasks.watch_threads()
 
     def step(
         self,
@@ -49,7 +52,16 @@ class SyncRun(BaseRun):
     ) -> T:
         return self._block(lambda: self._run.ask(name, returns, send, timeout=timeout))
 
+    def map(
+        self, name: str, items: Iterable[T], function: Callable[[T], R], *, limit: int
+    ) -> list[R]:
+        """Like `Run.map`, with a thread for each item."""
+        listed, threaded = list(items), functools.partial(in_new_thread, function)
+        return self._block(lambda: self._run.map(name, listed, threaded, limit=limit))
+
+    @deprecated(VERSION_DEPRECATION, category=None)
     def version(self, name: str, latest: int) -> int:
+        """Deprecated, like `Run.version`."""
         return self._block(lambda: self._run.version(name, latest))
 
     def timer(self, name: str, duration: Duration) -> Future[None]:
@@ -65,9 +77,14 @@ class SyncRun(BaseRun):
         input: In,
         *,
         detached: bool = False,
+        compensating: bool = False,
         **options: Unpack[JobOptions],
     ) -> Future[Out]:
-        return self._start(lambda: self._run.spawn(name, job, input, detached=detached, **options))
+        return self._start(
+            lambda: self._run.spawn(
+                name, job, input, detached=detached, compensating=compensating, **options
+            )
+        )
 
     def wait(self, future: Future[T]) -> T:
         """The blocking form of `await future`."""

@@ -1,14 +1,17 @@
 """Tracks the asyncio tasks of a handler, to tell when it can do nothing but wait.
 
-Suspending a job whose task is still on its way to a step could make it wait for ever, for the reply
-to a request that it has not sent.
+Unless that is proven, a job is suspended only provisionally: a task may be on its way to a step
+that sends the request whose reply the job waits for.
 """
 
 import asyncio
 import sys
-from collections.abc import Iterator
+import threading
+from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
+from types import FrameType
 from typing import Any
+from weakref import WeakKeyDictionary
 
 from ._frames import Frame, position
 
@@ -16,7 +19,7 @@ from ._frames import Frame, position
 _SETTLE_ITERATIONS = 10
 
 # The coroutines in which a task waits for other tasks. If a release of Python or AnyIO renames
-# one, its callers count as busy, which only delays their suspension.
+# one, its callers count as busy, which only makes their suspension provisional.
 _JOINS = {
     "asyncio.tasks": ("_wait", "wait_for"),
     "asyncio.taskgroups": ("__aexit__", "_aexit"),
@@ -30,17 +33,35 @@ class Tasks:
     def __init__(self) -> None:
         self._frames: dict[asyncio.Task[Any], Frame] = {}
         self._parked: dict[asyncio.Task[Any] | None, asyncio.Future[Any]] = {}
-        self.activity = 0
-        """Changes whenever a task starts, exits, or enters or leaves a call."""
+        self._creators: WeakKeyDictionary[asyncio.Task[Any], asyncio.Task[Any] | None]
+        self._creators = WeakKeyDictionary()
+        self._doubted: set[asyncio.Task[Any] | None] = set()
+        self._known_threads: set[threading.Thread] | None = None
 
     def add(self, task: "asyncio.Task[Any]", frame: Frame) -> None:
-        self._frames[task] = frame
-        self.activity += 1
-        task.add_done_callback(self._remove)
+        creator = asyncio.current_task(task.get_loop())
+        self._frames[task], self._creators[task] = frame, creator
+        if creator in self._doubted:
+            self._doubted.add(task)
+        task.add_done_callback(self._frames.pop)
 
-    def _remove(self, task: "asyncio.Task[Any]") -> None:
-        del self._frames[task]
-        self.activity += 1
+    def doubt(self, frame: Frame) -> None:
+        """Marks the branches of a function, which a timeout may have canceled in the first run."""
+        self._doubted.update(task for task, owner in self._frames.items() if owner is frame)
+
+    def doubted(self) -> bool:
+        return asyncio.current_task() in self._doubted
+
+    def vouch(self) -> None:
+        """Notes that the current task, and so those that led to it, went on in the first run."""
+        task = asyncio.current_task() if self._doubted else None
+        while task:
+            self._doubted.discard(task)
+            task = self._creators.get(task)
+
+    def watch_threads(self) -> None:
+        """Makes the threads that start from now on count as branches of the handler."""
+        self._known_threads = set(threading.enumerate())
 
     @property
     def concurrent(self) -> bool:
@@ -57,11 +78,24 @@ class Tasks:
         finally:
             self._parked.pop(task, None)
 
-    def idle(self) -> bool:
-        # A task that outlives its step, such as that of a connection pool, is not replayed either.
-        return all(frame.finished or self._idle(task) for task, frame in self._frames.items())
+    def seem_idle(self) -> bool:
+        return self._all_idle(proof=False)
 
-    def _idle(self, task: "asyncio.Task[Any]") -> bool:
+    def proven_idle(self) -> bool:
+        """Unlike `seem_idle`, it allows for timeouts, and for what the handler has not started."""
+        return self._all_idle(proof=True) and not self._has_new_threads()
+
+    def _has_new_threads(self) -> bool:
+        if self._known_threads is None:
+            return False
+        new = set(threading.enumerate()) - self._known_threads
+        return any(not thread.name.startswith("holdfast-") for thread in new)
+
+    def _all_idle(self, proof: bool) -> bool:
+        # A task that outlives its step, such as that of a connection pool, is not replayed either.
+        return all(f.finished or self._idle(task, proof) for task, f in self._frames.items())
+
+    def _idle(self, task: "asyncio.Task[Any]", proof: bool) -> bool:
         if task in self._parked:
             return not self._parked[task].done()
         awaited = getattr(task, "_fut_waiter", None)
@@ -70,20 +104,32 @@ class Tasks:
         if awaited in self._frames:
             return True
         if gathered := getattr(awaited, "_children", None):
-            return all(each.done() or each in self._frames for each in gathered)
-        coroutine: Any = task.get_coro()
-        while hasattr(getattr(coroutine, "cr_await", None), "cr_frame"):
-            coroutine = coroutine.cr_await
-        if (code := getattr(coroutine, "cr_frame", None)) is None:
+            return self._tracks(gathered)
+        join = _innermost_frame(task)
+        if not join or join.f_code.co_name not in _JOINS.get(
+            join.f_globals.get("__name__", ""), ()
+        ):
             return False
-        return code.f_code.co_name in _JOINS.get(code.f_globals.get("__name__"), ())
+        variables = join.f_locals
+        return not proof or (
+            variables.get("timeout") is None and self._tracks(variables.get("fs", ()))
+        )
 
-    async def settle(self) -> bool:
-        """Lets the tasks that are ready run. Returns whether nothing happened meanwhile."""
-        before = self.activity
+    def _tracks(self, futures: "Iterable[asyncio.Future[Any]]") -> bool:
+        return all(each.done() or each in self._frames for each in futures)
+
+    async def settle(self) -> None:
+        """Lets the tasks that are ready run."""
         for _ in range(_SETTLE_ITERATIONS if self.concurrent else 1):
             await asyncio.sleep(0)
-        return before == self.activity
+
+
+def _innermost_frame(task: "asyncio.Task[Any]") -> FrameType | None:
+    coroutine: Any = task.get_coro()
+    while hasattr(getattr(coroutine, "cr_await", None), "cr_frame"):
+        coroutine = coroutine.cr_await
+    frame: FrameType | None = getattr(coroutine, "cr_frame", None)
+    return frame
 
 
 class _TaskFactory:

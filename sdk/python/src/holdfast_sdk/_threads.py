@@ -52,6 +52,12 @@ async def in_thread(function: Callable[..., T], *args: object) -> T:
     return value
 
 
+async def in_new_thread(function: Callable[..., T], *args: object) -> T:
+    """Like `in_thread`, even if a thread is blocked in the current call."""
+    _inbox.set(None)
+    return await in_thread(function, *args)
+
+
 def on_loop(loop: asyncio.AbstractEventLoop, tasks: Tasks, call: Callable[[], Awaitable[T]]) -> T:
     """Makes a call on the event loop, and runs its sync steps in this thread until it returns."""
     inbox: _Inbox = queue.SimpleQueue()

@@ -84,6 +84,10 @@ class Transfers:
         for path in () if self.retain else paths:
             self._values.pop(path, None)
 
+    async def finish_downloads(self) -> None:
+        if self._values:
+            await asyncio.wait(self._values.values())
+
     def close(self) -> None:
         self._closed = True
         self._values.clear()

@@ -146,6 +146,8 @@ class Transport:
             headers["Authorization"] = f"Bearer {self._credentials.token}"
         if self._cluster:
             headers["holdfast-cluster"] = self._cluster
+        if method == "PollJobs":  # a node of 0.3.0 would reject the field `derives_keys`
+            headers["holdfast-accept"] = "derived-keys"
         if method == "PollJobs" and self._revisions:
             positions = (f"{revision}.{word}" for word, revision in self._revisions.items())
             headers["holdfast-position"] = ",".join(positions)

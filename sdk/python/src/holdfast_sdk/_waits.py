@@ -1,13 +1,14 @@
 """Timers, signals and children, and the ways to wait for several of them."""
 
+import asyncio
 from collections.abc import Generator, Sequence
 from typing import Any, Generic, TypeVar
 
-from ._advance import Waiter
 from ._attempt import Attempt
+from ._calls import Call, claim, cleanup_mark, error_of, give_up, hold
 from ._errors import StepError
-from ._frames import Position, position
-from ._journal import group_path, is_interruption
+from ._frames import Frame, Position, position
+from ._journal import await_path, group_path
 from ._middleware import Operation, surround
 from ._values import Message, adapter_for
 
@@ -22,20 +23,45 @@ class Future(Generic[T_co]):
     ) -> None:
         """Use `timer`, `signal` or `spawn` of a run to create one."""
         adapter_for(returns)
+        where, path = claim(attempt, where, name, kind)
         self._attempt, self._where, self._kind, self._returns = attempt, where, kind, returns
-        self._path = path = attempt.claim(where, name, kind)
+        self._path = path
+        self._unstarted: Message | None = start
+        self._held: asyncio.Future[None] | None = None
+        self._spawned = "child_id" in attempt.journal.calls.get(path, {})
         if call := attempt.journal.calls.get(path):
             wanted = start["spawn"]["job"]["kind"] if kind == "child" else None
             if wanted and (recorded := call.get("child_kind", wanted)) != wanted:
                 message = f"{path!r} spawns a {wanted!r}, but was recorded with {recorded!r}"
                 attempt.abort(where, "step_changed", message)
-        elif attempt.obstacle(where):
-            attempt.give_up(where, path)  # awaiting it raises the CancelledError
+        admitted = attempt.replay.admit(where, path)
+        # It must not overtake a wait for the same signal that has been held.
+        behind = where.frame.held and not where.frame.held[-1].done()
+        if admitted and not (behind and not where.frame.order.knows(path)):
+            self._start()
         else:
-            attempt.carry_on(where.frame)
-            if kind == "child" and attempt.middleware:
+            self._held = hold(attempt, where, self._start)
+            where.frame.held.append(self._held)
+
+    def _start(self) -> None:
+        attempt, where, path = self._attempt, self._where, self._path
+        start, self._unstarted = self._unstarted, None
+        if start is None:
+            return
+        where.frame.count_call()
+        attempt.replay.note_call(where, path, where.frame.calls > 0)
+        if path in attempt.journal.calls:
+            return
+        if attempt.obstacle(where) or attempt.cancellation.reaches(where):
+            give_up(attempt, where, path)  # awaiting it raises the CancelledError
+            return
+        attempt.carry_on(where.frame)
+        if self._kind == "child":
+            self._spawned = True
+            start = start | cleanup_mark(attempt)
+            if attempt.middleware:
                 _observe_spawn(attempt, start["spawn"]["job"])
-            attempt.advancer.record({"path": path, **start})
+        attempt.advancer.record({"path": path, **start})
 
     def __await__(self) -> Generator[Any, None, T_co]:
         return self._wait().__await__()
@@ -44,14 +70,53 @@ class Future(Generic[T_co]):
         return f"<Future of {self._kind} {self._path!r}>"
 
     async def _wait(self) -> T_co:
-        attempt, path = self._attempt, self._path
+        attempt = self._attempt
         where = locate(attempt, self._where)
+        path = self._wait_path(where.frame)
         attempt.output.note_call(where.frame)
-        with attempt.calling(where, path):
+        with Call(attempt, where, path, self._path) as call:
+            await _await_starts(call, [self])
             while not attempt.journal.done(path):
-                await _block(attempt, where, [{"path": path}], [self])
-            value: T_co = await attempt.outcome(where, path, self._returns)
+                await call.wait([{"path": path}], _signal_types([self]))
+            value: T_co = await call.outcome(self._returns)
         return value
+
+    def _wait_path(self, frame: Frame, settle: bool = False) -> str:
+        """An interruption ends one wait for a child, and a later one gets its own outcome."""
+        if not self._spawned:
+            return self._path
+        return _next_wait(self._attempt, frame, self._path, settle)
+
+
+def _next_wait(attempt: Attempt, frame: Frame, path: str, skip_recorded: bool = False) -> str:
+    """Returns the path of the first wait that the function has not seen interrupted."""
+    if not attempt.replay.traced:
+        return path
+    number = frame.awaits.get(path, 1)
+    while await_path(path, number) in frame.abandoned:
+        number = frame.awaits[path] = number + 1
+    while skip_recorded and attempt.journal.interrupted(await_path(path, number)):
+        number += 1
+    return await_path(path, number)
+
+
+async def _await_starts(call: Call, futures: Sequence[Future[Any]]) -> None:
+    """Waits for the futures that a strict replay has held."""
+    try:
+        for future in futures:
+            if future._unstarted is not None:
+                await call.await_release(future._where)
+                future._start()
+    except asyncio.CancelledError:
+        # The first run may have been stopped before it got here. Another wait can still start them.
+        for future in futures:
+            if future._held:
+                future._held.cancel()
+        raise
+
+
+def _signal_types(futures: Sequence[Future[Any]]) -> dict[str, Any]:
+    return {each._path: each._returns for each in futures if each._kind == "signal"}
 
 
 def _observe_spawn(attempt: Attempt, spec: Message) -> None:
@@ -63,19 +128,9 @@ def _observe_spawn(attempt: Attempt, spec: Message) -> None:
 def locate(attempt: Attempt, default: Position) -> Position:
     """Returns the caller's position. A thread that the handler has started itself has none."""
     where = position.get()
-    return where if where and where.frame.attempt is attempt else default
-
-
-async def _block(
-    attempt: Attempt,
-    where: Position,
-    waits: list[Message],
-    members: Sequence[Future[Any]],
-    fail_fast: bool = False,
-) -> None:
-    await attempt.proceed(where)
-    types = {each._path: each._returns for each in members if each._kind == "signal"}
-    await attempt.advancer.wait(Waiter(where, waits, types, fail_fast))
+    if where is None:
+        return default
+    return where if where.frame.attempt is attempt else default._replace(foreign=True)
 
 
 def _paths_of(attempt: Attempt, where: Position, futures: Sequence[object]) -> list[str]:
@@ -89,13 +144,15 @@ def _paths_of(attempt: Attempt, where: Position, futures: Sequence[object]) -> l
 async def select(attempt: Attempt, where: Position, futures: Sequence[Future[Any]]) -> Future[Any]:
     if not futures:
         raise ValueError("select needs at least one future")
-    members = dict(zip(_paths_of(attempt, where, futures), futures, strict=True))
+    origin = _paths_of(attempt, where, futures)[0]
+    members = {each._wait_path(where.frame): each for each in futures}
     path = group_path(where.scope, "select", members)
     attempt.output.note_call(where.frame)
-    with attempt.calling(where, path):
+    with Call(attempt, where, path, origin) as call:
+        await _await_starts(call, futures)
         while not attempt.journal.done(path):
-            await _block(attempt, where, [{"path": path, "members": list(members)}], futures)
-        await attempt.outcome(where, path)
+            await call.wait([{"path": path, "members": list(members)}], _signal_types(futures))
+        await call.outcome()
     return members[attempt.journal.calls[path]["winner"]]
 
 
@@ -103,50 +160,59 @@ async def join(
     attempt: Attempt, where: Position, futures: Sequence[Future[Any]], settle: bool
 ) -> list[Any]:
     """Waits for all futures or, unless `settle` is set, for the first failure."""
-    journal, paths = attempt.journal, _paths_of(attempt, where, futures)
-    # The group itself is recorded only if it is given up, which leaves its members pending.
-    group = group_path(where.scope, "settle" if settle else "all", paths)
+    journal, origins = attempt.journal, _paths_of(attempt, where, futures)
     attempt.output.note_call(where.frame)
-    with attempt.calling(where, group):
-        if is_interruption(journal.calls.get(group, {})):
-            await attempt.outcome(where, group)
-        while True:
-            failed = [] if settle else [path for path in paths if journal.failed(path)]
-            pending = [future for future in futures if not journal.done(future._path)]
-            if failed or not pending:
-                break
-            waits = [
-                {"path": each._path}
-                | ({"group": 1, "settle": settle} if each._kind == "child" else {})
-                for each in pending
-            ]
-            await _block(attempt, where, waits, pending, fail_fast=not settle)
-        if failed:
-            failed.sort(key=lambda path: journal.calls[path]["sequence"])
+    if not futures:
+        return []
+    # The group itself is recorded only the first time that it is given up, which leaves its
+    # members pending. Later waits for it are only in the trace.
+    group = group_path(where.scope, "settle" if settle else "all", origins)
+    paths = [each._wait_path(where.frame, settle) for each in futures]
+    with Call(attempt, where, _next_wait(attempt, where.frame, group), origins[0]) as call:
+        call.recordable = call.path == group
+        await _await_starts(call, futures)
+        if journal.interrupted(call.path):
+            await call.outcome()
+        if failed := await _await_members(call, dict(zip(paths, futures, strict=True)), settle):
             try:
-                await attempt.outcome(where, failed[0])
+                await call.outcome(source=failed[0])
             except StepError as error:
                 error._causes = failed  # so that one `holdfast job continue` resumes them all
                 raise
-        if not paths:
-            return []
-        last = max((journal.calls[path] for path in paths), key=lambda call: call["sequence"])
-        data = await attempt.turn(where, last, paths)
+        last = max((journal.calls[path] for path in paths), key=lambda entry: entry["sequence"])
+        data = await call.turn(last, paths)
     return [
-        attempt.error_of(each._path)
-        if journal.failed(each._path)
-        else attempt.value_of(where, each._path, data[each._path], each._returns)
-        for each in futures
+        error_of(attempt, path)
+        if journal.failed(path)
+        else call.value_of(path, data[path], each._returns)
+        for path, each in zip(paths, futures, strict=True)
     ]
+
+
+async def _await_members(call: Call, members: dict[str, Future[Any]], settle: bool) -> list[str]:
+    """Waits until a group is complete, and returns the failures that have ended it, in order."""
+    journal = call.attempt.journal
+    while True:
+        failed = [] if settle else [path for path in members if journal.failed(path)]
+        pending = {path: each for path, each in members.items() if not journal.done(path)}
+        if failed or not pending:
+            return sorted(failed, key=lambda path: journal.calls[path]["sequence"])
+        waits = [
+            {"path": path} | ({"group": 1, "settle": settle} if each._kind == "child" else {})
+            for path, each in pending.items()
+        ]
+        await call.wait(waits, _signal_types(list(pending.values())), fail_fast=not settle)
 
 
 async def child_id(attempt: Attempt, where: Position, child: Future[Any]) -> str:
     if child._kind != "child":
         raise ValueError(f"{child!r} is not a child")
+    if child._unstarted is not None:
+        await attempt.ordering.wait(hold(attempt, child._where, child._start))
     if child._path not in attempt.journal.calls:
         await attempt.proceed(where)
         await attempt.advancer.flush()
     if found := attempt.journal.calls.get(child._path, {}).get("child_id"):
         return str(found)
     attempt.check(where)
-    raise attempt.error_of(child._path)  # it was given up before it was spawned
+    raise error_of(attempt, child._path)  # it was given up before it was spawned

@@ -14,12 +14,15 @@ from . import _io
 from ._app import Holdfast
 from ._attempt import RELEASE, Attempt, is_async
 from ._batch import Batcher
+from ._delays import Delays
 from ._errors import ClusterError, truncate
 from ._io import log
+from ._kinds import Kind
 from ._leases import Lease, Leases
 from ._middleware import Operation, note_failure
 from ._output_sender import OutputSender
 from ._run import Run
+from ._suspension import Leftovers
 from ._sync_run import SyncRun
 from ._tasks import track_tasks
 from ._transport import TRANSIENT
@@ -104,6 +107,8 @@ class Worker:
             log.warning(
                 "HOLDFAST_BREAK is set: unset it outside chaos tests, as it slows every step"
             )
+        self._delays = Delays.from_environment()
+        self._kinds = {name: Kind(handler) for name, handler in self._app._handlers.items()}
         self._loop = asyncio.get_running_loop()
         track_tasks(self._loop)
         host = socket.gethostname()
@@ -114,8 +119,14 @@ class Worker:
             "version": self._version,
             "slots": self._concurrency,
         }
+        versions = [
+            {"kind": kind, "version": handler.version}
+            for kind, handler in self._app._handlers.items()
+            if handler.version
+        ]
         self._transport = self._app._transport
-        self._leases = Leases(self._transport, worker, self._ttl)
+        self._leases = Leases(self._transport, worker, versions, self._ttl)
+        self._leftovers = Leftovers(self._transport)
         self._advances = Batcher(self._transport, "AdvanceJobs", self._ttl)
         self._finishes = Batcher(self._transport, "FinishJobs", self._ttl)
         self._sender = OutputSender(self._transport, self._ttl)
@@ -142,6 +153,7 @@ class Worker:
             finally:
                 keeper.cancel()
                 sender.cancel()
+                await self._leftovers.close()
         for service in (keeper, scheduler, sender):
             if not service.cancelled():
                 service.result()
@@ -169,8 +181,15 @@ class Worker:
 
     def _start(self, leases: list[Lease]) -> None:
         for lease in leases:
+            self._leftovers.stop(lease.job_id)
             attempt = Attempt(
-                lease, self._transport, self._advances, self._sender, self._app._middleware
+                lease,
+                self._transport,
+                self._advances,
+                self._sender,
+                self._app._middleware,
+                self._kinds[lease.job["kind"]],
+                self._delays,
             )
             task = asyncio.create_task(self._work(attempt))
             self._attempts[task] = attempt
@@ -181,7 +200,12 @@ class Worker:
         self._news.clear()
 
     def _free_slot(self, task: "asyncio.Task[None]") -> None:
-        self._leases.forget(self._attempts.pop(task).lease)
+        attempt = self._attempts.pop(task)
+        self._leases.forget(attempt.lease)
+        if attempt.suspension.lingering or attempt.suspension.late:
+            self._leftovers.adopt(attempt)
+            if any(each.lease.job_id == attempt.lease.job_id for each in self._attempts.values()):
+                attempt.stop()  # the job has been woken already
         self._news.set()
 
     async def _drain(self) -> None:
@@ -190,7 +214,7 @@ class Worker:
         for attempt in self._attempts.values():
             attempt.lease.retry_until = _io.now() + _RELEASE_SECONDS
             if not attempt.root.finished:
-                attempt.halt(RELEASE)
+                attempt.stop()
         if self._attempts:
             await asyncio.wait(self._attempts, timeout=_STOP_SECONDS)
         if stuck := sorted(a.lease.job_id for t, a in self._attempts.items() if not t.done()):
@@ -208,7 +232,7 @@ class Worker:
             if attempt.released:
                 _note(operation, RELEASE, attempt.ending)
             else:
-                outcome = outcome | {"cleaning_up": attempt.handler_knows_of_cancel}
+                outcome = outcome | {"cleaning_up": attempt.cancellation.known_to_handler}
                 lost = lease.lost
                 await self._finish(attempt, outcome, operation)
                 if lost and operation.outcome == "released":
@@ -218,7 +242,7 @@ class Worker:
         lease, page = attempt.lease, attempt.lease.job
         if self._stopping or not lease.trusted():
             return RELEASE
-        attempt.journal.inherit(page.pop("journal"))
+        attempt.inherit(page)
         while "journal_after" in page:
             request = {"job_id": lease.job_id, "after": page["journal_after"]}
             try:
@@ -226,7 +250,7 @@ class Worker:
             except ClusterError as error:
                 log.warning("job %s: failed to read the journal: %s", lease.job_id, error)
                 return RELEASE
-            attempt.journal.inherit(page["journal"])
+            attempt.inherit(page)
         input = lease.job["input"]
         if stored := lease.job.get("large_input"):
             input = await attempt.transfers.download(stored, "the input")
@@ -236,7 +260,7 @@ class Worker:
             await attempt.advancer.confirm_start()
             if attempt.released or lease.cancel_reason is not None or not lease.trusted():
                 return RELEASE
-        definition, handler = self._app._handlers[lease.job["kind"]]
+        definition, handler, _ = attempt.kind.handler
         run_class = Run if is_async(handler) or is_async(inspect.unwrap(handler)) else SyncRun
 
         def arguments() -> tuple[Any, ...]:

@@ -1,0 +1,216 @@
+"""The parts that steps, waits and groups share: their names, their turn and their interruption."""
+
+import asyncio
+from collections.abc import Callable
+from types import TracebackType
+from typing import Any
+
+from typing_extensions import Self
+
+from ._advance import Waiter
+from ._attempt import Attempt
+from ._errors import InterruptedStepError, StepError
+from ._frames import Position
+from ._io import now
+from ._journal import child_path, is_interruption
+from ._values import Message, decode
+
+
+def claim(attempt: Attempt, where: Position, name: str, call_type: str) -> tuple[Position, str]:
+    """Returns the position and path of a new call, or of a scope if that is the type."""
+    attempt.check_halted(where)
+    try:
+        path = child_path(where.scope, name)
+    except ValueError as error:
+        attempt.abort(where, "invalid_step", str(error))
+    is_scope = call_type == "scope"
+    if not is_scope:
+        where, path = attempt.replay.identify(where, path)
+        _announce(attempt, where, path)
+    if path in where.frame.names and not (is_scope and where.frame.names[path]):
+        advice = "in a loop, add the item's ID to the name, or use run.scope"
+        attempt.abort(where, "invalid_step", f"the name {path!r} is used twice: {advice}")
+    where.frame.names[path] = is_scope
+    if not is_scope:
+        _reach(attempt, where, path, call_type)
+    return where, path
+
+
+def _announce(attempt: Attempt, where: Position, path: str) -> None:
+    if not where.frame.returned:
+        attempt.suspension.note_call(path)
+    attempt.check_halted(where)
+
+
+def _reach(attempt: Attempt, where: Position, path: str, call_type: str) -> None:
+    journal = attempt.journal
+    journal.reach(path)
+    # A deploy may add a version marker in the middle of a replay.
+    known = path in journal.calls or call_type == "version"
+    starts = not (journal.done(path) if call_type == "step" else known)
+    attempt.output.note_call(where.frame, path, starts)
+    if path not in journal.calls:
+        attempt.suspension.note_new_call(path)
+    elif (recorded := journal.calls[path].get("type", call_type)) != call_type:
+        message = f"{path!r} is a {call_type}, but was recorded as a {recorded}"
+        attempt.abort(where, "step_changed", message)
+
+
+def hold(
+    attempt: Attempt, where: Position, on_open: Callable[[], None] | None = None
+) -> "asyncio.Future[None]":
+    """Returns a future that is done when a strict replay lets new calls start at a position."""
+    return attempt.ordering.gate(lambda: attempt.replay.held_until(where), on_open)
+
+
+def cleanup_mark(attempt: Attempt) -> Message:
+    """Returns the fields for the record of a step or child that begins now."""
+    marked = attempt.replay.traced and attempt.cancellation.reason is not None
+    return {"cleanup": True} if marked else {}
+
+
+def give_up(
+    attempt: Attempt, where: Position, path: str, deadline: bool = False, overlapped: bool = False
+) -> None:
+    """Prepares the interruption that is recorded if the function carries on."""
+    canceled = attempt.cancellation.reaches(where)
+    message = "the job was canceled" if canceled else "the handler stopped waiting for it"
+    interruption = {"message": message, "deadline": deadline}
+    frame = where.frame
+    frame.given_up[path] = {"path": path, "interrupted": interruption}
+    frame.abandoned.add(path)
+    frame.unnoted.append(frame.event("gave_up", path, deadline=deadline, overlapped=overlapped))
+
+
+class Call:
+    """Surrounds a call that can block, and notes if it is given up."""
+
+    def __init__(self, attempt: Attempt, where: Position, path: str, origin: str = "") -> None:
+        self.attempt, self.where, self.path = attempt, where, path
+        self.origin = origin or path
+        """The path at which it was called. That of a group is the path of its first member."""
+        self.was_done = attempt.journal.done(path)
+        self.began = self.ended = now()
+        """When it was made, and when its outcome was there."""
+        self.withheld_since: float | None = None
+        self.held = False
+        """It has not begun, so giving it up leaves no record."""
+        self.recordable = True
+        """The journal can have an interruption at its path."""
+        self.dawdled = False
+        self.marks = Message()
+        self._latest_failure = attempt.journal.latest_failure
+        self._joined_others = where.frame.calls > 0
+        self._number = where.frame.count_call()
+        self._delivered = False
+
+    @property
+    def overlapped(self) -> bool:
+        return self._joined_others or self.where.frame.calls_made != self._number
+
+    def __enter__(self) -> Self:
+        attempt, frame = self.attempt, self.where.frame
+        if asyncio.get_running_loop() is not attempt.loop:
+            raise RuntimeError("a Run can be used only on the event loop of its worker")
+        _announce(attempt, self.where, self.path)
+        frame.calls += 1
+        attempt.overlapped |= frame.calls > 1
+        return self
+
+    def __exit__(
+        self, kind: type[BaseException] | None, _: BaseException | None, __: TracebackType | None
+    ) -> None:
+        frame = self.where.frame
+        if kind is not None and issubclass(kind, asyncio.CancelledError):
+            self._give_up()
+        frame.calls -= 1
+        self.attempt.suspension.note_activity()
+        if frame.quiet and not frame.calls:
+            frame.quiet.set()
+
+    def _give_up(self) -> None:
+        attempt, where, frame = self.attempt, self.where, self.where.frame
+        if obstacle := attempt.obstacle(where):
+            attempt.mark_told(where, obstacle)
+        if self.held or self._delivered:
+            return
+        if not obstacle:
+            attempt.replay.note_strike(self)
+        # asyncio gives no reason. Unless another call has failed, assume a timeout.
+        deadline = not obstacle and self._latest_failure == attempt.journal.latest_failure
+        if self.recordable and not self.was_done:
+            give_up(attempt, where, self.path, deadline, self.overlapped)
+            return
+        if not self.recordable or attempt.journal.interrupted(self.path):
+            frame.abandoned.add(self.path)
+        event = frame.event("gave_up", self.path, deadline=deadline, overlapped=self.overlapped)
+        frame.unnoted.append(event)
+
+    async def begin(self) -> None:
+        """Precedes a step, question or version marker."""
+        attempt, where = self.attempt, self.where
+        if not attempt.replay.admit(where, self.path):
+            await self.await_release(where)
+        self.dawdled = attempt.replay.note_call(where, self.path, where.frame.calls > 1)
+        self.marks = cleanup_mark(attempt)
+        attempt.check_halted(where)
+
+    async def await_release(self, where: Position) -> None:
+        self.held = True
+        await self.attempt.ordering.wait(hold(self.attempt, where))
+        self.held = False
+
+    async def wait(
+        self, waits: list[Message], types: dict[str, Any], fail_fast: bool = False
+    ) -> None:
+        """Blocks until the node has resolved some waits."""
+        attempt = self.attempt
+        await attempt.ordering.admit_wait(self)
+        await attempt.proceed(self.where)
+        await attempt.advancer.wait(Waiter(self.where, waits, types, fail_fast))
+
+    async def outcome(self, annotation: Any = Any, source: str = "") -> Any:
+        """Returns the value of the call or of `source`, or raises its error, in its turn."""
+        attempt, path = self.attempt, source or self.path
+        entry = attempt.journal.calls[path]
+        data = await self.turn(entry, [path])
+        if "error" not in entry:
+            return self.value_of(path, data[path], annotation)
+        if is_interruption(entry) and "cancel" in entry["error"]["message"]:
+            await attempt.proceed(self.where)  # replays the job's cancellation as a CancelledError
+        raise error_of(attempt, path)
+
+    async def turn(self, entry: Message, paths: list[str]) -> dict[str, Any]:
+        """Waits until the outcome is due, and returns the stored values of the paths."""
+        attempt, where = self.attempt, self.where
+        downloads, self.ended = attempt.transfers.fetch(paths), now()
+        try:
+            await attempt.ordering.turn(self, entry, downloads.values())
+        except asyncio.CancelledError:
+            replayable = not attempt.lease.job["confirm_start"]
+            if attempt.ordering.stalled and replayable and not attempt.obstacle(where):
+                # A timeout has struck only because of a download, and would change the replay.
+                attempt.transfers.retain = True
+                attempt.restart()
+            raise
+        attempt.transfers.forget(downloads)
+        large = {path: download.result() for path, download in downloads.items()}
+        if None in large.values():
+            attempt.tell(where, attempt.root)
+        attempt.replay.note_outcome(self)
+        self._delivered = True
+        attempt.check_halted(where)
+        return {path: large.get(path) or attempt.journal.calls[path].get("value") for path in paths}
+
+    def value_of(self, path: str, data: Any, annotation: Any) -> Any:
+        try:
+            return decode(data, annotation)
+        except Exception as error:
+            message = f"the recorded value of {path!r} does not fit its type, so correct the type"
+            self.attempt.abort(self.where, "step_changed", f"{message}: {error}")
+
+
+def error_of(attempt: Attempt, path: str) -> StepError:
+    entry = attempt.journal.calls[path]
+    error_class = InterruptedStepError if is_interruption(entry) else StepError
+    return error_class(path, entry["error"]["code"], entry["error"]["message"])

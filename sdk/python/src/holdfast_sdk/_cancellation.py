@@ -1,0 +1,141 @@
+"""Delivers the cancellation of a job to one run of its handler. Spec 9.15."""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from typing import TYPE_CHECKING
+
+from ._frames import Frame, Position
+from ._io import now
+from ._tasks import start_untracked
+
+if TYPE_CHECKING:
+    from ._attempt import Attempt
+    from ._calls import Call
+
+_DELIVERY_CHECK_SECONDS = 0.001
+_CLEANUP_CHECK_SECONDS = 0.02
+
+
+class Cancellation:
+    """The handler first *receives* it, and can then read the reason. Its task is canceled next."""
+
+    def __init__(self, attempt: Attempt, root: Frame) -> None:
+        self._attempt, self._root = attempt, root
+        self._noticed = self._from_start = False
+        self._received = asyncio.Event()
+        self._canceling: asyncio.Task[None] | None = None
+        self._task_canceled = False
+
+    @property
+    def requested(self) -> bool:
+        return self._attempt.lease.cancel_reason is not None
+
+    @property
+    def withheld(self) -> bool:
+        """A strict replay has yet to reach the point at which the handler receives it."""
+        return self.requested and self._attempt.replay.strict and not self._received.is_set()
+
+    @property
+    def reason(self) -> str | None:
+        """None until the handler has received it. It is thread-safe."""
+        reason = self._attempt.lease.cancel_reason
+        return None if reason is None or self.withheld else reason
+
+    @property
+    def known_to_handler(self) -> bool:
+        return self.requested and (self._from_start or self._root.told)
+
+    def reaches(self, where: Position) -> bool:
+        """Reports whether it prevents new calls at a position, even if it is still withheld."""
+        return self.requested and where.cleanup is None
+
+    def notice(self, from_start: bool = False) -> None:
+        if self.requested and not self._noticed:
+            self._noticed, self._from_start = True, from_start
+            if self.review() < math.inf:
+                self._attempt.ordering.wake()
+
+    def review(self) -> float:
+        """Lets the handler receive it if that is due, and otherwise returns when to look again."""
+        if not self.requested or self._received.is_set():
+            return math.inf
+        until = self._due_at()
+        if now() < until:
+            return until
+        self.receive()
+        return math.inf
+
+    def _due_at(self) -> float:
+        attempt, replay = self._attempt, self._attempt.replay
+        if not replay.strict or attempt.halted:
+            return 0
+        recorded = self._root.order.earlier("canceled")
+        before = math.inf if recorded is None else recorded
+        behind = (
+            f for f in attempt.frames() if (p := replay.missing(f)) is not None and p < before
+        )
+        return min(map(replay.expiry_of, behind), default=0)
+
+    def precedes_until(self, call: Call) -> float | None:
+        """Withholds an outcome that the first run got after the cancellation."""
+        recorded = self._root.order.earlier("canceled") if self.withheld else None
+        if recorded is None or call.where.frame.order.place(call.path) < recorded:
+            return None
+        return max(self._due_at(), now())
+
+    def receive(self) -> None:
+        self._received.set()
+        self._attempt.replay.note(self._root, "canceled")
+        # A replay is canceled at its first call that cannot proceed, because it may need to get
+        # into a `try` block first. That call may never come if the first run was not in one.
+        if not self._from_start or self._struck_outside_calls():
+            self._start_canceling()
+
+    def _struck_outside_calls(self) -> bool:
+        replay, order = self._attempt.replay, self._root.order
+        recorded = order.earlier("canceled")
+        if not replay.strict or recorded is None:
+            return False
+        later = (order[p] for p in replay.trace.functions[""] if recorded < p < order.end)
+        following = next(later, None)
+        return following is not None and following.type == "called"
+
+    async def deliver(self) -> None:
+        """Returns when the handler's task has been canceled, unless it is cleaning up."""
+        if not self._received.is_set():
+            self._attempt.ordering.wake()
+            self.review()
+            await self._received.wait()
+        await asyncio.shield(self._start_canceling())
+
+    def _start_canceling(self) -> asyncio.Task[None]:
+        if self._canceling is None or self._canceling.done():
+            self._canceling = start_untracked(self._cancel_handler())
+        return self._canceling
+
+    async def _cancel_handler(self) -> None:
+        attempt = self._attempt
+        # Cleanup code needs the outcomes that other tasks are still replaying.
+        while True:
+            quiet = await attempt.suspension.settle()
+            if quiet and not attempt.ordering.busy:
+                break
+            await asyncio.sleep(_DELIVERY_CHECK_SECONDS)
+        # Canceling from the top unwinds task groups, which ignore a canceled member.
+        if not self._task_canceled and not attempt.open_cleanups:
+            self._task_canceled = True
+            self._root.cancel_task()
+            await attempt.tasks.settle()
+        attempt.stop_obstructed()
+
+    async def finish_cleanups(self) -> None:
+        """Waits for the other branches of a canceled gather, which raises after the first."""
+        attempt = self._attempt
+        while self.requested and not attempt.halted:
+            await attempt.tasks.settle()
+            if not attempt.open_cleanups and not self._root.calls:
+                return
+            with attempt.tasks.parked(asyncio.current_task(), attempt.loop.create_future()):
+                await asyncio.sleep(_CLEANUP_CHECK_SECONDS)

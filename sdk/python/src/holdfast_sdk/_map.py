@@ -1,0 +1,53 @@
+"""Runs a function for each item of a list, with bounded concurrency."""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Sequence
+from typing import Any, TypeVar
+
+from ._attempt import Attempt
+from ._calls import claim
+from ._errors import StepError
+from ._frames import Position, at
+
+T = TypeVar("T")
+R = TypeVar("R")
+
+
+async def map_items(
+    attempt: Attempt,
+    where: Position,
+    name: str,
+    items: Sequence[T],
+    function: Callable[[T], Awaitable[R]],
+    limit: int,
+) -> list[R]:
+    if limit < 1:
+        raise ValueError(f"limit must be at least 1, got {limit}")
+    where = where._replace(scope=claim(attempt, where, name, "scope")[1])
+    results: list[Any] = [None] * len(items)
+    errors: dict[int, Exception] = {}
+    # Items start in their order, even after an error, so that no timing decides which of them run.
+    remaining = enumerate(items)
+
+    async def work() -> None:
+        for index, item in remaining:
+            try:
+                with at(where._replace(scope=claim(attempt, where, str(index), "scope")[1])):
+                    results[index] = await function(item)
+            except Exception as error:
+                errors[index] = error
+
+    workers = [work() for _ in range(min(limit, len(items)))]
+    for stop in await asyncio.gather(*workers, return_exceptions=True):
+        if stop is not None:
+            raise stop
+    if errors:
+        raise _first_of([errors[index] for index in sorted(errors)])
+    return results
+
+
+def _first_of(errors: list[Exception]) -> Exception:
+    first = errors[0]
+    if isinstance(first, StepError):  # so that one `holdfast job continue` resumes them all
+        first._causes = [p for each in errors if isinstance(each, StepError) for p in each._causes]
+    return first

@@ -1,0 +1,410 @@
+"""Keeps a run of the handler on the path of its earlier runs. Spec 9.12 and 9.13.
+
+It applies the rules of the trace to calls, and decides what follows if the handler leaves them:
+a restart, a divergence or a warning. `Ordering` does the waiting.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import enum
+from typing import TYPE_CHECKING
+
+from ._errors import is_final, truncate
+from ._frames import Frame, Position
+from ._io import log, now
+from ._trace import Event, EventType, Order, Trace, name_of
+
+if TYPE_CHECKING:
+    from ._attempt import Attempt
+    from ._calls import Call
+
+_MAX_RESTARTS = 3
+# A function that spends longer between two events may be racing against a clock.
+_DAWDLE_SECONDS = 0.05
+# A cancellation this soon after an outcome may be the handler's reaction to it.
+_REACTION_SECONDS = 0.1
+
+
+class Mode(enum.IntEnum):
+    INSTANT = 0
+    """Interruptions are delivered as errors."""
+    WITHHOLDING = 1
+    """A call that was given up is withheld until its caller gives it up again."""
+    PACED = 2
+    """In addition, no outcome is delivered sooner than in the first run."""
+
+
+class Replay:
+    def __init__(self, attempt: Attempt) -> None:
+        self._attempt, job = attempt, attempt.lease.job
+        self.trace = Trace()
+        self.traced: bool = job.get("traced", False)
+        self.strict: bool = self.traced and job["strict"]
+        self.mode = Mode.INSTANT
+        self._restartable = not job["confirm_start"]
+        self._restarts = 0
+        self.begin_run()
+
+    def begin_run(self) -> None:
+        self._instant = False
+        """An outcome with a `gave_up` has been delivered."""
+        self._overheld = False
+        """An outcome has been withheld for longer than its call took."""
+        self._found = ""
+        """The first call that has been held."""
+
+    def order_for(self, frame: Frame) -> Order:
+        absent = () if self.strict else self._attempt.kind.absent
+        return Order(self.trace, [each.path for each in frame.chain()], absent)
+
+    # Recording events.
+
+    def note(self, frame: Frame, type: EventType, path: str = "", **flags: bool) -> None:
+        if not self.traced or frame.returned:
+            return
+        self.restart_if_struck(frame)
+        self.note_give_ups(frame)
+        self._happen(frame, frame.event(type, path, **flags))
+
+    def note_give_ups(self, frame: Frame) -> None:
+        """Records what the function has given up, now that it carries on instead of failing."""
+        for event in frame.unnoted:
+            self._happen(frame, event)
+        frame.unnoted.clear()
+
+    def note_retry(self, frame: Frame) -> None:
+        # A strict run that has failed halfway through its replay has done nothing new.
+        if not self._strictly(frame, frame.order.missing()):
+            self._happen(frame, frame.event("retried"))
+
+    def note_handler_retry(self, root: Frame) -> None:
+        """Stores a `retried`, which costs a write, if the next replay depends on it."""
+        events = self.trace.events
+        matters = self.strict or self.trace.last_gave_up >= 0
+        if matters and events and events[-1][:2] != ("retried", ""):
+            self.note_retry(root)
+            self._attempt.advancer.store_trace()
+
+    def _happen(self, frame: Frame, event: Event) -> None:
+        if self.traced and not self._attempt.halted:
+            frame.order.happen(event)
+            frame.active_at = now()
+            if not frame.order.disordered:
+                frame.early_since = None
+            self._attempt.ordering.reconsider()
+
+    # Making calls.
+
+    def identify(self, where: Position, path: str) -> tuple[Position, str]:
+        """Matches a call with its entry if either was made in another job's async context."""
+        if where.foreign:
+            frames = self._attempt.frames()
+        elif self.trace.has_foreign and self._is_new(where.frame, path):
+            frames = [self._attempt.root]
+        else:
+            return where, path
+
+        def matches(event: Event) -> bool:
+            short, full = (path, event.path) if where.foreign else (event.path, path)
+            return (where.foreign or event.foreign) and f"/{full}".endswith(f"/{short}")
+
+        candidates = (
+            (position, frame)
+            for frame in frames
+            for position in frame.order.unmade_calls()
+            if matches(frame.order[position]) and frame.order[position].path not in frame.names
+        )
+        if found := min(candidates, key=lambda candidate: candidate[0], default=None):
+            position, frame = found
+            path = frame.order[position].path
+            where = where._replace(frame=frame, scope=path.rpartition("/")[0])
+        return where, path
+
+    def _is_new(self, frame: Frame, path: str) -> bool:
+        return not frame.order.knows(path) and path not in self._attempt.journal.calls
+
+    def admit(self, where: Position, path: str) -> bool:
+        """Reports whether a call can begin, instead of being held. It may restart the handler."""
+        attempt, frame = self._attempt, where.frame
+        attempt.kind.absent.discard(name_of(path))
+        if frame.order.knows(path):
+            attempt.tasks.vouch()
+            return True
+        if self._is_new(frame, path):
+            self._check_departure(frame)
+        if self.holder(where) is None:
+            return True
+        self._found = self._found or path
+        return False
+
+    def note_call(self, where: Position, path: str, overlapped: bool) -> bool:
+        """Notes that a call begins. Returns whether the function took long to get there."""
+        attempt, frame = self._attempt, where.frame
+        dawdled = self.strict and now() - frame.active_at > _DAWDLE_SECONDS
+        refused = attempt.cancellation.reaches(where) and self._is_new(frame, path)
+        if not refused:
+            self.note(frame, "called", path, overlapped=overlapped, foreign=where.foreign)
+        return dawdled
+
+    def start_is_unstored(self, call: Call) -> bool:
+        """Reports whether a step may be one of several paths, and a replay could not tell which."""
+        if not self.strict or not (call.dawdled or self.trace.branches()):
+            return False
+        called = self.trace.find("called", call.where.frame.path, call.path)
+        return called is not None and called >= self.trace.stored
+
+    def holder(self, where: Position) -> Frame | None:
+        """Returns the function whose missing events keep new calls from starting."""
+        if not self.strict:
+            return None
+        chain = where.frame.chain()
+        return next((f for f in chain if self._strictly(f, self.missing(f))), None)
+
+    def missing(self, frame: Frame) -> int | None:
+        unordered = not self.strict and self._attempt.lease.cancel_reason is not None
+        return None if frame.concluded or unordered else frame.order.missing()
+
+    def _strictly(self, frame: Frame, position: int | None) -> bool:
+        if not self.strict or position is None or self._attempt.cancellation.reason is not None:
+            return False
+        return frame.order.binding(position)
+
+    # Withholding. These methods return the time until which something has to wait, or None.
+
+    def held_until(self, where: Position) -> float | None:
+        while not self._attempt.obstacle(where) and (frame := self.holder(where)):
+            if until := self._await_missing(frame, frame.order.end):
+                return until
+        return None
+
+    def withheld_until(self, call: Call) -> float | None:
+        """Applies to the outcome of a call, and to a wait that has none yet."""
+        frame, order = call.where.frame, call.where.frame.order
+        if not order.end:
+            return None
+        self.restart_if_struck(frame)
+        place = order.place(call.path)
+        while not self._attempt.obstacle(call.where):
+            missing = self.missing(frame)
+            if missing is None or missing >= place:
+                return self._await_give_up(call)
+            limit = float("inf") if self._strictly(frame, missing) else self._limit(call, missing)
+            if now() >= limit:
+                return self._await_give_up(call)
+            if until := self._await_missing(frame, place):
+                call.withheld_since = call.withheld_since or now()
+                return min(until, limit)
+        return None
+
+    def _limit(self, call: Call, missing: int) -> float:
+        """Returns the time at which a lenient replay stops withholding."""
+        frame, order = call.where.frame, call.where.frame.order
+        if self.is_untraced(call) or not order.overlapped(call.path, call.origin, call.overlapped):
+            return 0
+        if not order.is_early(call.path):
+            return float("inf")
+        frame.early_since = frame.early_since or now()
+        return frame.early_since + self._attempt.delays.early + order.lead_ms(missing) / 1000
+
+    def is_untraced(self, call: Call) -> bool:
+        """Reports whether an older worker has recorded the outcome."""
+        order = call.where.frame.order
+        return call.was_done and not order.knows(call.origin) and not order.knows(call.path)
+
+    def _await_missing(self, frame: Frame, before: int) -> float | None:
+        """Returns when the first missing event expires, or deals with that and returns None."""
+        self.restart_if_struck(frame)
+        expires = self.expiry_of(frame)
+        if now() < expires:
+            return expires
+        if not self._attempt.halted:
+            self._expire(frame, before)
+        return None
+
+    def expiry_of(self, frame: Frame) -> float:
+        """Returns when the first missing event expires. The first call for it starts its clock."""
+        missing = frame.order.missing()
+        assert missing is not None
+        if frame.awaited[0] != missing:
+            frame.awaited = missing, now()
+        return frame.awaited[1] + frame.order[missing].at_ms / 1000 + self._attempt.delays.expiry
+
+    def _give_up_of(self, call: Call) -> int | None:
+        """Returns the position of the `gave_up` that this run has yet to repeat for a call."""
+        frame, order = call.where.frame, call.where.frame.order
+        if call.path in frame.abandoned or call.path in frame.started:
+            return None
+        if order.earlier("received", call.path) is not None:
+            return None
+        position = order.earlier("gave_up", call.path)
+        # What a failed run gave up is made again, unless its interruption has been recorded.
+        if position is None or order.binding(position):
+            return position
+        return position if self._attempt.journal.interrupted(call.path) else None
+
+    def _await_give_up(self, call: Call) -> float | None:
+        if (position := self._give_up_of(call)) is None:
+            return None
+        event = call.where.frame.order[position]
+        lone_timeout = event.deadline and not event.overlapped
+        if self.mode is Mode.INSTANT and (lone_timeout or not self.strict):
+            return None
+        expires = call.began + event.at_ms / 1000 + self._attempt.delays.expiry
+        return expires if now() < expires else None
+
+    def not_before(self, call: Call) -> float:
+        """Returns the earliest time for an outcome whose turn has come."""
+        frame, order = call.where.frame, call.where.frame.order
+        jitter = self._attempt.delays.jitter() if call.was_done else 0
+        earliest = now() + jitter if jitter else 0
+        received = order.earlier("received", call.path) if self.mode is Mode.PACED else None
+        if received is None:
+            return earliest
+        return max(earliest, frame.began + order[received].at_ms / 1000)
+
+    # Ending calls.
+
+    def note_outcome(self, call: Call) -> None:
+        attempt, frame = self._attempt, call.where.frame
+        self._overheld |= self._is_overheld(call)
+        if self._give_up_of(call) is None:
+            attempt.tasks.vouch()
+        elif self.mode is Mode.INSTANT:
+            self._instant = True
+            attempt.tasks.doubt(frame)
+        interrupted = attempt.journal.interrupted(call.path)
+        if interrupted:
+            frame.abandoned.add(call.path)
+        # A `received` would keep later replays from waiting for the caller to give the call up.
+        if interrupted or self._give_up_of(call) is not None:
+            self.note(frame, "gave_up", call.path, overlapped=call.overlapped)
+        else:
+            self.note(frame, "received", call.path, overlapped=call.overlapped)
+        frame.delivered_at = now()
+
+    def _is_overheld(self, call: Call) -> bool:
+        order = call.where.frame.order
+        if call.withheld_since is None or order.earlier("received", call.path) is None:
+            return False
+        took = order.took_ms(call.path) / 1000
+        return not order.is_early(call.path) and now() - call.withheld_since > took
+
+    def note_strike(self, call: Call) -> None:
+        """Notes that the handler has canceled a call, probably with a timeout."""
+        frame, order = call.where.frame, call.where.frame.order
+        if not self._restartable or not order.end or self._attempt.halted:
+            return
+        received = order.earlier("received", call.path)
+        exhausted = self._restarts >= _MAX_RESTARTS
+        reacts = frame.delivered_at > max(call.began, now() - _REACTION_SECONDS)
+        if received is not None:
+            # New code may cancel what the old code awaited, and that must not stop a lenient job.
+            struck = order.is_missing(received) and not (exhausted and reacts and not self.strict)
+        else:
+            # The run that recorded this outcome has ended before it could store the `received`.
+            unreceived = call.was_done and order.place(call.path) == order.end
+            struck = unreceived and not self.is_untraced(call) and not (exhausted or reacts)
+        if struck and (frame.struck is None or call.withheld_since):
+            frame.struck = call
+
+    def restart_if_struck(self, frame: Frame) -> None:
+        """Keeps a function from carrying on after a timeout that only its replay has had."""
+        call, attempt = frame.struck, self._attempt
+        if call is None or frame.concluded or attempt.halted:
+            return
+        self._restarts += 1
+        if self._restarts > _MAX_RESTARTS:
+            message = f"a timeout keeps striking {call.path!r}, whose outcome is recorded"
+            attempt.fail("replay_restarted", f"{message}: is the event loop blocked?")
+        else:
+            self._restart(Mode.PACED if call.withheld_since else self.mode)
+
+    # Leaving the record.
+
+    def conclude(self, frame: Frame) -> None:
+        """Checks a function that has just returned or failed."""
+        attempt, order, error = self._attempt, frame.order, frame.error
+        if order.end and not (frame.told or attempt.halted or attempt.cancellation.requested):
+            final = error is None or is_final(error)
+            # Any other error has canceled the call itself, as in a task group.
+            if final or isinstance(
+                error, TimeoutError | asyncio.TimeoutError | asyncio.CancelledError
+            ):
+                self.restart_if_struck(frame)
+            if final:
+                self._check_departure(frame)
+                self._require_calls(frame)
+            frame.told |= attempt.halted
+        frame.concluded = True
+        if frame.waived and not self.strict:
+            attempt.kind.note_absent(name_of(path) for path in frame.waived - frame.names.keys())
+
+    def _require_calls(self, frame: Frame) -> None:
+        for position in frame.order.unmade_calls():
+            if self._strictly(frame, position) and not frame.order.skippable(position):
+                self._diverge(frame.order[position], "returned")
+                return
+
+    def _check_departure(self, frame: Frame) -> None:
+        """Restarts the handler if the way of replaying may be why it does something new."""
+        attempt = self._attempt
+        if not frame.order.end or frame.concluded or attempt.cancellation.reason is not None:
+            return
+        self.restart_if_struck(frame)
+        missing = self.missing(frame) is not None
+        # An error does not stop the other branches that the timeout has canceled in the first run.
+        if self._instant and (missing or attempt.tasks.doubted()):
+            self._restart(Mode.WITHHOLDING)
+        elif missing and self.mode is not Mode.PACED and self._has_overheld():
+            self._restart(Mode.PACED)
+
+    def _has_overheld(self) -> bool:
+        return self._overheld or any(map(self._is_overheld, self._attempt.ordering.calls()))
+
+    def _expire(self, frame: Frame, before: int) -> None:
+        attempt, order = self._attempt, frame.order
+        missing = order.missing()
+        assert missing is not None
+        if attempt.cancellation.withheld:
+            attempt.cancellation.receive()
+            return
+        if attempt.cancellation.reason is None:
+            if self._instant:
+                self._restart(Mode.WITHHOLDING)
+            elif self._overheld and self.mode is not Mode.PACED:
+                self._restart(Mode.PACED)
+        if attempt.halted:
+            return
+        if order.skippable(missing):
+            self.note(frame, "waived", order[missing].path)
+        elif self._strictly(frame, missing):
+            self._diverge(order[missing], "waited")
+        else:
+            self._waive(frame, before)
+
+    def _waive(self, frame: Frame, before: int) -> None:
+        attempt, order = self._attempt, frame.order
+        paths = [order[position].path for position in order.all_missing() if position < before]
+        for path in paths:
+            self.note(frame, "waived", path)
+        frame.waived.update(paths)
+        message = f"the replay has stopped waiting for {paths[0]!r}, and may take another path"
+        log.warning("job %s: replay_timeout: %s", attempt.lease.job_id, message)
+        attempt.advancer.record({"warning": {"code": "replay_timeout", "message": message}})
+
+    def _diverge(self, missing: Event, did: str) -> None:
+        if self.mode is not Mode.PACED:
+            self._restart(Mode.PACED)
+        if self._attempt.halted:
+            return
+        found = f"called {self._found!r}" if self._found else did
+        wanted = "call" if missing.type == "called" else "get the outcome of"
+        message = f"the replay {found}, but did not {wanted} {missing.path!r} as recorded"
+        self._attempt.fail("replay_diverged", truncate(message))
+
+    def _restart(self, mode: Mode) -> None:
+        if self._restartable and not self._attempt.halted:
+            self.mode = max(self.mode, mode)
+            log.debug("job %s: restarting the handler, %s", self._attempt.lease.job_id, self.mode)
+            self._attempt.restart()
