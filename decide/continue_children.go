@@ -86,12 +86,12 @@ func (p *plan) checkSpawned(life *fsm.Life, j *journal.Plan, how registry.Contin
 			return &lifeRefusal{reason: refusedRunning, child: id}
 		}
 	}
-	if life.Runs.Cancellation == nil || how.From != "" {
+	if how.From != "" {
 		return nil
 	}
 	for _, spawned := range j.Spawned {
-		// An older child compensates for something that a replay finds again.
-		if child := p.look(spawned.ID); child != nil && child.Parent != nil && child.Parent.Cleanup && child.CreatedAtMs >= life.Runs.Cancellation.AtMs {
+		// An operator has already decided on the children of earlier generations.
+		if child := p.look(spawned.ID); child != nil && child.Parent != nil && child.Parent.Cleanup && child.First > life.Life {
 			return &lifeRefusal{reason: refusedUnsafe, unsafe: &journal.Unsafe{Failure: spawned.Name, Cleanup: true}}
 		}
 	}

@@ -320,7 +320,7 @@ func (r *lifeRefusal) asError(processID string) *registry.Error {
 func unsafeText(u *journal.Unsafe) string {
 	from := "--from " + rules.ShellWord(u.Failure)
 	if u.Cleanup {
-		return fmt.Sprintf("ran or spawned %q to clean up after it was canceled. If that undid earlier steps or children, use --from with the first of those. "+
+		return fmt.Sprintf("ran or spawned %q to clean up or compensate. If that undid earlier steps or children, use --from with the first of those. "+
 			"Otherwise use %s to discard the cleanup", u.Failure, from)
 	}
 	if u.Canceled {

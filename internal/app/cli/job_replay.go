@@ -18,6 +18,11 @@ func handlerVersionRow(t *table, r *registry.ProcessRecord) {
 	}
 }
 
+// needsNewerWorker reports whether some workers of a job's kind may be too old for it.
+func needsNewerWorker(r *registry.ProcessRecord) bool {
+	return r.Runs.HandlerVersion > 0 || r.Parent != nil && r.Parent.KeyID != ""
+}
+
 // replayAdvice says what to do about a job whose replay has failed, or returns "".
 func (a *app) replayAdvice(r *registry.ProcessRecord) string {
 	switch code := rules.FailureCode(r); {

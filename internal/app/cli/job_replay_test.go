@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"context"
 	"strings"
 	"testing"
 
@@ -32,6 +33,8 @@ func TestADivergedJobCanBeMadeLenient(t *testing.T) {
 	if output := d.sees("job get p", "status queued", "handler version 2 (lenient"); strings.Contains(output, "what to do") {
 		t.Errorf("the advice is out of date:\n%s", output)
 	}
+	d.ctx = context.WithValue(t.Context(), workerListKey{}, registry.WorkerList{Complete: true, Unmatched: []registry.WorkCount{{Kind: "order", Ready: 1}}})
+	d.sees("job get p", "need a higher handler version")
 }
 
 func TestOnlyTheExportOfAHistoryHasTheTrace(t *testing.T) {

@@ -119,6 +119,8 @@ func liveRows(ctx context.Context, t *table, s server, r *registry.ProcessRecord
 		list, err := listWorkers(ctx, s, registry.WorkerQuery{Kind: r.Identity.Kind, Limit: 1})
 		if len(list.Unserved) > 0 {
 			t.row("worker", noWorkerText)
+		} else if len(list.Unmatched) > 0 && status == statusQueued && needsNewerWorker(r) {
+			t.row("worker", "some ready jobs of this kind need a higher handler version or a newer client library than any worker has")
 		} else if err == nil && list.Total == 0 && !list.Complete {
 			t.row("worker", "none is known for this kind yet; the leader may not have heard from all workers")
 		}

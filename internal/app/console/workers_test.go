@@ -34,6 +34,9 @@ func TestWorkersAndCutLists(t *testing.T) {
 		b.open(address)
 		b.see("o worker has asked for this kind")
 	}
+	stub("ListWorkers", registry.WorkerList{Workers: []registry.Worker{}, Complete: true, Unmatched: []registry.WorkCount{{Kind: "order", Ready: 1}}})
+	b.open("workers")
+	b.see("order: no worker has the handler version or client library for 1 ready job")
 
 	counts := make([]registry.WorkCount, registry.MaxWorkCounts)
 	for i := range counts {

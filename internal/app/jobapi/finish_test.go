@@ -51,3 +51,20 @@ func TestContinueIsRejectedAfterACleanup(t *testing.T) {
 	check(t, err)
 	a.poll().has(`{"journal": [{"path": "charge"}]}`)
 }
+
+func TestContinueIsRejectedAfterACompensation(t *testing.T) {
+	a := start(t, 1, nil)
+	a.submit("j", "")
+	x := a.poll()
+	x.advance(`"records": [{"path": "refund", "spawn": {"job": {"kind": "job"}, "cleanup": true}}]`)
+	a.poll().finish(`"result": 1`)
+	x.finish(`"failure": {"final": true}`)
+	if _, err := a.registry.ContinueProcess(t.Context(), "j", registry.Continuation{}); err == nil {
+		t.Error("a plain continue has kept the compensation")
+	}
+	_, err := a.registry.ContinueProcess(t.Context(), "j", registry.Continuation{From: "work.end"})
+	check(t, err)
+	a.poll().finish(`"failure": {"final": true}`)
+	_, err = a.registry.ContinueProcess(t.Context(), "j", registry.Continuation{})
+	check(t, err)
+}

@@ -13,6 +13,6 @@ export function replayAdvice(record) {
   }
   if (code !== 'replay_diverged' || record.runs.lenient) return false
   return h('p', {}, h('span', {},
-    'Deploy code that makes the recorded calls, and the job recovers by itself. To let it take the new path, which may repeat or skip effects, run ',
+    'Its replay has diverged. Deploy code that makes the recorded calls, and the job recovers by itself. To let it take the new path, which may repeat or skip effects, run ',
     h('code', {}, `holdfast job release --lenient ${shellOperand(record.id)}`)))
 }

@@ -24,7 +24,7 @@ export async function unserved(kind = '') {
 
 export const load = (params) => read('ListWorkers', { kind: params.get('kind') ?? '', limit: mostWorkers })
 
-export function show({ workers, total, complete, unserved: kinds = [] }, params) {
+export function show({ workers, total, complete, unserved: kinds = [], unmatched = [] }, params) {
   const kind = params.get('kind')
   return [
     h('section', { class: 'lead short' }, h('h1', {}, kind ? `Workers: ${short(kind)}` : 'Workers'),
@@ -33,6 +33,9 @@ export function show({ workers, total, complete, unserved: kinds = [] }, params)
       h('ul', { class: 'around' }, kinds.map(({ kind, ready, waiting }) => h('li', { 'data-key': kind, 'data-row': true },
         h('p', {}, h('a', { href: kindAddress(kind) }, short(kind)), ': ', h('em', {}, noWorker), `. ${number(ready)} ready, ${number(waiting)} waiting.`)))),
       kinds.length === mostKinds && h('p', { class: 'more' }, `Only the first ${number(mostKinds)} are shown.`)),
+    unmatched.length > 0 && h('section', { 'data-key': 'unmatched' }, h('h2', {}, 'Jobs that need a newer worker'),
+      h('ul', { class: 'around' }, unmatched.map(({ kind, ready }) => h('li', { 'data-key': kind, 'data-row': true },
+        h('p', {}, h('a', { href: kindAddress(kind) }, short(kind)), `: no worker has the handler version or client library for ${count(ready, 'ready job')}.`))))),
     workers?.length > 0 ? h('section', { class: 'cards', 'data-key': 'workers' }, workers.map(card)) : h('p', { class: 'empty' }, 'No workers are known.'),
     total > workers?.length && h('p', { class: 'more' }, `Showing ${number(workers.length)} of ${count(total, 'worker')}. Choose a kind, or run `, h('code', {}, 'holdfast worker list'), '.'),
   ]
