@@ -48,7 +48,7 @@ func TestSuspensionsAgreeWithTheModel(t *testing.T) {
 		h := newHarness(t, seen)
 		h.raiseFormat(t, fsm.NewestFormat)
 		h.generators, h.weighted = suspensionGenerators, weighted(suspensionGenerators)
-		actions := h.treeActions([]int{4, 1, 8}, h.check, seen.countSuspensions)
+		actions := h.treeActions([]int{4, 1, 8}, h.checkTrees, seen.countSuspensions)
 		actions["time passes"] = func(t *rapid.T) {
 			before := h.model.Clone()
 			for range pick(t, []int{15, 14, 1}, "ticks") {
@@ -58,5 +58,6 @@ func TestSuspensionsAgreeWithTheModel(t *testing.T) {
 			seen.countSuspensions(before, h.model)
 		}
 		t.Repeat(actions)
+		h.check(t)
 	})
 }
