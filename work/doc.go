@@ -34,8 +34,9 @@
 //
 // [Do] runs a function as a step and checkpoints its outcome in the job's journal. When the handler
 // is replayed, the step returns the recorded outcome instead of running again. [Timer], [OnSignal]
-// and [Question] suspend the job without holding a worker, and [Version] lets code change while
-// jobs are in flight.
+// and [Question] suspend the job without holding a worker. A replay gets outcomes in the order of
+// the first run, also in goroutines and in [Map]. Declare a [HandlerVersion], which stops a replay that
+// takes another path, and lets code change while jobs are in flight.
 //
 // # Child jobs
 //

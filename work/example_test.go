@@ -44,7 +44,7 @@ func ExampleDo() {
 	defer stop()
 	r := memory.New()
 	w := work.NewWorker(r)
-	work.Handle(w, "order", func(ctx context.Context, run *work.Run, in Order) (Receipt, error) {
+	work.HandleWith(w, "order", func(ctx context.Context, run *work.Run, in Order) (Receipt, error) {
 		payment, err := work.Do(ctx, run, "charge", func(ctx context.Context) (string, error) {
 			return charge(ctx, work.IdempotencyKey(ctx), in)
 		}, work.StepAttempts(5), work.StepTimeout(time.Minute))
@@ -59,7 +59,7 @@ func ExampleDo() {
 			return Receipt{}, work.Fail("rejected", fmt.Errorf("%s has to be refunded", payment))
 		}
 		return send(ctx, in)
-	})
+	}, work.HandlerVersion(1))
 	go w.Run(ctx)
 	job, err := work.Submit(ctx, r, "order", Order{Item: "tea"})
 	if err != nil {
@@ -99,14 +99,27 @@ func ExampleScope() {
 	}
 }
 
-// Only jobs that have not passed this point get the new step.
-func ExampleVersion() {
-	_ = func(ctx context.Context, run *work.Run, sendReminder func(context.Context) (bool, error)) error {
-		version, err := work.Version(ctx, run, "add reminder", 1)
-		if err == nil && version >= 1 {
-			_, err = work.Do(ctx, run, "remind", sendReminder)
-		}
-		return err
+// Only the jobs that start after the deploy get the new step.
+func ExampleHandlerVersion() {
+	_ = func(w *work.Worker, checkFraud, charge func(context.Context) (Receipt, error)) {
+		work.HandleWith(w, "order", func(ctx context.Context, run *work.Run, in Order) (Receipt, error) {
+			if run.HandlerVersion() >= 2 {
+				if _, err := work.Do(ctx, run, "check fraud", checkFraud); err != nil {
+					return Receipt{}, err
+				}
+			}
+			return work.Do(ctx, run, "charge", charge)
+		}, work.HandlerVersion(2))
+	}
+}
+
+func ExampleMap() {
+	_ = func(w *work.Worker, fetch func(context.Context, string) (string, error)) {
+		work.HandleWith(w, "crawl", func(ctx context.Context, run *work.Run, urls []string) ([]string, error) {
+			return work.Map(ctx, run, "pages", urls, 8, func(ctx context.Context, url string) (string, error) {
+				return work.Do(ctx, run, "fetch", func(ctx context.Context) (string, error) { return fetch(ctx, url) })
+			})
+		}, work.HandlerVersion(1))
 	}
 }
 
@@ -132,13 +145,13 @@ func ExampleQuestion() {
 	mailed := make(chan uint64, 1)
 	mailLink := func(_ context.Context, number uint64) error { mailed <- number; return nil }
 	w := work.NewWorker(r)
-	work.Handle(w, "order", func(ctx context.Context, run *work.Run, in Order) (string, error) {
+	work.HandleWith(w, "order", func(ctx context.Context, run *work.Run, in Order) (string, error) {
 		approved, err := work.Question[bool](ctx, run, "approve", 48*time.Hour, mailLink).Await(ctx)
 		if errors.Is(err, work.ErrNoAnswer) {
 			return "not approved in time", nil
 		}
 		return fmt.Sprint("approved: ", approved), err
-	})
+	}, work.HandlerVersion(1))
 	go w.Run(ctx)
 	job, err := work.Submit(ctx, r, "order", Order{Item: "tea"})
 	if err != nil {
@@ -290,7 +303,7 @@ func ExampleDo_checkpoint() {
 	r := memory.New()
 
 	w := work.NewWorker(r)
-	work.Handle(w, "order", func(ctx context.Context, run *work.Run, in Order) (string, error) {
+	work.HandleWith(w, "order", func(ctx context.Context, run *work.Run, in Order) (string, error) {
 		fmt.Println("attempt", run.Attempt())
 		payment, err := work.Do(ctx, run, "charge", func(ctx context.Context) (string, error) {
 			fmt.Println("charging the card")
@@ -300,7 +313,7 @@ func ExampleDo_checkpoint() {
 			err = errors.New("warehouse unavailable")
 		}
 		return payment, err
-	})
+	}, work.HandlerVersion(1))
 	go w.Run(ctx)
 
 	job, err := work.Submit(ctx, r, "order", Order{Item: "tea"}, work.Backoff(time.Millisecond, time.Second))
@@ -322,13 +335,13 @@ func ExampleSignal() {
 	r := memory.New()
 
 	w := work.NewWorker(r)
-	work.Handle(w, "delivery", func(ctx context.Context, run *work.Run, in Order) (string, error) {
+	work.HandleWith(w, "delivery", func(ctx context.Context, run *work.Run, in Order) (string, error) {
 		recipient, err := work.OnSignal[string](ctx, run, "delivered").Await(ctx)
 		if err != nil {
 			return "", err // ErrWaiting suspends the job until the signal arrives
 		}
 		return in.Item + " was delivered to " + recipient, nil
-	})
+	}, work.HandlerVersion(1))
 	go w.Run(ctx)
 
 	job, err := work.Submit(ctx, r, "delivery", Order{Item: "tea"})

@@ -42,7 +42,7 @@ func Settle[T any](ctx context.Context, futures ...*Future[T]) *Future[[]T] {
 //
 // The winner is recorded, so a replay gets the same one, and so does another Select of the same
 // futures in the same scope. If several are ready, one that has been awaited wins, and otherwise the
-// one that became ready first. Errors are as for [Future.Await].
+// one that became ready first, whether or not it has won an earlier Select. Errors are as for [Future.Await].
 //
 //	approval, deadline := work.OnSignal[bool](ctx, run, "approve"), work.Timer(ctx, run, "deadline", 72*time.Hour)
 //	first, err := work.Select(ctx, approval, deadline)

@@ -26,12 +26,12 @@ func main() {
 		log.Fatal(err)
 	}
 	w := work.NewWorker(c)
-	work.Handle(w, "email", func(ctx context.Context, run *work.Run, in Email) (Receipt, error) {
+	work.HandleWith(w, "email", func(ctx context.Context, run *work.Run, in Email) (Receipt, error) {
 		// A step's result is checkpointed: a retry of the job does not run it again.
 		return work.Do(ctx, run, "send", func(ctx context.Context) (Receipt, error) {
 			return send(ctx, work.IdempotencyKey(ctx), in)
 		})
-	})
+	}, work.HandlerVersion(1))
 	go w.Run(ctx)
 
 	job, err := work.Submit(ctx, c, "email", Email{To: "ann@example.com"}, work.ID("email-1"))

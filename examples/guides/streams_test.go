@@ -19,11 +19,11 @@ func complete(_ context.Context, prompt string, tokens io.Writer) (string, error
 func Example_streams() {
 	ctx, c, render := context.Background(), memory.New(), func(text string) { fmt.Println(text) }
 	w := work.NewWorker(c)
-	work.Handle(w, "chat", func(ctx context.Context, run *work.Run, prompt string) (string, error) {
+	work.HandleWith(w, "chat", func(ctx context.Context, run *work.Run, prompt string) (string, error) {
 		return work.Do(ctx, run, "reply", func(ctx context.Context) (string, error) {
 			return complete(ctx, prompt, work.Stream(ctx, run, "answer")) // an io.Writer
 		})
-	})
+	}, work.HandlerVersion(1))
 	go w.Run(ctx)
 	job, _ := work.Submit(ctx, c, "chat", "a question")
 

@@ -22,7 +22,7 @@ func sendAll(ctx context.Context, c *client.Client, name, kind string) error {
 		// Short intervals keep the example quick. The defaults tolerate hosts that pause for
 		// seconds.
 		work.WithLeaseTTL(3*time.Second), work.WithSweepInterval(time.Second))
-	work.Handle(w, kind, func(ctx context.Context, run *work.Run, in email) (string, error) {
+	work.HandleWith(w, kind, func(ctx context.Context, run *work.Run, in email) (string, error) {
 		say(name, "sends %s, attempt %d, to %s", run.ID(), run.Attempt(), in.To)
 		// Once the result is recorded, a later attempt does not send the email again.
 		return work.Do(ctx, run, "send", func(ctx context.Context) (string, error) {
@@ -33,6 +33,6 @@ func sendAll(ctx context.Context, c *client.Client, name, kind string) error {
 				return "", context.Cause(ctx)
 			}
 		})
-	})
+	}, work.HandlerVersion(1))
 	return w.Run(ctx)
 }

@@ -27,9 +27,9 @@ func main() {
 	defer c.Close()
 
 	w := work.NewWorker(c)
-	work.Handle(w, "email", func(ctx context.Context, run *work.Run, in Email) (Receipt, error) {
+	work.HandleWith(w, "email", func(ctx context.Context, run *work.Run, in Email) (Receipt, error) {
 		return send(ctx, in)
-	})
+	}, work.HandlerVersion(1))
 	go w.Run(ctx)
 
 	job, err := work.Submit(ctx, c, "email", Email{To: "ann@example.com"},
