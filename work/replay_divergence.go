@@ -31,6 +31,8 @@ type replaying struct {
 	// instantlyGivenUp means that a context was live although it had been done in the first run, and
 	// overdue that an outcome came later than in that run. Either can change what a native timeout does.
 	instantlyGivenUp, overdue bool
+	// repeatedTimeouts is how long the instant mode has waited for contexts to end.
+	repeatedTimeouts time.Duration
 	// waived has the calls whose wait has expired.
 	waived []journal.Path
 }

@@ -125,6 +125,12 @@ func (c *call) announce(ctx context.Context, path journal.Path) error {
 	if !known && ctx.Err() != nil {
 		return nil // a replay may check the context, and skip the call
 	}
+	if !known && order.GaveUp(path) {
+		// The context was done at this call, and now it is live.
+		if err := c.restartIfMisled(); err != nil || c.replay.Has(path) {
+			return err
+		}
+	}
 	trace, idle := c.run.journal.trace, time.Since(c.step.lastEvent)
 	c.note(c.step, journal.Event{Type: journal.Called, Path: path, Overlapped: c.step.calls > 1})
 	if trace.Strict && (trace.Branches() || idle > maxUnstoredIdleTime) {
@@ -243,12 +249,17 @@ func (c *call) reactionPause(t *turn) time.Duration {
 
 // awaitGivingUp lets the caller's context end again, as it had before the first run got the outcome.
 func (c *call) awaitGivingUp(ctx context.Context, t *turn) {
-	delays, plainTimeout := c.run.worker.delays, t.Event.Deadline && !t.Event.Overlapped
-	if c.mode != instant || t.Strict && c.strict() && !plainTimeout {
+	delays := c.run.worker.delays
+	if c.mode != instant || t.Strict && c.strict() {
 		c.pause(ctx, durationOf(t.Event.AtMs)+delays.timeout)
 		return
 	}
-	if !t.Event.Deadline && ctx.Done() != c.step.ctx.Done() {
+	// Short timeouts are cheap to repeat. A group's cancellation follows its first error within moments.
+	began := time.Now()
+	if left := delays.timeout - c.repeatedTimeouts; durationOf(t.TookMs) < left {
+		c.pause(ctx, left)
+		c.repeatedTimeouts += time.Since(began)
+	} else if !t.Event.Deadline && ctx.Done() != c.step.ctx.Done() {
 		c.pause(ctx, delays.scale(maxRankDelay))
 	}
 	c.instantlyGivenUp = c.instantlyGivenUp || ctx.Err() == nil

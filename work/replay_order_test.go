@@ -149,12 +149,21 @@ func TestReplayOrder_TimerThatWinsOnlyAgainstAWithheldOutcomeRestartsTheHandler(
 	})
 }
 
-func TestReplayOrder_ContextIsDoneAgainWhereItWas(t *testing.T) {
+func TestReplayOrder_ShortTimeoutFiresAgain(t *testing.T) {
 	playBoth(t, func(ctx context.Context, s script) (any, error) {
 		limited, cancel := context.WithTimeout(ctx, 2*time.Second)
 		defer cancel()
+		_ = s.take(limited, "slow", time.Hour)
+		return limited.Err() != nil, s.nap(ctx)
+	}, func(s *scenario) { s.completes("true") })
+}
+
+func TestReplayOrder_LongTimeoutFiresAgainIfThePathDependsOnIt(t *testing.T) {
+	playBoth(t, func(ctx context.Context, s script) (any, error) {
+		limited, cancel := context.WithTimeout(ctx, 20*time.Second)
+		defer cancel()
 		_, _ = work.Do(limited, s.run, "slow", func(context.Context) (bool, error) {
-			time.Sleep(3 * time.Second)
+			time.Sleep(30 * time.Second)
 			return true, nil
 		})
 		next := "confirm"
@@ -168,8 +177,8 @@ func TestReplayOrder_ContextIsDoneAgainWhereItWas(t *testing.T) {
 	})
 }
 
-func TestReplayOrder_InterruptionByADeadlineIsReplayedAtOnce(t *testing.T) {
-	playBoth(t, func(ctx context.Context, s script) (any, error) {
+func TestReplayOrder_LongTimeoutOfALenientJobIsReplayedAtOnce(t *testing.T) {
+	play(t, func(ctx context.Context, s script) (any, error) {
 		limited, cancel := context.WithTimeout(ctx, 10*time.Minute)
 		defer cancel()
 		code := codeOf(s.take(limited, "slow", time.Hour))

@@ -31,7 +31,8 @@ type pass struct {
 	// resolving has the futures whose outcome a call is waiting for or recording. It goes by path,
 	// because two goroutines can each create the same group.
 	resolving map[journal.Path]bool
-	// unlink keeps the end of the lease from canceling the handler's context. Only a strict job has it.
+	// unlink keeps the end of the lease from canceling the handler's context. It is nil unless the
+	// handler's goroutines run on after a suspension.
 	unlink func() bool
 	// prelude is nil unless the job's cancellation is withheld.
 	prelude      *journal.Prelude
@@ -71,12 +72,12 @@ func (d divergence) Error() string {
 // begin makes p the current pass, and returns the handler's context.
 func (p *pass) begin(run *Run) context.Context {
 	strict, leased := rules.Strict(&run.process), run.lease.Context()
-	parent := leased
-	if strict { // its goroutines may run on after a suspension
+	parent, runsOn := leased, strict || run.process.Runs.LateCall != nil
+	if runsOn {
 		parent = context.WithoutCancel(leased)
 	}
 	ctx, cancel := context.WithCancelCause(parent)
-	if strict {
+	if runsOn {
 		p.unlink = context.AfterFunc(leased, func() { cancel(context.Cause(leased)) })
 	}
 	run.journal.mu.Lock()

@@ -64,6 +64,8 @@ type suspension struct {
 	// runsOn means that the job is suspended without canceling the handler's context. handlerWaited means
 	// that the handler's own goroutine has got ErrWaiting.
 	runsOn, handlerWaited bool
+	// branchWaited means that a wait was on another goroutine.
+	branchWaited bool
 }
 
 // wait is the condition of a blocked call.
@@ -264,7 +266,11 @@ func (p *pass) suspendIfQuiet() time.Duration {
 		}
 	}
 	p.parking.Provisional = p.named
-	if p.named && p.strict() {
+	for w := range p.waits {
+		p.branchWaited = p.branchWaited || w.inBranch
+	}
+	// A lenient job gets ErrWaiting at once. If that may have canceled a branch, its next attempt finds out.
+	if p.named && p.unlink != nil && !p.run.stopRequested() {
 		p.runOn()
 	} else {
 		p.cancel(p.halt(ErrWaiting))
@@ -272,7 +278,7 @@ func (p *pass) suspendIfQuiet() time.Duration {
 	return 0
 }
 
-// runOn suspends a strict job, and leaves its goroutines running. A canceled context would end one that is
+// runOn suspends the job, and leaves its goroutines running. A canceled context would end one that is
 // on its way to a step, and the job might wait for ever for the reply to a request that it has not sent.
 func (p *pass) runOn() {
 	p.halt(ErrWaiting)

@@ -32,6 +32,9 @@ type provisional struct {
 	unwind context.CancelCauseFunc
 	// previous is the late call that woke the job for this attempt.
 	previous *registry.LateCall
+	// doubtful means that the handler had branches when its context was canceled. One may have given up on
+	// its way to a call, so the job has to wake by itself.
+	doubtful bool
 
 	mu sync.Mutex
 	// parked is set once the job is suspended.
@@ -47,6 +50,7 @@ func (p *pass) newProvisional() *provisional {
 	r := p.run
 	return &provisional{
 		worker: r.worker, jobID: r.process.ID, token: r.granted.FencingToken, unwind: p.cancel, previous: r.process.Runs.LateCall, toldAt: time.Now(),
+		doubtful: p.branchWaited && !p.runsOn && !r.stopRequested(),
 	}
 }
 
@@ -55,8 +59,12 @@ func (p *pass) newProvisional() *provisional {
 func (s *provisional) begin(ctx context.Context) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.parked = true; s.late != nil {
+	s.parked = true
+	if s.late != nil {
 		go s.update(s.late)
+		return
+	}
+	if s.doubtful {
 		return
 	}
 	timer := time.AfterFunc(confirmDelay, func() {

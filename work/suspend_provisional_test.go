@@ -43,8 +43,8 @@ func TestProvisionalSuspension_LateCallWakesTheJob(t *testing.T) {
 	}
 }
 
-func TestProvisionalSuspension_DoesNotCancelTheBranchesOfAStrictJob(t *testing.T) {
-	playStrict(t, func(ctx context.Context, s script) (any, error) {
+func TestProvisionalSuspension_BranchThatHeedsItsContextStillMakesItsCall(t *testing.T) {
+	playBoth(t, func(ctx context.Context, s script) (any, error) {
 		return nil, group(ctx, func(ctx context.Context) error { return s.listen(ctx, "reply") }, func(ctx context.Context) error {
 			if !retry.Sleep(ctx, 14*time.Second) {
 				return ctx.Err()
@@ -53,7 +53,7 @@ func TestProvisionalSuspension_DoesNotCancelTheBranchesOfAStrictJob(t *testing.T
 		})
 	}, func(s *scenario) {
 		s.suspends() // without waiting for the branch
-		time.Sleep(time.Minute)
+		time.Sleep(2 * time.Minute)
 		s.did("request")
 		s.signal("reply", nil)
 		s.completes("<nil>")

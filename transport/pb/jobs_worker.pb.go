@@ -311,9 +311,10 @@ func (x *JobWorker) GetDerivesKeys() bool {
 
 // JobHandlerVersion makes the jobs of a kind that a worker starts strict.
 type JobHandlerVersion struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Kind          string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`        // required
-	Version       uint32                 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"` // required
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Kind  string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"` // required
+	// From 1 to 1,000.
+	Version       uint32 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"` // required
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

@@ -37,6 +37,9 @@ func (o *Order) End() int { return o.end }
 // Knows reports whether the trace has a call.
 func (o *Order) Knows(path Path) bool { return o.has(Called, path) }
 
+// GaveUp reports whether the trace says that the function gave a call up.
+func (o *Order) GaveUp(path Path) bool { return o.has(GaveUp, path) }
+
 // Delivered reports whether the function has got an outcome before, in this run.
 func (o *Order) Delivered(path Path) bool { return o.delivered[path] }
 
