@@ -4,7 +4,8 @@ import { Holdfast, PermanentError } from "holdfast-sdk";
 
 const app = new Holdfast();
 
-const order = app.job("order", async (run, { total }: { total: number }) => {
+// The version makes replays strict: see docs/guides/replay.md.
+const order = app.job("order", { version: 1 }, async (run, { total }: { total: number }) => {
   const payment = await run.step("charge", ({ idempotencyKey }) => charge(total, idempotencyKey));
   // The job holds no worker while it waits, and it does not charge again when it resumes.
   const approved = await run.waitFor<boolean>("approve", { timeoutMs: 3 * 24 * 3600 * 1000 });

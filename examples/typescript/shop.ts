@@ -19,7 +19,7 @@ const app = new Holdfast();
 
 const receipt = app.job<Invoice, string>("receipt", () => "sent");
 
-app.job("invoice", async (run, invoice: Invoice) => {
+app.job("invoice", { version: 1 }, async (run, invoice: Invoice) => {
   await run.step("charge", async ({ signal, idempotencyKey }) => {
     // The key is the same in every attempt, on every worker.
     const headers: Record<string, string> = plant === "no-key" ? {} : { "Idempotency-Key": idempotencyKey };

@@ -11,6 +11,11 @@ type Handler<Input, Result> = (run: Run, input: Input) => Result | PromiseLike<R
 export interface DefinitionOptions extends JobOptions {
   input?: Schema;
   result?: Schema;
+  /**
+   * The version of the handler, from 1 to 1,000. It makes the jobs that this handler starts strict: a replay
+   * that does not make the recorded calls stops, instead of taking another path. See `Run.handlerVersion`.
+   */
+  version?: number;
 }
 
 /** A kind of job, with the type that it is submitted with and the type in which its result is read. */
@@ -32,6 +37,8 @@ export interface JobDefinition<Input = unknown, Result = unknown> {
 
 type Defaults = JobOptions & { input?: undefined; result?: undefined };
 
+const maxHandlerVersion = 1000;
+
 /** An application: its kinds of jobs, and its connection to a cluster. */
 export class Holdfast extends Client {
   readonly #handlers = new Map<string, Registration>();
@@ -40,21 +47,26 @@ export class Holdfast extends Client {
   /** Defines a kind of job. Omit the handler in an application that only submits or spawns it. */
   job<In, Input, Out, Result>(
     kind: string,
-    options: JobOptions & { input: Schema<In, Input>; result: Schema<Out, Result> },
+    options: JobOptions & { input: Schema<In, Input>; result: Schema<Out, Result>; version?: number },
     handler?: Handler<Input, NoInfer<Out | Result>>,
   ): JobDefinition<In, Result>;
   job<In, Input, Out>(
     kind: string,
-    options: JobOptions & { input: Schema<In, Input>; result?: undefined },
+    options: JobOptions & { input: Schema<In, Input>; result?: undefined; version?: number },
     handler?: Handler<Input, Out>,
   ): JobDefinition<In, Stored<Out>>;
   job<Input, Out, Result>(
     kind: string,
-    options: JobOptions & { input?: undefined; result: Schema<Out, Result> },
+    options: JobOptions & { input?: undefined; result: Schema<Out, Result>; version?: number },
     handler?: Handler<Input, NoInfer<Out | Result>>,
   ): JobDefinition<Input, Result>;
   job<Input, Out>(kind: string, handler?: Handler<Input, Out>): JobDefinition<Input, Stored<Out>>;
   job<Input, Out>(kind: string, options: Defaults, handler?: Handler<Input, Out>): JobDefinition<Input, Stored<Out>>;
+  job<Input, Out>(
+    kind: string,
+    options: Defaults & { version?: number },
+    handler: Handler<Input, Out>,
+  ): JobDefinition<Input, Stored<Out>>;
   job(
     kind: string,
     second?: DefinitionOptions | Registration["handler"],
@@ -63,7 +75,11 @@ export class Holdfast extends Client {
     const [options, handler] = typeof second === "function" ? [{}, second] : [second ?? {}, third];
     if (handler) {
       if (this.#handlers.has(kind)) throw new TypeError(`job kind "${kind}" already has a handler`);
-      this.#handlers.set(kind, { handler, input: options.input, result: options.result });
+      const { input, result, version } = options;
+      if (version !== undefined && !(Number.isInteger(version) && version >= 1 && version <= maxHandlerVersion)) {
+        throw new RangeError(`version must be an integer from 1 to ${maxHandlerVersion}, got ${version}`);
+      }
+      this.#handlers.set(kind, { handler, input, result, version });
     }
     // The schema sees the input as the worker will, after JSON.
     const checked = async (input: unknown) => {

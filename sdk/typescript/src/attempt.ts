@@ -1,18 +1,27 @@
+import { Cancellation } from "./cancellation.js";
 import { lost, type Method, type Reply } from "./channel.js";
 import type { Logger } from "./connection.js";
 import { type Context, contexts, Frame, handled, Parked, sharedController } from "./context.js";
+import type { Delays } from "./delays.js";
 import { Delivery } from "./delivery.js";
-import { Exchange } from "./exchange.js";
-import { describe, endingOf, failureOf } from "./failure.js";
+import { Exchange, type Request } from "./exchange.js";
+import { describe, endingOf, failureOf, isFinal } from "./failure.js";
 import type { Ending, Observation, Submission } from "./hooks.js";
 import { Journal } from "./journal.js";
 import { encode, type Encoded } from "./json.js";
+import type { Kind } from "./kind.js";
+import { type Late, Linger } from "./linger.js";
+import { Order } from "./order.js";
 import { type Outbox, Output } from "./output.js";
+import { Replay } from "./replay.js";
+import { warnOfRepeatedWork } from "./step.js";
 import { Streams } from "./stream.js";
 import type { Trust } from "./time.js";
+import { Trace } from "./trace.js";
 import { Transfers } from "./transfers.js";
 import type { Transport } from "./transport.js";
-import { type Item, Upload } from "./values.js";
+import { Unwinding } from "./unwinding.js";
+import { Upload } from "./values.js";
 import type * as wire from "./wire.js";
 
 /** What an attempt needs from its worker. */
@@ -20,6 +29,8 @@ export interface Host {
   readonly transport: Transport;
   readonly outbox: Outbox;
   readonly logger: Logger;
+  readonly kind: Kind;
+  readonly delays: Delays;
   /** How long the handler must have been idle before the job is suspended. */
   readonly lingerMs: number;
   request(method: Method, fields: object): Promise<Reply>;
@@ -27,23 +38,29 @@ export interface Host {
   report(event: string, step?: string): Promise<void> | undefined;
   observeStep(path: string): Observation;
   observeChild(child: { kind: string; labels: Record<string, string> }): Submission;
-  /** The handler was still active this long after it had seemed idle, so the job must not stay suspended. */
-  wake(idleMs: number): void;
+  /** The handler was still active after it had seemed idle, so the job must not stay suspended. */
+  wake(late: Late): void;
 }
 
 const release: wire.Outcome = { release: true };
 const maxUnreached = 20;
 
-/** One attempt at a job. It decides when to suspend the job, and how the attempt ends. */
+/**
+ * One attempt at a job. It decides when to suspend the job, and how the attempt ends. If the handler has to
+ * restart, a successor takes over the lease, so the old handler can do no more than after any other end.
+ */
 export class Attempt {
   readonly job: wire.Attempt;
   readonly host: Host;
   readonly journal: Journal;
+  readonly replay: Replay;
   readonly delivery: Delivery;
+  readonly cancellation: Cancellation;
+  readonly unwinding: Unwinding;
   readonly exchange: Exchange;
   readonly streams = new Streams(this);
   readonly output: Output;
-  readonly transfers = new Transfers(this);
+  readonly transfers: Transfers;
   readonly root: Context;
   /** The frames of the steps that have started and have no outcome. */
   readonly steps = new Set<Frame>();
@@ -55,9 +72,10 @@ export class Attempt {
   readonly #stop = sharedController();
   readonly #interrupt = sharedController();
   readonly #trust: Trust;
+  readonly #linger: Linger;
   readonly #watchers = new Set<() => void>();
 
-  cancelReason: string | undefined;
+  progressReports: number;
   /** The handler knows of the cancellation, so the job cannot complete. */
   toldOfCancel = false;
   /** How many functions are running in `Run.cleanup`. */
@@ -73,34 +91,59 @@ export class Attempt {
   #finishing = false;
 
   #tickScheduled = false;
-  #idleSince: number | undefined;
-  #linger: NodeJS.Timeout | undefined;
-  /** How long the handler had been idle when it became active during or after a suspension. */
-  #lateMs: number | undefined;
+  /** What the handler did during or after a suspension. */
+  #late: Late | undefined;
 
-  constructor(job: wire.Attempt, trust: Trust, host: Host) {
+  constructor(job: wire.Attempt, trust: Trust, host: Host, previous?: Attempt) {
     this.job = job;
     this.host = host;
     this.#trust = trust;
-    this.journal = new Journal(job.journal);
-    this.delivery = new Delivery(this.journal);
+    const trace = previous?.replay.trace ?? new Trace(job.trace ?? []);
+    this.journal = new Journal(previous?.journal.calls ?? job.journal);
+    this.replay = new Replay(this, trace, previous?.replay.restart);
+    this.delivery = new Delivery(this);
+    this.cancellation = new Cancellation(this, this.#interrupt);
     this.exchange = new Exchange(
       this.journal,
+      job.traced ? trace : undefined,
       (request) => this.#advance(request),
       () => this.changed(),
     );
-    this.output = new Output(this, host.outbox);
-    this.root = { frame: new Frame(undefined, ""), scope: "", signal: this.#interrupt.signal, cleanup: false };
-    if (job.cancel_reason !== undefined) this.cancel(job.cancel_reason);
+    this.output = new Output(this, host.outbox, previous?.output);
+    this.transfers = new Transfers(this, previous?.transfers);
+    this.progressReports = previous?.progressReports ?? 0;
+    this.#linger = new Linger(host.lingerMs, () => this.changed());
+    if (job.late_call) this.#linger.expect(job.late_call, host.delays.timeoutMs);
+
+    const { rules } = this.replay;
+    const frame = new Frame(undefined, "", new Order(rules, "", undefined, performance.now()), rules.strict);
+    this.root = { frame, scope: "", signal: this.#interrupt.signal, cleanup: false };
+    this.unwinding = new Unwinding(frame);
+    const cancelReason = previous?.cancellation.requested ?? job.cancel_reason;
+    if (cancelReason !== undefined) this.cancellation.request(cancelReason);
     this.toldOfCancel = job.cancel_reason !== undefined;
   }
 
   /** The context of the caller. One of another attempt can be inherited through a shared object, and is ignored. */
   get context(): Context {
     const context = contexts.getStore();
-    return context && (context.frame === this.root.frame || context.frame.isInside(this.root.frame))
-      ? context
-      : this.root;
+    if (context?.frame.root === this.root.frame) return context;
+    // A queue passes it on to the next task, which may belong to its owner again.
+    if (context && !context.leaked) contexts.enterWith({ ...context, leaked: true });
+    return { ...this.root, foreign: true };
+  }
+
+  get halted(): boolean {
+    return this.#halt !== undefined;
+  }
+
+  get suspended(): boolean {
+    return this.#state === "suspended";
+  }
+
+  /** The job is suspended, and no late call has woken it. */
+  get staysSuspended(): boolean {
+    return this.suspended && !this.#late;
   }
 
   get cleanupSignal(): AbortSignal {
@@ -117,12 +160,13 @@ export class Attempt {
     return this.held && (!this.#halt || tries < this.host.transport.connection.nodes.length);
   }
 
-  /** Runs the handler and ends the attempt. It never rejects. */
-  async run(handler: () => Promise<Encoded>): Promise<Ending> {
+  /** Runs the handler and ends the attempt. It never rejects, and returns nothing if the handler has to restart. */
+  async run(handler: () => Promise<Encoded>): Promise<Ending | undefined> {
     let outcome = release;
     if (this.job.confirm_start && this.#proceeds()) {
       await this.#advance({ records: [] });
-      if (this.cancelReason !== undefined) this.halt({ failure: { code: "cancelled", message: this.cancelReason } });
+      const message = this.cancellation.requested;
+      if (message !== undefined) this.halt({ failure: { code: "cancelled", message } });
     }
     await this.host.report("handler_began");
     if (this.#proceeds()) {
@@ -130,12 +174,14 @@ export class Attempt {
       void this.#outcomeOf(handler).then(async (own) => {
         outcome = own;
         // Promise.all rejects after the first branch, while the others may still be cleaning up.
-        if (this.toldOfCancel) await this.until(() => this.#halt !== undefined || frame.calls + this.cleanups === 0);
-        frame.returned = true;
+        if (this.toldOfCancel && !this.halted) await this.until(() => this.halted || frame.calls + this.cleanups === 0);
+        frame.end();
+        this.delivery.schedule();
         this.active();
       });
       const blocked = () => this.#halt !== undefined && frame.calls > 0 && this.delivery.empty;
       await this.until(() => (frame.returned || blocked()) && !this.stepInFlight(frame) && this.exchange.flushed);
+      if ("failure" in outcome && !this.#halt) await this.#recordRetry(outcome.failure);
     }
     this.#finishing = true;
     for (const cancel of this.timeouts) cancel();
@@ -143,25 +189,59 @@ export class Attempt {
     await this.host.report("handler_returned");
     // A handler that has succeeded in spite of a drain has nothing to repeat.
     const succeeded = "result" in outcome && this.#halt === release && !this.#parked;
-    const ending = await this.#finish(succeeded ? outcome : (this.#halt ?? outcome));
-    this.transfers.abort();
-    for (const step of this.observations) step.end(ending.outcome === "completed" ? { outcome: "cancelled" } : ending);
+    const restarts = this.replay.restart !== undefined && (await this.#handOver());
+    const ending = restarts ? undefined : await this.#finish(succeeded ? outcome : (this.#halt ?? outcome));
+    this.#close(ending ?? { outcome: "released" });
     return ending;
   }
 
   async #outcomeOf(handler: () => Promise<Encoded>): Promise<wire.Outcome> {
+    const { frame, signal } = this.root;
     try {
       const result = await contexts.run(this.root, handler);
+      if (!this.replay.returned(frame)) return release;
       // Only success ends the replay: a handler that fails may hold a part of the text that is already stored.
       this.streams.advance();
       if (this.toldOfCancel) return { failure: { code: "cancelled", message: "" } };
       return { result, unreached: [...this.journal.unreached].slice(0, maxUnreached) };
     } catch (error) {
       const failure = this.failureOf(error);
-      if (!failure.snooze && !this.root.signal.aborted) this.warn("job attempt failed", { code: failure.code, error });
-      if (failure.causes?.length) this.recordInterruptions(this.root.frame);
+      if (this.unwinding.started || !this.replay.returned(frame, failure)) return release;
+      if (!failure.snooze && !signal.aborted) this.warn("job attempt failed", { code: failure.code, error });
+      if (failure.causes?.length) this.recordInterruptions(frame);
       return { failure };
     }
+  }
+
+  /** The next run of a strict handler need not make the calls of one that has failed. */
+  async #recordRetry(failure: wire.Failure): Promise<void> {
+    const { trace, rules } = this.replay;
+    if (!rules.strict || rules.canceled || isFinal(failure) || !trace.hasEvents("")) return;
+    this.root.frame.order.happen("retried", "", performance.now());
+    // If it is not stored, the attempt has halted.
+    await this.exchange.storeTrace().catch(() => undefined);
+  }
+
+  /** Completes what a successor builds on, and reports whether there can be one. */
+  async #handOver(): Promise<boolean> {
+    await this.transfers.keep();
+    await this.output.flush();
+    return this.held && !this.output.abandoned && !this.#stop.signal.aborted;
+  }
+
+  #close(ending: Ending): void {
+    this.transfers.abort();
+    this.replay.end();
+    for (const step of this.observations) step.end(ending.outcome === "completed" ? { outcome: "cancelled" } : ending);
+    if (this.suspended) {
+      for (const step of this.steps) if (step.hasWorked) warnOfRepeatedWork(this, step);
+      return;
+    }
+    if (this.#state === "running") this.#state = "ended";
+    this.pause();
+    if (this.replay.restart) this.halt(release, "the handler is restarting");
+    // Only now can a catch block no longer affect what is recorded. A restarted handler needs its own locks back.
+    if (this.replay.rules.strict || this.replay.restart) this.unwinding.start();
   }
 
   async #finish(outcome: wire.Outcome): Promise<Ending> {
@@ -192,23 +272,21 @@ export class Attempt {
       return { outcome: "lost" };
     }
     if ("failure" in outcome)
-      return this.cancelReason === undefined ? endingOf(outcome.failure) : { outcome: "cancelled" };
+      return this.cancellation.requested === undefined ? endingOf(outcome.failure) : { outcome: "cancelled" };
     if (!reply.error) return { outcome: "completed" };
     this.warn("the node ended the job attempt", { ...reply.error });
     return this.#endedByNode(reply.error);
   }
 
   #endedByNode(error: wire.JobError | undefined): Ending {
-    if (this.cancelReason !== undefined || error?.code === "cancelled") return { outcome: "cancelled" };
+    if (this.cancellation.requested !== undefined || error?.code === "cancelled") return { outcome: "cancelled" };
     return error ? { outcome: "failed", error } : { outcome: "released" };
   }
 
   #request(method: Method, fields: object): Promise<Reply> {
-    return this.host.request(method, {
-      lease: this.job.lease,
-      cleaning_up: this.cancelReason !== undefined,
-      ...fields,
-    });
+    // A handler that has ended before it received the cancellation would do so again in another attempt.
+    const known = method === "FinishJobs" ? this.cancellation.requested : this.cancellation.reason;
+    return this.host.request(method, { lease: this.job.lease, cleaning_up: known !== undefined, ...fields });
   }
 
   /** Reports whether all the uploads are stored. Otherwise the attempt has halted. */
@@ -221,7 +299,7 @@ export class Attempt {
     }
   }
 
-  async #advance(request: { records: Item[] }): Promise<wire.Status | undefined> {
+  async #advance(request: Request): Promise<wire.Status | undefined> {
     const uploads = request.records.flatMap(({ upload }) => upload ?? []);
     const uploaded = uploads.length === 0 || (await this.#store("a child's input or a step's result", uploads));
     // A replay does not write the text again that came before a record.
@@ -234,32 +312,31 @@ export class Attempt {
     if (this.#state !== "running") return undefined;
     const reply = await this.#request("AdvanceJobs", request);
     if ("rejected" in reply) {
-      this.#fault(fatal("invalid_step", reply.rejected));
+      this.fault(fatal("invalid_step", reply.rejected));
     } else if (reply.upload_expired) {
       for (const upload of uploads) upload.expire();
       return this.#advance(request);
     } else if (reply.state !== "running") {
       this.gone(reply);
     } else {
-      this.#lateMs = undefined;
-      if (reply.cancel_reason !== undefined) this.cancel(reply.cancel_reason);
+      this.#late = undefined;
+      if (reply.cancel_reason !== undefined) this.cancellation.request(reply.cancel_reason);
       return reply;
     }
     return undefined;
   }
 
-  cancel(reason: string): void {
-    if (this.cancelReason !== undefined) return;
-    this.cancelReason = reason;
-    this.#interrupt.abort(new DOMException(`the job was canceled${reason && `: ${reason}`}`, "AbortError"));
+  /** Lets no further call proceed. */
+  pause(outcome: wire.Outcome = release): void {
+    this.#halt ??= outcome;
+    this.delivery.schedule();
     this.changed();
   }
 
-  /** Lets no further call proceed, and interrupts the steps in flight. */
+  /** Like `pause`, but it also interrupts the steps in flight. */
   halt(outcome: wire.Outcome = release, why = "the attempt has ended"): void {
-    this.#halt ??= outcome;
+    this.pause(outcome);
     for (const controller of [this.#stop, this.#interrupt]) controller.abort(new DOMException(why, "AbortError"));
-    this.changed();
   }
 
   /** The worker no longer holds the lease. */
@@ -269,9 +346,8 @@ export class Attempt {
     this.#endedWith = error;
     this.transfers.abort();
     if (state === "suspended") {
-      // The signals stay as they are: an abort would run the handler's catch and finally blocks.
-      this.#halt ??= release;
-      this.changed();
+      // The signals stay as they are: an abort would stop the branches that are still running.
+      this.pause();
     } else {
       this.warn(state === "lost" ? "lease lost; stopping the handler" : "the node ended the job attempt", { ...error });
       if (state === "lost") void this.host.report("lease_lost");
@@ -280,14 +356,15 @@ export class Attempt {
     this.#wakeIfLate();
   }
 
-  #fault(failure: wire.Failure): void {
+  /** Ends the attempt with a failure that replaces the handler's outcome. */
+  fault(failure: wire.Failure): void {
     if (!this.#halt) this.warn("job attempt failed", { code: failure.code, error: failure.message });
     this.halt({ failure });
   }
 
   /** Ends the attempt for a mistake in the handler's code or a lost value, in a way that the handler cannot catch. */
   fail(code: "invalid_step" | "output_refused" | "step_changed" | "value_lost", message: string): never {
-    this.#fault({ ...fatal(code, message), final: code === "invalid_step" || code === "output_refused" });
+    this.fault({ ...fatal(code, message), final: code === "invalid_step" || code === "output_refused" });
     throw new Parked();
   }
 
@@ -318,7 +395,7 @@ export class Attempt {
     if (!this.#proceeds()) throw new Parked();
   }
 
-  /** Runs a call of the handler. If `body` is parked, the promise never settles, and is garbage like the handler. */
+  /** Runs a call of the handler. If `body` is parked, the promise settles only if the attempt unwinds. */
   call<T>({ frame }: Context, body: () => Promise<T>): Promise<T> {
     frame.calls++;
     const settle = async () => {
@@ -336,7 +413,7 @@ export class Attempt {
       } finally {
         this.changed();
       }
-      return new Promise<never>(() => undefined);
+      return this.unwinding.park();
     };
     return handled(settle());
   }
@@ -357,19 +434,19 @@ export class Attempt {
     return false;
   }
 
-  /** Notes that the handler has done something, and so was not merely waiting. */
-  active(): void {
-    if (this.exchange.suspending && this.#idleSince !== undefined) {
-      this.#lateMs = performance.now() - this.#idleSince;
+  /** Notes that the handler has done something, and so was not merely waiting. `path` is that of its call, if any. */
+  active(path = ""): void {
+    if (this.unwinding.isCause) return;
+    const late = this.#linger.interrupt(path);
+    if (late && this.exchange.suspending) {
+      this.#late = late;
       this.#wakeIfLate();
     }
-    this.#idleSince = undefined;
     this.changed();
   }
 
   #wakeIfLate(): void {
-    if (this.#lateMs !== undefined && (this.#state === "suspended" || this.#state === "lost"))
-      this.host.wake(this.#lateMs);
+    if (this.#late && (this.#state === "suspended" || this.#state === "lost")) this.host.wake(this.#late);
   }
 
   until(condition: () => boolean): Promise<void> {
@@ -391,7 +468,6 @@ export class Attempt {
 
   #tick(): void {
     this.#tickScheduled = false;
-    clearTimeout(this.#linger);
     // The handler reacts to waits that have ended before anything else is decided.
     if (this.exchange.sweep(this.#halt !== undefined)) {
       this.changed();
@@ -405,13 +481,12 @@ export class Attempt {
   #hasLingered(): boolean {
     if (this.exchange.suspending) return false;
     // A download counts as an outcome that has not been delivered.
-    if (!this.exchange.waiting || !this.delivery.empty || !this.output.empty || this.stepInFlight(this.root.frame)) {
-      this.#idleSince = undefined;
-      return false;
-    }
-    const leftMs = (this.#idleSince ??= performance.now()) + this.host.lingerMs - performance.now();
-    if (leftMs > 0) this.#linger = setTimeout(() => this.changed(), leftMs);
-    return leftMs <= 0;
+    const replaying = !this.delivery.empty || this.cancellation.pending;
+    const idle = this.exchange.waiting && !replaying && this.output.empty && !this.stepInFlight(this.root.frame);
+    if (!this.#linger.check(idle)) return false;
+    // A step that the handler has given up must not start again in the replay.
+    for (const frame of [this.root.frame, ...this.steps]) this.recordInterruptions(frame);
+    return this.exchange.waiting;
   }
 }
 

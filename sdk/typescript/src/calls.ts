@@ -3,22 +3,70 @@ import type { Attempt } from "./attempt.js";
 import { type Context, Parked } from "./context.js";
 import { StepError } from "./errors.js";
 import { describe } from "./failure.js";
-import { parse } from "./json.js";
+import type { Order, Ticket } from "./order.js";
 import { childPath, nameFault, scopesOf } from "./path.js";
+import { timedOut } from "./replay.js";
 import { type Schema, validate } from "./schema.js";
 import type { Upload } from "./values.js";
 import type * as wire from "./wire.js";
 
-/** Makes a call from the handler's current context. */
-export function enter<T>(attempt: Attempt, body: (context: Context) => Promise<T>): Promise<T> {
+/** Where a named call belongs. */
+export interface Site {
+  readonly context: Context;
+  readonly order: Order;
+  readonly name: string;
+  readonly path: string;
+  /** It stands for a recorded call with another path, because one of the two has lost its scope. */
+  readonly moved: boolean;
+}
+
+export function locate(attempt: Attempt, name: string): Site {
   const { context } = attempt;
+  // `claim` rejects an invalid name.
+  const path = typeof name === "string" ? childPath(context.scope, name) : "";
+  const match = attempt.replay.match(context, path);
+  if (!match) return { context, order: context.frame.order, name, path, moved: false };
+  return {
+    context: context.foreign || context.leaked ? { ...context, frame: match.frame } : context,
+    order: match.frame.order,
+    name,
+    path: match.path,
+    moved: match.path !== path,
+  };
+}
+
+/** Makes a call that has no name, such as a wait for futures. */
+export function enter<T>(attempt: Attempt, context: Context, body: () => Promise<T>, path = ""): Promise<T> {
   attempt.concurrent ||= context.frame.calls > 0;
   context.frame.callsMade++;
-  attempt.active();
+  attempt.active(path);
   return attempt.call(context, () => {
     checkFrame(context);
-    return body(context);
+    return body();
   });
+}
+
+/** Calls a step, question or version marker. `body` runs when the replay lets it. */
+export function enterNamed<T>(
+  attempt: Attempt,
+  name: string,
+  type: wire.CallType,
+  body: (context: Context, ticket: Ticket) => Promise<T>,
+): Promise<T> {
+  const site = locate(attempt, name);
+  const { context, order, path } = site;
+  const call = async () => {
+    claim(attempt, site, type);
+    const ticket = order.open(path, path, attempt.journal.outcome(path) !== undefined);
+    try {
+      const held = attempt.replay.admit(context, order, path, ticket);
+      if (held) await held;
+      return await body(context, ticket);
+    } finally {
+      order.close(ticket);
+    }
+  };
+  return enter(attempt, context, call, path);
 }
 
 export function checkFrame({ frame }: Context): void {
@@ -28,15 +76,14 @@ export function checkFrame({ frame }: Context): void {
   throw new Error(`a call was made inside step "${frame.path}" after its function had returned: await it there`);
 }
 
-export function pathOf(attempt: Attempt, scope: string, name: string): string {
+export function checkName(attempt: Attempt, scope: string, name: string): void {
   const fault = nameFault(scope, name);
   if (fault) attempt.fail("invalid_step", `the name ${JSON.stringify(name)} ${fault}`);
-  return childPath(scope, name);
 }
 
-/** Uses a name, checks it against the journal, and returns its path. */
-export function claim(attempt: Attempt, { frame, scope }: Context, name: string, type: wire.CallType): string {
-  const path = pathOf(attempt, scope, name);
+/** Uses a name, and checks it against the journal. */
+export function claim(attempt: Attempt, { context: { frame, scope }, name, path }: Site, type: wire.CallType): void {
+  checkName(attempt, scope, name);
   const taken = (used: string) =>
     attempt.fail("invalid_step", `the name "${used}" is used twice: add an ID to it, or use run.scope`);
   if (frame.names.has(path)) taken(path);
@@ -61,7 +108,6 @@ export function claim(attempt: Attempt, { frame, scope }: Context, name: string,
       `"${path}" is recorded as another kind of call (${recorded}): give the ${type} a new name`,
     );
   }
-  return path;
 }
 
 export function record(attempt: Attempt, { frame }: Context, fields: object, upload?: Upload): Promise<wire.Call> {
@@ -69,30 +115,59 @@ export function record(attempt: Attempt, { frame }: Context, fields: object, upl
   return attempt.exchange.record(fields, upload);
 }
 
+/** Resolves when the node may be asked to end a wait. A replay that is behind might take a signal on a wrong path. */
+export function clearance(attempt: Attempt, context: Context, ticket: Ticket): Promise<void> | undefined {
+  if (!ticket.order.behind && !attempt.cancellation.pending) return undefined;
+  return attempt.delivery.hold(context, ticket.order, ticket.path, ticket);
+}
+
+/** Returns the outcome that a path has for a function, without giving the call up. */
+export function knownOutcome(attempt: Attempt, { frame }: Context, path: string): wire.Call | undefined {
+  return frame.givenUp.get(path) ?? attempt.journal.outcome(path);
+}
+
 /**
  * Returns the outcome of a path, or undefined if the call has to continue. If the context's signal is
  * aborted, it gives the call up. That is recorded only when the caller carries on, so that a step which
  * fails for it can be retried.
  */
-export function outcomeOf(attempt: Attempt, { frame, signal }: Context, path: string): wire.Call | undefined {
-  const known = frame.givenUp.get(path) ?? attempt.journal.outcome(path);
+export function outcomeOf(attempt: Attempt, context: Context, path: string): wire.Call | undefined {
+  const { frame, signal } = context;
+  const known = knownOutcome(attempt, context, path);
   if (known || !signal.aborted) return known;
   attempt.proceed();
   const message = describe(signal.reason);
-  const deadline = signal.reason instanceof DOMException && signal.reason.name === "TimeoutError";
-  const call = { path, sequence: Number.MAX_SAFE_INTEGER, done: true, error: { code: "interrupted", message } };
+  const error = { code: "interrupted", message };
+  const call = { path, sequence: Number.MAX_SAFE_INTEGER, done: true, error, interrupted: true };
   frame.givenUp.set(path, call);
-  frame.unsent.push({ path, interrupted: { message, deadline } });
-  attempt.toldOfCancel ||= attempt.cancelReason !== undefined;
+  frame.unsent.push({ path, interrupted: { message, deadline: timedOut(signal) } });
+  attempt.toldOfCancel ||= attempt.cancellation.reason !== undefined;
   return call;
 }
 
 /** Returns the value of an outcome, or throws its error, when its turn has come. */
-export async function deliver<T>(attempt: Attempt, call: wire.Call, schema?: Schema<unknown, T>): Promise<T> {
-  const large = call.large_value && load(attempt, call, call.large_value);
-  await attempt.delivery.turn(call, large);
+export async function deliver<T>(
+  attempt: Attempt,
+  context: Context,
+  ticket: Ticket,
+  call: wire.Call,
+  schema?: Schema<unknown, T>,
+): Promise<T> {
+  const large = attempt.transfers.load(call);
+  await attempt.delivery.turn(context, ticket, call, large);
   attempt.active();
+  return valueOf(attempt, call, large, schema);
+}
+
+/** Returns the value of an outcome that has had its turn, or throws its error. */
+export async function valueOf<T>(
+  attempt: Attempt,
+  call: wire.Call,
+  large: Promise<unknown> | undefined,
+  schema?: Schema<unknown, T>,
+): Promise<T> {
   if (call.error) throw new StepError(call.path, call.error.code, call.error.message);
+  if (large) attempt.transfers.delivered(call);
   const value = large ? await large : copyOf(call.value);
   try {
     return await validate(schema, value);
@@ -105,13 +180,6 @@ export async function deliver<T>(attempt: Attempt, call: wire.Call, schema?: Sch
 }
 
 /** The handler may change the value, and a step that is retried gets those of its inner calls again. */
-function copyOf(value: unknown): unknown {
+export function copyOf(value: unknown): unknown {
   return typeof value === "object" ? structuredClone(value) : (value ?? null);
-}
-
-/** The journal does not retain a large value, so that a job with many needs memory only for those that it uses. */
-async function load(attempt: Attempt, call: wire.Call, stored: wire.StoredValue): Promise<unknown> {
-  const { recorded } = call;
-  call.recorded = undefined;
-  return recorded ? parse(recorded.text) : await attempt.transfers.download(`the value of "${call.path}"`, stored);
 }

@@ -5,7 +5,14 @@ import type * as wire from "./wire.js";
 
 export interface ThreadConfig {
   connection: Connection;
-  worker: { id: string; kinds: string[]; host: string; version: string | undefined; slots: number };
+  worker: {
+    id: string;
+    kinds: string[];
+    host: string;
+    version: string | undefined;
+    slots: number;
+    handler_versions: { kind: string; version: number }[] | undefined;
+  };
   leaseMs: number;
   /** Encoded JobSchedule messages. */
   schedules: string[];

@@ -1,16 +1,24 @@
 import { AsyncLocalStorage } from "node:async_hooks";
 import { setMaxListeners } from "node:events";
+import type { Order } from "./order.js";
+import { Timers } from "./timers.js";
 import type * as wire from "./wire.js";
 
 /** One run of the handler, or of a step's function. */
 export class Frame {
   readonly parent: Frame | undefined;
+  readonly root: Frame;
   readonly path: string;
+  readonly order: Order;
+  /** Its native timers, if its job is strict. */
+  readonly timers: Timers | undefined;
   /** The paths that it has used. A step that runs again has a new frame, in which they are free again. */
   readonly names = new Map<string, "call" | "scope">();
   /** The calls that it has given up, and the records of those that have not been sent. */
   readonly givenUp = new Map<string, wire.Call>();
   readonly unsent: { path: string; interrupted: object }[] = [];
+  /** For each child that it has given up waiting for: the number of its next wait. */
+  readonly waits = new Map<string, number>();
   /** How many of its calls are pending. */
   calls = 0;
   /** How many it has made. In the handler's own frame, that identifies a stretch of text in every replay. */
@@ -18,10 +26,23 @@ export class Frame {
   /** For each stream: the source that it has last written as, and half a character that it has held back. */
   readonly streams = new Map<string, { source: string; half: string }>();
   returned = false;
+  /** A replay has held one of its calls. */
+  hasHeld = false;
+  /** It has spent noticeable time outside of calls. */
+  hasWorked = false;
 
-  constructor(parent: Frame | undefined, path: string) {
+  constructor(parent: Frame | undefined, path: string, order: Order, strict: boolean) {
     this.parent = parent;
+    this.root = parent?.root ?? this;
     this.path = path;
+    this.order = order;
+    this.timers = strict ? new Timers() : undefined;
+  }
+
+  /** Its function has returned. */
+  end(): void {
+    this.returned = true;
+    this.order.end();
   }
 
   /** A step is in flight from before its function starts until its outcome is stored, except during its own calls. */
@@ -45,6 +66,14 @@ export interface Context {
   readonly scope: string;
   readonly signal: AbortSignal;
   readonly cleanup: boolean;
+  /** The timeout of a step that is the first to abort the signal. */
+  readonly timeout?: { readonly at: number; fire(): void };
+  /** The caller runs in another job's async context, or in none, and so has lost its scope. */
+  readonly foreign?: boolean;
+  /** The context has passed through another job, so it may be that of another call of its own job. */
+  readonly leaked?: boolean;
+  /** The caller runs because its attempt unwinds. */
+  readonly unwinding?: boolean;
 }
 
 export const contexts = new AsyncLocalStorage<Context>();

@@ -2,6 +2,7 @@ import { type Context, handled, Parked } from "./context.js";
 import { describe } from "./failure.js";
 import type { Journal } from "./journal.js";
 import { fitting } from "./json.js";
+import type { Trace } from "./trace.js";
 import { Item, type Upload } from "./values.js";
 import type * as wire from "./wire.js";
 
@@ -23,16 +24,30 @@ export interface Waiting {
 
 type Waiter = Waiting & { resolve: () => void; reject: (error: Parked) => void };
 
-/** Sends the fields of a JobAdvance. It returns undefined if the attempt is over. */
-type Advance = (request: { records: Item[]; waits: wire.Wait[]; suspend: boolean }) => Promise<wire.Status | undefined>;
+/** The fields of a JobAdvance. */
+export interface Request {
+  records: Item[];
+  waits?: wire.Wait[];
+  suspend?: boolean;
+  trace?: wire.TraceEvent[];
+  store_trace?: boolean;
+  provisional?: boolean;
+}
+
+/** Returns undefined if the attempt is over. */
+type Advance = (request: Request) => Promise<wire.Status | undefined>;
 
 /** The records and waits of an attempt, and its side of AdvanceJobs, of which one is in flight at a time. */
 export class Exchange {
   readonly #journal: Journal;
+  /** It is undefined if the cluster cannot store one. */
+  readonly #trace: Trace | undefined;
   readonly #advance: Advance;
   readonly #changed: () => void;
   readonly #records: PendingRecord[] = [];
   readonly #waiters = new Set<Waiter>();
+  /** The callers of `storeTrace`, with the number of events that each waits for. */
+  readonly #storing: { length: number; resolve: () => void; reject: (error: Parked) => void }[] = [];
   #lastRecord: Promise<unknown> | undefined;
   #request: Promise<void> | undefined;
   #waitsDue = false;
@@ -42,14 +57,15 @@ export class Exchange {
   /** The last request asked for a suspension, and the node has not declined it. */
   suspending = false;
 
-  constructor(journal: Journal, advance: Advance, changed: () => void) {
+  constructor(journal: Journal, trace: Trace | undefined, advance: Advance, changed: () => void) {
+    this.#trace = trace;
     this.#journal = journal;
     this.#advance = advance;
     this.#changed = changed;
   }
 
   get flushed(): boolean {
-    return this.#records.length === 0 && !this.#request;
+    return this.#records.length === 0 && this.#storing.length === 0 && !this.#request;
   }
 
   /** There is nothing to do but wait. */
@@ -65,6 +81,12 @@ export class Exchange {
     return (this.#lastRecord = handled(
       new Promise<wire.Call>((resolve, reject) => Object.assign(pending, { resolve, reject })),
     ));
+  }
+
+  /** Resolves when the events so far are stored, even if that takes a write of its own. */
+  storeTrace(): Promise<void> {
+    this.#changed();
+    return new Promise((resolve, reject) => this.#storing.push({ length: this.#trace?.length ?? 0, resolve, reject }));
   }
 
   /** Resolves when a step may start: the earlier records are stored, and the job is not being suspended. */
@@ -97,17 +119,27 @@ export class Exchange {
   /** Sends what is due, unless a request is in flight. */
   send(suspend: boolean): void {
     if (this.#request) return;
-    const records = this.#records.splice(0, fitting(this.#records, maxRecordsPerRequest));
+    const due = this.waiting && (this.#waitsDue || (suspend && !this.#declined));
+    if (this.#records.length === 0 && this.#storing.length === 0 && !due) return;
+    const trace = this.#trace?.unstored() ?? [];
+    // An entry must not be stored before the events that led to it, so a backlog goes first, by itself.
+    const backlog = this.#trace !== undefined && this.#trace.stored + trace.length < this.#trace.length;
+    const records = backlog ? [] : this.#records.splice(0, fitting(this.#records, maxRecordsPerRequest));
     // A wait must not arrive before the record that starts it.
-    const withWaits = this.waiting && (this.#waitsDue || (suspend && !this.#declined));
-    if (records.length === 0 && !withWaits) return;
+    const withWaits = !backlog && this.waiting && (this.#waitsDue || (suspend && !this.#declined));
     if (withWaits) {
       this.#waitsDue = false;
       this.#declined = this.suspending = suspend;
     } else {
       this.#declined = false;
     }
-    this.#request = this.#exchange(records, withWaits ? this.#waitersByPath() : new Map<string, Waiter>()).then(() => {
+    const waiters = withWaits ? this.#waitersByPath() : new Map<string, Waiter>();
+    const tracing = this.#trace && {
+      trace,
+      store_trace: backlog || this.#storing.length > 0 || undefined,
+      provisional: this.suspending || undefined,
+    };
+    this.#request = this.#exchange(records, waiters, tracing).then(() => {
       this.#request = undefined;
       this.#changed();
     });
@@ -124,10 +156,11 @@ export class Exchange {
     return chosen;
   }
 
-  async #exchange(records: PendingRecord[], waiters: Map<string, Waiter>): Promise<void> {
+  async #exchange(records: PendingRecord[], waiters: Map<string, Waiter>, tracing?: Partial<Request>): Promise<void> {
     const waits = Array.from(waiters.values(), (waiter) => waiter.wait);
-    const status = await this.#advance({ records, waits, suspend: this.suspending });
+    const status = await this.#advance({ records, waits, suspend: this.suspending, ...tracing });
     if (status) this.suspending = false;
+    this.#traceStored(status, tracing?.trace?.length ?? 0);
     for (const [i, record] of records.entries()) {
       const news = status?.recorded[i];
       if (news) record.resolve(this.#journal.merge(news));
@@ -148,6 +181,16 @@ export class Exchange {
       this.#waitsDue = true;
       this.#changed();
     }, status.recheck_ms || 100);
+  }
+
+  #traceStored(status: wire.Status | undefined, sent: number): void {
+    if (!this.#trace) return;
+    if (status?.trace_stored) this.#trace.stored += sent;
+    for (const caller of this.#storing.splice(0)) {
+      if (!status) caller.reject(new Parked());
+      else if (caller.length <= this.#trace.stored) caller.resolve();
+      else this.#storing.push(caller);
+    }
   }
 
   async #checkOffer(offer: wire.Offer, waiter: Waiter | undefined): Promise<void> {

@@ -28,8 +28,13 @@ export function failureOf(thrown: unknown, recorded: (path: string) => boolean):
   };
 }
 
+/** Reports whether a failure rules out a retry. */
+export function isFinal({ final, causes }: wire.Failure): boolean {
+  return final === true || (causes !== undefined && causes.length > 0);
+}
+
 /** Describes a failure to the hooks. */
-export function endingOf(failure: wire.Failure, final = failure.final || !!failure.causes?.length): Ending {
+export function endingOf(failure: wire.Failure, final = isFinal(failure)): Ending {
   if (failure.snooze) return { outcome: "waiting" };
   return { outcome: final ? "failed" : "retried", error: { code: failure.code, message: failure.message } };
 }

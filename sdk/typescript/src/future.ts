@@ -1,9 +1,9 @@
 import type { Attempt } from "./attempt.js";
-import { checkFrame, claim, deliver, enter, outcomeOf, record } from "./calls.js";
+import { checkFrame, claim, clearance, deliver, enter, knownOutcome, locate, outcomeOf, record } from "./calls.js";
+import type { Site } from "./calls.js";
 import { type Context, handled, Parked } from "./context.js";
-import { StepError } from "./errors.js";
 import type { Waiting } from "./exchange.js";
-import { selectPath } from "./path.js";
+import { childPath, scopesOf } from "./path.js";
 import { type Schema, validate } from "./schema.js";
 import type { Upload } from "./values.js";
 import type * as wire from "./wire.js";
@@ -21,6 +21,12 @@ export class Future<T> implements PromiseLike<T> {
   readonly path: string = "";
   /** @internal */
   readonly schema: Schema<unknown, T> | undefined;
+  /** @internal */
+  readonly type: wire.CallType;
+  /** @internal Is set if a strict replay has held the future, and resolves when it has started. */
+  readonly held: Promise<void> | undefined;
+  /** @internal The scope of the recorded future that it stands for, if one of the two has lost its own. */
+  readonly movedTo: string | undefined;
 
   /** @internal `start` gets `write` if the future is new, and passes it the record that starts the future. */
   constructor(
@@ -32,19 +38,33 @@ export class Future<T> implements PromiseLike<T> {
   ) {
     this.#attempt = attempt;
     this.schema = schema;
-    const { context } = attempt;
+    this.type = type;
+    const site = locate(attempt, name);
+    const { context, order, path } = site;
     context.frame.callsMade++;
-    attempt.active();
+    attempt.active(path);
     try {
       attempt.proceed();
       checkFrame(context);
-      const path = claim(attempt, context, name, type);
+      claim(attempt, site, type);
+      this.held = attempt.replay.admit(context, order, path);
       const fresh = !attempt.journal.get(path) && !outcomeOf(attempt, context, path);
-      start(path, fresh ? (fields, upload) => record(attempt, context, { path, ...fields }, upload) : undefined);
+      start(path, fresh ? (fields, upload) => this.#write(site, fields, upload) : undefined);
       this.path = path;
+      if (site.moved) [this.movedTo = ""] = scopesOf(path);
     } catch (error) {
       if (!(error instanceof Parked)) throw error;
     }
+  }
+
+  #write({ context, order, path }: Site, fields: object, upload: Upload | undefined): Promise<wire.Call> {
+    const attempt = this.#attempt;
+    const write = () => {
+      // A future that was held may have been interrupted meanwhile.
+      if (outcomeOf(attempt, context, path)) throw new Parked();
+      return record(attempt, context, { path, cleanup: attempt.replay.isCleanup(order, path), ...fields }, upload);
+    };
+    return this.held ? handled(this.held.then(write)) : write();
   }
 
   /** @internal */
@@ -56,7 +76,60 @@ export class Future<T> implements PromiseLike<T> {
     onFulfilled?: ((value: T) => A | PromiseLike<A>) | null,
     onRejected?: ((reason: unknown) => B | PromiseLike<B>) | null,
   ): Promise<A | B> {
-    return enter(this.#attempt, (context) => resolve(this.#attempt, context, this)).then(onFulfilled, onRejected);
+    const attempt = this.#attempt;
+    const { context } = attempt;
+    return enter(attempt, context, () => resolve(attempt, context, this)).then(onFulfilled, onRejected);
+  }
+}
+
+/**
+ * @internal One wait of a function for a future. An interruption stays recorded, so the function's next wait
+ * for that child has a path of its own. Spec 9.15.
+ */
+export class Wait<T = unknown> {
+  readonly #attempt: Attempt;
+  readonly #context: Context;
+  readonly #repeats: boolean;
+  readonly future: Future<T>;
+  #number: number;
+
+  constructor(attempt: Attempt, context: Context, future: Future<T>) {
+    this.#attempt = attempt;
+    this.#context = context;
+    this.#repeats = future.type === "child" && attempt.job.traced === true;
+    this.future = future;
+    this.#number = context.frame.waits.get(future.path) ?? 1;
+  }
+
+  get path(): string {
+    const { path } = this.future;
+    return this.#number === 1 ? path : childPath(path, `work.await ${this.#number}`);
+  }
+
+  skipInterruptions(): void {
+    while (this.#repeats && knownOutcome(this.#attempt, this.#context, this.path)?.interrupted) this.#number++;
+  }
+
+  check(offer: wire.Offer): Promise<T> {
+    return validate(this.future.schema, offer.value);
+  }
+
+  outcome(group?: Pick<wire.Wait, "group" | "settle">, withdrawn?: () => boolean): Promise<wire.Call> {
+    const wait = { path: this.path, ...group };
+    return awaitOutcome(this.#attempt, {
+      wait,
+      context: this.#context,
+      check: (offer) => this.check(offer),
+      withdrawn,
+    });
+  }
+
+  /** The function has got this outcome. */
+  end(outcome: wire.Call | undefined): void {
+    if (!this.#repeats) return;
+    const next = outcome?.interrupted ? this.#number + 1 : this.#number;
+    const { waits } = this.#context.frame;
+    if (next > (waits.get(this.future.path) ?? 1)) waits.set(this.future.path, next);
   }
 }
 
@@ -70,85 +143,24 @@ export async function awaitNews(attempt: Attempt, waiting: Waiting): Promise<wir
   return outcomeOf(attempt, context, wait.path);
 }
 
-async function awaitOutcome(attempt: Attempt, waiting: Waiting): Promise<wire.Call> {
+/** @internal */
+export async function awaitOutcome(attempt: Attempt, waiting: Waiting): Promise<wire.Call> {
   for (;;) {
     const outcome = await awaitNews(attempt, waiting);
     if (outcome) return outcome;
   }
 }
 
-function checkMembers(attempt: Attempt, futures: readonly Future<unknown>[]): void {
-  if (!futures.every((future) => future instanceof Future && future.belongsTo(attempt))) {
-    attempt.fail("invalid_step", "only the futures of this run can be awaited together: use Promise.all for steps");
-  }
-}
-
-interface Group {
-  wait: Pick<wire.Wait, "group" | "settle">;
-  withdrawn: () => boolean;
-}
-
-async function resolve<T>(attempt: Attempt, context: Context, { path, schema }: Future<T>, group?: Group): Promise<T> {
-  const check = (offer: wire.Offer) => validate(schema, offer.value);
-  const outcome = await awaitOutcome(attempt, {
-    wait: { path, ...group?.wait },
-    context,
-    check,
-    withdrawn: group?.withdrawn,
-  });
-  return deliver(attempt, outcome, schema);
-}
-
-/** @internal Returns the index and value of the future that is ready first. */
-export async function select(
-  attempt: Attempt,
-  context: Context,
-  futures: Future<unknown>[],
-): Promise<[number, unknown]> {
-  if (futures.length === 0) attempt.fail("invalid_step", "run.select needs at least one future");
-  checkMembers(attempt, futures);
-  const members = futures.map((future) => future.path);
-  const check = (offer: wire.Offer) => validate(futures[members.indexOf(offer.member)]?.schema, offer.value);
-  const outcome = await awaitOutcome(attempt, {
-    wait: { path: selectPath(context.scope, members), members },
-    context,
-    check,
-  });
-  await deliver(attempt, outcome);
-  const index = members.indexOf(outcome.winner ?? "");
-  const winner =
-    futures[index] ?? attempt.fail("step_changed", `the winner of "${outcome.path}" is not one of its futures`);
-  return [index, await resolve(attempt, context, winner)];
-}
-
-/** @internal Waits for futures as one group, so that the job is woken once and not for each child. */
-export async function join(
-  attempt: Attempt,
-  context: Context,
-  futures: readonly Future<unknown>[],
-  wait: { group: number; settle: boolean },
-): Promise<unknown[]> {
-  checkMembers(attempt, futures);
-  let over = false;
-  const values = futures.map((future) => handled(resolve(attempt, context, future, { wait, withdrawn: () => over })));
-  if (wait.settle) {
-    const rejected = (reason: unknown) => {
-      if (reason instanceof StepError) return { status: "rejected", reason };
-      throw reason;
-    };
-    return Promise.all(values.map((pending) => pending.then((value) => ({ status: "fulfilled", value }), rejected)));
-  }
+async function resolve<T>(attempt: Attempt, context: Context, future: Future<T>): Promise<T> {
+  const wait = new Wait(attempt, context, future);
+  const recorded = attempt.journal.outcome(wait.path) !== undefined;
+  const ticket = context.frame.order.open(wait.path, future.path, recorded);
+  await future.held;
+  if (!recorded) await clearance(attempt, context, ticket);
+  const outcome = await wait.outcome();
   try {
-    return await Promise.all(values);
-  } catch (first) {
-    over = true;
-    if (!(first instanceof StepError)) throw first;
-    // With all the failures as causes, one `holdfast job continue` resumes them all.
-    const others = futures.flatMap(({ path }) => {
-      const error = attempt.journal.outcome(path)?.error;
-      return error && path !== first.path ? [new StepError(path, error.code, error.message)] : [];
-    });
-    if (others.length > 0) first.cause = new AggregateError(others, `${others.length} more failed`);
-    throw first;
+    return await deliver(attempt, context, ticket, outcome, future.schema);
+  } finally {
+    wait.end(outcome);
   }
 }

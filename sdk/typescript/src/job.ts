@@ -53,6 +53,8 @@ export interface SubmitOptions extends JobOptions {
 export interface SpawnOptions extends JobOptions, Pick<SubmitOptions, "notBefore"> {
   /** The child keeps running when its parent is canceled or finishes. */
   detached?: boolean;
+  /** The child undoes other work, as a refund does, so the cancellation of its parent does not reach it. */
+  compensating?: boolean;
 }
 
 export interface ScheduleOptions extends JobOptions {

@@ -27,6 +27,10 @@ export class Journal {
     this.inherited = expected.filter((call) => call.done).sort((a, b) => a.sequence - b.sequence);
   }
 
+  get calls(): wire.Call[] {
+    return [...this.#calls.values()];
+  }
+
   get(path: string): wire.Call | undefined {
     return this.#calls.get(path);
   }
@@ -39,6 +43,7 @@ export class Journal {
   merge(news: wire.Call): wire.Call {
     // The error of a run that was retried is not part of a later outcome.
     const call = { ...this.#calls.get(news.path), ...news, error: news.error };
+    if (news.error && news.type === undefined) call.interrupted = true;
     this.#calls.set(call.path, call);
     if (call.done && call.error && call.sequence > (this.lastFailure?.sequence ?? 0)) this.lastFailure = call;
     return call;

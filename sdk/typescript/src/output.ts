@@ -29,13 +29,14 @@ export class Output {
   /** How many bytes were added, and how many of them are stored or dropped. */
   #added = 0;
   #settled = 0;
-  #sequence = 0;
+  #sequence: number;
   #waiters: { until: number; resolve: () => void }[] = [];
   readonly #warned = new Set<string>();
   /** The attempt had to give up text that a later one can write, so it must record nothing more. */
   abandoned = false;
 
-  constructor(attempt: Attempt, outbox: Outbox) {
+  constructor(attempt: Attempt, outbox: Outbox, previous?: Output) {
+    this.#sequence = previous ? previous.#sequence : 0;
     this.#attempt = attempt;
     this.#outbox = outbox;
   }

@@ -1,7 +1,7 @@
 // The identity of steps and waits. Spec 9.1.
 import { createHash } from "node:crypto";
 
-const maxPathBytes = 960;
+export const maxPathBytes = 960;
 
 export function childPath(scope: string, name: string): string {
   const escaped = name.replaceAll("%", "%25").replaceAll("/", "%2F");
@@ -10,6 +10,11 @@ export function childPath(scope: string, name: string): string {
 
 export function displayPath(path: string): string {
   return path.replaceAll("%2F", "/").replaceAll("%25", "%");
+}
+
+/** Returns the last name of a path, in its stored form. */
+export function nameOf(path: string): string {
+  return path.slice(path.lastIndexOf("/") + 1);
 }
 
 /** Yields the paths of the scopes around a path, innermost first. */
@@ -27,10 +32,10 @@ export function nameFault(scope: string, name: unknown): string | undefined {
 }
 
 /** Spec 9.10. The members are sorted as UTF-8, which differs from the order of JavaScript strings. */
-export function selectPath(scope: string, members: string[]): string {
+export function groupPath(kind: "select" | "all" | "settle", scope: string, members: string[]): string {
   const sorted = [...new Set(members)].map((member) => Buffer.from(member)).sort((a, b) => a.compare(b));
   const hash = sorted.reduce((sum, member) => sum.update(member).update("\n"), createHash("sha256"));
-  return childPath(scope, `work.select ${hash.digest("hex").slice(0, 32)}`);
+  return childPath(scope, `work.${kind} ${hash.digest("hex").slice(0, 32)}`);
 }
 
 /** Spec 9.3. */

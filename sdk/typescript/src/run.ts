@@ -1,10 +1,13 @@
 import type { JobDefinition } from "./app.js";
 import type { Attempt } from "./attempt.js";
-import { claim, deliver, enter, outcomeOf, pathOf, record } from "./calls.js";
+import { checkName, clearance, deliver, enter, enterNamed, outcomeOf, record } from "./calls.js";
 import { type Context, contexts, handled, Parked } from "./context.js";
-import { awaitNews, Future, join, select, type WriteStart } from "./future.js";
+import { awaitNews, Future, type WriteStart } from "./future.js";
+import { join, select } from "./group.js";
 import { jobSpec, type SpawnOptions } from "./job.js";
 import { maxLargeBytes, type Stored } from "./json.js";
+import { mapItems } from "./map.js";
+import { childPath } from "./path.js";
 import { type Schema, validate } from "./schema.js";
 import { runStep, type Step, type StepOptions } from "./step.js";
 import type { Stream } from "./stream.js";
@@ -20,8 +23,8 @@ type Futures = readonly Future<unknown>[];
  * The handler is replayed from the top after an error, a wait or a crash, and calls that were recorded
  * return their outcomes again. A call is identified by its name, which is used once in its scope.
  *
- * When the job is suspended, or the attempt ends in another way, pending calls never settle. Neither
- * `catch` nor `finally` runs then.
+ * When the job is suspended, or the attempt ends in another way, the pending calls of a strict job throw an
+ * error with the name `AttemptEnded`, and so do all later ones. Those of other jobs never settle.
  */
 export class Run {
   /** The ID of the job. */
@@ -32,9 +35,10 @@ export class Run {
   readonly labels: Readonly<Record<string, string>>;
   /** Grows with every lease of the job, so that other stores can reject a superseded worker. */
   readonly fencingToken: number;
+  /** The `version` of the handler that started the job, or 0. Branch on it to add and remove steps. */
+  readonly handlerVersion: number;
   readonly #attempt: Attempt;
   #groups = 0;
-  #progressReports = 0;
 
   /** @internal */
   constructor(attempt: Attempt) {
@@ -45,6 +49,7 @@ export class Run {
     this.attempt = job.attempt;
     this.labels = job.labels;
     this.fencingToken = job.lease.fencing_token;
+    this.handlerVersion = job.handler_version ?? 0;
   }
 
   /** Is aborted by a lost lease and the drain timeout, and outside of `cleanup` by a cancellation. */
@@ -54,7 +59,7 @@ export class Run {
 
   /** Is defined once the job has been canceled. It may be empty. */
   get cancelReason(): string | undefined {
-    return this.#attempt.cancelReason;
+    return this.#attempt.cancellation.reason;
   }
 
   /**
@@ -66,11 +71,16 @@ export class Run {
   step<T>(name: string, fn: (step: Step) => T | PromiseLike<T>, options?: StepOptions): Promise<Stored<T>>;
   step(name: string, fn: (step: Step) => unknown, options: StepOptions & { schema?: Schema } = {}): Promise<unknown> {
     const attempt = this.#attempt;
-    return enter(attempt, async (context) => {
-      const path = claim(attempt, context, name, "step");
+    const { kind } = attempt.host;
+    if (kind.version === undefined && attempt.job.traced) {
+      kind.warnOnce("handler has steps but no version; declare one, so that its replays are checked");
+    }
+    return enterNamed(attempt, name, "step", async (context, ticket) => {
+      const { path } = ticket;
       // The easy mistake of passing a promise would otherwise be retried for hours.
       if (typeof fn !== "function") attempt.fail("invalid_step", `step "${path}" needs a function`);
-      return deliver(attempt, await runStep(attempt, context, { ...options, path, fn }), options.schema);
+      const outcome = await runStep(attempt, context, { ...options, path, ticket, fn });
+      return deliver(attempt, context, ticket, outcome, options.schema);
     });
   }
 
@@ -127,7 +137,11 @@ export class Run {
       const upload = Upload.of(encoded);
       const spec = jobSpec(kind, upload ?? encoded, { ...defaults, ...options, labels });
       const submission = attempt.host.observeChild({ kind, labels });
-      const spawn = { job: spec, detached: options.detached, cleanup: attempt.context.cleanup };
+      const spawn = {
+        job: spec,
+        detached: options.detached,
+        cleanup: options.compensating === true || attempt.context.cleanup,
+      };
       write({ spawn, after: attempt.journal.lastFailure?.path }, upload).then(
         (call) => submission.end({ id: call.child_id }),
         () => submission.end({ error: new DOMException("the attempt has ended", "AbortError") }),
@@ -144,7 +158,8 @@ export class Run {
     futures: F,
   ): Promise<{ [K in keyof F]: { key: K; value: Awaited<F[K]> } }[keyof F]>;
   select(futures: Record<string, Future<unknown>>): Promise<{ key: unknown; value: unknown }> {
-    return enter(this.#attempt, async (context) => {
+    const { context } = this.#attempt;
+    return enter(this.#attempt, context, async () => {
       const [index, value] = await select(this.#attempt, context, Object.values(futures));
       return { key: Object.keys(futures)[index], value };
     });
@@ -165,7 +180,10 @@ export class Run {
   }
 
   #join(futures: Futures, settle: boolean): Promise<unknown[]> {
-    return enter(this.#attempt, (context) => join(this.#attempt, context, futures, { group: ++this.#groups, settle }));
+    const { context } = this.#attempt;
+    return enter(this.#attempt, context, () =>
+      join(this.#attempt, context, futures, { group: ++this.#groups, settle }),
+    );
   }
 
   /**
@@ -179,8 +197,8 @@ export class Run {
     { withinMs, schema }: { withinMs: number; schema?: Schema<unknown, T> },
   ): Promise<T> {
     const attempt = this.#attempt;
-    return enter(attempt, async (context) => {
-      const path = claim(attempt, context, name, "question");
+    return enterNamed(attempt, name, "question", async (context, ticket) => {
+      const { path } = ticket;
       const within = duration("withinMs", Math.max(0, withinMs));
       const check = (offer: wire.Offer) => validate(schema, offer.value);
       let outcome = outcomeOf(attempt, context, path);
@@ -190,11 +208,15 @@ export class Run {
         const fn = async (step: Step) => {
           await send({ ...step, number });
         };
-        const sent = await runStep(attempt, context, { path: send_path, fn, withinMs: within });
-        if (sent.error) outcome = (context.signal.aborted ? outcomeOf(attempt, context, path) : undefined) ?? sent;
-        else outcome = await awaitNews(attempt, { wait: { path }, context, check });
+        const sent = await runStep(attempt, context, { path: send_path, ticket, fn, withinMs: within });
+        if (sent.error) {
+          outcome = (context.signal.aborted ? outcomeOf(attempt, context, path) : undefined) ?? sent;
+        } else {
+          await clearance(attempt, context, ticket);
+          outcome = await awaitNews(attempt, { wait: { path }, context, check });
+        }
       }
-      return deliver(attempt, outcome, schema);
+      return deliver(attempt, context, ticket, outcome, schema);
     });
   }
 
@@ -202,17 +224,36 @@ export class Run {
   scope<T>(name: string, fn: () => T | PromiseLike<T>): Promise<T> {
     const { context } = this.#attempt;
     try {
-      return this.#within({ ...context, scope: pathOf(this.#attempt, context.scope, name) }, fn);
+      checkName(this.#attempt, context.scope, name);
+      return this.#within({ ...context, scope: childPath(context.scope, name) }, fn);
     } catch (error) {
       if (!(error instanceof Parked)) throw error;
       return this.#attempt.call(context, () => Promise.reject(error));
     }
   }
 
+  /**
+   * Runs a function for each item, at most `limit` at once, and returns the results in the order of the items.
+   * Item `i` has the scope `name/i`. Every item runs even if another has failed, unless the job is canceled, and
+   * then the first item's error is thrown. Unlike a limiter's, the order of its calls is the same in every replay.
+   */
+  map<Item, Result>(
+    name: string,
+    items: Iterable<Item>,
+    fn: (item: Item, index: number) => Result | PromiseLike<Result>,
+    { limit }: { limit: number },
+  ): Promise<Result[]> {
+    if (!(limit >= 1) || Math.floor(limit) !== limit) throw new RangeError(`limit must be at least 1, got ${limit}`);
+    const list = [...items];
+    const runItem = (index: number) => this.scope(String(index), () => fn(list[index] as Item, index));
+    return this.scope(name, () => mapItems(this.#attempt, list.length, limit, runItem));
+  }
+
   /** Runs a function whose calls a cancellation does not interrupt. They share the names of the scope around it. */
   cleanup<T>(fn: () => T | PromiseLike<T>): Promise<T> {
     const attempt = this.#attempt;
-    return this.#within({ ...attempt.context, signal: attempt.cleanupSignal, cleanup: true }, async () => {
+    const context = { ...attempt.context, signal: attempt.cleanupSignal, cleanup: true, timeout: undefined };
+    return this.#within(context, async () => {
       attempt.cleanups++;
       try {
         return await fn();
@@ -230,17 +271,17 @@ export class Run {
   /**
    * Lets a deploy change a handler while jobs are in flight. It returns `latest` if the job has not been
    * past this point before, and 0 if it has or may have been. Every replay gets the same number.
+   *
+   * @deprecated It returns 0 to new jobs after concurrent calls. Declare a `version`, and read `handlerVersion`.
    */
   version(name: string, latest: number): Promise<number> {
     const attempt = this.#attempt;
-    return enter(attempt, async (context) => {
+    return enterNamed(attempt, name, "version", async (context, ticket) => {
       const { journal, concurrent } = attempt;
-      const path = claim(attempt, context, name, "version");
+      const { path } = ticket;
       const version = { latest, unreached: journal.unreached.size > 0, concurrent };
-      const recorded = await deliver<number>(
-        attempt,
-        journal.outcome(path) ?? (await record(attempt, context, { path, version })),
-      );
+      const outcome = journal.outcome(path) ?? (await record(attempt, context, { path, version }));
+      const recorded = await deliver<number>(attempt, context, ticket, outcome);
       if (recorded > latest) {
         attempt.fail(
           "step_changed",
@@ -268,7 +309,7 @@ export class Run {
     return attempt.call(context, async () => {
       if (attempt.root.frame.returned) return;
       const progress = attempt.encode("the progress", value);
-      await attempt.exchange.record({ progress, progress_number: ++this.#progressReports });
+      await attempt.exchange.record({ progress, progress_number: ++attempt.progressReports });
     });
   }
 }

@@ -1,12 +1,13 @@
 import type { Attempt } from "./attempt.js";
-import { outcomeOf } from "./calls.js";
+import { clearance, knownOutcome, outcomeOf } from "./calls.js";
 import { type Context, contexts, Frame, Parked, sharedController } from "./context.js";
 import { RetryableError } from "./errors.js";
-import { describe, endingOf } from "./failure.js";
+import { describe, endingOf, isFinal } from "./failure.js";
 import type { Ending } from "./hooks.js";
 import { type Backoff, backoffSpec } from "./job.js";
 import { type Encoded, maxLargeBytes, parse } from "./json.js";
-import { idempotencyKey } from "./path.js";
+import { Order, type Ticket } from "./order.js";
+import { displayPath, idempotencyKey } from "./path.js";
 import { type Schema, validate } from "./schema.js";
 import { duration, maxTimerMs } from "./time.js";
 import { Upload } from "./values.js";
@@ -32,6 +33,8 @@ export interface StepOptions {
 /** @internal */
 export interface StepSpec extends StepOptions {
   path: string;
+  /** The call of the step, or of the question that it sends. */
+  ticket: Ticket;
   fn: (step: Step) => unknown;
   schema?: Schema;
   /** Set for the step that sends a question, which records this instead of a result. */
@@ -40,30 +43,46 @@ export interface StepSpec extends StepOptions {
 
 /** @internal Runs a step until it has an outcome. Spec 9.3. */
 export async function runStep(attempt: Attempt, context: Context, spec: StepSpec): Promise<wire.Call> {
-  const { path } = spec;
+  const { path, ticket } = spec;
+  const { journal, replay } = attempt;
+  let interrupted = false;
   for (;;) {
-    if (attempt.journal.get(path)?.retries && !outcomeOf(attempt, context, path)) {
+    // A function that has made calls is entered once in spite of an aborted signal, so that it can clean up.
+    const resumes = !interrupted && (journal.enclosing.has(path) || replay.trace.hasEvents(path));
+    const outcome = () => (resumes ? knownOutcome : outcomeOf)(attempt, context, path);
+    if (attempt.cancellation.pending && !resumes && !outcome())
+      await attempt.delivery.hold(context, ticket.order, path);
+    if (journal.get(path)?.retries && !outcome() && !context.signal.aborted) {
+      await clearance(attempt, context, ticket);
       await attempt.exchange.wait({ wait: { path }, context });
     }
-    const outcome = outcomeOf(attempt, context, path);
-    if (outcome) return outcome;
-    const frame = new Frame(context.frame, path);
+    const known = outcome();
+    if (known) return known;
+
+    const order = new Order(replay.rules, path, ticket, performance.now());
+    const frame = new Frame(context.frame, path, order, replay.rules.strict);
     attempt.steps.add(frame);
     try {
-      await runOnce(attempt, context, frame, spec);
+      await prepare(attempt, context, spec);
+      if (!outcome()) await runOnce(attempt, context, frame, spec);
     } finally {
       attempt.steps.delete(frame);
     }
+    interrupted = context.signal.aborted;
   }
 }
 
-async function runOnce(attempt: Attempt, context: Context, frame: Frame, spec: StepSpec): Promise<void> {
+/** Resolves when everything is stored that has to be before the function starts. */
+async function prepare(attempt: Attempt, context: Context, spec: StepSpec): Promise<void> {
   // A mistake in the options is thrown before the hooks see a run.
   backoffSpec(spec.backoff);
   duration("timeoutMs", spec.timeoutMs);
   attempt.recordInterruptions(context.frame, { followed: true });
   await attempt.exchange.barrier();
-  if (outcomeOf(attempt, context, spec.path)) return;
+  if (attempt.replay.storesStart(spec.ticket)) await attempt.exchange.storeTrace();
+}
+
+async function runOnce(attempt: Attempt, context: Context, frame: Frame, spec: StepSpec): Promise<void> {
   attempt.proceed();
   const observation = attempt.host.observeStep(spec.path);
   attempt.observations.add(observation);
@@ -73,17 +92,16 @@ async function runOnce(attempt: Attempt, context: Context, frame: Frame, spec: S
 
 /** Runs the function and records the run, unless the context's signal has interrupted it. */
 async function runAndRecord(attempt: Attempt, context: Context, frame: Frame, spec: StepSpec): Promise<Ending> {
-  const { path, attempts, withinMs } = spec;
-  const { exchange, journal } = attempt;
+  const { path, ticket, attempts, withinMs } = spec;
+  const { exchange, journal, replay } = attempt;
   const backoff = backoffSpec(spec.backoff);
   const after = journal.lastFailure?.path;
   const startedAt = performance.now();
   const run = await callFunction(attempt, context, frame, spec);
   const took_ms = Math.ceil(performance.now() - startedAt);
 
-  frame.returned = true;
-  attempt.active();
-  if (attempt.stepInFlight(frame)) await attempt.until(() => !attempt.stepInFlight(frame));
+  const cleanup = replay.isCleanup(ticket.order, ticket.path);
+  await endRun(attempt, context, frame, "error" in run ? attempt.failureOf(run.error) : undefined);
 
   if ("result" in run) {
     // Uploading first lets the records of other steps pass this one.
@@ -92,7 +110,7 @@ async function runAndRecord(attempt: Attempt, context: Context, frame: Frame, sp
     attempt.recordInterruptions(frame);
     const result = upload ? { large_result: upload } : run;
     const what = withinMs === undefined ? result : { sent_within_ms: withinMs };
-    const call = await exchange.record({ path, after, took_ms, ...what }, upload);
+    const call = await exchange.record({ path, after, took_ms, cleanup, ...what }, upload);
     // The first run gets what a replay will.
     if (call.large_value) call.recorded = run.result;
     else if (!("value" in call)) call.value = parse(run.result.text);
@@ -100,15 +118,43 @@ async function runAndRecord(attempt: Attempt, context: Context, frame: Frame, sp
   }
   attempt.proceed();
   const failure = attempt.failureOf(run.error);
-  if (failure.final || failure.causes?.length) attempt.recordInterruptions(frame);
+  if (isFinal(failure)) attempt.recordInterruptions(frame);
   else if (context.signal.aborted) return { outcome: "cancelled" };
   else if (run.timedOut && !failure.snooze) failure.code = "step_timeout";
+  if (!isFinal(failure) && replay.trace.hasEvents(path)) frame.order.happen("retried", "", performance.now());
   const retries = journal.get(path)?.retries ?? 0;
-  const call = await exchange.record({ path, after, took_ms, failure: { failure, retries, attempts, backoff } });
+  const call = await exchange.record({
+    path,
+    after,
+    took_ms,
+    cleanup,
+    failure: { failure, retries, attempts, backoff },
+  });
   if (!call.done && !failure.snooze) {
     attempt.warn("step failed; will retry", { step: path, code: failure.code, error: run.error });
   }
   return endingOf(failure, call.done);
+}
+
+/** Resolves when the run of a function that has returned may be recorded. */
+async function endRun(attempt: Attempt, context: Context, frame: Frame, failure?: wire.Failure): Promise<void> {
+  if (attempt.suspended && !attempt.unwinding.isCause) warnOfRepeatedWork(attempt, frame);
+  const counts = attempt.replay.returned(frame, failure);
+  frame.end();
+  attempt.delivery.schedule();
+  attempt.active(frame.path);
+  if (!counts) throw new Parked();
+  // The futures that it has created must start before its result keeps a replay from creating them.
+  if (frame.hasHeld) await attempt.delivery.hold(context, frame.order, frame.path);
+  if (attempt.stepInFlight(frame)) await attempt.until(() => !attempt.stepInFlight(frame));
+}
+
+/** @internal The job was suspended inside the step of this frame, and the function has done more than wait. */
+export function warnOfRepeatedWork(attempt: Attempt, { path }: Frame): void {
+  attempt.host.kind.warnOnce("step contains a wait, so its own work runs again; move that work into an inner step", {
+    job: attempt.job.lease.job_id,
+    step: displayPath(path),
+  });
 }
 
 async function callFunction(
@@ -117,14 +163,17 @@ async function callFunction(
   frame: Frame,
   { path, fn, schema, timeoutMs }: StepSpec,
 ): Promise<{ result: Encoded } | { error: unknown; timedOut: boolean }> {
-  const timeout = timeoutMs ? withTimeout(attempt, outer.signal, timeoutMs) : undefined;
+  const timeout = timeoutMs ? withTimeout(attempt, outer.signal, frame, timeoutMs) : undefined;
   const signal = timeout?.signal ?? outer.signal;
-  const { lease, epoch } = attempt.job;
-  const step = { signal, idempotencyKey: idempotencyKey(lease.job_id, epoch, path) };
+  const first = timeout && timeout.at < (outer.timeout?.at ?? Infinity) ? timeout : outer.timeout;
+  const context = { frame, scope: path, signal, cleanup: outer.cleanup, timeout: first };
+  const { lease, key_id, epoch } = attempt.job;
+  const step = { signal, idempotencyKey: idempotencyKey(key_id || lease.job_id, epoch, path) };
   await attempt.host.report("step_began", path);
   try {
     attempt.proceed(); // a report can take longer than the lease lasts
-    const value = await contexts.run({ ...outer, frame, scope: path, signal }, fn, step);
+    frame.order.lastEventAt = performance.now();
+    const value = await contexts.run(context, fn, step);
     const result = attempt.encode(`the result of step "${path}"`, value, maxLargeBytes);
     // Once recorded, a result that the schema rejects would fail every replay.
     if (schema) {
@@ -142,23 +191,35 @@ async function callFunction(
   }
 }
 
+interface Timeout {
+  at: number;
+  fire: () => void;
+  signal: AbortSignal;
+  dispose: () => void;
+}
+
 /** AbortSignal.any is missing from early versions of Node 20, and leaks in later ones. */
-function withTimeout(attempt: Attempt, outer: AbortSignal, ms: number): { signal: AbortSignal; dispose: () => void } {
+function withTimeout(attempt: Attempt, outer: AbortSignal, frame: Frame, ms: number): Timeout {
   const controller = sharedController();
   const follow = () => controller.abort(outer.reason);
-  const timer = setTimeout(
-    () => {
-      controller.abort(new DOMException(`the step timed out after ${ms} ms`, "TimeoutError"));
-      attempt.changed();
-    },
-    Math.min(ms, maxTimerMs),
-  );
+  const fire = () => {
+    controller.abort(new DOMException(`the step timed out after ${ms} ms`, "TimeoutError"));
+    attempt.delivery.schedule();
+    attempt.changed();
+  };
+  const expire = () => {
+    // The time for which a replay withholds an outcome is not the step's fault.
+    if (attempt.delivery.delays(frame)) timer.refresh();
+    else fire();
+  };
+  const timer = setTimeout(expire, Math.min(ms, maxTimerMs));
   const dispose = () => {
     clearTimeout(timer);
     outer.removeEventListener("abort", follow);
     attempt.timeouts.delete(dispose);
   };
+  if (outer.aborted) follow();
   outer.addEventListener("abort", follow);
   attempt.timeouts.add(dispose);
-  return { signal: controller.signal, dispose };
+  return { at: performance.now() + ms, fire, signal: controller.signal, dispose };
 }

@@ -2,6 +2,7 @@ import type { Attempt } from "./attempt.js";
 import { Parked, sharedController } from "./context.js";
 import { HoldfastError } from "./errors.js";
 import { describe } from "./failure.js";
+import { parse } from "./json.js";
 import type { Retry } from "./transport.js";
 import { download, type Upload } from "./values.js";
 import type * as wire from "./wire.js";
@@ -24,8 +25,35 @@ export class Transfers {
   readonly #attempt: Attempt;
   #controller: AbortController | undefined;
 
-  constructor(attempt: Attempt) {
+  /** The downloads of the outcomes that the handler has not got yet, by their paths. */
+  readonly #loading = new Map<string, Promise<unknown>>();
+  /** The values whose downloads have made the handler restart. */
+  readonly #kept: Map<string, unknown>;
+
+  constructor(attempt: Attempt, previous?: Transfers) {
     this.#attempt = attempt;
+    this.#kept = previous ? previous.#kept : new Map<string, unknown>();
+  }
+
+  /** Reads the value of an outcome if it is large. The journal does not retain it, which bounds a job's memory. */
+  load(call: wire.Call): Promise<unknown> | undefined {
+    const { path, recorded, large_value } = call;
+    if (!large_value) return undefined;
+    call.recorded = undefined;
+    if (recorded) return Promise.resolve(parse(recorded.text));
+    if (this.#kept.has(path)) return Promise.resolve(structuredClone(this.#kept.get(path)));
+    const loading = this.download(`the value of "${path}"`, large_value);
+    this.#loading.set(path, loading);
+    return loading;
+  }
+
+  delivered({ path }: wire.Call): void {
+    this.#loading.delete(path);
+  }
+
+  /** Completes the downloads, so that the handler gets their values at once after its restart. */
+  async keep(): Promise<void> {
+    await Promise.allSettled(Array.from(this.#loading, async ([path, value]) => this.#kept.set(path, await value)));
   }
 
   upload(what: string, upload: Upload): Promise<void> {

@@ -68,12 +68,33 @@ export interface Call {
   send_path?: string;
   winner?: string;
   large_value?: StoredValue;
+  /** The SDK's own mark for an interruption. A child can fail with the same code. */
+  interrupted?: boolean;
   /** The SDK's own copy of a large result that it has just recorded, until the handler gets it. */
   recorded?: Encoded;
 }
 
+export interface TraceFlags {
+  overlapped?: boolean;
+  foreign?: boolean;
+  deadline?: boolean;
+}
+
+export interface TraceEvent extends TraceFlags {
+  type: "called" | "received" | "gave_up" | "waived" | "canceled" | "retried";
+  step: string;
+  path: string;
+  at_ms: number;
+}
+
+export interface LateCall {
+  path: string;
+  at_ms: number;
+}
+
 export interface JournalPage {
   journal: Call[];
+  trace?: TraceEvent[];
   journal_after?: number;
 }
 
@@ -87,6 +108,12 @@ export interface Attempt extends JournalPage {
   epoch: number;
   confirm_start: boolean;
   cancel_reason?: string;
+  /** A node of 0.3.0 sends none of the following. */
+  traced?: boolean;
+  handler_version?: number;
+  strict?: boolean;
+  key_id?: string;
+  late_call?: LateCall;
 }
 
 export interface Offer {
@@ -106,6 +133,7 @@ export interface Status {
   offers: Offer[];
   recheck_ms: number;
   upload_expired?: boolean;
+  trace_stored?: boolean;
 }
 
 export interface Failure {

@@ -1,13 +1,17 @@
 import { hostname } from "node:os";
 import { Worker as Thread } from "node:worker_threads";
-import { Attempt } from "./attempt.js";
+import { Attempt, type Host } from "./attempt.js";
+import { copyOf } from "./calls.js";
 import { type FromThread, lost, perTurn, type Reply, type ThreadConfig, type ToThread } from "./channel.js";
 import { chaosReporter } from "./chaos.js";
 import type { Logger } from "./connection.js";
+import { contexts } from "./context.js";
+import { type Delays, delaysOf } from "./delays.js";
 import { HoldfastError, PermanentError } from "./errors.js";
 import { describe } from "./failure.js";
 import { type Hooks, Observation } from "./hooks.js";
 import { encode, type Encoded, maxLargeBytes, parse, stringify } from "./json.js";
+import { Kind } from "./kind.js";
 import { Outbox } from "./output.js";
 import { displayPath } from "./path.js";
 import { Run } from "./run.js";
@@ -15,6 +19,7 @@ import { type Schema, validate } from "./schema.js";
 import { Suspensions } from "./suspension.js";
 import { threadSource } from "./thread-source.js";
 import { duration, maxTimerMs, Trust } from "./time.js";
+import { trackTimers } from "./timers.js";
 import type { Transport } from "./transport.js";
 import type * as wire from "./wire.js";
 
@@ -40,6 +45,7 @@ export interface Registration {
   handler: (run: Run, input: never) => unknown;
   input?: Schema;
   result?: Schema;
+  version?: number;
 }
 
 const minLeaseTtlMs = 200;
@@ -54,6 +60,8 @@ export class Worker {
   readonly #logger: Logger;
   readonly #hooks: readonly Hooks[];
   readonly #handlers: Map<string, Registration>;
+  readonly #kinds = new Map<string, Kind>();
+  readonly #delays: Delays = delaysOf(process.env);
   readonly #signal: AbortSignal | undefined;
   readonly #drainTimeoutMs: number;
   readonly #suspensions: Suspensions;
@@ -88,10 +96,17 @@ export class Worker {
     this.#handlers = handlers;
     this.#signal = options.signal;
     this.#drainTimeoutMs = Math.min(duration("drainTimeoutMs", options.drainTimeoutMs ?? 10_000), maxTimerMs);
-    this.#suspensions = new Suspensions(transport, logger);
+    this.#suspensions = new Suspensions(transport, logger, this.#delays);
     this.#report = chaosReporter(logger);
 
-    const worker = { id, kinds: [...handlers.keys()], host: hostname(), version, slots };
+    const declared = [];
+    for (const [kind, registration] of handlers) {
+      this.#kinds.set(kind, new Kind(kind, registration.version, logger));
+      if (registration.version !== undefined) declared.push({ kind, version: registration.version });
+    }
+    // A node of 0.3.0 rejects the field even if it is empty.
+    const handler_versions = declared.length > 0 ? declared : undefined;
+    const worker = { id, kinds: [...handlers.keys()], host: hostname(), version, slots, handler_versions };
     const workerData: ThreadConfig = { connection: transport.connection, worker, leaseMs, schedules };
     // The application's flags, such as loaders and --input-type, are not meant for this script.
     this.#thread = new Thread(threadSource, { eval: true, execArgv: [], workerData });
@@ -111,9 +126,13 @@ export class Worker {
       for (const message of messages) this.#receive(message);
     });
     this.#thread.on("error", (error) => (this.#failure ??= error));
+    const strict = [...this.#kinds.values()].some((kind) => kind.version !== undefined);
+    const stopTracking = strict ? trackTimers(() => contexts.getStore()?.frame.timers) : undefined;
     await new Promise((resolve) => this.#thread.once("exit", resolve));
 
     this.#stopped = true;
+    stopTracking?.();
+    this.#suspensions.stop();
     clearTimeout(this.#timer);
     for (const name of processSignals) process.off(name, drain);
     this.#signal?.removeEventListener("abort", drain);
@@ -132,7 +151,7 @@ export class Worker {
         this.#replies.delete(message.key);
         break;
       case "cancel":
-        this.#attempts.get(message.key)?.cancel(message.reason);
+        this.#attempts.get(message.key)?.cancellation.request(message.reason);
         break;
       case "gone":
         this.#attempts.get(message.key)?.gone(message.status);
@@ -151,12 +170,15 @@ export class Worker {
   }
 
   async #attempt(key: number, job: wire.Attempt, trust: Trust): Promise<void> {
-    const attempt: Attempt = new Attempt(job, trust, {
+    this.#suspensions.forget(job.lease.job_id);
+    const host: Host = {
       transport: this.#transport,
       outbox: this.#outbox,
       logger: this.#logger,
+      kind: this.#kinds.get(job.kind) as Kind,
+      delays: this.#delays,
       lingerMs: this.#suspensions.lingerMs(job),
-      wake: (idleMs) => void this.#suspensions.wake(job, idleMs),
+      wake: (late) => void this.#suspensions.wake(job, late),
       report: (event, step) => this.#report?.(job.lease, event, step),
       observeStep: (path) =>
         new Observation(this.#hooks, this.#logger, (hooks) => hooks.step?.(run, displayPath(path))),
@@ -166,20 +188,38 @@ export class Worker {
         this.#post({ type: "request", key, method, body: stringify(fields) });
         return new Promise((resolve) => this.#replies.set(key, resolve));
       },
-    });
-    const run = new Run(attempt);
-    this.#attempts.set(key, attempt);
-    if (this.#draining) attempt.halt();
+    };
+    let attempt = new Attempt(job, trust, host);
+    let run = new Run(attempt);
+    const runToEnd = async () => {
+      for (;;) {
+        this.#attempts.set(key, attempt);
+        if (this.#draining) attempt.halt();
+        const ending = await attempt.run(() => this.#handle(attempt, run));
+        if (ending) return ending;
+        attempt = new Attempt(job, trust, host, attempt);
+        run = new Run(attempt);
+      }
+    };
     const observation = new Observation(this.#hooks, this.#logger, (hooks) => hooks.attempt?.(run));
-    observation.end(await observation.around(() => attempt.run(() => this.#handle(attempt, run))));
+    observation.end(await observation.around(runToEnd));
+    if (attempt.suspended) this.#afterSuspension(attempt);
     this.#attempts.delete(key);
     this.#post({ type: "free", key });
     this.#stopIfDrained();
   }
 
+  #afterSuspension({ job, staysSuspended, unwinding, root, steps }: Attempt): void {
+    const waits = staysSuspended && !this.#stopped;
+    if (waits && job.traced) this.#suspensions.confirmLater(job.lease);
+    if (waits && job.strict) this.#suspensions.unwindLater(job.lease, unwinding, [root.frame, ...steps]);
+    else if (job.strict) unwinding.start();
+  }
+
   async #handle(attempt: Attempt, run: Run): Promise<Encoded> {
     const { kind, large_input } = attempt.job;
-    const stored = large_input ? await attempt.transfers.download("the input", large_input) : attempt.job.input;
+    // The handler may change its input, and then restart.
+    const stored = large_input ? await attempt.transfers.download("the input", large_input) : copyOf(attempt.job.input);
     const { handler, input, result } = this.#handlers.get(kind) as Registration;
     // As in Go, the attempt fails and is retried: in a rolling deploy, a newer worker may accept the input.
     const decoded = await validate(input, stored).catch((error: unknown) => {

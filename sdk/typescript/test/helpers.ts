@@ -9,7 +9,7 @@ import { join } from "node:path";
 import { text } from "node:stream/consumers";
 import { after, before, type TestContext } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { Holdfast, type Hooks, type WorkerOptions } from "holdfast-sdk";
+import { Holdfast, type Hooks, type Run, type StepError, type WorkerOptions } from "holdfast-sdk";
 import { startCluster, type TestCluster } from "holdfast-sdk/testing";
 
 export const binary = process.env.HOLDFAST_BIN || "holdfast";
@@ -18,18 +18,28 @@ export const binary = process.env.HOLDFAST_BIN || "holdfast";
 export class Fixture {
   readonly kind = `test-${randomUUID()}`;
   readonly warnings: string[] = [];
+  /** How often the worker has advised declaring a version. That is not among the warnings. */
+  versionAdvice = 0;
   readonly app: Holdfast;
+  readonly node: string;
   readonly #t: TestContext;
 
   constructor(t: TestContext, nodes: readonly string[], hooks?: Hooks[]) {
     this.#t = t;
-    this.app = new Holdfast({ nodes, env: {}, hooks, logger: { warn: (message) => this.warnings.push(message) } });
+    this.node = nodes[0] ?? "";
+    const warn = (message: string) => {
+      if (message.includes("no version")) this.versionAdvice++;
+      else this.warnings.push(message);
+    };
+    this.app = new Holdfast({ nodes, env: {}, hooks, logger: { warn } });
   }
 
-  /** Runs the worker until the test ends, or until the returned function is called. */
-  work(options?: WorkerOptions): () => Promise<void> {
+  /** Runs the worker until the test ends, or until the returned function is called. It reads `env` as it starts. */
+  work(options?: WorkerOptions, env: Record<string, string> = {}): () => Promise<void> {
     const shutdown = new AbortController();
+    Object.assign(process.env, env);
     const worker = this.app.work({ drainTimeoutMs: 0, ...options, signal: shutdown.signal });
+    for (const name of Object.keys(env)) Reflect.deleteProperty(process.env, name);
     const stop = () => {
       shutdown.abort();
       return worker;
@@ -101,15 +111,59 @@ export async function eventually(condition: () => boolean | Promise<boolean>): P
   while (!(await condition())) await sleep(10);
 }
 
-export async function suspended(node: string, id: string): Promise<void> {
+/** Returns the JSON of the job's record in the registry. */
+export async function recordOf(node: string, id: string): Promise<string> {
   const request = {
     method: "POST",
     headers: { "content-type": "application/json", "holdfast-accept": "large-values" },
     body: JSON.stringify({ process_id: id }),
   };
-  await eventually(async () =>
-    (await (await fetch(`${node}/api/v1/GetProcess`, request)).text()).includes('"parked":{'),
-  );
+  return (await fetch(`${node}/api/v1/GetProcess`, request)).text();
+}
+
+export async function suspended(node: string, id: string): Promise<void> {
+  await eventually(async () => (await recordOf(node, id)).includes('"parked":{'));
+}
+
+/** Runs a handler to its end, replays it after a suspension, and returns what each of its runs has returned. */
+export async function replayed<T>(
+  f: Fixture,
+  version: number | undefined,
+  handler: (run: Run) => Promise<T>,
+  env?: Record<string, string>,
+): Promise<T[]> {
+  const seen: T[] = [];
+  const job = f.app.job(f.kind, { version }, async (run) => {
+    seen[run.attempt - 1] = await handler(run);
+    await run.waitFor("replay");
+  });
+  f.work({}, env);
+  const { id } = await job.submit(null);
+  await eventually(() => seen.length > 0);
+  await suspended(f.node, id);
+  await f.app.signal(id, "replay");
+  await job.result(id);
+  return Object.values(seen);
+}
+
+/** Like p-limit: it runs at most `slots` tasks at once, each in the async context of its caller. */
+export function limiter(slots: number): <T>(task: () => PromiseLike<T>) => Promise<T> {
+  const waiting: (() => void)[] = [];
+  return async (task) => {
+    if (slots > 0) slots--;
+    else await new Promise<void>((resolve) => waiting.push(resolve));
+    try {
+      return await task();
+    } finally {
+      const next = waiting.shift();
+      if (next) next();
+      else slots++;
+    }
+  };
+}
+
+export function codeOf(error: unknown): string {
+  return (error as StepError).code;
 }
 
 export function block(ms: number): void {

@@ -329,6 +329,7 @@ class FunctionRun {
   async #version(node: Node): Promise<string> {
     const run = this.#run;
     if (run.handlerVersion) return String(run.handlerVersion);
+    // eslint-disable-next-line @typescript-eslint/no-deprecated
     return this.#observe(node, async () => String(await run.version(node.name, 1)));
   }
 }

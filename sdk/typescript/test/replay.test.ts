@@ -5,12 +5,11 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 import { PermanentError, RetryableError, type Run, Snooze, StepError } from "holdfast-sdk";
-import { deferred, eventually, Fixture, sharedNode, suspended } from "./helpers.js";
+import { codeOf, deferred, eventually, Fixture, sharedNode, suspended } from "./helpers.js";
 
 const node = sharedNode();
 
 const fail = (code: string) => () => Promise.reject(new PermanentError(code));
-const codeOf = (error: unknown) => (error as StepError).code;
 
 /** Runs a handler up to its end, replays it, and returns what it returned each time. */
 async function twice<T>(f: Fixture, handler: (run: Run) => Promise<T>): Promise<T[]> {
@@ -239,6 +238,7 @@ test("a step that a deploy has removed delays a replay only briefly", async (t) 
   const seen = await twice(new Fixture(t, [node()]), async (run) => {
     if (run.attempt === 1) await run.step("removed", () => null);
     const kept = await Promise.all(Array.from({ length: 300 }, (_, i) => run.step(`kept ${i}`, () => run.attempt)));
+    // eslint-disable-next-line @typescript-eslint/no-deprecated
     return [Math.max(...kept), await run.version(`change ${run.attempt}`, 1)];
   });
   assert.deepEqual(seen, [

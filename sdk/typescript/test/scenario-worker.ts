@@ -78,6 +78,7 @@ async function perform(run: Run, op: Op): Promise<unknown> {
     case "scope":
       return run.scope(op.name, () => interpret(run, op.ops));
     case "version":
+      // eslint-disable-next-line @typescript-eslint/no-deprecated
       return run.version(op.name, op.latest ?? 0);
     case "progress":
       return run.progress(op.value);

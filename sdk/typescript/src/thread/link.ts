@@ -42,7 +42,9 @@ export class Link implements Logger {
    */
   failed(method: string, error: unknown): void {
     const rejected = error instanceof HoldfastError && error.definite && !isTransient(error);
-    if (rejected && !this.#accepted.has(method) && !["Unsupported", "QuotaExceeded"].includes(error.code)) {
+    // A node of 0.3.0 does not know handler versions, and gives this worker no jobs until it is upgraded.
+    const tooOld = rejected && error.message.includes("handler_versions");
+    if (rejected && !tooOld && !this.#accepted.has(method) && !["Unsupported", "QuotaExceeded"].includes(error.code)) {
       this.post({ type: "fatal", code: error.code, message: error.message });
     } else {
       this.retrying(method, error);

@@ -95,6 +95,7 @@ export class Poller {
         const request = { job_id: lease.job_id, after: job.journal_after };
         const page = await this.#link.send<wire.JournalPage>("ReadJournal", request, requestTimeoutMs, stop);
         job.journal = job.journal.concat(page.journal);
+        job.trace = job.trace?.concat(page.trace ?? []);
         job.journal_after = page.journal_after;
       } catch (error) {
         this.#link.retrying("ReadJournal", error);

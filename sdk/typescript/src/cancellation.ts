@@ -1,0 +1,57 @@
+import type { Attempt } from "./attempt.js";
+import { type Order, positionOf, type Ticket } from "./order.js";
+
+/** Decides when the handler receives a cancel request. A strict replay gets it where its first run did. Spec 9.15. */
+export class Cancellation {
+  readonly #attempt: Attempt;
+  readonly #interrupt: AbortController;
+  /** The reason of the request, from when the worker knows of it. */
+  requested: string | undefined;
+  /** The same, from when the handler has received it. */
+  reason: string | undefined;
+
+  constructor(attempt: Attempt, interrupt: AbortController) {
+    this.#attempt = attempt;
+    this.#interrupt = interrupt;
+  }
+
+  get pending(): boolean {
+    return this.requested !== undefined && this.reason === undefined && !this.#attempt.halted;
+  }
+
+  request(reason: string): void {
+    if (this.requested !== undefined) return;
+    this.requested = reason;
+    if (this.awaited().length === 0) this.receive();
+    else this.#attempt.delivery.schedule();
+  }
+
+  /** Returns the functions that have to catch up before the handler receives the request. */
+  awaited(): Order[] {
+    const { replay, root, steps } = this.#attempt;
+    if (!this.pending || !replay.rules.strict) return [];
+    const position = replay.trace.canceled ?? Infinity;
+    const orders = [root.frame, ...steps].map((frame) => frame.order);
+    return orders.filter(({ missing }) => missing !== undefined && missing.position < position);
+  }
+
+  /** Reports whether the handler has to receive the request before the outcome of a call. */
+  precedes(ticket: Ticket): boolean {
+    return this.pending && positionOf(ticket) > (this.#attempt.replay.trace.canceled ?? Infinity);
+  }
+
+  receiveIfDue(): boolean {
+    if (!this.pending || this.awaited().length > 0) return false;
+    this.receive();
+    return true;
+  }
+
+  receive(): void {
+    const reason = this.requested;
+    if (reason === undefined || this.reason !== undefined) return;
+    this.reason = reason;
+    this.#attempt.replay.canceled();
+    this.#interrupt.abort(new DOMException(`the job was canceled${reason && `: ${reason}`}`, "AbortError"));
+    this.#attempt.changed();
+  }
+}

@@ -1,0 +1,51 @@
+import { maxTimerMs } from "./time.js";
+import type * as wire from "./wire.js";
+
+/** A call that the handler has made although it had been idle for `idleMs`, and had seemed to wait. */
+export interface Late extends wire.LateCall {
+  readonly idleMs: number;
+}
+
+/** Decides when a handler that does nothing but wait has its job suspended. Spec 9.14. */
+export class Linger {
+  readonly #lingerMs: number;
+  readonly #beganAt = performance.now();
+  readonly #elapsed: () => void;
+  #idleSince: number | undefined;
+  #timer: NodeJS.Timeout | undefined;
+  /** The late call that has woken the job, until the handler makes it. */
+  #expected: { path: string; until: number } | undefined;
+
+  constructor(lingerMs: number, elapsed: () => void) {
+    this.#lingerMs = lingerMs;
+    this.#elapsed = elapsed;
+  }
+
+  expect({ path, at_ms }: wire.LateCall, timeoutMs: number): void {
+    this.#expected = { path, until: this.#beganAt + at_ms + timeoutMs };
+  }
+
+  /** Notes that the handler has done something. It returns what that is if the job has been suspended meanwhile. */
+  interrupt(path: string): Late | undefined {
+    if (path !== "" && path === this.#expected?.path) this.#expected = undefined;
+    if (this.#idleSince === undefined) return undefined;
+    const now = performance.now();
+    const idleMs = now - this.#idleSince;
+    this.#idleSince = undefined;
+    return { path, at_ms: Math.ceil(now - this.#beganAt), idleMs };
+  }
+
+  /** Reports whether the handler has been idle for long enough. Otherwise it calls `elapsed` when that may be so. */
+  check(idle: boolean): boolean {
+    clearTimeout(this.#timer);
+    if (!idle) {
+      this.#idleSince = undefined;
+      return false;
+    }
+    const now = performance.now();
+    this.#idleSince ??= now;
+    const leftMs = Math.max(this.#idleSince + this.#lingerMs, this.#expected?.until ?? 0) - now;
+    if (leftMs > 0) this.#timer = setTimeout(this.#elapsed, Math.min(leftMs, maxTimerMs));
+    return leftMs <= 0;
+  }
+}

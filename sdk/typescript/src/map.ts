@@ -1,0 +1,41 @@
+import type { Attempt } from "./attempt.js";
+import { enter } from "./calls.js";
+import { StepError } from "./errors.js";
+import { describe } from "./failure.js";
+import { childPath } from "./path.js";
+
+/** @internal Runs `count` items in their order, and at most `limit` at once. It is called in the map's scope. */
+export async function mapItems<Result>(
+  attempt: Attempt,
+  count: number,
+  limit: number,
+  runItem: (index: number) => Promise<Result>,
+): Promise<Result[]> {
+  const { context } = attempt;
+  const results = new Array<Result>(count);
+  let failure: { index: number; error: unknown } | undefined;
+  let next = 0;
+
+  const start = (index: number) => {
+    const path = childPath(context.scope, String(index));
+    // An item with recorded calls runs in spite of a cancellation, because it may have to clean up.
+    if (!context.signal.aborted || attempt.journal.enclosing.has(path)) return runItem(index);
+    attempt.toldOfCancel ||= attempt.cancellation.reason !== undefined;
+    throw new StepError(path, "interrupted", describe(context.signal.reason));
+  };
+  const lane = async () => {
+    while (next < count) {
+      // Once the attempt is over, the next item is like any other call: it does not start.
+      if (attempt.halted) await enter(attempt, context, () => Promise.resolve());
+      const index = next++;
+      try {
+        results[index] = await start(index);
+      } catch (error) {
+        if (!failure || index < failure.index) failure = { index, error };
+      }
+    }
+  };
+  await Promise.all(Array.from({ length: Math.min(limit, count) }, lane));
+  if (failure) throw failure.error;
+  return results;
+}

@@ -1,0 +1,231 @@
+// Records what one run of the handler does, and acts when it leaves the record. Spec 9.11 to 9.13.
+import type { Attempt } from "./attempt.js";
+import { type Context, type Frame, handled, Parked } from "./context.js";
+import type { Waiter } from "./delivery.js";
+import { describe, isFinal } from "./failure.js";
+import type { Order, Rules, Ticket } from "./order.js";
+import { displayPath, nameOf } from "./path.js";
+import type { Event, Trace } from "./trace.js";
+import type * as wire from "./wire.js";
+
+/** How the handler runs again within its attempt, because a native timeout may have changed its path. */
+export interface Restart {
+  readonly count: number;
+  /** Outcomes take as long as they did in the first run. */
+  readonly paced: boolean;
+}
+
+const maxRestarts = 3;
+/** A function that has spent this long outside of calls may have taken one of several paths. */
+const undecidedAfterMs = 50;
+const noticeableWorkMs = 250;
+const maxNamesInWarning = 20;
+
+export class Replay {
+  readonly #attempt: Attempt;
+  readonly #mode: Restart;
+  readonly rules: Rules;
+  /** The calls that were waived, and have not been made since. */
+  readonly #removed = new Set<string>();
+  /** The calls that were made long after the previous event of their function. */
+  readonly #undecided = new Set<string>();
+  /** Is set when the handler has to restart. */
+  restart: Restart | undefined;
+
+  constructor(attempt: Attempt, trace: Trace, mode: Restart = { count: 0, paced: false }) {
+    const { job, host } = attempt;
+    this.#attempt = attempt;
+    this.#mode = mode;
+    const strict = job.strict === true;
+    this.rules = { trace, delays: host.delays, strict, waivedNames: host.kind.waivedNames, canceled: false };
+  }
+
+  get trace(): Trace {
+    return this.rules.trace;
+  }
+
+  get paced(): boolean {
+    return this.#mode.paced;
+  }
+
+  /**
+   * Returns the recorded call that a call stands for if one of the two has lost its scope, as when a queue
+   * that jobs share runs it in another job's async context.
+   */
+  match(context: Context, path: string): { frame: Frame; path: string } | undefined {
+    const lost = hasLostScope(context);
+    if (!lost && !this.trace.hasForeignCalls) return undefined;
+    if (!context.foreign && context.frame.order.eventsOf(path).called) return undefined;
+    const { root, steps } = this.#attempt;
+    const running = new Map([root.frame, ...steps].map((frame) => [frame.path, frame]));
+    const candidates = this.trace.callsNamedLike(path).flatMap((event) => {
+      const frame = running.get(event.step);
+      const fits = (lost || event.foreign) && frame?.order.lacks(event) && !frame.names.has(event.path);
+      return frame && fits ? [{ frame, path: event.path }] : [];
+    });
+    // The scopes that a task has opened after it had lost the outer ones still tell its calls apart.
+    const related = candidates.find((call) => endsWith(call.path, path) || endsWith(path, call.path));
+    return related ?? (context.foreign && context.scope !== "" ? undefined : candidates[0]);
+  }
+
+  /** Takes note of a named call. If it must not start yet, it returns a promise for when it may. */
+  admit(context: Context, order: Order, path: string, ticket?: Ticket): Promise<void> | undefined {
+    const { cancellation, delivery, journal } = this.#attempt;
+    const { called, gave_up } = order.eventsOf(path);
+    const isNew = !called && !gave_up;
+    if (order.missing) {
+      // The entries of an older worker have no events.
+      if (isNew && !journal.get(path) && !context.signal.aborted) this.#leave(order);
+      else if (called && !called.overlapped) this.#restartIfStruck(order);
+      if (this.restart) throw new Parked();
+    }
+    const overlapped = ticket ? ticket.overlapped : order.busy;
+    // Calls that are held start in the order in which they were made.
+    if (isNew && (order.holder || cancellation.pending || delivery.firstHeld !== undefined)) {
+      context.frame.hasHeld = true;
+      return handled(delivery.hold(context, order, path).then(() => this.#called(context, order, path, overlapped)));
+    }
+    this.#called(context, order, path, overlapped);
+    return undefined;
+  }
+
+  #called(context: Context, order: Order, path: string, overlapped: boolean): void {
+    const { frame, signal, foreign } = context;
+    const { delivery, host, steps } = this.#attempt;
+    const now = performance.now();
+    const pauseMs = now - order.lastEventAt;
+    this.#removed.delete(path);
+    host.kind.expect(path);
+    if (signal.aborted) {
+      order.repeat("called", path);
+    } else {
+      order.happen("called", path, now, {
+        overlapped: overlapped || undefined,
+        foreign: hasLostScope(context) || undefined,
+      });
+    }
+    if (this.rules.strict && pauseMs > undecidedAfterMs) this.#undecided.add(path);
+    frame.hasWorked ||= !overlapped && pauseMs > noticeableWorkMs;
+    // The call may belong to a step, and a replay does not enter that step once it has finished.
+    if (foreign && order.eventsOf(path).called?.foreign && steps.size > 0) order.happen("waived", path, now);
+    delivery.schedule();
+  }
+
+  /** Reports whether the `called` of a step has to be stored before its function starts. */
+  storesStart({ order, path }: Ticket): boolean {
+    const { trace } = this;
+    if (!this.rules.strict || (order.eventsOf(path).called?.position ?? -1) < trace.stored) return false;
+    return trace.overlapped || trace.hasUnstoredGaveUp || this.#undecided.has(path);
+  }
+
+  /** Reports whether a call began after the handler had received a cancellation. */
+  isCleanup(order: Order, path: string): true | undefined {
+    const { canceled = Infinity } = this.trace;
+    if (!this.rules.canceled || !this.#attempt.job.traced) return undefined;
+    return (order.eventsOf(path).called?.position ?? Infinity) >= canceled || undefined;
+  }
+
+  /** Takes note of an outcome, just before the function gets it. */
+  received(context: Context, ticket: Ticket, call: wire.Call, now: number): void {
+    const { order, path, ended } = ticket;
+    const { signal, timeout } = context;
+    order.close(ticket);
+    if (this.#attempt.halted) return;
+    // The timeout of a step is the worker's own timer, so a replay does not have to wait for it.
+    if (ended?.type === "gave_up" && ended.deadline && order.stands(ended)) timeout?.fire();
+    const gaveUp = (signal.aborted || call.interrupted) && !order.eventsOf(path).received;
+    const flags = { overlapped: ticket.overlapped || undefined };
+    if (gaveUp) order.happen("gave_up", path, now, { ...flags, deadline: timedOut(signal) || undefined });
+    else if (ended?.type !== "gave_up") order.happen("received", path, now, flags);
+  }
+
+  canceled(): void {
+    this.rules.canceled = true;
+    this.#attempt.root.frame.order.happen("canceled", "", performance.now());
+  }
+
+  /** Takes note of a function's return, and reports whether it counts. Otherwise the attempt has halted. */
+  returned({ order }: Frame, failure?: wire.Failure): boolean {
+    if (!order.missing || this.#attempt.cancellation.requested !== undefined) return true;
+    this.#leave(order);
+    const owed = !failure || isFinal(failure) ? order.owedCall : undefined;
+    if (owed) this.#diverge(owed, failure ? `failed with ${failure.code}` : "returned");
+    return !this.#attempt.halted;
+  }
+
+  /** Acts on the expiry of the first missing event of a function. */
+  expired(order: Order, waiter: Waiter, now: number): void {
+    const { cancellation, delivery } = this.#attempt;
+    const { missing } = order;
+    if (cancellation.pending) {
+      cancellation.receive();
+      return;
+    }
+    if (!missing) return;
+    if (order.skippable(missing)) {
+      order.happen("waived", missing.path, now);
+      return;
+    }
+    this.#leave(order);
+    if (order.strict) this.#diverge(missing, `called "${displayPath(delivery.firstHeld ?? waiter.path)}"`);
+    else if (!this.restart) this.#waive(order, waiter.position, now);
+  }
+
+  /** The function has made a new call, returned or let an event expire, while an event is missing. */
+  #leave(order: Order): void {
+    this.#restartIfStruck(order);
+    if (!this.paced && this.#attempt.delivery.overdue(performance.now())) this.#restart(true);
+  }
+
+  /** JavaScript does not tell a promise that it has lost a race, so the worker can only suspect that. */
+  #restartIfStruck(order: Order): void {
+    const { withheld, loading } = this.#attempt.delivery.struck(order, performance.now());
+    if (withheld && !this.paced) this.#restart(true);
+    else if (loading) this.#restart(this.paced);
+  }
+
+  #restart(paced: boolean): void {
+    const attempt = this.#attempt;
+    // A cleanup has no time to lose, and an at-most-once handler has had its only start.
+    if (attempt.halted || this.rules.canceled || attempt.job.confirm_start) return;
+    if (this.#mode.count === maxRestarts) return;
+    this.restart = { count: this.#mode.count + 1, paced };
+    attempt.pause();
+  }
+
+  #diverge(missing: Event, found: string): void {
+    if (!this.paced) this.#restart(true);
+    if (this.#attempt.halted) return;
+    const expected = `${missing.type === "called" ? "call" : "await"} "${displayPath(missing.path)}"`;
+    const subject = missing.step ? `step "${displayPath(missing.step)}"` : "the handler";
+    const message = describe(`${subject} did not ${expected} as it had before, but ${found}`);
+    this.#attempt.fault({ code: "replay_diverged", message });
+  }
+
+  #waive(order: Order, before: number, now: number): void {
+    const waived = order.waive(before, now);
+    for (const { type, path } of waived) if (type === "called") this.#removed.add(path);
+    const names = waived.slice(0, maxNamesInWarning).map(({ path }) => `"${displayPath(path)}"`);
+    const message = describe(`the replay stopped waiting for the recorded calls ${names.join(", ")}`);
+    const { exchange, job } = this.#attempt;
+    this.#attempt.warn("replay timed out waiting for recorded calls", { calls: names.join(", ") });
+    if (job.traced) void exchange.record({ warning: { code: "replay_timeout", message } });
+  }
+
+  /** The run of the handler is over. The calls that it never made must not delay the other jobs of its kind. */
+  end(): void {
+    if (!this.rules.strict) for (const path of this.#removed) this.#attempt.host.kind.waive(nameOf(path));
+  }
+}
+
+export function timedOut({ reason }: AbortSignal): boolean {
+  return reason instanceof DOMException && reason.name === "TimeoutError";
+}
+
+function hasLostScope({ foreign, leaked }: Context): boolean {
+  return foreign === true || leaked === true;
+}
+
+function endsWith(path: string, tail: string): boolean {
+  return path === tail || path.endsWith(`/${tail}`);
+}

@@ -1,0 +1,42 @@
+// Tracks the native timers of strict handlers. One that is pending may be racing a wait, and unwinding
+// would reject that race before the timer can win it.
+import { createHook } from "node:async_hooks";
+
+/** Node has no public way to ask whether a timer has fired or was cleared. */
+type Timer = NodeJS.Timeout & { _destroyed?: boolean; _repeat?: number | null };
+
+const minPruneLength = 64;
+
+/** The timers that one function has started. */
+export class Timers {
+  #timers: Timer[] = [];
+  #pruneAt = minPruneLength;
+
+  add(timer: Timer): void {
+    if (this.#timers.length >= this.#pruneAt) {
+      this.#timers = this.#timers.filter(isPending);
+      this.#pruneAt = Math.max(minPruneLength, 2 * this.#timers.length);
+    }
+    this.#timers.push(timer);
+  }
+
+  get pending(): Timer[] {
+    return this.#timers.filter(isPending);
+  }
+}
+
+/** An interval never ends, and belongs to background work. */
+export function isPending(timer: Timer): boolean {
+  return timer._destroyed === false && !timer._repeat;
+}
+
+/** Adds each new timer to the `current` list, until the returned function is called. */
+export function trackTimers(current: () => Timers | undefined): () => void {
+  const init = (_id: number, type: string, _trigger: number, resource: object) => {
+    if (type === "Timeout") current()?.add(resource as Timer);
+  };
+  // Versions of Node that do not know trackPromises have promise hooks anyway, for AsyncLocalStorage.
+  const callbacks = { init, trackPromises: false };
+  const hook = createHook(callbacks).enable();
+  return () => hook.disable();
+}

@@ -1,0 +1,266 @@
+// The order of a replay, in jobs with and without a version.
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { describe, test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+import { PermanentError, RetryableError, type Run } from "holdfast-sdk";
+import { codeOf, deferred, eventually, Fixture, proxy, recordOf, replayed, sharedNode, suspended } from "./helpers.js";
+
+const node = sharedNode();
+const nothing = () => null;
+
+/** Races a step that only the booking ends against `rival`, and returns the winner. */
+async function book(run: Run, rival: () => Promise<string>): Promise<string> {
+  const booked = deferred();
+  const slow = run.step("slow", () => booked.promise.then(() => "slow"));
+  const winner = await Promise.race([slow, rival()]);
+  await run.step("book", () => booked.resolve());
+  return winner;
+}
+
+/** Like p-queue, it starts a task in the async context of the one that has just finished. */
+function queue(): <T>(task: () => Promise<T>) => Promise<T> {
+  const waiting: (() => void)[] = [];
+  return (task) =>
+    new Promise((resolve) => {
+      const next = () => {
+        waiting.shift();
+        waiting[0]?.();
+      };
+      if (waiting.push(() => resolve(task().finally(next))) === 1) waiting[0]?.();
+    });
+}
+
+for (const version of [undefined, 1]) {
+  void describe(version ? "a strict replay" : "a lenient replay", { concurrency: true }, () => {
+    test("has the same winner if that branch is slow before its step", async (t) => {
+      const seen = await replayed(new Fixture(t, [node()]), version, (run) =>
+        book(run, () => sleep(150).then(() => run.step("fast", () => "fast"))),
+      );
+      assert.deepEqual(seen, ["fast", "fast"]);
+    });
+
+    test("has the same winner if that branch is slow after its step", async (t) => {
+      const seen = await replayed(new Fixture(t, [node()]), version, (run) =>
+        book(run, () => run.step("fast", () => "fast").then((offer) => sleep(150, offer))),
+      );
+      assert.deepEqual(seen, ["fast", "fast"]);
+    });
+
+    test("lets a native timeout fire again", async (t) => {
+      const seen = await replayed(new Fixture(t, [node()]), version, (run) => book(run, () => sleep(150, "timeout")));
+      assert.deepEqual(seen, ["timeout", "timeout"]);
+    });
+
+    test("restarts if withholding an outcome makes a native timeout fire", async (t) => {
+      const effects: string[] = [];
+      let timeoutMs: number | undefined;
+      const seen = await replayed(new Fixture(t, [node()]), version, async (run) => {
+        const called = deferred();
+        const other = sleep(800).then(() => run.step("other", () => called.resolve()));
+        await run.step("prepare", () => sleep(700));
+        const calledAt = performance.now();
+        const card = run.step("card", () => called.promise.then(() => "card"));
+        // The first run has the card after about 100 ms, and an instant replay only after 800 ms.
+        const paid = await (timeoutMs ? Promise.race([card, sleep(timeoutMs, "wallet")]) : card);
+        timeoutMs ??= performance.now() - calledAt + 200;
+        await run.step(`${paid} receipt`, () => effects.push(paid));
+        await other;
+        return paid;
+      });
+      assert.deepEqual([seen, effects], [["card", "card"], ["card"]]);
+    });
+
+    test("restarts if a download makes a native timeout fire", async (t) => {
+      const slow = await proxy(t, node(), async ({ method, forward }) => {
+        if (method === "ReadValue") await sleep(300);
+        return forward();
+      });
+      const seen = await replayed(new Fixture(t, [slow]), version, async (run) => {
+        const report = run.step("report", () => "x".repeat(1_100_000)).then(() => "report");
+        // The first run has no timeout, so that a busy machine cannot fail the test.
+        const first = await (run.attempt === 1 ? report : Promise.race([report, sleep(100, "timeout")]));
+        return run.step(`send ${first}`, () => first);
+      });
+      assert.deepEqual(seen, ["report", "report"]);
+    });
+
+    test("repeats the timeout of a step at once", async (t) => {
+      const f = new Fixture(t, [node()]);
+      const aborted: boolean[] = [];
+      const job = f.app.job(f.kind, { version }, (run) =>
+        run.step(
+          "outer",
+          async ({ signal }) => {
+            const hang = () => once(signal, "abort").then(() => signal.throwIfAborted());
+            const code = await run.step("inner", hang).catch(codeOf);
+            aborted.push(signal.aborted);
+            await run.cleanup(() => run.waitFor("go"));
+            return code;
+          },
+          { timeoutMs: run.attempt === 1 ? 300 : 3_600_000 },
+        ),
+      );
+      f.work();
+      const { id } = await job.submit(null);
+      await suspended(node(), id);
+      await f.app.signal(id, "go");
+      assert.deepEqual([await job.result(id), aborted], ["interrupted", [true, true]]);
+    });
+
+    test("orders the inner calls of a step that is retried in its attempt", async (t) => {
+      const f = new Fixture(t, [node()]);
+      const winners: string[] = [];
+      const job = f.app.job(f.kind, { version }, (run) =>
+        run.step("outer", async () => {
+          winners.push(await book(run, () => sleep(150, "timeout")));
+          if (winners.length === 1) throw new RetryableError("busy", "busy", { afterMs: 1 });
+        }),
+      );
+      f.work();
+      const { attempts } = await f.app.wait((await job.submit(null)).id);
+      assert.deepEqual([attempts, winners], [1, ["timeout", "timeout"]]);
+    });
+
+    test("finds a call that was made in another job's async context", async (t) => {
+      const f = new Fixture(t, [node()]);
+      const enqueue = queue();
+      let charges = 0;
+      let queued = 0;
+      const job = f.app.job(f.kind, { version }, async (run) => {
+        const charge = () => eventually(() => queued >= 2).then(() => ++charges);
+        queued++;
+        await run.scope("payment", () => enqueue(() => run.step("charge", charge)));
+        await run.waitFor("shipped");
+      });
+      f.work();
+      const jobs = await job.submitMany([{ input: null }, { input: null }]);
+      for (const { id } of jobs) await suspended(node(), id);
+      for (const { id } of jobs) {
+        await f.app.signal(id, "shipped");
+        await job.result(id);
+      }
+      assert.equal(charges, 2);
+    });
+
+    test("finds a call that it makes in another job's async context", async (t) => {
+      const enqueue = queue();
+      const free = deferred();
+      let charges = 0;
+      // Its context is that of the test, which is as foreign as that of another job.
+      const occupy = deferred();
+      void occupy.promise.then(() => enqueue(() => free.promise));
+      await replayed(new Fixture(t, [node()]), version, async (run) => {
+        if (run.attempt === 2) {
+          occupy.resolve();
+          await sleep(1);
+        }
+        const paid = run.scope("payment", () => enqueue(() => run.step("charge", () => ++charges)));
+        if (run.attempt === 2) free.resolve();
+        await paid;
+      });
+      assert.equal(charges, 1);
+    });
+
+    test("finds a call whose context has come back to its job through another", async (t) => {
+      const f = new Fixture(t, [node()]);
+      const enqueue = queue();
+      const [paying, queued, shipping] = [deferred(), deferred(), deferred()];
+      let shipments = 0;
+      const other = f.app.job(`${f.kind}-other`, (run) => {
+        const done = enqueue(() => run.step("other", () => shipping.promise));
+        queued.resolve();
+        return done;
+      });
+      void paying.promise.then(() => other.submit(null));
+      await replayed(f, version, async (run) => {
+        paying.resolve();
+        await run.scope("payment", () => enqueue(() => run.step("charge", () => queued.promise)));
+        const shipped = run.scope("delivery", () => enqueue(() => run.step("ship", () => ++shipments)));
+        shipping.resolve();
+        await shipped;
+      });
+      assert.equal(shipments, 1);
+    });
+
+    test("has a trace that is longer than one request", async (t) => {
+      const seen = await replayed(new Fixture(t, [node()]), version, async (run) => {
+        const timers = Array.from({ length: 1100 }, (_, i) => run.timer(`timer ${i}`, 3_600_000));
+        return [timers.length, await book(run, () => sleep(150, "timeout"))];
+      });
+      assert.deepEqual(seen.at(-1), [1100, "timeout"]);
+    });
+  });
+}
+
+void describe("replay", { concurrency: true }, () => {
+  test("a removed branch delays one lenient job of its kind, with a warning", async (t) => {
+    const f = new Fixture(t, [node()]);
+    const job = f.app.job(f.kind, async (run) => {
+      const removed = run.attempt === 1 ? run.step("removed", () => sleep(20)) : undefined;
+      await Promise.all([removed, run.step("kept", nothing)]);
+      await run.waitFor("go");
+    });
+    f.work({}, { HOLDFAST_REPLAY_TIMEOUT_MS: "100" });
+    const jobs = await job.submitMany([{ input: null }, { input: null }]);
+    const warned = [];
+    for (const { id } of jobs) {
+      await suspended(node(), id);
+      await f.app.signal(id, "go");
+      await job.result(id);
+      warned.push((await recordOf(node(), id)).includes("stopped waiting"));
+    }
+    assert.deepEqual([warned, f.versionAdvice], [[true, false], 1]);
+  });
+
+  test("a sequential lenient handler reorders its steps without waiting for them", async (t) => {
+    const f = new Fixture(t, [node()]);
+    const handler = async (run: Run) => {
+      for (const name of run.attempt === 1 ? ["a", "b", "removed"] : ["b", "new", "a"]) await run.step(name, nothing);
+    };
+    await replayed(f, undefined, handler, { HOLDFAST_REPLAY_TIMEOUT_MS: "3600000" });
+    assert.deepEqual(f.warnings, []);
+  });
+
+  test("a native race of waits goes by the time at which they were ready", async (t) => {
+    const f = new Fixture(t, [node()]);
+    const job = f.app.job(f.kind, { version: 1 }, async (run) => {
+      await run.step("signal", () => f.app.signal(run.id, "reply", "reply"));
+      const [deadline, reply] = [run.timer("deadline", 20), run.onSignal("reply")];
+      await run.sleep("both are ready", 40);
+      return Promise.race([deadline, reply]);
+    });
+    f.work();
+    assert.equal(await job.result((await job.submit(null)).id), "reply");
+  });
+
+  test("map bounds its concurrency, runs every item, and throws the first item's error", async (t) => {
+    const started: number[] = [];
+    let [running, most] = [0, 0];
+    const seen = await replayed(new Fixture(t, [node()]), 1, async (run) => {
+      const work = async (n: number) => {
+        started.push(n);
+        most = Math.max(most, ++running);
+        await eventually(() => started.length >= (n === 0 ? 4 : 2));
+        running--;
+        if (n < 2) throw new PermanentError(`bad ${n}`);
+      };
+      const failed = run.map("work", [0, 1, 2, 3], (n) => run.step("step", () => work(n)), { limit: 2 });
+      const path = await failed.catch((error: unknown) => (error as { path: string }).path);
+      return [path, await run.map("double", new Set([1, 2, 3]), (n, i) => n * 2 + i, { limit: Infinity })];
+    });
+    assert.deepEqual([started, most], [[0, 1, 2, 3], 2]);
+    assert.deepEqual(seen.at(-1), ["work/0/step", [2, 5, 8]]);
+  });
+
+  test("a worker without versions sends a node of 0.3.0 no field that it would reject", async (t) => {
+    const unknown = /"(handler_versions|derives_keys|trace|store_trace|provisional|suspension|warning)"/;
+    const sent: string[] = [];
+    const old = await proxy(t, node(), async ({ body, forward }) => {
+      sent.push(body);
+      return new Response((await (await forward()).text()).replaceAll(/"traced":\s*true/g, '"traced":false'));
+    });
+    const seen = await replayed(new Fixture(t, [old]), undefined, (run) => run.step("a", () => run.attempt));
+    assert.deepEqual([seen, sent.filter((body) => unknown.test(body))], [[1, 1], []]);
+  });
+});

@@ -1,0 +1,190 @@
+// Jobs whose handler declares a version.
+import assert from "node:assert/strict";
+import { describe, test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+import { RetryableError, type Run } from "holdfast-sdk";
+import { deferred, eventually, Fixture, limiter, proxy, sharedNode, suspended } from "./helpers.js";
+
+const node = sharedNode();
+const nothing = () => null;
+const nameOf = (error: unknown) => (error as Error).name;
+
+/** Runs one handler until the job is suspended, and another in its replay, and returns the error of that attempt. */
+async function diverge(f: Fixture, first: (run: Run) => Promise<unknown>, second: typeof first) {
+  const job = f.app.job(f.kind, { version: 1, attempts: 1 }, async (run) => {
+    await (run.attempt === 1 ? first : second)(run);
+    if (run.attempt === 1) await run.waitFor("go");
+  });
+  f.work({}, { HOLDFAST_REPLAY_TIMEOUT_MS: "50" });
+  const { id } = await job.submit(null);
+  await suspended(node(), id);
+  await f.app.signal(id, "go");
+  await eventually(async () => (await f.app.get(id)).error !== undefined);
+  const { state, failures, error } = await f.app.get(id);
+  assert.deepEqual([state, failures, error?.code], ["running", 0, "replay_diverged"]);
+  return error?.message;
+}
+
+void describe("strict", { concurrency: true }, () => {
+  test("a job keeps the version that started it", async (t) => {
+    const [old, deployed] = [new Fixture(t, [node()]), new Fixture(t, [node()])];
+    const handler = (run: Run) => run.waitFor("go").then(() => run.handlerVersion);
+    const job = old.app.job(old.kind, { version: 1 }, handler);
+    deployed.app.job(old.kind, { version: 2 }, handler);
+    const stop = old.work();
+    const first = await job.submit(null);
+    await suspended(node(), first.id);
+    await stop();
+    deployed.work();
+    const ids = [first.id, (await job.submit(null)).id];
+    for (const id of ids) await old.app.signal(id, "go");
+    assert.deepEqual(await Promise.all(ids.map((id) => job.result(id))), [1, 2]);
+    assert.throws(() => old.app.job("other", { version: 0 }, handler), RangeError);
+  });
+
+  test("a replay that diverges starts nothing new, names both calls, and unwinds", async (t) => {
+    const f = new Fixture(t, [node()]);
+    const events = new Set<string>();
+    const child = f.app.job(`${f.kind}-child`, () => void events.add("child"));
+    const message = await diverge(
+      f,
+      (run) => run.step("refund", nothing),
+      async (run) => {
+        const calls = [run.step("confirm", () => void events.add("step")), run.spawn("ship", child, null)];
+        await Promise.all(calls).catch((error: unknown) => events.add(nameOf(error)));
+      },
+    );
+    assert.equal(message, 'the handler did not call "refund" as it had before, but called "confirm"');
+    assert.deepEqual([...events], ["AttemptEnded"]);
+  });
+
+  test("a handler that returns without a recorded call diverges", async (t) => {
+    const first = (run: Run) => run.step("refund", nothing);
+    const message = await diverge(new Fixture(t, [node()]), first, () => Promise.resolve());
+    assert.equal(message, 'the handler did not call "refund" as it had before, but returned');
+  });
+
+  test("a handler need not repeat the calls of a run that has failed", async (t) => {
+    const f = new Fixture(t, [node()]);
+    const job = f.app.job(f.kind, { version: 1 }, async (run) => {
+      const done = await run.step(`try ${run.attempt}`, () => run.attempt);
+      if (run.attempt === 1) throw new RetryableError("busy", "busy", { afterMs: 1 });
+      return done;
+    });
+    f.work({}, { HOLDFAST_REPLAY_TIMEOUT_MS: "3600000" });
+    assert.equal(await job.result((await job.submit(null)).id), 2);
+  });
+
+  test("the start of a step is stored before it runs once calls have overlapped", async (t) => {
+    const stored: string[] = [];
+    const watching = await proxy(t, node(), async ({ body, forward }) => {
+      const response = await forward();
+      if (body.includes('"store_trace":true')) stored.push(body);
+      return response;
+    });
+    const f = new Fixture(t, [watching]);
+    const job = f.app.job(f.kind, { version: 1 }, (run) => {
+      const isStored = (name: string) => run.step(name, () => stored.some((body) => body.includes(`"${name}"`)));
+      return Promise.all([isStored("left"), isStored("right")]);
+    });
+    f.work();
+    assert.deepEqual(await job.result((await job.submit(null)).id), [true, true]);
+  });
+
+  test("the keys of a child's steps derive from its key_id", async (t) => {
+    const attempts: { key_id: string; epoch: number }[] = [];
+    const watching = await proxy(t, node(), async ({ method, headers, body, forward }) => {
+      if (method !== "PollJobs") return forward();
+      const own = { "content-type": "application/json", "holdfast-accept": String(headers["holdfast-accept"]) };
+      const text = await (await fetch(`${node()}/api/v1/PollJobs`, { method: "POST", headers: own, body })).text();
+      attempts.push(...(JSON.parse(text) as { attempts: typeof attempts }).attempts);
+      return new Response(text);
+    });
+    const [parents, children] = [new Fixture(t, [node()]), new Fixture(t, [watching])];
+    const child = children.app.job(children.kind, (run) => run.step("pay", (step) => step.idempotencyKey));
+    const job = parents.app.job(parents.kind, { version: 1 }, (run) => run.spawn("child", child, null));
+    parents.work();
+    children.work();
+    const key = await job.result((await job.submit(null)).id);
+    const { idempotencyKey } = (await import(
+      new URL("../../dist/path.js", import.meta.url).href
+    )) as typeof import("../src/path.js");
+    assert.deepEqual(
+      attempts.map(({ key_id, epoch }) => idempotencyKey(key_id, epoch, "pay")),
+      [key],
+    );
+  });
+
+  test("a suspension frees the limiter that a retried step holds", async (t) => {
+    const f = new Fixture(t, [node()]);
+    const limit = limiter(1);
+    const job = f.app.job(f.kind, { version: 1 }, (run, down: boolean) =>
+      limit(() =>
+        run.step("call", () => {
+          if (down) throw new RetryableError("down", "down", { afterMs: 3_600_000 });
+        }),
+      ),
+    );
+    f.work();
+    await suspended(node(), (await job.submit(true)).id);
+    await job.result((await job.submit(false)).id);
+  });
+
+  test("a catch block neither starts a step nor wakes the job, and nothing is unhandled", async (t) => {
+    const f = new Fixture(t, [node()]);
+    const events: string[] = [];
+    const unwound = deferred();
+    const job = f.app.job(f.kind, { version: 1 }, async (run) => {
+      const withLock = async (name: string) => {
+        try {
+          await run.waitFor(name);
+        } finally {
+          await sleep(10);
+        }
+      };
+      // No one awaits this promise when it rejects.
+      const second = withLock("second");
+      try {
+        await withLock("first");
+      } catch (error) {
+        events.push(nameOf(error));
+        await sleep(10);
+        await run.step("compensate", () => events.push("ran")).catch((again: unknown) => events.push(nameOf(again)));
+        unwound.resolve();
+        return "swallowed";
+      }
+      await second;
+      return "done";
+    });
+    f.work();
+    const { id } = await job.submit(null);
+    await unwound.promise;
+    await sleep(1); // the handler returns
+    assert.deepEqual([events, f.warnings], [["AttemptEnded", "AttemptEnded"], []]);
+    for (const name of ["second", "first"]) await f.app.signal(id, name);
+    assert.equal(await job.result(id), "done");
+  });
+
+  test("a loop that catches every error comes to an end", async (t) => {
+    const f = new Fixture(t, [node()]);
+    let rounds = 0;
+    const job = f.app.job(f.kind, { version: 1 }, async (run) => {
+      for (;;) await run.sleep(`tick ${rounds}`, 3_600_000).catch(() => rounds++);
+    });
+    f.work();
+    await job.submit(null);
+    await eventually(() => rounds === 1000);
+    await sleep(20);
+    assert.equal(rounds, 1000);
+  });
+
+  test("unwinding does not end a race that a native timer is about to win", async (t) => {
+    const f = new Fixture(t, [node()]);
+    const job = f.app.job(f.kind, { version: 1 }, async (run) => {
+      const first = await Promise.race([run.waitFor<string>("never"), sleep(400, "timeout")]);
+      return run.step("report", () => first);
+    });
+    f.work();
+    assert.equal(await job.result((await job.submit(null)).id), "timeout");
+  });
+});

@@ -1,0 +1,139 @@
+import assert from "node:assert/strict";
+import { describe, test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+import type { Run } from "holdfast-sdk";
+import { codeOf, deferred, eventually, Fixture, recordOf, sharedNode, suspended } from "./helpers.js";
+
+const node = sharedNode();
+const nothing = () => null;
+const isProvisional = async (id: string) => /"provisional":\s*true/.test(await recordOf(node(), id));
+
+/** Submits a job, cancels it once it is suspended, and waits for its end. */
+async function cancel(f: Fixture, version: number | undefined, handler: (run: Run) => Promise<unknown>) {
+  const job = f.app.job(f.kind, { version, cleanupTimeoutMs: 60_000 }, handler);
+  f.work();
+  const { id } = await job.submit(null);
+  await suspended(node(), id);
+  await f.app.cancel(id);
+  assert.equal((await f.app.wait(id)).state, "cancelled");
+}
+
+void describe("suspension", { concurrency: true }, () => {
+  test("a worker that stops leaves it provisional, so that the job wakes by itself", async (t) => {
+    const f = new Fixture(t, [node()]);
+    const job = f.app.job(f.kind, (run) => run.waitFor("never"));
+    const stop = f.work();
+    const { id } = await job.submit(null);
+    await suspended(node(), id);
+    await stop();
+    assert.ok(await isProvisional(id));
+  });
+
+  for (const version of [undefined, 1]) {
+    test(`a late call wakes the job after the confirmation, with version ${version ?? 0}`, async (t) => {
+      const f = new Fixture(t, [node()]);
+      const job = f.app.job(f.kind, { version }, async (run) => {
+        const reply = run.waitFor("reply");
+        await (run.attempt === 1 ? confirmed.promise : sleep(5));
+        await run.step("request", () => f.app.signal(run.id, "reply", "pong"));
+        return reply;
+      });
+      const confirmed = deferred();
+      f.work({}, { HOLDFAST_TEST_NO_DELAYS: "1" });
+      const { id } = await job.submit(null);
+      await suspended(node(), id);
+      await eventually(async () => !(await isProvisional(id)));
+      await sleep(100); // makes the call late enough for the replay to wait for it
+      confirmed.resolve();
+      assert.equal(await job.result(id), "pong");
+      assert.equal(f.warnings.length, 1);
+    });
+
+    test(`a step that races its work against a wait gets a warning, with version ${version ?? 0}`, async (t) => {
+      const f = new Fixture(t, [node()]);
+      const job = f.app.job(f.kind, { version }, (run) => {
+        const work = () => (run.attempt === 1 ? suspended(node(), run.id) : sleep(1));
+        return run.step("export", () => Promise.race([work(), run.sleep("deadline", 3_600_000)]));
+      });
+      f.work();
+      await job.result((await job.submit(null)).id);
+      assert.equal(f.warnings.filter((warning) => warning.includes("step contains a wait")).length, 1);
+    });
+  }
+});
+
+void describe("cancellation", { concurrency: true }, () => {
+  test("a strict replay receives it where the job was, and another from the start", async (t) => {
+    const reasons = await Promise.all(
+      [1, undefined].map(async (version) => {
+        const seen: boolean[] = [];
+        await cancel(new Fixture(t, [node()]), version, async (run) => {
+          await run.step("reserve", nothing);
+          await sleep(20);
+          seen.push(run.signal.aborted, run.cancelReason !== undefined);
+          await run.waitFor("paid");
+        });
+        return seen.slice(2);
+      }),
+    );
+    assert.deepEqual(reasons, [
+      [false, false],
+      [true, true],
+    ]);
+  });
+
+  for (const version of [undefined, 1]) {
+    test(`a step with recorded calls is entered to clean up, with version ${version ?? 0}`, async (t) => {
+      const released: number[] = [];
+      await cancel(new Fixture(t, [node()]), version, (run) => {
+        const book = async (room: number) => {
+          await run.step("reserve", nothing);
+          await run.waitFor("paid").catch(async (error: unknown) => {
+            await run.cleanup(() => run.step("release", () => released.push(room)));
+            throw error;
+          });
+        };
+        return run.map("rooms", [1, 2, 3], (room) => run.step("hotel", () => book(room)), { limit: 2 });
+      });
+      assert.deepEqual(released.sort(), [1, 2]);
+    });
+
+    test(`a cleanup gets the outcome of a child whose wait was interrupted, with version ${version ?? 0}`, async (t) => {
+      const f = new Fixture(t, [node()]);
+      const seen: unknown[] = [];
+      const ids = deferred<string>();
+      const payer = f.app.job(`${f.kind}-payer`, (run) => {
+        ids.resolve(run.id);
+        return run.waitFor<string>("pay");
+      });
+      await cancel(f, version, async (run) => {
+        const payment = run.spawn("payment", payer, null, { compensating: true });
+        const interrupted = await payment.then(nothing, codeOf);
+        await run.cleanup(async () => {
+          await run.step("pay", async () => f.app.signal(await ids.promise, "pay", "paid"));
+          seen.push([interrupted, await run.allSettled([payment]), await payment]);
+        });
+      });
+      assert.deepEqual(seen, [["interrupted", [{ status: "fulfilled", value: "paid" }], "paid"]]);
+    });
+  }
+
+  test("only the steps after it are marked as cleanup", async (t) => {
+    const f = new Fixture(t, [node()]);
+    const ids = deferred<string>();
+    await cancel(f, 1, async (run) => {
+      ids.resolve(run.id);
+      await run.cleanup(() => run.step("before", nothing));
+      await run.waitFor("paid").catch(() => run.cleanup(() => run.step("after", nothing)));
+    });
+    const body = JSON.stringify({ process_id: await ids.promise });
+    const request = { method: "POST", headers: { "content-type": "application/json" }, body };
+    const { events } = (await (await fetch(`${node()}/api/v1/EventsAfter`, request)).json()) as {
+      events: { payload: { name?: string; cleanup?: boolean } }[];
+    };
+    assert.deepEqual(
+      events.filter(({ payload }) => payload.cleanup).map(({ payload }) => payload.name),
+      ["after"],
+    );
+  });
+});
