@@ -13,6 +13,7 @@ import type { Kind } from "./kind.js";
 import { type Late, Linger } from "./linger.js";
 import { Order } from "./order.js";
 import { type Outbox, Output } from "./output.js";
+import { endPath } from "./path.js";
 import { Replay } from "./replay.js";
 import { warnOfRepeatedWork } from "./step.js";
 import { Streams } from "./stream.js";
@@ -177,7 +178,7 @@ export class Attempt {
         if (this.toldOfCancel && !this.halted) await this.until(() => this.halted || frame.calls + this.cleanups === 0);
         frame.end();
         this.delivery.schedule();
-        this.active();
+        this.active(endPath(frame.path));
       });
       const blocked = () => this.#halt !== undefined && frame.calls > 0 && this.delivery.empty;
       await this.until(() => (frame.returned || blocked()) && !this.stepInFlight(frame) && this.exchange.flushed);

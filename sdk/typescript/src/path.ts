@@ -12,6 +12,11 @@ export function displayPath(path: string): string {
   return path.replaceAll("%2F", "/").replaceAll("%25", "%");
 }
 
+/** Returns the path that stands for the return of a function, when that is a late call. */
+export function endPath(step: string): string {
+  return childPath(step, "work.end");
+}
+
 /** Returns the last name of a path, in its stored form. */
 export function nameOf(path: string): string {
   return path.slice(path.lastIndexOf("/") + 1);

@@ -7,7 +7,7 @@ import type { Ending } from "./hooks.js";
 import { type Backoff, backoffSpec } from "./job.js";
 import { type Encoded, maxLargeBytes, parse } from "./json.js";
 import { Order, type Ticket } from "./order.js";
-import { displayPath, idempotencyKey } from "./path.js";
+import { displayPath, endPath, idempotencyKey } from "./path.js";
 import { type Schema, validate } from "./schema.js";
 import { duration, maxTimerMs } from "./time.js";
 import { Upload } from "./values.js";
@@ -142,7 +142,7 @@ async function endRun(attempt: Attempt, context: Context, frame: Frame, failure?
   const counts = attempt.replay.returned(frame, failure);
   frame.end();
   attempt.delivery.schedule();
-  attempt.active(frame.path);
+  attempt.active(endPath(frame.path));
   if (!counts) throw new Parked();
   // The futures that it has created must start before its result keeps a replay from creating them.
   if (frame.hasHeld) await attempt.delivery.hold(context, frame.order, frame.path);

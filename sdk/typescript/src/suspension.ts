@@ -14,7 +14,7 @@ import type * as wire from "./wire.js";
 const maxKindLingerMs = 5000;
 const maxRememberedJobs = 1000;
 const unwindCheckMs = 100;
-/** Stands for a late wait, report or return. A node takes an empty path for a wake without a call. */
+/** Stands for a late wait or report. A node takes an empty path for a wake without a call. */
 const unnamedCall = "work.unnamed";
 
 /**

@@ -52,12 +52,13 @@ void describe("suspension", { concurrency: true }, () => {
     test(`a step that races its work against a wait gets a warning, with version ${version ?? 0}`, async (t) => {
       const f = new Fixture(t, [node()]);
       const job = f.app.job(f.kind, { version }, (run) => {
-        const work = () => (run.attempt === 1 ? suspended(node(), run.id) : sleep(1));
+        const work = () => (run.attempt === 1 ? suspended(node(), run.id) : sleep(200));
         return run.step("export", () => Promise.race([work(), run.sleep("deadline", 3_600_000)]));
       });
       f.work();
-      await job.result((await job.submit(null)).id);
-      assert.equal(f.warnings.filter((warning) => warning.includes("step contains a wait")).length, 1);
+      const { attempts } = await f.app.wait((await job.submit(null)).id);
+      const warnings = f.warnings.filter((warning) => warning.includes("step contains a wait"));
+      assert.deepEqual([attempts, warnings.length], [2, 1]);
     });
   }
 });
