@@ -151,7 +151,10 @@ def test_a_replayed_failure_waits_for_an_earlier_one(app, kind, result):
     assert firsts == ["early", "early"]
 
 
-def test_a_fallback_after_a_timeout_is_never_followed_by_the_original_step(app, kind, result):
+def test_a_fallback_after_a_timeout_is_never_followed_by_the_original_step(
+    app, kind, result, monkeypatch
+):
+    monkeypatch.setenv("HOLDFAST_REPLAY_TIMEOUT_MS", "20")  # which makes 50 ms a long timeout
     effects, errors = [], []
 
     async def card():

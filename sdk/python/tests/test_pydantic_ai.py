@@ -170,3 +170,18 @@ def test_the_text_of_a_retried_request_is_streamed_once(cluster, app, kind, star
     steps = [entry["name"] for entry in history(cluster.addrs[0], submitted.id)]
     assert any("event" in name for name in steps) == own_handler == ("part_delta" in events)
     assert asyncio.run(agent.run("Outside of a job?")).output == "It is sunny."
+
+
+def test_an_agent_whose_tool_waits_frees_its_slot(app, kind, start):
+    agent = Agent(FakeModel(), name="researcher", capabilities=[HoldfastDurability()])
+    child = app.job(f"{kind}-child")(lambda run, _: "found")
+
+    @agent.tool
+    async def research(context: RunContext) -> str:
+        return await context.deps.spawn("child", child, None)
+
+    @app.job(kind, version=1)
+    async def job(run, _):
+        return (await agent.run("look it up", deps=run)).output
+
+    assert "found" in app.sync.result(start(job, worker={"concurrency": 1}), timeout=8)

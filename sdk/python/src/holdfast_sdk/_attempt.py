@@ -33,8 +33,6 @@ _RESTART: Message = {}
 _MAX_UNREACHED = 100
 # A worker with other code may be able to replay the job, and a store can be repaired.
 _RETRIED_FAILURES = ("step_changed", "value_lost", "replay_diverged", "replay_restarted")
-# Names the end of the handler where a path is needed.
-_END = "work.end"
 
 
 def is_async(function: Callable[..., object]) -> bool:
@@ -244,7 +242,7 @@ class Attempt:
             await frame.quiet.wait()
 
     async def _conclude(self, frame: Frame) -> None:
-        self.suspension.note_call(frame.path or _END)
+        self.suspension.note_return(frame.path)
         self.replay.conclude(frame)
         if frame.held and not frame.error:  # its result must not be recorded without its children
             self.ordering.wake()

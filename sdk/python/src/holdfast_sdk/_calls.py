@@ -93,6 +93,8 @@ class Call:
         self.began = self.ended = now()
         """When it was made, and when its outcome was there."""
         self.withheld_since: float | None = None
+        self.budget: float | None = None
+        """How long a lenient replay waits for the handler to give it up again."""
         self.held = False
         """It has not begun, so giving it up leaves no record."""
         self.recordable = True
@@ -124,6 +126,7 @@ class Call:
         if kind is not None and issubclass(kind, asyncio.CancelledError):
             self._give_up()
         frame.calls -= 1
+        self.attempt.replay.note_end(self)
         self.attempt.suspension.note_activity()
         if frame.quiet and not frame.calls:
             frame.quiet.set()

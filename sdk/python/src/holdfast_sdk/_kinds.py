@@ -21,7 +21,7 @@ class Kind:
     handler: Handler
     absent: set[str] = field(default_factory=set)
     """The names of recorded calls that the handler seems to make no longer."""
-    warned: bool = False
+    _warned: set[str] = field(default_factory=set)
 
     def note_absent(self, names: Iterable[str]) -> None:
         if len(self.absent) > _MAX_ABSENT_NAMES:
@@ -29,10 +29,20 @@ class Kind:
         self.absent.update(names)
 
     def warn_if_unversioned(self) -> None:
-        if self.handler.version is None and not self.warned:
-            self.warned = True
-            log.warning(
+        if self.handler.version is None:
+            self._warn_once(
                 "the handler of %r has steps but declares no version, so a replay that takes"
-                " another path is not stopped: pass version=1 to @app.job",
-                self.handler.definition.kind,
+                " another path is not stopped: pass version=1 to @app.job"
             )
+
+    def warn_of_busy_step(self, step: str) -> None:
+        self._warn_once(
+            "a job of kind %r was suspended by a wait inside step %r, whose other work is lost and"
+            " will run again: move the wait out of the step, or that work into an inner step",
+            step,
+        )
+
+    def _warn_once(self, message: str, *args: object) -> None:
+        if message not in self._warned:
+            self._warned.add(message)
+            log.warning(message, self.handler.definition.kind, *args)

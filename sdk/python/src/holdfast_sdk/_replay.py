@@ -28,9 +28,9 @@ _REACTION_SECONDS = 0.1
 
 class Mode(enum.IntEnum):
     INSTANT = 0
-    """Interruptions are delivered as errors."""
+    """A lenient replay does not wait long for a timeout, and delivers an error in its place."""
     WITHHOLDING = 1
-    """A call that was given up is withheld until its caller gives it up again."""
+    """Every call that was given up is withheld until its caller gives it up again."""
     PACED = 2
     """In addition, no outcome is delivered sooner than in the first run."""
 
@@ -44,6 +44,7 @@ class Replay:
         self.mode = Mode.INSTANT
         self._restartable = not job["confirm_start"]
         self._restarts = 0
+        self._has_paced = False
         self.begin_run()
 
     def begin_run(self) -> None:
@@ -51,6 +52,9 @@ class Replay:
         """An outcome with a `gave_up` has been delivered."""
         self._overheld = False
         """An outcome has been withheld for longer than its call took."""
+        self._budget = self._attempt.delays.expiry
+        """How long it may still wait for timeouts in the instant mode."""
+        self._spent_until = 0.0
         self._found = ""
         """The first call that has been held."""
 
@@ -246,12 +250,18 @@ class Replay:
     def _await_give_up(self, call: Call) -> float | None:
         if (position := self._give_up_of(call)) is None:
             return None
-        event = call.where.frame.order[position]
-        lone_timeout = event.deadline and not event.overlapped
-        if self.mode is Mode.INSTANT and (lone_timeout or not self.strict):
-            return None
-        expires = call.began + event.at_ms / 1000 + self._attempt.delays.expiry
-        return expires if now() < expires else None
+        frame = call.where.frame
+        if self._withholds_fully(frame, position):
+            until = call.began + frame.order[position].at_ms / 1000 + self._attempt.delays.expiry
+        else:
+            if call.budget is None:
+                affordable = frame.order.lasted_ms(position) / 1000 <= self._budget
+                call.budget = self._budget if affordable else 0
+            until = call.began + call.budget
+        return until if now() < until else None
+
+    def _withholds_fully(self, frame: Frame, give_up: int) -> bool:
+        return self.mode is not Mode.INSTANT or self._strictly(frame, give_up)
 
     def not_before(self, call: Call) -> float:
         """Returns the earliest time for an outcome whose turn has come."""
@@ -267,25 +277,33 @@ class Replay:
 
     def note_outcome(self, call: Call) -> None:
         attempt, frame = self._attempt, call.where.frame
-        self._overheld |= self._is_overheld(call)
-        if self._give_up_of(call) is None:
+        # Nothing is missing after an outcome at the end of the trace.
+        if frame.order.place(call.path) < frame.order.end:
+            self._overheld |= self._is_overheld(call)
+        give_up = self._give_up_of(call)
+        if give_up is None:
             attempt.tasks.vouch()
-        elif self.mode is Mode.INSTANT:
+        elif not self._withholds_fully(frame, give_up):
             self._instant = True
             attempt.tasks.doubt(frame)
         interrupted = attempt.journal.interrupted(call.path)
         if interrupted:
             frame.abandoned.add(call.path)
         # A `received` would keep later replays from waiting for the caller to give the call up.
-        if interrupted or self._give_up_of(call) is not None:
+        if interrupted or give_up is not None:
             self.note(frame, "gave_up", call.path, overlapped=call.overlapped)
         else:
             self.note(frame, "received", call.path, overlapped=call.overlapped)
         frame.delivered_at = now()
 
+    def note_end(self, call: Call) -> None:
+        if call.budget:  # concurrent calls share the time
+            self._budget -= now() - max(call.began, self._spent_until)
+            self._spent_until = now()
+
     def _is_overheld(self, call: Call) -> bool:
         order = call.where.frame.order
-        if call.withheld_since is None or order.earlier("received", call.path) is None:
+        if call.withheld_since is None or not call.was_done or self._give_up_of(call) is not None:
             return False
         took = order.took_ms(call.path) / 1000
         return not order.is_early(call.path) and now() - call.withheld_since > took
@@ -304,9 +322,23 @@ class Replay:
         else:
             # The run that recorded this outcome has ended before it could store the `received`.
             unreceived = call.was_done and order.place(call.path) == order.end
-            struck = unreceived and not self.is_untraced(call) and not (exhausted or reacts)
-        if struck and (frame.struck is None or call.withheld_since):
+            explained = exhausted or reacts or call.withheld_since or self.is_untraced(call)
+            struck = unreceived and not explained
+            self._overheld |= unreceived and self._is_overheld(call)
+        if not struck:
+            return
+        if self._restarts == _MAX_RESTARTS - 1 and call.withheld_since and not frame.struck:
+            self._waive_for(call)
+        if frame.struck is None or call.withheld_since:
             frame.struck = call
+
+    def _waive_for(self, call: Call) -> None:
+        """Prepares the last restart. An event cannot expire under a timeout that is shorter."""
+        frame, order = call.where.frame, call.where.frame.order
+        place = order.place(call.path)
+        while (missing := self.missing(frame)) is not None and missing < place:
+            if self._attempt.halted or not self._waive(frame, missing, place):
+                return
 
     def restart_if_struck(self, frame: Frame) -> None:
         """Keeps a function from carrying on after a timeout that only its replay has had."""
@@ -317,6 +349,10 @@ class Replay:
         if self._restarts > _MAX_RESTARTS:
             message = f"a timeout keeps striking {call.path!r}, whose outcome is recorded"
             attempt.fail("replay_restarted", f"{message}: is the event loop blocked?")
+        elif self._restarts == _MAX_RESTARTS and not self.strict:
+            # The pacing may be at fault, which must not stop a lenient job.
+            self.mode, self._has_paced = min(self.mode, Mode.WITHHOLDING), True
+            self._restart(self.mode)
         else:
             self._restart(Mode.PACED if call.withheld_since else self.mode)
 
@@ -356,7 +392,7 @@ class Replay:
         # An error does not stop the other branches that the timeout has canceled in the first run.
         if self._instant and (missing or attempt.tasks.doubted()):
             self._restart(Mode.WITHHOLDING)
-        elif missing and self.mode is not Mode.PACED and self._has_overheld():
+        elif missing and not self._has_paced and self._has_overheld():
             self._restart(Mode.PACED)
 
     def _has_overheld(self) -> bool:
@@ -372,19 +408,19 @@ class Replay:
         if attempt.cancellation.reason is None:
             if self._instant:
                 self._restart(Mode.WITHHOLDING)
-            elif self._overheld and self.mode is not Mode.PACED:
+            elif self._overheld and not self._has_paced:
                 self._restart(Mode.PACED)
-        if attempt.halted:
-            return
+        if not attempt.halted and not self._waive(frame, missing, before):
+            self._diverge(order[missing], "waited")
+
+    def _waive(self, frame: Frame, missing: int, before: int) -> bool:
+        """Stops waiting for the first missing event, unless a strict replay requires it."""
+        attempt, order = self._attempt, frame.order
         if order.skippable(missing):
             self.note(frame, "waived", order[missing].path)
-        elif self._strictly(frame, missing):
-            self._diverge(order[missing], "waited")
-        else:
-            self._waive(frame, before)
-
-    def _waive(self, frame: Frame, before: int) -> None:
-        attempt, order = self._attempt, frame.order
+            return True
+        if self._strictly(frame, missing):
+            return False
         paths = [order[position].path for position in order.all_missing() if position < before]
         for path in paths:
             self.note(frame, "waived", path)
@@ -392,9 +428,10 @@ class Replay:
         message = f"the replay has stopped waiting for {paths[0]!r}, and may take another path"
         log.warning("job %s: replay_timeout: %s", attempt.lease.job_id, message)
         attempt.advancer.record({"warning": {"code": "replay_timeout", "message": message}})
+        return True
 
     def _diverge(self, missing: Event, did: str) -> None:
-        if self.mode is not Mode.PACED:
+        if not self._has_paced:
             self._restart(Mode.PACED)
         if self._attempt.halted:
             return
@@ -406,5 +443,6 @@ class Replay:
     def _restart(self, mode: Mode) -> None:
         if self._restartable and not self._attempt.halted:
             self.mode = max(self.mode, mode)
+            self._has_paced |= mode is Mode.PACED
             log.debug("job %s: restarting the handler, %s", self._attempt.lease.job_id, self.mode)
             self._attempt.restart()

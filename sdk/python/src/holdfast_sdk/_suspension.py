@@ -64,6 +64,12 @@ class Suspension:
         if self._expected and self._expected["path"] == path:
             self._expected = None
 
+    def note_return(self, step: str) -> None:
+        """Notes the end of a function, which counts as a call with a path of its own."""
+        path = f"{step}/work.end" if step else "work.end"
+        self.note_call(path)
+        self.note_new_call(path)
+
     def _note_late(self) -> None:
         elapsed = now() - self._attempt.root.began
         self.late = {"path": self._latest_path, "at_ms": milliseconds(elapsed)}
@@ -86,12 +92,17 @@ class Suspension:
         patient = now() - self._active_at < attempt.delays.patience
         if not attempt.replay.traced:
             return "proven" if attempt.tasks.seem_idle() or not patient else None
-        # Instead of being suspended, these jobs may finish.
-        if patient and (attempt.lease.job["confirm_start"] or attempt.cancellation.requested):
+        if patient and self._loses_work():
             return None
         if now() < max(self._active_at + attempt.delays.grace, self._expected_until()):
             return None
         return "provisional"
+
+    def _loses_work(self) -> bool:
+        """Reports whether a late call could not make up for a premature suspension."""
+        attempt = self._attempt
+        finishes_instead = attempt.lease.job["confirm_start"] or attempt.cancellation.requested
+        return finishes_instead or attempt.tasks.busy_step() is not None
 
     def _expected_until(self) -> float:
         if not self._expected:
@@ -104,7 +115,11 @@ class Suspension:
 
     def note_response(self, suspended: bool) -> None:
         asked, self._asked = self._asked, None
-        if not asked or not suspended or not self._attempt.replay.traced:
+        if not asked or not suspended:
+            return
+        if step := self._attempt.tasks.busy_step():
+            self._attempt.kind.warn_of_busy_step(step)
+        if not self._attempt.replay.traced:
             return
         certainty, calls = asked
         if calls != self._calls:

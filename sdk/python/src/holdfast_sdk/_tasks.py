@@ -85,6 +85,11 @@ class Tasks:
         """Unlike `seem_idle`, it allows for timeouts, and for what the handler has not started."""
         return self._all_idle(proof=True) and not self._has_new_threads()
 
+    def busy_step(self) -> str | None:
+        """Returns a step whose function is doing something besides waiting, if there is one."""
+        steps = ((task, f) for task, f in self._frames.items() if f.caller and not f.finished)
+        return next((f.path for task, f in steps if not self._idle(task, proof=False)), None)
+
     def _has_new_threads(self) -> bool:
         if self._known_threads is None:
             return False

@@ -3,6 +3,7 @@
 These are the pure rules, without clocks or I/O. A position is an index into the job's trace.
 """
 
+from bisect import bisect_left
 from collections import deque
 from collections.abc import Container, Iterator, Sequence
 from itertools import takewhile
@@ -209,10 +210,18 @@ class Order:
             return 0
         return max(0, self[received].at_ms - self[called].at_ms)
 
+    def lasted_ms(self, give_up: int) -> int:
+        """Returns how long the function waited for a call before it gave it up."""
+        called = self.earlier("called", self[give_up].path)
+        if called is None:
+            return self._since_previous_ms(give_up)
+        return max(0, self[give_up].at_ms - self[called].at_ms)
+
     def lead_ms(self, position: int) -> int:
         """Returns how long the function took to make a call, after the event before it."""
-        if self[position].type != "called":
-            return 0
-        earlier = (p for p in range(position - 1, -1, -1) if self[p].step == self.step)
-        previous = next(earlier, None)
-        return max(0, self[position].at_ms - (0 if previous is None else self[previous].at_ms))
+        return self._since_previous_ms(position) if self[position].type == "called" else 0
+
+    def _since_previous_ms(self, position: int) -> int:
+        own = self._trace.functions[self.step]
+        index = bisect_left(own, position)
+        return max(0, self[position].at_ms - (self[own[index - 1]].at_ms if index else 0))

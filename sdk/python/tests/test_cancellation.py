@@ -1,0 +1,158 @@
+"""The replay of a canceled job, its cleanup, and waits for children that are interrupted."""
+
+import asyncio
+import threading
+
+import pytest
+from support import cli, eventually, forever, running
+
+from holdfast_sdk import JobFailedError, SyncRun
+from holdfast_sdk._journal import idempotency_key
+
+both_modes = pytest.mark.parametrize("version", [None, 1], ids=["lenient", "strict"])
+
+
+def cancel(app, job):
+    app.sync.cancel(job, "too late")
+    with pytest.raises(JobFailedError, match="cancelled"):
+        app.sync.result(job, timeout=10)
+
+
+@both_modes
+@pytest.mark.parametrize("sync", [False, True])
+def test_cleanup_inside_an_outer_step_runs_and_is_marked(app, cluster, kind, start, version, sync):
+    effects, suspended = [], threading.Event()
+
+    async def async_job(run, _):
+        async def book():
+            await run.step("reserve", effects.append, "reserve")
+            try:
+                await run.wait_for("paid", bool)
+            finally:
+                suspended.set()
+                if run.cancel_reason is not None:
+                    with run.cleanup():
+                        await run.step("release", effects.append, "release")
+
+        await run.step("hotel", book)
+
+    def sync_job(run: SyncRun, _):
+        def book():
+            run.step("reserve", effects.append, "reserve")
+            try:
+                run.wait_for("paid", bool)
+            finally:
+                suspended.set()
+                if run.cancel_reason is not None:
+                    with run.cleanup():
+                        run.step("release", effects.append, "release")
+
+        run.step("hotel", book)
+
+    job = app.job(kind, version=version)(sync_job if sync else async_job)
+    submitted = start(job, cleanup_timeout=60)
+    assert suspended.wait(10)
+    cancel(app, submitted)
+    assert effects == ["reserve", "release"]
+    with pytest.raises(AssertionError, match="clean"):
+        cli("--addrs", cluster.addrs[0], "job", "continue", submitted.id)
+
+
+def test_a_strict_replay_receives_the_cancellation_where_the_first_run_did(app, kind, start):
+    reasons, arrived = [], threading.Event()
+
+    @app.job(kind, version=1)
+    async def job(run, _):
+        reasons.append(run.cancel_reason)
+        await asyncio.sleep(0.02)
+        await run.step("book", lambda: None)
+        try:
+            arrived.set()
+            await forever()
+        except asyncio.CancelledError:
+            reasons.append(run.cancel_reason)
+            with run.cleanup():
+                await run.sleep("pause", 0.3)  # which suspends the job
+                await run.step("refund", reasons.append, "refund")
+            raise
+
+    submitted = start(job, cleanup_timeout=60, worker={"lease_ttl": 2})
+    assert arrived.wait(10)
+    cancel(app, submitted)
+    assert reasons == [None, "too late", None, "too late", "refund"]
+
+
+@both_modes
+def test_settle_reports_a_child_whose_wait_was_interrupted(app, kind, start, version):
+    settled, waiting = [], threading.Event()
+
+    @app.job(f"{kind}-child")
+    async def child(run, _):
+        return await run.wait_for("go", str)
+
+    @app.job(kind, version=version)
+    async def job(run, _):
+        refund = run.spawn("refund", child, None, compensating=True)
+        try:
+            await refund
+        finally:
+            waiting.set()
+            if run.cancel_reason is not None:
+                with run.cleanup():
+                    child_id = await run.child_id(refund)
+                    await run.step("go", lambda: app.sync.signal(child_id, "go", "refunded"))
+                    settled.extend(await run.settle([refund]))
+
+    submitted = start(job, cleanup_timeout=60)
+    assert waiting.wait(10)
+    cancel(app, submitted)
+    assert settled == ["refunded"]
+
+
+@both_modes
+@pytest.mark.parametrize("canceled", [False, True])
+def test_polling_a_child_neither_spins_nor_ignores_a_cancel(app, kind, version, canceled):
+    timeouts, polled = [], asyncio.Event()
+
+    @app.job(f"{kind}-child")
+    async def child(run, _):
+        await (forever() if canceled else polled.wait())
+        return "done"
+
+    @app.job(kind, version=version)
+    async def job(run, _):
+        future = run.spawn("child", child, None)
+
+        async def watch():
+            while True:
+                try:
+                    return await asyncio.wait_for(future, 0.03)
+                except asyncio.TimeoutError:
+                    timeouts.append(1)
+                    if len(timeouts) == 3:
+                        polled.set()
+
+        return (await asyncio.gather(watch(), run.step("own", polled.wait)))[0]
+
+    with running(app, lease_ttl=2):
+        submitted = app.sync.submit(job, None)
+        if canceled:
+            eventually(polled.is_set)
+            cancel(app, submitted)
+        else:
+            assert app.sync.result(submitted, timeout=10) == "done"
+    assert len(timeouts) < 100
+
+
+def test_the_keys_of_a_strict_job_s_child_derive_from_its_spawn(app, kind, result):
+    @app.job(f"{kind}-child")
+    async def child(run, _):
+        key = await run.step("pay", lambda: run.idempotency_key)
+        own = [idempotency_key(run.job_id, epoch, "pay") for epoch in (0, 1)]
+        return key in own
+
+    @app.job(kind, version=1)
+    async def job(run, _):
+        return await run.spawn("child", child, None)
+
+    assert result(job) is False

@@ -1,0 +1,206 @@
+"""Provisional suspension: a handler whose branches may still be running gives up its slot."""
+
+import asyncio
+import dataclasses
+import json
+import threading
+
+import pytest
+from support import error, eventually, forever, proxy, running
+
+from holdfast_sdk import Holdfast, SyncRun, _suspension
+from holdfast_sdk._delays import Delays
+
+
+@pytest.fixture(autouse=True)
+def _short_delays(monkeypatch):
+    delays = dataclasses.replace(Delays(), grace=0.02, patience=0.05)
+    monkeypatch.setattr(Delays, "from_environment", lambda: delays)
+    monkeypatch.setattr(_suspension, "_CHECK_SECONDS", 0.01)
+
+
+@pytest.fixture
+def updates():
+    return []
+
+
+@pytest.fixture
+def app(cluster, updates):
+    """An app whose updates of suspensions are noted."""
+
+    def note(method, request, _):
+        if method == "UpdateProcess":
+            updates.append(json.loads(request)["suspension"].get("late", {}).get("path"))
+
+    with proxy(cluster.urls[0], tamper=note) as url:
+        yield Holdfast(url)
+
+
+async def ping():
+    while True:
+        await asyncio.gather(asyncio.sleep(0), asyncio.sleep(0.005))
+
+
+def pinging_job(app, kind, log):
+    @app.job(kind)
+    async def job(run, _):
+        log.append(f"began {run.job_id}")
+        pinging = asyncio.create_task(ping())
+        try:
+            await run.wait_for("go", bool)
+        finally:
+            pinging.cancel()
+            log.append(f"unwound {run.job_id}")
+
+    return job
+
+
+def test_a_background_task_does_not_hold_a_slot_or_delay_a_shutdown(app, kind):
+    log = []
+    job = pinging_job(app, kind, log)
+    a, b = (app.sync.submit(job, None).id for _ in range(2))
+    with running(app, concurrency=1):
+        eventually(lambda: len(log) == 2)
+        app.sync.signal(a, "go", True)
+        app.sync.result(a, timeout=10)
+        assert f"unwound {b}" not in log
+    assert log.count(f"unwound {a}") == 2
+    assert f"unwound {b}" in log
+
+
+@pytest.mark.parametrize(("limit", "value"), [("_MAX_LINGERING", 1), ("_LINGER_SECONDS", 0.05)])
+def test_branches_do_not_pile_up(app, kind, monkeypatch, limit, value):
+    monkeypatch.setattr(_suspension, limit, value)
+    log = []
+    job = pinging_job(app, kind, log)
+    oldest, _ = (app.sync.submit(job, None).id for _ in range(2))
+    with running(app, concurrency=1):
+        eventually(lambda: f"unwound {oldest}" in log)
+
+
+@pytest.mark.parametrize("confirmed", [False, True])
+def test_a_branch_that_waits_for_a_shared_limiter_wakes_its_job(
+    app, kind, updates, monkeypatch, confirmed
+):
+    monkeypatch.setattr(_suspension, "_CONFIRM_SECONDS", 0 if confirmed else 20)
+    upstream = asyncio.Semaphore(0)
+
+    @app.job(f"{kind}-export")
+    async def export(run, _):
+        upstream.release()
+
+    @app.job(kind)
+    async def job(run, _):
+        async def request():
+            async with upstream:
+                await asyncio.sleep(0.1)  # longer than the grace, in the replay too
+                await run.step("request", lambda: app.sync.signal(run.job_id, "reply", True))
+
+        await asyncio.gather(request(), run.wait_for("reply", bool))
+        return run.attempt
+
+    submitted = app.sync.submit(job, None)
+    with running(app, concurrency=1):
+        eventually(lambda: updates or not confirmed)
+        app.sync.submit(export, None)
+        assert app.sync.result(submitted, timeout=10) in (2, 3)
+    assert updates == [None] * confirmed + ["request"]
+
+
+def test_a_branch_that_ends_confirms_the_suspension(app, kind, updates):
+    unwound = threading.Event()
+
+    @app.job(kind)
+    async def job(run, _):
+        try:
+            await asyncio.gather(asyncio.sleep(0.3), run.wait_for("go", bool))
+        finally:
+            unwound.set()
+
+    app.sync.submit(job, None)
+    with running(app):
+        assert unwound.wait(10)
+        assert updates == [None]
+
+
+def test_a_timeout_of_asyncio_wait_is_no_proof_of_idleness(app, kind):
+    @app.job(kind)
+    async def job(run, _):
+        done, _ = await asyncio.wait([asyncio.create_task(run.sleep("long", 3600))], timeout=0.2)
+        return len(done)
+
+    with running(app):
+        assert app.sync.result(app.sync.submit(job, None), timeout=10) == 0
+
+
+def test_a_step_with_work_beside_a_wait_finishes_with_a_warning(app, kind, caplog):
+    @app.job(kind)
+    async def job(run, _):
+        async def export():
+            deadline = asyncio.create_task(run.sleep("deadline", 3600))
+            await asyncio.sleep(0.3)
+            deadline.cancel()
+
+        await run.step("export", export)
+        return run.attempt
+
+    with running(app):
+        assert app.sync.result(app.sync.submit(job, None), timeout=10) == 2
+    assert "suspended by a wait inside step 'export'" in caplog.text
+
+
+def test_a_thread_of_a_sync_handler_wakes_its_job(app, kind):
+    @app.job(kind)
+    def job(run: SyncRun, _):
+        def request():
+            try:
+                run.step("request", lambda: app.sync.signal(run.job_id, "reply", True))
+            except asyncio.CancelledError:
+                return
+
+        threading.Timer(0.2, request).start()
+        return run.wait_for("reply", bool)
+
+    with running(app):
+        assert app.sync.result(app.sync.submit(job, None), timeout=10)
+
+
+def test_a_step_that_the_handler_has_canceled_does_not_start_again(app, kind):
+    starts, suspended = [], threading.Event()
+
+    async def upload():
+        starts.append(1)
+        await forever()
+
+    @app.job(kind)
+    async def job(run, _):
+        uploading = asyncio.create_task(run.step("upload", upload))
+        asyncio.get_running_loop().call_later(0.05, uploading.cancel)
+        try:
+            await run.wait_for("go", bool)
+        finally:
+            suspended.set()
+
+    with running(app):
+        submitted = app.sync.submit(job, None)
+        assert suspended.wait(10)
+        app.sync.signal(submitted, "go", True)
+        app.sync.result(submitted, timeout=10)
+    assert starts == [1]
+
+
+def test_a_worker_with_versions_waits_for_the_upgrade_of_a_node(cluster, kind):
+    rejected = []
+
+    def as_an_old_node(method, request):
+        if b"handler_versions" in request and len(rejected) < 2:
+            rejected.append(method)
+            return error(400, "InvalidArgument")
+        return None
+
+    with proxy(cluster.urls[0], intercept=as_an_old_node) as url:
+        app = Holdfast(url)
+        job = app.job(kind, version=3)(lambda run, _: run.handler_version)
+        with running(app):
+            assert app.sync.result(app.sync.submit(job, None), timeout=10) == 3
+    assert rejected == ["PollJobs"] * 2
