@@ -9,6 +9,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -221,12 +222,16 @@ func (h *history) checkKnownChoices() []finding {
 }
 
 // laterTimerWon reports whether a race of two timers, which were both due before the run began, has
-// been won by the later one. In Go, the goroutine that arrives first wins.
+// been won by the later one, although both were awaited at once.
 func (h *history) laterTimerWon(n *node, decided int) bool {
 	o := h.seen[decided]
 	losers := slices.Concat(slices.Collect(maps.Values(losersOf(n, o.Value)))...)
 	members := slices.Concat(n.Branches...)
-	if h.language == "go" || len(members) != 2 || len(losers) != 1 || h.before(decided, about("decide", n.Name)) {
+	if len(members) != 2 || len(losers) != 1 || h.before(decided, about("decide", n.Name)) {
+		return false
+	}
+	called := h.last(decided, inRun(o.Run, "call", losers[0].Name))
+	if called < 0 || h.seen[called].since(h.seen[h.choiceAt(n, decided, decided).opened]) > 5*time.Millisecond {
 		return false
 	}
 	loserMs := h.dueMs[losers[0].Name]
