@@ -172,14 +172,14 @@ func (h *history) skipped(name, run string, moment int) bool {
 }
 
 // excuseForWaiting says why a replay may have waited in vain for a recorded call.
-func (h *history) excuseForWaiting(stopped bool) string {
+func (h *history) excuseForWaiting() string {
 	if excuse := h.excuseForAnyReplay(); excuse != "" {
 		return excuse
 	}
 	if h.any(ofType("late")) {
 		return excuseOverload
 	}
-	if stopped && h.semaphoreChanged(h.nodes[""]) {
+	if h.semaphoreChanged(h.nodes[""]) {
 		return excuseSemaphore
 	}
 	for _, n := range h.nodes {

@@ -19,9 +19,9 @@ import (
 
 const (
 	// A job is given up when it has been silent for longer than the fallback wake of a suspension
-	// takes, or when it has been replayed for minutes.
-	longestSilence = 50 * time.Second
-	longestJob     = 3 * time.Minute
+	// takes, or is still being replayed long after the last fault.
+	longestSilence  = 50 * time.Second
+	longestRecovery = 2 * time.Minute
 	// A strict job that has stopped this often is made lenient, as an operator would.
 	mostStops = 2
 	// Tests of up to this many handlers do not wait for fallback wakes.
@@ -116,12 +116,12 @@ func (j *watchedJob) run() error {
 	defer j.replays.watched.Delete(j.plan.Number)
 	j.note("submit", "")
 	_, err := work.Submit(ctx, j.client, kind, j.plan.handler, work.ID(j.id),
-		work.Attempts(0), work.Backoff(milliseconds(50), milliseconds(200)), work.CleanupTimeout(longestJob))
+		work.Attempts(0), work.Backoff(milliseconds(50), milliseconds(200)), work.CleanupTimeout(time.Hour))
 	if err != nil {
 		return err
 	}
 	stops := make(map[uint64]bool)
-	for deadline := time.Now().Add(longestJob); time.Now().Before(deadline) && j.silence() < longestSilence; {
+	for !j.replays.overdue.Load() && j.silence() < longestSilence {
 		select {
 		case <-j.returned:
 			time.Sleep(100 * time.Millisecond) // saves a second request in most cases

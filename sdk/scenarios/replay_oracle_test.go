@@ -93,7 +93,7 @@ func (h *history) checkPath() []finding {
 	var found []finding
 	for what, note := range map[string]string{"a strict job stops": "stopped", "a replay waits for its timeout": "stalled"} {
 		if i := h.find(0, len(h.seen), ofType(note)); i >= 0 {
-			found = append(found, finding{what: what, detail: h.seen[i].Value, excuse: h.excuseForWaiting(note == "stopped")})
+			found = append(found, finding{what: what, detail: h.seen[i].Value, excuse: h.excuseForWaiting()})
 		}
 	}
 	return found

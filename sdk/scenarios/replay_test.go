@@ -15,6 +15,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -41,6 +42,9 @@ var (
 const (
 	quickHandlers = 0
 	jobsAtOnce    = 150
+
+	semaphoreChanges  = "replay: not strict, with " + excuseSemaphore
+	semaphoreTimeouts = "excused: not strict, a replay waits for its timeout: " + excuseSemaphore
 )
 
 // TestReplay runs generated handlers under faults, and checks that every job finishes on the path of
@@ -72,6 +76,7 @@ type replays struct {
 	language string
 	// watched has each job by its number.
 	watched sync.Map
+	overdue atomic.Bool
 
 	mu     sync.Mutex
 	counts map[string]int
@@ -106,12 +111,18 @@ func (r *replays) run() {
 		}
 	})
 	r.disturb(commands, reports, submitted)
+	deadline := time.AfterFunc(longestRecovery, func() { r.overdue.Store(true) })
+	defer deadline.Stop()
 	jobs.Wait()
 	var table strings.Builder
 	for _, key := range slices.Sorted(maps.Keys(r.counts)) {
 		fmt.Fprintf(&table, "\n%7d  %s", r.counts[key], key)
 	}
 	r.t.Logf("%d handlers with seed %d in mode %s:%s", *replayHandlers, r.seed, r.mode, &table)
+	// A call that holds a slot can block a missing one without being early, but that has to be rare.
+	if waited, all := r.counts[semaphoreTimeouts], r.counts[semaphoreChanges]; waited > 3+all/4 {
+		r.t.Errorf("%d of %d jobs whose semaphore had another order have waited for the replay timeout", waited, all)
+	}
 }
 
 func (r *replays) plan(number int) plan {
@@ -219,6 +230,9 @@ func (r *replays) tally(h *history, mode string) {
 		if acts := h.actsOfRace(n); len(acts) > 0 {
 			r.count("decision: %s, %s", n.Op, h.narrowestMargin(n, acts[0]))
 		}
+	}
+	if !h.versioned && h.semaphoreChanged(h.nodes[""]) {
+		r.count(semaphoreChanges)
 	}
 	attempts := make(map[string]uint64)
 	for _, o := range h.seen {
