@@ -94,7 +94,7 @@ func (c *call) expire(owner *stepRun, gap *journal.Gap, t *turn) error {
 		return nil
 	}
 	if gap.Strict {
-		return c.diverge(gap, c.step.heldCall())
+		return c.diverge(c.step.heldCall(), recordedCall(gap))
 	}
 	paths := owner.order.Waive(t.Position)
 	c.waived = append(c.waived, paths...)
@@ -116,15 +116,17 @@ func (o *ordering) heldCall() string {
 	return fmt.Sprintf("only a wait for %q", o.turns[0].path)
 }
 
+func recordedCall(gap *journal.Gap) string { return fmt.Sprintf("the recorded call %q", gap.Path) }
+
 // diverge ends the attempt of a strict job, unless a paced pass has yet to be tried.
-func (c *call) diverge(missing *journal.Gap, found string) error {
+func (c *call) diverge(found, missing string) error {
 	if c.mode != paced {
 		if err := c.restartIn(paced); err != nil {
 			return err
 		}
 	}
-	return c.abort(Code(FailureReplayDiverged, fmt.Errorf("the replay found %s, and the recorded call %q is missing: "+
-		"make the same calls in every run, and branch on run.HandlerVersion() to change them", found, missing.Path)))
+	return c.abort(Code(FailureReplayDiverged, fmt.Errorf("the replay found %s, and %s is missing: "+
+		"make the same calls in every run, and branch on run.HandlerVersion() to change them", found, missing)))
 }
 
 // checkComplete is called when a function has returned. final means that no further run would follow.
@@ -145,9 +147,9 @@ func (c *call) checkComplete(s *stepRun, final bool) error {
 		return err
 	}
 	if s.parent == nil {
-		return c.diverge(missing, "the end of the handler")
+		return c.diverge("the end of the handler", recordedCall(missing))
 	}
-	return c.diverge(missing, fmt.Sprintf("the end of step %q", s.path))
+	return c.diverge(fmt.Sprintf("the end of step %q", s.path), recordedCall(missing))
 }
 
 // learnRemovedCalls is called when the pass is over.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"math"
 	"math/rand/v2"
 	"slices"
@@ -222,7 +223,7 @@ func (c *call) keepTime(ctx context.Context, t *turn, replayed bool) error {
 	}
 	c.pause(context.WithoutCancel(ctx), pause)
 	if gaveUp && ctx.Done() != nil {
-		c.awaitGivingUp(ctx, t)
+		return c.awaitGivingUp(ctx, t)
 	}
 	return nil
 }
@@ -248,11 +249,14 @@ func (c *call) reactionPause(t *turn) time.Duration {
 }
 
 // awaitGivingUp lets the caller's context end again, as it had before the first run got the outcome.
-func (c *call) awaitGivingUp(ctx context.Context, t *turn) {
+func (c *call) awaitGivingUp(ctx context.Context, t *turn) error {
 	delays := c.run.worker.delays
 	if c.mode != instant || t.Strict && c.strict() {
 		c.pause(ctx, durationOf(t.Event.AtMs)+delays.timeout)
-		return
+		if err := c.stopError(); err != nil || ctx.Err() != nil || !t.Strict || c.run.stopRequested() {
+			return err
+		}
+		return c.diverge(fmt.Sprintf("a live context for %q", t.path), "its cancellation or timeout")
 	}
 	// Short timeouts are cheap to repeat. A group's cancellation follows its first error within moments.
 	began := time.Now()
@@ -263,6 +267,7 @@ func (c *call) awaitGivingUp(ctx context.Context, t *turn) {
 		c.pause(ctx, delays.scale(maxRankDelay))
 	}
 	c.instantlyGivenUp = c.instantlyGivenUp || ctx.Err() == nil
+	return nil
 }
 
 // pause returns after d, or when ctx is done or the attempt has to end.

@@ -105,6 +105,26 @@ func TestReplayOrder_RaceKeepsItsWinner(t *testing.T) {
 	}
 }
 
+func TestReplayOrder_GroupWithASlowBranchReportsTheFirstFailure(t *testing.T) {
+	playBoth(t, func(ctx context.Context, s script) (any, error) {
+		fail := func(name string, after, unwinding time.Duration) func(context.Context) error {
+			return func(ctx context.Context) error {
+				defer time.Sleep(unwinding)
+				_, err := work.Do(ctx, s.run, name, func(context.Context) (any, error) {
+					time.Sleep(after)
+					return nil, work.Fail(name, nil)
+				})
+				return err
+			}
+		}
+		first := group(ctx, fail("first", time.Second, 30*time.Millisecond), fail("second", time.Second+time.Millisecond, 0))
+		return nil, errors.Join(s.do(ctx, "after "+codeOf(first), nil), s.nap(ctx))
+	}, func(s *scenario) {
+		s.completes("<nil>")
+		s.did("after first")
+	})
+}
+
 func TestReplayOrder_RaceInsideARetriedStepKeepsItsWinner(t *testing.T) {
 	playBoth(t, func(ctx context.Context, s script) (any, error) {
 		return work.Do(ctx, s.run, "outer", func(ctx context.Context) (int, error) {

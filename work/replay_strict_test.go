@@ -75,6 +75,19 @@ func TestStrict_ReturningEarlyDiverges(t *testing.T) {
 	}
 }
 
+func TestStrict_TimeoutThatDoesNotFireAgainDiverges(t *testing.T) {
+	playStrict(t, func(ctx context.Context, s script) (any, error) {
+		limit := time.Second
+		if s.replaying() {
+			limit = time.Hour
+		}
+		limited, cancel := context.WithTimeout(ctx, limit)
+		defer cancel()
+		_ = s.take(limited, "slow", time.Minute)
+		return nil, s.nap(ctx)
+	}, func(s *scenario) { s.diverges(`a live context for "slow"`) })
+}
+
 func TestStrict_OuterStepMustRepeatItsCalls(t *testing.T) {
 	playStrict(t, func(ctx context.Context, s script) (any, error) {
 		return work.Do(ctx, s.run, "outer", func(ctx context.Context) (bool, error) {

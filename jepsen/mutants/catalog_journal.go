@@ -2,12 +2,15 @@ package mutants
 
 import "github.com/holdfast-registry/holdfast/jepsen/variant"
 
+func rule(name, breaks, file, old, replacement, test string) Mutant {
+	return Mutant{Name: name, Breaks: breaks, Edits: []variant.Edit{{File: file, Old: old, New: replacement}}, CaughtBy: test}
+}
+
 // Rules returns the mutants of the journal's rules (spec 9). They misbehave without any fault, so
 // each names a test in package work that catches it, instead of a run.
-func Rules() []Mutant {
-	rule := func(name, breaks, file, old, replacement, test string) Mutant {
-		return Mutant{Name: name, Breaks: breaks, Edits: []variant.Edit{{File: file, Old: old, New: replacement}}, CaughtBy: test}
-	}
+func Rules() []Mutant { return append(journalRules(), replayRules()...) }
+
+func journalRules() []Mutant {
 	const replay, counted, plan = "internal/core/journal/step_replay.go", "internal/core/journal/deprecated_steps.go", "internal/core/journal/continue_failed_job.go"
 	return []Mutant{
 		rule("name_reused", "a step name can be used twice", replay, "if r.names[path] != 0 {", "if false {", "TestAMisusedNameFailsTheJob"),
@@ -17,9 +20,9 @@ func Rules() []Mutant {
 		rule("float_numbers", "large integers are rounded", "work/durable_step.go", "decoder.UseNumber()", "", "TestValuesGoThroughTheirStoredForm"),
 		rule("retry_extra", "a step gets one attempt too many", "internal/core/journal/step_index.go", "e.Attempts >= policy.Attempts", "e.Attempts > policy.Attempts", "TestAStepUsesUpItsOwnAttempts"),
 		rule("retry_unlimited", "a retry bypasses limit keys", "work/durable_step.go", "own && len(job.LimitKeys) > 0", "false", "TestAStepUsesUpItsOwnAttempts"),
-		rule("backoff_woken", "any signal cuts a backoff short", "work/suspend.go", "&& !j.progressed && !signaled", "&& (!j.progressed || signaled)", "TestASignalDoesNotShortenABackoff"),
+		rule("backoff_woken", "any signal cuts a backoff short", "internal/core/journal/waits.go", "&& !signaled &&", "&& (signaled || true) &&", "TestASignalDoesNotShortenABackoff"),
 		rule("cut_unrecorded", "an interruption is not recorded", "work/step_call.go", "if len(s.interrupted) == 0 {", "if true {", "TestAnInterruptionIsRecordedIfTheHandlerCarriesOn"),
-		rule("failures_race", "concurrent failures replay in any order", "work/step_call.go", "delay > 0 && done != nil", "false && done != nil", "TestAGroupReportsTheSameErrorInEveryReplay"),
+		rule("failures_race", "a later failure overtakes the first", "work/step_call.go", "delay > 0 && done != nil", "false && done != nil", "TestReplayOrder_GroupWithASlowBranchReportsTheFirstFailure"),
 		rule("starts_canceled", "a step starts after a cancel", "work/step_call.go", "return errCut", "return nil", "TestOnlyCleanUpRunsAfterACancel"),
 		rule("cancel_completes", "a canceled job completes without its steps", "work/replay_pass.go", "else if p.canceled {", "else if false {", "TestOnlyCleanUpRunsAfterACancel"),
 		rule("trouble_ignored", "the handler's result overrides a failed registry call", "work/replay_pass.go", "case stop != errReturned:", "case false:", "TestOurOwnTroubleEndsTheAttempt"),
