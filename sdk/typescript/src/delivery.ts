@@ -210,7 +210,7 @@ export class Delivery {
   #holderOf({ order, wait }: Held, now: number): Order | undefined {
     if (!wait) return order.holder;
     const withheld = order.withheldAround(wait, now);
-    if (withheld) this.#passed(withheld.order.withheldUntil(withheld, now), now);
+    if (withheld) this.#passed(withheld.order.withheldUntil(withheld, now, true), now);
     return withheld?.order;
   }
 

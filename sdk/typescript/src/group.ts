@@ -44,8 +44,9 @@ export async function select(attempt: Attempt, context: Context, futures: Future
     return [index, await deliver(attempt, context, ticket, won, winner.future.schema)];
   } finally {
     winner.end(won);
-    // A handler in another language awaits the winner in a call of its own.
-    order.repeat("received", winner.path);
+    // A handler in another language awaits the winner in a call of its own, unless that is a timer.
+    if (winner.future.type === "timer") order.repeat("received", winner.path);
+    else attempt.replay.received(context, { ...ticket, path: winner.path }, won, performance.now());
     attempt.delivery.schedule();
   }
 }

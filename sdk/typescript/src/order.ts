@@ -185,12 +185,16 @@ export class Order {
     this.#returned = true;
   }
 
-  /** Returns until when the outcome of a call is withheld, which is Infinity if only an event can change that. */
-  withheldUntil(ticket: Ticket, now: number): number {
+  /**
+   * Returns until when the outcome of a call is withheld, which is Infinity if only an event can change that.
+   * `waiting` says that the call has no outcome yet.
+   */
+  withheldUntil(ticket: Ticket, now: number, waiting = false): number {
     const { missing } = this;
     if (!missing || missing.position >= positionOf(ticket)) return 0;
     if (this.#isStrict(missing)) return Infinity;
-    if (ticket.untraced || !this.#hasOverlapped(ticket)) return 0;
+    const overlapped = waiting ? ticket.overlapped || missing.overlapped : this.#hasOverlapped(ticket);
+    if (ticket.untraced || !overlapped) return 0;
     if (!ticket.early) return Infinity;
     this.#earlySince ??= now;
     return this.#earlySince + this.#rules.delays.earlyMs + this.#pauseBefore(missing);
@@ -198,7 +202,7 @@ export class Order {
 
   /** Returns the call, this one or that of a step around it, that keeps a wait from being resolved. */
   withheldAround(ticket: Ticket, now: number): Ticket | undefined {
-    if (this.withheldUntil(ticket, now) > now) return ticket;
+    if (this.withheldUntil(ticket, now, true) > now) return ticket;
     return this.#outer?.order.withheldAround(this.#outer, now);
   }
 
