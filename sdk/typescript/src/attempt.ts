@@ -90,6 +90,8 @@ export class Attempt {
   #state: wire.Status["state"] = "running";
   #endedWith: wire.JobError | undefined;
   #finishing = false;
+  /** The handler has ended without a cancellation, which it would receive in another attempt. */
+  #missedCancel = false;
 
   #tickScheduled = false;
   /** What the handler did during or after a suspension. */
@@ -200,6 +202,7 @@ export class Attempt {
     const { frame, signal } = this.root;
     try {
       const result = await contexts.run(this.root, handler);
+      this.#missedCancel = this.cancellation.requested === undefined;
       if (!this.replay.returned(frame)) return release;
       // Only success ends the replay: a handler that fails may hold a part of the text that is already stored.
       this.streams.advance();
@@ -207,6 +210,8 @@ export class Attempt {
       return { result, unreached: [...this.journal.unreached].slice(0, maxUnreached) };
     } catch (error) {
       const failure = this.failureOf(error);
+      this.#missedCancel =
+        this.cancellation.requested === undefined || (this.cancellation.pending && !isFinal(failure));
       if (this.unwinding.started || !this.replay.returned(frame, failure)) return release;
       if (!failure.snooze && !signal.aborted) this.warn("job attempt failed", { code: failure.code, error });
       if (failure.causes?.length) this.recordInterruptions(frame);
@@ -285,9 +290,9 @@ export class Attempt {
   }
 
   #request(method: Method, fields: object): Promise<Reply> {
-    // A handler that has ended before it received the cancellation would do so again in another attempt.
-    const known = method === "FinishJobs" ? this.cancellation.requested : this.cancellation.reason;
-    return this.host.request(method, { lease: this.job.lease, cleaning_up: known !== undefined, ...fields });
+    const { reason, requested } = this.cancellation;
+    const cleaning_up = method === "FinishJobs" ? requested !== undefined && !this.#missedCancel : reason !== undefined;
+    return this.host.request(method, { lease: this.job.lease, cleaning_up, ...fields });
   }
 
   /** Reports whether all the uploads are stored. Otherwise the attempt has halted. */

@@ -138,7 +138,7 @@ async function runAndRecord(attempt: Attempt, context: Context, frame: Frame, sp
 
 /** Resolves when the run of a function that has returned may be recorded. */
 async function endRun(attempt: Attempt, context: Context, frame: Frame, failure?: wire.Failure): Promise<void> {
-  if (attempt.suspended && !attempt.unwinding.isCause) warnOfRepeatedWork(attempt, frame);
+  if (attempt.exchange.suspending && !attempt.unwinding.isCause) warnOfRepeatedWork(attempt, frame);
   const counts = attempt.replay.returned(frame, failure);
   frame.end();
   attempt.delivery.schedule();

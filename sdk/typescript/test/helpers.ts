@@ -9,6 +9,8 @@ import { join } from "node:path";
 import { text } from "node:stream/consumers";
 import { after, before, type TestContext } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
+import { setFlagsFromString } from "node:v8";
+import { runInNewContext } from "node:vm";
 import { Holdfast, type Hooks, type Run, type StepError, type WorkerOptions } from "holdfast-sdk";
 import { startCluster, type TestCluster } from "holdfast-sdk/testing";
 
@@ -109,6 +111,18 @@ export function deferred<T = undefined>(): { promise: Promise<T>; resolve: (valu
 /** For states that no call can wait for. */
 export async function eventually(condition: () => boolean | Promise<boolean>): Promise<void> {
   while (!(await condition())) await sleep(10);
+}
+
+/** Resolves when an object has been garbage collected, well before a suspension is confirmed. */
+export async function collected(object: WeakRef<object> | undefined): Promise<void> {
+  setFlagsFromString("--expose-gc");
+  const collect = runInNewContext("gc") as () => void;
+  const deadline = AbortSignal.timeout(15_000);
+  await eventually(() => {
+    deadline.throwIfAborted();
+    collect();
+    return object?.deref() === undefined;
+  });
 }
 
 /** Returns the JSON of the job's record in the registry. */

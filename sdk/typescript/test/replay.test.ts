@@ -2,10 +2,8 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { setFlagsFromString } from "node:v8";
-import { runInNewContext } from "node:vm";
 import { PermanentError, RetryableError, type Run, Snooze, StepError } from "holdfast-sdk";
-import { codeOf, deferred, eventually, Fixture, sharedNode, suspended } from "./helpers.js";
+import { codeOf, collected, deferred, Fixture, sharedNode, suspended } from "./helpers.js";
 
 const node = sharedNode();
 
@@ -68,9 +66,7 @@ test("a suspension runs neither catch nor finally, and retains nothing", async (
   await f.app.signal(id, "go");
   await job.result(id);
   assert.deepEqual(events, ["finally 2"]);
-  setFlagsFromString("--expose-gc");
-  const collect = runInNewContext("gc") as () => void;
-  await eventually(() => (collect(), first?.deref() === undefined));
+  await collected(first);
 });
 
 test("a job that is suspended ahead of a slow branch is woken", async (t) => {

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { RetryableError, type Run } from "holdfast-sdk";
-import { deferred, eventually, Fixture, limiter, proxy, sharedNode, suspended } from "./helpers.js";
+import { collected, deferred, eventually, Fixture, limiter, proxy, sharedNode, suspended } from "./helpers.js";
 
 const node = sharedNode();
 const nothing = () => null;
@@ -163,6 +163,18 @@ void describe("strict", { concurrency: true }, () => {
     assert.deepEqual([events, f.warnings], [["AttemptEnded", "AttemptEnded"], []]);
     for (const name of ["second", "first"]) await f.app.signal(id, name);
     assert.equal(await job.result(id), "done");
+  });
+
+  test("a handler that has unwound is garbage", async (t) => {
+    const f = new Fixture(t, [node()]);
+    let first: WeakRef<Run> | undefined;
+    const job = f.app.job(f.kind, { version: 1 }, (run) => {
+      first = new WeakRef(run);
+      return run.waitFor("never");
+    });
+    f.work();
+    await suspended(node(), (await job.submit(null)).id);
+    await collected(first);
   });
 
   test("a loop that catches every error comes to an end", async (t) => {
