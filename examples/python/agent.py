@@ -27,7 +27,7 @@ async def weather(city: str) -> str:
     return f"sunny in {city}"
 
 
-@app.job("forecast")
+@app.job("forecast", version=1)
 async def forecast(run: Run, question: str) -> str:
     return (await agent.run(question)).output
 

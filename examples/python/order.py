@@ -28,7 +28,7 @@ async def charge(run: Run, order: Order) -> str:
     return f"paid {order.total}"
 
 
-@app.job("order")
+@app.job("order", version=1)
 async def process_order(run: Run, order: Order) -> Receipt:
     payment = await run.step("charge", charge, run, order)
     if not await run.wait_for("approve", bool, timeout=timedelta(days=3)):

@@ -20,6 +20,7 @@ def count(data: bytes) -> int:
 @app.job("sync")
 def sync_job(run: SyncRun, text: str) -> int:
     assert_type(run.wait(run.signal("go", bool)), bool)
+    assert_type(run.map("each", [b""], count, limit=2), list[int])
     return assert_type(run.step("count", count, b""), int)
 
 
@@ -30,6 +31,7 @@ async def async_job(run: Run, number: int) -> str:
     assert_type(await run.wait_for("go", list[int]), list[int])
     assert_type(await run.all([run.spawn("child", sync_job, "")]), list[int])
     assert_type(await run.settle([run.spawn("other", sync_job, "")]), list[int | StepError])
+    assert_type(await run.map("each", ["url"], fetch, limit=2), list[bytes])
     await run.step("wrong argument", fetch, 1)  # type: ignore[arg-type]
     run.spawn("wrong input", sync_job, 1)  # type: ignore[misc]
     print(number, file=run.stream("log"), flush=True)

@@ -244,7 +244,8 @@ class Attempt:
     async def _conclude(self, frame: Frame) -> None:
         self.suspension.note_return(frame.path)
         self.replay.conclude(frame)
-        if frame.held and not frame.error:  # its result must not be recorded without its children
+        # Its outcome must not be recorded without its children.
+        if frame.held and (frame.error is None or is_final(frame.error)):
             self.ordering.wake()
             await asyncio.wait(frame.held)
             frame.told |= self.halted

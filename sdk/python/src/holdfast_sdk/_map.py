@@ -25,7 +25,7 @@ async def map_items(
         raise ValueError(f"limit must be at least 1, got {limit}")
     where = where._replace(scope=claim(attempt, where, name, "scope")[1])
     results: list[Any] = [None] * len(items)
-    errors: dict[int, Exception] = {}
+    errors: dict[int, BaseException] = {}
     # Items start in their order, even after an error, so that no timing decides which of them run.
     remaining = enumerate(items)
 
@@ -34,7 +34,9 @@ async def map_items(
             try:
                 with at(where._replace(scope=claim(attempt, where, str(index), "scope")[1])):
                     results[index] = await function(item)
-            except Exception as error:
+            except asyncio.CancelledError:
+                raise
+            except BaseException as error:  # in a task, SystemExit would stop the worker
                 errors[index] = error
 
     workers = [work() for _ in range(min(limit, len(items)))]
@@ -46,7 +48,7 @@ async def map_items(
     return results
 
 
-def _first_of(errors: list[Exception]) -> Exception:
+def _first_of(errors: list[BaseException]) -> BaseException:
     first = errors[0]
     if isinstance(first, StepError):  # so that one `holdfast job continue` resumes them all
         first._causes = [p for each in errors if isinstance(each, StepError) for p in each._causes]

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 from ._errors import is_final, truncate
 from ._frames import Frame, Position
 from ._io import log, now
-from ._trace import Event, EventType, Order, Trace, name_of
+from ._trace import Event, EventType, Order, Trace, ends_with, name_of
 
 if TYPE_CHECKING:
     from ._attempt import Attempt
@@ -103,27 +103,33 @@ class Replay:
     def identify(self, where: Position, path: str) -> tuple[Position, str]:
         """Matches a call with its entry if either was made in another job's async context."""
         if where.foreign:
-            frames = self._attempt.frames()
-        elif self.trace.has_foreign and self._is_new(where.frame, path):
-            frames = [self._attempt.root]
+            found = self._scoped_call(path)
+        elif self.trace.foreign and self._is_new(where.frame, path):
+            found = self._foreign_call(path)
         else:
+            found = None
+        if found is None:
             return where, path
+        frame, path = found
+        return where._replace(frame=frame, scope=path.rpartition("/")[0]), path
 
-        def matches(event: Event) -> bool:
-            short, full = (path, event.path) if where.foreign else (event.path, path)
-            return (where.foreign or event.foreign) and f"/{full}".endswith(f"/{short}")
-
-        candidates = (
-            (position, frame)
-            for frame in frames
+    def _scoped_call(self, unscoped: str) -> tuple[Frame, str] | None:
+        """Returns the first missing call, of any running function, whose path ends like this."""
+        candidates = [
+            (position, frame, path)
+            for frame in self._attempt.frames()
             for position in frame.order.unmade_calls()
-            if matches(frame.order[position]) and frame.order[position].path not in frame.names
-        )
-        if found := min(candidates, key=lambda candidate: candidate[0], default=None):
-            position, frame = found
-            path = frame.order[position].path
-            where = where._replace(frame=frame, scope=path.rpartition("/")[0])
-        return where, path
+            if ends_with(path := frame.order[position].path, unscoped) and path not in frame.names
+        ]
+        return min(candidates, key=lambda each: each[0])[1:] if candidates else None
+
+    def _foreign_call(self, scoped: str) -> tuple[Frame, str] | None:
+        root = self._attempt.root
+        for position in self.trace.foreign:
+            path = root.order[position].path
+            if ends_with(scoped, path) and path not in root.names:
+                return root, path
+        return None
 
     def _is_new(self, frame: Frame, path: str) -> bool:
         return not frame.order.knows(path) and path not in self._attempt.journal.calls
@@ -146,9 +152,12 @@ class Replay:
         """Notes that a call begins. Returns whether the function took long to get there."""
         attempt, frame = self._attempt, where.frame
         dawdled = self.strict and now() - frame.active_at > _DAWDLE_SECONDS
-        refused = attempt.cancellation.reaches(where) and self._is_new(frame, path)
-        if not refused:
+        new = (where.foreign or attempt.cancellation.requested) and self._is_new(frame, path)
+        if not (new and attempt.cancellation.reaches(where)):
             self.note(frame, "called", path, overlapped=overlapped, foreign=where.foreign)
+        if new and where.foreign and len(attempt.frames()) > 1:
+            # It may belong to a running step, which no replay enters once that has finished.
+            self.note(frame, "waived", path)
         return dawdled
 
     def start_is_unstored(self, call: Call) -> bool:
@@ -374,7 +383,9 @@ class Replay:
             frame.told |= attempt.halted
         frame.concluded = True
         if frame.waived and not self.strict:
-            attempt.kind.note_absent(name_of(path) for path in frame.waived - frame.names.keys())
+            uncalled = frame.waived - frame.names.keys()
+            calls = (path for path in uncalled if order.earlier("called", path) is not None)
+            attempt.kind.note_absent(map(name_of, calls))
 
     def _require_calls(self, frame: Frame) -> None:
         for position in frame.order.unmade_calls():

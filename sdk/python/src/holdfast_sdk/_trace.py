@@ -33,6 +33,10 @@ def name_of(path: str) -> str:
     return path.rpartition("/")[2]
 
 
+def ends_with(path: str, names: str) -> bool:
+    return f"/{path}".endswith(f"/{names}")
+
+
 class Trace:
     def __init__(self) -> None:
         self.events: list[Event] = []
@@ -45,7 +49,7 @@ class Trace:
         self.last_retried: dict[str, int] = {}
         self.last_overlapped: dict[str, int] = {}
         self.last_gave_up = -1
-        self.has_foreign = False
+        self.foreign: list[int] = []
         self._positions: dict[tuple[str, str, str], int] = {}
 
     def inherit(self, messages: list[Message]) -> None:
@@ -63,7 +67,8 @@ class Trace:
         self.events.append(event)
         self._positions[key] = position
         self.functions.setdefault(event.step, []).append(position)
-        self.has_foreign |= event.foreign
+        if event.foreign:
+            self.foreign.append(position)
         if event.overlapped:
             self.last_overlapped[event.step] = position
         if event.type == "retried":
