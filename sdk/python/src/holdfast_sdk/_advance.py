@@ -43,7 +43,7 @@ class _Pending(NamedTuple):
     size: int
     events: int
     """The length of the trace when it was queued."""
-    sent: asyncio.Future[None]
+    sent: asyncio.Event
 
 
 def _large_in(record: Message) -> Large | None:
@@ -56,7 +56,7 @@ class Advancer:
         self._attempt, self._batcher = attempt, batcher
         self.waiters: dict[Waiter, None] = {}
         self._queue: deque[_Pending] = deque()
-        self._last_sent: asyncio.Future[None] | None = None
+        self._last_sent: asyncio.Event | None = None
         self._suspending: asyncio.Future[None] | None = None
         self._verdicts: dict[str, Message] = {}
         self._recheck_at = 0.0
@@ -70,7 +70,7 @@ class Advancer:
         if "progress" in record and self._queue and "progress" in self._queue[-1].record:
             sent = self._queue.pop().sent  # only the latest report matters
         else:
-            sent = self._last_sent = asyncio.Future()
+            sent = self._last_sent = asyncio.Event()
         # A large value goes alone, because a request to suspend would be stale after its upload.
         size = MAX_VALUE_BYTES if _large_in(record) else len(dumps(record))
         self._queue.append(_Pending(record, size, len(self._attempt.replay.trace.events), sent))
@@ -80,10 +80,14 @@ class Advancer:
         """Queues the events so far, which otherwise wait for the next record."""
         self.record({})
 
+    @property
+    def flushed(self) -> bool:
+        return not self._suspending and (not self._last_sent or self._last_sent.is_set())
+
     async def flush(self) -> None:
         """Returns when the records so far are stored, or the attempt has stopped."""
-        if self._last_sent and not self._last_sent.done():
-            await asyncio.shield(self._last_sent)
+        if self._last_sent:
+            await self._last_sent.wait()
         if self._suspending:  # no step may start while the node decides
             await asyncio.shield(self._suspending)
 
@@ -112,13 +116,9 @@ class Advancer:
         try:
             while self._queue or (self.waiters and not attempt.suspension.lingering):
                 self._news.clear()
-                suspend = await self._consider_suspension()
+                suspend = await self._consider_suspension() if self.waiters else None
                 batch = self._take()
-                due = now() >= self._recheck_at or (suspend and not self._asked_to_suspend)
-                # A wait must follow the record that starts it, and a request has room for only one
-                # large part.
-                room = not self._queue and sum(each.size for each in batch) < MAX_VALUE_BYTES // 8
-                waits = self._waits() if due and room else []
+                waits = self._waits() if self.waiters and self._may_wait(batch, suspend) else []
                 if batch or waits:
                     await self._advance(batch, waits, suspend if waits else None)
                 else:
@@ -127,8 +127,15 @@ class Advancer:
             log.exception("job %s: unexpected response to AdvanceJobs", attempt.lease.job_id)
             attempt.lease.lose()
         finally:
-            self._discard(lambda record: True)
+            if self._queue:
+                self._discard(lambda record: True)
             self._sender = None
+
+    def _may_wait(self, batch: list[_Pending], suspend: Certainty | None) -> bool:
+        due = now() >= self._recheck_at or (suspend is not None and not self._asked_to_suspend)
+        # A wait must follow the record that starts it, and a request has room for only one large
+        # part.
+        return due and not self._queue and sum(each.size for each in batch) < MAX_VALUE_BYTES // 8
 
     async def _pause(self) -> None:
         delay = self._recheck_at - now()
@@ -186,7 +193,7 @@ class Advancer:
         queue, self._queue = self._queue, deque()
         for pending in queue:
             if unwanted(pending.record):
-                pending.sent.set_result(None)
+                pending.sent.set()
             else:
                 self._queue.append(pending)
                 self._last_sent = pending.sent
@@ -243,7 +250,7 @@ class Advancer:
             attempt.fail("output_refused" if too_large else "invalid_step", error.message)
         finally:
             for each in batch:
-                each.sent.set_result(None)
+                each.sent.set()
             if self._suspending:
                 self._suspending.set_result(None)
                 self._suspending, attempt.lease.releasing = None, attempt.released
@@ -261,7 +268,8 @@ class Advancer:
                 journal.merge(call)
         for call in status["resolved"]:
             journal.merge(call)
-        self._restart_if_overtaken(batch)
+        if batch and "interrupted" in batch[0].record:
+            self._restart_if_overtaken(batch)
         resolved = {call["path"] for call in status["resolved"]}
         for waiter in self.waiters:
             failed = waiter.fail_fast and any(journal.failed(w["path"]) for w in waiter.waits)

@@ -1,9 +1,10 @@
 """One attempt at a job: runs its handler, stops it when necessary, and reports the outcome."""
 
 import asyncio
+import functools
 import inspect
 from collections.abc import Callable, Sequence
-from contextlib import AbstractContextManager
+from contextlib import AbstractContextManager, nullcontext
 from typing import Any, Literal, NoReturn
 
 from ._advance import Advancer
@@ -11,7 +12,7 @@ from ._batch import Batcher
 from ._cancellation import Cancellation
 from ._delays import Delays
 from ._errors import StepError, failure_of, is_final, truncate
-from ._frames import Frame, Position, at
+from ._frames import Frame, Position, position
 from ._io import log
 from ._journal import Journal
 from ._kinds import Kind
@@ -65,7 +66,10 @@ class Attempt:
         self.advancer = Advancer(self, batcher)
         self.output = Output(self, sender)
         self.transfers = Transfers(self, transport)
-        self._begin_run()
+        self.root = Frame(self)
+        self.cancellation = Cancellation(self, self.root)
+        self.stopped: asyncio.Future[None] | None = None
+        """Gets its result when the handler is told to stop."""
         self.released = False
         """The node has ended the attempt, so there is nothing to finish."""
         self.ending = Message()
@@ -77,14 +81,6 @@ class Attempt:
         """How the attempt ends, whatever the handler does from now on."""
         self._running: set[Frame] = set()
         lease.on_change = lambda: self.loop.call_soon_threadsafe(self._notice_lease)
-
-    def _begin_run(self) -> None:
-        self.replay.begin_run()
-        self.root = Frame(self)
-        self.cancellation = Cancellation(self, self.root)
-        self.stopped: asyncio.Future[None] = self.loop.create_future()
-        """Done when the handler has been told to stop."""
-        self.unwound = asyncio.Event()
 
     def inherit(self, page: Message) -> None:
         """Adds a part of what earlier attempts recorded."""
@@ -110,7 +106,7 @@ class Attempt:
         job = self.lease.job
         labels = dict(job.get("labels") or {})
         operation = Operation(what, job["kind"], self.lease.job_id, labels, job["attempt"], step)
-        return surround(self.middleware, operation)
+        return surround(self.middleware, operation) if self.middleware else nullcontext(operation)
 
     async def run(
         self,
@@ -119,8 +115,8 @@ class Attempt:
         returns: Any,
     ) -> Message:
         """Runs the handler, and returns the outcome for FinishJobs."""
+        self.root.begin()
         while True:
-            self._begin_run()
             outcome = await self._run_once(handler, arguments(), returns)
             await self.advancer.flush()
             if self._verdict is _RESTART and self.transfers.retain:
@@ -130,6 +126,9 @@ class Attempt:
             if self._verdict is not _RESTART:
                 return self._verdict or outcome
             self._verdict = None
+            self.replay.begin_run()
+            self.root = Frame(self)
+            self.cancellation = Cancellation(self, self.root)
 
     async def _run_once(
         self, handler: Callable[..., object], args: tuple[object, ...], returns: Any
@@ -193,18 +192,19 @@ class Attempt:
         """
         frame, canceled = where.frame, None
         self._running.add(frame)
-        with at(where):
-            task = asyncio.create_task(self._invoke(where, function, args))
-        task.add_done_callback(lambda _: self._finish(frame, task))
-        ends: list[asyncio.Future[None]] = [task]
-        if not frame.caller:
-            ends.append(self.suspension.detached)
+        token = position.set(where)
+        task = self.loop.create_task(self._invoke(where, function, args))
+        position.reset(token)
+        task.add_done_callback(functools.partial(self._finish, frame))
         while not frame.finished and (frame.caller or not self.suspension.lingering):
+            frame.joined = joined = self.loop.create_future()
+            self.tasks.joins.add(joined)
             try:
-                await asyncio.wait(ends, return_when=asyncio.FIRST_COMPLETED)
+                await joined
             except asyncio.CancelledError as error:
                 canceled = error
                 self.interrupt(frame)
+            self.tasks.joins.remove(joined)
         return canceled
 
     def _finish(self, frame: Frame, task: "asyncio.Task[None]") -> None:
@@ -212,15 +212,14 @@ class Attempt:
         frame.finished = True
         if task.cancelled():  # by the shutdown of the event loop
             frame.told = True
-        if not frame.caller:
-            self.unwound.set()
+        frame.release_caller()
 
     async def _invoke(
         self, where: Position, function: Callable[..., object], args: tuple[object, ...]
     ) -> None:
         frame = where.frame
         try:
-            self.check(where._replace(cleanup=frame) if frame.cleans_up else where)
+            self.check(Position(frame, where.scope, frame) if frame.cleans_up else where)
             value = function(*args) if is_async(function) else await in_thread(function, *args)
             if inspect.isawaitable(value):
                 frame.task = asyncio.current_task()
@@ -232,7 +231,7 @@ class Attempt:
             frame.error = error
         frame.task = None
         await self._conclude(frame)
-        if not frame.caller:
+        if not frame.caller and self.cancellation.requested:
             await self.cancellation.finish_cleanups()
         frame.returned = True
         self.ordering.reconsider()
@@ -261,13 +260,13 @@ class Attempt:
         if self._verdict is None or self._verdict is _RESTART:
             self._verdict = verdict
             # The caller may be the handler's task, which must not get two CancelledErrors.
-            self.loop.call_soon_threadsafe(self._stop_run, self.root, self.stopped)
+            self.loop.call_soon_threadsafe(self._stop_run, self.root)
 
-    def _stop_run(self, root: Frame, stopped: "asyncio.Future[None]") -> None:
+    def _stop_run(self, root: Frame) -> None:
         self.interrupt(root)
         self.ordering.reconsider()
-        if not stopped.done():
-            stopped.set_result(None)
+        if self.stopped and not self.stopped.done():
+            self.stopped.set_result(None)
 
     def stop(self) -> None:
         self.halt(RELEASE)
@@ -343,7 +342,12 @@ class Attempt:
 
     def obstacle(self, where: Position) -> Frame | None:
         """Returns the frame that prevents new calls, if any. It is thread-safe."""
-        return self.interrupter(where) or next((f for f in where.frame.chain() if f.returned), None)
+        if interrupter := self.interrupter(where):
+            return interrupter
+        frame = where.frame
+        while frame.caller and not frame.returned:
+            frame = frame.caller.frame
+        return frame if frame.returned else None
 
     def check(self, where: Position) -> None:
         """Raises CancelledError if the code at this position has to stop. It is thread-safe."""
@@ -366,7 +370,8 @@ class Attempt:
 
     async def proceed(self, where: Position, to_step: bool = False) -> None:
         """Precedes whatever the journal does not have yet. Raises CancelledError to prevent it."""
-        self.replay.restart_if_struck(where.frame)
+        if where.frame.struck:
+            self.replay.restart_if_struck(where.frame)
         if self._verdict is None and self.cancellation.reaches(where):
             await self.cancellation.deliver()
         self.check(where)
@@ -374,6 +379,8 @@ class Attempt:
 
     def carry_on(self, frame: Frame, to_step: bool = False) -> None:
         """Records the calls that a function has given up, so that no replay makes them."""
+        if not frame.unnoted and not frame.given_up:
+            return
         self.replay.restart_if_struck(frame)
         if self._verdict is _RESTART and not frame.returned:
             return

@@ -13,7 +13,7 @@ from ._errors import InterruptedStepError, StepError
 from ._frames import Position
 from ._io import now
 from ._journal import child_path, is_interruption
-from ._values import Message, decode
+from ._values import Large, Message, decode
 
 
 def claim(attempt: Attempt, where: Position, name: str, call_type: str) -> tuple[Position, str]:
@@ -26,7 +26,6 @@ def claim(attempt: Attempt, where: Position, name: str, call_type: str) -> tuple
     is_scope = call_type == "scope"
     if not is_scope:
         where, path = attempt.replay.identify(where, path)
-        _announce(attempt, where, path)
     if path in where.frame.names and not (is_scope and where.frame.names[path]):
         advice = "in a loop, add the item's ID to the name, or use run.scope"
         attempt.abort(where, "invalid_step", f"the name {path!r} is used twice: {advice}")
@@ -36,7 +35,8 @@ def claim(attempt: Attempt, where: Position, name: str, call_type: str) -> tuple
     return where, path
 
 
-def _announce(attempt: Attempt, where: Position, path: str) -> None:
+def announce(attempt: Attempt, where: Position, path: str) -> None:
+    """Raises CancelledError if the attempt has ended. It wakes a job that is suspended."""
     if not where.frame.returned:
         attempt.suspension.note_call(path)
     attempt.check_halted(where)
@@ -90,8 +90,7 @@ class Call:
         self.origin = origin or path
         """The path at which it was called. That of a group is the path of its first member."""
         self.was_done = attempt.journal.done(path)
-        self.began = self.ended = now()
-        """When it was made, and when its outcome was there."""
+        self.began = now()
         self.withheld_since: float | None = None
         self.budget: float | None = None
         """How long a lenient replay waits for the handler to give it up again."""
@@ -114,7 +113,7 @@ class Call:
         attempt, frame = self.attempt, self.where.frame
         if asyncio.get_running_loop() is not attempt.loop:
             raise RuntimeError("a Run can be used only on the event loop of its worker")
-        _announce(attempt, self.where, self.path)
+        announce(attempt, self.where, self.path)
         frame.calls += 1
         attempt.overlapped |= frame.calls > 1
         return self
@@ -126,7 +125,8 @@ class Call:
         if kind is not None and issubclass(kind, asyncio.CancelledError):
             self._give_up()
         frame.calls -= 1
-        self.attempt.replay.note_end(self)
+        if self.budget:
+            self.attempt.replay.spend_budget(self)
         self.attempt.suspension.note_activity()
         if frame.quiet and not frame.calls:
             frame.quiet.set()
@@ -186,7 +186,20 @@ class Call:
     async def turn(self, entry: Message, paths: list[str]) -> dict[str, Any]:
         """Waits until the outcome is due, and returns the stored values of the paths."""
         attempt, where = self.attempt, self.where
-        downloads, self.ended = attempt.transfers.fetch(paths), now()
+        downloads = attempt.transfers.fetch(paths)
+        if downloads or not attempt.ordering.is_due(self, entry):
+            large = await self._await_turn(entry, downloads)
+        else:
+            large = {}
+        attempt.replay.note_outcome(self)
+        self._delivered = True
+        attempt.check_halted(where)
+        return {path: large.get(path) or attempt.journal.calls[path].get("value") for path in paths}
+
+    async def _await_turn(
+        self, entry: Message, downloads: "dict[str, asyncio.Future[Large | None]]"
+    ) -> dict[str, Any]:
+        attempt, where = self.attempt, self.where
         try:
             await attempt.ordering.turn(self, entry, downloads.values())
         except asyncio.CancelledError:
@@ -200,10 +213,7 @@ class Call:
         large = {path: download.result() for path, download in downloads.items()}
         if None in large.values():
             attempt.tell(where, attempt.root)
-        attempt.replay.note_outcome(self)
-        self._delivered = True
-        attempt.check_halted(where)
-        return {path: large.get(path) or attempt.journal.calls[path].get("value") for path in paths}
+        return large
 
     def value_of(self, path: str, data: Any, annotation: Any) -> Any:
         try:

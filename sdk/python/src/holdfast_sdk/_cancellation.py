@@ -24,7 +24,7 @@ class Cancellation:
     def __init__(self, attempt: Attempt, root: Frame) -> None:
         self._attempt, self._root = attempt, root
         self._noticed = self._from_start = False
-        self._received = asyncio.Event()
+        self._received = False
         self._canceling: asyncio.Task[None] | None = None
         self._task_canceled = False
 
@@ -35,7 +35,7 @@ class Cancellation:
     @property
     def withheld(self) -> bool:
         """A strict replay has yet to reach the point at which the handler receives it."""
-        return self.requested and self._attempt.replay.strict and not self._received.is_set()
+        return self.requested and self._attempt.replay.strict and not self._received
 
     @property
     def reason(self) -> str | None:
@@ -49,7 +49,7 @@ class Cancellation:
 
     def reaches(self, where: Position) -> bool:
         """Reports whether it prevents new calls at a position, even if it is still withheld."""
-        return self.requested and where.cleanup is None
+        return self._attempt.lease.cancel_reason is not None and where.cleanup is None
 
     def notice(self, from_start: bool = False) -> None:
         if self.requested and not self._noticed:
@@ -59,7 +59,7 @@ class Cancellation:
 
     def review(self) -> float:
         """Lets the handler receive it if that is due, and otherwise returns when to look again."""
-        if not self.requested or self._received.is_set():
+        if not self.requested or self._received:
             return math.inf
         until = self._due_at()
         if now() < until:
@@ -83,10 +83,13 @@ class Cancellation:
         recorded = self._root.order.earlier("canceled") if self.withheld else None
         if recorded is None or call.where.frame.order.place(call.path) < recorded:
             return None
-        return max(self._due_at(), now())
+        return self._withheld_until()
+
+    def _withheld_until(self) -> float | None:
+        return max(self._due_at(), now()) if self.withheld else None
 
     def receive(self) -> None:
-        self._received.set()
+        self._received = True
         self._attempt.replay.note(self._root, "canceled")
         # A replay is canceled at its first call that cannot proceed, because it may need to get
         # into a `try` block first. That call may never come if the first run was not in one.
@@ -104,10 +107,9 @@ class Cancellation:
 
     async def deliver(self) -> None:
         """Returns when the handler's task has been canceled, unless it is cleaning up."""
-        if not self._received.is_set():
-            self._attempt.ordering.wake()
-            self.review()
-            await self._received.wait()
+        ordering = self._attempt.ordering
+        if self.review() < math.inf:
+            await ordering.wait(ordering.gate(self._withheld_until))
         await asyncio.shield(self._start_canceling())
 
     def _start_canceling(self) -> asyncio.Task[None]:

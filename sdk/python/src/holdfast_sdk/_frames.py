@@ -55,6 +55,8 @@ class Frame:
     concluded: bool = False
     """The function is over, but the SDK may still start calls that it has made."""
     returned: bool = False
+    joined: asyncio.Future[None] | None = None
+    """What its caller is waiting for."""
     quiet: asyncio.Event | None = None
     """Set when the last call of a function that has returned is over."""
     finished: bool = False
@@ -63,9 +65,9 @@ class Frame:
 
     # Its part in the replay.
     order: Order = field(init=False)
-    began: float = field(default_factory=now)
-    active_at: float = field(default_factory=now)
-    """The time of its latest event."""
+    began: float = 0
+    active_ms: int = 0
+    """The `at_ms` of its latest event."""
     delivered_at: float = 0
     unnoted: list[Event] = field(default_factory=list)
     """The `gave_up` events to record if it carries on."""
@@ -77,21 +79,37 @@ class Frame:
     """A call with a recorded outcome that it has given up, unlike the first run."""
 
     def __post_init__(self) -> None:
+        self.begin()
+
+    def begin(self) -> None:
+        """Starts its clock, and takes the trace so far as that of its earlier runs."""
+        self.began = now()
         self.order = self.attempt.replay.order_for(self)
 
-    def event(self, type: EventType, path: str = "", **flags: bool) -> Event:
-        return Event(type, self.path, path, int((now() - self.began) * 1000), **flags)
+    def elapsed_ms(self) -> int:
+        return int((now() - self.began) * 1000)
+
+    def event(
+        self,
+        type: EventType,
+        path: str = "",
+        overlapped: bool = False,
+        foreign: bool = False,
+        deadline: bool = False,
+    ) -> Event:
+        return Event(type, self.path, path, self.elapsed_ms(), overlapped, foreign, deadline)
 
     def count_call(self) -> int:
         self.calls_made += 1
         return self.calls_made
 
-    def chain(self) -> Iterator[Frame]:
-        """Yields this frame, and then those around it."""
-        frame: Frame | None = self
-        while frame:
-            yield frame
-            frame = frame.caller.frame if frame.caller else None
+    def chain(self) -> tuple[Frame, ...]:
+        """Returns this frame, and then those around it."""
+        return (self, *self.caller.frame.chain()) if self.caller else (self,)
+
+    def release_caller(self) -> None:
+        if self.joined and not self.joined.done():
+            self.joined.set_result(None)
 
     def interrupt(self) -> None:
         if not self.interrupted:

@@ -8,6 +8,7 @@ import asyncio
 import atexit
 import concurrent.futures
 import contextvars
+import functools
 import logging
 import os
 import selectors
@@ -24,14 +25,17 @@ T = TypeVar("T")
 log = logging.getLogger("holdfast_sdk")
 
 
-def now() -> float:
-    """Returns seconds on the boot clock, which keeps running while the machine is suspended."""
+def _boot_clock() -> Callable[[], float]:
     if sys.platform == "linux":
-        return time.clock_gettime(time.CLOCK_BOOTTIME)
+        return functools.partial(time.clock_gettime, time.CLOCK_BOOTTIME)
     elif sys.platform == "darwin":  # noqa: RET505 - mypy needs the branches
-        return time.clock_gettime(time.CLOCK_MONOTONIC)
+        return functools.partial(time.clock_gettime, time.CLOCK_MONOTONIC)
     else:
-        return time.monotonic()
+        return time.monotonic
+
+
+now = _boot_clock()
+"""Returns seconds on the boot clock, which keeps running while the machine is suspended."""
 
 
 class _Thread:

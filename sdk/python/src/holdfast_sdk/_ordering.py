@@ -29,6 +29,7 @@ class _Turn(NamedTuple):
     call: Call
     entry: Message
     downloads: Collection[asyncio.Future[Any]]
+    queued_at: float
     not_before: float
     come: asyncio.Future[None]
 
@@ -44,8 +45,9 @@ class Ordering:
         self._attempt = attempt
         self._turns: list[_Turn] = []
         self._gates: list[_Gate] = []
-        self._news = asyncio.Event()
         self._dispatcher: asyncio.Task[None] | None = None
+        self._news: asyncio.Event
+        """It exists while the dispatcher does."""
         self.busy = False
         """An outcome may be about to be delivered."""
         self.stalled = False
@@ -64,24 +66,38 @@ class Ordering:
             self.wake()
 
     def wake(self) -> None:
+        if not self._dispatcher:
+            self._news = asyncio.Event()
+            self._dispatcher = start_untracked(self._dispatch())
         self.busy = True
         self._news.set()
-        self._dispatcher = self._dispatcher or start_untracked(self._dispatch())
+
+    def is_due(self, call: Call, entry: Message) -> bool:
+        """Reports whether an outcome can be delivered without letting other tasks run."""
+        attempt = self._attempt
+        # A loop that catches an interruption must not block the event loop.
+        if attempt.tasks.concurrent or ("error" in entry and is_interruption(entry)):
+            return False
+        if not (call.was_done or call.where.frame.order.replays):
+            return True
+        return not attempt.replay.not_before(call) and self._withheld_until(call) is None
 
     async def turn(
         self, call: Call, entry: Message, downloads: Collection[asyncio.Future[Any]]
     ) -> None:
         """Returns when the outcome of a call that is done may be delivered."""
         attempt, order = self._attempt, call.where.frame.order
-        not_before = attempt.replay.not_before(call)
-        # A loop that catches an interruption must let other tasks run.
-        alone = not (attempt.tasks.concurrent or is_interruption(entry))
-        ready = not not_before and all(each.done() for each in downloads)
-        if alone and ready and self._withheld_until(call) is None:
-            return
         place = order.place(call.path)
         rank = place if place < order.end else math.inf, entry["sequence"]
-        turn = _Turn(rank, call, entry, downloads, not_before, attempt.loop.create_future())
+        turn = _Turn(
+            rank,
+            call,
+            entry,
+            downloads,
+            now(),
+            attempt.replay.not_before(call),
+            attempt.loop.create_future(),
+        )
         bisect.insort(self._turns, turn, key=lambda each: each.rank)
         for download in downloads:
             download.add_done_callback(lambda _: self.reconsider())
@@ -161,14 +177,15 @@ class Ordering:
             return now() + 1  # the end of the download is news
         if self._attempt.obstacle(turn.call.where) is None and now() < turn.not_before:
             return turn.not_before
-        if "error" in turn.entry and self._premature(turn.call, turn.entry):
+        if "error" in turn.entry and self._premature(turn):
             return now() + _FAILURE_CHECK_SECONDS
         return None
 
-    def _premature(self, call: Call, failure: Message) -> bool:
+    def _premature(self, turn: _Turn) -> bool:
         """Reports whether a branch may be about to cause or get an earlier failure."""
+        call, failure = turn.call, turn.entry
         attempt, journal, order = self._attempt, self._attempt.journal, call.where.frame.order
-        if now() >= call.ended + attempt.delays.failure or attempt.tasks.seem_idle():
+        if now() >= turn.queued_at + attempt.delays.failure or attempt.tasks.seem_idle():
             return False
         if is_interruption(failure):
             return True  # whichever task canceled the call may be about to do so again

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 _MAX_RESTARTS = 3
 # A function that spends longer between two events may be racing against a clock.
-_DAWDLE_SECONDS = 0.05
+_DAWDLE_MS = 50
 # A cancellation this soon after an outcome may be the handler's reaction to it.
 _REACTION_SECONDS = 0.1
 
@@ -60,16 +60,25 @@ class Replay:
 
     def order_for(self, frame: Frame) -> Order:
         absent = () if self.strict else self._attempt.kind.absent
-        return Order(self.trace, [each.path for each in frame.chain()], absent)
+        outer = frame.caller.frame.order if frame.caller else None
+        return Order(self.trace, frame.path, outer, absent)
 
     # Recording events.
 
-    def note(self, frame: Frame, type: EventType, path: str = "", **flags: bool) -> None:
+    def note(
+        self,
+        frame: Frame,
+        type: EventType,
+        path: str = "",
+        overlapped: bool = False,
+        foreign: bool = False,
+    ) -> None:
         if not self.traced or frame.returned:
             return
-        self.restart_if_struck(frame)
-        self.note_give_ups(frame)
-        self._happen(frame, frame.event(type, path, **flags))
+        if frame.unnoted:
+            self.restart_if_struck(frame)
+            self.note_give_ups(frame)
+        self._happen(frame, frame.event(type, path, overlapped, foreign))
 
     def note_give_ups(self, frame: Frame) -> None:
         """Records what the function has given up, now that it carries on instead of failing."""
@@ -93,7 +102,7 @@ class Replay:
     def _happen(self, frame: Frame, event: Event) -> None:
         if self.traced and not self._attempt.halted:
             frame.order.happen(event)
-            frame.active_at = now()
+            frame.active_ms = max(frame.active_ms, event.at_ms)
             if not frame.order.disordered:
                 frame.early_since = None
             self._attempt.ordering.reconsider()
@@ -137,11 +146,12 @@ class Replay:
     def admit(self, where: Position, path: str) -> bool:
         """Reports whether a call can begin, instead of being held. It may restart the handler."""
         attempt, frame = self._attempt, where.frame
-        attempt.kind.absent.discard(name_of(path))
+        if attempt.kind.absent:
+            attempt.kind.absent.discard(name_of(path))
         if frame.order.knows(path):
             attempt.tasks.vouch()
             return True
-        if self._is_new(frame, path):
+        if frame.order.replays and self._is_new(frame, path):
             self._check_departure(frame)
         if self.holder(where) is None:
             return True
@@ -151,7 +161,7 @@ class Replay:
     def note_call(self, where: Position, path: str, overlapped: bool) -> bool:
         """Notes that a call begins. Returns whether the function took long to get there."""
         attempt, frame = self._attempt, where.frame
-        dawdled = self.strict and now() - frame.active_at > _DAWDLE_SECONDS
+        dawdled = self.strict and frame.elapsed_ms() - frame.active_ms > _DAWDLE_MS
         new = (where.foreign or attempt.cancellation.requested) and self._is_new(frame, path)
         if not (new and attempt.cancellation.reaches(where)):
             self.note(frame, "called", path, overlapped=overlapped, foreign=where.foreign)
@@ -171,8 +181,10 @@ class Replay:
         """Returns the function whose missing events keep new calls from starting."""
         if not self.strict:
             return None
-        chain = where.frame.chain()
-        return next((f for f in chain if self._strictly(f, self.missing(f))), None)
+        for frame in where.frame.chain():
+            if frame.order.replays and self._strictly(frame, self.missing(frame)):
+                return frame
+        return None
 
     def missing(self, frame: Frame) -> int | None:
         unordered = not self.strict and self._attempt.lease.cancel_reason is not None
@@ -194,7 +206,7 @@ class Replay:
     def withheld_until(self, call: Call) -> float | None:
         """Applies to the outcome of a call, and to a wait that has none yet."""
         frame, order = call.where.frame, call.where.frame.order
-        if not order.end:
+        if not order.replays:
             return None
         self.restart_if_struck(frame)
         place = order.place(call.path)
@@ -285,7 +297,19 @@ class Replay:
     # Ending calls.
 
     def note_outcome(self, call: Call) -> None:
+        frame = call.where.frame
+        given_up = frame.order.replays and self._review_outcome(call)
+        interrupted = self._attempt.journal.interrupted(call.path)
+        if interrupted:
+            frame.abandoned.add(call.path)
+        # A `received` would keep later replays from waiting for the caller to give the call up.
+        type: EventType = "gave_up" if interrupted or given_up else "received"
+        self.note(frame, type, call.path, call.overlapped)
+
+    def _review_outcome(self, call: Call) -> bool:
+        """Notes how an outcome was replayed. Returns whether the first run has given it up."""
         attempt, frame = self._attempt, call.where.frame
+        frame.delivered_at = now()
         # Nothing is missing after an outcome at the end of the trace.
         if frame.order.place(call.path) < frame.order.end:
             self._overheld |= self._is_overheld(call)
@@ -295,20 +319,11 @@ class Replay:
         elif not self._withholds_fully(frame, give_up):
             self._instant = True
             attempt.tasks.doubt(frame)
-        interrupted = attempt.journal.interrupted(call.path)
-        if interrupted:
-            frame.abandoned.add(call.path)
-        # A `received` would keep later replays from waiting for the caller to give the call up.
-        if interrupted or give_up is not None:
-            self.note(frame, "gave_up", call.path, overlapped=call.overlapped)
-        else:
-            self.note(frame, "received", call.path, overlapped=call.overlapped)
-        frame.delivered_at = now()
+        return give_up is not None
 
-    def note_end(self, call: Call) -> None:
-        if call.budget:  # concurrent calls share the time
-            self._budget -= now() - max(call.began, self._spent_until)
-            self._spent_until = now()
+    def spend_budget(self, call: Call) -> None:
+        self._budget -= now() - max(call.began, self._spent_until)  # concurrent calls share it
+        self._spent_until = now()
 
     def _is_overheld(self, call: Call) -> bool:
         order = call.where.frame.order
@@ -320,7 +335,7 @@ class Replay:
     def note_strike(self, call: Call) -> None:
         """Notes that the handler has canceled a call, probably with a timeout."""
         frame, order = call.where.frame, call.where.frame.order
-        if not self._restartable or not order.end or self._attempt.halted:
+        if not self._restartable or not order.replays or self._attempt.halted:
             return
         received = order.earlier("received", call.path)
         exhausted = self._restarts >= _MAX_RESTARTS
@@ -370,7 +385,7 @@ class Replay:
     def conclude(self, frame: Frame) -> None:
         """Checks a function that has just returned or failed."""
         attempt, order, error = self._attempt, frame.order, frame.error
-        if order.end and not (frame.told or attempt.halted or attempt.cancellation.requested):
+        if order.replays and not (frame.told or attempt.halted or attempt.cancellation.requested):
             final = error is None or is_final(error)
             # Any other error has canceled the call itself, as in a task group.
             if final or isinstance(
@@ -396,7 +411,7 @@ class Replay:
     def _check_departure(self, frame: Frame) -> None:
         """Restarts the handler if the way of replaying may be why it does something new."""
         attempt = self._attempt
-        if not frame.order.end or frame.concluded or attempt.cancellation.reason is not None:
+        if not frame.order.replays or frame.concluded or attempt.cancellation.reason is not None:
             return
         self.restart_if_struck(frame)
         missing = self.missing(frame) is not None

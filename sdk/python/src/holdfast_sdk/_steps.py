@@ -9,7 +9,6 @@ from ._attempt import RELEASE, Attempt
 from ._calls import Call, claim
 from ._errors import RetryableError, failure_of, is_final
 from ._frames import Frame, Position
-from ._io import now
 from ._middleware import note_failure
 from ._options import StepOptions, backoff_message, check_options
 from ._values import (
@@ -74,7 +73,7 @@ async def _complete(
         record: Message = {"path": path, "after": journal.latest_failure, **call.marks}
         frame = Frame(attempt, path, where, cleans_up=cleans_up)
         canceled = await _run(attempt, where, frame, function, args, options.get("timeout"))
-        record["took_ms"] = milliseconds(now() - frame.began)
+        record["took_ms"] = max(1, frame.elapsed_ms())
         if not frame.error and not frame.told:
             # A thread that could not be interrupted has had its effect, so its result is recorded.
             try:
@@ -117,8 +116,10 @@ async def _prepare(call: Call, path: str) -> bool:
         await advancer.wait(Waiter(where, [{"path": path}]))
         if attempt.journal.done(path):
             return False
-    await advancer.flush()
-    await attempt.proceed(where, to_step=True)
+        await attempt.proceed(where, to_step=True)
+    if not advancer.flushed:
+        await advancer.flush()
+        await attempt.proceed(where, to_step=True)
     while attempt.replay.start_is_unstored(call):
         advancer.store_trace()
         await advancer.flush()

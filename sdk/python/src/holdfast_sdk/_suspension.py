@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 from typing import TYPE_CHECKING, Literal
 
 from . import _io
@@ -30,18 +29,16 @@ _CLOSE_SECONDS = 1
 class Suspension:
     def __init__(self, attempt: Attempt) -> None:
         self._attempt = attempt
-        self._activity, self._active_at = 0, now()
+        self._activity = 0
+        self._seen: tuple[int, float] = -1, 0
+        """The activity at the latest check, and since when it has not changed."""
         self._calls, self._latest_path = 0, ""
         self._expected: Message | None = attempt.lease.job.get("late_call")
         self._asked: tuple[Certainty, int] | None = None
-        self.detached: asyncio.Future[None] = attempt.loop.create_future()
-        """Done when the job has been suspended provisionally, and the handler keeps running."""
+        self.lingering = False
+        """The job has been suspended provisionally, and the handler keeps running."""
         self.late: Message | None = None
         """The JobLateCall with which the job has to be woken."""
-
-    @property
-    def lingering(self) -> bool:
-        return self.detached.done()
 
     @property
     def outlives_lease(self) -> bool:
@@ -49,11 +46,10 @@ class Suspension:
 
     def note_activity(self) -> None:
         self._activity += 1
-        self._active_at = now()
 
     def note_call(self, path: str) -> None:
         """Notes something that the handler cannot do while the job is suspended."""
-        self.note_activity()
+        self._activity += 1
         self._calls += 1
         self._latest_path = path
         if self.lingering and not self._attempt.halted:
@@ -83,18 +79,20 @@ class Suspension:
     def certainty(self) -> Certainty | None:
         """Returns how the job can be suspended, or None if the handler has something to do."""
         attempt, waiters = self._attempt, self._attempt.advancer.waiters
+        if self._seen[0] != self._activity:
+            self._seen = self._activity, now()
         if not waiters or attempt.step_in_flight() or attempt.ordering.pending:
             return None
         if any(waiter.over.done() or attempt.obstacle(waiter.where) for waiter in waiters):
             return None
         if attempt.tasks.proven_idle():
             return "proven"
-        patient = now() - self._active_at < attempt.delays.patience
+        patient = now() - self._seen[1] < attempt.delays.patience
         if not attempt.replay.traced:
             return "proven" if attempt.tasks.seem_idle() or not patient else None
         if patient and self._loses_work():
             return None
-        if now() < max(self._active_at + attempt.delays.grace, self._expected_until()):
+        if now() < max(self._seen[1] + attempt.delays.grace, self._expected_until()):
             return None
         return "provisional"
 
@@ -125,7 +123,8 @@ class Suspension:
         if calls != self._calls:
             self._note_late()
         elif certainty == "provisional" and not self._attempt.halted:
-            self.detached.set_result(None)
+            self.lingering = True
+            self._attempt.root.release_caller()
 
 
 class Leftovers:
@@ -160,8 +159,9 @@ class Leftovers:
 
     async def _watch(self, attempt: Attempt) -> None:
         began, confirmed = now(), False
+        stopped = attempt.stopped = attempt.loop.create_future()
         while not attempt.halted:
-            await asyncio.wait([attempt.stopped], timeout=_CHECK_SECONDS)
+            await asyncio.wait([stopped], timeout=_CHECK_SECONDS)
             idle, age = attempt.tasks.proven_idle(), now() - began
             if not confirmed and not attempt.halted and (idle or age >= _CONFIRM_SECONDS):
                 confirmed = await self._update(attempt, {})
@@ -171,8 +171,9 @@ class Leftovers:
             del self._attempts[attempt.lease.job_id]
         if late := attempt.suspension.late:
             await self._wake(attempt, late)
-        with contextlib.suppress(asyncio.TimeoutError):  # lets `finally` blocks run in a shutdown
-            await asyncio.wait_for(attempt.unwound.wait(), _CLOSE_SECONDS)
+        if not attempt.root.finished:  # lets `finally` blocks run in a shutdown
+            attempt.root.joined = attempt.loop.create_future()
+            await asyncio.wait([attempt.root.joined], timeout=_CLOSE_SECONDS)
 
     async def _wake(self, attempt: Attempt, late: Message) -> None:
         while True:  # after a confirmation, nothing else would wake the job

@@ -36,13 +36,17 @@ class Tasks:
         self._creators: WeakKeyDictionary[asyncio.Task[Any], asyncio.Task[Any] | None]
         self._creators = WeakKeyDictionary()
         self._doubted: set[asyncio.Task[Any] | None] = set()
+        self.joins: set[asyncio.Future[None]] = set()
+        """The futures with which tasks wait for the functions of their steps."""
         self._known_threads: set[threading.Thread] | None = None
 
     def add(self, task: "asyncio.Task[Any]", frame: Frame) -> None:
         creator = asyncio.current_task(task.get_loop())
-        self._frames[task], self._creators[task] = frame, creator
-        if creator in self._doubted:
-            self._doubted.add(task)
+        self._frames[task] = frame
+        if creator and self._frames.get(creator) is frame:
+            self._creators[task] = creator
+            if creator in self._doubted:
+                self._doubted.add(task)
         task.add_done_callback(self._frames.pop)
 
     def doubt(self, frame: Frame) -> None:
@@ -106,7 +110,7 @@ class Tasks:
         awaited = getattr(task, "_fut_waiter", None)
         if awaited is None or awaited.done():
             return False
-        if awaited in self._frames:
+        if awaited in self._frames or awaited in self.joins:
             return True
         if gathered := getattr(awaited, "_children", None):
             return self._tracks(gathered)

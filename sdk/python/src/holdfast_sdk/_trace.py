@@ -5,7 +5,7 @@ These are the pure rules, without clocks or I/O. A position is an index into the
 
 from bisect import bisect_left
 from collections import deque
-from collections.abc import Container, Iterator, Sequence
+from collections.abc import Container, Iterator
 from itertools import takewhile
 from typing import Literal, NamedTuple, get_args
 
@@ -27,6 +27,11 @@ class Event(NamedTuple):
     overlapped: bool = False
     foreign: bool = False
     deadline: bool = False
+
+    def message(self) -> Message:
+        if self.step or self.overlapped or self.foreign or self.deadline:
+            return self._asdict()
+        return {"type": self.type, "path": self.path, "at_ms": self.at_ms}
 
 
 def name_of(path: str) -> str:
@@ -95,8 +100,7 @@ class Trace:
             room -= len(event.step.encode()) + len(event.path.encode()) + _EVENT_OVERHEAD_BYTES
             if room < 0:
                 break
-            fields = zip(Event._fields, event, strict=True)
-            messages.append({name: value for name, value in fields if value})
+            messages.append(event.message())
         return messages
 
     def branches(self) -> bool:
@@ -107,20 +111,25 @@ class Trace:
 class Order:
     """One run of a function, compared with the events of its earlier runs."""
 
-    def __init__(self, trace: Trace, steps: Sequence[str], absent: Container[str]) -> None:
-        """`steps` has the function's step and those around it. `absent` names are not expected."""
-        self._trace, self._steps, self._absent = trace, steps, absent
-        self.step = steps[0]
+    def __init__(
+        self, trace: Trace, step: str, outer: "Order | None", absent: Container[str]
+    ) -> None:
+        """`outer` is the order of the calling function. The `absent` names are not expected."""
+        self._trace, self._outer, self._absent = trace, outer, absent
+        self.step = step
         self.end = len(trace.events)
         """The position after the events of earlier runs."""
-        earlier = trace.functions.get(self.step, ())
-        self._expected = deque(p for p in earlier if trace.events[p].type in ("called", "received"))
-        self._receipts = deque(p for p in earlier if trace.events[p].type == "received")
-        self._happened: set[int] = set()
-        self._furthest = -1
-        self._early: set[str] = set()
+        self.replays = step in trace.functions
+        """There are such events. Otherwise nothing is missing, which keeps first runs cheap."""
         self.disordered = False
         """A call was early, and an event is still missing before one that has happened."""
+        if self.replays:
+            earlier, events = trace.functions[step], trace.events
+            self._expected = deque(p for p in earlier if events[p].type in ("called", "received"))
+            self._receipts = deque(p for p in earlier if events[p].type == "received")
+            self._happened: set[int] = set()
+            self._furthest = -1
+            self._early: set[str] = set()
 
     def __getitem__(self, position: int) -> Event:
         return self._trace.events[position]
@@ -131,14 +140,16 @@ class Order:
         return position if position is not None and position < self.end else None
 
     def knows(self, path: str) -> bool:
+        if not self.replays:
+            return False
         return self.earlier("called", path) is not None or self.earlier("gave_up", path) is not None
 
     def happen(self, event: Event) -> None:
         """Notes what the function has done, and adds it to the trace if it is new."""
-        position = self.earlier(event.type, event.path)
+        position = self.earlier(event.type, event.path) if self.replays else None
         if position is None:
             self._trace.add(event)
-        if not self._expected:
+        if not self.replays:
             return
         if event.type == "called" and self._comes_early(position):
             self._early.add(event.path)
@@ -169,10 +180,10 @@ class Order:
 
     def missing(self) -> int | None:
         """Returns the position of the first missing event."""
-        return self._first_missing(self._expected)
+        return self._first_missing(self._expected) if self.replays else None
 
     def all_missing(self) -> Iterator[int]:
-        return filter(self.is_missing, self._expected)
+        return filter(self.is_missing, self._expected if self.replays else ())
 
     def unmade_calls(self) -> Iterator[int]:
         return (position for position in self.all_missing() if self[position].type == "called")
@@ -184,7 +195,9 @@ class Order:
 
     def binding(self, position: int) -> bool:
         """Reports whether an event belongs to no failed run, which may have taken another path."""
-        return all(self._trace.last_retried.get(step, -1) < position for step in self._steps)
+        if self._trace.last_retried.get(self.step, -1) >= position:
+            return False
+        return self._outer is None or self._outer.binding(position)
 
     def place(self, path: str) -> int:
         """Returns the position at which an outcome is due."""
@@ -206,7 +219,7 @@ class Order:
     def is_early(self, path: str) -> bool:
         # A group has no `called` of its own.
         uncalled = self._trace.find("called", self.step, path) is None
-        return path in self._early or (self.disordered and uncalled)
+        return self.replays and (path in self._early or (self.disordered and uncalled))
 
     def took_ms(self, path: str) -> int:
         """Returns how long a call took in the run that has received its outcome."""

@@ -146,6 +146,8 @@ def annotation_of(function: Callable[..., object], name: str) -> Any:
         return function
     function = inspect.unwrap(function if inspect.isroutine(function) else type(function).__call__)
     written = getattr(function, "__annotations__", {}).get(name, Any)
+    if written is Any or (isinstance(written, type) and not hasattr(written, "__origin__")):
+        return written  # which spares most steps the cost of get_type_hints
 
     # The function's other annotations may name types that are imported only for type checking.
     def holder() -> None: ...

@@ -5,7 +5,7 @@ from collections.abc import Generator, Sequence
 from typing import Any, Generic, TypeVar
 
 from ._attempt import Attempt
-from ._calls import Call, claim, cleanup_mark, error_of, give_up, hold
+from ._calls import Call, announce, claim, cleanup_mark, error_of, give_up, hold
 from ._errors import StepError
 from ._frames import Frame, Position, position
 from ._journal import await_path, group_path
@@ -24,6 +24,7 @@ class Future(Generic[T_co]):
         """Use `timer`, `signal` or `spawn` of a run to create one."""
         adapter_for(returns)
         where, path = claim(attempt, where, name, kind)
+        announce(attempt, where, path)
         self._attempt, self._where, self._kind, self._returns = attempt, where, kind, returns
         self._path = path
         self._unstarted: Message | None = start
