@@ -25,6 +25,8 @@ type generator struct {
 	number, nodes int
 	// cancels is false for a language that cannot cancel a call, and released leaves out newer calls.
 	cancels, released bool
+	// slow allows constructs that the quick form has no time for.
+	slow bool
 }
 
 // place says what an operation may do where it stands.
@@ -37,6 +39,7 @@ type place struct {
 // generate returns one of the handlers of a seed, under a number of its own.
 func generate(seed uint64, which, number int, language string, released bool) plan {
 	g := &generator{Rand: rand.New(rand.NewPCG(seed, uint64(which))), number: number, cancels: language != "typescript", released: released}
+	g.slow = which > quickHandlers
 	p := plan{handler: handler{Number: number, Polite: g.chance(40)}, versioned: g.chance(50)}
 	for range g.between(1, 3) {
 		p.Ops = append(p.Ops, g.topLevel()...)
@@ -105,7 +108,9 @@ func (g *generator) topLevel() []*node {
 		queue := g.node("queue")
 		queue.Style, queue.Ops = g.oneOf("a", "b"), []*node{g.timed("step", 50, 200)}
 		return []*node{queue}
-	case roll < 11:
+	case roll < 10 && g.cancels && g.slow:
+		return []*node{g.longTimeout()}
+	case roll < 13:
 		fail := g.node("fail")
 		fail.Limit = g.between(1, 3)
 		return append(g.construct(place{}), fail)
@@ -118,6 +123,8 @@ func (g *generator) construct(at place) []*node {
 	switch roll := g.IntN(100); {
 	case roll < 3:
 		return []*node{g.raceOfTimers(at)}
+	case roll < 7:
+		return []*node{g.timeoutBesideADelay(at)}
 	case roll < 28:
 		return []*node{g.race(at)}
 	case roll < 48:
@@ -339,6 +346,24 @@ func (g *generator) timeout(at place) *node {
 		n.Ops = slow()
 	}
 	return g.decision(n)
+}
+
+// timeoutBesideADelay rarely expires by itself, but a replay may withhold its step for the other branch.
+func (g *generator) timeoutBesideADelay(at place) *node {
+	timeout := g.timed("timeout", 450, 550)
+	timeout.Style, timeout.Losers, timeout.Ops = g.oneOf("block", "call"), g.losers(at), []*node{g.step(250, 300)}
+	n := g.node("all")
+	n.Style, n.Branches = g.oneOf("group", "gather"), [][]*node{{g.decision(timeout)}, {g.timed("delay", 350, 450), g.step(0, 30)}}
+	return n
+}
+
+// longTimeout is longer than a lenient replay waits for at first. It has no act with one name, because
+// nothing would then show that the replay has left its path.
+func (g *generator) longTimeout() *node {
+	n := g.timed("timeout", replayTimeoutMs+100, replayTimeoutMs+200)
+	n.Style, n.Losers, n.Ops, n.Act = "block", "cancel", []*node{g.timed("step", 20_000, 20_000)}, g.step(0, 100)
+	n.Ops[0].Catch = true
+	return n
 }
 
 // choose selects between two waits, or twice among timers that are due in the order of their creation.

@@ -32,7 +32,7 @@ const (
 )
 
 var (
-	replayHandlers = flag.Int("replay.handlers", quickHandlers, "the number of handlers for each language")
+	replayHandlers = flag.Int("replay.handlers", 0, "the number of handlers for each language")
 	replaySeed     = flag.Uint64("replay.seed", 1, "the seed of the handlers, or 0 for a random one")
 	replayOnly     = flag.Int("replay.only", 0, "the number of one handler, which every job then runs")
 	replayModeName = flag.String("replay.mode", string(modeToday), "today, no-delays, mixed or release")
@@ -40,8 +40,9 @@ var (
 )
 
 const (
-	quickHandlers = 0
+	quickHandlers = 60
 	jobsAtOnce    = 150
+	replayTimeoutMs = 3000
 
 	semaphoreChanges  = "replay: not strict, with " + excuseSemaphore
 	semaphoreTimeouts = "excused: not strict, a replay waits for its timeout: " + excuseSemaphore
@@ -158,7 +159,7 @@ func (r *replays) listen() string {
 func (r *replays) disturb(commands []workerCommand, reports string, submitted <-chan struct{}) {
 	random := rand.New(rand.NewPCG(r.seed, 0))
 	start := func(i int) *worker {
-		settings := []string{"SCENARIO_REPORTS=" + reports, "SCENARIO_LEASE_MS=2000", "HOLDFAST_REPLAY_TIMEOUT_MS=3000",
+		settings := []string{"SCENARIO_REPORTS=" + reports, "SCENARIO_LEASE_MS=2000", fmt.Sprint("HOLDFAST_REPLAY_TIMEOUT_MS=", replayTimeoutMs),
 			fmt.Sprint("SCENARIO_DRAIN_MS=", 1+300*random.IntN(2))}
 		if r.mode == modeNoDelays {
 			settings = append(settings, "HOLDFAST_TEST_NO_DELAYS=1")
