@@ -149,12 +149,11 @@ func (h *history) stale(moment int) bool {
 	})
 }
 
-// strict reports whether the function of a node is replayed strictly at a moment. A function that has
+// strict reports whether the function of a node is replayed strictly at a moment. A step that has
 // failed may take another path when it runs again, and so may those inside it.
 func (h *history) strict(n *node, moment int) bool {
 	return h.versioned && h.mode != modeRelease && !h.before(moment, func(o observation) bool {
-		failed := h.node(o.Name)
-		return o.Type == "lenient" || o.Type == "fail" && (failed.Op == "fail" || h.inside(n, failed))
+		return o.Type == "lenient" || o.Type == "fail" && h.inside(n, h.node(o.Name))
 	})
 }
 

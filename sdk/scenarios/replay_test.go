@@ -40,8 +40,8 @@ var (
 )
 
 const (
-	quickHandlers = 60
-	jobsAtOnce    = 150
+	quickHandlers   = 60
+	jobsAtOnce      = 150
 	replayTimeoutMs = 3000
 
 	semaphoreChanges  = "replay: not strict, with " + excuseSemaphore
