@@ -1,4 +1,5 @@
 // Unwinds the handler of an attempt that is over, so that its finally blocks free limiters and locks.
+import { createHook } from "node:async_hooks";
 import { promiseHooks } from "node:v8";
 import { contexts, type Frame } from "./context.js";
 
@@ -72,7 +73,11 @@ function react(root: Frame): void {
 function installHooks(): void {
   if (installed) return;
   installed = true;
-  promiseHooks.createHook({ before: markReaction, settled: guardRejection });
+  // Before Node 24, only an async hook is sure to run once the context has been entered. From then on, it
+  // misses the promises that were created before it was enabled.
+  if (parseInt(process.versions.node) < 24) createHook({ before: markReaction }).enable();
+  else promiseHooks.onBefore(markReaction);
+  promiseHooks.onSettled(guardRejection);
 }
 
 function markReaction(): void {

@@ -1,5 +1,6 @@
 // Jobs whose handler declares a version.
 import assert from "node:assert/strict";
+import { createHook } from "node:async_hooks";
 import { describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { RetryableError, type Run } from "holdfast-sdk";
@@ -140,6 +141,8 @@ void describe("strict", { concurrency: true }, () => {
           await run.waitFor(name);
         } finally {
           await sleep(10);
+          // Enabling a hook, as a tracer may, changes the order of the promise hooks.
+          createHook({ init: nothing }).enable().disable();
         }
       };
       // No one awaits this promise when it rejects.
