@@ -184,7 +184,6 @@ export class Attempt {
       });
       const blocked = () => this.#halt !== undefined && frame.calls > 0 && this.delivery.empty;
       await this.until(() => (frame.returned || blocked()) && !this.stepInFlight(frame) && this.exchange.flushed);
-      if ("failure" in outcome && !this.#halt) await this.#recordRetry(outcome.failure);
     }
     this.#finishing = true;
     for (const cancel of this.timeouts) cancel();
@@ -217,15 +216,6 @@ export class Attempt {
       if (failure.causes?.length) this.recordInterruptions(frame);
       return { failure };
     }
-  }
-
-  /** The next run of a strict handler need not make the calls of one that has failed. */
-  async #recordRetry(failure: wire.Failure): Promise<void> {
-    const { trace, rules } = this.replay;
-    if (!rules.strict || rules.canceled || isFinal(failure) || !trace.hasEvents("")) return;
-    this.root.frame.order.happen("retried", "", performance.now());
-    // If it is not stored, the attempt has halted.
-    await this.exchange.storeTrace().catch(() => undefined);
   }
 
   /** Completes what a successor builds on, and reports whether there can be one. */

@@ -9,6 +9,8 @@ export class Cancellation {
   requested: string | undefined;
   /** The same, from when the handler has received it. */
   reason: string | undefined;
+  /** When the handler receives it at the latest, so that most of the time for its cleanup is left. */
+  deadline = Infinity;
 
   constructor(attempt: Attempt, interrupt: AbortController) {
     this.#attempt = attempt;
@@ -22,8 +24,10 @@ export class Cancellation {
   request(reason: string): void {
     if (this.requested !== undefined) return;
     this.requested = reason;
+    const { job, host, delivery } = this.#attempt;
+    this.deadline = performance.now() + (job.cleanup_ms ? job.cleanup_ms / 4 : host.delays.timeoutMs);
     if (this.awaited().length === 0) this.receive();
-    else this.#attempt.delivery.schedule();
+    else delivery.schedule();
   }
 
   /** Returns the functions that have to catch up before the handler receives the request. */

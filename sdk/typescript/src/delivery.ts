@@ -1,6 +1,6 @@
 import type { Attempt } from "./attempt.js";
 import { type Context, type Frame, Parked } from "./context.js";
-import { type Order, positionOf, type Ticket, tookMs } from "./order.js";
+import { longReplayMs, type Order, positionOf, type Ticket, tookMs } from "./order.js";
 import { Patience } from "./patience.js";
 import { maxTimerMs } from "./time.js";
 import type * as wire from "./wire.js";
@@ -97,6 +97,7 @@ export class Delivery {
     const { host, replay } = this.#attempt;
     if (!ended && !untraced) return 0;
     const paced = replay.paced && ended?.type === "received" ? order.beganAt + ended.at_ms : 0;
+    if (!replay.rules.strict && paced > order.beganAt + longReplayMs) return 0;
     return Math.max(paced, now + Math.random() * host.delays.jitterMs);
   }
 
@@ -163,6 +164,11 @@ export class Delivery {
 
   /** Does at most one thing that the handler can react to, and reports whether it has. */
   #act(now: number): boolean {
+    const { cancellation } = this.#attempt;
+    if (cancellation.pending && this.#passed(cancellation.deadline, now)) {
+      cancellation.receive();
+      return true;
+    }
     const index = this.#queue.findLastIndex((outcome) => !this.#withholds(outcome, now));
     const next = this.#queue[index];
     if (next && this.#isReady(next, now)) {
@@ -172,7 +178,7 @@ export class Delivery {
       next.resolve();
       return true;
     }
-    if (!next && this.#attempt.cancellation.receiveIfDue()) return true;
+    if (!next && cancellation.receiveIfDue()) return true;
     if (this.#release(now)) return true;
     for (const outcome of this.#queue) outcome.stalled ||= !outcome.loading;
     // No event expires while the worker itself delays the outcome that may lead to it.
@@ -187,7 +193,8 @@ export class Delivery {
     const { strict, canceled } = this.#attempt.replay.rules;
     const ordered = strict || (ticket.called !== undefined && !ticket.early && !canceled);
     if (!ordered && !this.#passed(this.#patience.until(call, now), now)) return false;
-    return this.#passed(notBefore, now) && !loading;
+    // A cancel request ends every pause.
+    return (this.#attempt.cancellation.requested !== undefined || this.#passed(notBefore, now)) && !loading;
   }
 
   /** Reports whether a time has come. Otherwise it arranges to look again then. */

@@ -5,6 +5,9 @@ import { nameOf } from "./path.js";
 import type { Event, History, PathEvents, Trace } from "./trace.js";
 import type * as wire from "./wire.js";
 
+/** How much of a long first run a replay repeats in real time, unless it has to. */
+export const longReplayMs = 60_000;
+
 /** What all functions of one run of the handler have in common. */
 export interface Rules {
   readonly trace: Trace;
@@ -222,7 +225,9 @@ export class Order {
     const { missing } = this;
     if (!missing) return Infinity;
     if (this.#awaited?.event !== missing) this.#awaited = { event: missing, since: now };
-    return this.#awaited.since + missing.at_ms + this.#rules.delays.timeoutMs;
+    const previousMs = this.#earlier[this.#next - 1]?.at_ms ?? 0;
+    const waitMs = Math.min(missing.at_ms, longReplayMs + Math.max(0, missing.at_ms - previousMs));
+    return this.#awaited.since + waitMs + this.#rules.delays.timeoutMs;
   }
 
   /** Gives up the events before a position, except those that are replayed strictly, and returns them. */

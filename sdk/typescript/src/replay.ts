@@ -166,12 +166,11 @@ export class Replay {
       order.happen("waived", missing.path, now);
       return;
     }
-    this.#leave(order);
     if (order.strict) this.#diverge(missing, `called "${displayPath(delivery.firstHeld ?? waiter.path)}"`);
-    else if (!this.restart) this.#waive(order, waiter.position, now);
+    else this.#waive(order, waiter.position, now);
   }
 
-  /** The function has made a new call, returned or let an event expire, while an event is missing. */
+  /** The function has made a new call or returned while an event is missing. */
   #leave(order: Order): void {
     this.#restartIfStruck(order);
     if (!this.paced && this.#attempt.delivery.overdue(performance.now())) this.#restart(true);

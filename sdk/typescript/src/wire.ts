@@ -114,6 +114,7 @@ export interface Attempt extends JournalPage {
   strict?: boolean;
   key_id?: string;
   late_call?: LateCall;
+  cleanup_ms?: number;
 }
 
 export interface Offer {

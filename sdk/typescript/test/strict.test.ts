@@ -65,17 +65,6 @@ void describe("strict", { concurrency: true }, () => {
     assert.equal(message, 'the handler did not call "refund" as it had before, but returned');
   });
 
-  test("a handler need not repeat the calls of a run that has failed", async (t) => {
-    const f = new Fixture(t, [node()]);
-    const job = f.app.job(f.kind, { version: 1 }, async (run) => {
-      const done = await run.step(`try ${run.attempt}`, () => run.attempt);
-      if (run.attempt === 1) throw new RetryableError("busy", "busy", { afterMs: 1 });
-      return done;
-    });
-    f.work({}, { HOLDFAST_REPLAY_TIMEOUT_MS: "3600000" });
-    assert.equal(await job.result((await job.submit(null)).id), 2);
-  });
-
   test("the start of a step is stored before it runs once calls have overlapped", async (t) => {
     const stored: string[] = [];
     const watching = await proxy(t, node(), async ({ body, forward }) => {

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Run } from "holdfast-sdk";
-import { codeOf, deferred, eventually, Fixture, proxy, recordOf, sharedNode, suspended } from "./helpers.js";
+import { codeOf, deferred, eventually, Fixture, recordOf, sharedNode, suspended } from "./helpers.js";
 
 const node = sharedNode();
 const nothing = () => null;
@@ -118,25 +118,6 @@ void describe("cancellation", { concurrency: true }, () => {
       assert.deepEqual(seen, [["interrupted", [{ status: "fulfilled", value: "paid" }], "paid"]]);
     });
   }
-
-  test("a handler that fails just before it gets another attempt to clean up", async (t) => {
-    const ids = deferred<string>();
-    const canceling = await proxy(t, node(), async ({ body, forward }) => {
-      if (body.includes('"retried"')) await f.app.cancel(await ids.promise);
-      return forward();
-    });
-    const f = new Fixture(t, [canceling]);
-    let released = 0;
-    const job = f.app.job(f.kind, { version: 1, cleanupTimeoutMs: 60_000 }, async (run) => {
-      ids.resolve(run.id);
-      await run.step("reserve", nothing);
-      if (run.attempt === 1) throw new Error("busy");
-      await run.waitFor("paid").catch(() => run.cleanup(() => run.step("release", () => released++)));
-    });
-    f.work();
-    const { state } = await f.app.wait((await job.submit(null)).id);
-    assert.deepEqual([state, released], ["cancelled", 1]);
-  });
 
   test("only the steps after it are marked as cleanup", async (t) => {
     const f = new Fixture(t, [node()]);
