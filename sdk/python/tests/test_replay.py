@@ -295,15 +295,15 @@ def test_a_strict_job_stops_at_a_divergence(app, cluster, kind, start, step, eff
     assert (app.sync.result(submitted, timeout=10), effects) == (1, ["old", "new"])
 
 
-def test_a_strict_handler_may_take_another_path_after_a_failure(app, kind, result, step):
+def test_a_job_stays_strict_after_a_failure(app, kind, start, step, effects, short_expiry):
     @app.job(kind, version=1)
     async def job(run, _):
-        if run.attempt == 1:
-            await step(run, "report the outage")
-            raise REPLAY
-        return await step(run, "work")
+        await step(run, "old" if run.attempt == 1 else "new")
+        raise REPLAY
 
-    assert result(job) == "work"
+    submitted = start(job)
+    eventually(lambda: app.sync.get(submitted).error_code == "replay_diverged")
+    assert effects == ["old"]
 
 
 def test_a_job_keeps_the_version_that_started_it(cluster, kind):

@@ -148,8 +148,6 @@ class Attempt:
         if self.cancellation.known_to_handler:
             return {"failure": {"code": "cancelled", "message": self.lease.cancel_reason}}
         if root.error:
-            if not is_final(root.error):
-                self.replay.note_handler_retry(root)
             return {"failure": await self.failure_in(root, root.error)}
         self.carry_on(root)
         try:
@@ -203,6 +201,8 @@ class Attempt:
                 await joined
             except asyncio.CancelledError as error:
                 canceled = error
+                if frame.call and frame.task:  # a thread's result would still count
+                    frame.call.give_up_early()
                 self.interrupt(frame)
             self.tasks.joins.remove(joined)
         return canceled

@@ -93,7 +93,9 @@ class Call:
         self.began = now()
         self.withheld_since: float | None = None
         self.budget: float | None = None
-        """How long a lenient replay waits for the handler to give it up again."""
+        """How long the instant mode waits for the handler to give it up again."""
+        self.due_since: float | None = None
+        """When the events before its `gave_up` had all happened."""
         self.held = False
         """It has not begun, so giving it up leaves no record."""
         self.recordable = True
@@ -103,7 +105,7 @@ class Call:
         self._latest_failure = attempt.journal.latest_failure
         self._joined_others = where.frame.calls > 0
         self._number = where.frame.count_call()
-        self._delivered = False
+        self._over = False
 
     @property
     def overlapped(self) -> bool:
@@ -131,12 +133,18 @@ class Call:
         if frame.quiet and not frame.calls:
             frame.quiet.set()
 
+    def give_up_early(self) -> None:
+        """Precedes the unwinding of a step's function, which a gather does not wait for."""
+        if not self.attempt.obstacle(self.where):  # a canceled job may have to enter it again
+            self._give_up()
+
     def _give_up(self) -> None:
         attempt, where, frame = self.attempt, self.where, self.where.frame
         if obstacle := attempt.obstacle(where):
             attempt.mark_told(where, obstacle)
-        if self.held or self._delivered:
+        if self.held or self._over:
             return
+        self._over = True
         if not obstacle:
             attempt.replay.note_strike(self)
         # asyncio gives no reason. Unless another call has failed, assume a timeout.
@@ -192,7 +200,7 @@ class Call:
         else:
             large = {}
         attempt.replay.note_outcome(self)
-        self._delivered = True
+        self._over = True
         attempt.check_halted(where)
         return {path: large.get(path) or attempt.journal.calls[path].get("value") for path in paths}
 

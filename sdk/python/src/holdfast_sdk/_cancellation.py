@@ -25,6 +25,7 @@ class Cancellation:
         self._attempt, self._root = attempt, root
         self._noticed = self._from_start = False
         self._received = False
+        self._deadline: float | None = None
         self._canceling: asyncio.Task[None] | None = None
         self._task_canceled = False
 
@@ -76,7 +77,10 @@ class Cancellation:
         behind = (
             f for f in attempt.frames() if (p := replay.missing(f)) is not None and p < before
         )
-        return min(map(replay.expiry_of, behind), default=0)
+        if self._deadline is None:  # the cleanup needs most of its time
+            share = attempt.lease.job.get("cleanup_ms", 0) / 4000
+            self._deadline = now() + (share or attempt.delays.expiry)
+        return min(min(map(replay.expiry_of, behind), default=0), self._deadline)
 
     def precedes_until(self, call: Call) -> float | None:
         """Withholds an outcome that the first run got after the cancellation."""

@@ -26,6 +26,7 @@ class Frame:
     attempt: Attempt
     path: str = ""
     caller: Position | None = None
+    call: Call | None = None
     task: asyncio.Task[Any] | None = None
     """Set while canceling it would interrupt the function, which is never so in a thread."""
     names: dict[str, bool] = field(default_factory=dict)

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import enum
+import math
 from typing import TYPE_CHECKING
 
 from ._errors import is_final, truncate
@@ -22,13 +23,15 @@ if TYPE_CHECKING:
 _MAX_RESTARTS = 3
 # A function that spends longer between two events may be racing against a clock.
 _DAWDLE_MS = 50
+# How much of a long first run a replay sits out, so that a deploy does not tie up the slots.
+_PATIENCE_MS = 60_000
 # A cancellation this soon after an outcome may be the handler's reaction to it.
 _REACTION_SECONDS = 0.1
 
 
 class Mode(enum.IntEnum):
     INSTANT = 0
-    """A lenient replay does not wait long for a timeout, and delivers an error in its place."""
+    """A replay has a budget of time for timeouts, and beyond that delivers errors instead."""
     WITHHOLDING = 1
     """Every call that was given up is withheld until its caller gives it up again."""
     PACED = 2
@@ -52,7 +55,8 @@ class Replay:
         """An outcome with a `gave_up` has been delivered."""
         self._overheld = False
         """An outcome has been withheld for longer than its call took."""
-        self._budget = self._attempt.delays.expiry
+        timeout = self._attempt.lease.job.get("timeout_ms") or math.inf
+        self._budget = timeout / 2000 if self.strict else self._attempt.delays.expiry
         """How long it may still wait for timeouts in the instant mode."""
         self._spent_until = 0.0
         self._found = ""
@@ -90,14 +94,6 @@ class Replay:
         # A strict run that has failed halfway through its replay has done nothing new.
         if not self._strictly(frame, frame.order.missing()):
             self._happen(frame, frame.event("retried"))
-
-    def note_handler_retry(self, root: Frame) -> None:
-        """Stores a `retried`, which costs a write, if the next replay depends on it."""
-        events = self.trace.events
-        matters = self.strict or self.trace.last_gave_up >= 0
-        if matters and events and events[-1][:2] != ("retried", ""):
-            self.note_retry(root)
-            self._attempt.advancer.store_trace()
 
     def _happen(self, frame: Frame, event: Event) -> None:
         if self.traced and not self._attempt.halted:
@@ -214,7 +210,7 @@ class Replay:
             missing = self.missing(frame)
             if missing is None or missing >= place:
                 return self._await_give_up(call)
-            limit = float("inf") if self._strictly(frame, missing) else self._limit(call, missing)
+            limit = math.inf if self._strictly(frame, missing) else self._limit(call, missing)
             if now() >= limit:
                 return self._await_give_up(call)
             if until := self._await_missing(frame, place):
@@ -228,7 +224,7 @@ class Replay:
         if self.is_untraced(call) or not order.overlapped(call.path, call.origin, call.overlapped):
             return 0
         if not order.is_early(call.path):
-            return float("inf")
+            return math.inf
         frame.early_since = frame.early_since or now()
         return frame.early_since + self._attempt.delays.early + order.lead_ms(missing) / 1000
 
@@ -253,7 +249,13 @@ class Replay:
         assert missing is not None
         if frame.awaited[0] != missing:
             frame.awaited = missing, now()
-        return frame.awaited[1] + frame.order[missing].at_ms / 1000 + self._attempt.delays.expiry
+        return frame.awaited[1] + self._allowance(frame, missing)
+
+    def _allowance(self, frame: Frame, position: int) -> float:
+        """Returns for how many seconds the replay waits for an event."""
+        order = frame.order
+        ms = min(order[position].at_ms, _PATIENCE_MS + order.since_previous_ms(position))
+        return ms / 1000 + self._attempt.delays.expiry
 
     def _give_up_of(self, call: Call) -> int | None:
         """Returns the position of the `gave_up` that this run has yet to repeat for a call."""
@@ -263,26 +265,32 @@ class Replay:
         if order.earlier("received", call.path) is not None:
             return None
         position = order.earlier("gave_up", call.path)
-        # What a failed run gave up is made again, unless its interruption has been recorded.
-        if position is None or order.binding(position):
+        if position is None or self._attempt.journal.interrupted(call.path):
             return position
-        return position if self._attempt.journal.interrupted(call.path) else None
+        # Otherwise a retry would repeat the timeout with which the function has failed.
+        return position if order.acted_on(position) else None
 
     def _await_give_up(self, call: Call) -> float | None:
         if (position := self._give_up_of(call)) is None:
             return None
-        frame = call.where.frame
-        if self._withholds_fully(frame, position):
-            until = call.began + frame.order[position].at_ms / 1000 + self._attempt.delays.expiry
-        else:
-            if call.budget is None:
-                affordable = frame.order.lasted_ms(position) / 1000 <= self._budget
-                call.budget = self._budget if affordable else 0
-            until = call.began + call.budget
-        return until if now() < until else None
-
-    def _withholds_fully(self, frame: Frame, give_up: int) -> bool:
-        return self.mode is not Mode.INSTANT or self._strictly(frame, give_up)
+        attempt, frame = self._attempt, call.where.frame
+        if call.budget is None and self.mode is Mode.INSTANT:
+            affordable = frame.order.lasted_ms(position) / 1000 <= self._budget
+            call.budget = self._budget if affordable else 0
+        call.due_since = call.due_since or now()
+        lasted = frame.order.lasted_ms(position) / 1000
+        expires = call.due_since + max(
+            self._allowance(frame, position), lasted + attempt.delays.expiry
+        )
+        spent = math.inf if call.budget is None else call.began + call.budget
+        if now() < min(expires, spent):
+            return min(expires, spent)
+        if now() < spent and self._strictly(frame, position):
+            if attempt.cancellation.withheld:
+                attempt.cancellation.receive()
+            else:
+                self._diverge(frame.order[position], "waited")
+        return None
 
     def not_before(self, call: Call) -> float:
         """Returns the earliest time for an outcome whose turn has come."""
@@ -292,18 +300,20 @@ class Replay:
         received = order.earlier("received", call.path) if self.mode is Mode.PACED else None
         if received is None:
             return earliest
-        return max(earliest, frame.began + order[received].at_ms / 1000)
+        ms = order[received].at_ms if self.strict else min(order[received].at_ms, _PATIENCE_MS)
+        return max(earliest, frame.began + ms / 1000)
 
     # Ending calls.
 
     def note_outcome(self, call: Call) -> None:
         frame = call.where.frame
         given_up = frame.order.replays and self._review_outcome(call)
-        interrupted = self._attempt.journal.interrupted(call.path)
-        if interrupted:
+        if self._attempt.journal.interrupted(call.path):
+            # It may also be that of another function, which this one will never give up itself.
+            given_up |= call.path in frame.abandoned or (not self.strict and self.is_untraced(call))
             frame.abandoned.add(call.path)
         # A `received` would keep later replays from waiting for the caller to give the call up.
-        type: EventType = "gave_up" if interrupted or given_up else "received"
+        type: EventType = "gave_up" if given_up else "received"
         self.note(frame, type, call.path, call.overlapped)
 
     def _review_outcome(self, call: Call) -> bool:
@@ -316,7 +326,7 @@ class Replay:
         give_up = self._give_up_of(call)
         if give_up is None:
             attempt.tasks.vouch()
-        elif not self._withholds_fully(frame, give_up):
+        elif self.mode is Mode.INSTANT:
             self._instant = True
             attempt.tasks.doubt(frame)
         return give_up is not None
@@ -328,6 +338,9 @@ class Replay:
     def _is_overheld(self, call: Call) -> bool:
         order = call.where.frame.order
         if call.withheld_since is None or not call.was_done or self._give_up_of(call) is not None:
+            return False
+        place = order.place(call.path)
+        if not self.strict and place < order.end and order[place].at_ms > _PATIENCE_MS:
             return False
         took = order.took_ms(call.path) / 1000
         return not order.is_early(call.path) and now() - call.withheld_since > took
@@ -431,11 +444,8 @@ class Replay:
         if attempt.cancellation.withheld:
             attempt.cancellation.receive()
             return
-        if attempt.cancellation.reason is None:
-            if self._instant:
-                self._restart(Mode.WITHHOLDING)
-            elif self._overheld and not self._has_paced:
-                self._restart(Mode.PACED)
+        if self._instant and attempt.cancellation.reason is None:
+            self._restart(Mode.WITHHOLDING)
         if not attempt.halted and not self._waive(frame, missing, before):
             self._diverge(order[missing], "waited")
 
@@ -462,7 +472,7 @@ class Replay:
         if self._attempt.halted:
             return
         found = f"called {self._found!r}" if self._found else did
-        wanted = "call" if missing.type == "called" else "get the outcome of"
+        wanted = {"called": "call", "gave_up": "give up"}.get(missing.type, "get the outcome of")
         message = f"the replay {found}, but did not {wanted} {missing.path!r} as recorded"
         self._attempt.fail("replay_diverged", truncate(message))
 

@@ -71,7 +71,7 @@ async def _complete(
             return
         retries = journal.calls.get(path, {}).get("retries", 0)
         record: Message = {"path": path, "after": journal.latest_failure, **call.marks}
-        frame = Frame(attempt, path, where, cleans_up=cleans_up)
+        frame = Frame(attempt, path, where, call, cleans_up=cleans_up)
         canceled = await _run(attempt, where, frame, function, args, options.get("timeout"))
         record["took_ms"] = max(1, frame.elapsed_ms())
         if not frame.error and not frame.told:

@@ -228,18 +228,25 @@ class Order:
             return 0
         return max(0, self[received].at_ms - self[called].at_ms)
 
+    def acted_on(self, give_up: int) -> bool:
+        """Reports whether the run that gave a call up went on to make a call or get an outcome."""
+        own = self._trace.functions[self.step]
+        later = (self[p].type for p in own[bisect_left(own, give_up) :] if p < self.end)
+        following = (type for type in later if type in ("called", "received", "retried"))
+        return next(following, "retried") != "retried"
+
     def lasted_ms(self, give_up: int) -> int:
         """Returns how long the function waited for a call before it gave it up."""
         called = self.earlier("called", self[give_up].path)
         if called is None:
-            return self._since_previous_ms(give_up)
+            return self.since_previous_ms(give_up)
         return max(0, self[give_up].at_ms - self[called].at_ms)
 
     def lead_ms(self, position: int) -> int:
         """Returns how long the function took to make a call, after the event before it."""
-        return self._since_previous_ms(position) if self[position].type == "called" else 0
+        return self.since_previous_ms(position) if self[position].type == "called" else 0
 
-    def _since_previous_ms(self, position: int) -> int:
+    def since_previous_ms(self, position: int) -> int:
         own = self._trace.functions[self.step]
         index = bisect_left(own, position)
         return max(0, self[position].at_ms - (self[own[index - 1]].at_ms if index else 0))
