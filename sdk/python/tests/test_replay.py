@@ -273,6 +273,33 @@ def test_a_timer_does_not_win_against_a_withheld_outcome(
     assert "after timer" not in effects
 
 
+def test_a_timer_does_not_choose_the_argument_of_a_recorded_call(
+    app, kind, replay_once, result, step
+):
+    runs = []
+
+    @app.job(kind, version=1)
+    async def job(run, _):
+        runs.append(run.attempt)
+
+        async def hurried():
+            winner, tasks = await first(step(run, "card", 0.02), asyncio.sleep(0.3, "timer"))
+            await step(run, "notify")
+            await asyncio.wait(tasks[:1])
+            tasks[1].cancel()
+            return winner
+
+        async def slow_once():
+            await asyncio.sleep(0.5 if len(runs) == 2 else 0)
+            await step(run, "other")
+
+        winner, _ = await asyncio.gather(hurried(), slow_once())
+        await replay_once(run)
+        return winner
+
+    assert result(job) == "card"
+
+
 def test_a_strict_job_stops_at_a_divergence(app, cluster, kind, start, step, effects, short_expiry):
     @app.job(kind, version=1)
     async def job(run, _):

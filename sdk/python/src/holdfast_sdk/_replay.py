@@ -146,6 +146,7 @@ class Replay:
             attempt.kind.absent.discard(name_of(path))
         if frame.order.knows(path):
             attempt.tasks.vouch()
+            self._check_overtaking(frame, path)
             return True
         if frame.order.replays and self._is_new(frame, path):
             self._check_departure(frame)
@@ -433,6 +434,24 @@ class Replay:
             self._restart(Mode.WITHHOLDING)
         elif missing and not self._has_paced and self._has_overheld():
             self._restart(Mode.PACED)
+
+    def _check_overtaking(self, frame: Frame, path: str) -> None:
+        """Restarts a strict handler that makes a recorded call without an overdue earlier outcome.
+
+        A timeout may have won against that outcome, on a path that makes the same calls.
+        """
+        order = frame.order
+        called, missing = order.earlier("called", path), self.missing(frame)
+        if called is None or missing is None or missing >= called:
+            return
+        if not self._restartable or not self._strictly(frame, missing):
+            return
+        for call in self._attempt.ordering.calls():
+            overtaken = call.where.frame is frame and order.place(call.path) < called
+            if overtaken and self._is_overheld(call):
+                frame.struck = call
+                self.restart_if_struck(frame)
+                return
 
     def _has_overheld(self) -> bool:
         return self._overheld or any(map(self._is_overheld, self._attempt.ordering.calls()))
