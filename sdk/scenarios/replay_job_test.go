@@ -139,7 +139,7 @@ func (j *watchedJob) run() error {
 			return nil
 		case len(stops) >= mostStops && !j.record.Runs.Lenient:
 			j.note("lenient", "")
-			j.update(registry.ProcessUpdate{Lenient: true})
+			j.update(registry.ProcessUpdate{Lenient: true, NotBefore: new(registry.Moment)})
 		case j.record.Runs.Parked != nil && j.silence() > 2*time.Second:
 			j.wake()
 		}
@@ -151,10 +151,14 @@ func (j *watchedJob) run() error {
 // noteStops notes the attempts that have diverged or restarted too often, by their fencing tokens.
 func (j *watchedJob) noteStops(stops map[uint64]bool) {
 	for _, lease := range j.record.Runs.PastLeases {
-		restarted := lease.Code == rules.FailureReplayRestarted && j.replays.mode == modeNoDelays
-		if (lease.Code == rules.FailureReplayDiverged || restarted) && !stops[lease.FencingToken] {
-			stops[lease.FencingToken] = true
+		if !rules.ReplayFailure(lease.Code) || !j.plan.versioned || stops[lease.FencingToken] {
+			continue
+		}
+		stops[lease.FencingToken] = true
+		if lease.Code == rules.FailureReplayDiverged {
 			j.note("stopped", lease.Message)
+		} else {
+			j.note("restarted too often", lease.Message) // a busy worker may cause that
 		}
 	}
 }

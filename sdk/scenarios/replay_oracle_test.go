@@ -311,7 +311,7 @@ func (h *history) checkEnd() []finding {
 		return nil
 	case state.Terminal():
 		return []finding{violation("the job fails", nil, "%s: %s", h.record.Status.AwaitOutput.Code, h.record.Status.AwaitOutput.Message)}
-	case h.mode == modeNoDelays && h.any(ofType("stopped")):
+	case h.mode == modeNoDelays && (h.any(ofType("stopped")) || h.any(ofType("restarted too often"))):
 		return nil
 	}
 	for _, n := range h.nodes {
