@@ -290,10 +290,8 @@ func (h *history) checkCleanup() (found []finding) {
 	if h.strict(cleanup, end) && undone < fmt.Sprint(done) {
 		found = append(found, violation("a cleanup misses a step", cleanup, "it undoes %s of %d at %d", undone, done, began))
 	}
-	if h.releaseTookPart() {
-		for i := range found {
-			found[i].excuse = excuseRelease
-		}
+	for i := range found {
+		found[i].excuse = h.excuseForAnyReplay()
 	}
 	return found
 }
