@@ -76,16 +76,20 @@ func BenchmarkJobs(b *testing.B) {
 
 // BenchmarkRuns has callers that each submit a job with steps, and await its result.
 func BenchmarkRuns(b *testing.B) {
-	for _, c := range []struct{ callers, steps int }{{1, 0}, {1, 10}, {64, 3}, {512, 3}} {
-		b.Run(fmt.Sprintf("callers=%d/steps=%d", c.callers, c.steps), func(b *testing.B) {
+	for _, c := range []struct{ callers, steps, version int }{{1, 0, 0}, {1, 10, 0}, {64, 3, 0}, {64, 3, 1}, {512, 3, 0}, {512, 3, 1}} {
+		b.Run(fmt.Sprintf("callers=%d/steps=%d/version=%d", c.callers, c.steps, c.version), func(b *testing.B) {
+			var options []work.HandlerOption
+			if c.version > 0 {
+				options = append(options, work.HandlerVersion(c.version))
+			}
 			cluster := dialCluster(b)
 			w := work.NewWorker(cluster, work.WithConcurrency(max(c.callers, work.DefaultConcurrency)))
-			work.Handle(w, "run", func(ctx context.Context, run *work.Run, steps int) (n int, err error) {
+			work.HandleWith(w, "run", func(ctx context.Context, run *work.Run, steps int) (n int, err error) {
 				for i := 0; i < steps && err == nil; i++ {
 					n, err = work.Do(ctx, run, fmt.Sprint("step", i), func(context.Context) (int, error) { return n + 1, nil })
 				}
 				return n, err
-			})
+			}, options...)
 			ctx, stop := context.WithCancel(b.Context())
 			var worker sync.WaitGroup
 			defer worker.Wait()
