@@ -97,8 +97,13 @@ func (f *Future[T]) Await(ctx context.Context) (T, error) {
 	if err != nil && err == c.stop {
 		return none, err
 	}
-	if stop := c.receive(ctx, path, outcome, f.firstFailure(c, outcome), replayed); stop != nil {
-		return none, stop
+	if !replayed || c.racing != nil {
+		c.readyMs = c.replay.ReadyMs(outcome)
+	}
+	if !f.impliedSuccess() {
+		if stop := c.receive(ctx, path, outcome, f.firstFailure(c, outcome), replayed); stop != nil {
+			return none, stop
+		}
 	}
 	f.awaited, f.interrupted = true, f.child != nil && f.path == path && outcome.Kind == journal.KindInterrupted
 	return value, err

@@ -242,7 +242,7 @@ func (c *call) prepareRun(ctx context.Context, path journal.Path, first bool) er
 	err := c.prepare(ctx, path.String())
 	if err == nil && c.run.journal.trace.Stored() < c.mustStore {
 		if err := c.run.storeTrace(ctx, c.mustStore); err != nil {
-			return c.end(err)
+			return c.writeError(&journal.Entry{Path: path}, err)
 		}
 		err = c.prepare(ctx, path.String())
 	}

@@ -58,7 +58,8 @@ type Run struct {
 	cancelling, abandoning *string
 	draining, ended        bool
 	// withholdsCancel keeps a cancel request from the handler's context during the prelude of a replay.
-	withholdsCancel bool
+	withholdsCancel  bool
+	withholdingTimer *time.Timer
 	// parking is what the suspended job waits for; see [suspension] for plainParking.
 	parking, plainParking *registry.Parking
 	provisional           *provisional
@@ -194,7 +195,11 @@ func (r *Run) start(stop context.CancelCauseFunc, withholdsCancel bool) {
 // deliverCause cancels the handler's context if there is a reason. The caller holds the lock.
 func (r *Run) deliverCause() {
 	onlyCanceled := r.cause == ErrCancelRequested && !r.draining && !r.ended && r.abandoning == nil
-	if r.stop != nil && r.cause != nil && !(onlyCanceled && r.withholdsCancel) {
+	switch {
+	case r.stop == nil || r.cause == nil:
+	case onlyCanceled && r.withholdsCancel:
+		r.limitWithholding()
+	default:
 		r.stop(r.cause)
 	}
 }

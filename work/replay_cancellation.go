@@ -1,6 +1,7 @@
 package work
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -42,6 +43,7 @@ func (p *pass) passPrelude(event journal.Event) {
 
 // endPrelude lets a cancellation reach the handler.
 func (p *pass) endPrelude() {
+	p.caughtUp = p.caughtUp || p.prelude != nil && p.prelude.Over() && !p.run.cancelDelivered()
 	p.stopPrelude()
 	p.run.releaseCancellation()
 	p.notify()
@@ -56,7 +58,9 @@ func (p *pass) stopPrelude() {
 
 // awaitPrelude keeps a step of a canceled job from starting again before the handler knows.
 func (c *call) awaitPrelude() {
-	c.waitUntil(func() bool { return c.prelude == nil || c.stop != nil || !c.run.stopRequested() })
+	for c.stop == nil && c.run.cancelWithheld() {
+		c.doze(context.Background(), nil, c.nextChange(), recheckInterval)
+	}
 }
 
 // noteCancellation precedes each event, because the context is canceled without the journal's lock.
@@ -73,9 +77,27 @@ func (r *Run) cancelDelivered() bool {
 	return r.cancelling != nil && !r.withholdsCancel
 }
 
+// cancelWithheld reports whether the job is canceled, and the handler does not know yet.
+func (r *Run) cancelWithheld() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.cancelling != nil && r.withholdsCancel
+}
+
+// limitWithholding leaves the cleanup most of its time, however slow the replay is. The caller holds the lock.
+func (r *Run) limitWithholding() {
+	if r.withholdingTimer == nil {
+		limit := cmp.Or(durationOf(r.process.Policy.CleanupMs)/4, r.worker.delays.timeout)
+		r.withholdingTimer = time.AfterFunc(limit, r.releaseCancellation)
+	}
+}
+
 func (r *Run) releaseCancellation() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.withholdsCancel = false
+	if r.withholdingTimer != nil {
+		r.withholdingTimer.Stop()
+	}
+	r.withholdsCancel, r.withholdingTimer = false, nil
 	r.deliverCause()
 }

@@ -3,7 +3,6 @@ package work
 import (
 	"fmt"
 	"os"
-	"slices"
 	"strconv"
 	"sync"
 	"time"
@@ -50,12 +49,19 @@ func (p *pass) strict() bool { return p.run.journal.trace.Strict && !p.run.cance
 // unordered reports whether the handler may skip any recorded call, because it has a canceled context
 // where the first run had none.
 func (p *pass) unordered() bool {
-	return p.beganCanceled || !p.run.journal.trace.Strict && p.run.stopRequested()
+	if !p.run.journal.trace.Strict {
+		return p.run.stopRequested()
+	}
+	return !p.caughtUp && p.run.cancelDelivered()
 }
 
 // restartIfMisled restarts the handler if the timing of this pass may have changed its path.
 func (c *call) restartIfMisled() error {
-	c.overdue = c.overdue || slices.ContainsFunc(c.step.turns, (*turn).overdue)
+	for _, t := range c.step.turns {
+		if t.overdue() {
+			c.noteOverdue(t)
+		}
+	}
 	switch {
 	case c.instantlyGivenUp && c.mode == instant:
 		return c.restartIn(withholding)
@@ -63,6 +69,13 @@ func (c *call) restartIfMisled() error {
 		return c.restartIn(paced)
 	}
 	return nil
+}
+
+func (p *pass) noteOverdue(t *turn) { p.overdue = p.overdue || p.mayPace(t) }
+
+// mayPace reports whether a paced pass would repeat the time before an outcome.
+func (p *pass) mayPace(t *turn) bool {
+	return t.Event == nil || p.strict() || durationOf(t.Event.AtMs) < longestDelayOutsideSteps
 }
 
 func (c *call) restartIn(mode replayMode) error {
@@ -85,8 +98,14 @@ func (c *call) expire(owner *stepRun, gap *journal.Gap, t *turn) error {
 		c.endPrelude() // nothing may block a cleanup
 		return nil
 	}
-	if err := c.restartIfMisled(); err != nil {
-		return err
+	// That this turn is overdue says nothing, but an instant interruption may have cost the call.
+	if c.instantlyGivenUp && c.mode == instant {
+		if err := c.restartIn(withholding); err != nil {
+			return err
+		}
+	}
+	for _, waiting := range c.step.turns {
+		waiting.withheld = waiting.withheld && gap.Strict && !gap.Skippable
 	}
 	if gap.Skippable {
 		owner.order.Waive(gap.Position + 1)

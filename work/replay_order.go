@@ -24,6 +24,9 @@ const (
 	// former in a function with many outcomes.
 	reactionTime   = 5 * time.Millisecond
 	reactionBudget = time.Second
+	// longestDelayOutsideSteps is how long a branch is assumed to sleep while others run steps. Beyond it, a
+	// strict job relies on a paced pass, and a lenient one is not slowed down.
+	longestDelayOutsideSteps = time.Minute
 	// breakJitter bounds the random delay of a recorded outcome under `holdfast break`.
 	breakJitter = 20 * time.Millisecond
 )
@@ -58,6 +61,8 @@ type turn struct {
 	// withheld is set once it has waited for a missing event. began is when its call did.
 	withheld bool
 	began    time.Time
+	// queued is set once it has waited for another turn.
+	queued bool
 }
 
 // overdue reports whether an outcome has been withheld for longer than its call took in the first run.
@@ -170,7 +175,13 @@ func (c *call) receive(ctx context.Context, path journal.Path, outcome, failure 
 	if order.Delivered(path) {
 		return nil
 	}
-	t := &turn{Place: order.PlaceOf(path, replayed), path: path, rank: cmp.Or(outcome.Sequence, math.MaxUint64), began: c.began}
+	t := &turn{path: path, rank: cmp.Or(c.readyMs, outcome.Sequence), began: c.began}
+	if replayed {
+		t.Place = order.PlaceOf(path, outcome)
+	} else {
+		t.Place = order.PlaceOf(path, nil)
+	}
+	c.leaveRace()
 	ordered := false
 	if order.Replays() && c.stop == nil {
 		err := c.inTurn(ctx, t, func() error {
@@ -202,26 +213,26 @@ func timedOut(ctx context.Context) bool { return errors.Is(ctx.Err(), context.De
 
 // keepTime delays an outcome whose turn has come, as far as the first run and the mode require.
 func (c *call) keepTime(ctx context.Context, t *turn, replayed bool) error {
-	if !replayed {
+	if !replayed && !t.queued {
 		return nil
 	}
 	gaveUp := t.Event != nil && t.Event.Type == journal.GaveUp
 	if t.overdue() {
-		c.overdue = true
+		c.noteOverdue(t)
 		if c.wasLive && timedOut(ctx) {
 			if err := c.restartIfMisled(); err != nil {
 				return err
 			}
 		}
 	}
+	if c.mode == paced && t.Event != nil && !gaveUp && c.mayPace(t) {
+		c.pause(c.root.ctx, durationOf(t.Event.AtMs)-time.Since(c.step.began))
+	}
 	pause := c.reactionPause(t)
-	if c.mode == paced && t.Event != nil && !gaveUp {
-		pause = max(pause, durationOf(t.Event.AtMs)-time.Since(c.step.began))
-	}
 	if c.run.worker.kit != "" {
-		pause += rand.N(breakJitter)
+		pause = max(0, pause) + rand.N(breakJitter)
 	}
-	c.pause(context.WithoutCancel(ctx), pause)
+	c.pause(context.Background(), pause)
 	if gaveUp && ctx.Done() != nil {
 		return c.awaitGivingUp(ctx, t)
 	}
@@ -251,7 +262,15 @@ func (c *call) reactionPause(t *turn) time.Duration {
 // awaitGivingUp lets the caller's context end again, as it had before the first run got the outcome.
 func (c *call) awaitGivingUp(ctx context.Context, t *turn) error {
 	delays := c.run.worker.delays
-	if c.mode != instant || t.Strict && c.strict() {
+	began, strict, budget := time.Now(), t.Strict && c.strict(), delays.timeout
+	defer func() { c.repeatedTimeouts += time.Since(began) }()
+	limit := durationOf(c.run.process.Policy.AttemptMs)
+	if strict && limit > 0 {
+		budget = limit / 2 // the timeouts of all earlier attempts add up
+	}
+	left := budget - c.repeatedTimeouts
+	affordable := durationOf(t.TookMs) < left
+	if c.mode != instant || strict && (limit == 0 || affordable) {
 		c.pause(ctx, durationOf(t.Event.AtMs)+delays.timeout)
 		if err := c.stopError(); err != nil || ctx.Err() != nil || !t.Strict || c.run.stopRequested() {
 			return err
@@ -259,10 +278,8 @@ func (c *call) awaitGivingUp(ctx context.Context, t *turn) error {
 		return c.diverge(fmt.Sprintf("a live context for %q", t.path), "its cancellation or timeout")
 	}
 	// Short timeouts are cheap to repeat. A group's cancellation follows its first error within moments.
-	began := time.Now()
-	if left := delays.timeout - c.repeatedTimeouts; durationOf(t.TookMs) < left {
+	if affordable {
 		c.pause(ctx, left)
-		c.repeatedTimeouts += time.Since(began)
 	} else if !t.Event.Deadline && ctx.Done() != c.step.ctx.Done() {
 		c.pause(ctx, delays.scale(maxRankDelay))
 	}
@@ -273,7 +290,7 @@ func (c *call) awaitGivingUp(ctx context.Context, t *turn) error {
 // pause returns after d, or when ctx is done or the attempt has to end.
 func (c *call) pause(ctx context.Context, d time.Duration) {
 	for until := time.Now().Add(d); d > 0 && ctx.Err() == nil && c.stop == nil && c.run.trouble() == nil; d = time.Until(until) {
-		c.doze(ctx, nil, c.nextChange(), d)
+		c.doze(ctx, nil, c.nextChange(), min(d, recheckInterval))
 	}
 }
 
@@ -305,6 +322,7 @@ func (c *call) inTurn(ctx context.Context, t *turn, first func() error) error {
 		}
 		t.withheld = t.withheld || gap != nil
 		if s.turns[0] != t {
+			t.queued = true
 			c.doze(ctx, t.wake, nil, patience)
 			continue
 		}
@@ -369,7 +387,7 @@ func (c *call) timeLeft(owner *stepRun, gap *journal.Gap) time.Duration {
 		owner.gapAt, owner.gapSince = gap.Position, time.Now()
 	}
 	delays := c.run.worker.delays
-	return delays.scale(durationOf(gap.AtMs)) + delays.timeout - time.Since(owner.gapSince)
+	return delays.scale(min(durationOf(gap.AtMs), durationOf(gap.DelayMs)+longestDelayOutsideSteps)) + delays.timeout - time.Since(owner.gapSince)
 }
 
 // doze releases the lock until one of the channels is ready, ctx is done, or d has passed.

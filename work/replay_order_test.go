@@ -21,6 +21,12 @@ func (s script) take(ctx context.Context, name string, d time.Duration) error {
 	return err
 }
 
+// takeRegardless is take for a step that ignores its context.
+func (s script) takeRegardless(ctx context.Context, name string, d time.Duration) error {
+	_, err := work.Do(ctx, s.run, name, func(context.Context) (string, error) { return s.slow(name, d)(context.Background()) })
+	return err
+}
+
 func (s script) replaying() bool { return s.run.Attempt() > 1 }
 
 // race returns the index of the branch that returns first, and a function that waits for the others.
@@ -379,4 +385,91 @@ func TestMap_RejectsAnInvalidLimitAndReportsAPanic(t *testing.T) {
 			return work.Map(ctx, s.run, "items", []int{1}, limit, func(context.Context, int) (int, error) { panic("no") })
 		}, func(s *scenario) { s.fails(want, "") }, work.Attempts(1))
 	}
+}
+
+func TestReplayOrder_RetriedStepDoesNotRepeatItsTimeout(t *testing.T) {
+	playBoth(t, func(ctx context.Context, s script) (any, error) {
+		return work.Do(ctx, s.run, "outer", func(ctx context.Context) (string, error) {
+			if err := s.takeRegardless(ctx, "upload", 3*time.Second); err != nil {
+				return "", err
+			}
+			return "ok", s.do(ctx, "publish", nil)
+		}, work.StepTimeout(2*time.Second), work.StepAttempts(6))
+	}, func(s *scenario) { s.completes("ok") })
+}
+
+func TestReplayOrder_RetriedHandlerDoesNotRepeatItsTimeout(t *testing.T) {
+	playBoth(t, func(ctx context.Context, s script) (any, error) {
+		ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+		defer cancel()
+		err := group(ctx, func(ctx context.Context) error { return s.takeRegardless(ctx, "a", 11*time.Second) },
+			func(ctx context.Context) error { return s.takeRegardless(ctx, "b", 12*time.Second) })
+		if err != nil {
+			return nil, err
+		}
+		return "ok", s.do(ctx, "publish", nil)
+	}, func(s *scenario) { s.completes("ok") }, work.Attempts(6))
+}
+
+func TestReplayOrder_RepeatedTimeoutsStayWithinTheAttemptTimeout(t *testing.T) {
+	playBoth(t, func(ctx context.Context, s script) (any, error) {
+		for i := range 5 {
+			ctx := work.Scope(ctx, fmt.Sprint(i))
+			limited, cancel := context.WithTimeout(ctx, 20*time.Second)
+			_ = s.take(limited, "poll", time.Hour)
+			cancel()
+			if err := s.nap(ctx); err != nil {
+				return nil, err
+			}
+		}
+		return "ok", nil
+	}, func(s *scenario) { s.completes("ok") }, work.AttemptTimeout(time.Minute), work.Attempts(3))
+}
+
+func TestReplayOrder_DeployDoesNotRepeatTheTimeOfALongStep(t *testing.T) {
+	for _, change := range []string{"add", "remove"} {
+		t.Run(change, func(t *testing.T) {
+			play(t, func(ctx context.Context, s script) (any, error) {
+				_ = s.take(ctx, "render", 30*time.Minute)
+				_ = group(ctx, func(ctx context.Context) error { return s.do(ctx, "a", nil) }, func(ctx context.Context) error {
+					if change == "remove" && s.deployed.Load() {
+						return nil
+					}
+					return s.take(ctx, "b", time.Second)
+				}, func(ctx context.Context) error { return s.take(ctx, "c", 2*time.Second) })
+				if change == "add" && s.deployed.Load() {
+					_ = s.do(ctx, "new", nil)
+				}
+				return "ok", s.listen(ctx, "go")
+			}, func(s *scenario) {
+				time.Sleep(time.Hour)
+				s.deployed.Store(true)
+				s.signal("go", nil)
+				s.finishesWithin(70*time.Second, "ok")
+			})
+		})
+	}
+}
+
+func TestReplayOrder_ContinueDoesNotWaitForAChildOfAGroup(t *testing.T) {
+	playBoth(t, func(ctx context.Context, s script) (any, error) {
+		if s.run.ID() != "job" {
+			return 1, nil
+		}
+		_ = s.take(ctx, "render", 10*time.Minute)
+		a := work.Spawn[int](ctx, s.run, "a", "job", nil)
+		if _, err := work.All(ctx, a); err != nil {
+			return nil, err
+		}
+		err := group(ctx, func(ctx context.Context) error { return s.take(ctx, "x", 2*time.Second) }, func(ctx context.Context) error {
+			time.Sleep(time.Millisecond)
+			_, err := a.Await(ctx)
+			return errors.Join(err, s.do(ctx, "one", nil))
+		})
+		return "ok", errors.Join(err, s.do(ctx, "last", s.down()))
+	}, func(s *scenario) {
+		s.fails("down", "")
+		check(s.T, s.resume(registry.Continuation{}))
+		s.finishesWithin(time.Minute, "ok")
+	})
 }

@@ -37,8 +37,8 @@ type pass struct {
 	// prelude is nil unless the job's cancellation is withheld.
 	prelude      *journal.Prelude
 	preludeTimer *time.Timer
-	// beganCanceled means that the handler got a canceled context from the start.
-	beganCanceled   bool
+	// caughtUp means that the handler has repeated the prelude with a live context, if there was one.
+	caughtUp        bool
 	warnedOfVersion bool
 	replaying
 	suspension
@@ -90,7 +90,8 @@ func (p *pass) begin(run *Run) context.Context {
 	run.start(cancel, hasPrelude)
 	p.run, p.cancel, p.root, run.journal.pass = run, cancel, stepRun{pass: p, ctx: ctx}, p
 	// A replay skips the interruptions inside recorded steps, so a cleanup cannot complete the job.
-	p.canceled, p.beganCanceled = run.process.Runs.Cancellation != nil, run.cancelDelivered()
+	p.canceled = run.process.Runs.Cancellation != nil
+	p.caughtUp = !hasPrelude && !run.cancelDelivered()
 	if hasPrelude {
 		p.startPrelude(ctx)
 	}

@@ -4,11 +4,13 @@ import (
 	"context"
 	"errors"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/work"
+	"github.com/holdfast-registry/holdfast/work/worktest"
 )
 
 // diverges waits until the job shows a divergence.
@@ -281,5 +283,91 @@ func TestCancellation_SparesACompensatingChild(t *testing.T) {
 		time.Sleep(time.Minute)
 		s.isCanceled()
 		s.did("pay refund")
+	})
+}
+
+func TestCancellation_IsNotWithheldBeyondTheCleanupTime(t *testing.T) {
+	playBoth(t, func(ctx context.Context, s script) (any, error) {
+		_ = s.do(ctx, "reserve", nil)
+		limited, cancel := context.WithTimeout(ctx, 2*time.Minute)
+		defer cancel()
+		_ = s.take(limited, "quote", time.Hour)
+		err := s.listen(ctx, "paid")
+		if codeOf(err) == work.FailureInterrupted {
+			_ = s.do(context.WithoutCancel(ctx), "release", nil)
+		}
+		return nil, err
+	}, func(s *scenario) {
+		time.Sleep(10 * time.Minute)
+		s.cancel()
+		time.Sleep(10 * time.Minute)
+		s.did("reserve quote release")
+	}, work.CleanupTimeout(time.Minute))
+}
+
+func TestCancellation_IsDeliveredBeforeABackoffSuspendsTheJob(t *testing.T) {
+	playBoth(t, func(ctx context.Context, s script) (any, error) {
+		var wg sync.WaitGroup
+		var err error
+		wg.Go(func() { err = s.do(ctx, "charge", errors.New("503"), work.StepBackoff(time.Hour, time.Hour)) })
+		wg.Go(func() {
+			select {
+			case <-ctx.Done():
+			case <-time.After(2 * time.Second):
+				_ = s.do(ctx, "mail", nil)
+			}
+		})
+		wg.Wait()
+		if codeOf(err) == work.FailureInterrupted {
+			_ = s.do(context.WithoutCancel(ctx), "release", nil)
+		}
+		return nil, err
+	}, func(s *scenario) {
+		time.Sleep(5 * time.Minute)
+		s.cancel()
+		time.Sleep(20 * time.Minute)
+		s.didInAnyOrder("charge mail release")
+	}, work.CleanupTimeout(10*time.Minute))
+}
+
+func TestCancellation_EndsAPacedReplay(t *testing.T) {
+	playStrict(t, func(ctx context.Context, s script) (any, error) {
+		_ = s.take(ctx, "render", 30*time.Minute)
+		_ = group(ctx, func(ctx context.Context) error {
+			if s.deployed.Load() {
+				return nil
+			}
+			return s.take(ctx, "b", time.Second)
+		}, func(ctx context.Context) error { return s.take(ctx, "c", 2*time.Second) })
+		err := s.listen(ctx, "go")
+		if codeOf(err) == work.FailureInterrupted {
+			_ = s.do(context.WithoutCancel(ctx), "release", nil)
+		}
+		return "ok", err
+	}, func(s *scenario) {
+		time.Sleep(time.Hour)
+		s.deployed.Store(true)
+		s.signal("go", nil)
+		time.Sleep(35 * time.Minute)
+		s.cancel()
+		began := time.Now()
+		_, _ = s.await()
+		if took := time.Since(began); took > time.Minute {
+			s.Errorf("the cancel took %v", took)
+		}
+	})
+}
+
+func TestStrict_MapSurvivesEveryKillPoint(t *testing.T) {
+	worktest.RunWithKills(t, func(t *testing.T, r work.Registry, start worktest.Start) {
+		s := &scenario{T: t, r: r, options: []work.HandlerOption{work.HandlerVersion(1)}}
+		submit(t, r, "job", nil)
+		start(func(w *work.Worker, _ work.Registry) {
+			s.setup(func(ctx context.Context, s script) (any, error) {
+				_, err := work.Map(ctx, s.run, "m", make([]int, 6), 3, func(ctx context.Context, _ int) (any, error) { return nil, s.do(ctx, "a", nil) })
+				return "ok", err
+			})(w)
+		})
+		s.completes("ok")
 	})
 }

@@ -16,14 +16,11 @@ const raceTime = 20 * time.Millisecond
 // awaitTurn returns when the future may be resolved. Errors: errWithheld, and those that end the attempt.
 func (f *future) awaitTurn(ctx context.Context, c *call) error {
 	order := c.orderOf(c.step)
-	if c.stop != nil || f.failedUnrecorded() != nil || !order.Replays() || order.Delivered(f.path) {
+	if c.stop != nil || f.failedUnrecorded() != nil || !order.Replays() || order.Delivered(f.path) || f.impliedSuccess() {
 		return nil
 	}
-	t := &turn{Place: order.PlaceOf(f.path, true), path: f.path, kind: waitTurn, rank: math.MaxUint64}
+	t := &turn{Place: order.PlaceOf(f.path, f.recorded(c)), path: f.path, kind: waitTurn, rank: math.MaxUint64}
 	if f.recorded(c) == nil {
-		if t.Event == nil || t.Event.Type != journal.Received {
-			t.Position = order.End()
-		}
 		if err := c.inTurn(ctx, t, nil); err != nil {
 			return err
 		}
@@ -51,18 +48,30 @@ func (f *future) yieldToEarlier(ctx context.Context, c *call) error {
 	}
 	// Times are greater than sequences, so the outcomes of steps come first.
 	t := &turn{Place: journal.Place{Position: c.step.order.End()}, path: f.path, rank: ready.atMs}
+	c.leaveRace()
 	c.step.enqueue(t)
-	defer c.step.dequeue(t)
-	delays := c.run.worker.delays
-	c.pause(ctx, delays.scale(raceTime))
+	c.racing = t
+	c.pause(ctx, c.run.worker.delays.scale(raceTime))
 	for c.step.turns[0] != t && c.stop == nil && ctx.Err() == nil {
 		c.doze(ctx, t.wake, nil, recheckInterval)
-		if c.step.turns[0] == t && f.recorded(c) != nil {
-			c.pause(ctx, delays.scale(reactionTime)) // otherwise its write takes that long
-		}
 	}
-	if c.stop != nil || ctx.Err() != nil {
-		return nil
+	var err error
+	if c.stop == nil && ctx.Err() == nil {
+		err = f.advance(ctx, c)
 	}
-	return f.advance(ctx, c)
+	if f.recorded(c) == nil {
+		c.leaveRace() // it may block
+	}
+	return err
 }
+
+// leaveRace lets the next wait go. A wait keeps its turn until its outcome has one.
+func (c *call) leaveRace() {
+	if c.racing != nil {
+		c.step.dequeue(c.racing)
+		c.racing = nil
+	}
+}
+
+// impliedSuccess reports that the outcome is that of a child in a group, which has had its turn.
+func (f *future) impliedSuccess() bool { return f.implied != nil && !f.implied.Failure() }

@@ -43,6 +43,9 @@ type call struct {
 	overlapsBefore int
 	// mustStore is how many events of the trace have to be stored before the call's step runs.
 	mustStore int
+	// racing is the turn of a wait that is ready, and readyMs when one that got its outcome in this call was.
+	racing  *turn
+	readyMs uint64
 }
 
 // stepRun is one run of a step's function, or of the handler.
@@ -131,6 +134,7 @@ func (c *call) place() {
 }
 
 func (c *call) leave() {
+	c.leaveRace()
 	s := c.step
 	if s.calls--; s.calls > 0 || s.parent == nil || s.returned {
 		c.land()

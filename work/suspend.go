@@ -218,6 +218,9 @@ func (p *pass) suspendIfQuiet() time.Duration {
 	if p.named && p.inFlight > 0 {
 		return recheckInterval
 	}
+	if p.run.cancelWithheld() { // nothing would wake the job for its cleanup
+		return recheckInterval
+	}
 	quiet := time.Duration(0)
 	for w := range p.waits {
 		quiet = max(quiet, w.quiet)
@@ -318,6 +321,9 @@ func (c *call) awaitUnwinding(ctx context.Context) {
 		case <-ctx.Done():
 		case <-unwound.Done():
 		}
+		if timedOut(ctx) { // a deadline does not limit a suspension
+			<-unwound.Done()
+		}
 	})
 	if !c.handlerWaited && unwound.Err() == nil { // another goroutine or a timeout has ended the wait
 		c.provisional.wake(returnKey, time.Since(c.root.began))
@@ -326,7 +332,7 @@ func (c *call) awaitUnwinding(ctx context.Context) {
 
 // returnedWhileSuspended is called when a handler that runs on has returned.
 func (p *pass) returnedWhileSuspended(ctx context.Context, err error) {
-	if !p.handlerWaited && ctx.Err() == nil && !errors.Is(err, ErrWaiting) {
+	if !p.handlerWaited && ctx.Err() == nil && !errors.Is(err, ErrWaiting) && !errors.Is(err, context.DeadlineExceeded) {
 		p.provisional.wake(returnKey, time.Since(p.root.began))
 	}
 }

@@ -30,8 +30,8 @@ type provisional struct {
 	token  uint64
 	// unwind cancels the handler's context.
 	unwind context.CancelCauseFunc
-	// previous is the late call that woke the job for this attempt.
-	previous *registry.LateCall
+	// falseAlarm means that the late call which woke the job for this attempt did not come.
+	falseAlarm bool
 	// doubtful means that the handler had branches when its context was canceled. One may have given up on
 	// its way to a call, so the job has to wake by itself.
 	doubtful bool
@@ -49,7 +49,7 @@ type provisional struct {
 func (p *pass) newProvisional() *provisional {
 	r := p.run
 	return &provisional{
-		worker: r.worker, jobID: r.process.ID, token: r.granted.FencingToken, unwind: p.cancel, previous: r.process.Runs.LateCall, toldAt: time.Now(),
+		worker: r.worker, jobID: r.process.ID, token: r.granted.FencingToken, unwind: p.cancel, falseAlarm: len(p.expected) > 0, toldAt: time.Now(),
 		doubtful: p.branchWaited && !p.runsOn && !r.stopRequested(),
 	}
 }
@@ -104,10 +104,13 @@ func (s *provisional) wake(key string, at time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	key = rules.CutText(journal.Truncate(key), journal.MaxPathBytes)
-	// A call that this attempt has waited for in vain, and that comes at once now, reacts to the suspension.
-	reaction := s.previous != nil && s.previous.Path == key && time.Since(s.toldAt) < concurrentQuietTime
-	if s.late != nil || reaction {
+	// Only a replay can tell a slow goroutine from one that reacts to the suspension.
+	mayReact := time.Since(s.toldAt) < concurrentQuietTime
+	if s.late != nil || mayReact && s.falseAlarm {
 		return
+	}
+	if mayReact {
+		at = 0 // the replay need not wait long. If the call is real, it comes outside of this moment then
 	}
 	s.late = &registry.LateCall{Path: key, AtMs: uint64(at.Milliseconds())}
 	s.endLocked()

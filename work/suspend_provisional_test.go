@@ -113,3 +113,64 @@ func TestSuspension_WarnsOfAStepThatWorksBesideItsWait(t *testing.T) {
 		s.logs("put its own work into an inner step", 1)
 	})
 }
+
+func (s *scenario) staysSuspended() {
+	s.Helper()
+	time.Sleep(time.Hour)
+	if runs := s.record().Runs; runs.Attempts > 3 || runs.Parked == nil {
+		s.Errorf("after an idle hour the job has %d attempts, and is suspended for %+v", runs.Attempts, runs.Parked)
+	}
+}
+
+func TestProvisionalSuspension_CleanupsOfBranchesDoNotKeepWakingTheJob(t *testing.T) {
+	for _, n := range []int{1, 2} {
+		t.Run(fmt.Sprint(n), func(t *testing.T) {
+			playBoth(t, func(ctx context.Context, s script) (any, error) {
+				var branches []func(context.Context) error
+				for i := range n {
+					branches = append(branches, func(ctx context.Context) error {
+						err := s.listen(ctx, fmt.Sprint("paid", i))
+						if err != nil {
+							_ = s.do(context.WithoutCancel(ctx), fmt.Sprint("release", i), nil)
+						}
+						return err
+					})
+				}
+				return "ok", group(ctx, branches...)
+			}, func(s *scenario) {
+				s.staysSuspended()
+				s.signal("paid0", nil)
+				s.signal("paid1", nil)
+				s.completes("ok")
+			})
+		})
+	}
+}
+
+func TestProvisionalSuspension_CleanupOfTheHandlerDoesNotKeepWakingTheJob(t *testing.T) {
+	playBoth(t, func(ctx context.Context, s script) (any, error) {
+		err := group(ctx, func(ctx context.Context) error { return s.listen(ctx, "paid") })
+		if err != nil {
+			_ = s.do(context.WithoutCancel(ctx), "release", nil)
+			_ = s.do(context.WithoutCancel(ctx), "notify", nil)
+		}
+		return "ok", err
+	}, func(s *scenario) {
+		s.staysSuspended()
+		s.signal("paid", nil)
+		s.completes("ok")
+	})
+}
+
+func TestProvisionalSuspension_IsNotLimitedByADeadline(t *testing.T) {
+	playBoth(t, func(ctx context.Context, s script) (any, error) {
+		ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+		defer cancel()
+		return "ok", group(ctx, func(ctx context.Context) error { return s.listen(ctx, "a") }, func(ctx context.Context) error { return s.listen(ctx, "b") })
+	}, func(s *scenario) {
+		s.staysSuspended()
+		_ = work.Signal(s.Context(), s.r, "job", "a", nil)
+		_ = work.Signal(s.Context(), s.r, "job", "b", nil)
+		s.completes("ok")
+	}, work.Attempts(3))
+}

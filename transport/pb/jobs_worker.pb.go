@@ -770,7 +770,10 @@ type JobAttempt struct {
 	// Replaces the job's ID in the idempotency keys of its steps, unless it is empty.
 	KeyId string `protobuf:"bytes,16,opt,name=key_id,json=keyId,proto3" json:"key_id,omitempty"`
 	// Present if this call has woken the job. Wait for it before asking for a suspension.
-	LateCall      *JobLateCall `protobuf:"bytes,17,opt,name=late_call,json=lateCall,proto3" json:"late_call,omitempty"`
+	LateCall *JobLateCall `protobuf:"bytes,17,opt,name=late_call,json=lateCall,proto3" json:"late_call,omitempty"`
+	// The time that an attempt has, and the time that a cleanup has. 0 means that the job sets none.
+	TimeoutMs     uint64 `protobuf:"varint,18,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`
+	CleanupMs     uint64 `protobuf:"varint,19,opt,name=cleanup_ms,json=cleanupMs,proto3" json:"cleanup_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -922,6 +925,20 @@ func (x *JobAttempt) GetLateCall() *JobLateCall {
 		return x.LateCall
 	}
 	return nil
+}
+
+func (x *JobAttempt) GetTimeoutMs() uint64 {
+	if x != nil {
+		return x.TimeoutMs
+	}
+	return 0
+}
+
+func (x *JobAttempt) GetCleanupMs() uint64 {
+	if x != nil {
+		return x.CleanupMs
+	}
+	return 0
 }
 
 // PollJobsRequest holds the arguments of PollJobs.
@@ -2894,7 +2911,7 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\bdeadline\x18\a \x01(\bR\bdeadline\"6\n" +
 	"\vJobLateCall\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x13\n" +
-	"\x05at_ms\x18\x02 \x01(\x04R\x04atMs\"\xa0\x05\n" +
+	"\x05at_ms\x18\x02 \x01(\x04R\x04atMs\"\xde\x05\n" +
 	"\n" +
 	"JobAttempt\x12+\n" +
 	"\x05lease\x18\x01 \x01(\v2\x15.holdfast.v1.JobLeaseR\x05lease\x12\x12\n" +
@@ -2915,7 +2932,11 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\x0fhandler_version\x18\x0e \x01(\rR\x0ehandlerVersion\x12\x16\n" +
 	"\x06strict\x18\x0f \x01(\bR\x06strict\x12\x15\n" +
 	"\x06key_id\x18\x10 \x01(\tR\x05keyId\x125\n" +
-	"\tlate_call\x18\x11 \x01(\v2\x18.holdfast.v1.JobLateCallR\blateCallB\x10\n" +
+	"\tlate_call\x18\x11 \x01(\v2\x18.holdfast.v1.JobLateCallR\blateCall\x12\x1d\n" +
+	"\n" +
+	"timeout_ms\x18\x12 \x01(\x04R\ttimeoutMs\x12\x1d\n" +
+	"\n" +
+	"cleanup_ms\x18\x13 \x01(\x04R\tcleanupMsB\x10\n" +
 	"\x0e_cancel_reasonB\x10\n" +
 	"\x0e_journal_after\"\xbc\x01\n" +
 	"\x0fPollJobsRequest\x12.\n" +

@@ -24,6 +24,10 @@ func describe(c fsm.Command, records decide.Records) string {
 	case *fsm.ClaimNextLease, *fsm.ClaimProcessLease, *fsm.ReclaimProcessLease, *fsm.RenewProcessLease, *fsm.CompleteProcessLease, *fsm.ReleaseForRetry, *fsm.Park, *fsm.ChangeSchedule,
 		*fsm.WriteStreams, *fsm.BeginUpload:
 		return ""
+	case *fsm.UpdateProcess:
+		if body.Suspension != nil {
+			return ""
+		}
 	case *fsm.FinishProcesses:
 		return "the result of " + body.Ends[0].Complete.ProcessID
 	case *fsm.RegisterProcess:
@@ -53,6 +57,8 @@ func describeEvent(event *fsm.AppendEvent) string {
 	switch {
 	case event.EventType == work.EventProgress:
 		return "progress of " + event.ProcessID
+	case entry != nil && entry.Kind == journal.KindTrace: // their number depends on the scheduler
+		return ""
 	case entry == nil:
 		return "event " + event.EventType + " of " + event.ProcessID
 	case event.EventType == work.EventSignal:

@@ -121,15 +121,21 @@ func (e *Entry) Events(kept uint64, whole func() *Journal) []Event {
 	retained := func(entries ...*Entry) bool {
 		return slices.ContainsFunc(entries, func(e *Entry) bool { return e != nil && e.Sequence <= kept })
 	}
-	events := slices.DeleteFunc(e.events(), func(event Event) bool {
+	events, wentOn := e.events(), false
+	for i, event := range slices.Backward(events) {
+		keep := event.Type != Canceled
 		switch path := event.Path; event.Type {
 		case Called:
-			return !retained(j.Outcome(path), j.Start(path), j.Round(path, 1))
+			keep = retained(j.Outcome(path), j.Start(path), j.Round(path, 1))
+			wentOn = wentOn || keep
 		case Received, GaveUp:
-			return !retained(j.Outcome(path))
+			// A group of an SDK has no entry. It has succeeded if the call after it is retained.
+			keep = retained(j.Outcome(path)) || path.IsGroup() && event.Type == Received && wentOn
 		}
-		return event.Type == Canceled
-	})
+		if !keep {
+			events = slices.Delete(events, i, i+1)
+		}
+	}
 	return append(events, Event{Type: Retried})
 }
 

@@ -100,7 +100,7 @@ func FuzzTrace(f *testing.F) {
 		trace.Prelude(j)
 		for step := range trace.functions {
 			order := trace.Order(step)
-			order.PlaceOf("own", true)
+			order.PlaceOf("own", j.traced[0])
 			order.Waive(order.End())
 			if missing := order.MissingCall(); missing != nil {
 				t.Errorf("%+v is missing after everything was waived", missing)

@@ -170,6 +170,16 @@ func (o *Order) Waive(before int) (paths []Path) {
 	return paths
 }
 
+// actedOn reports whether the same run of the function made a call or got an outcome after a position.
+func (o *Order) actedOn(position int) bool {
+	for _, e := range o.events[position+1 : max(position+1, o.end)] {
+		if e.Type == Called || e.Type == Received || e.Type == Retried {
+			return e.Type != Retried
+		}
+	}
+	return false
+}
+
 // Place says when an outcome is delivered.
 type Place struct {
 	Position int
@@ -188,8 +198,8 @@ type Place struct {
 	PauseMs  uint64
 }
 
-// PlaceOf returns the place of an outcome. recorded means that an earlier run may have got it.
-func (o *Order) PlaceOf(path Path, recorded bool) Place {
+// PlaceOf returns the place of an outcome. That is nil unless it was recorded before the call.
+func (o *Order) PlaceOf(path Path, outcome *Entry) Place {
 	place := Place{Position: o.end}
 	called, calledAt := o.find(Called, path)
 	if o.early[path] || called == nil && o.disordered {
@@ -199,7 +209,11 @@ func (o *Order) PlaceOf(path Path, recorded bool) Place {
 	if event == nil {
 		event, position = o.find(GaveUp, path)
 	}
-	if !recorded || event == nil || position >= o.end {
+	if event != nil && event.Type == GaveUp && outcome != nil && outcome.Kind != KindInterrupted && !o.actedOn(position) {
+		event = nil // a retry must not repeat the timeout that made the function fail
+	}
+	// Only a group of an SDK is received without being recorded.
+	if event == nil || position >= o.end || outcome == nil && event.Type == GaveUp {
 		place.Overlapped = called != nil && calledAt < o.end && calledAt < o.overlapEnd
 		return place
 	}
