@@ -47,6 +47,8 @@ type Run struct {
 	// over is closed when the handler has returned, or its job is suspended while it runs on.
 	over    chan struct{}
 	endOnce sync.Once
+	// strikes counts the paced passes that a timeout has ended. The journal's lock guards it.
+	strikes int
 
 	mu sync.Mutex
 	// stop cancels the handler's context. cause is set by the first interrupt,

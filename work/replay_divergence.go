@@ -1,8 +1,10 @@
 package work
 
 import (
+	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"strconv"
 	"sync"
 	"time"
@@ -57,11 +59,7 @@ func (p *pass) unordered() bool {
 
 // restartIfMisled restarts the handler if the timing of this pass may have changed its path.
 func (c *call) restartIfMisled() error {
-	for _, t := range c.step.turns {
-		if t.overdue() {
-			c.noteOverdue(t)
-		}
-	}
+	c.overdue = c.overdue || slices.ContainsFunc(c.step.turns, (*turn).overdue)
 	switch {
 	case c.instantlyGivenUp && c.mode == instant:
 		return c.restartIn(withholding)
@@ -71,7 +69,29 @@ func (c *call) restartIfMisled() error {
 	return nil
 }
 
-func (p *pass) noteOverdue(t *turn) { p.overdue = p.overdue || p.mayPace(t) }
+// restartAfterStrike is called when a native timeout has probably won against a withheld outcome.
+func (c *call) restartAfterStrike() error {
+	if c.mode != paced {
+		return c.restartIn(paced)
+	}
+	if !c.strict() { // it has withheld the outcome no longer than the first run did
+		return nil
+	}
+	c.run.strikes++
+	if c.run.strikes < maxStrikes {
+		return c.restartIn(paced)
+	}
+	return c.abort(Code(rules.FailureReplayRestarted, errors.New("a timeout keeps firing while the replay waits for a slower branch: move slow code into a step")))
+}
+
+// maxStrikes is how many paced passes of an attempt a timeout may end.
+const maxStrikes = 3
+
+// overtakesOverdue reports whether a recorded call has come before an overdue outcome that preceded it.
+func (c *call) overtakesOverdue(path journal.Path) bool {
+	position, early := c.step.order.Early(path)
+	return early && slices.ContainsFunc(c.step.turns, func(t *turn) bool { return t.Position < position && t.overdue() })
+}
 
 // mayPace reports whether a paced pass would repeat the time before an outcome.
 func (p *pass) mayPace(t *turn) bool {

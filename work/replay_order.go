@@ -142,6 +142,10 @@ func (c *call) announce(ctx context.Context, path journal.Path) error {
 	if trace.Strict && (trace.Branches() || idle > maxUnstoredIdleTime) {
 		c.mustStore = trace.Len()
 	}
+	// Both paths may call one name, with other arguments.
+	if known && c.strict() && c.overtakesOverdue(path) {
+		return c.restartAfterStrike()
+	}
 	return nil
 }
 
@@ -218,15 +222,19 @@ func (c *call) keepTime(ctx context.Context, t *turn, replayed bool) error {
 	}
 	gaveUp := t.Event != nil && t.Event.Type == journal.GaveUp
 	if t.overdue() {
-		c.noteOverdue(t)
+		c.overdue = true
 		if c.wasLive && timedOut(ctx) {
-			if err := c.restartIfMisled(); err != nil {
+			if err := c.restartAfterStrike(); err != nil {
 				return err
 			}
 		}
 	}
 	if c.mode == paced && t.Event != nil && !gaveUp && c.mayPace(t) {
-		c.pause(c.root.ctx, durationOf(t.Event.AtMs)-time.Since(c.step.began))
+		left := durationOf(t.Event.AtMs) - time.Since(c.step.began)
+		if c.step.order.Knows(t.path) { // a call that comes sooner than it did must not outlast a timeout around it
+			left = min(left, durationOf(t.TookMs)-time.Since(t.began))
+		}
+		c.pause(c.root.ctx, left)
 	}
 	pause := c.reactionPause(t)
 	if c.run.worker.kit != "" {
@@ -371,6 +379,9 @@ func (c *call) patience(t *turn, gap *journal.Gap) time.Duration {
 		return unlimited
 	case gap == nil, !overlapped && (t.Event != nil || !c.overlapping()):
 		return 0
+	case c.mode == paced && t.Event != nil && t.Event.Type == journal.Received:
+		// Withholding has made a timeout fire before, and the handler's deadline matters more than the order.
+		return durationOf(t.TookMs) - time.Since(t.began)
 	case t.Disorder == 0:
 		return unlimited
 	}

@@ -175,6 +175,26 @@ func TestReplayOrder_TimerThatWinsOnlyAgainstAWithheldOutcomeRestartsTheHandler(
 	})
 }
 
+func TestReplayOrder_SlowBranchDoesNotMakeATimeoutFire(t *testing.T) {
+	playBoth(t, func(ctx context.Context, s script) (any, error) {
+		delay, timedOut := 100*time.Millisecond, false
+		if s.run.Attempt() == 2 {
+			delay = 2 * time.Second
+		}
+		err := group(ctx, func(ctx context.Context) error {
+			limited, cancel := context.WithTimeout(ctx, time.Second)
+			defer cancel()
+			_ = s.take(limited, "a", 500*time.Millisecond)
+			timedOut = limited.Err() != nil
+			return s.do(ctx, "act", nil)
+		}, func(ctx context.Context) error {
+			time.Sleep(delay)
+			return s.take(ctx, "b", time.Second)
+		})
+		return timedOut, errors.Join(err, s.nap(ctx))
+	}, func(s *scenario) { s.completes("false") })
+}
+
 func TestReplayOrder_ShortTimeoutFiresAgain(t *testing.T) {
 	playBoth(t, func(ctx context.Context, s script) (any, error) {
 		limited, cancel := context.WithTimeout(ctx, 2*time.Second)

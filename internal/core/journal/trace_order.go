@@ -37,6 +37,12 @@ func (o *Order) End() int { return o.end }
 // Knows reports whether the trace has a call.
 func (o *Order) Knows(path Path) bool { return o.has(Called, path) }
 
+// Early reports whether a recorded call was made while an earlier outcome was missing, and its position.
+func (o *Order) Early(path Path) (position int, early bool) {
+	_, position = o.find(Called, path)
+	return position, o.early[path]
+}
+
 // GaveUp reports whether the trace says that the function gave a call up.
 func (o *Order) GaveUp(path Path) bool { return o.has(GaveUp, path) }
 

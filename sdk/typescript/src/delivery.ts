@@ -93,12 +93,15 @@ export class Delivery {
     });
   }
 
-  #notBefore({ order, ended, untraced }: Ticket, now: number): number {
+  #notBefore(ticket: Ticket, now: number): number {
+    const { order, ended, untraced } = ticket;
     const { host, replay } = this.#attempt;
     if (!ended && !untraced) return 0;
     const paced = replay.paced && ended?.type === "received" ? order.beganAt + ended.at_ms : 0;
     if (!replay.rules.strict && paced > order.beganAt + longReplayMs) return 0;
-    return Math.max(paced, now + Math.random() * host.delays.jitterMs);
+    // A call that comes sooner than in the first run must not be paced beyond a timeout around it.
+    const due = ticket.called ? Math.min(paced, now + tookMs(ticket)) : paced;
+    return Math.max(due, now + Math.random() * host.delays.jitterMs);
   }
 
   /** Resolves when a new call may start, or a wait may be resolved, or when the context's signal is aborted. */
@@ -126,6 +129,12 @@ export class Delivery {
       withheld: own.some((outcome) => withheldTooLong(outcome, now)),
       loading: own.some(({ loading, ticket }) => loading && ticket.ended?.type === "received"),
     };
+  }
+
+  /** Reports whether a recorded call has come before an overdue outcome that preceded it. */
+  overtakes(order: Order, position: number, now: number): boolean {
+    const overtaken = ({ ticket }: Outcome) => ticket.order === order && positionOf(ticket) < position;
+    return this.#idle && this.#queue.some((outcome) => overtaken(outcome) && withheldTooLong(outcome, now));
   }
 
   /** Reports whether the replay is what keeps a step's function from proceeding. */
@@ -185,8 +194,13 @@ export class Delivery {
     return !next && this.#expire(now);
   }
 
-  #withholds({ ticket }: Outcome, now: number): boolean {
-    return this.#attempt.cancellation.precedes(ticket) || !this.#passed(ticket.order.withheldUntil(ticket, now), now);
+  #withholds({ ticket, since }: Outcome, now: number): boolean {
+    const { cancellation, replay } = this.#attempt;
+    // Withholding has made a timeout fire before, and the handler's deadline matters more than the order.
+    const punctual = replay.paced && !replay.rules.strict && ticket.ended?.type === "received";
+    const limit = punctual ? since + tookMs(ticket) : Infinity;
+    if (cancellation.precedes(ticket)) return true;
+    return !this.#passed(Math.min(ticket.order.withheldUntil(ticket, now), limit), now);
   }
 
   #isReady({ ticket, call, loading, notBefore }: Outcome, now: number): boolean {

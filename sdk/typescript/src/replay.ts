@@ -77,6 +77,7 @@ export class Replay {
       // The entries of an older worker have no events.
       if (isNew && !journal.get(path) && !context.signal.aborted) this.#leave(order);
       else if (called && !called.overlapped) this.#restartIfStruck(order);
+      if (called && !this.restart) this.#restartIfOvertaking(order, called);
       if (this.restart) throw new Parked();
     }
     const overlapped = ticket ? ticket.overlapped : order.busy;
@@ -181,6 +182,17 @@ export class Replay {
     const { withheld, loading } = this.#attempt.delivery.struck(order, performance.now());
     if (withheld && !this.paced) this.#restart(true);
     else if (loading) this.#restart(this.paced);
+  }
+
+  /** A timeout may have won against a withheld outcome, on a path that makes the same calls. */
+  #restartIfOvertaking(order: Order, called: Event): void {
+    const attempt = this.#attempt;
+    if (!order.strict || !attempt.delivery.overtakes(order, called.position, performance.now())) return;
+    this.#restart(true);
+    if (attempt.halted || this.#mode.count < maxRestarts) return;
+    const message = "a timeout keeps firing while the replay waits for a slower branch: move slow code into a step";
+    attempt.fault({ code: "replay_restarted", message });
+    throw new Parked();
   }
 
   #restart(paced: boolean): void {

@@ -224,6 +224,9 @@ class Replay:
         frame, order = call.where.frame, call.where.frame.order
         if self.is_untraced(call) or not order.overlapped(call.path, call.origin, call.overlapped):
             return 0
+        if self._has_paced and order.earlier("received", call.path) is not None:
+            # Withholding has made a timeout fire, and the deadline matters more than the order.
+            return call.began + order.took_ms(call.path) / 1000
         if not order.is_early(call.path):
             return math.inf
         frame.early_since = frame.early_since or now()
@@ -302,7 +305,11 @@ class Replay:
         if received is None:
             return earliest
         ms = order[received].at_ms if self.strict else min(order[received].at_ms, _PATIENCE_MS)
-        return max(earliest, frame.began + ms / 1000)
+        due = frame.began + ms / 1000
+        if order.knows(call.path):
+            # A call that comes sooner than it did must not be paced beyond a timeout around it.
+            due = min(due, call.began + order.took_ms(call.path) / 1000)
+        return max(earliest, due)
 
     # Ending calls.
 
