@@ -74,8 +74,9 @@ func (s *state) cancel(id string, end *Ending, begin uint64, request registry.Ca
 func (parent *process) stops(child *process) bool {
 	switch {
 	case parent == nil:
-		return true
-	case child.compensates && parent.status().State == registry.StateCancelled && !parent.forced():
+		// A compensating child gets here only if it was spawned after the deletion of its root.
+		return !child.parent.Compensating
+	case child.parent.Compensating && parent.status().State == registry.StateCancelled && !parent.forced():
 		return false
 	case parent.ended():
 		return parent.stop != nil && child.life < parent.stop.EndRevision

@@ -61,7 +61,6 @@ func (c *RegisterProcess) apply(s *state, _ Command) Result {
 	s.waitFor(p, r.NotBefore)
 	r.NotBefore = registry.Moment{}
 	s.register(p, r, ancestorKey)
-	p.compensates = s.Format >= 4 && p.attached() && p.parent.Cleanup && !s.linkedParent(p).cleaningUp()
 	if s.enqueue(p); r.Debounce != nil {
 		s.debounce(p)
 	}

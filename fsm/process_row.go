@@ -40,10 +40,8 @@ type row struct {
 	// AncestorKey is set for an attached child with a serial key. It is the serial key of the nearest
 	// ancestor that has one.
 	AncestorKey string `codec:"15,omitempty,format=3"`
-	// Compensates marks a cleanup child that its parent's time for cleanup does not bound.
-	Compensates bool `codec:"16,omitempty,format=4"`
 	// InheritsVersion is set if a continue has fixed the handler version, which may be 0.
-	InheritsVersion bool `codec:"17,omitempty,format=4"`
+	InheritsVersion bool `codec:"16,omitempty,format=4"`
 }
 
 // process is the in-memory representation of a process and its events. A node holds millions, so it
@@ -76,7 +74,6 @@ type process struct {
 	fencing        uint64
 	beganMs, dueMs uint64
 	outOfTime      bool
-	compensates    bool
 	queuedBehind   bool
 	largeEvents    bool    // not in row: it follows from the events
 	wokenBy        *string // nil for none
@@ -125,7 +122,6 @@ func (s *state) newProcess(r *row, share func(*registry.ProcessRegistration) *re
 		createdAtMs: record.CreatedAtMs, updatedAtMs: record.UpdatedAtMs, life: record.Life, revision: record.Revision,
 		firstStarted: record.FirstStarted, abandonRequest: record.AbandonRequest, wait: record.Wait,
 		lease: r.Lease, fencing: r.Fencing, beganMs: r.BeganMs, dueMs: r.DueMs, outOfTime: r.OutOfTime, stop: r.Stop, queuedBehind: r.QueuedBehind,
-		compensates: r.Compensates,
 	}
 	if r.WokenBy != "" {
 		p.wokenBy = new(r.WokenBy) // a copy, or the whole row would stay in memory
@@ -269,7 +265,6 @@ func (p *process) status() registry.ProcessStatus {
 func (p *process) row() row {
 	r := row{Record: p.Record(), Lease: p.lease, Fencing: p.fencing, BeganMs: p.beganMs, DueMs: p.dueMs, OutOfTime: p.outOfTime, Stop: p.stop}
 	r.QueuedBehind, r.AncestorKey = p.queuedBehind, p.ancestorKey()
-	r.Compensates = p.compensates
 	r.Record.EventTypes = rules.DeclaredEventTypes(r.Record.EventTypes)
 	if p.externalRef != nil {
 		r.RefHash = p.externalRef.hash

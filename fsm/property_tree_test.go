@@ -90,6 +90,10 @@ func (h *harness) spawnCall(t *rapid.T, id string) *call {
 		r.Parent = new(*r.Parent)
 		r.Parent.KeyID, r.Parent.KeyEpoch = "spawn", 5
 	}
+	if r.Parent != nil && h.model.ProtectsCleanup && sometimes(t, "compensating") {
+		r.Parent = new(*r.Parent)
+		r.Parent.Compensating = true
+	}
 	h.maybeKeys(t, &r)
 	return write(model.RegisterProcess{Registration: r})
 }
@@ -283,7 +287,7 @@ func (r *reach) countTrees(before, after *model.State) {
 		count("a continued child", p.IsAttached() && p.Life > old.Life)
 		count("a canceled child", old.Runs.Cancellation == nil && request != nil && request.ByParent)
 		count("a forced child", ends && request != nil && request.ByParent && request.Forced)
-		count("a compensating child that outlives its parent", p.Compensates && unfinished(p) && !after.StopsClaims(p) && request == nil && !unfinished(after.Parent(p)))
+		count("a compensating child that outlives its parent", p.Compensates() && !after.StopsClaims(p) && request == nil && !unfinished(after.Parent(p)))
 		count("a cleanup", old.CleanupEndMs == 0 && p.CleanupEndMs > 0)
 		count("a cleanup that runs out", ends && strings.HasSuffix(p.Output.Message, "(cleanup did not finish)"))
 		count("a failure that is read", !old.Runs.FailureRead && p.Runs.FailureRead)

@@ -32,12 +32,8 @@ type PruneStep struct {
 func (c *PruneTerminalProcesses) apply(s *state, _ Command) Result {
 	step := pruneStep{PruneStep: PruneStep{CutoffMs: min(c.CutoffMs, addClamped(s.ClockMs, 1, 0))}}
 	for step.takeOrphans(s) {
-		oldest, ok := s.ended.Min()
-		if !ok || oldest.ms >= step.CutoffMs {
-			break
-		}
-		p, _ := s.processes.Get(oldest.id)
-		if !step.take(s, p) {
+		p := step.nextRoot(s)
+		if p == nil || !step.take(s, p) {
 			break
 		}
 	}
@@ -49,6 +45,23 @@ type pruneStep struct {
 	PruneStep
 	// removed counts events, grants, merged IDs and large values.
 	removed int
+	// reached is where nextRoot resumes, so that a step passes a retained root only once.
+	reached moment
+}
+
+// nextRoot returns the oldest root before the cutoff that may be removed, or nil.
+func (t *pruneStep) nextRoot(s *state) (root *process) {
+	s.ended.Ascend(t.reached, func(at moment) bool {
+		if at.ms >= t.CutoffMs {
+			return false
+		}
+		t.reached = at
+		if p, _ := s.processes.Get(at.id); !s.awaitsCompensation(p) {
+			root = p
+		}
+		return root == nil
+	})
+	return root
 }
 
 // takeOrphans removes the rest of the trees whose roots have been removed. The root goes first, so
@@ -102,6 +115,9 @@ func (c *PruneProcesses) apply(s *state, _ Command) Result {
 	for _, seen := range c.Processes {
 		p, ok := s.processes.Get(seen.ProcessID)
 		if !ok || !p.ended() || p.attached() || p.revision != seen.Revision || c.Outlived && !s.outlived(p, s.ClockMs, nil) {
+			continue
+		}
+		if s.awaitsCompensation(p) {
 			continue
 		}
 		if !step.take(s, p) {

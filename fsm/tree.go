@@ -22,6 +22,8 @@ type trees struct {
 	stopping, orphaned orderedMap[uint64, struct{}]
 	// descendants holds the counts of the processes that have any, by first generation.
 	descendants map[uint64]registry.TreeCounts
+	// compensations counts the unfinished compensating ones among them.
+	compensations map[uint64]int
 	// waitBytes estimates the memory of the waits for children.
 	waitBytes int
 }
@@ -55,7 +57,7 @@ func newTrees() trees {
 			return cmp.Or(cmp.Compare(a.family, b.family), cmp.Compare(a.stage, b.stage), cmp.Compare(a.life, b.life), strings.Compare(a.id, b.id)) < 0
 		}),
 		stopping: newOrderedMap[uint64, struct{}](), orphaned: newOrderedMap[uint64, struct{}](),
-		descendants: make(map[uint64]registry.TreeCounts),
+		descendants: make(map[uint64]registry.TreeCounts), compensations: make(map[uint64]int),
 	}
 }
 
@@ -98,6 +100,7 @@ func (s *state) link(r *registry.ProcessRegistration) *registry.Error {
 	}
 	link := *r.Parent
 	link.Life, link.Depth = parent.firstLife(), 0
+	link.Cleanup = link.Cleanup || link.Compensating
 	link.KeyEpoch = 0
 	if link.KeyID != "" {
 		link.KeyID = parent.keyFor(link.KeyID)
@@ -127,7 +130,7 @@ func (p *process) childKey() childKey {
 		key.stage = stageFinished
 	case p.cancellation() != nil:
 		key.stage = stageCanceling
-	case p.compensates:
+	case p.parent.Compensating:
 		key.stage = stageCompensating
 	case p.parent.Cleanup:
 		key.stage = stageCleanup
@@ -165,6 +168,7 @@ func (s *state) moveInTrees(old, p *process) {
 		s.reviewFamily(old.firstLife())
 		if p == nil {
 			delete(t.descendants, old.firstLife())
+			delete(t.compensations, old.firstLife())
 		}
 	}
 }
@@ -200,8 +204,28 @@ func (s *state) countDescendant(old, p *process) {
 		if s.trees.descendants[ancestor.firstLife()] = counts; counts == (registry.TreeCounts{}) {
 			delete(s.trees.descendants, ancestor.firstLife())
 		}
+		if old.compensates() {
+			s.trees.countCompensations(ancestor, -1)
+		}
+		if p.compensates() {
+			s.trees.countCompensations(ancestor, 1)
+		}
 	}
 }
+
+// compensates reports whether p, which may be nil, is an unfinished compensating child.
+func (p *process) compensates() bool { return p.attached() && p.parent.Compensating && !p.ended() }
+
+func (t *trees) countCompensations(ancestor *process, change int) {
+	family := ancestor.firstLife()
+	t.compensations[family] += change
+	if t.compensations[family] == 0 {
+		delete(t.compensations, family)
+	}
+}
+
+// awaitsCompensation reports whether a compensating child below p is unfinished.
+func (s *state) awaitsCompensation(p *process) bool { return s.trees.compensations[p.firstLife()] > 0 }
 
 func countOf(counts *registry.TreeCounts, state registry.ProcessState) *uint64 {
 	switch state {

@@ -454,19 +454,21 @@ func (x ParentLink) encode(e *encoder) {
 		e.str("key_id", x.KeyID)
 	}
 	e.optU64("key_epoch", uint64(x.KeyEpoch))
+	e.optBool("compensating", x.Compensating)
 	e.close('}')
 }
 
 func readParentLink(in source) (ParentLink, error) {
 	o := readObject(in)
 	return ParentLink{
-		Name:     o.optText("name"),
-		Detached: o.optBool("detached"),
-		Cleanup:  o.optBool("cleanup"),
-		Life:     o.optU64("life"),
-		Depth:    o.optU64("depth"),
-		KeyID:    o.optText("key_id"),
-		KeyEpoch: o.optU64("key_epoch"),
+		Name:         o.optText("name"),
+		Detached:     o.optBool("detached"),
+		Cleanup:      o.optBool("cleanup"),
+		Life:         o.optU64("life"),
+		Depth:        o.optU64("depth"),
+		KeyID:        o.optText("key_id"),
+		KeyEpoch:     o.optU64("key_epoch"),
+		Compensating: o.optBool("compensating"),
 	}, o.done()
 }
 

@@ -19,8 +19,7 @@ type ParentLink struct {
 	// Detached makes the child the root of a tree of its own.
 	Detached bool `codec:"2,omitempty" form:"detached,omitempty"`
 	// Cleanup marks a child that compensates for other work, so a cancel request for the parent does
-	// not reach it. It is canceled when the parent finishes. From storage format 4 it outlives a parent
-	// that is canceled without force, unless it was registered during that parent's time for cleanup.
+	// not reach it. It is canceled when the parent finishes, unless it is Compensating.
 	Cleanup bool `codec:"3,omitempty" form:"cleanup,omitempty"`
 	// Life is the parent's first generation, and Depth the number of ancestors in the child's tree.
 	// The registry sets both.
@@ -34,6 +33,9 @@ type ParentLink struct {
 	// KeyEpoch is the child's latest generation that was started with From or Restart, or 0. The registry
 	// sets it if there is a KeyID.
 	KeyEpoch uint64 `codec:"7,omitempty,format=4" form:"key_epoch,omitempty"`
+	// Compensating implies Cleanup. The child also outlives a parent that is canceled without force, and
+	// its root is not pruned until it has finished. It needs storage format 4.
+	Compensating bool `codec:"8,omitempty,format=4" form:"compensating,omitempty"`
 }
 
 // ChildWait is a condition on processes that the waiting process has caused. By default it is met

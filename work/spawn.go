@@ -81,8 +81,10 @@ func Detached() Option {
 
 // Compensating protects a child of [Spawn] that undoes other work, such as a refund: the cancellation of
 // its parent does not reach it. As after any cleanup, the parent can then be continued only with --from.
+//
+// Before storage format 4, the child is protected only until its parent has finished, so await it.
 func Compensating() Option {
-	return func(r *registry.ProcessRegistration) { parentLinkOf(r).Cleanup = true }
+	return func(r *registry.ProcessRegistration) { parentLinkOf(r).Compensating = true }
 }
 
 func parentLinkOf(r *registry.ProcessRegistration) *registry.ParentLink {
@@ -158,7 +160,7 @@ func (c *call) spawn(ctx context.Context, f *future, child registry.ProcessRegis
 		}
 		c.submitEnds[child.ID] = ends
 	}
-	f.child = journal.Spawn(f.path, &child, c.replay.LastFailure(), child.Parent.Cleanup || c.run.stopRequested())
+	f.child = journal.Spawn(f.path, &child, c.replay.LastFailure(), c.run.stopRequested())
 	f.child.Cleanup = c.cleanup
 	c.pending = append(c.pending, journal.Write{Entry: f.child, Child: &child})
 	if c.pendingBytes += len(child.Input.Metadata); c.pendingBytes > maxPendingBytes {
@@ -189,6 +191,9 @@ func (p *pass) registerPending(ctx context.Context) error {
 				break
 			}
 			written, err := p.run.recordSome(ctx, p.pending)
+			if errors.Is(err, registry.ErrUnsupported) && journal.DowngradeCompensating(p.pending) {
+				continue
+			}
 			p.endSpawns(p.pending[:written], nil)
 			if p.pending, p.pendingBytes = p.pending[written:], 0; err != nil {
 				p.lost = spawnError(err)

@@ -134,23 +134,25 @@ var replayStateChecks = []Check{
 	},
 	{
 		Name:  "a compensating child outlives a parent that is canceled without force",
-		Why:   "spec A34: with or without a time for cleanup. Any other end of the parent cancels it",
+		Why:   "spec A34: even if the request came first, and unlike a cleanup child. Any other end of the parent cancels it",
 		Needs: NeedsReplay,
 		check: func(s *scene) {
 			compensating := func(root string) string {
-				return s.register(s.childOf(root, "refund of "+root[len(s.prefix):], &registry.ParentLink{Cleanup: true})).ID
+				return s.register(s.childOf(root, "refund of "+root[len(s.prefix):], &registry.ParentLink{Compensating: true})).ID
+			}
+			cleanup := func(root string) string {
+				return s.register(s.childOf(root, "cleanup of "+root[len(s.prefix):], &registry.ParentLink{Cleanup: true})).ID
 			}
 			plain, forced, failed := s.work("plain", registry.Rerunnable), s.work("forced", registry.Rerunnable), s.work("failed", registry.Rerunnable)
-			refund, other := compensating(plain), s.spawn(plain, "other")
+			refund, other := compensating(plain), cleanup(plain)
 			s.append(plain, registry.CancelRequest(plain, nil))
 			s.canceledByParent(other, registry.StateCancelled)
 			s.notCanceled(refund)
 
 			cleaning := s.workWith("cleaning", registry.ProcessPolicy{CleanupMs: longTTL})
 			s.release(s.start(cleaning))
-			refund = compensating(cleaning)
 			s.append(cleaning, registry.CancelRequest(cleaning, nil))
-			other = s.register(s.childOf(cleaning, "part of the cleanup", &registry.ParentLink{Cleanup: true})).ID
+			refund, other = compensating(cleaning), cleanup(cleaning)
 			s.complete(cleaning, cancelled("enough"))
 			s.canceledByParent(other, registry.StateCancelled)
 			s.notCanceled(refund)
@@ -160,6 +162,27 @@ var replayStateChecks = []Check{
 			s.complete(failed, outage)
 			s.canceledByParent(refund, registry.StateCancelled)
 			s.canceledByParent(other, registry.StateCancelled)
+		},
+	},
+	{
+		Name:  "a tree is not pruned while a compensating child is unfinished",
+		Why:   "spec A34: at any depth",
+		Needs: NeedsReplay,
+		check: func(s *scene) {
+			prune := func() uint64 {
+				report, err := s.Registry.(registry.Pruning).PruneProcesses(s.ctx, 1<<63, registry.ProcessListFilter{Kind: s.prefix})
+				s.done(err)
+				return report.PrunedProcesses
+			}
+			root := s.work("root", registry.Rerunnable)
+			child := s.spawn(root, "child")
+			refund := s.register(s.childOf(child, "refund", &registry.ParentLink{Compensating: true})).ID
+			s.append(root, registry.CancelRequest(root, nil))
+			s.canceledByParent(child, registry.StateCancelled)
+			equal(s, "pruned during the refund", prune(), 0)
+			s.notCanceled(refund)
+			s.complete(refund, success(`1`))
+			equal(s, "pruned after the refund", prune(), 3)
 		},
 	},
 }

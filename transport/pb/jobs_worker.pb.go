@@ -1657,9 +1657,11 @@ type JobSpawn struct {
 	Job *JobSpec `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"` // required
 	// The child keeps running when its parent is canceled or finishes.
 	Detached bool `protobuf:"varint,2,opt,name=detached,proto3" json:"detached,omitempty"`
-	// It compensates for other work, or the handler spawned it in its cleanup, so the job's cancellation
-	// does not reach it.
-	Cleanup       bool `protobuf:"varint,3,opt,name=cleanup,proto3" json:"cleanup,omitempty"`
+	// The handler spawned it in its cleanup, so it is canceled only when the job finishes.
+	Cleanup bool `protobuf:"varint,3,opt,name=cleanup,proto3" json:"cleanup,omitempty"`
+	// It undoes other work, so it also outlives a job that is canceled without force. Unless the attempt
+	// is traced, send cleanup instead.
+	Compensating  bool `protobuf:"varint,4,opt,name=compensating,proto3" json:"compensating,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1711,6 +1713,13 @@ func (x *JobSpawn) GetDetached() bool {
 func (x *JobSpawn) GetCleanup() bool {
 	if x != nil {
 		return x.Cleanup
+	}
+	return false
+}
+
+func (x *JobSpawn) GetCompensating() bool {
+	if x != nil {
+		return x.Compensating
 	}
 	return false
 }
@@ -2993,11 +3002,12 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\x0fJobInterruption\x12\x18\n" +
 	"\amessage\x18\x01 \x01(\tR\amessage\x12\x1a\n" +
 	"\bdeadline\x18\x02 \x01(\bR\bdeadline\x12\x1a\n" +
-	"\bfollowed\x18\x03 \x01(\bR\bfollowed\"h\n" +
+	"\bfollowed\x18\x03 \x01(\bR\bfollowed\"\x8c\x01\n" +
 	"\bJobSpawn\x12&\n" +
 	"\x03job\x18\x01 \x01(\v2\x14.holdfast.v1.JobSpecR\x03job\x12\x1a\n" +
 	"\bdetached\x18\x02 \x01(\bR\bdetached\x12\x18\n" +
-	"\acleanup\x18\x03 \x01(\bR\acleanup\"b\n" +
+	"\acleanup\x18\x03 \x01(\bR\acleanup\x12\"\n" +
+	"\fcompensating\x18\x04 \x01(\bR\fcompensating\"b\n" +
 	"\n" +
 	"JobVersion\x12\x16\n" +
 	"\x06latest\x18\x01 \x01(\rR\x06latest\x12\x1c\n" +

@@ -1389,7 +1389,10 @@ type ParentLink struct {
 	// which the registry replaces with that key. Needs format 4.
 	KeyId string `protobuf:"bytes,6,opt,name=key_id,json=keyId,proto3" json:"key_id,omitempty"`
 	// The child's latest generation that discarded steps, or 0. The registry sets it.
-	KeyEpoch      uint64 `protobuf:"varint,7,opt,name=key_epoch,json=keyEpoch,proto3" json:"key_epoch,omitempty"`
+	KeyEpoch uint64 `protobuf:"varint,7,opt,name=key_epoch,json=keyEpoch,proto3" json:"key_epoch,omitempty"`
+	// Implies cleanup. The child also outlives a parent that is canceled without force, and its root
+	// is not pruned until it has finished. Needs format 4.
+	Compensating  bool `protobuf:"varint,8,opt,name=compensating,proto3" json:"compensating,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1471,6 +1474,13 @@ func (x *ParentLink) GetKeyEpoch() uint64 {
 		return x.KeyEpoch
 	}
 	return 0
+}
+
+func (x *ParentLink) GetCompensating() bool {
+	if x != nil {
+		return x.Compensating
+	}
+	return false
 }
 
 // ChildWait is a condition on processes that the waiting process has caused. By default it is met
@@ -1795,7 +1805,7 @@ const file_holdfast_v1_work_proto_rawDesc = "" +
 	"\n" +
 	"SerialWait\x12\x14\n" +
 	"\x05ahead\x18\x01 \x01(\tR\x05ahead\x12\x16\n" +
-	"\x06holder\x18\x02 \x01(\tR\x06holder\"\xb4\x01\n" +
+	"\x06holder\x18\x02 \x01(\tR\x06holder\"\xd8\x01\n" +
 	"\n" +
 	"ParentLink\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
@@ -1804,7 +1814,8 @@ const file_holdfast_v1_work_proto_rawDesc = "" +
 	"\x04life\x18\x04 \x01(\x04R\x04life\x12\x14\n" +
 	"\x05depth\x18\x05 \x01(\x04R\x05depth\x12\x15\n" +
 	"\x06key_id\x18\x06 \x01(\tR\x05keyId\x12\x1b\n" +
-	"\tkey_epoch\x18\a \x01(\x04R\bkeyEpoch\"[\n" +
+	"\tkey_epoch\x18\a \x01(\x04R\bkeyEpoch\x12\"\n" +
+	"\fcompensating\x18\b \x01(\bR\fcompensating\"[\n" +
 	"\tChildWait\x12\x1f\n" +
 	"\vprocess_ids\x18\x01 \x03(\tR\n" +
 	"processIds\x12\x10\n" +

@@ -1838,6 +1838,7 @@ func fillParentLink(out *pb.ParentLink, in *registry.ParentLink) {
 	out.Depth = in.Depth
 	out.KeyId = in.KeyID
 	out.KeyEpoch = in.KeyEpoch
+	out.Compensating = in.Compensating
 }
 
 func (d *decoder) parentLink(m *pb.ParentLink) registry.ParentLink {
@@ -1845,13 +1846,14 @@ func (d *decoder) parentLink(m *pb.ParentLink) registry.ParentLink {
 		return registry.ParentLink{}
 	}
 	return registry.ParentLink{
-		Name:     m.Name,
-		Detached: m.Detached,
-		Cleanup:  m.Cleanup,
-		Life:     m.Life,
-		Depth:    m.Depth,
-		KeyID:    m.KeyId,
-		KeyEpoch: m.KeyEpoch,
+		Name:         m.Name,
+		Detached:     m.Detached,
+		Cleanup:      m.Cleanup,
+		Life:         m.Life,
+		Depth:        m.Depth,
+		KeyID:        m.KeyId,
+		KeyEpoch:     m.KeyEpoch,
+		Compensating: m.Compensating,
 	}
 }
 

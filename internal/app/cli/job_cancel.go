@@ -21,15 +21,17 @@ func (a *app) jobCancel(n subject) *cobra.Command {
 		Short: "Request cancellation of a {job}",
 		Long: `Requests cancellation by appending the event process.cancel_requested, which the worker is
 expected to watch for. A {job} that no worker is running is canceled immediately, unless it has
-cleanup to do. The cluster then cancels the children that it has spawned, except detached ones.
+cleanup to do. The cluster then cancels the children that it has spawned, except detached and
+compensating ones.
 Repeating the command with the same reason is a no-op; a different reason appends another event.
 
 --tree also cancels the children made with CausedBy, at any depth, even if the {job} has finished.
 It spares copies from "retry" and the children of a cleanup. A running {job} may submit more
 children afterwards: --wait cancels those too.
 
---force finishes the {job} and its spawned descendants at once, without cleanup. Their handlers
-may keep running until their workers notice.
+--force finishes the {job} and its spawned descendants at once, without cleanup. That includes
+compensating children, even if the {job} has finished. Their handlers may keep running until their
+workers notice.
 
 --wait reports progress until the {job} and its descendants have finished. These three flags are
 safe to repeat, and have no time limit unless --timeout is given on the command line.` + withFilters,
@@ -193,7 +195,7 @@ func (c *treeCancel) sendsTo(n *treeNode) bool {
 	switch {
 	case n.finished, n.cleanup && !c.force:
 		return false
-	case n.Link != linkAttached:
+	case n.Link != linkAttached, n.outlives:
 		return true
 	case n.cancellation != nil:
 		return c.force

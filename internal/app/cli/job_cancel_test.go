@@ -76,6 +76,17 @@ func TestCancelTreeSparesCleanupUnlessForced(t *testing.T) {
 	d.unfinished("")
 }
 
+func TestForceReachesACompensatingChildOfACanceledJob(t *testing.T) {
+	d := newDesk(t)
+	d.job("run")
+	d.child("run", "refund", &registry.ParentLink{Compensating: true})
+	d.child("refund", "below-refund", nil)
+	d.sees("job cancel run --tree", "run is canceled")
+	d.unfinished("below-refund refund")
+	d.sees("job cancel run --force --timeout 10s", "the whole tree has finished")
+	d.unfinished("below-refund")
+}
+
 func TestForcePassesThroughAFinishedChild(t *testing.T) {
 	d := newDesk(t)
 	d.job("run")

@@ -47,8 +47,10 @@ type treeNode struct {
 	continuedAtMs, runningDescendants uint64
 	cancellation                      *registry.Cancellation
 	// cleansUp is set if the policy allows for cleanup, and cleanup if the process is part of the
-	// cleanup of an unfinished ancestor.
+	// cleanup of an unfinished ancestor, or of a child that outlives its parent.
 	cleansUp, cleanup bool
+	// outlives is set for a compensating child that its canceled parent has left running.
+	outlives bool
 }
 
 func newTreeNode(r *registry.ProcessRecord, parent *treeNode) *treeNode {
@@ -77,7 +79,8 @@ func newTreeNode(r *registry.ProcessRecord, parent *treeNode) *treeNode {
 	}
 	if parent != nil {
 		n.ParentID, n.Depth, n.Link = parent.ID, parent.Depth+1, linkOf(r, parent)
-		n.cleanup = parent.cleanup || !parent.finished && startedInCleanup(r, parent)
+		n.outlives = r.Parent != nil && r.Parent.Compensating && parent.canceledWithoutForce()
+		n.cleanup = parent.cleanup || n.outlives || !parent.finished && startedInCleanup(r, parent)
 	}
 	return n
 }
@@ -104,6 +107,10 @@ func startedInCleanup(r *registry.ProcessRecord, parent *treeNode) bool {
 		return r.Parent.Cleanup
 	}
 	return parent.cleansUp && parent.cancellation != nil && r.CreatedAtMs > parent.cancellation.AtMs
+}
+
+func (n *treeNode) canceledWithoutForce() bool {
+	return n.State == registry.StateCancelled.String() && (n.cancellation == nil || !n.cancellation.Forced)
 }
 
 // inTree is false for a child that is the root of a tree of its own.

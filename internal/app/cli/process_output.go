@@ -96,6 +96,8 @@ func parentRow(t *table, r *registry.ProcessRecord) {
 	}
 	if r.Parent.Detached {
 		text += " (detached)"
+	} else if r.Parent.Compensating {
+		text += " (compensating)"
 	} else if r.Parent.Cleanup {
 		text += " (part of its cleanup)"
 	}

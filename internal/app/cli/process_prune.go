@@ -29,8 +29,9 @@ the count. Deleted IDs can be registered again.
 
 The filters of "process list" restrict what is deleted. A spawned child is deleted only with
 its root, whatever its own age, kind and status, unless it is detached. If it is unfinished, it
-is canceled first. No other unfinished process is deleted. A running job may still need the
-children that it made with CausedBy: --roots spares them.
+is canceled first, but a tree with an unfinished compensating child is skipped. No other
+unfinished process is deleted. A running job may still need the children that it made with
+CausedBy: --roots spares them.
 
 The command asks for confirmation unless --yes is given. An interrupted prune never leaves
 a process partly deleted; run it again to finish. Raise --timeout for large deletions.`,

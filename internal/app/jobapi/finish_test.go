@@ -56,7 +56,7 @@ func TestContinueIsRejectedAfterACompensation(t *testing.T) {
 	a := start(t, 1, nil)
 	a.submit("j", "")
 	x := a.poll()
-	x.advance(`"records": [{"path": "refund", "spawn": {"job": {"kind": "job"}, "cleanup": true}}]`)
+	x.advance(`"records": [{"path": "refund", "spawn": {"job": {"kind": "job"}, "compensating": true}}]`)
 	a.poll().finish(`"result": 1`)
 	x.finish(`"failure": {"final": true}`)
 	if _, err := a.registry.ContinueProcess(t.Context(), "j", registry.Continuation{}); err == nil {

@@ -44,6 +44,15 @@ func (d *advance) record(ctx context.Context) error {
 			children++
 		}
 	}
+	if children > 0 {
+		format, err := d.format(ctx)
+		if err != nil {
+			return err
+		}
+		if format < tracedFormat {
+			journal.DowngradeCompensating(writes)
+		}
+	}
 	if err := cmp.Or(d.store(ctx, writes), firstInvalid); err != nil {
 		return err
 	}
@@ -219,6 +228,6 @@ func (d *advance) newChild(m *pb.JobSpawn, pending int) (*registry.ProcessRegist
 	if m.Job.Id != "" || m.Job.CausedBy != "" || rules.Merges(&child) {
 		return nil, invalid("job", "a child is identified by its name, so it cannot have id, caused_by, unique or debounce")
 	}
-	child.Parent = &registry.ParentLink{Detached: m.Detached}
+	child.Parent = &registry.ParentLink{Detached: m.Detached, Compensating: m.Compensating}
 	return &child, cmp.Or(journal.Adopt(&child, &d.job), d.replay.CheckWidth(pending))
 }

@@ -65,7 +65,7 @@ func (j *Journal) CheckWidth(pending int) error {
 // Spawn names an adopted child, and returns the entry to store with it. cleanup means that the job is
 // known to be canceled.
 func Spawn(path Path, child *registry.ProcessRegistration, after Path, cleanup bool) *Entry {
-	child.Parent.Name, child.Parent.Cleanup = path.String(), cleanup
+	child.Parent.Name, child.Parent.Cleanup = path.String(), cleanup || child.Parent.Compensating
 	if child.Parent.KeyID != "" {
 		child.Parent.KeyID = string(path) // the registry turns it into the parent's key
 	}
@@ -119,4 +119,16 @@ func Deadlock(job, other *registry.ProcessRecord, get func(id string) (registry.
 	}
 	return fmt.Sprintf("job `%s` cannot start before `%s` has finished, because both have the serial key %q: do not wait for it, or use another key",
 		other.ID, job.ID, other.Serial.Key), nil
+}
+
+// DowngradeCompensating turns the compensating children among writes into cleanup children, which is all
+// that a cluster before storage format 4 can store. It reports whether there were any.
+func DowngradeCompensating(writes []Write) (changed bool) {
+	for _, w := range writes {
+		if w.Child != nil && w.Child.Parent.Compensating {
+			w.Child.Parent.Compensating = false
+			changed = true
+		}
+	}
+	return changed
 }

@@ -52,8 +52,8 @@ func (s *State) isStopped(p *Process) bool {
 	case !p.IsAttached() || p.State != registry.StateRunning:
 		return false
 	case parent == nil:
-		return true
-	case parent.State == registry.StateCancelled && p.Compensates && !parent.wasForced():
+		return !p.Compensates()
+	case parent.State == registry.StateCancelled && p.Compensates() && !parent.wasForced():
 		return false
 	case parent.State != registry.StateRunning:
 		return parent.EndRevision > p.Life

@@ -50,8 +50,7 @@ type State struct {
 	// Reserves enables the behavior of format 3 and later: starving processes get reservations. See
 	// spec A31.
 	Reserves bool
-	// ProtectsCleanup enables the behavior of format 4 and later: only time bounds a cleanup, and a
-	// compensating child outlives a canceled parent. See spec A34.
+	// ProtectsCleanup enables the behavior of format 4 and later: only time bounds a cleanup. See spec A34.
 	ProtectsCleanup bool
 	// HasVersions enables the behavior of format 4 and later: a continue keeps the handler version. See
 	// spec 9.13.
@@ -107,8 +106,6 @@ type Process struct {
 	// EndRevision is the revision at which the process finished. See spec A34.
 	CleanupEndMs uint64
 	EndRevision  uint64
-	// Compensates is true for a compensating child. See spec A34.
-	Compensates bool
 	// Leased is true once this generation has had a lease. Merged has the registrations that were
 	// merged into any generation. AncestorKey is the serial key of the nearest ancestor that had one
 	// when the process was first registered. See spec A35.

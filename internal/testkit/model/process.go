@@ -44,7 +44,6 @@ func (s *State) registerProcess(op RegisterProcess) Answer {
 		}
 	}
 	p := &Process{Registration: r, Hash: hash, State: registry.StateRunning, CreatedAtMs: s.ClockMs, BeganMs: s.LeaseTimeMs, Acked: map[uint64]bool{}}
-	p.Compensates = s.ProtectsCleanup && p.IsAttached() && r.Parent.Cleanup && s.Parent(p).CleanupEndMs == 0
 	if ancestor := s.deadlocksWith(p); ancestor != nil {
 		return refuse(registry.CodeInvalidArgument, ancestor.Registration.ID)
 	}

@@ -29,7 +29,7 @@ func (op ContinueProcess) step(s *State) Answer {
 		p := &Process{
 			Registration: old.Registration, Hash: old.Hash, State: registry.StateRunning, CreatedAtMs: s.ClockMs, BeganMs: s.LeaseTimeMs,
 			Acked: map[uint64]bool{}, Lease: Lease{Fencing: old.Lease.Fencing}, FirstLife: old.FirstLife, Earlier: old.clone(),
-			Merged: old.Merged, AncestorKey: old.AncestorKey, Compensates: old.Compensates,
+			Merged: old.Merged, AncestorKey: old.AncestorKey,
 		}
 		p.Earlier.Earlier = nil
 		p.NotBeforeMs, p.Runs.NotBeforeMs = old.NotBeforeMs, old.Runs.NotBeforeMs

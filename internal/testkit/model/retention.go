@@ -106,7 +106,7 @@ func (s *State) prune(ids []string, may func(*Process) bool) Answer {
 		report.PrunedEvents += uint64(len(p.Events))
 	}
 	for _, id := range ids {
-		if p := s.Processes[id]; p != nil && p.State != registry.StateRunning && !p.IsAttached() && may(p) {
+		if p := s.Processes[id]; p != nil && p.State != registry.StateRunning && !p.IsAttached() && !s.AwaitsCompensation(p) && may(p) {
 			remove(id)
 		}
 	}

@@ -39,6 +39,7 @@ func (s *State) link(r *registry.ProcessRegistration) Answer {
 	return s.withRunning(r.Provenance.CausedBy.ProcessID, func(parent *Process) Answer {
 		link := *r.Parent
 		link.Life, link.Depth = parent.FirstLife, 1
+		link.Cleanup = link.Cleanup || link.Compensating
 		link.KeyEpoch = 0
 		if link.KeyID != "" {
 			link.KeyID = parent.keyFor(link.KeyID)
@@ -70,6 +71,21 @@ func (s *State) descendants(p *Process) registry.TreeCounts {
 		Running: counts[registry.StateRunning], Completed: counts[registry.StateCompleted], Failed: counts[registry.StateFailed],
 		Cancelled: counts[registry.StateCancelled], Abandoned: counts[registry.StateAbandoned],
 	}
+}
+
+// Compensates reports whether a process is an unfinished compensating child. See spec A34.
+func (p *Process) Compensates() bool {
+	return p.IsAttached() && p.Registration.Parent.Compensating && p.State == registry.StateRunning
+}
+
+// AwaitsCompensation reports whether a compensating child below p is unfinished.
+func (s *State) AwaitsCompensation(p *Process) bool {
+	for _, child := range s.Processes {
+		if s.Parent(child) == p && (child.Compensates() || s.AwaitsCompensation(child)) {
+			return true
+		}
+	}
+	return false
 }
 
 // Orphans returns the IDs of the finished children whose parents have been deleted.
