@@ -141,6 +141,7 @@ export class Run {
         job: spec,
         detached: options.detached,
         cleanup: options.compensating === true || attempt.context.cleanup,
+        compensating: options.compensating === true && attempt.job.traced ? true : undefined,
       };
       write({ spawn, after: attempt.journal.lastFailure?.path }, upload).then(
         (call) => submission.end({ id: call.child_id }),

@@ -256,6 +256,7 @@ class Run(BaseRun):
             "job": job_spec(definition, input, options),
             "detached": detached,
             "cleanup": compensating or (bool(where.cleanup) and attempt.cancellation.requested),
+            **({"compensating": True} if compensating and attempt.replay.traced else {}),
         }
         start = {"spawn": spawn, "after": attempt.journal.latest_failure}
         return Future(attempt, where, name, "child", definition.result_type, start)
