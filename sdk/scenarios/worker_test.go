@@ -136,7 +136,8 @@ func (o op) run(ctx context.Context, run *work.Run) (any, error) {
 	case "scope":
 		return interpret(work.Scope(ctx, o.Name), run, o.Ops)
 	case "version":
-		return work.Version(ctx, run, o.Name, o.Latest) //lint:ignore SA1019 released programs use it
+		//lint:ignore SA1019 released programs use it
+		return work.Version(ctx, run, o.Name, o.Latest)
 	case "progress":
 		return nil, run.Progress(o.Value)
 	case "write":
