@@ -61,7 +61,9 @@ class Engine:
 
 def history(addr, job_id):
     output = json.loads(cli("job", "history", job_id, "--addrs", addr, "--output", "json"))
-    return [event["payload"] for event in output["events"] if event["event_type"] == "work.step"]
+    entries = [event["payload"] for event in output["events"] if event["event_type"] == "work.step"]
+    # A strict job stores the start of a step if the handler was slow to reach it.
+    return [entry for entry in entries if entry.get("kind") != "trace"]
 
 
 class TestConformance(DurableEngineSuite):
