@@ -116,7 +116,9 @@ func verify(ctx context.Context, c *client.Client, ids []string, victim, interru
 		}
 		var types []string
 		for _, event := range page.Items {
-			types = append(types, event.EventType)
+			if !strings.HasPrefix(event.ReplayKey, "work.note:") { // a slow worker also stores the start of a step
+				types = append(types, event.EventType)
+			}
 		}
 		if !slices.Equal(types, []string{work.EventStep, registry.EventCompleted}) {
 			return fmt.Errorf("%s is %s, and its log has %v", id, record.Status.State, types)
