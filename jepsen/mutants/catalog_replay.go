@@ -16,7 +16,7 @@ func replayRules() []Mutant {
 		rule("strict_proceeds", "a strict replay starts a new step", order, "if !known && !c.replay.Has(path) {", "if false {", "TestStrict_DivergesUntilTheCodeIsRolledBack"),
 		rule("strict_returns", "a strict replay completes without its calls", divergence, "if missing == nil {", "if true {", "TestStrict_ReturningEarlyDiverges"),
 		rule("diverged_counts", "a divergence uses an attempt", "work/failure.go", "failure != nil && rules.ReplayFailure(failure.Code)", "false", "TestStrict_DivergesUntilTheCodeIsRolledBack"),
-		rule("never_paced", "a deadline between steps stops the job", divergence, "if c.mode != paced {", "if false {", "TestStrict_DeadlineBetweenStepsFiresAgain"),
+		rule("never_paced", "a deadline between steps stops the job", divergence, "if c.mode != paced {\n\t\tif err :=", "if false {\n\t\tif err :=", "TestStrict_DeadlineBetweenStepsFiresAgain"),
 		rule("failed_run_binds", "a retried step has to repeat its calls", "work/durable_step.go", "c.noteRetry(s)", "", "TestStrict_RetriedStepMayMakeOtherCalls"),
 		rule("late_ignored", "a late call does not wake the job", suspend, "if !p.awaited[key] && !(p.handlerWaited && inspectStack().handler) {", "if false {", "TestProvisionalSuspension_LateCallWakesTheJob"),
 		rule("late_unawaited", "a replay does not wait for the late call", suspend, `if late == nil || late.Path == "" || p.latePasses > 0 {`, "if true {", "TestProvisionalSuspension_LateCallWakesTheJob"),
