@@ -39,14 +39,20 @@ type Server struct {
 	// a read.
 	work chan func()
 	idle atomic.Int64
+	// starting has a value for each goroutine that has not run yet.
+	starting chan struct{}
 }
+
+// maxStarting keeps streams from creating goroutines faster than a busy node runs them. The limit on
+// calls applies only once they run.
+const maxStarting = 256
 
 // maxIdle is how many goroutines wait for work.
 const maxIdle = 512
 
 // NewServer returns a server that stops accepting calls once stopping is canceled.
 func NewServer(stopping context.Context) *Server {
-	return &Server{stopping: stopping, work: make(chan func())}
+	return &Server{stopping: stopping, work: make(chan func()), starting: make(chan struct{}, maxStarting)}
 }
 
 // carryOut runs a function in another goroutine.
@@ -54,11 +60,13 @@ func (s *Server) carryOut(do func()) {
 	select {
 	case s.work <- do:
 	default:
+		s.starting <- struct{}{}
 		go s.run(do)
 	}
 }
 
 func (s *Server) run(do func()) {
+	<-s.starting
 	for {
 		do()
 		if s.idle.Add(1) > maxIdle {
