@@ -23,6 +23,7 @@ import (
 	"time"
 
 	"github.com/holdfast-registry/holdfast/client"
+	"github.com/holdfast-registry/holdfast/fsm"
 	"github.com/holdfast-registry/holdfast/internal/app/localcluster"
 	"github.com/holdfast-registry/holdfast/internal/core/retry"
 	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
@@ -87,7 +88,7 @@ func TestEveryJobIsArchivedOnceUnderKills(t *testing.T) {
 	noError(t, err)
 	t.Cleanup(func() { cluster.Close() })
 	noError(t, errors.Join(cluster.Start(), cluster.AwaitReady(ctx)))
-	awaitFormat(t, cluster, 3)
+	awaitFormat(t, cluster, fsm.NewestFormat)
 	c, err := client.Dial(cluster.Addrs(), client.WithRetryTimeout(nodetest.Patience))
 	noError(t, err)
 	defer c.Close()
@@ -291,7 +292,7 @@ func TestTheArchiveFollowsARestoredCluster(t *testing.T) {
 	noError(t, err)
 	t.Cleanup(func() { cluster.Close() })
 	noError(t, errors.Join(cluster.Start(), cluster.AwaitReady(ctx)))
-	awaitFormat(t, cluster, 3)
+	awaitFormat(t, cluster, fsm.NewestFormat)
 	n := cluster.Node(0)
 	try := func(args ...string) (string, error) {
 		cmd := exec.Command(binary, args...)
