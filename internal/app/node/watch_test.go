@@ -229,7 +229,8 @@ func TestWatchesOutliveNodesAndLeaders(t *testing.T) {
 		c.StartNode(i, dirs[c.Peers[i].ID])
 	}
 	installs := 0.0
-	for round := range 4 {
+	// On a busy machine a node can return before the leader has compacted its log.
+	for round := 0; round < 4 || installs == 0 && round < 20; round++ {
 		leader := c.AwaitLeader()
 		victim := leader
 		if round%2 == 1 {
