@@ -121,16 +121,16 @@ func (e *Entry) Events(kept uint64, whole func() *Journal) []Event {
 	retained := func(entries ...*Entry) bool {
 		return slices.ContainsFunc(entries, func(e *Entry) bool { return e != nil && e.Sequence <= kept })
 	}
-	events, wentOn := e.events(), false
+	events, proceeded := e.events(), false
 	for i, event := range slices.Backward(events) {
 		keep := event.Type != Canceled
 		switch path := event.Path; event.Type {
 		case Called:
 			keep = retained(j.Outcome(path), j.Start(path), j.Round(path, 1))
-			wentOn = wentOn || keep
+			proceeded = proceeded || keep
 		case Received, GaveUp:
 			// A group of an SDK has no entry. It has succeeded if the call after it is retained.
-			keep = retained(j.Outcome(path)) || path.IsGroup() && event.Type == Received && wentOn
+			keep = retained(j.Outcome(path)) || path.IsGroup() && event.Type == Received && proceeded
 		}
 		if !keep {
 			events = slices.Delete(events, i, i+1)

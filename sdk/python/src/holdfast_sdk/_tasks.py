@@ -57,7 +57,7 @@ class Tasks:
         return asyncio.current_task() in self._doubted
 
     def vouch(self) -> None:
-        """Notes that the current task, and so those that led to it, went on in the first run."""
+        """Notes that the current task, and so those that led to it, proceeded in the first run."""
         task = asyncio.current_task() if self._doubted else None
         while task:
             self._doubted.discard(task)

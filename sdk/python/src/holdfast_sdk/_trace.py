@@ -229,7 +229,7 @@ class Order:
         return max(0, self[received].at_ms - self[called].at_ms)
 
     def acted_on(self, give_up: int) -> bool:
-        """Reports whether the run that gave a call up went on to make a call or get an outcome."""
+        """Reports whether the run that gave a call up made a call or got an outcome after that."""
         own = self._trace.functions[self.step]
         later = (self[p].type for p in own[bisect_left(own, give_up) :] if p < self.end)
         following = (type for type in later if type in ("called", "received", "retried"))
