@@ -14,12 +14,8 @@ import (
 	"github.com/holdfast-registry/holdfast/transport/wire"
 )
 
-const (
-	// workerFormat is the first storage format that shows a cancellation on the job's record.
-	workerFormat = 3
-	// tracedFormat is the first storage format with what a worker needs to follow a trace.
-	tracedFormat = 4
-)
+// workerFormat is the first storage format that shows a cancellation on the job's record.
+const workerFormat = 3
 
 // PollJobs implements [pb.JobsServer]. After an error, the worker's repeat recovers the leases.
 func (s *Service) PollJobs(ctx context.Context, in *pb.PollJobsRequest) (*pb.PollJobsResponse, error) {
@@ -54,7 +50,7 @@ func (s *Service) PollJobs(ctx context.Context, in *pb.PollJobsRequest) (*pb.Pol
 		}
 		// Other errors mean that the job was finished or deleted meanwhile.
 		if attempt != nil && errs[i] == nil {
-			attempt.Traced = format >= tracedFormat
+			attempt.Traced = format >= rules.VersionFormat
 			out.Attempts = append(out.Attempts, attempt)
 		}
 	}

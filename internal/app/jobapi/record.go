@@ -49,7 +49,7 @@ func (d *advance) record(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if format < tracedFormat {
+		if format < rules.VersionFormat {
 			journal.DowngradeCompensating(writes)
 		}
 	}

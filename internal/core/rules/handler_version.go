@@ -8,7 +8,7 @@ import (
 )
 
 const (
-	// VersionFormat is the first storage format with handler versions and derived keys.
+	// VersionFormat is the first storage format with handler versions, derived keys and traced attempts.
 	VersionFormat = 4
 	// MaxHandlerVersion bounds the cost of a claim, which examines each version that has queued jobs.
 	MaxHandlerVersion = 1000
