@@ -176,14 +176,14 @@ func (s *state) backoffMs(p *process, counted bool) uint64 {
 }
 
 // cleanupBackoffMs retries the first failure of a cleanup at once, and after later ones leaves half of
-// the remaining time for another attempt.
+// the remaining time for another attempt. The floor keeps attempts from crowding into the last second.
 func (s *state) cleanupBackoffMs(p *process) uint64 {
 	failures := rules.FailuresInARow(p.ran, p.cancellation().AtMs)
 	if s.Format < 4 || failures <= 1 {
 		return 0
 	}
 	remainingMs := addClamped(p.totalEndMs(), 0, s.LeaseTimeMs)
-	return min(rules.BackoffMs(uncountedBackoff, failures-1), remainingMs/2)
+	return min(rules.BackoffMs(uncountedBackoff, failures-1), max(remainingMs/2, uncountedBackoff.FirstMs))
 }
 
 // endLease marks the lease as over and adds it to the record's past leases. failure is nil if the

@@ -45,6 +45,22 @@ func TestHandlerVersionMakesAJobStrictAndDerivesItsChildsKeys(t *testing.T) {
 	a.pollAs(version(3), 0).has(`{"attempts": [{"lease": {"job_id": "order"}, "handler_version": 2}]}`)
 }
 
+func TestHandlerVersionIsNotSetByAnAbandonedPoll(t *testing.T) {
+	a := start(t, 1, nil)
+	a.submit("order", "")
+	const poll = `{"worker": {"id": "w", "kinds": ["job"] %s}, "poll_id": "abandoned", "lease_ms": 600000, %s}`
+	a.call("PollJobs", poll, version(2), `"limit": 1, "wait_ms": 30000`).has(`{"attempts": [{"handler_version": 2}]}`)
+	if r := a.call("PollJobs", poll, version(2), `"limit": 0, "repeat": true`); strings.Contains(r.String(), "lease") {
+		t.Fatalf("the repeat returned %s", r)
+	}
+	x := attempt{a, a.pollAs(version(1), 0).at("attempts", 0)}
+	x.has(`{"handler_version": 1, "attempt": 1}`)
+
+	// This handler may have started a step of its version.
+	x.finish(`"release": true`)
+	a.pollsNothing("")
+}
+
 func TestHandlerVersionIsValidated(t *testing.T) {
 	a := start(t, 1, nil)
 	for _, fields := range []string{

@@ -85,7 +85,11 @@ func (s *Service) claim(ctx context.Context, in *pb.PollJobsRequest) ([]registry
 		return nil, nil
 	}
 	if in.Repeat {
-		if claims, err := s.recoverClaims(ctx, owner, in.LeaseMs); err != nil || len(claims) > 0 || in.Limit == 0 {
+		claims, err := s.recoverClaims(ctx, owner, in.LeaseMs)
+		if err == nil && in.Limit == 0 {
+			return s.releaseVersioned(ctx, claims)
+		}
+		if err != nil || len(claims) > 0 {
 			return claims, err
 		}
 	}
@@ -132,6 +136,25 @@ func (s *Service) recoverClaims(ctx context.Context, owner registry.LeaseOwnerId
 		return nil, errs[i]
 	}
 	return slices.DeleteFunc(claims, func(c registry.ClaimedProcess) bool { return c.Record.ID == "" }), err
+}
+
+// releaseVersioned releases the jobs to which an abandoned poll has given their handler version, and
+// returns the others. Only here is it certain that no handler has read that version: a release in
+// FinishJobs may follow a step that is not recorded yet, and so has to keep it.
+func (s *Service) releaseVersioned(ctx context.Context, claims []registry.ClaimedProcess) ([]registry.ClaimedProcess, error) {
+	var others []registry.ClaimedProcess
+	for _, claim := range claims {
+		runs := &claim.Record.Runs
+		if runs.HandlerVersion == 0 || runs.Attempts > 1 || runs.Cancellation != nil {
+			others = append(others, claim)
+			continue
+		}
+		completion := registry.ProcessLeaseCompletion{ProcessID: claim.Lease.ProcessID, LeaseToken: claim.Lease.LeaseToken}
+		if err := s.node.ReleaseForRetry(ctx, completion, registry.Retry{Unstarted: true}); err != nil {
+			return nil, err
+		}
+	}
+	return others, nil
 }
 
 // start begins an attempt. It returns nil for a job that has ended it already, because no handler has

@@ -123,7 +123,7 @@ func (s *State) uncountedBackoffMs(p *Process) uint64 {
 	if total := p.Registration.Policy.TotalMs; total > 0 {
 		endMs = min(endMs, p.BeganMs+total)
 	}
-	return min(wait, (endMs-min(endMs, s.LeaseTimeMs))/2)
+	return min(wait, max(1000, (endMs-min(endMs, s.LeaseTimeMs))/2))
 }
 
 // endLease records the past lease, at most once. See spec 3.21.
