@@ -68,10 +68,11 @@ func (w *Worker) drain(cancelWrites context.CancelFunc, working *sync.WaitGroup)
 	if await(done, w.stopTimeout) {
 		return nil
 	}
-	defer cancelWrites()
 	var running []string
 	for _, run := range w.activeRuns() {
-		running = append(running, run.granted.ProcessID)
+		if run.inHandler.Load() && !run.parked() {
+			running = append(running, run.granted.ProcessID)
+		}
 		w.mu.Lock()
 		lease := run.lease
 		w.mu.Unlock()
@@ -79,10 +80,12 @@ func (w *Worker) drain(cancelWrites context.CancelFunc, working *sync.WaitGroup)
 			lease.Close()
 		}
 	}
+	cancelWrites()
 	w.mu.Lock()
 	w.drained.Running = running
 	w.mu.Unlock()
 	if len(running) == 0 {
+		await(done, releaseTimeout) // the attempts were waiting for the cluster, and now end
 		return nil
 	}
 	return fmt.Errorf("%w: %s", ErrStillRunning, strings.Join(sorted(running), ", "))

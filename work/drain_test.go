@@ -130,6 +130,33 @@ func TestAHandlerThatDoesNotStopIsLeft(t *testing.T) {
 	b.mustEnd("p", registry.StateRunning, "")
 }
 
+func TestDrain_WriteThatTheClusterDoesNotAnswerIsNoRunningHandler(t *testing.T) {
+	b := newWorkbench(t)
+	b.register("p", registry.Rerunnable)
+	ctx, cancel := context.WithCancel(t.Context())
+	r := unanswered{Registry: b, called: cancel}
+	w := b.workerOver(r, map[string]handler{"email": answer(nil, nil)},
+		WithDrainTimeout(0), func(o *workerOptions) { o.stopTimeout = 20 * time.Millisecond })
+	if err := w.Run(ctx); err != nil {
+		t.Error(err)
+	}
+	if got := w.Drained(); len(got.Running) > 0 {
+		t.Errorf("drained: %+v", got)
+	}
+}
+
+// unanswered never answers the completion of a job.
+type unanswered struct {
+	Registry
+	called func()
+}
+
+func (u unanswered) CompleteProcess(ctx context.Context, _ string, _ registry.ProcessAwaitOutput, _ *registry.Fence) (registry.ProcessRecord, error) {
+	u.called()
+	<-ctx.Done()
+	return registry.ProcessRecord{}, ctx.Err()
+}
+
 // TestWorkThatComesWhileTheWorkerStopsIsGivenBack: it was claimed, and is not
 // run.
 func TestWorkThatComesWhileTheWorkerStopsIsGivenBack(t *testing.T) {

@@ -74,6 +74,7 @@ func (f *Future[T]) Await(ctx context.Context) (T, error) {
 	if f.run == nil {
 		return none, cmp.Or(f.err, present(ctx, "run", f.run))
 	}
+	ctx = unwatched(ctx)
 	c := f.run.enter(ctx, namedCall)
 	defer c.leave()
 	if err := c.load(ctx); err != nil {

@@ -40,6 +40,7 @@ func Do[T any](ctx context.Context, run *Run, name string, fn func(ctx context.C
 	if err := present(ctx, "run", run); err != nil {
 		return none, err
 	}
+	ctx = unwatched(ctx)
 	c := run.enter(ctx, namedCall)
 	defer c.leave()
 	if err := cmp.Or(rules.ValidatePresent("fn", fn), rules.ValidateAllPresent("opts", opts)); err != nil {
@@ -197,6 +198,9 @@ func (c *call) runToOutcome(ctx context.Context, path journal.Path, fn func(cont
 		return nil, err
 	}
 	c.warnOfMissingVersion(path)
+	if err := c.followCancellation(ctx, path); err != nil {
+		return nil, err
+	}
 	for first := true; ; first = false {
 		err := c.awaitBackoff(ctx, path)
 		if err == nil {

@@ -29,6 +29,7 @@ var ErrQuestionClosed = errors.New("question is closed: already answered, expire
 // [ErrNoAnswer]. If an answer does not decode into T, send is called again with a new number, and the
 // deadline stays.
 func Question[T any](ctx context.Context, run *Run, name string, within time.Duration, send func(ctx context.Context, number uint64) error) *Future[T] {
+	ctx = unwatched(ctx)
 	f := new(Future[T])
 	// current is the latest round that has been opened.
 	var current round

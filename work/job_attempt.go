@@ -47,8 +47,12 @@ type Run struct {
 	// over is closed when the handler has returned, or its job is suspended while it runs on.
 	over    chan struct{}
 	endOnce sync.Once
-	// strikes counts the paced passes that a timeout has ended. The journal's lock guards it.
+	// inHandler is set while the handler runs.
+	inHandler atomic.Bool
+	// strikes counts the paced passes that a timeout has ended. hurried has the outcomes that a lenient job
+	// therefore withholds no longer than they took. The journal's lock guards both.
 	strikes int
+	hurried map[journal.Path]bool
 
 	mu sync.Mutex
 	// stop cancels the handler's context. cause is set by the first interrupt,
@@ -433,11 +437,11 @@ var errGoexit = &codedError{code: FailurePanic, cause: errors.New("the handler c
 func (w *Worker) runHandler(writeCtx context.Context, run *Run) (registry.ProcessAwaitOutput, error) {
 	var output registry.ProcessAwaitOutput
 	var err error
-	var finished atomic.Bool
 	run.over = make(chan struct{})
+	run.inHandler.Store(true)
 	go func() {
 		defer run.detach()
-		defer finished.Store(true)
+		defer run.inHandler.Store(false)
 		if w.kit != "" {
 			defer run.tellOfHandler()()
 		}
@@ -457,7 +461,7 @@ func (w *Worker) runHandler(writeCtx context.Context, run *Run) (registry.Proces
 	}()
 	w.followRequests(writeCtx, run, run.over)
 	<-run.over
-	if !finished.Load() {
+	if run.inHandler.Load() {
 		return registry.ProcessAwaitOutput{}, ErrWaiting
 	}
 	return output, err
@@ -468,7 +472,7 @@ func (w *Worker) runHandler(writeCtx context.Context, run *Run) (registry.Proces
 func (w *Worker) callHandler(ctx context.Context, p *pass) (registry.ProcessAwaitOutput, error) {
 	var value any
 	call := func(ctx context.Context) (err error) {
-		p.enterHandler(ctx)
+		ctx = p.enterHandler(ctx)
 		value, err = w.handlers[p.run.process.Identity.Kind](ctx, p.run)
 		return err
 	}

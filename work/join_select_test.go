@@ -42,6 +42,9 @@ func TestSettleCollectsEveryResult(t *testing.T) {
 	playTree(t, func(ctx context.Context, s script) (any, error) {
 		futures := s.spawnAll(ctx, mixedTasks...)
 		results, err := work.Settle(ctx, futures...).Await(ctx)
+		if errors.Is(err, work.ErrWaiting) {
+			return nil, err
+		}
 		began := time.Now()
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
@@ -237,7 +240,7 @@ func TestAnInterruptedMemberReplaysAsItRan(t *testing.T) {
 		cancel()
 		results, failed := work.Settle(ctx, s.spawn(done, task{Name: "never"}), s.spawn(ctx, task{Name: "child"})).Await(ctx)
 		s.note(fmt.Sprintf("%q:%s", results[len(results)/2:], codeOf(failed)))
-		return nil, s.nap(ctx)
+		return nil, s.shortNap(ctx)
 	}, func(s *treeScenario) {
 		s.completes("<nil>")
 		s.did(`child ["child"]:interrupted ["child"]:interrupted`)
@@ -259,7 +262,7 @@ func TestAnErrgroupReportsTheSameGroupInEveryReplay(t *testing.T) {
 			}
 		}
 		s.note(codeOf(group(ctx, branch("first", 0, 10*time.Millisecond), branch("second", 50*time.Millisecond, 0))))
-		return nil, s.nap(ctx)
+		return nil, s.shortNap(ctx)
 	}, func(s *treeScenario) {
 		s.completes("<nil>")
 		s.didInAnyOrder("first first first second")

@@ -29,9 +29,10 @@ const (
 // replaying is the part of a pass that knows how it may have been misled.
 type replaying struct {
 	mode replayMode
-	// instantlyGivenUp means that a context was live although it had been done in the first run, and
-	// overdue that an outcome came later than in that run. Either can change what a native timeout does.
-	instantlyGivenUp, overdue bool
+	// instantlyGivenUp means that a context was live although it had been done in the first run. overdue has
+	// the outcomes that came later than in that run. Either can change what a native timeout does.
+	instantlyGivenUp bool
+	overdue          []journal.Path
 	// repeatedTimeouts is how long the instant mode has waited for contexts to end.
 	repeatedTimeouts time.Duration
 	// waived has the calls whose wait has expired.
@@ -59,14 +60,23 @@ func (p *pass) unordered() bool {
 
 // restartIfMisled restarts the handler if the timing of this pass may have changed its path.
 func (c *call) restartIfMisled() error {
-	c.overdue = c.overdue || slices.ContainsFunc(c.step.turns, (*turn).overdue)
 	switch {
 	case c.instantlyGivenUp && c.mode == instant:
 		return c.restartIn(withholding)
-	case c.overdue && c.mode != paced:
-		return c.restartIn(paced)
+	case len(c.overduePaths()) == 0, c.mode == paced && c.strict():
+		return nil
 	}
-	return nil
+	return c.restartAfterStrike()
+}
+
+// overduePaths returns the overdue outcomes of the pass, with those that the function still waits for.
+func (c *call) overduePaths() []journal.Path {
+	for _, t := range c.step.turns {
+		if t.overdue() && !t.counted {
+			c.overdue, t.counted = append(c.overdue, t.path), true
+		}
+	}
+	return c.overdue
 }
 
 // restartAfterStrike is called when a native timeout has probably won against a withheld outcome.
@@ -74,14 +84,32 @@ func (c *call) restartAfterStrike() error {
 	if c.mode != paced {
 		return c.restartIn(paced)
 	}
-	if !c.strict() { // it has withheld the outcome no longer than the first run did
-		return nil
+	if !c.strict() {
+		return c.restartAndHurry()
 	}
 	c.run.strikes++
 	if c.run.strikes < maxStrikes {
 		return c.restartIn(paced)
 	}
 	return c.abort(Code(rules.FailureReplayRestarted, errors.New("a timeout keeps firing while the replay waits for a slower branch: move slow code into a step")))
+}
+
+// restartAndHurry gives up the order for the overdue outcomes of a lenient job, which cannot stop.
+func (c *call) restartAndHurry() error {
+	r := c.run
+	if r.hurried == nil {
+		r.hurried = make(map[journal.Path]bool)
+	}
+	before := len(r.hurried)
+	for _, path := range c.overduePaths() {
+		r.hurried[path] = true
+	}
+	c.overdue = nil
+	if len(r.hurried) == before || r.strikes == maxStrikes {
+		return nil
+	}
+	r.strikes++
+	return c.restartIn(paced)
 }
 
 // maxStrikes is how many paced passes of an attempt a timeout may end.

@@ -48,6 +48,8 @@ type ordering struct {
 	graceUntil time.Time
 	disorder   int
 	paused     time.Duration
+	// cancelable has the steps in progress that the function can cancel.
+	cancelable []cancelableStep
 }
 
 // turn is a call that is withheld.
@@ -61,8 +63,8 @@ type turn struct {
 	// withheld is set once it has waited for a missing event. began is when its call did.
 	withheld bool
 	began    time.Time
-	// queued is set once it has waited for another turn.
-	queued bool
+	// queued is set once it has waited for another turn, and counted once the pass knows that it is overdue.
+	queued, counted bool
 }
 
 // overdue reports whether an outcome has been withheld for longer than its call took in the first run.
@@ -137,13 +139,15 @@ func (c *call) announce(ctx context.Context, path journal.Path) error {
 			return err
 		}
 	}
-	trace, idle := c.run.journal.trace, time.Since(c.step.lastEvent)
+	trace, idle, disordered := c.run.journal.trace, time.Since(c.step.lastEvent), order.Disordered()
 	c.note(c.step, journal.Event{Type: journal.Called, Path: path, Overlapped: c.step.calls > 1})
+	c.noteLeftSteps()
 	if trace.Strict && (trace.Branches() || idle > maxUnstoredIdleTime) {
 		c.mustStore = trace.Len()
 	}
-	// Both paths may call one name, with other arguments.
-	if known && c.strict() && c.overtakesOverdue(path) {
+	// Both paths may call one name, with other arguments. A lenient function may have a semaphore, which
+	// makes many calls early once one is.
+	if known && (c.strict() || !disordered) && c.overtakesOverdue(path) {
 		return c.restartAfterStrike()
 	}
 	return nil
@@ -222,7 +226,7 @@ func (c *call) keepTime(ctx context.Context, t *turn, replayed bool) error {
 	}
 	gaveUp := t.Event != nil && t.Event.Type == journal.GaveUp
 	if t.overdue() {
-		c.overdue = true
+		c.overdue = append(c.overdue, t.path)
 		if c.wasLive && timedOut(ctx) {
 			if err := c.restartAfterStrike(); err != nil {
 				return err
@@ -279,11 +283,7 @@ func (c *call) awaitGivingUp(ctx context.Context, t *turn) error {
 	left := budget - c.repeatedTimeouts
 	affordable := durationOf(t.TookMs) < left
 	if c.mode != instant || strict && (limit == 0 || affordable) {
-		c.pause(ctx, durationOf(t.Event.AtMs)+delays.timeout)
-		if err := c.stopError(); err != nil || ctx.Err() != nil || !t.Strict || c.run.stopRequested() {
-			return err
-		}
-		return c.diverge(fmt.Sprintf("a live context for %q", t.path), "its cancellation or timeout")
+		return c.expectDone(ctx, t.path, t.Event.AtMs, t.Strict)
 	}
 	// Short timeouts are cheap to repeat. A group's cancellation follows its first error within moments.
 	if affordable {
@@ -293,6 +293,15 @@ func (c *call) awaitGivingUp(ctx context.Context, t *turn) error {
 	}
 	c.instantlyGivenUp = c.instantlyGivenUp || ctx.Err() == nil
 	return nil
+}
+
+// expectDone waits for a context that was done atMs after the first run of the function began.
+func (c *call) expectDone(ctx context.Context, path journal.Path, atMs uint64, strict bool) error {
+	c.pause(ctx, durationOf(atMs)+c.run.worker.delays.timeout)
+	if err := c.stopError(); err != nil || ctx.Err() != nil || !strict || c.run.stopRequested() {
+		return err
+	}
+	return c.diverge(fmt.Sprintf("a live context for %q", path), "its cancellation or timeout")
 }
 
 // pause returns after d, or when ctx is done or the attempt has to end.
@@ -379,8 +388,8 @@ func (c *call) patience(t *turn, gap *journal.Gap) time.Duration {
 		return unlimited
 	case gap == nil, !overlapped && (t.Event != nil || !c.overlapping()):
 		return 0
-	case c.mode == paced && t.Event != nil && t.Event.Type == journal.Received:
-		// Withholding has made a timeout fire before, and the handler's deadline matters more than the order.
+	case c.run.hurried[t.path]:
+		// Withholding has made a timeout fire again and again, and the handler's deadline matters more than the order.
 		return durationOf(t.TookMs) - time.Since(t.began)
 	case t.Disorder == 0:
 		return unlimited

@@ -167,7 +167,7 @@ func TestReplayOrder_TimerThatWinsOnlyAgainstAWithheldOutcomeRestartsTheHandler(
 			time.Sleep(5200 * time.Millisecond)
 			return s.take(ctx, "b", time.Second)
 		})
-		return winner, errors.Join(err, s.nap(ctx))
+		return winner, errors.Join(err, s.shortNap(ctx))
 	}, func(s *scenario) {
 		s.completes("0")
 		s.did("prepare a b book-0")
@@ -193,6 +193,65 @@ func TestReplayOrder_SlowBranchDoesNotMakeATimeoutFire(t *testing.T) {
 		})
 		return timedOut, errors.Join(err, s.nap(ctx))
 	}, func(s *scenario) { s.completes("false") })
+}
+
+// timeoutBesideADelay races a step against a timer, and acts under one name. If the other branch is slow,
+// the step is withheld until the timer has won.
+func timeoutBesideADelay(slow func(script) bool) scenarioHandler {
+	return func(ctx context.Context, s script) (any, error) {
+		delay, winner := 100*time.Millisecond, 0
+		if slow(s) {
+			delay = 2 * time.Second
+		}
+		err := group(ctx, func(ctx context.Context) error {
+			var wait func()
+			winner, wait = race(func() { _ = s.take(ctx, "a", 500*time.Millisecond) }, func() { time.Sleep(time.Second) })
+			defer wait()
+			return s.do(ctx, "act", nil)
+		}, func(ctx context.Context) error {
+			time.Sleep(delay)
+			return s.take(ctx, "b", time.Second)
+		})
+		return winner, errors.Join(err, s.shortNap(ctx))
+	}
+}
+
+func TestReplayOrder_RecordedCallThatOvertakesAWithheldOutcomeRestartsTheHandler(t *testing.T) {
+	t.Run("slow once", func(t *testing.T) {
+		playBoth(t, timeoutBesideADelay(func(s script) bool { return s.runs.Load() == 2 }), func(s *scenario) { s.completes("0") })
+	})
+	t.Run("always slow", func(t *testing.T) {
+		play(t, timeoutBesideADelay(script.replaying), func(s *scenario) { s.completes("0") })
+	})
+}
+
+func TestReplayOrder_PacedReplayKeepsTheWinnerOfARace(t *testing.T) {
+	raced := func(ctx context.Context, s script) (any, error) {
+		delay := 100 * time.Millisecond
+		if s.replaying() {
+			delay = 3 * time.Second
+		}
+		winner, wait := race(func() {
+			time.Sleep(delay)
+			_ = s.take(ctx, "quick", time.Millisecond)
+		}, func() { _ = s.take(ctx, "slow", time.Second) })
+		defer wait()
+		return winner, s.do(ctx, fmt.Sprint("book-", winner), nil)
+	}
+	play(t, func(ctx context.Context, s script) (any, error) {
+		if s.replaying() && s.runs.Load() == 2 {
+			// A deploy has added a step, which comes while "slow" is overdue.
+			go func() {
+				time.Sleep(2 * time.Second)
+				_ = s.do(ctx, "added", nil)
+			}()
+		}
+		winner, err := raced(ctx, s)
+		return winner, errors.Join(err, s.nap(ctx))
+	}, func(s *scenario) {
+		s.completes("0")
+		s.did("slow quick book-0")
+	})
 }
 
 func TestReplayOrder_ShortTimeoutFiresAgain(t *testing.T) {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
@@ -19,6 +20,8 @@ type pass struct {
 	run    *Run
 	root   stepRun
 	cancel context.CancelCauseFunc
+	// watched is set once the handler's code has looked at its context. It outlives the pass.
+	watched *atomic.Bool
 	// replay is nil until the first call.
 	replay     *journal.Replay
 	noStandIns bool
@@ -89,6 +92,7 @@ func (p *pass) begin(run *Run) context.Context {
 	}
 	run.start(cancel, hasPrelude)
 	p.run, p.cancel, p.root, run.journal.pass = run, cancel, stepRun{pass: p, ctx: ctx}, p
+	p.watched = new(atomic.Bool)
 	// A replay skips the interruptions inside recorded steps, so a cleanup cannot complete the job.
 	p.canceled = run.process.Runs.Cancellation != nil
 	p.caughtUp = !hasPrelude && !run.cancelDelivered()
@@ -97,14 +101,15 @@ func (p *pass) begin(run *Run) context.Context {
 	}
 	p.expectLateCall(run.process.Runs.LateCall)
 	p.root.began = time.Now()
-	return context.WithValue(ctx, scopeKey{}, scope{step: &p.root})
+	return withScope(ctx, scope{step: &p.root})
 }
 
-// enterHandler notes the context that middleware has given to the handler.
-func (p *pass) enterHandler(ctx context.Context) {
+// enterHandler takes the context that middleware has passed on, and returns the handler's.
+func (p *pass) enterHandler(ctx context.Context) context.Context {
 	p.run.journal.mu.Lock()
 	defer p.run.journal.mu.Unlock()
 	p.root.ctx = ctx
+	return watchedContext{ctx, p.watched}
 }
 
 func (p *pass) notify() {

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/work"
 	"github.com/holdfast-registry/holdfast/work/worktest"
@@ -230,6 +231,37 @@ func TestCancellation_StepThatTheHandlerCanceledDoesNotStartAgain(t *testing.T) 
 		s.signal("go", nil)
 		s.completes("<nil>")
 		s.did("search")
+	})
+}
+
+func TestCancellation_StepThatWasLeftRunningDoesNotStartAgain(t *testing.T) {
+	handler := func(ctx context.Context, s script) (any, error) {
+		limited, cancel := context.WithTimeout(ctx, time.Second)
+		defer cancel()
+		go func() { _ = s.takeRegardless(limited, "charge", 10*time.Second) }()
+		<-limited.Done()
+		if err := s.do(ctx, "refund", nil); err != nil {
+			return nil, err
+		}
+		if !s.replaying() {
+			s.run.Lease().Close() // as if the worker had died
+		}
+		return "ok", s.nap(ctx)
+	}
+	playBoth(t, handler, func(s *scenario) {
+		s.completes("ok")
+		s.did("charge refund")
+	})
+}
+
+func TestStrict_TimeoutThatKeepsFiringEndsTheAttempt(t *testing.T) {
+	playStrict(t, timeoutBesideADelay(func(s script) bool { return s.replaying() && !s.deployed.Load() }), func(s *scenario) {
+		time.Sleep(2 * time.Minute)
+		if runs := s.record().Runs; runs.LastFailure == nil || runs.LastFailure.Code != rules.FailureReplayRestarted || runs.Failures != 0 {
+			s.Errorf("the job has %d failures, the last %+v; want restarts that do not count", runs.Failures, runs.LastFailure)
+		}
+		s.deployed.Store(true)
+		s.completes("0")
 	})
 }
 

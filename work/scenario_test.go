@@ -126,6 +126,12 @@ func (s script) nap(ctx context.Context) error {
 	return err
 }
 
+// shortNap ends before the fallback wake of a suspension, so it always costs one replay.
+func (s script) shortNap(ctx context.Context) error {
+	_, err := work.Timer(ctx, s.run, "nap", 25*time.Second).Await(ctx)
+	return err
+}
+
 func (s script) listen(ctx context.Context, name string) error {
 	_, err := work.OnSignal[any](ctx, s.run, name).Await(ctx)
 	return err

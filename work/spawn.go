@@ -33,6 +33,7 @@ import (
 //	}
 //	hits, err := work.All(ctx, searches...)
 func Spawn[T any](ctx context.Context, run *Run, name, kind string, input any, opts ...Option) *Future[T] {
+	ctx = unwatched(ctx)
 	f := new(Future[T])
 	f.check = func(c *call) progress { return c.childProgress(f.child.Child) }
 	f.resolve = func(ctx context.Context, c *call) (*journal.Entry, error) {

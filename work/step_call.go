@@ -27,6 +27,8 @@ type call struct {
 	misuse error
 	// fresh is the number of the first read of the journal that starts after the call did.
 	fresh uint64
+	// over is set when the call has returned.
+	over bool
 	// probing is set while a group advances a member, which must not block.
 	probing bool
 	// written is the last entry that the call has stored, and writtenValue was its value, so that a large
@@ -135,6 +137,7 @@ func (c *call) place() {
 
 func (c *call) leave() {
 	c.leaveRace()
+	c.over = true
 	s := c.step
 	if s.calls--; s.calls > 0 || s.parent == nil || s.returned {
 		c.land()
@@ -410,7 +413,7 @@ func (c *call) runStep(ctx context.Context, s *stepRun, name string, index uint6
 	c.run.journal.unlocked(func() {
 		c.run.tell(probe.StepBegan, name, int(index))
 		defer c.run.tell(probe.StepReturned, name, int(index))
-		markStep(func() { fn(context.WithValue(ctx, scopeKey{}, scope{s, s.path})) })
+		markStep(func() { fn(withScope(ctx, scope{s, s.path})) })
 	})
 }
 

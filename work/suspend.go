@@ -83,8 +83,10 @@ type wait struct {
 
 	ctx   context.Context
 	quiet time.Duration
-	// inBranch marks a wait on another goroutine than the handler's.
-	inBranch bool
+	// inBranch marks a wait on another goroutine than the handler's. Such a wait does not return while the
+	// suspended handler runs on, and nor does one that is held.
+	inBranch, held bool
+	inStep         bool
 	// besideStep is the step whose function has started that goroutine, if any.
 	besideStep journal.Path
 }
@@ -115,7 +117,7 @@ func (c *call) block(ctx context.Context, w *wait) error {
 		if w.inBranch && stack.steps == 0 && c.step.parent != nil {
 			w.besideStep = c.step.path
 		}
-		w.ctx, w.quiet = ctx, quietTime
+		w.ctx, w.inStep, w.quiet = ctx, c.step.parent != nil, quietTime
 		if w.inBranch {
 			w.quiet = concurrentQuietTime
 		}
@@ -136,8 +138,8 @@ func (c *call) block(ctx context.Context, w *wait) error {
 	}
 	for polled := time.Now(); ; {
 		switch err := c.stopError(); {
-		case err == ErrWaiting && c.runsOn && w.inBranch:
-			c.awaitUnwinding(ctx)
+		case err == ErrWaiting && c.runsOn && (w.inBranch || w.held):
+			c.awaitUnwinding(ctx, w)
 			return err
 		case err != nil:
 			return err
@@ -288,7 +290,9 @@ func (p *pass) runOn() {
 	p.unlinkLease()
 	p.runsOn = true
 	for w := range p.waits {
-		p.handlerWaited = p.handlerWaited || !w.inBranch
+		// A step's context is canceled when it returns, and so may be one that the handler has derived.
+		w.held = p.run.journal.trace.Strict && (w.inStep || p.watched.Load())
+		p.handlerWaited = p.handlerWaited || !w.inBranch && !w.held
 	}
 	p.requestSuspension()
 	if p.handlerWaited { // it usually returns at once
@@ -314,7 +318,7 @@ func (p *pass) requestSuspension() {
 
 // awaitUnwinding blocks the wait of a goroutine that runs on. Its error could make an errgroup cancel the
 // others.
-func (c *call) awaitUnwinding(ctx context.Context) {
+func (c *call) awaitUnwinding(ctx context.Context, w *wait) {
 	unwound := c.root.ctx
 	c.run.journal.unlocked(func() {
 		select {
@@ -328,6 +332,7 @@ func (c *call) awaitUnwinding(ctx context.Context) {
 	if !c.handlerWaited && unwound.Err() == nil { // another goroutine or a timeout has ended the wait
 		c.provisional.wake(returnKey, time.Since(c.root.began))
 	}
+	c.handlerWaited = c.handlerWaited || !w.inBranch
 }
 
 // returnedWhileSuspended is called when a handler that runs on has returned.

@@ -3,6 +3,7 @@ package work
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
@@ -32,9 +33,9 @@ type provisional struct {
 	unwind context.CancelCauseFunc
 	// falseAlarm means that the late call which woke the job for this attempt did not come.
 	falseAlarm bool
-	// doubtful means that the handler had branches when its context was canceled. One may have given up on
-	// its way to a call, so the job has to wake by itself.
-	doubtful bool
+	// doubtful is set if the handler's context was canceled and it may have had branches. One may have given
+	// up on its way to a call, so the job has to wake by itself.
+	doubtful *atomic.Bool
 
 	mu sync.Mutex
 	// parked is set once the job is suspended.
@@ -48,9 +49,16 @@ type provisional struct {
 
 func (p *pass) newProvisional() *provisional {
 	r := p.run
+	doubtful := new(atomic.Bool)
+	if !p.runsOn && !r.stopRequested() {
+		doubtful = p.watched // a branch may still look at the context
+		if p.branchWaited {
+			doubtful.Store(true)
+		}
+	}
 	return &provisional{
-		worker: r.worker, jobID: r.process.ID, token: r.granted.FencingToken, unwind: p.cancel, falseAlarm: len(p.expected) > 0, toldAt: time.Now(),
-		doubtful: p.branchWaited && !p.runsOn && !r.stopRequested(),
+		worker: r.worker, jobID: r.process.ID, token: r.granted.FencingToken, unwind: p.cancel,
+		falseAlarm: len(p.expected) > 0, doubtful: doubtful, toldAt: time.Now(),
 	}
 }
 
@@ -64,11 +72,11 @@ func (s *provisional) begin(ctx context.Context) {
 		go s.update(s.late)
 		return
 	}
-	if s.doubtful {
+	if s.doubtful.Load() {
 		return
 	}
 	timer := time.AfterFunc(confirmDelay, func() {
-		if s.end() {
+		if s.end() && !s.doubtful.Load() {
 			s.update(nil)
 		}
 	})

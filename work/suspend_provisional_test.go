@@ -1,6 +1,7 @@
 package work_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -57,6 +58,64 @@ func TestProvisionalSuspension_BranchThatHeedsItsContextStillMakesItsCall(t *tes
 		s.did("request")
 		s.signal("reply", nil)
 		s.completes("<nil>")
+	})
+}
+
+func TestProvisionalSuspension_GoroutineBesideTheHandlersWaitStillMakesItsCall(t *testing.T) {
+	pauses := map[string]func(context.Context){
+		"select on the context": func(ctx context.Context) { retry.Sleep(ctx, 3*time.Second) },
+		"sleep":                 func(context.Context) { time.Sleep(3 * time.Second) },
+	}
+	for name, pause := range pauses {
+		handler := func(ctx context.Context, s script) (any, error) {
+			go func() {
+				pause(ctx)
+				if ctx.Err() == nil {
+					_ = s.do(ctx, "request", nil)
+				}
+			}()
+			return nil, s.listen(ctx, "reply")
+		}
+		requests := func(s *scenario) {
+			time.Sleep(2 * time.Minute)
+			s.did("request")
+			s.signal("reply", nil)
+			s.completes("<nil>")
+		}
+		t.Run(name, func(t *testing.T) { playBoth(t, handler, requests) })
+		t.Run(name+" with a deferred cancel", func(t *testing.T) {
+			playStrict(t, func(ctx context.Context, s script) (any, error) {
+				ctx, cancel := context.WithCancel(ctx)
+				defer cancel()
+				return handler(ctx, s)
+			}, requests)
+		})
+		t.Run(name+" inside a step", func(t *testing.T) {
+			playStrict(t, func(ctx context.Context, s script) (any, error) {
+				return work.Do(ctx, s.run, "outer", func(ctx context.Context) (any, error) { return handler(ctx, s) })
+			}, requests)
+		})
+	}
+}
+
+func TestProvisionalSuspension_SequentialHandlerReturnsAtOnceAndIsNotReplayed(t *testing.T) {
+	playBoth(t, func(ctx context.Context, s script) (any, error) {
+		if s.run.ID() != "job" {
+			return "", nil
+		}
+		defer s.note("returned")
+		ctx = work.Scope(ctx, "scope")
+		_ = s.take(ctx, "a", time.Second)
+		child := work.Spawn[string](ctx, s.run, "child", "job", nil)
+		_, _ = work.Join(ctx, child).Await(ctx)
+		question := work.Question[bool](ctx, s.run, "ok", 24*time.Hour, func(context.Context, uint64) error { return nil })
+		_, err := work.Select(ctx, question, work.Timer(ctx, s.run, "timer", 24*time.Hour))
+		return nil, cmp.Or(ctx.Err(), err)
+	}, func(s *scenario) {
+		time.Sleep(5 * time.Second)
+		s.did("a returned")
+		time.Sleep(time.Hour)
+		s.ran(1, 0)
 	})
 }
 

@@ -72,6 +72,9 @@ func traceOf(job *registry.ProcessRecord, e *journal.Entry, whole func() (*journ
 		return j
 	})
 	for _, event := range events {
+		if event.Type == journal.Left { // only a Go call outlasts its cancellation
+			continue
+		}
 		trace = append(trace, &pb.JobTraceEvent{
 			Type: pb.JobTraceEventType(slices.Index(eventTypes[:], event.Type)), Step: string(event.Step), Path: string(event.Path), AtMs: event.AtMs,
 			Overlapped: event.Overlapped, Foreign: event.Foreign, Deadline: event.Deadline,

@@ -21,6 +21,8 @@ const (
 	Waived   EventType = 'w'
 	Canceled EventType = 'x'
 	Retried  EventType = 'f'
+	// Left marks a step that the function canceled, and did not wait for.
+	Left EventType = 'l'
 )
 
 // Event is something that the handler, or the function of a step, has done.
@@ -92,7 +94,7 @@ func (e *Entry) events() (events []Event) {
 		case stepMark:
 			step = Path(item[1:])
 			continue
-		case Called, Received, GaveUp, Waived:
+		case Called, Received, GaveUp, Waived, Left:
 			if !hasPath {
 				event.Path = e.Path
 			}
@@ -123,7 +125,7 @@ func (e *Entry) Events(kept uint64, whole func() *Journal) []Event {
 	}
 	events, proceeded := e.events(), false
 	for i, event := range slices.Backward(events) {
-		keep := event.Type != Canceled
+		keep := event.Type != Canceled && event.Type != Left
 		switch path := event.Path; event.Type {
 		case Called:
 			keep = retained(j.Outcome(path), j.Start(path), j.Round(path, 1))

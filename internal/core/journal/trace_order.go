@@ -43,8 +43,19 @@ func (o *Order) Early(path Path) (position int, early bool) {
 	return position, o.early[path]
 }
 
+// Disordered reports whether a call has been early, and the function has not caught up since.
+func (o *Order) Disordered() bool { return o.disordered }
+
 // GaveUp reports whether the trace says that the function gave a call up.
 func (o *Order) GaveUp(path Path) bool { return o.has(GaveUp, path) }
+
+// Left returns the event of an earlier run that canceled a step and did not wait for it, or nil.
+func (o *Order) Left(path Path) *Gap {
+	if _, position := o.find(Left, path); o.has(Left, path) && position < o.end {
+		return o.gapAt(position)
+	}
+	return nil
+}
 
 // Delivered reports whether the function has got an outcome before, in this run.
 func (o *Order) Delivered(path Path) bool { return o.delivered[path] }
@@ -227,6 +238,9 @@ func (o *Order) PlaceOf(path Path, outcome *Entry) Place {
 	place.Strict, place.Overlapped = o.strictAt(position), event.Overlapped
 	if called != nil {
 		place.TookMs = event.AtMs - min(event.AtMs, called.AtMs)
+	}
+	if outcome != nil && event.Type == Received { // the two events may have the clocks of different runs
+		place.TookMs = max(place.TookMs, outcome.TookMs)
 	}
 	if position > 0 && o.events[position-1].Type == Received {
 		place.Previous, place.PauseMs = &o.events[position-1].Event, o.sincePrevious(position)
