@@ -3,6 +3,7 @@ package work
 import (
 	"errors"
 	"fmt"
+	"math"
 	"os"
 	"slices"
 	"strconv"
@@ -187,7 +188,7 @@ func recordedCall(gap *journal.Gap) string { return fmt.Sprintf("the recorded ca
 
 // diverge ends the attempt of a strict job, unless a paced pass has yet to be tried.
 func (c *call) diverge(found, missing string) error {
-	if c.mode != paced {
+	if c.mode != paced && c.run.replayTimeLeft() > 0 {
 		if err := c.restartIn(paced); err != nil {
 			return err
 		}
@@ -284,6 +285,24 @@ func replayDelaysFromEnvironment() (replayDelays, error) {
 		return replayDelays{}, invalid("HOLDFAST_REPLAY_TIMEOUT_MS", "HOLDFAST_REPLAY_TIMEOUT_MS is %q: give a number of milliseconds, such as 5000", text)
 	}
 	return replayDelays{timeout: durationOf(ms)}, nil
+}
+
+// replayTimeout leaves a job with a short attempt timeout the time to diverge, or to proceed.
+func (r *Run) replayTimeout() time.Duration {
+	if limit := durationOf(r.process.Policy.AttemptMs); limit > 0 {
+		return min(r.worker.delays.timeout, limit/8)
+	}
+	return r.worker.delays.timeout
+}
+
+// replayTimeLeft returns how long the replay may still wait for anything. An attempt that timed out
+// instead would count as a failure, and hide the divergence.
+func (r *Run) replayTimeLeft() time.Duration {
+	limit := durationOf(r.process.Policy.AttemptMs)
+	if limit == 0 {
+		return math.MaxInt64
+	}
+	return limit/5*4 - (r.worker.clock() - r.began)
 }
 
 func (d replayDelays) scale(delay time.Duration) time.Duration {

@@ -98,14 +98,14 @@ func (p *pass) orderOf(s *stepRun) *journal.Order {
 func (c *call) overlapping() bool { return c.overlapped || c.step.overlaps != c.overlapsBefore }
 
 // note adds what a function has done to the trace. What it does after the pass has stopped is a reaction
-// to that, which no replay repeats.
+// to that, which no replay repeats. The event's time, if it has one, is an upper bound.
 func (p *pass) note(s *stepRun, event journal.Event) {
 	if p.stop != nil || p.run.trouble() != nil {
 		return
 	}
 	order, now := p.orderOf(s), time.Now()
 	p.noteCancellation()
-	event.AtMs, s.lastEvent = uint64(now.Sub(s.began).Milliseconds()), now
+	event.AtMs, s.lastEvent = min(uint64(now.Sub(s.began).Milliseconds()), cmp.Or(event.AtMs, math.MaxUint64)), now
 	hadGap := order.Gap(order.End()) != nil
 	p.passPrelude(order.Happen(event))
 	if len(s.turns) > 0 {
@@ -212,6 +212,9 @@ func (c *call) receive(ctx context.Context, path journal.Path, outcome, failure 
 		event.Type = t.Event.Type
 	} else if ctx.Err() != nil {
 		event.Type, event.Deadline = journal.GaveUp, timedOut(ctx)
+	} else if calledMs, earlier := order.CalledEarlier(path); earlier {
+		// This run may have made the call later, and a replay must not take it for that much slower.
+		event.AtMs = calledMs + uint64(time.Since(c.began).Milliseconds()) + 1
 	}
 	c.note(c.step, event)
 	return nil
@@ -279,6 +282,8 @@ func (c *call) awaitGivingUp(ctx context.Context, t *turn) error {
 	limit := durationOf(c.run.process.Policy.AttemptMs)
 	if strict && limit > 0 {
 		budget = limit / 2 // the timeouts of all earlier attempts add up
+	} else if limit > 0 {
+		budget = min(budget, limit/2)
 	}
 	left := budget - c.repeatedTimeouts
 	affordable := durationOf(t.TookMs) < left
@@ -297,7 +302,7 @@ func (c *call) awaitGivingUp(ctx context.Context, t *turn) error {
 
 // expectDone waits for a context that was done atMs after the first run of the function began.
 func (c *call) expectDone(ctx context.Context, path journal.Path, atMs uint64, strict bool) error {
-	c.pause(ctx, durationOf(atMs)+c.run.worker.delays.timeout)
+	c.pause(ctx, durationOf(atMs)+c.run.replayTimeout())
 	if err := c.stopError(); err != nil || ctx.Err() != nil || !strict || c.run.stopRequested() {
 		return err
 	}
@@ -306,6 +311,7 @@ func (c *call) expectDone(ctx context.Context, path journal.Path, atMs uint64, s
 
 // pause returns after d, or when ctx is done or the attempt has to end.
 func (c *call) pause(ctx context.Context, d time.Duration) {
+	d = min(d, c.run.replayTimeLeft())
 	for until := time.Now().Add(d); d > 0 && ctx.Err() == nil && c.stop == nil && c.run.trouble() == nil; d = time.Until(until) {
 		c.doze(ctx, nil, c.nextChange(), min(d, recheckInterval))
 	}
@@ -406,8 +412,8 @@ func (c *call) timeLeft(owner *stepRun, gap *journal.Gap) time.Duration {
 	if owner.gapSince.IsZero() || owner.gapAt != gap.Position {
 		owner.gapAt, owner.gapSince = gap.Position, time.Now()
 	}
-	delays := c.run.worker.delays
-	return delays.scale(min(durationOf(gap.AtMs), durationOf(gap.DelayMs)+longestDelayOutsideSteps)) + delays.timeout - time.Since(owner.gapSince)
+	took := c.run.worker.delays.scale(min(durationOf(gap.AtMs), durationOf(gap.DelayMs)+longestDelayOutsideSteps))
+	return min(took+c.run.replayTimeout()-time.Since(owner.gapSince), c.run.replayTimeLeft())
 }
 
 // doze releases the lock until one of the channels is ready, ctx is done, or d has passed.

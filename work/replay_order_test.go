@@ -225,6 +225,28 @@ func TestReplayOrder_RecordedCallThatOvertakesAWithheldOutcomeRestartsTheHandler
 	})
 }
 
+func TestReplayOrder_CallOfAnEarlierRunDoesNotSeemSlower(t *testing.T) {
+	play(t, func(ctx context.Context, s script) (any, error) {
+		if s.replaying() {
+			time.Sleep(10 * time.Second)
+		}
+		var failure error
+		if !s.replaying() {
+			failure = errors.New("down")
+		}
+		return nil, errors.Join(s.do(ctx, "flaky", failure, work.StepBackoff(time.Minute, time.Minute)), s.nap(ctx))
+	}, func(s *scenario) {
+		s.completes("<nil>")
+		for _, entry := range s.entries() {
+			for _, event := range entry.Events(0, nil) {
+				if event.Type == journal.Received && event.Path == "flaky" && event.AtMs > 1000 {
+					s.Errorf("an instant step seems to have taken %d ms", event.AtMs)
+				}
+			}
+		}
+	})
+}
+
 func TestReplayOrder_PacedReplayKeepsTheWinnerOfARace(t *testing.T) {
 	raced := func(ctx context.Context, s script) (any, error) {
 		delay := 100 * time.Millisecond

@@ -53,6 +53,21 @@ func TestStrict_DivergesUntilTheCodeIsRolledBack(t *testing.T) {
 	}, work.Attempts(1))
 }
 
+func TestStrict_DivergesWithinAShortAttemptTimeout(t *testing.T) {
+	playStrict(t, func(ctx context.Context, s script) (any, error) {
+		if err := s.take(ctx, "prepare", 3*time.Second); err != nil {
+			return nil, err
+		}
+		return renamedStep(ctx, s)
+	}, func(s *scenario) {
+		s.suspends()
+		s.deployed.Store(true)
+		s.diverges(`"pay"`, `"charge"`)
+		s.deployed.Store(false)
+		s.completes("<nil>")
+	}, work.AttemptTimeout(5*time.Second), work.Attempts(2))
+}
+
 func TestStrict_OperatorMakesAJobLenient(t *testing.T) {
 	playStrict(t, renamedStep, func(s *scenario) {
 		s.suspends()

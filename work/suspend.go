@@ -348,7 +348,7 @@ func (p *pass) expectLateCall(late *registry.LateCall) {
 		return
 	}
 	p.expected = map[string]bool{late.Path: true}
-	p.hold = durationOf(late.AtMs) + p.run.worker.delays.timeout
+	p.hold = min(durationOf(late.AtMs)+p.run.replayTimeout(), p.run.replayTimeLeft())
 }
 
 // wokenByOperator reports that the job was woken although nothing that it waits for has happened.

@@ -42,6 +42,7 @@ type provisional struct {
 	parked bool
 	late   *registry.LateCall
 	// toldAt is when the handler last learned of the suspension, from an error or from its context.
+	// It is zero while all its waits are blocked.
 	toldAt time.Time
 	// stop ends the wait for the confirmation.
 	stop func()
@@ -56,10 +57,14 @@ func (p *pass) newProvisional() *provisional {
 			doubtful.Store(true)
 		}
 	}
-	return &provisional{
+	s := &provisional{
 		worker: r.worker, jobID: r.process.ID, token: r.granted.FencingToken, unwind: p.cancel,
-		falseAlarm: len(p.expected) > 0, doubtful: doubtful, toldAt: time.Now(),
+		falseAlarm: len(p.expected) > 0, doubtful: doubtful,
 	}
+	if !p.runsOn || p.handlerWaited {
+		s.toldAt = time.Now()
+	}
+	return s
 }
 
 // begin is called when the job has been suspended. ctx ends when the worker begins to shut down, and the

@@ -119,6 +119,22 @@ func TestProvisionalSuspension_SequentialHandlerReturnsAtOnceAndIsNotReplayed(t 
 	})
 }
 
+func TestProvisionalSuspension_CallThatIsJustLateTwiceStillWakesTheJob(t *testing.T) {
+	playStrict(t, func(ctx context.Context, s script) (any, error) {
+		delay := 700 * time.Millisecond
+		if s.replaying() {
+			delay = 5700 * time.Millisecond // just over the replay timeout
+		}
+		return nil, group(ctx, func(ctx context.Context) error { return s.listen(ctx, "reply") }, func(ctx context.Context) error {
+			time.Sleep(delay)
+			return s.do(ctx, "request", nil)
+		})
+	}, func(s *scenario) {
+		time.Sleep(2 * time.Minute)
+		s.did("request")
+	})
+}
+
 func TestProvisionalSuspension_NativeTimerThatEndsAWaitWakesTheJob(t *testing.T) {
 	playStrict(t, func(ctx context.Context, s script) (any, error) {
 		waiting, stop := context.WithCancel(ctx)

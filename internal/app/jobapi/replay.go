@@ -95,8 +95,8 @@ var callTypes = map[journal.Kind]struct {
 	journal.KindSelected: {pb.JobCallType_JOB_CALL_TYPE_SELECT, true},
 }
 
-// callOf returns the call of an entry, or nil if a worker needs none. whole is called only for an entry
-// whose value is stored elsewhere.
+// callOf returns the call of an entry, or nil if a worker needs none. whole is called only for the
+// outcome of a wait.
 func (s *Service) callOf(ctx context.Context, job *registry.ProcessRecord, e *journal.Entry, whole func() (*journal.Journal, error)) (*pb.JobCall, error) {
 	// The outcome of a group of a Go worker follows from those of its members.
 	if e == nil || e.Path == "" || e.Kind == journal.KindJoined && e.Path.IsGroup() {
@@ -135,10 +135,29 @@ func (s *Service) callOf(ctx context.Context, job *registry.ProcessRecord, e *jo
 			return nil, err
 		}
 	}
+	if e.TookMs > 0 {
+		call.TookMs = &e.TookMs
+	}
+	if endsWait(e) {
+		j, err := whole()
+		if err != nil {
+			return nil, err
+		}
+		call.ReadyMs = new(j.ReadyMs(e))
+	}
 	if !known { // it must not be taken for a call that has not run
 		call.Type, call.Done = pb.JobCallType_JOB_CALL_TYPE_OTHER.Enum(), true
 	}
 	return call, nil
+}
+
+// endsWait reports whether an entry is the outcome of a wait that has become ready.
+func endsWait(e *journal.Entry) bool {
+	switch e.Kind {
+	case journal.KindFired, journal.KindReceived, journal.KindAnswered, journal.KindExpired, journal.KindJoined:
+		return true
+	}
+	return e.Kind == journal.KindFailure && e.Child != ""
 }
 
 func sendPath(round *journal.Entry) journal.Path { return round.Path.Child(journal.SendStep(round.N)) }

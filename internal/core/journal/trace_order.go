@@ -37,6 +37,15 @@ func (o *Order) End() int { return o.end }
 // Knows reports whether the trace has a call.
 func (o *Order) Knows(path Path) bool { return o.has(Called, path) }
 
+// CalledEarlier returns the time of a call, if an earlier run has recorded it.
+func (o *Order) CalledEarlier(path Path) (atMs uint64, earlier bool) {
+	called, position := o.find(Called, path)
+	if called == nil || position >= o.end {
+		return 0, false
+	}
+	return called.AtMs, true
+}
+
 // Early reports whether a recorded call was made while an earlier outcome was missing, and its position.
 func (o *Order) Early(path Path) (position int, early bool) {
 	_, position = o.find(Called, path)
