@@ -7,6 +7,7 @@ from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from typing import Any, Literal, NoReturn
 
+from . import _divergence
 from ._advance import Advancer
 from ._batch import Batcher
 from ._cancellation import Cancellation
@@ -22,12 +23,14 @@ from ._ordering import Ordering
 from ._output import Output
 from ._output_sender import OutputSender
 from ._replay import Replay
+from ._restarts import Restarts
 from ._suspension import Suspension
 from ._tasks import Tasks
 from ._threads import in_thread
 from ._transfers import Transfers
 from ._transport import Transport
 from ._values import Message, encode, field_for
+from ._withholding import Withholding
 
 RELEASE: Message = {"release": True}
 _RESTART: Message = {}
@@ -61,6 +64,8 @@ class Attempt:
         self.journal = Journal()
         self.tasks = Tasks()
         self.replay = Replay(self)
+        self.restarts = Restarts(self)
+        self.withholding = Withholding(self)
         self.ordering = Ordering(self)
         self.suspension = Suspension(self)
         self.advancer = Advancer(self, batcher)
@@ -126,7 +131,8 @@ class Attempt:
             if self._verdict is not _RESTART:
                 return self._verdict or outcome
             self._verdict = None
-            self.replay.begin_run()
+            self.restarts.begin_run()
+            self.withholding = Withholding(self)
             self.root = Frame(self)
             self.cancellation = Cancellation(self, self.root)
 
@@ -242,7 +248,7 @@ class Attempt:
 
     async def _conclude(self, frame: Frame) -> None:
         self.suspension.note_return(frame.path)
-        self.replay.conclude(frame)
+        _divergence.conclude(frame)
         # Its outcome must not be recorded without its children.
         if frame.held and (frame.error is None or is_final(frame.error)):
             self.ordering.wake()
@@ -371,7 +377,7 @@ class Attempt:
     async def proceed(self, where: Position, to_step: bool = False) -> None:
         """Precedes whatever the journal does not have yet. Raises CancelledError to prevent it."""
         if where.frame.struck:
-            self.replay.restart_if_struck(where.frame)
+            self.restarts.after_strike(where.frame)
         if self._verdict is None and self.cancellation.reaches(where):
             await self.cancellation.deliver()
         self.check(where)
@@ -381,7 +387,7 @@ class Attempt:
         """Records the calls that a function has given up, so that no replay makes them."""
         if not frame.unnoted and not frame.given_up:
             return
-        self.replay.restart_if_struck(frame)
+        self.restarts.after_strike(frame)
         if self._verdict is _RESTART and not frame.returned:
             return
         self.replay.note_give_ups(frame)

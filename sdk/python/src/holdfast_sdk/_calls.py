@@ -10,6 +10,7 @@ from typing_extensions import Self
 from ._advance import Waiter
 from ._attempt import Attempt
 from ._errors import InterruptedStepError, StepError
+from ._foreign_calls import identify
 from ._frames import Position
 from ._io import now
 from ._journal import child_path, is_interruption
@@ -25,7 +26,7 @@ def claim(attempt: Attempt, where: Position, name: str, call_type: str) -> tuple
         attempt.abort(where, "invalid_step", str(error))
     is_scope = call_type == "scope"
     if not is_scope:
-        where, path = attempt.replay.identify(where, path)
+        where, path = identify(attempt, where, path)
     if path in where.frame.names and not (is_scope and where.frame.names[path]):
         advice = "in a loop, add the item's ID to the name, or use run.scope"
         attempt.abort(where, "invalid_step", f"the name {path!r} is used twice: {advice}")
@@ -60,7 +61,7 @@ def hold(
     attempt: Attempt, where: Position, on_open: Callable[[], None] | None = None
 ) -> "asyncio.Future[None]":
     """Returns a future that is done when a strict replay lets new calls start at a position."""
-    return attempt.ordering.gate(lambda: attempt.replay.held_until(where), on_open)
+    return attempt.ordering.gate(lambda: attempt.withholding.held_until(where), on_open)
 
 
 def cleanup_mark(attempt: Attempt) -> Message:
@@ -128,7 +129,7 @@ class Call:
             self._give_up()
         frame.calls -= 1
         if self.budget:
-            self.attempt.replay.spend_budget(self)
+            self.attempt.withholding.spend_budget(self)
         self.attempt.suspension.note_activity()
         if frame.quiet and not frame.calls:
             frame.quiet.set()
@@ -146,7 +147,7 @@ class Call:
             return
         self._over = True
         if not obstacle:
-            attempt.replay.note_strike(self)
+            attempt.restarts.note_strike(self)
         # asyncio gives no reason. Unless another call has failed, assume a timeout.
         deadline = not obstacle and self._latest_failure == attempt.journal.latest_failure
         if self.recordable and not self.was_done:

@@ -80,7 +80,7 @@ class Cancellation:
         if self._deadline is None:  # the cleanup needs most of its time
             share = attempt.lease.job.get("cleanup_ms", 0) / 4000
             self._deadline = now() + (share or attempt.delays.expiry)
-        return min(min(map(replay.expiry_of, behind), default=0), self._deadline)
+        return min(min(map(attempt.withholding.expiry_of, behind), default=0), self._deadline)
 
     def precedes_until(self, call: Call) -> float | None:
         """Withholds an outcome that the first run got after the cancellation."""

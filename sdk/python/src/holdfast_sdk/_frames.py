@@ -74,6 +74,8 @@ class Frame:
     """The `gave_up` events to record if it carries on."""
     awaited: tuple[int, float] = (-1, 0)
     """The missing event that something waits for, and since when."""
+    first_held: str = ""
+    """Of the handler: the first call that a strict replay has held, in it or in a step."""
     early_since: float | None = None
     waived: set[str] = field(default_factory=set)
     struck: Call | None = None

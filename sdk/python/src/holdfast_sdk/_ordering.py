@@ -1,7 +1,7 @@
 """Makes calls wait for their turn, so that a gather or task group sees the same in every replay.
 
-Outcomes are delivered one at a time, in the order of the trace and then of the journal. `Replay`
-says what has to wait, and for how long.
+Outcomes are delivered one at a time, in the order of the trace and then of the journal.
+`Withholding` says what has to wait, and for how long.
 """
 
 from __future__ import annotations
@@ -80,7 +80,7 @@ class Ordering:
             return False
         if not (call.was_done or call.where.frame.order.replays):
             return True
-        return not attempt.replay.not_before(call) and self._withheld_until(call) is None
+        return not attempt.withholding.not_before(call) and self._withheld_until(call) is None
 
     async def turn(
         self, call: Call, entry: Message, downloads: Collection[asyncio.Future[Any]]
@@ -95,7 +95,7 @@ class Ordering:
             entry,
             downloads,
             now(),
-            attempt.replay.not_before(call),
+            attempt.withholding.not_before(call),
             attempt.loop.create_future(),
         )
         bisect.insort(self._turns, turn, key=lambda each: each.rank)
@@ -109,10 +109,10 @@ class Ordering:
         Waits are admitted together, after the recorded outcomes that may lead to further ones,
         because the node can tell which was ready first only if it gets them in one request.
         """
-        replay = self._attempt.replay
+        attempt = self._attempt
         replaying = self._gates or any(each.was_done for each in self.calls())
-        if replaying or replay.missing(call.where.frame) is not None:
-            await self.wait(self.gate(lambda: replay.withheld_until(call)))
+        if replaying or attempt.replay.missing(call.where.frame) is not None:
+            await self.wait(self.gate(lambda: attempt.withholding.withheld_until(call)))
 
     def gate(
         self, closed_until: Callable[[], float | None], on_open: Callable[[], None] | None = None
@@ -169,7 +169,7 @@ class Ordering:
 
     def _withheld_until(self, call: Call) -> float | None:
         attempt = self._attempt
-        return attempt.replay.withheld_until(call) or attempt.cancellation.precedes_until(call)
+        return attempt.withholding.withheld_until(call) or attempt.cancellation.precedes_until(call)
 
     def _delayed_until(self, turn: _Turn) -> float | None:
         self.stalled = not all(each.done() for each in turn.downloads)

@@ -1,0 +1,181 @@
+"""Restarts a handler that has left its path, if the replay's own timing may be why. Spec 9.12."""
+
+from __future__ import annotations
+
+import asyncio
+import enum
+from typing import TYPE_CHECKING
+
+from . import _divergence
+from ._frames import Frame
+from ._io import log, now
+
+if TYPE_CHECKING:
+    from ._attempt import Attempt
+    from ._calls import Call
+
+# How much of a long first run a replay sits out, so that a deploy does not tie up the slots.
+PATIENCE_MS = 60_000
+_MAX_STRIKES = 3
+# A cancellation this soon after an outcome may be the handler's reaction to it.
+_REACTION_SECONDS = 0.1
+
+
+class Mode(enum.IntEnum):
+    INSTANT = 0
+    """A replay has a budget of time for timeouts, and beyond that delivers errors instead."""
+    WITHHOLDING = 1
+    """Every call that was given up is withheld until its caller gives it up again."""
+    PACED = 2
+    """In addition, no outcome is delivered sooner than in the first run."""
+
+
+class Restarts:
+    def __init__(self, attempt: Attempt) -> None:
+        self._attempt, self._replay = attempt, attempt.replay
+        self._possible = not attempt.lease.job["confirm_start"]
+        self.mode = Mode.INSTANT
+        self.has_paced = False
+        self._strikes = 0
+        self.begin_run()
+
+    def begin_run(self) -> None:
+        self._instant = False
+        """An outcome with a `gave_up` has been delivered."""
+        self._overheld = False
+        """An outcome has been withheld for longer than its call took."""
+
+    def note_delivery(self, call: Call, given_up: bool) -> None:
+        """Notes how an outcome was replayed, and whether the first run has given it up."""
+        frame = call.where.frame
+        # Nothing is missing after an outcome at the end of the trace.
+        if frame.order.place(call.path) < frame.order.end:
+            self._overheld |= self._is_overheld(call)
+        if not given_up:
+            self._attempt.tasks.vouch()
+        elif self.mode is Mode.INSTANT:
+            self._instant = True
+            self._attempt.tasks.doubt(frame)
+
+    def _is_overheld(self, call: Call) -> bool:
+        order = call.where.frame.order
+        if call.withheld_since is None or not call.was_done:
+            return False
+        if self._replay.give_up_of(call) is not None or order.is_early(call.path):
+            return False
+        place = order.place(call.path)
+        if not self._replay.strict and place < order.end and order[place].at_ms > PATIENCE_MS:
+            return False
+        return now() - call.withheld_since > order.took_ms(call.path) / 1000
+
+    def _has_overheld(self) -> bool:
+        return self._overheld or any(map(self._is_overheld, self._attempt.ordering.calls()))
+
+    # Timeouts that only the replay has had.
+
+    def note_strike(self, call: Call) -> None:
+        """Notes that the handler has canceled a call, probably with a timeout."""
+        frame, order = call.where.frame, call.where.frame.order
+        if not self._possible or not order.replays or self._attempt.halted:
+            return
+        received = order.earlier("received", call.path)
+        exhausted = self._strikes >= _MAX_STRIKES
+        reacts = frame.delivered_at > max(call.began, now() - _REACTION_SECONDS)
+        if received is not None:
+            # New code may cancel what the old code awaited, and that must not stop a lenient job.
+            explained = exhausted and reacts and not self._replay.strict
+            struck = order.is_missing(received) and not explained
+        else:
+            # The run that recorded this outcome has ended before it could store the `received`.
+            unreceived = call.was_done and order.place(call.path) == order.end
+            withheld = call.withheld_since is not None
+            explained = exhausted or reacts or withheld or self._replay.is_untraced(call)
+            struck = unreceived and not explained
+            self._overheld |= unreceived and self._is_overheld(call)
+        if not struck:
+            return
+        if self._strikes == _MAX_STRIKES - 1 and call.withheld_since and not frame.struck:
+            self._waive_for(call)
+        if frame.struck is None or call.withheld_since:
+            frame.struck = call
+
+    def _waive_for(self, call: Call) -> None:
+        """Prepares the last restart. An event cannot expire under a timeout that is shorter."""
+        frame = call.where.frame
+        place = frame.order.place(call.path)
+        while (missing := self._replay.missing(frame)) is not None and missing < place:
+            if self._attempt.halted or not _divergence.waive(frame, missing, place):
+                return
+
+    def check_overtaking(self, frame: Frame, path: str) -> None:
+        """Restarts a strict handler that makes a recorded call without an overdue earlier outcome.
+
+        A timeout may have won against that outcome, on a path that makes the same calls.
+        """
+        order = frame.order
+        called, missing = order.earlier("called", path), self._replay.missing(frame)
+        if called is None or missing is None or missing >= called:
+            return
+        if not self._possible or not self._replay.strictly(frame, missing):
+            return
+        for call in self._attempt.ordering.calls():
+            overtaken = call.where.frame is frame and order.place(call.path) < called
+            if overtaken and self._is_overheld(call):
+                frame.struck = call
+                self.after_strike(frame)
+                return
+
+    def after_strike(self, frame: Frame) -> None:
+        """Keeps a function from carrying on after a timeout that only its replay has had."""
+        call, attempt = frame.struck, self._attempt
+        if call is None or frame.concluded or attempt.halted:
+            return
+        self._strikes += 1
+        if self._strikes > _MAX_STRIKES:
+            message = f"a timeout keeps striking {call.path!r}, whose outcome is recorded"
+            attempt.fail("replay_restarted", f"{message}: is the event loop blocked?")
+        elif self._strikes == _MAX_STRIKES and not self._replay.strict:
+            # The pacing may be at fault, which must not stop a lenient job.
+            self.mode, self.has_paced = min(self.mode, Mode.WITHHOLDING), True
+            self._restart(self.mode)
+        else:
+            self._restart(Mode.PACED if call.withheld_since else self.mode)
+
+    # Leaving the record.
+
+    def check_return(self, frame: Frame, final: bool) -> None:
+        """Applies to a function that has returned or failed, for good if `final` is set."""
+        if final:
+            self.after_strike(frame)
+            self.check_departure(frame)
+        elif isinstance(frame.error, TimeoutError | asyncio.TimeoutError | asyncio.CancelledError):
+            # Any other error has canceled the call itself, as in a task group.
+            self.after_strike(frame)
+
+    def check_departure(self, frame: Frame) -> None:
+        """Restarts the handler if the way of replaying may be why it does something new."""
+        attempt = self._attempt
+        if not frame.order.replays or frame.concluded or attempt.cancellation.reason is not None:
+            return
+        self.after_strike(frame)
+        missing = self._replay.missing(frame) is not None
+        # An error does not stop the other branches that the timeout has canceled in the first run.
+        if self._instant and (missing or attempt.tasks.doubted()):
+            self._restart(Mode.WITHHOLDING)
+        elif missing and not self.has_paced and self._has_overheld():
+            self._restart(Mode.PACED)
+
+    def before_expiry(self) -> None:
+        if self._instant and self._attempt.cancellation.reason is None:
+            self._restart(Mode.WITHHOLDING)
+
+    def before_divergence(self) -> None:
+        if not self.has_paced:
+            self._restart(Mode.PACED)
+
+    def _restart(self, mode: Mode) -> None:
+        if self._possible and not self._attempt.halted:
+            self.mode = max(self.mode, mode)
+            self.has_paced |= mode is Mode.PACED
+            log.debug("job %s: restarting the handler, %s", self._attempt.lease.job_id, self.mode)
+            self._attempt.restart()

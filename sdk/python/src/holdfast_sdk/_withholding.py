@@ -1,0 +1,132 @@
+"""Says how long a call or its outcome has to wait, in one run of the handler. Spec 9.12.
+
+The methods whose names end in `until` return a time, or None if nothing has to wait.
+"""
+
+from __future__ import annotations
+
+import math
+from typing import TYPE_CHECKING
+
+from . import _divergence
+from ._frames import Frame, Position
+from ._io import now
+from ._restarts import PATIENCE_MS, Mode
+
+if TYPE_CHECKING:
+    from ._attempt import Attempt
+    from ._calls import Call
+
+
+class Withholding:
+    def __init__(self, attempt: Attempt) -> None:
+        self._attempt, self._replay = attempt, attempt.replay
+        timeout = attempt.lease.job.get("timeout_ms") or math.inf
+        self._budget = timeout / 2000 if attempt.replay.strict else attempt.delays.expiry
+        """How long it may still wait for timeouts in the instant mode."""
+        self._spent_until = 0.0
+
+    def held_until(self, where: Position) -> float | None:
+        """Applies to a new call."""
+        while not self._attempt.obstacle(where) and (frame := self._replay.holder(where)):
+            if until := self._await_missing(frame, frame.order.end):
+                return until
+        return None
+
+    def withheld_until(self, call: Call) -> float | None:
+        """Applies to the outcome of a call, and to a wait that has none yet."""
+        frame, order = call.where.frame, call.where.frame.order
+        if not order.replays:
+            return None
+        self._attempt.restarts.after_strike(frame)
+        place = order.place(call.path)
+        while not self._attempt.obstacle(call.where):
+            missing = self._replay.missing(frame)
+            if missing is None or missing >= place:
+                return self._await_give_up(call)
+            strictly = self._replay.strictly(frame, missing)
+            limit = math.inf if strictly else self._limit(call, missing)
+            if now() >= limit:
+                return self._await_give_up(call)
+            if until := self._await_missing(frame, place):
+                call.withheld_since = call.withheld_since or now()
+                return min(until, limit)
+        return None
+
+    def _limit(self, call: Call, missing: int) -> float:
+        """Returns the time at which a lenient replay stops withholding."""
+        frame, order = call.where.frame, call.where.frame.order
+        overlapped = order.overlapped(call.path, call.origin, call.overlapped)
+        if self._replay.is_untraced(call) or not overlapped:
+            return 0
+        if self._attempt.restarts.has_paced and order.earlier("received", call.path) is not None:
+            # Withholding has made a timeout fire, and the deadline matters more than the order.
+            return call.began + order.took_ms(call.path) / 1000
+        if not order.is_early(call.path):
+            return math.inf
+        frame.early_since = frame.early_since or now()
+        return frame.early_since + self._attempt.delays.early + order.lead_ms(missing) / 1000
+
+    def _await_missing(self, frame: Frame, before: int) -> float | None:
+        """Returns when the first missing event expires, or deals with that and returns None."""
+        self._attempt.restarts.after_strike(frame)
+        expires = self.expiry_of(frame)
+        if now() < expires:
+            return expires
+        if not self._attempt.halted:
+            _divergence.expire(frame, before)
+        return None
+
+    def expiry_of(self, frame: Frame) -> float:
+        """Returns when the first missing event expires. The first call for it starts its clock."""
+        missing = frame.order.missing()
+        assert missing is not None
+        if frame.awaited[0] != missing:
+            frame.awaited = missing, now()
+        return frame.awaited[1] + self._allowance(frame, missing)
+
+    def _allowance(self, frame: Frame, position: int) -> float:
+        """Returns for how many seconds the replay waits for an event."""
+        order = frame.order
+        ms = min(order[position].at_ms, PATIENCE_MS + order.since_previous_ms(position))
+        return ms / 1000 + self._attempt.delays.expiry
+
+    def _await_give_up(self, call: Call) -> float | None:
+        if (position := self._replay.give_up_of(call)) is None:
+            return None
+        attempt, frame = self._attempt, call.where.frame
+        lasted = frame.order.lasted_ms(position) / 1000
+        if call.budget is None and attempt.restarts.mode is Mode.INSTANT:
+            call.budget = self._budget if lasted <= self._budget else 0
+        call.due_since = call.due_since or now()
+        allowance = max(self._allowance(frame, position), lasted + attempt.delays.expiry)
+        spent = math.inf if call.budget is None else call.began + call.budget
+        until = min(call.due_since + allowance, spent)
+        if now() < until:
+            return until
+        if until < spent and self._replay.strictly(frame, position):
+            if attempt.cancellation.withheld:
+                attempt.cancellation.receive()
+            else:
+                _divergence.diverge(attempt, frame.order[position], "waited")
+        return None
+
+    def spend_budget(self, call: Call) -> None:
+        self._budget -= now() - max(call.began, self._spent_until)  # concurrent calls share it
+        self._spent_until = now()
+
+    def not_before(self, call: Call) -> float:
+        """Returns the earliest time for an outcome whose turn has come."""
+        frame, order = call.where.frame, call.where.frame.order
+        jitter = self._attempt.delays.jitter() if call.was_done else 0
+        earliest = now() + jitter if jitter else 0
+        paced = self._attempt.restarts.mode is Mode.PACED
+        received = order.earlier("received", call.path) if paced else None
+        if received is None:
+            return earliest
+        ms = order[received].at_ms
+        due = frame.began + (ms if self._replay.strict else min(ms, PATIENCE_MS)) / 1000
+        if order.knows(call.path):
+            # A call that comes sooner than it did must not be paced beyond a timeout around it.
+            due = min(due, call.began + order.took_ms(call.path) / 1000)
+        return max(earliest, due)
