@@ -30,10 +30,9 @@ const (
 // replaying is the part of a pass that knows how it may have been misled.
 type replaying struct {
 	mode replayMode
-	// instantlyGivenUp means that a context was live although it had been done in the first run. overdue has
-	// the outcomes that came later than in that run. Either can change what a native timeout does.
-	instantlyGivenUp bool
-	overdue          []journal.Path
+	// instantlyGivenUp means that a context was live although it had been done in the first run, and
+	// overdue that an outcome came later than in that run. Either can change what a native timeout does.
+	instantlyGivenUp, overdue bool
 	// repeatedTimeouts is how long the instant mode has waited for contexts to end.
 	repeatedTimeouts time.Duration
 	// waived has the calls whose wait has expired.
@@ -61,65 +60,64 @@ func (p *pass) unordered() bool {
 
 // restartIfMisled restarts the handler if the timing of this pass may have changed its path.
 func (c *call) restartIfMisled() error {
-	switch {
-	case c.instantlyGivenUp && c.mode == instant:
+	if c.instantlyGivenUp && c.mode == instant {
 		return c.restartIn(withholding)
-	case len(c.overduePaths()) == 0, c.mode == paced && c.strict():
-		return nil
 	}
-	return c.restartAfterStrike()
+	if err := c.restartIfStruck(math.MaxInt); err != nil {
+		return err
+	}
+	// A strict job is paced before it diverges, so it can wait and see.
+	if c.mode != paced && !c.strict() && (c.overdue || slices.ContainsFunc(c.step.turns, (*turn).overdue)) {
+		return c.restartIn(paced)
+	}
+	return nil
 }
 
-// overduePaths returns the overdue outcomes of the pass, with those that the function still waits for.
-func (c *call) overduePaths() []journal.Path {
+// restartIfStruck restarts the handler if the caller has stopped waiting for a goroutine of its own, whose
+// outcome is overdue and comes before a position. That is all that shows of a select with time.After.
+func (c *call) restartIfStruck(before int) error {
+	if len(c.step.turns) == 0 {
+		return nil
+	}
+	var struck []journal.Path
+	caller := currentGoroutine()
 	for _, t := range c.step.turns {
-		if t.overdue() && !t.counted {
-			c.overdue, t.counted = append(c.overdue, t.path), true
+		if t.creator == caller && t.Position < before && t.overdue() {
+			struck = append(struck, t.path)
 		}
 	}
-	return c.overdue
-}
-
-// restartAfterStrike is called when a native timeout has probably won against a withheld outcome.
-func (c *call) restartAfterStrike() error {
-	if c.mode != paced {
-		return c.restartIn(paced)
-	}
-	if !c.strict() {
-		return c.restartAndHurry()
-	}
-	c.run.strikes++
-	if c.run.strikes < maxStrikes {
-		return c.restartIn(paced)
-	}
-	return c.abort(Code(rules.FailureReplayRestarted, errors.New("a timeout keeps firing while the replay waits for a slower branch: move slow code into a step")))
-}
-
-// restartAndHurry gives up the order for the overdue outcomes of a lenient job, which cannot stop.
-func (c *call) restartAndHurry() error {
-	r := c.run
-	if r.hurried == nil {
-		r.hurried = make(map[journal.Path]bool)
-	}
-	before := len(r.hurried)
-	for _, path := range c.overduePaths() {
-		r.hurried[path] = true
-	}
-	c.overdue = nil
-	if len(r.hurried) == before || r.strikes == maxStrikes {
+	if struck == nil {
 		return nil
 	}
-	r.strikes++
-	return c.restartIn(paced)
+	return c.restartAfterStrike(struck...)
 }
 
 // maxStrikes is how many paced passes of an attempt a timeout may end.
 const maxStrikes = 3
 
-// overtakesOverdue reports whether a recorded call has come before an overdue outcome that preceded it.
-func (c *call) overtakesOverdue(path journal.Path) bool {
-	position, early := c.step.order.Early(path)
-	return early && slices.ContainsFunc(c.step.turns, func(t *turn) bool { return t.Position < position && t.overdue() })
+// restartAfterStrike is called when a native timeout has won against withheld outcomes.
+func (c *call) restartAfterStrike(paths ...journal.Path) error {
+	r := c.run
+	if c.mode != paced {
+		return c.restartIn(paced)
+	}
+	r.strikes++
+	switch {
+	case c.strict() && r.strikes >= maxStrikes:
+		return c.abort(Code(rules.FailureReplayRestarted, errors.New("a timeout keeps firing while the replay waits for a slower branch: move slow code into a step")))
+	case c.strict():
+		return c.restartIn(paced)
+	case r.strikes > maxStrikes:
+		return nil
+	}
+	// A lenient job cannot stop, so it gives up the order of these outcomes.
+	if r.hurried == nil {
+		r.hurried = make(map[journal.Path]bool)
+	}
+	for _, path := range paths {
+		r.hurried[path] = true
+	}
+	return c.restartIn(paced)
 }
 
 // mayPace reports whether a paced pass would repeat the time before an outcome.

@@ -63,8 +63,10 @@ type turn struct {
 	// withheld is set once it has waited for a missing event. began is when its call did.
 	withheld bool
 	began    time.Time
-	// queued is set once it has waited for another turn, and counted once the pass knows that it is overdue.
-	queued, counted bool
+	// creator is the goroutine that started the caller's, and may be racing it against a timer.
+	creator string
+	// queued is set once it has waited for another turn.
+	queued bool
 }
 
 // overdue reports whether an outcome has been withheld for longer than its call took in the first run.
@@ -139,16 +141,15 @@ func (c *call) announce(ctx context.Context, path journal.Path) error {
 			return err
 		}
 	}
-	trace, idle, disordered := c.run.journal.trace, time.Since(c.step.lastEvent), order.Disordered()
+	trace, idle := c.run.journal.trace, time.Since(c.step.lastEvent)
 	c.note(c.step, journal.Event{Type: journal.Called, Path: path, Overlapped: c.step.calls > 1})
 	c.noteLeftSteps()
 	if trace.Strict && (trace.Branches() || idle > maxUnstoredIdleTime) {
 		c.mustStore = trace.Len()
 	}
-	// Both paths may call one name, with other arguments. A lenient function may have a semaphore, which
-	// makes many calls early once one is.
-	if known && (c.strict() || !disordered) && c.overtakesOverdue(path) {
-		return c.restartAfterStrike()
+	// Both paths may call one name, with other arguments.
+	if position, early := order.Early(path); known && early {
+		return c.restartIfStruck(position)
 	}
 	return nil
 }
@@ -229,9 +230,9 @@ func (c *call) keepTime(ctx context.Context, t *turn, replayed bool) error {
 	}
 	gaveUp := t.Event != nil && t.Event.Type == journal.GaveUp
 	if t.overdue() {
-		c.overdue = append(c.overdue, t.path)
+		c.overdue = true
 		if c.wasLive && timedOut(ctx) {
-			if err := c.restartAfterStrike(); err != nil {
+			if err := c.restartAfterStrike(t.path); err != nil {
 				return err
 			}
 		}
@@ -343,7 +344,10 @@ func (c *call) inTurn(ctx context.Context, t *turn, first func() error) error {
 		if err := c.stopError(); err != nil || ctx.Err() != nil {
 			return err
 		}
-		t.withheld = t.withheld || gap != nil
+		if gap != nil && !t.withheld {
+			t.withheld = true
+			t.creator = creatorOfGoroutine()
+		}
 		if s.turns[0] != t {
 			t.queued = true
 			c.doze(ctx, t.wake, nil, patience)

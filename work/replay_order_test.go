@@ -225,6 +225,28 @@ func TestReplayOrder_RecordedCallThatOvertakesAWithheldOutcomeRestartsTheHandler
 	})
 }
 
+func TestReplayOrder_FanOutWithOtherDelaysDoesNotRestart(t *testing.T) {
+	playBoth(t, func(ctx context.Context, s script) (any, error) {
+		var branches []func(context.Context) error
+		for i := range 100 {
+			branches = append(branches, func(ctx context.Context) error {
+				if s.replaying() {
+					time.Sleep(time.Duration(i*37%100) * 10 * time.Millisecond)
+				} else {
+					time.Sleep(time.Duration(i) * 10 * time.Millisecond)
+				}
+				return s.take(ctx, fmt.Sprint(i), 20*time.Millisecond)
+			})
+		}
+		return nil, errors.Join(group(ctx, branches...), s.shortNap(ctx))
+	}, func(s *scenario) {
+		s.completes("<nil>")
+		if runs := s.runs.Load(); runs != 2 {
+			s.Errorf("the handler ran %d times, want 2", runs)
+		}
+	})
+}
+
 func TestReplayOrder_CallOfAnEarlierRunDoesNotSeemSlower(t *testing.T) {
 	play(t, func(ctx context.Context, s script) (any, error) {
 		if s.replaying() {

@@ -52,9 +52,6 @@ func (o *Order) Early(path Path) (position int, early bool) {
 	return position, o.early[path]
 }
 
-// Disordered reports whether a call has been early, and the function has not caught up since.
-func (o *Order) Disordered() bool { return o.disordered }
-
 // GaveUp reports whether the trace says that the function gave a call up.
 func (o *Order) GaveUp(path Path) bool { return o.has(GaveUp, path) }
 

@@ -1,0 +1,61 @@
+package work
+
+import (
+	"bytes"
+	"reflect"
+	"runtime"
+	"runtime/debug"
+)
+
+// This file tells what the calling goroutine is, which a context cannot.
+
+// A function that ignores its context argument, and uses the one that it has captured, would give
+// its inner steps the wrong scope. The compiler cannot see that mistake, but the stack can: the two
+// functions below leave a mark on it.
+
+//go:noinline
+func markStep(fn func()) { fn() }
+
+//go:noinline
+func markHandler(fn func()) { fn() }
+
+// stack describes the calling goroutine.
+type stack struct {
+	// steps counts the step functions that it is inside of.
+	steps int
+	// handler reports that it is the goroutine on which the handler was called.
+	handler bool
+}
+
+func inspectStack() (s stack) {
+	step, handler := reflect.ValueOf(markStep).Pointer(), reflect.ValueOf(markHandler).Pointer()
+	var pcs [64]uintptr
+	for skip, n := 0, len(pcs); n == len(pcs); skip += n {
+		n = runtime.Callers(skip, pcs[:])
+		for _, pc := range pcs[:n] {
+			if f := runtime.FuncForPC(pc - 1); f != nil && f.Entry() == step {
+				s.steps++
+			} else if f != nil && f.Entry() == handler {
+				s.handler = true
+			}
+		}
+	}
+	return s
+}
+
+// currentGoroutine returns the ID of the calling goroutine, from the line "goroutine 7 [running]:".
+func currentGoroutine() string {
+	header := make([]byte, 32)
+	header = header[:runtime.Stack(header, false)]
+	id, _, _ := bytes.Cut(bytes.TrimPrefix(header, []byte("goroutine ")), []byte(" "))
+	return string(id)
+}
+
+// creatorOfGoroutine returns the ID of the goroutine that started the calling one, from the line
+// "created by main.f in goroutine 7".
+func creatorOfGoroutine() string {
+	_, creation, _ := bytes.Cut(debug.Stack(), []byte("\ncreated by "))
+	line, _, _ := bytes.Cut(creation, []byte("\n"))
+	_, id, _ := bytes.Cut(line, []byte(" in goroutine "))
+	return string(id)
+}
