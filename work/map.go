@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"strconv"
 	"sync"
 
@@ -48,8 +49,21 @@ func Map[T, R any](ctx context.Context, run *Run, name string, items []T, limit 
 		})
 	}
 	running.Wait()
-	return results, cmp.Or(errs...)
+	first := cmp.Or(errs...)
+	if len(stepErrorPaths(first)) == 0 {
+		return results, first
+	}
+	return results, &mapError{first, slices.DeleteFunc(errs, func(err error) bool { return len(stepErrorPaths(err)) == 0 })}
 }
+
+// mapError reads as the first error, and wraps the step errors of all items, so that one continue runs
+// them all again.
+type mapError struct {
+	error
+	all []error
+}
+
+func (e *mapError) Unwrap() []error { return e.all }
 
 // passStopped returns why the run of the handler that ctx belongs to can start no further step, or nil.
 func (r *Run) passStopped(ctx context.Context) error {

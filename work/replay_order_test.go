@@ -502,6 +502,24 @@ func TestMap_RunsEveryItemWithinItsLimit(t *testing.T) {
 	})
 }
 
+func TestMap_OneContinueRunsAllFailedItemsAgain(t *testing.T) {
+	playStrict(t, func(ctx context.Context, s script) (any, error) {
+		_, err := work.Map(ctx, s.run, "m", []string{"a", "b", "c"}, 1, func(ctx context.Context, item string) (any, error) {
+			if item == "b" {
+				return nil, s.do(ctx, item, nil)
+			}
+			return nil, s.do(ctx, item, s.down())
+		})
+		return "ok", err
+	}, func(s *scenario) {
+		s.fails("down", `step "m/0/a" failed`)
+		s.deployed.Store(true)
+		check(s.T, s.resume(registry.Continuation{From: "work.end"}))
+		s.completes("ok")
+		s.did("a b c a c")
+	})
+}
+
 func TestMap_RejectsAnInvalidLimitAndReportsAPanic(t *testing.T) {
 	for limit, want := range map[int]string{0: work.FailureInvalidStep, 1: work.FailurePanic} {
 		play(t, func(ctx context.Context, s script) (any, error) {
