@@ -52,8 +52,7 @@ func (r *Run) readChildren(ctx context.Context, ids []string) (err error) {
 	// A replay that passes many single waits lists the children once.
 	list := len(unknown) > maxSingleReads || !cache.listed && cache.gets >= maxSingleReads
 	var found map[string]*finishedChild
-	ctx, cancel := r.whileLeased(ctx)
-	defer cancel()
+	ctx = r.whileLeased(ctx)
 	r.journal.unlocked(func() {
 		err = retryWhileTrusted(ctx, r.lease, func(ctx context.Context) (err error) {
 			found, err = r.fetchChildren(ctx, unknown, list)

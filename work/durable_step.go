@@ -1,13 +1,10 @@
 package work
 
 import (
-	"bytes"
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"reflect"
 	"time"
 
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
@@ -409,44 +406,4 @@ func (c *call) awaitBackoff(ctx context.Context, path journal.Path) error {
 		j.waitedInPlace += left
 	}
 	return c.block(ctx, w)
-}
-
-// decodeResult decodes the recorded result of a step.
-func decodeResult[T any](c *call, entry *journal.Entry) (value T, err error) {
-	text, err := c.valueOf(entry)
-	if err != nil {
-		return value, err
-	}
-	inherited, reshaped := entry.Sequence <= c.run.keptEvents(), false
-	c.run.journal.unlocked(func() {
-		if err = c.decode(text, &value); err == nil && inherited {
-			strict := json.NewDecoder(bytes.NewReader(text))
-			strict.DisallowUnknownFields()
-			reshaped = strict.Decode(new(T)) != nil
-		}
-	})
-	if reshaped {
-		c.run.journal.reshaped = append(c.run.journal.reshaped, entry.Name)
-	}
-	if err == nil {
-		return value, nil
-	}
-	var none T
-	switch err = fmt.Errorf("cannot decode the recorded result of step %q into %v: %w", entry.Name, reflect.TypeFor[T](), err); {
-	case inherited: // an operator is watching, and every further attempt would say the same
-		err = Fail(FailureStepChanged, fmt.Errorf("%w. To run the step again, continue the job with --from", err))
-	case c.named:
-		err = Code(FailureStepChanged, err)
-	}
-	return none, c.ours(err)
-}
-
-// decode decodes a recorded value. Named calls keep numbers in interface values exact.
-func (c *call) decode(text registry.JSON, value any) error {
-	if !c.named {
-		return json.Unmarshal(text, value)
-	}
-	decoder := json.NewDecoder(bytes.NewReader(text))
-	decoder.UseNumber()
-	return decoder.Decode(value)
 }

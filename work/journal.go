@@ -185,8 +185,7 @@ func (r *Run) append(ctx context.Context, entry *journal.Entry) error {
 			return err
 		}
 		r.flushText(0)
-		ctx, cancel := r.whileLeased(ctx)
-		defer cancel()
+		ctx := r.whileLeased(ctx)
 		return r.store(ctx, func(ctx context.Context) (err error) {
 			stored, err = r.lease.Append(ctx, request)
 			return err
@@ -208,10 +207,21 @@ func (j *runJournal) stored(entry *journal.Entry, sequence, atMs uint64) {
 }
 
 // whileLeased returns a context that has the values of ctx, but is canceled only with the lease.
-func (r *Run) whileLeased(ctx context.Context) (context.Context, context.CancelFunc) {
-	ctx, cancel := context.WithCancel(registry.WithOptions(context.WithoutCancel(ctx), ownCalls))
-	stop := context.AfterFunc(r.lease.Context(), cancel)
-	return ctx, func() { stop(); cancel() }
+func (r *Run) whileLeased(ctx context.Context) context.Context {
+	return registry.WithOptions(leasedContext{r.lease.Context(), context.WithoutCancel(ctx)}, ownCalls)
+}
+
+// leasedContext costs a write much less than a context that follows the lease's with context.AfterFunc.
+type leasedContext struct {
+	context.Context
+	values context.Context
+}
+
+func (c leasedContext) Value(key any) any {
+	if value := c.values.Value(key); value != nil {
+		return value
+	}
+	return c.Context.Value(key)
 }
 
 // noteOwnEvent keeps an event that is not an entry from making the journal look stale.

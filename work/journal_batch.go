@@ -35,8 +35,7 @@ func (r *Run) appendSome(ctx context.Context, writes []journal.Write) (int, erro
 			return err
 		}
 		r.flushText(0)
-		ctx, cancel := r.whileLeased(ctx)
-		defer cancel()
+		ctx := r.whileLeased(ctx)
 		return journal.Unbatched(r.store(ctx, func(ctx context.Context) (err error) {
 			if err = r.lease.Err(); err == nil {
 				answers, err = batches.Batch(ctx, operations)

@@ -76,8 +76,7 @@ func setLargeInput(job *registry.ProcessRegistration, large registry.LargeValue)
 // transfer repeats an upload or download while the store is unavailable. The attempt keeps its lease
 // meanwhile, so that its step does not run again.
 func (r *Run) transfer(ctx context.Context, move func(context.Context) error) error {
-	ctx, cancel := r.whileLeased(ctx)
-	defer cancel()
+	ctx = r.whileLeased(ctx)
 	for tries := 1; ; tries++ {
 		err := move(ctx)
 		if !retry.Transient(err) || r.stopsWaiting() {

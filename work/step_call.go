@@ -178,8 +178,7 @@ func (c *call) read(ctx context.Context, number uint64) error {
 	if !c.named && !c.run.cleansUp() {
 		return c.run.readJournal(ctx, number)
 	}
-	ctx, cancel := c.run.whileLeased(ctx)
-	defer cancel()
+	ctx = c.run.whileLeased(ctx)
 	var err error
 	j.unlocked(func() {
 		err = c.run.store(ctx, func(ctx context.Context) error {

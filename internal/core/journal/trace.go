@@ -48,7 +48,7 @@ func (j *Journal) Trace(kept uint64) *Trace {
 func (t *Trace) historyOf(step Path) *history {
 	h := t.functions[step]
 	if h == nil {
-		h = &history{positions: make(map[eventKey]int)}
+		h = &history{events: make([]numberedEvent, 0, 8), positions: make(map[eventKey]int)}
 		t.functions[step] = h
 	}
 	return h

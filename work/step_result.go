@@ -1,0 +1,84 @@
+package work
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"reflect"
+	"sync"
+
+	"github.com/holdfast-registry/holdfast/internal/core/journal"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// decodeResult decodes the recorded result of a step.
+func decodeResult[T any](c *call, entry *journal.Entry) (value T, err error) {
+	text, err := c.valueOf(entry)
+	if err != nil {
+		return value, err
+	}
+	inherited, reshaped := entry.Sequence <= c.run.keptEvents(), false
+	c.run.journal.unlocked(func() {
+		if err = c.decode(text, &value); err == nil && inherited {
+			strict := json.NewDecoder(bytes.NewReader(text))
+			strict.DisallowUnknownFields()
+			reshaped = strict.Decode(new(T)) != nil
+		}
+	})
+	if reshaped {
+		c.run.journal.reshaped = append(c.run.journal.reshaped, entry.Name)
+	}
+	if err == nil {
+		return value, nil
+	}
+	var none T
+	switch err = fmt.Errorf("cannot decode the recorded result of step %q into %v: %w", entry.Name, reflect.TypeFor[T](), err); {
+	case inherited: // an operator is watching, and every further attempt would say the same
+		err = Fail(FailureStepChanged, fmt.Errorf("%w. To run the step again, continue the job with --from", err))
+	case c.named:
+		err = Code(FailureStepChanged, err)
+	}
+	return none, c.ours(err)
+}
+
+// decode decodes a recorded value. Named calls keep numbers in interface values exact.
+func (c *call) decode(text registry.JSON, value any) error {
+	// A Decoder allocates 2 KiB for the smallest value.
+	if !c.named || !holdsInterface(reflect.TypeOf(value)) {
+		return json.Unmarshal(text, value)
+	}
+	decoder := json.NewDecoder(bytes.NewReader(text))
+	decoder.UseNumber()
+	return decoder.Decode(value)
+}
+
+// interfaceHolders caches the results of holdsInterface.
+var interfaceHolders sync.Map
+
+// holdsInterface reports whether a value of a type may have an interface value inside it.
+func holdsInterface(t reflect.Type) bool {
+	holds, known := interfaceHolders.Load(t)
+	if !known {
+		holds = reachesInterface(t, make(map[reflect.Type]bool))
+		interfaceHolders.Store(t, holds)
+	}
+	return holds.(bool)
+}
+
+func reachesInterface(t reflect.Type, seen map[reflect.Type]bool) bool {
+	if seen[t] {
+		return false
+	}
+	seen[t] = true
+	switch t.Kind() {
+	case reflect.Pointer, reflect.Slice, reflect.Array, reflect.Map:
+		return reachesInterface(t.Elem(), seen)
+	case reflect.Struct:
+		for field := range t.Fields() {
+			if reachesInterface(field.Type, seen) {
+				return true
+			}
+		}
+	}
+	return t.Kind() == reflect.Interface
+}
