@@ -19,6 +19,7 @@ import (
 type ownRegistry struct {
 	work.Registry
 	rejectAppend atomic.Bool
+	delayRead    atomic.Bool
 	reads        atomic.Int64
 }
 
@@ -31,6 +32,9 @@ func (r *ownRegistry) AppendEvent(ctx context.Context, id string, request regist
 
 func (r *ownRegistry) EventsAfter(ctx context.Context, id string, after uint64, page registry.PageRequest) (registry.Page[registry.ProcessEvent], error) {
 	r.reads.Add(1)
+	if r.delayRead.CompareAndSwap(true, false) {
+		time.Sleep(2 * time.Second)
+	}
 	return r.Registry.EventsAfter(ctx, id, after, page)
 }
 

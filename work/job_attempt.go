@@ -49,7 +49,7 @@ type Run struct {
 	endOnce sync.Once
 	// inHandler is set while the handler runs.
 	inHandler atomic.Bool
-	// strikes counts the paced passes that a timeout has ended. hurried has the outcomes that a lenient job
+	// strikes counts the passes that a timeout has ended. hurried has the outcomes that a lenient job
 	// therefore withholds no longer than they took. The journal's lock guards both.
 	strikes int
 	hurried map[journal.Path]bool

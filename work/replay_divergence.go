@@ -1,7 +1,6 @@
 package work
 
 import (
-	"errors"
 	"fmt"
 	"math"
 	"os"
@@ -79,11 +78,11 @@ func (c *call) restartIfStruck(before int) error {
 	if len(c.step.turns) == 0 {
 		return nil
 	}
-	var struck []journal.Path
+	var struck []*turn
 	caller := currentGoroutine()
 	for _, t := range c.step.turns {
 		if t.creator == caller && t.Position < before && t.overdue() {
-			struck = append(struck, t.path)
+			struck = append(struck, t)
 		}
 	}
 	if struck == nil {
@@ -92,32 +91,32 @@ func (c *call) restartIfStruck(before int) error {
 	return c.restartAfterStrike(struck...)
 }
 
-// maxStrikes is how many paced passes of an attempt a timeout may end.
+// maxStrikes is how many passes of an attempt a timeout may end, after the one that makes it paced.
 const maxStrikes = 3
 
-// restartAfterStrike is called when a native timeout has won against withheld outcomes.
-func (c *call) restartAfterStrike(paths ...journal.Path) error {
+// restartAfterStrike is called when a native timeout has won against outcomes that an earlier run received.
+func (c *call) restartAfterStrike(struck ...*turn) error {
 	r := c.run
-	if c.mode != paced {
+	withheld := struck[0].withheld // otherwise a read or a download was slow
+	if withheld && c.mode != paced {
 		return c.restartIn(paced)
 	}
 	r.strikes++
 	switch {
 	case c.strict() && r.strikes >= maxStrikes:
-		return c.abort(Code(rules.FailureReplayRestarted, errors.New("a timeout keeps firing while the replay waits for a slower branch: move slow code into a step")))
-	case c.strict():
-		return c.restartIn(paced)
+		return c.abort(Code(rules.FailureReplayRestarted, fmt.Errorf("a timeout keeps firing while the replay withholds %q: "+
+			"move delays and slow code into steps, in all branches", struck[0].path)))
 	case r.strikes > maxStrikes:
 		return nil
+	case withheld && !c.strict(): // the job cannot stop, so it gives up the order of these outcomes
+		if r.hurried == nil {
+			r.hurried = make(map[journal.Path]bool)
+		}
+		for _, t := range struck {
+			r.hurried[t.path] = true
+		}
 	}
-	// A lenient job cannot stop, so it gives up the order of these outcomes.
-	if r.hurried == nil {
-		r.hurried = make(map[journal.Path]bool)
-	}
-	for _, path := range paths {
-		r.hurried[path] = true
-	}
-	return c.restartIn(paced)
+	return c.restartIn(c.mode)
 }
 
 // mayPace reports whether a paced pass would repeat the time before an outcome.

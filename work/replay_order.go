@@ -75,6 +75,9 @@ func (t *turn) overdue() bool {
 	return t.kind == outcomeTurn && t.withheld && !gaveUp && t.Disorder == 0 && time.Since(t.began) > durationOf(t.TookMs)
 }
 
+// wasReceived reports whether an earlier run got the outcome under a live context.
+func (t *turn) wasReceived() bool { return t.Event != nil && t.Event.Type == journal.Received }
+
 type turnKind int
 
 const (
@@ -197,6 +200,9 @@ func (c *call) receive(ctx context.Context, path journal.Path, outcome, failure 
 			ordered = t.Event != nil && t.Disorder == 0
 			return c.keepTime(ctx, t, replayed)
 		})
+		if err == nil && t.wasReceived() && c.wasLive && timedOut(ctx) {
+			err = c.restartAfterStrike(t)
+		}
 		if err != nil {
 			return err
 		}
@@ -229,15 +235,8 @@ func (c *call) keepTime(ctx context.Context, t *turn, replayed bool) error {
 		return nil
 	}
 	gaveUp := t.Event != nil && t.Event.Type == journal.GaveUp
-	if t.overdue() {
-		c.overdue = true
-		if c.wasLive && timedOut(ctx) {
-			if err := c.restartAfterStrike(t.path); err != nil {
-				return err
-			}
-		}
-	}
-	if c.mode == paced && t.Event != nil && !gaveUp && c.mayPace(t) {
+	c.overdue = c.overdue || t.overdue()
+	if c.mode == paced && t.wasReceived() && c.mayPace(t) {
 		left := durationOf(t.Event.AtMs) - time.Since(c.step.began)
 		if c.step.order.Knows(t.path) { // a call that comes sooner than it did must not outlast a timeout around it
 			left = min(left, durationOf(t.TookMs)-time.Since(t.began))
@@ -398,7 +397,7 @@ func (c *call) patience(t *turn, gap *journal.Gap) time.Duration {
 		return unlimited
 	case gap == nil, !overlapped && (t.Event != nil || !c.overlapping()):
 		return 0
-	case c.run.hurried[t.path]:
+	case t.wasReceived() && (c.run.hurried[t.path] || c.run.strikes >= maxStrikes):
 		// Withholding has made a timeout fire again and again, and the handler's deadline matters more than the order.
 		return durationOf(t.TookMs) - time.Since(t.began)
 	case t.Disorder == 0:

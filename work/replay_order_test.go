@@ -1,6 +1,7 @@
 package work_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -222,6 +223,61 @@ func TestReplayOrder_RecordedCallThatOvertakesAWithheldOutcomeRestartsTheHandler
 	})
 	t.Run("always slow", func(t *testing.T) {
 		play(t, timeoutBesideADelay(script.replaying), func(s *scenario) { s.completes("0") })
+	})
+}
+
+func TestReplayOrder_SlowReadDoesNotMakeATimeoutFire(t *testing.T) {
+	playOwn(t, func(ctx context.Context, s script) (any, error) {
+		limited, cancel := context.WithTimeout(ctx, time.Second)
+		defer cancel()
+		_ = s.do(limited, "a", nil)
+		return nil, errors.Join(s.do(ctx, fmt.Sprint("late-", limited.Err() != nil), nil), s.shortNap(ctx))
+	}, func(s *scenario, r *ownRegistry, _ func()) {
+		time.Sleep(2 * time.Second)
+		r.delayRead.Store(true)
+		s.completes("<nil>")
+		s.did("a late-false")
+	})
+}
+
+func TestReplayOrder_LenientFanOutKeepsItsDeadlinesWithOtherDelays(t *testing.T) {
+	play(t, func(ctx context.Context, s script) (any, error) {
+		var branches []func(context.Context) error
+		run := int(s.runs.Load())
+		for i := range 30 {
+			branches = append(branches, func(ctx context.Context) error {
+				time.Sleep(time.Duration((i+7*(run-1))%30) * 100 * time.Millisecond)
+				limited, cancel := context.WithTimeout(ctx, 300*time.Millisecond)
+				defer cancel()
+				err := s.take(limited, fmt.Sprint(i), 200*time.Millisecond)
+				return cmp.Or(err, limited.Err())
+			})
+		}
+		return nil, errors.Join(group(ctx, branches...), s.shortNap(ctx))
+	}, func(s *scenario) {
+		s.completes("<nil>")
+		s.ran(2, 0)
+	})
+}
+
+func TestReplayOrder_EarlyWaitDoesNotKeepASemaphore(t *testing.T) {
+	play(t, func(ctx context.Context, s script) (any, error) {
+		slots := make(chan struct{}, 2)
+		limited := func(first, again time.Duration, call func(context.Context) error) func(context.Context) error {
+			return func(ctx context.Context) error {
+				time.Sleep(map[bool]time.Duration{false: first, true: again}[s.replaying()] * time.Millisecond)
+				slots <- struct{}{}
+				defer func() { <-slots }()
+				return call(ctx)
+			}
+		}
+		return nil, group(ctx,
+			limited(1, 3, func(ctx context.Context) error { return s.take(ctx, "a", time.Second) }),
+			limited(2, 1, func(ctx context.Context) error { return s.take(ctx, "b", 2*time.Second) }),
+			limited(3, 2, s.shortNap))
+	}, func(s *scenario) {
+		s.completes("<nil>")
+		s.logs("replay timed out", 0)
 	})
 }
 

@@ -39,6 +39,9 @@ func (f *future) yieldToEarlier(ctx context.Context, c *call) error {
 	if ctx.Err() != nil || !c.replay.StoppedAt(f.path) || inspectStack().handler {
 		return nil
 	}
+	if order := c.step.order; order.Gap(order.End()) != nil { // it is early, and may hold a slot that the missing call needs
+		return nil
+	}
 	if err := c.refresh(ctx, f.progress(c).condition); err != nil {
 		return err
 	}

@@ -20,6 +20,7 @@ func TestReplayProblemsAreCounted(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+	must(nil, n.AwaitFormat(ctx))
 	warning := func(code, message string) registry.ProcessEventAppendRequest {
 		request, err := journal.Warning(code, message).Request()
 		must(nil, err)

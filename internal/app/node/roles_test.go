@@ -85,14 +85,14 @@ func TestEveryRoleOnEveryCall(t *testing.T) {
 	worker := s.dial(t, 0, s.with(t, "worker", certs.RoleApp))
 	newStreamer(t, worker, "job")
 	const unknown, operator = "unknown", ""
-	callers := map[string]struct {
+	type caller struct {
 		calltest.Caller
 		role string
-	}{
+	}
+	callers := map[string]caller{
 		"no credentials":            {anonymous, unknown},
 		"an invalid token":          {anonymous.With("not-a-token"), unknown},
 		"a stream token":            {anonymous.With(must(work.StreamToken(ctx, worker, "job", "out", 0)).Token), unknown},
-		"a node's certificate":      {s.certified(t, certs.RoleNode), unknown},
 		"an observer's token":       {anonymous.With(token(registry.RoleObserver)), "o"},
 		"an observer's certificate": {s.certified(t, certs.RoleObserver), "o"},
 		"an app's token":            {anonymous.With(token(registry.RoleApp)), "a"},
@@ -101,6 +101,7 @@ func TestEveryRoleOnEveryCall(t *testing.T) {
 		"a session token":           {anonymous.With(token(registry.RoleSession)), "s"},
 		"an operator's token":       {anonymous.With(token(registry.RoleOperator)), operator},
 	}
+	node := s.issue(t, "the-node", certs.RoleNode)
 	rows := make(map[string]string)
 	for row := range strings.FieldsSeq(allowedRoles) {
 		name, roles, _ := strings.Cut(row, ":")
@@ -115,6 +116,8 @@ func TestEveryRoleOnEveryCall(t *testing.T) {
 			continue
 		}
 		delete(rows, name)
+		// A connection on which nobody has authenticated is closed after a while, so each call gets its own.
+		callers["a node's certificate"] = caller{calltest.Dial(t, s.Peers[0].Addr, s.Nodes[0].HTTPAddr(), node), unknown}
 		for who, caller := range callers {
 			results := map[string]error{"gRPC": caller.GRPC(ctx, method, []byte{})}
 			if name != "SaveBackup" {
