@@ -17,7 +17,7 @@ func journalRules() []Mutant {
 		rule("outer_context", "use of a captured outer context is not detected", "work/step_call.go", "inspectStack().steps > c.step.depth", "false", "TestAMisusedNameFailsTheJob"),
 		rule("no_rewind", "a retried step does not free its names", "work/durable_step.go", "c.replay.Rewind(s.frame)", "c.replay.Leave(s.frame)", "TestAnOuterStepRunsAgainAndItsInnerStepsStand"),
 		rule("wait_swallowed", "a step that ignores ErrWaiting is recorded", "work/durable_step.go", "case s.stopped || err", "case err", "TestAnOuterStepRunsAgainAndItsInnerStepsStand"),
-		rule("float_numbers", "large integers are rounded", "work/durable_step.go", "decoder.UseNumber()", "", "TestValuesGoThroughTheirStoredForm"),
+		rule("float_numbers", "large integers are rounded", "work/step_result.go", "decoder.UseNumber()", "", "TestValuesGoThroughTheirStoredForm"),
 		rule("retry_extra", "a step gets one attempt too many", "internal/core/journal/step_index.go", "e.Attempts >= policy.Attempts", "e.Attempts > policy.Attempts", "TestAStepUsesUpItsOwnAttempts"),
 		rule("retry_unlimited", "a retry bypasses limit keys", "work/durable_step.go", "own && len(job.LimitKeys) > 0", "false", "TestAStepUsesUpItsOwnAttempts"),
 		rule("backoff_woken", "any signal cuts a backoff short", "internal/core/journal/waits.go", "&& !signaled &&", "&& (signaled || true) &&", "TestASignalDoesNotShortenABackoff"),
