@@ -670,3 +670,24 @@ func TestReplayOrder_ContinueDoesNotWaitForAChildOfAGroup(t *testing.T) {
 		s.finishesWithin(time.Minute, "ok")
 	})
 }
+
+func TestReplayOrder_WaitDoesNotSuspendAReplayThatIsCatchingUp(t *testing.T) {
+	playBoth(t, func(ctx context.Context, s script) (any, error) {
+		return nil, group(ctx, func(ctx context.Context) error {
+			return s.listen(ctx, "reply")
+		}, func(ctx context.Context) error {
+			time.Sleep(time.Millisecond)
+			if s.replaying() {
+				time.Sleep(2 * time.Second)
+			}
+			return s.listen(ctx, "go")
+		})
+	}, func(s *scenario) {
+		s.suspends()
+		s.signal("go", nil)
+		time.Sleep(time.Second)
+		s.signal("reply", nil)
+		s.completes("<nil>")
+		s.ran(2, 0)
+	})
+}

@@ -21,6 +21,8 @@ const (
 	// goroutine than the handler's probably has siblings, which get longer to reach their next step.
 	quietTime           = 10 * time.Millisecond
 	concurrentQuietTime = 500 * time.Millisecond
+	// longestQuietTime bounds the quiet time after a late call has come again.
+	longestQuietTime = 10 * time.Second
 	// lateMargin is added to the time for which a replay waits for a call that came too late.
 	lateMargin = 250 * time.Millisecond
 	// maxLatePasses and maxLateCalls bound those replays, and the calls that they wait for.
@@ -229,6 +231,9 @@ func (p *pass) suspendIfQuiet() time.Duration {
 	}
 	if len(p.expected) > 0 {
 		quiet += p.hold
+	} else {
+		// A branch that was late once may be a loop. Each round would cost a replay, which repeats all pauses.
+		quiet = max(quiet, min(p.hold, longestQuietTime))
 	}
 	if left := quiet - time.Since(p.quietSince); p.named && left > 0 {
 		return min(left, recheckInterval)

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -132,6 +133,26 @@ func TestProvisionalSuspension_CallThatIsJustLateTwiceStillWakesTheJob(t *testin
 	}, func(s *scenario) {
 		time.Sleep(2 * time.Minute)
 		s.did("request")
+	})
+}
+
+func TestProvisionalSuspension_BranchThatPollsIsNotReplayedForEachRound(t *testing.T) {
+	playBoth(t, func(ctx context.Context, s script) (any, error) {
+		return nil, group(ctx, func(ctx context.Context) error { return s.listen(ctx, "abort") }, func(ctx context.Context) error {
+			for i := range 20 {
+				if err := s.do(work.Scope(ctx, fmt.Sprint(i)), "poll", nil); err != nil {
+					return err
+				}
+				time.Sleep(2 * time.Second)
+			}
+			return nil
+		})
+	}, func(s *scenario) {
+		time.Sleep(time.Minute)
+		s.did(strings.TrimSpace(strings.Repeat("poll ", 20)))
+		if runs := s.runs.Load(); runs > 3 { // a lenient job also has its fallback wake
+			s.Errorf("the handler ran %d times", runs)
+		}
 	})
 }
 
