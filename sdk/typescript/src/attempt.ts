@@ -14,6 +14,7 @@ import { type Late, Linger } from "./linger.js";
 import { Order } from "./order.js";
 import { type Outbox, Output } from "./output.js";
 import { endPath } from "./path.js";
+import { Reactions, unwatchTimers, watchTimers } from "./reactions.js";
 import { Replay } from "./replay.js";
 import { warnOfRepeatedWork } from "./step.js";
 import { Streams } from "./stream.js";
@@ -53,12 +54,15 @@ const maxUnreached = 20;
 export class Attempt {
   readonly job: wire.Attempt;
   readonly host: Host;
+  /** When the first run of the handler began. */
+  readonly beganAt: number;
   readonly journal: Journal;
   readonly replay: Replay;
   readonly delivery: Delivery;
   readonly cancellation: Cancellation;
   readonly unwinding: Unwinding;
   readonly exchange: Exchange;
+  readonly reactions = new Reactions();
   readonly streams = new Streams(this);
   readonly output: Output;
   readonly transfers: Transfers;
@@ -101,9 +105,10 @@ export class Attempt {
     this.job = job;
     this.host = host;
     this.#trust = trust;
+    this.beganAt = previous?.beganAt ?? performance.now();
     const trace = previous?.replay.trace ?? new Trace(job.trace ?? []);
     this.journal = new Journal(previous?.journal.calls ?? job.journal);
-    this.replay = new Replay(this, trace, previous?.replay.restart);
+    this.replay = new Replay(this, trace, previous?.replay.restarts.next);
     this.delivery = new Delivery(this);
     this.cancellation = new Cancellation(this, this.#interrupt);
     this.exchange = new Exchange(
@@ -116,14 +121,14 @@ export class Attempt {
     this.transfers = new Transfers(this, previous?.transfers);
     this.progressReports = previous?.progressReports ?? 0;
     this.#linger = new Linger(host.lingerMs, () => this.changed());
-    if (job.late_call) this.#linger.expect(job.late_call, host.delays.timeoutMs);
 
     const { rules } = this.replay;
+    if (job.late_call) this.#linger.expect(job.late_call, rules.delays.timeoutMs);
     const frame = new Frame(undefined, "", new Order(rules, "", undefined, performance.now()), rules.strict);
     this.root = { frame, scope: "", signal: this.#interrupt.signal, cleanup: false };
-    this.unwinding = new Unwinding(frame);
+    this.unwinding = new Unwinding(frame, host.delays);
     const cancelReason = previous?.cancellation.requested ?? job.cancel_reason;
-    if (cancelReason !== undefined) this.cancellation.request(cancelReason);
+    if (cancelReason !== undefined) this.cancellation.request(cancelReason, previous?.cancellation.deadline);
     this.toldOfCancel = job.cancel_reason !== undefined;
   }
 
@@ -147,6 +152,11 @@ export class Attempt {
   /** The job is suspended, and no late call has woken it. */
   get staysSuspended(): boolean {
     return this.suspended && !this.#late;
+  }
+
+  /** The job was woken for a call that has not come again, so that may have been a reaction to the unwinding. */
+  get wokenInVain(): boolean {
+    return this.#linger.expecting;
   }
 
   get cleanupSignal(): AbortSignal {
@@ -174,6 +184,8 @@ export class Attempt {
     await this.host.report("handler_began");
     if (this.#proceeds()) {
       const { frame } = this.root;
+      // Without calls that have overlapped, no outcome is withheld.
+      if (this.replay.trace.overlapped) watchTimers(frame, ({ order }) => this.replay.restarts.timerStarts(order));
       void this.#outcomeOf(handler).then(async (own) => {
         outcome = own;
         // Promise.all rejects after the first branch, while the others may still be cleaning up.
@@ -186,12 +198,13 @@ export class Attempt {
       await this.until(() => (frame.returned || blocked()) && !this.stepInFlight(frame) && this.exchange.flushed);
     }
     this.#finishing = true;
+    unwatchTimers(this.root.frame);
     for (const cancel of this.timeouts) cancel();
     for (const step of this.steps) await this.host.report("step_returned", step.path);
     await this.host.report("handler_returned");
     // A handler that has succeeded in spite of a drain has nothing to repeat.
     const succeeded = "result" in outcome && this.#halt === release && !this.#parked;
-    const restarts = this.replay.restart !== undefined && (await this.#handOver());
+    const restarts = this.replay.restarts.next !== undefined && (await this.#handOver());
     const ending = restarts ? undefined : await this.#finish(succeeded ? outcome : (this.#halt ?? outcome));
     this.#close(ending ?? { outcome: "released" });
     return ending;
@@ -235,9 +248,9 @@ export class Attempt {
     }
     if (this.#state === "running") this.#state = "ended";
     this.pause();
-    if (this.replay.restart) this.halt(release, "the handler is restarting");
+    if (this.replay.restarts.next) this.halt(release, "the handler is restarting");
     // Only now can a catch block no longer affect what is recorded. A restarted handler needs its own locks back.
-    if (this.replay.rules.strict || this.replay.restart) this.unwinding.start();
+    if (this.replay.rules.strict || this.replay.restarts.next) this.unwinding.start();
   }
 
   async #finish(outcome: wire.Outcome): Promise<Ending> {
@@ -432,7 +445,7 @@ export class Attempt {
 
   /** Notes that the handler has done something, and so was not merely waiting. `path` is that of its call, if any. */
   active(path = ""): void {
-    if (this.unwinding.isCause) return;
+    if (this.unwinding.isCause || (this.wokenInVain && this.unwinding.hasJustStarted)) return;
     const late = this.#linger.interrupt(path);
     if (late && this.exchange.suspending) {
       this.#late = late;
@@ -470,6 +483,7 @@ export class Attempt {
       return;
     }
     this.exchange.send(this.#hasLingered());
+    this.delivery.schedule();
     for (const watcher of this.#watchers) watcher();
   }
 

@@ -22,6 +22,7 @@ export interface Site {
 
 export function locate(attempt: Attempt, name: string): Site {
   const { context } = attempt;
+  attempt.unwinding.noteCall();
   // `claim` rejects an invalid name.
   const path = typeof name === "string" ? childPath(context.scope, name) : "";
   const match = attempt.replay.match(context, path);
@@ -57,7 +58,7 @@ export function enterNamed<T>(
   const { context, order, path } = site;
   const call = async () => {
     claim(attempt, site, type);
-    const ticket = order.open(path, path, attempt.journal.outcome(path) !== undefined);
+    const ticket = open(attempt, order, path, path, attempt.journal.outcome(path));
     try {
       const held = attempt.replay.admit(context, order, path, ticket);
       if (held) await held;
@@ -67,6 +68,23 @@ export function enterNamed<T>(
     }
   };
   return enter(attempt, context, call, path);
+}
+
+/** Begins a call or a wait. `origin` is the path of its `called`, and `outcome` is the recorded one, if any. */
+export function open(attempt: Attempt, order: Order, path: string, origin: string, outcome?: wire.Call): Ticket {
+  const { journal, reactions, replay } = attempt;
+  // The entries of an older worker have no events.
+  const live = !order.behind && (replay.rules.strict || journal.unreached.size === 0);
+  const reaction = reactions.current;
+  reaction.hasCalled = true;
+  return order.open({ path, reaction, openedAt: performance.now(), live }, origin, outcome);
+}
+
+/** Like `open`, for a wait. It has no `called` of its own to show how far the replay is. */
+export function openWait(attempt: Attempt, { frame }: Context, path: string, origin: string, outcome?: wire.Call) {
+  const ticket = open(attempt, frame.order, path, origin, outcome);
+  if (ticket.ended && !ticket.known) attempt.replay.restarts.reaches(ticket.ended.position);
+  return ticket;
 }
 
 export function checkFrame({ frame }: Context): void {
@@ -82,7 +100,9 @@ export function checkName(attempt: Attempt, scope: string, name: string): void {
 }
 
 /** Uses a name, and checks it against the journal. */
-export function claim(attempt: Attempt, { context: { frame, scope }, name, path }: Site, type: wire.CallType): void {
+export function claim(attempt: Attempt, site: Site, type: wire.CallType): void {
+  const { order, name, path } = site;
+  const { frame, scope } = site.context;
   checkName(attempt, scope, name);
   const taken = (used: string) =>
     attempt.fail("invalid_step", `the name "${used}" is used twice: add an ID to it, or use run.scope`);
@@ -100,7 +120,8 @@ export function claim(attempt: Attempt, { context: { frame, scope }, name, path 
   if (resumes || journal.get(path)) streams.replayed();
   // A new version marker is no progress: a deploy adds it to code that has already run.
   const starts = type === "step" ? !resumes && !journal.outcome(path) : type !== "version" && !journal.get(path);
-  if (starts) streams.advance();
+  // A call that is held may be on a wrong path, and so may the text before it.
+  if (starts && !order.holder) streams.advance();
   const recorded = journal.get(path)?.type ?? type;
   if (recorded !== type) {
     attempt.fail(

@@ -21,13 +21,15 @@ export class Cancellation {
     return this.requested !== undefined && this.reason === undefined && !this.#attempt.halted;
   }
 
-  request(reason: string): void {
+  /** `deadline` is that of the previous run, if the handler has restarted. */
+  request(reason: string, deadline = Infinity): void {
     if (this.requested !== undefined) return;
     this.requested = reason;
     const { job, host, delivery } = this.#attempt;
-    this.deadline = performance.now() + (job.cleanup_ms ? job.cleanup_ms / 4 : host.delays.timeoutMs);
+    const patienceMs = job.cleanup_ms ? job.cleanup_ms / 4 : host.delays.timeoutMs;
+    this.deadline = Math.min(deadline, performance.now() + patienceMs);
     if (this.awaited().length === 0) this.receive();
-    else delivery.schedule();
+    delivery.schedule();
   }
 
   /** Returns the functions that have to catch up before the handler receives the request. */
@@ -53,8 +55,9 @@ export class Cancellation {
   receive(): void {
     const reason = this.requested;
     if (reason === undefined || this.reason !== undefined) return;
+    const early = this.awaited().length > 0;
     this.reason = reason;
-    this.#attempt.replay.canceled();
+    this.#attempt.replay.canceled(early);
     this.#interrupt.abort(new DOMException(`the job was canceled${reason && `: ${reason}`}`, "AbortError"));
     this.#attempt.changed();
   }

@@ -12,6 +12,8 @@ export interface Delays {
   readonly lingerMs: number;
   /** How long a suspension stays provisional. */
   readonly confirmMs: number;
+  /** How long after its unwinding a handler may still be reacting to that. */
+  readonly reactionMs: number;
   /** The most that is added at random before a recorded outcome is delivered. */
   readonly jitterMs: number;
 }
@@ -29,6 +31,7 @@ export function delaysOf(env: NodeJS.ProcessEnv): Delays {
     failurePatienceMs: 1000 * scale,
     lingerMs: 25 * scale,
     confirmMs: 20_000 * scale,
+    reactionMs: 1000 * scale,
     jitterMs: env.HOLDFAST_BREAK ? 20 : 0,
   };
 }

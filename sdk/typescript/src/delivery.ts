@@ -1,8 +1,10 @@
 import type { Attempt } from "./attempt.js";
 import { type Context, type Frame, Parked } from "./context.js";
-import { longReplayMs, type Order, positionOf, type Ticket, tookMs } from "./order.js";
+import { dueAt, type Order, positionOf, type Ticket } from "./order.js";
 import { Patience } from "./patience.js";
-import { maxTimerMs } from "./time.js";
+import { Race } from "./race.js";
+import type { Reaction } from "./reactions.js";
+import { afterMicrotasks, maxTimerMs } from "./time.js";
 import type * as wire from "./wire.js";
 
 interface Blocked {
@@ -15,7 +17,6 @@ interface Blocked {
 interface Outcome extends Blocked {
   readonly ticket: Ticket;
   readonly call: wire.Call;
-  readonly since: number;
   readonly notBefore: number;
   loading: boolean;
   /** It has been withheld while the event loop could run the handler's timers. */
@@ -27,6 +28,10 @@ interface Held extends Blocked {
   readonly order: Order;
   readonly wait: Ticket | undefined;
 }
+
+/** A paced outcome comes a little after it is due, because timers are not exact. */
+const timerSlackMs = 5;
+const longQueue = 100;
 
 /** The first thing that waits for the missing event of a function. */
 export interface Waiter {
@@ -44,13 +49,15 @@ export class Delivery {
   /** The earliest outcome is last. */
   readonly #queue: Outcome[] = [];
   #held: Held[] = [];
-  #sorted = true;
+  readonly #races = new WeakMap<Reaction, Race>();
   #scheduled = false;
+  #deferred = false;
   #timer: NodeJS.Timeout | undefined;
   #wakeAt = Infinity;
+  /** The calls whose outcomes were delivered late, because they had been withheld. */
+  readonly #late: Ticket[] = [];
   /** The handler has finished reacting, so what it does now has another cause, such as a timer. */
-  #idle = false;
-  #deliveredOverdue = false;
+  idle = false;
 
   constructor(attempt: Attempt) {
     this.#attempt = attempt;
@@ -68,8 +75,7 @@ export class Delivery {
   /** Resolves when it is the turn of an outcome. Until `loading` has settled, it holds up the later ones. */
   turn(context: Context, ticket: Ticket, call: wire.Call, loading?: Promise<unknown>): Promise<void> {
     return new Promise((resolve, reject) => {
-      const since = performance.now();
-      const notBefore = this.#notBefore(ticket, since);
+      const notBefore = this.#notBefore(ticket, performance.now());
       const outcome: Outcome = {
         context,
         path: ticket.path,
@@ -77,7 +83,6 @@ export class Delivery {
         reject,
         ticket,
         call,
-        since,
         notBefore,
         loading: loading !== undefined,
         stalled: false,
@@ -87,21 +92,22 @@ export class Delivery {
         this.schedule();
       };
       loading?.then(loaded, loaded);
-      this.#queue.push(outcome);
-      this.#sorted = false;
+      insert(this.#queue, outcome);
+      if (call.ready_ms !== undefined) this.#raceOf(ticket).enter(ticket, call.ready_ms);
       this.schedule();
     });
   }
 
+  #raceOf({ reaction }: Ticket): Race {
+    const race = this.#races.get(reaction) ?? new Race();
+    this.#races.set(reaction, race);
+    return race;
+  }
+
   #notBefore(ticket: Ticket, now: number): number {
-    const { order, ended, untraced } = ticket;
     const { host, replay } = this.#attempt;
-    if (!ended && !untraced) return 0;
-    const paced = replay.paced && ended?.type === "received" ? order.beganAt + ended.at_ms : 0;
-    if (!replay.rules.strict && paced > order.beganAt + longReplayMs) return 0;
-    // A call that comes sooner than in the first run must not be paced beyond a timeout around it.
-    const due = ticket.called ? Math.min(paced, now + tookMs(ticket)) : paced;
-    return Math.max(due, now + Math.random() * host.delays.jitterMs);
+    if (!ticket.ended && !ticket.untraced) return 0;
+    return Math.max(replay.restarts.paceOf(ticket), now + Math.random() * host.delays.jitterMs);
   }
 
   /** Resolves when a new call may start, or a wait may be resolved, or when the context's signal is aborted. */
@@ -117,24 +123,26 @@ export class Delivery {
     return this.#held.find((held) => !held.wait)?.path;
   }
 
-  /** An outcome has been withheld for so long that a native timeout around its call may have fired. */
-  overdue(now: number): boolean {
-    return this.#deliveredOverdue || this.#queue.some((outcome) => withheldTooLong(outcome, now));
+  /** The calls whose outcomes are or were withheld for so long that a native timeout around them may have fired. */
+  get late(): Ticket[] {
+    const now = performance.now();
+    const withheld = this.#queue.filter((outcome) => withheldTooLong(outcome, now));
+    return [...this.#late, ...withheld.map((outcome) => outcome.ticket)];
   }
 
-  /** Returns the outcomes that the handler may just have given up, because it acts without having got any. */
-  struck(order: Order, now: number): { withheld: boolean; loading: boolean } {
-    const own = this.#idle ? this.#queue.filter((outcome) => outcome.ticket.order === order) : [];
-    return {
-      withheld: own.some((outcome) => withheldTooLong(outcome, now)),
-      loading: own.some(({ loading, ticket }) => loading && ticket.ended?.type === "received"),
-    };
+  /** Returns the calls of a function that have taken longer than in the first run, although they have outcomes. */
+  overdue(order: Order): Ticket[] {
+    const now = performance.now();
+    return this.#queue
+      .map((outcome) => outcome.ticket)
+      .filter((ticket) => ticket.order === order && isOverdue(ticket, now));
   }
 
-  /** Reports whether a recorded call has come before an overdue outcome that preceded it. */
-  overtakes(order: Order, position: number, now: number): boolean {
-    const overtaken = ({ ticket }: Outcome) => ticket.order === order && positionOf(ticket) < position;
-    return this.#idle && this.#queue.some((outcome) => overtaken(outcome) && withheldTooLong(outcome, now));
+  /** Reports whether a function waits for the download of a value that it has received before. */
+  isLoading(order: Order): boolean {
+    return this.#queue.some(
+      ({ loading, ticket }) => loading && ticket.order === order && ticket.ended?.type === "received",
+    );
   }
 
   /** Reports whether the replay is what keeps a step's function from proceeding. */
@@ -148,23 +156,40 @@ export class Delivery {
   schedule(): void {
     if (this.#scheduled || (this.empty && !this.#attempt.cancellation.pending && !this.#timer)) return;
     this.#scheduled = true;
-    // A tick that a microtask queues runs when no microtask is left. By then the handler has reacted to
-    // the last outcome, and unlike with setImmediate, a long replay needs no turn of the event loop per step.
-    queueMicrotask(() => process.nextTick(() => this.#next()));
+    // By then the handler has reacted to the last outcome, and unlike with setImmediate, a long replay needs
+    // no turn of the event loop per step.
+    afterMicrotasks(() => {
+      this.#scheduled = false;
+      if (this.#isJammed()) this.#defer();
+      else this.#next();
+    });
+  }
+
+  /** To search a long queue after each of the calls that its first outcome waits for would take quadratic time. */
+  #isJammed(): boolean {
+    const first = this.#queue.at(-1);
+    return first !== undefined && this.#queue.length > longQueue && this.#withholds(first, performance.now());
+  }
+
+  #defer(): void {
+    this.idle = true;
+    if (this.#deferred) return;
+    this.#deferred = true;
+    setImmediate(() => {
+      this.#deferred = false;
+      this.#next();
+    });
   }
 
   #next(): void {
-    this.#scheduled = false;
     clearTimeout(this.#timer);
     this.#timer = undefined;
     this.#wakeAt = Infinity;
-    if (!this.#sorted) this.#queue.sort((a, b) => compare(b, a));
-    this.#sorted = true;
 
     const now = performance.now();
     if (this.#attempt.halted) this.#parkBlocked(now);
-    this.#idle = !this.#act(now);
-    if (!this.#idle) {
+    this.idle = !this.#act(now);
+    if (!this.idle) {
       this.schedule();
     } else if (this.#wakeAt < Infinity) {
       this.#timer = setTimeout(() => this.schedule(), Math.min(Math.ceil(this.#wakeAt - now), maxTimerMs));
@@ -182,9 +207,7 @@ export class Delivery {
     const next = this.#queue[index];
     if (next && this.#isReady(next, now)) {
       this.#queue.splice(index, 1);
-      this.#deliveredOverdue ||= withheldTooLong(next, now);
-      this.#attempt.replay.received(next.context, next.ticket, next.call, now);
-      next.resolve();
+      this.#deliver(next, now);
       return true;
     }
     if (!next && cancellation.receiveIfDue()) return true;
@@ -194,12 +217,21 @@ export class Delivery {
     return !next && this.#expire(now);
   }
 
-  #withholds({ ticket, since }: Outcome, now: number): boolean {
+  #deliver(outcome: Outcome, now: number): void {
+    const { context, ticket, call } = outcome;
+    const { reactions, replay } = this.#attempt;
+    if (withheldTooLong(outcome, now - timerSlackMs)) this.#late.push(ticket);
+    if (call.ready_ms !== undefined && !this.#attempt.halted) this.#raceOf(ticket).leave(ticket, call.ready_ms, now);
+    replay.received(context, ticket, call, now);
+    reactions.begin(ticket.reaction);
+    outcome.resolve();
+  }
+
+  #withholds({ ticket, call }: Outcome, now: number): boolean {
     const { cancellation, replay } = this.#attempt;
-    // Withholding has made a timeout fire before, and the handler's deadline matters more than the order.
-    const punctual = replay.paced && !replay.rules.strict && ticket.ended?.type === "received";
-    const limit = punctual ? since + tookMs(ticket) : Infinity;
+    const limit = replay.restarts.isPunctual(ticket) ? dueAt(ticket) : Infinity;
     if (cancellation.precedes(ticket)) return true;
+    if (call.ready_ms !== undefined && this.#raceOf(ticket).yields(ticket, call.ready_ms)) return true;
     return !this.#passed(Math.min(ticket.order.withheldUntil(ticket, now), limit), now);
   }
 
@@ -207,8 +239,18 @@ export class Delivery {
     const { strict, canceled } = this.#attempt.replay.rules;
     const ordered = strict || (ticket.called !== undefined && !ticket.early && !canceled);
     if (!ordered && !this.#passed(this.#patience.until(call, now), now)) return false;
+    // A wait that races this one may have been ready before it.
+    const races = ticket.known && ticket.live && ticket.overlapped && call.ready_ms !== undefined;
+    if (races && this.#attempt.exchange.asking) return false;
     // A cancel request ends every pause.
-    return (this.#attempt.cancellation.requested !== undefined || this.#passed(notBefore, now)) && !loading;
+    if (loading || this.#attempt.cancellation.requested !== undefined) return !loading;
+    // The pace of one outcome must not make a later one overdue.
+    return notBefore <= now || this.#passed(Math.min(notBefore, this.#firstDue()), now);
+  }
+
+  #firstDue(): number {
+    const paced = this.#queue.filter(({ ticket }) => this.#attempt.replay.restarts.paceOf(ticket) > 0);
+    return paced.reduce((first, { ticket }) => Math.min(first, dueAt(ticket)), Infinity);
   }
 
   /** Reports whether a time has come. Otherwise it arranges to look again then. */
@@ -260,17 +302,36 @@ export class Delivery {
   #parkBlocked(now: number): void {
     for (const held of this.#held.splice(0)) held.reject(new Parked());
     for (const outcome of this.#queue.splice(0)) {
-      const blocked = this.#attempt.replay.restart || outcome.notBefore > now || this.#withholds(outcome, now);
+      const blocked = this.#attempt.replay.restarts.next || outcome.notBefore > now || this.#withholds(outcome, now);
       if (blocked) outcome.reject(new Parked());
       else this.#queue.push(outcome);
     }
   }
 }
 
+/**
+ * Of two waits for one outcome, the later gets it first. If the earlier has lost a race against a native timer,
+ * the trace then shows that the handler had moved on.
+ */
+function insert(queue: Outcome[], outcome: Outcome): void {
+  let [low, high] = [0, queue.length];
+  while (low < high) {
+    const middle = (low + high) >>> 1;
+    if (compare(queue[middle] as Outcome, outcome) >= 0) low = middle + 1;
+    else high = middle;
+  }
+  queue.splice(low, 0, outcome);
+}
+
 function compare(a: Outcome, b: Outcome): number {
   return positionOf(a.ticket) - positionOf(b.ticket) || a.call.sequence - b.call.sequence;
 }
 
-function withheldTooLong({ stalled, ticket, since }: Outcome, now: number): boolean {
-  return stalled && !ticket.early && ticket.ended?.type === "received" && now - since > tookMs(ticket);
+function isOverdue(ticket: Ticket, now: number): boolean {
+  return ticket.ended?.type === "received" && now > dueAt(ticket);
+}
+
+/** The outcomes of early calls do not count, or the order of a map or semaphore would restart every job. */
+function withheldTooLong({ stalled, ticket }: Outcome, now: number): boolean {
+  return stalled && !ticket.early && isOverdue(ticket, now);
 }

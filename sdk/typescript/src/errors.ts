@@ -53,6 +53,13 @@ export class StepError extends Error {
   }
 }
 
+/** @internal With all the failures as causes, one `holdfast job continue` resumes them all. */
+export function withCauses(first: StepError, others: StepError[]): StepError {
+  const causes = first.cause === undefined ? others : [first.cause, ...others];
+  if (others.length > 0) first.cause = new AggregateError(causes, `${others.length} more failed`);
+  return first;
+}
+
 /** Throw it to fail a step or job without further attempts. */
 export class PermanentError extends Error {
   override name = "PermanentError";

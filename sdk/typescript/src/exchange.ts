@@ -73,6 +73,11 @@ export class Exchange {
     return this.#records.length === 0 && this.#waiters.size > 0;
   }
 
+  /** The node may be about to end a wait. */
+  get asking(): boolean {
+    return this.#waiters.size > 0 && (this.#waitsDue || this.#request !== undefined);
+  }
+
   /** Resolves with the news of the record's path once it is stored. */
   record(record: object, upload?: Upload): Promise<wire.Call> {
     const pending = new PendingRecord(record, upload);

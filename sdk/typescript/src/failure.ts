@@ -56,7 +56,7 @@ function hasCode(error: unknown): error is { code: string } {
   return error instanceof PermanentError || error instanceof RetryableError;
 }
 
-function errorTree(root: unknown): unknown[] {
+export function errorTree(root: unknown): unknown[] {
   // Iterating over a set visits what is added meanwhile, and ends even if the causes form a cycle.
   const errors = new Set([root]);
   for (const error of errors) {

@@ -1,6 +1,6 @@
 import type { Attempt } from "./attempt.js";
-import { checkFrame, claim, clearance, deliver, enter, knownOutcome, locate, outcomeOf, record } from "./calls.js";
-import type { Site } from "./calls.js";
+import { checkFrame, claim, clearance, deliver, enter, knownOutcome, locate, openWait } from "./calls.js";
+import { outcomeOf, record, type Site } from "./calls.js";
 import { type Context, handled, Parked } from "./context.js";
 import type { Waiting } from "./exchange.js";
 import { childPath, scopesOf } from "./path.js";
@@ -153,8 +153,8 @@ export async function awaitOutcome(attempt: Attempt, waiting: Waiting): Promise<
 
 async function resolve<T>(attempt: Attempt, context: Context, future: Future<T>): Promise<T> {
   const wait = new Wait(attempt, context, future);
-  const recorded = attempt.journal.outcome(wait.path) !== undefined;
-  const ticket = context.frame.order.open(wait.path, future.path, recorded);
+  const recorded = attempt.journal.outcome(wait.path);
+  const ticket = openWait(attempt, context, wait.path, future.path, recorded);
   await future.held;
   if (!recorded) await clearance(attempt, context, ticket);
   const outcome = await wait.outcome();

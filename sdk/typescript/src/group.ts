@@ -1,8 +1,8 @@
 // Waits for several futures as one call. Spec 9.10.
 import type { Attempt } from "./attempt.js";
-import { clearance, deliver, knownOutcome, valueOf } from "./calls.js";
+import { clearance, deliver, knownOutcome, openWait, valueOf } from "./calls.js";
 import type { Context } from "./context.js";
-import { StepError } from "./errors.js";
+import { StepError, withCauses } from "./errors.js";
 import { awaitOutcome, Future, Wait } from "./future.js";
 import { groupPath } from "./path.js";
 import type * as wire from "./wire.js";
@@ -29,8 +29,8 @@ export async function select(attempt: Attempt, context: Context, futures: Future
   const last = futures.at(-1) ?? attempt.fail("invalid_step", "run.select needs at least one future");
   const { waits, members, path } = groupOf(attempt, context, "select", futures);
   const { order } = context.frame;
-  const recorded = attempt.journal.outcome(path) !== undefined;
-  const ticket = order.open(path, last.path, recorded);
+  const recorded = attempt.journal.outcome(path);
+  const ticket = openWait(attempt, context, path, last.path, recorded);
   await started(futures);
   if (!recorded) await clearance(attempt, context, ticket);
   const check = (offer: wire.Offer) => waits[members.indexOf(offer.member)]?.check(offer);
@@ -65,7 +65,8 @@ export async function join(
   const outcomes = () => waits.flatMap((wait) => knownOutcome(attempt, context, wait.path) ?? []);
   const known = outcomes();
   const decided = known.length === waits.length || (!group.settle && known.some((call) => call.error));
-  const ticket = context.frame.order.open(path, last.path, decided);
+  const recorded = decided ? (known.find((call) => call.interrupted) ?? known[0]) : undefined;
+  const ticket = openWait(attempt, context, path, last.path, recorded);
   await started(futures);
   if (!decided) {
     await clearance(attempt, context, ticket);
@@ -109,10 +110,8 @@ async function complete(attempt: Attempt, waits: Wait[], group: { group: number;
 
 function errorOf({ path, error }: wire.Call, others: wire.Call[] = []): StepError {
   const first = new StepError(path, error?.code ?? "", error?.message ?? "");
-  // With all the failures as causes, one `holdfast job continue` resumes them all.
   const causes = others.filter((call) => call.sequence < Number.MAX_SAFE_INTEGER).map((call) => errorOf(call));
-  if (causes.length > 0) first.cause = new AggregateError(causes, `${causes.length} more failed`);
-  return first;
+  return withCauses(first, causes);
 }
 
 async function settled(value: Promise<unknown>): Promise<PromiseSettledResult<unknown>> {

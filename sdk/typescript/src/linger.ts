@@ -6,6 +6,9 @@ export interface Late extends wire.LateCall {
   readonly idleMs: number;
 }
 
+/** Stands for a late call that the unwinding of the handler may have prevented. */
+export const disturbedBranch = "work.unwinding";
+
 /** Decides when a handler that does nothing but wait has its job suspended. Spec 9.14. */
 export class Linger {
   readonly #lingerMs: number;
@@ -21,8 +24,12 @@ export class Linger {
     this.#elapsed = elapsed;
   }
 
+  get expecting(): boolean {
+    return this.#expected !== undefined;
+  }
+
   expect({ path, at_ms }: wire.LateCall, timeoutMs: number): void {
-    this.#expected = { path, until: this.#beganAt + at_ms + timeoutMs };
+    this.#expected = { path, until: path === disturbedBranch ? 0 : this.#beganAt + at_ms + timeoutMs };
   }
 
   /** Notes that the handler has done something. It returns what that is if the job has been suspended meanwhile. */

@@ -1,6 +1,6 @@
 import type { Attempt } from "./attempt.js";
 import { enter } from "./calls.js";
-import { StepError } from "./errors.js";
+import { StepError, withCauses } from "./errors.js";
 import { describe } from "./failure.js";
 import { childPath } from "./path.js";
 
@@ -13,7 +13,7 @@ export async function mapItems<Result>(
 ): Promise<Result[]> {
   const { context } = attempt;
   const results = new Array<Result>(count);
-  let failure: { index: number; error: unknown } | undefined;
+  const errors = new Map<number, unknown>();
   let next = 0;
 
   const start = (index: number) => {
@@ -31,11 +31,17 @@ export async function mapItems<Result>(
       try {
         results[index] = await start(index);
       } catch (error) {
-        if (!failure || index < failure.index) failure = { index, error };
+        errors.set(index, error);
       }
     }
   };
   await Promise.all(Array.from({ length: Math.min(limit, count) }, lane));
-  if (failure) throw failure.error;
-  return results;
+  if (errors.size === 0) return results;
+  const [first, ...others] = [...errors].sort(([a], [b]) => a - b).map(([, error]) => error);
+  throw first instanceof StepError
+    ? withCauses(
+        first,
+        others.filter((error) => error instanceof StepError),
+      )
+    : first;
 }

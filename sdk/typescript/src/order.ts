@@ -2,6 +2,7 @@
 // and does the waiting. Spec 9.12 and 9.13.
 import type { Delays } from "./delays.js";
 import { nameOf } from "./path.js";
+import type { Reaction } from "./reactions.js";
 import type { Event, History, PathEvents, Trace } from "./trace.js";
 import type * as wire from "./wire.js";
 
@@ -12,18 +13,30 @@ export const longReplayMs = 60_000;
 export interface Rules {
   readonly trace: Trace;
   readonly delays: Delays;
+  /** When a replay stops waiting, so that the timeout of the attempt does not strike first. */
+  readonly deadline: number;
   /** The job is strict. */
   readonly strict: boolean;
   /** The names of the calls that a deploy seems to have removed from the job's kind. */
   readonly waivedNames: ReadonlySet<string>;
   /** The handler has received a cancellation. */
   canceled: boolean;
+  /** It has done so before it had caught up, and may thus skip any call. */
+  unordered: boolean;
+}
+
+/** The circumstances of a call. */
+export interface Opening {
+  readonly path: string;
+  readonly reaction: Reaction;
+  readonly openedAt: number;
+  /** The replay has caught up, so nothing that is recorded depends on the call's outcome. */
+  readonly live: boolean;
 }
 
 /** A call in progress. */
-export interface Ticket {
+export interface Ticket extends Opening {
   readonly order: Order;
-  readonly path: string;
   /** The `called` of an earlier run. For a wait, it is that of the future. */
   readonly called: Event | undefined;
   /** The `received`, or else the `gave_up`, at which an earlier run got the outcome. */
@@ -31,6 +44,10 @@ export interface Ticket {
   /** It has an outcome, but no event, because an older worker has recorded it. */
   readonly untraced: boolean;
   readonly early: boolean;
+  /** It has an outcome, but no `received` of its own, as when a future is awaited again. */
+  readonly known: boolean;
+  /** How long it took in the run that got its outcome. */
+  readonly tookMs: number;
   /** It has overlapped another call in this run. */
   overlapped: boolean;
 }
@@ -75,8 +92,7 @@ export class Order {
 
   /** The first missing event. */
   get missing(): Event | undefined {
-    // The cleanup of a job that is not strict may skip any call.
-    if (this.#returned || (this.#rules.canceled && !this.#rules.strict)) return undefined;
+    if (this.#returned || this.#rules.unordered) return undefined;
     for (; this.#next < this.#earlier.length; this.#next++) {
       const event = this.#earlier[this.#next];
       if (event && this.#misses(event)) return event;
@@ -130,7 +146,7 @@ export class Order {
   }
 
   #misses(event: Event): boolean {
-    if (event.type !== "called" && event.type !== "received") return false;
+    if (!isExpected(event)) return false;
     if (this.#happened.has(event) || this.eventsOf(event.path).waived) return false;
     return this.#rules.strict || !this.#rules.waivedNames.has(nameOf(event.path));
   }
@@ -143,19 +159,31 @@ export class Order {
     return false;
   }
 
-  /** Begins a call. `origin` is the path of its `called`, and `recorded` says that it has an outcome. */
-  open(path: string, origin: string, recorded: boolean): Ticket {
+  /** Begins a call. `origin` is the path of its `called`, and `outcome` is the recorded one, if any. */
+  open(opening: Opening, origin: string, outcome: wire.Call | undefined): Ticket {
     const earlier = (event: Event | undefined) => (event && event.position < this.#end ? event : undefined);
-    const events = this.eventsOf(path);
+    const { received, gave_up } = this.eventsOf(opening.path);
     const called = earlier(this.eventsOf(origin).called);
-    const ended = earlier(events.received) ?? (recorded ? earlier(events.gave_up) : undefined);
-    const untraced = recorded && !called && !ended;
+    // Otherwise a run that has crashed just after its timeout would pass that on to the next.
+    const binds = outcome && gave_up && (outcome.interrupted || this.#actedOn(gave_up));
+    const ended = earlier(received) ?? (binds ? earlier(gave_up) : undefined);
+    const untraced = outcome !== undefined && !called && !ended;
     const early = called ? this.#receivedIsMissingBefore(called.position) : !ended && this.missing !== undefined;
-    const ticket = { order: this, path, called, ended, untraced, early, overlapped: this.#inProgress.size > 0 };
+    const known = outcome !== undefined && (!ended || this.#happened.has(ended));
+    // The two events may have the clocks of two runs.
+    const tookMs = Math.max(called && ended ? ended.at_ms - called.at_ms : 0, outcome?.took_ms ?? 0);
+    const ticket = { ...opening, order: this, called, ended, untraced, early, known, tookMs, overlapped: this.busy };
     // If there are several, they have overlapped each other already.
     if (this.#inProgress.size === 1) for (const other of this.#inProgress) other.overlapped = true;
     this.#inProgress.add(ticket);
     return ticket;
+  }
+
+  /** Reports whether the same run of the function made a call or got an outcome after an event. */
+  #actedOn({ position }: Event): boolean {
+    const isNext = (event: Event) => event.position > position && (isExpected(event) || event.type === "retried");
+    const next = this.#earlier.find(isNext);
+    return next !== undefined && isExpected(next);
   }
 
   close(ticket: Ticket): void {
@@ -167,11 +195,18 @@ export class Order {
   }
 
   /** Takes note of what the function has done, and records it if it is new. */
-  happen(type: wire.TraceEvent["type"], path: string, now: number, flags: wire.TraceFlags = {}): void {
+  happen(
+    type: wire.TraceEvent["type"],
+    path: string,
+    now: number,
+    flags: wire.TraceFlags = {},
+    latestMs = Infinity,
+  ): void {
     if (this.#returned && type !== "retried") return;
     this.lastEventAt = now;
     this.repeat(type, path);
-    this.#rules.trace.add({ type, step: this.#step, path, at_ms: Math.round(now - this.beganAt), ...flags });
+    const at_ms = Math.round(Math.min(now - this.beganAt, latestMs));
+    this.#rules.trace.add({ type, step: this.#step, path, at_ms, ...flags });
   }
 
   /** Like `happen`, but it records nothing. */
@@ -227,7 +262,9 @@ export class Order {
     if (this.#awaited?.event !== missing) this.#awaited = { event: missing, since: now };
     const previousMs = this.#earlier[this.#next - 1]?.at_ms ?? 0;
     const waitMs = Math.min(missing.at_ms, longReplayMs + Math.max(0, missing.at_ms - previousMs));
-    return this.#awaited.since + waitMs + this.#rules.delays.timeoutMs;
+    const { since } = this.#awaited;
+    const { deadline, delays } = this.#rules;
+    return Math.min(since + waitMs + delays.timeoutMs, since < deadline ? deadline : Infinity);
   }
 
   /** Gives up the events before a position, except those that are replayed strictly, and returns them. */
@@ -241,12 +278,24 @@ export class Order {
   }
 }
 
+function isExpected({ type }: Event): boolean {
+  return type === "called" || type === "received";
+}
+
+/**
+ * The highest `at_ms` for the `received` of a call. Its `called` may have the clock of an earlier run, and the
+ * call must not seem to have taken longer than it has: a timeout around it could then fire unnoticed.
+ */
+export function latestMs({ called, openedAt }: Ticket, now: number): number {
+  return called ? called.at_ms + now - openedAt : Infinity;
+}
+
 /** The position in the trace at which the outcome of a call is delivered. */
 export function positionOf({ ended }: Ticket): number {
   return ended?.position ?? Number.MAX_SAFE_INTEGER;
 }
 
-/** How long a call took in the run that got its outcome. */
-export function tookMs({ called, ended }: Ticket): number {
-  return called && ended ? Math.max(0, ended.at_ms - called.at_ms) : 0;
+/** When a call has taken as long as it did in the run that got its outcome. */
+export function dueAt({ openedAt, tookMs }: Ticket): number {
+  return openedAt + tookMs;
 }

@@ -3,19 +3,12 @@ import type { Attempt } from "./attempt.js";
 import { type Context, type Frame, handled, Parked } from "./context.js";
 import type { Waiter } from "./delivery.js";
 import { describe, isFinal } from "./failure.js";
-import type { Order, Rules, Ticket } from "./order.js";
+import { latestMs, type Order, type Rules, type Ticket } from "./order.js";
 import { displayPath, nameOf } from "./path.js";
+import { type Mode, Restarts } from "./restarts.js";
 import type { Event, Trace } from "./trace.js";
 import type * as wire from "./wire.js";
 
-/** How the handler runs again within its attempt, because a native timeout may have changed its path. */
-export interface Restart {
-  readonly count: number;
-  /** Outcomes take as long as they did in the first run. */
-  readonly paced: boolean;
-}
-
-const maxRestarts = 3;
 /** A function that has spent this long outside of calls may have taken one of several paths. */
 const undecidedAfterMs = 50;
 const noticeableWorkMs = 250;
@@ -23,29 +16,35 @@ const maxNamesInWarning = 20;
 
 export class Replay {
   readonly #attempt: Attempt;
-  readonly #mode: Restart;
   readonly rules: Rules;
+  readonly restarts: Restarts;
   /** The calls that were waived, and have not been made since. */
   readonly #removed = new Set<string>();
   /** The calls that were made long after the previous event of their function. */
   readonly #undecided = new Set<string>();
-  /** Is set when the handler has to restart. */
-  restart: Restart | undefined;
 
-  constructor(attempt: Attempt, trace: Trace, mode: Restart = { count: 0, paced: false }) {
-    const { job, host } = attempt;
+  constructor(attempt: Attempt, trace: Trace, mode: Mode | undefined) {
+    const { job, host, beganAt } = attempt;
     this.#attempt = attempt;
-    this.#mode = mode;
+    this.restarts = new Restarts(attempt, mode);
     const strict = job.strict === true;
-    this.rules = { trace, delays: host.delays, strict, waivedNames: host.kind.waivedNames, canceled: false };
+    // Waiting for a call that never comes must not use up the attempt.
+    const attemptMs = job.timeout_ms || Infinity;
+    const delays = { ...host.delays, timeoutMs: Math.min(host.delays.timeoutMs, attemptMs / 8) };
+    const deadline = beganAt + 0.8 * attemptMs;
+    this.rules = {
+      trace,
+      delays,
+      deadline,
+      strict,
+      waivedNames: host.kind.waivedNames,
+      canceled: false,
+      unordered: false,
+    };
   }
 
   get trace(): Trace {
     return this.rules.trace;
-  }
-
-  get paced(): boolean {
-    return this.#mode.paced;
   }
 
   /**
@@ -70,21 +69,24 @@ export class Replay {
 
   /** Takes note of a named call. If it must not start yet, it returns a promise for when it may. */
   admit(context: Context, order: Order, path: string, ticket?: Ticket): Promise<void> | undefined {
-    const { cancellation, delivery, journal } = this.#attempt;
+    const { cancellation, delivery, journal, streams } = this.#attempt;
     const { called, gave_up } = order.eventsOf(path);
     const isNew = !called && !gave_up;
     if (order.missing) {
       // The entries of an older worker have no events.
-      if (isNew && !journal.get(path) && !context.signal.aborted) this.#leave(order);
-      else if (called && !called.overlapped) this.#restartIfStruck(order);
-      if (called && !this.restart) this.#restartIfOvertaking(order, called);
-      if (this.restart) throw new Parked();
+      if (isNew && !journal.get(path) && !context.signal.aborted) this.restarts.leaves(order);
+      else if (called) this.restarts.repeats(order, called);
+      if (this.#attempt.halted) throw new Parked();
     }
     const overlapped = ticket ? ticket.overlapped : order.busy;
     // Calls that are held start in the order in which they were made.
     if (isNew && (order.holder || cancellation.pending || delivery.firstHeld !== undefined)) {
       context.frame.hasHeld = true;
-      return handled(delivery.hold(context, order, path).then(() => this.#called(context, order, path, overlapped)));
+      const start = () => {
+        streams.advance();
+        this.#called(context, order, path, overlapped);
+      };
+      return handled(delivery.hold(context, order, path).then(start));
     }
     this.#called(context, order, path, overlapped);
     return undefined;
@@ -137,18 +139,21 @@ export class Replay {
     const gaveUp = (signal.aborted || call.interrupted) && !order.eventsOf(path).received;
     const flags = { overlapped: ticket.overlapped || undefined };
     if (gaveUp) order.happen("gave_up", path, now, { ...flags, deadline: timedOut(signal) || undefined });
-    else if (ended?.type !== "gave_up") order.happen("received", path, now, flags);
+    else if (ended?.type !== "gave_up") order.happen("received", path, now, flags, latestMs(ticket, now));
   }
 
-  canceled(): void {
+  /** The handler receives a cancellation. `early` means that a strict replay has not caught up. */
+  canceled(early: boolean): void {
+    if (early) this.#attempt.warn("replay was canceled before it had caught up; its cleanup may be incomplete");
     this.rules.canceled = true;
+    this.rules.unordered = early || !this.rules.strict;
     this.#attempt.root.frame.order.happen("canceled", "", performance.now());
   }
 
   /** Takes note of a function's return, and reports whether it counts. Otherwise the attempt has halted. */
   returned({ order }: Frame, failure?: wire.Failure): boolean {
     if (!order.missing || this.#attempt.cancellation.requested !== undefined) return true;
-    this.#leave(order);
+    this.restarts.leaves(order);
     const owed = !failure || isFinal(failure) ? order.owedCall : undefined;
     if (owed) this.#diverge(owed, failure ? `failed with ${failure.code}` : "returned");
     return !this.#attempt.halted;
@@ -171,41 +176,8 @@ export class Replay {
     else this.#waive(order, waiter.position, now);
   }
 
-  /** The function has made a new call or returned while an event is missing. */
-  #leave(order: Order): void {
-    this.#restartIfStruck(order);
-    if (!this.paced && this.#attempt.delivery.overdue(performance.now())) this.#restart(true);
-  }
-
-  /** JavaScript does not tell a promise that it has lost a race, so the worker can only suspect that. */
-  #restartIfStruck(order: Order): void {
-    const { withheld, loading } = this.#attempt.delivery.struck(order, performance.now());
-    if (withheld && !this.paced) this.#restart(true);
-    else if (loading) this.#restart(this.paced);
-  }
-
-  /** A timeout may have won against a withheld outcome, on a path that makes the same calls. */
-  #restartIfOvertaking(order: Order, called: Event): void {
-    const attempt = this.#attempt;
-    if (!order.strict || !attempt.delivery.overtakes(order, called.position, performance.now())) return;
-    this.#restart(true);
-    if (attempt.halted || this.#mode.count < maxRestarts) return;
-    const message = "a timeout keeps firing while the replay waits for a slower branch: move slow code into a step";
-    attempt.fault({ code: "replay_restarted", message });
-    throw new Parked();
-  }
-
-  #restart(paced: boolean): void {
-    const attempt = this.#attempt;
-    // A cleanup has no time to lose, and an at-most-once handler has had its only start.
-    if (attempt.halted || this.rules.canceled || attempt.job.confirm_start) return;
-    if (this.#mode.count === maxRestarts) return;
-    this.restart = { count: this.#mode.count + 1, paced };
-    attempt.pause();
-  }
-
   #diverge(missing: Event, found: string): void {
-    if (!this.paced) this.#restart(true);
+    this.restarts.pace();
     if (this.#attempt.halted) return;
     const expected = `${missing.type === "called" ? "call" : "await"} "${displayPath(missing.path)}"`;
     const subject = missing.step ? `step "${displayPath(missing.step)}"` : "the handler";

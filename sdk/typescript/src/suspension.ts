@@ -1,13 +1,13 @@
 // What a worker does for a job after it has suspended it. Spec 9.14.
+import { AsyncLocalStorage } from "node:async_hooks";
+import type { Attempt } from "./attempt.js";
 import type { Logger } from "./connection.js";
-import type { Frame } from "./context.js";
 import type { Delays } from "./delays.js";
 import { HoldfastError } from "./errors.js";
-import type { Late } from "./linger.js";
+import { disturbedBranch, type Late } from "./linger.js";
 import { maxPathBytes } from "./path.js";
-import { isPending } from "./timers.js";
+import { isPending, isTimeout } from "./timers.js";
 import { isTransient, requestTimeoutMs, type Transport } from "./transport.js";
-import type { Unwinding } from "./unwinding.js";
 import type * as wire from "./wire.js";
 
 /** One slow job must not make all others of its kind hold their slots for long. */
@@ -28,9 +28,13 @@ export class Suspensions {
   /** These two are by the IDs of the jobs. */
   readonly #confirmations = new Map<string, { fencingToken: number; timer: NodeJS.Timeout }>();
   readonly #unwindings = new Map<string, { fencingToken: number; unwind: () => void }>();
-  /** A cluster before storage format 4 stores no late call, so the worker learns to linger for it. */
+  /**
+   * The worker learns to linger for late calls. A branch that polls beside a wait would otherwise need a replay for
+   * each of its pauses, and a cluster before storage format 4 does not store even the first.
+   */
   readonly #lingerByKind = new Map<string, number>();
   readonly #lingerByJob = new Map<string, number>();
+  readonly #outside = AsyncLocalStorage.snapshot();
   #stopped = false;
 
   constructor(transport: Transport, logger: Logger, delays: Delays) {
@@ -39,19 +43,32 @@ export class Suspensions {
     this.#delays = delays;
   }
 
-  lingerMs({ kind, lease, traced }: wire.Attempt): number {
-    if (traced) return this.#delays.lingerMs;
+  lingerMs({ kind, lease, traced, late_call }: wire.Attempt): number {
+    if (traced && !late_call) return this.#delays.lingerMs;
     return this.#lingerByJob.get(lease.job_id) ?? this.#lingerByKind.get(kind) ?? this.#delays.lingerMs;
   }
 
-  /** Confirms a suspension later. Call it outside of the handler's async context, which the timer would retain. */
-  confirmLater({ job_id: job, fencing_token }: wire.Lease): void {
-    const confirm = () => {
+  /** Confirms a suspension later. */
+  confirmLater(lease: wire.Lease): void {
+    this.#updateLater(lease, this.#delays.confirmMs, undefined);
+  }
+
+  /** Wakes the job instead, unless a wait does so soon. Its next attempt does not unwind before the confirmation. */
+  #doubt(lease: wire.Lease): void {
+    if (this.#confirmations.get(lease.job_id)?.fencingToken !== lease.fencing_token) return;
+    this.#updateLater(lease, this.#delays.timeoutMs, { path: disturbedBranch, at_ms: 0 });
+  }
+
+  #updateLater({ job_id: job, fencing_token }: wire.Lease, ms: number, late: wire.LateCall | undefined): void {
+    const update = () => {
       this.#confirmations.delete(job);
-      void this.#update("failed to confirm suspension; the job will wake", job, { suspension: { fencing_token } });
+      void this.#update("failed to confirm suspension; the job will wake", job, {
+        suspension: { fencing_token, late },
+      });
     };
     this.#withdraw(job);
-    const timer = setTimeout(confirm, this.#delays.confirmMs).unref();
+    // The timer would retain the async context of the handler.
+    const timer = this.#outside(() => setTimeout(update, ms).unref());
     this.#confirmations.set(job, { fencingToken: fencing_token, timer });
   }
 
@@ -64,13 +81,21 @@ export class Suspensions {
    * Unwinds a suspended handler as soon as it cannot proceed by itself. Until then, rejecting a wait could
    * end a race that a native timer, or the work of a step around that wait, is about to win.
    */
-  unwindLater({ job_id: job, fencing_token }: wire.Lease, unwinding: Unwinding, frames: Frame[]): void {
+  unwindLater({ job: { lease }, unwinding, root, steps, wokenInVain }: Attempt): void {
+    const { job_id: job, fencing_token } = lease;
+    const frames = [root.frame, ...steps];
     const pendingTimers = () => frames.flatMap((frame) => frame.timers?.pending ?? []);
-    const timers = pendingTimers();
-    const insideStep = frames.some((frame) => frame.parent);
+    const timeouts = pendingTimers().filter(isTimeout);
+    const patient = wokenInVain || frames.some((frame) => frame.parent);
     const confirmAt = performance.now() + this.#delays.confirmMs;
     const mayProceed = () =>
-      timers.some(isPending) || (performance.now() < confirmAt && (insideStep || pendingTimers().length > 0));
+      timeouts.some(isPending) || (performance.now() < confirmAt && (patient || pendingTimers().length > 0));
+    if (!wokenInVain) {
+      unwinding.disturbed = () => {
+        unwinding.disturbed = undefined;
+        this.#doubt(lease);
+      };
+    }
     if (!mayProceed()) {
       unwinding.start();
       return;
@@ -106,7 +131,7 @@ export class Suspensions {
     if (this.#confirmations.get(job)?.fencingToken === fencing_token) this.#withdraw(job);
     const deferred = this.#unwindings.get(job);
     if (deferred?.fencingToken === fencing_token) deferred.unwind();
-    if (!traced) this.#learn(kind, job, Math.ceil(2 * idleMs + 250));
+    this.#learn(kind, job, Math.ceil(2 * idleMs + 250));
     const late = { path: path === "" || Buffer.byteLength(path) > maxPathBytes ? unnamedCall : path, at_ms };
     const update = traced ? { suspension: { fencing_token, late } } : { not_before: {} };
     await this.#update("failed to wake job", job, update);

@@ -18,6 +18,11 @@ export function duration<T extends number | undefined>(name: string, ms: T): T {
   return Math.ceil(ms) as T;
 }
 
+/** Calls a function when no microtask is left, which is when a tick runs that a microtask has queued. */
+export function afterMicrotasks(callback: () => void): void {
+  queueMicrotask(() => process.nextTick(callback));
+}
+
 /** The delay before another try: exponential with jitter, unless the node has asked for more. */
 export function retryDelay(tries: number, atLeastMs = 0): number {
   return Math.max(atLeastMs, Math.min(10 * 2 ** tries, 500) * (0.5 + Math.random() / 2));

@@ -2,7 +2,11 @@
 // would reject that race before the timer can win it.
 import { createHook } from "node:async_hooks";
 
-/** Node has no public way to ask whether a timer has fired or was cleared. */
+/**
+ * Node has no public way to tell an interval from a timeout. That a timer was cleared shows only in a destroy
+ * hook, which tracks the garbage collection of every promise. Without these fields a timer counts as pending,
+ * which can delay the unwinding, but cannot strand a job.
+ */
 type Timer = NodeJS.Timeout & { _destroyed?: boolean; _repeat?: number | null };
 
 const minPruneLength = 64;
@@ -25,9 +29,13 @@ export class Timers {
   }
 }
 
-/** An interval never ends, and belongs to background work. */
 export function isPending(timer: Timer): boolean {
-  return timer._destroyed === false && !timer._repeat;
+  return timer._destroyed !== true;
+}
+
+/** An interval never ends, and usually belongs to background work. */
+export function isTimeout(timer: Timer): boolean {
+  return !timer._repeat;
 }
 
 /** Adds each new timer to the `current` list, until the returned function is called. */

@@ -1,7 +1,10 @@
 // Unwinds the handler of an attempt that is over, so that its finally blocks free limiters and locks.
 import { createHook } from "node:async_hooks";
 import { promiseHooks } from "node:v8";
-import { contexts, type Frame } from "./context.js";
+import { contexts, type Frame, Parked } from "./context.js";
+import type { Delays } from "./delays.js";
+import { errorTree } from "./failure.js";
+import { afterMicrotasks } from "./time.js";
 
 /** What the pending calls of an attempt throw when it unwinds. Nothing that the handler does then is recorded. */
 class AttemptEnded extends Error {
@@ -14,16 +17,27 @@ const maxRounds = 1000;
 /** The calls of an attempt that cannot proceed. Unless it starts, they never settle. */
 export class Unwinding {
   readonly #root: Frame;
+  readonly #delays: Delays;
   #parked: ((error: AttemptEnded) => void)[] = [];
-  #started = false;
+  #startedAt: number | undefined;
   #rounds = 0;
+  /**
+   * Is called if the unwinding seems to have reached a branch that was not waiting for the job: a finally block
+   * has closed a client that it was using, or has freed the limiter that it was waiting for.
+   */
+  disturbed: (() => void) | undefined;
 
-  constructor(root: Frame) {
+  constructor(root: Frame, delays: Delays) {
     this.#root = root;
+    this.#delays = delays;
   }
 
   get started(): boolean {
-    return this.#started;
+    return this.#startedAt !== undefined;
+  }
+
+  get hasJustStarted(): boolean {
+    return this.#startedAt !== undefined && performance.now() - this.#startedAt < this.#delays.reactionMs;
   }
 
   /** The code that is running is a consequence of the unwinding, and not a branch that is late. */
@@ -31,16 +45,26 @@ export class Unwinding {
     return reacting.has(this.#root);
   }
 
+  noteCall(): void {
+    if (this.isCause) this.disturbed?.();
+  }
+
+  noteRejection(reason: unknown): void {
+    const isOwn = (error: unknown) => error instanceof AttemptEnded || error instanceof Parked;
+    if (!errorTree(reason).some(isOwn)) this.disturbed?.();
+  }
+
   park(): Promise<never> {
     return new Promise((_resolve, reject) => {
       this.#parked.push(reject);
-      if (this.#started && this.#parked.length === 1) this.#schedule();
+      if (this.started && this.#parked.length === 1) this.#schedule();
     });
   }
 
   start(): void {
-    if (this.#started) return;
-    this.#started = true;
+    if (this.started) return;
+    this.#startedAt = performance.now();
+    unwindings.set(this.#root, this);
     if (this.#parked.length > 0) this.#schedule();
   }
 
@@ -61,13 +85,20 @@ export class Unwinding {
 
 /** The root frames of the attempts whose unwinding has caused the microtasks that are running. */
 const reacting = new Set<Frame>();
+const unwindings = new WeakMap<Frame, Unwinding>();
 const guards = new WeakSet<Promise<unknown>>();
+const nodeVersion = parseInt(process.versions.node);
 let installed = false;
 
 function react(root: Frame): void {
   if (reacting.has(root)) return;
   reacting.add(root);
-  queueMicrotask(() => process.nextTick(() => reacting.delete(root)));
+  afterMicrotasks(() => reacting.delete(root));
+}
+
+/** Node 24 calls no hook for an await that began before the hook was installed. */
+export function prepareUnwinding(): void {
+  if (nodeVersion >= 24) installHooks();
 }
 
 function installHooks(): void {
@@ -75,7 +106,7 @@ function installHooks(): void {
   installed = true;
   // Before Node 24, only an async hook is sure to run once the context has been entered. From then on, it
   // misses the promises that were created before it was enabled.
-  if (parseInt(process.versions.node) < 24) createHook({ before: markReaction }).enable();
+  if (nodeVersion < 24) createHook({ before: markReaction }).enable();
   else promiseHooks.onBefore(markReaction);
   promiseHooks.onSettled(guardRejection);
 }
@@ -88,8 +119,9 @@ function markReaction(): void {
 
 /** The handler's own promises reject too, and one that it has not awaited yet would crash the process. */
 function guardRejection(promise: Promise<unknown>): void {
-  if (reacting.size === 0 || guards.has(promise)) return;
-  const context = contexts.getStore();
-  if (context && !reacting.has(context.frame.root)) return;
-  guards.add(promise.then(undefined, () => undefined));
+  const root = contexts.getStore()?.frame.root;
+  const own = root && unwindings.get(root);
+  // The task of a shared queue can have the context of any job.
+  if ((reacting.size === 0 && !own?.hasJustStarted) || guards.has(promise)) return;
+  guards.add(promise.then(undefined, (reason: unknown) => own?.noteRejection(reason)));
 }

@@ -68,6 +68,9 @@ export interface Call {
   send_path?: string;
   winner?: string;
   large_value?: StoredValue;
+  /** When a wait was ready, and how long the function of a step took. */
+  ready_ms?: number;
+  took_ms?: number;
   /** The SDK's own mark for an interruption. A child can fail with the same code. */
   interrupted?: boolean;
   /** The SDK's own copy of a large result that it has just recorded, until the handler gets it. */
@@ -114,6 +117,7 @@ export interface Attempt extends JournalPage {
   strict?: boolean;
   key_id?: string;
   late_call?: LateCall;
+  timeout_ms?: number;
   cleanup_ms?: number;
 }
 

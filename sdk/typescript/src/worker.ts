@@ -21,6 +21,7 @@ import { threadSource } from "./thread-source.js";
 import { duration, maxTimerMs, Trust } from "./time.js";
 import { trackTimers } from "./timers.js";
 import type { Transport } from "./transport.js";
+import { prepareUnwinding } from "./unwinding.js";
 import type * as wire from "./wire.js";
 
 export interface WorkerOptions {
@@ -127,6 +128,7 @@ export class Worker {
     });
     this.#thread.on("error", (error) => (this.#failure ??= error));
     const strict = [...this.#kinds.values()].some((kind) => kind.version !== undefined);
+    if (strict) prepareUnwinding();
     const stopTracking = strict ? trackTimers(() => contexts.getStore()?.frame.timers) : undefined;
     await new Promise((resolve) => this.#thread.once("exit", resolve));
 
@@ -209,10 +211,11 @@ export class Worker {
     this.#stopIfDrained();
   }
 
-  #afterSuspension({ job, staysSuspended, unwinding, root, steps }: Attempt): void {
+  #afterSuspension(attempt: Attempt): void {
+    const { job, staysSuspended, unwinding } = attempt;
     const waits = staysSuspended && !this.#stopped;
     if (waits && job.traced) this.#suspensions.confirmLater(job.lease);
-    if (waits && job.strict) this.#suspensions.unwindLater(job.lease, unwinding, [root.frame, ...steps]);
+    if (waits && job.strict) this.#suspensions.unwindLater(attempt);
     else if (job.strict) unwinding.start();
   }
 

@@ -1,13 +1,45 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-// These functions are not exported. No node lets a test choose a job's epoch, and sending 20 MB would be slow.
+// These functions are not exported. No node lets a test choose a job's epoch, and sending 20 MB or
+// waiting for a minute would be slow.
 const { idempotencyKey } = (await import(
   new URL("../../dist/path.js", import.meta.url).href
 )) as typeof import("../src/path.js");
 const { parse } = (await import(
   new URL("../../dist/json.js", import.meta.url).href
 )) as typeof import("../src/json.js");
+const { Order } = (await import(
+  new URL("../../dist/order.js", import.meta.url).href
+)) as typeof import("../src/order.js");
+const { Trace } = (await import(
+  new URL("../../dist/trace.js", import.meta.url).href
+)) as typeof import("../src/trace.js");
+const { delaysOf } = (await import(
+  new URL("../../dist/delays.js", import.meta.url).href
+)) as typeof import("../src/delays.js");
+
+test("a missing call expires after its own delay and a minute of the time before, but within the attempt", () => {
+  const expiry = (deadline: number) => {
+    const trace = new Trace([
+      { type: "received", step: "", path: "long", at_ms: 1_800_000 },
+      { type: "called", step: "", path: "removed", at_ms: 1_800_300 },
+    ]);
+    const rules = {
+      trace,
+      delays: delaysOf({}),
+      deadline,
+      strict: false,
+      waivedNames: new Set([]),
+      canceled: false,
+      unordered: false,
+    };
+    const order = new Order(rules, "", undefined, 0);
+    order.repeat("received", "long");
+    return order.expiry(0);
+  };
+  assert.deepEqual([expiry(Infinity), expiry(24_000)], [300 + 60_000 + 5000, 24_000]);
+});
 
 test("idempotency keys match the test vector of the specification", () => {
   assert.equal(idempotencyKey("order-17", 42, "order/charge"), "cddeab5a-731b-852b-8efd-31227d800c46");

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { PermanentError, RetryableError, type Run } from "holdfast-sdk";
+import { PermanentError, RetryableError, type Run, type StepError } from "holdfast-sdk";
 import { codeOf, deferred, eventually, Fixture, proxy, recordOf, replayed, sharedNode, suspended } from "./helpers.js";
 
 const node = sharedNode();
@@ -15,6 +15,21 @@ async function book(run: Run, rival: () => Promise<string>): Promise<string> {
   const slow = run.step("slow", () => booked.promise.then(() => "slow"));
   const winner = await Promise.race([slow, rival()]);
   await run.step("book", () => booked.resolve());
+  return winner;
+}
+
+/** Races two signals of which `earlier` was sent first, after the deadline has won a select. */
+async function raceAfterSelect(f: Fixture, run: Run, earlier: string): Promise<string> {
+  await run.step("send", async () => {
+    for (const name of [earlier, earlier === "reply" ? "deadline" : "reply"]) {
+      await f.app.signal(run.id, name, name);
+      await sleep(5); // times of readiness are in milliseconds
+    }
+  });
+  const [deadline, reply] = [run.onSignal<string>("deadline"), run.onSignal<string>("reply")];
+  await run.select({ deadline });
+  const winner = await Promise.race([deadline, reply]);
+  await run.step(`after ${winner}`, nothing);
   return winner;
 }
 
@@ -234,6 +249,39 @@ void describe("replay", { concurrency: true }, () => {
     assert.equal(await job.result((await job.submit(null)).id), "reply");
   });
 
+  for (const earlier of ["reply", "deadline"]) {
+    test(`a future that has won a select wins a native race only if it was earlier: ${earlier}`, async (t) => {
+      const f = new Fixture(t, [node()]);
+      const seen = await replayed(f, 1, (run) => raceAfterSelect(f, run, earlier));
+      assert.deepEqual(seen, [earlier, earlier]);
+    });
+  }
+
+  test("the winner of a native race under an older worker stands", async (t) => {
+    let old = true;
+    const upgraded = await proxy(t, node(), async ({ forward }) => {
+      const text = await (await forward()).text();
+      const untraced = text.replaceAll(/"traced":\s*true/g, '"traced":false').replaceAll('"ready_ms"', '"unknown"');
+      return new Response(old ? untraced : text);
+    });
+    const f = new Fixture(t, [upgraded]);
+    const winners = new Set<string>();
+    const job = f.app.job(f.kind, async (run) => {
+      winners.add(await raceAfterSelect(f, run, "reply"));
+      for (const name of ["first replay", "second replay"]) await run.waitFor(name);
+    });
+    f.work();
+    const { id } = await job.submit(null);
+    await eventually(() => winners.size > 0);
+    for (const name of ["first replay", "second replay"]) {
+      await suspended(node(), id);
+      old = false;
+      await f.app.signal(id, name);
+    }
+    await job.result(id);
+    assert.deepEqual([...winners], ["deadline"]);
+  });
+
   test("map bounds its concurrency, runs every item, and throws the first item's error", async (t) => {
     const started: number[] = [];
     let [running, most] = [0, 0];
@@ -246,11 +294,16 @@ void describe("replay", { concurrency: true }, () => {
         if (n < 2) throw new PermanentError(`bad ${n}`);
       };
       const failed = run.map("work", [0, 1, 2, 3], (n) => run.step("step", () => work(n)), { limit: 2 });
-      const path = await failed.catch((error: unknown) => (error as { path: string }).path);
-      return [path, await run.map("double", new Set([1, 2, 3]), (n, i) => n * 2 + i, { limit: Infinity })];
+      const error = (await failed.catch((thrown: unknown) => thrown)) as StepError;
+      const others = (error.cause as AggregateError).errors as StepError[];
+      const paths = [error, ...others].map(({ path }) => path);
+      return [paths, await run.map("double", new Set([1, 2, 3]), (n, i) => n * 2 + i, { limit: Infinity })];
     });
     assert.deepEqual([started, most], [[0, 1, 2, 3], 2]);
-    assert.deepEqual(seen.at(-1), ["work/0/step", [2, 5, 8]]);
+    assert.deepEqual(seen.at(-1), [
+      ["work/0/step", "work/1/step"],
+      [2, 5, 8],
+    ]);
   });
 
   test("a worker without versions sends a node of 0.3.0 no field that it would reject", async (t) => {

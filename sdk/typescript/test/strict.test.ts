@@ -1,6 +1,6 @@
 // Jobs whose handler declares a version.
 import assert from "node:assert/strict";
-import { createHook } from "node:async_hooks";
+import { AsyncLocalStorage, createHook } from "node:async_hooks";
 import { describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { RetryableError, type Run } from "holdfast-sdk";
@@ -44,19 +44,26 @@ void describe("strict", { concurrency: true }, () => {
   });
 
   test("a replay that diverges starts nothing new, names both calls, and unwinds", async (t) => {
-    const f = new Fixture(t, [node()]);
+    const written: string[] = [];
+    const watching = await proxy(t, node(), ({ body, forward }) => {
+      if (body.includes("confirming")) written.push(body);
+      return forward();
+    });
+    const f = new Fixture(t, [watching]);
     const events = new Set<string>();
     const child = f.app.job(`${f.kind}-child`, () => void events.add("child"));
     const message = await diverge(
       f,
       (run) => run.step("refund", nothing),
       async (run) => {
+        void run.stream("log").write("confirming");
         const calls = [run.step("confirm", () => void events.add("step")), run.spawn("ship", child, null)];
         await Promise.all(calls).catch((error: unknown) => events.add(nameOf(error)));
       },
     );
     assert.equal(message, 'the handler did not call "refund" as it had before, but called "confirm"');
     assert.deepEqual([...events], ["AttemptEnded"]);
+    assert.deepEqual(written, []);
   });
 
   test("a handler that returns without a recorded call diverges", async (t) => {
@@ -108,19 +115,21 @@ void describe("strict", { concurrency: true }, () => {
   test("a suspension frees the limiter that a retried step holds", async (t) => {
     const f = new Fixture(t, [node()]);
     const limit = limiter(1);
-    const job = f.app.job(f.kind, { version: 1 }, (run, down: boolean) =>
-      limit(() =>
+    const job = f.app.job(f.kind, { version: 1 }, (run, down: boolean) => {
+      // A timer that is no longer pending does not delay the unwinding.
+      clearTimeout(setTimeout(nothing, 3_600_000));
+      return limit(() =>
         run.step("call", () => {
           if (down) throw new RetryableError("down", "down", { afterMs: 3_600_000 });
         }),
-      ),
-    );
+      );
+    });
     f.work();
     await suspended(node(), (await job.submit(true)).id);
     await job.result((await job.submit(false)).id);
   });
 
-  test("a catch block neither starts a step nor wakes the job, and nothing is unhandled", async (t) => {
+  test("a catch block neither starts a step nor wakes the job at once, and nothing is unhandled", async (t) => {
     const f = new Fixture(t, [node()]);
     const events: string[] = [];
     const unwound = deferred();
@@ -148,13 +157,67 @@ void describe("strict", { concurrency: true }, () => {
       await second;
       return "done";
     });
-    f.work();
+    f.work({}, { HOLDFAST_REPLAY_TIMEOUT_MS: "3600000" });
     const { id } = await job.submit(null);
     await unwound.promise;
     await sleep(1); // the handler returns
     assert.deepEqual([events, f.warnings], [["AttemptEnded", "AttemptEnded"], []]);
     for (const name of ["second", "first"]) await f.app.signal(id, name);
     assert.equal(await job.result(id), "done");
+  });
+
+  for (const effect of ["closes its client", "frees its limiter", "makes it call a step"]) {
+    test(`the replay lets a branch run on if the unwinding ${effect}`, async (t) => {
+      const f = new Fixture(t, [node()]);
+      const ready = deferred();
+      const unwound: number[] = [];
+      // The worker cannot tell that the unwinding has caused this.
+      const noticed = eventually(() => unwound.length > 0);
+      const job = f.app.job(f.kind, { version: 1 }, async (run) => {
+        const freed = deferred();
+        const request = async () => {
+          if (run.attempt > 1) await Promise.race([ready.promise, freed.promise]);
+          else if (effect === "makes it call a step") await noticed.then(() => run.step("react", nothing));
+          else await freed.promise;
+          if (unwound.includes(run.attempt) && effect === "closes its client") throw new Error("socket hang up");
+          await run.step("request", () => f.app.signal(run.id, "reply", "pong"));
+        };
+        try {
+          return (await Promise.all([run.waitFor("reply"), request()]))[0];
+        } finally {
+          unwound.push(run.attempt);
+          freed.resolve();
+        }
+      });
+      f.work({}, { HOLDFAST_REPLAY_TIMEOUT_MS: "50" });
+      const { id } = await job.submit(null);
+      await eventually(async () => (await f.app.get(id)).attempts >= 2);
+      await suspended(node(), id);
+      await sleep(20); // a prompt unwinding would have begun
+      assert.deepEqual(unwound, [1]);
+      ready.resolve();
+      assert.equal(await job.result(id), "pong");
+    });
+  }
+
+  test("a task that runs in another job's async context leaves nothing unhandled", async (t) => {
+    const f = new Fixture(t, [node()]);
+    const contexts = deferred<ReturnType<typeof AsyncLocalStorage.snapshot>>();
+    const other = f.app.job(`${f.kind}-other`, () => contexts.resolve(AsyncLocalStorage.snapshot()));
+    const unwound = deferred();
+    const job = f.app.job(f.kind, { version: 1 }, async (run) => {
+      const inOtherJob = await contexts.promise;
+      const task = async () => {
+        const approval = run.waitFor("approval").then(nothing);
+        await run.waitFor("first");
+        await approval;
+      };
+      await inOtherJob(task).finally(unwound.resolve);
+    });
+    f.work();
+    await Promise.all([other.submit(null), job.submit(null)]);
+    await unwound.promise;
+    await sleep(1); // Node reports unhandled rejections after the microtasks
   });
 
   test("a handler that has unwound is garbage", async (t) => {

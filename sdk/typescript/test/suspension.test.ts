@@ -1,4 +1,5 @@
 import assert from "node:assert/strict";
+import { once } from "node:events";
 import { describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Run } from "holdfast-sdk";
@@ -27,6 +28,16 @@ void describe("suspension", { concurrency: true }, () => {
     await suspended(node(), id);
     await stop();
     assert.ok(await isProvisional(id));
+  });
+
+  test("a branch that polls beside a wait does not need a replay for each pause", async (t) => {
+    const f = new Fixture(t, [node()]);
+    const job = f.app.job(f.kind, async (run) => {
+      void run.waitFor("abort");
+      for (const name of ["a", "b", "c", "d"]) await sleep(150).then(() => run.step(name, nothing));
+    });
+    f.work();
+    assert.ok((await f.app.wait((await job.submit(null)).id)).attempts <= 2);
   });
 
   for (const version of [undefined, 1]) {
@@ -118,6 +129,69 @@ void describe("cancellation", { concurrency: true }, () => {
       assert.deepEqual(seen, [["interrupted", [{ status: "fulfilled", value: "paid" }], "paid"]]);
     });
   }
+
+  test("it ends the wait of a lenient replay for a recorded call", async (t) => {
+    const f = new Fixture(t, [node()]);
+    const replaying = deferred();
+    const job = f.app.job(f.kind, async (run) => {
+      if (run.attempt > 1) replaying.resolve();
+      await Promise.all([run.attempt === 1 && run.step("removed", nothing), run.step("kept", nothing)]);
+      await run.waitFor("go");
+    });
+    f.work({}, { HOLDFAST_REPLAY_TIMEOUT_MS: "3600000" });
+    const { id } = await job.submit(null);
+    await suspended(node(), id);
+    await f.app.signal(id, "go");
+    await replaying.promise;
+    await f.app.cancel(id);
+    assert.equal((await f.app.wait(id)).state, "cancelled");
+  });
+
+  test("a strict replay that is stuck receives it while most of the time for its cleanup is left", async (t) => {
+    const f = new Fixture(t, [node()]);
+    const released: number[] = [];
+    const job = f.app.job(f.kind, { version: 1, cleanupTimeoutMs: 8000 }, async (run) => {
+      const paid = run.waitFor("paid");
+      await (run.attempt === 1 ? run.step("reserve", nothing) : once(run.signal, "abort"));
+      await paid.catch(() => run.cleanup(() => run.step("release", () => released.push(run.attempt))));
+    });
+    f.work({}, { HOLDFAST_REPLAY_TIMEOUT_MS: "3600000" });
+    const { id } = await job.submit(null);
+    await suspended(node(), id);
+    await f.app.cancel(id);
+    assert.deepEqual([(await f.app.wait(id)).state, released], ["cancelled", [2]]);
+  });
+
+  test("a handler that has failed just before it gets another attempt to clean up", async (t) => {
+    const f = new Fixture(t, [node()]);
+    let released = 0;
+    const job = f.app.job(f.kind, { version: 1, cleanupTimeoutMs: 60_000 }, async (run) => {
+      if (run.attempt > 1) return run.cleanup(() => run.step("release", () => released++));
+      // This step keeps the attempt open until the cancellation has arrived.
+      const started = deferred();
+      void run.step("slow", async ({ signal }) => {
+        started.resolve();
+        await Promise.all([once(signal, "abort"), f.app.cancel(run.id)]);
+      });
+      await started.promise;
+      throw new Error("busy");
+    });
+    f.work();
+    const { state } = await f.app.wait((await job.submit(null)).id);
+    assert.deepEqual([state, released], ["cancelled", 1]);
+  });
+
+  test("a compensating child outlives its canceled parent", async (t) => {
+    const f = new Fixture(t, [node()]);
+    const ids = deferred<string>();
+    const refund = f.app.job(`${f.kind}-refund`, (run) => {
+      ids.resolve(run.id);
+      return run.waitFor<string>("refunded");
+    });
+    await cancel(f, 1, (run) => run.all([run.spawn("refund", refund, null, { compensating: true })]));
+    await f.app.signal(await ids.promise, "refunded", "refunded");
+    assert.equal(await refund.result(await ids.promise), "refunded");
+  });
 
   test("only the steps after it are marked as cleanup", async (t) => {
     const f = new Fixture(t, [node()]);
