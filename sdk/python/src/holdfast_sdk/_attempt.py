@@ -3,6 +3,7 @@
 import asyncio
 import functools
 import inspect
+import math
 from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from typing import Any, Literal, NoReturn
@@ -14,7 +15,7 @@ from ._cancellation import Cancellation
 from ._delays import Delays
 from ._errors import StepError, failure_of, is_final, truncate
 from ._frames import Frame, Position, position
-from ._io import log
+from ._io import log, now
 from ._journal import Journal
 from ._kinds import Kind
 from ._leases import Lease
@@ -60,6 +61,8 @@ class Attempt:
     ) -> None:
         self.loop = asyncio.get_running_loop()
         self.lease = lease
+        self.began = now()
+        self.timeout: float = lease.job.get("timeout_ms", 0) / 1000 or math.inf
         self.middleware, self.kind, self.delays = middleware, kind, delays
         self.journal = Journal()
         self.tasks = Tasks()

@@ -14,6 +14,7 @@ from ._foreign_calls import identify
 from ._frames import Position
 from ._io import now
 from ._journal import child_path, is_interruption
+from ._tasks import Audience
 from ._values import Large, Message, decode
 
 
@@ -92,7 +93,12 @@ class Call:
         """The path at which it was called. That of a group is the path of its first member."""
         self.was_done = attempt.journal.done(path)
         self.began = now()
+        self.task = asyncio.current_task()
         self.withheld_since: float | None = None
+        self.withheld_for = 0
+        """The position of the missing event that it has last waited for."""
+        self.audience = Audience()
+        """Who was waiting for it when it was first withheld."""
         self.budget: float | None = None
         """How long the instant mode waits for the handler to give it up again."""
         self.due_since: float | None = None
@@ -111,6 +117,18 @@ class Call:
     @property
     def overlapped(self) -> bool:
         return self._joined_others or self.where.frame.calls_made != self._number
+
+    @property
+    def took(self) -> float:
+        """The seconds that it took in the run that has received its outcome."""
+        recorded: int = self.attempt.journal.calls.get(self.path, {}).get("took_ms", 0)
+        return max(recorded, self.where.frame.order.took_ms(self.path)) / 1000
+
+    def note_withheld(self, missing: int) -> None:
+        self.withheld_for = missing
+        if self.withheld_since is None:
+            self.withheld_since = now()
+            self.audience = self.attempt.tasks.audience(self.task)
 
     def __enter__(self) -> Self:
         attempt, frame = self.attempt, self.where.frame

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import codecs
+import math
 from collections.abc import Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
@@ -88,6 +89,12 @@ class Frame:
         """Starts its clock, and takes the trace so far as that of its earlier runs."""
         self.began = now()
         self.order = self.attempt.replay.order_for(self)
+
+    @property
+    def replay_deadline(self) -> float:
+        """When its replay stops waiting. Unlike a divergence, an attempt timeout uses attempts."""
+        deadline = self.attempt.began + self.attempt.timeout * 0.8
+        return math.inf if self.caller and self.began >= deadline else deadline
 
     def elapsed_ms(self) -> int:
         return int((now() - self.began) * 1000)

@@ -80,7 +80,7 @@ class Ordering:
             return False
         if not (call.was_done or call.where.frame.order.replays):
             return True
-        return not attempt.withholding.not_before(call) and self._withheld_until(call) is None
+        return not (call.was_done and attempt.delays.chaos) and self._withheld_until(call) is None
 
     async def turn(
         self, call: Call, entry: Message, downloads: Collection[asyncio.Future[Any]]
@@ -95,7 +95,7 @@ class Ordering:
             entry,
             downloads,
             now(),
-            attempt.withholding.not_before(call),
+            now() + (attempt.delays.jitter() if call.was_done else 0),
             attempt.loop.create_future(),
         )
         bisect.insort(self._turns, turn, key=lambda each: each.rank)
@@ -168,8 +168,12 @@ class Ordering:
         return min(until, self._open_gates())
 
     def _withheld_until(self, call: Call) -> float | None:
-        attempt = self._attempt
-        return attempt.withholding.withheld_until(call) or attempt.cancellation.precedes_until(call)
+        withholding, cancellation = self._attempt.withholding, self._attempt.cancellation
+        return (
+            withholding.withheld_until(call)
+            or cancellation.precedes_until(call)
+            or withholding.paced_until(call)
+        )
 
     def _delayed_until(self, turn: _Turn) -> float | None:
         self.stalled = not all(each.done() for each in turn.downloads)

@@ -76,8 +76,8 @@ class Replay:
         if attempt.kind.absent:
             attempt.kind.absent.discard(name_of(path))
         if frame.order.knows(path):
-            attempt.tasks.vouch()
             attempt.restarts.check_overtaking(frame, path)
+            attempt.tasks.vouch()
             return True
         if frame.order.replays and self.is_new(frame, path):
             attempt.restarts.check_departure(frame)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import enum
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from . import _divergence
 from ._frames import Frame
@@ -35,22 +35,35 @@ class Restarts:
         self._attempt, self._replay = attempt, attempt.replay
         self._possible = not attempt.lease.job["confirm_start"]
         self.mode = Mode.INSTANT
-        self.has_paced = False
+        self._has_paced = False
         self._strikes = 0
+        self.hurried: dict[str, int] = {}
+        """The outcomes that have lost to a timeout, and from which position on they do not wait.
+
+        Their deadline matters more than their order. The events before that position came in time,
+        and may decide a race.
+        """
+        self.hurries_all = False
+        """That was not enough, so a lenient function withholds no outcome longer than it took."""
         self.begin_run()
 
     def begin_run(self) -> None:
         self._instant = False
         """An outcome with a `gave_up` has been delivered."""
-        self._overheld = False
-        """An outcome has been withheld for longer than its call took."""
+        self._overheld: list[Call] = []
+        """The calls that are over, and were withheld for longer than they took."""
+        self._began_hurried = bool(self.hurried)
 
     def note_delivery(self, call: Call, given_up: bool) -> None:
         """Notes how an outcome was replayed, and whether the first run has given it up."""
         frame = call.where.frame
         # Nothing is missing after an outcome at the end of the trace.
-        if frame.order.place(call.path) < frame.order.end:
-            self._overheld |= self._is_overheld(call)
+        if call.withheld_since and frame.order.place(call.path) < frame.order.end:
+            if self._is_deserted(call):
+                self._strike(call)
+                self.after_strike(frame)
+            if self._is_overheld(call):
+                self._overheld.append(call)
         if not given_up:
             self._attempt.tasks.vouch()
         elif self.mode is Mode.INSTANT:
@@ -66,10 +79,22 @@ class Restarts:
         place = order.place(call.path)
         if not self._replay.strict and place < order.end and order[place].at_ms > PATIENCE_MS:
             return False
-        return now() - call.withheld_since > order.took_ms(call.path) / 1000
+        return now() - call.withheld_since > call.took
 
-    def _has_overheld(self) -> bool:
-        return self._overheld or any(map(self._is_overheld, self._attempt.ordering.calls()))
+    def _is_deserted(self, call: Call) -> bool:
+        """Reports whether a timeout has won against a withheld outcome, without canceling it."""
+        attempt, order = self._attempt, call.where.frame.order
+        if not self._possible or call.withheld_since is None or attempt.obstacle(call.where):
+            return False
+        if order.earlier("received", call.path) is None:
+            return False
+        if not attempt.tasks.deserted(call.audience, min(now(), call.withheld_since + call.took)):
+            return False
+        return self._is_overheld(call) or any(each.task is call.task for each in self._overheld)
+
+    def _withheld_before(self, frame: Frame, position: int) -> list[Call]:
+        calls = (call for call in self._attempt.ordering.calls() if call.withheld_since)
+        return [c for c in calls if c.where.frame is frame and frame.order.place(c.path) < position]
 
     # Timeouts that only the replay has had.
 
@@ -91,13 +116,31 @@ class Restarts:
             withheld = call.withheld_since is not None
             explained = exhausted or reacts or withheld or self._replay.is_untraced(call)
             struck = unreceived and not explained
-            self._overheld |= unreceived and self._is_overheld(call)
-        if not struck:
-            return
+            if unreceived and self._is_overheld(call):
+                self._overheld.append(call)
+        if struck:
+            self._strike(call)
+
+    def _strike(self, call: Call) -> None:
+        frame = call.where.frame
         if self._strikes == _MAX_STRIKES - 1 and call.withheld_since and not frame.struck:
             self._waive_for(call)
         if frame.struck is None or call.withheld_since:
             frame.struck = call
+        self._hurry_branch(call.task)
+        if call.withheld_since:
+            self.hurries_all |= self._began_hurried and call.path not in self.hurried
+            self._hurry(call)
+
+    def _hurry(self, call: Call) -> None:
+        if call.where.frame.order.earlier("received", call.path) is not None:
+            self.hurried[call.path] = call.withheld_for
+
+    def _hurry_branch(self, task: asyncio.Task[Any] | None) -> None:
+        """A task's earlier outcomes may have used up the time of the same timeout."""
+        for call in self._overheld:
+            if call.task is task:
+                self._hurry(call)
 
     def _waive_for(self, call: Call) -> None:
         """Prepares the last restart. An event cannot expire under a timeout that is shorter."""
@@ -108,22 +151,26 @@ class Restarts:
                 return
 
     def check_overtaking(self, frame: Frame, path: str) -> None:
-        """Restarts a strict handler that makes a recorded call without an overdue earlier outcome.
-
-        A timeout may have won against that outcome, on a path that makes the same calls.
-        """
-        order = frame.order
-        called, missing = order.earlier("called", path), self._replay.missing(frame)
+        """Applies to a recorded call, because both sides of a timeout may make the same calls."""
+        called, missing = frame.order.earlier("called", path), self._replay.missing(frame)
         if called is None or missing is None or missing >= called:
             return
-        if not self._possible or not self._replay.strictly(frame, missing):
+        tasks, overtaken = self._attempt.tasks, self._withheld_before(frame, called)
+        self._strike_deserted(frame, overtaken)
+        if self._has_paced or self._attempt.halted:
             return
-        for call in self._attempt.ordering.calls():
-            overtaken = call.where.frame is frame and order.place(call.path) < called
-            if overtaken and self._is_overheld(call):
-                frame.struck = call
-                self.after_strike(frame)
-                return
+        # A timeout around a poll or an event leaves no sign, so a suspicion costs one paced run.
+        # The calls of other branches say nothing, but threads cannot be told apart.
+        threaded, current = tasks.threaded and self._replay.strict, asyncio.current_task()
+        for call in filter(self._is_overheld, overtaken):
+            if threaded or any(each is current for each in tasks.lineage(call.task)):
+                self._hurry(call)
+                self._restart(Mode.PACED)
+
+    def _strike_deserted(self, frame: Frame, calls: list[Call]) -> None:
+        for call in filter(self._is_deserted, calls):
+            self._strike(call)
+        self.after_strike(frame)
 
     def after_strike(self, frame: Frame) -> None:
         """Keeps a function from carrying on after a timeout that only its replay has had."""
@@ -136,7 +183,7 @@ class Restarts:
             attempt.fail("replay_restarted", f"{message}: is the event loop blocked?")
         elif self._strikes == _MAX_STRIKES and not self._replay.strict:
             # The pacing may be at fault, which must not stop a lenient job.
-            self.mode, self.has_paced = min(self.mode, Mode.WITHHOLDING), True
+            self.mode, self._has_paced = min(self.mode, Mode.WITHHOLDING), True
             self._restart(self.mode)
         else:
             self._restart(Mode.PACED if call.withheld_since else self.mode)
@@ -159,23 +206,29 @@ class Restarts:
             return
         self.after_strike(frame)
         missing = self._replay.missing(frame) is not None
+        if missing:
+            self._strike_deserted(frame, self._withheld_before(frame, frame.order.end))
         # An error does not stop the other branches that the timeout has canceled in the first run.
         if self._instant and (missing or attempt.tasks.doubted()):
             self._restart(Mode.WITHHOLDING)
-        elif missing and not self.has_paced and self._has_overheld():
+        elif missing and not self._has_paced and self._has_overheld():
+            self._hurry_branch(asyncio.current_task())
             self._restart(Mode.PACED)
+
+    def _has_overheld(self) -> bool:
+        return any(self._overheld) or any(map(self._is_overheld, self._attempt.ordering.calls()))
 
     def before_expiry(self) -> None:
         if self._instant and self._attempt.cancellation.reason is None:
             self._restart(Mode.WITHHOLDING)
 
     def before_divergence(self) -> None:
-        if not self.has_paced:
+        if not self._has_paced and now() < self._attempt.root.replay_deadline:
             self._restart(Mode.PACED)
 
     def _restart(self, mode: Mode) -> None:
         if self._possible and not self._attempt.halted:
             self.mode = max(self.mode, mode)
-            self.has_paced |= mode is Mode.PACED
+            self._has_paced |= mode is Mode.PACED
             log.debug("job %s: restarting the handler, %s", self._attempt.lease.job_id, self.mode)
             self._attempt.restart()

@@ -130,6 +130,7 @@ class Order:
             self._happened: set[int] = set()
             self._furthest = -1
             self._early: set[str] = set()
+            self._called_ms: dict[str, int] = {}
 
     def __getitem__(self, position: int) -> Event:
         return self._trace.events[position]
@@ -146,11 +147,14 @@ class Order:
 
     def happen(self, event: Event) -> None:
         """Notes what the function has done, and adds it to the trace if it is new."""
-        position = self.earlier(event.type, event.path) if self.replays else None
-        if position is None:
-            self._trace.add(event)
         if not self.replays:
+            self._trace.add(event)
             return
+        position = self.earlier(event.type, event.path)
+        if position is None:
+            self._trace.add(self._on_one_clock(event))
+        elif event.type == "called":
+            self._called_ms[event.path] = event.at_ms
         if event.type == "called" and self._comes_early(position):
             self._early.add(event.path)
             self.disordered = True
@@ -161,6 +165,14 @@ class Order:
         missing = self.missing()
         if missing is None or missing > self._furthest:
             self.disordered = False
+
+    def _on_one_clock(self, event: Event) -> Event:
+        """Keeps a call that an earlier run has made from seeming slower than it was in this one."""
+        called = self.earlier("called", event.path)
+        if event.type != "received" or called is None or event.path not in self._called_ms:
+            return event
+        took_ms = event.at_ms - self._called_ms[event.path]
+        return event._replace(at_ms=min(event.at_ms, self[called].at_ms + took_ms))
 
     def _comes_early(self, position: int | None) -> bool:
         if position is None:

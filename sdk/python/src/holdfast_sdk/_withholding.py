@@ -21,9 +21,10 @@ if TYPE_CHECKING:
 class Withholding:
     def __init__(self, attempt: Attempt) -> None:
         self._attempt, self._replay = attempt, attempt.replay
-        timeout = attempt.lease.job.get("timeout_ms") or math.inf
-        self._budget = timeout / 2000 if attempt.replay.strict else attempt.delays.expiry
+        longest = math.inf if attempt.replay.strict else attempt.delays.expiry
+        self._budget = min(longest, attempt.timeout / 2)
         """How long it may still wait for timeouts in the instant mode."""
+        self._expiry = min(attempt.delays.expiry, attempt.timeout / 8)
         self._spent_until = 0.0
 
     def held_until(self, where: Position) -> float | None:
@@ -44,24 +45,26 @@ class Withholding:
             missing = self._replay.missing(frame)
             if missing is None or missing >= place:
                 return self._await_give_up(call)
-            strictly = self._replay.strictly(frame, missing)
-            limit = math.inf if strictly else self._limit(call, missing)
+            limit = self._limit(call, missing)
             if now() >= limit:
                 return self._await_give_up(call)
             if until := self._await_missing(frame, place):
-                call.withheld_since = call.withheld_since or now()
+                call.note_withheld(missing)
                 return min(until, limit)
         return None
 
     def _limit(self, call: Call, missing: int) -> float:
-        """Returns the time at which a lenient replay stops withholding."""
-        frame, order = call.where.frame, call.where.frame.order
+        """Returns the time at which an outcome stops waiting for a missing event."""
+        frame, order, restarts = call.where.frame, call.where.frame.order, self._attempt.restarts
+        if missing >= restarts.hurried.get(call.path, math.inf):
+            return 0
+        if self._replay.strictly(frame, missing):
+            return math.inf
         overlapped = order.overlapped(call.path, call.origin, call.overlapped)
         if self._replay.is_untraced(call) or not overlapped:
             return 0
-        if self._attempt.restarts.has_paced and order.earlier("received", call.path) is not None:
-            # Withholding has made a timeout fire, and the deadline matters more than the order.
-            return call.began + order.took_ms(call.path) / 1000
+        if restarts.hurries_all and order.earlier("received", call.path) is not None:
+            return call.began + call.took
         if not order.is_early(call.path):
             return math.inf
         frame.early_since = frame.early_since or now()
@@ -83,13 +86,13 @@ class Withholding:
         assert missing is not None
         if frame.awaited[0] != missing:
             frame.awaited = missing, now()
-        return frame.awaited[1] + self._allowance(frame, missing)
+        return min(frame.awaited[1] + self._allowance(frame, missing), frame.replay_deadline)
 
     def _allowance(self, frame: Frame, position: int) -> float:
         """Returns for how many seconds the replay waits for an event."""
         order = frame.order
         ms = min(order[position].at_ms, PATIENCE_MS + order.since_previous_ms(position))
-        return ms / 1000 + self._attempt.delays.expiry
+        return ms / 1000 + self._expiry
 
     def _await_give_up(self, call: Call) -> float | None:
         if (position := self._replay.give_up_of(call)) is None:
@@ -99,9 +102,9 @@ class Withholding:
         if call.budget is None and attempt.restarts.mode is Mode.INSTANT:
             call.budget = self._budget if lasted <= self._budget else 0
         call.due_since = call.due_since or now()
-        allowance = max(self._allowance(frame, position), lasted + attempt.delays.expiry)
+        allowance = max(self._allowance(frame, position), lasted + self._expiry)
         spent = math.inf if call.budget is None else call.began + call.budget
-        until = min(call.due_since + allowance, spent)
+        until = min(call.due_since + allowance, spent, frame.replay_deadline)
         if now() < until:
             return until
         if until < spent and self._replay.strictly(frame, position):
@@ -115,18 +118,17 @@ class Withholding:
         self._budget -= now() - max(call.began, self._spent_until)  # concurrent calls share it
         self._spent_until = now()
 
-    def not_before(self, call: Call) -> float:
-        """Returns the earliest time for an outcome whose turn has come."""
-        frame, order = call.where.frame, call.where.frame.order
-        jitter = self._attempt.delays.jitter() if call.was_done else 0
-        earliest = now() + jitter if jitter else 0
-        paced = self._attempt.restarts.mode is Mode.PACED
-        received = order.earlier("received", call.path) if paced else None
-        if received is None:
-            return earliest
+    def paced_until(self, call: Call) -> float | None:
+        """Applies to an outcome whose turn has come."""
+        attempt, frame, order = self._attempt, call.where.frame, call.where.frame.order
+        if attempt.restarts.mode is not Mode.PACED or attempt.obstacle(call.where):
+            return None
+        if (received := order.earlier("received", call.path)) is None:
+            return None
         ms = order[received].at_ms
         due = frame.began + (ms if self._replay.strict else min(ms, PATIENCE_MS)) / 1000
         if order.knows(call.path):
             # A call that comes sooner than it did must not be paced beyond a timeout around it.
-            due = min(due, call.began + order.took_ms(call.path) / 1000)
-        return max(earliest, due)
+            due = min(due, call.began + call.took)
+        due = min(due, frame.replay_deadline)
+        return due if now() < due else None
