@@ -1,3 +1,4 @@
+import asyncio
 import contextlib
 import os
 import uuid
@@ -50,3 +51,39 @@ def start(cluster, app):
 def result(app, start):
     """Runs one job to its end."""
     return lambda *args, **options: app.sync.result(start(*args, **options), timeout=20)
+
+
+@pytest.fixture
+def short_expiry(monkeypatch):
+    monkeypatch.setenv("HOLDFAST_REPLAY_TIMEOUT_MS", "50")
+
+
+@pytest.fixture
+def effects():
+    return []
+
+
+@pytest.fixture
+def step(effects):
+    """Runs a step that notes its effect, and then takes some time."""
+
+    async def act(name, seconds):
+        effects.append(name)
+        await asyncio.sleep(seconds)
+        return name
+
+    return lambda run, name, seconds=0: run.step(name, act, name, seconds)
+
+
+@pytest.fixture
+def replay_once(app):
+    """Suspends the job, and wakes it. After a failure, a strict job would be replayed leniently."""
+
+    async def suspend(run):
+        try:
+            await run.wait_for("again", bool)
+        except asyncio.CancelledError:
+            await app.signal(run.job_id, "again", True)
+            raise
+
+    return suspend

@@ -17,6 +17,7 @@ from holdfast_sdk import Transcript, Worker
 from holdfast_sdk.testing import _free_ports, find_binary
 
 needs_311 = pytest.mark.skipif(sys.version_info < (3, 11), reason="needs Python 3.11")
+both_modes = pytest.mark.parametrize("version", [None, 1], ids=["lenient", "strict"])
 
 
 def eventually(condition):
@@ -42,6 +43,23 @@ def text_of(chunks):
 
 async def forever():
     await asyncio.Event().wait()
+
+
+async def first(*coroutines):
+    tasks = [asyncio.create_task(each) for each in coroutines]
+    done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+    return done.pop().result(), tasks
+
+
+def pass_time(run, seconds):
+    """Advances the clock of the handler's trace."""
+    run._attempt.root.began -= seconds
+
+
+def crash(run):
+    """Ends an attempt like a kill, after which nothing is stored, but without a lease's delay."""
+    run._attempt.advancer.record = lambda _: None
+    run._attempt.stop()
 
 
 def cli(*args):

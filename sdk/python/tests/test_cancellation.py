@@ -4,12 +4,10 @@ import asyncio
 import threading
 
 import pytest
-from support import cli, eventually, forever, running
+from support import both_modes, cli, eventually, forever, pass_time, proxy, running
 
-from holdfast_sdk import JobFailedError, SyncRun
+from holdfast_sdk import Holdfast, JobFailedError, SyncRun
 from holdfast_sdk._journal import idempotency_key
-
-both_modes = pytest.mark.parametrize("version", [None, 1], ids=["lenient", "strict"])
 
 
 def cancel(app, job):
@@ -56,6 +54,103 @@ def test_cleanup_inside_an_outer_step_runs_and_is_marked(app, cluster, kind, sta
     assert effects == ["reserve", "release"]
     with pytest.raises(AssertionError, match="clean"):
         cli("--addrs", cluster.addrs[0], "job", "continue", submitted.id)
+
+
+@both_modes
+def test_a_cleanup_that_a_step_has_already_begun_is_not_interrupted(
+    app, kind, result, step, effects, version
+):
+    @app.job(kind, version=version)
+    async def job(run, _):
+        async def book():
+            await app.cancel(run.job_id)
+            run.progress("booked")  # the response has the news
+            while run.cancel_reason is None:  # noqa: ASYNC110 - it must see that before the SDK acts
+                await asyncio.sleep(0)
+            with run.cleanup():
+                await step(run, "release", 0.05)
+                effects.append("released")
+            await forever()
+
+        await run.step("hotel", book)
+
+    with pytest.raises(JobFailedError, match="cancelled"):
+        result(job, cleanup_timeout=60)
+    assert effects == ["release", "released"]
+
+
+def test_a_cancel_that_arrives_after_the_handler_has_failed_gets_its_cleanup(
+    cluster, kind, step, effects
+):
+    failed = threading.Event()
+
+    def cancel_first(method, _):
+        if method == "AdvanceJobs" and not effects and failed.wait(10):
+            app.sync.cancel(submitted)
+
+    with proxy(cluster.urls[0], intercept=cancel_first) as url:
+        app = Holdfast(url)
+
+        @app.job(kind, version=1)
+        async def job(run, _):
+            if run.attempt == 1:
+                run.progress("failing")
+                asyncio.get_running_loop().call_later(0.01, failed.set)
+                raise ConnectionError
+            with run.cleanup():
+                await step(run, "refund")
+
+        submitted = app.sync.submit(job, None, cleanup_timeout=60)
+        with running(app), pytest.raises(JobFailedError, match="cancelled"):
+            app.sync.result(submitted, timeout=10)
+    assert effects == ["refund"]
+
+
+def test_a_slow_strict_replay_leaves_the_cleanup_most_of_its_time(app, kind, start, step):
+    reasons, suspended = [], threading.Event()
+
+    @app.job(kind, version=1)
+    async def job(run, _):
+        try:
+            await step(run, "first")
+            if run.attempt > 1:
+                await run.sleep("added", 3600)
+            pass_time(run, 1800)
+            await step(run, "book")
+            await run.wait_for("paid", bool)
+        finally:
+            reasons.append(run.cancel_reason)
+            suspended.set()
+
+    submitted = start(job, cleanup_timeout=4)
+    assert suspended.wait(10)
+    cancel(app, submitted)
+    assert reasons == [None, "too late"]
+
+
+def test_a_compensating_child_outlives_its_canceled_parent(app, kind, start):
+    children, suspended = [], threading.Event()
+
+    @app.job(f"{kind}-child")
+    async def child(run, _):
+        return await run.wait_for("go", str)
+
+    @app.job(kind, version=1)
+    async def job(run, _):
+        try:
+            await run.wait_for("paid", bool)
+        finally:
+            suspended.set()
+            if run.cancel_reason is not None:
+                with run.cleanup():
+                    refund = run.spawn("refund", child, None, compensating=True)
+                    children.append(await run.child_id(refund))
+
+    submitted = start(job, cleanup_timeout=60)
+    assert suspended.wait(10)
+    cancel(app, submitted)
+    app.sync.signal(children[0], "go", "refunded")
+    assert app.sync.result(children[0], timeout=10) == "refunded"
 
 
 def test_a_strict_replay_receives_the_cancellation_where_the_first_run_did(app, kind, start):

@@ -1,62 +1,17 @@
-"""A replay takes the path of the first run, also with branches and timeouts."""
+"""A replay takes the path of the first run, also with branches."""
 
 import asyncio
-import contextlib
 import contextvars
 import json
 import threading
 import time
 
 import pytest
-from support import cli, eventually, needs_311, proxy, running
+from support import both_modes, cli, eventually, first, pass_time, proxy, running, text_of
 
-from holdfast_sdk import Backoff, Holdfast, Snooze, StepError, SyncRun
+from holdfast_sdk import Backoff, Holdfast, Snooze, StepError, SyncRun, _withholding
 
 REPLAY = Snooze(0.001)
-
-both_modes = pytest.mark.parametrize("version", [None, 1], ids=["lenient", "strict"])
-
-
-@pytest.fixture
-def short_expiry(monkeypatch):
-    monkeypatch.setenv("HOLDFAST_REPLAY_TIMEOUT_MS", "50")
-
-
-@pytest.fixture
-def effects():
-    return []
-
-
-@pytest.fixture
-def step(effects):
-    """Runs a step that notes its effect, and then takes some time."""
-
-    async def act(name, seconds):
-        effects.append(name)
-        await asyncio.sleep(seconds)
-        return name
-
-    return lambda run, name, seconds=0: run.step(name, act, name, seconds)
-
-
-@pytest.fixture
-def replay_once(app):
-    """Suspends the job, and wakes it. After a failure, a strict job would be replayed leniently."""
-
-    async def suspend(run):
-        try:
-            await run.wait_for("again", bool)
-        except asyncio.CancelledError:
-            await app.signal(run.job_id, "again", True)
-            raise
-
-    return suspend
-
-
-async def first(*coroutines):
-    tasks = [asyncio.create_task(each) for each in coroutines]
-    done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
-    return done.pop().result(), tasks
 
 
 @both_modes
@@ -122,184 +77,6 @@ def test_a_retried_step_replays_its_inner_calls_in_order(app, kind, result, step
     assert (result(job), orders) == (1, [["a", "b"]] * 2)
 
 
-async def returning_exceptions(run, step):
-    await asyncio.gather(step(run, "quick"), step(run, "slow", 5), return_exceptions=True)
-
-
-async def catching(run, step):
-    for name in ("slow", "late"):
-        with contextlib.suppress(StepError):
-            await step(run, name, 5)
-
-
-async def limited(run, step):
-    gate = asyncio.Semaphore(2)
-
-    async def one(name):
-        async with gate:
-            await step(run, name, 5)
-
-    await asyncio.gather(*map(one, ("slow", "stuck", "late")))
-
-
-async def shielded(run, step):
-    await asyncio.shield(step(run, "slow", 0.2))
-
-
-async def grouped(run, step):
-    async with asyncio.TaskGroup() as group:
-        group.create_task(step(run, "slow", 5))
-
-
-async def beside_a_sleeper(run, step):
-    async def late():
-        await asyncio.sleep(0.15)
-        await step(run, "late")
-
-    await asyncio.gather(step(run, "slow", 5), late())
-
-
-@needs_311
-@pytest.mark.parametrize("mode", ["strict", "instant"])
-@pytest.mark.parametrize(
-    "form", [returning_exceptions, catching, limited, shielded, grouped, beside_a_sleeper]
-)
-def test_a_timeout_that_has_fired_fires_again(
-    app, kind, replay_once, result, step, effects, monkeypatch, mode, form
-):
-    if mode == "instant":  # a lenient replay waits only for a timeout that is shorter than this
-        monkeypatch.setenv("HOLDFAST_REPLAY_TIMEOUT_MS", "90")
-
-    @app.job(kind, version=1 if mode == "strict" else None)
-    async def job(run, _):
-        try:
-            async with asyncio.timeout(0.1):
-                await form(run, step)
-            path = await step(run, "confirm")
-        except TimeoutError:
-            path = await step(run, "refund")
-        await replay_once(run)
-        if form is beside_a_sleeper:
-            await asyncio.sleep(0.2)
-        return path
-
-    assert result(job, attempts=1) == "refund"
-    assert not {"confirm", "late"} & set(effects)
-
-
-@needs_311
-@both_modes
-def test_a_timeout_fires_again_although_both_paths_make_the_same_calls(
-    app, kind, replay_once, result, step, version
-):
-    @app.job(kind, version=version)
-    async def job(run, _):
-        try:
-            async with asyncio.timeout(0.05):
-                await catching(run, step)
-            choice = "in time"
-        except TimeoutError:
-            choice = "late"
-        await replay_once(run)
-        return choice
-
-    assert result(job) == "late"
-
-
-@needs_311
-def test_a_strict_job_replays_a_deadline_between_steps(
-    app, kind, replay_once, result, step, effects
-):
-    confirm = app.job(f"{kind}-confirm")(lambda run, _: effects.append("confirm"))
-
-    @app.job(kind, version=1)
-    async def job(run, _):
-        try:
-            async with asyncio.timeout(0.15):
-                await step(run, "one", 0.08)
-                await asyncio.sleep(0.1)
-                await run.spawn("confirm", confirm, None)
-        except TimeoutError:
-            await step(run, "refund")
-        await replay_once(run)
-
-    result(job)
-    assert effects == ["one", "refund"]
-
-
-@needs_311
-@pytest.mark.parametrize(("blocked_runs", "attempts"), [(1, 2), (4, 3)])
-def test_a_blocked_loop_does_not_time_out_recorded_steps(
-    app, kind, replay_once, result, step, effects, blocked_runs, attempts
-):
-    runs = []
-
-    @app.job(kind)
-    async def job(run, _):
-        runs.append(run.attempt)
-        blocked = 1 < len(runs) <= 1 + blocked_runs
-        try:
-            async with asyncio.timeout(0.01 if blocked else 10):
-                steps = asyncio.gather(step(run, "card"), step(run, "stock"))
-                asyncio.get_running_loop().call_soon(time.sleep, 0.02 if blocked else 0)
-                await steps
-        except TimeoutError:
-            await step(run, "wallet")
-        await replay_once(run)
-        return run.attempt
-
-    assert (result(job, attempts=1), effects) == (attempts, ["card", "stock"])
-
-
-def test_a_timer_does_not_win_against_a_withheld_outcome(
-    app, kind, replay_once, result, step, effects
-):
-    @app.job(kind)
-    async def job(run, _):
-        async def hurried():
-            await step(run, "prepare", 0.3)
-            winner, tasks = await first(step(run, "card"), asyncio.sleep(0.15, "timer"))
-            await step(run, f"after {winner}")
-            await asyncio.wait(tasks)
-
-        async def slow():
-            await asyncio.sleep(0.25)
-            await step(run, "other", 0.15)
-
-        await asyncio.gather(hurried(), slow())
-        await replay_once(run)
-
-    result(job)
-    assert "after timer" not in effects
-
-
-def test_a_timer_does_not_choose_the_argument_of_a_recorded_call(
-    app, kind, replay_once, result, step
-):
-    runs = []
-
-    @app.job(kind, version=1)
-    async def job(run, _):
-        runs.append(run.attempt)
-
-        async def hurried():
-            winner, tasks = await first(step(run, "card", 0.02), asyncio.sleep(0.3, "timer"))
-            await step(run, "notify")
-            await asyncio.wait(tasks[:1])
-            tasks[1].cancel()
-            return winner
-
-        async def slow_once():
-            await asyncio.sleep(0.5 if len(runs) == 2 else 0)
-            await step(run, "other")
-
-        winner, _ = await asyncio.gather(hurried(), slow_once())
-        await replay_once(run)
-        return winner
-
-    assert result(job) == "card"
-
-
 def test_a_strict_job_stops_at_a_divergence(app, cluster, kind, start, step, effects, short_expiry):
     @app.job(kind, version=1)
     async def job(run, _):
@@ -331,6 +108,76 @@ def test_a_job_stays_strict_after_a_failure(app, kind, start, step, effects, sho
     submitted = start(job)
     eventually(lambda: app.sync.get(submitted).error_code == "replay_diverged")
     assert effects == ["old"]
+
+
+def test_a_divergence_comes_before_the_attempt_timeout_and_writes_nothing(app, kind, start, step):
+    deployed = threading.Event()
+
+    @app.job(kind, version=1)
+    async def job(run, _):
+        name = "new" if deployed.is_set() else "old"
+        run.progress(name)
+        run.stream("log").write(name)
+        pass_time(run, 0 if deployed.is_set() else 1800)
+        await step(run, name)
+        deployed.set()
+        raise REPLAY
+
+    submitted = start(job, attempts=0, attempt_timeout=1.5, backoff=Backoff(0.001))
+    eventually(lambda: app.sync.get(submitted).error_code == "replay_diverged")
+    assert app.sync.get(submitted).progress == "old"
+    app.sync.cancel(submitted)
+    assert text_of(app.sync.follow(submitted, "log")) == "old"
+
+
+def test_a_slow_branch_does_not_restart_a_handler_without_timeouts(
+    app, kind, replay_once, result, step
+):
+    runs = []
+
+    @app.job(kind, version=1)
+    async def job(run, _):
+        runs.append(run.attempt)
+        slow_called, quick_done, last_called = (asyncio.Event() for _ in range(3))
+
+        async def quick():
+            await run.step("quick", slow_called.wait)
+            quick_done.set()
+
+        async def slow():
+            if run.attempt > 1:
+                await last_called.wait()
+            await run.step("slow", notify, slow_called)
+
+        async def last():
+            await (quick_done.wait() if run.attempt == 1 else asyncio.sleep(0.1))
+            last_called.set()
+            await step(run, "last")
+
+        await asyncio.gather(quick(), slow(), last())
+        await replay_once(run)
+
+    result(job)
+    assert runs == [1, 2]
+
+
+def test_a_removed_step_does_not_cost_the_time_of_a_long_first_run(
+    app, kind, replay_once, result, step, short_expiry, monkeypatch
+):
+    monkeypatch.setattr(_withholding, "PATIENCE_MS", 50)
+    runs = []
+
+    @app.job(kind)
+    async def job(run, _):
+        runs.append(run.attempt)
+        pass_time(run, 1800 if run.attempt == 1 else 0)
+        await step(run, "long")
+        calls = [step(run, "kept")] + ([step(run, "removed")] if run.attempt == 1 else [])
+        await asyncio.gather(*calls)
+        await replay_once(run)
+
+    result(job)
+    assert runs == [1, 2]
 
 
 def test_a_job_keeps_the_version_that_started_it(cluster, kind):
@@ -378,21 +225,6 @@ def test_a_removed_step_delays_only_the_first_job(app, kind, step, caplog, short
             app.sync.result(each, timeout=10)
     assert caplog.text.count("replay_timeout") == 1
     assert caplog.text.count("declares no version") == 1
-
-
-@needs_311
-def test_a_removed_step_does_not_stop_a_job_with_a_short_timeout(
-    app, kind, replay_once, result, step
-):
-    @app.job(kind)
-    async def job(run, _):
-        calls = [step(run, "kept", 0.02)] + ([step(run, "removed")] if run.attempt == 1 else [])
-        async with asyncio.timeout(10 if run.attempt == 1 else 0.1):
-            await asyncio.gather(*calls)
-        await replay_once(run)
-        return run.attempt
-
-    assert result(job) == 2
 
 
 @pytest.mark.parametrize("foreign_attempt", [1, 2])

@@ -8,7 +8,7 @@ import threading
 import pytest
 from support import error, eventually, forever, proxy, running
 
-from holdfast_sdk import Holdfast, SyncRun, _suspension
+from holdfast_sdk import Holdfast, SyncRun, _leftovers
 from holdfast_sdk._delays import Delays
 
 
@@ -16,7 +16,7 @@ from holdfast_sdk._delays import Delays
 def _short_delays(monkeypatch):
     delays = dataclasses.replace(Delays(), grace=0.02, patience=0.05)
     monkeypatch.setattr(Delays, "from_environment", lambda: delays)
-    monkeypatch.setattr(_suspension, "_CHECK_SECONDS", 0.01)
+    monkeypatch.setattr(_leftovers, "_CHECK_SECONDS", 0.01)
 
 
 @pytest.fixture
@@ -68,21 +68,75 @@ def test_a_background_task_does_not_hold_a_slot_or_delay_a_shutdown(app, kind):
     assert f"unwound {b}" in log
 
 
-@pytest.mark.parametrize(("limit", "value"), [("_MAX_LINGERING", 1), ("_LINGER_SECONDS", 0.05)])
-def test_branches_do_not_pile_up(app, kind, monkeypatch, limit, value):
-    monkeypatch.setattr(_suspension, limit, value)
+def test_branches_run_for_as_long_as_their_job_waits(app, kind, updates, monkeypatch):
+    monkeypatch.setattr(_leftovers, "_CONFIRM_SECONDS", 0)
+    monkeypatch.setattr(_leftovers, "_RECONFIRM_SECONDS", 0)
     log = []
-    job = pinging_job(app, kind, log)
-    oldest, _ = (app.sync.submit(job, None).id for _ in range(2))
-    with running(app, concurrency=1):
-        eventually(lambda: f"unwound {oldest}" in log)
+    submitted = app.sync.submit(pinging_job(app, kind, log), None)
+    with running(app):
+        eventually(lambda: len(updates) >= 3)
+        assert log == [f"began {submitted.id}"]
+        app.sync.cancel(submitted)
+        eventually(lambda: f"unwound {submitted.id}" in log)
+    assert not any(updates)
+
+
+def test_a_job_whose_branches_are_displaced_is_woken_ever_more_rarely(
+    app, kind, updates, monkeypatch
+):
+    monkeypatch.setattr(_leftovers, "_CONFIRM_SECONDS", 0)
+    monkeypatch.setattr(_leftovers, "_MAX_LINGERING", 1)
+    monkeypatch.setattr(_leftovers, "_DISPLACED_SECONDS", 0.01)
+    monkeypatch.setattr(_leftovers, "_CHECK_SECONDS", 0)
+    job = pinging_job(app, kind, [])
+    with running(app):
+        app.sync.submit(job, None)
+        eventually(lambda: updates)
+        app.sync.submit(job, None)
+        eventually(lambda: "work.stopped 2" in updates)
+
+
+def test_a_shutdown_wakes_a_confirmed_job_whose_branch_it_stops(app, kind, updates, monkeypatch):
+    monkeypatch.setattr(_leftovers, "_CONFIRM_SECONDS", 0)
+
+    @app.job(kind)
+    async def job(run, _):
+        async def request():
+            await asyncio.sleep(3600 if run.attempt == 1 else 0)
+            await run.step("request", lambda: app.sync.signal(run.job_id, "reply", True))
+
+        await asyncio.gather(request(), run.wait_for("reply", bool))
+        return "done"
+
+    submitted = app.sync.submit(job, None)
+    with running(app):
+        eventually(lambda: updates)
+    with running(app):
+        assert app.sync.result(submitted, timeout=10) == "done"
+
+
+def test_a_branch_that_polls_beside_a_wait_is_late_only_once(app, kind, monkeypatch):
+    delays = dataclasses.replace(Delays(), grace=0.01)
+    monkeypatch.setattr(Delays, "from_environment", lambda: delays)
+
+    @app.job(kind)
+    async def job(run, _):
+        aborted = asyncio.create_task(run.wait_for("abort", bool))
+        for number in range(3):
+            await asyncio.sleep(0.1)
+            await run.step(f"poll {number}", asyncio.sleep, 0)
+        aborted.cancel()
+        return run.attempt
+
+    with running(app):
+        assert app.sync.result(app.sync.submit(job, None), timeout=10) <= 2
 
 
 @pytest.mark.parametrize("confirmed", [False, True])
 def test_a_branch_that_waits_for_a_shared_limiter_wakes_its_job(
     app, kind, updates, monkeypatch, confirmed
 ):
-    monkeypatch.setattr(_suspension, "_CONFIRM_SECONDS", 0 if confirmed else 20)
+    monkeypatch.setattr(_leftovers, "_CONFIRM_SECONDS", 0 if confirmed else 20)
     upstream = asyncio.Semaphore(0)
 
     @app.job(f"{kind}-export")

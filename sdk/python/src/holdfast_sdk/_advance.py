@@ -169,25 +169,39 @@ class Advancer:
             mixed = batch and ("interrupted" in record) != ("interrupted" in batch[0].record)
             if mixed or (batch and size > room):
                 break
-            if "interrupted" in record and not batch and self._restart_if_overtaken(self._queue):
+            if "interrupted" in record and not batch and self._handle_overtaken(self._queue):
                 continue
             batch.append(self._queue.popleft())
             room -= size
         return batch
 
-    def _restart_if_overtaken(self, pending: Iterable[_Pending]) -> bool:
-        """Restarts a handler that gave up a call just as it got another outcome.
+    def _handle_overtaken(self, pending: Iterable[_Pending]) -> bool:
+        """Reports whether the handler gave up a call just as that got another outcome.
 
-        It has taken a path that no replay would take, so nothing of that path is stored.
+        It has taken a fallback that it does not need, so it restarts, and nothing of that path is
+        stored. But if it has also stopped another call, that must stand: a replay gives up both.
         """
         attempt, journal = self._attempt, self._attempt.journal
         paths = {each.record["path"] for each in pending if "interrupted" in each.record}
-        if all(journal.interrupted(path) or not journal.done(path) for path in paths):
+        overtaken = {path for path in paths if journal.done(path) and not journal.interrupted(path)}
+        if not overtaken:
             return False
+        if not self._can_take_back(overtaken, paths):
+            self._discard(lambda record: "interrupted" in record and record["path"] in overtaken)
+            return True
         attempt.restart()
         attempt.replay.trace.forget_give_ups(paths)
         self._discard(lambda record: not record.keys() & _STEP_OUTCOMES)
         return True
+
+    def _can_take_back(self, overtaken: set[str], given_up: set[str]) -> bool:
+        attempt = self._attempt
+        if attempt.lease.job["confirm_start"]:  # it has no replay
+            return False
+        # A cleanup has to learn of the results, and a wait may be awaited again.
+        steps = all(attempt.journal.calls[path].get("type") == "step" for path in overtaken)
+        repeatable = steps and attempt.replay.traced and not attempt.cancellation.requested
+        return overtaken == given_up or not repeatable
 
     def _discard(self, unwanted: Callable[[Message], bool]) -> None:
         queue, self._queue = self._queue, deque()
@@ -269,7 +283,7 @@ class Advancer:
         for call in status["resolved"]:
             journal.merge(call)
         if batch and "interrupted" in batch[0].record:
-            self._restart_if_overtaken(batch)
+            self._handle_overtaken(batch)
         resolved = {call["path"] for call in status["resolved"]}
         for waiter in self.waiters:
             failed = waiter.fail_fast and any(journal.failed(w["path"]) for w in waiter.waits)

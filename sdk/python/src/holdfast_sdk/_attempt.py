@@ -83,7 +83,6 @@ class Attempt:
         self.ending = Message()
         """The status with which it did so."""
         self.overlapped = False
-        self.open_cleanups = 0
         self.progress_reports = 0
         self._verdict: Message | None = None
         """How the attempt ends, whatever the handler does from now on."""
@@ -210,11 +209,18 @@ class Attempt:
                 await joined
             except asyncio.CancelledError as error:
                 canceled = error
-                if frame.call and frame.task:  # a thread's result would still count
-                    frame.call.give_up_early()
-                self.interrupt(frame)
+                if frame.call:
+                    frame.call.give_up_early(frame)
+                if not self.cancellation.spares(frame):
+                    self.interrupt(frame)
             self.tasks.joins.remove(joined)
         return canceled
+
+    def notice_canceled_steps(self) -> None:
+        """Gives up the steps that were canceled so recently that their tasks do not know yet."""
+        for frame in self._running:
+            if frame.call and frame.joined and frame.joined.cancelled():
+                frame.call.give_up_early(frame)
 
     def _finish(self, frame: Frame, task: "asyncio.Task[None]") -> None:
         self._running.remove(frame)
@@ -333,7 +339,11 @@ class Attempt:
                 waiter.over.cancel()
         for frame in self._running:
             # Steps in flight may finish after the function that started them has returned.
-            if frame.caller and self.interrupter(frame.caller):
+            if (
+                frame.caller
+                and self.interrupter(frame.caller)
+                and not self.cancellation.spares(frame)
+            ):
                 frame.interrupt()
 
     def interrupter(self, where: Position) -> Frame | None:

@@ -9,12 +9,12 @@ from typing_extensions import Self
 
 from ._advance import Waiter
 from ._attempt import Attempt
+from ._branches import Audience
 from ._errors import InterruptedStepError, StepError
 from ._foreign_calls import identify
-from ._frames import Position
+from ._frames import Frame, Position
 from ._io import now
-from ._journal import child_path, is_interruption
-from ._tasks import Audience
+from ._journal import child_path, end_path, is_interruption
 from ._values import Large, Message, decode
 
 
@@ -50,7 +50,8 @@ def _reach(attempt: Attempt, where: Position, path: str, call_type: str) -> None
     # A deploy may add a version marker in the middle of a replay.
     known = path in journal.calls or call_type == "version"
     starts = not (journal.done(path) if call_type == "step" else known)
-    attempt.output.note_call(where.frame, path, starts)
+    # A strict replay that holds the call may diverge, and must then have written nothing.
+    attempt.output.note_call(where.frame, path, starts and not attempt.replay.holder(where))
     if path not in journal.calls:
         attempt.suspension.note_new_call(path)
     elif (recorded := journal.calls[path].get("type", call_type)) != call_type:
@@ -97,8 +98,8 @@ class Call:
         self.withheld_since: float | None = None
         self.withheld_for = 0
         """The position of the missing event that it has last waited for."""
-        self.audience = Audience()
-        """Who was waiting for it when it was first withheld."""
+        self.audience: Audience | None = None
+        """Who was waiting for its recorded outcome when that was queued."""
         self.budget: float | None = None
         """How long the instant mode waits for the handler to give it up again."""
         self.due_since: float | None = None
@@ -124,12 +125,6 @@ class Call:
         recorded: int = self.attempt.journal.calls.get(self.path, {}).get("took_ms", 0)
         return max(recorded, self.where.frame.order.took_ms(self.path)) / 1000
 
-    def note_withheld(self, missing: int) -> None:
-        self.withheld_for = missing
-        if self.withheld_since is None:
-            self.withheld_since = now()
-            self.audience = self.attempt.tasks.audience(self.task)
-
     def __enter__(self) -> Self:
         attempt, frame = self.attempt, self.where.frame
         if asyncio.get_running_loop() is not attempt.loop:
@@ -152,10 +147,15 @@ class Call:
         if frame.quiet and not frame.calls:
             frame.quiet.set()
 
-    def give_up_early(self) -> None:
-        """Precedes the unwinding of a step's function, which a gather does not wait for."""
-        if not self.attempt.obstacle(self.where):  # a canceled job may have to enter it again
+    def give_up_early(self, function: Frame) -> None:
+        """Precedes the end of a step's function, which whoever has canceled it may not wait for."""
+        if self.attempt.obstacle(self.where):  # a canceled job may have to enter it again
+            return
+        if function.task:
             self._give_up()
+        else:  # a thread's result would still count, so only its start is ruled out
+            frame = self.where.frame
+            frame.unnoted.append(frame.event("gave_up", end_path(self.path)))
 
     def _give_up(self) -> None:
         attempt, where, frame = self.attempt, self.where, self.where.frame
@@ -227,6 +227,8 @@ class Call:
         self, entry: Message, downloads: "dict[str, asyncio.Future[Large | None]]"
     ) -> dict[str, Any]:
         attempt, where = self.attempt, self.where
+        if self.was_done:
+            self.audience = attempt.tasks.branches.audience(self.task)
         try:
             await attempt.ordering.turn(self, entry, downloads.values())
         except asyncio.CancelledError:

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import math
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
 from ._frames import Frame, Position
@@ -51,6 +53,28 @@ class Cancellation:
     def reaches(self, where: Position) -> bool:
         """Reports whether it prevents new calls at a position, even if it is still withheld."""
         return self._attempt.lease.cancel_reason is not None and where.cleanup is None
+
+    def spares(self, step: Frame) -> bool:
+        """Reports whether a step must not be interrupted, because it is already cleaning up."""
+        attempt, caller = self._attempt, step.caller
+        if not step.open_cleanups or caller is None or self.reason is None:
+            return False
+        return self.reaches(caller) and attempt.lease.trusted() and not attempt.halted
+
+    @contextmanager
+    def cleanup(self, frame: Frame) -> Iterator[None]:
+        """Surrounds a cleanup block, on any thread."""
+        attempt = self._attempt
+        for each in frame.chain():
+            each.open_cleanups += 1
+        try:
+            yield
+        finally:
+            spared = self.spares(frame)
+            for each in frame.chain():
+                each.open_cleanups -= 1
+            if spared and not frame.told:  # it may keep working
+                attempt.loop.call_soon_threadsafe(attempt.stop_obstructed)
 
     def notice(self, from_start: bool = False) -> None:
         if self.requested and not self._noticed:
@@ -130,7 +154,7 @@ class Cancellation:
                 break
             await asyncio.sleep(_DELIVERY_CHECK_SECONDS)
         # Canceling from the top unwinds task groups, which ignore a canceled member.
-        if not self._task_canceled and not attempt.open_cleanups:
+        if not self._task_canceled and not self._root.open_cleanups:
             self._task_canceled = True
             self._root.cancel_task()
             await attempt.tasks.settle()
@@ -141,7 +165,7 @@ class Cancellation:
         attempt = self._attempt
         while self.requested and not attempt.halted:
             await attempt.tasks.settle()
-            if not attempt.open_cleanups and not self._root.calls:
+            if not self._root.open_cleanups and not self._root.calls:
                 return
             with attempt.tasks.parked(asyncio.current_task(), attempt.loop.create_future()):
                 await asyncio.sleep(_CLEANUP_CHECK_SECONDS)

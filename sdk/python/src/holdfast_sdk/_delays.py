@@ -16,7 +16,7 @@ class Delays:
     grace: float = 0.5
     """How long after the latest call a job is suspended, if a branch may still be running."""
     patience: float = 10
-    """Replaces the grace if a late call cannot wake the job, or would repeat a step."""
+    """Replaces the grace if a late call cannot wake the job, would repeat a step, or has come."""
     chaos: float = 0
     """The longest random delay of a recorded outcome."""
 

@@ -8,6 +8,7 @@ from collections.abc import Iterable
 from ._values import Message
 
 _MAX_PATH_BYTES = 960
+END = "work.end"
 NAME = re.compile(r"[^\x00-\x1f\x7f-\x9f\ud800-\udfff]+")
 
 
@@ -31,6 +32,11 @@ def group_path(scope: str, kind: str, members: Iterable[str]) -> str:
 def await_path(path: str, number: int) -> str:
     """Returns the path of a wait whose predecessors were interrupted."""
     return path if number == 1 else f"{path}/work.await {number}"
+
+
+def end_path(step: str) -> str:
+    """Returns the path that stands for the end of a step's function, or of the handler."""
+    return _join(step, END)
 
 
 def _join(scope: str, name: str) -> str:

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 from ._frames import Frame, Position
 from ._io import now
+from ._journal import end_path
 from ._trace import Event, EventType, Order, Trace, name_of
 
 if TYPE_CHECKING:
@@ -77,7 +78,7 @@ class Replay:
             attempt.kind.absent.discard(name_of(path))
         if frame.order.knows(path):
             attempt.restarts.check_overtaking(frame, path)
-            attempt.tasks.vouch()
+            attempt.tasks.branches.note_recorded_call()
             return True
         if frame.order.replays and self.is_new(frame, path):
             attempt.restarts.check_departure(frame)
@@ -98,12 +99,17 @@ class Replay:
             self.note(frame, "waived", path)
         return dawdled
 
-    def start_is_unstored(self, call: Call) -> bool:
-        """Reports whether a step may be one of several paths, and a replay could not tell which."""
-        if not self.strict or not (call.dawdled or self.trace.branches()):
-            return False
-        called = self.trace.find("called", call.where.frame.path, call.path)
-        return called is not None and called >= self.trace.stored
+    def events_before_start(self, call: Call) -> int:
+        """Returns how many events must be stored before a step starts.
+
+        If it is one of several paths, a replay could otherwise not tell which.
+        """
+        trace = self.trace
+        branches = self.strict and (call.dawdled or trace.last_overlapped)
+        if not branches and trace.last_gave_up < trace.stored:
+            return 0
+        called = trace.find("called", call.where.frame.path, call.path)
+        return max(-1 if called is None else called, trace.last_gave_up) + 1
 
     def note_outcome(self, call: Call) -> None:
         frame = call.where.frame
@@ -129,6 +135,12 @@ class Replay:
         """Reports whether an older worker has recorded the outcome."""
         order = call.where.frame.order
         return call.was_done and not order.knows(call.origin) and not order.knows(call.path)
+
+    def was_canceled(self, call: Call) -> bool:
+        """Reports whether an earlier run has canceled a step that this one has not started."""
+        frame, paths = call.where.frame, (call.path, end_path(call.path))
+        given_up = any(frame.order.earlier("gave_up", path) is not None for path in paths)
+        return given_up and call.path not in frame.started
 
     def missing(self, frame: Frame) -> int | None:
         """Returns the position of the first event that a function has yet to repeat."""

@@ -19,6 +19,8 @@ PATIENCE_MS = 60_000
 _MAX_STRIKES = 3
 # A cancellation this soon after an outcome may be the handler's reaction to it.
 _REACTION_SECONDS = 0.1
+# How much later than in the first run even a paced outcome arrives.
+_SLACK_SECONDS = 0.05
 
 
 class Mode(enum.IntEnum):
@@ -44,7 +46,7 @@ class Restarts:
         and may decide a race.
         """
         self.hurries_all = False
-        """That was not enough, so a lenient function withholds no outcome longer than it took."""
+        """That was not enough, so no outcome is withheld for longer than its call took."""
         self.begin_run()
 
     def begin_run(self) -> None:
@@ -57,18 +59,17 @@ class Restarts:
     def note_delivery(self, call: Call, given_up: bool) -> None:
         """Notes how an outcome was replayed, and whether the first run has given it up."""
         frame = call.where.frame
+        if self._is_deserted(call):
+            self._strike(call)
+            self.after_strike(frame)
         # Nothing is missing after an outcome at the end of the trace.
-        if call.withheld_since and frame.order.place(call.path) < frame.order.end:
-            if self._is_deserted(call):
-                self._strike(call)
-                self.after_strike(frame)
-            if self._is_overheld(call):
-                self._overheld.append(call)
+        if self._is_overheld(call) and frame.order.place(call.path) < frame.order.end:
+            self._overheld.append(call)
         if not given_up:
-            self._attempt.tasks.vouch()
+            self._attempt.tasks.branches.vouch()
         elif self.mode is Mode.INSTANT:
             self._instant = True
-            self._attempt.tasks.doubt(frame)
+            self._attempt.tasks.branches.doubt(self._attempt.tasks.of(frame))
 
     def _is_overheld(self, call: Call) -> bool:
         order = call.where.frame.order
@@ -82,19 +83,20 @@ class Restarts:
         return now() - call.withheld_since > call.took
 
     def _is_deserted(self, call: Call) -> bool:
-        """Reports whether a timeout has won against a withheld outcome, without canceling it."""
+        """Reports whether a timeout has won against a recorded outcome, without canceling it."""
         attempt, order = self._attempt, call.where.frame.order
-        if not self._possible or call.withheld_since is None or attempt.obstacle(call.where):
+        if not self._possible or not call.audience or order.earlier("received", call.path) is None:
             return False
-        if order.earlier("received", call.path) is None:
+        if self._strikes >= _MAX_STRIKES and call.withheld_since is None:
+            return False  # it is only a sign, and withholding is not the cause
+        late = now() - call.began > call.took + _SLACK_SECONDS
+        if not late and not any(each.task is call.task for each in self._overheld):
             return False
-        if not attempt.tasks.deserted(call.audience, min(now(), call.withheld_since + call.took)):
-            return False
-        return self._is_overheld(call) or any(each.task is call.task for each in self._overheld)
+        return attempt.tasks.branches.deserted(call.audience) and not attempt.obstacle(call.where)
 
-    def _withheld_before(self, frame: Frame, position: int) -> list[Call]:
-        calls = (call for call in self._attempt.ordering.calls() if call.withheld_since)
-        return [c for c in calls if c.where.frame is frame and frame.order.place(c.path) < position]
+    def _undelivered(self, frame: Frame, before: int) -> list[Call]:
+        calls = (call for call in self._attempt.ordering.calls() if call.where.frame is frame)
+        return [call for call in calls if frame.order.place(call.path) < before]
 
     # Timeouts that only the replay has had.
 
@@ -123,6 +125,7 @@ class Restarts:
 
     def _strike(self, call: Call) -> None:
         frame = call.where.frame
+        self._attempt.transfers.retain |= self._attempt.ordering.stalled
         if self._strikes == _MAX_STRIKES - 1 and call.withheld_since and not frame.struck:
             self._waive_for(call)
         if frame.struck is None or call.withheld_since:
@@ -155,15 +158,13 @@ class Restarts:
         called, missing = frame.order.earlier("called", path), self._replay.missing(frame)
         if called is None or missing is None or missing >= called:
             return
-        tasks, overtaken = self._attempt.tasks, self._withheld_before(frame, called)
+        overtaken = self._undelivered(frame, called)
         self._strike_deserted(frame, overtaken)
-        if self._has_paced or self._attempt.halted:
+        if self._has_paced:
             return
-        # A timeout around a poll or an event leaves no sign, so a suspicion costs one paced run.
-        # The calls of other branches say nothing, but threads cannot be told apart.
-        threaded, current = tasks.threaded and self._replay.strict, asyncio.current_task()
+        # A timeout around a poll, an event or a thread leaves no sign. A suspicion costs one run.
         for call in filter(self._is_overheld, overtaken):
-            if threaded or any(each is current for each in tasks.lineage(call.task)):
+            if self._attempt.tasks.branches.may_await(call.task):
                 self._hurry(call)
                 self._restart(Mode.PACED)
 
@@ -207,9 +208,9 @@ class Restarts:
         self.after_strike(frame)
         missing = self._replay.missing(frame) is not None
         if missing:
-            self._strike_deserted(frame, self._withheld_before(frame, frame.order.end))
+            self._strike_deserted(frame, self._undelivered(frame, frame.order.end))
         # An error does not stop the other branches that the timeout has canceled in the first run.
-        if self._instant and (missing or attempt.tasks.doubted()):
+        if self._instant and (missing or attempt.tasks.branches.doubted()):
             self._restart(Mode.WITHHOLDING)
         elif missing and not self._has_paced and self._has_overheld():
             self._hurry_branch(asyncio.current_task())

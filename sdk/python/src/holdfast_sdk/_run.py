@@ -101,7 +101,9 @@ class BaseRun:
             attempt.abort(where, "output_refused", f"cannot store the progress: {error}")
 
         def record() -> None:
-            if not self._root.frame.finished:
+            # A strict replay has reported this before, unless it is about to diverge.
+            repeated = not where.frame.caller and attempt.replay.holder(where)
+            if not self._root.frame.finished and not repeated:
                 attempt.progress_reports += 1
                 number = attempt.progress_reports
                 attempt.advancer.record({"progress": data, "progress_number": number})
@@ -136,12 +138,11 @@ class BaseRun:
     def cleanup(self) -> Iterator[None]:
         """Lets the calls in the block proceed although the job is canceled."""
         where = self._where
-        self._attempt.open_cleanups += 1
-        try:
-            with at(where._replace(cleanup=where.frame)):
-                yield
-        finally:
-            self._attempt.open_cleanups -= 1
+        with (
+            self._attempt.cancellation.cleanup(where.frame),
+            at(where._replace(cleanup=where.frame)),
+        ):
+            yield
 
 
 class Run(BaseRun):

@@ -111,16 +111,23 @@ def _may_clean_up(call: Call, path: str) -> bool:
 async def _prepare(call: Call, path: str) -> bool:
     """Waits until the function may run. Returns False if the step is done by then."""
     attempt, where, advancer = call.attempt, call.where, call.attempt.advancer
+    if where.frame.order.replays and attempt.replay.was_canceled(call):
+        await attempt.ordering.wait(
+            attempt.ordering.gate(lambda: attempt.withholding.start_withheld_until(call))
+        )
+    if where.frame.calls > 1:  # it may be the reaction to a cancellation that is on its way
+        await attempt.tasks.settle()
     await attempt.proceed(where, to_step=True)
     if attempt.journal.calls.get(path, {}).get("retries"):
         await advancer.wait(Waiter(where, [{"path": path}]))
         if attempt.journal.done(path):
             return False
         await attempt.proceed(where, to_step=True)
+    events = attempt.replay.events_before_start(call)
     if not advancer.flushed:
         await advancer.flush()
         await attempt.proceed(where, to_step=True)
-    while attempt.replay.start_is_unstored(call):
+    while attempt.replay.trace.stored < events:
         advancer.store_trace()
         await advancer.flush()
         await attempt.proceed(where, to_step=True)

@@ -11,10 +11,9 @@ from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from types import FrameType
 from typing import Any
-from weakref import WeakKeyDictionary
 
+from ._branches import Branches
 from ._frames import Frame, position
-from ._io import now
 
 # An outcome takes about two iterations of the event loop to pass each gather or task group.
 _SETTLE_ITERATIONS = 10
@@ -27,9 +26,6 @@ _JOINS = {
     "anyio._backends._asyncio": ("__aexit__",),
 }
 
-Audience = dict["asyncio.Task[Any]", set[str]]
-"""Who waits for each task of a branch: the names of its callbacks."""
-
 
 class Tasks:
     """The tasks of one attempt."""
@@ -37,10 +33,7 @@ class Tasks:
     def __init__(self) -> None:
         self._frames: dict[asyncio.Task[Any], Frame] = {}
         self._parked: dict[asyncio.Task[Any] | None, asyncio.Future[Any]] = {}
-        self._creators: WeakKeyDictionary[asyncio.Task[Any], asyncio.Task[Any] | None]
-        self._creators = WeakKeyDictionary()
-        self._doubted: set[asyncio.Task[Any] | None] = set()
-        self._vouched_at: WeakKeyDictionary[asyncio.Task[Any], float] = WeakKeyDictionary()
+        self.branches = Branches()
         self.joins: set[asyncio.Future[None]] = set()
         """The futures with which tasks wait for the functions of their steps."""
         self._known_threads: set[threading.Thread] | None = None
@@ -49,58 +42,15 @@ class Tasks:
         creator = asyncio.current_task(task.get_loop())
         self._frames[task] = frame
         if creator and self._frames.get(creator) is frame:
-            self._creators[task] = creator
-            if creator in self._doubted:
-                self._doubted.add(task)
-        task.add_done_callback(self._remove)
+            self.branches.add(task, creator)
+        task.add_done_callback(self._frames.pop)
 
-    def _remove(self, task: "asyncio.Task[Any]") -> None:
-        del self._frames[task]
-        if task in self._vouched_at and (creator := self._creators.get(task)):
-            self._vouched_at[creator] = now()
-
-    def lineage(self, task: "asyncio.Task[Any] | None") -> "Iterator[asyncio.Task[Any]]":
-        """Yields a task, and then those of its function that led to it."""
-        while task:
-            yield task
-            task = self._creators.get(task)
-
-    def doubt(self, frame: Frame) -> None:
-        """Marks the branches of a function, which a timeout may have canceled in the first run."""
-        self._doubted.update(task for task, owner in self._frames.items() if owner is frame)
-
-    def doubted(self) -> bool:
-        return asyncio.current_task() in self._doubted
-
-    def vouch(self) -> None:
-        """Notes that the current task, and so those that led to it, proceeded in the first run."""
-        for task in self.lineage(asyncio.current_task()):
-            self._doubted.discard(task)
-            self._vouched_at[task] = now()
-
-    def audience(self, branch: "asyncio.Task[Any] | None") -> Audience:
-        return {task: _callbacks_of(task) for task in self.lineage(branch)}
-
-    def deserted(self, audience: Audience, since: float) -> bool:
-        """Reports whether a task has stopped waiting for a branch, and no recorded event says why.
-
-        That is all that shows of a timeout which does not cancel, as with `shield` or `wait`.
-        """
-        for task, callbacks in audience.items():
-            if task.done() or callbacks <= _callbacks_of(task):
-                continue
-            creator = self._creators.get(task)
-            if creator and self._vouched_at.get(creator, 0) < since:
-                return True
-        return False
+    def of(self, frame: Frame) -> "Iterator[asyncio.Task[Any]]":
+        return (task for task, owner in self._frames.items() if owner is frame)
 
     def watch_threads(self) -> None:
         """Makes the threads that start from now on count as branches of the handler."""
         self._known_threads = set(threading.enumerate())
-
-    @property
-    def threaded(self) -> bool:
-        return self._known_threads is not None
 
     @property
     def concurrent(self) -> bool:
@@ -166,11 +116,6 @@ class Tasks:
         """Lets the tasks that are ready run."""
         for _ in range(_SETTLE_ITERATIONS if self.concurrent else 1):
             await asyncio.sleep(0)
-
-
-def _callbacks_of(task: "asyncio.Task[Any]") -> set[str]:
-    callbacks = getattr(task, "_callbacks", None) or ()
-    return {getattr(callback, "__qualname__", "") for callback, _ in callbacks}
 
 
 def _innermost_frame(task: "asyncio.Task[Any]") -> FrameType | None:

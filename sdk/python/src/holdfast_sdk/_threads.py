@@ -66,6 +66,7 @@ def on_loop(loop: asyncio.AbstractEventLoop, tasks: Tasks, call: Callable[[], Aw
 
     async def relay() -> None:
         _inbox.set(inbox)
+        tasks.branches.note_relay(owner)
         try:
             with tasks.parked(owner, loop.create_future()):
                 outcome[:] = await call(), None

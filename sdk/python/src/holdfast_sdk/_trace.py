@@ -9,6 +9,7 @@ from collections.abc import Container, Iterator
 from itertools import takewhile
 from typing import Literal, NamedTuple, get_args
 
+from ._journal import END, end_path
 from ._values import Message
 
 EventType = Literal["called", "received", "gave_up", "waived", "canceled", "retried"]
@@ -85,9 +86,16 @@ class Trace:
         return self._positions.get((type, step, path))
 
     def forget_give_ups(self, paths: Container[str]) -> None:
-        """Forgets the unstored events from the first `gave_up` of one of these paths on."""
+        """Forgets the unstored events from the first `gave_up` of one of these paths on.
+
+        It retains that their functions were canceled, so that none starts again without need.
+        """
         kept, unstored = self.events[: self.stored], self.events[self.stored :]
         kept += takewhile(lambda e: e.type != "gave_up" or e.path not in paths, unstored)
+        for event in self.events[len(kept) :]:
+            step = event.path.removesuffix(f"/{END}")
+            if event.type == "gave_up" and (step in paths or step != event.path):
+                kept.append(event._replace(path=end_path(step)))
         self.events = []
         self._clear_index()
         for event in kept:
@@ -102,10 +110,6 @@ class Trace:
                 break
             messages.append(event.message())
         return messages
-
-    def branches(self) -> bool:
-        """Reports whether the stored outcomes alone may not determine a replay's next call."""
-        return bool(self.last_overlapped) or self.last_gave_up >= self.stored
 
 
 class Order:

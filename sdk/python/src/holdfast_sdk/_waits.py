@@ -56,6 +56,8 @@ class Future(Generic[T_co]):
         if attempt.obstacle(where) or attempt.cancellation.reaches(where):
             give_up(attempt, where, path)  # awaiting it raises the CancelledError
             return
+        if where.frame.calls and self._kind == "child":
+            attempt.notice_canceled_steps()
         attempt.carry_on(where.frame)
         if self._kind == "child":
             self._spawned = True

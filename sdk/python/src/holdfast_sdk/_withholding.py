@@ -24,12 +24,24 @@ class Withholding:
         longest = math.inf if attempt.replay.strict else attempt.delays.expiry
         self._budget = min(longest, attempt.timeout / 2)
         """How long it may still wait for timeouts in the instant mode."""
-        self._expiry = min(attempt.delays.expiry, attempt.timeout / 8)
+        self.expiry = min(attempt.delays.expiry, attempt.timeout / 8)
+        """The replay timeout."""
         self._spent_until = 0.0
 
     def held_until(self, where: Position) -> float | None:
         """Applies to a new call."""
         while not self._attempt.obstacle(where) and (frame := self._replay.holder(where)):
+            if until := self._await_missing(frame, frame.order.end):
+                return until
+        return None
+
+    def start_withheld_until(self, call: Call) -> float | None:
+        """Applies to a step that an earlier run has canceled, and that has no outcome.
+
+        If the function has acted on that, it cancels the step again before nothing is missing.
+        """
+        frame = call.where.frame
+        while not self._attempt.obstacle(call.where) and self._replay.missing(frame) is not None:
             if until := self._await_missing(frame, frame.order.end):
                 return until
         return None
@@ -49,7 +61,8 @@ class Withholding:
             if now() >= limit:
                 return self._await_give_up(call)
             if until := self._await_missing(frame, place):
-                call.note_withheld(missing)
+                call.withheld_since = call.withheld_since or now()
+                call.withheld_for = missing
                 return min(until, limit)
         return None
 
@@ -58,13 +71,13 @@ class Withholding:
         frame, order, restarts = call.where.frame, call.where.frame.order, self._attempt.restarts
         if missing >= restarts.hurried.get(call.path, math.inf):
             return 0
+        if restarts.hurries_all and order.earlier("received", call.path) is not None:
+            return call.began + call.took
         if self._replay.strictly(frame, missing):
             return math.inf
         overlapped = order.overlapped(call.path, call.origin, call.overlapped)
         if self._replay.is_untraced(call) or not overlapped:
             return 0
-        if restarts.hurries_all and order.earlier("received", call.path) is not None:
-            return call.began + call.took
         if not order.is_early(call.path):
             return math.inf
         frame.early_since = frame.early_since or now()
@@ -92,7 +105,7 @@ class Withholding:
         """Returns for how many seconds the replay waits for an event."""
         order = frame.order
         ms = min(order[position].at_ms, PATIENCE_MS + order.since_previous_ms(position))
-        return ms / 1000 + self._expiry
+        return ms / 1000 + self.expiry
 
     def _await_give_up(self, call: Call) -> float | None:
         if (position := self._replay.give_up_of(call)) is None:
@@ -102,7 +115,7 @@ class Withholding:
         if call.budget is None and attempt.restarts.mode is Mode.INSTANT:
             call.budget = self._budget if lasted <= self._budget else 0
         call.due_since = call.due_since or now()
-        allowance = max(self._allowance(frame, position), lasted + self._expiry)
+        allowance = max(self._allowance(frame, position), lasted + self.expiry)
         spent = math.inf if call.budget is None else call.began + call.budget
         until = min(call.due_since + allowance, spent, frame.replay_deadline)
         if now() < until:

@@ -19,10 +19,10 @@ from ._errors import ClusterError, truncate
 from ._io import log
 from ._kinds import Kind
 from ._leases import Lease, Leases
+from ._leftovers import Leftovers
 from ._middleware import Operation, note_failure
 from ._output_sender import OutputSender
 from ._run import Run
-from ._suspension import Leftovers
 from ._sync_run import SyncRun
 from ._tasks import track_tasks
 from ._transport import TRANSIENT
@@ -181,7 +181,7 @@ class Worker:
 
     def _start(self, leases: list[Lease]) -> None:
         for lease in leases:
-            self._leftovers.stop(lease.job_id)
+            self._leftovers.forget(lease.job_id)
             attempt = Attempt(
                 lease,
                 self._transport,

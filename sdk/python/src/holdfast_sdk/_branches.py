@@ -1,0 +1,112 @@
+"""Which task has started which, and who waits for it.
+
+asyncio does not say that a timeout has fired, or what it was meant for. These are the signs of one.
+They only ever restart a handler, and never choose its path.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterable, Iterator
+from typing import Any, NamedTuple, TypeAlias
+from weakref import WeakKeyDictionary, WeakSet
+
+from ._io import now
+
+Task: TypeAlias = "asyncio.Task[Any]"
+
+
+class _Origin(NamedTuple):
+    creator: Task
+    created_at: float
+
+
+class Audience(NamedTuple):
+    """Who was waiting for a branch at some time."""
+
+    at: float
+    callbacks: dict[Task, set[str]]
+    """The names of the callbacks of its task, and of those that led to it."""
+
+
+class Branches:
+    def __init__(self) -> None:
+        self._origins: WeakKeyDictionary[Task, _Origin] = WeakKeyDictionary()
+        self._doubted: set[Task | None] = set()
+        self._followed_at: WeakKeyDictionary[Task, float] = WeakKeyDictionary()
+        """When each task was last seen to follow the record."""
+        self._on_main_thread: WeakSet[Task] = WeakSet()
+
+    def add(self, task: Task, creator: Task) -> None:
+        self._origins[task] = _Origin(creator, now())
+        if creator in self._doubted:
+            self._doubted.add(task)
+
+    def note_relay(self, owner: Task | None) -> None:
+        """Notes that the current task makes a call for the thread that `owner` waits for."""
+        if owner and owner not in self._origins and (task := asyncio.current_task()):
+            self._on_main_thread.add(task)
+
+    def _lineage(self, task: Task | None) -> Iterator[Task]:
+        """Yields a task, and then those of its function that led to it."""
+        while task:
+            yield task
+            origin = self._origins.get(task)
+            task = origin.creator if origin else None
+
+    def may_await(self, branch: Task | None) -> bool:
+        """Reports whether the current task, or its thread, may have started a branch."""
+        current = asyncio.current_task()
+        return current in self._on_main_thread or any(t is current for t in self._lineage(branch))
+
+    # Timeouts of the first run.
+
+    def doubt(self, tasks: Iterable[Task]) -> None:
+        """Marks branches that a timeout may have canceled in the first run."""
+        self._doubted.update(tasks)
+
+    def doubted(self) -> bool:
+        return asyncio.current_task() in self._doubted
+
+    def vouch(self) -> None:
+        """Notes that the current task, and so those that led to it, proceeded in the first run."""
+        if self._doubted:
+            self._doubted.difference_update(self._lineage(asyncio.current_task()))
+
+    # Timeouts of the replay.
+
+    def note_recorded_call(self) -> None:
+        self.vouch()
+        at = now()
+        for task in self._lineage(asyncio.current_task()):
+            if task not in self._followed_at:
+                task.add_done_callback(self._note_end)
+            self._followed_at[task] = max(at, self._followed_at.get(task, 0))
+            if origin := self._origins.get(task):
+                at = origin.created_at
+
+    def _note_end(self, task: Task) -> None:
+        """A branch with recorded calls has ended, which may rightly decide its creator's race."""
+        if origin := self._origins.get(task):
+            self._followed_at[origin.creator] = now()
+
+    def audience(self, branch: Task | None) -> Audience:
+        return Audience(now(), {task: _callbacks_of(task) for task in self._lineage(branch)})
+
+    def deserted(self, audience: Audience) -> bool:
+        """Reports whether a task has stopped waiting for a branch, and the record does not say why.
+
+        That is all that shows of a timeout which does not cancel, as with `shield` or `wait`.
+        """
+        for task, callbacks in audience.callbacks.items():
+            if task.done() or callbacks <= _callbacks_of(task):
+                continue
+            origin = self._origins.get(task)
+            if origin and self._followed_at.get(origin.creator, 0) < audience.at:
+                return True
+        return False
+
+
+def _callbacks_of(task: Task) -> set[str]:
+    callbacks = getattr(task, "_callbacks", None) or ()
+    return {getattr(callback, "__qualname__", "") for callback, _ in callbacks}

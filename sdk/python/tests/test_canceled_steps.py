@@ -1,0 +1,207 @@
+"""Steps that the handler has canceled, and that may still be running when it carries on."""
+
+import asyncio
+import contextlib
+import threading
+
+import pytest
+from support import both_modes, cli, crash, forever, needs_311
+
+from holdfast_sdk import JobFailedError, PermanentError, Snooze
+
+
+class Upload:
+    """A step that ignores a cancellation until it is told to fail."""
+
+    def __init__(self):
+        self.starts = 0
+        self.started, self.over = threading.Event(), threading.Event()
+
+    def thread(self):
+        self.starts += 1
+        self.started.set()
+        self.over.wait(20)
+        if self.starts == 1:
+            raise ConnectionError
+
+    async def coroutine(self):
+        self.starts += 1
+        self.started.set()
+        try:
+            await forever()
+        finally:
+            await asyncio.to_thread(self.over.wait, 20)
+
+
+async def directly(call):
+    await call
+
+
+async def in_gather(call):
+    await asyncio.gather(call, forever())
+
+
+async def in_wait_for(call):
+    await asyncio.wait_for(call, 60)
+
+
+@both_modes
+@pytest.mark.parametrize("function", ["thread", "coroutine"])
+@pytest.mark.parametrize(
+    ("form", "reaction"), [(directly, "child"), (in_gather, "step"), (in_wait_for, "step")]
+)
+def test_a_step_that_is_still_running_at_a_crash_does_not_start_again(
+    app, kind, result, version, function, form, reaction
+):
+    upload, child = Upload(), app.job(f"{kind}-child")(lambda run, _: None)
+
+    async def crash_once(run):
+        if run.attempt == 1:
+            crash(run)
+            upload.over.set()
+
+    @app.job(kind, version=version)
+    async def job(run, _):
+        uploading = asyncio.create_task(form(run.step("upload", getattr(upload, function))))
+        await run.step("check", upload.started.wait)
+        await asyncio.sleep(0.01)
+        uploading.cancel()
+        if reaction == "child":
+            await run.child_id(run.spawn("refund", child, None))
+            await crash_once(run)
+        else:
+            await run.step("refund", crash_once, run)
+
+    result(job)
+    assert upload.starts == 1
+
+
+@both_modes
+def test_a_canceled_thread_starts_again_when_the_handler_is_retried(app, kind, result, version):
+    upload = Upload()
+
+    @app.job(kind, version=version)
+    async def job(run, _):
+        uploading = asyncio.create_task(run.step("upload", upload.thread))
+        await run.step("check", upload.started.wait)
+        if run.attempt == 1:
+            uploading.cancel()
+        await run.step("unrelated", upload.over.set)
+        await asyncio.wait([uploading])
+        if uploading.cancelled():
+            raise Snooze(0.001)
+
+    result(job)
+    assert upload.starts == 2
+
+
+def test_the_result_of_a_canceled_thread_counts_although_another_branch_carries_on(
+    app, kind, result, step, effects
+):
+    started, over = threading.Event(), threading.Event()
+
+    def card():
+        started.set()
+        return over.wait(20)
+
+    @app.job(kind, version=1)
+    async def job(run, _):
+        async def pay():
+            try:
+                await run.step("card", card)
+            except asyncio.CancelledError:
+                await step(run, "wallet")
+
+        paying = asyncio.create_task(pay())
+        await run.step("check", started.wait)
+        if not over.is_set():
+            paying.cancel()
+        await step(run, "unrelated")
+        over.set()
+        await paying
+
+    result(job)
+    assert effects == ["unrelated"]
+
+
+@pytest.mark.parametrize("once", [False, True])
+def test_a_step_that_succeeds_as_it_is_canceled_does_not_revive_the_others(
+    app, kind, result, step, effects, once
+):
+    @app.job(kind, version=1)
+    async def job(run, _):
+        shipping = asyncio.Event()
+
+        async def ship():
+            effects.append("ship")
+            shipping.set()
+            await forever()
+
+        async def quick():
+            await shipping.wait()
+            asyncio.get_running_loop().call_soon(both.cancel)
+
+        both = asyncio.gather(
+            run.step("ship", ship), run.step("quick", quick), return_exceptions=True
+        )
+        with contextlib.suppress(asyncio.CancelledError):
+            await both
+        await step(run, "undo")
+
+    result(job, once=once)
+    assert effects == ["ship", "undo"]
+
+
+def test_a_job_that_runs_once_takes_its_fallback_after_a_thread(app, kind, result, step):
+    @app.job(kind)
+    async def job(run, _):
+        loop = asyncio.get_running_loop()
+
+        def card():
+            loop.call_soon_threadsafe(paying.cancel)
+
+        paying = asyncio.create_task(run.step("card", card))
+        await asyncio.wait([paying])
+        return await step(run, "wallet")
+
+    assert result(job, once=True) == "wallet"
+
+
+@needs_311
+def test_a_cancellation_with_which_the_job_has_failed_is_not_awaited_again(
+    app, cluster, kind, start, monkeypatch
+):
+    monkeypatch.setenv("HOLDFAST_REPLAY_TIMEOUT_MS", "60000")
+    repaired = threading.Event()
+
+    @app.job(kind, version=1)
+    async def job(run, _):
+        notifying, canceled = threading.Event(), threading.Event()
+
+        def pay():
+            if not repaired.is_set():
+                notifying.wait(20)
+                raise PermanentError("bank_down")
+
+        def notify():
+            notifying.set()
+            canceled.wait(20)
+
+        async def ship():
+            try:
+                if not repaired.is_set():
+                    await forever()
+            finally:
+                canceled.set()
+
+        async with asyncio.TaskGroup() as group:
+            for function in ship, pay, notify:
+                group.create_task(run.step(function.__name__, function))
+        return "done"
+
+    submitted = start(job)
+    with pytest.raises(JobFailedError, match="bank_down"):
+        app.sync.result(submitted, timeout=10)
+    repaired.set()
+    cli("--addrs", cluster.addrs[0], "job", "continue", submitted.id)
+    assert app.sync.result(submitted, timeout=10) == "done"

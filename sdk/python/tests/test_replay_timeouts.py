@@ -1,0 +1,349 @@
+"""A native timeout fires in a replay if, and only if, it has fired in the first run."""
+
+import asyncio
+import contextlib
+import time
+
+import pytest
+from support import both_modes, eventually, first, forever, needs_311, pass_time
+
+from holdfast_sdk import StepError
+from holdfast_sdk._trace import Event, Order, Trace
+
+
+async def returning_exceptions(run, step):
+    await asyncio.gather(step(run, "quick"), step(run, "slow", 5), return_exceptions=True)
+
+
+async def catching(run, step):
+    for name in ("slow", "late"):
+        with contextlib.suppress(StepError):
+            await step(run, name, 5)
+
+
+async def limited(run, step):
+    gate = asyncio.Semaphore(2)
+
+    async def one(name):
+        async with gate:
+            await step(run, name, 5)
+
+    await asyncio.gather(*map(one, ("slow", "stuck", "late")))
+
+
+async def shielded(run, step):
+    await asyncio.shield(step(run, "slow", 0.2))
+
+
+async def grouped(run, step):
+    async with asyncio.TaskGroup() as group:
+        group.create_task(step(run, "slow", 5))
+
+
+async def beside_a_sleeper(run, step):
+    async def late():
+        await asyncio.sleep(0.15)
+        await step(run, "late")
+
+    await asyncio.gather(step(run, "slow", 5), late())
+
+
+@needs_311
+@pytest.mark.parametrize("mode", ["strict", "instant"])
+@pytest.mark.parametrize(
+    "form", [returning_exceptions, catching, limited, shielded, grouped, beside_a_sleeper]
+)
+def test_a_timeout_that_has_fired_fires_again(
+    app, kind, replay_once, result, step, effects, monkeypatch, mode, form
+):
+    if mode == "instant":  # a lenient replay waits only for a timeout that is shorter than this
+        monkeypatch.setenv("HOLDFAST_REPLAY_TIMEOUT_MS", "90")
+
+    @app.job(kind, version=1 if mode == "strict" else None)
+    async def job(run, _):
+        try:
+            async with asyncio.timeout(0.1):
+                await form(run, step)
+            path = await step(run, "confirm")
+        except TimeoutError:
+            path = await step(run, "refund")
+        await replay_once(run)
+        if form is beside_a_sleeper:
+            await asyncio.sleep(0.2)
+        return path
+
+    assert result(job, attempts=1) == "refund"
+    assert not {"confirm", "late"} & set(effects)
+
+
+@needs_311
+@both_modes
+def test_a_timeout_fires_again_although_both_paths_make_the_same_calls(
+    app, kind, replay_once, result, step, version
+):
+    @app.job(kind, version=version)
+    async def job(run, _):
+        try:
+            async with asyncio.timeout(0.05):
+                await catching(run, step)
+            choice = "in time"
+        except TimeoutError:
+            choice = "late"
+        await replay_once(run)
+        return choice
+
+    assert result(job) == "late"
+
+
+@needs_311
+def test_a_strict_job_replays_a_deadline_between_steps(
+    app, kind, replay_once, result, step, effects
+):
+    confirm = app.job(f"{kind}-confirm")(lambda run, _: effects.append("confirm"))
+
+    @app.job(kind, version=1)
+    async def job(run, _):
+        try:
+            async with asyncio.timeout(0.15):
+                await step(run, "one", 0.08)
+                await asyncio.sleep(0.1)
+                await run.spawn("confirm", confirm, None)
+        except TimeoutError:
+            await step(run, "refund")
+        await replay_once(run)
+
+    result(job)
+    assert effects == ["one", "refund"]
+
+
+@needs_311
+@pytest.mark.parametrize(("blocked_runs", "attempts"), [(1, 2), (4, 3)])
+def test_a_blocked_loop_does_not_time_out_recorded_steps(
+    app, kind, replay_once, result, step, effects, blocked_runs, attempts
+):
+    runs = []
+
+    @app.job(kind)
+    async def job(run, _):
+        runs.append(run.attempt)
+        blocked = 1 < len(runs) <= 1 + blocked_runs
+        try:
+            async with asyncio.timeout(0.01 if blocked else 10):
+                steps = asyncio.gather(step(run, "card"), step(run, "stock"))
+                asyncio.get_running_loop().call_soon(time.sleep, 0.02 if blocked else 0)
+                await steps
+        except TimeoutError:
+            await step(run, "wallet")
+        await replay_once(run)
+        return run.attempt
+
+    assert (result(job, attempts=1), effects) == (attempts, ["card", "stock"])
+
+
+def test_a_timer_does_not_win_against_a_withheld_outcome(
+    app, kind, replay_once, result, step, effects
+):
+    @app.job(kind)
+    async def job(run, _):
+        async def hurried():
+            await step(run, "prepare", 0.3)
+            winner, tasks = await first(step(run, "card"), asyncio.sleep(0.15, "timer"))
+            await step(run, f"after {winner}")
+            await asyncio.wait(tasks)
+
+        async def slow():
+            await asyncio.sleep(0.25)
+            await step(run, "other", 0.15)
+
+        await asyncio.gather(hurried(), slow())
+        await replay_once(run)
+
+    result(job)
+    assert "after timer" not in effects
+
+
+def test_a_timer_does_not_choose_the_argument_of_a_recorded_call(
+    app, kind, replay_once, result, step
+):
+    runs = []
+
+    @app.job(kind, version=1)
+    async def job(run, _):
+        runs.append(run.attempt)
+
+        async def hurried():
+            winner, tasks = await first(step(run, "card", 0.02), asyncio.sleep(0.3, "timer"))
+            await step(run, "notify")
+            await asyncio.wait(tasks[:1])
+            tasks[1].cancel()
+            return winner
+
+        async def slow_once():
+            await asyncio.sleep(0.5 if len(runs) == 2 else 0)
+            await step(run, "other")
+
+        winner, _ = await asyncio.gather(hurried(), slow_once())
+        await replay_once(run)
+        return winner
+
+    assert result(job) == "card"
+
+
+@needs_311
+def test_a_removed_step_does_not_stop_a_job_with_a_short_timeout(
+    app, kind, replay_once, result, step
+):
+    @app.job(kind)
+    async def job(run, _):
+        calls = [step(run, "kept", 0.02)] + ([step(run, "removed")] if run.attempt == 1 else [])
+        async with asyncio.timeout(10 if run.attempt == 1 else 0.1):
+            await asyncio.gather(*calls)
+        await replay_once(run)
+        return run.attempt
+
+    assert result(job) == 2
+
+
+async def canceling(call, seconds):
+    await asyncio.wait_for(call, seconds)
+
+
+async def shielding(call, seconds):
+    await asyncio.wait_for(asyncio.shield(call), seconds)
+
+
+async def racing(call, seconds):
+    winner, tasks = await first(call, asyncio.sleep(seconds, "timer"))
+    tasks[1].cancel()
+    if winner == "timer":
+        raise asyncio.TimeoutError
+
+
+class SlowSibling:
+    """Steps under timeouts, beside a branch that in a replay is slower than all of those."""
+
+    def __init__(self, form, count=1, notifies=False):
+        self._form, self._count, self._notifies = form, count, notifies
+        self._took = None
+
+    async def __call__(self, run):
+        called, decided = asyncio.Event(), asyncio.Queue()
+        replays, began = self._took is not None, time.monotonic()
+
+        async def hurried(number):
+            seconds = self._took + 0.15 + 0.02 * number if replays else 60
+            try:
+                await self._form(run.step(f"card {number}", called.wait), seconds)
+                choice = "in time"
+            except asyncio.TimeoutError:
+                choice = "late"
+            decided.put_nowait(choice)
+            if self._notifies:
+                await run.step(f"notify {number}", asyncio.sleep, 0)
+            return choice
+
+        async def other():
+            called.set()
+
+        async def slow():
+            for _ in range(self._count if replays else 0):
+                await decided.get()
+            await run.step("other", other)
+
+        *choices, _ = await asyncio.gather(*map(hurried, range(self._count)), slow())
+        self._took = self._took or time.monotonic() - began
+        return set(choices)
+
+
+@pytest.mark.parametrize(
+    ("version", "form", "count", "notifies"),
+    [
+        (None, canceling, 1, True),
+        (None, shielding, 1, True),
+        (None, racing, 1, False),
+        (1, shielding, 1, False),
+        (1, canceling, 5, False),
+    ],
+)
+def test_a_slower_branch_does_not_make_a_timeout_fire(
+    app, kind, replay_once, result, caplog, version, form, count, notifies
+):
+    branches = SlowSibling(form, count, notifies)
+
+    @app.job(kind, version=version)
+    async def job(run, _):
+        choices = await branches(run)
+        await replay_once(run)
+        return list(choices)
+
+    assert result(job) == ["in time"]
+    assert "replay_timeout" not in caplog.text
+
+
+def test_a_restart_for_a_timeout_does_not_flip_another_race(app, kind, replay_once, result, step):
+    branches = SlowSibling(canceling)
+
+    @app.job(kind)
+    async def job(run, _):
+        await branches(run)
+        booked = asyncio.Event()
+
+        async def slow_afterwards():
+            await step(run, "a")
+            await asyncio.sleep(0 if run.attempt == 1 else 0.15)
+            return "a"
+
+        async def book():
+            booked.set()
+
+        winner, tasks = await first(slow_afterwards(), run.step("b", booked.wait))
+        await run.step("book", book)
+        await asyncio.gather(*tasks)
+        await replay_once(run)
+        return winner
+
+    assert result(job) == "a"
+
+
+def test_a_strict_job_diverges_if_it_does_not_cancel_a_step_again(
+    app, kind, replay_once, start, step, effects, short_expiry
+):
+    @app.job(kind, version=1)
+    async def job(run, _):
+        with contextlib.suppress(asyncio.TimeoutError):
+            await asyncio.wait_for(run.step("card", forever), 0.02 if run.attempt == 1 else 60)
+        await step(run, "notify")
+        await replay_once(run)
+
+    submitted = start(job)
+    failing = eventually(lambda: (job := app.sync.get(submitted)).error_code and job)
+    assert failing.error_code == "replay_diverged"
+    assert "did not give up 'card'" in failing.error_message
+
+
+def test_a_strict_job_does_not_repeat_a_timeout_beyond_half_of_its_attempt_timeout(
+    app, kind, replay_once, result, step
+):
+    async def card(run):
+        pass_time(run, 2000)
+        await forever()
+
+    @app.job(kind, version=1)
+    async def job(run, _):
+        try:
+            await asyncio.wait_for(run.step("card", card, run), 0.02 if run.attempt == 1 else 2000)
+        except asyncio.TimeoutError:
+            await step(run, "wallet")
+        await replay_once(run)
+        return "done"
+
+    assert result(job, attempt_timeout=3600) == "done"
+
+
+def test_a_call_that_spans_two_runs_takes_no_longer_than_in_the_second():
+    trace = Trace()
+    trace.add(Event("called", "", "child", at_ms=10))
+    second = Order(trace, "", None, ())
+    second.happen(Event("called", "", "child", at_ms=700))
+    second.happen(Event("received", "", "child", at_ms=970))
+    assert Order(trace, "", None, ()).took_ms("child") == 270
