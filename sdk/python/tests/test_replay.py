@@ -9,7 +9,7 @@ import time
 import pytest
 from support import both_modes, cli, eventually, first, pass_time, proxy, running, text_of
 
-from holdfast_sdk import Backoff, Holdfast, Snooze, StepError, SyncRun, _withholding
+from holdfast_sdk import Backoff, Holdfast, Snooze, StepError, SyncRun, _trace, _withholding
 
 REPLAY = Snooze(0.001)
 
@@ -294,6 +294,22 @@ def test_a_strict_job_stores_the_start_of_a_step_among_branches(cluster, kind):
 
         with running(app):
             assert app.sync.result(app.sync.submit(job, None), timeout=10) == [False, True]
+
+
+def test_a_trace_that_exceeds_a_request_is_stored_whole(
+    app, kind, replay_once, result, monkeypatch
+):
+    monkeypatch.setattr(_trace, "_MAX_SENT_EVENTS", 2)
+    lengths = []
+
+    @app.job(kind)
+    async def job(run, _):
+        lengths.append(len(run._attempt.replay.trace.events))
+        await asyncio.gather(*(run.sleep(name, 0) for name in "abcdef"))
+        await replay_once(run)
+
+    result(job)
+    assert lengths[-1] == 13
 
 
 def test_map_runs_every_item_in_its_scope_within_the_limit(app, kind, replay_once, result):

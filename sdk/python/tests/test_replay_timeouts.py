@@ -256,21 +256,15 @@ class SlowSibling:
 
 
 @pytest.mark.parametrize(
-    ("version", "form", "count", "notifies"),
-    [
-        (None, canceling, 1, True),
-        (None, shielding, 1, True),
-        (None, racing, 1, False),
-        (1, shielding, 1, False),
-        (1, canceling, 5, False),
-    ],
+    ("form", "count", "notifies"),
+    [(shielding, 1, True), (racing, 1, False), (canceling, 5, False)],
 )
 def test_a_slower_branch_does_not_make_a_timeout_fire(
-    app, kind, replay_once, result, caplog, version, form, count, notifies
+    app, kind, replay_once, result, caplog, form, count, notifies
 ):
     branches = SlowSibling(form, count, notifies)
 
-    @app.job(kind, version=version)
+    @app.job(kind)
     async def job(run, _):
         choices = await branches(run)
         await replay_once(run)
@@ -278,6 +272,22 @@ def test_a_slower_branch_does_not_make_a_timeout_fire(
 
     assert result(job) == ["in time"]
     assert "replay_timeout" not in caplog.text
+
+
+def test_a_strict_job_stops_if_a_slower_branch_keeps_making_a_timeout_fire(
+    app, kind, replay_once, start
+):
+    branches = SlowSibling(shielding)
+
+    @app.job(kind, version=1)
+    async def job(run, _):
+        await branches(run)
+        await replay_once(run)
+
+    submitted = start(job)
+    failing = eventually(lambda: (job := app.sync.get(submitted)).error_code and job)
+    assert failing.error_code == "replay_restarted"
+    assert "'card 0'" in failing.error_message
 
 
 def test_a_restart_for_a_timeout_does_not_flip_another_race(app, kind, replay_once, result, step):

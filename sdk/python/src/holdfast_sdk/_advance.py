@@ -156,6 +156,9 @@ class Advancer:
             return None
         for frame in attempt.frames():  # or a replay would start a canceled step again
             attempt.carry_on(frame)
+        if self._exceeds_request(len(attempt.replay.trace.events)):
+            self.store_trace()
+            return None
         return suspension.certainty()
 
     def _take(self) -> list[_Pending]:
@@ -173,7 +176,16 @@ class Advancer:
                 continue
             batch.append(self._queue.popleft())
             room -= size
+        if batch and self._exceeds_request(batch[-1].events):
+            # The records wait, or a replay would have outcomes without the calls before them.
+            self._queue.extendleft(reversed(batch))
+            return [_Pending({}, 0, batch[-1].events, asyncio.Event())]
         return batch
+
+    def _exceeds_request(self, events: int) -> bool:
+        """Reports whether the trace up to a position needs requests of its own."""
+        trace = self._attempt.replay.trace
+        return not self._attempt.halted and trace.sendable() < min(events, len(trace.events))
 
     def _handle_overtaken(self, pending: Iterable[_Pending]) -> bool:
         """Reports whether the handler gave up a call just as that got another outcome.

@@ -104,7 +104,8 @@ class Cancellation:
         if self._deadline is None:  # the cleanup needs most of its time
             share = attempt.lease.job.get("cleanup_ms", 0) / 4000
             self._deadline = now() + (share or attempt.delays.expiry)
-        return min(min(map(attempt.withholding.expiry_of, behind), default=0), self._deadline)
+        frame = next(behind, None)  # a wide job cannot afford to look at each
+        return min(attempt.withholding.expiry_of(frame), self._deadline) if frame else 0
 
     def precedes_until(self, call: Call) -> float | None:
         """Withholds an outcome that the first run got after the cancellation."""

@@ -42,8 +42,8 @@ class Restarts:
         self.hurried: dict[str, int] = {}
         """The outcomes that have lost to a timeout, and from which position on they do not wait.
 
-        Their deadline matters more than their order. The events before that position came in time,
-        and may decide a race.
+        In a lenient function their deadline matters more than their order. The events before that
+        position came in time, and may decide a race.
         """
         self.hurries_all = False
         """That was not enough, so no outcome is withheld for longer than its call took."""
@@ -181,9 +181,11 @@ class Restarts:
         self._strikes += 1
         if self._strikes > _MAX_STRIKES:
             message = f"a timeout keeps striking {call.path!r}, whose outcome is recorded"
-            attempt.fail("replay_restarted", f"{message}: is the event loop blocked?")
+            advice = "move delays and slow code into steps, in all branches"
+            attempt.fail("replay_restarted", f"{message}: {advice}")
         elif self._strikes == _MAX_STRIKES and not self._replay.strict:
             # The pacing may be at fault, which must not stop a lenient job.
+            self.hurries_all |= call.withheld_since is not None
             self.mode, self._has_paced = min(self.mode, Mode.WITHHOLDING), True
             self._restart(self.mode)
         else:

@@ -101,15 +101,19 @@ class Trace:
         for event in kept:
             self.add(event)
 
-    def unstored(self, end: int) -> list[Message]:
-        """Returns as many of the unstored events before a position as fit in a request."""
-        messages, room = [], _MAX_SENT_BYTES
-        for event in self.events[self.stored : min(end, self.stored + _MAX_SENT_EVENTS)]:
+    def sendable(self) -> int:
+        """Returns the position up to which the unstored events fit in one request."""
+        end, room = self.stored, _MAX_SENT_BYTES
+        for event in self.events[self.stored : self.stored + _MAX_SENT_EVENTS]:
             room -= len(event.step.encode()) + len(event.path.encode()) + _EVENT_OVERHEAD_BYTES
             if room < 0:
                 break
-            messages.append(event.message())
-        return messages
+            end += 1
+        return end
+
+    def unstored(self, end: int) -> list[Message]:
+        """Returns as many of the unstored events before a position as fit in a request."""
+        return [event.message() for event in self.events[self.stored : min(end, self.sendable())]]
 
 
 class Order:

@@ -69,12 +69,12 @@ class Withholding:
     def _limit(self, call: Call, missing: int) -> float:
         """Returns the time at which an outcome stops waiting for a missing event."""
         frame, order, restarts = call.where.frame, call.where.frame.order, self._attempt.restarts
+        if self._replay.strictly(frame, missing):
+            return math.inf
         if missing >= restarts.hurried.get(call.path, math.inf):
             return 0
         if restarts.hurries_all and order.earlier("received", call.path) is not None:
             return call.began + call.took
-        if self._replay.strictly(frame, missing):
-            return math.inf
         overlapped = order.overlapped(call.path, call.origin, call.overlapped)
         if self._replay.is_untraced(call) or not overlapped:
             return 0
