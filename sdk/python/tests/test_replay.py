@@ -272,6 +272,31 @@ def test_a_race_of_waits_is_won_by_the_first_to_be_ready(app, kind, start):
         assert app.sync.result(submitted, timeout=10) == 3
 
 
+@pytest.mark.parametrize("earlier", ["deadline", "rival"])
+def test_the_winner_of_a_select_races_by_its_time_of_readiness(
+    app, kind, replay_once, result, earlier
+):
+    winners = []
+
+    @app.job(kind, version=1)
+    async def job(run, _):
+        async def wait(name):
+            await timers[name]
+            return name
+
+        later = "rival" if earlier == "deadline" else "deadline"
+        timers = {earlier: run.timer(earlier, 0.001), later: run.timer(later, 0.02)}
+        await run.sleep("until both are ready", 0.03)
+        await run.select(timers["deadline"], run.signal("never", bool))
+        winner, tasks = await first(wait("deadline"), wait("rival"))
+        winners.append(winner)
+        await asyncio.wait(tasks)
+        await replay_once(run)
+
+    result(job)
+    assert winners == [earlier] * 2
+
+
 def test_a_strict_job_stores_the_start_of_a_step_among_branches(cluster, kind):
     stored = []
 

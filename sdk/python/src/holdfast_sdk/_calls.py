@@ -109,6 +109,8 @@ class Call:
         self.recordable = True
         """The journal can have an interruption at its path."""
         self.dawdled = False
+        self.races = False
+        """Its turn goes by its time of readiness, because a select has recorded it out of order."""
         self.marks = Message()
         self._latest_failure = attempt.journal.latest_failure
         self._joined_others = where.frame.calls > 0
@@ -198,6 +200,18 @@ class Call:
         await attempt.ordering.admit_wait(self)
         await attempt.proceed(self.where)
         await attempt.advancer.wait(Waiter(self.where, waits, types, fail_fast))
+
+    async def await_rivals(self) -> None:
+        """Lets the node resolve other waits, which may have been ready before this one was."""
+        attempt, frame = self.attempt, self.where.frame
+        if not attempt.tasks.concurrent or not self.was_done:
+            return
+        if attempt.replay.trace.find("received", frame.path, self.path) is not None:
+            return
+        await attempt.tasks.settle()
+        if frame.calls > 1 and not attempt.cancellation.requested:
+            self.races = True
+            await self.wait([{"path": self.path}], {})
 
     async def outcome(self, annotation: Any = Any, source: str = "") -> Any:
         """Returns the value of the call or of `source`, or raises its error, in its turn."""

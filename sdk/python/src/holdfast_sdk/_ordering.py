@@ -155,7 +155,7 @@ class Ordering:
         while self._turns and self._turns[0].come.done():
             del self._turns[0]
         for turn in self._turns:
-            if turn.come.done():
+            if turn.come.done() or (turn.call.races and self._has_earlier_rival(turn)):
                 continue
             if withheld := self._withheld_until(turn.call):
                 until = min(until, withheld)
@@ -166,6 +166,12 @@ class Ordering:
                 return math.inf
         self.busy = False
         return min(until, self._open_gates())
+
+    def _has_earlier_rival(self, turn: _Turn) -> bool:
+        rivals = (each.entry for each in self._turns if not each.come.done())
+        return any(
+            each.get("ready_ms", math.inf) < turn.entry.get("ready_ms", 0) for each in rivals
+        )
 
     def _withheld_until(self, call: Call) -> float | None:
         withholding, cancellation = self._attempt.withholding, self._attempt.cancellation

@@ -29,6 +29,8 @@ class Future(Generic[T_co]):
         self._path = path
         self._unstarted: Message | None = start
         self._held: asyncio.Future[None] | None = None
+        self._selected = False
+        """It has won a select, and has not been awaited since."""
         self._spawned = "child_id" in attempt.journal.calls.get(path, {})
         if call := attempt.journal.calls.get(path):
             wanted = start["spawn"]["job"]["kind"] if kind == "child" else None
@@ -79,6 +81,9 @@ class Future(Generic[T_co]):
         attempt.output.note_call(where.frame)
         with Call(attempt, where, path, self._path) as call:
             await _await_starts(call, [self])
+            if self._selected:
+                self._selected = False
+                await call.await_rivals()
             while not attempt.journal.done(path):
                 await call.wait([{"path": path}], _signal_types([self]))
             value: T_co = await call.outcome(self._returns)
@@ -156,7 +161,9 @@ async def select(attempt: Attempt, where: Position, futures: Sequence[Future[Any
         while not attempt.journal.done(path):
             await call.wait([{"path": path, "members": list(members)}], _signal_types(futures))
         await call.outcome()
-    return members[attempt.journal.calls[path]["winner"]]
+    winner = members[attempt.journal.calls[path]["winner"]]
+    winner._selected = attempt.replay.traced
+    return winner
 
 
 async def join(
