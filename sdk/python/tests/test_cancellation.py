@@ -6,7 +6,7 @@ import threading
 import pytest
 from support import both_modes, cli, eventually, forever, pass_time, proxy, running
 
-from holdfast_sdk import Holdfast, JobFailedError, SyncRun
+from holdfast_sdk import Holdfast, JobFailedError, Snooze, SyncRun
 from holdfast_sdk._journal import idempotency_key
 
 
@@ -104,6 +104,31 @@ def test_a_cancel_that_arrives_after_the_handler_has_failed_gets_its_cleanup(
         with running(app), pytest.raises(JobFailedError, match="cancelled"):
             app.sync.result(submitted, timeout=10)
     assert effects == ["refund"]
+
+
+@pytest.mark.parametrize("where", ["before", "after"])
+def test_a_strict_replay_that_fails_by_itself_still_cleans_up(
+    app, kind, start, step, effects, where
+):
+    failed = threading.Event()
+
+    @app.job(kind, version=1)
+    async def job(run, _):
+        try:
+            if where == "before" and run.attempt == 2:
+                raise ConnectionError
+            await step(run, "charge")
+            raise Snooze(3600)
+        finally:
+            failed.set()
+            if run.cancel_reason is not None:
+                with run.cleanup():
+                    await step(run, "refund")
+
+    submitted = start(job, cleanup_timeout=60)
+    assert failed.wait(10)
+    cancel(app, submitted)
+    assert effects == ["charge", "refund"]
 
 
 def test_a_slow_strict_replay_leaves_the_cleanup_most_of_its_time(app, kind, start, step):

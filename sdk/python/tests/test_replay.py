@@ -314,11 +314,13 @@ def test_a_strict_job_stores_the_start_of_a_step_among_branches(cluster, kind):
                 return name in stored
 
             alone = await run.step("alone", is_stored, "alone")
+            await first(asyncio.sleep(0))  # a race needs no calls that overlap
+            raced = await run.step("raced", is_stored, "raced")
             branches = await asyncio.gather(*(run.step(name, is_stored, name) for name in "ab"))
-            return alone, branches[1]
+            return alone, raced, branches[1]
 
         with running(app):
-            assert app.sync.result(app.sync.submit(job, None), timeout=10) == [False, True]
+            assert app.sync.result(app.sync.submit(job, None), timeout=10) == [False, True, True]
 
 
 def test_a_trace_that_exceeds_a_request_is_stored_whole(

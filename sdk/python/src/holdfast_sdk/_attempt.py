@@ -257,6 +257,8 @@ class Attempt:
 
     async def _conclude(self, frame: Frame) -> None:
         self.suspension.note_return(frame.path)
+        if not frame.caller and frame.error and not is_final(frame.error):
+            self.cancellation.note_failure()
         _divergence.conclude(frame)
         # Its outcome must not be recorded without its children.
         if frame.held and (frame.error is None or is_final(frame.error)):

@@ -27,6 +27,8 @@ class Cancellation:
         self._attempt, self._root = attempt, root
         self._noticed = self._from_start = False
         self._received = False
+        self._missed = False
+        """The handler has failed before it received it, so its retry has to clean up."""
         self._deadline: float | None = None
         self._canceling: asyncio.Task[None] | None = None
         self._task_canceled = False
@@ -48,7 +50,7 @@ class Cancellation:
 
     @property
     def known_to_handler(self) -> bool:
-        return self.requested and (self._from_start or self._root.told)
+        return self.requested and (self._root.told or (self._from_start and not self._missed))
 
     def reaches(self, where: Position) -> bool:
         """Reports whether it prevents new calls at a position, even if it is still withheld."""
@@ -160,6 +162,10 @@ class Cancellation:
             self._root.cancel_task()
             await attempt.tasks.settle()
         attempt.stop_obstructed()
+
+    def note_failure(self) -> None:
+        """Applies to an error of the handler that is retried."""
+        self._missed = self.withheld
 
     async def finish_cleanups(self) -> None:
         """Waits for the other branches of a canceled gather, which raises after the first."""

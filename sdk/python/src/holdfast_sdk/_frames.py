@@ -72,6 +72,8 @@ class Frame:
     began: float = 0
     active_ms: int = 0
     """The `at_ms` of its latest event."""
+    branched: bool = False
+    """It has started tasks, which may race although their calls do not overlap."""
     delivered_at: float = 0
     unnoted: list[Event] = field(default_factory=list)
     """The `gave_up` events to record if it carries on."""

@@ -104,11 +104,11 @@ class Replay:
 
         If it is one of several paths, a replay could otherwise not tell which.
         """
-        trace = self.trace
-        branches = self.strict and (call.dawdled or trace.last_overlapped)
+        trace, frame = self.trace, call.where.frame
+        branches = self.strict and (call.dawdled or frame.branched or trace.last_overlapped)
         if not branches and trace.last_gave_up < trace.stored:
             return 0
-        called = trace.find("called", call.where.frame.path, call.path)
+        called = trace.find("called", frame.path, call.path)
         return max(-1 if called is None else called, trace.last_gave_up) + 1
 
     def note_outcome(self, call: Call) -> None:
@@ -125,6 +125,8 @@ class Replay:
         # A `received` would keep later replays from waiting for the caller to give the call up.
         type: EventType = "gave_up" if given_up else "received"
         self.note(frame, type, call.path, call.overlapped)
+        # The function may be over before another task has a turn.
+        self._attempt.cancellation.review()
 
     # Comparing with the earlier runs.
 
