@@ -28,7 +28,8 @@ class Upload:
         self.starts += 1
         self.started.set()
         try:
-            await forever()
+            if not self.over.is_set():
+                await forever()
         finally:
             await asyncio.to_thread(self.over.wait, 20)
 
@@ -76,13 +77,13 @@ def test_a_step_that_is_still_running_at_a_crash_does_not_start_again(
     assert upload.starts == 1
 
 
-@both_modes
-def test_a_canceled_thread_starts_again_when_the_handler_is_retried(app, kind, result, version):
+@pytest.mark.parametrize("function", ["thread", "coroutine"])
+def test_a_canceled_step_starts_again_when_the_handler_is_retried(app, kind, result, function):
     upload = Upload()
 
-    @app.job(kind, version=version)
+    @app.job(kind, version=1)
     async def job(run, _):
-        uploading = asyncio.create_task(run.step("upload", upload.thread))
+        uploading = asyncio.create_task(run.step("upload", getattr(upload, function)))
         await run.step("check", upload.started.wait)
         if run.attempt == 1:
             uploading.cancel()

@@ -213,7 +213,8 @@ class Advancer:
         # A cleanup has to learn of the results, and a wait may be awaited again.
         steps = all(attempt.journal.calls[path].get("type") == "step" for path in overtaken)
         repeatable = steps and attempt.replay.traced and not attempt.cancellation.requested
-        return overtaken == given_up or not repeatable
+        unwinding = any(frame.interrupted for frame in attempt.frames())
+        return not repeatable or (overtaken == given_up and not unwinding)
 
     def _discard(self, unwanted: Callable[[Message], bool]) -> None:
         queue, self._queue = self._queue, deque()

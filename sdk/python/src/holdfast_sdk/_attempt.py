@@ -178,7 +178,7 @@ class Attempt:
         if failure["causes"] and frame.given_up:
             # The failure is final. The journal must show which steps may have had an effect.
             await self.advancer.flush()
-            frame.unnoted = [event for event in frame.unnoted if event.path in frame.started]
+            frame.unnoted = {p: event for p, event in frame.unnoted.items() if p in frame.started}
             self.replay.note_give_ups(frame)
             for path, record in frame.given_up.items():
                 if path in frame.started and not self.journal.done(path):
@@ -210,17 +210,17 @@ class Attempt:
             except asyncio.CancelledError as error:
                 canceled = error
                 if frame.call:
-                    frame.call.give_up_early(frame)
+                    frame.call.note_canceled()
                 if not self.cancellation.spares(frame):
                     self.interrupt(frame)
             self.tasks.joins.remove(joined)
         return canceled
 
     def notice_canceled_steps(self) -> None:
-        """Gives up the steps that were canceled so recently that their tasks do not know yet."""
+        """Notes the steps that were canceled so recently that their tasks do not know yet."""
         for frame in self._running:
             if frame.call and frame.joined and frame.joined.cancelled():
-                frame.call.give_up_early(frame)
+                frame.call.note_canceled()
 
     def _finish(self, frame: Frame, task: "asyncio.Task[None]") -> None:
         self._running.remove(frame)

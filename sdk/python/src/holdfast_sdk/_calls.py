@@ -12,7 +12,7 @@ from ._attempt import Attempt
 from ._branches import Audience
 from ._errors import InterruptedStepError, StepError
 from ._foreign_calls import identify
-from ._frames import Frame, Position
+from ._frames import Position
 from ._io import now
 from ._journal import child_path, end_path, is_interruption
 from ._values import Large, Message, decode
@@ -82,7 +82,7 @@ def give_up(
     frame = where.frame
     frame.given_up[path] = {"path": path, "interrupted": interruption}
     frame.abandoned.add(path)
-    frame.unnoted.append(frame.event("gave_up", path, deadline=deadline, overlapped=overlapped))
+    frame.unnoted[path] = frame.event("gave_up", path, deadline=deadline, overlapped=overlapped)
 
 
 class Call:
@@ -149,15 +149,15 @@ class Call:
         if frame.quiet and not frame.calls:
             frame.quiet.set()
 
-    def give_up_early(self, function: Frame) -> None:
-        """Precedes the end of a step's function, which whoever has canceled it may not wait for."""
-        if self.attempt.obstacle(self.where):  # a canceled job may have to enter it again
-            return
-        if function.task:
-            self._give_up()
-        else:  # a thread's result would still count, so only its start is ruled out
-            frame = self.where.frame
-            frame.unnoted.append(frame.event("gave_up", end_path(self.path)))
+    def note_canceled(self) -> None:
+        """Precedes the end of a step's function, which whoever has canceled it may not wait for.
+
+        That is no interruption yet: a thread's result still counts, and another branch that
+        carries on meanwhile must not keep a retry from running the step.
+        """
+        frame = self.where.frame
+        if not self.attempt.obstacle(self.where):  # a canceled job may have to enter it again
+            frame.unnoted[self.path] = frame.event("gave_up", end_path(self.path))
 
     def _give_up(self) -> None:
         attempt, where, frame = self.attempt, self.where, self.where.frame
@@ -165,7 +165,6 @@ class Call:
             attempt.mark_told(where, obstacle)
         if self.held or self._over:
             return
-        self._over = True
         if not obstacle:
             attempt.restarts.note_strike(self)
         # asyncio gives no reason. Unless another call has failed, assume a timeout.
@@ -176,7 +175,7 @@ class Call:
         if not self.recordable or attempt.journal.interrupted(self.path):
             frame.abandoned.add(self.path)
         event = frame.event("gave_up", self.path, deadline=deadline, overlapped=self.overlapped)
-        frame.unnoted.append(event)
+        frame.unnoted[self.path] = event
 
     async def begin(self) -> None:
         """Precedes a step, question or version marker."""

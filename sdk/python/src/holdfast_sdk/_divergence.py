@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from ._errors import is_final, truncate
 from ._frames import Frame
-from ._io import log
+from ._io import log, now
 from ._trace import Event, name_of
 
 if TYPE_CHECKING:
@@ -76,4 +76,6 @@ def diverge(attempt: Attempt, missing: Event, did: str) -> None:
     found = f"called {attempt.root.first_held!r}" if attempt.root.first_held else did
     wanted = {"called": "call", "gave_up": "give up"}.get(missing.type, "get the outcome of")
     message = f"the replay {found}, but did not {wanted} {missing.path!r} as recorded"
+    if now() >= attempt.root.replay_deadline:
+        message += ", in the time that the attempt timeout leaves"
     attempt.fail("replay_diverged", truncate(message))

@@ -75,8 +75,8 @@ class Frame:
     branched: bool = False
     """It has started tasks, which may race although their calls do not overlap."""
     delivered_at: float = 0
-    unnoted: list[Event] = field(default_factory=list)
-    """The `gave_up` events to record if it carries on."""
+    unnoted: dict[str, Event] = field(default_factory=dict)
+    """The `gave_up` events to record if it carries on, by the path of the call."""
     awaited: tuple[int, float] = (-1, 0)
     """The missing event that something waits for, and since when."""
     first_held: str = ""

@@ -52,7 +52,7 @@ class Replay:
 
     def note_give_ups(self, frame: Frame) -> None:
         """Records what the function has given up, now that it carries on instead of failing."""
-        for event in frame.unnoted:
+        for event in frame.unnoted.values():
             self._happen(frame, event)
         frame.unnoted.clear()
 

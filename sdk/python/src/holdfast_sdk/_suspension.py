@@ -106,7 +106,7 @@ class Suspension:
         if not self._expected:
             return 0
         at: float = self._attempt.root.began + self._expected["at_ms"] / 1000
-        return min(at + self._attempt.withholding.expiry, self._attempt.root.replay_deadline)
+        return at + self._attempt.withholding.expiry
 
     def note_request(self, certainty: Certainty) -> None:
         self._asked = certainty, self._calls
