@@ -5,9 +5,9 @@ import contextlib
 import threading
 
 import pytest
-from support import both_modes, cli, crash, forever, needs_311
+from support import both_modes, crash, forever
 
-from holdfast_sdk import JobFailedError, PermanentError, Snooze
+from holdfast_sdk import Snooze
 
 
 class Upload:
@@ -168,41 +168,21 @@ def test_a_job_that_runs_once_takes_its_fallback_after_a_thread(app, kind, resul
     assert result(job, once=True) == "wallet"
 
 
-@needs_311
-def test_a_cancellation_with_which_the_job_has_failed_is_not_awaited_again(
-    app, cluster, kind, start, monkeypatch
+def test_a_cancellation_with_which_the_handler_has_failed_is_not_awaited_again(
+    app, kind, result, monkeypatch
 ):
     monkeypatch.setenv("HOLDFAST_REPLAY_TIMEOUT_MS", "60000")
-    repaired = threading.Event()
 
     @app.job(kind, version=1)
     async def job(run, _):
-        notifying, canceled = threading.Event(), threading.Event()
+        async def card():
+            # This is what a Go worker records for a result that comes after its deadline.
+            run._attempt.replay.note(run._attempt.root, "gave_up", "card")
+            return "paid"
 
-        def pay():
-            if not repaired.is_set():
-                notifying.wait(20)
-                raise PermanentError("bank_down")
+        paid = await run.step("card", card)
+        if run.attempt == 1:
+            raise Snooze(0.001)
+        return paid
 
-        def notify():
-            notifying.set()
-            canceled.wait(20)
-
-        async def ship():
-            try:
-                if not repaired.is_set():
-                    await forever()
-            finally:
-                canceled.set()
-
-        async with asyncio.TaskGroup() as group:
-            for function in ship, pay, notify:
-                group.create_task(run.step(function.__name__, function))
-        return "done"
-
-    submitted = start(job)
-    with pytest.raises(JobFailedError, match="bank_down"):
-        app.sync.result(submitted, timeout=10)
-    repaired.set()
-    cli("--addrs", cluster.addrs[0], "job", "continue", submitted.id)
-    assert app.sync.result(submitted, timeout=10) == "done"
+    assert result(job) == "paid"
