@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/holdfast-registry/holdfast/internal/testkit/release"
 	"github.com/holdfast-registry/holdfast/internal/testkit/release/releasetest"
@@ -40,7 +41,11 @@ func (r *replays) releasedWorker(today workerCommand) workerCommand {
 	case "go":
 		dir := filepath.Join(source, "replayworker")
 		check(r.t, os.Mkdir(dir, 0o700))
-		r.copySource("replay_worker_test.go", filepath.Join(dir, "worker.go"))
+		files, err := filepath.Glob("replay_worker*_test.go")
+		check(r.t, err)
+		for _, file := range files {
+			r.copySource(file, filepath.Join(dir, strings.TrimSuffix(file, "_test.go")+".go"))
+		}
 		r.copySource("testdata/released_worker.go", filepath.Join(dir, "main.go"))
 		r.build(dir, "go", "build", "-tags", "slow", "-o", "worker")
 		released.args = []string{filepath.Join(dir, "worker")}

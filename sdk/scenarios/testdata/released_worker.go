@@ -1,4 +1,4 @@
-// This file replaces replay_api_test.go when replay_worker_test.go is compiled against a release.
+// This file replaces replay_api_test.go when the Go worker is compiled against a release.
 package main
 
 import (
