@@ -8,21 +8,20 @@ import (
 	"time"
 )
 
-// The documented limits of a replay. README.md says in which mode each applies.
+// The limits of a replay. README.md says to which jobs each applies.
 const (
-	excuseClose      = "a close race"
-	excuseBetween    = "a deadline between steps"
-	excuseSemaphore  = "a semaphore in another order"
-	excuseShared     = "a shared limiter"
-	excuseEarly      = "a call ahead of its position"
-	excuseUnrecorded = "nothing was stored after the decision"
-	excuseOverload   = "the worker was overloaded"
-	excuseRelease    = "a released worker took part"
-	excuseNoDelays   = "the engine has no delays"
+	excuseClose     = "a close race"
+	excuseKilled    = "a close race, killed"
+	excuseBetween   = "a deadline between steps"
+	excuseSemaphore = "a semaphore in another order"
+	excuseShared    = "a shared limiter"
 )
 
-// earlyHold is a little less than the time for which a lenient replay withholds an early outcome.
-const earlyHold = 450 * time.Millisecond
+// These apply only in the modes mixed and no-delays.
+const (
+	excuseRelease  = "a released worker took part"
+	excuseNoDelays = "the engine has no delays"
+)
 
 func (h *history) releaseTookPart() bool {
 	return h.mode == modeMixed && h.any(func(o observation) bool { return o.Type == "begin" && o.Value != "" })
@@ -55,7 +54,7 @@ func (h *history) excuseForChange(n *node, earlier []choice, changed choice) str
 	case n.Op == "select" || n.Op == "version":
 		return "" // their choices are recorded
 	case bound < 0:
-		return excuseUnrecorded
+		return excuseKilled
 	case n.Op == "cleanup":
 		return h.excuseForAnyReplay()
 	}
@@ -64,7 +63,7 @@ func (h *history) excuseForChange(n *node, earlier []choice, changed choice) str
 		margin = cmp.Or(margin, h.margin(n, c, changed))
 	}
 	if !h.strict(n, changed.decided) {
-		return cmp.Or(margin, h.earlyCall(n, changed), h.excuseForAnyReplay())
+		return cmp.Or(margin, h.excuseForAnyReplay())
 	}
 	// A strict replay can tell the paths apart only by the names of their calls.
 	if n.OneName && (margin == excuseClose || changed.value == "timeout") {
@@ -94,8 +93,6 @@ func (h *history) excuseForAnyReplay() string {
 		return excuseNoDelays
 	case h.releaseTookPart():
 		return excuseRelease
-	case h.any(ofType("late")) && h.any(ofType("stalled")):
-		return excuseOverload
 	}
 	return ""
 }
@@ -143,41 +140,10 @@ func (h *history) struck(n, call *node, c choice) bool {
 	return called && !h.during(c, func(o observation) bool { return o.Type == "got" && o.Name == call.Name && !o.Cut })
 }
 
-// earlyCall excuses a choice after a call that was made before an outcome that had first preceded it,
-// and that has been withheld for as long as a lenient replay does so.
-func (h *history) earlyCall(n *node, c choice) string {
-	if h.seen[c.decided].since(h.beginning(c.run)) < earlyHold {
-		return ""
-	}
-	for i := c.opened; i < c.decided; i++ {
-		call := h.seen[i]
-		if call.Run != c.run || call.Type != "call" || !h.inside(h.node(call.Name), n) {
-			continue
-		}
-		first := h.find(0, i+1, about("call", call.Name))
-		if h.before(first, func(o observation) bool { return o.outcome() && h.skipped(o.Name, c.run, i) }) {
-			return excuseEarly
-		}
-	}
-	return ""
-}
-
-// skipped reports whether a run has yet to get the outcome of a call at a moment, and also that of
-// every step around it.
-func (h *history) skipped(name, run string, moment int) bool {
-	n := h.node(name)
-	return !h.inChild(n) && !h.before(moment, func(o observation) bool {
-		return o.Run == run && o.Type == "got" && h.inside(n, h.node(o.Name))
-	})
-}
-
 // excuseForWaiting says why a replay may have waited in vain for a recorded call.
 func (h *history) excuseForWaiting() string {
 	if excuse := h.excuseForAnyReplay(); excuse != "" {
 		return excuse
-	}
-	if h.any(ofType("late")) {
-		return excuseOverload
 	}
 	if h.semaphoreChanged(h.nodes[""]) {
 		return excuseSemaphore

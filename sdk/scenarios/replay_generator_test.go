@@ -13,6 +13,8 @@ import (
 // plan is a generated handler, and what the test does to its job.
 type plan struct {
 	handler
+	// which is its number among the handlers of the seed.
+	which int
 	// versioned means that its kind declares a handler version.
 	versioned bool
 	// cancelAt is the report after which the job is canceled, counted from 1, or 0.
@@ -40,7 +42,7 @@ type place struct {
 func generate(seed uint64, which, number int, language string, released bool) plan {
 	g := &generator{Rand: rand.New(rand.NewPCG(seed, uint64(which))), number: number, cancels: language != "typescript", released: released}
 	g.slow = which > quickHandlers
-	p := plan{handler: handler{Number: number, Polite: g.chance(40)}, versioned: g.chance(50)}
+	p := plan{handler: handler{Number: number, Polite: g.chance(40)}, which: which, versioned: g.chance(50)}
 	for range g.between(1, 3) {
 		p.Ops = append(p.Ops, g.topLevel()...)
 		if g.chance(35) {
@@ -85,15 +87,18 @@ func (g *generator) addCancellation(p *plan) {
 			n.Undo = g.cleanup()
 		}
 	}
-	// The cancellation often arrives during this step, which succeeds all the same.
-	if g.chance(30) {
+	switch roll := g.IntN(100); {
+	case roll < 30: // it arrives during a step, which succeeds all the same
 		charge := g.step(1200, 1500)
 		charge.Stubborn = true
-		p.Ops = slices.Insert(p.Ops, 0, charge)
-		p.cancelAt = 4
-		return
+		p.Ops, p.cancelAt = slices.Insert(p.Ops, 0, charge), 4
+	case roll < 45: // it arrives during a wait inside a step, which has to clean up
+		outer := g.node("step")
+		outer.Ops, outer.Undo = []*node{g.step(0, 30), g.step(0, 30), g.timed("timer", 2000, 3000)}, g.cleanup()
+		p.Ops, p.cancelAt = slices.Insert(p.Ops, 0, outer), g.between(13, 16)
+	default:
+		p.cancelAt = g.between(2, 3*g.nodes)
 	}
-	p.cancelAt = g.between(2, 3*g.nodes)
 }
 
 func (g *generator) cleanup() *node {
@@ -114,6 +119,10 @@ func (g *generator) topLevel() []*node {
 		fail := g.node("fail")
 		fail.Limit = g.between(1, 3)
 		return append(g.construct(place{}), fail)
+	case roll < 17:
+		return []*node{g.requestInTheBackground()}
+	case roll < 21 && g.cancels:
+		return []*node{g.abandonedStep()}
 	}
 	return g.construct(place{})
 }
@@ -258,6 +267,22 @@ func (g *generator) request() *node {
 	return n
 }
 
+// requestInTheBackground is a request whose reply the handler awaits on its own goroutine or task.
+func (g *generator) requestInTheBackground() *node {
+	n := g.request()
+	n.Op, n.Style = "background", g.oneOf("plain", "scoped")
+	return n
+}
+
+// abandonedStep is a race that cancels a stubborn step, and proceeds without waiting for it.
+func (g *generator) abandonedStep() *node {
+	loser := g.timed("step", 900, 1400)
+	loser.Stubborn = true
+	n := g.node("race")
+	n.Style, n.Losers, n.Branches = "first", "abandon", [][]*node{g.around(g.step(20, 60)), {loser}}
+	return g.decision(n)
+}
+
 func (g *generator) children() *node {
 	n := g.node("children")
 	n.Style = g.oneOf("all", "settle")
@@ -276,11 +301,15 @@ func (g *generator) poll() *node {
 	return n
 }
 
-// raceOfTimers has two timers that are usually both due when the job is woken.
+// raceOfTimers has two timers that are often both due when the job is woken. A replay may reach the
+// earlier one last.
 func (g *generator) raceOfTimers(at place) *node {
 	n := g.node("race")
-	n.Style, n.Losers = "first", g.losers(at)
+	n.Style, n.Losers = "timers", g.losers(at)
 	n.Branches = [][]*node{{g.timed("timer", 1000, 1030)}, {g.timed("timer", 1000, 1030)}}
+	if g.chance(50) {
+		n.Branches[0] = []*node{g.timed("delay", 40, 60), g.timed("timer", 900, 930)}
+	}
 	return g.decision(n)
 }
 
@@ -399,7 +428,7 @@ func (n *node) shape() string {
 	}
 	for word, applies := range map[string]bool{
 		"nested": n.Op == "step" && n.Ops != nil, "limited": n.Op == "all" && n.Limit > 0, "large": n.Large,
-		"stubborn": n.Stubborn, "request": n.Reply != "", "caught": n.Catch,
+		"stubborn": n.Stubborn, "request": n.Reply != "", "caught": n.Catch, "undone": n.Op == "step" && n.Undo != nil,
 	} {
 		if applies {
 			words = append(words, word)
@@ -407,6 +436,13 @@ func (n *node) shape() string {
 	}
 	slices.Sort(words[1:])
 	return strings.Join(strings.Fields(strings.Join(words, " ")), " ")
+}
+
+// has reports whether a node or one of its parts has all the words of a construct in its shape.
+func (n *node) has(construct string) bool {
+	shape := strings.Fields(n.shape())
+	lacks := slices.ContainsFunc(strings.Fields(construct), func(word string) bool { return !slices.Contains(shape, word) })
+	return !lacks || slices.ContainsFunc(n.parts(), func(part *node) bool { return part.has(construct) })
 }
 
 // outline prints a node and its parts, one on each line.

@@ -9,7 +9,6 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -165,7 +164,7 @@ func (h *history) checkChoices(n *node, acts []choice) (finding, int) {
 // checkLosers checks that no step starts in a branch that the handler has canceled.
 func (h *history) checkLosers(n *node, acts []choice) (finding, int) {
 	bound := slices.IndexFunc(acts, func(c choice) bool { return h.binds(n, c) })
-	if bound < 0 || n.Losers != "cancel" {
+	if bound < 0 || n.Losers != "cancel" && n.Losers != "abandon" {
 		return finding{}, 0
 	}
 	c := acts[bound]
@@ -182,6 +181,8 @@ func (h *history) checkLosers(n *node, acts []choice) (finding, int) {
 		what := "a step of another path starts"
 		if h.during(c, about("start", o.Name)) {
 			what = "a canceled step starts again"
+		} else if n.Losers == "abandon" {
+			continue // it may have passed its last check before the cancellation
 		}
 		f := violation(what, n, "%s at %d, after %s was %s at %d", o.Name, i, n.Name, c.value, c.decided)
 		f.excuse = h.excuseForStart(n, c, i)
@@ -222,20 +223,16 @@ func (h *history) checkKnownChoices() []finding {
 }
 
 // laterTimerWon reports whether a race of two timers, which were both due before the run began, has
-// been won by the later one, although both were awaited at once.
+// been won by the later one.
 func (h *history) laterTimerWon(n *node, decided int) bool {
+	if n.Style != "timers" || h.before(decided, about("decide", n.Name)) {
+		return false
+	}
 	o := h.seen[decided]
-	losers := slices.Concat(slices.Collect(maps.Values(losersOf(n, o.Value)))...)
-	members := slices.Concat(n.Branches...)
-	if len(members) != 2 || len(losers) != 1 || h.before(decided, about("decide", n.Name)) {
-		return false
+	winnerMs, loserMs := h.dueMs[callsOf(n.Branches[0])[0].Name], h.dueMs[callsOf(n.Branches[1])[0].Name]
+	if o.Value == "1" {
+		winnerMs, loserMs = loserMs, winnerMs
 	}
-	called := h.last(decided, inRun(o.Run, "call", losers[0].Name))
-	if called < 0 || h.seen[called].since(h.seen[h.choiceAt(n, decided, decided).opened]) > 5*time.Millisecond {
-		return false
-	}
-	loserMs := h.dueMs[losers[0].Name]
-	winnerMs := h.dueMs[members[1-slices.Index(members, losers[0])].Name]
 	return 0 < loserMs && loserMs < winnerMs && int64(winnerMs) < h.beginning(o.Run).AtMs
 }
 

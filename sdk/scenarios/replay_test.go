@@ -35,6 +35,7 @@ var (
 	replayHandlers = flag.Int("replay.handlers", 0, "the number of handlers for each language")
 	replaySeed     = flag.Uint64("replay.seed", 1, "the seed of the handlers, or 0 for a random one")
 	replayOnly     = flag.Int("replay.only", 0, "the number of one handler, which every job then runs")
+	replayWith     = flag.String("replay.with", "", "a construct that every handler has, such as \"race cancel\"")
 	replayModeName = flag.String("replay.mode", string(modeToday), "today, no-delays, mixed or release")
 	replayDetails  = flag.Int("replay.details", 1, "how many jobs to print for each kind of violation")
 )
@@ -92,7 +93,7 @@ func (r *replays) count(format string, args ...any) int {
 }
 
 func (r *replays) run() {
-	commands := r.workerCommands()
+	plans, commands := r.plans(), r.workerCommands()
 	r.world = newWorldOf(r.t, 1)
 	reports := r.listen()
 	var jobs sync.WaitGroup
@@ -102,12 +103,15 @@ func (r *replays) run() {
 		slots := make(chan struct{}, jobsAtOnce)
 		pace := time.NewTicker(25 * time.Millisecond)
 		defer pace.Stop()
-		for number := 1; number <= *replayHandlers; number++ {
+		for _, p := range plans {
+			if r.failsFast() {
+				return
+			}
 			slots <- struct{}{}
 			<-pace.C
 			jobs.Go(func() {
 				defer func() { <-slots }()
-				r.try(r.plan(number))
+				r.try(p)
 			})
 		}
 	})
@@ -126,10 +130,24 @@ func (r *replays) run() {
 	}
 }
 
-func (r *replays) plan(number int) plan {
-	p := generate(r.seed, cmp.Or(*replayOnly, number), number, r.language, r.mode == modeMixed || r.mode == modeRelease)
-	p.versioned = r.mode == modeNoDelays || p.versioned && r.mode != modeMixed
-	return p
+// plans generates the handlers that the flags select.
+func (r *replays) plans() (plans []plan) {
+	const mostSkipped = 100_000
+	for which := 1; len(plans) < *replayHandlers; which++ {
+		p := generate(r.seed, cmp.Or(*replayOnly, which), len(plans)+1, r.language, r.mode == modeMixed || r.mode == modeRelease)
+		p.versioned = r.mode == modeNoDelays || p.versioned && r.mode != modeMixed
+		if p.root().has(*replayWith) {
+			plans = append(plans, p)
+		} else if len(plans) == 0 && which == mostSkipped {
+			r.t.Fatalf("no handler has the construct %q", *replayWith)
+		}
+	}
+	return plans
+}
+
+// failsFast reports whether the test has failed under go test -failfast.
+func (r *replays) failsFast() bool {
+	return r.t.Failed() && flag.Lookup("test.failfast").Value.String() == "true"
 }
 
 // listen passes the workers' reports to their jobs, and returns the path to which they write. A write
@@ -202,6 +220,9 @@ func (r *replays) try(p plan) {
 		r.t.Errorf("handler %d: %v", p.Number, err)
 		return
 	}
+	if r.failsFast() {
+		return // the job may be unfinished
+	}
 	h, mode := j.history(), "not strict"
 	if p.versioned {
 		mode = "strict"
@@ -219,7 +240,7 @@ func (r *replays) try(p plan) {
 		}
 		r.t.Logf("handler %d, polite: %t\n%s\n%s\n%s\nTo run it again: go test -tags slow ./sdk/scenarios -run TestReplay/%s "+
 			"-replay.mode %s -replay.seed %d -replay.only %d -replay.handlers 50",
-			p.Number, p.Polite, p.root().outline("", ""), h.describe(), j.describeJournal(), r.language, r.mode, r.seed, cmp.Or(*replayOnly, p.Number))
+			p.Number, p.Polite, p.root().outline("", ""), h.describe(), j.describeJournal(), r.language, r.mode, r.seed, p.which)
 	}
 }
 

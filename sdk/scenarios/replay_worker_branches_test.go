@@ -34,6 +34,21 @@ func (f *function) all(ctx context.Context, n *node) error {
 	return group.Wait()
 }
 
+// background runs its first branch on the caller's goroutine, and the second beside it.
+func (f *function) background(ctx context.Context, n *node) error {
+	if n.Style == "scoped" {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithCancel(ctx)
+		defer cancel()
+	}
+	finished := make(chan error, 1)
+	go func() { finished <- f.sequence(ctx, n.Branches[1]...) }()
+	if err := f.sequence(ctx, n.Branches[0]...); err != nil {
+		return err
+	}
+	return <-finished
+}
+
 func (f *function) limited(ctx context.Context, n *node, slots chan struct{}, ops []*node) error {
 	slots <- struct{}{}
 	defer func() { <-slots }()
@@ -74,16 +89,21 @@ func (f *function) race(ctx context.Context, n *node) error {
 		}
 		return f.decideRace(ctx, n, group.Wait())
 	}
+	inner, abandon := ctx, func() {}
+	if n.Losers == "abandon" {
+		inner, abandon = context.WithCancel(ctx)
+	}
 	finishes := make(chan error, len(n.Branches))
 	for i := range n.Branches {
-		go func() { finishes <- f.branch(ctx, n, i) }()
+		go func() { finishes <- f.branch(inner, n, i) }()
 	}
 	var first error
 	running := len(n.Branches)
 	for ; first == nil && running > 0; running-- {
 		first = <-finishes
 	}
-	if err := f.decideRace(ctx, n, first); err != nil || n.Losers == "leave" {
+	abandon()
+	if err := f.decideRace(ctx, n, first); err != nil || n.Losers != "join" {
 		return err
 	}
 	for range running {

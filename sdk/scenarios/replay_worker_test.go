@@ -24,9 +24,6 @@ import (
 // This file is the Go worker of the replay test. The files replay_worker*_test.go are also compiled
 // against the last release, so newer calls belong in replay_api_test.go.
 
-// lateMs is by how much a delay has to be overdue to be reported.
-const lateMs = 1500
-
 // queues are the limiters that all jobs of the process share.
 var queues sync.Map
 
@@ -162,6 +159,8 @@ func (f *function) perform(ctx context.Context, n *node) error {
 		return f.observe(ctx, n, func() (string, error) { return "", f.poll(ctx, n) })
 	case "all":
 		return f.all(ctx, n)
+	case "background":
+		return f.background(ctx, n)
 	case "map":
 		return mapItems(ctx, f.run, n.Name, n.Branches, n.Limit, func(ctx context.Context, ops []*node) error {
 			f.report("acquire", n.Name, ops[0].Name, false)
@@ -192,16 +191,12 @@ func (f *function) perform(ctx context.Context, n *node) error {
 // sleep waits for a random share of ms, from 1-spread to 1+spread.
 func (f *function) sleep(ctx context.Context, n *node, spread float64) error {
 	d := time.Duration(float64(n.Ms) * (1 - spread + 2*spread*mathrand.Float64()) * float64(time.Millisecond))
-	due := time.Now().Add(d)
 	select {
 	case <-ctx.Done():
 		return ctx.Err()
 	case <-time.After(d):
+		return nil
 	}
-	if time.Since(due) > lateMs*time.Millisecond {
-		f.report("late", n.Name, "", false)
-	}
-	return nil
 }
 
 func (f *function) delay(ctx context.Context, n *node) error {

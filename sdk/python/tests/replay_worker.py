@@ -28,7 +28,6 @@ Choices = dict[str, str]
 RELEASE = os.environ.get("SCENARIO_RELEASE", "")
 REPORTS = os.open(os.environ["SCENARIO_REPORTS"], os.O_WRONLY | os.O_APPEND)
 LARGE_BYTES = 2**20 + 1000
-LATE_SECONDS = 1.5
 MOST_POLLS = 1000
 BACKOFF = Backoff(first=0.05, longest=0.2)
 
@@ -110,6 +109,8 @@ class Function:
                 await self.observe(node, lambda: self.poll(node))
             case "all":
                 await self.all(node)
+            case "background":
+                await self.background(node)
             case "map":
                 await self.map(node)
             case "queue":
@@ -133,11 +134,7 @@ class Function:
                 raise PermanentError("unknown_op", unknown)
 
     async def sleep(self, node: Node, spread: float) -> None:
-        seconds = node.get("ms", 0) / 1000 * random.uniform(1 - spread, 1 + spread)
-        due = time.monotonic() + seconds
-        await asyncio.sleep(seconds)
-        if time.monotonic() - due > LATE_SECONDS:
-            self.report("late", node["name"])
+        await asyncio.sleep(node.get("ms", 0) / 1000 * random.uniform(1 - spread, 1 + spread))
 
     async def delay(self, node: Node) -> None:
         try:
@@ -184,12 +181,15 @@ class Function:
             inner = Function(self.run, self.handler, self.run_id)
             choices = await inner.call(node["ops"], node.get("undo"))
         else:
+            work = start(self.sleep(node, 0.3))
             try:
-                await self.sleep(node, 0.3)
+                await asyncio.shield(work)
             except asyncio.CancelledError:
                 if not node.get("stubborn"):
+                    work.cancel()
                     raise
                 cut = True
+                await work
         if node.get("fail") == "flaky" and random.random() < 0.5:
             self.report("fail", node["name"])
             raise RetryableError("flaky")
@@ -249,6 +249,16 @@ class Function:
         except ExceptionGroup as errors:  # noqa: F821 - built in since 3.11
             raise errors.exceptions[0] from None
 
+    async def background(self, node: Node) -> None:
+        own, other = node["branches"]
+        task = start(self.sequence(other))
+        try:
+            await self.sequence(own)
+            await task
+        finally:
+            if node["style"] == "scoped":
+                task.cancel()
+
     async def holding(self, node: Node, ops: list[Node]) -> None:
         self.report("acquire", node["name"], ops[0]["name"])
         try:
@@ -288,9 +298,10 @@ class Function:
         started = [start(each) for each in branches]
         try:
             choice = await (first_error if node["style"] == "error" else first_done)(started)
-            if node["losers"] == "cancel":
+            if node["losers"] in ("cancel", "abandon"):
                 for task in started:
                     task.cancel()
+            if node["losers"] == "cancel":
                 await asyncio.wait(started)
             await self.decide(node, choice)
             if node["losers"] == "join":

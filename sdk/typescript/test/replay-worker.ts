@@ -34,7 +34,6 @@ type Choices = Record<string, string>;
 const release = process.env.SCENARIO_RELEASE ?? "";
 const reports = openSync(process.env.SCENARIO_REPORTS ?? "", "a");
 const largeBytes = 2 ** 20 + 1000;
-const lateMs = 1500;
 const mostPolls = 1000;
 /** A call of a job that is not strict never settles once its attempt has ended, and would block a shared queue. */
 const queueTimeoutMs = 2000;
@@ -154,6 +153,7 @@ class FunctionRun {
       case "poll":
         return this.#observe(node, () => this.#poll(node));
       case "all":
+      case "background":
         return this.#all(node);
       case "map":
         return this.#run.map(node.name, node.branches ?? [], (ops) => this.#holding(node, ops), {
@@ -180,9 +180,7 @@ class FunctionRun {
 
   async #sleep(node: Node, spread: number, signal?: AbortSignal): Promise<void> {
     const ms = (node.ms ?? 0) * (1 - spread + 2 * spread * Math.random());
-    const due = performance.now() + ms;
     await sleep(ms, undefined, { signal });
-    if (performance.now() - due > lateMs) this.report("late", node.name);
   }
 
   async #observe({ name }: Node, call: () => Promise<string>): Promise<string> {
