@@ -123,6 +123,10 @@ func (g *generator) topLevel() []*node {
 		return []*node{g.requestInTheBackground()}
 	case roll < 21 && g.cancels:
 		return []*node{g.abandonedStep()}
+	case roll == 21:
+		all := g.timeoutBesideADelay(place{})
+		all.Branches[0][0].Later = true
+		return []*node{all}
 	}
 	return g.construct(place{})
 }
@@ -428,7 +432,7 @@ func (n *node) shape() string {
 	}
 	for word, applies := range map[string]bool{
 		"nested": n.Op == "step" && n.Ops != nil, "limited": n.Op == "all" && n.Limit > 0, "large": n.Large,
-		"stubborn": n.Stubborn, "request": n.Reply != "", "caught": n.Catch, "undone": n.Op == "step" && n.Undo != nil,
+		"stubborn": n.Stubborn, "request": n.Reply != "", "caught": n.Catch, "later": n.Later, "undone": n.Op == "step" && n.Undo != nil,
 	} {
 		if applies {
 			words = append(words, word)

@@ -31,6 +31,7 @@ type node struct {
 	Losers   string    `json:"losers,omitempty"`
 	Limit    int       `json:"limit,omitempty"`
 	OneName  bool      `json:"one_name,omitempty"`
+	Later    bool      `json:"later,omitempty"`
 	Rounds   [][]int   `json:"rounds,omitempty"`
 	Ops      []*node   `json:"ops,omitempty"`
 	Branches [][]*node `json:"branches,omitempty"`

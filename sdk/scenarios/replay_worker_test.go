@@ -70,6 +70,8 @@ type function struct {
 	choices choices
 	// steps counts the steps of its own sequence that have succeeded, which a cleanup has to undo.
 	steps int
+	// later is an act that follows the current operation of that sequence.
+	later []*node
 }
 
 func (r *handlerRun) report(what, name, value string, cut bool) {
@@ -94,6 +96,10 @@ func (r *handlerRun) call(ctx context.Context, ops []*node, cleanup *node) (choi
 		if err = f.sequence(ctx, n); err != nil {
 			break
 		}
+		if err = f.sequence(ctx, f.later...); err != nil {
+			break
+		}
+		f.later = nil
 		if n.Op == "step" {
 			f.steps++
 		}
@@ -217,6 +223,10 @@ func (f *function) decide(ctx context.Context, n *node, choice string) error {
 	act := *n.Act
 	if !n.OneName {
 		act.Name += " " + choice
+	}
+	if n.Later {
+		f.later = []*node{&act}
+		return nil
 	}
 	return f.sequence(ctx, &act)
 }

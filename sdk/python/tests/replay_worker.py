@@ -67,6 +67,7 @@ class Function:
     def __init__(self, run: Run, handler: Node, run_id: str) -> None:
         self.run, self.handler, self.run_id = run, handler, run_id
         self.choices: Choices = {}
+        self.later: list[Node] = []
 
     def report(self, what: str, name: str, value: str = "", cut: bool = False) -> None:
         source = {"handler": self.handler["number"], "run": self.run_id}
@@ -79,6 +80,8 @@ class Function:
         try:
             for node in ops:
                 await self.sequence([node])
+                await self.sequence(self.later)
+                self.later.clear()
                 steps += node["op"] == "step"
         finally:
             if cleanup and self.run.cancel_reason is not None:
@@ -276,7 +279,11 @@ class Function:
         self.report("decide", node["name"], choice)
         self.choices[node["name"]] = choice
         suffix = "" if node.get("one_name") else f" {choice}"
-        await self.sequence([node["act"] | {"name": node["act"]["name"] + suffix}])
+        act = node["act"] | {"name": node["act"]["name"] + suffix}
+        if node.get("later"):
+            self.later.append(act)
+        else:
+            await self.sequence([act])
 
     async def branch(self, node: Node, index: int) -> None:
         ops = node["branches"][index]

@@ -16,6 +16,7 @@ interface Node {
   losers?: "join" | "leave";
   limit?: number;
   one_name?: boolean;
+  later?: boolean;
   rounds?: number[][];
   ops?: Node[];
   branches?: Node[][];
@@ -98,6 +99,7 @@ class FunctionRun {
   readonly #handler: Handler;
   readonly #runId: string;
   readonly #choices: Choices = {};
+  readonly #later: Node[] = [];
 
   constructor(run: Run, handler: Handler, runId: string) {
     this.#run = run;
@@ -115,6 +117,7 @@ class FunctionRun {
     try {
       for (const node of ops) {
         await this.#sequence([node]);
+        await this.#sequence(this.#later.splice(0));
         if (node.op === "step") steps++;
       }
     } finally {
@@ -279,10 +282,12 @@ class FunctionRun {
     }
   }
 
-  async #decide({ name, act, one_name }: Node, choice: string): Promise<void> {
+  async #decide({ name, act, one_name, later }: Node, choice: string): Promise<void> {
     this.report("decide", name, choice);
     this.#choices[name] = choice;
-    if (act) await this.#sequence([{ ...act, name: one_name ? act.name : `${act.name} ${choice}` }]);
+    const acts = act ? [{ ...act, name: one_name ? act.name : `${act.name} ${choice}` }] : [];
+    if (later) this.#later.push(...acts);
+    else await this.#sequence(acts);
   }
 
   async #branch({ style }: Node, ops: Node[], index: number): Promise<string> {
