@@ -18,7 +18,7 @@ var errMissed = fmt.Errorf("%w: a mutant was not caught", errViolated)
 
 func mutantsCommand() *cobra.Command {
 	var only string
-	var quick, fast, rules bool
+	var quick, fast, rules, replay bool
 	options := mutants.Options{}
 	var help strings.Builder
 	for _, m := range append(mutants.All(), mutants.Rules()...) {
@@ -33,7 +33,8 @@ inconclusive.
 
 With --control, the same runs use unmodified builds and must find nothing. With
 --fast, no cluster is started: Go tests run against each mutant, and the failing
-ones are listed. Mutants of the journal's rules have only Go tests; see --rules.
+ones are listed. Mutants of the journal's rules have only Go tests; see --rules
+and --replay.
 
 Mutants:
 ` + help.String(),
@@ -48,8 +49,9 @@ Mutants:
 	flags.BoolVar(&options.Control, "control", false, "run without mutations; any violation is a failure")
 	flags.BoolVar(&fast, "fast", false, "run the Go tests in and near the edited package instead of a cluster")
 	flags.BoolVar(&rules, "rules", false, "run the mutants of the journal's rules, each with the test that must catch it")
-	cmd.MarkFlagsMutuallyExclusive("fast", "control", "rules")
-	cmd.MarkFlagsMutuallyExclusive("quick", "rules")
+	flags.BoolVar(&replay, "replay", false, "run the replay property test against the mutants of the replay's rules")
+	cmd.MarkFlagsMutuallyExclusive("fast", "control", "rules", "replay")
+	cmd.MarkFlagsMutuallyExclusive("quick", "rules", "replay")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) (err error) {
 		chosen, err := mutants.Choose(only, quick)
 		if err != nil {
@@ -58,15 +60,24 @@ Mutants:
 		if rules && only == "" {
 			chosen = mutants.Rules()
 		}
-		if i := slices.IndexFunc(chosen, func(m mutants.Mutant) bool { return m.CaughtBy != "" }); i >= 0 && !fast && !rules {
+		if replay && only == "" {
+			chosen = slices.DeleteFunc(mutants.Rules(), func(m mutants.Mutant) bool { return m.Construct == "" })
+		}
+		if i := slices.IndexFunc(chosen, func(m mutants.Mutant) bool { return m.CaughtBy != "" }); i >= 0 && !fast && !rules && !replay {
 			return fmt.Errorf("mutant %s has no cluster run: add --rules", chosen[i].Name)
 		}
 		if options.Dir, err = os.MkdirTemp("", "holdfast-mutants-"); err != nil {
 			return err
 		}
 		defer func() { err = errors.Join(err, os.RemoveAll(options.Dir)) }()
-		if fast || rules {
-			return test(cmd, chosen, options.Dir)
+		switch {
+		case replay:
+			return test(cmd, chosen, func(m mutants.Mutant) (string, error) { return m.Replay(cmd.Context(), options) })
+		case fast || rules:
+			return test(cmd, chosen, func(m mutants.Mutant) (string, error) {
+				red, err := m.Test(cmd.Context(), options.Dir)
+				return strings.Join(red, ", "), err
+			})
 		}
 		return hunt(cmd, chosen, options)
 	}
@@ -99,20 +110,20 @@ func hunt(cmd *cobra.Command, chosen []mutants.Mutant, options mutants.Options) 
 	return failures
 }
 
-// test runs the Go tests against each mutant in turn.
-func test(cmd *cobra.Command, chosen []mutants.Mutant, dir string) (err error) {
+// test runs Go tests against each mutant in turn. catch returns what has caught one, or "".
+func test(cmd *cobra.Command, chosen []mutants.Mutant, catch func(mutants.Mutant) (string, error)) (err error) {
 	for _, m := range chosen {
 		began := time.Now()
-		red, failure := m.Test(cmd.Context(), dir)
+		caughtBy, failure := catch(m)
 		took := time.Since(began).Round(time.Second)
 		switch {
 		case failure != nil:
 			err = errors.Join(err, failure)
-		case len(red) == 0:
+		case caughtBy == "":
 			fmt.Fprintf(cmd.OutOrStdout(), "NOT CAUGHT  %-18s %v\n", m.Name, took)
 			err = errors.Join(err, errMissed)
 		default:
-			fmt.Fprintf(cmd.OutOrStdout(), "caught      %-18s %v, by %s\n", m.Name, took, strings.Join(red, ", "))
+			fmt.Fprintf(cmd.OutOrStdout(), "caught      %-18s %v, by %s\n", m.Name, took, caughtBy)
 		}
 	}
 	return err

@@ -20,6 +20,8 @@ type Mutant struct {
 	// Run must catch the mutant, unless CaughtBy names a test in package work.
 	Run      Run
 	CaughtBy string
+	// Construct is set if the replay property test must catch the mutant too, with handlers that have it.
+	Construct string
 	// Quick marks the mutants that are caught fastest.
 	Quick bool
 }
