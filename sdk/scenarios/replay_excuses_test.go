@@ -4,6 +4,7 @@ package scenarios
 
 import (
 	"cmp"
+	"regexp"
 	"slices"
 	"time"
 )
@@ -22,6 +23,12 @@ const (
 	excuseRelease  = "a released worker took part"
 	excuseNoDelays = "the engine has no delays"
 )
+
+// closeFinish is how shortly before its deadline a timeout's last step ends in a close race.
+const closeFinish = 50 * time.Millisecond
+
+// callName matches the name of a node in the message of an engine.
+var callName = regexp.MustCompile(`\d+\.\d+`)
 
 func (h *history) releaseTookPart() bool {
 	return h.mode == modeMixed && h.any(func(o observation) bool { return o.Type == "begin" && o.Value != "" })
@@ -47,6 +54,16 @@ func (h *history) binds(n *node, c choice) bool {
 	})
 }
 
+// binding returns the first choice of a decision that binds.
+func (h *history) binding(n *node) (choice, bool) {
+	for _, c := range h.acts(n) {
+		if h.binds(n, c) {
+			return c, true
+		}
+	}
+	return choice{}, false
+}
+
 // excuseForChange says why a decision may have changed after the earlier acts, if it may.
 func (h *history) excuseForChange(n *node, earlier []choice, changed choice) string {
 	bound := slices.IndexFunc(earlier, func(c choice) bool { return h.binds(n, c) })
@@ -66,7 +83,7 @@ func (h *history) excuseForChange(n *node, earlier []choice, changed choice) str
 		return cmp.Or(margin, h.excuseForAnyReplay())
 	}
 	// A strict replay can tell the paths apart only by the names of their calls.
-	if n.OneName && (margin == excuseClose || changed.value == "timeout") {
+	if n.OneName && margin == excuseClose {
 		return margin
 	}
 	return ""
@@ -100,10 +117,11 @@ func (h *history) excuseForAnyReplay() string {
 // margin says why only delays outside of steps stood between a choice and another, if that was so.
 func (h *history) margin(n *node, first, changed choice) string {
 	if changed.value == "timeout" {
-		if slices.ContainsFunc(callsOf(n.Ops), func(call *node) bool { return h.struck(n, call, changed) }) {
+		spare := milliseconds(n.Ms) - h.seen[first.decided].since(h.seen[first.opened])
+		if spare > closeFinish && slices.ContainsFunc(callsOf(n.Ops), func(call *node) bool { return h.struck(call, changed) }) {
 			return ""
 		}
-		return excuseBetween
+		return excuseClose // between the timer and either the last step or the handler's own delays
 	}
 	loser := losersOf(n, first.value)[changed.value]
 	margin := excuseClose
@@ -135,33 +153,28 @@ func (h *history) cut(call *node, c choice) bool {
 }
 
 // struck reports whether a call was in progress when the deadline of a timeout passed.
-func (h *history) struck(n, call *node, c choice) bool {
+func (h *history) struck(call *node, c choice) bool {
 	called := h.during(c, func(o observation) bool { return o.Type == "call" && o.Name == call.Name && !o.Cut })
 	return called && !h.during(c, func(o observation) bool { return o.Type == "got" && o.Name == call.Name && !o.Cut })
 }
 
-// excuseForWaiting says why a replay may have waited in vain for a recorded call.
-func (h *history) excuseForWaiting() string {
-	if excuse := h.excuseForAnyReplay(); excuse != "" {
-		return excuse
-	}
-	if h.semaphoreChanged(h.nodes[""]) {
-		return excuseSemaphore
-	}
-	for _, n := range h.nodes {
-		if n.Losers == "cancel" && h.semaphoreChanged(n) {
-			return excuseClose
-		}
-		if excuse := h.excuseForMissingCall(n); excuse != "" {
-			return excuse
-		}
-	}
-	for _, n := range h.nodes {
-		if n.Op == "queue" {
-			return excuseShared
+// excuseForWaiting says why a replay may have waited in vain for the call that a message names.
+func (h *history) excuseForWaiting(message string) string {
+	excuse := h.excuseForAnyReplay()
+	for _, name := range callName.FindAllString(message, -1) {
+		for n := h.node(name); n != nil; n = h.parents[n] {
+			switch {
+			case n.Op == "queue":
+				return excuseShared
+			case n.Op == "all" && n.Limit > 0 && h.semaphoreChanged(n):
+				return excuseSemaphore
+			case n.Losers == "cancel" && h.semaphoreChanged(n):
+				return excuseClose
+			}
+			excuse = cmp.Or(excuse, h.excuseForMissingCall(n))
 		}
 	}
-	return ""
+	return excuse
 }
 
 // excuseForMissingCall says why a run of a race or timeout may lack a call that an earlier one made.
@@ -170,6 +183,7 @@ func (h *history) excuseForMissingCall(n *node) string {
 		return ""
 	}
 	var earlier []choice
+	bound, isBound := h.binding(n)
 	for i, o := range h.seen {
 		if o.Type != "decide" || o.Name != n.Name {
 			continue
@@ -183,7 +197,9 @@ func (h *history) excuseForMissingCall(n *node) string {
 				return margin
 			}
 		}
-		earlier = append(earlier, c)
+		if !isBound || i <= bound.decided { // the journal has no later choice
+			earlier = append(earlier, c)
+		}
 		between := h.during(c, func(o observation) bool { return o.Type == "between" && h.inside(h.node(o.Name), n) })
 		lacks := func(call *node) bool {
 			return call != n.Act && h.before(c.opened, about("call", call.Name)) && !h.during(c, outcomeFor(call.Name)) &&

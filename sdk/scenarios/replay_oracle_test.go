@@ -78,9 +78,8 @@ func (h *history) checkPath() []finding {
 	firstAt := len(h.seen) + 1
 	for _, name := range slices.Sorted(maps.Keys(h.nodes)) {
 		if n := h.nodes[name]; n.Act != nil {
-			acts := h.acts(n)
-			for _, check := range []func(*node, []choice) (finding, int){h.checkChoices, h.checkLosers} {
-				if f, at := check(n, acts); f.what != "" && at < firstAt {
+			for _, check := range []func(*node) (finding, int){h.checkChoices, h.checkLosers} {
+				if f, at := check(n); f.what != "" && at < firstAt {
 					first, firstAt = f, at
 				}
 			}
@@ -92,7 +91,7 @@ func (h *history) checkPath() []finding {
 	var found []finding
 	for what, note := range map[string]string{"a strict job stops": "stopped", "a replay waits for its timeout": "stalled"} {
 		if i := h.find(0, len(h.seen), ofType(note)); i >= 0 {
-			found = append(found, finding{what: what, detail: h.seen[i].Value, excuse: h.excuseForWaiting()})
+			found = append(found, finding{what: what, detail: h.seen[i].Value, excuse: h.excuseForWaiting(h.seen[i].Value)})
 		}
 	}
 	return found
@@ -150,7 +149,8 @@ func (h *history) result() (made choices) {
 }
 
 // checkChoices checks that all acts of a decision follow one choice.
-func (h *history) checkChoices(n *node, acts []choice) (finding, int) {
+func (h *history) checkChoices(n *node) (finding, int) {
+	acts := h.acts(n)
 	i := slices.IndexFunc(acts, func(c choice) bool { return c.value != acts[0].value })
 	// A job that is not strict gets its cancellation from the start, and may then know of fewer steps.
 	if i < 0 || n.Op == "cleanup" && !h.strict(n, acts[i].decided) {
@@ -162,12 +162,11 @@ func (h *history) checkChoices(n *node, acts []choice) (finding, int) {
 }
 
 // checkLosers checks that no step starts in a branch that the handler has canceled.
-func (h *history) checkLosers(n *node, acts []choice) (finding, int) {
-	bound := slices.IndexFunc(acts, func(c choice) bool { return h.binds(n, c) })
-	if bound < 0 || n.Losers != "cancel" && n.Losers != "abandon" {
+func (h *history) checkLosers(n *node) (finding, int) {
+	c, bound := h.binding(n)
+	if !bound || n.Losers != "cancel" && n.Losers != "abandon" {
 		return finding{}, 0
 	}
-	c := acts[bound]
 	losers := slices.Concat(slices.Collect(maps.Values(losersOf(n, c.value)))...)
 	for i := c.acted; i < len(h.seen); i++ {
 		o := h.seen[i]
