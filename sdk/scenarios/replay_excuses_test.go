@@ -4,6 +4,7 @@ package scenarios
 
 import (
 	"cmp"
+	"maps"
 	"regexp"
 	"slices"
 	"time"
@@ -73,7 +74,7 @@ func (h *history) excuseForChange(n *node, earlier []choice, changed choice) str
 	case bound < 0:
 		return excuseKilled
 	case n.Op == "cleanup":
-		return h.excuseForAnyReplay()
+		return h.excuseForEarlyCleanup()
 	}
 	var margin string
 	for _, c := range earlier[:bound+1] {
@@ -158,15 +159,29 @@ func (h *history) struck(call *node, c choice) bool {
 	return called && !h.during(c, func(o observation) bool { return o.Type == "got" && o.Name == call.Name && !o.Cut })
 }
 
-// excuseForWaiting says why a replay may have waited in vain for the call that a message names.
-func (h *history) excuseForWaiting(message string) string {
+// excuseForWaiting says why a replay may have stopped, or waited for its timeout.
+func (h *history) excuseForWaiting(note observation) string {
+	if h.any(ofType("cancel")) { // the message may name a cleanup, which waited for anything before it
+		return h.excuseForEarlyCleanup()
+	}
+	return h.excuseForLacking(callName.FindAllString(note.Value, -1), note.Type == "stopped")
+}
+
+// excuseForEarlyCleanup says why a cleanup may have begun before its replay had caught up. A strict
+// job does that where it would otherwise stop.
+func (h *history) excuseForEarlyCleanup() string {
+	return h.excuseForLacking(slices.Sorted(maps.Keys(h.nodes)), h.versioned)
+}
+
+// excuseForLacking says why a replay may have waited in vain for one of these calls.
+func (h *history) excuseForLacking(names []string, strict bool) string {
 	excuse := h.excuseForAnyReplay()
-	for _, name := range callName.FindAllString(message, -1) {
+	for _, name := range names {
 		for n := h.node(name); n != nil; n = h.parents[n] {
 			switch {
 			case n.Op == "queue":
 				return excuseShared
-			case n.Op == "all" && n.Limit > 0 && h.semaphoreChanged(n):
+			case n.Op == "all" && n.Limit > 0 && h.semaphoreChanged(n) && (strict || h.resumed(n)):
 				return excuseSemaphore
 			case n.Losers == "cancel" && h.semaphoreChanged(n):
 				return excuseClose
@@ -175,6 +190,19 @@ func (h *history) excuseForWaiting(message string) string {
 		}
 	}
 	return excuse
+}
+
+// resumed reports whether several runs have made new calls inside a limiter. The journal may then
+// have more calls at once than the limiter admits.
+func (h *history) resumed(n *node) bool {
+	runs := make(map[string]bool)
+	for i, o := range h.seen {
+		isNew := o.Type == "start" || o.Type == "call" && !h.before(i, about("call", o.Name))
+		if call := h.node(o.Name); isNew && h.inside(call, n) && !h.inChild(call) {
+			runs[o.Run] = true
+		}
+	}
+	return len(runs) > 1
 }
 
 // excuseForMissingCall says why a run of a race or timeout may lack a call that an earlier one made.

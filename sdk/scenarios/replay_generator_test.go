@@ -25,11 +25,15 @@ type plan struct {
 type generator struct {
 	*rand.Rand
 	number, nodes int
+	language      string
 	// cancels is false for a language that cannot cancel a call, and released leaves out newer calls.
-	cancels, released bool
+	cancels, released, strict bool
 	// slow allows constructs that the quick form has no time for.
 	slow bool
 }
+
+// wide is the least number of branches of a fan-out.
+const wide = 20
 
 // place says what an operation may do where it stands.
 type place struct {
@@ -39,10 +43,12 @@ type place struct {
 }
 
 // generate returns one of the handlers of a seed, under a number of its own.
-func generate(seed uint64, which, number int, language string, released bool) plan {
-	g := &generator{Rand: rand.New(rand.NewPCG(seed, uint64(which))), number: number, cancels: language != "typescript", released: released}
-	g.slow = which > quickHandlers
-	p := plan{handler: handler{Number: number, Polite: g.chance(40)}, which: which, versioned: g.chance(50)}
+func generate(seed uint64, which, number int, language string, mode replayMode) plan {
+	g := &generator{Rand: rand.New(rand.NewPCG(seed, uint64(which))), number: number, language: language}
+	g.cancels, g.released, g.slow = language != "typescript", mode == modeMixed || mode == modeRelease, which > quickHandlers
+	p := plan{handler: handler{Number: number, Polite: g.chance(40)}, which: which}
+	g.strict = g.chance(50) && mode != modeMixed || mode == modeNoDelays
+	p.versioned = g.strict
 	for range g.between(1, 3) {
 		p.Ops = append(p.Ops, g.topLevel()...)
 		if g.chance(35) {
@@ -124,9 +130,9 @@ func (g *generator) topLevel() []*node {
 	case roll < 21 && g.cancels:
 		return []*node{g.abandonedStep()}
 	case roll == 21:
-		all := g.timeoutBesideADelay(place{})
-		all.Branches[0][0].Later = true
-		return []*node{all}
+		return []*node{g.timeoutWithALaterAct()}
+	case roll == 22:
+		return []*node{g.fanOut()}
 	}
 	return g.construct(place{})
 }
@@ -262,6 +268,16 @@ func (g *generator) limiter(branch func() []*node) *node {
 	return n
 }
 
+// fanOut has so many branches that a replay withholds most steps for longer than they took.
+func (g *generator) fanOut() *node {
+	n := g.node("all")
+	n.Style = "gather"
+	for range g.between(wide, 2*wide) {
+		n.Branches = append(n.Branches, []*node{g.timed("delay", 0, 400), g.timed("step", 0, 50)})
+	}
+	return n
+}
+
 // request waits for the reply to a request that a slow branch has yet to send.
 func (g *generator) request() *node {
 	reply, send := g.node("signal"), g.step(0, 30)
@@ -273,8 +289,14 @@ func (g *generator) request() *node {
 
 // requestInTheBackground is a request whose reply the handler awaits on its own goroutine or task.
 func (g *generator) requestInTheBackground() *node {
+	// The deferred cancel of a lenient Go handler always ends its goroutine, and an earlier
+	// construct could stop a strict job and so make it lenient.
+	mayScope := g.language != "go" || g.strict && g.nodes == 0
 	n := g.request()
-	n.Op, n.Style = "background", g.oneOf("plain", "scoped")
+	n.Op, n.Style = "background", "plain"
+	if g.chance(70) && mayScope {
+		n.Style = "scoped"
+	}
 	return n
 }
 
@@ -390,6 +412,17 @@ func (g *generator) timeoutBesideADelay(at place) *node {
 	return n
 }
 
+// timeoutWithALaterAct makes the same calls on both paths until its group has finished.
+func (g *generator) timeoutWithALaterAct() *node {
+	n := g.timeoutBesideADelay(place{})
+	timeout := n.Branches[0][0]
+	timeout.Later = true
+	if g.language == "go" { // a worker can see the deadline of a context, but not time.After
+		timeout.Losers = "cancel"
+	}
+	return n
+}
+
 // longTimeout is longer than a lenient replay waits for at first. It has no act with one name, because
 // nothing would then show that the replay has left its path.
 func (g *generator) longTimeout() *node {
@@ -432,7 +465,8 @@ func (n *node) shape() string {
 	}
 	for word, applies := range map[string]bool{
 		"nested": n.Op == "step" && n.Ops != nil, "limited": n.Op == "all" && n.Limit > 0, "large": n.Large,
-		"stubborn": n.Stubborn, "request": n.Reply != "", "caught": n.Catch, "later": n.Later, "undone": n.Op == "step" && n.Undo != nil,
+		"stubborn": n.Stubborn, "request": n.Reply != "", "caught": n.Catch, "later": n.Later,
+		"wide": len(n.Branches) >= wide, "undone": n.Op == "step" && n.Undo != nil,
 	} {
 		if applies {
 			words = append(words, word)

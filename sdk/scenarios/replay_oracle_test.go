@@ -89,9 +89,12 @@ func (h *history) checkPath() []finding {
 		return []finding{first}
 	}
 	var found []finding
+	if root := h.nodes[""]; h.any(ofType("restarted too often")) && !root.has("timeout") && !root.has("poll") {
+		found = append(found, violation("a handler without a timeout keeps restarting", nil, "it has ended with replay_restarted"))
+	}
 	for what, note := range map[string]string{"a strict job stops": "stopped", "a replay waits for its timeout": "stalled"} {
 		if i := h.find(0, len(h.seen), ofType(note)); i >= 0 {
-			found = append(found, finding{what: what, detail: h.seen[i].Value, excuse: h.excuseForWaiting(h.seen[i].Value)})
+			found = append(found, finding{what: what, detail: h.seen[i].Value, excuse: h.excuseForWaiting(h.seen[i])})
 		}
 	}
 	return found
@@ -284,10 +287,12 @@ func (h *history) checkCleanup() (found []finding) {
 	began := h.find(0, end, about("start", cleanup.Act.Name))
 	undone := h.seen[h.last(began, inRun(h.seen[began].Run, "decide", cleanup.Name))].Value
 	if h.strict(cleanup, end) && undone < fmt.Sprint(done) {
-		found = append(found, violation("a cleanup misses a step", cleanup, "it undoes %s of %d at %d", undone, done, began))
+		f := violation("a cleanup misses a step", cleanup, "it undoes %s of %d at %d", undone, done, began)
+		f.excuse = h.excuseForEarlyCleanup()
+		found = append(found, f)
 	}
 	for i := range found {
-		found[i].excuse = h.excuseForAnyReplay()
+		found[i].excuse = cmp.Or(found[i].excuse, h.excuseForAnyReplay())
 	}
 	return found
 }

@@ -44,9 +44,6 @@ const (
 	quickHandlers   = 60
 	jobsAtOnce      = 150
 	replayTimeoutMs = 3000
-
-	semaphoreChanges  = "replay: not strict, with " + excuseSemaphore
-	semaphoreTimeouts = "excused: not strict, a replay waits for its timeout: " + excuseSemaphore
 )
 
 // TestReplay runs generated handlers under faults, and checks that every job finishes on the path of
@@ -124,18 +121,13 @@ func (r *replays) run() {
 		fmt.Fprintf(&table, "\n%7d  %s", r.counts[key], key)
 	}
 	r.t.Logf("%d handlers with seed %d in mode %s:%s", *replayHandlers, r.seed, r.mode, &table)
-	// A call that holds a slot can block a missing one without being early, but that has to be rare.
-	if waited, all := r.counts[semaphoreTimeouts], r.counts[semaphoreChanges]; waited > 3+all/4 {
-		r.t.Errorf("%d of %d jobs whose semaphore had another order have waited for the replay timeout", waited, all)
-	}
 }
 
 // plans generates the handlers that the flags select.
 func (r *replays) plans() (plans []plan) {
 	const mostSkipped = 100_000
 	for which := 1; len(plans) < *replayHandlers; which++ {
-		p := generate(r.seed, cmp.Or(*replayOnly, which), len(plans)+1, r.language, r.mode == modeMixed || r.mode == modeRelease)
-		p.versioned = r.mode == modeNoDelays || p.versioned && r.mode != modeMixed
+		p := generate(r.seed, cmp.Or(*replayOnly, which), len(plans)+1, r.language, r.mode)
 		if p.root().has(*replayWith) {
 			plans = append(plans, p)
 		} else if len(plans) == 0 && which == mostSkipped {
@@ -253,8 +245,8 @@ func (r *replays) tally(h *history, mode string) {
 			r.count("decision: %s, %s", n.Op, h.narrowestMargin(n, acts[0]))
 		}
 	}
-	if !h.versioned && h.semaphoreChanged(h.nodes[""]) {
-		r.count(semaphoreChanges)
+	if h.semaphoreChanged(h.nodes[""]) {
+		r.count("replay: with a semaphore in another order")
 	}
 	attempts := make(map[string]uint64)
 	for _, o := range h.seen {
