@@ -27,9 +27,9 @@ func replayRules() []Mutant {
 		rule("outer_skipped", "a canceled outer step is not entered", "work/durable_step.go", "if err == errCut && resumes() {", "if false {", "TestCancellation_EntersAStepWithRecordedInnerCalls").with("step undone"),
 		rule("canceled_restarts", "a canceled step starts again", suspend, "if slices.ContainsFunc(s.interrupted, canceled) {", "if false && slices.ContainsFunc(s.interrupted, canceled) {", "TestCancellation_StepThatTheHandlerCanceledDoesNotStartAgain"),
 		rule("child_hidden", "Settle reports an interrupted wait", "work/join_select.go", "for m.child != nil && interrupted(m) {", "for false && interrupted(m) {", "TestCancellation_InterruptedWaitForAChildCanBeRepeated").with("poll settle"),
-		rule("wait_unheld", "a wait is resolved before earlier calls are made", "work/replay_waits.go", "if err := c.inTurn(ctx, t, nil); err != nil {", "if err := error(nil); err != nil {", "TestX").with("race timers"),
-		rule("expires_early", "a replay waits no longer than the first run did", order, "took+c.run.replayTimeout()-", "took-", "TestX").with("race"),
-		rule("not_provisional", "a suspension has no fallback wake", suspend, "p.parking.Provisional = p.named", "p.parking.Provisional = false", "TestX").with("step request"),
+		rule("wait_unheld", "a wait is resolved before earlier calls are made", "work/replay_waits.go", "if err := c.inTurn(ctx, t, nil); err != nil {", "if err := error(nil); err != nil {", "TestReplayOrder_WaitDoesNotSuspendAReplayThatIsCatchingUp").with("race timers"),
+		rule("expires_early", "a replay waits no longer than the first run did", order, "took+c.run.replayTimeout()-", "took-", "TestReplayOrder_FanOutWithOtherDelaysDoesNotRestart").with("race"),
+		rule("not_provisional", "a suspension has no fallback wake", suspend, "p.parking.Provisional = p.named", "p.parking.Provisional = false", "TestProvisionalSuspension_BranchThatHeedsItsContextStillMakesItsCall").with("step request"),
 		rule("map_unbounded", "Map ignores its limit", "work/map.go", "min(limit, len(items))", "len(items)", "TestMap_RunsEveryItemWithinItsLimit").with("map"),
 	}
 }

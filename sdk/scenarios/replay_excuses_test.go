@@ -37,21 +37,15 @@ func (h *history) releaseTookPart() bool {
 
 // binds reports whether the journal can tell that the handler has acted on a choice.
 func (h *history) binds(n *node, c choice) bool {
-	if n.Act.Op == "timer" || h.anchored(n, c.acted) {
+	if n.Act.Op == "timer" || h.anchored(c.acted) {
 		return true
 	}
 	if h.seen[c.acted].Type != "start" {
 		return false
 	}
-	// A strict job stores the start of a step that follows a pause, or a call that was given up.
-	strict := h.strict(n, c.acted)
-	previous := h.last(c.decided, func(o observation) bool { return o.Run == c.run && (o.Type == "call" || o.Type == "got") })
-	if strict && previous >= 0 && h.seen[previous].Type == "got" && h.seen[c.decided].since(h.seen[previous]) > 100*time.Millisecond {
-		return true
-	}
-	// Every job records an interruption before the next step starts.
-	return n.Losers == "cancel" && h.during(c, func(o observation) bool {
-		return o.Type == "end" && o.Cut && (strict || o.Value == "!ended") && h.inside(h.node(o.Name), n)
+	// A strict job has to store its choice before the next step starts, and every job an interruption.
+	return h.strict(n, c.acted) || n.Losers == "cancel" && h.during(c, func(o observation) bool {
+		return o.Type == "end" && o.Cut && o.Value == "!ended" && h.inside(h.node(o.Name), n)
 	})
 }
 

@@ -28,6 +28,8 @@ type history struct {
 	record   registry.ProcessRecord
 	// dueMs has the time at which each recorded timer is due.
 	dueMs map[string]uint64
+	// resolvedMs has the time at which the outcome of a timer or signal wait was recorded.
+	resolvedMs map[string]int64
 
 	nodes   map[string]*node
 	parents map[*node]*node
@@ -38,7 +40,10 @@ type history struct {
 const deliveryMargin = 250 * time.Millisecond
 
 func newHistory(p plan) *history {
-	h := &history{plan: p, dueMs: make(map[string]uint64), nodes: make(map[string]*node), parents: make(map[*node]*node)}
+	h := &history{
+		plan: p, dueMs: make(map[string]uint64), resolvedMs: make(map[string]int64),
+		nodes: make(map[string]*node), parents: make(map[*node]*node),
+	}
 	h.index(p.root())
 	return h
 }
@@ -159,28 +164,9 @@ func (h *history) strict(n *node, moment int) bool {
 
 // anchored reports whether a run has certainly stored something after a moment, and with it all
 // that the run had done until then.
-func (h *history) anchored(n *node, moment int) bool {
-	run, overlapped := h.seen[moment].Run, false
-	var running []*node
-	for i, o := range h.seen {
-		if o.Run != run {
-			continue
-		}
-		switch step := h.node(o.Name); {
-		case o.Type == "start":
-			overlapped = overlapped || slices.ContainsFunc(running, func(other *node) bool { return !h.inside(step, other) })
-			running = append(running, step)
-			if i >= moment && overlapped && h.strict(n, i) {
-				return true
-			}
-		case o.Type == "end":
-			running = slices.DeleteFunc(running, func(other *node) bool { return other == step })
-			if i > moment && h.stored(o) {
-				return true
-			}
-		}
-	}
-	return false
+func (h *history) anchored(moment int) bool {
+	run := h.seen[moment].Run
+	return h.find(moment+1, len(h.seen), func(o observation) bool { return o.Run == run && h.stored(o) }) >= 0
 }
 
 // available reports whether a function may have received the outcome of a call before a moment.

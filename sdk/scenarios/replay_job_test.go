@@ -205,6 +205,9 @@ func (j *watchedJob) history() *history {
 		if entry.Kind == "timer" {
 			h.dueMs[path.Base(entry.Name)] = event.OccurredAtMs + entry.DelayMs
 		}
+		if entry.Kind == "fired" || entry.Kind == "received" {
+			h.resolvedMs[path.Base(entry.Name)] = int64(event.OccurredAtMs)
+		}
 		if entry.Kind == "warning" && entry.Error.Code == rules.WarningReplayTimeout {
 			j.note("stalled", entry.Error.Message)
 		}

@@ -32,7 +32,7 @@ func violation(what string, n *node, format string, args ...any) finding {
 }
 
 func (h *history) check() []finding {
-	return slices.Concat(h.checkSteps(), h.checkPath(), h.checkKnownChoices(), h.checkMaps(), h.checkCleanup(), h.checkEnd())
+	return slices.Concat(h.checkSteps(), h.checkPath(), h.checkKnownChoices(), h.checkHold(), h.checkMaps(), h.checkCleanup(), h.checkEnd())
 }
 
 // checkSteps checks that a recorded call does not run again or change its outcome, and that each step
@@ -238,6 +238,29 @@ func (h *history) laterTimerWon(n *node, decided int) bool {
 	return 0 < loserMs && loserMs < winnerMs && int64(winnerMs) < h.beginning(o.Run).AtMs
 }
 
+// checkHold checks that a strict replay of a race of timers resolves neither before it has called both.
+func (h *history) checkHold() []finding {
+	for i, o := range h.seen {
+		race := h.parents[h.node(o.Name)]
+		if o.Type != "call" || race == nil || race.Op != "race" || race.Style != "timers" || !h.strict(race, i) || h.any(ofType("cancel")) {
+			continue
+		}
+		timers, began := callsOf(slices.Concat(race.Branches...)), h.beginning(o.Run)
+		own := slices.Index(timers, h.node(o.Name))
+		if own < 0 || h.stale(i) {
+			continue
+		}
+		createdMs, otherMs := int64(h.dueMs[o.Name])-int64(timers[own].Ms), h.resolvedMs[timers[1-own].Name]
+		if 0 < createdMs && createdMs < began.AtMs && began.AtMs < otherMs && otherMs < o.AtMs-clockErrorMs {
+			return []finding{violation("a strict replay writes while a recorded call is missing", race, "%s at %d", o.Name, i)}
+		}
+	}
+	return nil
+}
+
+// clockErrorMs bounds the difference between the clocks of the node and of a worker.
+const clockErrorMs = 10
+
 // checkMaps checks that no map runs more items than its limit.
 func (h *history) checkMaps() []finding {
 	running := make(map[[2]string]int)
@@ -300,7 +323,7 @@ func (h *history) checkCleanup() (found []finding) {
 // certainlyGot reports whether the journal can tell that a function has received the result of a step.
 func (h *history) certainlyGot(step *node) bool {
 	got := h.find(0, len(h.seen), func(o observation) bool { return o.Name == step.Name && o.outcome() && !o.Cut })
-	return got >= 0 && h.anchored(step, got)
+	return got >= 0 && h.anchored(got)
 }
 
 func (h *history) checkEnd() []finding {
