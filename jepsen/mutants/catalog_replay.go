@@ -4,38 +4,60 @@ package mutants
 func replayRules() []Mutant {
 	const order, divergence, suspend = "work/replay_order.go", "work/replay_divergence.go", "work/suspend.go"
 	return []Mutant{
-		rule("order_ignored", "outcomes are delivered at once", order, "if order.Replays() && c.stop == nil {", "if false {", "TestReplayOrder_RaceKeepsItsWinner").with("race"),
-		rule("early_waits", "a semaphore's order stalls a lenient replay", order, "case t.Disorder == 0:", "case true:", "TestReplayOrder_LenientJobMayChangeItsOrder").with("all limited"),
+		rule("order_ignored", "outcomes are delivered at once", order, "if order.Replays() && c.stop == nil {", "if false {", "TestReplayOrder_RaceKeepsItsWinner").
+			with("race", "another path [race"),
+		rule("early_waits", "a semaphore's order stalls a lenient replay", order, "case t.Disorder == 0:", "case true:", "TestReplayOrder_LenientJobMayChangeItsOrder").
+			with("all limited", "not strict: a replay waits for its timeout"),
 		rule("removed_waits", "a removed step stalls every job", divergence, "if !p.replay.Reached(path) {", "if false {", "TestReplayOrder_RemovedParallelStepDelaysOnlyOneReplay"),
-		rule("timeout_skipped", "a short native timeout does not fire again", order, "if affordable {", "if false {", "TestReplayOrder_ShortTimeoutFiresAgain").with("timeout cancel"),
-		rule("timeout_misleads", "a long native timeout changes the path", divergence, "restartIfMisled() error {\n\tif c.instantlyGivenUp && c.mode == instant {", "restartIfMisled() error {\n\tif false {", "TestReplayOrder_LongTimeoutFiresAgainIfThePathDependsOnIt").with("step caught"),
-		rule("hold_misleads", "a withheld outcome loses against a timer", divergence, "if struck == nil {", "if true {", "TestReplayOrder_RecordedCallThatOvertakesAWithheldOutcomeRestartsTheHandler").with("timeout join"),
-		rule("waits_race", "a race of waits ignores when they were ready", "work/replay_waits.go", "rank: ready.atMs}", "rank: 0}", "TestReplayOrder_WaitsRaceByTheTimeOfReadiness").with("race timers"),
-		rule("winner_first", "the winner of a Select wins the next", "work/durable_future.go", "if !f.awaited {", "if false {", "TestSelect_MemberThatWonBeforeGoesByItsTime").with("select timers"),
-		rule("start_unstored", "a strict step starts before its call is stored", order, "c.mustStore = trace.Len()", "_ = trace", "TestReplayOrder_OnlyStrictJobsStoreTheStartOfOverlappingSteps").with("race leave"),
-		rule("strict_proceeds", "a strict replay starts a new step", order, "if !known && !c.replay.Has(path) {", "if false {", "TestStrict_DivergesUntilTheCodeIsRolledBack").with("timeout cancel"),
+		rule("timeout_skipped", "a short native timeout does not fire again", order, "if affordable {", "if false {", "TestReplayOrder_ShortTimeoutFiresAgain").
+			with("step caught", "another path [timeout"),
+		rule("timeout_misleads", "a long native timeout changes the path", divergence, "restartIfMisled() error {\n\tif c.instantlyGivenUp && c.mode == instant {", "restartIfMisled() error {\n\tif false {", "TestReplayOrder_LongTimeoutFiresAgainIfThePathDependsOnIt").
+			with("step caught", "another path [timeout"),
+		rule("hold_misleads", "a withheld outcome loses against a timer", divergence, "if struck == nil {", "if true {", "TestReplayOrder_RecordedCallThatOvertakesAWithheldOutcomeRestartsTheHandler").
+			with("timeout join", "another path [timeout"),
+		rule("waits_race", "a race of waits ignores when they were ready", "work/replay_waits.go", "rank: ready.atMs}", "rank: 0}", "TestReplayOrder_WaitsRaceByTheTimeOfReadiness").
+			with("race timers", "time of readiness [race"),
+		rule("winner_first", "the winner of a Select wins the next", "work/durable_future.go", "if !f.awaited {", "if false {", "TestSelect_MemberThatWonBeforeGoesByItsTime").
+			with("select timers", "time of readiness [select"),
+		rule("start_unstored", "a strict step starts before its call is stored", order, "c.mustStore = trace.Len()", "_ = trace", "TestReplayOrder_OnlyStrictJobsStoreTheStartOfOverlappingSteps").
+			with("race", ", strict: a replay takes another path"),
+		rule("strict_proceeds", "a strict replay starts a new step", order, "if !known && !c.replay.Has(path) {", "if false {", "TestStrict_DivergesUntilTheCodeIsRolledBack").
+			with("race cancel", ", strict: a step of another path starts"),
 		rule("strict_returns", "a strict replay completes without its calls", divergence, "if missing == nil {", "if true {", "TestStrict_ReturningEarlyDiverges"),
 		rule("diverged_counts", "a divergence uses an attempt", "work/failure.go", "failure != nil && rules.ReplayFailure(failure.Code)", "false", "TestStrict_DivergesUntilTheCodeIsRolledBack"),
 		rule("never_paced", "a deadline between steps stops the job", divergence, "if c.mode != paced && c.run.replayTimeLeft() > 0 {", "if false {", "TestStrict_DeadlineBetweenStepsFiresAgain"),
 		rule("failed_run_binds", "a retried step has to repeat its calls", "work/durable_step.go", "c.noteRetry(s)", "", "TestStrict_RetriedStepMayMakeOtherCalls"),
-		rule("late_ignored", "a late call does not wake the job", suspend, "if !p.awaited[key] && !(p.handlerWaited && inspectStack().handler) {", "if false {", "TestProvisionalSuspension_LateCallWakesTheJob").with("step request"),
-		rule("late_unawaited", "a replay does not wait for the late call", suspend, `if late == nil || late.Path == "" || p.latePasses > 0 {`, "if true {", "TestProvisionalSuspension_LateCallWakesTheJob").with("step request"),
+		rule("late_ignored", "a late call does not wake the job", suspend, "if !p.awaited[key] && !(p.handlerWaited && inspectStack().handler) {", "if false {", "TestProvisionalSuspension_LateCallWakesTheJob").
+			with("request", "never sent"),
+		rule("late_unawaited", "a replay does not wait for the late call", suspend, `if late == nil || late.Path == "" || p.latePasses > 0 {`, "if true {", "TestProvisionalSuspension_LateCallWakesTheJob").
+			with("request", "never sent"),
 		rule("unconfirmed", "a suspension is never confirmed", "work/suspend_provisional.go", "if s.doubtful.Load() {", "if true {", "TestProvisionalSuspension_IsConfirmedWithoutAReplay"),
-		rule("branch_canceled", "a suspension is confirmed after it has canceled a branch", "work/suspend_provisional.go", "if !p.runsOn && !r.stopRequested() {", "if false {", "TestProvisionalSuspension_BranchThatHeedsItsContextStillMakesItsCall").with("step request"),
-		rule("cancel_early", "a strict replay is canceled from the start", "work/job_attempt.go", "case onlyCanceled && r.withholdsCancel:", "case onlyCanceled && false:", "TestCancellation_ReachesAStrictReplayWhereItStopped").with("cleanup"),
-		rule("cleanup_unmarked", "the entries of a cleanup have no mark", "work/step_call.go", "c.cleanup && entry.HasEffect()", "false", "TestCancellation_ReachesAStrictReplayWhereItStopped").with("cleanup"),
-		rule("outer_skipped", "a canceled outer step is not entered", "work/durable_step.go", "if err == errCut && resumes() {", "if false {", "TestCancellation_EntersAStepWithRecordedInnerCalls").with("step undone"),
+		rule("branch_canceled", "a suspension is confirmed after it has canceled a branch", "work/suspend_provisional.go", "if !p.runsOn && !r.stopRequested() {", "if false {", "TestProvisionalSuspension_BranchThatHeedsItsContextStillMakesItsCall").
+			with("request", "never sent"),
+		rule("cancel_early", "a strict replay is canceled from the start", "work/job_attempt.go", "case onlyCanceled && r.withholdsCancel:", "case onlyCanceled && false:", "TestCancellation_ReachesAStrictReplayWhereItStopped").
+			with("cleanup", ", strict: a cleanup misses a step"),
+		rule("cleanup_unmarked", "the entries of a cleanup have no mark", "work/step_call.go", "c.cleanup && entry.HasEffect()", "false", "TestCancellation_ReachesAStrictReplayWhereItStopped").
+			with("cleanup", "a continue retains a cleanup"),
+		rule("outer_skipped", "a canceled outer step is not entered", "work/durable_step.go", "if err == errCut && resumes() {", "if false {", "TestCancellation_EntersAStepWithRecordedInnerCalls").
+			with("step undone", "a cleanup inside a step does not run"),
 		rule("canceled_restarts", "a canceled step starts again", suspend, "if slices.ContainsFunc(s.interrupted, canceled) {", "if false && slices.ContainsFunc(s.interrupted, canceled) {", "TestCancellation_StepThatTheHandlerCanceledDoesNotStartAgain"),
-		rule("child_hidden", "Settle reports an interrupted wait", "work/join_select.go", "for m.child != nil && interrupted(m) {", "for false && interrupted(m) {", "TestCancellation_InterruptedWaitForAChildCanBeRepeated").with("poll settle"),
-		rule("wait_unheld", "a wait is resolved before earlier calls are made", "work/replay_waits.go", "if err := c.inTurn(ctx, t, nil); err != nil {", "if err := error(nil); err != nil {", "TestReplayOrder_WaitDoesNotSuspendAReplayThatIsCatchingUp").with("race timers"),
-		rule("expires_early", "a replay waits no longer than the first run did", order, "took+c.run.replayTimeout()-", "took-", "TestReplayOrder_FanOutWithOtherDelaysDoesNotRestart").with("race"),
-		rule("not_provisional", "a suspension has no fallback wake", suspend, "p.parking.Provisional = p.named", "p.parking.Provisional = false", "TestProvisionalSuspension_BranchThatHeedsItsContextStillMakesItsCall").with("step request"),
-		rule("map_unbounded", "Map ignores its limit", "work/map.go", "min(limit, len(items))", "len(items)", "TestMap_RunsEveryItemWithinItsLimit").with("map"),
+		rule("left_restarts", "a canceled step that was not awaited starts again", "work/durable_step.go", "if err := c.followCancellation(ctx, path); err != nil {", "if err := error(nil); err != nil {", "TestCancellation_StepThatWasLeftRunningDoesNotStartAgain").
+			with("race abandon", "a canceled step starts again"),
+		rule("child_hidden", "Settle reports an interrupted wait", "work/join_select.go", "for m.child != nil && interrupted(m) {", "for false && interrupted(m) {", "TestCancellation_InterruptedWaitForAChildCanBeRepeated").
+			with("poll settle", "the job fails"),
+		rule("wait_unheld", "a wait is resolved before earlier calls are made", "work/replay_waits.go", "if err := c.inTurn(ctx, t, nil); err != nil {", "if err := error(nil); err != nil {", "TestReplayOrder_WaitDoesNotSuspendAReplayThatIsCatchingUp").
+			with("race timers", "a strict replay writes"),
+		rule("expires_early", "a replay waits no longer than the first run did", order, "took+c.run.replayTimeout()-", "took-", "TestReplayOrder_FanOutWithOtherDelaysDoesNotRestart").
+			with("race", "waits for its timeout"),
+		rule("not_provisional", "a suspension has no fallback wake", suspend, "p.parking.Provisional = p.named", "p.parking.Provisional = false", "TestProvisionalSuspension_BranchThatHeedsItsContextStillMakesItsCall").
+			with("request", "never sent"),
+		rule("map_unbounded", "Map ignores its limit", "work/map.go", "min(limit, len(items))", "len(items)", "TestMap_RunsEveryItemWithinItsLimit").
+			with("map", "exceeds its limit"),
 	}
 }
 
-// with adds the construct with which the replay property test catches a mutant.
-func (m Mutant) with(construct string) Mutant {
-	m.Construct = construct
+// with says how the replay property test catches a mutant.
+func (m Mutant) with(construct, symptom string) Mutant {
+	m.Construct, m.Symptom = construct, symptom
 	return m
 }

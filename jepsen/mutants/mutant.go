@@ -20,8 +20,9 @@ type Mutant struct {
 	// Run must catch the mutant, unless CaughtBy names a test in package work.
 	Run      Run
 	CaughtBy string
-	// Construct is set if the replay property test must catch the mutant too, with handlers that have it.
-	Construct string
+	// Construct and Symptom are set if the replay property test must catch the mutant too: they
+	// select its handlers, and the violation that counts.
+	Construct, Symptom string
 	// Quick marks the mutants that are caught fastest.
 	Quick bool
 }

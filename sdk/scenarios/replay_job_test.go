@@ -121,7 +121,7 @@ func (j *watchedJob) run() error {
 		return err
 	}
 	stops := make(map[uint64]bool)
-	for !j.replays.overdue.Load() && !j.replays.failsFast() && j.silence() < longestSilence {
+	for !j.replays.overdue.Load() && !j.replays.stopped.Load() && j.silence() < longestSilence {
 		select {
 		case <-j.returned:
 			time.Sleep(100 * time.Millisecond) // saves a second request in most cases

@@ -36,6 +36,7 @@ var (
 	replaySeed     = flag.Uint64("replay.seed", 1, "the seed of the handlers, or 0 for a random one")
 	replayOnly     = flag.Int("replay.only", 0, "the number of one handler, which every job then runs")
 	replayWith     = flag.String("replay.with", "", "a construct that every handler has, such as \"race cancel\"")
+	replayUntil    = flag.String("replay.until", "", "stop at the first violation that contains this text")
 	replayModeName = flag.String("replay.mode", string(modeToday), "today, no-delays, mixed or release")
 	replayDetails  = flag.Int("replay.details", 1, "how many jobs to print for each kind of violation")
 )
@@ -75,7 +76,8 @@ type replays struct {
 	language string
 	// watched has each job by its number.
 	watched sync.Map
-	overdue atomic.Bool
+	// overdue is set long after the last fault, and stopped by the violation of -replay.until.
+	overdue, stopped atomic.Bool
 
 	mu     sync.Mutex
 	counts map[string]int
@@ -101,7 +103,7 @@ func (r *replays) run() {
 		pace := time.NewTicker(25 * time.Millisecond)
 		defer pace.Stop()
 		for _, p := range plans {
-			if r.failsFast() {
+			if r.stopped.Load() {
 				return
 			}
 			slots <- struct{}{}
@@ -135,11 +137,6 @@ func (r *replays) plans() (plans []plan) {
 		}
 	}
 	return plans
-}
-
-// failsFast reports whether the test has failed under go test -failfast.
-func (r *replays) failsFast() bool {
-	return r.t.Failed() && flag.Lookup("test.failfast").Value.String() == "true"
 }
 
 // listen passes the workers' reports to their jobs, and returns the path to which they write. A write
@@ -212,7 +209,7 @@ func (r *replays) try(p plan) {
 		r.t.Errorf("handler %d: %v", p.Number, err)
 		return
 	}
-	if r.failsFast() {
+	if r.stopped.Load() {
 		return // the job may be unfinished
 	}
 	h, mode := j.history(), "not strict"
@@ -226,7 +223,11 @@ func (r *replays) try(p plan) {
 			r.count("excused: %s, %s: %s", mode, f.what, f.excuse)
 			continue
 		}
-		r.t.Errorf("handler %d, %s: %s: %s [%s]", p.Number, mode, f.what, f.detail, f.shape)
+		summary := fmt.Sprintf("handler %d, %s: %s [%s]: %s", p.Number, mode, f.what, f.shape, f.detail)
+		r.t.Error(summary)
+		if *replayUntil != "" && strings.Contains(summary, *replayUntil) {
+			r.stopped.Store(true)
+		}
 		if r.count("VIOLATION: %s, %s [%s]", mode, f.what, f.shape) > *replayDetails {
 			continue
 		}
