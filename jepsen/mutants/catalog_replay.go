@@ -20,7 +20,7 @@ func replayRules() []Mutant {
 		rule("winner_first", "the winner of a Select wins the next", "work/durable_future.go", "if !f.awaited {", "if false {", "TestSelect_MemberThatWonBeforeGoesByItsTime").
 			with("select timers", "time of readiness [select"),
 		rule("start_unstored", "a strict step starts before its call is stored", order, "c.mustStore = trace.Len()", "_ = trace", "TestReplayOrder_OnlyStrictJobsStoreTheStartOfOverlappingSteps").
-			with("race", ", strict: a replay takes another path"),
+			with("race close", ", strict: a replay takes another path"),
 		rule("strict_proceeds", "a strict replay starts a new step", order, "if !known && !c.replay.Has(path) {", "if false {", "TestStrict_DivergesUntilTheCodeIsRolledBack").
 			with("race cancel", ", strict: a step of another path starts"),
 		rule("strict_returns", "a strict replay completes without its calls", divergence, "if missing == nil {", "if true {", "TestStrict_ReturningEarlyDiverges"),

@@ -133,6 +133,8 @@ func (g *generator) topLevel() []*node {
 		return []*node{g.timeoutWithALaterAct()}
 	case roll == 22:
 		return []*node{g.fanOut()}
+	case roll == 23 && g.slow:
+		return []*node{g.closeRace()}
 	}
 	return g.construct(place{})
 }
@@ -339,6 +341,16 @@ func (g *generator) raceOfTimers(at place) *node {
 	return g.decision(n)
 }
 
+// closeRace is decided by delays alone, and its act is long enough for the worker to die during it.
+func (g *generator) closeRace() *node {
+	n := g.node("race")
+	n.Style, n.Losers, n.Act = "close", "join", g.timed("step", 1000, 1500)
+	for range 2 {
+		n.Branches = append(n.Branches, []*node{g.step(0, 10), g.timed("delay", 200, 200)})
+	}
+	return n
+}
+
 // decision adds the call with which the handler acts on a choice.
 func (g *generator) decision(n *node) *node {
 	if g.chance(10) {
@@ -397,6 +409,9 @@ func (g *generator) timeout(at place) *node {
 	case roll < 70:
 		n.Ops = []*node{g.step(900, 1400), g.step(0, 100)}
 		n.Ops[0].Catch, n.Ops[1].Catch = true, true
+		if roll < 62 { // no further call shows that the error was swallowed
+			n.Ops = n.Ops[:1]
+		}
 	default:
 		n.Ops = slow()
 	}
