@@ -334,7 +334,7 @@ func (g *generator) poll() *node {
 func (g *generator) raceOfTimers(at place) *node {
 	n := g.node("race")
 	n.Style, n.Losers = "timers", g.losers(at)
-	n.Branches = [][]*node{{g.timed("timer", 1000, 1030)}, {g.timed("timer", 1000, 1030)}}
+	n.Branches = [][]*node{{g.timed("timer", 1000, 1004)}, {g.timed("timer", 1000, 1004)}}
 	if g.chance(50) {
 		n.Branches[0] = []*node{g.timed("delay", 40, 60), g.timed("timer", 900, 930)}
 	}
