@@ -11,35 +11,56 @@ import (
 // watchedContext is the handler's context.
 type watchedContext struct {
 	context.Context
-	watched *atomic.Bool
+	looks *atomic.Int64
 }
 
+type watchKey struct{}
+
 // Done is also called to derive a context, which is then canceled when the handler returns.
-func (c watchedContext) Done() <-chan struct{} {
-	c.watched.Store(true)
+func (c *watchedContext) Done() <-chan struct{} {
+	c.looks.Add(1)
 	return c.Context.Done()
 }
 
-func (c watchedContext) Err() error {
+func (c *watchedContext) Err() error {
 	err := c.Context.Err()
-	if err != nil && !c.watched.Load() && !inspectStack().handler {
-		c.watched.Store(true)
+	if err != nil && c.looks.Load() == 0 && !inspectStack().handler {
+		c.looks.Add(1)
 	}
 	return err
 }
 
-// unwatched returns the same context for the worker's own use.
-func unwatched(ctx context.Context) context.Context {
-	if c, ok := ctx.(watchedContext); ok {
-		return c.Context
+func (c *watchedContext) Value(key any) any {
+	if key == (watchKey{}) {
+		return c
 	}
-	return ctx
+	return c.Context.Value(key)
 }
 
-// withScope is context.WithValue, but leaves the result open to [unwatched].
-func withScope(ctx context.Context, s scope) context.Context {
-	if c, ok := ctx.(watchedContext); ok {
-		return watchedContext{withScope(c.Context, s), c.watched}
+// unwatched returns an equivalent context at which the worker can look without being counted.
+func unwatched(ctx context.Context) context.Context {
+	if ctx == nil {
+		return nil // the caller reports it
 	}
-	return context.WithValue(ctx, scopeKey{}, s)
+	watched, ok := ctx.Value(watchKey{}).(*watchedContext)
+	if !ok {
+		return ctx
+	}
+	if done := ctx.Done(); done == nil || done != watched.Context.Done() {
+		return ctx // it does not pass the question on
+	}
+	watched.looks.Add(-1)
+	return &unwatchedContext{watched.Context, ctx}
+}
+
+type unwatchedContext struct {
+	context.Context
+	values context.Context
+}
+
+func (c *unwatchedContext) Value(key any) any {
+	if key == (watchKey{}) {
+		return nil
+	}
+	return c.values.Value(key)
 }

@@ -70,13 +70,11 @@ func (w *Worker) drain(cancelWrites context.CancelFunc, working *sync.WaitGroup)
 	}
 	var running []string
 	for _, run := range w.activeRuns() {
-		if run.inHandler.Load() && !run.parked() {
-			running = append(running, run.granted.ProcessID)
-		}
 		w.mu.Lock()
 		lease := run.lease
 		w.mu.Unlock()
-		if lease != nil {
+		if lease != nil { // otherwise the attempt is waiting for the cluster, and has called no handler
+			running = append(running, run.granted.ProcessID)
 			lease.Close()
 		}
 	}
@@ -85,7 +83,7 @@ func (w *Worker) drain(cancelWrites context.CancelFunc, working *sync.WaitGroup)
 	w.drained.Running = running
 	w.mu.Unlock()
 	if len(running) == 0 {
-		await(done, releaseTimeout) // the attempts were waiting for the cluster, and now end
+		await(done, releaseTimeout)
 		return nil
 	}
 	return fmt.Errorf("%w: %s", ErrStillRunning, strings.Join(sorted(running), ", "))

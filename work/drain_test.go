@@ -130,11 +130,12 @@ func TestAHandlerThatDoesNotStopIsLeft(t *testing.T) {
 	b.mustEnd("p", registry.StateRunning, "")
 }
 
-func TestDrain_WriteThatTheClusterDoesNotAnswerIsNoRunningHandler(t *testing.T) {
+func TestDrain_ClaimThatTheClusterDoesNotConfirmIsNoRunningHandler(t *testing.T) {
 	b := newWorkbench(t)
 	b.register("p", registry.Rerunnable)
+	b.afterClaimNext = func() { b.boot.pass(ttl / 2) }
 	ctx, cancel := context.WithCancel(t.Context())
-	r := unanswered{Registry: b, called: cancel}
+	r := unanswered{workbench: b, called: cancel}
 	w := b.workerOver(r, map[string]handler{"email": answer(nil, nil)},
 		WithDrainTimeout(0), func(o *workerOptions) { o.stopTimeout = 20 * time.Millisecond })
 	if err := w.Run(ctx); err != nil {
@@ -145,16 +146,16 @@ func TestDrain_WriteThatTheClusterDoesNotAnswerIsNoRunningHandler(t *testing.T) 
 	}
 }
 
-// unanswered never answers the completion of a job.
+// unanswered never answers the renewal of a lease.
 type unanswered struct {
-	Registry
+	*workbench
 	called func()
 }
 
-func (u unanswered) CompleteProcess(ctx context.Context, _ string, _ registry.ProcessAwaitOutput, _ *registry.Fence) (registry.ProcessRecord, error) {
+func (u unanswered) RenewProcessLease(ctx context.Context, _ registry.ProcessLease, _ uint64) (registry.ProcessLease, error) {
 	u.called()
 	<-ctx.Done()
-	return registry.ProcessRecord{}, ctx.Err()
+	return registry.ProcessLease{}, ctx.Err()
 }
 
 // TestWorkThatComesWhileTheWorkerStopsIsGivenBack: it was claimed, and is not

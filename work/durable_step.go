@@ -108,6 +108,8 @@ func stepErrorPaths(err error) (paths []journal.Path) {
 	for _, wrapped := range errorTree(err) {
 		if failed, ok := wrapped.(*StepError); ok && failed != nil {
 			paths = append(paths, failed.path)
+		} else if items, ok := wrapped.(*mapError); ok {
+			paths = append(paths, items.paths...)
 		}
 	}
 	return paths

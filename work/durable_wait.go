@@ -24,6 +24,7 @@ func WaitFor[T any](ctx context.Context, run *Run, name string) (T, error) {
 	if err := rules.ValidateUTF8("name", name); err != nil {
 		return none, Fail(FailureCannotWait, err) // no signal can have this name
 	}
+	ctx = unwatched(ctx)
 	c := run.enter(ctx, deprecatedCall)
 	defer c.leave()
 	if err := c.loadDeprecated(ctx, name); err != nil {
@@ -46,6 +47,7 @@ func Sleep(ctx context.Context, run *Run, d time.Duration) error {
 	if err := present(ctx, "run", run); err != nil {
 		return err
 	}
+	ctx = unwatched(ctx)
 	c := run.enter(ctx, deprecatedCall)
 	defer c.leave()
 	until, err := countedStep(ctx, c, journal.SleepStep, func(ctx context.Context) (int64, error) {
@@ -83,6 +85,7 @@ func awaitChild[T any](ctx context.Context, run *Run, id string, siblings []stri
 		return none, err
 	}
 	output, err := func() (registry.ProcessAwaitOutput, error) {
+		ctx = unwatched(ctx)
 		c := run.enter(ctx, deprecatedCall)
 		defer c.leave()
 		output, err := countedStep(ctx, c, rules.AwaitStep+id, func(ctx context.Context) (registry.ProcessAwaitOutput, error) {
@@ -108,6 +111,7 @@ func awaitOutput(ctx context.Context, run *Run, id string, siblings []string) (r
 		err = run.checkNotBehind(ctx, &child)
 	}
 	if err == nil && child.Status.AwaitOutput == nil {
+		ctx = unwatched(ctx)
 		c := run.enter(ctx, deprecatedCall)
 		defer c.leave()
 		err = c.awaitEvent(ctx, &wait{
@@ -124,6 +128,7 @@ func awaitOutput(ctx context.Context, run *Run, id string, siblings []string) (r
 	}
 	output := *child.Status.AwaitOutput
 	if at := largeResultOf(&child); at != nil {
+		ctx = unwatched(ctx)
 		c := run.enter(ctx, deprecatedCall)
 		defer c.leave()
 		output.Value, err = c.download(*at)

@@ -107,6 +107,7 @@ func Ask[T any](ctx context.Context, run *Run, name string, within time.Duration
 	if err := run.mayPark(); err != nil {
 		return none, err
 	}
+	ctx = unwatched(ctx)
 	c := run.enter(ctx, deprecatedCall)
 	defer c.leave()
 	open := func(ctx context.Context, c *call, previous round) (next round, err error) {

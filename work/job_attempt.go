@@ -47,8 +47,6 @@ type Run struct {
 	// over is closed when the handler has returned, or its job is suspended while it runs on.
 	over    chan struct{}
 	endOnce sync.Once
-	// inHandler is set while the handler runs.
-	inHandler atomic.Bool
 	// strikes counts the passes that a timeout has ended. hurried has the outcomes that a lenient job
 	// therefore withholds no longer than they took. The journal's lock guards both.
 	strikes int
@@ -438,10 +436,11 @@ func (w *Worker) runHandler(writeCtx context.Context, run *Run) (registry.Proces
 	var output registry.ProcessAwaitOutput
 	var err error
 	run.over = make(chan struct{})
-	run.inHandler.Store(true)
+	w.awaitEarlierHandler(run)
+	returned := make(chan struct{})
 	go func() {
 		defer run.detach()
-		defer run.inHandler.Store(false)
+		defer close(returned)
 		if w.kit != "" {
 			defer run.tellOfHandler()()
 		}
@@ -461,10 +460,13 @@ func (w *Worker) runHandler(writeCtx context.Context, run *Run) (registry.Proces
 	}()
 	w.followRequests(writeCtx, run, run.over)
 	<-run.over
-	if run.inHandler.Load() {
+	select {
+	case <-returned:
+		return output, err
+	default:
+		w.noteRunningOn(run, returned)
 		return registry.ProcessAwaitOutput{}, ErrWaiting
 	}
-	return output, err
 }
 
 // callHandler calls the handler through the middleware. It encodes the value too, since its

@@ -3,11 +3,12 @@ package work
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
-	"slices"
 	"strconv"
 	"sync"
 
+	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 )
 
@@ -50,20 +51,25 @@ func Map[T, R any](ctx context.Context, run *Run, name string, items []T, limit 
 	}
 	running.Wait()
 	first := cmp.Or(errs...)
+	if first == nil {
+		return results, nil
+	}
+	if stop := run.passStopped(ctx); stop != nil { // the handler must not react to a failure yet
+		return results, stop
+	}
 	if len(stepErrorPaths(first)) == 0 {
 		return results, first
 	}
-	return results, &mapError{first, slices.DeleteFunc(errs, func(err error) bool { return len(stepErrorPaths(err)) == 0 })}
+	return results, &mapError{first, stepErrorPaths(errors.Join(errs...))}
 }
 
-// mapError reads as the first error, and wraps the step errors of all items, so that one continue runs
-// them all again.
+// mapError is the first error. It has the failed steps of all items, so that one continue runs them all again.
 type mapError struct {
 	error
-	all []error
+	paths []journal.Path
 }
 
-func (e *mapError) Unwrap() []error { return e.all }
+func (e *mapError) Unwrap() error { return e.error }
 
 // passStopped returns why the run of the handler that ctx belongs to can start no further step, or nil.
 func (r *Run) passStopped(ctx context.Context) error {

@@ -88,7 +88,10 @@ func (r *Run) cancelWithheld() bool {
 func (r *Run) limitWithholding() {
 	if r.withholdingTimer == nil {
 		limit := cmp.Or(durationOf(r.process.Policy.CleanupMs)/4, r.worker.delays.timeout)
-		r.withholdingTimer = time.AfterFunc(limit, r.releaseCancellation)
+		r.withholdingTimer = time.AfterFunc(limit, func() {
+			r.worker.logger.Warn("replay gets the cancellation early, and may skip a cleanup; raise the cleanup timeout", "job", r.process.ID)
+			r.releaseCancellation()
+		})
 	}
 }
 

@@ -36,6 +36,8 @@ type replaying struct {
 	repeatedTimeouts time.Duration
 	// waived has the calls whose wait has expired.
 	waived []journal.Path
+	// removed has the names that another job has missed too. The pass waits for only one call of each.
+	removed []string
 }
 
 // restart stops a pass, so that the handler runs again in another mode.
@@ -62,7 +64,7 @@ func (c *call) restartIfMisled() error {
 	if c.instantlyGivenUp && c.mode == instant {
 		return c.restartIn(withholding)
 	}
-	if err := c.restartIfStruck(math.MaxInt); err != nil {
+	if err := c.restartIfStruck(func(*turn) bool { return true }); err != nil {
 		return err
 	}
 	// A strict job is paced before it diverges, so it can wait and see.
@@ -72,16 +74,22 @@ func (c *call) restartIfMisled() error {
 	return nil
 }
 
-// restartIfStruck restarts the handler if the caller has stopped waiting for a goroutine of its own, whose
-// outcome is overdue and comes before a position. That is all that shows of a select with time.After.
-func (c *call) restartIfStruck(before int) error {
-	if len(c.step.turns) == 0 {
+// restartIfStruck restarts the handler if the caller may have stopped waiting for a goroutine of its own: this
+// is its first call since that goroutine's, whose outcome is overdue. Nothing else shows of a select with time.After.
+func (c *call) restartIfStruck(suspect func(*turn) bool) error {
+	s := c.step
+	if len(s.turns) == 0 {
 		return nil
 	}
-	var struck []*turn
+	if s.lastCalls == nil {
+		s.lastCalls = make(map[string]time.Time)
+	}
 	caller := currentGoroutine()
-	for _, t := range c.step.turns {
-		if t.creator == caller && t.Position < before && t.overdue() {
+	previous := s.lastCalls[caller]
+	s.lastCalls[caller] = time.Now()
+	var struck []*turn
+	for _, t := range s.turns {
+		if t.creator == caller && !t.began.Before(previous) && t.wasReceived() && t.overdue() && suspect(t) {
 			struck = append(struck, t)
 		}
 	}
@@ -153,7 +161,10 @@ func (c *call) expire(owner *stepRun, gap *journal.Gap, t *turn) error {
 	for _, waiting := range c.step.turns {
 		waiting.withheld = waiting.withheld && gap.Strict && !gap.Skippable
 	}
-	if gap.Skippable {
+	if c.mayBeRemoved(gap) {
+		c.removed = append(c.removed, gap.Path.Name())
+	}
+	if gap.Skippable || c.mayBeRemoved(gap) {
 		owner.order.Waive(gap.Position + 1)
 		c.notify()
 		return nil
@@ -185,13 +196,16 @@ func recordedCall(gap *journal.Gap) string { return fmt.Sprintf("the recorded ca
 
 // diverge ends the attempt of a strict job, unless a paced pass has yet to be tried.
 func (c *call) diverge(found, missing string) error {
-	if c.mode != paced && c.run.replayTimeLeft() > 0 {
+	if c.mode != paced && !c.run.attemptEndsSoon() {
 		if err := c.restartIn(paced); err != nil {
 			return err
 		}
 	}
-	return c.abort(Code(FailureReplayDiverged, fmt.Errorf("the replay found %s, and %s is missing: "+
-		"make the same calls in every run, and branch on run.HandlerVersion() to change them", found, missing)))
+	advice := "make the same calls in every run, and branch on run.HandlerVersion() to change them"
+	if c.run.attemptEndsSoon() {
+		advice += "; or else the replay needs longer than the attempt timeout, so move delays and timeouts into steps"
+	}
+	return c.abort(Code(FailureReplayDiverged, fmt.Errorf("the replay found %s, and %s is missing: %s", found, missing, advice)))
 }
 
 // checkComplete is called when a function has returned. final means that no further run would follow.
@@ -217,6 +231,12 @@ func (c *call) checkComplete(s *stepRun, final bool) error {
 	return c.diverge(fmt.Sprintf("the end of step %q", s.path), recordedCall(missing))
 }
 
+// mayBeRemoved reports whether a missing call needs only a short wait. It needs some, because the job that
+// missed it before may just have taken another path.
+func (p *pass) mayBeRemoved(gap *journal.Gap) bool {
+	return !gap.Strict && gap.Type == journal.Called && p.run.worker.removed.has(p.run.Kind(), gap.Path)
+}
+
 // learnRemovedCalls is called when the pass is over.
 func (p *pass) learnRemovedCalls() {
 	for _, path := range p.waived {
@@ -227,7 +247,7 @@ func (p *pass) learnRemovedCalls() {
 }
 
 // removedCalls has the names for which a lenient replay has waited in vain, and that no handler has
-// called since. A deploy has removed them, so the other jobs of their kind need not wait.
+// called since. A deploy has removed them, so the other jobs of their kind need not wait long.
 type removedCalls struct {
 	mu    sync.RWMutex
 	names map[[2]string]bool
@@ -292,14 +312,21 @@ func (r *Run) replayTimeout() time.Duration {
 	return r.worker.delays.timeout
 }
 
-// replayTimeLeft returns how long the replay may still wait for anything. An attempt that timed out
+// longestWait returns how long a wait of the replay may last that began some time ago. An attempt that timed out
 // instead would count as a failure, and hide the divergence.
-func (r *Run) replayTimeLeft() time.Duration {
+func (r *Run) longestWait(ago time.Duration) time.Duration {
 	limit := durationOf(r.process.Policy.AttemptMs)
 	if limit == 0 {
 		return math.MaxInt64
 	}
-	return limit/5*4 - (r.worker.clock() - r.began)
+	left := limit - limit/20 - (r.worker.clock() - ago - r.began)
+	return left / 5 * 4
+}
+
+// attemptEndsSoon reports whether less than a quarter of the attempt timeout is left.
+func (r *Run) attemptEndsSoon() bool {
+	limit := durationOf(r.process.Policy.AttemptMs)
+	return limit > 0 && r.worker.clock()-r.began > limit-limit/4
 }
 
 func (d replayDelays) scale(delay time.Duration) time.Duration {

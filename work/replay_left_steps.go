@@ -19,22 +19,18 @@ type cancelableStep struct {
 }
 
 // followCancellation is called for a step without an outcome. If an earlier run has left the step, it
-// returns when the context is done again, so that the step is interrupted before it starts.
+// returns when the function has caught up, and so has canceled it again if that was part of its path.
 func (c *call) followCancellation(ctx context.Context, path journal.Path) error {
 	if done := ctx.Done(); done == nil || done == c.step.ctx.Done() {
 		return nil
 	}
 	c.step.cancelable = append(c.step.cancelable, cancelableStep{c, ctx, path})
-	left := c.orderOf(c.step).Left(path)
-	if left == nil {
+	order := c.orderOf(c.step)
+	if !order.Left(path) {
 		return nil
 	}
-	// The first run got no outcome, so the interruption must not overtake anything.
-	t := &turn{Place: journal.Place{Position: c.step.order.End()}, path: path, kind: waitTurn, rank: math.MaxUint64}
-	if err := c.inTurn(context.WithoutCancel(ctx), t, nil); err != nil {
-		return err
-	}
-	return c.expectDone(ctx, path, left.AtMs, left.Strict)
+	t := &turn{Place: order.PlaceOf(path, nil), path: path, kind: waitTurn, rank: math.MaxUint64}
+	return c.inTurn(context.WithoutCancel(ctx), t, nil)
 }
 
 // noteLeftSteps is called when the function makes a call. A context cannot report its end at once, so it
@@ -52,4 +48,19 @@ func (c *call) noteLeftSteps() {
 		}
 		return left || step.call.over
 	})
+}
+
+// waiveLeftSteps is called when the handler has returned interruptions in order to be retried. It has
+// waited for those steps after all, and the retry must run them.
+func (c *call) waiveLeftSteps(ctx context.Context, paths []journal.Path) {
+	trace, order := c.run.journal.trace, c.orderOf(c.step)
+	before := trace.Len()
+	for _, path := range paths {
+		if order.Left(path) && c.replay.Outcome(path) == nil {
+			c.note(c.step, journal.Event{Type: journal.Waived, Path: path})
+		}
+	}
+	if trace.Len() > before {
+		_ = c.run.storeTrace(ctx, trace.Len()) // otherwise the next attempt fails in the same way, and tries again
+	}
 }

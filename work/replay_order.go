@@ -48,6 +48,8 @@ type ordering struct {
 	graceUntil time.Time
 	disorder   int
 	paused     time.Duration
+	// lastCalls has the time of each goroutine's latest call, among those made while another was withheld.
+	lastCalls map[string]time.Time
 	// cancelable has the steps in progress that the function can cancel.
 	cancelable []cancelableStep
 }
@@ -150,11 +152,13 @@ func (c *call) announce(ctx context.Context, path journal.Path) error {
 	if trace.Strict && (trace.Branches() || idle > maxUnstoredIdleTime) {
 		c.mustStore = trace.Len()
 	}
-	// Both paths may call one name, with other arguments.
-	if position, early := order.Early(path); known && early {
-		return c.restartIfStruck(position)
-	}
-	return nil
+	// Both paths may call one name, with other arguments. A caller that is a branch itself also overtakes, but
+	// its call was no reaction to the outcome.
+	called, position := order.Early(path)
+	return c.restartIfStruck(func(t *turn) bool {
+		return known && called != nil && t.Position < position &&
+			(c.mode != paced || durationOf(called.AtMs) <= durationOf(t.Event.AtMs)+raceTime)
+	})
 }
 
 // holdCall returns when a new call may start.
@@ -288,7 +292,11 @@ func (c *call) awaitGivingUp(ctx context.Context, t *turn) error {
 	left := budget - c.repeatedTimeouts
 	affordable := durationOf(t.TookMs) < left
 	if c.mode != instant || strict && (limit == 0 || affordable) {
-		return c.expectDone(ctx, t.path, t.Event.AtMs, t.Strict)
+		c.pause(ctx, durationOf(t.Event.AtMs)+c.run.replayTimeout())
+		if err := c.stopError(); err != nil || ctx.Err() != nil || !t.Strict || c.run.stopRequested() {
+			return err
+		}
+		return c.diverge(fmt.Sprintf("a live context for %q", t.path), "its cancellation or timeout")
 	}
 	// Short timeouts are cheap to repeat. A group's cancellation follows its first error within moments.
 	if affordable {
@@ -300,18 +308,9 @@ func (c *call) awaitGivingUp(ctx context.Context, t *turn) error {
 	return nil
 }
 
-// expectDone waits for a context that was done atMs after the first run of the function began.
-func (c *call) expectDone(ctx context.Context, path journal.Path, atMs uint64, strict bool) error {
-	c.pause(ctx, durationOf(atMs)+c.run.replayTimeout())
-	if err := c.stopError(); err != nil || ctx.Err() != nil || !strict || c.run.stopRequested() {
-		return err
-	}
-	return c.diverge(fmt.Sprintf("a live context for %q", path), "its cancellation or timeout")
-}
-
 // pause returns after d, or when ctx is done or the attempt has to end.
 func (c *call) pause(ctx context.Context, d time.Duration) {
-	d = min(d, c.run.replayTimeLeft())
+	d = min(d, c.run.longestWait(0))
 	for until := time.Now().Add(d); d > 0 && ctx.Err() == nil && c.stop == nil && c.run.trouble() == nil; d = time.Until(until) {
 		c.doze(ctx, nil, c.nextChange(), min(d, recheckInterval))
 	}
@@ -367,7 +366,7 @@ func (c *call) gapBefore(t *turn) (*stepRun, *journal.Gap) {
 		gap := order.Gap(before)
 		for gap != nil {
 			gap.Strict = gap.Strict && c.strict()
-			if gap.Strict || gap.Type != journal.Called || !c.run.worker.removed.has(c.run.Kind(), gap.Path) {
+			if gap.Strict || gap.Type != journal.Called || !slices.Contains(c.removed, gap.Path.Name()) {
 				break
 			}
 			order.Waive(gap.Position + 1)
@@ -415,8 +414,13 @@ func (c *call) timeLeft(owner *stepRun, gap *journal.Gap) time.Duration {
 	if owner.gapSince.IsZero() || owner.gapAt != gap.Position {
 		owner.gapAt, owner.gapSince = gap.Position, time.Now()
 	}
-	took := c.run.worker.delays.scale(min(durationOf(gap.AtMs), durationOf(gap.DelayMs)+longestDelayOutsideSteps))
-	return min(took+c.run.replayTimeout()-time.Since(owner.gapSince), c.run.replayTimeLeft())
+	delays := c.run.worker.delays
+	limit := delays.scale(min(durationOf(gap.AtMs), durationOf(gap.DelayMs)+longestDelayOutsideSteps)) + c.run.replayTimeout()
+	if c.mayBeRemoved(gap) {
+		limit = min(limit, delays.scale(durationOf(gap.DelayMs)+earlyGrace))
+	}
+	waited := time.Since(owner.gapSince)
+	return min(limit, c.run.longestWait(waited)) - waited
 }
 
 // doze releases the lock until one of the channels is ready, ctx is done, or d has passed.

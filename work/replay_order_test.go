@@ -691,3 +691,46 @@ func TestReplayOrder_WaitDoesNotSuspendAReplayThatIsCatchingUp(t *testing.T) {
 		s.ran(2, 0)
 	})
 }
+
+func TestReplayOrder_HandlerThatIsABranchItselfIsNoTimeout(t *testing.T) {
+	playBoth(t, func(ctx context.Context, s script) (any, error) {
+		var running sync.WaitGroup
+		branch := func(name string, delay time.Duration) {
+			running.Go(func() {
+				time.Sleep(delay)
+				_, _ = work.Do(ctx, s.run, name, s.slow(name, 20*time.Millisecond))
+			})
+		}
+		branch("a", 20*time.Millisecond)
+		if s.run.Attempt() == 1 {
+			branch("b", 10*time.Millisecond)
+		} else { // a slower worker
+			branch("b", 300*time.Millisecond)
+		}
+		time.Sleep(100 * time.Millisecond)
+		err := s.do(ctx, "c", nil)
+		running.Wait()
+		return "done", errors.Join(err, s.shortNap(ctx))
+	}, func(s *scenario) { s.completes("done") })
+}
+
+func TestReplayOrder_CallThatAnotherJobSkippedIsStillAwaited(t *testing.T) {
+	play(t, func(ctx context.Context, s script) (any, error) {
+		if s.run.ID() == "job" && s.replaying() {
+			return nil, errors.Join(s.take(ctx, "b", 0), s.take(ctx, "a", 0))
+		}
+		return s.bookWinner(ctx, func() {
+			_ = s.take(ctx, "a", time.Second)
+			time.Sleep(200 * time.Millisecond)
+		}, func() { _ = s.take(ctx, "b", 10*time.Second) })
+	}, func(s *scenario) {
+		time.Sleep(40 * time.Second)
+		_, err := work.Submit(s.Context(), s.r, "job", nil, work.ID("other"))
+		check(s.T, err)
+		time.Sleep(10 * time.Minute)
+		s.logs("replay timed out", 1)
+		if slices.Contains(s.effects, "book-1") {
+			s.Errorf("both offers were booked: %v", s.effects)
+		}
+	})
+}

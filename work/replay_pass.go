@@ -20,8 +20,10 @@ type pass struct {
 	run    *Run
 	root   stepRun
 	cancel context.CancelCauseFunc
-	// watched is set once the handler's code has looked at its context. It outlives the pass.
-	watched *atomic.Bool
+	// looks counts how often the handler's code has looked at its context. It outlives the pass.
+	looks *atomic.Int64
+	// derived means that middleware can cancel that context.
+	derived bool
 	// replay is nil until the first call.
 	replay     *journal.Replay
 	noStandIns bool
@@ -92,7 +94,10 @@ func (p *pass) begin(run *Run) context.Context {
 	}
 	run.start(cancel, hasPrelude)
 	p.run, p.cancel, p.root, run.journal.pass = run, cancel, stepRun{pass: p, ctx: ctx}, p
-	p.watched = new(atomic.Bool)
+	p.looks = new(atomic.Int64)
+	if run.process.Disposition == registry.OwnerBound { // it cannot restart
+		p.mode = withholding
+	}
 	// A replay skips the interruptions inside recorded steps, so a cleanup cannot complete the job.
 	p.canceled = run.process.Runs.Cancellation != nil
 	p.caughtUp = !hasPrelude && !run.cancelDelivered()
@@ -101,15 +106,16 @@ func (p *pass) begin(run *Run) context.Context {
 	}
 	p.expectLateCall(run.process.Runs.LateCall)
 	p.root.began = time.Now()
-	return withScope(ctx, scope{step: &p.root})
+	return context.WithValue(ctx, scopeKey{}, scope{step: &p.root})
 }
 
 // enterHandler takes the context that middleware has passed on, and returns the handler's.
 func (p *pass) enterHandler(ctx context.Context) context.Context {
 	p.run.journal.mu.Lock()
 	defer p.run.journal.mu.Unlock()
+	p.derived = p.derived || ctx.Done() != p.root.ctx.Done()
 	p.root.ctx = ctx
-	return watchedContext{ctx, p.watched}
+	return &watchedContext{ctx, p.looks}
 }
 
 func (p *pass) notify() {
@@ -220,6 +226,8 @@ func (p *pass) checkReturn(ctx context.Context, err error) {
 			p.halt(divergence{step})
 		} else if len(p.replay.Causes(stepErrorPaths(err))) > 0 {
 			_ = c.recordInterruptions(ctx, &p.root, failingForGood) // a failed write stops the pass
+		} else {
+			c.waiveLeftSteps(ctx, stepErrorPaths(err))
 		}
 		return
 	}

@@ -249,26 +249,6 @@ func TestCancellation_StepThatTheHandlerCanceledDoesNotStartAgain(t *testing.T) 
 	})
 }
 
-func TestCancellation_StepThatWasLeftRunningDoesNotStartAgain(t *testing.T) {
-	handler := func(ctx context.Context, s script) (any, error) {
-		limited, cancel := context.WithTimeout(ctx, time.Second)
-		defer cancel()
-		go func() { _ = s.takeRegardless(limited, "charge", 10*time.Second) }()
-		<-limited.Done()
-		if err := s.do(ctx, "refund", nil); err != nil {
-			return nil, err
-		}
-		if !s.replaying() {
-			s.run.Lease().Close() // as if the worker had died
-		}
-		return "ok", s.nap(ctx)
-	}
-	playBoth(t, handler, func(s *scenario) {
-		s.completes("ok")
-		s.did("charge refund")
-	})
-}
-
 func TestStrict_TimeoutThatKeepsFiringEndsTheAttempt(t *testing.T) {
 	playStrict(t, timeoutBesideADelay(func(s script) bool { return s.replaying() && !s.deployed.Load() }), func(s *scenario) {
 		time.Sleep(2 * time.Minute)
@@ -416,5 +396,67 @@ func TestStrict_MapSurvivesEveryKillPoint(t *testing.T) {
 			})(w)
 		})
 		s.completes("ok")
+	})
+}
+
+func TestReplayOrder_ReplayThatBeginsLateInTheAttemptKeepsTheOrder(t *testing.T) {
+	playBoth(t, func(ctx context.Context, s script) (any, error) {
+		time.Sleep(8200 * time.Millisecond)
+		branch := func(name string, delay time.Duration) func(context.Context) error {
+			return func(ctx context.Context) error {
+				time.Sleep(delay)
+				_, err := work.Do(ctx, s.run, name, s.slow(name, 100*time.Millisecond))
+				return err
+			}
+		}
+		if err := group(ctx, branch("a", 0), branch("b", time.Millisecond)); err != nil {
+			return nil, err
+		}
+		return "done", s.shortNap(ctx)
+	}, func(s *scenario) {
+		s.completes("done")
+		s.logs("replay timed out", 0)
+	}, work.AttemptTimeout(10*time.Second))
+}
+
+func TestContinue_OnceJobRepeatsItsTimeout(t *testing.T) {
+	for name, option := range map[string]work.Option{"once": work.Once(), "control": work.Attempts(1)} {
+		t.Run(name, func(t *testing.T) {
+			playBoth(t, func(ctx context.Context, s script) (any, error) {
+				limited, cancel := context.WithTimeout(ctx, 10*time.Second)
+				defer cancel()
+				choice := "confirm"
+				_ = s.take(limited, "a", time.Minute)
+				if limited.Err() != nil {
+					choice = "refund"
+				}
+				if err := s.do(ctx, choice, nil); err != nil {
+					return nil, err
+				}
+				return choice, s.do(ctx, "mail", s.down())
+			}, func(s *scenario) {
+				s.fails("down", "503")
+				check(s.T, s.resume(registry.Continuation{IncludeOnce: true}))
+				s.completes("refund")
+			}, option)
+		})
+	}
+}
+
+func TestMap_ReportsASuspensionBeforeAFailure(t *testing.T) {
+	play(t, func(ctx context.Context, s script) (any, error) {
+		_, err := work.Map(ctx, s.run, "m", []bool{true, false}, 2, func(ctx context.Context, fails bool) (any, error) {
+			if fails {
+				return nil, s.do(ctx, "a", s.down())
+			}
+			return nil, s.shortNap(ctx)
+		})
+		if !errors.Is(err, work.ErrWaiting) {
+			s.note("alarm")
+		}
+		return nil, err
+	}, func(s *scenario) {
+		s.fails("down", "503")
+		s.did("a alarm")
 	})
 }

@@ -412,7 +412,7 @@ func (c *call) runStep(ctx context.Context, s *stepRun, name string, index uint6
 	c.run.journal.unlocked(func() {
 		c.run.tell(probe.StepBegan, name, int(index))
 		defer c.run.tell(probe.StepReturned, name, int(index))
-		markStep(func() { fn(withScope(ctx, scope{s, s.path})) })
+		markStep(func() { fn(context.WithValue(ctx, scopeKey{}, scope{s, s.path})) })
 	})
 }
 
@@ -432,7 +432,8 @@ func (c *call) rehearse(ctx context.Context, name string, path journal.Path) err
 	}
 	// On the fake clock this returns when all other goroutines have replayed what they can.
 	c.run.journal.unlocked(func() { time.Sleep(time.Nanosecond) })
-	if !resumes && dry.WouldRun(name, len(c.replay.Unreached()) > 0) {
+	_, inFlight := c.orderOf(c.step).CalledEarlier(path)
+	if !resumes && dry.WouldRun(name, !inFlight && len(c.replay.Unreached()) > 0) {
 		return errRehearsed
 	}
 	return c.block(context.WithoutCancel(ctx), &wait{condition: condition{signals: true}, ready: func() bool { return false }})

@@ -30,6 +30,7 @@ func Step[T any](ctx context.Context, run *Run, name string, fn func(ctx context
 	if err := cmp.Or(present(ctx, "run", run), rules.ValidatePresent("fn", fn)); err != nil {
 		return none, err
 	}
+	ctx = unwatched(ctx)
 	c := run.enter(ctx, deprecatedCall)
 	defer c.leave()
 	return countedStep(ctx, c, name, fn)

@@ -35,7 +35,7 @@ func Scope(ctx context.Context, name string) context.Context {
 	if s.path = s.path.Child(name); name == "" {
 		s.path += "/" // an invalid path, which the first call in the scope reports
 	}
-	return withScope(ctx, s)
+	return context.WithValue(ctx, scopeKey{}, s)
 }
 
 // IdempotencyKey returns a UUID that identifies the step whose function received ctx. Send it with

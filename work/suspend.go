@@ -296,7 +296,7 @@ func (p *pass) runOn() {
 	p.runsOn = true
 	for w := range p.waits {
 		// A step's context is canceled when it returns, and so may be one that the handler has derived.
-		w.held = p.run.journal.trace.Strict && (w.inStep || p.watched.Load())
+		w.held = p.run.journal.trace.Strict && (w.inStep || p.derived || p.looks.Load() > 0)
 		p.handlerWaited = p.handlerWaited || !w.inBranch && !w.held
 	}
 	p.requestSuspension()
@@ -353,7 +353,7 @@ func (p *pass) expectLateCall(late *registry.LateCall) {
 		return
 	}
 	p.expected = map[string]bool{late.Path: true}
-	p.hold = min(durationOf(late.AtMs)+p.run.replayTimeout(), p.run.replayTimeLeft())
+	p.hold = durationOf(late.AtMs) + p.run.replayTimeout()
 }
 
 // wokenByOperator reports that the job was woken although nothing that it waits for has happened.

@@ -33,9 +33,9 @@ type provisional struct {
 	unwind context.CancelCauseFunc
 	// falseAlarm means that the late call which woke the job for this attempt did not come.
 	falseAlarm bool
-	// doubtful is set if the handler's context was canceled and it may have had branches. One may have given
+	// doubts is positive if the handler's context was canceled and it may have had branches. One may have given
 	// up on its way to a call, so the job has to wake by itself.
-	doubtful *atomic.Bool
+	doubts *atomic.Int64
 
 	mu sync.Mutex
 	// parked is set once the job is suspended.
@@ -50,16 +50,16 @@ type provisional struct {
 
 func (p *pass) newProvisional() *provisional {
 	r := p.run
-	doubtful := new(atomic.Bool)
+	doubts := new(atomic.Int64)
 	if !p.runsOn && !r.stopRequested() {
-		doubtful = p.watched // a branch may still look at the context
+		doubts = p.looks // a branch may still look at the context
 		if p.branchWaited {
-			doubtful.Store(true)
+			doubts.Add(1)
 		}
 	}
 	s := &provisional{
 		worker: r.worker, jobID: r.process.ID, token: r.granted.FencingToken, unwind: p.cancel,
-		falseAlarm: len(p.expected) > 0, doubtful: doubtful,
+		falseAlarm: len(p.expected) > 0, doubts: doubts,
 	}
 	if !p.runsOn || p.handlerWaited {
 		s.toldAt = time.Now()
@@ -77,11 +77,11 @@ func (s *provisional) begin(ctx context.Context) {
 		go s.update(s.late)
 		return
 	}
-	if s.doubtful.Load() {
+	if s.doubts.Load() > 0 {
 		return
 	}
 	timer := time.AfterFunc(confirmDelay, func() {
-		if s.end() && !s.doubtful.Load() {
+		if s.end() && s.doubts.Load() == 0 {
 			s.update(nil)
 		}
 	})
@@ -155,5 +155,43 @@ func (s *provisional) update(late *registry.LateCall) {
 func (w *Worker) unwindSuspended(jobID string) {
 	if earlier, found := w.suspended.Load(jobID); found {
 		earlier.(*provisional).end()
+	}
+}
+
+// suspendedHandler is a handler that runs on after its attempt.
+type suspendedHandler struct {
+	suspension *provisional
+	returned   <-chan struct{}
+}
+
+func (w *Worker) noteRunningOn(run *Run, returned <-chan struct{}) {
+	run.mu.Lock()
+	id, handler := run.process.ID, suspendedHandler{run.provisional, returned}
+	run.mu.Unlock()
+	w.runningOn.Store(id, handler)
+	go func() {
+		<-returned
+		w.runningOn.CompareAndDelete(id, handler)
+	}()
+}
+
+// unwind gives the handler some time to run its deferred functions.
+func (h suspendedHandler) unwind(timeout time.Duration) {
+	h.suspension.end()
+	await(h.returned, timeout)
+}
+
+// awaitEarlierHandler keeps the deferred functions of an earlier attempt from undoing what this one sets up.
+func (w *Worker) awaitEarlierHandler(run *Run) {
+	if earlier, found := w.runningOn.Load(run.process.ID); found {
+		earlier.(suspendedHandler).unwind(run.replayTimeout())
+	}
+}
+
+// awaitSuspendedHandlers is called at a shutdown, because the program may exit next.
+func (w *Worker) awaitSuspendedHandlers() {
+	deadline := time.Now().Add(w.stopTimeout)
+	for _, handler := range w.runningOn.Range {
+		handler.(suspendedHandler).unwind(time.Until(deadline))
 	}
 }

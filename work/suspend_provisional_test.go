@@ -12,6 +12,7 @@ import (
 
 	"github.com/holdfast-registry/holdfast/internal/core/retry"
 	"github.com/holdfast-registry/holdfast/work"
+	"github.com/holdfast-registry/holdfast/work/worktest"
 )
 
 func TestProvisionalSuspension_IsConfirmedWithoutAReplay(t *testing.T) {
@@ -105,7 +106,7 @@ func TestProvisionalSuspension_SequentialHandlerReturnsAtOnceAndIsNotReplayed(t 
 			return "", nil
 		}
 		defer s.note("returned")
-		ctx = work.Scope(ctx, "scope")
+		ctx = work.Scope(context.WithValue(ctx, placeKey{}, "logger"), "scope")
 		_ = s.take(ctx, "a", time.Second)
 		child := work.Spawn[string](ctx, s.run, "child", "job", nil)
 		_, _ = work.Join(ctx, child).Await(ctx)
@@ -269,4 +270,87 @@ func TestProvisionalSuspension_IsNotLimitedByADeadline(t *testing.T) {
 		_ = work.Signal(s.Context(), s.r, "job", "b", nil)
 		s.completes("ok")
 	}, work.Attempts(3))
+}
+
+func TestSuspension_MiddlewareThatCancelsLosesNoBranch(t *testing.T) {
+	s := &scenario{options: []work.HandlerOption{work.HandlerVersion(1)}}
+	limit := func(ctx context.Context, _ *work.Run, next func(context.Context) error) error {
+		ctx, cancel := context.WithTimeout(ctx, time.Hour)
+		defer cancel()
+		return next(ctx)
+	}
+	worktest.Run(t, s.setup(func(ctx context.Context, s script) (any, error) {
+		go func() {
+			time.Sleep(2 * time.Second)
+			if ctx.Err() == nil {
+				_ = s.do(ctx, "send", nil)
+			}
+		}()
+		return nil, s.listen(ctx, "reply")
+	}), func(t *testing.T, r work.Registry) {
+		s.T, s.r = t, r
+		submit(t, r, "job", nil)
+		time.Sleep(10 * time.Minute)
+		s.did("send")
+	}, work.WithMiddleware(limit))
+}
+
+func TestSuspension_LateCallNearTheAttemptTimeoutDoesNotLoop(t *testing.T) {
+	for _, delay := range []time.Duration{9 * time.Second, 15 * time.Second} {
+		t.Run(fmt.Sprint(delay), func(t *testing.T) {
+			playBoth(t, func(ctx context.Context, s script) (any, error) {
+				return nil, group(ctx, func(ctx context.Context) error { return s.listen(ctx, "reply") }, func(ctx context.Context) error {
+					time.Sleep(delay)
+					return s.do(ctx, "send", nil)
+				})
+			}, func(s *scenario) {
+				time.Sleep(30 * time.Minute)
+				if runs := s.record().Runs; runs.Attempts > 30 && runs.LastFailure == nil {
+					s.Errorf("%d attempts without a step or a failure", runs.Attempts)
+				}
+			}, work.AttemptTimeout(10*time.Second))
+		})
+	}
+}
+
+func TestSuspension_EarlierHandlerHasEndedBeforeTheNextBegins(t *testing.T) {
+	for _, signalAfter := range []time.Duration{5 * time.Second, 35 * time.Second} {
+		t.Run(fmt.Sprint(signalAfter), func(t *testing.T) {
+			var directory sync.Map
+			playBoth(t, func(ctx context.Context, s script) (any, error) {
+				directory.Store("job", true)
+				defer func() {
+					time.Sleep(10 * time.Millisecond)
+					directory.Delete("job")
+				}()
+				if err := group(ctx, func(ctx context.Context) error { return s.listen(ctx, "go") }); err != nil {
+					return nil, err
+				}
+				return work.Do(ctx, s.run, "render", func(context.Context) (bool, error) {
+					time.Sleep(time.Second)
+					_, exists := directory.Load("job")
+					return exists, nil
+				})
+			}, func(s *scenario) {
+				time.Sleep(signalAfter)
+				s.signal("go", nil)
+				s.completes("true")
+			})
+		})
+	}
+}
+
+func TestSuspension_ShutdownWaitsForTheDeferredFunctionsOfASuspendedHandler(t *testing.T) {
+	playOwn(t, func(ctx context.Context, s script) (any, error) {
+		defer func() {
+			time.Sleep(time.Second)
+			s.note("unlocked")
+		}()
+		return nil, group(ctx, func(ctx context.Context) error { return s.listen(ctx, "go") })
+	}, func(s *scenario, _ *ownRegistry, restart func()) {
+		time.Sleep(40 * time.Second) // it runs on after its fallback wake
+		s.did("unlocked")
+		restart()
+		s.did("unlocked unlocked")
+	})
 }

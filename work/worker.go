@@ -42,6 +42,8 @@ type Worker struct {
 	removed removedCalls
 	// suspended has the provisional suspensions that are not confirmed yet, by the job's ID.
 	suspended sync.Map
+	// runningOn has the handlers of suspended jobs that have not returned, by the job's ID.
+	runningOn sync.Map
 
 	// warned has the warnings about handlers that have been logged.
 	warned sync.Map
@@ -171,6 +173,7 @@ func (w *Worker) run(ctx context.Context) error {
 	cancel()
 	sweeping.Wait()
 	drainErr := w.drain(cancelWrites, &working)
+	w.awaitSuspendedHandlers()
 	ctx, cancel = context.WithTimeout(context.WithoutCancel(ctx), releaseTimeout)
 	defer cancel()
 	w.abandonOrphans(ctx)

@@ -49,7 +49,7 @@ func (r Report) Err() error {
 		problems = append(problems, fmt.Errorf("the handler would never get the job, which has version %d: declare at least that with work.HandlerVersion", r.recordedVersion))
 	}
 	for _, step := range r.Repeated {
-		problems = append(problems, fmt.Errorf("step %q would run, although the job has passed it: keep its old name, or guard it with work.Version", step))
+		problems = append(problems, fmt.Errorf("step %q would run, although the job has passed it: keep its old name, or branch on run.HandlerVersion()", step))
 	}
 	for _, step := range r.Unused {
 		problems = append(problems, fmt.Errorf("the handler does not ask for the recorded step %q", step))

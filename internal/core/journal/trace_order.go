@@ -46,21 +46,21 @@ func (o *Order) CalledEarlier(path Path) (atMs uint64, earlier bool) {
 	return called.AtMs, true
 }
 
-// Early reports whether a recorded call was made while an earlier outcome was missing, and its position.
-func (o *Order) Early(path Path) (position int, early bool) {
-	_, position = o.find(Called, path)
-	return position, o.early[path]
+// Early returns the event of a call that was made while an earlier outcome was missing, or nil, and its position.
+func (o *Order) Early(path Path) (called *Event, position int) {
+	if !o.early[path] {
+		return nil, 0
+	}
+	return o.find(Called, path)
 }
 
 // GaveUp reports whether the trace says that the function gave a call up.
 func (o *Order) GaveUp(path Path) bool { return o.has(GaveUp, path) }
 
-// Left returns the event of an earlier run that canceled a step and did not wait for it, or nil.
-func (o *Order) Left(path Path) *Gap {
-	if _, position := o.find(Left, path); o.has(Left, path) && position < o.end {
-		return o.gapAt(position)
-	}
-	return nil
+// Left reports whether the function has canceled a step and carried on without it, and has not failed since.
+func (o *Order) Left(path Path) bool {
+	left, position := o.find(Left, path)
+	return left != nil && !o.has(Waived, path) && o.events[position].number > o.trace.lastRetried(o.step)
 }
 
 // Delivered reports whether the function has got an outcome before, in this run.
