@@ -111,6 +111,9 @@ func (r *Run) Progress(value any) error {
 		return err
 	})
 	r.journal.noteOwnEvent(stored.Event.Sequence)
+	if err != nil && r.runsOn() {
+		return nil
+	}
 	if journal.NeverStored(err) {
 		return Fail(FailureOutput, fmt.Errorf("cannot store progress: %w", err))
 	}

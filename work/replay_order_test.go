@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/work"
+	"github.com/holdfast-registry/holdfast/work/worktest"
 )
 
 // take runs a step that has its effect and then takes a while.
@@ -733,4 +734,23 @@ func TestReplayOrder_CallThatAnotherJobSkippedIsStillAwaited(t *testing.T) {
 			s.Errorf("both offers were booked: %v", s.effects)
 		}
 	})
+}
+
+func TestRehearsal_AcceptsAStepThatWasInFlight(t *testing.T) {
+	handler := func(ctx context.Context, s script) (any, error) {
+		return nil, group(ctx, func(ctx context.Context) error { return s.take(ctx, "slow", time.Minute) }, func(ctx context.Context) error {
+			time.Sleep(10 * time.Millisecond)
+			return errors.Join(s.do(ctx, "a", nil), s.do(ctx, "b", nil))
+		})
+	}
+	var history []byte
+	play(t, handler, func(s *scenario) {
+		time.Sleep(time.Second)
+		history = s.history()
+		s.completes("<nil>")
+	})
+	report := worktest.Replay(t, history, new(scenario).setup(handler))
+	if err := report.Err(); err != nil || !slices.Equal(report.Next, []string{"slow"}) {
+		t.Errorf("the job would resume with %q: %v", report.Next, err)
+	}
 }

@@ -60,7 +60,7 @@ func (w *streamWriter) Write(p []byte) (n int, err error) {
 		return 0, w.err
 	}
 	for part := range slices.Chunk(p, maxTextBytes) {
-		if err := cmp.Or(w.write(part), w.run.awaitOutbox()); err != nil {
+		if err := cmp.Or(w.write(part), w.run.awaitOutbox()); err != nil && !w.run.runsOn() {
 			return n, err
 		}
 		n += len(part)

@@ -233,7 +233,7 @@ func (p *pass) suspendIfQuiet() time.Duration {
 		quiet += p.hold
 	} else {
 		// A branch that was late once may be a loop. Each round would cost a replay, which repeats all pauses.
-		quiet = max(quiet, min(p.hold, longestQuietTime))
+		quiet = max(quiet, min(p.hold, longestQuietTime, p.run.longestWait(time.Since(p.quietSince))))
 	}
 	if left := quiet - time.Since(p.quietSince); p.named && left > 0 {
 		return min(left, recheckInterval)
@@ -305,6 +305,15 @@ func (p *pass) runOn() {
 	} else {
 		p.run.detach()
 	}
+}
+
+// runsOn reports whether the job is suspended, and its handler does not know. An error from a report of
+// progress or a stream would end a branch on its way to a call, so those are dropped. A replay repeats them.
+func (r *Run) runsOn() bool {
+	r.journal.mu.Lock()
+	defer r.journal.mu.Unlock()
+	p := r.journal.pass
+	return p != nil && p.runsOn && p.root.ctx.Err() == nil
 }
 
 // requestSuspension makes the suspension the result of the attempt.

@@ -354,3 +354,73 @@ func TestSuspension_ShutdownWaitsForTheDeferredFunctionsOfASuspendedHandler(t *t
 		s.did("unlocked unlocked")
 	})
 }
+
+func TestSuspension_BranchThatReportsProgressIsNotLost(t *testing.T) {
+	reports := map[string]func(context.Context, script) error{
+		"progress": func(_ context.Context, s script) error { return s.run.Progress("sending") },
+		"stream": func(ctx context.Context, s script) error {
+			_, err := fmt.Fprintln(work.Stream(ctx, s.run, "log"), "sending")
+			return err
+		},
+	}
+	for name, report := range reports {
+		t.Run(name, func(t *testing.T) {
+			playBoth(t, func(ctx context.Context, s script) (any, error) {
+				var running sync.WaitGroup
+				var sent, replied error
+				running.Go(func() {
+					time.Sleep(2 * time.Second)
+					if sent = report(ctx, s); sent == nil {
+						sent = s.do(ctx, "send", nil)
+					}
+				})
+				running.Go(func() { replied = s.listen(ctx, "reply") })
+				running.Wait()
+				return nil, errors.Join(sent, replied)
+			}, func(s *scenario) {
+				time.Sleep(10 * time.Minute)
+				s.did("send")
+			})
+		})
+	}
+}
+
+func TestSuspension_HeartbeatInAGroupDoesNotKeepWakingTheJob(t *testing.T) {
+	playBoth(t, func(ctx context.Context, s script) (any, error) {
+		return nil, group(ctx, func(ctx context.Context) error { return s.listen(ctx, "reply") }, func(ctx context.Context) error {
+			for {
+				select {
+				case <-ctx.Done():
+					return nil
+				case <-time.After(10 * time.Second):
+					if err := s.run.Progress("alive"); err != nil {
+						return err
+					}
+				}
+			}
+		})
+	}, func(s *scenario) {
+		time.Sleep(time.Hour)
+		if record := s.record(); record.Runs.Attempts > 3 {
+			s.Errorf("%d attempts, and the job is suspended: %v", record.Runs.Attempts, record.Runs.Parked != nil)
+		}
+	})
+}
+
+func TestSuspension_QuietTimeAfterALateCallEndsBeforeTheAttemptTimeout(t *testing.T) {
+	for _, delay := range []time.Duration{4 * time.Second, 7 * time.Second} {
+		t.Run(fmt.Sprint(delay), func(t *testing.T) {
+			handler := func(ctx context.Context, s script) (any, error) {
+				return "done", group(ctx, s.nap, func(ctx context.Context) error {
+					time.Sleep(delay)
+					return s.do(ctx, "send", nil)
+				})
+			}
+			mode := play
+			if delay > 5*time.Second { // a lenient job would need two passes in one attempt
+				mode = playStrict
+			}
+			mode(t, handler, func(s *scenario) { s.completes("done") }, work.AttemptTimeout(10*time.Second), work.Attempts(1))
+		})
+	}
+}
