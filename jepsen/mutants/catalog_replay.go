@@ -25,13 +25,13 @@ func replayRules() []Mutant {
 			with("race cancel", ", strict: a step of another path starts"),
 		rule("strict_returns", "a strict replay completes without its calls", divergence, "if missing == nil {", "if true {", "TestStrict_ReturningEarlyDiverges"),
 		rule("diverged_counts", "a divergence uses an attempt", "work/failure.go", "failure != nil && rules.ReplayFailure(failure.Code)", "false", "TestStrict_DivergesUntilTheCodeIsRolledBack"),
-		rule("never_paced", "a deadline between steps stops the job", divergence, "if c.mode != paced && c.run.replayTimeLeft() > 0 {", "if false {", "TestStrict_DeadlineBetweenStepsFiresAgain"),
+		rule("never_paced", "a deadline between steps stops the job", divergence, "if c.mode != paced && !c.run.attemptEndsSoon() {", "if false {", "TestStrict_DeadlineBetweenStepsFiresAgain"),
 		rule("failed_run_binds", "a retried step has to repeat its calls", "work/durable_step.go", "c.noteRetry(s)", "", "TestStrict_RetriedStepMayMakeOtherCalls"),
 		rule("late_ignored", "a late call does not wake the job", suspend, "if !p.awaited[key] && !(p.handlerWaited && inspectStack().handler) {", "if false {", "TestProvisionalSuspension_LateCallWakesTheJob").
 			with("request", "never sent"),
 		rule("late_unawaited", "a replay does not wait for the late call", suspend, `if late == nil || late.Path == "" || p.latePasses > 0 {`, "if true {", "TestProvisionalSuspension_LateCallWakesTheJob").
 			with("request", "never sent"),
-		rule("unconfirmed", "a suspension is never confirmed", "work/suspend_provisional.go", "if s.doubtful.Load() {", "if true {", "TestProvisionalSuspension_IsConfirmedWithoutAReplay"),
+		rule("unconfirmed", "a suspension is never confirmed", "work/suspend_provisional.go", "if s.doubts.Load() > 0 {", "if true {", "TestProvisionalSuspension_IsConfirmedWithoutAReplay"),
 		rule("branch_canceled", "a suspension is confirmed after it has canceled a branch", "work/suspend_provisional.go", "if !p.runsOn && !r.stopRequested() {", "if false {", "TestProvisionalSuspension_BranchThatHeedsItsContextStillMakesItsCall").
 			with("request", "never sent"),
 		rule("cancel_early", "a strict replay is canceled from the start", "work/job_attempt.go", "case onlyCanceled && r.withholdsCancel:", "case onlyCanceled && false:", "TestCancellation_ReachesAStrictReplayWhereItStopped").
@@ -47,7 +47,7 @@ func replayRules() []Mutant {
 			with("poll settle", "the job fails"),
 		rule("wait_unheld", "a wait is resolved before earlier calls are made", "work/replay_waits.go", "if err := c.inTurn(ctx, t, nil); err != nil {", "if err := error(nil); err != nil {", "TestReplayOrder_WaitDoesNotSuspendAReplayThatIsCatchingUp").
 			with("race timers", "a strict replay writes"),
-		rule("expires_early", "a replay waits no longer than the first run did", order, "took+c.run.replayTimeout()-", "took-", "TestReplayOrder_FanOutWithOtherDelaysDoesNotRestart").
+		rule("expires_early", "a replay waits no longer than the first run did", order, "longestDelayOutsideSteps)) + c.run.replayTimeout()", "longestDelayOutsideSteps))", "TestReplayOrder_FanOutWithOtherDelaysDoesNotRestart").
 			with("race", "waits for its timeout"),
 		rule("not_provisional", "a suspension has no fallback wake", suspend, "p.parking.Provisional = p.named", "p.parking.Provisional = false", "TestProvisionalSuspension_BranchThatHeedsItsContextStillMakesItsCall").
 			with("request", "never sent"),
