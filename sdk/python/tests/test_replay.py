@@ -227,6 +227,47 @@ def test_a_removed_step_delays_only_the_first_job(app, kind, step, caplog, short
     assert caplog.text.count("declares no version") == 1
 
 
+def test_a_call_that_another_job_has_skipped_still_decides_a_race(
+    app, kind, replay_once, result, step
+):
+    @app.job(kind)
+    async def job(run, _):
+        booking = asyncio.Event()
+
+        async def slow_afterwards():
+            await step(run, "a")
+            await asyncio.sleep(0.02)
+            return "a"
+
+        run._attempt.kind.note_absent(["book"])
+        winner, tasks = await first(slow_afterwards(), run.step("b", booking.wait))
+        await run.step("book", notify, booking)
+        await asyncio.gather(*tasks)
+        await replay_once(run)
+        return winner
+
+    assert result(job) == "a"
+
+
+def test_a_replay_that_begins_late_in_its_attempt_keeps_the_order(
+    app, kind, replay_once, result, step
+):
+    @app.job(kind, version=1)
+    async def job(run, _):
+        called = asyncio.Event()
+
+        async def later():
+            await asyncio.sleep(0.01)
+            await run.step("b", notify, called)
+
+        run._attempt.began -= 900
+        await asyncio.gather(run.step("a", called.wait), later())
+        await replay_once(run)
+        return run.attempt
+
+    assert result(job, attempt_timeout=1000) == 2
+
+
 @pytest.mark.parametrize("foreign_attempt", [1, 2])
 def test_a_call_in_the_context_of_another_job_finds_its_entry(
     app, kind, replay_once, start, step, effects, foreign_attempt

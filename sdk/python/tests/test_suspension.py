@@ -68,17 +68,48 @@ def test_a_background_task_does_not_hold_a_slot_or_delay_a_shutdown(app, kind):
     assert f"unwound {b}" in log
 
 
-def test_branches_run_for_as_long_as_their_job_waits(app, kind, updates, monkeypatch):
+def test_a_branch_that_outlasts_its_time_gets_more_until_it_has_made_its_call(
+    app, kind, updates, monkeypatch
+):
     monkeypatch.setattr(_leftovers, "_CONFIRM_SECONDS", 0)
-    monkeypatch.setattr(_leftovers, "_RECONFIRM_SECONDS", 0)
-    log = []
-    submitted = app.sync.submit(pinging_job(app, kind, log), None)
+    monkeypatch.setattr(_leftovers, "_LINGER_SECONDS", 0.05)
+    monkeypatch.setattr(_leftovers, "_DISPLACED_SECONDS", 0.001)
+
+    @app.job(kind)
+    async def job(run, _):
+        async def request():
+            await asyncio.sleep(3600 if run.attempt == 1 else 0.2)
+            await run.step("request", lambda: app.sync.signal(run.job_id, "reply", True))
+
+        await asyncio.gather(request(), run.wait_for("reply", bool))
+        return "done"
+
     with running(app):
-        eventually(lambda: len(updates) >= 3)
-        assert log == [f"began {submitted.id}"]
-        app.sync.cancel(submitted)
-        eventually(lambda: f"unwound {submitted.id}" in log)
-    assert not any(updates)
+        assert app.sync.result(app.sync.submit(job, None), timeout=20) == "done"
+    assert "work.stopped 1" in updates
+
+
+def test_a_suspended_handler_has_ended_before_the_next_begins(app, kind, updates, monkeypatch):
+    monkeypatch.setattr(_leftovers, "_CONFIRM_SECONDS", 0)
+    log = []
+
+    @app.job(kind)
+    async def job(run, _):
+        log.append("open")
+        pinging = asyncio.create_task(ping())
+        try:
+            await run.wait_for("go", bool)
+        finally:
+            pinging.cancel()
+            await asyncio.sleep(0.05)
+            log.append("close")
+
+    submitted = app.sync.submit(job, None)
+    with running(app):
+        eventually(lambda: updates)
+        app.sync.signal(submitted, "go", True)
+        app.sync.result(submitted, timeout=10)
+    assert log == ["open", "close"] * 2
 
 
 def test_a_job_whose_branches_are_displaced_is_woken_ever_more_rarely(

@@ -107,6 +107,14 @@ class Attempt:
         """The outcome for FinishJobs, if the handler no longer has a say in it."""
         return None if self._verdict is _RESTART else self._verdict
 
+    def deadline_for(self, since: float) -> float:
+        """Returns when a wait of the replay has to end, because an attempt timeout is a failure."""
+        return since + (self.began + self.timeout - since) * 0.8
+
+    @property
+    def short_of_time(self) -> bool:
+        return now() >= self.deadline_for(self.began)
+
     def observed(
         self, what: Literal["run", "step"], step: str = ""
     ) -> AbstractContextManager[Operation]:
@@ -199,9 +207,9 @@ class Attempt:
         frame, canceled = where.frame, None
         self._running.add(frame)
         token = position.set(where)
-        task = self.loop.create_task(self._invoke(where, function, args))
+        frame.runner = self.loop.create_task(self._invoke(where, function, args))
         position.reset(token)
-        task.add_done_callback(functools.partial(self._finish, frame))
+        frame.runner.add_done_callback(functools.partial(self._finish, frame))
         while not frame.finished and (frame.caller or not self.suspension.lingering):
             frame.joined = joined = self.loop.create_future()
             self.tasks.joins.add(joined)
@@ -224,7 +232,7 @@ class Attempt:
 
     def _finish(self, frame: Frame, task: "asyncio.Task[None]") -> None:
         self._running.remove(frame)
-        frame.finished = True
+        frame.finished, frame.runner = True, None
         if task.cancelled():  # by the shutdown of the event loop
             frame.told = True
         frame.release_caller()

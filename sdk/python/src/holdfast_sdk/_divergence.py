@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from ._errors import is_final, truncate
 from ._frames import Frame
-from ._io import log, now
+from ._io import log
 from ._trace import Event, name_of
 
 if TYPE_CHECKING:
@@ -46,6 +46,9 @@ def expire(frame: Frame, before: int) -> None:
     if attempt.cancellation.withheld:
         attempt.cancellation.receive()
         return
+    if attempt.replay.seems_removed(frame.order[missing]):
+        attempt.withholding.absent.add(name_of(frame.order[missing].path))
+        return
     attempt.restarts.before_expiry()
     if not attempt.halted and not waive(frame, missing, before):
         diverge(attempt, frame.order[missing], "waited")
@@ -76,6 +79,6 @@ def diverge(attempt: Attempt, missing: Event, did: str) -> None:
     found = f"called {attempt.root.first_held!r}" if attempt.root.first_held else did
     wanted = {"called": "call", "gave_up": "give up"}.get(missing.type, "get the outcome of")
     message = f"the replay {found}, but did not {wanted} {missing.path!r} as recorded"
-    if now() >= attempt.root.replay_deadline:
+    if attempt.short_of_time:
         message += ", in the time that the attempt timeout leaves"
     attempt.fail("replay_diverged", truncate(message))

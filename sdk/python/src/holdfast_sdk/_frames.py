@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import codecs
-import math
 from collections.abc import Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
@@ -28,8 +27,9 @@ class Frame:
     path: str = ""
     caller: Position | None = None
     call: Call | None = None
+    runner: asyncio.Task[None] | None = None
     task: asyncio.Task[Any] | None = None
-    """Set while canceling it would interrupt the function, which is never so in a thread."""
+    """The runner, while canceling it would interrupt the function. A thread has none."""
     names: dict[str, bool] = field(default_factory=dict)
     """The paths that the function has used, and whether each is that of a scope."""
     calls: int = 0
@@ -93,12 +93,6 @@ class Frame:
         """Starts its clock, and takes the trace so far as that of its earlier runs."""
         self.began = now()
         self.order = self.attempt.replay.order_for(self)
-
-    @property
-    def replay_deadline(self) -> float:
-        """When its replay stops waiting. Unlike a divergence, an attempt timeout uses attempts."""
-        deadline = self.attempt.began + self.attempt.timeout * 0.8
-        return math.inf if self.caller and self.began >= deadline else deadline
 
     def elapsed_ms(self) -> int:
         return int((now() - self.began) * 1000)

@@ -1,10 +1,12 @@
 """Looks after the handlers that keep running while their jobs are suspended. Spec 9.14.
 
-A branch that may still make a call runs for as long as its job waits. If the worker has to stop it
-after the confirmation, it wakes the job, because nothing else may ever do so.
+Such a handler retains its memory and its locks, so the worker *displaces* it after a while. One of
+its branches may still have a call to make, so the job is woken later. A background task looks the
+same, so both times double whenever that recurs.
 """
 
 import asyncio
+import functools
 from collections.abc import Coroutine
 from typing import Any, NamedTuple
 
@@ -18,15 +20,12 @@ from ._values import Message
 
 # The cluster wakes the job after 30 s unless its suspension has been confirmed.
 _CONFIRM_SECONDS = 20.0
-# Only the response to another confirmation says that another worker has resumed the job.
-_RECONFIRM_SECONDS = 600.0
 _CHECK_SECONDS = 1.0
 _MAX_LINGERING = 1000
-# A job that is woken displaces another, so this delay doubles each time.
+_LINGER_SECONDS = 60.0
 _DISPLACED_SECONDS = 600.0
 _UPDATE_SECONDS = 5
 _MAX_UPDATES = 32
-_UNWIND_SECONDS = 1
 _CLOSE_SECONDS = 5
 
 
@@ -37,12 +36,18 @@ class _Job(NamedTuple):
     fencing_token: int
     stops: int
 
+    @property
+    def backoff(self) -> int:
+        return 1 << min(self.stops, 20)
+
 
 class Leftovers:
     def __init__(self, transport: Transport) -> None:
         self._transport = transport
         self._attempts: dict[str, Attempt] = {}
         self._displaced: dict[str, tuple[_Job, asyncio.TimerHandle]] = {}
+        self._handlers: dict[str, asyncio.Task[None]] = {}
+        """They may outlast their attempts, until their `finally` blocks have run."""
         self._tasks: set[asyncio.Task[None]] = set()
         self._updates = asyncio.Semaphore(_MAX_UPDATES)
 
@@ -53,6 +58,18 @@ class Leftovers:
             self._displace(next(iter(self._attempts.values())))
         self._attempts[attempt.lease.job_id] = attempt
         self._start(self._watch(attempt))
+        if handler := attempt.root.runner:
+            self._handlers[attempt.lease.job_id] = handler
+            handler.add_done_callback(functools.partial(self._note_end, attempt.lease.job_id))
+
+    def _note_end(self, job_id: str, handler: "asyncio.Task[None]") -> None:
+        if self._handlers.get(job_id) is handler:
+            del self._handlers[job_id]
+
+    async def await_handler(self, job_id: str, seconds: float) -> None:
+        """Keeps the `finally` blocks of a stopped handler from undoing what the next one does."""
+        if handler := self._handlers.get(job_id):
+            await asyncio.wait([handler], timeout=seconds)
 
     def forget(self, job_id: str) -> None:
         """Stops what is left of a job's handler, and does not wake the job."""
@@ -68,18 +85,16 @@ class Leftovers:
             self._displace(attempt)
         for job_id in list(self._displaced):
             self._wake_displaced(job_id)
-        if self._tasks:
-            _, stuck = await asyncio.wait(self._tasks, timeout=_CLOSE_SECONDS)
-            for task in stuck:
-                task.cancel()
-            if stuck:
-                log.warning("failed to wake %d suspended jobs whose tasks were stopped", len(stuck))
+        if pending := {*self._tasks, *self._handlers.values()}:
+            await asyncio.wait(pending, timeout=_CLOSE_SECONDS)
+        if stuck := [task for task in self._tasks if task.cancel()]:
+            log.warning("failed to wake %d suspended jobs whose tasks were stopped", len(stuck))
 
     def _displace(self, attempt: Attempt) -> None:
         job, running = _job_of(attempt), not attempt.halted
         self.forget(job.id)
         if running and attempt.suspension.confirming:
-            delay = _DISPLACED_SECONDS * 2 ** min(job.stops, 20)
+            delay = _DISPLACED_SECONDS * job.backoff
             timer = attempt.loop.call_later(delay, self._wake_displaced, job.id, 1)
             self._displaced[job.id] = job, timer
 
@@ -97,52 +112,40 @@ class Leftovers:
         job = _job_of(attempt)
         await self._linger(attempt, job)
         if self._attempts.get(job.id) is attempt:
-            del self._attempts[job.id]
+            self._displace(attempt)
         if late := attempt.suspension.late:
             await self._wake(job, late)
-        if not attempt.root.finished:  # lets `finally` blocks run in a shutdown
-            attempt.root.joined = attempt.loop.create_future()
-            await asyncio.wait([attempt.root.joined], timeout=_UNWIND_SECONDS)
 
     async def _linger(self, attempt: Attempt, job: _Job) -> None:
-        """Confirms the suspension, and returns when the handler has been stopped."""
-        due, confirmed = now() + _CONFIRM_SECONDS, False
+        """Confirms the suspension. Returns when the handler has been stopped, or its time is up."""
+        began, confirmed = now(), False
         stopped = attempt.stopped = attempt.loop.create_future()
-        while not attempt.halted:
+        while not attempt.halted and now() - began < _LINGER_SECONDS * job.backoff:
             await asyncio.wait([stopped], timeout=_CHECK_SECONDS)
-            over = attempt.tasks.proven_idle()
-            if not attempt.halted and (now() >= due or (over and not confirmed)):
+            idle = attempt.tasks.proven_idle()
+            if not confirmed and not attempt.halted and (idle or now() - began >= _CONFIRM_SECONDS):
                 attempt.suspension.confirming = True
-                if (runs := await self._update(job, {})) is not None:
-                    due, confirmed = now() + _RECONFIRM_SECONDS, True
-                    over |= not _still_suspended(job, runs)
-            if over:
+                confirmed = await self._update(job, {})
+            if idle:
                 attempt.stop()
 
     async def _wake(self, job: _Job, late: Message) -> None:
-        while await self._update(job, {"late": late}) is None:  # noqa: ASYNC110 - it is a retry
+        while not await self._update(job, {"late": late}):  # noqa: ASYNC110 - it is a retry
             await asyncio.sleep(_CHECK_SECONDS)
 
-    async def _update(self, job: _Job, fields: Message) -> Message | None:
-        """Returns the job's ProcessRuns, or None after an error."""
+    async def _update(self, job: _Job, fields: Message) -> bool:
         suspension = {"fencing_token": job.fencing_token, **fields}
         request = {"process_id": job.id, "suspension": suspension}
         try:
             async with self._updates:
-                update = self._transport.call("UpdateProcess", request, _UPDATE_SECONDS)
-                record = await _io.call(update)
+                await _io.call(self._transport.call("UpdateProcess", request, _UPDATE_SECONDS))
         except ClusterError as error:
-            if error.code == "NotFound":
-                return {}
-            log.warning("job %s: failed to update its suspension: %s", job.id, error)
-            return None
-        return dict(record.get("runs", {}))
+            if error.code != "NotFound":
+                log.warning("job %s: failed to update its suspension: %s", job.id, error)
+                return False
+        return True
 
 
 def _job_of(attempt: Attempt) -> _Job:
     lease = attempt.lease
     return _Job(lease.job_id, lease.message["fencing_token"], attempt.suspension.stops)
-
-
-def _still_suspended(job: _Job, runs: Message) -> bool:
-    return "parked" in runs and runs["past_leases"][-1]["fencing_token"] == job.fencing_token

@@ -29,9 +29,8 @@ class Replay:
         self.strict: bool = self.traced and job["strict"]
 
     def order_for(self, frame: Frame) -> Order:
-        absent = () if self.strict else self._attempt.kind.absent
         outer = frame.caller.frame.order if frame.caller else None
-        return Order(self.trace, frame.path, outer, absent)
+        return Order(self.trace, frame.path, outer, self._attempt.withholding.absent)
 
     # Recording events.
 
@@ -132,6 +131,10 @@ class Replay:
 
     def is_new(self, frame: Frame, path: str) -> bool:
         return not frame.order.knows(path) and path not in self._attempt.journal.calls
+
+    def seems_removed(self, event: Event) -> bool:
+        """Reports whether a deploy may have removed a call, because another job has not made it."""
+        return not self.strict and name_of(event.path) in self._attempt.kind.absent
 
     def is_untraced(self, call: Call) -> bool:
         """Reports whether an older worker has recorded the outcome."""

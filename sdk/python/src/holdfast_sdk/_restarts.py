@@ -36,7 +36,7 @@ class Restarts:
     def __init__(self, attempt: Attempt) -> None:
         self._attempt, self._replay = attempt, attempt.replay
         self._possible = not attempt.lease.job["confirm_start"]
-        self.mode = Mode.INSTANT
+        self.mode = Mode.INSTANT if self._possible else Mode.WITHHOLDING
         self._has_paced = False
         self._strikes = 0
         self.hurried: dict[str, int] = {}
@@ -226,7 +226,7 @@ class Restarts:
             self._restart(Mode.WITHHOLDING)
 
     def before_divergence(self) -> None:
-        if not self._has_paced and now() < self._attempt.root.replay_deadline:
+        if not self._has_paced and not self._attempt.short_of_time:
             self._restart(Mode.PACED)
 
     def _restart(self, mode: Mode) -> None:

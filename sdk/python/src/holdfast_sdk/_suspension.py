@@ -90,7 +90,8 @@ class Suspension:
         patient = now() - self._seen[1] < attempt.delays.patience
         if not attempt.replay.traced:
             return "proven" if attempt.tasks.seem_idle() or not patient else None
-        if patient and (self._pauses or self._loses_work()):
+        pausing = self._pauses and now() < attempt.deadline_for(self._seen[1])
+        if patient and (pausing or self._loses_work()):
             return None
         if now() < max(self._seen[1] + attempt.delays.grace, self._expected_until()):
             return None

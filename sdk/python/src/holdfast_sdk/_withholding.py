@@ -27,6 +27,8 @@ class Withholding:
         self.expiry = min(attempt.delays.expiry, attempt.timeout / 8)
         """The replay timeout."""
         self._spent_until = 0.0
+        self.absent: set[str] = set()
+        """The names that other jobs have missed, and that this run has awaited in vain too."""
 
     def held_until(self, where: Position) -> float | None:
         """Applies to a new call."""
@@ -99,7 +101,12 @@ class Withholding:
         assert missing is not None
         if frame.awaited[0] != missing:
             frame.awaited = missing, now()
-        return min(frame.awaited[1] + self._allowance(frame, missing), frame.replay_deadline)
+        since, allowance = frame.awaited[1], self._allowance(frame, missing)
+        if self._replay.seems_removed(frame.order[missing]):
+            # The other job may only have taken another path.
+            gap = frame.order.lead_ms(missing) / 1000
+            allowance = min(allowance, gap + self._attempt.delays.early)
+        return min(since + allowance, self._attempt.deadline_for(since))
 
     def _allowance(self, frame: Frame, position: int) -> float:
         """Returns for how many seconds the replay waits for an event."""
@@ -117,7 +124,7 @@ class Withholding:
         call.due_since = call.due_since or now()
         allowance = max(self._allowance(frame, position), lasted + self.expiry)
         spent = math.inf if call.budget is None else call.began + call.budget
-        until = min(call.due_since + allowance, spent, frame.replay_deadline)
+        until = min(call.due_since + allowance, spent, attempt.deadline_for(frame.began))
         if now() < until:
             return until
         if until < spent and self._replay.strictly(frame, position):
@@ -143,5 +150,5 @@ class Withholding:
         if order.knows(call.path):
             # A call that comes sooner than it did must not be paced beyond a timeout around it.
             due = min(due, call.began + call.took)
-        due = min(due, frame.replay_deadline)
+        due = min(due, attempt.deadline_for(frame.began))
         return due if now() < due else None

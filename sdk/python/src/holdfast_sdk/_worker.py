@@ -240,6 +240,7 @@ class Worker:
 
     async def _handle(self, attempt: Attempt) -> Message:
         lease, page = attempt.lease, attempt.lease.job
+        await self._leftovers.await_handler(lease.job_id, attempt.withholding.expiry)
         if self._stopping or not lease.trusted():
             return RELEASE
         attempt.inherit(page)
