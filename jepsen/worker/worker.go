@@ -92,7 +92,7 @@ func Run(ctx context.Context, in io.Reader, out io.Writer) error {
 	defer w.client.Close()
 	worker := w.newWorker(w.Name, w.Concurrency)
 	work.Handle(worker, Kind, w.handle)
-	work.Handle(worker, KeyedKind, w.handle)
+	work.HandleWith(worker, KeyedKind, w.handle, work.HandlerVersion(1))
 	work.Schedule(worker, Schedule, "@every "+history.Tick.String(), Kind, history.Plan{Release: w.Release}, Policy(0)...)
 	work.Schedule(worker, Idle, "0 0 29 2 *", Kind, history.Plan{Release: w.Release})
 	// Nobody waits for the holders: a claim that hangs must not delay the end of the program.
@@ -101,7 +101,8 @@ func Run(ctx context.Context, in io.Reader, out io.Writer) error {
 	}
 	// Trees have slots of their own, because their endless jobs would starve the others.
 	trees := w.newWorker(w.Name+"/trees", treeConcurrency)
-	work.Handle(trees, RootKind, w.handleTree)
+	// Roots are strict, and their branches are lenient with derived keys.
+	work.HandleWith(trees, RootKind, w.handleTree, work.HandlerVersion(1))
 	work.Handle(trees, BranchKind, w.handleTree)
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
