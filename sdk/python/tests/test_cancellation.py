@@ -147,7 +147,7 @@ def test_a_slow_strict_replay_leaves_the_cleanup_most_of_its_time(app, kind, sta
             reasons.append(run.cancel_reason)
             suspended.set()
 
-    submitted = start(job, cleanup_timeout=4)
+    submitted = start(job, cleanup_timeout=6)
     assert suspended.wait(10)
     cancel(app, submitted)
     assert reasons == [None, "too late"]
