@@ -41,7 +41,7 @@ func replayRules() []Mutant {
 		rule("outer_skipped", "a canceled outer step is not entered", "work/durable_step.go", "if err == errCut && resumes() {", "if false {", "TestCancellation_EntersAStepWithRecordedInnerCalls").
 			with("step undone", "a cleanup inside a step does not run"),
 		rule("canceled_restarts", "a canceled step starts again", suspend, "if slices.ContainsFunc(s.interrupted, canceled) {", "if false && slices.ContainsFunc(s.interrupted, canceled) {", "TestCancellation_StepThatTheHandlerCanceledDoesNotStartAgain"),
-		rule("left_restarts", "a canceled step that was not awaited starts again", "work/durable_step.go", "if err := c.followCancellation(ctx, path); err != nil {", "if err := error(nil); err != nil {", "TestCancellation_StepThatWasLeftRunningDoesNotStartAgain").
+		rule("left_restarts", "a canceled step that was not awaited starts again", "work/durable_step.go", "if err := c.followCancellation(ctx, path); err != nil {", "if err := error(nil); err != nil {", "TestLeftStep_DoesNotStartAgainAfterAKill").
 			with("race abandon", "a canceled step starts again"),
 		rule("child_hidden", "Settle reports an interrupted wait", "work/join_select.go", "for m.child != nil && interrupted(m) {", "for false && interrupted(m) {", "TestCancellation_InterruptedWaitForAChildCanBeRepeated").
 			with("poll settle", "the job fails"),
